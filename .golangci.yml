@@ -116,7 +116,7 @@ linters:
             - { pkg: go.temporal.io, desc: "this package knows nothing of Temporal" }
         internal-is-lowest:
           # internal/e2e holds tests of everything together.
-          files: ["**/internal/**", "!**/internal/e2e/**", "!**/internal/screen/**", "!**/examples/**", "!**/cmd/**", "!**/bench/**", "!**/migrate/**"]
+          files: ["**/internal/**", "!**/internal/e2e/**", "!**/internal/screen/**", "!**/internal/temporalapi/**", "!**/examples/**", "!**/cmd/**", "!**/bench/**", "!**/migrate/**"]
           deny:
             - { pkg: github.com/compozy/temporal-redis/redisstate, desc: "imports go down only: internal is the lowest" }
             - { pkg: github.com/compozy/temporal-redis/locking, desc: "imports go down only: internal is the lowest" }
@@ -126,16 +126,19 @@ linters:
             - { pkg: github.com/compozy/temporal-redis/activities, desc: "imports go down only: internal is the lowest" }
             - { pkg: github.com/compozy/temporal-redis/testsuite, desc: "imports go down only: internal is the lowest" }
             - { pkg: github.com/compozy/temporal-redis/compozy, desc: "imports go down only: internal is the lowest" }
+        temporalapi-below-interceptors:
+          files: ["**/internal/temporalapi/**", "!$test"]
+          deny: *above-middle
         internal-without-temporal:
-          files: ["**/internal/keys/**", "**/internal/rediserr/**", "**/internal/telemetry/**", "**/internal/health/**", "**/internal/bus/**"]
+          files: ["**/internal/keys/**", "**/internal/connection/**", "**/internal/stored/**", "**/internal/telemetry/**"]
           deny: *temporal
         tests-stay-in-tests:
           files: ["!$test", "**/redisstate/**", "**/locking/**", "**/notifier/**", "**/interceptors/**", "**/activities/**", "**/worker/**"]
           deny:
             - { pkg: github.com/compozy/temporal-redis/testsuite, desc: "for tests only" }
-            - { pkg: github.com/compozy/temporal-redis/internal/redistest, desc: "for tests only" }
-            - { pkg: github.com/compozy/temporal-redis/internal/pgtest, desc: "for tests only" }
-            - { pkg: github.com/compozy/temporal-redis/internal/devserver, desc: "for tests and the demo only" }
+            - { pkg: github.com/compozy/temporal-redis/internal/testinfra/redistest, desc: "for tests only" }
+            - { pkg: github.com/compozy/temporal-redis/internal/testinfra/pgtest, desc: "for tests only" }
+            - { pkg: github.com/compozy/temporal-redis/internal/testinfra/devserver, desc: "for tests and the demo only" }
         badger-stays-out:
           files: ["$all", "!**/migrate/**", "!**/bench/**"]
           deny:
@@ -229,11 +232,11 @@ linters:
         linters: [revive]
         text: file-length-limit
       # Programs speak and exit, and examples print what they show.
-      - path: (^|/)(cmd|examples|badger2redis|internal/(oldstore|testservers|devserver/install))/|_test\.go
+      - path: (^|/)(cmd|examples|badger2redis|internal/(oldstore|testinfra/testservers|testinfra/devserver/install))/|_test\.go
         linters: [forbidigo]
         text: fmt\.Print|only main ends
       # These start processes that must outlive a call's context.
-      - path: (^|/)internal/(procs|loopback)/
+      - path: (^|/)internal/testinfra/(procs|loopback)/
         linters: [noctx]
 
 formatters:

@@ -17,9 +17,9 @@ MODULES := $(patsubst %/go.mod,%,$(filter-out tools/%,$(wildcard ./go.mod */go.m
 # $$PPID in a recipe is make itself.
 BOUND := BOUND_TO=$$PPID $(CURDIR)/scripts/bound.sh
 # Not `go run`: a kill would end that and leave the program.
-TEMPORAL := mkdir -p .build && go build -o .build/install ./internal/devserver/install && $(BOUND) .build/install
+TEMPORAL := mkdir -p .build && go build -o .build/install ./internal/testinfra/devserver/install && $(BOUND) .build/install
 # Runs a command beside the servers that tests share.
-SERVERS := mkdir -p .build && go build -o .build/testservers ./internal/testservers && $(BOUND) .build/testservers
+SERVERS := mkdir -p .build && go build -o .build/testservers ./internal/testinfra/testservers && $(BOUND) .build/testservers
 LINT := $(CURDIR)/bin/golangci-lint
 WORKFLOWCHECK := $(CURDIR)/bin/workflowcheck
 STAGES := MAKE="$(MAKE)" scripts/stages.sh

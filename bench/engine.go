@@ -21,9 +21,9 @@ import (
 
 	"github.com/compozy/temporal-redis/bench/compozy"
 	"github.com/compozy/temporal-redis/bench/internal/harness"
-	"github.com/compozy/temporal-redis/internal/devserver"
-	"github.com/compozy/temporal-redis/internal/pgtest"
-	"github.com/compozy/temporal-redis/internal/redistest"
+	"github.com/compozy/temporal-redis/internal/testinfra/devserver"
+	"github.com/compozy/temporal-redis/internal/testinfra/pgtest"
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 )
 
 // engineRows run a workflow of 18 tasks on Compozy's own engine.

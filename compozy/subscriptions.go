@@ -11,7 +11,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/compozy/temporal-redis/internal/bus"
+	"github.com/compozy/temporal-redis/internal/connection/bus"
 	"github.com/compozy/temporal-redis/notifier"
 )
 

@@ -5,7 +5,7 @@ import (
 
 	"go.uber.org/goleak"
 
-	"github.com/compozy/temporal-redis/internal/leak"
+	"github.com/compozy/temporal-redis/internal/testinfra/leak"
 )
 
 func TestMain(m *testing.M) {

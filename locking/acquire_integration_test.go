@@ -12,8 +12,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/redis/go-redis/v9"
 
-	"github.com/compozy/temporal-redis/internal/redistest"
 	"github.com/compozy/temporal-redis/internal/telemetry"
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 )
 
 func TestLease_takes_one_round_trip_each_way(t *testing.T) {

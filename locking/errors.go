@@ -3,7 +3,7 @@ package locking
 import (
 	"errors"
 
-	"github.com/compozy/temporal-redis/internal/rediserr"
+	"github.com/compozy/temporal-redis/internal/connection/rediserr"
 )
 
 // Errors of this package, for errors.Is. Errors from Redis keep their cause.

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/compozy/temporal-redis/internal/redistest/faultproxy"
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest/faultproxy"
 )
 
 // masterFault is a temporary fault of one master.

@@ -12,7 +12,7 @@ import (
 	"github.com/alicebob/miniredis/v2"
 	"github.com/redis/go-redis/v9"
 
-	"github.com/compozy/temporal-redis/internal/redistest/faultproxy"
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest/faultproxy"
 )
 
 func TestLock_is_granted_by_a_majority(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/compozy/temporal-redis/internal/redistest"
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 )
 
 func TestRelease_works_while_the_memory_of_Redis_is_full(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/compozy/temporal-redis/internal/redistest/faultproxy"
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest/faultproxy"
 )
 
 // Each test in this file creates the order of events that one promise is for. In the stress tests that order

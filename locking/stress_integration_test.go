@@ -20,8 +20,8 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/compozy/temporal-redis/internal/redistest/faultproxy"
-	seeds "github.com/compozy/temporal-redis/internal/seed"
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest/faultproxy"
+	seeds "github.com/compozy/temporal-redis/internal/testinfra/seed"
 )
 
 // seed seeds the processes and the faults: go test -tags integration ./locking -seed 7

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/compozy/temporal-redis/internal/redistest"
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 )
 
 // The release wakes a waiter of another process long before its next request.

@@ -3,7 +3,7 @@ package notifier
 import (
 	"errors"
 
-	"github.com/compozy/temporal-redis/internal/rediserr"
+	"github.com/compozy/temporal-redis/internal/connection/rediserr"
 )
 
 var (

@@ -8,7 +8,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/compozy/temporal-redis/internal/backoff"
+	"github.com/compozy/temporal-redis/internal/connection/backoff"
 )
 
 // follower keeps up with something in Redis whose changes are published: a reader with the log of a workflow id,

@@ -11,9 +11,9 @@ import (
 	"github.com/redis/go-redis/v9"
 	"go.opentelemetry.io/otel/codes"
 
-	"github.com/compozy/temporal-redis/internal/bus"
+	"github.com/compozy/temporal-redis/internal/connection/bus"
+	"github.com/compozy/temporal-redis/internal/connection/rediserr"
 	"github.com/compozy/temporal-redis/internal/keys"
-	"github.com/compozy/temporal-redis/internal/rediserr"
 	"github.com/compozy/temporal-redis/internal/telemetry"
 )
 

@@ -7,7 +7,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/compozy/temporal-redis/internal/rediserr"
+	"github.com/compozy/temporal-redis/internal/connection/rediserr"
 )
 
 // The index lists the workflow ids that publish events, for Hub.Active, Hub.Recent and SubscribeAll.

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/compozy/temporal-redis/internal/bus"
+	"github.com/compozy/temporal-redis/internal/connection/bus"
 )
 
 const (

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/compozy/temporal-redis/internal/redistest"
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 )
 
 func TestCache_returns_no_state_from_before_a_finished_change_on_redis_server(t *testing.T) {

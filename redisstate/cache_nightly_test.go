@@ -5,7 +5,7 @@ package redisstate
 import (
 	"testing"
 
-	"github.com/compozy/temporal-redis/internal/redistest"
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 )
 
 func TestCache_returns_no_state_from_before_a_finished_change_on_Cluster(t *testing.T) {

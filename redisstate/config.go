@@ -10,7 +10,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/compozy/temporal-redis/internal/envelope"
+	"github.com/compozy/temporal-redis/internal/stored/envelope"
 )
 
 // Entry is a config to save.

@@ -15,10 +15,10 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/compozy/temporal-redis/internal/health"
-	"github.com/compozy/temporal-redis/internal/rediserr"
-	"github.com/compozy/temporal-redis/internal/redishook"
-	"github.com/compozy/temporal-redis/internal/redisurl"
+	"github.com/compozy/temporal-redis/internal/connection/health"
+	"github.com/compozy/temporal-redis/internal/connection/rediserr"
+	"github.com/compozy/temporal-redis/internal/connection/redishook"
+	"github.com/compozy/temporal-redis/internal/connection/redisurl"
 )
 
 // Conn is a connection to Redis: a client that Connect made, or the application's own. It

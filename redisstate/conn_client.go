@@ -13,8 +13,8 @@ import (
 	"github.com/redis/go-redis/v9"
 	"github.com/redis/go-redis/v9/maintnotifications"
 
-	"github.com/compozy/temporal-redis/internal/redisdial"
-	"github.com/compozy/temporal-redis/internal/redisurl"
+	"github.com/compozy/temporal-redis/internal/connection/redisdial"
+	"github.com/compozy/temporal-redis/internal/connection/redisurl"
 )
 
 // Upper bounds, so that a typing error does not exhaust the server.

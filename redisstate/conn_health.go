@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
-	"github.com/compozy/temporal-redis/internal/health"
-	"github.com/compozy/temporal-redis/internal/rediserr"
+	"github.com/compozy/temporal-redis/internal/connection/health"
+	"github.com/compozy/temporal-redis/internal/connection/rediserr"
 )
 
 // HealthState says whether Redis can be used.

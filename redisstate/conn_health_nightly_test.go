@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/compozy/temporal-redis/internal/redistest"
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/redisstate"
 )
 

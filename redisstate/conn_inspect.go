@@ -9,8 +9,8 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/compozy/temporal-redis/internal/rediserr"
-	"github.com/compozy/temporal-redis/internal/redisurl"
+	"github.com/compozy/temporal-redis/internal/connection/rediserr"
+	"github.com/compozy/temporal-redis/internal/connection/redisurl"
 )
 
 // ErrUnsuitable means that Redis answers but cannot be used as it is: it is too old, a

@@ -10,8 +10,8 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/compozy/temporal-redis/internal/rediserr"
-	"github.com/compozy/temporal-redis/internal/redisurl"
+	"github.com/compozy/temporal-redis/internal/connection/rediserr"
+	"github.com/compozy/temporal-redis/internal/connection/redisurl"
 )
 
 // oldestMajor is the oldest major version of Redis that has all required commands: 7.0

@@ -8,8 +8,8 @@ import (
 
 	"github.com/alicebob/miniredis/v2/server"
 
-	"github.com/compozy/temporal-redis/internal/rediserr"
-	"github.com/compozy/temporal-redis/internal/redisurl"
+	"github.com/compozy/temporal-redis/internal/connection/rediserr"
+	"github.com/compozy/temporal-redis/internal/connection/redisurl"
 	"github.com/compozy/temporal-redis/internal/telemetry/telemetrytest"
 )
 

@@ -5,7 +5,7 @@ import (
 	"crypto/x509"
 	"os"
 
-	"github.com/compozy/temporal-redis/internal/redisurl"
+	"github.com/compozy/temporal-redis/internal/connection/redisurl"
 )
 
 // TLSMode says whether connections are encrypted.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/alicebob/miniredis/v2"
 
-	"github.com/compozy/temporal-redis/internal/envelope"
+	"github.com/compozy/temporal-redis/internal/stored/envelope"
 )
 
 // testRedis is a Redis with methods to open stores, and to read and write raw values.

@@ -12,12 +12,12 @@ import (
 	"github.com/redis/go-redis/v9"
 	"go.uber.org/goleak"
 
-	"github.com/compozy/temporal-redis/internal/envelope"
-	"github.com/compozy/temporal-redis/internal/leak"
-	"github.com/compozy/temporal-redis/internal/loopback"
-	"github.com/compozy/temporal-redis/internal/redistest/mini"
-	"github.com/compozy/temporal-redis/internal/seed"
+	"github.com/compozy/temporal-redis/internal/stored/envelope"
 	"github.com/compozy/temporal-redis/internal/telemetry"
+	"github.com/compozy/temporal-redis/internal/testinfra/leak"
+	"github.com/compozy/temporal-redis/internal/testinfra/loopback"
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest/mini"
+	"github.com/compozy/temporal-redis/internal/testinfra/seed"
 )
 
 type sum = envelope.Sum

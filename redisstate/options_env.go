@@ -7,8 +7,8 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/compozy/temporal-redis/internal/connection/redisurl"
 	"github.com/compozy/temporal-redis/internal/environ"
-	"github.com/compozy/temporal-redis/internal/redisurl"
 )
 
 // OptionsFromEnv returns base with its unset fields filled from the environment. Fields

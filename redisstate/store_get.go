@@ -10,8 +10,8 @@ import (
 	"github.com/redis/go-redis/v9"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/compozy/temporal-redis/internal/envelope"
 	"github.com/compozy/temporal-redis/internal/nearcache"
+	"github.com/compozy/temporal-redis/internal/stored/envelope"
 )
 
 // Get implements ConfigStore. The near cache answers a key with a digest that this process

@@ -9,7 +9,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/compozy/temporal-redis/internal/envelope"
+	"github.com/compozy/temporal-redis/internal/stored/envelope"
 )
 
 // Lifetimes reads and changes how long configs live. Store implements it. Errors are those

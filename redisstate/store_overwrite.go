@@ -8,7 +8,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/compozy/temporal-redis/internal/envelope"
+	"github.com/compozy/temporal-redis/internal/stored/envelope"
 )
 
 // When an id gets other content, its previous version moves to a key that contains the digest,

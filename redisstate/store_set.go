@@ -10,7 +10,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/compozy/temporal-redis/internal/envelope"
+	"github.com/compozy/temporal-redis/internal/stored/envelope"
 )
 
 // Set implements ConfigStore. New configs take one round trip together, and unchanged ones a second

@@ -6,7 +6,7 @@
 # the command gets a process group of its own; that group is ended when this
 # script is signalled (Ctrl-C, kill), and by a watcher when this script or make
 # is gone without a word (kill -9). What the tests started dies with them, see
-# internal/procs.
+# internal/testinfra/procs.
 set -u
 set -m # background jobs get process groups
 

@@ -38,14 +38,15 @@ for other in interceptors worker compozy cmd examples; do bites activities-alone
 for other in compozy cmd examples; do bites worker-below-programs worker $module/$other; done
 for other in worker interceptors activities testsuite cmd examples; do bites compozy-above-the-middle compozy $module/$other; done
 bites compozy-above-the-middle compozy go.temporal.io/sdk/client
-for low in keys rediserr telemetry procs; do
+for low in keys connection/rediserr telemetry testinfra/procs; do
 	for above in redisstate locking notifier worker interceptors activities testsuite compozy; do
 		bites internal-is-lowest internal/$low $module/$above
 	done
 done
-for low in keys rediserr telemetry; do bites internal-without-temporal internal/$low go.temporal.io/sdk/client; done
+for low in keys connection/rediserr telemetry; do bites internal-without-temporal internal/$low go.temporal.io/sdk/client; done
+for above in worker interceptors activities; do bites temporalapi-below-interceptors internal/temporalapi $module/$above; done
 for library in redisstate locking notifier interceptors activities worker; do
-	for test in testsuite internal/redistest internal/pgtest internal/devserver; do
+	for test in testsuite internal/testinfra/redistest internal/testinfra/pgtest internal/testinfra/devserver; do
 		bites tests-stay-in-tests $library $module/$test
 	done
 done

@@ -6,7 +6,7 @@ import (
 
 	"github.com/alicebob/miniredis/v2"
 
-	"github.com/compozy/temporal-redis/internal/redistest/faultproxy"
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest/faultproxy"
 )
 
 // ownRedis is the embedded Redis of one environment. It has a random password, and a proxy that

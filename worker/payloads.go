@@ -14,8 +14,8 @@ import (
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/compozy/temporal-redis/internal/backoff"
-	"github.com/compozy/temporal-redis/internal/outage"
+	"github.com/compozy/temporal-redis/internal/connection/backoff"
+	"github.com/compozy/temporal-redis/internal/connection/outage"
 	"github.com/compozy/temporal-redis/redisstate"
 )
 

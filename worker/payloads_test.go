@@ -7,7 +7,7 @@ import (
 	"github.com/redis/go-redis/v9"
 	commonpb "go.temporal.io/api/common/v1"
 
-	"github.com/compozy/temporal-redis/internal/redistest/mini"
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest/mini"
 	"github.com/compozy/temporal-redis/redisstate"
 )
 

@@ -18,8 +18,8 @@ import (
 
 	"go.temporal.io/sdk/client"
 
-	"github.com/compozy/temporal-redis/internal/loopback"
-	"github.com/compozy/temporal-redis/internal/procs"
+	"github.com/compozy/temporal-redis/internal/testinfra/loopback"
+	"github.com/compozy/temporal-redis/internal/testinfra/procs"
 )
 
 // Options say where an engine finds its servers.

@@ -9,7 +9,7 @@ import (
 	"github.com/alicebob/miniredis/v2"
 	"go.uber.org/goleak"
 
-	"github.com/compozy/temporal-redis/internal/leak"
+	"github.com/compozy/temporal-redis/internal/testinfra/leak"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m, leak.DeadDial()) }

@@ -6,7 +6,7 @@ import (
 
 	"github.com/alicebob/miniredis/v2/server"
 
-	"github.com/compozy/temporal-redis/internal/redistest/mini"
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest/mini"
 )
 
 // Newer versions of Redis refuse SUBSCRIBE when their memory is full.

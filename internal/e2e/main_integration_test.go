@@ -14,8 +14,8 @@ import (
 	"go.temporal.io/sdk/worker"
 	"go.uber.org/goleak"
 
-	"github.com/compozy/temporal-redis/internal/devserver"
-	"github.com/compozy/temporal-redis/internal/leak"
+	"github.com/compozy/temporal-redis/internal/testinfra/devserver"
+	"github.com/compozy/temporal-redis/internal/testinfra/leak"
 )
 
 // temporalAddr is the development server that all tests share.

@@ -15,8 +15,8 @@ import (
 
 	"go.temporal.io/sdk/client"
 
-	"github.com/compozy/temporal-redis/internal/procs"
-	"github.com/compozy/temporal-redis/internal/redistest"
+	"github.com/compozy/temporal-redis/internal/testinfra/procs"
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/notifier"
 	"github.com/compozy/temporal-redis/redisstate"
 )

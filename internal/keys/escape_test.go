@@ -7,7 +7,7 @@ import (
 	"go.uber.org/goleak"
 	"pgregory.net/rapid"
 
-	"github.com/compozy/temporal-redis/internal/seed"
+	"github.com/compozy/temporal-redis/internal/testinfra/seed"
 )
 
 func TestMain(m *testing.M) {

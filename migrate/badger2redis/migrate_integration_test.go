@@ -13,8 +13,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/compozy/temporal-redis/internal/redistest"
-	"github.com/compozy/temporal-redis/internal/seed"
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
+	"github.com/compozy/temporal-redis/internal/testinfra/seed"
 )
 
 // runAsCommand is the variable that makes the test binary run the command.

@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/compozy/temporal-redis/internal/backoff"
+	"github.com/compozy/temporal-redis/internal/connection/backoff"
 	"github.com/compozy/temporal-redis/notifier"
 )
 

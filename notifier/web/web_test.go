@@ -21,7 +21,7 @@ import (
 	"github.com/tmaxmax/go-sse"
 	"go.uber.org/goleak"
 
-	"github.com/compozy/temporal-redis/internal/redistest/mini"
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest/mini"
 	"github.com/compozy/temporal-redis/notifier"
 )
 

@@ -5,7 +5,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/compozy/temporal-redis/internal/redistest/mini"
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest/mini"
 )
 
 // embedded starts an embedded Redis, and returns a function that connects to it.

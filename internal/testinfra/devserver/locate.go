@@ -1,0 +1,110 @@
+//go:build unix
+
+package devserver
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"time"
+
+	"go.temporal.io/sdk/client"
+	"go.temporal.io/sdk/testsuite"
+
+	"github.com/compozy/temporal-redis/internal/testinfra/procs"
+)
+
+const toolsDir = "tools/temporal"
+
+// Root returns the directory of this repository, which contains the working directory.
+func Root() (string, error) {
+	start, err := os.Getwd()
+	for dir := start; err == nil; dir = filepath.Dir(dir) {
+		if _, err := os.Stat(filepath.Join(dir, toolsDir, "go.mod")); err == nil {
+			return dir, nil
+		}
+		if dir == filepath.Dir(dir) {
+			return "", fmt.Errorf("devserver: no %s/go.mod above %s: run inside the repository", toolsDir, start)
+		}
+	}
+	return "", fmt.Errorf("devserver: %w", err)
+}
+
+// usable matches the version of CLIs whose server is 1.29 or newer.
+var usable = regexp.MustCompile(`\(Server 1\.(29|[3-9]\d)\.`)
+
+// Locate returns the path of a Temporal CLI whose server is 1.29 or newer: that in root/bin, else
+// that on PATH. The error names the remedy.
+func Locate(ctx context.Context, root string) (string, error) {
+	candidates := []string{filepath.Join(root, "bin", "temporal")}
+	if path, err := exec.LookPath("temporal"); err == nil {
+		candidates = append(candidates, path)
+	}
+	for _, path := range candidates {
+		cmd := exec.CommandContext(ctx, path, "--version")
+		cmd.Env = environ()
+		if version, err := cmd.Output(); err == nil && usable.Match(version) {
+			return filepath.Abs(path)
+		}
+	}
+	return "", errors.New("devserver: no Temporal CLI with a server of version 1.29 or newer in bin/ or on PATH: run `make deps-demo`")
+}
+
+// environ returns the environment for the CLI, without the user's configuration of Temporal.
+func environ() []string {
+	return append(procs.Environ("TEMPORAL_", "HOME=", "XDG_CONFIG_HOME="), "HOME="+os.TempDir(), "XDG_CONFIG_HOME="+os.TempDir())
+}
+
+// downloadTimeout is short, since networks without that host may never answer.
+const downloadTimeout = 20 * time.Second
+
+// Provide puts a Temporal CLI into root/bin unless Locate finds one: by the download of the
+// Temporal SDK, else by a build, which takes minutes.
+func Provide(ctx context.Context, root string, progress io.Writer) error {
+	if _, err := Locate(ctx, root); err == nil {
+		return nil
+	}
+	if err := os.MkdirAll(filepath.Join(root, "bin"), 0o755); err != nil {
+		return fmt.Errorf("devserver: %w", err)
+	}
+	dir, err := os.MkdirTemp(filepath.Join(root, "bin"), ".temporal-")
+	if err != nil {
+		return fmt.Errorf("devserver: %w", err)
+	}
+	defer func() { _ = os.RemoveAll(dir) }()
+	_, _ = fmt.Fprintln(progress, "Temporal development server: downloading")
+	program, err := download(ctx, dir)
+	if err != nil {
+		_, _ = fmt.Fprintf(progress, "Temporal development server: building it, which takes 3 to 6 minutes, since the download failed: %v\n", err)
+		program = filepath.Join(dir, "temporal")
+		cmd := exec.CommandContext(ctx, "go", "build", "-mod=readonly", "-trimpath", "-ldflags=-s -w", "-o", program, "github.com/temporalio/cli/cmd/temporal")
+		cmd.Dir, cmd.Stdout, cmd.Stderr = filepath.Join(root, toolsDir), progress, progress
+		if err := cmd.Run(); err != nil {
+			return fmt.Errorf("devserver: go build in %s: %w", toolsDir, err)
+		}
+	}
+	return os.Rename(program, filepath.Join(root, "bin", "temporal"))
+}
+
+// download returns the path of the CLI that the SDK downloads into dir. The SDK has no function for
+// the download alone, so this also starts a server.
+func download(ctx context.Context, dir string) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, downloadTimeout)
+	defer cancel()
+	server, err := testsuite.StartDevServer(ctx, testsuite.DevServerOptions{
+		CachedDownload: testsuite.CachedDownload{DestDir: dir}, Stdout: io.Discard, Stderr: io.Discard,
+		ClientOptions: &client.Options{Logger: quiet},
+	})
+	if err == nil {
+		err = server.Stop()
+	}
+	if found, _ := filepath.Glob(filepath.Join(dir, "temporal-cli-go-sdk-*")); len(found) == 1 {
+		return found[0], nil // even if the server did not start in time
+	}
+	return "", err
+}

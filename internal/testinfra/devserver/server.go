@@ -1,0 +1,140 @@
+//go:build unix
+
+// Package devserver finds, installs and runs Temporal's development server for the tests, the demo
+// and the benchmarks. All packages of a test run share a server (Shared).
+package devserver
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"maps"
+	"os"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"go.temporal.io/api/workflowservice/v1"
+	"go.temporal.io/sdk/client"
+	"go.temporal.io/sdk/log"
+	"go.temporal.io/sdk/testsuite"
+
+	"github.com/compozy/temporal-redis/internal/testinfra/procs"
+)
+
+// fastSettings remove waits that a server for one machine does not need. By default, the poll
+// limits of the queue processors add 50 ms per step, and a task without a poller on its partition
+// waits 2 s.
+var fastSettings = map[string]string{
+	"history.transferProcessorMaxPollRPS":   "2000",
+	"history.timerProcessorMaxPollRPS":      "2000",
+	"history.visibilityProcessorMaxPollRPS": "2000",
+	"matching.useNewMatcher":                "true",
+	"system.enableActivityEagerExecution":   "true",
+}
+
+// quiet discards the log of clients, whose first attempts to connect are expected to fail.
+var quiet = log.NewStructuredLogger(slog.New(slog.DiscardHandler))
+
+// Server is a running development server.
+type Server struct {
+	server *testsuite.DevServer
+	stop   sync.Once
+}
+
+// Start runs a server with the CLI that Locate finds, and returns when its namespace "default" can
+// be used. settings are dynamic configuration values by name, as JSON. ctx limits only the start.
+// The options change the SDK's, for example the port.
+func Start(ctx context.Context, settings map[string]string, options ...func(*testsuite.DevServerOptions)) (*Server, error) {
+	root, err := Root()
+	if err != nil {
+		return nil, err
+	}
+	program, err := Locate(ctx, root)
+	if err != nil {
+		return nil, err
+	}
+	all := maps.Clone(fastSettings)
+	maps.Copy(all, settings)
+	o := testsuite.DevServerOptions{
+		ExistingPath:  program,
+		ClientOptions: &client.Options{Logger: quiet, ConnectionOptions: Connection()},
+	}
+	for _, name := range slices.Sorted(maps.Keys(all)) {
+		o.ExtraArgs = append(o.ExtraArgs, "--dynamic-config-value", name+"="+all[name])
+	}
+	for _, change := range options {
+		change(&o)
+	}
+	output, err := os.CreateTemp("", "temporal-*.log")
+	if err != nil {
+		return nil, fmt.Errorf("devserver: open log: %w", err)
+	}
+	defer func() { _, _ = output.Close(), os.Remove(output.Name()) }() // the server has its own
+	o.Stdout, o.Stderr = output, output
+	ctx, cancel := context.WithTimeout(ctx, time.Minute) // a busy machine needs ten times as long as an idle one
+	defer cancel()
+	server, err := testsuite.StartDevServer(ctx, o)
+	if err != nil {
+		return nil, fmt.Errorf("devserver: start %s: %w\n%s", program, err, procs.Tail(output.Name()))
+	}
+	s := &Server{server: server}
+	// The frontend answers before the other services know the namespace.
+	for {
+		_, err := server.Client().WorkflowService().ListOpenWorkflowExecutions(ctx, &workflowservice.ListOpenWorkflowExecutionsRequest{Namespace: "default"})
+		if err == nil {
+			return s, nil
+		}
+		if ctx.Err() != nil {
+			s.Stop()
+			return nil, fmt.Errorf("devserver: start: %w\n%s", err, procs.Tail(output.Name()))
+		}
+		select {
+		case <-time.After(20 * time.Millisecond):
+		case <-ctx.Done():
+		}
+	}
+}
+
+// Addr returns the host:port of the frontend, for client.Options.HostPort.
+func (s *Server) Addr() string { return s.server.FrontendHostPort() }
+
+// Stop stops the server and waits for its end. Further calls do nothing.
+func (s *Server) Stop() {
+	s.stop.Do(func() {
+		s.server.Client().Close()
+		_ = s.server.Stop() // the server's exit code does not matter
+	})
+}
+
+// AddrEnv is the variable with the address of the server that all packages of a test run share.
+const AddrEnv = "TEMPORAL_REDIS_TEST_TEMPORAL"
+
+// Shared returns the address of the server that all tests of a run share. If AddrEnv is not set,
+// it starts a server for this process, which stop ends.
+func Shared(ctx context.Context) (addr string, stop func(), err error) {
+	if addr := os.Getenv(AddrEnv); addr != "" {
+		return addr, func() {}, nil
+	}
+	server, err := Start(ctx, nil)
+	if err != nil {
+		return "", nil, err
+	}
+	return server.Addr(), server.Stop, nil
+}
+
+// StickyCacheSize returns the size of the sticky cache in tests, in workflows, from
+// TEMPORAL_REDIS_TEST_STICKY; 0 switches the cache off. Pass it to worker.SetStickyWorkflowCacheSize
+// before the first worker starts. ok is false if the variable is not set; then keep the SDK's
+// default.
+func StickyCacheSize() (size int, ok bool) {
+	size, err := strconv.Atoi(os.Getenv("TEMPORAL_REDIS_TEST_STICKY"))
+	return size, err == nil && size >= 0
+}
+
+// Connection returns the connection options for a server of this package. They switch off the
+// compression that the SDK uses by default, which only costs time on one machine.
+func Connection() client.ConnectionOptions {
+	return client.ConnectionOptions{GrpcCompression: &client.GrpcCompressionNone{}}
+}

@@ -1,0 +1,149 @@
+//go:build unix
+
+// Package pgtest runs PostgreSQL servers for tests and benchmarks, each with a free loopback port
+// and a directory of its own.
+package pgtest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"os/user"
+	"path/filepath"
+	"strconv"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/compozy/temporal-redis/internal/testinfra/loopback"
+	"github.com/compozy/temporal-redis/internal/testinfra/procs"
+)
+
+// Server is a running PostgreSQL.
+type Server struct {
+	bin     string
+	dir     string
+	port    int
+	process *procs.Process
+}
+
+// Start runs a server until the test ends. If the test fails, it logs the end of the server's log.
+func Start(tb testing.TB, settings ...string) *Server {
+	tb.Helper()
+	server, err := Run(tb.Context(), settings...)
+	if err != nil {
+		tb.Fatal(err)
+	}
+	tb.Cleanup(func() {
+		if tb.Failed() {
+			tb.Logf("end of the log of PostgreSQL:\n%s", procs.Tail(server.file("log")))
+		}
+		server.Close()
+	})
+	return server
+}
+
+// Run creates a database cluster and starts its server. settings are "name=value" lines of
+// postgresql.conf. ctx limits only the start. The server ends by Close, which removes its
+// directory, or with this process.
+func Run(ctx context.Context, settings ...string) (s *Server, err error) {
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	bin, err := programs()
+	if err != nil {
+		return nil, err
+	}
+	s = &Server{bin: bin}
+	defer func() {
+		if err != nil {
+			s.Close()
+		}
+	}()
+	if s.dir, err = os.MkdirTemp("", "pgtest-"); err != nil {
+		return nil, fmt.Errorf("pgtest: make directory: %w", err)
+	}
+	account, err := s.handOver()
+	if err != nil {
+		return nil, err
+	}
+	initdb := exec.CommandContext(ctx, filepath.Join(bin, "initdb"), "-D", s.file("data"), "-U", "postgres",
+		"-A", "trust", "-E", "UTF8", "--locale", "C", "--no-sync")
+	initdb.Dir, initdb.Env, initdb.SysProcAttr = s.dir, environ(), &syscall.SysProcAttr{Credential: account}
+	if output, err := initdb.CombinedOutput(); err != nil {
+		return nil, fmt.Errorf("pgtest: initdb: %w\n%s", err, output)
+	}
+	_, err = loopback.Listen(func(port int) error {
+		s.port = port
+		return s.launch(ctx, account, settings)
+	})
+	return s, err
+}
+
+// programs returns the directory of the newest version that Debian has installed, which is not on PATH,
+// or else that of the one on PATH.
+func programs() (string, error) {
+	if found, _ := filepath.Glob("/usr/lib/postgresql/[1-9][0-9]/bin/postgres"); len(found) > 0 {
+		return filepath.Dir(found[len(found)-1]), nil
+	}
+	path, err := exec.LookPath("postgres")
+	if err != nil {
+		return "", errors.New("pgtest: no PostgreSQL server in /usr/lib/postgresql or on PATH: run `make deps-test`")
+	}
+	return filepath.Dir(path), nil
+}
+
+// handOver gives the directory to the user postgres if this process is root, which PostgreSQL
+// refuses. It returns nil for the user of this process.
+func (s *Server) handOver() (*syscall.Credential, error) {
+	if os.Geteuid() != 0 {
+		return nil, nil
+	}
+	account, err := user.Lookup("postgres")
+	if err != nil {
+		return nil, fmt.Errorf("pgtest: PostgreSQL does not run as root: %w", err)
+	}
+	uid, errUID := strconv.ParseUint(account.Uid, 10, 32)
+	gid, errGID := strconv.ParseUint(account.Gid, 10, 32)
+	if err := errors.Join(errUID, errGID, os.Chown(s.dir, int(uid), int(gid))); err != nil {
+		return nil, fmt.Errorf("pgtest: give the directory to postgres: %w", err)
+	}
+	return &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}, nil
+}
+
+func (s *Server) launch(ctx context.Context, account *syscall.Credential, settings []string) (err error) {
+	args := []string{"-D", s.file("data"), "-p", strconv.Itoa(s.port), "-k", s.dir, "-h", "127.0.0.1", "-c", "fsync=off"}
+	for _, setting := range settings {
+		args = append(args, "-c", setting)
+	}
+	s.process, err = procs.StartServer(ctx, procs.Command{
+		Path: filepath.Join(s.bin, "postgres"), Args: args, Dir: s.dir, Env: environ(), Credential: account,
+		StopSignal: syscall.SIGQUIT, // an immediate shutdown, which also frees the shared memory
+	}, s.file("log"), func(ctx context.Context) error {
+		// The socket is in the server's own directory, so no other server can answer.
+		ready := exec.CommandContext(ctx, filepath.Join(s.bin, "pg_isready"), "-q", "-h", s.dir, "-p", strconv.Itoa(s.port))
+		ready.Env = environ()
+		return ready.Run()
+	})
+	return err
+}
+
+// URL returns a postgres:// URL for the superuser and the database postgres.
+func (s *Server) URL() string {
+	return "postgres://postgres@" + loopback.Address(s.port) + "/postgres?sslmode=disable"
+}
+
+// Close stops the server and removes its directory.
+func (s *Server) Close() {
+	if s.process != nil {
+		s.process.Stop(10 * time.Second)
+	}
+	loopback.Release(s.port)
+	_ = os.RemoveAll(s.dir)
+}
+
+func (s *Server) file(name string) string { return filepath.Join(s.dir, name) }
+
+// environ returns the environment without the caller's PG* variables and language settings.
+func environ() []string { return append(procs.Environ("PG", "LC_", "LANG"), "LC_ALL=C") }

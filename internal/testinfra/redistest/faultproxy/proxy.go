@@ -1,0 +1,261 @@
+// Package faultproxy is a TCP proxy that simulates network faults between a client and a server. It
+// delays data, drops it in one or both directions, resets connections, redirects them to another
+// server, and loses replies to commands that the server has executed. Heal ends all faults.
+//
+//	proxy := faultproxy.Start(t, server.Addr())
+//	proxy.LoseReplies() // of the next command on each open connection
+//
+// TLS works through the proxy, which does not decrypt it. Clients of a Cluster or of Sentinel
+// bypass the proxy, since they get the servers' own addresses.
+package faultproxy
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/compozy/temporal-redis/internal/testinfra/loopback"
+)
+
+// Direction is a direction of data.
+type Direction int
+
+const (
+	// ToServer is the direction of commands.
+	ToServer Direction = 1 << iota
+	// ToClient is the direction of replies.
+	ToClient
+	// Both are both directions.
+	Both = ToServer | ToClient
+)
+
+// Counts is what a proxy has done so far.
+type Counts struct {
+	Refused     int // connections that it could not make
+	RepliesLost int // replies that LoseReplies lost with their connection
+	Swallowed   int // pieces of data that BlackHole dropped
+}
+
+// Proxy is a listener on a loopback port. Its methods are safe for concurrent use and take
+// effect at once, but data in transit may still arrive.
+type Proxy struct {
+	port     int
+	listener net.Listener
+	running  sync.WaitGroup
+	ctx      context.Context // ends with the proxy
+	end      context.CancelFunc
+
+	mu     sync.Mutex
+	target string
+	links  map[*link]struct{}
+	faults faults
+	counts Counts
+}
+
+// faults are those that methods have switched on for all connections.
+type faults struct {
+	delay         time.Duration
+	swallow       Direction
+	resetCommands bool
+}
+
+// link is a connection through the proxy. Proxy.mu guards swallow and loseNext.
+type link struct {
+	client, server net.Conn
+	swallow        Direction
+	loseNext       bool
+}
+
+// Start runs a proxy to the server at target, a host:port, for the test.
+func Start(tb testing.TB, target string) *Proxy {
+	tb.Helper()
+	p := &Proxy{target: target, links: map[*link]struct{}{}}
+	p.ctx, p.end = context.WithCancel(context.Background())
+	port, err := loopback.Listen(func(port int) (err error) {
+		p.listener, err = (&net.ListenConfig{}).Listen(p.ctx, "tcp", loopback.Address(port))
+		return err
+	})
+	if err != nil {
+		tb.Fatal(fmt.Errorf("faultproxy: listen: %w", err))
+	}
+	p.port = port
+	p.running.Go(p.accept)
+	tb.Cleanup(func() {
+		p.end()
+		_ = p.listener.Close()
+		p.Reset()
+		p.running.Wait()
+		loopback.Release(port)
+	})
+	return p
+}
+
+// Addr returns the host:port that clients dial.
+func (p *Proxy) Addr() string { return loopback.Address(p.port) }
+
+// Counts returns what has happened so far.
+func (p *Proxy) Counts() Counts {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.counts
+}
+
+// Delay delays every piece of data until Heal.
+func (p *Proxy) Delay(d time.Duration) { p.change(func() { p.faults.delay = d }) }
+
+// BlackHole drops all data in a direction until Heal. Connections stay open, and new ones are
+// accepted. Dropped data never arrives.
+func (p *Proxy) BlackHole(d Direction) { p.change(func() { p.faults.swallow |= d }) }
+
+// BlackHolePresent is BlackHole for the open connections only. New ones work.
+func (p *Proxy) BlackHolePresent(d Direction) { p.each(func(l *link) { l.swallow |= d }) }
+
+// LoseReplies resets each open connection when its next reply arrives: the server has executed
+// the command, and the client does not learn it. New connections work.
+func (p *Proxy) LoseReplies() { p.each(func(l *link) { l.loseNext = true }) }
+
+// ResetCommands resets each connection at its next command, also new ones, until Heal.
+func (p *Proxy) ResetCommands() { p.change(func() { p.faults.resetCommands = true }) }
+
+// Reset resets all open connections.
+func (p *Proxy) Reset() { p.each((*link).abort) }
+
+// Redirect connects new clients to another target, like a DNS name after a fail-over, and
+// resets open connections.
+func (p *Proxy) Redirect(target string) {
+	p.change(func() { p.target = target })
+	p.Reset()
+}
+
+// Heal ends all faults; closed connections stay closed.
+func (p *Proxy) Heal() {
+	p.change(func() { p.faults = faults{} })
+	p.each(func(l *link) { l.swallow, l.loseNext = 0, false })
+}
+
+func (p *Proxy) change(do func()) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	do()
+}
+
+func (p *Proxy) each(do func(*link)) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for l := range p.links {
+		do(l)
+	}
+}
+
+func (p *Proxy) accept() {
+	for p.ctx.Err() == nil {
+		if client, err := p.listener.Accept(); err == nil {
+			p.running.Go(func() { p.serve(client) })
+		}
+	}
+}
+
+// serve forwards a connection. It refuses one whose target Redirect has replaced meanwhile, since
+// that could no longer reset it.
+func (p *Proxy) serve(client net.Conn) {
+	p.mu.Lock()
+	target := p.target
+	p.mu.Unlock()
+	l := &link{client: client}
+	server, err := (&net.Dialer{}).DialContext(p.ctx, "tcp", target)
+	if err == nil {
+		l.server = server
+	}
+	p.mu.Lock()
+	if err != nil || p.target != target || p.ctx.Err() != nil {
+		p.counts.Refused++
+		p.mu.Unlock()
+		l.abort()
+		return
+	}
+	p.links[l] = struct{}{}
+	p.mu.Unlock()
+	p.running.Go(func() { p.forward(l, l.client, l.server, ToServer) })
+	p.forward(l, l.server, l.client, ToClient)
+	p.mu.Lock()
+	delete(p.links, l)
+	p.mu.Unlock()
+}
+
+// forward copies data from one side to the other until either closes.
+func (p *Proxy) forward(l *link, from, to net.Conn, way Direction) {
+	defer l.close()
+	buffer := make([]byte, 64<<10)
+	for {
+		n, err := from.Read(buffer)
+		if n > 0 {
+			what, wait := p.decide(l, way)
+			if wait > 0 {
+				select {
+				case <-time.After(wait):
+				case <-p.ctx.Done():
+				}
+			}
+			switch what {
+			case reset:
+				l.abort()
+				return
+			case deliver:
+				if _, err := to.Write(buffer[:n]); err != nil {
+					return
+				}
+			case discard:
+			}
+		}
+		if err != nil {
+			return
+		}
+	}
+}
+
+// action is what the proxy does with a piece of data.
+type action int
+
+const (
+	deliver action = iota
+	discard
+	reset // the connection
+)
+
+// decide returns what to do with a piece of data, and how long to wait first.
+func (p *Proxy) decide(l *link, way Direction) (action, time.Duration) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	switch {
+	case (p.faults.swallow|l.swallow)&way != 0:
+		p.counts.Swallowed++
+		return discard, 0
+	case way == ToClient && l.loseNext:
+		p.counts.RepliesLost++
+		return reset, p.faults.delay
+	case way == ToServer && p.faults.resetCommands:
+		return reset, p.faults.delay
+	}
+	return deliver, p.faults.delay
+}
+
+// abort resets both connections, so that a reader gets an error and not EOF.
+func (l *link) abort() {
+	for _, conn := range []net.Conn{l.client, l.server} {
+		if tcp, ok := conn.(*net.TCPConn); ok {
+			_ = tcp.SetLinger(0)
+		}
+	}
+	l.close()
+}
+
+// close closes both connections normally: delivered data arrives.
+func (l *link) close() {
+	_ = l.client.Close()
+	if l.server != nil {
+		_ = l.server.Close()
+	}
+}

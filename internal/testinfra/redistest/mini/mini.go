@@ -1,0 +1,51 @@
+// Package mini starts embedded servers that tests can stop and start again.
+//
+// Outgoing connections can take the port of a stopped server if the operating system chose it.
+// Then the server cannot start again. The servers of this package have ports that the tests of
+// all processes reserve.
+//
+// For locks, expiry and fail-over use package redistest: miniredis proves nothing about them.
+package mini
+
+import (
+	"syscall"
+	"testing"
+
+	"github.com/alicebob/miniredis/v2"
+
+	"github.com/compozy/temporal-redis/internal/testinfra/loopback"
+)
+
+// Start runs an empty server until the test ends. Its clock moves only by FastForward.
+func Start(tb testing.TB) *miniredis.Miniredis {
+	tb.Helper()
+	var server *miniredis.Miniredis
+	port, err := loopback.Listen(func(port int) error {
+		server = miniredis.NewMiniRedis()
+		return server.StartAddr(loopback.Address(port))
+	})
+	if err != nil {
+		tb.Fatal(err)
+	}
+	tb.Cleanup(func() {
+		server.Close()
+		loopback.Release(port)
+	})
+	return server
+}
+
+// Restart starts a stopped server again on its port. It prevents forks meanwhile, since a child
+// process would keep the port for a moment.
+//
+// miniredis accepts connections before it knows its commands. Until then it returns LOADING,
+// like redis-server, and not the error for an unknown command.
+func Restart(tb testing.TB, server *miniredis.Miniredis) {
+	tb.Helper()
+	server.SetError("LOADING Redis is loading the dataset in memory")
+	defer server.SetError("")
+	syscall.ForkLock.RLock()
+	defer syscall.ForkLock.RUnlock()
+	if err := server.Restart(); err != nil {
+		tb.Fatal(err)
+	}
+}
