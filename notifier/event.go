@@ -57,6 +57,8 @@ type Event struct {
 	// itself; "" and zero if unknown.
 	WorkflowType string    `json:"workflow_type,omitempty"`
 	Started      time.Time `json:"started,omitzero"`
+	// ParentID is the id under which the parent's events are published, in events of a child workflow itself.
+	ParentID string `json:"parent_id,omitempty"`
 	// TaskID is the name of the task (see interceptors.WithTask), "" for the workflow itself.
 	TaskID string `json:"task_id,omitempty"`
 	// Call is the number of the activity call within its run, counted from 1. It is 0 if the
@@ -76,8 +78,12 @@ type Event struct {
 	Status Status `json:"status,omitempty"`
 	// Previous is the task's status before this event, "" when unknown.
 	Previous Status `json:"previous_status,omitempty"`
-	// Reason is one line of text for people: why a task waits, or what failed.
+	// Reason is one line of text for people: why a task waits, or what failed. A text that was too long ends
+	// with "… [cut]"; Temporal's history has all of it.
 	Reason string `json:"reason,omitempty"`
+	// Wait says which lock the task waits for and who has it, in WAITING events whose Reason is "lock". Such an event
+	// comes again when the holder changes. Subscribers share it and must not change it.
+	Wait *Wait `json:"wait,omitempty"`
 	// Final says that Status is the final status of the task or workflow, not only of one
 	// attempt.
 	Final bool `json:"final,omitempty"`

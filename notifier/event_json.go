@@ -58,7 +58,7 @@ func parseMessage(payload string) (id int64, body string) {
 }
 
 // normalize returns a valid event as it is published: without the fields that subscribers set, with kind
-// and time, and with its own copy of Data, which the caller may change later.
+// and time, and with its own copy of Data and Wait, which the caller may change later.
 func normalize(ev Event) Event {
 	clearOnArrival(&ev)
 	if ev.Kind == "" {
@@ -69,6 +69,7 @@ func normalize(ev Event) Event {
 	}
 	ev.Time = ev.Time.Round(0).UTC() // Round strips the monotonic reading
 	ev.Data = bytes.Clone(ev.Data)
+	ev.Wait = ev.Wait.inUTC()
 	return ev
 }
 

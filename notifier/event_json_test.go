@@ -30,6 +30,13 @@ func TestEntry_keeps_its_JSON_form(t *testing.T) {
 			`"activity_id":"7","activity_type":"Charge","attempt":2,"try":1,"status":"WAITING","previous_status":"FAILED",` +
 			`"reason":"lock <held> & \"queued\"","final":true,"time":"2026-11-23T04:05:06.000789Z",` +
 			`"traceparent":"00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01","data":{"done":40},"source":"SOURCE","number":42}`},
+		"a wait": {
+			&entry{Event: Event{Kind: KindStatus, WorkflowID: "w", ParentID: "p", Time: time.Unix(0, 0).UTC(), Wait: &Wait{
+				Lock: "l", Places: 2, Task: "t", WorkflowID: "h", Since: time.Unix(1, 0).UTC(), GrantsAt: time.Unix(2, 0).UTC(),
+			}}},
+			`{"kind":"status","workflow_id":"w","parent_id":"p","wait":{"lock":"l","places":2,"task_id":"t","workflow_id":"h",` +
+				`"since":"1970-01-01T00:00:01Z","grants_at":"1970-01-01T00:00:02Z"},"time":"1970-01-01T00:00:00Z"}`,
+		},
 		"few fields": {
 			&entry{Event: Event{Kind: KindProgress, WorkflowID: "w", Time: time.Unix(0, 0).UTC()}},
 			`{"kind":"progress","workflow_id":"w","time":"1970-01-01T00:00:00Z"}`,

@@ -1,6 +1,7 @@
 package notifier
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"time"
@@ -18,26 +19,61 @@ func (e *Event) check(maxData int) error {
 	if err := keys.Check("workflow_id", e.WorkflowID); err != nil {
 		return fmt.Errorf("notifier: publish: %w: %w", ErrInvalidEvent, err)
 	}
-	for _, f := range [...]struct{ name, value string }{
-		{"run_id", e.RunID}, {"workflow_type", e.WorkflowType}, {"task_id", e.TaskID}, {"activity_id", e.ActivityID}, {"activity_type", e.ActivityType},
-		{"reason", e.Reason}, {"traceparent", e.Traceparent},
-	} {
-		if len(f.value) > maxFieldBytes {
-			return invalidEvent("%s is %d bytes long; use at most %d", f.name, len(f.value), maxFieldBytes)
-		}
-		if !utf8.ValidString(f.value) {
-			return invalidEvent("%s is not valid UTF-8", f.name)
-		}
+	if err := e.checkFields(); err != nil {
+		return err
 	}
 	if err := e.checkState(); err != nil {
 		return err
 	}
 	if len(e.Data) > maxData {
-		return invalidEvent("data is %d bytes long, more than the %d of MaxDataBytes; raise that (in worker.Options.Events, or in PublisherOptions), or publish a reference to it",
-			len(e.Data), maxData)
+		return invalidEvent("data is %d bytes long, more than the %d of MaxDataBytes; "+
+			"raise that (in worker.Options.Events, or in PublisherOptions), or publish a reference to it", len(e.Data), maxData)
 	}
 	if e.Data != nil && !json.Valid(e.Data) {
 		return invalidEvent("data is not valid JSON; encode it with encoding/json")
+	}
+	return nil
+}
+
+// checkFields validates the texts and the times.
+func (e *Event) checkFields() error {
+	var wait Wait
+	if e.Wait != nil {
+		wait = *e.Wait
+	}
+	return cmp.Or(
+		checkText("run_id", e.RunID),
+		checkText("workflow_type", e.WorkflowType),
+		checkText("parent_id", e.ParentID),
+		checkText("task_id", e.TaskID),
+		checkText("activity_id", e.ActivityID),
+		checkText("activity_type", e.ActivityType),
+		checkText("reason", e.Reason),
+		checkText("traceparent", e.Traceparent),
+		checkText("wait.lock", wait.Lock),
+		checkText("wait.task_id", wait.Task),
+		checkText("wait.workflow_id", wait.WorkflowID),
+		checkTime("time", e.Time),
+		checkTime("started", e.Started),
+		checkTime("wait.since", wait.Since),
+		checkTime("wait.grants_at", wait.GrantsAt),
+	)
+}
+
+func checkText(name, text string) error {
+	if len(text) > maxFieldBytes {
+		return invalidEvent("%s is %d bytes long; use at most %d", name, len(text), maxFieldBytes)
+	}
+	if !utf8.ValidString(text) {
+		return invalidEvent("%s is not valid UTF-8", name)
+	}
+	return nil
+}
+
+// checkTime refuses what JSON cannot hold.
+func checkTime(name string, at time.Time) error {
+	if year := at.Year(); year < 0 || year > 9999 {
+		return invalidEvent("%s has the year %d; use 0 to 9999", name, year)
 	}
 	return nil
 }
@@ -55,11 +91,6 @@ func (e *Event) checkState() error {
 		return invalidEvent("attempt is %d; use 0 (unknown) or more", e.Attempt)
 	case e.Call < 0:
 		return invalidEvent("call is %d; use 0 (unknown) or more", e.Call)
-	}
-	for _, at := range []time.Time{e.Time, e.Started} {
-		if year := at.Year(); year < 0 || year > 9999 {
-			return invalidEvent("time or started has the year %d; use 0 to 9999", year)
-		}
 	}
 	return nil
 }

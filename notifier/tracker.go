@@ -112,7 +112,7 @@ func (t *tracker) slim() {
 
 func sameState(a, b *Event) bool {
 	return a.Attempt == b.Attempt && a.Status == b.Status && a.Final == b.Final && a.Reason == b.Reason &&
-		a.ActivityID == b.ActivityID
+		a.ActivityID == b.ActivityID && a.Wait.equal(b.Wait)
 }
 
 // snapshot returns the last status of each task, and the last progress of those that run. They are sorted by id, so

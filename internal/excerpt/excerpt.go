@@ -18,7 +18,15 @@ func Of(text string, limit int) string {
 	return text[:limit]
 }
 
-// Line is Of for a text on one line: it replaces each run of white space by a space.
+// CutMark ends a text that Line has cut.
+const CutMark = "… [cut]"
+
+// Line returns a text for people on one line, with a space for each run of white space. If that has more than limit
+// bytes, it returns its beginning and CutMark, together at most limit bytes. limit must have room for CutMark.
 func Line(text string, limit int) string {
-	return Of(strings.Join(strings.Fields(text), " "), limit)
+	line := strings.ToValidUTF8(strings.Join(strings.Fields(text), " "), "\uFFFD")
+	if len(line) <= limit {
+		return line
+	}
+	return Of(line, limit-len(CutMark)) + CutMark
 }

@@ -34,16 +34,17 @@ func TestOf_is_the_longest_start_that_fits(t *testing.T) {
 	}
 }
 
-func TestLine_is_one_line(t *testing.T) {
+func TestLine_is_one_line_and_says_that_it_was_cut(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]string{
 		"":                               "",
 		" \n\t ":                         "",
 		" first\n\n second\tthird ":      "first second third",
-		strings.Repeat("x", 30):          strings.Repeat("x", 20),
-		"a\n" + strings.Repeat("ü", 30):  "a " + strings.Repeat("ü", 9),
+		strings.Repeat("x", 30):          strings.Repeat("x", 11) + "… [cut]",
+		strings.Repeat("x", 20):          strings.Repeat("x", 20),
+		"a\n" + strings.Repeat("ü", 30):  "a " + "üüüü… [cut]",
 		"\xff \u2028 b":                  "\uFFFD b",
-		strings.Repeat("\u0085x", 15):    "x x x x x x x x x x ",
+		strings.Repeat("\u0085x", 15):    "x x x x x x… [cut]",
 		strings.Repeat(" ", 100) + "end": "end",
 	} {
 		if got := Line(text, 20); got != want {

@@ -1,0 +1,41 @@
+package notifier
+
+import (
+	"fmt"
+	"time"
+)
+
+// Note is a sentence for people about the state of a task. Its end may depend on the clock, so that a screen can
+// keep it current without another event.
+type Note struct {
+	Text string `json:"text"`
+	// Since, if set, continues Text with the time that has passed: "for 12 s".
+	Since time.Time `json:"since,omitzero"`
+	// Until, if set, continues Text with the time that is left: "in 12 s".
+	Until time.Time `json:"until,omitzero"`
+	// WorkflowID is another workflow that Text names, for a link.
+	WorkflowID string `json:"workflow_id,omitempty"`
+}
+
+// Describe returns the whole sentence at the given time.
+func (n Note) Describe(now time.Time) string {
+	switch {
+	case !n.Since.IsZero():
+		return n.Text + " for " + wholeSeconds(now.Sub(n.Since))
+	case !n.Until.IsZero():
+		return n.Text + " in " + wholeSeconds(n.Until.Sub(now))
+	}
+	return n.Text
+}
+
+// wholeSeconds returns "12 s", "3 min 5 s" or "2 h 7 min". A negative duration, from clocks that differ, is "0 s".
+func wholeSeconds(d time.Duration) string {
+	s := int64(max(d, 0).Round(time.Second) / time.Second)
+	switch {
+	case s < 60:
+		return fmt.Sprintf("%d s", s)
+	case s < 3600:
+		return fmt.Sprintf("%d min %d s", s/60, s%60)
+	}
+	return fmt.Sprintf("%d h %d min", s/3600, s%3600/60)
+}

@@ -1,0 +1,63 @@
+package notifier
+
+import (
+	"errors"
+	"strings"
+	"testing"
+	"time"
+)
+
+func TestWait_Describe(t *testing.T) {
+	t.Parallel()
+	now := time.Date(2026, 11, 23, 4, 0, 0, 0, time.UTC)
+	before, after := now.Add(-12*time.Second), now.Add(12*time.Second)
+	for want, wait := range map[string]*Wait{
+		"waits for a lock":                            nil,
+		"waits for the lock customer/acme":            {Lock: "customer/acme"},
+		"waits for order-9, which has customer/acme":  {Lock: "customer/acme", WorkflowID: "order-9"},
+		"waits for one of the 20 places of anthropic": {Lock: "anthropic", Places: 20},
+		"waits for charge-1042 of order-9, which has had customer/acme for 12 s": {
+			Lock: "customer/acme", Task: "charge-1042", WorkflowID: "order-9", Since: before,
+		},
+		"waits for order-9, which has had a for 0 s":         {Lock: "a", WorkflowID: "order-9", Since: after},
+		"waits for order-9, which has had a for 1 h 1 min":   {Lock: "a", WorkflowID: "order-9", Since: now.Add(-61 * time.Minute)},
+		"waits for a: Redis restarted; grants locks in 12 s": {Lock: "a", Places: 20, GrantsAt: after},
+	} {
+		if got := wait.Describe(now); got != want {
+			t.Errorf("got %q; want %q", got, want)
+		}
+	}
+}
+
+func TestTracker_takes_a_new_holder_for_a_new_state(t *testing.T) {
+	t.Parallel()
+	waitsFor := func(holder string) *entry {
+		wait := &Wait{Lock: "a", WorkflowID: holder}
+		return &entry{Event: Event{Kind: KindStatus, TaskID: "charge", Attempt: 1, Status: StatusWaiting, Reason: "lock", Wait: wait}}
+	}
+	tracker := newTracker(&view{})
+	tracker.add(waitsFor("order-1"))
+	if !tracker.add(waitsFor("order-2")) {
+		t.Error("another holder was left out as a repeat")
+	}
+	if tracker.add(waitsFor("order-2")) {
+		t.Error("the same holder was delivered twice")
+	}
+}
+
+func TestEvent_check_covers_wait_and_parent(t *testing.T) {
+	t.Parallel()
+	for field, ev := range map[string]Event{
+		"parent_id":        {ParentID: "\xff"},
+		"wait.lock":        {Wait: &Wait{Lock: strings.Repeat("x", 2000)}},
+		"wait.task_id":     {Wait: &Wait{Task: "\xff"}},
+		"wait.workflow_id": {Wait: &Wait{WorkflowID: "\xff"}},
+		"wait.since":       {Wait: &Wait{Since: time.Date(10000, 1, 1, 0, 0, 0, 0, time.UTC)}},
+		"wait.grants_at":   {Wait: &Wait{GrantsAt: time.Date(-1, 1, 1, 0, 0, 0, 0, time.UTC)}},
+	} {
+		ev.WorkflowID, ev.Status = "order-1", StatusWaiting
+		if err := ev.check(100); !errors.Is(err, ErrInvalidEvent) || !strings.Contains(err.Error(), field) {
+			t.Errorf("got %v; want an invalid event because of %s", err, field)
+		}
+	}
+}
