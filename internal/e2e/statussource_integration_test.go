@@ -75,8 +75,8 @@ func registerTwoTasks(r sdkworker.Registry) {
 		case "":
 			return nil
 		case "still running":
-			<-ctx.Done()
-			return ctx.Err()
+			<-activity.GetWorkerStopChannel(ctx)
+			return nil
 		}
 		return temporal.NewApplicationError("as planned", errType)
 	}, activity.RegisterOptions{Name: "task"})

@@ -1,4 +1,4 @@
-package worker
+package statussource
 
 import (
 	"testing"
@@ -9,11 +9,10 @@ import (
 	workflowpb "go.temporal.io/api/workflow/v1"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/compozy/temporal-redis/interceptors"
 	"github.com/compozy/temporal-redis/notifier"
 )
 
-func TestStatusSource_reports_tasks_between_attempts(t *testing.T) {
+func TestTasks_have_a_status_between_attempts(t *testing.T) {
 	t.Parallel()
 	later := timestamppb.New(time.Now().Add(time.Minute))
 	for name, test := range map[string]struct {
@@ -23,21 +22,22 @@ func TestStatusSource_reports_tasks_between_attempts(t *testing.T) {
 		attempt int32
 	}{
 		"a retry":                       {failure: "NoMoney", next: later, want: notifier.StatusFailed, attempt: 1},
-		"a lock":                        {failure: interceptors.LockContended, next: later, want: notifier.StatusWaiting, attempt: 1},
+		"a lock":                        {failure: "Taken", next: later, want: notifier.StatusWaiting, attempt: 1},
 		"a worker":                      {failure: "NoMoney", want: notifier.StatusPending, attempt: 2},
-		"a worker, after a lock":        {failure: interceptors.LockContended, want: notifier.StatusPending, attempt: 2},
-		"Redis, without a next attempt": {failure: interceptors.RedisUnavailable, want: notifier.StatusPaused, attempt: 1},
+		"a worker, after a lock":        {failure: "Taken", want: notifier.StatusPending, attempt: 2},
+		"Redis, without a next attempt": {failure: "Away", want: notifier.StatusPaused, attempt: 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			s := states{tasks: []*task{{Event: notifier.Event{ActivityID: "5"}}}}
-			s.pending(&workflowpb.PendingActivityInfo{
+			found := newTasks(Conventions{RedisErrors: []string{"Away"}, LockErrors: []string{"Taken"}}, time.Time{})
+			found.all = []*task{{Event: notifier.Event{ActivityID: "5"}}}
+			found.addPending(&workflowpb.PendingActivityInfo{
 				ActivityId: "5", State: enumspb.PENDING_ACTIVITY_STATE_SCHEDULED, Attempt: 2, NextAttemptScheduleTime: test.next,
 				LastFailure: &failurepb.Failure{FailureInfo: &failurepb.Failure_ApplicationFailureInfo{
 					ApplicationFailureInfo: &failurepb.ApplicationFailureInfo{Type: test.failure},
 				}},
 			})
-			if got := s.tasks[0]; got.Status != test.want || got.Attempt != test.attempt {
+			if got := found.all[0]; got.Status != test.want || got.Attempt != test.attempt {
 				t.Errorf("got %s, attempt %d; want %s, %d", got.Status, got.Attempt, test.want, test.attempt)
 			}
 		})

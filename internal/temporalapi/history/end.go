@@ -1,0 +1,58 @@
+package history
+
+import (
+	"errors"
+
+	enumspb "go.temporal.io/api/enums/v1"
+	historypb "go.temporal.io/api/history/v1"
+	"go.temporal.io/sdk/temporal"
+
+	"github.com/compozy/temporal-redis/internal/excerpt"
+	"github.com/compozy/temporal-redis/notifier"
+)
+
+// EndOf returns how a run ended, by the event that closed its history, and the id of its
+// successor. Without a successor ("") the end is final. For a run that continued as new it
+// returns the successor only, and for other events nothing. end has Status, Reason and Final.
+func EndOf(ev *historypb.HistoryEvent) (end notifier.Event, next string) {
+	switch ev.GetEventType() {
+	case enumspb.EVENT_TYPE_WORKFLOW_EXECUTION_COMPLETED:
+		end.Status = notifier.StatusSuccess
+		next = ev.GetWorkflowExecutionCompletedEventAttributes().GetNewExecutionRunId()
+	case enumspb.EVENT_TYPE_WORKFLOW_EXECUTION_FAILED:
+		failed := ev.GetWorkflowExecutionFailedEventAttributes()
+		end.Status = notifier.StatusFailed
+		end.Reason = ReasonOf(temporal.GetDefaultFailureConverter().FailureToError(failed.GetFailure()))
+		next = failed.GetNewExecutionRunId()
+	case enumspb.EVENT_TYPE_WORKFLOW_EXECUTION_TIMED_OUT:
+		end.Status, end.Reason = notifier.StatusTimedOut, "workflow time-out"
+		next = ev.GetWorkflowExecutionTimedOutEventAttributes().GetNewExecutionRunId()
+	case enumspb.EVENT_TYPE_WORKFLOW_EXECUTION_CANCELED:
+		end.Status, end.Reason = notifier.StatusCanceled, "canceled"
+	case enumspb.EVENT_TYPE_WORKFLOW_EXECUTION_TERMINATED:
+		end.Status, end.Reason = notifier.StatusFailed, "terminated"
+		if why := ev.GetWorkflowExecutionTerminatedEventAttributes().GetReason(); why != "" {
+			end.Reason = excerpt.Line("terminated: "+why, maxReasonBytes)
+		}
+	case enumspb.EVENT_TYPE_WORKFLOW_EXECUTION_CONTINUED_AS_NEW:
+		next = ev.GetWorkflowExecutionContinuedAsNewEventAttributes().GetNewExecutionRunId()
+	}
+	end.Final = end.Status != "" && next == ""
+	return end, next
+}
+
+// maxReasonBytes bounds the reason in an event; the whole error is in Temporal's history.
+const maxReasonBytes = 512
+
+// ReasonOf returns the beginning of an error's text, on one line, for Event.Reason. Temporal's errors
+// repeat the text that they wrap, so it uses the message of the outermost ApplicationError.
+func ReasonOf(err error) string {
+	if err == nil {
+		return ""
+	}
+	text := err.Error()
+	if app, ok := errors.AsType[*temporal.ApplicationError](err); ok {
+		text = app.Message()
+	}
+	return excerpt.Line(text, maxReasonBytes)
+}

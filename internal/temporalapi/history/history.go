@@ -1,0 +1,88 @@
+// Package history finds out how a run ended, from the event that closed its history.
+//
+// A run does not always end as its code returned: the result may be too large or not encodable, a
+// signal may have arrived meanwhile, and only the server knows whether a retry policy or a cron
+// schedule starts another run.
+package history
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	commonpb "go.temporal.io/api/common/v1"
+	enumspb "go.temporal.io/api/enums/v1"
+	historypb "go.temporal.io/api/history/v1"
+	"go.temporal.io/api/temporalproto"
+	"go.temporal.io/api/workflowservice/v1"
+	"google.golang.org/grpc/metadata"
+)
+
+// Run names a run of a workflow.
+type Run struct {
+	Namespace, WorkflowID, RunID string
+}
+
+// firstPause is the time before a request is repeated. It doubles without a limit, since the server
+// may be busy.
+const firstPause = 50 * time.Millisecond
+
+// CloseEvent returns the event that closed the history of a run. If the run is open, it waits for its
+// end or, without wait, returns nil. It repeats requests that fail until ctx ends.
+func CloseEvent(ctx context.Context, server workflowservice.WorkflowServiceClient, run Run, wait bool) (*historypb.HistoryEvent, error) {
+	// Without this, the server reports a retried run as continued as new, for old clients.
+	ctx = metadata.AppendToOutgoingContext(ctx, "supported-features", "follows-next-run-id")
+	request := &workflowservice.GetWorkflowExecutionHistoryRequest{
+		Namespace:              run.Namespace,
+		Execution:              &commonpb.WorkflowExecution{WorkflowId: run.WorkflowID, RunId: run.RunID},
+		HistoryEventFilterType: enumspb.HISTORY_EVENT_FILTER_TYPE_CLOSE_EVENT,
+		WaitNewEvent:           wait,
+		SkipArchival:           true,
+	}
+	for pause := firstPause; ; pause *= 2 {
+		last, err := lastEvent(ctx, server, request)
+		if err == nil && (last != nil || !wait) {
+			return last, nil
+		}
+		select {
+		case <-time.After(pause):
+		case <-ctx.Done():
+			if err != nil {
+				return nil, err
+			}
+			return nil, ctx.Err()
+		}
+	}
+}
+
+// lastEvent returns the last event in the server's reply, or nil if it has none.
+func lastEvent(
+	ctx context.Context, server workflowservice.WorkflowServiceClient, request *workflowservice.GetWorkflowExecutionHistoryRequest,
+) (*historypb.HistoryEvent, error) {
+	reply, err := server.GetWorkflowExecutionHistory(ctx, request)
+	if err != nil {
+		return nil, err
+	}
+	batch := reply.GetHistory()
+	// A server with frontend.sendRawWorkflowHistory sends batches of events as it stores them.
+	if raw := reply.GetRawHistory(); len(raw) > 0 {
+		batch, err = decode(raw[len(raw)-1])
+		if err != nil {
+			return nil, fmt.Errorf("decode raw history: %w", err)
+		}
+	}
+	events := batch.GetEvents()
+	if len(events) == 0 {
+		return nil, nil
+	}
+	return events[len(events)-1], nil
+}
+
+// decode decodes a batch of events, in either encoding that the SDK reads.
+func decode(blob *commonpb.DataBlob) (*historypb.History, error) {
+	batch := new(historypb.History)
+	if blob.GetEncodingType() == enumspb.ENCODING_TYPE_JSON {
+		return batch, temporalproto.CustomJSONUnmarshalOptions{DiscardUnknown: true}.Unmarshal(blob.GetData(), batch)
+	}
+	return batch, batch.Unmarshal(blob.GetData())
+}

@@ -1,0 +1,177 @@
+package statussource
+
+import (
+	"slices"
+	"time"
+
+	enumspb "go.temporal.io/api/enums/v1"
+	failurepb "go.temporal.io/api/failure/v1"
+	historypb "go.temporal.io/api/history/v1"
+	workflowpb "go.temporal.io/api/workflow/v1"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/compozy/temporal-redis/notifier"
+)
+
+// tasks collects the states of a run's tasks.
+type tasks struct {
+	Conventions
+	redisAwaySince time.Time // zero while Redis answers
+
+	all         []*task
+	byScheduled map[int64]*task // by the id of the event that scheduled the activity
+}
+
+type task struct {
+	notifier.Event
+	needsRedis bool
+}
+
+func newTasks(conventions Conventions, redisAwaySince time.Time) *tasks {
+	return &tasks{Conventions: conventions, redisAwaySince: redisAwaySince, byScheduled: make(map[int64]*task)}
+}
+
+// addEvent adds the next event of the history.
+func (ts *tasks) addEvent(ev *historypb.HistoryEvent) {
+	end := func(scheduled int64, status notifier.Status, reason string) {
+		if t := ts.byScheduled[scheduled]; t != nil {
+			t.end(status, reason, ev.GetEventTime().AsTime())
+		}
+	}
+	switch ev.GetEventType() {
+	case enumspb.EVENT_TYPE_ACTIVITY_TASK_SCHEDULED:
+		ts.addScheduled(ev)
+	case enumspb.EVENT_TYPE_ACTIVITY_TASK_COMPLETED:
+		end(ev.GetActivityTaskCompletedEventAttributes().GetScheduledEventId(), notifier.StatusSuccess, "")
+	case enumspb.EVENT_TYPE_ACTIVITY_TASK_FAILED:
+		failed := ev.GetActivityTaskFailedEventAttributes()
+		status, reason := ts.failedWith(failed.GetFailure())
+		end(failed.GetScheduledEventId(), status, reason)
+	case enumspb.EVENT_TYPE_ACTIVITY_TASK_TIMED_OUT:
+		timedOut := ev.GetActivityTaskTimedOutEventAttributes()
+		end(timedOut.GetScheduledEventId(), notifier.StatusTimedOut, timedOut.GetFailure().GetMessage())
+	case enumspb.EVENT_TYPE_ACTIVITY_TASK_CANCELED:
+		end(ev.GetActivityTaskCanceledEventAttributes().GetScheduledEventId(), notifier.StatusCanceled, "")
+	}
+}
+
+func (ts *tasks) addScheduled(ev *historypb.HistoryEvent) {
+	activity := ev.GetActivityTaskScheduledEventAttributes()
+	activityType := activity.GetActivityType().GetName()
+	name, call, published := ts.TaskOf(activity.GetHeader(), activityType)
+	if !published {
+		return
+	}
+	t := &task{needsRedis: ts.NeedsRedis(activity.GetHeader()), Event: notifier.Event{
+		TaskID:       name,
+		Call:         call,
+		ActivityID:   activity.GetActivityId(),
+		ActivityType: activityType,
+		Status:       notifier.StatusPending,
+		Time:         ev.GetEventTime().AsTime(),
+	}}
+	ts.all = append(ts.all, t)
+	ts.byScheduled[ev.GetEventId()] = t
+}
+
+// end sets the state after a task's end, like the workflow's own event about it, which has no attempt.
+func (t *task) end(status notifier.Status, reason string, at time.Time) {
+	t.Status, t.Reason, t.Time = status, reason, at
+	t.Final = true
+	t.Attempt = 0
+}
+
+// addPending adds the state of an activity that has not ended, as the server describes it.
+func (ts *tasks) addPending(activity *workflowpb.PendingActivityInfo) {
+	// A task that has ended may have had the same id.
+	i := slices.IndexFunc(ts.all, func(t *task) bool { return t.ActivityID == activity.GetActivityId() && !t.Final })
+	if i < 0 { // it publishes no status, or was scheduled after the history was read
+		return
+	}
+	t := ts.all[i]
+	t.Attempt = activity.GetAttempt()
+	for _, at := range []*timestamppb.Timestamp{activity.GetScheduledTime(), activity.GetLastStartedTime(), activity.GetLastHeartbeatTime()} {
+		if at != nil && at.AsTime().After(t.Time) {
+			t.Time = at.AsTime()
+		}
+	}
+	switch activity.GetState() {
+	case enumspb.PENDING_ACTIVITY_STATE_STARTED:
+		t.Status = notifier.StatusRunning
+		if ts.waitsForRedis(t, activity) {
+			t.Status, t.Reason = notifier.StatusPaused, "redis"
+		}
+	case enumspb.PENDING_ACTIVITY_STATE_CANCEL_REQUESTED, enumspb.PENDING_ACTIVITY_STATE_PAUSE_REQUESTED:
+		t.Status = notifier.StatusRunning
+	case enumspb.PENDING_ACTIVITY_STATE_PAUSED:
+		t.Status, t.Reason = notifier.StatusPaused, "operator"
+	default:
+		ts.setBeforeAttempt(t, activity)
+	}
+}
+
+// waitsForRedis reports whether an attempt that has started waits for Redis, which the server does not
+// know. It does if the previous attempt or this process found Redis away.
+func (ts *tasks) waitsForRedis(t *task, activity *workflowpb.PendingActivityInfo) bool {
+	began := activity.GetLastStartedTime().AsTime()
+	if time.Since(began) >= ts.LongestWait {
+		return false
+	}
+	if last, _ := ts.afterAttempt(activity.GetLastFailure()); last == notifier.StatusPaused {
+		return true
+	}
+	return t.needsRedis && !ts.redisAwaySince.IsZero() && began.After(ts.redisAwaySince)
+}
+
+// setBeforeAttempt sets the state of a task whose next attempt has not started. The server reports the
+// number of that next attempt.
+func (ts *tasks) setBeforeAttempt(t *task, activity *workflowpb.PendingActivityInfo) {
+	last, reason := ts.afterAttempt(activity.GetLastFailure())
+	backsOff := activity.GetNextAttemptScheduleTime() != nil
+	switch {
+	case t.Attempt <= 1:
+		t.Status, t.Attempt = notifier.StatusPending, 0 // as the workflow publishes it
+	case backsOff || last == notifier.StatusPaused:
+		t.Status, t.Reason = last, reason
+		t.Attempt--
+	default:
+		t.Status = notifier.StatusPending // it waits for a worker
+	}
+}
+
+// afterAttempt returns the status and the reason of a task between two attempts.
+func (ts *tasks) afterAttempt(failure *failurepb.Failure) (notifier.Status, string) {
+	errType := failure.GetApplicationFailureInfo().GetType()
+	switch {
+	case slices.Contains(ts.RedisErrors, errType):
+		return notifier.StatusPaused, "redis"
+	case slices.Contains(ts.LockErrors, errType):
+		return notifier.StatusWaiting, "lock"
+	}
+	return ts.failedWith(failure)
+}
+
+// failedWith returns the status and the reason of a failed attempt.
+func (ts *tasks) failedWith(failure *failurepb.Failure) (notifier.Status, string) {
+	replacesTimeout := slices.Contains(ts.TimeoutErrors, failure.GetApplicationFailureInfo().GetType())
+	if replacesTimeout && failure.GetCause().GetTimeoutFailureInfo() != nil {
+		failure = failure.GetCause()
+	}
+	if failure.GetTimeoutFailureInfo() != nil {
+		return notifier.StatusTimedOut, failure.GetMessage()
+	}
+	return notifier.StatusFailed, failure.GetMessage()
+}
+
+// statesIn returns the states of the tasks, given that of their run. No task outlives its run.
+func (ts *tasks) statesIn(run notifier.Event) []notifier.Event {
+	states := make([]notifier.Event, 0, len(ts.all))
+	for _, t := range ts.all {
+		if run.Final && !t.Final {
+			t.end(notifier.StatusCanceled, "the workflow has ended", run.Time)
+		}
+		t.RunID = run.RunID
+		states = append(states, t.Event)
+	}
+	return states
+}
