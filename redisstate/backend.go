@@ -23,7 +23,7 @@ import (
 type backend struct {
 	client   redis.UniversalClient
 	space    keys.Space
-	settings Options // with defaults
+	settings Options // with defaults, without credentials
 	envelope envelope.Envelope
 	log      *slog.Logger
 	metrics  *telemetry.Metrics
@@ -43,7 +43,7 @@ func newBackend(by string, client redis.UniversalClient, o Options) (*backend, e
 	if err != nil {
 		return nil, err
 	}
-	o = o.withDefaults()
+	o = o.withDefaults().withoutCredentials()
 	return &backend{client: client, space: space, settings: o, envelope: o.envelope(tel.Metrics.KeyUses), log: tel.Log, metrics: tel.Metrics}, nil
 }
 

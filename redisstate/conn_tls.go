@@ -3,9 +3,11 @@ package redisstate
 import (
 	"crypto/tls"
 	"crypto/x509"
-	"os"
+	"fmt"
+	"log/slog"
 
 	"github.com/compozy/temporal-redis/internal/connection/redisurl"
+	"github.com/compozy/temporal-redis/internal/environ"
 )
 
 // TLSMode says whether connections are encrypted.
@@ -40,6 +42,17 @@ type TLSOptions struct {
 	Config *tls.Config
 }
 
+// redacted describes o without its files and its Config, which has private keys.
+func (o TLSOptions) redacted() string {
+	return fmt.Sprintf("redisstate.TLSOptions{Mode %d, ServerName %q, certificates and keys left out}", o.Mode, o.ServerName)
+}
+
+// Format prints the mode and the server's name, whatever the verb, so that keys do not get into logs.
+func (o TLSOptions) Format(f fmt.State, _ rune) { _, _ = fmt.Fprint(f, o.redacted()) }
+
+// LogValue returns what Format prints.
+func (o TLSOptions) LogValue() slog.Value { return slog.StringValue(o.redacted()) }
+
 // validate checks the options without reading files.
 func (o TLSOptions) validate(t redisurl.Target) error {
 	switch {
@@ -71,9 +84,9 @@ func (o TLSOptions) config(t redisurl.Target) (*tls.Config, error) {
 	}
 	config := &tls.Config{MinVersion: tls.VersionTLS12, ServerName: o.ServerName}
 	if o.CAFile != "" {
-		pem, err := os.ReadFile(o.CAFile)
+		pem, err := environ.ReadPEM(o.CAFile)
 		if err != nil {
-			return nil, invalid("TLS.CAFile (REDIS_TLS_CA): the file: %w", withoutPath(err))
+			return nil, invalid("TLS.CAFile (REDIS_TLS_CA): the file: %w", err)
 		}
 		config.RootCAs = x509.NewCertPool()
 		if !config.RootCAs.AppendCertsFromPEM(pem) {
@@ -81,9 +94,9 @@ func (o TLSOptions) config(t redisurl.Target) (*tls.Config, error) {
 		}
 	}
 	if o.CertFile+o.KeyFile != "" {
-		pair, err := tls.LoadX509KeyPair(o.CertFile, o.KeyFile)
+		pair, err := environ.ReadKeyPair(o.CertFile, o.KeyFile)
 		if err != nil {
-			return nil, invalid("TLS.CertFile and TLS.KeyFile (REDIS_TLS_CERT, REDIS_TLS_KEY), which name files: %w", withoutPath(err))
+			return nil, invalid("TLS.CertFile and TLS.KeyFile (REDIS_TLS_CERT, REDIS_TLS_KEY), which name files: %w", err)
 		}
 		config.Certificates = []tls.Certificate{pair}
 	}

@@ -5,14 +5,13 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io/fs"
 	"log/slog"
-	"os"
 	"slices"
 	"strings"
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/compozy/temporal-redis/internal/environ"
 	"github.com/compozy/temporal-redis/internal/stored/envelope"
 	"github.com/compozy/temporal-redis/internal/telemetry"
 )
@@ -168,22 +167,13 @@ func ParseEncryptionKeys(text string) ([]EncryptionKey, error) {
 	return keys, nil
 }
 
-// withoutPath removes the path from a file system error: the user may have given the secret
-// itself instead of a path.
-func withoutPath(err error) error {
-	if pathErr, ok := errors.AsType[*fs.PathError](err); ok {
-		return pathErr.Err
-	}
-	return err
-}
-
 // ReadEncryptionKeys reads keys from a file with one id:base64 per line, newest first. Only
 // this process should be able to read the file. To rotate keys, read it again and pass the
 // result to KeyRing.Replace. Errors wrap ErrInvalidOptions and contain nothing of the file.
 func ReadEncryptionKeys(file string) ([]EncryptionKey, error) {
-	text, err := os.ReadFile(file)
+	text, err := environ.ReadText(file)
 	if err != nil {
-		return nil, invalid("encryption keys: the file: %w", withoutPath(err))
+		return nil, invalid("encryption keys: the file: %w", err)
 	}
-	return ParseEncryptionKeys(string(text))
+	return ParseEncryptionKeys(text)
 }

@@ -193,6 +193,15 @@ func (o Options) withDefaults() Options {
 	return o
 }
 
+// withoutCredentials returns o for keeping in an unexported field. fmt prints such a field
+// without calling its Format method.
+func (o Options) withoutCredentials() Options {
+	o.URL, o.Username, o.Password = "", "", ""
+	o.SentinelUsername, o.SentinelPassword = "", ""
+	o.TLS = TLSOptions{}
+	return o
+}
+
 // validateStore checks the fields that NewStore and the other constructors use.
 func (o Options) validateStore() error {
 	_, err := o.space()

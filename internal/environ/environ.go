@@ -1,4 +1,6 @@
-// Package environ removes characters around the values of environment variables that do not belong
+// Package environ reads environment variables, and the text files that variables and flags name.
+//
+// It removes characters around the values of variables that do not belong
 // to them: quotes from .env files, carriage returns and byte-order marks from Windows editors, and
 // newlines from Kubernetes secrets.
 //
@@ -30,7 +32,8 @@ func Clean(lookup Lookup) Lookup {
 	}
 }
 
+const byteOrderMark = '\uFEFF'
+
 func trim(value string) string {
-	const byteOrderMark = '\uFEFF'
 	return strings.TrimFunc(value, func(r rune) bool { return r == byteOrderMark || unicode.IsSpace(r) })
 }
