@@ -117,7 +117,7 @@ func TestAcquire_accepts_the_longest_wait_and_the_latest_deadline(t *testing.T) 
 		if err := lease.Err(); err != nil {
 			t.Errorf("after a minute: got %v; want a valid lease", err)
 		}
-		if r, err := m.opts.request([]Option{WithWait(math.MaxInt64)}); err != nil || r.wait != forEver {
+		if r, err := m.newRequest("r", []Option{WithWait(math.MaxInt64)}); err != nil || r.wait != forEver {
 			t.Errorf("got a wait of %s, %v; want %s", r.wait, err, forEver)
 		}
 	})

@@ -1,6 +1,10 @@
 package locking
 
-import "time"
+import (
+	"context"
+	"math/rand/v2"
+	"time"
+)
 
 // instant is one moment on two clocks. The monotonic clock cannot be set, but stops while the machine is
 // suspended (CLOCK_MONOTONIC). The wall clock continues then, but can be set.
@@ -28,8 +32,18 @@ func (i instant) until(later instant) time.Duration { return -i.since(later) }
 
 func (i instant) add(d time.Duration) instant { return instant{i.mono.Add(d), i.wall.Add(d)} }
 
-// drift is the part of a TTL that a holder does not use: Redis' clock may run faster than this
-// machine's, and the holder needs a moment to notice the end.
-func drift(ttl time.Duration) time.Duration {
-	return ttl/50 + 10*time.Millisecond
+// sleep waits for d or the end of ctx.
+func sleep(ctx context.Context, d time.Duration) error {
+	select {
+	case <-time.After(d):
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+// jitter returns a random duration between half of d and one and a half times d, so that callers
+// that were woken together do not collide again.
+func jitter(d time.Duration) time.Duration {
+	return d/2 + rand.N(d+1)
 }

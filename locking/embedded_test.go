@@ -5,7 +5,6 @@ import (
 	"io"
 	"net"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -24,7 +23,6 @@ type embeddedQuorum struct {
 	keys    lockKeys
 	servers []*miniredis.Miniredis
 	faults  []*atomic.Int32 // by master: what happens to its commands
-	tasks   sync.WaitGroup
 }
 
 // Faults of a master.
@@ -41,17 +39,23 @@ func newEmbeddedQuorum(t *testing.T, masters int) *embeddedQuorum {
 	if err != nil {
 		t.Fatal(err)
 	}
-	e := &embeddedQuorum{t: t, keys: keysOf(space, "r"), quorum: new(quorum)}
-	e.spawn = e.tasks.Go
+	e := &embeddedQuorum{t: t, keys: keysOf(space, "r", 0), quorum: &quorum{background: newBackground(0)}}
 	for range masters {
 		server, fault := miniredis.RunT(t), new(atomic.Int32)
 		client := dial(t, server.Addr())
 		client.AddHook(disturbed(fault))
 		e.servers, e.faults = append(e.servers, server), append(e.faults, fault)
-		e.masters = append(e.masters, newMaster(client, 0))
+		e.masters = append(e.masters, e.newMaster(client, 0))
 	}
 	t.Cleanup(e.tasks.Wait)
 	return e
+}
+
+// newMaster returns a master that repeats no release by itself, so that tests decide on each request.
+func (e *embeddedQuorum) newMaster(client redis.UniversalClient, quarantine time.Duration) *master {
+	closed := newBackground(0)
+	closed.cancel()
+	return newMaster(client, quarantine, noLog, closed)
 }
 
 func disturbed(fault *atomic.Int32) commandHook {
@@ -89,7 +93,7 @@ func (e *embeddedQuorum) ctx() context.Context {
 
 // obtain requests the lock, and returns when all masters have answered. After an error it undoes the request.
 func (e *embeddedQuorum) obtain() (*quorumLock, error) {
-	l := e.lock(e.keys).(*quorumLock)
+	l := e.lock(claim{keys: e.keys}).(*quorumLock)
 	_, err := l.obtain(e.ctx(), DefaultTTL)
 	if err != nil {
 		l.undo()

@@ -8,6 +8,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/compozy/temporal-redis/internal/keys"
 )
 
 // inVirtualTime runs a parallel test in a synctest bubble, with a Manager on fake masters.
@@ -109,7 +111,8 @@ func (f *fakeMasters) call(ctx context.Context, operation string, do func() erro
 	return err
 }
 
-func (f *fakeMasters) lock(k lockKeys) lock {
+func (f *fakeMasters) lock(c claim) lock {
+	k := c.keys
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.locks[k.lock] == nil {
@@ -173,18 +176,22 @@ func (l *fakeLock) owns() bool { return l.state.held() && l.state.holder == l.to
 func (s *fakeState) held() bool { return time.Now().Before(s.expires) }
 
 // wait never returns a wake-up.
-func (*fakeMasters) wait(ctx context.Context, _ lockKeys, atMost time.Duration) bool {
+func (*fakeMasters) wait(ctx context.Context, _ waiter, atMost time.Duration) (place int, woken bool) {
 	_ = sleep(ctx, atMost)
-	return false
+	return 0, false
 }
 
 func (*fakeMasters) raise(context.Context, lockKeys, uint64) error { return nil }
+
+func (*fakeMasters) list(context.Context, keys.Space) ([]Held, error) { return nil, nil }
+
+func (*fakeMasters) grantsIn(context.Context) ([]time.Duration, error) { return nil, nil }
 
 // remainingTTL returns how long a resource stays locked without a renewal, or 0 if it is free.
 func (f *fakeMasters) remainingTTL(m *Manager, resource string) time.Duration {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	state := f.locks[keysOf(m.space, resource).lock]
+	state := f.locks[keysOf(m.space, resource, 0).lock]
 	return max(time.Until(state.expires), 0)
 }
 
@@ -201,7 +208,7 @@ func (f *fakeMasters) flush() {
 func (f *fakeMasters) deleteLock(m *Manager, resource string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.locks[keysOf(m.space, resource).lock].expires = time.Time{}
+	f.locks[keysOf(m.space, resource, 0).lock].expires = time.Time{}
 }
 
 func (f *fakeMasters) count(operation string) int {

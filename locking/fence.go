@@ -14,13 +14,6 @@ import (
 // it to a given value.
 const fenceMember = "m"
 
-// fenceTTL is the time to live of the counter. One that is ahead of the clock expires later by that
-// difference, because a new counter would start lower.
-const fenceTTL = time.Hour
-
-// copyTTL is the time to live of the copy of a lock, from the last renewal on.
-const copyTTL = 24 * time.Hour
-
 // maxFence is the largest number that a score (a float64) holds exactly. The clock gets there in 2255.
 const maxFence = 1 << 53
 
@@ -45,7 +38,7 @@ func (l *quorumLock) agreeOnFence(ctx context.Context, lowest uint64) (uint64, e
 	switch {
 	case fence >= maxFence:
 		return 0, errFenceRange
-	case stored >= l.majority() && fence < clock+uint64(fenceTTL.Microseconds()):
+	case stored >= l.majority() && fence < clock+uint64(historyTTL.Microseconds()):
 		return fence, nil
 	}
 	return fence, l.raise(ctx, l.keys, fence)
@@ -53,21 +46,21 @@ func (l *quorumLock) agreeOnFence(ctx context.Context, lowest uint64) (uint64, e
 
 // raise makes the next fences of a resource higher than the given one.
 func (q *quorum) raise(ctx context.Context, k lockKeys, fence uint64) error {
-	t := q.ask(ctx, func(ctx context.Context, i int) error {
+	// A counter that is ahead of the clock lives longer by that difference, because a new one would start lower.
+	ahead := max(time.Until(time.UnixMicro(int64(fence))), 0)
+	ttl := historyTTL + ahead
+	r := q.ask(ctx, func(ctx context.Context, i int) error {
 		_, err := q.masters[i].client.Pipelined(ctx, func(pipe redis.Pipeliner) error {
 			pipe.ZAddGT(ctx, k.fence, redis.Z{Score: float64(fence), Member: fenceMember})
-			pipe.Expire(ctx, k.fence, fenceTTL+max(time.Until(time.UnixMicro(int64(fence))), 0))
+			pipe.Expire(ctx, k.fence, ttl)
 			return nil
 		})
 		return wrap("locking: raise the fence", err)
 	})
-	if t.confirmed >= q.majority() {
-		return nil
-	}
-	return t.err()
+	return r.err()
 }
 
-// Raise makes the next fences of a resource higher than the given one. Use it if a store refuses
+// Raise makes the next fences of a lock higher than the given one. Use it if a store refuses
 // new leases because it has seen a higher fence, which happens if Redis lost its counter and its
 // clock was set back. A fence below the present counter changes nothing. Errors:
 // ErrInvalidResource; ErrInvalidOptions for a fence of 2^52 or more, which no lease ever had;
@@ -86,5 +79,5 @@ func (m *Manager) Raise(ctx context.Context, resource string, fence uint64) erro
 	defer m.tasks.Done()
 	ctx, cancel := context.WithTimeout(ctx, opTimeout)
 	defer cancel()
-	return m.masters.raise(ctx, keysOf(m.space, resource), fence)
+	return m.masters.raise(ctx, keysOf(m.space, resource, 0), fence)
 }

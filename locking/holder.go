@@ -1,19 +1,41 @@
 package locking
 
 import (
+	"crypto/rand"
+	"encoding/base64"
 	"encoding/json"
 	"fmt"
 	"os"
 	"strings"
+	"time"
+
+	"github.com/compozy/temporal-redis/internal/keys"
 )
+
+// Owner says for whom a process holds a lease. Every user of Redis can read it, so it must hold no secret.
+type Owner struct {
+	Task       string
+	WorkflowID string
+}
+
+// WithOwner stores the owner with the lock, for Manager.List and for those who wait (Waiting.Owner).
+// It cuts each field to 1024 bytes. Defaults to no owner.
+func WithOwner(owner Owner) Option {
+	cut := func(text string) string { return strings.ToValidUTF8(text[:min(len(text), keys.MaxIDBytes)], "") }
+	return func(r *request) { r.owner = Owner{Task: cut(owner.Task), WorkflowID: cut(owner.WorkflowID)} }
+}
 
 // maxHolder bounds Options.Holder in bytes.
 const maxHolder = 256
 
-// holder is the text behind the token in a lock, which Manager.List shows.
+// holder describes who has a lock. Redis stores it behind the token, as JSON.
 type holder struct {
-	By string `json:"by"`
-	At int64  `json:"at"` // by the clock of its machine, in microseconds
+	By       string `json:"by"` // Options.Holder
+	At       int64  `json:"at"` // when it requested the lock: microseconds on the clock of its machine
+	Task     string `json:"task,omitempty"`
+	Workflow string `json:"workflow,omitempty"`
+	Places   int    `json:"of,omitempty"`       // WithPlaces
+	Restored bool   `json:"restored,omitempty"` // this master got the lock only after a renewal
 }
 
 // text returns the stored form.
@@ -22,12 +44,42 @@ func (h holder) text() string {
 	return string(text)
 }
 
-// parse returns the token and the holder in a stored value. Locks of other programs have no holder.
-func parse(value string) (token string, h holder) {
-	if len(value) > tokenLen {
-		_ = json.Unmarshal([]byte(value[tokenLen:]), &h) // an unreadable holder is unknown
+func (h holder) owner() Owner { return Owner{Task: h.Task, WorkflowID: h.Workflow} }
+
+// since returns when the holder got the lock, or the zero time if that is unknown.
+func (h holder) since() time.Time {
+	if h.At == 0 {
+		return time.Time{}
 	}
-	return value[:min(len(value), tokenLen)], h
+	return time.UnixMicro(h.At)
+}
+
+// older returns the holder that has had its lock for longer. It prefers a known one.
+func older(a, b holder) holder {
+	if a.At == 0 || (b.At != 0 && b.At < a.At) {
+		return b
+	}
+	return a
+}
+
+// parseLock returns the token and the holder in a stored value. Locks of other programs have no holder.
+func parseLock(value string) (token string, h holder) {
+	if len(value) <= tokenLen {
+		return value, holder{}
+	}
+	_ = json.Unmarshal([]byte(value[tokenLen:]), &h) // an unreadable holder is unknown
+	return value[:tokenLen], h
+}
+
+// tokenLen is the length of all tokens.
+const tokenLen = 22
+
+// newToken returns a random token, which identifies a holder in Redis. All tokens have the same
+// length, because redislock compares a token with the beginning of the stored value.
+func newToken() string {
+	var random [16]byte
+	_, _ = rand.Read(random[:]) // never fails; the program ends if the system has no randomness
+	return base64.RawURLEncoding.EncodeToString(random[:])
 }
 
 // defaultHolder returns the host name and process id.

@@ -16,6 +16,9 @@ import (
 type Lease struct {
 	manager    *Manager
 	resource   string
+	place      int // 0 for a lock
+	places     int // of the limit
+	owner      Owner
 	lock       lock
 	fence      uint64
 	id         string
@@ -45,13 +48,16 @@ func newLease(a *acquisition, lock lock, fence uint64, sent instant, ttl time.Du
 	l := &Lease{
 		manager:    a.Manager,
 		resource:   a.resource,
+		place:      a.place,
+		places:     a.places,
+		owner:      a.owner,
 		lock:       lock,
 		fence:      fence,
 		id:         newToken(),
 		ttl:        a.ttl,
-		renewEvery: a.renewEvery,
+		renewEvery: a.opts.renewalInterval(a.ttl),
 		acquired:   sent,
-		end:        a.end,
+		end:        a.leaseEnd,
 		validUntil: sent.add(ttl - drift(ttl)),
 	}
 	l.ctx, l.cancel = context.WithCancelCause(context.Background())
@@ -61,9 +67,12 @@ func newLease(a *acquisition, lock lock, fence uint64, sent instant, ttl time.Du
 // Resource returns the name of the resource.
 func (l *Lease) Resource() string { return l.resource }
 
+// Place returns which place of a limit the lease has, from 1 (see WithPlaces). It returns 0 for a lock.
+func (l *Lease) Place() int { return l.place }
+
 // Fence returns the fence of this lease. Of two leases of a resource, the later one has the
 // higher fence. Pass it with each write, and let the store refuse lower ones than it has seen.
-// Fences have gaps and fit into 53 bits.
+// Fences have gaps and fit into 53 bits. In a limit, they rise for each place on its own.
 func (l *Lease) Fence() uint64 { return l.fence }
 
 // ID returns a text that is different for each lease, even if Redis lost its counter and two
@@ -73,8 +82,8 @@ func (l *Lease) ID() string { return l.id }
 // Follows reports whether nobody else had the resource between earlier and this lease. A holder
 // that lost its lease and got it back may then keep what it did meanwhile. Follows returns false
 // if that is unknown: if a master restarted or took over since earlier, if other masters granted this
-// lease, or if the Redis user may not call INFO. Use it only if earlier was lost, not after a release.
-// It does no I/O.
+// lease, if more than an hour has passed, or if the Redis user may not call INFO. Use it only if
+// earlier was lost, not after a release; see Again. It does no I/O.
 func (l *Lease) Follows(earlier *Lease) bool {
 	return earlier != nil && earlier.resource == l.resource && l.lock.follows(earlier.lock)
 }
@@ -180,30 +189,33 @@ func (l *Lease) releaseOnce(ctx context.Context) error {
 	ctx, span := m.Tracer.Start(ctx, telemetry.SpanLockRelease)
 	defer span.End()
 	m.Metrics.LockHold.Observe(time.Since(l.acquired.mono).Seconds())
-	err := l.free(ctx, time.Second)
-	switch {
-	case errors.Is(err, errGone):
+	err := l.free(ctx)
+	if errors.Is(err, errGone) {
 		m.Metrics.LockLost.WithLabelValues(telemetry.LostGone).Inc()
 		return fmt.Errorf("locking: release: %w: %w", ErrNotHeld, err)
-	case err != nil:
-		l.manager.tasks.Go(func() { _ = l.free(l.manager.closing, l.ttl) })
 	}
 	return err
 }
 
-// free releases the lock. While Redis does not answer or refuses it, because an operator is changing the user, it
-// tries again for the given time, or until ctx ends.
-func (l *Lease) free(ctx context.Context, retryFor time.Duration) error {
-	end := time.Now().Add(retryFor)
-	for pause := firstPause; ; pause = min(2*pause, retryEvery) {
-		request, cancel := context.WithTimeout(context.WithoutCancel(ctx), opTimeout)
-		err := l.lock.release(request)
-		cancel()
-		mayPass := errors.Is(err, ErrUnavailable) || errors.Is(err, ErrDenied)
-		if !mayPass || time.Now().After(end) || sleep(ctx, jitter(pause)) != nil {
+// releaseRetries is for how long Release tries again, to learn whether the lease was held until then.
+const releaseRetries = time.Second
+
+// free releases the lock, and tries again for a moment while the error may pass.
+func (l *Lease) free(ctx context.Context) error {
+	end := time.Now().Add(releaseRetries)
+	for tries := 1; ; tries++ {
+		err := l.requestRelease(ctx)
+		if !mayPass(err) || time.Now().After(end) {
 			return err
 		}
+		_ = sleep(ctx, min(quickPause(tries), releaseRetries/2)) // ctx does not end
 	}
+}
+
+func (l *Lease) requestRelease(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, opTimeout)
+	defer cancel()
+	return l.lock.release(ctx)
 }
 
 // lossText explains the reasons for the loss of a lease.
@@ -234,7 +246,7 @@ func (l *Lease) lose(reason string, why error) {
 	m.Log.Log(context.Background(), level, "lease lost", "reason", reason, "held", held, "error", cause)
 	go func() {
 		defer l.manager.tasks.Done()
-		_ = l.free(l.manager.closing, l.ttl) // a master may still have the lock
+		_ = l.requestRelease(context.Background()) // a master may still have the lock
 	}()
 }
 

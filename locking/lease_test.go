@@ -211,9 +211,9 @@ func TestRelease(t *testing.T) {
 		"works with an ended context":    {plan: always(none), ended: true},
 		"is retried when a call is lost": {plan: firstCalls(2, lostCall), ended: true},
 
-		"continues in the background after an outage": {plan: firstCalls(10, lostCall), want: ErrUnavailable},
-		"continues in the background after a hang":    {plan: firstCalls(2, hangs), want: ErrUnavailable},
-		"continues in the background after a refusal": {plan: firstCalls(10, denied), want: ErrDenied},
+		"gives up after a second of an outage": {plan: firstCalls(10, lostCall), want: ErrUnavailable},
+		"gives up after a hang":                {plan: firstCalls(2, hangs), want: ErrUnavailable},
+		"gives up after a second of refusals":  {plan: firstCalls(10, denied), want: ErrDenied},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inVirtualTime(t, func(t *testing.T, fake *fakeMasters, m *Manager) {
@@ -242,8 +242,7 @@ func TestRelease(t *testing.T) {
 				if wantErr(t, cause, context.Canceled); errors.Is(cause, ErrLost) {
 					t.Fatal("a released lease counts as lost")
 				}
-				pause(10 * time.Second) // for the background
-				if fake.remainingTTL(m, "r") != 0 {
+				if err == nil && fake.remainingTTL(m, "r") != 0 { // for the rest, see TestRelease_continues_in_the_background
 					t.Fatal("the lock is still held")
 				}
 			})

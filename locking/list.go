@@ -5,9 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"regexp"
 	"slices"
+	"strconv"
 	"sync"
 	"time"
 
@@ -16,7 +16,7 @@ import (
 	"github.com/compozy/temporal-redis/internal/keys"
 )
 
-// Held describes a lock in Redis.
+// Held describes a lock in Redis, or a taken place of a limit.
 type Held struct {
 	// Resource is its name.
 	Resource string
@@ -26,15 +26,23 @@ type Held struct {
 	Age time.Duration
 	// TTL is the time until it expires unless it is renewed.
 	TTL time.Duration
-	// Fence is the lease's fence, or a higher one if a master had lost the lease for a while.
+	// Fence is the lease's fence. It may be higher after Manager.Raise, and while a process of
+	// version 0.3.0 or older waits.
 	Fence uint64
-	// Waiters is the number of processes that block in Redis until its release. Processes that
-	// poll are not counted. -1: unknown, because Redis refuses CLIENT LIST.
+	// Waiters is the number of Acquire calls that wait for the lock, or for any place of the limit.
+	// It may be a second old. Processes that poll are not counted, and one of version 0.3.0 or older
+	// counts once. -1: unknown, because Redis refuses CLIENT LIST.
 	Waiters int
 	// Masters is the number of masters that have the lock, Of the number of all masters. Fewer
 	// than a majority means that the lease is being acquired, released or lost.
 	Masters int
 	Of      int
+	// Owner is what the holder gave to WithOwner.
+	Owner Owner
+	// Place is the number of the place, and Places what its holder gave to WithPlaces. Both are 0
+	// for a lock.
+	Place  int
+	Places int
 }
 
 // listTimeout bounds List.
@@ -43,114 +51,179 @@ const listTimeout = 10 * time.Second
 // scanCount is the COUNT of SCAN: about how many keys Redis examines per reply.
 const scanCount = 1000
 
-// listing collects the locks on all servers.
-type listing struct {
-	space keys.Space
-
-	mu      sync.Mutex // all servers are asked at the same time
-	locks   map[holding]Held
-	waiters map[string]int // by the name of their connections; nil: unknown
-}
-
-// holding is a resource and the token of its holder.
-type holding struct{ resource, token string }
-
-// List returns all locks of the namespace. It uses SCAN on every master, so use it for diagnosis
-// only. Errors: ErrUnavailable if fewer than a majority of the masters answered, ErrDenied,
-// ErrClosed.
+// List returns all locks and taken places of the namespace, by name and place. It uses SCAN on
+// every master, so use it for diagnosis only. Errors: ErrUnavailable if fewer than a majority of
+// the masters answered, ErrDenied, ErrClosed.
 func (m *Manager) List(ctx context.Context) ([]Held, error) {
-	q, ok := m.masters.(*quorum)
-	if !ok {
-		return nil, errors.New("locking: list: these masters cannot be listed")
-	}
 	if !m.begin() {
 		return nil, fmt.Errorf("locking: list: the manager is %w", ErrClosed)
 	}
 	defer m.tasks.Done()
 	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
-	t, found := replies{masters: len(q.masters)}, listing{space: m.space, locks: make(map[holding]Held), waiters: make(map[string]int)}
-	errs := make([]error, len(q.masters))
-	var asking sync.WaitGroup
-	for i, one := range q.masters {
-		asking.Go(func() { errs[i] = found.addMaster(ctx, one.client) })
-	}
-	asking.Wait()
-	for _, err := range errs {
-		t.add(wrap("locking: list", err))
-	}
-	if t.confirmed < q.majority() {
-		return nil, t.err()
-	}
-	// If masters have different holders, the one that most have comes first.
-	all := slices.SortedFunc(maps.Values(found.locks), func(a, b Held) int {
-		return cmp.Or(cmp.Compare(a.Resource, b.Resource), cmp.Compare(b.Masters, a.Masters))
+	return m.masters.list(ctx, m.space)
+}
+
+func (q *quorum) list(ctx context.Context, space keys.Space) ([]Held, error) {
+	found := &listing{space: space, locks: make(map[lockName][]storedLock), waiters: make(map[string]int)}
+	err := q.visitServers(ctx, "locking: list", func(ctx context.Context, _ int, server redis.UniversalClient) error {
+		found.addWaiters(ctx, server)
+		return found.addLocks(ctx, server)
 	})
-	all = slices.CompactFunc(all, func(a, b Held) bool { return a.Resource == b.Resource })
-	for i := range all {
-		if all[i].Of = len(q.masters); found.waiters == nil {
-			all[i].Waiters = -1
-		} else {
-			all[i].Waiters = found.waiters[waiterName(keysOf(m.space, all[i].Resource))]
-		}
+	if err != nil {
+		return nil, err
 	}
+	var all []Held
+	for name := range found.locks {
+		held := found.describe(name)
+		held.Of = len(q.masters)
+		all = append(all, held)
+	}
+	slices.SortFunc(all, func(a, b Held) int { return cmp.Or(cmp.Compare(a.Resource, b.Resource), cmp.Compare(a.Place, b.Place)) })
 	return all, nil
 }
 
-// addMaster adds the locks on one master, which may be a Cluster.
-func (l *listing) addMaster(ctx context.Context, client redis.UniversalClient) error {
-	if members, ok := client.(*redis.ClusterClient); ok {
-		return members.ForEachMaster(ctx, func(ctx context.Context, one *redis.Client) error { return l.addServer(ctx, one) })
+// visitServers calls visit at the same time for the server of each master i, or for all servers of a master
+// that is a Cluster. It waits for all, and fails unless a majority of the masters succeeded.
+func (q *quorum) visitServers(ctx context.Context, op string, visit func(ctx context.Context, i int, server redis.UniversalClient) error) error {
+	errs := make([]error, len(q.masters))
+	var visits sync.WaitGroup
+	for i, m := range q.masters {
+		visits.Go(func() {
+			if cluster, ok := m.client.(*redis.ClusterClient); ok {
+				errs[i] = cluster.ForEachMaster(ctx, func(ctx context.Context, server *redis.Client) error { return visit(ctx, i, server) })
+			} else {
+				errs[i] = visit(ctx, i, m.client)
+			}
+		})
 	}
-	return l.addServer(ctx, client)
+	visits.Wait()
+	r := replies{masters: len(q.masters)}
+	for _, err := range errs {
+		r.add(wrap(op, err))
+	}
+	return r.err()
 }
 
-func (l *listing) addServer(ctx context.Context, client redis.UniversalClient) error {
-	l.addWaiters(ctx, client)
-	iterated := make(map[string]bool) // SCAN may return a key twice
-	names := client.Scan(ctx, 0, l.space.LockPattern(), scanCount).Iterator()
-	for names.Next(ctx) {
-		resource, ok := l.space.LockResource(names.Val())
-		if !ok || iterated[resource] {
-			continue
+// listing collects the locks on all servers.
+type listing struct {
+	space keys.Space
+
+	mu             sync.Mutex // all servers are asked at the same time
+	locks          map[lockName][]storedLock
+	waiters        map[string]int // by waiterName
+	waitersUnknown bool
+}
+
+// lockName names a lock, or with place > 0 a place of a limit.
+type lockName struct {
+	resource string
+	place    int
+}
+
+// storedLock is what one master has of a lock.
+type storedLock struct {
+	token  string
+	holder holder
+	ttl    time.Duration
+	fence  uint64
+}
+
+func (l *listing) addLocks(ctx context.Context, server redis.UniversalClient) error {
+	names := make(map[lockName]bool) // SCAN may return a key twice
+	for _, pattern := range []string{l.space.LockPattern(), l.space.PlacePattern()} {
+		scan := server.Scan(ctx, 0, pattern, scanCount).Iterator()
+		for scan.Next(ctx) {
+			if resource, ok := l.space.LockResource(scan.Val()); ok {
+				names[lockName{resource: resource}] = true
+			} else if resource, place, ok := l.space.PlaceOf(scan.Val()); ok {
+				names[lockName{resource: resource, place: place}] = true
+			}
 		}
-		iterated[resource] = true
-		k, pipe := keysOf(l.space, resource), client.Pipeline()
-		value, ttl, fence := pipe.Get(ctx, k.lock), pipe.PTTL(ctx, k.lock), pipe.ZScore(ctx, k.fence, fenceMember)
-		if _, err := pipe.Exec(ctx); err != nil && !errors.Is(err, redis.Nil) {
+		if err := scan.Err(); err != nil {
 			return err
 		}
-		if value.Val() == "" {
-			continue // it ended meanwhile
-		}
-		token, by := parse(value.Val())
-		l.mu.Lock()
-		h := l.locks[holding{resource, token}]
-		h.Resource, h.Holder = resource, by.By
-		if by.At != 0 {
-			h.Age = max(time.Since(time.UnixMicro(by.At)), 0)
-		}
-		h.TTL, h.Fence = max(h.TTL, ttl.Val()), max(h.Fence, uint64(fence.Val()))
-		h.Masters++
-		l.locks[holding{resource, token}] = h
-		l.mu.Unlock()
 	}
-	return names.Err()
+	for name := range names {
+		if err := l.addLock(ctx, server, name); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
-// blockedWaiter matches the name of a connection that waits for a release, in CLIENT LIST.
-var blockedWaiter = regexp.MustCompile(` name=(` + waiterPrefix + `\S+) .* flags=b`)
-
-func (l *listing) addWaiters(ctx context.Context, client redis.UniversalClient) {
-	clients, err := client.ClientList(ctx).Result()
+func (l *listing) addLock(ctx context.Context, server redis.UniversalClient, name lockName) error {
+	k := keysOf(l.space, name.resource, name.place)
+	pipe := server.Pipeline()
+	value := pipe.Get(ctx, k.lock)
+	ttl := pipe.PTTL(ctx, k.lock)
+	fence := pipe.ZScore(ctx, k.fence, fenceMember)
+	if _, err := pipe.Exec(ctx); err != nil && !errors.Is(err, redis.Nil) {
+		return err
+	}
+	if value.Val() == "" {
+		return nil // it ended meanwhile
+	}
+	stored := storedLock{ttl: ttl.Val(), fence: uint64(fence.Val())}
+	stored.token, stored.holder = parseLock(value.Val())
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if err != nil {
-		l.waiters = nil
+	l.locks[name] = append(l.locks[name], stored)
+	return nil
+}
+
+// blockedWaiter matches a connection that waits for a release, in CLIENT LIST. See waiter.connectionName.
+var blockedWaiter = regexp.MustCompile(` name=(` + waiterPrefix + `[^\s*]+)\*?(\d*) .* flags=b`)
+
+func (l *listing) addWaiters(ctx context.Context, server redis.UniversalClient) {
+	clients, err := server.ClientList(ctx).Result()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if err != nil && !errors.Is(wrap("", err), ErrUnavailable) { // nobody waits on a master that is away
+		l.waitersUnknown = true
 	}
 	for _, match := range blockedWaiter.FindAllStringSubmatch(clients, -1) {
-		if l.waiters != nil {
-			l.waiters[match[1]]++
+		name := match[1]
+		inProcess, _ := strconv.Atoi(match[2]) // 0 if the name has no number
+		l.waiters[name] += max(inProcess, 1)
+	}
+}
+
+// describe returns what most masters say about a lock.
+func (l *listing) describe(name lockName) Held {
+	held := Held{Resource: name.resource, Place: name.place, Waiters: -1}
+	var tokens []string
+	for _, stored := range l.locks[name] {
+		tokens = append(tokens, stored.token)
+	}
+	token := mostCommon(tokens)
+
+	var by holder
+	var fences []uint64
+	for _, stored := range l.locks[name] {
+		if stored.token == token {
+			by = older(by, stored.holder)
+			fences = append(fences, stored.fence)
+			held.TTL = max(held.TTL, stored.ttl)
+			held.Masters++
 		}
 	}
+	held.Holder, held.Owner, held.Places = by.By, by.owner(), by.Places
+	held.Fence = mostCommon(fences) // a majority has stored the lease's fence
+	if since := by.since(); !since.IsZero() {
+		held.Age = max(time.Since(since), 0)
+	}
+	if !l.waitersUnknown {
+		held.Waiters = l.waiters[waiterName(keysOf(l.space, name.resource, name.place).queue)]
+	}
+	return held
+}
+
+// mostCommon returns the value that occurs most often, and of several such values the highest.
+func mostCommon[T cmp.Ordered](values []T) T {
+	times := make(map[T]int)
+	for _, value := range values {
+		times[value]++
+	}
+	return slices.MaxFunc(values, func(a, b T) int { return cmp.Or(cmp.Compare(times[a], times[b]), cmp.Compare(a, b)) })
 }

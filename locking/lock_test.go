@@ -125,8 +125,8 @@ func TestFence_that_was_raised_ahead_of_the_clock_does_not_expire_before_it(t *t
 	if l := e.acquire(); l.fence <= raised {
 		t.Errorf("got fence %d; want more than %d", l.fence, raised)
 	}
-	if ttl := e.servers[0].TTL(e.keys.fence); ttl < ahead+fenceTTL-time.Minute {
-		t.Errorf("the counter lives for %v; want %v", ttl, ahead+fenceTTL)
+	if ttl := e.servers[0].TTL(e.keys.fence); ttl < ahead+historyTTL-time.Minute {
+		t.Errorf("the counter lives for %v; want %v", ttl, ahead+historyTTL)
 	}
 }
 
@@ -236,7 +236,7 @@ func TestClient_does_not_retry_a_release(t *testing.T) {
 					proxies = append(proxies, faultproxy.Start(t, server.Addr()))
 					client := connect(proxies[i].Addr())
 					t.Cleanup(func() { _ = client.Close() })
-					e.masters[i] = newMaster(client, 0)
+					e.masters[i] = e.newMaster(client, 0)
 				}
 				e.release(e.acquire()) // the servers know the scripts
 				l := e.acquire()
@@ -261,7 +261,7 @@ func TestLock_asks_for_the_uptime_after_each_new_connection(t *testing.T) {
 	e := newEmbeddedQuorum(t, 1)
 	proxy := faultproxy.Start(t, e.servers[0].Addr())
 	client := dial(t, proxy.Addr())
-	e.masters[0] = newMaster(client, time.Minute)
+	e.masters[0] = e.newMaster(client, time.Minute)
 	uptime, asked := "62", 0
 	client.AddHook(commandHook(func(ctx context.Context, cmds []redis.Cmder, send redis.ProcessPipelineHook) error {
 		err := send(ctx, cmds)
@@ -287,7 +287,7 @@ func TestLock_asks_for_the_uptime_after_each_new_connection(t *testing.T) {
 	for errors.Is(err, ErrUnavailable) { // the old connection
 		_, err = e.obtain()
 	}
-	if refused, ok := errors.AsType[*refusal](err); !ok || refused.quarantine == 0 {
+	if refused, ok := errors.AsType[*refusal](err); !ok || refused.grantsIn == 0 {
 		t.Errorf("after a restart: got %v; want a quarantine", err)
 	}
 }

@@ -14,18 +14,8 @@ import (
 	"github.com/compozy/temporal-redis/internal/keys"
 )
 
-// Defaults of Options, and the shortest accepted TTL.
-const (
-	DefaultTTL  = 30 * time.Second
-	DefaultWait = 10 * time.Second
-	MinTTL      = time.Second
-	// MinRenewEvery is the shortest accepted interval of renewals.
-	MinRenewEvery = 10 * time.Millisecond
-)
-
-// forEver bounds waits and leases. Longer values mean "no limit", and would overflow the times in
-// Redis and Go.
-const forEver = 10 * 365 * 24 * time.Hour
+// DefaultWait is the default of Options.Wait.
+const DefaultWait = 10 * time.Second
 
 // Options configure a Manager. The zero value works.
 type Options struct {
@@ -49,8 +39,8 @@ type Options struct {
 	// Holder names this process in Manager.List: up to 256 bytes, no secret. Defaults to the host
 	// name and the process id.
 	Holder string
-	// Logger receives a record for each lost lease, without the resource's name. Defaults to
-	// slog.Default().
+	// Logger receives a record for each lost lease, without the resource's name, and for each
+	// master in quarantine. Defaults to slog.Default().
 	Logger *slog.Logger
 	// Registerer registers the metrics. Defaults to prometheus.DefaultRegisterer.
 	Registerer prometheus.Registerer
@@ -62,7 +52,7 @@ type Options struct {
 func (o Options) withDefaults() Options {
 	o.Namespace = cmp.Or(o.Namespace, keys.DefaultNamespace)
 	o.TTL = cmp.Or(o.TTL, DefaultTTL)
-	o.RenewEvery = cmp.Or(o.RenewEvery, o.TTL/3)
+	o.RenewEvery = cmp.Or(o.RenewEvery, o.TTL/renewalsPerTTL)
 	o.Wait = cmp.Or(o.Wait, DefaultWait)
 	if o.Holder == "" {
 		o.Holder = defaultHolder()
@@ -71,14 +61,6 @@ func (o Options) withDefaults() Options {
 		o.TTL = o.TTL.Truncate(time.Millisecond)
 	}
 	return o
-}
-
-// quarantine returns the quarantine for a number of masters; 0: none.
-func (o Options) quarantine(masters int) time.Duration {
-	if o.Quarantine == 0 && masters > 1 {
-		return o.TTL
-	}
-	return max(o.Quarantine, 0)
 }
 
 // Validate returns an error that names everything that is wrong with o. It wraps
@@ -109,71 +91,4 @@ func (o Options) validate() error {
 		bad("Options.Wait is %s; use a positive time, or WithWait(0) to try once", o.Wait)
 	}
 	return errors.Join(errs...)
-}
-
-// Option configures one Acquire.
-type Option func(*request)
-
-// WithTTL sets the lease's TTL, in whole milliseconds and at least 1 s. A TTL other than
-// Options.TTL is renewed every RenewEvery, or every third of the TTL if that is shorter. Defaults
-// to Options.TTL.
-func WithTTL(ttl time.Duration) Option {
-	return func(r *request) { r.ttl = ttl.Truncate(time.Millisecond) }
-}
-
-// WithWait sets how long Acquire waits for a held resource; 0 means one attempt. Defaults to
-// Options.Wait.
-func WithWait(wait time.Duration) Option {
-	return func(r *request) { r.wait = wait }
-}
-
-// Waiting describes an Acquire that waits.
-type Waiting struct {
-	Elapsed   time.Duration // since Acquire was called
-	Remaining time.Duration // until Acquire gives up
-}
-
-// WithWaitCallback calls fn when the wait for a held resource begins, and then about once a
-// second. fn runs on the goroutine of Acquire and delays it, so it must be short, such as sending
-// a heartbeat. Defaults to no callback.
-func WithWaitCallback(fn func(Waiting)) Option {
-	return func(r *request) { r.onWait = fn }
-}
-
-// WithDeadline ends the lease at t, with cause ErrLost. The wait ends at t, too. Defaults to no
-// deadline.
-func WithDeadline(t time.Time) Option {
-	return func(r *request) { r.deadline = t }
-}
-
-// request is the merged options of one Acquire.
-type request struct {
-	ttl        time.Duration
-	renewEvery time.Duration
-	wait       time.Duration
-	onWait     func(Waiting)
-	deadline   time.Time // zero: none
-}
-
-func (o Options) request(opts []Option) (request, error) {
-	r := request{ttl: o.TTL, wait: o.Wait}
-	for _, opt := range opts {
-		if opt != nil {
-			opt(&r)
-		}
-	}
-	r.renewEvery = min(o.RenewEvery, r.ttl/3)
-	if r.ttl == o.TTL {
-		r.renewEvery = o.RenewEvery
-	}
-	r.wait = min(r.wait, forEver)
-	switch {
-	case r.ttl < MinTTL:
-		return r, fmt.Errorf("%w: WithTTL(%s); use at least %s", ErrInvalidOptions, r.ttl, MinTTL)
-	case r.wait < 0:
-		return r, fmt.Errorf("%w: WithWait(%s); use 0 to try once, or a positive time", ErrInvalidOptions, r.wait)
-	case !r.deadline.IsZero() && !time.Now().Before(r.deadline):
-		return r, fmt.Errorf("%w: the time given by WithDeadline has passed", ErrNotAcquired)
-	}
-	return r, nil
 }

@@ -20,13 +20,16 @@ func TestAcquire_refuses_bad_input_before_any_call(t *testing.T) {
 		"a short TTL":                    {resource: "r", opts: []Option{WithTTL(999 * time.Millisecond)}, want: ErrInvalidOptions, text: "WithTTL(999ms); use at least 1s"},
 		"a TTL longer than a quarantine": {resource: "r", opts: []Option{WithTTL(time.Hour)}, want: ErrInvalidOptions, text: "raise Options.Quarantine"},
 		"a deadline in the past":         {resource: "r", opts: []Option{WithDeadline(time.Now().Add(-time.Second))}, want: ErrNotAcquired, text: "WithDeadline has passed"},
+		"a limit without places":         {resource: "r", opts: []Option{nil, WithPlaces(0)}, want: ErrInvalidOptions, text: "WithPlaces(0); a limit needs"},
+		"Again without a lease":          {resource: "r", opts: []Option{Again(nil)}, want: ErrInvalidOptions, text: "Again needs a lease"},
+		"Again of another resource":      {resource: "r", opts: []Option{Again(&Lease{resource: "s"})}, want: ErrInvalidOptions, text: "the same resource"},
 		"a negative wait":                {resource: "r", opts: []Option{WithWait(-1)}, want: ErrInvalidOptions, text: "WithWait(-1ns)"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			fake := newFake()
 			m := fake.manager(t, Options{})
-			m.longest = time.Minute
+			m.quarantine = time.Minute
 			_, err := m.Acquire(t.Context(), test.resource, test.opts...)
 			wantErr(t, err, test.want)
 			if !strings.HasPrefix(err.Error(), "locking: acquire: ") || !strings.Contains(err.Error(), test.text) {
@@ -74,8 +77,7 @@ func TestOptions_have_the_documented_defaults(t *testing.T) {
 	if o.TTL != 30*time.Second || o.RenewEvery != 10*time.Second || o.Wait != 10*time.Second || o.Namespace != "temporal-redis" {
 		t.Fatalf("%+v", o)
 	}
-	r, err := o.request([]Option{WithTTL(6 * time.Second), nil})
-	if err != nil || r.renewEvery != 2*time.Second {
-		t.Fatalf("%+v, %v", r, err)
+	if every := o.renewalInterval(6 * time.Second); every != 2*time.Second {
+		t.Fatalf("got a renewal every %v for a TTL of 6s; want 2s", every)
 	}
 }

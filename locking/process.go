@@ -27,34 +27,47 @@ type process struct {
 // infoEvery is how long an answer of INFO is used. Clocks drift and are set.
 const infoEvery = 10 * time.Second
 
-// whoGranted returns the process that has just granted a lock. A restart breaks all connections, so it is
-// asked after each new connection, not after each grant. (The client of a Cluster may reach another server
-// without a new connection.)
-func (m *master) whoGranted(ctx context.Context, k lockKeys) (*process, error) {
-	last, changes := m.process.Load(), m.changes.Load()
+// whoAnswered returns the process that has just answered a request for a key. A restart breaks all connections,
+// so it is asked after each new connection, not after each request. (The client of a Cluster may reach another
+// server without a new connection.)
+func (m *master) whoAnswered(ctx context.Context, key string) (*process, error) {
+	changes := m.changes.Load()
+	last := m.process.Load()
 	if m.oneServer && last != nil && last.changes == changes && systemClock().since(last.at) < infoEvery {
 		return last, nil
 	}
-	server, err := serverOf(ctx, m.client, k.lock)
+	server, err := serverOf(ctx, m.client, key)
 	if err != nil {
 		return nil, err
 	}
+	p, err := askProcess(ctx, server)
+	if err != nil {
+		return nil, err
+	}
+	p.changes = changes
+	m.process.Store(p)
+	m.logRestart(p)
+	return p, nil
+}
+
+// askProcess asks a server for its process and its clock.
+func askProcess(ctx context.Context, server redis.UniversalClient) (*process, error) {
 	pipe := server.Pipeline()
-	info, now := pipe.InfoMap(ctx, "server", "replication"), pipe.Time(ctx)
+	info := pipe.InfoMap(ctx, "server", "replication")
+	now := pipe.Time(ctx)
 	_, _ = rediserr.Settle(pipe.Exec(ctx)) // the user may lack the permission for INFO
 	if now.Err() != nil {
 		return nil, now.Err()
 	}
-	p := &process{id: info.Item("Replication", "master_replid"), clock: uint64(now.Val().UnixMicro()), at: systemClock(), changes: changes}
+	p := &process{id: info.Item("Replication", "master_replid"), clock: uint64(now.Val().UnixMicro()), at: systemClock()}
 	if err := info.Err(); err != nil && strings.Contains(err.Error(), "wrong number of arguments") {
 		p.id = "embedded" // miniredis, in this process
 	}
-	if up, err := strconv.Atoi(info.Item("Server", "uptime_in_seconds")); err == nil {
+	if uptime, err := strconv.Atoi(info.Item("Server", "uptime_in_seconds")); err == nil {
 		// Redis subtracts two times in whole seconds, so it may have been running for almost a
 		// second less than it says.
-		p.started = time.Now().Add(time.Second - time.Duration(up)*time.Second)
+		p.started = time.Now().Add(time.Second - time.Duration(uptime)*time.Second)
 	}
-	m.process.Store(p)
 	return p, nil
 }
 

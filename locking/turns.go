@@ -5,36 +5,93 @@ import (
 	"sync"
 )
 
-// turns has a queue of acquisitions for each resource. Only the first of each queue sends requests to
-// Redis, so this process acquires the resource in the order of its callers.
+// turns has a queue of acquisitions for each target. Only the first of each queue sends requests to Redis. So
+// this process serves its callers in their order, and a thousand of them cost Redis no more than one.
 type turns struct {
-	mu     sync.Mutex
-	queues map[string][]chan struct{} // by resource; each is closed when it is the first
+	mu     sync.Mutex // also guards the fields of the queues
+	queues map[target]*queue
 }
 
-// join appends to the queue of a resource. It returns a channel that closes when the caller is the first,
-// and a function that leaves the queue.
-func (t *turns) join(resource string) (first <-chan struct{}, leave func()) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	own := make(chan struct{})
-	if len(t.queues[resource]) == 0 {
-		close(own)
-	}
-	t.queues[resource] = append(t.queues[resource], own)
-	return own, func() { t.leave(resource, own) }
+// queue has the acquisitions of one target, and what the first one has learned from Redis.
+type queue struct {
+	waiters   []chan struct{} // each is closed when it is the first
+	refused   *refusal        // the last refusal, which nobody changes any more; nil if the target may be free
+	onRefusal chan struct{}   // closed when refused is set; nil while nobody waits for that
 }
 
-func (t *turns) leave(resource string, own chan struct{}) {
+// turn is the position of one acquisition in its queue.
+type turn struct {
+	turns  *turns
+	target target
+	queue  *queue
+	first  chan struct{} // closed when it is the first
+}
+
+// join appends to the queue of a target. The caller must leave it.
+func (t *turns) join(want target) turn {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	queue := t.queues[resource]
-	i := slices.Index(queue, own)
-	if queue = slices.Delete(queue, i, i+1); len(queue) == 0 {
-		delete(t.queues, resource)
-		return
+	first := make(chan struct{})
+	q := t.queues[want]
+	if q == nil {
+		q = new(queue)
+		t.queues[want] = q
+		close(first)
 	}
-	if t.queues[resource] = queue; i == 0 {
-		close(queue[0])
+	q.waiters = append(q.waiters, first)
+	return turn{turns: t, target: want, queue: q, first: first}
+}
+
+func (t turn) leave() {
+	t.turns.mu.Lock()
+	defer t.turns.mu.Unlock()
+	q := t.queue
+	position := slices.Index(q.waiters, t.first)
+	q.waiters = slices.Delete(q.waiters, position, position+1)
+	switch {
+	case len(q.waiters) == 0:
+		delete(t.turns.queues, t.target)
+	case position == 0:
+		close(q.waiters[0])
+	}
+}
+
+func (t turn) isFirst() bool {
+	select {
+	case <-t.first:
+		return true
+	default:
+		return false
+	}
+}
+
+// waiters returns the length of the queue.
+func (t turn) waiters() int {
+	t.turns.mu.Lock()
+	defer t.turns.mu.Unlock()
+	return len(t.queue.waiters)
+}
+
+// lastRefusal returns why the queue waits. If there is no refusal, it returns a channel that closes at the
+// next one.
+func (t turn) lastRefusal() (_ *refusal, onRefusal <-chan struct{}) {
+	t.turns.mu.Lock()
+	defer t.turns.mu.Unlock()
+	q := t.queue
+	if q.refused == nil && q.onRefusal == nil {
+		q.onRefusal = make(chan struct{})
+	}
+	return q.refused, q.onRefusal
+}
+
+// setRefusal tells the queue why it waits, or with nil that the target may be free.
+func (t turn) setRefusal(r *refusal) {
+	t.turns.mu.Lock()
+	defer t.turns.mu.Unlock()
+	q := t.queue
+	q.refused = r
+	if r != nil && q.onRefusal != nil {
+		close(q.onRefusal)
+		q.onRefusal = nil
 	}
 }

@@ -5,7 +5,7 @@ import (
 	"crypto/sha256"
 	"encoding/base64"
 	"errors"
-	"math/rand/v2"
+	"hash/fnv"
 	"strconv"
 	"time"
 
@@ -29,37 +29,111 @@ const (
 	wakeTTL = 2 * time.Second
 )
 
-// wait blocks until the lock is released, for atMost the given time (and 0.2 s more, if Redis is
-// late), and reports whether it was. If it cannot block in Redis, it returns after a short pause.
-//
-// Waiters block in BZPOPMIN on the resource's home master. A release adds a member to the
-// resource's queue, and Redis gives it to the client that has waited longest. A waiter whose ctx has ended
-// still takes that long.
-func (q *quorum) wait(ctx context.Context, k lockKeys, atMost time.Duration) (woken bool) {
-	late, cancel := context.WithTimeout(ctx, atMost+2*pollEvery)
-	defer cancel()
-	err := q.masters[q.home(k)].pop(late, k, atMost)
-	if err != nil && err != redis.Nil { //nolint:errorlint // the client does not wrap it
-		_ = sleep(ctx, min(jitter(pollEvery), atMost))
-	}
-	return err == nil
+// waiter is the first acquisition of a process for its target, while it waits for a release.
+type waiter struct {
+	target
+	keys      lockKeys // of the lock, or of any place of the limit
+	inProcess int      // number of acquisitions of this process that wait, this one included
 }
 
-// pop waits for a wake-up. It returns redis.Nil if none came in time.
-func (m *master) pop(ctx context.Context, k lockKeys, atMost time.Duration) error {
-	if m.waiting == nil {
-		return errors.New("a client of this type cannot wait")
+// errCannotBlock means that a waiter has to poll.
+var errCannotBlock = errors.New("cannot block in Redis")
+
+// wait blocks until a release wakes the waiter, for atMost the given time (and 0.2 s more, if Redis is
+// late). It returns the released place, or 0 for a lock. If it cannot block in Redis, it returns after a short
+// pause.
+//
+// Waiters block in BZPOPMIN on the resource's home master. A release adds a member to the resource's queue,
+// and Redis gives it to the client that has waited longest.
+func (q *quorum) wait(ctx context.Context, w waiter, atMost time.Duration) (place int, woken bool) {
+	type wakeUp struct {
+		place int
+		err   error
 	}
-	server, err := serverOf(ctx, m.waiting, k.queue)
+	home := q.home(w.keys)
+	popped := make(chan wakeUp)
+	q.spawn(func() { // go-redis does not end a read when its context is canceled
+		place, err := home.pop(ctx, w, atMost)
+		select {
+		case popped <- wakeUp{place, err}:
+		case <-ctx.Done():
+			if err == nil {
+				home.passOn(w.keys.queue, place)
+			}
+		}
+	})
+
+	select {
+	case <-ctx.Done():
+		return 0, false
+	case got := <-popped:
+		if got.err != nil && !errors.Is(got.err, redis.Nil) {
+			_ = sleep(ctx, min(jitter(pollEvery), atMost))
+		}
+		return got.place, got.err == nil
+	}
+}
+
+// home returns the master on which the waiters of a resource block: the one that its name selects, or the next
+// one that is not silent. Processes agree on it if they have the masters in the same order.
+func (q *quorum) home(k lockKeys) *master {
+	name := k.lock
+	if k.place > 0 {
+		name = k.placePrefix
+	}
+	hash := fnv.New32a()
+	_, _ = hash.Write([]byte(name))
+	selected := int(hash.Sum32() % uint32(len(q.masters)))
+	for step := range q.masters {
+		if m := q.masters[(selected+step)%len(q.masters)]; m.silence() < silentAfter {
+			return m
+		}
+	}
+	return q.masters[selected]
+}
+
+// pop waits for a wake-up, and returns its place, or 0 for a lock. It returns redis.Nil if none came in time.
+func (m *master) pop(ctx context.Context, w waiter, atMost time.Duration) (place int, err error) {
+	if m.waiting == nil || w.onlyPlace > 0 { // the wake-ups of a limit are for those who take any place
+		return 0, errCannotBlock
+	}
+	ctx, cancel := context.WithTimeout(ctx, atMost+2*pollEvery)
+	defer cancel()
+	server, err := serverOf(ctx, m.waiting, w.keys.queue)
 	if err != nil {
-		return err
+		return 0, err
 	}
-	pipe := server.Pipeline()
-	pipe.ClientSetName(ctx, waiterName(k)) // for List; it may fail
 	seconds := max(atMost, time.Millisecond).Seconds()
-	pop := pipe.Do(ctx, "bzpopmin", k.queue, strconv.FormatFloat(seconds, 'f', 3, 64))
+	pipe := server.Pipeline()
+	pipe.ClientSetName(ctx, w.connectionName()) // for List; it may fail
+	pop := redis.NewZWithKeyCmd(ctx, "bzpopmin", w.keys.queue, strconv.FormatFloat(seconds, 'f', 3, 64))
+	_ = pipe.Process(ctx, pop)
 	_, _ = rediserr.Settle(pipe.Exec(ctx)) // each command has its own error
-	return pop.Err()
+	if pop.Err() != nil {
+		return 0, pop.Err()
+	}
+	place = int(pop.Val().Score)
+	if place > w.places { // others give the limit more places
+		m.passOn(w.keys.queue, place)
+		return 0, errCannotBlock // it would get the same wake-up again
+	}
+	return place, nil
+}
+
+// passOn gives a wake-up to the next waiter. If that fails, the waiter asks again within a second.
+func (m *master) passOn(queue string, place int) {
+	ctx, cancel := context.WithTimeout(context.Background(), waitLongest)
+	defer cancel()
+	pipe := m.client.Pipeline()
+	addWakeUp(ctx, pipe, queue, place)
+	pipe.PExpire(ctx, queue, wakeTTL)
+	_, _ = pipe.Exec(ctx)
+}
+
+// addWakeUp adds a released place to a queue, with its number as the score. The queue of a lock has one
+// member, "1", with the score 0.
+func addWakeUp(ctx context.Context, pipe redis.Pipeliner, queue string, place int) {
+	pipe.ZAdd(ctx, queue, redis.Z{Score: float64(place), Member: max(place, 1)})
 }
 
 // waitingClient returns a client for blocking waits, so that they take no connections from other
@@ -75,14 +149,16 @@ func waitingClient(client redis.UniversalClient) redis.UniversalClient {
 // waiterPrefix begins the names of waiting connections.
 const waiterPrefix = "lock-waiter-"
 
-// waiterName is the name of connections that wait for one lock.
-func waiterName(k lockKeys) string {
-	sum := sha256.Sum256([]byte(k.queue))
+// waiterName is the name of connections that wait on one queue.
+func waiterName(queue string) string {
+	sum := sha256.Sum256([]byte(queue))
 	return waiterPrefix + base64.RawURLEncoding.EncodeToString(sum[:15])
 }
 
-// jitter returns a random duration between half of d and one and a half times d, so that callers
-// that were woken together do not collide again.
-func jitter(d time.Duration) time.Duration {
-	return d/2 + rand.N(d+1)
+// connectionName is waiterName, followed by "*3" if the connection waits for 3 acquisitions.
+func (w waiter) connectionName() string {
+	if w.inProcess <= 1 {
+		return waiterName(w.keys.queue)
+	}
+	return waiterName(w.keys.queue) + "*" + strconv.Itoa(w.inProcess)
 }

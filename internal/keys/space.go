@@ -128,27 +128,6 @@ func (s Space) Probe(name string) string { return s.prefix + "probe:" + Escape(n
 // Cluster has one.
 func (s Space) Health(n int) string { return s.tagged("@health", strconv.Itoa(n)) }
 
-// Lock is the key of a resource's lease. It shares its slot with Fence, LockGrant and
-// LockQueue.
-func (s Space) Lock(resource string) string { return s.tagged("lock", resource) }
-
-// LockPattern matches all keys of Lock, for SCAN.
-func (s Space) LockPattern() string { return s.prefix + "lock:{*}" }
-
-// LockResource is the inverse of Lock. It returns false for other keys.
-func (s Space) LockResource(key string) (string, bool) {
-	return idIn(key, s.prefix+"lock:{", "}")
-}
-
-// Fence is the key of a resource's fencing counter.
-func (s Space) Fence(resource string) string { return s.tagged("fence", resource) }
-
-// LockGrant is the key of a copy of the last lease.
-func (s Space) LockGrant(resource string) string { return s.tagged("lockgrant", resource) }
-
-// LockQueue is the key of a resource's queue of waiters.
-func (s Space) LockQueue(resource string) string { return s.tagged("lockq", resource) }
-
 // Active is the key of the sorted set of workflows that publish events.
 func (s Space) Active() string { return s.prefix + "active" }
 

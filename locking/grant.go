@@ -1,0 +1,133 @@
+package locking
+
+import (
+	"context"
+	_ "embed"
+	"errors"
+	"fmt"
+	"strconv"
+	"time"
+
+	"github.com/bsm/redislock"
+	"github.com/redis/go-redis/v9"
+
+	"github.com/compozy/temporal-redis/internal/connection/rediserr"
+)
+
+//go:embed grant.lua
+var grantSource string
+
+var grantScript = redis.NewScript(grantSource)
+
+// reservationTTL is how long the places of a limit stay reserved after a request of the waiter. It lasts until
+// the next one.
+const reservationTTL = waitLongest + 400*time.Millisecond
+
+// grantRequest is a request for a lock on one master.
+type grantRequest struct {
+	text       string // stored behind the token
+	ttl        time.Duration
+	fenceAbove uint64
+	search     search
+}
+
+// vote is what a master says about its last grant of a lock.
+type vote struct {
+	fence    uint64
+	previous string   // the lock that was granted before, "" if unknown
+	process  *process // that granted it
+}
+
+// obtain requests the lock, or requests it again with the same token. It returns a *refusal if another
+// holder has the lock, or if the master is in quarantine.
+func (l *masterLock) obtain(ctx context.Context, req grantRequest) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.ended {
+		return errGone
+	}
+	sent := time.Now()
+	reply, err := l.sendRequest(ctx, req)
+	if err != nil {
+		return wrap("locking: acquire", err)
+	}
+	granted, refused, err := parseGrant(reply)
+	if err != nil {
+		return wrap("locking: read the fence", err)
+	}
+	if refused != nil {
+		l.granted = nil
+		if l.quarantine == 0 {
+			return refused
+		}
+	}
+
+	by, err := l.whoAnswered(ctx, l.keys.lock)
+	if err != nil {
+		return wrap("locking: ask for the uptime", err)
+	}
+	grantsIn := l.grantsIn(by, sent)
+	if refused != nil {
+		refused.grantsIn = grantsIn
+		return refused
+	}
+	granted.process = by
+	l.vote.Store(granted)
+	if grantsIn > 0 {
+		return &refusal{grantsIn: grantsIn}
+	}
+	return nil
+}
+
+// sendRequest sends redislock's request and grant.lua in one round trip. It returns the reply of grant.lua.
+func (l *masterLock) sendRequest(ctx context.Context, req grantRequest) ([]string, error) {
+	k := l.keys
+	keys := []string{k.lock, k.fence, k.grant}
+	args := []any{l.token + req.text, req.fenceAbove, int(historyTTL.Seconds())}
+	if req.search.places > 0 {
+		keys = append(keys, k.queue, k.reserved)
+		args = append(args, k.placePrefix, k.place, req.search.places, req.search.woken, reservationTTL.Milliseconds())
+	}
+	var reply *redis.Cmd
+	err := l.take(ctx, req.text, req.ttl, func(pipe redis.Pipeliner) { reply = grantScript.EvalSha(ctx, pipe, keys, args...) })
+	if err != nil {
+		return nil, err
+	}
+	if redis.HasErrorPrefix(reply.Err(), "NOSCRIPT") {
+		reply = grantScript.Eval(ctx, l.client, keys, args...)
+	}
+	return reply.StringSlice()
+}
+
+// take asks redislock for the lock, and sets l.granted. A refusal is no error.
+func (l *masterLock) take(ctx context.Context, text string, ttl time.Duration, behind func(redis.Pipeliner)) error {
+	l.scripts = scripter{UniversalClient: l.client, master: l.master, behind: behind}
+	granted, err := redislock.New(&l.scripts).Obtain(ctx, l.keys.lock, ttl, &redislock.Options{Token: l.token, Metadata: text})
+	if err != nil && !errors.Is(err, redislock.ErrNotObtained) {
+		l.unanswered = l.unanswered || rediserr.MayHaveRun(err)
+		return err
+	}
+	l.granted, l.unanswered = granted, false
+	return nil
+}
+
+// parseGrant returns the vote or the refusal in a reply of grant.lua.
+func parseGrant(reply []string) (*vote, *refusal, error) {
+	switch {
+	case len(reply) == 3 && reply[0] == "granted":
+		fence, err := strconv.ParseFloat(reply[1], 64)
+		return &vote{fence: uint64(min(fence, maxFence)), previous: reply[2]}, nil, err
+	case len(reply) >= 2 && reply[0] == "refused":
+		refused := new(refusal)
+		_, refused.holder = parseLock(reply[1])
+		for _, text := range reply[2:] {
+			place, err := strconv.Atoi(text)
+			if err != nil {
+				return nil, nil, err
+			}
+			refused.free = append(refused.free, place)
+		}
+		return nil, refused, nil
+	}
+	return nil, nil, fmt.Errorf("an unknown reply of %d elements", len(reply))
+}

@@ -1,0 +1,60 @@
+-- Runs behind redislock's request for a lock, in the same round trip. If the request was granted, it counts
+-- the fence and keeps a copy of the lock. If not, it tells who has the lock, and which places are free.
+--
+-- Granted: {'granted', fence, the lock that was granted before}
+-- Refused: {'refused', the lock of the holder, free places...}
+local lock, counter, copy = KEYS[1], KEYS[2], KEYS[3]
+local wanted, fenceAbove, historyTTL = ARGV[1], ARGV[2], ARGV[3]
+
+local function grant()
+	redis.call('ZADD', counter, 'GT', fenceAbove, 'm')
+	local fence = redis.call('ZINCRBY', counter, '1', 'm')
+	redis.call('EXPIRE', counter, historyTTL)
+	return {'granted', fence, redis.call('SET', copy, wanted, 'EX', historyTTL, 'GET') or ''}
+end
+
+local found = redis.call('GET', lock)
+if #KEYS == 3 then
+	return found == wanted and grant() or {'refused', found or ''}
+end
+
+-- The rest is for a request that will take any place of a limit.
+local queue, reservation = KEYS[4], KEYS[5]
+local prefix, place, places = ARGV[4], tonumber(ARGV[5]), tonumber(ARGV[6])
+local woken, reservationTTL = ARGV[7] == '1', ARGV[8]
+
+-- A process near Redis could always be quicker than the waiter whom a release wakes. So a woken waiter that
+-- finds no place reserves all of its places. Until it has one, others get these only by waiting, too.
+local reserved = woken and 0 or tonumber(redis.call('GET', reservation) or '0')
+
+if found == wanted and place > reserved then
+	redis.call('ZREM', queue, ARGV[5]) -- the wake-up of the last release
+	if woken then
+		redis.call('DEL', reservation)
+	end
+	return grant()
+elseif found == wanted then
+	redis.call('DEL', lock)
+end
+
+-- Stops at a few free places, so it reads about as many as are taken, however large the limit is.
+local reply, oldest = {'refused', ''}, nil
+for step = 0, places - 1 do
+	local other = (place + step) % places + 1
+	local value = redis.pcall('GET', prefix .. other) -- fails while a Cluster moves the slot
+	if type(value) == 'string' then
+		local at = tonumber(string.match(value, '"at":(%d+)') or '')
+		if at and (not oldest or at < oldest) then
+			reply[2], oldest = value, at
+		end
+	elseif not value and other > reserved then
+		reply[#reply + 1] = tostring(other)
+		if #reply == 10 then
+			break
+		end
+	end
+end
+if woken and #reply == 2 then
+	redis.call('SET', reservation, ARGV[6], 'PX', reservationTTL)
+end
+return reply

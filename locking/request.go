@@ -1,0 +1,100 @@
+package locking
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/compozy/temporal-redis/internal/keys"
+)
+
+// forEver bounds waits and leases. Longer values mean "no limit", and would overflow the times in
+// Redis and Go.
+const forEver = 10 * 365 * 24 * time.Hour
+
+// Option configures one Acquire.
+type Option func(*request)
+
+// WithWait sets how long Acquire waits for a held resource; 0 means one attempt. Defaults to
+// Options.Wait.
+func WithWait(wait time.Duration) Option {
+	return func(r *request) { r.wait = min(wait, forEver) }
+}
+
+// Waiting describes an Acquire that waits.
+type Waiting struct {
+	Elapsed   time.Duration // since Acquire was called
+	Remaining time.Duration // until Acquire gives up
+
+	Resource string // the name of the lock or the limit
+	Places   int    // of the limit (see WithPlaces); 0 for a lock
+
+	// Owner is for whom the holder has the lock (see WithOwner), and Since is when it got the lock, by its
+	// own clock. For a limit, they describe the holder that has had its place for longest. Each is zero
+	// if it is unknown.
+	Owner Owner
+	Since time.Time
+
+	// GrantsIn is above 0 if Acquire waits because masters have restarted: it is the time until enough of
+	// them grant locks again. See Options.Quarantine.
+	GrantsIn time.Duration
+}
+
+// WithWaitCallback calls fn when the wait for a held resource begins, and then about once a
+// second. fn runs on the goroutine of Acquire and delays it, so it must be short, such as sending
+// a heartbeat. Defaults to no callback.
+func WithWaitCallback(fn func(Waiting)) Option {
+	return func(r *request) { r.onWait = fn }
+}
+
+// WithDeadline ends the lease at t, with cause ErrLost. The wait ends at t, too. Defaults to no
+// deadline.
+func WithDeadline(t time.Time) Option {
+	return func(r *request) { r.deadline = t }
+}
+
+// request is the arguments of one Acquire.
+type request struct {
+	target
+	owner    Owner
+	ttl      time.Duration
+	wait     time.Duration
+	onWait   func(Waiting)
+	deadline time.Time // zero: none
+	err      error     // of an option that got a bad argument
+}
+
+// newRequest applies the options to the defaults, and checks the result.
+func (m *Manager) newRequest(resource string, opts []Option) (request, error) {
+	r := request{target: target{resource: resource}, ttl: m.opts.TTL, wait: min(m.opts.Wait, forEver)}
+	for _, opt := range opts {
+		if opt != nil {
+			opt(&r)
+		}
+	}
+	return r, errors.Join(r.check(m.quarantine), checkResource(resource))
+}
+
+func (r request) check(quarantine time.Duration) error {
+	switch {
+	case r.err != nil:
+		return r.err
+	case r.ttl < MinTTL:
+		return fmt.Errorf("%w: WithTTL(%s); use at least %s", ErrInvalidOptions, r.ttl, MinTTL)
+	case r.wait < 0:
+		return fmt.Errorf("%w: WithWait(%s); use 0 to try once, or a positive time", ErrInvalidOptions, r.wait)
+	case !r.deadline.IsZero() && !time.Now().Before(r.deadline):
+		return fmt.Errorf("%w: the time given by WithDeadline has passed", ErrNotAcquired)
+	case quarantine > 0 && r.ttl > quarantine:
+		return fmt.Errorf("%w: WithTTL(%s) is longer than the quarantine of a master that was started (%s); "+
+			"raise Options.Quarantine in all processes", ErrInvalidOptions, r.ttl, quarantine)
+	}
+	return nil
+}
+
+func checkResource(name string) error {
+	if err := keys.Check("resource", name); err != nil {
+		return fmt.Errorf("%w: %w", ErrInvalidResource, err)
+	}
+	return nil
+}

@@ -1,0 +1,48 @@
+package locking
+
+import "time"
+
+// A lock lives in Redis for its TTL, counted from the grant or from the last renewal. Options.TTL sets it for a
+// Manager, and WithTTL for one lease. The holder renews the lock after each third of the TTL.
+const (
+	// DefaultTTL is the default of Options.TTL.
+	DefaultTTL = 30 * time.Second
+	// MinTTL is the shortest accepted TTL.
+	MinTTL = time.Second
+	// MinRenewEvery is the shortest accepted interval of renewals.
+	MinRenewEvery = 10 * time.Millisecond
+
+	renewalsPerTTL = 3
+)
+
+// historyTTL is how long a master keeps the fence and the copy of a lock after the grant or the last renewal.
+// So Lease.Follows can look back over an outage of this length.
+const historyTTL = time.Hour
+
+// WithTTL sets the lease's TTL, in whole milliseconds and at least 1 s. A TTL other than
+// Options.TTL is renewed every RenewEvery, or every third of the TTL if that is shorter. Defaults
+// to Options.TTL.
+func WithTTL(ttl time.Duration) Option {
+	return func(r *request) { r.ttl = ttl.Truncate(time.Millisecond) }
+}
+
+// renewalInterval returns the interval of renewals of a lease with the given TTL.
+func (o Options) renewalInterval(ttl time.Duration) time.Duration {
+	if ttl == o.TTL {
+		return o.RenewEvery
+	}
+	return min(o.RenewEvery, ttl/renewalsPerTTL)
+}
+
+// drift is the part of a TTL that a holder does not use: Redis' clock may run faster than this
+// machine's, and the holder needs a moment to notice the end.
+func drift(ttl time.Duration) time.Duration {
+	return ttl/50 + 10*time.Millisecond
+}
+
+// shorten returns the TTL to request: ttl, or the remaining time of the lease if that is shorter. So the lock
+// of a holder that hangs does not last longer than its deadline.
+func shorten(ttl, remaining time.Duration) time.Duration {
+	needed := (remaining + drift(ttl)).Truncate(time.Millisecond)
+	return max(min(ttl, needed), MinTTL)
+}
