@@ -26,14 +26,18 @@
 // subscription with a snapshot, the events after a known one (After), or the whole log (FromStart), and
 // from then on hands it all that follows. A subscription whose queue is full starts again after its last
 // event. If the log was trimmed, flushed or lost its end, subscriptions get a gap, the states that are older
-// than the log, and all events in the log.
+// than the log, and all events in the log. After GapTrimmed a subscription leaves out the states that it has
+// delivered, so a consumer keeps what it knows.
+//
+// The publisher has one sender for each master. It sends the events of all workflow ids that wait in one
+// round trip, with one call of the script for each id.
 //
 // # Guarantees
 //
 //   - Publish does not wait for Redis and does not fail during an outage. The queue keeps the
 //     events meanwhile. When it is full, it drops the last status of each task last. Dropped
 //     events are counted and reported to subscribers as a gap. An outage of one master of a
-//     Cluster also delays events on the others.
+//     Cluster delays only the events on that master.
 //   - A subscription delivers events with increasing ids, none twice, and reports missing events
 //     as a gap. After GapRestarted ids may be lower than before, and events may be repeated. It
 //     recovers by itself when connections are lost, refused or hang, and when Redis returns with

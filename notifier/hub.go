@@ -10,6 +10,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 	"go.opentelemetry.io/otel/codes"
+	"golang.org/x/time/rate"
 
 	"github.com/compozy/temporal-redis/internal/connection/bus"
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
@@ -38,12 +39,14 @@ type Hub struct {
 	stop    context.CancelCauseFunc
 	running sync.WaitGroup // readers and subscriptions
 
-	failing atomic.Int32 // readers that cannot follow their logs
+	failing atomic.Int32   // readers that cannot follow their logs
+	gapLog  rate.Sometimes // a restart of Redis makes a gap in every log
 
 	listEvery time.Duration // how often SubscribeAll lists the workflow ids, and how long it follows others; shorter in tests
 
-	mu      sync.Mutex
-	readers map[string]*reader // by channel
+	mu        sync.Mutex
+	readers   map[string]*reader       // by channel
+	readSlots map[string]chan struct{} // by master; each read of a log holds a value
 }
 
 var _ Subscriber = (*Hub)(nil)
@@ -62,7 +65,8 @@ func NewSubscriber(client redis.UniversalClient, options SubscriberOptions) (*Hu
 	}
 	h := &Hub{
 		options: options, log: &eventLog{client: client, space: space}, tel: tel,
-		readers: make(map[string]*reader), listEvery: listEvery,
+		readers: make(map[string]*reader), readSlots: make(map[string]chan struct{}),
+		listEvery: listEvery, gapLog: rate.Sometimes{Interval: time.Minute},
 	}
 	h.bus = h.newBus(bus.Options{})
 	h.ctx, h.stop = context.WithCancelCause(context.Background())

@@ -93,13 +93,39 @@ func (h *Hub) events(ctx context.Context, workflowID string, begin beginning, ne
 	return h.resume(workflowID, begin, v).events, nil
 }
 
-// load is eventLog.read within Timeout.
+// maxReads limits the logs that a hub reads from one master at the same time. After a lost connection it
+// reads all that it follows, which would otherwise take every connection of the client's pool.
+const maxReads = 8
+
+// load is eventLog.read within Timeout. It waits for one of maxReads slots for as long.
 func (h *Hub) load(ctx context.Context, workflowID string, newest int, snapshot bool) (v *view, err error) {
+	slots := h.readSlotsOf(h.log.master(workflowID))
+	err = h.query(ctx, "read log", func(ctx context.Context) error {
+		select {
+		case slots <- struct{}{}:
+			return nil
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	})
+	if err != nil {
+		return nil, err
+	}
+	defer func() { <-slots }()
 	err = h.query(ctx, "read log", func(ctx context.Context) (err error) {
 		v, err = h.log.read(ctx, workflowID, newest, snapshot)
 		return err
 	})
 	return v, err
+}
+
+func (h *Hub) readSlotsOf(master string) chan struct{} {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.readSlots[master] == nil {
+		h.readSlots[master] = make(chan struct{}, maxReads)
+	}
+	return h.readSlots[master]
 }
 
 // query runs do, which sends commands to Redis, within Timeout. what names the operation in errors.

@@ -2,30 +2,13 @@ package notifier
 
 import (
 	"context"
-	"errors"
 	"math/rand/v2"
 	"strconv"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/redis/go-redis/v9"
-
-	"github.com/compozy/temporal-redis/internal/keys"
 )
-
-// eventLog reads and writes the logs and snapshots of all workflow ids in Redis.
-type eventLog struct {
-	client redis.UniversalClient
-	space  keys.Space
-
-	// Only publishers set and use these.
-	sharded   bool          // publish with SPUBLISH
-	length    int           // PublisherOptions.LogLength
-	tasks     int           // PublisherOptions.SnapshotTasks
-	retention time.Duration // PublisherOptions.Retention
-	permitted atomic.Bool   // the last append succeeded, so the next one need not check the permissions
-}
 
 // appendScript appends events to the log, updates the snapshot, and publishes the events, each with its id. It
 // returns the last id, the number of tasks in the snapshot, and 1 if a run begins or the time to live was
@@ -105,11 +88,70 @@ type noRetry struct{ *redis.Cmd }
 // NoRetry implements redis.Cmder.
 func (noRetry) NoRetry() bool { return true }
 
-// append appends entries to the log, updates the snapshot and publishes the entries, in one round
-// trip. It returns the id of the last one, and whether the index needs an entry: a run begins, or the
-// last entry is old. After an error that means an outage it is unknown whether the script was executed.
-func (l *eventLog) append(ctx context.Context, workflowID string, entries []*entry) (last int64, begun bool, err error) {
-	k := l.space.Events(workflowID)
+// appended is what became of a batch.
+type appended struct {
+	lastID int64
+	begun  bool  // the index needs an entry: a run begins, or the last one is old
+	err    error // after one that means an outage, it is unknown whether Redis executed the append
+}
+
+// append runs appendScript for each batch, all in one round trip.
+func (l *eventLog) append(ctx context.Context, batches []*batch) []appended {
+	cmds := make([]*redis.Cmd, len(batches))
+	for i, b := range batches {
+		cmds[i] = l.appendCommand(ctx, "evalsha", appendDigest, b)
+	}
+	l.process(ctx, cmds)
+	var again []*redis.Cmd // with the script's text, for a server that does not know it
+	for i, b := range batches {
+		if redis.HasErrorPrefix(cmds[i].Err(), "NOSCRIPT") {
+			cmds[i] = l.appendCommand(ctx, "eval", appendScript, b)
+			again = append(again, cmds[i])
+		}
+	}
+	l.process(ctx, again)
+
+	results := make([]appended, len(batches))
+	allSucceeded := true
+	for i, cmd := range cmds {
+		reply, err := cmd.Int64Slice()
+		if err != nil {
+			results[i].err = l.reload(ctx, err)
+			allSucceeded = false
+			continue
+		}
+		lastID, tasks, begun := reply[0], reply[1], reply[2]
+		results[i] = appended{lastID: lastID, begun: begun == 1}
+		if tasks > int64(l.tasks) {
+			_ = l.prune(ctx, batches[i].workflowID) // the next append tries again
+		}
+	}
+	l.permitted.Store(allSucceeded)
+	return results
+}
+
+// process sends commands in one round trip, and never repeats them. Each has its own reply or error afterwards.
+func (l *eventLog) process(ctx context.Context, cmds []*redis.Cmd) {
+	var err error
+	if len(cmds) == 1 {
+		err = l.client.Process(ctx, noRetry{cmds[0]})
+	} else {
+		pipe := l.client.Pipeline()
+		for _, cmd := range cmds {
+			_ = pipe.Process(ctx, noRetry{cmd}) // only queues it
+		}
+		_, err = pipe.Exec(ctx)
+	}
+	for _, cmd := range cmds {
+		if cmd.Val() == nil && cmd.Err() == nil { // a hook of the client has ended the pipeline
+			cmd.SetErr(err)
+		}
+	}
+}
+
+// appendCommand returns the call of appendScript for a batch: eval with the script, or evalsha with its digest.
+func (l *eventLog) appendCommand(ctx context.Context, command, script string, b *batch) *redis.Cmd {
+	k := l.space.Events(b.workflowID)
 	// The ids of a new log begin at the current time in µs. So they are higher than those of a log
 	// that was lost, and still exact as numbers in JavaScript.
 	seed := time.Now().UnixMicro()
@@ -117,37 +159,30 @@ func (l *eventLog) append(ctx context.Context, workflowID string, entries []*ent
 	if l.sharded {
 		publish = "spublish"
 	}
-	// A publisher extends the time to live only once in this time, which saves commands.
-	extra := min(time.Hour, l.retention/8)
-	args := []any{publish, k.Channel, seed, newEpoch(seed), l.length, l.retention.Milliseconds(), (l.retention + extra).Milliseconds(), !l.permitted.Load()}
-	for _, e := range entries {
-		score := ""
-		switch e.Kind {
-		case KindStatus:
-			score = strconv.FormatInt(scoreOf(&e.Event), 10)
-		case KindProgress:
-			score = "p"
-		}
-		args = append(args, e.encode(), e.RunID, score, e.TaskKey())
+	// The time to live is longer than the retention, so that few appends have to extend it.
+	timeToLive := l.retention + min(time.Hour, l.retention/8)
+	checkPermissions := !l.permitted.Load()
+	args := []any{
+		command, script, 5, k.Seq, k.Epoch, k.Log, k.Snapshot, k.Details,
+		publish, k.Channel, seed, newEpoch(seed), l.length, l.retention.Milliseconds(), timeToLive.Milliseconds(), checkPermissions,
 	}
-	run := func(command, script string) ([]int64, error) {
-		cmd := redis.NewCmd(ctx, append([]any{command, script, 5, k.Seq, k.Epoch, k.Log, k.Snapshot, k.Details}, args...)...)
-		cmd.SetFirstKeyPos(3)
-		_ = l.client.Process(ctx, noRetry{cmd}) // cmd has the error
-		return cmd.Int64Slice()
+	for _, e := range b.entries {
+		args = append(args, e.encode(), e.RunID, scoreArgument(e), e.TaskKey())
 	}
-	reply, err := run("evalsha", appendDigest)
-	if redis.HasErrorPrefix(err, "NOSCRIPT") {
-		reply, err = run("eval", appendScript)
+	cmd := redis.NewCmd(ctx, args...)
+	cmd.SetFirstKeyPos(3)
+	return cmd
+}
+
+// scoreArgument tells appendScript how an entry changes the snapshot.
+func scoreArgument(e *entry) string {
+	switch e.Kind {
+	case KindStatus:
+		return strconv.FormatInt(scoreOf(&e.Event), 10)
+	case KindProgress:
+		return "p"
 	}
-	l.permitted.Store(err == nil)
-	if err != nil {
-		return 0, false, l.reload(ctx, err)
-	}
-	if reply[1] > int64(l.tasks) {
-		_ = l.prune(ctx, workflowID) // the next append tries again
-	}
-	return reply[0], reply[2] == 1, nil
+	return ""
 }
 
 // newEpoch returns the epoch of a new log. It begins with the seed, the number before the first id,
@@ -164,15 +199,4 @@ func firstID(epoch string) (int64, bool) {
 	}
 	n, err := strconv.ParseInt(seed, 10, 64)
 	return n + 1, err == nil
-}
-
-// reload makes a Cluster's client reload the slots after an error without an answer, and returns the error.
-// go-redis does that by itself only when a node redirects it, which a dead node never does, and once a minute.
-func (l *eventLog) reload(ctx context.Context, err error) error {
-	if cluster, ok := l.client.(*redis.ClusterClient); ok && err != nil && !errors.Is(err, context.Canceled) {
-		if _, answered := errors.AsType[redis.Error](err); !answered {
-			cluster.ReloadState(ctx) // does not block; go-redis reloads at most five times a second
-		}
-	}
-	return err
 }

@@ -2,7 +2,6 @@ package notifier
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -80,13 +79,4 @@ func (v *view) addStates(scores []redis.Z) {
 		}
 	}
 	slices.SortStableFunc(v.states, func(a, b *entry) int { return a.Time.Compare(b.Time) })
-}
-
-// ping tests the server that holds a log.
-func (l *eventLog) ping(ctx context.Context, workflowID string) error {
-	err := l.client.Get(ctx, l.space.Events(workflowID).Seq).Err()
-	if errors.Is(err, redis.Nil) {
-		return nil
-	}
-	return l.reload(ctx, err)
 }

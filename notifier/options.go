@@ -42,9 +42,8 @@ type PublisherOptions struct {
 	Buffer int
 	// MaxDataBytes is the largest size of Event.Data, 1 B to 1 MiB. Defaults to 16 KiB.
 	MaxDataBytes int
-	// Concurrency is the number of queues that are sent at the same time, 1 to 256. All events of a
-	// workflow id go through the same one. Each takes a connection for one round trip. Defaults
-	// to 8.
+	// Concurrency has no effect: the publisher sends all events that wait for a master in one round
+	// trip. It must be 0 to 256.
 	Concurrency int
 	// Linger delays events so that those that follow soon share their round trip, at most 1 s. Defaults
 	// to 0.
@@ -108,7 +107,6 @@ func (o PublisherOptions) withDefaults() PublisherOptions {
 	o.Retention = cmp.Or(o.Retention, 24*time.Hour)
 	o.Buffer = cmp.Or(o.Buffer, 8192)
 	o.MaxDataBytes = cmp.Or(o.MaxDataBytes, 16<<10)
-	o.Concurrency = cmp.Or(o.Concurrency, 8)
 	o.Timeout = cmp.Or(o.Timeout, 3*time.Second)
 	o.DrainTimeout = cmp.Or(o.DrainTimeout, 5*time.Second)
 	return o
@@ -140,7 +138,7 @@ func (o PublisherOptions) validate() error {
 		within("Retention", o.Retention, time.Second, maxDuration),
 		within("Buffer", o.Buffer, 16, 100_000_000),
 		within("MaxDataBytes", o.MaxDataBytes, 1, 1<<20),
-		within("Concurrency", o.Concurrency, 1, 256),
+		within("Concurrency", o.Concurrency, 0, 256),
 		within("Linger", o.Linger, 0, time.Second),
 		within("Timeout", o.Timeout, time.Millisecond, maxDuration),
 		within("DrainTimeout", o.DrainTimeout, time.Millisecond, maxDuration),

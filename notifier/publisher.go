@@ -5,13 +5,21 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"time"
 
 	"github.com/redis/go-redis/v9"
+	"go.opentelemetry.io/otel/codes"
+	"go.opentelemetry.io/otel/propagation"
+	"go.opentelemetry.io/otel/trace"
 
+	"github.com/compozy/temporal-redis/internal/connection/backoff"
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
 	"github.com/compozy/temporal-redis/internal/keys"
 	"github.com/compozy/temporal-redis/internal/telemetry"
 )
+
+// This file follows an event from Publish to Redis. publisher_queue.go keeps it meanwhile,
+// log_append.go writes it, and publisher_index.go lists its workflow.
 
 // Publisher accepts events. NewPublisher returns one that sends them to Redis; Pace returns one that
 // limits the rate of progress events.
@@ -24,7 +32,7 @@ type Publisher interface {
 
 // BackgroundPublisher is a Publisher that queues events and sends them in the background. Events
 // of the same workflow id reach the log in the order of the calls of Publish, and those that wait
-// at the same time share a round trip. During an outage it keeps up to PublisherOptions.Buffer
+// for the same master share a round trip. During an outage it keeps up to PublisherOptions.Buffer
 // events, and waits at most 1 s between two attempts to send. It is safe for concurrent use. Use
 // NewPublisher to make one.
 type BackgroundPublisher struct {
@@ -32,21 +40,22 @@ type BackgroundPublisher struct {
 	sink    sink
 	tel     *telemetry.Telemetry
 	queue   *queue
-	missed  sync.Map // workflow ids whose entry in the index could not be written
+	index   *indexWriter
 
-	ctx     context.Context // ends the sender
-	stop    context.CancelFunc
-	closing sync.Once
-	closed  error // result of Close
+	ctx      context.Context // ends the senders
+	stop     context.CancelFunc
+	closing  sync.Once
+	closeErr error
 }
 
 var _ Publisher = (*BackgroundPublisher)(nil)
 
 // sink is the storage of a publisher: an eventLog or, in tests, a fake.
 type sink interface {
-	append(ctx context.Context, workflowID string, entries []*entry) (last int64, begun bool, err error)
-	writeIndex(ctx context.Context, workflowID string, own, first *Event) error
+	master(workflowID string) string
 	ping(ctx context.Context, workflowID string) error
+	append(ctx context.Context, batches []*batch) []appended
+	writeIndex(ctx context.Context, changes map[string]listing) error
 }
 
 // NewPublisher returns a publisher that uses client. It does no I/O. Close does not close client. The
@@ -77,7 +86,8 @@ func newPublisher(s sink, options PublisherOptions) (*BackgroundPublisher, error
 	}
 	p := &BackgroundPublisher{options: options, sink: s, tel: tel}
 	p.ctx, p.stop = context.WithCancel(context.Background())
-	p.queue = newQueue(options.Buffer, tel.Metrics, func() { go p.send() })
+	p.queue = newQueue(options.Buffer, tel, s.master, p.send)
+	p.index = newIndexWriter(p)
 	return p, nil
 }
 
@@ -86,13 +96,137 @@ func (p *BackgroundPublisher) Publish(ev Event) error {
 	if err := p.checkEvent(&ev); err != nil {
 		return err
 	}
-	if !p.queue.put(normalize(ev)) {
-		return fmt.Errorf("notifier: publish: %w", ErrClosed)
+	if err := p.queue.put(normalize(ev)); err != nil {
+		return fmt.Errorf("notifier: publish: %w", err)
 	}
 	return nil
 }
 
 func (p *BackgroundPublisher) checkEvent(ev *Event) error { return ev.check(p.options.MaxDataBytes) }
+
+// send sends the events that wait for one master, until there are none. The queue runs it on a goroutine
+// for each master, so that one which is away delays no other.
+func (p *BackgroundPublisher) send(l *line) {
+	var retry backoff.Backoff
+	for p.ctx.Err() == nil {
+		p.linger(l)
+		batches := p.queue.take(l)
+		if len(batches) == 0 {
+			return
+		}
+		kept, outage := p.deliver(batches)
+		p.queue.setOutage(l, outage)
+		if outage == nil {
+			retry.Failures = 0
+			continue
+		}
+		p.awaitMaster(l, kept, &retry)
+	}
+}
+
+// linger waits for events that can share the next round trip.
+func (p *BackgroundPublisher) linger(l *line) {
+	if p.options.Linger == 0 {
+		return
+	}
+	select {
+	case <-time.After(p.options.Linger):
+	case <-l.urgent:
+	case <-p.ctx.Done():
+	}
+}
+
+// deliver appends batches in one round trip, and tells the queue what became of each. If the queue keeps
+// any because of an outage, deliver returns the workflow id and the error of one.
+func (p *BackgroundPublisher) deliver(batches []*batch) (kept string, outage error) {
+	for i, result := range p.append(withTrace(p.ctx, batches), batches) {
+		b := batches[i]
+		if result.err == nil {
+			p.queue.sent(b)
+			continue
+		}
+		if p.ctx.Err() != nil {
+			return "", nil // Close counts what is left
+		}
+		passes, err := p.noteFailure(result.err)
+		if passes {
+			// Redis may have executed the append. Readers leave out what is in the log twice.
+			p.queue.keep(b)
+			kept, outage = b.workflowID, err
+			continue
+		}
+		// These events must not block later ones. This also happens if the host closes the client before
+		// the publisher.
+		p.tel.Log.Error("events dropped: they cannot be published", "op", "publish", "family", family, "events", len(b.entries), "error", err)
+		p.queue.refused(b)
+	}
+	return kept, outage
+}
+
+// append appends batches to their logs, and notes for the index which workflows have begun or ended.
+func (p *BackgroundPublisher) append(ctx context.Context, batches []*batch) []appended {
+	events := 0
+	for _, b := range batches {
+		events += len(b.entries)
+	}
+	ctx, span := p.tel.Tracer.Start(ctx, telemetry.SpanPublish,
+		trace.WithSpanKind(trace.SpanKindProducer), trace.WithAttributes(telemetry.AttrEvents.Int(events)))
+	defer span.End()
+	bounded, cancel := context.WithTimeout(ctx, p.options.Timeout)
+	defer cancel()
+
+	results := p.sink.append(bounded, batches)
+	for i, result := range results {
+		if result.err != nil {
+			span.SetStatus(codes.Error, rediserr.Classify(ctx, result.err).String())
+			continue
+		}
+		b := batches[i]
+		p.tel.Metrics.PubSubMsgs.WithLabelValues(telemetry.Published).Add(float64(len(b.entries)))
+		p.index.note(b, result.begun || b.repeated) // only the first reply would have said that a run begins
+	}
+	return results
+}
+
+// withTrace returns ctx with the first trace context among the events, so that the span of the append
+// belongs to that trace.
+func withTrace(ctx context.Context, batches []*batch) context.Context {
+	for _, b := range batches {
+		for _, e := range b.entries {
+			if e.Traceparent != "" {
+				return propagation.TraceContext{}.Extract(ctx, propagation.MapCarrier{"traceparent": e.Traceparent})
+			}
+		}
+	}
+	return ctx
+}
+
+// awaitMaster waits until the master of a workflow id answers. It sends no append meanwhile, since a
+// server that hangs would execute all of them later.
+func (p *BackgroundPublisher) awaitMaster(l *line, workflowID string, retry *backoff.Backoff) {
+	for retry.Wait(p.ctx) == nil {
+		ctx, cancel := context.WithTimeout(p.ctx, p.options.Timeout)
+		err := p.sink.ping(ctx, workflowID)
+		cancel()
+		if err == nil || p.ctx.Err() != nil {
+			return
+		}
+		passes, err := p.noteFailure(err)
+		if !passes {
+			return // the append fails in the same way, and drops the events
+		}
+		p.queue.setOutage(l, err)
+	}
+}
+
+// noteFailure counts an error of Redis and adds the operation to it. passes says that a later attempt
+// may succeed, by itself or after an operator has acted.
+func (p *BackgroundPublisher) noteFailure(err error) (passes bool, wrapped error) {
+	class := rediserr.Classify(p.ctx, err)
+	p.tel.Metrics.PublishErrors.WithLabelValues(class.String()).Inc()
+	passes = class == rediserr.Unavailable || class == rediserr.Denied || class == rediserr.Canceled
+	return passes, rediserr.Wrap(p.ctx, "notifier: publish", family, err)
+}
 
 // Append appends an event to the log and returns its ID. Unlike Publish it waits for Redis, and the
 // event overtakes those that Publish has queued; use it only if you need the ID. Errors:
@@ -105,9 +239,14 @@ func (p *BackgroundPublisher) Append(ctx context.Context, ev Event) (id int64, e
 	if p.ctx.Err() != nil {
 		return 0, fmt.Errorf("notifier: append: %w", ErrClosed)
 	}
-	e := &entry{Event: normalize(ev), Source: newSource(), Number: 1} // of its own, since it overtakes others
-	id, err = p.append(ctx, ev.WorkflowID, []*entry{e})
-	return id, rediserr.Wrap(ctx, "notifier: append", family, err)
+	e := &entry{Event: normalize(ev), Source: newSource(), Number: 1} // a source of its own, since it overtakes others
+	b := &batch{workflowID: ev.WorkflowID, entries: []*entry{e}}
+	result := p.append(ctx, []*batch{b})[0]
+	err = rediserr.Wrap(ctx, "notifier: append", family, result.err)
+	if errors.Is(err, ErrUnavailable) {
+		p.index.note(b, true) // a run may have begun, which no later reply would say
+	}
+	return result.lastID, err
 }
 
 // Channel returns the name of the pub/sub channel of a workflow id.
@@ -126,16 +265,17 @@ func (p *BackgroundPublisher) Flush(ctx context.Context) error {
 		ctx, cancel = context.WithTimeoutCause(ctx, p.options.DrainTimeout, fmt.Errorf("%w of DrainTimeout", context.DeadlineExceeded))
 		defer cancel()
 	}
-	upTo := p.queue.newest()
+	newest := p.queue.hurry()
 	for {
-		left, changed, failure := p.queue.pending(upTo)
+		left, changed, outage := p.queue.pending(newest)
 		if left == 0 {
+			p.index.flush(ctx)
 			return nil
 		}
 		select {
 		case <-changed:
 		case <-ctx.Done():
-			return fmt.Errorf("notifier: %d events are not in Redis: %w", left, errors.Join(context.Cause(ctx), failure))
+			return fmt.Errorf("notifier: %d events are not in Redis: %w", left, errors.Join(context.Cause(ctx), outage))
 		case <-p.ctx.Done():
 			return fmt.Errorf("notifier: %d events are not in Redis: %w", left, ErrClosed)
 		}
@@ -149,12 +289,13 @@ func (p *BackgroundPublisher) Flush(ctx context.Context) error {
 func (p *BackgroundPublisher) Close(ctx context.Context) error {
 	p.closing.Do(func() {
 		p.queue.close()
-		p.closed = p.Flush(ctx)
+		p.closeErr = p.Flush(ctx)
 		p.stop()
-		if lost := p.queue.clear(); lost > 0 {
+		lost := p.queue.clear()
+		if lost > 0 {
 			p.tel.Metrics.PublishDrops.Add(float64(lost))
 			p.tel.Log.Error("events lost at shutdown", "op", "close", "family", family, "events", lost)
 		}
 	})
-	return p.closed
+	return p.closeErr
 }

@@ -1,71 +1,244 @@
 package notifier
 
 import (
+	"cmp"
 	"context"
 	"strconv"
+	"sync"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/compozy/temporal-redis/internal/connection/rediserr"
+	"github.com/compozy/temporal-redis/internal/connection/backoff"
 )
 
 // The index lists the workflow ids that publish events, for Hub.Active, Hub.Recent and SubscribeAll.
-// It has two sorted sets, one of active workflows and one of those that have ended recently, with
-// times as scores. It is written after the log and may be incomplete, so readers also check the log.
+// It has three sorted sets with times as scores: active workflows, those that have ended recently, and
+// those that have failed. It is written after the log and may be incomplete, so readers also check the log.
 
-// endedFor is how long the index lists a workflow after its end.
+// endedFor is how long the index lists a workflow after its end. It lists a failure for as long as its log.
 const endedFor = 15 * time.Minute
 
-// updateIndex writes the entry of a workflow id if it has begun or ended with these entries, or if that
-// failed before.
-func (p *BackgroundPublisher) updateIndex(workflowID string, entries []*entry, begun bool) {
-	var own *Event // last status of the workflow itself
-	for _, e := range entries {
+// listing is what the index has to learn about a workflow id.
+type listing struct {
+	ended, failed time.Time // zero: no run has ended, or failed
+	active        bool      // a run goes on, after that end
+	// taskAt is set if only the event of a task, at this time, says that a run goes on. Such an event may
+	// arrive after the end of its run.
+	taskAt time.Time
+}
+
+// listingOf returns what the index has to learn from a batch. begun says that a run may have begun with it.
+func listingOf(b *batch, begun bool) listing {
+	var own *entry // last status of the workflow itself
+	for _, e := range b.entries {
 		if e.Kind == KindStatus && e.OfWorkflow() {
-			own = &e.Event
+			own = e
 		}
 	}
-	_, missed := p.missed.LoadAndDelete(workflowID)
-	if !begun && !missed && (own == nil || !own.EndsWorkflow()) {
+	switch {
+	case own != nil && own.EndsWorkflow():
+		end := listing{ended: time.Now()}
+		if own.Status == StatusFailed || own.Status == StatusTimedOut {
+			end.failed = end.ended
+		}
+		return end
+	case !begun:
+		return listing{}
+	case own != nil:
+		return listing{active: true}
+	}
+	return listing{active: true, taskAt: b.entries[0].Time}
+}
+
+// followedBy returns one listing with the effect of two.
+func (l listing) followedBy(next listing) listing {
+	if l.active && next.ended.IsZero() && !next.taskAt.IsZero() {
+		return l // a task adds nothing to that
+	}
+	next.ended = cmp.Or(next.ended, l.ended)
+	next.failed = cmp.Or(next.failed, l.failed)
+	return next
+}
+
+// indexWriter writes the index on a goroutine of its own: in a Cluster the index has other masters than
+// most logs, and must not delay these. It is safe for concurrent use.
+type indexWriter struct {
+	publisher *BackgroundPublisher
+	turn      chan struct{} // holds a value during a write, so that listings reach Redis in order
+
+	mu        sync.Mutex
+	unwritten map[string]listing // by workflow id; at most PublisherOptions.Buffer
+	running   bool
+	failing   bool // the last write failed
+}
+
+func newIndexWriter(p *BackgroundPublisher) *indexWriter {
+	return &indexWriter{publisher: p, turn: make(chan struct{}, 1), unwritten: make(map[string]listing)}
+}
+
+// note queues what the index has to learn from a batch.
+func (w *indexWriter) note(b *batch, begun bool) {
+	next := listingOf(b, begun)
+	if next == (listing{}) {
 		return
 	}
-	err := p.withTimeout(p.ctx, func(ctx context.Context) error { return p.sink.writeIndex(ctx, workflowID, own, &entries[0].Event) })
-	if err != nil { // the next event tries again
-		p.missed.Store(workflowID, true)
-		p.tel.Metrics.PublishErrors.WithLabelValues(rediserr.Classify(p.ctx, err).String()).Inc()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	known, isKnown := w.unwritten[b.workflowID]
+	if isKnown || len(w.unwritten) < w.publisher.options.Buffer {
+		w.unwritten[b.workflowID] = known.followedBy(next)
+	}
+	w.start()
+}
+
+// start starts run, unless it runs. The caller holds mu.
+func (w *indexWriter) start() {
+	if !w.running {
+		w.running = true
+		go w.run()
 	}
 }
 
-// writeIndex writes the entry of a workflow id, given its own last status, which may be nil, and its first
-// event. The two sets can be on different masters of a Cluster. So the end is written to the set of ended
-// workflows first, and whoever adds a workflow to the other set because of a task looks for the end after
-// that.
-func (l *eventLog) writeIndex(ctx context.Context, workflowID string, own, first *Event) error {
-	if own != nil && own.EndsWorkflow() {
-		if err := l.addTo(ctx, l.space.Ended(), workflowID, endedFor); err != nil {
+// run writes listings until there are none, or the publisher is closed.
+func (w *indexWriter) run() {
+	ctx := w.publisher.ctx
+	var retry backoff.Backoff
+	for ctx.Err() == nil {
+		if w.write(ctx) != nil {
+			_ = retry.Wait(ctx) // the loop checks ctx
+			continue
+		}
+		retry.Failures = 0
+		if w.stopIfIdle() {
+			return
+		}
+	}
+}
+
+func (w *indexWriter) stopIfIdle() (stopped bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.running = len(w.unwritten) > 0
+	return !w.running
+}
+
+// flush writes the listings now, unless the index is known to be away.
+func (w *indexWriter) flush(ctx context.Context) {
+	w.mu.Lock()
+	failing := w.failing
+	w.mu.Unlock()
+	if !failing {
+		_ = w.write(ctx) // run tries again
+	}
+}
+
+// write writes all listings. It returns an error if it keeps them for another attempt.
+func (w *indexWriter) write(ctx context.Context) error {
+	select {
+	case w.turn <- struct{}{}:
+		defer func() { <-w.turn }()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	listings := w.take()
+	if len(listings) == 0 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, w.publisher.options.Timeout)
+	defer cancel()
+	if err := w.publisher.sink.writeIndex(ctx, listings); err != nil {
+		if passes, _ := w.publisher.noteFailure(err); passes {
+			w.putBack(listings)
 			return err
 		}
-		return l.client.ZRem(ctx, l.space.Active(), workflowID).Err()
 	}
-	if err := l.addTo(ctx, l.space.Active(), workflowID, l.retention); err != nil || own != nil {
-		return err
-	}
-	end, err := l.client.ZMScore(ctx, l.space.Ended(), workflowID).Result()
-	if err != nil || end[0] <= float64(first.Time.UnixMilli()) {
-		return err
-	}
-	return l.client.ZRem(ctx, l.space.Active(), workflowID).Err()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.failing = false
+	return nil
 }
 
-// addTo adds a workflow id to a set of the index, and removes those that are older than age.
-func (l *eventLog) addTo(ctx context.Context, set, workflowID string, age time.Duration) error {
-	at := time.Now()
-	_, err := l.client.Pipelined(ctx, func(p redis.Pipeliner) error {
-		p.ZAdd(ctx, set, redis.Z{Score: float64(at.UnixMilli()), Member: workflowID})
-		p.ZRemRangeByScore(ctx, set, "-inf", strconv.FormatInt(at.Add(-age).UnixMilli(), 10))
-		p.PExpire(ctx, set, age)
+func (w *indexWriter) take() map[string]listing {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	taken := w.unwritten
+	w.unwritten = make(map[string]listing)
+	return taken
+}
+
+// putBack puts listings that were not written before those that have come since.
+func (w *indexWriter) putBack(listings map[string]listing) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for id, next := range w.unwritten {
+		known, isKnown := listings[id]
+		if isKnown || len(listings) < w.publisher.options.Buffer {
+			listings[id] = known.followedBy(next)
+		}
+	}
+	w.unwritten = listings
+	w.failing = true
+	w.start()
+}
+
+// writeIndex writes listings, by workflow id. The sets can be on different masters of a Cluster. So an end
+// is in the set of ended workflows before it leaves the active ones, and whoever adds a workflow to those
+// because of a task looks for its end after that.
+func (l *eventLog) writeIndex(ctx context.Context, listings map[string]listing) error {
+	var failed, ended, active []redis.Z
+	var over []any        // ids that leave the active ones
+	var doubtful []string // ids that are active only by the event of a task
+	for id, news := range listings {
+		if !news.failed.IsZero() {
+			failed = append(failed, listedAt(news.failed, id))
+		}
+		if !news.ended.IsZero() {
+			ended = append(ended, listedAt(news.ended, id))
+		}
+		if news.active {
+			active = append(active, listedAt(time.Now(), id))
+		} else {
+			over = append(over, id)
+		}
+		if !news.taskAt.IsZero() {
+			doubtful = append(doubtful, id)
+		}
+	}
+	pipe := l.client.Pipeline()
+	addToSet(ctx, pipe, l.space.Failed(), failed, l.retention)
+	addToSet(ctx, pipe, l.space.Ended(), ended, endedFor)
+	addToSet(ctx, pipe, l.space.Active(), active, l.retention)
+	if _, err := pipe.Exec(ctx); err != nil {
+		return l.reload(ctx, err)
+	}
+	if len(doubtful) > 0 {
+		ends, err := l.client.ZMScore(ctx, l.space.Ended(), doubtful...).Result()
+		if err != nil {
+			return l.reload(ctx, err)
+		}
+		for i, id := range doubtful {
+			if int64(ends[i]) > listings[id].taskAt.UnixMilli() {
+				over = append(over, id)
+			}
+		}
+	}
+	if len(over) == 0 {
 		return nil
-	})
-	return err
+	}
+	return l.reload(ctx, l.client.ZRem(ctx, l.space.Active(), over...).Err())
+}
+
+func listedAt(at time.Time, workflowID string) redis.Z {
+	return redis.Z{Score: float64(at.UnixMilli()), Member: workflowID}
+}
+
+// addToSet adds members to a set of the index, and removes those that are older than age.
+func addToSet(ctx context.Context, pipe redis.Pipeliner, set string, members []redis.Z, age time.Duration) {
+	if len(members) == 0 {
+		return
+	}
+	pipe.ZAdd(ctx, set, members...)
+	pipe.ZRemRangeByScore(ctx, set, "-inf", strconv.FormatInt(time.Now().Add(-age).UnixMilli(), 10))
+	pipe.PExpire(ctx, set, age)
 }

@@ -83,3 +83,25 @@ func TestPace_limits_progress_and_passes_the_last_event_on(t *testing.T) {
 		want("without the invalid event", "c 1")
 	})
 }
+
+// The attempt fails during an outage, within the interval after its last progress.
+func TestPace_keeps_progress_before_the_end_of_its_attempt_through_an_outage(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s := newTestSink()
+		s.hang = true
+		p := testPublisher(t, s, PublisherOptions{})
+		paced := Pace(p, time.Second)
+		mustPublish(t, paced, progress("w", "a"))
+		<-time.After(time.Minute)
+		mustPublish(t, paced, progress("w", "a"), progress("w", "a"))
+		paced.Flush()
+		mustPublish(t, p, status("w", "a", 1, StatusFailed))
+		s.set(func() { s.hang = false })
+		<-time.After(time.Minute)
+		expect(t, s.appended(t, "w"), []string{"a progress", "a progress", "a progress", "a FAILED"})
+		if err := p.Close(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+	})
+}

@@ -2,7 +2,6 @@ package notifier
 
 import (
 	"encoding/json"
-	"maps"
 	"slices"
 	"strconv"
 	"sync"
@@ -11,193 +10,326 @@ import (
 	"github.com/compozy/temporal-redis/internal/telemetry"
 )
 
-// queue holds the events that are not in the log, up to a capacity. It is safe for concurrent use.
+// queue holds the events that are not in the log, up to a capacity. Each workflow id has a backlog. That
+// either stands in the line of its master, or the sender of one line has taken it; so its events stay in
+// order, also when a fail-over moves it to another line. The queue is safe for concurrent use.
 type queue struct {
 	capacity int
 	source   string // see entry.Source
-	send     func() // starts the sender, which must run until take returns nothing
-	metrics  *telemetry.Metrics
-	urgent   chan struct{} // signals that the sender must not linger
+	tel      *telemetry.Telemetry
+	masterOf func(workflowID string) string // does not block
+	send     func(*line)                    // must run until take returns nothing
 
-	mu      sync.Mutex
-	waiting []*entry            // the oldest first
-	taken   map[string][]*entry // by the sender, by workflow id
-	dropped map[string]int      // events that were dropped and not told yet, by workflow id
-	depth   int
-	number  int64 // of the newest event
-	running bool  // there is a sender
-	closed  bool
-	failure error         // why the sender cannot reach Redis; nil if it can
-	changed chan struct{} // closed and replaced when events have been sent or dropped
+	mu       sync.Mutex
+	backlogs map[string]*backlog // by workflow id
+	lines    map[string]*line    // by master; each has a sender
+	depth    int                 // events in all backlogs
+	untold   int                 // backlogs with dropped events that no gap tells yet
+	number   int64               // of the newest event
+	closed   bool
+	changed  chan struct{} // closed and replaced to wake Flush
 }
 
-// Limits of what the sender takes at a time.
+// backlog is what a workflow id has to send.
+type backlog struct {
+	workflowID string
+	line       *line    // in which it stands, or from which it was taken
+	sending    *batch   // nil, or what a sender took. It never changes, since Redis may have it already.
+	dropped    int      // events that were dropped after those
+	waiting    []*entry // the oldest first
+}
+
+// batch is one append to the log of a workflow id.
+type batch struct {
+	workflowID string
+	entries    []*entry
+	repeated   bool // an earlier attempt to append it failed
+}
+
+// line has the backlogs that wait for one master. queue.mu guards it.
+type line struct {
+	master   string
+	backlogs []*backlog
+	urgent   chan struct{} // signals that the sender must not linger
+	outage   error         // why the sender cannot reach the master; nil if it can
+}
+
+// Limits of one round trip.
 const (
 	maxTaken      = 256       // events
 	maxTakenBytes = 256 << 10 // of Event.Data
 )
 
-func newQueue(capacity int, metrics *telemetry.Metrics, send func()) *queue {
+func newQueue(capacity int, tel *telemetry.Telemetry, masterOf func(string) string, send func(*line)) *queue {
 	return &queue{
-		capacity: capacity, source: newSource(), send: send, metrics: metrics,
-		urgent: make(chan struct{}, 1), dropped: make(map[string]int), changed: make(chan struct{}),
+		capacity: capacity, source: newSource(), tel: tel, masterOf: masterOf, send: send,
+		backlogs: make(map[string]*backlog), lines: make(map[string]*line), changed: make(chan struct{}),
 	}
 }
 
-// put adds an event and drops others if the queue is full. It reports false after close.
-func (q *queue) put(ev Event) bool {
+// put adds an event, and drops others if the queue is full. After close it returns ErrClosed.
+func (q *queue) put(ev Event) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.closed {
-		return false
+		return ErrClosed
 	}
-	if ev.Status == StatusPaused && ev.Kind == KindStatus && q.isPaused(&ev) {
-		return true
+	b := q.backlogs[ev.WorkflowID]
+	if b == nil {
+		b = &backlog{workflowID: ev.WorkflowID}
+		q.backlogs[ev.WorkflowID] = b
+		q.lineUp(b)
+	}
+	if b.repeatsPause(&ev) {
+		return nil
 	}
 	q.number++
-	q.waiting = append(q.waiting, &entry{Event: ev, Source: q.source, Number: q.number})
-	q.count(1)
+	b.waiting = append(b.waiting, &entry{Event: ev, Source: q.source, Number: q.number})
+	q.addToDepth(1)
+	if q.depth >= maxTaken {
+		signal(b.line.urgent)
+	}
 	if q.depth > q.capacity {
 		q.makeRoom()
 	}
-	if len(q.waiting) >= maxTaken {
-		q.hurry()
-	}
-	if !q.running {
-		q.running = true
-		q.send()
-	}
-	return true
+	return nil
 }
 
-// isPaused reports whether the last queued status of a task is PAUSED. Further PAUSED events, of its
-// later attempts, are then left out, so that the log shows one pause per outage.
-func (q *queue) isPaused(ev *Event) bool {
-	for _, e := range slices.Backward(slices.Concat(q.taken[ev.WorkflowID], q.waiting)) {
-		if e.WorkflowID == ev.WorkflowID && e.Kind == KindStatus && e.TaskKey() == ev.TaskKey() {
+// repeatsPause reports whether an event says PAUSED of a task whose last status in the backlog does, too.
+// A task may have many attempts during an outage, and the log shows one pause.
+func (b *backlog) repeatsPause(ev *Event) bool {
+	if ev.Kind != KindStatus || ev.Status != StatusPaused {
+		return false
+	}
+	task := ev.TaskKey()
+	for _, e := range slices.Backward(b.entries()) {
+		if e.Kind == KindStatus && e.TaskKey() == task {
 			return e.Status == StatusPaused
 		}
 	}
 	return false
 }
 
-func (q *queue) hurry() { signal(q.urgent) }
+// entries returns all entries of the backlog, the oldest first.
+func (b *backlog) entries() []*entry {
+	if b.sending == nil {
+		return b.waiting
+	}
+	return slices.Concat(b.sending.entries, b.waiting)
+}
 
-// count changes the depth. The caller holds mu.
-func (q *queue) count(change int) {
-	q.depth += change
-	q.metrics.PublishBuffer.Add(float64(change))
-	if change <= 0 {
-		close(q.changed)
-		q.changed = make(chan struct{})
+// lineUp puts a backlog at the end of its master's line, and starts a sender for a new line. The caller
+// holds mu.
+func (q *queue) lineUp(b *backlog) {
+	master := q.masterOf(b.workflowID)
+	b.line = q.lines[master]
+	if b.line == nil {
+		b.line = &line{master: master, urgent: make(chan struct{}, 1)}
+		q.lines[master] = b.line
+		go q.send(b.line)
+	}
+	b.line.backlogs = append(b.line.backlogs, b)
+}
+
+// take returns batches from the front of a line. The sender passes each one to sent, keep or refused. If
+// there are none, the line is gone and its sender must end.
+func (q *queue) take(l *line) []*batch {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	var batches []*batch
+	room := room{events: maxTaken, bytes: maxTakenBytes}
+	for len(l.backlogs) > 0 && room.left() {
+		b := l.backlogs[0]
+		l.backlogs = l.backlogs[1:]
+		if b.sending == nil {
+			b.sending = q.cutBatch(b, room)
+		}
+		room.use(b.sending.entries...)
+		batches = append(batches, b.sending)
+	}
+	if !room.left() {
+		signal(l.urgent) // more may be waiting
+	}
+	if len(batches) == 0 {
+		q.recordOutage(l, nil)
+		delete(q.lines, l.master)
+	}
+	return batches
+}
+
+// room is what a round trip can still carry.
+type room struct{ events, bytes int }
+
+func (r *room) left() bool { return r.events > 0 && r.bytes > 0 }
+
+func (r *room) use(entries ...*entry) {
+	for _, e := range entries {
+		r.events--
+		r.bytes -= len(e.Data)
 	}
 }
 
-// take returns gaps and the oldest events, by workflow id. If there are none, the sender must end.
-func (q *queue) take() map[string][]*entry {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	q.taken = make(map[string][]*entry)
-	for id, n := range q.dropped {
-		q.count(1)
-		q.taken[id] = []*entry{{dropped: n, Source: newSource(), Number: 1, Event: Event{
-			Kind: KindGap, WorkflowID: id, Reason: GapDropped, Time: time.Now().UTC(), Data: json.RawMessage(`{"dropped":` + strconv.Itoa(n) + `}`),
-		}}}
+// cutBatch removes the oldest events from those that wait in a backlog, and returns them behind a gap for
+// those that were dropped. The caller holds mu.
+func (q *queue) cutBatch(b *backlog, room room) *batch {
+	cut := &batch{workflowID: b.workflowID}
+	if b.dropped > 0 {
+		cut.entries = append(cut.entries, newGap(b.workflowID, b.dropped))
+		b.dropped = 0
+		q.untold--
+		q.addToDepth(1)
 	}
-	clear(q.dropped)
-	for n, bytes := 0, 0; len(q.waiting) > 0 && n < maxTaken && bytes < maxTakenBytes; n++ {
-		e := q.waiting[0]
-		q.waiting[0] = nil // for the garbage collector
-		q.waiting, bytes = q.waiting[1:], bytes+len(e.Data)
-		q.taken[e.WorkflowID] = append(q.taken[e.WorkflowID], e)
+	n := 0
+	for n < len(b.waiting) && room.left() {
+		room.use(b.waiting[n])
+		n++
 	}
-	q.running = len(q.taken) > 0
-	return maps.Clone(q.taken)
+	cut.entries = append(cut.entries, b.waiting[:n]...)
+	b.waiting = slices.Delete(b.waiting, 0, n)
+	return cut
 }
 
-// done removes what was taken of a workflow id. refused says that Redis will never accept it; then a gap takes its
-// place.
-func (q *queue) done(workflowID string, refused bool) {
+// newGap returns the entry that tells subscribers how many events were dropped.
+func newGap(workflowID string, dropped int) *entry {
+	data := json.RawMessage(`{"dropped":` + strconv.Itoa(dropped) + `}`)
+	gap := Event{Kind: KindGap, WorkflowID: workflowID, Reason: GapDropped, Time: time.Now().UTC(), Data: data}
+	return &entry{Event: gap, Source: newSource(), Number: 1, dropped: dropped}
+}
+
+// sent removes a batch that is in the log.
+func (q *queue) sent(taken *batch) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	batch := q.taken[workflowID] // empty after clear
-	delete(q.taken, workflowID)
-	for _, e := range batch {
+	if b := q.backlogs[taken.workflowID]; b != nil { // nil after clear
+		q.finishSending(b)
+	}
+}
+
+// keep returns a batch for another attempt. It goes to the front of the line: otherwise an outage would
+// turn all events into batches, which makeRoom cannot drop.
+func (q *queue) keep(taken *batch) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if b := q.backlogs[taken.workflowID]; b != nil {
+		taken.repeated = true
+		b.line.backlogs = slices.Insert(b.line.backlogs, 0, b)
+	}
+}
+
+// refused replaces a batch that Redis will never accept by a gap.
+func (q *queue) refused(taken *batch) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	b := q.backlogs[taken.workflowID]
+	if b == nil {
+		return
+	}
+	for _, e := range taken.entries {
 		switch {
-		case !refused:
 		case e.dropped == 0:
-			q.metrics.PublishDrops.Inc()
-			q.dropped[workflowID]++
-		case len(batch) > 1: // a gap alone is not told again
-			q.dropped[workflowID] += e.dropped
+			q.tel.Metrics.PublishDrops.Inc()
+			q.addToGap(b, 1)
+		case len(taken.entries) > 1: // a gap that was refused alone is not told again
+			q.addToGap(b, e.dropped)
 		}
 	}
-	q.count(-len(batch))
+	q.finishSending(b)
 }
 
-// makeRoom drops first all events but the newest status of each task and then the oldest ones, until
-// seven eighths of the capacity are used. Dropping many at once makes the cost per event small. The
-// caller holds mu.
-func (q *queue) makeRoom() {
-	newest := make(map[string]*entry) // by workflow id and task
-	for _, e := range q.waiting {
-		of := e.WorkflowID + "/" + e.TaskKey()
-		if known := newest[of]; e.Kind == KindStatus && (known == nil || e.Supersedes(known.Event)) {
-			newest[of] = e
-		}
+// finishSending forgets the batch that a sender took, and lines its backlog up again unless that is
+// empty. The caller holds mu.
+func (q *queue) finishSending(b *backlog) {
+	q.addToDepth(-len(b.sending.entries))
+	b.sending = nil
+	if b.empty() {
+		delete(q.backlogs, b.workflowID)
+	} else {
+		q.lineUp(b)
 	}
-	q.drop(func(e *entry) bool { return newest[e.WorkflowID+"/"+e.TaskKey()] != e })
-	q.drop(func(*entry) bool { return q.depth > q.capacity*7/8 })
+	q.wakeFlush()
 }
 
-// drop drops the marked events, the oldest first. The caller holds mu.
-func (q *queue) drop(marked func(*entry) bool) {
-	q.waiting = slices.DeleteFunc(q.waiting, func(e *entry) bool {
-		if !marked(e) {
-			return false
-		}
-		if id := e.WorkflowID; q.dropped[id] > 0 || len(q.dropped) < q.capacity {
-			q.dropped[id]++
-		}
-		q.metrics.PublishDrops.Inc()
-		q.count(-1)
-		return true
-	})
-}
+func (b *backlog) empty() bool { return b.sending == nil && b.dropped == 0 && len(b.waiting) == 0 }
 
-// newest returns the number of the newest event, after telling the sender not to linger.
-func (q *queue) newest() int64 {
+// setOutage records why the sender of a line cannot reach its master or, with nil, that it can.
+func (q *queue) setOutage(l *line, outage error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.hurry()
+	q.recordOutage(l, outage)
+	if outage == nil {
+		return
+	}
+	// Some backlogs may have another master by now.
+	standing := l.backlogs
+	l.backlogs = nil
+	for _, b := range standing {
+		q.lineUp(b)
+	}
+	q.wakeFlush()
+}
+
+// recordOutage logs when the first master fails and when the last one is back. The caller holds mu.
+func (q *queue) recordOutage(l *line, outage error) {
+	before := q.anyOutage()
+	l.outage = outage
+	after := q.anyOutage()
+	switch {
+	case before == nil && after != nil:
+		q.tel.Log.Warn("publishing paused; events are kept", "op", "publish", "family", family, "error", after)
+	case before != nil && after == nil:
+		q.tel.Log.Info("publishing again", "op", "publish", "family", family)
+	}
+}
+
+// anyOutage returns why a master cannot be reached, or nil if all can. The caller holds mu.
+func (q *queue) anyOutage() error {
+	for _, l := range q.lines {
+		if l.outage != nil {
+			return l.outage
+		}
+	}
+	return nil
+}
+
+// addToDepth counts events that enter or leave the queue. The caller holds mu.
+func (q *queue) addToDepth(events int) {
+	q.depth += events
+	q.tel.Metrics.PublishBuffer.Add(float64(events))
+}
+
+// wakeFlush makes Flush look at the queue again. The caller holds mu.
+func (q *queue) wakeFlush() {
+	close(q.changed)
+	q.changed = make(chan struct{})
+}
+
+// hurry tells the senders not to linger, and returns the number of the newest event.
+func (q *queue) hurry() (newest int64) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for _, l := range q.lines {
+		signal(l.urgent)
+	}
 	return q.number
 }
 
-// pending returns how many events up to a number, and gaps, are not in the log, a channel that is closed
-// when that may have changed, and why the sender cannot reach Redis.
-func (q *queue) pending(upTo int64) (n int, changed <-chan struct{}, failure error) {
+// pending returns how many gaps, and events up to a number, are not in the log; a channel that is closed
+// when that may have changed; and why a master cannot be reached.
+func (q *queue) pending(upTo int64) (n int, changed <-chan struct{}, outage error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	n = len(q.dropped)
-	for _, e := range slices.Concat(append(slices.Collect(maps.Values(q.taken)), q.waiting)...) {
-		if e.Number <= upTo {
-			n++
+	n = q.untold
+	for _, b := range q.backlogs {
+		for _, e := range b.entries() {
+			if e.Number <= upTo {
+				n++
+			}
 		}
 	}
-	return n, q.changed, q.failure
+	return n, q.changed, q.anyOutage()
 }
 
-// setFailure records whether the sender can reach Redis. It reports whether that has changed.
-func (q *queue) setFailure(err error) (changed bool) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	changed = (q.failure == nil) != (err == nil)
-	q.failure = err
-	q.count(0)
-	return changed
-}
-
-// close makes put report false.
+// close makes put refuse events.
 func (q *queue) close() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -205,11 +337,16 @@ func (q *queue) close() {
 }
 
 // clear empties the queue and returns the number of events that were in it.
-func (q *queue) clear() int {
+func (q *queue) clear() (lost int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	lost := q.depth
-	q.waiting, q.taken = nil, nil
-	q.count(-lost)
+	lost = q.depth
+	clear(q.backlogs)
+	for _, l := range q.lines {
+		l.backlogs = nil
+	}
+	q.untold = 0
+	q.addToDepth(-lost)
+	q.wakeFlush()
 	return lost
 }

@@ -16,7 +16,7 @@ func testQueue(t *testing.T, capacity int) *queue {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return newQueue(capacity, tel.Metrics, func() {})
+	return newQueue(capacity, tel, func(string) string { return "" }, func(*line) {})
 }
 
 func status(workflow, task string, attempt int32, s Status) Event {
@@ -33,24 +33,29 @@ func progress(workflow, task string) Event {
 // workflow.
 func drain(q *queue) (events map[string][]string, dropped map[string]int) {
 	events, dropped = make(map[string][]string), make(map[string]int)
-	for {
-		batches := q.take()
-		if len(batches) == 0 {
-			return events, dropped
-		}
-		for id, batch := range batches {
-			for _, it := range batch {
-				switch what := string(it.Status); it.Kind {
+	for q.lines[""] != nil {
+		for _, b := range q.take(q.lines[""]) {
+			id := b.workflowID
+			for _, e := range b.entries {
+				switch e.Kind {
 				case KindGap:
-					dropped[id] += it.dropped
+					dropped[id] += e.dropped
 				case KindProgress:
-					events[id] = append(events[id], it.TaskID+" progress")
+					events[id] = append(events[id], e.TaskID+" progress")
 				default:
-					events[id] = append(events[id], it.TaskID+" "+what)
+					events[id] = append(events[id], e.TaskID+" "+string(e.Status))
 				}
 			}
-			q.done(id, false)
+			q.sent(b)
 		}
+	}
+	return events, dropped
+}
+
+func mustPut(t *testing.T, q *queue, ev Event) {
+	t.Helper()
+	if err := q.put(ev); err != nil {
+		t.Fatal(err)
 	}
 }
 
@@ -81,7 +86,7 @@ func TestQueue_drops_statuses_last(t *testing.T) {
 			t.Parallel()
 			q := testQueue(t, capacity)
 			for _, ev := range test.put {
-				q.put(ev)
+				mustPut(t, q, ev)
 			}
 			if q.depth != len(test.want) {
 				t.Errorf("got depth %d; want %d", q.depth, len(test.want))
@@ -106,15 +111,15 @@ func TestQueue_never_exceeds_its_capacity(t *testing.T) {
 	q := testQueue(t, capacity)
 	const n = 10_000
 	for i := range n {
-		q.put(status(fmt.Sprint("w", i), "a", 1, StatusRunning)) // one workflow each: nothing to coalesce
+		mustPut(t, q, status(fmt.Sprint("w", i), "a", 1, StatusRunning)) // one workflow each: nothing to coalesce
 		if q.depth > capacity {
 			t.Fatalf("got depth %d after %d events", q.depth, i+1)
 		}
-		if gaps := len(q.dropped); gaps > capacity {
+		if gaps := len(q.backlogs) - q.depth; gaps > capacity {
 			t.Fatalf("got %d gaps after %d events", gaps, i+1)
 		}
 	}
-	if dropped := testutil.ToFloat64(q.metrics.PublishDrops); q.depth+int(dropped) != n {
+	if dropped := testutil.ToFloat64(q.tel.Metrics.PublishDrops); q.depth+int(dropped) != n {
 		t.Errorf("got %d queued and %v dropped; want %d in all", q.depth, dropped, n)
 	}
 	events, _ := drain(q)
@@ -140,11 +145,11 @@ func TestQueue_keeps_one_event_of_each_pause(t *testing.T) {
 	t.Parallel()
 	q := testQueue(t, 100)
 	for attempt := range int32(10) {
-		q.put(status("w", "a", 1+attempt, StatusPaused))
-		q.put(status("w", "b", 1+attempt, StatusPaused))
+		mustPut(t, q, status("w", "a", 1+attempt, StatusPaused))
+		mustPut(t, q, status("w", "b", 1+attempt, StatusPaused))
 	}
-	q.put(status("w", "a", 11, StatusRunning))
-	q.put(status("w", "a", 11, StatusPaused))
+	mustPut(t, q, status("w", "a", 11, StatusRunning))
+	mustPut(t, q, status("w", "a", 11, StatusPaused))
 	events, _ := drain(q)
 	if want := []string{"a PAUSED", "b PAUSED", "a RUNNING", "a PAUSED"}; !slices.Equal(events["w"], want) {
 		t.Errorf("got %v; want %v", events["w"], want)

@@ -11,7 +11,7 @@ func TestPublisher_publishes_other_workflows_when_one_is_refused(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		s := newTestSink()
-		p := testPublisher(t, s, PublisherOptions{Concurrency: 1})
+		p := testPublisher(t, s, PublisherOptions{})
 		s.once = replyError("ERR no")
 		mustPublish(t, p, status("w", "a", 1, StatusRunning))
 		mustFlush(t, p)

@@ -94,8 +94,8 @@ func TestPublisher_does_not_block_and_loses_nothing_in_an_outage_that_fits_its_b
 				}
 				<-time.After(time.Minute) // virtual
 				synctest.Wait()
-				if n := len(s.appends); n > p.options.Concurrency {
-					t.Errorf("got %d appends in a minute to a server that may only be slow; want at most one for each sender", n)
+				if n := len(s.appends); n > 1 {
+					t.Errorf("got %d appends in a minute to a server that may only be slow; want one", n)
 				}
 				restored := time.Now()
 				s.set(func() { s.down, s.hang = nil, false })
@@ -131,7 +131,7 @@ func TestPublisher_reports_each_gap_once_although_replies_are_lost(t *testing.T)
 			synctest.Test(t, func(t *testing.T) {
 				s := newTestSink()
 				s.down = io.EOF
-				p := testPublisher(t, s, PublisherOptions{Buffer: 8, Concurrency: 1})
+				p := testPublisher(t, s, PublisherOptions{Buffer: 8})
 				mustPublish(t, p, status("first", "", 0, StatusRunning))
 				synctest.Wait() // now the outage is known, and no sender has an event
 				published := 0
@@ -234,11 +234,11 @@ func TestFlush_does_not_wait_for_later_events(t *testing.T) {
 		s := newTestSink()
 		s.hangs = map[string]bool{"w": true, "v": true}
 		p := testPublisher(t, s, PublisherOptions{})
-		mustPublish(t, p, status("w", "a", 1, StatusRunning))
+		mustPublish(t, p, status("w/1", "a", 1, StatusRunning))
 		flushed := make(chan error, 1)
 		go func() { flushed <- p.Flush(t.Context()) }()
 		synctest.Wait()
-		mustPublish(t, p, status("v", "late", 1, StatusRunning))
+		mustPublish(t, p, status("v/1", "late", 1, StatusRunning))
 		s.set(func() { delete(s.hangs, "w") })
 		if err := <-flushed; err != nil {
 			t.Error(err)

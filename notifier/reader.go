@@ -96,7 +96,7 @@ func (r *reader) addMessages(messages []*redis.Message) bool {
 	if len(v.bodies) == 0 {
 		return true
 	}
-	events := r.hub.readEntries(&v, r.tracker)
+	events := r.hub.readEntries(&v, r.tracker, nil)
 	r.tracker.mark(events)
 	r.at = v.end()
 	r.deliver(events)
@@ -122,7 +122,7 @@ func (r *reader) read(news bool) error {
 	if err != nil {
 		return err
 	}
-	begin := beginning{at: atPosition, from: r.at}
+	begin := beginning{at: atPosition, from: r.at, seen: r.tracker.numbers}
 	if !r.begun {
 		begin.at = atSnapshot
 	}
@@ -133,7 +133,7 @@ func (r *reader) read(news bool) error {
 	r.deliver(missed.events)
 	for _, s := range starting {
 		missed := r.hub.resume(r.workflowID, s.begin, v)
-		s.start(missed.events, missed.end)
+		s.start(missed.events)
 		s.tell(r.answer, r.tracker.tasks, false)
 	}
 	return nil
@@ -141,7 +141,7 @@ func (r *reader) read(news bool) error {
 
 // deliver hands events up to the position to the subscriptions.
 func (r *reader) deliver(events []Event) {
-	r.each(func(s *Subscription) { s.push(events, r.at) })
+	r.each(func(s *Subscription) { s.push(events, r.at, r.tracker.numbers) })
 	if len(events) > 0 {
 		r.answer = nil
 		signal(r.news)

@@ -23,37 +23,77 @@ type resumption struct {
 //   - from the start: all entries;
 //   - from a position that the log still continues: the entries after it;
 //   - otherwise: a gap, the states that are older than the log, and all entries.
+//
+// Unless the log has restarted, it leaves out what begin.seen says that the subscription has got.
 func (h *Hub) resume(workflowID string, begin beginning, v *view) resumption {
-	r := resumption{end: v.end(), tracker: newTracker(v)}
 	from := begin.from
-	if v.epoch == "" {
-		r.end = from // there is no log: keep the position
-		return r
+	if v.epoch == "" { // there is no log: keep the position
+		return resumption{end: from, tracker: newTracker(v)}
 	}
 	if begin.at == atPosition && from.epoch == "" && from.id > 0 {
 		from.epoch = v.epoch
 	}
-	entries := h.readEntries(v, r.tracker)
-	switch gap := gapBefore(from, v); {
+	gap := gapBefore(from, v)
+	seen := begin.seen
+	if gap == GapRestarted {
+		seen = nil
+	}
+	r := resumption{end: v.end(), tracker: newTracker(v)}
+	entries := h.readEntries(v, r.tracker, seen)
+	switch {
 	case begin.at == atSnapshot:
-		r.events = r.tracker.snapshot(v.epoch)
-		news := slices.IndexFunc(entries, func(ev Event) bool { return !begin.since.IsZero() && !ev.Time.Before(begin.since) })
-		if news >= 0 { // these replace the states that have changed since
-			r.events = slices.DeleteFunc(r.events, func(ev Event) bool { return ev.ID >= entries[news].ID })
-			r.events = append(r.events, entries[news:]...)
-		}
+		r.events = statesAndNews(r.tracker.snapshot(v.epoch), entries, begin.since)
 	case begin.at == atStart:
 		r.events = entries
 	case gap == "":
 		r.events = slices.DeleteFunc(entries, func(ev Event) bool { return ev.ID <= from.id })
 	default:
-		h.tel.Log.Warn("a subscription missed events and got a snapshot", "op", "subscribe", "family", family, "reason", gap)
-		r.events = append(r.events, Event{Kind: KindGap, WorkflowID: workflowID, Epoch: v.epoch, Reason: gap, Time: time.Now().UTC()})
-		r.events = append(r.events, newTracker(v).snapshot(v.epoch)...) // what is older than the log
-		r.events = append(r.events, entries...)
+		h.gapLog.Do(func() {
+			h.tel.Log.Warn("a subscription missed events and got a snapshot", "op", "subscribe", "family", family, "reason", gap)
+		})
+		notice := Event{Kind: KindGap, WorkflowID: workflowID, Epoch: v.epoch, Reason: gap, Time: time.Now().UTC()}
+		r.events = slices.Concat([]Event{notice}, missedStates(v, seen), entries)
 	}
 	r.tracker.mark(r.events)
+	numbers(r.tracker.numbers).add(v.states)
 	return r
+}
+
+// statesAndNews returns the states at a time and the entries since, given the present states. For the zero
+// time it returns those.
+func statesAndNews(states, entries []Event, since time.Time) []Event {
+	first := slices.IndexFunc(entries, func(ev Event) bool { return !ev.Time.Before(since) })
+	if since.IsZero() || first < 0 {
+		return states
+	}
+	states = slices.DeleteFunc(states, func(ev Event) bool { return ev.ID >= entries[first].ID })
+	return append(states, entries[first:]...)
+}
+
+// missedStates returns the states that are older than the log, without those that a subscription has seen.
+// A slow subscription has many gaps, and would otherwise get every finished task again after each.
+func missedStates(v *view, seen numbers) []Event {
+	type state struct {
+		kind Kind
+		task string
+	}
+	known := make(map[state]bool)
+	for _, e := range v.states {
+		known[state{e.Kind, e.TaskKey()}] = seen.has(e)
+	}
+	return slices.DeleteFunc(newTracker(v).snapshot(v.epoch), func(ev Event) bool { return known[state{ev.Kind, ev.TaskKey()}] })
+}
+
+// numbers holds the highest entry.Number of each source up to a position. A source appends its entries in
+// order, so this tells whether an entry is from before the position, also one that has no id any more.
+type numbers map[string]int64
+
+func (n numbers) has(e *entry) bool { return e.Number > 0 && e.Number <= n[e.Source] }
+
+func (n numbers) add(entries []*entry) {
+	for _, e := range entries {
+		n[e.Source] = max(n[e.Source], e.Number)
+	}
 }
 
 // gapBefore returns the reason why the log does not continue from a position, or "" if it does.
@@ -75,8 +115,9 @@ func gapBefore(from position, v *view) string {
 }
 
 // readEntries returns the events of a view without repeats. It finds these with the help of t, which must
-// have got the earlier entries of the log, so pass a new tracker only with a view of the whole log.
-func (h *Hub) readEntries(v *view, t *tracker) []Event {
+// have got the earlier entries of the log, so pass a new tracker only with a view of the whole log. seen,
+// which may be nil, finds repeats of entries that the log has lost.
+func (h *Hub) readEntries(v *view, t *tracker, seen numbers) []Event {
 	events := make([]Event, 0, len(v.bodies))
 	for i, body := range v.bodies {
 		e, err := decode(body)
@@ -84,7 +125,9 @@ func (h *Hub) readEntries(v *view, t *tracker) []Event {
 			h.tel.Log.Warn("an entry of the event log was left out", "op", "read", "family", family, "error", err)
 			continue
 		}
-		if e.Epoch, e.ID = v.epoch, v.first()+int64(i); t.add(e) {
+		e.Epoch, e.ID = v.epoch, v.first()+int64(i)
+		isNew := t.add(e)
+		if isNew && !seen.has(e) {
 			events = append(events, e.Event)
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -14,51 +15,71 @@ import (
 type testSink struct {
 	mu      sync.Mutex
 	log     map[string][]string // bodies by workflow id
-	appends []time.Time
-	down    error            // returned by all methods
-	refuse  map[string]error // by workflow id: returned by append
-	once    error            // returned by the next append only
-	hang    bool             // no method answers until its context ends
+	active  map[string]bool     // the index
+	appends []time.Time         // of round trips
+	down    error               // returned by all methods
+	refuse  map[string]error    // by workflow id: returned by append
+	once    error               // returned by the next append only
+	hang    bool                // no method answers until its context ends
 
 	// loseReply is by workflow id. The next append is executed, the function is called, and the reply is lost.
 	loseReply map[string]func()
 
-	hangs map[string]bool // by workflow id: append and ping do not answer
+	hangs map[string]bool // by master, or "index": it does not answer
 }
 
 func newTestSink() *testSink {
 	return &testSink{
 		log: make(map[string][]string), refuse: make(map[string]error),
-		loseReply: make(map[string]func()),
+		loseReply: make(map[string]func()), active: make(map[string]bool),
 	}
 }
 
-func (s *testSink) append(ctx context.Context, workflowID string, entries []*entry) (last int64, begun bool, err error) {
+// master returns what is before the slash in a workflow id.
+func (*testSink) master(workflowID string) string {
+	master, _, found := strings.Cut(workflowID, "/")
+	if !found {
+		return ""
+	}
+	return master
+}
+
+func (s *testSink) append(ctx context.Context, batches []*batch) []appended {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.appends = append(s.appends, time.Now())
-	if err := s.fault(ctx); err != nil {
-		return 0, false, err
+	results := make([]appended, len(batches))
+	for i, b := range batches {
+		results[i].begun = len(s.log[b.workflowID]) == 0
+		results[i].err = s.appendOne(ctx, b)
+		results[i].lastID = int64(len(s.log[b.workflowID]))
 	}
-	if err := s.refuse[workflowID]; err != nil {
-		return 0, false, err
+	return results
+}
+
+func (s *testSink) appendOne(ctx context.Context, b *batch) error {
+	if err := s.fault(ctx); err != nil {
+		return err
+	}
+	if err := s.refuse[b.workflowID]; err != nil {
+		return err
 	}
 	if err := s.once; err != nil {
 		s.once = nil
-		return 0, false, err
+		return err
 	}
-	if s.hangs[workflowID] {
-		return 0, false, s.awaitEnd(ctx)
+	if s.hangs[s.master(b.workflowID)] {
+		return s.awaitEnd(ctx)
 	}
-	for _, e := range entries {
-		s.log[workflowID] = append(s.log[workflowID], e.encode())
+	for _, e := range b.entries {
+		s.log[b.workflowID] = append(s.log[b.workflowID], e.encode())
 	}
-	if during := s.loseReply[workflowID]; during != nil {
-		delete(s.loseReply, workflowID)
+	if during := s.loseReply[b.workflowID]; during != nil {
+		delete(s.loseReply, b.workflowID)
 		during()
-		return 0, false, io.ErrUnexpectedEOF
+		return io.ErrUnexpectedEOF
 	}
-	return int64(len(s.log[workflowID])), false, nil
+	return nil
 }
 
 func (s *testSink) fault(ctx context.Context) error {
@@ -76,12 +97,22 @@ func (s *testSink) awaitEnd(ctx context.Context) error {
 	return ctx.Err()
 }
 
-func (s *testSink) writeIndex(context.Context, string, *Event, *Event) error { return nil }
+func (s *testSink) writeIndex(ctx context.Context, listings map[string]listing) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.hangs["index"] {
+		return s.awaitEnd(ctx)
+	}
+	for id, l := range listings {
+		s.active[id] = l.active
+	}
+	return nil
+}
 
 func (s *testSink) ping(ctx context.Context, workflowID string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.hangs[workflowID] {
+	if s.hangs[s.master(workflowID)] {
 		return s.awaitEnd(ctx)
 	}
 	return s.fault(ctx)

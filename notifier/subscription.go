@@ -3,6 +3,7 @@ package notifier
 import (
 	"context"
 	"errors"
+	"maps"
 	"sync"
 	"time"
 )
@@ -107,19 +108,19 @@ func (s *Subscription) take() (queue [][]Event) {
 	return queue
 }
 
-// push queues events that follow the last ones. If the queue is full, the subscription gets them later
-// from the log.
-func (s *Subscription) push(events []Event, end position) {
+// push queues events that follow the last ones, and reach up to end. If that fills the queue, the subscription
+// gets the next ones later from the log.
+func (s *Subscription) push(events []Event, end position, seen numbers) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	switch {
-	case s.behind:
-	case s.queued > 0 && s.queued+len(events) > s.reader.hub.options.Buffer:
-		s.behind = true
-	default:
-		s.begin = beginning{at: atPosition, from: end}
-		s.add(events)
+	if s.behind || len(events) == 0 {
+		return
 	}
+	if s.queued > 0 && s.queued+len(events) > s.reader.hub.options.Buffer {
+		s.behind = true
+		s.begin = beginning{at: atPosition, from: end, seen: maps.Clone(seen)}
+	}
+	s.add(events)
 }
 
 // needsLog reports whether the subscription waits for events from the log.
@@ -130,10 +131,11 @@ func (s *Subscription) needsLog() bool {
 }
 
 // start queues events that bring the subscription to the position of the reader.
-func (s *Subscription) start(events []Event, end position) {
+func (s *Subscription) start(events []Event) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.started, s.behind, s.begin = true, false, beginning{at: atPosition, from: end}
+	s.started = true
+	s.behind = false
 	s.add(events)
 }
 
@@ -167,6 +169,7 @@ func settingsOf(opts []SubscribeOption) (settings subscribeSettings) {
 type beginning struct {
 	at    place
 	from  position  // for atPosition
+	seen  numbers   // for atPosition, if known: what came before it
 	since time.Time // for atSnapshot: if set, the state at that time and the events since
 }
 

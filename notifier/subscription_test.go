@@ -4,8 +4,10 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"strings"
 	"testing"
+	"time"
 )
 
 func TestSubscription_ends_with_a_reason(t *testing.T) {
@@ -101,4 +103,51 @@ func TestPublish_and_Subscribe_refuse_invalid_input(t *testing.T) {
 	if _, err := h.Subscribe(t.Context(), "w", After("", -1)); !errors.Is(err, ErrInvalidOptions) {
 		t.Errorf("event id -1: got %v; want ErrInvalidOptions", err)
 	}
+}
+
+// After each gap, the snapshot in Redis has the tasks that the subscription has delivered before.
+//
+// Promise: Subscribers get each event once
+func TestSubscription_that_is_slow_gets_the_status_of_each_task_once(t *testing.T) {
+	t.Parallel()
+	const rounds, tasksPerRound = 3, 100
+	_, client := embedded(t)
+	h := openHub(t, client, SubscriberOptions{Buffer: 4})
+	slow, quick := mustSubscribe(t, h, "w"), mustSubscribe(t, h, "w")
+	got, gaps := make(map[string]bool), 0
+	for round := range rounds {
+		p := openPublisher(t, client, PublisherOptions{LogLength: 16}) // the log forgets the earlier ones
+		for task := range tasksPerRound {
+			mustPublish(t, p, final("w", fmt.Sprint(round, "/", task), StatusSuccess))
+			nextOf(t, quick)
+		}
+		for len(got) < (round+1)*tasksPerRound {
+			ev := nextOf(t, slow)
+			if ev.Kind == KindGap {
+				gaps++
+				continue
+			}
+			if got[ev.TaskID] {
+				t.Fatalf("got task %s a second time, after %d gaps", ev.TaskID, gaps)
+			}
+			got[ev.TaskID] = true
+		}
+	}
+	if gaps < rounds {
+		t.Errorf("got %d gaps; want one in each of %d rounds", gaps, rounds)
+	}
+}
+
+// The reply to an append was lost. When the subscription reads the log, that has only the second copy.
+func TestSubscription_leaves_out_a_repeated_entry_whose_first_copy_was_trimmed(t *testing.T) {
+	t.Parallel()
+	_, client := embedded(t)
+	p, h := openPublisher(t, client, PublisherOptions{}), openHub(t, client, SubscriberOptions{CheckEvery: time.Hour})
+	s, k := mustSubscribe(t, h, "w"), eventKeys(t, "w")
+	mustPublish(t, p, progress("w", "once"))
+	expect(t, receive(t, s, 1), []string{"once RUNNING"})
+	client.Incr(t.Context(), k.Seq)
+	client.RPush(t.Context(), k.Log, client.LPop(t.Context(), k.Log).Val())
+	mustPublish(t, p, progress("w", "next"))
+	expect(t, receive(t, s, 1), []string{"next RUNNING"})
 }
