@@ -10,7 +10,8 @@ spec:
       labels: { app: worker }
       annotations: { prometheus.io/scrape: "true", prometheus.io/port: "9090" }
     spec:
-      terminationGracePeriodSeconds: 60 # more than WorkerStopTimeout + FlushTimeout
+      # More than 4 × WorkerStopTimeout + FlushTimeout: docs/deploying.md#probes-and-stopping
+      terminationGracePeriodSeconds: 150
       containers:
         - name: worker
           image: example/worker:1

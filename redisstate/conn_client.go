@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"net"
 	"net/url"
 	"regexp"
 	"strconv"
@@ -105,21 +106,22 @@ func (o *Options) useParams(params url.Values) (errs []error) {
 	return append(errs, e.errs...)
 }
 
+type dialFunc = func(ctx context.Context, network, addr string) (net.Conn, error)
+
+// behindSentinels is the address of a client that has no fixed one, as redis.NewFailoverClient sets it.
+const behindSentinels = "FailoverClient"
+
 // newClient makes the client for t without connecting. It sets every option explicitly,
 // since go-redis changes its defaults between releases.
-func (o Options) newClient(t redisurl.Target, tlsConfig *tls.Config) redis.UniversalClient {
-	o = o.withDefaults()
+func (o Options) newClient(t redisurl.Target, dial dialFunc, tlsConfig func() *tls.Config) redis.UniversalClient {
 	universal := &redis.UniversalOptions{
-		Addrs:            t.Addrs,
-		DB:               t.DB,
-		ClientName:       o.ClientName,
-		Protocol:         3,
-		Username:         o.Username,
-		Password:         o.Password,
-		SentinelUsername: o.SentinelUsername,
-		SentinelPassword: o.SentinelPassword,
-		MasterName:       t.Name,
-		TLSConfig:        tlsConfig,
+		Addrs:      t.Addrs,
+		DB:         t.DB,
+		ClientName: o.ClientName,
+		Protocol:   3,
+		Username:   o.Username,
+		Password:   o.Password,
+		Dialer:     dial,
 
 		MaxRetries:      max(o.MaxRetries, -1),
 		MinRetryBackoff: 8 * time.Millisecond,
@@ -149,10 +151,10 @@ func (o Options) newClient(t redisurl.Target, tlsConfig *tls.Config) redis.Unive
 		// Only Redis Enterprise has these notifications; others reject the command.
 		MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
 	}
-	switch t.Kind {
-	case redisurl.Sentinel:
-		return redisdial.With(redis.NewFailoverClient(universal.Failover()))
-	case redisurl.Cluster:
+	if tlsConfig != nil {
+		universal.TLSConfig = tlsConfig() // for programs that read the client's options; dial does not use it
+	}
+	if t.Kind == redisurl.Cluster {
 		members := universal.Cluster()
 		// A redirection reloads the slots at once, but a dead master redirects nobody.
 		members.ClusterStateReloadInterval = 5 * time.Second
@@ -160,8 +162,11 @@ func (o Options) newClient(t redisurl.Target, tlsConfig *tls.Config) redis.Unive
 		return redis.NewClusterClient(members)
 	}
 	simple := universal.Simple()
-	if t.Kind == redisurl.UnixSocket {
+	switch t.Kind {
+	case redisurl.UnixSocket:
 		simple.Network = "unix"
+	case redisurl.Sentinel:
+		simple.Addr = behindSentinels
 	}
 	return redisdial.NewClient(simple)
 }
@@ -172,7 +177,7 @@ func kindOf(client redis.UniversalClient) redisurl.Kind {
 	case *redis.ClusterClient:
 		return redisurl.Cluster
 	case *redis.Client:
-		if client.Options().Addr == "FailoverClient" { // set by redis.NewFailoverClient
+		if client.Options().Addr == behindSentinels {
 			return redisurl.Sentinel
 		}
 		if client.Options().Network == "unix" {

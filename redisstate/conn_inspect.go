@@ -98,19 +98,8 @@ func (c *Conn) Inspect(ctx context.Context) (Report, error) {
 		report.add(TopicReplicaRead, c.endpoint, "the client reads from replicas, which are behind their masters: a config that was just saved may not be found; "+
 			"give a client without ReadOnly, RouteByLatency and RouteRandomly")
 	}
-	var mu sync.Mutex
-	err := eachMaster(bounded, c.client, func(ctx context.Context, master redis.UniversalClient) error {
-		var node Report
-		err := c.inspectNode(ctx, master, &node)
-		mu.Lock()
-		defer mu.Unlock()
-		report.Nodes, report.Findings = append(report.Nodes, node.Nodes...), append(report.Findings, node.Findings...)
-		return err
-	})
+	err := c.check(bounded, opInspect+c.endpoint, func(ctx context.Context) error { return c.inspectMasters(ctx, &report) })
 	if err != nil {
-		if !errors.Is(err, ErrUnsuitable) {
-			err = rediserr.Wrap(context.WithoutCancel(ctx), opInspect+c.endpoint, configFamily, err)
-		}
 		return report, err
 	}
 	for _, f := range report.Findings {
@@ -121,6 +110,20 @@ func (c *Conn) Inspect(ctx context.Context) (Report, error) {
 		c.log.Log(ctx, level, "inspection of Redis", "op", "inspect", "topic", string(f.Topic), "redis", f.Node, "reason", f.Text)
 	}
 	return report, nil
+}
+
+// inspectMasters adds what is known of each master to the report.
+func (c *Conn) inspectMasters(ctx context.Context, report *Report) error {
+	var mu sync.Mutex // eachMaster calls the function concurrently
+	return eachMaster(ctx, c.client, func(ctx context.Context, master redis.UniversalClient) error {
+		var node Report
+		err := c.inspectNode(ctx, master, &node)
+		mu.Lock()
+		defer mu.Unlock()
+		report.Nodes = append(report.Nodes, node.Nodes...)
+		report.Findings = append(report.Findings, node.Findings...)
+		return err
+	})
 }
 
 const opInspect = "redisstate: inspection of Redis at "

@@ -2,12 +2,10 @@ package redisstate
 
 import (
 	"crypto/tls"
-	"crypto/x509"
 	"fmt"
 	"log/slog"
 
 	"github.com/compozy/temporal-redis/internal/connection/redisurl"
-	"github.com/compozy/temporal-redis/internal/environ"
 )
 
 // TLSMode says whether connections are encrypted.
@@ -23,7 +21,8 @@ const (
 )
 
 // TLSOptions are the settings of encrypted connections. They use TLS 1.2 or newer and
-// always verify the server's certificate.
+// always verify the server's certificate. Each new connection reads the files again, so they
+// can be replaced while the program runs.
 type TLSOptions struct {
 	// Mode says whether to encrypt. Defaults to TLSByURL.
 	Mode TLSMode
@@ -71,34 +70,20 @@ func (o TLSOptions) enabled(t redisurl.Target) bool {
 	return t.Kind != redisurl.Embedded && t.Kind != redisurl.UnixSocket && (o.Mode == TLSOn || t.TLS)
 }
 
-// config returns the client's TLS configuration, or nil if TLS is off. Without a ServerName
-// the client verifies the name of the host that it connects to.
-func (o TLSOptions) config(t redisurl.Target) (*tls.Config, error) {
+// config returns the source of the TLS settings for each new connection, or nil if TLS is off. Without a
+// ServerName the client verifies the name of the host that it connects to.
+func (o TLSOptions) config(t redisurl.Target, log *slog.Logger) (func() *tls.Config, error) {
 	if !o.enabled(t) {
 		return nil, nil
 	}
 	if o.Config != nil {
 		config := o.Config.Clone()
 		config.MinVersion = max(config.MinVersion, tls.VersionTLS12)
-		return config, nil
+		return func() *tls.Config { return config }, nil
 	}
-	config := &tls.Config{MinVersion: tls.VersionTLS12, ServerName: o.ServerName}
-	if o.CAFile != "" {
-		pem, err := environ.ReadPEM(o.CAFile)
-		if err != nil {
-			return nil, invalid("TLS.CAFile (REDIS_TLS_CA): the file: %w", err)
-		}
-		config.RootCAs = x509.NewCertPool()
-		if !config.RootCAs.AppendCertsFromPEM(pem) {
-			return nil, invalid("TLS.CAFile (REDIS_TLS_CA): no PEM certificate in %s", o.CAFile)
-		}
+	files := &certificateFiles{options: o, log: log}
+	if err := files.read(); err != nil {
+		return nil, err
 	}
-	if o.CertFile+o.KeyFile != "" {
-		pair, err := environ.ReadKeyPair(o.CertFile, o.KeyFile)
-		if err != nil {
-			return nil, invalid("TLS.CertFile and TLS.KeyFile (REDIS_TLS_CERT, REDIS_TLS_KEY), which name files: %w", err)
-		}
-		config.Certificates = []tls.Certificate{pair}
-	}
-	return config, nil
+	return files.current, nil
 }

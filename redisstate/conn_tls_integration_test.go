@@ -4,11 +4,13 @@ package redisstate_test
 
 import (
 	"errors"
+	"os"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest/faultproxy"
 	"github.com/compozy/temporal-redis/redisstate"
 )
 
@@ -41,4 +43,39 @@ func TestCheck_names_the_cause_of_TLS_errors(t *testing.T) {
 			}
 		})
 	}
+}
+
+// install writes a server's certificate, key and authority over the files of a client, with a byte-order mark.
+func install(t *testing.T, from *redistest.Certificates, to redisstate.TLSOptions) {
+	t.Helper()
+	for target, source := range map[string]string{to.CAFile: from.CAFile, to.CertFile: from.ClientCertFile, to.KeyFile: from.ClientKeyFile} {
+		content, err := os.ReadFile(source)
+		must(t, err)
+		must(t, os.WriteFile(target, append([]byte("\uFEFF"), content...), 0o600))
+	}
+}
+
+// Promise: New connections use the certificate and the authorities that the files contain at that time
+func TestConnections_use_replaced_certificates(t *testing.T) {
+	t.Parallel()
+	before, after := redistest.Start(t, redistest.WithMutualTLS()), redistest.Start(t, redistest.WithMutualTLS())
+	proxy := faultproxy.Start(t, before.Addr())
+	dir := t.TempDir()
+	files := redisstate.TLSOptions{CAFile: dir + "/ca", CertFile: dir + "/cert", KeyFile: dir + "/key"}
+	install(t, before.Certificates(), files)
+	conn, log := newConn(t, redisstate.Options{URL: "rediss://" + proxy.Addr(), TLS: files, IdleTimeout: time.Nanosecond})
+	must(t, conn.Check(t.Context()))
+
+	must(t, os.WriteFile(files.KeyFile, []byte("half written"), 0o600))
+	for range 3 {
+		must(t, conn.Check(t.Context()))
+	}
+	if got := strings.Count(log.String(), "files for TLS are unusable"); got != 1 {
+		t.Errorf("got %d warnings of the unusable key; want 1", got)
+	}
+
+	proxy.Redirect(after.Addr())
+	wantRemedy(t, conn.Check(t.Context()), redisstate.ErrDenied, "certificate")
+	install(t, after.Certificates(), files)
+	must(t, conn.Check(t.Context()))
 }

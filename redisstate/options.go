@@ -145,8 +145,8 @@ type Options struct {
 	// when all older values have been saved again or have expired. Defaults to false.
 	RequireEncryption bool
 
-	// SlowThreshold is the duration from which a Redis operation is logged as a warning;
-	// negative means never. Defaults to 100 ms.
+	// SlowThreshold is the duration from which a Redis operation is logged as a warning, at
+	// most one a minute; negative means never. Defaults to 100 ms.
 	SlowThreshold time.Duration
 	// Logger receives warnings and errors for operators. Defaults to slog.Default().
 	Logger *slog.Logger

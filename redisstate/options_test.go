@@ -162,8 +162,8 @@ func TestTLSOptions_require_TLS_1_2(t *testing.T) {
 	t.Parallel()
 	lax := &tls.Config{MinVersion: tls.VersionTLS10}
 	for name, o := range map[string]TLSOptions{"files": {}, "own Config": {Config: lax}} {
-		if got, err := o.config(redisurl.Target{TLS: true}); err != nil || got.MinVersion != tls.VersionTLS12 {
-			t.Errorf("%s: got %+v, %v; want TLS 1.2 or newer", name, got, err)
+		if got, err := o.config(redisurl.Target{TLS: true}, nil); err != nil || got().MinVersion != tls.VersionTLS12 {
+			t.Errorf("%s: got an older version or %v; want TLS 1.2 or newer", name, err)
 		}
 	}
 }

@@ -31,6 +31,9 @@ func config(s streams, env lookup) *cobra.Command {
 		},
 		RunE: func(cmd *cobra.Command, ids []string) error {
 			return c.with(cmd.Context(), s, env, func(ctx context.Context, plugin *worker.Plugin) error {
+				if err := plugin.Check(ctx); err != nil { // its error says why Redis does not answer
+					return err
+				}
 				store, err := plugin.Store(ctx)
 				if err != nil {
 					return err

@@ -46,6 +46,7 @@ func TestDoctor_finds_problems_of_a_server(t *testing.T) {
 	persistent := redistest.WithPersistence()
 	sound := redistest.Start(t, persistent, redistest.WithPassword("C4n4ry"), redistest.WithConfig("maxmemory", "100mb"))
 	encrypted := redistest.Start(t, persistent, redistest.WithTLS())
+	files := encrypted.Certificates()
 	user := redistest.WithUser("worker", "on", ">C4n4ry", "~temporal-redis:*", "&*", "+@all", "-zadd", "-exec", "-client|setname")
 	limited := redistest.Start(t, persistent, user)
 	port := strconv.Itoa(sound.Port())
@@ -58,6 +59,12 @@ func TestDoctor_finds_problems_of_a_server(t *testing.T) {
 	}{
 		"a good server":  {map[string]string{"REDIS_URL": sound.URL()}, "configs memory", statusOK, "of 100 MB"},
 		"good, with TLS": {map[string]string{"REDIS_URL": encrypted.URL(), "REDIS_TLS_CA": encrypted.Certificates().CAFile}, "configs tls", statusWarn, "certificate ends at"}, // in a day
+		"a client certificate that ends in a day": {
+			map[string]string{
+				"REDIS_URL": encrypted.URL(), "REDIS_TLS_CA": files.CAFile, "REDIS_TLS_CERT": files.ClientCertFile, "REDIS_TLS_KEY": files.ClientKeyFile,
+			},
+			"configs certificate", statusWarn, "; renew it",
+		},
 		"another password": {
 			map[string]string{"REDIS_URL": sound.URL(), "REDIS_PASSWORD": "C4n4ry2"}, "configs server", statusFail, "redis refused access; check username, password",
 		},

@@ -3,11 +3,9 @@ package main
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
 	"slices"
 	"strings"
 	"sync"
@@ -25,7 +23,6 @@ import (
 const (
 	slowPing           = 5 * time.Millisecond
 	maxClockDifference = time.Second
-	minCertificateLife = 14 * 24 * time.Hour
 	almostFull         = 90 // per cent of maxmemory
 )
 
@@ -73,11 +70,7 @@ func (e *doctorRun) checkDeployment(ctx context.Context, name string, conn *redi
 	defer cancel()
 	report, err := conn.Inspect(ctx)
 	if err != nil {
-		remedy := ""
-		if dial, ok := errors.AsType[*net.OpError](err); ok && dial.Op == "dial" {
-			remedy = "; start Redis there, or correct the URL"
-		}
-		e.add(statusFail, name, "server", "%v%s", err, remedy)
+		e.add(statusFail, name, "server", "%v", err)
 		return report, false
 	}
 	serverName := func(address string) string {
@@ -115,9 +108,18 @@ func (e *doctorRun) checkDeployment(ctx context.Context, name string, conn *redi
 		err = client.ForEachMaster(ctx, check)
 	}
 	if err != nil {
-		e.add(statusFail, name, "server", "%s", rediserr.Text(err))
+		e.addFailedRequest(name, "server", err)
 	}
 	return report, err == nil
+}
+
+// addFailedRequest adds the error of a request to a server that has answered before.
+func (e *doctorRun) addFailedRequest(name, check string, err error) {
+	if rediserr.ReasonOf(err) == rediserr.ReasonTimeout {
+		e.add(statusFail, name, check, "%s; the server or the network has stalled; check again, with a longer --timeout", rediserr.Text(err))
+		return
+	}
+	e.add(statusFail, name, check, "%s", rediserr.Text(err))
 }
 
 // addSettings adds findings about the server and the settings that are right. Report.Findings
@@ -146,34 +148,6 @@ func (e *doctorRun) addSettings(name string, report redisstate.Report, node redi
 	}
 }
 
-// checkTLS checks a connection made as the client makes them.
-func (e *doctorRun) checkTLS(ctx context.Context, name string, client *redis.Client) {
-	o := client.Options()
-	conn, err := o.Dialer(ctx, o.Network, o.Addr)
-	if err == nil {
-		_, err = conn.Write(nil) // returns the error of the dial, see package redisdial
-	}
-	if err != nil {
-		e.add(statusFail, name, "tls", "%s", rediserr.Text(err))
-		return
-	}
-	defer func() { _ = conn.Close() }()
-	if encrypted, ok := conn.(*tls.Conn); ok {
-		state := encrypted.ConnectionState()
-		how, remedy, ends := statusOK, "", state.PeerCertificates[0].NotAfter
-		if time.Until(ends) < minCertificateLife {
-			how, remedy = statusWarn, "; renew it"
-		}
-		e.add(how, name, "tls", "%s, and the server's certificate ends at %s%s", tls.VersionName(state.Version), ends.UTC().Format(time.RFC3339), remedy)
-		return
-	}
-	if remote, ok := conn.RemoteAddr().(*net.TCPAddr); ok && !remote.IP.IsLoopback() {
-		e.add(statusWarn, name, "tls", "off: passwords and configs cross the network as plain text; use rediss://")
-		return
-	}
-	e.add(statusOK, name, "tls", "off, and the server is on this machine")
-}
-
 // checkTime measures round trips, and compares the server's clock with this machine's.
 func (e *doctorRun) checkTime(ctx context.Context, name string, client *redis.Client) {
 	took, difference := make([]time.Duration, 21), time.Duration(0)
@@ -181,7 +155,7 @@ func (e *doctorRun) checkTime(ctx context.Context, name string, client *redis.Cl
 		begun := time.Now()
 		serverTime, err := client.Time(ctx).Result()
 		if err != nil {
-			e.add(statusFail, name, "latency", "%s", rediserr.Text(err))
+			e.addFailedRequest(name, "latency", err)
 			return
 		}
 		took[i] = time.Since(begun)
@@ -242,7 +216,7 @@ func (e *doctorRun) checkCommands(ctx context.Context, name string, client *redi
 	case rediserr.Classify(ctx, err) == rediserr.Denied:
 		missing = []string{"eval"} // which tells the others
 	default:
-		e.add(statusFail, name, "commands", "%s", rediserr.Text(err))
+		e.addFailedRequest(name, "commands", err)
 		return
 	}
 	slices.Sort(missing)
@@ -265,26 +239,32 @@ func (e *doctorRun) checkCommands(ctx context.Context, name string, client *redi
 func (e *doctorRun) checkPubSub(ctx context.Context, client redis.UniversalClient, space keys.Space) {
 	ctx, cancel := context.WithTimeout(ctx, e.timeout)
 	defer cancel()
-	own := space.Probe(fmt.Sprint("doctor-", time.Now().UnixNano()))
-	took, err := func() (time.Duration, error) {
-		listener := client.Subscribe(ctx, own, space.Channel("doctor"))
-		defer func() { _ = listener.Close() }()
-		for range 2 { // confirmations
-			if _, err := listener.Receive(ctx); err != nil {
-				return 0, err
-			}
-		}
-		begun := time.Now()
-		if err := client.Publish(ctx, own, "").Err(); err != nil {
-			return 0, err
-		}
-		_, err := listener.ReceiveMessage(ctx)
-		return time.Since(begun), err
-	}()
-	if err != nil {
+	took, err := echo(ctx, client, space)
+	switch {
+	case err == nil:
+		e.add(statusOK, "configs", "pubsub", "a published message arrived after %s", took.Round(time.Microsecond))
+	case rediserr.IsReply(err):
 		e.add(statusFail, "configs", "pubsub", "%s; the user needs +publish +subscribe +unsubscribe, and the channels %s and %s:*",
 			rediserr.Text(err), space.ChannelPattern(), space.Namespace())
-		return
+	default:
+		e.addFailedRequest("configs", "pubsub", err)
 	}
-	e.add(statusOK, "configs", "pubsub", "a published message arrived after %s", took.Round(time.Microsecond))
+}
+
+// echo returns how long a published message takes to come back.
+func echo(ctx context.Context, client redis.UniversalClient, space keys.Space) (time.Duration, error) {
+	own := space.Probe(fmt.Sprint("doctor-", time.Now().UnixNano()))
+	listener := client.Subscribe(ctx, own, space.Channel("doctor"))
+	defer func() { _ = listener.Close() }()
+	for range 2 { // confirmations
+		if _, err := listener.Receive(ctx); err != nil {
+			return 0, err
+		}
+	}
+	begun := time.Now()
+	if err := client.Publish(ctx, own, "").Err(); err != nil {
+		return 0, err
+	}
+	_, err := listener.ReceiveMessage(ctx)
+	return time.Since(begun), err
 }

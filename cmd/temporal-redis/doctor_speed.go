@@ -13,21 +13,76 @@ import (
 )
 
 const (
-	measuredSteps = 10
-	// slowStep is more than a server needs whose queues do not wait, and less than the 50 ms that a
-	// server as installed takes.
+	measuredSteps = 15
+	// slowStep is more than a server needs whose queues do not wait, and less than queuePace.
 	slowStep = 30 * time.Millisecond
 	// requestsPerStep is how many requests a worker sends one after the other for a step.
 	requestsPerStep = 3
+	// queuePace is how often a server as installed looks for new steps. No request tells that setting.
+	queuePace = 50 * time.Millisecond
+	// paceTolerance is by how much a step that waited for the queue differs from a multiple of queuePace.
+	paceTolerance = 8 * time.Millisecond
 )
 
-// checkSpeed runs a workflow of its own, and measures the time from one activity to the next.
+// speed is one measurement.
+type speed struct {
+	steps   []time.Duration // from one activity to the next
+	request time.Duration
+}
+
+func (s speed) median() time.Duration {
+	return slices.Sorted(slices.Values(s.steps))[len(s.steps)/2].Round(time.Millisecond)
+}
+
+func (s speed) fast() bool { return s.median() <= slowStep+requestsPerStep*s.request }
+
+// waitsForQueues reports whether the steps are slow, and two thirds of them keep the pace of the server's
+// queues. On a machine that is only busy, they take any time.
+func (s speed) waitsForQueues() bool {
+	paced := 0
+	for _, took := range s.steps {
+		nearest := max(took.Round(queuePace), queuePace)
+		if (took - nearest).Abs() <= paceTolerance {
+			paced++
+		}
+	}
+	return !s.fast() && paced*3 >= len(s.steps)*2
+}
+
+// checkSpeed measures how long a step of a workflow takes. It advises a setting only after two measurements.
 func (e *doctorRun) checkSpeed(ctx context.Context, c client.Client) error {
-	name := fmt.Sprint("temporal-redis-doctor-", time.Now().UnixNano())
+	measured, err := e.measureSpeed(ctx, c)
+	if err == nil && measured.waitsForQueues() {
+		measured, err = e.measureSpeed(ctx, c)
+	}
+	if err != nil {
+		return err
+	}
+	e.addSpeed(measured)
+	return nil
+}
+
+func (e *doctorRun) addSpeed(s speed) {
+	switch {
+	case s.fast():
+		e.add(statusOK, "temporal", "speed", "a step of a workflow takes %s, a request %s", s.median(), s.request.Round(100*time.Microsecond))
+	case s.waitsForQueues():
+		e.add(statusWarn, "temporal", "speed", "a step of a workflow takes %s, mostly waiting in the server's queues; "+
+			"set history.transferProcessorMaxPollRPS to 2000 in its dynamic configuration", s.median())
+	default:
+		e.add(statusWarn, "temporal", "speed", "a step of a workflow takes %s, and the times vary: this machine, the server or its database is busy; "+
+			"measure again when they are quiet", s.median())
+	}
+}
+
+// measureSpeed runs a workflow on a task queue of its own.
+func (e *doctorRun) measureSpeed(ctx context.Context, c client.Client) (speed, error) {
+	const workflowType = "temporal-redis-doctor"
 	var began []time.Time
-	step := func() error { began = append(began, time.Now()); return nil } //nolint:unparam // Temporal wants an error
-	w := sdkworker.New(c, name, sdkworker.Options{})
-	w.RegisterActivity(step)
+	step := func() error { //nolint:unparam // Temporal wants an error
+		began = append(began, time.Now())
+		return nil
+	}
 	steps := func(ctx workflow.Context) error {
 		ctx = workflow.WithActivityOptions(ctx, workflow.ActivityOptions{StartToCloseTimeout: e.timeout})
 		for range measuredSteps + 1 {
@@ -37,35 +92,29 @@ func (e *doctorRun) checkSpeed(ctx context.Context, c client.Client) error {
 		}
 		return nil
 	}
-	w.RegisterWorkflowWithOptions(steps, workflow.RegisterOptions{Name: "temporal-redis-doctor"})
+	name := fmt.Sprint(workflowType, "-", time.Now().UnixNano())
+	w := sdkworker.New(c, name, sdkworker.Options{})
+	w.RegisterActivity(step)
+	w.RegisterWorkflowWithOptions(steps, workflow.RegisterOptions{Name: workflowType})
 	if err := w.Start(); err != nil {
-		return err
+		return speed{}, err
 	}
 	defer w.Stop()
-	run, err := c.ExecuteWorkflow(ctx, client.StartWorkflowOptions{ID: name, TaskQueue: name, WorkflowExecutionTimeout: e.timeout}, "temporal-redis-doctor")
+	run, err := c.ExecuteWorkflow(ctx, client.StartWorkflowOptions{ID: name, TaskQueue: name, WorkflowExecutionTimeout: e.timeout}, workflowType)
 	if err != nil {
-		return err
+		return speed{}, err
 	}
 	if err := run.Get(ctx, nil); err != nil {
-		return err
+		return speed{}, err
 	}
+
 	asked := time.Now()
 	if _, err := c.WorkflowService().GetSystemInfo(ctx, &workflowservice.GetSystemInfoRequest{}); err != nil {
-		return err
+		return speed{}, err
 	}
-	request := time.Since(asked)
-
-	took := make([]time.Duration, 0, measuredSteps)
+	measured := speed{request: time.Since(asked)}
 	for i, at := range began[1:] {
-		took = append(took, at.Sub(began[i]))
+		measured.steps = append(measured.steps, at.Sub(began[i]))
 	}
-	slices.Sort(took)
-	median := took[len(took)/2].Round(time.Millisecond)
-	if median > slowStep+requestsPerStep*request {
-		e.add(statusWarn, "temporal", "speed", "a step of a workflow takes %s, mostly waiting in the server's queues; "+
-			"set history.transferProcessorMaxPollRPS to 2000 in its dynamic configuration", median)
-		return nil
-	}
-	e.add(statusOK, "temporal", "speed", "a step of a workflow takes %s, a request %s", median, request.Round(100*time.Microsecond))
-	return nil
+	return measured, nil
 }

@@ -32,7 +32,8 @@ func (e *doctorRun) checkTemporal(ctx context.Context) {
 	}
 	info, err := c.WorkflowService().GetSystemInfo(ctx, &workflowservice.GetSystemInfoRequest{})
 	if err != nil {
-		e.add(statusFail, "temporal", "server", "%s does not answer: %v; name its frontend, on port 7233", e.address, err)
+		e.add(statusFail, "temporal", "server", "%s does not answer: %v; name its frontend, on port 7233, "+
+			"and see that firewalls let this machine through; doctor connects without TLS", e.address, err)
 		return
 	}
 	e.add(statusOK, "temporal", "server", "Temporal %s at %s", info.GetServerVersion(), e.address)
@@ -44,7 +45,7 @@ func (e *doctorRun) checkTemporal(ctx context.Context) {
 	}
 	if e.speed {
 		if err := e.checkSpeed(ctx, c); err != nil {
-			e.add(statusFail, "temporal", "speed", "the workflow that measures it did not end: %v", err)
+			e.add(statusFail, "temporal", "speed", "the workflow that measures it did not end: %v; on a slow server, raise --timeout", err)
 		}
 	}
 }

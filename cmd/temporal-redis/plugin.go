@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"strings"
 	"time"
@@ -11,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/spf13/pflag"
 
+	"github.com/compozy/temporal-redis/internal/connection/rediserr"
 	"github.com/compozy/temporal-redis/internal/keys"
 	"github.com/compozy/temporal-redis/redisstate"
 	"github.com/compozy/temporal-redis/worker"
@@ -85,7 +87,11 @@ func (c *connection) with(ctx context.Context, s streams, env lookup, do func(co
 		return err
 	}
 	defer func() { _ = plugin.Close(context.WithoutCancel(ctx)) }() // it has no events to send
-	return do(ctx, plugin)
+	err = do(ctx, plugin)
+	if err != nil && rediserr.Classify(ctx, err) == rediserr.Canceled && !errors.Is(err, redisstate.ErrUnavailable) {
+		return fmt.Errorf("%w; Redis did not answer within --timeout; temporal-redis doctor tells why", err)
+	}
+	return err
 }
 
 // Errors that the plugin would report in terms of its options, which this command does not

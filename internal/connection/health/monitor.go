@@ -187,7 +187,7 @@ func (m *Monitor) run() {
 			return
 		}
 		before, now := m.probed(r)
-		m.report.log(m.ctx, before, now) // outside of the lock: commands never wait for the log
+		m.report.log(m.ctx, before, now, r.err) // outside of the lock: commands never wait for the log
 		last, wait = time.Now(), untilNext(now, r)
 	}
 }

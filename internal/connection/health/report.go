@@ -1,6 +1,7 @@
 package health
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"time"
@@ -73,7 +74,7 @@ func (r *reporter) count(before, now Status) {
 
 // log logs the beginning and the end of an outage, and once in each that access is denied. Only
 // the goroutine of the probes calls it.
-func (r *reporter) log(ctx context.Context, before, now Status) {
+func (r *reporter) log(ctx context.Context, before, now Status, cause error) {
 	began := now.State == Down && before.State != Down
 	if began {
 		r.denied, r.reason = false, now.Reason
@@ -82,8 +83,9 @@ func (r *reporter) log(ctx context.Context, before, now Status) {
 	switch {
 	case now.State == Down && now.Class == rediserr.Denied && !r.denied:
 		r.denied = true
-		log.ErrorContext(ctx, "Redis refuses access; waiting activities continue as soon as it accepts the client", "reason", string(now.Reason),
-			"remedy", "check user, password, ACL rules and TLS settings of this client (REDIS_USERNAME, REDIS_PASSWORD, REDIS_TLS_CA)")
+		const usual = "check user, password, ACL rules and TLS settings of this client (REDIS_USERNAME, REDIS_PASSWORD, REDIS_TLS_CA)"
+		log.ErrorContext(ctx, "Redis refuses access; waiting activities continue as soon as it accepts the client",
+			"reason", string(now.Reason), "remedy", cmp.Or(rediserr.RemedyOf(cause), usual))
 	case began:
 		log.WarnContext(ctx, "Redis is away; waiting activities continue as soon as it is back", "reason", string(now.Reason))
 	case before.State == Down && now.State != Down:

@@ -1,6 +1,6 @@
-// Package redisdial corrects how go-redis reports failed connections.
+// Package redisdial opens connections to Redis (Dialer), and corrects how go-redis reports those that fail.
 //
-// With it, a failed dial only fails the command that needed the connection, with the same error.
+// With NewClient, a failed dial only fails the command that needed the connection, with the same error.
 // go-redis v9 does two more things. It prints a line on standard error for each failed dial,
 // through a logger that the whole process shares. And once as many dials have failed as the pool
 // has connections, even with successful ones between them, it fails every command at once and
@@ -12,7 +12,6 @@ package redisdial
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net"
 	"syscall"
@@ -27,36 +26,15 @@ func NewClient(o *redis.Options) *redis.Client {
 	if own.Dialer == nil {
 		own.Dialer = redis.NewDialer(&own)
 	}
-	own.Dialer = deferError(own.Dialer) // not by With: the pool dials idle connections before it has a hook
+	own.Dialer = deferError(own.Dialer) // not by a hook: the pool dials idle connections before it has a hook
 	return redis.NewClient(&own)
 }
-
-// With gives the dials of this package to a new client, and returns it.
-func With(client *redis.Client) *redis.Client {
-	client.AddHook(dialHook{})
-	return client
-}
-
-type dialHook struct{}
-
-func (dialHook) DialHook(next redis.DialHook) redis.DialHook          { return deferError(next) }
-func (dialHook) ProcessHook(next redis.ProcessHook) redis.ProcessHook { return next }
-func (dialHook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
-	return next
-}
-
-// errNoMaster begins with "redis: " like the errors of go-redis, so that package rediserr
-// classifies it as an outage.
-var errNoMaster = errors.New("redis: the sentinels know no master of that name; check it in REDIS_URL or REDIS_SENTINEL_MASTER")
 
 // deferError returns a dialler that never fails. If dial fails, it returns a connection whose
 // first use returns the error of dial.
 func deferError(dial func(context.Context, string, string) (net.Conn, error)) func(context.Context, string, string) (net.Conn, error) {
 	return func(ctx context.Context, network, addr string) (net.Conn, error) {
 		conn, err := dial(ctx, network, addr)
-		if errors.Is(err, redis.Nil) {
-			err = errNoMaster // the sentinels' answer; as the error of a GET, it would mean that there is no such key
-		}
 		if err != nil {
 			unused, _ := net.Pipe()
 			// Wrapped once more, because go-redis unwraps errors once that occur while it initializes a connection.

@@ -1,6 +1,7 @@
 package rediserr
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -42,7 +43,7 @@ func (e *Error) reason() string {
 		if IsUnknownCommand(e.Err) {
 			return ErrDenied.Error() + "; it does not have the command, or has it under another name (rename-command)"
 		}
-		return ErrDenied.Error() + "; check username, password, ACL rules and TLS settings"
+		return ErrDenied.Error() + "; " + cmp.Or(RemedyOf(e.Err), "check username, password, ACL rules and TLS settings")
 	case Closed:
 		return "the Redis client is closed"
 	case Canceled:
@@ -100,4 +101,22 @@ func Wrap(ctx context.Context, op, family string, err error) error {
 		return err
 	}
 	return &Error{Op: op, Family: family, Class: class, Err: err}
+}
+
+type remedyError struct {
+	error
+	remedy string
+}
+
+func (e *remedyError) Unwrap() error { return e.error }
+
+// WithRemedy gives an error of the class Denied another remedy than the usual one.
+func WithRemedy(err error, remedy string) error { return &remedyError{err, remedy} }
+
+// RemedyOf returns the remedy that WithRemedy gave to err, or "".
+func RemedyOf(err error) string {
+	if own, ok := errors.AsType[*remedyError](err); ok {
+		return own.remedy
+	}
+	return ""
 }

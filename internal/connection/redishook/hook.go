@@ -27,6 +27,7 @@ import (
 
 	"github.com/compozy/temporal-redis/internal/connection/health"
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
+	"github.com/compozy/temporal-redis/internal/connection/redislog"
 	"github.com/compozy/temporal-redis/internal/telemetry"
 )
 
@@ -35,22 +36,30 @@ type Observer func(err error, class rediserr.Class)
 
 type hook struct {
 	log       *slog.Logger
+	clientLog *redislog.Sink
 	tracer    trace.Tracer
 	hist      *prometheus.HistogramVec
 	slow      time.Duration // negative: never
 	attrs     []attribute.KeyValue
 	observers sync.Map // set of *Observer; a host may open several redisstate.Conns on a client
+
+	mu       sync.Mutex
+	warnedAt time.Time // of a slow operation
+	unlogged int       // slow operations since then
 }
 
 // hooks holds the hooks by weak pointer to their clients.
 var hooks sync.Map
 
 // Add adds a hook to client, unless it has one, and an observer until remove is called. Operations that
-// take slow or longer are logged as warnings; a negative value means none. On a Cluster an operation
+// take slow or longer are logged as warnings, one a minute; a negative value means none. On a Cluster an operation
 // counts once, with its redirections. Add does nothing if client is neither a *redis.Client nor a
 // *redis.ClusterClient.
 func Add(client redis.UniversalClient, tel *telemetry.Telemetry, slow time.Duration, observe Observer) (remove func()) {
-	h := &hook{log: tel.Log, tracer: tel.Tracer, hist: tel.Metrics.OpDuration, slow: slow, attrs: []attribute.KeyValue{attribute.String("db.system.name", "redis")}}
+	h := &hook{
+		log: tel.Log, clientLog: &redislog.Sink{Log: tel.Log}, tracer: tel.Tracer, hist: tel.Metrics.OpDuration, slow: slow,
+		attrs: []attribute.KeyValue{attribute.String("db.system.name", "redis")},
+	}
 	switch c := client.(type) {
 	case *redis.Client:
 		h.attrs = append(h.attrs, serverAttributes(c.Options())...)
@@ -126,7 +135,7 @@ func (h *hook) start(ctx context.Context, batch string, cmds ...redis.Cmder) (_ 
 		name = strings.TrimSpace(strings.ToUpper(batch) + " " + name)
 	}
 	began := time.Now()
-	ctx, span := h.tracer.Start(ctx, name, clientSpan)
+	ctx, span := h.tracer.Start(redislog.NewContext(ctx, h.clientLog), name, clientSpan)
 	if span.IsRecording() {
 		span.SetAttributes(h.attrs...)
 		span.SetAttributes(attribute.String("db.operation.name", name))
@@ -167,8 +176,26 @@ func (h *hook) end(ctx context.Context, op string, span trace.Span, took time.Du
 	}
 	h.hist.WithLabelValues(op, outcome).Observe(took.Seconds())
 	span.End()
-	// The health monitor logs an outage once; do not repeat it for each command.
-	if h.slow >= 0 && took >= h.slow && class != rediserr.Unavailable && !blocking.MatchString(op) {
-		h.log.WarnContext(ctx, "slow Redis operation", "op", op, "duration", took)
+	// What Redis did not serve is an outage, which the health monitor logs once.
+	served := class == rediserr.OK || class == rediserr.NotFound || class == rediserr.Permanent
+	if h.slow >= 0 && took >= h.slow && served && !blocking.MatchString(op) {
+		h.warnOfSlow(ctx, op, took)
 	}
+}
+
+// warnEvery limits the warnings of a client. When Redis stalls, all operations under way are slow.
+const warnEvery = time.Minute
+
+// warnOfSlow logs a slow operation, with the number of those that it left out since the last warning.
+func (h *hook) warnOfSlow(ctx context.Context, op string, took time.Duration) {
+	h.mu.Lock()
+	if time.Since(h.warnedAt) < warnEvery {
+		h.unlogged++
+		h.mu.Unlock()
+		return
+	}
+	unlogged := h.unlogged
+	h.warnedAt, h.unlogged = time.Now(), 0
+	h.mu.Unlock()
+	h.log.WarnContext(ctx, "slow Redis operation", "op", op, "duration", took, "others_since_last_warning", unlogged)
 }

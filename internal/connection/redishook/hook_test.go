@@ -204,6 +204,7 @@ func TestHook_warns_about_slow_operations_only(t *testing.T) {
 			var out telemetrytest.Log
 			server := mini.Start(t)
 			client := newClient(t, server)
+			_ = client.Ping(t.Context()).Err() // connects, so that the handshake is not the first slow operation
 			Add(client, newTelemetry(t, telemetry.Config{Logger: slog.New(slog.NewTextHandler(&out, nil))}), test.threshold, ignore)
 			if test.away {
 				server.Close()
@@ -222,6 +223,28 @@ func TestHook_warns_about_slow_operations_only(t *testing.T) {
 				t.Fatalf("the key is in the log: %q", out.String())
 			}
 		})
+	}
+}
+
+func TestHook_warns_once_about_many_slow_operations_and_never_about_refused_ones(t *testing.T) {
+	t.Parallel()
+	var out telemetrytest.Log
+	server := mini.Start(t)
+	client := newClient(t, server)
+	_ = client.Ping(t.Context()).Err()
+	Add(client, newTelemetry(t, telemetry.Config{Logger: slog.New(slog.NewTextHandler(&out, nil))}), time.Nanosecond, ignore)
+
+	server.SetError("NOPERM no permissions")
+	_ = client.Get(t.Context(), "k").Err()
+	if out.String() != "" {
+		t.Errorf("got the log %s for a refused command; want none", out.String())
+	}
+	server.SetError("")
+	for range 10 {
+		_ = client.Get(t.Context(), "k").Err()
+	}
+	if got := strings.Count(out.String(), "slow Redis operation"); got != 1 {
+		t.Errorf("got %d warnings for 10 slow operations; want 1", got)
 	}
 }
 

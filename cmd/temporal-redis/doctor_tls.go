@@ -1,0 +1,64 @@
+package main
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"fmt"
+	"net"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+)
+
+// minCertificateLife is how long before its end doctor warns of a certificate.
+const minCertificateLife = 14 * 24 * time.Hour
+
+// checkTLS checks a connection made as the client makes them.
+func (e *doctorRun) checkTLS(ctx context.Context, name string, client *redis.Client) {
+	o := client.Options()
+	conn, err := o.Dialer(ctx, o.Network, o.Addr)
+	if err == nil {
+		defer func() { _ = conn.Close() }()
+		_, err = conn.Write(nil) // returns the error of the dial, see package redisdial
+	}
+	if err != nil {
+		e.addFailedRequest(name, "tls", err)
+		return
+	}
+	encrypted := tlsOf(conn)
+	remote, isTCP := conn.RemoteAddr().(*net.TCPAddr)
+	switch {
+	case encrypted != nil:
+		state := encrypted.ConnectionState()
+		e.addCertificate(name, "tls", tls.VersionName(state.Version)+", and the server's certificate", state.PeerCertificates[0])
+		for _, own := range o.TLSConfig.Certificates {
+			e.addCertificate(name, "certificate", "the client's certificate (REDIS_TLS_CERT)", own.Leaf)
+		}
+	case isTCP && !remote.IP.IsLoopback():
+		e.add(statusWarn, name, "tls", "off: passwords and configs cross the network as plain text; use rediss://")
+	default:
+		e.add(statusOK, name, "tls", "off, and the server is on this machine")
+	}
+}
+
+// tlsOf returns the TLS connection that conn is or wraps, or nil.
+func tlsOf(conn net.Conn) *tls.Conn {
+	switch conn := conn.(type) {
+	case *tls.Conn:
+		return conn
+	case interface{ NetConn() net.Conn }:
+		return tlsOf(conn.NetConn())
+	}
+	return nil
+}
+
+// addCertificate adds a finding about the end of a certificate.
+func (e *doctorRun) addCertificate(name, check, whose string, certificate *x509.Certificate) {
+	text := fmt.Sprintf("%s ends at %s", whose, certificate.NotAfter.UTC().Format(time.RFC3339))
+	if time.Until(certificate.NotAfter) < minCertificateLife {
+		e.add(statusWarn, name, check, "%s; renew it", text)
+		return
+	}
+	e.add(statusOK, name, check, "%s", text)
+}

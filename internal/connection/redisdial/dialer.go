@@ -1,0 +1,94 @@
+package redisdial
+
+import (
+	"context"
+	"crypto/tls"
+	"maps"
+	"net"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+)
+
+// Dialer opens connections, with TLS or without. It remembers how far it got with the addresses that it
+// has not reached, since a caller whose time is over sees only its own deadline. It is safe for concurrent use.
+type Dialer struct {
+	// Timeout limits a dial, including the TLS handshake.
+	Timeout time.Duration
+	// TLS returns the settings for a new connection. Without it, connections are not encrypted.
+	TLS func() *tls.Config
+
+	mu        sync.Mutex
+	unreached map[string]Attempt // by address
+}
+
+// Attempt is a dial that has failed, or is under way.
+type Attempt struct {
+	Addr     string
+	Accepted bool // the server accepted the connection, and the TLS handshake followed
+	ended    time.Time
+}
+
+// As in go-redis, the kernel finds a dead peer of an idle connection after 45 s.
+var keepAlive = net.KeepAliveConfig{Enable: true, Idle: 30 * time.Second, Interval: 5 * time.Second, Count: 3}
+
+// Dial suits the field Dialer of redis.Options.
+func (d *Dialer) Dial(ctx context.Context, network, addr string) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, d.Timeout)
+	defer cancel()
+
+	d.note(Attempt{Addr: addr})
+	conn, err := (&net.Dialer{KeepAliveConfig: keepAlive}).DialContext(ctx, network, addr)
+	accepted := err == nil
+	if accepted && d.TLS != nil {
+		d.note(Attempt{Addr: addr, Accepted: true})
+		conn, err = handshake(ctx, conn, addr, d.TLS())
+	}
+	if err != nil {
+		d.note(Attempt{Addr: addr, Accepted: accepted, ended: time.Now()})
+		return nil, err
+	}
+
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	delete(d.unreached, addr)
+	return conn, nil
+}
+
+// handshake encrypts conn, or closes it. Without a ServerName, the certificate has to name the host of addr.
+func handshake(ctx context.Context, conn net.Conn, addr string, config *tls.Config) (net.Conn, error) {
+	if config.ServerName == "" {
+		config = config.Clone()
+		config.ServerName, _, _ = net.SplitHostPort(addr)
+	}
+	encrypted := tls.Client(conn, config)
+	if err := encrypted.HandshakeContext(ctx); err != nil {
+		_ = conn.Close()
+		return nil, err
+	}
+	return encrypted, nil
+}
+
+// rememberFor is how long a failed dial explains errors. The addresses of a Cluster come and go.
+const rememberFor = time.Minute
+
+func (d *Dialer) note(a Attempt) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.unreached == nil {
+		d.unreached = make(map[string]Attempt)
+	}
+	maps.DeleteFunc(d.unreached, func(_ string, old Attempt) bool { return old.endedBefore(time.Now().Add(-rememberFor)) })
+	d.unreached[a.Addr] = a
+}
+
+func (a Attempt) endedBefore(t time.Time) bool { return !a.ended.IsZero() && a.ended.Before(t) }
+
+// Unreached returns the last attempts, by address, that are under way or have failed since a time.
+func (d *Dialer) Unreached(since time.Time) []Attempt {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	attempts := slices.SortedFunc(maps.Values(d.unreached), func(a, b Attempt) int { return strings.Compare(a.Addr, b.Addr) })
+	return slices.DeleteFunc(attempts, func(a Attempt) bool { return a.endedBefore(since) })
+}

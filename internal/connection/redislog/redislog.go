@@ -1,0 +1,73 @@
+// Package redislog takes the lines that go-redis writes about our commands from standard error into our
+// own log, once for each outage.
+//
+// go-redis has one logger for the whole process, and gives it the command's context. This package sets
+// that logger before main begins, so a program's own redis.SetLogger replaces it. Lines about the
+// program's other clients still go to standard error.
+package redislog
+
+import (
+	"context"
+	"fmt"
+	"log"
+	"log/slog"
+	"os"
+	"sync"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/compozy/temporal-redis/internal/connection/rediserr"
+)
+
+func init() {
+	redis.SetLogger(router{others: log.New(os.Stderr, "redis: ", log.LstdFlags|log.Lshortfile)})
+}
+
+// quietFor is the time without a line after which the next one belongs to another outage.
+const quietFor = time.Minute
+
+// Sink receives the lines about one client. It is safe for concurrent use.
+type Sink struct {
+	Log *slog.Logger
+
+	mu     sync.Mutex
+	lastAt time.Time
+}
+
+type sinkKey struct{}
+
+// NewContext returns a context for commands whose lines go to sink. A nil sink drops them.
+func NewContext(ctx context.Context, sink *Sink) context.Context {
+	return context.WithValue(ctx, sinkKey{}, sink)
+}
+
+// write logs the first line of an outage.
+func (s *Sink) write(ctx context.Context, format string, args ...any) {
+	s.mu.Lock()
+	first := time.Since(s.lastAt) > quietFor
+	s.lastAt = time.Now()
+	s.mu.Unlock()
+	if first {
+		s.Log.InfoContext(ctx, "go-redis reports a fault", "op", "client", "text", rediserr.Text(fmt.Errorf(format, args...)))
+	}
+}
+
+// router is the logger of go-redis.
+type router struct{ others *log.Logger }
+
+// Printf implements the interface of redis.SetLogger.
+func (r router) Printf(ctx context.Context, format string, args ...any) {
+	var sink *Sink
+	ours := false
+	if ctx != nil {
+		sink, ours = ctx.Value(sinkKey{}).(*Sink)
+	}
+	switch {
+	case !ours:
+		const callerInGoRedis = 3
+		_ = r.others.Output(callerInGoRedis, fmt.Sprintf(format, args...))
+	case sink != nil:
+		sink.write(ctx, format, args...)
+	}
+}

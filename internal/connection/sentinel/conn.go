@@ -1,0 +1,94 @@
+package sentinel
+
+import (
+	"crypto/tls"
+	"net"
+	"sync/atomic"
+	"syscall"
+	"time"
+)
+
+// conn is a connection to a master. It passes on replies only while the sentinels name that master.
+type conn struct {
+	net.Conn
+	master  *Master
+	addr    string
+	aborted atomic.Pointer[error] // why the connection is no longer used
+}
+
+// Read implements net.Conn.
+func (c *conn) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	if n == 0 {
+		return 0, c.explain(err)
+	}
+	if distrust := c.master.awaitTrust(c.addr); distrust != nil {
+		c.abort(distrust)
+		return 0, distrust
+	}
+	return n, err
+}
+
+// Write implements net.Conn.
+func (c *conn) Write(p []byte) (int, error) {
+	n, err := c.Conn.Write(p)
+	return n, c.explain(err)
+}
+
+// SetReadDeadline implements net.Conn.
+func (c *conn) SetReadDeadline(t time.Time) error { return c.explain(c.Conn.SetReadDeadline(t)) }
+
+// SetWriteDeadline implements net.Conn.
+func (c *conn) SetWriteDeadline(t time.Time) error { return c.explain(c.Conn.SetWriteDeadline(t)) }
+
+// explain replaces an error that abort caused by the reason for it.
+func (c *conn) explain(err error) error {
+	if why := c.aborted.Load(); why != nil && err != nil {
+		return *why
+	}
+	return err
+}
+
+// abort ends the connection at once, and wakes who waits on it.
+func (c *conn) abort(why error) {
+	c.aborted.Store(&why)
+	socket := c.Conn
+	if encrypted, ok := socket.(*tls.Conn); ok {
+		socket = encrypted.NetConn() // closing TLS would write to the server, and might wait for it
+	}
+	_ = socket.Close()
+}
+
+// Close implements net.Conn.
+func (c *conn) Close() error {
+	c.master.mu.Lock()
+	delete(c.master.conns, c)
+	c.master.mu.Unlock()
+	err := c.Conn.Close()
+	if c.aborted.Load() != nil {
+		return nil // it was closed before
+	}
+	return err
+}
+
+// NetConn returns the connection that the dialer made.
+func (c *conn) NetConn() net.Conn { return c.Conn }
+
+// SyscallConn lets the pool of go-redis check an idle connection. The pool removes it after an error, so
+// that no command fails on a connection that was aborted earlier.
+func (c *conn) SyscallConn() (syscall.RawConn, error) {
+	if why := c.aborted.Load(); why != nil {
+		return nil, *why
+	}
+	if socket, ok := c.Conn.(syscall.Conn); ok {
+		return socket.SyscallConn()
+	}
+	return hiddenSocket{}, nil
+}
+
+// hiddenSocket stands for the socket under TLS. The pool would take its encrypted bytes for a reply.
+type hiddenSocket struct{}
+
+func (hiddenSocket) Control(func(uintptr)) error    { return nil }
+func (hiddenSocket) Read(func(uintptr) bool) error  { return nil }
+func (hiddenSocket) Write(func(uintptr) bool) error { return nil }

@@ -1,0 +1,17 @@
+// Package sentinel connects a client to the master that Redis' sentinels name, and to no other.
+//
+// In a fail-over the old master keeps answering for seconds, and the sentinels name the new one at
+// different times. A client that follows one sentinel, as go-redis' own does, then reads the old master
+// while others write to the new one, and takes what they saved for missing. Three rules prevent that:
+//
+//   - The master is the server that a majority of the answering sentinels name. A Master asks each of them
+//     every 150 ms, also those that the URL leaves out.
+//   - A reply counts only if that majority named its server less than 300 ms ago. When it names another
+//     server, all connections to the old one end.
+//   - The client uses the new master only after those 300 ms. By then no other client trusts the old one.
+//
+// Two cases are left to chance. While no sentinel answers, the client stays with the last master. And a
+// process uses its first master at once, since it cannot know whether that one is new.
+//
+// Not for durability: a fail-over still loses the writes that the new master had not received.
+package sentinel

@@ -1,0 +1,177 @@
+package sentinel
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"net"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/alicebob/miniredis/v2"
+	"github.com/alicebob/miniredis/v2/server"
+	"github.com/redis/go-redis/v9"
+	"go.uber.org/goleak"
+
+	"github.com/compozy/temporal-redis/internal/connection/redisdial"
+	"github.com/compozy/temporal-redis/internal/testinfra/leak"
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest/mini"
+)
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m, leak.DeadDial()) }
+
+// fakeSentinel names the master that the test gives it.
+type fakeSentinel struct {
+	*miniredis.Miniredis
+	master atomic.Pointer[miniredis.Miniredis]
+	asked  atomic.Int64
+}
+
+// deployment has three sentinels and two servers, which answer GET who with "old" and "new".
+type deployment struct {
+	*testing.T
+	sentinels [3]*fakeSentinel
+	old, new  *miniredis.Miniredis
+}
+
+func newDeployment(t *testing.T) *deployment {
+	t.Parallel()
+	d := &deployment{T: t, old: mini.Start(t), new: mini.Start(t)}
+	if err := errors.Join(d.old.Set("who", "old"), d.new.Set("who", "new")); err != nil {
+		t.Fatal(err)
+	}
+	var hostsAndPorts [][]string
+	for i := range d.sentinels {
+		s := &fakeSentinel{Miniredis: mini.Start(t)}
+		s.master.Store(d.old)
+		d.sentinels[i] = s
+		hostsAndPorts = append(hostsAndPorts, []string{"ip", s.Host(), "port", s.Port()})
+	}
+	for _, s := range d.sentinels {
+		err := s.Server().Register("SENTINEL", func(peer *server.Peer, _ string, args []string) {
+			if args[0] == "sentinels" {
+				peer.WriteLen(len(hostsAndPorts))
+				for _, other := range hostsAndPorts {
+					peer.WriteStrings(other)
+				}
+				return
+			}
+			master := s.master.Load()
+			peer.WriteStrings([]string{master.Host(), master.Port()})
+			s.asked.Add(1)
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	return d
+}
+
+// clientOf returns a client whose URL names these sentinels.
+func (d *deployment) clientOf(sentinels ...*fakeSentinel) *redis.Client {
+	o := Options{Name: "main", Dial: new(net.Dialer).DialContext, Log: slog.New(slog.DiscardHandler)}
+	for _, s := range sentinels {
+		o.Addrs = append(o.Addrs, s.Addr())
+	}
+	master := New(o)
+	d.Cleanup(master.Close)
+	client := redisdial.NewClient(&redis.Options{Dialer: master.Dial, MaxRetries: 2, ReadTimeout: time.Minute, ContextTimeoutEnabled: true})
+	d.Cleanup(func() { _ = client.Close() })
+	return client
+}
+
+// who returns which server answers the client.
+func (d *deployment) who(client *redis.Client) string {
+	d.Helper()
+	name, err := client.Get(d.Context(), "who").Result()
+	if err != nil {
+		d.Fatal(err)
+	}
+	return name
+}
+
+func (d *deployment) await(what string, reached func() bool) {
+	d.Helper()
+	limit := time.After(10 * time.Second)
+	for !reached() {
+		select {
+		case <-time.After(time.Millisecond):
+		case <-limit:
+			d.Fatalf("waited in vain for %s", what)
+		}
+	}
+}
+
+// awaitQuestions waits until the sentinel was asked often enough that each client has acted on its present answer.
+func (d *deployment) awaitQuestions(s *fakeSentinel) {
+	d.Helper()
+	enough := s.asked.Load() + 4
+	d.await("questions to a sentinel", func() bool { return s.asked.Load() >= enough })
+}
+
+// Promise: No client reads from the old master after another one has used the new master
+func TestClients_never_use_two_masters_at_once(t *testing.T) {
+	d := newDeployment(t)
+	early, late := d.sentinels[0], d.sentinels[2]
+	writer := d.clientOf(early)
+	d.who(writer)
+	<-time.After(askEvery / 2) // the two clients ask at different moments
+	reader := d.clientOf(late)
+	d.who(reader)
+	d.awaitQuestions(d.sentinels[1])
+
+	early.master.Store(d.new)
+	d.sentinels[1].master.Store(d.new)
+	d.await("the new master", func() bool {
+		first, second, third := d.who(writer), d.who(reader), d.who(writer)
+		if strings.Contains(first+second+third, "newold") {
+			t.Fatalf("the clients read from %s, %s and %s; want no old after a new", first, second, third)
+		}
+		return second == "new"
+	})
+}
+
+func TestClient_ignores_a_minority_of_the_sentinels(t *testing.T) {
+	d := newDeployment(t)
+	wrong := d.sentinels[0]
+	wrong.master.Store(d.new)
+	if got := d.who(d.clientOf(d.sentinels[:]...)); got != "old" {
+		t.Errorf("got the %s master; want the one that two of three sentinels name", got)
+	}
+}
+
+func TestCommand_that_waits_on_the_old_master_moves_to_the_new_one(t *testing.T) {
+	d := newDeployment(t)
+	client := d.clientOf(d.sentinels[:]...)
+	d.who(client)
+	if _, err := d.new.Push("queue", "from the new master"); err != nil {
+		t.Fatal(err)
+	}
+	for _, s := range d.sentinels {
+		s.master.Store(d.new)
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	defer cancel()
+	if _, err := client.Do(ctx, "blpop", "queue", 0).Result(); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestClient_follows_the_last_sentinel_and_then_stays_with_its_master(t *testing.T) {
+	d := newDeployment(t)
+	last := d.sentinels[2]
+	client := d.clientOf(d.sentinels[0])
+	d.who(client)
+	d.awaitQuestions(last)
+
+	d.sentinels[0].Close()
+	d.sentinels[1].Close()
+	last.master.Store(d.new)
+	d.await("the new master", func() bool { return d.who(client) == "new" })
+
+	last.Close()
+	closed := time.Now()
+	d.await("the end of the last answer's validity", func() bool { return d.who(client) == "new" && time.Since(closed) > 2*trustFor })
+}

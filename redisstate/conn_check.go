@@ -1,0 +1,136 @@
+package redisstate
+
+import (
+	"context"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"slices"
+	"time"
+
+	"github.com/compozy/temporal-redis/internal/connection/redisdial"
+	"github.com/compozy/temporal-redis/internal/connection/rediserr"
+	"github.com/compozy/temporal-redis/internal/connection/redisurl"
+	"github.com/compozy/temporal-redis/internal/connection/sentinel"
+)
+
+// checkTimeout bounds Check and Inspect, whose contexts may have no deadline.
+const checkTimeout = 5 * time.Second
+
+// Check sends a PING and waits for the answer until ctx ends, but at most 5 seconds.
+// Errors: ErrUnavailable if Redis cannot be reached or is not ready, which passes; ErrDenied
+// if user, password, ACL or TLS are wrong, which needs an operator. Their texts name the remedy.
+//
+// Use Inspect to examine the server when a process starts, and Health to know at any time
+// whether Redis takes writes.
+func (c *Conn) Check(ctx context.Context) error {
+	return c.check(ctx, "redisstate: check of Redis at "+c.endpoint+c.security(), func(ctx context.Context) error {
+		return c.client.Ping(ctx).Err()
+	})
+}
+
+// check sends a request within checkTimeout, and adds the remedy to its error.
+func (c *Conn) check(ctx context.Context, op string, request func(context.Context) error) error {
+	began := time.Now()
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	defer cancel()
+	requestCtx := ctx
+	if c.master != nil { // a fifth of the time is for asking the sentinels why the request failed
+		deadline, _ := ctx.Deadline()
+		requestCtx, cancel = context.WithTimeout(ctx, time.Until(deadline)*4/5)
+		defer cancel()
+	}
+	err := request(requestCtx)
+	if err == nil || errors.Is(err, ErrUnsuitable) {
+		return err
+	}
+	// Without ctx, because a deadline that passes means here that Redis did not answer in
+	// time, not that the caller gave up.
+	err = rediserr.Wrap(context.WithoutCancel(ctx), op, "connection", err)
+	if remedy := c.remedy(ctx, err, began); remedy != "" {
+		return fmt.Errorf("%w; %s", err, remedy)
+	}
+	return err
+}
+
+// security says in errors whether the connection is encrypted, if that is known.
+func (c *Conn) security() string {
+	switch {
+	case c.dialer == nil:
+		return ""
+	case c.dialer.TLS != nil:
+		return " with TLS"
+	}
+	return " without TLS"
+}
+
+// remedy returns what an operator can do about the error of a check, where the error does not say so itself.
+func (c *Conn) remedy(ctx context.Context, err error, began time.Time) string {
+	_, wrongName := errors.AsType[x509.HostnameError](err)
+	reason := rediserr.ReasonOf(err)
+	switch {
+	case wrongName:
+		return "name a host of the certificate by REDIS_TLS_SERVER_NAME or Options.TLS.ServerName"
+	case reason == rediserr.ReasonDenied && c.quotedPassword:
+		return "the password begins or ends with a quote or white space: " +
+			"if that is no part of it, remove it from REDIS_PASSWORD or REDIS_SENTINEL_PASSWORD, or where else the password is from"
+	case reason != rediserr.ReasonConnection && reason != rediserr.ReasonTimeout:
+		return ""
+	case c.dialer == nil:
+		return "see that Redis runs, and that the client has its address and reaches it"
+	}
+	if c.master != nil {
+		if remedy := c.remedyOfSentinels(ctx); remedy != "" {
+			return remedy
+		}
+	}
+	return c.remedyOfNetwork(err, c.dialer.Unreached(began.Add(-sentinel.AskTimeout)))
+}
+
+// remedyOfSentinels asks the sentinels why their master does not answer. It is empty if they do not answer either.
+func (c *Conn) remedyOfSentinels(ctx context.Context) string {
+	const (
+		failOver = "a fail-over is under way or about to begin: wait for the sentinels to promote a replica (down-after-milliseconds), and check again"
+		announce = "open the way from this machine to that address, or let the servers announce one that it reaches (replica-announce-ip)"
+	)
+	opinion, addr := c.master.Opinion(ctx)
+	switch opinion {
+	case sentinel.Failing:
+		return "the sentinels do not reach the master " + addr + " either, or are replacing it; " + failOver
+	case sentinel.Reachable:
+		return "the sentinels name the master " + addr + " and reach it; " + announce
+	case sentinel.Withheld:
+		return "the sentinels name the master " + addr + "; if it is down, " + failOver + "; otherwise " + announce
+	}
+	return ""
+}
+
+// remedyOfNetwork tells from how far the dials got why Redis does not answer.
+func (c *Conn) remedyOfNetwork(err error, unreached []redisdial.Attempt) string {
+	timedOut := rediserr.ReasonOf(err) == rediserr.ReasonTimeout
+	announced := slices.IndexFunc(unreached, func(a redisdial.Attempt) bool { return !slices.Contains(c.addrs, a.Addr) })
+	_, unknownHost := errors.AsType[*net.DNSError](err)
+	switch {
+	case announced >= 0 && c.kind == redisurl.Cluster:
+		return "the Cluster names its node " + unreached[announced].Addr + ", which does not answer; if that node is down, wait for the fail-over; " +
+			"otherwise open the way from this machine to it, or let the nodes announce addresses that it reaches (cluster-announce-ip)"
+	case c.dialer.TLS == nil && errors.Is(err, io.EOF): // a TLS server closes the connection when it reads a plain command
+		return "does this port want TLS? then use rediss://"
+	case len(unreached) == 0 && timedOut:
+		return "the server accepted the connection and does not answer; see whether it is a Redis, and whether it is stopped or overloaded"
+	case len(unreached) == 0:
+		return ""
+	case unreached[0].Accepted && timedOut: // a Redis without TLS waits for more of what it takes for a command
+		return "the server accepted the connection and does not answer the TLS handshake; it may be stopped or overloaded; " +
+			"or does this port speak TLS? else use redis://"
+	case unreached[0].Accepted:
+		return "the server ended the TLS handshake; see its log"
+	case unknownHost:
+		return "correct the host in the URL, or the DNS of this machine"
+	case timedOut:
+		return "nothing answers at " + unreached[0].Addr + ": check host and port, and that firewalls, security groups and routes let this machine through"
+	}
+	return "start Redis there, or correct the URL"
+}
