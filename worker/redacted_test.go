@@ -62,6 +62,7 @@ func valuesWithSecrets(t *testing.T, scheme string) map[string]any {
 	if err := errors.Join(errs[:]...); err != nil {
 		t.Fatal(err)
 	}
+	values["private field"] = &struct{ plugin, store any }{plugin, values["store"]}
 	values["session"], err = values["sessions"].(*redisstate.Sessions).Open("run")
 	if err != nil {
 		t.Fatal(err)
@@ -81,7 +82,7 @@ func shapesOf(pointer any) map[string]any {
 
 func printed(value any) map[string]string {
 	texts := make(map[string]string)
-	for _, verb := range strings.Fields("%v %+v %#v %s %q %x %X %d %t %c %U %e %b %o") {
+	for verb := range strings.FieldsSeq("%v %+v %#v %s %q %x %X %d %t %c %U %e %b %o") {
 		texts[verb] = fmt.Sprintf(verb, value)
 	}
 	var text, json bytes.Buffer

@@ -13,7 +13,9 @@ import (
 )
 
 const (
-	measuredSteps = 15
+	// mostSteps is the length of the workflow. Only its second half counts: a server as installed
+	// runs about 20 steps at once before its queues wait.
+	mostSteps = 60
 	// slowStep is more than a server needs whose queues do not wait, and less than queuePace.
 	slowStep = 30 * time.Millisecond
 	// requestsPerStep is how many requests a worker sends one after the other for a step.
@@ -36,25 +38,26 @@ func (s speed) median() time.Duration {
 
 func (s speed) fast() bool { return s.median() <= slowStep+requestsPerStep*s.request }
 
-// waitsForQueues reports whether the steps are slow, and two thirds of them keep the pace of the server's
+// waitsForQueues reports whether two thirds of the steps, and their median closely, keep the pace of the server's
 // queues. On a machine that is only busy, they take any time.
 func (s speed) waitsForQueues() bool {
 	paced := 0
 	for _, took := range s.steps {
-		nearest := max(took.Round(queuePace), queuePace)
-		if (took - nearest).Abs() <= paceTolerance {
+		if offPace(took) <= paceTolerance {
 			paced++
 		}
 	}
-	return !s.fast() && paced*3 >= len(s.steps)*2
+	return paced*3 >= len(s.steps)*2 && offPace(s.median()) <= paceTolerance/4
 }
 
-// checkSpeed measures how long a step of a workflow takes. It advises a setting only after two measurements.
+// offPace returns how far a time is from the nearest multiple of queuePace.
+func offPace(took time.Duration) time.Duration {
+	return (took - max(took.Round(queuePace), queuePace)).Abs()
+}
+
+// checkSpeed measures how long a step of a workflow takes.
 func (e *doctorRun) checkSpeed(ctx context.Context, c client.Client) error {
 	measured, err := e.measureSpeed(ctx, c)
-	if err == nil && measured.waitsForQueues() {
-		measured, err = e.measureSpeed(ctx, c)
-	}
 	if err != nil {
 		return err
 	}
@@ -79,14 +82,15 @@ func (e *doctorRun) addSpeed(s speed) {
 func (e *doctorRun) measureSpeed(ctx context.Context, c client.Client) (speed, error) {
 	const workflowType = "temporal-redis-doctor"
 	var began []time.Time
-	step := func() error { //nolint:unparam // Temporal wants an error
+	step := func() (last bool, err error) { //nolint:unparam // Temporal wants an error
 		began = append(began, time.Now())
-		return nil
+		return len(began) > mostSteps || time.Since(began[0]) > e.timeout/2, nil
 	}
 	steps := func(ctx workflow.Context) error {
 		ctx = workflow.WithActivityOptions(ctx, workflow.ActivityOptions{StartToCloseTimeout: e.timeout})
-		for range measuredSteps + 1 {
-			if err := workflow.ExecuteActivity(ctx, step).Get(ctx, nil); err != nil {
+		last := false
+		for !last {
+			if err := workflow.ExecuteActivity(ctx, step).Get(ctx, &last); err != nil {
 				return err
 			}
 		}
@@ -113,8 +117,8 @@ func (e *doctorRun) measureSpeed(ctx context.Context, c client.Client) (speed, e
 		return speed{}, err
 	}
 	measured := speed{request: time.Since(asked)}
-	for i, at := range began[1:] {
-		measured.steps = append(measured.steps, at.Sub(began[i]))
+	for i := len(began) / 2; i < len(began); i++ {
+		measured.steps = append(measured.steps, began[i].Sub(began[i-1]))
 	}
 	return measured, nil
 }

@@ -57,7 +57,7 @@ func (m *Master) add(addr string) {
 	if known || m.ctx.Err() != nil {
 		return
 	}
-	ctx, stop := context.WithCancel(m.ctx) //nolint:gosec // it ends with m.ctx
+	ctx, stop := context.WithCancel(m.ctx)
 	s := &sentinel{addr: addr, configured: slices.Contains(m.options.Addrs, addr), client: m.newClient(addr), stop: stop}
 	context.AfterFunc(ctx, func() { _ = s.client.Close() }) // also ends a question that is under way
 	m.sentinels = append(m.sentinels, s)
