@@ -12,6 +12,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/compozy/temporal-redis/internal/connection/bus"
 	"github.com/compozy/temporal-redis/notifier"
 )
 
@@ -68,6 +69,8 @@ type NotificationSystem[M, X any] struct {
 	hub       *notifier.Hub
 	options   NotificationOptions[M, X]
 
+	channels, patterns *bus.Bus // all plain subscriptions share these two connections
+
 	ctx     context.Context //nolint:containedctx // ends with Close
 	stop    context.CancelFunc
 	running sync.WaitGroup
@@ -84,17 +87,22 @@ const (
 
 // NewNotificationSystem makes a NotificationSystem. client is for channels other than
 // workflow:<id>. It never closes client, publisher or hub, and panics if one of them or a
-// function of the options is nil:
-//
-//	notifications := compozy.NewNotificationSystem(client, publisher, hub, compozy.NotificationOptions[cache.Message, cache.NotificationMetrics]{...})
-func NewNotificationSystem[M, X any](client redis.UniversalClient, publisher notifier.Publisher, hub *notifier.Hub, o NotificationOptions[M, X]) *NotificationSystem[M, X] {
+// function of the options is nil. The package's documentation shows a call.
+func NewNotificationSystem[M, X any](
+	client redis.UniversalClient, publisher notifier.Publisher, hub *notifier.Hub, o NotificationOptions[M, X],
+) *NotificationSystem[M, X] {
 	if client == nil || publisher == nil || hub == nil || o.Message == nil || o.Metrics == nil {
-		panic("compozy: NewNotificationSystem needs a client, a publisher, a hub and both functions; see worker.Plugin.Redis, Publisher and Subscriber")
+		panic("compozy: NewNotificationSystem needs a client, a publisher, a hub and both functions; " +
+			"see worker.Plugin.Redis, Publisher and Subscriber")
 	}
 	if o.Logger == nil {
 		o.Logger = slog.Default()
 	}
 	n := &NotificationSystem[M, X]{client: client, publisher: publisher, hub: hub, options: o}
+	connection := bus.Options{ProbeEvery: time.Second, Timeout: 3 * time.Second, Op: "compozy: subscribe", Family: "events", Log: o.Logger}
+	n.channels = bus.New(client, connection)
+	connection.Patterns = true
+	n.patterns = bus.New(client, connection)
 	n.ctx, n.stop = context.WithCancel(context.Background()) //nolint:gosec // Close calls it
 	return n
 }
@@ -164,21 +172,23 @@ func (n *NotificationSystem[M, X]) Close() error {
 	n.stop()
 	n.mu.Unlock()
 	n.running.Wait()
+	n.channels.Close()
+	n.patterns.Close()
 	return nil
 }
 
 var errClosed = errors.New("notification system is closed")
 
-// begin counts a new subscription. It returns false if the adapter is closed.
-func (n *NotificationSystem[M, X]) begin() bool {
+// begin counts a new subscription, which must call end. It fails if the adapter is closed.
+func (n *NotificationSystem[M, X]) begin() error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.ctx.Err() != nil {
-		return false
+		return errClosed
 	}
 	n.metrics.ActiveChannels++
 	n.running.Add(1)
-	return true
+	return nil
 }
 
 func (n *NotificationSystem[M, X]) end() {

@@ -177,6 +177,35 @@ func TestNotificationSystem_delivers_published_events(t *testing.T) {
 	}
 }
 
+func TestNotificationSystem_shares_connections_among_subscribers(t *testing.T) {
+	t.Parallel()
+	server := mini.Start(t)
+	h := newHarnessOn(t, server)
+	system := h.notifications(t)
+	leaving, leave := context.WithCancel(t.Context())
+	_, err := system.SubscribeToTask(leaving, "shared")
+	must(t, err)
+	var viewers []<-chan hostMessage
+	for viewer := range 20 {
+		messages, err := system.Subscribe(t.Context(), "task:shared", fmt.Sprint("task:", viewer), fmt.Sprint("workflow:", viewer))
+		must(t, err)
+		viewers = append(viewers, messages)
+		_, err = system.SubscribePattern(t.Context(), "*")
+		must(t, err)
+	}
+	if n := h.client.PoolStats().PubSubStats.Active; n != 4 {
+		t.Errorf("got %d pub/sub connections; want 4: channels and patterns, of the adapter and of the hub", n)
+	}
+
+	leave()
+	must(t, system.PublishTaskEvent(t.Context(), "shared", "", "task_started", "running", nil))
+	for _, messages := range viewers {
+		if channel, _ := message(t, messages); channel != "task:shared" {
+			t.Errorf("got a message on %q", channel)
+		}
+	}
+}
+
 // A pattern in any form also matches the channels of workflows, which the plugin serves.
 func TestNotificationSystem_matches_workflows_by_any_pattern(t *testing.T) {
 	t.Parallel()

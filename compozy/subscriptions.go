@@ -24,7 +24,7 @@ func (n *NotificationSystem[M, X]) Subscribe(ctx context.Context, channels ...st
 	if len(channels) == 0 {
 		return nil, n.notSubscribed(errors.New("at least one channel must be specified"))
 	}
-	return n.subscribe(ctx, channels, false)
+	return n.subscribe(ctx, channels, (*subscription[M, X]).listenToChannel)
 }
 
 // SubscribePattern is Subscribe for all channels that match the patterns, as in PSUBSCRIBE.
@@ -34,7 +34,7 @@ func (n *NotificationSystem[M, X]) SubscribePattern(ctx context.Context, pattern
 	if len(patterns) == 0 {
 		return nil, n.notSubscribed(errors.New("at least one pattern must be specified"))
 	}
-	return n.subscribe(ctx, patterns, true)
+	return n.subscribe(ctx, patterns, (*subscription[M, X]).listenToPattern)
 }
 
 // SubscribeToWorkflow returns the events of a workflow and its tasks.
@@ -62,29 +62,26 @@ func (n *NotificationSystem[M, X]) notSubscribed(err error) error {
 	return err
 }
 
-// subscribe makes a subscription to channels or patterns.
-func (n *NotificationSystem[M, X]) subscribe(ctx context.Context, names []string, patterns bool) (<-chan M, error) {
-	if !n.begin() {
-		return nil, n.notSubscribed(errClosed)
+// subscribe makes a subscription, and calls listen for each of its channels or patterns.
+func (n *NotificationSystem[M, X]) subscribe(ctx context.Context, names []string, listen func(*subscription[M, X], string) error) (<-chan M, error) {
+	if err := n.begin(); err != nil {
+		return nil, n.notSubscribed(err)
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	stop := context.AfterFunc(n.ctx, cancel)
+	forgetClose := context.AfterFunc(n.ctx, cancel)
 	s := &subscription[M, X]{system: n, ctx: ctx, out: make(chan M, 100)}
-	listen := s.listen
-	if patterns {
-		listen = s.listenPattern
-	}
 	var err error
 	for _, name := range names {
-		if err = listen(name); err != nil {
+		err = listen(s, name)
+		if err != nil {
 			cancel()
 			break
 		}
 	}
 	go func() {
 		defer n.end()
-		defer stop()
-		s.reading.Wait()
+		defer forgetClose()
+		s.delivering.Wait()
 		close(s.out)
 	}()
 	if err != nil {
@@ -95,28 +92,30 @@ func (n *NotificationSystem[M, X]) subscribe(ctx context.Context, names []string
 
 // subscription is one call of Subscribe or SubscribePattern, for one or several channels.
 type subscription[M, X any] struct {
-	system  *NotificationSystem[M, X]
-	ctx     context.Context //nolint:containedctx // ends with the subscription
-	out     chan M
-	reading sync.WaitGroup
+	system     *NotificationSystem[M, X]
+	ctx        context.Context //nolint:containedctx // ends with the subscription
+	out        chan M
+	plain      chan Message   // messages of plain channels that wait for the subscriber; nil without such channels
+	delivering sync.WaitGroup // goroutines that send to out
 }
 
-// listen adds a channel.
-func (s *subscription[M, X]) listen(channel string) error {
+// listenToChannel adds a channel: that of a workflow from its event log, any other from pub/sub.
+func (s *subscription[M, X]) listenToChannel(channel string) error {
 	id, ofWorkflow := strings.CutPrefix(channel, workflowChannel)
 	if !ofWorkflow {
-		return s.listenPlain(channel, false)
+		return s.listenPlain(s.system.channels, channel)
 	}
-	sub, err := s.system.hub.Subscribe(s.ctx, id)
-	if err == nil {
-		s.reading.Go(func() { s.read(sub.Events(), "*") })
+	log, err := s.system.hub.Subscribe(s.ctx, id)
+	if err != nil {
+		return err
 	}
-	return err
+	s.delivering.Go(func() { s.deliverEvents(log.Events(), "*") })
+	return nil
 }
 
-// listenPattern adds the channels that match a pattern: those of workflows from the event logs, others from
+// listenToPattern adds the channels that match a pattern: those of workflows from the event logs, others from
 // pub/sub.
-func (s *subscription[M, X]) listenPattern(pattern string) error {
+func (s *subscription[M, X]) listenToPattern(pattern string) error {
 	if _, err := matches(pattern, ""); err != nil {
 		return err
 	}
@@ -125,78 +124,83 @@ func (s *subscription[M, X]) listenPattern(pattern string) error {
 		if err != nil {
 			return err
 		}
-		s.reading.Go(func() { s.read(all.Events(), pattern) })
+		s.delivering.Go(func() { s.deliverEvents(all.Events(), pattern) })
 	}
 	if strings.HasPrefix(pattern, workflowChannel) {
 		return nil
 	}
-	return s.listenPlain(pattern, true)
+	return s.listenPlain(s.system.patterns, pattern)
 }
 
-// maxWaiting is how many messages of a plain pub/sub channel wait for a slow subscriber.
+// maxWaiting is how many messages of plain pub/sub channels wait for a slow subscriber.
 const maxWaiting = 1000
 
 // listenPlain subscribes to a plain pub/sub channel or to a pattern, and waits until Redis confirms that.
-func (s *subscription[M, X]) listenPlain(name string, pattern bool) (err error) {
-	ctx, cancel := context.WithTimeout(s.ctx, subscribeTimeout)
-	defer cancel()
-	results, waiting := make(chan error, 16), make(chan Message, maxWaiting)
-	report := func(err error) {
+func (s *subscription[M, X]) listenPlain(connection *bus.Bus, name string) error {
+	if s.plain == nil {
+		s.plain = make(chan Message, maxWaiting)
+		s.delivering.Go(s.deliverPlain)
+	}
+	states := make(chan error, 16)
+	report := func(state error) {
 		select {
-		case results <- err:
-		default:
+		case states <- state:
+		default: // nobody waits for the confirmation any more
 		}
 	}
-	b := bus.New(s.system.client, bus.Options{
-		ProbeEvery: time.Second, Timeout: 3 * time.Second, Op: "compozy: subscribe", Family: "events", Log: s.system.options.Logger,
-		Patterns: pattern,
-	})
-	s.reading.Go(func() {
-		defer b.Close()
-		for {
-			select {
-			case m := <-waiting:
-				s.deliver(m)
-			case <-s.ctx.Done():
-				return
-			}
-		}
-	})
-	b.Subscribe(name, bus.Listener{State: report, Message: func(m *redis.Message) {
-		if !strings.HasPrefix(m.Channel, workflowChannel) { // the event logs have those
-			s.queue(waiting, Message{Channel: m.Channel, Payload: []byte(m.Payload), Time: time.Now()})
-		}
-	}})
+	unsubscribe := connection.Subscribe(name, bus.Listener{State: report, Message: s.queuePlain})
+	context.AfterFunc(s.ctx, unsubscribe)
+
+	ctx, cancel := context.WithTimeout(s.ctx, subscribeTimeout)
+	defer cancel()
+	var outage error
 	for {
 		select {
-		case err = <-results:
-			if !errors.Is(err, notifier.ErrUnavailable) {
-				return err
+		case state := <-states:
+			if !errors.Is(state, notifier.ErrUnavailable) {
+				return state
 			}
+			outage = state
 		case <-ctx.Done():
-			return errors.Join(context.Cause(ctx), err)
+			return errors.Join(context.Cause(ctx), outage)
 		}
 	}
 }
 
-// queue adds a message to those that wait for the subscriber. If these are too many, it drops the oldest.
-func (s *subscription[M, X]) queue(waiting chan Message, m Message) {
+// queuePlain adds a message to those that wait for the subscriber. If these are too many, it drops the
+// oldest: it runs on the connection that all subscribers share, and must not wait.
+func (s *subscription[M, X]) queuePlain(received *redis.Message) {
+	if strings.HasPrefix(received.Channel, workflowChannel) {
+		return // the event logs have those
+	}
+	m := Message{Channel: received.Channel, Payload: []byte(received.Payload), Time: time.Now()}
 	for {
 		select {
-		case waiting <- m:
+		case s.plain <- m:
 			return
 		default:
 		}
 		select {
-		case <-waiting:
+		case <-s.plain:
 			s.system.count(func(m *NotificationMetrics) { m.DroppedMessages++ })
 		default:
 		}
 	}
 }
 
-// read delivers the events of channels that match a pattern. It skips snapshots, which describe the past.
-func (s *subscription[M, X]) read(events <-chan notifier.Event, pattern string) {
+func (s *subscription[M, X]) deliverPlain() {
+	for {
+		select {
+		case m := <-s.plain:
+			s.deliver(m)
+		case <-s.ctx.Done():
+			return
+		}
+	}
+}
+
+// deliverEvents delivers the events of channels that match a pattern. It skips snapshots, which describe the past.
+func (s *subscription[M, X]) deliverEvents(events <-chan notifier.Event, pattern string) {
 	for ev := range events {
 		channel := workflowChannel + ev.WorkflowID
 		if wanted, _ := matches(pattern, channel); wanted && !ev.Snapshot {
@@ -210,10 +214,11 @@ func payloadOf(ev notifier.Event) []byte {
 	if ev.Kind == notifier.KindProgress && ev.RunID == "" && ev.Data != nil {
 		return ev.Data // published by the adapter
 	}
+	head := WorkflowEvent{TaskID: ev.TaskID, WorkflowID: ev.WorkflowID, Event: string(ev.Kind), Status: string(ev.Status), Timestamp: ev.Time}
 	body, err := json.Marshal(struct {
 		WorkflowEvent
 		Data notifier.Event `json:"data"` // instead of the map
-	}{WorkflowEvent{TaskID: ev.TaskID, WorkflowID: ev.WorkflowID, Event: string(ev.Kind), Status: string(ev.Status), Timestamp: ev.Time}, ev})
+	}{head, ev})
 	if err != nil { // Data is JSON, or it would not have been published
 		return []byte("{}")
 	}

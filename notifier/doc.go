@@ -48,7 +48,7 @@
 //   - Event.EarlierRun tells which run of a workflow id is the newest, by the order of the log. The
 //     clocks of publishers do not matter.
 //   - A slow consumer delays neither publishers nor other subscriptions. The subscriptions of a
-//     hub share one pub/sub connection; those to all workflows, and to sharded channels, have their own.
+//     hub share one pub/sub connection, and those to all workflows another. A sharded channel has its own.
 //   - A subscription continues after the end of its workflow, since the id may be used
 //     again. See Event.EndsWorkflow.
 //

@@ -30,10 +30,11 @@ type Subscriber interface {
 // Hub is a Subscriber whose subscriptions share one pub/sub connection to Redis, and one reader of
 // the log per workflow id. It is safe for concurrent use. Use NewSubscriber to make one.
 type Hub struct {
-	options SubscriberOptions
-	log     *eventLog
-	bus     *bus.Bus // for the channels of readers, unless they are sharded
-	tel     *telemetry.Telemetry
+	options  SubscriberOptions
+	log      *eventLog
+	bus      *bus.Bus // for the channels of readers, unless they are sharded
+	patterns *bus.Bus // for subscriptions to all workflow ids
+	tel      *telemetry.Telemetry
 
 	ctx     context.Context
 	stop    context.CancelCauseFunc
@@ -69,6 +70,7 @@ func NewSubscriber(client redis.UniversalClient, options SubscriberOptions) (*Hu
 		listEvery: listEvery, gapLog: rate.Sometimes{Interval: time.Minute},
 	}
 	h.bus = h.newBus(bus.Options{})
+	h.patterns = h.newBus(bus.Options{Patterns: true})
 	h.ctx, h.stop = context.WithCancelCause(context.Background())
 	return h, nil
 }
@@ -171,7 +173,7 @@ func (h *Hub) leave(s *Subscription) {
 	defer r.mu.Unlock()
 	if delete(r.subscriptions, s); len(r.subscriptions) == 0 {
 		delete(h.readers, r.channel)
-		r.bus.Unsubscribe(r.channel)
+		r.unsubscribe()
 		r.stop()
 	}
 }
@@ -200,6 +202,7 @@ func (h *Hub) Close() error {
 	h.stop(fmt.Errorf("notifier: subscriber: %w", ErrClosed))
 	h.mu.Unlock()
 	h.bus.Close()
+	h.patterns.Close()
 	h.running.Wait()
 	return nil
 }

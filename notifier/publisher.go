@@ -146,7 +146,7 @@ func (p *BackgroundPublisher) deliver(batches []*batch) (kept string, outage err
 			continue
 		}
 		if p.ctx.Err() != nil {
-			return "", nil // Close counts what is left
+			break // Close counts what is left
 		}
 		passes, err := p.noteFailure(result.err)
 		if passes {

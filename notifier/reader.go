@@ -17,6 +17,7 @@ type reader struct {
 	*follower
 	workflowID, channel string
 	stop                context.CancelFunc
+	unsubscribe         func()
 	bus                 *bus.Bus      // the hub's or, for a sharded channel, one of its own
 	news                chan struct{} // signals that subscriptions got events
 
@@ -49,7 +50,7 @@ func newReader(h *Hub, workflowID, channel string) *reader {
 	if h.options.Sharded { // the connection goes to the master of the channel's slot
 		r.bus = h.newBus(bus.Options{Sharded: true})
 	}
-	r.bus.Subscribe(channel, bus.Listener{State: r.subscribed, Message: r.message})
+	r.unsubscribe = r.bus.Subscribe(channel, bus.Listener{State: r.subscribed, Message: r.message})
 	return r
 }
 

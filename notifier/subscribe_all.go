@@ -84,9 +84,8 @@ func (a *All) run() {
 		every = h.options.CheckEvery
 		a.ids.subscribed(nil)
 	} else {
-		notifications := h.newBus(bus.Options{Patterns: true})
-		notifications.Subscribe(h.log.space.ChannelPattern(), bus.Listener{State: a.ids.subscribed, Message: a.ids.message})
-		defer notifications.Close()
+		unsubscribe := h.patterns.Subscribe(h.log.space.ChannelPattern(), bus.Listener{State: a.ids.subscribed, Message: a.ids.message})
+		defer unsubscribe()
 	}
 	a.ids.run(every, a.update)
 }

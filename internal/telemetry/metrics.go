@@ -1,17 +1,15 @@
 package telemetry
 
-import (
-	"errors"
-
-	"github.com/prometheus/client_golang/prometheus"
-)
+import "github.com/prometheus/client_golang/prometheus"
 
 // Metrics are all collectors of the module. Counters start at 0 for each value of their labels, so
 // that alerts notice the first increase. This package creates those series, or the package that
 // knows the values. The product requirements fix the first three names, so some lack the usual
 // suffixes.
 type Metrics struct {
-	CacheHits, CacheMisses, CacheBypass, NearCache, StateCache, SourceLoads, TTLExtensions, KeyUses *prometheus.CounterVec
+	CacheHits, CacheMisses, CacheBypass *prometheus.CounterVec
+	NearCache, StateCache               *prometheus.CounterVec
+	SourceLoads, TTLExtensions, KeyUses *prometheus.CounterVec
 
 	OpDuration             *prometheus.HistogramVec
 	HealthState            *prometheus.GaugeVec
@@ -88,7 +86,7 @@ const (
 
 // Label values of Metrics.ActivityPause.
 const (
-	PauseHold  = "hold"  // in a worker slot, before the author's code
+	PauseHold  = "hold"  // in the worker
 	PauseRetry = "retry" // until the next attempt
 )
 
@@ -107,102 +105,80 @@ var slowBuckets = []float64{.001, .005, .025, .1, .5, 1, 2.5, 5, 10, 30, 60, 120
 func newMetrics(reg prometheus.Registerer) (*Metrics, error) {
 	r := &registrar{reg: reg}
 	m := &Metrics{
-		CacheHits:      r.counters("redis_cache_hits", "Reads of configs and states that a cache answered.", "cache", CacheNear, CacheRedis, CacheState),
-		LockContention: r.counter("redis_lock_contention_total", "Lock acquisitions that found the lock held by another owner."),
-		PubSubMsgs:     r.counters("redis_pubsub_msgs_total", "Events published to and received from Redis pub/sub.", "direction", Published, Received),
+		CacheHits: r.counters("redis_cache_hits",
+			"Reads of configs and states that a cache answered.", "cache", CacheNear, CacheRedis, CacheState),
+		LockContention: r.counter("redis_lock_contention_total",
+			"Lock acquisitions that found the lock held by another owner."),
+		PubSubMsgs: r.counters("redis_pubsub_msgs_total",
+			"Events published to and received from Redis pub/sub.", "direction", Published, Received),
 
-		CacheMisses: r.counters("redis_cache_misses", "Reads of configs and states that a cache could not answer.", "cache", CacheNear, CacheRedis, CacheState),
-		CacheBypass: r.counters("redis_cache_bypass_seconds_total", "Time during which reads bypassed a cache: near, while invalidations did not arrive; state, in loads whose result could not be cached.", "cache", CacheNear, CacheState),
-		OpDuration:  r.histogramVec("redis_operation_duration_seconds", "Duration of Redis commands and pipelines.", fastBuckets, "op", "outcome"),
+		CacheMisses: r.counters("redis_cache_misses",
+			"Reads of configs and states that a cache could not answer.", "cache", CacheNear, CacheRedis, CacheState),
+		CacheBypass: r.counters("redis_cache_bypass_seconds_total",
+			"Time during which reads bypassed a cache: near, while invalidations did not arrive; state, in loads whose result could not be cached.",
+			"cache", CacheNear, CacheState),
+		OpDuration: r.histogramVec("redis_operation_duration_seconds",
+			"Duration of Redis commands and pipelines.", fastBuckets, "op", "outcome"),
 
-		SourceLoads:   r.counters("redis_source_loads_total", "Loads of missing configs from redisstate.Options.Source, by outcome.", "outcome", SourceLoaded, SourceUnsaved, SourceMissing, SourceMismatch, SourceFailed),
-		TTLExtensions: r.counters("redis_ttl_extensions_total", "Extensions of times to live by reads, by outcome.", "outcome", ExtensionSent, ExtensionFailed),
+		SourceLoads: r.counters("redis_source_loads_total",
+			"Loads of missing configs from redisstate.Options.Source, by outcome.",
+			"outcome", SourceLoaded, SourceUnsaved, SourceMissing, SourceMismatch, SourceFailed),
+		TTLExtensions: r.counters("redis_ttl_extensions_total",
+			"Extensions of times to live by reads, by outcome.", "outcome", ExtensionSent, ExtensionFailed),
 
-		KeyUses: r.counterVec("redis_encryption_key_uses_total", "Values encrypted and decrypted, by the id of the key.", "key", "use"),
+		KeyUses: r.counterVec("redis_encryption_key_uses_total",
+			"Values encrypted and decrypted, by the id of the key.", "key", "use"),
 
-		NearCache:  r.counters("redis_near_cache_total", "Events of the near cache of current configs, without hits and misses.", "event", NearFilled, NearOvertaken, NearChanged, NearFlushed),
-		StateCache: r.counters("redis_state_cache_total", "Events of the cache of states, without hits and misses.", "event", StateStale, StateBypass, StateInvalidated, StateUnfit, StateRefused, StateUnknown, StateUnconfirmed),
+		NearCache: r.counters("redis_near_cache_total",
+			"Events of the near cache of current configs, without hits and misses.", "event", NearFilled, NearOvertaken, NearChanged, NearFlushed),
+		StateCache: r.counters("redis_state_cache_total",
+			"Events of the cache of states, without hits and misses.",
+			"event", StateStale, StateBypass, StateInvalidated, StateUnfit, StateRefused, StateUnknown, StateUnconfirmed),
 
-		LockAcquire: r.counters("redis_lock_acquire_total", "Lock acquisitions, by outcome.", "outcome", LockAcquired, LockContended, LockUnavailable, LockCanceled, LockFailed),
-		LockWait:    r.histogram("redis_lock_wait_seconds", "Time from the request for a lock to its grant.", slowBuckets),
-		LockHold:    r.histogram("redis_lock_hold_seconds", "Time from the grant of a lock to its release or loss.", slowBuckets),
-		LockLost:    r.counters("redis_lock_lost_total", "Leases that ended before their release, by reason.", "reason", LostExpired, LostGone, LostDeadline, LostSuspended, LostClosed),
+		LockAcquire: r.counters("redis_lock_acquire_total",
+			"Lock acquisitions, by outcome.", "outcome", LockAcquired, LockContended, LockUnavailable, LockCanceled, LockFailed),
+		LockWait: r.histogram("redis_lock_wait_seconds",
+			"Time from the request for a lock to its grant.", slowBuckets),
+		LockHold: r.histogram("redis_lock_hold_seconds",
+			"Time from the grant of a lock to its release or loss.", slowBuckets),
+		LockLost: r.counters("redis_lock_lost_total",
+			"Leases that ended before their release, by reason.", "reason", LostExpired, LostGone, LostDeadline, LostSuspended, LostClosed),
 
-		PubSubLatency: r.histogram("redis_pubsub_latency_seconds", "Time from an event's creation to its reception by a subscriber.", fastBuckets),
-		PublishBuffer: r.gauge("redis_publish_buffer_events", "Events waiting in the background publisher."),
-		PublishDrops:  r.counter("redis_publish_dropped_total", "Events dropped because the publisher's buffer was full."),
-		PublishErrors: r.counters("redis_publish_errors_total", "Failed attempts to publish, by class of error.", "class"),
+		PubSubLatency: r.histogram("redis_pubsub_latency_seconds",
+			"Time from an event's creation to its reception by a subscriber.", fastBuckets),
+		PublishBuffer: r.gauge("redis_publish_buffer_events",
+			"Events waiting in the background publisher."),
+		PublishDrops: r.counter("redis_publish_dropped_total",
+			"Events dropped because the publisher's buffer was full."),
+		PublishErrors: r.counters("redis_publish_errors_total",
+			"Failed attempts to publish, by class of error.", "class"),
 
-		ActivityRetries: r.counters("redis_activity_retries_total", "Activity attempts that ended with a retryable error because of Redis or a lock, by type of error.", "type"),
+		ActivityRetries: r.counters("redis_activity_retries_total",
+			"Activity attempts that ended with a retryable error because of Redis or a lock, by type of error.", "type"),
 
-		ActivitiesHolding: r.gauge("redis_activities_holding", "Activity attempts that wait for Redis in their slots, before user code."),
-		ActivityPause:     r.counters("redis_activity_pause_seconds_total", "Time that activities waited for Redis or a lock: hold, in their slots; retry, until their next attempt.", "layer", PauseHold, PauseRetry),
+		ActivitiesHolding: r.gauge("redis_activities_holding",
+			"Activity attempts that wait for Redis."),
+		ActivityPause: r.counters("redis_activity_pause_seconds_total",
+			"Time that activities waited for Redis or a lock: hold, in the worker; retry, until their next attempt.",
+			"layer", PauseHold, PauseRetry),
 
-		HealthState:   r.gaugeVec("redis_health_state", "Number of clients with this name in the state; with one plugin in the process, 1 for the current state and 0 for the others.", "client", "state"),
-		Outages:       r.counterVec("redis_outages_total", "Outages of Redis that this client detected, by their first cause.", "client", "reason"),
-		OutageSeconds: r.counters("redis_outage_seconds_total", "Duration of the outages of Redis that this client detected.", "client"),
+		HealthState: r.gaugeVec("redis_health_state",
+			"Number of clients with this name in the state; with one plugin in the process, 1 for the current state and 0 for the others.",
+			"client", "state"),
+		Outages: r.counterVec("redis_outages_total",
+			"Outages of Redis that this client detected, by their first cause.", "client", "reason"),
+		OutageSeconds: r.counters("redis_outage_seconds_total",
+			"Duration of the outages of Redis that this client detected.", "client"),
 
-		PoolConnections: r.gaugeVec("redis_pool_connections", "Open connections of the client's pool, by state.", "client", "state"),
-		PoolTimeouts:    r.counters("redis_pool_timeouts_total", "Operations that got no connection from the client's pool in time.", "client"),
-		EvictingServers: r.gaugeVec("redis_evicting_servers", "Servers of the client that evict keys when their memory is full, as found at the start.", "client"),
+		PoolConnections: r.gaugeVec("redis_pool_connections",
+			"Open connections of the client's pool, by state.", "client", "state"),
+		PoolTimeouts: r.counters("redis_pool_timeouts_total",
+			"Operations that got no connection from the client's pool in time.", "client"),
+		EvictingServers: r.gaugeVec("redis_evicting_servers",
+			"Servers of the client that evict keys when their memory is full, as found at the start.", "client"),
 
-		PausedPolls: r.gauge("redis_paused_polls", "Polls for activities that wait because Redis is away."),
+		PausedPolls: r.gauge("redis_paused_polls",
+			"Always 0."),
 	}
 	return m, r.err
-}
-
-// registrar registers collectors. It reuses collectors that are already registered, and records
-// the first error.
-type registrar struct {
-	reg prometheus.Registerer
-	err error
-}
-
-func register[C prometheus.Collector](r *registrar, c C) C {
-	err := r.reg.Register(c)
-	if err == nil {
-		return c
-	}
-	if known, ok := errors.AsType[prometheus.AlreadyRegisteredError](err); ok {
-		if existing, ok := known.ExistingCollector.(C); ok {
-			return existing
-		}
-	}
-	if r.err == nil {
-		r.err = err
-	}
-	return c
-}
-
-func (r *registrar) counter(name, help string) prometheus.Counter {
-	return register(r, prometheus.NewCounter(prometheus.CounterOpts{Name: name, Help: help}))
-}
-
-func (r *registrar) counterVec(name, help string, labels ...string) *prometheus.CounterVec {
-	return register(r, prometheus.NewCounterVec(prometheus.CounterOpts{Name: name, Help: help}, labels))
-}
-
-// counters registers a counter for each value of a label. The values may be incomplete.
-func (r *registrar) counters(name, help, label string, values ...string) *prometheus.CounterVec {
-	vec := r.counterVec(name, help, label)
-	for _, value := range values {
-		vec.WithLabelValues(value)
-	}
-	return vec
-}
-
-func (r *registrar) gauge(name, help string) prometheus.Gauge {
-	return register(r, prometheus.NewGauge(prometheus.GaugeOpts{Name: name, Help: help}))
-}
-
-func (r *registrar) gaugeVec(name, help string, labels ...string) *prometheus.GaugeVec {
-	return register(r, prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: name, Help: help}, labels))
-}
-
-func (r *registrar) histogram(name, help string, buckets []float64) prometheus.Histogram {
-	return register(r, prometheus.NewHistogram(prometheus.HistogramOpts{Name: name, Help: help, Buckets: buckets}))
-}
-
-func (r *registrar) histogramVec(name, help string, buckets []float64, labels ...string) *prometheus.HistogramVec {
-	return register(r, prometheus.NewHistogramVec(prometheus.HistogramOpts{Name: name, Help: help, Buckets: buckets}, labels))
 }

@@ -36,6 +36,8 @@ func New(c Config) (*Telemetry, error) {
 		return nil, fmt.Errorf("telemetry: register metrics: %w; use a registry of its own for the plugin", err)
 	}
 	return &Telemetry{
-		Log: cmp.Or(c.Logger, slog.Default()), Tracer: cmp.Or(c.TracerProvider, otel.GetTracerProvider()).Tracer(Scope), Metrics: metrics,
+		Log:     cmp.Or(c.Logger, slog.Default()),
+		Tracer:  cmp.Or(c.TracerProvider, otel.GetTracerProvider()).Tracer(Scope),
+		Metrics: metrics,
 	}, nil
 }

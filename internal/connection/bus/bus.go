@@ -31,8 +31,8 @@ type Options struct {
 // Listener has the callbacks of a name. They run on the goroutine that receives and must not block.
 type Listener struct {
 	// State is called with nil each time Redis confirms the subscription: messages that were published
-	// before may have been lost. It is called with an error each time the connection fails, also if Redis
-	// refuses a subscription.
+	// before may have been lost. It is called with an error each time the connection fails, and each time
+	// Redis refuses the subscription.
 	State func(error)
 	// Message is called for each message.
 	Message func(*redis.Message)
@@ -46,37 +46,52 @@ type Bus struct {
 	stop    context.CancelFunc
 	running sync.WaitGroup
 	start   sync.Once
-	changed chan struct{} // signals that there are requests
+	changed chan struct{} // signals that unsent has names
 
-	mu    sync.Mutex
-	names map[string]Listener // that are subscribed
-	news  []string            // names whose subscription has begun or ended, which Redis was not told
-	lost  time.Time           // first connection error since Redis confirmed a subscription; zero without one
+	mu          sync.Mutex
+	listeners   map[string][]*Listener // by name; the slices are replaced, never changed
+	unsent      []string               // names whose listeners have changed, which Redis was not told
+	unconfirmed map[string]bool        // names that Redis was asked for on this connection, without an answer yet
+	lost        time.Time              // first connection error since Redis confirmed a subscription; zero without one
 }
 
 // New returns a bus, which connects at the first call of Subscribe. Close does not close the client.
 func New(client redis.UniversalClient, options Options) *Bus {
-	b := &Bus{client: client, options: options, changed: make(chan struct{}, 1), names: make(map[string]Listener)}
+	b := &Bus{
+		client: client, options: options, changed: make(chan struct{}, 1),
+		listeners: make(map[string][]*Listener), unconfirmed: make(map[string]bool),
+	}
 	b.ctx, b.stop = context.WithCancel(context.Background())
 	return b
 }
 
-// Subscribe subscribes to a name. It does no I/O: Listener.State tells when the subscription is in force.
-func (b *Bus) Subscribe(name string, l Listener) {
-	b.change(name, func() { b.names[name] = l })
-}
-
-// Unsubscribe ends the subscription to a name. Some messages may still come.
-func (b *Bus) Unsubscribe(name string) {
-	b.change(name, func() { delete(b.names, name) })
-}
-
-func (b *Bus) change(name string, do func()) {
+// Subscribe adds a listener of a name, until unsubscribe is called; some messages may still come after
+// that. It does no I/O: Listener.State tells when the subscription is in force.
+func (b *Bus) Subscribe(name string, l Listener) (unsubscribe func()) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	do()
-	b.news = append(b.news, name)
+	b.listeners[name] = append(slices.Clip(b.listeners[name]), &l)
+	b.tellRedis(name) // also if the name has other listeners, so that this one gets a confirmation
 	b.start.Do(func() { b.running.Go(b.run) })
+	return func() { b.remove(name, &l) }
+}
+
+func (b *Bus) remove(name string, l *Listener) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	others := slices.DeleteFunc(slices.Clone(b.listeners[name]), func(other *Listener) bool { return other == l })
+	if len(others) > 0 {
+		b.listeners[name] = others
+		return
+	}
+	delete(b.listeners, name)
+	b.tellRedis(name)
+}
+
+// tellRedis makes the connection subscribe to a name if that has listeners, and unsubscribe otherwise. The
+// caller holds mu.
+func (b *Bus) tellRedis(name string) {
+	b.unsent = append(b.unsent, name)
 	select {
 	case b.changed <- struct{}{}:
 	default:
@@ -91,7 +106,7 @@ func (b *Bus) Connected() bool { return b.LostSince().IsZero() }
 func (b *Bus) LostSince() time.Time {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if len(b.names) == 0 {
+	if len(b.listeners) == 0 {
 		return time.Time{}
 	}
 	return b.lost
@@ -124,7 +139,8 @@ func (b *Bus) connect() error {
 	pubsub := b.client.Subscribe(b.ctx) // connects with the first command
 	defer pubsub.Close()
 	b.mu.Lock()
-	b.news = slices.Collect(maps.Keys(b.names))
+	b.unsent = slices.Collect(maps.Keys(b.listeners))
+	clear(b.unconfirmed)
 	b.mu.Unlock()
 	if err := b.send(b.ctx, pubsub); err != nil {
 		return err
@@ -133,44 +149,40 @@ func (b *Bus) connect() error {
 	both.Go(func() error { return b.receive(pubsub) })
 	both.Go(func() error {
 		defer pubsub.Close() // ends receive
-		probe := time.NewTicker(b.options.ProbeEvery)
-		defer probe.Stop()
-		for {
-			select {
-			case <-b.changed:
-			case <-probe.C:
-			case <-ctx.Done():
-				return ctx.Err()
-			}
-			if err := b.send(ctx, pubsub); err != nil {
-				return err
-			}
-		}
+		return b.keepSending(ctx, pubsub)
 	})
 	return both.Wait()
 }
 
-// send tells Redis which subscriptions have begun and ended, and sends a PING.
-func (b *Bus) send(ctx context.Context, pubsub *redis.PubSub) error {
-	b.mu.Lock()
-	var begun, ended []string
-	for _, name := range b.news {
-		if _, subscribed := b.names[name]; subscribed {
-			begun = append(begun, name)
-		} else {
-			ended = append(ended, name)
+// keepSending calls send after each change and for each probe, until the connection fails.
+func (b *Bus) keepSending(ctx context.Context, pubsub *redis.PubSub) error {
+	probe := time.NewTicker(b.options.ProbeEvery)
+	defer probe.Stop()
+	for {
+		select {
+		case <-b.changed:
+		case <-probe.C:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+		if err := b.send(ctx, pubsub); err != nil {
+			return err
 		}
 	}
-	b.news = nil
-	b.mu.Unlock()
+}
+
+// send tells Redis which subscriptions have begun and ended, and sends a PING.
+func (b *Bus) send(ctx context.Context, pubsub *redis.PubSub) error {
 	ctx, cancel := context.WithTimeout(ctx, b.options.Timeout)
 	defer cancel()
 	subscribe, unsubscribe := pubsub.Subscribe, pubsub.Unsubscribe
-	if b.options.Patterns {
+	switch {
+	case b.options.Patterns:
 		subscribe, unsubscribe = pubsub.PSubscribe, pubsub.PUnsubscribe
-	} else if b.options.Sharded {
+	case b.options.Sharded:
 		subscribe, unsubscribe = pubsub.SSubscribe, pubsub.SUnsubscribe
 	}
+	begun, ended := b.takeUnsent()
 	if len(ended) > 0 { // without names, it would end all
 		if err := unsubscribe(ctx, ended...); err != nil {
 			return err
@@ -182,6 +194,21 @@ func (b *Bus) send(ctx context.Context, pubsub *redis.PubSub) error {
 		}
 	}
 	return pubsub.Ping(ctx)
+}
+
+func (b *Bus) takeUnsent() (begun, ended []string) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, name := range b.unsent {
+		if len(b.listeners[name]) > 0 {
+			begun = append(begun, name)
+			b.unconfirmed[name] = true
+		} else {
+			ended = append(ended, name)
+		}
+	}
+	b.unsent = nil
+	return begun, ended
 }
 
 // silentAfter is the number of probe intervals without any message after which a connection counts as
@@ -197,43 +224,67 @@ func (b *Bus) receive(pubsub *redis.PubSub) error {
 	// connection. The bus replaces both, so an ended context prevents a second connection.
 	ended, end := context.WithCancel(context.Background())
 	end()
+	inUse := false // Redis has confirmed a subscription on this connection
 	for {
 		message, err := pubsub.ReceiveTimeout(ended, silentAfter*b.options.ProbeEvery)
 		if err != nil {
-			return err
+			if !inUse || rediserr.ReasonOf(err) != rediserr.ReasonDenied {
+				return err
+			}
+			b.refused(err)
+			continue
 		}
 		switch m := message.(type) {
 		case *redis.Subscription:
 			switch m.Kind {
 			case "subscribe", "psubscribe", "ssubscribe":
-				b.connected()
-				if l, ok := b.listener(m.Channel); ok {
-					l.State(nil)
-				}
+				inUse = true
+				b.confirmed(m.Channel)
 			case "sunsubscribe": // by the server
 				return errMoved
 			}
 		case *redis.Message:
-			if l, ok := b.listener(cmp.Or(m.Pattern, m.Channel)); ok {
+			for _, l := range b.listenersOf(cmp.Or(m.Pattern, m.Channel)) {
 				l.Message(m)
 			}
 		}
 	}
 }
 
-func (b *Bus) listener(name string) (l Listener, ok bool) {
+func (b *Bus) listenersOf(name string) []*Listener {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	l, ok = b.names[name]
-	return l, ok
+	return b.listeners[name]
 }
 
-func (b *Bus) connected() {
+// confirmed tells the listeners of a name that its subscription is in force.
+func (b *Bus) confirmed(name string) {
 	b.mu.Lock()
-	defer b.mu.Unlock()
+	delete(b.unconfirmed, name)
 	if !b.lost.IsZero() {
 		b.lost = time.Time{}
 		b.options.Log.Info("pub/sub connection is back", "op", b.options.Op, "family", b.options.Family)
+	}
+	listeners := b.listeners[name]
+	b.mu.Unlock()
+	for _, l := range listeners {
+		l.State(nil)
+	}
+}
+
+// refused tells the listeners that wait for a confirmation why there is none. The others keep the
+// connection, and lose no messages. The next probe asks again.
+func (b *Bus) refused(err error) {
+	var listeners []*Listener
+	b.mu.Lock()
+	for name := range b.unconfirmed {
+		listeners = append(listeners, b.listeners[name]...)
+		b.unsent = append(b.unsent, name)
+	}
+	clear(b.unconfirmed)
+	b.mu.Unlock()
+	for _, l := range listeners {
+		l.State(rediserr.Wrap(b.ctx, b.options.Op, b.options.Family, err))
 	}
 }
 
@@ -251,7 +302,7 @@ func (b *Bus) disconnected(err error) {
 		b.lost = time.Now()
 		b.options.Log.Warn("pub/sub connection lost", "op", b.options.Op, "family", b.options.Family, "error", err)
 	}
-	listeners := slices.Collect(maps.Values(b.names))
+	listeners := slices.Concat(slices.Collect(maps.Values(b.listeners))...)
 	b.mu.Unlock()
 	for _, l := range listeners {
 		l.State(err)

@@ -25,15 +25,22 @@ func open(t *testing.T, o Options) (*recorder, *miniredis.Miniredis) {
 	t.Helper()
 	server := mini.Start(t)
 	client := redis.NewClient(&redis.Options{Addr: server.Addr(), ContextTimeoutEnabled: true, MaxRetries: -1})
-	t.Cleanup(func() { _ = client.Close() })
-	r := &recorder{confirmed: make(chan string, 1000), lost: make(chan error, 1000), messages: make(chan *redis.Message, 1000)}
-	o.ProbeEvery, o.Timeout, o.Op, o.Family, o.Log = 300*time.Millisecond, 3*time.Second, "test: listen", "test", slog.New(slog.DiscardHandler)
-	r.Bus = New(client, o)
-	t.Cleanup(r.Close)
-	return r, server
+	return record(t, client, o), server
 }
 
-func (r *recorder) Subscribe(name string) {
+// record returns a bus on a client. Both close with the test.
+func record(t *testing.T, client *redis.Client, o Options) *recorder {
+	t.Helper()
+	t.Cleanup(func() { _ = client.Close() })
+	r := &recorder{confirmed: make(chan string, 1000), lost: make(chan error, 1000), messages: make(chan *redis.Message, 1000)}
+	o.ProbeEvery, o.Timeout = 300*time.Millisecond, 3*time.Second
+	o.Op, o.Family, o.Log = "test: listen", "test", slog.New(slog.DiscardHandler)
+	r.Bus = New(client, o)
+	t.Cleanup(r.Close)
+	return r
+}
+
+func (r *recorder) Subscribe(name string) (unsubscribe func()) {
 	state := func(err error) {
 		if err != nil {
 			r.lost <- err
@@ -41,7 +48,7 @@ func (r *recorder) Subscribe(name string) {
 			r.confirmed <- name
 		}
 	}
-	r.Bus.Subscribe(name, Listener{State: state, Message: func(m *redis.Message) { r.messages <- m }})
+	return r.Bus.Subscribe(name, Listener{State: state, Message: func(m *redis.Message) { r.messages <- m }})
 }
 
 // next returns the next value of a channel.
@@ -60,8 +67,8 @@ func TestBus_follows_the_set_of_channels(t *testing.T) {
 	t.Parallel()
 	b, server := open(t, Options{})
 	for range 50 {
-		b.Subscribe("a")
-		b.Subscribe("b")
+		unsubscribeA := b.Subscribe("a")
+		unsubscribeB := b.Subscribe("b")
 		for range 2 {
 			next(t, b.confirmed)
 		}
@@ -72,9 +79,11 @@ func TestBus_follows_the_set_of_channels(t *testing.T) {
 		if m := next(t, b.messages); m.Channel != "a" || m.Payload != "for a" {
 			t.Fatalf("got %v; want the message for a", m)
 		}
-		b.Unsubscribe("a")
-		b.Subscribe("c")
+		unsubscribeA()
+		unsubscribeB()
+		unsubscribeC := b.Subscribe("c")
 		next(t, b.confirmed)
+		unsubscribeC()
 		if n := server.PubSubNumSub("a")["a"]; n != 0 {
 			t.Fatalf("%d connections are subscribed to a; want 0", n)
 		}
@@ -144,9 +153,29 @@ func TestBus_starts_and_stops_any_number_of_times(t *testing.T) {
 	t.Parallel()
 	for range 50 {
 		b, _ := open(t, Options{})
-		b.Subscribe("a")
+		unsubscribeA := b.Subscribe("a")
 		b.Close()
 		b.Close()
-		b.Unsubscribe("a")
+		unsubscribeA()
+	}
+}
+
+func TestBus_keeps_a_name_until_its_last_listener_leaves(t *testing.T) {
+	t.Parallel()
+	first, server := open(t, Options{})
+	second := &recorder{Bus: first.Bus, confirmed: make(chan string, 10), messages: make(chan *redis.Message, 10)}
+	unsubscribeFirst := first.Subscribe("a")
+	next(t, first.confirmed)
+	second.Subscribe("a")
+	next(t, second.confirmed)
+	server.Publish("a", "for both")
+	next(t, first.messages)
+	next(t, second.messages)
+
+	unsubscribeFirst()
+	server.Publish("a", "for the second")
+	next(t, second.messages)
+	if len(first.messages) > 0 {
+		t.Error("the listener that has left got a message")
 	}
 }
