@@ -5,110 +5,165 @@ package main
 import (
 	"context"
 	"fmt"
-	"log/slog"
+	"strconv"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
-	"go.temporal.io/sdk/client"
-	"go.temporal.io/sdk/log"
 	sdkworker "go.temporal.io/sdk/worker"
 	"go.temporal.io/sdk/workflow"
+	"golang.org/x/sync/errgroup"
 
+	"github.com/compozy/temporal-redis/activities"
 	"github.com/compozy/temporal-redis/bench/internal/harness"
+	"github.com/compozy/temporal-redis/bench/internal/taskconfig"
 	"github.com/compozy/temporal-redis/interceptors"
-	"github.com/compozy/temporal-redis/internal/testinfra/devserver"
 	"github.com/compozy/temporal-redis/redisstate"
 	"github.com/compozy/temporal-redis/worker"
 )
 
+// activityRows measure what the plugin adds to activities that do nothing.
 func activityRows() []harness.Row {
-	return []harness.Row{{
-		Key: "plugin_overhead", Target: harness.AtMost(1.15),
-		How: "workflow of 10 empty activities with config, lock and events; without the plugin",
-		Run: runOverhead,
-	}}
+	return []harness.Row{
+		{
+			Key: "load", Target: harness.AtLeast(0.95),
+			How: "activities a second, 20 workflows at once: 12 KB of config by reference, and events; no plugin and no config",
+			Run: stepping{ours: byReference, theirs: bare}.throughput,
+		},
+		{
+			Key: "load_config", Target: harness.AtLeast(1.25),
+			How: "the same; no plugin, and the config as an argument",
+			Run: stepping{ours: byReference, theirs: byArgument}.throughput,
+		},
+		{
+			Key: "plugin_overhead", Target: harness.AtMost(1.1),
+			How: "workflow of 10 empty activities with config, lock and events; without the plugin",
+			Run: stepping{ours: locked, theirs: bare}.latency,
+		},
+	}
 }
 
-func runOverhead(ctx context.Context, env *harness.Env) (harness.Outcome, error) {
-	server, _, err := env.Redis(ctx, 1)
-	if err != nil {
-		return harness.Outcome{}, err
+const (
+	stepsPerWorkflow = 10
+	// workflowsAtOnce keeps worker and server busy. It is also the number of a worker's slots.
+	workflowsAtOnce = 20
+)
+
+// steps is the input of stepsWorkflow: what its activities get.
+type steps struct {
+	Ref      redisstate.Ref     `json:",omitzero"` // set if, and only if, the worker has the plugin
+	Argument *taskconfig.Config `json:",omitempty"`
+	Lock     bool               `json:",omitempty"`
+}
+
+func bare(*stage) steps          { return steps{} }
+func byArgument(s *stage) steps  { return steps{Argument: s.config} }
+func byReference(s *stage) steps { return steps{Ref: s.ref} }
+func locked(s *stage) steps      { return steps{Ref: s.ref, Lock: true} }
+
+func (s steps) needsPlugin() bool { return s.Ref != redisstate.Ref{} }
+
+// pluginFor returns the plugin of the worker for an input, or nil.
+func (s *stage) pluginFor(input steps) *worker.Plugin {
+	if input.needsPlugin() {
+		return s.plugin
 	}
-	temporal, err := devserver.Start(ctx, nil)
-	if err != nil {
-		return harness.Outcome{}, err
-	}
-	env.Cleanup(func() error { temporal.Stop(); return nil })
-	plugin, err := worker.NewPlugin(worker.Options{
-		Redis:  redisstate.Options{URL: server.URL()},
-		Logger: slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry(),
-		Environment: func(string) (string, bool) { return "", false },
+	return nil
+}
+
+// stepping compares two ways to run stepsWorkflow.
+type stepping struct{ ours, theirs func(*stage) steps }
+
+// latency compares the time of one workflow, while no other runs.
+func (c stepping) latency(ctx context.Context, env *harness.Env) (harness.Outcome, error) {
+	rounds, err := c.compare(ctx, env, harness.Plan{Slices: 4, Samples: 5}, func(s side, input steps) harness.Op {
+		return func(ctx context.Context, n int) error { return s.run(ctx, strconv.Itoa(n), stepsWorkflow, input) }
 	})
-	if err != nil {
-		return harness.Outcome{}, err
-	}
-	env.Cleanup(func() error { return plugin.Close(context.WithoutCancel(ctx)) })
-	store, err := plugin.Store(ctx)
-	if err != nil {
-		return harness.Outcome{}, err
-	}
-	refs, err := store.Set(ctx, redisstate.Entry{ID: "step", Value: map[string]int{"amount": 1}})
-	if err != nil {
-		return harness.Outcome{}, err
-	}
-	ours, err := startSteps(env, temporal.Addr(), "ours", refs[0], plugin)
-	if err != nil {
-		return harness.Outcome{}, err
-	}
-	theirs, err := startSteps(env, temporal.Addr(), "theirs", redisstate.Ref{})
-	if err != nil {
-		return harness.Outcome{}, err
-	}
-	rounds, err := harness.Plan{Slices: 2, Samples: 10}.Compare(ctx, env, ours, theirs)
 	if err != nil {
 		return harness.Outcome{}, err
 	}
 	return harness.Latency(rounds), nil
 }
 
-// startSteps starts a worker on a task queue of its own and returns the operation that runs a
-// workflow there, whose activities have the config of ref.
-func startSteps(env *harness.Env, temporal, queue string, ref redisstate.Ref, plugins ...client.Plugin) (harness.Op, error) {
-	c, err := client.Dial(client.Options{
-		HostPort: temporal, Logger: log.NewStructuredLogger(slog.New(slog.DiscardHandler)), ConnectionOptions: devserver.Connection(), Plugins: plugins,
+// throughput compares the activities a second while many workflows run.
+func (c stepping) throughput(ctx context.Context, env *harness.Env) (harness.Outcome, error) {
+	workflows := env.Size(workflowsAtOnce, 2)
+	rounds, err := c.compare(ctx, env, harness.Plan{Slices: 4, Samples: 1}, func(s side, input steps) harness.Op {
+		return func(ctx context.Context, n int) error {
+			var all errgroup.Group
+			for i := range workflows {
+				all.Go(func() error { return s.run(ctx, fmt.Sprint(n, "-", i), stepsWorkflow, input) })
+			}
+			if err := all.Wait(); err != nil {
+				return err
+			}
+			return s.flush(ctx)
+		}
 	})
+	if err != nil {
+		return harness.Outcome{}, err
+	}
+	outcome := harness.Throughput(rounds)
+	outcome.Ours *= float64(workflows * stepsPerWorkflow)
+	outcome.Theirs *= float64(workflows * stepsPerWorkflow)
+	return outcome, nil
+}
+
+// compare starts a worker for each side, and lets their operations take turns.
+func (c stepping) compare(ctx context.Context, env *harness.Env, plan harness.Plan, operation func(side, steps) harness.Op) ([]harness.Round, error) {
+	stage, err := newStage(ctx, env)
 	if err != nil {
 		return nil, err
 	}
-	env.Cleanup(func() error { c.Close(); return nil })
-	w := sdkworker.New(c, queue, sdkworker.Options{})
-	w.RegisterWorkflow(stepsWorkflow)
-	w.RegisterActivity(step)
-	if err := w.Start(); err != nil {
+	start := func(queue string, input steps) (harness.Op, error) {
+		s, err := stage.start(env, queue, stage.pluginFor(input), workflowsAtOnce, registerSteps)
+		return operation(s, input), err
+	}
+	ours, err := start("ours", c.ours(stage))
+	if err != nil {
 		return nil, err
 	}
-	env.Cleanup(func() error { w.Stop(); return nil })
-	return func(ctx context.Context, n int) error {
-		run, err := c.ExecuteWorkflow(ctx, client.StartWorkflowOptions{ID: fmt.Sprint(queue, n), TaskQueue: queue}, stepsWorkflow, ref)
-		if err != nil {
-			return err
-		}
-		return run.Get(ctx, nil)
-	}, nil
+	theirs, err := start("theirs", c.theirs(stage))
+	if err != nil {
+		return nil, err
+	}
+	return plan.Compare(ctx, env, ours, theirs)
 }
 
-func step(context.Context) error { return nil }
+func registerSteps(r sdkworker.Registry) {
+	r.RegisterWorkflow(stepsWorkflow)
+	r.RegisterActivity(bareStep)
+	r.RegisterActivity(argumentStep)
+	r.RegisterActivity(referenceStep)
+}
 
-// stepsWorkflow runs 10 activities one after the other, with a config and a lock if ref is set.
-func stepsWorkflow(ctx workflow.Context, ref redisstate.Ref) error {
+// stepsWorkflow runs activities one after the other.
+func stepsWorkflow(ctx workflow.Context, input steps) error {
 	ctx = workflow.WithActivityOptions(ctx, workflow.ActivityOptions{StartToCloseTimeout: time.Minute})
-	if ref != (redisstate.Ref{}) {
-		ctx = interceptors.WithPolicy(interceptors.WithConfig(ctx, ref), interceptors.Critical)
+	var step any = bareStep
+	var arguments []any
+	switch {
+	case input.needsPlugin():
+		step = referenceStep
+		ctx = interceptors.WithConfig(ctx, input.Ref)
+	case input.Argument != nil:
+		step = argumentStep
+		arguments = []any{input.Argument}
 	}
-	for range 10 {
-		if err := workflow.ExecuteActivity(ctx, step).Get(ctx, nil); err != nil {
+	if input.Lock {
+		ctx = interceptors.WithPolicy(ctx, interceptors.Critical)
+	}
+	for range stepsPerWorkflow {
+		if err := workflow.ExecuteActivity(ctx, step, arguments...).Get(ctx, nil); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+func bareStep(context.Context) error { return nil }
+
+func argumentStep(context.Context, *taskconfig.Config) error { return nil }
+
+func referenceStep(ctx context.Context) error {
+	_, err := activities.Config[taskconfig.Config](ctx)
+	return err
 }

@@ -46,6 +46,14 @@ func (e *Env) Rand() *rand.Rand {
 // Cleanup registers f to be called when the environment closes, the last one first.
 func (e *Env) Cleanup(f func() error) { e.cleanups = append(e.cleanups, f) }
 
+// OnClose is Cleanup for a function that cannot fail.
+func (e *Env) OnClose(f func()) {
+	e.Cleanup(func() error {
+		f()
+		return nil
+	})
+}
+
 // Dir makes a directory and removes it when the environment closes.
 func (e *Env) Dir() (string, error) {
 	dir, err := os.MkdirTemp("", "bench-")
@@ -67,7 +75,7 @@ func (e *Env) Redis(ctx context.Context, poolSize int, opts ...redistest.Option)
 	if err != nil {
 		return nil, nil, err
 	}
-	e.Cleanup(func() error { server.Close(); return nil })
+	e.OnClose(server.Close)
 	options := server.Options()
 	options.PoolSize = poolSize
 	client := redis.NewClient(options)

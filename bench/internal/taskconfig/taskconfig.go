@@ -9,6 +9,7 @@
 package taskconfig
 
 import (
+	"encoding/json"
 	"fmt"
 	"math/rand/v2"
 	"strings"
@@ -74,6 +75,18 @@ func Make(r *rand.Rand, n int) []*Config {
 		all[i] = newConfig(r, ID(r))
 	}
 	return all
+}
+
+// OfSize returns a config whose agent has so many actions that its JSON has at least size bytes.
+func OfSize(r *rand.Rand, size int) *Config {
+	c := newConfig(r, ID(r))
+	for {
+		encoded, _ := json.Marshal(c) // all its values have a JSON form
+		if len(encoded) >= size {
+			return c
+		}
+		c.Agent.Actions = append(c.Agent.Actions, Action{ID: slug(r), Prompt: text(r, 8), Output: schema(r, 2)})
+	}
 }
 
 // Copies returns n configs with different ids. They share all other values with templates,

@@ -15,6 +15,7 @@ import (
 
 	"github.com/compozy/temporal-redis/internal/connection/backoff"
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
+	"github.com/compozy/temporal-redis/internal/connection/redislog"
 )
 
 // Options are the settings of a Bus. Patterns and Sharded are optional.
@@ -61,7 +62,7 @@ func New(client redis.UniversalClient, options Options) *Bus {
 		client: client, options: options, changed: make(chan struct{}, 1),
 		listeners: make(map[string][]*Listener), unconfirmed: make(map[string]bool),
 	}
-	b.ctx, b.stop = context.WithCancel(context.Background())
+	b.ctx, b.stop = context.WithCancel(redislog.NewContext(context.Background(), nil)) // the bus logs a lost connection itself
 	return b
 }
 
@@ -222,7 +223,7 @@ var errMoved = errors.New("the channel has moved to another master")
 func (b *Bus) receive(pubsub *redis.PubSub) error {
 	// go-redis reconnects with this context after an error, but it does not replace a silent
 	// connection. The bus replaces both, so an ended context prevents a second connection.
-	ended, end := context.WithCancel(context.Background())
+	ended, end := context.WithCancel(b.ctx)
 	end()
 	inUse := false // Redis has confirmed a subscription on this connection
 	for {

@@ -1,0 +1,131 @@
+//go:build unix
+
+package main
+
+import (
+	"context"
+	"log/slog"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"go.temporal.io/sdk/client"
+	"go.temporal.io/sdk/log"
+	sdkworker "go.temporal.io/sdk/worker"
+
+	"github.com/compozy/temporal-redis/bench/internal/harness"
+	"github.com/compozy/temporal-redis/bench/internal/taskconfig"
+	"github.com/compozy/temporal-redis/internal/testinfra/devserver"
+	"github.com/compozy/temporal-redis/redisstate"
+	"github.com/compozy/temporal-redis/worker"
+)
+
+// stage is what the rows about activities run on: a Temporal server, and a plugin whose Redis has a config.
+type stage struct {
+	temporal string // host:port
+	plugin   *worker.Plugin
+	config   *taskconfig.Config // 12 KB of JSON
+	ref      redisstate.Ref
+}
+
+func newStage(ctx context.Context, env *harness.Env) (*stage, error) {
+	temporal, err := devserver.Start(ctx, nil)
+	if err != nil {
+		return nil, err
+	}
+	env.OnClose(temporal.Stop)
+	s := &stage{temporal: temporal.Addr(), config: taskconfig.OfSize(env.Rand(), 12<<10)}
+	s.plugin, err = newPlugin(ctx, env)
+	if err != nil {
+		return nil, err
+	}
+	store, err := s.plugin.Store(ctx)
+	if err != nil {
+		return nil, err
+	}
+	s.ref, err = redisstate.For[taskconfig.Config](store).Set(ctx, "", s.config.ID, s.config)
+	return s, err
+}
+
+// newPlugin returns a plugin with its default settings, on a Redis of its own.
+func newPlugin(ctx context.Context, env *harness.Env) (*worker.Plugin, error) {
+	server, _, err := env.Redis(ctx, 1)
+	if err != nil {
+		return nil, err
+	}
+	plugin, err := worker.NewPlugin(worker.Options{
+		Redis:       redisstate.Options{URL: server.URL()},
+		Logger:      slog.New(slog.DiscardHandler),
+		Registerer:  prometheus.NewRegistry(),
+		Environment: func(string) (string, bool) { return "", false },
+	})
+	if err != nil {
+		return nil, err
+	}
+	env.Cleanup(func() error { return plugin.Close(context.WithoutCancel(ctx)) })
+	return plugin, nil
+}
+
+// side is a worker with a client and a task queue of its own.
+type side struct {
+	client client.Client
+	queue  string
+	plugin *worker.Plugin // nil: the worker has none
+}
+
+// start starts a worker with the plugin, or without one if that is nil. It has the same pollers either way,
+// so that a row shows what the plugin costs, and not what its better defaults gain.
+func (s *stage) start(env *harness.Env, queue string, plugin *worker.Plugin, slots int, register func(sdkworker.Registry)) (side, error) {
+	options := client.Options{
+		HostPort:          s.temporal,
+		Logger:            log.NewStructuredLogger(slog.New(slog.DiscardHandler)),
+		ConnectionOptions: devserver.Connection(),
+	}
+	if plugin != nil {
+		options.Plugins = []client.Plugin{plugin}
+	}
+	c, err := client.Dial(options)
+	if err != nil {
+		return side{}, err
+	}
+	env.OnClose(c.Close)
+	w := sdkworker.New(c, queue, sdkworker.Options{
+		MaxConcurrentActivityExecutionSize: slots,
+		MaxConcurrentActivityTaskPollers:   worker.DefaultActivityPollers,
+		MaxConcurrentWorkflowTaskPollers:   worker.DefaultWorkflowPollers,
+	})
+	register(w)
+	if err := w.Start(); err != nil {
+		return side{}, err
+	}
+	env.OnClose(w.Stop)
+	return side{client: c, queue: queue, plugin: plugin}, nil
+}
+
+// begin starts a workflow, and returns a function that waits for its end.
+func (s side) begin(ctx context.Context, id string, workflow, input any) (wait func() error, err error) {
+	run, err := s.client.ExecuteWorkflow(ctx, client.StartWorkflowOptions{ID: s.queue + "-" + id, TaskQueue: s.queue}, workflow, input)
+	if err != nil {
+		return nil, err
+	}
+	return func() error { return run.Get(ctx, nil) }, nil
+}
+
+// run runs a workflow to its end.
+func (s side) run(ctx context.Context, id string, workflow, input any) error {
+	wait, err := s.begin(ctx, id, workflow, input)
+	if err != nil {
+		return err
+	}
+	return wait()
+}
+
+// flush waits until the side's events are in Redis, so that sending them takes none of the other side's time.
+func (s side) flush(ctx context.Context) error {
+	if s.plugin == nil {
+		return nil
+	}
+	publisher, err := s.plugin.Publisher(ctx)
+	if err != nil {
+		return err
+	}
+	return publisher.Flush(ctx)
+}
