@@ -82,10 +82,8 @@ func Provide(ctx context.Context, root string, progress io.Writer) error {
 	if err != nil {
 		_, _ = fmt.Fprintf(progress, "Temporal development server: building it, which takes 3 to 6 minutes, since the download failed: %v\n", err)
 		program = filepath.Join(dir, "temporal")
-		cmd := exec.CommandContext(ctx, "go", "build", "-mod=readonly", "-trimpath", "-ldflags=-s -w", "-o", program, "github.com/temporalio/cli/cmd/temporal")
-		cmd.Dir, cmd.Stdout, cmd.Stderr = filepath.Join(root, toolsDir), progress, progress
-		if err := cmd.Run(); err != nil {
-			return fmt.Errorf("devserver: go build in %s: %w", toolsDir, err)
+		if err := build(ctx, filepath.Join(root, toolsDir), program, progress); err != nil {
+			return err
 		}
 	}
 	return os.Rename(program, filepath.Join(root, "bin", "temporal"))

@@ -82,7 +82,8 @@ func Start(ctx context.Context, settings map[string]string, options ...func(*tes
 	s := &Server{server: server}
 	// The frontend answers before the other services know the namespace.
 	for {
-		_, err := server.Client().WorkflowService().ListOpenWorkflowExecutions(ctx, &workflowservice.ListOpenWorkflowExecutionsRequest{Namespace: "default"})
+		request := &workflowservice.ListOpenWorkflowExecutionsRequest{Namespace: "default"}
+		_, err := server.Client().WorkflowService().ListOpenWorkflowExecutions(ctx, request)
 		if err == nil {
 			return s, nil
 		}
