@@ -2,7 +2,7 @@
 // in Redis. It reads the same REDIS_* variables as the plugin; flags override them.
 //
 //	temporal-redis watch ID... [--json] [--after N]   workflows and their tasks, live
-//	temporal-redis watch --all [--status RUNNING]     all workflows
+//	temporal-redis watch --all [--status RUNNING]     all workflows, trouble first
 //	temporal-redis serve                              workflows in a browser
 //	temporal-redis config ID                          a stored config, as JSON
 //	temporal-redis config --workflow ID               the configs of a workflow
@@ -62,6 +62,7 @@ func run(ctx context.Context, args []string, s streams, env lookup) int {
 	root.SetVersionTemplate("{{.Version}}\n")
 	root.CompletionOptions.SetDefaultShellCompDirective(cobra.ShellCompDirectiveNoFileComp)
 	root.AddCommand(watch(s, env), serve(s, env), config(s, env), locks(s, env), doctor(s, env), migrate(s), version(s))
+	completeHelp(root)
 	root.SetOut(s.out)
 	root.SetErr(s.err)
 	if len(args) == 0 {
@@ -69,18 +70,7 @@ func run(ctx context.Context, args []string, s streams, env lookup) int {
 		_ = root.Help()
 		return exitUsage
 	}
-	if args = slices.Clone(args); len(args) > 1 && args[0] == "help" { // this way it refuses an unknown command
-		args = append(args[1:], "--help")
-	}
-	for i, arg := range args {
-		if arg == "--" { // no flags follow
-			break
-		}
-		if flag, ok := strings.CutPrefix(arg, "-"); ok && hasFlag(root, flag) { // earlier versions also accepted one dash
-			args[i] = "-" + arg
-		}
-	}
-	root.SetArgs(args)
+	root.SetArgs(normalized(root, args))
 	command, err := root.ExecuteContextC(ctx)
 	other, hasCode := errors.AsType[interface {
 		error
@@ -98,6 +88,23 @@ func run(ctx context.Context, args []string, s streams, env lookup) int {
 	}
 	_, _ = fmt.Fprintf(s.err, "%s: %v\n", command.CommandPath(), err)
 	return exitFailed
+}
+
+// normalized returns the arguments as cobra needs them.
+func normalized(root *cobra.Command, given []string) (args []string) {
+	args = slices.Clone(given)
+	if len(args) > 1 && args[0] == "help" { // this way it refuses an unknown command
+		args = append(args[1:], "--help")
+	}
+	for i, arg := range args {
+		if arg == "--" { // no flags follow
+			break
+		}
+		if flag, ok := strings.CutPrefix(arg, "-"); ok && hasFlag(root, flag) { // earlier versions also accepted one dash
+			args[i] = "-" + arg
+		}
+	}
+	return args
 }
 
 // hasFlag reports whether a command has the flag of a word such as timeout=1s. Other words may be values that

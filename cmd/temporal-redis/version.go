@@ -8,6 +8,9 @@ import (
 	"github.com/spf13/cobra"
 )
 
+// release is the version of the project. No other code has the number; CHANGELOG.md has a section for it.
+const release = "0.4.0"
+
 func version(s streams) *cobra.Command {
 	return &cobra.Command{
 		Use: "version", Short: "Print the version of this program", Args: cobra.ExactArgs(0),
@@ -18,11 +21,17 @@ func version(s streams) *cobra.Command {
 	}
 }
 
-// programVersion returns the version that the Go tool recorded in the program. That of a clone has the commit.
+// programVersion returns the release and what the program was built with, and from which commit if it was built in a clone.
 func programVersion() string {
-	version := "(unknown)"
-	if info, ok := debug.ReadBuildInfo(); ok {
-		version = info.Main.Version
+	text := fmt.Sprintf("temporal-redis %s %s %s/%s", release, runtime.Version(), runtime.GOOS, runtime.GOARCH)
+	info, ok := debug.ReadBuildInfo()
+	if !ok {
+		return text
 	}
-	return fmt.Sprintf("temporal-redis %s %s %s/%s", version, runtime.Version(), runtime.GOOS, runtime.GOARCH)
+	for _, setting := range info.Settings {
+		if setting.Key == "vcs.revision" {
+			text += fmt.Sprintf(" commit %.7s", setting.Value)
+		}
+	}
+	return text
 }

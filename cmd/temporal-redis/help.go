@@ -1,0 +1,38 @@
+package main
+
+import (
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+)
+
+// helpWidth is the longest line of a help text.
+const helpWidth = 100
+
+// examples are those of the help texts, by command.
+var examples = map[string]string{
+	"temporal-redis": `  export REDIS_URL=redis://localhost:6379
+  temporal-redis doctor            # is everything as the workers need it?
+  temporal-redis watch --all       # what runs, waits or has failed?
+  temporal-redis serve             # the same in a browser`,
+	"watch": `  temporal-redis watch order-17 --temporal localhost:7233
+  temporal-redis watch --all --status FAILED,PAUSED
+  temporal-redis watch order-17 --json | jq -r .status`,
+	"serve": `  temporal-redis serve --temporal localhost:7233 --temporal-ui http://localhost:8233
+  TEMPORAL_REDIS_TOKEN=$(cat token.txt) temporal-redis serve --listen :8088`,
+	"config": `  temporal-redis config charge-1042
+  temporal-redis config --workflow order-17`,
+	"locks": `  temporal-redis locks
+  REDIS_LOCK_URLS=redis://a:6379,redis://b:6379,redis://c:6379 temporal-redis locks --json`,
+	"doctor": `  temporal-redis doctor
+  temporal-redis doctor --temporal localhost:7233 --task-queue orders --speed`,
+}
+
+// completeHelp adds the examples to the help texts of all commands, and wraps the descriptions of their flags.
+func completeHelp(root *cobra.Command) {
+	for _, command := range append(root.Commands(), root) {
+		command.Example = examples[command.Name()]
+	}
+	root.SetUsageTemplate(strings.ReplaceAll(root.UsageTemplate(), ".FlagUsages ", ".FlagUsagesWrapped "+strconv.Itoa(helpWidth)+" "))
+}
