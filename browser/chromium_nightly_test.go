@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"testing"
 	"time"
 
@@ -66,9 +67,57 @@ func (b *tab) waitUntil(format string, arguments ...any) {
 	script := fmt.Sprintf(format, arguments...)
 	ticker := time.NewTicker(20 * time.Millisecond)
 	defer ticker.Stop()
-	for deadline := time.Now().Add(timeout); !get[bool](b, script); <-ticker.C {
+	deadline := time.Now().Add(timeout)
+	for !get[bool](b, script) {
+		<-ticker.C
 		if time.Now().After(deadline) {
-			b.t.Fatalf("did not happen: %s; the page shows\n%s", script, get[string](b, "document.body.innerText"))
+			b.t.Fatalf("did not happen: %s; the page shows\n%.2000s", script, get[string](b, "document.body.innerText"))
+		}
+	}
+}
+
+// waitForText waits until an element shows a text. Empty lines do not count.
+func (b *tab) waitForText(selector, text string) {
+	b.t.Helper()
+	b.waitUntil(`(e => Boolean(e?.offsetHeight) && e.innerText.replace(/\n+/g, '\n').includes(%q))(document.querySelector(%q))`, text, selector)
+}
+
+// run runs a script.
+func (b *tab) run(script string) {
+	b.t.Helper()
+	b.do(chromedp.Evaluate[chromedp.Void]("{" + script + "\n} null"))
+}
+
+// click clicks with the mouse on the first element that matches.
+func (b *tab) click(selector string) {
+	b.t.Helper()
+	b.waitUntil(`Boolean(document.querySelector(%q)?.offsetHeight)`, selector)
+	box := get[struct{ X, Y float64 }](b, fmt.Sprintf(
+		`(r => ({ X: r.x + r.width / 2, Y: r.y + r.height / 2 }))(document.querySelector(%q).getClientRects()[0])`, selector))
+	b.do(chromedp.MouseClickXY(box.X, box.Y))
+}
+
+// search replaces the text in the search box.
+func (b *tab) search(text string) {
+	b.t.Helper()
+	b.run(fmt.Sprintf(`const box = document.getElementById('search'); box.focus(); box.value = %q; box.dispatchEvent(new Event('input'))`, text))
+}
+
+// checkLayouts checks a state of the page in a narrow and then in a wide window.
+func (b *tab) checkLayouts(state string) {
+	b.t.Helper()
+	b.checkLayout(state, 375)
+	b.checkLayout(state, 1440)
+}
+
+// checkLayout checks that the page fits into a window. It saves pictures, which go test -artifacts keeps.
+func (b *tab) checkLayout(state string, width int64) {
+	b.t.Helper()
+	for _, scheme := range []string{"dark", "light"} {
+		b.setViewport(width, 900, scheme)
+		b.saveScreenshot(filepath.Join(b.t.ArtifactDir(), fmt.Sprintf("%s-%s-%d.png", state, scheme, width)))
+		if get[bool](b, `[...document.querySelectorAll('html, main > section, #list')].some(e => e.scrollWidth > e.clientWidth)`) {
+			b.t.Errorf("%s: at %d pixels the page scrolls sideways", state, width)
 		}
 	}
 }
@@ -76,7 +125,8 @@ func (b *tab) waitUntil(format string, arguments ...any) {
 // waitForStatus waits until a task has a status.
 func (b *tab) waitForStatus(task, status string) {
 	b.t.Helper()
-	b.waitUntil(`[...document.querySelectorAll('#tasks tbody tr')].some(r => r.cells[0].firstChild.textContent === %q && r.querySelector('.status').classList.contains(%q))`, task, status)
+	b.waitUntil(`[...document.querySelectorAll('#tasks tbody tr')].some(r =>
+		r.cells[0].firstChild.textContent === %q && r.querySelector('.status').classList.contains(%q))`, task, status)
 }
 
 // setViewport sets the size of the page in pixels, and the color scheme: light or dark.

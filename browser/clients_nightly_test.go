@@ -4,20 +4,15 @@ package browser
 
 import (
 	"bufio"
-	"context"
 	"fmt"
-	"log/slog"
 	"net"
 	"os"
+	"os/exec"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
-
-	"github.com/compozy/temporal-redis/internal/keys"
-	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/notifier"
 )
 
@@ -28,23 +23,12 @@ const (
 )
 
 func TestServe_sends_events_to_5000_clients(t *testing.T) {
-	redis := redistest.Start(t)
-	publisher, err := notifier.NewPublisher(redis.Client(t), notifier.PublisherOptions{
-		Namespace: keys.NamespaceFor("default"), Logger: slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry(),
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = publisher.Close(context.Background()) })
-	publish := func(task string) {
-		t.Helper()
-		if err := publisher.Publish(notifier.Event{WorkflowID: "w", RunID: "r", TaskID: task, Attempt: 1, Status: notifier.StatusRunning}); err != nil {
-			t.Fatal(err)
-		}
-	}
+	s := newScene(t)
+	w := s.start("w", "checkout", "", 0)
+	publish := func(task string) { w.task(0, task, 1, notifier.StatusRunning, "") }
 	publish("first")
-	server := startServe(t, "--redis", redis.URL())
-	before := memoryMB(t, server)
+	server := s.serve()
+	before := memoryMB(t, server.cmd)
 
 	var first, second sync.WaitGroup
 	address := strings.TrimPrefix(server.url, "http://")
@@ -66,7 +50,7 @@ func TestServe_sends_events_to_5000_clients(t *testing.T) {
 				name string
 				seen *sync.WaitGroup
 			}{{`"first"`, &first}, {`"second"`, &second}} {
-				for found := false; !found; found = strings.Contains(lines.Text(), task.name) {
+				for !strings.Contains(lines.Text(), task.name) {
 					if !lines.Scan() {
 						return
 					}
@@ -79,7 +63,8 @@ func TestServe_sends_events_to_5000_clients(t *testing.T) {
 	began := time.Now()
 	publish("second")
 	waitForAll(t, &second)
-	t.Logf("%d clients had the event after %v; memory of the process %d MB, %d MB before", streams, time.Since(began).Round(time.Millisecond), memoryMB(t, server), before)
+	t.Logf("%d clients had the event after %v; memory of the process %d MB, %d MB before",
+		streams, time.Since(began).Round(time.Millisecond), memoryMB(t, server.cmd), before)
 }
 
 // waitForAll waits for a group, and fails the test after the time-out.
@@ -95,9 +80,9 @@ func waitForAll(t *testing.T, all *sync.WaitGroup) {
 }
 
 // memoryMB returns the resident memory of a process in MB.
-func memoryMB(t *testing.T, s *serve) (mb int) {
+func memoryMB(t *testing.T, cmd *exec.Cmd) (mb int) {
 	t.Helper()
-	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", s.cmd.Process.Pid))
+	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", cmd.Process.Pid))
 	if err != nil {
 		t.Fatal(err)
 	}

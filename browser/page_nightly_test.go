@@ -5,12 +5,8 @@ package browser
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
-	"os"
-	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -25,7 +21,6 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/compozy/temporal-redis/interceptors"
-	"github.com/compozy/temporal-redis/internal/keys"
 	"github.com/compozy/temporal-redis/internal/testinfra/devserver"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/notifier"
@@ -97,6 +92,8 @@ func register(w sdkworker.Worker) {
 		w.RegisterActivityWithOptions(do, activity.RegisterOptions{Name: name})
 	}
 	w.RegisterWorkflow(order)
+	w.RegisterWorkflow(parentOfUnserved)
+	w.RegisterWorkflow(unserved)
 }
 
 func heartbeatUntilCanceled(ctx context.Context) error {
@@ -128,10 +125,7 @@ func TestPage_shows_each_status_of_a_run(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	id := orderID
-	if os.Getenv("PICTURE") != "" {
-		id = "order-17"
-	}
+	const id = orderID
 	if _, err := c.ExecuteWorkflow(t.Context(), client.StartWorkflowOptions{ID: id, TaskQueue: t.Name()}, order); err != nil {
 		t.Fatal(err)
 	}
@@ -154,7 +148,8 @@ func TestPage_shows_each_status_of_a_run(t *testing.T) {
 	if name := get[string](page, `document.getElementById('name').textContent`); name != id || get[int](page, `document.images.length`) != 0 {
 		t.Errorf("the workflow id is shown as %q", name)
 	}
-	checkLayouts(t, page)
+	page.waitForText("#tasks", "the shelf <b>is</b> locked")
+	page.checkLayouts("run")
 	if err := lease.Release(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -184,22 +179,40 @@ func TestPage_shows_each_status_of_a_run(t *testing.T) {
 	logLatencies(t, plugin, id, page)
 }
 
-// checkLayouts checks that the page fits into narrow and wide windows. With the variable PICTURE it
-// also saves the image for the README.
-func checkLayouts(t *testing.T, page *tab) {
-	t.Helper()
-	for _, scheme := range []string{"light", "dark"} {
-		for _, width := range []int64{375, 1440} {
-			page.setViewport(width, 900, scheme)
-			if wide := get[int64](page, `document.documentElement.scrollWidth`); wide > width {
-				t.Errorf("at %d pixels the page is %d wide", width, wide)
-			}
-			page.saveScreenshot(filepath.Join(t.ArtifactDir(), fmt.Sprintf("%s-%d.png", scheme, width))) // kept by go test -artifacts
+// parentOfUnserved has a child whose activity no worker takes.
+func parentOfUnserved(ctx workflow.Context) error {
+	ctx = workflow.WithChildOptions(ctx, workflow.ChildWorkflowOptions{WorkflowID: "shipment-1"})
+	return workflow.ExecuteChildWorkflow(ctx, unserved).Get(ctx, nil)
+}
+
+func unserved(ctx workflow.Context) error {
+	ctx = workflow.WithActivityOptions(ctx, workflow.ActivityOptions{TaskQueue: "shipping", StartToCloseTimeout: time.Minute})
+	return workflow.ExecuteActivity(ctx, "ship").Get(ctx, nil)
+}
+
+func TestPage_names_the_task_queue_that_no_worker_polls(t *testing.T) {
+	redis := redistest.Start(t)
+	address, stop, err := devserver.Shared(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(stop)
+	_, c := startWorker(t, redis, address)
+	for id, queue := range map[string]string{"order-1": t.Name(), "order-2": "orders"} {
+		if _, err := c.ExecuteWorkflow(t.Context(), client.StartWorkflowOptions{ID: id, TaskQueue: queue}, parentOfUnserved); err != nil {
+			t.Fatal(err)
 		}
 	}
-	if file := os.Getenv("PICTURE"); file != "" {
-		page.setViewport(1200, 600, "light")
-		page.saveScreenshot(file)
+	page := openPage(t, startServe(t, "--redis", redis.URL(), "--temporal", address).url+"/?workflow=order-2")
+	page.setViewport(1440, 900, "light")
+	page.waitForText("#reason", "No worker polls the task queue orders")
+	page.waitForText("#list", "Needs attention 2")
+	page.waitForText("#list", "No worker polls the task queue shipping")
+	page.checkLayouts("no-worker")
+	page.click("#list a[title=order-1]")
+	page.waitForText("#tasks", "shipment-1")
+	if text := get[string](page, `document.getElementById('reason').innerText`); text != "" {
+		t.Errorf("got %q for a workflow that has a worker", text)
 	}
 }
 
@@ -210,7 +223,8 @@ new MutationObserver(() => {
 	const rows = [...document.querySelectorAll('#tasks tbody tr')].filter(r => r.cells[0].textContent === 'step');
 	const status = rows.at(-1)?.querySelector('.status').classList[1];
 	const last = window.seen.at(-1);
-	if (status && (!last || last.row !== rows.length || last.status !== status)) window.seen.push({ row: rows.length, status, at: Date.now() });
+	const changed = !last || last.row !== rows.length || last.status !== status;
+	if (status && changed) window.seen.push({ row: rows.length, status, at: Date.now() });
 }).observe(document.getElementById('tasks'), { childList: true, subtree: true, characterData: true });`
 
 // logLatencies logs the time from publishing each status of the steps until the page showed it.
@@ -260,53 +274,6 @@ func logLatencies(t *testing.T, plugin *worker.Plugin, id string, page *tab) {
 	}
 	slices.Sort(late)
 	t.Logf("%d changes: from the worker to the row p50 %v, p99 %v", len(late), late[len(late)/2], late[len(late)*99/100])
-}
-
-// One finds a workflow among 500, by typing or by its status, and its details are in view.
-func TestPage_finds_one_of_500_workflows(t *testing.T) {
-	redis := redistest.Start(t)
-	publisher, err := notifier.NewPublisher(redis.Client(t), notifier.PublisherOptions{
-		Namespace: keys.NamespaceFor("default"), Logger: slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry(),
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = publisher.Close(context.Background()) })
-	long := strings.Repeat("tenant/", 27) + "order-17 %"
-	for i := range 500 {
-		ev := notifier.Event{WorkflowID: fmt.Sprintf("order-%d", i), RunID: "r", WorkflowType: "Order", Status: notifier.StatusRunning, Started: time.Now()}
-		switch i {
-		case 17:
-			ev.WorkflowID = long
-		case 400:
-			ev.Status, ev.Final = notifier.StatusFailed, true
-		}
-		if err := publisher.Publish(ev); err != nil {
-			t.Fatal(err)
-		}
-	}
-	page := openPage(t, startServe(t, "--redis", redis.URL()).url)
-	page.waitUntil(`document.querySelectorAll('#list a').length === 500`)
-	look := func(search, status string) {
-		t.Helper()
-		page.do(chromedp.Evaluate[chromedp.Void](fmt.Sprintf(`document.getElementById('search').value = %q;
-			document.getElementById('search').dispatchEvent(new Event('input', { bubbles: true }));
-			document.querySelector('[name=status][value=%q]').click()`, search, status)))
-	}
-	for _, width := range []int64{375, 1440} {
-		page.setViewport(width, 800, "dark")
-		look("", "FAILED")
-		page.waitUntil(`document.querySelectorAll('#list a').length === 1 && location.search.includes('status=FAILED')`)
-		look("17 %", "")
-		page.waitUntil(`document.querySelectorAll('#list a').length === 1`)
-		page.do(chromedp.Evaluate[chromedp.Void](`document.querySelector('#list a').click()`))
-		page.waitUntil(`document.getElementById('name').textContent === %q && document.getElementById('name').getBoundingClientRect().top > 0 &&
-			document.querySelector('#facts .RUNNING')?.getBoundingClientRect().bottom < innerHeight`, long)
-		if wide := get[int64](page, `document.documentElement.scrollWidth`); wide > width {
-			t.Errorf("at %d pixels the page is %d wide", width, wide)
-		}
-		page.do(chromedp.Evaluate[chromedp.Void](`document.getElementById('back').click()`))
-	}
 }
 
 func startWorker(t *testing.T, redis *redistest.Server, address string) (*worker.Plugin, client.Client) {

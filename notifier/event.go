@@ -2,36 +2,12 @@ package notifier
 
 import (
 	"encoding/json"
-	"strconv"
 	"time"
 )
 
-// Kind says what an event is about.
-type Kind string
-
-const (
-	// KindStatus is a transition of a task or of the workflow itself.
-	KindStatus Kind = "status"
-	// KindProgress carries data about a running task.
-	KindProgress Kind = "progress"
-	// KindGap says that events are missing here. Event.Reason is one of the Gap constants. A gap
-	// that the subscriber detects has no ID, and a snapshot follows it. A gap that a publisher
-	// reports is an entry of the log.
-	KindGap Kind = "gap"
-)
-
-// Reasons of gaps.
-const (
-	// GapTrimmed means that the log does not hold the next events any more. A snapshot follows.
-	GapTrimmed = "log trimmed"
-	// GapRestarted means that the log was replaced by a new one, or lost its last events:
-	// Redis was flushed, the log expired, or a fail-over lost it. A snapshot follows.
-	GapRestarted = "log restarted"
-	// GapDropped means that a publisher dropped events, because its buffer was full or because
-	// Redis refused them for good. Data holds their number as {"dropped":n}. A full buffer drops
-	// the last status of each task last.
-	GapDropped = "publisher dropped events"
-)
+// To add a field, declare it here with omitempty, and set it where package interceptors publishes the event. It then reaches
+// subscribers, the JSON of watch and serve, and State.Event. A text or a time also needs a line in checkFields, and a field
+// that may change while the status stays needs one in sameState.
 
 // Event is one entry of a workflow's event log. Its JSON form is stable: later versions may add
 // fields, but do not change the name or the meaning of one.
@@ -103,72 +79,4 @@ type Event struct {
 	// Data is any JSON that the publisher adds, at most PublisherOptions.MaxDataBytes. Subscribers
 	// share it and must not change it.
 	Data json.RawMessage `json:"data,omitempty"`
-}
-
-// TaskKey identifies the subject of the event: one activity call of a run, or the run itself. It
-// uses Call before ActivityID, because workflow code does not know Temporal's activity id and
-// must produce the same key as the worker.
-func (e Event) TaskKey() string {
-	switch {
-	case e.Call > 0:
-		return e.RunID + "/#" + strconv.FormatInt(e.Call, 10)
-	case e.ActivityID != "":
-		return e.RunID + "/" + e.ActivityID
-	}
-	return e.RunID + "/" + e.TaskID
-}
-
-// RowKey identifies the row in which a table of tasks shows the event. Activity calls that the author
-// has given the same name (see interceptors.WithTask) are one task and share a row; others have the row
-// of their TaskKey.
-func (e Event) RowKey() string {
-	if e.TaskID != "" && e.TaskID != e.ActivityType {
-		return e.RunID + "/" + e.TaskID
-	}
-	return e.TaskKey()
-}
-
-// ReplacesRow reports whether e, which arrived after prev, is the current state of the row that shows
-// prev: that of the last activity call which shares the row. So a task that has a final status goes on
-// when its next call begins.
-func (e Event) ReplacesRow(prev Event) bool {
-	return e.RowKey() == prev.RowKey() && (e.Call > prev.Call || e.Call == prev.Call && scoreOf(&e) >= scoreOf(&prev))
-}
-
-// OfWorkflow reports whether the event is about the workflow itself rather than
-// one of its tasks.
-func (e Event) OfWorkflow() bool {
-	return e.TaskID == "" && e.ActivityID == "" && e.Call == 0
-}
-
-// EndsWorkflow reports whether the event is the final status of its run. The subscription continues
-// after it, since another run may use the same id (retry, continue-as-new, reset). Close the
-// subscription if you do not need more.
-func (e Event) EndsWorkflow() bool {
-	return e.Kind == KindStatus && e.OfWorkflow() && e.Final && e.Status.Terminal()
-}
-
-// Supersedes reports whether e, which arrived after prev, is a newer state of the same task. It is
-// false for another task and for an event that arrives late: PENDING after RUNNING, the end of an
-// attempt that Temporal has given up, or any event after the final one. Use it to keep the
-// current state by TaskKey.
-func (e Event) Supersedes(prev Event) bool {
-	return e.TaskKey() == prev.TaskKey() && scoreOf(&e) >= scoreOf(&prev)
-}
-
-// The score of a state orders the states of a task: a final state is above all attempts, a later
-// attempt above an earlier one, and within an attempt the rank of the status decides. The snapshot
-// in Redis uses it as the score of a sorted set. These are float64, which are exact up to 2^53;
-// the largest score is below 2^41.
-const (
-	scoreRanks = 4       // ranks are 0 to 3
-	scoreFinal = 1 << 40 // more than 2^31 attempts times 4 ranks
-)
-
-func scoreOf(e *Event) int64 {
-	s := int64(e.Attempt)*scoreRanks + int64(e.Status.Rank())
-	if e.Final {
-		s += scoreFinal
-	}
-	return s
 }

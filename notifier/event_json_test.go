@@ -10,7 +10,8 @@ import (
 func fullEntry() *entry {
 	return &entry{
 		Event: Event{
-			Kind: KindStatus, WorkflowID: "order-1", RunID: "0190-run", WorkflowType: "Order", Started: time.Date(2026, 11, 23, 4, 0, 0, 0, time.UTC), TaskID: "charge", Call: 3, ActivityID: "7",
+			Kind: KindStatus, WorkflowID: "order-1", RunID: "0190-run", WorkflowType: "Order", Started: time.Date(2026, 11, 23, 4, 0, 0, 0, time.UTC),
+			TaskID: "charge", Call: 3, ActivityID: "7",
 			ActivityType: "Charge", Attempt: 2, Try: 1, Status: StatusWaiting, Previous: StatusFailed, Reason: "lock <held> & \"queued\"",
 			Final: true, Time: time.Date(2026, 11, 23, 4, 5, 6, 789000, time.UTC),
 			Traceparent: "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01", Data: json.RawMessage(`{"done":40}`),
@@ -26,7 +27,8 @@ func TestEntry_keeps_its_JSON_form(t *testing.T) {
 		entry *entry
 		want  string
 	}{
-		"all fields": {fullEntry(), `{"kind":"status","workflow_id":"order-1","run_id":"0190-run","workflow_type":"Order","started":"2026-11-23T04:00:00Z","task_id":"charge","call":3,` +
+		"all fields": {fullEntry(), `{"kind":"status","workflow_id":"order-1","run_id":"0190-run","workflow_type":"Order",` +
+			`"started":"2026-11-23T04:00:00Z","task_id":"charge","call":3,` +
 			`"activity_id":"7","activity_type":"Charge","attempt":2,"try":1,"status":"WAITING","previous_status":"FAILED",` +
 			`"reason":"lock <held> & \"queued\"","final":true,"time":"2026-11-23T04:05:06.000789Z",` +
 			`"traceparent":"00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01","data":{"done":40},"source":"SOURCE","number":42}`},

@@ -55,7 +55,7 @@ func (h *Hub) resume(workflowID string, begin beginning, v *view) resumption {
 		r.events = slices.Concat([]Event{notice}, missedStates(v, seen), entries)
 	}
 	r.tracker.mark(r.events)
-	numbers(r.tracker.numbers).add(v.states)
+	r.tracker.numbers.add(v.states)
 	return r
 }
 

@@ -11,11 +11,23 @@ import (
 // repeated entries, make snapshots, and set Event.Previous and Event.EarlierRun. It is not safe for concurrent
 // use.
 type tracker struct {
-	numbers  map[string]int64 // highest number by source (see entry)
+	numbers  numbers
 	tasks    map[string]Event // last status by task key
 	progress map[string]Event // last progress by task key; nil after slim
 	began    map[string]int64 // id of the first event by run id
 	newest   string           // the run that began last in the log; the clocks of the publishers' hosts differ
+}
+
+// repeats records the next entry, and reports whether its source has sent the same or a higher number before.
+func (n numbers) repeats(e *entry) bool {
+	if e.Source == "" || e.Number <= 0 {
+		return false
+	}
+	if e.Number <= n[e.Source] {
+		return true
+	}
+	n[e.Source] = e.Number
+	return false
 }
 
 // runField is the prefix of the fields in the details hash that hold the id of a run's first event.
@@ -24,7 +36,7 @@ const runField = "r:"
 
 // newTracker returns a tracker that knows what is older than the entries of a view.
 func newTracker(v *view) *tracker {
-	t := &tracker{numbers: make(map[string]int64), tasks: make(map[string]Event), progress: make(map[string]Event), began: make(map[string]int64)}
+	t := &tracker{numbers: make(numbers), tasks: make(map[string]Event), progress: make(map[string]Event), began: make(map[string]int64)}
 	for _, e := range v.states {
 		t.newest = cmp.Or(e.RunID, t.newest) // by the clocks, in case that nothing else is known
 		if e.Kind == KindStatus {
@@ -50,7 +62,8 @@ func (t *tracker) begin(run string, id int64) {
 	if run == "" || t.began[run] > 0 {
 		return
 	}
-	if t.began[run] = id; id > t.began[t.newest] || t.newest == "" {
+	t.began[run] = id
+	if id > t.began[t.newest] || t.newest == "" {
 		t.newest = run
 	}
 }
@@ -68,14 +81,11 @@ func (t *tracker) mark(events []Event) {
 func (t *tracker) add(e *entry) bool {
 	t.begin(e.RunID, e.ID)
 	key := e.TaskKey()
-	if e.Source != "" && e.Number > 0 {
-		if e.Number <= t.numbers[e.Source] {
-			if _, known := t.tasks[key]; !known && e.Kind == KindStatus {
-				t.tasks[key] = e.Event // the first copy is older than the log
-			}
-			return false
+	if t.numbers.repeats(e) {
+		if _, known := t.tasks[key]; !known && e.Kind == KindStatus {
+			t.tasks[key] = e.Event // the first copy is older than the log
 		}
-		t.numbers[e.Source] = e.Number
+		return false
 	}
 	if e.Kind != KindStatus {
 		if t.progress != nil && e.Kind == KindProgress && e.Attempt >= t.progress[key].Attempt {

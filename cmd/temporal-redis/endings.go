@@ -2,32 +2,30 @@ package main
 
 import "github.com/compozy/temporal-redis/notifier"
 
-// endings has the end of the newest run, or else another event of it, for each workflow id that had an event.
-type endings map[string]notifier.Event
+// endings has the workflows that watch waits for, in the order of its arguments.
+type endings struct {
+	ids  []string
+	byID map[string]*notifier.Workflow // those that had an event
+}
 
 func (e endings) note(events []notifier.Event) {
 	for _, ev := range events {
-		last, seen := e[ev.WorkflowID]
-		switch {
-		case ev.EarlierRun || ev.RunID == "":
-			if !seen {
-				e[ev.WorkflowID] = notifier.Event{}
-			}
-		case ev.EndsWorkflow(), ev.RunID != last.RunID:
-			e[ev.WorkflowID] = ev
+		if e.byID[ev.WorkflowID] == nil {
+			e.byID[ev.WorkflowID] = new(notifier.Workflow)
 		}
+		e.byID[ev.WorkflowID].Apply(ev)
 	}
 }
 
 // result reports whether all workflows have ended, and returns an error if one did not succeed.
-func (e endings) result(ids []string) (ended bool, err error) {
-	for _, id := range ids {
-		end := e[id]
-		if !end.EndsWorkflow() {
+func (e endings) result() (ended bool, err error) {
+	for _, id := range e.ids {
+		w := e.byID[id]
+		if w == nil || !w.Ended() {
 			return false, nil
 		}
-		if err == nil && end.Status != notifier.StatusSuccess {
-			err = endedError(end.Status)
+		if err == nil && w.Status != notifier.StatusSuccess {
+			err = endedError(w.Status)
 		}
 	}
 	return true, err

@@ -29,12 +29,14 @@ type jsonLines struct {
 }
 
 func newJSONLines(s streams, only []notifier.Status) *jsonLines {
-	return &jsonLines{screen.New(struct{ io.Writer }{s.err}, screen.Options{}), s.out, only} // no table, also on a terminal
+	noTerminal := struct{ io.Writer }{s.err}
+	return &jsonLines{screen.New(noTerminal, screen.Options{}), s.out, only}
 }
 
 // Draw implements display.
 func (j *jsonLines) Draw(events ...notifier.Event) error {
 	encoder := json.NewEncoder(plainJSON{j.out})
+	j.Past(events...) // for the number of tasks that wait in an outage, and for workflows without a worker
 	for _, ev := range events {
 		if len(j.only) > 0 && !slices.Contains(j.only, ev.Status) {
 			continue

@@ -68,12 +68,16 @@ func TestServe_requires_the_token(t *testing.T) {
 		status int
 		text   string
 	}{
-		"the page in a browser":   {"/", func(r *http.Request) { r.SetBasicAuth("me", "C4n4ry") }, http.StatusOK, "<title>Workflows"},
-		"the data in a script":    {"/workflows/order-17", func(r *http.Request) { r.Header.Set("Authorization", "Bearer C4n4ry") }, http.StatusOK, `"charge"`},
+		"the page in a browser": {"/", func(r *http.Request) { r.SetBasicAuth("me", "C4n4ry") }, http.StatusOK, "<title>Workflows"},
+		"the data in a script": {
+			"/workflows/order-17", func(r *http.Request) { r.Header.Set("Authorization", "Bearer C4n4ry") }, http.StatusOK, `"charge"`,
+		},
 		"metrics":                 {"/metrics", func(r *http.Request) { r.SetBasicAuth("", "C4n4ry") }, http.StatusOK, "go_goroutines"},
 		"a probe without a token": {"/readyz", anonymous, http.StatusOK, "ready"},
 		"no token":                {"/workflows", anonymous, http.StatusUnauthorized, "the password is the token"},
-		"a wrong token":           {"/", func(r *http.Request) { r.SetBasicAuth("C4n4ry", "canary") }, http.StatusUnauthorized, "the password is the token"},
+		"a wrong token": {
+			"/", func(r *http.Request) { r.SetBasicAuth("C4n4ry", "canary") }, http.StatusUnauthorized, "the password is the token",
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if status, text := get(t, url+test.path, test.with); status != test.status || !strings.Contains(text, test.text) {
@@ -97,7 +101,7 @@ func TestServe_listens_to_other_machines_only_with_TLS_or_a_token(t *testing.T) 
 	}
 	for args, want := range map[string]string{
 		"--tls-cert=a":                     "need each other",
-		"--tls-cert=a.pem --tls-key=a.pem": "a.pem: no such file",
+		"--tls-cert=a.pem --tls-key=a.pem": "--tls-key: no such file",
 	} {
 		if code, _, err := runCLI(t, nil, append([]string{"serve"}, strings.Fields(args)...)...); code == 0 || !strings.Contains(err, want) {
 			t.Errorf("%s: got exit code %d, errors %q", args, code, err)

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -35,8 +36,11 @@ func watch(s streams, env lookup) *cobra.Command {
 	var w watchCommand
 	cmd := &cobra.Command{
 		Use: "watch ID... | --all", Short: "Show workflows and their tasks while they change",
-		Long: "Wait for workflows that have not started, and end with the last one. The exit code is that of the\n" +
-			"first one that did not succeed: 0 SUCCESS, 3 FAILED, 4 TIMED_OUT, 5 CANCELED; 1 if the status is unknown.",
+		Long: "Show the tasks of workflows, or with --all one row for each workflow, trouble first.\n" +
+			"In a pipe it prints one line for each change.\n\n" +
+			"With ids it waits for workflows that have not started, and ends with the last one.\n" +
+			"The exit code is that of the first one that did not succeed: 0 SUCCESS, 3 FAILED,\n" +
+			"4 TIMED_OUT, 5 CANCELED; 1 if the status is unknown.",
 		Args: func(_ *cobra.Command, ids []string) error {
 			switch {
 			case w.all && (len(ids) > 0 || w.after != 0):
@@ -86,9 +90,10 @@ func (w *watchCommand) running(ctx context.Context, env lookup) (ids []string) {
 	w.timeout = time.Second
 	_ = w.with(ctx, streams{io.Discard, io.Discard}, env, func(ctx context.Context, plugin *worker.Plugin) error {
 		hub, err := plugin.Subscriber(ctx)
-		if err == nil {
-			ids, _, err = hub.Active(ctx, 0, 100)
+		if err != nil {
+			return err
 		}
+		ids, _, err = hub.Active(ctx, 0, 100)
 		return err
 	})
 	return slices.DeleteFunc(ids, func(id string) bool { return !plainID.MatchString(id) })
@@ -110,9 +115,15 @@ func (w *watchCommand) run(ctx context.Context, s streams, env lookup) error {
 		if err != nil {
 			return err
 		}
-		w.source = &trackedSource{source: worker.NewStatusSource(server, nil)}
+		w.source = &trackedSource{temporalSource: worker.NewStatusSource(server, nil)}
 	}
-	err = w.follow(ctx, hub, w.display(s))
+	show := w.display(s)
+	if w.all {
+		err = w.followAll(ctx, hub, show)
+	} else {
+		err = w.follow(ctx, hub, show)
+	}
+	err = cmp.Or(show.Finish(), err)
 	if errors.Is(err, notifier.ErrUnavailable) {
 		err = explain(ctx, plugin, err)
 		if w.source == nil {
@@ -144,117 +155,21 @@ func explain(ctx context.Context, plugin *worker.Plugin, err error) error {
 	return err
 }
 
-// display shows events and the state of the connections.
+// display shows events and the state of the connections; see screen.Screen.
 type display interface {
+	IsTable() bool
 	Past(events ...notifier.Event)
 	Draw(events ...notifier.Event) error
+	SetWorkflows(all []*notifier.Summary)
 	Absent(workflowID, hint string) error
-	Refresh(connected bool, source error) error
+	NoWorker(workflowID, queue string) error
+	Refresh(outage notifier.Outage, source error) error
+	Finish() error
 }
 
 func (w *watchCommand) display(s streams) display {
 	if w.asJSON {
 		return newJSONLines(s, w.only)
 	}
-	return screen.New(s.out, screen.Options{Many: w.all || len(w.ids) > 1, Only: w.only})
-}
-
-const (
-	// refreshEvery is how often clocks and the state of the connections are shown.
-	refreshEvery = 250 * time.Millisecond
-	// absentAfter is how long no event of a workflow comes before watch says that it waits.
-	absentAfter = time.Second
-	// settleTime is how long tasks may report their end after the workflow's.
-	settleTime = 200 * time.Millisecond
-)
-
-// follow shows events until the workflows have ended.
-func (w *watchCommand) follow(ctx context.Context, hub *notifier.Hub, show display) error {
-	listening, stop := context.WithCancel(ctx)
-	defer stop()
-	ends := make(endings)
-	for _, id := range w.ids {
-		past, _ := hub.Read(ctx, id, 0, 0) // if Redis is away, the subscription reads them later
-		if w.after > 0 {
-			ends.note(slices.DeleteFunc(past, func(ev notifier.Event) bool { return ev.ID > w.after }))
-		} else {
-			show.Past(past...)
-		}
-	}
-	events, failed, err := w.subscribe(listening, hub)
-	if err != nil {
-		return err
-	}
-	refresh := time.NewTicker(refreshEvery)
-	defer refresh.Stop()
-	absent, last := time.After(absentAfter), time.Now()
-	for err == nil {
-		select {
-		case ev := <-events:
-			burst := []notifier.Event{ev}
-			for range len(events) { // draw once for all events that are waiting
-				burst = append(burst, <-events)
-			}
-			ends.note(burst)
-			last = time.Now()
-			err = show.Draw(burst...)
-		case <-absent:
-			for _, id := range w.ids {
-				if _, seen := ends[id]; !seen {
-					err = errors.Join(err, show.Absent(id, "not started yet, in namespace "+w.temporal))
-				}
-			}
-		case <-refresh.C:
-			err = show.Refresh(hub.Connected(), w.source.failure())
-			if ended, result := ends.result(w.ids); err == nil && !w.all && ended && time.Since(last) > settleTime {
-				return result
-			}
-		case err = <-failed:
-		case <-ctx.Done():
-			if w.all { // it ends that way
-				return nil
-			}
-			return errors.New("interrupted before the workflow ended")
-		}
-	}
-	return err
-}
-
-// subscribe subscribes to the workflows until ctx ends. failed receives why a subscription ended
-// before that.
-func (w *watchCommand) subscribe(ctx context.Context, hub *notifier.Hub) (events chan notifier.Event, failed chan error, err error) {
-	var opts []notifier.SubscribeOption
-	if w.after > 0 {
-		opts = append(opts, notifier.After("", w.after))
-	}
-	if w.source != nil {
-		opts = append(opts, notifier.WithStatusSource(w.source))
-	}
-	events, failed = make(chan notifier.Event, 64), make(chan error, len(w.ids)+1)
-	forward := func(from <-chan notifier.Event, ended func() error) {
-		for ev := range from {
-			select {
-			case events <- ev:
-			case <-ctx.Done():
-			}
-		}
-		if ctx.Err() == nil {
-			failed <- ended()
-		}
-	}
-	if w.all {
-		all, err := hub.SubscribeAll(ctx, opts...)
-		if err != nil {
-			return nil, nil, err
-		}
-		go forward(all.Events(), all.Err)
-	}
-	for _, id := range w.ids {
-		one, err := hub.Subscribe(ctx, id, opts...)
-		if err != nil {
-			return nil, nil, err
-		}
-		go forward(one.Events(), one.Err)
-	}
-	return events, failed, nil
+	return screen.New(s.out, screen.Options{Many: w.all || len(w.ids) > 1, All: w.all, Only: w.only})
 }

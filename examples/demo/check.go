@@ -40,7 +40,8 @@ func (d *demo) check(ctx context.Context, s seen, out io.Writer) error {
 	_, _ = fmt.Fprintln(out)
 	report(work.started == charges, "the code ran %d times for %d charges", work.started, charges)
 	if d.killable != nil {
-		report(s.outage > 0 && len(s.paused) > 0, "Redis was away for %.1f s: %d charge waited for it, and none failed", s.outage.Seconds(), len(s.paused))
+		waited := s.outage > 0 && len(s.paused) > 0
+		report(waited, "Redis was away for %.1f s: %d charge waited for it, and none failed", s.outage.Seconds(), len(s.paused))
 	}
 	report(work.atOnce == 1, "at most %d charge at once, by the log of both workers", work.atOnce)
 	report(work.rising, "each charge had a higher fence than the one before")
@@ -69,9 +70,13 @@ func readLog(log string) work {
 			continue
 		}
 		now++
-		w.started, w.atOnce = w.started+1, max(w.atOnce, now)
+		w.started++
+		w.atOnce = max(w.atOnce, now)
 		fence, err := strconv.ParseUint(line[1], 10, 64)
-		w.rising, last = w.rising && err == nil && fence > last, fence
+		if err != nil || fence <= last {
+			w.rising = false
+		}
+		last = fence
 	}
 	return w
 }

@@ -28,7 +28,10 @@ func TestDemo_keeps_its_promises_through_an_outage(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	out, err := exec.CommandContext(ctx, demo).CombinedOutput()
-	for _, want := range []string{"WAITING   charge-", "PAUSED    charge-", "SUCCESS   workflow order-", "Redis is back", "ok    the code ran 3 times for 3 charges"} {
+	for _, want := range []string{
+		"WAITING   charge-", "PAUSED    charge-", "SUCCESS   workflow order-", "Redis is away since ", "Redis is back",
+		"ok    the code ran 3 times for 3 charges", "docs/getting-started.md",
+	} {
 		if !strings.Contains(string(out), want) {
 			t.Errorf("want %q in the output", want)
 		}

@@ -101,6 +101,12 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	return exitFailed
 }
 
+const nextSteps = `
+Next:
+  examples/order/main.go    the program that you have just seen
+  docs/getting-started.md   run it yourself, and add the plugin to your own worker
+`
+
 // show runs the order, shows it and checks it.
 func show(ctx context.Context, s settings, out io.Writer) error {
 	d, err := begin(ctx, s)
@@ -116,6 +122,7 @@ func show(ctx context.Context, s settings, out io.Writer) error {
 	if err := d.check(ctx, seen, out); err != nil {
 		return err
 	}
+	_, _ = fmt.Fprint(out, nextSteps)
 	if file, ok := out.(*os.File); ok && term.IsTerminal(int(file.Fd())) {
 		_, _ = fmt.Fprintf(out, "\nThe page stays open until Ctrl-C: %s\n", d.page)
 		<-ctx.Done()

@@ -16,7 +16,9 @@ func TestDemo_explains_what_it_does_not_take(t *testing.T) {
 		"--redis redis://h:6379 --nobody": "demo: flag provided but not defined: -nobody (see --help)",
 	} {
 		var out, errs bytes.Buffer
-		if code := run(t.Context(), strings.Fields(args), &out, &errs); code != exitUsage || !strings.Contains(errs.String(), want) || strings.Count(errs.String(), "\n") != 1 || out.Len() > 0 {
+		code := run(t.Context(), strings.Fields(args), &out, &errs)
+		oneLine := strings.Count(errs.String(), "\n") == 1 && out.Len() == 0
+		if code != exitUsage || !strings.Contains(errs.String(), want) || !oneLine {
 			t.Errorf("%s: got exit code %d, output %q, errors %q", args, code, out.String(), errs.String())
 		}
 	}

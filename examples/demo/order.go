@@ -73,11 +73,11 @@ func (d *demo) follow(ctx context.Context, out io.Writer) (seen, error) {
 			}
 		case err = <-outage:
 		case <-refresh.C:
-			connected := d.hub.Connected()
-			if !connected {
+			away := d.hub.Outage()
+			if away.Away {
 				s.outage += refreshEvery
 			}
-			err = view.Refresh(connected, nil)
+			err = view.Refresh(away, nil)
 		case <-ctx.Done():
 			err = ctx.Err()
 		}

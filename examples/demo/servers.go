@@ -70,7 +70,8 @@ func begin(ctx context.Context, s settings) (d *demo, err error) {
 			return d, err
 		}
 		d.stops = append(d.stops, server.Close)
-		if s.redis = server.URL(); s.chaos {
+		s.redis = server.URL()
+		if s.chaos {
 			d.killable = server
 		}
 	}
@@ -85,7 +86,8 @@ func begin(ctx context.Context, s settings) (d *demo, err error) {
 	if err := d.connect(ctx, s); err != nil {
 		return d, err
 	}
-	d.env = append(procs.Environ("TEMPORAL_", "REDIS_"), "REDIS_URL="+s.redis, "TEMPORAL_ADDRESS="+s.temporal, "TASK_QUEUE="+d.order) // your other workers do not get it
+	// With a task queue of its own, your other workers do not get the order.
+	d.env = append(procs.Environ("TEMPORAL_", "REDIS_"), "REDIS_URL="+s.redis, "TEMPORAL_ADDRESS="+s.temporal, "TASK_QUEUE="+d.order)
 	for range 2 {
 		if err := d.run(); err != nil {
 			return d, err
@@ -114,7 +116,8 @@ func (d *demo) connect(ctx context.Context, s settings) (err error) {
 	if _, err := d.plugin.Inspect(ctx); err != nil {
 		return fmt.Errorf("--redis: %w", err)
 	}
-	if d.hub, err = d.plugin.Subscriber(ctx); err != nil {
+	d.hub, err = d.plugin.Subscriber(ctx)
+	if err != nil {
 		return err
 	}
 	d.temporal, err = client.DialContext(ctx, client.Options{HostPort: s.temporal, Logger: sdklog.NewStructuredLogger(quiet)})
@@ -142,7 +145,7 @@ func (d *demo) run(args ...string) error {
 
 // serve shows the order in a browser until the demo ends.
 func (d *demo) serve(ctx context.Context) error {
-	handler, err := web.NewHandler(d.hub, web.Options{StatusSource: worker.NewStatusSource(d.temporal, nil)})
+	handler, err := web.NewHandler(d.hub, web.Options{StatusSource: worker.NewStatusSource(d.temporal, nil), Preload: true})
 	if err != nil {
 		return err
 	}

@@ -1,15 +1,13 @@
 package screen
 
 import (
-	"cmp"
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
 	"time"
-	"unicode"
 
-	"github.com/mattn/go-runewidth"
 	"golang.org/x/term"
 
 	"github.com/compozy/temporal-redis/internal/excerpt"
@@ -18,8 +16,10 @@ import (
 
 // Options say what a Screen shows.
 type Options struct {
-	// Many puts the workflow id before each task, for events of several workflows.
+	// Many is for events of several workflows: it shows to which one a task belongs.
 	Many bool
+	// All makes the table one of workflows, which it gets from SetWorkflows, instead of one of tasks.
+	All bool
 	// Only limits the output to workflows and tasks with these statuses. Defaults to all.
 	Only []notifier.Status
 }
@@ -30,11 +30,16 @@ type Screen struct {
 	out     io.Writer
 	size    func() (width, height int) // of the terminal; nil if out is none
 	color   bool
-	board   board
-	table   string    // as it is on the terminal
-	printed time.Time // in the last line
 
-	redis, temporal string // says that it does not answer; "" if it does
+	board    board
+	all      []*notifier.Summary // see SetWorkflows
+	absent   string              // the note of workflows without an event
+	outage   notifier.Outage
+	temporal string // says that it does not answer; "" if it does
+
+	drawing string              // as it is on the terminal
+	shown   []*notifier.Summary // those of all that are in it
+	printed time.Time           // in the last line
 }
 
 // New returns a Screen that writes to out. It draws a table if out is a terminal that can move its
@@ -56,70 +61,132 @@ func New(out io.Writer, o Options) *Screen {
 	return s
 }
 
+// IsTable reports whether the screen draws a table instead of writing lines.
+func (s *Screen) IsTable() bool { return s.size != nil }
+
+// Past tells the screen, before its first Draw, the events of the past, for times and earlier attempts.
+func (s *Screen) Past(events ...notifier.Event) {
+	for _, ev := range events {
+		s.board.workflow(ev.WorkflowID).Apply(ev)
+	}
+}
+
 // Draw shows events.
 func (s *Screen) Draw(events ...notifier.Event) error {
 	var lines strings.Builder
 	for _, ev := range events {
-		r := s.board.apply(ev)
+		w := s.board.workflow(ev.WorkflowID)
+		task, changed := w.Apply(ev)
+		current := ev.Snapshot && ev.Kind == notifier.KindStatus && !ev.EarlierRun // Past may have told it
 		switch {
-		case s.size != nil:
+		case s.IsTable():
 		case ev.Kind == notifier.KindGap:
 			lines.WriteString(s.line("GAP", "some events were lost", "", ev.Time))
-		case r != nil && shows(s.options.Only, r.event.Status):
-			name := s.name(r)
-			if ev.OfWorkflow() {
-				name = "workflow " + name
-			}
-			status, note := r.shown(false)
-			lines.WriteString(s.line(string(status), name, note, ev.Time))
+		case changed || current:
+			lines.WriteString(s.lineOf(taskRow{w, task}, ev.Time, current))
 		}
 	}
 	return s.write(lines.String())
 }
 
-// Past tells a table, before its first Draw, the events of the past, whose times it shows. Lines tell
-// only what happens.
-func (s *Screen) Past(events ...notifier.Event) {
-	for _, ev := range events {
-		if s.size != nil {
-			s.board.apply(ev)
-		}
-	}
-}
+// SetWorkflows sets the workflows of a screen with Options.All. The next Refresh shows them.
+func (s *Screen) SetWorkflows(all []*notifier.Summary) { s.all = all }
 
 // Absent shows that a workflow has not started yet.
 func (s *Screen) Absent(workflowID, hint string) error {
-	return s.Draw(notifier.Event{Kind: notifier.KindStatus, WorkflowID: workflowID, Status: "-", Reason: hint, Time: time.Now()})
+	s.absent = hint
+	return s.write(s.lineOf(taskRow{workflow: s.board.workflow(workflowID)}, time.Now(), false))
 }
 
-// Refresh shows the time that has passed, whether Redis is connected, and the error of the last
-// query to Temporal; nil means that it answered or was not queried. Call it a few times a second.
-func (s *Screen) Refresh(connected bool, source error) error {
-	redis, temporal := "", ""
-	if !connected {
-		redis = "Redis is away; trying again"
+// NoWorker shows that no worker polls a task queue for which a workflow waits; with "", that there is no such queue.
+func (s *Screen) NoWorker(workflowID, queue string) error {
+	w := s.board.byID[workflowID]
+	if w == nil || w.Status == "" || w.Ended() || w.QueueWithoutWorker == queue {
+		return nil
 	}
+	w.QueueWithoutWorker = queue
+	if queue == "" {
+		return s.write("")
+	}
+	return s.write(s.lineOf(taskRow{workflow: w}, time.Now(), false))
+}
+
+// maxError is how many bytes of Temporal's error are shown.
+const maxError = 200
+
+// Refresh shows the time that has passed, an outage of Redis, and the error of the last query to Temporal; nil means that
+// it answered or was not queried. Call it a few times a second. Lines tell when an outage begins or is over, not when its
+// cause changes.
+func (s *Screen) Refresh(outage notifier.Outage, source error) error {
+	now, lines := time.Now(), ""
+	wasAway := s.outage.Away
+	switch {
+	case wasAway && outage.Away:
+		outage.Since = s.outage.Since
+	case outage.Away && outage.Since.IsZero():
+		outage.Since = now
+	}
+	s.outage = outage
+	switch {
+	case outage.Away && !wasAway:
+		lines += s.line("--", s.redisNotice(), "", now)
+	case wasAway && !outage.Away:
+		lines += s.line("--", "Redis is back", "", now)
+	}
+
+	wasSilent := s.temporal != ""
+	s.temporal = ""
 	if source != nil {
-		temporal = "Temporal does not answer; trying again (" + excerpt.Line(source.Error(), maxReason) + ")"
+		s.temporal = "Temporal does not answer; trying again (" + excerpt.Line(source.Error(), maxError) + ")"
 	}
-	return s.write(s.change(&s.redis, redis, "Redis is back") + s.change(&s.temporal, temporal, "Temporal answers again"))
+	switch {
+	case source != nil && !wasSilent:
+		lines += s.line("--", s.temporal, "", now)
+	case source == nil && wasSilent:
+		lines += s.line("--", "Temporal answers again", "", now)
+	}
+	return s.write(lines)
 }
 
-// change records the state of a server. It returns a line if an outage begins or is over, not if its reason changes.
-func (s *Screen) change(state *string, now, over string) string {
-	before := *state
-	*state = now
-	if (before == "") == (now == "") {
+// redisNotice tells of an outage of Redis, or is "".
+func (s *Screen) redisNotice() string {
+	if !s.outage.Away {
 		return ""
 	}
-	return s.line("--", cmp.Or(now, over), "", time.Now())
+	workflows := s.all
+	if !s.options.All {
+		for _, w := range s.board.workflows {
+			workflows = append(workflows, w.Summary())
+		}
+	}
+	waiting := 0
+	for _, w := range workflows {
+		waiting += w.TasksBlocked
+	}
+	return "Redis is away since " + s.outage.Since.Local().Format("15:04:05 MST") + " " + s.outage.Explain(waiting)
+}
+
+// Finish prints whole errors below the last table. Lines have had them already.
+func (s *Screen) Finish() error {
+	if !s.IsTable() {
+		return nil
+	}
+	var text strings.Builder
+	for _, line := range s.wholeErrors() {
+		text.WriteString("\n" + printable(line) + "\n")
+	}
+	return s.print(text.String())
 }
 
 // write writes lines or, on a terminal, the table.
-func (s *Screen) write(text string) error {
-	if s.size != nil {
-		text = s.redrawn()
+func (s *Screen) write(lines string) error {
+	if s.IsTable() {
+		return s.print(s.redrawn())
 	}
+	return s.print(lines)
+}
+
+func (s *Screen) print(text string) error {
 	if text == "" {
 		return nil
 	}
@@ -127,6 +194,24 @@ func (s *Screen) write(text string) error {
 		return fmt.Errorf("screen: %w", err)
 	}
 	return nil
+}
+
+// shows reports whether the filter lets a status through.
+func (s *Screen) shows(status notifier.Status) bool {
+	return len(s.options.Only) == 0 || slices.Contains(s.options.Only, status)
+}
+
+// lineOf returns the line for the state of a row at a time, or "" if the filter hides it.
+func (s *Screen) lineOf(r taskRow, at time.Time, withEarlier bool) string {
+	status := s.stateOf(r).Status
+	if !s.shows(status) {
+		return ""
+	}
+	name := s.nameOf(r)
+	if r.task == nil {
+		name = "workflow " + name
+	}
+	return s.line(string(status), name, s.noteOf(r, at, withEarlier), at)
 }
 
 // line formats a line. Its time is never before that of the line above, because events of several
@@ -140,111 +225,4 @@ func (s *Screen) line(status, name, note string, at time.Time) string {
 	}
 	s.printed = at
 	return printable(fmt.Sprintf("%s %-9s %s  %s", at.Local().Format("15:04:05.000"), status, name, note)) + "\n"
-}
-
-// name is the name of a row.
-func (s *Screen) name(r *row) string {
-	id, task := r.event.WorkflowID, cmp.Or(r.event.TaskID, r.event.ActivityID)
-	if s.options.Many && task != "" {
-		return id + "/" + task
-	}
-	return cmp.Or(task, id)
-}
-
-// Control sequences of terminals. Wrapping is off in case the terminal becomes narrower.
-const (
-	wrapOff, wrapOn = "\x1b[?7l", "\x1b[?7h"
-	eraseRight      = "\x1b[K"
-	eraseBelow      = "\x1b[J"
-)
-
-// redrawn returns what draws the table over the previous one, or "" if it has not changed.
-func (s *Screen) redrawn() string {
-	width, height := s.size()
-	table := strings.Join(s.lines(width, height-1, time.Now()), eraseRight+"\n") + eraseRight + "\n"
-	if table == s.table {
-		return ""
-	}
-	up := ""
-	if n := strings.Count(s.table, "\n"); n > 0 {
-		up = fmt.Sprintf("\r\x1b[%dA", n)
-	}
-	s.table = table
-	return wrapOff + up + table + eraseBelow + wrapOn
-}
-
-const (
-	maxName   = 32  // cells of the terminal
-	maxReason = 200 // bytes of an error
-)
-
-// lines returns the table, with at least one row and otherwise at most height lines.
-func (s *Screen) lines(width, height int, now time.Time) []string {
-	rows, hidden := s.board.visible(height-2, s.options.Only)
-	names, widest := make([]string, len(rows)), len("TASK")
-	for i, r := range rows {
-		if names[i] = printable(s.name(r)); runewidth.StringWidth(names[i]) > maxName {
-			names[i] = runewidth.TruncatePrefix(names[i], maxName, "..") // ids of child workflows often differ only at the end
-		}
-		widest = max(widest, runewidth.StringWidth(names[i]))
-	}
-	format := func(name, status, try, waited, ran, note string) string {
-		line := fmt.Sprintf("%s  %-9s %3s %7s %7s  %s", runewidth.FillRight(name, widest), status, try, waited, ran, note)
-		return runewidth.Truncate(printable(line), width, "…")
-	}
-	lines := []string{format("TASK", "STATUS", "TRY", "WAITED", "RAN", "")}
-	for i, r := range rows {
-		status, note := r.shown(s.redis != "")
-		waited, ran := r.times(now)
-		try := ""
-		if r.try > 0 {
-			try = fmt.Sprint(r.try)
-		}
-		line := format(names[i], string(status), try, clock(waited, status), clock(ran, status), note)
-		if color := colors[status]; s.color && color != "" {
-			line = strings.Replace(line, "  "+string(status), fmt.Sprintf("  \x1b[%sm%s\x1b[0m", color, status), 1)
-		}
-		lines = append(lines, line)
-	}
-	var footer []string
-	if len(rows) == 0 {
-		footer = append(footer, "nothing to show yet")
-	}
-	if hidden > 0 {
-		footer = append(footer, fmt.Sprintf("%d more do not fit", hidden))
-	}
-	for _, text := range []string{s.redis, s.temporal} {
-		if text != "" {
-			footer = append(footer, text)
-		}
-	}
-	return append(lines, runewidth.Truncate(printable(strings.Join(footer, "; ")), width, "…"))
-}
-
-// clock formats a time. While it runs, it changes once a second.
-func clock(d time.Duration, s notifier.Status) string {
-	switch {
-	case d <= 0:
-		return ""
-	case !s.Terminal() || d >= time.Minute:
-		return d.Truncate(time.Second).String()
-	case d >= time.Second:
-		return fmt.Sprintf("%.1fs", d.Seconds())
-	}
-	return d.Round(time.Millisecond).String()
-}
-
-var colors = map[notifier.Status]string{
-	notifier.StatusRunning: "36", notifier.StatusSuccess: "32", notifier.StatusWaiting: "33", notifier.StatusPaused: "33",
-	notifier.StatusFailed: "31", notifier.StatusTimedOut: "31", notifier.StatusCanceled: "35",
-}
-
-// printable replaces control characters, which could move the cursor: events come over the network.
-func printable(s string) string {
-	return strings.TrimRight(strings.Map(func(r rune) rune {
-		if unicode.IsPrint(r) || unicode.Is(unicode.Join_Control, r) { // of emoji, and of scripts that join letters
-			return r
-		}
-		return '?'
-	}, s), " ")
 }

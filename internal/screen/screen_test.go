@@ -72,41 +72,129 @@ func TestTable_counts_each_second_of_a_task_once(t *testing.T) {
 w      RUNNING                   12s
 one    SUCCESS     1            5.0s
 two    SUCCESS     1    5.0s    5.0s  1 of 5
-three  PAUSED      1     12s          until Redis is back
-`
+three  PAUSED      1     12s          waits for Redis`
 	if got := strings.Join(s.lines(80, 24, epoch.Add(12300*time.Millisecond)), "\n"); got != want {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
 }
 
+// wantTable compares what a terminal of 80 columns shows some seconds after epoch.
+func wantTable(t *testing.T, s *Screen, seconds int, want string) {
+	t.Helper()
+	_, height := s.size()
+	if got := strings.Join(s.lines(80, height-1, epoch.Add(time.Duration(seconds)*time.Second)), "\n"); got != want {
+		t.Errorf("got\n%s\nwant\n%s", got, want)
+	}
+}
+
+var refused = notifier.Outage{Away: true, Since: epoch, Because: "it refuses connections"}
+
 // The event about it is published when Redis is back.
 func TestTable_shows_that_an_outage_pauses_who_waits_for_a_lock(t *testing.T) {
 	t.Parallel()
 	s := onTerminal(80, 24, Options{}, because("lock", at(0, "a", waiting)), at(0, "b", running))
-	if err := s.Refresh(false, nil); err != nil {
+	if err := s.Refresh(refused, nil); err != nil {
 		t.Fatal(err)
 	}
-	got := s.lines(80, 24, epoch)
-	if !strings.HasPrefix(got[1], "a     PAUSED ") || !strings.HasSuffix(got[1], "until Redis is back") || !strings.HasPrefix(got[2], "b     RUNNING") {
+	got := s.lines(200, 24, epoch)
+	if !strings.HasPrefix(got[2], "a     PAUSED ") || !strings.HasSuffix(got[2], "waits for Redis") || !strings.HasPrefix(got[3], "b     RUNNING") {
 		t.Errorf("got %q", got)
+	}
+	want := "Redis is away since " + epoch.Local().Format("15:04:05 MST") + " because it refuses connections; 1 task waits and goes on by itself"
+	if got[4] != want {
+		t.Errorf("got %q; want %q", got[4], want)
 	}
 }
 
-func TestTable_shows_the_newest_run(t *testing.T) {
+func of(workflowID string, events ...notifier.Event) []notifier.Event {
+	for i := range events {
+		events[i].WorkflowID = workflowID
+	}
+	return events
+}
+
+var waitsForOrder9 = with(because("lock", at(0, "charge", waiting)), func(ev *notifier.Event) {
+	ev.Wait = &notifier.Wait{Lock: "customer/acme", Task: "charge-1042", WorkflowID: "order-9", Since: epoch}
+})
+
+func TestTable_indents_tasks_below_their_workflow(t *testing.T) {
 	t.Parallel()
-	next := func(ev notifier.Event) notifier.Event { ev.RunID = "next"; return ev }
-	late := with(at(9, "one", success), func(ev *notifier.Event) { ev.EarlierRun = true })
-	s := onTerminal(80, 24, Options{}, at(0, "one", running), final(at(1, "", failed)), next(at(2, "two", running)), late)
-	if got := s.lines(80, 24, epoch); len(got) != 3 || !strings.HasPrefix(got[1], "two ") {
-		t.Errorf("got %q", got)
+	second := func(ev *notifier.Event) { ev.Attempt = 2 }
+	s := onTerminal(80, 24, Options{Many: true}, slices.Concat(
+		of("order-1", at(0, "", running), waitsForOrder9),
+		of("order-2", at(0, "", running), at(0, "ask", running), because("too long", at(3, "ask", failed)), with(at(4, "ask", success), second)),
+	)...)
+	if err := s.NoWorker("order-2", "orders"); err != nil {
+		t.Fatal(err)
+	}
+	wantTable(t, s, 12, `TASK      STATUS    TRY  WAITED     RAN
+order-1   RUNNING                   12s
+  charge  WAITING     1     12s          waits for charge-1042 of order-9, which
+                                         has had customer/acme for 12 s
+order-2   RUNNING                   12s  No worker polls the task queue orders
+  ask     SUCCESS     2            3.0s  attempt 1 failed after 3 s: too long`)
+}
+
+func summaryOf(events []notifier.Event) *notifier.Summary {
+	var w notifier.Workflow
+	for _, ev := range events {
+		w.Apply(ev)
+	}
+	return w.Summary()
+}
+
+func failedOrder(id string) *notifier.Summary {
+	return summaryOf(of(id, at(0, "", running), because("declined", final(at(1, "charge", failed))), because("declined", final(at(2, "", failed)))))
+}
+
+func TestTable_of_all_workflows_has_trouble_first(t *testing.T) {
+	t.Parallel()
+	s := onTerminal(80, 24, Options{All: true})
+	s.SetWorkflows([]*notifier.Summary{
+		summaryOf(of("done", at(0, "", running), final(at(1, "", success)))),
+		summaryOf(of("runs", at(9, "", running), at(9, "ship", running))),
+		summaryOf(of("waits", at(0, "", running), because("lock", at(0, "charge", waiting)))),
+		failedOrder("failed"),
+	})
+	wantTable(t, s, 70, `1 running, 1 waits for a lock, 1 failed, 1 succeeded
+WORKFLOW  STATUS    TASKS    TIME
+failed    FAILED      1/1    2.0s  charge: declined
+waits     WAITING     0/1   1m10s  charge waits for a lock
+runs      RUNNING     0/1    1m1s  ship
+done      SUCCESS            1.0s`)
+}
+
+func TestTable_of_all_workflows_leaves_room_beside_old_failures(t *testing.T) {
+	t.Parallel()
+	s := onTerminal(80, 6, Options{All: true})
+	s.SetWorkflows([]*notifier.Summary{failedOrder("a"), failedOrder("b"), failedOrder("c"), summaryOf(of("runs", at(0, "", running)))})
+	wantTable(t, s, 5, `1 running, 3 failed
+WORKFLOW  STATUS    TASKS    TIME
+a         FAILED      1/1    2.0s  charge: declined
+runs      RUNNING              5s
+2 more do not fit`)
+}
+
+func TestFinish_prints_whole_errors_below_the_table(t *testing.T) {
+	t.Parallel()
+	long := strings.Repeat("the card was declined ", 20) + "at last"
+	s := onTerminal(80, 24, Options{}, at(0, "charge", running), because("busy", at(1, "charge", failed)),
+		with(at(2, "charge", running), func(ev *notifier.Event) { ev.Attempt = 2 }),
+		because(long, final(at(3, "charge", failed))), because(long, final(at(4, "", failed))))
+	var out bytes.Buffer
+	s.out = &out
+	want := "\ncharge: attempt 1 failed after 1 s: busy\n\ncharge: " + long + "\n"
+	if err := s.Finish(); err != nil || out.String() != want {
+		t.Errorf("got %q, %v; want %q", out.String(), err, want)
 	}
 }
 
-func TestTable_ignores_events_that_come_late(t *testing.T) {
+// A terminal leaves its cursor on the last character of a full line, so erasing to the right would remove that.
+func TestTable_erases_nothing_behind_a_full_line(t *testing.T) {
 	t.Parallel()
-	s := onTerminal(80, 24, Options{}, final(at(5, "a", success)), at(0, "a", pending), at(1, "a", running))
-	if got := s.lines(80, 24, epoch)[1]; got != "a     SUCCESS     1" {
-		t.Errorf("got %q; want SUCCESS of attempt 1", got)
+	s := onTerminal(50, 24, Options{}, because(strings.Repeat("x", 100), at(0, "a", failed)))
+	if !strings.Contains(s.drawing, "…\n") {
+		t.Errorf("got %q", s.drawing)
 	}
 }
 
@@ -115,7 +203,7 @@ func TestTable_shows_calls_with_the_same_name_as_one_task(t *testing.T) {
 	call := func(n int64, ev notifier.Event) notifier.Event { ev.Call = n; return ev }
 	s := onTerminal(80, 24, Options{}, call(1, at(0, "a", running)), call(1, final(at(2, "a", success))),
 		call(2, at(3, "a", running)), call(1, final(at(4, "a", success))))
-	if got := s.lines(80, 24, epoch.Add(5*time.Second)); len(got) != 3 || !strings.HasPrefix(got[1], "a     RUNNING ") {
+	if got := s.lines(80, 24, epoch.Add(5*time.Second)); len(got) != 3 || !strings.HasPrefix(got[2], "a     RUNNING ") {
 		t.Errorf("got %q; want one row, for the second call", got)
 	}
 }
@@ -134,7 +222,7 @@ func TestTable_fits_into_its_terminal(t *testing.T) {
 		if len(got) > max(height-1, 3) || strings.ContainsAny(strings.Join(got, ""), "\x1b\n\r\t") {
 			t.Errorf("got %d lines for a height of %d: %q", len(got), height, got)
 		}
-		if height < 200 && !strings.HasPrefix(got[len(got)-1], fmt.Sprintf("%d more do not fit", 201-len(got)+2)) {
+		if height < 200 && !strings.HasPrefix(got[len(got)-1], fmt.Sprintf("%d more do not fit", 202-len(got)+2)) {
 			t.Errorf("got the footer %q", got[len(got)-1])
 		}
 		if height < 200 && slices.ContainsFunc(got, func(l string) bool { return strings.HasPrefix(l, "done") }) {
@@ -147,11 +235,12 @@ func TestScreen_filters_by_status(t *testing.T) {
 	t.Parallel()
 	events := []notifier.Event{at(0, "one", running), at(0, "two", running), at(1, "two", failed)}
 	only := Options{Only: []notifier.Status{failed}}
-	if got := onTerminal(80, 24, only, events...).lines(80, 24, epoch); len(got) != 3 || !strings.HasPrefix(got[1], "two") {
+	if got := onTerminal(80, 24, only, events...).lines(80, 24, epoch); len(got) != 2 || !strings.HasPrefix(got[1], "two") {
 		t.Errorf("got the table %q", got)
 	}
 	var out bytes.Buffer
-	if err := New(&out, only).Draw(events...); err != nil || strings.Count(out.String(), "\n") != 1 || !strings.Contains(out.String(), "FAILED    two") {
+	err := New(&out, only).Draw(events...)
+	if err != nil || strings.Count(out.String(), "\n") != 1 || !strings.Contains(out.String(), "FAILED    two") {
 		t.Errorf("got %q, %v", out.String(), err)
 	}
 }
@@ -193,26 +282,6 @@ func TestLines_tell_each_change_once(t *testing.T) {
 	}
 }
 
-func TestProgress_is_text(t *testing.T) {
-	t.Parallel()
-	for data, want := range map[string]string{
-		`{"done":1,"of":5}`:                       "1 of 5",
-		`{"done":3,"total":12,"message":"files"}`: "3 of 12 files",
-		`{"total":12}`:                            "0 of 12",
-		`{"done":7}`:                              "7",
-		`{"text":"45 packages"}`:                  "45 packages",
-		`{"page": 3}`:                             `{"page":3}`,
-		`"half"`:                                  "half",
-		`0.5`:                                     "0.5",
-		`{"done":{"deep":true}}`:                  `{"done":{"deep":true}}`,
-		`{"done":0.5,"of":1,"message":"of the upload"}`: "0.5 of 1 of the upload",
-	} {
-		if got := progressOf([]byte(data)); got != want {
-			t.Errorf("%s: got %q; want %q", data, got, want)
-		}
-	}
-}
-
 func TestScreen_redraws_in_place_what_has_changed(t *testing.T) {
 	t.Parallel()
 	s := onTerminal(80, 24, Options{})
@@ -242,12 +311,13 @@ func TestBoard_keeps_a_limited_number_of_workflows(t *testing.T) {
 	s := New(&bytes.Buffer{}, Options{Many: true})
 	for w := range 2 * maxWorkflows {
 		for _, ev := range []notifier.Event{at(0, "", running), final(at(1, "", success))} {
-			if ev.WorkflowID = fmt.Sprint("w", w); w > 0 || !ev.Final {
-				s.board.apply(ev)
+			ev.WorkflowID = fmt.Sprint("w", w)
+			if w > 0 || !ev.Final {
+				s.Past(ev)
 			}
 		}
 	}
-	if n := len(s.board); n != maxWorkflows || s.board[0].id != "w0" {
+	if n := len(s.board.workflows); n != maxWorkflows || s.board.workflows[0].ID != "w0" {
 		t.Errorf("got %d workflows; want %d, with the one that runs", n, maxWorkflows)
 	}
 }
@@ -255,34 +325,41 @@ func TestBoard_keeps_a_limited_number_of_workflows(t *testing.T) {
 func TestScreen_tells_when_a_server_goes_away_and_comes_back(t *testing.T) {
 	t.Parallel()
 	var out bytes.Buffer
-	lines, table := New(&out, Options{}), onTerminal(80, 24, Options{})
+	lines, table := New(&out, Options{}), onTerminal(200, 24, Options{})
+	away := "Redis is away since " + epoch.Local().Format("15:04:05 MST") + " " + refused.Explain(0)
+	const silent = "Temporal does not answer; trying again (connection refused ?[2J)"
 	for _, state := range []struct {
-		redis    bool
+		redis    notifier.Outage
 		temporal error
-		footer   string
+		footer   []string
 	}{
-		{true, nil, "nothing to show yet"},
-		{false, nil, "nothing to show yet; Redis is away; trying again"},
-		{false, errors.New("connection\nrefused \x1b[2J"), "nothing to show yet; Redis is away; trying again; Temporal does not answer; try…"},
-		{true, errors.New("it took too long"), "nothing to show yet; Temporal does not answer; trying again (it took too long)"},
-		{true, nil, "nothing to show yet"},
+		{},
+		{redis: refused, footer: []string{away}},
+		{redis: refused, temporal: errors.New("connection\nrefused \x1b[2J"), footer: []string{away, silent}},
+		{temporal: errors.New("it took too long"), footer: []string{"Temporal does not answer; trying again (it took too long)"}},
+		{},
 	} {
 		if err := errors.Join(lines.Refresh(state.redis, state.temporal), table.Refresh(state.redis, state.temporal)); err != nil {
 			t.Fatal(err)
 		}
-		if got := table.lines(80, 24, epoch); got[len(got)-1] != state.footer {
-			t.Errorf("got the footer %q; want %q", got[len(got)-1], state.footer)
+		if got := table.lines(200, 24, epoch); got[1] != "nothing to show yet" || !slices.Equal(got[2:], state.footer) {
+			t.Errorf("got %q; want the footer %q", got, state.footer)
 		}
 	}
 	var got []string
 	for line := range strings.Lines(out.String()) {
 		got = append(got, strings.TrimSpace(line[len("12:00:00.000 --"):]))
 	}
-	want := []string{
-		"Redis is away; trying again", "Temporal does not answer; trying again (connection refused ?[2J)", "Redis is back", "Temporal answers again",
-	}
-	if !slices.Equal(got, want) {
+	if want := []string{away, silent, "Redis is back", "Temporal answers again"}; !slices.Equal(got, want) {
 		t.Errorf("got the lines %q; want %q", got, want)
+	}
+}
+
+func TestLines_have_no_progress_after_the_failure_of_its_attempt(t *testing.T) {
+	t.Parallel()
+	got := linesOf(t, Options{}, at(0, "a", running), because("declined", at(2, "a", failed)), progress("a", `{"done":1}`))
+	if want := []string{"RUNNING   a", "FAILED    a  declined"}; !slices.Equal(got, want) {
+		t.Errorf("got %q; want %q", got, want)
 	}
 }
 

@@ -2,11 +2,13 @@ package web
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"net"
 	"net/http"
+	"sync"
 	"time"
 
 	"github.com/compozy/temporal-redis/notifier"
@@ -27,8 +29,8 @@ type Options struct {
 	TemporalUI string
 	// Authorize is called for each request. If it returns an error, the response has status 403,
 	// without the text of the error. workflowID is "" for the page and for the list. Authorize
-	// is also called for each workflow in the list, which omits those with an error. Defaults to
-	// allowing all requests.
+	// is also called for each workflow in a list, which omits those with an error; the stream of the
+	// page asks once for each. Defaults to allowing all requests.
 	Authorize func(r *http.Request, workflowID string) error
 	// MaxStreams is the largest number of open event streams. Further requests get status 503.
 	// Defaults to 10,000.
@@ -39,6 +41,9 @@ type Options struct {
 	// Client identifies the client of a request for MaxStreamsPerClient. Defaults to the IP address
 	// of the connection. Behind a proxy that is the same for all clients, so set Client there.
 	Client func(r *http.Request) string
+	// Preload makes the handler follow all workflows from NewHandler on, not from the first request for a list. So a page
+	// that is first opened during an outage of Redis has the last list, and knows when the outage began. Defaults to false.
+	Preload bool
 
 	writeTimeout time.Duration // the constant except in tests
 }
@@ -49,7 +54,7 @@ type handler struct {
 	options  Options
 	index    []byte // the page
 	streams  streams
-	overview *overview
+	overview func() *notifier.Overview // starts it at the first call; it runs until the hub is closed
 }
 
 // NewHandler returns a handler that reads from hub. The handler needs no Close: its streams end with
@@ -72,10 +77,17 @@ func NewHandler(hub *notifier.Hub, options Options) (http.Handler, error) {
 	if options.Client == nil {
 		options.Client = clientAddress
 	}
-	h := &handler{hub: hub, options: options, index: index, streams: streams{of: make(map[string]int)}, overview: &overview{hub: hub, source: options.StatusSource}}
+	h := &handler{hub: hub, options: options, index: index, streams: streams{of: make(map[string]int)}}
+	h.overview = sync.OnceValue(func() *notifier.Overview {
+		return hub.Overview(context.Background(), notifier.OverviewOptions{StatusSource: options.StatusSource})
+	})
+	if options.Preload {
+		h.overview()
+	}
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /{$}", h.page)
 	mux.HandleFunc("GET /{file}", h.page)
+	mux.HandleFunc("GET /rows", h.rows)
 	mux.HandleFunc("GET /workflows", h.list)
 	mux.HandleFunc("GET /workflow", h.state)
 	mux.HandleFunc("GET /events", h.events)
@@ -124,16 +136,22 @@ func sendError(w http.ResponseWriter, status int, text string) {
 
 // sendHubError sends an error of the hub.
 func sendHubError(w http.ResponseWriter, err error) {
+	status, text := explain(err)
+	sendError(w, status, text)
+}
+
+// explain returns the HTTP status and the text for an error of the hub.
+func explain(err error) (status int, text string) {
 	switch {
 	case errors.Is(err, notifier.ErrInvalidOptions):
-		sendError(w, http.StatusBadRequest, err.Error())
+		return http.StatusBadRequest, err.Error()
 	case errors.Is(err, notifier.ErrUnavailable):
-		sendError(w, http.StatusServiceUnavailable, "Redis is away")
+		return http.StatusServiceUnavailable, "Redis is away"
 	case errors.Is(err, notifier.ErrClosed):
-		sendError(w, http.StatusServiceUnavailable, "this server is stopping")
-	default: // such as a missing permission; the error may name keys, so do not send it
-		sendError(w, http.StatusBadGateway, "Redis refuses the question; temporal-redis doctor tells why")
+		return http.StatusServiceUnavailable, "this server is stopping"
 	}
+	// Such as a missing permission. The error may name keys, so do not send it.
+	return http.StatusBadGateway, "Redis refuses the question; temporal-redis doctor tells why"
 }
 
 func sendJSON(w http.ResponseWriter, status int, answer any) {

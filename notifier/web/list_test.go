@@ -19,7 +19,8 @@ func TestList_shows_running_workflows_and_why_they_wait(t *testing.T) {
 	f.publish("waiting", running, task("mail", notifier.StatusSuccess), task("ship", notifier.StatusRunning), waiting)
 	var answer struct{ Workflows []summary }
 	for deadline := time.Now().Add(30 * time.Second); len(answer.Workflows) < 2; { // the list is written after the log
-		if f.get("/workflows", &answer); time.Now().After(deadline) {
+		f.get("/workflows", &answer)
+		if time.Now().After(deadline) {
 			t.Fatalf("got list %+v; want 2 workflows", answer.Workflows)
 		}
 	}
@@ -39,33 +40,6 @@ func TestList_shows_running_workflows_and_why_they_wait(t *testing.T) {
 	status := f.get("/workflows/waiting", &state)
 	if status != http.StatusOK || state.Status != notifier.StatusRunning || len(state.Events) != 3 {
 		t.Errorf("got %d %+v; want the running workflow with 3 events", status, state)
-	}
-}
-
-// A run that begins with a reset has no workflow status at first.
-func TestSummarize_uses_the_newest_run(t *testing.T) {
-	t.Parallel()
-	at := func(second int, run string, earlier bool, ev notifier.Event) notifier.Event {
-		ev.Kind, ev.RunID, ev.Time, ev.EarlierRun = notifier.KindStatus, run, time.Unix(int64(second), 0), earlier
-		return ev
-	}
-	failed := notifier.Event{Status: notifier.StatusFailed, Final: true}
-	for name, test := range map[string]struct {
-		states []notifier.Event
-		run    string
-		status notifier.Status
-		tasks  int
-	}{
-		"an ended run":                        {[]notifier.Event{at(1, "a", false, failed), at(2, "a", false, task("late", notifier.StatusSuccess))}, "a", notifier.StatusFailed, 1},
-		"a reset run":                         {[]notifier.Event{at(1, "a", true, failed), at(2, "b", false, task("charge", notifier.StatusRunning))}, "b", notifier.StatusRunning, 1},
-		"after a run on a host that is ahead": {[]notifier.Event{at(1, "b", false, running), at(180, "a", true, success)}, "b", notifier.StatusRunning, 0},
-		"a run without its first events":      {[]notifier.Event{at(1, "a", false, task("x", notifier.StatusSuccess))}, "a", notifier.StatusRunning, 1},
-	} {
-		sum, tasks := summarize("w", test.states)
-		if sum == nil || sum.RunID != test.run || sum.Status != test.status || len(tasks) != test.tasks {
-			t.Errorf("%s: got %+v with %d tasks; want run %s, %s, %d tasks",
-				name, sum, len(tasks), test.run, test.status, test.tasks)
-		}
 	}
 }
 
@@ -89,14 +63,15 @@ func TestList_asks_the_status_source_about_quiet_workflows(t *testing.T) {
 	}
 	f.publish("new", running)
 	got := make(map[string]notifier.Status)
-	for deadline := time.Now().Add(30 * time.Second); len(got) < 3 && time.Now().Before(deadline); { // the list is written after the log
+	want := map[string]notifier.Status{"runs": notifier.StatusRunning, "terminated": notifier.StatusFailed, "new": notifier.StatusRunning}
+	deadline := time.Now().Add(30 * time.Second)
+	for !maps.Equal(got, want) && time.Now().Before(deadline) {
 		var answer struct{ Workflows []summary }
 		f.get("/workflows", &answer)
 		for _, sum := range answer.Workflows {
 			got[sum.WorkflowID] = sum.Status
 		}
 	}
-	want := map[string]notifier.Status{"runs": notifier.StatusRunning, "terminated": notifier.StatusFailed, "new": notifier.StatusRunning}
 	if !maps.Equal(got, want) {
 		t.Errorf("got %v; want %v", got, want)
 	}

@@ -21,8 +21,8 @@ func indexPage(o *Options) ([]byte, error) {
 	if o.TemporalUI != "" {
 		at, err := url.Parse(o.TemporalUI)
 		if err != nil || at.Host == "" || (at.Scheme != "http" && at.Scheme != "https") || o.Namespace == "" {
-			return nil, fmt.Errorf("web: %w: TemporalUI is %.100q and Namespace %q; use a URL such as http://localhost:8233, and name the Temporal namespace",
-				ErrInvalidOptions, o.TemporalUI, o.Namespace)
+			return nil, fmt.Errorf("web: %w: TemporalUI is %.100q and Namespace %q; "+
+				"use a URL such as http://localhost:8233, and name the Temporal namespace", ErrInvalidOptions, o.TemporalUI, o.Namespace)
 		}
 	}
 	var page bytes.Buffer

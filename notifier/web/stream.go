@@ -1,18 +1,14 @@
 package web
 
 import (
-	"encoding/json"
-	"errors"
+	"compress/gzip"
 	"fmt"
 	"io"
 	"net/http"
-	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
-
-	"github.com/compozy/temporal-redis/internal/connection/backoff"
-	"github.com/compozy/temporal-redis/notifier"
 )
 
 const (
@@ -25,6 +21,8 @@ const (
 
 // streams counts the open streams. It is safe for concurrent use.
 type streams struct {
+	compressed atomic.Int32
+
 	mu  sync.Mutex
 	all int
 	of  map[string]int // number by client
@@ -47,55 +45,11 @@ func (s *streams) open(client string, o *Options) (end func(), status int, err e
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		s.all--
-		if s.of[client]--; s.of[client] == 0 {
+		s.of[client]--
+		if s.of[client] == 0 {
 			delete(s.of, client)
 		}
 	}, 0, nil
-}
-
-// events serves the events of a workflow until the client disconnects.
-func (h *handler) events(w http.ResponseWriter, r *http.Request) {
-	id := workflowID(r)
-	if id == "" {
-		sendError(w, http.StatusBadRequest, "name a workflow, as in events?id=order-17")
-		return
-	}
-	if !h.authorize(w, r, id) {
-		return
-	}
-	begin, err := startOption(r)
-	if err != nil {
-		sendError(w, http.StatusBadRequest, err.Error())
-		return
-	}
-	end, status, err := h.streams.open(h.options.Client(r), &h.options)
-	if err != nil {
-		sendError(w, status, err.Error())
-		return
-	}
-	defer end()
-	s := &stream{w: w, response: http.NewResponseController(w), timeout: h.options.writeTimeout}
-	sub, err := h.subscribe(r, s, begin)
-	if err != nil {
-		if !s.begun {
-			sendHubError(w, err)
-		}
-		return
-	}
-	defer sub.Close()
-	alive := time.NewTicker(keepAliveEvery)
-	defer alive.Stop()
-	for err = s.write(": connected\n\n"); err == nil; {
-		select {
-		case ev, ok := <-sub.Events():
-			if !ok {
-				return
-			}
-			err = s.write(messageOf(ev))
-		case <-alive.C:
-			err = s.write(": alive\n\n")
-		}
-	}
 }
 
 // stream is the connection to one client.
@@ -104,6 +58,41 @@ type stream struct {
 	response *http.ResponseController
 	timeout  time.Duration // of one write
 	begun    bool          // there is a response
+	zipped   *gzip.Writer  // nil if it is not compressed
+}
+
+// openStream returns the stream of a request, and a function that ends it. If there are too many, it sends an error
+// and returns a nil stream.
+func (h *handler) openStream(w http.ResponseWriter, r *http.Request) (s *stream, end func()) {
+	end, status, err := h.streams.open(h.options.Client(r), &h.options)
+	if err != nil {
+		sendError(w, status, err.Error())
+		return nil, nil
+	}
+	return &stream{w: w, response: http.NewResponseController(w), timeout: h.options.writeTimeout}, end
+}
+
+// maxCompressed is the number of streams that are compressed at the same time. Each needs about 1 MB for it.
+const maxCompressed = 32
+
+// compress compresses a stream that has not begun, if the client accepts that. It returns a function to call at its end.
+func (h *handler) compress(s *stream, r *http.Request) (end func()) {
+	open := h.streams.compressed.Add(1)
+	if open > maxCompressed || !acceptsGzip(r) {
+		h.streams.compressed.Add(-1)
+		return func() {}
+	}
+	s.zipped = gzip.NewWriter(s.w)
+	return func() { h.streams.compressed.Add(-1) }
+}
+
+func acceptsGzip(r *http.Request) bool {
+	for coding := range strings.SplitSeq(r.Header.Get("Accept-Encoding"), ",") {
+		if strings.TrimSpace(coding) == "gzip" {
+			return true
+		}
+	}
+	return false
 }
 
 // write writes messages, or comments, which clients ignore.
@@ -118,65 +107,28 @@ func (s *stream) write(text string) error {
 		s.w.Header().Set("Content-Type", "text/event-stream")
 		s.w.Header().Set("Cache-Control", "no-store")
 		s.w.Header().Set("X-Accel-Buffering", "no") // else nginx buffers the stream
+		if s.zipped != nil {
+			s.w.Header().Set("Content-Encoding", "gzip")
+		}
 		if err := s.response.Flush(); err != nil {
+			s.w.Header().Del("Content-Encoding")
 			sendError(s.w, http.StatusInternalServerError, "a middleware of this server hides http.Flusher; event streams need it")
 			return err
 		}
 	}
-	if _, err := io.WriteString(s.w, text); err != nil {
+	if err := s.writeBody(text); err != nil {
 		return err
 	}
 	return s.response.Flush()
 }
 
-// messageOf returns an event as a message. Events without an ID do not change the Last-Event-ID of the
-// client.
-func messageOf(ev notifier.Event) string {
-	text, _ := json.Marshal(ev) // Data comes from valid JSON
-	message := "data: " + string(text) + "\n\n"
-	if ev.ID > 0 {
-		return fmt.Sprintf("id: %s:%d\n%s", ev.Epoch, ev.ID, message)
+func (s *stream) writeBody(text string) error {
+	if s.zipped == nil {
+		_, err := io.WriteString(s.w, text)
+		return err
 	}
-	return message
-}
-
-// startOption returns where the stream of a request begins.
-func startOption(r *http.Request) ([]notifier.SubscribeOption, error) {
-	if last := r.Header.Get("Last-Event-ID"); last != "" {
-		at := strings.LastIndex(last, ":")
-		id, err := strconv.ParseInt(last[at+1:], 10, 64)
-		if at <= 0 || err != nil || id <= 0 {
-			return nil, fmt.Errorf("the Last-Event-ID %.100q is not one that this server gave; leave it out to begin with the present states", last)
-		}
-		return []notifier.SubscribeOption{notifier.After(last[:at], id)}, nil
+	if _, err := io.WriteString(s.zipped, text); err != nil {
+		return err
 	}
-	switch from := r.URL.Query().Get("from"); from {
-	case "":
-		return nil, nil
-	case "start":
-		return []notifier.SubscribeOption{notifier.After("", 0)}, nil // unlike FromStart, reports a gap if the log has been trimmed
-	default:
-		return nil, fmt.Errorf("from=%.100q is unknown; write from=start for all events of the log, or leave it out for the present states", from)
-	}
-}
-
-// subscribe subscribes to the workflow of a request. During an outage of Redis it keeps the stream open
-// and tries again, because browsers do not reconnect after an error response.
-func (h *handler) subscribe(r *http.Request, s *stream, opts []notifier.SubscribeOption) (*notifier.Subscription, error) {
-	if h.options.StatusSource != nil {
-		opts = append(opts, notifier.WithStatusSource(h.options.StatusSource))
-	}
-	var retry backoff.Backoff
-	for {
-		sub, err := h.hub.Subscribe(r.Context(), workflowID(r), opts...)
-		if !errors.Is(err, notifier.ErrUnavailable) {
-			return sub, err
-		}
-		if err := s.write(": Redis is away\n\n"); err != nil {
-			return nil, err
-		}
-		if err := retry.Wait(r.Context()); err != nil {
-			return nil, err
-		}
-	}
+	return s.zipped.Flush()
 }

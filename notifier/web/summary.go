@@ -1,17 +1,32 @@
 package web
 
 import (
+	"cmp"
+	"context"
+	"net/http"
 	"slices"
 	"time"
 
 	"github.com/compozy/temporal-redis/notifier"
 )
 
-// summary is a workflow in the list. It does not change after it was made.
+// This file serves /workflows and /workflow, whose formats programs rely on.
+
+const (
+	// maxListed is the largest number of running workflows in /workflows, and of ended ones.
+	maxListed = 500
+	// listTimeout is how long /workflows waits until all workflows have been read.
+	listTimeout = 10 * time.Second
+	// noEvents is the answer about a workflow id of which Redis has nothing.
+	noEvents = "There are no events of this workflow id in Redis: there is no such workflow, it publishes none, or they are over 24 hours old."
+)
+
+// summary is the JSON form of a notifier.Summary.
 type summary struct {
 	WorkflowID string          `json:"workflow_id"`
 	RunID      string          `json:"run_id,omitempty"` // of the newest run
 	Type       string          `json:"workflow_type,omitempty"`
+	ParentID   string          `json:"parent_id,omitempty"`
 	Started    time.Time       `json:"started,omitzero"` // zero: unknown
 	Status     notifier.Status `json:"status,omitempty"`
 	Reason     string          `json:"reason,omitempty"`
@@ -19,68 +34,78 @@ type summary struct {
 	Ended      bool            `json:"ended"`
 	Tasks      int             `json:"tasks"`
 	TasksEnded int             `json:"tasks_ended"`
-	// Current is the unfinished task that best explains why the workflow takes long: a paused
-	// one before a waiting one, and that before a running one.
+	// Current is the status of the unfinished task that best explains why the workflow takes long.
 	Current *notifier.Event `json:"current,omitempty"`
-
-	latest   time.Time      // of its last event
-	answer   notifier.Event // what the status source said of the newest run; the zero value without an answer
-	answered time.Time
 }
 
-// summarize returns a summary of the states of a workflow id, and the tasks of its newest run. It
-// returns nil if there are no states.
-func summarize(workflowID string, states []notifier.Event) (sum *summary, tasks []notifier.Event) {
-	sum = &summary{WorkflowID: workflowID}
+func summaryOf(s *notifier.Summary) summary {
+	sum := summary{
+		WorkflowID: s.ID, RunID: s.RunID, Type: s.Type, ParentID: s.ParentID, Started: s.Started,
+		Status: s.Status, Reason: s.Reason, Time: s.Since, Ended: s.Ended(), Tasks: s.Tasks, TasksEnded: s.TasksDone,
+	}
+	if s.Task != "" && !s.Ended() {
+		current := s.TaskState.Event()
+		sum.Current = &current
+	}
+	return sum
+}
+
+// list serves the workflows that run and then those that have ended, in both parts the newest first.
+func (h *handler) list(w http.ResponseWriter, r *http.Request) {
+	if !h.authorize(w, r, "") {
+		return
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), listTimeout)
+	defer cancel()
+	err := h.overview().Wait(ctx)
+	if err != nil && ctx.Err() != nil {
+		sendError(w, http.StatusServiceUnavailable, "this server is still reading the workflows")
+		return
+	}
+	if err != nil {
+		sendHubError(w, err)
+		return
+	}
+	all := h.overview().Summaries()
+	slices.SortFunc(all, func(a, b *notifier.Summary) int { return cmp.Or(b.Since.Compare(a.Since), cmp.Compare(a.ID, b.ID)) })
+	running, ended := []summary{}, []summary{}
+	for _, s := range all {
+		part := &running
+		if s.Ended() {
+			part = &ended
+		}
+		if len(*part) < maxListed && h.allowed(r, s.ID) {
+			*part = append(*part, summaryOf(s))
+		}
+	}
+	sendJSON(w, http.StatusOK, map[string]any{"workflows": append(running, ended...), "time": time.Now()})
+}
+
+// state serves the current state of a workflow.
+func (h *handler) state(w http.ResponseWriter, r *http.Request) {
+	id := workflowID(r)
+	if !h.authorize(w, r, id) {
+		return
+	}
+	states, err := h.hub.States(r.Context(), id)
+	if err != nil {
+		sendHubError(w, err)
+		return
+	}
+	var workflow notifier.Workflow
+	var tasks []notifier.Event
 	for _, ev := range states {
-		if ev.EarlierRun {
-			continue
-		}
-		if sum.RunID = ev.RunID; ev.Time.After(sum.latest) {
-			sum.latest = ev.Time
-		}
-		if ev.OfWorkflow() {
-			if ev.Kind == notifier.KindStatus {
-				sum.setStatus(ev)
-			}
-			continue
-		}
-		if tasks = append(tasks, ev); ev.Kind != notifier.KindStatus {
-			continue
-		}
-		sum.Tasks++
-		if ev.Final || ev.Status == notifier.StatusSuccess {
-			sum.TasksEnded++
-		} else if sum.Current == nil || priority(ev) > priority(*sum.Current) {
-			sum.Current = &ev
+		workflow.Apply(ev)
+		if !ev.EarlierRun && !ev.OfWorkflow() {
+			tasks = append(tasks, ev)
 		}
 	}
-	switch {
-	case sum.latest.IsZero():
-		return nil, nil
-	case sum.Status == "": // nothing is published when a workflow is reset
-		sum.Status, sum.Time = notifier.StatusRunning, sum.latest
-	case sum.Ended:
-		sum.Current = nil
+	if workflow.ID == "" {
+		sendError(w, http.StatusNotFound, noEvents)
+		return
 	}
-	return sum, tasks
-}
-
-// setStatus sets what an event of the workflow itself says.
-func (s *summary) setStatus(ev notifier.Event) {
-	s.Status, s.Reason, s.Time, s.Ended = ev.Status, ev.Reason, ev.Time, ev.EndsWorkflow()
-	if ev.WorkflowType != "" {
-		s.Type = ev.WorkflowType
-	}
-	switch {
-	case !ev.Started.IsZero():
-		s.Started = ev.Started
-	case s.Started.IsZero() && !ev.Status.Terminal() && ev.Reason == "": // its first event, or the first of its code
-		s.Started = ev.Time
-	}
-}
-
-// priority orders tasks for summary.Current.
-func priority(ev notifier.Event) int {
-	return slices.Index([]notifier.Status{notifier.StatusPending, notifier.StatusRunning, notifier.StatusWaiting, notifier.StatusPaused}, ev.Status)
+	sendJSON(w, http.StatusOK, struct {
+		summary
+		Events []notifier.Event `json:"events"` // last status and progress of each task
+	}{summaryOf(workflow.Summary()), tasks})
 }

@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/url"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -351,15 +352,18 @@ func TestHandler_explains_errors(t *testing.T) {
 		"/events":                         {http.StatusBadRequest, "events?id="},
 		"/workflows/secret/events":        {http.StatusForbidden, "not allowed"},
 		"/workflows/w/events?from=middle": {http.StatusBadRequest, "from=start"},
+		"/rows?limit=all":                 {http.StatusBadRequest, "use a number"},
 		"/workflows/%FF":                  {http.StatusBadRequest, "not valid UTF-8"},
 	} {
 		var answer struct{ Error string }
-		if status := f.get(path, &answer); status != want.status || !strings.Contains(answer.Error, want.text) || strings.Contains(answer.Error, "C4n4ry") {
+		status := f.get(path, &answer)
+		if status != want.status || !strings.Contains(answer.Error, want.text) || strings.Contains(answer.Error, "C4n4ry") {
 			t.Errorf("%s: got %d %q; want %d %q", path, status, answer.Error, want.status, want.text)
 		}
 	}
 	var list struct{ Workflows []summary }
-	if f.get("/workflows", &list); len(list.Workflows) != 0 {
+	f.get("/workflows", &list)
+	if len(list.Workflows) != 0 {
 		t.Errorf("got list %+v; want no workflow", list.Workflows)
 	}
 	f.redis.Close()
@@ -374,7 +378,7 @@ func TestPage_loads_nothing_from_other_servers(t *testing.T) {
 	f := start(t, Options{Namespace: `a"<b>`, TemporalUI: "http://localhost:8233"})
 	for path, kind := range map[string]string{
 		"/": "text/html", "/page.js": "text/javascript", "/list.js": "text/javascript", "/detail.js": "text/javascript",
-		"/run.js": "text/javascript", "/dom.js": "text/javascript", "/page.css": "text/css",
+		"/words.js": "text/javascript", "/error.js": "text/javascript", "/dom.js": "text/javascript", "/page.css": "text/css",
 	} {
 		response, err := http.Get(f.url + path)
 		if err != nil {
@@ -385,7 +389,7 @@ func TestPage_loads_nothing_from_other_servers(t *testing.T) {
 		if err != nil || response.StatusCode != http.StatusOK || !strings.HasPrefix(response.Header.Get("Content-Type"), kind) {
 			t.Errorf("%s: got %s, %s, %v; want 200", path, response.Status, response.Header.Get("Content-Type"), err)
 		}
-		if strings.Contains(string(text), "//cdn") || strings.Contains(string(text), "https://") || strings.Contains(string(text), "innerHTML") || strings.Contains(string(text), `a"<b>`) {
+		if regexp.MustCompile(`//cdn|https://|innerHTML|a"<b>`).Match(text) {
 			t.Errorf("%s refers to another server, uses innerHTML or shows text as markup", path)
 		}
 		if policy := response.Header.Get("Content-Security-Policy"); !strings.HasPrefix(policy, "default-src 'none'; script-src 'self';") {
@@ -397,9 +401,12 @@ func TestPage_loads_nothing_from_other_servers(t *testing.T) {
 func TestNewHandler_refuses_a_wrong_address_of_Temporals_UI(t *testing.T) {
 	t.Parallel()
 	for _, options := range []Options{
-		{Namespace: "default", TemporalUI: "localhost:8233"}, {Namespace: "default", TemporalUI: "javascript://x/"}, {TemporalUI: "http://localhost:8233"},
+		{Namespace: "default", TemporalUI: "localhost:8233"},
+		{Namespace: "default", TemporalUI: "javascript://x/"},
+		{TemporalUI: "http://localhost:8233"},
 	} {
-		if _, err := NewHandler(new(notifier.Hub), options); !errors.Is(err, ErrInvalidOptions) || !strings.Contains(err.Error(), "http://localhost:8233") {
+		_, err := NewHandler(new(notifier.Hub), options)
+		if !errors.Is(err, ErrInvalidOptions) || !strings.Contains(err.Error(), "http://localhost:8233") {
 			t.Errorf("%+v: got %v", options, err)
 		}
 	}

@@ -1,100 +1,145 @@
-// One workflow: its facts, and its tasks on a time axis.
-import { $, arrange, badge, duration, element, moment, now, setText, statuses } from './dom.js';
+// One workflow: its facts, its failure, and its tasks and children on a time axis.
+import { $, element, update } from './dom.js';
+import { errorText, hideNeedlessButtons } from './error.js';
+import { address, badge, duration, elapsed, isFailure, moment, now, sentence, statuses } from './words.js';
 
 const { namespace, temporalUi } = document.documentElement.dataset;
 
-/** Rows of the table by task, since what a user has selected in one must stay. */
-const rows = new WeakMap();
-
-/** @param {import('./run.js').Run} run  @param {string} id  @param {string} problem why there are no events */
-export function show(run, id, problem) {
-  const { event } = run.workflow, begun = Boolean(run.id || event.status || run.tasks.size);
-  setText($('name'), id);
-  setText($('message'), begun ? '' : problem || 'Loading…');
-  const end = run.ended ?? now();
-  const facts = !begun ? [] : [
-    badge(event.status || 'RUNNING'), // a run that was reset begins without saying so
-    run.type && element('span', {}, run.type),
-    run.started && element('span', {}, 'started ', moment(run.started)),
-    run.started && element('span', {}, (run.ended ? 'took ' : 'for ') + duration(end - run.started, !run.ended)),
-    temporalUi && run.id && element('a', { href: pageOf(id, run.id), rel: 'noreferrer' }, 'Open in Temporal'),
-  ].filter(Boolean);
-  replace($('facts'), element('p', {}, ...facts));
-  setText($('reason'), event.reason ?? '');
-  $('tasks').hidden = !run.tasks.size;
-  const tasks = [...run.tasks.values()].filter(task => task.event.status);
-  const begin = Math.min(run.started || Infinity, ...tasks.map(task => task.spans[0]?.from ?? Infinity));
-  const axis = scale(Math.max(end, ...tasks.map(task => task.spans.at(-1)?.to ?? 0)) - begin);
-  $('tasks').style.setProperty('--step', `${100 * axis.step / axis.length}%`);
-  replace($('axis'), element('div', {}, ...axis.ticks.map(at => {
-    const tick = element('span', {}, at ? duration(at, axis.step >= 1000).replace(/ 0 (s|min|h)$/, '') : '0');
-    tick.style.left = `${100 * at / axis.length}%`;
-    return tick;
-  })));
-  arrange($('tasks').tBodies[0], tasks.map(task => {
-    const made = row(task, { begin, end, length: axis.length });
-    const old = rows.get(task);
-    if (old?.isEqualNode(made)) return old;
-    rows.set(task, made);
-    return made;
-  }));
-  showLegend(tasks, run.incomplete);
+/** @param {Map<string, object>} parts of the server's workflow */
+export function show(id, parts) {
+  const head = parts.get('head') ?? { problem: 'Loading…', tasks: 0 };
+  update($('name'), id);
+  update($('message'), head.problem);
+  update($('facts'), head.problem ? [] : facts(head));
+  update($('reason'), reason(head));
+  const tasks = Array.from({ length: head.tasks }, (_, i) => parts.get(`task ${i}`));
+  const children = [...parts].filter(([name]) => name.startsWith('child ')).map(([, child]) => child);
+  children.sort((a, b) => Date.parse(a.started) - Date.parse(b.started) || a.workflow_id.localeCompare(b.workflow_id));
+  const spans = [...tasks.flatMap(task => task.spans ?? []), ...children.flatMap(spansOfChild)];
+  const axis = axisOf(head, spans);
+  $('tasks').hidden = !tasks.length && !children.length;
+  $('tasks').style.setProperty('--step', percent(axis.step, axis));
+  update($('axis'), axis.ticks.map(at => element('span', { style: { left: percent(at, axis) } }, tickText(at, axis))));
+  update($('tasks').tBodies[0], tasks.map((task, i) => taskRow(task, i, head, axis)), children.map(child => childRow(child, axis)));
+  const used = new Set(spans.map(kind));
+  update($('legend'),
+    Object.keys(patterns).filter(key => used.has(key)).map(key => element('span', {}, element('i', { class: key }), patterns[key])),
+    head.more_children && element('span', {}, `${head.more_children} more children are not shown.`),
+    head.incomplete && element('span', {}, 'Older events are no longer in Redis, so times may be too short.'));
+  hideNeedlessButtons();
 }
 
-// replace puts the children of made into node, unless they are there.
-function replace(node, made) {
-  if (node.innerText !== made.innerText || node.childElementCount !== made.childElementCount || [...node.children].some((child, i) => !child.isEqualNode(made.children[i]))) {
-    node.replaceChildren(...made.childNodes);
-  }
+function facts(head) {
+  const { workflow_id: id, run_id: run, workflow_type: type, parent_id: parent, status, started, ended } = head;
+  const fact = (key, ...content) => element('span', { 'data-key': key }, ...content);
+  return [
+    badge(status),
+    type && fact('type', type),
+    parent && fact('parent', 'child of ', element('a', { href: address({ workflow: parent }) }, parent)),
+    started && fact('started', 'started ', moment(started)),
+    temporalUi && run && element('a', { href: pageOf(id, run), rel: 'noreferrer' }, 'Open in Temporal'),
+    started && fact('elapsed', ended ? 'took ' : 'for ', elapsed(head)), // last, since its width changes
+  ];
 }
 
-const pageOf = (id, run) => `${temporalUi.replace(/\/+$/, '')}/namespaces/${encodeURIComponent(namespace)}/workflows/${encodeURIComponent(id)}/${encodeURIComponent(run)}/history`;
+function pageOf(id, run) {
+  const path = ['namespaces', namespace, 'workflows', id, run, 'history'].map(encodeURIComponent).join('/');
+  return `${temporalUi.replace(/\/+$/, '')}/${path}`;
+}
 
-/** Divides a time in ms by round steps. */
-function scale(ms) {
-  const steps = [10, 20, 50, 100, 200, 500, ...[1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 900, 1800, 3600, 7200, 14400, 28800, 86400].map(s => s * 1000)];
+/** Why the workflow has failed, or does not go on. */
+function reason({ status, note, failed_task: task }) {
+  if (!note) return [];
+  if (!isFailure(status)) return element('p', { class: 'notice' }, sentence(note));
+  const verb = status === 'FAILED' ? 'failed' : 'timed out';
+  return element('div', { class: 'failure' }, element('b', {}, `${task ?? 'The workflow'} ${verb}`), errorText(note.text));
+}
+
+// ---- The time axis
+
+const seconds = [1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 900, 1800, 3600, 7200, 14400, 28800, 86400];
+const steps = [10, 20, 50, 100, 200, 500, ...seconds.map(s => s * 1000)];
+
+/** Divides the time of a workflow by round steps. All is in ms; open spans end at end. */
+function axisOf({ started, ended }, spans) {
+  const end = ended ? Date.parse(ended) : now();
+  const begin = spans.reduce((first, span) => Math.min(first, Date.parse(span.from)), started ? Date.parse(started) : end);
+  const ms = spans.reduce((last, span) => Math.max(last, span.to ? Date.parse(span.to) : 0), end) - begin;
   const step = steps.find(step => ms / step <= 5) ?? Math.ceil(ms / 5 / 86_400_000) * 86_400_000;
   const count = Math.max(Math.ceil(ms / step), 1);
-  return { step, length: count * step, ticks: Array.from({ length: count }, (_, i) => i * step) };
+  return { begin, end, step, length: count * step, ticks: Array.from({ length: count }, (_, i) => i * step) };
 }
 
-function row(task, { begin, end, length }) {
-  const { event, attempts, progress } = task, { ran, waited } = task.times(end);
-  const name = event.task_id || event.activity_type || event.activity_id || `task ${event.call}`;
-  const bar = element('div', { className: 'bar' }, ...task.spans.map((span, i) => {
-    const part = element('i', { className: kind(span), title: `${names[kind(span)] ?? statuses[span.end ?? span.status]}: ${duration((span.to ?? end) - span.from)}` });
-    part.style.left = `${100 * (span.from - begin) / length}%`;
-    part.style.width = `${100 * Math.max((span.to ?? end) - span.from, 0) / length}%`;
-    if (span.status === 'RUNNING' && span.attempt > 1 && task.spans[i - 1]?.attempt !== span.attempt) part.dataset.attempt = span.attempt;
-    return part;
-  }));
-  bar.ariaHidden = 'true'; // the other cells say the same
-  const held = event.status === 'WAITING' || event.status === 'PAUSED';
-  const working = !event.final && event.status !== 'SUCCESS';
-  return element('tr', {},
-    element('th', { scope: 'row' }, name, event.activity_type && event.activity_type !== name ? element('small', {}, event.activity_type) : ''),
-    element('td', {}, bar,
-      working && progress ? element('small', {}, progress.part === undefined ? '' : element('progress', { value: progress.part, ariaLabel: 'Progress' }), progress.text) : '',
-      event.reason && !held ? element('small', {}, event.reason) : ''),
-    element('td', {}, badge(event.status)),
-    element('td', {}, attempts ? String(attempts) : ''),
-    element('td', {}, ran ? duration(ran) : ''),
-    element('td', {}, ...Object.entries(waited).map(([what, ms]) => element('div', {}, `${duration(ms)} for ${what}`))));
-}
+const percent = (ms, axis) => `${(100 * ms / axis.length).toFixed(2)}%`;
 
-// What the patterns of the axis mean.
-const names = {
+const tickText = (at, axis) => at ? duration(at, axis.step >= 1000).replace(/ 0 (s|min|h)$/, '') : '0';
+
+const lengthOf = (span, axis) => Math.max((span.to ? Date.parse(span.to) : axis.end) - Date.parse(span.from), 0);
+
+const patterns = {
   PENDING: 'waits for a worker', lock: 'waits for a lock', redis: 'waits for Redis', held: 'waits', RETRY: 'waits for the next attempt',
 };
 
+/** The class of a span's pattern. */
 function kind(span) {
-  if (span.status !== 'WAITING' && span.status !== 'PAUSED') return span.end ?? span.status;
-  return { 'a lock': 'lock', Redis: 'redis' }[span.cause] ?? 'held';
+  if (span.for) return { 'a lock': 'lock', Redis: 'redis' }[span.for] ?? 'held';
+  return isFailure(span.status) ? 'RETRY' : span.outcome ?? span.status;
 }
 
-function showLegend(tasks, incomplete) {
-  const used = new Set(tasks.flatMap(task => task.spans.map(kind)));
-  replace($('legend'), element('p', {},
-    ...Object.entries(names).filter(([key]) => used.has(key)).map(([key, name]) => element('span', {}, element('i', { className: key }), name)),
-    incomplete ? element('span', {}, 'Older events are no longer in Redis, so times may be too short.') : ''));
+function bar(spans, axis) {
+  const parts = spans.map(span => element('i', {
+    class: kind(span),
+    title: `${patterns[kind(span)] ?? statuses[kind(span)]}: ${duration(lengthOf(span, axis))}`,
+    'data-attempt': span.status === 'RUNNING' && span.try > 1 && span.try,
+    style: { left: percent(Date.parse(span.from) - axis.begin, axis), width: percent(lengthOf(span, axis), axis) },
+  }));
+  return element('div', { class: 'bar', 'aria-hidden': 'true' }, parts); // the other cells say the same
+}
+
+// ---- The rows
+
+function taskRow(task, index, head, axis) {
+  const { name, activity_type: type, status, spans = [] } = task;
+  const open = spans.find(span => !span.to); // its time is not in the sums
+  const ran = task.ran_ms + (open?.status === 'RUNNING' ? lengthOf(open, axis) : 0);
+  const waited = Object.entries(task.waited_ms ?? {}).map(([what, ms]) => [what, ms + (open?.for === what ? lengthOf(open, axis) : 0)]);
+  return element('tr', { 'data-key': `task ${index}` },
+    element('th', { scope: 'row' }, name, type && type !== name && element('small', {}, type)),
+    element('td', {}, bar(spans, axis), earlierFailures(task), noteOf(task, head)),
+    element('td', {}, badge(status)),
+    element('td', {}, task.try && String(task.try)),
+    element('td', {}, ran > 0 && duration(ran, open?.status === 'RUNNING')),
+    element('td', {}, waited.map(([what, ms]) => element('div', {}, `${duration(ms, open?.for === what)} for ${what}`))));
+}
+
+function earlierFailures({ failures, more_failures: more }) {
+  return failures && element('div', { 'data-key': 'failures', class: 'failures' },
+    more && element('small', {}, more === 1 ? '1 earlier attempt failed, too' : `${more} earlier attempts failed, too`),
+    failures.map(errorText));
+}
+
+function noteOf({ name, status, note, progress }, head) {
+  if (!note) return '';
+  if (isFailure(status)) {
+    const shownAbove = name === head.failed_task && note.text === head.note.text;
+    return !shownAbove && errorText(note.text);
+  }
+  return element('small', {},
+    progress?.total && element('progress', { value: progress.done ?? 0, max: progress.total, 'aria-label': 'Progress' }),
+    sentence(note));
+}
+
+function spansOfChild({ status, started, ended }) {
+  return started ? [{ status: 'RUNNING', outcome: ended && status, from: started, to: ended }] : [];
+}
+
+function childRow(child, axis) {
+  const { workflow_id: id, workflow_type: type, status, trouble } = child;
+  return element('tr', { 'data-key': `child ${id}` },
+    element('th', { scope: 'row' }, element('a', { href: address({ workflow: id }) }, id), element('small', {}, `child ${type ?? 'workflow'}`)),
+    element('td', {}, bar(spansOfChild(child), axis), trouble && element('small', {}, sentence(trouble))),
+    element('td', {}, badge(status)),
+    element('td', {}),
+    element('td', {}, elapsed(child)),
+    element('td', {}));
 }

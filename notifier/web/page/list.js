@@ -1,109 +1,78 @@
-// The list of workflows, with search and filters.
-import { $, arrange, badge, cause, duration, element, moment, now, setText, statuses } from './dom.js';
+// The list of workflows, with its filters.
+import { $, element, update } from './dom.js';
+import { address, ago, badge, elapsed, isFailure, moment, parameters, sentence, statuses } from './words.js';
 
-/** @type {Map<string, {workflow: object, node: HTMLLIElement, link: HTMLAnchorElement, elapsed: Element}>} */
-const rows = new Map();
+const { namespace } = document.documentElement.dataset;
+const defaultLimit = 200; // of the server
 
-/** Takes the list of the server. */
-export function update(workflows) {
-  const listed = new Set(workflows.map(workflow => workflow.workflow_id));
-  for (const id of rows.keys()) if (!listed.has(id)) rows.delete(id);
-  for (const workflow of workflows) {
-    const row = rows.get(workflow.workflow_id) ?? makeRow(workflow.workflow_id);
-    rows.set(workflow.workflow_id, row);
-    if (JSON.stringify(workflow) !== JSON.stringify(row.workflow)) fill(row, workflow);
-  }
+const sectionsOf = parts => [0, 1, 2].map(i => parts.get(`section ${i}`)).filter(Boolean);
+
+/** The id in the first row; undefined if there is none. */
+export const first = parts => sectionsOf(parts)[0]?.ids[0];
+
+/** @param {Map<string, object>} parts of the server's list */
+export function show(parts) {
+  const selected = parameters().get('workflow');
+  const sections = sectionsOf(parts);
+  const tabStop = parts.has(`row ${selected}`) ? selected : first(parts); // the arrow keys reach the others
+  update($('list'), sections.map(({ title, total, more, ids }) => element('section', { 'data-key': title },
+    element('h2', {}, title, ' ', element('span', {}, String(total))),
+    element('ul', {}, ids.map(id => row(parts.get(`row ${id}`), id === selected, id === tabStop))),
+    more > 0 && element('button', { type: 'button', class: 'more' }, `Show more (${more} are left)`))));
+  showFilters(parts.get('counts') ?? {});
+  const id = parameters().get('search')?.trim();
+  update($('open'), id && element('a', { href: address({ workflow: id }) }, `Open the workflow with the id ${id}`));
+  update($('none'), sections.length ? [] : whyEmpty(parts.get('state')).map(line => element('p', {}, line)));
 }
 
-/** Shows that a workflow has ended, if its events told so before the list does. */
-export function end(id, { id: run, workflow: { event } }) {
-  const row = rows.get(id);
-  if (!row || row.workflow.ended || row.workflow.run_id !== run) return;
-  const { status, reason, time } = event;
-  fill(row, { ...row.workflow, status, reason, time, ended: true, current: undefined });
+/** The value of the parameter limit that shows more rows. */
+export const higherLimit = () => 2 * (Number(parameters().get('limit')) || defaultLimit);
+
+function row(workflow, selected, tabStop) {
+  const { workflow_id: id, workflow_type: type, status, started, ended, trouble, children, depth } = workflow;
+  const facts = trouble
+    ? [element('span', { class: isFailure(status) ? status : 'WAITING' }, sentence(trouble, { link: false }))]
+    : [started && moment(started), type && element('span', {}, type)];
+  return element('li', { 'data-key': id, style: depth ? { '--depth': depth } : null },
+    element('a', { href: address({ workflow: id }), title: id, 'aria-current': selected && 'true', tabindex: tabStop ? '0' : '-1' },
+      element('b', {}, element('bdi', {}, id)),
+      badge(status),
+      element('small', { class: trouble && 'trouble' }, facts),
+      element('span', { class: 'elapsed' }, trouble && ended ? ago(ended) : elapsed(workflow)),
+      children && element('small', { class: 'children' }, children === 1 ? '1 child' : `${children} children`)));
 }
 
-export const size = () => rows.size;
-
-function makeRow(id) {
-  const link = element('a', { title: id });
-  return { node: element('li', {}, link), link, elapsed: element('span', { className: 'elapsed' }) };
+function whyEmpty(state) {
+  if (state?.away && !state.workflows) return ['The workflows are in Redis, which is away.'];
+  if (!state?.loaded) return ['Loading…'];
+  if (state.workflows) return ['No workflow matches.'];
+  return [
+    'No workflow runs' + (namespace ? ` in the namespace ${namespace}.` : '.'),
+    'This page shows workflows whose workers have the plugin: while they run, for 15 minutes after their end, and for a day if they fail.',
+    'If one is missing, check that its workers use the same Redis and namespace as this page. ' +
+      'The command temporal-redis doctor tells what is in Redis.',
+  ];
 }
 
-function fill(row, workflow) {
-  const { workflow_id: id, workflow_type: type, status, started, reason, current } = workflow;
-  row.workflow = workflow;
-  const held = current?.status === 'WAITING' || current?.status === 'PAUSED';
-  const start = [...id].slice(0, -12).join('');
-  row.link.replaceChildren(
-    element('b', {}, element('span', {}, start), id.slice(start.length)), badge(status),
-    element('small', {}, started ? moment(started) : '',
-      held ? element('span', { className: 'status ' + current.status }, 'waits for ' + cause(current)) : '',
-      type ? element('span', {}, type) : '', reason ? element('span', {}, reason) : ''),
-    row.elapsed);
-  elapse(row);
+for (const [status, name] of [['', 'All'], ...Object.entries(statuses)]) {
+  const input = element('input', { type: 'radio', name: 'status' });
+  input.value = status;
+  $('filters').append(element('label', {}, input, name, element('b', {})));
 }
 
-function elapse({ workflow, elapsed }) {
-  const { started, ended, time } = workflow;
-  setText(elapsed, started ? duration((ended ? Date.parse(time) : now()) - Date.parse(started), !ended) : '');
-}
-
-/** Lets the clocks of running workflows go on. */
-export function tick() {
-  for (const row of rows.values()) if (!row.workflow.ended) elapse(row);
-}
-
-// The statuses of a workflow for the filters. One that waits also runs.
-function* statusesOf({ status, current }) {
-  yield status;
-  if (current?.status === 'WAITING' || current?.status === 'PAUSED') yield current.status;
-}
-
-/**
- * Shows the workflows that match, the newest first.
- * @param {{search: string, status: string, selected: string, address: (id: string) => string}} view
- * @returns {string[]} their ids
- */
-export function show({ search, status, selected, address }) {
-  const words = search.toLowerCase().split(/\s+/).filter(Boolean);
-  const found = [...rows.values()].filter(({ workflow }) => {
-    const text = `${workflow.workflow_id} ${workflow.workflow_type ?? ''}`.toLowerCase();
-    return words.every(word => text.includes(word));
-  });
-  const counts = { '': found.length };
-  for (const { workflow } of found) for (const one of statusesOf(workflow)) counts[one] = (counts[one] ?? 0) + 1;
-  showFilters(counts, status);
-  const begun = ({ workflow }) => Date.parse(workflow.started ?? workflow.time);
-  const shown = found.filter(({ workflow }) => !status || [...statusesOf(workflow)].includes(status))
-    .sort((a, b) => begun(b) - begun(a) || (a.workflow.workflow_id < b.workflow.workflow_id ? -1 : 1));
-  for (const { link, workflow: { workflow_id: id } } of shown) {
-    link.href = address(id);
-    link.ariaCurrent = id === selected ? 'true' : null;
-    link.tabIndex = id === selected ? 0 : -1; // the arrow keys reach the others
-  }
-  if (shown.length && !shown.some(row => row.link.tabIndex === 0)) shown[0].link.tabIndex = 0;
-  arrange($('list'), shown.map(row => row.node));
-  return shown.map(row => row.workflow.workflow_id);
-}
-
-function showFilters(counts, chosen) {
-  const filters = $('filters');
-  if (!filters.querySelector('label')) {
-    for (const [status, name] of [['', 'All'], ...Object.entries(statuses)]) {
-      filters.append(element('label', {}, element('input', { type: 'radio', name: 'status', value: status }), name, element('b')));
-    }
-  }
-  for (const label of filters.querySelectorAll('label')) {
+function showFilters(counts) {
+  const chosen = parameters().get('status')?.toUpperCase() ?? '';
+  for (const label of $('filters').querySelectorAll('label')) {
     const { control } = label;
     control.checked = control.value === chosen;
-    label.classList.toggle('zero', !counts[control.value]);
-    setText(label.lastChild, String(counts[control.value] ?? 0));
+    label.classList.toggle('zero', control.value !== '' && !counts[control.value]);
+    update(label.lastChild, String(counts[control.value] ?? 0));
   }
 }
 
 $('list').addEventListener('keydown', event => {
-  const links = [...$('list').querySelectorAll('a')], at = links.indexOf(document.activeElement);
+  const links = [...$('list').querySelectorAll('a')];
+  const at = links.indexOf(document.activeElement);
   const next = { ArrowDown: at + 1, ArrowUp: at - 1, Home: 0, End: links.length - 1 }[event.key];
   if (next === undefined) return;
   event.preventDefault();

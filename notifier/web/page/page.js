@@ -1,118 +1,88 @@
-// The page. It asks for the list every second, and a stream brings the events of the selected workflow. The
-// address holds what the user has chosen.
+// The page. Its address holds what the user has chosen, and one stream brings the rows for that address and their changes.
 import * as detail from './detail.js';
-import { $, element, now, setClock, setText } from './dom.js';
+import { $, update } from './dom.js';
+import * as error from './error.js';
 import * as list from './list.js';
-import { Run } from './run.js';
+import { address, moment, parameters, setClock } from './words.js';
 
-const parameters = () => new URL(location).searchParams;
-const address = change => {
-  const next = new URLSearchParams({ ...Object.fromEntries(parameters()), ...change });
-  for (const [name, value] of [...next]) if (!value) next.delete(name);
-  return '?' + next;
-};
+const narrow = matchMedia('(max-width: 60rem)'); // list and workflow take turns
 
-let selected = '';   // workflow id
-let run = new Run(); // of selected
-let problem = '';    // why it has no events
+/** The parts that the server has sent, by name. */
+const known = { list: new Map(), workflow: new Map() };
+let selected = ''; // the workflow id of known.workflow
 let stream = null;
-let troubles = { list: '', stream: '' };
-let listed = 0;      // when the list was last right
+let lost = '';     // why there is no stream
 
 // ---- Drawing
 
 let drawing = false;
+let listIsDrawn = false;
 
-/** Draws once for all that happens together. */
+/** Draws the whole page. */
 function draw() {
+  listIsDrawn = false;
+  drawChanges();
+}
+
+/** Draws once for all that happens together. It leaves the list alone unless draw was called. */
+function drawChanges() {
   if (drawing) return;
   drawing = true;
   requestAnimationFrame(() => {
     drawing = false;
-    const chosen = parameters(), search = chosen.get('search') ?? '', status = chosen.get('status') ?? '';
-    if (run.ended) list.end(selected, run);
-    const ids = list.show({ search, status, selected, address: workflow => address({ workflow }) });
-    if (!selected && ids.length) return select(ids[0]);
-    document.body.className = chosen.get('workflow') ? 'one' : selected ? '' : 'none';
+    const state = known.list.get('state');
+    document.title = selected ? `${selected} – Workflows` : 'Workflows';
+    document.body.className = selected ? 'one' : state?.workflows ? '' : 'none';
+    update($('banner'), lost || state?.away && ['Redis is away since ', moment(state.away_since), ` ${state.away}.`]);
+    $('list').classList.toggle('old', Boolean(lost));
+    if (!listIsDrawn) list.show(known.list);
+    listIsDrawn = true;
     $('back').href = address({ workflow: '' });
     $('detail').hidden = !selected;
-    if (selected) detail.show(run, selected, problem);
-    const trouble = troubles.stream || troubles.list;
-    setText($('banner'), trouble && list.size() ? `${trouble} The list is that of ${new Date(listed).toTimeString().slice(0, 8)}.` : '');
-    $('list').classList.toggle('old', Boolean(trouble));
-    showNone(ids.length, search, trouble);
+    if (selected) detail.show(selected, known.workflow);
   });
-}
-
-/** Says why the list is empty. */
-function showNone(shown, search, trouble) {
-  const { namespace } = document.documentElement.dataset;
-  const lines = shown ? [] : trouble ? [trouble] : !listed ? ['Loading…'] : list.size() ? ['No workflow in the list matches.'] : [
-    'No workflow runs' + (namespace ? ` in the namespace ${namespace}.` : '.'),
-    'This page shows workflows whose workers have the plugin, while they run and for 15 minutes after their end.',
-    'If one is missing, check that its workers use the same Redis and namespace as this page. The command temporal-redis doctor tells what is in Redis.',
-  ];
-  const text = lines.join('\n');
-  if ($('none').dataset.text === text + search) return;
-  $('none').dataset.text = text + search;
-  $('none').replaceChildren(...lines.map(line => element('p', {}, line)),
-    !shown && search && listed ? element('a', { href: address({ workflow: search.trim(), search: '' }) }, `Open the workflow with the id ${search.trim()}`) : '');
 }
 
 // ---- What the server tells
 
-/** Asks for the list, again and again while the page is visible. */
-async function refresh() {
-  if (!document.hidden) {
-    try {
-      const response = await fetch('workflows'), answer = await response.json();
-      troubles.list = response.ok ? '' : `${answer.error}. Tasks that need it wait, and go on by themselves.`;
-      if (response.ok) {
-        setClock(answer.time);
-        list.update(answer.workflows);
-        listed = Date.now();
-      }
-    } catch {
-      troubles.list = lost;
-    }
-    draw();
-  }
-  setTimeout(refresh, 1000);
-}
+const lostConnection = 'The connection to this page\'s server is lost. Trying again.';
 
-const lost = 'The connection to this page\'s server is lost. Trying again.';
-
-/** Follows the events of the selected workflow. */
-function follow() {
+/** Opens the stream for the page's address. What is known stays on the screen until the stream replaces it. */
+function connect() {
   stream?.close();
   stream = null;
-  if (document.hidden || !selected) return;
-  const query = new URLSearchParams({ id: selected });
-  const mine = stream = new EventSource(`events?${query}&from=start`);
-  let fresh = true; // the first message replaces what was known
+  if (document.hidden) return; // a browser has about six connections for all its tabs
+  const request = 'rows' + address({});
+  const mine = stream = new EventSource(request);
+  let outdated = new Set(); // a new connection begins with all parts
   mine.onopen = () => {
-    troubles.stream = '';
-    draw();
+    lost = '';
+    outdated = new Set(Object.keys(known));
   };
-  mine.onmessage = message => {
-    if (fresh) run = new Run();
-    fresh = false;
-    run.take(JSON.parse(message.data));
-    draw();
-  };
+  for (const [name, parts] of Object.entries(known)) {
+    mine.addEventListener(name, message => {
+      if (outdated.delete(name)) parts.clear();
+      take(JSON.parse(message.data), parts);
+      selectFirst();
+      if (name === 'list') draw();
+      else drawChanges();
+    });
+  }
   mine.onerror = async () => {
-    troubles.stream = lost;
-    draw();
-    if (mine.readyState !== EventSource.CLOSED) return; // the browser tries again
-    setTimeout(() => { if (stream === mine) follow(); }, 5000);
-    const why = await refusal(`events?${query}`);
-    if (stream === mine && why) troubles.stream = problem = why;
+    const refused = mine.readyState === EventSource.CLOSED; // else the browser tries again
+    if (refused) setTimeout(() => { if (stream === mine) connect(); }, 5000);
+    const why = refused ? await refusal(request) : '';
+    if (stream === mine) lost = why || lostConnection;
     draw();
   };
-  refusal(`workflow?${query}`).then(why => {
-    if (stream === mine) problem = why;
-    draw();
-  });
+}
+
+function take({ time, parts: changed }, parts) {
+  setClock(time);
+  for (const [name, part] of Object.entries(changed)) {
+    if (part === null) parts.delete(name);
+    else parts.set(name, part);
+  }
 }
 
 /** Asks why the server refuses a request, which an EventSource does not tell. */
@@ -125,65 +95,78 @@ async function refusal(request) {
   return '';
 }
 
+/** Selects the workflow that needs attention most, unless one is selected or there is no room for it. */
+function selectFirst() {
+  const id = list.first(known.list);
+  if (!selected && id && known.list.get('state').loaded && !narrow.matches) replace({ workflow: id });
+}
+
 // ---- What the user does
 
-function select(id) {
-  if (id === selected) return draw();
+/** Shows what the address says. */
+function go() {
+  const id = parameters().get('workflow') ?? '';
+  if (id !== selected) known.workflow.clear();
   selected = id;
-  run = new Run();
-  problem = '';
-  document.title = id ? `${id} – Workflows` : 'Workflows';
-  follow();
+  if (document.activeElement !== $('search')) $('search').value = parameters().get('search') ?? '';
+  connect();
   draw();
 }
 
-const narrow = matchMedia('(max-width: 60rem)');
-
-addEventListener('click', event => {
-  const link = event.target.closest?.('a');
-  if (!link?.getAttribute('href')?.startsWith('?') || event.ctrlKey || event.metaKey || event.shiftKey || event.button) return;
-  event.preventDefault();
-  history.pushState(null, '', link.href);
+/** Changes parameters of the address without a step in the browser's history. */
+function replace(change) {
+  history.replaceState(null, '', address(change));
   go();
-});
-addEventListener('popstate', go);
+}
 
-/** Goes where the address says. On a phone, list and details take turns, and the focus follows. */
-function go() {
-  if (location.hash.length > 1) adopt();
-  const chosen = parameters().get('workflow');
-  select(chosen || selected);
+/** Goes to another workflow, or back to the list. On a phone the focus follows. */
+function navigate() {
+  const from = selected;
+  go();
   if (!narrow.matches) return;
-  requestAnimationFrame(() => requestAnimationFrame(() => (chosen ? $('name') : $('list').querySelector('[aria-current]'))?.focus()));
+  const rowOf = id => [...$('list').querySelectorAll('a')].find(link => link.title === id);
+  requestAnimationFrame(() => (selected ? $('name') : rowOf(from))?.focus());
 }
 
 /** Takes over the address of an earlier version, which had the id after #. */
-function adopt() {
+function adoptHash() {
+  if (location.hash.length < 2) return;
   try {
     history.replaceState(null, '', address({ workflow: decodeURIComponent(location.hash.slice(1)) }));
   } catch { /* not one of ours */ }
 }
 
-$('search').addEventListener('input', event => {
-  history.replaceState(null, '', address({ search: event.target.value }));
-  draw();
+addEventListener('click', event => {
+  if (event.target.matches('.error button')) error.click(event.target).then(draw);
+  if (event.target.matches('button.more')) replace({ limit: list.higherLimit() });
+  const link = event.target.closest('a');
+  if (!link?.getAttribute('href')?.startsWith('?') || event.ctrlKey || event.metaKey || event.shiftKey || event.button) return;
+  event.preventDefault();
+  history.pushState(null, '', link.href);
+  navigate();
 });
-$('filters').addEventListener('change', event => {
-  history.replaceState(null, '', address({ status: event.target.value }));
-  draw();
+addEventListener('popstate', () => {
+  adoptHash();
+  navigate();
 });
+
+let typing = 0; // the timer
+
+$('search').addEventListener('input', () => {
+  clearTimeout(typing);
+  typing = setTimeout(() => replace({ search: $('search').value }), 150);
+});
+$('filters').addEventListener('change', event => replace({ status: event.target.value, search: $('search').value }));
 $('search').form.addEventListener('submit', event => event.preventDefault());
 addEventListener('keydown', event => {
   if (event.key !== '/' || event.target === $('search')) return;
   event.preventDefault();
   $('search').focus();
 });
+document.addEventListener('visibilitychange', connect);
+narrow.addEventListener('change', selectFirst);
+addEventListener('resize', draw);
 
-// A browser has about six connections for all its tabs, so hidden ones give theirs back.
-document.addEventListener('visibilitychange', follow);
-
-if (location.hash.length > 1) adopt();
-$('search').value = parameters().get('search') ?? '';
-select(parameters().get('workflow') ?? '');
-refresh();
-setInterval(() => { list.tick(); if (!run.ended) draw(); }, 1000);
+adoptHash();
+go();
+setInterval(draw, 1000); // for the clocks

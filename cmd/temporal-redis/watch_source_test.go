@@ -18,7 +18,14 @@ import (
 )
 
 // fakeSource is a status source whose errors the test sets.
-type fakeSource struct{ failure atomic.Pointer[error] }
+type fakeSource struct {
+	temporalSource
+	failure atomic.Pointer[error]
+}
+
+func (f *fakeSource) QueueWithoutWorker(context.Context, string) (string, error) {
+	return "orders", nil
+}
 
 func (f *fakeSource) fail(err error) { f.failure.Store(&err) }
 
@@ -30,7 +37,7 @@ func (f *fakeSource) States(context.Context, string) ([]notifier.Event, error) {
 }
 
 // follow watches one workflow id with a status source, until the test or the workflow ends.
-func follow(ctx context.Context, t *testing.T, p *eventPublisher, source notifier.StatusSource, id string, show display) error {
+func follow(ctx context.Context, t *testing.T, p *eventPublisher, source temporalSource, id string, show display) error {
 	t.Helper()
 	client := redis.NewClient(&redis.Options{Addr: p.server.Addr(), ContextTimeoutEnabled: true, MaxRetries: -1})
 	defer func() { _ = client.Close() }()
@@ -42,7 +49,7 @@ func follow(ctx context.Context, t *testing.T, p *eventPublisher, source notifie
 		t.Fatal(err)
 	}
 	defer func() { _ = hub.Close() }()
-	w := &watchCommand{ids: []string{id}, source: &trackedSource{source: source}}
+	w := &watchCommand{ids: []string{id}, source: &trackedSource{temporalSource: source}}
 	return w.follow(ctx, hub, show)
 }
 
@@ -52,7 +59,7 @@ type sourceReports struct {
 	reports chan string
 }
 
-func (r *sourceReports) Refresh(_ bool, failure error) error {
+func (r *sourceReports) Refresh(_ notifier.Outage, failure error) error {
 	text := "answers"
 	if failure != nil {
 		text = failure.Error()
@@ -91,7 +98,7 @@ func TestWatch_writes_connection_changes_to_standard_error(t *testing.T) {
 	t.Parallel()
 	var out, errs strings.Builder
 	show := (&watchCommand{asJSON: true}).display(streams{&out, &errs})
-	if err := show.Refresh(false, nil); err != nil || !strings.Contains(errs.String(), "Redis is away") || out.Len() > 0 {
+	if err := show.Refresh(notifier.Outage{Away: true}, nil); err != nil || !strings.Contains(errs.String(), "Redis is away") || out.Len() > 0 {
 		t.Errorf("got %v, the output %q and the errors %q; want an error about Redis", err, out.String(), errs.String())
 	}
 }

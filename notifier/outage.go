@@ -1,0 +1,84 @@
+package notifier
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"syscall"
+	"time"
+
+	"github.com/compozy/temporal-redis/internal/connection/rediserr"
+)
+
+// Outage says since when and why this process cannot read events from Redis. The zero value means that it can.
+type Outage struct {
+	// Away is true from the first failure until Redis answers again.
+	Away bool
+	// Since is when this process noticed it. It is zero if that is unknown.
+	Since time.Time
+	// Because is the cause in a few words, such as "it refuses connections". It contains no address, key or secret.
+	Because string
+}
+
+// Outage returns since when and why the subscriptions of the hub cannot read Redis. It is the zero Outage while the hub
+// is Connected.
+func (h *Hub) Outage() Outage {
+	if h.Connected() {
+		return Outage{}
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, r := range h.readers {
+		if _, failure := r.state(); failure != nil {
+			return outageOf(failure, r.bus.LostSince())
+		}
+	}
+	return Outage{Away: true, Since: h.bus.LostSince(), Because: becauseLost}
+}
+
+// Explain returns the words that follow "Redis is away since 23:00:09", given the number of tasks known to wait:
+// "because it refuses connections; 12 tasks wait and go on by themselves".
+func (o Outage) Explain(waiting int) string {
+	switch waiting {
+	case 0:
+		return "because " + o.Because + "; tasks that need it wait and go on by themselves"
+	case 1:
+		return "because " + o.Because + "; 1 task waits and goes on by itself"
+	}
+	return fmt.Sprintf("because %s; %d tasks wait and go on by themselves", o.Because, waiting)
+}
+
+const becauseLost = "the connection to it broke"
+
+// causes are the reasons of outages in words.
+var causes = map[rediserr.Reason]string{
+	rediserr.ReasonConnection:  becauseLost,
+	rediserr.ReasonTimeout:     "it does not answer",
+	rediserr.ReasonPool:        "it does not answer",
+	rediserr.ReasonClients:     "it has too many clients",
+	rediserr.ReasonLoading:     "it is loading its data",
+	rediserr.ReasonBusy:        "a script keeps it busy",
+	rediserr.ReasonOOM:         "its memory is full",
+	rediserr.ReasonClusterDown: "a part of the Cluster has no master",
+	rediserr.ReasonMasterDown:  "it is a replica without a master",
+	rediserr.ReasonFailover:    "another server is becoming the master",
+	rediserr.ReasonDenied:      "it refuses the password or a command (temporal-redis doctor tells which)",
+	rediserr.ReasonTLS:         "the TLS handshake fails (temporal-redis doctor tells why)",
+}
+
+func outageOf(failure error, since time.Time) Outage {
+	if failure == nil {
+		return Outage{}
+	}
+	because, known := causes[rediserr.ReasonOf(failure)]
+	_, noAddress := errors.AsType[*net.DNSError](failure)
+	switch {
+	case errors.Is(failure, syscall.ECONNREFUSED):
+		because = "it refuses connections"
+	case noAddress:
+		because = "its name is not found"
+	case !known:
+		because = "it refuses requests (temporal-redis doctor tells why)"
+	}
+	return Outage{Away: true, Since: since, Because: because}
+}

@@ -1,0 +1,308 @@
+package notifier
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/compozy/temporal-redis/internal/connection/backoff"
+	"github.com/compozy/temporal-redis/internal/connection/bus"
+)
+
+// maxUnread is the number of messages that an Overview keeps while it reads logs. Beyond it, it reads more logs.
+const maxUnread = 1 << 16
+
+// OverviewOptions are the settings of an Overview. The zero value works.
+type OverviewOptions struct {
+	// StatusSource is asked about workflows without new events, and during an outage of Redis: about 20 workflows a
+	// second, and only while somebody calls Summaries or OnEvent is set. Defaults to none.
+	StatusSource StatusSource
+	// OnEvent gets the events, as SubscribeAll delivers them. The overview stands still until it returns, and it must not
+	// call the overview. Defaults to none.
+	OnEvent func(Event)
+}
+
+// Overview keeps a Summary of each workflow that Redis lists: up to 100,000 that run, and up to 10,000 each of those that
+// have failed within PublisherOptions.Retention and of those that have ended in the last 15 minutes. Children stay as
+// long as their parent. It has one pub/sub connection, and needs a few kB for each workflow. It is safe for concurrent use.
+// Use Hub.Overview to make one.
+type Overview struct {
+	hub     *Hub
+	options OverviewOptions
+	ctx     context.Context
+	began   time.Time
+	loaded  chan struct{} // closed when all workflows were read once
+
+	// The goroutine of the pub/sub connection writes these, and run reads them.
+	messages chan *redis.Message
+	states   chan struct{}         // signals that lost was set
+	lost     atomic.Pointer[error] // why the subscription is not in force; a nil error if it is
+	overflow atomic.Bool           // a message was dropped
+
+	lookedAt atomic.Int64 // last call of Summaries, in Unix seconds
+
+	// Only run uses this.
+	unread map[string]struct{} // ids of workflows whose log is ahead of what is known
+
+	mu        sync.Mutex
+	workflows map[string]*listed // by workflow id
+	failure   error              // why Redis cannot be read; nil if it can
+	failed    time.Time          // since when
+}
+
+// listed is a workflow of an Overview.
+type listed struct {
+	Workflow
+	at      position  // in its log, without the body
+	numbers numbers   // finds repeated entries
+	summary *Summary  // nil after a change
+	asked   time.Time // when the status source was asked; zero if there was an event since
+}
+
+// Overview starts an overview, which runs until ctx ends or the hub is closed. It does not wait for Redis; see Overview.Wait.
+func (h *Hub) Overview(ctx context.Context, options OverviewOptions) *Overview {
+	o := &Overview{
+		hub: h, options: options, began: time.Now(), loaded: make(chan struct{}),
+		messages: make(chan *redis.Message, maxUnread), states: make(chan struct{}, 1),
+		unread: make(map[string]struct{}), workflows: make(map[string]*listed),
+	}
+	o.ctx = h.newStream(ctx).ctx
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.ctx.Err() != nil {
+		return o
+	}
+	h.running.Go(o.run)
+	if options.StatusSource != nil {
+		h.running.Go(o.askSource)
+	}
+	return o
+}
+
+// Wait waits until the overview has read all workflows once. It returns Err if that is not nil. Errors: ErrUnavailable,
+// ErrDenied, ErrClosed, or ctx's.
+func (o *Overview) Wait(ctx context.Context) error {
+	check := time.NewTicker(20 * time.Millisecond)
+	defer check.Stop()
+	for o.Err() == nil {
+		select {
+		case <-o.loaded:
+			return o.Err()
+		case <-check.C:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+	return o.Err()
+}
+
+// Loaded reports whether the overview has read all workflows once. Before that, Summaries returns some of them.
+func (o *Overview) Loaded() bool {
+	select {
+	case <-o.loaded:
+		return true
+	default:
+		return false
+	}
+}
+
+// Err returns why the overview cannot read Redis at present, or why it has ended. It is nil while it is current.
+func (o *Overview) Err() error {
+	if o.ctx.Err() != nil {
+		return fmt.Errorf("notifier: overview: %w", context.Cause(o.ctx))
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.failure
+}
+
+// Outage returns since when and why the overview cannot read Redis, or the zero Outage.
+func (o *Overview) Outage() Outage {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return outageOf(o.failure, o.failed)
+}
+
+// Summaries returns the workflows in no order; see SortSummaries. During an outage they are the last ones known, as
+// Summary.DuringOutage returns them.
+func (o *Overview) Summaries() []*Summary {
+	o.lookedAt.Store(time.Now().Unix())
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	away := outageOf(o.failure, o.failed).Away
+	list := make([]*Summary, 0, len(o.workflows))
+	for _, w := range o.workflows {
+		if w.ID == "" { // its log has only gaps
+			continue
+		}
+		if w.summary == nil {
+			w.summary = w.Summary()
+		}
+		if away {
+			list = append(list, w.summary.DuringOutage())
+		} else {
+			list = append(list, w.summary)
+		}
+	}
+	return list
+}
+
+// run applies messages to the workflows, and reads the logs of those for which messages are not enough. It compares all
+// workflows with Redis when messages may have been lost, and from time to time.
+func (o *Overview) run() {
+	unsubscribe := o.subscribe()
+	defer unsubscribe()
+	every := o.hub.options.CheckEvery // while no messages come: channels are sharded, or the user may not subscribe to patterns
+	due := time.NewTimer(every)
+	defer due.Stop()
+	if o.hub.options.Sharded {
+		due.Reset(0)
+	}
+	var retry backoff.Backoff
+	for {
+		select {
+		case <-o.ctx.Done():
+			return
+		case <-o.states:
+			lost := *o.lost.Load()
+			every = o.hub.listEvery
+			if lost != nil {
+				every = o.hub.options.CheckEvery
+			}
+			if passes(lost) {
+				o.setFailure(lost)
+			}
+			due.Reset(0)
+		case <-due.C:
+			err := o.compare()
+			o.setFailure(err)
+			if err != nil {
+				due.Reset(retry.Next())
+				continue
+			}
+			o.markLoaded()
+			retry.Failures = 0
+			due.Reset(every)
+		case message := <-o.messages:
+			o.receive(message)
+			if o.overflow.Swap(false) {
+				due.Reset(0)
+			}
+		case <-o.readable():
+			if err := o.catchUp(); err != nil {
+				o.setFailure(err)
+				due.Reset(0)
+			}
+		}
+	}
+}
+
+// readable returns a channel that is ready if there are logs to read now, and else nil. After a failure the next
+// comparison reads them, as the first one does.
+func (o *Overview) readable() <-chan struct{} {
+	if len(o.unread) == 0 || o.Err() != nil {
+		return nil
+	}
+	return o.loaded
+}
+
+func (o *Overview) markLoaded() {
+	if !o.Loaded() {
+		close(o.loaded)
+	}
+}
+
+// subscribe subscribes to the channels of all workflows, unless they are sharded: patterns do not match those.
+func (o *Overview) subscribe() (end func()) {
+	if o.hub.options.Sharded {
+		return func() {}
+	}
+	patterns := o.hub.newBus(bus.Options{Patterns: true})
+	patterns.Subscribe(o.hub.log.space.ChannelPattern(), bus.Listener{
+		State: func(lost error) {
+			o.lost.Store(&lost)
+			signal(o.states)
+		},
+		Message: func(message *redis.Message) {
+			select {
+			case o.messages <- message:
+			default:
+				o.overflow.Store(true)
+			}
+		},
+	})
+	return patterns.Close
+}
+
+func (o *Overview) setFailure(err error) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.failure == nil && err != nil {
+		o.failed = time.Now()
+	}
+	o.failure = err
+}
+
+// receive applies a message, or notes that the workflow's log has to be read.
+func (o *Overview) receive(message *redis.Message) {
+	workflowID, ours := o.hub.log.space.ChannelWorkflow(message.Channel)
+	if _, unread := o.unread[workflowID]; unread || !ours {
+		return
+	}
+	id, body := parseMessage(message.Payload)
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	w := o.workflows[workflowID]
+	if w != nil && id > 0 && id <= w.at.id { // it was in the log when that was read
+		return
+	}
+	e, err := decode(body)
+	if w == nil || err != nil || id != w.at.id+1 || w.isOtherRun(&e.Event) { // only the log knows which run is the newest
+		o.unread[workflowID] = struct{}{}
+		return
+	}
+	w.at.id = id
+	if w.numbers.repeats(e) {
+		return
+	}
+	e.Epoch, e.ID = w.at.epoch, id
+	w.asked = time.Time{}
+	o.apply(w, e.Event)
+}
+
+// apply applies an event, and passes it on unless it repeats the state of its task. The caller holds mu.
+func (o *Overview) apply(w *listed, ev Event) {
+	before := w.eventOf(&ev)
+	isStatus := ev.Kind == KindStatus
+	if isStatus && sameState(&before, &ev) {
+		return
+	}
+	if isStatus && ev.Previous == "" && ev.Supersedes(before) {
+		ev.Previous = before.Status
+	}
+	task, _ := w.Apply(ev)
+	if task != nil && (task.Final || len(task.steps) > 2*keptSteps) {
+		w.forgetPast()
+	}
+	w.summary = nil
+	if o.options.OnEvent != nil {
+		o.options.OnEvent(ev)
+	}
+}
+
+// eventOf returns the current event of the activity call or run that ev is about, or the zero Event.
+func (w *Workflow) eventOf(ev *Event) (current Event) {
+	if ev.OfWorkflow() {
+		current = w.Event()
+	} else if task := w.byKey[taskKeyInRun(ev)]; task != nil {
+		current = task.Event()
+	}
+	if current.Call != ev.Call || current.RunID != ev.RunID {
+		return Event{}
+	}
+	return current
+}

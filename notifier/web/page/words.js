@@ -1,0 +1,70 @@
+// Statuses, times and notes in words, and the address of the page.
+import { element } from './dom.js';
+
+export const statuses = {
+  PENDING: 'Pending', RUNNING: 'Running', WAITING: 'Waiting', PAUSED: 'Paused',
+  SUCCESS: 'Success', FAILED: 'Failed', TIMED_OUT: 'Timed out', CANCELED: 'Canceled',
+};
+
+export const isFailure = status => status === 'FAILED' || status === 'TIMED_OUT';
+
+export const badge = status => element('span', { class: 'status ' + status }, statuses[status] ?? status);
+
+export const parameters = () => new URL(location).searchParams;
+
+/** The address of the page with some parameters changed. */
+export function address(change) {
+  const next = new URLSearchParams({ ...Object.fromEntries(parameters()), ...change });
+  for (const [name, value] of [...next]) {
+    if (!value) next.delete(name);
+  }
+  return '?' + next;
+}
+
+let ahead = 0; // of this computer's clock to the server's, in ms
+
+export function setClock(serverTime) { ahead = Date.now() - Date.parse(serverTime); }
+
+export const now = () => Date.now() - ahead;
+
+/** '4.2 s' or '3 min 20 s'; whole seconds for what changes each second. */
+export function duration(ms, whole = false) {
+  ms = Math.max(ms, 0);
+  if (ms < 1000 && !whole) return Math.round(ms) + ' ms';
+  if (ms < 60_000) return (whole ? Math.floor(ms / 1000) : (ms / 1000).toFixed(1)) + ' s';
+  const [days, hours, minutes, seconds] = [ms / 86_400_000, ms / 3_600_000 % 24, ms / 60_000 % 60, ms / 1000 % 60].map(Math.floor);
+  if (days) return `${days} d ${hours} h`;
+  return hours ? `${hours} h ${minutes} min` : `${minutes} min ${seconds} s`;
+}
+
+/** How long a workflow took, or has been running; '' if its start is unknown. */
+export function elapsed({ started, ended }) {
+  return started ? duration((ended ? Date.parse(ended) : now()) - Date.parse(started), !ended) : '';
+}
+
+/** '3 min ago' or '2 h ago'. */
+export function ago(time) {
+  const minutes = Math.floor((now() - Date.parse(time)) / 60_000);
+  if (minutes < 1) return 'just now';
+  return minutes < 60 ? `${minutes} min ago` : `${Math.floor(minutes / 60)} h ago`;
+}
+
+const zones = new Intl.DateTimeFormat('en', { timeZoneName: 'short' });
+const days = new Intl.DateTimeFormat('sv'); // 2026-11-23
+
+/** When something was, in the reader's zone: the time of day, and the date unless it is today. */
+export function moment(time) {
+  const at = new Date(time);
+  const day = days.format(at);
+  const zone = zones.formatToParts(at).find(part => part.type === 'timeZoneName').value;
+  const date = day === days.format(new Date()) ? '' : day + ' ';
+  return element('time', { datetime: at.toISOString() }, `${date}${at.toTimeString().slice(0, 8)} ${zone}`);
+}
+
+/** The nodes of a note of the server. What changes each second is a node of its own, so that the rest can be selected. */
+export function sentence({ text, since, until, workflow_id: other }, { link = true } = {}) {
+  const clock = since ? ' for ' + duration(now() - Date.parse(since), true) : until ? ' in ' + duration(Date.parse(until) - now(), true) : '';
+  const at = link && other ? text.indexOf(` ${other},`) + 1 : 0;
+  if (!at) return [text, clock];
+  return [text.slice(0, at), element('a', { href: address({ workflow: other }) }, other), text.slice(at + other.length), clock];
+}

@@ -1,0 +1,159 @@
+package notifier
+
+import (
+	"cmp"
+	"time"
+)
+
+// Workflow is what events tell about the newest run of a workflow id: its status, its tasks and their attempts. The
+// terminal and the page show nothing else. The zero value is ready for Apply. It is not safe for concurrent use.
+//
+// The current states, with which a subscription begins, give the statuses. For earlier attempts and for times it needs
+// the events that led there: subscribe with After("", 0).
+type Workflow struct {
+	Run
+	// Tasks are in the order in which they appeared.
+	Tasks []*Task
+	// Incomplete says that there was a gap, so attempts may be missing and times too short.
+	Incomplete bool
+
+	byKey     map[string]*Task
+	forgotten map[string]forgottenTask // see forgetPast
+}
+
+// Run is a workflow without its tasks.
+type Run struct {
+	// ID is the workflow id, "" before the first event.
+	ID    string
+	RunID string
+	// Type, ParentID and Started are empty if unknown.
+	Type     string
+	ParentID string
+	Started  time.Time
+	// State is that of the workflow itself. It is RUNNING while there are only events of tasks, as after a reset.
+	State
+	// Updated is the time of the latest event.
+	Updated time.Time
+	// QueueWithoutWorker is a task queue for which the run waits and which no worker polls. No event tells that: set it
+	// from WatchWorkers. Apply clears it when a worker goes on.
+	QueueWithoutWorker string
+}
+
+// Apply adds the next event of the workflow id. A new run replaces all that was known. It returns the event's task, or
+// nil for the workflow itself, and whether the status or the note of that has changed. Repeated and late events change
+// neither, but late ones complete the attempts.
+func (w *Workflow) Apply(ev Event) (task *Task, changed bool) {
+	if ev.Kind == KindGap {
+		w.Incomplete = true
+		return nil, false
+	}
+	if ev.EarlierRun {
+		return nil, false
+	}
+	if w.isOtherRun(&ev) {
+		*w = Workflow{Incomplete: w.Incomplete}
+	}
+	w.ID = ev.WorkflowID
+	w.RunID = cmp.Or(ev.RunID, w.RunID)
+	if ev.Time.After(w.Updated) {
+		w.Updated = ev.Time
+	}
+	if ev.OfWorkflow() {
+		changed = w.applyOwn(&ev)
+	} else {
+		task, changed = w.applyToTask(&ev)
+	}
+	workerRuns := ev.Origin == "" && ev.Status == StatusRunning
+	if workerRuns || w.Ended() {
+		w.QueueWithoutWorker = ""
+	}
+	return task, changed
+}
+
+// isOtherRun reports whether an event is of another run. An event without a run id belongs to the present one.
+func (w *Workflow) isOtherRun(ev *Event) bool {
+	return ev.RunID != "" && w.RunID != "" && ev.RunID != w.RunID
+}
+
+func (w *Workflow) applyOwn(ev *Event) (changed bool) {
+	w.Type = cmp.Or(ev.WorkflowType, w.Type)
+	w.ParentID = cmp.Or(ev.ParentID, w.ParentID)
+	switch {
+	case !ev.Started.IsZero():
+		w.Started = ev.Started
+	case w.Started.IsZero() && !ev.Status.Terminal() && ev.Reason == "": // its first event, or the first of its code
+		w.Started = ev.Time
+	}
+	before := w.State
+	w.apply(ev)
+	if w.Ended() {
+		for _, task := range w.Tasks {
+			task.abandon()
+		}
+	}
+	return w.differsFrom(before)
+}
+
+func (w *Workflow) applyToTask(ev *Event) (task *Task, changed bool) {
+	if w.Status == "" {
+		w.Status = StatusRunning
+		w.Since = ev.Time
+	}
+	if w.hasForgotten(ev) {
+		return nil, false
+	}
+	key := taskKeyInRun(ev)
+	task = w.byKey[key]
+	if task == nil {
+		task = &Task{}
+		if w.byKey == nil {
+			w.byKey = make(map[string]*Task)
+		}
+		w.byKey[key] = task
+		w.Tasks = append(w.Tasks, task)
+		delete(w.forgotten, key)
+	}
+	before := task.State
+	task.applyEvent(ev)
+	if w.Ended() {
+		task.abandon()
+	}
+	return task, task.differsFrom(before)
+}
+
+// taskKeyInRun is Event.RowKey without the run id, which events of the host's own code may lack.
+func taskKeyInRun(ev *Event) string {
+	withoutRun := *ev
+	withoutRun.RunID = ""
+	return withoutRun.RowKey()
+}
+
+// Ended reports whether the run has its final status. A run that Temporal retries has none.
+func (r *Run) Ended() bool { return r.Final && r.Status.Terminal() }
+
+// Failed reports whether the run has ended as FAILED or TIMED_OUT.
+func (r *Run) Failed() bool { return r.Final && r.Status.Failure() }
+
+// Until returns the time up to which the run and its tasks count: its end, or else now.
+func (r *Run) Until(now time.Time) time.Time {
+	if r.Ended() {
+		return r.Since
+	}
+	return now
+}
+
+// Elapsed returns the time from the start to Until, or 0 if the start is unknown.
+func (r *Run) Elapsed(now time.Time) time.Duration {
+	if r.Started.IsZero() {
+		return 0
+	}
+	return max(r.Until(now).Sub(r.Started), 0)
+}
+
+// Note is State.Note, unless the run waits for a worker that is not there.
+func (r *Run) Note() Note {
+	if r.QueueWithoutWorker != "" {
+		return Note{Text: "No worker polls the task queue " + r.QueueWithoutWorker}
+	}
+	return r.State.Note()
+}
