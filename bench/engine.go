@@ -26,44 +26,69 @@ import (
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 )
 
+// Sizes of the agents' instructions in the project, in KB.
+const (
+	smallProject = 12
+	largeProject = 90
+)
+
 // engineRows run a workflow of 18 tasks on Compozy's own engine.
 func engineRows() []harness.Row {
-	plugin, badger, decoded := engineSide{compozy.Plugin, true}, engineSide{compozy.Badger, true}, engineSide{compozy.Decoded, true}
-	asInstalled := engineSide{compozy.Badger, false}
-	const small, large = 12, 90 // KB of instructions
-	var builds engineBuilds
+	var (
+		plugin            = engineSide{build: compozy.Plugin, tuned: true}
+		payloads          = engineSide{build: compozy.Payloads, tuned: true}
+		decoded           = engineSide{build: compozy.Decoded, tuned: true}
+		badger            = engineSide{build: compozy.Badger, tuned: true}
+		pluginAsInstalled = engineSide{build: compozy.Plugin}
+		badgerAsInstalled = engineSide{build: compozy.Badger}
+	)
+	builds := make(engineBuilds)
+	compare := func(ours, theirs engineSide, project int) engines {
+		return engines{builds: builds, ours: ours, theirs: theirs, project: project}
+	}
 	return []harness.Row{
 		{
 			Key: "engine_today", Target: harness.AtMost(0.25),
 			How: "mean time of a workflow: plugin, Temporal server with the settings of `deploy/`; Badger, server as installed",
-			Run: engines{&builds, plugin, asInstalled, small, harness.LatencyMean}.run,
+			Run: compare(plugin, badgerAsInstalled, smallProject).meanTime,
 		},
 		{
 			Key: "engine_same", Target: harness.AtMost(0.9),
 			How: "median on the same server with these settings: plugin; Badger",
-			Run: engines{&builds, plugin, badger, small, harness.Latency}.run,
+			Run: compare(plugin, badger, smallProject).medianTime,
 		},
 		{
 			Key: "engine_large", Target: harness.AtMost(0.75),
 			How: "the same with 90 KB of instructions for the agents",
-			Run: engines{&builds, plugin, badger, large, harness.Latency}.run,
+			Run: compare(plugin, badger, largeProject).medianTime,
 		},
 		{
 			Key: "engine_history", Target: harness.AtMost(0.05),
 			How: "history of such a workflow",
-			Run: engines{&builds, plugin, badger, large, nil}.run,
+			Run: compare(plugin, badger, largeProject).history,
+		},
+		{
+			Key: "engine_payloads", Target: harness.AtMost(0.03),
+			How: "history of such a workflow: plugin with `ExternalPayloads` and no other change; Badger",
+			Run: compare(payloads, badger, largeProject).history,
+		},
+		{
+			Key: "engine_payloads_time", Target: harness.AtMost(1),
+			How: "median time of these two on the same server, with 12 or 90 KB of instructions, whichever gives the higher value",
+			Run: higher(compare(payloads, badger, smallProject), compare(payloads, badger, largeProject)),
 		},
 		{
 			Key: "engine_settings", How: "what the settings alone do, mean: Badger with them; Badger on a server as installed",
-			Run: engines{&builds, badger, asInstalled, small, harness.LatencyMean}.run,
+			Run: compare(badger, badgerAsInstalled, smallProject).meanTime,
 		},
 		{
-			Key: "engine_decode", How: "what decoding configs once does alone, 90 KB of instructions, median on the same server: Badger with it; Badger",
-			Run: engines{&builds, decoded, badger, large, harness.Latency}.run,
+			Key: "engine_decode",
+			How: "what decoding configs once does alone, 90 KB of instructions, median on the same server: Badger with it; Badger",
+			Run: compare(decoded, badger, largeProject).medianTime,
 		},
 		{
 			Key: "engine_plugin", How: "what the plugin alone does, mean: plugin; Badger, both on a server as installed",
-			Run: engines{&builds, engineSide{compozy.Plugin, false}, asInstalled, small, harness.LatencyMean}.run,
+			Run: compare(pluginAsInstalled, badgerAsInstalled, smallProject).meanTime,
 		},
 	}
 }
@@ -75,98 +100,174 @@ type engineSide struct {
 	tuned bool
 }
 
-// engines compares the time of a workflow, or the size of its history if outcome is nil.
+// engines compares two sides that run the same project.
 type engines struct {
-	builds       *engineBuilds
+	builds       engineBuilds
 	ours, theirs engineSide
-	instructions int
-	outcome      func([]harness.Round) harness.Outcome
+	project      int // KB of instructions
 }
 
-func (e engines) run(ctx context.Context, env *harness.Env) (harness.Outcome, error) {
-	options := compozy.Options{Instructions: e.instructions}
-	if err := e.builds.make(ctx); err != nil {
-		return harness.Outcome{}, err
-	}
-	database, err := pgtest.Run(ctx, "fsync=on")
-	if err != nil {
-		return harness.Outcome{}, err
-	}
-	env.Cleanup(func() error { database.Close(); return nil })
-	options.Postgres = database.URL()
-	psql := exec.CommandContext(ctx, "psql", "--no-psqlrc", "--quiet", "--set", "ON_ERROR_STOP=1", "--command", e.builds.tables, database.URL())
-	if output, err := psql.CombinedOutput(); err != nil {
-		return harness.Outcome{}, fmt.Errorf("create Compozy's tables: %w: %s", err, output)
-	}
-	redis, _, err := env.Redis(ctx, 1, redistest.WithConfig("appendonly", "yes"))
-	if err != nil {
-		return harness.Outcome{}, err
-	}
-	options.Redis = redis.URL()
+func (e engines) meanTime(ctx context.Context, env *harness.Env) (harness.Outcome, error) {
+	return e.time(ctx, env, harness.LatencyMean)
+}
 
-	servers := map[bool]string{}
-	var sides [2]*compozy.Engine
-	for i, side := range []engineSide{e.ours, e.theirs} {
-		if servers[side.tuned] == "" {
-			if servers[side.tuned], err = startTemporal(ctx, env, side.tuned); err != nil {
+func (e engines) medianTime(ctx context.Context, env *harness.Env) (harness.Outcome, error) {
+	return e.time(ctx, env, harness.Latency)
+}
+
+func (e engines) time(ctx context.Context, env *harness.Env, outcome func([]harness.Round) harness.Outcome) (harness.Outcome, error) {
+	ours, theirs, err := e.start(ctx, env)
+	if err != nil {
+		return harness.Outcome{}, err
+	}
+	operation := func(engine *compozy.Engine) harness.Op {
+		return func(ctx context.Context, _ int) error {
+			_, err := engine.Run(ctx)
+			return err
+		}
+	}
+	rounds, err := harness.Plan{Slices: 1, Samples: 4}.Compare(ctx, env, operation(ours), operation(theirs))
+	if err != nil {
+		return harness.Outcome{}, err
+	}
+	return outcome(rounds), nil
+}
+
+// history compares the bytes in the history of a workflow.
+func (e engines) history(ctx context.Context, env *harness.Env) (harness.Outcome, error) {
+	ours, theirs, err := e.start(ctx, env)
+	if err != nil {
+		return harness.Outcome{}, err
+	}
+	var sizes []harness.Pair
+	for range env.Rounds() {
+		ourBytes, ourErr := ours.Run(ctx)
+		theirBytes, theirErr := theirs.Run(ctx)
+		if err := errors.Join(ourErr, theirErr); err != nil {
+			return harness.Outcome{}, err
+		}
+		sizes = append(sizes, harness.Pair{Ours: float64(ourBytes), Theirs: float64(theirBytes)})
+	}
+	return harness.Ratio(harness.Bytes, sizes), nil
+}
+
+// higher returns the row that measures the median times of several comparisons, and has the highest value.
+func higher(comparisons ...engines) func(context.Context, *harness.Env) (harness.Outcome, error) {
+	return func(ctx context.Context, env *harness.Env) (highest harness.Outcome, err error) {
+		for _, e := range comparisons {
+			err := env.Scope(func(env *harness.Env) error {
+				outcome, err := e.medianTime(ctx, env)
+				if outcome.Value > highest.Value {
+					highest = outcome
+				}
+				return err
+			})
+			if err != nil {
 				return harness.Outcome{}, err
 			}
 		}
-		options.Temporal, options.Program = servers[side.tuned], e.builds.programs[side.build]
-		if options.Dir, err = env.Dir(); err != nil {
-			return harness.Outcome{}, err
-		}
-		if sides[i], err = compozy.Start(ctx, options); err != nil {
-			return harness.Outcome{}, err
-		}
-		env.Cleanup(func() error { sides[i].Stop(); return nil })
+		return highest, nil
 	}
-	var sizes harness.Pair
-	operation := func(side *compozy.Engine, size *float64) harness.Op {
-		return func(ctx context.Context, _ int) error {
-			bytes, err := side.Run(ctx)
-			*size = float64(bytes)
-			return err
-		}
-	}
-	rounds, err := harness.Plan{Slices: 1, Samples: 4}.Compare(ctx, env, operation(sides[0], &sizes.Ours), operation(sides[1], &sizes.Theirs))
+}
+
+// start starts both engines. They share PostgreSQL and Redis, and Temporal if they need the same settings.
+func (e engines) start(ctx context.Context, env *harness.Env) (ours, theirs *compozy.Engine, err error) {
+	ourBuild, err := e.builds.get(ctx, e.ours.build)
 	if err != nil {
-		return harness.Outcome{}, err
+		return nil, nil, err
 	}
-	if e.outcome == nil {
-		return harness.Ratio(harness.Bytes, []harness.Pair{sizes}), nil
+	theirBuild, err := e.builds.get(ctx, e.theirs.build)
+	if err != nil {
+		return nil, nil, err
 	}
-	return e.outcome(rounds), nil
+	options := compozy.Options{Instructions: e.project}
+	options.Postgres, err = startPostgres(ctx, env, ourBuild.tables)
+	if err != nil {
+		return nil, nil, err
+	}
+	redis, _, err := env.Redis(ctx, 1, redistest.WithConfig("appendonly", "yes"))
+	if err != nil {
+		return nil, nil, err
+	}
+	options.Redis = redis.URL()
+	options.Temporal, err = startTemporal(ctx, env, e.ours.tuned)
+	if err != nil {
+		return nil, nil, err
+	}
+	ours, err = ourBuild.start(ctx, env, options)
+	if err != nil {
+		return nil, nil, err
+	}
+	if e.theirs.tuned != e.ours.tuned {
+		options.Temporal, err = startTemporal(ctx, env, e.theirs.tuned)
+		if err != nil {
+			return nil, nil, err
+		}
+	}
+	theirs, err = theirBuild.start(ctx, env, options)
+	return ours, theirs, err
 }
 
-// engineBuilds are the programs of the engine, which all rows share.
-type engineBuilds struct {
-	programs map[string]string
-	tables   string
+// engineBuilds has the builds that rows have needed so far, by name.
+type engineBuilds map[string]engineBuild
+
+type engineBuild struct {
+	program string
+	tables  string // SQL
 }
 
-// make builds the engine from the clone of Compozy that the variable COMPOZY names.
-func (b *engineBuilds) make(ctx context.Context) error {
-	if b.programs != nil {
-		return nil
+// get builds the engine once, from the clone of Compozy that the variable COMPOZY names.
+func (builds engineBuilds) get(ctx context.Context, name string) (engineBuild, error) {
+	if build, made := builds[name]; made {
+		return build, nil
 	}
 	root, err := devserver.Root()
 	if err != nil {
-		return err
+		return engineBuild{}, err
 	}
 	work := filepath.Join(root, ".build", "compozy")
-	clone := cmp.Or(os.Getenv("COMPOZY"), work+".git")
-	programs := map[string]string{}
-	for _, build := range []string{compozy.Badger, compozy.Decoded, compozy.Plugin} {
-		if programs[build], err = compozy.Build(ctx, clone, work, root, build); errors.Is(err, compozy.ErrNoClone) {
-			return fmt.Errorf("%w: %w", harness.ErrMissing, err)
-		} else if err != nil {
-			return err
-		}
+	program, err := compozy.Build(ctx, cmp.Or(os.Getenv("COMPOZY"), work+".git"), work, root, name)
+	if errors.Is(err, compozy.ErrNoClone) {
+		return engineBuild{}, fmt.Errorf("%w: %w", harness.ErrMissing, err)
 	}
-	b.tables, err = compozy.Tables(work)
-	b.programs = programs
-	return err
+	if err != nil {
+		return engineBuild{}, err
+	}
+	tables, err := compozy.Tables(work, name)
+	if err != nil {
+		return engineBuild{}, err
+	}
+	builds[name] = engineBuild{program: program, tables: tables}
+	return builds[name], nil
+}
+
+func (b engineBuild) start(ctx context.Context, env *harness.Env, options compozy.Options) (*compozy.Engine, error) {
+	dir, err := env.Dir()
+	if err != nil {
+		return nil, err
+	}
+	options.Program, options.Dir = b.program, dir
+	engine, err := compozy.Start(ctx, options)
+	if err != nil {
+		return nil, err
+	}
+	env.OnClose(engine.Stop)
+	return engine, nil
+}
+
+// startPostgres starts a server with tables, and returns its URL.
+func startPostgres(ctx context.Context, env *harness.Env, tables string) (string, error) {
+	database, err := pgtest.Run(ctx, "fsync=on")
+	if err != nil {
+		return "", err
+	}
+	env.OnClose(database.Close)
+	psql := exec.CommandContext(ctx, "psql", "--no-psqlrc", "--quiet", "--set", "ON_ERROR_STOP=1", "--command", tables, database.URL())
+	output, err := psql.CombinedOutput()
+	if err != nil {
+		return "", fmt.Errorf("create Compozy's tables: %w: %s", err, output)
+	}
+	return database.URL(), nil
 }
 
 // startTemporal starts a development server, and returns its address.
@@ -181,7 +282,9 @@ func startTemporal(ctx context.Context, env *harness.Env, tuned bool) (string, e
 	}
 	var args []string
 	if tuned {
-		if args, err = settings(cmp.Or(os.Getenv("TEMPORAL_SETTINGS"), filepath.Join(root, "deploy", "temporal", "dynamicconfig.yaml"))); err != nil {
+		file := cmp.Or(os.Getenv("TEMPORAL_SETTINGS"), filepath.Join(root, "deploy", "temporal", "dynamicconfig.yaml"))
+		args, err = settings(file)
+		if err != nil {
 			return "", err
 		}
 	}
@@ -192,7 +295,7 @@ func startTemporal(ctx context.Context, env *harness.Env, tuned bool) (string, e
 	if err != nil {
 		return "", err
 	}
-	env.Cleanup(func() error { _ = server.Stop(); return nil })
+	env.OnClose(func() { _ = server.Stop() }) // its exit code does not matter
 	return server.FrontendHostPort(), nil
 }
 

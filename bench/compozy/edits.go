@@ -1,11 +1,13 @@
 package compozy
 
 import (
+	"cmp"
 	"embed"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -24,50 +26,50 @@ func edit(dir, name string) error {
 		return err
 	}
 	for _, section := range txtar.Parse(text).Files {
-		path := filepath.Join(dir, section.Name)
-		old, err := os.ReadFile(path)
-		switch {
-		case len(section.Data) == 0:
-			err = os.Remove(path)
-		case errors.Is(err, os.ErrNotExist):
-			err = os.WriteFile(path, section.Data, 0o644) //nolint:gosec // source code
-		case err == nil:
-			var changed string
-			if changed, err = runScript(string(old), string(section.Data)); err == nil {
-				err = os.WriteFile(path, []byte(changed), 0o644) //nolint:gosec // source code
-			}
-		}
-		if err != nil {
+		if err := editFile(filepath.Join(dir, section.Name), section.Data); err != nil {
 			return fmt.Errorf("edit %s: %w", section.Name, err)
 		}
 	}
 	return nil
 }
 
+func editFile(path string, section []byte) error {
+	if len(section) == 0 {
+		return os.Remove(path)
+	}
+	old, err := os.ReadFile(path)
+	if errors.Is(err, os.ErrNotExist) {
+		return os.WriteFile(path, section, 0o644) //nolint:gosec // source code
+	}
+	if err != nil {
+		return err
+	}
+	changed, err := runScript(string(old), string(section))
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(path, []byte(changed), 0o644) //nolint:gosec // source code
+}
+
 // runScript applies the commands a, c and d of an ed script. They go from the end of the text to
 // its beginning, so no command changes the line numbers of the next ones.
 func runScript(text, script string) (string, error) {
-	lines, commands := strings.Split(text, "\n"), strings.Split(strings.TrimSuffix(script, "\n"), "\n")
-	for len(commands) > 0 {
-		command := commands[0]
-		commands = commands[1:]
-		address, kind := command[:max(len(command)-1, 0)], command[max(len(command)-1, 0):]
-		from, to, isRange := strings.Cut(address, ",")
-		first, err := strconv.Atoi(from)
-		last := first
-		if err == nil && isRange {
-			last, err = strconv.Atoi(to)
-		}
-		if err != nil || first > last || last > len(lines) || !slices.Contains([]string{"a", "c", "d"}, kind) {
+	lines := strings.Split(text, "\n")
+	rest := strings.Split(strings.TrimSuffix(script, "\n"), "\n")
+	for len(rest) > 0 {
+		command := rest[0]
+		rest = rest[1:]
+		first, last, kind := parseCommand(command)
+		if kind == "" || first > last || last > len(lines) {
 			return "", fmt.Errorf("bad command %q in the ed script", command)
 		}
 		var added []string
 		if kind != "d" {
-			end := slices.Index(commands, ".")
+			end := slices.Index(rest, ".")
 			if end < 0 {
 				return "", fmt.Errorf("the text of %q has no end", command)
 			}
-			added, commands = commands[:end], commands[end+1:]
+			added, rest = rest[:end], rest[end+1:]
 		}
 		if kind == "a" {
 			lines = slices.Insert(lines, first, added...)
@@ -76,4 +78,18 @@ func runScript(text, script string) (string, error) {
 		}
 	}
 	return strings.Join(lines, "\n"), nil
+}
+
+// commandPattern matches commands such as 4a and 2,3c.
+var commandPattern = regexp.MustCompile(`^(\d{1,9})(?:,(\d{1,9}))?([acd])$`)
+
+// parseCommand returns the numbers of the lines and the letter of a command. The letter is "" if it is none.
+func parseCommand(command string) (first, last int, kind string) {
+	parts := commandPattern.FindStringSubmatch(command)
+	if parts == nil {
+		return 0, 0, ""
+	}
+	first, _ = strconv.Atoi(parts[1]) // the pattern has checked both
+	last, _ = strconv.Atoi(cmp.Or(parts[2], parts[1]))
+	return first, last, parts[3]
 }

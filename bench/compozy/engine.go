@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"log/slog"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -17,6 +18,7 @@ import (
 	"time"
 
 	"go.temporal.io/sdk/client"
+	sdklog "go.temporal.io/sdk/log"
 
 	"github.com/compozy/temporal-redis/internal/testinfra/loopback"
 	"github.com/compozy/temporal-redis/internal/testinfra/procs"
@@ -27,7 +29,7 @@ type Options struct {
 	Program  string // of Build
 	Dir      string // an empty one for its project, caches and log
 	Temporal string // host:port
-	Postgres string // URL of a database with the tables of Migrations
+	Postgres string // URL of a database with the tables of Tables
 	Redis    string // URL
 	// Instructions is the size of the instructions of all three agents, in KB.
 	Instructions int
@@ -58,7 +60,8 @@ func Start(ctx context.Context, o Options) (*Engine, error) {
 	}
 	defer func() { _ = log.Close() }()
 	e := &Engine{url: "http://" + loopback.Address(port) + "/api/v0/"}
-	if e.temporal, err = client.DialContext(ctx, client.Options{HostPort: o.Temporal, Logger: quiet{}}); err != nil {
+	e.temporal, err = client.DialContext(ctx, client.Options{HostPort: o.Temporal, Logger: sdklog.NewStructuredLogger(slog.New(slog.DiscardHandler))})
+	if err != nil {
 		return nil, err
 	}
 	e.process, err = procs.Start(procs.Command{
@@ -73,14 +76,25 @@ func Start(ctx context.Context, o Options) (*Engine, error) {
 		e.temporal.Close()
 		return nil, err
 	}
-	for deadline := time.Now().Add(time.Minute); e.call(ctx, http.MethodGet, "workflows", "", nil) != nil; <-time.After(100 * time.Millisecond) {
-		if e.process.Err() != nil || time.Now().After(deadline) || ctx.Err() != nil {
-			e.Stop()
-			text, _ := os.ReadFile(log.Name())
-			return nil, fmt.Errorf("Compozy does not answer:\n%s", text[max(0, len(text)-2000):]) //nolint:staticcheck // ST1005: a name
-		}
+	if err := e.awaitAnswer(ctx); err != nil {
+		e.Stop()
+		text, _ := os.ReadFile(log.Name())
+		return nil, fmt.Errorf("the engine does not answer: %w\n%s", err, text[max(0, len(text)-2000):])
 	}
 	return e, nil
+}
+
+// awaitAnswer waits for up to a minute until the engine serves its API.
+func (e *Engine) awaitAnswer(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	for {
+		err := e.call(ctx, http.MethodGet, "workflows", "", nil)
+		if err == nil || e.process.Err() != nil || ctx.Err() != nil {
+			return err
+		}
+		<-time.After(100 * time.Millisecond)
+	}
 }
 
 // writeProject writes the files project.yaml has, each after a line with its name.
@@ -154,11 +168,3 @@ func (e *Engine) Stop() {
 	e.process.Stop(30 * time.Second)
 	e.temporal.Close()
 }
-
-// quiet discards the log of the client.
-type quiet struct{}
-
-func (quiet) Debug(string, ...any) {}
-func (quiet) Info(string, ...any)  {}
-func (quiet) Warn(string, ...any)  {}
-func (quiet) Error(string, ...any) {}
