@@ -6,12 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"strings"
 	"sync/atomic"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/compozy/temporal-redis/internal/connection/batch"
 	"github.com/compozy/temporal-redis/internal/connection/outage"
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
 	"github.com/compozy/temporal-redis/internal/keys"
@@ -69,7 +69,8 @@ func (b *backend) checkSize(value []byte) error {
 
 // life returns a time to live, which defaults to Options.TTL.
 func (b *backend) life(ttl time.Duration) (time.Duration, error) {
-	if ttl = cmp.Or(ttl, b.settings.TTL); ttl < time.Millisecond {
+	ttl = cmp.Or(ttl, b.settings.TTL)
+	if ttl < time.Millisecond {
 		return 0, fmt.Errorf("%w: the time to live is %v; use at least 1ms, or 0 for the usual one", ErrInvalidValue, ttl)
 	}
 	return ttl, nil
@@ -88,31 +89,13 @@ func (b *backend) check(op operation, field string, ids ...string) error {
 	return nil
 }
 
-// sender is Pipelined or TxPipelined of a client.
-type sender = func(context.Context, func(redis.Pipeliner) error) ([]redis.Cmder, error)
-
 // pipeline sends commands that are safe to repeat in one round trip, on Cluster in one for each node. See
-// patiently and send.
+// patiently and batch.Send.
 func (b *backend) pipeline(ctx context.Context, op operation, queue func(p redis.Pipeliner)) error {
-	return b.patiently(ctx, op, func() error { return op.wrap(ctx, "", send(ctx, b.client.Pipelined, queue)) })
-}
-
-// send sends commands. That a key is missing, or holds another type than a read expects, concerns only
-// this key: such errors stay on the commands. Of the others it returns the first, but not that a
-// transaction was aborted because of one of its commands.
-func send(ctx context.Context, by sender, queue func(p redis.Pipeliner)) error {
-	cmds, err := rediserr.Settle(by(ctx, func(p redis.Pipeliner) error { queue(p); return nil }))
-	for _, cmd := range cmds { // all of them: on Cluster one node may be unreachable while others answer
-		err := cmd.Err()
-		ofKey := errors.Is(err, redis.Nil) || rediserr.IsWrongType(err) && strings.Contains(cmd.Name(), "get")
-		if err != nil && !ofKey && !redis.IsExecAbortError(err) {
-			return err
-		}
-	}
-	if redis.IsExecAbortError(err) {
-		return err
-	}
-	return nil
+	return b.patiently(ctx, op, func() error {
+		err := batch.Send(ctx, b.client.Pipelined, queue)
+		return op.wrap(ctx, "", err)
+	})
 }
 
 // patiently makes a call that is safe to repeat. In an activity of a worker with the plugin, it
@@ -133,7 +116,6 @@ const (
 	metadataFamily = "metadata"
 	sessionFamily  = "session"
 	countersFamily = "counters"
-	stateFamily    = "state"
 )
 
 // operation names what a call does, and the family of its keys, in errors.

@@ -25,8 +25,8 @@ func NewAggregateCache[H, P any](client redis.UniversalClient, c CacheOptions[Ag
 		return nil, err
 	}
 	cache.settings.Codec = partsCodec[H, P]{cache.settings.Codec}
-	cache.kind += ".parts" // earlier releases keep a hash under the kind itself
-	cache.envelope.Limit = max(cache.envelope.Limit, maxAggregateBytes)
+	cache.engine.StateKind += ".parts" // earlier releases keep a hash under the kind itself
+	cache.engine.Envelope.Limit = max(cache.envelope.Limit, maxAggregateBytes)
 	return cache, nil
 }
 
@@ -53,7 +53,8 @@ func (c partsCodec[H, P]) Marshal(v any) ([]byte, error) {
 	}
 	parts := make(map[string]json.RawMessage, len(state.Parts))
 	for id, part := range state.Parts {
-		if parts[id], err = c.Codec.Marshal(part); err != nil {
+		parts[id], err = c.Codec.Marshal(part)
+		if err != nil {
 			return nil, err
 		}
 	}

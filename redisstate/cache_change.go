@@ -2,17 +2,10 @@ package redisstate
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"sync"
-	"time"
-
-	"github.com/redis/go-redis/v9"
-
-	"github.com/compozy/temporal-redis/internal/telemetry"
 )
 
 // Invalidate removes states from the cache. Call it after changing the database without
@@ -22,10 +15,7 @@ import (
 // up to TTL, so try again. If Redis does not answer, Invalidate waits until ctx ends, or
 // for as long as the client tries (about 6 s by default).
 func (c *Cache[T]) Invalidate(ctx context.Context, ids ...string) error {
-	if err := c.check(opCacheInvalidate, "state id", ids...); err != nil {
-		return err
-	}
-	return opCacheInvalidate.wrap(ctx, "", c.drop(ctx, distinct(ids), ""))
+	return c.engine.Invalidate(ctx, ids...)
 }
 
 // Change wraps a transaction of the application that changes the states of ids. It marks
@@ -49,88 +39,9 @@ func (c *Cache[T]) Invalidate(ctx context.Context, ids ...string) error {
 // ChangeTimeout ends. The work after the commit takes up to 2 s and 10 ms per id, even if
 // ctx has ended.
 func (c *Cache[T]) Change(ctx context.Context, ids []string, commit func(ctx context.Context) (map[string]T, error)) error {
-	return c.change(ctx, ids, func(ctx context.Context) error {
+	return c.engine.Change(ctx, ids, func(ctx context.Context) error {
 		_, err := commit(ctx)
 		return err
-	})
-}
-
-// Bounds of the requests before and after commit. They are short because the application may hold
-// locks on rows meanwhile.
-const (
-	changeWait     = 2 * time.Second
-	changeWaitEach = 10 * time.Millisecond // in addition, for each id
-)
-
-// change implements Change and Changes.Commit.
-func (c *Cache[T]) change(ctx context.Context, ids []string, commit func(context.Context) error) error {
-	ids = distinct(ids)
-	began, own, wait := time.Now(), rand.Text(), changeWait+time.Duration(len(ids))*changeWaitEach
-	err := c.check(opCacheChange, "state id", ids...)
-	if err == nil {
-		err = c.mark(ctx, wait, ids, own)
-	}
-	if err != nil {
-		c.events.WithLabelValues(telemetry.StateRefused).Inc()
-		return fmt.Errorf("%w, nothing was committed: %w", ErrRolledBack, err)
-	}
-	known := false // whether the transaction was committed or rolled back
-	defer func() {
-		if !known { // also when commit panics
-			c.events.WithLabelValues(telemetry.StateUnknown).Inc()
-			return
-		}
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), wait)
-		defer cancel()
-		if err := c.drop(ctx, ids, own); err != nil { // the database has the change
-			c.events.WithLabelValues(telemetry.StateUnconfirmed).Inc()
-			c.log.WarnContext(ctx, "Redis did not accept the update after a change; reads go to the database until the mark expires",
-				"op", opCacheChange.name, "states", len(ids), "error", opCacheChange.wrap(context.WithoutCancel(ctx), "", err))
-		}
-	}()
-	bounded, stop := context.WithDeadline(ctx, began.Add(c.options.ChangeTimeout*3/4))
-	defer stop()
-	err = commit(bounded)
-	known = err == nil || errors.Is(err, ErrRolledBack)
-	return err
-}
-
-// mark lists a change of ids, and then deletes their guards. From the listing on, nobody stores
-// a state. After an error some marks may exist; they expire.
-func (c *Cache[T]) mark(ctx context.Context, wait time.Duration, ids []string, own string) error {
-	bounded, cancel := context.WithTimeout(ctx, wait)
-	defer cancel()
-	now, life := time.Now(), c.options.ChangeTimeout
-	return opCacheChange.wrap(ctx, "", c.each(bounded, ids, func(p redis.Pipeliner, guard, state, changes string) {
-		p.ZRemRangeByScore(ctx, changes, "-inf", score(now.Add(-clocksDiffer)))
-		p.ZAdd(ctx, changes, redis.Z{Score: float64(now.Add(life).UnixMicro()), Member: own})
-		lengthen(ctx, p, changes, life)
-		p.Del(ctx, guard, state)
-	}))
-}
-
-// drop removes states and their guards, and then the change own, if not empty, from the lists.
-func (c *Cache[T]) drop(ctx context.Context, ids []string, own string) error {
-	err := c.each(ctx, ids, func(p redis.Pipeliner, guard, state, changes string) {
-		p.Del(ctx, guard, state)
-		if own != "" {
-			p.ZRem(ctx, changes, own)
-		}
-	})
-	if err == nil {
-		c.events.WithLabelValues(telemetry.StateInvalidated).Add(float64(len(ids)))
-	}
-	return err
-}
-
-// each sends the commands that queue adds for each id. They need no transaction: their order
-// is enough, and a Redis that is out of memory accepts deletions only outside of one.
-func (c *Cache[T]) each(ctx context.Context, ids []string, queue func(p redis.Pipeliner, guard, state, changes string)) error {
-	return send(ctx, c.client.Pipelined, func(p redis.Pipeliner) {
-		for _, id := range ids {
-			guard, state, changes := c.names(id)
-			queue(p, guard, state, changes)
-		}
 	})
 }
 
@@ -178,7 +89,7 @@ func (ch *Changes[T]) Commit(ctx context.Context, commit func(ctx context.Contex
 	if len(ids) == 0 {
 		return commit(ctx)
 	}
-	err := ch.cache.change(ctx, ids, commit)
+	err := ch.cache.engine.Change(ctx, ids, commit)
 	if !errors.Is(err, ErrRolledBack) {
 		ch.mu.Lock()
 		clear(ch.ids)

@@ -12,7 +12,6 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/redis/go-redis/v9"
 )
 
@@ -100,7 +99,7 @@ func (h *history) change(c *Cache[parts], id, part string, how int) {
 		}
 		return
 	}
-	if c.change(ctx, []string{id}, func(context.Context) error {
+	if c.engine.Change(ctx, []string{id}, func(context.Context) error {
 		switch how {
 		case rolledBack:
 			return fmt.Errorf("conflict: %w", ErrRolledBack)
@@ -158,7 +157,7 @@ func (h *history) run(fault func(), losesWrites bool) {
 	reading.Wait()
 	var hits float64
 	for _, c := range h.caches {
-		hits += testutil.ToFloat64(c.hits)
+		hits += hitsOf(c)
 	}
 	if hits == 0 {
 		h.t.Error("got no hits; want some")

@@ -47,11 +47,11 @@ func TestCache_answers_while_Redis_refuses_writes(t *testing.T) {
 			t.Parallel()
 			server, r := redistest.Start(t), newRows("a")
 			c := cacheOf(t, server.Client(t), CacheOptions[parts]{Load: r.load}, quiet())
-			wantState(t, c, r, 1, 1)
+			r.wantRead(t, c, read{version: 1, loadsSoFar: 1})
 			if err := server.ControlClient(t).Do(t.Context(), test.fault...).Err(); err != nil {
 				t.Fatal(err)
 			}
-			wantState(t, c, r, 1, test.loads)
+			r.wantRead(t, c, read{version: 1, loadsSoFar: test.loads})
 		})
 	}
 }

@@ -9,7 +9,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/redis/go-redis/v9"
+
+	"github.com/compozy/temporal-redis/internal/telemetry"
 )
 
 // parts is a state that counts its commits: Head counts all, and each part those that changed
@@ -56,18 +59,29 @@ func cacheOf(t testing.TB, client redis.UniversalClient, c CacheOptions[parts], 
 	if err != nil {
 		t.Fatal(err)
 	}
-	cache.wait = time.Minute // a busy machine is not an outage
+	cache.engine.Wait = time.Minute // a busy machine is not an outage
 	t.Cleanup(func() { _ = cache.Close() })
 	return cache
 }
 
-// wantState reads the state a, and compares its version and the number of loads.
-func wantState(t *testing.T, c *Cache[parts], r *rows, version, loads int) {
+// read is what a test expects after it has read the state a.
+type read struct {
+	version    int // how often the row was written
+	loadsSoFar int // from the database, by this read and all before it
+}
+
+// wantRead reads the state a through the cache.
+func (r *rows) wantRead(t *testing.T, c *Cache[parts], want read) {
 	t.Helper()
 	got, err := c.Get(t.Context(), "a")
-	if err != nil || got.Head != version || !maps.Equal(got.Parts, map[string]int{"x": version, "y": 1}) || r.loads != loads {
-		t.Errorf("got %+v, %v after %d loads; want version %d after %d", got, err, r.loads, version, loads)
+	wantParts := map[string]int{"x": want.version, "y": 1}
+	if err != nil || got.Head != want.version || !maps.Equal(got.Parts, wantParts) || r.loads != want.loadsSoFar {
+		t.Errorf("got %+v, %v after %d loads; want %+v", got, err, r.loads, want)
 	}
+}
+
+func hitsOf(c *Cache[parts]) float64 {
+	return testutil.ToFloat64(c.metrics.CacheHits.WithLabelValues(telemetry.CacheState))
 }
 
 // changeRow writes the row a in a change whose commit returns err.

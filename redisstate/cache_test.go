@@ -32,25 +32,25 @@ func TestCache_loads_a_state_once_until_it_changes(t *testing.T) {
 			o.Registerer = prometheus.NewRegistry()
 			c := cacheOf(t, client, CacheOptions[parts]{Load: r.load}, o)
 			other := cacheOf(t, client, CacheOptions[parts]{Load: r.load}, o)
-			wantState(t, c, r, 1, 1)
-			wantState(t, other, r, 1, 1)
+			r.wantRead(t, c, read{version: 1, loadsSoFar: 1})
+			r.wantRead(t, other, read{version: 1, loadsSoFar: 1})
 			r.write("a")
-			wantState(t, other, r, 1, 1) // the cache does not know of the write
+			r.wantRead(t, other, read{version: 1, loadsSoFar: 1}) // the cache does not know of the write
 			if err := c.Invalidate(t.Context(), "a", "a"); err != nil {
 				t.Fatal(err)
 			}
-			wantState(t, other, r, 2, 2)
+			r.wantRead(t, other, read{version: 2, loadsSoFar: 2})
 			if err := c.Change(t.Context(), []string{"a"}, func(context.Context) (map[string]parts, error) {
-				wantState(t, other, r, 2, 3) // loaded, since a change is in progress
-				wantState(t, other, r, 2, 4)
+				r.wantRead(t, other, read{version: 2, loadsSoFar: 3}) // loaded, since a change is in progress
+				r.wantRead(t, other, read{version: 2, loadsSoFar: 4})
 				r.write("a")
 				return nil, nil
 			}); err != nil {
 				t.Fatal(err)
 			}
-			wantState(t, other, r, 3, 5)
-			wantState(t, c, r, 3, 5)
-			if hits := testutil.ToFloat64(c.hits); hits != 3 {
+			r.wantRead(t, other, read{version: 3, loadsSoFar: 5})
+			r.wantRead(t, c, read{version: 3, loadsSoFar: 5})
+			if hits := hitsOf(c); hits != 3 {
 				t.Errorf("got %v hits; want 3", hits)
 			}
 		})
@@ -75,30 +75,30 @@ func TestCache_loads_states_while_a_commit_is_in_doubt(t *testing.T) {
 			t.Parallel()
 			server, r := newServer(t), newRows("a")
 			c := cacheOf(t, newClient(t, server), CacheOptions[parts]{Load: r.load}, quiet())
-			wantState(t, c, r, 1, 1)
+			r.wantRead(t, c, read{version: 1, loadsSoFar: 1})
 			ended := make(chan struct{})
 			go func() {
 				defer close(ended)
 				defer func() { _ = recover() }()
-				if err := c.change(t.Context(), []string{"a"}, func(context.Context) error { return change.commit() }); !errors.Is(err, change.want) {
+				if err := c.engine.Change(t.Context(), []string{"a"}, func(context.Context) error { return change.commit() }); !errors.Is(err, change.want) {
 					t.Errorf("got %v; want %v", err, change.want)
 				}
 			}()
 			<-ended
-			wantState(t, c, r, 1, 2)
+			r.wantRead(t, c, read{version: 1, loadsSoFar: 2})
 			if change.doubt {
-				wantState(t, c, r, 1, 3)
+				r.wantRead(t, c, read{version: 1, loadsSoFar: 3})
 				r.write("a")
-				wantState(t, c, r, 2, 4)
+				r.wantRead(t, c, read{version: 2, loadsSoFar: 4})
 				changeRow(t, c, r, nil) // another change does not end the doubt
-				wantState(t, c, r, 3, 5)
-				wantState(t, c, r, 3, 6)
+				r.wantRead(t, c, read{version: 3, loadsSoFar: 5})
+				r.wantRead(t, c, read{version: 3, loadsSoFar: 6})
 				server.FastForward(DefaultChangeTimeout)
 				r.loads = 2
-				wantState(t, c, r, 3, 3)
-				wantState(t, c, r, 3, 3)
+				r.wantRead(t, c, read{version: 3, loadsSoFar: 3})
+				r.wantRead(t, c, read{version: 3, loadsSoFar: 3})
 			} else {
-				wantState(t, c, r, 1, 2)
+				r.wantRead(t, c, read{version: 1, loadsSoFar: 2})
 			}
 		})
 	}
@@ -110,13 +110,13 @@ func TestCache_reads_the_database_and_refuses_changes_while_Redis_is_down(t *tes
 	client := newClient(t, server)
 	down := outageOf(client)
 	c := cacheOf(t, client, CacheOptions[parts]{Load: r.load}, quiet())
-	wantState(t, c, r, 1, 1)
+	r.wantRead(t, c, read{version: 1, loadsSoFar: 1})
 	down.Store(true)
-	wantState(t, c, r, 1, 2)
+	r.wantRead(t, c, read{version: 1, loadsSoFar: 2})
 	ctx, cancel := context.WithCancel(t.Context())
 	called := false
 	change := func() error {
-		return c.change(ctx, []string{"a"}, func(context.Context) error {
+		return c.engine.Change(ctx, []string{"a"}, func(context.Context) error {
 			called = true
 			cancel() // the rest happens nevertheless
 			r.write("a")
@@ -133,17 +133,17 @@ func TestCache_reads_the_database_and_refuses_changes_while_Redis_is_down(t *tes
 	if err := change(); err != nil || !called {
 		t.Errorf("change: got %v, transaction called: %v; want nil, true", err, called)
 	}
-	wantState(t, c, r, 2, 3)
-	wantState(t, c, r, 2, 3)
-	if err := c.change(t.Context(), []string{"a"}, func(context.Context) error { r.write("a"); down.Store(true); return nil }); err != nil {
+	r.wantRead(t, c, read{version: 2, loadsSoFar: 3})
+	r.wantRead(t, c, read{version: 2, loadsSoFar: 3})
+	if err := c.engine.Change(t.Context(), []string{"a"}, func(context.Context) error { r.write("a"); down.Store(true); return nil }); err != nil {
 		t.Error(err)
 	}
 	down.Store(false)
-	wantState(t, c, r, 3, 4) // the mark of the change still exists
-	wantState(t, c, r, 3, 5)
+	r.wantRead(t, c, read{version: 3, loadsSoFar: 4}) // the mark of the change still exists
+	r.wantRead(t, c, read{version: 3, loadsSoFar: 5})
 	server.FastForward(DefaultChangeTimeout)
-	wantState(t, c, r, 3, 6)
-	wantState(t, c, r, 3, 6)
+	r.wantRead(t, c, read{version: 3, loadsSoFar: 6})
+	r.wantRead(t, c, read{version: 3, loadsSoFar: 6})
 }
 
 // A server that accepts connections and never answers delays one read.
@@ -153,9 +153,9 @@ func TestCache_skips_a_silent_Redis(t *testing.T) {
 	t.Cleanup(func() { _ = client.Close() })
 	asked, r := recordCommands(client), newRows("a")
 	c := cacheOf(t, client, CacheOptions[parts]{Load: r.load}, quiet())
-	c.wait = 10 * time.Millisecond
+	c.engine.Wait = 10 * time.Millisecond
 	for loads := range 3 {
-		wantState(t, c, r, 1, loads+1)
+		r.wantRead(t, c, read{version: 1, loadsSoFar: loads + 1})
 	}
 	if len(asked.requests) != 1 {
 		t.Errorf("got the requests %v; want one", asked.requests)
@@ -187,7 +187,7 @@ func TestCache_GetMany_loads_missing_states(t *testing.T) {
 	t.Parallel()
 	client, r := newClient(t, newServer(t)), newRows("a", "b", "c")
 	c, down := cacheOf(t, client, CacheOptions[parts]{Load: r.load}, quiet()), outageOf(client)
-	wantState(t, c, r, 1, 1)
+	r.wantRead(t, c, read{version: 1, loadsSoFar: 1})
 	for i, loads := range []int{4, 5, 9} { // loads a, b and c once, and the missing id each time
 		down.Store(i == 2) // then all are loaded
 		got, err := c.GetMany(t.Context(), "a", "b", "a", "c", "none")
@@ -217,10 +217,10 @@ func TestCache_treats_damaged_states_as_misses(t *testing.T) {
 			t.Parallel()
 			server, r := newServer(t), newRows("a")
 			c := cacheOf(t, newClient(t, server), CacheOptions[parts]{Load: r.load}, o)
-			wantState(t, c, r, 1, 1)
+			r.wantRead(t, c, read{version: 1, loadsSoFar: 1})
 			r.write("a")
 			damage(server, c.space.State("workflow", "a"), c.space.StateGuard("workflow", "a"))
-			wantState(t, c, r, 2, 2)
+			r.wantRead(t, c, read{version: 2, loadsSoFar: 2})
 		})
 	}
 }
@@ -344,9 +344,9 @@ func TestCache_loads_a_state_that_is_too_large_each_time(t *testing.T) {
 	o.MaxConfigBytes, o.Logger = 3, slog.New(slog.NewTextHandler(&log, nil))
 	c := cacheOf(t, newClient(t, newServer(t)), CacheOptions[parts]{Load: r.load}, o)
 	for loads := range 3 {
-		wantState(t, c, r, 1, loads+1)
+		r.wantRead(t, c, read{version: 1, loadsSoFar: loads + 1})
 	}
-	if n := testutil.ToFloat64(c.events.WithLabelValues(telemetry.StateUnfit)); n != 3 || strings.Count(log.String(), "cannot be cached") != 1 {
+	if n := testutil.ToFloat64(c.metrics.StateCache.WithLabelValues(telemetry.StateUnfit)); n != 3 || strings.Count(log.String(), "cannot be cached") != 1 {
 		t.Errorf("got %v unfit states and the log %s; want 3, logged once", n, &log)
 	}
 }
@@ -373,12 +373,12 @@ func TestCache_versions_share_invalidations_but_no_states(t *testing.T) {
 	client, r := newClient(t, newServer(t)), newRows("a")
 	v1 := cacheOf(t, client, CacheOptions[parts]{Load: r.load, Version: "1"}, quiet())
 	v2 := cacheOf(t, client, CacheOptions[parts]{Load: r.load, Version: "2"}, quiet())
-	wantState(t, v1, r, 1, 1)
-	wantState(t, v2, r, 1, 2)
-	wantState(t, v2, r, 1, 2)
+	r.wantRead(t, v1, read{version: 1, loadsSoFar: 1})
+	r.wantRead(t, v2, read{version: 1, loadsSoFar: 2})
+	r.wantRead(t, v2, read{version: 1, loadsSoFar: 2})
 	changeRow(t, v1, r, nil)
-	wantState(t, v2, r, 2, 3)
-	wantState(t, v1, r, 2, 4)
+	r.wantRead(t, v2, read{version: 2, loadsSoFar: 3})
+	r.wantRead(t, v1, read{version: 2, loadsSoFar: 4})
 }
 
 // Two caches take part in one transaction. Redis accepts the outer change and refuses the inner
@@ -397,22 +397,22 @@ func TestChanges_can_be_committed_again_after_Redis_refused_one(t *testing.T) {
 			return inner.Commit(ctx, func(context.Context) error { commits++; r.write("a"); return nil })
 		})
 	}
-	wantState(t, c, r, 1, 1)
+	r.wantRead(t, c, read{version: 1, loadsSoFar: 1})
 	down.Store(true)
 	if err := commit(); !errors.Is(err, ErrUnavailable) || commits != 0 {
 		t.Errorf("got %v after %d commits; want ErrUnavailable after 0", err, commits)
 	}
-	wantState(t, c, r, 1, 2)
-	wantState(t, c, r, 1, 2)
+	r.wantRead(t, c, read{version: 1, loadsSoFar: 2})
+	r.wantRead(t, c, read{version: 1, loadsSoFar: 2})
 	down.Store(false)
 	if err := commit(); err != nil || commits != 1 {
 		t.Errorf("got %v after %d commits; want nil after 1", err, commits)
 	}
-	wantState(t, c, r, 2, 3)
+	r.wantRead(t, c, read{version: 2, loadsSoFar: 3})
 	if err := commit(); err != nil || commits != 2 {
 		t.Errorf("got %v after %d commits; want nil after 2", err, commits)
 	}
-	wantState(t, c, r, 2, 3) // the record was empty
+	r.wantRead(t, c, read{version: 2, loadsSoFar: 3}) // the record was empty
 	_ = c.Close()
 	ch.Invalidate("a")
 	if err := commit(); !errors.Is(err, ErrClosed) || commits != 2 {

@@ -110,21 +110,23 @@ func checkReadable(codec Codec, v any, made []byte) error {
 // already.
 func encodeValue(codec Codec, v any) ([]byte, error) {
 	var text []byte
-	_, marshalled := codec.(stdCodec)
+	_, marshalled := codec.(stdCodec) // by encoding/json, whose output needs fewer checks
 	hint := ""
 	switch raw := v.(type) {
 	case nil:
 		return nil, fmt.Errorf("%w: it is nil; give it a value", ErrInvalidValue)
 	case []byte:
-		text, marshalled, hint = raw, false, "; a []byte is taken as JSON already"
+		text, marshalled = raw, false
+		hint = "; a []byte is taken as JSON already"
 	case json.RawMessage:
 		text, marshalled = raw, false
 	default:
 		var err error
-		if text, err = marshal(codec, v); err == nil {
-			err = checkReadable(codec, v, text)
-		}
+		text, err = marshal(codec, v)
 		if err != nil {
+			return nil, err
+		}
+		if err := checkReadable(codec, v, text); err != nil {
 			return nil, err
 		}
 	}

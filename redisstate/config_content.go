@@ -17,6 +17,6 @@ type content struct {
 // cachedConfig is an entry of the near cache.
 type cachedConfig struct {
 	Config
-	ttl    time.Duration // as stored with the config
-	extend atomic.Int64  // time by Store.clock from which a read extends the config's life
+	ttl      time.Duration // as stored with the config
+	extendAt atomic.Int64  // time by Store.clock from which a read extends the config's life
 }

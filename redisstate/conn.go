@@ -43,6 +43,9 @@ func (c Conn) Format(f fmt.State, _ rune) { _, _ = fmt.Fprintf(f, "redisstate.Co
 // defaultName is the default of Options.Name.
 const defaultName = "redis"
 
+// hostsClient stands in messages for the address of Options.Client.
+const hostsClient = "the host's client"
+
 // Connect makes the client that o describes. It does no network I/O, except that it starts
 // an embedded Redis: the first command opens a connection, and Check tests it. Errors wrap
 // ErrInvalidOptions, also if a certificate file cannot be read.
@@ -59,7 +62,7 @@ func Connect(_ context.Context, o Options) (*Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &Conn{client: o.Client, endpoint: "the host's client", log: tel.Log}
+	c := &Conn{client: o.Client, endpoint: hostsClient, log: tel.Log}
 	if o.Client != nil {
 		c.kind = kindOf(o.Client)
 	} else if err := c.open(o.withDefaults(), target); err != nil {

@@ -56,7 +56,8 @@ func (o Options) connection() (Options, redisurl.Target, error) {
 	if t.Kind == redisurl.Embedded {
 		return o, t, errors.Join(errs...) // the variables may be set for the environment's real Redis
 	}
-	o.Username, o.Password = cmp.Or(o.Username, t.Username), cmp.Or(o.Password, t.Password)
+	o.Username = cmp.Or(o.Username, t.Username)
+	o.Password = cmp.Or(o.Password, t.Password)
 	if t.Kind == redisurl.Sentinel {
 		t.Name = cmp.Or(o.SentinelMaster, t.Name)
 		if t.Name == "" {
@@ -70,7 +71,8 @@ func (o Options) connection() (Options, redisurl.Target, error) {
 	if !validClientName.MatchString(o.ClientName) {
 		wrong("ClientName (REDIS_CLIENT_NAME) has a space or a special character; use letters, digits and - . _ ~ :")
 	}
-	return o, t, errors.Join(append(errs, o.TLS.validate(t))...)
+	errs = append(errs, o.TLS.validate(t))
+	return o, t, errors.Join(errs...)
 }
 
 // useParams fills unset fields from the parameters of the URL, and checks the fields that have one.
@@ -92,16 +94,19 @@ func (o *Options) useParams(params url.Values) (errs []error) {
 	fromEnv(&e, &o.MinIdleConns, "min_idle_conns", "a number", strconv.Atoi)
 	fromEnv(&e, &o.MaxRetries, "max_retries", "a number", strconv.Atoi)
 	if min(o.DialTimeout, o.ReadTimeout, o.WriteTimeout, o.PoolTimeout, o.IdleTimeout) < 0 {
-		errs = append(errs, invalid("DialTimeout, ReadTimeout, WriteTimeout, PoolTimeout or IdleTimeout is negative; use a positive duration, or 0 for the default"))
+		errs = append(errs, invalid("DialTimeout, ReadTimeout, WriteTimeout, PoolTimeout or IdleTimeout is negative; "+
+			"use a positive duration, or 0 for the default"))
 	}
 	if min(o.PoolSize, o.MinIdleConns) < 0 || max(o.PoolSize, o.MinIdleConns) > maxPoolSize {
-		errs = append(errs, invalid("PoolSize is %d and MinIdleConns %d; use up to %d, or 0 for the default", o.PoolSize, o.MinIdleConns, maxPoolSize))
+		errs = append(errs, invalid("PoolSize is %d and MinIdleConns %d; use up to %d, or 0 for the default",
+			o.PoolSize, o.MinIdleConns, maxPoolSize))
 	}
 	if o.MaxRetries > maxMaxRetries {
 		errs = append(errs, invalid("MaxRetries is %d; use at most %d, or a negative number for none", o.MaxRetries, maxMaxRetries))
 	}
 	if len(params) > 0 {
-		errs = append(errs, invalid("URL has an unknown parameter; the documentation of package redisstate lists them. TLS has options of its own"))
+		errs = append(errs, invalid("URL has an unknown parameter; the documentation of package redisstate lists them. "+
+			"TLS has options of its own"))
 	}
 	return append(errs, e.errs...)
 }
@@ -195,7 +200,8 @@ func readsMasters(by string, client redis.UniversalClient) error {
 		return invalid("the client given to %s is a redis.Ring, whose servers do not know of each other; use a Client or a ClusterClient", by)
 	case *redis.ClusterClient:
 		if readsReplicas(client) {
-			return invalid("the client given to %s reads from replicas, which are behind their masters; give one without ReadOnly, RouteByLatency and RouteRandomly", by)
+			return invalid("the client given to %s reads from replicas, which are behind their masters; "+
+				"give one without ReadOnly, RouteByLatency and RouteRandomly", by)
 		}
 	}
 	return nil

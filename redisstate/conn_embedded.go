@@ -47,7 +47,8 @@ func acquireEmbedded(name string) (*embeddedServer, error) {
 func (s *embeddedServer) release() {
 	embeddedServers.Lock()
 	defer embeddedServers.Unlock()
-	if s.users--; s.users == 0 {
+	s.users--
+	if s.users == 0 {
 		delete(embeddedServers.byName, s.name)
 		s.redis.Close()
 	}

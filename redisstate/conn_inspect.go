@@ -95,8 +95,8 @@ func (c *Conn) Inspect(ctx context.Context) (Report, error) {
 		return report, nil
 	}
 	if members, ok := c.client.(*redis.ClusterClient); ok && readsReplicas(members) {
-		report.add(TopicReplicaRead, c.endpoint, "the client reads from replicas, which are behind their masters: a config that was just saved may not be found; "+
-			"give a client without ReadOnly, RouteByLatency and RouteRandomly")
+		report.add(TopicReplicaRead, c.endpoint, "the client reads from replicas, which are behind their masters: "+
+			"a config that was just saved may not be found; give a client without ReadOnly, RouteByLatency and RouteRandomly")
 	}
 	err := c.check(bounded, opInspect+c.endpoint, func(ctx context.Context) error { return c.inspectMasters(ctx, &report) })
 	if err != nil {
@@ -135,14 +135,16 @@ func (r *Report) add(topic Topic, node, text string) {
 // unsuitableKind adds the likely reason to err if the server does not know the commands of
 // Cluster or Sentinel.
 func (c *Conn) unsuitableKind(err error) error {
-	if !rediserr.IsReply(err) || rediserr.Classify(context.Background(), err) != rediserr.Permanent && !rediserr.IsUnknownCommand(err) {
+	rejected := rediserr.IsReply(err) && rediserr.Classify(context.Background(), err) == rediserr.Permanent
+	if !rejected && !rediserr.IsUnknownCommand(err) {
 		return err
 	}
 	switch c.kind {
 	case redisurl.Cluster:
 		return fmt.Errorf("%w; %w: it is no Redis Cluster: use redis:// for a single server", err, ErrUnsuitable)
 	case redisurl.Sentinel:
-		return fmt.Errorf("%w; %w: the hosts in the URL are no sentinels: name those (port 26379), or use redis:// for a single server", err, ErrUnsuitable)
+		return fmt.Errorf("%w; %w: the hosts in the URL are no sentinels: name those (port 26379), or use redis:// for a single server",
+			err, ErrUnsuitable)
 	}
 	return err
 }

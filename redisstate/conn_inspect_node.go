@@ -28,9 +28,44 @@ func (c *Conn) inspectNode(ctx context.Context, client redis.UniversalClient, r 
 	if node, ok := client.(*redis.Client); ok && c.kind == redisurl.Cluster {
 		address = node.Options().Addr
 	}
+	facts, err := c.askNode(ctx, client)
+	if err != nil {
+		return err
+	}
+	node := facts.report(address)
+	r.Nodes = append(r.Nodes, node)
+	if err := c.checkUsable(node); err != nil {
+		return err
+	}
+	if facts.infoDenied {
+		r.add(TopicUnknown, address, "the user may not call INFO, so that version, memory policy and persistence were not looked at; "+
+			"see that the policy is noeviction, or grant +info")
+	}
+	r.addSettings(node)
+	const allSlots = "16384"
+	if assigned := facts.fields["cluster_slots_assigned"]; assigned != "" && assigned != allSlots {
+		r.add(TopicSlots, address, "only "+assigned+" of "+allSlots+" slots have a master (cluster-require-full-coverage is off): "+
+			"keys of the others cannot be reached; assign them")
+	}
+	for _, command := range facts.missingCommands {
+		r.add(TopicCommands, address, "Redis does not have "+strings.ToUpper(command)+" under that name: activities that need it wait, "+
+			"and status events may stay in the worker; remove its rename-command from Redis' configuration")
+	}
+	return nil
+}
+
+// nodeFacts is what a server says of itself, as far as the user may ask.
+type nodeFacts struct {
+	fields          map[string]string // of INFO and CLUSTER INFO
+	infoDenied      bool
+	missingCommands []string // of neededCommands
+}
+
+// askNode gets the facts of a server in one round trip.
+func (c *Conn) askNode(ctx context.Context, client redis.UniversalClient) (nodeFacts, error) {
 	pipe := client.Pipeline()
-	// All sections, since Redis 6 accepts only one at a time, and that version is to be recognized.
-	info, cluster := pipe.Info(ctx), new(redis.StringCmd)
+	info := pipe.Info(ctx) // all sections, since Redis 6 accepts only one at a time, and that version is to be recognized
+	cluster := new(redis.StringCmd)
 	if c.kind == redisurl.Cluster {
 		cluster = pipe.ClusterInfo(ctx)
 	}
@@ -41,46 +76,44 @@ func (c *Conn) inspectNode(ctx context.Context, client redis.UniversalClient, r 
 	commands := pipe.Do(ctx, ask...)
 	cmds, err := rediserr.Settle(pipe.Exec(ctx))
 	for _, cmd := range cmds {
-		// The user may lack the permission for some of them.
-		if class := rediserr.Classify(ctx, cmd.Err()); cmd.Err() != nil && class != rediserr.Denied && class != rediserr.Permanent {
-			return err
+		class := rediserr.Classify(ctx, cmd.Err())
+		refused := class == rediserr.Denied || class == rediserr.Permanent // the user may lack a permission
+		if cmd.Err() != nil && !refused {
+			return nodeFacts{}, err
 		}
 	}
-	fields := map[string]string{} // INFO and CLUSTER INFO have lines name:value
+
+	facts := nodeFacts{fields: make(map[string]string), infoDenied: info.Err() != nil}
 	for line := range strings.Lines(info.Val() + "\n" + cluster.Val()) {
 		name, value, _ := strings.Cut(strings.TrimRight(line, "\r\n"), ":")
-		fields[name] = value
-	}
-	number := func(name string) int64 {
-		n, _ := strconv.ParseInt(fields[name], 10, 64)
-		return n
-	}
-	node := NodeReport{
-		Address: address, Version: fields["redis_version"], Role: fields["role"], RunID: fields["run_id"],
-		Mode:       cmp.Or(fields["redis_mode"], fields["server_mode"]), // Valkey
-		UsedMemory: number("used_memory"), MaxMemory: number("maxmemory"), MaxMemoryPolicy: fields["maxmemory_policy"],
-		AppendOnly: map[string]string{"1": "yes", "0": "no"}[fields["aof_enabled"]], ClusterState: fields["cluster_state"],
-	}
-	r.Nodes = append(r.Nodes, node)
-	if err := c.checkUsable(node); err != nil {
-		return err
-	}
-	if info.Err() != nil {
-		r.add(TopicUnknown, address, "the user may not call INFO, so that version, memory policy and persistence were not looked at; "+
-			"see that the policy is noeviction, or grant +info")
-	}
-	r.addSettings(node)
-	if assigned, all := fields["cluster_slots_assigned"], "16384"; assigned != "" && assigned != all {
-		r.add(TopicSlots, address, "only "+assigned+" of "+all+" slots have a master (cluster-require-full-coverage is off): keys of the others cannot be reached; assign them")
+		facts.fields[name] = value
 	}
 	known, _ := commands.Slice() // none if the user may not call COMMAND
 	for i, command := range known {
 		if command == nil {
-			r.add(TopicCommands, address, "Redis does not have "+strings.ToUpper(neededCommands[i])+" under that name: activities that need it wait, and status events may stay in the worker; "+
-				"remove its rename-command from Redis' configuration")
+			facts.missingCommands = append(facts.missingCommands, neededCommands[i])
 		}
 	}
-	return nil
+	return facts, nil
+}
+
+func (f nodeFacts) report(address string) NodeReport {
+	number := func(name string) int64 {
+		n, _ := strconv.ParseInt(f.fields[name], 10, 64)
+		return n
+	}
+	return NodeReport{
+		Address:         address,
+		Version:         f.fields["redis_version"],
+		Mode:            cmp.Or(f.fields["redis_mode"], f.fields["server_mode"]), // Valkey has the latter
+		Role:            f.fields["role"],
+		UsedMemory:      number("used_memory"),
+		MaxMemory:       number("maxmemory"),
+		MaxMemoryPolicy: f.fields["maxmemory_policy"],
+		AppendOnly:      map[string]string{"1": "yes", "0": "no"}[f.fields["aof_enabled"]],
+		RunID:           f.fields["run_id"],
+		ClusterState:    f.fields["cluster_state"],
+	}
 }
 
 // checkUsable returns an error if the server cannot be used.
@@ -123,7 +156,8 @@ func (r *Report) addSettings(n NodeReport) {
 		r.add(TopicEviction, n.Address, text)
 	}
 	if n.AppendOnly == "no" {
-		r.add(TopicPersistence, n.Address, "there is no append-only file: a restart forgets who holds which lock, so another may be granted it while its holder still works, "+
-			"and it forgets configs; set appendonly yes (for locks with appendfsync always), and be able to save configs again")
+		r.add(TopicPersistence, n.Address, "there is no append-only file: a restart forgets who holds which lock, "+
+			"so another may be granted it while its holder still works, and it forgets configs; "+
+			"set appendonly yes (for locks with appendfsync always), and be able to save configs again")
 	}
 }

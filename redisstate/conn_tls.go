@@ -54,10 +54,11 @@ func (o TLSOptions) LogValue() slog.Value { return slog.StringValue(o.redacted()
 
 // validate checks the options without reading files.
 func (o TLSOptions) validate(t redisurl.Target) error {
+	hasSettings := o != TLSOptions{Mode: o.Mode}
 	switch {
 	case o.Mode == TLSOff && t.TLS:
 		return invalid("TLS is off (REDIS_TLS=false or TLS.Mode) and the URL's scheme asks for it; use redis:// or leave TLS alone")
-	case !o.enabled(t) && o != (TLSOptions{Mode: o.Mode}) && t.Kind != redisurl.UnixSocket:
+	case hasSettings && !o.enabled(t) && t.Kind != redisurl.UnixSocket:
 		return invalid("TLS settings are given and TLS is off; use rediss:// or REDIS_TLS=true, or remove them")
 	case o.Config != nil && o.Config.InsecureSkipVerify && o.Config.VerifyConnection == nil:
 		return invalid("TLS.Config has InsecureSkipVerify; name your CA instead, or give it a VerifyConnection")

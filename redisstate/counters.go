@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/redis/go-redis/v9"
 
+	"github.com/compozy/temporal-redis/internal/connection/batch"
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
 	"github.com/compozy/temporal-redis/internal/telemetry"
 )
@@ -108,7 +109,10 @@ func (c *Counters) AddGauge(ctx context.Context, name string, delta float64) (fl
 // Delete removes the counters and gauges with these names; it ignores names that do not
 // exist. With ErrInvalidKey it removes nothing.
 func (c *Counters) Delete(ctx context.Context, names ...string) error {
-	if err := checkNames(opDeleteCounters, names...); err != nil || len(names) == 0 {
+	if len(names) == 0 {
+		return nil
+	}
+	if err := checkNames(opDeleteCounters, names...); err != nil {
 		return err
 	}
 	return c.pipeline(ctx, opDeleteCounters, func(p redis.Pipeliner) {
@@ -127,9 +131,9 @@ func (c *Counters) change(ctx context.Context, op operation, key, name string, a
 		if ctx.Err() != nil { // nothing was sent
 			return op.wrap(ctx, "", ctx.Err())
 		}
-		err := send(ctx, c.client.TxPipelined, func(p redis.Pipeliner) {
+		err := batch.Send(ctx, c.client.TxPipelined, func(p redis.Pipeliner) {
 			add(p)
-			lengthen(ctx, p, key, CountersTTL)
+			batch.Lengthen(ctx, p, key, CountersTTL)
 		})
 		failure := op.wrap(ctx, "", err)
 		if rediserr.MayHaveRun(err) {
@@ -180,7 +184,8 @@ type CountersSnapshot struct {
 func (c *Counters) Snapshot(ctx context.Context) (now CountersSnapshot, err error) {
 	var counters, gauges *redis.MapStringStringCmd
 	err = c.pipeline(ctx, opSnapshot, func(p redis.Pipeliner) {
-		counters, gauges = p.HGetAll(ctx, c.space.Counters()), p.HGetAll(ctx, c.space.Gauges())
+		counters = p.HGetAll(ctx, c.space.Counters())
+		gauges = p.HGetAll(ctx, c.space.Gauges())
 	})
 	if err == nil {
 		err = opSnapshot.wrap(ctx, "", errors.Join(counters.Err(), gauges.Err()))
@@ -204,13 +209,15 @@ func (c *Counters) Snapshot(ctx context.Context) (now CountersSnapshot, err erro
 func parseNumbers[N int64 | float64](raw map[string]string, parse func(string) (N, error)) (parsed map[string]N, bad error) {
 	parsed = make(map[string]N, len(raw))
 	for name, text := range raw {
-		if n, err := parse(text); !validNumberName.MatchString(name) {
+		if !validNumberName.MatchString(name) {
 			continue
-		} else if err != nil {
-			bad = err
-		} else {
-			parsed[name] = n
 		}
+		n, err := parse(text)
+		if err != nil {
+			bad = err
+			continue
+		}
+		parsed[name] = n
 	}
 	return parsed, bad
 }

@@ -41,18 +41,11 @@
 //  4. Options.Source
 //
 // If none has it, the error is an ErrNotFound in a MissingError. Get without a digest reads
-// config:<id>, then asks the Source; with Options.NearCacheByKey it first looks in the near
-// cache.
+// config:<id>, then asks the Source.
 //
 // The content of a digest never changes, so the near cache needs no invalidation for reads by
 // Ref. It keeps one decoded value per Ref and type, which all readers share: treat what
 // Decode returns as read-only.
-//
-// With NearCacheByKey, each writer that overwrites or deletes a config publishes an
-// invalidation. A process caches a read by id only if no invalidation of the id arrived since the
-// read began. A pub/sub connection that answers nothing for 3 s is replaced, which empties this
-// cache. Each entry ends after 30 s, or when the config would have expired if that is earlier. This
-// bounds how long a process does not notice an eviction, a flush or a lost invalidation.
 //
 // # Writing
 //

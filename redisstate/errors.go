@@ -7,6 +7,7 @@ import (
 
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
 	"github.com/compozy/temporal-redis/internal/excerpt"
+	"github.com/compozy/temporal-redis/internal/statecache"
 	"github.com/compozy/temporal-redis/internal/stored/envelope"
 )
 
@@ -50,7 +51,7 @@ var (
 	ErrInvalidValue = errors.New("invalid value")
 	// ErrRolledBack is for the application to wrap: it says that the transaction in
 	// Cache.Change or Changes.Commit was not committed and never will be.
-	ErrRolledBack = errors.New("rolled back")
+	ErrRolledBack = statecache.ErrRolledBack
 	// ErrInvalidOptions means that options or environment variables are wrong.
 	ErrInvalidOptions = errors.New("invalid options")
 )

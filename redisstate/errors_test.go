@@ -22,7 +22,7 @@ type allTypes struct {
 func newAllTypes(t *testing.T, client redis.UniversalClient) allTypes {
 	t.Helper()
 	sessions := newSessions(t, client, quiet())
-	store := newStore(t, client, Options{NearCacheByKey: true}) // reads by id also send PTTL
+	store := newStore(t, client, quiet())
 	return allTypes{store, sessions, openSession(t, sessions, "execution"), newCounters(t, client)}
 }
 

@@ -54,10 +54,10 @@ func checkWorkflow(id string) error {
 }
 
 func (k Key) check() error {
-	if err := checkID("config id", k.ID); err != nil || k.Digest == "" {
+	if err := checkID("config id", k.ID); err != nil {
 		return err
 	}
-	if !envelope.ValidSum(string(k.Digest)) {
+	if k.Digest != "" && !envelope.ValidSum(string(k.Digest)) {
 		return fmt.Errorf("%w: the digest is not %s and 64 lower-case hex digits; use the one in the Ref", ErrInvalidKey, DigestPrefix)
 	}
 	return nil

@@ -136,7 +136,9 @@ func (o Options) envelope(uses *prometheus.CounterVec) envelope.Envelope {
 		uses.WithLabelValues(key.ID, telemetry.Encrypted)
 		uses.WithLabelValues(key.ID, telemetry.Decrypted)
 	}
-	return envelope.Envelope{Compression: string(o.Compression), Keys: o.Keys.ring(), Required: o.RequireEncryption, Limit: o.MaxConfigBytes, Uses: uses}
+	return envelope.Envelope{
+		Compression: string(o.Compression), Keys: o.Keys.ring(), Required: o.RequireEncryption, Limit: o.MaxConfigBytes, Uses: uses,
+	}
 }
 
 // ParseEncryptionKeys parses keys in the format of REDIS_ENCRYPTION_KEYS: id:base64, newest
@@ -149,7 +151,8 @@ func ParseEncryptionKeys(text string) ([]EncryptionKey, error) {
 			continue
 		}
 		for entry := range strings.SplitSeq(line, ",") {
-			if entry = strings.TrimSpace(entry); entry == "" {
+			entry = strings.TrimSpace(entry)
+			if entry == "" {
 				continue
 			}
 			id, encoded, _ := strings.Cut(entry, ":")

@@ -66,19 +66,13 @@ func TestNearCache_counts_hits_and_misses_of_each_cache(t *testing.T) {
 
 func TestNearCache_reports_cached_configs_without_a_read(t *testing.T) {
 	t.Parallel()
-	o := byKey()
+	o := quiet()
 	store := newStore(t, newClient(t, newServer(t)), o)
-	awaitInvalidations(t, store)
-	save(t, store, Entry{ID: "a", Value: 1})
-	_, err := store.Get(t.Context(), ID("a")) // caches the current digest
-	pinned := Ref{ID: "a", Digest: currentDigest(t, store, "a")}.Key()
-	if err != nil {
-		t.Fatal(err)
-	}
+	pinned := save(t, store, Entry{ID: "a", Value: 1})[0].Key()
 	before := fmt.Sprint(cacheCounts(t, o.Registerer))
 	other := Ref{ID: "b", Digest: pinned.Digest}.Key()
-	if !store.Near(pinned) || !store.Near(ID("a")) || store.Near(ID("b")) || store.Near(other) {
-		t.Error("got another answer than that only a is cached")
+	if !store.Near(pinned) || store.Near(ID("a")) || store.Near(ID("b")) || store.Near(other) {
+		t.Error("got another answer than that only the ref of a is cached")
 	}
 	if after := fmt.Sprint(cacheCounts(t, o.Registerer)); after != before {
 		t.Errorf("got the counts %s; want %s", after, before)

@@ -36,9 +36,22 @@ const (
 )
 
 // Options are the settings of the connection to Redis and of the stores on it. Connect,
-// NewStore and the other constructors take the same Options, and each reads its part. Only
-// URL or Client is required; OptionsFromEnv fills unset fields from the environment.
+// NewStore and the other constructors take the same Options, and each reads its part.
+// OptionsFromEnv fills unset fields from the environment.
+//
+// Most programs set URL and nothing else. These five matter in production:
+//
+//   - URL says where Redis is.
+//   - Password logs in, if the URL has none.
+//   - TTL says how long Redis keeps a config that nobody reads.
+//   - Source restores configs that Redis no longer has.
+//   - Keys encrypt what Redis stores.
+//
+// The others have defaults that suit most programs. The fields stand in groups: server and
+// login, connections, storage, the format of values, and telemetry.
 type Options struct {
+	// Server and login
+
 	// URL is the address of Redis, for example redis://localhost:6379; the package
 	// documentation lists all forms. Required unless Client is set.
 	URL string
@@ -60,12 +73,15 @@ type Options struct {
 	// Client is an existing client of the application to use instead of a new one. This package
 	// never closes it and ignores the other connection options. Set ContextTimeoutEnabled in its
 	// options, or calls outlast the deadlines of their contexts. A redis.Ring is an error, since its
-	// servers do not know of each other. Defaults to none.
+	// servers do not know of each other. A client of redis.NewFailoverClient may read from the old
+	// master during a fail-over, which one made from URL does not. Defaults to none.
 	Client redis.UniversalClient
 	// InstrumentClient adds spans, duration metrics and slow-operation warnings to
 	// Client, once even if several Conns use it. Defaults to false, since the application
 	// may have its own.
 	InstrumentClient bool
+
+	// Connections
 
 	// Name names the connection in the logs and metrics of Health: up to 32 characters of
 	// a-z, 0-9, - and _. It becomes the value of a metric's label, so use a few fixed
@@ -94,6 +110,8 @@ type Options struct {
 	// to 128 ms; negative means never. Defaults to 2.
 	MaxRetries int
 
+	// Storage
+
 	// Namespace is the prefix of every key: unreserved characters of RFC 3986, ':' and
 	// '%'. Defaults to "temporal-redis"; the worker plugin derives it from the Temporal
 	// namespace.
@@ -115,19 +133,12 @@ type Options struct {
 	// config counts as three times its JSON, since the cache keeps the decoded value too.
 	// Negative means no cache. Defaults to 64 MiB.
 	NearCacheBytes int64
-	// NearCacheByKey lets the near cache answer reads by id too. Defaults to false: they go
-	// to Redis and see the last Set that returned.
-	//
-	// With it, reads may return a config after another process has overwritten or deleted
-	// it: normally for about a millisecond, and for up to 3 s if the connection that
-	// receives invalidations dies silently. It takes up to 30 s if no invalidation comes:
-	// after an eviction or FLUSHALL, after a fail-over that loses acknowledged writes, if a
-	// connection between Cluster masters breaks while it forwards one, or if the writer
-	// lacks the permission to publish.
-	//
-	// It needs a near cache and a client that reads from masters only. It keeps one more
-	// connection per process, with a PING a second.
+	// NearCacheByKey has no effect since 0.4.0: reads by id go to Redis, and see the last Set
+	// that returned. For reads from memory, use a Ref.
 	NearCacheByKey bool
+
+	// Format of values
+
 	// Codec turns values into JSON and back. Defaults to encoding/json, except that a
 	// number decoded into an interface (as in a map[string]any) becomes a json.Number if a
 	// float64 would lose digits of it.
@@ -144,6 +155,8 @@ type Options struct {
 	// encrypted, so that nobody can plant one without a key. It needs Keys. Switch it on
 	// when all older values have been saved again or have expired. Defaults to false.
 	RequireEncryption bool
+
+	// Telemetry
 
 	// SlowThreshold is the duration from which a Redis operation is logged as a warning, at
 	// most one a minute; negative means never. Defaults to 100 ms.
@@ -214,10 +227,7 @@ func (o Options) validateStore() error {
 			o.MaxConfigBytes, maxValueBytes, DefaultMaxConfigBytes))
 	}
 	if !slices.Contains([]Compression{"", CompressionNone, CompressionS2, CompressionZstd}, o.Compression) {
-		errs = append(errs, invalid("Compression is %.32q; use %s, %s or %s", string(o.Compression), CompressionNone, CompressionS2, CompressionZstd))
-	}
-	if o.NearCacheByKey && o.NearCacheBytes < 0 {
-		errs = append(errs, invalid("NearCacheByKey needs a near cache; set NearCacheBytes to 0 for the default, or to a bound"))
+		errs = append(errs, invalid("Compression is %.32q; use none, s2 or zstd", string(o.Compression)))
 	}
 	switch {
 	case o.Keys != nil && len(o.Keys.ring().Keys()) == 0:
@@ -273,11 +283,11 @@ const (
 
 // redacted describes o by its endpoint and namespace, without secrets.
 func (o Options) redacted() string {
-	place := "the host's client"
-	if t, err := redisurl.Parse(o.URL); o.Client == nil && err == nil {
+	place := "no usable URL"
+	if o.Client != nil {
+		place = hostsClient
+	} else if t, err := redisurl.Parse(o.URL); err == nil {
 		place = t.Endpoint()
-	} else if o.Client == nil {
-		place = "no usable URL"
 	}
 	return fmt.Sprintf("redisstate.Options{%s, namespace %q, secrets and the rest left out}", place, o.Namespace)
 }

@@ -97,8 +97,6 @@ func TestConstructors_refuse_invalid_options(t *testing.T) {
 		"a name in capitals":      {client, Options{Name: "Configs"}, "Connect", "Name is"},
 		"a long name":             {client, Options{Name: strings.Repeat("a", 33)}, "Connect", "Name is"},
 		"a Ring":                  {ring, Options{}, "Connect NewStore NewCache", "Ring"},
-		"ids without a cache":     {client, Options{NearCacheByKey: true, NearCacheBytes: -1}, "NewStore", "NearCache"},
-		"ids read from replicas":  {replicas, Options{NearCacheByKey: true}, "NewStore", "ReadOnly"},
 	} {
 		if test.o.Registerer == nil {
 			test.o.Registerer = prometheus.NewRegistry()

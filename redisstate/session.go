@@ -10,6 +10,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/compozy/temporal-redis/internal/connection/batch"
 	"github.com/compozy/temporal-redis/internal/keys"
 )
 
@@ -77,14 +78,18 @@ func (s *Session) Get(ctx context.Context, name string) (v SessionValue, err err
 		return v, err
 	}
 	var reply *redis.StringCmd
-	err = s.read(ctx, opSessionGet, name, func(p redis.Pipeliner) redis.Cmder { reply = p.HGet(ctx, s.key, name); return reply })
+	err = s.read(ctx, opSessionGet, name, func(p redis.Pipeliner) redis.Cmder {
+		reply = p.HGet(ctx, s.key, name)
+		return reply
+	})
 	if err != nil {
 		return v, err
 	}
-	if v, err = s.open(name, reply.Val()); err != nil {
-		err = opSessionGet.fail(err)
+	v, err = s.open(name, reply.Val())
+	if err != nil {
+		return v, opSessionGet.fail(err)
 	}
-	return v, err
+	return v, nil
 }
 
 // All returns all values by their names. The map is empty for a session that does not
@@ -92,7 +97,10 @@ func (s *Session) Get(ctx context.Context, name string) (v SessionValue, err err
 // others.
 func (s *Session) All(ctx context.Context) (map[string]SessionValue, error) {
 	var reply *redis.MapStringStringCmd
-	err := s.read(ctx, opSessionAll, "", func(p redis.Pipeliner) redis.Cmder { reply = p.HGetAll(ctx, s.key); return reply })
+	err := s.read(ctx, opSessionAll, "", func(p redis.Pipeliner) redis.Cmder {
+		reply = p.HGetAll(ctx, s.key)
+		return reply
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -113,7 +121,7 @@ func (s *Session) All(ctx context.Context) (map[string]SessionValue, error) {
 func (s *Session) read(ctx context.Context, op operation, name string, add func(redis.Pipeliner) redis.Cmder) error {
 	return s.shared.patiently(ctx, op, func() error {
 		var reply redis.Cmder
-		_ = send(ctx, s.shared.client.Pipelined, func(p redis.Pipeliner) {
+		_ = batch.Send(ctx, s.shared.client.Pipelined, func(p redis.Pipeliner) {
 			reply = add(p)
 			p.Do(ctx, "pexpire", s.key, s.shared.settings.TTL.Milliseconds(), "gt")
 		})
@@ -131,8 +139,11 @@ func (s *Session) Set(ctx context.Context, name string, v any) error {
 // unknown which. See Set.
 func (s *Session) SetMany(ctx context.Context, values map[string]any) error {
 	names := slices.Sorted(maps.Keys(values))
-	if err := s.shared.check(opSessionSet, "value name", names...); err != nil || len(names) == 0 {
+	if err := s.shared.check(opSessionSet, "value name", names...); err != nil {
 		return err
+	}
+	if len(names) == 0 {
+		return nil
 	}
 	var errs []error
 	fields := make(map[string]any, len(names))
@@ -148,18 +159,22 @@ func (s *Session) SetMany(ctx context.Context, values map[string]any) error {
 		return err
 	}
 	return s.shared.patiently(ctx, opSessionSet, func() error {
-		return opSessionSet.wrap(ctx, "", send(ctx, s.shared.client.TxPipelined, func(p redis.Pipeliner) {
+		err := batch.Send(ctx, s.shared.client.TxPipelined, func(p redis.Pipeliner) {
 			p.HSet(ctx, s.key, fields)
-			lengthen(ctx, p, s.key, s.shared.settings.TTL)
-		}))
+			batch.Lengthen(ctx, p, s.key, s.shared.settings.TTL)
+		})
+		return opSessionSet.wrap(ctx, "", err)
 	})
 }
 
 // Delete removes values and ignores names that do not exist. With ErrInvalidKey it removes
 // nothing.
 func (s *Session) Delete(ctx context.Context, names ...string) error {
-	if err := s.shared.check(opSessionDelete, "value name", names...); err != nil || len(names) == 0 {
+	if err := s.shared.check(opSessionDelete, "value name", names...); err != nil {
 		return err
+	}
+	if len(names) == 0 {
+		return nil
 	}
 	return s.shared.pipeline(ctx, opSessionDelete, func(p redis.Pipeliner) { p.HDel(ctx, s.key, names...) })
 }

@@ -10,7 +10,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/redis/go-redis/v9"
 
-	"github.com/compozy/temporal-redis/internal/connection/rediserr"
 	"github.com/compozy/temporal-redis/internal/flight"
 	"github.com/compozy/temporal-redis/internal/nearcache"
 	"github.com/compozy/temporal-redis/internal/telemetry"
@@ -63,22 +62,21 @@ type Scope struct {
 
 // Store implements ConfigStore, MetadataStore and Lifetimes on Redis. NewStore makes one.
 // It is safe for concurrent use.
-//
-// With Options.NearCacheByKey it runs a few goroutines, from the first read by id until Close.
 type Store struct {
 	*backend
-	near   *nearcache.Cache // of *cachedConfig
+	near   *nearcache.Cache[*cachedConfig]
 	loads  flight.Group[Key, Config]
 	hits   prometheus.Counter // reads that found the config in Redis
 	misses prometheus.Counter
 	now    func() time.Time // for the scores of indexes
-	began  time.Time        // of clock
+	began  time.Time        // the zero of Store.clock
 	ctx    context.Context  // ends with Close
 	cancel context.CancelFunc
-	denied sync.Once // logs that the user may not publish
 
-	extending sync.Mutex // held by extendDue
-	mu        sync.Mutex
+	logDenied sync.Once // that the user may not publish
+
+	extending sync.Mutex            // held by extendDue, so that one runs at a time
+	mu        sync.Mutex            // guards due
 	due       map[Key]*cachedConfig // whose lives extendDue has to extend
 }
 
@@ -89,7 +87,7 @@ var (
 )
 
 // NewStore makes a store on a client, which it never closes. It uses these options:
-// Namespace, TTL, FixedTTL, Source, MaxConfigBytes, NearCacheBytes, NearCacheByKey, Codec,
+// Namespace, TTL, FixedTTL, Source, MaxConfigBytes, NearCacheBytes, Codec,
 // Compression, Keys, RequireEncryption, Logger, Registerer and TracerProvider.
 //
 // For a client that is neither a *redis.Client nor a *redis.ClusterClient, Scan expects a
@@ -109,14 +107,9 @@ func NewStore(client redis.UniversalClient, o Options) (*Store, error) {
 		now:     time.Now,
 		began:   time.Now(),
 	}
-	if s.near, err = nearcache.New(b.settings.NearCacheBytes, b.metrics); err != nil {
+	s.near, err = nearcache.New[*cachedConfig](b.settings.NearCacheBytes, b.metrics)
+	if err != nil {
 		return nil, err
-	}
-	if o.NearCacheByKey {
-		if err := readsMasters("NewStore with NearCacheByKey", client); err != nil {
-			return nil, err
-		}
-		s.near.KeepCurrent(client, b.space, b.log)
 	}
 	s.loads.Op, s.loads.Log = opSource.name, b.log
 	s.loads.Ended = opSource.fail(fmt.Errorf("%w: it panicked or ended its goroutine", ErrSourceFailed))
@@ -127,11 +120,13 @@ func NewStore(client redis.UniversalClient, o Options) (*Store, error) {
 // Close ends the store; later calls return ErrClosed. It cancels loads from Source and discards
 // extensions of times to live that are under way. The client stays open. Closing twice is safe.
 func (s *Store) Close() error {
-	if !s.closed.Swap(true) {
-		s.loads.Close()
-		s.cancel()
-		s.near.Close()
+	wasClosed := s.closed.Swap(true)
+	if wasClosed {
+		return nil
 	}
+	s.loads.Close()
+	s.cancel()
+	s.near.Close()
 	return nil
 }
 
@@ -146,20 +141,3 @@ var (
 	opSource = operation{"redisstate: load from Source", configFamily}
 	opDecode = operation{"redisstate: decode", configFamily}
 )
-
-// announce tells all processes, this one included, that ids have changed, for those that answer reads
-// by id from memory. If that fails they notice the change within nearcache.MaxAge.
-func (s *Store) announce(ctx context.Context, ids ...string) {
-	s.near.Forget(ids...)
-	err := send(ctx, s.client.Pipelined, func(p redis.Pipeliner) {
-		for _, id := range ids {
-			p.Publish(ctx, s.space.Invalidation(), nearcache.Invalidation(s.space, id))
-		}
-	})
-	if rediserr.Classify(ctx, err) == rediserr.Denied {
-		s.denied.Do(func() {
-			s.log.InfoContext(ctx, "This user may not publish; processes with Options.NearCacheByKey may read overwritten and deleted configs for up to 30 s",
-				"op", opSet.name, "family", configFamily, "remedy", "give it +publish and the channel "+s.space.Invalidation())
-		})
-	}
-}

@@ -24,15 +24,21 @@ func (s *Store) clock() int64 { return int64(time.Since(s.began)) }
 
 // schedule sets when reads extend the life of a config that expires after left.
 func (s *Store) schedule(c *cachedConfig, left time.Duration) {
-	part := c.ttl / extendPart
-	c.extend.Store(s.clock() + int64(min(max(left-(c.ttl-part), 0), part)))
+	interval := c.ttl / extendPart
+	usedUp := c.ttl - left // negative if Extend has given it more than its time to live
+	wait := min(max(interval-usedUp, 0), interval)
+	c.extendAt.Store(s.clock() + int64(wait))
 }
 
-// used extends the life of a config that was read, if that is due. It does so in the background. Every
+// extendIfDue extends the life of a config that was read. It does so in the background. Every
 // read calls it, so it usually only compares times.
-func (s *Store) used(c *cachedConfig) {
-	now, next := s.clock(), c.extend.Load()
-	if s.settings.FixedTTL || now < next || !c.extend.CompareAndSwap(next, now+int64(c.ttl/extendPart)) {
+func (s *Store) extendIfDue(c *cachedConfig) {
+	now, dueAt := s.clock(), c.extendAt.Load()
+	if s.settings.FixedTTL || now < dueAt {
+		return
+	}
+	first := c.extendAt.CompareAndSwap(dueAt, now+int64(c.ttl/extendPart))
+	if !first { // another reader has seen to it
 		return
 	}
 	s.mu.Lock()
@@ -58,7 +64,7 @@ func (s *Store) extendDue() {
 	if _, err := s.Extend(ctx, 0, slices.Collect(maps.Keys(due))...); err != nil {
 		outcome = telemetry.ExtensionFailed
 		for _, c := range due {
-			c.extend.Store(s.clock() + int64(c.ttl/extendRetry))
+			c.extendAt.Store(s.clock() + int64(c.ttl/extendRetry))
 		}
 	}
 	s.metrics.TTLExtensions.WithLabelValues(outcome).Add(float64(len(due)))

@@ -113,9 +113,9 @@ func TestReads_wait_for_a_quarter_of_the_TTL(t *testing.T) {
 		s, c := newStore(t, newClient(t, newServer(t)), quiet()), &cachedConfig{ttl: time.Hour}
 		s.schedule(c, test.left)
 		s.began = s.began.Add(-test.pass)
-		before := c.extend.Load()
-		s.used(c)
-		if due := c.extend.Load() != before; due != test.due {
+		before := c.extendAt.Load()
+		s.extendIfDue(c)
+		if due := c.extendAt.Load() != before; due != test.due {
 			t.Errorf("%s: got an extension: %v; want %v", name, due, test.due)
 		}
 	}

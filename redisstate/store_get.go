@@ -15,14 +15,13 @@ import (
 )
 
 // Get implements ConfigStore. The near cache answers a key with a digest that this process
-// has read before, and with Options.NearCacheByKey also a key without one. Then there is no
-// request to Redis.
+// has read or saved before, without a request to Redis. A key without a digest always goes to Redis.
 func (s *Store) Get(ctx context.Context, key Key) (Config, error) {
 	if s.closed.Load() {
 		return Config{}, opGet.fail(ErrClosed)
 	}
-	if c, ok := s.near.Get(near(key)).(*cachedConfig); ok {
-		s.used(c)
+	if c, ok := s.near.Get(near(key)); ok {
+		s.extendIfDue(c)
 		return c.Config, nil
 	}
 	if err := key.check(); err != nil {
@@ -41,7 +40,8 @@ func near(key Key) nearcache.Key { return nearcache.Key{ID: key.ID, Digest: stri
 // Near reports whether the near cache could answer Get for this key now. It does not count
 // as a read: it neither extends the config's life nor changes metrics.
 func (s *Store) Near(key Key) bool {
-	return s.near.Find(near(key)) != nil && !s.closed.Load()
+	_, found := s.near.Find(near(key))
+	return found && !s.closed.Load()
 }
 
 // GetMany implements ConfigStore. It reads keys that are not in the near cache in batches of 64
@@ -58,7 +58,8 @@ func (s *Store) GetMany(ctx context.Context, keys ...Key) (map[Key]Config, error
 		return nil, err
 	}
 	var errs []error
-	for batch := range slices.Chunk(wanted, min(max(maxReadBytes/s.settings.MaxConfigBytes, 1), maxBatch)) {
+	batchSize := min(max(maxReadBytes/s.settings.MaxConfigBytes, 1), maxBatch)
+	for batch := range slices.Chunk(wanted, batchSize) {
 		if err := s.read(ctx, batch); err != nil {
 			return nil, err
 		}
@@ -102,8 +103,8 @@ func (s *Store) uncached(keys []Key, found map[Key]Config) (rest []*configRead, 
 		if err := key.check(); err != nil {
 			return nil, opGet.failAt("key", i, len(keys), err)
 		}
-		if c, ok := s.near.Get(near(key)).(*cachedConfig); ok {
-			s.used(c)
+		if c, ok := s.near.Get(near(key)); ok {
+			s.extendIfDue(c)
 			found[key] = c.Config
 		} else {
 			rest = append(rest, &configRead{key: key})
@@ -116,7 +117,7 @@ func (s *Store) uncached(keys []Key, found map[Key]Config) (rest []*configRead, 
 // current, then what Redis does not have from the Source. The result is only an error that concerns
 // all keys; others are in the batch.
 func (s *Store) read(ctx context.Context, batch []*configRead) error {
-	if err := s.fetch(ctx, batch, false); err != nil {
+	if err := s.fetch(ctx, batch, currentContent); err != nil {
 		return err
 	}
 	var previous []*configRead
@@ -126,7 +127,7 @@ func (s *Store) read(ctx context.Context, batch []*configRead) error {
 		}
 	}
 	if len(previous) > 0 {
-		if err := s.fetch(ctx, previous, true); err != nil {
+		if err := s.fetch(ctx, previous, previousVersion); err != nil {
 			return err
 		}
 	}
@@ -139,39 +140,49 @@ func (s *Store) read(ctx context.Context, batch []*configRead) error {
 		case errors.Is(r.err, ErrNotFound):
 			s.misses.Inc()
 			if s.settings.Source != nil {
-				loads.Go(func() error { r.config, r.err = s.regenerate(ctx, r.key); return nil })
+				loads.Go(func() error {
+					r.config, r.err = s.regenerate(ctx, r.key)
+					return nil
+				})
 			}
 		}
 	}
 	return loads.Wait()
 }
 
-// fetch reads the current contents or the previous versions of a batch.
-func (s *Store) fetch(ctx context.Context, batch []*configRead, previous bool) error {
-	began := s.near.Begin()
-	values, lives := make([]*redis.StringCmd, len(batch)), make([]*redis.DurationCmd, len(batch))
+// place is one of the two keys of Redis that may hold the content of a digest.
+type place int
+
+const (
+	currentContent  place = iota // config:<id>
+	previousVersion              // config:<id>@<digest>
+)
+
+// fetch reads a batch from one place.
+func (s *Store) fetch(ctx context.Context, batch []*configRead, from place) error {
+	values := make([]*redis.StringCmd, len(batch))
+	lives := make([]*redis.DurationCmd, len(batch))
 	err := s.pipeline(ctx, opGet, func(p redis.Pipeliner) {
-		for i, r := range batch { // PTTL first, so that the life is never that of an older value
+		for i, r := range batch {
 			at := ID(r.key.ID)
-			if previous {
+			if from == previousVersion {
 				at = r.key
 			}
-			lives[i], values[i] = p.PTTL(ctx, s.name(at)), p.Get(ctx, s.name(at))
+			name := s.name(at)
+			lives[i] = p.PTTL(ctx, name) // first, so that the life is never that of an older value
+			values[i] = p.Get(ctx, name)
 		}
 	})
 	if err != nil {
 		return err
 	}
 	for i, r := range batch {
-		c, err := s.decode(ctx, r, previous, values[i], lives[i].Val())
+		c, err := s.decode(ctx, r.key, from, values[i], lives[i].Val())
 		switch {
 		case err == nil:
-			s.used(c)
+			s.extendIfDue(c)
 			r.config, r.err = c.Config, nil
-			if r.key.Digest == "" {
-				s.near.AddCurrent(began, near(c.Ref.Key()), lives[i].Val(), c.Size(), c)
-			}
-		case !previous || !errors.Is(err, ErrNotFound): // else the first error says more
+		case from == currentContent || !errors.Is(err, ErrNotFound): // else the error of the current content says more
 			r.err = err
 		}
 	}
@@ -179,36 +190,37 @@ func (s *Store) fetch(ctx context.Context, batch []*configRead, previous bool) e
 }
 
 // decode decodes a stored config and adds it to the near cache.
-func (s *Store) decode(ctx context.Context, r *configRead, previous bool, reply *redis.StringCmd, left time.Duration) (*cachedConfig, error) {
+func (s *Store) decode(ctx context.Context, key Key, from place, reply *redis.StringCmd, left time.Duration) (*cachedConfig, error) {
 	raw, err := reply.Bytes()
 	if err != nil {
-		return nil, opGet.wrap(ctx, r.key.ID, err)
+		return nil, opGet.wrap(ctx, key.ID, err)
 	}
 	v, err := envelope.DecodeHeader(raw)
+	otherContent := key.Digest != "" && key.Digest != toDigest(v.Sum)
 	switch {
-	case errors.Is(err, ErrCorrupt) || r.key.Digest == "" || r.key.Digest == toDigest(v.Sum):
-	case previous: // another program wrote it
+	case errors.Is(err, ErrCorrupt):
+		return nil, opGet.fail(err)
+	case otherContent && from == previousVersion: // another program wrote it
 		return nil, opGet.fail(fmt.Errorf("%w: a previous version is stored under the digest of other content", ErrCorrupt))
-	default: // the id has other content now, which need not be readable
-		return nil, opGet.missing(r.key.ID, nil)
-	}
-	if err == nil {
-		err = v.Open(s.envelope, r.key.ID)
-	}
-	if err != nil {
+	case otherContent: // the id was overwritten, by content that need not be readable
+		return nil, opGet.missing(key.ID, nil)
+	case err != nil:
 		return nil, opGet.fail(err)
 	}
-	return s.remember(configOf(r.key.ID, v, s.settings.Codec), v.TTL, left), nil
+	if err := v.Open(s.envelope, key.ID); err != nil {
+		return nil, opGet.fail(err)
+	}
+	return s.remember(configOf(key.ID, v, s.settings.Codec), v.TTL, left), nil
 }
 
 // remember adds a config to the near cache. If that has the content already, its decoded values stay.
 func (s *Store) remember(config Config, ttl, left time.Duration) *cachedConfig {
 	c := &cachedConfig{Config: config, ttl: ttl}
-	if known, ok := s.near.Find(near(c.Ref.Key())).(*cachedConfig); ok {
+	if known, ok := s.near.Find(near(c.Ref.Key())); ok {
 		c.content = known.content
 	}
 	s.schedule(c, left)
-	s.near.Add(near(c.Ref.Key()), c.Size(), c)
+	s.near.Add(near(c.Ref.Key()), c)
 	return c
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/compozy/temporal-redis/internal/connection/batch"
 	"github.com/compozy/temporal-redis/internal/stored/envelope"
 )
 
@@ -49,12 +50,15 @@ func (c stored) ref() Key { return Key{c.at.ID, toDigest(c.head.Sum)} }
 // find returns the keys of Redis that hold the configs, and how many of the configs exist. The content of
 // a digest may be the current one, a previous version, or both.
 func (s *Store) find(ctx context.Context, op operation, keys []Key) (found []stored, n int, err error) {
-	wanted, places := make(map[Key]bool, len(keys)), make(map[Key]bool, len(keys))
+	wanted := make(map[Key]bool, len(keys))
+	places := make(map[Key]bool, len(keys))
 	for i, key := range keys {
 		if err := key.check(); err != nil {
 			return nil, 0, op.failAt("key", i, len(keys), err)
 		}
-		wanted[key], places[key], places[ID(key.ID)] = true, true, true
+		wanted[key] = true
+		places[key] = true
+		places[ID(key.ID)] = true
 	}
 	all, err := s.existing(ctx, op, slices.Collect(maps.Keys(places)))
 	absent := maps.Clone(wanted)
@@ -71,10 +75,12 @@ func (s *Store) find(ctx context.Context, op operation, keys []Key) (found []sto
 // existing reads the headers of keys, and returns those that exist.
 func (s *Store) existing(ctx context.Context, op operation, places []Key) (found []stored, err error) {
 	for batch := range slices.Chunk(places, maxBatch) {
-		heads, lives := make([]*redis.StringCmd, len(batch)), make([]*redis.DurationCmd, len(batch))
+		heads := make([]*redis.StringCmd, len(batch))
+		lives := make([]*redis.DurationCmd, len(batch))
 		err := s.pipeline(ctx, op, func(p redis.Pipeliner) {
 			for i, at := range batch {
-				heads[i], lives[i] = p.GetRange(ctx, s.name(at), 0, envelope.HeadBytes-1), p.PTTL(ctx, s.name(at))
+				heads[i] = p.GetRange(ctx, s.name(at), 0, envelope.HeadBytes-1)
+				lives[i] = p.PTTL(ctx, s.name(at))
 			}
 		})
 		if err != nil {
@@ -130,9 +136,9 @@ func (s *Store) Extend(ctx context.Context, ttl time.Duration, keys ...Key) (int
 // extend extends configs and their listings. A ttl of 0 means the time to live that is stored with each.
 func (s *Store) extend(ctx context.Context, ttl time.Duration, all []stored) error {
 	life := func(c stored) time.Duration { return cmp.Or(ttl, c.head.TTL, s.settings.TTL) }
-	for batch := range slices.Chunk(all, maxBatch) {
+	for part := range slices.Chunk(all, maxBatch) {
 		err := s.pipeline(ctx, opExtend, func(p redis.Pipeliner) {
-			for _, c := range batch {
+			for _, c := range part {
 				p.Do(ctx, "pexpire", s.name(c.at), life(c).Milliseconds(), "gt")
 			}
 		})
@@ -140,8 +146,8 @@ func (s *Store) extend(ctx context.Context, ttl time.Duration, all []stored) err
 			return err
 		}
 		// A Redis that is out of memory refuses this. The indexes list the configs already.
-		_ = send(ctx, s.client.Pipelined, func(p redis.Pipeliner) {
-			for _, c := range batch {
+		_ = batch.Send(ctx, s.client.Pipelined, func(p redis.Pipeliner) {
+			for _, c := range part {
 				s.list(ctx, p, c.head.Workflow, c.at, life(c))
 			}
 		})

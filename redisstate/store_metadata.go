@@ -53,8 +53,9 @@ func (s *Store) AddMetadata(ctx context.Context, name string, data []byte, ttl t
 	return s.writeMetadata(ctx, opAddMetadata, name, data, ttl, "nx")
 }
 
-func (s *Store) writeMetadata(ctx context.Context, op operation, name string, data []byte, ttl time.Duration, condition ...any) (written bool, err error) {
-	ttl, err = s.life(ttl)
+// writeMetadata reports whether it wrote the data. condition is an option of SET.
+func (s *Store) writeMetadata(ctx context.Context, op operation, name string, data []byte, ttl time.Duration, condition ...any) (bool, error) {
+	ttl, err := s.life(ttl)
 	if err := errors.Join(err, checkID("metadata name", name), s.checkSize(data)); err != nil {
 		return false, op.fail(err)
 	}
@@ -76,7 +77,8 @@ func (s *Store) Metadata(ctx context.Context, name string) ([]byte, error) {
 	var reply *redis.StringCmd
 	var left *redis.DurationCmd
 	err := s.pipeline(ctx, opMetadata, func(p redis.Pipeliner) {
-		reply, left = p.Get(ctx, s.space.Metadata(name)), p.PTTL(ctx, s.space.Metadata(name))
+		reply = p.Get(ctx, s.space.Metadata(name))
+		left = p.PTTL(ctx, s.space.Metadata(name))
 	})
 	if err != nil {
 		return nil, err

@@ -8,6 +8,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/compozy/temporal-redis/internal/connection/batch"
 	"github.com/compozy/temporal-redis/internal/stored/envelope"
 )
 
@@ -21,8 +22,15 @@ func (s *Store) overwrite(ctx context.Context, batch []*configWrite) error {
 	err := s.pipeline(ctx, opSet, func(p redis.Pipeliner) {
 		changed, ids = nil, nil
 		for _, w := range batch {
-			if raw, err := w.had.Bytes(); err == nil && s.preserve(ctx, p, w, raw) {
-				changed, ids, w.kept = append(changed, w), append(ids, w.Ref.ID), raw
+			raw, err := w.had.Bytes()
+			if err != nil { // the id was new
+				continue
+			}
+			mustWrite := s.preserve(ctx, p, w, raw)
+			if mustWrite {
+				changed = append(changed, w)
+				ids = append(ids, w.Ref.ID)
+				w.kept = raw
 			}
 		}
 	})
@@ -75,5 +83,5 @@ func (s *Store) preserve(ctx context.Context, p redis.Pipeliner, w *configWrite,
 func (s *Store) keep(ctx context.Context, p redis.Pipeliner, at Key, v envelope.Value, raw []byte, life time.Duration) {
 	s.list(ctx, p, v.Workflow, at, life)
 	p.Do(ctx, "set", s.name(at), raw, "keepttl")
-	lengthen(ctx, p, s.name(at), life)
+	batch.Lengthen(ctx, p, s.name(at), life)
 }

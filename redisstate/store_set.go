@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"slices"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -49,21 +50,38 @@ func (s *Store) Add(ctx context.Context, entries ...Entry) (added []bool, err er
 
 // save writes entries, and adds what it saved to the near cache.
 func (s *Store) save(ctx context.Context, op operation, entries []Entry) ([]*configWrite, error) {
-	batch, err := s.prepare(entries)
-	for rest := batch; err == nil && len(rest) > 0; {
-		part := first(rest)
-		rest = rest[len(part):]
-		if err = s.create(ctx, op, part); err == nil && op == opSet {
-			err = s.overwrite(ctx, part)
+	all, err := s.prepare(entries)
+	if err != nil {
+		return nil, err
+	}
+	rest := all
+	for len(rest) > 0 {
+		part := nextPipeline(rest)
+		if err := s.savePart(ctx, op, part); err != nil {
+			return nil, err
 		}
-		for _, w := range part {
-			if err == nil && (op == opSet || w.isNew()) {
-				s.near.Forget(w.Ref.ID) // there is no invalidation if Redis had lost the config before
-				s.remember(w.Config, w.value.TTL, w.life)
-			}
+		rest = rest[len(part):]
+	}
+	return all, nil
+}
+
+// savePart writes what fits into one pipeline. Only Set overwrites.
+func (s *Store) savePart(ctx context.Context, op operation, part []*configWrite) error {
+	if err := s.create(ctx, op, part); err != nil {
+		return err
+	}
+	overwrites := op == opSet && slices.ContainsFunc(part, func(w *configWrite) bool { return !w.isNew() })
+	if overwrites {
+		if err := s.overwrite(ctx, part); err != nil {
+			return err
 		}
 	}
-	return batch, err
+	for _, w := range part {
+		if op == opSet || w.isNew() {
+			s.remember(w.Config, w.value.TTL, w.life)
+		}
+	}
+	return nil
 }
 
 // configWrite is an entry of Set or Add on its way into Redis.
@@ -83,12 +101,14 @@ func (w *configWrite) isNew() bool { return errors.Is(w.had.Err(), redis.Nil) }
 
 // prepare checks and encodes all entries, before anything is written.
 func (s *Store) prepare(entries []Entry) ([]*configWrite, error) {
-	errs, batch := make([]error, len(entries)), make([]*configWrite, len(entries))
+	var errs []error
+	batch := make([]*configWrite, len(entries))
 	for i, e := range entries {
-		var err error
-		if batch[i], err = s.prepareEntry(e); err != nil {
-			errs[i] = opSet.failAt("entry", i, len(entries), err)
+		w, err := s.prepareEntry(e)
+		if err != nil {
+			errs = append(errs, opSet.failAt("entry", i, len(entries), err))
 		}
+		batch[i] = w
 	}
 	return batch, errors.Join(errs...)
 }
@@ -116,17 +136,20 @@ func (s *Store) prepareEntry(e Entry) (*configWrite, error) {
 // one time-out.
 const maxWriteBytes = 8 << 20
 
-// first returns what of a batch goes into the next pipeline. An id occurs there only once, so that its last
-// entry wins.
-func first(batch []*configWrite) []*configWrite {
-	size, seen := 0, make(map[string]bool)
-	for i, w := range batch {
-		if size += len(w.raw); i > 0 && size > maxWriteBytes || i == maxBatch || seen[w.Ref.ID] {
-			return batch[:i]
+// nextPipeline returns the first writes, as many as go into one pipeline. An id occurs there only once, so
+// that its last entry wins.
+func nextPipeline(writes []*configWrite) []*configWrite {
+	size := 0
+	seen := make(map[string]bool)
+	for i, w := range writes {
+		size += len(w.raw)
+		full := i == maxBatch || i > 0 && size > maxWriteBytes
+		if full || seen[w.Ref.ID] {
+			return writes[:i]
 		}
 		seen[w.Ref.ID] = true
 	}
-	return batch
+	return writes
 }
 
 // create writes the ids that have no content yet, and lists all of them. The replies contain what the

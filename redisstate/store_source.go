@@ -83,7 +83,7 @@ func (s *Store) load(ctx context.Context, key Key) (config Config, outcome strin
 	}
 	if key.Digest == "" && w.had.Err() == nil { // another writer saved it meanwhile, so it is newer
 		r := &configRead{key: key}
-		if err := s.fetch(ctx, []*configRead{r}, false); err == nil {
+		if err := s.fetch(ctx, []*configRead{r}, currentContent); err == nil {
 			return r.config, telemetry.SourceLoaded, r.err
 		}
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/compozy/temporal-redis/internal/connection/batch"
 	"github.com/compozy/temporal-redis/internal/keys"
 )
 
@@ -41,13 +42,7 @@ func (s *Store) list(ctx context.Context, p redis.Pipeliner, workflow string, at
 	now := s.now()
 	p.ZRemRangeByScore(ctx, index, "-inf", score(now.Add(-trimAfter)))
 	p.ZAddGT(ctx, index, redis.Z{Score: float64(now.UnixMicro() + life.Microseconds()), Member: member})
-	lengthen(ctx, p, index, life)
-}
-
-// lengthen lets a key live for at least this time. GT alone would leave a new key without expiry.
-func lengthen(ctx context.Context, p redis.Pipeliner, name string, life time.Duration) {
-	p.Do(ctx, "pexpire", name, life.Milliseconds(), "nx")
-	p.Do(ctx, "pexpire", name, life.Milliseconds(), "gt")
+	batch.Lengthen(ctx, p, index, life)
 }
 
 // ofWorkflow returns the configs of a workflow, the current ones first, and how many these are. It includes what
@@ -74,7 +69,10 @@ func (s *Store) ofWorkflow(ctx context.Context, op operation, workflow string) (
 		listed = append(listed, Key{id, Digest(digest)})
 	}
 	found, err = s.existing(ctx, op, listed)
-	found = slices.DeleteFunc(found, func(c stored) bool { return c.head.TTL != 0 && c.head.Workflow != workflow })
+	found = slices.DeleteFunc(found, func(c stored) bool {
+		readable := c.head.TTL != 0
+		return readable && c.head.Workflow != workflow
+	})
 	for _, c := range found {
 		if c.at.Digest == "" {
 			current++
@@ -116,7 +114,10 @@ func (s *Store) Scan(ctx context.Context, scope Scope) iter.Seq2[Key, error] {
 			return
 		}
 		for _, id := range ids {
-			if strings.HasPrefix(id, scope.Prefix) && !yield(ID(id), nil) {
+			if !strings.HasPrefix(id, scope.Prefix) {
+				continue
+			}
+			if !yield(ID(id), nil) {
 				return
 			}
 		}

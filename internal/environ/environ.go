@@ -24,12 +24,19 @@ func Clean(lookup Lookup) Lookup {
 		if strings.HasSuffix(name, "PASSWORD") {
 			return strings.TrimRight(value, "\r\n"), found
 		}
-		value = trim(value)
-		if n := len(value); n > 1 && (value[0] == '"' || value[0] == '\'') && value[n-1] == value[0] {
-			value = trim(value[1 : n-1])
-		}
-		return value, found
+		return trim(unquote(trim(value))), found
 	}
+}
+
+func unquote(value string) string {
+	for _, quote := range []string{`"`, "'"} {
+		rest, opens := strings.CutPrefix(value, quote)
+		inner, closes := strings.CutSuffix(rest, quote)
+		if opens && closes {
+			return inner
+		}
+	}
+	return value
 }
 
 const byteOrderMark = '\uFEFF'

@@ -64,7 +64,8 @@ func (g *Group[K, V]) Do(ctx context.Context, key K, load func(context.Context) 
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if c.waiters--; c.waiters == 0 {
+	c.waiters--
+	if c.waiters == 0 {
 		g.end(key, c)
 	}
 	return none, fmt.Errorf("%s: %w", g.Op, ctx.Err())

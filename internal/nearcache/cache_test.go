@@ -14,13 +14,18 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m, leak.DeadDial()) }
 
-func newCache(tb testing.TB, bytes int64) *Cache {
+// config has this many bytes of JSON.
+type config int
+
+func (c config) Size() int { return int(c) }
+
+func newCache(tb testing.TB, bytes int64) *Cache[config] {
 	tb.Helper()
 	tel, err := telemetry.New(telemetry.Config{Registerer: prometheus.NewRegistry(), Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		tb.Fatal(err)
 	}
-	c, err := New(bytes, tel.Metrics)
+	c, err := New[config](bytes, tel.Metrics)
 	if err != nil {
 		tb.Fatal(err)
 	}
@@ -32,7 +37,7 @@ func TestCache_stays_within_its_size(t *testing.T) {
 	t.Parallel()
 	c := newCache(t, 100<<10)
 	for i := range 200 {
-		c.Add(Key{fmt.Sprint(i), "digest"}, 4000, "")
+		c.Add(Key{fmt.Sprint(i), "digest"}, 4000)
 	}
 	c.entries.CleanUp()
 	if kept := c.entries.WeightedSize(); kept > 100<<10 || kept == 0 {
@@ -49,6 +54,6 @@ func BenchmarkAdd(b *testing.B) {
 	}
 	b.ReportAllocs()
 	for i := 0; b.Loop(); i++ {
-		c.Add(Key{ids[i%len(ids)], "digest"}, 2048, "value")
+		c.Add(Key{ids[i%len(ids)], "digest"}, 2048)
 	}
 }

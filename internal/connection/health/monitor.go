@@ -75,8 +75,8 @@ type Monitor struct {
 	probe  func(context.Context) result
 	close  func() error // closes the probe's connections
 
-	answered atomic.Bool   // Redis answered traffic since this was last reset
-	failed   chan struct{} // asks for a probe at once
+	answered    atomic.Bool   // Redis answered traffic since this was last reset
+	probeWanted chan struct{} // Observe sends, run receives
 
 	mu        sync.Mutex
 	status    Status
@@ -99,8 +99,11 @@ func New(client redis.UniversalClient, o Options) *Monitor {
 
 func newMonitor(probe func(context.Context) result, closeProbes func() error, pool func() *redis.PoolStats, o Options) *Monitor {
 	m := &Monitor{
-		probe: probe, close: sync.OnceValue(closeProbes), report: reporter{name: o.Name, logger: o.Log, metrics: o.Metrics, stats: pool},
-		failed: make(chan struct{}, 1), changed: make(chan struct{}),
+		report:      reporter{name: o.Name, logger: o.Log, metrics: o.Metrics, stats: pool},
+		probe:       probe,
+		close:       sync.OnceValue(closeProbes),
+		probeWanted: make(chan struct{}, 1),
+		changed:     make(chan struct{}),
 	}
 	m.ctx, m.stop = context.WithCancel(context.Background())
 	return m
@@ -119,7 +122,7 @@ func (m *Monitor) Start() {
 // error is that of closing the probe's connections. Close may be called again and then returns
 // the same result.
 func (m *Monitor) Close() error {
-	m.start.Do(func() {})
+	m.start.Do(func() {}) // so that a later Start does nothing
 	m.stop()
 	m.loop.Wait()
 	return m.close()
@@ -132,13 +135,12 @@ func (m *Monitor) Close() error {
 // If there are only such results, probes decide. They also tell whether a refused command is the only
 // one that the user may not call.
 func (m *Monitor) Observe(err error, class rediserr.Class) {
-	reply := rediserr.IsReply(err)
 	switch {
-	case class == rediserr.OK, class == rediserr.NotFound, class == rediserr.Permanent && reply, rediserr.ReasonOf(err) == rediserr.ReasonConflict:
+	case showsThatRedisWorks(err, class):
 		if !m.answered.Load() { // nearly always set already; the load avoids contention for its cache line
 			m.answered.Store(true)
 		}
-	case class == rediserr.Unavailable, class == rediserr.Denied && (!reply || rediserr.IsShutOut(err)):
+	case concernsAllCommands(err, class):
 		m.mu.Lock()
 		defer m.mu.Unlock()
 		if m.status.State == Up && m.ctx.Err() == nil { // otherwise a probe is due soon anyway
@@ -151,9 +153,26 @@ func (m *Monitor) Observe(err error, class rediserr.Class) {
 	}
 }
 
+func showsThatRedisWorks(err error, class rediserr.Class) bool {
+	switch class {
+	case rediserr.OK, rediserr.NotFound:
+		return true
+	case rediserr.Permanent:
+		return rediserr.IsReply(err)
+	}
+	return rediserr.ReasonOf(err) == rediserr.ReasonConflict
+}
+
+func concernsAllCommands(err error, class rediserr.Class) bool {
+	if class == rediserr.Denied {
+		return !rediserr.IsReply(err) || rediserr.IsShutOut(err)
+	}
+	return class == rediserr.Unavailable
+}
+
 func (m *Monitor) probeNow() {
 	select {
-	case m.failed <- struct{}{}:
+	case m.probeWanted <- struct{}{}:
 	default:
 	}
 }
@@ -161,35 +180,47 @@ func (m *Monitor) probeNow() {
 // run probes until Close.
 func (m *Monitor) run() {
 	defer func() { m.report.end(m.Status().State) }()
-	var last time.Time // when the last probe ended
-	asked := false
-	for wait := time.Duration(0); ; {
+	var (
+		wait     time.Duration // until the next probe
+		probedAt time.Time     // when the last probe ended
+		wanted   bool          // a command has failed since
+	)
+	for {
 		select {
 		case <-m.ctx.Done():
 			return
-		case <-m.failed: // however fast traffic fails, keep the time between probes
-			asked, wait = true, retryEvery-time.Since(last)
+		case <-m.probeWanted:
+			wanted = true
+			wait = retryEvery - time.Since(probedAt) // however fast traffic fails, keep the time between probes
 			continue
 		case <-time.After(wait):
 		}
 		answered := m.answered.Swap(false)
-		if m.Status().State == Up {
+		up := m.Status().State == Up
+		if up {
 			m.report.countConnections() // only now: PoolStats of a Cluster's client may load the slots first
-			if wait = idleEvery; answered && !asked {
-				continue
-			}
 		}
-		asked = false
-		ctx, cancel := context.WithTimeout(m.ctx, probeTimeout)
-		r := m.probe(ctx)
-		cancel()
-		if m.ctx.Err() != nil {
-			return
+		if up && answered && !wanted { // the traffic shows that Redis works
+			wait = idleEvery
+			continue
 		}
-		before, now := m.probed(r)
-		m.report.log(m.ctx, before, now, r.err) // outside of the lock: commands never wait for the log
-		last, wait = time.Now(), untilNext(now, r)
+		wanted = false
+		wait = m.probeOnce()
+		probedAt = time.Now()
 	}
+}
+
+// probeOnce makes a probe, updates the state, and returns the time until the next one.
+func (m *Monitor) probeOnce() time.Duration {
+	ctx, cancel := context.WithTimeout(m.ctx, probeTimeout)
+	defer cancel()
+	r := m.probe(ctx)
+	if m.ctx.Err() != nil { // Close has cut it short
+		return idleEvery
+	}
+	before, now := m.probed(r)
+	m.report.log(m.ctx, before, now, r.err) // outside of the lock: commands never wait for the log
+	return untilNext(now, r)
 }
 
 // probed updates the state with the result of a probe.
@@ -197,15 +228,18 @@ func (m *Monitor) probed(r result) (before, now Status) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	before = m.status
-	class, reason := rediserr.Classify(context.Background(), r.err), rediserr.ReasonOf(r.err)
+	class := rediserr.Classify(context.Background(), r.err)
+	reason := rediserr.ReasonOf(r.err)
 	down := before.State == Down
 	switch {
 	case r.usable:
-		m.successes, m.failures = m.successes+1, 0
+		m.successes++
+		m.failures = 0
 	case !down && reason.AboutConnection() && m.answered.Load(): // only the probe's own connection has failed
 		m.successes = 0
 	default:
-		m.successes, m.failures = 0, m.failures+1
+		m.successes = 0
+		m.failures++
 	}
 	switch {
 	case down && r.usable && m.successes < confirm:

@@ -42,7 +42,8 @@ func (p *prober) probe(ctx context.Context) result {
 	}
 	client := p.client
 	if client == nil {
-		client, ctx = p.monitored, context.WithValue(ctx, probeKey{}, true)
+		client = p.monitored
+		ctx = context.WithValue(ctx, probeKey{}, true)
 		if one, ok := client.(*redis.Client); ok {
 			client = one.WithTimeout(probeTimeout)
 		}
@@ -69,7 +70,9 @@ func (p *prober) probeCluster(ctx context.Context, client *redis.ClusterClient) 
 	var answering atomic.Bool
 	lost := client.ForEachMaster(ctx, func(ctx context.Context, master *redis.Client) error {
 		err := master.Ping(ctx).Err()
-		answering.Store(answering.Load() || err == nil)
+		if err == nil {
+			answering.Store(true)
+		}
 		return err
 	})
 	r := result{usable: err == nil, err: err}
@@ -92,11 +95,15 @@ func (p *prober) probeCluster(ctx context.Context, client *redis.ClusterClient) 
 // A reply that concerns only this command, or says that the slot has moved, shows that Redis works.
 func (p *prober) write(ctx context.Context, client redis.UniversalClient) error {
 	err := client.Set(ctx, p.key, "", probeTTL).Err()
-	p.wrote = p.wrote || err == nil
+	if err == nil {
+		p.wrote = true
+	}
 	if !p.wrote && rediserr.ReasonOf(err) == rediserr.ReasonDenied {
 		err = client.Ping(ctx).Err()
 	}
-	if class := rediserr.Classify(context.Background(), err); class == rediserr.Permanent && rediserr.IsReply(err) || rediserr.ReasonOf(err) == rediserr.ReasonFailover {
+	onlyThisCommand := rediserr.IsReply(err) && rediserr.Classify(context.Background(), err) == rediserr.Permanent
+	slotMoved := rediserr.ReasonOf(err) == rediserr.ReasonFailover
+	if onlyThisCommand || slotMoved {
 		return nil
 	}
 	return err
@@ -104,7 +111,8 @@ func (p *prober) write(ctx context.Context, client redis.UniversalClient) error 
 
 func (p *prober) close() error {
 	client := p.client
-	if p.client = nil; client == nil {
+	p.client = nil
+	if client == nil {
 		return nil
 	}
 	return client.Close()

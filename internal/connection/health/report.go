@@ -19,9 +19,9 @@ type reporter struct {
 	metrics      *telemetry.Metrics
 	stats        func() *redis.PoolStats // of the client's pool
 	countedUntil time.Time               // until when the metric includes the current outage
-	denied       bool                    // the current outage was logged as denied access
-	reason       rediserr.Reason         // with which it began
-	pool         redis.PoolStats         // values that the metrics include
+	deniedLogged bool                    // the log has said in the current outage that Redis denies access
+	reason       rediserr.Reason         // with which the current outage began
+	pool         redis.PoolStats         // as last added to the metrics
 }
 
 // begin adds the monitor to the metrics. All series start at 0, so that Prometheus sees the first
@@ -77,12 +77,12 @@ func (r *reporter) count(before, now Status) {
 func (r *reporter) log(ctx context.Context, before, now Status, cause error) {
 	began := now.State == Down && before.State != Down
 	if began {
-		r.denied, r.reason = false, now.Reason
+		r.deniedLogged, r.reason = false, now.Reason
 	}
 	log := r.logger.With("op", "health", "client", r.name)
 	switch {
-	case now.State == Down && now.Class == rediserr.Denied && !r.denied:
-		r.denied = true
+	case now.State == Down && now.Class == rediserr.Denied && !r.deniedLogged:
+		r.deniedLogged = true
 		const usual = "check user, password, ACL rules and TLS settings of this client (REDIS_USERNAME, REDIS_PASSWORD, REDIS_TLS_CA)"
 		log.ErrorContext(ctx, "Redis refuses access; waiting activities continue as soon as it accepts the client",
 			"reason", string(now.Reason), "remedy", cmp.Or(rediserr.RemedyOf(cause), usual))

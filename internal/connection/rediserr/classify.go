@@ -40,83 +40,9 @@ func (c Class) String() string {
 	return [...]string{"ok", "not_found", "unavailable", "denied", "canceled", "closed", "permanent"}[c]
 }
 
-// Reason says in one word why Redis did not serve an operation. Reasons are values of a
-// metric's label, so there are few, and none contains text of an error.
-type Reason string
-
-// Reasons.
-const (
-	ReasonNone        Reason = ""            // no error
-	ReasonConnection  Reason = "connection"  // no connection, or it broke
-	ReasonTimeout     Reason = "timeout"     // connected, but no answer in time
-	ReasonPool        Reason = "pool"        // the pool of this process has no free connection
-	ReasonClients     Reason = "clients"     // Redis accepts no more connections
-	ReasonLoading     Reason = "loading"     // Redis is loading its data after a start
-	ReasonBusy        Reason = "busy"        // a script runs for too long
-	ReasonReadOnly    Reason = "readonly"    // the server is a replica
-	ReasonNoReplicas  Reason = "noreplicas"  // min-replicas-to-write is not met
-	ReasonOOM         Reason = "oom"         // maxmemory is reached
-	ReasonMisconf     Reason = "misconf"     // Redis cannot write to its disk
-	ReasonClusterDown Reason = "clusterdown" // a slot has no master, or this node is isolated
-	ReasonMasterDown  Reason = "masterdown"  // a replica without its master
-	ReasonFailover    Reason = "failover"    // another server becomes the master, or slots move
-	ReasonDenied      Reason = "denied"      // user, password, ACL rules, or a command that is missing
-	ReasonTLS         Reason = "tls"         // the TLS handshake failed
-	ReasonConflict    Reason = "conflict"    // a watched key changed; this is no fault of Redis
-	ReasonRefused     Reason = "refused"     // any other error reply
-	ReasonOther       Reason = "other"       // any other error
-)
-
-// Reasons returns all reasons but ReasonNone, for making a metric for each.
-func Reasons() []Reason {
-	return []Reason{
-		ReasonConnection, ReasonTimeout, ReasonPool, ReasonClients, ReasonLoading, ReasonBusy, ReasonReadOnly, ReasonNoReplicas, ReasonOOM,
-		ReasonMisconf, ReasonClusterDown, ReasonMasterDown, ReasonFailover, ReasonDenied, ReasonTLS, ReasonConflict, ReasonRefused, ReasonOther,
-	}
-}
-
-// AboutConnection reports whether the reason is about the connection of this process. Other
-// callers may then still succeed on their connections. Other reasons come from Redis itself
-// and apply to all.
-func (w Reason) AboutConnection() bool {
-	switch w {
-	case ReasonConnection, ReasonTimeout, ReasonPool, ReasonClients, ReasonOther:
-		return true
-	}
-	return false
-}
-
 type meaning struct {
 	class  Class
 	reason Reason
-}
-
-// replies lists how error replies begin, without "ERR ", from server.c (shared.*err) and cluster.c
-// of Redis 7.0. BUSY passes when a script ends, and OOM when keys expire.
-var replies = []struct {
-	meaning
-	begin []string
-}{
-	{meaning{Unavailable, ReasonLoading}, []string{"LOADING "}},
-	{meaning{Unavailable, ReasonBusy}, []string{"BUSY ", "Script killed by user"}}, // by an operator, as the text of BUSY advises
-	{meaning{Unavailable, ReasonReadOnly}, []string{"READONLY "}},
-	{meaning{Unavailable, ReasonNoReplicas}, []string{"NOREPLICAS "}},
-	{meaning{Unavailable, ReasonOOM}, []string{"OOM "}},
-	{meaning{Unavailable, ReasonMisconf}, []string{"MISCONF "}},
-	{meaning{Unavailable, ReasonClusterDown}, []string{"CLUSTERDOWN "}},
-	{meaning{Unavailable, ReasonMasterDown}, []string{"MASTERDOWN "}},
-	{meaning{Unavailable, ReasonFailover}, []string{"TRYAGAIN ", "MOVED ", "ASK ", "UNBLOCKED "}},
-	{meaning{Unavailable, ReasonClients}, []string{"max number of clients"}},
-	// Redis rejected a command of the transaction, whose own error has the reason. By far the
-	// most common one is that Redis is out of memory.
-	{meaning{Unavailable, ReasonRefused}, []string{"EXECABORT "}},
-	{meaning{Denied, ReasonDenied}, []string{
-		"NOAUTH ", "WRONGPASS ", "AUTH <password> called without any password configured", "DENIED ", "NOPERM ",
-		// Redis 7.0 reports a denied command inside a script without the code NOPERM.
-		"The user executing the script can't", "ACL failure in script",
-		// Redis does not have the command, or only under another name (rename-command).
-		"unknown command", "unknown subcommand", "Unknown Redis command called from",
-	}},
 }
 
 // Classify returns the class of err. ctx is the context of the operation: if its deadline
@@ -145,15 +71,24 @@ func meaningOf(err error) meaning {
 		return meaning{Unavailable, ReasonConflict}
 	}
 	if text, ok := reply(err); ok {
-		for _, known := range replies {
-			if slices.ContainsFunc(known.begin, func(begin string) bool { return strings.HasPrefix(text, begin) }) {
-				return known.meaning
-			}
-		}
-		return meaning{Permanent, ReasonRefused}
+		return meaningOfReply(text)
 	}
-	var network net.Error
-	text := err.Error()
+	return meaningOfClientError(err)
+}
+
+func meaningOfReply(text string) meaning {
+	matches := func(known knownReply) bool { return strings.HasPrefix(text, known.begins) }
+	if i := slices.IndexFunc(outages, matches); i >= 0 {
+		return meaning{Unavailable, outages[i].reason}
+	}
+	if i := slices.IndexFunc(denials, matches); i >= 0 {
+		return meaning{Denied, denials[i].reason}
+	}
+	return meaning{Permanent, ReasonRefused}
+}
+
+// meaningOfClientError is for errors of go-redis and of the network.
+func meaningOfClientError(err error) meaning {
 	switch {
 	case isTLS(err):
 		return meaning{Denied, ReasonTLS}
@@ -161,13 +96,18 @@ func meaningOf(err error) meaning {
 		return meaning{Unavailable, ReasonPool}
 	case isTimeout(err):
 		return meaning{Unavailable, ReasonTimeout}
-	case errors.As(err, &network), errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, io.ErrClosedPipe), errors.Is(err, net.ErrClosed),
-		// All errors that the client makes itself are about the connection, except the one
-		// about arguments of unknown types.
-		strings.HasPrefix(text, "redis: ") && !strings.HasPrefix(text, "redis: can't marshal"):
+	case isConnection(err):
 		return meaning{Unavailable, ReasonConnection}
 	}
 	return meaning{Permanent, ReasonOther}
+}
+
+func isConnection(err error) bool {
+	_, ofNetwork := errors.AsType[net.Error](err)
+	ended := errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, io.ErrClosedPipe) || errors.Is(err, net.ErrClosed)
+	// All errors that go-redis makes itself are about the connection, except the one about arguments of unknown types.
+	ofClient := strings.HasPrefix(err.Error(), "redis: ") && !strings.HasPrefix(err.Error(), "redis: can't marshal")
+	return ofNetwork || ended || ofClient
 }
 
 // reply returns the text of an error reply, from its error code on.
@@ -180,8 +120,10 @@ func reply(err error) (text string, ok bool) {
 }
 
 func isTimeout(err error) bool {
-	var network net.Error
-	return errors.Is(err, context.DeadlineExceeded) || errors.As(err, &network) && network.Timeout()
+	if network, ok := errors.AsType[net.Error](err); ok && network.Timeout() {
+		return true
+	}
+	return errors.Is(err, context.DeadlineExceeded)
 }
 
 // isTLS reports whether a TLS handshake failed because of a certificate, which does not pass by
@@ -190,5 +132,6 @@ func isTLS(err error) bool {
 	operation, _ := errors.AsType[*net.OpError](err)
 	_, certificate := errors.AsType[*tls.CertificateVerificationError](err)
 	_, record := errors.AsType[tls.RecordHeaderError](err)
-	return certificate || record || operation != nil && (operation.Op == "remote error" || operation.Op == "local error")
+	alert := operation != nil && (operation.Op == "remote error" || operation.Op == "local error")
+	return certificate || record || alert
 }

@@ -126,10 +126,7 @@ var clientSpan = trace.WithSpanKind(trace.SpanKindClient)
 // start begins an operation: a command, or a batch of them. Its span is named as in the semantic
 // conventions, where a pipeline of one command counts as that command.
 func (h *hook) start(ctx context.Context, batch string, cmds ...redis.Cmder) (_ context.Context, end func(error)) {
-	command := "" // the name of all commands, if it is the same
-	if len(cmds) > 0 && !slices.ContainsFunc(cmds, func(c redis.Cmder) bool { return c.Name() != cmds[0].Name() }) {
-		command = cmds[0].Name()
-	}
+	command := commonName(cmds)
 	name := strings.ToUpper(command)
 	if len(cmds) != 1 {
 		name = strings.TrimSpace(strings.ToUpper(batch) + " " + name)
@@ -146,18 +143,25 @@ func (h *hook) start(ctx context.Context, batch string, cmds ...redis.Cmder) (_ 
 	return ctx, func(err error) { h.end(ctx, cmp.Or(batch, command), span, time.Since(began), err) }
 }
 
+// commonName returns the name of the commands if they all have the same, else "".
+func commonName(cmds []redis.Cmder) string {
+	if len(cmds) == 0 {
+		return ""
+	}
+	name := cmds[0].Name()
+	if slices.ContainsFunc(cmds[1:], func(c redis.Cmder) bool { return c.Name() != name }) {
+		return ""
+	}
+	return name
+}
+
 // blocking matches commands that wait on the server, so that they never count as slow.
 var blocking = regexp.MustCompile("^(b[lrz].*(pop|move).*|xread.*|wait|[ps]?subscribe)$")
 
 func (h *hook) end(ctx context.Context, op string, span trace.Span, took time.Duration, err error) {
 	class := rediserr.Classify(ctx, err)
 	if err == nil || !health.IsProbe(ctx) {
-		h.observers.Range(func(o, _ any) bool {
-			if observe, ok := o.(*Observer); ok {
-				(*observe)(err, class)
-			}
-			return true
-		})
+		h.notifyObservers(err, class)
 	}
 	outcome := class.String()
 	switch {
@@ -180,6 +184,14 @@ func (h *hook) end(ctx context.Context, op string, span trace.Span, took time.Du
 	served := class == rediserr.OK || class == rediserr.NotFound || class == rediserr.Permanent
 	if h.slow >= 0 && took >= h.slow && served && !blocking.MatchString(op) {
 		h.warnOfSlow(ctx, op, took)
+	}
+}
+
+func (h *hook) notifyObservers(err error, class rediserr.Class) {
+	for observer := range h.observers.Range {
+		if observe, ok := observer.(*Observer); ok {
+			(*observe)(err, class)
+		}
 	}
 }
 

@@ -51,7 +51,8 @@ var schemes = map[string]struct {
 
 // Errors of Parse. They never quote the URL, since any part of a mistyped one may be of the password.
 var (
-	errScheme   = errors.New("URL has no known scheme; use redis, rediss, unix, redis+sentinel, rediss+sentinel, redis+cluster, rediss+cluster or embedded, as in redis://localhost:6379")
+	errScheme = errors.New("URL has no known scheme; use redis, rediss, unix, redis+sentinel, rediss+sentinel, redis+cluster, rediss+cluster " +
+		"or embedded, as in redis://localhost:6379")
 	errEncoding = errors.New("URL has a % without two hex digits; write %25 for the character itself")
 	errHost     = errors.New("URL has a host that is not like localhost, localhost:6379 or [::1]:6379")
 	errHosts    = errors.New("URL has several hosts; use redis+cluster:// or redis+sentinel:// for them")
@@ -87,14 +88,15 @@ func Parse(raw string) (Target, error) {
 		if hosts != "" || path == "" {
 			return Target{}, errPath
 		}
-		t.Addrs, path = []string{"/" + path}, ""
+		t.Addrs = []string{"/" + path}
+		path = "" // it names no database
 	default:
 		for host := range strings.SplitSeq(hosts, ",") {
-			u, err := url.Parse("redis://" + host)
-			if err != nil || u.Host != host || u.Hostname() == "" || strings.Contains(u.Hostname(), ":") && host[0] != '[' {
-				return Target{}, errHost
+			addr, err := parseHost(host, scheme.port)
+			if err != nil {
+				return Target{}, err
 			}
-			t.Addrs = append(t.Addrs, net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), scheme.port)))
+			t.Addrs = append(t.Addrs, addr)
 		}
 	}
 	if t.Kind == Standalone && len(t.Addrs) > 1 {
@@ -110,6 +112,19 @@ func Parse(raw string) (Target, error) {
 	t.DB = int(db)
 	t.Params.Del("db")
 	return t, nil
+}
+
+// parseHost returns host:port for a host with or without a port.
+func parseHost(host, defaultPort string) (string, error) {
+	u, err := url.Parse("redis://" + host)
+	if err != nil || u.Host != host || u.Hostname() == "" {
+		return "", errHost
+	}
+	ipv6 := strings.Contains(u.Hostname(), ":")
+	if ipv6 && !strings.HasPrefix(host, "[") {
+		return "", errHost
+	}
+	return net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), defaultPort)), nil
 }
 
 // Endpoint returns the address without credentials.

@@ -1,0 +1,114 @@
+package statecache
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/compozy/temporal-redis/internal/connection/batch"
+	"github.com/compozy/temporal-redis/internal/telemetry"
+)
+
+// Bounds of the requests before and after a commit. They are short because the application may hold
+// locks on rows meanwhile.
+const (
+	changeWait     = 2 * time.Second
+	changeWaitEach = 10 * time.Millisecond // in addition, for each id
+)
+
+// change is a transaction of the application on some states.
+type change struct {
+	name string // in the lists of changes; empty for an invalidation, which is not listed
+	ids  []string
+}
+
+func (c change) wait() time.Duration { return changeWait + time.Duration(len(c.ids))*changeWaitEach }
+
+// Invalidate removes states and their guards.
+func (e *Engine[T]) Invalidate(ctx context.Context, ids ...string) error {
+	if err := e.Check(OpInvalidate, ids...); err != nil {
+		return err
+	}
+	return e.Wrap(ctx, OpInvalidate, e.drop(ctx, change{ids: distinct(ids)}))
+}
+
+// Change marks states as changing, calls commit, and removes states and marks. If the outcome of commit is
+// unknown, the marks stay until they expire.
+func (e *Engine[T]) Change(ctx context.Context, ids []string, commit func(context.Context) error) error {
+	began := time.Now()
+	c := change{name: rand.Text(), ids: distinct(ids)}
+	if err := e.mark(ctx, c); err != nil {
+		e.count(telemetry.StateRefused, 1)
+		return fmt.Errorf("%w, nothing was committed: %w", ErrRolledBack, err)
+	}
+	outcomeKnown := false
+	defer func() { // also when commit panics
+		if outcomeKnown {
+			e.finish(context.WithoutCancel(ctx), c)
+		} else {
+			e.count(telemetry.StateUnknown, 1)
+		}
+	}()
+	bounded, stop := context.WithDeadline(ctx, began.Add(e.ChangeTimeout*3/4))
+	defer stop()
+	err := commit(bounded)
+	outcomeKnown = err == nil || errors.Is(err, ErrRolledBack)
+	return err
+}
+
+// mark lists a change, and then deletes the guards of its states. From the listing on, nobody stores
+// a state. After an error some marks may exist; they expire.
+func (e *Engine[T]) mark(ctx context.Context, c change) error {
+	if err := e.Check(OpChange, c.ids...); err != nil {
+		return err
+	}
+	bounded, cancel := context.WithTimeout(ctx, c.wait())
+	defer cancel()
+	now := time.Now()
+	err := e.sendForEach(bounded, c.ids, func(p redis.Pipeliner, keys stateKeys) {
+		p.ZRemRangeByScore(ctx, keys.changes, "-inf", abandonedBefore(now))
+		p.ZAdd(ctx, keys.changes, redis.Z{Score: float64(now.Add(e.ChangeTimeout).UnixMicro()), Member: c.name})
+		batch.Lengthen(ctx, p, keys.changes, e.ChangeTimeout)
+		p.Del(ctx, keys.guard, keys.state)
+	})
+	return e.Wrap(ctx, OpChange, err)
+}
+
+// finish ends a change whose outcome is known. It only logs an error, since the database has that outcome.
+func (e *Engine[T]) finish(ctx context.Context, c change) {
+	bounded, cancel := context.WithTimeout(ctx, c.wait())
+	defer cancel()
+	if err := e.drop(bounded, c); err != nil {
+		e.count(telemetry.StateUnconfirmed, 1)
+		e.Log.WarnContext(ctx, "Redis did not accept the update after a change; reads go to the database until the mark expires",
+			"op", OpChange, "states", len(c.ids), "error", e.Wrap(ctx, OpChange, err))
+	}
+}
+
+// drop removes states and their guards, and then the change from their lists.
+func (e *Engine[T]) drop(ctx context.Context, c change) error {
+	err := e.sendForEach(ctx, c.ids, func(p redis.Pipeliner, keys stateKeys) {
+		p.Del(ctx, keys.guard, keys.state)
+		if c.name != "" {
+			p.ZRem(ctx, keys.changes, c.name)
+		}
+	})
+	if err == nil {
+		e.count(telemetry.StateInvalidated, len(c.ids))
+	}
+	return err
+}
+
+// sendForEach sends the commands that queue adds for each id. They need no transaction: their order
+// is enough, and a Redis that is out of memory accepts deletions only outside of one.
+func (e *Engine[T]) sendForEach(ctx context.Context, ids []string, queue func(redis.Pipeliner, stateKeys)) error {
+	return batch.Send(ctx, e.Client.Pipelined, func(p redis.Pipeliner) {
+		for _, id := range ids {
+			queue(p, e.keysOf(id))
+		}
+	})
+}

@@ -1,0 +1,109 @@
+package statecache
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/redis/go-redis/v9"
+
+	"github.com/compozy/temporal-redis/internal/flight"
+	"github.com/compozy/temporal-redis/internal/keys"
+	"github.com/compozy/temporal-redis/internal/stored/envelope"
+	"github.com/compozy/temporal-redis/internal/telemetry"
+)
+
+// Names in errors and logs.
+const (
+	Family       = "state" // of the keys; encrypted states are bound to it too
+	OpGet        = "redisstate: get state"
+	OpInvalidate = "redisstate: invalidate state"
+	OpChange     = "redisstate: change state"
+	opLoad       = "redisstate: load state"
+)
+
+// ErrRolledBack says that a transaction was not committed and never will be.
+var ErrRolledBack = errors.New("rolled back")
+
+// clocksDiffer is by how much the clocks of processes may differ.
+const clocksDiffer = time.Minute
+
+// Options are the settings of an Engine. All are required but Version.
+type Options[T any] struct {
+	Client   redis.UniversalClient
+	Space    keys.Space
+	Envelope envelope.Envelope // its Limit is the size of the largest state that is cached
+	Log      *slog.Logger
+	Metrics  *telemetry.Metrics
+
+	// As in redisstate.CacheOptions:
+	Kind, Version      string
+	TTL, ChangeTimeout time.Duration
+	Load               func(ctx context.Context, id string) (T, error)
+
+	// StateKind is in the names of the states themselves. Guards and changes have Kind.
+	StateKind string
+	// Wait is how long a read waits for Redis, but at most half the time that its caller has.
+	Wait      time.Duration
+	Marshal   func(state any) ([]byte, error)
+	Unmarshal func(data []byte, state any) error
+	// Check returns an error if the cache is closed or an id is malformed.
+	Check func(op string, ids ...string) error
+	// Wrap turns an error of the client into one of package redisstate.
+	Wrap func(ctx context.Context, op string, err error) error
+}
+
+// Engine caches states of one kind. It is safe for concurrent use.
+type Engine[T any] struct {
+	Options[T]
+	flights   flight.Group[loadKey, T]
+	warnOnce  sync.Once    // for the first state that cannot be cached
+	skipUntil atomic.Int64 // until when reads do not ask Redis, in Unix nanoseconds
+
+	hits, misses prometheus.Counter
+	bypassed     prometheus.Counter // seconds spent in loads that could not be stored
+}
+
+// New makes an engine without any I/O.
+func New[T any](o Options[T]) *Engine[T] {
+	e := &Engine[T]{
+		Options:  o,
+		hits:     o.Metrics.CacheHits.WithLabelValues(telemetry.CacheState),
+		misses:   o.Metrics.CacheMisses.WithLabelValues(telemetry.CacheState),
+		bypassed: o.Metrics.CacheBypass.WithLabelValues(telemetry.CacheState),
+	}
+	e.Log = o.Log.With("family", Family, "kind", o.Kind)
+	e.flights.Op, e.flights.Log = opLoad, o.Log
+	e.flights.Ended = fmt.Errorf("%s (%s): CacheOptions.Load or Options.Codec panicked or ended its goroutine", opLoad, Family)
+	return e
+}
+
+// Close cancels the loads that are under way.
+func (e *Engine[T]) Close() { e.flights.Close() }
+
+// stateKeys are the keys of one state in Redis.
+type stateKeys struct{ guard, state, changes string }
+
+func (e *Engine[T]) keysOf(id string) stateKeys {
+	return stateKeys{guard: e.Space.StateGuard(e.Kind, id), state: e.Space.State(e.StateKind, id), changes: e.Space.StateChanges(e.Kind, id)}
+}
+
+// abandonedBefore returns the score up to which listed changes should have ended long ago: their processes died.
+func abandonedBefore(now time.Time) string {
+	return strconv.FormatInt(now.Add(-clocksDiffer).UnixMicro(), 10)
+}
+
+func (e *Engine[T]) count(event string, n int) {
+	e.Metrics.StateCache.WithLabelValues(event).Add(float64(n))
+}
+
+func distinct(ids []string) []string {
+	return slices.Compact(slices.Sorted(slices.Values(ids)))
+}

@@ -1,0 +1,13 @@
+// Package testinfra has no code. Its folders have the servers and helpers of tests, benchmarks and the demo:
+//
+//	redistest             real redis-servers: single ones, Sentinel and Cluster
+//	redistest/mini        an embedded Redis for unit tests
+//	redistest/faultproxy  a bad network between a client and a server
+//	devserver             a Temporal development server
+//	pgtest                a PostgreSQL server
+//	testservers           the program that runs tests beside servers that they share
+//	procs                 child processes that end with their parent
+//	loopback              free ports
+//	leak                  goroutines of libraries that are no leak
+//	seed                  the seed of random tests, from SEED
+package testinfra
