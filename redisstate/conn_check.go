@@ -36,20 +36,14 @@ func (c *Conn) check(ctx context.Context, op string, request func(context.Contex
 	began := time.Now()
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
-	requestCtx := ctx
-	if c.master != nil { // a fifth of the time is for asking the sentinels why the request failed
-		deadline, _ := ctx.Deadline()
-		requestCtx, cancel = context.WithTimeout(ctx, time.Until(deadline)*4/5)
-		defer cancel()
-	}
-	err := request(requestCtx)
+	err := request(ctx)
 	if err == nil || errors.Is(err, ErrUnsuitable) {
 		return err
 	}
 	// Without ctx, because a deadline that passes means here that Redis did not answer in
 	// time, not that the caller gave up.
 	err = rediserr.Wrap(context.WithoutCancel(ctx), op, "connection", err)
-	if remedy := c.remedy(ctx, err, began); remedy != "" {
+	if remedy := c.remedy(err, began); remedy != "" {
 		return fmt.Errorf("%w; %s", err, remedy)
 	}
 	return err
@@ -67,7 +61,7 @@ func (c *Conn) security() string {
 }
 
 // remedy returns what an operator can do about the error of a check, where the error does not say so itself.
-func (c *Conn) remedy(ctx context.Context, err error, began time.Time) string {
+func (c *Conn) remedy(err error, began time.Time) string {
 	_, wrongName := errors.AsType[x509.HostnameError](err)
 	reason := rediserr.ReasonOf(err)
 	switch {
@@ -82,20 +76,20 @@ func (c *Conn) remedy(ctx context.Context, err error, began time.Time) string {
 		return "see that Redis runs, and that the client has its address and reaches it"
 	}
 	if c.master != nil {
-		if remedy := c.remedyOfSentinels(ctx); remedy != "" {
+		if remedy := c.remedyOfSentinels(); remedy != "" {
 			return remedy
 		}
 	}
 	return c.remedyOfNetwork(err, c.dialer.Unreached(began.Add(-sentinel.AskTimeout)))
 }
 
-// remedyOfSentinels asks the sentinels why their master does not answer. It is empty if they do not answer either.
-func (c *Conn) remedyOfSentinels(ctx context.Context) string {
+// remedyOfSentinels tells from the sentinels' last answers why their master does not answer. It is empty if they do not answer either.
+func (c *Conn) remedyOfSentinels() string {
 	const (
 		failOver = "a fail-over is under way or about to begin: wait for the sentinels to promote a replica (down-after-milliseconds), and check again"
 		announce = "open the way from this machine to that address, or let the servers announce one that it reaches (replica-announce-ip)"
 	)
-	opinion, addr := c.master.Opinion(ctx)
+	opinion, addr := c.master.Opinion()
 	switch opinion {
 	case sentinel.Failing:
 		return "the sentinels do not reach the master " + addr + " either, or are replacing it; " + failOver

@@ -27,21 +27,24 @@ const (
 // classifies it as an outage.
 var errNoMaster = errors.New("redis: the sentinels know no master of that name; check it in REDIS_URL or REDIS_SENTINEL_MASTER")
 
-// sentinel is one sentinel and its last answer, which Master.mu guards.
+// sentinel is one sentinel and its last answer.
 type sentinel struct {
 	addr       string
 	configured bool // the URL names it; otherwise another sentinel did
 	client     *redis.Client
 	stop       context.CancelFunc
 
+	withholds bool // it has refused SENTINEL MASTER; only its goroutine uses this
+
+	// Master.mu guards these:
+	view
 	askedAt time.Time
-	named   string // the master's address; empty before the first answer, and with err
 	err     error
 }
 
 // votes reports whether the sentinel counts towards the majority. Those of the URL do so before their
 // first answer too, or the quickest would decide alone.
-func (s *sentinel) votes() bool { return s.named != "" || s.configured && s.err == nil }
+func (s *sentinel) votes() bool { return s.master != "" || s.configured && s.err == nil }
 
 func (m *Master) askConfigured() {
 	m.mu.Lock()
@@ -69,7 +72,7 @@ func (m *Master) newClient(addr string) *redis.Client {
 		Addr: addr, Dialer: m.options.Dial, Username: m.options.Username, Password: m.options.Password,
 		DialTimeout: AskTimeout, ReadTimeout: AskTimeout, WriteTimeout: AskTimeout, ContextTimeoutEnabled: true,
 		MaxRetries: -1, DialerRetries: 1,
-		PoolSize: 2, PipelinePoolSize: -1, ReadBufferSize: 4 << 10, WriteBufferSize: 4 << 10,
+		PoolSize: 1, PipelinePoolSize: -1, ReadBufferSize: 4 << 10, WriteBufferSize: 4 << 10,
 		Protocol: 2, DisableIdentity: true,
 		MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
 	})
@@ -80,11 +83,11 @@ func (m *Master) keepAsking(ctx context.Context, s *sentinel) {
 	var discoveredAt time.Time
 	for {
 		askedAt := time.Now()
-		named, err := m.ask(ctx, s)
+		answer, err := m.ask(ctx, s)
 		if ctx.Err() != nil {
 			return
 		}
-		m.record(s, askedAt, named, err)
+		m.record(s, askedAt, answer, err)
 
 		pause := askEvery
 		if err != nil {
@@ -101,21 +104,33 @@ func (m *Master) keepAsking(ctx context.Context, s *sentinel) {
 	}
 }
 
-// ask returns the address of the master, as one sentinel knows it.
-func (m *Master) ask(ctx context.Context, s *sentinel) (string, error) {
+// ask returns what one sentinel knows of the master.
+func (m *Master) ask(ctx context.Context, s *sentinel) (view, error) {
 	ctx, cancel := context.WithTimeout(ctx, AskTimeout)
 	defer cancel()
-	place, err := s.client.Do(ctx, "sentinel", "get-master-addr-by-name", m.options.Name).StringSlice()
+	place := redis.NewStringSliceCmd(ctx, "sentinel", "get-master-addr-by-name", m.options.Name)
+	details := redis.NewMapStringStringCmd(ctx, "sentinel", "master", m.options.Name)
+	pipe := s.client.Pipeline()
+	_ = pipe.Process(ctx, place)
+	if !s.withholds {
+		_ = pipe.Process(ctx, details)
+	}
+	_, _ = rediserr.Settle(pipe.Exec(ctx)) // each command has its error
+
+	hostAndPort, err := place.Result()
 	switch {
-	case errors.Is(err, redis.Nil), err == nil && len(place) != 2:
-		return "", errNoMaster
+	case errors.Is(err, redis.Nil), err == nil && len(hostAndPort) != 2:
+		return view{}, errNoMaster
 	case rediserr.ReasonOf(err) == rediserr.ReasonDenied && !rediserr.IsUnknownCommand(err):
-		return "", rediserr.WithRemedy(fmt.Errorf("sentinel %s: %w", s.addr, err),
+		return view{}, rediserr.WithRemedy(fmt.Errorf("sentinel %s: %w", s.addr, err),
 			"the sentinels have a user and a password of their own: check REDIS_SENTINEL_PASSWORD, REDIS_SENTINEL_USERNAME and that user's ACL rules")
 	case err != nil:
-		return "", fmt.Errorf("sentinel %s: %w", s.addr, err)
+		return view{}, fmt.Errorf("sentinel %s: %w", s.addr, err)
 	}
-	return net.JoinHostPort(place[0], place[1]), nil
+	if rediserr.ReasonOf(details.Err()) == rediserr.ReasonDenied {
+		s.withholds = true // the ACL rule of earlier releases lacks it
+	}
+	return view{master: net.JoinHostPort(hostAndPort[0], hostAndPort[1]), details: details.Val()}, nil
 }
 
 // discover adds the sentinels that s reaches, and removes those that neither s nor this client reaches.

@@ -11,9 +11,10 @@ import (
 // conn is a connection to a master. It passes on replies only while the sentinels name that master.
 type conn struct {
 	net.Conn
-	master  *Master
-	addr    string
-	aborted atomic.Pointer[error] // why the connection is no longer used
+	master       *Master
+	addr         string
+	readDeadline atomic.Pointer[time.Time]
+	aborted      atomic.Pointer[error] // why the connection is no longer used
 }
 
 // Read implements net.Conn.
@@ -22,7 +23,7 @@ func (c *conn) Read(p []byte) (int, error) {
 	if n == 0 {
 		return 0, c.explain(err)
 	}
-	if distrust := c.master.awaitTrust(c.addr); distrust != nil {
+	if distrust := c.master.awaitTrust(c.addr, *c.readDeadline.Load()); distrust != nil {
 		c.abort(distrust)
 		return 0, distrust
 	}
@@ -36,7 +37,10 @@ func (c *conn) Write(p []byte) (int, error) {
 }
 
 // SetReadDeadline implements net.Conn.
-func (c *conn) SetReadDeadline(t time.Time) error { return c.explain(c.Conn.SetReadDeadline(t)) }
+func (c *conn) SetReadDeadline(t time.Time) error {
+	c.readDeadline.Store(&t)
+	return c.explain(c.Conn.SetReadDeadline(t))
+}
 
 // SetWriteDeadline implements net.Conn.
 func (c *conn) SetWriteDeadline(t time.Time) error { return c.explain(c.Conn.SetWriteDeadline(t)) }

@@ -5,13 +5,17 @@
 // while others write to the new one, and takes what they saved for missing. Three rules prevent that:
 //
 //   - The master is the server that a majority of the answering sentinels name. A Master asks each of them
-//     every 150 ms, also those that the URL leaves out.
+//     every 100 ms, also those that the URL leaves out.
 //   - A reply counts only if that majority named its server less than 300 ms ago. When it names another
 //     server, all connections to the old one end.
 //   - The client uses the new master only after those 300 ms. By then no other client trusts the old one.
 //
+// A sentinel promotes the replica about a second before it says so. What the old master acknowledges
+// meanwhile is lost. So from the moment when a sentinel reports that it leads a fail-over, replies wait for
+// its outcome, and go-redis then repeats their commands on the new master.
+//
 // Two cases are left to chance. While no sentinel answers, the client stays with the last master. And a
 // process uses its first master at once, since it cannot know whether that one is new.
 //
-// Not for durability: a fail-over still loses the writes that the new master had not received.
+// Not for durability: a fail-over can still lose writes, if the replica lags or the report comes late.
 package sentinel

@@ -2,10 +2,12 @@ package sentinel
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
 	"net"
+	"os"
 	"slices"
 	"sync"
 	"time"
@@ -17,15 +19,17 @@ const (
 	// trustFor is how long the sentinels' answer holds, and so how long a new master stays unused.
 	trustFor = 300 * time.Millisecond
 	// askEvery is the time between two questions to a sentinel. It is short enough that replies do not wait for the next one.
-	askEvery = trustFor / 2
+	askEvery = trustFor / 3
+	// holdFor limits how long replies wait for a fail-over. It takes about a second, unless the chosen replica dies.
+	holdFor = 3 * time.Second
 	// AskTimeout limits one question, including its dial.
 	AskTimeout = time.Second
 )
 
-// Both errors are ends of a connection, after which go-redis repeats a command on a new one.
 var (
+	// errReplaced is an end of the connection, after which go-redis repeats a command on a new one.
 	errReplaced = fmt.Errorf("redis: the sentinels have replaced this master: %w", io.ErrUnexpectedEOF)
-	errDisagree = fmt.Errorf("redis: the sentinels name different masters; a fail-over is under way, or they do not reach each other: %w", io.ErrUnexpectedEOF)
+	errDisagree = errors.New("redis: the sentinels name different masters; a fail-over is under way, or they do not reach each other")
 )
 
 // Options are the settings of a Master.
@@ -52,6 +56,7 @@ type Master struct {
 	addr       string        // of the master; empty until a majority has named one
 	namedAt    time.Time     // a majority named addr at this time or later
 	usableFrom time.Time     // when other clients no longer trust the master before it
+	holdUntil  time.Time     // zero unless a sentinel is replacing the master
 	unwatched  bool          // no sentinel answers
 	conns      map[*conn]bool
 }
@@ -83,6 +88,7 @@ func (m *Master) Dial(ctx context.Context, network, _ string) (net.Conn, error) 
 		return nil, err
 	}
 	c := &conn{Conn: opened, master: m, addr: addr}
+	c.readDeadline.Store(new(time.Time))
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.conns[c] = true
@@ -118,25 +124,31 @@ func (m *Master) awaitUsable(ctx context.Context) (string, error) {
 }
 
 // awaitTrust returns nil if a reply that came from addr just now came from the master. Usually it knows
-// that at once. After a stall of this process or of the sentinels, it waits for their next answers.
-func (m *Master) awaitTrust(addr string) error {
+// that at once. During a fail-over, and after a stall of this process or of the sentinels, it waits for
+// their next answers, up to the deadline unless that is zero.
+func (m *Master) awaitTrust(addr string, deadline time.Time) error {
 	arrived := time.Now()
+	var timedOut <-chan time.Time
 	for {
 		m.mu.Lock()
 		replaced, answered := m.addr != addr, m.answered
-		trusted := m.unwatched || arrived.Sub(m.namedAt) < trustFor
+		named := m.unwatched || arrived.Sub(m.namedAt) < trustFor
+		held := time.Now().Before(m.holdUntil)
 		m.mu.Unlock()
 
-		switch {
-		case replaced:
+		if replaced {
 			return errReplaced
-		case trusted:
+		}
+		if named && !held {
 			return nil
-		case time.Since(arrived) > 2*AskTimeout:
-			return errDisagree
+		}
+		if timedOut == nil && !deadline.IsZero() {
+			timedOut = time.After(time.Until(deadline))
 		}
 		select {
 		case <-answered:
+		case <-timedOut:
+			return fmt.Errorf("redis: waiting for the sentinels to confirm the master: %w", os.ErrDeadlineExceeded)
 		case <-m.ctx.Done():
 			return redis.ErrClosed
 		}
@@ -144,15 +156,16 @@ func (m *Master) awaitTrust(addr string) error {
 }
 
 // record notes what a sentinel answered to a question that was sent at askedAt, and follows the majority.
-func (m *Master) record(s *sentinel, askedAt time.Time, named string, err error) {
+func (m *Master) record(s *sentinel, askedAt time.Time, answer view, err error) {
 	m.mu.Lock()
-	s.askedAt, s.named, s.err = askedAt, named, err
+	s.askedAt, s.view, s.err = askedAt, answer, err
 	before, wasUnwatched := m.addr, m.unwatched
 	m.unwatched = !slices.ContainsFunc(m.sentinels, (*sentinel).votes)
 	if addr, at, found := majority(m.sentinels); found {
 		m.follow(addr)
 		m.namedAt = at
 	}
+	m.noteFailOver()
 	now, unwatched := m.addr, m.unwatched
 	close(m.answered)
 	m.answered = make(chan struct{})
@@ -164,6 +177,17 @@ func (m *Master) record(s *sentinel, askedAt time.Time, named string, err error)
 		m.options.Log.Info("The sentinels have replaced the master of Redis", "op", "sentinel", "old", before, "new", now)
 	case unwatched && !wasUnwatched:
 		m.options.Log.Warn("No sentinel answers; the client stays with the last master, and would miss a fail-over", "op", "sentinel", "master", now)
+	}
+}
+
+// noteFailOver begins to hold replies when a sentinel begins to replace the master. The caller holds mu.
+func (m *Master) noteFailOver() {
+	underWay := slices.ContainsFunc(m.sentinels, func(s *sentinel) bool { return s.replaces(m.addr) })
+	switch {
+	case !underWay:
+		m.holdUntil = time.Time{}
+	case m.holdUntil.IsZero():
+		m.holdUntil = time.Now().Add(holdFor)
 	}
 }
 
@@ -190,8 +214,8 @@ func majority(sentinels []*sentinel) (addr string, at time.Time, found bool) {
 		if s.votes() {
 			voters++
 		}
-		if s.named != "" {
-			votes[s.named] = append(votes[s.named], s.askedAt)
+		if s.master != "" {
+			votes[s.master] = append(votes[s.master], s.askedAt)
 		}
 	}
 	needed := voters/2 + 1

@@ -26,6 +26,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m, leak.DeadDial()) }
 type fakeSentinel struct {
 	*miniredis.Miniredis
 	master atomic.Pointer[miniredis.Miniredis]
+	leads  atomic.Bool // a fail-over of the master that it names
 	asked  atomic.Int64
 }
 
@@ -59,6 +60,11 @@ func newDeployment(t *testing.T) *deployment {
 				return
 			}
 			master := s.master.Load()
+			if args[0] == "master" {
+				flags := map[bool]string{false: "master", true: "master,failover_in_progress"}[s.leads.Load()]
+				peer.WriteStrings([]string{"ip", master.Host(), "port", master.Port(), "flags", flags})
+				return
+			}
 			peer.WriteStrings([]string{master.Host(), master.Port()})
 			s.asked.Add(1)
 		})
@@ -156,6 +162,25 @@ func TestCommand_that_waits_on_the_old_master_moves_to_the_new_one(t *testing.T)
 	defer cancel()
 	if _, err := client.Do(ctx, "blpop", "queue", 0).Result(); err != nil {
 		t.Error(err)
+	}
+}
+
+func TestWrite_during_a_fail_over_is_acknowledged_only_by_the_new_master(t *testing.T) {
+	d := newDeployment(t)
+	client := d.clientOf(d.sentinels[:]...)
+	d.who(client)
+	leader := d.sentinels[0]
+	leader.leads.Store(true)
+	d.awaitQuestions(leader)
+
+	written := make(chan error)
+	go func() { written <- client.Set(t.Context(), "saved", "1", 0).Err() }()
+	d.await("the write on the old master", func() bool { return d.old.Exists("saved") })
+	for _, s := range d.sentinels[1:] {
+		s.master.Store(d.new)
+	}
+	if err := <-written; err != nil || !d.new.Exists("saved") {
+		t.Errorf("got %v, and the keys %v on the new master; want the write there", err, d.new.Keys())
 	}
 }
 
