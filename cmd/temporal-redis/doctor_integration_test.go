@@ -98,6 +98,16 @@ func TestDoctor_finds_problems_of_a_server(t *testing.T) {
 	}
 }
 
+func TestDoctor_says_when_restarted_lock_masters_grant_locks(t *testing.T) {
+	t.Parallel()
+	urls := []string{redistest.Start(t).URL(), redistest.Start(t).URL(), redistest.Start(t).URL()}
+	_, found := runDoctor(t, map[string]string{"REDIS_URL": urls[0], "REDIS_LOCK_URLS": strings.Join(urls, ",")})
+	for _, master := range []string{"lock-1", "lock-2", "lock-3"} {
+		wantFinding(t, found, master+" restart", statusWarn, "restarted; grants locks in ")
+		wantFinding(t, found, master+" restart", statusWarn, "activities wait for their locks")
+	}
+}
+
 func TestDoctor_checks_every_master(t *testing.T) {
 	t.Parallel()
 	for deployment, test := range map[string]struct {

@@ -44,28 +44,18 @@ func (e *doctorRun) checkRedis(ctx context.Context, env lookup) {
 		e.add(statusFail, "configs", "options", "%v", err)
 		return
 	}
-	if _, ok := e.checkDeployment(ctx, "configs", configs, space.Health(0), lockCommands+" "+otherCommands); ok {
+	_, usable := e.checkDeployment(ctx, "configs", configs, space.Health(0), lockCommands+" "+otherCommands)
+	if usable {
 		e.checkPubSub(ctx, configs.Client(), space)
 	}
-	votes := make(map[string]string) // lock master by the run id of its server
-	for i, conn := range masters {
-		name := fmt.Sprintf("lock-%d", i+1)
-		report, _ := e.checkDeployment(ctx, name, conn, space.Health(0), lockCommands)
-		for _, node := range report.Nodes {
-			switch other, twice := votes[node.RunID]; {
-			case node.RunID == "": // unknown
-			case twice:
-				e.add(statusFail, name, "independence", "this is the same server as %s, which would have two votes; name different ones in %s", other, lockURLsVariable)
-			default:
-				votes[node.RunID] = name
-				e.add(statusOK, name, "independence", "no earlier lock master is the same server")
-			}
-		}
+	e.checkLockMasters(ctx, masters, space.Health(0))
+	if len(masters) > 0 {
+		e.checkQuarantine(ctx, plugin)
 	}
 }
 
 // checkDeployment checks the servers behind a connection; ok reports whether it can be used.
-func (e *doctorRun) checkDeployment(ctx context.Context, name string, conn *redisstate.Conn, key, commands string) (report redisstate.Report, ok bool) {
+func (e *doctorRun) checkDeployment(ctx context.Context, name string, conn *redisstate.Conn, key, commands string) (_ redisstate.Report, ok bool) {
 	ctx, cancel := context.WithTimeout(ctx, e.timeout)
 	defer cancel()
 	report, err := conn.Inspect(ctx)
@@ -129,7 +119,8 @@ func (e *doctorRun) addSettings(name string, report redisstate.Report, node redi
 	if node.ClusterState != "" {
 		state += ", cluster state " + node.ClusterState
 	}
-	e.add(statusOK, name, "server", "Redis %s at %s (%s, %s)", cmp.Or(node.Version, "of an unknown version"), node.Address, report.Deployment, state)
+	e.add(statusOK, name, "server", "Redis %s at %s (%s, %s)",
+		cmp.Or(node.Version, "of an unknown version"), node.Address, report.Deployment, state)
 	if node.AppendOnly == "yes" {
 		e.add(statusOK, name, string(redisstate.TopicPersistence), "there is an append-only file")
 	}
@@ -137,7 +128,8 @@ func (e *doctorRun) addSettings(name string, report redisstate.Report, node redi
 		e.add(statusOK, name, string(redisstate.TopicEviction), "maxmemory-policy is noeviction")
 	}
 	const mb = 1 << 20
-	switch used, most := node.UsedMemory, node.MaxMemory; {
+	used, most := node.UsedMemory, node.MaxMemory
+	switch {
 	case used == 0: // unknown
 	case most == 0:
 		e.add(statusOK, name, "memory", "%d MB are used; there is no maxmemory", used/mb)
@@ -150,7 +142,9 @@ func (e *doctorRun) addSettings(name string, report redisstate.Report, node redi
 
 // checkTime measures round trips, and compares the server's clock with this machine's.
 func (e *doctorRun) checkTime(ctx context.Context, name string, client *redis.Client) {
-	took, difference := make([]time.Duration, 21), time.Duration(0)
+	const roundTrips = 21
+	took := make([]time.Duration, roundTrips)
+	var difference time.Duration
 	for i := range took {
 		begun := time.Now()
 		serverTime, err := client.Time(ctx).Result()
@@ -163,12 +157,14 @@ func (e *doctorRun) checkTime(ctx context.Context, name string, client *redis.Cl
 	}
 	slices.Sort(took)
 	if median := took[len(took)/2].Round(time.Microsecond); median > slowPing {
-		e.add(statusWarn, name, "latency", "a round trip takes %s, and locks take several; run Redis near the workers, and see SLOWLOG GET there", median)
+		e.add(statusWarn, name, "latency", "a round trip takes %s, and locks take several; "+
+			"run Redis near the workers, and see SLOWLOG GET there", median)
 	} else {
 		e.add(statusOK, name, "latency", "a round trip takes %s", median)
 	}
 	if difference.Abs() > maxClockDifference {
-		e.add(statusWarn, name, "clock", "it differs from this machine's by %s: fences may not rise after Redis lost its data, and cached states may be outdated; synchronize both clocks with NTP", difference)
+		e.add(statusWarn, name, "clock", "it differs from this machine's by %s: fences may not rise after Redis lost its data, "+
+			"and cached states may be outdated; synchronize both clocks with NTP", difference)
 	} else {
 		e.add(statusOK, name, "clock", "it differs from this machine's by %s", difference)
 	}
@@ -176,10 +172,10 @@ func (e *doctorRun) checkTime(ctx context.Context, name string, client *redis.Cl
 
 // Commands that the plugin uses, named as in ACL rules. Lock masters need only lockCommands.
 const (
-	lockCommands  = "set get getrange copy pexpire expire zadd zincrby bzpopmin evalsha eval time client|setname del"
+	lockCommands  = "set get getrange copy pexpire expire zadd zincrby zrem bzpopmin evalsha eval time client|setname del"
 	otherCommands = "setnx exists pttl mget incrby scan watch unwatch multi exec " +
 		"hset hsetnx hget hgetall hdel hexists hlen hincrby hincrbyfloat rpush rpushx lrange ltrim " +
-		"zrem zcard zcount zmscore zrange zrangebyscore zremrangebyscore zscan"
+		"zcard zcount zmscore zrange zrangebyscore zremrangebyscore zscan"
 )
 
 // missingScript returns which commands the user may not call on the key that is the first argument, or Redis does
@@ -206,7 +202,8 @@ var writeRemedies = map[rediserr.Reason]string{
 // checkCommands checks which commands the user may call, and whether Redis accepts writes.
 func (e *doctorRun) checkCommands(ctx context.Context, name string, client *redis.Client, key, commands string) {
 	refused := client.Set(ctx, key, "", time.Second).Err()
-	if rediserr.IsKeyDenied(refused) || rediserr.IsKeyDenied(client.Get(ctx, key).Err()) {
+	unread := client.Get(ctx, key).Err()
+	if rediserr.IsKeyDenied(refused) || rediserr.IsKeyDenied(unread) {
 		e.add(statusFail, name, "commands", "the user may not use the key %s; grant all keys of the namespace", key)
 		return
 	}
@@ -221,9 +218,11 @@ func (e *doctorRun) checkCommands(ctx context.Context, name string, client *redi
 	}
 	slices.Sort(missing)
 	required := slices.ContainsFunc(missing, func(name string) bool { return !strings.HasPrefix(name, "client|") })
-	switch grant := "+" + strings.Join(missing, " +"); {
+	grant := "+" + strings.Join(missing, " +")
+	switch {
 	case required:
-		e.add(statusFail, name, "commands", "the user may not call all commands that the plugin needs, or Redis does not have them; grant %s (docs/acl.md)", grant)
+		e.add(statusFail, name, "commands", "the user may not call all commands that the plugin needs, or Redis does not have them; "+
+			"grant %s (docs/acl.md)", grant)
 	case len(missing) > 0:
 		e.add(statusWarn, name, "commands", "temporal-redis locks cannot count waiters, as a command is missing; grant %s (docs/acl.md)", grant)
 	default:
