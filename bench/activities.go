@@ -43,8 +43,8 @@ func activityRows() []harness.Row {
 
 const (
 	stepsPerWorkflow = 10
-	// workflowsAtOnce keeps worker and server busy. It is also the number of a worker's slots.
-	workflowsAtOnce = 20
+	workflowsAtOnce  = 20 // keep worker and server busy
+	workerSlots      = 50 // for activities; the polls reserve some
 )
 
 // steps is the input of stepsWorkflow: what its activities get.
@@ -114,7 +114,7 @@ func (c stepping) compare(ctx context.Context, env *harness.Env, plan harness.Pl
 		return nil, err
 	}
 	start := func(queue string, input steps) (harness.Op, error) {
-		s, err := stage.start(env, queue, stage.pluginFor(input), workflowsAtOnce, registerSteps)
+		s, err := stage.start(env, queue, stage.pluginFor(input), workerSlots, registerSteps)
 		return operation(s, input), err
 	}
 	ours, err := start("ours", c.ours(stage))

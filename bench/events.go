@@ -175,7 +175,10 @@ func newRecorder(messages int) *recorder {
 func (r *recorder) record(subscriber int, published time.Time) {
 	l := &r.latencies[subscriber]
 	*l = append(*l, time.Since(published))
-	if len(*l) == r.messages && r.waiting.Add(-1) == 0 {
+	if len(*l) != r.messages {
+		return
+	}
+	if r.waiting.Add(-1) == 0 {
 		close(r.all)
 	}
 }

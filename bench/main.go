@@ -63,10 +63,11 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
 	if o.Quick {
 		o.Results = ""
 	}
-	var err error
-	if o.Select, err = regexp.Compile(*pattern); err != nil {
+	selected, err := regexp.Compile(*pattern)
+	if err != nil {
 		return fmt.Errorf("-run: %w", err)
 	}
+	o.Select = selected
 	if !*list {
 		return harness.Run(ctx, rows(), o)
 	}

@@ -47,16 +47,18 @@ func runMigrate(ctx context.Context, env *harness.Env) (harness.Outcome, error) 
 		}
 		return nil
 	}
+	pipeline := func(client *redis.Client, _ string) error { return setAll(ctx, client, configs) }
 	var rates []harness.Pair
 	for range env.Rounds() {
-		var rate harness.Pair
-		if rate.Ours, err = perSecond(ctx, env, len(configs), migrate); err != nil {
+		ours, err := perSecond(ctx, env, len(configs), migrate)
+		if err != nil {
 			return harness.Outcome{}, err
 		}
-		if rate.Theirs, err = perSecond(ctx, env, len(configs), func(client *redis.Client, _ string) error { return setAll(ctx, client, configs) }); err != nil {
+		theirs, err := perSecond(ctx, env, len(configs), pipeline)
+		if err != nil {
 			return harness.Outcome{}, err
 		}
-		rates = append(rates, rate)
+		rates = append(rates, harness.Pair{Ours: ours, Theirs: theirs})
 	}
 	return harness.Ratio(harness.PerSecond, rates), nil
 }

@@ -148,7 +148,9 @@ func TestNotificationSystem_delivers_published_events(t *testing.T) {
 		"the task": "task:pay", "all tasks": "task:pay",
 	} {
 		channel, ev := message(t, subs[name])
-		if channel != want || ev.TaskID != "pay" || ev.WorkflowID != "order 1" || ev.Event != "task_started" || ev.Status != "running" || ev.Data["n"] != 1.0 {
+		isOfTheTask := ev.TaskID == "pay" && ev.WorkflowID == "order 1"
+		hasItsContent := ev.Event == "task_started" && ev.Status == "running" && ev.Data["n"] == 1.0
+		if channel != want || !isOfTheTask || !hasItsContent {
 			t.Errorf("%s: got %+v on %q", name, ev, channel)
 		}
 	}
@@ -157,14 +159,17 @@ func TestNotificationSystem_delivers_published_events(t *testing.T) {
 		t.Errorf("got %+v on %q", ev, channel)
 	}
 	// Subscribers also get the plugin's own events.
-	must(t, h.publisher.Publish(notifier.Event{WorkflowID: "order 1", RunID: "r", TaskID: "pay", Attempt: 2, Status: notifier.StatusFailed, Reason: "no money"}))
-	if _, ev := message(t, subs["the workflow"]); ev.Event != "status" || ev.Status != "FAILED" || ev.Data["reason"] != "no money" || ev.Data["attempt"] != 2.0 || ev.TaskID != "pay" {
+	failed := notifier.Event{WorkflowID: "order 1", RunID: "r", TaskID: "pay", Attempt: 2, Status: notifier.StatusFailed, Reason: "no money"}
+	must(t, h.publisher.Publish(failed))
+	_, ev := message(t, subs["the workflow"])
+	if ev.Event != "status" || ev.Status != "FAILED" || ev.Data["reason"] != "no money" || ev.Data["attempt"] != 2.0 || ev.TaskID != "pay" {
 		t.Errorf("got %+v", ev)
 	}
 	if m := one.GetMetrics(); m.MessagesPublished != 3 || m.PublishErrors != 0 || m.AverageLatency <= 0 {
 		t.Errorf("got the metrics %+v", m)
 	}
-	if err := one.Publish(ctx, "x", func() {}); err == nil || !strings.HasPrefix(err.Error(), "failed to marshal message: ") || one.GetMetrics().PublishErrors != 1 {
+	err := one.Publish(ctx, "x", func() {})
+	if err == nil || !strings.HasPrefix(err.Error(), "failed to marshal message: ") || one.GetMetrics().PublishErrors != 1 {
 		t.Errorf("message without a JSON form: got %v", err)
 	}
 	for name, subscribe := range map[string]func() error{
@@ -232,7 +237,8 @@ func TestNotificationSystem_matches_workflows_by_any_pattern(t *testing.T) {
 			got = append(got, channel)
 		}
 		slices.Sort(got)
-		if slices.Sort(want); !slices.Equal(got, want) {
+		slices.Sort(want)
+		if !slices.Equal(got, want) {
 			t.Errorf("%s: got %q; want %q", pattern, got, want)
 		}
 	}
@@ -301,8 +307,11 @@ func TestStreamPublisher_replays_published_events(t *testing.T) {
 	must(t, h.publisher.Flush(t.Context()))
 	all, err := p.Replay(t.Context(), "exec", last-1, 0)
 	must(t, err)
-	if len(all) != 2 || all[0].ID != last || string(all[0].Data) != `{"n":2}` || all[1].Type != "status" || !strings.Contains(string(all[1].Data), `"SUCCESS"`) {
-		t.Errorf("Replay: got %+v", all)
+	if len(all) != 2 || all[0].ID != last || string(all[0].Data) != `{"n":2}` {
+		t.Fatalf("Replay: got %+v; want the last chunk and one more event", all)
+	}
+	if all[1].Type != "status" || !strings.Contains(string(all[1].Data), `"SUCCESS"`) {
+		t.Errorf("Replay: got %+v; want the plugin's status", all[1])
 	}
 	if some, err := p.Replay(t.Context(), "exec", 0, 2); err != nil || len(some) != 2 {
 		t.Errorf("Replay with limit 2: got %d events, %v", len(some), err)

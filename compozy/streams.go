@@ -40,7 +40,9 @@ type StreamPublisher[ID ~string, E, V any] struct {
 
 // NewStreamPublisher makes a StreamPublisher. It never closes publisher or hub, and panics
 // if one of them or a function of the options is nil.
-func NewStreamPublisher[ID ~string, E, V any](publisher *notifier.BackgroundPublisher, hub *notifier.Hub, o StreamOptions[ID, E, V]) *StreamPublisher[ID, E, V] {
+func NewStreamPublisher[ID ~string, E, V any](
+	publisher *notifier.BackgroundPublisher, hub *notifier.Hub, o StreamOptions[ID, E, V],
+) *StreamPublisher[ID, E, V] {
 	if publisher == nil || hub == nil || o.Event == nil || o.Envelope == nil {
 		panic("compozy: NewStreamPublisher needs a publisher, a hub and both functions; see worker.Plugin.Publisher and Subscriber")
 	}
@@ -98,7 +100,8 @@ func (p *StreamPublisher[ID, E, V]) Replay(ctx context.Context, execID ID, after
 func envelopeOf[ID ~string](execID ID, ev notifier.Event) Envelope[ID] {
 	e := Envelope[ID]{ID: ev.ID, ExecID: execID, Type: string(ev.Kind), Timestamp: ev.Time}
 	var s streamed
-	if ev.Kind == notifier.KindProgress && json.Unmarshal(ev.Data, &s) == nil && s.Type != "" {
+	err := json.Unmarshal(ev.Data, &s)
+	if err == nil && ev.Kind == notifier.KindProgress && s.Type != "" { // the adapter published it
 		e.Type, e.Data = s.Type, s.Data
 		return e
 	}

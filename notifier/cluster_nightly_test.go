@@ -16,7 +16,10 @@ import (
 func TestNotifier_serves_the_other_masters_of_a_cluster_while_one_is_away(t *testing.T) {
 	t.Parallel()
 	for name, fault := range map[string]func(*redistest.Server) error{
-		"killed":  func(s *redistest.Server) error { s.Kill(); return nil },
+		"killed": func(s *redistest.Server) error {
+			s.Kill()
+			return nil
+		},
 		"hanging": (*redistest.Server).Pause,
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -8,6 +8,9 @@
 //	subscription, err := hub.Subscribe(ctx, "order-17")
 //	for ev := range subscription.Events() { ... }
 //
+// A Workflow turns these events into the state of a run, with its tasks and their attempts. Hub.Overview
+// keeps a Summary of every workflow.
+//
 // # How events travel
 //
 // Each workflow id has a log in Redis with its last events (by default 500), and a snapshot with

@@ -9,11 +9,12 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/compozy/temporal-redis/internal/connection/backoff"
+	"github.com/compozy/temporal-redis/internal/connection/bus"
 )
 
 // follower keeps up with something in Redis whose changes are published: a reader with the log of a workflow id,
-// and All with the list of workflow ids. It collects messages until run takes them. It is safe for concurrent
-// use.
+// and All with the list of workflow ids. Other goroutines leave mail, and the one that calls run acts on it. It is
+// safe for concurrent use.
 type follower struct {
 	hub  *Hub
 	ctx  context.Context
@@ -25,24 +26,26 @@ type follower struct {
 	changed chan struct{} // closed and replaced at each change of failure
 }
 
-// mail is what has happened since the last update.
+// mail is what has happened since the last update, and the state of the channel's subscription.
 type mail struct {
-	messages   []*redis.Message
-	missing    bool    // messages may be missing
-	answered   bool    // the status source has answered
-	answer     []Event // its answer
-	subscribed bool    // Redis has confirmed the subscription
-	lost       error   // why it is not subscribed any more
+	messages []*redis.Message
+	mustRead bool    // messages may be missing, or a subscription needs the log
+	answered bool    // the status source has answered
+	answer   []Event // its answer
+
+	subscribed bool  // Redis has confirmed the subscription
+	lost       error // why it is not subscribed any more
 }
 
 func newFollower(ctx context.Context, h *Hub) *follower {
 	return &follower{hub: h, ctx: ctx, wake: make(chan struct{}, 1), changed: make(chan struct{})}
 }
 
-func (f *follower) receive(do func(*mail)) {
+// post changes the mail and wakes run.
+func (f *follower) post(change func(*mail)) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	do(&f.mail)
+	change(&f.mail)
 	signal(f.wake)
 }
 
@@ -54,30 +57,41 @@ func signal(c chan<- struct{}) {
 	}
 }
 
-// check makes the follower read from Redis, since messages may have been lost.
-func (f *follower) check() { f.receive(func(m *mail) { m.missing = true }) }
+// requestRead makes the follower read from Redis, whatever messages have come.
+func (f *follower) requestRead() { f.post(func(m *mail) { m.mustRead = true }) }
 
-// subscribed tells the follower that Redis has confirmed its subscription, or why that is lost.
-func (f *follower) subscribed(lost error) {
-	f.receive(func(m *mail) { m.missing, m.subscribed, m.lost = true, lost == nil, lost })
+// listener returns the callbacks with which a bus posts to the follower.
+func (f *follower) listener() bus.Listener {
+	return bus.Listener{State: f.postState, Message: f.postMessage}
 }
 
-func (f *follower) message(received *redis.Message) {
-	f.receive(func(m *mail) {
+// postState tells the follower that Redis has confirmed its subscription, or why that is lost.
+func (f *follower) postState(lost error) {
+	f.post(func(m *mail) {
+		m.mustRead = true
+		m.subscribed = lost == nil
+		m.lost = lost
+	})
+}
+
+func (f *follower) postMessage(message *redis.Message) {
+	f.post(func(m *mail) {
 		if len(m.messages) < f.hub.options.Buffer {
-			m.messages = append(m.messages, received)
+			m.messages = append(m.messages, message)
 		} else {
-			m.missing = true
+			m.mustRead = true
 		}
 	})
 }
 
-// take returns the mail, without what it returned before. After a failure, messages may be missing.
-func (f *follower) take() mail {
+// takeMail returns the mail, without what it returned before.
+func (f *follower) takeMail() mail {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	taken := f.mail
-	taken.missing = taken.missing || f.failure != nil
+	if f.failure != nil {
+		taken.mustRead = true // the update that failed has lost its messages
+	}
 	f.mail = mail{subscribed: taken.subscribed, lost: taken.lost}
 	return taken
 }
@@ -92,11 +106,11 @@ func (f *follower) run(every time.Duration, update func(mail) error) {
 		select {
 		case <-f.wake:
 		case <-timer.C:
-			f.check()
+			f.requestRead()
 		case <-f.ctx.Done():
 			return
 		}
-		m := f.take()
+		m := f.takeMail()
 		err := update(m)
 		if f.ctx.Err() != nil {
 			return
@@ -107,24 +121,28 @@ func (f *follower) run(every time.Duration, update func(mail) error) {
 			continue
 		}
 		retry.Failures = 0
-		if m.missing || len(m.messages) > 0 { // not after an answer of the status source
+		heardFromRedis := m.mustRead || len(m.messages) > 0
+		if heardFromRedis {
 			timer.Reset(every*9/10 + rand.N(every/5)) // so that idle followers do not read at the same moment
 		}
 	}
 }
 
-// setFailure records whether the follower keeps up.
+// setFailure records why the follower does not keep up or, with nil, that it does.
 func (f *follower) setFailure(err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if (err == nil) != (f.failure == nil) {
-		f.hub.fail(f.ctx, err)
-	}
-	if f.failure != nil || err != nil {
-		close(f.changed)
-		f.changed = make(chan struct{})
+	switch {
+	case f.failure == nil && err == nil:
+		return
+	case f.failure == nil:
+		f.hub.followerFailed(err)
+	case err == nil:
+		f.hub.followerRecovered(f.ctx)
 	}
 	f.failure = err
+	close(f.changed)
+	f.changed = make(chan struct{})
 }
 
 // state returns a channel that is closed when the second result changes: why the follower does not keep up.

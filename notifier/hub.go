@@ -77,7 +77,8 @@ func NewSubscriber(client redis.UniversalClient, options SubscriberOptions) (*Hu
 
 // newBus returns a bus of a kind.
 func (h *Hub) newBus(o bus.Options) *bus.Bus {
-	o.ProbeEvery, o.Timeout, o.Op, o.Family, o.Log = h.options.ProbeEvery, h.options.Timeout, "notifier: subscribe", family, h.tel.Log
+	o.ProbeEvery, o.Timeout = h.options.ProbeEvery, h.options.Timeout
+	o.Op, o.Family, o.Log = "notifier: subscribe", family, h.tel.Log
 	return bus.New(h.log.client, o)
 }
 
@@ -93,8 +94,8 @@ func (h *Hub) Subscribe(ctx context.Context, workflowID string, opts ...Subscrib
 		return nil, fmt.Errorf("notifier: subscribe: %w: After has the id %d; use 0 or more", ErrInvalidOptions, settings.begin.from.id)
 	}
 	s := newSubscription(h.newStream(ctx), settings)
-	if !h.join(s, workflowID, settings.source) {
-		return nil, fmt.Errorf("notifier: subscribe: %w", ErrClosed)
+	if err := h.join(s, workflowID, settings.source); err != nil {
+		return nil, fmt.Errorf("notifier: subscribe: %w", err)
 	}
 	if err := h.connect(ctx, &s.stream, s.reader.follower, s.begun); err != nil {
 		return nil, err
@@ -115,17 +116,16 @@ func (h *Hub) connect(ctx context.Context, s *stream, f *follower, begun <-chan 
 	}
 	span.SetStatus(codes.Error, rediserr.Classify(bounded, err).String())
 	s.cancel(err)
+	timedOut := errors.Is(bounded.Err(), context.DeadlineExceeded)
 	switch {
 	case h.ctx.Err() != nil:
-		err = ErrClosed
+		return fmt.Errorf("notifier: subscribe: %w", ErrClosed)
 	case errors.Is(ctx.Err(), context.Canceled):
-		err = context.Cause(ctx)
-	case errors.Is(bounded.Err(), context.DeadlineExceeded) && !errors.Is(err, ErrUnavailable):
+		return fmt.Errorf("notifier: subscribe: %w", context.Cause(ctx))
+	case timedOut && !errors.Is(err, ErrUnavailable):
 		return &rediserr.Error{Op: "notifier: subscribe", Family: family, Class: rediserr.Unavailable, Err: err}
-	default:
-		return rediserr.Wrap(ctx, "notifier: subscribe", family, err)
 	}
-	return fmt.Errorf("notifier: subscribe: %w", err)
+	return rediserr.Wrap(ctx, "notifier: subscribe", family, err)
 }
 
 // passes reports whether a subscription that fails with err may succeed soon. Newer servers refuse SUBSCRIBE
@@ -134,13 +134,13 @@ func passes(err error) bool {
 	return errors.Is(err, ErrUnavailable) && rediserr.ReasonOf(err) != rediserr.ReasonOOM
 }
 
-// join starts a subscription, and the reader of its workflow id if there is none. It reports false after
-// Close.
-func (h *Hub) join(s *Subscription, workflowID string, source StatusSource) bool {
+// join starts a subscription, and the reader of its workflow id if there is none. After Close it returns
+// ErrClosed.
+func (h *Hub) join(s *Subscription, workflowID string, source StatusSource) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.ctx.Err() != nil {
-		return false
+		return ErrClosed
 	}
 	channel := h.log.space.Channel(workflowID)
 	r := h.readers[channel]
@@ -149,19 +149,11 @@ func (h *Hub) join(s *Subscription, workflowID string, source StatusSource) bool
 		h.readers[channel] = r
 		h.running.Go(r.run)
 	}
-	defer r.check() // the subscription needs events from the log
 	s.reader = r
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.subscriptions[s] = struct{}{}
-	if source != nil {
-		if r.source == nil {
-			h.running.Go(r.poll)
-		}
-		r.source = source
-	}
+	r.add(s, source)
 	h.running.Go(s.run)
-	return true
+	r.requestRead() // the subscription begins with events from the log
+	return nil
 }
 
 // leave removes a subscription from its reader, and ends the reader after the last one.
@@ -171,7 +163,8 @@ func (h *Hub) leave(s *Subscription) {
 	defer h.mu.Unlock()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if delete(r.subscriptions, s); len(r.subscriptions) == 0 {
+	delete(r.subscriptions, s)
+	if len(r.subscriptions) == 0 {
 		delete(h.readers, r.channel)
 		r.unsubscribe()
 		r.stop()
@@ -182,15 +175,19 @@ func (h *Hub) leave(s *Subscription) {
 // It is true while there are no subscriptions.
 func (h *Hub) Connected() bool { return h.bus.Connected() && h.failing.Load() == 0 }
 
-// fail counts a reader that begins to fail or, with a nil err, that has recovered or whose ctx has ended. It
-// logs the first failure and the last recovery.
-func (h *Hub) fail(ctx context.Context, err error) {
-	log := h.tel.Log.With("op", "read", "family", family)
-	switch {
-	case err != nil && h.failing.Add(1) == 1:
-		log.Warn("event log not read, trying again", "error", err)
-	case err == nil && h.failing.Add(-1) == 0 && ctx.Err() == nil:
-		log.Info("event log is read again")
+// followerFailed counts a follower that begins to fail, and logs the first one.
+func (h *Hub) followerFailed(err error) {
+	failing := h.failing.Add(1)
+	if failing == 1 {
+		h.tel.Log.Warn("event log not read, trying again", "op", "read", "family", family, "error", err)
+	}
+}
+
+// followerRecovered counts a follower that fails no more, and logs the last one, unless it has only ended.
+func (h *Hub) followerRecovered(follower context.Context) {
+	failing := h.failing.Add(-1)
+	if failing == 0 && follower.Err() == nil {
+		h.tel.Log.Info("event log is read again", "op", "read", "family", family)
 	}
 }
 

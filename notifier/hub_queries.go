@@ -47,7 +47,9 @@ func (h *Hub) recent(ctx context.Context, since time.Time, limit int) ([]string,
 	err := h.query(ctx, "list workflows", func(ctx context.Context) error {
 		_, err := h.log.client.Pipelined(ctx, func(p redis.Pipeliner) error {
 			active = p.ZRangeArgs(ctx, redis.ZRangeArgs{Key: h.log.space.Active(), Start: 0, Stop: limit - 1, Rev: true})
-			ended = p.ZRangeArgs(ctx, redis.ZRangeArgs{Key: h.log.space.Ended(), ByScore: true, Start: "+inf", Stop: from, Rev: true, Count: int64(limit)})
+			ended = p.ZRangeArgs(ctx, redis.ZRangeArgs{
+				Key: h.log.space.Ended(), ByScore: true, Start: "+inf", Stop: from, Rev: true, Count: int64(limit),
+			})
 			return nil
 		})
 		return err

@@ -18,24 +18,20 @@ func (l *eventLog) prune(ctx context.Context, workflowID string) error {
 	if err != nil {
 		return err
 	}
-	v.states = slices.DeleteFunc(v.states, func(e *entry) bool { return e.Kind != KindStatus })
-	finished := func(e *entry) int { return e.Status.Rank() / rankTerminal }
-	slices.SortStableFunc(v.states, func(a, b *entry) int { return cmp.Compare(finished(b), finished(a)) }) // they are sorted by time
-	gone := make(map[string]bool)
+	keep := l.tasks * 3 / 4
+	gone := make(map[string]bool) // by task key
 	var members []any
-	for _, e := range v.states[:max(len(v.states)-l.tasks*3/4, 0)] {
-		gone[e.TaskKey()] = true
-		members = append(members, e.TaskKey())
+	for _, task := range surplusTasks(v, keep) {
+		gone[task] = true
+		members = append(members, task)
 	}
 	var fields []string
-	began := newTracker(v).began
-	for i, run := range slices.SortedFunc(maps.Keys(began), func(a, b string) int { return cmp.Compare(began[b], began[a]) }) {
-		if i >= l.tasks*3/4 { // an earlier run
-			fields = append(fields, runField+run)
-		}
+	for _, run := range surplusRuns(v, keep) {
+		fields = append(fields, runField+run)
 	}
 	for field := range v.details {
-		if _, key, _ := strings.Cut(field, ":"); gone[key] {
+		_, task, _ := strings.Cut(field, ":")
+		if gone[task] {
 			fields = append(fields, field)
 		}
 	}
@@ -46,4 +42,27 @@ func (l *eventLog) prune(ctx context.Context, workflowID string) error {
 		return nil
 	})
 	return err
+}
+
+// surplusTasks returns the keys of the tasks that have to go for keep to remain.
+func surplusTasks(v *view, keep int) []string {
+	var finished, unfinished []string
+	for _, e := range v.states { // the oldest first
+		switch {
+		case e.Kind != KindStatus:
+		case e.Status.Terminal():
+			finished = append(finished, e.TaskKey())
+		default:
+			unfinished = append(unfinished, e.TaskKey())
+		}
+	}
+	tasks := slices.Concat(finished, unfinished)
+	return tasks[:max(len(tasks)-keep, 0)]
+}
+
+// surplusRuns returns the ids of all runs but the keep newest.
+func surplusRuns(v *view, keep int) []string {
+	began := newTracker(v).began
+	oldestFirst := slices.SortedFunc(maps.Keys(began), func(a, b string) int { return cmp.Compare(began[a], began[b]) })
+	return oldestFirst[:max(len(oldestFirst)-keep, 0)]
 }

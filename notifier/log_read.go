@@ -48,12 +48,14 @@ func (l *eventLog) read(ctx context.Context, workflowID string, newest int, snap
 		details = pipe.HGetAll(ctx, k.Details)
 	}
 	cmds, err := pipe.Exec(ctx)
-	if err = rediserr.PipelineError(err, cmds); err != nil {
+	err = rediserr.PipelineError(err, cmds)
+	if err != nil {
 		return nil, l.reload(ctx, err)
 	}
 	v := &view{epoch: epoch.Val(), bodies: bodies.Val()}
 	v.seq, _ = strconv.ParseInt(seq.Val(), 10, 64) // absent: 0
-	if v.seq == 0 || v.epoch == "" {               // Redis has evicted it; the next append begins another log
+	// If Redis has evicted one of the two, the next append begins another log.
+	if v.seq == 0 || v.epoch == "" {
 		v.epoch, v.bodies = "", nil
 	}
 	if snapshot {
@@ -71,10 +73,12 @@ func (v *view) addStates(scores []redis.Z) {
 	}
 	for _, z := range scores {
 		for _, kind := range []string{strconv.FormatInt(int64(z.Score), 10), "p"} {
-			if body, ok := v.details[kind+":"+fmt.Sprint(z.Member)]; ok && !inLog[body] {
-				if e, err := decode(body); err == nil {
-					v.states = append(v.states, e)
-				}
+			body, found := v.details[kind+":"+fmt.Sprint(z.Member)]
+			if !found || inLog[body] {
+				continue
+			}
+			if e, err := decode(body); err == nil {
+				v.states = append(v.states, e)
 			}
 		}
 	}

@@ -32,13 +32,14 @@ func (p *PacedPublisher) Publish(ev Event) error {
 	defer p.mu.Unlock()
 	key := ev.TaskKey()
 	if ev.Kind != KindProgress {
-		p.send(key)
+		p.passPending(key)
 		return p.next.Publish(ev)
 	}
-	if _, waits := p.pending[key]; !waits {
-		p.begin(key)
+	if _, inInterval := p.pending[key]; !inInterval {
+		p.beginInterval(key)
 		return p.next.Publish(ev)
 	}
+	// next sees the event too late to return an error to the caller.
 	if checks, ok := p.next.(interface{ checkEvent(ev *Event) error }); ok {
 		if err := checks.checkEvent(&ev); err != nil {
 			return err
@@ -52,8 +53,8 @@ func (p *PacedPublisher) Publish(ev Event) error {
 	return nil
 }
 
-// begin begins an interval of a task. The caller holds mu.
-func (p *PacedPublisher) begin(key string) {
+// beginInterval begins an interval of a task. The caller holds mu.
+func (p *PacedPublisher) beginInterval(key string) {
 	p.pending[key] = nil
 	time.AfterFunc(p.every, func() {
 		p.mu.Lock()
@@ -62,13 +63,13 @@ func (p *PacedPublisher) begin(key string) {
 			delete(p.pending, key)
 			return
 		}
-		p.send(key)
-		p.begin(key)
+		p.passPending(key)
+		p.beginInterval(key)
 	})
 }
 
-// send passes the pending event of a task on. The caller holds mu.
-func (p *PacedPublisher) send(key string) {
+// passPending passes the pending event of a task on. The caller holds mu.
+func (p *PacedPublisher) passPending(key string) {
 	if ev := p.pending[key]; ev != nil {
 		_ = p.next.Publish(*ev) // the event is valid; if next is closed, the event is lost like any other
 		p.pending[key] = nil
@@ -81,6 +82,6 @@ func (p *PacedPublisher) Flush() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for key := range p.pending {
-		p.send(key)
+		p.passPending(key)
 	}
 }

@@ -68,18 +68,22 @@ func TestQueue_drops_statuses_last(t *testing.T) {
 		dropped int
 	}{
 		"drops nothing that fits": {
-			repeat(16, progress("w", "a")), slices.Repeat([]string{"a progress"}, 16), 0,
+			put:  repeat(16, progress("w", "a")),
+			want: slices.Repeat([]string{"a progress"}, 16),
 		},
 		"keeps the newest status of each task": {
-			concat(repeat(8, progress("w", "a")), each(4, func(i int) Event { return status("w", fmt.Sprint(i), 1, StatusRunning) }),
-				each(4, func(i int) Event { return status("w", fmt.Sprint(i), 1, StatusSuccess) }),
-				[]Event{status("w", "0", 0, StatusPending)}),
-			[]string{"0 SUCCESS", "1 SUCCESS", "2 SUCCESS", "3 SUCCESS"}, 13,
+			put: slices.Concat(
+				repeat(8, progress("w", "a")), tasksWith(4, StatusRunning), tasksWith(4, StatusSuccess),
+				[]Event{status("w", "0", 0, StatusPending)}, // late
+			),
+			want:    []string{"0 SUCCESS", "1 SUCCESS", "2 SUCCESS", "3 SUCCESS"},
+			dropped: 13,
 		},
 		"drops the oldest statuses": {
-			each(17, func(i int) Event { return status("w", fmt.Sprint(i), 1, StatusRunning) }),
-			[]string{"3 RUNNING", "4 RUNNING", "5 RUNNING", "6 RUNNING", "7 RUNNING", "8 RUNNING", "9 RUNNING", "10 RUNNING",
-				"11 RUNNING", "12 RUNNING", "13 RUNNING", "14 RUNNING", "15 RUNNING", "16 RUNNING"}, 3,
+			put: tasksWith(17, StatusRunning),
+			want: []string{"3 RUNNING", "4 RUNNING", "5 RUNNING", "6 RUNNING", "7 RUNNING", "8 RUNNING", "9 RUNNING", "10 RUNNING",
+				"11 RUNNING", "12 RUNNING", "13 RUNNING", "14 RUNNING", "15 RUNNING", "16 RUNNING"},
+			dropped: 3,
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -130,15 +134,14 @@ func TestQueue_never_exceeds_its_capacity(t *testing.T) {
 
 func repeat(n int, ev Event) []Event { return slices.Repeat([]Event{ev}, n) }
 
-func each(n int, event func(i int) Event) []Event {
+// tasksWith returns a status for each of n tasks, whose names are numbers from 0.
+func tasksWith(n int, s Status) []Event {
 	var events []Event
 	for i := range n {
-		events = append(events, event(i))
+		events = append(events, status("w", fmt.Sprint(i), 1, s))
 	}
 	return events
 }
-
-func concat(lists ...[]Event) []Event { return slices.Concat(lists...) }
 
 // An activity may have several attempts during one outage. The log shows them as one pause.
 func TestQueue_keeps_one_event_of_each_pause(t *testing.T) {

@@ -22,11 +22,11 @@ type reader struct {
 	news                chan struct{} // signals that subscriptions got events
 
 	// Only the reader's goroutine uses these.
-	begun   bool // the log was read once
-	at      position
-	tracker *tracker
-	largest int     // size of the tracker at which it is made anew
-	answer  []Event // last one of the status source, unless the log had news since
+	hasRead    bool // the log was read once
+	at         position
+	tracker    *tracker
+	maxTracked int     // size of the tracker above which the next read replaces it
+	answer     []Event // last one of the status source, unless the log had news since
 
 	// mu of the follower guards these.
 	subscriptions map[*Subscription]struct{}
@@ -50,7 +50,7 @@ func newReader(h *Hub, workflowID, channel string) *reader {
 	if h.options.Sharded { // the connection goes to the master of the channel's slot
 		r.bus = h.newBus(bus.Options{Sharded: true})
 	}
-	r.unsubscribe = r.bus.Subscribe(channel, bus.Listener{State: r.subscribed, Message: r.message})
+	r.unsubscribe = r.bus.Subscribe(channel, r.listener())
 	return r
 }
 
@@ -62,15 +62,28 @@ func (r *reader) run() {
 	}
 }
 
-func (r *reader) update(m mail) error {
-	err := m.lost
-	if m.subscribed && (m.missing || !r.addMessages(m.messages)) {
-		err = r.read(len(m.messages) > 0)
+// add adds a subscription. Its status source, if it has one, replaces that of the others.
+func (r *reader) add(s *Subscription, source StatusSource) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.subscriptions[s] = struct{}{}
+	if source == nil {
+		return
 	}
+	if r.source == nil {
+		r.hub.running.Go(r.pollSource)
+	}
+	r.source = source
+}
+
+// update acts on the mail. It returns why the log cannot be followed.
+func (r *reader) update(m mail) error {
+	err := r.followLog(m)
 	if m.answered {
 		r.answer = m.answer
 		r.each(func(s *Subscription) {
-			if s.tell(m.answer, r.tracker.tasks, err != nil) {
+			hasNews := s.tell(m.answer, r.tracker.tasks, err != nil)
+			if hasNews {
 				signal(r.news)
 			}
 		})
@@ -78,63 +91,95 @@ func (r *reader) update(m mail) error {
 	return err
 }
 
-// addMessages delivers the entries that the messages carry. It reports false if the log has to be read
-// instead: an id is missing, the last known one belongs to another entry now, because the log has
-// lost its end, or the tracker has grown too large.
-func (r *reader) addMessages(messages []*redis.Message) bool {
-	v := view{epoch: r.at.epoch, seq: r.at.id}
-	for _, m := range messages {
-		switch id, body := parseMessage(m.Payload); {
-		case v.epoch == "" || r.tracker.size() > r.largest:
-			return false
-		case id == v.seq+1:
-			v.seq++
-			v.bodies = append(v.bodies, body)
-		case id == 0 || id > v.seq || id == r.at.id && body != r.at.body:
-			return false
+// followLog delivers new entries: from the messages if these have all, and otherwise from the log.
+func (r *reader) followLog(m mail) error {
+	if !m.subscribed {
+		return m.lost
+	}
+	if !m.mustRead {
+		next, complete := r.entriesIn(m.messages)
+		if complete {
+			r.advance(next)
+			return nil
 		}
 	}
-	if len(v.bodies) == 0 {
-		return true
-	}
-	events := r.hub.readEntries(&v, r.tracker, nil)
-	r.tracker.mark(events)
-	r.at = v.end()
-	r.deliver(events)
-	return true
-}
-
-// read reads the log, unless its end is known and no subscription needs earlier entries. It delivers what
-// follows the position. news says that there are messages, so that the end need not be compared first.
-func (r *reader) read(news bool) error {
-	var starting []*Subscription
-	r.each(func(s *Subscription) {
-		if s.needsLog() {
-			starting = append(starting, s)
-		}
-	})
-	if !news && r.begun && len(starting) == 0 {
-		v, err := r.hub.load(r.ctx, r.workflowID, 1, false)
-		if err != nil || v.epoch == "" || v.end() == r.at { // without a log, keep the position until there is one
+	starting := r.needingLog()
+	if r.hasRead && len(m.messages) == 0 && len(starting) == 0 {
+		// Most checks find nothing new, which the last entry shows.
+		last, err := r.hub.load(r.ctx, r.workflowID, 1, false)
+		if err != nil {
 			return err
 		}
+		if last.epoch == "" || last.end() == r.at { // without a log, keep the position until there is one
+			return nil
+		}
 	}
+	return r.read(starting)
+}
+
+// entriesIn returns the entries after the position that messages carry. complete is false if the log has to be
+// read instead.
+func (r *reader) entriesIn(messages []*redis.Message) (next *view, complete bool) {
+	next = &view{epoch: r.at.epoch, seq: r.at.id}
+	if len(messages) > 0 && (r.at.epoch == "" || r.tracker.size() > r.maxTracked) {
+		return nil, false // only a read tells the epoch, and makes a new tracker
+	}
+	for _, m := range messages {
+		id, body := parseMessage(m.Payload)
+		switch {
+		case id == next.seq+1:
+			next.seq++
+			next.bodies = append(next.bodies, body)
+		case id == 0, id > next.seq:
+			return nil, false // it has no id, or one before it is missing
+		case id == r.at.id && body != r.at.body:
+			return nil, false // the log has lost its end, and used the id again
+		}
+	}
+	return next, true
+}
+
+// advance delivers entries that follow the position directly.
+func (r *reader) advance(next *view) {
+	if len(next.bodies) == 0 {
+		return
+	}
+	events := r.hub.readEntries(next, r.tracker, nil)
+	r.tracker.mark(events)
+	r.at = next.end()
+	r.deliver(events)
+}
+
+// needingLog returns the subscriptions that wait for events from the log.
+func (r *reader) needingLog() (subscriptions []*Subscription) {
+	r.each(func(s *Subscription) {
+		if s.needsLog() {
+			subscriptions = append(subscriptions, s)
+		}
+	})
+	return subscriptions
+}
+
+// read reads the whole log and delivers what follows the position. It also brings the starting subscriptions up to
+// the new position.
+func (r *reader) read(starting []*Subscription) error {
 	v, err := r.hub.load(r.ctx, r.workflowID, 0, true)
 	if err != nil {
 		return err
 	}
-	begin := beginning{at: atPosition, from: r.at, seen: r.tracker.numbers}
-	if !r.begun {
-		begin.at = atSnapshot
+	begin := beginning{at: atSnapshot}
+	if r.hasRead {
+		begin = beginning{at: atPosition, from: r.at, seen: r.tracker.numbers}
 	}
 	missed := r.hub.resume(r.workflowID, begin, v)
-	r.begun, r.at, r.tracker = true, missed.end, missed.tracker
+	r.hasRead = true
+	r.at = missed.end
+	r.tracker = missed.tracker
 	r.tracker.slim()
-	r.largest = 2*r.tracker.size() + 20_000
+	r.maxTracked = 2*r.tracker.size() + 20_000
 	r.deliver(missed.events)
 	for _, s := range starting {
-		missed := r.hub.resume(r.workflowID, s.begin, v)
-		s.start(missed.events)
+		s.start(r.hub.resume(r.workflowID, s.begin, v).events)
 		s.tell(r.answer, r.tracker.tasks, false)
 	}
 	return nil

@@ -219,7 +219,8 @@ func TestLog_publishes_events_to_plain_Redis_clients(t *testing.T) {
 		if err := json.Unmarshal([]byte(message.Payload), &got); err != nil {
 			t.Fatal(err)
 		}
-		if want.Epoch, want.Previous = "", ""; !reflect.DeepEqual(got, want) {
+		want.Epoch, want.Previous = "", "" // subscribers add these
+		if !reflect.DeepEqual(got, want) {
 			t.Errorf("got %+v; want %+v", got, want)
 		}
 	}

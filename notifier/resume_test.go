@@ -14,27 +14,29 @@ func TestTracker_detects_repeated_events(t *testing.T) {
 	canceling := running
 	canceling.Reason = "cancellation requested"
 	tr := newTracker(new(view))
-	for i, step := range []struct {
+	for _, step := range []struct {
+		why      string
 		entry    *entry
 		isNew    bool
 		previous Status
 	}{
-		{from("A", 1, running), true, ""},
-		{from("A", 1, running), false, ""},                            // appended twice
-		{from("B", 7, running), false, ""},                            // the same state from another publisher
-		{from("B", 8, canceling), true, StatusRunning},                // the reason changed
-		{from("A", 2, progress("w", "a")), true, ""},                  // each progress event is new
-		{from("A", 3, progress("w", "a")), true, ""},                  //
-		{from("A", 2, progress("w", "a")), false, ""},                 // except a repeated one
-		{from("A", 4, done), true, StatusRunning},                     //
-		{from("C", 1, running), true, ""},                             // late: new, but no transition
-		{from("C", 2, done), false, ""},                               // still the current state
-		{from("", 0, Event{Kind: KindGap}), true, ""},                 // gaps are never repeats
-		{from("", 0, Event{Kind: KindGap}), true, ""},                 //
-		{from("A", 1, status("w", "b", 1, StatusRunning)), false, ""}, // a late append of an old event
+		{why: "the first event", entry: from("A", 1, running), isNew: true},
+		{why: "appended twice", entry: from("A", 1, running)},
+		{why: "the same state from another publisher", entry: from("B", 7, running)},
+		{why: "another reason", entry: from("B", 8, canceling), isNew: true, previous: StatusRunning},
+		{why: "progress", entry: from("A", 2, progress("w", "a")), isNew: true},
+		{why: "equal progress", entry: from("A", 3, progress("w", "a")), isNew: true},
+		{why: "progress that was appended twice", entry: from("A", 2, progress("w", "a"))},
+		{why: "the end", entry: from("A", 4, done), isNew: true, previous: StatusRunning},
+		{why: "a late status, which is no transition", entry: from("C", 1, running), isNew: true},
+		{why: "the current state again", entry: from("C", 2, done)},
+		{why: "a gap", entry: from("", 0, Event{Kind: KindGap}), isNew: true},
+		{why: "another gap", entry: from("", 0, Event{Kind: KindGap}), isNew: true},
+		{why: "a late append of an old event", entry: from("A", 1, status("w", "b", 1, StatusRunning))},
 	} {
-		if isNew := tr.add(step.entry); isNew != step.isNew || step.entry.Previous != step.previous {
-			t.Errorf("step %d: got new: %v, previous %q; want %v, %q", i, isNew, step.entry.Previous, step.isNew, step.previous)
+		isNew := tr.add(step.entry)
+		if isNew != step.isNew || step.entry.Previous != step.previous {
+			t.Errorf("%s: got new: %v, previous %q; want %v, %q", step.why, isNew, step.entry.Previous, step.isNew, step.previous)
 		}
 	}
 }

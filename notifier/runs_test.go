@@ -1,6 +1,7 @@
 package notifier
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -23,10 +24,25 @@ func TestEarlierRun_follows_the_log_and_not_the_clocks(t *testing.T) {
 		long[i] = of("2", progress("w", "a"))
 	}
 	for name, events := range map[string][]Event{
-		"another run":              {of("1", final("w", "", StatusSuccess)), of("2", status("w", "", 0, StatusPending))},
-		"its end came late":        {of("1", status("w", "", 0, StatusRunning)), of("2", status("w", "", 0, StatusPending)), of("1", final("w", "", StatusSuccess))},
-		"a task goes on":           append(append([]Event{of("1", status("w", "a", 1, StatusRunning)), of("2", status("w", "", 0, StatusRunning))}, long...), of("1", status("w", "a", 1, StatusSuccess))),
-		"a reset publishes a task": {of("1", status("w", "", 0, StatusRunning)), of("1", final("w", "", StatusFailed)), of("2", status("w", "a", 1, StatusRunning))},
+		"another run": {
+			of("1", final("w", "", StatusSuccess)),
+			of("2", status("w", "", 0, StatusPending)),
+		},
+		"its end came late": {
+			of("1", status("w", "", 0, StatusRunning)),
+			of("2", status("w", "", 0, StatusPending)),
+			of("1", final("w", "", StatusSuccess)),
+		},
+		"a task goes on": slices.Concat(
+			[]Event{of("1", status("w", "a", 1, StatusRunning)), of("2", status("w", "", 0, StatusRunning))},
+			long,
+			[]Event{of("1", status("w", "a", 1, StatusSuccess))},
+		),
+		"a reset publishes a task": {
+			of("1", status("w", "", 0, StatusRunning)),
+			of("1", final("w", "", StatusFailed)),
+			of("2", status("w", "a", 1, StatusRunning)),
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -46,7 +62,10 @@ func TestEarlierRun_follows_the_log_and_not_the_clocks(t *testing.T) {
 			begun := false
 			for range events {
 				ev := nextOf(t, live)
-				if begun = begun || ev.RunID == "2"; begun { // else the other run may or may not be known
+				if ev.RunID == "2" {
+					begun = true
+				}
+				if begun { // else the other run may or may not be known
 					check("live", ev)
 				}
 			}

@@ -58,45 +58,62 @@ const (
 	sourceTimeout = 5 * time.Second
 )
 
-// poll asks the status source when there are no events, and at once when an outage begins. It runs on a goroutine
-// of its own, since the source may be slow.
-func (r *reader) poll() {
+// pollSource asks the status source when there are no events, and at once when an outage begins. It runs on a
+// goroutine of its own, since the source may be slow.
+func (r *reader) pollSource() {
 	every := r.hub.options.StatusEvery
-	pause, due, away := every, time.Now().Add(every), false
+	pause := every // between two questions
+	due := time.After(pause)
+	wasAway := false
 	for {
 		changed, failure := r.state()
-		if away != (failure != nil) {
-			away, pause, due = !away, every, time.Now()
-			if !away {
-				due = due.Add(every)
-			}
+		away := failure != nil
+		switch {
+		case away && !wasAway:
+			due = time.After(0)
+		case !away && wasAway:
+			pause = every
+			due = time.After(pause)
 		}
+		wasAway = away
+
 		select {
 		case <-r.ctx.Done():
 			return
 		case <-changed:
-			continue
 		case <-r.news:
 			if !away {
-				pause, due = every, time.Now().Add(every)
+				pause = every
+				due = time.After(pause)
 			}
-			continue
-		case <-time.After(time.Until(due)):
+		case <-due:
+			err := r.postAnswer()
+			if away || err != nil {
+				pause = min(every, outageSourceEvery)
+			} else {
+				pause = min(2*pause, maxSourceFactor*every)
+			}
+			due = time.After(pause)
 		}
-		r.mu.Lock()
-		source := r.source
-		r.mu.Unlock()
-		states, err := askSource(context.WithValue(r.ctx, awayKey{}, r.bus.LostSince()), source, r.workflowID)
-		if err != nil {
-			r.hub.tel.Log.Debug("the status source did not answer, asking again", "op", "subscribe", "family", family, "error", err)
-		} else {
-			r.receive(func(m *mail) { m.answered, m.answer = true, states })
-		}
-		if pause = min(2*pause, maxSourceFactor*every); away || err != nil {
-			pause = min(every, outageSourceEvery)
-		}
-		due = time.Now().Add(pause)
 	}
+}
+
+// postAnswer asks the status source once, and posts its answer to the reader.
+func (r *reader) postAnswer() error {
+	r.mu.Lock()
+	source := r.source
+	r.mu.Unlock()
+	ctx := context.WithValue(r.ctx, awayKey{}, r.bus.LostSince())
+	states, err := askSource(ctx, source, r.workflowID)
+	if err != nil {
+		r.hub.tel.Log.Debug("the status source did not answer, asking again", "op", "subscribe", "family", family, "error", err)
+		return err
+	}
+	r.post(func(m *mail) {
+		m.answered = true
+		m.answer = states
+	})
+	return nil
 }
 
 // askSource calls a source once. It returns an error if the source, which is code of the host, panics.
@@ -114,7 +131,10 @@ func askSource(ctx context.Context, source StatusSource, workflowID string) (sta
 			continue
 		}
 		clearOnArrival(&ev)
-		ev.Kind, ev.WorkflowID, ev.Origin, ev.Previous = KindStatus, workflowID, OriginSource, ""
+		ev.Kind = KindStatus
+		ev.WorkflowID = workflowID
+		ev.Origin = OriginSource
+		ev.Previous = ""
 		ev.Reason = excerpt.Line(ev.Reason, maxFieldBytes)
 		states = append(states, ev)
 	}
@@ -123,8 +143,8 @@ func askSource(ctx context.Context, source StatusSource, workflowID string) (sta
 
 // told is a state from the source that a subscription was told.
 type told struct {
-	event Event
-	after time.Time // of the last status in the log then; another one replaces the state
+	event    Event
+	loggedAt time.Time // of the task's last status in the log then; another one replaces the state
 }
 
 // tell queues the states of the source that are news for the subscription. tasks holds the last statuses in the log,
@@ -141,14 +161,14 @@ func (s *Subscription) tell(states []Event, tasks map[string]Event, away bool) b
 	var news []Event
 	for _, ev := range states {
 		key := ev.TaskKey()
-		known, ok := tasks[key]
-		after := known.Time
-		if t, before := s.told[key]; before && t.after.Equal(after) {
-			known, ok = t.event, true
+		known, isKnown := tasks[key]
+		loggedAt := known.Time
+		if earlier, wasTold := s.told[key]; wasTold && earlier.loggedAt.Equal(loggedAt) {
+			known, isKnown = earlier.event, true
 		}
-		if !ok || isNewer(&ev, &known, away) {
+		if !isKnown || isNewer(&ev, &known, away) {
 			ev.Previous = known.Status
-			s.told[key] = told{ev, after}
+			s.told[key] = told{event: ev, loggedAt: loggedAt}
 			news = append(news, ev)
 		}
 	}

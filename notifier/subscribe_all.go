@@ -6,8 +6,6 @@ import (
 	"maps"
 	"sync"
 	"time"
-
-	"github.com/compozy/temporal-redis/internal/connection/bus"
 )
 
 const (
@@ -27,12 +25,12 @@ const (
 type All struct {
 	stream
 
-	ids      *follower // of the list of workflow ids
-	settings subscribeSettings
-	began    time.Time
-	listed   time.Time      // when the ids were listed last; only the goroutine of ids uses it
-	begin    func()         // tells SubscribeAll that the ids were listed
-	running  sync.WaitGroup // subscriptions to workflow ids
+	ids       *follower // of the list of workflow ids
+	settings  subscribeSettings
+	began     time.Time
+	listed    time.Time      // when the ids were listed last; only the goroutine of ids uses it
+	markBegun func()         // tells SubscribeAll that the ids were listed
+	running   sync.WaitGroup // subscriptions to workflow ids
 
 	workflows map[string]*followed // by workflow id; only the goroutine of ids uses it
 }
@@ -52,7 +50,7 @@ type followed struct {
 // of a new workflow may arrive as part of a snapshot.
 //
 // Each workflow id costs one more read of its log in Redis, so use SubscribeAll for hundreds of
-// workflows, not for hundreds of thousands. opts are those of Subscribe except After. The errors
+// workflows, and Hub.Overview for thousands. opts are those of Subscribe except After. The errors
 // are those of Subscribe.
 func (h *Hub) SubscribeAll(ctx context.Context, opts ...SubscribeOption) (*All, error) {
 	settings := settingsOf(opts)
@@ -63,7 +61,7 @@ func (h *Hub) SubscribeAll(ctx context.Context, opts ...SubscribeOption) (*All, 
 	a.settings.begin.since = a.began
 	a.ids = newFollower(a.ctx, h)
 	begun := make(chan struct{})
-	a.begin = sync.OnceFunc(func() { close(begun) })
+	a.markBegun = sync.OnceFunc(func() { close(begun) })
 	h.mu.Lock()
 	if h.ctx.Err() == nil {
 		h.running.Go(a.run)
@@ -82,9 +80,9 @@ func (a *All) run() {
 	h, every := a.ids.hub, listEvery
 	if h.options.Sharded { // patterns do not match sharded channels
 		every = h.options.CheckEvery
-		a.ids.subscribed(nil)
+		a.ids.postState(nil)
 	} else {
-		unsubscribe := h.patterns.Subscribe(h.log.space.ChannelPattern(), bus.Listener{State: a.ids.subscribed, Message: a.ids.message})
+		unsubscribe := h.patterns.Subscribe(h.log.space.ChannelPattern(), a.ids.listener())
 		defer unsubscribe()
 	}
 	a.ids.run(every, a.update)
@@ -92,8 +90,9 @@ func (a *All) run() {
 
 func (a *All) update(m mail) (err error) {
 	err = m.lost
-	overdue := len(m.messages) > 0 && time.Since(a.listed) > a.ids.hub.listEvery // the follower does not check while messages come
-	if m.subscribed && (m.missing || overdue) {
+	// The follower's timer does not fire while messages come.
+	overdue := len(m.messages) > 0 && time.Since(a.listed) > a.ids.hub.listEvery
+	if m.subscribed && (m.mustRead || overdue) {
 		err = a.list()
 	}
 	for _, message := range m.messages { // behind the list, which may lack what has just begun
@@ -127,7 +126,7 @@ func (a *All) list() error {
 		}
 	}
 	a.listed = began
-	a.begin()
+	a.markBegun()
 	return nil
 }
 
@@ -146,22 +145,30 @@ func (a *All) follow(id string) {
 	a.workflows[id] = w
 	a.running.Go(func() {
 		defer close(w.ended)
-		settings := a.settings
 		if before != nil {
 			<-before.ended
 			w.at = before.at
 		}
-		if w.at != (position{}) {
-			settings.begin = beginning{at: atPosition, from: w.at}
-		}
-		s := newSubscription(a.ids.hub.newStream(w.ctx), settings)
-		if !a.ids.hub.join(s, id, settings.source) {
-			return
-		}
-		for ev := range s.Events() {
-			if a.send(ev) && ev.ID > 0 {
-				w.at = position{epoch: ev.Epoch, id: ev.ID}
-			}
-		}
+		a.forward(id, w)
 	})
+}
+
+// forward passes the events of a workflow id to the consumer, until its subscription ends.
+func (a *All) forward(id string, w *followed) {
+	settings := a.settings
+	if w.at != (position{}) {
+		settings.begin = beginning{at: atPosition, from: w.at}
+	}
+	s := newSubscription(a.ids.hub.newStream(w.ctx), settings)
+	if err := a.ids.hub.join(s, id, settings.source); err != nil {
+		return
+	}
+	for ev := range s.Events() {
+		if err := a.send(ev); err != nil {
+			continue // until the subscription has ended too
+		}
+		if ev.ID > 0 {
+			w.at = position{epoch: ev.Epoch, id: ev.ID}
+		}
+	}
 }

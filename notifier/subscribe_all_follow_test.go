@@ -64,7 +64,7 @@ func TestSubscribeAll_resumes_a_workflow_id_that_was_not_listed(t *testing.T) {
 	mustPublish(t, p, run("r", StatusSuccess, true))
 	expect(t, receiveAll(t, all, 1), []string{"r SUCCESS"})
 	for n := range 3 {
-		unlist(all.ids.check)
+		unlist(all.ids.requestRead)
 		id := fmt.Sprint("again ", n)
 		mustPublish(t, p, run(id, StatusRunning, false), run(id, StatusFailed, true))
 		expect(t, receiveAll(t, all, 2), []string{id + " RUNNING", id + " FAILED"})

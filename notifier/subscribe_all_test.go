@@ -17,13 +17,15 @@ import (
 func active(t *testing.T, h *Hub, limit int) []string {
 	t.Helper()
 	var all []string
-	for cursor := uint64(0); ; {
+	var cursor uint64
+	for {
 		ids, next, err := h.Active(t.Context(), cursor, limit)
 		if err != nil {
 			t.Fatal(err)
 		}
 		all = append(all, ids...)
-		if cursor = next; cursor == 0 {
+		cursor = next
+		if cursor == 0 {
 			slices.Sort(all)
 			return slices.Compact(all)
 		}
@@ -129,7 +131,8 @@ func TestSubscribeAll_delivers_events_of_all_workflows(t *testing.T) {
 	const workflows = 20
 	for n := range workflows {
 		id := fmt.Sprint("w ", n) // escaped in the channel's name
-		mustPublish(t, p, status(id, "", 0, StatusRunning), status(id, "a", 1, StatusRunning), final(id, "a", StatusSuccess), final(id, "", StatusSuccess))
+		mustPublish(t, p, status(id, "", 0, StatusRunning), status(id, "a", 1, StatusRunning))
+		mustPublish(t, p, final(id, "a", StatusSuccess), final(id, "", StatusSuccess))
 	}
 	mustPublish(t, p, final("old", "", StatusFailed))
 	ended := make(map[string]Status)

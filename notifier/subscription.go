@@ -43,13 +43,13 @@ func (s *stream) Err() error {
 // called again.
 func (s *stream) Close() { s.cancel(errEnded) }
 
-// send passes an event to the consumer. It reports false if the subscription has ended.
-func (s *stream) send(ev Event) bool {
+// send passes an event to the consumer. It fails if the subscription has ended.
+func (s *stream) send(ev Event) error {
 	select {
 	case s.out <- ev:
-		return true
+		return nil
 	case <-s.ctx.Done():
-		return false
+		return s.ctx.Err()
 	}
 }
 
@@ -73,7 +73,10 @@ type Subscription struct {
 }
 
 func newSubscription(s stream, settings subscribeSettings) *Subscription {
-	return &Subscription{stream: s, begun: make(chan struct{}), wake: make(chan struct{}, 1), told: make(map[string]told), behind: true, begin: settings.begin}
+	return &Subscription{
+		stream: s, begun: make(chan struct{}), wake: make(chan struct{}, 1),
+		behind: true, begin: settings.begin, told: make(map[string]told),
+	}
 }
 
 // run delivers events until the subscription ends.
@@ -83,7 +86,7 @@ func (s *Subscription) run() {
 	for {
 		for _, events := range s.take() {
 			for _, ev := range events {
-				if !s.send(ev) {
+				if err := s.send(ev); err != nil {
 					return
 				}
 			}
@@ -99,11 +102,13 @@ func (s *Subscription) run() {
 // take empties the queue. If that was full before, it makes the reader read the log.
 func (s *Subscription) take() (queue [][]Event) {
 	s.mu.Lock()
-	queue, s.queue, s.queued = s.queue, nil, 0
+	queue = s.queue
+	s.queue = nil
+	s.queued = 0
 	behind := s.behind
 	s.mu.Unlock()
 	if behind && queue != nil {
-		s.reader.check()
+		s.reader.requestRead()
 	}
 	return queue
 }
@@ -146,7 +151,8 @@ func (s *Subscription) add(events []Event) {
 	default:
 		close(s.begun)
 	}
-	s.queue, s.queued = append(s.queue, events), s.queued+len(events)
+	s.queue = append(s.queue, events)
+	s.queued += len(events)
 	signal(s.wake)
 }
 

@@ -38,7 +38,8 @@ func statuses(t *testing.T, events []notifier.Event) map[string][]string {
 		if ev.Final {
 			status += "!"
 		}
-		if got[ev.TaskID] = append(got[ev.TaskID], status); ev.OfWorkflow() && ev.Status == notifier.StatusPending {
+		got[ev.TaskID] = append(got[ev.TaskID], status)
+		if ev.OfWorkflow() && ev.Status == notifier.StatusPending {
 			// The client publishes PENDING after the server's reply, when a worker may run the
 			// workflow already.
 			slices.Sort(got[ev.TaskID])
@@ -81,7 +82,10 @@ func TestStatusesComeInOrder(t *testing.T) {
 	ctx := testContext(t)
 	s := newSetup(t, redistest.Shared(t).URL(), func(o *worker.Options) { o.Pause.HoldFor = 100 * time.Millisecond })
 	unwanted, requested, end := make(chan struct{}), make(chan struct{}), make(chan struct{})
-	hang := func(context.Context) error { <-end; return nil }
+	hang := func(context.Context) error {
+		<-end
+		return nil
+	}
 	s.startWorker(t, sdkworker.Options{}, func(r sdkworker.Registry) {
 		r.RegisterWorkflow(exceptions)
 		for name, code := range map[string]func(context.Context) error{

@@ -132,8 +132,11 @@ func TestStatusSourceReportsTasksWhoseEventsAreLost(t *testing.T) {
 				}
 			}
 			ev := events.await(ctx, t, "second", want.Status)
-			if ev.Reason != want.Reason || ev.Final != want.Final || ev.Attempt != want.Attempt || ev.Call != 2 || ev.ActivityType != "task" || ev.ActivityID == "" {
-				t.Errorf("got %+v", ev)
+			if ev.Reason != want.Reason || ev.Final != want.Final || ev.Attempt != want.Attempt {
+				t.Errorf("got %+v; want the reason, attempt and finality of %+v", ev, want)
+			}
+			if ev.Call != 2 || ev.ActivityType != "task" || ev.ActivityID == "" {
+				t.Errorf("got %+v; want the second call, with the type and the id of its activity", ev)
 			}
 			if !want.Final {
 				must(t, elsewhere.client.TerminateWorkflow(ctx, run.GetID(), "", ""))

@@ -59,7 +59,9 @@ func TestMetrics_of_one_registry_are_shared(t *testing.T) {
 	}
 	all.Wait()
 	m := newTelemetry(t, registry).Metrics
-	if hits, locks := testutil.ToFloat64(m.CacheHits.WithLabelValues(telemetry.CacheNear)), testutil.ToFloat64(m.LockContention); hits != 16 || locks != 16 {
+	hits := testutil.ToFloat64(m.CacheHits.WithLabelValues(telemetry.CacheNear))
+	locks := testutil.ToFloat64(m.LockContention)
+	if hits != 16 || locks != 16 {
 		t.Fatalf("got %v hits and %v contentions; want 16 each", hits, locks)
 	}
 }

@@ -13,7 +13,7 @@ import (
 )
 
 func deliversInOrder(tb testing.TB, b PubSubBackend) {
-	sub := b.open(tb, 0).subscribe("wf")
+	sub := b.open(tb, defaultLog).subscribe("wf")
 	const publishers, n = 4, 80
 	var all sync.WaitGroup
 	for i := range publishers {
@@ -34,10 +34,12 @@ func deliversInOrder(tb testing.TB, b PubSubBackend) {
 	var next [publishers]int
 	for _, ev := range sub.receive(publishers * n) {
 		var number int
-		if err := json.Unmarshal(ev.Data, &number); err != nil || number%n != next[number/n] {
-			tb.Fatalf("got the event %s, %v; want number %d of this publisher", ev.Data, err, next[number/n])
+		must(tb, json.Unmarshal(ev.Data, &number))
+		publisher, position := number/n, number%n
+		if position != next[publisher] {
+			tb.Fatalf("got event %d of publisher %d; want %d", position, publisher, next[publisher])
 		}
-		next[number/n]++
+		next[publisher]++
 		if ev.WorkflowID != "wf" || ev.RunID != "run-1" || ev.TaskID != "task" || ev.Attempt != 1 || time.Since(ev.Time) > testTimeout {
 			tb.Fatalf("got the event %+v; want all its fields", ev)
 		}
@@ -45,7 +47,7 @@ func deliversInOrder(tb testing.TB, b PubSubBackend) {
 }
 
 func beginsWithSnapshot(tb testing.TB, b PubSubBackend) {
-	p := b.open(tb, 16)
+	p := b.open(tb, shortLog)
 	timedOut := taskEvent("over", 0, notifier.StatusTimedOut)
 	timedOut.Final = true
 	for _, ev := range []notifier.Event{
@@ -72,7 +74,7 @@ func beginsWithSnapshot(tb testing.TB, b PubSubBackend) {
 }
 
 func missesNothing(tb testing.TB, b PubSubBackend) {
-	p := b.open(tb, 0)
+	p := b.open(tb, defaultLog)
 	const n = 120
 	var publishing sync.WaitGroup
 	publishing.Go(func() {
@@ -93,7 +95,7 @@ func missesNothing(tb testing.TB, b PubSubBackend) {
 }
 
 func replaysLog(tb testing.TB, b PubSubBackend) {
-	p := b.open(tb, 16)
+	p := b.open(tb, shortLog)
 	first := p.subscribe("wf", notifier.FromStart())
 	p.publish(taskEvent("a", 1, notifier.StatusSuccess))
 	old := first.receive(1)[0]
@@ -110,7 +112,7 @@ func replaysLog(tb testing.TB, b PubSubBackend) {
 }
 
 func reportsLostLog(tb testing.TB, b PubSubBackend) {
-	p := b.open(tb, 0)
+	p := b.open(tb, defaultLog)
 	sub := p.subscribe("wf")
 	p.publish(taskEvent("a", 1, notifier.StatusRunning))
 	before := sub.receive(1)[0]
@@ -124,7 +126,7 @@ func reportsLostLog(tb testing.TB, b PubSubBackend) {
 }
 
 func keepsWorkflowsApart(tb testing.TB, b PubSubBackend) {
-	p := b.open(tb, 0)
+	p := b.open(tb, defaultLog)
 	subs := map[string]subscription{}
 	for _, id := range []string{
 		"a", "a:b", "a%3Ab", "{a}", "a}{b", "workflow:a", "*", "a?[bc]", "a b", "a\nb", "a\x00b", `a"b\`, "日本", "🙂",

@@ -29,11 +29,19 @@ type pubSub struct {
 	tb         testing.TB
 }
 
-// open opens both; a LogLength of 0 means the default.
+// Lengths of the log.
+const (
+	defaultLog = 0
+	shortLog   = 16
+)
+
+// open opens both.
 func (b PubSubBackend) open(tb testing.TB, logLength int) pubSub {
 	tb.Helper()
 	return pubSub{
-		b.OpenPublisher(tb, notifier.PublisherOptions{LogLength: logLength}), b.OpenSubscriber(tb, notifier.SubscriberOptions{}), tb,
+		PubSubPublisher: b.OpenPublisher(tb, notifier.PublisherOptions{LogLength: logLength}),
+		subscriber:      b.OpenSubscriber(tb, notifier.SubscriberOptions{}),
+		tb:              tb,
 	}
 }
 
@@ -69,8 +77,7 @@ type subscription struct {
 	tb testing.TB
 }
 
-// receive waits for the next n events. Except after a gap, their ids must rise within one epoch. In a
-// snapshot, a status that the log no longer has comes without an id.
+// receive waits for the next n events, and checks their order.
 func (s subscription) receive(n int) []notifier.Event {
 	s.tb.Helper()
 	events := make([]notifier.Event, 0, n)
@@ -81,8 +88,7 @@ func (s subscription) receive(n int) []notifier.Event {
 			if !ok {
 				s.tb.Fatalf("the subscription ended after %d of %d events: %v", i, n, s.Err())
 			}
-			if i > 0 && events[i-1].Kind != notifier.KindGap && ev.Kind != notifier.KindGap &&
-				(ev.Epoch == "" || ev.Epoch != events[i-1].Epoch || (ev.ID <= events[i-1].ID && (!ev.Snapshot || ev.ID != 0))) {
+			if i > 0 && !mayFollow(events[i-1], ev) {
 				s.tb.Fatalf("got epoch %q and id %d after %q and %d", ev.Epoch, ev.ID, events[i-1].Epoch, events[i-1].ID)
 			}
 			events = append(events, ev)
@@ -91,6 +97,17 @@ func (s subscription) receive(n int) []notifier.Event {
 		}
 	}
 	return events
+}
+
+// mayFollow reports whether a subscription may deliver next after previous. Except around a gap, ids rise
+// within one epoch. In a snapshot, a status that the log no longer has comes without an id.
+func mayFollow(previous, next notifier.Event) bool {
+	if previous.Kind == notifier.KindGap || next.Kind == notifier.KindGap {
+		return true
+	}
+	sameEpoch := next.Epoch != "" && next.Epoch == previous.Epoch
+	olderThanLog := next.Snapshot && next.ID == 0
+	return sameEpoch && (next.ID > previous.ID || olderThanLog)
 }
 
 // want receives events and compares them with the given ones, written "task STATUS", "gap: reason"

@@ -28,12 +28,17 @@ func TestRun(t *testing.T) {
 	var out bytes.Buffer
 	failure := errors.New("no server")
 	err := Run(t.Context(), []Row{
-		row("good", AtMost(0.75), nil), row("bad", AtLeast(0.8), nil), row("absent", Target{}, ErrMissing), row("broken", Target{}, failure), row("last", Target{}, nil),
+		row("good", AtMost(0.75), nil), row("bad", AtLeast(0.8), nil),
+		row("absent", Target{}, ErrMissing), row("broken", Target{}, failure), row("last", Target{}, nil),
 	}, Options{Out: &out, Log: io.Discard, Results: file})
 	if !errors.Is(err, failure) || errors.Is(err, ErrMissing) {
 		t.Errorf("got %v; want only the failure of one row", err)
 	}
-	for _, line := range []string{"| `good` | 0.75 (≤ 0.75) | 3 µs | 4 µs | 333 % | a; b |", "| `bad` | **0.75** (≥ 0.8) |", "| `last` | 0.75 (-) |"} {
+	for _, line := range []string{
+		"| `good` | 0.75 (≤ 0.75) | 3 µs | 4 µs | 333 % | a; b |",
+		"| `bad` | **0.75** (≥ 0.8) |",
+		"| `last` | 0.75 (-) |",
+	} {
 		if !strings.Contains(out.String(), line) {
 			t.Errorf("no %q in\n%s", line, out.String())
 		}

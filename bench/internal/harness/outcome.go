@@ -63,7 +63,9 @@ func OursOnly(unit string, pairs []Pair) Outcome {
 func summarize(unit string, pairs []Pair, value func(Pair) float64) Outcome {
 	var values, ours, theirs []float64
 	for _, p := range pairs {
-		values, ours, theirs = append(values, value(p)), append(ours, p.Ours), append(theirs, p.Theirs)
+		values = append(values, value(p))
+		ours = append(ours, p.Ours)
+		theirs = append(theirs, p.Theirs)
 	}
 	o := Outcome{Value: median(values), Ours: median(ours), Theirs: median(theirs), Unit: unit}
 	if o.Value != 0 {

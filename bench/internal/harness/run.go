@@ -79,7 +79,8 @@ func line(row Row, o Outcome) string {
 	if !row.Target.Met(o.Value) {
 		value = "**" + value + "**"
 	}
-	return fmt.Sprintf("| `%s` | %s (%s) | %s | %s | %.0f %% | %s |", row.Key, value, row.Target, format(o.Ours, o.Unit), format(o.Theirs, o.Unit), 100*o.Spread, row.How)
+	ours, theirs := format(o.Ours, o.Unit), format(o.Theirs, o.Unit)
+	return fmt.Sprintf("| `%s` | %s (%s) | %s | %s | %.0f %% | %s |", row.Key, value, row.Target, ours, theirs, 100*o.Spread, row.How)
 }
 
 func runRow(ctx context.Context, row Row, o Options) (outcome Outcome, err error) {
@@ -111,7 +112,8 @@ func merge(path string, results map[string]result) error {
 		return fmt.Errorf("read the results of earlier runs: %w", err)
 	}
 	maps.Copy(all, results)
-	if text, err = json.MarshalIndent(all, "", "  "); err != nil {
+	text, err = json.MarshalIndent(all, "", "  ")
+	if err != nil {
 		return err
 	}
 	return os.WriteFile(path, append(text, '\n'), 0o644) //nolint:gosec // every user may read it

@@ -13,11 +13,11 @@ import (
 // Each attempt to append fails, and there are many.
 func TestLog_neither_publishes_nor_writes_what_Redis_refuses(t *testing.T) {
 	t.Parallel()
-	for name, test := range map[string][2][]any{ // how Redis begins and ends to refuse
-		"out of memory": {{"config", "set", "maxmemory", "1"}, {"config", "set", "maxmemory", "0"}},
-		"no replicas":   {{"config", "set", "min-replicas-to-write", "1"}, {"config", "set", "min-replicas-to-write", "0"}},
-		"no ZADD":       {{"acl", "setuser", "app", "-zadd"}, {"acl", "setuser", "app", "+zadd"}},
-		"no HDEL":       {{"acl", "setuser", "app", "-hdel"}, {"acl", "setuser", "app", "+hdel"}},
+	for name, test := range map[string]struct{ refuse, allow []any }{ // commands for Redis
+		"out of memory": {[]any{"config", "set", "maxmemory", "1"}, []any{"config", "set", "maxmemory", "0"}},
+		"no replicas":   {[]any{"config", "set", "min-replicas-to-write", "1"}, []any{"config", "set", "min-replicas-to-write", "0"}},
+		"no ZADD":       {[]any{"acl", "setuser", "app", "-zadd"}, []any{"acl", "setuser", "app", "+zadd"}},
+		"no HDEL":       {[]any{"acl", "setuser", "app", "-hdel"}, []any{"acl", "setuser", "app", "+hdel"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -32,7 +32,7 @@ func TestLog_neither_publishes_nor_writes_what_Redis_refuses(t *testing.T) {
 			if _, err := plain.Receive(t.Context()); err != nil {
 				t.Fatal(err)
 			}
-			if err := control.Do(t.Context(), test[0]...).Err(); err != nil {
+			if err := control.Do(t.Context(), test.refuse...).Err(); err != nil {
 				t.Fatal(err)
 			}
 			p := openPublisher(t, client, PublisherOptions{})
@@ -41,7 +41,7 @@ func TestLog_neither_publishes_nor_writes_what_Redis_refuses(t *testing.T) {
 					t.Fatal("got no error")
 				}
 			}
-			if err := control.Do(t.Context(), test[1]...).Err(); err != nil {
+			if err := control.Do(t.Context(), test.allow...).Err(); err != nil {
 				t.Fatal(err)
 			}
 			id, err := p.Append(t.Context(), final("w", "a", StatusSuccess))
