@@ -37,6 +37,11 @@ func lockRows() []harness.Row {
 			How: "the same on 3 masters; redsync",
 			Run: locks{masters: 3, other: withRedsync}.run,
 		},
+		{
+			Key: "limit_vs_lock", Target: harness.AtMost(1.5),
+			How: "a place of a limit of 20 that nobody else uses; a lock",
+			Run: limitVsLock,
+		},
 	}
 }
 
@@ -48,6 +53,9 @@ type locks struct {
 // lockAndRelease acquires the lock of a resource and releases it.
 type lockAndRelease func(ctx context.Context, resource string) error
 
+// lockPlan is the plan of all rows of locks.
+var lockPlan = harness.Plan{Slices: 20, Samples: 40}
+
 func (l locks) run(ctx context.Context, env *harness.Env) (harness.Outcome, error) {
 	var clients []redis.UniversalClient
 	for range l.masters {
@@ -57,28 +65,60 @@ func (l locks) run(ctx context.Context, env *harness.Env) (harness.Outcome, erro
 		}
 		clients = append(clients, client)
 	}
+	manager, err := newLockManager(ctx, env, clients...)
+	if err != nil {
+		return harness.Outcome{}, err
+	}
+	ours, theirs := withManager(manager), l.other(clients)
+	rounds, err := lockPlan.Compare(ctx, env,
+		func(ctx context.Context, n int) error { return ours(ctx, "ours"+strconv.Itoa(n%100)) },
+		func(ctx context.Context, n int) error { return theirs(ctx, "theirs"+strconv.Itoa(n%100)) })
+	if err != nil {
+		return harness.Outcome{}, err
+	}
+	return harness.Latency(rounds), nil
+}
+
+func limitVsLock(ctx context.Context, env *harness.Env) (harness.Outcome, error) {
+	const places = 20
+	_, client, err := env.Redis(ctx, redisstate.DefaultPoolSize)
+	if err != nil {
+		return harness.Outcome{}, err
+	}
+	manager, err := newLockManager(ctx, env, client)
+	if err != nil {
+		return harness.Outcome{}, err
+	}
+	place, lock := withManager(manager, locking.WithPlaces(places)), withManager(manager)
+	rounds, err := lockPlan.Compare(ctx, env,
+		func(ctx context.Context, _ int) error { return place(ctx, "limit") },
+		func(ctx context.Context, _ int) error { return lock(ctx, "lock") })
+	if err != nil {
+		return harness.Outcome{}, err
+	}
+	return harness.Latency(rounds), nil
+}
+
+func newLockManager(ctx context.Context, env *harness.Env, clients ...redis.UniversalClient) (*locking.Manager, error) {
 	manager, err := locking.NewQuorum(clients, locking.Options{
 		TTL: lockTTL, Quarantine: -1, // new servers have no locks to forget
 		Logger: slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry(),
 	})
 	if err != nil {
-		return harness.Outcome{}, err
+		return nil, err
 	}
 	env.Cleanup(func() error { return manager.Close(context.WithoutCancel(ctx)) })
-	other := l.other(clients)
-	rounds, err := harness.Plan{Slices: 20, Samples: 40}.Compare(ctx, env,
-		func(ctx context.Context, n int) error {
-			lease, err := manager.Acquire(ctx, "ours"+strconv.Itoa(n%100))
-			if err != nil {
-				return err
-			}
-			return lease.Release(ctx)
-		},
-		func(ctx context.Context, n int) error { return other(ctx, "theirs"+strconv.Itoa(n%100)) })
-	if err != nil {
-		return harness.Outcome{}, err
+	return manager, nil
+}
+
+func withManager(manager *locking.Manager, opts ...locking.Option) lockAndRelease {
+	return func(ctx context.Context, resource string) error {
+		lease, err := manager.Acquire(ctx, resource, opts...)
+		if err != nil {
+			return err
+		}
+		return lease.Release(ctx)
 	}
-	return harness.Latency(rounds), nil
 }
 
 func withRedislock(clients []redis.UniversalClient) lockAndRelease {
@@ -103,8 +143,9 @@ func withRedsync(clients []redis.UniversalClient) lockAndRelease {
 		if err := m.LockContext(ctx); err != nil {
 			return err
 		}
-		if ok, err := m.UnlockContext(ctx); !ok || err != nil {
-			return fmt.Errorf("redsync: unlocked %v: %w", ok, err)
+		unlocked, err := m.UnlockContext(ctx)
+		if !unlocked || err != nil {
+			return fmt.Errorf("redsync: unlocked %v: %w", unlocked, err)
 		}
 		return nil
 	}

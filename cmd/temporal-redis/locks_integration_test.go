@@ -5,7 +5,9 @@ package main
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"log/slog"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -18,76 +20,133 @@ import (
 	"github.com/compozy/temporal-redis/locking"
 )
 
-func TestLocks_lists_locks_and_waiters(t *testing.T) {
+// lockMasters are servers for locks, and the environment of a command that uses them.
+type lockMasters struct {
+	servers []*redistest.Server
+	env     map[string]string
+}
+
+func startLockMasters(t *testing.T, number int) lockMasters {
+	t.Helper()
+	var m lockMasters
+	var urls []string
+	for range number {
+		server := redistest.Start(t)
+		m.servers = append(m.servers, server)
+		urls = append(urls, server.URL())
+	}
+	m.env = map[string]string{"REDIS_URL": urls[0]}
+	if number > 1 { // the command needs no other variable
+		m.env = map[string]string{"REDIS_LOCK_URLS": strings.Join(urls, ",")}
+	}
+	return m
+}
+
+// open returns the Manager of a new process, which ignores that the masters have just started.
+func (m lockMasters) open(t *testing.T) *locking.Manager {
+	t.Helper()
+	var clients []redis.UniversalClient
+	for _, server := range m.servers {
+		clients = append(clients, server.Client(t))
+	}
+	manager, err := locking.NewQuorum(clients, locking.Options{
+		Namespace: keys.NamespaceFor("default"), Holder: "worker-1", Quarantine: -1,
+		Logger: slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry(),
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = manager.Close(context.Background()) })
+	return manager
+}
+
+// awaitLockLines runs `locks --json` until its output has the wanted state.
+func (m lockMasters) awaitLockLines(t *testing.T, wanted func([]lockLine) bool) []lockLine {
+	t.Helper()
+	giveUp := time.Now().Add(30 * time.Second)
+	for {
+		code, out, errs := runCLI(t, m.env, "locks", "--json")
+		var lines []lockLine
+		if err := json.Unmarshal([]byte(out), &lines); err != nil || code != 0 || time.Now().After(giveUp) {
+			t.Fatalf("got exit code %d, output %q, errors %q", code, out, errs)
+		}
+		if wanted(lines) {
+			return lines
+		}
+	}
+}
+
+func TestLocks_lists_a_lock_with_its_holder_and_waiters(t *testing.T) {
 	t.Parallel()
-	for name, masters := range map[string]int{"one master": 1, "three masters": 3} {
+	for name, number := range map[string]int{"one master": 1, "three masters": 3} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			var urls []string
-			var servers []*redistest.Server
-			for range masters {
-				server := redistest.Start(t)
-				servers, urls = append(servers, server), append(urls, server.URL())
-			}
-			open := func() *locking.Manager {
-				var clients []redis.UniversalClient
-				for _, server := range servers {
-					clients = append(clients, server.Client(t))
-				}
-				m, err := locking.NewQuorum(clients, locking.Options{
-					Namespace: keys.NamespaceFor("default"), Holder: "worker-1", Quarantine: -1,
-					Logger: slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry(),
-				})
-				if err != nil {
-					t.Fatal(err)
-				}
-				t.Cleanup(func() { _ = m.Close(context.Background()) })
-				return m
-			}
-			env := map[string]string{"REDIS_URL": urls[0]}
-			if masters > 1 { // the command needs no other variable
-				env = map[string]string{"REDIS_LOCK_URLS": strings.Join(urls, ",")}
-			}
-			if code, out, err := runCLI(t, env, "locks"); code != 0 || out != "no locks are held in the namespace temporal-redis:default\n" || err != "" {
-				t.Errorf("got exit code %d, output %q, errors %q", code, out, err)
-			}
-			lease, err := open().Acquire(t.Context(), "default/order\n17")
+			const resource, waiters = "default/order\n17", 2
+			masters := startLockMasters(t, number)
+			lease, err := masters.open(t).Acquire(t.Context(), resource, locking.WithOwner(locking.Owner{Task: "pay\x1b", WorkflowID: "order-17"}))
 			if err != nil {
 				t.Fatal(err)
 			}
-			waiting, stop := context.WithCancel(t.Context())
-			waited := make(chan struct{})
-			go func() {
-				defer close(waited)
-				_, _ = open().Acquire(waiting, "default/order\n17", locking.WithWait(time.Minute))
-			}()
-			defer func() { stop(); <-waited }()
+			if err := lease.Renew(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			masters.awaitLockLines(t, func(lines []lockLine) bool { return lines[0].Masters == number })
+			other := masters.open(t)
+			for range waiters {
+				go func() { _, _ = other.Acquire(t.Context(), resource, locking.WithWait(time.Minute)) }() // Close waits for it
+			}
 
-			var lines []lockLine
-			for giveUp := time.Now().Add(30 * time.Second); ; {
-				code, out, errs := runCLI(t, env, "locks", "--json")
-				if code != 0 || json.Unmarshal([]byte(out), &lines) != nil || len(lines) != 1 {
-					t.Fatalf("got exit code %d, output %q, errors %q", code, out, errs)
-				}
-				if lines[0].Waiters != nil && *lines[0].Waiters == 1 && lines[0].Masters == masters {
-					break
-				}
-				if time.Now().After(giveUp) {
-					t.Fatalf("got %s; want one waiter", out)
-				}
-			}
+			lines := masters.awaitLockLines(t, func(lines []lockLine) bool { return *lines[0].Waiters == waiters })
 			got := lines[0]
-			if got.Resource != "default/order\n17" || got.Holder != "worker-1" || got.Of != masters || got.Fence < lease.Fence() ||
-				got.TTL <= 0 || got.TTL > 30_000 || got.Age < 0 || got.Age > 60_000 {
-				t.Errorf("got %+v; the fence is %d", got, lease.Fence())
+			want := lockLine{
+				Resource: resource, Holder: "worker-1", Task: "pay\x1b", WorkflowID: "order-17", Fence: lease.Fence(), Masters: number, Of: number,
+				Age: got.Age, TTL: got.TTL, Waiters: got.Waiters,
 			}
-			code, out, _ := runCLI(t, env, "locks")
-			if code != 0 || strings.Count(out, "\n") != 2 || !strings.Contains(out, `"default/order\n17"`) || !strings.Contains(out, "worker-1") {
-				t.Errorf("got exit code %d, output\n%s", code, out)
+			if len(lines) != 1 || got != want || got.TTL <= 0 || got.TTL > 30_000 || got.Age < 0 || got.Age > 60_000 {
+				t.Errorf("got %+v; want %+v", lines, want)
 			}
-			if err := lease.Release(t.Context()); err != nil {
-				t.Error(err)
+			_, out, _ := runCLI(t, masters.env, "locks")
+			row := regexp.MustCompile(`^RESOURCE .*\n"default/order\\n17" +- +"pay\\x1b" +order-17 +worker-1 .*\n`)
+			if !row.MatchString(out) {
+				t.Errorf("got output\n%s", out)
 			}
 		})
+	}
+}
+
+func TestLocks_shows_a_limit_in_one_row(t *testing.T) {
+	t.Parallel()
+	masters := startLockMasters(t, 1)
+	if code, out, errs := runCLI(t, masters.env, "locks"); code != 0 || out != noLocks || errs != "" {
+		t.Errorf("got exit code %d, output %q, errors %q", code, out, errs)
+	}
+	manager := masters.open(t)
+	for i := range 17 {
+		owner := locking.Owner{Task: fmt.Sprint("ask-", i), WorkflowID: "chat"}
+		if _, err := manager.Acquire(t.Context(), "model", locking.WithPlaces(20), locking.WithOwner(owner)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	_, out, _ := runCLI(t, masters.env, "locks")
+	if !regexp.MustCompile(`^RESOURCE .*\nmodel +17 of 20 +ask-0 +chat .*\n$`).MatchString(out) {
+		t.Errorf("got output\n%s", out)
+	}
+	lines := masters.awaitLockLines(t, func([]lockLine) bool { return true })
+	if len(lines) != 17 || lines[16].Place < 17 || lines[16].Places != 20 {
+		t.Errorf("got %+v; want 17 places of 20, in their order", lines)
+	}
+}
+
+const noLocks = "no locks are held in the namespace temporal-redis:default\n"
+
+func TestLocks_names_masters_in_quarantine(t *testing.T) {
+	t.Parallel()
+	masters := startLockMasters(t, 3)
+	notes := `(lock master [123] restarted; grants locks in \d+ s\n){3}$`
+	if _, out, _ := runCLI(t, masters.env, "locks"); !regexp.MustCompile("^" + noLocks + notes).MatchString(out) {
+		t.Errorf("got output\n%s", out)
+	}
+	if _, out, errs := runCLI(t, masters.env, "locks", "--json"); out != "[]\n" || !regexp.MustCompile(notes).MatchString(errs) {
+		t.Errorf("with --json: got output %q, errors %q", out, errs)
 	}
 }
