@@ -62,9 +62,10 @@ type acquisition struct {
 	waitEnd  time.Time // see WithWait
 	turn     turn      // its position among those of this process who want the same
 
-	place     int  // to request next; 0 for a lock
-	justWoken bool // a release has ended the last wait
-	everWoken bool // a release has ended one of the waits
+	place     int    // to request next; 0 for a lock
+	justWoken bool   // a release has ended the last wait
+	everWoken bool   // a release has ended one of the waits
+	reserveAs string // see search; set when another process was quicker after a wake-up
 
 	contended    bool // another holder had the lock
 	nextCallback time.Time
@@ -185,6 +186,9 @@ func (a *acquisition) requestWhileFree(ctx context.Context) (*Lease, error) {
 			continue
 		}
 		a.noteRefusal(refused)
+		if a.justWoken && a.reserveAs == "" {
+			a.reserveAs = newToken()
+		}
 		// Several processes may each have had a minority of the masters, and a release reaches one master
 		// before the others.
 		mayBeFree := refused.split || a.justWoken
@@ -251,7 +255,7 @@ func (a *acquisition) claim() claim {
 		holder: holder{By: a.opts.Holder, At: time.Now().UnixMicro(), Task: a.owner.Task, Workflow: a.owner.WorkflowID, Places: a.places},
 	}
 	if a.anyPlace() {
-		c.search = search{places: a.places, woken: a.everWoken}
+		c.search = search{places: a.places, woken: a.everWoken, reserveAs: a.reserveAs}
 	}
 	return c
 }

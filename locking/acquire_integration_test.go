@@ -3,9 +3,7 @@
 package locking
 
 import (
-	"context"
 	"fmt"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -19,11 +17,7 @@ import (
 func TestLease_takes_one_round_trip_each_way(t *testing.T) {
 	t.Parallel()
 	client := redistest.Shared(t).Client(t)
-	var trips atomic.Int64
-	client.AddHook(commandHook(func(ctx context.Context, cmds []redis.Cmder, send redis.ProcessPipelineHook) error {
-		trips.Add(1)
-		return send(ctx, cmds)
-	}))
+	trips := countRoundTrips(client)
 	m := openOn(t, Options{Namespace: t.Name()}, client)
 	for range 2 { // pipelines and INFO have connections of their own
 		release(t, acquire(t, m, "first, which connects"))
@@ -55,14 +49,15 @@ func TestQuarantine_does_not_count_as_contention(t *testing.T) {
 	contended := testutil.ToFloat64(outcomes.WithLabelValues(telemetry.LockContended))
 	unavailable := testutil.ToFloat64(outcomes.WithLabelValues(telemetry.LockUnavailable))
 	if m.countContention() != 0 || contended != 0 || unavailable != 2 {
-		t.Errorf("counted contention %d times, %v outcomes as contended and %v as unavailable; want 0, 0, 2", m.countContention(), contended, unavailable)
+		t.Errorf("counted contention %d times, %v outcomes as contended and %v as unavailable; want 0, 0, 2",
+			m.countContention(), contended, unavailable)
 	}
 }
 
 // lockRules are the ACL rules for lock masters in docs/acl.md.
 var lockRules = []string{
 	"on", ">pw", "resetkeys", "~temporal-redis:*", "resetchannels", "-@all", "+ping", "+info", "+time", "+evalsha", "+eval", "+set", "+get",
-	"+getrange", "+del", "+pexpire", "+expire", "+copy", "+zadd", "+zincrby", "+bzpopmin", "+client|setname",
+	"+getrange", "+del", "+pexpire", "+expire", "+copy", "+zrem", "+zadd", "+zincrby", "+bzpopmin", "+client|setname",
 }
 
 func TestLock_needs_no_more_permissions_than_the_docs_say(t *testing.T) {
@@ -91,6 +86,10 @@ func TestLock_needs_no_more_permissions_than_the_docs_say(t *testing.T) {
 				t.Errorf("got fence %d after %d; want a higher one than that of Raise", last.Fence(), first.Fence())
 			}
 			release(t, last)
+			place := acquire(t, first.manager, "r", WithPlaces(1))
+			next = startWaiter(t, open(), "r", WithPlaces(1))
+			release(t, place)
+			wantErr(t, <-next, nil)
 			for _, server := range s {
 				if refused, err := server.ControlClient(t).ACLLog(t.Context(), 10).Result(); err != nil || len(refused) > 0 {
 					t.Errorf("Redis refused %v, %v", refused, err)

@@ -36,13 +36,14 @@ func TestAcquire_retries_with_the_same_token(t *testing.T) {
 	}
 }
 
-// A lock that Redis never confirmed may expire by its TTL.
-func TestAcquire_leaves_nothing_behind_while_Redis_hangs(t *testing.T) {
+// The masters repeat what undo could not release; see TestAcquire_releases_what_it_may_have_got_without_a_reply.
+func TestAcquire_undoes_its_request_once_while_Redis_hangs(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, fake *fakeMasters, m *Manager) {
 		fake.inject("obtain", always(hangs))
 		fake.inject("undo", always(hangs))
 		_, err := m.Acquire(t.Context(), "r")
-		if wantErr(t, err, ErrUnavailable); strings.Contains(err.Error(), "\n") {
+		wantErr(t, err, ErrUnavailable)
+		if strings.Contains(err.Error(), "\n") {
 			t.Errorf("got %q; want one line", err)
 		}
 		pause(time.Hour)

@@ -75,7 +75,8 @@ func backendOn(connect func(testing.TB) []redis.UniversalClient) contract.LockMa
 	return contract.LockManagerBackend{Open: func(tb testing.TB, opts locking.Options) locking.LockManager {
 		tb.Helper()
 		opts.Namespace, opts.Quarantine = namespace, -1
-		opts.Registerer, opts.Logger = prometheus.NewRegistry(), slog.New(slog.DiscardHandler)
+		opts.Registerer = prometheus.NewRegistry()
+		opts.Logger = slog.New(slog.DiscardHandler)
 		m, err := locking.NewQuorum(connect(tb), opts)
 		if err != nil {
 			tb.Fatal(err)

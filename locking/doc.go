@@ -1,7 +1,8 @@
 // Package locking provides leases. A lease is the exclusive right to a resource,
 // named by a string. It is renewed in the background until its holder releases or
 // loses it. Leases are stored on one Redis master, or on a majority of several
-// independent ones (Redlock), version 7.0 or newer.
+// independent ones (Redlock), version 7.0 or newer. A limit of n is n such locks,
+// its places, of which Acquire takes any one (WithPlaces).
 //
 //	manager, err := locking.New(client, locking.Options{}) // NewQuorum for several masters
 //	lease, err := manager.Acquire(ctx, "default/order-17")
@@ -34,6 +35,7 @@
 //     master loses a lease that it granted, and the clocks of holder and masters drift
 //     apart by no more than TTL/50 + 10 ms within one TTL. With several masters, a
 //     restart that loses leases is harmless.
+//     So a limit of n has at most n valid leases.
 //   - The holder knows first: a lease that cannot be renewed ends by itself, before Redis
 //     gives the resource to another.
 //   - Fences rise: a lease requested after another was granted has the higher fence, even
@@ -60,17 +62,27 @@
 // may have lost has ended (Options.Quarantine). A restart breaks all connections, so INFO tells the uptime
 // after each new one.
 //
-// Each master also has a counter and a copy of the last lock. The commands for them travel in the pipeline of
-// redislock's request. They raise the counter to the clock of the masters and add one. The fence is the highest
-// number of the majority, and a majority has to store it before Acquire returns the lease; so a later majority
+// Each master also has a counter and a copy of the last lock. A script (grant.lua) travels in the pipeline of
+// redislock's request. After a grant, it raises the counter to the clock of the masters and adds one. The fence is the
+// highest number of the majority, and a majority has to store it before Acquire returns the lease; so a later majority
 // gets a higher one. A lost counter starts again at the clock, which has moved on by more than the number of
 // requests. So fences have gaps. Lease.Follows compares the copies, to find out whether another holder had the
 // resource between two leases.
+//
+// A master may execute a request long after it has timed out. So what a failed request may have got is released,
+// and a release is repeated until the master confirms it.
 //
 // Waiters of one Manager form a queue for each resource, and only the first requests the lock. If another
 // process has it, the waiter blocks for up to a second in BZPOPMIN on one master, which the name of the
 // resource selects. A release wakes the process that has waited longest. A Manager waits for up to 64 resources
 // at a time in this way. For further ones, and where an ACL forbids BZPOPMIN, it polls about every 0.1 s.
+//
+// A request for a limit tries a random place. If that is taken, the script names free ones, and the next request
+// takes one of them. The wake-up of a release names its place. A woken waiter that others pass over reserves the
+// places until it has one, so that nobody starves.
+//
+// acquire.go has these steps from top to bottom, lock.go what the quorum does for each, and ttl.go how long
+// a lock lives.
 //
 // # Not for
 //
@@ -79,7 +91,7 @@
 //   - Frequent short locks inside one process: use sync.Mutex.
 //   - Re-entrance: a second Acquire waits for the first lease, or returns ErrReentrant if
 //     its context carries that lease.
-//   - Shared locks.
+//   - Shared locks, and rates: a limit bounds how many run at once, not how many in a second.
 //   - Several resources at once by Acquire: use AcquireAll, which cannot deadlock.
 //   - Secret names: every user of Redis can see them.
 package locking

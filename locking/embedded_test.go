@@ -27,10 +27,11 @@ type embeddedQuorum struct {
 
 // Faults of a master.
 const (
-	healthy     = iota
-	unreachable // it refuses connections
-	refusing    // it replies with an error
-	replyLost   // it executes commands, and the client gets no reply
+	healthy             = iota
+	unreachable         // it refuses connections
+	refusing            // it replies with an error
+	replyLost           // it executes commands, and the client gets no reply
+	awayAfterOneRequest // replyLost for one script, then unreachable
 )
 
 func newEmbeddedQuorum(t *testing.T, masters int) *embeddedQuorum {
@@ -41,10 +42,12 @@ func newEmbeddedQuorum(t *testing.T, masters int) *embeddedQuorum {
 	}
 	e := &embeddedQuorum{t: t, keys: keysOf(space, "r", 0), quorum: &quorum{background: newBackground(0)}}
 	for range masters {
-		server, fault := miniredis.RunT(t), new(atomic.Int32)
+		server := miniredis.RunT(t)
+		fault := new(atomic.Int32)
 		client := dial(t, server.Addr())
 		client.AddHook(disturbed(fault))
-		e.servers, e.faults = append(e.servers, server), append(e.faults, fault)
+		e.servers = append(e.servers, server)
+		e.faults = append(e.faults, fault)
 		e.masters = append(e.masters, e.newMaster(client, 0))
 	}
 	t.Cleanup(e.tasks.Wait)
@@ -69,6 +72,13 @@ func disturbed(fault *atomic.Int32) commandHook {
 			err = replyError("READONLY You can't write against a read only replica.")
 		case replyLost:
 			_ = send(ctx, cmds)
+			err = io.EOF
+		case awayAfterOneRequest:
+			if cmds[0].Name() != "evalsha" { // of a new connection
+				return send(ctx, cmds)
+			}
+			_ = send(ctx, cmds)
+			fault.Store(unreachable)
 			err = io.EOF
 		}
 		for _, cmd := range cmds {

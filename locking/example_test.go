@@ -92,3 +92,16 @@ func ExampleLease_Follows() {
 	// Output:
 	// true false
 }
+
+func ExampleWithPlaces() {
+	manager, end := exampleManager()
+	defer end()
+	for range 3 {
+		_, err := manager.Acquire(context.Background(), "model", locking.WithPlaces(2), locking.WithWait(0))
+		fmt.Println("has a place:", err == nil)
+	}
+	// Output:
+	// has a place: true
+	// has a place: true
+	// has a place: false
+}

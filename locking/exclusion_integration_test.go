@@ -4,24 +4,27 @@ package locking
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
+
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest/faultproxy"
 )
 
-// stress runs processes that compete for one lock, while so many masters at the same time have a fault. It
+// faultySet is a number of masters, and how many of them have a fault at the same time.
+type faultySet struct{ masters, atOnce int }
+
+// stress runs processes that compete for one lock, while masters have a fault. It
 // checks that the lock has one holder at a time, and that each process gets it after the last fault.
-func stress(t *testing.T, masters, atOnce int, fault masterFault) {
+func stress(t *testing.T, set faultySet, fault masterFault) {
 	t.Helper()
-	st := newStressTest(t, masters, processConfig{Quarantine: stressTTL, Hold: 20 * time.Millisecond})
+	st := newStressTest(t, set.masters, processConfig{Quarantine: stressTTL, Hold: 20 * time.Millisecond})
 	st.start()
-	st.injectFaults(fault, atOnce)
+	st.injectFaults(fault, set.atOnce)
 	st.awaitRecovery()
 	st.awaitLeases(max(minLeases-st.count(kindGranted), 2*stressProcesses))
-	affected := fault.affected == nil
-	for _, proxy := range st.proxies {
-		affected = affected || fault.affected(proxy.Counts()) > 0
-	}
-	if !affected {
+	affected := func(proxy *faultproxy.Proxy) bool { return fault.affected(proxy.Counts()) > 0 }
+	if fault.affected != nil && !slices.ContainsFunc(st.proxies, affected) {
 		t.Error("the fault affected no process")
 	}
 	st.finish(oneHolder)
@@ -33,7 +36,7 @@ func TestLock_has_one_holder_while_its_master(t *testing.T) {
 	for name, fault := range harmlessFaults {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			stress(t, 1, 1, fault)
+			stress(t, faultySet{masters: 1, atOnce: 1}, fault)
 		})
 	}
 }
@@ -47,11 +50,7 @@ func TestLock_has_one_holder_while_processes_are_killed(t *testing.T) {
 			st := newStressTest(t, masters, processConfig{Quarantine: -1, Hold: 50 * time.Millisecond})
 			st.start()
 			for victim := range 2 {
-				st.awaitHolder(victim)
-				if err := st.processes[victim].Process.Kill(); err != nil {
-					t.Fatal(err)
-				}
-				<-st.processes[victim].ended
+				st.killHolder(victim)
 				killed := time.Now()
 				st.awaitLeases(1)
 				if took := time.Since(killed); took > stressTTL+time.Second {
@@ -59,6 +58,34 @@ func TestLock_has_one_holder_while_processes_are_killed(t *testing.T) {
 				}
 			}
 			st.finish(oneHolder)
+		})
+	}
+}
+
+// Promise: A limit of n has at most n valid leases at a time
+func TestLimit_holds_while_a_holder_is_killed_and_Redis_is_away(t *testing.T) {
+	t.Parallel()
+	const places = 2
+	for _, masters := range []int{1, 3} {
+		t.Run(fmt.Sprint(masters, " masters"), func(t *testing.T) {
+			t.Parallel()
+			st := newStressTest(t, masters, processConfig{Quarantine: -1, Hold: 30 * time.Millisecond, Places: places})
+			st.start()
+			st.awaitLeases(minLeases / 2)
+
+			st.killHolder(0)
+			for _, proxy := range st.proxies {
+				proxy.BlackHole(faultproxy.Both)
+			}
+			<-time.After(stressTTL) // all leases end
+			for _, proxy := range st.proxies {
+				proxy.Heal()
+			}
+
+			afterOutage := len(st.events())
+			eventually(t, "all places are in use again", func() bool { return mostAtOnce(st.events()[afterOutage:]) >= places })
+			st.awaitLeases(minLeases / 2)
+			st.finish(atMost(places))
 		})
 	}
 }

@@ -11,11 +11,11 @@ import (
 
 func TestLock_has_one_holder_while_masters_have_faults(t *testing.T) {
 	t.Parallel()
-	for _, set := range []struct{ masters, atOnce int }{{1, 1}, {3, 1}, {5, 2}, {3, 2}} {
+	for _, set := range []faultySet{{masters: 1, atOnce: 1}, {masters: 3, atOnce: 1}, {masters: 5, atOnce: 2}, {masters: 3, atOnce: 2}} {
 		for name, fault := range masterFaults {
 			t.Run(fmt.Sprintf("%d of %d %s", set.atOnce, set.masters, name), func(t *testing.T) {
 				t.Parallel()
-				stress(t, set.masters, set.atOnce, fault)
+				stress(t, set, fault)
 			})
 		}
 	}
@@ -46,5 +46,23 @@ func TestLock_has_one_holder_while_processes_are_suspended(t *testing.T) {
 			st.awaitRecovery()
 			st.finish(oneHolder)
 		})
+	}
+}
+
+func TestLimit_holds_while_masters_have_faults(t *testing.T) {
+	t.Parallel()
+	const places = 2
+	for _, masters := range []int{1, 3} {
+		for name, fault := range masterFaults {
+			t.Run(fmt.Sprintf("1 of %d %s", masters, name), func(t *testing.T) {
+				t.Parallel()
+				st := newStressTest(t, masters, processConfig{Quarantine: stressTTL, Hold: 20 * time.Millisecond, Places: places})
+				st.start()
+				st.injectFaults(fault, 1)
+				st.awaitRecovery()
+				st.awaitLeases(minLeases)
+				st.finish(atMost(places))
+			})
+		}
 	}
 }

@@ -20,28 +20,30 @@ const maxFence = 1 << 53
 var errFenceRange = errors.New("the fence counter is out of range; set the server's clock, and delete the fence key of this resource")
 
 // agreeOnFence returns the fence of a grant: the highest that a master counted, and no lower than the latest
-// clock was when it was requested. A majority has to store it first, so that the next grant gets a higher one.
-// If Manager.Raise has set it far ahead of the clock, this also gives it a longer life again.
-func (l *quorumLock) agreeOnFence(ctx context.Context, lowest uint64) (uint64, error) {
+// clock of the masters was at the request. A majority has to store it first, so that the next grant gets a higher one.
+func (l *quorumLock) agreeOnFence(ctx context.Context, clockAtRequest uint64) (uint64, error) {
 	clock := l.latestClock()
-	fence, stored := cmp.Or(lowest, clock), 0 // the first request did not know the clock
+	fence := cmp.Or(clockAtRequest, clock) // the first request of a Manager did not know the clock
+	storedBy := 0
 	for i := range l.onMaster {
 		v := l.onMaster[i].vote.Load()
 		switch {
-		case v == nil || v.fence < fence:
+		case v == nil:
 		case v.fence > fence:
-			fence, stored = v.fence, 1
-		default:
-			stored++
+			fence, storedBy = v.fence, 1
+		case v.fence == fence:
+			storedBy++
 		}
 	}
-	switch {
-	case fence >= maxFence:
+	if fence >= maxFence {
 		return 0, errFenceRange
-	case stored >= l.majority() && fence < clock+uint64(historyTTL.Microseconds()):
-		return fence, nil
 	}
-	return fence, l.raise(ctx, l.keys, fence)
+	// After Manager.Raise, the counter may need a longer life than the grant has just given it.
+	farAhead := fence >= clock+uint64(historyTTL.Microseconds())
+	if storedBy < l.majority() || farAhead {
+		return fence, l.raise(ctx, l.keys, fence)
+	}
+	return fence, nil
 }
 
 // raise makes the next fences of a resource higher than the given one.

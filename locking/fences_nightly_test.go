@@ -24,14 +24,14 @@ func TestFences_rise(t *testing.T) {
 		loseData func(st *stressTest)
 		times    int
 	}{
-		"when one is flushed":                          {1, flush(0), 8},
-		"when all are flushed":                         {3, flush(0, 1, 2), 8},
-		"when a majority is flushed":                   {3, flush(1, 2), 8},
-		"when a majority restarts empty":               {3, restartEmpty(0, 1), 8},
-		"when a replica of the only master takes over": {1, failOver([]int{0}), 3},
-		"when a replica of one of three takes over":    {3, failOver([]int{1}, 0), 3},
+		"when one is flushed":                          {masters: 1, loseData: flush(0), times: 8},
+		"when all are flushed":                         {masters: 3, loseData: flush(0, 1, 2), times: 8},
+		"when a majority is flushed":                   {masters: 3, loseData: flush(1, 2), times: 8},
+		"when a majority restarts empty":               {masters: 3, loseData: restartEmpty(0, 1), times: 8},
+		"when a replica of the only master takes over": {masters: 1, loseData: failOver([]int{0}), times: 3},
+		"when a replica of one of three takes over":    {masters: 3, loseData: failOver([]int{1}, 0), times: 3},
 		// no remaining master knows the last fences
-		"when replicas of two of three take over": {3, failOver([]int{0, 2}, 1), 3},
+		"when replicas of two of three take over": {masters: 3, loseData: failOver([]int{0, 2}, 1), times: 3},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

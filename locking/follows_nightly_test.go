@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/redis/go-redis/v9"
-
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest/faultproxy"
 )
@@ -22,26 +20,21 @@ func TestFollows_is_false_if_masters_may_have_forgotten_a_grant(t *testing.T) {
 		between bool // B gets the lock
 		want    bool
 	}{
-		"nothing":                               {nothing, false, true},
-		"nothing, B gets the lock":              {nothing, true, false},
-		"connections break":                     {disconnect, false, true},
-		"connections break, B gets the lock":    {disconnect, true, false},
-		"a restart with an older snapshot":      {restart, true, false},
-		"a restart with a full snapshot":        {restart, false, false},       // clients cannot know that it is full
-		"a replica for a while":                 {demoteBriefly, false, false}, // connections stay, but it may have lost data
-		"a fail-over that loses the lease of B": {failOverToReplica, true, false},
-		"a fail-over without lost data":         {failOverToReplica, false, false},
+		"nothing":                               {event: nothing, want: true},
+		"nothing, B gets the lock":              {event: nothing, between: true},
+		"connections break":                     {event: disconnect, want: true},
+		"connections break, B gets the lock":    {event: disconnect, between: true},
+		"a restart with an older snapshot":      {event: restart, between: true},
+		"a restart with a full snapshot":        {event: restart},       // clients cannot know that it is full
+		"a replica for a while":                 {event: demoteBriefly}, // connections stay, but it may have lost data
+		"a fail-over that loses the lease of B": {event: failOverToReplica, between: true},
+		"a fail-over without lost data":         {event: failOverToReplica},
 	} {
 		for _, masters := range []int{1, 3} {
 			t.Run(fmt.Sprintf("%d masters/%s", masters, name), func(t *testing.T) {
 				t.Parallel()
 				s := startMasters(t, masters)
-				var clients []redis.UniversalClient
-				var proxies []*faultproxy.Proxy
-				for _, master := range s {
-					client, proxy := behindProxy(t, master)
-					clients, proxies = append(clients, client), append(proxies, proxy)
-				}
+				clients, proxies := s.behindProxies(t)
 				a, b := openOn(t, longLeases, clients...), openOn(t, longLeases, clients...)
 				first := acquire(t, a, "r")
 				s.deleteLock(t, first)

@@ -83,10 +83,10 @@ func (l *masterLock) obtain(ctx context.Context, req grantRequest) error {
 func (l *masterLock) sendRequest(ctx context.Context, req grantRequest) ([]string, error) {
 	k := l.keys
 	keys := []string{k.lock, k.fence, k.grant}
-	args := []any{l.token + req.text, req.fenceAbove, int(historyTTL.Seconds())}
-	if req.search.places > 0 {
+	args := []any{l.token + req.text, req.fenceAbove + 1, int(historyTTL.Seconds())}
+	if s := req.search; s.places > 0 {
 		keys = append(keys, k.queue, k.reserved)
-		args = append(args, k.placePrefix, k.place, req.search.places, req.search.woken, reservationTTL.Milliseconds())
+		args = append(args, k.placePrefix, k.place, s.places, s.woken, s.reserveAs, reservationTTL.Milliseconds())
 	}
 	var reply *redis.Cmd
 	err := l.take(ctx, req.text, req.ttl, func(pipe redis.Pipeliner) { reply = grantScript.EvalSha(ctx, pipe, keys, args...) })
@@ -101,7 +101,7 @@ func (l *masterLock) sendRequest(ctx context.Context, req grantRequest) ([]strin
 
 // take asks redislock for the lock, and sets l.granted. A refusal is no error.
 func (l *masterLock) take(ctx context.Context, text string, ttl time.Duration, behind func(redis.Pipeliner)) error {
-	l.scripts = scripter{UniversalClient: l.client, master: l.master, behind: behind}
+	l.scripts = l.newScripter(behind)
 	granted, err := redislock.New(&l.scripts).Obtain(ctx, l.keys.lock, ttl, &redislock.Options{Token: l.token, Metadata: text})
 	if err != nil && !errors.Is(err, redislock.ErrNotObtained) {
 		l.unanswered = l.unanswered || rediserr.MayHaveRun(err)

@@ -4,11 +4,13 @@
 -- Granted: {'granted', fence, the lock that was granted before}
 -- Refused: {'refused', the lock of the holder, free places...}
 local lock, counter, copy = KEYS[1], KEYS[2], KEYS[3]
-local wanted, fenceAbove, historyTTL = ARGV[1], ARGV[2], ARGV[3]
+local wanted, lowestFence, historyTTL = ARGV[1], ARGV[2], ARGV[3]
 
 local function grant()
-	redis.call('ZADD', counter, 'GT', fenceAbove, 'm')
-	local fence = redis.call('ZINCRBY', counter, '1', 'm')
+	local fence = lowestFence
+	if redis.call('ZADD', counter, 'GT', 'CH', lowestFence, 'm') == 0 then -- the counter is ahead of the clock
+		fence = redis.call('ZINCRBY', counter, '1', 'm')
+	end
 	redis.call('EXPIRE', counter, historyTTL)
 	return {'granted', fence, redis.call('SET', copy, wanted, 'EX', historyTTL, 'GET') or ''}
 end
@@ -21,15 +23,17 @@ end
 -- The rest is for a request that will take any place of a limit.
 local queue, reservation = KEYS[4], KEYS[5]
 local prefix, place, places = ARGV[4], tonumber(ARGV[5]), tonumber(ARGV[6])
-local woken, reservationTTL = ARGV[7] == '1', ARGV[8]
+local woken, waiter, reservationTTL = ARGV[7] == '1', ARGV[8], ARGV[9]
 
--- A process near Redis could always be quicker than the waiter whom a release wakes. So a woken waiter that
--- finds no place reserves all of its places. Until it has one, others get these only by waiting, too.
-local reserved = woken and 0 or tonumber(redis.call('GET', reservation) or '0')
+-- A process near Redis could always be quicker than the waiter whom a release wakes. So a waiter that was
+-- passed over reserves its places. Until it has one, others get these only by waiting for a wake-up, too.
+local reservedPlaces, reservedBy = string.match(redis.call('GET', reservation) or '0 ', '(%d+) (.*)')
+local reserved = woken and 0 or tonumber(reservedPlaces)
+local mayReserve = waiter ~= '' and (reservedBy == '' or reservedBy == waiter)
 
 if found == wanted and place > reserved then
 	redis.call('ZREM', queue, ARGV[5]) -- the wake-up of the last release
-	if woken then
+	if mayReserve then
 		redis.call('DEL', reservation)
 	end
 	return grant()
@@ -37,7 +41,7 @@ elseif found == wanted then
 	redis.call('DEL', lock)
 end
 
--- Stops at a few free places, so it reads about as many as are taken, however large the limit is.
+-- Stops at 8 free places, so it reads about as many as are taken, however large the limit is.
 local reply, oldest = {'refused', ''}, nil
 for step = 0, places - 1 do
 	local other = (place + step) % places + 1
@@ -49,12 +53,12 @@ for step = 0, places - 1 do
 		end
 	elseif not value and other > reserved then
 		reply[#reply + 1] = tostring(other)
-		if #reply == 10 then
+		if #reply == 2 + 8 then
 			break
 		end
 	end
 end
-if woken and #reply == 2 then
-	redis.call('SET', reservation, ARGV[6], 'PX', reservationTTL)
+if mayReserve and #reply == 2 then
+	redis.call('SET', reservation, ARGV[6] .. ' ' .. waiter, 'PX', reservationTTL)
 end
 return reply

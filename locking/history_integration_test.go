@@ -10,12 +10,7 @@ import (
 
 // oneHolder returns an error if two leases were held at the same time, or a fence did not rise.
 func oneHolder(history []event) error {
-	sure := make(map[string]int64) // the last time at which each lease was surely held
-	for _, e := range history {
-		if e.Kind != kindGranted {
-			sure[e.Lease] = max(sure[e.Lease], e.Call)
-		}
-	}
+	sure := surelyHeldUntil(history)
 	grants := only(kindGranted, history)
 	slices.SortFunc(grants, func(a, b event) int { return cmp.Compare(a.Return, b.Return) })
 	until := int64(0)
@@ -26,6 +21,49 @@ func oneHolder(history []event) error {
 		until = max(until, sure[e.Lease])
 	}
 	return fencesRise(history)
+}
+
+// surelyHeldUntil returns the last time at which each lease was surely held.
+func surelyHeldUntil(history []event) map[string]int64 {
+	sure := make(map[string]int64)
+	for _, e := range history {
+		if e.Kind != kindGranted {
+			sure[e.Lease] = max(sure[e.Lease], e.Call)
+		}
+	}
+	return sure
+}
+
+// atMost returns the check of a limit: no more leases at a time than it has places, and oneHolder for each place.
+func atMost(places int) func([]event) error {
+	return func(history []event) error {
+		if n := mostAtOnce(history); n > places {
+			return fmt.Errorf("%d leases were held at the same time", n)
+		}
+		for place := 1; place <= places; place++ {
+			ofPlace := slices.DeleteFunc(slices.Clone(history), func(e event) bool { return e.Place != place })
+			if err := oneHolder(ofPlace); err != nil {
+				return fmt.Errorf("place %d: %w", place, err)
+			}
+		}
+		return nil
+	}
+}
+
+// mostAtOnce returns the highest number of leases that were surely held at the same time.
+func mostAtOnce(history []event) (most int) {
+	sure := surelyHeldUntil(history)
+	grants := only(kindGranted, history)
+	for _, grant := range grants {
+		held := 1
+		for _, other := range grants {
+			if other.Return < grant.Return && grant.Return < sure[other.Lease] {
+				held++
+			}
+		}
+		most = max(most, held)
+	}
+	return most
 }
 
 // fencesRise returns an error unless each lease has a higher fence than all that were granted before its

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"sync"
 	"time"
 
@@ -24,17 +23,16 @@ type Lease struct {
 	id         string
 	ttl        time.Duration
 	renewEvery time.Duration
-	acquired   instant
+	acquired   instant // when the request was sent
 	end        instant // see WithDeadline
 
 	ctx    context.Context //nolint:containedctx // returned by Context
 	cancel context.CancelCauseFunc
 
-	mu         sync.Mutex
-	validUntil instant     // unless it is renewed
-	renewErr   error       // of the last renewal
-	keeper     *time.Timer // starts keep
-
+	mu                sync.Mutex  // guards this block, and the call of cancel
+	validUntil        instant     // unless it is renewed
+	renewErr          error       // of the last renewal
+	keeper            *time.Timer // starts keep
 	stopWatchingClose func() bool
 
 	release    sync.Once
@@ -119,21 +117,8 @@ func (l *Lease) Deadline() time.Time {
 // Err returns nil while the lease is held, then the cause of Context's end. It reads the clocks
 // itself, so it is right even directly after the process was suspended.
 func (l *Lease) Err() error {
-	if l.ctx.Err() != nil {
-		return context.Cause(l.ctx)
-	}
-	now, reason := l.manager.now(), telemetry.LostExpired
-	l.mu.Lock()
-	remaining, why := l.remaining(now), l.renewErr
-	switch {
-	case now.until(l.end) <= 0:
-		reason = telemetry.LostDeadline
-	case now.mono.Before(l.validUntil.mono):
-		reason = telemetry.LostSuspended
-	}
-	l.mu.Unlock()
-	if remaining <= 0 {
-		l.lose(reason, why)
+	if l.ctx.Err() == nil {
+		l.loseIfExpired()
 	}
 	return context.Cause(l.ctx)
 }
@@ -159,7 +144,9 @@ func (l *Lease) Renew(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, opTimeout)
 	defer cancel()
 	err := l.renew(ctx)
-	if over := l.Err(); over != nil && (err == nil || errors.Is(err, errGone)) { // the answer may have come too late
+	over := l.Err()
+	answered := err == nil || errors.Is(err, errGone)
+	if answered && over != nil { // a confirmation may have come too late
 		return fmt.Errorf("locking: renew: %w: %s", ErrNotHeld, over.Error())
 	}
 	return err
@@ -170,7 +157,7 @@ func (l *Lease) Renew(ctx context.Context) error {
 // ContextTimeoutEnabled).
 //
 // Errors: ErrNotHeld if the lease was lost before; ErrUnavailable if Redis did not confirm and
-// ErrDenied if it refused, after which the resource is freed in the background or when its TTL
+// ErrDenied if it refused, after which the resource is freed in the background, or when its TTL
 // ends. Nil means that the lease was held until the release, as far as the replies of Redis show: if
 // the reply to a release was lost and the next one finds no lock, Release assumes that the first one
 // succeeded. A second Release returns the result of the first.
@@ -180,18 +167,20 @@ func (l *Lease) Release(ctx context.Context) error {
 }
 
 func (l *Lease) releaseOnce(ctx context.Context) error {
-	if l.Err() != nil || !l.finish(errReleased) {
+	l.loseIfExpired()
+	wasHeld := l.finish(errReleased)
+	if !wasHeld {
 		// Only the text of the cause: the error must not match ErrLost.
 		return fmt.Errorf("locking: release: %w: %s", ErrNotHeld, context.Cause(l.ctx).Error())
 	}
-	defer l.manager.tasks.Done()
-	m := l.manager.telemetry
-	ctx, span := m.Tracer.Start(ctx, telemetry.SpanLockRelease)
+	defer l.manager.tasks.Done() // the task that finish began
+	tel := l.manager.telemetry
+	ctx, span := tel.Tracer.Start(ctx, telemetry.SpanLockRelease)
 	defer span.End()
-	m.Metrics.LockHold.Observe(time.Since(l.acquired.mono).Seconds())
+	tel.Metrics.LockHold.Observe(time.Since(l.acquired.mono).Seconds())
 	err := l.free(ctx)
 	if errors.Is(err, errGone) {
-		m.Metrics.LockLost.WithLabelValues(telemetry.LostGone).Inc()
+		tel.Metrics.LockLost.WithLabelValues(telemetry.LostGone).Inc()
 		return fmt.Errorf("locking: release: %w: %w", ErrNotHeld, err)
 	}
 	return err
@@ -218,40 +207,8 @@ func (l *Lease) requestRelease(ctx context.Context) error {
 	return l.lock.release(ctx)
 }
 
-// lossText explains the reasons for the loss of a lease.
-var lossText = map[string]string{
-	telemetry.LostExpired:   "no renewal succeeded in time",
-	telemetry.LostGone:      "redis no longer has the lock (flushed, restarted, deleted, or expired early)",
-	telemetry.LostDeadline:  "the time of WithDeadline has passed",
-	telemetry.LostSuspended: "the machine was suspended, or its clock was set, past the end of the lease",
-	telemetry.LostClosed:    "the manager was closed",
-}
-
-// lose ends the lease before its release. why may be nil.
-func (l *Lease) lose(reason string, why error) {
-	cause := fmt.Errorf("locking: %w: %s", ErrLost, lossText[reason])
-	if why != nil {
-		cause = fmt.Errorf("%w: %w", cause, why)
-	}
-	if !l.finish(cause) {
-		return
-	}
-	m, held := l.manager.telemetry, time.Since(l.acquired.mono)
-	m.Metrics.LockLost.WithLabelValues(reason).Inc()
-	m.Metrics.LockHold.Observe(held.Seconds())
-	level := slog.LevelWarn
-	if reason == telemetry.LostDeadline || reason == telemetry.LostClosed {
-		level = slog.LevelInfo
-	}
-	m.Log.Log(context.Background(), level, "lease lost", "reason", reason, "held", held, "error", cause)
-	go func() {
-		defer l.manager.tasks.Done()
-		_ = l.requestRelease(context.Background()) // a master may still have the lock
-	}()
-}
-
-// finish ends the lease, and reports whether it was held until then. If so, the caller must free the lock, which
-// is a task of the Manager.
+// finish ends the lease, and reports whether it was held until then. If so, it begins a task of the Manager:
+// the caller must release the lock, and then call tasks.Done.
 func (l *Lease) finish(cause error) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -261,8 +218,8 @@ func (l *Lease) finish(cause error) bool {
 	l.manager.tasks.Add(1) // before the task of keep can end, so that Close waits for both
 	l.cancel(cause)
 	l.stopWatchingClose()
-	if l.keeper.Stop() {
-		l.manager.tasks.Done()
+	if neverRan := l.keeper.Stop(); neverRan {
+		l.manager.tasks.Done() // the task of keep
 	}
 	return true
 }

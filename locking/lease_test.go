@@ -47,7 +47,8 @@ func TestLease_is_renewed_every_ten_seconds_until_its_release(t *testing.T) {
 func TestLease_validity_counts_from_when_the_request_was_sent(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, fake *fakeMasters, m *Manager) {
 		const latency = 2 * time.Second
-		fake.latency["obtain"], fake.latency["renew"] = latency, latency
+		fake.latency["obtain"] = latency
+		fake.latency["renew"] = latency
 		start := time.Now()
 		lease := acquire(t, m, "r")
 		if got := lease.Deadline().Sub(start); got != validity {
@@ -162,7 +163,8 @@ func TestLease_does_not_get_longer_when_the_wall_clock_is_set_back(t *testing.T)
 
 func TestLease_ends_at_the_time_of_WithDeadline(t *testing.T) {
 	t.Parallel()
-	for _, lifetime := range []time.Duration{200 * time.Millisecond, 5 * time.Second, 10 * time.Second, 29 * time.Second, 31 * time.Second, 95 * time.Second} {
+	lifetimes := []time.Duration{200 * time.Millisecond, 5 * time.Second, 10 * time.Second, 29 * time.Second, 31 * time.Second, 95 * time.Second}
+	for _, lifetime := range lifetimes {
 		t.Run(lifetime.String(), func(t *testing.T) {
 			inVirtualTime(t, func(t *testing.T, fake *fakeMasters, m *Manager) {
 				lease := acquire(t, m, "r", WithDeadline(time.Now().Add(lifetime)))
@@ -172,7 +174,8 @@ func TestLease_ends_at_the_time_of_WithDeadline(t *testing.T) {
 					t.Fatalf("lived for %s; want %s", lived, lifetime)
 				}
 				cause := context.Cause(lease.Context())
-				if wantErr(t, cause, ErrLost); !strings.Contains(cause.Error(), "WithDeadline") {
+				wantErr(t, cause, ErrLost)
+				if !strings.Contains(cause.Error(), "WithDeadline") {
 					t.Fatal(cause)
 				}
 				if remaining := fake.remainingTTL(m, "r"); remaining == 0 || remaining > MinTTL {
@@ -239,7 +242,8 @@ func TestRelease(t *testing.T) {
 					t.Fatalf("the second Release returned %v; want the first one's %v", again, err)
 				}
 				cause := context.Cause(lease.Context())
-				if wantErr(t, cause, context.Canceled); errors.Is(cause, ErrLost) {
+				wantErr(t, cause, context.Canceled)
+				if errors.Is(cause, ErrLost) {
 					t.Fatal("a released lease counts as lost")
 				}
 				if err == nil && fake.remainingTTL(m, "r") != 0 { // for the rest, see TestRelease_continues_in_the_background

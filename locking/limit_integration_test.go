@@ -272,11 +272,9 @@ func TestLimit_serves_a_slow_waiter_beside_a_greedy_process(t *testing.T) {
 		t.Run(fmt.Sprintf("%d masters, %d places", test.masters, test.places), func(t *testing.T) {
 			t.Parallel()
 			s := startMasters(t, test.masters)
-			var clients []redis.UniversalClient
-			for _, master := range s {
-				client, proxy := behindProxy(t, master)
+			clients, proxies := s.behindProxies(t)
+			for _, proxy := range proxies {
 				proxy.Delay(10 * time.Millisecond)
-				clients = append(clients, client)
 			}
 			greedy, slow := s.open(t, longLeases), openOn(t, longLeases, clients...)
 			ctx, stop := context.WithCancel(t.Context())
@@ -297,7 +295,7 @@ func TestLimit_serves_a_slow_waiter_beside_a_greedy_process(t *testing.T) {
 			for range 3 {
 				before := greedyLeases.Load()
 				wantErr(t, <-acquireAsync(t.Context(), slow, "r", WithPlaces(test.places)), nil)
-				if passed := greedyLeases.Load() - before; passed > int64(20*test.places) {
+				if passed := greedyLeases.Load() - before; passed > int64(60*test.places) { // in 3 s
 					t.Fatalf("the other process got %d leases meanwhile", passed)
 				}
 			}

@@ -123,10 +123,10 @@ type lockName struct {
 
 // storedLock is what one master has of a lock.
 type storedLock struct {
-	token  string
-	holder holder
-	ttl    time.Duration
-	fence  uint64
+	token   string
+	holder  holder
+	ttl     time.Duration
+	counter uint64 // of fences
 }
 
 func (l *listing) addLocks(ctx context.Context, server redis.UniversalClient) error {
@@ -157,14 +157,14 @@ func (l *listing) addLock(ctx context.Context, server redis.UniversalClient, nam
 	pipe := server.Pipeline()
 	value := pipe.Get(ctx, k.lock)
 	ttl := pipe.PTTL(ctx, k.lock)
-	fence := pipe.ZScore(ctx, k.fence, fenceMember)
+	counter := pipe.ZScore(ctx, k.fence, fenceMember)
 	if _, err := pipe.Exec(ctx); err != nil && !errors.Is(err, redis.Nil) {
 		return err
 	}
 	if value.Val() == "" {
 		return nil // it ended meanwhile
 	}
-	stored := storedLock{ttl: ttl.Val(), fence: uint64(fence.Val())}
+	stored := storedLock{ttl: ttl.Val(), counter: uint64(counter.Val())}
 	stored.token, stored.holder = parseLock(value.Val())
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -199,17 +199,20 @@ func (l *listing) describe(name lockName) Held {
 	token := mostCommon(tokens)
 
 	var by holder
-	var fences []uint64
+	var counters []uint64
 	for _, stored := range l.locks[name] {
 		if stored.token == token {
 			by = older(by, stored.holder)
-			fences = append(fences, stored.fence)
+			counters = append(counters, stored.counter)
+			held.Fence = max(held.Fence, stored.holder.Fence)
 			held.TTL = max(held.TTL, stored.ttl)
 			held.Masters++
 		}
 	}
 	held.Holder, held.Owner, held.Places = by.By, by.owner(), by.Places
-	held.Fence = mostCommon(fences) // a majority has stored the lease's fence
+	if held.Fence == 0 { // no master has counted since the grant, when a majority stored the fence
+		held.Fence = mostCommon(counters)
+	}
 	if since := by.since(); !since.IsZero() {
 		held.Age = max(time.Since(since), 0)
 	}

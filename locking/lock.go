@@ -32,8 +32,9 @@ type claim struct {
 
 // search asks a master that refuses a place to name free ones. The zero value does not.
 type search struct {
-	places int  // of the limit
-	woken  bool // the caller is a waiter whom a release has woken; see grant.lua
+	places    int    // of the limit
+	woken     bool   // the caller is a waiter whom a release has woken, so it may take reserved places
+	reserveAs string // if not empty, reserve the places under this name until one is granted; see grant.lua
 }
 
 // quorumLock is a lock on all masters. The lease is valid as long as a majority has had it without
@@ -102,8 +103,8 @@ func (l *quorumLock) renew(ctx context.Context, ttl time.Duration) error {
 // restore gives the lock, in the background, to the masters that do not have it.
 func (l *quorumLock) restore(ctx context.Context, ttl time.Duration) {
 	restored := l.holder
-	restored.Restored = true // another text, so that follows does not take this for the first grant
-	req := grantRequest{text: restored.text(), ttl: ttl, fenceAbove: l.fence - 1}
+	restored.Fence = l.fence // for List; and with another text, follows does not take this for the first grant
+	req := grantRequest{text: restored.text(), ttl: ttl, fenceAbove: l.fence}
 	l.each(ctx, func(ctx context.Context, i int) {
 		if one := &l.onMaster[i]; !one.isGranted() {
 			_ = one.obtain(ctx, req) // the next renewal tries again

@@ -98,13 +98,14 @@ func TestLock_gets_the_highest_fence_in_one_round_trip(t *testing.T) {
 
 func TestLock_is_not_granted_without_a_fence(t *testing.T) {
 	t.Parallel()
+	farFuture := time.Date(2256, 1, 1, 0, 0, 0, 0, time.UTC)
 	for name, test := range map[string]struct {
 		prepare func(*miniredis.Miniredis, lockKeys)
 		text    string
 	}{
 		"the fence key has another type": {func(s *miniredis.Miniredis, k lockKeys) { _ = s.Set(k.fence, "x") }, "WRONGTYPE"},
 		"the fence is beyond 2^53":       {func(s *miniredis.Miniredis, k lockKeys) { _, _ = s.ZAdd(k.fence, 1<<54, fenceMember) }, "out of range"},
-		"its clock is wrong":             {func(s *miniredis.Miniredis, _ lockKeys) { s.SetTime(time.Date(2256, 1, 1, 0, 0, 0, 0, time.UTC)) }, "set the server's clock"},
+		"its clock is wrong":             {func(s *miniredis.Miniredis, _ lockKeys) { s.SetTime(farFuture) }, "set the server's clock"},
 	} {
 		e := newEmbeddedQuorum(t, 1)
 		test.prepare(e.servers[0], e.keys)

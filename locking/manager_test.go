@@ -19,7 +19,8 @@ import (
 
 func TestClose_ends_and_releases_all_leases(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, fake *fakeMasters, m *Manager) {
-		lease, began := acquire(t, m, "r"), time.Now()
+		lease := acquire(t, m, "r")
+		began := time.Now()
 		wantErr(t, m.Close(t.Context()), nil)
 		if took := time.Since(began); took > 0 { // hosts close the clients soon after
 			t.Errorf("the lease was held for another %s", took)

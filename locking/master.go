@@ -10,8 +10,6 @@ import (
 
 	"github.com/bsm/redislock"
 	"github.com/redis/go-redis/v9"
-
-	"github.com/compozy/temporal-redis/internal/connection/rediserr"
 )
 
 // silentAfter is how long a master may leave requests without any reply before it counts as silent. Then
@@ -92,7 +90,7 @@ func (l *masterLock) renew(ctx context.Context, ttl time.Duration) error {
 	if l.granted == nil {
 		return errGone
 	}
-	l.scripts.behind = nil // a Cluster client finds a new master sooner without a pipeline
+	l.scripts = l.newScripter(nil) // a Cluster client finds a new master sooner without a pipeline
 	err := l.granted.Refresh(ctx, ttl, nil)
 	if errors.Is(err, redislock.ErrNotObtained) {
 		l.noteLoss()
@@ -113,39 +111,4 @@ func (l *masterLock) renew(ctx context.Context, ttl time.Duration) error {
 func (l *masterLock) noteLoss() {
 	l.granted = nil
 	l.changes.Add(1) // it may have been a replica for a while
-}
-
-// scripter is the client of redislock. It sends further commands behind a script in the same round trip, and
-// notes whether the master replies.
-type scripter struct {
-	redis.UniversalClient
-	master *master
-	behind func(redis.Pipeliner) // adds the further commands; nil: none
-}
-
-// EvalSha implements redis.Scripter.
-func (s *scripter) EvalSha(ctx context.Context, sha string, keys []string, args ...any) *redis.Cmd {
-	return s.run(ctx, func(to redis.Scripter) *redis.Cmd { return to.EvalSha(ctx, sha, keys, args...) })
-}
-
-// Eval implements redis.Scripter. redislock calls it if the server does not know the script yet.
-func (s *scripter) Eval(ctx context.Context, script string, keys []string, args ...any) *redis.Cmd {
-	return s.run(ctx, func(to redis.Scripter) *redis.Cmd { return to.Eval(ctx, script, keys, args...) })
-}
-
-func (s *scripter) run(ctx context.Context, script func(redis.Scripter) *redis.Cmd) (cmd *redis.Cmd) {
-	now := time.Now()
-	s.master.askedAt.CompareAndSwap(nil, &now)
-	if s.behind == nil {
-		cmd = script(s.UniversalClient)
-	} else {
-		pipe := s.Pipeline()
-		cmd = script(pipe)
-		s.behind(pipe)
-		_, _ = rediserr.Settle(pipe.Exec(ctx)) // each command has its own error
-	}
-	if err := cmd.Err(); err == nil || rediserr.IsReply(err) {
-		s.master.askedAt.Store(nil)
-	}
-	return cmd
 }

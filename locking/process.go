@@ -18,10 +18,10 @@ type process struct {
 	// id names the process and its replication history. While it is the same, the master has forgotten no
 	// grant. "": unknown.
 	id      string
-	started time.Time // or up to a second later; zero: unknown
-	clock   uint64    // in microseconds
+	started time.Time // up to a second after its true start; zero: unknown
+	clock   uint64    // its time in microseconds
 	at      instant   // when it answered
-	changes int64     // master.changes before that
+	changes int64     // master.changes before it was asked
 }
 
 // infoEvery is how long an answer of INFO is used. Clocks drift and are set.
@@ -33,7 +33,8 @@ const infoEvery = 10 * time.Second
 func (m *master) whoAnswered(ctx context.Context, key string) (*process, error) {
 	changes := m.changes.Load()
 	last := m.process.Load()
-	if m.oneServer && last != nil && last.changes == changes && systemClock().since(last.at) < infoEvery {
+	unchanged := m.oneServer && last != nil && last.changes == changes
+	if unchanged && systemClock().since(last.at) < infoEvery {
 		return last, nil
 	}
 	server, err := serverOf(ctx, m.client, key)

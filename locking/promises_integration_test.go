@@ -8,8 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/redis/go-redis/v9"
-
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest/faultproxy"
 )
 
@@ -25,12 +23,7 @@ func TestPromise_a_lease_ends_before_another_has_it(t *testing.T) {
 		t.Run(fmt.Sprint(masters, " masters"), func(t *testing.T) {
 			t.Parallel()
 			s := startMasters(t, masters)
-			var clients []redis.UniversalClient
-			var proxies []*faultproxy.Proxy
-			for _, master := range s {
-				client, proxy := behindProxy(t, master)
-				clients, proxies = append(clients, client), append(proxies, proxy)
-			}
+			clients, proxies := s.behindProxies(t)
 			first := acquire(t, openOn(t, shortLeases, clients...), "r")
 			for _, proxy := range proxies {
 				proxy.BlackHole(faultproxy.Both)
@@ -88,7 +81,8 @@ func acquireAfterRestart(t *testing.T, s masterServers, b *Manager) error {
 
 func wantQuarantine(t *testing.T, err error) {
 	t.Helper()
-	if wantErr(t, err, ErrNotAcquired); !strings.Contains(err.Error(), "Quarantine") {
+	wantErr(t, err, ErrNotAcquired)
+	if !strings.Contains(err.Error(), "Quarantine") {
 		t.Errorf("got %v; want the quarantine named", err)
 	}
 }

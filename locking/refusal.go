@@ -50,8 +50,7 @@ func (r *replies) refusal() *refusal {
 	voters := r.answered() - len(quarantines)
 	if missing := r.majority() - voters; missing > 0 {
 		slices.Sort(quarantines)
-		all.grantsIn = quarantines[missing-1]
-		return all
+		return &refusal{grantsIn: quarantines[missing-1], split: all.split} // without a holder, who may be just another waiter
 	}
 
 	// A place may be missing on a minority of the masters while it is held. Masters that granted name none.

@@ -39,11 +39,10 @@ func (l *masterLock) release(ctx context.Context, wake bool) error {
 		return errGone // without a wake-up: waiters ask again within a second
 	}
 
-	l.scripts.behind = func(pipe redis.Pipeliner) {
-		if wake {
-			addWakeUp(ctx, pipe, l.keys.queue, l.keys.place)
-		}
-		_ = pipe.Process(ctx, once{redis.NewCmd(ctx, "pexpire", l.keys.queue, wakeTTL.Milliseconds())})
+	l.scripts = l.newScripter(nil)
+	l.scripts.noRetry = true // a second try after a lost reply would find no lock, as if the lease had been lost
+	if wake {
+		l.scripts.behind = func(pipe redis.Pipeliner) { addWakeUp(ctx, pipe, l.keys.queue, l.keys.place) }
 	}
 	err := l.granted.Release(ctx)
 	switch {
@@ -57,13 +56,6 @@ func (l *masterLock) release(ctx context.Context, wake bool) error {
 	}
 	return wrap("locking: release", err)
 }
-
-// once is a command that keeps go-redis from repeating its pipeline. A repeated release whose first reply was
-// lost would find no lock, as if the lease had been lost.
-type once struct{ *redis.Cmd }
-
-// NoRetry implements redis.Cmder.
-func (once) NoRetry() bool { return true }
 
 // maxLeftovers bounds the leftovers of a master. Further locks end by their TTL. The first ones matter most:
 // their requests were on the way when the master stopped.

@@ -21,8 +21,9 @@ const (
 func (l *Lease) start() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.manager.tasks.Add(1)
-	l.keeper = time.AfterFunc(min(l.remaining(l.manager.now()), l.renewEvery, watchEvery), l.keep)
+	l.manager.tasks.Add(1) // for keep
+	firstCheck := min(l.remaining(l.manager.now()), l.renewEvery, watchEvery)
+	l.keeper = time.AfterFunc(firstCheck, l.keep)
 	l.stopWatchingClose = context.AfterFunc(l.manager.closing, func() { l.lose(telemetry.LostClosed, ErrClosed) })
 }
 
@@ -30,28 +31,32 @@ func (l *Lease) start() {
 // goroutine, so that a silent Redis cannot delay the end.
 func (l *Lease) keep() {
 	defer l.manager.tasks.Done()
-	renewAt, renewed := l.acquired.add(l.renewEvery), make(chan instant, 1)
+	renewAt := l.acquired.add(l.renewEvery)
+	renewed := make(chan instant, 1) // receives the time of the next renewal
 	for l.Err() == nil {
 		now := l.manager.now()
 		if now.until(renewAt) <= 0 {
 			renewAt = now.add(forEver) // until this renewal has ended
 			l.manager.tasks.Go(func() { renewed <- l.renewInTime() })
 		}
+		nextCheck := min(time.Until(l.Deadline()), now.until(renewAt), watchEvery)
 		select {
-		case <-time.After(min(time.Until(l.Deadline()), now.until(renewAt), watchEvery)):
+		case <-time.After(nextCheck):
 		case renewAt = <-renewed:
 		case <-l.ctx.Done():
 		}
 	}
 }
 
-// renewInTime renews the lease while there is time for further tries, and returns when to renew it again.
+// renewInTime tries one renewal, and returns when to renew again.
 func (l *Lease) renewInTime() (next instant) {
 	sent := l.manager.now()
-	ctx, cancel := context.WithTimeout(context.Background(), min(opTimeout, max(time.Until(l.Deadline())/3, 100*time.Millisecond)))
+	timeout := max(time.Until(l.Deadline())/3, 100*time.Millisecond) // leaves time for further tries
+	ctx, cancel := context.WithTimeout(context.Background(), min(timeout, opTimeout))
 	defer cancel()
-	if l.renew(ctx) != nil {
-		return l.manager.now().add(jitter(min(retryEvery, l.renewEvery/4)))
+	if err := l.renew(ctx); err != nil {
+		pause := jitter(min(retryEvery, l.renewEvery/4))
+		return l.manager.now().add(pause)
 	}
 	return sent.add(l.renewEvery)
 }
@@ -67,7 +72,8 @@ func (l *Lease) renew(ctx context.Context) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.renewErr = err
-	if until := sent.add(ttl - drift(ttl)); err == nil && until.mono.After(l.validUntil.mono) {
+	until := sent.add(ttl - drift(ttl))
+	if err == nil && until.mono.After(l.validUntil.mono) { // a later renewal may have ended first
 		l.validUntil = until
 	}
 	return err

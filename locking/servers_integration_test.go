@@ -77,6 +77,17 @@ func behindProxy(t *testing.T, server *redistest.Server) (*redis.Client, *faultp
 	return dial(t, proxy.Addr()), proxy
 }
 
+// behindProxies returns the clients of a new process, and the proxy of each.
+func (s masterServers) behindProxies(t *testing.T) (clients []redis.UniversalClient, proxies []*faultproxy.Proxy) {
+	t.Helper()
+	for _, master := range s {
+		client, proxy := behindProxy(t, master)
+		clients = append(clients, client)
+		proxies = append(proxies, proxy)
+	}
+	return clients, proxies
+}
+
 // runCommand runs a command as a user with all permissions.
 func runCommand(t *testing.T, server *redistest.Server, command ...any) {
 	t.Helper()

@@ -15,13 +15,15 @@ import (
 // is also returned if a lease was lost during the wait for others.
 func AcquireAll(ctx context.Context, m LockManager, resources []string, opts ...Option) ([]*Lease, error) {
 	began := time.Now()
-	opts = append(slices.Clone(opts), func(r *request) {
+	lessWait := func(r *request) {
 		if r.wait > 0 { // 0 means one attempt; Acquire refuses less
 			r.wait = max(r.wait-time.Since(began), 0)
 		}
-	})
+	}
+	opts = append(slices.Clone(opts), lessWait)
+	names := slices.Compact(slices.Sorted(slices.Values(resources)))
 	taken := make(map[string]*Lease, len(resources))
-	for _, resource := range slices.Compact(slices.Sorted(slices.Values(resources))) {
+	for _, resource := range names {
 		lease, err := m.Acquire(ctx, resource, opts...)
 		if err != nil {
 			releaseAll(ctx, taken)

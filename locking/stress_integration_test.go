@@ -54,10 +54,12 @@ type childProcess struct {
 func newStressTest(t *testing.T, masters int, config processConfig) *stressTest {
 	t.Helper()
 	st := &stressTest{t: t, masters: startMasters(t, masters), config: config}
-	st.config.Seed, st.config.Wait = *seed, cmp.Or(config.Wait, 4*stressTTL)
+	st.config.Seed = *seed
+	st.config.Wait = cmp.Or(config.Wait, 4*stressTTL)
 	for _, master := range st.masters {
 		proxy := faultproxy.Start(t, master.Addr())
-		st.controls, st.proxies = append(st.controls, master.ControlClient(t)), append(st.proxies, proxy)
+		st.controls = append(st.controls, master.ControlClient(t))
+		st.proxies = append(st.proxies, proxy)
 		st.config.Masters = append(st.config.Masters, proxy.Addr())
 	}
 	return st
@@ -73,7 +75,8 @@ func (st *stressTest) start() {
 			st.t.Fatal(err)
 		}
 		p := &childProcess{Cmd: exec.CommandContext(context.Background(), os.Args[0]), ended: make(chan error, 1)}
-		p.Env, p.Stderr = append(os.Environ(), processVariable+"="+string(config)), os.Stderr
+		p.Env = append(os.Environ(), processVariable+"="+string(config))
+		p.Stderr = os.Stderr
 		in, inErr := p.StdinPipe()
 		out, outErr := p.StdoutPipe()
 		if err := errors.Join(inErr, outErr, p.Start()); err != nil {
@@ -96,7 +99,8 @@ func (st *stressTest) start() {
 
 // readEvents adds the events of a process to the history.
 func (st *stressTest) readEvents(out io.Reader) {
-	for events := json.NewDecoder(out); ; {
+	events := json.NewDecoder(out)
+	for {
 		var e event
 		if events.Decode(&e) != nil { // the process ended, or was killed in the middle of a line
 			return
@@ -131,8 +135,11 @@ func (st *stressTest) count(kinds ...string) (n int) {
 // awaitLeases waits for a number of further leases.
 func (st *stressTest) awaitLeases(more int) {
 	st.t.Helper()
-	for now, target := st.count(kindGranted), st.count(kindGranted)+more; now < target; now = st.count(kindGranted) {
-		eventually(st.t, "one more lease is granted", func() bool { return st.count(kindGranted) > now })
+	granted := st.count(kindGranted)
+	wanted := granted + more
+	for granted < wanted {
+		eventually(st.t, "one more lease is granted", func() bool { return st.count(kindGranted) > granted })
+		granted = st.count(kindGranted)
 	}
 }
 
@@ -147,6 +154,14 @@ func (st *stressTest) awaitHolder(number int) {
 		}
 		return false
 	})
+}
+
+// killHolder kills a process when it holds a lease.
+func (st *stressTest) killHolder(number int) {
+	st.t.Helper()
+	st.awaitHolder(number)
+	wantErr(st.t, st.processes[number].Process.Kill(), nil)
+	<-st.processes[number].ended
 }
 
 // awaitRecovery waits until each process was granted the lock again.
@@ -167,8 +182,9 @@ func (st *stressTest) finish(checks ...func([]event) error) {
 	for _, p := range st.processes {
 		select {
 		case err := <-p.ended:
-			// If a signal killed it, Exited is false.
-			if status, ok := errors.AsType[*exec.ExitError](err); err != nil && (!ok || status.Exited()) {
+			status, ok := errors.AsType[*exec.ExitError](err)
+			killed := ok && !status.Exited()
+			if err != nil && !killed {
 				st.t.Errorf("a process ended with %v", err)
 			}
 		case <-time.After(testTimeout):

@@ -27,6 +27,7 @@ type processConfig struct {
 	Quarantine time.Duration
 	Hold       time.Duration // longest time for which it holds a lease, unless it is suspended
 	Wait       time.Duration // of each Acquire
+	Places     int           // of the limit; 0: a lock
 	Seed       uint64
 }
 
@@ -35,6 +36,7 @@ type event struct {
 	Kind  string
 	By    int // number of the process
 	Lease string
+	Place int
 	Fence uint64
 	// Call and Return are the times of its beginning and end. For kindEnded, Call is the last time at which
 	// the lease was surely held.
@@ -108,8 +110,12 @@ func (p *stressProcess) report(e event) error { return p.out.Encode(e) }
 
 // useLock acquires one lease, writes under it and releases it.
 func (p *stressProcess) useLock(ctx context.Context, m *Manager) error {
+	var kind Option
+	if p.Places > 0 {
+		kind = WithPlaces(p.Places)
+	}
 	called := sharedClock()
-	lease, err := m.Acquire(ctx, "r")
+	lease, err := m.Acquire(ctx, "r", kind)
 	switch {
 	case err == nil:
 	case ctx.Err() != nil:
@@ -119,7 +125,7 @@ func (p *stressProcess) useLock(ctx context.Context, m *Manager) error {
 	default:
 		return err
 	}
-	e := event{By: p.Number, Lease: lease.ID(), Fence: lease.Fence()}
+	e := event{By: p.Number, Lease: lease.ID(), Place: lease.Place(), Fence: lease.Fence()}
 	report := func(kind string, call int64) error {
 		e.Kind, e.Call, e.Return = kind, call, sharedClock()
 		return p.report(e)

@@ -64,7 +64,7 @@ type lockKeys struct {
 	// Only places have these.
 	place       int
 	placePrefix string // the key of each place is this and its number
-	reserved    string // string: places up to this number are reserved for waiters
+	reserved    string // string: up to which number a waiter has reserved the places, and its name
 }
 
 // keysOf returns the keys of a place of a limit, or of a lock if place is 0.

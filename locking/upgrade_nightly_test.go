@@ -13,7 +13,7 @@ import (
 )
 
 // releasedCommits are the commits of all released versions.
-var releasedCommits = []string{"68c4c95c7711753b48480f989f65be7377cf827d", "523d3a8"}
+var releasedCommits = []string{"68c4c95c7711753b48480f989f65be7377cf827d", "523d3a8", "d4b898e"}
 
 // oldProcess is a process that runs testdata/upgrade with a released version.
 type oldProcess struct {
@@ -96,7 +96,9 @@ func TestLock_is_shared_with_released_versions(t *testing.T) {
 
 func shareLock(t *testing.T, s masterServers, m *Manager, old *oldProcess) {
 	t.Helper()
-	last, woken := uint64(0), [2]time.Duration{testTimeout, testTimeout} // the fastest of each
+	var last uint64
+	wokenByOld, wokenByNew := testTimeout, testTimeout // the fastest of each
+	owner := WithOwner(Owner{Task: "charge", WorkflowID: "order-9"})
 	granted := func(fence uint64) {
 		t.Helper()
 		if fence <= last {
@@ -117,29 +119,32 @@ func shareLock(t *testing.T, s masterServers, m *Manager, old *oldProcess) {
 		wantErr(t, err, ErrNotAcquired)
 		next := make(chan *Lease, 1)
 		go func() {
-			lease, _ := m.Acquire(t.Context(), "r")
+			lease, _ := m.Acquire(t.Context(), "r", owner)
 			next <- lease
 		}()
 		waits()
 		began := time.Now()
 		old.do("release")
 		lease := <-next
-		woken[0] = min(woken[0], time.Since(began))
+		wokenByOld = min(wokenByOld, time.Since(began))
 		granted(lease.Fence())
 
 		if fence := old.do("try"); fence != 0 {
 			t.Fatal("two processes hold the lock")
+		}
+		if fence := old.do("list"); fence < lease.Fence() {
+			t.Fatalf("the released version lists the fence %d; want at least %d", fence, lease.Fence())
 		}
 		old.send("acquire")
 		waits()
 		began = time.Now()
 		release(t, lease)
 		granted(old.reply())
-		woken[1] = min(woken[1], time.Since(began))
+		wokenByNew = min(wokenByNew, time.Since(began))
 		old.do("release")
 	}
-	if max(woken[0], woken[1]) > waitLongest/4 {
-		t.Errorf("the fastest wake-ups took %v; want less", woken)
+	if max(wokenByOld, wokenByNew) > waitLongest/4 {
+		t.Errorf("the fastest wake-ups took %v and %v; want less", wokenByOld, wokenByNew)
 	}
 	for _, between := range []bool{false, true} {
 		lost := acquire(t, m, "r")

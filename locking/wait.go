@@ -126,7 +126,6 @@ func (m *master) passOn(queue string, place int) {
 	defer cancel()
 	pipe := m.client.Pipeline()
 	addWakeUp(ctx, pipe, queue, place)
-	pipe.PExpire(ctx, queue, wakeTTL)
 	_, _ = pipe.Exec(ctx)
 }
 
@@ -134,6 +133,7 @@ func (m *master) passOn(queue string, place int) {
 // member, "1", with the score 0.
 func addWakeUp(ctx context.Context, pipe redis.Pipeliner, queue string, place int) {
 	pipe.ZAdd(ctx, queue, redis.Z{Score: float64(place), Member: max(place, 1)})
+	pipe.PExpire(ctx, queue, wakeTTL)
 }
 
 // waitingClient returns a client for blocking waits, so that they take no connections from other

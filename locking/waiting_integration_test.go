@@ -3,6 +3,7 @@
 package locking
 
 import (
+	"context"
 	"fmt"
 	"testing"
 	"time"
@@ -93,5 +94,36 @@ func TestWaiter_waits_while_a_minority_of_the_masters_is_down(t *testing.T) {
 			wantErr(t, <-before, nil)
 			wantErr(t, <-after, nil)
 		})
+	}
+}
+
+// Redis still gives the next wake-up to the connection of the canceled waiter, which passes it on.
+func TestWaiter_that_is_canceled_returns_at_once_and_keeps_no_wake_up(t *testing.T) {
+	t.Parallel()
+	s := startMasters(t, 1)
+	holder, canceled, next := s.open(t, longLeases), s.open(t, longLeases), s.open(t, longLeases)
+	awaitWaiters := func(n int) {
+		eventually(t, "the waiters block in Redis", func() bool {
+			held, err := holder.List(t.Context())
+			return err == nil && held[0].Waiters == n
+		})
+	}
+	fastest := testTimeout
+	for range 5 {
+		lease := acquire(t, holder, "r")
+		ctx, cancel := context.WithCancel(t.Context())
+		gaveUp := acquireAsync(ctx, canceled, "r")
+		awaitWaiters(1)
+		granted := acquireAsync(t.Context(), next, "r")
+		awaitWaiters(2)
+		began := time.Now()
+		cancel()
+		wantErr(t, <-gaveUp, context.Canceled)
+		release(t, lease)
+		wantErr(t, <-granted, nil)
+		fastest = min(fastest, time.Since(began))
+	}
+	if fastest > waitLongest/8 {
+		t.Errorf("the fastest of five rounds took %v; want at most %v", fastest, waitLongest/8)
 	}
 }

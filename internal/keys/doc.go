@@ -28,7 +28,7 @@
 //	<ns>:session:<workflow id/run id> hash: values that a run's activities share
 //	<ns>:@counters, <ns>:@gauges      hashes: numbers that all processes share
 //	<ns>:lock:{<resource>}            a token of 22 characters, then JSON with the process ("by"), the
-//	                                  time in µs ("at") and, if known, "task" and "workflow"
+//	                                  time in µs ("at") and, if known, "task", "workflow" and "fence"
 //	<ns>:fence:{<resource>}           sorted set: the fence, as the score of "m"
 //	<ns>:lockgrant:{<resource>}       copy of the last lock
 //	<ns>:lockq:{<resource>}           sorted set: wakes one waiter
@@ -36,7 +36,7 @@
 //	<ns>:limitfence:{<name>}:<place>  as for a lock
 //	<ns>:limitgrant:{<name>}:<place>  as for a lock
 //	<ns>:limitq:{<name>}              sorted set: released places, each of which wakes one waiter
-//	<ns>:limitwait:{<name>}           a number: places up to it are reserved for waiters
+//	<ns>:limitwait:{<name>}           "<n> <waiter>": places 1 to n go only to those who wait
 //	<ns>:events:{<channel>}:seq       id of the channel's last event
 //	...:log                           list: its events, as JSON
 //	...:snapshot                      sorted set: its tasks, scored by attempt and status

@@ -1,6 +1,8 @@
 package keys
 
 import (
+	"maps"
+	"slices"
 	"strings"
 	"testing"
 
@@ -37,6 +39,11 @@ func TestSpace_returns_the_documented_names(t *testing.T) {
 		s.Lock("r{}"):                      "temporal-redis:lock:{r%7B%7D}",
 		s.Fence("r"):                       "temporal-redis:fence:{r}",
 		s.LockQueue("r"):                   "temporal-redis:lockq:{r}",
+		s.Place("l:1", 2):                  "temporal-redis:limit:{l%3A1}:2",
+		s.PlaceFence("l", 2):               "temporal-redis:limitfence:{l}:2",
+		s.PlaceGrant("l", 2):               "temporal-redis:limitgrant:{l}:2",
+		s.LimitQueue("l"):                  "temporal-redis:limitq:{l}",
+		s.LimitReserved("l"):               "temporal-redis:limitwait:{l}",
 		s.Channel("w:1"):                   "workflow:w%3A1",
 		events.Channel:                     "workflow:w%3A1",
 		events.Seq:                         "temporal-redis:events:{workflow:w%3A1}:seq",
@@ -80,13 +87,27 @@ func TestConfigID_accepts_only_names_from_Config(t *testing.T) {
 			t.Fatalf("%q: got %q, %v from ConfigID", id, got, ok)
 		}
 		for _, foreign := range []string{
-			s.ConfigAt(id, "sha256:0"), s.Metadata(id), s.WorkflowIndex(id), s.Session(id), s.Counters(), s.Lock(id), "other:config:" + Escape(id), "ns:config:", "x" + s.Config(id),
+			s.ConfigAt(id, "sha256:0"), s.Metadata(id), s.WorkflowIndex(id), s.Session(id), s.Counters(), s.Lock(id),
+			"other:config:" + Escape(id), "ns:config:", "x" + s.Config(id),
 		} {
 			if got, ok := s.ConfigID(foreign); ok {
 				t.Fatalf("%q: got the config id %q; want none", foreign, got)
 			}
 		}
 	})
+}
+
+func TestPlaceOf_accepts_only_names_from_Place(t *testing.T) {
+	t.Parallel()
+	s := space(t, "ns", "")
+	if limit, place, ok := s.PlaceOf(s.Place("a}:7", 20)); !ok || limit != "a}:7" || place != 20 {
+		t.Errorf("got %q, %d, %t", limit, place, ok)
+	}
+	for _, foreign := range []string{"", "7", s.Lock("a"), s.PlaceFence("a", 1), s.PlacePrefix("a"), s.Place("a", 0), s.PlacePrefix("a") + "+1"} {
+		if limit, place, ok := s.PlaceOf(foreign); ok {
+			t.Errorf("%q: got place %d of %q; want none", foreign, place, limit)
+		}
+	}
 }
 
 // nameFuncs are the functions that return a name for an id, by the kind of key.
@@ -105,6 +126,11 @@ var nameFuncs = map[string]func(Space, string) string{
 	"fence":        Space.Fence,
 	"grant":        Space.LockGrant,
 	"queue":        Space.LockQueue,
+	"place":        func(s Space, id string) string { return s.Place(id, 3) },
+	"place fence":  func(s Space, id string) string { return s.PlaceFence(id, 3) },
+	"place grant":  func(s Space, id string) string { return s.PlaceGrant(id, 3) },
+	"limit queue":  Space.LimitQueue,
+	"reserved":     Space.LimitReserved,
 	"probe":        Space.Probe,
 	"health":       func(s Space, id string) string { return s.Health(len(id)) },
 	"seq":          func(s Space, id string) string { return s.Events(id).Seq },
@@ -118,14 +144,13 @@ var nameFuncs = map[string]func(Space, string) string{
 func TestSpace_names_are_unique(t *testing.T) {
 	t.Parallel()
 	ids := rapid.StringOfN(rapid.RuneFrom([]rune("ab:@{}%3A*")), 1, 6, -1)
-	namespaces := rapid.SampledFrom([]string{"n", "n:config", "n:index", "n:lock", "n:config:a", "m", "n:events", "n:probe", "n:session"})
+	kinds := rapid.SampledFrom(slices.Sorted(maps.Keys(nameFuncs)))
+	namespaces := rapid.SampledFrom([]string{"n", "n:config", "n:index", "n:lock", "n:limit", "n:config:a", "m", "n:events", "n:probe", "n:session"})
 	rapid.Check(t, func(t *rapid.T) {
 		type thing struct{ namespace, kind, id string }
 		named := make(map[string]thing)
 		for range 40 {
-			x := thing{namespaces.Draw(t, "namespace"), rapid.SampledFrom([]string{
-				"config", "previous", "metadata", "index", "session", "counters", "gauges", "lock", "fence", "grant", "queue", "probe", "health", "seq", "log", "snapshot", "details", "epoch", "invalidation",
-			}).Draw(t, "kind"), ids.Draw(t, "id")}
+			x := thing{namespaces.Draw(t, "namespace"), kinds.Draw(t, "kind"), ids.Draw(t, "id")}
 			switch x.kind {
 			case "invalidation", "counters", "gauges":
 				x.id = ""
@@ -182,6 +207,7 @@ func TestSpace_keys_of_a_transaction_share_a_slot(t *testing.T) {
 		for _, group := range [][]string{
 			{e.Channel, e.Seq, e.Log, e.Snapshot, e.Details, e.Epoch},
 			{s.Lock(id), s.Fence(id), s.LockQueue(id), s.LockGrant(id)},
+			{s.Place(id, 1), s.Place(id, 20), s.PlaceFence(id, 3), s.PlaceGrant(id, 3), s.LimitQueue(id), s.LimitReserved(id)},
 		} {
 			for _, name := range group[1:] {
 				if slot(name) != slot(group[0]) {

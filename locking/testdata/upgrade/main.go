@@ -32,6 +32,13 @@ func main() {
 			lease, err = m.Acquire(ctx, "r", locking.WithWait(0))
 		case "acquire":
 			lease, err = m.Acquire(ctx, "r", locking.WithWait(time.Minute))
+		case "list": // replies with the fence of the only lock, if it can read its holder
+			if held, err := m.List(ctx); err != nil || len(held) != 1 || held[0].Holder == "" {
+				fmt.Println(0, held, err)
+			} else {
+				fmt.Println(held[0].Fence)
+			}
+			continue
 		case "release":
 			err = lease.Release(ctx)
 		}

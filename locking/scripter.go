@@ -1,0 +1,71 @@
+package locking
+
+import (
+	"context"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/compozy/temporal-redis/internal/connection/rediserr"
+)
+
+// scripter is the client that redislock gets for one request. It sends further commands behind redislock's
+// script in the same round trip, and notes whether the master replies.
+type scripter struct {
+	redis.Scripter
+	master  *master
+	behind  func(redis.Pipeliner) // adds the further commands; nil: none
+	noRetry bool                  // go-redis must not repeat the request
+}
+
+func (m *master) newScripter(behind func(redis.Pipeliner)) scripter {
+	return scripter{Scripter: m.client, master: m, behind: behind}
+}
+
+// EvalSha implements redis.Scripter.
+func (s *scripter) EvalSha(ctx context.Context, sha string, keys []string, args ...any) *redis.Cmd {
+	return s.send(ctx, scriptCommand(ctx, "evalsha", sha, keys, args))
+}
+
+// Eval implements redis.Scripter. redislock calls it if the server does not know the script yet.
+func (s *scripter) Eval(ctx context.Context, script string, keys []string, args ...any) *redis.Cmd {
+	return s.send(ctx, scriptCommand(ctx, "eval", script, keys, args))
+}
+
+func scriptCommand(ctx context.Context, name, script string, keys []string, args []any) *redis.Cmd {
+	words := make([]any, 0, 3+len(keys)+len(args))
+	words = append(words, name, script, len(keys))
+	for _, key := range keys {
+		words = append(words, key)
+	}
+	cmd := redis.NewCmd(ctx, append(words, args...)...)
+	cmd.SetFirstKeyPos(3)
+	return cmd
+}
+
+func (s *scripter) send(ctx context.Context, cmd *redis.Cmd) *redis.Cmd {
+	var script redis.Cmder = cmd
+	if s.noRetry {
+		script = once{cmd}
+	}
+	now := time.Now()
+	s.master.askedAt.CompareAndSwap(nil, &now)
+	if s.behind == nil {
+		_ = s.master.client.Process(ctx, script) // cmd has the error
+	} else {
+		pipe := s.master.client.Pipeline()
+		_ = pipe.Process(ctx, script)
+		s.behind(pipe)
+		_, _ = rediserr.Settle(pipe.Exec(ctx)) // each command has its own error
+	}
+	if err := cmd.Err(); err == nil || rediserr.IsReply(err) {
+		s.master.askedAt.Store(nil)
+	}
+	return cmd
+}
+
+// once is a command that go-redis does not repeat, nor a pipeline that has it.
+type once struct{ *redis.Cmd }
+
+// NoRetry implements redis.Cmder.
+func (once) NoRetry() bool { return true }
