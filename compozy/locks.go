@@ -85,7 +85,8 @@ func (m *LockManager[L]) Acquire(ctx context.Context, resource string, ttl time.
 	if err != nil {
 		return none, fmt.Errorf("failed to acquire lock: %w", err)
 	}
-	lock, _ := any(&Lock{lease: lease, resource: resource, options: m.options}).(L) // NewLockManager has checked that it is an L
+	ours := &Lock{lease: lease, resource: resource, options: m.options}
+	lock, _ := any(ours).(L) // NewLockManager has checked that it is an L
 	return lock, nil
 }
 
@@ -100,16 +101,17 @@ type Lock struct {
 // released or lost before; ErrLockNotOwned if Redis finds that it is gone or belongs to
 // another holder; locking.ErrUnavailable if Redis does not confirm the release.
 func (l *Lock) Release(ctx context.Context) error {
-	return l.do(ctx, l.lease.Release, "release")
+	return l.whileHeld(ctx, l.lease.Release, "release")
 }
 
 // Refresh renews the lock now, in addition to the renewals in the background. Errors: those
 // of Release. After locking.ErrUnavailable the lock may still be held.
 func (l *Lock) Refresh(ctx context.Context) error {
-	return l.do(ctx, l.lease.Renew, "refresh")
+	return l.whileHeld(ctx, l.lease.Renew, "refresh")
 }
 
-func (l *Lock) do(ctx context.Context, call func(context.Context) error, name string) error {
+// whileHeld calls a method of the lease if the lock is held, and returns the error that Compozy expects.
+func (l *Lock) whileHeld(ctx context.Context, call func(context.Context) error, name string) error {
 	if err := l.lease.Err(); err != nil {
 		return answer(ErrLockNotHeld, l.options.NotHeld, err)
 	}

@@ -72,7 +72,8 @@ func TestLockManager_behaves_like_Compozys(t *testing.T) {
 		t.Errorf("Release: got %v, held %v", err, lock.IsHeld())
 	}
 	for name, do := range map[string]func(context.Context) error{"Release": lock.Release, "Refresh": lock.Refresh} {
-		if err := do(ctx); !errors.Is(err, compozy.ErrLockNotHeld) || errors.Is(err, context.Canceled) || err.Error() != "lock is not currently held" {
+		err := do(ctx)
+		if !errors.Is(err, compozy.ErrLockNotHeld) || errors.Is(err, context.Canceled) || err.Error() != "lock is not currently held" {
 			t.Errorf("%s after Release: got %v", name, err)
 		}
 	}
@@ -92,7 +93,8 @@ func TestErrors_match_Compozys_by_their_text(t *testing.T) {
 	t.Parallel()
 	_, conn := newStore(t)
 	notOwned := errors.New("host")
-	ctx, locks := t.Context(), newLocks(t, conn.Client(), compozy.LockOptions{NotOwned: notOwned})
+	ctx := t.Context()
+	locks := newLocks(t, conn.Client(), compozy.LockOptions{NotOwned: notOwned})
 	acquire := func(resource string) hostLock {
 		lock, err := locks.Acquire(ctx, resource, 0)
 		must(t, err)
@@ -105,17 +107,21 @@ func TestErrors_match_Compozys_by_their_text(t *testing.T) {
 	hosts := []error{errHostNotAcquired, errHostNotHeld, errHostNotOwned}
 	for _, test := range []struct {
 		err  error
-		host int // in hosts
+		host error
 		ours error
 	}{
-		{refused, 0, compozy.ErrLockNotAcquired},
-		{released.Release(ctx), 1, compozy.ErrLockNotHeld},
-		{lost.Release(ctx), 2, compozy.ErrLockNotOwned},
-		{alsoLost.Refresh(ctx), 2, notOwned},
+		{refused, errHostNotAcquired, compozy.ErrLockNotAcquired},
+		{released.Release(ctx), errHostNotHeld, compozy.ErrLockNotHeld},
+		{lost.Release(ctx), errHostNotOwned, compozy.ErrLockNotOwned},
+		{alsoLost.Refresh(ctx), errHostNotOwned, notOwned},
 	} {
-		for i, host := range hosts {
-			if errors.Is(test.err, host) != (i == test.host) || !errors.Is(test.err, test.ours) || test.err.Error() != hosts[test.host].Error() {
-				t.Errorf("got %v, which is %v: %t; want only %v", test.err, host, errors.Is(test.err, host), hosts[test.host])
+		if !errors.Is(test.err, test.ours) || test.err.Error() != test.host.Error() {
+			t.Errorf("got %v; want %v with the text %q", test.err, test.ours, test.host)
+		}
+		for _, host := range hosts {
+			want := host.Error() == test.host.Error()
+			if got := errors.Is(test.err, host); got != want {
+				t.Errorf("%v is %v: got %t; want %t", test.err, host, got, want)
 			}
 		}
 	}
@@ -128,7 +134,8 @@ func TestErrors_match_Compozys_by_their_text(t *testing.T) {
 func TestLockManager_accepts_short_TTLs_and_an_empty_name(t *testing.T) {
 	t.Parallel()
 	_, conn := newStore(t)
-	ctx, locks := t.Context(), newLocks(t, conn.Client(), compozy.LockOptions{})
+	ctx := t.Context()
+	locks := newLocks(t, conn.Client(), compozy.LockOptions{})
 	for _, ttl := range []time.Duration{time.Microsecond, 10 * time.Millisecond, time.Second - time.Microsecond} {
 		lock, err := locks.Acquire(ctx, ttl.String(), ttl)
 		if err != nil {

@@ -34,6 +34,8 @@ func (e *StaleFenceError) Error() string {
 // Is makes errors.Is match ErrStaleFence.
 func (*StaleFenceError) Is(target error) bool { return target == ErrStaleFence }
 
+var errPlace = errors.New("pgstate: a place of a limit cannot guard a write, because others hold the limit too; take a lock")
+
 const (
 	storeFence = `INSERT INTO fences AS f (resource, fence, owner) VALUES ($1, $2, $3)
 		ON CONFLICT (resource) DO UPDATE SET fence = EXCLUDED.fence, owner = EXCLUDED.owner
@@ -50,15 +52,20 @@ const (
 // lease can write until the next holder has called Guard. Guard locks the row of the fence until
 // the transaction ends, so the transactions of two holders run one after the other.
 func Guard(ctx context.Context, tx pgx.Tx, lease Claimant) error {
-	var fence uint64
-	err := tx.QueryRow(ctx, storeFence, lease.Resource(), lease.Fence(), lease.ID()).Scan(&fence)
-	if errors.Is(err, pgx.ErrNoRows) {
-		if err = tx.QueryRow(ctx, selectFence, lease.Resource()).Scan(&fence); err == nil {
-			return &StaleFenceError{Resource: lease.Resource(), Fence: lease.Fence(), Stored: fence}
-		}
+	if place, ok := lease.(interface{ Place() int }); ok && place.Place() > 0 {
+		return errPlace
 	}
-	if err != nil {
+	var stored uint64
+	err := tx.QueryRow(ctx, storeFence, lease.Resource(), lease.Fence(), lease.ID()).Scan(&stored)
+	if err == nil {
+		return nil
+	}
+	if !errors.Is(err, pgx.ErrNoRows) {
 		return fmt.Errorf("pgstate: guard by fence: %w", err)
 	}
-	return nil
+	// The row has a fence that forbids this one.
+	if err := tx.QueryRow(ctx, selectFence, lease.Resource()).Scan(&stored); err != nil {
+		return fmt.Errorf("pgstate: guard by fence: %w", err)
+	}
+	return &StaleFenceError{Resource: lease.Resource(), Fence: lease.Fence(), Stored: stored}
 }

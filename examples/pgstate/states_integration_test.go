@@ -41,7 +41,7 @@ func start(t *testing.T, server *redistest.Server) (*States, *pgxpool.Pool) {
 	return states, pool
 }
 
-func (s *States) want(t *testing.T, status string) {
+func (s *States) wantStatus(t *testing.T, status string) {
 	t.Helper()
 	if got, err := s.Get(t.Context(), "run"); err != nil || got.Status != status {
 		t.Errorf("got %+v, %v; want the status %s", got, err, status)
@@ -60,20 +60,19 @@ func TestStates_returns_what_the_last_change_left(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
 	states, pool := start(t, server)
-	states.want(t, "0")
+	states.wantStatus(t, "0")
 	_, err := pool.Exec(t.Context(), "UPDATE states SET status = 'bypassed' WHERE id = 'run'")
 	must(t, err)
-	states.want(t, "0") // from Redis
+	states.wantStatus(t, "0") // from Redis
 	must(t, states.Change(t.Context(), "run", set("1")))
-	states.want(t, "1")
+	states.wantStatus(t, "1")
 
 	broken := errors.New("broken")
-	if err := states.Change(t.Context(), "run", func(ctx context.Context, tx pgx.Tx) error {
-		return errors.Join(set("2")(ctx, tx), broken)
-	}); !errors.Is(err, broken) {
+	setThenFail := func(ctx context.Context, tx pgx.Tx) error { return errors.Join(set("2")(ctx, tx), broken) }
+	if err := states.Change(t.Context(), "run", setThenFail); !errors.Is(err, broken) {
 		t.Errorf("got %v; want the error of the function", err)
 	}
-	states.want(t, "1")
+	states.wantStatus(t, "1")
 	if _, err := states.Get(t.Context(), "none"); !errors.Is(err, redisstate.ErrNotFound) {
 		t.Errorf("got %v; want ErrNotFound", err)
 	}
@@ -82,7 +81,7 @@ func TestStates_returns_what_the_last_change_left(t *testing.T) {
 	if err := states.Change(t.Context(), "run", set("3")); !errors.Is(err, redisstate.ErrUnavailable) {
 		t.Errorf("without Redis: got %v; want ErrUnavailable", err)
 	}
-	states.want(t, "1") // from PostgreSQL
+	states.wantStatus(t, "1") // from PostgreSQL
 }
 
 // A process that lost its lease without noticing changes nothing.
@@ -118,7 +117,7 @@ func TestGuard_refuses_writes_of_a_stale_lease(t *testing.T) {
 			t.Errorf("got %v; want ErrStaleFence with the fence %d", err, next.Fence())
 		}
 	}
-	states.want(t, "next again")
+	states.wantStatus(t, "next again")
 }
 
 // otherLease has the fence of a lease, and another id.
@@ -146,7 +145,8 @@ func TestGuard_orders_concurrent_transactions(t *testing.T) {
 				second <- pgx.BeginFunc(t.Context(), pool, func(tx pgx.Tx) error { return Guard(t.Context(), tx, lease{name, test.second}) })
 			}()
 			for waiting := 0; waiting == 0; {
-				if err := pool.QueryRow(t.Context(), "SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'Lock' AND datname = current_database()").Scan(&waiting); err != nil {
+				const blocked = "SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'Lock' AND datname = current_database()"
+				if err := pool.QueryRow(t.Context(), blocked).Scan(&waiting); err != nil {
 					return err
 				}
 			}

@@ -35,8 +35,21 @@ func TestCommitError_distinguishes_a_rollback_from_an_unknown_outcome(t *testing
 		"the connection was lost":       {io.ErrUnexpectedEOF, false},
 	} {
 		err := commitError(test.err)
-		if !errors.Is(err, test.err) || errors.Is(err, redisstate.ErrRolledBack) != test.rolledBack || errors.Is(err, ErrCommitUnknown) == test.rolledBack {
+		rolledBack, unknown := errors.Is(err, redisstate.ErrRolledBack), errors.Is(err, ErrCommitUnknown)
+		if !errors.Is(err, test.err) || rolledBack != test.rolledBack || unknown == rolledBack {
 			t.Errorf("%s: got %v; want ErrRolledBack: %v", name, err, test.rolledBack)
 		}
+	}
+}
+
+// placeLease is a lease of a limit.
+type placeLease struct{ Claimant }
+
+func (placeLease) Place() int { return 3 }
+
+func TestGuard_refuses_a_place_of_a_limit(t *testing.T) {
+	t.Parallel()
+	if err := Guard(t.Context(), nil, placeLease{}); !errors.Is(err, errPlace) {
+		t.Errorf("got %v; want %v", err, errPlace)
 	}
 }

@@ -9,9 +9,9 @@ import (
 // The zero value is ready to use. It is safe for concurrent use.
 type Exclusion struct {
 	mu     sync.Mutex
-	inside int
+	inside int // holders in the critical section
 	visits int
-	fence  uint64
+	fence  uint64 // the highest so far
 	err    error
 }
 
@@ -22,7 +22,7 @@ func (e *Exclusion) Enter(fence uint64) {
 	e.visits++
 	e.inside++
 	switch {
-	case e.err != nil:
+	case e.err != nil: // the first error stays
 	case e.inside > 1:
 		e.err = fmt.Errorf("visit %d, with fence %d: %d holders at the same time", e.visits, fence, e.inside)
 	case fence <= e.fence:

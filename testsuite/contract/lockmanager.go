@@ -38,6 +38,7 @@ var lockManagerCases = []testCase[LockManagerBackend]{
 	{"renews a lock until its release, which ends the contexts of its lease", renewsUntilRelease},
 	{"ends a lease whose lock was deleted", endsWhenLockIsDeleted},
 	{"has one holder at a time, whose fence is higher than that of the last", excludesOthers},
+	{"grants as many leases of a limit as it has places", limitsLeases},
 }
 
 // LockManager tests that the managers of a backend keep the contract of locking.LockManager: one
@@ -59,7 +60,9 @@ func LockManagerOnRedis(tb testing.TB, connect func(tb testing.TB) redis.Univers
 	return LockManagerBackend{
 		Open: func(tb testing.TB, opts locking.Options) locking.LockManager {
 			tb.Helper()
-			opts.Namespace, opts.Registerer, opts.Logger = b.namespace, prometheus.NewRegistry(), slog.New(slog.DiscardHandler)
+			opts.Namespace = b.namespace
+			opts.Registerer = prometheus.NewRegistry()
+			opts.Logger = slog.New(slog.DiscardHandler)
 			m, err := locking.New(connect(tb), opts)
 			must(tb, err)
 			tb.Cleanup(func() {
@@ -95,7 +98,8 @@ func (l testLocker) acquire(resource string, opts ...locking.Option) *locking.Le
 // wantHeld fails the test unless the lock "r" is held.
 func (l testLocker) wantHeld() {
 	l.tb.Helper()
-	wantErr(l.tb, "acquire", errOf(l.Acquire(l.tb.Context(), "r", locking.WithWait(0))), locking.ErrNotAcquired)
+	_, err := l.Acquire(l.tb.Context(), "r", locking.WithWait(0))
+	wantErr(l.tb, "acquire", err, locking.ErrNotAcquired)
 }
 
 func release(tb testing.TB, lease *locking.Lease) {

@@ -29,7 +29,8 @@ func rejectsAfterWaitTimeout(tb testing.TB, b LockManagerBackend) {
 	lease := one.acquire("r")
 	one.wantHeld()
 	start := time.Now()
-	wantErr(tb, "acquire", errOf(other.Acquire(tb.Context(), "r", locking.WithWait(wait))), locking.ErrNotAcquired)
+	_, err := other.Acquire(tb.Context(), "r", locking.WithWait(wait))
+	wantErr(tb, "acquire", err, locking.ErrNotAcquired)
 	if waited := time.Since(start); waited < wait {
 		tb.Fatalf("got a wait of %s; want at least %s", waited, wait)
 	}
@@ -125,6 +126,20 @@ func endsWhenLockIsDeleted(tb testing.TB, b LockManagerBackend) {
 		tb.Errorf("got fence %d after %d; want a higher one, without Follows", next.Fence(), lease.Fence())
 	}
 	release(tb, next)
+}
+
+func limitsLeases(tb testing.TB, b LockManagerBackend) {
+	one, other := b.open(tb), b.open(tb)
+	limit := locking.WithPlaces(2)
+	first, second := one.acquire("r", limit), other.acquire("r", limit)
+	_, err := one.Acquire(tb.Context(), "r", limit, locking.WithWait(0))
+	wantErr(tb, "acquire of a third place", err, locking.ErrNotAcquired)
+	release(tb, one.acquire("r", locking.WithWait(0))) // the lock of that name is free
+	release(tb, second)
+	third := one.acquire("r", limit)
+	wantEqual(tb, "place after a release", third.Place(), second.Place())
+	release(tb, first)
+	release(tb, third)
 }
 
 func excludesOthers(tb testing.TB, b LockManagerBackend) {
