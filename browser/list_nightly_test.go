@@ -65,7 +65,7 @@ func TestPage_with_500_workflows(t *testing.T) {
 		page.waitUntil(`document.querySelectorAll('#list li[style]').length === 2`)
 		page.checkLayouts("waiting")
 		if file := os.Getenv("PICTURE"); file != "" {
-			page.setViewport(1280, 560, "light")
+			page.setViewport(1440, 560, "light")
 			page.saveScreenshot(file)
 		}
 		page.click("#tasks th a")
@@ -161,6 +161,7 @@ func TestPage_costs_less_than_1_MB_an_idle_hour(t *testing.T) {
 	s.shop(493)
 	url, bytes := countingProxy(t, s.serve())
 	page := openPage(t, url+"/?workflow=order-17")
+	page.setViewport(1440, 900, "light")
 	page.waitForText("#tasks", "order-17/label")
 	page.waitForText("#list", "Running 495")
 	loaded := bytes.Load()
