@@ -21,8 +21,7 @@ type OverviewOptions struct {
 	// StatusSource is asked about workflows without new events, and during an outage of Redis: about 20 workflows a
 	// second, and only while somebody calls Summaries or OnEvent is set. Defaults to none.
 	StatusSource StatusSource
-	// OnEvent gets the events, as SubscribeAll delivers them. The overview stands still until it returns, and it must not
-	// call the overview. Defaults to none.
+	// OnEvent gets the events, as SubscribeAll delivers them. No workflow changes until it returns. Defaults to none.
 	OnEvent func(Event)
 }
 
@@ -47,6 +46,10 @@ type Overview struct {
 
 	// Only run uses this.
 	unread map[string]struct{} // ids of workflows whose log is ahead of what is known
+
+	// changing is held from a change of workflows until OnEvent has its events, so that these stay in order. It comes
+	// before mu, which is free meanwhile: who takes the events may ask the overview, too.
+	changing sync.Mutex
 
 	mu        sync.Mutex
 	workflows map[string]*listed // by workflow id
@@ -247,6 +250,21 @@ func (o *Overview) setFailure(err error) {
 	o.failure = err
 }
 
+// change calls do with mu held, and then passes the events that it returns to OnEvent.
+func (o *Overview) change(do func() (news []Event)) {
+	o.changing.Lock()
+	defer o.changing.Unlock()
+	o.mu.Lock()
+	news := do()
+	o.mu.Unlock()
+	if o.options.OnEvent == nil {
+		return
+	}
+	for _, ev := range news {
+		o.options.OnEvent(ev)
+	}
+}
+
 // receive applies a message, or notes that the workflow's log has to be read.
 func (o *Overview) receive(message *redis.Message) {
 	workflowID, ours := o.hub.log.space.ChannelWorkflow(message.Channel)
@@ -254,32 +272,32 @@ func (o *Overview) receive(message *redis.Message) {
 		return
 	}
 	id, body := parseMessage(message.Payload)
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	w := o.workflows[workflowID]
-	if w != nil && id > 0 && id <= w.at.id { // it was in the log when that was read
-		return
-	}
 	e, err := decode(body)
-	if w == nil || err != nil || id != w.at.id+1 || w.isOtherRun(&e.Event) { // only the log knows which run is the newest
-		o.unread[workflowID] = struct{}{}
-		return
-	}
-	w.at.id = id
-	if w.numbers.repeats(e) {
-		return
-	}
-	e.Epoch, e.ID = w.at.epoch, id
-	w.asked = time.Time{}
-	o.apply(w, e.Event)
+	o.change(func() []Event {
+		w := o.workflows[workflowID]
+		if w != nil && id > 0 && id <= w.at.id { // it was in the log when that was read
+			return nil
+		}
+		if w == nil || err != nil || id != w.at.id+1 || w.isOtherRun(&e.Event) { // only the log knows which run is the newest
+			o.unread[workflowID] = struct{}{}
+			return nil
+		}
+		w.at.id = id
+		if w.numbers.repeats(e) {
+			return nil
+		}
+		e.Epoch, e.ID = w.at.epoch, id
+		w.asked = time.Time{}
+		return w.take(e.Event)
+	})
 }
 
-// apply applies an event, and passes it on unless it repeats the state of its task. The caller holds mu.
-func (o *Overview) apply(w *listed, ev Event) {
+// take applies an event and returns it with Event.Previous. It returns none if the event repeats the state of its task.
+func (w *listed) take(ev Event) []Event {
 	before := w.eventOf(&ev)
 	isStatus := ev.Kind == KindStatus
 	if isStatus && sameState(&before, &ev) {
-		return
+		return nil
 	}
 	if isStatus && ev.Previous == "" && ev.Supersedes(before) {
 		ev.Previous = before.Status
@@ -289,9 +307,7 @@ func (o *Overview) apply(w *listed, ev Event) {
 		w.forgetPast()
 	}
 	w.summary = nil
-	if o.options.OnEvent != nil {
-		o.options.OnEvent(ev)
-	}
+	return []Event{ev}
 }
 
 // eventOf returns the current event of the activity call or run that ev is about, or the zero Event.

@@ -184,35 +184,37 @@ func isOfOneKey(err error) bool {
 
 // replace makes a workflow anew from its log.
 func (o *Overview) replace(workflowID string, v *view) {
-	w := &listed{at: position{epoch: v.epoch, id: v.seq}}
+	w := o.listedOf(v)
+	o.change(func() []Event {
+		before := o.workflows[workflowID]
+		if v.epoch == "" { // the log has expired
+			delete(o.workflows, workflowID)
+			return nil
+		}
+		o.workflows[workflowID] = w
+		switch {
+		case o.options.OnEvent == nil:
+			return nil
+		case before != nil:
+			return o.hub.resume(workflowID, beginning{at: atPosition, from: before.at, seen: before.numbers}, v).events
+		case w.Ended() && w.Updated.Before(o.began):
+			return nil
+		}
+		return o.hub.resume(workflowID, beginning{at: atSnapshot, since: o.began}, v).events
+	})
+}
+
+// listedOf returns the workflow that a log tells of.
+func (o *Overview) listedOf(v *view) *listed {
 	t := newTracker(v)
 	events := t.snapshot(v.epoch) // what is older than the entries
 	events = append(events, o.hub.readEntries(v, t, nil)...)
 	t.mark(events)
+	w := &listed{at: position{epoch: v.epoch, id: v.seq}, numbers: t.numbers}
+	w.numbers.add(v.states)
 	for _, ev := range events {
 		w.Apply(ev)
 	}
 	w.forgetPast()
-	w.numbers = t.numbers
-	w.numbers.add(v.states)
-
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	before := o.workflows[workflowID]
-	if v.epoch == "" { // the log has expired
-		delete(o.workflows, workflowID)
-		return
-	}
-	o.workflows[workflowID] = w
-	endedBefore := w.Ended() && w.Updated.Before(o.began)
-	if o.options.OnEvent == nil || before == nil && endedBefore {
-		return
-	}
-	begin := beginning{at: atSnapshot, since: o.began}
-	if before != nil {
-		begin = beginning{at: atPosition, from: before.at, seen: before.numbers}
-	}
-	for _, ev := range o.hub.resume(workflowID, begin, v).events {
-		o.options.OnEvent(ev)
-	}
+	return w
 }

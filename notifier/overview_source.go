@@ -93,21 +93,22 @@ func (o *Overview) ask(w *listed, outage Outage) {
 	}
 	queue, _ := askForWorkers(ctx, o.options.StatusSource, id) // without an answer, nothing is claimed
 
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if o.workflows[id] != w || !w.asked.Equal(asked) {
-		return
-	}
-	for _, ev := range states {
-		known := w.eventOf(&ev)
-		if !w.hasForgotten(&ev) && (known.Status == "" || isNewer(&ev, &known, outage.Away)) {
-			o.apply(w, ev)
+	o.change(func() (news []Event) {
+		if o.workflows[id] != w || !w.asked.Equal(asked) {
+			return nil
 		}
-	}
-	if !w.Ended() && w.QueueWithoutWorker != queue {
-		w.QueueWithoutWorker = queue
-		w.summary = nil
-	}
+		for _, ev := range states {
+			known := w.eventOf(&ev)
+			if !w.hasForgotten(&ev) && (known.Status == "" || isNewer(&ev, &known, outage.Away)) {
+				news = append(news, w.take(ev)...)
+			}
+		}
+		if !w.Ended() && w.QueueWithoutWorker != queue {
+			w.QueueWithoutWorker = queue
+			w.summary = nil
+		}
+		return news
+	})
 }
 
 // runSource is a status source that can tell the state of a run without reading its history, as that of Temporal can.

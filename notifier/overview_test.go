@@ -181,6 +181,24 @@ func TestOverview_passes_on_each_event_once(tt *testing.T) {
 	}
 }
 
+func TestOverview_answers_while_its_consumer_is_slow(tt *testing.T) {
+	tt.Parallel()
+	t := newOverviewTest(tt)
+	t.publish("w", begins)
+	arrived, asked := make(chan struct{}), make(chan struct{})
+	o := t.hub.Overview(t.Context(), OverviewOptions{OnEvent: func(Event) {
+		close(arrived)
+		select {
+		case <-asked:
+		case <-time.After(testTimeout):
+			t.Error("Summaries waits for OnEvent")
+		}
+	}})
+	<-arrived
+	o.Summaries()
+	close(asked)
+}
+
 // quietSource knows of a termination and of a task queue without a worker.
 type quietSource struct{}
 

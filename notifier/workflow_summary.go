@@ -147,12 +147,24 @@ func (s *Summary) Group(now time.Time) Group {
 
 // SortSummaries sorts workflows for a list: by Group, and within it the one that has ended or started last first.
 func SortSummaries(list []*Summary, now time.Time) {
-	slices.SortFunc(list, func(a, b *Summary) int {
-		if byGroup := cmp.Compare(a.Group(now), b.Group(now)); byGroup != 0 {
-			return byGroup
+	type key struct { // screens sort thousands of workflows each second
+		*Summary
+		group Group
+		at    int64
+	}
+	keys := make([]key, len(list))
+	for i, s := range list {
+		keys[i] = key{s, s.Group(now), s.listedAt().UnixMicro()}
+	}
+	slices.SortFunc(keys, func(a, b key) int {
+		if order := cmp.Or(cmp.Compare(a.group, b.group), cmp.Compare(b.at, a.at)); order != 0 {
+			return order
 		}
-		return cmp.Or(b.listedAt().Compare(a.listedAt()), cmp.Compare(a.ID, b.ID))
+		return cmp.Compare(a.ID, b.ID)
 	})
+	for i, k := range keys {
+		list[i] = k.Summary
+	}
 }
 
 func (s *Summary) listedAt() time.Time {

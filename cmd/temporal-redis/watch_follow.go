@@ -154,8 +154,11 @@ func (w *watchCommand) followAll(ctx context.Context, hub *notifier.Hub, show di
 			if failure != nil && !mayPass && !overview.Loaded() && ctx.Err() == nil {
 				return fmt.Errorf("read the workflows: %w", failure)
 			}
-			show.SetWorkflows(overview.Summaries())
-			err = show.Refresh(overview.Outage(), w.source.failure())
+			outage := overview.Outage()
+			if show.IsTable() || outage.Away { // lines only count the tasks that wait
+				show.SetWorkflows(overview.Summaries())
+			}
+			err = show.Refresh(outage, w.source.failure())
 		case <-ctx.Done(): // it ends that way
 			return nil
 		}
