@@ -1,0 +1,139 @@
+package activitytask
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"time"
+
+	commonpb "go.temporal.io/api/common/v1"
+	"go.temporal.io/api/workflowservice/v1"
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/types/known/durationpb"
+)
+
+// clocks has the Clock of each task that came through a Connection and is not reported yet, by its token.
+// It is one for the process, because clients with different plugins can share a connection.
+var clocks sync.Map
+
+func clockOf(token []byte) *Clock {
+	found, _ := clocks.Load(string(token))
+	c, _ := found.(*Clock)
+	return c
+}
+
+// Connection sees the activity tasks and the reports on a client's connection to Temporal. It must leave
+// alone the tasks of workers whose interceptors do not call Begin: their code would have no deadline.
+type Connection struct {
+	// ServesWorker reports whether the worker with this instance key calls Begin.
+	ServesWorker func(key string) bool
+	// ServesTask says the same of a task with this header that the server has handed to the worker which
+	// scheduled it (an eager activity). Such a request does not name the worker.
+	ServesTask func(*commonpb.Header) bool
+	// Logger receives errors that cannot be returned.
+	Logger *slog.Logger
+}
+
+// Intercept is a grpc.UnaryClientInterceptor.
+func (n Connection) Intercept(
+	ctx context.Context, method string, request, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption,
+) error {
+	send := func() error { return invoke(ctx, method, request, reply, conn, opts...) }
+	switch request := request.(type) {
+	case *workflowservice.RespondActivityTaskCompletedRequest:
+		return report(request.GetTaskToken(), send)
+	case *workflowservice.RespondActivityTaskCanceledRequest:
+		return report(request.GetTaskToken(), send)
+	case *workflowservice.RespondActivityTaskFailedRequest:
+		giveBackUnread(ctx, request)
+		return report(request.GetTaskToken(), send)
+	case *workflowservice.RecordActivityTaskHeartbeatRequest:
+		noteDetails(request)
+	}
+	if err := send(); err != nil {
+		return err
+	}
+	switch reply := reply.(type) {
+	case *workflowservice.PollActivityTaskQueueResponse:
+		poll, _ := request.(*workflowservice.PollActivityTaskQueueRequest)
+		if n.ServesWorker(poll.GetWorkerInstanceKey()) {
+			n.arrive(reply, conn)
+		}
+	case *workflowservice.RespondWorkflowTaskCompletedResponse:
+		for _, eager := range reply.GetActivityTasks() {
+			if n.ServesTask(eager.GetHeader()) {
+				n.arrive(eager, conn)
+			}
+		}
+	}
+	return nil
+}
+
+// shift is how far the SDK's deadline is moved: further than any wait.
+const shift = 10 * 365 * 24 * time.Hour
+
+// arrive starts the clock of a task, and moves the SDK's deadline.
+func (n Connection) arrive(t *workflowservice.PollActivityTaskQueueResponse, conn grpc.ClientConnInterface) {
+	standalone := t.GetWorkflowExecution().GetWorkflowId() == ""
+	if standalone || clockOf(t.GetTaskToken()) != nil { // an empty reply, too; or the connection has two of these
+		return
+	}
+	now := time.Now()
+	queued := max(t.GetStartedTime().AsTime().Sub(t.GetScheduledTime().AsTime()), 0) // both by the server's clock
+	o := options{t.GetStartToCloseTimeout().AsDuration(), t.GetScheduleToCloseTimeout().AsDuration(), t.GetRetryPolicy().GetMaximumAttempts()}
+	c := newClock(
+		task{
+			token: string(t.GetTaskToken()), attempt: t.GetAttempt(), options: o, started: now, scheduled: now.Add(-queued),
+			heartbeat: t.GetHeartbeatTimeout().AsDuration(), logger: n.Logger,
+		},
+		&server{workflowservice.NewWorkflowServiceClient(conn), t.GetWorkflowNamespace(), t.GetWorkflowExecution(), t.GetActivityId()},
+		true,
+	)
+	clocks.Store(c.task.token, c)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.details = t.GetHeartbeatDetails()
+	c.enter(arriving)
+	t.StartToCloseTimeout, t.ScheduleToCloseTimeout = durationpb.New(shift), nil
+}
+
+// report sends the result of an attempt, unless its time is over. The SDK drops such a result, too, so
+// that the server's time-out counts.
+func report(token []byte, send func() error) error {
+	c := clockOf(token)
+	if c == nil {
+		return send()
+	}
+	defer c.resumeActivity()
+	c.forget()
+	c.mu.Lock()
+	late := c.expired
+	c.mu.Unlock()
+	if late {
+		return nil
+	}
+	return send()
+}
+
+// forget ends the clock, after the request that it may be making.
+func (c *Clock) forget() {
+	c.updating.Lock()
+	defer c.updating.Unlock()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.enter(reported)
+	c.timer.Stop()
+	clocks.CompareAndDelete(c.task.token, c)
+}
+
+// forgetSoon is for a clock whose time is over. The SDK does not report every task.
+func (c *Clock) forgetSoon() {
+	time.AfterFunc(time.Hour, func() {
+		c.mu.Lock()
+		runs := c.phase == running
+		c.mu.Unlock()
+		if !runs {
+			c.forget()
+		}
+	})
+}

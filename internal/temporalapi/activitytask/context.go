@@ -1,0 +1,58 @@
+package activitytask
+
+import (
+	"context"
+	"errors"
+	"time"
+)
+
+// deadlineContext ends like one of context.WithDeadline, but its deadline is that of a Clock, which moves.
+type deadlineContext struct {
+	context.Context // is canceled with the cause DeadlineExceeded
+	clock           *Clock
+	// done is a channel of its own, because contexts that are derived from this one would otherwise take
+	// the error Canceled directly from the embedded one.
+	done chan struct{}
+}
+
+func (c *Clock) withDeadline(parent context.Context) context.Context {
+	inner, cancel := context.WithCancelCause(parent)
+	ctx := &deadlineContext{Context: inner, clock: c, done: make(chan struct{})}
+	context.AfterFunc(inner, func() { close(ctx.done) })
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.endContext = cancel
+	if c.expired {
+		cancel(context.DeadlineExceeded)
+	}
+	return ctx
+}
+
+func (d *deadlineContext) Deadline() (time.Time, bool) {
+	d.clock.mu.Lock()
+	deadline := d.clock.deadline(time.Now())
+	d.clock.mu.Unlock()
+	if outer, ok := d.Context.Deadline(); ok {
+		return earlier(outer, deadline), true
+	}
+	return deadline, true
+}
+
+func (d *deadlineContext) Done() <-chan struct{} { return d.done }
+
+func (d *deadlineContext) Err() error {
+	err := d.Context.Err()
+	if err == nil {
+		return nil
+	}
+	<-d.done
+	if errors.Is(context.Cause(d.Context), context.DeadlineExceeded) {
+		return context.DeadlineExceeded
+	}
+	return err
+}
+
+// AfterFunc saves derived contexts a goroutine each.
+func (d *deadlineContext) AfterFunc(f func()) (stop func() bool) {
+	return context.AfterFunc(d.Context, f)
+}

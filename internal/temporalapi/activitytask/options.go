@@ -1,0 +1,100 @@
+package activitytask
+
+import (
+	"context"
+	"time"
+)
+
+// options are those of an activity that this package changes.
+type options struct {
+	startToClose    time.Duration
+	scheduleToClose time.Duration // 0: none
+	attempts        int32         // 0: no bound, or not known
+}
+
+// unit is the step in which workers lengthen start-to-close. The next attempt has to tell their time from
+// an operator's, and the server has no place for a note. People type whole milliseconds, so the
+// nanoseconds of a time-out say how many units it has.
+const unit = 100*time.Millisecond + time.Nanosecond
+
+// withoutUnits returns a start-to-close time-out as it was before workers lengthened it.
+func withoutUnits(timeout time.Duration) time.Duration {
+	if added := timeout % time.Millisecond * unit; added < timeout {
+		return timeout - added
+	}
+	return timeout
+}
+
+// lengthen returns options with longer time-outs, and never with shorter ones: the server would cut the
+// heartbeat time-out to them for good.
+func (o options) lengthen(startToClose, scheduleToClose time.Duration, attempts int32) options {
+	o.attempts = attempts
+	base := o.startToClose.Truncate(time.Millisecond)
+	units := (startToClose + unit - 1) / unit
+	if o.scheduleToClose > 0 {
+		o.scheduleToClose += max(scheduleToClose, 0)
+		units = min(units, (o.scheduleToClose-base)/unit) // the server would cut it to no multiple of unit
+	}
+	if units > 0 {
+		o.startToClose = base + units*unit
+	}
+	return o
+}
+
+// read learns the server's options. What this clock did not set itself is an operator's choice, or
+// that of an earlier attempt. The caller holds updating.
+func (c *Clock) read(ctx context.Context) error {
+	c.mu.Lock()
+	over := c.phase == reported
+	c.mu.Unlock()
+	if over {
+		return context.Canceled
+	}
+	now, err := c.server.setOptions(ctx, options{}, options{})
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if err != nil {
+		return c.failed(err)
+	}
+	if now.startToClose != c.granted.startToClose {
+		c.own.startToClose = withoutUnits(now.startToClose)
+	}
+	if now.scheduleToClose != c.granted.scheduleToClose {
+		c.own.scheduleToClose = now.scheduleToClose
+	}
+	c.granted = now
+	return nil
+}
+
+// write sets the options that want returns, which runs under mu. It follows read, and the caller holds
+// updating.
+func (c *Clock) write(ctx context.Context, want func(now time.Time) options) error {
+	c.mu.Lock()
+	from, to := c.granted, want(time.Now())
+	c.mu.Unlock()
+	var err error
+	if to != from {
+		to, err = c.server.setOptions(ctx, from, to)
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if err != nil {
+		return c.failed(err)
+	}
+	c.granted, c.grantedAt = to, time.Now()
+	c.setTimer(c.grantedAt)
+	return nil
+}
+
+// failed notes what the error of a request means for further ones, and returns it.
+func (c *Clock) failed(err error) error {
+	if !isRefusal(err) && !isGone(err) {
+		return err
+	}
+	c.refused = true
+	c.setTimer(time.Now())
+	if isRefusal(err) && c.onRefusal != nil {
+		c.onRefusal(err)
+	}
+	return err
+}

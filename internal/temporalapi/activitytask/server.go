@@ -1,0 +1,122 @@
+package activitytask
+
+import (
+	"context"
+	"math/rand/v2"
+	"time"
+
+	activitypb "go.temporal.io/api/activity/v1"
+	commonpb "go.temporal.io/api/common/v1"
+	"go.temporal.io/api/serviceerror"
+	"go.temporal.io/api/workflowservice/v1"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/fieldmaskpb"
+)
+
+// requestTimeout bounds a change of options, with its repetitions.
+const requestTimeout = 15 * time.Second
+
+// server makes the requests about one activity.
+type server struct {
+	service    workflowservice.WorkflowServiceClient
+	namespace  string
+	execution  *commonpb.WorkflowExecution
+	activityID string
+}
+
+// setOptions sets the fields in which to differs from from, and returns all options.
+func (s *server) setOptions(ctx context.Context, from, to options) (now options, err error) {
+	request := &workflowservice.UpdateActivityOptionsRequest{
+		Namespace: s.namespace,
+		Execution: s.execution,
+		Activity:  &workflowservice.UpdateActivityOptionsRequest_Id{Id: s.activityID},
+		ActivityOptions: &activitypb.ActivityOptions{
+			StartToCloseTimeout:    durationpb.New(to.startToClose),
+			ScheduleToCloseTimeout: durationpb.New(to.scheduleToClose),
+			RetryPolicy:            &commonpb.RetryPolicy{MaximumAttempts: to.attempts},
+		},
+		UpdateMask: changed(from, to),
+	}
+	err = repeat(ctx, func() error {
+		response, err := s.service.UpdateActivityOptions(ctx, request)
+		o := response.GetActivityOptions()
+		now = options{o.GetStartToCloseTimeout().AsDuration(), o.GetScheduleToCloseTimeout().AsDuration(), o.GetRetryPolicy().GetMaximumAttempts()}
+		return err
+	})
+	return now, err
+}
+
+func changed(from, to options) *fieldmaskpb.FieldMask {
+	mask := new(fieldmaskpb.FieldMask)
+	if from.startToClose != to.startToClose {
+		mask.Paths = append(mask.Paths, "start_to_close_timeout")
+	}
+	if from.scheduleToClose != to.scheduleToClose {
+		mask.Paths = append(mask.Paths, "schedule_to_close_timeout")
+	}
+	if from.attempts != to.attempts {
+		mask.Paths = append(mask.Paths, "retry_policy.maximum_attempts")
+	}
+	return mask
+}
+
+// heartbeat sends a heartbeat of the attempt with this token.
+func (s *server) heartbeat(
+	ctx context.Context, token string, details *commonpb.Payloads,
+) (*workflowservice.RecordActivityTaskHeartbeatResponse, error) {
+	request := &workflowservice.RecordActivityTaskHeartbeatRequest{Namespace: s.namespace, TaskToken: []byte(token), Details: details}
+	return s.service.RecordActivityTaskHeartbeat(ctx, request)
+}
+
+// pause pauses the activity. An attempt that runs goes on.
+func (s *server) pause(ctx context.Context) error {
+	request := &workflowservice.PauseActivityRequest{
+		Namespace: s.namespace, Execution: s.execution, Activity: &workflowservice.PauseActivityRequest_Id{Id: s.activityID},
+		Reason: "temporal-redis hands the activity to another worker; unpause it if this lasts",
+	}
+	return repeat(ctx, func() error {
+		_, err := s.service.PauseActivity(ctx, request)
+		return err
+	})
+}
+
+// unpause lets the activity go on after a random time of at most jitter.
+func (s *server) unpause(ctx context.Context, jitter time.Duration) error {
+	request := &workflowservice.UnpauseActivityRequest{
+		Namespace: s.namespace, Execution: s.execution, Activity: &workflowservice.UnpauseActivityRequest_Id{Id: s.activityID},
+		Jitter: durationpb.New(jitter),
+	}
+	return repeat(ctx, func() error {
+		_, err := s.service.UnpauseActivity(ctx, request)
+		return err
+	})
+}
+
+// repeat repeats a request until the server has given a final answer, or ctx ends. The server may be busy
+// or limit the namespace's rate, so the pauses double.
+func repeat(ctx context.Context, request func() error) error {
+	for pause := 50 * time.Millisecond; ; pause *= 2 {
+		err := request()
+		if err == nil || isRefusal(err) || isGone(err) {
+			return err
+		}
+		select {
+		case <-time.After(pause/2 + rand.N(pause)):
+		case <-ctx.Done():
+			return err
+		}
+	}
+}
+
+// isRefusal reports whether the server does not have the request, or does not allow it.
+func isRefusal(err error) bool {
+	switch serviceerror.ToStatus(err).Code() {
+	case codes.Unimplemented, codes.PermissionDenied, codes.InvalidArgument:
+		return true
+	}
+	return false
+}
+
+// isGone reports whether the activity or its workflow has ended.
+func isGone(err error) bool { return serviceerror.ToStatus(err).Code() == codes.NotFound }

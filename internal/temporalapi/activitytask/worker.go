@@ -1,0 +1,71 @@
+package activitytask
+
+import (
+	"cmp"
+	"context"
+
+	"go.temporal.io/sdk/worker"
+)
+
+// Worker is what the activities of one worker share. Their contexts have it, also while the SDK reads
+// their arguments and stores their results.
+type Worker struct {
+	slots *Slots // nil: the host has a tuner of its own
+	// Stopping is canceled when the worker begins to stop.
+	Stopping context.Context
+}
+
+type workerKey struct{}
+
+// sdkSlots is the SDK's default of MaxConcurrentActivityExecutionSize.
+const sdkSlots = 1000
+
+// Configure changes the options of a worker, so that up to mostWaiting of its attempts wait without a slot.
+// With a mostWaiting of 0, or a tuner of the host's, they keep theirs. Call stop when the worker begins
+// to stop.
+func Configure(o *worker.Options, mostWaiting int) (stop func(), err error) {
+	w := new(Worker)
+	if o.Tuner == nil && mostWaiting > 0 {
+		w.slots = NewSlots(cmp.Or(max(o.MaxConcurrentActivityExecutionSize, 0), sdkSlots), mostWaiting)
+		fixed, err := worker.NewFixedSizeTuner(worker.FixedSizeTunerOptions{
+			NumWorkflowSlots:      o.MaxConcurrentWorkflowTaskExecutionSize,
+			NumActivitySlots:      o.MaxConcurrentActivityExecutionSize,
+			NumLocalActivitySlots: o.MaxConcurrentLocalActivityExecutionSize,
+			NumNexusSlots:         o.MaxConcurrentNexusTaskExecutionSize,
+		})
+		if err != nil {
+			return nil, err
+		}
+		o.Tuner = tuner{fixed, w.slots}
+		// The SDK refuses these beside a tuner. It also refuses a single workflow slot, and still has to see that.
+		o.MaxConcurrentActivityExecutionSize, o.MaxConcurrentLocalActivityExecutionSize, o.MaxConcurrentNexusTaskExecutionSize = 0, 0, 0
+		if o.MaxConcurrentWorkflowTaskExecutionSize != 1 {
+			o.MaxConcurrentWorkflowTaskExecutionSize = 0
+		}
+	}
+	w.Stopping, stop = context.WithCancel(context.Background())
+	o.BackgroundActivityContext = context.WithValue(cmp.Or(o.BackgroundActivityContext, context.Background()), workerKey{}, w)
+	return stop, nil
+}
+
+// tuner is the SDK's own, with other slots for activities.
+type tuner struct {
+	worker.WorkerTuner
+	slots *Slots
+}
+
+func (t tuner) GetActivityTaskSlotSupplier() worker.SlotSupplier { return t.slots }
+
+// WorkerOf returns the worker of the activity that ctx belongs to, or nil.
+func WorkerOf(ctx context.Context) *Worker {
+	w, _ := ctx.Value(workerKey{}).(*Worker)
+	return w
+}
+
+// Slot returns the slot of a new attempt. w may be nil.
+func (w *Worker) Slot() Slot {
+	if w == nil {
+		return Slot{}
+	}
+	return Slot{slots: w.slots}
+}
