@@ -101,6 +101,7 @@ func (b *backend) pipeline(ctx context.Context, op operation, queue func(p redis
 // patiently makes a call that is safe to repeat. In an activity of a worker with the plugin, it
 // waits for the end of an outage instead of returning ErrUnavailable.
 func (b *backend) patiently(ctx context.Context, op operation, call func() error) error {
+	defer outage.Begin(ctx)()
 	for !b.closed.Load() {
 		err := call()
 		if err == nil || errors.Is(err, ErrOutcomeUnknown) || !outage.Wait(ctx, err) {

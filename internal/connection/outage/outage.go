@@ -4,7 +4,10 @@ package outage
 
 import "context"
 
-type waitKey struct{}
+type (
+	waitKey  struct{}
+	watchKey struct{}
+)
 
 // NewContext returns a context whose calls wait. A call that failed with err passes it to wait,
 // and is repeated if wait returns true. wait returns false if err is no outage, or at the latest
@@ -17,4 +20,18 @@ func NewContext(ctx context.Context, wait func(ctx context.Context, err error) b
 func Wait(ctx context.Context, err error) bool {
 	wait, ok := ctx.Value(waitKey{}).(func(context.Context, error) bool)
 	return ok && wait(ctx, err)
+}
+
+// WithWatch returns a context whose calls say when they begin and end, with all their waits and
+// repetitions. A Redis that hangs holds up a call for seconds before that fails.
+func WithWatch(ctx context.Context, begin func() (end func())) context.Context {
+	return context.WithValue(ctx, watchKey{}, begin)
+}
+
+// Begin says that a call begins. Call end when it returns.
+func Begin(ctx context.Context) (end func()) {
+	if begin, ok := ctx.Value(watchKey{}).(func() func()); ok {
+		return begin()
+	}
+	return func() {}
 }

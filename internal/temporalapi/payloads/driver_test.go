@@ -1,0 +1,136 @@
+package payloads
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"log/slog"
+	"testing"
+	"time"
+
+	"github.com/alicebob/miniredis/v2"
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/redis/go-redis/v9"
+	commonpb "go.temporal.io/api/common/v1"
+	"go.temporal.io/sdk/converter"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest/mini"
+	"github.com/compozy/temporal-redis/redisstate"
+)
+
+// newDriver returns a driver that keeps no payload in memory.
+func newDriver(t *testing.T, o redisstate.Options) *Driver {
+	t.Helper()
+	o.Logger, o.Registerer, o.NearCacheBytes = slog.New(slog.DiscardHandler), prometheus.NewRegistry(), -1
+	o.Namespace = "test"
+	conn, err := redisstate.Connect(t.Context(), o)
+	if err != nil {
+		t.Fatal(err)
+	}
+	d := New(Options{TTL: time.Hour, Logger: o.Logger, Connect: func(context.Context) (*redisstate.Conn, redisstate.Options, error) {
+		return conn, o, nil
+	}})
+	t.Cleanup(func() { _, _ = d.Close(), conn.Close() })
+	return d
+}
+
+func payloadOf(size int) *commonpb.Payload {
+	return &commonpb.Payload{Data: bytes.Repeat([]byte("x"), size)}
+}
+
+var order = converter.StorageDriverWorkflowInfo{WorkflowID: "order"}
+
+// wantStored stores a payload, and reads it back.
+func wantStored(t *testing.T, d *Driver, payload *commonpb.Payload) (claim map[string]string) {
+	t.Helper()
+	claim, err := d.store(t.Context(), order, payload)
+	if err != nil {
+		t.Fatal(err)
+	}
+	raw, err := d.read(t.Context(), claim)
+	got := new(commonpb.Payload)
+	if err != nil || proto.Unmarshal(raw, got) != nil || !proto.Equal(got, payload) {
+		t.Fatalf("read %d bytes, %v; want the %d that were stored", len(got.GetData()), err, len(payload.GetData()))
+	}
+	return claim
+}
+
+func TestRead_reports_a_client_that_the_program_has_closed(t *testing.T) {
+	t.Parallel()
+	client := redis.NewClient(&redis.Options{Addr: mini.Start(t).Addr()})
+	d := newDriver(t, redisstate.Options{Client: client})
+	claim := wantStored(t, d, payloadOf(10))
+	if err := client.Close(); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := d.read(t.Context(), claim); !errors.Is(err, redisstate.ErrClosed) {
+		t.Errorf("got %v; want ErrClosed", err)
+	}
+}
+
+// sentBytes counts the bytes of the arguments that a client sends.
+type sentBytes struct{ n int }
+
+func (*sentBytes) DialHook(next redis.DialHook) redis.DialHook          { return next }
+func (*sentBytes) ProcessHook(next redis.ProcessHook) redis.ProcessHook { return next }
+
+func (s *sentBytes) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+	return func(ctx context.Context, commands []redis.Cmder) error {
+		for _, command := range commands {
+			for _, argument := range command.Args() {
+				if value, large := argument.([]byte); large && len(value) > 1000 {
+					s.n += len(value)
+				}
+			}
+		}
+		return next(ctx, commands)
+	}
+}
+
+func TestStore_sends_an_equal_payload_again_only_if_Redis_needs_it(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct {
+		meanwhile func(*miniredis.Miniredis)
+		again     bool
+	}{
+		"Redis has it":             {meanwhile: func(*miniredis.Miniredis) {}},
+		"Redis has lost it":        {meanwhile: (*miniredis.Miniredis).FlushAll, again: true},
+		"half of its life is over": {meanwhile: func(m *miniredis.Miniredis) { m.FastForward(30 * time.Minute) }, again: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			server, sent := mini.Start(t), new(sentBytes)
+			client := redis.NewClient(&redis.Options{Addr: server.Addr()})
+			defer client.Close()
+			client.AddHook(sent)
+			d := newDriver(t, redisstate.Options{Client: client})
+			wantStored(t, d, payloadOf(10_000))
+			first := sent.n
+			test.meanwhile(server)
+			wantStored(t, d, payloadOf(10_000))
+			if first == 0 || (sent.n > first) != test.again {
+				t.Errorf("sent %d bytes at first and %d the second time; want it sent again: %v", first, sent.n-first, test.again)
+			}
+		})
+	}
+}
+
+func TestStore_puts_only_so_much_of_a_workflow_into_history(t *testing.T) {
+	t.Parallel()
+	server := mini.Start(t)
+	d := newDriver(t, redisstate.Options{URL: "redis://" + server.Addr(), MaxRetries: -1})
+	server.Close()
+	if claim := wantStored(t, d, payloadOf(1_000_000)); claim[claimPayload] == "" {
+		t.Errorf("got the claim %v; want one with the payload", claim)
+	}
+	short, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
+	defer cancel()
+	if _, err := d.store(short, order, payloadOf(1_000_000)); err == nil || short.Err() == nil {
+		t.Errorf("got %v for a second payload; want it to wait until its context ends", err)
+	}
+	other := converter.StorageDriverWorkflowInfo{WorkflowID: "other"}
+	if claim, err := d.store(t.Context(), other, payloadOf(1_000_000)); err != nil || claim[claimPayload] == "" {
+		t.Errorf("got %v for another workflow; want a claim with the payload", err)
+	}
+}

@@ -1,0 +1,38 @@
+package payloads
+
+import (
+	"sync"
+
+	"go.temporal.io/sdk/converter"
+)
+
+// roomInHistory is how many bytes of one workflow's payloads may go into history in one outage. A server
+// refuses more than 2 MiB for one result or one list of arguments, and 4 MiB for one request, and that ends
+// the workflow. The SDK does not say which payloads go together, so all of a workflow count.
+const roomInHistory = 2_000_000
+
+// historyBudget counts the payloads that went into history since Redis last took one.
+type historyBudget struct {
+	mu   sync.Mutex
+	used map[converter.StorageDriverTargetInfo]int
+}
+
+// take reports whether so many bytes more fit into the history of the target, and counts them if so.
+func (b *historyBudget) take(target converter.StorageDriverTargetInfo, bytes int) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.used[target]+bytes > roomInHistory {
+		return false
+	}
+	if b.used == nil {
+		b.used = make(map[converter.StorageDriverTargetInfo]int)
+	}
+	b.used[target] += bytes
+	return true
+}
+
+func (b *historyBudget) reset() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.used = nil
+}
