@@ -24,7 +24,7 @@ var (
 	// ErrNoConfig says that the activity was scheduled without a config.
 	ErrNoConfig = errors.New("the activity was scheduled without a config; use interceptors.WithConfig in the workflow, and give the plugin to the worker that runs the workflow")
 	// ErrNoLease says that the activity holds no lease.
-	ErrNoLease = errors.New("the activity holds no lease; give its type the policy interceptors.Critical")
+	ErrNoLease = errors.New("the activity holds no lease; schedule it with interceptors.WithLock, or with the policy interceptors.Critical")
 )
 
 // Config returns the config of the running activity, decoded into T. Activities share the decoded
@@ -100,11 +100,12 @@ func SaveConfigs(ctx context.Context, entries ...redisstate.Entry) ([]redisstate
 	return store.Set(ctx, own...)
 }
 
-// Fence returns the fence of the running critical activity's lock. Store it with every write to a
+// Fence returns the fence of the running activity's first lock: that of its policy, else that of its
+// first interceptors.WithLock. A place of a limit does not count. Store it with every write to a
 // database, and refuse writes with a lower fence than the stored one. It rises with each lock of
 // the resource, with gaps, and needs 64 bits (BIGINT). Errors: ErrNoLease, ErrNoPlugin.
 func Fence(ctx context.Context) (uint64, error) {
-	if lease, ok := locking.FromContext(ctx); ok {
+	if lease, ok := locking.FromContext(ctx); ok && lease.Place() == 0 {
 		return lease.Fence(), nil
 	}
 	return 0, missing(ctx, "fence", ErrNoLease)
@@ -135,6 +136,10 @@ func Progress(ctx context.Context, data any) error {
 	}
 	call, _ := notifier.CallFromContext(ctx)
 	info := activity.GetInfo(ctx)
+	var try int32
+	if info.Attempt != call.Attempt { // attempts were given back
+		try = info.Attempt
+	}
 	carrier := propagation.MapCarrier{}
 	propagation.TraceContext{}.Inject(ctx, carrier)
 	return publisher.Publish(notifier.Event{
@@ -143,6 +148,7 @@ func Progress(ctx context.Context, data any) error {
 		RunID:        info.WorkflowExecution.RunID,
 		TaskID:       call.TaskID,
 		Call:         call.Call,
+		Try:          try,
 		ActivityID:   info.ActivityID,
 		ActivityType: info.ActivityType.Name,
 		Attempt:      cmp.Or(call.Attempt, info.Attempt),

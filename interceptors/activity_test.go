@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/google/uuid"
 	"github.com/prometheus/client_golang/prometheus"
@@ -122,26 +121,6 @@ func TestCriticalActivity(t *testing.T) {
 		var ok bool
 		if err := result.Get(&ok); err != nil || !ok {
 			t.Errorf("the fence differs from that of the lease (%v)", err)
-		}
-	})
-
-	t.Run("has a lease that ends before its deadline", func(t *testing.T) {
-		t.Parallel()
-		env := testsuite.NewActivityEnvironment(t, testsuite.Options{Plugin: worker.Options{LockTTL: 24 * time.Hour}})
-		critical := func(ctx context.Context) (bool, error) {
-			lease, ok := locking.FromContext(ctx)
-			deadline, bounded := ctx.Deadline()
-			return ok && bounded && !lease.Deadline().After(deadline), nil
-		}
-		env.RegisterActivityWithOptions(critical, activity.RegisterOptions{Name: "critical"})
-		env.SetCall(redisstate.Ref{}, "", interceptors.Critical)
-		result, err := env.ExecuteActivity(critical)
-		if err != nil {
-			t.Fatal(err)
-		}
-		var ok bool
-		if err := result.Get(&ok); err != nil || !ok {
-			t.Errorf("the lease ends after the attempt's deadline (%v)", err)
 		}
 	})
 

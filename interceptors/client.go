@@ -7,6 +7,7 @@ import (
 	"go.temporal.io/sdk/client"
 	"go.temporal.io/sdk/interceptor"
 
+	"github.com/compozy/temporal-redis/internal/temporalapi/payloads"
 	"github.com/compozy/temporal-redis/notifier"
 )
 
@@ -55,7 +56,7 @@ func (o *clientOutbound) accepted(ctx context.Context, workflowType string, run 
 
 // ExecuteWorkflow publishes PENDING once the server accepted the workflow.
 func (o *clientOutbound) ExecuteWorkflow(ctx context.Context, in *interceptor.ClientExecuteWorkflowInput) (client.WorkflowRun, error) {
-	run, err := o.Next.ExecuteWorkflow(ctx, in)
+	run, err := o.Next.ExecuteWorkflow(payloads.OfStart(ctx), in)
 	return o.accepted(ctx, in.WorkflowType, run, err)
 }
 
@@ -64,7 +65,7 @@ func (o *clientOutbound) ExecuteWorkflow(ctx context.Context, in *interceptor.Cl
 func (o *clientOutbound) SignalWithStartWorkflow(
 	ctx context.Context, in *interceptor.ClientSignalWithStartWorkflowInput,
 ) (client.WorkflowRun, error) {
-	run, err := o.Next.SignalWithStartWorkflow(ctx, in)
+	run, err := o.Next.SignalWithStartWorkflow(payloads.OfStart(ctx), in)
 	return o.accepted(ctx, in.WorkflowType, run, err)
 }
 
@@ -72,7 +73,7 @@ func (o *clientOutbound) SignalWithStartWorkflow(
 func (o *clientOutbound) UpdateWithStartWorkflow(
 	ctx context.Context, in *interceptor.ClientUpdateWithStartWorkflowInput,
 ) (client.WorkflowUpdateHandle, error) {
-	update, err := o.Next.UpdateWithStartWorkflow(ctx, in)
+	update, err := o.Next.UpdateWithStartWorkflow(payloads.OfStart(ctx), in)
 	if err == nil {
 		o.publish(ctx, update.WorkflowID(), notifier.Event{RunID: update.RunID(), Status: notifier.StatusPending})
 	}

@@ -27,6 +27,7 @@ func (w *workerInterceptor) publishEnd(info *workflow.Info, returned *notifier.E
 	at := time.Now()
 	announce := func(ev notifier.Event) {
 		ev.WorkflowID, ev.WorkflowType = info.WorkflowExecution.ID, info.WorkflowType.Name
+		ev.ParentID = w.parentOf(info)
 		publish(context.Background(), &w.options, res.Publisher, ev)
 	}
 	go func() {

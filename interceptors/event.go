@@ -3,18 +3,12 @@ package interceptors
 import (
 	"cmp"
 	"context"
-	"errors"
 
 	"go.opentelemetry.io/otel/propagation"
-	"go.temporal.io/sdk/temporal"
 
-	"github.com/compozy/temporal-redis/internal/excerpt"
+	"github.com/compozy/temporal-redis/internal/temporalapi/history"
 	"github.com/compozy/temporal-redis/notifier"
 )
-
-// maxReasonBytes bounds the reason in an event; the whole error is in
-// Temporal's history.
-const maxReasonBytes = 512
 
 // publish passes a status, with Temporal's workflow id, to the background publisher. An invalid event is
 // logged and dropped, so that publishing never fails the caller.
@@ -35,40 +29,37 @@ func traceparent(ctx context.Context) string {
 	return carrier["traceparent"]
 }
 
-// reasonOf returns the beginning of an error's text, on one line. Temporal's errors repeat the
-// text that they wrap, so it uses the message of the outermost ApplicationError.
-func reasonOf(err error) string {
-	if err == nil {
-		return ""
-	}
-	text := err.Error()
-	if app, ok := errors.AsType[*temporal.ApplicationError](err); ok {
-		text = app.Message()
-	}
-	return excerpt.Line(text, maxReasonBytes)
+func reasonOf(err error) string { return history.ReasonOf(err) }
+
+// publish publishes a status of the attempt.
+func (a *attempt) publish(ctx context.Context, s notifier.Status, reason string) {
+	a.publishEvent(ctx, notifier.Event{Status: s, Reason: reason})
 }
 
-// publish publishes a status of the attempt, unless it was the last one published.
-func (a *attempt) publish(ctx context.Context, s notifier.Status, reason string) {
-	a.publishing.Lock()
-	defer a.publishing.Unlock()
-	if a.policy.Status != On || a.info.WorkflowExecution.ID == "" || s == a.published {
+// publishEvent publishes an event of the attempt that has its status, reason and wait, unless it says
+// nothing new.
+func (a *attempt) publishEvent(ctx context.Context, ev notifier.Event) {
+	run := a.info.WorkflowExecution
+	if a.policy.Status != On || run.ID == "" {
 		return
 	}
-	a.published = s
-	publish(ctx, &a.worker.options, a.res.Publisher, notifier.Event{
-		WorkflowID:   a.info.WorkflowExecution.ID,
-		RunID:        a.info.WorkflowExecution.RunID,
-		TaskID:       a.task(),
-		Call:         a.env.Call,
-		ActivityID:   a.info.ActivityID,
-		ActivityType: a.info.ActivityType.Name,
-		Attempt:      a.info.Attempt,
-		Try:          a.try(),
-		Status:       s,
-		Reason:       reason,
-		Traceparent:  traceparent(ctx),
-	})
+	a.publishing.Lock()
+	defer a.publishing.Unlock()
+	last := a.published
+	sameWait := ev.Wait == nil || last.Wait != nil && *ev.Wait == *last.Wait
+	if ev.Status == last.Status && ev.Reason == last.Reason && sameWait {
+		return
+	}
+	a.published = ev
+	ev.WorkflowID, ev.RunID = run.ID, run.RunID
+	ev.TaskID, ev.Call = a.task(), a.env.Call
+	ev.ActivityID, ev.ActivityType = a.info.ActivityID, a.info.ActivityType.Name
+	ev.Attempt = a.info.Attempt
+	if givenBack := a.clock.GivenBack(); givenBack > 0 {
+		ev.Try = ev.Attempt - givenBack
+	}
+	ev.Traceparent = traceparent(ctx)
+	publish(ctx, &a.worker.options, a.res.Publisher, ev)
 }
 
 // task is the name given by WithTask, else the activity type.

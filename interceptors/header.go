@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 
 	commonpb "go.temporal.io/api/common/v1"
 	"go.temporal.io/sdk/converter"
@@ -26,12 +25,19 @@ type envelope struct {
 	Task   string          `json:"task,omitempty"`
 	Call   int64           `json:"call,omitempty"` // number of the call within its run, from 1
 	Policy Policy          `json:"policy,omitzero"`
-	// Original is nil if the server has the author's own options.
+	// Hidden says that the policy on the workflow's worker has Status off. Status sources read it.
+	Hidden bool `json:"hidden,omitempty"`
+	// Named is nil if the call names no lock and no limit.
+	Named *named `json:"named,omitempty"`
+	// Attempts is the MaximumAttempts with which the activity is scheduled; 0 has no bound. Versions before
+	// 0.4 did not send it.
+	Attempts *int32 `json:"attempts,omitempty"`
+	// Original is nil if the activity does not wait for Redis.
 	Original *original `json:"original,omitempty"`
 	// Again says that the workflow schedules the activity again after an attempt that does not
 	// count (testenv.go).
 	Again bool `json:"again,omitempty"`
-	// Limits is what the first release sent instead.
+	// Limits is what version 0.1 sent instead of Original.
 	Limits *original `json:"limits,omitempty"`
 }
 
@@ -41,6 +47,7 @@ const (
 	refKey workflowKey = iota
 	taskKey
 	policyKey
+	namedKey
 	pluginKey // in the workflow's context if its worker has the plugin
 )
 
@@ -78,18 +85,29 @@ func warnWithoutPlugin(ctx workflow.Context, effect string) {
 	}
 }
 
-func envelopeOf(ctx workflow.Context) envelope {
+func envelopeOf(ctx workflow.Context, activityType string) envelope {
 	var e envelope
 	if ref, ok := ctx.Value(refKey).(redisstate.Ref); ok {
 		e.Ref = &ref
 	}
 	e.Task, _ = ctx.Value(taskKey).(string)
 	e.Policy, _ = ctx.Value(policyKey).(Policy)
+	if n, ok := ctx.Value(namedKey).(named); ok && !isOfSession(activityType) {
+		e.Named = &n
+	}
 	return e
 }
 
+// takesLocks reports whether the call takes locks or places under a policy.
+func (e *envelope) takesLocks(p Policy) bool { return p.Lock == On || e.Named != nil }
+
+// waitsForRedis reports whether the call waits for Redis instead of failing.
+func (e *envelope) waitsForRedis(p Policy, activityType string) bool {
+	return p.pauses(activityType, e.Ref != nil) || p.Pause == Default && e.Named != nil
+}
+
 func encodeEnvelope(e envelope) (*commonpb.Payload, error) {
-	return converter.GetDefaultDataConverter().ToPayload(e)
+	return converter.GetDefaultDataConverter().ToPayload(e.forOlderWorkers())
 }
 
 // errNotPinned is the error of a ref that has an id but no digest.
@@ -98,7 +116,23 @@ var errNotPinned = errors.New("the call's config ref has no digest; pass the ref
 // readHeader returns the envelope of the running activity, which is empty if the activity was
 // scheduled without the plugin. The header may come from any client, so everything in it is
 // checked.
-func readHeader(ctx context.Context) (e envelope, err error) {
+func readHeader(ctx context.Context) (envelope, error) {
+	e, err := decodeHeader(ctx)
+	if err != nil {
+		return envelope{}, fmt.Errorf("%w: %w", errConfig, err)
+	}
+	e = e.asWritten()
+	err = e.Policy.validate("the call")
+	if e.Named != nil {
+		err = errors.Join(err, e.Named.validate())
+	}
+	if err != nil {
+		return envelope{}, fmt.Errorf("%w: %w", errPolicy, err)
+	}
+	return e, nil
+}
+
+func decodeHeader(ctx context.Context) (e envelope, err error) {
 	payload, ok := interceptor.Header(ctx)[headerKey]
 	if !ok {
 		return envelope{}, nil
@@ -113,7 +147,7 @@ func readHeader(ctx context.Context) (e envelope, err error) {
 		e.Original = e.Limits
 		e.Original.Bound = e.Limits.Attempts
 	}
-	if o := e.Original; o != nil && (min(o.Attempts, o.Bound) < 0 || min(o.StartToClose, o.ScheduleToClose, o.Initial, o.Maximum) < 0 || !(o.Coefficient >= 0)) {
+	if o := e.Original; o != nil && (min(o.Attempts, o.Bound) < 0 || min(o.StartToClose, o.ScheduleToClose) < 0) {
 		return envelope{}, fmt.Errorf("interceptors: the header %q has negative options", headerKey)
 	}
 	e.Task = excerpt.Of(e.Task, MaxTaskBytes)
@@ -124,14 +158,14 @@ func readHeader(ctx context.Context) (e envelope, err error) {
 // events. Without the plugin's header these are activityType and 0. published is false for calls
 // whose policy has Status off, and for the SDK's own activities.
 func TaskOf(header *commonpb.Header, activityType string) (task string, call int64, published bool) {
-	if strings.HasPrefix(activityType, sessionPrefix) {
+	if isOfSession(activityType) {
 		return "", 0, false
 	}
 	e, ok := envelopeIn(header)
 	if !ok {
 		return activityType, 0, true
 	}
-	return cmp.Or(excerpt.Of(e.Task, MaxTaskBytes), activityType), max(e.Call, 0), e.Policy.Status != Off
+	return cmp.Or(excerpt.Of(e.Task, MaxTaskBytes), activityType), max(e.Call, 0), e.Policy.Status != Off && !e.Hidden
 }
 
 // NeedsRedis reports whether an activity with this header surely waits while Redis is away. An
@@ -139,6 +173,13 @@ func TaskOf(header *commonpb.Header, activityType string) (task string, call int
 func NeedsRedis(header *commonpb.Header) bool {
 	e, ok := envelopeIn(header)
 	return ok && e.Original != nil && (e.Original.Locked || e.Ref == nil)
+}
+
+// AsksForTime reports whether the activity with this header was scheduled on a worker whose interceptors
+// ask the server for time while an attempt waits.
+func AsksForTime(header *commonpb.Header) bool {
+	e, ok := envelopeIn(header)
+	return ok && e.Attempts != nil
 }
 
 func envelopeIn(header *commonpb.Header) (e envelope, ok bool) {

@@ -6,68 +6,71 @@ import (
 	"time"
 
 	"go.temporal.io/sdk/converter"
+
+	"github.com/compozy/temporal-redis/internal/temporalapi/activitytask"
 )
 
 // heartbeatEvery is the interval of heartbeats during a wait, unless the heartbeat time-out needs a
 // shorter one. It is long because Temporal Cloud bills each heartbeat.
 const heartbeatEvery = 10 * time.Second
 
-// heartbeats are those of an attempt.
+// heartbeats are those of an attempt. Several calls of the author's code may wait at once.
 type heartbeats struct {
 	mu      sync.Mutex
-	last    time.Time // when a wait sent one
-	details []any     // the last ones of the author's code
+	details []any // the last ones of the author's code
 }
 
-// keepAlive sends heartbeats until end is called: while the attempt waits before the author's code,
-// and in calls of the code that wait for Redis. They prevent a time-out, and their replies tell the
-// SDK that the activity was canceled, paused or reset, upon which it ends the context.
-func (a *attempt) keepAlive(ctx context.Context) (end func()) {
+// slowPreparation is the time after which the steps before the code count as a wait.
+const slowPreparation = 100 * time.Millisecond
+
+// heartbeatIfSlow sends heartbeats until end is called, unless that happens soon. It calls onStop if the
+// worker stops meanwhile.
+func (a *attempt) heartbeatIfSlow(ctx context.Context, onStop func()) (end func()) {
+	return activitytask.IfSlow(slowPreparation, func(ended <-chan struct{}) { a.heartbeatUntil(ctx, ended, onStop) })
+}
+
+// heartbeatUntil sends the heartbeats of a wait. They prevent a time-out, and their replies tell the SDK
+// that the activity was canceled, paused or reset, upon which it ends the context.
+func (a *attempt) heartbeatUntil(ctx context.Context, ended <-chan struct{}, onStop func()) {
 	if a.info.IsLocalActivity {
-		return func() {}
+		return
 	}
 	every := heartbeatEvery
-	if t := a.info.HeartbeatTimeout; t > 0 {
-		every = min(every, t/2)
+	if limit := a.info.HeartbeatTimeout; limit > 0 {
+		every = min(every, limit/2)
+		a.heartbeat(ctx)       // the code may have used most of the time-out before it began to wait
+		defer a.heartbeat(ctx) // and has all of it afterwards
 	}
-	began := time.Now()
-	waiting, stop := context.WithCancel(ctx)
-	go func() {
-		for tick := time.Tick(every); ; {
-			select {
-			case <-tick:
-				a.heartbeat(ctx, every/2) // unless the end of the wait has just sent one
-			case <-waiting.Done():
-				return
-			}
-		}
-	}()
-	return func() {
-		stop()
-		// So that the code has a whole interval for its next one. If the attempt ends instead, the
-		// server must not take its error for the end of an activity whose cancellation it missed.
-		if time.Since(began) > every/5 {
-			a.heartbeat(ctx, every/5)
+	stopping, tick := a.outbound.GetWorkerStopChannel(ctx), time.Tick(every)
+	for {
+		select {
+		case <-tick:
+			a.heartbeat(ctx)
+		case <-stopping:
+			stopping = nil
+			onStop()
+		case <-ended:
+			return
 		}
 	}
 }
 
-// heartbeat sends one, unless a wait has sent one within the given time. It replaces the details of the last
-// one at the server, so it repeats them. If the data converter cannot encode them again, it sends nothing.
-func (a *attempt) heartbeat(ctx context.Context, within time.Duration) {
+// heartbeat sends one. It replaces the details of the last one at the server, so it repeats them. If the
+// data converter cannot encode them again, it sends nothing.
+func (a *attempt) heartbeat(ctx context.Context) {
 	h := &a.heartbeats
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if ctx.Err() != nil || time.Since(h.last) < within {
+	if ctx.Err() != nil {
 		return
 	}
 	defer func() { _ = recover() }() // the data converter may panic at raw values
 	if h.details == nil && a.outbound.HasHeartbeatDetails(ctx) {
-		if h.details = a.earlierDetails(ctx); h.details == nil {
+		h.details = a.earlierDetails(ctx)
+		if h.details == nil {
 			return
 		}
 	}
-	h.last = time.Now()
 	a.outbound.RecordHeartbeat(ctx, h.details...)
 }
 

@@ -53,28 +53,3 @@ func TestAttemptsOnAStoppedWorkerDoNotCount(t *testing.T) {
 		t.Errorf("got %d runs of the code, %v; want 5", entered, err)
 	}
 }
-
-// recorder keeps the last published event.
-type recorder struct{ last notifier.Event }
-
-func (r *recorder) Publish(ev notifier.Event) error { r.last = ev; return nil }
-
-func TestEventsCountAttemptsAsTheAuthorDoes(t *testing.T) {
-	t.Parallel()
-	for name, test := range map[string]struct {
-		attempt int32
-		now     allowed
-		want    int32
-	}{
-		"no outage":             {attempt: 2, now: allowed{3, 0}, want: 0},
-		"after two outages":     {attempt: 3, now: allowed{5, 2}, want: 1},
-		"an outage and a retry": {attempt: 3, now: allowed{4, 1}, want: 2},
-	} {
-		a, events := attemptOf(t, Options{}), new(recorder)
-		a.info.Attempt, a.info.WorkflowExecution.ID, a.policy.Status, a.res.Publisher = test.attempt, "w", On, events
-		a.allowed = test.now
-		if a.publish(t.Context(), notifier.StatusRunning, ""); events.last.Attempt != test.attempt || events.last.Try != test.want {
-			t.Errorf("%s: got attempt %d and try %d; want try %d", name, events.last.Attempt, events.last.Try, test.want)
-		}
-	}
-}

@@ -1,21 +1,22 @@
 package interceptors
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	"go.temporal.io/sdk/activity"
-	"go.temporal.io/sdk/temporal"
 
 	"github.com/compozy/temporal-redis/internal/keys"
+	"github.com/compozy/temporal-redis/internal/temporalapi/activitytask"
 	"github.com/compozy/temporal-redis/locking"
 	"github.com/compozy/temporal-redis/notifier"
+	"github.com/compozy/temporal-redis/redisstate"
 )
 
 var (
@@ -28,31 +29,132 @@ var (
 	errNoWorkflow = errors.New("the activity has no workflow to lock; set Options.LockKey, or Policy.Lock to Off")
 )
 
-// lock acquires the workflow's lock, or those that the policy's key function names. The wait leaves
-// the author's code its time, and the leases end with the attempt.
+func (a *attempt) wantsLocks() bool { return a.env.takesLocks(a.policy) }
+
+// slotGrace is how long an attempt that has waited for its locks keeps them while it has no slot.
+const slotGrace = time.Second
+
+// lock acquires the attempt's locks and places. The attempt has a slot before and after, and none while it waits.
 func (a *attempt) lock(ctx context.Context) error {
-	if a.policy.Lock != On {
+	if !a.wantsLocks() {
 		return nil
 	}
 	if a.info.IsLocalActivity {
 		return fmt.Errorf("%w: activity type %q: %w", errPolicy, a.info.ActivityType.Name, errLocalLock)
 	}
-	resources, err := a.resources()
+	wanted, err := a.wantedLocks()
 	if err != nil {
 		return err
 	}
-	options := []locking.Option{
-		locking.WithWait(a.spareTime(ctx, a.worker.options.LockWait)),
-		locking.WithWaitCallback(func(locking.Waiting) { a.publish(ctx, notifier.StatusWaiting, reasonLock) }),
+	giveUp := time.Now().Add(a.waitLimit(ctx, a.worker.options.LockWait))
+	for {
+		err := a.acquire(ctx, wanted, giveUp)
+		if err == nil && a.takeSlotSoon(ctx) {
+			return nil
+		}
+		_ = a.release(ctx, false) // others may have a slot, or all that they need
+		if err != nil {
+			return err
+		}
+		if err := a.takeSlot(ctx); err != nil {
+			return err
+		}
 	}
-	if deadline, ok := ctx.Deadline(); ok {
-		options = append(options, locking.WithDeadline(deadline))
+}
+
+// wantedLocks returns the locks of the policy and then those of the call, and the limits.
+func (a *attempt) wantedLocks() (wanted named, err error) {
+	if a.policy.Lock == On {
+		wanted.Locks, err = a.resources()
 	}
-	a.leases, err = locking.AcquireAll(ctx, a.res.Locks, resources, options...)
+	if n := a.env.Named; n != nil {
+		wanted.Locks = slices.Concat(wanted.Locks, n.Locks)
+		wanted.Limits = slices.SortedFunc(slices.Values(n.Limits), func(a, b limit) int { return cmp.Compare(a.Name, b.Name) })
+	}
+	return wanted, err
+}
+
+// acquire takes the locks and then the places, each in the order of their names, so that nobody deadlocks.
+// After an error, a.leases has those that it got.
+func (a *attempt) acquire(ctx context.Context, wanted named, giveUp time.Time) (err error) {
+	ctx, interrupt := context.WithCancelCause(ctx)
+	defer interrupt(nil)
+	options := func(more ...locking.Option) []locking.Option {
+		return append(more, locking.WithWait(max(time.Until(giveUp), 0)), locking.WithOwner(a.owner()), a.onWait(ctx, interrupt))
+	}
+	a.leases, err = locking.AcquireAll(ctx, a.res.Locks, wanted.Locks, options()...)
+	for _, l := range wanted.Limits {
+		if err != nil {
+			break
+		}
+		var place *locking.Lease
+		place, err = a.res.Locks.Acquire(ctx, l.Name, options(locking.WithPlaces(l.Places))...)
+		if err == nil {
+			a.leases = append(a.leases, place)
+		}
+	}
+	if cause := context.Cause(ctx); err != nil && (isOutage(cause) || errors.Is(cause, locking.ErrNotAcquired)) {
+		return cause
+	}
+	if err == nil && slices.ContainsFunc(a.leases, func(l *locking.Lease) bool { return l.Err() != nil }) {
+		return fmt.Errorf("%w: a lease was lost during the wait for others", locking.ErrNotAcquired)
+	}
 	return err
 }
 
-// resources returns the names that the attempt locks.
+// owner is what others see of the attempt while it has a lock.
+func (a *attempt) owner() locking.Owner {
+	owner := locking.Owner{Task: a.task()}
+	if id := a.info.WorkflowExecution.ID; id != "" {
+		owner.WorkflowID = a.worker.options.WorkflowID(id)
+	}
+	return owner
+}
+
+// onWait returns the option by which a wait for a lock frees the slot and says who has the lock. It calls
+// interrupt if the attempt has to wait in another way.
+func (a *attempt) onWait(ctx context.Context, interrupt context.CancelCauseFunc) locking.Option {
+	var began, told time.Time
+	return locking.WithWaitCallback(func(w locking.Waiting) {
+		switch now := time.Now(); {
+		case a.holds() && !a.available():
+			interrupt(fmt.Errorf("interceptors: wait for a lock: %w", redisstate.ErrUnavailable))
+		case a.env.Again && w.Owner.Task != "" && w.Owner.WorkflowID == "": // a test holds it, in virtual time
+			a.publishWait(ctx, w)
+			interrupt(fmt.Errorf("%w: %s has %q", locking.ErrNotAcquired, w.Owner.Task, w.Resource))
+		case began.IsZero():
+			began, told = now, now
+			a.stepAside(activitytask.ForTurn)
+			a.publishWait(ctx, w)
+		case now.Sub(told) > now.Sub(began)/4: // holders may change all the time, and thousands may wait
+			told = now
+			a.publishWait(ctx, w)
+		}
+	})
+}
+
+func (a *attempt) publishWait(ctx context.Context, w locking.Waiting) {
+	wait := &notifier.Wait{Lock: w.Resource, Places: w.Places}
+	if w.Places <= 1 { // of many holders, one says nothing
+		wait.Task, wait.WorkflowID, wait.Since = w.Owner.Task, w.Owner.WorkflowID, w.Since
+	}
+	if w.GrantsIn > 0 {
+		wait.GrantsAt = time.Now().Add(w.GrantsIn).Round(time.Second)
+	}
+	a.publishEvent(ctx, notifier.Event{Status: notifier.StatusWaiting, Reason: reasonLock, Wait: wait})
+}
+
+// takeSlotSoon reports whether the attempt has a slot within slotGrace.
+func (a *attempt) takeSlotSoon(ctx context.Context) bool {
+	if a.slot.TryTake() {
+		return true
+	}
+	ctx, cancel := context.WithTimeout(ctx, slotGrace)
+	defer cancel()
+	return a.slot.Take(ctx) == nil
+}
+
+// resources returns the names that the policy locks.
 func (a *attempt) resources() (resources []string, err error) {
 	o := &a.worker.options
 	if a.policy.LockKey == "" {
@@ -67,64 +169,6 @@ func (a *attempt) resources() (resources []string, err error) {
 		err = fmt.Errorf("%w: activity type %q: %w", errPolicy, a.info.ActivityType.Name, err)
 	}
 	return resources, err
-}
-
-// unlock releases the locks after the author's code, which returned err. It returns an error if
-// another activity may have had one of the locks meanwhile: the result is then not used.
-func (a *attempt) unlock(ctx context.Context, err error) error {
-	if len(a.leases) == 0 {
-		return err
-	}
-	lost := a.release(ctx, err == nil)
-	switch canceled := context.Cause(ctx); {
-	case errors.Is(err, activity.ErrResultPending):
-		return fmt.Errorf("%w: activity type %q: %w", errPolicy, a.info.ActivityType.Name, errPendingLock)
-	case lost == nil:
-		return err
-	case temporal.IsCanceledError(canceled): // no retry is wanted
-		return canceled
-	case err != nil:
-		// Only the text of err: the loss of the lock canceled the context, and err must not be
-		// taken for a cancellation of the activity.
-		return fmt.Errorf("%w: %w; the activity said: %s", errLeaseLost, lost, reasonOf(err))
-	}
-	return fmt.Errorf("%w: %w", errLeaseLost, lost)
-}
-
-// release releases all locks concurrently, even if the attempt's context has ended, and reports
-// whether one was lost. Only Redis knows for sure: it may have been flushed since the last
-// renewal. With regain, a lost lock counts as held if nobody else had it.
-func (a *attempt) release(ctx context.Context, regain bool) error {
-	leases, lost := a.leases, make([]error, len(a.leases))
-	a.leases = nil
-	var releases sync.WaitGroup
-	for i, lease := range leases {
-		if slices.Index(leases, lease) < i { // a key function may return a name twice
-			continue
-		}
-		releases.Go(func() {
-			regained := regain && lease.Err() != nil && a.regain(ctx, lease)
-			// After another error, package locking tries again until the lock's TTL ends.
-			if err := lease.Release(ctx); errors.Is(err, locking.ErrNotHeld) && !regained {
-				lost[i] = err
-			}
-		})
-	}
-	releases.Wait()
-	return errors.Join(lost...)
-}
-
-// regainWait limits the wait for a lost lock that another activity holds.
-const regainWait = 2 * time.Second
-
-// regain reports whether nobody else has had a lock since its lease was lost.
-func (a *attempt) regain(ctx context.Context, lost *locking.Lease) bool {
-	next, err := a.res.Locks.Acquire(ctx, lost.Resource(), locking.WithWait(regainWait))
-	if err != nil {
-		return false
-	}
-	err = next.Release(ctx)
-	return next.Follows(lost) && !errors.Is(err, locking.ErrNotHeld)
 }
 
 // workflowLockKey is the default of Options.LockKey.

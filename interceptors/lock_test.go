@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/alicebob/miniredis/v2"
@@ -49,81 +50,33 @@ func (a *attempt) run(ctx context.Context, code func(context.Context) error) err
 		err = a.unlock(ctx, err)
 	}
 	if _, _, f := a.outcome(ctx, err); f != nil {
-		return a.errorOf(f, err, false)
+		return a.errorOf(f, err)
 	}
 	return err
 }
 
-// lockOfOrder is the lock that critical takes.
-const lockOfOrder = "default/order-17"
-
-// waitRecorder records how long the first wait may last, and cancels it.
-type waitRecorder struct {
-	locking.LockManager
-	cancel context.CancelFunc
-	wait   time.Duration // 0: no wait
-}
-
-func (n *waitRecorder) Acquire(ctx context.Context, resource string, opts ...locking.Option) (*locking.Lease, error) {
-	return n.LockManager.Acquire(ctx, resource, append(opts, locking.WithWaitCallback(func(w locking.Waiting) {
-		n.wait = w.Remaining
-		n.cancel()
-	}))...)
-}
-
-// A wait for a lock leaves the activity enough of its time-out to run.
-func TestLockWaitLeavesTimeForTheActivity(t *testing.T) {
+// If an attempt gets no more time for its waits, a wait leaves the code half of what remains.
+func TestWaitLeavesTimeForTheCode(t *testing.T) {
 	t.Parallel()
-	for name, test := range map[string]struct {
-		option  time.Duration // LockWait
-		left    time.Duration // of the attempt; 0: no deadline
-		attempt time.Duration // the attempt's time-out on the server
-		given   *original
-		want    time.Duration
-	}{
-		"half of the remaining time":       {option: time.Hour, left: time.Hour, want: 30 * time.Minute},
-		"LockWait if half is longer":       {option: 10 * time.Minute, left: time.Hour, want: 10 * time.Minute},
-		"LockWait if there is no deadline": {option: time.Hour, want: time.Hour},
-		"no wait if no time is left":       {option: time.Hour, left: -time.Second},
-		"the time by which the plugin raised start-to-close": {
-			option: time.Hour, left: 50 * time.Minute, attempt: 50*time.Minute + timeoutSlack,
-			given: &original{StartToClose: 10 * time.Minute}, want: 40 * time.Minute,
-		},
-		"the same with schedule-to-close": {
-			option: time.Hour, left: 50 * time.Minute, attempt: 50*time.Minute + timeoutSlack,
-			given: &original{ScheduleToClose: 45 * time.Minute}, want: 5 * time.Minute,
-		},
-		"half if the plugin raised no time-out": {
-			option: time.Hour, left: 20 * time.Minute, attempt: 20 * time.Minute,
-			given: &original{StartToClose: 20 * time.Minute}, want: 10 * time.Minute,
-		},
+	for name, test := range map[string]struct{ limit, left, want time.Duration }{
+		"half of the remaining time":        {limit: time.Hour, left: time.Hour, want: 30 * time.Minute},
+		"the limit if half is longer":       {limit: 10 * time.Minute, left: time.Hour, want: 10 * time.Minute},
+		"the limit if there is no deadline": {limit: time.Hour, want: time.Hour},
+		"a moment if no time is left":       {limit: time.Hour, left: -time.Second, want: shortestWait},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			server := miniredis.RunT(t)
-			held, err := locksOn(t, server).Acquire(t.Context(), lockOfOrder)
-			if err != nil {
-				t.Fatal(err)
-			}
-			ctx, cancel := context.WithCancel(t.Context())
-			defer cancel()
-			if test.left != 0 {
-				ctx, cancel = context.WithTimeout(ctx, test.left)
-				defer cancel()
-			}
-			locks := &waitRecorder{LockManager: locksOn(t, server), cancel: cancel}
-			a := critical(t, locks, Options{LockWait: test.option})
-			a.info.StartToCloseTimeout, a.env.Original = test.attempt, test.given
-			if err := a.run(ctx, func(context.Context) error { return errors.New("entered") }); err == nil || err.Error() == "entered" {
-				t.Errorf("got %v while another owner has the lock; want an error of the wait", err)
-			}
-			// The limit was computed a moment ago, on a machine that may be slow.
-			if locks.wait > test.want || locks.wait < test.want-time.Minute {
-				t.Errorf("got a wait of %v; want %v", locks.wait, test.want)
-			}
-			if err := held.Release(t.Context()); err != nil {
-				t.Error(err)
-			}
+			synctest.Test(t, func(t *testing.T) {
+				ctx := t.Context()
+				if test.left != 0 {
+					var cancel context.CancelFunc
+					ctx, cancel = context.WithTimeout(ctx, test.left)
+					defer cancel()
+				}
+				if got := attemptOf(t, Options{}).waitLimit(ctx, test.limit); got != test.want {
+					t.Errorf("got a wait of %v; want %v", got, test.want)
+				}
+			})
 		})
 	}
 }
@@ -202,6 +155,38 @@ func TestCancellationPrevailsOverALostLease(t *testing.T) {
 			app, isApp := errors.AsType[*temporal.ApplicationError](err)
 			if test.lost != (isApp && app.Type() == LeaseLost) || test.lost == temporal.IsCanceledError(err) {
 				t.Errorf("got %v (%T)", err, err)
+			}
+		})
+	}
+}
+
+// Code that has outlived its time-out keeps out the next attempt, but not for ever.
+func TestCodeThatOverrunsLosesItsLock(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct {
+		late time.Duration
+		held bool
+	}{
+		"by a moment":    {late: time.Second, held: true},
+		"by much longer": {late: overrunGrace},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			locks := locksOn(t, miniredis.RunT(t))
+			lease, err := locks.Acquire(t.Context(), "order")
+			if err != nil {
+				t.Fatal(err)
+			}
+			over, cancel := context.WithDeadline(t.Context(), time.Now().Add(-test.late))
+			defer cancel()
+			_, end := withLeases(over, []*locking.Lease{lease})
+			defer end()
+			wait := 10 * time.Second
+			if test.held {
+				wait = 200 * time.Millisecond
+			}
+			if _, err := locks.Acquire(t.Context(), "order", locking.WithWait(wait)); errors.Is(err, locking.ErrNotAcquired) != test.held {
+				t.Errorf("the next attempt got %v; want the lock to be held: %v", err, test.held)
 			}
 		})
 	}

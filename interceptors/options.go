@@ -62,10 +62,9 @@ type Options struct {
 	DefaultPolicy Policy
 	// Policies are the policies by activity type. Defaults to none.
 	Policies map[string]Policy
-	// LockWait is how long a critical activity waits for its lock before it frees its slot with
-	// the retryable error LockContended. The wait also ends early enough to leave the activity's
-	// code its time, and when an operator pauses or resets the activity. A negative value means
-	// one attempt. Defaults to 1 min.
+	// LockWait is how long an attempt waits for its locks before the worker gives it back with the
+	// retryable error LockContended, which does not count. A negative value means that it does not wait.
+	// Defaults to 1 min.
 	LockWait time.Duration
 	// LockKey names the resource that a critical activity locks. Defaults to the Temporal
 	// namespace and the workflow id, without the run id: after a reset, activities of both runs
@@ -78,14 +77,13 @@ type Options struct {
 	// WorkflowID maps Temporal's workflow id to the id under which events are
 	// published. Defaults to the workflow id itself. It must be deterministic.
 	WorkflowID func(temporalWorkflowID string) string
-	// RetryDelay is the mean of the random delay (half to one and a half times) before an
-	// activity that found Redis away is retried. It grows with the attempts to 5 times this
+	// RetryDelay is the mean of the random delay (half to one and a half times) after an attempt that is
+	// given back without having waited for that long. It grows with the attempts to 5 times this
 	// value. Defaults to 1 s; at least 10 ms.
 	RetryDelay time.Duration
 	// Pause controls how activities wait while Redis is away. Defaults to all steps on.
 	Pause Pause
-	// GatedTaskQueues are task queues whose workers do not poll while Redis is away. Activities may
-	// wait in them for longer. Defaults to none.
+	// Deprecated: GatedTaskQueues has no effect. Attempts that wait take no slot.
 	GatedTaskQueues []string
 	// PanicsFail says that the worker fails workflows that panic (WorkflowPanicPolicy:
 	// FailWorkflow). Defaults to false.

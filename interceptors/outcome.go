@@ -11,6 +11,7 @@ import (
 	"go.temporal.io/sdk/temporal"
 
 	"github.com/compozy/temporal-redis/internal/telemetry"
+	"github.com/compozy/temporal-redis/internal/temporalapi/activitytask"
 	"github.com/compozy/temporal-redis/locking"
 	"github.com/compozy/temporal-redis/notifier"
 	"github.com/compozy/temporal-redis/redisstate"
@@ -54,13 +55,15 @@ const (
 	// PolicyInvalid: the policy asks for something that this kind of activity
 	// cannot have. Not retryable.
 	PolicyInvalid = "PolicyInvalid"
-	// TimedOut: the activity exceeded its start-to-close or schedule-to-close time-out, and this
-	// package enforces these time-outs (see Pause.Attempts). It wraps the temporal.TimeoutError.
-	// Retryable if the time-out itself would be.
+	// TimedOut: workers before version 0.4 report a time-out so. It wraps the temporal.TimeoutError.
+	// Now the server reports all time-outs, as without the plugin.
 	TimedOut = "TimedOut"
 	// WorkerNotRunning: an activity began before the worker had started or after it had stopped.
 	// Retryable.
 	WorkerNotRunning = "WorkerNotRunning"
+	// WorkerBusy: the worker has taken the attempt while others waited, and then had no slot for it.
+	// Retryable, benign, with a next-retry delay.
+	WorkerBusy = "WorkerBusy"
 )
 
 // Fixed reasons in status events. Other reasons are the texts of errors.
@@ -69,6 +72,7 @@ const (
 	reasonPending = "result pending"
 	reasonPanic   = "panic"
 	reasonRedis   = "redis"
+	reasonSlot    = "slot"
 )
 
 // Errors that the steps of an attempt wrap.
@@ -77,6 +81,8 @@ var (
 	errPolicy     = errors.New("the policy does not fit the activity")
 	errLeaseLost  = errors.New("the lease was lost while the activity ran; its result is not used")
 	errNotRunning = errors.New("the worker's Redis plugin is not running")
+	errNoSlot     = errors.New("all activity slots of the worker are taken")
+	errStopping   = errors.New("the worker stops")
 	errPanic      = errors.New("panic")
 )
 
@@ -96,7 +102,8 @@ type fault struct {
 	reaction reaction
 	status   notifier.Status // "": FAILED, with the error's text as its reason
 	reason   string
-	early    bool // applies only outside of the author's code, where the error is the author's own
+	waitsFor activitytask.Wait // if the reaction is pauses; the zero value is Redis
+	early    bool              // applies only outside of the author's code, where the error is the author's own
 }
 
 // faults lists the errors that are not simply failures of the author's code. The first match
@@ -106,7 +113,8 @@ var faults = []fault{
 	{is: redisstate.ErrUnavailable, errType: RedisUnavailable, reaction: pauses, status: notifier.StatusPaused, reason: reasonRedis},
 	{is: redisstate.ErrClosed, errType: RedisUnavailable, reaction: pauses, status: notifier.StatusPaused, reason: reasonRedis},
 	{is: redisstate.ErrDenied, errType: RedisDenied, reaction: pauses, status: notifier.StatusPaused, reason: reasonRedis},
-	{is: locking.ErrNotAcquired, errType: LockContended, reaction: pauses, status: notifier.StatusWaiting, reason: reasonLock},
+	{is: locking.ErrNotAcquired, errType: LockContended, reaction: pauses, status: notifier.StatusWaiting, reason: reasonLock, waitsFor: activitytask.ForTurn},
+	{is: errNoSlot, errType: WorkerBusy, reaction: pauses, status: notifier.StatusWaiting, reason: reasonSlot, waitsFor: activitytask.ForTurn},
 	{is: errNotRunning, errType: WorkerNotRunning, reaction: pauses},
 	{is: errLeaseLost, errType: LeaseLost, reaction: retries},
 	{is: errNoKey, errType: LockKeyUnknown, reaction: retries},
@@ -127,16 +135,19 @@ var faults = []fault{
 func (a *attempt) outcome(ctx context.Context, err error) (status notifier.Status, reason string, f *fault) {
 	cause := context.Cause(ctx) // nil: ctx has not ended
 	switch {
+	case errors.Is(cause, context.DeadlineExceeded): // whatever the code returned: nobody gets it
+		return notifier.StatusTimedOut, reasonOf(cause), nil
 	case err == nil:
 		return notifier.StatusSuccess, "", nil
+	case errors.Is(err, errPanic): // the SDK turns the panic into an error
+		return notifier.StatusFailed, reasonPanic, nil
 	case errors.Is(err, activity.ErrResultPending):
 		return notifier.StatusWaiting, reasonPending, nil
-	case isTimeout(err), errors.Is(err, context.DeadlineExceeded) && errors.Is(cause, context.DeadlineExceeded):
-		return notifier.StatusTimedOut, reasonOf(err), nil
 	case temporal.IsCanceledError(cause) && (errors.Is(err, context.Canceled) || temporal.IsCanceledError(err)):
 		return notifier.StatusCanceled, reasonOf(err), nil
 	}
-	if f = a.faultOf(err); f != nil && f.status != "" {
+	f = a.faultOf(err)
+	if f != nil && f.status != "" {
 		return f.status, f.reason, f
 	}
 	return notifier.StatusFailed, reasonOf(err), f
@@ -150,61 +161,43 @@ func (a *attempt) faultOf(err error) *fault {
 		return nil
 	}
 	i := slices.IndexFunc(faults, func(f fault) bool { return errors.Is(err, f.is) && (!f.early || !authors) })
-	if i < 0 || faults[i].reaction == pauses && (a.policy.Pause == Off || a.worker.options.Pause.Retry != On) {
+	if i < 0 {
 		return nil
 	}
-	return &faults[i]
+	f := &faults[i]
+	ordinaryOutage := a.policy.Pause == Off || a.worker.options.Pause.Retry != On
+	if f.reaction == pauses && f.waitsFor == activitytask.ForRedis && ordinaryOutage {
+		return nil
+	}
+	return f
 }
 
-// isTimeout reports whether err is a TimedOut of this package.
-func isTimeout(err error) bool {
-	app, isApp := errors.AsType[*temporal.ApplicationError](err)
-	return isApp && app.Type() == TimedOut && errors.As(err, new(*temporal.TimeoutError))
-}
-
-// finish ends every attempt and returns the error for Temporal.
-func (a *attempt) finish(ctx context.Context, err error) error {
-	defer func() { a.leave() }() // last, since the rest still uses Redis
-	if a.progress != nil {
-		a.progress.Flush() // progress must not follow the final status
+// logRefusalByRedis logs once that Redis refuses what an activity needs. If it refuses the user
+// altogether, the health monitors log that.
+func (a *attempt) logRefusalByRedis(ctx context.Context, f *fault, err error) {
+	if f.errType != RedisDenied || !a.available() {
+		return
 	}
-	if len(a.leases) > 0 { // left by a panic
-		_ = a.release(ctx, false)
-	}
-	if errors.Is(err, errPanic) { // the SDK turns the panic into an error
-		a.publish(ctx, notifier.StatusFailed, reasonPanic)
-		return err
-	}
-	status, reason, f := a.outcome(ctx, err)
-	free := f != nil && f.reaction == pauses && (!a.codeStarted || isOwn(a.info.ActivityType.Name)) && a.allowOneMore(ctx)
-	if f != nil {
-		if f.errType == RedisDenied && a.available() { // otherwise the health monitors log it
-			a.worker.logDenied.Do(func() {
-				a.worker.options.Logger.WarnContext(ctx, "Redis refuses a command or key that an activity needs; grant the permission (docs/acl.md)",
-					"op", "activity", "activity_type", a.info.ActivityType.Name, "error", err)
-			})
-		}
-		err = a.errorOf(f, err, free)
-	}
-	a.publish(ctx, status, reason)
-	if !free {
-		a.limitRetries(ctx, err)
-	}
-	return err
+	a.worker.warnedOfRedis.Do(func() {
+		a.worker.options.Logger.WarnContext(ctx, "Redis refuses a command or key that an activity needs; grant the permission (docs/acl.md)",
+			"op", "activity", "activity_type", a.info.ActivityType.Name, "error", err)
+	})
 }
 
 // errorOf returns the error for Temporal after a fault. It is not wrapped: Temporal would lose its
-// type, delay and category. free says that the attempt does not count: only then the plugin sets
-// the delay before the next one, since the author's back-off is for attempts that count.
-func (a *attempt) errorOf(f *fault, err error, free bool) error {
-	options, w := temporal.ApplicationErrorOptions{NonRetryable: f.reaction == fails || free && a.env.Again}, a.worker
+// type, delay and category. The plugin sets the delay only after an attempt that is given back, since the
+// author's back-off is for attempts that count.
+func (a *attempt) errorOf(f *fault, err error) error {
+	metrics := a.worker.metrics
+	options := temporal.ApplicationErrorOptions{NonRetryable: f.reaction == fails}
 	if f.reaction == pauses {
 		options.Category = temporal.ApplicationErrorCategoryBenign
-		w.metrics.ActivityRetries.WithLabelValues(f.errType).Inc()
+		metrics.ActivityRetries.WithLabelValues(f.errType).Inc()
 	}
-	if free {
-		options.NextRetryDelay = w.retryDelay(a.info.Attempt)
-		w.metrics.ActivityPause.WithLabelValues(telemetry.PauseRetry).Add(options.NextRetryDelay.Seconds())
+	if a.retryIn > 0 {
+		options.NextRetryDelay = a.retryIn
+		options.NonRetryable = a.env.Again // see testenv.go
+		metrics.ActivityPause.WithLabelValues(telemetry.PauseRetry).Add(a.retryIn.Seconds())
 	}
 	return temporal.NewApplicationErrorWithOptions(err.Error(), f.errType, options) // a cause would repeat the text
 }

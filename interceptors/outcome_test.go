@@ -10,6 +10,7 @@ import (
 	"go.temporal.io/sdk/activity"
 	"go.temporal.io/sdk/temporal"
 
+	"github.com/compozy/temporal-redis/internal/temporalapi/activitytask"
 	"github.com/compozy/temporal-redis/locking"
 	"github.com/compozy/temporal-redis/notifier"
 	"github.com/compozy/temporal-redis/redisstate"
@@ -25,12 +26,12 @@ func attemptOf(t *testing.T, o Options) *attempt {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &attempt{worker: made.(*workerInterceptor), info: activity.Info{Attempt: 1, ActivityType: activity.Type{Name: "act"}}} //nolint:forcetypeassert // NewWorker returns nothing else
+	a := &attempt{worker: made.(*workerInterceptor), info: activity.Info{Attempt: 1, ActivityType: activity.Type{Name: "act"}}}
+	a.clock, _ = activitytask.Begin(t.Context(), a.info, activitytask.Call{})
+	return a
 }
 
 // One function decides on both the status event and the error for Temporal.
-//
-// Promise: Attempts that count have your back-off
 func TestOutcomeHasStatusAndError(t *testing.T) {
 	t.Parallel()
 	outage, plain := fmt.Errorf("x: %w", redisstate.ErrUnavailable), errors.New("no money")
@@ -65,6 +66,8 @@ func TestOutcomeHasStatusAndError(t *testing.T) {
 		"the lock is held":                {err: locking.ErrNotAcquired, policy: critical, status: wait, reason: "lock", errType: LockContended},
 		"the worker stops in a wait":      {err: context.Canceled, cause: errors.New("shutdown"), policy: critical, status: wait, reason: "lock", errType: LockContended},
 		"an operator pauses it in a wait": {err: outage, cause: activity.ErrActivityPaused, status: pause, reason: "redis", errType: RedisUnavailable},
+		"a late result":                   {code: true, cause: context.DeadlineExceeded, status: notifier.StatusTimedOut, counts: true},
+		"no slot":                         {err: errNoSlot, status: wait, reason: "slot", errType: WorkerBusy},
 		"the lease is lost":               {err: fmt.Errorf("%w: x", errLeaseLost), code: true, status: fail, errType: LeaseLost, counts: true},
 		"a config that is gone":           {err: config(redisstate.ErrNotFound), status: fail, errType: ConfigNotFound, counts: true},
 		"a config of a later release":     {err: config(redisstate.ErrNewerFormat), status: fail, errType: ConfigTooNew, counts: true},
@@ -87,9 +90,11 @@ func TestOutcomeHasStatusAndError(t *testing.T) {
 				got = a.interrupted(ctx, got)
 			}
 			status, reason, f := a.outcome(ctx, got)
-			free := f != nil && f.reaction == pauses && !a.codeStarted
+			a.env.Again = true // giving back needs no server
+			free := f != nil && a.giveBack(ctx, f)
+			a.env.Again = false
 			if f != nil {
-				got = a.errorOf(f, got, free)
+				got = a.errorOf(f, got)
 			}
 			if status != test.status || test.reason != "" && reason != test.reason || free == test.counts {
 				t.Errorf("got %s, %q, not counted: %v; want %s, %q", status, reason, free, test.status, test.reason)

@@ -18,41 +18,39 @@ type Availability interface {
 	Changed() <-chan struct{}
 }
 
-// Pause controls how activities wait while Redis is away. The zero value has all steps on. A
-// worker that switches Attempts off still enforces the author's limits on activities that were
-// scheduled with it on.
+// Pause controls how activities wait while Redis is away. The zero value has all steps on.
 type Pause struct {
-	// Hold lets an attempt wait in its worker slot until Redis answers, for HoldFor at most,
-	// before its code begins. Defaults to on.
+	// Hold lets an attempt wait in the worker until Redis answers. With Off, it is given back at once.
+	// Defaults to on.
 	Hold Mode
-	// HoldFor bounds that wait. After it the attempt frees its slot with a retryable error. At
-	// least 10 ms. Defaults to 10 s.
+	// HoldFor is how long an attempt waits for Redis or a slot before its code. Then the worker gives it
+	// back, because another worker may have these. At least 10 ms. Defaults to 1 min.
 	HoldFor time.Duration
-	// HoldSlots bounds how many attempts of a worker wait at once. Others free their slots
-	// immediately. At least 1. Defaults to half of the worker's activity slots.
+	// HoldSlots is how many attempts of a worker may wait at once, for anything. The worker takes no more
+	// tasks meanwhile. At least 1. Defaults to 1,000.
 	HoldSlots int
-	// Retry makes an outage that outlasts the wait a retryable, benign ApplicationError with a
-	// retry delay. Defaults to on.
+	// Retry ends an attempt that has waited for Redis in vain with a retryable, benign ApplicationError.
+	// With Off, it ends with an ordinary error, and counts. Defaults to on.
 	Retry Mode
-	// Attempts makes the activity's time-outs and MaximumAttempts count only the activity's own
-	// code, not the wait for Redis or a lock. Defaults to on.
+	// Attempts lets attempts ask the server for more time, and for another attempt when they are given
+	// back. With Off, waits use the activity's time and slot, and all attempts count. Defaults to on.
 	Attempts Mode
-	// OutageBudget is how long outages may extend an activity's schedule-to-close time-out. At
-	// least 1 s. Defaults to 24 h.
+	// Deprecated: OutageBudget has no effect. An outage of any length is added to the time-outs.
 	OutageBudget time.Duration
 }
 
 // Defaults of Pause.
 const (
-	DefaultHoldFor      = 10 * time.Second
-	DefaultHoldSlots    = 500 // half of the SDK's 1000 slots
+	DefaultHoldFor   = time.Minute
+	DefaultHoldSlots = 1000
+	// Deprecated: see Pause.OutageBudget.
 	DefaultOutageBudget = 24 * time.Hour
 )
 
 func (p Pause) withDefaults() Pause {
 	return Pause{
 		Hold: cmp.Or(p.Hold, On), HoldFor: cmp.Or(p.HoldFor, DefaultHoldFor), HoldSlots: cmp.Or(p.HoldSlots, DefaultHoldSlots),
-		Retry: cmp.Or(p.Retry, On), Attempts: cmp.Or(p.Attempts, On), OutageBudget: cmp.Or(p.OutageBudget, DefaultOutageBudget),
+		Retry: cmp.Or(p.Retry, On), Attempts: cmp.Or(p.Attempts, On),
 	}
 }
 
@@ -65,10 +63,7 @@ func (p Pause) validate() error {
 		errs = append(errs, fmt.Errorf("interceptors: Pause.HoldFor is %v; use 10ms or more, or 0 for %v", p.HoldFor, DefaultHoldFor))
 	}
 	if p.HoldSlots < 1 {
-		errs = append(errs, fmt.Errorf("interceptors: Pause.HoldSlots is %d; use 1 or more, or 0 for half of the worker's slots", p.HoldSlots))
-	}
-	if p.OutageBudget < time.Second {
-		errs = append(errs, fmt.Errorf("interceptors: Pause.OutageBudget is %v; use 1s or more, or 0 for %v", p.OutageBudget, DefaultOutageBudget))
+		errs = append(errs, fmt.Errorf("interceptors: Pause.HoldSlots is %d; use 1 or more, or 0 for %d", p.HoldSlots, DefaultHoldSlots))
 	}
 	return errors.Join(errs...)
 }

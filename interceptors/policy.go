@@ -99,11 +99,13 @@ func isOwn(activityType string) bool { return strings.HasPrefix(activityType, ow
 // as their session, so a lock would block all critical activities of the workflow.
 const sessionPrefix = "internalSession"
 
+func isOfSession(activityType string) bool { return strings.HasPrefix(activityType, sessionPrefix) }
+
 // policy merges the policies of a call: its own first, then that of its type, the default, and the
 // built-in one. The default policy does not apply to the plugin's own activities, which have no
 // config and no lock.
 func (o *Options) policy(activityType string, call Policy) Policy {
-	if strings.HasPrefix(activityType, sessionPrefix) {
+	if isOfSession(activityType) {
 		return Policy{Config: Off, Lock: Off, Status: Off, Pause: Off}
 	}
 	fallback := o.DefaultPolicy

@@ -60,12 +60,12 @@ func TestValidateNamesEveryInvalidOption(t *testing.T) {
 		RetryDelay:    time.Millisecond,
 		DefaultPolicy: Policy{Lock: 7},
 		Policies:      map[string]Policy{"": {}, "charge": {Status: 9}},
-		Pause:         Pause{Hold: Off, HoldFor: -1, OutageBudget: -1},
+		Pause:         Pause{Hold: Off, HoldFor: -1, HoldSlots: -1},
 	}.Validate()
 	if !errors.Is(err, ErrInvalidOptions) {
 		t.Fatalf("got %v; want ErrInvalidOptions", err)
 	}
-	for _, part := range []string{"Pause.HoldFor", "Pause.OutageBudget", "RetryDelay", "policy of the default: ", "Lock:Mode(7)", "empty activity type", `activity type "charge": `, "Status:Mode(9)"} {
+	for _, part := range []string{"Pause.HoldFor", "Pause.HoldSlots", "RetryDelay", "policy of the default: ", "Lock:Mode(7)", "empty activity type", `activity type "charge": `, "Status:Mode(9)"} {
 		if !strings.Contains(err.Error(), part) {
 			t.Errorf("the error does not name %q: %v", part, err)
 		}
@@ -89,8 +89,8 @@ func TestRetryDelayGrowsToFiveTimesTheOption(t *testing.T) {
 
 func TestReasonIsOneBoundedLine(t *testing.T) {
 	t.Parallel()
-	long := reasonOf(errors.New("first\nsecond\t" + strings.Repeat("ü", maxReasonBytes)))
-	if len(long) > maxReasonBytes || strings.ContainsAny(long, "\n\t") || !strings.HasPrefix(long, "first second ü") {
+	long := reasonOf(errors.New("first\nsecond\t" + strings.Repeat("ü", 1024)))
+	if len(long) > 1024 || strings.ContainsAny(long, "\n\t") || !strings.HasPrefix(long, "first second ü") {
 		t.Errorf("got %d bytes: %q", len(long), long)
 	}
 }

@@ -15,12 +15,12 @@ import (
 
 type workerInterceptor struct {
 	interceptor.WorkerInterceptorBase
-	host       Host
-	options    Options
-	metrics    *telemetry.Metrics
-	inSlots    atomic.Int64 // number of attempts that wait for Redis before the author's code
-	logRefusal sync.Once    // logs that the server refused new activity options
-	logDenied  sync.Once    // logs that Redis refuses what an activity needs
+	host    Host
+	options Options
+	metrics *telemetry.Metrics
+	holding atomic.Int64 // attempts that wait for Redis
+
+	warnedOfTemporal, warnedOfClient, warnedOfRedis sync.Once
 }
 
 // NewWorker returns the interceptor for the activities and workflows of a worker or replayer.
@@ -35,7 +35,7 @@ func NewWorker(host Host, options Options) (interceptor.WorkerInterceptor, error
 	if err != nil {
 		return nil, fmt.Errorf("interceptors: %w: %w", ErrInvalidOptions, err)
 	}
-	for _, errType := range []string{RedisUnavailable, RedisDenied, LockContended, WorkerNotRunning} {
+	for _, errType := range []string{RedisUnavailable, RedisDenied, LockContended, WorkerNotRunning, WorkerBusy} {
 		instruments.Metrics.ActivityRetries.WithLabelValues(errType)
 	}
 	return &workerInterceptor{host: host, options: options, metrics: instruments.Metrics}, nil
@@ -57,4 +57,20 @@ func (w *workerInterceptor) InterceptWorkflow(
 	in := &workflowInbound{worker: w}
 	in.Next = next
 	return in
+}
+
+// logRefusalByTemporal logs once that the server does not change the options of activities.
+func (w *workerInterceptor) logRefusalByTemporal(err error) {
+	w.warnedOfTemporal.Do(func() {
+		w.options.Logger.Warn("the Temporal server refuses UpdateActivityOptions, so waits for Redis and locks count as an activity's own time; "+
+			"give the worker that permission, on server 1.28.1 or newer", "op", "activity", "error", err)
+	})
+}
+
+// logNotOnClient logs once that the worker's connection to Temporal is not the plugin's.
+func (w *workerInterceptor) logNotOnClient() {
+	w.warnedOfClient.Do(func() {
+		w.options.Logger.Warn("waits for Redis and locks count as an activity's own time, and keep a slot; "+
+			"give the plugin to the client that dials Temporal, not only to the worker or to NewClientFromExisting", "op", "activity")
+	})
 }

@@ -95,8 +95,17 @@ func (i *workflowInbound) publish(ctx workflow.Context, ev notifier.Event) {
 	ev.WorkflowID, ev.RunID = info.WorkflowExecution.ID, info.WorkflowExecution.RunID
 	if ev.OfWorkflow() {
 		ev.WorkflowType, ev.Started = info.WorkflowType.Name, info.WorkflowStartTime
+		ev.ParentID = i.worker.parentOf(info)
 	}
 	publish(context.Background(), &i.worker.options, i.worker.host.Publisher(), ev)
+}
+
+// parentOf returns the id under which the events of a workflow's parent are published, or "".
+func (w *workerInterceptor) parentOf(info *workflow.Info) string {
+	if info.ParentWorkflowExecution == nil {
+		return ""
+	}
+	return w.options.WorkflowID(info.ParentWorkflowExecution.ID)
 }
 
 // observe publishes the result of a call, once.
@@ -122,9 +131,8 @@ func (i *workflowInbound) observeReady(ctx workflow.Context) {
 	}
 }
 
-// serversTimeout is the type of an ApplicationError that replaces a time-out which the server
-// found. The worker that ends the activity sends it, because the server accepts no TimeoutError
-// from workers.
+// serversTimeout is, like TimedOut, the type of an ApplicationError with which workers before version 0.4
+// report a time-out.
 const serversTimeout = "TimeoutError"
 
 // observedStatus returns the status of a task whose activity returned err. A time-out has the last
@@ -167,24 +175,28 @@ func (o *workflowOutbound) ExecuteLocalActivity(ctx workflow.Context, activityTy
 	})
 }
 
-func (o *workflowOutbound) execute(ctx workflow.Context, activityType string, local bool, schedule func(workflow.Context) workflow.Future) workflow.Future {
+// scheduler passes a call on to the SDK.
+type scheduler func(workflow.Context) workflow.Future
+
+func (o *workflowOutbound) execute(ctx workflow.Context, activityType string, local bool, schedule scheduler) workflow.Future {
 	o.in.calls++
-	env := envelopeOf(ctx)
-	env.Call = o.in.calls
+	env := envelopeOf(ctx, activityType)
 	policy := o.in.worker.options.policy(activityType, env.Policy)
-	if !local {
-		ctx = o.in.worker.widen(ctx, activityType, &env, policy)
+	env.Call, env.Hidden = o.in.calls, policy.Status != On
+	if !local && o.in.worker.options.Pause.Attempts == On {
+		waitsForRedis := env.waitsForRedis(policy, activityType)
+		env.Again = waitsForRedis && isOfTestEnvironment(workflow.GetInfo(ctx).WorkflowExecution.RunID)
+		env.noteOptions(workflow.GetActivityOptions(ctx), waitsForRedis, env.takesLocks(policy))
 	}
 	if payload, err := encodeEnvelope(env); err != nil {
 		workflow.GetLogger(ctx).Error("activity scheduled without the plugin's header", "error", err)
 	} else if header := interceptor.WorkflowHeader(ctx); header != nil {
 		header[headerKey] = payload
 	}
-	scheduled := schedule
-	if env.Again {
-		scheduled = func(ctx workflow.Context) workflow.Future { return untilCounted(ctx, schedule) }
+	a := &activityCall{
+		future: scheduleIfValid(ctx, &env, schedule),
+		event:  notifier.Event{TaskID: cmp.Or(env.Task, activityType), Call: env.Call, ActivityType: activityType},
 	}
-	a := &activityCall{future: scheduled(ctx), event: notifier.Event{TaskID: cmp.Or(env.Task, activityType), Call: env.Call, ActivityType: activityType}}
 	if policy.Status != On {
 		return a.future
 	}
@@ -200,4 +212,20 @@ func (o *workflowOutbound) execute(ctx workflow.Context, activityType string, lo
 		o.in.observe(ctx, a)
 	})
 	return a.future
+}
+
+// scheduleIfValid schedules an activity. If the call names a lock or limit that cannot be, it adds nothing to
+// history, and returns a future that has failed.
+func scheduleIfValid(ctx workflow.Context, env *envelope, schedule scheduler) workflow.Future {
+	if env.Named != nil {
+		if err := env.Named.validate(); err != nil {
+			future, result := workflow.NewFuture(ctx)
+			result.SetError(temporal.NewNonRetryableApplicationError(err.Error(), PolicyInvalid, nil))
+			return future
+		}
+	}
+	if env.Again {
+		return untilCounted(ctx, schedule)
+	}
+	return schedule(ctx)
 }

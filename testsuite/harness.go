@@ -1,6 +1,7 @@
 package testsuite
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -12,6 +13,7 @@ import (
 	sdkworker "go.temporal.io/sdk/worker"
 
 	"github.com/compozy/temporal-redis/interceptors"
+	"github.com/compozy/temporal-redis/locking"
 	"github.com/compozy/temporal-redis/notifier"
 	"github.com/compozy/temporal-redis/redisstate"
 	"github.com/compozy/temporal-redis/worker"
@@ -69,6 +71,7 @@ func newHarness(t testing.TB, o Options) *harness {
 	if o.Plugin.Redis.URL == "" && o.Plugin.Redis.Client == nil {
 		own = startRedis(t)
 		o.Plugin.Redis.URL = own.url()
+		o.Plugin.Redis.MaxRetries = cmp.Or(o.Plugin.Redis.MaxRetries, -1) // their pauses take real time
 	}
 	if o.Plugin.TemporalNamespace == "" {
 		o.Plugin.TemporalNamespace = environmentNamespace
@@ -153,9 +156,8 @@ func (h *harness) FlushRedis() {
 //	env.RegisterDelayedCallback(env.StopRedis, time.Minute)
 //	env.RegisterDelayedCallback(env.StartRedis, 11*time.Minute)
 //
-// Activities wait for Redis between attempts, in virtual time. Temporal's test environments end an
-// activity after 10 attempts if its retry policy has no MaximumAttempts. StopRedis fails the test
-// if Plugin.Redis selects another Redis.
+// Activities wait for Redis in virtual time, and go on at most a tenth of their wait after it is
+// back. StopRedis fails the test if Plugin.Redis selects another Redis.
 func (h *harness) StopRedis() {
 	h.t.Helper()
 	h.requireOwnRedis("StopRedis").stop()
@@ -165,6 +167,46 @@ func (h *harness) StopRedis() {
 func (h *harness) StartRedis() {
 	h.t.Helper()
 	h.requireOwnRedis("StartRedis").start()
+}
+
+// HoldLock takes the lock that interceptors.WithLock names, until release is called or the test ends.
+// Activities that need it wait in virtual time, as in an outage:
+//
+//	release := env.HoldLock("customer/acme")
+//	env.RegisterDelayedCallback(release, 10*time.Minute)
+//
+// It fails the test if the lock stays taken for 10 s.
+func (h *harness) HoldLock(name string) (release func()) {
+	h.t.Helper()
+	return h.hold(name, 1)
+}
+
+// HoldLimit takes all n places of the limit that interceptors.WithLimit names. See HoldLock.
+func (h *harness) HoldLimit(name string, n int) (release func()) {
+	h.t.Helper()
+	return h.hold(name, max(n, 1), locking.WithPlaces(n))
+}
+
+// hold acquires so many leases of a resource.
+func (h *harness) hold(name string, leases int, options ...locking.Option) (release func()) {
+	h.t.Helper()
+	locks, err := h.plugin.Locks(h.t.Context())
+	check(h.t, err)
+	var held []*locking.Lease
+	release = func() {
+		for _, lease := range held {
+			_ = lease.Release(context.Background()) // the test may have stopped or flushed Redis
+		}
+	}
+	h.t.Cleanup(release)
+	// The interceptors know a test by an owner without a workflow.
+	options = append(options, locking.WithOwner(locking.Owner{Task: "the test"}), locking.WithWait(10*time.Second))
+	for range leases {
+		lease, err := locks.Acquire(h.t.Context(), name, options...)
+		check(h.t, err)
+		held = append(held, lease)
+	}
+	return release
 }
 
 func (h *harness) requireOwnRedis(op string) *ownRedis {

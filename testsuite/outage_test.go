@@ -45,7 +45,7 @@ func TestActivity_loses_no_attempt_in_an_outage_of_ten_virtual_minutes(t *testin
 		t.Run("attempts "+attempts.String(), func(t *testing.T) {
 			t.Parallel()
 			options := worker.Options{
-				Redis: redisstate.Options{NearCacheBytes: -1, MaxRetries: -1},
+				Redis: redisstate.Options{NearCacheBytes: -1},
 				Pause: interceptors.Pause{Attempts: attempts},
 			}
 			if attempts == interceptors.Off { // Redis is still down at the end
@@ -129,8 +129,6 @@ func TestPinConfigs_loses_no_attempt_in_an_outage(t *testing.T) {
 }
 
 // The author's code calls a store while Redis is away. The call waits instead of using an attempt.
-//
-// Promise: Calls of the plugin's stores in your activity wait for Redis instead of failing
 func TestStore_calls_in_an_activity_wait_for_Redis(t *testing.T) {
 	t.Parallel()
 	for name, call := range map[string]func(context.Context, *testsuite.ActivityEnvironment) error{
@@ -178,5 +176,26 @@ func TestStore_calls_in_an_activity_wait_for_Redis(t *testing.T) {
 				t.Error(err)
 			}
 		})
+	}
+}
+
+// The kit has its own mark for attempts that do not count: a final error with a delay.
+func TestActivity_whose_final_error_has_a_delay_runs_once(t *testing.T) {
+	t.Parallel()
+	env := testsuite.NewWorkflowEnvironment(t, testsuite.Options{})
+	started := 0
+	env.RegisterActivityWithOptions(func(context.Context) error {
+		started++
+		if started > 1 {
+			return nil
+		}
+		return temporal.NewApplicationErrorWithOptions("never", "Mine", temporal.ApplicationErrorOptions{NonRetryable: true, NextRetryDelay: time.Second})
+	}, activity.RegisterOptions{Name: "act"})
+	env.ExecuteWorkflow(func(ctx workflow.Context) error {
+		ctx = workflow.WithActivityOptions(ctx, workflow.ActivityOptions{StartToCloseTimeout: time.Minute})
+		return workflow.ExecuteActivity(interceptors.WithPolicy(ctx, interceptors.Critical), "act").Get(ctx, nil)
+	})
+	if err := env.GetWorkflowError(); err == nil || started != 1 {
+		t.Errorf("got %v after %d starts; want the error after 1", err, started)
 	}
 }

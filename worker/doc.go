@@ -11,8 +11,6 @@
 //	running  -> a worker started (which connects and checks Redis), or the program
 //	            called a method like Store (which connects without a check)
 //	draining -> the worker stops: it no longer polls, and its activities finish
-//	idle     -> the last worker has stopped and Redis is closed, unless the program or an activity
-//	            still uses it; the next start connects again
 //	closed   -> Close; final
 //
 // Promises:

@@ -11,7 +11,7 @@ import (
 // that is never open: a replay neither runs activities nor publishes.
 type workerHost struct{ plugin *Plugin }
 
-// Enter counts a running activity, so that the stop of its worker does not close Redis under it.
+// Enter counts a running activity, so that Close does not close Redis under it.
 func (h workerHost) Enter() (interceptors.Resources, func(), error) {
 	p := h.plugin
 	p.mu.Lock()
@@ -20,11 +20,11 @@ func (h workerHost) Enter() (interceptors.Resources, func(), error) {
 	if rt == nil {
 		return interceptors.Resources{}, nil, ErrNotRunning
 	}
-	rt.uses++
+	p.uses++
 	release := func() {
-		if p.leave(rt) {
-			go p.finish(context.Background(), rt.close)
-		}
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.uses--
 	}
 	return interceptors.Resources{
 		Store: rt.store, Sessions: rt.sessions, Locks: rt.locks, Publisher: rt.publisher, TemporalNamespace: rt.temporalNamespace,
@@ -45,7 +45,7 @@ func (h workerHost) Publisher() notifier.Publisher {
 type clientHost struct{ workerHost }
 
 func (h clientHost) Publisher() notifier.Publisher {
-	rt, err := h.plugin.ensureOpen(context.Background())
+	rt, err := h.plugin.open(context.Background())
 	if err != nil {
 		h.plugin.options.Logger.Warn("event not published", "op", "publish", "family", "events", "error", err)
 		return nil

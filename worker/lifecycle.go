@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"go.temporal.io/sdk/client"
@@ -27,6 +26,8 @@ var (
 type workerState struct {
 	starts int     // more than 1 if the plugin is on both the client and the worker
 	other  *Plugin // the instance of the plugin that serves the worker; nil: this one
+
+	beginStop func() // tells the worker's activities; nil if another instance serves it
 }
 
 // worker returns the state of an instance. first is true if it was created.
@@ -51,7 +52,6 @@ func (p *Plugin) start(ctx context.Context, key string) (first bool, err error) 
 	}
 	state.starts++
 	p.running++
-	rt.uses++
 	first = state.starts == 1
 	p.mu.Unlock()
 	if !first {
@@ -85,49 +85,27 @@ func (p *Plugin) stop(ctx context.Context, key string) {
 	p.running--
 	rt, last := p.rt, p.running == 0
 	p.mu.Unlock()
+	if !last {
+		return
+	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), p.options.FlushTimeout)
 	defer cancel()
-	if last { // Temporal is still being asked how the last workflows ended, and programs close the client next
-		p.awaitUses(ctx, rt, 1, p.options.FlushTimeout/2)
-	}
-	if unused := p.leave(rt); unused {
-		p.finish(ctx, rt.close)
-	} else if last {
-		p.finish(ctx, rt.publisher.Flush)
+	// Temporal is still being asked how the last workflows ended, and programs close the client next.
+	p.awaitUnused(ctx, p.options.FlushTimeout/2)
+	if err := rt.publisher.Flush(ctx); err != nil {
+		p.options.Logger.Warn("events not sent in time", "op", "stop", "error", err)
 	}
 }
 
-// leave ends one use of the runtime. If it was the last one, and the program does not use the
-// runtime either, the caller has to close it.
-func (p *Plugin) leave(rt *runtime) (unused bool) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	rt.uses--
-	if unused = rt.uses == 0 && !p.keepOpen && p.rt == rt; unused {
-		p.rt = nil
-	}
-	return unused
-}
-
-// finish sends the events that are left, and closes Redis if end does that.
-func (p *Plugin) finish(ctx context.Context, end func(context.Context) error) {
-	ctx, cancel := context.WithTimeout(ctx, p.options.FlushTimeout)
-	defer cancel()
-	if err := end(ctx); err != nil {
-		p.options.Logger.Warn("events not sent in time, or Redis not closed cleanly", "op", "stop", "error", err)
-	}
-}
-
-// awaitUses waits until the runtime has at most so many uses, but not longer than limit. It returns
-// their number.
-func (p *Plugin) awaitUses(ctx context.Context, rt *runtime, most int, limit time.Duration) int {
+// awaitUnused waits until nothing uses Redis, but not longer than limit. It returns the number of uses.
+func (p *Plugin) awaitUnused(ctx context.Context, limit time.Duration) int {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	for {
 		p.mu.Lock()
-		uses := rt.uses
+		uses := p.uses
 		p.mu.Unlock()
-		if uses <= most || ctx.Err() != nil {
+		if uses == 0 || ctx.Err() != nil {
 			return uses
 		}
 		select {
@@ -137,8 +115,14 @@ func (p *Plugin) awaitUses(ctx context.Context, rt *runtime, most int, limit tim
 	}
 }
 
-// openLocked returns the runtime, and creates it if there is none. It does no network I/O. The
-// caller holds mu.
+// open returns the runtime, and creates it at the first call. It does no network I/O.
+func (p *Plugin) open(ctx context.Context) (*runtime, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.openLocked(ctx)
+}
+
+// openLocked is open for a caller that holds mu.
 func (p *Plugin) openLocked(ctx context.Context) (*runtime, error) {
 	if p.closed {
 		return nil, ErrClosed
@@ -149,31 +133,12 @@ func (p *Plugin) openLocked(ctx context.Context) (*runtime, error) {
 	if p.namespace == "" { // no client has set it: use the default from now on
 		p.namespace = client.DefaultNamespace
 	}
-	rt, err := open(ctx, p.options, p.namespace)
+	rt, err := newRuntime(ctx, *p.options, p.namespace)
 	if err != nil {
 		return nil, err
 	}
 	p.rt = rt
-	// An embedded Redis would lose its data when the workers restart.
-	p.keepOpen = p.keepOpen || strings.HasPrefix(p.options.Redis.URL, "embedded:")
 	return rt, nil
-}
-
-// openUntilClose opens Redis for the program's own use and keeps it open until Close.
-func (p *Plugin) openUntilClose(ctx context.Context) (*runtime, error) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	rt, err := p.openLocked(ctx)
-	p.keepOpen = p.keepOpen || err == nil
-	return rt, err
-}
-
-// ensureOpen opens Redis like openUntilClose, unless it is open already.
-func (p *Plugin) ensureOpen(ctx context.Context) (*runtime, error) {
-	if rt := p.current(); rt != nil {
-		return rt, nil
-	}
-	return p.openUntilClose(ctx)
 }
 
 // current returns the runtime, or nil while Redis is not open.
@@ -208,8 +173,8 @@ func (p *Plugin) Close(ctx context.Context) error {
 		return nil
 	}
 	var late error
-	if busy := p.awaitUses(ctx, rt, 0, p.options.DrainTimeout); busy > 0 {
+	if busy := p.awaitUnused(ctx, p.options.DrainTimeout); busy > 0 {
 		late = fmt.Errorf("worker: close: %d activities still run, without Redis from now on", busy)
 	}
-	return errors.Join(late, rt.close(ctx))
+	return errors.Join(late, p.payloads.Close(), rt.close(ctx))
 }

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
-	"slices"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -84,7 +83,7 @@ type Options struct {
 	// Events limits the status events: MaxDataBytes, LogLength, SnapshotTasks, Retention, Buffer
 	// and Linger. The plugin itself sets Namespace, ChannelPrefix, Sharded, DrainTimeout, Logger,
 	// Registerer and TracerProvider. Defaults to the defaults of notifier.PublisherOptions, and a
-	// Linger of 10 ms.
+	// Linger of 25 ms.
 	Events notifier.PublisherOptions
 	// ChannelPrefix is put before workflow:<id> in channel names. Defaults to none.
 	ChannelPrefix string
@@ -175,9 +174,6 @@ func (o Options) validate(environment error) error {
 	if o.StartTimeout < 0 || o.DrainTimeout < 0 {
 		errs = append(errs, fmt.Errorf("worker: StartTimeout is %v and DrainTimeout is %v; use 0 for the default, or a positive duration", o.StartTimeout, o.DrainTimeout))
 	}
-	if slices.Contains(o.GatedTaskQueues, "") {
-		errs = append(errs, errors.New("worker: GatedTaskQueues has an empty name; list the names of task queues"))
-	}
 	errs = append(errs, o.ExternalPayloads.validate(), o.Redis.Validate(), o.interceptors().Validate(), o.validateLockMasters())
 	if err := o.locks("").Validate(); err != nil {
 		errs = append(errs, fmt.Errorf("worker: LockTTL, LockRenewEvery or LockQuarantine: %w", err))
@@ -193,17 +189,16 @@ func (o Options) validate(environment error) error {
 
 func (o Options) interceptors() interceptors.Options {
 	return interceptors.Options{
-		DefaultPolicy:   o.DefaultPolicy,
-		Policies:        o.Policies,
-		LockWait:        o.LockWait,
-		LockKey:         o.LockKey,
-		LockKeys:        o.LockKeys,
-		WorkflowID:      o.WorkflowID,
-		RetryDelay:      o.RetryDelay,
-		Pause:           o.Pause,
-		GatedTaskQueues: o.GatedTaskQueues,
-		Logger:          o.Logger,
-		Registerer:      o.Registerer,
+		DefaultPolicy: o.DefaultPolicy,
+		Policies:      o.Policies,
+		LockWait:      o.LockWait,
+		LockKey:       o.LockKey,
+		LockKeys:      o.LockKeys,
+		WorkflowID:    o.WorkflowID,
+		RetryDelay:    o.RetryDelay,
+		Pause:         o.Pause,
+		Logger:        o.Logger,
+		Registerer:    o.Registerer,
 	}
 }
 
@@ -220,7 +215,7 @@ func (o Options) locks(namespace string) locking.Options {
 }
 
 // lingerOfEvents saves short activities a round trip; people who watch do not notice the delay.
-const lingerOfEvents = 10 * time.Millisecond
+const lingerOfEvents = 25 * time.Millisecond
 
 func (o Options) events(namespace string) notifier.PublisherOptions {
 	events := o.Events

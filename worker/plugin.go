@@ -11,11 +11,14 @@ import (
 	"go.temporal.io/api/workflowservice/v1"
 	"go.temporal.io/sdk/client"
 	"go.temporal.io/sdk/contrib/opentelemetry"
+	"go.temporal.io/sdk/converter"
 	"go.temporal.io/sdk/interceptor"
 	sdkworker "go.temporal.io/sdk/worker"
 
 	"github.com/compozy/temporal-redis/activities"
 	"github.com/compozy/temporal-redis/interceptors"
+	"github.com/compozy/temporal-redis/internal/temporalapi/activitytask"
+	"github.com/compozy/temporal-redis/internal/temporalapi/payloads"
 	"github.com/compozy/temporal-redis/redisstate"
 )
 
@@ -34,21 +37,23 @@ type Plugin struct {
 	clientBase
 	workerBase
 
-	options  Options
+	options  *Options // a pointer, so that fmt does not print its passwords
 	client   interceptor.ClientInterceptor
 	tracing  interceptor.Interceptor // nil: the program traces Temporal itself
 	replay   interceptor.WorkerInterceptor
 	onClient atomic.Bool // a client has the plugin
-	payloads *payloads
+	payloads *payloads.Driver
+
+	warnedOfPlainText sync.Once
 
 	mu        sync.Mutex
 	namespace string                                // Temporal's; "" until a client or the options set it
 	temporal  workflowservice.WorkflowServiceClient // nil before the first poll of a worker
 	workers   map[string]*workerState
-	running   int  // starts without a stop yet
-	keepOpen  bool // Redis stays open until Close, because the program called a method like Store
+	running   int // starts without a stop yet
+	uses      int // of Redis, by activities and by queries how workflows ended
 	closed    bool
-	rt        *runtime
+	rt        *runtime // nil before the first use, and after Close
 }
 
 var (
@@ -67,8 +72,8 @@ func NewPlugin(options Options) (*Plugin, error) {
 	if err := options.validate(err); err != nil {
 		return nil, err
 	}
-	p := &Plugin{options: options, namespace: options.TemporalNamespace, workers: make(map[string]*workerState)}
-	p.payloads = &payloads{plugin: p}
+	p := &Plugin{options: &options, namespace: options.TemporalNamespace, workers: make(map[string]*workerState)}
+	p.payloads = p.newPayloads()
 	if p.client, err = interceptors.NewClient(clientHost{workerHost{p}}, options.interceptors()); err != nil {
 		return nil, err
 	}
@@ -100,7 +105,8 @@ func (p *Plugin) ConfigureClient(_ context.Context, o client.PluginConfigureClie
 	if err := p.storeExternally(&o.ClientOptions.ExternalStorage); err != nil {
 		return err
 	}
-	p.interceptPolls(o.ClientOptions)
+	p.interceptRequests(o.ClientOptions)
+	p.warnOfPlainText(o.ClientOptions.DataConverter)
 	p.onClient.Store(true)
 	if connection := &o.ClientOptions.ConnectionOptions; connection.GrpcCompression == nil {
 		// The SDK's gzip takes longer than sending the bytes does, from 1 Gbit/s on.
@@ -133,8 +139,24 @@ func (p *Plugin) bindNamespace(namespace string) error {
 		p.namespace = namespace
 		return nil
 	}
+	if !p.onClient.Load() && p.options.TemporalNamespace == "" {
+		return fmt.Errorf("worker: the plugin was used before this client of Temporal namespace %q was dialed, and so has the keys of %q; "+
+			"call client.Dial before methods like Plugin.Store, or set Options.TemporalNamespace", namespace, p.namespace)
+	}
 	return fmt.Errorf("worker: the plugin serves Temporal namespace %q and the client has %q; "+
 		"make one plugin per namespace, or set Options.Redis.Namespace to share keys", p.namespace, namespace)
+}
+
+// warnOfPlainText warns once if the client has a data converter of its own, which probably encrypts,
+// while configs are not encrypted.
+func (p *Plugin) warnOfPlainText(c converter.DataConverter) {
+	if c == nil || c == converter.GetDefaultDataConverter() || p.options.Redis.Keys != nil {
+		return
+	}
+	p.warnedOfPlainText.Do(func() {
+		p.options.Logger.Warn("the client's data converter does not cover configs, sessions and events, which Redis gets in plain text; "+
+			"if it encrypts, set REDIS_ENCRYPTION_KEYS too (docs/security.md)", "op", "start")
+	})
 }
 
 // NewClient connects the client.
@@ -147,21 +169,21 @@ func (p *Plugin) NewClient(
 	return next(ctx, o)
 }
 
-// ConfigureWorker adds the interceptors, sets WorkerStopTimeout and the pollers if the worker's
-// options leave them unset. It does so once per worker, however often the plugin is on it.
+// ConfigureWorker adds the interceptors, and sets WorkerStopTimeout, the pollers and the Tuner if the
+// worker's options leave them unset. The Tuner has the numbers of slots that the options name. It does so once per worker, however often the plugin is on it.
 func (p *Plugin) ConfigureWorker(_ context.Context, o sdkworker.PluginConfigureWorkerOptions) error {
 	state, first := p.worker(o.WorkerInstanceKey)
 	if !first {
 		return nil
 	}
-	if state.other = firstOf(o.WorkerOptions.Interceptors); state.other != nil {
+	if other := firstOf(o.WorkerOptions.Interceptors); other != nil {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		state.other = other
 		return nil // StartWorker reports it
 	}
 	settings := p.options.interceptors()
 	settings.PanicsFail = o.WorkerOptions.WorkflowPanicPolicy == sdkworker.FailWorkflow
-	if slots := activitySlots(o.WorkerOptions); settings.Pause.HoldSlots == 0 && slots > 0 {
-		settings.Pause.HoldSlots = max(slots/2, 1)
-	}
 	inbound, err := interceptors.NewWorker(workerHost{p}, settings)
 	if err != nil {
 		return err
@@ -171,21 +193,12 @@ func (p *Plugin) ConfigureWorker(_ context.Context, o sdkworker.PluginConfigureW
 	if !p.options.KeepPollers {
 		setPollers(o.WorkerOptions)
 	}
-	if slices.Contains(p.options.GatedTaskQueues, o.TaskQueue) && !p.onClient.Load() {
-		p.options.Logger.Warn("GatedTaskQueues has no effect here; give the plugin to the worker's client", "task_queue", o.TaskQueue)
+	mostWaiting := 0 // attempts keep their slots
+	if p.onClient.Load() && p.asksForTime() {
+		mostWaiting = cmp.Or(p.options.Pause.HoldSlots, interceptors.DefaultHoldSlots)
 	}
-	return nil
-}
-
-// activitySlots returns how many activities a worker runs at once; 0: unknown.
-func activitySlots(o *sdkworker.Options) int {
-	if o.Tuner == nil {
-		return o.MaxConcurrentActivityExecutionSize
-	}
-	if slots := o.Tuner.GetActivityTaskSlotSupplier(); slots != nil {
-		return slots.MaxSlots()
-	}
-	return 0
+	state.beginStop, err = activitytask.Configure(o.WorkerOptions, mostWaiting)
+	return err
 }
 
 // setPollers switches on Temporal's automatic scaling for the pollers that the worker's options
@@ -213,7 +226,7 @@ func (p *Plugin) StartWorker(
 	next func(context.Context, sdkworker.PluginStartWorkerOptions) error,
 ) error {
 	if state, _ := p.worker(o.WorkerInstanceKey); state.other != nil {
-		if !p.options.equivalent(state.other.options) {
+		if !p.options.equivalent(*state.other.options) {
 			return fmt.Errorf("worker: %w", errTwoPlugins)
 		}
 		p.options.Logger.Warn("this instance of the plugin does nothing here", "error", errTwoPlugins)
@@ -233,12 +246,15 @@ func (p *Plugin) StartWorker(
 	return nil
 }
 
-// StopWorker stops the worker, which waits for its running activities and their results, and
-// closes Redis after the last worker.
+// StopWorker stops the worker, which waits for its running activities and their results. After the
+// last worker it sends the events that are left. Redis stays open until Close.
 func (p *Plugin) StopWorker(
 	ctx context.Context, o sdkworker.PluginStopWorkerOptions,
 	next func(context.Context, sdkworker.PluginStopWorkerOptions),
 ) {
+	if state, _ := p.worker(o.WorkerInstanceKey); state.beginStop != nil {
+		state.beginStop()
+	}
 	next(ctx, o)
 	p.stop(ctx, o.WorkerInstanceKey)
 }

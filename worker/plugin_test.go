@@ -70,7 +70,6 @@ func TestNewPluginRejectsInvalidOptions(t *testing.T) {
 		"a short flush":     {func(o *worker.Options) { o.FlushTimeout = 1 }, []string{"FlushTimeout", "is 1ns", "use 1ms"}},
 		"a negative drain":  {func(o *worker.Options) { o.DrainTimeout = -1 }, []string{"DrainTimeout"}},
 		"an invalid policy": {func(o *worker.Options) { o.Policies = map[string]interceptors.Policy{"x": {Lock: 9}} }, []string{`"x"`, "Lock"}},
-		"an unnamed queue":  {func(o *worker.Options) { o.GatedTaskQueues = []string{"q", ""} }, []string{"GatedTaskQueues", "empty name"}},
 		"several mistakes at once": {func(o *worker.Options) {
 			o.DrainTimeout, o.FlushTimeout, o.RetryDelay = -1, -1, time.Microsecond
 		}, []string{"DrainTimeout", "FlushTimeout", "RetryDelay"}},

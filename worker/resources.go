@@ -10,9 +10,9 @@ import (
 	"github.com/compozy/temporal-redis/redisstate"
 )
 
-// fromRuntime opens Redis for the program's own use and returns a resource of the runtime.
+// fromRuntime opens Redis and returns a resource of the runtime.
 func fromRuntime[T any](ctx context.Context, p *Plugin, get func(*runtime) T) (resource T, err error) {
-	rt, err := p.openUntilClose(ctx)
+	rt, err := p.open(ctx)
 	if err != nil {
 		return resource, err
 	}
@@ -20,8 +20,8 @@ func fromRuntime[T any](ctx context.Context, p *Plugin, get func(*runtime) T) (r
 }
 
 // Store returns the plugin's config store for use outside of activities, for example to save the
-// configs of a workflow before its start. It opens Redis if no worker has (without a check) and
-// keeps it open until Close. Errors: ErrClosed, and those of redisstate.Connect.
+// configs of a workflow before its start. It opens Redis if no worker has, without a check.
+// Dial the client first, whose Temporal namespace names the keys. Errors: ErrClosed, and those of redisstate.Connect.
 func (p *Plugin) Store(ctx context.Context) (*redisstate.Store, error) {
 	return fromRuntime(ctx, p, func(rt *runtime) *redisstate.Store { return rt.store })
 }
@@ -35,7 +35,7 @@ func (p *Plugin) Store(ctx context.Context) (*redisstate.Store, error) {
 // The plugin closes the client. Close what you made with it before you close the plugin. See
 // Store.
 func (p *Plugin) Redis(ctx context.Context) (redis.UniversalClient, redisstate.Options, error) {
-	rt, err := p.openUntilClose(ctx)
+	rt, err := p.open(ctx)
 	if err != nil {
 		return nil, redisstate.Options{}, err
 	}
@@ -73,7 +73,7 @@ func (p *Plugin) Subscriber(ctx context.Context) (*notifier.Hub, error) {
 // Inspect checks Redis like the start of a worker, see redisstate.Conn.Inspect. See Store. Errors
 // wrap redisstate.ErrUnavailable, redisstate.ErrDenied or redisstate.ErrUnsuitable.
 func (p *Plugin) Inspect(ctx context.Context) (redisstate.Report, error) {
-	rt, err := p.openUntilClose(ctx)
+	rt, err := p.open(ctx)
 	if err != nil {
 		return redisstate.Report{}, err
 	}
@@ -83,7 +83,7 @@ func (p *Plugin) Inspect(ctx context.Context) (redisstate.Report, error) {
 // Conns returns the plugin's connections, for tools that inspect the servers: one to the Redis of
 // the configs and one to each lock master of Options.LockURLs. Do not close them. See Store.
 func (p *Plugin) Conns(ctx context.Context) (configs *redisstate.Conn, lockMasters []*redisstate.Conn, err error) {
-	rt, err := p.openUntilClose(ctx)
+	rt, err := p.open(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -96,7 +96,7 @@ func (p *Plugin) Conns(ctx context.Context) (configs *redisstate.Conn, lockMaste
 // Check returns nil if Redis answers. See Store. Errors wrap redisstate.ErrUnavailable or
 // redisstate.ErrDenied.
 func (p *Plugin) Check(ctx context.Context) error {
-	rt, err := p.openUntilClose(ctx)
+	rt, err := p.open(ctx)
 	if err != nil {
 		return err
 	}

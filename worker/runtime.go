@@ -4,9 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
-
-	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/compozy/temporal-redis/internal/keys"
 	"github.com/compozy/temporal-redis/internal/telemetry"
@@ -16,7 +13,7 @@ import (
 )
 
 // runtime holds the open resources. They stay open from the first use (the start of a worker, or a
-// method like Store) until the last worker stops, or until Close if the program uses them itself.
+// method like Store) until Close.
 type runtime struct {
 	options           redisstate.Options // of Redis, with the final namespace
 	temporalNamespace string             // names the keys; "" if Redis.Namespace does
@@ -30,17 +27,11 @@ type runtime struct {
 	locks             *locking.Manager
 	publisher         *notifier.BackgroundPublisher
 	hub               *notifier.Hub
-	pausedPolls       prometheus.Gauge
-
-	uses int // by running workers, activities and queries how workflows ended; Plugin.mu guards it
-
-	payloadsMu sync.Mutex
-	payloads   map[string]*redisstate.Store // by namespace
 }
 
-// open creates the runtime without any network I/O.
-func open(ctx context.Context, o Options, temporalNamespace string) (*runtime, error) {
-	rt := &runtime{payloads: make(map[string]*redisstate.Store)}
+// newRuntime creates the runtime without any network I/O.
+func newRuntime(ctx context.Context, o Options, temporalNamespace string) (*runtime, error) {
+	rt := new(runtime)
 	if o.Redis.Namespace == "" {
 		rt.temporalNamespace = temporalNamespace
 		o.Redis.Namespace = keys.NamespaceFor(temporalNamespace)
@@ -50,7 +41,6 @@ func open(ctx context.Context, o Options, temporalNamespace string) (*runtime, e
 	if err != nil {
 		return nil, fmt.Errorf("worker: %w", err)
 	}
-	rt.pausedPolls = tel.Metrics.PausedPolls
 	err = rt.connect(ctx, o, tel.Metrics)
 	if err == nil {
 		err = rt.make(o)
@@ -76,11 +66,9 @@ func (rt *runtime) make(o Options) error {
 
 // close closes all resources. Call it once.
 func (rt *runtime) close(ctx context.Context) error {
-	errs := []error{rt.publisher.Close(ctx), rt.locks.Close(ctx), rt.hub.Close(), rt.counters.Close(), rt.sessions.Close(), rt.store.Close()}
-	rt.payloadsMu.Lock()
-	defer rt.payloadsMu.Unlock()
-	for _, store := range rt.payloads {
-		errs = append(errs, store.Close())
-	}
-	return errors.Join(append(errs, rt.disconnect())...)
+	return errors.Join(
+		rt.publisher.Close(ctx), rt.locks.Close(ctx), rt.hub.Close(),
+		rt.counters.Close(), rt.sessions.Close(), rt.store.Close(),
+		rt.disconnect(),
+	)
 }

@@ -2,15 +2,15 @@ package worker
 
 import (
 	"context"
-	"fmt"
-	"math/rand/v2"
 	"slices"
 	"strings"
-	"time"
 
 	"go.temporal.io/api/workflowservice/v1"
 	"go.temporal.io/sdk/client"
 	"google.golang.org/grpc"
+
+	"github.com/compozy/temporal-redis/interceptors"
+	"github.com/compozy/temporal-redis/internal/temporalapi/activitytask"
 )
 
 // useTemporal sets the connection on which the plugin asks how workflows ended. The SDK does not give a
@@ -21,49 +21,30 @@ func (p *Plugin) useTemporal(service workflowservice.WorkflowServiceClient) {
 	p.temporal = service
 }
 
-// interceptPolls adds a gRPC interceptor to a client, which sees the polls of its workers. Only
-// workers poll: another client on the plugin may be closed at any time.
-func (p *Plugin) interceptPolls(o *client.Options) {
-	o.ConnectionOptions.DialOptions = append(slices.Clone(o.ConnectionOptions.DialOptions), grpc.WithChainUnaryInterceptor(
+// interceptRequests adds gRPC interceptors to a client. One sees the polls of its workers: only workers
+// poll, and another client on the plugin may be closed at any time. The other lets their activities wait.
+func (p *Plugin) interceptRequests(o *client.Options) {
+	all := []grpc.UnaryClientInterceptor{
 		func(ctx context.Context, method string, req, reply any, c *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 			if strings.Contains(method, "/Poll") {
 				p.useTemporal(workflowservice.NewWorkflowServiceClient(c))
-				if p.holdsBack(ctx, req) {
-					return nil // the reply is empty, so the worker polls again
-				}
 			}
+			addVersion(req)
 			return invoke(ctx, method, req, reply, c, opts...)
-		}))
+		},
+	}
+	if p.asksForTime() {
+		all = append(all, activitytask.Connection{ServesWorker: p.serves, ServesTask: interceptors.AsksForTime, Logger: p.options.Logger}.Intercept)
+	}
+	o.ConnectionOptions.DialOptions = append(slices.Clone(o.ConnectionOptions.DialOptions), grpc.WithChainUnaryInterceptor(all...))
 }
 
-// gatePause is the longest time between two polls that are held back. It is random, so that not all
-// activities start at once when Redis is back.
-const gatePause = 250 * time.Millisecond
+func (p *Plugin) asksForTime() bool { return p.options.Pause.Attempts != interceptors.Off }
 
-// holdsBack reports, after a pause, whether a poll is for activities of one of GatedTaskQueues while
-// Redis is away.
-func (p *Plugin) holdsBack(ctx context.Context, request any) bool {
-	poll, ok := request.(*workflowservice.PollActivityTaskQueueRequest)
-	if !ok || !slices.Contains(p.options.GatedTaskQueues, poll.GetTaskQueue().GetName()) {
-		return false
-	}
-	rt := p.current()
-	if rt == nil || rt.Available() {
-		return false
-	}
-	rt.pausedPolls.Inc()
-	defer rt.pausedPolls.Dec()
-	select {
-	case <-time.After(rand.N(gatePause)):
-	case <-ctx.Done():
-	}
-	return true
-}
-
-// OldServer reports whether a Temporal server of this version, as installed, counts attempts that
-// found Redis away. Versions before 1.28.1 do.
-func OldServer(version string) bool {
-	var major, minor, patch int
-	n, _ := fmt.Sscanf(version, "%d.%d.%d", &major, &minor, &patch)
-	return n >= 2 && (major < 1 || major == 1 && (minor < 28 || minor == 28 && patch < 1))
+// serves reports whether the worker with this instance key has the interceptors of this plugin.
+func (p *Plugin) serves(key string) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	state := p.workers[key]
+	return state != nil && state.other == nil
 }

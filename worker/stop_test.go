@@ -1,6 +1,7 @@
 package worker
 
 import (
+	"errors"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -16,40 +17,19 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m, leak.DeadDial())
 }
 
-func TestStop_of_the_last_worker_closes_Redis_unless_it_is_used(t *testing.T) {
+func TestRedis_stays_open_from_the_first_use_until_Close(t *testing.T) {
 	t.Parallel()
-	for name, use := range map[string]func(*Plugin) (release func(), err error){
-		"by nothing": func(*Plugin) (func(), error) { return func() {}, nil },
-		"by an activity that ignores the end of its context": func(p *Plugin) (func(), error) {
-			_, release, err := workerHost{p}.Enter()
-			return release, err
-		},
-		"by the program": func(p *Plugin) (func(), error) {
-			_, err := p.Store(t.Context())
-			return func() {}, err
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			plugin := run(t, Options{Redis: redisstate.Options{URL: "redis://" + mini.Start(t).Addr()}, FlushTimeout: 100 * time.Millisecond})
-			release, err := use(plugin)
-			if err != nil {
-				t.Fatal(err)
-			}
-			store := plugin.rt.store
-			plugin.stop(t.Context(), "a")
-			if _, err := store.Set(t.Context(), redisstate.Entry{ID: "a", Value: 1}); (err != nil) != (name == "by nothing") {
-				t.Errorf("got %v from the store after the stop", err)
-			}
-			release()
-			for end := time.Now().Add(10 * time.Second); name != "by the program"; <-time.After(time.Millisecond) { // the last use closes Redis
-				if _, err := store.Set(t.Context(), redisstate.Entry{ID: "a", Value: 1}); err != nil {
-					break
-				} else if time.Now().After(end) {
-					t.Fatal("Redis stays open after its last use")
-				}
-			}
-		})
+	plugin := run(t, Options{Redis: redisstate.Options{URL: "redis://" + mini.Start(t).Addr()}})
+	store, entry := plugin.rt.store, redisstate.Entry{ID: "a", Value: 1}
+	plugin.stop(t.Context(), "a")
+	if _, err := store.Set(t.Context(), entry); err != nil {
+		t.Errorf("got %v after the last worker has stopped; want no error", err)
+	}
+	if err := plugin.Close(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := store.Set(t.Context(), entry); !errors.Is(err, redisstate.ErrClosed) {
+		t.Errorf("got %v after Close; want ErrClosed", err)
 	}
 }
 

@@ -18,8 +18,6 @@ import (
 	"go.temporal.io/sdk/temporal"
 	sdkworker "go.temporal.io/sdk/worker"
 	"go.temporal.io/sdk/workflow"
-	"google.golang.org/protobuf/types/known/durationpb"
-	"google.golang.org/protobuf/types/known/fieldmaskpb"
 
 	"github.com/compozy/temporal-redis/interceptors"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
@@ -126,32 +124,42 @@ func TestAttemptLimitHoldsForActivitiesOfTheFirstRelease(t *testing.T) {
 func TestAttemptLimitHoldsAfterAReset(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {
-		maximumInterval time.Duration // its nanoseconds are the number of attempts that workers added
-		want            int32
+		outage bool
+		want   int32 // runs after the reset
 	}{
-		"workers added two attempts": {time.Minute + 2, 2},
-		"an operator did":            {time.Minute, 4},
+		"workers added attempts": {outage: true, want: 2},
+		"an operator did":        {want: 4},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			ctx := testContext(t)
-			s := newSetup(t, redistest.Shared(t).URL(), nil)
+			ctx, s := testContext(t), newCuttable(t, func(o *worker.Options) { o.Pause.HoldFor, o.RetryDelay = brief, brief })
 			var code failing
-			s.serve(t, sdkworker.Options{}, code.act)
-			twice := attempts(2)
-			twice.RetryPolicy.InitialInterval = 2 * time.Second
-			run := s.start(ctx, t, callActivities, calls{Options: twice, Config: s.save(ctx, t, anyConfig)[0]})
-			s.untilPending(ctx, t, run, "the first attempt has failed", func(a *workflowpb.PendingActivityInfo) bool { return a.GetAttempt() == 2 })
-			server, execution := s.client.WorkflowService(), &commonpb.WorkflowExecution{WorkflowId: run.GetID(), RunId: run.GetRunID()}
-			_, err := server.UpdateActivityOptions(ctx, &workflowservice.UpdateActivityOptionsRequest{
-				Namespace: "default", Execution: execution, Activity: &workflowservice.UpdateActivityOptionsRequest_Type{Type: "act"},
-				ActivityOptions: &activitypb.ActivityOptions{RetryPolicy: &commonpb.RetryPolicy{
-					MaximumAttempts: 4, InitialInterval: durationpb.New(10 * time.Millisecond), MaximumInterval: durationpb.New(test.maximumInterval),
-				}},
-				UpdateMask: &fieldmaskpb.FieldMask{Paths: []string{"retry_policy.maximum_attempts", "retry_policy.initial_interval", "retry_policy.maximum_interval"}},
+			s.serve(t, sdkworker.Options{}, func(ctx context.Context) error {
+				if err := code.act(ctx); code.runs.Load() > 1 {
+					return err
+				}
+				return temporal.NewApplicationErrorWithOptions("until the reset", "", temporal.ApplicationErrorOptions{NextRetryDelay: time.Hour})
 			})
-			must(t, err)
-			_, err = server.ResetActivity(ctx, &workflowservice.ResetActivityRequest{
+			if test.outage {
+				s.cut(ctx, t)
+			}
+			run := s.start(ctx, t, callActivities, calls{Options: attempts(2), Policy: needsRedis})
+			if test.outage {
+				s.untilPending(ctx, t, run, "two attempts were given back", func(a *workflowpb.PendingActivityInfo) bool { return a.GetAttempt() > 2 })
+				s.proxy.Heal()
+			}
+			s.untilPending(ctx, t, run, "the code has failed once", func(a *workflowpb.PendingActivityInfo) bool {
+				return a.GetLastFailure().GetMessage() == "until the reset"
+			})
+			operator, execution := s.client.WorkflowService(), &commonpb.WorkflowExecution{WorkflowId: run.GetID(), RunId: run.GetRunID()}
+			if !test.outage {
+				_, err := operator.PauseActivity(ctx, &workflowservice.PauseActivityRequest{ // an update would start the next attempt
+					Namespace: "default", Execution: execution, Activity: &workflowservice.PauseActivityRequest_Type{Type: "act"},
+				})
+				must(t, err)
+				s.update(ctx, t, run, &activitypb.ActivityOptions{RetryPolicy: &commonpb.RetryPolicy{MaximumAttempts: 4}}, "retry_policy.maximum_attempts")
+			}
+			_, err := operator.ResetActivity(ctx, &workflowservice.ResetActivityRequest{
 				Namespace: "default", Execution: execution, Activity: &workflowservice.ResetActivityRequest_Type{Type: "act"},
 			})
 			must(t, err)
@@ -162,8 +170,6 @@ func TestAttemptLimitHoldsAfterAReset(t *testing.T) {
 
 // No worker serves the task queue, for example because its host is gone. The activity ends by the
 // author's time-outs, as without the plugin.
-//
-// Promise: A missing worker ends an activity by your time-outs
 func TestMissingWorkerEndsAnActivityInTheAuthorsTime(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)

@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"go.temporal.io/sdk/activity"
-	"go.temporal.io/sdk/client"
 	"go.temporal.io/sdk/temporal"
 	sdkworker "go.temporal.io/sdk/worker"
 	"go.temporal.io/sdk/workflow"
@@ -41,8 +40,6 @@ const attemptsPerOutage = 3
 // Each scenario runs on plain Temporal, and with the plugin during outages. Both runs must give
 // the same result, run the author's code equally often, and show it the same activity info: an
 // outage uses none of the author's attempts and time-outs.
-//
-// Promise: An outage uses none of your attempts and time-outs before your code begins
 func TestOutagesUseNoneOfTheAuthorsLimits(t *testing.T) {
 	t.Parallel()
 	const sec = time.Second
@@ -80,16 +77,8 @@ func TestOutagesUseNoneOfTheAuthorsLimits(t *testing.T) {
 				if !reflect.DeepEqual(got.entries, want.entries) {
 					t.Errorf("the author's code got\n%+v\nwant, as on plain Temporal\n%+v", got.entries, want.entries)
 				}
-				// No attempt follows the last one of the author's code. Only if the server
-				// timed that out, one more follows to report it, which does not run the
-				// author's code.
-				most := len(got.entries) + got.paused
-				if got.timedOut && !got.entered {
-					most++
-				}
-				if got.begun > most {
-					t.Errorf("got %d attempts; want %d of the author's and %d that found Redis down; timed out by the server: %t",
-						got.begun, len(got.entries), got.paused, got.timedOut)
+				if got.begun > len(got.entries)+got.paused {
+					t.Errorf("got %d attempts; want %d of the author's and %d that found Redis down", got.begun, len(got.entries), got.paused)
 				}
 				outageAfterTheEnd := s.attempts > 0 && s.outagesAfter[len(s.outagesAfter)-1] >= int(s.attempts)
 				if least := attemptsPerOutage * len(s.outagesAfter); got.paused < least && !outageAfterTheEnd {
@@ -114,14 +103,12 @@ type attemptInfo struct {
 // recording is the outcome of a scenario.
 type recording struct {
 	scenario
-	proxy    *faultproxy.Proxy // nil on plain Temporal
-	result   string            // as the workflow saw it
-	timedOut bool              // the server timed out the attempt before the last one
+	proxy  *faultproxy.Proxy // nil on plain Temporal
+	result string            // as the workflow saw it
 
 	mu            sync.Mutex
 	entries       []attemptInfo
-	begun, paused int  // all attempts, and those that found Redis down
-	entered       bool // the last attempt ran the author's code
+	begun, paused int // all attempts, and those that found Redis down
 }
 
 // act is the author's code.
@@ -139,7 +126,7 @@ func (r *recording) act(ctx context.Context) (string, error) {
 	}
 	r.mu.Lock()
 	n := len(r.entries)
-	r.entries, r.entered = append(r.entries, e), true
+	r.entries = append(r.entries, e)
 	r.mu.Unlock()
 	defer r.loseRedis(n + 1)
 
@@ -162,7 +149,7 @@ func (r *recording) act(ctx context.Context) (string, error) {
 		return "", ctx.Err()
 	case "stuck": // ignores its context
 		select {
-		case <-time.After(r.startToClose + 100*time.Millisecond): // the server times out a second later
+		case <-time.After(r.startToClose + 100*time.Millisecond):
 		case <-activity.GetWorkerStopChannel(ctx):
 		}
 		return "too late", nil
@@ -185,7 +172,6 @@ func (r *recording) begins([]any) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.begun++
-	r.entered = false
 }
 
 // ends gets the error that the plugin returned. It ends the outage after enough attempts have
@@ -207,26 +193,6 @@ func returnOutcome(ctx workflow.Context, c calls) (string, error) {
 	ctx = interceptors.WithConfig(workflow.WithActivityOptions(ctx, c.Options), c.Config)
 	err := workflow.ExecuteActivity(ctx, "act").Get(ctx, &result)
 	return result + describeError(err), nil
-}
-
-// describeError lists the parts of an error that a workflow can examine.
-func describeError(err error) string {
-	if timeout, ok := errors.AsType[*temporal.TimeoutError](err); ok {
-		return "time-out " + timeout.TimeoutType().String()
-	}
-	if panicked, ok := errors.AsType[*temporal.PanicError](err); ok {
-		return "panic " + panicked.Error()
-	}
-	var parts []string
-	for ; err != nil; err = errors.Unwrap(err) {
-		if app, ok := err.(*temporal.ApplicationError); ok { //nolint:errorlint // examines each error of the chain
-			var a string
-			var b int
-			detailed := app.HasDetails() && app.Details(&a, &b) == nil
-			parts = append(parts, fmt.Sprint(app.Type(), ": ", app.Message(), " ", detailed, a, b))
-		}
-	}
-	return strings.Join(parts, " | ")
 }
 
 func (s scenario) runWithOutages(t *testing.T, server *redistest.Server) *recording {
@@ -264,20 +230,7 @@ func (s scenario) run(t *testing.T, st *setup, proxy *faultproxy.Proxy) *recordi
 	defer w.Stop()
 	run := own.start(ctx, t, returnOutcome, call)
 	must(t, run.Get(ctx, &r.result))
-	r.timedOut = own.timedOut(ctx, t, run)
 	r.mu.Lock() // the last attempt may still hold it
 	defer r.mu.Unlock()
 	return r
-}
-
-// timedOut reports whether the server timed out the attempt before the last one of the run's
-// activity. The history keeps the failure of that attempt.
-func (s *setup) timedOut(ctx context.Context, t *testing.T, run client.WorkflowRun) bool {
-	t.Helper()
-	for _, event := range s.history(ctx, t, run).GetEvents() {
-		if started := event.GetActivityTaskStartedEventAttributes(); started != nil {
-			return started.GetLastFailure().GetTimeoutFailureInfo() != nil
-		}
-	}
-	return false
 }

@@ -150,17 +150,6 @@ func (l *blockedWorkflow) wantBothAttempts(ctx context.Context, t *testing.T) {
 	}
 }
 
-// lock acquires the lock of a workflow.
-func (s *setup) lock(ctx context.Context, t *testing.T, workflowID string) *locking.Lease {
-	t.Helper()
-	locks, err := s.plugin.Locks(ctx)
-	must(t, err)
-	lease, err := locks.Acquire(ctx, "default/"+workflowID, locking.WithWait(10*time.Second))
-	must(t, err)
-	t.Cleanup(func() { _ = lease.Release(context.Background()) })
-	return lease
-}
-
 // The process may end as soon as its worker has stopped. By then the server must know that the
 // attempt does not count.
 func TestStopDuringALockWaitUsesNoAttempt(t *testing.T) {

@@ -144,7 +144,7 @@ func (away outage) pausesAWorkflow(t *testing.T, long time.Duration) {
 	close(proceed)
 	noticed := long > time.Second // an outage of a second is over before the worker notices it
 	if noticed {
-		eventually(ctx, t, "activities wait in their slots", func() bool {
+		eventually(ctx, t, "activities wait for Redis", func() bool {
 			return !s.hasMetric(t, "redis_activities_holding 0")
 		})
 		eventually(ctx, t, "the worker is not ready", func() bool { return !s.ready(t) })

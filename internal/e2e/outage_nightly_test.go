@@ -15,7 +15,6 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
-	"go.temporal.io/api/enums/v1"
 	workflowpb "go.temporal.io/api/workflow/v1"
 	"go.temporal.io/api/workflowservice/v1"
 	"go.temporal.io/sdk/activity"
@@ -71,7 +70,7 @@ func TestPauseOptions(t *testing.T) {
 		fails    bool
 	}{
 		"a config in memory needs no Redis":              {cached: true, back: never, attempts: 1},
-		"an attempt waits in its slot":                   {back: 1, attempts: 1},
+		"an attempt waits":                               {back: 1, attempts: 1},
 		"without Hold an attempt ends and is retried":    {pause: interceptors.Pause{Hold: interceptors.Off}, back: 4, reported: true},
 		"without Attempts an outage uses attempts":       {pause: interceptors.Pause{HoldFor: brief, Attempts: interceptors.Off}, back: never, attempts: 3, reported: true, fails: true},
 		"without Retry an outage is an ordinary failure": {pause: interceptors.Pause{HoldFor: brief, Retry: interceptors.Off}, back: never, attempts: 3, fails: true},
@@ -102,7 +101,7 @@ func TestPauseOptions(t *testing.T) {
 					return seen.of("begun") == test.back
 				})
 				if !test.reported {
-					eventually(ctx, t, "the attempt waits in its slot", func() bool {
+					eventually(ctx, t, "the attempt waits", func() bool {
 						return s.hasMetric(t, "redis_activities_holding 1")
 					})
 				}
@@ -124,9 +123,6 @@ func TestPauseOptions(t *testing.T) {
 		})
 	}
 }
-
-// brief is a short HoldFor, so that the following steps happen soon.
-const brief = 50 * time.Millisecond
 
 // countSignals counts the signals that arrive while its activity waits.
 func countSignals(ctx workflow.Context, c calls) error {
@@ -204,15 +200,10 @@ func TestWorkflowRespondsWhileItsActivityWaitsForRedis(t *testing.T) {
 		all.Go(func() { t.Run(name, do) })
 	}
 	all.Wait()
-	eventually(ctx, t, "the activities free their slots while Redis is down", func() bool {
+	eventually(ctx, t, "the activities end while Redis is down", func() bool {
 		return s.hasMetric(t, "redis_activities_holding 0")
 	})
 	must(t, server.Resume())
-}
-
-// isStarted reports whether a worker has the attempt.
-func isStarted(a *workflowpb.PendingActivityInfo) bool {
-	return a.GetState() == enums.PENDING_ACTIVITY_STATE_STARTED
 }
 
 // Activities that wait for Redis send few heartbeats, since Temporal Cloud charges for them.
@@ -312,8 +303,8 @@ func commands(ctx context.Context, t *testing.T, control *redis.Client) int {
 	return n
 }
 
-// Activities wait in the task queue for longer than their time-outs allow, if the workers keep
-// their slots in an outage. Workers give the activities back instead, so that each is taken in time.
+// Activities would wait in the task queue for longer than their time-outs allow, if those that wait for Redis
+// kept their slots.
 func TestFullTaskQueueOutlastsAnOutage(t *testing.T) {
 	t.Parallel()
 	const n, slots, toStart = 300, 10, 5 * time.Second

@@ -5,8 +5,10 @@ package e2e
 import (
 	"bytes"
 	"context"
+	"fmt"
 	"log/slog"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -69,7 +71,6 @@ func TestLargePayloadsStayOutOfHistory(t *testing.T) {
 	}
 }
 
-// While Redis is down, new payloads go into the history, and reads of stored payloads wait.
 // The SDK warns of a storage driver that ignores its limit on parallel writes.
 func TestLargePayloadsKeepToTheLimitOfTheSDK(t *testing.T) {
 	t.Parallel()
@@ -89,6 +90,7 @@ func TestLargePayloadsKeepToTheLimitOfTheSDK(t *testing.T) {
 	}
 }
 
+// While Redis is down, new payloads go into the history, and reads of stored payloads wait.
 func TestLargePayloadsSurviveAnOutage(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
@@ -105,4 +107,95 @@ func TestLargePayloadsSurviveAnOutage(t *testing.T) {
 	if err := run.Get(ctx, &got); err != nil || got != project {
 		t.Errorf("got %d bytes, %v; want %d", len(got), err, len(project))
 	}
+}
+
+// repeatWorkflow has an activity with one attempt repeat a text.
+func repeatWorkflow(ctx workflow.Context, text string, times int) (int, error) {
+	options := once()
+	options.HeartbeatTimeout = tight
+	err := workflow.ExecuteActivity(workflow.WithActivityOptions(ctx, options), "repeat", text, times).Get(ctx, &text)
+	return len(text), err
+}
+
+// Promise: A payload for which history has no room waits for Redis, and its activity gets more time
+func TestLargeResultsWaitForRedis(t *testing.T) {
+	t.Parallel()
+	for _, size := range []int{1_700_000, 2_800_000} { // the first is too large only in base64
+		t.Run(fmt.Sprint(size), func(t *testing.T) {
+			t.Parallel()
+			ctx, s := testContext(t), newCuttable(t, external)
+			s.startWorker(t, sdkworker.Options{}, func(r sdkworker.Registry) {
+				r.RegisterWorkflow(repeatWorkflow)
+				r.RegisterActivityWithOptions(func(_ context.Context, text string, times int) (string, error) {
+					s.proxy.ResetCommands()
+					time.AfterFunc(tight+2*time.Second, s.proxy.Heal)
+					return strings.Repeat(text, times), nil
+				}, activity.RegisterOptions{Name: "repeat"})
+			})
+			var got int
+			if err := s.start(ctx, t, repeatWorkflow, "x", size).Get(ctx, &got); err != nil || got != size {
+				t.Errorf("got %d bytes, %v; want %d", got, err, size)
+			}
+		})
+	}
+}
+
+func TestLargeArgumentsWaitForRedis(t *testing.T) {
+	t.Parallel()
+	for name, stops := range map[string]bool{"in the worker": false, "at the next worker if that stops": true} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			ctx, flows, s := testContext(t), newSetup(t, redistest.Shared(t).URL(), external), newCuttable(t, external)
+			flows.startWorker(t, sdkworker.Options{LocalActivityWorkerOnly: true}, func(r sdkworker.Registry) { r.RegisterWorkflow(repeatWorkflow) })
+			s.queue = flows.queue
+			var runs atomic.Int32
+			serve := func() sdkworker.Worker {
+				return s.startWorker(t, sdkworker.Options{DisableWorkflowWorker: true}, func(r sdkworker.Registry) {
+					r.RegisterActivityWithOptions(func(context.Context, string, int) (string, error) {
+						runs.Add(1)
+						return "", nil
+					}, activity.RegisterOptions{Name: "repeat"})
+				})
+			}
+			first := serve()
+			s.cut(ctx, t)
+			run := flows.start(ctx, t, repeatWorkflow, project+newID(), 1)
+			flows.untilPending(ctx, t, run, "the activity's arguments wait", isStarted)
+			if stops {
+				first.Stop()
+				serve()
+			} else {
+				outlast()
+			}
+			s.proxy.Heal()
+			if err := run.Get(ctx, nil); err != nil || runs.Load() != 1 {
+				t.Errorf("got %v after %d runs; want success after 1", err, runs.Load())
+			}
+		})
+	}
+}
+
+func TestLargeStartsOfAClientWithoutRedis(t *testing.T) {
+	t.Parallel()
+	ctx, s := testContext(t), newCuttable(t, external)
+	s.proxy.ResetCommands()
+	start := func(ctx context.Context, size int) error {
+		options := client.StartWorkflowOptions{ID: newID(), TaskQueue: s.queue, WorkflowRunTimeout: time.Minute}
+		_, err := s.client.ExecuteWorkflow(ctx, options, echoWorkflow, strings.Repeat("x", size))
+		return err
+	}
+	must(t, start(ctx, 100_000))
+	configs, _, err := s.plugin.Conns(ctx)
+	must(t, err)
+	eventually(ctx, t, "the client notices the outage", func() bool { return !configs.Health().Available() })
+	if err := start(ctx, 1_700_000); err != nil {
+		t.Errorf("an argument that fits into history: %v", err)
+	}
+	short, cancel := context.WithTimeout(ctx, 300*time.Millisecond)
+	defer cancel()
+	if err := start(short, 2_800_000); err == nil || short.Err() == nil {
+		t.Errorf("got %v for an argument that fits only into Redis; want it to wait until the context ends", err)
+	}
+	time.AfterFunc(300*time.Millisecond, s.proxy.Heal)
+	must(t, start(ctx, 2_800_000))
 }

@@ -8,10 +8,12 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"go.temporal.io/sdk/client"
 
@@ -21,20 +23,25 @@ import (
 	"github.com/compozy/temporal-redis/redisstate"
 )
 
-const firstReleaseCommit = "68c4c95c7711753b48480f989f65be7377cf827d"
+// releases are the commits of the released versions.
+var releases = map[string]string{
+	"0.1.0": "68c4c95c7711753b48480f989f65be7377cf827d",
+	"0.2.0": "523d3a8",
+	"0.3.0": "d4b898e",
+}
 
-// firstReleaseTree checks out the source of the first release.
-func firstReleaseTree(t *testing.T) string {
+// releaseTree checks out the source of a release.
+func releaseTree(t *testing.T, commit string) string {
 	t.Helper()
-	out, err := exec.CommandContext(t.Context(), "git", "rev-parse", "--verify", "--quiet", firstReleaseCommit+"^{commit}").CombinedOutput()
+	out, err := exec.CommandContext(t.Context(), "git", "rev-parse", "--verify", "--quiet", commit+"^{commit}").CombinedOutput()
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() == 1 {
-		t.Skipf("this clone lacks the first release, commit %s: git fetch --unshallow", firstReleaseCommit)
+		t.Skipf("this clone lacks the release of commit %s: git fetch --unshallow", commit)
 	}
 	if err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	dir := t.TempDir()
-	unpack := exec.CommandContext(t.Context(), "sh", "-c", `git -C ../.. archive "$0" | tar -x -C "$1"`, firstReleaseCommit, dir)
+	unpack := exec.CommandContext(t.Context(), "sh", "-c", `git -C ../.. archive "$0" | tar -x -C "$1"`, commit, dir)
 	if out, err := unpack.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
@@ -55,16 +62,64 @@ func buildUpgrade(t *testing.T, module string) (program string) {
 	return program
 }
 
-// In a rolling upgrade, workers of the first release and of this one run the same workflows.
-func TestFirstReleaseAndThisOneWorkTogether(t *testing.T) {
+// upgradeCommand returns a command of testdata/upgrade.
+func upgradeCommand(t *testing.T, redisURL, program string, args ...string) *exec.Cmd {
+	t.Helper()
+	cmd := exec.CommandContext(t.Context(), program, args...)
+	cmd.Env = append(procs.Environ("REDIS_", "TEMPORAL_"), "REDIS_URL="+redisURL, "TEMPORAL_ADDRESS="+temporalAddr)
+	return cmd
+}
+
+// In a rolling upgrade, workers of a release and of this version run the same workflows.
+func TestReleasesAndThisVersionWorkTogether(t *testing.T) {
 	t.Parallel()
-	before, now := buildUpgrade(t, firstReleaseTree(t)), buildUpgrade(t, ".")
+	now := buildUpgrade(t, ".")
+	for version, commit := range releases {
+		t.Run(version, func(t *testing.T) {
+			t.Parallel()
+			before := buildUpgrade(t, releaseTree(t, commit))
+			shareWorkAndData(t, before, now)
+			for name, programs := range map[string][2]string{"upgrade": {before, now}, "downgrade": {now, before}} {
+				t.Run("in an outage/"+name, func(t *testing.T) {
+					t.Parallel()
+					changeWorkersInAnOutage(t, programs[0], programs[1], version != "0.1.0")
+				})
+			}
+		})
+	}
+}
+
+// changeWorkersInAnOutage has one program schedule activities and wait for Redis, and the other run them.
+// They succeed in the last attempt that their author allows, or never. Version 0.1 uses up attempts in an
+// outage, so with it they may fail.
+func changeWorkersInAnOutage(t *testing.T, first, second string, succeed bool) {
+	const activities, allowed = 4, 3
+	ctx, s, dir := testContext(t), newCuttable(t, nil), t.TempDir()
+	redisURL := "redis://" + s.proxy.Addr()
+	_, stop := startReady(t, upgradeCommand(t, redisURL, first, "work", s.queue))
+	s.proxy.ResetCommands()
+	run := s.start(ctx, t, "Tries", dir, activities)
+	s.untilPending(ctx, t, run, "activities wait", isStarted)
+	<-time.After(12 * time.Second) // released workers give attempts back after 10 s
+	stop()
+	startReady(t, upgradeCommand(t, redisURL, second, "work", s.queue))
+	<-time.After(3 * time.Second)
+	s.proxy.Heal()
+	var succeeded []bool
+	must(t, run.Get(ctx, &succeeded))
+	for i, ok := range succeeded {
+		runs, _ := os.ReadFile(filepath.Join(dir, fmt.Sprint(i)))
+		if len(runs) > allowed || succeed && (len(runs) != allowed || ok != (i%2 == 0)) {
+			t.Errorf("activity %d ran %d times and succeeded: %v; want %d runs", i, len(runs), ok, allowed)
+		}
+	}
+}
+
+func shareWorkAndData(t *testing.T, before, now string) {
 	redisURL := redistest.Start(t).URL()
 	command := func(t *testing.T, program string, args ...string) *exec.Cmd {
 		t.Helper()
-		cmd := exec.CommandContext(t.Context(), program, args...)
-		cmd.Env = append(procs.Environ("REDIS_", "TEMPORAL_"), "REDIS_URL="+redisURL, "TEMPORAL_ADDRESS="+temporalAddr)
-		return cmd
+		return upgradeCommand(t, redisURL, program, args...)
 	}
 
 	t.Run("a workflow moves from one release to the other", func(t *testing.T) {
@@ -86,7 +141,7 @@ func TestFirstReleaseAndThisOneWorkTogether(t *testing.T) {
 		}
 		const sections = 16
 		viewers := map[string]io.Reader{}
-		for name, program := range map[string]string{"the first release": before, "this one": now} {
+		for name, program := range map[string]string{"the release": before, "this one": now} {
 			viewers[name], _ = startReady(t, command(t, program, "watch", id))
 		}
 		_, stop := startReady(t, command(t, before, "work", s.queue))

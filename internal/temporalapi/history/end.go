@@ -42,7 +42,7 @@ func EndOf(ev *historypb.HistoryEvent) (end notifier.Event, next string) {
 }
 
 // maxReasonBytes bounds the reason in an event; the whole error is in Temporal's history.
-const maxReasonBytes = 512
+const maxReasonBytes = 1024
 
 // ReasonOf returns the beginning of an error's text, on one line, for Event.Reason. Temporal's errors
 // repeat the text that they wrap, so it uses the message of the outermost ApplicationError.

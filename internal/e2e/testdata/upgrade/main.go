@@ -1,5 +1,5 @@
 // Command upgrade runs a worker, prints events, or writes and reads data in Redis. The tests build
-// it with the first release and with this one, so it uses only the API of the first release.
+// it with each release and with this version, so it uses only the API of the first release.
 package main
 
 import (
@@ -55,6 +55,8 @@ func work(plugin *worker.Plugin, queue string) {
 	})
 	w.RegisterWorkflow(Rounds)
 	w.RegisterActivity(Section)
+	w.RegisterWorkflow(Tries)
+	w.RegisterActivity(Try)
 	check(w.Start())
 	fmt.Println("ready")
 	must(io.Copy(io.Discard, os.Stdin))
@@ -104,6 +106,33 @@ func Section(ctx context.Context) error {
 	fmt.Fprintln(conn, os.Getpid(), fence)
 	_, err = bufio.NewReader(conn).ReadString('\n')
 	return err
+}
+
+// Tries runs activities with three attempts, and returns which of them succeeded.
+func Tries(ctx workflow.Context, dir string, n int) ([]bool, error) {
+	ctx = workflow.WithActivityOptions(ctx, workflow.ActivityOptions{
+		StartToCloseTimeout: 30 * time.Second, ScheduleToCloseTimeout: 2 * time.Minute,
+		RetryPolicy: &temporal.RetryPolicy{InitialInterval: 100 * time.Millisecond, BackoffCoefficient: 1, MaximumAttempts: 3},
+	})
+	var all []workflow.Future
+	for i := range n {
+		all = append(all, workflow.ExecuteActivity(interceptors.WithPolicy(ctx, interceptors.Critical), Try, fmt.Sprint(dir, "/", i), i%2 == 0))
+	}
+	var succeeded []bool
+	for _, one := range all {
+		succeeded = append(succeeded, one.Get(ctx, nil) == nil)
+	}
+	return succeeded, nil
+}
+
+// Try adds a byte to a file for each run. It fails, but for the third run of one that succeeds.
+func Try(_ context.Context, file string, succeeds bool) error {
+	runs, _ := os.ReadFile(file)
+	check(os.WriteFile(file, append(runs, '.'), 0o600))
+	if succeeds && len(runs) == 2 {
+		return nil
+	}
+	return fmt.Errorf("run %d fails", len(runs)+1)
 }
 
 // watch prints the events of a workflow up to its end.

@@ -1,0 +1,80 @@
+package interceptors
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/compozy/temporal-redis/internal/connection/outage"
+	"github.com/compozy/temporal-redis/internal/temporalapi/activitytask"
+	"github.com/compozy/temporal-redis/notifier"
+	"github.com/compozy/temporal-redis/redisstate"
+)
+
+// Calls of the plugin's stores in the author's code wait for Redis, because an error would use up an
+// attempt. They get more time and send heartbeats like a wait before the code, but they keep the slot,
+// and the attempt cannot be given back any more.
+
+// withWaitingCalls returns a context in which calls of stores wait for Redis.
+func (a *attempt) withWaitingCalls(code context.Context) context.Context {
+	if a.worker.options.Pause.Hold != On || a.policy.Pause == Off || a.info.IsLocalActivity || isOwn(a.info.ActivityType.Name) {
+		return code
+	}
+	ctx := outage.WithWatch(code, func() func() { return a.watchCall(code) })
+	return outage.NewContext(ctx, func(call context.Context, err error) bool { return a.waitInCall(code, call, err) })
+}
+
+// slowCall is the time after which a call counts as a wait for Redis. The time of quicker ones is the
+// code's own, as without the plugin.
+const slowCall = 250 * time.Millisecond
+
+// watchCall pauses the clock and sends heartbeats from when a call turns out to be slow until end is called.
+func (a *attempt) watchCall(code context.Context) (end func()) {
+	return activitytask.IfSlow(slowCall, func(ended <-chan struct{}) {
+		defer a.clock.Pause(activitytask.ForRedis)()
+		a.heartbeatUntil(code, ended, func() {})
+	})
+}
+
+// stopGrace is how long a call waits on after its worker began to stop. It is a third of the default stop
+// time-out, so that the code can still end and its failure be reported.
+const stopGrace = 10 * time.Second
+
+// waitInCall waits until Redis answers again, and reports whether to repeat the call that failed with err.
+func (a *attempt) waitInCall(code, call context.Context, err error) bool {
+	ctx, cancel := context.WithCancel(call)
+	defer cancel()
+	defer context.AfterFunc(code, cancel)() // the call's context may outlive the activity
+	if !a.passes(ctx, err) || ctx.Err() != nil {
+		return false
+	}
+	go func() {
+		select {
+		case <-a.outbound.GetWorkerStopChannel(code):
+			sleep(ctx, min(stopGrace, a.worker.options.Pause.HoldFor))
+			cancel()
+		case <-ctx.Done():
+		}
+	}()
+	if !a.waitForRedis(ctx) {
+		return false
+	}
+	a.publish(code, notifier.StatusRunning, "")
+	return true
+}
+
+// passes reports whether err is an outage. If Redis has refused a call, the health monitors find out
+// within a second whether it refuses the user, or only this call.
+func (a *attempt) passes(ctx context.Context, err error) bool {
+	if !errors.Is(err, redisstate.ErrDenied) {
+		return errors.Is(err, redisstate.ErrUnavailable)
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	for a.available() {
+		if !sleep(ctx, checkEvery/4) {
+			return false
+		}
+	}
+	return true
+}

@@ -1,0 +1,120 @@
+package interceptors
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"unicode/utf8"
+
+	"go.temporal.io/sdk/workflow"
+
+	"github.com/compozy/temporal-redis/internal/excerpt"
+)
+
+// MaxNameBytes is the longest name of a lock or a limit.
+const MaxNameBytes = 256
+
+// WithLock makes the activities that are scheduled with the returned context run one at a time with all
+// others that name this lock, in any workflow and on any worker:
+//
+//	ctx = interceptors.WithLock(ctx, "customer/"+order.Customer)
+//
+// Each call adds a lock. An activity that waits for one takes no slot and none of its start-to-close time.
+// If it loses a lock, for example in a long outage of Redis, its context ends and Temporal tries it again.
+//
+// The name has 1 to MaxNameBytes bytes of UTF-8; otherwise the activity's future has an error of the type
+// PolicyInvalid. Names are visible in history and in Redis, whatever the data converter.
+func WithLock(ctx workflow.Context, name string) workflow.Context {
+	warnWithoutPlugin(ctx, "activities run without their locks")
+	n := namedOf(ctx)
+	n.Locks = append(slices.Clone(n.Locks), name)
+	return workflow.WithValue(ctx, namedKey, n)
+}
+
+// WithLimit lets at most n of the activities that name this limit run at once, over all workflows and workers:
+//
+//	ctx = interceptors.WithLimit(ctx, "anthropic", 20)
+//
+// Each takes one of n places, which is a lock in all other respects (see WithLock). It takes its locks first,
+// so that it keeps no place while it waits for one of them. An activity that gives 10 where others give 20
+// uses only the places 1 to 10. Each call adds a limit, or replaces the one with the same name.
+//
+// If the name is invalid or n is less than 1, the activity's future has an error of the type PolicyInvalid.
+func WithLimit(ctx workflow.Context, name string, n int) workflow.Context {
+	warnWithoutPlugin(ctx, "activities run without their limits")
+	all := namedOf(ctx)
+	limits := slices.DeleteFunc(slices.Clone(all.Limits), func(l limit) bool { return l.Name == name })
+	all.Limits = append(limits, limit{Name: name, Places: n})
+	return workflow.WithValue(ctx, namedKey, all)
+}
+
+// named are the locks and limits that a call names. Contexts share the slices, so nobody changes them.
+type named struct {
+	Locks  []string `json:"locks,omitempty"`
+	Limits []limit  `json:"limits,omitempty"`
+	// Lock and LockKey are those of the call's policy, whose own are taken in the header (see reservedLockKey).
+	Lock    Mode   `json:"lock,omitempty"`
+	LockKey string `json:"lock_key,omitempty"`
+}
+
+type limit struct {
+	Name   string `json:"name"`
+	Places int    `json:"places"`
+}
+
+func namedOf(ctx workflow.Context) named {
+	n, _ := ctx.Value(namedKey).(named)
+	return n
+}
+
+// validate checks names and sizes. A workflow that got this error must get it again in a replay, and one that
+// did not must not. So these rules never change.
+func (n *named) validate() error {
+	var errs []error
+	for _, name := range n.Locks {
+		errs = append(errs, validateName("WithLock", name))
+	}
+	for _, l := range n.Limits {
+		errs = append(errs, validateName("WithLimit", l.Name))
+		if l.Places < 1 {
+			errs = append(errs, fmt.Errorf("interceptors.WithLimit: the limit %q is %d; use 1 or more", excerpt.Of(l.Name, 40), l.Places))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+func validateName(function, name string) error {
+	switch {
+	case name == "":
+		return fmt.Errorf("interceptors.%s: the name is empty; name what the activity needs, such as \"customer/acme\"", function)
+	case len(name) > MaxNameBytes:
+		return fmt.Errorf("interceptors.%s: the name %q… has %d bytes; use at most %d, for example a hash",
+			function, excerpt.Of(name, 40), len(name), MaxNameBytes)
+	case !utf8.ValidString(name):
+		return fmt.Errorf("interceptors.%s: the name %q is not UTF-8; encode binary ids, for example in hex", function, name)
+	}
+	return nil
+}
+
+// reservedLockKey is the Policy.LockKey in the header of a call that names locks or limits. Workers before
+// version 0.4 know nothing of these. They have no such key function either, and so refuse the activity with
+// a retryable error instead of running it unlocked. They quote the key in it.
+const reservedLockKey = "WithLock and WithLimit need temporal-redis 0.4 or newer"
+
+// forOlderWorkers returns the envelope as it is sent.
+func (e envelope) forOlderWorkers() envelope {
+	if e.Named != nil {
+		n := *e.Named
+		n.Lock, n.LockKey = e.Policy.Lock, e.Policy.LockKey
+		e.Named, e.Policy.Lock, e.Policy.LockKey = &n, On, reservedLockKey
+	}
+	return e
+}
+
+// asWritten undoes forOlderWorkers.
+func (e envelope) asWritten() envelope {
+	if e.Named != nil {
+		e.Policy.Lock, e.Policy.LockKey = e.Named.Lock, e.Named.LockKey
+	}
+	return e
+}

@@ -1,0 +1,137 @@
+package interceptors_test
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"go.temporal.io/sdk/activity"
+	"go.temporal.io/sdk/converter"
+	"go.temporal.io/sdk/temporal"
+	"go.temporal.io/sdk/workflow"
+
+	"github.com/compozy/temporal-redis/activities"
+	"github.com/compozy/temporal-redis/interceptors"
+	"github.com/compozy/temporal-redis/locking"
+	"github.com/compozy/temporal-redis/notifier"
+	"github.com/compozy/temporal-redis/testsuite"
+)
+
+// naming adds locks or limits to a context.
+type naming func(workflow.Context) workflow.Context
+
+func withLock(name string) naming {
+	return func(ctx workflow.Context) workflow.Context { return interceptors.WithLock(ctx, name) }
+}
+
+func withLimit(name string, n int) naming {
+	return func(ctx workflow.Context) workflow.Context { return interceptors.WithLimit(ctx, name, n) }
+}
+
+func withCritical(ctx workflow.Context) workflow.Context {
+	return interceptors.WithPolicy(ctx, interceptors.Critical)
+}
+
+// runNamed runs a workflow with one attempt of one activity, and returns its error.
+func runNamed(env *testsuite.WorkflowEnvironment, code func(context.Context) error, names ...naming) error {
+	env.RegisterActivityWithOptions(code, activity.RegisterOptions{Name: "act"})
+	env.ExecuteWorkflow(func(ctx workflow.Context) error {
+		ctx = workflow.WithActivityOptions(ctx, workflow.ActivityOptions{
+			StartToCloseTimeout: time.Minute, RetryPolicy: &temporal.RetryPolicy{MaximumAttempts: 1},
+		})
+		for _, name := range names {
+			ctx = name(ctx)
+		}
+		return workflow.ExecuteActivity(ctx, "act").Get(ctx, nil)
+	})
+	return env.GetWorkflowError()
+}
+
+func TestActivityHasWhatItsCallNames(t *testing.T) {
+	t.Parallel()
+	const ofWorkflow = "default-test-namespace/default-test-workflow-id"
+	for name, test := range map[string]struct {
+		names []naming
+		want  []string
+		fence bool
+	}{
+		"a lock":                  {[]naming{withLock("customer/acme")}, []string{"customer/acme"}, true},
+		"a limit":                 {[]naming{withLimit("anthropic", 1)}, []string{"anthropic, place 1"}, false},
+		"locks before places":     {[]naming{withLimit("b", 1), withLimit("a", 1), withLock("z")}, []string{"z", "a, place 1", "b, place 1"}, true},
+		"the same limit twice":    {[]naming{withLimit("a", 9), withLimit("a", 1)}, []string{"a, place 1"}, false},
+		"a lock and a limit":      {[]naming{withLock("a"), withLimit("a", 1)}, []string{"a", "a, place 1"}, true},
+		"a lock and Critical":     {[]naming{withLock("a"), withCritical}, []string{ofWorkflow, "a"}, true},
+		"the longest name, twice": {[]naming{withLock(longestName), withLock(longestName)}, []string{longestName, longestName}, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			var got []string
+			var noFence error
+			err := runNamed(testsuite.NewWorkflowEnvironment(t, testsuite.Options{}), func(ctx context.Context) error {
+				for _, lease := range locking.AllFromContext(ctx) {
+					got = append(got, strings.TrimSuffix(fmt.Sprint(lease.Resource(), ", place ", lease.Place()), ", place 0"))
+				}
+				_, noFence = activities.Fence(ctx)
+				return nil
+			}, test.names...)
+			if err != nil || !slices.Equal(got, test.want) || (noFence == nil) != test.fence {
+				t.Errorf("got the leases %q, %v, and from Fence %v; want %q", got, err, noFence, test.want)
+			}
+		})
+	}
+}
+
+var longestName = strings.Repeat("ü", interceptors.MaxNameBytes/2)
+
+func TestInvalidNamesFailTheFuture(t *testing.T) {
+	t.Parallel()
+	for cause, name := range map[string]naming{
+		"WithLock: the name is empty":  withLock(""),
+		"WithLimit: the name is empty": withLimit("", 1),
+		"has 257 bytes":                withLock(longestName + "x"),
+		"is not UTF-8":                 withLimit("\xff", 1),
+		"is 0; use 1 or more":          withLimit("anthropic", 0),
+	} {
+		t.Run(cause, func(t *testing.T) {
+			t.Parallel()
+			env := testsuite.NewWorkflowEnvironment(t, testsuite.Options{})
+			env.SetOnActivityStartedListener(func(*activity.Info, context.Context, converter.EncodedValues) { t.Error("the activity was scheduled") })
+			err := applicationError(t, runNamed(env, func(context.Context) error { return nil }, name))
+			if err.Type() != interceptors.PolicyInvalid || !err.NonRetryable() || !strings.Contains(err.Message(), cause) {
+				t.Errorf("got %v", err)
+			}
+		})
+	}
+}
+
+func TestActivityWaitsForWhatTheTestHolds(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct {
+		hold func(*testsuite.WorkflowEnvironment) func()
+		name naming
+		want notifier.Wait
+	}{
+		"a lock":  {func(e *testsuite.WorkflowEnvironment) func() { return e.HoldLock("acme") }, withLock("acme"), notifier.Wait{Lock: "acme", Task: "the test"}},
+		"a limit": {func(e *testsuite.WorkflowEnvironment) func() { return e.HoldLimit("ai", 3) }, withLimit("ai", 3), notifier.Wait{Lock: "ai", Places: 3}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			env := testsuite.NewWorkflowEnvironment(t, testsuite.Options{})
+			env.RegisterDelayedCallback(test.hold(env), 10*time.Minute)
+			began := env.Now()
+			err := runNamed(env, func(context.Context) error { return nil }, test.name)
+			if took := env.Now().Sub(began); err != nil || took < 10*time.Minute || took > 12*time.Minute {
+				t.Errorf("got %v after %v; want success after 10m", err, took)
+			}
+			events := env.Events(t.Context(), "default-test-workflow-id", func(ev notifier.Event) bool { return ev.Wait != nil })
+			got := *events[len(events)-1].Wait
+			got.Since = time.Time{}
+			if got != test.want {
+				t.Errorf("got the wait %+v; want %+v", got, test.want)
+			}
+		})
+	}
+}

@@ -1,0 +1,51 @@
+package interceptors
+
+import (
+	"cmp"
+	"context"
+
+	"go.temporal.io/sdk/activity"
+	"go.temporal.io/sdk/interceptor"
+
+	"github.com/compozy/temporal-redis/internal/temporalapi/activitytask"
+)
+
+// Init adds the outbound interceptor, which serves the calls of the activity's code.
+func (a *attempt) Init(outbound interceptor.ActivityOutboundInterceptor) error {
+	a.outbound = outbound
+	out := &activityOutbound{attempt: a}
+	out.Next = outbound
+	return a.Next.Init(out)
+}
+
+// activityOutbound shows the author's code what it would see without the plugin.
+type activityOutbound struct {
+	interceptor.ActivityOutboundInterceptorBase
+	attempt *attempt
+}
+
+// GetInfo returns the author's time-outs and the number of attempts that count. Interceptors of the host
+// may call it before the attempt has begun.
+func (o *activityOutbound) GetInfo(ctx context.Context) activity.Info {
+	info := o.Next.GetInfo(ctx)
+	activitytask.Restore(&info, o.attempt.clock)
+	if author := o.attempt.env.widened(); author != nil {
+		info.StartToCloseTimeout = cmp.Or(author.StartToClose, author.ScheduleToClose) // as the server does
+		info.ScheduleToCloseTimeout = author.ScheduleToClose
+		if info.RetryPolicy != nil {
+			policy := *info.RetryPolicy
+			policy.MaximumAttempts = author.Attempts
+			info.RetryPolicy = &policy
+		}
+	}
+	return info
+}
+
+// RecordHeartbeat remembers the details, since waits repeat them.
+func (o *activityOutbound) RecordHeartbeat(ctx context.Context, details ...any) {
+	h := &o.attempt.heartbeats
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.details = append([]any{}, details...) // not nil: there are none any more
+	o.Next.RecordHeartbeat(ctx, details...)
+}

@@ -1,0 +1,176 @@
+//go:build integration
+
+package e2e
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"go.temporal.io/sdk/activity"
+	"go.temporal.io/sdk/client"
+	sdkworker "go.temporal.io/sdk/worker"
+	"go.temporal.io/sdk/workflow"
+
+	"github.com/compozy/temporal-redis/interceptors"
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
+	"github.com/compozy/temporal-redis/notifier"
+)
+
+// payment is an activity that names what it needs.
+type payment struct {
+	Customer string // "": no lock
+	Limit    int    // of the provider; 0: none
+	Attempts int32
+}
+
+func pay(ctx workflow.Context, p payment) error {
+	ctx = interceptors.WithTask(workflow.WithActivityOptions(ctx, attempts(max(p.Attempts, 1))), "charge")
+	if p.Limit > 0 {
+		ctx = interceptors.WithLimit(ctx, "provider", p.Limit)
+	}
+	if p.Customer != "" {
+		ctx = interceptors.WithLock(ctx, "customer/"+p.Customer)
+	}
+	return workflow.ExecuteActivity(ctx, "charge", p).Get(ctx, nil)
+}
+
+// servePayments starts workers with a plugin each on one task queue, and returns the setup of the first.
+func servePayments(t *testing.T, redisURL string, workers int, charge func(context.Context, payment) error) *setup {
+	t.Helper()
+	all := make([]*setup, workers)
+	for i := range all {
+		all[i] = newSetup(t, redisURL, nil)
+		all[i].queue = all[0].queue
+		all[i].startWorker(t, sdkworker.Options{DisableEagerActivities: true}, func(r sdkworker.Registry) {
+			r.RegisterWorkflow(pay)
+			r.RegisterActivityWithOptions(charge, activity.RegisterOptions{Name: "charge"})
+		})
+	}
+	return all[0]
+}
+
+// overlaps counts the activities that run at once, by name. Each waits until enough have run at once.
+type overlaps struct {
+	enough  int
+	reached chan struct{}
+
+	mu        sync.Mutex
+	now, most map[string]int // "" counts all
+}
+
+func newOverlaps(enough int) *overlaps {
+	return &overlaps{enough: enough, reached: make(chan struct{}), now: map[string]int{}, most: map[string]int{}}
+}
+
+func (o *overlaps) add(change int, names ...string) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.now[""]+change == o.enough && o.most[""] < o.enough {
+		close(o.reached)
+	}
+	for _, name := range append(names, "") {
+		o.now[name] += change
+		o.most[name] = max(o.most[name], o.now[name])
+	}
+}
+
+func (o *overlaps) charge(ctx context.Context, p payment) error {
+	o.add(+1, "customer/"+p.Customer)
+	defer o.add(-1, "customer/"+p.Customer)
+	select {
+	case <-o.reached:
+		<-time.After(20 * time.Millisecond) // so that an overlap would show
+		return nil
+	case <-ctx.Done():
+		return fmt.Errorf("fewer than %d activities run at once", o.enough)
+	}
+}
+
+func (s *setup) payAll(ctx context.Context, t *testing.T, n int, of func(i int) payment) {
+	t.Helper()
+	var runs []client.WorkflowRun
+	for i := range n {
+		runs = append(runs, s.start(ctx, t, pay, of(i)))
+	}
+	for _, run := range runs {
+		must(t, run.Get(ctx, nil))
+	}
+}
+
+func TestNamedLocksKeepCustomersApartAndNoOthers(t *testing.T) {
+	t.Parallel()
+	const customers = 10
+	ctx, seen := testContext(t), newOverlaps(customers)
+	s := servePayments(t, redistest.Start(t).URL(), 2, seen.charge)
+	s.payAll(ctx, t, 50, func(i int) payment { return payment{Customer: fmt.Sprint(i % customers)} })
+	for name, most := range seen.most {
+		if name != "" && most != 1 {
+			t.Errorf("%d payments of %s ran at once", most, name)
+		}
+	}
+}
+
+func TestNamedLimitIsReachedAndNeverExceeded(t *testing.T) {
+	t.Parallel()
+	const limit = 5
+	ctx, seen := testContext(t), newOverlaps(limit)
+	s := servePayments(t, redistest.Start(t).URL(), 3, seen.charge)
+	s.payAll(ctx, t, 40, func(int) payment { return payment{Limit: limit} })
+	if seen.most[""] != limit {
+		t.Errorf("%d activities ran at once; want %d", seen.most[""], limit)
+	}
+}
+
+// The second payment of a customer waits for the first. Meanwhile it says for whom, and it has no place of
+// the limit: the payment of another customer gets the last one.
+func TestNamedLockIsAwaitedWithoutAPlace(t *testing.T) {
+	t.Parallel()
+	ctx, entered, proceed := testContext(t), make(chan struct{}, 2), make(chan struct{})
+	s := servePayments(t, redistest.Start(t).URL(), 1, func(_ context.Context, p payment) error {
+		if p.Customer == "acme" {
+			entered <- struct{}{}
+			<-proceed
+		}
+		return nil
+	})
+	first := s.start(ctx, t, pay, payment{Customer: "acme", Limit: 2})
+	<-entered
+	second := s.start(ctx, t, pay, payment{Customer: "acme", Limit: 2})
+	hub, err := s.plugin.Subscriber(ctx)
+	must(t, err)
+	var wait *notifier.Wait
+	eventually(ctx, t, "the second payment waits", func() bool {
+		events, _ := hub.Read(ctx, second.GetID(), 0, 0)
+		for _, ev := range events {
+			wait = cmp.Or(wait, ev.Wait)
+		}
+		return wait != nil
+	})
+	if wait.Lock != "customer/acme" || wait.Task != "charge" || wait.WorkflowID != first.GetID() || wait.Since.IsZero() {
+		t.Errorf("got the wait %+v; want one for charge of %s", wait, first.GetID())
+	}
+	must(t, s.start(ctx, t, pay, payment{Customer: "other", Limit: 2}).Get(ctx, nil))
+	close(proceed)
+	must(t, errors.Join(first.Get(ctx, nil), second.Get(ctx, nil)))
+}
+
+// An invalid name adds nothing to history, and a replay gets the same error.
+func TestNamedLockThatIsInvalidReplays(t *testing.T) {
+	t.Parallel()
+	ctx := testContext(t)
+	s := servePayments(t, redistest.Shared(t).URL(), 1, func(context.Context, payment) error { return nil })
+	run := s.start(ctx, t, pay, payment{Customer: strings.Repeat("x", interceptors.MaxNameBytes)})
+	if err := run.Get(ctx, nil); err == nil || !strings.Contains(err.Error(), "use at most 256") {
+		t.Errorf("got %v; want an error that names the bound", err)
+	}
+	replayer, err := sdkworker.NewWorkflowReplayerWithOptions(sdkworker.WorkflowReplayerOptions{Plugins: []sdkworker.Plugin{s.plugin}})
+	must(t, err)
+	replayer.RegisterWorkflow(pay)
+	must(t, replayer.ReplayWorkflowHistory(quiet, s.history(ctx, t, run)))
+}

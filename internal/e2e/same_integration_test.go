@@ -1,0 +1,230 @@
+//go:build integration
+
+package e2e
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"go.temporal.io/sdk/activity"
+	"go.temporal.io/sdk/temporal"
+	sdkworker "go.temporal.io/sdk/worker"
+	"go.temporal.io/sdk/workflow"
+
+	"github.com/compozy/temporal-redis/interceptors"
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
+	"github.com/compozy/temporal-redis/internal/testinfra/seed"
+)
+
+// sample is an activity: its options, and what its code does.
+type sample struct {
+	calls
+	Does    string
+	Details bool // the code begins with a heartbeat
+}
+
+var behaviors = []string{
+	"succeeds", "fails", "fails twice", "fails for good", "fails with a named type", "panics", "asks for a delay", "asks for too long a delay",
+	"waits for its deadline", "waits for schedule-to-close", "ignores its deadline", "sends no heartbeats", "is canceled",
+}
+
+// randomSample returns an activity whose end does not depend on the speed of the machine: time-outs that
+// must end it are short, and all others long.
+func randomSample(r *rand.Rand, does string) sample {
+	const short, long = 2 * time.Second, time.Minute
+	one := func(of ...time.Duration) time.Duration { return of[r.IntN(len(of))] }
+	retry := &temporal.RetryPolicy{
+		InitialInterval: one(10*time.Millisecond, time.Second/30), MaximumInterval: one(0, time.Second/3, time.Second),
+		BackoffCoefficient: 1 + r.Float64(), MaximumAttempts: 1 + r.Int32N(3),
+	}
+	if r.IntN(2) == 0 {
+		retry.NonRetryableErrorTypes = []string{"named"}
+	}
+	o := workflow.ActivityOptions{
+		StartToCloseTimeout: one(long, long+time.Second/3), ScheduleToCloseTimeout: one(0, 2*long), ScheduleToStartTimeout: one(0, long),
+		HeartbeatTimeout: one(0, long), RetryPolicy: retry, WaitForCancellation: true,
+	}
+	s := sample{Does: does, Details: r.IntN(2) == 0}
+	if r.IntN(2) == 0 && does != "ignores its deadline" { // a lock is there to keep out the next attempt
+		s.Policy = interceptors.Critical
+	}
+	switch does {
+	case "fails twice":
+		retry.MaximumAttempts = 0
+	case "asks for too long a delay":
+		o.ScheduleToCloseTimeout = 2 * long
+	case "waits for its deadline", "ignores its deadline":
+		o.StartToCloseTimeout, retry.MaximumAttempts = short, 2
+	case "waits for schedule-to-close":
+		o.StartToCloseTimeout, o.ScheduleToCloseTimeout, retry.MaximumAttempts = 0, 2*short, 0
+	case "sends no heartbeats":
+		o.HeartbeatTimeout, retry.MaximumAttempts = short, 1
+	case "is canceled":
+		o.HeartbeatTimeout = 2 * short
+	}
+	s.Options = o
+	return s
+}
+
+// runSample is a workflow that returns what it can find out about the end of its activity.
+func runSample(ctx workflow.Context, s sample) (string, error) {
+	ctx, cancel := workflow.WithCancel(workflow.WithActivityOptions(ctx, s.Options))
+	if s.Config.ID != "" {
+		ctx = interceptors.WithConfig(interceptors.WithPolicy(ctx, s.Policy), s.Config)
+	}
+	result := workflow.ExecuteActivity(ctx, "act", s)
+	if s.Does == "is canceled" {
+		workflow.GetSignalChannel(ctx, "runs").Receive(ctx, nil)
+		cancel()
+	}
+	return describeError(result.Get(ctx, nil)), nil
+}
+
+// describeError lists the parts of an error that a workflow can examine.
+func describeError(err error) (text string) {
+	for ; err != nil; err = errors.Unwrap(err) {
+		switch err := err.(type) { //nolint:errorlint // examines each error of the chain
+		case *temporal.ActivityError:
+			text += err.RetryState().String()
+		case *temporal.TimeoutError:
+			var details string
+			_ = err.LastHeartbeatDetails(&details) // there may be none
+			text += fmt.Sprintf(" | time-out %v after %q", err.TimeoutType(), details)
+		case *temporal.ApplicationError:
+			var a string
+			var b int
+			_ = err.Details(&a, &b) // there may be none
+			text += fmt.Sprintf(" | %q of type %q, %q %d, final: %v", err.Message(), err.Type(), a, b, err.NonRetryable())
+		default:
+			text += fmt.Sprintf(" | %T %v", err, err)
+		}
+	}
+	return text
+}
+
+// observed is what the code of samples saw, by workflow id.
+type observed struct {
+	ended <-chan struct{} // with the test
+
+	mu    sync.Mutex
+	lines map[string][]string
+}
+
+func (o *observed) note(workflowID, line string) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.lines[workflowID] = append(o.lines[workflowID], line)
+}
+
+func (o *observed) of(workflowID string) []string {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return slices.Clone(o.lines[workflowID])
+}
+
+// act is the code of all samples.
+func (o *observed) act(ctx context.Context, s sample) error {
+	info := activity.GetInfo(ctx)
+	var details string
+	if activity.HasHeartbeatDetails(ctx) {
+		_ = activity.GetHeartbeatDetails(ctx, &details)
+	}
+	var bound int32
+	if info.Attempt > 1 { // an eager first attempt has no policy
+		bound = info.RetryPolicy.MaximumAttempts
+	}
+	deadline, _ := ctx.Deadline()
+	bounded := time.Until(deadline) <= info.StartToCloseTimeout && time.Until(info.Deadline) <= info.StartToCloseTimeout
+	o.note(info.WorkflowExecution.ID, fmt.Sprintf("attempt %d of %d, %v/%v/%v, bounded: %v, after %q",
+		info.Attempt, bound, info.StartToCloseTimeout, info.ScheduleToCloseTimeout, info.HeartbeatTimeout, bounded, details))
+	if s.Details {
+		activity.RecordHeartbeat(ctx, fmt.Sprint("attempt ", info.Attempt))
+	}
+	return o.behave(ctx, s.Does, info)
+}
+
+func (o *observed) behave(ctx context.Context, does string, info activity.Info) error {
+	delay := func(d time.Duration) error {
+		return temporal.NewApplicationErrorWithOptions("come back", "busy", temporal.ApplicationErrorOptions{NextRetryDelay: d})
+	}
+	switch does {
+	case "fails":
+		return errors.New("not ready")
+	case "fails twice":
+		if info.Attempt <= 2 {
+			return errors.New("not ready")
+		}
+	case "fails for good":
+		return temporal.NewNonRetryableApplicationError("never", "bad", errors.New("the cause"), "detail", 7)
+	case "fails with a named type":
+		return temporal.NewApplicationError("named", "named")
+	case "panics":
+		panic("broken")
+	case "asks for a delay":
+		return delay(50 * time.Millisecond)
+	case "asks for too long a delay":
+		return delay(time.Hour)
+	case "waits for its deadline", "waits for schedule-to-close":
+		derived, cancel := context.WithCancel(ctx)
+		defer cancel()
+		<-derived.Done()
+		if !errors.Is(derived.Err(), context.DeadlineExceeded) {
+			o.note(info.WorkflowExecution.ID, "the context ended with "+derived.Err().Error())
+		}
+		return derived.Err()
+	case "ignores its deadline", "sends no heartbeats":
+		<-o.ended
+	case "is canceled":
+		if err := activity.GetClient(ctx).SignalWorkflow(ctx, info.WorkflowExecution.ID, "", "runs", nil); err != nil {
+			return err
+		}
+		for ctx.Err() == nil {
+			activity.RecordHeartbeat(ctx)
+			<-time.After(50 * time.Millisecond)
+		}
+		return ctx.Err()
+	}
+	return nil
+}
+
+// Random activities run on a worker without the plugin and on one with it, with a config and some with a
+// lock.
+//
+// Promise: While Redis answers, an activity behaves as on a worker without the plugin
+func TestActivitiesBehaveAsWithoutThePlugin(t *testing.T) {
+	t.Parallel()
+	ctx, r := testContext(t), rand.New(rand.NewPCG(seed.Get(), 0))
+	seen := &observed{ended: t.Context().Done(), lines: make(map[string][]string)}
+	plain, ours := newPlainSetup(t), newSetup(t, redistest.Shared(t).URL(), nil)
+	config := ours.save(ctx, t, anyConfig)[0]
+	for _, s := range []*setup{plain, ours} {
+		s.startWorker(t, sdkworker.Options{}, func(r sdkworker.Registry) {
+			r.RegisterWorkflow(runSample)
+			r.RegisterActivityWithOptions(seen.act, activity.RegisterOptions{Name: "act"})
+		})
+	}
+	var all sync.WaitGroup
+	for _, does := range slices.Repeat(behaviors, 2) {
+		without := randomSample(r, does)
+		with := without
+		with.Config = config
+		wantRun, gotRun := plain.start(ctx, t, runSample, without), ours.start(ctx, t, runSample, with)
+		all.Go(func() {
+			var want, got string
+			if err := errors.Join(wantRun.Get(ctx, &want), gotRun.Get(ctx, &got)); err != nil {
+				t.Errorf("an activity that %s: %v", does, err)
+			}
+			wantSeen, gotSeen := seen.of(wantRun.GetID()), seen.of(gotRun.GetID())
+			if got != want || !slices.Equal(gotSeen, wantSeen) || len(wantSeen) == 0 {
+				t.Errorf("an activity that %s, %+v, %+v:\ngot  %s\n     %q\nwant %s\n     %q", does, with, with.Options.RetryPolicy, got, gotSeen, want, wantSeen)
+			}
+		})
+	}
+	all.Wait()
+}

@@ -1,0 +1,475 @@
+//go:build integration
+
+package e2e
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	activitypb "go.temporal.io/api/activity/v1"
+	commonpb "go.temporal.io/api/common/v1"
+	"go.temporal.io/api/enums/v1"
+	workflowpb "go.temporal.io/api/workflow/v1"
+	"go.temporal.io/api/workflowservice/v1"
+	"go.temporal.io/sdk/activity"
+	"go.temporal.io/sdk/client"
+	"go.temporal.io/sdk/temporal"
+	sdkworker "go.temporal.io/sdk/worker"
+	"go.temporal.io/sdk/workflow"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/fieldmaskpb"
+
+	"github.com/compozy/temporal-redis/activities"
+	"github.com/compozy/temporal-redis/interceptors"
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest/faultproxy"
+	"github.com/compozy/temporal-redis/locking"
+	"github.com/compozy/temporal-redis/redisstate"
+	"github.com/compozy/temporal-redis/worker"
+)
+
+// The tests here need the server to give a running attempt more time, which its manual does not promise.
+// CONTRIBUTING.md says how to run them on another version.
+
+// tight is a time-out that the waits of these tests outlast.
+const tight = 4 * time.Second
+
+// once are options for one attempt with tight time-outs.
+func once() workflow.ActivityOptions {
+	return workflow.ActivityOptions{StartToCloseTimeout: tight, ScheduleToCloseTimeout: tight + time.Second, RetryPolicy: &temporal.RetryPolicy{MaximumAttempts: 1}}
+}
+
+var needsRedis = interceptors.Policy{Pause: interceptors.On}
+
+// cuttable is a setup whose way to Redis the test can cut.
+type cuttable struct {
+	*setup
+	proxy *faultproxy.Proxy
+	log   *logBuffer
+}
+
+func newCuttable(t *testing.T, change func(*worker.Options), dial ...grpc.DialOption) *cuttable {
+	t.Helper()
+	c := &cuttable{proxy: faultproxy.Start(t, redistest.Shared(t).Addr()), log: new(logBuffer)}
+	c.setup = newSetup(t, "redis://"+c.proxy.Addr(), func(o *worker.Options) {
+		o.Redis.MaxRetries, o.Logger = -1, slog.New(slog.NewTextHandler(c.log, nil))
+		o.FlushTimeout = time.Second // workers stop in outages
+		if change != nil {
+			change(o)
+		}
+	}, dial...)
+	t.Cleanup(func() { // for the events that are left
+		c.proxy.Heal()
+		must(t, c.plugin.Flush(context.Background()))
+	})
+	return c
+}
+
+// cut begins an outage, and waits until the worker has noticed it.
+func (c *cuttable) cut(ctx context.Context, t *testing.T) {
+	t.Helper()
+	c.proxy.ResetCommands()
+	eventually(ctx, t, "the worker notices the outage", func() bool { return !c.ready(t) })
+}
+
+// untilWaiting waits until so many attempts wait for Redis.
+func (c *cuttable) untilWaiting(ctx context.Context, t *testing.T, n int) {
+	t.Helper()
+	eventually(ctx, t, fmt.Sprint(n, " attempts wait"), func() bool { return c.hasMetric(t, fmt.Sprint("redis_activities_holding ", n)) })
+}
+
+// outlast lets the tight time-outs pass.
+func outlast() { <-time.After(tight + 2*time.Second) }
+
+// timeLeft returns how long ctx lasts.
+func timeLeft(ctx context.Context) time.Duration {
+	deadline, _ := ctx.Deadline()
+	return time.Until(deadline)
+}
+
+// isStarted reports whether a worker has the attempt.
+func isStarted(a *workflowpb.PendingActivityInfo) bool {
+	return a.GetState() == enums.PENDING_ACTIVITY_STATE_STARTED
+}
+
+// pendingOf returns the server's view of the activity that ctx belongs to.
+func pendingOf(ctx context.Context) *workflowpb.PendingActivityInfo {
+	described, _ := activity.GetClient(ctx).DescribeWorkflowExecution(ctx, activity.GetInfo(ctx).WorkflowExecution.ID, "")
+	return described.GetPendingActivities()[0]
+}
+
+// Promise: An outage uses none of your attempts and time-outs
+func TestWaitTakesNeitherTimeNorSlot(t *testing.T) {
+	t.Parallel()
+	ctx, s := testContext(t), newCuttable(t, nil)
+	var running, runs atomic.Int32
+	s.serve(t, sdkworker.Options{MaxConcurrentActivityExecutionSize: 1}, func(ctx context.Context) error {
+		defer running.Add(-1)
+		runs.Add(1)
+		if n := running.Add(1); n > 1 {
+			t.Errorf("%d activities run in one slot", n)
+		}
+		if left := timeLeft(ctx); left > tight || left < tight/2 {
+			t.Errorf("the code has %v; want %v", left, tight)
+		}
+		<-time.After(50 * time.Millisecond) // so that an overlap would show
+		return nil
+	})
+	s.cut(ctx, t)
+	withHeartbeats := once()
+	withHeartbeats.HeartbeatTimeout = tight
+	waiting := []client.WorkflowRun{
+		s.start(ctx, t, callActivities, calls{N: 2, Options: once(), Policy: needsRedis}),
+		s.start(ctx, t, callActivities, calls{Options: withHeartbeats, Policy: interceptors.Critical}),
+	}
+	s.untilWaiting(ctx, t, 3)
+	if err := s.start(ctx, t, callActivities, calls{Options: once()}).Get(ctx, nil); err != nil {
+		t.Errorf("an activity that needs no Redis: %v", err)
+	}
+	outlast()
+	s.proxy.Heal()
+	for _, run := range waiting {
+		must(t, run.Get(ctx, nil))
+	}
+	if runs.Load() != 4 {
+		t.Errorf("the code ran %d times; want 4", runs.Load())
+	}
+}
+
+// Promise: Activities that wait take no slot
+func TestWaitIsBoundedInNumber(t *testing.T) {
+	t.Parallel()
+	ctx, s := testContext(t), newCuttable(t, func(o *worker.Options) { o.Pause.HoldSlots = 2 })
+	s.serve(t, sdkworker.Options{MaxConcurrentActivityExecutionSize: 1}, func(context.Context) error { return nil })
+	s.cut(ctx, t)
+	run := s.start(ctx, t, callActivities, calls{N: 5, Options: attempts(1), Policy: needsRedis})
+	s.untilWaiting(ctx, t, 2)
+	<-time.After(time.Second) // for a third one to arrive
+	if !s.hasMetric(t, "redis_activities_holding 2") {
+		t.Error("more than two attempts wait")
+	}
+	s.proxy.Heal()
+	must(t, run.Get(ctx, nil))
+}
+
+func TestWaitThatIsShortNeedsNoRequest(t *testing.T) {
+	t.Parallel()
+	var requests atomic.Int32
+	ctx, s := testContext(t), newCuttable(t, nil, beforeRequests(func(_ context.Context, request any) {
+		if _, is := request.(*workflowservice.UpdateActivityOptionsRequest); is {
+			requests.Add(1)
+		}
+	}))
+	s.serve(t, sdkworker.Options{}, func(context.Context) error { return nil })
+	s.cut(ctx, t)
+	run := s.start(ctx, t, callActivities, calls{Options: compozyOptions, Policy: needsRedis})
+	s.untilWaiting(ctx, t, 1)
+	s.proxy.Heal()
+	if err := run.Get(ctx, nil); err != nil || requests.Load() > 0 {
+		t.Errorf("got %v after %d requests; want none of both", err, requests.Load())
+	}
+}
+
+// Promise: Calls of the plugin's stores in your activity wait for Redis, and get more time
+func TestWaitInTheCodeGetsMoreTime(t *testing.T) {
+	t.Parallel()
+	for name, begin := range map[string]func(*faultproxy.Proxy){
+		"Redis is gone": (*faultproxy.Proxy).ResetCommands,
+		"Redis hangs":   func(p *faultproxy.Proxy) { p.BlackHole(faultproxy.ToServer) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			ctx, s := testContext(t), newCuttable(t, func(o *worker.Options) { o.Redis.ReadTimeout = tight + time.Second })
+			s.serve(t, sdkworker.Options{}, func(ctx context.Context) error {
+				begin(s.proxy)
+				time.AfterFunc(tight+2*time.Second, s.proxy.Heal)
+				_, err := activities.SaveConfigs(ctx, redisstate.Entry{ID: newID(), Value: 1})
+				return err
+			})
+			options := once()
+			options.HeartbeatTimeout = tight
+			must(t, s.start(ctx, t, callActivities, calls{Options: options}).Get(ctx, nil))
+		})
+	}
+}
+
+// The first attempt waits, and then runs into its time-out. The second has the options that the activity had
+// before: the author's, or those that an operator has set during the wait.
+func TestWaitLeavesTheNextAttemptItsOptions(t *testing.T) {
+	t.Parallel()
+	for name, want := range map[string]time.Duration{"the author's": tight, "an operator's": tight + time.Second} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			ctx, s := testContext(t), newCuttable(t, nil)
+			atServer := make(chan time.Duration, 1)
+			s.serve(t, sdkworker.Options{}, func(ctx context.Context) error {
+				if activity.GetInfo(ctx).Attempt == 1 {
+					<-ctx.Done()
+					return nil // too late
+				}
+				atServer <- pendingOf(ctx).GetActivityOptions().GetStartToCloseTimeout().AsDuration()
+				return nil
+			})
+			s.cut(ctx, t)
+			options := attempts(2)
+			options.StartToCloseTimeout = tight
+			run := s.start(ctx, t, callActivities, calls{Options: options, Policy: needsRedis})
+			s.untilWaiting(ctx, t, 1)
+			if want != tight {
+				s.update(ctx, t, run, &activitypb.ActivityOptions{StartToCloseTimeout: durationpb.New(want)}, "start_to_close_timeout")
+			}
+			s.untilPending(ctx, t, run, "the attempt has got more time", func(a *workflowpb.PendingActivityInfo) bool {
+				return a.GetActivityOptions().GetStartToCloseTimeout().AsDuration() > 30*time.Second
+			})
+			s.proxy.Heal()
+			back := time.Now()
+			must(t, run.Get(ctx, nil))
+			if took := time.Since(back); took < want || took > 20*time.Second {
+				t.Errorf("the first attempt timed out %v after its wait; want %v", took, want)
+			}
+			if got := <-atServer; got != want {
+				t.Errorf("the second attempt has a start-to-close time-out of %v; want %v", got, want)
+			}
+		})
+	}
+}
+
+// update changes options of the run's activity, as an operator does.
+func (s *setup) update(ctx context.Context, t *testing.T, run client.WorkflowRun, o *activitypb.ActivityOptions, fields ...string) {
+	t.Helper()
+	_, err := s.client.WorkflowService().UpdateActivityOptions(ctx, &workflowservice.UpdateActivityOptionsRequest{
+		Namespace: "default", Execution: &commonpb.WorkflowExecution{WorkflowId: run.GetID()},
+		Activity:        &workflowservice.UpdateActivityOptionsRequest_Type{Type: "act"},
+		ActivityOptions: o, UpdateMask: &fieldmaskpb.FieldMask{Paths: fields},
+	})
+	must(t, err)
+}
+
+func TestWaitForALockCountsAgainstScheduleToCloseOnly(t *testing.T) {
+	t.Parallel()
+	ctx, s := testContext(t), newSetup(t, redistest.Shared(t).URL(), nil)
+	s.serve(t, sdkworker.Options{MaxConcurrentActivityExecutionSize: 1}, func(context.Context) error { return nil })
+	begin := func(options workflow.ActivityOptions) (client.WorkflowRun, func(context.Context) error) {
+		id := newID()
+		lease := s.lock(ctx, t, id)
+		return s.startWith(ctx, t, client.StartWorkflowOptions{ID: id}, callActivities, calls{Options: options, Policy: interceptors.Critical}), lease.Release
+	}
+	open := once()
+	open.ScheduleToCloseTimeout = 0
+	patient, release := begin(open)
+	s.untilPending(ctx, t, patient, "the first activity waits", isStarted)
+	bounded, _ := begin(once())
+	timeout, is := errors.AsType[*temporal.TimeoutError](bounded.Get(ctx, nil))
+	if !is || timeout.TimeoutType() != enums.TIMEOUT_TYPE_SCHEDULE_TO_CLOSE {
+		t.Errorf("got %v; want a schedule-to-close time-out", timeout)
+	}
+	must(t, release(ctx))
+	must(t, patient.Get(ctx, nil))
+}
+
+// tries collects the attempts as the code sees them.
+type tries struct {
+	mu   sync.Mutex
+	seen []string
+}
+
+// failOnce is code whose first attempt fails.
+func (s *tries) failOnce(ctx context.Context) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	info := activity.GetInfo(ctx)
+	s.seen = append(s.seen, fmt.Sprint(info.Attempt, " of ", info.RetryPolicy.MaximumAttempts))
+	if len(s.seen) == 1 {
+		return errors.New("the first one fails")
+	}
+	return activities.Progress(ctx, "done")
+}
+
+func (s *tries) want(t *testing.T, want ...string) {
+	t.Helper()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !slices.Equal(s.seen, want) {
+		t.Errorf("the code saw the attempts %q; want %q", s.seen, want)
+	}
+}
+
+func TestWaitEndsWithAnAttemptThatDoesNotCount(t *testing.T) {
+	t.Parallel()
+	for _, bound := range []int32{2, 0} {
+		t.Run(fmt.Sprint("MaximumAttempts ", bound), func(t *testing.T) {
+			t.Parallel()
+			ctx, s := testContext(t), newCuttable(t, func(o *worker.Options) { o.Pause.HoldFor, o.RetryDelay = brief, brief })
+			var code tries
+			s.serve(t, sdkworker.Options{}, code.failOnce)
+			s.cut(ctx, t)
+			run := s.start(ctx, t, callActivities, calls{Options: attempts(bound), Policy: needsRedis})
+			s.untilPending(ctx, t, run, "three attempts were given back", func(a *workflowpb.PendingActivityInfo) bool { return a.GetAttempt() > 3 })
+			s.proxy.Heal()
+			must(t, run.Get(ctx, nil))
+			code.want(t, fmt.Sprint("1 of ", bound), fmt.Sprint("2 of ", bound))
+			for _, ev := range s.watch(ctx, t, run.GetID())() {
+				if ev.Data != nil && ev.Try != 2 {
+					t.Errorf("the progress of attempt %d has the try %d; want 2", ev.Attempt, ev.Try)
+				}
+			}
+		})
+	}
+}
+
+// brief is a short HoldFor, so that the following steps happen soon.
+const brief = 50 * time.Millisecond
+
+// Attempts that an operator adds are not taken for ones that were given back.
+func TestWaitDoesNotHideAnOperatorsAttempts(t *testing.T) {
+	t.Parallel()
+	ctx, s := testContext(t), newSetup(t, redistest.Shared(t).URL(), nil)
+	var code tries
+	updated := make(chan struct{})
+	s.serve(t, sdkworker.Options{DisableEagerActivities: true}, func(ctx context.Context) error {
+		<-updated
+		return code.failOnce(ctx)
+	})
+	run := s.start(ctx, t, callActivities, calls{Options: attempts(1), Policy: needsRedis})
+	s.untilPending(ctx, t, run, "the first attempt runs", isStarted)
+	s.update(ctx, t, run, &activitypb.ActivityOptions{RetryPolicy: &commonpb.RetryPolicy{MaximumAttempts: 2}}, "retry_policy.maximum_attempts")
+	close(updated)
+	must(t, run.Get(ctx, nil))
+	code.want(t, "1 of 1", "2 of 2")
+}
+
+// The outage is longer than schedule-to-close, after which the server repeats no attempt that fails.
+//
+// Promise: A worker that stops, or that alone has no Redis, hands its waiting activities to others
+func TestWaitGoesOnAtAnotherWorker(t *testing.T) {
+	t.Parallel()
+	for name, holdFor := range map[string]time.Duration{"the worker stops": time.Hour, "the worker has waited for HoldFor": tight + 3*time.Second} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			ctx, s := testContext(t), newCuttable(t, func(o *worker.Options) { o.Pause.HoldFor, o.RetryDelay = holdFor, 200*time.Millisecond })
+			var runs atomic.Int32
+			act := func(context.Context) error { runs.Add(1); return nil }
+			s.serveWorkflows(t)
+			first := s.serve(t, sdkworker.Options{DisableWorkflowWorker: true}, act)
+			s.cut(ctx, t)
+			run := s.start(ctx, t, callActivities, calls{Options: once(), Policy: needsRedis})
+			s.untilWaiting(ctx, t, 1)
+			other := newSetup(t, redistest.Shared(t).URL(), nil)
+			other.queue = s.queue
+			other.serve(t, sdkworker.Options{DisableWorkflowWorker: true}, act)
+			if holdFor == time.Hour {
+				outlast()
+				first.Stop()
+			}
+			if err := run.Get(ctx, nil); err != nil || runs.Load() != 1 {
+				t.Errorf("got %v after %d runs; want success after 1", err, runs.Load())
+			}
+		})
+	}
+}
+
+// Without the permission, an attempt waits for as long as its own time allows.
+func TestWaitCountsAsOwnTimeIfTheServerRefuses(t *testing.T) {
+	t.Parallel()
+	refuse := grpc.WithChainUnaryInterceptor(
+		func(ctx context.Context, method string, in, out any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+			if _, is := in.(*workflowservice.UpdateActivityOptionsRequest); is {
+				return status.Error(codes.PermissionDenied, "Request unauthorized.")
+			}
+			return invoke(ctx, method, in, out, conn, opts...)
+		})
+	ctx, s := testContext(t), newCuttable(t, func(o *worker.Options) { o.Pause.HoldFor = time.Second }, refuse)
+	s.serve(t, sdkworker.Options{}, func(context.Context) error { return nil })
+	s.cut(ctx, t)
+	enough := s.start(ctx, t, callActivities, calls{Options: attempts(1), Policy: needsRedis})
+	err := s.start(ctx, t, callActivities, calls{Options: once(), Policy: needsRedis}).Get(ctx, nil)
+	if !errors.As(err, new(*temporal.TimeoutError)) {
+		t.Errorf("got %v for an activity with less time than the outage; want a time-out", err)
+	}
+	s.proxy.Heal()
+	must(t, enough.Get(ctx, nil))
+	if lines := s.log.lines("UpdateActivityOptions"); len(lines) != 1 {
+		t.Errorf("got the log lines %q; want one", lines)
+	}
+}
+
+// Its client's connection does not move the SDK's deadline, so attempts are given back before that.
+func TestWaitOnAWorkerWhoseClientLacksThePlugin(t *testing.T) {
+	t.Parallel()
+	ctx, s := testContext(t), newCuttable(t, nil)
+	s.client = newPlainSetup(t).client
+	s.serve(t, sdkworker.Options{Plugins: []sdkworker.Plugin{s.plugin}}, func(context.Context) error { return nil })
+	s.cut(ctx, t)
+	options := once()
+	options.ScheduleToCloseTimeout = 0
+	run := s.start(ctx, t, callActivities, calls{Options: options, Policy: needsRedis})
+	outlast()
+	s.proxy.Heal()
+	must(t, run.Get(ctx, nil))
+	if lines := s.log.lines("give the plugin to the client"); len(lines) != 1 {
+		t.Errorf("got the log lines %q; want one", lines)
+	}
+}
+
+// A client without the plugin can share the connection of one that has it.
+func TestWaitLeavesOtherWorkersTheirDeadline(t *testing.T) {
+	t.Parallel()
+	ctx, s := testContext(t), newSetup(t, redistest.Shared(t).URL(), nil)
+	shared, err := client.NewClientFromExisting(s.client, client.Options{Logger: quiet})
+	must(t, err)
+	t.Cleanup(shared.Close)
+	plain := &setup{client: shared, queue: newID()}
+	plain.serve(t, sdkworker.Options{}, func(ctx context.Context) error {
+		if left := timeLeft(ctx); left > time.Minute {
+			return fmt.Errorf("the code has %v", left)
+		}
+		return nil
+	})
+	for _, eager := range []bool{true, false} {
+		options := attempts(1)
+		options.DisableEagerExecution = !eager
+		must(t, plain.start(ctx, t, callActivities, calls{Options: options}).Get(ctx, nil))
+	}
+}
+
+// An activity that completes by its token has its start-to-close time from the start of its code.
+func TestWaitIsAddedBeforeAResultIsPending(t *testing.T) {
+	t.Parallel()
+	ctx, s := testContext(t), newCuttable(t, nil)
+	token := make(chan []byte, 1)
+	s.serve(t, sdkworker.Options{}, func(ctx context.Context) error {
+		token <- activity.GetInfo(ctx).TaskToken
+		return activity.ErrResultPending
+	})
+	s.cut(ctx, t)
+	run := s.start(ctx, t, callActivities, calls{Options: attempts(1), Policy: needsRedis})
+	s.untilWaiting(ctx, t, 1)
+	<-time.After(time.Second)
+	s.proxy.Heal()
+	s.untilPending(ctx, t, run, "the wait is added", func(a *workflowpb.PendingActivityInfo) bool {
+		return a.GetActivityOptions().GetStartToCloseTimeout().AsDuration() > attempts(1).StartToCloseTimeout+time.Second
+	})
+	must(t, s.client.CompleteActivity(ctx, <-token, nil, nil))
+	must(t, run.Get(ctx, nil))
+}
+
+// lock acquires the lock of a workflow.
+func (s *setup) lock(ctx context.Context, t *testing.T, workflowID string) *locking.Lease {
+	t.Helper()
+	locks, err := s.plugin.Locks(ctx)
+	must(t, err)
+	lease, err := locks.Acquire(ctx, "default/"+workflowID, locking.WithWait(10*time.Second))
+	must(t, err)
+	t.Cleanup(func() { _ = lease.Release(context.Background()) })
+	return lease
+}

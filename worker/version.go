@@ -1,0 +1,33 @@
+package worker
+
+import (
+	"fmt"
+	"slices"
+
+	workerpb "go.temporal.io/api/worker/v1"
+	"go.temporal.io/api/workflowservice/v1"
+)
+
+// Version is the version of this module. Workers report it to Temporal with the plugin's Name; those before
+// 0.4.0 report none.
+const Version = "0.4.0"
+
+// addVersion adds the plugin's version to the heartbeats of workers, for which the SDK has no option.
+func addVersion(request any) {
+	heartbeats, _ := request.(*workflowservice.RecordWorkerHeartbeatRequest)
+	for _, heartbeat := range heartbeats.GetWorkerHeartbeat() {
+		at := slices.IndexFunc(heartbeat.GetPlugins(), func(p *workerpb.PluginInfo) bool { return p.GetName() == Name })
+		if at >= 0 {
+			heartbeat.Plugins = slices.Clone(heartbeat.GetPlugins()) // the SDK sends the same list each time
+			heartbeat.Plugins[at] = &workerpb.PluginInfo{Name: Name, Version: Version}
+		}
+	}
+}
+
+// OldServer reports whether a Temporal server of this version, as installed, counts waits for
+// Redis and locks as an activity's own time. Versions before 1.28.1 do.
+func OldServer(version string) bool {
+	var major, minor, patch int
+	n, _ := fmt.Sscanf(version, "%d.%d.%d", &major, &minor, &patch)
+	return n >= 2 && (major < 1 || major == 1 && (minor < 28 || minor == 28 && patch < 1))
+}
