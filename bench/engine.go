@@ -190,6 +190,11 @@ func (e engines) start(ctx context.Context, env *harness.Env) (ours, theirs *com
 		return nil, nil, err
 	}
 	options.Redis = redis.URL()
+	reader, err := pluginOn(ctx, env, redis.URL())
+	if err != nil {
+		return nil, nil, err
+	}
+	options.Storage = reader.ExternalStorage()
 	options.Temporal, err = startTemporal(ctx, env, e.ours.tuned)
 	if err != nil {
 		return nil, nil, err

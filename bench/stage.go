@@ -51,8 +51,12 @@ func newPlugin(ctx context.Context, env *harness.Env) (*worker.Plugin, error) {
 	if err != nil {
 		return nil, err
 	}
+	return pluginOn(ctx, env, server.URL())
+}
+
+func pluginOn(ctx context.Context, env *harness.Env, redisURL string) (*worker.Plugin, error) {
 	plugin, err := worker.NewPlugin(worker.Options{
-		Redis:       redisstate.Options{URL: server.URL()},
+		Redis:       redisstate.Options{URL: redisURL},
 		Logger:      slog.New(slog.DiscardHandler),
 		Registerer:  prometheus.NewRegistry(),
 		Environment: func(string) (string, bool) { return "", false },

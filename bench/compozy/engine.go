@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"go.temporal.io/sdk/client"
+	"go.temporal.io/sdk/converter"
 	sdklog "go.temporal.io/sdk/log"
 
 	"github.com/compozy/temporal-redis/internal/testinfra/loopback"
@@ -31,6 +32,8 @@ type Options struct {
 	Temporal string // host:port
 	Postgres string // URL of a database with the tables of Tables
 	Redis    string // URL
+	// Storage reads results that the engine has stored in Redis.
+	Storage converter.ExternalStorage
 	// Instructions is the size of the instructions of all three agents, in KB.
 	Instructions int
 }
@@ -60,7 +63,9 @@ func Start(ctx context.Context, o Options) (*Engine, error) {
 	}
 	defer func() { _ = log.Close() }()
 	e := &Engine{url: "http://" + loopback.Address(port) + "/api/v0/"}
-	e.temporal, err = client.DialContext(ctx, client.Options{HostPort: o.Temporal, Logger: sdklog.NewStructuredLogger(slog.New(slog.DiscardHandler))})
+	e.temporal, err = client.DialContext(ctx, client.Options{
+		HostPort: o.Temporal, ExternalStorage: o.Storage, Logger: sdklog.NewStructuredLogger(slog.New(slog.DiscardHandler)),
+	})
 	if err != nil {
 		return nil, err
 	}

@@ -8,7 +8,7 @@ import "github.com/prometheus/client_golang/prometheus"
 // suffixes.
 type Metrics struct {
 	CacheHits, CacheMisses, CacheBypass *prometheus.CounterVec
-	NearCache, StateCache               *prometheus.CounterVec
+	StateCache                          *prometheus.CounterVec
 	SourceLoads, TTLExtensions, KeyUses *prometheus.CounterVec
 
 	OpDuration             *prometheus.HistogramVec
@@ -63,14 +63,6 @@ const (
 const (
 	Encrypted = "encrypt"
 	Decrypted = "decrypt"
-)
-
-// Label values of Metrics.NearCache.
-const (
-	NearFilled    = "filled"    // the current digest of an id was cached
-	NearOvertaken = "overtaken" // it was not cached, because the config changed during the read
-	NearChanged   = "bell"      // an invalidation arrived
-	NearFlushed   = "flushed"   // all digests were removed, because an invalidation may have been lost
 )
 
 // Label values of Metrics.StateCache.
@@ -129,8 +121,6 @@ func newMetrics(reg prometheus.Registerer) (*Metrics, error) {
 		KeyUses: r.counterVec("redis_encryption_key_uses_total",
 			"Values encrypted and decrypted, by the id of the key.", "key", "use"),
 
-		NearCache: r.counters("redis_near_cache_total",
-			"Events of the near cache of current configs, without hits and misses.", "event", NearFilled, NearOvertaken, NearChanged, NearFlushed),
 		StateCache: r.counters("redis_state_cache_total",
 			"Events of the cache of states, without hits and misses.",
 			"event", StateStale, StateBypass, StateInvalidated, StateUnfit, StateRefused, StateUnknown, StateUnconfirmed),
