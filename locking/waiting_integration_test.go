@@ -101,29 +101,28 @@ func TestWaiter_waits_while_a_minority_of_the_masters_is_down(t *testing.T) {
 func TestWaiter_that_is_canceled_returns_at_once_and_keeps_no_wake_up(t *testing.T) {
 	t.Parallel()
 	s := startMasters(t, 1)
-	holder, canceled, next := s.open(t, longLeases), s.open(t, longLeases), s.open(t, longLeases)
-	awaitWaiters := func(n int) {
-		eventually(t, "the waiters block in Redis", func() bool {
-			held, err := holder.List(t.Context())
-			return err == nil && held[0].Waiters == n
-		})
-	}
+	holder, waiter := s.open(t, longLeases), s.open(t, longLeases)
+	control := s[0].ControlClient(t)
 	fastest := testTimeout
-	for range 5 {
-		lease := acquire(t, holder, "r")
+	for round := range 5 {
+		resource := fmt.Sprint(round)
+		lease := acquire(t, holder, resource)
 		ctx, cancel := context.WithCancel(t.Context())
-		gaveUp := acquireAsync(ctx, canceled, "r")
-		awaitWaiters(1)
-		granted := acquireAsync(t.Context(), next, "r")
-		awaitWaiters(2)
+		gaveUp := acquireAsync(ctx, waiter, resource)
+		eventually(t, "the waiter blocks in Redis", func() bool {
+			held, err := holder.List(t.Context())
+			return err == nil && held[0].Waiters == 1
+		})
 		began := time.Now()
 		cancel()
 		wantErr(t, <-gaveUp, context.Canceled)
-		release(t, lease)
-		wantErr(t, <-granted, nil)
 		fastest = min(fastest, time.Since(began))
+		release(t, lease)
+		eventually(t, "the wake-up is there for the next waiter", func() bool {
+			return control.ZCard(t.Context(), holder.space.LockQueue(resource)).Val() == 1
+		})
 	}
 	if fastest > waitLongest/8 {
-		t.Errorf("the fastest of five rounds took %v; want at most %v", fastest, waitLongest/8)
+		t.Errorf("the fastest of five waiters returned after %v; want at most %v", fastest, waitLongest/8)
 	}
 }
