@@ -42,7 +42,7 @@ const stopGrace = 10 * time.Second
 
 // waitInCall waits until Redis answers again, and reports whether to repeat the call that failed with err.
 func (a *attempt) waitInCall(code, call context.Context, err error) bool {
-	ctx, cancel := context.WithCancel(call)
+	ctx, cancel := context.WithCancel(a.clock.ForWait(call))
 	defer cancel()
 	defer context.AfterFunc(code, cancel)() // the call's context may outlive the activity
 	if !a.passes(ctx, err) || ctx.Err() != nil {

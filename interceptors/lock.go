@@ -46,7 +46,7 @@ func (a *attempt) lock(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	giveUp := time.Now().Add(a.waitLimit(ctx, a.worker.options.LockWait))
+	giveUp := time.Now().Add(waitLimit(ctx, a.worker.options.LockWait))
 	for {
 		err := a.acquire(ctx, wanted, giveUp)
 		if err == nil && a.takeSlotSoon(ctx) {

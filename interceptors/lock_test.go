@@ -73,7 +73,7 @@ func TestWaitLeavesTimeForTheCode(t *testing.T) {
 					ctx, cancel = context.WithTimeout(ctx, test.left)
 					defer cancel()
 				}
-				if got := attemptOf(t, Options{}).waitLimit(ctx, test.limit); got != test.want {
+				if got := waitLimit(ctx, test.limit); got != test.want {
 					t.Errorf("got a wait of %v; want %v", got, test.want)
 				}
 			})

@@ -31,7 +31,7 @@ func (a *attempt) waitUntil(ctx context.Context, prepare func(context.Context) e
 	if !a.needsRedis() && a.slot.TryTake() {
 		return nil
 	}
-	waiting, interrupt := context.WithCancelCause(ctx)
+	waiting, interrupt := context.WithCancelCause(a.clock.ForWait(ctx))
 	defer interrupt(nil)
 	defer a.heartbeatIfSlow(ctx, func() { interrupt(errStopping) })()
 	a.pauseClock(activitytask.ForRedis) // a Redis that hangs takes seconds to be found out
@@ -58,7 +58,7 @@ func (a *attempt) throughOutages(ctx context.Context, prepare func(context.Conte
 	if !a.holds() {
 		return prepare(ctx)
 	}
-	giveUp := time.Now().Add(a.waitLimit(ctx, a.holdFor()))
+	giveUp := time.Now().Add(waitLimit(ctx, a.holdFor()))
 	err := fmt.Errorf("interceptors: wait: %w", redisstate.ErrUnavailable)
 	if !a.mustWait() {
 		err = prepare(ctx)
@@ -95,11 +95,11 @@ func (a *attempt) holdFor() time.Duration {
 // shortestWait keeps the halves of waitLimit from getting ever smaller.
 const shortestWait = 10 * time.Millisecond
 
-// waitLimit returns limit. If the attempt gets no more time for its waits, it leaves the code half of what
-// remains.
-func (a *attempt) waitLimit(ctx context.Context, limit time.Duration) time.Duration {
+// waitLimit returns limit. A wait has a deadline only if the attempt gets no more time for it, and then it
+// leaves the code half of what remains.
+func waitLimit(ctx context.Context, limit time.Duration) time.Duration {
 	deadline, bounded := ctx.Deadline()
-	if !bounded || a.clock.Flexible() {
+	if !bounded {
 		return limit
 	}
 	return min(limit, max(time.Until(deadline)/2, shortestWait))

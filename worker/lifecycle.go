@@ -8,6 +8,7 @@ import (
 
 	"go.temporal.io/sdk/client"
 
+	"github.com/compozy/temporal-redis/internal/temporalapi/activitytask"
 	"github.com/compozy/temporal-redis/redisstate"
 )
 
@@ -27,7 +28,7 @@ type workerState struct {
 	starts int     // more than 1 if the plugin is on both the client and the worker
 	other  *Plugin // the instance of the plugin that serves the worker; nil: this one
 
-	beginStop func() // tells the worker's activities; nil if another instance serves it
+	tasks *activitytask.Worker // nil if another instance serves the worker; Plugin.mu guards it
 }
 
 // worker returns the state of an instance. first is true if it was created.

@@ -176,10 +176,8 @@ func (p *Plugin) ConfigureWorker(_ context.Context, o sdkworker.PluginConfigureW
 	if !first {
 		return nil
 	}
-	if other := firstOf(o.WorkerOptions.Interceptors); other != nil {
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		state.other = other
+	state.other = firstOf(o.WorkerOptions.Interceptors)
+	if state.other != nil {
 		return nil // StartWorker reports it
 	}
 	settings := p.options.interceptors()
@@ -197,7 +195,10 @@ func (p *Plugin) ConfigureWorker(_ context.Context, o sdkworker.PluginConfigureW
 	if p.onClient.Load() && p.asksForTime() {
 		mostWaiting = cmp.Or(p.options.Pause.HoldSlots, interceptors.DefaultHoldSlots)
 	}
-	state.beginStop, err = activitytask.Configure(o.WorkerOptions, mostWaiting)
+	tasks, err := activitytask.Configure(o.WorkerOptions, mostWaiting)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	state.tasks = tasks
 	return err
 }
 
@@ -252,9 +253,7 @@ func (p *Plugin) StopWorker(
 	ctx context.Context, o sdkworker.PluginStopWorkerOptions,
 	next func(context.Context, sdkworker.PluginStopWorkerOptions),
 ) {
-	if state, _ := p.worker(o.WorkerInstanceKey); state.beginStop != nil {
-		state.beginStop()
-	}
+	defer p.payloads.WorkerStops()()
 	next(ctx, o)
 	p.stop(ctx, o.WorkerInstanceKey)
 }

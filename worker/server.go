@@ -34,17 +34,19 @@ func (p *Plugin) interceptRequests(o *client.Options) {
 		},
 	}
 	if p.asksForTime() {
-		all = append(all, activitytask.Connection{ServesWorker: p.serves, ServesTask: interceptors.AsksForTime, Logger: p.options.Logger}.Intercept)
+		all = append(all, activitytask.Connection{Worker: p.tasksOf, ServesTask: interceptors.AsksForTime, Logger: p.options.Logger}.Intercept)
 	}
 	o.ConnectionOptions.DialOptions = append(slices.Clone(o.ConnectionOptions.DialOptions), grpc.WithChainUnaryInterceptor(all...))
 }
 
 func (p *Plugin) asksForTime() bool { return p.options.Pause.Attempts != interceptors.Off }
 
-// serves reports whether the worker with this instance key has the interceptors of this plugin.
-func (p *Plugin) serves(key string) bool {
+// tasksOf returns the worker with this instance key if it has the interceptors of this plugin, else nil.
+func (p *Plugin) tasksOf(key string) *activitytask.Worker {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	state := p.workers[key]
-	return state != nil && state.other == nil
+	if state := p.workers[key]; state != nil {
+		return state.tasks
+	}
+	return nil
 }

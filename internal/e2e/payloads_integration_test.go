@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	workflowpb "go.temporal.io/api/workflow/v1"
 	"go.temporal.io/sdk/activity"
 	"go.temporal.io/sdk/client"
 	"go.temporal.io/sdk/log"
@@ -160,7 +161,9 @@ func TestLargeArgumentsWaitForRedis(t *testing.T) {
 			first := serve()
 			s.cut(ctx, t)
 			run := flows.start(ctx, t, repeatWorkflow, project+newID(), 1)
-			flows.untilPending(ctx, t, run, "the activity's arguments wait", isStarted)
+			flows.untilPending(ctx, t, run, "the activity's arguments wait", func(a *workflowpb.PendingActivityInfo) bool {
+				return a.GetLastHeartbeatTime() != nil
+			})
 			if stops {
 				first.Stop()
 				serve()

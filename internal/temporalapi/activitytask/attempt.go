@@ -58,6 +58,9 @@ func Begin(ctx context.Context, info activity.Info, call Call) (*Clock, context.
 	c.mu.Lock()
 	c.enter(running)
 	c.onRefusal = call.OnRefusal
+	if c.shifted {
+		c.slot = WorkerOf(ctx).Slot()
+	}
 	c.mu.Unlock()
 	// Only earlier attempts change options. After a reset the attempt is the first again.
 	if c.task.attempt > 1 || call.widened() || c.task.options.attempts > cmp.Or(call.Attempts, unbounded) {

@@ -56,6 +56,7 @@ type Clock struct {
 	givenBack  int32                   // earlier attempts that do not count
 	unpause    *time.Duration          // not nil: the activity is paused until the report, and then goes on within this time
 	details    *commonpb.Payloads      // of the last heartbeat
+	slot       Slot                    // while a payload waits; between Begin and End the interceptors have their own
 	release    func()                  // not nil: the clock is paused because a payload waits for Redis
 }
 
@@ -69,7 +70,12 @@ const (
 )
 
 func newClock(t task, s *server, shifted bool) *Clock {
-	c := &Clock{task: t, server: s, shifted: shifted, own: t.options, granted: t.options, grantedAt: t.started}
+	assumed := t.options
+	if t.attempt > 1 && assumed.scheduleToClose > 0 {
+		// Earlier attempts may have got more. The clock must not expire before it has asked.
+		assumed.scheduleToClose = max(assumed.scheduleToClose, t.started.Sub(t.scheduled)+2*restoreTimeout)
+	}
+	c := &Clock{task: t, server: s, shifted: shifted, own: assumed, granted: assumed, grantedAt: t.started}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.timer = time.AfterFunc(askFor, c.tick)

@@ -25,10 +25,10 @@ func clockOf(token []byte) *Clock {
 // Connection sees the activity tasks and the reports on a client's connection to Temporal. It must leave
 // alone the tasks of workers whose interceptors do not call Begin: their code would have no deadline.
 type Connection struct {
-	// ServesWorker reports whether the worker with this instance key calls Begin.
-	ServesWorker func(key string) bool
-	// ServesTask says the same of a task with this header that the server has handed to the worker which
-	// scheduled it (an eager activity). Such a request does not name the worker.
+	// Worker returns the worker with this instance key if it calls Begin, else nil.
+	Worker func(key string) *Worker
+	// ServesTask reports whether the worker that has scheduled a task with this header calls Begin. The server
+	// may hand it the task at once (an eager activity), in the reply to a request that does not name the worker.
 	ServesTask func(*commonpb.Header) bool
 	// Logger receives errors that cannot be returned.
 	Logger *slog.Logger
@@ -56,13 +56,13 @@ func (n Connection) Intercept(
 	switch reply := reply.(type) {
 	case *workflowservice.PollActivityTaskQueueResponse:
 		poll, _ := request.(*workflowservice.PollActivityTaskQueueRequest)
-		if n.ServesWorker(poll.GetWorkerInstanceKey()) {
-			n.arrive(reply, conn)
+		if worker := n.Worker(poll.GetWorkerInstanceKey()); worker != nil {
+			n.arrive(reply, conn, worker)
 		}
 	case *workflowservice.RespondWorkflowTaskCompletedResponse:
 		for _, eager := range reply.GetActivityTasks() {
 			if n.ServesTask(eager.GetHeader()) {
-				n.arrive(eager, conn)
+				n.arrive(eager, conn, nil)
 			}
 		}
 	}
@@ -72,8 +72,8 @@ func (n Connection) Intercept(
 // shift is how far the SDK's deadline is moved: further than any wait.
 const shift = 10 * 365 * 24 * time.Hour
 
-// arrive starts the clock of a task, and moves the SDK's deadline.
-func (n Connection) arrive(t *workflowservice.PollActivityTaskQueueResponse, conn grpc.ClientConnInterface) {
+// arrive starts the clock of a task, and moves the SDK's deadline. worker is nil if it is not known.
+func (n Connection) arrive(t *workflowservice.PollActivityTaskQueueResponse, conn grpc.ClientConnInterface, worker *Worker) {
 	standalone := t.GetWorkflowExecution().GetWorkflowId() == ""
 	if standalone || clockOf(t.GetTaskToken()) != nil { // an empty reply, too; or the connection has two of these
 		return
@@ -92,7 +92,7 @@ func (n Connection) arrive(t *workflowservice.PollActivityTaskQueueResponse, con
 	clocks.Store(c.task.token, c)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.details = t.GetHeartbeatDetails()
+	c.details, c.slot = t.GetHeartbeatDetails(), worker.Slot()
 	c.enter(arriving)
 	t.StartToCloseTimeout, t.ScheduleToCloseTimeout = durationpb.New(shift), nil
 }

@@ -56,3 +56,16 @@ func (d *deadlineContext) Err() error {
 func (d *deadlineContext) AfterFunc(f func()) (stop func() bool) {
 	return context.AfterFunc(d.Context, f)
 }
+
+// ForWait returns a context for the steps of a wait, which ends with ctx. If the attempt's deadline moves, it
+// reports none: context.WithTimeout sets no timer if its parent seems to end earlier.
+func (c *Clock) ForWait(ctx context.Context) context.Context {
+	if !c.Flexible() {
+		return ctx
+	}
+	return withoutDeadline{ctx}
+}
+
+type withoutDeadline struct{ context.Context }
+
+func (withoutDeadline) Deadline() (time.Time, bool) { return time.Time{}, false }

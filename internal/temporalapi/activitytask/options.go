@@ -33,10 +33,14 @@ func (o options) lengthen(startToClose, scheduleToClose time.Duration, attempts 
 	units := (startToClose + unit - 1) / unit
 	if o.scheduleToClose > 0 {
 		o.scheduleToClose += max(scheduleToClose, 0)
-		units = min(units, (o.scheduleToClose-base)/unit) // the server would cut it to no multiple of unit
+		units = min(units, (o.scheduleToClose-o.startToClose+unit-1)/unit) // more is of no use
 	}
-	if units > 0 {
-		o.startToClose = base + units*unit
+	if units <= 0 {
+		return o
+	}
+	o.startToClose = base + units*unit
+	if o.scheduleToClose > 0 { // the server would cut start-to-close to it, and so to no multiple of unit
+		o.scheduleToClose = max(o.scheduleToClose, o.startToClose)
 	}
 	return o
 }
@@ -92,6 +96,9 @@ func (c *Clock) failed(err error) error {
 		return err
 	}
 	c.refused = true
+	if c.grantedAt.Equal(c.task.started) { // nobody has changed anything, whatever newClock has assumed
+		c.own, c.granted = c.task.options, c.task.options
+	}
 	c.setTimer(time.Now())
 	if isRefusal(err) && c.onRefusal != nil {
 		c.onRefusal(err)

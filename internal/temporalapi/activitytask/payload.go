@@ -41,7 +41,7 @@ func countPayloads(change int64) {
 	}
 }
 
-// enter sets the phase, and pauses the clock for as long as a payload may hold up the task.
+// enter sets the phase, and pauses the clock and frees the slot for as long as a payload may hold up the task.
 func (c *Clock) enter(next phase) {
 	if c.phase != reported { // the activity's code may complete it by its token
 		c.phase = next
@@ -52,6 +52,7 @@ func (c *Clock) enter(next phase) {
 		ctx, cancel := context.WithCancel(context.Background())
 		c.release = cancel
 		c.countPause(ForRedis, +1)
+		c.slot.StepAside()
 		if c.task.heartbeat > 0 {
 			go c.heartbeat(ctx, c.details)
 		}
@@ -59,6 +60,7 @@ func (c *Clock) enter(next phase) {
 		c.release()
 		c.release = nil
 		c.countPause(ForRedis, -1)
+		c.slot.Leave()
 	}
 }
 

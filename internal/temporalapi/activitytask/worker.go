@@ -7,12 +7,10 @@ import (
 	"go.temporal.io/sdk/worker"
 )
 
-// Worker is what the activities of one worker share. Their contexts have it, also while the SDK reads
-// their arguments and stores their results.
+// Worker is what the activities of one worker share. Their contexts have it, also while the SDK stores
+// their results.
 type Worker struct {
 	slots *Slots // nil: the host has a tuner of its own
-	// Stopping is canceled when the worker begins to stop.
-	Stopping context.Context
 }
 
 type workerKey struct{}
@@ -21,9 +19,8 @@ type workerKey struct{}
 const sdkSlots = 1000
 
 // Configure changes the options of a worker, so that up to mostWaiting of its attempts wait without a slot.
-// With a mostWaiting of 0, or a tuner of the host's, they keep theirs. Call stop when the worker begins
-// to stop.
-func Configure(o *worker.Options, mostWaiting int) (stop func(), err error) {
+// With a mostWaiting of 0, or a tuner of the host's, they keep theirs.
+func Configure(o *worker.Options, mostWaiting int) (*Worker, error) {
 	w := new(Worker)
 	if o.Tuner == nil && mostWaiting > 0 {
 		w.slots = NewSlots(cmp.Or(max(o.MaxConcurrentActivityExecutionSize, 0), sdkSlots), mostWaiting)
@@ -43,9 +40,8 @@ func Configure(o *worker.Options, mostWaiting int) (stop func(), err error) {
 			o.MaxConcurrentWorkflowTaskExecutionSize = 0
 		}
 	}
-	w.Stopping, stop = context.WithCancel(context.Background())
 	o.BackgroundActivityContext = context.WithValue(cmp.Or(o.BackgroundActivityContext, context.Background()), workerKey{}, w)
-	return stop, nil
+	return w, nil
 }
 
 // tuner is the SDK's own, with other slots for activities.

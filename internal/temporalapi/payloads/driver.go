@@ -17,6 +17,7 @@ import (
 	"fmt"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	commonpb "go.temporal.io/api/common/v1"
@@ -54,8 +55,9 @@ type Options struct {
 
 // Driver implements the SDK's storage driver and selector. It is safe for concurrent use.
 type Driver struct {
-	options Options
-	history historyBudget
+	options  Options
+	history  historyBudget
+	stopping atomic.Int32 // workers that are stopping
 
 	mu     sync.Mutex
 	stores map[string]*redisstate.Store // by namespace
@@ -132,7 +134,7 @@ func (d *Driver) store(ctx context.Context, target converter.StorageDriverTarget
 		d.options.Logger.WarnContext(ctx, "a large payload goes into history, as it cannot be stored in Redis", "op", "payload", "error", err)
 		return map[string]string{claimPayload: base64.StdEncoding.EncodeToString(raw)}, nil
 	}
-	claim, err = d.write(throughOutages(ctx, conn), namespace, raw)
+	claim, err = d.write(throughOutages(ctx, conn, func() bool { return false }), namespace, raw)
 	if err != nil {
 		return nil, fmt.Errorf("worker: store a payload of %d bytes, for which history has no room, in Redis: %w", len(raw), err)
 	}
@@ -219,7 +221,8 @@ func (d *Driver) read(ctx context.Context, claim map[string]string) ([]byte, err
 		return nil, err
 	}
 	key := redisstate.Key{ID: claim[claimID], Digest: redisstate.Digest(claim[claimDigest])}
-	raw, _, err := redisstate.For[[]byte](store).Get(throughOutages(ctx, conn), key) // JSON has bytes in base64
+	ctx = throughOutages(ctx, conn, func() bool { return d.stopping.Load() > 0 })
+	raw, _, err := redisstate.For[[]byte](store).Get(ctx, key) // JSON has bytes in base64
 	if errors.Is(err, redisstate.ErrNotFound) {
 		return nil, fmt.Errorf("worker: the payload %s is not in Redis any more, and history has only its id: "+
 			"restore Redis' data, and raise ExternalPayloads.TTL (%s) if it expired: %w", key.ID, d.options.TTL, err)

@@ -24,23 +24,16 @@ func OfStart(ctx context.Context) context.Context { return context.WithValue(ctx
 // of a start exist nowhere else, so they wait until their own context ends.
 func waitToStore(ctx context.Context) (_ context.Context, done func()) {
 	if activitytask.WorkerOf(ctx) != nil || ctx.Value(startKey{}) != nil {
-		return ctx, holdUpActivities(ctx)
+		return ctx, holdUpActivities()
 	}
 	return context.WithTimeout(ctx, waitLimit)
 }
 
-// waitToRetrieve returns the context in which payloads are read. It ends when the activity's worker begins
-// to stop, if they are still not read a moment later.
+// waitToRetrieve returns the context in which payloads are read. The SDK does not say for whom.
 func waitToRetrieve(ctx context.Context) (_ context.Context, done func()) {
 	ctx, cancel := context.WithTimeout(ctx, waitLimit)
-	worker := activitytask.WorkerOf(ctx)
-	if worker == nil {
-		return ctx, cancel
-	}
-	goOn := holdUpActivities(ctx)
-	forget := context.AfterFunc(worker.Stopping, func() { time.AfterFunc(writeTimeout, cancel) })
+	goOn := holdUpActivities()
 	return ctx, func() {
-		forget()
 		goOn()
 		cancel()
 	}
@@ -49,20 +42,19 @@ func waitToRetrieve(ctx context.Context) (_ context.Context, done func()) {
 // slow is the time after which a payload counts as waiting for Redis.
 const slow = 100 * time.Millisecond
 
-// holdUpActivities gives the activity that ctx belongs to more time and frees its slot, unless done is
-// called soon.
-func holdUpActivities(ctx context.Context) (done func()) {
-	worker := activitytask.WorkerOf(ctx)
-	if worker == nil {
-		return func() {}
-	}
+// holdUpActivities gives the activity that a payload may belong to more time, unless done is called soon.
+func holdUpActivities() (done func()) {
 	return activitytask.IfSlow(slow, func(ended <-chan struct{}) {
 		defer activitytask.PayloadWaits()()
-		slot := worker.Slot()
-		slot.StepAside()
-		defer slot.Leave()
 		<-ended
 	})
+}
+
+// WorkerStops ends the reads that wait for Redis, until stopped is called. The worker has to give back their
+// activities before it is gone.
+func (d *Driver) WorkerStops() (stopped func()) {
+	d.stopping.Add(1)
+	return func() { d.stopping.Add(-1) }
 }
 
 // writeTimeout bounds the first try to write a payload.
@@ -90,20 +82,21 @@ func whileAvailable(ctx context.Context, conn *redisstate.Conn) (_ context.Conte
 	}
 }
 
-// throughOutages returns a context in which calls of a store wait for Redis.
-func throughOutages(ctx context.Context, conn *redisstate.Conn) context.Context {
+// throughOutages returns a context in which calls of a store wait for Redis. It asks giveUp about once a second.
+func throughOutages(ctx context.Context, conn *redisstate.Conn, giveUp func() bool) context.Context {
 	var retry backoff.Backoff
+	began := time.Now()
 	return outage.NewContext(ctx, func(ctx context.Context, err error) bool {
-		if !errors.Is(err, redisstate.ErrUnavailable) && !errors.Is(err, redisstate.ErrDenied) {
+		passes := errors.Is(err, redisstate.ErrUnavailable) || errors.Is(err, redisstate.ErrDenied)
+		if !passes || time.Since(began) > time.Second && giveUp() {
 			return false
 		}
-		if retry.Wait(ctx) != nil {
-			return false
+		if conn.Health().Available() {
+			return retry.Wait(ctx) == nil
 		}
-		// The monitor stops at Close, and the next call then says so.
-		within, cancel := context.WithTimeout(ctx, 5*time.Second)
+		within, cancel := context.WithTimeout(ctx, time.Second)
 		defer cancel()
-		_ = conn.Health().AwaitAvailable(within)
+		_ = conn.Health().AwaitAvailable(within) // the next call finds out
 		return ctx.Err() == nil
 	})
 }
