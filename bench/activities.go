@@ -34,6 +34,11 @@ func activityRows() []harness.Row {
 			Run: stepping{ours: byReference, theirs: byArgument}.throughput,
 		},
 		{
+			Key: "limit_load", Target: harness.AtLeast(0.9),
+			How: "activities a second as in `load`, with a limit as high as the worker's 50 slots; the same without a limit",
+			Run: stepping{ours: limited, theirs: byReference}.throughput,
+		},
+		{
 			Key: "plugin_overhead", Target: harness.AtMost(1.1),
 			How: "workflow of 10 empty activities with config, lock and events; without the plugin",
 			Run: stepping{ours: locked, theirs: bare}.latency,
@@ -52,12 +57,14 @@ type steps struct {
 	Ref      redisstate.Ref     `json:",omitzero"` // set if, and only if, the worker has the plugin
 	Argument *taskconfig.Config `json:",omitempty"`
 	Lock     bool               `json:",omitempty"`
+	Limit    int                `json:",omitempty"`
 }
 
 func bare(*stage) steps          { return steps{} }
 func byArgument(s *stage) steps  { return steps{Argument: s.config} }
 func byReference(s *stage) steps { return steps{Ref: s.ref} }
 func locked(s *stage) steps      { return steps{Ref: s.ref, Lock: true} }
+func limited(s *stage) steps     { return steps{Ref: s.ref, Limit: workerSlots} }
 
 func (s steps) needsPlugin() bool { return s.Ref != redisstate.Ref{} }
 
@@ -150,6 +157,9 @@ func stepsWorkflow(ctx workflow.Context, input steps) error {
 	}
 	if input.Lock {
 		ctx = interceptors.WithPolicy(ctx, interceptors.Critical)
+	}
+	if input.Limit > 0 {
+		ctx = interceptors.WithLimit(ctx, "provider", input.Limit)
 	}
 	for range stepsPerWorkflow {
 		if err := workflow.ExecuteActivity(ctx, step, arguments...).Get(ctx, nil); err != nil {

@@ -145,6 +145,28 @@ func TestStatusSourceReportsTasksWhoseEventsAreLost(t *testing.T) {
 	}
 }
 
+func TestStatusSourceLeavesOutTasksThatTheWorkersPolicyHides(t *testing.T) {
+	t.Parallel()
+	hidden := interceptors.Policy{Status: interceptors.Off}
+	for name, hide := range map[string]func(*worker.Options){
+		"by default": func(o *worker.Options) { o.DefaultPolicy = hidden },
+		"by type":    func(o *worker.Options) { o.Policies = map[string]interceptors.Policy{"task": hidden} },
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			ctx := testContext(t)
+			s := newSetup(t, redistest.Shared(t).URL(), hide)
+			s.startWorker(t, sdkworker.Options{}, registerTwoTasks)
+			run := s.start(ctx, t, twoTasks, "")
+			must(t, run.Get(ctx, nil))
+			states, err := worker.NewStatusSource(s.client, nil).States(ctx, run.GetID())
+			if err != nil || len(states) != 1 || !states[0].OfWorkflow() {
+				t.Errorf("got %+v, %v; want the state of the workflow alone", states, err)
+			}
+		})
+	}
+}
+
 // Only the status source can report this: the attempt has not ended, and its worker cannot
 // publish.
 func TestStatusSourceReportsATaskWhoseFirstAttemptWaitsForRedis(t *testing.T) {
