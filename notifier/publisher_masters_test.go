@@ -47,7 +47,7 @@ func TestPublisher_keeps_the_newest_statuses_while_memory_is_full(t *testing.T) 
 	synctest.Test(t, func(t *testing.T) {
 		const workflows, rounds = 300, 50
 		s := newTestSink()
-		p := testPublisher(t, s, PublisherOptions{Buffer: 1000})
+		p := testPublisher(t, s, PublisherOptions{Buffer: 700})
 		s.set(func() {
 			for w := range workflows {
 				s.refuse[fmt.Sprint(w)] = replyError("OOM command not allowed when used memory > 'maxmemory'.")
@@ -55,7 +55,7 @@ func TestPublisher_keeps_the_newest_statuses_while_memory_is_full(t *testing.T) 
 		})
 		for attempt := range int32(rounds) {
 			for w := range workflows {
-				mustPublish(t, p, status(fmt.Sprint(w), "a", attempt, StatusRunning))
+				mustPublish(t, p, status(fmt.Sprint(w), "a", attempt, StatusRunning), progress(fmt.Sprint(w), "a"))
 			}
 			<-time.After(time.Second)
 		}

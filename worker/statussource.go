@@ -21,11 +21,15 @@ var _ notifier.StatusSource = (*StatusSource)(nil)
 
 // ofInterceptors tells the status source how to read what the interceptors leave in Temporal.
 var ofInterceptors = statussource.Conventions{
-	TaskOf:        interceptors.TaskOf,
-	NeedsRedis:    interceptors.NeedsRedis,
-	LongestWait:   interceptors.DefaultHoldFor,
-	RedisErrors:   []string{interceptors.RedisUnavailable, interceptors.RedisDenied},
-	LockErrors:    []string{interceptors.LockContended},
+	TaskOf:      interceptors.TaskOf,
+	NeedsRedis:  interceptors.NeedsRedis,
+	LongestWait: interceptors.DefaultHoldFor,
+	Waits: map[string]statussource.Wait{
+		interceptors.RedisUnavailable: {Status: notifier.StatusPaused, Reason: "redis"},
+		interceptors.RedisDenied:      {Status: notifier.StatusPaused, Reason: "redis"},
+		interceptors.LockContended:    {Status: notifier.StatusWaiting, Reason: "lock"},
+		interceptors.WorkerBusy:       {Status: notifier.StatusWaiting, Reason: "slot"},
+	},
 	TimeoutErrors: []string{interceptors.TimedOut, "TimeoutError"},
 }
 

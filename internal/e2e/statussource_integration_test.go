@@ -117,6 +117,7 @@ func TestStatusSourceReportsTasksWhoseEventsAreLost(t *testing.T) {
 		"still running":               {Status: notifier.StatusRunning, Attempt: 1},
 		interceptors.RedisUnavailable: {Status: notifier.StatusPaused, Attempt: 1, Reason: "redis"},
 		interceptors.LockContended:    {Status: notifier.StatusWaiting, Attempt: 1, Reason: "lock"},
+		interceptors.WorkerBusy:       {Status: notifier.StatusWaiting, Attempt: 1, Reason: "slot"},
 		"OfTheirOwn":                  {Status: notifier.StatusFailed, Attempt: 1, Reason: "as planned"},
 	} {
 		t.Run("error type "+errType, func(t *testing.T) {

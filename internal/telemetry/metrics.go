@@ -170,5 +170,7 @@ func newMetrics(reg prometheus.Registerer) (*Metrics, error) {
 		PausedPolls: r.gauge("redis_paused_polls",
 			"Always 0."),
 	}
+	// Dashboards of earlier releases ask for these series.
+	r.counters("redis_near_cache_total", "Always 0.", "event", "filled", "overtaken", "bell", "flushed")
 	return m, r.err
 }

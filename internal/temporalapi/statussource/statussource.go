@@ -30,9 +30,16 @@ type Conventions struct {
 	NeedsRedis func(header *commonpb.Header) bool
 	// LongestWait is how long an attempt waits for Redis before it ends.
 	LongestWait time.Duration
-	// These are the types of ApplicationErrors that end an attempt because Redis is away, because its
-	// lock is taken, and in place of a time-out.
-	RedisErrors, LockErrors, TimeoutErrors []string
+	// Waits says why a task waits after an attempt that was given back, by the type of its ApplicationError.
+	Waits map[string]Wait
+	// TimeoutErrors are the types of ApplicationErrors that stand for a time-out.
+	TimeoutErrors []string
+}
+
+// Wait is the status and the reason of a task that waits.
+type Wait struct {
+	Status notifier.Status
+	Reason string
 }
 
 // maxHistory is the number of events up to which a history is read.

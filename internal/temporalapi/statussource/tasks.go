@@ -141,12 +141,8 @@ func (ts *tasks) setBeforeAttempt(t *task, activity *workflowpb.PendingActivityI
 
 // afterAttempt returns the status and the reason of a task between two attempts.
 func (ts *tasks) afterAttempt(failure *failurepb.Failure) (notifier.Status, string) {
-	errType := failure.GetApplicationFailureInfo().GetType()
-	switch {
-	case slices.Contains(ts.RedisErrors, errType):
-		return notifier.StatusPaused, "redis"
-	case slices.Contains(ts.LockErrors, errType):
-		return notifier.StatusWaiting, "lock"
+	if wait, givenBack := ts.Waits[failure.GetApplicationFailureInfo().GetType()]; givenBack {
+		return wait.Status, wait.Reason
 	}
 	return ts.failedWith(failure)
 }

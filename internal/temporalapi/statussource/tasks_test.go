@@ -29,7 +29,8 @@ func TestTasks_have_a_status_between_attempts(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			found := newTasks(Conventions{RedisErrors: []string{"Away"}, LockErrors: []string{"Taken"}}, time.Time{})
+			waits := map[string]Wait{"Away": {Status: notifier.StatusPaused}, "Taken": {Status: notifier.StatusWaiting}}
+			found := newTasks(Conventions{Waits: waits}, time.Time{})
 			found.all = []*task{{Event: notifier.Event{ActivityID: "5"}}}
 			found.addPending(&workflowpb.PendingActivityInfo{
 				ActivityId: "5", State: enumspb.PENDING_ACTIVITY_STATE_SCHEDULED, Attempt: 2, NextAttemptScheduleTime: test.next,
