@@ -22,9 +22,20 @@ import (
 // ErrInvalidOptions is wrapped by NewPlugin's errors.
 var ErrInvalidOptions = errors.New("invalid options")
 
-// Options are the settings of the plugin. The zero value works where REDIS_URL
-// is set in the environment.
+// Options are the settings of the plugin. The zero value works where REDIS_URL is set in the
+// environment. Five settings matter to most programs:
+//
+//	Redis.URL         where Redis is (REDIS_URL)
+//	Redis.Keys        encrypts what Redis stores (REDIS_ENCRYPTION_KEYS)
+//	Redis.Source      restores configs that Redis has lost
+//	ExternalPayloads  keeps large arguments and results out of history
+//	LockURLs          three or five masters for locks (REDIS_LOCK_URLS)
+//
+// The fields are grouped by subject: storage, what surrounds an activity, locks, outages, status
+// events, start and stop, telemetry.
 type Options struct {
+	// Storage.
+
 	// Redis says where Redis is and how configs are stored. Fields that are not set come from the
 	// REDIS_* environment, see redisstate.OptionsFromEnv. Logger, Registerer and TracerProvider
 	// default to those of these options, Namespace to one made from TemporalNamespace.
@@ -32,54 +43,65 @@ type Options struct {
 	// Environment looks up an environment variable. Set a function that finds nothing to ignore
 	// the process's environment. Defaults to os.LookupEnv.
 	Environment func(name string) (value string, found bool)
-
-	// TemporalNamespace names the keys of this plugin where Redis.Namespace is
-	// not set. Defaults to the namespace of the client that the plugin is on,
-	// else "default".
+	// TemporalNamespace names the keys of this plugin where Redis.Namespace is not set. Defaults to
+	// the namespace of the client that the plugin is on, else "default".
 	TemporalNamespace string
+	// ExternalPayloads keeps large payloads in Redis instead of Temporal's history. Defaults to
+	// none.
+	ExternalPayloads ExternalPayloads
 
-	// DefaultPolicy applies to activity types without a policy of their own.
-	// Defaults to interceptors' built-in policy: status on, config when the
-	// call names one, no lock.
+	// What surrounds an activity.
+
+	// DefaultPolicy applies to activity types without a policy of their own. Defaults to
+	// interceptors' built-in policy: status on, config when the call names one, no lock.
 	DefaultPolicy interceptors.Policy
-	// Policies are the policies by activity type, for example
-	// {"charge": interceptors.Critical}. Defaults to none.
+	// Policies are the policies by activity type, for example {"charge": interceptors.Critical}.
+	// Defaults to none.
 	Policies map[string]interceptors.Policy
+
+	// Locks. Workflows name them with interceptors.WithLock and WithLimit, which need no option.
+
 	// LockURLs are 3 or 5 independent Redis masters for locks, in the same order in all
 	// processes. A lease needs a majority of them (see package locking). Their connections use
 	// the settings of Redis, including its Username and Password where a URL has none, but the
 	// client repeats no command. Defaults to REDIS_LOCK_URLS, separated by commas, else to the
 	// Redis of the configs.
 	LockURLs []string
-	// LockQuarantine is how long a restarted lock master grants no locks, since it may have lost
-	// some; at least LockTTL, or negative for none. Defaults to LockTTL, and to none with a
-	// single master, which would grant nothing for that long after each restart.
-	LockQuarantine time.Duration
-	// LockWait is how long a critical activity waits for its lock; negative means one attempt.
-	// Defaults to 1 min.
-	LockWait time.Duration
-	// LockTTL is the time to live of a lease; at least 1 s. Defaults to 30 s.
+	// LockTTL is how long a lock lives without a renewal; at least 1 s. Defaults to 30 s.
 	LockTTL time.Duration
 	// LockRenewEvery is the interval of renewals; at least 10 ms and at most half of LockTTL.
 	// Defaults to 10 s, or a third of a LockTTL that is set.
 	LockRenewEvery time.Duration
-	// LockKey names the resource of a critical activity. Defaults to the
-	// workflow (Temporal namespace and workflow id).
+	// LockWait is how long an attempt waits for its locks before the worker gives it back, uncounted;
+	// negative means that it does not wait. Defaults to 1 min.
+	LockWait time.Duration
+	// LockQuarantine is how long a restarted lock master grants no locks, since it may have lost
+	// some; at least LockTTL, or negative for none. Defaults to LockTTL, and to none with a
+	// single master, which would grant nothing for that long after each restart.
+	LockQuarantine time.Duration
+	// LockKey names the resource of a critical activity. Defaults to the workflow (Temporal
+	// namespace and workflow id).
 	LockKey func(activity.Info) (string, error)
-	// LockKeys are other functions, by the names that policies use
-	// (interceptors.Policy.LockKey), each for one resource or several. Defaults to
-	// none.
+	// LockKeys are other functions, by the names that policies use (interceptors.Policy.LockKey),
+	// each for one resource or several. Defaults to none.
 	LockKeys map[string]func(activity.Info) ([]string, error)
-	// WorkflowID maps Temporal's workflow id to the id under which events are
-	// published. Defaults to the workflow id itself.
-	WorkflowID func(temporalWorkflowID string) string
-	// RetryDelay is the mean delay before an activity that found Redis away is retried. Defaults
-	// to 1 s.
-	RetryDelay time.Duration
-	// Pause controls how activities wait while Redis is away. Defaults to waiting up to 10 s in
-	// at most half of a worker's activity slots, and to schedule-to-close time-outs that are 24 h
-	// longer.
+
+	// Outages.
+
+	// Pause controls how activities wait while Redis is away. Defaults to waits that take no slot
+	// and none of an activity's time and attempts.
 	Pause interceptors.Pause
+	// RetryDelay is the mean delay before the next attempt, if one is given back without having
+	// waited for that long. Defaults to 1 s.
+	RetryDelay time.Duration
+	// Deprecated: GatedTaskQueues has no effect. Attempts that wait take no slot.
+	GatedTaskQueues []string
+
+	// Status events.
+
+	// WorkflowID maps Temporal's workflow id to the id under which events are published. Defaults
+	// to the workflow id itself.
+	WorkflowID func(temporalWorkflowID string) string
 	// Events limits the status events: MaxDataBytes, LogLength, SnapshotTasks, Retention, Buffer
 	// and Linger. The plugin itself sets Namespace, ChannelPrefix, Sharded, DrainTimeout, Logger,
 	// Registerer and TracerProvider. Defaults to the defaults of notifier.PublisherOptions, and a
@@ -91,15 +113,12 @@ type Options struct {
 	// of its slot instead of all nodes. Set it in all processes or in none. Defaults to false.
 	ShardedEvents bool
 
-	// ExternalPayloads keeps large payloads in Redis instead of Temporal's history. Defaults to
-	// none.
-	ExternalPayloads ExternalPayloads
+	// Start and stop.
 
 	// FailFast makes the start of a worker fail while Redis is away. Defaults to false: the
 	// worker starts and is not ready until Redis answers.
 	FailFast bool
-	// StartTimeout bounds the check of Redis when a worker starts. Defaults to
-	// 5 s.
+	// StartTimeout bounds the check of Redis when a worker starts. Defaults to 5 s.
 	StartTimeout time.Duration
 	// DrainTimeout is how long a stopping worker lets its activities finish and deliver their
 	// results before it ends their contexts. The plugin sets it as the worker's WorkerStopTimeout
@@ -112,12 +131,8 @@ type Options struct {
 	// worker's options do not set are scaled by Temporal, with at least 8 for activities and 16
 	// for workflows. With fewer, a fan-out stalls for 2 s on Temporal servers before 1.31.
 	KeepPollers bool
-	// GatedTaskQueues are task queues from which workers take activities only while Redis
-	// answers, so that waiting tasks take no worker slots. List only queues whose activities all
-	// need Redis. Workflow tasks, local activities, Nexus tasks and the activities of sessions
-	// continue, and polls that were open when Redis went away still return tasks. Polling resumes
-	// within 250 ms after Redis is back. Needs the plugin on the worker's client. Defaults to none.
-	GatedTaskQueues []string
+
+	// Telemetry.
 
 	// Logger receives the plugin's log records. Defaults to slog.Default().
 	Logger *slog.Logger

@@ -1,4 +1,4 @@
-// Command order charges the cards of an order, one after the other. Without arguments it is a worker;
+// Command order charges the cards of an order, one at a time. Without arguments it is a worker;
 // `order order-17` starts that order and waits for it.
 package main
 

@@ -15,8 +15,12 @@ import (
 	"testing"
 	"time"
 
+	workflowpb "go.temporal.io/api/workflow/v1"
 	"go.temporal.io/sdk/client"
+	sdkworker "go.temporal.io/sdk/worker"
+	"go.temporal.io/sdk/workflow"
 
+	"github.com/compozy/temporal-redis/interceptors"
 	"github.com/compozy/temporal-redis/internal/testinfra/procs"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/notifier"
@@ -79,6 +83,10 @@ func TestReleasesAndThisVersionWorkTogether(t *testing.T) {
 			t.Parallel()
 			before := buildUpgrade(t, releaseTree(t, commit))
 			shareWorkAndData(t, before, now)
+			t.Run("its workers refuse an activity with a named lock", func(t *testing.T) {
+				t.Parallel()
+				refuseNamedLock(t, before, now)
+			})
 			for name, programs := range map[string][2]string{"upgrade": {before, now}, "downgrade": {now, before}} {
 				t.Run("in an outage/"+name, func(t *testing.T) {
 					t.Parallel()
@@ -113,6 +121,30 @@ func changeWorkersInAnOutage(t *testing.T, first, second string, succeed bool) {
 			t.Errorf("activity %d ran %d times and succeeded: %v; want %d runs", i, len(runs), ok, allowed)
 		}
 	}
+}
+
+// tryUnderLock runs the activity Try of testdata/upgrade, which succeeds in its third run.
+func tryUnderLock(ctx workflow.Context, queue, file string) error {
+	options := attempts(0)
+	options.TaskQueue, options.RetryPolicy.InitialInterval = queue, 200*time.Millisecond
+	ctx = interceptors.WithLock(workflow.WithActivityOptions(ctx, options), "customer/acme")
+	return workflow.ExecuteActivity(ctx, "Try", file, true).Get(ctx, nil)
+}
+
+func refuseNamedLock(t *testing.T, before, now string) {
+	ctx, redisURL, queue, file := testContext(t), redistest.Start(t).URL(), newID(), filepath.Join(t.TempDir(), "runs")
+	s := newSetup(t, redisURL, nil)
+	s.startWorker(t, sdkworker.Options{}, func(r sdkworker.Registry) { r.RegisterWorkflow(tryUnderLock) })
+	startReady(t, upgradeCommand(t, redisURL, before, "work", queue))
+	run := s.start(ctx, t, tryUnderLock, queue, file)
+	s.untilPending(ctx, t, run, "the release has refused two attempts", func(a *workflowpb.PendingActivityInfo) bool {
+		return a.GetAttempt() > 2 && strings.Contains(a.GetLastFailure().GetMessage(), "0.4 or newer")
+	})
+	if runs, err := os.ReadFile(file); err == nil {
+		t.Errorf("the release ran the code %d times without its lock", len(runs))
+	}
+	startReady(t, upgradeCommand(t, redisURL, now, "work", queue))
+	must(t, run.Get(ctx, nil))
 }
 
 func shareWorkAndData(t *testing.T, before, now string) {

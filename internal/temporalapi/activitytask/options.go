@@ -30,7 +30,10 @@ func withoutUnits(timeout time.Duration) time.Duration {
 func (o options) lengthen(startToClose, scheduleToClose time.Duration, attempts int32) options {
 	o.attempts = attempts
 	base := o.startToClose.Truncate(time.Millisecond)
-	units := (startToClose + unit - 1) / unit
+	var units time.Duration
+	if startToClose > 0 {
+		units = (o.startToClose - base + startToClose + unit - 1) / unit
+	}
 	if o.scheduleToClose > 0 {
 		o.scheduleToClose += max(scheduleToClose, 0)
 		units = min(units, (o.scheduleToClose-o.startToClose+unit-1)/unit) // more is of no use

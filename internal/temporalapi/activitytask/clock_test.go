@@ -1,0 +1,180 @@
+package activitytask
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	activitypb "go.temporal.io/api/activity/v1"
+	commonpb "go.temporal.io/api/common/v1"
+	"go.temporal.io/api/serviceerror"
+	"go.temporal.io/api/workflowservice/v1"
+	"go.temporal.io/sdk/activity"
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/types/known/durationpb"
+)
+
+// fakeServer has the options of one activity, whose attempt began when it was made. Package e2e tests the
+// same on a real server, for as long as real time allows.
+type fakeServer struct {
+	workflowservice.WorkflowServiceClient
+	t     *testing.T
+	began time.Time
+
+	mu       sync.Mutex
+	options  options
+	requests int
+	refusal  error
+}
+
+func (f *fakeServer) UpdateActivityOptions(
+	_ context.Context, r *workflowservice.UpdateActivityOptionsRequest, _ ...grpc.CallOption,
+) (*workflowservice.UpdateActivityOptionsResponse, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.requests++
+	if f.refusal != nil {
+		return nil, f.refusal
+	}
+	if f.timedOut() {
+		f.t.Errorf("a request came after the time-outs %+v", f.options)
+	}
+	o, fields := &f.options, r.GetUpdateMask().GetPaths()
+	if slices.Contains(fields, "start_to_close_timeout") {
+		o.startToClose = r.GetActivityOptions().GetStartToCloseTimeout().AsDuration()
+	}
+	if slices.Contains(fields, "schedule_to_close_timeout") {
+		o.scheduleToClose = r.GetActivityOptions().GetScheduleToCloseTimeout().AsDuration()
+	}
+	if o.scheduleToClose > 0 {
+		o.startToClose = min(o.startToClose, o.scheduleToClose)
+	}
+	return &workflowservice.UpdateActivityOptionsResponse{ActivityOptions: &activitypb.ActivityOptions{
+		StartToCloseTimeout: durationpb.New(o.startToClose), ScheduleToCloseTimeout: durationpb.New(o.scheduleToClose),
+		RetryPolicy: &commonpb.RetryPolicy{MaximumAttempts: o.attempts},
+	}}, nil
+}
+
+func (f *fakeServer) timedOut() bool { return time.Since(f.began) > f.end() }
+
+// end returns after how long the server ends the attempt.
+func (f *fakeServer) end() time.Duration {
+	if all := f.options.scheduleToClose; all > 0 {
+		return min(all, f.options.startToClose)
+	}
+	return f.options.startToClose
+}
+
+// begin begins a first attempt.
+func begin(t *testing.T, o options) (*Clock, context.Context, *fakeServer) {
+	f := &fakeServer{t: t, began: time.Now(), options: o}
+	c := newClock(task{token: rand.Text(), attempt: 1, options: o, started: f.began, scheduled: f.began}, &server{service: f}, true)
+	clocks.Store(c.task.token, c)
+	_, ctx := Begin(t.Context(), activity.Info{TaskToken: []byte(c.task.token)}, Call{})
+	t.Cleanup(c.forget)
+	return c, ctx, f
+}
+
+func TestClock_ends_the_attempt_after_its_time_and_its_waits(t *testing.T) {
+	t.Parallel()
+	const sec, minute, hour = time.Second, time.Minute, time.Hour
+	for name, test := range map[string]struct {
+		options      options
+		why          Wait
+		wait, want   time.Duration
+		mostRequests int
+	}{
+		"no wait":                         {options: options{startToClose: minute}, want: minute},
+		"a round trip to Redis":           {options: options{startToClose: sec}, wait: time.Millisecond, want: sec},
+		"a short wait":                    {options: options{startToClose: minute}, wait: 5 * sec, want: minute + 5*sec, mostRequests: 2},
+		"an hour's outage":                {options: options{startToClose: sec / 3}, wait: hour, want: hour + sec/3, mostRequests: 2*180 + 4},
+		"the same with schedule-to-close": {options: options{5 * minute, 6 * minute, 0}, wait: hour, want: hour + 5*minute, mostRequests: 2 * 180},
+		"only schedule-to-close":          {options: options{minute, minute, 0}, wait: 2 * minute, want: 3 * minute, mostRequests: 12},
+		"a lock":                          {options: options{startToClose: 10 * sec}, why: ForTurn, wait: minute, want: 70 * sec, mostRequests: 10},
+		"a lock within schedule-to-close": {options: options{minute, 90 * sec, 0}, why: ForTurn, wait: minute, want: 90 * sec, mostRequests: 4},
+		"a lock beyond schedule-to-close": {options: options{10 * sec, minute, 0}, why: ForTurn, wait: hour, want: minute, mostRequests: 8},
+		"a lock and no time of its own":   {options: options{minute, minute, 0}, why: ForTurn, wait: hour, want: minute},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				c, ctx, server := begin(t, test.options)
+				time.AfterFunc(test.wait, c.Pause(test.why))
+				<-ctx.Done()
+				if took := time.Since(server.began); took != test.want || !errors.Is(ctx.Err(), context.DeadlineExceeded) {
+					t.Errorf("the context ended after %v with %v; want %v", took, ctx.Err(), test.want)
+				}
+				server.mu.Lock()
+				defer server.mu.Unlock()
+				if late := server.end() - test.want; late < 0 || late > unit {
+					t.Errorf("the server ends the attempt after %v; want %v", server.end(), test.want)
+				}
+				if server.requests > test.mostRequests {
+					t.Errorf("got %d requests; want at most %d", server.requests, test.mostRequests)
+				}
+			})
+		})
+	}
+}
+
+// A worker that dies sends no more requests, and the server has to notice that.
+func TestClock_asks_for_little_at_a_time(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c, _, server := begin(t, options{startToClose: 10 * time.Second})
+		defer c.Pause(ForRedis)()
+		for range 100 {
+			<-time.After(7 * time.Second)
+			server.mu.Lock()
+			if left := server.end() - time.Since(server.began); left <= 0 || left > askFor+unit {
+				t.Errorf("the attempt has %v left; want at most %v", left, askFor)
+			}
+			server.mu.Unlock()
+		}
+	})
+}
+
+func TestClock_keeps_to_the_authors_time_if_the_server_refuses(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct {
+		refusal      error
+		mostRequests int
+	}{
+		"no permission": {serviceerror.NewPermissionDenied("no", ""), 1},
+		"an old server": {serviceerror.NewUnimplemented("no"), 1},
+		"a rate limit":  {serviceerror.NewResourceExhausted(0, "no"), 10},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				c, ctx, server := begin(t, options{startToClose: time.Minute})
+				server.refusal = test.refusal
+				defer c.Pause(ForRedis)()
+				<-ctx.Done()
+				synctest.Wait()
+				if took := time.Since(server.began); took != time.Minute || server.requests > test.mostRequests {
+					t.Errorf("the context ended after %v and %d requests; want 1m and at most %d", took, server.requests, test.mostRequests)
+				}
+			})
+		})
+	}
+}
+
+func TestWithoutUnits_undoes_lengthen_and_nothing_else(t *testing.T) {
+	t.Parallel()
+	for _, own := range []time.Duration{time.Millisecond, 1234 * time.Millisecond, 5 * time.Minute, 1000 * time.Hour} {
+		for _, more := range []time.Duration{0, time.Nanosecond, time.Second, 24 * time.Hour} {
+			if got := withoutUnits(options{startToClose: own}.lengthen(more, 0, 0).startToClose); got != own {
+				t.Errorf("%v, lengthened by %v: got %v back", own, more, got)
+			}
+		}
+	}
+	if got := withoutUnits(time.Second / 3); got != time.Second/3 {
+		t.Errorf("got %v for an author's third of a second", got)
+	}
+}
