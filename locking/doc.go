@@ -34,8 +34,7 @@
 //   - One holder: no two leases of a resource are valid at the same time, as long as no
 //     master loses a lease that it granted, and the clocks of holder and masters drift
 //     apart by no more than TTL/50 + 10 ms within one TTL. With several masters, a
-//     restart that loses leases is harmless.
-//     So a limit of n has at most n valid leases.
+//     restart that loses leases is harmless. So a limit of n has at most n valid leases.
 //   - The holder knows first: a lease that cannot be renewed ends by itself, before Redis
 //     gives the resource to another.
 //   - Fences rise: a lease requested after another was granted has the higher fence, even
