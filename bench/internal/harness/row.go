@@ -72,6 +72,8 @@ func format(v float64, unit string) string {
 	switch {
 	case unit == Part:
 		return fmt.Sprintf("%.0f %%", 100*v)
+	case unit == Microseconds && v >= 999_500:
+		return fmt.Sprintf("%.3g s", v/1e6)
 	case unit == Microseconds && v >= 1000:
 		return fmt.Sprintf("%.3g ms", v/1000)
 	case unit == Microseconds:

@@ -85,7 +85,7 @@ func OfSize(r *rand.Rand, size int) *Config {
 		if len(encoded) >= size {
 			return c
 		}
-		c.Agent.Actions = append(c.Agent.Actions, Action{ID: slug(r), Prompt: text(r, 8), Output: schema(r, 2)})
+		c.Agent.Actions = append(c.Agent.Actions, Action{ID: slug(r), Prompt: text(r, 8), Output: schema(r, 3)})
 	}
 }
 
