@@ -86,8 +86,8 @@ func (o *Overview) readIndex() (map[string]bool, error) {
 	return ids, nil
 }
 
-// keepOnly forgets the workflows that are not in the index, but for children of those that are, and for those that run
-// and had an event after a time: the index is written after the log. It returns the last known id in each log.
+// keepOnly forgets the workflows that are not in the index, but for children of those that are, and for those that
+// had an event after a time: the index is written after the log. It returns the last known id in each log.
 func (o *Overview) keepOnly(index map[string]bool, after time.Time) (ends map[string]int64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -95,7 +95,7 @@ func (o *Overview) keepOnly(index map[string]bool, after time.Time) (ends map[st
 	room := maxEnded // for children
 	for id, w := range o.workflows {
 		switch {
-		case index[id], !w.Ended() && w.Updated.After(after):
+		case index[id], w.Updated.After(after):
 		case index[w.ParentID] && room > 0:
 			room--
 		default:

@@ -152,7 +152,7 @@ func (r *Run) Elapsed(now time.Time) time.Duration {
 
 // Note is State.Note, unless the run waits for a worker that is not there.
 func (r *Run) Note() Note {
-	if r.QueueWithoutWorker != "" {
+	if r.QueueWithoutWorker != "" && !r.Ended() {
 		return Note{Text: "No worker polls the task queue " + r.QueueWithoutWorker}
 	}
 	return r.State.Note()
