@@ -219,7 +219,7 @@ func TestOverview_asks_the_status_source_about_quiet_workflows(tt *testing.T) {
 	}
 	mustFlush(tt, t.publisher)
 	o := t.open(OverviewOptions{StatusSource: quietSource{}})
-	t.waitFor(o, map[string]string{"terminated": "FAILED terminated", "unserved": "RUNNING No worker polls the task queue orders"})
+	t.waitFor(o, map[string]string{"terminated": "FAILED terminated", "unserved": "PENDING No worker polls the task queue orders"})
 	t.publish("unserved", charges)
 	t.waitFor(o, map[string]string{"terminated": "FAILED terminated", "unserved": "RUNNING charge"})
 }

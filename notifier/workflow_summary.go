@@ -69,8 +69,12 @@ func explainsBetter(task, other *Task) bool {
 	return slices.Index(explaining, task.Status) > slices.Index(explaining, other.Status)
 }
 
-// Shown returns the status for a list: that of the workflow, or WAITING or PAUSED if a task of it is.
+// Shown returns the status for a list: that of the workflow, WAITING or PAUSED if a task of it is, or PENDING if no
+// worker is there.
 func (s *Summary) Shown() Status {
+	if s.QueueWithoutWorker != "" && !s.Ended() {
+		return StatusPending
+	}
 	if task := s.TaskState.Status; task == StatusWaiting || task == StatusPaused {
 		return task
 	}

@@ -102,3 +102,19 @@ func TestWatch_writes_connection_changes_to_standard_error(t *testing.T) {
 		t.Errorf("got %v, the output %q and the errors %q; want an error about Redis", err, out.String(), errs.String())
 	}
 }
+
+func TestWatch_names_the_task_queue_that_no_worker_polls(t *testing.T) {
+	t.Parallel()
+	p := newEventPublisher(t)
+	p.publish("w", "r", notifier.Event{Status: notifier.StatusPending})
+	ctx, cancel := context.WithCancel(t.Context())
+	out := &lines{all: make(chan string, 100)}
+	ended := make(chan error, 1)
+	go func() { ended <- follow(ctx, t, p, new(fakeSource), "w", new(watchCommand).display(streams{out, io.Discard})) }()
+	line := ""
+	for !strings.Contains(line, "workflow w  No worker polls the task queue orders") {
+		line = out.line(t)
+	}
+	cancel()
+	<-ended
+}

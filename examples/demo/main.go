@@ -104,7 +104,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 const nextSteps = `
 Next:
   examples/order/main.go    the program that you have just seen
-  docs/getting-started.md   run it yourself, and add the plugin to your own worker
+  docs/getting-started.md   run it yourself, and use it in your worker
 `
 
 // show runs the order, shows it and checks it.

@@ -72,7 +72,13 @@ function axisOf({ started, ended }, spans) {
 
 const percent = (ms, axis) => `${(100 * ms / axis.length).toFixed(2)}%`;
 
-const tickText = (at, axis) => at ? duration(at, axis.step >= 1000).replace(/ 0 (s|min|h)$/, '') : '0';
+const units = [[86_400_000, 'd'], [3_600_000, 'h'], [60_000, 'min'], [1000, 's'], [1, 'ms']];
+
+/** The label of a tick, in the unit of the step, so that it is short: '90 s'. */
+function tickText(at, axis) {
+  const [ms, unit] = units.find(([ms]) => axis.step >= ms);
+  return at ? `${at / ms} ${unit}` : '0';
+}
 
 const lengthOf = (span, axis) => Math.max((span.to ? Date.parse(span.to) : axis.end) - Date.parse(span.from), 0);
 
