@@ -132,7 +132,7 @@ race cold: export CGO_ENABLED := 1
 .PHONY: nightly
 nightly: ## everything else, an hour: races, all set-ups of Redis, long outages, fuzzing (SEED=n repeats one)
 	@echo "SEED=$(SEED)"
-	@$(STAGES) -k deps-test deps-race deps-alerts deps-browser race cold fuzz imports alerts server-settings setup-matrix
+	@$(STAGES) -k deps-test deps-race deps-alerts deps-browser race cold failover fuzz imports alerts server-settings setup-matrix
 
 .PHONY: race
 race: export TEMPORAL_DEBUG := 1
@@ -144,6 +144,12 @@ race: prerequisites ## all tests under the race detector, also on other deployme
 cold: export TEMPORAL_REDIS_TEST_STICKY := 0
 cold: prerequisites ## tests with workflows again, without Temporal's sticky cache
 	@$(SERVERS) go test -count=1 -tags integration,nightly -parallel 4 ./internal/e2e ./worker
+
+REPEAT ?= 1
+.PHONY: failover
+failover: export TEMPORAL_DEBUG := 1
+failover: deps-test ## workflows under load through fail-overs of Sentinel and Cluster and new certificates, two minutes (REPEAT=5)
+	@$(SERVERS) go test -v -count=$(REPEAT) -timeout 30m -tags integration,failover ./internal/e2e/failover
 
 # By number: at the end of a time Go fails now and then by its own deadline.
 FUZZ ?= 200000x

@@ -25,6 +25,12 @@ type Certificates struct {
 	client *tls.Config // trusts the server and has the certificate
 }
 
+// Renew replaces the files by those of another authority. Clients of this package keep the old certificate.
+func (c *Certificates) Renew() error {
+	_, err := newCertificates(filepath.Dir(c.CAFile))
+	return err
+}
+
 // newCertificates creates a certificate in dir that is valid for a day.
 func newCertificates(dir string) (*Certificates, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)

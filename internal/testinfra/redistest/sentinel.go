@@ -161,7 +161,8 @@ func (s *Sentinel) awaitWhole(ctx context.Context, primary *Server) error {
 			}
 			list, err := client.Do(ctx, "sentinel", "replicas", SentinelMaster).Slice()
 			text := fmt.Sprint(list)
-			if err == nil && (!strings.Contains(state, want) || strings.Count(text, "flags slave ") != replicas || strings.Count(text, "master-link-status ok") != replicas) {
+			linked := strings.Count(text, "flags slave ") == replicas && strings.Count(text, "master-link-status ok") == replicas
+			if err == nil && (!strings.Contains(state, want) || !linked) {
 				err = fmt.Errorf("it sees %s and the replicas %s", state, text)
 			}
 			return err
@@ -199,28 +200,48 @@ func (s *Sentinel) Failover(ctx context.Context) (*Server, error) {
 	return after, s.awaitWhole(ctx, after)
 }
 
+// AwaitReplaced waits until another server than old is the primary, and the deployment is complete again.
+func (s *Sentinel) AwaitReplaced(ctx context.Context, old *Server) error {
+	after, err := s.awaitOther(ctx, old)
+	if err != nil {
+		return err
+	}
+	return s.awaitWhole(ctx, after)
+}
+
 // KillPrimary kills the primary with SIGKILL. It returns that server and the promoted replica.
 func (s *Sentinel) KillPrimary(ctx context.Context) (killed, promoted *Server, err error) {
-	return s.replace(ctx, func(primary *Server) error { primary.Kill(); return nil })
+	return s.replace(ctx, func(primary *Server) error {
+		primary.Kill()
+		return nil
+	})
 }
 
 // replace ends the primary's role by end, and waits until another server accepts writes.
 func (s *Sentinel) replace(ctx context.Context, end func(primary *Server) error) (before, after *Server, err error) {
-	if before, err = s.Primary(ctx); err != nil {
+	before, err = s.Primary(ctx)
+	if err != nil {
 		return nil, nil, err
 	}
 	if err := end(before); err != nil {
 		return nil, nil, err
 	}
-	err = until(ctx, "another primary than "+before.Addr(), func() error {
-		if after, err = s.Primary(ctx); err != nil {
+	after, err = s.awaitOther(ctx, before)
+	return before, after, err
+}
+
+// awaitOther waits until the first sentinel names another primary than old, and that one has the role.
+func (s *Sentinel) awaitOther(ctx context.Context, old *Server) (primary *Server, err error) {
+	err = until(ctx, "another primary than "+old.Addr(), func() error {
+		primary, err = s.Primary(ctx)
+		if err != nil {
 			return err
 		}
-		state, err := after.info(ctx, "replication")
-		if err == nil && (after == before || state["role"] != "master") {
-			err = fmt.Errorf("%s is a %s", after.Addr(), state["role"])
+		state, err := primary.info(ctx, "replication")
+		if err == nil && (primary == old || state["role"] != "master") {
+			err = fmt.Errorf("%s is a %s", primary.Addr(), state["role"])
 		}
 		return err
 	})
-	return before, after, err
+	return primary, err
 }
