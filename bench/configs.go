@@ -40,7 +40,7 @@ func configRows() []harness.Row {
 			Run: configs{plan: harness.Plan{Slices: 30, Samples: 40}, read: true, options: redisstate.Options{NearCacheBytes: -1}, other: goRedisGet, outcome: harness.Latency}.run,
 		},
 		{
-			Key: "config_set_vs_goredis", Target: harness.AtMost(1.5),
+			Key: "config_set_vs_goredis", Target: harness.AtMost(1.4),
 			How: "new config for a workflow; JSON and SET EX",
 			Run: configs{plan: harness.Plan{Slices: 30, Samples: 40}, other: goRedisSet, outcome: harness.Latency}.run,
 		},

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"iter"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -73,7 +74,8 @@ type Store struct {
 	ctx    context.Context  // ends with Close
 	cancel context.CancelFunc
 
-	logDenied sync.Once // that the user may not publish
+	trimmedAt atomic.Int64 // when a write last trimmed an index, in Unix microseconds
+	logDenied sync.Once    // that the user may not publish
 
 	extending sync.Mutex            // held by extendDue, so that one runs at a time
 	mu        sync.Mutex            // guards due

@@ -91,9 +91,7 @@ type configWrite struct {
 	raw   []byte        // value, encoded
 	life  time.Duration // until it expires; at least its time to live
 
-	had  *redis.StringCmd   // what the id had before
-	left *redis.DurationCmd // and for how long
-	kept []byte             // what overwrite has dealt with
+	had *redis.StringCmd // what the id had before the last command that wrote it
 }
 
 // isNew reports whether the id had no content.
@@ -157,18 +155,15 @@ func nextPipeline(writes []*configWrite) []*configWrite {
 func (s *Store) create(ctx context.Context, op operation, batch []*configWrite) error {
 	return s.pipeline(ctx, op, func(p redis.Pipeliner) {
 		for _, w := range batch {
-			if op != opAdd { // which overwrites nothing
-				w.left = p.PTTL(ctx, s.space.Config(w.Ref.ID))
-			}
-			s.write(ctx, p, w, "nx")
+			s.write(ctx, p, w, "px", w.life.Milliseconds(), "nx")
 		}
 	})
 }
 
-// write queues the commands that list and save a config under its id.
-func (s *Store) write(ctx context.Context, p redis.Pipeliner, w *configWrite, condition ...any) {
+// write queues the commands that list and save a config under its id. options are those of SET.
+func (s *Store) write(ctx context.Context, p redis.Pipeliner, w *configWrite, options ...any) {
 	s.list(ctx, p, w.value.Workflow, ID(w.Ref.ID), w.life)
-	args := append([]any{"set", s.space.Config(w.Ref.ID), w.raw, "px", w.life.Milliseconds(), "get"}, condition...)
+	args := append([]any{"set", s.space.Config(w.Ref.ID), w.raw, "get"}, options...)
 	w.had = redis.NewStringCmd(ctx, args...)
 	_ = p.Process(ctx, w.had)
 }

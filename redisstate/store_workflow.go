@@ -23,9 +23,22 @@ import (
 // An index may also list configs that are gone or belong to another workflow by now, so readers
 // check the header of each config. Scores only serve to remove members long after their expiry.
 
-// trimAfter is how long after its expiry a member leaves the index, by the next write.
+// trimAfter is how long after its expiry a member leaves the index, by a later write.
 // Otherwise the index of a workflow that never ends would grow for ever.
 const trimAfter = time.Hour
+
+// trimEvery is the least time between two trims by the same store. Each index gets its share of the trims,
+// by its share of the writes, and the other writes save a command.
+const trimEvery = 100 * time.Millisecond
+
+// takeTurnToTrim reports whether a write at this time is one that trims its index.
+func (s *Store) takeTurnToTrim(now time.Time) bool {
+	if now.Sub(time.UnixMicro(s.trimmedAt.Load())).Abs() < trimEvery {
+		return false
+	}
+	s.trimmedAt.Store(now.UnixMicro())
+	return true
+}
 
 // score returns the score of a member that expires at this time.
 func score(at time.Time) string { return strconv.FormatInt(at.UnixMicro(), 10) }
@@ -40,8 +53,10 @@ func (s *Store) list(ctx context.Context, p redis.Pipeliner, workflow string, at
 		index, member = s.space.WorkflowPreviousIndex(workflow), string(at.Digest)+" "+at.ID
 	}
 	now := s.now()
-	p.ZRemRangeByScore(ctx, index, "-inf", score(now.Add(-trimAfter)))
-	p.ZAddGT(ctx, index, redis.Z{Score: float64(now.UnixMicro() + life.Microseconds()), Member: member})
+	if at.Digest != "" || s.takeTurnToTrim(now) {
+		p.ZRemRangeByScore(ctx, index, "-inf", score(now.Add(-trimAfter)))
+	}
+	p.Do(ctx, "zadd", index, "gt", now.UnixMicro()+life.Microseconds(), member)
 	batch.Lengthen(ctx, p, index, life)
 }
 

@@ -66,7 +66,8 @@ func (w *writer) value() error {
 }
 
 func (w *writer) array() error {
-	for w.copy(1); w.in[0] != ']'; { // the bracket, then the commas
+	w.copy(1) // the bracket
+	for w.in[0] != ']' {
 		if err := w.value(); err != nil {
 			return err
 		}
@@ -79,7 +80,10 @@ func (w *writer) array() error {
 }
 
 // member is the position of an object's member in out.
-type member struct{ start, name, end int } // "name":value is out[start:end], the name's text ends at name
+type member struct {
+	name       []byte // decoded
+	start, end int    // "name":value is out[start:end]
+}
 
 func (w *writer) object() error {
 	w.copy(1)
@@ -89,7 +93,7 @@ func (w *writer) object() error {
 	for w.in[0] != '}' {
 		m := member{start: len(w.out)}
 		w.string()
-		m.name = len(w.out)
+		m.name = decoded(w.out[m.start:])
 		w.copy(1) // the colon
 		if err := w.value(); err != nil {
 			return err
@@ -100,29 +104,38 @@ func (w *writer) object() error {
 			w.copy(1)
 		}
 	}
-	inOrder := slices.IsSortedFunc(members, w.compare)
-	if !inOrder {
-		slices.SortFunc(members, w.compare)
-	}
-	for i := 1; i < len(members); i++ {
-		if w.compare(members[i-1], members[i]) == 0 {
+	if !ascending(members) {
+		slices.SortFunc(members, func(a, b member) int { return bytes.Compare(a.name, b.name) })
+		if !ascending(members) {
 			return errors.New("it has an object with the same member twice")
 		}
-	}
-	if !inOrder {
-		w.sorted = slices.Grow(w.sorted[:0], len(w.out)-first+1)
-		for _, m := range members {
-			w.sorted = append(append(w.sorted, w.out[m.start:m.end]...), ',')
-		}
-		copy(w.out[first:], w.sorted) // without the last comma
+		w.rearrange(first, members)
 	}
 	w.copy(1)
 	return nil
 }
 
-// compare orders members by the bytes of their decoded names.
-func (w *writer) compare(a, b member) int {
-	return bytes.Compare(decoded(w.out[a.start:a.name]), decoded(w.out[b.start:b.name]))
+// ascending reports whether each name is greater than the one before.
+func ascending(members []member) bool {
+	for i := 1; i < len(members); i++ {
+		if bytes.Compare(members[i-1].name, members[i].name) >= 0 {
+			return false
+		}
+	}
+	return true
+}
+
+// rearrange puts the members that out has from first on into this order.
+func (w *writer) rearrange(first int, members []member) {
+	if w.sorted == nil {
+		w.sorted = make([]byte, 0, cap(w.out))
+	}
+	w.sorted = w.sorted[:0]
+	for _, m := range members {
+		w.sorted = append(w.sorted, w.out[m.start:m.end]...)
+		w.sorted = append(w.sorted, ',')
+	}
+	copy(w.out[first:], w.sorted) // without the last comma
 }
 
 // decoded returns the content of a string.
@@ -138,15 +151,18 @@ func decoded(text []byte) []byte {
 // string copies a string and brings its escapes into canonical form.
 func (w *writer) string() {
 	w.copy(1)
+	afterQuote := len(w.in) // how much of the input follows the next quote, which may be an escaped one
 	for {
-		n := 0
-		for w.in[n] != '"' && w.in[n] != '\\' {
-			n++
+		if len(w.in) <= afterQuote { // not for each escape, which would take quadratic time
+			afterQuote = len(w.in) - bytes.IndexByte(w.in, '"') - 1
 		}
-		if w.copy(n); w.in[0] == '"' {
-			w.copy(1)
+		throughQuote := len(w.in) - afterQuote
+		backslash := bytes.IndexByte(w.in[:throughQuote], '\\')
+		if backslash < 0 {
+			w.copy(throughQuote)
 			return
 		}
+		w.copy(backslash)
 		w.escape()
 	}
 }
@@ -168,7 +184,8 @@ func (w *writer) escape() {
 	w.in = w.in[6:]
 	if utf16.IsSurrogate(r) && w.in[0] == '\\' && w.in[1] == 'u' {
 		if pair := utf16.DecodeRune(r, codeUnit(w.in)); pair != utf8.RuneError {
-			r, w.in = pair, w.in[6:]
+			r = pair
+			w.in = w.in[6:]
 		}
 	}
 	switch {
