@@ -55,7 +55,7 @@ func doctor(s streams, env lookup) *cobra.Command {
 	f.BoolVar(&e.asJSON, "json", false, "one JSON array instead of lines")
 	f.StringVar(&e.channels, "channel-prefix", "", "prefix of the channels, if the workers set one (ChannelPrefix)")
 	f.StringVar(&e.address, "temporal", "", "host:port of a Temporal server to check as well (default: none)")
-	f.StringVar(&e.queue, "task-queue", "", "with --temporal: check which workers of this task queue have the plugin")
+	f.StringVar(&e.queue, "task-queue", "", "with --temporal: check which workers of this task queue lack the plugin, or have an old one")
 	f.BoolVar(&e.speed, "speed", false, "with --temporal: run a small workflow on a task queue of its own, and measure how long a step takes")
 	return cmd
 }

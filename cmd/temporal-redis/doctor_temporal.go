@@ -50,9 +50,9 @@ func (e *doctorRun) checkTemporal(ctx context.Context) {
 	}
 }
 
-// checkAttempts checks whether the server lets workers change the options of an activity. By that,
-// attempts that find Redis away do not count. There is no such activity, which a server that allows
-// it says.
+// checkAttempts checks whether the server lets workers change the options of an activity. By that, waits
+// for Redis and for locks use none of its time and attempts. There is no such activity, which a server
+// that allows it says.
 func (e *doctorRun) checkAttempts(ctx context.Context, c client.Client, version string) {
 	_, err := c.WorkflowService().UpdateActivityOptions(ctx, &workflowservice.UpdateActivityOptionsRequest{
 		Namespace: e.temporal, Execution: &common.WorkflowExecution{WorkflowId: "temporal-redis-doctor"},
@@ -60,15 +60,22 @@ func (e *doctorRun) checkAttempts(ctx context.Context, c client.Client, version 
 		ActivityOptions: &activity.ActivityOptions{RetryPolicy: &common.RetryPolicy{MaximumAttempts: 1}},
 		UpdateMask:      &fieldmaskpb.FieldMask{Paths: []string{"retry_policy.maximum_attempts"}},
 	})
-	if _, off := errors.AsType[*serviceerror.Unimplemented](err); off {
-		e.add(statusWarn, "temporal", "attempts", "Temporal %s counts attempts that found Redis away; use 1.28.1 or newer, "+
-			"or set frontend.activityAPIsEnabled in the dynamic configuration of 1.28.0", version)
-		return
+	const effect = "waits for Redis and locks count as an activity's own time"
+	_, off := errors.AsType[*serviceerror.Unimplemented](err)
+	_, denied := errors.AsType[*serviceerror.PermissionDenied](err)
+	switch {
+	case off:
+		e.add(statusWarn, "temporal", "attempts", "on Temporal %s, %s; use 1.28.1 or newer, "+
+			"or set frontend.activityAPIsEnabled in the dynamic configuration of 1.28.0", version, effect)
+	case denied:
+		e.add(statusWarn, "temporal", "attempts", "the server refuses UpdateActivityOptions, so %s; "+
+			"allow the workers UpdateActivityOptions, PauseActivity and UnpauseActivity", effect)
+	default:
+		e.add(statusOK, "temporal", "attempts", "an outage of Redis uses up no attempts")
 	}
-	e.add(statusOK, "temporal", "attempts", "an outage of Redis uses up no attempts")
 }
 
-// checkWorkers checks which workers of the task queue have the plugin. The server lists pollers
+// checkWorkers checks which workers of the task queue lack the plugin, or have an old one. The server lists pollers
 // of the last five minutes. It knows the plugins of a worker only from its heartbeats.
 func (e *doctorRun) checkWorkers(ctx context.Context, c client.Client) error {
 	polling, err := pollersOf(ctx, c, e.temporal, e.queue)
@@ -79,7 +86,7 @@ func (e *doctorRun) checkWorkers(ctx context.Context, c client.Client) error {
 		e.add(statusWarn, "temporal", "workers", "nobody polls the task queue %q in the namespace %s; start its workers, or correct the name", e.queue, e.temporal)
 		return nil
 	}
-	hasPlugin, err := pluginsOf(ctx, c, e.temporal, e.queue)
+	plugins, err := pluginsOf(ctx, c, e.temporal, e.queue)
 	if _, off := errors.AsType[*serviceerror.Unimplemented](err); off {
 		e.add(statusWarn, "temporal", "workers", "%d workers poll, and the server does not report which have the plugin; "+
 			"switch on frontend.WorkerHeartbeatsEnabled and frontend.ListWorkersEnabled there, and start the workers again", len(polling))
@@ -88,28 +95,42 @@ func (e *doctorRun) checkWorkers(ctx context.Context, c client.Client) error {
 	if err != nil {
 		return err
 	}
-	var without, unknown []string
+	e.addWorkers(polling, plugins)
+	return nil
+}
+
+// pluginState is what the heartbeats of a worker say of the plugin, from worst to best.
+type pluginState int
+
+const (
+	noHeartbeat pluginState = iota
+	noPlugin
+	oldPlugin // before 0.4.0, which is the first release that reports its version
+	currentPlugin
+)
+
+// addWorkers adds the finding about the workers that poll.
+func (e *doctorRun) addWorkers(polling map[string]bool, plugins map[string]pluginState) {
+	identities := make(map[pluginState][]string)
 	for _, identity := range slices.Sorted(maps.Keys(polling)) {
-		switch has, known := hasPlugin[identity]; {
-		case !known:
-			unknown = append(unknown, identity)
-		case !has:
-			without = append(without, identity)
-		}
+		state := plugins[identity]
+		identities[state] = append(identities[state], identity)
 	}
-	if len(without)+len(unknown) == 0 {
+	if len(identities[currentPlugin]) == len(polling) {
 		e.add(statusOK, "temporal", "workers", "all %d have the plugin", len(polling))
-		return nil
+		return
 	}
-	text := fmt.Sprintf("%d of %d have the plugin", len(polling)-len(without)-len(unknown), len(polling))
-	if len(without) > 0 {
+	text := fmt.Sprintf("%d of %d have the plugin", len(identities[currentPlugin])+len(identities[oldPlugin]), len(polling))
+	if without := identities[noPlugin]; len(without) > 0 {
 		text += "; give it to the clients of " + strings.Join(without, ", ")
 	}
-	if len(unknown) > 0 {
+	if old := identities[oldPlugin]; len(old) > 0 {
+		text += "; upgrade " + strings.Join(old, ", ") + " before workflows call WithLock or WithLimit: releases before 0.4.0 refuse such activities"
+	}
+	if unknown := identities[noHeartbeat]; len(unknown) > 0 {
 		text += "; the server has no heartbeat of " + strings.Join(unknown, ", ")
 	}
 	e.add(statusWarn, "temporal", "workers", "%s", text)
-	return nil
 }
 
 // pollersOf returns the identities of the workers that poll a task queue. Each partition of
@@ -139,22 +160,46 @@ func pollersOf(ctx context.Context, c client.Client, namespace, queue string) (m
 	return polling, nil
 }
 
-// pluginsOf returns, for each identity, whether all of its workers on a task queue have the
-// plugin.
-func pluginsOf(ctx context.Context, c client.Client, namespace, queue string) (map[string]bool, error) {
-	hasPlugin := make(map[string]bool)
-	record := func(w interface {
-		GetWorkerIdentity() string
-		GetStatus() enums.WorkerStatus
-		GetPlugins() []*workerpb.PluginInfo
-	}) {
-		if w.GetStatus() != enums.WORKER_STATUS_RUNNING {
-			return
-		}
-		has := slices.ContainsFunc(w.GetPlugins(), func(p *workerpb.PluginInfo) bool { return p.GetName() == worker.Name })
-		before, known := hasPlugin[w.GetWorkerIdentity()]
-		hasPlugin[w.GetWorkerIdentity()] = has && (before || !known)
+// listedWorker is a worker in either of the two forms in which servers list them.
+type listedWorker interface {
+	GetWorkerIdentity() string
+	GetStatus() enums.WorkerStatus
+	GetPlugins() []*workerpb.PluginInfo
+}
+
+// pluginsOf returns, for each identity, the worst state of its running workers on a task queue.
+func pluginsOf(ctx context.Context, c client.Client, namespace, queue string) (map[string]pluginState, error) {
+	workers, err := listWorkers(ctx, c, namespace, queue)
+	if err != nil {
+		return nil, err
 	}
+	states := make(map[string]pluginState)
+	for _, w := range workers {
+		if w.GetStatus() != enums.WORKER_STATUS_RUNNING {
+			continue
+		}
+		state := stateOf(w.GetPlugins())
+		if other, seen := states[w.GetWorkerIdentity()]; seen {
+			state = min(state, other)
+		}
+		states[w.GetWorkerIdentity()] = state
+	}
+	return states, nil
+}
+
+func stateOf(plugins []*workerpb.PluginInfo) pluginState {
+	i := slices.IndexFunc(plugins, func(p *workerpb.PluginInfo) bool { return p.GetName() == worker.Name })
+	switch {
+	case i < 0:
+		return noPlugin
+	case plugins[i].GetVersion() == "":
+		return oldPlugin
+	}
+	return currentPlugin
+}
+
+func listWorkers(ctx context.Context, c client.Client, namespace, queue string) ([]listedWorker, error) {
+	var workers []listedWorker
 	request := &workflowservice.ListWorkersRequest{Namespace: namespace, Query: fmt.Sprintf("TaskQueue = %q", queue)}
 	for {
 		answer, err := c.WorkflowService().ListWorkers(ctx, request)
@@ -162,15 +207,16 @@ func pluginsOf(ctx context.Context, c client.Client, namespace, queue string) (m
 			return nil, err
 		}
 		for _, w := range answer.GetWorkers() {
-			record(w)
+			workers = append(workers, w)
 		}
 		if len(answer.GetWorkers()) == 0 {
 			for _, w := range answer.GetWorkersInfo() { //nolint:staticcheck // the only field that Temporal 1.29 sets
-				record(w.GetWorkerHeartbeat())
+				workers = append(workers, w.GetWorkerHeartbeat())
 			}
 		}
-		if request.NextPageToken = answer.GetNextPageToken(); len(request.NextPageToken) == 0 {
-			return hasPlugin, nil
+		request.NextPageToken = answer.GetNextPageToken()
+		if len(request.NextPageToken) == 0 {
+			return workers, nil
 		}
 	}
 }

@@ -57,17 +57,18 @@ func (f stub) ListWorkers(_ context.Context, r *workflowservice.ListWorkersReque
 
 func TestDoctor_finds_workers_without_the_plugin(t *testing.T) {
 	t.Parallel()
+	versions := map[string]string{"with": "0.4.0", "half": "0.4.0"}
 	info := func(identity string, status enums.WorkerStatus, plugins ...string) *workerpb.WorkerListInfo {
 		w := &workerpb.WorkerListInfo{WorkerIdentity: identity, Status: status}
 		for _, name := range plugins {
-			w.Plugins = append(w.Plugins, &workerpb.PluginInfo{Name: name})
+			w.Plugins = append(w.Plugins, &workerpb.PluginInfo{Name: name, Version: versions[identity]})
 		}
 		return w
 	}
 	const running, ended = enums.WORKER_STATUS_RUNNING, enums.WORKER_STATUS_SHUTDOWN
 	workers := []*workerpb.WorkerListInfo{
 		info("with", ended), info("with", running, "other", worker.Name), info("half", running, worker.Name), info("half", running),
-		info("without", running, "other"), info("gone", running),
+		info("without", running, "other"), info("gone", running), info("earlier", running, worker.Name),
 	}
 	known, off := grpcstatus.Error(codes.NotFound, "no such workflow"), grpcstatus.Error(codes.Unimplemented, "switched off")
 	for name, test := range map[string]struct {
@@ -76,8 +77,12 @@ func TestDoctor_finds_workers_without_the_plugin(t *testing.T) {
 		text     string
 		attempts status
 	}{
-		"all":    {stub{version: "1.31.0", options: known, polling: []string{"with"}, workers: workers}, statusOK, "all 1 have the plugin", statusOK},
-		"some":   {stub{version: "1.28.0", options: off, polling: []string{"without", "with", "half", "old"}, workers: workers}, statusWarn, "1 of 4 have the plugin; give it to the clients of half, without; the server has no heartbeat of old", statusWarn},
+		"all":  {stub{version: "1.31.0", options: known, polling: []string{"with"}, workers: workers}, statusOK, "all 1 have the plugin", statusOK},
+		"some": {stub{version: "1.28.0", options: off, polling: []string{"without", "with", "half", "old"}, workers: workers}, statusWarn, "1 of 4 have the plugin; give it to the clients of half, without; the server has no heartbeat of old", statusWarn},
+		"an earlier release": {
+			stub{version: "1.31.0", options: known, polling: []string{"with", "earlier"}, workers: workers},
+			statusWarn, "2 of 2 have the plugin; upgrade earlier before workflows call WithLock or WithLimit", statusOK,
+		},
 		"no one": {stub{version: "1.31.0", options: known, workers: workers}, statusWarn, `nobody polls the task queue "q"`, statusOK},
 	} {
 		t.Run(name, func(t *testing.T) {
