@@ -34,7 +34,8 @@ func runHitRate(ctx context.Context, env *harness.Env) (harness.Outcome, error) 
 			}
 			workers := make([]storeWorker, 4)
 			for i := range workers {
-				if workers[i], err = newStore(ctx, env, redisstate.Options{URL: server.URL()}); err != nil {
+				workers[i], err = newStore(ctx, env, redisstate.Options{URL: server.URL()})
+				if err != nil {
 					return err
 				}
 			}

@@ -37,7 +37,10 @@ func configRows() []harness.Row {
 		{
 			Key: "config_miss_vs_goredis", Target: harness.AtMost(1.15),
 			How: "typed read from Redis; GET and JSON",
-			Run: configs{plan: harness.Plan{Slices: 30, Samples: 40}, read: true, options: redisstate.Options{NearCacheBytes: -1}, other: goRedisGet, outcome: harness.Latency}.run,
+			Run: configs{
+				plan: harness.Plan{Slices: 30, Samples: 40}, read: true, options: redisstate.Options{NearCacheBytes: -1}, other: goRedisGet,
+				outcome: harness.Latency,
+			}.run,
 		},
 		{
 			Key: "config_set_vs_goredis", Target: harness.AtMost(1.4),
@@ -157,7 +160,10 @@ func rueidisGet(ctx context.Context, env *harness.Env, redis *redis.Client, conf
 	if err != nil {
 		return nil, err
 	}
-	env.Cleanup(func() error { client.Close(); return nil })
+	env.Cleanup(func() error {
+		client.Close()
+		return nil
+	})
 	return func(ctx context.Context, n int) error { // the warm-up fills the cache
 		return client.DoCache(ctx, client.B().Get().Key(configs[n%len(configs)].ID).Cache(), time.Hour).DecodeJSON(new(taskconfig.Config))
 	}, nil
@@ -219,7 +225,11 @@ func runMemory(ctx context.Context, env *harness.Env) (harness.Outcome, error) {
 			if err != nil {
 				return err
 			}
-			if pair.Ours, err = growth(ctx, client, func() error { _, err := save(ctx, w.store, configs); return err }); err != nil {
+			pair.Ours, err = growth(ctx, client, func() error {
+				_, err := save(ctx, w.store, configs)
+				return err
+			})
+			if err != nil {
 				return err
 			}
 			pair.Theirs, err = growth(ctx, client, func() error { return setAll(ctx, client, configs) })

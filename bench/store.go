@@ -29,7 +29,8 @@ func newStore(ctx context.Context, env *harness.Env, o redisstate.Options) (stor
 		return w, err
 	}
 	env.Cleanup(conn.Close)
-	if w.store, err = redisstate.NewStore(conn.Client(), o); err == nil {
+	w.store, err = redisstate.NewStore(conn.Client(), o)
+	if err == nil {
 		env.Cleanup(w.store.Close)
 	}
 	return w, err

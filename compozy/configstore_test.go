@@ -79,7 +79,9 @@ func TestConfigStore_returns_saved_configs(t *testing.T) {
 	t.Parallel()
 	s := newConfigs(t)
 	next := "second"
-	saved := &TaskConfig{ID: "first", Type: "basic", With: map[string]any{"n": 1.5, "list": []any{"a", nil}}, Env: map[string]string{"K": "v"}, Next: &next}
+	saved := &TaskConfig{
+		ID: "first", Type: "basic", With: map[string]any{"n": 1.5, "list": []any{"a", nil}}, Env: map[string]string{"K": "v"}, Next: &next,
+	}
 	must(t, s.Save(t.Context(), execID, saved))
 	got, err := s.Get(t.Context(), execID)
 	if err != nil || fmt.Sprint(got.With, got.Env, got.ID, got.Type, *got.Next) != fmt.Sprint(saved.With, saved.Env, saved.ID, saved.Type, next) {
@@ -174,8 +176,14 @@ func TestConfigStore_returns_Compozys_errors_for_invalid_input(t *testing.T) {
 	ctx := t.Context()
 	canceled, cancel := context.WithCancel(ctx)
 	cancel()
-	get := func(ctx context.Context, id string) error { _, err := s.Get(ctx, id); return err }
-	getMetadata := func(ctx context.Context, key string) error { _, err := s.GetMetadata(ctx, key); return err }
+	get := func(ctx context.Context, id string) error {
+		_, err := s.Get(ctx, id)
+		return err
+	}
+	getMetadata := func(ctx context.Context, key string) error {
+		_, err := s.GetMetadata(ctx, key)
+		return err
+	}
 	for _, test := range []struct {
 		err  error
 		text string
@@ -240,7 +248,8 @@ func TestConfigStore_errors_have_one_line_and_no_values(t *testing.T) {
 	_, other := s.Get(t.Context(), "other")
 	_, below := s.Get(t.Context(), "below")
 	for _, err := range []error{bad, other, below} {
-		if !errors.Is(err, redisstate.ErrCorrupt) || errors.Is(err, compozy.ErrNotFound) || !strings.HasPrefix(err.Error(), "failed to get config for taskExecID ") {
+		if !errors.Is(err, redisstate.ErrCorrupt) || errors.Is(err, compozy.ErrNotFound) ||
+			!strings.HasPrefix(err.Error(), "failed to get config for taskExecID ") {
 			t.Errorf("got %v", err)
 		}
 	}

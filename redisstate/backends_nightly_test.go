@@ -19,7 +19,8 @@ import (
 // connections and ACL users.
 func TestContracts_on_every_backend(t *testing.T) {
 	t.Parallel()
-	plain := redistest.Start(t, redistest.WithUnixSocket(), redistest.WithPassword("p/@:w"), redistest.WithUser("worker", workerRules...), redistest.WithUser("state", stateRules...))
+	plain := redistest.Start(t, redistest.WithUnixSocket(), redistest.WithPassword("p/@:w"), redistest.WithUser("worker", workerRules...),
+		redistest.WithUser("state", stateRules...))
 	encrypted := redistest.Start(t, redistest.WithTLS())
 	mutual := redistest.Start(t, redistest.WithMutualTLS(), redistest.WithPassword("secret"))
 	sentinels := redistest.StartSentinel(t, redistest.WithPassword("p/@:w"),
@@ -47,7 +48,10 @@ func TestContracts_on_every_backend(t *testing.T) {
 		URL: sentinels.URL(), SentinelUsername: "watcher", SentinelPassword: "watcher-secret", TLS: sentinelTLS,
 	}
 	clusterOptions := redisstate.Options{URL: tlsCluster.URL(), TLS: trusted(tlsCluster.Certificates())}
-	testAll := func(t *testing.T, o redisstate.Options) { testConfigs(t, o); testSessions(t, o) }
+	testAll := func(t *testing.T, o redisstate.Options) {
+		testConfigs(t, o)
+		testSessions(t, o)
+	}
 	for name, test := range map[string]struct {
 		o     redisstate.Options
 		suite func(*testing.T, redisstate.Options)

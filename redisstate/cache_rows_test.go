@@ -89,7 +89,10 @@ func changeRow(t *testing.T, c *Cache[parts], r *rows, err error) {
 	t.Helper()
 	ch := c.Changes()
 	PutPart(ch, "a", "x", 1)
-	if got := ch.Commit(t.Context(), func(context.Context) error { r.write("a"); return err }); !errors.Is(got, err) {
+	if got := ch.Commit(t.Context(), func(context.Context) error {
+		r.write("a")
+		return err
+	}); !errors.Is(got, err) {
 		t.Errorf("got %v for the change; want %v", got, err)
 	}
 }

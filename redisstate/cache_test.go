@@ -66,10 +66,13 @@ func TestCache_loads_states_while_a_commit_is_in_doubt(t *testing.T) {
 		want   error
 		doubt  bool
 	}{
-		"rolled back":         {commit: func() error { return fmt.Errorf("conflict: %w", ErrRolledBack) }, want: ErrRolledBack},
-		"the reply was lost":  {commit: func() error { return unknown }, want: unknown, doubt: true},
-		"panicked":            {commit: func() error { panic("x") }, doubt: true},
-		"ended its goroutine": {commit: func() error { runtime.Goexit(); return nil }, doubt: true},
+		"rolled back":        {commit: func() error { return fmt.Errorf("conflict: %w", ErrRolledBack) }, want: ErrRolledBack},
+		"the reply was lost": {commit: func() error { return unknown }, want: unknown, doubt: true},
+		"panicked":           {commit: func() error { panic("x") }, doubt: true},
+		"ended its goroutine": {commit: func() error {
+			runtime.Goexit()
+			return nil
+		}, doubt: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -135,7 +138,11 @@ func TestCache_reads_the_database_and_refuses_changes_while_Redis_is_down(t *tes
 	}
 	r.wantRead(t, c, read{version: 2, loadsSoFar: 3})
 	r.wantRead(t, c, read{version: 2, loadsSoFar: 3})
-	if err := c.engine.Change(t.Context(), []string{"a"}, func(context.Context) error { r.write("a"); down.Store(true); return nil }); err != nil {
+	if err := c.engine.Change(t.Context(), []string{"a"}, func(context.Context) error {
+		r.write("a")
+		down.Store(true)
+		return nil
+	}); err != nil {
 		t.Error(err)
 	}
 	down.Store(false)
@@ -205,13 +212,19 @@ func TestCache_treats_damaged_states_as_misses(t *testing.T) {
 	o := quiet()
 	o.Keys = ringOf(t, EncryptionKey{ID: "k1", Key: bytes.Repeat([]byte("k"), 32)})
 	for name, damage := range map[string]func(s *miniredis.Miniredis, v, g string){
-		"a truncated state":       func(s *miniredis.Miniredis, v, _ string) { raw, _ := s.Get(v); _ = s.Set(v, raw[:len(raw)-2]) },
-		"a state of another type": func(s *miniredis.Miniredis, v, _ string) { s.Del(v); _, _ = s.Push(v, "x") },
-		"no state":                func(s *miniredis.Miniredis, v, _ string) { s.Del(v) },
-		"no guard":                func(s *miniredis.Miniredis, _, g string) { s.Del(g) },
-		"another guard":           func(s *miniredis.Miniredis, _, g string) { _ = s.Set(g, "other") },
-		"a flush":                 func(s *miniredis.Miniredis, _, _ string) { s.FlushAll() },
-		"expired keys":            func(s *miniredis.Miniredis, _, _ string) { s.FastForward(DefaultCacheTTL) },
+		"a truncated state": func(s *miniredis.Miniredis, v, _ string) {
+			raw, _ := s.Get(v)
+			_ = s.Set(v, raw[:len(raw)-2])
+		},
+		"a state of another type": func(s *miniredis.Miniredis, v, _ string) {
+			s.Del(v)
+			_, _ = s.Push(v, "x")
+		},
+		"no state":      func(s *miniredis.Miniredis, v, _ string) { s.Del(v) },
+		"no guard":      func(s *miniredis.Miniredis, _, g string) { s.Del(g) },
+		"another guard": func(s *miniredis.Miniredis, _, g string) { _ = s.Set(g, "other") },
+		"a flush":       func(s *miniredis.Miniredis, _, _ string) { s.FlushAll() },
+		"expired keys":  func(s *miniredis.Miniredis, _, _ string) { s.FastForward(DefaultCacheTTL) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -231,10 +244,11 @@ func TestNewAggregateCache_keeps_large_states_beside_those_of_earlier_releases(t
 	o, server, loads := quiet(), newServer(t), 0
 	o.MaxConfigBytes = 1000
 	large := Aggregate[string, string]{Head: "h", Parts: map[string]string{"a": strings.Repeat("a", 900), "b": strings.Repeat("b", 900)}}
-	c, err := NewAggregateCache(newClient(t, server), CacheOptions[Aggregate[string, string]]{Kind: "k", Load: func(context.Context, string) (Aggregate[string, string], error) {
-		loads++
-		return large, nil
-	}}, o)
+	c, err := NewAggregateCache(newClient(t, server),
+		CacheOptions[Aggregate[string, string]]{Kind: "k", Load: func(context.Context, string) (Aggregate[string, string], error) {
+			loads++
+			return large, nil
+		}}, o)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -276,10 +290,11 @@ func TestNewAggregateCache_gives_the_Codec_each_part(t *testing.T) {
 	o, loads := quiet(), 0
 	o.Codec = topCodec{}
 	want := Aggregate[hidden, hidden]{hidden{1}, map[string]hidden{"a": {2}}}
-	c, err := NewAggregateCache(newClient(t, newServer(t)), CacheOptions[Aggregate[hidden, hidden]]{Kind: "k", Load: func(context.Context, string) (Aggregate[hidden, hidden], error) {
-		loads++
-		return want, nil
-	}}, o)
+	c, err := NewAggregateCache(newClient(t, newServer(t)),
+		CacheOptions[Aggregate[hidden, hidden]]{Kind: "k", Load: func(context.Context, string) (Aggregate[hidden, hidden], error) {
+			loads++
+			return want, nil
+		}}, o)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -346,7 +361,8 @@ func TestCache_loads_a_state_that_is_too_large_each_time(t *testing.T) {
 	for loads := range 3 {
 		r.wantRead(t, c, read{version: 1, loadsSoFar: loads + 1})
 	}
-	if n := testutil.ToFloat64(c.metrics.StateCache.WithLabelValues(telemetry.StateUnfit)); n != 3 || strings.Count(log.String(), "cannot be cached") != 1 {
+	if n := testutil.ToFloat64(c.metrics.StateCache.WithLabelValues(telemetry.StateUnfit)); n != 3 ||
+		strings.Count(log.String(), "cannot be cached") != 1 {
 		t.Errorf("got %v unfit states and the log %s; want 3, logged once", n, &log)
 	}
 }
@@ -394,7 +410,11 @@ func TestChanges_can_be_committed_again_after_Redis_refused_one(t *testing.T) {
 	commits := 0
 	commit := func() error {
 		return ch.Commit(t.Context(), func(ctx context.Context) error {
-			return inner.Commit(ctx, func(context.Context) error { commits++; r.write("a"); return nil })
+			return inner.Commit(ctx, func(context.Context) error {
+				commits++
+				r.write("a")
+				return nil
+			})
 		})
 	}
 	r.wantRead(t, c, read{version: 1, loadsSoFar: 1})
@@ -436,7 +456,8 @@ func TestNewCache_refuses_invalid_options_and_clients(t *testing.T) {
 	}
 	cluster := redis.NewClusterClient(&redis.ClusterOptions{RouteByLatency: true})
 	t.Cleanup(func() { _ = cluster.Close() })
-	if _, err := NewCache(cluster, CacheOptions[parts]{Kind: "w", Load: load}, quiet()); !errors.Is(err, ErrInvalidOptions) || !strings.Contains(err.Error(), "replicas") {
+	if _, err := NewCache(cluster, CacheOptions[parts]{Kind: "w", Load: load}, quiet()); !errors.Is(err, ErrInvalidOptions) ||
+		!strings.Contains(err.Error(), "replicas") {
 		t.Errorf("got %v; want ErrInvalidOptions for a client that reads from replicas", err)
 	}
 	c := cacheOf(t, client, CacheOptions[parts]{Load: load}, quiet())

@@ -87,7 +87,10 @@ func traffic(conn *redisstate.Conn, callers int) (stop func()) {
 	for conn.Client().PoolStats().TotalConns < uint32(min(callers, redisstate.DefaultPoolSize)) { // until the pool is full
 		<-time.After(time.Millisecond)
 	}
-	return func() { cancel(); all.Wait() }
+	return func() {
+		cancel()
+		all.Wait()
+	}
 }
 
 // Promise: Workers notice within a second that Redis answers again
@@ -100,7 +103,10 @@ func TestHealth_reports_an_outage_and_its_end(t *testing.T) {
 		lostProbe time.Duration // time-out of a probe whose reply is lost
 	}{
 		"kill -9 and restart": {
-			begin:  func(s *redistest.Server, _ *faultproxy.Proxy) error { s.Kill(); return nil },
+			begin: func(s *redistest.Server, _ *faultproxy.Proxy) error {
+				s.Kill()
+				return nil
+			},
 			end:    func(t *testing.T, s *redistest.Server, _ *faultproxy.Proxy) error { return s.Restart(t.Context()) },
 			reason: "connection",
 		},
@@ -110,8 +116,14 @@ func TestHealth_reports_an_outage_and_its_end(t *testing.T) {
 			reason: "timeout",
 		},
 		"black hole": {
-			begin:  func(_ *redistest.Server, p *faultproxy.Proxy) error { p.BlackHole(faultproxy.Both); return nil },
-			end:    func(_ *testing.T, _ *redistest.Server, p *faultproxy.Proxy) error { p.Heal(); return nil },
+			begin: func(_ *redistest.Server, p *faultproxy.Proxy) error {
+				p.BlackHole(faultproxy.Both)
+				return nil
+			},
+			end: func(_ *testing.T, _ *redistest.Server, p *faultproxy.Proxy) error {
+				p.Heal()
+				return nil
+			},
 			reason: "timeout", lostProbe: time.Second,
 		},
 	} {

@@ -34,7 +34,8 @@ func TestInspect_reports_settings_that_an_operator_should_change(t *testing.T) {
 			"", "eviction", []string{"maxmemory-policy is volatile-ttl", "volatile policies too", "no maxmemory is set"},
 		},
 		"a renamed command": {
-			[]redistest.Option{redistest.WithPersistence(), redistest.WithConfig("rename-command", "EVAL", "ev-x1")}, "", "commands", []string{"does not have EVAL under that name"},
+			[]redistest.Option{redistest.WithPersistence(), redistest.WithConfig("rename-command", "EVAL", "ev-x1")}, "", "commands",
+			[]string{"does not have EVAL under that name"},
 		},
 		"user without INFO": {
 			[]redistest.Option{redistest.WithUser("app", "on", ">C4n4ry", "~*", "+@all", "-@dangerous")},
@@ -53,7 +54,8 @@ func TestInspect_reports_settings_that_an_operator_should_change(t *testing.T) {
 			if err != nil || topics(report) != test.topics {
 				t.Fatalf("got the findings %q, %v; want %q", topics(report), err, test.topics)
 			}
-			if node := report.Nodes[0]; test.user == "" && (!strings.HasPrefix(node.Version, "7.") && !strings.HasPrefix(node.Version, "8.") || node.Role != "master") {
+			if node := report.Nodes[0]; test.user == "" &&
+				(!strings.HasPrefix(node.Version, "7.") && !strings.HasPrefix(node.Version, "8.") || node.Role != "master") {
 				t.Errorf("got %+v; want a master of version 7 or 8", node)
 			}
 			text := log.String()

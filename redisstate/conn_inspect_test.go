@@ -67,7 +67,9 @@ func TestInspect_finds_nothing_on_an_embedded_Redis(t *testing.T) {
 
 func TestInspect_refuses_a_replica(t *testing.T) {
 	t.Parallel()
-	for k, want := range map[redisurl.Kind]error{redisurl.Standalone: ErrUnsuitable, redisurl.UnixSocket: ErrUnsuitable, redisurl.Sentinel: rediserr.ErrUnavailable} {
+	for k, want := range map[redisurl.Kind]error{
+		redisurl.Standalone: ErrUnsuitable, redisurl.UnixSocket: ErrUnsuitable, redisurl.Sentinel: rediserr.ErrUnavailable,
+	} {
 		err := (&Conn{kind: k}).checkUsable(NodeReport{Address: "h:1", Version: "7.0.0", Role: "slave"})
 		if !errors.Is(err, want) || !strings.Contains(err.Error(), "h:1") {
 			t.Errorf("%s: got %v; want %v", k, err, want)

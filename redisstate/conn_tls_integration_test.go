@@ -25,15 +25,20 @@ func TestCheck_names_the_cause_of_TLS_errors(t *testing.T) {
 		message string
 	}{
 		"unknown certificate authority": {redisstate.Options{URL: encrypted.URL()}, redisstate.ErrDenied, "certificate"},
-		"wrong server name":             {redisstate.Options{URL: encrypted.URL(), TLS: elsewhere}, redisstate.ErrDenied, "REDIS_TLS_SERVER_NAME or Options.TLS.ServerName"},
+		"wrong server name": {
+			redisstate.Options{URL: encrypted.URL(), TLS: elsewhere}, redisstate.ErrDenied, "REDIS_TLS_SERVER_NAME or Options.TLS.ServerName",
+		},
 		"no client certificate": {
 			redisstate.Options{URL: mutual.URL(), TLS: redisstate.TLSOptions{CAFile: mutual.Certificates().CAFile}}, redisstate.ErrDenied, "certificate",
 		},
 		// A server without TLS waits for the rest of what it reads as a command.
 		"TLS to a plain server": {
-			redisstate.Options{URL: "rediss://" + plain.Addr(), DialTimeout: time.Second}, redisstate.ErrUnavailable, "does this port speak TLS? else use redis://",
+			redisstate.Options{URL: "rediss://" + plain.Addr(), DialTimeout: time.Second}, redisstate.ErrUnavailable,
+			"does this port speak TLS? else use redis://",
 		},
-		"plain to a TLS server": {redisstate.Options{URL: "redis://" + encrypted.Addr()}, redisstate.ErrUnavailable, "does this port want TLS? then use rediss://"},
+		"plain to a TLS server": {
+			redisstate.Options{URL: "redis://" + encrypted.Addr()}, redisstate.ErrUnavailable, "does this port want TLS? then use rediss://",
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

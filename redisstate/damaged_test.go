@@ -48,7 +48,8 @@ func TestSession_returns_readable_values_and_an_error_for_the_others(t *testing.
 	_, err := s.Get(ctx, "bad")
 	wantError(t, "get", err, ErrCorrupt)
 	all, err := s.All(ctx)
-	if wantError(t, "all", err, ErrCorrupt); len(all) != 1 || string(all["good"].JSON()) != "1" {
+	wantError(t, "all", err, ErrCorrupt)
+	if len(all) != 1 || string(all["good"].JSON()) != "1" {
 		t.Errorf("got %v; want the readable value", all)
 	}
 	if err := s.Set(ctx, "bad", 2); err != nil { // repairs it

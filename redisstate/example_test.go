@@ -86,7 +86,10 @@ func ExampleConnect() {
 
 func ExampleOptionsFromEnv() {
 	environment := map[string]string{"REDIS_URL": "redis://redis.internal:6379/1", "REDIS_TTL": "12h"}
-	lookup := func(name string) (string, bool) { value, found := environment[name]; return value, found }
+	lookup := func(name string) (string, bool) {
+		value, found := environment[name]
+		return value, found
+	}
 
 	options, err := redisstate.OptionsFromEnv(redisstate.Options{TTL: time.Hour}, lookup) // code wins
 	fmt.Println(options.URL, options.TTL, err)

@@ -174,7 +174,8 @@ func TestStore_uses_rotated_keys_at_once(t *testing.T) {
 		t.Fatal(err)
 	}
 	clear(two.Key) // the ring has a copy
-	if err := ring.Replace(key("three"), EncryptionKey{ID: "short"}); !errors.Is(err, ErrInvalidOptions) || !slices.Equal(ring.IDs(), []string{"two", "one"}) {
+	if err := ring.Replace(key("three"), EncryptionKey{ID: "short"}); !errors.Is(err, ErrInvalidOptions) ||
+		!slices.Equal(ring.IDs(), []string{"two", "one"}) {
 		t.Errorf("invalid key: got %v and the ids %v; want ErrInvalidOptions and no change", err, ring.IDs())
 	}
 	v.wantConfig(s, ref.Key(), "1")

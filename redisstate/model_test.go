@@ -22,7 +22,10 @@ func TestStore_behaves_like_a_map_on_embedded_Redis(t *testing.T) {
 			client := newClient(t, server)
 			rapid.Check(t, func(t *rapid.T) {
 				server.FlushAll()
-				checkModel(t, client, format, func(d time.Duration) error { server.FastForward(d); return nil })
+				checkModel(t, client, format, func(d time.Duration) error {
+					server.FastForward(d)
+					return nil
+				})
 			})
 		})
 	}

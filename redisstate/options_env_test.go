@@ -47,7 +47,8 @@ func TestOptionsFromEnv_reads_every_variable_and_trims_it(t *testing.T) {
 		if err != nil || !slices.Equal(got.Keys.IDs(), []string{"k1"}) {
 			t.Errorf("%q: got the keys %v, %v; want k1", wrap, got.Keys, err)
 		}
-		if got.Keys = nil; got != want {
+		got.Keys = nil
+		if got != want {
 			t.Errorf("%q: got %+v; want %+v", wrap, got, want)
 		}
 	}
@@ -142,7 +143,8 @@ func TestOptionsFromEnv_reads_keys_from_one_of_two_variables(t *testing.T) {
 		t.Errorf("got %v, %v; want the key f from the file", o.Keys, err)
 	}
 	inCode := Options{Keys: mustRing(t, "code")}
-	if o, err = OptionsFromEnv(inCode, env(map[string]string{list: "bad"})); err != nil || o.Keys != inCode.Keys {
+	o, err = OptionsFromEnv(inCode, env(map[string]string{list: "bad"}))
+	if err != nil || o.Keys != inCode.Keys {
 		t.Errorf("got %v, %v; want the keys set in code", o.Keys, err)
 	}
 	for _, bad := range []map[string]string{
@@ -182,7 +184,8 @@ func TestPassword_errors_mention_quotes_and_blanks_around_it(t *testing.T) {
 	}
 	for _, password := range []string{`"secret"`, "'secret'", " secret", "secret\t"} {
 		err := check(server.Addr(), map[string]string{"REDIS_PASSWORD": password})
-		if !errors.Is(err, ErrDenied) || !strings.Contains(err.Error(), "quote or white space") || !strings.Contains(err.Error(), "REDIS_PASSWORD") || strings.Contains(err.Error(), "secret") {
+		if !errors.Is(err, ErrDenied) || !strings.Contains(err.Error(), "quote or white space") ||
+			!strings.Contains(err.Error(), "REDIS_PASSWORD") || strings.Contains(err.Error(), "secret") {
 			t.Errorf("%q: got %v; want the quote or white space, and the variable", password, err)
 		}
 	}

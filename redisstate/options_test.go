@@ -74,9 +74,18 @@ func TestConstructors_refuse_invalid_options(t *testing.T) {
 			_, err := Connect(t.Context(), o)
 			return err
 		},
-		"NewStore":    func(c redis.UniversalClient, o Options) error { _, err := NewStore(c, o); return err },
-		"NewSessions": func(c redis.UniversalClient, o Options) error { _, err := NewSessions(c, o); return err },
-		"NewCounters": func(c redis.UniversalClient, o Options) error { _, err := NewCounters(c, o); return err },
+		"NewStore": func(c redis.UniversalClient, o Options) error {
+			_, err := NewStore(c, o)
+			return err
+		},
+		"NewSessions": func(c redis.UniversalClient, o Options) error {
+			_, err := NewSessions(c, o)
+			return err
+		},
+		"NewCounters": func(c redis.UniversalClient, o Options) error {
+			_, err := NewCounters(c, o)
+			return err
+		},
 		"NewCache": func(c redis.UniversalClient, o Options) error {
 			_, err := NewCache(c, CacheOptions[int]{Kind: "k", Load: load}, o)
 			return err
@@ -181,7 +190,8 @@ func TestOptions_At_keeps_credentials_unless_the_URL_has_some(t *testing.T) {
 			continue
 		}
 		got, target, err := o.connection()
-		if err != nil || got.Username != want.username || got.Password != want.password || target.Name != want.master || o.PoolSize != 7 || o.Client != nil {
+		if err != nil || got.Username != want.username || got.Password != want.password || target.Name != want.master || o.PoolSize != 7 ||
+			o.Client != nil {
 			t.Errorf("%s: got user %q, password %q, master %q, %v; want %v",
 				url, got.Username, got.Password, target.Name, err, want)
 		}

@@ -128,7 +128,10 @@ func checkSecret(t *testing.T, secret string, format Options) {
 	callAll()
 	if format.Keys != nil {
 		o.Logger.Info("options", "keys", o.Keys)
-		for _, keys := range [][]EncryptionKey{{{ID: "k1", Key: []byte(strings.ToLower(secret))}}, {{ID: "k2", Key: []byte(secret)}}, {{ID: secret + secret, Key: []byte(secret)}}, {{ID: "k3", Key: []byte(secret + secret)}}} {
+		for _, keys := range [][]EncryptionKey{
+			{{ID: "k1", Key: []byte(strings.ToLower(secret))}}, {{ID: "k2", Key: []byte(secret)}}, {{ID: secret + secret, Key: []byte(secret)}},
+			{{ID: "k3", Key: []byte(secret + secret)}},
+		} {
 			ring, err := NewKeyRing(keys...)
 			record(err)
 			if err == nil {
@@ -157,7 +160,8 @@ func checkSecret(t *testing.T, secret string, format Options) {
 	_, err = Connect(t.Context(), Options{URL: "redis://app:" + secret + "@host:port", Registerer: registry})
 	record(err)
 	for _, name := range []string{"REDIS_ENCRYPTION_KEYS_FILE", "REDIS_TLS_KEY"} { // set to the secret
-		o, err := OptionsFromEnv(Options{URL: "rediss://h", TLS: TLSOptions{CertFile: "/dev/null"}}, func(asked string) (string, bool) { return secret, asked == name })
+		o, err := OptionsFromEnv(Options{URL: "rediss://h", TLS: TLSOptions{CertFile: "/dev/null"}},
+			func(asked string) (string, bool) { return secret, asked == name })
 		record(err)
 		if err == nil {
 			_, err = Connect(t.Context(), o)
@@ -194,7 +198,8 @@ func checkSecret(t *testing.T, secret string, format Options) {
 		t.Errorf("got the metrics %s; want some without the secret", text)
 	}
 	for _, span := range spans.Ended() {
-		if text := fmt.Sprint(span.Name(), span.Attributes(), span.Events(), span.Status()); strings.Contains(text, secret) || strings.Contains(text, "config:") {
+		if text := fmt.Sprint(span.Name(), span.Attributes(), span.Events(), span.Status()); strings.Contains(text, secret) ||
+			strings.Contains(text, "config:") {
 			t.Errorf("got the secret or a key name in the span %s", text)
 		}
 	}

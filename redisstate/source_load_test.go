@@ -36,7 +36,8 @@ func TestSource_failures_are_reported_and_not_remembered(t *testing.T) {
 			}
 			s := newStore(t, newClient(t, newServer(t)), Options{MaxConfigBytes: 100, Source: SourceFunc(load)})
 			_, err := s.Get(t.Context(), ID("a"))
-			if wantError(t, "get", err, test.want); errors.Is(err, ErrNotFound) || errors.Is(err, ErrUnavailable) {
+			wantError(t, "get", err, test.want)
+			if errors.Is(err, ErrNotFound) || errors.Is(err, ErrUnavailable) {
 				t.Errorf("got %v; want only %v", err, test.want)
 			}
 			_, err = s.GetMany(t.Context(), ID("a"))

@@ -59,7 +59,10 @@ func TestReads_extend_the_TTL_without_a_write_per_read(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		until(t, "the extension is sent", func() bool { sent, _ := extensions(t, o.Registerer); return sent > 0 })
+		until(t, "the extension is sent", func() bool {
+			sent, _ := extensions(t, o.Registerer)
+			return sent > 0
+		})
 		if sent, failed := extensions(t, o.Registerer); sent > 2 || failed != 0 { // a read during the first may queue another
 			t.Errorf("%s: sent %d, failed %d; want at most 2, 0", name, sent, failed)
 		}
@@ -91,7 +94,10 @@ func TestReads_extend_many_configs_together(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	until(t, "all are extended", func() bool { sent, _ := extensions(t, o.Registerer); return sent == len(refs) })
+	until(t, "all are extended", func() bool {
+		sent, _ := extensions(t, o.Registerer)
+		return sent == len(refs)
+	})
 	if n := h.pipelines.Load(); n > 100 {
 		t.Errorf("got %d requests for %d configs", n, len(refs))
 	}

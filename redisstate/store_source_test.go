@@ -26,7 +26,10 @@ func TestSource_is_not_called_during_an_outage(t *testing.T) {
 	t.Parallel()
 	server := newServer(t)
 	var called atomic.Int64
-	source := SourceFunc(func(context.Context, Key) (Entry, error) { called.Add(1); return Entry{Value: 1}, nil })
+	source := SourceFunc(func(context.Context, Key) (Entry, error) {
+		called.Add(1)
+		return Entry{Value: 1}, nil
+	})
 	store := newStore(t, newClient(t, server), Options{Source: source})
 	pinned := Key{"a", toDigest(sum{})}
 	for _, reply := range []string{"LOADING Redis is loading the dataset in memory", "NOPERM no permissions"} {
@@ -56,7 +59,10 @@ func TestSource_serves_configs_that_Redis_cannot_store(t *testing.T) {
 		return Entry{Value: "secret"}, nil
 	})
 	store := newStore(t, newClient(t, server), o)
-	ctx := outage.NewContext(t.Context(), func(context.Context, error) bool { t.Error("waits for Redis"); return false })
+	ctx := outage.NewContext(t.Context(), func(context.Context, error) bool {
+		t.Error("waits for Redis")
+		return false
+	})
 	config, err := store.Get(ctx, ID("a"))
 	if err != nil || string(config.JSON()) != `"secret"` {
 		t.Fatalf("got %s, %v; want the config of the source", config.JSON(), err)
@@ -129,7 +135,10 @@ func TestClose_cancels_loads(t *testing.T) {
 	})
 	store := newStore(t, newClient(t, newServer(t)), Options{Source: source})
 	got := make(chan error)
-	go func() { _, err := store.Get(t.Context(), ID("a")); got <- err }()
+	go func() {
+		_, err := store.Get(t.Context(), ID("a"))
+		got <- err
+	}()
 	<-called
 	if err := store.Close(); err != nil {
 		t.Fatal(err)

@@ -93,7 +93,8 @@ func (rt *runtime) connect(ctx context.Context, o Options, metrics *telemetry.Me
 		rt.connections = append(rt.connections, one)
 		return one, nil
 	}
-	if rt.configs, err = add(o.Redis, configsName); err != nil {
+	rt.configs, err = add(o.Redis, configsName)
+	if err != nil {
 		return err
 	}
 	// The client for locks repeats no command. A repeated release whose first reply was lost would

@@ -25,7 +25,9 @@ func TestConfig_prints_configs(t *testing.T) {
 	}
 	defer func() { _ = store.Close() }()
 	save := func(amount int) redisstate.Ref {
-		refs, err := store.Set(t.Context(), redisstate.Entry{ID: "order-17/charge", Workflow: "order-17", Value: map[string]any{"amount": amount, "note": "<\u009b>"}})
+		refs, err := store.Set(t.Context(), redisstate.Entry{
+			ID: "order-17/charge", Workflow: "order-17", Value: map[string]any{"amount": amount, "note": "<\u009b>"},
+		})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -41,12 +43,16 @@ func TestConfig_prints_configs(t *testing.T) {
 		out  string
 		err  string
 	}{
-		"by id":                  {args: []string{"order-17/charge"}, out: "{\n  \"amount\": 42,\n" + note},
-		"by reference":           {args: []string{"order-17/charge@" + string(old.Digest)}, out: "{\n  \"amount\": 7,\n" + note},
-		"an unknown id":          {args: []string{"order-18/charge"}, code: exitFailed, err: `no config "order-18/charge" in the namespace temporal-redis:default`},
-		"of a workflow":          {args: []string{"--workflow", "order-17"}, out: "ID               EXPIRES IN\norder-17/charge  "},
-		"of an unknown workflow": {args: []string{"--workflow", "order-18"}, out: `the workflow "order-18" has no configs in the namespace temporal-redis:default`},
-		"by half a reference":    {args: []string{"order-17/charge@sha256:12"}, code: exitFailed, err: "sha256"},
+		"by id":        {args: []string{"order-17/charge"}, out: "{\n  \"amount\": 42,\n" + note},
+		"by reference": {args: []string{"order-17/charge@" + string(old.Digest)}, out: "{\n  \"amount\": 7,\n" + note},
+		"an unknown id": {
+			args: []string{"order-18/charge"}, code: exitFailed, err: `no config "order-18/charge" in the namespace temporal-redis:default`,
+		},
+		"of a workflow": {args: []string{"--workflow", "order-17"}, out: "ID               EXPIRES IN\norder-17/charge  "},
+		"of an unknown workflow": {
+			args: []string{"--workflow", "order-18"}, out: `the workflow "order-18" has no configs in the namespace temporal-redis:default`,
+		},
+		"by half a reference": {args: []string{"order-17/charge@sha256:12"}, code: exitFailed, err: "sha256"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -57,8 +57,10 @@ func TestDoctor_finds_problems_of_a_server(t *testing.T) {
 		how   status
 		text  string
 	}{
-		"a good server":  {map[string]string{"REDIS_URL": sound.URL()}, "configs memory", statusOK, "of 100 MB"},
-		"good, with TLS": {map[string]string{"REDIS_URL": encrypted.URL(), "REDIS_TLS_CA": encrypted.Certificates().CAFile}, "configs tls", statusWarn, "certificate ends at"}, // in a day
+		"a good server": {map[string]string{"REDIS_URL": sound.URL()}, "configs memory", statusOK, "of 100 MB"},
+		"good, with TLS": {
+			map[string]string{"REDIS_URL": encrypted.URL(), "REDIS_TLS_CA": encrypted.Certificates().CAFile}, "configs tls", statusWarn, "certificate ends at",
+		}, // in a day
 		"a client certificate that ends in a day": {
 			map[string]string{
 				"REDIS_URL": encrypted.URL(), "REDIS_TLS_CA": files.CAFile, "REDIS_TLS_CERT": files.ClientCertFile, "REDIS_TLS_KEY": files.ClientKeyFile,
@@ -66,21 +68,39 @@ func TestDoctor_finds_problems_of_a_server(t *testing.T) {
 			"configs certificate", statusWarn, "; renew it",
 		},
 		"another password": {
-			map[string]string{"REDIS_URL": sound.URL(), "REDIS_PASSWORD": "C4n4ry2"}, "configs server", statusFail, "redis refused access; check username, password",
+			map[string]string{"REDIS_URL": sound.URL(), "REDIS_PASSWORD": "C4n4ry2"}, "configs server", statusFail,
+			"redis refused access; check username, password",
 		},
-		"missing commands": {map[string]string{"REDIS_URL": limited.URLFor("worker", "C4n4ry")}, "configs commands", statusFail, "grant +client|setname +exec +zadd ("},
+		"missing commands": {
+			map[string]string{"REDIS_URL": limited.URLFor("worker", "C4n4ry")}, "configs commands", statusFail, "grant +client|setname +exec +zadd (",
+		},
 		"keys without permission": {
-			map[string]string{"REDIS_URL": limited.URLFor("worker", "C4n4ry"), "REDIS_NAMESPACE": "other"}, "configs commands", statusFail, "may not use the key other:",
+			map[string]string{"REDIS_URL": limited.URLFor("worker", "C4n4ry"), "REDIS_NAMESPACE": "other"}, "configs commands", statusFail,
+			"may not use the key other:",
 		},
-		"a renamed command": {map[string]string{"REDIS_URL": at(persistent, redistest.WithConfig("rename-command", "EVAL", "ev-x1"))}, "configs commands", statusFail, "or Redis does not have them; grant +eval"},
-		"allkeys-lru":       {map[string]string{"REDIS_URL": at(persistent, redistest.WithConfig("maxmemory-policy", "allkeys-lru"))}, "configs eviction", statusWarn, "set noeviction"},
-		"no persistence":    {map[string]string{"REDIS_URL": at()}, "configs persistence", statusWarn, "set appendonly yes"},
+		"a renamed command": {
+			map[string]string{"REDIS_URL": at(persistent, redistest.WithConfig("rename-command", "EVAL", "ev-x1"))}, "configs commands", statusFail,
+			"or Redis does not have them; grant +eval",
+		},
+		"allkeys-lru": {
+			map[string]string{
+				"REDIS_URL": at(persistent, redistest.WithConfig("maxmemory-policy", "allkeys-lru")),
+			}, "configs eviction", statusWarn, "set noeviction",
+		},
+		"no persistence": {map[string]string{"REDIS_URL": at()}, "configs persistence", statusWarn, "set appendonly yes"},
 		"a replica": {
-			map[string]string{"REDIS_URL": at(redistest.WithConfig("replicaof", "127.0.0.1", port))}, "configs server", statusFail, "is a replica and refuses writes",
+			map[string]string{"REDIS_URL": at(redistest.WithConfig("replicaof", "127.0.0.1", port))}, "configs server", statusFail,
+			"is a replica and refuses writes",
 		},
-		"a full server":    {map[string]string{"REDIS_URL": at(persistent, redistest.WithConfig("maxmemory", "500kb"))}, "configs writes", statusFail, "raise maxmemory"},
-		"plain to TLS":     {map[string]string{"REDIS_URL": "redis://" + encrypted.Addr()}, "configs server", statusFail, "use rediss://"},
-		"one master twice": {map[string]string{"REDIS_URL": sound.URL(), "REDIS_LOCK_URLS": sound.URL() + "," + at(persistent) + "," + strings.TrimSuffix(sound.URL(), "0") + "1"}, "lock-3 independence", statusFail, "the same server as lock-1"},
+		"a full server": {
+			map[string]string{"REDIS_URL": at(persistent, redistest.WithConfig("maxmemory", "500kb"))}, "configs writes", statusFail, "raise maxmemory",
+		},
+		"plain to TLS": {map[string]string{"REDIS_URL": "redis://" + encrypted.Addr()}, "configs server", statusFail, "use rediss://"},
+		"one master twice": {
+			map[string]string{
+				"REDIS_URL": sound.URL(), "REDIS_LOCK_URLS": sound.URL() + "," + at(persistent) + "," + strings.TrimSuffix(sound.URL(), "0") + "1",
+			}, "lock-3 independence", statusFail, "the same server as lock-1",
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -184,8 +204,11 @@ func TestDocumentedUserHasTheRightsOfAWorker(t *testing.T) {
 	t.Cleanup(temporal.Stop)
 
 	plugin, err := worker.NewPlugin(worker.Options{
-		Environment: func(name string) (string, bool) { value, ok := env[name]; return value, ok },
-		Registerer:  prometheus.NewRegistry(), Logger: slog.New(slog.DiscardHandler),
+		Environment: func(name string) (string, bool) {
+			value, ok := env[name]
+			return value, ok
+		},
+		Registerer: prometheus.NewRegistry(), Logger: slog.New(slog.DiscardHandler),
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -218,9 +241,11 @@ func TestDocumentedUserHasTheRightsOfAWorker(t *testing.T) {
 	known := strings.Fields(lockCommands + " " + otherCommands)
 	// The client sends these at the start, other checks try them, or the test itself uses them.
 	// Naming a connection is optional for a blocking wait.
-	known = append(known, "hello", "ping", "info", "publish", "subscribe", "unsubscribe", "client|setname", "client|setinfo", "command|info", "config|get", "acl|log")
+	known = append(known, "hello", "ping", "info", "publish", "subscribe", "unsubscribe", "client|setname", "client|setinfo", "command|info",
+		"config|get", "acl|log")
 	for name := range used["Commandstats"] {
-		if name = strings.TrimPrefix(name, "cmdstat_"); !slices.Contains(known, name) {
+		name = strings.TrimPrefix(name, "cmdstat_")
+		if !slices.Contains(known, name) {
 			t.Errorf("doctor does not test %s, which the plugin uses", name)
 		}
 	}
@@ -233,7 +258,8 @@ func TestDocumentedUserHasTheRightsOfAWorker(t *testing.T) {
 			code, found := runDoctor(t, env, "--temporal", temporal.Addr(), "--task-queue", "notes")
 			f := found["temporal workers"]
 			if f.Status == how && strings.Contains(f.Text, want) {
-				if wantFinding(t, found, "configs commands", statusOK, ""); code != 0 {
+				wantFinding(t, found, "configs commands", statusOK, "")
+				if code != 0 {
 					t.Errorf("got exit code %d and %+v", code, found)
 				}
 				return

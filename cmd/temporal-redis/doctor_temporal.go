@@ -83,7 +83,8 @@ func (e *doctorRun) checkWorkers(ctx context.Context, c client.Client) error {
 		return err
 	}
 	if len(polling) == 0 {
-		e.add(statusWarn, "temporal", "workers", "nobody polls the task queue %q in the namespace %s; start its workers, or correct the name", e.queue, e.temporal)
+		e.add(statusWarn, "temporal", "workers", "nobody polls the task queue %q in the namespace %s; start its workers, or correct the name",
+			e.queue, e.temporal)
 		return nil
 	}
 	plugins, err := pluginsOf(ctx, c, e.temporal, e.queue)

@@ -30,11 +30,15 @@ func (f stub) GetSystemInfo(context.Context, *workflowservice.GetSystemInfoReque
 	return &workflowservice.GetSystemInfoResponse{ServerVersion: f.version}, nil
 }
 
-func (f stub) UpdateActivityOptions(context.Context, *workflowservice.UpdateActivityOptionsRequest) (*workflowservice.UpdateActivityOptionsResponse, error) {
+func (f stub) UpdateActivityOptions(
+	context.Context, *workflowservice.UpdateActivityOptionsRequest,
+) (*workflowservice.UpdateActivityOptionsResponse, error) {
 	return nil, f.options
 }
 
-func (f stub) ListTaskQueuePartitions(context.Context, *workflowservice.ListTaskQueuePartitionsRequest) (*workflowservice.ListTaskQueuePartitionsResponse, error) {
+func (f stub) ListTaskQueuePartitions(
+	context.Context, *workflowservice.ListTaskQueuePartitionsRequest,
+) (*workflowservice.ListTaskQueuePartitionsResponse, error) {
 	answer := &workflowservice.ListTaskQueuePartitionsResponse{}
 	for _, identity := range f.polling {
 		answer.ActivityTaskQueuePartitions = append(answer.ActivityTaskQueuePartitions, &taskqueue.TaskQueuePartitionMetadata{Key: identity})
@@ -77,8 +81,11 @@ func TestDoctor_finds_workers_without_the_plugin(t *testing.T) {
 		text     string
 		attempts status
 	}{
-		"all":  {stub{version: "1.31.0", options: known, polling: []string{"with"}, workers: workers}, statusOK, "all 1 have the plugin", statusOK},
-		"some": {stub{version: "1.28.0", options: off, polling: []string{"without", "with", "half", "old"}, workers: workers}, statusWarn, "1 of 4 have the plugin; give it to the clients of half, without; the server has no heartbeat of old", statusWarn},
+		"all": {stub{version: "1.31.0", options: known, polling: []string{"with"}, workers: workers}, statusOK, "all 1 have the plugin", statusOK},
+		"some": {
+			stub{version: "1.28.0", options: off, polling: []string{"without", "with", "half", "old"}, workers: workers}, statusWarn,
+			"1 of 4 have the plugin; give it to the clients of half, without; the server has no heartbeat of old", statusWarn,
+		},
 		"an earlier release": {
 			stub{version: "1.31.0", options: known, polling: []string{"with", "earlier"}, workers: workers},
 			statusWarn, "2 of 2 have the plugin; upgrade earlier before workflows call WithLock or WithLimit", statusOK,
@@ -100,7 +107,8 @@ func TestDoctor_finds_workers_without_the_plugin(t *testing.T) {
 			wantFinding(t, found, "temporal workers", test.how, test.text)
 			wantFinding(t, found, "temporal server", statusOK, "Temporal "+test.stub.version)
 			remedy := map[status]string{statusWarn: "use 1.28.1 or newer, or set frontend.activityAPIsEnabled"}[test.attempts]
-			if wantFinding(t, found, "temporal attempts", test.attempts, remedy); code != 0 {
+			wantFinding(t, found, "temporal attempts", test.attempts, remedy)
+			if code != 0 {
 				t.Errorf("got exit code %d", code)
 			}
 		})

@@ -81,12 +81,14 @@ func TestDoctor_finds_invalid_options(t *testing.T) {
 		"REDIS_TLS is malfor": {"REDIS_URL": "redis://:C4n4ry@127.0.0.1:1", "REDIS_TLS": "perhaps"},
 	} {
 		code, found := runDoctor(t, env)
-		if wantFinding(t, found, "configs options", statusFail, text); code != exitFailed {
+		wantFinding(t, found, "configs options", statusFail, text)
+		if code != exitFailed {
 			t.Errorf("%s: got exit code %d", text, code)
 		}
 	}
 	code, found := runDoctor(t, map[string]string{"REDIS_URL": "redis://127.0.0.1:1"})
-	if wantFinding(t, found, "configs server", statusFail, "start Redis there, or correct the URL"); code != exitFailed {
+	wantFinding(t, found, "configs server", statusFail, "start Redis there, or correct the URL")
+	if code != exitFailed {
 		t.Errorf("got exit code %d", code)
 	}
 }

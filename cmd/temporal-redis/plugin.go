@@ -30,9 +30,11 @@ type connection struct {
 }
 
 func (c *connection) flags(f *pflag.FlagSet) {
-	f.StringVar(&c.url, "redis", "", "URL of Redis; prefer REDIS_URL, since other users can see passwords on the command line (default REDIS_URL; for locks REDIS_LOCK_URLS)")
+	f.StringVar(&c.url, "redis", "",
+		"URL of Redis; prefer REDIS_URL, since other users can see passwords on the command line (default REDIS_URL; for locks REDIS_LOCK_URLS)")
 	f.StringVar(&c.temporal, "temporal-namespace", "default", "the workers' Temporal namespace")
-	f.StringVar(&c.namespace, "namespace", "", "prefix of the keys, if the workers set one (default REDIS_NAMESPACE, else derived from the Temporal namespace)")
+	f.StringVar(&c.namespace, "namespace", "",
+		"prefix of the keys, if the workers set one (default REDIS_NAMESPACE, else derived from the Temporal namespace)")
 	f.DurationVar(&c.timeout, "timeout", 10*time.Second, "how long to wait for Redis")
 }
 

@@ -42,7 +42,8 @@ func TestLocks_accepts_masters_with_several_hosts(t *testing.T) {
 func TestWatch_does_not_read_events_from_lock_masters(t *testing.T) {
 	t.Parallel()
 	env := map[string]string{"REDIS_LOCK_URLS": "redis://" + miniredis.RunT(t).Addr()}
-	if code, out, err := runCLI(t, env, "watch", "order", "--timeout", "1s"); code != exitFailed || out != "" || !strings.Contains(err, "no Redis given; set REDIS_URL") {
+	if code, out, err := runCLI(t, env, "watch", "order", "--timeout", "1s"); code != exitFailed || out != "" ||
+		!strings.Contains(err, "no Redis given; set REDIS_URL") {
 		t.Errorf("got exit code %d, output %q, errors %q", code, out, err)
 	}
 }

@@ -18,7 +18,11 @@ func TestGroup_shares_a_load_between_callers(t *testing.T) {
 		var all sync.WaitGroup
 		for range 8 {
 			all.Go(func() {
-				n, err := g.Do(t.Context(), "a", func(context.Context) (int, error) { loads++; <-release; return 7, nil })
+				n, err := g.Do(t.Context(), "a", func(context.Context) (int, error) {
+					loads++
+					<-release
+					return 7, nil
+				})
 				if n != 7 || err != nil {
 					t.Errorf("got %d, %v; want 7", n, err)
 				}
@@ -41,7 +45,12 @@ func TestGroup_cancels_a_load_when_all_callers_leave(t *testing.T) {
 		canceled, ended := make(chan struct{}), make(chan struct{})
 		first := make(chan error, 1)
 		go func() {
-			_, err := g.Do(ctx, "a", func(ctx context.Context) (int, error) { <-ctx.Done(); close(canceled); <-ended; return 1, nil })
+			_, err := g.Do(ctx, "a", func(ctx context.Context) (int, error) {
+				<-ctx.Done()
+				close(canceled)
+				<-ended
+				return 1, nil
+			})
 			first <- err
 		}()
 		synctest.Wait()
@@ -62,14 +71,21 @@ func TestGroup_reports_loads_that_did_not_finish(t *testing.T) {
 	ended := errors.New("ended")
 	g := Group[string, int]{Ended: ended, Log: slog.New(slog.DiscardHandler)}
 	for name, end := range map[string]func(){"runtime.Goexit": runtime.Goexit, "a panic": func() { panic("x") }} {
-		if _, err := g.Do(t.Context(), "a", func(context.Context) (int, error) { end(); return 0, nil }); !errors.Is(err, ended) {
+		if _, err := g.Do(t.Context(), "a", func(context.Context) (int, error) {
+			end()
+			return 0, nil
+		}); !errors.Is(err, ended) {
 			t.Errorf("after %s: got %v; want %v", name, err, ended)
 		}
 	}
 	waiting := make(chan error, 1)
 	begun := make(chan struct{})
 	go func() {
-		_, err := g.Do(t.Context(), "a", func(ctx context.Context) (int, error) { close(begun); <-ctx.Done(); return 0, ctx.Err() })
+		_, err := g.Do(t.Context(), "a", func(ctx context.Context) (int, error) {
+			close(begun)
+			<-ctx.Done()
+			return 0, ctx.Err()
+		})
 		waiting <- err
 	}()
 	<-begun

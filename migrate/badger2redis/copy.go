@@ -189,7 +189,8 @@ func (m *migration) compareConfigs(ctx context.Context, entries []redisstate.Ent
 	keys := make([]redisstate.Key, len(entries))
 	for i, e := range entries {
 		var err error
-		if want[i], err = redisstate.NewConfig(e.ID, "", e.Value); err != nil {
+		want[i], err = redisstate.NewConfig(e.ID, "", e.Value)
+		if err != nil {
 			return err
 		}
 		if size := want[i].Size(); size > m.maxBytes {

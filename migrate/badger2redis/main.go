@@ -76,7 +76,8 @@ func parse(args []string, stderr io.Writer) (settings, error) {
 		return s, err
 	}
 	var wrong error
-	switch s.source = f.Arg(0); {
+	s.source = f.Arg(0)
+	switch {
 	case f.NArg() > 1 && strings.HasPrefix(f.Arg(1), "-"):
 		wrong = fmt.Errorf("write %s before the source", f.Arg(1))
 	case f.NArg() != 1:
@@ -145,7 +146,9 @@ func migrate(ctx context.Context, s settings, env func(string) (string, bool), s
 }
 
 // openRedis connects like the workers do.
-func openRedis(ctx context.Context, s settings, env func(string) (string, bool), stderr io.Writer) (*redisstate.Store, redisstate.Options, func() error, error) {
+func openRedis(
+	ctx context.Context, s settings, env func(string) (string, bool), stderr io.Writer,
+) (*redisstate.Store, redisstate.Options, func() error, error) {
 	o, err := redisstate.OptionsFromEnv(redisstate.Options{
 		Namespace: s.namespace, TTL: s.ttl,
 		FixedTTL: true, NearCacheBytes: -1, // --verify must read from Redis and must not extend times to live

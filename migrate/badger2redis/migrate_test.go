@@ -33,7 +33,10 @@ func call(t testing.TB, url string, stdin io.Reader, args ...string) result {
 	t.Helper()
 	env := map[string]string{"REDIS_URL": url}
 	var out, err bytes.Buffer
-	code := run(t.Context(), args, func(name string) (string, bool) { v, ok := env[name]; return v, ok }, stdin, &out, &err)
+	code := run(t.Context(), args, func(name string) (string, bool) {
+		v, ok := env[name]
+		return v, ok
+	}, stdin, &out, &err)
 	return result{code, out.String(), err.String()}
 }
 
@@ -230,7 +233,8 @@ func TestDryRun_writes_nothing(t *testing.T) {
 	if got := call(t, url, nil, dir); got.code != 0 {
 		t.Fatalf("%+v", got)
 	}
-	if got := call(t, url, nil, "--dry-run", dir); got.code != 0 || !strings.Contains(got.out, "configs   0 to copy; 3 in Redis already, 0 of them with other content") {
+	if got := call(t, url, nil, "--dry-run", dir); got.code != 0 ||
+		!strings.Contains(got.out, "configs   0 to copy; 3 in Redis already, 0 of them with other content") {
 		t.Errorf("%+v", got)
 	}
 }
@@ -328,7 +332,8 @@ func TestMigrate_refuses_a_store_that_was_not_closed(t *testing.T) {
 	}
 	before := readFiles(t, dir)
 	_, url, _ := server(t)
-	if got := call(t, url, nil, dir); got.code != exitFailed || !strings.Contains(got.err, "was not closed cleanly") || !maps.Equal(before, readFiles(t, dir)) {
+	if got := call(t, url, nil, dir); got.code != exitFailed || !strings.Contains(got.err, "was not closed cleanly") ||
+		!maps.Equal(before, readFiles(t, dir)) {
 		t.Errorf("%+v", got)
 	}
 	if err := openBadger(t, dir).Close(); err != nil { // as the old worker, or badger backup

@@ -106,7 +106,8 @@ func readDirectory(db *badger.DB) iter.Seq2[entry, error] {
 			for items.Rewind(); items.Valid(); items.Next() {
 				item := items.Item()
 				e := entry{key: item.KeyCopy(nil), expires: expiry(item.ExpiresAt())}
-				if e.value, e.damaged = item.ValueCopy(nil); e.damaged == nil && len(e.value) == 0 && item.ValueSize() > 0 {
+				e.value, e.damaged = item.ValueCopy(nil)
+				if e.damaged == nil && len(e.value) == 0 && item.ValueSize() > 0 {
 					e.damaged = errDamaged // Badger only logs this error
 				}
 				if !yield(e, nil) {

@@ -59,7 +59,10 @@ func manifest(path string) (listed func(id uint64) bool, err error) {
 	if err != nil || whole != info.Size() {
 		return nil, fmt.Errorf("%s is damaged or was cut off; restore the directory from a copy: %w", path, err)
 	}
-	return func(id uint64) bool { _, ok := all.Tables[id]; return ok }, nil
+	return func(id uint64) bool {
+		_, ok := all.Tables[id]
+		return ok
+	}, nil
 }
 
 func hasIndex(table *os.File) bool {

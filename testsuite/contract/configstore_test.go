@@ -77,8 +77,14 @@ type failureRecorder struct {
 
 func (r *failureRecorder) Error(...any)          { r.failed.Store(true) }
 func (r *failureRecorder) Errorf(string, ...any) { r.failed.Store(true) }
-func (r *failureRecorder) Fatal(...any)          { r.failed.Store(true); runtime.Goexit() }
-func (r *failureRecorder) Fatalf(string, ...any) { r.failed.Store(true); runtime.Goexit() }
+func (r *failureRecorder) Fatal(...any) {
+	r.failed.Store(true)
+	runtime.Goexit()
+}
+func (r *failureRecorder) Fatalf(string, ...any) {
+	r.failed.Store(true)
+	runtime.Goexit()
+}
 
 // passes reports whether the stores that wrap returns pass a case.
 func passes(t *testing.T, promise string, wrap func(Store) Store) bool {

@@ -94,7 +94,9 @@ func sessionKeepsValues(tb testing.TB, b SessionsBackend) {
 	s, same, other, ctx := b.open(tb, "e", 0), b.open(tb, "e", 0), b.open(tb, "other", 0), tb.Context()
 	must(tb, other.Set(ctx, "a", 5))
 	values := map[string]any{"big": math.MaxInt64}
-	for i, name := range []string{"a", "A", "a:b", "*", "{a}", " ", "\n", "\x00", "ä", "a\u0308", "%", "%00", "-1", "FIELDS", strings.Repeat("n", 1024)} {
+	for i, name := range []string{
+		"a", "A", "a:b", "*", "{a}", " ", "\n", "\x00", "ä", "a\u0308", "%", "%00", "-1", "FIELDS", strings.Repeat("n", 1024),
+	} {
 		values[name] = i
 	}
 	same.wantAll(nil)

@@ -197,7 +197,8 @@ func TestMonitor_measures_outages_and_connections(t *testing.T) {
 			t.Helper()
 			m := w.metrics
 			got := [...]float64{
-				testutil.ToFloat64(m.HealthState.WithLabelValues("configs", Up.String())), testutil.ToFloat64(m.HealthState.WithLabelValues("configs", Down.String())),
+				testutil.ToFloat64(m.HealthState.WithLabelValues("configs", Up.String())),
+				testutil.ToFloat64(m.HealthState.WithLabelValues("configs", Down.String())),
 				testutil.ToFloat64(m.Outages.WithLabelValues("configs", "connection")), testutil.ToFloat64(m.OutageSeconds),
 				testutil.ToFloat64(m.PoolConnections.WithLabelValues("configs", telemetry.ConnectionsUsed)),
 				testutil.ToFloat64(m.PoolConnections.WithLabelValues("configs", telemetry.ConnectionsIdle)), testutil.ToFloat64(m.PoolTimeouts),
@@ -240,7 +241,10 @@ func TestMonitor_can_start_and_close_under_traffic(t *testing.T) {
 				t.Error("closed during a probe")
 			}
 			return succeeds
-		}, func() error { closed = true; return nil }, func() *redis.PoolStats { return &redis.PoolStats{} }, o)
+		}, func() error {
+			closed = true
+			return nil
+		}, func() *redis.PoolStats { return &redis.PoolStats{} }, o)
 		m.Observe(redis.ErrPoolTimeout, rediserr.Unavailable)
 		if got := m.Status(); got != (Status{}) || !m.Available() {
 			t.Errorf("before Start: got %+v; want the unknown state", got)

@@ -71,16 +71,22 @@ func TestProbe_writes_a_key_and_returns_why_that_was_refused(t *testing.T) {
 // Neither the client's time-outs nor its full pool delay a probe.
 func TestProbe_has_a_connection_of_its_own(t *testing.T) {
 	t.Parallel()
-	slow := redis.Options{Addr: silentServer(t), MaxRetries: 10, DialTimeout: time.Hour, ReadTimeout: time.Hour, WriteTimeout: time.Hour, PoolTimeout: time.Hour, PoolSize: 1}
+	slow := redis.Options{
+		Addr: silentServer(t), MaxRetries: 10, DialTimeout: time.Hour, ReadTimeout: time.Hour, WriteTimeout: time.Hour, PoolTimeout: time.Hour, PoolSize: 1,
+	}
 	_, silent := probe(t, newClient(t, slow), optionsOf(t, new(telemetrytest.Log)))
 	began := time.Now()
-	if silent(rediserr.ReasonTimeout); time.Since(began) > 3*time.Second {
+	silent(rediserr.ReasonTimeout)
+	if time.Since(began) > 3*time.Second {
 		t.Errorf("took %v; want at most 3s", time.Since(began))
 	}
 	slow.Addr = mini.Start(t).Addr()
 	client := newClient(t, slow)
 	_, probe := probe(t, client, optionsOf(t, new(telemetrytest.Log)))
-	if err := client.Watch(t.Context(), func(*redis.Tx) error { probe(""); return nil }, "k"); err != nil { // uses the only connection
+	if err := client.Watch(t.Context(), func(*redis.Tx) error {
+		probe("")
+		return nil
+	}, "k"); err != nil { // uses the only connection
 		t.Error(err)
 	}
 }
@@ -148,7 +154,8 @@ func TestProbe_through_the_monitored_client_does_not_count_as_traffic(t *testing
 	var seen commands
 	client.AddHook(&seen)
 	_, probe := probe(t, struct{ *redis.Client }{client}, optionsOf(t, new(telemetrytest.Log))) // a client of an unknown type
-	if probe(""); seen.traffic.Load() != 0 {
+	probe("")
+	if seen.traffic.Load() != 0 {
 		t.Errorf("got %d commands of traffic; want none", seen.traffic.Load())
 	}
 }

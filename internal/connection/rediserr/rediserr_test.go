@@ -60,8 +60,14 @@ var replies = []struct {
 	// Errors inside scripts, from Redis 7.
 	{"OOM command not allowed when used memory > 'maxmemory'. script: 2597e057, on @user_script:1.", rediserr.Unavailable, rediserr.ReasonOOM},
 	{"ERR Script killed by user with SCRIPT KILL... script: 694a5fe1, on @user_script:1.", rediserr.Unavailable, rediserr.ReasonBusy},
-	{"ERR The user executing the script can't run this command or subcommand script: 80a1b5f2, on @user_script:5.", rediserr.Denied, rediserr.ReasonDenied},
-	{"ERR The user executing the script can't access at least one of the keys mentioned in the command arguments script: aa96, on @u:1.", rediserr.Denied, rediserr.ReasonDenied},
+	{
+		"ERR The user executing the script can't run this command or subcommand script: 80a1b5f2, on @user_script:5.", rediserr.Denied,
+		rediserr.ReasonDenied,
+	},
+	{
+		"ERR The user executing the script can't access at least one of the keys mentioned in the command arguments script: aa96, on @u:1.",
+		rediserr.Denied, rediserr.ReasonDenied,
+	},
 	{"ERR Unknown Redis command called from script script: b464db70, on @user_script:1.", rediserr.Denied, rediserr.ReasonDenied},
 }
 
@@ -191,7 +197,8 @@ func TestClassify_treats_connection_errors_as_outages(t *testing.T) {
 			t.Errorf("%s: got no error", name)
 			continue
 		}
-		if class, reason := rediserr.Classify(t.Context(), err), rediserr.ReasonOf(err); class != rediserr.Unavailable || !reason.AboutConnection() || reason == rediserr.ReasonOther {
+		if class, reason := rediserr.Classify(t.Context(), err), rediserr.ReasonOf(err); class != rediserr.Unavailable ||
+			!reason.AboutConnection() || reason == rediserr.ReasonOther {
 			t.Errorf("%s: got %v, %s for %v; want Unavailable with a reason about the connection", name, class, reason, err)
 		}
 	}
@@ -219,9 +226,11 @@ func TestClassify_distinguishes_the_caller_the_client_and_Redis(t *testing.T) {
 		"canceled by another context": {context.Background(), client.Get(canceled, "k").Err(), rediserr.Canceled, rediserr.ReasonOther},
 		"closed client":               {t.Context(), closed.Get(t.Context(), "k").Err(), rediserr.Closed, rediserr.ReasonOther},
 		"transaction conflict":        {t.Context(), redis.TxFailedErr, rediserr.Unavailable, rediserr.ReasonConflict},
-		"unknown certificate":         {t.Context(), &tls.CertificateVerificationError{Err: x509.UnknownAuthorityError{}}, rediserr.Denied, rediserr.ReasonTLS},
-		"bad argument":                {t.Context(), client.Set(t.Context(), "k", struct{}{}, 0).Err(), rediserr.Permanent, rediserr.ReasonOther},
-		"unknown error":               {t.Context(), errors.New("something"), rediserr.Permanent, rediserr.ReasonOther},
+		"unknown certificate": {
+			t.Context(), &tls.CertificateVerificationError{Err: x509.UnknownAuthorityError{}}, rediserr.Denied, rediserr.ReasonTLS,
+		},
+		"bad argument":  {t.Context(), client.Set(t.Context(), "k", struct{}{}, 0).Err(), rediserr.Permanent, rediserr.ReasonOther},
+		"unknown error": {t.Context(), errors.New("something"), rediserr.Permanent, rediserr.ReasonOther},
 	} {
 		if class, reason := rediserr.Classify(test.ctx, test.err), rediserr.ReasonOf(test.err); class != test.class || reason != test.reason {
 			t.Errorf("%s: got %v, %s for %v; want %v, %s", name, class, reason, test.err, test.class, test.reason)

@@ -78,7 +78,8 @@ func TestParse_refuses_invalid_URLs_with_a_remedy_and_without_secrets(t *testing
 
 func FuzzParse(f *testing.F) {
 	for _, raw := range []string{
-		"redis://:a@CANARY@host:x", "redis://u:p@h:1/2?db=3", "redis+sentinel://a,b/m", "redis+cluster://[::1]:1,b", "embedded://x", "unix://u:p@/a?db=1", "rediss://h?max_retries=0",
+		"redis://:a@CANARY@host:x", "redis://u:p@h:1/2?db=3", "redis+sentinel://a,b/m", "redis+cluster://[::1]:1,b", "embedded://x",
+		"unix://u:p@/a?db=1", "rediss://h?max_retries=0",
 	} {
 		f.Add(raw)
 	}

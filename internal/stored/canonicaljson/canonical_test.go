@@ -105,7 +105,8 @@ func TestCanonical_keeps_the_meaning(t *testing.T) {
 
 func FuzzCanonical(f *testing.F) {
 	for _, text := range []string{
-		`{"b":[1,{"y":null,"x":true}],"a":"\ud83d\ude00\u00e9\n"}`, `"\ud800\udc00"`, `[[[]]]`, ` 1 `, `{"a":1,"a":2}`, `{"\ud800":1,"\udfff":2}`, "\"\xff\"", `{`, ``,
+		`{"b":[1,{"y":null,"x":true}],"a":"\ud83d\ude00\u00e9\n"}`, `"\ud800\udc00"`, `[[[]]]`, ` 1 `, `{"a":1,"a":2}`, `{"\ud800":1,"\udfff":2}`,
+		"\"\xff\"", `{`, ``,
 	} {
 		f.Add([]byte(text))
 	}

@@ -30,7 +30,8 @@ func messageOf(v any) proto.Message {
 			m, _ = reflect.TypeAssert[proto.Message](at.Elem())
 		}
 	}
-	if m == nil || !m.ProtoReflect().IsValid() || reflect.TypeOf(m.ProtoReflect().Interface()) != reflect.TypeOf(m) { // nil, or a struct that embeds a message
+	if m == nil || !m.ProtoReflect().IsValid() ||
+		reflect.TypeOf(m.ProtoReflect().Interface()) != reflect.TypeOf(m) { // nil, or a struct that embeds a message
 		return nil
 	}
 	return m
@@ -41,7 +42,8 @@ func marshalMessage(m proto.Message) ([]byte, error) {
 	if back := m.ProtoReflect().New().Interface(); err == nil && readStrictly(text, back) == nil && proto.Equal(m, back) {
 		return text, nil
 	}
-	if text, err = protojson.Marshal(m); err != nil {
+	text, err = protojson.Marshal(m)
+	if err != nil {
 		return nil, err
 	}
 	return json.Marshal(json.RawMessage(text)) // without protojson's white space

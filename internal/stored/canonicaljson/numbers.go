@@ -14,7 +14,8 @@ import (
 // protobuf messages from their own JSON too.
 func Unmarshal(data []byte, v any) error {
 	if at := reflect.ValueOf(v); at.Kind() == reflect.Pointer && !at.IsNil() && string(data) != "null" {
-		if at = at.Elem(); at.Kind() == reflect.Pointer && at.IsNil() && at.Type().Implements(protoMessage) {
+		at = at.Elem()
+		if at.Kind() == reflect.Pointer && at.IsNil() && at.Type().Implements(protoMessage) {
 			at.Set(reflect.New(at.Type().Elem()))
 		}
 		if m := messageOf(v); m != nil {
@@ -43,7 +44,8 @@ func hasLongNumber(data []byte) bool {
 	for _, c := range data {
 		switch {
 		case '0' <= c && c <= '9':
-			if digits++; digits > exactDigits {
+			digits++
+			if digits > exactDigits {
 				return true
 			}
 		case c != '.':

@@ -121,7 +121,8 @@ func (e Envelope) wrap(head []byte, family, id string, plain []byte) []byte {
 func (e Envelope) unwrap(head, body []byte, family, id string) ([]byte, error) {
 	if head[flagsAt]&flagSealed != 0 {
 		var err error
-		if body, err = e.decrypt(head, body, family, id); err != nil {
+		body, err = e.decrypt(head, body, family, id)
+		if err != nil {
 			return nil, err
 		}
 	} else if e.Required {

@@ -75,7 +75,8 @@ func TestEncrypted_formats_stay_readable(t *testing.T) {
 	if err != nil || string(v.Payload) != `{"n":1}` || v.Workflow != "wf" || v.TTL != time.Hour {
 		t.Errorf("config: got %+v, %v", v, err)
 	}
-	if raw, err = hex.DecodeString(sealedBlob); err != nil {
+	raw, err = hex.DecodeString(sealedBlob)
+	if err != nil {
 		t.Fatal(err)
 	}
 	if got, err := e.Open("session", "run/name", raw); err != nil || string(got) != `{"n":1}` {

@@ -78,7 +78,8 @@ func Listen(listen func(port int) error) (int, error) {
 		if err != nil {
 			return 0, err
 		}
-		if err = listen(port); err == nil {
+		err = listen(port)
+		if err == nil {
 			return port, nil
 		}
 		Release(port)

@@ -61,7 +61,8 @@ func Run(ctx context.Context, settings ...string) (s *Server, err error) {
 			s.Close()
 		}
 	}()
-	if s.dir, err = os.MkdirTemp("", "pgtest-"); err != nil {
+	s.dir, err = os.MkdirTemp("", "pgtest-")
+	if err != nil {
 		return nil, fmt.Errorf("pgtest: make directory: %w", err)
 	}
 	account, err := s.handOver()

@@ -88,7 +88,8 @@ func StartServer(ctx context.Context, c Command, logFile string, ready func(ctx 
 		return nil, err
 	}
 	for {
-		if err = ready(ctx); err == nil {
+		err = ready(ctx)
+		if err == nil {
 			return p, nil
 		}
 		select {

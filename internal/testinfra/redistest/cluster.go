@@ -51,7 +51,8 @@ func RunCluster(ctx context.Context, dir string, opts ...Option) (*Cluster, erro
 		members[i] = shared.with(append(replicating(shared),
 			"cluster-enabled yes", "cluster-node-timeout 1000", "cluster-allow-replica-migration no")...)
 	}
-	if c.nodes, err = runGroup(ctx, dir, members); err != nil {
+	c.nodes, err = runGroup(ctx, dir, members)
+	if err != nil {
 		return nil, err
 	}
 	if err := c.form(ctx); err != nil {
@@ -67,7 +68,8 @@ func (c *Cluster) form(ctx context.Context) error {
 	ids := make([]string, len(c.nodes))
 	err := each(c.nodes, func(i int, client *redis.Client) (err error) {
 		// A node accepts an epoch and slots only before it knows others.
-		if err = client.Do(ctx, "cluster", "set-config-epoch", i+1).Err(); err == nil && i < masters {
+		err = client.Do(ctx, "cluster", "set-config-epoch", i+1).Err()
+		if err == nil && i < masters {
 			err = client.ClusterAddSlotsRange(ctx, i*slotCount/masters, (i+1)*slotCount/masters-1).Err()
 		}
 		if err == nil {
@@ -221,7 +223,8 @@ func (c *Cluster) Failover(ctx context.Context, slot int) (*Server, error) {
 // KillMaster kills the slot's master with SIGKILL. It returns that server and the promoted
 // replica.
 func (c *Cluster) KillMaster(ctx context.Context, slot int) (killed, promoted *Server, err error) {
-	if killed, promoted, err = c.pair(ctx, slot); err != nil {
+	killed, promoted, err = c.pair(ctx, slot)
+	if err != nil {
 		return nil, nil, err
 	}
 	killed.Kill()

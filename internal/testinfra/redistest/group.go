@@ -76,7 +76,8 @@ func (s *Server) inStep(ctx context.Context, n int) error {
 			return err
 		}
 		if want < 0 && now["role"] == "master" {
-			if want, err = strconv.ParseInt(now["master_repl_offset"], 10, 64); err != nil {
+			want, err = strconv.ParseInt(now["master_repl_offset"], 10, 64)
+			if err != nil {
 				return err
 			}
 		}

@@ -67,7 +67,8 @@ func (m *Migration) Move(ctx context.Context, most int) (moved int, err error) {
 func (m *Migration) Finish(ctx context.Context) error {
 	for moved := 1; moved > 0; {
 		var err error
-		if moved, err = m.Move(ctx, 100); err != nil {
+		moved, err = m.Move(ctx, 100)
+		if err != nil {
 			return err
 		}
 	}

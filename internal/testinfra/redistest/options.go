@@ -83,7 +83,8 @@ func configure(dir string, opts []Option) (s settings, err error) {
 		opt(&s)
 	}
 	if s.tls != tlsOff {
-		if s.certificates, err = newCertificates(dir); err != nil {
+		s.certificates, err = newCertificates(dir)
+		if err != nil {
 			return s, fmt.Errorf("redistest: make certificates: %w", err)
 		}
 	}

@@ -44,11 +44,13 @@ func StartSentinel(tb testing.TB, opts ...Option) *Sentinel {
 }
 
 func (s *Sentinel) start(ctx context.Context, dir string, opts []Option) (err error) {
-	if s.settings, err = configure(dir, opts); err != nil {
+	s.settings, err = configure(dir, opts)
+	if err != nil {
 		return err
 	}
 	data := s.settings.with(replicating(s.settings)...)
-	if s.data, err = runGroup(ctx, dir, []settings{data}); err != nil {
+	s.data, err = runGroup(ctx, dir, []settings{data})
+	if err != nil {
 		return err
 	}
 	port := fmt.Sprint(s.data[0].Port())

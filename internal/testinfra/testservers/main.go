@@ -97,7 +97,8 @@ func start(ctx context.Context, dir string) (environment []string, stop func(), 
 	if err != nil {
 		return nil, stop, err
 	}
-	if server, err = redistest.Run(ctx, dir); err != nil {
+	server, err = redistest.Run(ctx, dir)
+	if err != nil {
 		return nil, stop, err
 	}
 	var errs [2]error
