@@ -110,6 +110,9 @@ func (c *Conn) remedyOfNetwork(err error, unreached []redisdial.Attempt) string 
 	case announced >= 0 && c.kind == redisurl.Cluster:
 		return "the Cluster names its node " + unreached[announced].Addr + ", which does not answer; if that node is down, wait for the fail-over; " +
 			"otherwise open the way from this machine to it, or let the nodes announce addresses that it reaches (cluster-announce-ip)"
+	case c.kind == redisurl.Cluster && len(unreached) > 0 && len(unreached) < len(c.addrs):
+		return "the node " + unreached[0].Addr + " does not answer; if it is down, wait for the Cluster to promote its replica (cluster-node-timeout), " +
+			"and check again; otherwise correct the URL, or open the way from this machine to it"
 	case c.dialer.TLS == nil && errors.Is(err, io.EOF): // a TLS server closes the connection when it reads a plain command
 		return "does this port want TLS? then use rediss://"
 	case len(unreached) == 0 && timedOut:

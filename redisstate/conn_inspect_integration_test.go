@@ -131,6 +131,9 @@ func checkClusterDown(t *testing.T, shards *redistest.Cluster) {
 		if err != nil && !errors.Is(err, redisstate.ErrUnavailable) {
 			t.Fatalf("got %v; want ErrUnavailable", err)
 		}
+		if err != nil && strings.Contains(err.Error(), "start Redis there") {
+			t.Fatalf("got %v; want advice for a node of a Cluster", err)
+		}
 		if err != nil && strings.Contains(err.Error(), "cluster's state is fail") {
 			return
 		}

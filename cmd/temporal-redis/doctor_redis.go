@@ -195,7 +195,7 @@ return missing`
 var writeRemedies = map[rediserr.Reason]string{
 	rediserr.ReasonOOM:        "its memory is full: raise maxmemory, or shorten the time to live of configs",
 	rediserr.ReasonMisconf:    "it cannot write to its disk: see its log",
-	rediserr.ReasonNoReplicas: "start its replicas, or lower min-replicas-to-write",
+	rediserr.ReasonNoReplicas: "after a fail-over, wait for its replicas; otherwise start them, or lower min-replicas-to-write",
 	rediserr.ReasonReadOnly:   "it is a replica now: name the sentinels in the URL",
 }
 
