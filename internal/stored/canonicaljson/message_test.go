@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	failurepb "go.temporal.io/api/failure/v1"
+	failurepb "go.temporal.io/api/failure/v1" //nolint:depguard // only a sample of a protobuf message with a oneof
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/descriptorpb"
 	"google.golang.org/protobuf/types/known/apipb"
