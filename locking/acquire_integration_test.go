@@ -3,7 +3,9 @@
 package locking
 
 import (
+	"context"
 	"fmt"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -17,7 +19,11 @@ import (
 func TestLease_takes_one_round_trip_each_way(t *testing.T) {
 	t.Parallel()
 	client := redistest.Shared(t).Client(t)
-	trips := countRoundTrips(client)
+	var trips atomic.Int64 // INFO included
+	client.AddHook(commandHook(func(ctx context.Context, cmds []redis.Cmder, send redis.ProcessPipelineHook) error {
+		trips.Add(1)
+		return send(ctx, cmds)
+	}))
 	m := openOn(t, Options{Namespace: t.Name()}, client)
 	for range 2 { // pipelines and INFO have connections of their own
 		release(t, acquire(t, m, "first, which connects"))

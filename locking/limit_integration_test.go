@@ -74,11 +74,13 @@ func firstWaiting(t *testing.T, m *Manager, opts ...Option) (told Waiting) {
 	return told
 }
 
-// countRoundTrips counts the round trips of a client from now on.
+// countRoundTrips counts the round trips of a client from now on, but for the INFO of every infoEvery.
 func countRoundTrips(client *redis.Client) *atomic.Int64 {
 	trips := new(atomic.Int64)
 	client.AddHook(commandHook(func(ctx context.Context, cmds []redis.Cmder, send redis.ProcessPipelineHook) error {
-		trips.Add(1)
+		if cmds[0].Name() != "info" {
+			trips.Add(1)
+		}
 		return send(ctx, cmds)
 	}))
 	return trips
@@ -242,7 +244,7 @@ func TestWaiters_of_a_process_cost_Redis_no_more_than_one(t *testing.T) {
 			began := time.Now()
 			var granted []<-chan error
 			for range waiters {
-				granted = append(granted, startWaiter(t, m, "r", test.kind))
+				granted = append(granted, startWaiter(t, m, "r", test.kind, WithWait(10*testTimeout))) // the last one waits for all others
 			}
 			eventually(t, "List counts all waiters", func() bool {
 				held, err := holder.List(t.Context())

@@ -2,6 +2,7 @@ package locking
 
 import (
 	"context"
+	"sync"
 	"time"
 )
 
@@ -89,23 +90,32 @@ func (l *quorumLock) undo() {
 }
 
 func (l *quorumLock) renew(ctx context.Context, ttl time.Duration) error {
-	r := l.ask(ctx, func(ctx context.Context, i int) error { return l.onMaster[i].renew(ctx, ttl) })
+	answered := make([]sync.WaitGroup, len(l.masters))
+	for i := range answered {
+		answered[i].Add(1)
+	}
+	r := l.ask(ctx, func(ctx context.Context, i int) error {
+		defer answered[i].Done()
+		return l.onMaster[i].renew(ctx, ttl)
+	})
 	if err := r.err(); err != nil {
 		return err
 	}
 	// Only a valid lease is restored: a lost one would hide from follows that nobody else had the lock.
 	if len(l.masters) > 1 {
-		l.restore(ctx, ttl)
+		l.restore(ctx, ttl, answered)
 	}
 	return nil
 }
 
-// restore gives the lock, in the background, to the masters that do not have it.
-func (l *quorumLock) restore(ctx context.Context, ttl time.Duration) {
+// restore gives the lock, in the background, to the masters that do not have it. It waits for the answer of each
+// to the renewal, which may show that.
+func (l *quorumLock) restore(ctx context.Context, ttl time.Duration, answered []sync.WaitGroup) {
 	restored := l.holder
 	restored.Fence = l.fence // for List; and with another text, follows does not take this for the first grant
 	req := grantRequest{text: restored.text(), ttl: ttl, fenceAbove: l.fence}
 	l.each(ctx, func(ctx context.Context, i int) {
+		answered[i].Wait()
 		if one := &l.onMaster[i]; !one.isGranted() {
 			_ = one.obtain(ctx, req) // the next renewal tries again
 		}

@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// Each round is a split vote, then a wait for a release. A wait for the silent master, for its reply or for its
-// wake-up, would take at least undoWait in each round.
+// Each round is a split vote, then a wait for a release. A wait for the silent master's reply would take at
+// least undoWait in each round, and one for its wake-up waitLongest.
 func TestLock_does_not_wait_for_a_silent_master(t *testing.T) {
 	t.Parallel()
 	for silent := range 3 { // one of them is the home of the resource
@@ -42,8 +42,8 @@ func TestLock_does_not_wait_for_a_silent_master(t *testing.T) {
 				wantErr(t, <-granted, nil)
 				fastestWakeUp = min(fastestWakeUp, time.Since(began))
 			}
-			if max(fastestSplit, fastestWakeUp) >= undoWait {
-				t.Errorf("the fastest refusal took %v, and the fastest wake-up %v; want less than %v", fastestSplit, fastestWakeUp, undoWait)
+			if fastestSplit >= undoWait || fastestWakeUp >= waitLongest/2 {
+				t.Errorf("the fastest refusal took %v, and the fastest wake-up %v", fastestSplit, fastestWakeUp)
 			}
 		})
 	}
