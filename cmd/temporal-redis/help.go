@@ -29,10 +29,29 @@ var examples = map[string]string{
   temporal-redis doctor --temporal localhost:7233 --task-queue orders --speed`,
 }
 
-// completeHelp adds the examples to the help texts of all commands, and wraps the descriptions of their flags.
+// completeHelp adds the examples to the help texts of all commands, and wraps their descriptions and those of their flags.
 func completeHelp(root *cobra.Command) {
 	for _, command := range append(root.Commands(), root) {
 		command.Example = examples[command.Name()]
+		command.Long = reflow(command.Long)
 	}
 	root.SetUsageTemplate(strings.ReplaceAll(root.UsageTemplate(), ".FlagUsages ", ".FlagUsagesWrapped "+strconv.Itoa(helpWidth)+" "))
+}
+
+// reflow breaks the paragraphs of a text into lines of at most helpWidth.
+func reflow(text string) string {
+	var paragraphs []string
+	for paragraph := range strings.SplitSeq(text, "\n\n") {
+		var lines []string
+		for word := range strings.FieldsSeq(paragraph) {
+			last := len(lines) - 1
+			if last < 0 || len(lines[last])+1+len(word) > helpWidth {
+				lines = append(lines, word)
+				continue
+			}
+			lines[last] += " " + word
+		}
+		paragraphs = append(paragraphs, strings.Join(lines, "\n"))
+	}
+	return strings.Join(paragraphs, "\n\n")
 }

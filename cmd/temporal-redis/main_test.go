@@ -10,6 +10,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/compozy/temporal-redis/internal/testinfra/leak"
+	"github.com/compozy/temporal-redis/worker"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m, leak.DeadDial()) }
@@ -46,7 +47,7 @@ func TestRun_explains_wrong_usage(t *testing.T) {
 		"a workflow and --all": {args: []string{"watch", "a", "--all"}, code: exitUsage, err: "neither"},
 		"a negative --after":   {args: []string{"watch", "a", "--after", "-1"}, code: exitUsage, err: "--after is -1"},
 		"a queue, no server":   {args: []string{"doctor", "--task-queue", "q"}, code: exitUsage, err: "need --temporal"},
-		"the version":          {args: []string{"version"}, out: "temporal-redis " + release + " "},
+		"the version":          {args: []string{"version"}, out: "temporal-redis " + worker.Version + " "},
 		"no config":            {args: []string{"config"}, code: exitUsage, err: "one id of a config"},
 		"an id and --workflow": {args: []string{"config", "a", "--workflow", "b"}, code: exitUsage, err: "one id of a config"},
 		"completion":           {args: []string{"completion", "bash"}, out: "complete -o default"},

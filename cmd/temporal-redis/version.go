@@ -6,10 +6,9 @@ import (
 	"runtime/debug"
 
 	"github.com/spf13/cobra"
-)
 
-// release is the version of the project. No other code has the number; CHANGELOG.md has a section for it.
-const release = "0.4.0"
+	"github.com/compozy/temporal-redis/worker"
+)
 
 func version(s streams) *cobra.Command {
 	return &cobra.Command{
@@ -23,7 +22,7 @@ func version(s streams) *cobra.Command {
 
 // programVersion returns the release and what the program was built with, and from which commit if it was built in a clone.
 func programVersion() string {
-	text := fmt.Sprintf("temporal-redis %s %s %s/%s", release, runtime.Version(), runtime.GOOS, runtime.GOARCH)
+	text := fmt.Sprintf("temporal-redis %s %s %s/%s", worker.Version, runtime.Version(), runtime.GOOS, runtime.GOARCH)
 	info, ok := debug.ReadBuildInfo()
 	if !ok {
 		return text

@@ -110,7 +110,9 @@ func TestWatch_names_the_task_queue_that_no_worker_polls(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	out := &lines{all: make(chan string, 100)}
 	ended := make(chan error, 1)
-	go func() { ended <- follow(ctx, t, p, new(fakeSource), "w", new(watchCommand).display(streams{out, io.Discard})) }()
+	go func() {
+		ended <- follow(ctx, t, p, new(fakeSource), "w", new(watchCommand).display(streams{out, io.Discard}))
+	}()
 	line := ""
 	for !strings.Contains(line, "workflow w  No worker polls the task queue orders") {
 		line = out.line(t)
