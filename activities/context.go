@@ -22,7 +22,8 @@ var (
 	// ErrNoPlugin says that the context is not that of an activity on a worker with the plugin.
 	ErrNoPlugin = errors.New("no Redis plugin in this context; call it with an activity's context, and put worker.NewPlugin on the worker or its client")
 	// ErrNoConfig says that the activity was scheduled without a config.
-	ErrNoConfig = errors.New("the activity was scheduled without a config; use interceptors.WithConfig in the workflow, and give the plugin to the worker that runs the workflow")
+	ErrNoConfig = errors.New("the activity was scheduled without a config; " +
+		"use interceptors.WithConfig in the workflow, and give the plugin to the worker that runs the workflow")
 	// ErrNoLease says that the activity holds no lease.
 	ErrNoLease = errors.New("the activity holds no lease; schedule it with interceptors.WithLock, or with the policy interceptors.Critical")
 )

@@ -123,7 +123,8 @@ func (o Options) validate() error {
 	check := func(name string, p Policy) {
 		errs = append(errs, p.validate(name))
 		if p.LockKey != "" && o.LockKeys[p.LockKey] == nil {
-			errs = append(errs, fmt.Errorf("interceptors: policy of %s: LockKey is %q; LockKeys has %q", name, p.LockKey, slices.Sorted(maps.Keys(o.LockKeys))))
+			errs = append(errs, fmt.Errorf("interceptors: policy of %s: LockKey is %q; LockKeys has %q",
+				name, p.LockKey, slices.Sorted(maps.Keys(o.LockKeys))))
 		}
 	}
 	check("the default", o.DefaultPolicy)

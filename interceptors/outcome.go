@@ -97,13 +97,13 @@ const (
 
 // fault says what is reported to Temporal and to subscribers for an error.
 type fault struct {
-	is       error
-	errType  string
-	reaction reaction
-	status   notifier.Status // "": FAILED, with the error's text as its reason
-	reason   string
-	waitsFor activitytask.Wait // if the reaction is pauses; the zero value is Redis
-	early    bool              // applies only outside of the author's code, where the error is the author's own
+	is         error
+	errType    string
+	reaction   reaction
+	status     notifier.Status // "": FAILED, with the error's text as its reason
+	reason     string
+	waitsFor   activitytask.Wait // if the reaction is pauses; the zero value is Redis
+	beforeCode bool              // from the author's code, such an error is the author's own
 }
 
 // faults lists the errors that are not simply failures of the author's code. The first match
@@ -113,20 +113,22 @@ var faults = []fault{
 	{is: redisstate.ErrUnavailable, errType: RedisUnavailable, reaction: pauses, status: notifier.StatusPaused, reason: reasonRedis},
 	{is: redisstate.ErrClosed, errType: RedisUnavailable, reaction: pauses, status: notifier.StatusPaused, reason: reasonRedis},
 	{is: redisstate.ErrDenied, errType: RedisDenied, reaction: pauses, status: notifier.StatusPaused, reason: reasonRedis},
-	{is: locking.ErrNotAcquired, errType: LockContended, reaction: pauses, status: notifier.StatusWaiting, reason: reasonLock, waitsFor: activitytask.ForTurn},
-	{is: errNoSlot, errType: WorkerBusy, reaction: pauses, status: notifier.StatusWaiting, reason: reasonSlot, waitsFor: activitytask.ForTurn},
+	{is: locking.ErrNotAcquired, errType: LockContended, reaction: pauses, waitsFor: activitytask.ForTurn,
+		status: notifier.StatusWaiting, reason: reasonLock},
+	{is: errNoSlot, errType: WorkerBusy, reaction: pauses, waitsFor: activitytask.ForTurn,
+		status: notifier.StatusWaiting, reason: reasonSlot},
 	{is: errNotRunning, errType: WorkerNotRunning, reaction: pauses},
 	{is: errLeaseLost, errType: LeaseLost, reaction: retries},
 	{is: errNoKey, errType: LockKeyUnknown, reaction: retries},
 	{is: errPolicy, errType: PolicyInvalid},
-	{is: locking.ErrInvalidResource, errType: PolicyInvalid, early: true}, // from the key function
-	{is: redisstate.ErrNotFound, errType: ConfigNotFound, reaction: retries, early: true},
-	{is: redisstate.ErrSourceFailed, errType: ConfigNotFound, reaction: retries, early: true},
-	{is: redisstate.ErrNewerFormat, errType: ConfigTooNew, reaction: retries, early: true},
-	{is: redisstate.ErrUnknownKey, errType: ConfigKeyUnknown, reaction: retries, early: true},
-	{is: redisstate.ErrWrongType, errType: ConfigUnusable, early: true},
-	{is: redisstate.ErrTooLarge, errType: ConfigUnusable, early: true},
-	{is: redisstate.ErrInvalidKey, errType: ConfigUnusable, early: true},
+	{is: locking.ErrInvalidResource, errType: PolicyInvalid, beforeCode: true}, // from the key function
+	{is: redisstate.ErrNotFound, errType: ConfigNotFound, reaction: retries, beforeCode: true},
+	{is: redisstate.ErrSourceFailed, errType: ConfigNotFound, reaction: retries, beforeCode: true},
+	{is: redisstate.ErrNewerFormat, errType: ConfigTooNew, reaction: retries, beforeCode: true},
+	{is: redisstate.ErrUnknownKey, errType: ConfigKeyUnknown, reaction: retries, beforeCode: true},
+	{is: redisstate.ErrWrongType, errType: ConfigUnusable, beforeCode: true},
+	{is: redisstate.ErrTooLarge, errType: ConfigUnusable, beforeCode: true},
+	{is: redisstate.ErrInvalidKey, errType: ConfigUnusable, beforeCode: true},
 	{is: errConfig, errType: ConfigUnusable}, // only this value is affected
 }
 
@@ -156,11 +158,11 @@ func (a *attempt) outcome(ctx context.Context, err error) (status notifier.Statu
 // faultOf returns the fault of an error; nil: it is the author's own, like every ApplicationError
 // that the author's code returns.
 func (a *attempt) faultOf(err error) *fault {
-	authors := a.codeStarted && !isOwn(a.info.ActivityType.Name)
+	fromAuthorsCode := a.codeStarted && !isOwn(a.info.ActivityType.Name)
 	if _, chosen := errors.AsType[*temporal.ApplicationError](err); chosen && a.codeStarted {
 		return nil
 	}
-	i := slices.IndexFunc(faults, func(f fault) bool { return errors.Is(err, f.is) && (!f.early || !authors) })
+	i := slices.IndexFunc(faults, func(f fault) bool { return errors.Is(err, f.is) && (!f.beforeCode || !fromAuthorsCode) })
 	if i < 0 {
 		return nil
 	}

@@ -49,7 +49,8 @@ func (i *workflowInbound) ExecuteWorkflow(ctx workflow.Context, in *interceptor.
 				return
 			}
 			p := recover() // nil: the SDK ends the coroutine, because another one panicked or the run is evicted from the cache
-			if i.worker.publishEnd(info, nil, p != nil); p != nil {
+			i.worker.publishEnd(info, nil, p != nil)
+			if p != nil {
 				panic(p)
 			}
 		}()

@@ -40,7 +40,8 @@ func TestMetrics_match_the_documentation(t *testing.T) {
 			if name == "redis_operation_duration_seconds" { // has only the operations that have run
 				got = slices.Compact(slices.Sorted(slices.Values(append(got, want...))))
 			}
-			if slices.Sort(want); len(want) > 0 && !slices.Equal(got, want) {
+			slices.Sort(want)
+			if len(want) > 0 && !slices.Equal(got, want) {
 				t.Errorf("%s has %s=%v; docs/monitoring.md says %v", name, label, got, want)
 			}
 		}

@@ -187,7 +187,8 @@ func (o Options) withDefaults() Options {
 func (o Options) validate(environment error) error {
 	errs := []error{environment}
 	if o.StartTimeout < 0 || o.DrainTimeout < 0 {
-		errs = append(errs, fmt.Errorf("worker: StartTimeout is %v and DrainTimeout is %v; use 0 for the default, or a positive duration", o.StartTimeout, o.DrainTimeout))
+		errs = append(errs, fmt.Errorf("worker: StartTimeout is %v and DrainTimeout is %v; use 0 for the default, or a positive duration",
+			o.StartTimeout, o.DrainTimeout))
 	}
 	errs = append(errs, o.ExternalPayloads.validate(), o.Redis.Validate(), o.interceptors().Validate(), o.validateLockMasters())
 	if err := o.locks("").Validate(); err != nil {

@@ -32,7 +32,8 @@ const (
 func (e ExternalPayloads) validate() error {
 	switch {
 	case e.MinBytes < 0 || e.MinBytes > 0 && e.MinBytes < minPayloadBytes:
-		return fmt.Errorf("worker: ExternalPayloads.MinBytes is %d; use 0 for none, or at least %d: history keeps 300 bytes in place of each", e.MinBytes, minPayloadBytes)
+		return fmt.Errorf("worker: ExternalPayloads.MinBytes is %d; use 0 for none, or at least %d: history keeps 300 bytes in place of each",
+			e.MinBytes, minPayloadBytes)
 	case e.TTL < time.Millisecond:
 		return fmt.Errorf("worker: ExternalPayloads.TTL is %v; use 0 for the default (%v), or more than your workflows take", e.TTL, DefaultPayloadTTL)
 	}

@@ -44,7 +44,8 @@ func TestStop_waits_for_the_ends_of_workflows(t *testing.T) {
 	}
 	var known atomic.Bool
 	time.AfterFunc(50*time.Millisecond, func() { known.Store(true); release() })
-	if plugin.stop(t.Context(), "a"); !known.Load() {
+	plugin.stop(t.Context(), "a")
+	if !known.Load() {
 		t.Error("Stop returned before the end was known")
 	}
 }

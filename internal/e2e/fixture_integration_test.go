@@ -221,7 +221,8 @@ func (s *setup) watch(ctx context.Context, t *testing.T, workflowID string) (col
 				if !ok {
 					t.Fatalf("subscription ended: %v", sub.Err())
 				}
-				if events = append(events, ev); ev.EndsWorkflow() {
+				events = append(events, ev)
+				if ev.EndsWorkflow() {
 					return events
 				}
 			case <-ctx.Done():
