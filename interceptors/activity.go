@@ -80,8 +80,8 @@ func (a *attempt) begin(ctx context.Context) (context.Context, error) {
 	env, invalid := readHeader(ctx)
 	a.env, a.policy = env, a.worker.options.policy(a.info.ActivityType.Name, env.Policy)
 	a.clock, ctx = activitytask.Begin(ctx, a.info, a.call(ctx))
-	if a.clock.Shifted() && !isOfSession(a.info.ActivityType.Name) {
-		a.slot = activitytask.WorkerOf(ctx).Slot()
+	if a.clock.Shifted() {
+		a.slot = activitytask.WorkerOf(ctx).Slot(a.info.TaskQueue)
 	}
 
 	ours := a.res.TemporalNamespace
@@ -192,6 +192,6 @@ func (a *attempt) finish(ctx context.Context, err error) error {
 		err = a.errorOf(f, err)
 	}
 	a.publish(ctx, status, reason)
-	a.clock.End(errors.Is(err, activity.ErrResultPending))
+	a.clock.End(err)
 	return err
 }

@@ -11,6 +11,7 @@ import (
 	"go.temporal.io/sdk/activity"
 	"go.temporal.io/sdk/temporal"
 
+	"github.com/compozy/temporal-redis/internal/temporalapi/activitytask"
 	"github.com/compozy/temporal-redis/locking"
 )
 
@@ -57,6 +58,8 @@ func (a *attempt) unlock(ctx context.Context, err error) error {
 	if len(a.leases) == 0 {
 		return err
 	}
+	defer a.clock.Pause(activitytask.ForRedis)() // the code has ended in time, however long Redis takes
+	defer a.heartbeatIfSlow(ctx, func() {})()
 	lost := a.release(ctx, err == nil)
 	switch canceled := context.Cause(ctx); {
 	case errors.Is(err, activity.ErrResultPending):

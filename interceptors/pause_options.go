@@ -26,8 +26,9 @@ type Pause struct {
 	// HoldFor is how long an attempt waits for Redis or a slot before its code. Then the worker gives it
 	// back, because another worker may have these. At least 10 ms. Defaults to 1 min.
 	HoldFor time.Duration
-	// HoldSlots is how many attempts of a worker may wait at once, for anything. The worker takes no more
-	// tasks meanwhile. At least 1. Defaults to 1,000.
+	// HoldSlots is how many attempts of a worker may wait for Redis at once. Further ones are given back
+	// at once. While this many wait for anything, and at least 1,000, the worker takes no more tasks.
+	// At least 1. Defaults to 1,000, and to half of the slots of a worker that has a Tuner of its own.
 	HoldSlots int
 	// Retry ends an attempt that has waited for Redis in vain with a retryable, benign ApplicationError.
 	// With Off, it ends with an ordinary error, and counts. Defaults to on.

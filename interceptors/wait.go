@@ -47,8 +47,11 @@ func (a *attempt) waitUntil(ctx context.Context, prepare func(context.Context) e
 			return err
 		}
 		// To end now would use up an attempt, so this one waits for as long as it can.
-		if waiting.Err() != nil || !a.asksServer() || !a.mayWaitAfter(err) {
+		if !a.asksServer() || !a.mayWaitAfter(err) {
 			return err
+		}
+		if !sleep(waiting, min(a.worker.options.RetryDelay, checkEvery)) {
+			return a.interrupted(waiting, err)
 		}
 	}
 }
@@ -63,7 +66,7 @@ func (a *attempt) throughOutages(ctx context.Context, prepare func(context.Conte
 	if !a.mustWait() {
 		err = prepare(ctx)
 	}
-	for isOutage(err) {
+	for isOutage(err) && a.worker.holding.Load() < int64(a.worker.options.Pause.HoldSlots) {
 		a.stepAside(activitytask.ForRedis)
 		within, cancel := context.WithDeadline(ctx, giveUp)
 		back := a.waitForRedis(within)

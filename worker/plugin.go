@@ -182,6 +182,9 @@ func (p *Plugin) ConfigureWorker(_ context.Context, o sdkworker.PluginConfigureW
 	}
 	settings := p.options.interceptors()
 	settings.PanicsFail = o.WorkerOptions.WorkflowPanicPolicy == sdkworker.FailWorkflow
+	if half := halfOfTuner(o.WorkerOptions.Tuner); half > 0 { // its attempts wait in their slots
+		settings.Pause.HoldSlots = cmp.Or(settings.Pause.HoldSlots, half)
+	}
 	inbound, err := interceptors.NewWorker(workerHost{p}, settings)
 	if err != nil {
 		return err
@@ -193,13 +196,21 @@ func (p *Plugin) ConfigureWorker(_ context.Context, o sdkworker.PluginConfigureW
 	}
 	mostWaiting := 0 // attempts keep their slots
 	if p.onClient.Load() && p.asksForTime() {
-		mostWaiting = cmp.Or(p.options.Pause.HoldSlots, interceptors.DefaultHoldSlots)
+		mostWaiting = max(p.options.Pause.HoldSlots, interceptors.DefaultHoldSlots)
 	}
-	tasks, err := activitytask.Configure(o.WorkerOptions, mostWaiting)
+	tasks, err := activitytask.Configure(o.WorkerOptions, o.TaskQueue, mostWaiting)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	state.tasks = tasks
 	return err
+}
+
+// halfOfTuner returns half of the activity slots of a host's tuner, rounded up; 0: unknown.
+func halfOfTuner(tuner sdkworker.WorkerTuner) int {
+	if tuner == nil || tuner.GetActivityTaskSlotSupplier() == nil {
+		return 0
+	}
+	return (tuner.GetActivityTaskSlotSupplier().MaxSlots() + 1) / 2
 }
 
 // setPollers switches on Temporal's automatic scaling for the pollers that the worker's options

@@ -141,20 +141,46 @@ func TestWaitTakesNeitherTimeNorSlot(t *testing.T) {
 	}
 }
 
+// With a tuner of the host's, attempts wait in their slots, and so only half of them do.
+//
 // Promise: Activities that wait take no slot
-func TestWaitIsBoundedInNumber(t *testing.T) {
+func TestWaitLeavesSlotsOfAHostsTuner(t *testing.T) {
 	t.Parallel()
-	ctx, s := testContext(t), newCuttable(t, func(o *worker.Options) { o.Pause.HoldSlots = 2 })
-	s.serve(t, sdkworker.Options{MaxConcurrentActivityExecutionSize: 1}, func(context.Context) error { return nil })
+	ctx, s := testContext(t), newCuttable(t, nil)
+	tuner, err := sdkworker.NewFixedSizeTuner(sdkworker.FixedSizeTunerOptions{NumActivitySlots: 2})
+	must(t, err)
+	s.serve(t, sdkworker.Options{Tuner: tuner}, func(context.Context) error { return nil })
 	s.cut(ctx, t)
-	run := s.start(ctx, t, callActivities, calls{N: 5, Options: attempts(1), Policy: needsRedis})
-	s.untilWaiting(ctx, t, 2)
-	<-time.After(time.Second) // for a third one to arrive
-	if !s.hasMetric(t, "redis_activities_holding 2") {
-		t.Error("more than two attempts wait")
-	}
+	first := s.start(ctx, t, callActivities, calls{Options: attempts(1), Policy: needsRedis})
+	s.untilWaiting(ctx, t, 1)
+	others := s.start(ctx, t, callActivities, calls{N: 2, Options: attempts(1), Policy: needsRedis})
+	s.untilPending(ctx, t, others, "an attempt was given back", func(a *workflowpb.PendingActivityInfo) bool { return a.GetAttempt() > 1 })
+	must(t, s.start(ctx, t, callActivities, calls{Options: attempts(1)}).Get(ctx, nil))
 	s.proxy.Heal()
-	must(t, run.Get(ctx, nil))
+	must(t, errors.Join(first.Get(ctx, nil), others.Get(ctx, nil)))
+}
+
+// besideASession runs one activity in a session and one outside of it.
+func besideASession(ctx workflow.Context) error {
+	ctx = workflow.WithActivityOptions(ctx, attempts(1))
+	session, err := workflow.CreateSession(ctx, &workflow.SessionOptions{CreationTimeout: time.Minute, ExecutionTimeout: time.Minute})
+	if err != nil {
+		return err
+	}
+	defer workflow.CompleteSession(session)
+	inside, outside := workflow.ExecuteActivity(session, "act"), workflow.ExecuteActivity(ctx, "act")
+	return errors.Join(inside.Get(ctx, nil), outside.Get(ctx, nil))
+}
+
+// The SDK gives activities in sessions slots of their own.
+func TestWaitLeavesSessionsTheirSlots(t *testing.T) {
+	t.Parallel()
+	ctx, s, seen := testContext(t), newSetup(t, redistest.Shared(t).URL(), nil), newOverlaps(2)
+	s.startWorker(t, sdkworker.Options{EnableSessionWorker: true, MaxConcurrentActivityExecutionSize: 1}, func(r sdkworker.Registry) {
+		r.RegisterWorkflow(besideASession)
+		r.RegisterActivityWithOptions(func(ctx context.Context) error { return seen.charge(ctx, payment{}) }, activity.RegisterOptions{Name: "act"})
+	})
+	must(t, s.start(ctx, t, besideASession).Get(ctx, nil))
 }
 
 func TestWaitThatIsShortNeedsNoRequest(t *testing.T) {

@@ -5,11 +5,14 @@ package e2e
 import (
 	"context"
 	"errors"
+	"runtime"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
 	activitypb "go.temporal.io/api/activity/v1"
+	commonpb "go.temporal.io/api/common/v1"
 	"go.temporal.io/api/enums/v1"
 	workflowpb "go.temporal.io/api/workflow/v1"
 	"go.temporal.io/api/workflowservice/v1"
@@ -200,4 +203,119 @@ func (s *setup) lock(ctx context.Context, t *testing.T, workflowID string) *lock
 	must(t, err)
 	t.Cleanup(func() { _ = lease.Release(context.Background()) })
 	return lease
+}
+
+// Redis hangs when the code has ended and its lock is released. That takes longer than the code has left.
+func TestWaitForAReleaseLosesNoResult(t *testing.T) {
+	t.Parallel()
+	ctx, s := testContext(t), newCuttable(t, nil)
+	s.serve(t, sdkworker.Options{}, func(context.Context) error {
+		<-time.After(tight / 2)
+		s.proxy.BlackHole(faultproxy.ToServer)
+		return nil
+	})
+	must(t, s.start(ctx, t, callActivities, calls{Options: once(), Policy: interceptors.Critical}).Get(ctx, nil))
+}
+
+// After schedule-to-close, the failure that gives an attempt back has to reach the server during the pause.
+func TestWaitOutlastsAReportThatFails(t *testing.T) {
+	t.Parallel()
+	var reports atomic.Int32
+	failFirst := grpc.WithChainUnaryInterceptor(
+		func(ctx context.Context, method string, in, out any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+			if _, is := in.(*workflowservice.RespondActivityTaskFailedRequest); is && reports.Add(1) == 1 {
+				return status.Error(codes.Unavailable, "as planned")
+			}
+			return invoke(ctx, method, in, out, conn, opts...)
+		})
+	ctx, s := testContext(t), newCuttable(t, func(o *worker.Options) { o.Pause.HoldFor = tight + 2*time.Second })
+	c, err := client.Dial(client.Options{HostPort: temporalAddr, Logger: quiet, Plugins: []client.Plugin{s.plugin, &dialing{option: failFirst}}})
+	must(t, err)
+	t.Cleanup(c.Close)
+	s.client = c
+	s.serve(t, sdkworker.Options{}, func(context.Context) error { return nil })
+	s.cut(ctx, t)
+	run := s.start(ctx, t, callActivities, calls{Options: once(), Policy: needsRedis})
+	eventually(ctx, t, "the report is repeated", func() bool { return reports.Load() > 1 })
+	s.proxy.Heal()
+	must(t, run.Get(ctx, nil))
+}
+
+// dialing adds a dial option behind those of earlier plugins.
+type dialing struct {
+	client.PluginBase
+	option grpc.DialOption
+}
+
+func (*dialing) Name() string { return "dialing" }
+
+func (d *dialing) ConfigureClient(_ context.Context, o client.PluginConfigureClientOptions) error {
+	o.ClientOptions.ConnectionOptions.DialOptions = append(o.ClientOptions.ConnectionOptions.DialOptions, d.option)
+	return nil
+}
+
+// A reset during a wait gives the activity its author's attempts, not those that workers have added.
+func TestWaitThatIsResetKeepsTheAttemptLimit(t *testing.T) {
+	t.Parallel()
+	ctx, s := testContext(t), newCuttable(t, func(o *worker.Options) { o.Pause.HoldFor, o.RetryDelay = 3*time.Second, brief })
+	var code failing
+	s.serve(t, sdkworker.Options{}, code.act)
+	s.cut(ctx, t)
+	options := attempts(2)
+	options.HeartbeatTimeout = tight
+	run := s.start(ctx, t, callActivities, calls{Options: options, Policy: needsRedis})
+	s.untilPending(ctx, t, run, "the seventh attempt waits", func(a *workflowpb.PendingActivityInfo) bool {
+		return a.GetAttempt() == 7 && isStarted(a) && time.Since(a.GetLastStartedTime().AsTime()) > time.Second/2
+	})
+	_, err := s.client.WorkflowService().ResetActivity(ctx, &workflowservice.ResetActivityRequest{
+		Namespace: "default", Execution: &commonpb.WorkflowExecution{WorkflowId: run.GetID()},
+		Activity: &workflowservice.ResetActivityRequest_Type{Type: "act"},
+	})
+	must(t, err)
+	s.untilPending(ctx, t, run, "the attempt after the reset begins", func(a *workflowpb.PendingActivityInfo) bool { return a.GetAttempt() > 1 })
+	s.proxy.Heal()
+	code.wantRuns(ctx, t, run, 2)
+}
+
+// TestWaitOfAThousand logs what docs/outages.md says of the cost of waits. Run it alone for that.
+func TestWaitOfAThousand(t *testing.T) {
+	const n, measured = 1000, 80 * time.Second // with one round of giving back
+	var requests atomic.Int64
+	ctx, s := testContext(t), newCuttable(t, nil, beforeRequests(func(context.Context, any) { requests.Add(1) }))
+	var runs atomic.Int32
+	s.serve(t, sdkworker.Options{}, func(context.Context) error { runs.Add(1); return nil })
+	s.cut(ctx, t)
+	memoryBefore := memoryInUse()
+	options := attempts(1)
+	options.StartToCloseTimeout = 45 * time.Second
+	var all []client.WorkflowRun
+	for range n / 10 {
+		all = append(all, s.start(ctx, t, callActivities, calls{N: 10, Options: options, Policy: needsRedis}))
+	}
+	s.untilWaiting(ctx, t, n)
+	requestsBefore, processorBefore, memory := requests.Load(), processorTime(t), memoryInUse()-memoryBefore
+	<-time.After(measured)
+	t.Logf("%d waiting attempts: %.0f requests a second, %.0f %% of a core, %d MB", n,
+		float64(requests.Load()-requestsBefore)/measured.Seconds(), 100*float64(processorTime(t)-processorBefore)/float64(measured), memory/1e6)
+	s.proxy.Heal()
+	for _, run := range all {
+		must(t, run.Get(ctx, nil))
+	}
+	if runs.Load() != n {
+		t.Errorf("the code ran %d times; want %d", runs.Load(), n)
+	}
+}
+
+func memoryInUse() int64 {
+	runtime.GC()
+	var stats runtime.MemStats
+	runtime.ReadMemStats(&stats)
+	return int64(stats.HeapInuse + stats.StackInuse)
+}
+
+func processorTime(t *testing.T) time.Duration {
+	t.Helper()
+	var usage syscall.Rusage
+	must(t, syscall.Getrusage(syscall.RUSAGE_SELF, &usage))
+	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
 }

@@ -3,6 +3,7 @@ package activitytask
 import (
 	"cmp"
 	"context"
+	"errors"
 	"log/slog"
 	"math"
 	"time"
@@ -59,7 +60,7 @@ func Begin(ctx context.Context, info activity.Info, call Call) (*Clock, context.
 	c.enter(running)
 	c.onRefusal = call.OnRefusal
 	if c.shifted {
-		c.slot = WorkerOf(ctx).Slot()
+		c.slot = WorkerOf(ctx).Slot(info.TaskQueue)
 	}
 	c.mu.Unlock()
 	// Only earlier attempts change options. After a reset the attempt is the first again.
@@ -104,6 +105,7 @@ func (c *Clock) restore(ctx context.Context, call Call) {
 	c.updating.Lock()
 	defer c.updating.Unlock()
 	if c.read(ctx) != nil {
+		c.trustServer()
 		return
 	}
 	_ = c.write(ctx, func(now time.Time) options { // if that fails, tick asks in time
@@ -122,6 +124,18 @@ func (c *Clock) restore(ctx context.Context, call Call) {
 		restored.attempts = attempts
 		return restored
 	})
+}
+
+// trustServer is for an attempt that could not read its options. Earlier attempts may have got more time for
+// outages, so it leaves schedule-to-close to the server.
+func (c *Clock) trustServer() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if all := c.task.options.scheduleToClose; all > 0 && !c.refused {
+		c.own.scheduleToClose = c.task.started.Sub(c.task.scheduled) + all
+		c.granted.scheduleToClose = c.own.scheduleToClose
+		c.setTimer(time.Now())
+	}
 }
 
 // countGivenBack sets givenBack, and returns how many attempts the server should allow.
@@ -181,26 +195,13 @@ func Restore(info *activity.Info, c *Clock) {
 	}
 }
 
-// End says that the interceptors are done with the attempt. pending says that no report follows, because
-// the activity completes by its token.
-func (c *Clock) End(pending bool) {
+// End says that the interceptors are done with the attempt, which returns err.
+func (c *Clock) End(err error) {
 	if c.server == nil {
 		return
 	}
-	c.mu.Lock()
-	c.enter(reporting)
-	now := time.Now()
-	if c.phase == reporting && !now.Before(c.expiry(now)) { // the timer is late
-		c.expire()
-	}
-	c.endContext(context.Canceled)
-	// Nobody asks later, and the server has to end the attempt at the right time.
-	ask := (pending || c.expired) && now.Before(c.endBy(c.granted)) && c.mustAsk(now)
-	if c.expired {
-		c.forgetSoon()
-	}
-	c.mu.Unlock()
-	if ask {
+	pending := errors.Is(err, activity.ErrResultPending) // no report follows
+	if c.leave(pending, err != nil) {
 		c.updating.Lock()
 		c.ask()
 		c.updating.Unlock()
@@ -208,4 +209,23 @@ func (c *Clock) End(pending bool) {
 	if pending || !c.shifted {
 		c.forget()
 	}
+}
+
+// leave ends the phase running. It reports whether the server needs options that no tick will send.
+func (c *Clock) leave(pending, failed bool) (ask bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.enter(reporting)
+	now := time.Now()
+	if c.phase == reporting && !now.Before(c.expiry(now)) { // also if the timer is late
+		c.expire()
+	}
+	c.endContext(context.Canceled)
+	switch {
+	case c.phase == reported || !c.flexible() || !now.Before(c.endBy(c.granted)):
+		return false
+	case failed && c.wanted(now).scheduleToClose > c.granted.scheduleToClose: // the next attempt needs the outage's time
+		return true
+	}
+	return (pending || c.expired) && c.mustAsk(now) // the server ends the attempt, at the right time
 }

@@ -57,6 +57,7 @@ type Clock struct {
 	unpause    *time.Duration          // not nil: the activity is paused until the report, and then goes on within this time
 	details    *commonpb.Payloads      // of the last heartbeat
 	slot       Slot                    // while a payload waits; between Begin and End the interceptors have their own
+	unread     bool                    // a payload, perhaps of this task, could not be read in an outage
 	release    func()                  // not nil: the clock is paused because a payload waits for Redis
 }
 

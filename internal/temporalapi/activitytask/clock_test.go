@@ -178,3 +178,17 @@ func TestWithoutUnits_undoes_lengthen_and_nothing_else(t *testing.T) {
 		t.Errorf("got %v for an author's third of a second", got)
 	}
 }
+
+func TestClock_leaves_the_next_attempt_the_time_of_an_outage(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c, _, server := begin(t, options{startToClose: 30 * time.Second, scheduleToClose: time.Minute})
+		resume := c.Pause(ForRedis)
+		<-time.After(15 * time.Second)
+		resume()
+		c.End(errors.New("the code fails"))
+		if got := server.options.scheduleToClose; got != 75*time.Second {
+			t.Errorf("got a schedule-to-close time-out of %v; want 1m15s", got)
+		}
+	})
+}

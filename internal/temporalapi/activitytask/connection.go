@@ -38,31 +38,31 @@ type Connection struct {
 func (n Connection) Intercept(
 	ctx context.Context, method string, request, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption,
 ) error {
-	send := func() error { return invoke(ctx, method, request, reply, conn, opts...) }
+	send := func(ctx context.Context) error { return invoke(ctx, method, request, reply, conn, opts...) }
 	switch request := request.(type) {
 	case *workflowservice.RespondActivityTaskCompletedRequest:
-		return report(request.GetTaskToken(), send)
+		return report(ctx, request.GetTaskToken(), send)
 	case *workflowservice.RespondActivityTaskCanceledRequest:
-		return report(request.GetTaskToken(), send)
+		return report(ctx, request.GetTaskToken(), send)
 	case *workflowservice.RespondActivityTaskFailedRequest:
 		giveBackUnread(ctx, request)
-		return report(request.GetTaskToken(), send)
+		return report(ctx, request.GetTaskToken(), send)
 	case *workflowservice.RecordActivityTaskHeartbeatRequest:
 		noteDetails(request)
 	}
-	if err := send(); err != nil {
+	if err := send(ctx); err != nil {
 		return err
 	}
 	switch reply := reply.(type) {
 	case *workflowservice.PollActivityTaskQueueResponse:
 		poll, _ := request.(*workflowservice.PollActivityTaskQueueRequest)
 		if worker := n.Worker(poll.GetWorkerInstanceKey()); worker != nil {
-			n.arrive(reply, conn, worker)
+			n.arrive(reply, conn, worker.Slot(poll.GetTaskQueue().GetName()))
 		}
 	case *workflowservice.RespondWorkflowTaskCompletedResponse:
 		for _, eager := range reply.GetActivityTasks() {
 			if n.ServesTask(eager.GetHeader()) {
-				n.arrive(eager, conn, nil)
+				n.arrive(eager, conn, Slot{})
 			}
 		}
 	}
@@ -72,8 +72,8 @@ func (n Connection) Intercept(
 // shift is how far the SDK's deadline is moved: further than any wait.
 const shift = 10 * 365 * 24 * time.Hour
 
-// arrive starts the clock of a task, and moves the SDK's deadline. worker is nil if it is not known.
-func (n Connection) arrive(t *workflowservice.PollActivityTaskQueueResponse, conn grpc.ClientConnInterface, worker *Worker) {
+// arrive starts the clock of a task, and moves the SDK's deadline.
+func (n Connection) arrive(t *workflowservice.PollActivityTaskQueueResponse, conn grpc.ClientConnInterface, slot Slot) {
 	standalone := t.GetWorkflowExecution().GetWorkflowId() == ""
 	if standalone || clockOf(t.GetTaskToken()) != nil { // an empty reply, too; or the connection has two of these
 		return
@@ -92,27 +92,32 @@ func (n Connection) arrive(t *workflowservice.PollActivityTaskQueueResponse, con
 	clocks.Store(c.task.token, c)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.details, c.slot = t.GetHeartbeatDetails(), worker.Slot()
+	c.details, c.slot = t.GetHeartbeatDetails(), slot
 	c.enter(arriving)
 	t.StartToCloseTimeout, t.ScheduleToCloseTimeout = durationpb.New(shift), nil
 }
 
 // report sends the result of an attempt, unless its time is over. The SDK drops such a result, too, so
 // that the server's time-out counts.
-func report(token []byte, send func() error) error {
+func report(ctx context.Context, token []byte, send func(context.Context) error) error {
 	c := clockOf(token)
 	if c == nil {
-		return send()
+		return send(ctx)
 	}
 	defer c.resumeActivity()
 	c.forget()
 	c.mu.Lock()
-	late := c.expired
+	late, paused := c.expired, c.unpause != nil
 	c.mu.Unlock()
-	if late {
+	switch {
+	case late:
 		return nil
+	case paused: // the SDK would repeat a report that fails only after the pause has ended
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), requestTimeout)
+		defer cancel()
+		return repeat(ctx, func() error { return send(ctx) })
 	}
-	return send()
+	return send(ctx)
 }
 
 // forget ends the clock, after the request that it may be making.
@@ -128,7 +133,8 @@ func (c *Clock) forget() {
 
 // forgetSoon is for a clock whose time is over. The SDK does not report every task.
 func (c *Clock) forgetSoon() {
-	time.AfterFunc(time.Hour, func() {
+	c.timer.Stop()
+	c.timer = time.AfterFunc(time.Hour, func() {
 		c.mu.Lock()
 		runs := c.phase == running
 		c.mu.Unlock()

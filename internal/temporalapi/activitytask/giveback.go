@@ -31,15 +31,24 @@ func (c *Clock) GiveBack(ctx context.Context, why Wait, delay time.Duration) boo
 	c.updating.Lock()
 	defer c.updating.Unlock()
 	c.mu.Lock()
-	expired, details := c.expired, c.details
+	useless, details := c.expired || c.refused, c.details
 	c.mu.Unlock()
-	if expired || c.read(ctx) != nil {
+	if useless || c.read(ctx) != nil {
 		return false
 	}
 	// The SDK holds heartbeats back, and may not know of a cancellation or of an operator's pause yet.
 	var state *workflowservice.RecordActivityTaskHeartbeatResponse
 	if c.shifted {
-		state, _ = c.server.heartbeat(ctx, c.task.token, details)
+		err := repeat(ctx, func() (err error) {
+			state, err = c.server.heartbeat(ctx, c.task.token, details)
+			return err
+		})
+		if isGone(err) { // the activity has another attempt by now
+			c.undoIfReset(ctx)
+		}
+		if err != nil {
+			return false
+		}
 	}
 	if state.GetCancelRequested() { // the server would take a failure for the activity's result
 		return false
@@ -71,12 +80,28 @@ func (c *Clock) GiveBack(ctx context.Context, why Wait, delay time.Duration) boo
 	return true
 }
 
+// undoIfReset takes back the attempts that workers have added, if an operator has reset the activity during this
+// attempt. The server then counts from 1 again, and ends this attempt by its time-out, which must not count.
+func (c *Clock) undoIfReset(ctx context.Context) {
+	if attempt := c.server.attempt(ctx); attempt == 0 || attempt >= c.task.attempt {
+		return
+	}
+	_ = c.write(ctx, func(time.Time) options {
+		undone := c.granted
+		if c.givenBack > 0 {
+			undone.attempts -= c.givenBack - 1
+			c.givenBack = 1
+		}
+		return undone
+	})
+}
+
 // forNextAttempt returns the options with which the attempt is given back.
 func (c *Clock) forNextAttempt(now time.Time, why Wait, delay time.Duration) options {
 	c.account(now)
 	outage := c.outage
 	if why == ForRedis {
-		outage += delay + time.Second // the server's timers are up to a second late
+		outage += 2*delay + time.Second // an unpause takes up to twice the delay, and the server's timers are late
 	}
 	// Start-to-close lasts until the report, and has at least the unit that Clock.restore looks for.
 	more := max(now.Add(reportMargin).Sub(c.task.started.Add(c.own.startToClose)), unit)

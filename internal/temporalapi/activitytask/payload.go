@@ -27,6 +27,16 @@ func PayloadWaits() (done func()) {
 	return func() { countPayloads(-1) }
 }
 
+// PayloadUnread says that a payload has waited for Redis in vain, so that its task is about to fail.
+func PayloadUnread() {
+	for _, value := range clocks.Range {
+		c, _ := value.(*Clock)
+		c.mu.Lock()
+		c.unread = c.phase == arriving
+		c.mu.Unlock()
+	}
+}
+
 func countPayloads(change int64) {
 	payloadsMu.Lock()
 	defer payloadsMu.Unlock()
@@ -98,8 +108,7 @@ func giveBackUnread(ctx context.Context, report *workflowservice.RespondActivity
 		return
 	}
 	c.mu.Lock()
-	c.account(time.Now())
-	unread := c.phase == arriving && credit(c.outage) > 0
+	unread := c.phase == arriving && c.unread
 	c.mu.Unlock()
 	failure := report.GetFailure().GetApplicationFailureInfo()
 	if unread && failure != nil && c.GiveBack(ctx, ForRedis, unreadDelay) {

@@ -69,6 +69,19 @@ func (s *server) heartbeat(
 	return s.service.RecordActivityTaskHeartbeat(ctx, request)
 }
 
+// attempt returns the number of the activity's present attempt, or 0 if that is not known.
+func (s *server) attempt(ctx context.Context) int32 {
+	described, _ := s.service.DescribeWorkflowExecution(ctx, &workflowservice.DescribeWorkflowExecutionRequest{
+		Namespace: s.namespace, Execution: s.execution,
+	})
+	for _, pending := range described.GetPendingActivities() {
+		if pending.GetActivityId() == s.activityID {
+			return pending.GetAttempt()
+		}
+	}
+	return 0
+}
+
 // pause pauses the activity. An attempt that runs goes on.
 func (s *server) pause(ctx context.Context) error {
 	request := &workflowservice.PauseActivityRequest{

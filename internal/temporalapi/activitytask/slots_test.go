@@ -37,3 +37,14 @@ func TestSlots_let_others_run_while_an_attempt_waits(t *testing.T) {
 		}
 	})
 }
+
+func TestSlots_take_no_more_tasks_while_too_many_attempts_wait(t *testing.T) {
+	t.Parallel()
+	slots, taken := NewSlots(1, 3), 0
+	for ; taken < 10 && slots.TryReserveSlot(nil) != nil; taken++ {
+		(&Slot{slots: slots}).StepAside()
+	}
+	if taken != 3 {
+		t.Errorf("the worker took %d tasks that wait; want 3", taken)
+	}
+}

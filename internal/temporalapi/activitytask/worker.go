@@ -10,6 +10,7 @@ import (
 // Worker is what the activities of one worker share. Their contexts have it, also while the SDK stores
 // their results.
 type Worker struct {
+	queue string
 	slots *Slots // nil: the host has a tuner of its own
 }
 
@@ -20,8 +21,8 @@ const sdkSlots = 1000
 
 // Configure changes the options of a worker, so that up to mostWaiting of its attempts wait without a slot.
 // With a mostWaiting of 0, or a tuner of the host's, they keep theirs.
-func Configure(o *worker.Options, mostWaiting int) (*Worker, error) {
-	w := new(Worker)
+func Configure(o *worker.Options, queue string, mostWaiting int) (*Worker, error) {
+	w := &Worker{queue: queue}
 	if o.Tuner == nil && mostWaiting > 0 {
 		w.slots = NewSlots(cmp.Or(max(o.MaxConcurrentActivityExecutionSize, 0), sdkSlots), mostWaiting)
 		fixed, err := worker.NewFixedSizeTuner(worker.FixedSizeTunerOptions{
@@ -58,9 +59,10 @@ func WorkerOf(ctx context.Context) *Worker {
 	return w
 }
 
-// Slot returns the slot of a new attempt. w may be nil.
-func (w *Worker) Slot() Slot {
-	if w == nil {
+// Slot returns the slot of a new attempt from a task queue. Activities in sessions have other queues than the
+// worker, and the SDK gives them other slots. w may be nil.
+func (w *Worker) Slot(queue string) Slot {
+	if w == nil || queue != w.queue {
 		return Slot{}
 	}
 	return Slot{slots: w.slots}

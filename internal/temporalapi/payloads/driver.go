@@ -25,6 +25,7 @@ import (
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/compozy/temporal-redis/internal/temporalapi/activitytask"
 	"github.com/compozy/temporal-redis/redisstate"
 )
 
@@ -200,6 +201,9 @@ func (d *Driver) Retrieve(ctx converter.StorageDriverRetrieveContext, claims []c
 			all[i] = new(commonpb.Payload)
 			return proto.Unmarshal(raw, all[i])
 		})
+		if isOutage(err) || err != nil && within.Err() != nil {
+			activitytask.PayloadUnread()
+		}
 		if err != nil {
 			return nil, err
 		}

@@ -19,6 +19,9 @@ type historyBudget struct {
 
 // take reports whether so many bytes more fit into the history of the target, and counts them if so.
 func (b *historyBudget) take(target converter.StorageDriverTargetInfo, bytes int) bool {
+	if target == nil { // the details of a heartbeat, which replace those of the last one
+		return bytes <= roomInHistory
+	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.used[target]+bytes > roomInHistory {

@@ -87,8 +87,7 @@ func throughOutages(ctx context.Context, conn *redisstate.Conn, giveUp func() bo
 	var retry backoff.Backoff
 	began := time.Now()
 	return outage.NewContext(ctx, func(ctx context.Context, err error) bool {
-		passes := errors.Is(err, redisstate.ErrUnavailable) || errors.Is(err, redisstate.ErrDenied)
-		if !passes || time.Since(began) > time.Second && giveUp() {
+		if !isOutage(err) || time.Since(began) > time.Second && giveUp() {
 			return false
 		}
 		if conn.Health().Available() {
@@ -99,4 +98,8 @@ func throughOutages(ctx context.Context, conn *redisstate.Conn, giveUp func() bo
 		_ = conn.Health().AwaitAvailable(within) // the next call finds out
 		return ctx.Err() == nil
 	})
+}
+
+func isOutage(err error) bool {
+	return errors.Is(err, redisstate.ErrUnavailable) || errors.Is(err, redisstate.ErrDenied)
 }
