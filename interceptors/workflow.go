@@ -143,14 +143,14 @@ func observedStatus(err error) (notifier.Status, string) {
 	if app, is := cause.(*temporal.ApplicationError); is && (app.Type() == TimedOut || app.Type() == serversTimeout) { //nolint:errorlint // see above
 		cause = app.Unwrap()
 	}
-	_, timedOut := cause.(*temporal.TimeoutError) //nolint:errorlint // see above
+	timeout, timedOut := cause.(*temporal.TimeoutError) //nolint:errorlint // see above
 	switch {
 	case err == nil:
 		return notifier.StatusSuccess, ""
 	case temporal.IsCanceledError(err):
 		return notifier.StatusCanceled, reasonOf(err)
 	case timedOut:
-		return notifier.StatusTimedOut, reasonOf(err)
+		return notifier.StatusTimedOut, timeout.Message()
 	}
 	return notifier.StatusFailed, reasonOf(err)
 }
