@@ -93,9 +93,13 @@ func (p *Plugin) stop(ctx context.Context, key string) {
 	defer cancel()
 	// Temporal is still being asked how the last workflows ended, and programs close the client next.
 	p.awaitUnused(ctx, p.options.FlushTimeout/2)
-	if err := rt.publisher.Flush(ctx); err != nil {
+	err := rt.publisher.Flush(ctx)
+	if err != nil {
 		p.options.Logger.Warn("events not sent in time", "op", "stop", "error", err)
 	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.unsent = err != nil
 }
 
 // awaitUnused waits until nothing uses Redis, but not longer than limit. It returns the number of uses.
@@ -167,7 +171,7 @@ func (p *Plugin) Close(ctx context.Context) error {
 		p.mu.Unlock()
 		return ErrWorkersRunning
 	}
-	rt := p.rt
+	rt, unsent := p.rt, p.unsent
 	p.rt, p.closed = nil, true
 	p.mu.Unlock()
 	if rt == nil {
@@ -177,5 +181,7 @@ func (p *Plugin) Close(ctx context.Context) error {
 	if busy := p.awaitUnused(ctx, p.options.DrainTimeout); busy > 0 {
 		late = fmt.Errorf("worker: close: %d activities still run, without Redis from now on", busy)
 	}
-	return errors.Join(late, p.payloads.Close(), rt.close(ctx))
+	// A worker that has stopped in an outage has not failed, and need not wait for its events twice.
+	giveUp := unsent && !rt.Available()
+	return errors.Join(late, rt.closePublisher(ctx, giveUp), p.payloads.Close(), rt.close(ctx))
 }

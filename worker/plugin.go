@@ -50,8 +50,9 @@ type Plugin struct {
 	namespace string                                // Temporal's; "" until a client or the options set it
 	temporal  workflowservice.WorkflowServiceClient // nil before the first poll of a worker
 	workers   map[string]*workerState
-	running   int // starts without a stop yet
-	uses      int // of Redis, by activities and by queries how workflows ended
+	running   int  // starts without a stop yet
+	uses      int  // of Redis, by activities and by queries how workflows ended
+	unsent    bool // the last stop could not send all events, and has logged that
 	closed    bool
 	rt        *runtime // nil before the first use, and after Close
 }

@@ -64,10 +64,21 @@ func (rt *runtime) make(o Options) error {
 	return errors.Join(errs[:]...)
 }
 
-// close closes all resources. Call it once.
+// closePublisher sends the events that are left, or gives them up. The publisher logs how many are lost.
+func (rt *runtime) closePublisher(ctx context.Context, giveUp bool) error {
+	if !giveUp {
+		return rt.publisher.Close(ctx)
+	}
+	over, cancel := context.WithCancel(ctx)
+	cancel()
+	_ = rt.publisher.Close(over)
+	return nil
+}
+
+// close closes all other resources. Call it once.
 func (rt *runtime) close(ctx context.Context) error {
 	return errors.Join(
-		rt.publisher.Close(ctx), rt.locks.Close(ctx), rt.hub.Close(),
+		rt.locks.Close(ctx), rt.hub.Close(),
 		rt.counters.Close(), rt.sessions.Close(), rt.store.Close(),
 		rt.disconnect(),
 	)

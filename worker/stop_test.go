@@ -10,6 +10,7 @@ import (
 
 	"github.com/compozy/temporal-redis/internal/testinfra/leak"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest/mini"
+	"github.com/compozy/temporal-redis/notifier"
 	"github.com/compozy/temporal-redis/redisstate"
 )
 
@@ -47,5 +48,21 @@ func TestStop_waits_for_the_ends_of_workflows(t *testing.T) {
 	plugin.stop(t.Context(), "a")
 	if !known.Load() {
 		t.Error("Stop returned before the end was known")
+	}
+}
+
+// Programs end with an error if Close returns one, and a stop in an outage is none.
+func TestClose_does_not_report_the_events_that_the_stop_has_given_up(t *testing.T) {
+	t.Parallel()
+	server := mini.Start(t)
+	plugin := run(t, Options{Redis: redisstate.Options{URL: "redis://" + server.Addr()}, FlushTimeout: 50 * time.Millisecond})
+	server.Close()
+	awaitAvailable(t, plugin.rt, false)
+	if err := plugin.rt.publisher.Publish(notifier.Event{WorkflowID: "order", Status: notifier.StatusRunning}); err != nil {
+		t.Fatal(err)
+	}
+	plugin.stop(t.Context(), "a")
+	if err := plugin.Close(t.Context()); err != nil {
+		t.Errorf("got %v; want no error", err)
 	}
 }

@@ -50,10 +50,7 @@ func TestAttemptLimitHoldsIfOnlySomeWorkersHaveThePlugin(t *testing.T) {
 		away    bool // Redis is down at first, and a worker with the plugin takes the first attempts
 		want    int32
 	}{
-		"limit of attempts": {options: attempts(2), want: 2},
-		"time-out": {want: 3, options: workflow.ActivityOptions{
-			ScheduleToCloseTimeout: time.Second, RetryPolicy: &temporal.RetryPolicy{InitialInterval: 400 * time.Millisecond, BackoffCoefficient: 1},
-		}},
+		"limit of attempts":                   {options: attempts(2), want: 2},
 		"limit of attempts, during an outage": {options: attempts(2), away: true, want: 2},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -192,7 +192,9 @@ func returnOutcome(ctx workflow.Context, c calls) (string, error) {
 	var result string
 	ctx = interceptors.WithConfig(workflow.WithActivityOptions(ctx, c.Options), c.Config)
 	err := workflow.ExecuteActivity(ctx, "act").Get(ctx, &result)
-	return result + describeError(err), nil
+	// Temporal gives a time-out the last failure as its cause, also that of an attempt that was given back.
+	outcome, _, _ := strings.Cut(describeError(err), ` | "interceptors: wait`)
+	return result + outcome, nil
 }
 
 func (s scenario) runWithOutages(t *testing.T, server *redistest.Server) *recording {

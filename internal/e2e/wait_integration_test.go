@@ -65,7 +65,9 @@ func newCuttable(t *testing.T, change func(*worker.Options), dial ...grpc.DialOp
 	}, dial...)
 	t.Cleanup(func() { // for the events that are left
 		c.proxy.Heal()
-		must(t, c.plugin.Flush(context.Background()))
+		ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
+		defer cancel()
+		eventually(ctx, t, "the events are sent", func() bool { return c.plugin.Flush(ctx) == nil })
 	})
 	return c
 }

@@ -215,11 +215,12 @@ func (c *Clock) End(err error) {
 func (c *Clock) leave(pending, failed bool) (ask bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.enter(reporting)
 	now := time.Now()
-	if c.phase == reporting && !now.Before(c.expiry(now)) { // also if the timer is late
+	if c.phase == running && !now.Before(c.expiry(now)) { // also if the timer is late
 		c.expire()
+		c.forgetSoon()
 	}
+	c.enter(reporting)
 	c.endContext(context.Canceled)
 	switch {
 	case c.phase == reported || !c.flexible() || !now.Before(c.endBy(c.granted)):

@@ -56,7 +56,7 @@ func (c *Clock) enter(next phase) {
 	if c.phase != reported { // the activity's code may complete it by its token
 		c.phase = next
 	}
-	heldUp := (c.phase == arriving || c.phase == reporting) && waitingPayloads.Load() > 0
+	heldUp := (c.phase == arriving || c.phase == reporting) && !c.expired && waitingPayloads.Load() > 0
 	switch {
 	case heldUp && c.release == nil:
 		ctx, cancel := context.WithCancel(context.Background())
