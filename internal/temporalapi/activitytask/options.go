@@ -17,9 +17,13 @@ type options struct {
 // nanoseconds of a time-out say how many units it has.
 const unit = 100*time.Millisecond + time.Nanosecond
 
+// unitsIn returns how many units cover a duration.
+func unitsIn(d time.Duration) int64 { return int64((d + unit - 1) / unit) }
+
 // withoutUnits returns a start-to-close time-out as it was before workers lengthened it.
 func withoutUnits(timeout time.Duration) time.Duration {
-	if added := timeout % time.Millisecond * unit; added < timeout {
+	units := int64(timeout % time.Millisecond)
+	if added := time.Duration(units) * unit; added < timeout {
 		return timeout - added
 	}
 	return timeout
@@ -30,18 +34,18 @@ func withoutUnits(timeout time.Duration) time.Duration {
 func (o options) lengthen(startToClose, scheduleToClose time.Duration, attempts int32) options {
 	o.attempts = attempts
 	base := o.startToClose.Truncate(time.Millisecond)
-	var units time.Duration
+	var units int64
 	if startToClose > 0 {
-		units = (o.startToClose - base + startToClose + unit - 1) / unit
+		units = unitsIn(o.startToClose - base + startToClose)
 	}
 	if o.scheduleToClose > 0 {
 		o.scheduleToClose += max(scheduleToClose, 0)
-		units = min(units, (o.scheduleToClose-o.startToClose+unit-1)/unit) // more is of no use
+		units = min(units, unitsIn(o.scheduleToClose-o.startToClose)) // more is of no use
 	}
 	if units <= 0 {
 		return o
 	}
-	o.startToClose = base + units*unit
+	o.startToClose = base + time.Duration(units)*unit
 	if o.scheduleToClose > 0 { // the server would cut start-to-close to it, and so to no multiple of unit
 		o.scheduleToClose = max(o.scheduleToClose, o.startToClose)
 	}
