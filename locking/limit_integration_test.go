@@ -227,8 +227,8 @@ func TestWaiters_of_a_process_cost_Redis_no_more_than_one(t *testing.T) {
 		kind           Option
 		tripsPerWaiter int64
 	}{
-		"a lock":  {places: 1, tripsPerWaiter: 3}, // a refusal, the grant and the release
-		"a limit": {places: 100, kind: WithPlaces(100), tripsPerWaiter: 2},
+		"a lock":  {places: 1, tripsPerWaiter: 3},                          // a refusal, the grant and the release
+		"a limit": {places: 100, kind: WithPlaces(100), tripsPerWaiter: 3}, // one or two to find a place, and the release
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
