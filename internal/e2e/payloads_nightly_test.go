@@ -14,8 +14,6 @@ import (
 	"go.temporal.io/sdk/activity"
 	sdkworker "go.temporal.io/sdk/worker"
 	"go.temporal.io/sdk/workflow"
-
-	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 )
 
 // repeatWorkflow has an activity with one attempt repeat a text.
@@ -54,7 +52,8 @@ func TestLargeArgumentsWaitForRedis(t *testing.T) {
 	for name, stops := range map[string]bool{"in the worker": false, "at the next worker if that stops": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			ctx, flows, s := testContext(t), newSetup(t, redistest.Shared(t).URL(), external), newCuttable(t, external)
+			ctx, s := testContext(t), newCuttable(t, external)
+			flows := newSetup(t, s.direct, external)
 			flows.startWorker(t, sdkworker.Options{LocalActivityWorkerOnly: true}, func(r sdkworker.Registry) { r.RegisterWorkflow(repeatWorkflow) })
 			s.queue = flows.queue
 			var runs atomic.Int32

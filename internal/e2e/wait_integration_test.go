@@ -49,13 +49,15 @@ var needsRedis = interceptors.Policy{Pause: interceptors.On}
 // cuttable is a setup whose way to Redis the test can cut.
 type cuttable struct {
 	*setup
-	proxy *faultproxy.Proxy
-	log   *logBuffer
+	proxy  *faultproxy.Proxy
+	direct string // the URL of its Redis, past the proxy
+	log    *logBuffer
 }
 
 func newCuttable(t *testing.T, change func(*worker.Options), dial ...grpc.DialOption) *cuttable {
 	t.Helper()
-	c := &cuttable{proxy: faultproxy.Start(t, redistest.Shared(t).Addr()), log: new(logBuffer)}
+	server := redistest.Shared(t)
+	c := &cuttable{proxy: faultproxy.Start(t, server.Addr()), direct: server.URL(), log: new(logBuffer)}
 	c.setup = newSetup(t, "redis://"+c.proxy.Addr(), func(o *worker.Options) {
 		o.Redis.MaxRetries, o.Logger = -1, slog.New(slog.NewTextHandler(c.log, nil))
 		o.FlushTimeout = time.Second // workers stop in outages

@@ -137,7 +137,7 @@ func TestWaitGoesOnAtAnotherWorker(t *testing.T) {
 			s.cut(ctx, t)
 			run := s.start(ctx, t, callActivities, calls{Options: once(), Policy: needsRedis})
 			s.untilWaiting(ctx, t, 1)
-			other := newSetup(t, redistest.Shared(t).URL(), nil)
+			other := newSetup(t, s.direct, nil)
 			other.queue = s.queue
 			other.serve(t, sdkworker.Options{DisableWorkflowWorker: true}, act)
 			if holdFor == time.Hour {

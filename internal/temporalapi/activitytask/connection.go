@@ -80,10 +80,12 @@ func (n Connection) arrive(t *workflowservice.PollActivityTaskQueueResponse, con
 	}
 	now := time.Now()
 	queued := max(t.GetStartedTime().AsTime().Sub(t.GetScheduledTime().AsTime()), 0) // both by the server's clock
+	// The SDK reads the server's time by this machine's clock. If that is behind, the clock would ask too late.
+	scheduled := now.Add(-max(queued, now.Sub(t.GetScheduledTime().AsTime())))
 	o := options{t.GetStartToCloseTimeout().AsDuration(), t.GetScheduleToCloseTimeout().AsDuration(), t.GetRetryPolicy().GetMaximumAttempts()}
 	c := newClock(
 		task{
-			token: string(t.GetTaskToken()), attempt: t.GetAttempt(), options: o, started: now, scheduled: now.Add(-queued),
+			token: string(t.GetTaskToken()), attempt: t.GetAttempt(), options: o, started: now, scheduled: scheduled,
 			heartbeat: t.GetHeartbeatTimeout().AsDuration(), logger: n.Logger,
 		},
 		&server{workflowservice.NewWorkflowServiceClient(conn), t.GetWorkflowNamespace(), t.GetWorkflowExecution(), t.GetActivityId()},

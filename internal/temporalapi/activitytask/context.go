@@ -22,8 +22,8 @@ func (c *Clock) withDeadline(parent context.Context) context.Context {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.endContext = cancel
-	if c.expired {
-		cancel(context.DeadlineExceeded)
+	if now := time.Now(); c.expired || !now.Before(c.expiry(now)) { // the code must not begin before the timer has fired
+		c.expire()
 	}
 	return ctx
 }
