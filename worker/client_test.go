@@ -1,48 +1,79 @@
-package worker
+package worker_test
 
 import (
-	"bytes"
-	"log/slog"
+	"reflect"
 	"strings"
 	"testing"
 
-	"github.com/prometheus/client_golang/prometheus"
-	workerpb "go.temporal.io/api/worker/v1"
-	"go.temporal.io/api/workflowservice/v1"
 	"go.temporal.io/sdk/client"
 	"go.temporal.io/sdk/converter"
+	"go.temporal.io/sdk/interceptor"
 
-	"github.com/compozy/temporal-redis/redisstate"
+	"github.com/compozy/temporal-redis/worker"
 )
 
-// unstarted returns a plugin whose log can be read while nothing else uses it.
-func unstarted(t *testing.T, environment map[string]string) (*Plugin, *bytes.Buffer) {
+func configureClient(t *testing.T, plugin *worker.Plugin, o *client.Options) error {
+	return plugin.ConfigureClient(t.Context(), client.PluginConfigureClientOptions{ClientOptions: o})
+}
+
+func mustConfigureClient(t *testing.T, plugin *worker.Plugin, o *client.Options) {
 	t.Helper()
-	log := new(bytes.Buffer)
-	plugin, err := NewPlugin(Options{
-		Redis: redisstate.Options{URL: "embedded://"}, Registerer: prometheus.NewRegistry(), Logger: slog.New(slog.NewTextHandler(log, nil)),
-		Environment: func(name string) (string, bool) { return environment[name], environment[name] != "" },
-	})
-	if err != nil {
+	if err := configureClient(t, plugin, o); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = plugin.Close(t.Context()) })
-	return plugin, log
 }
 
-func TestClient_that_is_dialed_too_late_is_told_so(t *testing.T) {
+func TestConfigureClient_adds_its_interceptor_once(t *testing.T) {
 	t.Parallel()
-	plugin, _ := unstarted(t, nil)
-	if _, err := plugin.Store(t.Context()); err != nil {
-		t.Fatal(err)
+	plugin := newPlugin(t, testOptions())
+	theirs := &interceptor.ClientInterceptorBase{}
+	given := []interceptor.ClientInterceptor{theirs}
+	o := client.Options{Interceptors: given}
+	for range 3 {
+		mustConfigureClient(t, plugin, &o)
 	}
-	err := plugin.ConfigureClient(t.Context(), client.PluginConfigureClientOptions{ClientOptions: &client.Options{Namespace: "orders"}})
-	if err == nil || !strings.Contains(err.Error(), "call client.Dial before") {
-		t.Errorf("got %v; want the advice to dial first", err)
+	if len(o.Interceptors) != 2 || o.Interceptors[0] != theirs || len(given) != 1 {
+		t.Errorf("got the interceptors %v; want the program's and one of the plugin", o.Interceptors)
 	}
 }
 
-func TestClient_with_a_converter_of_its_own_is_warned_of_plain_configs_once(t *testing.T) {
+func TestConfigureClient_compresses_requests_only_if_the_program_says_so(t *testing.T) {
+	t.Parallel()
+	plugin := newPlugin(t, testOptions())
+	for _, test := range []struct{ given, want client.GrpcCompression }{
+		{given: nil, want: &client.GrpcCompressionNone{}},
+		{given: &client.GrpcCompressionGzip{}, want: &client.GrpcCompressionGzip{}},
+	} {
+		o := client.Options{ConnectionOptions: client.ConnectionOptions{GrpcCompression: test.given}}
+		mustConfigureClient(t, plugin, &o)
+		if got := o.ConnectionOptions.GrpcCompression; !reflect.DeepEqual(got, test.want) {
+			t.Errorf("given %T: got %T; want %T", test.given, got, test.want)
+		}
+	}
+}
+
+func TestConfigureClient_rejects_a_second_Temporal_namespace(t *testing.T) {
+	t.Parallel()
+	plugin := newPlugin(t, testOptions())
+	mustConfigureClient(t, plugin, &client.Options{})
+	mustConfigureClient(t, plugin, &client.Options{Namespace: "default"}) // the same as none
+
+	err := configureClient(t, plugin, &client.Options{Namespace: "other"})
+	wantErrorWith(t, err, "one plugin per namespace")
+}
+
+func TestConfigureClient_after_the_first_use_of_Redis_advises_to_dial_first(t *testing.T) {
+	t.Parallel()
+	plugin := newPlugin(t, testOptions())
+	if _, err := plugin.Store(t.Context()); err != nil { // the program saves a config before it dials
+		t.Fatal(err)
+	}
+
+	err := configureClient(t, plugin, &client.Options{Namespace: "orders"})
+	wantErrorWith(t, err, `"orders"`, "call client.Dial before")
+}
+
+func TestConfigureClient_warns_once_that_a_converter_does_not_encrypt_configs(t *testing.T) {
 	t.Parallel()
 	own := converter.NewCodecDataConverter(converter.GetDefaultDataConverter())
 	for name, test := range map[string]struct {
@@ -53,29 +84,20 @@ func TestClient_with_a_converter_of_its_own_is_warned_of_plain_configs_once(t *t
 		"no converter":             {},
 		"the default one":          {converter: converter.GetDefaultDataConverter()},
 		"its own":                  {converter: own, warnings: 1},
-		"its own, and Redis' keys": {converter: own, keys: "k:" + strings.Repeat("A", 43) + "="},
+		"its own, and Redis' keys": {converter: own, keys: encryptionKeys},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			plugin, log := unstarted(t, map[string]string{"REDIS_ENCRYPTION_KEYS": test.keys})
+			o := testOptions()
+			o.Environment = environment(map[string]string{"REDIS_ENCRYPTION_KEYS": test.keys})
+			log := captureLog(&o)
+			plugin := newPlugin(t, o)
 			for range 2 {
-				options := client.PluginConfigureClientOptions{ClientOptions: &client.Options{DataConverter: test.converter}}
-				if err := plugin.ConfigureClient(t.Context(), options); err != nil {
-					t.Fatal(err)
-				}
+				mustConfigureClient(t, plugin, &client.Options{DataConverter: test.converter})
 			}
 			if got := strings.Count(log.String(), "plain text"); got != test.warnings {
 				t.Errorf("got %d warnings; want %d", got, test.warnings)
 			}
 		})
-	}
-}
-
-func TestHeartbeats_of_workers_have_the_plugins_version(t *testing.T) {
-	t.Parallel()
-	heartbeat := &workerpb.WorkerHeartbeat{Plugins: []*workerpb.PluginInfo{{Name: "another"}, {Name: Name}}}
-	addVersion(&workflowservice.RecordWorkerHeartbeatRequest{WorkerHeartbeat: []*workerpb.WorkerHeartbeat{heartbeat}})
-	if plugins := heartbeat.GetPlugins(); plugins[0].GetVersion() != "" || plugins[1].GetVersion() != Version {
-		t.Errorf("got %v; want version %s for this plugin only", plugins, Version)
 	}
 }

@@ -13,34 +13,39 @@ import (
 var errTwoPlugins = errors.New("two instances of the plugin " + Name + " are on one client or worker, and only the first acts; " +
 	"a worker has the plugins of its client: make one instance, and give it to the client")
 
-// pluginClient and pluginWorker are the plugin's interceptors. A second instance of the plugin
-// finds the first one through them.
+// ownedClientInterceptor and ownedWorkerInterceptor are the plugin's interceptors. They know their
+// plugin, so that a second instance finds the first one.
 type (
-	pluginClient struct {
+	ownedClientInterceptor struct {
 		interceptor.ClientInterceptor
 		plugin *Plugin
 	}
-	pluginWorker struct {
+	ownedWorkerInterceptor struct {
 		interceptor.WorkerInterceptor
 		plugin *Plugin
 	}
 )
 
-func (i pluginClient) owner() *Plugin { return i.plugin }
-func (i pluginWorker) owner() *Plugin { return i.plugin }
+func (i ownedClientInterceptor) owner() *Plugin { return i.plugin }
+func (i ownedWorkerInterceptor) owner() *Plugin { return i.plugin }
 
-// firstOf returns the instance of the plugin that one of the interceptors belongs to, or nil.
-func firstOf[I any](interceptors []I) *Plugin {
+// pluginAmong returns the instance of the plugin that owns one of the interceptors, or nil.
+func pluginAmong[I any](interceptors []I) *Plugin {
 	for _, one := range interceptors {
-		if ours, ok := any(one).(interface{ owner() *Plugin }); ok {
-			return ours.owner()
+		if owned, ok := any(one).(interface{ owner() *Plugin }); ok {
+			return owned.owner()
 		}
 	}
 	return nil
 }
 
+func (p *Plugin) warnOfDuplicate() {
+	p.options.Logger.Warn("this instance of the plugin does nothing here", "error", errTwoPlugins)
+}
+
 // equivalent reports whether activities run the same way with both options.
 func (o Options) equivalent(other Options) bool {
-	return o.DefaultPolicy == other.DefaultPolicy && maps.Equal(o.Policies, other.Policies) && o.Redis.URL == other.Redis.URL &&
-		o.Redis.Client == other.Redis.Client && o.Redis.Namespace == other.Redis.Namespace && slices.Equal(o.LockURLs, other.LockURLs)
+	samePolicies := o.DefaultPolicy == other.DefaultPolicy && maps.Equal(o.Policies, other.Policies)
+	sameServers := o.Redis.URL == other.Redis.URL && o.Redis.Client == other.Redis.Client && slices.Equal(o.LockURLs, other.LockURLs)
+	return samePolicies && sameServers && o.Redis.Namespace == other.Redis.Namespace
 }

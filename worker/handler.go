@@ -9,8 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 )
 
-// readyTimeout limits the check of Redis by /readyz. /readyz makes that check until all servers
-// have passed it once.
+// readyTimeout limits the check of Redis by /readyz.
 const readyTimeout = 2 * time.Second
 
 // Handler serves /healthz (the process runs), /readyz (a worker runs and Redis is available) and
@@ -20,33 +19,42 @@ const readyTimeout = 2 * time.Second
 func (p *Plugin) Handler() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) { _, _ = fmt.Fprintln(w, "ok") })
-	mux.HandleFunc("GET /readyz", p.ready)
+	mux.HandleFunc("GET /readyz", p.serveReadyz)
 	mux.Handle("GET /metrics", promhttp.HandlerFor(p.options.Gatherer, promhttp.HandlerOpts{}))
 	return mux
 }
 
-func (p *Plugin) ready(w http.ResponseWriter, r *http.Request) {
+func (p *Plugin) serveReadyz(w http.ResponseWriter, r *http.Request) {
 	p.mu.Lock()
-	rt, running := p.rt, p.running > 0
+	rt, running := p.rt, p.starts > 0
 	p.mu.Unlock()
+
 	if !running || rt == nil {
 		http.Error(w, "no worker runs", http.StatusServiceUnavailable)
 		return
 	}
-	if !rt.Available() { // the health monitors have logged why
-		http.Error(w, unavailable, http.StatusServiceUnavailable)
+	if !p.redisIsReady(r.Context(), rt) {
+		http.Error(w, "redis is not available", http.StatusServiceUnavailable)
 		return
-	}
-	if !rt.inspected() {
-		ctx, cancel := context.WithTimeout(r.Context(), readyTimeout)
-		defer cancel()
-		if err := rt.check(ctx); err != nil {
-			p.options.Logger.WarnContext(ctx, "not ready", "op", "readyz", "error", err)
-			http.Error(w, unavailable, http.StatusServiceUnavailable)
-			return
-		}
 	}
 	_, _ = fmt.Fprintln(w, "ready")
 }
 
-const unavailable = "redis is not available"
+// redisIsReady relies on the health monitors. It asks Redis itself only while a server that was away
+// at the start has not passed its inspection.
+func (p *Plugin) redisIsReady(ctx context.Context, rt *runtime) bool {
+	if !rt.conns.Available() {
+		return false // the health monitors have logged why
+	}
+	if rt.conns.allInspected() {
+		return true
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
+	defer cancel()
+	if err := rt.conns.check(ctx); err != nil {
+		p.options.Logger.WarnContext(ctx, "not ready", "op", "readyz", "error", err)
+		return false
+	}
+	return true
+}

@@ -7,12 +7,11 @@ import (
 	"github.com/compozy/temporal-redis/notifier"
 )
 
-// workerHost gives the interceptors of a worker access to the runtime. That of a replay has a plugin
-// that is never open: a replay neither runs activities nor publishes.
+// workerHost gives the interceptors of a worker access to the runtime.
 type workerHost struct{ plugin *Plugin }
 
-// Enter counts a running activity, so that Close does not close Redis under it.
-func (h workerHost) Enter() (interceptors.Resources, func(), error) {
+// Enter counts a user of Redis, such as a running activity, so that Close waits for it.
+func (h workerHost) Enter() (_ interceptors.Resources, leave func(), _ error) {
 	p := h.plugin
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -20,16 +19,25 @@ func (h workerHost) Enter() (interceptors.Resources, func(), error) {
 	if rt == nil {
 		return interceptors.Resources{}, nil, ErrNotRunning
 	}
-	p.uses++
-	release := func() {
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		p.uses--
+
+	p.users++
+	resources := interceptors.Resources{
+		Store:             rt.store,
+		Sessions:          rt.sessions,
+		Locks:             rt.locks,
+		Publisher:         rt.publisher,
+		Health:            rt.conns.configs.Health(),
+		LockHealth:        rt.conns,
+		Temporal:          p.temporal,
+		TemporalNamespace: rt.temporalNamespace,
 	}
-	return interceptors.Resources{
-		Store: rt.store, Sessions: rt.sessions, Locks: rt.locks, Publisher: rt.publisher, TemporalNamespace: rt.temporalNamespace,
-		Health: rt.configs.Health(), LockHealth: rt, Temporal: p.temporal,
-	}, release, nil
+	return resources, h.leave, nil
+}
+
+func (h workerHost) leave() {
+	h.plugin.mu.Lock()
+	defer h.plugin.mu.Unlock()
+	h.plugin.users--
 }
 
 // Publisher returns the publisher, or nil while Redis is not open.
@@ -52,3 +60,12 @@ func (h clientHost) Publisher() notifier.Publisher {
 	}
 	return rt.publisher
 }
+
+// replayHost has no runtime: a replay neither runs activities nor publishes.
+type replayHost struct{}
+
+func (replayHost) Enter() (interceptors.Resources, func(), error) {
+	return interceptors.Resources{}, nil, ErrNotRunning
+}
+
+func (replayHost) Publisher() notifier.Publisher { return nil }

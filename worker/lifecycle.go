@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"time"
 
-	"go.temporal.io/sdk/client"
+	sdkworker "go.temporal.io/sdk/worker"
 
-	"github.com/compozy/temporal-redis/internal/temporalapi/activitytask"
+	"github.com/compozy/temporal-redis/activities"
 	"github.com/compozy/temporal-redis/redisstate"
 )
 
@@ -22,135 +22,53 @@ var (
 	ErrWorkersRunning = errors.New("workers of the Redis plugin are still running; stop them before Close")
 )
 
-// workerState is the plugin's state of one worker instance. The plugin keeps it after a stop,
-// because a test environment starts and stops one instance often.
-type workerState struct {
-	starts int     // more than 1 if the plugin is on both the client and the worker
-	other  *Plugin // the instance of the plugin that serves the worker; nil: this one
-
-	tasks *activitytask.Worker // nil if another instance serves the worker; Plugin.mu guards it
-}
-
-// worker returns the state of an instance. first is true if it was created.
-func (p *Plugin) worker(key string) (state *workerState, first bool) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.workers[key] == nil {
-		p.workers[key], first = new(workerState), true
-	}
-	return p.workers[key], first
-}
-
-// start counts a start of the worker. The first one connects to Redis and checks it. If Redis
-// refuses access, start fails; if Redis is away, it fails only with FailFast.
-func (p *Plugin) start(ctx context.Context, key string) (first bool, err error) {
-	state, _ := p.worker(key)
-	p.mu.Lock()
-	rt, err := p.openLocked(ctx)
-	if err != nil {
-		p.mu.Unlock()
-		return false, err
-	}
-	state.starts++
-	p.running++
-	first = state.starts == 1
-	p.mu.Unlock()
-	if !first {
-		return false, nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, p.options.StartTimeout)
-	defer cancel()
-	if err := rt.check(ctx); errors.Is(err, redisstate.ErrUnavailable) && !p.options.FailFast {
-		p.options.Logger.Warn("the worker starts without Redis and is not ready until it answers", "op", "start", "error", err)
-	} else if err != nil {
-		p.stop(ctx, key)
-		return false, fmt.Errorf("worker: start: %w", err)
-	}
-	for _, one := range rt.connections {
-		one.Health().Start()
-	}
-	return true, nil
-}
-
-// stop undoes one start of the worker, whose activities have ended, or had WorkerStopTimeout to do
-// so. A stop without a start does nothing. The last stop of all workers sends the events that are
-// left.
-func (p *Plugin) stop(ctx context.Context, key string) {
-	state, _ := p.worker(key)
-	p.mu.Lock()
-	if state.starts == 0 {
-		p.mu.Unlock()
-		return
-	}
-	state.starts--
-	p.running--
-	rt, last := p.rt, p.running == 0
-	p.mu.Unlock()
-	if !last {
-		return
-	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), p.options.FlushTimeout)
-	defer cancel()
-	// Temporal is still being asked how the last workflows ended, and programs close the client next.
-	p.awaitUnused(ctx, p.options.FlushTimeout/2)
-	err := rt.publisher.Flush(ctx)
-	if err != nil {
-		p.options.Logger.Warn("events not sent in time", "op", "stop", "error", err)
-	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.unsent = err != nil
-}
-
-// awaitUnused waits until nothing uses Redis, but not longer than limit. It returns the number of uses.
-func (p *Plugin) awaitUnused(ctx context.Context, limit time.Duration) int {
-	ctx, cancel := context.WithTimeout(ctx, limit)
-	defer cancel()
-	for {
-		p.mu.Lock()
-		uses := p.uses
-		p.mu.Unlock()
-		if uses == 0 || ctx.Err() != nil {
-			return uses
+// StartWorker connects to Redis and checks it before the worker polls, and
+// registers the plugin's activities.
+func (p *Plugin) StartWorker(
+	ctx context.Context, o sdkworker.PluginStartWorkerOptions,
+	next func(context.Context, sdkworker.PluginStartWorkerOptions) error,
+) error {
+	state, _ := p.stateOf(o.WorkerInstanceKey)
+	if state.servedBy != nil {
+		if !p.options.equivalent(*state.servedBy.options) {
+			return fmt.Errorf("worker: %w", errTwoPlugins)
 		}
-		select {
-		case <-time.After(5 * time.Millisecond):
-		case <-ctx.Done():
-		}
+		p.warnOfDuplicate()
+		return next(ctx, o)
 	}
-}
 
-// open returns the runtime, and creates it at the first call. It does no network I/O.
-func (p *Plugin) open(ctx context.Context) (*runtime, error) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.openLocked(ctx)
-}
-
-// openLocked is open for a caller that holds mu.
-func (p *Plugin) openLocked(ctx context.Context) (*runtime, error) {
-	if p.closed {
-		return nil, ErrClosed
-	}
-	if p.rt != nil {
-		return p.rt, nil
-	}
-	if p.namespace == "" { // no client has set it: use the default from now on
-		p.namespace = client.DefaultNamespace
-	}
-	rt, err := newRuntime(ctx, *p.options, p.namespace)
+	rt, isFirst, err := p.countStart(ctx, state)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	p.rt = rt
-	return rt, nil
+	// The SDK calls no StopWorker after a failed start, so each failure below undoes the start itself.
+	if isFirst {
+		if err := p.checkAtStart(ctx, rt); err != nil {
+			p.stop(ctx, state)
+			return fmt.Errorf("worker: start: %w", err)
+		}
+		rt.conns.startHealthMonitors()
+		activities.Register(o.WorkerRegistry)
+	}
+	if err := next(ctx, o); err != nil {
+		p.stop(ctx, state)
+		return err
+	}
+	return nil
 }
 
-// current returns the runtime, or nil while Redis is not open.
-func (p *Plugin) current() *runtime {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.rt
+// StopWorker stops the worker, which waits for its running activities and their results. After the
+// last worker it sends the events that are left. Redis stays open until Close.
+func (p *Plugin) StopWorker(
+	ctx context.Context, o sdkworker.PluginStopWorkerOptions,
+	next func(context.Context, sdkworker.PluginStopWorkerOptions),
+) {
+	stopped := p.payloads.WorkerStops()
+	defer stopped()
+
+	next(ctx, o)
+	state, _ := p.stateOf(o.WorkerInstanceKey)
+	p.stop(ctx, state)
 }
 
 // Flush waits until the events published so far have reached Redis, or ctx
@@ -167,21 +85,110 @@ func (p *Plugin) Flush(ctx context.Context) error {
 // second call does nothing.
 func (p *Plugin) Close(ctx context.Context) error {
 	p.mu.Lock()
-	if p.running > 0 {
+	if p.starts > 0 {
 		p.mu.Unlock()
 		return ErrWorkersRunning
 	}
-	rt, unsent := p.rt, p.unsent
-	p.rt, p.closed = nil, true
+	rt, flushFailed := p.rt, p.lastFlushFailed
+	p.rt = nil
+	p.closed = true
 	p.mu.Unlock()
 	if rt == nil {
 		return nil
 	}
-	var late error
-	if busy := p.awaitUnused(ctx, p.options.DrainTimeout); busy > 0 {
-		late = fmt.Errorf("worker: close: %d activities still run, without Redis from now on", busy)
+
+	var errs []error
+	if users := p.awaitNoUsers(ctx, p.options.DrainTimeout); users > 0 {
+		errs = append(errs, fmt.Errorf("worker: close: %d activities still run, without Redis from now on", users))
 	}
-	// A worker that has stopped in an outage has not failed, and need not wait for its events twice.
-	giveUp := unsent && !rt.Available()
-	return errors.Join(late, rt.closePublisher(ctx, giveUp), p.payloads.Close(), rt.close(ctx))
+	if flushFailed && !rt.conns.Available() {
+		// A worker that has stopped in an outage has not failed, and need not wait for its events twice.
+		rt.abandonPublisher(ctx)
+	} else {
+		errs = append(errs, rt.publisher.Close(ctx))
+	}
+	errs = append(errs, p.payloads.Close())
+	errs = append(errs, rt.close(ctx))
+	return errors.Join(errs...)
+}
+
+// countStart opens Redis and counts a start of the worker. isFirst is false if the worker has
+// started already: the SDK starts a plugin twice that is on both the client and the worker.
+func (p *Plugin) countStart(ctx context.Context, state *workerState) (rt *runtime, isFirst bool, err error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	rt, err = p.openLocked(ctx)
+	if err != nil {
+		return nil, false, err
+	}
+	state.starts++
+	p.starts++
+	return rt, state.starts == 1, nil
+}
+
+// checkAtStart returns an error if Redis refuses access. If Redis is away, it does so only with FailFast.
+func (p *Plugin) checkAtStart(ctx context.Context, rt *runtime) error {
+	ctx, cancel := context.WithTimeout(ctx, p.options.StartTimeout)
+	defer cancel()
+	err := rt.conns.check(ctx)
+	if errors.Is(err, redisstate.ErrUnavailable) && !p.options.FailFast {
+		p.options.Logger.Warn("the worker starts without Redis and is not ready until it answers", "op", "start", "error", err)
+		return nil
+	}
+	return err
+}
+
+// stop undoes one start of the worker, whose activities have ended, or had WorkerStopTimeout to do
+// so. A stop without a start does nothing.
+func (p *Plugin) stop(ctx context.Context, state *workerState) {
+	p.mu.Lock()
+	if state.starts == 0 {
+		p.mu.Unlock()
+		return
+	}
+	state.starts--
+	p.starts--
+	rt, isLast := p.rt, p.starts == 0
+	p.mu.Unlock()
+
+	if isLast {
+		p.flushAtStop(ctx, rt)
+	}
+}
+
+// flushAtStop sends the events that are left when the last worker has stopped.
+func (p *Plugin) flushAtStop(ctx context.Context, rt *runtime) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), p.options.FlushTimeout)
+	defer cancel()
+
+	// The interceptors may still be asking Temporal how the last workflows ended. They have to
+	// finish now, because programs close the client next.
+	p.awaitNoUsers(ctx, p.options.FlushTimeout/2)
+	err := rt.publisher.Flush(ctx)
+	if err != nil {
+		p.options.Logger.Warn("events not sent in time", "op", "stop", "error", err)
+	}
+
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.lastFlushFailed = err != nil
+}
+
+// awaitNoUsers waits until nothing uses Redis, but not longer than limit. It returns how many users are left.
+func (p *Plugin) awaitNoUsers(ctx context.Context, limit time.Duration) int {
+	const pollInterval = 5 * time.Millisecond
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	for {
+		p.mu.Lock()
+		users := p.users
+		p.mu.Unlock()
+		if users == 0 || ctx.Err() != nil {
+			return users
+		}
+		select {
+		case <-time.After(pollInterval):
+		case <-ctx.Done():
+		}
+	}
 }

@@ -1,10 +1,8 @@
 package worker_test
 
 import (
-	"encoding/base64"
 	"maps"
 	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -13,50 +11,35 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// labels maps each label's name to its values.
+// labels maps the name of each label of a metric to its values.
 type labels map[string][]string
 
-// TestMetrics_match_the_documentation compares the tables of docs/monitoring.md with the
-// metrics of a worker that has just started: names, labels, and their values. All of them must
-// exist before the first event.
+// The tables of docs/monitoring.md have the names, labels and values of the metrics of a worker that
+// has just started. So all of them exist before the first event.
 func TestMetrics_match_the_documentation(t *testing.T) {
 	t.Parallel()
-	page, err := os.ReadFile("../docs/monitoring.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	documented, registered := tables(string(page)), metricsOfAWorker(t)
-	for name, has := range registered {
-		says, ok := documented[name]
-		if !ok {
+	documented := documentedMetrics(readFile(t, "../docs/monitoring.md"))
+	registered := metricsOfAWorker(t)
+	for name, got := range registered {
+		if documented[name] == nil {
 			t.Errorf("%s is not in docs/monitoring.md", name)
 			continue
 		}
-		if got, want := slices.Sorted(maps.Keys(has)), slices.Sorted(maps.Keys(says)); !slices.Equal(got, want) {
-			t.Errorf("%s has the labels %v; docs/monitoring.md says %v", name, got, want)
-		}
-		for label, want := range says {
-			got := slices.Compact(slices.Sorted(slices.Values(has[label])))
-			if name == "redis_operation_duration_seconds" { // has only the operations that have run
-				got = slices.Compact(slices.Sorted(slices.Values(append(got, want...))))
-			}
-			slices.Sort(want)
-			if len(want) > 0 && !slices.Equal(got, want) {
-				t.Errorf("%s has %s=%v; docs/monitoring.md says %v", name, label, got, want)
-			}
-		}
+		wantLabels(t, name, got, documented[name])
 	}
 	for name := range documented {
 		if registered[name] == nil {
 			t.Errorf("docs/monitoring.md has %s, which does not exist", name)
 		}
 	}
-	for _, file := range []string{"prometheus/rules.yml", "grafana/dashboard.json"} {
-		text, err := os.ReadFile(filepath.Join("../deploy", file))
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, name := range regexp.MustCompile(`\bredis_\w+`).FindAllString(string(text), -1) {
+}
+
+func TestMetrics_of_the_alerts_and_the_dashboard_exist(t *testing.T) {
+	t.Parallel()
+	registered := metricsOfAWorker(t)
+	metricName := regexp.MustCompile(`\bredis_\w+`)
+	for _, file := range []string{"../deploy/prometheus/rules.yml", "../deploy/grafana/dashboard.json"} {
+		for _, name := range metricName.FindAllString(readFile(t, file), -1) {
 			if registered[strings.TrimSuffix(name, "_bucket")] == nil {
 				t.Errorf("%s uses %s, which does not exist", file, name)
 			}
@@ -64,94 +47,151 @@ func TestMetrics_match_the_documentation(t *testing.T) {
 	}
 }
 
-// metricsOfAWorker returns the metrics of a worker after its start.
+func wantLabels(t *testing.T, metric string, registered, documented labels) {
+	t.Helper()
+	gotNames, wantNames := slices.Sorted(maps.Keys(registered)), slices.Sorted(maps.Keys(documented))
+	if !slices.Equal(gotNames, wantNames) {
+		t.Errorf("%s has the labels %v; docs/monitoring.md says %v", metric, gotNames, wantNames)
+	}
+	for label, want := range documented {
+		if len(want) == 0 { // the page does not list the values
+			continue
+		}
+		got := slices.Clone(registered[label])
+		if metric == "redis_operation_duration_seconds" { // it has only the operations that have run
+			got = append(got, want...)
+		}
+		slices.Sort(got)
+		got = slices.Compact(got)
+		slices.Sort(want)
+		if !slices.Equal(got, want) {
+			t.Errorf("%s has %s=%v; docs/monitoring.md says %v", metric, label, got, want)
+		}
+	}
+}
+
+func readFile(t *testing.T, path string) string {
+	t.Helper()
+	text, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
+}
+
+// metricsOfAWorker returns the metrics of a worker after its start, by name.
 func metricsOfAWorker(t *testing.T) map[string]labels {
 	t.Helper()
-	o, registry := testOptions(t), prometheus.NewRegistry()
+	registry := prometheus.NewRegistry()
+	o := testOptions()
 	o.Registerer = registry
-	o.Environment = func(name string) (string, bool) {
-		value, found := map[string]string{"REDIS_ENCRYPTION_KEYS": "k1:" + base64.StdEncoding.EncodeToString(make([]byte, 32))}[name]
-		return value, found
-	}
+	o.Environment = environment(map[string]string{"REDIS_ENCRYPTION_KEYS": encryptionKeys})
 	plugin := newPlugin(t, o)
-	running(t, plugin, "a")
+	startWorker(t, plugin)
 	counters, err := plugin.Counters(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
 	registry.MustRegister(counters.Collector())
-	found := make(map[string]labels)
-	described := make(chan *prometheus.Desc)
-	go func() { registry.Describe(described); close(described) }()
-	for desc := range described {
-		parts := description.FindStringSubmatch(desc.String())
-		has := labels{}
-		for _, label := range strings.FieldsFunc(parts[2]+","+parts[3], func(c rune) bool { return c == ',' }) {
-			name, _, _ := strings.Cut(label, "=")
-			has[name] = nil
-		}
-		found[parts[1]] = has
-	}
+
+	metrics := describedMetrics(registry)
 	families, err := registry.Gather()
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, family := range families {
-		for _, metric := range family.GetMetric() {
-			for _, label := range metric.GetLabel() {
-				values := found[family.GetName()]
+		values := metrics[family.GetName()]
+		for _, series := range family.GetMetric() {
+			for _, label := range series.GetLabel() {
 				values[label.GetName()] = append(values[label.GetName()], label.GetValue())
 			}
 		}
 	}
-	return found
+	return metrics
 }
 
-var (
-	description = regexp.MustCompile(`fqName: "(\w+)".*constLabels: \{(.*)\}, variableLabels: \{(.*)\}\}$`)
+// describedMetrics returns all metrics of a registry, also those without a series yet. Their labels have no values.
+func describedMetrics(registry *prometheus.Registry) map[string]labels {
+	descriptions := make(chan *prometheus.Desc)
+	go func() {
+		registry.Describe(descriptions)
+		close(descriptions)
+	}()
 
-	row    = regexp.MustCompile("(?m)^\\| (`redis_.*?) \\| (.*?) ?\\| ")
-	column = regexp.MustCompile("(?m)^\\| (`.*?) \\|")
-	word   = regexp.MustCompile("`([^`]+)`")
-	link   = regexp.MustCompile(`\]\(#([\w-]+)\)`)
-)
-
-// tables reads the metrics from a page. Each row has names, labels and a meaning. Labels are
-// written "`name`: `value` (meaning), `value`; `name`", or refer to the first column of a
-// table: "`name`: [below](#heading)".
-func tables(page string) map[string]labels {
-	found := make(map[string]labels)
-	for _, cells := range row.FindAllStringSubmatch(page, -1) {
-		has := labels{}
-		for part := range strings.SplitSeq(cells[2], "; ") {
-			if names := words(part); len(names) > 0 {
-				has[names[0]] = names[1:]
-				if to := link.FindStringSubmatch(part); to != nil {
-					has[names[0]] = firstColumn(page, to[1])
-				}
+	// A Desc shows its fields only as text.
+	fields := regexp.MustCompile(`fqName: "(\w+)".*constLabels: \{(.*)\}, variableLabels: \{(.*)\}\}$`)
+	metrics := make(map[string]labels)
+	for description := range descriptions {
+		match := fields.FindStringSubmatch(description.String())
+		name, constLabels, variableLabels := match[1], match[2], match[3]
+		metrics[name] = labels{}
+		for label := range strings.SplitSeq(constLabels+","+variableLabels, ",") {
+			if label != "" {
+				labelName, _, _ := strings.Cut(label, "=")
+				metrics[name][labelName] = nil
 			}
 		}
-		for _, name := range words(cells[1]) {
-			found[name] = has
+	}
+	return metrics
+}
+
+// Parts of a Markdown page.
+var (
+	metricRow  = regexp.MustCompile("(?m)^\\| (`redis_.*?) \\| (.*?) ?\\| ")
+	firstCell  = regexp.MustCompile("(?m)^\\| (`.*?) \\|")
+	codeSpan   = regexp.MustCompile("`([^`]+)`")
+	anchorLink = regexp.MustCompile(`\]\(#([\w-]+)\)`)
+)
+
+// documentedMetrics reads the metrics from a page. Each row has names, labels and a meaning.
+func documentedMetrics(page string) map[string]labels {
+	metrics := make(map[string]labels)
+	for _, row := range metricRow.FindAllStringSubmatch(page, -1) {
+		namesCell, labelsCell := row[1], row[2]
+		for _, name := range codeSpans(namesCell) {
+			metrics[name] = documentedLabels(page, labelsCell)
 		}
+	}
+	return metrics
+}
+
+// documentedLabels reads a cell like "`name`: `value` (meaning), `value`; `name`". A label may also
+// refer to the first column of another table: "`name`: [below](#heading)".
+func documentedLabels(page, cell string) labels {
+	found := labels{}
+	for label := range strings.SplitSeq(cell, "; ") {
+		spans := codeSpans(label)
+		if len(spans) == 0 {
+			continue
+		}
+		name, values := spans[0], spans[1:]
+		if link := anchorLink.FindStringSubmatch(label); link != nil {
+			values = firstColumn(page, link[1])
+		}
+		found[name] = values
 	}
 	return found
 }
 
-func words(text string) (all []string) {
-	for _, one := range word.FindAllStringSubmatch(text, -1) {
-		all = append(all, one[1])
+func codeSpans(text string) (all []string) {
+	for _, match := range codeSpan.FindAllStringSubmatch(text, -1) {
+		all = append(all, match[1])
 	}
 	return all
 }
 
 // firstColumn returns the first column of the table below a heading, without its header.
-func firstColumn(page, anchor string) (all []string) {
-	heading := "\n### " + strings.ToUpper(anchor[:1]) + strings.ReplaceAll(anchor[1:], "-", " ") + "\n"
-	_, section, _ := strings.Cut(page, heading)
+func firstColumn(page, anchor string) []string {
+	title := strings.ToUpper(anchor[:1]) + strings.ReplaceAll(anchor[1:], "-", " ")
+	_, section, _ := strings.Cut(page, "\n### "+title+"\n")
 	section, _, _ = strings.Cut(section, "\n#")
-	for _, cell := range column.FindAllStringSubmatch(section, -1) {
-		all = append(all, words(cell[1])...)
+
+	var column []string
+	for _, cell := range firstCell.FindAllStringSubmatch(section, -1) {
+		column = append(column, codeSpans(cell[1])...)
 	}
-	return all[min(1, len(all)):]
+	if len(column) == 0 {
+		return nil
+	}
+	return column[1:]
 }

@@ -22,36 +22,45 @@ import (
 // ErrInvalidOptions is wrapped by NewPlugin's errors.
 var ErrInvalidOptions = errors.New("invalid options")
 
-// Options are the settings of the plugin. The zero value works where REDIS_URL is set in the
-// environment. Five settings matter to most programs:
+// Options are the settings of the plugin. The zero value works if REDIS_URL is set in the environment.
 //
-//	Redis.URL         where Redis is (REDIS_URL)
-//	Redis.Keys        encrypts what Redis stores (REDIS_ENCRYPTION_KEYS)
-//	Redis.Source      restores configs that Redis has lost
-//	ExternalPayloads  keeps large arguments and results out of history
-//	LockURLs          three or five masters for locks (REDIS_LOCK_URLS)
-//
-// The fields are grouped by subject: storage, what surrounds an activity, locks, outages, status
-// events, start and stop, telemetry.
+// Five settings matter to most programs: Redis.URL, Redis.Keys, Redis.Source, ExternalPayloads and
+// LockURLs. They come first. The other fields are grouped by subject: environment and namespace,
+// policies, locks, outages, status events, start and stop, telemetry.
 type Options struct {
-	// Storage.
-
+	// === The five settings that matter most ===
+	//
+	//	Redis.URL         says where Redis is (REDIS_URL)
+	//	Redis.Keys        encrypts what Redis stores (REDIS_ENCRYPTION_KEYS)
+	//	Redis.Source      restores configs that Redis has lost
+	//	ExternalPayloads  keeps large arguments and results out of history
+	//	LockURLs          names three or five masters for locks (REDIS_LOCK_URLS)
+	//
 	// Redis says where Redis is and how configs are stored. Fields that are not set come from the
 	// REDIS_* environment, see redisstate.OptionsFromEnv. Logger, Registerer and TracerProvider
 	// default to those of these options, Namespace to one made from TemporalNamespace.
 	Redis redisstate.Options
+	// ExternalPayloads keeps large payloads in Redis instead of Temporal's history. Defaults to
+	// none.
+	ExternalPayloads ExternalPayloads
+	// LockURLs are 3 or 5 independent Redis masters for locks, in the same order in all
+	// processes. A lease needs a majority of them (see package locking). Their connections use
+	// the settings of Redis, including its Username and Password where a URL has none, but the
+	// client repeats no command. Defaults to REDIS_LOCK_URLS, separated by commas, else to the
+	// Redis of the configs.
+	LockURLs []string
+
+	// === Environment and namespace ===
+	//
 	// Environment looks up an environment variable. Set a function that finds nothing to ignore
 	// the process's environment. Defaults to os.LookupEnv.
 	Environment func(name string) (value string, found bool)
 	// TemporalNamespace names the keys of this plugin where Redis.Namespace is not set. Defaults to
 	// the namespace of the client that the plugin is on, else "default".
 	TemporalNamespace string
-	// ExternalPayloads keeps large payloads in Redis instead of Temporal's history. Defaults to
-	// none.
-	ExternalPayloads ExternalPayloads
 
-	// What surrounds an activity.
-
+	// === Policies: which steps surround an activity ===
+	//
 	// DefaultPolicy applies to activity types without a policy of their own. Defaults to
 	// interceptors' built-in policy: status on, config when the call names one, no lock.
 	DefaultPolicy interceptors.Policy
@@ -59,21 +68,15 @@ type Options struct {
 	// Defaults to none.
 	Policies map[string]interceptors.Policy
 
-	// Locks. Workflows name them with interceptors.WithLock and WithLimit, which need no option.
-
-	// LockURLs are 3 or 5 independent Redis masters for locks, in the same order in all
-	// processes. A lease needs a majority of them (see package locking). Their connections use
-	// the settings of Redis, including its Username and Password where a URL has none, but the
-	// client repeats no command. Defaults to REDIS_LOCK_URLS, separated by commas, else to the
-	// Redis of the configs.
-	LockURLs []string
+	// === Locks: interceptors.WithLock and WithLimit need none of these ===
+	//
 	// LockTTL is how long a lock lives without a renewal; at least 1 s. Defaults to 30 s.
 	LockTTL time.Duration
 	// LockRenewEvery is the interval of renewals; at least 10 ms and at most half of LockTTL.
 	// Defaults to 10 s, or a third of a LockTTL that is set.
 	LockRenewEvery time.Duration
-	// LockWait is how long an attempt waits for its locks before the worker gives it back, uncounted;
-	// negative means that it does not wait. Defaults to 1 min.
+	// LockWait is how long an attempt waits for its locks. Then the worker gives it back to Temporal,
+	// which does not count it. With a negative value attempts do not wait. Defaults to 1 min.
 	LockWait time.Duration
 	// LockQuarantine is how long a restarted lock master grants no locks, since it may have lost
 	// some; at least LockTTL, or negative for none. Defaults to LockTTL, and to none with a
@@ -86,19 +89,19 @@ type Options struct {
 	// each for one resource or several. Defaults to none.
 	LockKeys map[string]func(activity.Info) ([]string, error)
 
-	// Outages.
-
+	// === Outages ===
+	//
 	// Pause controls how activities wait while Redis is away. Defaults to waits that take no slot
 	// and none of an activity's time and attempts.
 	Pause interceptors.Pause
-	// RetryDelay is the mean delay before the next attempt, if one is given back without having
-	// waited for that long. Defaults to 1 s.
+	// RetryDelay is the mean delay before the next attempt, when the worker gives back an attempt
+	// that has not waited for that long. Defaults to 1 s.
 	RetryDelay time.Duration
 	// Deprecated: GatedTaskQueues has no effect. Attempts that wait take no slot.
 	GatedTaskQueues []string
 
-	// Status events.
-
+	// === Status events ===
+	//
 	// WorkflowID maps Temporal's workflow id to the id under which events are published. Defaults
 	// to the workflow id itself.
 	WorkflowID func(temporalWorkflowID string) string
@@ -113,8 +116,8 @@ type Options struct {
 	// of its slot instead of all nodes. Set it in all processes or in none. Defaults to false.
 	ShardedEvents bool
 
-	// Start and stop.
-
+	// === Start and stop ===
+	//
 	// FailFast makes the start of a worker fail while Redis is away. Defaults to false: the
 	// worker starts and is not ready until Redis answers.
 	FailFast bool
@@ -132,8 +135,8 @@ type Options struct {
 	// for workflows. With fewer, a fan-out stalls for 2 s on Temporal servers before 1.31.
 	KeepPollers bool
 
-	// Telemetry.
-
+	// === Telemetry ===
+	//
 	// Logger receives the plugin's log records. Defaults to slog.Default().
 	Logger *slog.Logger
 	// Registerer registers the plugin's Prometheus metrics. Defaults to
@@ -160,50 +163,72 @@ const (
 	DefaultWorkflowPollers = 16
 )
 
+// defaultLinger is the default of Events.Linger. It saves short activities a round trip, and people
+// who watch do not notice the delay.
+const defaultLinger = 25 * time.Millisecond
+
 func (o Options) withDefaults() Options {
 	if o.Environment == nil {
 		o.Environment = os.LookupEnv
 	}
 	o.Environment = environ.Clean(o.Environment)
+
 	o.ExternalPayloads.TTL = cmp.Or(o.ExternalPayloads.TTL, DefaultPayloadTTL)
+	o.LockTTL = cmp.Or(o.LockTTL, locking.DefaultTTL)
+	o.LockRenewEvery = cmp.Or(o.LockRenewEvery, o.LockTTL/3)
+	o.Events.Linger = cmp.Or(o.Events.Linger, defaultLinger)
 	o.StartTimeout = cmp.Or(o.StartTimeout, DefaultStartTimeout)
 	o.DrainTimeout = cmp.Or(o.DrainTimeout, DefaultDrainTimeout)
 	o.FlushTimeout = cmp.Or(o.FlushTimeout, DefaultFlushTimeout)
-	o.LockTTL = cmp.Or(o.LockTTL, locking.DefaultTTL)
-	o.LockRenewEvery = cmp.Or(o.LockRenewEvery, o.LockTTL/3)
+
 	o.Logger = cmp.Or(o.Logger, slog.Default())
 	o.Registerer = cmp.Or(o.Registerer, prometheus.DefaultRegisterer)
-	if own, ok := o.Registerer.(prometheus.Gatherer); ok {
-		o.Gatherer = cmp.Or(o.Gatherer, own)
-	}
-	o.Gatherer = cmp.Or(o.Gatherer, prometheus.DefaultGatherer)
+	registry, _ := o.Registerer.(prometheus.Gatherer)
+	o.Gatherer = cmp.Or(o.Gatherer, registry, prometheus.DefaultGatherer)
+
 	o.Redis.Logger = cmp.Or(o.Redis.Logger, o.Logger)
 	o.Redis.Registerer = cmp.Or(o.Redis.Registerer, o.Registerer)
 	o.Redis.TracerProvider = cmp.Or(o.Redis.TracerProvider, o.TracerProvider)
 	return o
 }
 
-// validate reports everything that is wrong with o, and with the environment that filled it.
-func (o Options) validate(environment error) error {
-	errs := []error{environment}
+// withEnvironment fills the fields that have an environment variable and are not set. It returns
+// the options even with an error, so that NewPlugin can report all mistakes at once.
+func (o Options) withEnvironment() (Options, error) {
+	if o.LockURLs == nil {
+		text, _ := o.Environment(lockURLsVariable)
+		o.LockURLs = splitURLs(text)
+	}
+	var err error
+	o.Redis, err = redisstate.OptionsFromEnv(o.Redis, o.Environment)
+	return o, err
+}
+
+// validate reports everything that is wrong with o.
+func (o Options) validate() error {
+	var errs []error
 	if o.StartTimeout < 0 || o.DrainTimeout < 0 {
 		errs = append(errs, fmt.Errorf("worker: StartTimeout is %v and DrainTimeout is %v; use 0 for the default, or a positive duration",
 			o.StartTimeout, o.DrainTimeout))
 	}
-	errs = append(errs, o.ExternalPayloads.validate(), o.Redis.Validate(), o.interceptors().Validate(), o.validateLockMasters())
-	if err := o.locks("").Validate(); err != nil {
+	errs = append(errs,
+		o.ExternalPayloads.validate(),
+		o.Redis.Validate(),
+		o.forInterceptors().Validate(),
+		o.validateLockURLs(),
+	)
+
+	o.Redis.Namespace = "" // Redis.Validate has checked it; the next two would repeat its error
+	if err := o.forLocks().Validate(); err != nil {
 		errs = append(errs, fmt.Errorf("worker: LockTTL, LockRenewEvery or LockQuarantine: %w", err))
 	}
-	if err := o.events("").Validate(); err != nil {
+	if err := o.forPublisher().Validate(); err != nil {
 		errs = append(errs, fmt.Errorf("worker: Events, or FlushTimeout (DrainTimeout of package notifier): %w", err))
 	}
-	if err := errors.Join(errs...); err != nil {
-		return fmt.Errorf("%w: %w", ErrInvalidOptions, err)
-	}
-	return nil
+	return errors.Join(errs...)
 }
 
-func (o Options) interceptors() interceptors.Options {
+func (o Options) forInterceptors() interceptors.Options {
 	return interceptors.Options{
 		DefaultPolicy: o.DefaultPolicy,
 		Policies:      o.Policies,
@@ -218,9 +243,9 @@ func (o Options) interceptors() interceptors.Options {
 	}
 }
 
-func (o Options) locks(namespace string) locking.Options {
+func (o Options) forLocks() locking.Options {
 	return locking.Options{
-		Namespace:      namespace,
+		Namespace:      o.Redis.Namespace,
 		TTL:            o.LockTTL,
 		RenewEvery:     o.LockRenewEvery,
 		Quarantine:     o.LockQuarantine,
@@ -230,23 +255,21 @@ func (o Options) locks(namespace string) locking.Options {
 	}
 }
 
-// lingerOfEvents saves short activities a round trip; people who watch do not notice the delay.
-const lingerOfEvents = 25 * time.Millisecond
-
-func (o Options) events(namespace string) notifier.PublisherOptions {
+func (o Options) forPublisher() notifier.PublisherOptions {
 	events := o.Events
-	events.Namespace, events.ChannelPrefix, events.Sharded = namespace, o.ChannelPrefix, o.ShardedEvents
+	events.Namespace = o.Redis.Namespace
+	events.ChannelPrefix = o.ChannelPrefix
+	events.Sharded = o.ShardedEvents
 	events.DrainTimeout = o.FlushTimeout
-	if events.Linger == 0 {
-		events.Linger = lingerOfEvents
-	}
-	events.Logger, events.Registerer, events.TracerProvider = o.Logger, o.Registerer, o.TracerProvider
+	events.Logger = o.Logger
+	events.Registerer = o.Registerer
+	events.TracerProvider = o.TracerProvider
 	return events
 }
 
-func (o Options) subscriptions(namespace string) notifier.SubscriberOptions {
+func (o Options) forSubscriber() notifier.SubscriberOptions {
 	return notifier.SubscriberOptions{
-		Namespace:      namespace,
+		Namespace:      o.Redis.Namespace,
 		ChannelPrefix:  o.ChannelPrefix,
 		Sharded:        o.ShardedEvents,
 		Logger:         o.Logger,

@@ -31,7 +31,7 @@ const (
 
 func (e ExternalPayloads) validate() error {
 	switch {
-	case e.MinBytes < 0 || e.MinBytes > 0 && e.MinBytes < minPayloadBytes:
+	case e.MinBytes != 0 && e.MinBytes < minPayloadBytes:
 		return fmt.Errorf("worker: ExternalPayloads.MinBytes is %d; use 0 for none, or at least %d: history keeps 300 bytes in place of each",
 			e.MinBytes, minPayloadBytes)
 	case e.TTL < time.Millisecond:
@@ -47,7 +47,8 @@ var errExternalStorage = errors.New("Options.ExternalPayloads is set and the cli
 // ExternalPayloads. Tools that read histories without the plugin need it.
 func (p *Plugin) ExternalStorage() converter.ExternalStorage {
 	return converter.ExternalStorage{
-		Drivers: []converter.StorageDriver{p.payloads}, DriverSelector: p.payloads,
+		Drivers:              []converter.StorageDriver{p.payloads},
+		DriverSelector:       p.payloads,
 		PayloadSizeThreshold: max(p.options.ExternalPayloads.MinBytes, minPayloadBytes),
 	}
 }
@@ -66,16 +67,18 @@ func (p *Plugin) storeExternally(storage *converter.ExternalStorage) error {
 	return fmt.Errorf("worker: %w", errExternalStorage)
 }
 
-// newPayloads returns the storage driver. Histories contain its name, so that never changes.
-func (p *Plugin) newPayloads() *payloads.Driver {
+// newPayloadDriver returns the storage driver. Its name must never change, because histories contain it.
+func (p *Plugin) newPayloadDriver() *payloads.Driver {
 	return payloads.New(payloads.Options{
-		Name: Name, TTL: p.options.ExternalPayloads.TTL, Logger: p.options.Logger,
+		Name:   Name,
+		TTL:    p.options.ExternalPayloads.TTL,
+		Logger: p.options.Logger,
 		Connect: func(ctx context.Context) (*redisstate.Conn, redisstate.Options, error) {
 			rt, err := p.open(ctx)
 			if err != nil {
 				return nil, redisstate.Options{}, err
 			}
-			return rt.configs.Conn, rt.options, nil
+			return rt.conns.configs.Conn, rt.options, nil
 		},
 	})
 }

@@ -17,8 +17,6 @@ import (
 	"github.com/compozy/temporal-redis/worker"
 )
 
-const canary = "C4n4ry-s3cret-of-32-bytes-length"
-
 func TestSecrets_appear_in_no_printed_value(t *testing.T) {
 	t.Parallel()
 	for _, scheme := range []string{"rediss", "rediss+sentinel", "rediss+cluster"} {

@@ -10,18 +10,10 @@ import (
 	"github.com/compozy/temporal-redis/redisstate"
 )
 
-// fromRuntime opens Redis and returns a resource of the runtime.
-func fromRuntime[T any](ctx context.Context, p *Plugin, get func(*runtime) T) (resource T, err error) {
-	rt, err := p.open(ctx)
-	if err != nil {
-		return resource, err
-	}
-	return get(rt), nil
-}
-
 // Store returns the plugin's config store for use outside of activities, for example to save the
 // configs of a workflow before its start. It opens Redis if no worker has, without a check.
-// Dial the client first, whose Temporal namespace names the keys. Errors: ErrClosed, and those of redisstate.Connect.
+// Dial the client first, because its Temporal namespace names the keys. Errors: ErrClosed, and
+// those of redisstate.Connect.
 func (p *Plugin) Store(ctx context.Context) (*redisstate.Store, error) {
 	return fromRuntime(ctx, p, func(rt *runtime) *redisstate.Store { return rt.store })
 }
@@ -39,7 +31,7 @@ func (p *Plugin) Redis(ctx context.Context) (redis.UniversalClient, redisstate.O
 	if err != nil {
 		return nil, redisstate.Options{}, err
 	}
-	return rt.configs.Client(), rt.options, nil
+	return rt.conns.configs.Client(), rt.options, nil
 }
 
 // Sessions returns the plugin's sessions. Inside an activity use activities.Session; elsewhere
@@ -77,7 +69,7 @@ func (p *Plugin) Inspect(ctx context.Context) (redisstate.Report, error) {
 	if err != nil {
 		return redisstate.Report{}, err
 	}
-	return rt.configs.Inspect(ctx)
+	return rt.conns.configs.Inspect(ctx)
 }
 
 // Conns returns the plugin's connections, for tools that inspect the servers: one to the Redis of
@@ -87,10 +79,10 @@ func (p *Plugin) Conns(ctx context.Context) (configs *redisstate.Conn, lockMaste
 	if err != nil {
 		return nil, nil, err
 	}
-	for _, m := range rt.masters {
-		lockMasters = append(lockMasters, m.Conn)
+	for _, master := range rt.conns.lockMasters {
+		lockMasters = append(lockMasters, master.Conn)
 	}
-	return rt.configs.Conn, lockMasters, nil
+	return rt.conns.configs.Conn, lockMasters, nil
 }
 
 // Check returns nil if Redis answers. See Store. Errors wrap redisstate.ErrUnavailable or
@@ -100,5 +92,14 @@ func (p *Plugin) Check(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return rt.configs.Check(ctx)
+	return rt.conns.configs.Check(ctx)
+}
+
+// fromRuntime opens Redis and returns a resource of the runtime.
+func fromRuntime[T any](ctx context.Context, p *Plugin, get func(*runtime) T) (resource T, err error) {
+	rt, err := p.open(ctx)
+	if err != nil {
+		return resource, err
+	}
+	return get(rt), nil
 }

@@ -1,35 +1,66 @@
 package worker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 
+	"go.temporal.io/sdk/client"
+
 	"github.com/compozy/temporal-redis/internal/keys"
-	"github.com/compozy/temporal-redis/internal/telemetry"
 	"github.com/compozy/temporal-redis/locking"
 	"github.com/compozy/temporal-redis/notifier"
 	"github.com/compozy/temporal-redis/redisstate"
 )
 
 // runtime holds the open resources. They stay open from the first use (the start of a worker, or a
-// method like Store) until Close.
+// method like Store) until Close. Its fields never change.
 type runtime struct {
-	options           redisstate.Options // of Redis, with the final namespace
+	options           redisstate.Options // with the final namespace
 	temporalNamespace string             // names the keys; "" if Redis.Namespace does
-	connections       []*connection      // all, which are:
-	configs           *connection
-	masters           []*connection // those of Options.LockURLs
-	lockConns         []*connection // masters, else a second one to the Redis of the configs; none if the program supplies the client
-	store             *redisstate.Store
-	sessions          *redisstate.Sessions
-	counters          *redisstate.Counters
-	locks             *locking.Manager
-	publisher         *notifier.BackgroundPublisher
-	hub               *notifier.Hub
+	conns             *connections
+
+	store     *redisstate.Store
+	sessions  *redisstate.Sessions
+	counters  *redisstate.Counters
+	locks     *locking.Manager
+	publisher *notifier.BackgroundPublisher
+	hub       *notifier.Hub
 }
 
-// newRuntime creates the runtime without any network I/O.
+// current returns the runtime, or nil while Redis is not open.
+func (p *Plugin) current() *runtime {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.rt
+}
+
+// open returns the runtime, and creates it at the first call. It does no network I/O.
+func (p *Plugin) open(ctx context.Context) (*runtime, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.openLocked(ctx)
+}
+
+// openLocked is open for a caller that holds mu.
+func (p *Plugin) openLocked(ctx context.Context) (*runtime, error) {
+	if p.closed {
+		return nil, ErrClosed
+	}
+	if p.rt != nil {
+		return p.rt, nil
+	}
+
+	p.namespace = cmp.Or(p.namespace, client.DefaultNamespace) // from now on no client can change it
+	rt, err := newRuntime(ctx, *p.options, p.namespace)
+	if err != nil {
+		return nil, fmt.Errorf("worker: %w", err)
+	}
+	p.rt = rt
+	return rt, nil
+}
+
 func newRuntime(ctx context.Context, o Options, temporalNamespace string) (*runtime, error) {
 	rt := new(runtime)
 	if o.Redis.Namespace == "" {
@@ -37,49 +68,55 @@ func newRuntime(ctx context.Context, o Options, temporalNamespace string) (*runt
 		o.Redis.Namespace = keys.NamespaceFor(temporalNamespace)
 	}
 	rt.options = o.Redis
-	tel, err := telemetry.New(telemetry.Config{Logger: o.Logger, Registerer: o.Redis.Registerer})
+
+	var err error
+	rt.conns, err = connect(ctx, o)
 	if err != nil {
-		return nil, fmt.Errorf("worker: %w", err)
+		return nil, err
 	}
-	err = rt.connect(ctx, o, tel.Metrics)
-	if err == nil {
-		err = rt.make(o)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("worker: %w", errors.Join(err, rt.disconnect()))
+	if err := rt.createResources(o); err != nil {
+		return nil, errors.Join(err, rt.conns.close())
 	}
 	return rt, nil
 }
 
-// make makes what uses the connections. That fails only for wrong options.
-func (rt *runtime) make(o Options) error {
-	redis, namespace := rt.configs.Client(), o.Redis.Namespace
-	var errs [6]error
-	rt.store, errs[0] = redisstate.NewStore(redis, o.Redis)
-	rt.sessions, errs[1] = redisstate.NewSessions(redis, o.Redis)
-	rt.counters, errs[2] = redisstate.NewCounters(redis, o.Redis)
-	rt.hub, errs[3] = notifier.NewSubscriber(redis, o.subscriptions(namespace))
-	rt.locks, errs[4] = locking.NewQuorum(rt.lockClients(), o.locks(namespace))
-	rt.publisher, errs[5] = notifier.NewPublisher(redis, o.events(namespace))
-	return errors.Join(errs[:]...)
-}
-
-// closePublisher sends the events that are left, or gives them up. The publisher logs how many are lost.
-func (rt *runtime) closePublisher(ctx context.Context, giveUp bool) error {
-	if !giveUp {
-		return rt.publisher.Close(ctx)
+// createResources creates what uses the connections. That fails only for wrong options.
+func (rt *runtime) createResources(o Options) (err error) {
+	configs := rt.conns.configs.Client()
+	if rt.store, err = redisstate.NewStore(configs, o.Redis); err != nil {
+		return err
 	}
-	over, cancel := context.WithCancel(ctx)
-	cancel()
-	_ = rt.publisher.Close(over)
-	return nil
+	if rt.sessions, err = redisstate.NewSessions(configs, o.Redis); err != nil {
+		return err
+	}
+	if rt.counters, err = redisstate.NewCounters(configs, o.Redis); err != nil {
+		return err
+	}
+	if rt.hub, err = notifier.NewSubscriber(configs, o.forSubscriber()); err != nil {
+		return err
+	}
+	if rt.locks, err = locking.NewQuorum(rt.conns.lockClients(), o.forLocks()); err != nil {
+		return err
+	}
+	rt.publisher, err = notifier.NewPublisher(configs, o.forPublisher())
+	return err
 }
 
-// close closes all other resources. Call it once.
+// abandonPublisher closes the publisher without waiting for its events. It logs how many are lost.
+func (rt *runtime) abandonPublisher(ctx context.Context) {
+	ended, cancel := context.WithCancel(ctx)
+	cancel()
+	_ = rt.publisher.Close(ended)
+}
+
+// close closes all resources but the publisher, which the caller has closed. Call it once.
 func (rt *runtime) close(ctx context.Context) error {
 	return errors.Join(
-		rt.locks.Close(ctx), rt.hub.Close(),
-		rt.counters.Close(), rt.sessions.Close(), rt.store.Close(),
-		rt.disconnect(),
+		rt.locks.Close(ctx),
+		rt.hub.Close(),
+		rt.counters.Close(),
+		rt.sessions.Close(),
+		rt.store.Close(),
+		rt.conns.close(), // last: the others use them
 	)
 }

@@ -13,14 +13,17 @@ import (
 // StatusSource is a notifier.StatusSource that asks the Temporal server. It is safe for
 // concurrent use.
 type StatusSource struct {
-	client client.Client
-	id     func(string) string
+	client     client.Client
+	temporalID func(workflowID string) string
 }
 
-var _ notifier.StatusSource = (*StatusSource)(nil)
+var (
+	_ notifier.StatusSource = (*StatusSource)(nil)
+	_ notifier.WorkerSource = (*StatusSource)(nil)
+)
 
-// ofInterceptors tells the status source how to read what the interceptors leave in Temporal.
-var ofInterceptors = statussource.Conventions{
+// interceptorConventions tells the status source how to read what the interceptors leave in Temporal.
+var interceptorConventions = statussource.Conventions{
 	TaskOf:      interceptors.TaskOf,
 	NeedsRedis:  interceptors.NeedsRedis,
 	LongestWait: interceptors.DefaultHoldFor,
@@ -41,17 +44,24 @@ func NewStatusSource(c client.Client, temporalID func(workflowID string) string)
 	if temporalID == nil {
 		temporalID = func(id string) string { return id }
 	}
-	return &StatusSource{client: c, id: temporalID}
+	return &StatusSource{client: c, temporalID: temporalID}
 }
 
 // States implements notifier.StatusSource. Its errors are the client's.
 func (s *StatusSource) States(ctx context.Context, workflowID string) ([]notifier.Event, error) {
-	return statussource.States(ctx, s.client, s.id(workflowID), ofInterceptors)
+	return statussource.States(ctx, s.client, s.temporalID(workflowID), interceptorConventions)
 }
 
 // Run returns the state of the newest run of a workflow id, without those of its tasks, or the zero Event
 // if the id is unknown. It makes one call to the server, and another one for how a run ended.
 // The list of package notifier/web uses it.
 func (s *StatusSource) Run(ctx context.Context, workflowID string) (notifier.Event, error) {
-	return statussource.Run(ctx, s.client, s.id(workflowID))
+	return statussource.Run(ctx, s.client, s.temporalID(workflowID))
+}
+
+// QueueWithoutWorker implements notifier.WorkerSource. A worker counts for 70 s after its last poll
+// began; one whose slots are all taken does not poll. It makes one call to the server, and one for
+// each task queue that the run waits for.
+func (s *StatusSource) QueueWithoutWorker(ctx context.Context, workflowID string) (string, error) {
+	return statussource.QueueWithoutWorker(ctx, s.client, s.temporalID(workflowID))
 }

@@ -28,6 +28,9 @@ func addVersion(request any) {
 // Redis and locks as an activity's own time. Versions before 1.28.1 do.
 func OldServer(version string) bool {
 	var major, minor, patch int
-	n, _ := fmt.Sscanf(version, "%d.%d.%d", &major, &minor, &patch)
-	return n >= 2 && (major < 1 || major == 1 && (minor < 28 || minor == 28 && patch < 1))
+	parsed, _ := fmt.Sscanf(version, "%d.%d.%d", &major, &minor, &patch)
+	if parsed < 2 { // not even major and minor
+		return false
+	}
+	return slices.Compare([]int{major, minor, patch}, []int{1, 28, 1}) < 0
 }

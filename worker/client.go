@@ -1,0 +1,137 @@
+package worker
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"go.temporal.io/api/workflowservice/v1"
+	"go.temporal.io/sdk/client"
+	"go.temporal.io/sdk/converter"
+	"go.temporal.io/sdk/interceptor"
+	"google.golang.org/grpc"
+
+	"github.com/compozy/temporal-redis/interceptors"
+	"github.com/compozy/temporal-redis/internal/temporalapi/activitytask"
+)
+
+// ConfigureClient adds the client interceptor, and Temporal's tracing
+// interceptor when the plugin has a TracerProvider. Requests to the server are
+// not compressed unless the client's options say so. It fails when the plugin
+// already serves another Temporal namespace.
+func (p *Plugin) ConfigureClient(_ context.Context, o client.PluginConfigureClientOptions) error {
+	options := o.ClientOptions
+	namespace := cmp.Or(options.Namespace, client.DefaultNamespace)
+	if err := p.bindNamespace(namespace); err != nil {
+		return err
+	}
+	if err := p.storeExternally(&options.ExternalStorage); err != nil {
+		return err
+	}
+	p.warnOfPlainText(options.DataConverter)
+	p.onClient.Store(true)
+
+	p.addClientInterceptors(options)
+	p.addGRPCInterceptors(&options.ConnectionOptions)
+	if options.ConnectionOptions.GrpcCompression == nil {
+		// From 1 Gbit/s on, the SDK's gzip takes more time than it saves.
+		options.ConnectionOptions.GrpcCompression = &client.GrpcCompressionNone{}
+	}
+	return nil
+}
+
+// NewClient connects the client.
+func (p *Plugin) NewClient(
+	ctx context.Context, o client.PluginNewClientOptions, next func(context.Context, client.PluginNewClientOptions) error,
+) error {
+	if o.FromExisting != nil { // the new client shares a connection that may lack our gRPC interceptors
+		p.useTemporal(o.FromExisting.WorkflowService())
+	}
+	return next(ctx, o)
+}
+
+// bindNamespace binds the plugin to a client's Temporal namespace. It returns an error if the
+// plugin is bound to another one.
+func (p *Plugin) bindNamespace(namespace string) error {
+	if p.options.Redis.Namespace != "" {
+		return nil // the program has set the names of the keys
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.namespace == "" || p.namespace == namespace {
+		p.namespace = namespace
+		return nil
+	}
+
+	boundByFirstUse := !p.onClient.Load() && p.options.TemporalNamespace == ""
+	if boundByFirstUse {
+		return fmt.Errorf("worker: the plugin was used before this client of Temporal namespace %q was dialed, and so has the keys of %q; "+
+			"call client.Dial before methods like Plugin.Store, or set Options.TemporalNamespace", namespace, p.namespace)
+	}
+	return fmt.Errorf("worker: the plugin serves Temporal namespace %q and the client has %q; "+
+		"make one plugin per namespace, or set Options.Redis.Namespace to share keys", p.namespace, namespace)
+}
+
+// warnOfPlainText warns once if the client has a data converter of its own, which probably encrypts,
+// while configs are not encrypted.
+func (p *Plugin) warnOfPlainText(c converter.DataConverter) {
+	if c == nil || c == converter.GetDefaultDataConverter() || p.options.Redis.Keys != nil {
+		return
+	}
+	p.warnedOfPlainText.Do(func() {
+		p.options.Logger.Warn("the client's data converter does not cover configs, sessions and events, which Redis gets in plain text; "+
+			"if it encrypts, set REDIS_ENCRYPTION_KEYS too (docs/security.md)", "op", "start")
+	})
+}
+
+// addClientInterceptors adds those of the plugin's interceptors that the client does not have yet.
+func (p *Plugin) addClientInterceptors(o *client.Options) {
+	all := slices.Clone(o.Interceptors)
+	if p.tracingInterceptor != nil && !slices.Contains(all, interceptor.ClientInterceptor(p.tracingInterceptor)) {
+		all = append(all, p.tracingInterceptor)
+	}
+
+	present := pluginAmong(all)
+	switch {
+	case present == nil:
+		all = append(all, ownedClientInterceptor{p.clientInterceptor, p})
+	case present != p:
+		p.warnOfDuplicate()
+	}
+	o.Interceptors = all
+}
+
+// addGRPCInterceptors lets the plugin see the client's requests to Temporal.
+func (p *Plugin) addGRPCInterceptors(o *client.ConnectionOptions) {
+	chain := []grpc.UnaryClientInterceptor{p.interceptRequest}
+	if p.attemptsAskForTime() {
+		tasks := activitytask.Connection{Worker: p.tasksOf, ServesTask: interceptors.AsksForTime, Logger: p.options.Logger}
+		chain = append(chain, tasks.Intercept)
+	}
+	o.DialOptions = append(slices.Clone(o.DialOptions), grpc.WithChainUnaryInterceptor(chain...))
+}
+
+// interceptRequest adds the plugin's version to heartbeats, and takes the connection to Temporal from
+// polls, because the SDK gives plugins no client. Other requests will not do: they may come from a
+// client without a worker, which the program may close at any time.
+func (p *Plugin) interceptRequest(
+	ctx context.Context, method string, request, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, options ...grpc.CallOption,
+) error {
+	if strings.Contains(method, "/Poll") {
+		p.useTemporal(workflowservice.NewWorkflowServiceClient(conn))
+	}
+	addVersion(request)
+	return invoke(ctx, method, request, reply, conn, options...)
+}
+
+// useTemporal sets the connection on which the plugin asks how workflows ended.
+func (p *Plugin) useTemporal(service workflowservice.WorkflowServiceClient) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.temporal = service
+}
+
+// attemptsAskForTime reports whether attempts that wait ask Temporal for more time.
+func (p *Plugin) attemptsAskForTime() bool { return p.options.Pause.Attempts != interceptors.Off }

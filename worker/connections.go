@@ -1,0 +1,123 @@
+package worker
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/redis/go-redis/v9"
+
+	"github.com/compozy/temporal-redis/internal/telemetry"
+	"github.com/compozy/temporal-redis/redisstate"
+)
+
+// connections are the plugin's connections to Redis. Logs and metrics call them "configs", and
+// "locks" or "lock-1", "lock-2" and so on.
+type connections struct {
+	all         []*connection
+	configs     *connection   // for everything but locks
+	lockMasters []*connection // those of Options.LockURLs
+
+	// forLocks are the lock masters. Without them it has a second connection to the Redis of the
+	// configs, or configs itself if the program supplies the client.
+	forLocks []*connection
+}
+
+// connection is a connection to one Redis, with the result of its inspection (see check.go).
+type connection struct {
+	*redisstate.Conn
+	report   atomic.Pointer[redisstate.Report] // nil until the inspection has passed
+	evicting prometheus.Gauge                  // number of servers whose memory policy may evict locks and configs
+}
+
+// connect makes the connections without any I/O.
+func connect(ctx context.Context, o Options) (*connections, error) {
+	tel, err := telemetry.New(telemetry.Config{Logger: o.Logger, Registerer: o.Redis.Registerer})
+	if err != nil {
+		return nil, err
+	}
+
+	c := new(connections)
+	for _, options := range connectionOptions(o) {
+		conn, err := redisstate.Connect(ctx, options)
+		if err != nil {
+			return nil, errors.Join(fmt.Errorf("connection %q: %w", options.Name, err), c.close())
+		}
+		c.all = append(c.all, &connection{Conn: conn, evicting: tel.Metrics.EvictingServers.WithLabelValues(options.Name)})
+	}
+
+	c.configs, c.forLocks = c.all[0], c.all[1:]
+	if len(o.LockURLs) > 0 {
+		c.lockMasters = c.forLocks
+	}
+	if len(c.forLocks) == 0 {
+		c.forLocks = []*connection{c.configs}
+	}
+	return c, nil
+}
+
+// connectionOptions returns the options of the connection for configs, followed by those for locks.
+func connectionOptions(o Options) []redisstate.Options {
+	configs := o.Redis
+	configs.Name = cmp.Or(configs.Name, "configs")
+	all := []redisstate.Options{configs}
+
+	// The client for locks repeats no command. A repeated release whose first reply was lost would
+	// find the lock gone, as if the lease had been lost. Package locking repeats commands itself
+	// where that is safe.
+	const noRetries = -1
+	locks := o.Redis
+	locks.MaxRetries = noRetries
+	locks.MinIdleConns = 0
+
+	for i, url := range o.LockURLs {
+		master := locks.At(url)
+		master.Name = fmt.Sprintf("lock-%d", i+1)
+		all = append(all, master)
+	}
+	if len(o.LockURLs) == 0 && o.Redis.Client == nil {
+		locks.Name = "locks"
+		all = append(all, locks)
+	}
+	return all
+}
+
+// Available reports whether activities can use Redis: the one with the configs and a majority of the
+// lock masters.
+func (c *connections) Available() bool {
+	away := 0
+	for _, conn := range c.forLocks {
+		if !conn.Health().Available() {
+			away++
+		}
+	}
+	return c.configs.Health().Available() && away <= len(c.forLocks)/2
+}
+
+// Changed completes interceptors.Availability. Nothing calls it any more.
+func (*connections) Changed() <-chan struct{} { return nil }
+
+func (c *connections) lockClients() []redis.UniversalClient {
+	var clients []redis.UniversalClient
+	for _, conn := range c.forLocks {
+		clients = append(clients, conn.Client())
+	}
+	return clients
+}
+
+func (c *connections) startHealthMonitors() {
+	for _, conn := range c.all {
+		conn.Health().Start()
+	}
+}
+
+func (c *connections) close() error {
+	var errs []error
+	for _, conn := range c.all {
+		errs = append(errs, conn.Close())
+	}
+	return errors.Join(errs...)
+}

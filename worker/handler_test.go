@@ -1,0 +1,101 @@
+package worker_test
+
+import (
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/alicebob/miniredis/v2"
+
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest/mini"
+	"github.com/compozy/temporal-redis/redisstate"
+	"github.com/compozy/temporal-redis/worker"
+)
+
+func awaitHealth(t *testing.T, want redisstate.HealthState, monitors ...*redisstate.Health) {
+	t.Helper()
+	for _, monitor := range monitors {
+		eventually(t, "Redis is "+want.String(), func() bool { return monitor.Status().State == want })
+	}
+}
+
+func awaitOutage(t *testing.T, plugin *worker.Plugin) {
+	t.Helper()
+	eventually(t, "the plugin finds the outage", func() bool { return !plugin.Available() })
+}
+
+func awaitRecovery(t *testing.T, plugin *worker.Plugin) {
+	t.Helper()
+	eventually(t, "the plugin finds that the outage is over", plugin.Available)
+}
+
+func TestHandler_is_ready_and_has_metrics_once_a_worker_runs(t *testing.T) {
+	t.Parallel()
+	plugin := newPlugin(t, testOptions())
+	wantStatus(t, plugin, "/readyz", http.StatusServiceUnavailable)
+
+	startWorker(t, plugin)
+	wantStatus(t, plugin, "/readyz", http.StatusOK)
+	metrics := wantStatus(t, plugin, "/metrics", http.StatusOK)
+	if !strings.Contains(metrics, "\nredis_cache_hits{") {
+		t.Errorf("want redis_cache_hits in the metrics:\n%s", metrics)
+	}
+}
+
+func TestReadyz_fails_during_an_outage_without_asking_Redis(t *testing.T) {
+	t.Parallel()
+	server := mini.Start(t)
+	address := server.Addr()
+	plugin := newPlugin(t, optionsFor(address))
+	startWorker(t, plugin)
+	awaitHealth(t, redisstate.HealthUp, plugin.HealthMonitors()...)
+	wantStatus(t, plugin, "/readyz", http.StatusOK)
+
+	server.Close()
+	awaitOutage(t, plugin)
+	began := time.Now()
+	reply := wantStatus(t, plugin, "/readyz", http.StatusServiceUnavailable)
+	if took := time.Since(began); took > worker.ReadyTimeout/2 {
+		t.Errorf("/readyz took %v; want a reply without a request to Redis", took)
+	}
+	if strings.Contains(reply, address) {
+		t.Errorf("got the address of Redis in the reply %q", reply)
+	}
+
+	mini.Restart(t, server)
+	awaitRecovery(t, plugin)
+	wantStatus(t, plugin, "/readyz", http.StatusOK)
+}
+
+func TestReadyz_needs_the_config_server_and_most_lock_masters(t *testing.T) {
+	t.Parallel()
+	configs := mini.Start(t)
+	masters := []*miniredis.Miniredis{mini.Start(t), mini.Start(t), mini.Start(t)}
+	o := optionsFor(configs.Addr())
+	o.LockURLs = urlsOf(masters)
+	o.LockQuarantine = noQuarantine
+	plugin := newPlugin(t, o)
+	startWorker(t, plugin)
+	_, masterConns, err := plugin.Conns(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	awaitHealth(t, redisstate.HealthUp, plugin.HealthMonitors()...)
+	wantStatus(t, plugin, "/readyz", http.StatusOK)
+
+	masters[0].Close()
+	awaitHealth(t, redisstate.HealthDown, masterConns[0].Health())
+	if !plugin.Available() {
+		t.Error("the worker is unavailable with two of three lock masters")
+	}
+	wantStatus(t, plugin, "/readyz", http.StatusOK)
+
+	masters[1].Close()
+	awaitOutage(t, plugin)
+	mini.Restart(t, masters[1])
+	awaitRecovery(t, plugin)
+
+	configs.Close()
+	awaitOutage(t, plugin)
+}
