@@ -6,6 +6,7 @@ import (
 	"context"
 	"math/rand/v2"
 	"sync"
+	"testing"
 	"time"
 
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest/faultproxy"
@@ -108,20 +109,25 @@ var masterFaults = map[string]masterFault{
 	},
 	"refuses writes": {
 		begin: func(st *stressTest, random *rand.Rand, master int) func() {
-			commands := writeFaults[random.IntN(len(writeFaults))]
-			st.control(master, commands[0]...)
-			return func() { st.control(master, commands[1]...) }
+			faults := writeFaults(st.t)
+			fault := faults[random.IntN(len(faults))]
+			st.control(master, fault.begin...)
+			return func() { st.control(master, fault.end...) }
 		},
 		duration: 2 * stressTTL,
 	},
 }
 
-// writeFaults are pairs of commands: after the first one a master refuses writes, after the second one it
-// accepts them again.
-var writeFaults = [][2][]any{
-	{{"config", "set", "maxmemory", "1"}, {"config", "set", "maxmemory", "0"}},
-	{{"replicaof", "127.0.0.1", "1"}, {"replicaof", "no", "one"}},
-	{{"config", "set", "min-replicas-to-write", "1"}, {"config", "set", "min-replicas-to-write", "0"}},
+// writeFault is a pair of commands: a master refuses writes from the first to the second.
+type writeFault struct{ begin, end []any }
+
+func writeFaults(t *testing.T) []writeFault {
+	t.Helper()
+	return []writeFault{
+		{begin: []any{"config", "set", "maxmemory", "1"}, end: []any{"config", "set", "maxmemory", "0"}},
+		{begin: []any{"replicaof", "127.0.0.1", deadPort(t)}, end: []any{"replicaof", "no", "one"}},
+		{begin: []any{"config", "set", "min-replicas-to-write", "1"}, end: []any{"config", "set", "min-replicas-to-write", "0"}},
+	}
 }
 
 func (st *stressTest) control(master int, command ...any) {

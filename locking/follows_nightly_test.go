@@ -75,7 +75,7 @@ func restart(t *testing.T, master *redistest.Server, _ *faultproxy.Proxy) func()
 func demoteBriefly(t *testing.T, master *redistest.Server, _ *faultproxy.Proxy) func() {
 	t.Helper()
 	return func() {
-		runCommand(t, master, "replicaof", "127.0.0.1", "1")
+		runCommand(t, master, "replicaof", "127.0.0.1", deadPort(t))
 		runCommand(t, master, "replicaof", "no", "one")
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/compozy/temporal-redis/internal/testinfra/loopback"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest/faultproxy"
 )
@@ -86,6 +87,17 @@ func (s masterServers) behindProxies(t *testing.T) (clients []redis.UniversalCli
 		proxies = append(proxies, proxy)
 	}
 	return clients, proxies
+}
+
+// deadPort reserves a port on which nothing listens, until the end of the test.
+func deadPort(t *testing.T) int {
+	t.Helper()
+	port, err := loopback.Port()
+	if err != nil {
+		t.Error(err) // the goroutines that inject faults must not call Fatal
+	}
+	t.Cleanup(func() { loopback.Release(port) })
+	return port
 }
 
 // runCommand runs a command as a user with all permissions.
