@@ -107,6 +107,20 @@ func TestAcquire_waits_as_long_as_its_options_allow(t *testing.T) {
 	}
 }
 
+func TestAcquire_requests_the_lock_as_soon_as_it_is_woken(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T, fake *fakeMasters, m *Manager) {
+		lease := acquire(t, fake.manager(t, Options{}), "r")
+		granted := acquireAsync(t.Context(), m, "r")
+		synctest.Wait()
+		release(t, lease)
+		fake.wakeUps <- struct{}{}
+		wantErr(t, <-granted, nil)
+		if took := time.Since(fake.started); took > 0 {
+			t.Errorf("the hand-over took %v; want no time", took)
+		}
+	})
+}
+
 // Callers use such values for "no limit". They must not overflow.
 func TestAcquire_accepts_the_longest_wait_and_the_latest_deadline(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, _ *fakeMasters, m *Manager) {

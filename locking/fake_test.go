@@ -41,7 +41,8 @@ var (
 // fakeMasters keep locks in memory. Locks expire by time.Now, which is virtual in most tests.
 type fakeMasters struct {
 	started time.Time
-	clock   skewedClock // of the Managers
+	clock   skewedClock   // of the Managers
+	wakeUps chan struct{} // a send wakes one waiter
 
 	mu      sync.Mutex
 	locks   map[string]*fakeState
@@ -60,6 +61,7 @@ type fakeState struct {
 func newFake() *fakeMasters {
 	return &fakeMasters{
 		started: time.Now(),
+		wakeUps: make(chan struct{}),
 		locks:   make(map[string]*fakeState),
 		calls:   make(map[string][]time.Duration),
 		faults:  make(map[string]func(int) fault),
@@ -175,9 +177,14 @@ func (l *fakeLock) owns() bool { return l.state.held() && l.state.holder == l.to
 
 func (s *fakeState) held() bool { return time.Now().Before(s.expires) }
 
-// wait never returns a wake-up.
-func (*fakeMasters) wait(ctx context.Context, _ waiter, atMost time.Duration) (place int, woken bool) {
-	_ = sleep(ctx, atMost)
+// wait returns a wake-up only if the test sends one.
+func (f *fakeMasters) wait(ctx context.Context, _ waiter, atMost time.Duration) (place int, woken bool) {
+	select {
+	case <-f.wakeUps:
+		return 0, true
+	case <-time.After(atMost):
+	case <-ctx.Done():
+	}
 	return 0, false
 }
 

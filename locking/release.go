@@ -36,7 +36,10 @@ func (l *masterLock) release(ctx context.Context, wake bool) error {
 		}
 	}
 	if l.granted == nil {
-		return errGone // without a wake-up: waiters ask again within a second
+		if wake { // other masters may have granted the lock, and its waiters block on this one
+			l.sendWakeUp(l.keys.queue, l.keys.place)
+		}
+		return errGone
 	}
 
 	l.scripts = l.newScripter(nil)

@@ -58,7 +58,7 @@ func (q *quorum) wait(ctx context.Context, w waiter, atMost time.Duration) (plac
 		case popped <- wakeUp{place, err}:
 		case <-ctx.Done():
 			if err == nil {
-				home.passOn(w.keys.queue, place)
+				home.sendWakeUp(w.keys.queue, place)
 			}
 		}
 	})
@@ -114,14 +114,14 @@ func (m *master) pop(ctx context.Context, w waiter, atMost time.Duration) (place
 	}
 	place = int(pop.Val().Score)
 	if place > w.places { // others give the limit more places
-		m.passOn(w.keys.queue, place)
+		m.sendWakeUp(w.keys.queue, place)
 		return 0, errCannotBlock // it would get the same wake-up again
 	}
 	return place, nil
 }
 
-// passOn gives a wake-up to the next waiter. If that fails, the waiter asks again within a second.
-func (m *master) passOn(queue string, place int) {
+// sendWakeUp wakes the next waiter. If that fails, the waiter asks again within a second.
+func (m *master) sendWakeUp(queue string, place int) {
 	ctx, cancel := context.WithTimeout(context.Background(), waitLongest)
 	defer cancel()
 	pipe := m.client.Pipeline()

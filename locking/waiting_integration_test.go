@@ -5,38 +5,85 @@ package locking
 import (
 	"context"
 	"fmt"
+	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 )
 
-// The release wakes a waiter of another process long before its next request.
+// watchedWaits are masters that note how the last wait ended.
+type watchedWaits struct {
+	masters
+	lastWasWoken atomic.Bool
+}
+
+func watchWaits(m *Manager) *watchedWaits {
+	watched := &watchedWaits{masters: m.masters}
+	m.masters = watched
+	return watched
+}
+
+func (w *watchedWaits) wait(ctx context.Context, who waiter, atMost time.Duration) (place int, woken bool) {
+	place, woken = w.masters.wait(ctx, who, atMost)
+	w.lastWasWoken.Store(woken)
+	return place, woken
+}
+
+// awaitBlockedWaiter returns when a waiter for the resource blocks in Redis.
+func awaitBlockedWaiter(t *testing.T, m *Manager, resource string) {
+	t.Helper()
+	eventually(t, "the waiter blocks in Redis", func() bool {
+		all, _ := m.List(t.Context()) // empty after an error
+		return slices.ContainsFunc(all, func(held Held) bool { return held.Resource == resource && held.Waiters == 1 })
+	})
+}
+
+// The release ends the wait of another process, which then gets the lock without another wait.
+// TestAcquire_requests_the_lock_as_soon_as_it_is_woken shows that it loses no time in between.
 func TestWaiter_is_woken_by_a_release(t *testing.T) {
 	t.Parallel()
-	for _, masters := range []int{1, 3} {
-		t.Run(fmt.Sprint(masters, " masters"), func(t *testing.T) {
+	for name, test := range map[string]struct {
+		masters       int
+		homeLacksLock bool // as when a late release of the last holder made it refuse this one
+	}{
+		"1 master":  {masters: 1},
+		"3 masters": {masters: 3},
+		"3 masters, and the waiter blocks on one that did not grant the lock": {masters: 3, homeLacksLock: true},
+	} {
+		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			s := startMasters(t, masters)
+			s := startMasters(t, test.masters)
 			holder, waiter := s.open(t, longLeases), s.open(t, longLeases)
-			fastest := testTimeout
-			for range 10 {
-				lease := acquire(t, holder, "r")
-				granted := acquireAsync(t.Context(), waiter, "r")
-				eventually(t, "the waiter blocks in Redis", func() bool {
-					held, err := holder.List(t.Context())
-					return err == nil && len(held) == 1 && held[0].Waiters == 1
-				})
-				began := time.Now()
+			waits := watchWaits(waiter)
+
+			const rounds = 10 // a wait may run out just before the release arrives
+			for round := range rounds {
+				resource := fmt.Sprint(round)
+				if test.homeLacksLock {
+					takeOnHome(t, holder, resource)
+				}
+				lease := acquire(t, holder, resource)
+				granted := acquireAsync(t.Context(), waiter, resource)
+				awaitBlockedWaiter(t, holder, resource)
 				release(t, lease)
 				wantErr(t, <-granted, nil)
-				fastest = min(fastest, time.Since(began))
+				if waits.lastWasWoken.Load() {
+					return
+				}
 			}
-			if fastest > waitLongest/10 {
-				t.Errorf("the fastest of ten wake-ups took %v; want at most %v", fastest, waitLongest/10)
-			}
+			t.Errorf("none of %d releases woke the waiter", rounds)
 		})
 	}
+}
+
+// takeOnHome gives the lock to somebody else on the master on which its waiters block.
+func takeOnHome(t *testing.T, m *Manager, resource string) {
+	t.Helper()
+	k := keysOf(m.space, resource, 0)
+	home := m.masters.(*quorum).home(k)
+	wantErr(t, home.client.Set(t.Context(), k.lock, newToken(), 0).Err(), nil)
 }
 
 // The user may not run BZPOPMIN.
@@ -109,10 +156,7 @@ func TestWaiter_that_is_canceled_returns_at_once_and_keeps_no_wake_up(t *testing
 		lease := acquire(t, holder, resource)
 		ctx, cancel := context.WithCancel(t.Context())
 		gaveUp := acquireAsync(ctx, waiter, resource)
-		eventually(t, "the waiter blocks in Redis", func() bool {
-			held, err := holder.List(t.Context())
-			return err == nil && held[0].Waiters == 1
-		})
+		awaitBlockedWaiter(t, holder, resource)
 		began := time.Now()
 		cancel()
 		wantErr(t, <-gaveUp, context.Canceled)
