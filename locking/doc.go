@@ -42,8 +42,8 @@
 //     old holder: it remembers the highest fence and refuses lower ones. This works once the
 //     new holder has sent its fence, so send it before reading the data to change.
 //
-// The third promise relies on the clocks of the masters. Fences can start lower if a counter is lost
-// within 0.1 s after a grant, or if it is lost and the clock is set back; Manager.Raise repairs that.
+// The third promise relies on the clocks of the masters. Fences can start lower if a counter is lost and the clock
+// is set back, or if several masters lose theirs within 0.1 s after a grant; Manager.Raise repairs that.
 //
 // # How it works
 //

@@ -1,7 +1,6 @@
 package locking
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,31 +18,45 @@ const maxFence = 1 << 53
 
 var errFenceRange = errors.New("the fence counter is out of range; set the server's clock, and delete the fence key of this resource")
 
-// agreeOnFence returns the fence of a grant: the highest that a master counted, and no lower than the latest
-// clock of the masters was at the request. A majority has to store it first, so that the next grant gets a higher one.
-func (l *quorumLock) agreeOnFence(ctx context.Context, clockAtRequest uint64) (uint64, error) {
-	clock := l.latestClock()
-	fence := cmp.Or(clockAtRequest, clock) // the first request of a Manager did not know the clock
-	storedBy := 0
-	for i := range l.onMaster {
-		v := l.onMaster[i].vote.Load()
-		switch {
-		case v == nil:
-		case v.fence > fence:
-			fence, storedBy = v.fence, 1
-		case v.fence == fence:
-			storedBy++
-		}
+// proposeFence returns the fence to propose to the masters: an estimate of their clocks. If each used its own
+// clock, they would need a second round trip to agree. A single master needs no proposal; it gets 0.
+func (q *quorum) proposeFence() uint64 {
+	if len(q.masters) == 1 {
+		return 0
 	}
+	return q.latestClock()
+}
+
+// agreeOnFence returns the fence of a grant: the highest that a master counted. A majority has to store it
+// first, so that the next grant gets a higher one.
+func (l *quorumLock) agreeOnFence(ctx context.Context) (uint64, error) {
+	fence, storedBy := l.highestFence()
 	if fence >= maxFence {
 		return 0, errFenceRange
 	}
 	// After Manager.Raise, the counter may need a longer life than the grant has just given it.
-	farAhead := fence >= clock+uint64(historyTTL.Microseconds())
+	farAhead := fence >= l.latestClock()+uint64(historyTTL.Microseconds())
 	if storedBy < l.majority() || farAhead {
 		return fence, l.raise(ctx, l.keys, fence)
 	}
 	return fence, nil
+}
+
+// highestFence returns the highest fence of the votes, and how many masters have counted it.
+func (l *quorumLock) highestFence() (fence uint64, masters int) {
+	for i := range l.onMaster {
+		vote := l.onMaster[i].vote.Load()
+		if vote == nil {
+			continue
+		}
+		if vote.fence > fence {
+			fence, masters = vote.fence, 0
+		}
+		if vote.fence == fence {
+			masters++
+		}
+	}
+	return fence, masters
 }
 
 // raise makes the next fences of a resource higher than the given one.

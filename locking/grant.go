@@ -25,10 +25,10 @@ const reservationTTL = waitLongest + 400*time.Millisecond
 
 // grantRequest is a request for a lock on one master.
 type grantRequest struct {
-	text       string // stored behind the token
-	ttl        time.Duration
-	fenceAbove uint64
-	search     search
+	text   string // stored behind the token
+	ttl    time.Duration
+	fence  uint64 // see proposeFence
+	search search
 }
 
 // vote is what a master says about its last grant of a lock.
@@ -83,7 +83,7 @@ func (l *masterLock) obtain(ctx context.Context, req grantRequest) error {
 func (l *masterLock) sendRequest(ctx context.Context, req grantRequest) ([]string, error) {
 	k := l.keys
 	keys := []string{k.lock, k.fence, k.grant}
-	args := []any{l.token + req.text, req.fenceAbove + 1, int(historyTTL.Seconds())}
+	args := []any{l.token + req.text, req.fence, int(historyTTL.Seconds())}
 	if s := req.search; s.places > 0 {
 		keys = append(keys, k.queue, k.reserved)
 		args = append(args, k.placePrefix, k.place, s.places, s.woken, s.reserveAs, reservationTTL.Milliseconds())

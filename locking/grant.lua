@@ -4,11 +4,22 @@
 -- Granted: {'granted', fence, the lock that was granted before}
 -- Refused: {'refused', the lock of the holder, free places...}
 local lock, counter, copy = KEYS[1], KEYS[2], KEYS[3]
-local wanted, lowestFence, historyTTL = ARGV[1], ARGV[2], ARGV[3]
+local wanted, proposedFence, historyTTL = ARGV[1], ARGV[2], ARGV[3]
+
+-- A fence is at least the clock in microseconds, so that it rises even if the counter is lost. The caller proposes
+-- its estimate of the clock, so that all masters count the same fence. An estimate may be 0.1 s behind at most.
+local function lowestFence()
+	local time = redis.call('TIME')
+	local clock = time[1] * 1e6 + time[2]
+	if clock - proposedFence > 1e5 then
+		return time[1] .. string.sub('00000' .. time[2], -6) -- as text, because Lua prints only 14 digits
+	end
+	return proposedFence
+end
 
 local function grant()
-	local fence = lowestFence
-	if redis.call('ZADD', counter, 'GT', 'CH', lowestFence, 'm') == 0 then -- the counter is ahead of the clock
+	local fence = lowestFence()
+	if redis.call('ZADD', counter, 'GT', 'CH', fence, 'm') == 0 then -- the counter is ahead of the clock
 		fence = redis.call('ZINCRBY', counter, '1', 'm')
 	end
 	redis.call('EXPIRE', counter, historyTTL)

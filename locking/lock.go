@@ -59,11 +59,11 @@ func (q *quorum) lock(c claim) lock {
 }
 
 func (l *quorumLock) obtain(ctx context.Context, ttl time.Duration) (fence uint64, err error) {
-	req := grantRequest{text: l.text, ttl: ttl, fenceAbove: l.latestClock(), search: l.search}
+	req := grantRequest{text: l.text, ttl: ttl, fence: l.proposeFence(), search: l.search}
 	r := l.ask(ctx, func(ctx context.Context, i int) error { return l.onMaster[i].obtain(ctx, req) })
 	switch {
 	case r.confirmed >= l.majority():
-		l.fence, err = l.agreeOnFence(ctx, req.fenceAbove)
+		l.fence, err = l.agreeOnFence(ctx)
 		return l.fence, err
 	case r.answered() >= l.majority():
 		return 0, r.refusal()
@@ -113,7 +113,7 @@ func (l *quorumLock) renew(ctx context.Context, ttl time.Duration) error {
 func (l *quorumLock) restore(ctx context.Context, ttl time.Duration, answered []sync.WaitGroup) {
 	restored := l.holder
 	restored.Fence = l.fence // for List; and with another text, follows does not take this for the first grant
-	req := grantRequest{text: restored.text(), ttl: ttl, fenceAbove: l.fence}
+	req := grantRequest{text: restored.text(), ttl: ttl, fence: l.fence + 1}
 	l.each(ctx, func(ctx context.Context, i int) {
 		answered[i].Wait()
 		if one := &l.onMaster[i]; !one.isGranted() {

@@ -3,10 +3,13 @@
 package locking
 
 import (
+	"context"
 	"fmt"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/redis/go-redis/v9"
 
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest/faultproxy"
 )
@@ -54,6 +57,52 @@ func TestPromise_a_majority_stores_each_fence(t *testing.T) {
 	s[0].MustRestart(t) // the Managers need it when they close
 	if second.Fence() < ahead || third.Fence() <= second.Fence() {
 		t.Errorf("got fences %d and %d; want higher ones each time than %d", second.Fence(), third.Fence(), ahead)
+	}
+}
+
+// B reads the clocks of the masters over a slow connection, so they seem to be behind. Then A gets a lease, the
+// masters lose their counters, and B gets the next lease.
+func TestPromise_fences_rise_after_a_flush_although_a_process_read_the_clocks_late(t *testing.T) {
+	t.Parallel()
+	const replyDelay = time.Second
+	for name, test := range map[string]struct {
+		masters    int
+		flushAfter time.Duration // since the grant
+	}{
+		"one master, flushed at once":        {masters: 1},
+		"three masters, flushed after 0.1 s": {masters: 3, flushAfter: 100 * time.Millisecond},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := startMasters(t, test.masters)
+			clients := s.clients(t)
+			for _, client := range clients {
+				client.AddHook(delayClockReplies(replyDelay))
+			}
+			a, b := s.open(t, longLeases), openOn(t, longLeases, clients...)
+			release(t, acquire(t, b, "reads the clocks"))
+
+			first := acquire(t, a, "r")
+			pause(test.flushAfter)
+			for _, master := range s {
+				runCommand(t, master, "flushall")
+			}
+			second := acquire(t, b, "r")
+			if second.Fence() <= first.Fence() {
+				t.Errorf("got fence %d after %d; want a higher one", second.Fence(), first.Fence())
+			}
+		})
+	}
+}
+
+// delayClockReplies delays the replies to the pipeline of askProcess.
+func delayClockReplies(delay time.Duration) commandHook {
+	return func(ctx context.Context, cmds []redis.Cmder, send redis.ProcessPipelineHook) error {
+		err := send(ctx, cmds)
+		if cmds[0].Name() == "info" {
+			pause(delay)
+		}
+		return err
 	}
 }
 
