@@ -1,19 +1,29 @@
 package locking
 
+// This file has the steps of Acquire from top to bottom. Each step calls the next one:
+//
+//	run                  waits until the call is the first of this process (turns.go)
+//	contend              requests the lock, and waits for its release while another holder has it
+//	requestWhileFree     requests it again at once if a refusal says that it may be free
+//	requestWithNewToken  repeats a request that got no answer, and undoes one that failed
+//	attempt              sends one request to the masters (lock.go), and starts the lease
+//
+// request.go has what the caller asked for.
+
 import (
 	"context"
 	"errors"
 	"fmt"
 	"time"
+
+	"github.com/compozy/temporal-redis/internal/telemetry"
 )
 
 const (
-	// opTimeout bounds one request to the masters.
-	opTimeout = 3 * time.Second
-	// quickTries bounds the requests in quick succession: with the same token while Redis does not answer, or
-	// while the lock may be free.
+	// quickTries bounds the requests in quick succession, both while Redis does not answer and while the
+	// lock may be free.
 	quickTries = 3
-	// firstPause is the average pause after the first of them; it doubles.
+	// firstPause is the average pause after the first of these requests. Each further pause is twice as long.
 	firstPause = 10 * time.Millisecond
 	// placeTries bounds the requests for places that the masters have named as free, and that others took first.
 	placeTries = 8
@@ -38,36 +48,37 @@ func (m *Manager) Acquire(ctx context.Context, resource string, opts ...Option) 
 	if err != nil {
 		return nil, fmt.Errorf("locking: acquire: %w", err)
 	}
-	if carries(ctx, m.opts.Namespace, req.target) {
+	if m.wouldWaitForItself(ctx, req.target) {
 		return nil, fmt.Errorf("locking: acquire: %w: work under the lease in the context, or acquire another resource", ErrReentrant)
 	}
-	if !m.begin() {
+	if !m.beginTask() {
 		return nil, fmt.Errorf("locking: acquire: the manager is %w", ErrClosed)
 	}
 	defer m.tasks.Done()
 
 	a := newAcquisition(m, req)
-	ctx, record := a.observe(ctx)
+	ctx, span := m.telemetry.Tracer.Start(ctx, telemetry.SpanLockAcquire)
+	defer span.End()
 	lease, err := a.run(ctx)
-	record(err)
+	a.recordOutcome(span, err)
 	return lease, err
 }
 
 // acquisition is one call of Acquire. Only the goroutine of that call uses it.
 type acquisition struct {
-	*Manager
-	request
+	manager  *Manager
+	req      request
 	started  instant
 	leaseEnd instant   // see WithDeadline
 	waitEnd  time.Time // see WithWait
-	turn     turn      // its position among those of this process who want the same
+	turn     turn      // its position among the calls of this process that have the same target
 
-	place     int    // to request next; 0 for a lock
+	nextPlace int    // the place that the next request asks for; noPlace for a lock
 	justWoken bool   // a release has ended the last wait
 	everWoken bool   // a release has ended one of the waits
-	reserveAs string // see search; set when another process was quicker after a wake-up
+	reserveAs string // see search; set once another process has been quicker after a wake-up
 
-	contended    bool // another holder had the lock
+	contended    bool // another holder has had the lock
 	nextCallback time.Time
 }
 
@@ -78,23 +89,23 @@ func newAcquisition(m *Manager, req request) *acquisition {
 		lifetime = min(req.deadline.Sub(now.mono), forEver)
 	}
 	return &acquisition{
-		Manager:  m,
-		request:  req,
-		started:  now,
-		leaseEnd: now.add(lifetime),
-		waitEnd:  now.mono.Add(min(req.wait, lifetime)),
-		place:    req.guessPlace(),
+		manager:   m,
+		req:       req,
+		started:   now,
+		leaseEnd:  now.add(lifetime),
+		waitEnd:   now.mono.Add(min(req.wait, lifetime)),
+		nextPlace: req.guessPlace(),
 	}
 }
 
-// run waits until the acquisition is the first of this process, then for the lock.
+// run waits until the acquisition is the first of this process, and then for the lock. Close ends both waits.
 func (a *acquisition) run(ctx context.Context) (*Lease, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	stop := context.AfterFunc(a.closing, func() { cancel(ErrClosed) })
-	defer stop()
+	stopWatchingClose := context.AfterFunc(a.manager.closing, func() { cancel(ErrClosed) })
+	defer stopWatchingClose()
 
-	a.turn = a.turns.join(a.target)
+	a.turn = a.manager.turns.join(a.req.target)
 	defer a.turn.leave()
 	if err := a.awaitTurn(ctx); err != nil {
 		return nil, err
@@ -102,24 +113,25 @@ func (a *acquisition) run(ctx context.Context) (*Lease, error) {
 	return a.contend(ctx)
 }
 
-// awaitTurn blocks until the acquisition is the first of this process. It waits for a holder only once Redis
-// has refused the first one: until then it waits for Redis, which WithWait does not bound.
+// awaitTurn blocks until the acquisition is the first of this process. WithWait bounds that time only once the
+// first one has met a refusal or an outage. Until then the lock may be free, and even a wait of 0 has to find out.
 func (a *acquisition) awaitTurn(ctx context.Context) error {
 	for !a.turn.isFirst() {
 		refused, onRefusal := a.turn.lastRefusal()
-		inOutage := a.unavailable.Load()
 		switch {
-		case inOutage && a.waitLeft() <= 0:
-			return wrap("locking: acquire", errNoAnswer)
-		case inOutage:
-			a.callWaitCallback(new(refusal))
+		case a.manager.unavailable.Load():
+			if a.waitLeft() <= 0 {
+				return wrap("locking: acquire", errNoAnswer)
+			}
+			a.callWaitCallback(new(refusal)) // nobody knows the holder
 		case refused != nil:
-			a.noteRefusal(refused)
+			a.countContention(refused)
 			if a.waitLeft() <= 0 {
 				return a.notAcquired(refused)
 			}
 			a.callWaitCallback(refused)
 		}
+
 		pause := callbackEvery
 		if left := a.waitLeft(); left > 0 {
 			pause = min(left, pause)
@@ -135,23 +147,26 @@ func (a *acquisition) awaitTurn(ctx context.Context) error {
 	return nil
 }
 
-// contend requests the lock and waits for its release in turns, until it is granted or the wait is over.
+// contend requests the lock and waits for its release, again and again, until it has a lease or the wait is over.
 func (a *acquisition) contend(ctx context.Context) (*Lease, error) {
-	// Redis reads every place of a full limit before it refuses. So a process asks only once in a while, and
-	// not once for each of its waiters.
-	if refused, _ := a.turn.lastRefusal(); refused != nil && a.anyPlace() {
-		a.noteRefusal(refused)
-		a.callWaitCallback(refused)
-		a.awaitRelease(ctx, waitLongest-time.Since(refused.at))
+	// Redis reads every place of a full limit before it refuses. So a waiter for a limit continues the wait of
+	// the one before it, instead of asking again.
+	inherited, _ := a.turn.lastRefusal()
+	if inherited != nil && a.req.anyPlace() {
+		a.countContention(inherited)
+		a.callWaitCallback(inherited)
+		a.awaitRelease(ctx, waitLongest-time.Since(inherited.at))
 	}
+
 	for {
 		lease, err := a.requestWhileFree(ctx)
-		refused, ok := errors.AsType[*refusal](err)
-		if !ok {
+		refused, isRefusal := errors.AsType[*refusal](err)
+		if !isRefusal {
 			return lease, err
 		}
+
 		refused.at = time.Now()
-		a.turn.setRefusal(refused)
+		a.turn.shareRefusal(refused)
 		a.callWaitCallback(refused)
 		if a.waitLeft() <= 0 {
 			return nil, a.notAcquired(refused)
@@ -160,104 +175,144 @@ func (a *acquisition) contend(ctx context.Context) (*Lease, error) {
 	}
 }
 
-// awaitRelease blocks until a holder releases the lock, for atMost the given time. It sets the place to request.
+// awaitRelease blocks until a holder releases the lock or the given time has passed. It chooses the place that
+// the next request asks for: the released one, or else a random one.
 func (a *acquisition) awaitRelease(ctx context.Context, atMost time.Duration) {
-	a.place, a.justWoken = a.guessPlace(), false
+	a.nextPlace = a.req.guessPlace()
+	a.justWoken = false
 	atMost = min(atMost, a.waitLeft())
 	if atMost <= 0 {
 		return
 	}
-	w := waiter{target: a.target, keys: keysOf(a.space, a.resource, a.place), inProcess: a.turn.waiters()}
-	if place, woken := a.masters.wait(ctx, w, atMost); woken {
-		a.place, a.justWoken, a.everWoken = place, true, true
+
+	w := waiter{target: a.req.target, keys: a.nextKeys(), inProcess: a.turn.waiters()}
+	released, woken := a.manager.masters.wait(ctx, w, atMost)
+	if woken {
+		a.nextPlace = released
+		a.justWoken = true
+		a.everWoken = true
 	}
 }
 
-// requestWhileFree requests the lock, and again at once as long as the refusals say that it may be free.
+// requestWhileFree requests the lock, and requests it again as long as the refusals say that it may be free.
 func (a *acquisition) requestWhileFree(ctx context.Context) (*Lease, error) {
 	for tries := 1; ; tries++ {
 		lease, err := a.requestWithNewToken(ctx)
-		refused, ok := errors.AsType[*refusal](err)
-		if !ok {
+		refused, isRefusal := errors.AsType[*refusal](err)
+		if !isRefusal {
 			return lease, err
 		}
 		if len(refused.free) > 0 && tries < placeTries {
-			a.place = refused.anyFree()
+			a.nextPlace = refused.anyFree()
 			continue
 		}
-		a.noteRefusal(refused)
+
+		a.countContention(refused)
 		if a.justWoken && a.reserveAs == "" {
 			a.reserveAs = newToken()
 		}
-		// Several processes may each have had a minority of the masters, and a release reaches one master
-		// before the others.
+		// After a split vote, each process may have had only a minority of the masters. After a wake-up, the
+		// release may not have reached all masters yet.
 		mayBeFree := refused.split || a.justWoken
 		if !mayBeFree || tries > quickTries {
 			return nil, refused
 		}
-		_ = sleep(ctx, quickPause(tries)) // the next attempt notices the end of ctx
+		sleep(ctx, quickPause(tries)) // the next attempt notices the end of ctx
 	}
 }
 
 // requestWithNewToken requests the lock until Redis answers, a few times at most, and undoes a request that
 // failed. Each call has a new token, because the release that undoes the last one may arrive late.
 func (a *acquisition) requestWithNewToken(ctx context.Context) (*Lease, error) {
-	l := a.masters.lock(a.claim())
+	l := a.manager.masters.lock(a.nextClaim())
 	for tries := 1; ; tries++ {
 		lease, err := a.attempt(ctx, l)
 		if err == nil {
 			return lease, nil
 		}
-		hasTime := a.waitLeft() > 0 || a.wait == 0 // a wait of 0 does not bound the time that Redis may take
+		hasTime := a.waitLeft() > 0 || a.req.wait == 0 // a wait of 0 does not bound the time that Redis may take
 		if !errors.Is(err, ErrUnavailable) || tries == quickTries || !hasTime {
 			l.undo()
 			return nil, err
 		}
 		// If Redis granted the lock and the reply was lost, the next attempt finds its own token and is
 		// granted too.
-		_ = sleep(ctx, quickPause(tries))
+		sleep(ctx, quickPause(tries))
 	}
 }
 
-// attempt requests the lock once.
+// attempt requests the lock once, and starts the lease if the masters grant it.
 func (a *acquisition) attempt(ctx context.Context, l lock) (*Lease, error) {
 	if ctx.Err() != nil {
 		return nil, gaveUp(ctx)
 	}
-	sent := a.now()
-	ttl := shorten(a.ttl, sent.until(a.leaseEnd))
+
+	sent := a.manager.now()
+	ttl := ttlToRequest(a.req.ttl, sent.until(a.leaseEnd))
 	// The request does not stop when ctx ends: it could reach Redis after the release that undoes it.
 	uncancelled, cancel := context.WithTimeout(context.WithoutCancel(ctx), min(opTimeout, ttl/2))
 	defer cancel()
 	fence, err := l.obtain(uncancelled, ttl)
-	a.unavailable.Store(errors.Is(err, ErrUnavailable))
+	a.manager.unavailable.Store(errors.Is(err, ErrUnavailable))
 	if err != nil {
 		return nil, err
 	}
-	lease := newLease(a, l, fence, sent, ttl)
-	switch {
-	case lease.remaining(a.now()) <= 0:
+
+	lease := a.newLease(l, fence, sent, ttl)
+	if lease.remaining(a.manager.now()) <= 0 {
 		return nil, wrap("locking: acquire", errGrantedTooLate)
-	case ctx.Err() != nil:
+	}
+	if ctx.Err() != nil {
 		return nil, gaveUp(ctx)
 	}
 	if !a.justWoken {
-		a.turn.setRefusal(nil) // more places may be free
+		a.turn.forgetRefusal() // more places may be free
 	}
 	lease.start()
 	return lease, nil
 }
 
-// claim returns what the next request asks of the masters.
-func (a *acquisition) claim() claim {
-	c := claim{
-		keys:   keysOf(a.space, a.resource, a.place),
-		holder: holder{By: a.opts.Holder, At: time.Now().UnixMicro(), Task: a.owner.Task, Workflow: a.owner.WorkflowID, Places: a.places},
+// newLease returns the lease of a lock that the masters have granted for ttl.
+func (a *acquisition) newLease(l lock, fence uint64, sent instant, ttl time.Duration) *Lease {
+	lease := &Lease{
+		manager:    a.manager,
+		resource:   a.req.resource,
+		place:      a.nextPlace,
+		places:     a.req.places,
+		owner:      a.req.owner,
+		lock:       l,
+		fence:      fence,
+		id:         newToken(),
+		ttl:        a.req.ttl,
+		renewEvery: a.manager.opts.renewalInterval(a.req.ttl),
+		acquired:   sent,
+		end:        a.leaseEnd,
+		validUntil: sent.add(validFor(ttl)),
 	}
-	if a.anyPlace() {
-		c.search = search{places: a.places, woken: a.everWoken, reserveAs: a.reserveAs}
+	lease.ctx, lease.cancel = context.WithCancelCause(context.Background())
+	return lease
+}
+
+// nextClaim returns what the next request asks of the masters.
+func (a *acquisition) nextClaim() claim {
+	c := claim{
+		keys: a.nextKeys(),
+		holder: holder{
+			By:       a.manager.opts.Holder,
+			At:       time.Now().UnixMicro(),
+			Task:     a.req.owner.Task,
+			Workflow: a.req.owner.WorkflowID,
+			Places:   a.req.places,
+		},
+	}
+	if a.req.anyPlace() {
+		c.search = search{places: a.req.places, woken: a.everWoken, reserveAs: a.reserveAs}
 	}
 	return c
+}
+
+func (a *acquisition) nextKeys() lockKeys {
+	return keysOf(a.manager.space, a.req.resource, a.nextPlace)
 }
 
 func (a *acquisition) waitLeft() time.Duration { return time.Until(a.waitEnd) }
@@ -265,15 +320,15 @@ func (a *acquisition) waitLeft() time.Duration { return time.Until(a.waitEnd) }
 // callWaitCallback calls the wait callback if it is due: at the beginning of the wait, and then
 // about once a second.
 func (a *acquisition) callWaitCallback(why *refusal) {
-	if a.onWait == nil || a.wait == 0 || time.Now().Before(a.nextCallback) {
+	if a.req.onWait == nil || a.req.wait == 0 || time.Now().Before(a.nextCallback) {
 		return
 	}
 	a.nextCallback = time.Now().Add(callbackEvery)
-	a.onWait(Waiting{
+	a.req.onWait(Waiting{
 		Elapsed:   time.Since(a.started.mono),
 		Remaining: max(a.waitLeft(), 0),
-		Resource:  a.resource,
-		Places:    a.places,
+		Resource:  a.req.resource,
+		Places:    a.req.places,
 		Owner:     why.holder.owner(),
 		Since:     why.holder.since(),
 		GrantsIn:  why.grantsIn,
@@ -282,3 +337,36 @@ func (a *acquisition) callWaitCallback(why *refusal) {
 
 // quickPause returns the pause after a number of requests in quick succession.
 func quickPause(tries int) time.Duration { return jitter(firstPause << (tries - 1)) }
+
+// Errors of an acquisition that count as an outage.
+var (
+	errNoAnswer       = fmt.Errorf("redis did not answer earlier requests of this process: %w", context.DeadlineExceeded)
+	errGrantedTooLate = fmt.Errorf("redis granted the lock too late to use it: %w", context.DeadlineExceeded)
+)
+
+// notAcquired returns the error of an acquisition whose wait is over.
+func (a *acquisition) notAcquired(last *refusal) error {
+	waited := time.Since(a.started.mono).Round(time.Millisecond)
+	const remedy = "try again later or wait longer (WithWait)"
+	switch {
+	case last.grantsIn > 0:
+		return fmt.Errorf("locking: acquire: %w after %s: masters have restarted and grant locks in %s, "+
+			"because they may have lost a lease (Options.Quarantine); try again then",
+			ErrNotAcquired, waited, last.grantsIn.Round(100*time.Millisecond))
+	case a.req.anyPlace():
+		return fmt.Errorf("locking: acquire: %w: none of %d places is free after %s; %s", ErrNotAcquired, a.req.places, waited, remedy)
+	}
+	return fmt.Errorf("locking: acquire: %w: still held by another after %s; %s", ErrNotAcquired, waited, remedy)
+}
+
+// gaveUp returns the error of an acquisition whose context ended.
+func gaveUp(ctx context.Context) error {
+	cause := context.Cause(ctx)
+	switch {
+	case errors.Is(cause, ErrClosed):
+		return fmt.Errorf("locking: acquire: the manager was %w meanwhile", ErrClosed)
+	case errors.Is(cause, ctx.Err()):
+		return fmt.Errorf("locking: acquire: %w", cause)
+	}
+	return fmt.Errorf("locking: acquire: %w: %w", ctx.Err(), cause)
+}

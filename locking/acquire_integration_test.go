@@ -54,9 +54,9 @@ func TestQuarantine_does_not_count_as_contention(t *testing.T) {
 	outcomes := m.telemetry.Metrics.LockAcquire
 	contended := testutil.ToFloat64(outcomes.WithLabelValues(telemetry.LockContended))
 	unavailable := testutil.ToFloat64(outcomes.WithLabelValues(telemetry.LockUnavailable))
-	if m.countContention() != 0 || contended != 0 || unavailable != 2 {
+	if m.contentions() != 0 || contended != 0 || unavailable != 2 {
 		t.Errorf("counted contention %d times, %v outcomes as contended and %v as unavailable; want 0, 0, 2",
-			m.countContention(), contended, unavailable)
+			m.contentions(), contended, unavailable)
 	}
 }
 

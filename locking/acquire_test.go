@@ -13,7 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 )
 
-func (m *Manager) countContention() int {
+func (m *Manager) contentions() int {
 	return int(testutil.ToFloat64(m.telemetry.Metrics.LockContention))
 }
 
@@ -28,7 +28,7 @@ func TestAcquire_retries_with_the_same_token(t *testing.T) {
 				if fake.count("obtain") != 3 {
 					t.Fatalf("got %d requests; want 3", fake.count("obtain"))
 				}
-				if m.countContention() != 0 {
+				if m.contentions() != 0 {
 					t.Fatal("it counted its own lock as contention")
 				}
 			})
@@ -99,7 +99,7 @@ func TestAcquire_waits_as_long_as_its_options_allow(t *testing.T) {
 				if waited := time.Since(fake.started); waited != test.want {
 					t.Fatalf("waited %s; want %s", waited, test.want)
 				}
-				if n := m.countContention(); n != 1 {
+				if n := m.contentions(); n != 1 {
 					t.Fatalf("counted contention %d times; want once", n)
 				}
 			})
@@ -161,7 +161,7 @@ func TestAcquire_returns_only_ErrUnavailable_to_all_waiters_in_an_outage(t *test
 				t.Errorf("got %v; want only ErrUnavailable", err)
 			}
 		}
-		if n := m.countContention(); n != 0 {
+		if n := m.contentions(); n != 0 {
 			t.Errorf("counted contention %d times; want 0", n)
 		}
 	})

@@ -15,8 +15,8 @@ type background struct {
 
 	mu    sync.Mutex     // guards the start of tasks against Close
 	tasks sync.WaitGroup // acquisitions, leases, requests
-	jobs  chan func()    // for idle goroutines
-	idle  chan struct{}  // one element for each of them
+	jobs  chan func()    // hands a request to an idle goroutine
+	idle  chan struct{}  // has one element for each idle goroutine
 }
 
 func newBackground(maxIdle int) *background {
@@ -25,8 +25,8 @@ func newBackground(maxIdle int) *background {
 	return b
 }
 
-// begin counts a task. It returns false after Close. If it returns true, the caller must call tasks.Done.
-func (b *background) begin() bool {
+// beginTask counts a task. It returns false after Close. If it returns true, the caller must call tasks.Done.
+func (b *background) beginTask() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.closing.Err() != nil {
@@ -43,12 +43,15 @@ func (b *background) spawn(request func()) {
 	select {
 	case b.jobs <- request:
 	default:
-		b.tasks.Go(func() {
-			for request != nil {
-				request()
-				request = b.nextJob()
-			}
-		})
+		b.tasks.Go(func() { b.work(request) })
+	}
+}
+
+// work runs a request, and then further ones that spawn hands over.
+func (b *background) work(request func()) {
+	for request != nil {
+		request()
+		request = b.nextJob()
 	}
 }
 
@@ -68,7 +71,7 @@ func (b *background) nextJob() func() {
 	}
 }
 
-// stop ends closing, and returns a channel that closes when all tasks have ended.
+// stop cancels the context closing, and returns a channel that closes when all tasks have ended.
 func (b *background) stop() <-chan struct{} {
 	b.mu.Lock()
 	b.cancel()

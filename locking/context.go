@@ -29,16 +29,3 @@ func AllFromContext(ctx context.Context) []*Lease {
 	leases, _ := ctx.Value(contextKey{}).([]*Lease)
 	return slices.Clip(leases) // an append must not change the context's slice
 }
-
-// carries reports whether ctx carries a lease that is still held, and for which an Acquire of want could wait.
-func carries(ctx context.Context, namespace string, want target) bool {
-	return slices.ContainsFunc(AllFromContext(ctx), func(l *Lease) bool {
-		if l == nil || l.resource != want.resource || l.manager.opts.Namespace != namespace || l.Err() != nil {
-			return false
-		}
-		if want.anyPlace() {
-			return l.place > 0
-		}
-		return l.place == want.onlyPlace
-	})
-}

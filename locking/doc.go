@@ -80,8 +80,8 @@
 // takes one of them. The wake-up of a release names its place. A woken waiter that others pass over reserves the
 // places until it has one, so that nobody starves.
 //
-// acquire.go has these steps from top to bottom, lock.go what the quorum does for each, and ttl.go how long
-// a lock lives.
+// acquire.go has these steps from top to bottom. lock.go says what they ask of the masters, and redlock.go how
+// a majority answers. ttl.go says how long a lock lives.
 //
 // # Not for
 //

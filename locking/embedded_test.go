@@ -40,7 +40,7 @@ func newEmbeddedQuorum(t *testing.T, masters int) *embeddedQuorum {
 	if err != nil {
 		t.Fatal(err)
 	}
-	e := &embeddedQuorum{t: t, keys: keysOf(space, "r", 0), quorum: &quorum{background: newBackground(0)}}
+	e := &embeddedQuorum{t: t, keys: keysOf(space, "r", noPlace), quorum: &quorum{background: newBackground(0)}}
 	for range masters {
 		server := miniredis.RunT(t)
 		fault := new(atomic.Int32)

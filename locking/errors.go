@@ -3,8 +3,6 @@ package locking
 import (
 	"context"
 	"errors"
-	"fmt"
-	"time"
 
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
 )
@@ -35,39 +33,6 @@ var (
 	// ErrClosed is returned after the Manager was closed.
 	ErrClosed = rediserr.ErrClosed
 )
-
-// Errors of an acquisition that count as an outage.
-var (
-	errNoAnswer       = fmt.Errorf("redis did not answer earlier requests of this process: %w", context.DeadlineExceeded)
-	errGrantedTooLate = fmt.Errorf("redis granted the lock too late to use it: %w", context.DeadlineExceeded)
-)
-
-// notAcquired returns the error of an acquisition whose wait is over.
-func (a *acquisition) notAcquired(last *refusal) error {
-	waited := time.Since(a.started.mono).Round(time.Millisecond)
-	const remedy = "try again later or wait longer (WithWait)"
-	switch {
-	case last.grantsIn > 0:
-		return fmt.Errorf("locking: acquire: %w after %s: masters have restarted and grant locks in %s, "+
-			"because they may have lost a lease (Options.Quarantine); try again then",
-			ErrNotAcquired, waited, last.grantsIn.Round(100*time.Millisecond))
-	case a.anyPlace():
-		return fmt.Errorf("locking: acquire: %w: none of %d places is free after %s; %s", ErrNotAcquired, a.places, waited, remedy)
-	}
-	return fmt.Errorf("locking: acquire: %w: still held by another after %s; %s", ErrNotAcquired, waited, remedy)
-}
-
-// gaveUp returns the error of an acquisition whose context ended.
-func gaveUp(ctx context.Context) error {
-	cause := context.Cause(ctx)
-	switch {
-	case errors.Is(cause, ErrClosed):
-		return fmt.Errorf("locking: acquire: the manager was %w meanwhile", ErrClosed)
-	case errors.Is(cause, ctx.Err()):
-		return fmt.Errorf("locking: acquire: %w", cause)
-	}
-	return fmt.Errorf("locking: acquire: %w: %w", ctx.Err(), cause)
-}
 
 // wrap classifies an error of Redis. It needs no context: the contexts of this package's requests end only by
 // their own time-outs, which mean that Redis did not answer.

@@ -198,7 +198,7 @@ func (*fakeMasters) grantsIn(context.Context) ([]time.Duration, error) { return 
 func (f *fakeMasters) remainingTTL(m *Manager, resource string) time.Duration {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	state := f.locks[keysOf(m.space, resource, 0).lock]
+	state := f.locks[keysOf(m.space, resource, noPlace).lock]
 	return max(time.Until(state.expires), 0)
 }
 
@@ -215,7 +215,7 @@ func (f *fakeMasters) flush() {
 func (f *fakeMasters) deleteLock(m *Manager, resource string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.locks[keysOf(m.space, resource, 0).lock].expires = time.Time{}
+	f.locks[keysOf(m.space, resource, noPlace).lock].expires = time.Time{}
 }
 
 func (f *fakeMasters) count(operation string) int {

@@ -65,11 +65,10 @@ func (q *quorum) raise(ctx context.Context, k lockKeys, fence uint64) error {
 	ahead := max(time.Until(time.UnixMicro(int64(fence))), 0)
 	ttl := historyTTL + ahead
 	r := q.ask(ctx, func(ctx context.Context, i int) error {
-		_, err := q.masters[i].client.Pipelined(ctx, func(pipe redis.Pipeliner) error {
-			pipe.ZAddGT(ctx, k.fence, redis.Z{Score: float64(fence), Member: fenceMember})
-			pipe.Expire(ctx, k.fence, ttl)
-			return nil
-		})
+		pipe := q.masters[i].client.Pipeline()
+		pipe.ZAddGT(ctx, k.fence, redis.Z{Score: float64(fence), Member: fenceMember})
+		pipe.Expire(ctx, k.fence, ttl)
+		_, err := pipe.Exec(ctx)
 		return wrap("locking: raise the fence", err)
 	})
 	return r.err()
@@ -88,11 +87,11 @@ func (m *Manager) Raise(ctx context.Context, resource string, fence uint64) erro
 	if err != nil {
 		return fmt.Errorf("locking: raise: %w", err)
 	}
-	if !m.begin() {
+	if !m.beginTask() {
 		return fmt.Errorf("locking: raise: the manager is %w", ErrClosed)
 	}
 	defer m.tasks.Done()
 	ctx, cancel := context.WithTimeout(ctx, opTimeout)
 	defer cancel()
-	return m.masters.raise(ctx, keysOf(m.space, resource, 0), fence)
+	return m.masters.raise(ctx, keysOf(m.space, resource, noPlace), fence)
 }

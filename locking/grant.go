@@ -25,7 +25,7 @@ const reservationTTL = waitLongest + 400*time.Millisecond
 
 // grantRequest is a request for a lock on one master.
 type grantRequest struct {
-	text   string // stored behind the token
+	text   string // the holder, which Redis stores behind the token
 	ttl    time.Duration
 	fence  uint64 // see proposeFence
 	search search
@@ -46,6 +46,7 @@ func (l *masterLock) obtain(ctx context.Context, req grantRequest) error {
 	if l.ended {
 		return errGone
 	}
+
 	sent := time.Now()
 	reply, err := l.sendRequest(ctx, req)
 	if err != nil {
@@ -57,7 +58,7 @@ func (l *masterLock) obtain(ctx context.Context, req grantRequest) error {
 	}
 	if refused != nil {
 		l.granted = nil
-		if l.quarantine == 0 {
+		if l.quarantine == 0 { // nobody needs the uptime
 			return refused
 		}
 	}
@@ -84,13 +85,15 @@ func (l *masterLock) sendRequest(ctx context.Context, req grantRequest) ([]strin
 	k := l.keys
 	keys := []string{k.lock, k.fence, k.grant}
 	args := []any{l.token + req.text, req.fence, int(historyTTL.Seconds())}
-	if s := req.search; s.places > 0 {
+	if req.search.places > 0 {
+		s := req.search
 		keys = append(keys, k.queue, k.reserved)
 		args = append(args, k.placePrefix, k.place, s.places, s.woken, s.reserveAs, reservationTTL.Milliseconds())
 	}
+
 	var reply *redis.Cmd
-	err := l.take(ctx, req.text, req.ttl, func(pipe redis.Pipeliner) { reply = grantScript.EvalSha(ctx, pipe, keys, args...) })
-	if err != nil {
+	addScript := func(pipe redis.Pipeliner) { reply = grantScript.EvalSha(ctx, pipe, keys, args...) }
+	if err := l.take(ctx, req, addScript); err != nil {
 		return nil, err
 	}
 	if redis.HasErrorPrefix(reply.Err(), "NOSCRIPT") {
@@ -100,14 +103,18 @@ func (l *masterLock) sendRequest(ctx context.Context, req grantRequest) ([]strin
 }
 
 // take asks redislock for the lock, and sets l.granted. A refusal is no error.
-func (l *masterLock) take(ctx context.Context, text string, ttl time.Duration, behind func(redis.Pipeliner)) error {
+func (l *masterLock) take(ctx context.Context, req grantRequest, behind func(redis.Pipeliner)) error {
 	l.scripts = l.newScripter(behind)
-	granted, err := redislock.New(&l.scripts).Obtain(ctx, l.keys.lock, ttl, &redislock.Options{Token: l.token, Metadata: text})
+	options := &redislock.Options{Token: l.token, Metadata: req.text}
+	granted, err := redislock.New(&l.scripts).Obtain(ctx, l.keys.lock, req.ttl, options)
 	if err != nil && !errors.Is(err, redislock.ErrNotObtained) {
-		l.unanswered = l.unanswered || rediserr.MayHaveRun(err)
+		if rediserr.MayHaveRun(err) {
+			l.unanswered = true
+		}
 		return err
 	}
-	l.granted, l.unanswered = granted, false
+	l.granted = granted
+	l.unanswered = false
 	return nil
 }
 

@@ -27,8 +27,11 @@ local function grant()
 end
 
 local found = redis.call('GET', lock)
-if #KEYS == 3 then
-	return found == wanted and grant() or {'refused', found or ''}
+if #KEYS == 3 then -- a lock, or one given place
+	if found == wanted then
+		return grant()
+	end
+	return {'refused', found or ''}
 end
 
 -- The rest is for a request that will take any place of a limit.
@@ -49,27 +52,27 @@ if found == wanted and place > reserved then
 	end
 	return grant()
 elseif found == wanted then
-	redis.call('DEL', lock)
+	redis.call('DEL', lock) -- the place is reserved for another
 end
 
--- Stops at 8 free places, so it reads about as many as are taken, however large the limit is.
-local reply, oldest = {'refused', ''}, nil
+-- The search stops at 8 free places, so it reads about as many as are taken, however large the limit is.
+local free, oldestLock, oldestAt = {}, '', math.huge
 for step = 0, places - 1 do
 	local other = (place + step) % places + 1
 	local value = redis.pcall('GET', prefix .. other) -- fails while a Cluster moves the slot
 	if type(value) == 'string' then
 		local at = tonumber(string.match(value, '"at":(%d+)') or '')
-		if at and (not oldest or at < oldest) then
-			reply[2], oldest = value, at
+		if at and at < oldestAt then
+			oldestLock, oldestAt = value, at
 		end
 	elseif not value and other > reserved then
-		reply[#reply + 1] = tostring(other)
-		if #reply == 2 + 8 then
+		table.insert(free, tostring(other))
+		if #free == 8 then
 			break
 		end
 	end
 end
-if mayReserve and #reply == 2 then
+if mayReserve and #free == 0 then
 	redis.call('SET', reservation, ARGV[6] .. ' ' .. waiter, 'PX', reservationTTL)
 end
-return reply
+return {'refused', oldestLock, unpack(free)}

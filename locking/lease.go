@@ -2,12 +2,9 @@ package locking
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"sync"
 	"time"
-
-	"github.com/compozy/temporal-redis/internal/telemetry"
 )
 
 // Lease is the exclusive right to a resource, renewed in the background until Release. It is safe
@@ -15,7 +12,7 @@ import (
 type Lease struct {
 	manager    *Manager
 	resource   string
-	place      int // 0 for a lock
+	place      int // noPlace for a lock
 	places     int // of the limit
 	owner      Owner
 	lock       lock
@@ -30,9 +27,9 @@ type Lease struct {
 	cancel context.CancelCauseFunc
 
 	mu                sync.Mutex  // guards this block, and the call of cancel
-	validUntil        instant     // unless it is renewed
-	renewErr          error       // of the last renewal
-	keeper            *time.Timer // starts keep
+	validUntil        instant     // when the lease ends unless it is renewed
+	renewErr          error       // the result of the last renewal
+	keeper            *time.Timer // starts the goroutine of keep
 	stopWatchingClose func() bool
 
 	release    sync.Once
@@ -41,26 +38,6 @@ type Lease struct {
 
 // errReleased is the cause of a lease's context after Release.
 var errReleased = fmt.Errorf("locking: the lease was released: %w", context.Canceled)
-
-func newLease(a *acquisition, lock lock, fence uint64, sent instant, ttl time.Duration) *Lease {
-	l := &Lease{
-		manager:    a.Manager,
-		resource:   a.resource,
-		place:      a.place,
-		places:     a.places,
-		owner:      a.owner,
-		lock:       lock,
-		fence:      fence,
-		id:         newToken(),
-		ttl:        a.ttl,
-		renewEvery: a.opts.renewalInterval(a.ttl),
-		acquired:   sent,
-		end:        a.leaseEnd,
-		validUntil: sent.add(ttl - drift(ttl)),
-	}
-	l.ctx, l.cancel = context.WithCancelCause(context.Background())
-	return l
-}
 
 // Resource returns the name of the resource.
 func (l *Lease) Resource() string { return l.resource }
@@ -128,85 +105,6 @@ func (l *Lease) remaining(now instant) time.Duration {
 	return min(now.until(l.validUntil), now.until(l.end))
 }
 
-// Renew renews the lease now, in addition to the renewals in the background, and so checks with
-// Redis that it is still held. It takes 3 s at most. Errors: ErrNotHeld if the lease is over;
-// ErrUnavailable if Redis did not confirm in time, ErrDenied if it refused, and the error of ctx
-// if it was canceled, after which the lease may still be held (see Err); ErrClosed if the Manager
-// is closed.
-func (l *Lease) Renew(ctx context.Context) error {
-	if !l.manager.begin() {
-		return fmt.Errorf("locking: renew: the manager is %w", ErrClosed)
-	}
-	defer l.manager.tasks.Done()
-	if err := l.Err(); err != nil {
-		return fmt.Errorf("locking: renew: %w: %s", ErrNotHeld, err.Error())
-	}
-	ctx, cancel := context.WithTimeout(ctx, opTimeout)
-	defer cancel()
-	err := l.renew(ctx)
-	over := l.Err()
-	answered := err == nil || errors.Is(err, errGone)
-	if answered && over != nil { // a confirmation may have come too late
-		return fmt.Errorf("locking: renew: %w: %s", ErrNotHeld, over.Error())
-	}
-	return err
-}
-
-// Release frees the resource and wakes the next waiter. The lease's context ends first. Release
-// works even if ctx has ended, and takes 5 s at most (longer with a client of your own without
-// ContextTimeoutEnabled).
-//
-// Errors: ErrNotHeld if the lease was lost before; ErrUnavailable if Redis did not confirm and
-// ErrDenied if it refused, after which the resource is freed in the background, or when its TTL
-// ends. Nil means that the lease was held until the release, as far as the replies of Redis show: if
-// the reply to a release was lost and the next one finds no lock, Release assumes that the first one
-// succeeded. A second Release returns the result of the first.
-func (l *Lease) Release(ctx context.Context) error {
-	l.release.Do(func() { l.releaseErr = l.releaseOnce(context.WithoutCancel(ctx)) })
-	return l.releaseErr
-}
-
-func (l *Lease) releaseOnce(ctx context.Context) error {
-	l.loseIfExpired()
-	wasHeld := l.finish(errReleased)
-	if !wasHeld {
-		// Only the text of the cause: the error must not match ErrLost.
-		return fmt.Errorf("locking: release: %w: %s", ErrNotHeld, context.Cause(l.ctx).Error())
-	}
-	defer l.manager.tasks.Done() // the task that finish began
-	tel := l.manager.telemetry
-	ctx, span := tel.Tracer.Start(ctx, telemetry.SpanLockRelease)
-	defer span.End()
-	tel.Metrics.LockHold.Observe(time.Since(l.acquired.mono).Seconds())
-	err := l.free(ctx)
-	if errors.Is(err, errGone) {
-		tel.Metrics.LockLost.WithLabelValues(telemetry.LostGone).Inc()
-		return fmt.Errorf("locking: release: %w: %w", ErrNotHeld, err)
-	}
-	return err
-}
-
-// releaseRetries is for how long Release tries again, to learn whether the lease was held until then.
-const releaseRetries = time.Second
-
-// free releases the lock, and tries again for a moment while the error may pass.
-func (l *Lease) free(ctx context.Context) error {
-	end := time.Now().Add(releaseRetries)
-	for tries := 1; ; tries++ {
-		err := l.requestRelease(ctx)
-		if !mayPass(err) || time.Now().After(end) {
-			return err
-		}
-		_ = sleep(ctx, min(quickPause(tries), releaseRetries/2)) // ctx does not end
-	}
-}
-
-func (l *Lease) requestRelease(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, opTimeout)
-	defer cancel()
-	return l.lock.release(ctx)
-}
-
 // finish ends the lease, and reports whether it was held until then. If so, it begins a task of the Manager:
 // the caller must release the lock, and then call tasks.Done.
 func (l *Lease) finish(cause error) bool {
@@ -215,10 +113,11 @@ func (l *Lease) finish(cause error) bool {
 	if l.ctx.Err() != nil {
 		return false
 	}
-	l.manager.tasks.Add(1) // before the task of keep can end, so that Close waits for both
+	l.manager.tasks.Add(1) // before the task of keep can end, or Close could return in between
 	l.cancel(cause)
 	l.stopWatchingClose()
-	if neverRan := l.keeper.Stop(); neverRan {
+	keepNeverRan := l.keeper.Stop()
+	if keepNeverRan {
 		l.manager.tasks.Done() // the task of keep
 	}
 	return true

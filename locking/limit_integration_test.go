@@ -213,7 +213,7 @@ func TestLimit_makes_nobody_wait_while_places_are_free(t *testing.T) {
 			})
 		}
 		callers.Wait()
-		if n := m.countContention(); n != 0 {
+		if n := m.contentions(); n != 0 {
 			t.Errorf("counted contention %d times; want 0", n)
 		}
 	})
@@ -288,7 +288,7 @@ func TestLimit_serves_a_slow_waiter_beside_a_greedy_process(t *testing.T) {
 				loops.Go(func() {
 					for lease != nil {
 						greedyLeases.Add(1)
-						_ = sleep(ctx, 50*time.Millisecond)
+						sleep(ctx, 50*time.Millisecond)
 						_ = lease.Release(ctx)
 						lease, _ = greedy.Acquire(ctx, "r", WithPlaces(test.places)) // fails at the end of the test
 					}
@@ -336,7 +336,7 @@ func TestLimit_serves_processes_alike(t *testing.T) {
 						stop()
 					}
 					mu.Unlock()
-					_ = sleep(ctx, 5*time.Millisecond)
+					sleep(ctx, 5*time.Millisecond)
 					_ = lease.Release(ctx)
 				}
 			})

@@ -55,7 +55,7 @@ const scanCount = 1000
 // every master, so use it for diagnosis only. Errors: ErrUnavailable if fewer than a majority of
 // the masters answered, ErrDenied, ErrClosed.
 func (m *Manager) List(ctx context.Context) ([]Held, error) {
-	if !m.begin() {
+	if !m.beginTask() {
 		return nil, fmt.Errorf("locking: list: the manager is %w", ErrClosed)
 	}
 	defer m.tasks.Done()
@@ -83,28 +83,6 @@ func (q *quorum) list(ctx context.Context, space keys.Space) ([]Held, error) {
 	return all, nil
 }
 
-// visitServers calls visit at the same time for the server of each master i, or for all servers of a master
-// that is a Cluster. It waits for all, and fails unless a majority of the masters succeeded.
-func (q *quorum) visitServers(ctx context.Context, op string, visit func(ctx context.Context, i int, server redis.UniversalClient) error) error {
-	errs := make([]error, len(q.masters))
-	var visits sync.WaitGroup
-	for i, m := range q.masters {
-		visits.Go(func() {
-			if cluster, ok := m.client.(*redis.ClusterClient); ok {
-				errs[i] = cluster.ForEachMaster(ctx, func(ctx context.Context, server *redis.Client) error { return visit(ctx, i, server) })
-			} else {
-				errs[i] = visit(ctx, i, m.client)
-			}
-		})
-	}
-	visits.Wait()
-	r := replies{masters: len(q.masters)}
-	for _, err := range errs {
-		r.add(wrap(op, err))
-	}
-	return r.err()
-}
-
 // listing collects the locks on all servers.
 type listing struct {
 	space keys.Space
@@ -129,20 +107,11 @@ type storedLock struct {
 	counter uint64 // of fences
 }
 
+// addLocks adds the locks and places of one server.
 func (l *listing) addLocks(ctx context.Context, server redis.UniversalClient) error {
-	names := make(map[lockName]bool) // SCAN may return a key twice
-	for _, pattern := range []string{l.space.LockPattern(), l.space.PlacePattern()} {
-		scan := server.Scan(ctx, 0, pattern, scanCount).Iterator()
-		for scan.Next(ctx) {
-			if resource, ok := l.space.LockResource(scan.Val()); ok {
-				names[lockName{resource: resource}] = true
-			} else if resource, place, ok := l.space.PlaceOf(scan.Val()); ok {
-				names[lockName{resource: resource, place: place}] = true
-			}
-		}
-		if err := scan.Err(); err != nil {
-			return err
-		}
+	names, err := l.scanNames(ctx, server)
+	if err != nil {
+		return err
 	}
 	for name := range names {
 		if err := l.addLock(ctx, server, name); err != nil {
@@ -150,6 +119,33 @@ func (l *listing) addLocks(ctx context.Context, server redis.UniversalClient) er
 		}
 	}
 	return nil
+}
+
+// scanNames returns the names of the locks and places of one server. It returns a set, because SCAN may return
+// a key twice.
+func (l *listing) scanNames(ctx context.Context, server redis.UniversalClient) (map[lockName]bool, error) {
+	names := make(map[lockName]bool)
+	for _, pattern := range []string{l.space.LockPattern(), l.space.PlacePattern()} {
+		scan := server.Scan(ctx, 0, pattern, scanCount).Iterator()
+		for scan.Next(ctx) {
+			if name, ok := l.nameOf(scan.Val()); ok {
+				names[name] = true
+			}
+		}
+		if err := scan.Err(); err != nil {
+			return nil, err
+		}
+	}
+	return names, nil
+}
+
+// nameOf returns the name in the key of a lock or a place.
+func (l *listing) nameOf(key string) (lockName, bool) {
+	if resource, ok := l.space.LockResource(key); ok {
+		return lockName{resource: resource}, true
+	}
+	resource, place, ok := l.space.PlaceOf(key)
+	return lockName{resource: resource, place: place}, ok
 }
 
 func (l *listing) addLock(ctx context.Context, server redis.UniversalClient, name lockName) error {
@@ -179,7 +175,8 @@ func (l *listing) addWaiters(ctx context.Context, server redis.UniversalClient) 
 	clients, err := server.ClientList(ctx).Result()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if err != nil && !errors.Is(wrap("", err), ErrUnavailable) { // nobody waits on a master that is away
+	masterIsAway := errors.Is(wrap("locking: list", err), ErrUnavailable) // then nobody waits on it
+	if err != nil && !masterIsAway {
 		l.waitersUnknown = true
 	}
 	for _, match := range blockedWaiter.FindAllStringSubmatch(clients, -1) {
@@ -191,35 +188,53 @@ func (l *listing) addWaiters(ctx context.Context, server redis.UniversalClient) 
 
 // describe returns what most masters say about a lock.
 func (l *listing) describe(name lockName) Held {
-	held := Held{Resource: name.resource, Place: name.place, Waiters: -1}
-	var tokens []string
-	for _, stored := range l.locks[name] {
-		tokens = append(tokens, stored.token)
-	}
-	token := mostCommon(tokens)
+	copies := withCommonestToken(l.locks[name])
+	held := Held{Resource: name.resource, Place: name.place, Masters: len(copies), Fence: fenceOf(copies), Waiters: l.waitersFor(name)}
 
 	var by holder
-	var counters []uint64
-	for _, stored := range l.locks[name] {
-		if stored.token == token {
-			by = older(by, stored.holder)
-			counters = append(counters, stored.counter)
-			held.Fence = max(held.Fence, stored.holder.Fence)
-			held.TTL = max(held.TTL, stored.ttl)
-			held.Masters++
-		}
+	for _, stored := range copies {
+		by = older(by, stored.holder)
+		held.TTL = max(held.TTL, stored.ttl)
 	}
-	held.Holder, held.Owner, held.Places = by.By, by.owner(), by.Places
-	if held.Fence == 0 { // no master has counted since the grant, when a majority stored the fence
-		held.Fence = mostCommon(counters)
-	}
+	held.Holder = by.By
+	held.Owner = by.owner()
+	held.Places = by.Places
 	if since := by.since(); !since.IsZero() {
 		held.Age = max(time.Since(since), 0)
 	}
-	if !l.waitersUnknown {
-		held.Waiters = l.waiters[waiterName(keysOf(l.space, name.resource, name.place).queue)]
-	}
 	return held
+}
+
+// waitersFor returns Held.Waiters.
+func (l *listing) waitersFor(name lockName) int {
+	if l.waitersUnknown {
+		return -1
+	}
+	queue := keysOf(l.space, name.resource, name.place).queue
+	return l.waiters[waiterName(queue)]
+}
+
+// withCommonestToken returns the copies of a lock that have the token of most masters.
+func withCommonestToken(copies []storedLock) []storedLock {
+	var tokens []string
+	for _, stored := range copies {
+		tokens = append(tokens, stored.token)
+	}
+	token := mostCommon(tokens)
+	return slices.DeleteFunc(slices.Clone(copies), func(stored storedLock) bool { return stored.token != token })
+}
+
+// fenceOf returns the fence of a lease. A master that got the lock after a renewal stores it with the holder.
+// If there is none, no master has counted since the grant, when a majority stored the fence.
+func fenceOf(copies []storedLock) uint64 {
+	var counters []uint64
+	for _, stored := range copies {
+		if stored.holder.Fence > 0 {
+			return stored.holder.Fence
+		}
+		counters = append(counters, stored.counter)
+	}
+	return mostCommon(counters)
 }
 
 // mostCommon returns the value that occurs most often, and of several such values the highest.

@@ -2,12 +2,33 @@ package locking
 
 import (
 	"context"
-	"sync"
+	"errors"
+	"math/rand/v2"
 	"time"
+
+	"github.com/compozy/temporal-redis/internal/keys"
 )
 
-// lock is the lock of one token on the masters. It is safe for concurrent use, except that obtain must
-// not run twice at a time.
+// opTimeout bounds one request to the masters.
+const opTimeout = 3 * time.Second
+
+// masters is what a Manager needs of the Redis masters. quorum implements it, and tests have a fake.
+type masters interface {
+	// lock returns the lock of a new token, without I/O.
+	lock(c claim) lock
+	// wait blocks until a release wakes the waiter, or the given time has passed. It returns the released
+	// place, or noPlace for a lock.
+	wait(ctx context.Context, w waiter, atMost time.Duration) (place int, woken bool)
+	// raise makes the next fences higher than the given one.
+	raise(ctx context.Context, k lockKeys, fence uint64) error
+	// list is Manager.List.
+	list(ctx context.Context, space keys.Space) ([]Held, error)
+	// grantsIn is Manager.GrantsIn.
+	grantsIn(ctx context.Context) ([]time.Duration, error)
+}
+
+// lock is the lock of one token on the masters. redlock.go implements it. It is safe for concurrent use,
+// except that obtain must not run twice at a time.
 type lock interface {
 	// obtain requests the lock and returns its fence. It may be repeated if Redis did not answer. It
 	// returns a *refusal if the masters do not grant the lock.
@@ -38,117 +59,32 @@ type search struct {
 	reserveAs string // if not empty, reserve the places under this name until one is granted; see grant.lua
 }
 
-// quorumLock is a lock on all masters. The lease is valid as long as a majority has had it without
-// interruption. After each renewal, the other masters are asked for it again, and count from the next
-// renewal on. So the majority does not shrink over time.
-type quorumLock struct {
-	*quorum
-	claim
-	token    string
-	text     string // the stored form of the holder
-	onMaster []masterLock
-	fence    uint64
+// waiter is the first acquisition of a process for its target, while it waits for a release.
+type waiter struct {
+	target
+	keys      lockKeys // of the lock, or of any place of the limit
+	inProcess int      // number of acquisitions of this process that wait, this one included
 }
 
-func (q *quorum) lock(c claim) lock {
-	l := &quorumLock{quorum: q, claim: c, token: newToken(), text: c.holder.text(), onMaster: make([]masterLock, len(q.masters))}
-	for i, m := range q.masters {
-		l.onMaster[i] = masterLock{master: m, keys: &l.keys, token: l.token}
-	}
-	return l
+// The masters answer with these errors. Their other errors are of type *rediserr.Error.
+var (
+	errHeld = errors.New("held by another")
+	errGone = errors.New("redis no longer has the lock")
+)
+
+// refusal says why one master, or the quorum, did not grant a lock. It is an errHeld.
+type refusal struct {
+	holder   holder        // who has the lock; for a limit, who has had a place for longest; zero if unknown
+	free     []int         // other places of the limit that are free
+	grantsIn time.Duration // the rest of the quarantine, if that is the reason; else 0
+
+	// Only refusals of the quorum have these.
+	split bool      // a minority of the masters granted the lock
+	at    time.Time // when an acquisition began to wait because of it
 }
 
-func (l *quorumLock) obtain(ctx context.Context, ttl time.Duration) (fence uint64, err error) {
-	req := grantRequest{text: l.text, ttl: ttl, fence: l.proposeFence(), search: l.search}
-	r := l.ask(ctx, func(ctx context.Context, i int) error { return l.onMaster[i].obtain(ctx, req) })
-	switch {
-	case r.confirmed >= l.majority():
-		l.fence, err = l.agreeOnFence(ctx)
-		return l.fence, err
-	case r.answered() >= l.majority():
-		return 0, r.refusal()
-	}
-	return 0, r.err()
-}
+func (*refusal) Error() string        { return errHeld.Error() }
+func (*refusal) Is(target error) bool { return target == errHeld }
 
-// undoWait is how long undo waits for masters, so that they do not refuse the next request of this process.
-const undoWait = 100 * time.Millisecond
-
-func (l *quorumLock) undo() {
-	done := make(chan struct{})
-	l.spawn(func() {
-		defer close(done)
-		ctx, cancel := context.WithTimeout(context.Background(), opTimeout)
-		defer cancel()
-		const wake = false // a woken waiter would be refused, too
-		l.ask(ctx, func(ctx context.Context, i int) error { return l.onMaster[i].releaseNowOrLater(ctx, wake) })
-	})
-	select {
-	case <-done:
-	case <-time.After(undoWait):
-	}
-}
-
-func (l *quorumLock) renew(ctx context.Context, ttl time.Duration) error {
-	answered := make([]sync.WaitGroup, len(l.masters))
-	for i := range answered {
-		answered[i].Add(1)
-	}
-	r := l.ask(ctx, func(ctx context.Context, i int) error {
-		defer answered[i].Done()
-		return l.onMaster[i].renew(ctx, ttl)
-	})
-	if err := r.err(); err != nil {
-		return err
-	}
-	// Only a valid lease is restored: a lost one would hide from follows that nobody else had the lock.
-	if len(l.masters) > 1 {
-		l.restore(ctx, ttl, answered)
-	}
-	return nil
-}
-
-// restore gives the lock, in the background, to the masters that do not have it. It waits for the answer of each
-// to the renewal, which may show that.
-func (l *quorumLock) restore(ctx context.Context, ttl time.Duration, answered []sync.WaitGroup) {
-	restored := l.holder
-	restored.Fence = l.fence // for List; and with another text, follows does not take this for the first grant
-	req := grantRequest{text: restored.text(), ttl: ttl, fence: l.fence + 1}
-	l.each(ctx, func(ctx context.Context, i int) {
-		answered[i].Wait()
-		if one := &l.onMaster[i]; !one.isGranted() {
-			_ = one.obtain(ctx, req) // the next renewal tries again
-		}
-	})
-}
-
-func (l *quorumLock) release(ctx context.Context) error {
-	home := l.home(l.keys)
-	r := l.ask(ctx, func(ctx context.Context, i int) error {
-		return l.onMaster[i].releaseNowOrLater(ctx, l.masters[i] == home)
-	})
-	if r.answered() >= l.majority() && r.refused < l.majority() {
-		return nil // a majority is free, and nothing shows that the lease was lost
-	}
-	return r.err()
-}
-
-// follows compares the votes of both. A grant to another holder in between would have changed a majority.
-func (l *quorumLock) follows(earlier lock) bool {
-	before, ok := earlier.(*quorumLock)
-	if !ok || len(before.masters) != len(l.masters) {
-		return false
-	}
-	unchanged := 0
-	for i := range l.masters {
-		now, then := l.onMaster[i].vote.Load(), before.onMaster[i].vote.Load()
-		if now == nil || then == nil {
-			continue
-		}
-		forgotNothing := now.process.id != "" && now.process.id == then.process.id
-		if forgotNothing && now.previous == before.token+before.text {
-			unchanged++
-		}
-	}
-	return unchanged >= l.majority()
-}
+// anyFree returns one of the free places. It is random, so that processes seldom request the same one.
+func (r *refusal) anyFree() int { return r.free[rand.N(len(r.free))] }

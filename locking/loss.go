@@ -24,8 +24,11 @@ func (l *Lease) loseIfExpired() {
 	l.mu.Lock()
 	remaining, validUntil, renewErr := l.remaining(now), l.validUntil, l.renewErr
 	l.mu.Unlock()
+	if remaining > 0 {
+		return
+	}
+
 	switch {
-	case remaining > 0:
 	case now.until(l.end) <= 0:
 		l.lose(telemetry.LostDeadline, renewErr)
 	case now.mono.Before(validUntil.mono): // only the wall clock is past the end
@@ -41,9 +44,19 @@ func (l *Lease) lose(reason string, why error) {
 	if why != nil {
 		cause = fmt.Errorf("%w: %w", cause, why)
 	}
-	if !l.finish(cause) {
+	wasHeld := l.finish(cause)
+	if !wasHeld {
 		return
 	}
+	l.recordLoss(reason, cause)
+	go func() {
+		defer l.manager.tasks.Done()               // the task that finish began
+		_ = l.requestRelease(context.Background()) // a master may still have the lock
+	}()
+}
+
+// recordLoss counts and logs the loss of the lease.
+func (l *Lease) recordLoss(reason string, cause error) {
 	tel := l.manager.telemetry
 	held := time.Since(l.acquired.mono)
 	tel.Metrics.LockLost.WithLabelValues(reason).Inc()
@@ -53,8 +66,4 @@ func (l *Lease) lose(reason string, why error) {
 		level = slog.LevelInfo
 	}
 	tel.Log.Log(context.Background(), level, "lease lost", "reason", reason, "held", held, "error", cause)
-	go func() {
-		defer l.manager.tasks.Done()               // the task that finish began
-		_ = l.requestRelease(context.Background()) // a master may still have the lock
-	}()
 }

@@ -23,21 +23,6 @@ type LockManager interface {
 
 var _ LockManager = (*Manager)(nil)
 
-// masters is what a Manager needs of the Redis masters. Tests replace it.
-type masters interface {
-	// lock returns the lock of a new token, without I/O.
-	lock(c claim) lock
-	// wait blocks until a release wakes the waiter, for atMost the given time. It returns the released
-	// place, or 0 for a lock.
-	wait(ctx context.Context, w waiter, atMost time.Duration) (place int, woken bool)
-	// raise makes the next fences higher than the given one.
-	raise(ctx context.Context, k lockKeys, fence uint64) error
-	// list is Manager.List.
-	list(ctx context.Context, space keys.Space) ([]Held, error)
-	// grantsIn is Manager.GrantsIn.
-	grantsIn(ctx context.Context) ([]time.Duration, error)
-}
-
 // Manager is a LockManager on Redis. It is safe for concurrent use. Close it after use.
 type Manager struct {
 	opts       Options

@@ -2,7 +2,6 @@ package locking
 
 import (
 	"context"
-	"errors"
 	"log/slog"
 	"sync"
 	"sync/atomic"
@@ -19,15 +18,15 @@ const silentAfter = 500 * time.Millisecond
 // master is one Redis master.
 type master struct {
 	client     redis.UniversalClient
-	waiting    redis.UniversalClient // for blocking waits; nil: not possible
+	waiting    redis.UniversalClient // has connections of its own for blocking waits; nil if waiters have to poll
 	quarantine time.Duration         // see Options.Quarantine; 0: none
 	log        *slog.Logger
 	leftovers  leftovers
 
-	askedAt atomic.Pointer[time.Time] // the first request since the last reply; nil: none
+	askedAt atomic.Pointer[time.Time] // when the first request since the last reply was sent; nil if there is none
 
-	oneServer bool                    // the client counts new connections in changes
-	changes   *atomic.Int64           // events after which another process may answer, or one with other data
+	oneServer bool                    // the client has a single server, and changes counts its new connections
+	changes   *atomic.Int64           // counts the events after which another process may answer, or one with other data
 	process   atomic.Pointer[process] // the last answer of INFO
 	restarts  sync.Map                // the ids of the processes that logRestart has logged
 }
@@ -51,6 +50,15 @@ func newMaster(client redis.UniversalClient, quarantine time.Duration, log *slog
 	return m
 }
 
+// noteRequest starts the time of silence, unless an earlier request has started it.
+func (m *master) noteRequest() {
+	now := time.Now()
+	m.askedAt.CompareAndSwap(nil, &now)
+}
+
+// noteReply ends the time of silence.
+func (m *master) noteReply() { m.askedAt.Store(nil) }
+
 // silence returns for how long the master has left requests without any reply.
 func (m *master) silence() time.Duration {
 	askedAt := m.askedAt.Load()
@@ -60,7 +68,7 @@ func (m *master) silence() time.Duration {
 	return time.Since(*askedAt)
 }
 
-// masterLock is the lock of one token on one master. grant.go requests it, and release.go releases it.
+// masterLock is the lock of one token on one master. grant.go, renew.go and release.go have its requests.
 type masterLock struct {
 	*master
 	keys  *lockKeys
@@ -71,7 +79,7 @@ type masterLock struct {
 	scripts    scripter
 	granted    *redislock.Lock // uses scripts; nil: the master does not have the lock, as far as its replies show
 	unanswered bool            // the last request for the lock got no reply, so the master may have it
-	ended      bool            // it is being released: no more grants
+	ended      bool            // a release has begun, so no request for the lock may follow
 	freed      bool            // a release has succeeded, or got no reply
 
 	isLeftover atomic.Bool // the master's leftovers have it, or had it
@@ -81,30 +89,6 @@ func (l *masterLock) isGranted() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.granted != nil
-}
-
-// renew sets a new TTL. It returns errGone if the master does not have the lock.
-func (l *masterLock) renew(ctx context.Context, ttl time.Duration) error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.granted == nil {
-		return errGone
-	}
-	l.scripts = l.newScripter(nil) // a Cluster client finds a new master sooner without a pipeline
-	err := l.granted.Refresh(ctx, ttl, nil)
-	if errors.Is(err, redislock.ErrNotObtained) {
-		l.noteLoss()
-		return errGone
-	}
-	if err != nil {
-		return wrap("locking: renew", err)
-	}
-	_, _ = l.client.Pipelined(ctx, func(pipe redis.Pipeliner) error { // the lease is valid even if this fails
-		pipe.Expire(ctx, l.keys.grant, historyTTL)
-		pipe.ExpireGT(ctx, l.keys.fence, historyTTL) // Manager.Raise may have given it a longer life
-		return nil
-	})
-	return nil
 }
 
 // noteLoss notes that the master no longer has the lock.

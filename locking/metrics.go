@@ -6,24 +6,22 @@ import (
 	"time"
 
 	"go.opentelemetry.io/otel/codes"
+	"go.opentelemetry.io/otel/trace"
 
 	"github.com/compozy/temporal-redis/internal/telemetry"
 )
 
-// observe starts the span of an acquisition. The returned function ends it, and counts the outcome.
-func (a *acquisition) observe(ctx context.Context) (_ context.Context, record func(error)) {
-	ctx, span := a.telemetry.Tracer.Start(ctx, telemetry.SpanLockAcquire)
-	return ctx, func(err error) {
-		outcome := a.outcomeOf(err)
-		a.telemetry.Metrics.LockAcquire.WithLabelValues(outcome).Inc()
-		if err == nil {
-			a.telemetry.Metrics.LockWait.Observe(time.Since(a.started.mono).Seconds())
-		} else {
-			span.SetStatus(codes.Error, outcome)
-		}
-		span.SetAttributes(telemetry.AttrLockOutcome.String(outcome), telemetry.AttrLockContended.Bool(a.contended))
-		span.End()
+// recordOutcome counts how an acquisition ended, and notes that in its span.
+func (a *acquisition) recordOutcome(span trace.Span, err error) {
+	metrics := a.manager.telemetry.Metrics
+	outcome := a.outcomeOf(err)
+	metrics.LockAcquire.WithLabelValues(outcome).Inc()
+	if err == nil {
+		metrics.LockWait.Observe(time.Since(a.started.mono).Seconds())
+	} else {
+		span.SetStatus(codes.Error, outcome)
 	}
+	span.SetAttributes(telemetry.AttrLockOutcome.String(outcome), telemetry.AttrLockContended.Bool(a.contended))
 }
 
 func (a *acquisition) outcomeOf(err error) string {
@@ -42,11 +40,11 @@ func (a *acquisition) outcomeOf(err error) string {
 	return telemetry.LockFailed
 }
 
-// noteRefusal counts the acquisition as contended, once, if another holder is the reason of a refusal.
-func (a *acquisition) noteRefusal(r *refusal) {
+// countContention counts the acquisition as contended, once, if another holder is the reason of a refusal.
+func (a *acquisition) countContention(r *refusal) {
 	if r.grantsIn > 0 || a.contended {
 		return
 	}
 	a.contended = true
-	a.telemetry.Metrics.LockContention.Inc()
+	a.manager.telemetry.Metrics.LockContention.Inc()
 }

@@ -28,8 +28,8 @@ type process struct {
 const infoEvery = 10 * time.Second
 
 // whoAnswered returns the process that has just answered a request for a key. A restart breaks all connections,
-// so it is asked after each new connection, not after each request. (The client of a Cluster may reach another
-// server without a new connection.)
+// so whoAnswered sends INFO after each new connection, not after each request. With a Cluster it sends INFO each
+// time, because that client may reach another server without a new connection.
 func (m *master) whoAnswered(ctx context.Context, key string) (*process, error) {
 	changes := m.changes.Load()
 	last := m.process.Load()
@@ -60,11 +60,14 @@ func askProcess(ctx context.Context, server redis.UniversalClient) (*process, er
 	if now.Err() != nil {
 		return nil, now.Err()
 	}
+
 	p := &process{id: info.Item("Replication", "master_replid"), clock: uint64(now.Val().UnixMicro()), at: systemClock()}
-	if err := info.Err(); err != nil && strings.Contains(err.Error(), "wrong number of arguments") {
-		p.id = "embedded" // miniredis, in this process
+	isMiniredis := info.Err() != nil && strings.Contains(info.Err().Error(), "wrong number of arguments")
+	if isMiniredis { // it runs in this process, so it cannot restart unnoticed
+		p.id = "embedded"
 	}
-	if uptime, err := strconv.Atoi(info.Item("Server", "uptime_in_seconds")); err == nil {
+	uptime, err := strconv.Atoi(info.Item("Server", "uptime_in_seconds"))
+	if err == nil {
 		// Redis subtracts two times in whole seconds, so it may have been running for almost a
 		// second less than it says.
 		p.started = time.Now().Add(time.Second - time.Duration(uptime)*time.Second)

@@ -46,7 +46,7 @@ func TestPromise_a_majority_stores_each_fence(t *testing.T) {
 	first := acquire(t, s.open(t, longLeases), "r")
 	release(t, first)
 	ahead := first.Fence() + uint64(time.Hour/time.Microsecond)
-	runCommand(t, s[0], "zadd", keysOf(first.manager.space, "r", 0).fence, "gt", ahead, fenceMember)
+	runCommand(t, s[0], "zadd", keysOf(first.manager.space, "r", noPlace).fence, "gt", ahead, fenceMember)
 	s[2].Kill()
 	second := acquire(t, s.open(t, longLeases), "r")
 	release(t, second)

@@ -31,7 +31,8 @@ func (m *master) logRestart(p *process) {
 	if left == 0 {
 		return
 	}
-	if _, logged := m.restarts.LoadOrStore(p.id, true); !logged {
+	_, logged := m.restarts.LoadOrStore(p.id, true)
+	if !logged {
 		m.log.Warn("lock master restarted; it grants locks again after its quarantine", "grants_in", left.Round(time.Second))
 	}
 }
@@ -41,7 +42,7 @@ func (m *master) logRestart(p *process) {
 // answer or refuses INFO. GrantsIn takes 3 s at most. Errors: ErrUnavailable if fewer than a majority of the
 // masters answered, ErrDenied, ErrClosed.
 func (m *Manager) GrantsIn(ctx context.Context) ([]time.Duration, error) {
-	if !m.begin() {
+	if !m.beginTask() {
 		return nil, fmt.Errorf("locking: ask for the uptime: the manager is %w", ErrClosed)
 	}
 	defer m.tasks.Done()

@@ -2,10 +2,11 @@ package locking
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"slices"
+	"sync"
 	"time"
+
+	"github.com/redis/go-redis/v9"
 )
 
 // quorum sends requests to all masters, of which a majority decides. There is one master, or several
@@ -34,7 +35,10 @@ func (q *quorum) ask(ctx context.Context, request func(ctx context.Context, i in
 		err  error
 	}
 	answers := make(chan answer, len(q.masters))
-	q.each(ctx, func(ctx context.Context, i int) { answers <- answer{q.masters[i], request(ctx, i)} })
+	q.each(ctx, func(ctx context.Context, i int) {
+		err := request(ctx, i)
+		answers <- answer{from: q.masters[i], err: err}
+	})
 
 	pending := slices.Clone(q.masters)
 	for len(pending) > 0 && !r.decided() {
@@ -76,63 +80,31 @@ func (q *quorum) each(ctx context.Context, request func(ctx context.Context, i i
 	}
 }
 
-// replies counts the answers to one request.
-type replies struct {
-	masters     int
-	confirmed   int
-	refused     int        // masters that gave no vote, or do not have the lock
-	quarantined int        // those of them that are in quarantine
-	refusals    []*refusal // the reasons of those that gave no vote
-	failed      int
-	worst       error // the most important error of the failed masters
-}
+// visitor does something on one server of master i.
+type visitor func(ctx context.Context, i int, server redis.UniversalClient) error
 
-func (r *replies) majority() int { return majorityOf(r.masters) }
-
-func (r *replies) answered() int { return r.confirmed + r.refused }
-
-// decided reports whether further answers would change nothing. They may shorten the wait for a quarantine.
-func (r *replies) decided() bool {
-	return r.confirmed >= r.majority() || r.refused-r.quarantined >= r.majority()
-}
-
-func (r *replies) add(err error) {
-	refused, isRefusal := errors.AsType[*refusal](err)
-	switch {
-	case err == nil:
-		r.confirmed++
-	case isRefusal:
-		r.refused++
-		r.refusals = append(r.refusals, refused)
-		if refused.grantsIn > 0 {
-			r.quarantined++
-		}
-	case errors.Is(err, errGone):
-		r.refused++
-	default:
-		r.failed++
-		if r.worst == nil || errors.Is(r.worst, ErrUnavailable) { // others need an operator
-			r.worst = err
-		}
+// visitServers visits the server of each master, or all servers of a master that is a Cluster, at the same time.
+// It waits for all, and fails unless a majority of the masters succeeded.
+func (q *quorum) visitServers(ctx context.Context, op string, visit visitor) error {
+	errs := make([]error, len(q.masters))
+	var visits sync.WaitGroup
+	for i := range q.masters {
+		visits.Go(func() { errs[i] = q.visitMaster(ctx, i, visit) })
 	}
+	visits.Wait()
+
+	r := replies{masters: len(q.masters)}
+	for _, err := range errs {
+		r.add(wrap(op, err))
+	}
+	return r.err()
 }
 
-// addMissing counts masters that have not answered.
-func (r *replies) addMissing(masters int, why error) {
-	for range masters {
-		r.add(wrap("locking: ask the masters", why))
+func (q *quorum) visitMaster(ctx context.Context, i int, visit visitor) error {
+	client := q.masters[i].client
+	cluster, isCluster := client.(*redis.ClusterClient)
+	if !isCluster {
+		return visit(ctx, i, client)
 	}
-}
-
-// err returns nil if a majority has confirmed the request, and else why not.
-func (r *replies) err() error {
-	switch {
-	case r.confirmed >= r.majority():
-		return nil
-	case r.refused >= r.majority():
-		return errGone
-	case r.masters == 1:
-		return r.worst
-	}
-	return fmt.Errorf("locking: %d of %d masters failed: %w", r.failed, r.masters, r.worst)
+	return cluster.ForEachMaster(ctx, func(ctx context.Context, server *redis.Client) error { return visit(ctx, i, server) })
 }

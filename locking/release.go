@@ -3,13 +3,76 @@ package locking
 import (
 	"context"
 	"errors"
-	"sync"
+	"fmt"
 	"time"
 
 	"github.com/bsm/redislock"
 	"github.com/redis/go-redis/v9"
 
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
+	"github.com/compozy/temporal-redis/internal/telemetry"
+)
+
+// Release frees the resource and wakes the next waiter. The lease's context ends first. Release
+// works even if ctx has ended, and takes 5 s at most (longer with a client of your own without
+// ContextTimeoutEnabled).
+//
+// Errors: ErrNotHeld if the lease was lost before; ErrUnavailable if Redis did not confirm and
+// ErrDenied if it refused, after which the resource is freed in the background, or when its TTL
+// ends. Nil means that the lease was held until the release, as far as the replies of Redis show: if
+// the reply to a release was lost and the next one finds no lock, Release assumes that the first one
+// succeeded. A second Release returns the result of the first.
+func (l *Lease) Release(ctx context.Context) error {
+	l.release.Do(func() { l.releaseErr = l.releaseOnce(context.WithoutCancel(ctx)) })
+	return l.releaseErr
+}
+
+func (l *Lease) releaseOnce(ctx context.Context) error {
+	l.loseIfExpired()
+	wasHeld := l.finish(errReleased)
+	if !wasHeld {
+		// Only the text of the cause: the error must not match ErrLost.
+		return fmt.Errorf("locking: release: %w: %s", ErrNotHeld, context.Cause(l.ctx).Error())
+	}
+	defer l.manager.tasks.Done() // the task that finish began
+
+	tel := l.manager.telemetry
+	ctx, span := tel.Tracer.Start(ctx, telemetry.SpanLockRelease)
+	defer span.End()
+	tel.Metrics.LockHold.Observe(time.Since(l.acquired.mono).Seconds())
+	err := l.free(ctx)
+	if errors.Is(err, errGone) {
+		tel.Metrics.LockLost.WithLabelValues(telemetry.LostGone).Inc()
+		return fmt.Errorf("locking: release: %w: %w", ErrNotHeld, err)
+	}
+	return err
+}
+
+// releaseRetries is for how long Release tries again, to learn whether the lease was held until then.
+const releaseRetries = time.Second
+
+// free releases the lock, and tries again for a moment while the error may pass.
+func (l *Lease) free(ctx context.Context) error {
+	end := time.Now().Add(releaseRetries)
+	for tries := 1; ; tries++ {
+		err := l.requestRelease(ctx)
+		if !mayPass(err) || time.Now().After(end) {
+			return err
+		}
+		sleep(ctx, min(quickPause(tries), releaseRetries/2)) // ctx does not end
+	}
+}
+
+func (l *Lease) requestRelease(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, opTimeout)
+	defer cancel()
+	return l.lock.release(ctx)
+}
+
+// A release on one master either wakes a waiter or does not.
+const (
+	withWakeUp    = true
+	withoutWakeUp = false
 )
 
 // releaseNowOrLater releases the lock. If the master does not confirm that, it repeats the release in the
@@ -31,7 +94,7 @@ func (l *masterLock) release(ctx context.Context, wake bool) error {
 	if l.granted == nil && l.unanswered {
 		// The master may have executed the request, even long after it timed out. redislock releases only
 		// what it has seen granted, and it grants again to the same token.
-		if err := l.take(ctx, "", MinTTL, nil); err != nil {
+		if err := l.take(ctx, grantRequest{ttl: MinTTL}, nothingBehind); err != nil {
 			return wrap("locking: release", err)
 		}
 	}
@@ -42,14 +105,14 @@ func (l *masterLock) release(ctx context.Context, wake bool) error {
 		return errGone
 	}
 
-	l.scripts = l.newScripter(nil)
+	l.scripts = l.newScripter(nothingBehind)
 	l.scripts.noRetry = true // a second try after a lost reply would find no lock, as if the lease had been lost
 	if wake {
 		l.scripts.behind = func(pipe redis.Pipeliner) { addWakeUp(ctx, pipe, l.keys.queue, l.keys.place) }
 	}
 	err := l.granted.Release(ctx)
 	switch {
-	case errors.Is(err, redislock.ErrLockNotHeld) && l.freed:
+	case errors.Is(err, redislock.ErrLockNotHeld) && l.freed: // an earlier release has deleted it
 		return nil
 	case errors.Is(err, redislock.ErrLockNotHeld):
 		l.noteLoss()
@@ -58,64 +121,4 @@ func (l *masterLock) release(ctx context.Context, wake bool) error {
 		l.freed = true
 	}
 	return wrap("locking: release", err)
-}
-
-// maxLeftovers bounds the leftovers of a master. Further locks end by their TTL. The first ones matter most:
-// their requests were on the way when the master stopped.
-const maxLeftovers = 10_000
-
-// leftovers are the locks whose release one master has not confirmed. One goroutine releases them in turn,
-// until the master has confirmed all or the Manager closes. So a master that is away gets one request at a
-// time, however many leases end meanwhile.
-type leftovers struct {
-	*background
-	mu    sync.Mutex
-	locks []*masterLock // the goroutine runs while there are any, and releases the first
-}
-
-func (o *leftovers) add(l *masterLock) {
-	if l.isLeftover.Swap(true) {
-		return
-	}
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if len(o.locks) == maxLeftovers {
-		return
-	}
-	o.locks = append(o.locks, l)
-	if len(o.locks) == 1 {
-		o.tasks.Go(func() { o.releaseAll(l) })
-	}
-}
-
-func (o *leftovers) releaseAll(first *masterLock) {
-	pause := firstPause
-	for l := first; l != nil && o.closing.Err() == nil; {
-		sent := time.Now()
-		ctx, cancel := context.WithTimeout(context.Background(), opTimeout)
-		failed := mayPass(l.release(ctx, true))
-		cancel()
-		if failed {
-			// No pause follows a time-out, so that a request is waiting when a stopped master goes on.
-			_ = sleep(o.closing, jitter(pause)-time.Since(sent))
-			pause = min(2*pause, retryEvery)
-		}
-		l = o.next(failed)
-	}
-}
-
-// next removes the first lock, or moves it to the end: other servers of a Cluster may answer. It returns the
-// new first one, or nil.
-func (o *leftovers) next(keepFirst bool) *masterLock {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if keepFirst {
-		o.locks = append(o.locks, o.locks[0])
-	}
-	o.locks = o.locks[1:]
-	if len(o.locks) == 0 {
-		o.locks = nil
-		return nil
-	}
-	return o.locks[0]
 }

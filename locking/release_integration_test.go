@@ -164,7 +164,7 @@ func TestLock_leaves_its_history_for_an_hour(t *testing.T) {
 	t.Parallel()
 	s := startMasters(t, 1)
 	m, other, control := s.open(t, longLeases), s.open(t, longLeases), s[0].ControlClient(t)
-	k := keysOf(m.space, "r", 0)
+	k := keysOf(m.space, "r", noPlace)
 	wantAnHour := func(after string) {
 		t.Helper()
 		for _, key := range []string{k.grant, k.fence} {

@@ -3,7 +3,10 @@ package locking
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
+
+	"github.com/bsm/redislock"
 
 	"github.com/compozy/temporal-redis/internal/telemetry"
 )
@@ -16,8 +19,33 @@ const (
 	retryEvery = time.Second
 )
 
-// start runs keep when there is something to do for the first time, since most leases are released before. It
-// also ends the lease as soon as the Manager closes.
+// Renew renews the lease now, in addition to the renewals in the background, and so checks with
+// Redis that it is still held. It takes 3 s at most. Errors: ErrNotHeld if the lease is over;
+// ErrUnavailable if Redis did not confirm in time, ErrDenied if it refused, and the error of ctx
+// if it was canceled, after which the lease may still be held (see Err); ErrClosed if the Manager
+// is closed.
+func (l *Lease) Renew(ctx context.Context) error {
+	if !l.manager.beginTask() {
+		return fmt.Errorf("locking: renew: the manager is %w", ErrClosed)
+	}
+	defer l.manager.tasks.Done()
+	if err := l.Err(); err != nil {
+		return fmt.Errorf("locking: renew: %w: %s", ErrNotHeld, err.Error())
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, opTimeout)
+	defer cancel()
+	err := l.renew(ctx)
+	answered := err == nil || errors.Is(err, errGone)
+	ended := l.Err()
+	if answered && ended != nil { // a confirmation may have come too late
+		return fmt.Errorf("locking: renew: %w: %s", ErrNotHeld, ended.Error())
+	}
+	return err
+}
+
+// start arranges for keep to run when the first check is due; most leases are released before that. It also
+// arranges for the lease to end as soon as the Manager closes.
 func (l *Lease) start() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -64,17 +92,46 @@ func (l *Lease) renewInTime() (next instant) {
 // renew extends the lease on the masters. If they no longer have it, it is lost.
 func (l *Lease) renew(ctx context.Context) error {
 	sent := l.manager.now()
-	ttl := shorten(l.ttl, sent.until(l.end))
+	ttl := ttlToRequest(l.ttl, sent.until(l.end))
 	err := l.lock.renew(ctx, ttl)
 	if errors.Is(err, errGone) {
 		l.lose(telemetry.LostGone, err)
 	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.renewErr = err
-	until := sent.add(ttl - drift(ttl))
+	until := sent.add(validFor(ttl))
 	if err == nil && until.mono.After(l.validUntil.mono) { // a later renewal may have ended first
 		l.validUntil = until
 	}
 	return err
+}
+
+// renew sets a new TTL. It returns errGone if the master does not have the lock.
+func (l *masterLock) renew(ctx context.Context, ttl time.Duration) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.granted == nil {
+		return errGone
+	}
+	l.scripts = l.newScripter(nothingBehind) // a Cluster client finds a new master sooner without a pipeline
+	err := l.granted.Refresh(ctx, ttl, nil)
+	if errors.Is(err, redislock.ErrNotObtained) {
+		l.noteLoss()
+		return errGone
+	}
+	if err != nil {
+		return wrap("locking: renew", err)
+	}
+	l.extendHistory(ctx)
+	return nil
+}
+
+// extendHistory gives the fence and the copy of the lock a new life.
+func (l *masterLock) extendHistory(ctx context.Context) {
+	pipe := l.client.Pipeline()
+	pipe.Expire(ctx, l.keys.grant, historyTTL)
+	pipe.ExpireGT(ctx, l.keys.fence, historyTTL) // Manager.Raise may have given it a longer life
+	_, _ = pipe.Exec(ctx)                        // the lease is valid even if this fails
 }

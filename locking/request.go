@@ -1,8 +1,12 @@
 package locking
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"math"
+	"math/rand/v2"
+	"slices"
 	"time"
 
 	"github.com/compozy/temporal-redis/internal/keys"
@@ -14,6 +18,35 @@ const forEver = 10 * 365 * 24 * time.Hour
 
 // Option configures one Acquire.
 type Option func(*request)
+
+// WithPlaces makes the resource the name of a limit with n places, n >= 1. Acquire then takes any
+// free place, so that at most n leases of the limit are valid at a time. Each place is a lock with
+// fences of its own; see Lease.Place. A limit and a lock of the same name have nothing in common.
+//
+// Callers need not agree on n: one that gives 10 where others give 20 takes only places 1 to 10.
+// Defaults to a lock.
+func WithPlaces(n int) Option {
+	return func(r *request) {
+		if n < 1 {
+			r.err = fmt.Errorf("%w: WithPlaces(%d); a limit needs at least 1 place", ErrInvalidOptions, n)
+		}
+		r.places = min(n, math.MaxInt32) // Lua counts further only with rounding
+	}
+}
+
+// Again asks for exactly the lock or the place of a lost lease, and for the same owner. Pass
+// lost.Resource() to Acquire. Lease.Follows then tells whether another holder had it in between.
+func Again(lost *Lease) Option {
+	return func(r *request) {
+		if lost == nil || lost.resource != r.resource {
+			r.err = fmt.Errorf("%w: Again needs a lease of the same resource; pass its Resource() to Acquire", ErrInvalidOptions)
+			return
+		}
+		r.places = lost.places
+		r.onlyPlace = lost.place
+		r.owner = lost.owner
+	}
+}
 
 // WithWait sets how long Acquire waits for a held resource; 0 means one attempt. Defaults to
 // Options.Wait.
@@ -53,7 +86,7 @@ func WithDeadline(t time.Time) Option {
 	return func(r *request) { r.deadline = t }
 }
 
-// request is the arguments of one Acquire.
+// request has the arguments of one Acquire.
 type request struct {
 	target
 	owner    Owner
@@ -62,6 +95,28 @@ type request struct {
 	onWait   func(Waiting)
 	deadline time.Time // zero: none
 	err      error     // of an option that got a bad argument
+}
+
+// noPlace stands for the place of a lock. The places of a limit count from 1.
+const noPlace = 0
+
+// target is what an Acquire asks for: a lock, any place of a limit, or one place of a limit.
+type target struct {
+	resource  string
+	places    int // of the limit; 0 for a lock
+	onlyPlace int // see Again; noPlace if any place will do, and for a lock
+}
+
+// anyPlace reports whether the target is any place of a limit.
+func (t target) anyPlace() bool { return t.places > 0 && t.onlyPlace == noPlace }
+
+// guessPlace returns the place to request when none is known to be free, or noPlace for a lock. It is random, so
+// that processes seldom request the same one.
+func (t target) guessPlace() int {
+	if t.anyPlace() {
+		return 1 + rand.N(t.places)
+	}
+	return t.onlyPlace
 }
 
 // newRequest applies the options to the defaults, and checks the result.
@@ -97,4 +152,19 @@ func checkResource(name string) error {
 		return fmt.Errorf("%w: %w", ErrInvalidResource, err)
 	}
 	return nil
+}
+
+// wouldWaitForItself reports whether ctx carries a lease that is still held, and for which an Acquire of want
+// could wait.
+func (m *Manager) wouldWaitForItself(ctx context.Context, want target) bool {
+	return slices.ContainsFunc(AllFromContext(ctx), func(l *Lease) bool {
+		sameName := l != nil && l.resource == want.resource && l.manager.opts.Namespace == m.opts.Namespace
+		if !sameName || l.Err() != nil {
+			return false
+		}
+		if want.anyPlace() {
+			return l.place != noPlace
+		}
+		return l.place == want.onlyPlace
+	})
 }

@@ -2,7 +2,6 @@ package locking
 
 import (
 	"context"
-	"time"
 
 	"github.com/redis/go-redis/v9"
 
@@ -14,9 +13,12 @@ import (
 type scripter struct {
 	redis.Scripter
 	master  *master
-	behind  func(redis.Pipeliner) // adds the further commands; nil: none
+	behind  func(redis.Pipeliner) // adds the further commands to the pipeline; may be nil
 	noRetry bool                  // go-redis must not repeat the request
 }
+
+// nothingBehind makes a scripter send the script alone, without a pipeline.
+var nothingBehind func(redis.Pipeliner)
 
 func (m *master) newScripter(behind func(redis.Pipeliner)) scripter {
 	return scripter{Scripter: m.client, master: m, behind: behind}
@@ -33,23 +35,26 @@ func (s *scripter) Eval(ctx context.Context, script string, keys []string, args 
 }
 
 func scriptCommand(ctx context.Context, name, script string, keys []string, args []any) *redis.Cmd {
-	words := make([]any, 0, 3+len(keys)+len(args))
+	const firstKey = 3 // after the name, the script and the number of keys
+	words := make([]any, 0, firstKey+len(keys)+len(args))
 	words = append(words, name, script, len(keys))
 	for _, key := range keys {
 		words = append(words, key)
 	}
-	cmd := redis.NewCmd(ctx, append(words, args...)...)
-	cmd.SetFirstKeyPos(3)
+	words = append(words, args...)
+	cmd := redis.NewCmd(ctx, words...)
+	cmd.SetFirstKeyPos(firstKey)
 	return cmd
 }
 
+// send sends the script, and returns it with its reply or its error.
 func (s *scripter) send(ctx context.Context, cmd *redis.Cmd) *redis.Cmd {
 	var script redis.Cmder = cmd
 	if s.noRetry {
 		script = once{cmd}
 	}
-	now := time.Now()
-	s.master.askedAt.CompareAndSwap(nil, &now)
+
+	s.master.noteRequest()
 	if s.behind == nil {
 		_ = s.master.client.Process(ctx, script) // cmd has the error
 	} else {
@@ -58,8 +63,8 @@ func (s *scripter) send(ctx context.Context, cmd *redis.Cmd) *redis.Cmd {
 		s.behind(pipe)
 		_, _ = rediserr.Settle(pipe.Exec(ctx)) // each command has its own error
 	}
-	if err := cmd.Err(); err == nil || rediserr.IsReply(err) {
-		s.master.askedAt.Store(nil)
+	if cmd.Err() == nil || rediserr.IsReply(cmd.Err()) {
+		s.master.noteReply()
 	}
 	return cmd
 }

@@ -14,13 +14,7 @@ import (
 // all of them together. After an error none is held. Errors are those of Acquire; ErrNotAcquired
 // is also returned if a lease was lost during the wait for others.
 func AcquireAll(ctx context.Context, m LockManager, resources []string, opts ...Option) ([]*Lease, error) {
-	began := time.Now()
-	lessWait := func(r *request) {
-		if r.wait > 0 { // 0 means one attempt; Acquire refuses less
-			r.wait = max(r.wait-time.Since(began), 0)
-		}
-	}
-	opts = append(slices.Clone(opts), lessWait)
+	opts = append(slices.Clone(opts), withWaitCountedFrom(time.Now()))
 	names := slices.Compact(slices.Sorted(slices.Values(resources)))
 	taken := make(map[string]*Lease, len(resources))
 	for _, resource := range names {
@@ -31,17 +25,28 @@ func AcquireAll(ctx context.Context, m LockManager, resources []string, opts ...
 		}
 		taken[resource] = lease
 	}
+
 	for _, lease := range taken {
 		if lost := lease.Err(); lost != nil {
 			releaseAll(ctx, taken)
 			return nil, fmt.Errorf("locking: acquire: %w: a lease was lost during the wait for the others: %s", ErrNotAcquired, lost.Error())
 		}
 	}
+
 	leases := make([]*Lease, len(resources))
 	for i, resource := range resources {
 		leases[i] = taken[resource]
 	}
 	return leases, nil
+}
+
+// withWaitCountedFrom shortens the wait by the time that has passed since began.
+func withWaitCountedFrom(began time.Time) Option {
+	return func(r *request) {
+		if r.wait > 0 { // a negative wait stays, so that Acquire refuses it
+			r.wait = max(r.wait-time.Since(began), 0)
+		}
+	}
 }
 
 // releaseAll releases all leases at the same time, because each release may have to wait for Redis. What Redis

@@ -27,7 +27,7 @@ func TestLock_does_not_wait_for_a_silent_master(t *testing.T) {
 			fastestSplit, fastestWakeUp := testTimeout, testTimeout
 			for range 5 {
 				wantErr(t, controls.Set(t.Context(), lock, newToken(), 0).Err(), nil)
-				l := waiter.masters.lock(claim{keys: keysOf(waiter.space, "r", 0)})
+				l := waiter.masters.lock(claim{keys: keysOf(waiter.space, "r", noPlace)})
 				began := time.Now()
 				_, err := l.obtain(t.Context(), DefaultTTL)
 				l.undo()

@@ -2,8 +2,9 @@ package locking
 
 import "time"
 
-// A lock lives in Redis for its TTL, counted from the grant or from the last renewal. Options.TTL sets it for a
-// Manager, and WithTTL for one lease. The holder renews the lock after each third of the TTL.
+// A lock lives in Redis for its TTL, counted from the grant or from the last renewal. The holder renews it
+// after each third of the TTL. LockTTL of worker.Options sets the TTL for the plugin, Options.TTL for a Manager,
+// and WithTTL for one lease. With several masters, Options.Quarantine must be at least the longest TTL in use.
 const (
 	// DefaultTTL is the default of Options.TTL.
 	DefaultTTL = 30 * time.Second
@@ -34,15 +35,17 @@ func (o Options) renewalInterval(ttl time.Duration) time.Duration {
 	return min(o.RenewEvery, ttl/renewalsPerTTL)
 }
 
+// validFor returns how long a lease is valid after a request for the given TTL. It ends a little before its
+// lock, so that the holder knows before Redis gives the lock to another.
+func validFor(ttl time.Duration) time.Duration { return ttl - drift(ttl) }
+
 // drift is the part of a TTL that a holder does not use: Redis' clock may run faster than this
 // machine's, and the holder needs a moment to notice the end.
-func drift(ttl time.Duration) time.Duration {
-	return ttl/50 + 10*time.Millisecond
-}
+func drift(ttl time.Duration) time.Duration { return ttl/50 + 10*time.Millisecond }
 
-// shorten returns the TTL to request: ttl, or the remaining time of the lease if that is shorter. So the lock
-// of a holder that hangs does not last longer than its deadline.
-func shorten(ttl, remaining time.Duration) time.Duration {
-	needed := (remaining + drift(ttl)).Truncate(time.Millisecond)
+// ttlToRequest returns ttl, or less if the deadline of the lease comes sooner (WithDeadline). So the lock of a
+// holder that hangs does not outlast the deadline by much.
+func ttlToRequest(ttl, untilDeadline time.Duration) time.Duration {
+	needed := (untilDeadline + drift(ttl)).Truncate(time.Millisecond)
 	return max(min(ttl, needed), MinTTL)
 }

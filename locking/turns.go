@@ -27,7 +27,7 @@ type turn struct {
 	first  chan struct{} // closed when it is the first
 }
 
-// join appends to the queue of a target. The caller must leave it.
+// join returns the last position in the queue of a target. The caller must call its method leave.
 func (t *turns) join(want target) turn {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -42,6 +42,7 @@ func (t *turns) join(want target) turn {
 	return turn{turns: t, target: want, queue: q, first: first}
 }
 
+// leave removes the acquisition from its queue. If it was the first, the next one gets its turn.
 func (t turn) leave() {
 	t.turns.mu.Lock()
 	defer t.turns.mu.Unlock()
@@ -84,14 +85,21 @@ func (t turn) lastRefusal() (_ *refusal, onRefusal <-chan struct{}) {
 	return q.refused, q.onRefusal
 }
 
-// setRefusal tells the queue why it waits, or with nil that the target may be free.
-func (t turn) setRefusal(r *refusal) {
+// shareRefusal tells the queue why it waits.
+func (t turn) shareRefusal(r *refusal) {
 	t.turns.mu.Lock()
 	defer t.turns.mu.Unlock()
 	q := t.queue
 	q.refused = r
-	if r != nil && q.onRefusal != nil {
+	if q.onRefusal != nil {
 		close(q.onRefusal)
 		q.onRefusal = nil
 	}
+}
+
+// forgetRefusal tells the queue that the target may be free.
+func (t turn) forgetRefusal() {
+	t.turns.mu.Lock()
+	defer t.turns.mu.Unlock()
+	t.queue.refused = nil
 }

@@ -29,19 +29,12 @@ const (
 	wakeTTL = 2 * time.Second
 )
 
-// waiter is the first acquisition of a process for its target, while it waits for a release.
-type waiter struct {
-	target
-	keys      lockKeys // of the lock, or of any place of the limit
-	inProcess int      // number of acquisitions of this process that wait, this one included
-}
-
 // errCannotBlock means that a waiter has to poll.
 var errCannotBlock = errors.New("cannot block in Redis")
 
-// wait blocks until a release wakes the waiter, for atMost the given time (and 0.2 s more, if Redis is
-// late). It returns the released place, or 0 for a lock. If it cannot block in Redis, it returns after a short
-// pause.
+// wait blocks until a release wakes the waiter, or the given time has passed (and 0.2 s more, if Redis is
+// late). It returns the released place, or noPlace for a lock. If it cannot block in Redis, it returns after a
+// short pause.
 //
 // Waiters block in BZPOPMIN on the resource's home master. A release adds a member to the resource's queue,
 // and Redis gives it to the client that has waited longest.
@@ -57,7 +50,7 @@ func (q *quorum) wait(ctx context.Context, w waiter, atMost time.Duration) (plac
 		select {
 		case popped <- wakeUp{place, err}:
 		case <-ctx.Done():
-			if err == nil {
+			if err == nil { // the wake-up belongs to the next waiter
 				home.sendWakeUp(w.keys.queue, place)
 			}
 		}
@@ -67,8 +60,9 @@ func (q *quorum) wait(ctx context.Context, w waiter, atMost time.Duration) (plac
 	case <-ctx.Done():
 		return 0, false
 	case got := <-popped:
-		if got.err != nil && !errors.Is(got.err, redis.Nil) {
-			_ = sleep(ctx, min(jitter(pollEvery), atMost))
+		couldBlock := got.err == nil || errors.Is(got.err, redis.Nil)
+		if !couldBlock {
+			sleep(ctx, min(jitter(pollEvery), atMost))
 		}
 		return got.place, got.err == nil
 	}
@@ -78,23 +72,24 @@ func (q *quorum) wait(ctx context.Context, w waiter, atMost time.Duration) (plac
 // one that is not silent. Processes agree on it if they have the masters in the same order.
 func (q *quorum) home(k lockKeys) *master {
 	name := k.lock
-	if k.place > 0 {
+	if k.place != noPlace {
 		name = k.placePrefix
 	}
 	hash := fnv.New32a()
 	_, _ = hash.Write([]byte(name))
 	selected := int(hash.Sum32() % uint32(len(q.masters)))
 	for step := range q.masters {
-		if m := q.masters[(selected+step)%len(q.masters)]; m.silence() < silentAfter {
+		m := q.masters[(selected+step)%len(q.masters)]
+		if m.silence() < silentAfter {
 			return m
 		}
 	}
 	return q.masters[selected]
 }
 
-// pop waits for a wake-up, and returns its place, or 0 for a lock. It returns redis.Nil if none came in time.
+// pop waits for a wake-up, and returns its place. It returns redis.Nil if none came in time.
 func (m *master) pop(ctx context.Context, w waiter, atMost time.Duration) (place int, err error) {
-	if m.waiting == nil || w.onlyPlace > 0 { // the wake-ups of a limit are for those who take any place
+	if m.waiting == nil || w.onlyPlace != noPlace { // the wake-ups of a limit are for those who take any place
 		return 0, errCannotBlock
 	}
 	ctx, cancel := context.WithTimeout(ctx, atMost+2*pollEvery)
@@ -103,6 +98,7 @@ func (m *master) pop(ctx context.Context, w waiter, atMost time.Duration) (place
 	if err != nil {
 		return 0, err
 	}
+
 	seconds := max(atMost, time.Millisecond).Seconds()
 	pipe := server.Pipeline()
 	pipe.ClientSetName(ctx, w.connectionName()) // for List; it may fail
@@ -112,6 +108,7 @@ func (m *master) pop(ctx context.Context, w waiter, atMost time.Duration) (place
 	if pop.Err() != nil {
 		return 0, pop.Err()
 	}
+
 	place = int(pop.Val().Score)
 	if place > w.places { // others give the limit more places
 		m.sendWakeUp(w.keys.queue, place)
@@ -140,7 +137,9 @@ func addWakeUp(ctx context.Context, pipe redis.Pipeliner, queue string, place in
 // commands. It returns nil if it cannot create one.
 func waitingClient(client redis.UniversalClient) redis.UniversalClient {
 	return redisdial.Separate(client, func(o *redis.Options) {
-		o.PoolSize, o.MaxIdleConns, o.PoolTimeout = waitersAtOnce, 4, pollEvery
+		o.PoolSize = waitersAtOnce
+		o.PoolTimeout = pollEvery
+		o.MaxIdleConns = 4
 		o.ConnMaxLifetime = time.Minute // the client would keep connections to a master that became a replica
 		o.ReadTimeout = waitLongest + time.Second
 	})

@@ -81,7 +81,7 @@ func TestWaiter_is_woken_by_a_release(t *testing.T) {
 // takeOnHome gives the lock to somebody else on the master on which its waiters block.
 func takeOnHome(t *testing.T, m *Manager, resource string) {
 	t.Helper()
-	k := keysOf(m.space, resource, 0)
+	k := keysOf(m.space, resource, noPlace)
 	home := m.masters.(*quorum).home(k)
 	wantErr(t, home.client.Set(t.Context(), k.lock, newToken(), 0).Err(), nil)
 }

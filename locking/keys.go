@@ -1,0 +1,37 @@
+package locking
+
+import "github.com/compozy/temporal-redis/internal/keys"
+
+// lockKeys are the keys of one lock, or of one place of a limit. They share a hash slot.
+type lockKeys struct {
+	lock  string // string: a token and a holder; expires after the TTL
+	fence string // sorted set: the counter
+	grant string // string: copy of the last lock
+	queue string // sorted set: wake-ups that no waiter has taken yet; one for all places of a limit
+
+	// Only places have these.
+	place       int
+	placePrefix string // the key of each place is this and its number
+	reserved    string // string: up to which number a waiter has reserved the places, and its name
+}
+
+// keysOf returns the keys of a place of a limit, or of a lock for noPlace.
+func keysOf(space keys.Space, resource string, place int) lockKeys {
+	if place == noPlace {
+		return lockKeys{
+			lock:  space.Lock(resource),
+			fence: space.Fence(resource),
+			grant: space.LockGrant(resource),
+			queue: space.LockQueue(resource),
+		}
+	}
+	return lockKeys{
+		lock:        space.Place(resource, place),
+		fence:       space.PlaceFence(resource, place),
+		grant:       space.PlaceGrant(resource, place),
+		queue:       space.LimitQueue(resource),
+		place:       place,
+		placePrefix: space.PlacePrefix(resource),
+		reserved:    space.LimitReserved(resource),
+	}
+}

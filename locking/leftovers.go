@@ -1,0 +1,82 @@
+package locking
+
+import (
+	"context"
+	"sync"
+	"time"
+)
+
+// maxLeftovers bounds the leftovers of a master. Further locks end by their TTL. The first ones matter most:
+// their requests were on the way when the master stopped.
+const maxLeftovers = 10_000
+
+// leftovers are the locks whose release one master has not confirmed. One goroutine releases them in turn,
+// until the master has confirmed all or the Manager closes. So a master that is away gets one request at a
+// time, however many leases end meanwhile.
+type leftovers struct {
+	*background
+	mu    sync.Mutex
+	locks []*masterLock // the goroutine runs while there are any, and releases the first
+}
+
+func (o *leftovers) add(l *masterLock) {
+	addedBefore := l.isLeftover.Swap(true)
+	if addedBefore {
+		return
+	}
+
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if len(o.locks) == maxLeftovers {
+		return
+	}
+	o.locks = append(o.locks, l)
+	if len(o.locks) == 1 {
+		o.tasks.Go(func() { o.releaseAll(l) })
+	}
+}
+
+// releaseAll is the goroutine that releases the leftovers.
+func (o *leftovers) releaseAll(first *masterLock) {
+	pause := firstPause
+	l := first
+	for l != nil && o.closing.Err() == nil {
+		sent := time.Now()
+		err := releaseLeftover(l)
+		if mayPass(err) {
+			// No pause follows a time-out, so that a request is waiting when a stopped master continues.
+			sleep(o.closing, jitter(pause)-time.Since(sent))
+			pause = min(2*pause, retryEvery)
+			l = o.postponeFirst()
+		} else {
+			l = o.removeFirst()
+		}
+	}
+}
+
+func releaseLeftover(l *masterLock) error {
+	ctx, cancel := context.WithTimeout(context.Background(), opTimeout)
+	defer cancel()
+	return l.release(ctx, withWakeUp)
+}
+
+// postponeFirst moves the first lock to the end, because other servers of a Cluster may answer. It returns the
+// new first one.
+func (o *leftovers) postponeFirst() *masterLock {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.locks = append(o.locks[1:], o.locks[0])
+	return o.locks[0]
+}
+
+// removeFirst removes the first lock. It returns the new first one, or nil.
+func (o *leftovers) removeFirst() *masterLock {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.locks = o.locks[1:]
+	if len(o.locks) == 0 {
+		o.locks = nil
+		return nil
+	}
+	return o.locks[0]
+}

@@ -1,0 +1,126 @@
+package locking
+
+import (
+	"context"
+	"sync"
+	"time"
+)
+
+// quorumLock is a lock on all masters. The lease is valid as long as a majority has had it without
+// interruption. After each renewal, the other masters are asked for it again, and count from the next
+// renewal on. So the majority does not shrink over time.
+type quorumLock struct {
+	*quorum
+	claim
+	token    string
+	text     string // the stored form of the holder
+	onMaster []masterLock
+	fence    uint64
+}
+
+func (q *quorum) lock(c claim) lock {
+	l := &quorumLock{quorum: q, claim: c, token: newToken(), text: c.holder.text()}
+	l.onMaster = make([]masterLock, len(q.masters))
+	for i, m := range q.masters {
+		l.onMaster[i] = masterLock{master: m, keys: &l.keys, token: l.token}
+	}
+	return l
+}
+
+func (l *quorumLock) obtain(ctx context.Context, ttl time.Duration) (fence uint64, err error) {
+	req := grantRequest{text: l.text, ttl: ttl, fence: l.proposeFence(), search: l.search}
+	r := l.ask(ctx, func(ctx context.Context, i int) error { return l.onMaster[i].obtain(ctx, req) })
+	switch {
+	case r.confirmed >= l.majority():
+		l.fence, err = l.agreeOnFence(ctx)
+		return l.fence, err
+	case r.answered() >= l.majority():
+		return 0, r.refusal()
+	}
+	return 0, r.err()
+}
+
+// undoWait is how long undo waits for masters, so that they do not refuse the next request of this process.
+const undoWait = 100 * time.Millisecond
+
+func (l *quorumLock) undo() {
+	done := make(chan struct{})
+	l.spawn(func() {
+		defer close(done)
+		ctx, cancel := context.WithTimeout(context.Background(), opTimeout)
+		defer cancel()
+		l.ask(ctx, func(ctx context.Context, i int) error {
+			return l.onMaster[i].releaseNowOrLater(ctx, withoutWakeUp) // a woken waiter would be refused, too
+		})
+	})
+	select {
+	case <-done:
+	case <-time.After(undoWait):
+	}
+}
+
+func (l *quorumLock) renew(ctx context.Context, ttl time.Duration) error {
+	answered := make([]sync.WaitGroup, len(l.masters))
+	for i := range answered {
+		answered[i].Add(1)
+	}
+	r := l.ask(ctx, func(ctx context.Context, i int) error {
+		defer answered[i].Done()
+		return l.onMaster[i].renew(ctx, ttl)
+	})
+	if err := r.err(); err != nil {
+		return err
+	}
+	// Only a valid lease is restored. A new grant to a lost one would look to follows like another holder.
+	if len(l.masters) > 1 {
+		l.restore(ctx, ttl, answered)
+	}
+	return nil
+}
+
+// restore gives the lock, in the background, to the masters that do not have it. It first waits until a master
+// has answered the renewal, because only that answer shows whether the master has lost the lock.
+func (l *quorumLock) restore(ctx context.Context, ttl time.Duration, answered []sync.WaitGroup) {
+	restored := l.holder
+	// List reads the fence here. The changed text also keeps follows from taking this grant for the first one.
+	restored.Fence = l.fence
+	req := grantRequest{text: restored.text(), ttl: ttl, fence: l.fence + 1}
+	l.each(ctx, func(ctx context.Context, i int) {
+		answered[i].Wait()
+		if !l.onMaster[i].isGranted() {
+			_ = l.onMaster[i].obtain(ctx, req) // the next renewal tries again
+		}
+	})
+}
+
+func (l *quorumLock) release(ctx context.Context) error {
+	home := l.home(l.keys)
+	r := l.ask(ctx, func(ctx context.Context, i int) error {
+		wake := l.masters[i] == home
+		return l.onMaster[i].releaseNowOrLater(ctx, wake)
+	})
+	if r.answered() >= l.majority() && r.refused < l.majority() {
+		return nil // a majority is free, and nothing shows that the lease was lost
+	}
+	return r.err()
+}
+
+// follows compares the votes for both locks. A grant to another holder in between would have changed a majority.
+func (l *quorumLock) follows(earlier lock) bool {
+	before, ok := earlier.(*quorumLock)
+	if !ok || len(before.masters) != len(l.masters) {
+		return false
+	}
+	unchanged := 0
+	for i := range l.masters {
+		now, then := l.onMaster[i].vote.Load(), before.onMaster[i].vote.Load()
+		if now == nil || then == nil {
+			continue
+		}
+		forgotNothing := now.process.id != "" && now.process.id == then.process.id
+		if forgotNothing && now.previous == before.token+before.text {
+			unchanged++
+		}
+	}
+	return unchanged >= l.majority()
+}

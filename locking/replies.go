@@ -1,0 +1,125 @@
+package locking
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+)
+
+// replies counts the answers to one request.
+type replies struct {
+	masters     int
+	confirmed   int
+	refused     int        // masters that gave no vote, or do not have the lock
+	quarantined int        // those of them that are in quarantine
+	refusals    []*refusal // the reasons of those that gave no vote
+	failed      int
+	worst       error // the most important error of the failed masters
+}
+
+func (r *replies) majority() int { return majorityOf(r.masters) }
+
+func (r *replies) answered() int { return r.confirmed + r.refused }
+
+// decided reports whether further answers would change nothing. A master in quarantine decides nothing, because
+// another one may leave its quarantine sooner.
+func (r *replies) decided() bool {
+	return r.confirmed >= r.majority() || r.refused-r.quarantined >= r.majority()
+}
+
+func (r *replies) add(err error) {
+	refused, isRefusal := errors.AsType[*refusal](err)
+	switch {
+	case err == nil:
+		r.confirmed++
+	case isRefusal:
+		r.refused++
+		r.refusals = append(r.refusals, refused)
+		if refused.grantsIn > 0 {
+			r.quarantined++
+		}
+	case errors.Is(err, errGone):
+		r.refused++
+	default:
+		r.failed++
+		if r.worst == nil || errors.Is(r.worst, ErrUnavailable) { // other errors matter more: they need an operator
+			r.worst = err
+		}
+	}
+}
+
+// addMissing counts masters that have not answered.
+func (r *replies) addMissing(masters int, why error) {
+	for range masters {
+		r.add(wrap("locking: ask the masters", why))
+	}
+}
+
+// err returns nil if a majority has confirmed the request, and else why not.
+func (r *replies) err() error {
+	switch {
+	case r.confirmed >= r.majority():
+		return nil
+	case r.refused >= r.majority():
+		return errGone
+	case r.masters == 1:
+		return r.worst
+	}
+	return fmt.Errorf("locking: %d of %d masters failed: %w", r.failed, r.masters, r.worst)
+}
+
+// refusal combines the refusals of the masters. A majority must have answered.
+func (r *replies) refusal() *refusal {
+	combined := &refusal{split: r.confirmed > 0}
+	combined.grantsIn = r.untilMajorityMayVote()
+	if combined.grantsIn > 0 {
+		return combined // without a holder, who may be just another waiter
+	}
+	for _, one := range r.refusals {
+		combined.holder = older(combined.holder, one.holder)
+	}
+	combined.free = r.freePlaces()
+	return combined
+}
+
+// untilMajorityMayVote returns the time until a majority of the masters has left the quarantine, or 0.
+func (r *replies) untilMajorityMayVote() time.Duration {
+	voters := r.answered() - r.quarantined
+	missing := r.majority() - voters
+	if missing <= 0 {
+		return 0
+	}
+	var quarantines []time.Duration
+	for _, one := range r.refusals {
+		if one.grantsIn > 0 {
+			quarantines = append(quarantines, one.grantsIn)
+		}
+	}
+	slices.Sort(quarantines)
+	return quarantines[missing-1]
+}
+
+// freePlaces returns the places that enough masters have named as free. One master is not enough, because a
+// minority may lack a place that is held.
+func (r *replies) freePlaces() []int {
+	timesNamed := make(map[int]int) // by place
+	for _, one := range r.refusals {
+		if one.grantsIn > 0 {
+			continue
+		}
+		for _, place := range one.free {
+			timesNamed[place]++
+		}
+	}
+
+	searchers := len(r.refusals) - r.quarantined // masters that granted the request name no places
+	needed := min(r.majority(), searchers)
+	var free []int
+	for place, times := range timesNamed {
+		if times >= needed {
+			free = append(free, place)
+		}
+	}
+	return free
+}
