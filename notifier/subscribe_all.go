@@ -12,7 +12,8 @@ const (
 	// listEvery is how often SubscribeAll lists the workflow ids. It then begins to follow those whose
 	// notifications were lost, and ceases to follow others.
 	listEvery = 30 * time.Second
-	// endedLookback is how far back such a listing includes workflows that have ended.
+	// endedLookback is by how much a listing of ended workflows overlaps the one before. Clocks differ, and
+	// publishers write the index late.
 	endedLookback = time.Minute
 	// maxWorkflows limits the number of workflow ids that a subscription remembers. Above it,
 	// those without an open subscription are forgotten, and their last events may be
@@ -25,29 +26,33 @@ const (
 type All struct {
 	stream
 
-	ids       *follower // of the list of workflow ids
-	settings  subscribeSettings
-	began     time.Time
-	listed    time.Time      // when the ids were listed last; only the goroutine of ids uses it
-	markBegun func()         // tells SubscribeAll that the ids were listed
-	running   sync.WaitGroup // subscriptions to workflow ids
+	ids      *follower // of the list of workflow ids
+	settings subscribeSettings
+	began    time.Time
+	listed   time.Time      // when the ids were listed last; only the goroutine of ids uses it
+	begun    chan struct{}  // closed after the first listing
+	running  sync.WaitGroup // subscriptions to workflow ids
 
 	workflows map[string]*followed // by workflow id; only the goroutine of ids uses it
 }
 
 // followed is a workflow id that has, or had, a subscription of its own.
 type followed struct {
-	ctx   context.Context // of the subscription
-	stop  context.CancelFunc
-	since time.Time     // beginning of the subscription
-	ended chan struct{} // closed after its end
-	at    position      // of the last event that was delivered; others may read it after the end
+	subscription *Subscription
+	since        time.Time     // when the subscription began
+	ended        chan struct{} // closed when forward has returned
+	at           position      // of the last event that was delivered; forward owns it until ended is closed
 }
+
+func (w *followed) isOpen() bool { return w.subscription.ctx.Err() == nil }
 
 // SubscribeAll subscribes to all workflow ids. For workflows that have published events before, it
 // delivers a snapshot and then new events; for workflows that begin later, all events. An event
 // is new if its Event.Time is after the call, so if a publisher's clock is slow, the first status
 // of a new workflow may arrive as part of a snapshot.
+//
+// A slow consumer gets all events, or a gap. But Redis lists an ended workflow for 15 minutes only, so a
+// subscription that is cut off from Redis for longer misses, without a gap, workflows that begin and end meanwhile.
 //
 // Each workflow id costs one more read of its log in Redis, so use SubscribeAll for hundreds of
 // workflows, and Hub.Overview for thousands. opts are those of Subscribe except After. The errors
@@ -57,20 +62,23 @@ func (h *Hub) SubscribeAll(ctx context.Context, opts ...SubscribeOption) (*All, 
 	if settings.begin.at == atPosition {
 		return nil, fmt.Errorf("notifier: subscribe to all: %w: After is about one workflow id", ErrInvalidOptions)
 	}
-	a := &All{stream: h.newStream(ctx), settings: settings, began: time.Now(), workflows: make(map[string]*followed)}
-	a.settings.begin.since = a.began
-	a.ids = newFollower(a.ctx, h)
-	begun := make(chan struct{})
-	a.markBegun = sync.OnceFunc(func() { close(begun) })
+	a := newAll(ctx, h, settings, time.Now())
 	h.mu.Lock()
 	if h.ctx.Err() == nil {
 		h.running.Go(a.run)
 	}
 	h.mu.Unlock()
-	if err := h.connect(ctx, &a.stream, a.ids, begun); err != nil {
+	if err := h.connect(ctx, &a.stream, a.ids, a.begun); err != nil {
 		return nil, err
 	}
 	return a, nil
+}
+
+func newAll(ctx context.Context, h *Hub, settings subscribeSettings, began time.Time) *All {
+	settings.begin.since = began
+	a := &All{stream: h.newStream(ctx), settings: settings, began: began, begun: make(chan struct{}), workflows: make(map[string]*followed)}
+	a.ids = newFollower(a.ctx, h)
+	return a
 }
 
 // run follows workflow ids that publish messages, and lists the ids from time to time.
@@ -103,11 +111,12 @@ func (a *All) update(m mail) (err error) {
 	return err
 }
 
-// list follows the workflow ids that are active, and those that have ended recently. It ends the
-// subscriptions to others, unless these are new: the list is written after the log.
+// list follows the workflow ids that are active, and those that have ended since the last listing, however long ago
+// that was. It ends the subscriptions to others that have nothing left to deliver, unless they are new: the list is
+// written after the log.
 func (a *All) list() error {
 	began := time.Now()
-	from := began.Add(-endedLookback)
+	from := a.listed.Add(-endedLookback)
 	if from.Before(a.began) {
 		from = a.began.Add(-time.Second) // clocks differ
 	}
@@ -122,11 +131,13 @@ func (a *All) list() error {
 	}
 	for id, w := range a.workflows {
 		if !listed[id] && w.since.Before(began.Add(-a.ids.hub.listEvery)) {
-			w.stop()
+			w.subscription.closeIfIdle()
 		}
 	}
+	if a.listed.IsZero() {
+		close(a.begun)
+	}
 	a.listed = began
-	a.markBegun()
 	return nil
 }
 
@@ -134,14 +145,14 @@ func (a *All) list() error {
 // one.
 func (a *All) follow(id string) {
 	before := a.workflows[id]
-	if before != nil && before.ctx.Err() == nil {
+	if before != nil && before.isOpen() {
 		return
 	}
 	if len(a.workflows) >= maxWorkflows {
-		maps.DeleteFunc(a.workflows, func(_ string, w *followed) bool { return w.ctx.Err() != nil })
+		maps.DeleteFunc(a.workflows, func(_ string, w *followed) bool { return !w.isOpen() })
 	}
-	w := &followed{since: time.Now(), ended: make(chan struct{})}
-	w.ctx, w.stop = context.WithCancel(a.ctx)
+	s := newSubscription(a.ids.hub.newStream(a.ctx), a.settings)
+	w := &followed{subscription: s, since: time.Now(), ended: make(chan struct{})}
 	a.workflows[id] = w
 	a.running.Go(func() {
 		defer close(w.ended)
@@ -155,12 +166,11 @@ func (a *All) follow(id string) {
 
 // forward passes the events of a workflow id to the consumer, until its subscription ends.
 func (a *All) forward(id string, w *followed) {
-	settings := a.settings
+	s := w.subscription
 	if w.at != (position{}) {
-		settings.begin = beginning{at: atPosition, from: w.at}
+		s.begin = beginning{at: atPosition, from: w.at}
 	}
-	s := newSubscription(a.ids.hub.newStream(w.ctx), settings)
-	if err := a.ids.hub.join(s, id, settings.source); err != nil {
+	if err := a.ids.hub.join(s, id, a.settings.source); err != nil {
 		return
 	}
 	for ev := range s.Events() {

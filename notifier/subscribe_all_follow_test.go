@@ -84,3 +84,72 @@ func TestSubscribeAll_delivers_an_end_from_the_status_source(t *testing.T) {
 	_, all, _ := followOne(t, WithStatusSource(source))
 	expect(t, receiveAll(t, all, 2), []string{"r FAILED", "r CANCELED"})
 }
+
+// The consumer is so slow that the workflow leaves the index before its events are taken.
+//
+// Promise: Subscribers that miss events get a gap event and the present statuses
+func TestSubscribeAll_keeps_the_events_of_an_ended_workflow_for_a_slow_consumer(t *testing.T) {
+	t.Parallel()
+	const tasks = 100 // more than the channels to the consumer hold
+	for name, buffer := range map[string]int{"they wait in memory": 1024, "they wait in the log": 1} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			server, client := embedded(t)
+			p := openPublisher(t, client, PublisherOptions{})
+			h := openHub(t, client, SubscriberOptions{Buffer: buffer})
+			h.listEvery = 0
+			all, err := h.SubscribeAll(t.Context())
+			if err != nil {
+				t.Fatal(err)
+			}
+			var want []string
+			for n := range tasks {
+				mustPublish(t, p, status("w", fmt.Sprint(n), 1, StatusRunning))
+				mustFlush(t, p)
+				want = append(want, "r RUNNING")
+			}
+			mustPublish(t, p, final("w", "", StatusSuccess))
+			mustFlush(t, p)
+			want = append(want, "r SUCCESS")
+
+			// Only a listing tells All of this id.
+			awaitListing := func(id string) {
+				t.Helper()
+				client.ZAdd(t.Context(), h.log.space.Active(), listedAt(time.Now(), id))
+				eventually(t, "the ids are listed", func() bool {
+					all.ids.requestRead()
+					return server.PubSubNumSub("workflow:" + id)["workflow:"+id] == 1
+				})
+			}
+			awaitListing("first")
+			server.Del(h.log.space.Ended())
+			awaitListing("second")
+			awaitListing("third")
+
+			expect(t, receiveAll(t, all, len(want)), want)
+			eventually(t, "the subscription is closed after its last event", func() bool {
+				all.ids.requestRead()
+				return server.PubSubNumSub("workflow:w")["workflow:w"] == 0
+			})
+		})
+	}
+}
+
+// The subscription could not reach Redis for minutes, so it got no message, and listed nothing.
+func TestSubscribeAll_finds_a_workflow_that_ended_long_before_the_connection_returned(t *testing.T) {
+	t.Parallel()
+	_, client := embedded(t)
+	p := openPublisher(t, client, PublisherOptions{})
+	h := openHub(t, client, SubscriberOptions{})
+	ago := func(d time.Duration) time.Time { return time.Now().Add(-d) }
+	mustPublish(t, p, status("w", "", 0, StatusRunning), final("w", "", StatusSuccess))
+	mustFlush(t, p)
+	client.ZAdd(t.Context(), h.log.space.Ended(), listedAt(ago(5*time.Minute), "w"))
+
+	all := newAll(t.Context(), h, subscribeSettings{}, ago(time.Hour))
+	all.listed = ago(10 * time.Minute)
+	if err := all.list(); err != nil {
+		t.Fatal(err)
+	}
+	expect(t, receiveAll(t, all, 2), []string{"r RUNNING", "r SUCCESS"})
+}

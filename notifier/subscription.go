@@ -70,6 +70,7 @@ type Subscription struct {
 	told    map[string]told // by task key
 	queue   [][]Event       // shared with other subscriptions: do not change the events
 	queued  int             // events in the queue
+	sending bool            // run has taken events from the queue, and may not have sent all of them yet
 }
 
 func newSubscription(s stream, settings subscribeSettings) *Subscription {
@@ -84,18 +85,45 @@ func (s *Subscription) run() {
 	defer close(s.out)
 	defer s.reader.hub.leave(s)
 	for {
-		for _, events := range s.take() {
-			for _, ev := range events {
-				if err := s.send(ev); err != nil {
-					return
-				}
-			}
-		}
 		select {
 		case <-s.wake:
 		case <-s.ctx.Done():
 			return
 		}
+		if err := s.sendQueued(); err != nil {
+			return
+		}
+	}
+}
+
+// sendQueued passes events to the consumer until the queue is empty.
+func (s *Subscription) sendQueued() error {
+	for {
+		queue := s.take()
+		if len(queue) == 0 {
+			return nil
+		}
+		for _, events := range queue {
+			for _, ev := range events {
+				if err := s.send(ev); err != nil {
+					return err
+				}
+			}
+		}
+	}
+}
+
+// closeIfIdle ends the subscription if that loses no event: it has passed on all that it got, and its reader keeps up
+// with the log. The consumer can still take the events that are in the channel.
+func (s *Subscription) closeIfIdle() {
+	s.mu.Lock()
+	idle := !s.behind && !s.sending && len(s.queue) == 0
+	s.mu.Unlock()
+	if !idle {
+		return
+	}
+	if _, failure := s.reader.state(); failure == nil {
+		s.Close()
 	}
 }
 
@@ -105,6 +133,7 @@ func (s *Subscription) take() (queue [][]Event) {
 	queue = s.queue
 	s.queue = nil
 	s.queued = 0
+	s.sending = len(queue) > 0
 	behind := s.behind
 	s.mu.Unlock()
 	if behind && queue != nil {
