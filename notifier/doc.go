@@ -27,7 +27,7 @@
 //
 // A Hub has one reader for each workflow id, with one position in the log. The reader starts each
 // subscription with a snapshot, the events after a known one (After), or the whole log (FromStart), and
-// from then on hands it all that follows. A subscription whose queue is full starts again after its last
+// then queues each new event for it. A subscription whose queue was full continues from the log, after its last
 // event. If the log was trimmed, flushed or lost its end, subscriptions get a gap, the states that are older
 // than the log, and all events in the log. After GapTrimmed a subscription leaves out the states that it has
 // delivered, so a consumer keeps what it knows.
@@ -38,7 +38,7 @@
 // # Guarantees
 //
 //   - Publish does not wait for Redis and does not fail during an outage. The queue keeps the
-//     events meanwhile. When it is full, it drops the last status of each task last. Dropped
+//     events meanwhile. When it is full, it drops other events before the last status of a task. Dropped
 //     events are counted and reported to subscribers as a gap. An outage of one master of a
 //     Cluster delays only the events on that master.
 //   - A subscription delivers events with increasing ids, none twice, and reports missing events
@@ -55,8 +55,8 @@
 //   - A subscription continues after the end of its workflow, since the id may be used
 //     again. See Event.EndsWorkflow.
 //
-// One loss is not detected: a fail-over loses the last events of a log, and a consumer that was not
-// subscribed at that time resumes with After.
+// A subscription cannot detect one kind of loss: a fail-over loses the last events of a log, and a consumer
+// that was not subscribed at that time resumes with After. Hub.SubscribeAll names another for its subscriptions.
 //
 // # Other programs
 //
@@ -70,3 +70,26 @@
 //   - Commands or work queues: every subscriber gets every event.
 //   - A permanent record: that is Temporal's history.
 package notifier
+
+// The files, from the event to the screen:
+//
+//	event*.go, status.go  Event and its parts. To add a field, start at event.go
+//	publisher*.go         queues events and sends them to Redis; writes the index, which lists the workflow ids
+//	log*.go               the log and the snapshot in Redis: appending, reading, pruning
+//	hub*.go               Hub: owns the connections and the readers, and answers single queries
+//	reader*.go            one for each workflow id: follows its log, and fills the queues of its subscriptions
+//	subscription*.go      one for each consumer: a queue, and the goroutine that empties it
+//	workflow*.go          Workflow and Summary: the state that results from events. They do no I/O
+//
+// A hub can follow all workflows in two ways:
+//
+//	subscribe_all.go      All: a subscription for each workflow id in the index, merged into one channel
+//	overview*.go          Overview: one goroutine keeps a Summary of each workflow, without readers or subscriptions
+//
+// These serve several of the above:
+//
+//	follower.go           the loop of a reader and of All: waits for messages, retries, polls
+//	resume.go             computes the events from a place in a log to its end, and finds gaps
+//	tracker.go            remembers the last state of each task, to make snapshots and to leave out repeats
+//	status_source.go      asks Temporal for what nobody publishes
+//	outage.go             says in words why Redis cannot be read

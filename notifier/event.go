@@ -5,9 +5,13 @@ import (
 	"time"
 )
 
-// To add a field, declare it here with omitempty, and set it where package interceptors publishes the event. It then reaches
-// subscribers, the JSON of watch and serve, and State.Event. A text or a time also needs a line in checkFields, and a field
-// that may change while the status stays needs one in sameState.
+// To add a field:
+//
+//  1. Declare it in Event, with omitempty. Set it where package interceptors builds the event. It then reaches
+//     subscribers, the JSON of watch and serve, and State.Event.
+//  2. If it is a text or a time, add a line to checkFields in event_validate.go.
+//  3. If it can change while the status stays, add a line to sameState below. Else subscribers miss the change.
+//  4. Add it to the table of fields in docs/events.md.
 
 // Event is one entry of a workflow's event log. Its JSON form is stable: later versions may add
 // fields, but do not change the name or the meaning of one.
@@ -79,4 +83,14 @@ type Event struct {
 	// Data is any JSON that the publisher adds, at most PublisherOptions.MaxDataBytes. Subscribers
 	// share it and must not change it.
 	Data json.RawMessage `json:"data,omitempty"`
+}
+
+// sameState reports whether two statuses of one task say the same. Subscribers get only the first of them.
+func sameState(a, b *Event) bool {
+	return a.Attempt == b.Attempt &&
+		a.Status == b.Status &&
+		a.Final == b.Final &&
+		a.Reason == b.Reason &&
+		a.ActivityID == b.ActivityID &&
+		a.Wait.equal(b.Wait)
 }

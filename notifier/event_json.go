@@ -48,13 +48,16 @@ func decode(body string) (*entry, error) {
 // parseMessage splits a pub/sub message into the id, which appendScript adds, and the body as in the log. The id is
 // 0 in messages of the first release.
 func parseMessage(payload string) (id int64, body string) {
-	if rest, ok := strings.CutPrefix(payload, `{"id":`); ok {
-		number, fields, _ := strings.Cut(rest, ",")
-		if id, err := strconv.ParseInt(number, 10, 64); err == nil {
-			return id, "{" + fields
-		}
+	rest, hasID := strings.CutPrefix(payload, `{"id":`)
+	if !hasID {
+		return 0, payload
 	}
-	return 0, payload
+	number, fields, _ := strings.Cut(rest, ",")
+	id, err := strconv.ParseInt(number, 10, 64)
+	if err != nil {
+		return 0, payload
+	}
+	return id, "{" + fields
 }
 
 // normalize returns a valid event as it is published: without the fields that subscribers set, with kind
@@ -75,5 +78,9 @@ func normalize(ev Event) Event {
 
 // clearOnArrival clears the fields that only subscribers set.
 func clearOnArrival(ev *Event) {
-	ev.Epoch, ev.ID, ev.Snapshot, ev.EarlierRun, ev.Origin = "", 0, false, false, ""
+	ev.Epoch = ""
+	ev.ID = 0
+	ev.Snapshot = false
+	ev.EarlierRun = false
+	ev.Origin = ""
 }

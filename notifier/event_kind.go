@@ -23,6 +23,6 @@ const (
 	GapRestarted = "log restarted"
 	// GapDropped means that a publisher dropped events, because its buffer was full or because
 	// Redis refused them for good. Data holds their number as {"dropped":n}. A full buffer drops
-	// the last status of each task last.
+	// other events before the last status of a task.
 	GapDropped = "publisher dropped events"
 )

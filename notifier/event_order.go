@@ -31,7 +31,13 @@ func (e Event) RowKey() string {
 // prev: that of the last activity call which shares the row. So a task that has a final status goes on
 // when its next call begins.
 func (e Event) ReplacesRow(prev Event) bool {
-	return e.RowKey() == prev.RowKey() && (e.Call > prev.Call || e.Call == prev.Call && scoreOf(&e) >= scoreOf(&prev))
+	switch {
+	case e.RowKey() != prev.RowKey():
+		return false
+	case e.Call != prev.Call:
+		return e.Call > prev.Call
+	}
+	return scoreOf(&e) >= scoreOf(&prev)
 }
 
 // OfWorkflow reports whether the event is about the workflow itself rather than

@@ -12,9 +12,8 @@ import (
 	"github.com/compozy/temporal-redis/internal/connection/bus"
 )
 
-// follower keeps up with something in Redis whose changes are published: a reader with the log of a workflow id,
-// and All with the list of workflow ids. Other goroutines leave mail, and the one that calls run acts on it. It is
-// safe for concurrent use.
+// follower is the loop with which a reader keeps up with the log of a workflow id, and All with the index. Other
+// goroutines post mail without blocking, and the one that calls run acts on it. It is safe for concurrent use.
 type follower struct {
 	hub  *Hub
 	ctx  context.Context
@@ -49,14 +48,6 @@ func (f *follower) post(change func(*mail)) {
 	signal(f.wake)
 }
 
-// signal sends to a channel with a buffer of one, unless it is full.
-func signal(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
-}
-
 // requestRead makes the follower read from Redis, whatever messages have come.
 func (f *follower) requestRead() { f.post(func(m *mail) { m.mustRead = true }) }
 
@@ -84,7 +75,7 @@ func (f *follower) postMessage(message *redis.Message) {
 	})
 }
 
-// takeMail returns the mail, without what it returned before.
+// takeMail returns the mail and empties it. The state of the subscription stays.
 func (f *follower) takeMail() mail {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -96,7 +87,8 @@ func (f *follower) takeMail() mail {
 	return taken
 }
 
-// run calls update when there is mail, again after a failure, and every so often in case that a message was lost.
+// run calls update when there is mail, and again after a failure. Redis may lose a message, so run also requests a
+// read after each quiet period of about the length every.
 func (f *follower) run(every time.Duration, update func(mail) error) {
 	defer f.setFailure(nil)
 	var retry backoff.Backoff
@@ -110,6 +102,7 @@ func (f *follower) run(every time.Duration, update func(mail) error) {
 		case <-f.ctx.Done():
 			return
 		}
+
 		m := f.takeMail()
 		err := update(m)
 		if f.ctx.Err() != nil {
@@ -120,13 +113,17 @@ func (f *follower) run(every time.Duration, update func(mail) error) {
 			timer.Reset(retry.Next())
 			continue
 		}
+
 		retry.Failures = 0
 		heardFromRedis := m.mustRead || len(m.messages) > 0
 		if heardFromRedis {
-			timer.Reset(every*9/10 + rand.N(every/5)) // so that idle followers do not read at the same moment
+			timer.Reset(withJitter(every))
 		}
 	}
 }
+
+// withJitter changes a duration by up to a tenth, so that idle followers do not all read at the same moment.
+func withJitter(d time.Duration) time.Duration { return d*9/10 + rand.N(d/5) }
 
 // setFailure records why the follower does not keep up or, with nil, that it does.
 func (f *follower) setFailure(err error) {
@@ -145,19 +142,19 @@ func (f *follower) setFailure(err error) {
 	f.changed = make(chan struct{})
 }
 
-// state returns a channel that is closed when the second result changes: why the follower does not keep up.
+// state returns why the follower does not keep up, or nil, and a channel that is closed when that changes.
 func (f *follower) state() (changed <-chan struct{}, failure error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.changed, f.failure
 }
 
-// await waits until begun is closed. It returns an error at once if that cannot happen, and during an outage when
-// ctx ends.
+// await waits until begun is closed. It waits out a transient failure of the follower until ctx ends, and returns
+// any other at once.
 func (f *follower) await(ctx context.Context, begun <-chan struct{}) error {
 	for {
 		changed, failure := f.state()
-		if failure != nil && !passes(failure) {
+		if failure != nil && !isTransient(failure) {
 			return failure
 		}
 		select {
@@ -170,5 +167,13 @@ func (f *follower) await(ctx context.Context, begun <-chan struct{}) error {
 			}
 			return context.Cause(ctx)
 		}
+	}
+}
+
+// signal sends to a channel with a buffer of one, unless it is full.
+func signal(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
 	}
 }

@@ -38,12 +38,12 @@ type Hub struct {
 
 	ctx     context.Context
 	stop    context.CancelCauseFunc
-	running sync.WaitGroup // readers and subscriptions
+	running sync.WaitGroup // the goroutines of readers, subscriptions and overviews
 
-	failing atomic.Int32   // readers that cannot follow their logs
-	gapLog  rate.Sometimes // a restart of Redis makes a gap in every log
+	failing atomic.Int32   // number of followers that cannot read Redis
+	gapLog  rate.Sometimes // limits warnings about gaps, since a restart of Redis makes one in every log
 
-	listEvery time.Duration // how often SubscribeAll lists the workflow ids, and how long it follows others; shorter in tests
+	listEvery time.Duration // the constant of that name; tests shorten it
 
 	mu        sync.Mutex
 	readers   map[string]*reader       // by channel
@@ -64,22 +64,20 @@ func NewSubscriber(client redis.UniversalClient, options SubscriberOptions) (*Hu
 	if err != nil {
 		return nil, err
 	}
+
 	h := &Hub{
-		options: options, log: &eventLog{client: client, space: space}, tel: tel,
-		readers: make(map[string]*reader), readSlots: make(map[string]chan struct{}),
-		listEvery: listEvery, gapLog: rate.Sometimes{Interval: time.Minute},
+		options:   options,
+		log:       &eventLog{client: client, space: space},
+		tel:       tel,
+		gapLog:    rate.Sometimes{Interval: time.Minute},
+		listEvery: listEvery,
+		readers:   make(map[string]*reader),
+		readSlots: make(map[string]chan struct{}),
 	}
 	h.bus = h.newBus(bus.Options{})
 	h.patterns = h.newBus(bus.Options{Patterns: true})
 	h.ctx, h.stop = context.WithCancelCause(context.Background())
 	return h, nil
-}
-
-// newBus returns a bus of a kind.
-func (h *Hub) newBus(o bus.Options) *bus.Bus {
-	o.ProbeEvery, o.Timeout = h.options.ProbeEvery, h.options.Timeout
-	o.Op, o.Family, o.Log = "notifier: subscribe", family, h.tel.Log
-	return bus.New(h.log.client, o)
 }
 
 // Subscribe implements Subscriber. It returns once Redis has confirmed the subscription and the log
@@ -93,19 +91,56 @@ func (h *Hub) Subscribe(ctx context.Context, workflowID string, opts ...Subscrib
 	if settings.begin.from.id < 0 {
 		return nil, fmt.Errorf("notifier: subscribe: %w: After has the id %d; use 0 or more", ErrInvalidOptions, settings.begin.from.id)
 	}
+
 	s := newSubscription(h.newStream(ctx), settings)
 	if err := h.join(s, workflowID, settings.source); err != nil {
 		return nil, fmt.Errorf("notifier: subscribe: %w", err)
 	}
-	if err := h.connect(ctx, &s.stream, s.reader.follower, s.begun); err != nil {
+	if err := h.awaitBeginning(ctx, &s.stream, s.reader.follower, s.begun); err != nil {
 		return nil, err
 	}
 	return s, nil
 }
 
-// connect waits, within ConnectTimeout, until a subscription has begun. If that fails, it ends the
+// Connected reports whether the pub/sub connection works and the last read of each log succeeded.
+// It is true while there are no subscriptions.
+func (h *Hub) Connected() bool { return h.bus.Connected() && h.failing.Load() == 0 }
+
+// Close ends all subscriptions with ErrClosed and closes the pub/sub connection. It waits for all
+// goroutines, which takes up to Timeout if Redis does not answer. It returns nil and may be called
+// again.
+func (h *Hub) Close() error {
+	h.mu.Lock()
+	h.stop(fmt.Errorf("notifier: subscriber: %w", ErrClosed))
+	h.mu.Unlock()
+	h.bus.Close()
+	h.patterns.Close()
+	h.running.Wait()
+	return nil
+}
+
+// newBus returns a pub/sub connection with the hub's settings. It connects at its first subscription.
+func (h *Hub) newBus(o bus.Options) *bus.Bus {
+	o.ProbeEvery = h.options.ProbeEvery
+	o.Timeout = h.options.Timeout
+	o.Op = "notifier: subscribe"
+	o.Family = family
+	o.Log = h.tel.Log
+	return bus.New(h.log.client, o)
+}
+
+// start runs a function on a goroutine for which Close waits. After Close it does nothing.
+func (h *Hub) start(run func()) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.ctx.Err() == nil {
+		h.running.Go(run)
+	}
+}
+
+// awaitBeginning waits, within ConnectTimeout, until a subscription has begun. If that fails, it ends the
 // subscription and returns why.
-func (h *Hub) connect(ctx context.Context, s *stream, f *follower, begun <-chan struct{}) error {
+func (h *Hub) awaitBeginning(ctx context.Context, s *stream, f *follower, begun <-chan struct{}) error {
 	bounded, cancel := context.WithTimeout(s.ctx, h.options.ConnectTimeout)
 	defer cancel()
 	bounded, span := h.tel.Tracer.Start(bounded, telemetry.SpanSubscribe)
@@ -114,6 +149,7 @@ func (h *Hub) connect(ctx context.Context, s *stream, f *follower, begun <-chan 
 	if err == nil {
 		return nil
 	}
+
 	span.SetStatus(codes.Error, rediserr.Classify(bounded, err).String())
 	s.cancel(err)
 	timedOut := errors.Is(bounded.Err(), context.DeadlineExceeded)
@@ -128,9 +164,9 @@ func (h *Hub) connect(ctx context.Context, s *stream, f *follower, begun <-chan 
 	return rediserr.Wrap(ctx, "notifier: subscribe", family, err)
 }
 
-// passes reports whether a subscription that fails with err may succeed soon. Newer servers refuse SUBSCRIBE
-// while their memory is full.
-func passes(err error) bool {
+// isTransient reports whether a subscription that fails with err may succeed soon. A full memory, with which newer
+// servers refuse SUBSCRIBE, does not count.
+func isTransient(err error) bool {
 	return errors.Is(err, ErrUnavailable) && rediserr.ReasonOf(err) != rediserr.ReasonOOM
 }
 
@@ -142,6 +178,7 @@ func (h *Hub) join(s *Subscription, workflowID string, source StatusSource) erro
 	if h.ctx.Err() != nil {
 		return ErrClosed
 	}
+
 	channel := h.log.space.Channel(workflowID)
 	r := h.readers[channel]
 	if r == nil {
@@ -149,6 +186,7 @@ func (h *Hub) join(s *Subscription, workflowID string, source StatusSource) erro
 		h.readers[channel] = r
 		h.running.Go(r.run)
 	}
+
 	s.reader = r
 	r.add(s, source)
 	h.running.Go(s.run)
@@ -171,10 +209,6 @@ func (h *Hub) leave(s *Subscription) {
 	}
 }
 
-// Connected reports whether the pub/sub connection works and the last read of each log succeeded.
-// It is true while there are no subscriptions.
-func (h *Hub) Connected() bool { return h.bus.Connected() && h.failing.Load() == 0 }
-
 // followerFailed counts a follower that begins to fail, and logs the first one.
 func (h *Hub) followerFailed(err error) {
 	failing := h.failing.Add(1)
@@ -183,23 +217,10 @@ func (h *Hub) followerFailed(err error) {
 	}
 }
 
-// followerRecovered counts a follower that fails no more, and logs the last one, unless it has only ended.
+// followerRecovered counts a follower that no longer fails, and logs the last one. One that has ended is no news.
 func (h *Hub) followerRecovered(follower context.Context) {
 	failing := h.failing.Add(-1)
 	if failing == 0 && follower.Err() == nil {
 		h.tel.Log.Info("event log is read again", "op", "read", "family", family)
 	}
-}
-
-// Close ends all subscriptions with ErrClosed and closes the pub/sub connection. It waits for all
-// goroutines, which takes up to Timeout if Redis does not answer. It returns nil and may be called
-// again.
-func (h *Hub) Close() error {
-	h.mu.Lock()
-	h.stop(fmt.Errorf("notifier: subscriber: %w", ErrClosed))
-	h.mu.Unlock()
-	h.bus.Close()
-	h.patterns.Close()
-	h.running.Wait()
-	return nil
 }

@@ -64,7 +64,7 @@ func (h *Hub) recent(ctx context.Context, since time.Time, limit int) ([]string,
 // without repeated ones. It returns at most limit events, or all if limit is 0. Errors:
 // ErrInvalidOptions, ErrUnavailable, ErrDenied, ErrClosed, or ctx's.
 func (h *Hub) Read(ctx context.Context, workflowID string, after int64, limit int) ([]Event, error) {
-	events, err := h.events(ctx, workflowID, beginning{at: atStart}, 0)
+	events, err := h.events(ctx, workflowID, beginning{at: atStart}, wholeLog)
 	events = slices.DeleteFunc(events, func(ev Event) bool { return ev.ID <= after })
 	if limit > 0 && len(events) > limit {
 		events = events[:limit]
@@ -80,15 +80,15 @@ const newestForStates = 16
 // status of each run and task, and the last progress of tasks that run. It returns no events for an
 // unknown workflow id. The errors are those of Read.
 func (h *Hub) States(ctx context.Context, workflowID string) ([]Event, error) {
-	return h.events(ctx, workflowID, beginning{at: atSnapshot}, newestForStates)
+	return h.events(ctx, workflowID, beginning{at: atSnapshot}, extent{newest: newestForStates, snapshot: true})
 }
 
-// events returns the events from a place in a log, given its newest entries, or all if newest is 0.
-func (h *Hub) events(ctx context.Context, workflowID string, begin beginning, newest int) ([]Event, error) {
+// events reads a part of a log, and returns the events with which a subscription would begin.
+func (h *Hub) events(ctx context.Context, workflowID string, begin beginning, part extent) ([]Event, error) {
 	if err := keys.Check("workflow id", workflowID); err != nil {
 		return nil, fmt.Errorf("notifier: read: %w: %w", ErrInvalidOptions, err)
 	}
-	v, err := h.load(ctx, workflowID, newest, true)
+	v, err := h.load(ctx, workflowID, part)
 	if err != nil {
 		return nil, err
 	}
@@ -99,8 +99,8 @@ func (h *Hub) events(ctx context.Context, workflowID string, begin beginning, ne
 // reads all that it follows, which would otherwise take every connection of the client's pool.
 const maxReads = 8
 
-// load is eventLog.read within Timeout. It waits for one of maxReads slots for as long.
-func (h *Hub) load(ctx context.Context, workflowID string, newest int, snapshot bool) (v *view, err error) {
+// load reads a part of a log. It waits up to Timeout for one of the maxReads slots, and as long again for Redis.
+func (h *Hub) load(ctx context.Context, workflowID string, part extent) (v *view, err error) {
 	slots := h.readSlotsOf(h.log.master(workflowID))
 	err = h.query(ctx, "read log", func(ctx context.Context) error {
 		select {
@@ -114,8 +114,9 @@ func (h *Hub) load(ctx context.Context, workflowID string, newest int, snapshot 
 		return nil, err
 	}
 	defer func() { <-slots }()
+
 	err = h.query(ctx, "read log", func(ctx context.Context) (err error) {
-		v, err = h.log.read(ctx, workflowID, newest, snapshot)
+		v, err = h.log.read(ctx, workflowID, part)
 		return err
 	})
 	return v, err
@@ -137,5 +138,6 @@ func (h *Hub) query(ctx context.Context, what string, do func(context.Context) e
 	}
 	bounded, cancel := context.WithTimeout(ctx, h.options.Timeout)
 	defer cancel()
-	return rediserr.Wrap(ctx, "notifier: "+what, family, do(bounded))
+	err := do(bounded)
+	return rediserr.Wrap(ctx, "notifier: "+what, family, err)
 }

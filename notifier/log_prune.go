@@ -14,10 +14,11 @@ import (
 // finished tasks, then others, each the oldest first. A task that changes at the same moment may be
 // missing from the snapshot until its next event. Its entries stay in the log.
 func (l *eventLog) prune(ctx context.Context, workflowID string) error {
-	v, err := l.read(ctx, workflowID, 1, true)
+	v, err := l.read(ctx, workflowID, extent{newest: 1, snapshot: true})
 	if err != nil {
 		return err
 	}
+
 	keep := l.tasks * 3 / 4
 	gone := make(map[string]bool) // by task key
 	var members []any
@@ -35,6 +36,7 @@ func (l *eventLog) prune(ctx context.Context, workflowID string) error {
 			fields = append(fields, field)
 		}
 	}
+
 	k := l.space.Events(workflowID)
 	_, err = l.client.TxPipelined(ctx, func(pipe redis.Pipeliner) error {
 		pipe.ZRem(ctx, k.Snapshot, members...)
@@ -44,15 +46,16 @@ func (l *eventLog) prune(ctx context.Context, workflowID string) error {
 	return err
 }
 
-// surplusTasks returns the keys of the tasks that have to go for keep to remain.
+// surplusTasks returns the keys of the tasks to remove so that keep tasks remain.
 func surplusTasks(v *view, keep int) []string {
 	var finished, unfinished []string
 	for _, e := range v.states { // the oldest first
-		switch {
-		case e.Kind != KindStatus:
-		case e.Status.Terminal():
+		if e.Kind != KindStatus {
+			continue
+		}
+		if e.Status.Terminal() {
 			finished = append(finished, e.TaskKey())
-		default:
+		} else {
 			unfinished = append(unfinished, e.TaskKey())
 		}
 	}

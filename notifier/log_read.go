@@ -20,6 +20,14 @@ type view struct {
 	details map[string]string // bodies of the snapshot by field
 }
 
+// position is the place after an entry of a log. The zero value is the place before the first entry of a log that
+// does not exist yet.
+type position struct {
+	epoch string
+	id    int64
+	body  string // of the entry, if known. If the log has another body under this id, it has lost its end
+}
+
 // first returns the id of the oldest entry in the view. The ids of a log have no holes, so the k-th
 // entry from its end has the id seq-k+1.
 func (v *view) first() int64 { return v.seq - int64(len(v.bodies)) + 1 }
@@ -33,17 +41,27 @@ func (v *view) end() position {
 	return at
 }
 
-// read returns the newest entries, or all if newest is 0, and the snapshot if requested, in one
-// transaction.
-func (l *eventLog) read(ctx context.Context, workflowID string, newest int, snapshot bool) (*view, error) {
+// extent says how much of a log to read.
+type extent struct {
+	newest   int // number of entries; 0 for all
+	snapshot bool
+}
+
+var (
+	wholeLog  = extent{snapshot: true}
+	lastEntry = extent{newest: 1}
+)
+
+// read reads a log in one transaction.
+func (l *eventLog) read(ctx context.Context, workflowID string, part extent) (*view, error) {
 	k := l.space.Events(workflowID)
 	pipe := l.client.TxPipeline()
 	epoch := pipe.Get(ctx, k.Epoch)
 	seq := pipe.Get(ctx, k.Seq)
-	bodies := pipe.LRange(ctx, k.Log, int64(-newest), -1)
+	bodies := pipe.LRange(ctx, k.Log, int64(-part.newest), -1)
 	var scores *redis.ZSliceCmd
 	var details *redis.MapStringStringCmd
-	if snapshot {
+	if part.snapshot {
 		scores = pipe.ZRangeWithScores(ctx, k.Snapshot, 0, -1)
 		details = pipe.HGetAll(ctx, k.Details)
 	}
@@ -52,13 +70,15 @@ func (l *eventLog) read(ctx context.Context, workflowID string, newest int, snap
 	if err != nil {
 		return nil, l.reload(ctx, err)
 	}
+
 	v := &view{epoch: epoch.Val(), bodies: bodies.Val()}
 	v.seq, _ = strconv.ParseInt(seq.Val(), 10, 64) // absent: 0
 	// If Redis has evicted one of the two, the next append begins another log.
 	if v.seq == 0 || v.epoch == "" {
-		v.epoch, v.bodies = "", nil
+		v.epoch = ""
+		v.bodies = nil
 	}
-	if snapshot {
+	if part.snapshot {
 		v.details = details.Val()
 		v.addStates(scores.Val())
 	}
@@ -72,8 +92,11 @@ func (v *view) addStates(scores []redis.Z) {
 		inLog[body] = true
 	}
 	for _, z := range scores {
-		for _, kind := range []string{strconv.FormatInt(int64(z.Score), 10), "p"} {
-			body, found := v.details[kind+":"+fmt.Sprint(z.Member)]
+		task := fmt.Sprint(z.Member)
+		statusField := strconv.FormatInt(int64(z.Score), 10) + ":" + task
+		progressField := "p:" + task
+		for _, field := range []string{statusField, progressField} {
+			body, found := v.details[field]
 			if !found || inLog[body] {
 				continue
 			}

@@ -131,8 +131,8 @@ func (o PublisherOptions) Validate() error { return o.withDefaults().validate() 
 func (o SubscriberOptions) Validate() error { return o.withDefaults().validate() }
 
 func (o PublisherOptions) validate() error {
-	return invalid("PublisherOptions",
-		prefixes(o.Namespace, o.ChannelPrefix),
+	return invalidOptions("PublisherOptions",
+		checkPrefixes(o.Namespace, o.ChannelPrefix),
 		within("LogLength", o.LogLength, 16, 10_000),
 		within("SnapshotTasks", o.SnapshotTasks, 16, 1_000_000),
 		within("Retention", o.Retention, time.Second, maxDuration),
@@ -146,8 +146,8 @@ func (o PublisherOptions) validate() error {
 }
 
 func (o SubscriberOptions) validate() error {
-	return invalid("SubscriberOptions",
-		prefixes(o.Namespace, o.ChannelPrefix),
+	return invalidOptions("SubscriberOptions",
+		checkPrefixes(o.Namespace, o.ChannelPrefix),
 		within("Buffer", o.Buffer, 1, 100_000),
 		within("CheckEvery", o.CheckEvery, 10*time.Millisecond, maxDuration),
 		within("ProbeEvery", o.ProbeEvery, 50*time.Millisecond, maxDuration),
@@ -168,7 +168,7 @@ func checkClient(caller string, client redis.UniversalClient, sharded bool) erro
 	return nil
 }
 
-func prefixes(namespace, channelPrefix string) error {
+func checkPrefixes(namespace, channelPrefix string) error {
 	_, errNamespace := keys.NewSpace(namespace, "")
 	_, errChannel := keys.NewSpace("", channelPrefix)
 	return errors.Join(errNamespace, errChannel)
@@ -184,7 +184,7 @@ func within[T int | time.Duration](field string, value, low, high T) error {
 	return nil
 }
 
-func invalid(what string, errs ...error) error {
+func invalidOptions(what string, errs ...error) error {
 	if err := errors.Join(errs...); err != nil {
 		return fmt.Errorf("notifier: %w: %s: %w", ErrInvalidOptions, what, err)
 	}

@@ -8,20 +8,22 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
-
-	"github.com/compozy/temporal-redis/internal/connection/backoff"
-	"github.com/compozy/temporal-redis/internal/connection/bus"
 )
 
-// maxUnread is the number of messages that an Overview keeps while it reads logs. Beyond it, it reads more logs.
-const maxUnread = 1 << 16
+const (
+	// maxWaitingMessages is the number of messages that an Overview keeps while it reads logs. It drops further ones, and
+	// finds their events by a comparison.
+	maxWaitingMessages = 1 << 16
+	// waitChecksEvery is how often Overview.Wait looks for a failure.
+	waitChecksEvery = 20 * time.Millisecond
+)
 
 // OverviewOptions are the settings of an Overview. The zero value works.
 type OverviewOptions struct {
 	// StatusSource is asked about workflows without new events, and during an outage of Redis: about 20 workflows a
 	// second, and only while somebody calls Summaries or OnEvent is set. Defaults to none.
 	StatusSource StatusSource
-	// OnEvent gets the events, as SubscribeAll delivers them. No workflow changes until it returns. Defaults to none.
+	// OnEvent gets the events, as SubscribeAll delivers them. The overview waits until it returns. Defaults to none.
 	OnEvent func(Event)
 }
 
@@ -37,51 +39,43 @@ type Overview struct {
 	loaded  chan struct{} // closed when all workflows were read once
 
 	// The goroutine of the pub/sub connection writes these, and run reads them.
-	messages chan *redis.Message
-	states   chan struct{}         // signals that lost was set
-	lost     atomic.Pointer[error] // why the subscription is not in force; a nil error if it is
-	overflow atomic.Bool           // a message was dropped
+	messages    chan *redis.Message
+	lost        atomic.Pointer[error] // why the subscription is lost; a nil error while it works
+	lostChanged chan struct{}         // signals that lost was set
+	overflow    atomic.Bool           // a message was dropped
 
 	lookedAt atomic.Int64 // last call of Summaries, in Unix seconds
 
 	// Only run uses this.
 	unread map[string]struct{} // ids of workflows whose log is ahead of what is known
 
-	// changing is held from a change of workflows until OnEvent has its events, so that these stay in order. It comes
-	// before mu, which is free meanwhile: who takes the events may ask the overview, too.
+	// change holds changing until OnEvent has got the events, so that these stay in order. It takes changing before mu,
+	// and frees mu before it calls OnEvent: the consumer of the events may call Summaries.
 	changing sync.Mutex
 
-	mu        sync.Mutex
-	workflows map[string]*listed // by workflow id
-	failure   error              // why Redis cannot be read; nil if it can
-	failed    time.Time          // since when
-}
-
-// listed is a workflow of an Overview.
-type listed struct {
-	Workflow
-	at      position  // in its log, without the body
-	numbers numbers   // finds repeated entries
-	summary *Summary  // nil after a change
-	asked   time.Time // when the status source was asked; zero if there was an event since
+	mu           sync.Mutex
+	workflows    map[string]*listedWorkflow // by workflow id
+	failure      error                      // why Redis cannot be read; nil if it can
+	failingSince time.Time
 }
 
 // Overview starts an overview, which runs until ctx ends or the hub is closed. It does not wait for Redis; see Overview.Wait.
 func (h *Hub) Overview(ctx context.Context, options OverviewOptions) *Overview {
+	ctx, _ = h.endingWithHub(ctx) // an overview has no Close
 	o := &Overview{
-		hub: h, options: options, began: time.Now(), loaded: make(chan struct{}),
-		messages: make(chan *redis.Message, maxUnread), states: make(chan struct{}, 1),
-		unread: make(map[string]struct{}), workflows: make(map[string]*listed),
+		hub:         h,
+		options:     options,
+		ctx:         ctx,
+		began:       time.Now(),
+		loaded:      make(chan struct{}),
+		messages:    make(chan *redis.Message, maxWaitingMessages),
+		lostChanged: make(chan struct{}, 1),
+		unread:      make(map[string]struct{}),
+		workflows:   make(map[string]*listedWorkflow),
 	}
-	o.ctx = h.newStream(ctx).ctx
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if h.ctx.Err() != nil {
-		return o
-	}
-	h.running.Go(o.run)
+	h.start(o.run)
 	if options.StatusSource != nil {
-		h.running.Go(o.askSource)
+		h.start(o.pollSource)
 	}
 	return o
 }
@@ -89,7 +83,7 @@ func (h *Hub) Overview(ctx context.Context, options OverviewOptions) *Overview {
 // Wait waits until the overview has read all workflows once. It returns Err if that is not nil. Errors: ErrUnavailable,
 // ErrDenied, ErrClosed, or ctx's.
 func (o *Overview) Wait(ctx context.Context) error {
-	check := time.NewTicker(20 * time.Millisecond)
+	check := time.NewTicker(waitChecksEvery)
 	defer check.Stop()
 	for o.Err() == nil {
 		select {
@@ -127,7 +121,7 @@ func (o *Overview) Err() error {
 func (o *Overview) Outage() Outage {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return outageOf(o.failure, o.failed)
+	return outageOf(o.failure, o.failingSince)
 }
 
 // Summaries returns the workflows in no order; see SortSummaries. During an outage they are the last ones known, as
@@ -136,7 +130,7 @@ func (o *Overview) Summaries() []*Summary {
 	o.lookedAt.Store(time.Now().Unix())
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	away := outageOf(o.failure, o.failed).Away
+	away := outageOf(o.failure, o.failingSince).Away
 	list := make([]*Summary, 0, len(o.workflows))
 	for _, w := range o.workflows {
 		if w.ID == "" { // its log has only gaps
@@ -152,173 +146,4 @@ func (o *Overview) Summaries() []*Summary {
 		}
 	}
 	return list
-}
-
-// run applies messages to the workflows, and reads the logs of those for which messages are not enough. It compares all
-// workflows with Redis when messages may have been lost, and from time to time.
-func (o *Overview) run() {
-	unsubscribe := o.subscribe()
-	defer unsubscribe()
-	every := o.hub.options.CheckEvery // while no messages come: channels are sharded, or the user may not subscribe to patterns
-	due := time.NewTimer(every)
-	defer due.Stop()
-	if o.hub.options.Sharded {
-		due.Reset(0)
-	}
-	var retry backoff.Backoff
-	for {
-		select {
-		case <-o.ctx.Done():
-			return
-		case <-o.states:
-			lost := *o.lost.Load()
-			every = o.hub.listEvery
-			if lost != nil {
-				every = o.hub.options.CheckEvery
-			}
-			if passes(lost) {
-				o.setFailure(lost)
-			}
-			due.Reset(0)
-		case <-due.C:
-			err := o.compare()
-			o.setFailure(err)
-			if err != nil {
-				due.Reset(retry.Next())
-				continue
-			}
-			o.markLoaded()
-			retry.Failures = 0
-			due.Reset(every)
-		case message := <-o.messages:
-			o.receive(message)
-			if o.overflow.Swap(false) {
-				due.Reset(0)
-			}
-		case <-o.readable():
-			if err := o.catchUp(); err != nil {
-				o.setFailure(err)
-				due.Reset(0)
-			}
-		}
-	}
-}
-
-// readable returns a channel that is ready if there are logs to read now, and else nil. After a failure the next
-// comparison reads them, as the first one does.
-func (o *Overview) readable() <-chan struct{} {
-	if len(o.unread) == 0 || o.Err() != nil {
-		return nil
-	}
-	return o.loaded
-}
-
-func (o *Overview) markLoaded() {
-	if !o.Loaded() {
-		close(o.loaded)
-	}
-}
-
-// subscribe subscribes to the channels of all workflows, unless they are sharded: patterns do not match those.
-func (o *Overview) subscribe() (end func()) {
-	if o.hub.options.Sharded {
-		return func() {}
-	}
-	patterns := o.hub.newBus(bus.Options{Patterns: true})
-	patterns.Subscribe(o.hub.log.space.ChannelPattern(), bus.Listener{
-		State: func(lost error) {
-			o.lost.Store(&lost)
-			signal(o.states)
-		},
-		Message: func(message *redis.Message) {
-			select {
-			case o.messages <- message:
-			default:
-				o.overflow.Store(true)
-			}
-		},
-	})
-	return patterns.Close
-}
-
-func (o *Overview) setFailure(err error) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if o.failure == nil && err != nil {
-		o.failed = time.Now()
-	}
-	o.failure = err
-}
-
-// change calls do with mu held, and then passes the events that it returns to OnEvent.
-func (o *Overview) change(do func() (news []Event)) {
-	o.changing.Lock()
-	defer o.changing.Unlock()
-	o.mu.Lock()
-	news := do()
-	o.mu.Unlock()
-	if o.options.OnEvent == nil {
-		return
-	}
-	for _, ev := range news {
-		o.options.OnEvent(ev)
-	}
-}
-
-// receive applies a message, or notes that the workflow's log has to be read.
-func (o *Overview) receive(message *redis.Message) {
-	workflowID, ours := o.hub.log.space.ChannelWorkflow(message.Channel)
-	if _, unread := o.unread[workflowID]; unread || !ours {
-		return
-	}
-	id, body := parseMessage(message.Payload)
-	e, err := decode(body)
-	o.change(func() []Event {
-		w := o.workflows[workflowID]
-		if w != nil && id > 0 && id <= w.at.id { // it was in the log when that was read
-			return nil
-		}
-		if w == nil || err != nil || id != w.at.id+1 || w.isOtherRun(&e.Event) { // only the log knows which run is the newest
-			o.unread[workflowID] = struct{}{}
-			return nil
-		}
-		w.at.id = id
-		if w.numbers.repeats(e) {
-			return nil
-		}
-		e.Epoch, e.ID = w.at.epoch, id
-		w.asked = time.Time{}
-		return w.take(e.Event)
-	})
-}
-
-// take applies an event and returns it with Event.Previous. It returns none if the event repeats the state of its task.
-func (w *listed) take(ev Event) []Event {
-	before := w.eventOf(&ev)
-	isStatus := ev.Kind == KindStatus
-	if isStatus && sameState(&before, &ev) {
-		return nil
-	}
-	if isStatus && ev.Previous == "" && ev.Supersedes(before) {
-		ev.Previous = before.Status
-	}
-	task, _ := w.Apply(ev)
-	if task != nil && (task.Final || len(task.steps) > 2*keptSteps) {
-		w.forgetPast()
-	}
-	w.summary = nil
-	return []Event{ev}
-}
-
-// eventOf returns the current event of the activity call or run that ev is about, or the zero Event.
-func (w *Workflow) eventOf(ev *Event) (current Event) {
-	if ev.OfWorkflow() {
-		current = w.Event()
-	} else if task := w.byKey[taskKeyInRun(ev)]; task != nil {
-		current = task.Event()
-	}
-	if current.Call != ev.Call || current.RunID != ev.RunID {
-		return Event{}
-	}
-	return current
 }

@@ -10,42 +10,45 @@ import (
 	"github.com/compozy/temporal-redis/internal/telemetry"
 )
 
+// trackerSlack is how much a reader's tracker may grow, beyond twice its size, before the reader makes a new one from
+// the log. A tracker forgets nothing by itself.
+const trackerSlack = 20_000
+
 // reader follows the log of one workflow id. It has one position in the log, and hands what comes
 // after it to all subscriptions. It takes new entries from messages, and reads the log when messages
 // may be missing.
 type reader struct {
 	*follower
-	workflowID, channel string
-	stop                context.CancelFunc
-	unsubscribe         func()
-	bus                 *bus.Bus      // the hub's or, for a sharded channel, one of its own
-	news                chan struct{} // signals that subscriptions got events
+	workflowID  string
+	channel     string
+	stop        context.CancelFunc
+	unsubscribe func()
+	bus         *bus.Bus      // the hub's or, for a sharded channel, one of its own
+	news        chan struct{} // tells pollSource that subscriptions got events
 
 	// Only the reader's goroutine uses these.
-	hasRead    bool // the log was read once
-	at         position
+	hasRead    bool     // the log was read once
+	at         position // of the last entry that was delivered
 	tracker    *tracker
 	maxTracked int     // size of the tracker above which the next read replaces it
-	answer     []Event // last one of the status source, unless the log had news since
+	answer     []Event // the last answer of the status source, for new subscriptions; nil after news in the log
 
 	// mu of the follower guards these.
 	subscriptions map[*Subscription]struct{}
 	source        StatusSource // may be nil
 }
 
-// position is the position after an entry of a log. The zero value is the position before the first
-// entry of the next log, if there is none yet.
-type position struct {
-	epoch string
-	id    int64
-	body  string // of the entry, if known; another one means that the log has lost its end
-}
-
 func newReader(h *Hub, workflowID, channel string) *reader {
 	ctx, stop := context.WithCancel(h.ctx)
 	r := &reader{
-		follower: newFollower(ctx, h), workflowID: workflowID, channel: channel, stop: stop, bus: h.bus, news: make(chan struct{}, 1),
-		tracker: newTracker(new(view)), subscriptions: make(map[*Subscription]struct{}),
+		follower:      newFollower(ctx, h),
+		workflowID:    workflowID,
+		channel:       channel,
+		stop:          stop,
+		bus:           h.bus,
+		news:          make(chan struct{}, 1),
+		tracker:       newTracker(new(view)),
+		subscriptions: make(map[*Subscription]struct{}),
 	}
 	if h.options.Sharded { // the connection goes to the master of the channel's slot
 		r.bus = h.newBus(bus.Options{Sharded: true})
@@ -80,18 +83,12 @@ func (r *reader) add(s *Subscription, source StatusSource) {
 func (r *reader) update(m mail) error {
 	err := r.followLog(m)
 	if m.answered {
-		r.answer = m.answer
-		r.each(func(s *Subscription) {
-			hasNews := s.tell(m.answer, r.tracker.tasks, err != nil)
-			if hasNews {
-				signal(r.news)
-			}
-		})
+		r.deliverAnswer(answer{states: m.answer, away: err != nil})
 	}
 	return err
 }
 
-// followLog delivers new entries: from the messages if these have all, and otherwise from the log.
+// followLog delivers new entries. It takes them from the messages if none is missing, and otherwise from the log.
 func (r *reader) followLog(m mail) error {
 	if !m.subscribed {
 		return m.lost
@@ -103,10 +100,11 @@ func (r *reader) followLog(m mail) error {
 			return nil
 		}
 	}
+
 	starting := r.needingLog()
 	if r.hasRead && len(m.messages) == 0 && len(starting) == 0 {
 		// Most checks find nothing new, which the last entry shows.
-		last, err := r.hub.load(r.ctx, r.workflowID, 1, false)
+		last, err := r.hub.load(r.ctx, r.workflowID, lastEntry)
 		if err != nil {
 			return err
 		}
@@ -145,7 +143,7 @@ func (r *reader) advance(next *view) {
 		return
 	}
 	events := r.hub.readEntries(next, r.tracker, nil)
-	r.tracker.mark(events)
+	r.tracker.markEarlierRuns(events)
 	r.at = next.end()
 	r.deliver(events)
 }
@@ -163,10 +161,11 @@ func (r *reader) needingLog() (subscriptions []*Subscription) {
 // read reads the whole log and delivers what follows the position. It also brings the starting subscriptions up to
 // the new position.
 func (r *reader) read(starting []*Subscription) error {
-	v, err := r.hub.load(r.ctx, r.workflowID, 0, true)
+	v, err := r.hub.load(r.ctx, r.workflowID, wholeLog)
 	if err != nil {
 		return err
 	}
+
 	begin := beginning{at: atSnapshot}
 	if r.hasRead {
 		begin = beginning{at: atPosition, from: r.at, seen: r.tracker.numbers}
@@ -176,11 +175,13 @@ func (r *reader) read(starting []*Subscription) error {
 	r.at = missed.end
 	r.tracker = missed.tracker
 	r.tracker.slim()
-	r.maxTracked = 2*r.tracker.size() + 20_000
+	r.maxTracked = 2*r.tracker.size() + trackerSlack
 	r.deliver(missed.events)
+
 	for _, s := range starting {
-		s.start(r.hub.resume(r.workflowID, s.begin, v).events)
-		s.tell(r.answer, r.tracker.tasks, false)
+		first := r.hub.resume(r.workflowID, s.begin, v)
+		s.start(first.events)
+		s.tell(answer{states: r.answer}, r.tracker.tasks)
 	}
 	return nil
 }
@@ -192,15 +193,22 @@ func (r *reader) deliver(events []Event) {
 		r.answer = nil
 		signal(r.news)
 	}
+	r.countReceived(events)
+}
+
+// countReceived adds the events that are entries of the log to the metrics.
+func (r *reader) countReceived(events []Event) {
 	now := time.Now()
 	for i := range events {
 		if !events[i].Snapshot && events[i].ID > 0 {
+			latency := max(now.Sub(events[i].Time), 0) // clocks differ
 			r.hub.tel.Metrics.PubSubMsgs.WithLabelValues(telemetry.Received).Inc()
-			r.hub.tel.Metrics.PubSubLatency.Observe(max(now.Sub(events[i].Time), 0).Seconds())
+			r.hub.tel.Metrics.PubSubLatency.Observe(latency.Seconds())
 		}
 	}
 }
 
+// each calls do for each subscription, with mu held.
 func (r *reader) each(do func(*Subscription)) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

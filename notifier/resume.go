@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// This file computes the events with which a subscription begins, or continues after it has
-// fallen behind the events in memory.
+// This file computes the events with which a subscription begins, or with which it continues after it has
+// fallen behind.
 
 // resumption holds the events that bring a subscription to the end of a log.
 type resumption struct {
@@ -31,13 +31,14 @@ func (h *Hub) resume(workflowID string, begin beginning, v *view) resumption {
 		return resumption{end: from, tracker: newTracker(v)}
 	}
 	if begin.at == atPosition && from.epoch == "" && from.id > 0 {
-		from.epoch = v.epoch
+		from.epoch = v.epoch // After without an epoch means the present log
 	}
 	gap := gapBefore(from, v)
 	seen := begin.seen
 	if gap == GapRestarted {
 		seen = nil
 	}
+
 	r := resumption{end: v.end(), tracker: newTracker(v)}
 	entries := h.readEntries(v, r.tracker, seen)
 	switch {
@@ -48,19 +49,24 @@ func (h *Hub) resume(workflowID string, begin beginning, v *view) resumption {
 	case gap == "":
 		r.events = slices.DeleteFunc(entries, func(ev Event) bool { return ev.ID <= from.id })
 	default:
-		h.gapLog.Do(func() {
-			h.tel.Log.Warn("a subscription missed events and got a snapshot", "op", "subscribe", "family", family, "reason", gap)
-		})
+		h.warnOfGap(gap)
 		notice := Event{Kind: KindGap, WorkflowID: workflowID, Epoch: v.epoch, Reason: gap, Time: time.Now().UTC()}
 		r.events = slices.Concat([]Event{notice}, missedStates(v, seen), entries)
 	}
-	r.tracker.mark(r.events)
+
+	r.tracker.markEarlierRuns(r.events)
 	r.tracker.numbers.add(v.states)
 	return r
 }
 
-// statesAndNews returns the states at a time and the entries since, given the present states. For the zero
-// time it returns those.
+func (h *Hub) warnOfGap(reason string) {
+	h.gapLog.Do(func() {
+		h.tel.Log.Warn("a subscription missed events and got a snapshot", "op", "subscribe", "family", family, "reason", reason)
+	})
+}
+
+// statesAndNews returns the entries since a time and, before them, the present states that are older. For the zero
+// time it returns only the present states.
 func statesAndNews(states, entries []Event, since time.Time) []Event {
 	first := slices.IndexFunc(entries, func(ev Event) bool { return !ev.Time.Before(since) })
 	if since.IsZero() || first < 0 {
@@ -81,19 +87,8 @@ func missedStates(v *view, seen numbers) []Event {
 	for _, e := range v.states {
 		known[state{e.Kind, e.TaskKey()}] = seen.has(e)
 	}
-	return slices.DeleteFunc(newTracker(v).snapshot(v.epoch), func(ev Event) bool { return known[state{ev.Kind, ev.TaskKey()}] })
-}
-
-// numbers holds the highest entry.Number of each source up to a position. A source appends its entries in
-// order, so this tells whether an entry is from before the position, also one that has no id any more.
-type numbers map[string]int64
-
-func (n numbers) has(e *entry) bool { return e.Number > 0 && e.Number <= n[e.Source] }
-
-func (n numbers) add(entries []*entry) {
-	for _, e := range entries {
-		n[e.Source] = max(n[e.Source], e.Number)
-	}
+	states := newTracker(v).snapshot(v.epoch)
+	return slices.DeleteFunc(states, func(ev Event) bool { return known[state{ev.Kind, ev.TaskKey()}] })
 }
 
 // gapBefore returns the reason why the log does not continue from a position, or "" if it does.
@@ -114,9 +109,9 @@ func gapBefore(from position, v *view) string {
 	return ""
 }
 
-// readEntries returns the events of a view without repeats. It finds these with the help of t, which must
-// have got the earlier entries of the log, so pass a new tracker only with a view of the whole log. seen,
-// which may be nil, finds repeats of entries that the log has lost.
+// readEntries adds the entries of a view to t, and returns their events without repeats. t finds the repeats, so it
+// must know the earlier entries of the log: pass a new tracker only with a view of the whole log. seen, which may be
+// nil, finds repeats of entries that the log has lost.
 func (h *Hub) readEntries(v *view, t *tracker, seen numbers) []Event {
 	events := make([]Event, 0, len(v.bodies))
 	for i, body := range v.bodies {
@@ -125,7 +120,8 @@ func (h *Hub) readEntries(v *view, t *tracker, seen numbers) []Event {
 			h.tel.Log.Warn("an entry of the event log was left out", "op", "read", "family", family, "error", err)
 			continue
 		}
-		e.Epoch, e.ID = v.epoch, v.first()+int64(i)
+		e.Epoch = v.epoch
+		e.ID = v.first() + int64(i)
 		isNew := t.add(e)
 		if isNew && !seen.has(e) {
 			events = append(events, e.Event)

@@ -47,3 +47,6 @@ func (s Status) Rank() int {
 	}
 	return rankUnknown
 }
+
+// waits reports whether s is WAITING or PAUSED.
+func (s Status) waits() bool { return s == StatusWaiting || s == StatusPaused }

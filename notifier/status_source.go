@@ -21,6 +21,7 @@ type StatusSource interface {
 	States(ctx context.Context, workflowID string) ([]Event, error)
 }
 
+// awayKey is the key of the context value that AwaySince returns.
 type awayKey struct{}
 
 // AwaySince returns since when the subscription that calls a StatusSource cannot reach Redis, or the
@@ -47,85 +48,57 @@ func WithStatusSource(source StatusSource) SubscribeOption {
 	return func(s *subscribeSettings) { s.source = source }
 }
 
+// WorkerSource is a StatusSource that also knows whether workers are there. That of worker.NewStatusSource is one.
+type WorkerSource interface {
+	// QueueWithoutWorker returns a task queue for which the newest run of a workflow id waits and which no worker polls,
+	// or "". It must be safe for concurrent use.
+	QueueWithoutWorker(ctx context.Context, workflowID string) (string, error)
+}
+
+// WatchWorkers asks source every 5 s for the value of Run.QueueWithoutWorker, until ctx ends. The channel is never closed,
+// and gets nothing if source is nil or no WorkerSource.
+func WatchWorkers(ctx context.Context, source StatusSource, workflowID string) <-chan string {
+	if _, ok := source.(WorkerSource); !ok {
+		return nil
+	}
+	queues := make(chan string)
+	go func() {
+		again := time.NewTicker(watchWorkersEvery)
+		defer again.Stop()
+		for {
+			queue, _ := askForWorkers(ctx, source, workflowID) // "" if it fails
+			select {
+			case queues <- queue:
+			case <-ctx.Done():
+				return
+			}
+			select {
+			case <-again.C:
+			case <-ctx.Done():
+				return
+			}
+		}
+	}()
+	return queues
+}
+
 const (
-	// maxSourceFactor limits the time between two questions to a source without news, as a
-	// multiple of StatusEvery.
-	maxSourceFactor = 12
-	// outageSourceEvery is the time between two questions while Redis is unavailable or the source
-	// fails, unless StatusEvery is shorter.
+	// watchWorkersEvery is the time between two questions of WatchWorkers.
+	watchWorkersEvery = 5 * time.Second
+	// outageSourceEvery is the time between two questions about a workflow while Redis is unavailable.
 	outageSourceEvery = 2 * time.Second
-	// sourceTimeout limits one call of StatusSource.States.
+	// sourceTimeout limits one call of a source.
 	sourceTimeout = 5 * time.Second
 )
 
-// pollSource asks the status source when there are no events, and at once when an outage begins. It runs on a
-// goroutine of its own, since the source may be slow.
-func (r *reader) pollSource() {
-	every := r.hub.options.StatusEvery
-	pause := every // between two questions
-	due := time.After(pause)
-	wasAway := false
-	for {
-		changed, failure := r.state()
-		away := failure != nil
-		switch {
-		case away && !wasAway:
-			due = time.After(0)
-		case !away && wasAway:
-			pause = every
-			due = time.After(pause)
-		}
-		wasAway = away
-
-		select {
-		case <-r.ctx.Done():
-			return
-		case <-changed:
-		case <-r.news:
-			if !away {
-				pause = every
-				due = time.After(pause)
-			}
-		case <-due:
-			err := r.postAnswer()
-			if away || err != nil {
-				pause = min(every, outageSourceEvery)
-			} else {
-				pause = min(2*pause, maxSourceFactor*every)
-			}
-			due = time.After(pause)
-		}
-	}
-}
-
-// postAnswer asks the status source once, and posts its answer to the reader.
-func (r *reader) postAnswer() error {
-	r.mu.Lock()
-	source := r.source
-	r.mu.Unlock()
-	ctx := context.WithValue(r.ctx, awayKey{}, r.bus.LostSince())
-	states, err := askSource(ctx, source, r.workflowID)
+// askForStates asks a source once, and returns its valid states as events for subscribers.
+func (h *Hub) askForStates(ctx context.Context, source StatusSource, workflowID string) ([]Event, error) {
+	said, err := callSource(ctx, source.States, workflowID)
 	if err != nil {
-		r.hub.tel.Log.Debug("the status source did not answer, asking again", "op", "subscribe", "family", family, "error", err)
-		return err
+		h.tel.Log.Debug("the status source did not answer, asking again", "op", "subscribe", "family", family, "error", err)
+		return nil, err
 	}
-	r.post(func(m *mail) {
-		m.answered = true
-		m.answer = states
-	})
-	return nil
-}
-
-// askSource calls a source once. It returns an error if the source, which is code of the host, panics.
-func askSource(ctx context.Context, source StatusSource, workflowID string) (states []Event, err error) {
-	ctx, cancel := context.WithTimeout(ctx, sourceTimeout)
-	defer cancel()
-	defer func() {
-		if p := recover(); p != nil {
-			err = fmt.Errorf("the status source panicked (%T)", p)
-		}
-	}()
-	said, err := source.States(ctx, workflowID)
+	var states []Event
 	for _, ev := range said {
 		if !ev.Status.Valid() {
 			continue
@@ -138,44 +111,28 @@ func askSource(ctx context.Context, source StatusSource, workflowID string) (sta
 		ev.Reason = excerpt.Line(ev.Reason, maxFieldBytes)
 		states = append(states, ev)
 	}
-	return states, err
+	return states, nil
 }
 
-// told is a state from the source that a subscription was told.
-type told struct {
-	event    Event
-	loggedAt time.Time // of the task's last status in the log then; another one replaces the state
+// askForWorkers asks a source once for a task queue without a worker. It returns "" if the source is no WorkerSource.
+func askForWorkers(ctx context.Context, source StatusSource, workflowID string) (queue string, err error) {
+	workers, ok := source.(WorkerSource)
+	if !ok {
+		return "", nil
+	}
+	return callSource(ctx, workers.QueueWithoutWorker, workflowID)
 }
 
-// tell queues the states of the source that are news for the subscription. tasks holds the last statuses in the log,
-// and away says that it cannot be read. It reports whether there were any, or may be.
-func (s *Subscription) tell(states []Event, tasks map[string]Event, away bool) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.behind && !away {
-		return true // the next answer comes after the events from the log
-	}
-	if !s.started {
-		tasks = nil // it does not know them
-	}
-	var news []Event
-	for _, ev := range states {
-		key := ev.TaskKey()
-		known, isKnown := tasks[key]
-		loggedAt := known.Time
-		if earlier, wasTold := s.told[key]; wasTold && earlier.loggedAt.Equal(loggedAt) {
-			known, isKnown = earlier.event, true
+// callSource calls a method of a source within sourceTimeout. That is code of the host, so a panic becomes an error.
+func callSource[T any](ctx context.Context, method func(context.Context, string) (T, error), workflowID string) (result T, err error) {
+	ctx, cancel := context.WithTimeout(ctx, sourceTimeout)
+	defer cancel()
+	defer func() {
+		if p := recover(); p != nil {
+			err = fmt.Errorf("the status source panicked (%T)", p)
 		}
-		if !isKnown || isNewer(&ev, &known, away) {
-			ev.Previous = known.Status
-			s.told[key] = told{event: ev, loggedAt: loggedAt}
-			news = append(news, ev)
-		}
-	}
-	if len(news) > 0 || !s.started {
-		s.add(news)
-	}
-	return len(news) > 0
+	}()
+	return method(ctx, workflowID)
 }
 
 // isNewer reports whether the state of a task from the source should be delivered, given the last
@@ -192,5 +149,7 @@ func isNewer(ev, known *Event, away bool) bool {
 	case known.Origin == OriginSource:
 		return true
 	}
-	return away && ev.Status != StatusRunning // the source also returns RUNNING for a task that waits for a lock
+	// The attempt has changed between RUNNING, WAITING and PAUSED, which the log tells better while it can be read.
+	// The source also returns RUNNING for a task that waits for a lock.
+	return away && ev.Status != StatusRunning
 }

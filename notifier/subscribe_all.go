@@ -9,8 +9,8 @@ import (
 )
 
 const (
-	// listEvery is how often SubscribeAll lists the workflow ids. It then begins to follow those whose
-	// notifications were lost, and ceases to follow others.
+	// listEvery is how often All and Overview read the index. They then find the workflows whose messages were
+	// lost, and drop those that the index has not had for as long.
 	listEvery = 30 * time.Second
 	// endedLookback is by how much a listing of ended workflows overlaps the one before. Clocks differ, and
 	// publishers write the index late.
@@ -26,14 +26,16 @@ const (
 type All struct {
 	stream
 
-	ids      *follower // of the list of workflow ids
+	hub      *Hub
+	ids      *follower // of the index
 	settings subscribeSettings
 	began    time.Time
-	listed   time.Time      // when the ids were listed last; only the goroutine of ids uses it
 	begun    chan struct{}  // closed after the first listing
-	running  sync.WaitGroup // subscriptions to workflow ids
+	running  sync.WaitGroup // one goroutine for each open subscription to a workflow id
 
-	workflows map[string]*followed // by workflow id; only the goroutine of ids uses it
+	// Only the goroutine of run uses these.
+	listed    time.Time            // when the last listing began
+	workflows map[string]*followed // by workflow id
 }
 
 // followed is a workflow id that has, or had, a subscription of its own.
@@ -63,12 +65,8 @@ func (h *Hub) SubscribeAll(ctx context.Context, opts ...SubscribeOption) (*All, 
 		return nil, fmt.Errorf("notifier: subscribe to all: %w: After is about one workflow id", ErrInvalidOptions)
 	}
 	a := newAll(ctx, h, settings, time.Now())
-	h.mu.Lock()
-	if h.ctx.Err() == nil {
-		h.running.Go(a.run)
-	}
-	h.mu.Unlock()
-	if err := h.connect(ctx, &a.stream, a.ids, a.begun); err != nil {
+	h.start(a.run)
+	if err := h.awaitBeginning(ctx, &a.stream, a.ids, a.begun); err != nil {
 		return nil, err
 	}
 	return a, nil
@@ -76,7 +74,14 @@ func (h *Hub) SubscribeAll(ctx context.Context, opts ...SubscribeOption) (*All, 
 
 func newAll(ctx context.Context, h *Hub, settings subscribeSettings, began time.Time) *All {
 	settings.begin.since = began
-	a := &All{stream: h.newStream(ctx), settings: settings, began: began, begun: make(chan struct{}), workflows: make(map[string]*followed)}
+	a := &All{
+		stream:    h.newStream(ctx),
+		hub:       h,
+		settings:  settings,
+		began:     began,
+		begun:     make(chan struct{}),
+		workflows: make(map[string]*followed),
+	}
 	a.ids = newFollower(a.ctx, h)
 	return a
 }
@@ -85,26 +90,28 @@ func newAll(ctx context.Context, h *Hub, settings subscribeSettings, began time.
 func (a *All) run() {
 	defer close(a.out)
 	defer a.running.Wait()
-	h, every := a.ids.hub, listEvery
-	if h.options.Sharded { // patterns do not match sharded channels
-		every = h.options.CheckEvery
-		a.ids.postState(nil)
-	} else {
-		unsubscribe := h.patterns.Subscribe(h.log.space.ChannelPattern(), a.ids.listener())
-		defer unsubscribe()
+	if a.hub.options.Sharded { // patterns do not match sharded channels, so only listings find new ids
+		a.ids.postState(nil) // there is no subscription to wait for
+		a.ids.run(a.hub.options.CheckEvery, a.update)
+		return
 	}
-	a.ids.run(every, a.update)
+	unsubscribe := a.hub.patterns.Subscribe(a.hub.log.space.ChannelPattern(), a.ids.listener())
+	defer unsubscribe()
+	a.ids.run(listEvery, a.update)
 }
 
-func (a *All) update(m mail) (err error) {
-	err = m.lost
+// update acts on the mail. It returns why the index cannot be followed.
+func (a *All) update(m mail) error {
+	err := m.lost
 	// The follower's timer does not fire while messages come.
-	overdue := len(m.messages) > 0 && time.Since(a.listed) > a.ids.hub.listEvery
+	overdue := len(m.messages) > 0 && time.Since(a.listed) > a.hub.listEvery
 	if m.subscribed && (m.mustRead || overdue) {
 		err = a.list()
 	}
-	for _, message := range m.messages { // behind the list, which may lack what has just begun
-		if id, ok := a.ids.hub.log.space.ChannelWorkflow(message.Channel); ok {
+
+	// The messages come after the listing, which could close the subscription to an id that has just been used again.
+	for _, message := range m.messages {
+		if id, ok := a.hub.log.space.ChannelWorkflow(message.Channel); ok {
 			a.follow(id)
 		}
 	}
@@ -112,28 +119,31 @@ func (a *All) update(m mail) (err error) {
 }
 
 // list follows the workflow ids that are active, and those that have ended since the last listing, however long ago
-// that was. It ends the subscriptions to others that have nothing left to deliver, unless they are new: the list is
-// written after the log.
+// that was. It ends the subscriptions to others that have nothing left to deliver, unless they are new: publishers
+// write the index after the log.
 func (a *All) list() error {
 	began := time.Now()
 	from := a.listed.Add(-endedLookback)
 	if from.Before(a.began) {
 		from = a.began.Add(-time.Second) // clocks differ
 	}
-	ids, err := a.ids.hub.recent(a.ctx, from, maxWorkflows)
+	ids, err := a.hub.recent(a.ctx, from, maxWorkflows)
 	if err != nil {
 		return err
 	}
+
 	listed := make(map[string]bool, len(ids))
 	for _, id := range ids {
 		listed[id] = true
 		a.follow(id)
 	}
 	for id, w := range a.workflows {
-		if !listed[id] && w.since.Before(began.Add(-a.ids.hub.listEvery)) {
+		isNew := began.Sub(w.since) <= a.hub.listEvery
+		if !listed[id] && !isNew {
 			w.subscription.closeIfIdle()
 		}
 	}
+
 	if a.listed.IsZero() {
 		close(a.begun)
 	}
@@ -151,13 +161,14 @@ func (a *All) follow(id string) {
 	if len(a.workflows) >= maxWorkflows {
 		maps.DeleteFunc(a.workflows, func(_ string, w *followed) bool { return !w.isOpen() })
 	}
-	s := newSubscription(a.ids.hub.newStream(a.ctx), a.settings)
+
+	s := newSubscription(a.hub.newStream(a.ctx), a.settings)
 	w := &followed{subscription: s, since: time.Now(), ended: make(chan struct{})}
 	a.workflows[id] = w
 	a.running.Go(func() {
 		defer close(w.ended)
 		if before != nil {
-			<-before.ended
+			<-before.ended // it may still have events for the consumer
 			w.at = before.at
 		}
 		a.forward(id, w)
@@ -170,7 +181,7 @@ func (a *All) forward(id string, w *followed) {
 	if w.at != (position{}) {
 		s.begin = beginning{at: atPosition, from: w.at}
 	}
-	if err := a.ids.hub.join(s, id, a.settings.source); err != nil {
+	if err := a.hub.join(s, id, a.settings.source); err != nil {
 		return
 	}
 	for ev := range s.Events() {

@@ -13,21 +13,9 @@ import (
 type tracker struct {
 	numbers  numbers
 	tasks    map[string]Event // last status by task key
-	progress map[string]Event // last progress by task key; nil after slim
+	progress map[string]Event // last progress by task key; nil once the tracker is slim
 	began    map[string]int64 // id of the first event by run id
 	newest   string           // the run that began last in the log; the clocks of the publishers' hosts differ
-}
-
-// repeats records the next entry, and reports whether its source has sent the same or a higher number before.
-func (n numbers) repeats(e *entry) bool {
-	if e.Source == "" || e.Number <= 0 {
-		return false
-	}
-	if e.Number <= n[e.Source] {
-		return true
-	}
-	n[e.Source] = e.Number
-	return false
 }
 
 // runField is the prefix of the fields in the details hash that hold the id of a run's first event.
@@ -36,9 +24,14 @@ const runField = "r:"
 
 // newTracker returns a tracker that knows what is older than the entries of a view.
 func newTracker(v *view) *tracker {
-	t := &tracker{numbers: make(numbers), tasks: make(map[string]Event), progress: make(map[string]Event), began: make(map[string]int64)}
+	t := &tracker{
+		numbers:  make(numbers),
+		tasks:    make(map[string]Event),
+		progress: make(map[string]Event),
+		began:    make(map[string]int64),
+	}
 	for _, e := range v.states {
-		t.newest = cmp.Or(e.RunID, t.newest) // by the clocks, in case that nothing else is known
+		t.newest = cmp.Or(e.RunID, t.newest) // a guess by the clocks, which the run fields correct
 		if e.Kind == KindStatus {
 			t.tasks[e.TaskKey()] = e.Event
 		} else {
@@ -68,8 +61,8 @@ func (t *tracker) begin(run string, id int64) {
 	}
 }
 
-// mark sets Event.EarlierRun.
-func (t *tracker) mark(events []Event) {
+// markEarlierRuns sets Event.EarlierRun.
+func (t *tracker) markEarlierRuns(events []Event) {
 	for i := range events {
 		events[i].EarlierRun = events[i].RunID != "" && events[i].RunID != t.newest
 	}
@@ -78,40 +71,48 @@ func (t *tracker) mark(events []Event) {
 // add records the next entry and sets its previous status. It reports false for a repeat: an entry
 // whose source has sent the same or a higher number (an append that was executed twice), or one
 // with the current state of its task (workflow code that was executed again on another worker).
-func (t *tracker) add(e *entry) bool {
+func (t *tracker) add(e *entry) (isNew bool) {
 	t.begin(e.RunID, e.ID)
 	key := e.TaskKey()
-	if t.numbers.repeats(e) {
-		if _, known := t.tasks[key]; !known && e.Kind == KindStatus {
+	isNew = t.numbers.addNext(e)
+	if !isNew {
+		_, known := t.tasks[key]
+		if !known && e.Kind == KindStatus {
 			t.tasks[key] = e.Event // the first copy is older than the log
 		}
 		return false
 	}
-	if e.Kind != KindStatus {
-		if t.progress != nil && e.Kind == KindProgress && e.Attempt >= t.progress[key].Attempt {
+
+	switch e.Kind {
+	case KindStatus:
+		return t.addStatus(key, e)
+	case KindProgress:
+		if !t.isSlim() && e.Attempt >= t.progress[key].Attempt {
 			t.progress[key] = e.Event
 		}
-		return true
 	}
+	return true
+}
+
+func (t *tracker) addStatus(key string, e *entry) (isNew bool) {
 	current, known := t.tasks[key]
-	if known && sameState(&current, &e.Event) {
+	switch {
+	case known && sameState(&current, &e.Event):
 		return false
-	}
-	if known && !e.Supersedes(current) {
+	case known && !e.Supersedes(current):
 		return true // a late event: deliver it, but keep the current state
 	}
-	if known && e.Previous == "" {
-		e.Previous = current.Status
-	}
+
+	e.Previous = cmp.Or(e.Previous, current.Status)
 	current = e.Event
-	if t.progress == nil {
+	if t.isSlim() {
 		current.Data = nil
 	}
 	t.tasks[key] = current
 	return true
 }
 
-// slim forgets what only snapshots need.
+// slim makes the tracker forget, from now on, what only snapshots need: progress, and the Data of statuses.
 func (t *tracker) slim() {
 	t.progress = nil
 	for key, ev := range t.tasks {
@@ -120,10 +121,7 @@ func (t *tracker) slim() {
 	}
 }
 
-func sameState(a, b *Event) bool {
-	return a.Attempt == b.Attempt && a.Status == b.Status && a.Final == b.Final && a.Reason == b.Reason &&
-		a.ActivityID == b.ActivityID && a.Wait.equal(b.Wait)
-}
+func (t *tracker) isSlim() bool { return t.progress == nil }
 
 // snapshot returns the last status of each task, and the last progress of those that run. They are sorted by id, so
 // that a consumer can resume after any of them. States that are older than the log have no id and come first.
@@ -131,13 +129,42 @@ func (t *tracker) snapshot(epoch string) []Event {
 	events := make([]Event, 0, len(t.tasks))
 	for key, ev := range t.tasks {
 		events = append(events, ev)
-		if p, ok := t.progress[key]; ok && p.Attempt == ev.Attempt && !ev.Status.Terminal() {
-			events = append(events, p)
+		progress, hasProgress := t.progress[key]
+		if hasProgress && progress.Attempt == ev.Attempt && !ev.Status.Terminal() {
+			events = append(events, progress)
 		}
 	}
 	for i := range events {
-		events[i].Epoch, events[i].Snapshot = epoch, true
+		events[i].Epoch = epoch
+		events[i].Snapshot = true
 	}
 	slices.SortFunc(events, func(a, b Event) int { return cmp.Or(cmp.Compare(a.ID, b.ID), a.Time.Compare(b.Time)) })
 	return events
+}
+
+// numbers holds the highest entry.Number of each source up to a position. A source appends its entries in
+// order, so this tells whether an entry is from before the position, even if the entry has no id any more.
+type numbers map[string]int64
+
+// has reports whether an entry is from before the position.
+func (n numbers) has(e *entry) bool { return e.Number > 0 && e.Number <= n[e.Source] }
+
+// add records entries in any order.
+func (n numbers) add(entries []*entry) {
+	for _, e := range entries {
+		n[e.Source] = max(n[e.Source], e.Number)
+	}
+}
+
+// addNext records the next entry of the log. It reports false for a repeat: an entry whose source has sent the same
+// or a higher number before.
+func (n numbers) addNext(e *entry) (isNew bool) {
+	if e.Source == "" || e.Number <= 0 {
+		return true
+	}
+	if n.has(e) {
+		return false
+	}
+	n[e.Source] = e.Number
+	return true
 }

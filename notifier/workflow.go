@@ -8,7 +8,7 @@ import (
 // Workflow is what events tell about the newest run of a workflow id: its status, its tasks and their attempts. The
 // terminal and the page show nothing else. The zero value is ready for Apply. It is not safe for concurrent use.
 //
-// The current states, with which a subscription begins, give the statuses. For earlier attempts and for times it needs
+// The snapshot with which a subscription begins gives it the statuses. For earlier attempts and for times it needs
 // the events that led there: subscribe with After("", 0).
 type Workflow struct {
 	Run
@@ -17,8 +17,8 @@ type Workflow struct {
 	// Incomplete says that there was a gap, so attempts may be missing and times too short.
 	Incomplete bool
 
-	byKey     map[string]*Task
-	forgotten map[string]forgottenTask // see forgetPast
+	byKey     map[string]*Task         // Tasks, by taskKeyInRun
+	forgotten map[string]forgottenTask // tasks that an Overview has removed from Tasks; see forgetPast
 }
 
 // Run is a workflow without its tasks.
@@ -35,13 +35,13 @@ type Run struct {
 	// Updated is the time of the latest event.
 	Updated time.Time
 	// QueueWithoutWorker is a task queue for which the run waits and which no worker polls. No event tells that: set it
-	// from WatchWorkers. Apply clears it when a worker goes on.
+	// from WatchWorkers. Apply clears it when a worker publishes RUNNING, and at the end.
 	QueueWithoutWorker string
 }
 
 // Apply adds the next event of the workflow id. A new run replaces all that was known. It returns the event's task, or
-// nil for the workflow itself, and whether the status or the note of that has changed. Repeated and late events change
-// neither, but late ones complete the attempts.
+// nil for the workflow itself. changed says that this now has another status or note. Repeated and late events change
+// neither, but Task.Attempts includes late ones.
 func (w *Workflow) Apply(ev Event) (task *Task, changed bool) {
 	if ev.Kind == KindGap {
 		w.Incomplete = true
@@ -50,6 +50,7 @@ func (w *Workflow) Apply(ev Event) (task *Task, changed bool) {
 	if ev.EarlierRun {
 		return nil, false
 	}
+
 	if w.isOtherRun(&ev) {
 		*w = Workflow{Incomplete: w.Incomplete}
 	}
@@ -58,6 +59,7 @@ func (w *Workflow) Apply(ev Event) (task *Task, changed bool) {
 	if ev.Time.After(w.Updated) {
 		w.Updated = ev.Time
 	}
+
 	if ev.OfWorkflow() {
 		changed = w.applyOwn(&ev)
 	} else {
@@ -81,9 +83,10 @@ func (w *Workflow) applyOwn(ev *Event) (changed bool) {
 	switch {
 	case !ev.Started.IsZero():
 		w.Started = ev.Started
-	case w.Started.IsZero() && !ev.Status.Terminal() && ev.Reason == "": // its first event, or the first of its code
+	case w.Started.IsZero() && !ev.Status.Terminal() && ev.Reason == "": // PENDING, or the first RUNNING of its code
 		w.Started = ev.Time
 	}
+
 	before := w.State
 	w.apply(ev)
 	if w.Ended() {
@@ -102,23 +105,30 @@ func (w *Workflow) applyToTask(ev *Event) (task *Task, changed bool) {
 	if w.hasForgotten(ev) {
 		return nil, false
 	}
-	key := taskKeyInRun(ev)
-	task = w.byKey[key]
-	if task == nil {
-		task = &Task{}
-		if w.byKey == nil {
-			w.byKey = make(map[string]*Task)
-		}
-		w.byKey[key] = task
-		w.Tasks = append(w.Tasks, task)
-		delete(w.forgotten, key)
-	}
+
+	task = w.taskOf(ev)
 	before := task.State
 	task.applyEvent(ev)
 	if w.Ended() {
 		task.abandon()
 	}
 	return task, task.differsFrom(before)
+}
+
+// taskOf returns the task that an event is about, and adds it if it is new.
+func (w *Workflow) taskOf(ev *Event) *Task {
+	key := taskKeyInRun(ev)
+	if task := w.byKey[key]; task != nil {
+		return task
+	}
+	if w.byKey == nil {
+		w.byKey = make(map[string]*Task)
+	}
+	task := new(Task)
+	w.byKey[key] = task
+	w.Tasks = append(w.Tasks, task)
+	delete(w.forgotten, key)
+	return task
 }
 
 // taskKeyInRun is Event.RowKey without the run id, which events of the host's own code may lack.

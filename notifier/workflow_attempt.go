@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// Attempt is an attempt of a task, as the activity's code counts: times in which it only waited for a lock or for Redis
-// belong to the attempt that follows.
+// Attempt is an attempt of a task, as the activity's code counts them. If an attempt of Temporal only waited for a lock
+// or for Redis, its time belongs to the Attempt that follows.
 type Attempt struct {
 	Try int32
 	// Status is how it ended, or its present status. Reason belongs to it.
@@ -43,13 +43,14 @@ func (t *Task) Attempts() []Attempt {
 	steps := slices.Clone(t.steps)
 	fillTries(steps)
 	orderTimes(steps)
+
 	var attempts []Attempt
 	for i, s := range steps {
-		sameCall := i > 0 && s.call == steps[i-1].call
-		if !sameCall || s.try != steps[i-1].try {
-			if sameCall {
-				attempts[len(attempts)-1].giveUp()
-			}
+		switch {
+		case i == 0 || s.call != steps[i-1].call:
+			attempts = append(attempts, Attempt{Try: s.try})
+		case s.try != steps[i-1].try:
+			attempts[len(attempts)-1].giveUp()
 			attempts = append(attempts, Attempt{Try: s.try})
 		}
 		var next *step
@@ -58,10 +59,48 @@ func (t *Task) Attempts() []Attempt {
 		}
 		attempts[len(attempts)-1].add(s, next)
 	}
-	if last := len(attempts) - 1; last >= 0 && !attempts[last].Status.Terminal() {
-		attempts[last].Status = t.Status // CANCELED if the workflow has ended
+
+	if last := lastOf(attempts); last != nil && !last.Status.Terminal() {
+		last.Status = t.Status // CANCELED if the workflow has ended
 	}
 	return attempts
+}
+
+// Ran returns how long the code of an attempt that has ended ran, or 0 if that is unknown.
+func (a Attempt) Ran() (ran time.Duration) {
+	for _, span := range a.Spans {
+		if span.Status == StatusRunning {
+			ran += span.Length(time.Time{})
+		}
+	}
+	return ran
+}
+
+// Describe returns the failure of an attempt in words: "attempt 1 failed after 30 s: context_length_exceeded".
+func (a Attempt) Describe() string {
+	verb := "failed"
+	if a.Status == StatusTimedOut {
+		verb = "timed out"
+	}
+	ran := a.Ran()
+	after := ""
+	switch {
+	case ran >= time.Second:
+		after = " after " + wholeSeconds(ran)
+	case ran >= time.Millisecond:
+		after = fmt.Sprintf(" after %d ms", ran.Milliseconds())
+	}
+	return fmt.Sprintf("attempt %d %s%s: %s", a.Try, verb, after, cmp.Or(a.Reason, "no reason given"))
+}
+
+// EarlierFailures returns the attempts that failed or timed out, without the one whose failure is the task's present State.
+func (t *Task) EarlierFailures() []Attempt {
+	attempts := t.Attempts()
+	last := lastOf(attempts)
+	if last != nil && t.Status.Failure() && last.Reason == t.Reason {
+		attempts = attempts[:len(attempts)-1]
+	}
+	return slices.DeleteFunc(attempts, func(a Attempt) bool { return !a.Status.Failure() })
 }
 
 // fillTries gives each step a try. Those of workflow code and of a status source have none.
@@ -83,8 +122,8 @@ func fillTries(steps []step) {
 	}
 }
 
-// orderTimes moves a step that is after the next one back to that: clocks differ, and an attempt that Temporal has given
-// up may end after the next one began.
+// orderTimes makes no step later than the next one. Clocks differ, and an attempt that Temporal has given up may end
+// after the next one began.
 func orderTimes(steps []step) {
 	for i := len(steps) - 2; i >= 0; i-- {
 		if steps[i].time.After(steps[i+1].time) {
@@ -96,68 +135,49 @@ func orderTimes(steps []step) {
 // add adds a step to the attempt. next is the step after it, or nil.
 func (a *Attempt) add(s step, next *step) {
 	hasOwnFailure := a.Status.Failure() && a.Reason != ""
-	if !s.final || !hasOwnFailure {
-		a.Status, a.Reason = s.status, s.reason
+	if !s.final || !hasOwnFailure { // the task's final status says less than the attempt's own error
+		a.Status = s.status
+		a.Reason = s.reason
 	}
+	if s.endsCall(next) {
+		return
+	}
+
 	span := Span{Status: s.status, From: s.time}
+	if s.status.waits() {
+		span.Reason = s.reason
+	}
 	if next != nil {
 		span.To = next.time
 	}
-	switch s.status {
-	case StatusWaiting, StatusPaused:
-		span.Reason = s.reason
-	case StatusSuccess, StatusCanceled:
-		return
-	case StatusFailed, StatusTimedOut:
-		if s.final || next != nil && next.final { // no attempt follows
-			return
-		}
-	}
-	if last := len(a.Spans) - 1; last >= 0 && a.Spans[last].Status == span.Status && a.Spans[last].Reason == span.Reason {
-		a.Spans[last].To = span.To
+	last := lastOf(a.Spans)
+	if last != nil && last.Status == span.Status && last.Reason == span.Reason {
+		last.To = span.To
 		return
 	}
 	a.Spans = append(a.Spans, span)
 }
 
+// endsCall reports whether no attempt follows a step, so that no span begins with it. next may be nil.
+func (s step) endsCall(next *step) bool {
+	if s.status.Failure() {
+		return s.final || (next != nil && next.final)
+	}
+	return s.status.Terminal()
+}
+
 // giveUp ends an attempt that another one has followed. Unless it has failed, Temporal did not get its result in time.
 func (a *Attempt) giveUp() {
 	if !a.Status.Failure() && a.Status != StatusCanceled {
-		a.Status, a.Reason = StatusTimedOut, noResult
+		a.Status = StatusTimedOut
+		a.Reason = noResult
 	}
 }
 
-// Ran returns how long the code of an attempt that has ended ran, or 0 if that is unknown.
-func (a Attempt) Ran() (ran time.Duration) {
-	for _, span := range a.Spans {
-		if span.Status == StatusRunning {
-			ran += span.Length(time.Time{})
-		}
+// lastOf returns the last element of a slice, or nil.
+func lastOf[T any](s []T) *T {
+	if len(s) == 0 {
+		return nil
 	}
-	return ran
-}
-
-// Describe returns the failure of an attempt in words: "attempt 1 failed after 30 s: context_length_exceeded".
-func (a Attempt) Describe() string {
-	verb := "failed"
-	if a.Status == StatusTimedOut {
-		verb = "timed out"
-	}
-	after := ""
-	switch ran := a.Ran(); {
-	case ran >= time.Second:
-		after = " after " + wholeSeconds(ran)
-	case ran >= time.Millisecond:
-		after = fmt.Sprintf(" after %d ms", ran.Milliseconds())
-	}
-	return fmt.Sprintf("attempt %d %s%s: %s", a.Try, verb, after, cmp.Or(a.Reason, "no reason given"))
-}
-
-// EarlierFailures returns the attempts that failed or timed out, but for one whose failure is the task's present State.
-func (t *Task) EarlierFailures() []Attempt {
-	attempts := t.Attempts()
-	if last := len(attempts) - 1; last >= 0 && t.Status.Failure() && attempts[last].Reason == t.Reason {
-		attempts = attempts[:last]
-	}
-	return slices.DeleteFunc(attempts, func(a Attempt) bool { return !a.Status.Failure() })
+	return &s[len(s)-1]
 }

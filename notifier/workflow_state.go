@@ -1,10 +1,7 @@
 package notifier
 
 import (
-	"bytes"
 	"cmp"
-	"encoding/json"
-	"strings"
 	"time"
 )
 
@@ -45,8 +42,10 @@ func (s State) Done() bool { return s.Final || s.Status == StatusSuccess }
 
 // Blocked reports whether the task waits for a lock or for Redis.
 func (s State) Blocked() bool {
-	return s.waitsForLock() || s.Status == StatusPaused && s.Reason == reasonRedis
+	return s.waitsForLock() || s.waitsForRedis()
 }
+
+func (s State) waitsForRedis() bool { return s.Status == StatusPaused && s.Reason == reasonRedis }
 
 func (s State) waitsForLock() bool { return s.Status == StatusWaiting && s.Reason == reasonLock }
 
@@ -54,7 +53,9 @@ func (s State) waitsForLock() bool { return s.Status == StatusWaiting && s.Reaso
 // event about that comes when Redis is back.
 func (s State) DuringOutage() State {
 	if s.waitsForLock() {
-		s.Status, s.Reason, s.Wait = StatusPaused, reasonRedis, nil
+		s.Status = StatusPaused
+		s.Reason = reasonRedis
+		s.Wait = nil
 	}
 	return s
 }
@@ -64,7 +65,7 @@ func (s State) Note() Note {
 	switch {
 	case s.waitsForLock():
 		return s.Wait.note()
-	case s.Status == StatusWaiting || s.Status == StatusPaused:
+	case s.Status.waits():
 		return Note{Text: "waits for " + WaitCause(s.Reason)}
 	case s.Reason == "" && s.Progress != nil:
 		return Note{Text: s.Progress.Text}
@@ -96,9 +97,10 @@ func (s State) differsFrom(before State) bool {
 
 // apply takes an event unless it is late.
 func (s *State) apply(ev *Event) {
-	if ev.Kind == KindProgress {
+	switch {
+	case ev.Kind == KindProgress:
 		s.applyProgress(ev)
-	} else if s.isReplacedBy(ev) {
+	case s.isReplacedBy(ev):
 		s.applyStatus(ev)
 	}
 }
@@ -113,8 +115,9 @@ func (s *State) isReplacedBy(ev *Event) bool {
 	case scoreOf(ev) != scoreOf(s.event):
 		return scoreOf(ev) > scoreOf(s.event)
 	}
-	// Temporal takes an attempt that waits for a lock for one that runs.
-	return ev.Origin == "" || s.event.Origin != "" || ev.Status != StatusRunning
+	// Temporal also says RUNNING of an attempt that waits for a lock, so the worker's own word counts more.
+	sourceKnowsLess := ev.Origin != "" && s.event.Origin == "" && ev.Status == StatusRunning
+	return !sourceKnowsLess
 }
 
 func (s *State) applyStatus(ev *Event) {
@@ -125,12 +128,17 @@ func (s *State) applyStatus(ev *Event) {
 	if ev.Status == s.Status && ev.Status.Terminal() && ev.Final {
 		reason = cmp.Or(reason, s.Reason) // it confirms the end of the last attempt
 	}
-	// A wait goes on when the holder changes, or when Temporal begins another attempt for it.
+	// Since stays when only the holder of the lock changes, or when Temporal begins another attempt for the same wait.
 	if ev.Status != s.Status || reason != s.Reason || ev.Final != s.Final {
 		s.Since = ev.Time
 	}
+
 	current := *ev
-	s.Status, s.Reason, s.Wait, s.Final, s.event = ev.Status, reason, ev.Wait, ev.Final, &current
+	s.event = &current
+	s.Status = ev.Status
+	s.Reason = reason
+	s.Wait = ev.Wait
+	s.Final = ev.Final
 }
 
 // isLaterAttempt reports whether an event is of a later call or attempt than the state.
@@ -149,8 +157,9 @@ func (s *State) applyProgress(ev *Event) {
 	if s.isLaterAttempt(ev) { // its RUNNING is missing
 		s.applyStatus(runningOf(ev))
 	}
-	earlier := ev.Call < s.event.Call || ev.Attempt > 0 && ev.Attempt < s.event.Attempt
-	if !earlier && !s.Status.Terminal() {
+	ofEarlierCall := ev.Call < s.event.Call
+	ofEarlierAttempt := ev.Attempt > 0 && ev.Attempt < s.event.Attempt
+	if !ofEarlierCall && !ofEarlierAttempt && !s.Status.Terminal() {
 		s.Progress = progressOf(ev.Data)
 	}
 }
@@ -158,50 +167,10 @@ func (s *State) applyProgress(ev *Event) {
 // runningOf returns the status that a progress event implies.
 func runningOf(progress *Event) *Event {
 	ev := *progress
-	ev.Kind, ev.Status, ev.Reason, ev.Final, ev.Data = KindStatus, StatusRunning, "", false, nil
+	ev.Kind = KindStatus
+	ev.Status = StatusRunning
+	ev.Reason = ""
+	ev.Final = false
+	ev.Data = nil
 	return &ev
-}
-
-// Progress is the Data of a progress event, for people.
-type Progress struct {
-	// Text is "1 of 5 files" for {"done":1,"of":5,"text":"files"}, also with "total" and "message". Other data stays JSON.
-	Text string `json:"text"`
-	// Done and Total are 0 if unknown.
-	Done  float64 `json:"done,omitempty"`
-	Total float64 `json:"total,omitempty"`
-}
-
-func progressOf(data json.RawMessage) *Progress {
-	var text string
-	if json.Unmarshal(data, &text) == nil {
-		return &Progress{Text: text}
-	}
-	var fields struct {
-		Done, Total, Of json.Number
-		Text, Message   string
-	}
-	err := json.Unmarshal(data, &fields)
-	total := cmp.Or(fields.Total, fields.Of)
-	text = cmp.Or(fields.Text, fields.Message)
-	if err != nil || fields.Done == "" && total == "" && text == "" {
-		var plain bytes.Buffer
-		_ = json.Compact(&plain, data) // publishers check that it is JSON
-		return &Progress{Text: plain.String()}
-	}
-	p := &Progress{Done: finite(fields.Done), Total: finite(total)}
-	count := string(fields.Done)
-	if p.Total != 0 {
-		count = cmp.Or(count, "0") + " of " + string(total)
-	}
-	p.Text = strings.TrimSpace(count + " " + text)
-	return p
-}
-
-// finite returns a number, or 0 if there is none or a float64 cannot hold it.
-func finite(n json.Number) float64 {
-	f, err := n.Float64()
-	if err != nil {
-		return 0
-	}
-	return f
 }

@@ -20,15 +20,32 @@ type Task struct {
 	steps []step // in the order in which they happened, which is not that of their arrival
 }
 
+// Times returns how long the task has run, and how long it was WAITING or PAUSED. Pass Run.Until.
+func (t *Task) Times(until time.Time) (ran, waited time.Duration) {
+	for _, attempt := range t.Attempts() {
+		for _, span := range attempt.Spans {
+			switch span.Status {
+			case StatusRunning:
+				ran += span.Length(until)
+			case StatusWaiting, StatusPaused:
+				waited += span.Length(until)
+			}
+		}
+	}
+	return ran, waited
+}
+
 // step is a status that a task had.
 type step struct {
-	call, score  int64
-	attempt, try int32 // try is 0 if the event does not tell it
-	status       Status
-	reason       string
-	time         time.Time
-	final        bool
-	fromSource   bool
+	call       int64
+	score      int64 // see scoreOf
+	attempt    int32 // as Temporal counts
+	try        int32 // as the activity's code counts; 0 if the event does not tell it
+	status     Status
+	reason     string
+	time       time.Time
+	final      bool
+	fromSource bool
 }
 
 func (t *Task) applyEvent(ev *Event) {
@@ -43,7 +60,7 @@ func (t *Task) applyEvent(ev *Event) {
 	switch {
 	case ev.Kind != KindProgress:
 		t.addStep(ev)
-	case t.isLaterAttempt(ev):
+	case t.isLaterAttempt(ev): // its RUNNING is missing
 		t.addStep(runningOf(ev))
 	}
 	t.apply(ev)
@@ -52,29 +69,48 @@ func (t *Task) applyEvent(ev *Event) {
 // abandon ends a task whose workflow has ended, if nobody has published its end. An end that comes later replaces this one.
 func (t *Task) abandon() {
 	if !t.Status.Terminal() {
-		t.Status, t.Reason, t.Wait = StatusCanceled, "the workflow has ended", nil
+		t.Status = StatusCanceled
+		t.Reason = "the workflow has ended"
+		t.Wait = nil
 	}
 }
 
-// addStep puts a status where it belongs among the others.
+// addStep records a status. What a worker has published replaces what the status source has said of the same moment.
 func (t *Task) addStep(ev *Event) {
-	s := step{
-		call: ev.Call, score: scoreOf(ev), attempt: ev.Attempt, status: ev.Status, reason: ev.Reason, time: ev.Time,
-		final: ev.Final, fromSource: ev.Origin != "",
-	}
-	if !s.fromSource { // Temporal also counts attempts that only waited
-		s.try = cmp.Or(ev.Try, ev.Attempt)
+	s := stepOf(ev)
+	if !s.fromSource {
 		t.steps = slices.DeleteFunc(t.steps, func(other step) bool { return other.fromSource && other.compare(s) == 0 })
 	}
 	if ev.Call >= t.Event().Call {
 		t.Try = max(t.Try, s.try)
 	}
+	t.insertStep(s)
+}
+
+func stepOf(ev *Event) step {
+	s := step{
+		call:       ev.Call,
+		score:      scoreOf(ev),
+		attempt:    ev.Attempt,
+		status:     ev.Status,
+		reason:     ev.Reason,
+		time:       ev.Time,
+		final:      ev.Final,
+		fromSource: ev.Origin != "",
+	}
+	if !s.fromSource { // Temporal also counts attempts that only waited
+		s.try = cmp.Or(ev.Try, ev.Attempt)
+	}
+	return s
+}
+
+// insertStep puts a step where it belongs among the others, unless it repeats the one before it.
+func (t *Task) insertStep(s step) {
 	at := len(t.steps)
 	for at > 0 && t.steps[at-1].compare(s) > 0 {
 		at--
 	}
-	if at > 0 {
-		before := t.steps[at-1]
+	if before := lastOf(t.steps[:at]); before != nil {
 		if before.isRepeatedBy(s) {
 			return
 		}
@@ -95,20 +131,6 @@ func (s step) isRepeatedBy(next step) bool {
 		return false
 	}
 	sourceKnowsLess := next.fromSource && !s.fromSource && next.status == StatusRunning
-	return sourceKnowsLess || s.status == next.status && s.reason == next.reason
-}
-
-// Times returns how long the task has run, and how long it was WAITING or PAUSED. Pass Run.Until.
-func (t *Task) Times(until time.Time) (ran, waited time.Duration) {
-	for _, attempt := range t.Attempts() {
-		for _, span := range attempt.Spans {
-			switch span.Status {
-			case StatusRunning:
-				ran += span.Length(until)
-			case StatusWaiting, StatusPaused:
-				waited += span.Length(until)
-			}
-		}
-	}
-	return ran, waited
+	same := s.status == next.status && s.reason == next.reason
+	return sourceKnowsLess || same
 }

@@ -1,0 +1,114 @@
+package notifier
+
+import (
+	"slices"
+	"time"
+)
+
+// This file has what an Overview keeps of one workflow: enough for a Summary, and little more.
+
+// listedWorkflow is a workflow of an Overview. Overview.mu guards it.
+type listedWorkflow struct {
+	Workflow
+	at      position  // in its log, without the body
+	numbers numbers   // finds repeated entries
+	summary *Summary  // nil after a change, until somebody asks for it
+	asked   time.Time // when the status source was asked; zero if there was an event since
+}
+
+// workflowOf returns the workflow that a log tells of.
+func (o *Overview) workflowOf(v *view) *listedWorkflow {
+	t := newTracker(v)
+	events := t.snapshot(v.epoch) // what is older than the entries
+	events = append(events, o.hub.readEntries(v, t, nil)...)
+	t.markEarlierRuns(events)
+
+	w := &listedWorkflow{at: position{epoch: v.epoch, id: v.seq}, numbers: t.numbers}
+	w.numbers.add(v.states)
+	for _, ev := range events {
+		w.Apply(ev)
+	}
+	w.forgetPast()
+	return w
+}
+
+// takeEntry applies the next entry of the log, which has the given id. It returns what take returns.
+func (w *listedWorkflow) takeEntry(e *entry, id int64) []Event {
+	w.at.id = id
+	isNew := w.numbers.addNext(e)
+	if !isNew {
+		return nil
+	}
+	e.Epoch = w.at.epoch
+	e.ID = id
+	w.asked = time.Time{}
+	return w.take(e.Event)
+}
+
+// take applies an event and returns it with Event.Previous. It returns none if the event repeats the state of its task.
+func (w *listedWorkflow) take(ev Event) []Event {
+	if ev.Kind == KindStatus {
+		before := w.eventOf(&ev)
+		if sameState(&before, &ev) {
+			return nil
+		}
+		if ev.Previous == "" && ev.Supersedes(before) {
+			ev.Previous = before.Status
+		}
+	}
+
+	task, _ := w.Apply(ev)
+	if task != nil && (task.Final || len(task.steps) > 2*keptSteps) {
+		w.forgetPast()
+	}
+	w.summary = nil
+	return []Event{ev}
+}
+
+// eventOf returns the current event of the activity call or run that ev is about, or the zero Event.
+func (w *Workflow) eventOf(ev *Event) (current Event) {
+	if ev.OfWorkflow() {
+		current = w.Event()
+	} else if task := w.byKey[taskKeyInRun(ev)]; task != nil {
+		current = task.Event()
+	}
+	if current.Call != ev.Call || current.RunID != ev.RunID {
+		return Event{}
+	}
+	return current
+}
+
+// keptSteps is enough for the errors of the last attempts of a task.
+const keptSteps = 12
+
+// forgottenTask is what Summary needs of a task that has succeeded.
+type forgottenTask struct {
+	call     int64
+	searched string
+}
+
+// hasForgotten reports whether an event is of a task that forgetPast has removed.
+func (w *Workflow) hasForgotten(ev *Event) bool {
+	task, ok := w.forgotten[taskKeyInRun(ev)]
+	return ok && ev.Call <= task.call && !w.isOtherRun(ev)
+}
+
+// forgetPast frees what Summary does not need, so that many workflows fit into memory: the tasks that have succeeded,
+// and the old steps of the others. Tasks and their attempts are incomplete after it.
+func (w *Workflow) forgetPast() {
+	succeeded := func(task *Task) bool { return task.Final && task.Status == StatusSuccess }
+	for key, task := range w.byKey {
+		if surplus := len(task.steps) - keptSteps; surplus > 0 {
+			task.steps = slices.Clone(task.steps[surplus:])
+		}
+		if !succeeded(task) {
+			continue
+		}
+		if w.forgotten == nil {
+			w.forgotten = make(map[string]forgottenTask)
+		}
+		w.forgotten[key] = forgottenTask{call: task.event.Call, searched: task.searchedText()}
+		delete(w.byKey, key)
+	}
+	w.Tasks = slices.DeleteFunc(w.Tasks, succeeded)
+}
