@@ -29,3 +29,6 @@
 // All requests are read-only. The handler sends no CORS headers: add them if pages of other origins
 // need access.
 package web
+
+// handler.go has the routes, and each route has a file of its name: page.go, workflows.go, events.go and rows*.go.
+// stream.go writes Server-Sent Events for the last two. The folder page has what runs in the browser; start at page.js.

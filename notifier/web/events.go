@@ -24,18 +24,21 @@ func (h *handler) events(w http.ResponseWriter, r *http.Request) {
 	if !h.authorize(w, r, id) {
 		return
 	}
-	begin, err := startOption(r)
+	begin, err := beginningOf(r)
 	if err != nil {
 		sendError(w, http.StatusBadRequest, err.Error())
 		return
 	}
-	s, end := h.openStream(w, r)
-	if s == nil {
+
+	s, ok := h.openStream(w, r)
+	if !ok {
 		return
 	}
-	defer end()
+	defer s.close()
+
 	// Browsers do not reconnect after an error response, so the stream stays open during an outage.
-	sub, err := h.subscribe(r.Context(), id, begin, func() error { return s.write(": Redis is away\n\n") })
+	tellOutage := func() error { return s.comment("Redis is away") }
+	sub, err := h.subscribe(r.Context(), id, begin, tellOutage)
 	if err != nil {
 		if !s.begun {
 			sendHubError(w, err)
@@ -43,18 +46,23 @@ func (h *handler) events(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer sub.Close()
+	forward(sub, s)
+}
+
+// forward writes events to a stream until the subscription ends or the client has gone.
+func forward(sub *notifier.Subscription, s *stream) {
 	alive := time.NewTicker(keepAliveEvery)
 	defer alive.Stop()
-	err = s.write(": connected\n\n")
+	err := s.comment("connected")
 	for err == nil {
 		select {
-		case ev, ok := <-sub.Events():
-			if !ok {
+		case ev, open := <-sub.Events():
+			if !open {
 				return
 			}
 			err = s.write(messageOf(ev))
 		case <-alive.C:
-			err = s.write(": alive\n\n")
+			err = s.comment("alive")
 		}
 	}
 }
@@ -70,28 +78,38 @@ func messageOf(ev notifier.Event) string {
 	return message
 }
 
-// startOption returns where the stream of a request begins.
-func startOption(r *http.Request) ([]notifier.SubscribeOption, error) {
+// beginningOf returns the options that say where the stream of a request begins.
+func beginningOf(r *http.Request) ([]notifier.SubscribeOption, error) {
 	if last := r.Header.Get("Last-Event-ID"); last != "" {
-		at := strings.LastIndex(last, ":")
-		id, err := strconv.ParseInt(last[at+1:], 10, 64)
-		if at <= 0 || err != nil || id <= 0 {
-			return nil, fmt.Errorf("the Last-Event-ID %.100q is not one that this server gave; leave it out to begin with the present states", last)
-		}
-		return []notifier.SubscribeOption{notifier.After(last[:at], id)}, nil
+		return afterLastEvent(last)
 	}
-	switch from := r.URL.Query().Get("from"); from {
+	from := r.URL.Query().Get("from")
+	switch from {
 	case "":
 		return nil, nil
 	case "start":
-		return []notifier.SubscribeOption{notifier.After("", 0)}, nil // unlike FromStart, reports a gap if the log has been trimmed
-	default:
-		return nil, fmt.Errorf("from=%.100q is unknown; write from=start for all events of the log, or leave it out for the present states", from)
+		return wholeLog(), nil
 	}
+	return nil, fmt.Errorf("from=%.100q is unknown; write from=start for all events of the log, or leave it out for the present states", from)
 }
 
-// subscribe subscribes to a workflow. During an outage of Redis it calls away and tries again, until that returns an error.
-func (h *handler) subscribe(ctx context.Context, id string, opts []notifier.SubscribeOption, away func() error) (*notifier.Subscription, error) {
+// afterLastEvent returns the options that resume after a message's id, which messageOf writes as EPOCH:ID.
+func afterLastEvent(last string) ([]notifier.SubscribeOption, error) {
+	colon := strings.LastIndex(last, ":")
+	id, err := strconv.ParseInt(last[colon+1:], 10, 64)
+	if colon <= 0 || err != nil || id <= 0 {
+		return nil, fmt.Errorf("the Last-Event-ID %.100q is not one that this server gave; leave it out to begin with the present states", last)
+	}
+	return []notifier.SubscribeOption{notifier.After(last[:colon], id)}, nil
+}
+
+// wholeLog returns the options that begin with all that Redis has. Unlike FromStart, they report a gap if the log has
+// been trimmed.
+func wholeLog() []notifier.SubscribeOption { return []notifier.SubscribeOption{notifier.After("", 0)} }
+
+// subscribe subscribes to a workflow. During an outage of Redis it calls onOutage and tries again, unless onOutage
+// returns an error.
+func (h *handler) subscribe(ctx context.Context, id string, opts []notifier.SubscribeOption, onOutage func() error) (*notifier.Subscription, error) {
 	opts = append(opts, notifier.WithStatusSource(h.options.StatusSource))
 	var retry backoff.Backoff
 	for {
@@ -99,7 +117,7 @@ func (h *handler) subscribe(ctx context.Context, id string, opts []notifier.Subs
 		if !errors.Is(err, notifier.ErrUnavailable) {
 			return sub, err
 		}
-		if err := away(); err != nil {
+		if err := onOutage(); err != nil {
 			return nil, err
 		}
 		if err := retry.Wait(ctx); err != nil {

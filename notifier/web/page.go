@@ -6,25 +6,17 @@ import (
 	"fmt"
 	"html/template"
 	"net/http"
-	"net/url"
 	"time"
 )
 
 //go:embed page
 var files embed.FS
 
-// index is the page. The rest of it does not depend on the options.
+// index is the only file of the page that depends on the options.
 var index = template.Must(template.ParseFS(files, "page/index.html"))
 
 // indexPage returns index.html for a handler.
 func indexPage(o *Options) ([]byte, error) {
-	if o.TemporalUI != "" {
-		at, err := url.Parse(o.TemporalUI)
-		if err != nil || at.Host == "" || (at.Scheme != "http" && at.Scheme != "https") || o.Namespace == "" {
-			return nil, fmt.Errorf("web: %w: TemporalUI is %.100q and Namespace %q; "+
-				"use a URL such as http://localhost:8233, and name the Temporal namespace", ErrInvalidOptions, o.TemporalUI, o.Namespace)
-		}
-	}
 	var page bytes.Buffer
 	if err := index.Execute(&page, o); err != nil {
 		return nil, fmt.Errorf("web: the page: %w", err)

@@ -12,14 +12,19 @@ import (
 	"github.com/compozy/temporal-redis/notifier"
 )
 
-// This file serves /rows, the stream of the page. rows_list.go and rows_workflow.go make what it sends.
+// This file serves /rows, the stream of the page. rows_list.go and rows_workflow.go make what it sends, and
+// rows_follow.go brings the events of the selected workflow.
 
 const (
-	// listEvery is how often the list is made anew, and loadingEvery how often until all workflows have been read.
-	listEvery, loadingEvery = time.Second, 100 * time.Millisecond
-	// gatherFor is how long the selected workflow waits for further events before its rows are made. If making them takes
-	// long, it waits longer, so that at most a tenth of the time is spent on it.
+	// listEvery is how often the list is made anew.
+	listEvery = time.Second
+	// loadingEvery replaces listEvery until all workflows have been read.
+	loadingEvery = 100 * time.Millisecond
+	// gatherFor is how long the selected workflow waits for further events before its rows are made.
 	gatherFor = 15 * time.Millisecond
+	// pauseFactor lengthens these pauses to a multiple of the time that making the rows took, so that a page with very
+	// many rows takes about a tenth of a core at most.
+	pauseFactor = 10
 )
 
 // parts are the named parts of the list, or of the selected workflow.
@@ -38,9 +43,10 @@ func (sent sentParts) update(now parts) (changed sentParts) {
 		}
 	}
 	for name, part := range now {
-		text, _ := json.Marshal(part) // texts, finite numbers, and times that came as JSON
+		text, _ := json.Marshal(part) // cannot fail: parts have texts, finite numbers, and times that came as JSON
 		if !bytes.Equal(text, sent[name]) {
-			sent[name], changed[name] = text, text
+			sent[name] = text
+			changed[name] = text
 		}
 	}
 	return changed
@@ -56,10 +62,11 @@ type visitor struct {
 	mayRead  map[string]bool     // answers of Options.Authorize by workflow id
 	listed   []*notifier.Summary // the workflows that it may read, when the list was made last
 	outage   notifier.Outage     // at that time
-	workflow notifier.Workflow   // the selected one
-	problem  string              // why that has no events
+	sentList sentParts
 
-	sentList, sentWorkflow sentParts
+	selected     notifier.Workflow
+	problem      string // why the selected workflow has no events
+	sentWorkflow sentParts
 }
 
 // rows serves the list and the selected workflow, and then what changes, until the client disconnects.
@@ -72,52 +79,60 @@ func (h *handler) rows(w http.ResponseWriter, r *http.Request) {
 	if !h.authorize(w, r, "") {
 		return
 	}
-	s, end := h.openStream(w, r)
-	if s == nil {
+
+	s, ok := h.openStream(w, r)
+	if !ok {
 		return
 	}
-	defer end()
-	endCompression := h.compress(s, r)
-	defer endCompression()
+	defer s.close()
+	if acceptsGzip(r) {
+		s.compress()
+	}
+
 	v := &visitor{handler: h, request: r, stream: s, query: q, sentList: make(sentParts), sentWorkflow: make(sentParts)}
 	_ = v.serve(r.Context()) // the client has gone, or the hub is closed
 }
 
+// serve sends changes until ctx ends, the client has gone, or the hub is closed.
 func (v *visitor) serve(ctx context.Context) (err error) {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
-	events, problems, queues := v.followSelected(ctx)
-	list := time.NewTimer(0)
-	defer list.Stop()
+	news := v.followSelected(ctx)
+	listDue := time.NewTimer(0)
+	defer listDue.Stop()
 	alive := time.NewTicker(keepAliveEvery)
 	defer alive.Stop()
-	var gathered <-chan time.Time // nil while the client has all of the selected workflow
+
 	gather := gatherFor
+	var workflowDue <-chan time.Time // nil while the client has all of the selected workflow
+	workflowChanged := func() {
+		if workflowDue == nil && v.query.selected != "" {
+			workflowDue = time.After(gather)
+		}
+	}
 	for err == nil {
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-alive.C:
-			err = v.stream.write(": alive\n\n")
-			continue
-		case <-gathered:
-			began := time.Now()
-			rows := v.workflowParts()
-			gathered, gather = nil, max(gatherFor, 10*time.Since(began))
-			err = v.send("workflow", v.sentWorkflow.update(rows))
-			continue
-		case <-list.C:
+			err = v.stream.comment("alive")
+		case <-workflowDue:
+			workflowDue = nil
+			gather, err = v.sendWorkflow()
+		case <-listDue.C:
 			var next time.Duration
 			next, err = v.sendList()
-			list.Reset(next)
-		case ev := <-events:
-			v.workflow.Apply(ev)
-		case v.problem = <-problems:
-		case queue := <-queues:
-			v.workflow.QueueWithoutWorker = queue
-		}
-		if gathered == nil && v.query.selected != "" { // the list has its children and the outage, too
-			gathered = time.After(gather)
+			listDue.Reset(next)
+			workflowChanged() // its children and the outage come from the list
+		case ev := <-news.events:
+			v.selected.Apply(ev)
+			workflowChanged()
+		case problem := <-news.problems:
+			v.problem = problem
+			workflowChanged()
+		case queue := <-news.queues:
+			v.selected.QueueWithoutWorker = queue
+			workflowChanged()
 		}
 	}
 	return err
@@ -129,16 +144,28 @@ func (v *visitor) sendList() (next time.Duration, err error) {
 	if err := overview.Err(); errors.Is(err, notifier.ErrClosed) {
 		return 0, err
 	}
-	began, loaded := time.Now(), overview.Loaded()
+
+	began := time.Now()
+	loaded := overview.Loaded()
 	v.outage = overview.Outage()
 	v.listed = v.readable(overview.Summaries())
 	rows := listParts(v.listed, v.query, began)
 	rows["state"] = stateOf(v.listed, loaded, v.outage)
-	next = max(listEvery, 10*time.Since(began))
+
+	pause := listEvery
 	if !loaded && !v.outage.Away {
-		next = max(loadingEvery, 10*time.Since(began))
+		pause = loadingEvery
 	}
+	next = max(pause, pauseFactor*time.Since(began))
 	return next, v.send("list", v.sentList.update(rows))
+}
+
+// sendWorkflow sends what has changed in the selected workflow. It returns how long to gather changes the next time.
+func (v *visitor) sendWorkflow() (gather time.Duration, err error) {
+	began := time.Now()
+	rows := v.workflowParts()
+	gather = max(gatherFor, pauseFactor*time.Since(began))
+	return gather, v.send("workflow", v.sentWorkflow.update(rows))
 }
 
 // readable returns the workflows that the visitor may read. It asks about each one once.
@@ -171,46 +198,4 @@ func (v *visitor) send(event string, changed sentParts) error {
 		return err
 	}
 	return v.stream.write(fmt.Sprintf("event: %s\ndata: %s\n\n", event, text))
-}
-
-// followSelected follows the selected workflow until ctx ends. problems gets why there are no events, and queues the
-// answers of notifier.WatchWorkers.
-func (v *visitor) followSelected(ctx context.Context) (_ <-chan notifier.Event, _, queues <-chan string) {
-	id := v.query.selected
-	if id == "" {
-		return nil, nil, nil
-	}
-	if !v.allowed(v.request, id) {
-		v.problem = "You are not allowed to see this workflow."
-		return nil, nil, nil
-	}
-	events, problems := make(chan notifier.Event, 64), make(chan string)
-	tell := func(problem string) error {
-		select {
-		case problems <- problem:
-		case <-ctx.Done():
-		}
-		return ctx.Err()
-	}
-	go func() {
-		wholeLog := []notifier.SubscribeOption{notifier.After("", 0)}
-		sub, err := v.subscribe(ctx, id, wholeLog, func() error { return tell("Its events are in Redis, which is away.") })
-		if err != nil {
-			_, text := explain(err)
-			_ = tell(text)
-			return
-		}
-		go func() {
-			if states, err := v.hub.States(ctx, id); err == nil && len(states) == 0 {
-				_ = tell(noEvents)
-			}
-		}()
-		for ev := range sub.Events() {
-			select {
-			case events <- ev:
-			case <-ctx.Done():
-			}
-		}
-	}()
-	return events, problems, notifier.WatchWorkers(ctx, v.options.StatusSource, id)
 }

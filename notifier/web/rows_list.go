@@ -12,8 +12,10 @@ import (
 )
 
 const (
-	// defaultLimit and maxLimit are the number of rows of each notifier.Group in the list.
-	defaultLimit, maxLimit = 200, 5000
+	// defaultLimit is the number of rows of each notifier.Group in the list. list.js has the same number.
+	defaultLimit = 200
+	// maxLimit is the largest number that a page may ask for instead.
+	maxLimit = 5000
 	// maxNote is how many bytes of a note a row of the list has. The selected workflow has whole errors.
 	maxNote = 200
 	// maxDepth limits how deep children are unfolded. Ids can be used again, so parents may form a circle.
@@ -31,8 +33,10 @@ type query struct {
 func queryOf(r *http.Request) (query, error) {
 	values := r.URL.Query()
 	q := query{
-		selected: values.Get("workflow"), words: strings.Fields(strings.ToLower(values.Get("search"))),
-		status: notifier.Status(strings.ToUpper(values.Get("status"))), limit: defaultLimit,
+		selected: values.Get("workflow"),
+		words:    strings.Fields(strings.ToLower(values.Get("search"))),
+		status:   notifier.Status(strings.ToUpper(values.Get("status"))),
+		limit:    defaultLimit,
 	}
 	if text := values.Get("limit"); text != "" {
 		limit, err := strconv.Atoi(text)
@@ -60,13 +64,17 @@ type workflowRow struct {
 }
 
 func rowOf(w *notifier.Summary, now time.Time) workflowRow {
-	row := workflowRow{ID: w.ID, Type: w.Type, Status: w.Shown(), Started: w.Started, Ended: w.Until(time.Time{})}
-	if w.Group(now).NeedsAttention() || w.Shown() != w.Status || w.TaskState.Status.Failure() {
+	row := workflowRow{ID: w.ID, Type: w.Type, Status: w.Shown(), Started: w.Started, Ended: endOf(&w.Run)}
+	waits := w.Shown() != w.Status
+	if w.Group(now).NeedsAttention() || waits || w.TaskState.Status.Failure() {
 		row.Trouble = w.Note()
 		row.Trouble.Text = excerpt.Line(row.Trouble.Text, maxNote)
 	}
 	return row
 }
+
+// endOf returns when a run has ended, or the zero time.
+func endOf(run *notifier.Run) time.Time { return run.Until(time.Time{}) }
 
 // section is a part of the list.
 type section struct {
@@ -80,7 +88,7 @@ type section struct {
 type listState struct {
 	Loaded    bool `json:"loaded"`
 	Workflows int  `json:"workflows"` // whatever the query
-	// AwaySince and Away tell of an outage: "Redis is away since", that time, and Away.
+	// During an outage the page shows "Redis is away since", AwaySince, and Away.
 	AwaySince time.Time `json:"away_since,omitzero"`
 	Away      string    `json:"away,omitempty"`
 }
@@ -92,7 +100,8 @@ func stateOf(all []*notifier.Summary, loaded bool, outage notifier.Outage) listS
 		for _, w := range all {
 			waiting += w.TasksBlocked
 		}
-		state.AwaySince, state.Away = outage.Since.UTC(), outage.Explain(waiting)
+		state.AwaySince = outage.Since.UTC()
+		state.Away = outage.Explain(waiting)
 	}
 	return state
 }
@@ -106,23 +115,22 @@ func listParts(all []*notifier.Summary, q query, now time.Time) parts {
 	if !q.filters() { // a child that matches is shown, whatever its parent is
 		tops = l.fold(found)
 	}
-	sections := []*section{{Title: "Needs attention"}, {Title: "Running"}, {Title: "Ended"}}
+
+	attention := &section{Title: "Needs attention"}
+	running := &section{Title: "Running"}
+	ended := &section{Title: "Ended"}
 	for _, w := range tops {
-		in := sections[0]
 		switch w.Group(now) {
 		case notifier.GroupRunning:
-			in = sections[1]
+			l.addTop(running, w)
 		case notifier.GroupEnded:
-			in = sections[2]
-		}
-		in.Total++
-		if l.hasRoom(w) {
-			l.add(in, w, 0)
-		} else {
-			in.More++
+			l.addTop(ended, w)
+		default:
+			l.addTop(attention, w)
 		}
 	}
-	for i, s := range sections {
+
+	for i, s := range []*section{attention, running, ended} {
 		if s.Total > 0 {
 			l.parts["section "+strconv.Itoa(i)] = s
 		}
@@ -160,19 +168,14 @@ type lister struct {
 	unfolded map[string]bool                // the selected workflow and its ancestors
 }
 
-// hasRoom counts a row against the limit of its group, so that a day's failures do not push out what is paused now.
-func (l *lister) hasRoom(w *notifier.Summary) bool {
-	group := w.Group(l.now)
-	l.inGroup[group]++
-	return l.inGroup[group] <= l.limit
-}
-
-// fold puts children below their parents, and returns the other workflows. A child that needs attention stays with those.
+// fold puts children below their parents, and returns the workflows that stay at the top. A child that needs attention
+// stays there, too.
 func (l *lister) fold(all []*notifier.Summary) (tops []*notifier.Summary) {
 	byID := make(map[string]*notifier.Summary, len(all))
 	for _, w := range all {
 		byID[w.ID] = w
 	}
+
 	l.children = make(map[string][]*notifier.Summary)
 	for _, w := range all {
 		above, complete := ancestors(w, byID)
@@ -182,6 +185,7 @@ func (l *lister) fold(all []*notifier.Summary) (tops []*notifier.Summary) {
 		}
 		l.children[w.ParentID] = append(l.children[w.ParentID], w)
 	}
+
 	l.unfolded = map[string]bool{l.selected: true}
 	if selected := byID[l.selected]; selected != nil {
 		above, _ := ancestors(selected, byID)
@@ -192,7 +196,8 @@ func (l *lister) fold(all []*notifier.Summary) (tops []*notifier.Summary) {
 	return tops
 }
 
-// ancestors returns the ids of the listed parent of a workflow, of that one's parent, and so on, and whether that has an end.
+// ancestors returns the ids of the listed parent of a workflow, of that one's parent, and so on. complete is false
+// if there are more than maxDepth.
 func ancestors(w *notifier.Summary, byID map[string]*notifier.Summary) (ids []string, complete bool) {
 	for range maxDepth {
 		w = byID[w.ParentID]
@@ -204,11 +209,25 @@ func ancestors(w *notifier.Summary, byID map[string]*notifier.Summary) (ids []st
 	return ids, false
 }
 
+// addTop adds a workflow that is not folded to a section, or only counts it if its group is full. Each group has its own
+// limit, so that a day's failures do not push out what is paused now.
+func (l *lister) addTop(to *section, w *notifier.Summary) {
+	to.Total++
+	group := w.Group(l.now)
+	if l.inGroup[group] == l.limit {
+		to.More++
+		return
+	}
+	l.inGroup[group]++
+	l.add(to, w, 0)
+}
+
 // add adds the row of a workflow to a section, and below it those of its children if they are unfolded.
 func (l *lister) add(to *section, w *notifier.Summary, depth int) {
 	row := rowOf(w, l.now)
 	children := l.children[w.ID]
-	row.Depth, row.Children = depth, len(children)
+	row.Depth = depth
+	row.Children = len(children)
 	l.parts["row "+w.ID] = row
 	to.IDs = append(to.IDs, w.ID)
 	if !l.unfolded[w.ID] {

@@ -2,7 +2,6 @@ package web
 
 import (
 	"cmp"
-	"slices"
 	"strconv"
 	"time"
 
@@ -12,7 +11,7 @@ import (
 const (
 	// maxFailures is the number of earlier failures that a task's row has, the last ones.
 	maxFailures = 5
-	// maxSpans is the number of spans that it has, the last ones.
+	// maxSpans is the number of spans that a task's row has, the last ones.
 	maxSpans = 200
 	// maxChildren is the number of children that a workflow has rows for; those that need attention come first.
 	maxChildren = 1000
@@ -48,7 +47,7 @@ type taskRow struct {
 	Failures     []string           `json:"failures,omitempty"` // of earlier attempts
 	MoreFailures int                `json:"more_failures,omitempty"`
 	Spans        []spanRow          `json:"spans,omitempty"`
-	// Ran and Waited, by what it waited for, are milliseconds. They lack a last span that goes on.
+	// Ran and Waited are milliseconds, Waited by what the task waited for. The page adds a last span that goes on.
 	Ran    int64            `json:"ran_ms"`
 	Waited map[string]int64 `json:"waited_ms,omitempty"`
 }
@@ -65,36 +64,51 @@ type spanRow struct {
 
 // workflowParts returns the selected workflow: "head", "task N" from 0, and "child ID". It returns none until something is known.
 func (v *visitor) workflowParts() parts {
-	w := &v.workflow
+	w := &v.selected
 	if w.ID == "" && v.problem == "" {
 		return nil
 	}
 	if w.ID == "" {
 		return parts{"head": headRow{ID: v.query.selected, Problem: v.problem}}
 	}
+
+	head := headRowOf(w, v.outage)
+	rows := make(parts)
+	for i, task := range w.Tasks {
+		rows["task "+strconv.Itoa(i)] = taskRowOf(task, head.Ended, v.outage)
+	}
+	now := time.Now()
+	children := childrenOf(w, v.listed, now)
+	shown := min(len(children), maxChildren)
+	for _, child := range children[:shown] {
+		rows["child "+child.ID] = rowOf(child, now)
+	}
+	head.MoreChildren = len(children) - shown
+	rows["head"] = head
+	return rows
+}
+
+func headRowOf(w *notifier.Workflow, outage notifier.Outage) headRow {
 	summary := w.Summary()
-	if v.outage.Away {
+	if outage.Away {
 		summary = summary.DuringOutage()
 	}
 	head := headRow{
-		ID: w.ID, RunID: w.RunID, Type: w.Type, ParentID: w.ParentID, Status: summary.Shown(), Started: w.Started,
-		Ended: w.Until(time.Time{}), Note: w.Note(), Tasks: len(w.Tasks), Incomplete: w.Incomplete,
+		ID:         w.ID,
+		RunID:      w.RunID,
+		Type:       w.Type,
+		ParentID:   w.ParentID,
+		Status:     summary.Shown(),
+		Started:    w.Started,
+		Ended:      endOf(&w.Run),
+		Note:       w.Note(),
+		Tasks:      len(w.Tasks),
+		Incomplete: w.Incomplete,
 	}
 	if w.Ended() {
 		head.FailedTask = summary.Task
 	}
-	rows := make(parts)
-	for i, task := range w.Tasks {
-		rows["task "+strconv.Itoa(i)] = taskRowOf(task, head.Ended, v.outage.Away)
-	}
-	now := time.Now()
-	children := childrenOf(w, v.listed, now)
-	head.MoreChildren = max(len(children)-maxChildren, 0)
-	for _, child := range children[:len(children)-head.MoreChildren] {
-		rows["child "+child.ID] = rowOf(child, now)
-	}
-	rows["head"] = head
-	return rows
+	return head
 }
 
 // childrenOf returns the children of the newest run of a workflow, sorted for a list.
@@ -110,36 +124,39 @@ func childrenOf(parent *notifier.Workflow, all []*notifier.Summary, now time.Tim
 }
 
 // taskRowOf returns the row of a task. ended is the end of its workflow, or zero.
-func taskRowOf(task *notifier.Task, ended time.Time, away bool) taskRow {
+func taskRowOf(task *notifier.Task, ended time.Time, outage notifier.Outage) taskRow {
 	state := task.State
-	if away {
+	if outage.Away {
 		state = state.DuringOutage()
 	}
 	row := taskRow{Name: task.Name, ActivityType: task.ActivityType, Status: state.Status, Try: task.Try, Note: state.Note()}
 	if state.Status == notifier.StatusRunning {
 		row.Progress = state.Progress
 	}
+
 	failures := task.EarlierFailures()
 	row.MoreFailures = max(len(failures)-maxFailures, 0)
 	for _, attempt := range failures[row.MoreFailures:] {
 		row.Failures = append(row.Failures, attempt.Describe())
 	}
+
 	for _, attempt := range task.Attempts() {
 		for _, span := range attempt.Spans {
 			span.To = cmp.Or(span.To, ended)
 			row.addSpan(span, attempt)
 		}
 	}
-	row.Spans = slices.Delete(row.Spans, 0, max(len(row.Spans)-maxSpans, 0))
+	surplus := max(len(row.Spans)-maxSpans, 0)
+	row.Spans = row.Spans[surplus:]
 	return row
 }
 
 func (row *taskRow) addSpan(span notifier.Span, of notifier.Attempt) {
 	next := spanRow{Status: span.Status, Try: of.Try, From: span.From, To: span.To}
-	closed := span.Length(time.Time{}).Milliseconds()
+	length := span.Length(time.Time{}).Milliseconds() // 0 while it goes on
 	switch span.Status {
 	case notifier.StatusRunning:
-		row.Ran += closed
+		row.Ran += length
 		if of.Status.Terminal() {
 			next.Outcome = of.Status
 		}
@@ -148,7 +165,7 @@ func (row *taskRow) addSpan(span notifier.Span, of notifier.Attempt) {
 		if row.Waited == nil {
 			row.Waited = make(map[string]int64)
 		}
-		row.Waited[next.For] += closed
+		row.Waited[next.For] += length
 	}
 	row.Spans = append(row.Spans, next)
 }

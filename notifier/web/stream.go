@@ -17,73 +17,49 @@ const (
 	// writeTimeout limits one write to a client. A client that reads more slowly is disconnected;
 	// it can reconnect and resume.
 	writeTimeout = 10 * time.Second
+	// maxCompressed is the number of streams that are compressed at the same time. Each needs about 1 MB for it.
+	maxCompressed = 32
 )
 
-// streams counts the open streams. It is safe for concurrent use.
-type streams struct {
-	compressed atomic.Int32
-
-	mu  sync.Mutex
-	all int
-	of  map[string]int // number by client
-}
-
-// open counts a new stream of a client, and returns a function that ends it. If a limit is reached, it returns an
-// error and its HTTP status.
-func (s *streams) open(client string, o *Options) (end func(), status int, err error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	switch {
-	case s.all >= o.MaxStreams:
-		return nil, http.StatusServiceUnavailable, fmt.Errorf("all %d event streams of this server are in use; try again later (MaxStreams)", s.all)
-	case s.of[client] >= o.MaxStreamsPerClient:
-		return nil, http.StatusTooManyRequests, fmt.Errorf("this client has %d event streams open; close some (MaxStreamsPerClient)", s.of[client])
-	}
-	s.all++
-	s.of[client]++
-	return func() {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		s.all--
-		s.of[client]--
-		if s.of[client] == 0 {
-			delete(s.of, client)
-		}
-	}, 0, nil
-}
-
-// stream is the connection to one client.
+// stream sends Server-Sent Events to one client. Only the goroutine of its request uses it.
 type stream struct {
+	all      *streams
+	client   string // see Options.Client
 	w        http.ResponseWriter
 	response *http.ResponseController
 	timeout  time.Duration // of one write
-	begun    bool          // there is a response
-	zipped   *gzip.Writer  // nil if it is not compressed
+	begun    bool          // the header was sent, so no error response can follow
+	zipped   *gzip.Writer  // nil if the stream is not compressed
 }
 
-// openStream returns the stream of a request, and a function that ends it. If there are too many, it sends an error
-// and returns a nil stream.
-func (h *handler) openStream(w http.ResponseWriter, r *http.Request) (s *stream, end func()) {
-	end, status, err := h.streams.open(h.options.Client(r), &h.options)
+// openStream returns the stream of a request, which the caller must close. If there are too many streams, it sends an
+// error and reports false.
+func (h *handler) openStream(w http.ResponseWriter, r *http.Request) (s *stream, ok bool) {
+	client := h.options.Client(r)
+	status, err := h.streams.add(client, &h.options)
 	if err != nil {
 		sendError(w, status, err.Error())
-		return nil, nil
+		return nil, false
 	}
-	return &stream{w: w, response: http.NewResponseController(w), timeout: h.options.writeTimeout}, end
+	return &stream{all: &h.streams, client: client, w: w, response: http.NewResponseController(w), timeout: h.options.writeTimeout}, true
 }
 
-// maxCompressed is the number of streams that are compressed at the same time. Each needs about 1 MB for it.
-const maxCompressed = 32
+// close frees the stream's place among the open ones.
+func (s *stream) close() {
+	if s.zipped != nil {
+		s.all.compressed.Add(-1)
+	}
+	s.all.remove(s.client)
+}
 
-// compress compresses a stream that has not begun, if the client accepts that. It returns a function to call at its end.
-func (h *handler) compress(s *stream, r *http.Request) (end func()) {
-	open := h.streams.compressed.Add(1)
-	if open > maxCompressed || !acceptsGzip(r) {
-		h.streams.compressed.Add(-1)
-		return func() {}
+// compress compresses a stream that has not begun, unless maxCompressed others are compressed.
+func (s *stream) compress() {
+	compressed := s.all.compressed.Add(1)
+	if compressed > maxCompressed {
+		s.all.compressed.Add(-1)
+		return
 	}
 	s.zipped = gzip.NewWriter(s.w)
-	return func() { h.streams.compressed.Add(-1) }
 }
 
 func acceptsGzip(r *http.Request) bool {
@@ -95,24 +71,19 @@ func acceptsGzip(r *http.Request) bool {
 	return false
 }
 
-// write writes messages, or comments, which clients ignore.
+// comment writes a comment, which clients ignore.
+func (s *stream) comment(text string) error { return s.write(": " + text + "\n\n") }
+
+// write writes a whole message and flushes it.
 func (s *stream) write(text string) error {
 	// If a middleware hides the connection, only the time-outs of the host's server apply.
 	_ = s.response.SetWriteDeadline(time.Now().Add(s.timeout))
 	// The connection may serve other requests, and with HTTP/2 a deadline ends the stream even if
 	// nothing is being written.
 	defer func() { _ = s.response.SetWriteDeadline(time.Time{}) }()
+
 	if !s.begun {
-		s.begun = true
-		s.w.Header().Set("Content-Type", "text/event-stream")
-		s.w.Header().Set("Cache-Control", "no-store")
-		s.w.Header().Set("X-Accel-Buffering", "no") // else nginx buffers the stream
-		if s.zipped != nil {
-			s.w.Header().Set("Content-Encoding", "gzip")
-		}
-		if err := s.response.Flush(); err != nil {
-			s.w.Header().Del("Content-Encoding")
-			sendError(s.w, http.StatusInternalServerError, "a middleware of this server hides http.Flusher; event streams need it")
+		if err := s.writeHeader(); err != nil {
 			return err
 		}
 	}
@@ -120,6 +91,23 @@ func (s *stream) write(text string) error {
 		return err
 	}
 	return s.response.Flush()
+}
+
+func (s *stream) writeHeader() error {
+	s.begun = true
+	header := s.w.Header()
+	header.Set("Content-Type", "text/event-stream")
+	header.Set("Cache-Control", "no-store")
+	header.Set("X-Accel-Buffering", "no") // else nginx buffers the stream
+	if s.zipped != nil {
+		header.Set("Content-Encoding", "gzip")
+	}
+	err := s.response.Flush()
+	if err != nil {
+		header.Del("Content-Encoding")
+		sendError(s.w, http.StatusInternalServerError, "a middleware of this server hides http.Flusher; event streams need it")
+	}
+	return err
 }
 
 func (s *stream) writeBody(text string) error {
@@ -131,4 +119,38 @@ func (s *stream) writeBody(text string) error {
 		return err
 	}
 	return s.zipped.Flush()
+}
+
+// streams counts the open streams of a handler. It is safe for concurrent use.
+type streams struct {
+	compressed atomic.Int32
+
+	mu       sync.Mutex
+	total    int
+	byClient map[string]int
+}
+
+// add counts a new stream of a client. If a limit is reached, it returns an error and its HTTP status.
+func (s *streams) add(client string, o *Options) (status int, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch {
+	case s.total >= o.MaxStreams:
+		return http.StatusServiceUnavailable, fmt.Errorf("all %d event streams of this server are in use; try again later (MaxStreams)", s.total)
+	case s.byClient[client] >= o.MaxStreamsPerClient:
+		return http.StatusTooManyRequests, fmt.Errorf("this client has %d event streams open; close some (MaxStreamsPerClient)", s.byClient[client])
+	}
+	s.total++
+	s.byClient[client]++
+	return http.StatusOK, nil
+}
+
+func (s *streams) remove(client string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.total--
+	s.byClient[client]--
+	if s.byClient[client] == 0 {
+		delete(s.byClient, client)
+	}
 }

@@ -32,7 +32,8 @@ function drawChanges() {
     drawing = false;
     const state = known.list.get('state');
     document.title = selected ? `${selected} – Workflows` : 'Workflows';
-    document.body.className = selected ? 'one' : state?.workflows ? '' : 'none';
+    if (selected) document.body.className = 'one';
+    else document.body.className = state?.workflows ? '' : 'none';
     update($('banner'), lost || state?.away && ['Redis is away since ', moment(state.away_since), ` ${state.away}.`]);
     $('list').classList.toggle('old', Boolean(lost));
     if (!listIsDrawn) list.show(known.list);
@@ -53,7 +54,8 @@ function connect() {
   stream = null;
   if (document.hidden) return; // a browser has about six connections for all its tabs
   const request = 'rows' + address({});
-  const mine = stream = new EventSource(request);
+  const mine = new EventSource(request);
+  stream = mine;
   let outdated = new Set(); // a new connection begins with all parts
   mine.onopen = () => {
     lost = '';

@@ -63,7 +63,9 @@ export function moment(time) {
 
 /** The nodes of a note of the server. What changes each second is a node of its own, so that the rest can be selected. */
 export function sentence({ text, since, until, workflow_id: other }, { link = true } = {}) {
-  const clock = since ? ' for ' + duration(now() - Date.parse(since), true) : until ? ' in ' + duration(Date.parse(until) - now(), true) : '';
+  let clock = '';
+  if (since) clock = ' for ' + duration(now() - Date.parse(since), true);
+  else if (until) clock = ' in ' + duration(Date.parse(until) - now(), true);
   const at = link && other ? text.indexOf(` ${other},`) + 1 : 0;
   if (!at) return [text, clock];
   return [text.slice(0, at), element('a', { href: address({ workflow: other }) }, other), text.slice(at + other.length), clock];

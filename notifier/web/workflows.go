@@ -38,10 +38,25 @@ type summary struct {
 	Current *notifier.Event `json:"current,omitempty"`
 }
 
+// workflowState is the answer of /workflow.
+type workflowState struct {
+	summary
+	Events []notifier.Event `json:"events"` // last status and progress of each task
+}
+
 func summaryOf(s *notifier.Summary) summary {
 	sum := summary{
-		WorkflowID: s.ID, RunID: s.RunID, Type: s.Type, ParentID: s.ParentID, Started: s.Started,
-		Status: s.Status, Reason: s.Reason, Time: s.Since, Ended: s.Ended(), Tasks: s.Tasks, TasksEnded: s.TasksDone,
+		WorkflowID: s.ID,
+		RunID:      s.RunID,
+		Type:       s.Type,
+		ParentID:   s.ParentID,
+		Started:    s.Started,
+		Status:     s.Status,
+		Reason:     s.Reason,
+		Time:       s.Since,
+		Ended:      s.Ended(),
+		Tasks:      s.Tasks,
+		TasksEnded: s.TasksDone,
 	}
 	if s.Task != "" && !s.Ended() {
 		current := s.TaskState.Event()
@@ -50,8 +65,8 @@ func summaryOf(s *notifier.Summary) summary {
 	return sum
 }
 
-// list serves the workflows that run and then those that have ended, in both parts the newest first.
-func (h *handler) list(w http.ResponseWriter, r *http.Request) {
+// workflows serves the workflows that run and then those that have ended, in both parts the newest first.
+func (h *handler) workflows(w http.ResponseWriter, r *http.Request) {
 	if !h.authorize(w, r, "") {
 		return
 	}
@@ -66,23 +81,28 @@ func (h *handler) list(w http.ResponseWriter, r *http.Request) {
 		sendHubError(w, err)
 		return
 	}
+
 	all := h.overview().Summaries()
 	slices.SortFunc(all, func(a, b *notifier.Summary) int { return cmp.Or(b.Since.Compare(a.Since), cmp.Compare(a.ID, b.ID)) })
-	running, ended := []summary{}, []summary{}
+	running := []summary{} // not nil, which would be null in JSON
+	var ended []summary
 	for _, s := range all {
 		part := &running
 		if s.Ended() {
 			part = &ended
 		}
-		if len(*part) < maxListed && h.allowed(r, s.ID) {
+		if len(*part) == maxListed {
+			continue
+		}
+		if h.allowed(r, s.ID) {
 			*part = append(*part, summaryOf(s))
 		}
 	}
 	sendJSON(w, http.StatusOK, map[string]any{"workflows": append(running, ended...), "time": time.Now()})
 }
 
-// state serves the current state of a workflow.
-func (h *handler) state(w http.ResponseWriter, r *http.Request) {
+// workflow serves the current state of a workflow.
+func (h *handler) workflow(w http.ResponseWriter, r *http.Request) {
 	id := workflowID(r)
 	if !h.authorize(w, r, id) {
 		return
@@ -92,6 +112,7 @@ func (h *handler) state(w http.ResponseWriter, r *http.Request) {
 		sendHubError(w, err)
 		return
 	}
+
 	var workflow notifier.Workflow
 	var tasks []notifier.Event
 	for _, ev := range states {
@@ -104,8 +125,5 @@ func (h *handler) state(w http.ResponseWriter, r *http.Request) {
 		sendError(w, http.StatusNotFound, noEvents)
 		return
 	}
-	sendJSON(w, http.StatusOK, struct {
-		summary
-		Events []notifier.Event `json:"events"` // last status and progress of each task
-	}{summaryOf(workflow.Summary()), tasks})
+	sendJSON(w, http.StatusOK, workflowState{summary: summaryOf(workflow.Summary()), Events: tasks})
 }

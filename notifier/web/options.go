@@ -1,0 +1,86 @@
+package web
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"net/url"
+	"time"
+
+	"github.com/compozy/temporal-redis/notifier"
+)
+
+// ErrInvalidOptions is wrapped by NewHandler's errors.
+var ErrInvalidOptions = errors.New("invalid options")
+
+// Options are the settings of a handler. The zero value works.
+type Options struct {
+	// StatusSource supplies the status of workflows without new events, and during an outage of
+	// Redis; see notifier.WithStatusSource. Defaults to none.
+	StatusSource notifier.StatusSource
+	// Namespace is the Temporal namespace that the page names. Defaults to none.
+	Namespace string
+	// TemporalUI is the URL of Temporal's own UI, for links from the page. It needs Namespace.
+	// Defaults to no links.
+	TemporalUI string
+	// Authorize is called for each request. If it returns an error, the response has status 403,
+	// without the text of the error. workflowID is "" for the page and for the list. Authorize
+	// is also called for each workflow in a list, which omits those with an error; the stream of the
+	// page asks once for each. Defaults to allowing all requests.
+	Authorize func(r *http.Request, workflowID string) error
+	// MaxStreams is the largest number of open event streams. Further requests get status 503.
+	// Defaults to 10,000.
+	MaxStreams int
+	// MaxStreamsPerClient is the largest number of open event streams of one client. Further
+	// requests get status 429. Defaults to 100.
+	MaxStreamsPerClient int
+	// Client identifies the client of a request for MaxStreamsPerClient. Defaults to the IP address
+	// of the connection. Behind a proxy that is the same for all clients, so set Client there.
+	Client func(r *http.Request) string
+	// Preload makes the handler follow all workflows from NewHandler on, not from the first request for a list. So a page
+	// that is first opened during an outage of Redis has the last list, and knows when the outage began. Defaults to false.
+	Preload bool
+
+	writeTimeout time.Duration // the constant of that name; tests shorten it
+}
+
+func (o Options) withDefaults() Options {
+	o.MaxStreams = cmp.Or(o.MaxStreams, 10_000)
+	o.MaxStreamsPerClient = cmp.Or(o.MaxStreamsPerClient, 100)
+	o.writeTimeout = cmp.Or(o.writeTimeout, writeTimeout)
+	if o.Client == nil {
+		o.Client = clientAddress
+	}
+	return o
+}
+
+func (o Options) validate() error {
+	if o.MaxStreams < 0 || o.MaxStreamsPerClient < 0 {
+		return fmt.Errorf("web: %w: MaxStreams is %d and MaxStreamsPerClient %d; use 0 for the default, or more",
+			ErrInvalidOptions, o.MaxStreams, o.MaxStreamsPerClient)
+	}
+	if o.TemporalUI != "" && (!isWebURL(o.TemporalUI) || o.Namespace == "") {
+		return fmt.Errorf("web: %w: TemporalUI is %.100q and Namespace %q; "+
+			"use a URL such as http://localhost:8233, and name the Temporal namespace", ErrInvalidOptions, o.TemporalUI, o.Namespace)
+	}
+	return nil
+}
+
+func isWebURL(text string) bool {
+	u, err := url.Parse(text)
+	if err != nil || u.Host == "" {
+		return false
+	}
+	return u.Scheme == "http" || u.Scheme == "https"
+}
+
+// clientAddress returns the IP address of a connection.
+func clientAddress(r *http.Request) string {
+	host, _, err := net.SplitHostPort(r.RemoteAddr)
+	if err != nil {
+		return r.RemoteAddr
+	}
+	return host
+}
