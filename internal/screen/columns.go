@@ -8,56 +8,68 @@ import (
 	"github.com/compozy/temporal-redis/notifier"
 )
 
-// column is a column of a table of watch, whose rows are of the type R. It stands between the status and the note, and
-// is aligned to the right.
-type column[R any] struct {
-	title string
-	width int // at least
-	cell  func(row R, now time.Time) string
-}
-
-// taskRow is a row of `watch ID`: a task, or with a nil task the workflow itself.
-type taskRow struct {
-	workflow *notifier.Workflow
-	task     *notifier.Task
-}
+// To add a column to watch, add a line to one of these lists, and write the function that returns its cell. The columns
+// stand between the status and the note, aligned to the right. docs/events.md and docs/getting-started.md show the table.
 
 // taskColumns are the columns of `watch ID`.
 var taskColumns = []column[taskRow]{
-	{"TRY", 3, func(r taskRow, _ time.Time) string {
-		if r.task == nil || r.task.Try == 0 {
-			return ""
-		}
-		return strconv.Itoa(int(r.task.Try))
-	}},
-	{"WAITED", 7, func(r taskRow, now time.Time) string {
-		if r.task == nil {
-			return ""
-		}
-		_, waited := r.task.Times(r.workflow.Until(now))
-		return clock(waited, r.task.Status)
-	}},
-	{"RAN", 7, func(r taskRow, now time.Time) string {
-		if r.task == nil {
-			return clock(r.workflow.Elapsed(now), r.workflow.Status)
-		}
-		ran, _ := r.task.Times(r.workflow.Until(now))
-		return clock(ran, r.task.Status)
-	}},
+	{title: "TRY", minWidth: 3, cell: tryCell},
+	{title: "WAITED", minWidth: 7, cell: waitedCell},
+	{title: "RAN", minWidth: 7, cell: ranCell},
 }
 
 // workflowColumns are the columns of `watch --all`.
 var workflowColumns = []column[*notifier.Summary]{
-	{"TASKS", 5, func(w *notifier.Summary, _ time.Time) string {
-		if w.Tasks == 0 {
-			return ""
-		}
-		return fmt.Sprintf("%d/%d", w.TasksDone, w.Tasks)
-	}},
-	{"TIME", 7, func(w *notifier.Summary, now time.Time) string { return clock(w.Elapsed(now), w.Status) }},
+	{title: "TASKS", minWidth: 5, cell: tasksCell},
+	{title: "TIME", minWidth: 7, cell: timeCell},
 }
 
-// clock formats a time. While it runs, it changes once a second.
+// column is a column of a table whose rows are of the type R.
+type column[R any] struct {
+	title    string
+	minWidth int
+	cell     func(row R, now time.Time) string
+}
+
+// taskRow is a row of `watch ID`: a task, or the workflow itself.
+type taskRow struct {
+	workflow *notifier.Workflow
+	task     *notifier.Task // nil in the row of the workflow; task.Event() has all fields of the task's last status
+}
+
+func tryCell(r taskRow, _ time.Time) string {
+	if r.task == nil || r.task.Try == 0 {
+		return ""
+	}
+	return strconv.Itoa(int(r.task.Try))
+}
+
+func waitedCell(r taskRow, now time.Time) string {
+	if r.task == nil {
+		return ""
+	}
+	_, waited := r.task.Times(r.workflow.Until(now))
+	return clock(waited, r.task.Status)
+}
+
+func ranCell(r taskRow, now time.Time) string {
+	if r.task == nil {
+		return clock(r.workflow.Elapsed(now), r.workflow.Status)
+	}
+	ran, _ := r.task.Times(r.workflow.Until(now))
+	return clock(ran, r.task.Status)
+}
+
+func tasksCell(w *notifier.Summary, _ time.Time) string {
+	if w.Tasks == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%d/%d", w.TasksDone, w.Tasks)
+}
+
+func timeCell(w *notifier.Summary, now time.Time) string { return clock(w.Elapsed(now), w.Status) }
+
+// clock formats a duration. Until the status is terminal it shows whole seconds, so that the table changes once a second.
 func clock(d time.Duration, s notifier.Status) string {
 	switch {
 	case d <= 0:

@@ -1,6 +1,13 @@
 // Package screen shows workflows and their tasks while they change: as a live table in a terminal,
-// and as one line for each change elsewhere.
+// and as one line for each change elsewhere. It computes no state itself: notifier.Workflow and
+// notifier.Summary say what is shown.
 //
-// It works nothing out itself: notifier.Workflow and notifier.Summary say what is shown. columns.go has the columns of
-// the tables, table.go chooses their rows, and terminal.go draws them.
+//	screen.go           Screen, which takes events and writes what has changed
+//	board.go            the workflows that it keeps
+//	columns.go          the columns of both tables; start here to add one
+//	table_tasks.go      the rows of `watch ID`
+//	table_workflows.go  the rows of `watch --all`
+//	terminal.go         fits a table into the terminal, and draws it over the last one
+//	lines.go            the output for a pipe
+//	notices.go          what both say when Redis or Temporal is away
 package screen

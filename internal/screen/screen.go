@@ -10,8 +10,13 @@ import (
 
 	"golang.org/x/term"
 
-	"github.com/compozy/temporal-redis/internal/excerpt"
 	"github.com/compozy/temporal-redis/notifier"
+)
+
+// The size of a terminal that does not tell its own.
+const (
+	defaultWidth  = 80
+	defaultHeight = 24
 )
 
 // Options say what a Screen shows.
@@ -31,15 +36,17 @@ type Screen struct {
 	size    func() (width, height int) // of the terminal; nil if out is none
 	color   bool
 
-	board    board
-	all      []*notifier.Summary // see SetWorkflows
-	absent   string              // the note of workflows without an event
-	outage   notifier.Outage
-	temporal string // says that it does not answer; "" if it does
+	// What there is to show.
+	board          board
+	all            []*notifier.Summary // see SetWorkflows
+	absent         string              // the note of workflows without an event
+	outage         notifier.Outage
+	temporalNotice string // "" while Temporal answers
 
-	drawing string              // as it is on the terminal
-	shown   []*notifier.Summary // those of all that are in it
-	printed time.Time           // in the last line
+	// What was shown last.
+	drawing string              // the table as it is on the terminal
+	shown   []*notifier.Summary // the workflows of all that have a row in it
+	printed time.Time           // the time in the last line
 }
 
 // New returns a Screen that writes to out. It draws a table if out is a terminal that can move its
@@ -54,7 +61,7 @@ func New(out io.Writer, o Options) *Screen {
 	s.size = func() (width, height int) {
 		width, height, err := term.GetSize(int(f.Fd()))
 		if err != nil || width <= 0 || height <= 0 {
-			return 80, 24
+			return defaultWidth, defaultHeight
 		}
 		return width, height
 	}
@@ -64,7 +71,7 @@ func New(out io.Writer, o Options) *Screen {
 // IsTable reports whether the screen draws a table instead of writing lines.
 func (s *Screen) IsTable() bool { return s.size != nil }
 
-// Past tells the screen, before its first Draw, the events of the past, for times and earlier attempts.
+// Past applies events without showing them. The screen needs past events for times and earlier attempts.
 func (s *Screen) Past(events ...notifier.Event) {
 	for _, ev := range events {
 		s.board.workflow(ev.WorkflowID).Apply(ev)
@@ -77,13 +84,8 @@ func (s *Screen) Draw(events ...notifier.Event) error {
 	for _, ev := range events {
 		w := s.board.workflow(ev.WorkflowID)
 		task, changed := w.Apply(ev)
-		current := ev.Snapshot && ev.Kind == notifier.KindStatus && !ev.EarlierRun // Past may have told it
-		switch {
-		case s.IsTable():
-		case ev.Kind == notifier.KindGap:
-			lines.WriteString(s.line("GAP", "some events were lost", "", ev.Time))
-		case changed || current:
-			lines.WriteString(s.lineOf(taskRow{w, task}, ev.Time, current))
+		if !s.IsTable() {
+			lines.WriteString(s.lineFor(&ev, taskRow{workflow: w, task: task}, changed))
 		}
 	}
 	return s.write(lines.String())
@@ -95,7 +97,8 @@ func (s *Screen) SetWorkflows(all []*notifier.Summary) { s.all = all }
 // Absent shows that a workflow has not started yet.
 func (s *Screen) Absent(workflowID, hint string) error {
 	s.absent = hint
-	return s.write(s.lineOf(taskRow{workflow: s.board.workflow(workflowID)}, time.Now(), false))
+	w := s.board.workflow(workflowID)
+	return s.write(s.workflowLine(w))
 }
 
 // NoWorker shows that no worker polls a task queue for which a workflow waits; with "", that there is no such queue.
@@ -106,64 +109,17 @@ func (s *Screen) NoWorker(workflowID, queue string) error {
 	}
 	w.QueueWithoutWorker = queue
 	if queue == "" {
-		return s.write("")
+		return s.write("") // the table changes, but that is worth no line
 	}
-	return s.write(s.lineOf(taskRow{workflow: w}, time.Now(), false))
+	return s.write(s.workflowLine(w))
 }
 
-// maxError is how many bytes of Temporal's error are shown.
-const maxError = 200
-
-// Refresh shows the time that has passed, an outage of Redis, and the error of the last query to Temporal; nil means that
-// it answered or was not queried. Call it a few times a second. Lines tell when an outage begins or is over, not when its
-// cause changes.
-func (s *Screen) Refresh(outage notifier.Outage, source error) error {
-	now, lines := time.Now(), ""
-	wasAway := s.outage.Away
-	switch {
-	case wasAway && outage.Away:
-		outage.Since = s.outage.Since
-	case outage.Away && outage.Since.IsZero():
-		outage.Since = now
-	}
-	s.outage = outage
-	switch {
-	case outage.Away && !wasAway:
-		lines += s.line("--", s.redisNotice(), "", now)
-	case wasAway && !outage.Away:
-		lines += s.line("--", "Redis is back", "", now)
-	}
-
-	wasSilent := s.temporal != ""
-	s.temporal = ""
-	if source != nil {
-		s.temporal = "Temporal does not answer; trying again (" + excerpt.Line(source.Error(), maxError) + ")"
-	}
-	switch {
-	case source != nil && !wasSilent:
-		lines += s.line("--", s.temporal, "", now)
-	case source == nil && wasSilent:
-		lines += s.line("--", "Temporal answers again", "", now)
-	}
+// Refresh shows the time that has passed, an outage of Redis, and the error of the last query to Temporal, which is nil
+// if Temporal answered or was not asked. Call it a few times a second.
+func (s *Screen) Refresh(outage notifier.Outage, temporalErr error) error {
+	lines := s.noteRedis(outage)
+	lines += s.noteTemporal(temporalErr)
 	return s.write(lines)
-}
-
-// redisNotice tells of an outage of Redis, or is "".
-func (s *Screen) redisNotice() string {
-	if !s.outage.Away {
-		return ""
-	}
-	workflows := s.all
-	if !s.options.All {
-		for _, w := range s.board.workflows {
-			workflows = append(workflows, w.Summary())
-		}
-	}
-	waiting := 0
-	for _, w := range workflows {
-		waiting += w.TasksBlocked
-	}
-	return "Redis is away since " + s.outage.Since.Local().Format("15:04:05 MST") + " " + s.outage.Explain(waiting)
 }
 
 // Finish prints whole errors below the last table. Lines have had them already.
@@ -178,7 +134,20 @@ func (s *Screen) Finish() error {
 	return s.print(text.String())
 }
 
-// write writes lines or, on a terminal, the table.
+// wholeErrors returns the errors of what the last table showed, which has room only for their beginnings.
+func (s *Screen) wholeErrors() (errs []string) {
+	for _, w := range s.shown {
+		if w.Failed() && w.Reason != "" {
+			errs = append(errs, w.ID+": "+w.Note().Text)
+		}
+	}
+	for _, w := range s.board.workflows {
+		errs = append(errs, s.errorsOf(w)...)
+	}
+	return errs
+}
+
+// write writes the lines or, on a terminal, draws the table instead.
 func (s *Screen) write(lines string) error {
 	if s.IsTable() {
 		return s.print(s.redrawn())
@@ -199,30 +168,4 @@ func (s *Screen) print(text string) error {
 // shows reports whether the filter lets a status through.
 func (s *Screen) shows(status notifier.Status) bool {
 	return len(s.options.Only) == 0 || slices.Contains(s.options.Only, status)
-}
-
-// lineOf returns the line for the state of a row at a time, or "" if the filter hides it.
-func (s *Screen) lineOf(r taskRow, at time.Time, withEarlier bool) string {
-	status := s.stateOf(r).Status
-	if !s.shows(status) {
-		return ""
-	}
-	name := s.nameOf(r)
-	if r.task == nil {
-		name = "workflow " + name
-	}
-	return s.line(string(status), name, s.noteOf(r, at, withEarlier), at)
-}
-
-// line formats a line. Its time is never before that of the line above, because events of several
-// processes arrive in another order than they happened, nor in the future.
-func (s *Screen) line(status, name, note string, at time.Time) string {
-	if now := time.Now(); at.After(now) {
-		at = now
-	}
-	if at.Before(s.printed) {
-		at = s.printed
-	}
-	s.printed = at
-	return printable(fmt.Sprintf("%s %-9s %s  %s", at.Local().Format("15:04:05.000"), status, name, note)) + "\n"
 }

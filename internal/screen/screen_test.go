@@ -73,7 +73,7 @@ w      RUNNING                   12s
 one    SUCCESS     1            5.0s
 two    SUCCESS     1    5.0s    5.0s  1 of 5
 three  PAUSED      1     12s          waits for Redis`
-	if got := strings.Join(s.lines(80, 24, epoch.Add(12300*time.Millisecond)), "\n"); got != want {
+	if got := strings.Join(s.fitted(80, 24, epoch.Add(12300*time.Millisecond)), "\n"); got != want {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
 }
@@ -82,7 +82,7 @@ three  PAUSED      1     12s          waits for Redis`
 func wantTable(t *testing.T, s *Screen, seconds int, want string) {
 	t.Helper()
 	_, height := s.size()
-	if got := strings.Join(s.lines(80, height-1, epoch.Add(time.Duration(seconds)*time.Second)), "\n"); got != want {
+	if got := strings.Join(s.fitted(80, height-1, epoch.Add(time.Duration(seconds)*time.Second)), "\n"); got != want {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
 }
@@ -96,7 +96,7 @@ func TestTable_shows_that_an_outage_pauses_who_waits_for_a_lock(t *testing.T) {
 	if err := s.Refresh(refused, nil); err != nil {
 		t.Fatal(err)
 	}
-	got := s.lines(200, 24, epoch)
+	got := s.fitted(200, 24, epoch)
 	if !strings.HasPrefix(got[2], "a     PAUSED ") || !strings.HasSuffix(got[2], "waits for Redis") || !strings.HasPrefix(got[3], "b     RUNNING") {
 		t.Errorf("got %q", got)
 	}
@@ -203,7 +203,7 @@ func TestTable_shows_calls_with_the_same_name_as_one_task(t *testing.T) {
 	call := func(n int64, ev notifier.Event) notifier.Event { ev.Call = n; return ev }
 	s := onTerminal(80, 24, Options{}, call(1, at(0, "a", running)), call(1, final(at(2, "a", success))),
 		call(2, at(3, "a", running)), call(1, final(at(4, "a", success))))
-	if got := s.lines(80, 24, epoch.Add(5*time.Second)); len(got) != 3 || !strings.HasPrefix(got[2], "a     RUNNING ") {
+	if got := s.fitted(80, 24, epoch.Add(5*time.Second)); len(got) != 3 || !strings.HasPrefix(got[2], "a     RUNNING ") {
 		t.Errorf("got %q; want one row, for the second call", got)
 	}
 }
@@ -218,7 +218,7 @@ func TestTable_fits_into_its_terminal(t *testing.T) {
 	events = append(events, at(0, "done", running), at(1, "done", success))
 	for _, height := range []int{3, 5, 24, 300} {
 		s := onTerminal(70, height, Options{}, events...)
-		got := s.lines(70, height-1, epoch)
+		got := s.fitted(70, height-1, epoch)
 		if len(got) > max(height-1, 3) || strings.ContainsAny(strings.Join(got, ""), "\x1b\n\r\t") {
 			t.Errorf("got %d lines for a height of %d: %q", len(got), height, got)
 		}
@@ -235,7 +235,7 @@ func TestScreen_filters_by_status(t *testing.T) {
 	t.Parallel()
 	events := []notifier.Event{at(0, "one", running), at(0, "two", running), at(1, "two", failed)}
 	only := Options{Only: []notifier.Status{failed}}
-	if got := onTerminal(80, 24, only, events...).lines(80, 24, epoch); len(got) != 2 || !strings.HasPrefix(got[1], "two") {
+	if got := onTerminal(80, 24, only, events...).fitted(80, 24, epoch); len(got) != 2 || !strings.HasPrefix(got[1], "two") {
 		t.Errorf("got the table %q", got)
 	}
 	var out bytes.Buffer
@@ -342,7 +342,7 @@ func TestScreen_tells_when_a_server_goes_away_and_comes_back(t *testing.T) {
 		if err := errors.Join(lines.Refresh(state.redis, state.temporal), table.Refresh(state.redis, state.temporal)); err != nil {
 			t.Fatal(err)
 		}
-		if got := table.lines(200, 24, epoch); got[1] != "nothing to show yet" || !slices.Equal(got[2:], state.footer) {
+		if got := table.fitted(200, 24, epoch); got[1] != "nothing to show yet" || !slices.Equal(got[2:], state.footer) {
 			t.Errorf("got %q; want the footer %q", got, state.footer)
 		}
 	}

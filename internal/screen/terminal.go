@@ -2,6 +2,7 @@ package screen
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 	"unicode"
@@ -13,112 +14,193 @@ import (
 
 // Control sequences of terminals. Wrapping is off in case the terminal becomes narrower.
 const (
-	wrapOff, wrapOn = "\x1b[?7l", "\x1b[?7h"
-	eraseRight      = "\x1b[K"
-	eraseBelow      = "\x1b[J"
+	wrapOff    = "\x1b[?7l"
+	wrapOn     = "\x1b[?7h"
+	cursorUp   = "\r\x1b[%dA" // by a number of lines
+	eraseRight = "\x1b[K"
+	eraseBelow = "\x1b[J"
 )
 
-// maxName is the widest name in a table, in cells of the terminal.
-const maxName = 32
+// Widths, in cells of the terminal.
+const (
+	maxNameWidth = 32
+	minNoteWidth = 20 // a note with less room is cut instead of wrapped
+)
 
+// The most lines that a text may take.
+const (
+	maxHeadlineLines = 2
+	maxNoteLines     = 3
+	maxNoticeLines   = 3
+)
+
+// table is what a terminal shows, before it is fitted to its width.
+type table struct {
+	rows   []row // the first has the titles
+	hidden int   // rows that do not fit
+}
+
+// row is a line of a table.
+type row struct {
+	indent string
+	name   string
+	status notifier.Status
+	cells  []string // of its columns
+	note   string
+}
+
+func titlesOf[R any](name string, columns []column[R]) row {
+	titles := row{name: name, status: "STATUS"}
+	for _, c := range columns {
+		titles.cells = append(titles.cells, fmt.Sprintf("%*s", c.minWidth, c.title))
+	}
+	return titles
+}
+
+func cellsOf[R any](r R, columns []column[R], now time.Time) (cells []string) {
+	for _, c := range columns {
+		cells = append(cells, c.cell(r, now))
+	}
+	return cells
+}
+
+// colors are the ANSI codes of the statuses.
 var colors = map[notifier.Status]string{
-	notifier.StatusRunning: "36", notifier.StatusSuccess: "32", notifier.StatusWaiting: "33", notifier.StatusPaused: "33",
-	notifier.StatusFailed: "31", notifier.StatusTimedOut: "31", notifier.StatusCanceled: "35",
+	notifier.StatusRunning:  "36", // cyan
+	notifier.StatusSuccess:  "32", // green
+	notifier.StatusWaiting:  "33", // yellow
+	notifier.StatusPaused:   "33",
+	notifier.StatusFailed:   "31", // red
+	notifier.StatusTimedOut: "31",
+	notifier.StatusCanceled: "35", // magenta
 }
 
 // redrawn returns what draws the table over the previous one, or "" if it has not changed.
 func (s *Screen) redrawn() string {
 	width, height := s.size()
-	// A line is erased before it is written. After a line of full width the cursor stands on its last character.
-	drawing := eraseRight + strings.Join(s.lines(width, height-1, time.Now()), "\n"+eraseRight) + "\n"
+	lines := s.fitted(width, height-1, time.Now()) // the cursor takes the last line
+	// Each line is erased before it is written, not after: the cursor stays on the last character of a full line.
+	drawing := eraseRight + strings.Join(lines, "\n"+eraseRight) + "\n"
 	if drawing == s.drawing {
 		return ""
 	}
+
 	up := ""
 	if n := strings.Count(s.drawing, "\n"); n > 0 {
-		up = fmt.Sprintf("\r\x1b[%dA", n)
+		up = fmt.Sprintf(cursorUp, n)
 	}
 	s.drawing = drawing
 	return wrapOff + up + drawing + eraseBelow + wrapOn
 }
 
-// lines returns all that the terminal shows, with at least one row and otherwise in at most height lines.
-func (s *Screen) lines(width, height int, now time.Time) []string {
+// fitted returns all lines that the terminal shows. They are at most height, unless not even one row would fit.
+func (s *Screen) fitted(width, height int, now time.Time) []string {
 	var above, below []string
-	for _, text := range []string{s.redisNotice(), s.temporal} {
-		below = append(below, wrap(printable(text), width, 3)...)
-	}
 	if s.options.All {
-		above = wrap(headline(s.all), width, 2)
+		above = wrap(headline(s.all), width, maxHeadlineLines)
 	}
-	limit := max(height-len(above)-len(below)-2, 1) // besides the titles, and the line that counts the rest
+	for _, notice := range []string{s.redisNotice(), s.temporalNotice} {
+		below = append(below, wrap(printable(notice), width, maxNoticeLines)...)
+	}
+
+	const titlesAndFooter = 2 // lines
+	limit := max(height-len(above)-len(below)-titlesAndFooter, 1)
 	var t table
 	if s.options.All {
 		t = s.workflowTable(limit, now)
 	} else {
 		t = s.taskTable(limit, now)
 	}
-	rows := s.format(t.rows, width, 3)
-	if len(rows) > limit+1 {
-		rows = s.format(t.rows, width, 1)
+
+	l := layoutOf(t.rows, width)
+	lines := s.format(t.rows, l)
+	if len(lines)-1 > limit { // without the titles
+		l.noteLines = 1
+		lines = s.format(t.rows, l)
 	}
 	switch {
 	case t.hidden > 0:
-		rows = append(rows, fmt.Sprintf("%d more do not fit", t.hidden))
+		lines = append(lines, fmt.Sprintf("%d more do not fit", t.hidden))
 	case len(t.rows) == 1:
-		rows = append(rows, "nothing to show yet")
+		lines = append(lines, "nothing to show yet")
 	}
-	return append(append(above, rows...), below...)
+	return slices.Concat(above, lines, below)
 }
 
-// format aligns rows. A note gets up to noteLines lines.
-func (s *Screen) format(rows []row, width, noteLines int) (lines []string) {
-	const minNote = 20 // cells; a narrower note is cut instead of wrapped
-	names, nameWidth := make([]string, len(rows)), 0
-	widths := make([]int, len(rows[0].cells))
-	for i, r := range rows {
-		// Ids of child workflows often differ only at the end.
-		names[i] = r.indent + runewidth.TruncatePrefix(printable(r.name), maxName-len(r.indent), "..")
-		nameWidth = max(nameWidth, runewidth.StringWidth(names[i]))
-		for c, cell := range r.cells {
-			widths[c] = max(widths[c], runewidth.StringWidth(cell))
+// layout says how much room the parts of each row get.
+type layout struct {
+	width      int // of the terminal
+	nameWidth  int
+	cellWidths []int
+	noteLines  int
+}
+
+func layoutOf(rows []row, width int) layout {
+	l := layout{width: width, cellWidths: make([]int, len(rows[0].cells)), noteLines: maxNoteLines}
+	for _, r := range rows {
+		l.nameWidth = max(l.nameWidth, runewidth.StringWidth(r.shortName()))
+		for i, cell := range r.cells {
+			l.cellWidths[i] = max(l.cellWidths[i], runewidth.StringWidth(cell))
 		}
 	}
-	for i, r := range rows {
-		name := runewidth.FillRight(names[i], nameWidth) + "  "
-		cells := []string{fmt.Sprintf("%-9s", printable(string(r.status)))}
-		for c, cell := range r.cells {
-			cells = append(cells, runewidth.FillLeft(printable(cell), widths[c]))
-		}
-		start := name + strings.Join(cells, " ") + "  "
-		indent := runewidth.StringWidth(start)
-		note := []string{printable(r.note)}
-		if note[0] != "" && width-indent >= minNote {
-			note = wrap(note[0], width-indent, noteLines)
-		}
-		line := runewidth.Truncate(strings.TrimRight(start+note[0], " "), width, "…")
-		lines = append(lines, s.colored(line, name, r.status))
-		for _, more := range note[1:] {
-			lines = append(lines, strings.Repeat(" ", indent)+more)
-		}
+	return l
+}
+
+// shortName returns the name with its indent. It cuts a long name at the beginning, since the ids of child workflows
+// often differ only at the end.
+func (r row) shortName() string {
+	return r.indent + runewidth.TruncatePrefix(printable(r.name), maxNameWidth-len(r.indent), "..")
+}
+
+func (s *Screen) format(rows []row, l layout) (lines []string) {
+	for _, r := range rows {
+		lines = append(lines, s.formatRow(r, l)...)
+	}
+	return lines
+}
+
+// formatRow returns the line of a row, and further lines for the rest of a long note.
+func (s *Screen) formatRow(r row, l layout) []string {
+	name := runewidth.FillRight(r.shortName(), l.nameWidth) + "  "
+	cells := []string{fmt.Sprintf("%-9s", printable(string(r.status)))}
+	for i, cell := range r.cells {
+		cells = append(cells, runewidth.FillLeft(printable(cell), l.cellWidths[i]))
+	}
+	beforeNote := name + strings.Join(cells, " ") + "  "
+
+	indent := runewidth.StringWidth(beforeNote)
+	room := l.width - indent
+	text := printable(r.note)
+	note := []string{text}
+	if text != "" && room >= minNoteWidth {
+		note = wrap(text, room, l.noteLines)
+	}
+
+	first := strings.TrimRight(beforeNote+note[0], " ")
+	first = runewidth.Truncate(first, l.width, "…")
+	lines := []string{s.colored(first, name, r.status)}
+	for _, more := range note[1:] {
+		lines = append(lines, strings.Repeat(" ", indent)+more)
 	}
 	return lines
 }
 
 // colored colors the status that follows the name in a line.
 func (s *Screen) colored(line, name string, status notifier.Status) string {
-	rest, whole := strings.CutPrefix(line, name+string(status))
-	if color := colors[status]; s.color && whole && color != "" {
-		return fmt.Sprintf("%s\x1b[%sm%s\x1b[0m%s", name, color, status, rest)
+	color := colors[status]
+	rest, isWhole := strings.CutPrefix(line, name+string(status)) // a narrow terminal cuts the status
+	if !s.color || color == "" || !isWhole {
+		return line
 	}
-	return line
+	return fmt.Sprintf("%s\x1b[%sm%s\x1b[0m%s", name, color, status, rest)
 }
 
 // wrap breaks a text at spaces into at most limit lines of a width. The last one ends with "…" if more follows.
 func wrap(text string, width, limit int) (lines []string) {
 	for runewidth.StringWidth(text) > width && len(lines) < limit-1 {
 		line := runewidth.Truncate(text, width, "")
-		if space := strings.LastIndexByte(text[:len(line)+1], ' '); space > 0 {
+		space := strings.LastIndexByte(text[:len(line)+1], ' ') // it may directly follow the line
+		if space > 0 {
 			line = text[:space]
 		}
 		lines = append(lines, line)
@@ -132,10 +214,11 @@ func wrap(text string, width, limit int) (lines []string) {
 
 // printable replaces control characters, which could move the cursor: events come over the network.
 func printable(s string) string {
-	return strings.TrimRight(strings.Map(func(r rune) rune {
+	replaced := strings.Map(func(r rune) rune {
 		if unicode.IsPrint(r) || unicode.Is(unicode.Join_Control, r) { // of emoji, and of scripts that join letters
 			return r
 		}
 		return '?'
-	}, s), " ")
+	}, s)
+	return strings.TrimRight(replaced, " ")
 }
