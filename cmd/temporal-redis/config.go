@@ -14,56 +14,50 @@ import (
 	"github.com/compozy/temporal-redis/worker"
 )
 
+// configCommand holds the flags of config.
+type configCommand struct {
+	connection
+	workflow string
+	asJSON   bool
+}
+
 func config(s streams, env lookup) *cobra.Command {
-	var (
-		c        connection
-		workflow string
-		asJSON   bool
-	)
+	var c configCommand
 	cmd := &cobra.Command{
-		Use: "config ID | --workflow ID", Short: "Print a stored config, or list those of a workflow",
-		Long: "Print the current content of the id. ID@sha256:... prints the content of a reference in history.",
+		Use:   "config ID | --workflow ID",
+		Short: "Print a stored config, or list those of a workflow",
+		Long:  "Print the current content of the id. ID@sha256:... prints the content of a reference in history.",
 		Args: func(_ *cobra.Command, ids []string) error {
-			if (workflow == "") == (len(ids) == 0) || len(ids) > 1 {
+			oneConfig := c.workflow == "" && len(ids) == 1
+			oneWorkflow := c.workflow != "" && len(ids) == 0
+			if !oneConfig && !oneWorkflow {
 				return errors.New("it takes one id of a config, or --workflow and an id")
 			}
 			return nil
 		},
-		RunE: func(cmd *cobra.Command, ids []string) error {
-			return c.with(cmd.Context(), s, env, func(ctx context.Context, plugin *worker.Plugin) error {
-				if err := plugin.Check(ctx); err != nil { // its error says why Redis does not answer
-					return err
-				}
-				store, err := plugin.Store(ctx)
-				if err != nil {
-					return err
-				}
-				if workflow == "" {
-					return printConfig(ctx, s.out, store, ids[0], c.prefix(env))
-				}
-				found, err := configsOf(ctx, store, workflow)
-				switch {
-				case err != nil:
-					return err
-				case asJSON:
-					return printJSON(s.out, found)
-				case len(found) == 0:
-					_, err = fmt.Fprintf(s.out, "the workflow %q has no configs in the namespace %s\n", workflow, c.prefix(env))
-					return err
-				}
-				rows := [][]string{{"ID", "EXPIRES IN"}}
-				for _, one := range found {
-					rows = append(rows, []string{quoted(one.ID), one.expires()})
-				}
-				_, err = io.WriteString(s.out, aligned(rows))
-				return err
-			})
-		},
+		RunE: func(cmd *cobra.Command, ids []string) error { return c.run(cmd.Context(), s, env, ids) },
 	}
-	c.flags(cmd.Flags())
-	cmd.Flags().StringVar(&workflow, "workflow", "", "list the configs that were saved for this workflow")
-	cmd.Flags().BoolVar(&asJSON, "json", false, "one JSON array instead of a table, with --workflow; a config is always printed as JSON")
+	f := cmd.Flags()
+	c.flags(f)
+	f.StringVar(&c.workflow, "workflow", "", "list the configs that were saved for this workflow")
+	f.BoolVar(&c.asJSON, "json", false, "one JSON array instead of a table, with --workflow; a config is always printed as JSON")
 	return cmd
+}
+
+func (c *configCommand) run(ctx context.Context, s streams, env lookup, ids []string) error {
+	return c.withPlugin(ctx, s, env, func(ctx context.Context, plugin *worker.Plugin) error {
+		if err := plugin.Check(ctx); err != nil { // its error says why Redis does not answer
+			return err
+		}
+		store, err := plugin.Store(ctx)
+		if err != nil {
+			return err
+		}
+		if c.workflow == "" {
+			return printConfig(ctx, s.out, store, ids[0], c.keyNamespace(env))
+		}
+		return c.listConfigs(ctx, s.out, store, c.keyNamespace(env))
+	})
 }
 
 func printConfig(ctx context.Context, out io.Writer, store *redisstate.Store, id, namespace string) error {
@@ -82,6 +76,28 @@ func printConfig(ctx context.Context, out io.Writer, store *redisstate.Store, id
 	return printJSON(out, found.JSON())
 }
 
+// listConfigs prints the configs of the workflow.
+func (c *configCommand) listConfigs(ctx context.Context, out io.Writer, store *redisstate.Store, namespace string) error {
+	found, err := configsOf(ctx, store, c.workflow)
+	if err != nil {
+		return err
+	}
+	if c.asJSON {
+		return printJSON(out, found)
+	}
+	if len(found) == 0 {
+		_, err = fmt.Fprintf(out, "the workflow %q has no configs in the namespace %s\n", c.workflow, namespace)
+		return err
+	}
+
+	rows := [][]string{{"ID", "EXPIRES IN"}}
+	for _, one := range found {
+		rows = append(rows, []string{quoted(one.ID), one.expires()})
+	}
+	_, err = io.WriteString(out, aligned(rows))
+	return err
+}
+
 // savedConfig is a config in the list of a workflow.
 type savedConfig struct {
 	ID  string `json:"id"`
@@ -96,21 +112,21 @@ func (c savedConfig) expires() string {
 }
 
 func configsOf(ctx context.Context, store *redisstate.Store, workflow string) ([]savedConfig, error) {
-	found := []savedConfig{}
+	found := []savedConfig{} // not nil, which would be null in JSON
 	for key, err := range store.Scan(ctx, redisstate.Scope{Workflow: workflow}) {
 		if err != nil {
 			return nil, err
 		}
 		left, err := store.TTL(ctx, key)
-		if errors.Is(err, redisstate.ErrNotFound) { // meanwhile
+		if errors.Is(err, redisstate.ErrNotFound) { // it has expired since the scan
 			continue
 		}
 		if err != nil {
 			return nil, err
 		}
 		one := savedConfig{ID: key.ID}
-		if ms := left.Milliseconds(); left >= 0 {
-			one.TTL = &ms
+		if left >= 0 {
+			one.TTL = new(left.Milliseconds())
 		}
 		found = append(found, one)
 	}

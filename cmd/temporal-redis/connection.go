@@ -18,21 +18,26 @@ import (
 	"github.com/compozy/temporal-redis/worker"
 )
 
-// connection holds the flags that select the Redis, the namespace and the channels of the workers.
+// connection holds the flags that say which servers, keys and channels the workers use. Every command that reads Redis
+// embeds it.
 type connection struct {
-	url, namespace, temporal string
-	timeout                  time.Duration
-	locks                    bool // use the lock masters; there may be no other Redis
+	url           string
+	namespace     string // of the keys
+	channelPrefix string
+	sharded       bool // the workers publish events by sharded pub/sub
+	timeout       time.Duration
 
-	channels string // prefix of the channels of events
-	sharded  bool   // the workers publish events by sharded pub/sub
-	address  string // host:port of the Temporal server; may be empty
+	temporalAddress   string // host:port; may be empty
+	temporalNamespace string
+
+	readsLocks bool // the command reads the lock masters, and needs no other Redis
 }
 
+// flags adds the flags that all commands have.
 func (c *connection) flags(f *pflag.FlagSet) {
 	f.StringVar(&c.url, "redis", "",
 		"URL of Redis; prefer REDIS_URL, since other users can see passwords on the command line (default REDIS_URL; for locks REDIS_LOCK_URLS)")
-	f.StringVar(&c.temporal, "temporal-namespace", "default", "the workers' Temporal namespace")
+	f.StringVar(&c.temporalNamespace, "temporal-namespace", "default", "the workers' Temporal namespace")
 	f.StringVar(&c.namespace, "namespace", "",
 		"prefix of the keys, if the workers set one (default REDIS_NAMESPACE, else derived from the Temporal namespace)")
 	f.DurationVar(&c.timeout, "timeout", 10*time.Second, "how long to wait for Redis")
@@ -40,9 +45,9 @@ func (c *connection) flags(f *pflag.FlagSet) {
 
 // eventFlags adds the flags of commands that show events.
 func (c *connection) eventFlags(f *pflag.FlagSet) {
-	f.StringVar(&c.channels, "channel-prefix", "", "prefix of the channels, if the workers set one (ChannelPrefix)")
+	f.StringVar(&c.channelPrefix, "channel-prefix", "", "prefix of the channels, if the workers set one (ChannelPrefix)")
 	f.BoolVar(&c.sharded, "sharded", false, "the workers publish by sharded pub/sub (ShardedEvents)")
-	f.StringVar(&c.address, "temporal", "", "host:port of the Temporal server to ask when events stop and while Redis is away (default: none)")
+	f.StringVar(&c.temporalAddress, "temporal", "", "host:port of the Temporal server to ask when events stop and while Redis is away (default: none)")
 }
 
 // lockURLsVariable is the variable with the URLs of the lock masters.
@@ -55,9 +60,9 @@ func (c *connection) environment(env lookup) lookup {
 	return func(name string) (string, bool) {
 		value, ok := env(name)
 		switch {
-		case name == lockURLsVariable && (c.url != "" || !c.locks):
+		case name == lockURLsVariable && (c.url != "" || !c.readsLocks):
 			return "", false
-		case name == "REDIS_URL" && value == "" && c.locks:
+		case name == "REDIS_URL" && value == "" && c.readsLocks:
 			return "embedded://", true
 		}
 		return value, ok
@@ -67,30 +72,32 @@ func (c *connection) environment(env lookup) lookup {
 // redisURL returns the URL, or URLs, of the Redis that the command reads.
 func (c *connection) redisURL(env lookup) string {
 	var masters string
-	if c.locks {
+	if c.readsLocks {
 		masters, _ = env(lockURLsVariable)
 	}
 	url, _ := env("REDIS_URL")
 	return cmp.Or(c.url, strings.TrimSpace(masters), strings.TrimSpace(url))
 }
 
-// prefix returns the namespace of the keys.
-func (c *connection) prefix(env lookup) string {
+// keyNamespace returns the namespace of the keys.
+func (c *connection) keyNamespace(env lookup) string {
 	fromEnv, _ := env("REDIS_NAMESPACE")
-	return cmp.Or(c.namespace, fromEnv, keys.NamespaceFor(c.temporal))
+	return cmp.Or(c.namespace, fromEnv, keys.NamespaceFor(c.temporalNamespace))
 }
 
-// with calls do with a plugin that has the workers' settings, and closes it.
-func (c *connection) with(ctx context.Context, s streams, env lookup, do func(context.Context, *worker.Plugin) error) error {
+// withPlugin calls do with a plugin that has the workers' settings, and closes it.
+func (c *connection) withPlugin(ctx context.Context, s streams, env lookup, do func(context.Context, *worker.Plugin) error) error {
 	ctx, cancel := context.WithTimeout(ctx, c.timeout)
 	defer cancel()
-	plugin, err := c.open(env, slog.New(slog.NewTextHandler(s.err, &slog.HandlerOptions{Level: slog.LevelWarn})))
+	plugin, err := c.newPlugin(env, s.warnings())
 	if err != nil {
 		return err
 	}
 	defer func() { _ = plugin.Close(context.WithoutCancel(ctx)) }() // it has no events to send
+
 	err = do(ctx, plugin)
-	if err != nil && rediserr.Classify(ctx, err) == rediserr.Canceled && !errors.Is(err, redisstate.ErrUnavailable) {
+	timedOut := err != nil && rediserr.Classify(ctx, err) == rediserr.Canceled
+	if timedOut && !errors.Is(err, redisstate.ErrUnavailable) {
 		return fmt.Errorf("%w; Redis did not answer within --timeout; temporal-redis doctor tells why", err)
 	}
 	return err
@@ -104,23 +111,26 @@ var (
 		"give the workers a Redis server, and name it by REDIS_URL or --redis")
 )
 
-// open makes the plugin, with changes of its options. It does not connect yet.
-func (c *connection) open(env lookup, log *slog.Logger, changes ...func(*worker.Options)) (*worker.Plugin, error) {
-	switch url := c.redisURL(env); {
+// newPlugin makes the plugin, with changes of its options. It does not connect yet.
+func (c *connection) newPlugin(env lookup, log *slog.Logger, changes ...func(*worker.Options)) (*worker.Plugin, error) {
+	url := c.redisURL(env)
+	switch {
 	case url == "":
 		return nil, errNoRedis
 	case strings.Contains(url, "embedded://"):
 		return nil, errEmbedded
 	}
+
 	o := worker.Options{
 		Redis: redisstate.Options{
-			URL: c.url, Namespace: c.namespace,
+			URL:           c.url,
+			Namespace:     c.namespace,
 			FixedTTL:      true, // reading a config here does not extend its time to live
 			SlowThreshold: -1,   // no warnings between the output if Redis is far away
 		},
 		Environment:       c.environment(env),
-		TemporalNamespace: c.temporal,
-		ChannelPrefix:     c.channels,
+		TemporalNamespace: c.temporalNamespace,
+		ChannelPrefix:     c.channelPrefix,
 		ShardedEvents:     c.sharded,
 		Registerer:        prometheus.NewRegistry(),
 		Logger:            log,

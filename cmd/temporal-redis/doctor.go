@@ -11,8 +11,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// doctorRun holds the flags and the findings of a run of doctor.
-type doctorRun struct {
+// doctorCommand holds the flags and the findings of a run of doctor.
+type doctorCommand struct {
 	connection
 	queue    string // task queue whose workers are checked
 	speed    bool   // run a workflow
@@ -37,63 +37,66 @@ const (
 )
 
 func doctor(s streams, env lookup) *cobra.Command {
-	var e doctorRun
+	var d doctorCommand
 	cmd := &cobra.Command{
-		Use: "doctor", Short: "Check Redis, its settings and permissions, and Temporal, as the workers need them",
+		Use:   "doctor",
+		Short: "Check Redis, its settings and permissions, and Temporal, as the workers need them",
 		Long: "Connect like a worker with the same environment, and print ok, warn or fail for each check.\n" +
 			"The exit code is 0 if no check failed, 1 if one did, 2 for wrong usage.",
 		Args: func(cmd *cobra.Command, args []string) error {
-			if (e.queue != "" || e.speed) && e.address == "" {
+			if (d.queue != "" || d.speed) && d.temporalAddress == "" {
 				return errors.New("--task-queue and --speed need --temporal HOST:PORT")
 			}
 			return cobra.ExactArgs(0)(cmd, args)
 		},
-		RunE: func(cmd *cobra.Command, _ []string) error { return e.run(cmd.Context(), s, env) },
+		RunE: func(cmd *cobra.Command, _ []string) error { return d.run(cmd.Context(), s, env) },
 	}
 	f := cmd.Flags()
-	e.flags(f)
-	f.BoolVar(&e.asJSON, "json", false, "one JSON array instead of lines")
-	f.StringVar(&e.channels, "channel-prefix", "", "prefix of the channels, if the workers set one (ChannelPrefix)")
-	f.StringVar(&e.address, "temporal", "", "host:port of a Temporal server to check as well (default: none)")
-	f.StringVar(&e.queue, "task-queue", "", "with --temporal: check which workers of this task queue lack the plugin, or have an old one")
-	f.BoolVar(&e.speed, "speed", false, "with --temporal: run a small workflow on a task queue of its own, and measure how long a step takes")
+	d.flags(f)
+	f.BoolVar(&d.asJSON, "json", false, "one JSON array instead of lines")
+	f.StringVar(&d.channelPrefix, "channel-prefix", "", "prefix of the channels, if the workers set one (ChannelPrefix)")
+	f.StringVar(&d.temporalAddress, "temporal", "", "host:port of a Temporal server to check as well (default: none)")
+	f.StringVar(&d.queue, "task-queue", "", "with --temporal: check which workers of this task queue lack the plugin, or have an old one")
+	f.BoolVar(&d.speed, "speed", false, "with --temporal: run a small workflow on a task queue of its own, and measure how long a step takes")
 	return cmd
 }
 
 // run checks everything and prints the findings.
-func (e *doctorRun) run(ctx context.Context, s streams, env lookup) error {
-	e.checkRedis(ctx, env)
-	if e.address != "" {
-		e.checkTemporal(ctx)
+func (d *doctorCommand) run(ctx context.Context, s streams, env lookup) error {
+	d.checkRedis(ctx, env)
+	if d.temporalAddress != "" {
+		d.checkTemporal(ctx)
 	}
-	slices.SortStableFunc(e.findings, func(x, y finding) int { return strings.Compare(x.Server, y.Server) })
-	if err := e.write(s.out); err != nil {
+
+	slices.SortStableFunc(d.findings, func(x, y finding) int { return strings.Compare(x.Server, y.Server) })
+	if err := d.write(s.out); err != nil {
 		return err
 	}
+
 	failed := 0
-	for _, found := range e.findings {
+	for _, found := range d.findings {
 		if found.Status == statusFail {
 			failed++
 		}
 	}
 	if failed > 0 {
-		return fmt.Errorf("%d of %d checks failed", failed, len(e.findings))
+		return fmt.Errorf("%d of %d checks failed", failed, len(d.findings))
 	}
 	return nil
 }
 
 // add adds a finding, with its text on one line.
-func (e *doctorRun) add(how status, server, check, format string, args ...any) {
+func (d *doctorCommand) add(how status, server, check, format string, args ...any) {
 	text := strings.ReplaceAll(fmt.Sprintf(format, args...), "\n", "; ")
-	e.findings = append(e.findings, finding{how, server, check, text})
+	d.findings = append(d.findings, finding{Status: how, Server: server, Check: check, Text: text})
 }
 
-func (e *doctorRun) write(to io.Writer) error {
-	if e.asJSON {
-		return printJSON(to, e.findings)
+func (d *doctorCommand) write(to io.Writer) error {
+	if d.asJSON {
+		return printJSON(to, d.findings)
 	}
 	var rows [][]string
-	for _, found := range e.findings {
+	for _, found := range d.findings {
 		rows = append(rows, []string{string(found.Status), found.Server, found.Check, quoted(found.Text)})
 	}
 	_, err := io.WriteString(to, aligned(rows))

@@ -12,28 +12,28 @@ import (
 func lockMasterName(i int) string { return fmt.Sprintf("lock-%d", i+1) }
 
 // checkLockMasters checks the servers of REDIS_LOCK_URLS. key is one that the user may write.
-func (e *doctorRun) checkLockMasters(ctx context.Context, masters []*redisstate.Conn, key string) {
+func (d *doctorCommand) checkLockMasters(ctx context.Context, masters []*redisstate.Conn, key string) {
 	byRunID := make(map[string]string) // the first lock master that is this server
 	for i, conn := range masters {
 		name := lockMasterName(i)
-		report, _ := e.checkDeployment(ctx, name, conn, key, lockCommands)
+		report, _ := d.checkDeployment(ctx, name, conn, key, lockCommands)
 		for _, node := range report.Nodes {
 			if node.RunID == "" { // unknown
 				continue
 			}
 			if other, twice := byRunID[node.RunID]; twice {
-				e.add(statusFail, name, "independence", "this is the same server as %s, which would have two votes; name different ones in %s",
+				d.add(statusFail, name, "independence", "this is the same server as %s, which would have two votes; name different ones in %s",
 					other, lockURLsVariable)
 				continue
 			}
 			byRunID[node.RunID] = name
-			e.add(statusOK, name, "independence", "no earlier lock master is the same server")
+			d.add(statusOK, name, "independence", "no earlier lock master is the same server")
 		}
 	}
 }
 
 // checkQuarantine warns of lock masters that grant nothing yet because they have restarted.
-func (e *doctorRun) checkQuarantine(ctx context.Context, plugin *worker.Plugin) {
+func (d *doctorCommand) checkQuarantine(ctx context.Context, plugin *worker.Plugin) {
 	locks, err := plugin.Locks(ctx)
 	if err != nil {
 		return // checkRedis has reported it
@@ -54,7 +54,7 @@ func (e *doctorRun) checkQuarantine(ctx context.Context, plugin *worker.Plugin) 
 	}
 	for i, wait := range waits {
 		if wait > 0 {
-			e.add(statusWarn, lockMasterName(i), "restart", "restarted; grants locks in %.0f s; %s; restart lock masters one at a time, 30 s apart",
+			d.add(statusWarn, lockMasterName(i), "restart", "restarted; grants locks in %.0f s; %s; restart lock masters one at a time, 30 s apart",
 				max(wait, time.Second).Seconds(), effect)
 		}
 	}

@@ -33,13 +33,14 @@ type speed struct {
 }
 
 func (s speed) median() time.Duration {
-	return slices.Sorted(slices.Values(s.steps))[len(s.steps)/2].Round(time.Millisecond)
+	sorted := slices.Sorted(slices.Values(s.steps))
+	return sorted[len(sorted)/2].Round(time.Millisecond)
 }
 
 func (s speed) fast() bool { return s.median() <= slowStep+requestsPerStep*s.request }
 
-// waitsForQueues reports whether two thirds of the steps, and their median closely, keep the pace of the server's
-// queues. On a machine that is only busy, they take any time.
+// waitsForQueues reports whether the steps take multiples of queuePace: two thirds of them roughly, and their median
+// closely. On a machine that is only busy, steps take any time.
 func (s speed) waitsForQueues() bool {
 	paced := 0
 	for _, took := range s.steps {
@@ -52,63 +53,37 @@ func (s speed) waitsForQueues() bool {
 
 // offPace returns how far a time is from the nearest multiple of queuePace.
 func offPace(took time.Duration) time.Duration {
-	return (took - max(took.Round(queuePace), queuePace)).Abs()
+	nearest := max(took.Round(queuePace), queuePace)
+	return (took - nearest).Abs()
 }
 
 // checkSpeed measures how long a step of a workflow takes.
-func (e *doctorRun) checkSpeed(ctx context.Context, c client.Client) error {
-	measured, err := e.measureSpeed(ctx, c)
+func (d *doctorCommand) checkSpeed(ctx context.Context, c client.Client) error {
+	measured, err := d.measureSpeed(ctx, c)
 	if err != nil {
 		return err
 	}
-	e.addSpeed(measured)
+	d.addSpeed(measured)
 	return nil
 }
 
-func (e *doctorRun) addSpeed(s speed) {
+func (d *doctorCommand) addSpeed(s speed) {
 	switch {
 	case s.fast():
-		e.add(statusOK, "temporal", "speed", "a step of a workflow takes %s, a request %s", s.median(), s.request.Round(100*time.Microsecond))
+		d.add(statusOK, "temporal", "speed", "a step of a workflow takes %s, a request %s", s.median(), s.request.Round(100*time.Microsecond))
 	case s.waitsForQueues():
-		e.add(statusWarn, "temporal", "speed", "a step of a workflow takes %s, mostly waiting in the server's queues; "+
+		d.add(statusWarn, "temporal", "speed", "a step of a workflow takes %s, mostly waiting in the server's queues; "+
 			"set history.transferProcessorMaxPollRPS to 2000 in its dynamic configuration", s.median())
 	default:
-		e.add(statusWarn, "temporal", "speed", "a step of a workflow takes %s, and the times vary: this machine, the server or its database is busy; "+
+		d.add(statusWarn, "temporal", "speed", "a step of a workflow takes %s, and the times vary: this machine, the server or its database is busy; "+
 			"measure again when they are quiet", s.median())
 	}
 }
 
-// measureSpeed runs a workflow on a task queue of its own.
-func (e *doctorRun) measureSpeed(ctx context.Context, c client.Client) (speed, error) {
-	const workflowType = "temporal-redis-doctor"
-	var began []time.Time
-	step := func() (last bool, err error) { //nolint:unparam // Temporal wants an error
-		began = append(began, time.Now())
-		return len(began) > mostSteps || time.Since(began[0]) > e.timeout/2, nil
-	}
-	steps := func(ctx workflow.Context) error {
-		ctx = workflow.WithActivityOptions(ctx, workflow.ActivityOptions{StartToCloseTimeout: e.timeout})
-		last := false
-		for !last {
-			if err := workflow.ExecuteActivity(ctx, step).Get(ctx, &last); err != nil {
-				return err
-			}
-		}
-		return nil
-	}
-	name := fmt.Sprint(workflowType, "-", time.Now().UnixNano())
-	w := sdkworker.New(c, name, sdkworker.Options{})
-	w.RegisterActivity(step)
-	w.RegisterWorkflowWithOptions(steps, workflow.RegisterOptions{Name: workflowType})
-	if err := w.Start(); err != nil {
-		return speed{}, err
-	}
-	defer w.Stop()
-	run, err := c.ExecuteWorkflow(ctx, client.StartWorkflowOptions{ID: name, TaskQueue: name, WorkflowExecutionTimeout: e.timeout}, workflowType)
+// measureSpeed measures the second half of the steps of a workflow, and one request.
+func (d *doctorCommand) measureSpeed(ctx context.Context, c client.Client) (speed, error) {
+	began, err := d.runSteps(ctx, c)
 	if err != nil {
-		return speed{}, err
-	}
-	if err := run.Get(ctx, nil); err != nil {
 		return speed{}, err
 	}
 
@@ -121,4 +96,43 @@ func (e *doctorRun) measureSpeed(ctx context.Context, c client.Client) (speed, e
 		measured.steps = append(measured.steps, began[i].Sub(began[i-1]))
 	}
 	return measured, nil
+}
+
+// runSteps runs a workflow of empty activities on a task queue of its own, and returns when each of them began.
+func (d *doctorCommand) runSteps(ctx context.Context, c client.Client) ([]time.Time, error) {
+	const workflowType = "temporal-redis-doctor"
+	var began []time.Time
+	step := func() (last bool, err error) { //nolint:unparam // Temporal wants an error
+		began = append(began, time.Now())
+		return len(began) > mostSteps || time.Since(began[0]) > d.timeout/2, nil
+	}
+	steps := func(ctx workflow.Context) error {
+		ctx = workflow.WithActivityOptions(ctx, workflow.ActivityOptions{StartToCloseTimeout: d.timeout})
+		last := false
+		for !last {
+			if err := workflow.ExecuteActivity(ctx, step).Get(ctx, &last); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+
+	name := fmt.Sprint(workflowType, "-", time.Now().UnixNano())
+	w := sdkworker.New(c, name, sdkworker.Options{})
+	w.RegisterActivity(step)
+	w.RegisterWorkflowWithOptions(steps, workflow.RegisterOptions{Name: workflowType})
+	if err := w.Start(); err != nil {
+		return nil, err
+	}
+	defer w.Stop()
+
+	options := client.StartWorkflowOptions{ID: name, TaskQueue: name, WorkflowExecutionTimeout: d.timeout}
+	run, err := c.ExecuteWorkflow(ctx, options, workflowType)
+	if err != nil {
+		return nil, err
+	}
+	if err := run.Get(ctx, nil); err != nil {
+		return nil, err
+	}
+	return began, nil
 }

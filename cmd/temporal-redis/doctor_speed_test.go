@@ -23,7 +23,7 @@ func TestDoctor_advises_the_setting_only_if_steps_keep_the_pace_of_the_queues(t 
 		for _, ms := range test.milliseconds {
 			measured.steps = append(measured.steps, time.Duration(ms)*time.Millisecond)
 		}
-		var run doctorRun
+		var run doctorCommand
 		run.addSpeed(measured)
 		if got := run.findings[0].Text; !strings.Contains(got, test.want) {
 			t.Errorf("%s: got %q; want %q", name, got, test.want)

@@ -15,7 +15,7 @@ import (
 const minCertificateLife = 14 * 24 * time.Hour
 
 // checkTLS checks a connection made as the client makes them.
-func (e *doctorRun) checkTLS(ctx context.Context, name string, client *redis.Client) {
+func (d *doctorCommand) checkTLS(ctx context.Context, name string, client *redis.Client) {
 	o := client.Options()
 	conn, err := o.Dialer(ctx, o.Network, o.Addr)
 	if err == nil {
@@ -23,7 +23,7 @@ func (e *doctorRun) checkTLS(ctx context.Context, name string, client *redis.Cli
 		_, err = conn.Write(nil) // returns the error of the dial, see package redisdial
 	}
 	if err != nil {
-		e.addFailedRequest(name, "tls", err)
+		d.addFailedRequest(name, "tls", err)
 		return
 	}
 	encrypted := tlsOf(conn)
@@ -31,14 +31,14 @@ func (e *doctorRun) checkTLS(ctx context.Context, name string, client *redis.Cli
 	switch {
 	case encrypted != nil:
 		state := encrypted.ConnectionState()
-		e.addCertificate(name, "tls", tls.VersionName(state.Version)+", and the server's certificate", state.PeerCertificates[0])
+		d.addCertificate(name, "tls", tls.VersionName(state.Version)+", and the server's certificate", state.PeerCertificates[0])
 		for _, own := range o.TLSConfig.Certificates {
-			e.addCertificate(name, "certificate", "the client's certificate (REDIS_TLS_CERT)", own.Leaf)
+			d.addCertificate(name, "certificate", "the client's certificate (REDIS_TLS_CERT)", own.Leaf)
 		}
 	case isTCP && !remote.IP.IsLoopback():
-		e.add(statusWarn, name, "tls", "off: passwords and configs cross the network as plain text; use rediss://")
+		d.add(statusWarn, name, "tls", "off: passwords and configs cross the network as plain text; use rediss://")
 	default:
-		e.add(statusOK, name, "tls", "off, and the server is on this machine")
+		d.add(statusOK, name, "tls", "off, and the server is on this machine")
 	}
 }
 
@@ -54,11 +54,11 @@ func tlsOf(conn net.Conn) *tls.Conn {
 }
 
 // addCertificate adds a finding about the end of a certificate.
-func (e *doctorRun) addCertificate(name, check, whose string, certificate *x509.Certificate) {
+func (d *doctorCommand) addCertificate(name, check, whose string, certificate *x509.Certificate) {
 	text := fmt.Sprintf("%s ends at %s", whose, certificate.NotAfter.UTC().Format(time.RFC3339))
 	if time.Until(certificate.NotAfter) < minCertificateLife {
-		e.add(statusWarn, name, check, "%s; renew it", text)
+		d.add(statusWarn, name, check, "%s; renew it", text)
 		return
 	}
-	e.add(statusOK, name, check, "%s", text)
+	d.add(statusOK, name, check, "%s", text)
 }

@@ -12,18 +12,21 @@ import (
 	"strings"
 	"sync"
 	"time"
-	"unicode/utf8"
 
-	"github.com/mattn/go-runewidth"
 	"github.com/spf13/cobra"
 
 	"github.com/compozy/temporal-redis/locking"
 	"github.com/compozy/temporal-redis/worker"
 )
 
+// locksCommand holds the flags of locks.
+type locksCommand struct {
+	connection
+	asJSON bool
+}
+
 func locks(s streams, env lookup) *cobra.Command {
-	c := connection{locks: true}
-	var asJSON bool
+	c := locksCommand{connection: connection{readsLocks: true}}
 	cmd := &cobra.Command{
 		Use:   "locks",
 		Short: "List held locks and limits: task, workflow, holder, age, waiters",
@@ -32,33 +35,36 @@ func locks(s streams, env lookup) *cobra.Command {
 			"masters have it. A limit has one row, with its taken places and its oldest holder; --json lists each place.\n" +
 			"It also names lock masters that have restarted and grant no locks yet.",
 		Args: cobra.ExactArgs(0),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return c.with(cmd.Context(), s, env, func(ctx context.Context, plugin *worker.Plugin) error {
-				held, grantsIn, err := readLocks(ctx, plugin)
-				if err != nil {
-					return err
-				}
-				if asJSON {
-					_, _ = io.WriteString(s.err, restartNotes(grantsIn)) // the output stays one array
-					return printJSON(s.out, lockLines(held))
-				}
-				_, err = io.WriteString(s.out, lockTable(held, c.prefix(env))+restartNotes(grantsIn))
-				return err
-			})
-		},
+		RunE: func(cmd *cobra.Command, _ []string) error { return c.run(cmd.Context(), s, env) },
 	}
 	c.flags(cmd.Flags())
-	cmd.Flags().BoolVar(&asJSON, "json", false, "one JSON array instead of a table")
+	cmd.Flags().BoolVar(&c.asJSON, "json", false, "one JSON array instead of a table")
 	return cmd
 }
 
-// readLocks returns the locks, and for each master the rest of its quarantine.
+func (c *locksCommand) run(ctx context.Context, s streams, env lookup) error {
+	return c.withPlugin(ctx, s, env, func(ctx context.Context, plugin *worker.Plugin) error {
+		held, grantsIn, err := readLocks(ctx, plugin)
+		if err != nil {
+			return err
+		}
+		if c.asJSON {
+			_, _ = io.WriteString(s.err, restartNotes(grantsIn)) // the output stays one array
+			return printJSON(s.out, lockLines(held))
+		}
+		_, err = io.WriteString(s.out, lockTable(held, c.keyNamespace(env))+restartNotes(grantsIn))
+		return err
+	})
+}
+
+// readLocks returns the locks, and for each master the rest of its quarantine. It asks for both at the same time,
+// because each request waits for a master that is away.
 func readLocks(ctx context.Context, plugin *worker.Plugin) (held []locking.Held, grantsIn []time.Duration, err error) {
 	manager, err := plugin.Locks(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
-	var asking sync.WaitGroup                                 // at the same time, because each waits for a master that is away
+	var asking sync.WaitGroup
 	asking.Go(func() { grantsIn, _ = manager.GrantsIn(ctx) }) // a user who may only list locks still gets them
 	held, err = manager.List(ctx)
 	asking.Wait()
@@ -96,9 +102,17 @@ func lockLines(held []locking.Held) []lockLine {
 	lines := make([]lockLine, 0, len(held))
 	for _, h := range held {
 		line := lockLine{
-			Resource: h.Resource, Holder: h.Holder, Age: h.Age.Milliseconds(), TTL: h.TTL.Milliseconds(),
-			Fence: h.Fence, Masters: h.Masters, Of: h.Of,
-			Task: h.Owner.Task, WorkflowID: h.Owner.WorkflowID, Place: h.Place, Places: h.Places,
+			Resource:   h.Resource,
+			Holder:     h.Holder,
+			Age:        h.Age.Milliseconds(),
+			TTL:        h.TTL.Milliseconds(),
+			Fence:      h.Fence,
+			Masters:    h.Masters,
+			Of:         h.Of,
+			Task:       h.Owner.Task,
+			WorkflowID: h.Owner.WorkflowID,
+			Place:      h.Place,
+			Places:     h.Places,
 		}
 		if h.Waiters >= 0 {
 			line.Waiters = &h.Waiters
@@ -130,7 +144,7 @@ func lockTable(held []locking.Held, namespace string) string {
 
 // limitRow returns the row of the oldest holder of a limit, with the number of taken places.
 func limitRow(places []locking.Held) []string {
-	taken, size := 0, 0
+	var taken, size int
 	for _, h := range places {
 		size = max(size, h.Places)
 		if h.Masters > h.Of/2 { // a minority is no lease
@@ -158,35 +172,4 @@ func lockRow(h locking.Held, places string) []string {
 		waiters,
 		fmt.Sprintf("%d of %d", h.Masters, h.Of),
 	}
-}
-
-// aligned formats rows as a table. Unlike text/tabwriter it knows that some characters are
-// wider than others.
-func aligned(rows [][]string) string {
-	widths := make([]int, len(rows[0]))
-	for _, row := range rows {
-		for i, cell := range row {
-			widths[i] = max(widths[i], runewidth.StringWidth(cell))
-		}
-	}
-	var b strings.Builder
-	for _, row := range rows {
-		last := len(row) - 1
-		for i, cell := range row[:last] {
-			b.WriteString(runewidth.FillRight(cell, widths[i]+2))
-		}
-		b.WriteString(row[last] + "\n")
-	}
-	return b.String()
-}
-
-// quoted returns a name unchanged, or quoted if it has characters that would break the
-// table or that a terminal would interpret.
-func quoted(name string) string {
-	for _, r := range name {
-		if r == utf8.RuneError || !strconv.IsPrint(r) {
-			return strconv.Quote(name)
-		}
-	}
-	return name
 }

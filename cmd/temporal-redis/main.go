@@ -18,6 +18,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"os"
 	"os/signal"
 	"slices"
@@ -38,26 +39,70 @@ func main() {
 	os.Exit(code)
 }
 
+// streams are the standard output and the standard error of the program.
 type streams struct{ out, err io.Writer }
 
+// warnings returns a logger that writes warnings and errors to the standard error.
+func (s streams) warnings() *slog.Logger {
+	return slog.New(slog.NewTextHandler(s.err, &slog.HandlerOptions{Level: slog.LevelWarn}))
+}
+
+// lookup reads a variable of the environment, like os.LookupEnv.
 type lookup = func(string) (string, bool)
 
-// Exit codes. 0 means success. The last three say how the workflow of watch ended.
+// Exit codes.
 const (
-	exitFailed   = 1
-	exitUsage    = 2
-	exitFAILED   = 3
-	exitTimedOut = 4
-	exitCanceled = 5
+	exitOK     = 0
+	exitFailed = 1
+	exitUsage  = 2
+
+	// These say how the workflow of watch ended.
+	exitWorkflowFailed   = 3
+	exitWorkflowTimedOut = 4
+	exitWorkflowCanceled = 5
 )
 
+// exitError is an error that has been reported already, and only sets the exit code: how a workflow or the migrator ended.
+type exitError interface {
+	error
+	ExitCode() int
+}
+
+// run runs the program and returns its exit code.
 func run(ctx context.Context, args []string, s streams, env lookup) int {
-	env = environ.Clean(env)
-	began := false // the command line is right, and the command runs
+	root := rootCommand(s, environ.Clean(env))
+	if len(args) == 0 {
+		root.SetOut(s.err)
+		_ = root.Help()
+		return exitUsage
+	}
+
+	usageIsRight := false
+	root.PersistentPreRun = func(*cobra.Command, []string) { usageIsRight = true } // cobra has checked the arguments by then
+	root.SetArgs(normalized(root, args))
+	command, err := root.ExecuteContextC(ctx)
+	exit, hasCode := errors.AsType[exitError](err)
+	switch {
+	case err == nil:
+		return exitOK
+	case hasCode:
+		return exit.ExitCode()
+	case !usageIsRight:
+		_, _ = fmt.Fprintf(s.err, "%s: %s (see %[1]s --help)\n", command.CommandPath(), usageText(err))
+		return exitUsage
+	}
+	_, _ = fmt.Fprintf(s.err, "%s: %v\n", command.CommandPath(), err)
+	return exitFailed
+}
+
+// rootCommand returns the program with all commands. Each command has a file of its name.
+func rootCommand(s streams, env lookup) *cobra.Command {
 	root := &cobra.Command{
-		Use: "temporal-redis", Long: "temporal-redis shows what the worker plugin keeps in Redis. REDIS_URL or --redis selects the Redis.",
-		Version: programVersion(), SilenceErrors: true, SilenceUsage: true,
-		PersistentPreRun: func(*cobra.Command, []string) { began = true },
+		Use:           "temporal-redis",
+		Long:          "temporal-redis shows what the worker plugin keeps in Redis. REDIS_URL or --redis selects the Redis.",
+		Version:       programVersion(),
+		SilenceErrors: true,
+		SilenceUsage:  true,
 	}
 	root.SetVersionTemplate("{{.Version}}\n")
 	root.CompletionOptions.SetDefaultShellCompDirective(cobra.ShellCompDirectiveNoFileComp)
@@ -65,42 +110,28 @@ func run(ctx context.Context, args []string, s streams, env lookup) int {
 	completeHelp(root)
 	root.SetOut(s.out)
 	root.SetErr(s.err)
-	if len(args) == 0 {
-		root.SetOut(s.err)
-		_ = root.Help()
-		return exitUsage
-	}
-	root.SetArgs(normalized(root, args))
-	command, err := root.ExecuteContextC(ctx)
-	other, hasCode := errors.AsType[interface {
-		error
-		ExitCode() int
-	}](err)
-	switch {
-	case err == nil:
-		return 0
-	case hasCode:
-		return other.ExitCode()
-	case !began:
-		text, _, _ := strings.Cut(err.Error(), " in -") // the word follows, which may hold a password
-		_, _ = fmt.Fprintf(s.err, "%s: %s (see %[1]s --help)\n", command.CommandPath(), strings.Join(strings.Fields(text), " "))
-		return exitUsage
-	}
-	_, _ = fmt.Fprintf(s.err, "%s: %v\n", command.CommandPath(), err)
-	return exitFailed
+	return root
+}
+
+// usageText returns an error about the command line on one line. cobra ends the error about an unknown flag of one letter
+// with " in " and the whole argument, which may hold a password, so that is cut off.
+func usageText(err error) string {
+	text, _, _ := strings.Cut(err.Error(), " in -")
+	return strings.Join(strings.Fields(text), " ")
 }
 
 // normalized returns the arguments as cobra needs them.
 func normalized(root *cobra.Command, given []string) (args []string) {
 	args = slices.Clone(given)
-	if len(args) > 1 && args[0] == "help" { // this way it refuses an unknown command
+	if len(args) > 1 && args[0] == "help" { // "help X" becomes "X --help", for which cobra refuses an unknown X
 		args = append(args[1:], "--help")
 	}
 	for i, arg := range args {
 		if arg == "--" { // no flags follow
 			break
 		}
-		if flag, ok := strings.CutPrefix(arg, "-"); ok && hasFlag(root, flag) { // earlier versions also accepted one dash
+		flag, hasDash := strings.CutPrefix(arg, "-")
+		if hasDash && hasFlag(root, flag) { // earlier versions also accepted one dash
 			args[i] = "-" + arg
 		}
 	}

@@ -19,7 +19,9 @@ var errNoMigrator = errors.New(migrator + " is not in your PATH; in a clone of h
 // migrate calls the migrator with the same arguments.
 func migrate(s streams) *cobra.Command {
 	return &cobra.Command{
-		Use: "migrate DIRECTORY", Short: "Copy the configs of Compozy's Badger store into Redis", DisableFlagParsing: true,
+		Use:                "migrate DIRECTORY",
+		Short:              "Copy the configs of Compozy's Badger store into Redis",
+		DisableFlagParsing: true,
 		Args: func(*cobra.Command, []string) error {
 			if _, err := exec.LookPath(migrator); err != nil {
 				return errNoMigrator
@@ -28,7 +30,9 @@ func migrate(s streams) *cobra.Command {
 		},
 		RunE: func(c *cobra.Command, args []string) error {
 			cmd := exec.CommandContext(c.Context(), migrator, args...)
-			cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, s.out, s.err
+			cmd.Stdin = os.Stdin
+			cmd.Stdout = s.out
+			cmd.Stderr = s.err
 			cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) } // it then says how to continue
 			return cmd.Run()
 		},

@@ -6,10 +6,11 @@ import (
 	"fmt"
 	"io"
 	"regexp"
-	"slices"
+	"strconv"
+	"strings"
+	"unicode/utf8"
 
-	"github.com/compozy/temporal-redis/internal/screen"
-	"github.com/compozy/temporal-redis/notifier"
+	"github.com/mattn/go-runewidth"
 )
 
 // printJSON prints a value as indented JSON.
@@ -18,34 +19,6 @@ func printJSON(to io.Writer, value any) error {
 	encoder.SetEscapeHTML(false)
 	encoder.SetIndent("", "  ")
 	return encoder.Encode(value)
-}
-
-// jsonLines is a display that prints one event per line. What else there is to say goes to standard
-// error, as lines.
-type jsonLines struct {
-	*screen.Screen
-	out  io.Writer
-	only []notifier.Status
-}
-
-func newJSONLines(s streams, only []notifier.Status) *jsonLines {
-	noTerminal := struct{ io.Writer }{s.err}
-	return &jsonLines{screen.New(noTerminal, screen.Options{}), s.out, only}
-}
-
-// Draw implements display.
-func (j *jsonLines) Draw(events ...notifier.Event) error {
-	encoder := json.NewEncoder(plainJSON{j.out})
-	j.Past(events...) // for the number of tasks that wait in an outage, and for workflows without a worker
-	for _, ev := range events {
-		if len(j.only) > 0 && !slices.Contains(j.only, ev.Status) {
-			continue
-		}
-		if err := encoder.Encode(ev); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // plainJSON writes JSON that contains no control characters, which a terminal would
@@ -59,4 +32,35 @@ func (j plainJSON) Write(p []byte) (int, error) {
 	escaped := controls.ReplaceAllFunc(p, func(c []byte) []byte { return fmt.Appendf(nil, `\u%04x`, bytes.Runes(c)[0]) })
 	_, err := j.to.Write(escaped)
 	return len(p), err
+}
+
+// aligned formats rows as a table. Unlike text/tabwriter it knows that some characters are
+// wider than others.
+func aligned(rows [][]string) string {
+	widths := make([]int, len(rows[0]))
+	for _, row := range rows {
+		for i, cell := range row {
+			widths[i] = max(widths[i], runewidth.StringWidth(cell))
+		}
+	}
+	var b strings.Builder
+	for _, row := range rows {
+		last := len(row) - 1
+		for i, cell := range row[:last] {
+			b.WriteString(runewidth.FillRight(cell, widths[i]+2))
+		}
+		b.WriteString(row[last] + "\n")
+	}
+	return b.String()
+}
+
+// quoted returns a name unchanged, or quoted if it has characters that would break the
+// table or that a terminal would interpret.
+func quoted(name string) string {
+	for _, r := range name {
+		if r == utf8.RuneError || !strconv.IsPrint(r) {
+			return strconv.Quote(name)
+		}
+	}
+	return name
 }

@@ -2,16 +2,59 @@ package main
 
 import (
 	"crypto/subtle"
+	"crypto/tls"
+	"errors"
 	"fmt"
 	"net"
 	"net/http"
 	"net/url"
 	"slices"
 	"strings"
+
+	"github.com/compozy/temporal-redis/internal/environ"
 )
 
 // tokenVariable is the variable with the token that protects the page.
 const tokenVariable = "TEMPORAL_REDIS_TOKEN"
+
+// checkAccess refuses flags with which other machines could read the workflows without a token and without TLS.
+func (v *serveCommand) checkAccess(env lookup) error {
+	token, _ := env(tokenVariable)
+	hasCert := v.certFile != ""
+	hasKey := v.keyFile != ""
+	if hasCert != hasKey {
+		return errors.New("--tls-cert and --tls-key need each other")
+	}
+	if !hasCert && token == "" && !isLoopback(v.listen) {
+		return fmt.Errorf("--listen %s is open to other machines; set %s, give --tls-cert and --tls-key, or listen on 127.0.0.1",
+			v.listen, tokenVariable)
+	}
+	return nil
+}
+
+// tlsConfig returns the server's settings for TLS, or nil without --tls-cert.
+func (v *serveCommand) tlsConfig() (*tls.Config, error) {
+	if v.certFile == "" {
+		return nil, nil
+	}
+	pair, err := environ.ReadKeyPair(v.certFile, v.keyFile)
+	if err != nil {
+		return nil, fmt.Errorf("--tls-cert and --tls-key: %w", err)
+	}
+	return &tls.Config{Certificates: []tls.Certificate{pair}, MinVersion: tls.VersionTLS12}, nil
+}
+
+// guarded returns a handler that checks the token or, without token and TLS, the name of the host.
+func (v *serveCommand) guarded(handler http.Handler, env lookup) http.Handler {
+	token, _ := env(tokenVariable)
+	switch {
+	case token != "":
+		return requireToken(handler, token)
+	case v.certFile == "":
+		return requireHost(handler, strings.Split(v.hosts, ","))
+	}
+	return handler
+}
 
 // isLoopback reports whether only programs on this machine can reach an address.
 func isLoopback(address string) bool {
@@ -47,7 +90,8 @@ func requireToken(next http.Handler, token string) http.Handler {
 		if !ok {
 			given = strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer ")
 		}
-		if !isProbe(r) && subtle.ConstantTimeCompare([]byte(given), []byte(token)) != 1 {
+		matches := subtle.ConstantTimeCompare([]byte(given), []byte(token)) == 1
+		if !matches && !isProbe(r) {
 			w.Header().Set("WWW-Authenticate", `Basic realm="temporal-redis", charset="UTF-8"`)
 			http.Error(w, "the password is the token that the server was started with; the user name does not matter", http.StatusUnauthorized)
 			return

@@ -12,7 +12,9 @@ import (
 
 func version(s streams) *cobra.Command {
 	return &cobra.Command{
-		Use: "version", Short: "Print the version of this program", Args: cobra.ExactArgs(0),
+		Use:   "version",
+		Short: "Print the version of this program",
+		Args:  cobra.ExactArgs(0),
 		RunE: func(*cobra.Command, []string) error {
 			_, err := fmt.Fprintln(s.out, programVersion())
 			return err

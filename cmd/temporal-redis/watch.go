@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,7 +15,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
-	"github.com/compozy/temporal-redis/internal/screen"
 	"github.com/compozy/temporal-redis/notifier"
 	"github.com/compozy/temporal-redis/worker"
 )
@@ -32,34 +30,24 @@ type watchCommand struct {
 	source *trackedSource    // nil without --temporal
 }
 
+// watch returns the command. Package screen has its tables; to add a column, start at internal/screen/columns.go.
 func watch(s streams, env lookup) *cobra.Command {
 	var w watchCommand
 	cmd := &cobra.Command{
-		Use: "watch ID... | --all", Short: "Show workflows and their tasks while they change",
+		Use:   "watch ID... | --all",
+		Short: "Show workflows and their tasks while they change",
 		Long: "Show the tasks of workflows, or with --all one row for each workflow, trouble first.\n" +
 			"In a pipe it prints one line for each change.\n\n" +
 			"With ids it waits for workflows that have not started, and ends with the last one.\n" +
 			"The exit code is that of the first one that did not succeed: 0 SUCCESS, 3 FAILED,\n" +
 			"4 TIMED_OUT, 5 CANCELED; 1 if the status is unknown.",
-		Args: func(_ *cobra.Command, ids []string) error {
-			switch {
-			case w.all && (len(ids) > 0 || w.after != 0):
-				return errors.New("--all takes neither a workflow id nor --after")
-			case !w.all && len(ids) == 0:
-				return errors.New("watch takes the ids of workflows, or --all")
-			case w.after < 0:
-				return fmt.Errorf("--after is %d; use the id of an event, 0 or more", w.after)
-			case w.after > 0 && len(ids) > 1:
-				return fmt.Errorf("--after is about one workflow; got %d ids", len(ids))
-			}
-			return nil
-		},
+		Args: func(_ *cobra.Command, ids []string) error { return w.checkArgs(ids) },
 		RunE: func(cmd *cobra.Command, ids []string) error {
 			w.ids = ids
 			return w.run(cmd.Context(), s, env)
 		},
 		ValidArgsFunction: func(cmd *cobra.Command, _ []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
-			return w.running(cmd.Context(), env), cobra.ShellCompDirectiveNoFileComp
+			return w.completions(cmd.Context(), env), cobra.ShellCompDirectiveNoFileComp
 		},
 	}
 	f := cmd.Flags()
@@ -68,39 +56,38 @@ func watch(s streams, env lookup) *cobra.Command {
 	f.BoolVar(&w.all, "all", false, "all workflows, until interrupted")
 	f.BoolVar(&w.asJSON, "json", false, "one JSON object per event instead of a table or lines")
 	f.Int64Var(&w.after, "after", 0, "begin after the event with this id (--json shows them) instead of with the current state")
-	f.Func("status", "only workflows and tasks with this status, or one of several: RUNNING,WAITING", func(list string) error {
-		for name := range strings.SplitSeq(strings.ToUpper(list), ",") {
-			status := notifier.Status(strings.TrimSpace(name))
-			if !status.Valid() {
-				return errors.New("use PENDING, RUNNING, WAITING, PAUSED, SUCCESS, FAILED, TIMED_OUT or CANCELED")
-			}
-			w.only = append(w.only, status)
-		}
-		return nil
-	})
+	f.Func("status", "only workflows and tasks with this status, or one of several: RUNNING,WAITING", w.addStatuses)
 	return cmd
 }
 
-// plainID matches ids that a shell takes as they are.
-var plainID = regexp.MustCompile(`^[\w.,:/@%+=-]+$`)
+func (w *watchCommand) checkArgs(ids []string) error {
+	switch {
+	case w.all && (len(ids) > 0 || w.after != 0):
+		return errors.New("--all takes neither a workflow id nor --after")
+	case !w.all && len(ids) == 0:
+		return errors.New("watch takes the ids of workflows, or --all")
+	case w.after < 0:
+		return fmt.Errorf("--after is %d; use the id of an event, 0 or more", w.after)
+	case w.after > 0 && len(ids) > 1:
+		return fmt.Errorf("--after is about one workflow; got %d ids", len(ids))
+	}
+	return nil
+}
 
-// running returns ids of running workflows, to complete the command line, or none if Redis does not answer
-// within a second.
-func (w *watchCommand) running(ctx context.Context, env lookup) (ids []string) {
-	w.timeout = time.Second
-	_ = w.with(ctx, streams{io.Discard, io.Discard}, env, func(ctx context.Context, plugin *worker.Plugin) error {
-		hub, err := plugin.Subscriber(ctx)
-		if err != nil {
-			return err
+// addStatuses parses the value of --status.
+func (w *watchCommand) addStatuses(list string) error {
+	for name := range strings.SplitSeq(strings.ToUpper(list), ",") {
+		status := notifier.Status(strings.TrimSpace(name))
+		if !status.Valid() {
+			return errors.New("use PENDING, RUNNING, WAITING, PAUSED, SUCCESS, FAILED, TIMED_OUT or CANCELED")
 		}
-		ids, _, err = hub.Active(ctx, 0, 100)
-		return err
-	})
-	return slices.DeleteFunc(ids, func(id string) bool { return !plainID.MatchString(id) })
+		w.only = append(w.only, status)
+	}
+	return nil
 }
 
 func (w *watchCommand) run(ctx context.Context, s streams, env lookup) error {
-	plugin, err := w.open(env, slog.New(slog.DiscardHandler)) // the screen shows what happens to the connection
+	plugin, err := w.newPlugin(env, slog.New(slog.DiscardHandler)) // the screen shows what happens to the connection
 	if err != nil {
 		return err
 	}
@@ -110,66 +97,73 @@ func (w *watchCommand) run(ctx context.Context, s streams, env lookup) error {
 		return err
 	}
 	defer func() { _ = hub.Close() }()
-	if w.address != "" {
-		server, err := dialTemporal(ctx, w.address, w.temporal)
+	if w.temporalAddress != "" {
+		server, err := dialTemporal(ctx, w.temporalAddress, w.temporalNamespace)
 		if err != nil {
 			return err
 		}
 		w.source = &trackedSource{temporalSource: worker.NewStatusSource(server, nil)}
 	}
+
 	show := w.display(s)
 	if w.all {
 		err = w.followAll(ctx, hub, show)
 	} else {
 		err = w.follow(ctx, hub, show)
 	}
-	err = cmp.Or(show.Finish(), err)
+	if err := show.Finish(); err != nil {
+		return err
+	}
 	if errors.Is(err, notifier.ErrUnavailable) {
-		err = explain(ctx, plugin, err)
-		if w.source == nil {
-			err = fmt.Errorf("%w; with --temporal HOST:PORT, watch queries the Temporal server while Redis is away", err)
-		}
+		return w.explainOutage(ctx, plugin, err)
 	}
 	return err
 }
 
-// subscriber returns a subscriber that waits for Redis as long as the user does.
+// subscriber returns a subscriber that waits for Redis as long as --timeout says, unlike that of the plugin.
 func (w *watchCommand) subscriber(ctx context.Context, plugin *worker.Plugin) (*notifier.Hub, error) {
 	client, options, err := plugin.Redis(ctx)
 	if err != nil {
 		return nil, err
 	}
 	return notifier.NewSubscriber(client, notifier.SubscriberOptions{
-		Namespace: options.Namespace, ChannelPrefix: w.channels, Sharded: w.sharded, ConnectTimeout: w.timeout,
-		Logger: slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry(),
+		Namespace:      options.Namespace,
+		ChannelPrefix:  w.channelPrefix,
+		Sharded:        w.sharded,
+		ConnectTimeout: w.timeout,
+		Logger:         slog.New(slog.DiscardHandler),
+		Registerer:     prometheus.NewRegistry(),
 	})
 }
 
-// explain returns why Redis does not answer and at which address, or err if it does.
-func explain(ctx context.Context, plugin *worker.Plugin, err error) error {
+// explainOutage returns an error that says why Redis does not answer, at which address, and what the user can do.
+func (w *watchCommand) explainOutage(ctx context.Context, plugin *worker.Plugin, err error) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	if why := plugin.Check(ctx); why != nil {
-		return fmt.Errorf("%s; check REDIS_URL, or run temporal-redis doctor", rediserr.Text(why))
+		err = fmt.Errorf("%s; check REDIS_URL, or run temporal-redis doctor", rediserr.Text(why))
+	}
+	if w.source == nil {
+		err = fmt.Errorf("%w; with --temporal HOST:PORT, watch queries the Temporal server while Redis is away", err)
 	}
 	return err
 }
 
-// display shows events and the state of the connections; see screen.Screen.
-type display interface {
-	IsTable() bool
-	Past(events ...notifier.Event)
-	Draw(events ...notifier.Event) error
-	SetWorkflows(all []*notifier.Summary)
-	Absent(workflowID, hint string) error
-	NoWorker(workflowID, queue string) error
-	Refresh(outage notifier.Outage, source error) error
-	Finish() error
-}
+// plainID matches ids that a shell takes as they are.
+var plainID = regexp.MustCompile(`^[\w.,:/@%+=-]+$`)
 
-func (w *watchCommand) display(s streams) display {
-	if w.asJSON {
-		return newJSONLines(s, w.only)
-	}
-	return screen.New(s.out, screen.Options{Many: w.all || len(w.ids) > 1, All: w.all, Only: w.only})
+// completions returns ids of running workflows, to complete the command line, or none if Redis does not answer
+// within a second.
+func (w *watchCommand) completions(ctx context.Context, env lookup) (ids []string) {
+	const firstPage, pageSize = 0, 100
+	w.timeout = time.Second
+	_ = w.withPlugin(ctx, streams{io.Discard, io.Discard}, env, func(ctx context.Context, plugin *worker.Plugin) error {
+		hub, err := plugin.Subscriber(ctx)
+		if err != nil {
+			return err
+		}
+		ids, _, err = hub.Active(ctx, firstPage, pageSize)
+		return err
+	})
+	return slices.DeleteFunc(ids, func(id string) bool { return !plainID.MatchString(id) })
 }

@@ -17,18 +17,25 @@ func (e endings) note(events []notifier.Event) {
 	}
 }
 
-// result reports whether all workflows have ended, and returns an error if one did not succeed.
-func (e endings) result() (ended bool, err error) {
+func (e endings) allEnded() bool {
 	for _, id := range e.ids {
 		w := e.byID[id]
 		if w == nil || !w.Ended() {
-			return false, nil
-		}
-		if err == nil && w.Status != notifier.StatusSuccess {
-			err = endedError(w.Status)
+			return false
 		}
 	}
-	return true, err
+	return true
+}
+
+// result returns the status of the first workflow that did not succeed as an error, or nil. All must have ended.
+func (e endings) result() error {
+	for _, id := range e.ids {
+		status := e.byID[id].Status
+		if status != notifier.StatusSuccess {
+			return endedError(status)
+		}
+	}
+	return nil
 }
 
 // endedError is the status of a workflow that ended without success.
@@ -40,9 +47,9 @@ func (e endedError) Error() string { return "the workflow ended as " + string(e)
 func (e endedError) ExitCode() int {
 	switch notifier.Status(e) {
 	case notifier.StatusTimedOut:
-		return exitTimedOut
+		return exitWorkflowTimedOut
 	case notifier.StatusCanceled:
-		return exitCanceled
+		return exitWorkflowCanceled
 	}
-	return exitFAILED
+	return exitWorkflowFailed
 }

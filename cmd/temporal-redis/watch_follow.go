@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"time"
 
@@ -17,38 +16,25 @@ const (
 	absentAfter = time.Second
 	// settleTime is how long tasks may report their end after the workflow's.
 	settleTime = 200 * time.Millisecond
+	// maxBurst is how many events wait for the display, which draws them together.
+	maxBurst = 64
 )
-
-// news is what the subscriptions to several workflows tell.
-type news struct {
-	events  chan notifier.Event
-	workers chan workerNews
-	failed  chan error // why a subscription has ended
-}
-
-// workerNews is an answer of notifier.WatchWorkers.
-type workerNews struct{ workflowID, queue string }
 
 // follow shows the events of the workflows until these have ended.
 func (w *watchCommand) follow(ctx context.Context, hub *notifier.Hub, show display) error {
 	listening, stop := context.WithCancel(ctx)
 	defer stop()
 	ends := endings{ids: w.ids, byID: make(map[string]*notifier.Workflow)}
-	for _, id := range w.ids {
-		past, _ := hub.Read(ctx, id, 0, 0) // if Redis is away, the subscription reads them later
-		if w.after > 0 {
-			ends.note(slices.DeleteFunc(past, func(ev notifier.Event) bool { return ev.ID > w.after }))
-		} else {
-			show.Past(past...)
-		}
-	}
+	w.readPast(ctx, hub, show, ends)
 	next, err := w.subscribe(listening, hub)
 	if err != nil {
 		return err
 	}
+
 	refresh := time.NewTicker(refreshEvery)
 	defer refresh.Stop()
-	absent, lastEvent := time.After(absentAfter), time.Now()
+	absent := time.After(absentAfter)
+	lastEvent := time.Now()
 	for err == nil {
 		select {
 		case ev := <-next.events:
@@ -59,20 +45,41 @@ func (w *watchCommand) follow(ctx context.Context, hub *notifier.Hub, show displ
 		case told := <-next.workers:
 			err = show.NoWorker(told.workflowID, told.queue)
 		case <-absent:
-			for _, id := range w.ids {
-				if ends.byID[id] == nil {
-					err = errors.Join(err, show.Absent(id, "not started yet, in namespace "+w.temporal))
-				}
-			}
+			err = w.showAbsent(show, ends)
 		case <-refresh.C:
 			err = show.Refresh(hub.Outage(), w.source.failure())
-			ended, result := ends.result()
-			if err == nil && ended && time.Since(lastEvent) > settleTime {
-				return result
+			if err == nil && ends.allEnded() && time.Since(lastEvent) > settleTime {
+				return ends.result()
 			}
-		case err = <-next.failed:
+		case cause := <-next.failed:
+			err = cause
 		case <-ctx.Done():
 			return errors.New("interrupted before the workflow ended")
+		}
+	}
+	return err
+}
+
+// readPast reads the events that the subscriptions will leave out. The display needs them for times and earlier attempts.
+// With --after it shows none of that, but the workflow may have ended among them.
+func (w *watchCommand) readPast(ctx context.Context, hub *notifier.Hub, show display, ends endings) {
+	const fromStart, noLimit = 0, 0
+	for _, id := range w.ids {
+		past, _ := hub.Read(ctx, id, fromStart, noLimit) // subscribe reports an outage
+		if w.after == 0 {
+			show.Past(past...)
+			continue
+		}
+		leftOut := slices.DeleteFunc(past, func(ev notifier.Event) bool { return ev.ID > w.after })
+		ends.note(leftOut)
+	}
+}
+
+// showAbsent shows the workflows that have had no event.
+func (w *watchCommand) showAbsent(show display, ends endings) (err error) {
+	for _, id := range w.ids {
+		if ends.byID[id] == nil {
+			err = errors.Join(err, show.Absent(id, "not started yet, in namespace "+w.temporalNamespace))
 		}
 	}
 	return err
@@ -87,19 +94,30 @@ func withWaiting(first notifier.Event, events <-chan notifier.Event) []notifier.
 	return burst
 }
 
+// news is what the subscriptions to several workflows tell, merged for the goroutine of follow.
+type news struct {
+	events  chan notifier.Event
+	workers chan workerNews
+	failed  chan error // why a subscription has ended
+}
+
+// workerNews is an answer of notifier.WatchWorkers.
+type workerNews struct{ workflowID, queue string }
+
 // subscribe subscribes to the workflows until ctx ends.
 func (w *watchCommand) subscribe(ctx context.Context, hub *notifier.Hub) (news, error) {
 	opts := []notifier.SubscribeOption{notifier.WithStatusSource(w.source.orNone())}
 	if w.after > 0 {
 		opts = append(opts, notifier.After("", w.after))
 	}
-	n := news{events: make(chan notifier.Event, 64), workers: make(chan workerNews), failed: make(chan error, len(w.ids))}
+	n := news{events: make(chan notifier.Event, maxBurst), workers: make(chan workerNews), failed: make(chan error, len(w.ids))}
 	for _, id := range w.ids {
 		sub, err := hub.Subscribe(ctx, id, opts...)
 		if err != nil {
 			return n, err
 		}
-		go n.forward(ctx, id, sub, notifier.WatchWorkers(ctx, w.source.orNone(), id))
+		queues := notifier.WatchWorkers(ctx, w.source.orNone(), id)
+		go n.forward(ctx, id, sub, queues)
 	}
 	return n, nil
 }
@@ -109,14 +127,13 @@ func (n news) forward(ctx context.Context, workflowID string, sub *notifier.Subs
 	for {
 		select {
 		case ev, open := <-sub.Events():
-			if open {
-				send(ctx, n.events, ev)
-				continue
+			if !open {
+				if ctx.Err() == nil {
+					n.failed <- sub.Err()
+				}
+				return
 			}
-			if ctx.Err() == nil {
-				n.failed <- sub.Err()
-			}
-			return
+			send(ctx, n.events, ev)
 		case queue := <-queues:
 			send(ctx, n.workers, workerNews{workflowID, queue})
 		}
@@ -129,39 +146,4 @@ func send[T any](ctx context.Context, to chan<- T, value T) {
 	case to <- value:
 	case <-ctx.Done():
 	}
-}
-
-// followAll shows all workflows until ctx ends: in a table their summaries, and else their events.
-func (w *watchCommand) followAll(ctx context.Context, hub *notifier.Hub, show display) (err error) {
-	listening, stop := context.WithCancel(ctx)
-	defer stop()
-	events := make(chan notifier.Event, 64)
-	options := notifier.OverviewOptions{StatusSource: w.source.orNone()}
-	if !show.IsTable() {
-		options.OnEvent = func(ev notifier.Event) { send(listening, events, ev) }
-	}
-	overview := hub.Overview(listening, options)
-	refresh := time.NewTicker(2 * refreshEvery) // it sorts all workflows
-	defer refresh.Stop()
-	began := time.Now()
-	for err == nil {
-		select {
-		case ev := <-events:
-			err = show.Draw(withWaiting(ev, events)...)
-		case <-refresh.C:
-			failure := overview.Err()
-			mayPass := errors.Is(failure, notifier.ErrUnavailable) && time.Since(began) < w.timeout
-			if failure != nil && !mayPass && !overview.Loaded() && ctx.Err() == nil {
-				return fmt.Errorf("read the workflows: %w", failure)
-			}
-			outage := overview.Outage()
-			if show.IsTable() || outage.Away { // lines only count the tasks that wait
-				show.SetWorkflows(overview.Summaries())
-			}
-			err = show.Refresh(outage, w.source.failure())
-		case <-ctx.Done(): // it ends that way
-			return nil
-		}
-	}
-	return err
 }

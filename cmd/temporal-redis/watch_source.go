@@ -43,10 +43,14 @@ func (t *trackedSource) remember(ctx context.Context, err error) {
 
 // failure returns the error of the last query. A nil source has none.
 func (t *trackedSource) failure() error {
-	if t == nil || t.failed.Load() == nil {
+	if t == nil {
 		return nil
 	}
-	return *t.failed.Load()
+	last := t.failed.Load()
+	if last == nil { // there was no query yet
+		return nil
+	}
+	return *last
 }
 
 // orNone returns the source as an interface, which is nil for a nil source.

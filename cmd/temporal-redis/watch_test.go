@@ -80,7 +80,7 @@ func ends(s notifier.Status) notifier.Event { return notifier.Event{Status: s, F
 func TestWatch_exits_with_the_status_of_the_workflow(t *testing.T) {
 	t.Parallel()
 	for status, want := range map[notifier.Status]int{
-		notifier.StatusSuccess: 0, notifier.StatusFailed: exitFAILED, notifier.StatusTimedOut: exitTimedOut, notifier.StatusCanceled: exitCanceled,
+		notifier.StatusSuccess: 0, notifier.StatusFailed: exitWorkflowFailed, notifier.StatusTimedOut: exitWorkflowTimedOut, notifier.StatusCanceled: exitWorkflowCanceled,
 	} {
 		t.Run(string(status), func(t *testing.T) {
 			t.Parallel()
@@ -224,7 +224,7 @@ func TestWatch_waits_for_workflows_that_have_not_started(t *testing.T) {
 	}
 	p.publish("third", "r", runs, ends(notifier.StatusTimedOut))
 	p.publish("second", "r", runs, ends(notifier.StatusCanceled))
-	if got := code(false); got != exitCanceled {
+	if got := code(false); got != exitWorkflowCanceled {
 		t.Errorf("got exit code %d; want that of the first workflow that did not succeed", got)
 	}
 }

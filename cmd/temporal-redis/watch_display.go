@@ -1,0 +1,57 @@
+package main
+
+import (
+	"encoding/json"
+	"io"
+	"slices"
+
+	"github.com/compozy/temporal-redis/internal/screen"
+	"github.com/compozy/temporal-redis/notifier"
+)
+
+// display shows events and the state of the connections; see screen.Screen.
+type display interface {
+	IsTable() bool
+	Past(events ...notifier.Event)
+	Draw(events ...notifier.Event) error
+	SetWorkflows(all []*notifier.Summary)
+	Absent(workflowID, hint string) error
+	NoWorker(workflowID, queue string) error
+	Refresh(outage notifier.Outage, temporalErr error) error
+	Finish() error
+}
+
+func (w *watchCommand) display(s streams) display {
+	if w.asJSON {
+		return newJSONLines(s, w.only)
+	}
+	return screen.New(s.out, screen.Options{Many: w.all || len(w.ids) > 1, All: w.all, Only: w.only})
+}
+
+// jsonLines is a display that prints one event per line. It writes notices, such as that of an outage, to
+// standard error.
+type jsonLines struct {
+	*screen.Screen
+	out  io.Writer
+	only []notifier.Status
+}
+
+func newJSONLines(s streams, only []notifier.Status) *jsonLines {
+	noTerminal := struct{ io.Writer }{s.err} // so that the screen draws no table
+	return &jsonLines{Screen: screen.New(noTerminal, screen.Options{}), out: s.out, only: only}
+}
+
+// Draw implements display.
+func (j *jsonLines) Draw(events ...notifier.Event) error {
+	encoder := json.NewEncoder(plainJSON{j.out})
+	j.Past(events...) // for the number of tasks that wait in an outage, and for workflows without a worker
+	for _, ev := range events {
+		if len(j.only) > 0 && !slices.Contains(j.only, ev.Status) {
+			continue
+		}
+		if err := encoder.Encode(ev); err != nil {
+			return err
+		}
+	}
+	return nil
+}
