@@ -18,6 +18,12 @@ import (
 // timeout limits each wait of a test.
 const timeout = 60 * time.Second
 
+// Widths of windows, in pixels.
+const (
+	phone   = 375
+	desktop = 1440
+)
+
 // tab is a page in Chromium.
 type tab struct {
 	t   *testing.T
@@ -106,8 +112,8 @@ func (b *tab) search(text string) {
 // checkLayouts checks a state of the page in a narrow and then in a wide window.
 func (b *tab) checkLayouts(state string) {
 	b.t.Helper()
-	b.checkLayout(state, 375)
-	b.checkLayout(state, 1440)
+	b.checkLayout(state, phone)
+	b.checkLayout(state, desktop)
 }
 
 // checkLayout checks that the page fits into a window. It saves pictures, which go test -artifacts keeps.

@@ -46,20 +46,16 @@ func TestServe_sends_events_to_5000_clients(t *testing.T) {
 		second.Add(1)
 		go func() {
 			lines := bufio.NewScanner(conn)
-			for _, task := range []struct {
-				name string
-				seen *sync.WaitGroup
-			}{{`"first"`, &first}, {`"second"`, &second}} {
-				for !strings.Contains(lines.Text(), task.name) {
-					if !lines.Scan() {
-						return
-					}
-				}
-				task.seen.Done()
+			if skipTo(lines, `"first"`) {
+				first.Done()
+			}
+			if skipTo(lines, `"second"`) {
+				second.Done()
 			}
 		}()
 	}
 	waitForAll(t, &first)
+
 	began := time.Now()
 	publish("second")
 	waitForAll(t, &second)
@@ -67,11 +63,24 @@ func TestServe_sends_events_to_5000_clients(t *testing.T) {
 		streams, time.Since(began).Round(time.Millisecond), memoryMB(t, server.cmd), before)
 }
 
+// skipTo reads up to a line that contains a text. It reports false if the stream ends before.
+func skipTo(lines *bufio.Scanner, text string) bool {
+	for lines.Scan() {
+		if strings.Contains(lines.Text(), text) {
+			return true
+		}
+	}
+	return false
+}
+
 // waitForAll waits for a group, and fails the test after the time-out.
 func waitForAll(t *testing.T, all *sync.WaitGroup) {
 	t.Helper()
 	done := make(chan struct{})
-	go func() { all.Wait(); close(done) }()
+	go func() {
+		all.Wait()
+		close(done)
+	}()
 	select {
 	case <-done:
 	case <-time.After(timeout):
@@ -80,15 +89,16 @@ func waitForAll(t *testing.T, all *sync.WaitGroup) {
 }
 
 // memoryMB returns the resident memory of a process in MB.
-func memoryMB(t *testing.T, cmd *exec.Cmd) (mb int) {
+func memoryMB(t *testing.T, cmd *exec.Cmd) int {
 	t.Helper()
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", cmd.Process.Pid))
 	if err != nil {
 		t.Fatal(err)
 	}
 	_, after, _ := strings.Cut(string(text), "VmRSS:")
-	if _, err := fmt.Sscan(after, &mb); err != nil {
+	var kB int
+	if _, err := fmt.Sscan(after, &kB); err != nil {
 		t.Fatal(err)
 	}
-	return mb / 1024
+	return kB / 1024
 }

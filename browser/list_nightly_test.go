@@ -26,7 +26,7 @@ func TestPage_with_500_workflows(t *testing.T) {
 	}
 
 	t.Run("shows the failure and its causes without a click, and says so in its address", func(t *testing.T) {
-		page := open(t, 1440, "/")
+		page := open(t, desktop, "/")
 		page.waitForText("#reason", "charge failed\npayment provider answered 402")
 		page.waitForText("#tasks", "attempt 2 failed after 6 s: gateway busy")
 		page.waitUntil(`location.search === '?workflow=order-400'`)
@@ -34,9 +34,9 @@ func TestPage_with_500_workflows(t *testing.T) {
 		page.checkLayouts("failed")
 	})
 	t.Run("shows it after one click on a phone", func(t *testing.T) {
-		page := open(t, 375, "/")
+		page := open(t, phone, "/")
 		page.waitForText("#list", "order-400")
-		page.checkLayout("list", 375)
+		page.checkLayout("list", phone)
 		page.click("#list a")
 		page.waitForText("#reason", "payment provider answered 402")
 		page.click("#back")
@@ -44,7 +44,7 @@ func TestPage_with_500_workflows(t *testing.T) {
 	})
 	t.Run("has two lines of an error, and all of it on request", func(t *testing.T) {
 		const lines = `Math.round((p => p.clientHeight / parseFloat(getComputedStyle(p).lineHeight))(document.querySelector('#reason p')))`
-		page := open(t, 1440, "/?workflow=order-400")
+		page := open(t, desktop, "/?workflow=order-400")
 		page.waitForText("#reason", "This error was cut")
 		page.waitUntil(lines + ` === 2`)
 		page.click("#reason .unfold")
@@ -54,18 +54,18 @@ func TestPage_with_500_workflows(t *testing.T) {
 		page.waitUntil(`window.copied === %q`, declined)
 	})
 	t.Run("draws an attempt that timed out as that", func(t *testing.T) {
-		page := open(t, 1440, "/?workflow=order-400")
+		page := open(t, desktop, "/?workflow=order-400")
 		page.waitForText("#tasks", "attempt 1 timed out after 30 s")
 		page.waitUntil(`document.querySelector('.bar .TIMED_OUT') !== null && document.querySelector('.bar .RUNNING') === null`)
 	})
 	t.Run("links to who has the lock, and to children", func(t *testing.T) {
-		page := open(t, 1440, "/?workflow=order-17")
+		page := open(t, desktop, "/?workflow=order-17")
 		page.waitForText("#tasks", "waits for charge-1042 of order-9, which has had customer/acme for ")
 		page.waitForText("#tasks", "attempt 1 failed after 30 s: context_length_exceeded")
 		page.waitUntil(`document.querySelectorAll('#list li[style]').length === 2`)
 		page.checkLayouts("waiting")
 		if file := os.Getenv("PICTURE"); file != "" {
-			page.setViewport(1440, 560, "light")
+			page.setViewport(desktop, 560, "light")
 			page.saveScreenshot(file)
 		}
 		page.click("#tasks th a")
@@ -77,7 +77,7 @@ func TestPage_with_500_workflows(t *testing.T) {
 		page.waitUntil(`location.search === '?workflow=order-9' && document.querySelectorAll('#list li[style]').length === 0`)
 	})
 	t.Run("keeps links, focus and selected text while it draws", func(t *testing.T) {
-		page := open(t, 1440, "/?workflow=order-17")
+		page := open(t, desktop, "/?workflow=order-17")
 		page.waitForText("#tasks", "customer/acme")
 		page.run(`window.link = document.querySelector('#facts a[rel]'); link.focus();
 			const note = document.querySelector('#tasks td a').parentNode;
@@ -90,14 +90,14 @@ func TestPage_with_500_workflows(t *testing.T) {
 	})
 	t.Run("keeps search and filters without a result", func(t *testing.T) {
 		for _, query := range []string{"/?status=PAUSED", "/?search=zzz"} {
-			page := open(t, 1440, query)
+			page := open(t, desktop, query)
 			page.waitForText("#none", "No workflow matches")
 			page.waitUntil(`['search', 'filters'].every(id => document.getElementById(id).offsetHeight > 0)`)
 			page.checkLayouts("no-match")
 		}
 	})
 	t.Run("has each id in one piece", func(t *testing.T) {
-		page := open(t, 375, "/?search=tenant")
+		page := open(t, phone, "/?search=tenant")
 		page.waitForText("#list", longID)
 		if !get[bool](page, `window.find('tenant/tenant/order-17 %')`) {
 			t.Error("the browser's search does not find the id")
@@ -107,7 +107,7 @@ func TestPage_with_500_workflows(t *testing.T) {
 		page.checkLayouts("long-id")
 	})
 	t.Run("opens an id that is the beginning of others", func(t *testing.T) {
-		page := open(t, 1440, "/?workflow=order-3")
+		page := open(t, desktop, "/?workflow=order-3")
 		page.waitForText("#facts", "took 14.5 s")
 		page.search("order-10")
 		page.waitForText("#open", "Open the workflow with the id order-10")
@@ -116,7 +116,7 @@ func TestPage_with_500_workflows(t *testing.T) {
 		page.checkLayouts("unknown-id")
 	})
 	t.Run("finds errors, tasks, and workflows beyond the list", func(t *testing.T) {
-		page := open(t, 1440, "/")
+		page := open(t, desktop, "/")
 		for words, id := range map[string]string{"CONTEXT_length": "order-17", "render": "order-17/invoice", "order-1492": "order-1492"} {
 			page.search(words)
 			page.waitUntil(`[...document.querySelectorAll('#list a')].map(a => a.title).join() === %q`, id)
@@ -127,20 +127,21 @@ func TestPage_with_500_workflows(t *testing.T) {
 		page.waitUntil(`document.querySelectorAll('#list a').length > 400`)
 	})
 	t.Run("gives times with their zone", func(t *testing.T) {
-		page := open(t, 1440, "/?workflow=order-3")
+		page := open(t, desktop, "/?workflow=order-3")
 		page.waitForText("#facts", "started")
-		if text := get[string](page, `document.querySelector('#facts time').innerText`); !regexp.MustCompile(`:\d\d [A-Z]{3}`).MatchString(text) {
-			t.Errorf("got %q", text)
+		text := get[string](page, `document.querySelector('#facts time').innerText`)
+		if !regexp.MustCompile(`:\d\d [A-Z]{3}`).MatchString(text) {
+			t.Errorf("got %q; want a time with its zone", text)
 		}
 	})
 	t.Run("says since when and why Redis is away", func(t *testing.T) {
-		page := open(t, 1440, "/?workflow=order-17")
+		page := open(t, desktop, "/?workflow=order-17")
 		page.waitForStatus("charge-1043", "WAITING")
 		s.redis.Kill()
 		page.waitForText("#banner", "because it refuses connections; 1 task waits and goes on by itself.")
 		page.waitForStatus("charge-1043", "PAUSED")
 		if text := get[string](page, `document.getElementById('banner').innerText`); !strings.HasPrefix(text, "Redis is away since ") {
-			t.Errorf("got %q", text)
+			t.Errorf("got %q; want the beginning of the outage", text)
 		}
 		page.checkLayouts("outage")
 	})
@@ -161,7 +162,7 @@ func TestPage_costs_less_than_1_MB_an_idle_hour(t *testing.T) {
 	s.shop(493)
 	url, bytes := countingProxy(t, s.serve())
 	page := openPage(t, url+"/?workflow=order-17")
-	page.setViewport(1440, 900, "light")
+	page.setViewport(desktop, 900, "light")
 	page.waitForText("#tasks", "order-17/label")
 	page.waitForText("#list", "Running 495")
 	loaded := bytes.Load()
@@ -170,6 +171,6 @@ func TestPage_costs_less_than_1_MB_an_idle_hour(t *testing.T) {
 	perHour := (idle + 3*packet) * int64(time.Hour/measured)
 	t.Logf("loading took %d kB; idle, %d bytes in %v, which with headers is %d kB an hour", loaded/1000, idle, measured, perHour/1000)
 	if loaded+perHour >= 1_000_000 {
-		t.Errorf("got %d bytes for an hour", loaded+perHour)
+		t.Errorf("got %d bytes for an hour; want less than 1 MB", loaded+perHour)
 	}
 }

@@ -50,7 +50,8 @@ func TestCommands_with_10000_workflows(t *testing.T) {
 	}
 	t.Cleanup(func() { _ = watch.Wait() }) // the context has killed it
 	lines := bufio.NewScanner(out)
-	for i := range 6 * manyWorkflows {
+	const statesPerWorkflow = 6 // its own, and those of five tasks
+	for i := range statesPerWorkflow * manyWorkflows {
 		if !lines.Scan() {
 			t.Fatalf("watch ended after %d states", i)
 		}

@@ -5,11 +5,8 @@ package browser
 import (
 	"context"
 	"fmt"
-	"io"
 	"log/slog"
-	"net"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -39,7 +36,7 @@ func newScene(t *testing.T) *scene {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = publisher.Close(context.Background()) })
-	return &scene{t, redis, publisher, time.Now()}
+	return &scene{t: t, redis: redis, publisher: publisher, began: time.Now()}
 }
 
 // serve starts the server when all events are in Redis.
@@ -61,14 +58,14 @@ func (s *scene) flush() {
 // story publishes the events of one run. Its times are seconds after the start of the run.
 type story struct {
 	*scene
-	own   notifier.Event
-	calls map[string]int64
+	own   notifier.Event   // the fields of the events of the workflow itself
+	calls map[string]int64 // Event.Call by task
 }
 
 // start begins a workflow some seconds before the scene began. parent may be "".
 func (s *scene) start(id, kind, parent string, ago float64) *story {
 	own := notifier.Event{WorkflowID: id, RunID: "run-1", WorkflowType: kind, ParentID: parent, Started: s.began.Add(-seconds(ago))}
-	w := &story{s, own, make(map[string]int64)}
+	w := &story{scene: s, own: own, calls: make(map[string]int64)}
 	return w.status(0, notifier.StatusRunning, "")
 }
 
@@ -76,7 +73,9 @@ func seconds(n float64) time.Duration { return time.Duration(n * float64(time.Se
 
 func (w *story) publish(at float64, ev notifier.Event) *story {
 	w.t.Helper()
-	ev.WorkflowID, ev.RunID, ev.Time = w.own.WorkflowID, w.own.RunID, w.own.Started.Add(seconds(at))
+	ev.WorkflowID = w.own.WorkflowID
+	ev.RunID = w.own.RunID
+	ev.Time = w.own.Started.Add(seconds(at))
 	if ev.TaskID != "" && w.calls[ev.TaskID] == 0 {
 		w.calls[ev.TaskID] = int64(len(w.calls) + 1)
 	}
@@ -90,7 +89,9 @@ func (w *story) publish(at float64, ev notifier.Event) *story {
 // status publishes a status of the workflow itself.
 func (w *story) status(at float64, status notifier.Status, reason string) *story {
 	ev := w.own
-	ev.Status, ev.Reason, ev.Final = status, reason, status.Terminal()
+	ev.Status = status
+	ev.Reason = reason
+	ev.Final = status.Terminal()
 	return w.publish(at, ev)
 }
 
@@ -99,7 +100,7 @@ func (w *story) task(at float64, name string, attempt int32, status notifier.Sta
 	return w.publish(at, notifier.Event{TaskID: name, Attempt: attempt, Status: status, Reason: reason, Final: attempt == 0 && status.Terminal()})
 }
 
-// done publishes a task that succeeds at once.
+// done publishes a task whose first attempt succeeds.
 func (w *story) done(from, to float64, name string) *story {
 	w.task(from, name, 0, notifier.StatusPending, "").task(from, name, 1, notifier.StatusRunning, "")
 	return w.task(to, name, 1, notifier.StatusSuccess, "").task(to, name, 0, notifier.StatusSuccess, "")
@@ -118,10 +119,14 @@ func (s *scene) shop(many int) {
 		s.start(fmt.Sprint("order-", 1000+i), "checkout", "", 300+float64(i)).done(0, 2, "reserve").task(2, "ship", 1, running, "")
 	}
 	s.start(longID, "checkout", "", 299)
+
+	// It has failed after three attempts, of which the first timed out.
 	s.start("order-400", "checkout", "", 7200).done(0, 4, "reserve").
 		task(4, "charge", 1, running, "").task(34, "charge", 2, running, "").task(40, "charge", 2, failed, "gateway busy").
 		task(44, "charge", 3, running, "").task(47, "charge", 3, failed, declined).task(47, "charge", 0, failed, declined).
 		status(47, failed, declined)
+
+	// order-9 has a lock for which order-17 waits.
 	s.start("order-9", "checkout", "", 80).done(0, 1, "reserve").task(1, "charge-1042", 1, running, "").
 		publish(2, notifier.Event{Kind: notifier.KindProgress, TaskID: "charge-1042", Attempt: 1, Data: []byte(`{"done":2,"of":5}`)})
 	holder := &notifier.Wait{Lock: "customer/acme", Task: "charge-1042", WorkflowID: "order-9", Since: s.began.Add(-79 * time.Second)}
@@ -129,45 +134,11 @@ func (s *scene) shop(many int) {
 		task(6, "describe", 1, running, "").task(36, "describe", 1, failed, "context_length_exceeded").
 		task(40, "describe", 2, running, "").task(52, "describe", 2, success, "").
 		publish(8, notifier.Event{TaskID: "charge-1043", Attempt: 1, Status: notifier.StatusWaiting, Reason: "lock", Wait: holder})
+
+	// The children of order-17.
 	s.start("order-17/invoice", "invoice", "order-17", 66).done(0, 20, "render").status(20, success, "")
 	s.start("order-17/label", "label", "order-17", 40).task(0, "print", 1, running, "")
+
+	// It has succeeded.
 	s.start("order-3", "checkout", "", 200).done(0, 3, "reserve").done(3, 14.5, "charge").status(14.5, success, "")
-}
-
-// countingProxy passes connections on to a server, and counts their bytes in both directions.
-func countingProxy(t *testing.T, to *serve) (url string, bytes *atomic.Int64) {
-	t.Helper()
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { listener.Close() })
-	bytes = new(atomic.Int64)
-	pass := func(to, from net.Conn) {
-		defer to.Close()
-		_, _ = io.Copy(to, io.TeeReader(from, counter{bytes}))
-	}
-	go func() {
-		for {
-			client, err := listener.Accept()
-			if err != nil {
-				return
-			}
-			server, err := net.Dial("tcp", strings.TrimPrefix(to.url, "http://"))
-			if err != nil {
-				client.Close()
-				continue
-			}
-			go pass(server, client)
-			go pass(client, server)
-		}
-	}()
-	return "http://" + listener.Addr().String(), bytes
-}
-
-type counter struct{ bytes *atomic.Int64 }
-
-func (c counter) Write(p []byte) (int, error) {
-	c.bytes.Add(int64(len(p)))
-	return len(p), nil
 }

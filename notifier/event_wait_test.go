@@ -29,22 +29,6 @@ func TestWait_Describe(t *testing.T) {
 	}
 }
 
-func TestTracker_takes_a_new_holder_for_a_new_state(t *testing.T) {
-	t.Parallel()
-	waitsFor := func(holder string) *entry {
-		wait := &Wait{Lock: "a", WorkflowID: holder}
-		return &entry{Event: Event{Kind: KindStatus, TaskID: "charge", Attempt: 1, Status: StatusWaiting, Reason: "lock", Wait: wait}}
-	}
-	tracker := newTracker(&view{})
-	tracker.add(waitsFor("order-1"))
-	if !tracker.add(waitsFor("order-2")) {
-		t.Error("another holder was left out as a repeat")
-	}
-	if tracker.add(waitsFor("order-2")) {
-		t.Error("the same holder was delivered twice")
-	}
-}
-
 func TestEvent_check_covers_wait_and_parent(t *testing.T) {
 	t.Parallel()
 	for field, ev := range map[string]Event{

@@ -18,8 +18,9 @@ import (
 // concurrentReads records how many transactions of a client were under way at the same time.
 type concurrentReads struct {
 	commands
-	mu        sync.Mutex
-	now, most int
+	mu   sync.Mutex
+	now  int
+	most int
 }
 
 func (c *concurrentReads) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
@@ -32,11 +33,16 @@ func (c *concurrentReads) ProcessPipelineHook(next redis.ProcessPipelineHook) re
 	}
 }
 
-func (c *concurrentReads) change(by int) (most int) {
+func (c *concurrentReads) change(by int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.now += by
 	c.most = max(c.most, c.now)
+}
+
+func (c *concurrentReads) highest() int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	return c.most
 }
 
@@ -76,7 +82,7 @@ func TestHub_reads_few_logs_at_a_time_and_logs_one_gap(t *testing.T) {
 		expect(t, receive(t, s, 3), []string{"before RUNNING", "gap log restarted", "after RUNNING"})
 	}
 	h.Close() // so that nothing logs any more
-	if most := reads.change(0); most > maxReads {
+	if most := reads.highest(); most > maxReads {
 		t.Errorf("got %d reads at the same time; want at most %d", most, maxReads)
 	}
 	if lines := strings.Count(log.String(), "missed events"); lines != 1 {

@@ -5,12 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus/testutil"
-	"github.com/redis/go-redis/v9"
 
 	"github.com/compozy/temporal-redis/internal/telemetry"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest/mini"
@@ -22,13 +20,13 @@ func TestSubscribe_fails_within_ConnectTimeout_while_Redis_is_down(t *testing.T)
 	client := clientOf(t, server)
 	server.Close()
 	h := openHub(t, client, SubscriberOptions{ConnectTimeout: 200 * time.Millisecond})
-	for name, ctx := range map[string]func() (context.Context, context.CancelFunc){
+	for name, newContext := range map[string]func() (context.Context, context.CancelFunc){
 		"by ConnectTimeout": func() (context.Context, context.CancelFunc) { return context.WithCancel(t.Context()) },
 		"by the context": func() (context.Context, context.CancelFunc) {
 			return context.WithTimeout(t.Context(), 50*time.Millisecond)
 		},
 	} {
-		ctx, cancel := ctx()
+		ctx, cancel := newContext()
 		start := time.Now()
 		_, err := h.Subscribe(ctx, "w")
 		if !errors.Is(err, ErrUnavailable) || strings.Contains(err.Error(), "\n") {
@@ -67,25 +65,6 @@ func TestHub_Connected_follows_outages(t *testing.T) {
 	eventually(t, "it is connected without subscriptions", h.Connected)
 }
 
-// commands counts the commands and pipelines of a client.
-type commands struct{ atomic.Int32 }
-
-func (*commands) DialHook(next redis.DialHook) redis.DialHook { return next }
-
-func (c *commands) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
-	return func(ctx context.Context, cmd redis.Cmder) error {
-		c.Add(1)
-		return next(ctx, cmd)
-	}
-}
-
-func (c *commands) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
-	return func(ctx context.Context, cmds []redis.Cmder) error {
-		c.Add(1)
-		return next(ctx, cmds)
-	}
-}
-
 func TestHub_delivers_messages_without_reading_the_log(t *testing.T) {
 	t.Parallel()
 	server, client := embedded(t)
@@ -110,42 +89,45 @@ func TestHub_delivers_messages_without_reading_the_log(t *testing.T) {
 // Two new entries, one of which is not an event, had no message.
 func TestHub_finds_entries_without_messages(t *testing.T) {
 	t.Parallel()
-	next := status("w", "next", 1, StatusRunning)
-	for name, c := range map[string]struct {
-		checkEvery time.Duration
-		then       func(*testing.T, *BackgroundPublisher, *redis.Client, string)
-		want       []string
+	silent := (&entry{Event: status("w", "silent", 1, StatusRunning)}).encode()
+	for name, test := range map[string]struct {
+		checkEvery   time.Duration
+		laterEvents  []Event
+		laterMessage string // without an id
+		want         []string
 	}{
-		"from time to time": {200 * time.Millisecond, func(*testing.T, *BackgroundPublisher, *redis.Client, string) {}, []string{"silent RUNNING"}},
-		"with the next message": {time.Hour, func(t *testing.T, p *BackgroundPublisher, _ *redis.Client, _ string) {
-			mustPublish(t, p, next)
-		}, []string{"silent RUNNING", "next RUNNING"}},
-		"with a message of the first release": {time.Hour, func(t *testing.T, _ *BackgroundPublisher, client *redis.Client, body string) {
-			client.Publish(t.Context(), "workflow:w", body)
-		}, []string{"silent RUNNING"}},
+		"from time to time": {checkEvery: 200 * time.Millisecond, want: []string{"silent RUNNING"}},
+		"with the next message": {
+			checkEvery:  time.Hour,
+			laterEvents: []Event{status("w", "next", 1, StatusRunning)},
+			want:        []string{"silent RUNNING", "next RUNNING"},
+		},
+		"with a message of the first release": {checkEvery: time.Hour, laterMessage: silent, want: []string{"silent RUNNING"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			_, client := embedded(t)
-			h := openHub(t, client, SubscriberOptions{CheckEvery: c.checkEvery, StatusEvery: 10 * time.Millisecond})
+			h := openHub(t, client, SubscriberOptions{CheckEvery: test.checkEvery, StatusEvery: 10 * time.Millisecond})
 			p := openPublisher(t, client, PublisherOptions{})
-			s := mustSubscribe(t, h, "w", WithStatusSource(new(fakeSource))) // it answers more often
+			s := mustSubscribe(t, h, "w", WithStatusSource(new(fakeSource))) // its frequent answers must not put off the check
 			mustPublish(t, p, status("w", "a", 1, StatusRunning))
 			expect(t, receive(t, s, 1), []string{"a RUNNING"})
-			e := &entry{Event: status("w", "silent", 1, StatusRunning)}
-			body := e.encode()
+
 			k := eventKeys(t, "w")
-			if _, err := client.TxPipelined(t.Context(), func(pipe redis.Pipeliner) error {
-				pipe.IncrBy(t.Context(), k.Seq, 2)
-				pipe.RPush(t.Context(), k.Log, "garbage", body)
-				return nil
-			}); err != nil {
+			pipe := client.TxPipeline()
+			pipe.IncrBy(t.Context(), k.Seq, 2)
+			pipe.RPush(t.Context(), k.Log, "garbage", silent)
+			if _, err := pipe.Exec(t.Context()); err != nil {
 				t.Fatal(err)
 			}
-			c.then(t, p, client, body)
-			expect(t, receive(t, s, len(c.want)), c.want)
+			mustPublish(t, p, test.laterEvents...)
+			if test.laterMessage != "" {
+				client.Publish(t.Context(), "workflow:w", test.laterMessage)
+			}
+
+			expect(t, receive(t, s, len(test.want)), test.want)
 			late := mustSubscribe(t, h, "w", FromStart())
-			expect(t, receive(t, late, 1+len(c.want)), append([]string{"a RUNNING"}, c.want...))
+			expect(t, receive(t, late, 1+len(test.want)), append([]string{"a RUNNING"}, test.want...))
 		})
 	}
 }
@@ -173,7 +155,7 @@ func TestHub_detects_a_log_that_lost_its_end(t *testing.T) {
 	expect(t, receive(t, mustSubscribe(t, h, "w", After("", 1<<52)), 1), []string{"gap log restarted"})
 }
 
-func TestHub_ends_a_feed_with_its_last_subscription(t *testing.T) {
+func TestHub_ends_a_reader_with_its_last_subscription(t *testing.T) {
 	t.Parallel()
 	server, client := embedded(t)
 	h := openHub(t, client, SubscriberOptions{})

@@ -13,30 +13,30 @@ import (
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 )
 
-func TestOverview_on_a_cluster(tt *testing.T) {
-	tt.Parallel()
-	addr := redistest.SharedCluster(tt).Nodes()[0].Addr()
+func TestOverview_on_a_cluster(t *testing.T) {
+	t.Parallel()
+	addr := redistest.SharedCluster(t).Nodes()[0].Addr()
 	for name, sharded := range map[string]bool{"sharded": true, "not sharded": false} {
-		tt.Run(name, func(tt *testing.T) {
-			tt.Parallel()
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			client := redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{addr}, ContextTimeoutEnabled: true})
-			tt.Cleanup(func() { _ = client.Close() })
+			t.Cleanup(func() { _ = client.Close() })
 			space := rand.Text()
 			options := SubscriberOptions{Namespace: space, ChannelPrefix: space, Sharded: sharded, CheckEvery: 50 * time.Millisecond}
-			t := &overviewTest{
-				T:         tt,
-				publisher: openPublisher(tt, client, PublisherOptions{Namespace: space, ChannelPrefix: space, Sharded: sharded}),
-				hub:       openHub(tt, client, options),
+			f := &overviewTest{
+				t:         t,
+				publisher: openPublisher(t, client, PublisherOptions{Namespace: space, ChannelPrefix: space, Sharded: sharded}),
+				hub:       openHub(t, client, options),
 			}
-			o := t.open(OverviewOptions{})
+			o := f.open(OverviewOptions{})
 			for _, ev := range []Event{begins, succeeds} {
 				want := make(map[string]string)
 				for i := range 20 { // on all masters
 					id := fmt.Sprint("order-", i)
-					t.publish(id, ev)
+					f.publish(id, ev)
 					want[id] = string(ev.Status) + " "
 				}
-				t.waitFor(o, want)
+				f.waitFor(o, want)
 			}
 		})
 	}

@@ -32,7 +32,9 @@ func (f *fakeSource) States(context.Context, string) ([]Event, error) {
 func (f *fakeSource) set(states ...Event) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.states, f.err, f.panics = states, nil, false
+	f.states = states
+	f.err = nil
+	f.panics = false
 }
 
 func (f *fakeSource) count() int {
@@ -48,37 +50,6 @@ func (f *fakeSource) awaitPolls(t *testing.T) {
 	eventually(t, "the hub polls the source", func() bool { return f.count() > before+1 })
 }
 
-func final(workflow, task string, s Status) Event {
-	ev := status(workflow, task, 0, s)
-	ev.Final = true
-	return ev
-}
-
-// nextOf returns the next event of a subscription.
-func nextOf(t *testing.T, s *Subscription) Event {
-	t.Helper()
-	select {
-	case ev, ok := <-s.Events():
-		if !ok {
-			t.Fatalf("the subscription ended: %v", s.Err())
-		}
-		return ev
-	case <-time.After(testTimeout):
-		t.Fatal("got no event")
-		return Event{}
-	}
-}
-
-// wantNoEvent checks that no event is waiting.
-func wantNoEvent(t *testing.T, s *Subscription) {
-	t.Helper()
-	select {
-	case ev := <-s.Events():
-		t.Errorf("got %+v; want no event", ev)
-	default:
-	}
-}
-
 func TestStatusSource_reports_changes_that_were_not_published(t *testing.T) {
 	t.Parallel()
 	_, client := embedded(t)
@@ -88,8 +59,7 @@ func TestStatusSource_reports_changes_that_were_not_published(t *testing.T) {
 	h := openHub(t, client, SubscriberOptions{StatusEvery: 10 * time.Millisecond})
 	source := new(fakeSource)
 	s := mustSubscribe(t, h, "w", WithStatusSource(source))
-	nextOf(t, s)
-	nextOf(t, s)
+	receive(t, s, 2) // the states in the log
 
 	source.set(status("w", "", 0, StatusRunning), status("w", "a", 1, StatusWaiting), status("w", "a", 0, StatusPending))
 	source.awaitPolls(t)
@@ -106,8 +76,7 @@ func TestStatusSource_reports_changes_that_were_not_published(t *testing.T) {
 	wantNoEvent(t, s) // each change is reported once
 
 	late := mustSubscribe(t, h, "w", WithStatusSource(source))
-	nextOf(t, late)
-	nextOf(t, late) // the events of the log
+	receive(t, late, 2) // the states in the log
 	if a, b := nextOf(t, late), nextOf(t, late); a.Status != StatusFailed || b.Status != StatusTimedOut {
 		t.Errorf("a later subscription: got %v and %v; want FAILED and TIMED_OUT", a.Status, b.Status)
 	}
@@ -129,8 +98,7 @@ func TestStatusSource_reports_changes_during_an_outage(t *testing.T) {
 	h := openHub(t, client, SubscriberOptions{StatusEvery: 10 * time.Millisecond, CheckEvery: 10 * time.Millisecond})
 	source := new(fakeSource)
 	s := mustSubscribe(t, h, "w", WithStatusSource(source))
-	nextOf(t, s)
-	nextOf(t, s)
+	receive(t, s, 2) // the states in the log
 	source.set(status("w", "a", 1, StatusPaused))
 	source.awaitPolls(t)
 	wantNoEvent(t, s) // while Redis answers, its RUNNING counts
@@ -228,21 +196,22 @@ func TestIsNewer_compares_a_state_of_the_source_with_the_known_one(t *testing.T)
 	}
 	for name, test := range map[string]struct {
 		reported, known Event
-		outage, want    bool // outage: the log cannot be read
+		away            bool // the log cannot be read
+		newer           bool
 	}{
-		"an end":                                {source(StatusFailed), log(StatusRunning), false, true},
-		"an earlier state":                      {source(StatusPending), log(StatusRunning), true, false},
-		"the same state":                        {source(StatusRunning), log(StatusRunning), true, false},
-		"a pause that the log would show":       {source(StatusPaused), log(StatusRunning), false, false},
-		"a pause, while the log cannot be read": {source(StatusPaused), log(StatusRunning), true, true},
-		"running, while it waits for a lock":    {source(StatusRunning), log(StatusWaiting), true, false},
-		"a change between states of the source": {source(StatusRunning), source(StatusPaused), false, true},
-		"another end of the workflow":           {final("w", "", StatusFailed), final("w", "", StatusSuccess), false, true},
-		"the same end of the workflow":          {final("w", "", StatusFailed), final("w", "", StatusFailed), false, false},
-		"another end of a task":                 {final("w", "a", StatusFailed), final("w", "a", StatusSuccess), true, false},
+		"an end":                                {reported: source(StatusFailed), known: log(StatusRunning), newer: true},
+		"an earlier state":                      {reported: source(StatusPending), known: log(StatusRunning), away: true},
+		"the same state":                        {reported: source(StatusRunning), known: log(StatusRunning), away: true},
+		"a pause that the log would show":       {reported: source(StatusPaused), known: log(StatusRunning)},
+		"a pause, while the log cannot be read": {reported: source(StatusPaused), known: log(StatusRunning), away: true, newer: true},
+		"running, while it waits for a lock":    {reported: source(StatusRunning), known: log(StatusWaiting), away: true},
+		"a change between states of the source": {reported: source(StatusRunning), known: source(StatusPaused), newer: true},
+		"another end of the workflow":           {reported: final("w", "", StatusFailed), known: final("w", "", StatusSuccess), newer: true},
+		"the same end of the workflow":          {reported: final("w", "", StatusFailed), known: final("w", "", StatusFailed)},
+		"another end of a task":                 {reported: final("w", "a", StatusFailed), known: final("w", "a", StatusSuccess), away: true},
 	} {
-		if got := isNewer(&test.reported, &test.known, test.outage); got != test.want {
-			t.Errorf("%s: got %v; want %v", name, got, test.want)
+		if got := isNewer(&test.reported, &test.known, test.away); got != test.newer {
+			t.Errorf("%s: got %v; want %v", name, got, test.newer)
 		}
 	}
 }

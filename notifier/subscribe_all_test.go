@@ -1,120 +1,13 @@
 package notifier
 
 import (
-	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"testing"
 	"time"
 
-	"github.com/redis/go-redis/v9"
-
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest/faultproxy"
 )
-
-// active returns all ids that Active lists.
-func active(t *testing.T, h *Hub, limit int) []string {
-	t.Helper()
-	var all []string
-	var cursor uint64
-	for {
-		ids, next, err := h.Active(t.Context(), cursor, limit)
-		if err != nil {
-			t.Fatal(err)
-		}
-		all = append(all, ids...)
-		cursor = next
-		if cursor == 0 {
-			slices.Sort(all)
-			return slices.Compact(all)
-		}
-	}
-}
-
-func TestActive_lists_running_workflows(t *testing.T) {
-	t.Parallel()
-	_, client := embedded(t)
-	p := openPublisher(t, client, PublisherOptions{})
-	h := openHub(t, client, SubscriberOptions{})
-	if ids := active(t, h, 10); len(ids) > 0 {
-		t.Errorf("got %q; want no active workflow", ids)
-	}
-	mustPublish(t, p, status("a", "", 0, StatusRunning), status("b", "task", 1, StatusRunning), status("c", "", 0, StatusPending))
-	mustFlush(t, p)
-	eventually(t, "all are active", func() bool { return slices.Equal(active(t, h, 1), []string{"a", "b", "c"}) })
-	mustPublish(t, p, final("a", "", StatusSuccess), final("b", "task", StatusSuccess))
-	mustFlush(t, p)
-	eventually(t, "one has ended", func() bool { return slices.Equal(active(t, h, 10), []string{"b", "c"}) })
-	mustPublish(t, p, status("a", "late", 1, StatusSuccess)) // from a slow worker
-	mustFlush(t, p)
-	mustPublish(t, p, status("d", "", 0, StatusRunning))
-	mustFlush(t, p)
-	eventually(t, "another has begun", func() bool { return slices.Equal(active(t, h, 10), []string{"b", "c", "d"}) })
-	again := status("a", "", 0, StatusRunning)
-	again.RunID = "another"
-	mustPublish(t, p, again)
-	mustFlush(t, p)
-	eventually(t, "the id is used again", func() bool { return slices.Contains(active(t, h, 10), "a") })
-}
-
-// The processes of a workflow and of its activities publish independently.
-func TestActive_leaves_out_a_workflow_whose_end_was_published_before_its_task(t *testing.T) {
-	t.Parallel()
-	_, client := embedded(t)
-	ofWorkflow, ofActivity := openPublisher(t, client, PublisherOptions{}), openPublisher(t, client, PublisherOptions{})
-	h := openHub(t, client, SubscriberOptions{})
-	earlier := time.Now().Add(-10 * time.Millisecond)
-	mustPublish(t, ofWorkflow, final("w", "", StatusSuccess))
-	mustFlush(t, ofWorkflow)
-	task, next := status("w", "task", 1, StatusRunning), status("w", "", 0, StatusPending)
-	task.Time, next.Time, next.RunID = earlier, earlier, "next"
-	mustPublish(t, ofActivity, task)
-	mustFlush(t, ofActivity)
-	if ids := active(t, h, 10); len(ids) > 0 {
-		t.Errorf("got %q; want no active workflow", ids)
-	}
-	mustPublish(t, ofWorkflow, next) // the id is used again at once
-	mustFlush(t, ofWorkflow)
-	if ids := active(t, h, 10); !slices.Equal(ids, []string{"w"}) {
-		t.Errorf("got %q; want the new run", ids)
-	}
-}
-
-// beforeCommand calls a function once before a pipeline that begins with a command.
-type beforeCommand struct {
-	commands
-	name string
-	do   func()
-}
-
-func (b *beforeCommand) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
-	return func(ctx context.Context, cmds []redis.Cmder) error {
-		if do := b.do; do != nil && cmds[0].Name() == b.name {
-			b.do = nil
-			do()
-		}
-		return next(ctx, cmds)
-	}
-}
-
-func TestActive_leaves_out_a_workflow_that_ends_while_its_task_is_listed(t *testing.T) {
-	t.Parallel()
-	server, client := embedded(t)
-	ofWorkflow := openPublisher(t, clientOf(t, server), PublisherOptions{})
-	client.AddHook(&beforeCommand{name: "zadd", do: func() {
-		mustPublish(t, ofWorkflow, final("w", "", StatusSuccess))
-		mustFlush(t, ofWorkflow)
-	}})
-	ofActivity := openPublisher(t, client, PublisherOptions{})
-	for _, publish := range []string{"before the end", "after the end"} {
-		mustPublish(t, ofActivity, status("w", publish, 1, StatusRunning))
-		mustFlush(t, ofActivity)
-		if ids := active(t, openHub(t, clientOf(t, server), SubscriberOptions{}), 10); len(ids) > 0 {
-			t.Errorf("%s: got %q; want no active workflow", publish, ids)
-		}
-	}
-}
 
 func TestSubscribeAll_delivers_events_of_all_workflows(t *testing.T) {
 	t.Parallel()
@@ -147,11 +40,11 @@ func TestSubscribeAll_delivers_events_of_all_workflows(t *testing.T) {
 				ended[ev.WorkflowID] = ev.Status
 			}
 		case <-timeout:
-			t.Fatalf("got the ends %v", ended)
+			t.Fatalf("got the ends %v; want %d", ended, workflows+1)
 		}
 	}
 	if ended["old"] != StatusFailed || ended["w 7"] != StatusSuccess {
-		t.Errorf("got the ends %v", ended)
+		t.Errorf("got the ends %v; want FAILED for old, and SUCCESS for w 7", ended)
 	}
 	all.Close()
 	for range all.Events() {
@@ -161,18 +54,6 @@ func TestSubscribeAll_delivers_events_of_all_workflows(t *testing.T) {
 	}
 	if _, err := h.SubscribeAll(t.Context(), After("", 7)); !errors.Is(err, ErrInvalidOptions) {
 		t.Errorf("with After: got %v; want ErrInvalidOptions", err)
-	}
-}
-
-// nextOfAll returns the next event of any workflow.
-func nextOfAll(t *testing.T, all *All) Event {
-	t.Helper()
-	select {
-	case ev := <-all.Events():
-		return ev
-	case <-time.After(testTimeout):
-		t.Fatal("got no event")
-		return Event{}
 	}
 }
 
@@ -215,4 +96,163 @@ func TestSubscribeAll_delivers_old_events_as_a_snapshot(t *testing.T) {
 	again.RunID = "again"
 	mustPublish(t, p, progress("w", "late"), again) // progress events have no state
 	expect(t, receiveAll(t, all, 3), []string{"r SUCCESS of a snapshot", "r RUNNING", "again RUNNING"})
+}
+
+// When a workflow id is used again, its events continue after the last one that was delivered, without
+// repeats and without a snapshot.
+func TestSubscribeAll_resumes_a_workflow_id_that_was_not_listed(t *testing.T) {
+	t.Parallel()
+	p, all, unlist := followOne(t)
+	mustPublish(t, p, ofRun("r", final("w", "", StatusSuccess)))
+	expect(t, receiveAll(t, all, 1), []string{"r SUCCESS"})
+	for n := range 3 {
+		unlist(all.ids.requestRead)
+		id := fmt.Sprint("again ", n)
+		mustPublish(t, p, ofRun(id, status("w", "", 0, StatusRunning)), ofRun(id, final("w", "", StatusFailed)))
+		expect(t, receiveAll(t, all, 2), []string{id + " RUNNING", id + " FAILED"})
+	}
+}
+
+func TestSubscribeAll_forgets_a_workflow_id_while_another_publishes(t *testing.T) {
+	t.Parallel()
+	p, _, unlist := followOne(t)
+	unlist(func() { mustPublish(t, p, progress("busy", "a")) })
+}
+
+func TestSubscribeAll_delivers_an_end_from_the_status_source(t *testing.T) {
+	t.Parallel()
+	source := new(fakeSource)
+	source.set(final("w", "", StatusFailed), final("w", "a", StatusCanceled))
+	_, all, _ := followOne(t, WithStatusSource(source))
+	expect(t, receiveAll(t, all, 2), []string{"r FAILED", "r CANCELED"})
+}
+
+// The consumer is so slow that the workflow leaves the index before its events are taken.
+//
+// Promise: Subscribers that miss events get a gap event and the present statuses
+func TestSubscribeAll_keeps_the_events_of_an_ended_workflow_for_a_slow_consumer(t *testing.T) {
+	t.Parallel()
+	const tasks = 100 // more than the channels to the consumer hold
+	for name, buffer := range map[string]int{"they wait in memory": 1024, "they wait in the log": 1} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			server, client := embedded(t)
+			p := openPublisher(t, client, PublisherOptions{})
+			h := openHub(t, client, SubscriberOptions{Buffer: buffer})
+			h.listEvery = 0
+			all, err := h.SubscribeAll(t.Context())
+			if err != nil {
+				t.Fatal(err)
+			}
+			var want []string
+			for n := range tasks {
+				mustPublish(t, p, status("w", fmt.Sprint(n), 1, StatusRunning))
+				mustFlush(t, p)
+				want = append(want, "r RUNNING")
+			}
+			mustPublish(t, p, final("w", "", StatusSuccess))
+			mustFlush(t, p)
+			want = append(want, "r SUCCESS")
+
+			// Only a listing tells All of this id.
+			awaitListing := func(id string) {
+				t.Helper()
+				client.ZAdd(t.Context(), h.log.space.Active(), listedAt(time.Now(), id))
+				eventually(t, "the ids are listed", func() bool {
+					all.ids.requestRead()
+					return server.PubSubNumSub("workflow:" + id)["workflow:"+id] == 1
+				})
+			}
+			awaitListing("first")
+			server.Del(h.log.space.Ended())
+			awaitListing("second")
+			awaitListing("third")
+
+			expect(t, receiveAll(t, all, len(want)), want)
+			eventually(t, "the subscription is closed after its last event", func() bool {
+				all.ids.requestRead()
+				return server.PubSubNumSub("workflow:w")["workflow:w"] == 0
+			})
+		})
+	}
+}
+
+// The subscription could not reach Redis for minutes, so it got no message, and listed nothing.
+func TestSubscribeAll_finds_a_workflow_that_ended_long_before_the_connection_returned(t *testing.T) {
+	t.Parallel()
+	_, client := embedded(t)
+	p := openPublisher(t, client, PublisherOptions{})
+	h := openHub(t, client, SubscriberOptions{})
+	ago := func(d time.Duration) time.Time { return time.Now().Add(-d) }
+	mustPublish(t, p, status("w", "", 0, StatusRunning), final("w", "", StatusSuccess))
+	mustFlush(t, p)
+	client.ZAdd(t.Context(), h.log.space.Ended(), listedAt(ago(5*time.Minute), "w"))
+
+	all := newAll(t.Context(), h, subscribeSettings{}, ago(time.Hour))
+	all.listed = ago(10 * time.Minute)
+	if err := all.list(); err != nil {
+		t.Fatal(err)
+	}
+	expect(t, receiveAll(t, all, 2), []string{"r RUNNING", "r SUCCESS"})
+}
+
+// followOne subscribes to all workflows, of which "w" runs. unlist removes "w" from the index and waits until All has
+// closed its subscription; its argument must make All list the ids.
+func followOne(t *testing.T, opts ...SubscribeOption) (p *BackgroundPublisher, all *All, unlist func(list func())) {
+	t.Helper()
+	server, client := embedded(t)
+	p = openPublisher(t, client, PublisherOptions{})
+	h := openHub(t, client, SubscriberOptions{CheckEvery: time.Hour, StatusEvery: 10 * time.Millisecond})
+	h.listEvery = 0
+	mustPublish(t, p, status("w", "", 0, StatusRunning))
+	mustFlush(t, p)
+	all, err := h.SubscribeAll(t.Context(), opts...)
+	if err != nil {
+		t.Fatal(err)
+	}
+	expect(t, receiveAll(t, all, 1), []string{"r RUNNING of a snapshot"})
+	return p, all, func(list func()) {
+		t.Helper()
+		mustFlush(t, p)
+		server.Del(h.log.space.Active())
+		server.Del(h.log.space.Ended())
+		eventually(t, "the subscription is closed", func() bool {
+			list() // again, since a late message opens it again
+			return server.PubSubNumSub("workflow:w")["workflow:w"] == 0
+		})
+	}
+}
+
+func ofRun(runID string, ev Event) Event {
+	ev.RunID = runID
+	return ev
+}
+
+// receiveAll returns the next n events of any workflow as "run STATUS".
+func receiveAll(t *testing.T, all *All, n int) (got []string) {
+	t.Helper()
+	for range n {
+		ev := nextOfAll(t, all)
+		what := ev.RunID + " " + string(ev.Status)
+		switch {
+		case ev.Kind == KindGap:
+			what = "gap " + ev.Reason
+		case ev.Snapshot:
+			what += " of a snapshot"
+		}
+		got = append(got, what)
+	}
+	return got
+}
+
+// nextOfAll returns the next event of any workflow.
+func nextOfAll(t *testing.T, all *All) Event {
+	t.Helper()
+	select {
+	case ev := <-all.Events():
+		return ev
+	case <-time.After(testTimeout):
+		t.Fatal("got no event")
+		return Event{}
+	}
 }

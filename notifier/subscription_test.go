@@ -13,7 +13,8 @@ import (
 func TestSubscription_ends_with_a_reason(t *testing.T) {
 	t.Parallel()
 	_, client := embedded(t)
-	h, cause := openHub(t, client, SubscriberOptions{}), errors.New("the caller canceled")
+	h := openHub(t, client, SubscriberOptions{})
+	cause := errors.New("the caller canceled")
 	ctx, cancel := context.WithCancelCause(t.Context())
 	canceled, err := h.Subscribe(ctx, "w")
 	if err != nil {
@@ -30,7 +31,8 @@ func TestSubscription_ends_with_a_reason(t *testing.T) {
 		{last, func() { _ = h.Close() }, ErrClosed},
 	} {
 		test.end()
-		if ev, open := <-test.subscription.Events(); open || !errors.Is(test.subscription.Err(), test.want) {
+		ev, open := <-test.subscription.Events()
+		if open || !errors.Is(test.subscription.Err(), test.want) {
 			t.Errorf("got the event %+v and the reason %v; want the end by %v", ev, test.subscription.Err(), test.want)
 		}
 	}
@@ -44,7 +46,8 @@ func TestSubscription_that_is_slow_delays_no_other_and_gets_a_gap(t *testing.T) 
 	t.Parallel()
 	const n = 200
 	server, client := embedded(t)
-	p, h := openPublisher(t, client, PublisherOptions{LogLength: 16}), openHub(t, client, SubscriberOptions{Buffer: 4})
+	p := openPublisher(t, client, PublisherOptions{LogLength: 16})
+	h := openHub(t, client, SubscriberOptions{Buffer: 4})
 	slow, quick := mustSubscribe(t, h, "w"), mustSubscribe(t, h, "w")
 	if connections := server.PubSubNumSub("workflow:w")["workflow:w"]; connections != 1 {
 		t.Errorf("got %d connections; want 1", connections)
@@ -58,17 +61,22 @@ func TestSubscription_that_is_slow_delays_no_other_and_gets_a_gap(t *testing.T) 
 			t.Fatalf("got attempt %d; want %d", ev.Attempt, i)
 		}
 	}
-	gaps, missed := 0, false
+
+	gaps := 0
+	afterGap := false
 	for next := int32(0); next < n; {
 		ev := nextOf(t, slow)
 		if ev.Kind == KindGap {
-			gaps, missed = gaps+1, true
+			gaps++
+			afterGap = true
 			continue
 		}
-		if ev.Attempt < next || ev.Attempt > next && !missed {
+		skipped := ev.Attempt > next
+		if ev.Attempt < next || (skipped && !afterGap) {
 			t.Fatalf("got attempt %d after %d, without a gap", ev.Attempt, next-1)
 		}
-		next, missed = ev.Attempt+1, false
+		next = ev.Attempt + 1
+		afterGap = false
 	}
 	if gaps == 0 {
 		t.Error("got no gap for the missed events")
@@ -78,7 +86,8 @@ func TestSubscription_that_is_slow_delays_no_other_and_gets_a_gap(t *testing.T) 
 func TestPublish_and_Subscribe_refuse_invalid_input(t *testing.T) {
 	t.Parallel()
 	_, client := embedded(t)
-	p, h := openPublisher(t, client, PublisherOptions{MaxDataBytes: 100}), openHub(t, client, SubscriberOptions{})
+	p := openPublisher(t, client, PublisherOptions{MaxDataBytes: 100})
+	h := openHub(t, client, SubscriberOptions{})
 	for field, change := range map[string]func(*Event){
 		"workflow_id": func(ev *Event) { ev.WorkflowID = strings.Repeat("x", 10_000) },
 		"task_id":     func(ev *Event) { ev.TaskID = strings.Repeat("x", 10_000) },
@@ -91,7 +100,8 @@ func TestPublish_and_Subscribe_refuse_invalid_input(t *testing.T) {
 	} {
 		ev := status("w", "a", 1, StatusRunning)
 		change(&ev)
-		if err := p.Publish(ev); !errors.Is(err, ErrInvalidEvent) || !strings.Contains(err.Error(), field) || strings.Contains(err.Error(), "\n") {
+		err := p.Publish(ev)
+		if !errors.Is(err, ErrInvalidEvent) || !strings.Contains(err.Error(), field) || strings.Contains(err.Error(), "\n") {
 			t.Errorf("got %v; want ErrInvalidEvent with %q", err, field)
 		}
 	}
@@ -114,7 +124,8 @@ func TestSubscription_that_is_slow_gets_the_status_of_each_task_once(t *testing.
 	_, client := embedded(t)
 	h := openHub(t, client, SubscriberOptions{Buffer: 4})
 	slow, quick := mustSubscribe(t, h, "w"), mustSubscribe(t, h, "w")
-	got, gaps := make(map[string]bool), 0
+	got := make(map[string]bool)
+	gaps := 0
 	for round := range rounds {
 		p := openPublisher(t, client, PublisherOptions{LogLength: 16}) // the log forgets the earlier ones
 		for task := range tasksPerRound {
@@ -142,7 +153,8 @@ func TestSubscription_that_is_slow_gets_the_status_of_each_task_once(t *testing.
 func TestSubscription_leaves_out_a_repeated_entry_whose_first_copy_was_trimmed(t *testing.T) {
 	t.Parallel()
 	_, client := embedded(t)
-	p, h := openPublisher(t, client, PublisherOptions{}), openHub(t, client, SubscriberOptions{CheckEvery: time.Hour})
+	p := openPublisher(t, client, PublisherOptions{})
+	h := openHub(t, client, SubscriberOptions{CheckEvery: time.Hour})
 	s, k := mustSubscribe(t, h, "w"), eventKeys(t, "w")
 	mustPublish(t, p, progress("w", "once"))
 	expect(t, receive(t, s, 1), []string{"once RUNNING"})

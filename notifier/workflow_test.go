@@ -73,7 +73,8 @@ func TestWorkflow_keeps_why_earlier_attempts_failed(t *testing.T) {
 	}
 	ran, waited := task.Times(w.Until(second(99)))
 	if task.Status != StatusSuccess || task.Try != 2 || ran != 32*time.Second || waited != 0 || w.Elapsed(second(99)) != 37*time.Second {
-		t.Errorf("got %s in try %d, ran %v, waited %v, of %v", task.Status, task.Try, ran, waited, w.Elapsed(second(99)))
+		t.Errorf("got %s in try %d, ran %v, waited %v, of %v; want SUCCESS in try 2, 32s, 0s, of 37s",
+			task.Status, task.Try, ran, waited, w.Elapsed(second(99)))
 	}
 }
 
@@ -93,7 +94,7 @@ func TestWorkflow_is_the_same_in_any_order_of_arrival(t *testing.T) {
 	}
 }
 
-func TestTask_Attempts(t *testing.T) {
+func TestTask_Attempts_count_as_the_code_of_the_activity_does(t *testing.T) {
 	t.Parallel()
 	running := chargeAt(0, 1, StatusRunning, "")
 	sameTry := func(ev Event) Event { return changed(ev, func(ev *Event) { ev.Try = 1 }) }
@@ -206,67 +207,5 @@ func TestWorkflow_keeps_a_wait_when_its_holder_changes(t *testing.T) {
 	w.Apply(fromTemporal(chargeAt(0, 1, StatusRunning, ""))) // Temporal knows nothing of locks
 	if !changed || task.Note().WorkflowID != "order-2" || !task.Since.Equal(second(0)) || len(task.Attempts()[0].Spans) != 1 {
 		t.Errorf("got %+v, changed: %v; want one wait since the start, now for order-2", task, changed)
-	}
-}
-
-func TestSummary_says_what_is_wrong(t *testing.T) {
-	t.Parallel()
-	failed := []Event{chargeAt(1, 0, StatusFailed, "card declined"), ownAt(2, StatusFailed, "pay: card declined")}
-	for name, test := range map[string]struct {
-		events []Event
-		at     int
-		group  Group
-		note   string
-	}{
-		"a task that runs":      {[]Event{progressAt(0, 1, `{"done":1,"of":5}`)}, 999, GroupRunning, "charge: 1 of 5"},
-		"a short wait":          {[]Event{chargeAt(0, 1, StatusWaiting, "lock")}, 59, GroupRunning, "charge waits for a lock"},
-		"a long wait":           {[]Event{chargeAt(0, 1, StatusWaiting, "lock")}, 60, GroupStuck, "charge waits for a lock"},
-		"a result from outside": {[]Event{chargeAt(0, 1, StatusWaiting, "result pending")}, 999, GroupRunning, "charge waits for its result"},
-		"no worker takes it":    {[]Event{chargeAt(0, 0, StatusPending, "")}, 60, GroupStuck, "charge waits for a worker"},
-		"a pause":               {[]Event{chargeAt(0, 1, StatusPaused, "redis")}, 1, GroupPaused, "charge waits for Redis"},
-		"a failed attempt":      {[]Event{chargeAt(0, 1, StatusFailed, "busy")}, 1, GroupRunning, "charge will be tried again: busy"},
-		"a task's error":        {failed, 3, GroupFailed, "charge: pay: card declined"},
-		"another error":         {[]Event{failed[0], ownAt(2, StatusFailed, "terminated")}, 3, GroupFailed, "terminated"},
-		"success":               {retried, 99, GroupEnded, ""},
-	} {
-		s := fold(test.events...).Summary()
-		if group, note := s.Group(second(test.at)), s.Note().Text; group != test.group || note != test.note {
-			t.Errorf("%s: got group %d, %q; want %d, %q", name, group, note, test.group, test.note)
-		}
-	}
-}
-
-func TestSummary_finds_tasks_and_errors_also_when_they_are_forgotten(t *testing.T) {
-	t.Parallel()
-	w := fold(retried...)
-	w.forgetPast()
-	w.Apply(retried[2]) // late
-	s := w.Summary()
-	if len(w.Tasks) != 0 || s.Tasks != 1 || s.TasksDone != 1 {
-		t.Errorf("got %d tasks in memory, %d of %d done; want none, and 1 of 1", len(w.Tasks), s.TasksDone, s.Tasks)
-	}
-	if !s.Contains([]string{"order-17", "chargecard", "length_exceeded"}) || s.Contains([]string{"charge", "refund"}) {
-		t.Errorf("it searches %q", s.searched)
-	}
-}
-
-func TestProgress_is_text(t *testing.T) {
-	t.Parallel()
-	for data, want := range map[string]Progress{
-		`{"done":1,"of":5}`:                       {"1 of 5", 1, 5},
-		`{"done":3,"total":12,"message":"files"}`: {"3 of 12 files", 3, 12},
-		`{"total":12}`:                            {"0 of 12", 0, 12},
-		`{"done":7}`:                              {"7", 7, 0},
-		`{"done":0.5,"of":1,"text":"uploaded"}`:   {"0.5 of 1 uploaded", 0.5, 1},
-		`{"done":1e999,"of":5}`:                   {"1e999 of 5", 0, 5},
-		`{"text":"45 packages"}`:                  {Text: "45 packages"},
-		`{"page": 3}`:                             {Text: `{"page":3}`},
-		`"half"`:                                  {Text: "half"},
-		`0.5`:                                     {Text: "0.5"},
-		`{"done":{"deep":true}}`:                  {Text: `{"done":{"deep":true}}`},
-	} {
-		if got := progressOf([]byte(data)); *got != want {
-			t.Errorf("%s: got %+v; want %+v", data, got, want)
-		}
 	}
 }

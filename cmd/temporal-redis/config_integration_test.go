@@ -58,7 +58,7 @@ func TestConfig_prints_configs(t *testing.T) {
 			t.Parallel()
 			code, out, errs := runCLI(t, map[string]string{"REDIS_URL": server.URL()}, append([]string{"config"}, test.args...)...)
 			if code != test.code || !strings.HasPrefix(out, test.out) || !strings.Contains(errs, test.err) {
-				t.Errorf("got exit code %d, output %q, errors %q", code, out, errs)
+				t.Errorf("got exit code %d, output %q, errors %q; want %d, %q, %q", code, out, errs, test.code, test.out, test.err)
 			}
 		})
 	}

@@ -21,8 +21,9 @@ func TestLocks_connects_only_to_lock_masters(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			if code, out, err := runCLI(t, env, "locks"); code != 0 || !strings.HasPrefix(out, "no locks are held") || err != "" {
-				t.Errorf("got exit code %d, output %q, errors %q", code, out, err)
+			code, out, err := runCLI(t, env, "locks")
+			if code != exitOK || !strings.HasPrefix(out, "no locks are held") || err != "" {
+				t.Errorf("got exit code %d, output %q, errors %q; want an empty list", code, out, err)
 			}
 		})
 	}
@@ -35,24 +36,15 @@ func TestLocks_accepts_masters_with_several_hosts(t *testing.T) {
 	env := map[string]string{"REDIS_LOCK_URLS": master + "," + master + "," + master}
 	code, out, err := runCLI(t, env, "locks", "--timeout", "1s")
 	if code != exitFailed || out != "" || !strings.Contains(err, "3 of 3 masters failed") {
-		t.Errorf("got exit code %d, output %q, errors %q", code, out, err)
+		t.Errorf("got exit code %d, output %q, errors %q; want a failure of three masters", code, out, err)
 	}
 }
 
 func TestWatch_does_not_read_events_from_lock_masters(t *testing.T) {
 	t.Parallel()
 	env := map[string]string{"REDIS_LOCK_URLS": "redis://" + miniredis.RunT(t).Addr()}
-	if code, out, err := runCLI(t, env, "watch", "order", "--timeout", "1s"); code != exitFailed || out != "" ||
-		!strings.Contains(err, "no Redis given; set REDIS_URL") {
-		t.Errorf("got exit code %d, output %q, errors %q", code, out, err)
-	}
-}
-
-func TestAligned_measures_wide_characters(t *testing.T) {
-	t.Parallel()
-	got := aligned([][]string{{"RESOURCE", "TTL"}, {"default/注文", "1s"}, {"cafe\u0301", "2s"}, {"👩‍🚀", "3s"}})
-	const want = "RESOURCE      TTL\n" + "default/注文  1s\n" + "cafe\u0301          2s\n" + "👩‍🚀            3s\n"
-	if got != want {
-		t.Errorf("got\n%s\nwant\n%s", got, want)
+	code, out, err := runCLI(t, env, "watch", "order", "--timeout", "1s")
+	if code != exitFailed || out != "" || !strings.Contains(err, "no Redis given; set REDIS_URL") {
+		t.Errorf("got exit code %d, output %q, errors %q; want a failure that asks for REDIS_URL", code, out, err)
 	}
 }

@@ -81,16 +81,26 @@ func TestDoctor_finds_workers_without_the_plugin(t *testing.T) {
 		text     string
 		attempts status
 	}{
-		"all": {stub{version: "1.31.0", options: known, polling: []string{"with"}, workers: workers}, statusOK, "all 1 have the plugin", statusOK},
+		"all": {
+			stub: stub{version: "1.31.0", options: known, polling: []string{"with"}, workers: workers},
+			how:  statusOK, text: "all 1 have the plugin",
+			attempts: statusOK,
+		},
 		"some": {
-			stub{version: "1.28.0", options: off, polling: []string{"without", "with", "half", "old"}, workers: workers}, statusWarn,
-			"1 of 4 have the plugin; give it to the clients of half, without; the server has no heartbeat of old", statusWarn,
+			stub: stub{version: "1.28.0", options: off, polling: []string{"without", "with", "half", "old"}, workers: workers},
+			how:  statusWarn, text: "1 of 4 have the plugin; give it to the clients of half, without; the server has no heartbeat of old",
+			attempts: statusWarn,
 		},
 		"an earlier release": {
-			stub{version: "1.31.0", options: known, polling: []string{"with", "earlier"}, workers: workers},
-			statusWarn, "2 of 2 have the plugin; upgrade earlier before workflows call WithLock or WithLimit", statusOK,
+			stub: stub{version: "1.31.0", options: known, polling: []string{"with", "earlier"}, workers: workers},
+			how:  statusWarn, text: "2 of 2 have the plugin; upgrade earlier before workflows call WithLock or WithLimit",
+			attempts: statusOK,
 		},
-		"no one": {stub{version: "1.31.0", options: known, workers: workers}, statusWarn, `nobody polls the task queue "q"`, statusOK},
+		"no one": {
+			stub: stub{version: "1.31.0", options: known, workers: workers},
+			how:  statusWarn, text: `nobody polls the task queue "q"`,
+			attempts: statusOK,
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -106,10 +116,13 @@ func TestDoctor_finds_workers_without_the_plugin(t *testing.T) {
 			code, found := runDoctor(t, env, "--temporal", listener.Addr().String(), "--task-queue", "q")
 			wantFinding(t, found, "temporal workers", test.how, test.text)
 			wantFinding(t, found, "temporal server", statusOK, "Temporal "+test.stub.version)
-			remedy := map[status]string{statusWarn: "use 1.28.1 or newer, or set frontend.activityAPIsEnabled"}[test.attempts]
+			remedy := ""
+			if test.attempts == statusWarn {
+				remedy = "use 1.28.1 or newer, or set frontend.activityAPIsEnabled"
+			}
 			wantFinding(t, found, "temporal attempts", test.attempts, remedy)
 			if code != 0 {
-				t.Errorf("got exit code %d", code)
+				t.Errorf("got exit code %d; want 0", code)
 			}
 		})
 	}

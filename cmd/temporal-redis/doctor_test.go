@@ -39,7 +39,7 @@ func wantFinding(t *testing.T, found map[string]finding, which string, how statu
 	}
 	for other, f := range found {
 		if f.Status == statusFail && other != which {
-			t.Errorf("%s: %+v", other, f)
+			t.Errorf("%s: got %+v; want no other failure", other, f)
 		}
 	}
 }
@@ -55,7 +55,7 @@ func TestDoctor_rejects_an_old_Redis(t *testing.T) {
 	code, found := runDoctor(t, map[string]string{"REDIS_URL": infoServer(t, "redis_version:6.2.14\r\nrole:master\r\n")})
 	wantFinding(t, found, "configs server", statusFail, "is Redis 6.2.14; use 7.0 or newer")
 	if code != exitFailed {
-		t.Errorf("got exit code %d", code)
+		t.Errorf("got exit code %d; want %d", code, exitFailed)
 	}
 }
 
@@ -69,7 +69,7 @@ func TestDoctor_compares_clocks(t *testing.T) {
 	late, found := runDoctor(t, env)
 	wantFinding(t, found, "configs clock", statusWarn, "by -1h0m")
 	if code != 0 || late != 0 {
-		t.Errorf("got the exit codes %d and %d", code, late)
+		t.Errorf("got the exit codes %d and %d; want 0 for both", code, late)
 	}
 }
 
@@ -83,13 +83,13 @@ func TestDoctor_finds_invalid_options(t *testing.T) {
 		code, found := runDoctor(t, env)
 		wantFinding(t, found, "configs options", statusFail, text)
 		if code != exitFailed {
-			t.Errorf("%s: got exit code %d", text, code)
+			t.Errorf("%s: got exit code %d; want %d", text, code, exitFailed)
 		}
 	}
 	code, found := runDoctor(t, map[string]string{"REDIS_URL": "redis://127.0.0.1:1"})
 	wantFinding(t, found, "configs server", statusFail, "start Redis there, or correct the URL")
 	if code != exitFailed {
-		t.Errorf("got exit code %d", code)
+		t.Errorf("got exit code %d; want %d", code, exitFailed)
 	}
 }
 

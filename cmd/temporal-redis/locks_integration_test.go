@@ -108,7 +108,7 @@ func TestLocks_lists_a_lock_with_its_holder_and_waiters(t *testing.T) {
 			_, out, _ := runCLI(t, masters.env, "locks")
 			row := regexp.MustCompile(`^RESOURCE .*\n"default/order\\n17" +- +"pay\\x1b" +order-17 +worker-1 .*\n`)
 			if !row.MatchString(out) {
-				t.Errorf("got output\n%s", out)
+				t.Errorf("got output\n%swant %s", out, row)
 			}
 		})
 	}
@@ -118,7 +118,7 @@ func TestLocks_shows_a_limit_in_one_row(t *testing.T) {
 	t.Parallel()
 	masters := startLockMasters(t, 1)
 	if code, out, errs := runCLI(t, masters.env, "locks"); code != 0 || out != noLocks || errs != "" {
-		t.Errorf("got exit code %d, output %q, errors %q", code, out, errs)
+		t.Errorf("got exit code %d, output %q, errors %q; want %q", code, out, errs, noLocks)
 	}
 	manager := masters.open(t)
 	for i := range 17 {
@@ -129,7 +129,7 @@ func TestLocks_shows_a_limit_in_one_row(t *testing.T) {
 	}
 	_, out, _ := runCLI(t, masters.env, "locks")
 	if !regexp.MustCompile(`^RESOURCE .*\nmodel +17 of 20 +ask-0 +chat .*\n$`).MatchString(out) {
-		t.Errorf("got output\n%s", out)
+		t.Errorf("got output\n%swant one row with 17 of 20 places and the oldest holder", out)
 	}
 	lines := masters.awaitLockLines(t, func([]lockLine) bool { return true })
 	if len(lines) != 17 || lines[16].Place < 17 || lines[16].Places != 20 {
@@ -144,9 +144,9 @@ func TestLocks_names_masters_in_quarantine(t *testing.T) {
 	masters := startLockMasters(t, 3)
 	notes := `(lock master [123] restarted; grants locks in \d+ s\n){3}$`
 	if _, out, _ := runCLI(t, masters.env, "locks"); !regexp.MustCompile("^" + noLocks + notes).MatchString(out) {
-		t.Errorf("got output\n%s", out)
+		t.Errorf("got output\n%swant a line for each master", out)
 	}
 	if _, out, errs := runCLI(t, masters.env, "locks", "--json"); out != "[]\n" || !regexp.MustCompile(notes).MatchString(errs) {
-		t.Errorf("with --json: got output %q, errors %q", out, errs)
+		t.Errorf("with --json: got output %q, errors %q; want an empty array, and the lines as errors", out, errs)
 	}
 }

@@ -1,8 +1,6 @@
 package main
 
 import (
-	"bytes"
-	"context"
 	"strings"
 	"testing"
 
@@ -14,18 +12,6 @@ import (
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m, leak.DeadDial()) }
-
-// runCLI runs the program as a shell would.
-func runCLI(t *testing.T, env map[string]string, args ...string) (code int, out, err string) {
-	t.Helper()
-	var stdout, stderr bytes.Buffer
-	lookup := func(name string) (string, bool) {
-		value, ok := env[name]
-		return value, ok
-	}
-	code = run(context.WithoutCancel(t.Context()), args, streams{&stdout, &stderr}, lookup)
-	return code, stdout.String(), stderr.String()
-}
 
 func TestRun_explains_wrong_usage(t *testing.T) {
 	t.Parallel()
@@ -78,7 +64,7 @@ func TestRun_explains_wrong_usage(t *testing.T) {
 			t.Parallel()
 			code, out, err := runCLI(t, nil, test.args...)
 			if code != test.code || !strings.Contains(out, test.out) || !strings.Contains(err, test.err) {
-				t.Errorf("got exit code %d, output %q, errors %q", code, out, err)
+				t.Errorf("got exit code %d, output %q, errors %q; want %d, %q, %q", code, out, err, test.code, test.out, test.err)
 			}
 			if test.code == exitUsage && len(test.args) > 0 && strings.Count(out+err, "\n") != 1 {
 				t.Errorf("got %q; want one line", out+err)
@@ -94,9 +80,9 @@ func TestRun_takes_ids_that_begin_with_a_dash(t *testing.T) {
 	t.Parallel()
 	env := map[string]string{"REDIS_URL": "redis://" + miniredis.RunT(t).Addr()}
 	if _, _, err := runCLI(t, env, "config", "-timeout", "5s", "--", "-order"); !strings.Contains(err, `no config "-order"`) {
-		t.Errorf("got errors %q", err)
+		t.Errorf("got errors %q; want one about the config -order", err)
 	}
 	if _, out, err := runCLI(t, env, "config", "--workflow", "-order-17"); !strings.Contains(out, `workflow "-order-17" has no configs`) {
-		t.Errorf("got output %q, errors %q", out, err)
+		t.Errorf("got output %q, errors %q; want a note about the workflow -order-17", out, err)
 	}
 }

@@ -41,3 +41,12 @@ func TestQuoted_quotes_only_control_characters(t *testing.T) {
 		}
 	}
 }
+
+func TestAligned_measures_wide_characters(t *testing.T) {
+	t.Parallel()
+	got := aligned([][]string{{"RESOURCE", "TTL"}, {"default/注文", "1s"}, {"cafe\u0301", "2s"}, {"👩‍🚀", "3s"}})
+	const want = "RESOURCE      TTL\n" + "default/注文  1s\n" + "cafe\u0301          2s\n" + "👩‍🚀            3s\n"
+	if got != want {
+		t.Errorf("got\n%s\nwant\n%s", got, want)
+	}
+}

@@ -15,14 +15,13 @@ func startServe(t *testing.T, env map[string]string, args ...string) (url string
 	read, write := io.Pipe()
 	code := make(chan int, 1)
 	go func() {
-		lookup := func(name string) (string, bool) { value, ok := env[name]; return value, ok }
-		code <- run(ctx, append([]string{"serve", "--listen", "127.0.0.1:0"}, args...), streams{write, io.Discard}, lookup)
+		code <- run(ctx, append([]string{"serve", "--listen", "127.0.0.1:0"}, args...), streams{write, io.Discard}, lookupIn(env))
 		write.Close()
 	}()
 	t.Cleanup(func() {
 		cancel()
 		if got := <-code; got != 0 {
-			t.Errorf("got exit code %d", got)
+			t.Errorf("got exit code %d; want 0", got)
 		}
 	})
 	line := make([]byte, 200)
@@ -81,13 +80,13 @@ func TestServe_requires_the_token(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			if status, text := get(t, url+test.path, test.with); status != test.status || !strings.Contains(text, test.text) {
-				t.Errorf("got %d %s", status, text)
+				t.Errorf("got %d %s; want %d with %q", status, text, test.status, test.text)
 			}
 		})
 	}
 	p.server.Close()
 	if status, _ := get(t, url+"/readyz", anonymous); status != http.StatusServiceUnavailable {
-		t.Errorf("/readyz without Redis: got %d", status)
+		t.Errorf("/readyz without Redis: got %d; want 503", status)
 	}
 }
 
@@ -96,15 +95,16 @@ func TestServe_listens_to_other_machines_only_with_TLS_or_a_token(t *testing.T) 
 	for _, address := range []string{":8088", "0.0.0.0:8088", "[::]:8088", "example.com:8088"} {
 		code, _, err := runCLI(t, map[string]string{"REDIS_URL": "redis://127.0.0.1:1"}, "serve", "--listen", address)
 		if code != exitUsage || !strings.Contains(err, "set TEMPORAL_REDIS_TOKEN, give --tls-cert and --tls-key, or listen on 127.0.0.1") {
-			t.Errorf("%s: got exit code %d, errors %q", address, code, err)
+			t.Errorf("%s: got exit code %d, errors %q; want a refusal that names the remedies", address, code, err)
 		}
 	}
 	for args, want := range map[string]string{
 		"--tls-cert=a":                     "need each other",
 		"--tls-cert=a.pem --tls-key=a.pem": "--tls-key: no such file",
 	} {
-		if code, _, err := runCLI(t, nil, append([]string{"serve"}, strings.Fields(args)...)...); code == 0 || !strings.Contains(err, want) {
-			t.Errorf("%s: got exit code %d, errors %q", args, code, err)
+		code, _, err := runCLI(t, nil, strings.Fields("serve "+args)...)
+		if code == exitOK || !strings.Contains(err, want) {
+			t.Errorf("%s: got exit code %d, errors %q; want a failure with %q", args, code, err, want)
 		}
 	}
 }
@@ -123,6 +123,6 @@ func TestServe_without_a_token_answers_only_to_known_host_names(t *testing.T) {
 		}
 	}
 	if status, text := get(t, url+"/healthz", func(r *http.Request) { r.Host = "probe" }); status != http.StatusOK {
-		t.Errorf("/healthz: got %d %s", status, text)
+		t.Errorf("/healthz: got %d %s; want 200", status, text)
 	}
 }

@@ -71,6 +71,15 @@ func (r *sourceReports) Refresh(_ notifier.Outage, failure error) error {
 	return nil
 }
 
+// await waits until watch reports a text.
+func (r *sourceReports) await(want string) {
+	for text := range r.reports {
+		if text == want {
+			return
+		}
+	}
+}
+
 func TestWatch_reports_whether_Temporal_answers(t *testing.T) {
 	t.Parallel()
 	p, source := newEventPublisher(t), new(fakeSource)
@@ -81,16 +90,12 @@ func TestWatch_reports_whether_Temporal_answers(t *testing.T) {
 	show := &sourceReports{newJSONLines(streams{io.Discard, io.Discard}, nil), make(chan string)}
 	ended := make(chan error, 1)
 	go func() { ended <- follow(ctx, t, p, source, "w", show) }()
-	for text := ""; text != "refused"; {
-		text = <-show.reports
-	}
+	show.await("refused")
 	source.fail(nil)
-	for text := ""; text != "answers"; {
-		text = <-show.reports
-	}
+	show.await("answers")
 	cancel()
 	if err := <-ended; err == nil || !strings.Contains(err.Error(), "interrupted") {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v; want an error about the interrupt", err)
 	}
 }
 
@@ -98,7 +103,8 @@ func TestWatch_writes_connection_changes_to_standard_error(t *testing.T) {
 	t.Parallel()
 	var out, errs strings.Builder
 	show := (&watchCommand{asJSON: true}).display(streams{&out, &errs})
-	if err := show.Refresh(notifier.Outage{Away: true}, nil); err != nil || !strings.Contains(errs.String(), "Redis is away") || out.Len() > 0 {
+	err := show.Refresh(notifier.Outage{Away: true}, nil)
+	if err != nil || !strings.Contains(errs.String(), "Redis is away") || out.Len() > 0 {
 		t.Errorf("got %v, the output %q and the errors %q; want an error about Redis", err, out.String(), errs.String())
 	}
 }
@@ -113,10 +119,7 @@ func TestWatch_names_the_task_queue_that_no_worker_polls(t *testing.T) {
 	go func() {
 		ended <- follow(ctx, t, p, new(fakeSource), "w", new(watchCommand).display(streams{out, io.Discard}))
 	}()
-	line := ""
-	for !strings.Contains(line, "workflow w  No worker polls the task queue orders") {
-		line = out.line(t)
-	}
+	out.skipTo(t, "workflow w  No worker polls the task queue orders")
 	cancel()
 	<-ended
 }

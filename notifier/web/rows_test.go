@@ -55,7 +55,8 @@ func (p *page) waitFor(name, text string) {
 	for !strings.Contains(p.parts[name], text) {
 		message, err, _ := p.next()
 		var changed struct{ Parts map[string]json.RawMessage }
-		if err := errors.Join(err, json.Unmarshal([]byte(message.Data), &changed)); err != nil {
+		decodeErr := json.Unmarshal([]byte(message.Data), &changed)
+		if err := errors.Join(err, decodeErr); err != nil {
 			p.t.Fatalf("%v; want %s in %q, got %v", err, text, name, p.parts)
 		}
 		p.last = slices.Sorted(maps.Keys(changed.Parts))
@@ -115,7 +116,7 @@ func TestRows_has_nothing_of_workflows_that_are_not_allowed(t *testing.T) {
 	secret.waitFor("head", "not allowed")
 	secret.waitFor("counts", `"":2`)
 	if all := fmt.Sprint(parent.parts, secret.parts); strings.Contains(all, "C4n4ry") {
-		t.Errorf("got %s", all)
+		t.Errorf("got %s; want nothing of the secret workflow", all)
 	}
 }
 
@@ -139,7 +140,7 @@ func idsOf(list parts) string {
 	return strings.Join(sections, " | ")
 }
 
-func TestListParts(t *testing.T) {
+func TestListParts_orders_folds_and_filters_workflows(t *testing.T) {
 	t.Parallel()
 	failed := notifier.Event{Status: notifier.StatusFailed, Reason: "Card declined", Final: true}
 	childOf := func(parent string) notifier.Event {

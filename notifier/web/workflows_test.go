@@ -10,7 +10,7 @@ import (
 	"github.com/compozy/temporal-redis/notifier"
 )
 
-func TestList_shows_running_workflows_and_why_they_wait(t *testing.T) {
+func TestWorkflows_shows_running_workflows_and_why_they_wait(t *testing.T) {
 	t.Parallel()
 	f := start(t, Options{})
 	waiting := task("charge", notifier.StatusWaiting)
@@ -18,12 +18,10 @@ func TestList_shows_running_workflows_and_why_they_wait(t *testing.T) {
 	f.publish("ended", running, task("mail", notifier.StatusSuccess), success)
 	f.publish("waiting", running, task("mail", notifier.StatusSuccess), task("ship", notifier.StatusRunning), waiting)
 	var answer struct{ Workflows []summary }
-	for deadline := time.Now().Add(30 * time.Second); len(answer.Workflows) < 2; { // the list is written after the log
+	eventually(t, "both workflows are listed", func() bool { // the index is written after the log
 		f.get("/workflows", &answer)
-		if time.Now().After(deadline) {
-			t.Fatalf("got list %+v; want 2 workflows", answer.Workflows)
-		}
-	}
+		return len(answer.Workflows) >= 2
+	})
 	first, second := answer.Workflows[0], answer.Workflows[1]
 	if first.WorkflowID != "waiting" || first.Ended || first.Tasks != 3 || first.TasksEnded != 1 ||
 		first.Current == nil || first.Current.Reason != "lock" {
@@ -33,10 +31,7 @@ func TestList_shows_running_workflows_and_why_they_wait(t *testing.T) {
 		t.Errorf("got %+v; want the ended workflow", second)
 	}
 
-	var state struct {
-		summary
-		Events []notifier.Event
-	}
+	var state workflowState
 	status := f.get("/workflows/waiting", &state)
 	if status != http.StatusOK || state.Status != notifier.StatusRunning || len(state.Events) != 3 {
 		t.Errorf("got %d %+v; want the running workflow with 3 events", status, state)
@@ -50,7 +45,7 @@ func (f sourceFunc) States(_ context.Context, workflowID string) ([]notifier.Eve
 	return f(workflowID), nil
 }
 
-func TestList_asks_the_status_source_about_quiet_workflows(t *testing.T) {
+func TestWorkflows_asks_the_status_source_about_quiet_workflows(t *testing.T) {
 	t.Parallel()
 	f := start(t, Options{StatusSource: sourceFunc(func(id string) []notifier.Event {
 		if id == "runs" {

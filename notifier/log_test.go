@@ -1,124 +1,12 @@
 package notifier
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
-	"log/slog"
 	"reflect"
 	"testing"
 	"time"
-
-	"github.com/alicebob/miniredis/v2"
-	"github.com/prometheus/client_golang/prometheus"
-	"github.com/redis/go-redis/v9"
-
-	"github.com/compozy/temporal-redis/internal/keys"
-	"github.com/compozy/temporal-redis/internal/testinfra/redistest/mini"
 )
-
-// testTimeout limits each wait of a test.
-const testTimeout = 30 * time.Second
-
-// embedded starts an in-process Redis and returns it with a client.
-func embedded(t *testing.T) (*miniredis.Miniredis, *redis.Client) {
-	t.Helper()
-	server := mini.Start(t)
-	return server, clientOf(t, server)
-}
-
-func clientOf(t *testing.T, server *miniredis.Miniredis) *redis.Client {
-	t.Helper()
-	client := redis.NewClient(&redis.Options{Addr: server.Addr(), ContextTimeoutEnabled: true, MaxRetries: -1})
-	t.Cleanup(func() { _ = client.Close() })
-	return client
-}
-
-func openPublisher(t *testing.T, client redis.UniversalClient, o PublisherOptions) *BackgroundPublisher {
-	t.Helper()
-	o.Registerer, o.Logger = prometheus.NewRegistry(), slog.New(slog.DiscardHandler)
-	p, err := NewPublisher(client, o)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = p.Close(context.Background()) })
-	return p
-}
-
-func openHub(t *testing.T, client redis.UniversalClient, o SubscriberOptions) *Hub {
-	t.Helper()
-	o.Registerer, o.Logger = prometheus.NewRegistry(), slog.New(slog.DiscardHandler)
-	h, err := NewSubscriber(client, o)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = h.Close() })
-	return h
-}
-
-func mustFlush(t *testing.T, p *BackgroundPublisher) {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
-	defer cancel()
-	if err := p.Flush(ctx); err != nil {
-		t.Fatal(err)
-	}
-}
-
-func mustSubscribe(t *testing.T, h *Hub, workflow string, opts ...SubscribeOption) *Subscription {
-	t.Helper()
-	s, err := h.Subscribe(t.Context(), workflow, opts...)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return s
-}
-
-// receive waits for the next n events and returns them as "task STATUS".
-func receive(t *testing.T, s *Subscription, n int) []string {
-	t.Helper()
-	var got []string
-	for len(got) < n {
-		select {
-		case ev, ok := <-s.Events():
-			if !ok {
-				t.Fatalf("the subscription ended after %q: %v", got, s.Err())
-			}
-			if ev.Kind == KindGap {
-				got = append(got, "gap "+ev.Reason)
-				continue
-			}
-			got = append(got, ev.TaskID+" "+string(ev.Status))
-		case <-time.After(testTimeout):
-			t.Fatalf("got %q; want %d events", got, n)
-		}
-	}
-	return got
-}
-
-// eventually waits until the condition holds.
-func eventually(t *testing.T, what string, condition func() bool) {
-	t.Helper()
-	tick := time.NewTicker(2 * time.Millisecond)
-	defer tick.Stop()
-	deadline := time.After(testTimeout)
-	for !condition() {
-		select {
-		case <-tick.C:
-		case <-deadline:
-			t.Fatalf("did not happen: %s", what)
-		}
-	}
-}
-
-func eventKeys(t *testing.T, workflow string) keys.Events {
-	t.Helper()
-	space, err := keys.NewSpace("", "")
-	if err != nil {
-		t.Fatal(err)
-	}
-	return space.Events(workflow)
-}
 
 func TestLog_limits_its_size(t *testing.T) {
 	t.Parallel()

@@ -47,7 +47,8 @@ func TestEarlierRun_follows_the_log_and_not_the_clocks(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			_, client := embedded(t)
-			p, h := openPublisher(t, client, PublisherOptions{LogLength: 16}), openHub(t, client, SubscriberOptions{})
+			p := openPublisher(t, client, PublisherOptions{LogLength: 16})
+			h := openHub(t, client, SubscriberOptions{})
 			live := mustSubscribe(t, h, "w")
 			for _, ev := range events {
 				mustPublish(t, p, ev)

@@ -59,7 +59,8 @@ func TestTracker_keeps_the_progress_of_the_last_attempt(t *testing.T) {
 func TestStates_has_a_task_whose_first_event_was_appended_again(t *testing.T) {
 	t.Parallel()
 	_, client := embedded(t)
-	p, h := openPublisher(t, client, PublisherOptions{}), openHub(t, client, SubscriberOptions{})
+	p := openPublisher(t, client, PublisherOptions{})
+	h := openHub(t, client, SubscriberOptions{})
 	mustPublish(t, p, status("w", "a", 1, StatusRunning))
 	for range newestForStates {
 		mustPublish(t, p, progress("w", "b"))
@@ -77,7 +78,8 @@ func TestStates_has_a_task_whose_first_event_was_appended_again(t *testing.T) {
 func TestReader_keeps_no_data_of_past_events(t *testing.T) {
 	t.Parallel()
 	_, client := embedded(t)
-	p, h := openPublisher(t, client, PublisherOptions{}), openHub(t, client, SubscriberOptions{})
+	p := openPublisher(t, client, PublisherOptions{})
+	h := openHub(t, client, SubscriberOptions{})
 	running, half := status("w", "a", 1, StatusRunning), progress("w", "a")
 	running.Data, half.Data = json.RawMessage(`"large"`), json.RawMessage(`"large"`)
 	mustPublish(t, p, running)
@@ -92,5 +94,21 @@ func TestReader_keeps_no_data_of_past_events(t *testing.T) {
 		if ev.Data != nil {
 			t.Errorf("the reader keeps %+v", ev)
 		}
+	}
+}
+
+func TestTracker_takes_a_new_holder_for_a_new_state(t *testing.T) {
+	t.Parallel()
+	waitsFor := func(holder string) *entry {
+		wait := &Wait{Lock: "a", WorkflowID: holder}
+		return &entry{Event: Event{Kind: KindStatus, TaskID: "charge", Attempt: 1, Status: StatusWaiting, Reason: "lock", Wait: wait}}
+	}
+	tracker := newTracker(&view{})
+	tracker.add(waitsFor("order-1"))
+	if !tracker.add(waitsFor("order-2")) {
+		t.Error("another holder was left out as a repeat")
+	}
+	if tracker.add(waitsFor("order-2")) {
+		t.Error("the same holder was delivered twice")
 	}
 }

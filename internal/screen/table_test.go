@@ -1,0 +1,174 @@
+package screen
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/compozy/temporal-redis/notifier"
+)
+
+// Two tasks of 5 s that need the same lock: the second waited 5 s and ran 5 s. The third waits for
+// Redis since then, and its third attempt is the first whose code will run.
+func TestTable_counts_each_second_of_a_task_once(t *testing.T) {
+	t.Parallel()
+	s := onTerminal(80, 24, Options{},
+		at(0, "", pending), at(0, "", running), at(0, "one", pending), at(0, "two", pending), at(0, "three", pending),
+		at(0, "one", running), because("lock", at(0, "two", waiting)), because("lock", at(0, "three", waiting)),
+		at(5, "one", success), at(5, "two", running), progress("two", `{"done":1,"of":5}`),
+		because("redis", at(7, "three", paused)),
+		with(because("redis", at(9, "three", paused)), func(ev *notifier.Event) { ev.Attempt, ev.Try = 3, 1 }),
+		at(10, "two", success), final(at(10.1, "two", success)),
+	)
+	const want = `TASK   STATUS    TRY  WAITED     RAN
+w      RUNNING                   12s
+one    SUCCESS     1            5.0s
+two    SUCCESS     1    5.0s    5.0s  1 of 5
+three  PAUSED      1     12s          waits for Redis`
+	wantTable(t, s, 12300*time.Millisecond, want)
+}
+
+// The event about it is published when Redis is back.
+func TestTable_shows_that_an_outage_pauses_who_waits_for_a_lock(t *testing.T) {
+	t.Parallel()
+	s := onTerminal(80, 24, Options{}, because("lock", at(0, "a", waiting)), at(0, "b", running))
+	if err := s.Refresh(refused, nil); err != nil {
+		t.Fatal(err)
+	}
+	got := s.fitted(200, 24, epoch)
+	if !strings.HasPrefix(got[2], "a     PAUSED ") || !strings.HasSuffix(got[2], "waits for Redis") || !strings.HasPrefix(got[3], "b     RUNNING") {
+		t.Errorf("got %q; want a PAUSED for Redis, and b RUNNING", got)
+	}
+	want := "Redis is away since " + epoch.Local().Format("15:04:05 MST") + " because it refuses connections; 1 task waits and goes on by itself"
+	if got[4] != want {
+		t.Errorf("got %q; want %q", got[4], want)
+	}
+}
+
+func TestTable_indents_tasks_below_their_workflow(t *testing.T) {
+	t.Parallel()
+	second := func(ev *notifier.Event) { ev.Attempt = 2 }
+	s := onTerminal(80, 24, Options{Many: true}, slices.Concat(
+		of("order-1", at(0, "", running), waitsForOrder9),
+		of("order-2", at(0, "", running), at(0, "ask", running), because("too long", at(3, "ask", failed)), with(at(4, "ask", success), second)),
+	)...)
+	if err := s.NoWorker("order-2", "orders"); err != nil {
+		t.Fatal(err)
+	}
+	wantTable(t, s, 12*time.Second, `TASK      STATUS    TRY  WAITED     RAN
+order-1   RUNNING                   12s
+  charge  WAITING     1     12s          waits for charge-1042 of order-9, which
+                                         has had customer/acme for 12 s
+order-2   RUNNING                   12s  No worker polls the task queue orders
+  ask     SUCCESS     2            3.0s  attempt 1 failed after 3 s: too long`)
+}
+
+func TestTable_of_all_workflows_has_trouble_first(t *testing.T) {
+	t.Parallel()
+	s := onTerminal(80, 24, Options{All: true})
+	s.SetWorkflows([]*notifier.Summary{
+		summaryOf(of("done", at(0, "", running), final(at(1, "", success)))),
+		summaryOf(of("runs", at(9, "", running), at(9, "ship", running))),
+		summaryOf(of("waits", at(0, "", running), because("lock", at(0, "charge", waiting)))),
+		failedOrder("failed"),
+	})
+	wantTable(t, s, 70*time.Second, `1 running, 1 waits for a lock, 1 failed, 1 succeeded
+WORKFLOW  STATUS    TASKS    TIME
+failed    FAILED      1/1    2.0s  charge: declined
+waits     WAITING     0/1   1m10s  charge waits for a lock
+runs      RUNNING     0/1    1m1s  ship
+done      SUCCESS            1.0s`)
+}
+
+func TestTable_of_all_workflows_leaves_room_beside_old_failures(t *testing.T) {
+	t.Parallel()
+	s := onTerminal(80, 6, Options{All: true})
+	s.SetWorkflows([]*notifier.Summary{failedOrder("a"), failedOrder("b"), failedOrder("c"), summaryOf(of("runs", at(0, "", running)))})
+	wantTable(t, s, 5*time.Second, `1 running, 3 failed
+WORKFLOW  STATUS    TASKS    TIME
+a         FAILED      1/1    2.0s  charge: declined
+runs      RUNNING              5s
+2 more do not fit`)
+}
+
+// A terminal leaves its cursor on the last character of a full line, so erasing to the right would remove that.
+func TestTable_erases_nothing_behind_a_full_line(t *testing.T) {
+	t.Parallel()
+	s := onTerminal(50, 24, Options{}, because(strings.Repeat("x", 100), at(0, "a", failed)))
+	if !strings.Contains(s.drawing, "…\n") {
+		t.Errorf("got %q; want a line that ends with its last character", s.drawing)
+	}
+}
+
+func TestTable_shows_calls_with_the_same_name_as_one_task(t *testing.T) {
+	t.Parallel()
+	call := func(n int64, ev notifier.Event) notifier.Event {
+		ev.Call = n
+		return ev
+	}
+	s := onTerminal(80, 24, Options{}, call(1, at(0, "a", running)), call(1, final(at(2, "a", success))),
+		call(2, at(3, "a", running)), call(1, final(at(4, "a", success))))
+	if got := s.fitted(80, 24, epoch.Add(5*time.Second)); len(got) != 3 || !strings.HasPrefix(got[2], "a     RUNNING ") {
+		t.Errorf("got %q; want one row, for the second call", got)
+	}
+}
+
+func TestTable_fits_into_its_terminal(t *testing.T) {
+	t.Parallel()
+	const runningTasks = 200
+	const rows = runningTasks + 2 // with the workflow, and a task that has ended
+	var events []notifier.Event
+	for i := range runningTasks {
+		task := fmt.Sprintf("a-task-with-quite-a-long-id-%s.%d", strings.Repeat("注", i%60), i)
+		events = append(events, at(0, task, running), progress(task, `"zwölf \u001b[2J and many more words about it"`))
+	}
+	events = append(events, at(0, "done", running), at(1, "done", success))
+	for _, height := range []int{3, 5, 24, 300} {
+		s := onTerminal(70, height, Options{}, events...)
+		got := s.fitted(70, height-1, epoch)
+		if len(got) > max(height-1, 3) || strings.ContainsAny(strings.Join(got, ""), "\x1b\n\r\t") {
+			t.Errorf("got %d lines for a height of %d: %q", len(got), height, got)
+		}
+		if height > rows {
+			continue
+		}
+		hidden := rows - (len(got) - 2) // without titles and footer
+		if footer := got[len(got)-1]; !strings.HasPrefix(footer, fmt.Sprintf("%d more do not fit", hidden)) {
+			t.Errorf("got the footer %q; want one that counts %d rows", footer, hidden)
+		}
+		if slices.ContainsFunc(got, func(l string) bool { return strings.HasPrefix(l, "done") }) {
+			t.Errorf("got a task that ended instead of one that runs: %q", got)
+		}
+	}
+}
+
+// wantTable compares what the terminal shows some time after epoch.
+func wantTable(t *testing.T, s *Screen, after time.Duration, want string) {
+	t.Helper()
+	width, height := s.size()
+	lines := s.fitted(width, height-1, epoch.Add(after))
+	if got := strings.Join(lines, "\n"); got != want {
+		t.Errorf("got\n%s\nwant\n%s", got, want)
+	}
+}
+
+func summaryOf(events []notifier.Event) *notifier.Summary {
+	var w notifier.Workflow
+	for _, ev := range events {
+		w.Apply(ev)
+	}
+	return w.Summary()
+}
+
+func failedOrder(id string) *notifier.Summary {
+	return summaryOf(of(id, at(0, "", running), because("declined", final(at(1, "charge", failed))), because("declined", final(at(2, "", failed)))))
+}
+
+func of(workflowID string, events ...notifier.Event) []notifier.Event {
+	for i := range events {
+		events[i].WorkflowID = workflowID
+	}
+	return events
+}

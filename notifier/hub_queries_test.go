@@ -1,0 +1,113 @@
+package notifier
+
+import (
+	"context"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+)
+
+// active returns all ids that Active lists.
+func active(t *testing.T, h *Hub, limit int) []string {
+	t.Helper()
+	var all []string
+	var cursor uint64
+	for {
+		ids, next, err := h.Active(t.Context(), cursor, limit)
+		if err != nil {
+			t.Fatal(err)
+		}
+		all = append(all, ids...)
+		cursor = next
+		if cursor == 0 {
+			slices.Sort(all)
+			return slices.Compact(all)
+		}
+	}
+}
+
+func TestActive_lists_running_workflows(t *testing.T) {
+	t.Parallel()
+	_, client := embedded(t)
+	p := openPublisher(t, client, PublisherOptions{})
+	h := openHub(t, client, SubscriberOptions{})
+	if ids := active(t, h, 10); len(ids) > 0 {
+		t.Errorf("got %q; want no active workflow", ids)
+	}
+	mustPublish(t, p, status("a", "", 0, StatusRunning), status("b", "task", 1, StatusRunning), status("c", "", 0, StatusPending))
+	mustFlush(t, p)
+	eventually(t, "all are active", func() bool { return slices.Equal(active(t, h, 1), []string{"a", "b", "c"}) })
+	mustPublish(t, p, final("a", "", StatusSuccess), final("b", "task", StatusSuccess))
+	mustFlush(t, p)
+	eventually(t, "one has ended", func() bool { return slices.Equal(active(t, h, 10), []string{"b", "c"}) })
+	mustPublish(t, p, status("a", "late", 1, StatusSuccess)) // from a slow worker
+	mustFlush(t, p)
+	mustPublish(t, p, status("d", "", 0, StatusRunning))
+	mustFlush(t, p)
+	eventually(t, "another has begun", func() bool { return slices.Equal(active(t, h, 10), []string{"b", "c", "d"}) })
+	again := status("a", "", 0, StatusRunning)
+	again.RunID = "another"
+	mustPublish(t, p, again)
+	mustFlush(t, p)
+	eventually(t, "the id is used again", func() bool { return slices.Contains(active(t, h, 10), "a") })
+}
+
+// The processes of a workflow and of its activities publish independently.
+func TestActive_leaves_out_a_workflow_whose_end_was_published_before_its_task(t *testing.T) {
+	t.Parallel()
+	_, client := embedded(t)
+	ofWorkflow, ofActivity := openPublisher(t, client, PublisherOptions{}), openPublisher(t, client, PublisherOptions{})
+	h := openHub(t, client, SubscriberOptions{})
+	earlier := time.Now().Add(-10 * time.Millisecond)
+	mustPublish(t, ofWorkflow, final("w", "", StatusSuccess))
+	mustFlush(t, ofWorkflow)
+	task, next := status("w", "task", 1, StatusRunning), status("w", "", 0, StatusPending)
+	task.Time, next.Time, next.RunID = earlier, earlier, "next"
+	mustPublish(t, ofActivity, task)
+	mustFlush(t, ofActivity)
+	if ids := active(t, h, 10); len(ids) > 0 {
+		t.Errorf("got %q; want no active workflow", ids)
+	}
+	mustPublish(t, ofWorkflow, next) // the id is used again at once
+	mustFlush(t, ofWorkflow)
+	if ids := active(t, h, 10); !slices.Equal(ids, []string{"w"}) {
+		t.Errorf("got %q; want the new run", ids)
+	}
+}
+
+// beforeCommand calls a function once before a pipeline that begins with a command.
+type beforeCommand struct {
+	commands
+	name string
+	do   func()
+}
+
+func (b *beforeCommand) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+	return func(ctx context.Context, cmds []redis.Cmder) error {
+		if do := b.do; do != nil && cmds[0].Name() == b.name {
+			b.do = nil
+			do()
+		}
+		return next(ctx, cmds)
+	}
+}
+
+func TestActive_leaves_out_a_workflow_that_ends_while_its_task_is_listed(t *testing.T) {
+	t.Parallel()
+	server, client := embedded(t)
+	ofWorkflow := openPublisher(t, clientOf(t, server), PublisherOptions{})
+	client.AddHook(&beforeCommand{name: "zadd", do: func() {
+		mustPublish(t, ofWorkflow, final("w", "", StatusSuccess))
+		mustFlush(t, ofWorkflow)
+	}})
+	ofActivity := openPublisher(t, client, PublisherOptions{})
+	for _, publish := range []string{"before the end", "after the end"} {
+		mustPublish(t, ofActivity, status("w", publish, 1, StatusRunning))
+		mustFlush(t, ofActivity)
+		if ids := active(t, openHub(t, clientOf(t, server), SubscriberOptions{}), 10); len(ids) > 0 {
+			t.Errorf("%s: got %q; want no active workflow", publish, ids)
+		}
+	}
+}
