@@ -22,10 +22,11 @@ type display interface {
 }
 
 func (w *watchCommand) display(s streams) display {
+	options := screen.Options{Many: w.all || len(w.ids) > 1, All: w.all, Only: w.only}
 	if w.asJSON {
-		return newJSONLines(s, w.only)
+		return newJSONLines(s, options)
 	}
-	return screen.New(s.out, screen.Options{Many: w.all || len(w.ids) > 1, All: w.all, Only: w.only})
+	return screen.New(s.out, options)
 }
 
 // jsonLines is a display that prints one event per line. It writes notices, such as that of an outage, to
@@ -36,9 +37,10 @@ type jsonLines struct {
 	only []notifier.Status
 }
 
-func newJSONLines(s streams, only []notifier.Status) *jsonLines {
+func newJSONLines(s streams, o screen.Options) *jsonLines {
 	noTerminal := struct{ io.Writer }{s.err} // so that the screen draws no table
-	return &jsonLines{Screen: screen.New(noTerminal, screen.Options{}), out: s.out, only: only}
+	notices := screen.New(noTerminal, screen.Options{All: o.All})
+	return &jsonLines{Screen: notices, out: s.out, only: o.Only}
 }
 
 // Draw implements display.

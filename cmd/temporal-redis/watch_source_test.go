@@ -87,7 +87,7 @@ func TestWatch_reports_whether_Temporal_answers(t *testing.T) {
 	source.fail(errors.New("refused"))
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
-	show := &sourceReports{newJSONLines(streams{io.Discard, io.Discard}, nil), make(chan string)}
+	show := &sourceReports{(&watchCommand{asJSON: true}).display(streams{io.Discard, io.Discard}), make(chan string)}
 	ended := make(chan error, 1)
 	go func() { ended <- follow(ctx, t, p, source, "w", show) }()
 	show.await("refused")
@@ -122,4 +122,26 @@ func TestWatch_names_the_task_queue_that_no_worker_polls(t *testing.T) {
 	out.skipTo(t, "workflow w  No worker polls the task queue orders")
 	cancel()
 	<-ended
+}
+
+// With --all, the display knows a task from its event and from the summary of its workflow.
+func TestWatch_counts_a_waiting_task_once_in_an_outage(t *testing.T) {
+	t.Parallel()
+	waits := notifier.Event{Kind: notifier.KindStatus, WorkflowID: "w", TaskID: "charge", Status: notifier.StatusWaiting, Reason: "lock"}
+	var workflow notifier.Workflow
+	workflow.Apply(waits)
+	for name, asJSON := range map[string]bool{"lines": false, "JSON": true} {
+		var out strings.Builder
+		show := (&watchCommand{all: true, asJSON: asJSON}).display(streams{&out, &out})
+		if err := show.Draw(waits); err != nil {
+			t.Fatal(err)
+		}
+		show.SetWorkflows([]*notifier.Summary{workflow.Summary()})
+		if err := show.Refresh(notifier.Outage{Away: true}, nil); err != nil {
+			t.Fatal(err)
+		}
+		if !strings.Contains(out.String(), "; 1 task waits") {
+			t.Errorf("%s: got %q; want a notice about 1 task", name, out.String())
+		}
+	}
 }
