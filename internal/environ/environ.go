@@ -1,12 +1,10 @@
 // Package environ reads environment variables, and the text files that variables and flags name.
 //
-// It removes characters around the values of variables that do not belong
-// to them: quotes from .env files, carriage returns and byte-order marks from Windows editors, and
-// newlines from Kubernetes secrets.
+// It removes what tools put around values: quotes from .env files, carriage returns and byte-order
+// marks from Windows editors, and newlines from Kubernetes secrets. Passwords lose only line ends,
+// since they may contain any other character.
 //
-// Passwords lose only line ends, since they may contain any other character.
-//
-// It does not interpret the values.
+// Not for interpreting the values.
 package environ
 
 import (
@@ -17,7 +15,7 @@ import (
 // Lookup finds a variable, as os.LookupEnv does.
 type Lookup = func(name string) (value string, found bool)
 
-// Clean returns a Lookup that removes these characters from the values of lookup.
+// Clean returns a Lookup that removes quotes and white space around the values of lookup.
 func Clean(lookup Lookup) Lookup {
 	return func(name string) (string, bool) {
 		value, found := lookup(name)

@@ -11,8 +11,8 @@ import (
 	"unicode/utf16"
 )
 
-// ReadText reads a text file as editors of any system save it: UTF-8 or UTF-16, with any line ends, and with
-// byte-order marks, which a file that was joined from several has in its middle too. It returns UTF-8 with "\n".
+// ReadText reads a text file in UTF-8 or UTF-16, with any line ends, and returns UTF-8 with "\n". It removes
+// byte-order marks everywhere: a file that was joined from several has them in its middle too.
 //
 // The error leaves out the file's name: the user may have given the secret itself in its place.
 func ReadText(file string) (string, error) {
@@ -23,15 +23,23 @@ func ReadText(file string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	return strings.NewReplacer(string(byteOrderMark), "", "\r\n", "\n", "\r", "\n").Replace(decode(content)), nil
+	return normalizer.Replace(decode(content)), nil
 }
 
-// decode returns text as UTF-8. UTF-16 begins with its mark, or else with an ASCII character, half of which is 0.
+var normalizer = strings.NewReplacer(
+	string(byteOrderMark), "",
+	"\r\n", "\n",
+	"\r", "\n",
+)
+
+// decode returns text as UTF-8. UTF-16 begins with its byte-order mark, or else with an ASCII character,
+// one of whose two bytes is 0.
 func decode(content []byte) string {
+	firstZero := bytes.IndexByte(content, 0)
 	switch {
-	case bytes.HasPrefix(content, []byte{0xFF, 0xFE}), bytes.IndexByte(content, 0) == 1:
+	case bytes.HasPrefix(content, []byte{0xFF, 0xFE}), firstZero == 1:
 		return fromUTF16(content, binary.LittleEndian)
-	case bytes.HasPrefix(content, []byte{0xFE, 0xFF}), bytes.IndexByte(content, 0) == 0:
+	case bytes.HasPrefix(content, []byte{0xFE, 0xFF}), firstZero == 0:
 		return fromUTF16(content, binary.BigEndian)
 	}
 	return string(content)
@@ -60,7 +68,7 @@ func ReadPEM(file string) ([]byte, error) {
 	return repaired, nil
 }
 
-// ReadKeyPair is tls.LoadX509KeyPair by ReadPEM.
+// ReadKeyPair is like tls.LoadX509KeyPair, but reads the files with ReadPEM.
 func ReadKeyPair(certFile, keyFile string) (tls.Certificate, error) {
 	cert, err := ReadPEM(certFile)
 	if err != nil {

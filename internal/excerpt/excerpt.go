@@ -21,10 +21,11 @@ func Of(text string, limit int) string {
 // CutMark ends a text that Line has cut.
 const CutMark = "… [cut]"
 
-// Line returns a text for people on one line, with a space for each run of white space. If that has more than limit
-// bytes, it returns its beginning and CutMark, together at most limit bytes. limit must have room for CutMark.
+// Line puts a text on one line, with one space for each run of white space. If the line has more than limit
+// bytes, Line returns its beginning and CutMark, together at most limit bytes. limit must have room for CutMark.
 func Line(text string, limit int) string {
-	line := strings.ToValidUTF8(strings.Join(strings.Fields(text), " "), "\uFFFD")
+	line := strings.Join(strings.Fields(text), " ")
+	line = strings.ToValidUTF8(line, "\uFFFD")
 	if len(line) <= limit {
 		return line
 	}

@@ -45,6 +45,7 @@
 //	...:epoch                         random id of this log; another one means that the log was lost
 //	<ns>:active, <ns>:ended           sorted sets: workflows that publish, and that ended in the last
 //	                                  15 minutes; scores in ms
+//	<ns>:failed                       sorted set: workflows that failed or timed out; scores in ms
 //	<ns>:@health:{0}                  written by the health monitors
 //	<ns>:invalidate                   channel: a config was overwritten or deleted
 //	<ns>:probe:<name>                 channel on which temporal-redis doctor tests pub/sub

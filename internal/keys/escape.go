@@ -28,7 +28,10 @@ func Check(field, id string) error {
 }
 
 // start returns the beginning of an id for an error.
-func start(id string) string { return excerpt.Of(id, 32) }
+func start(id string) string {
+	const shownBytes = 32
+	return excerpt.Of(id, shownBytes)
+}
 
 // Escape percent-encodes all bytes of id except the unreserved characters of RFC 3986. So
 // the result contains no ':', '@', '{', '}', glob characters, spaces or control characters.

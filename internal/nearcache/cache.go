@@ -29,14 +29,11 @@ type Sized interface{ Size() int }
 // Key names the content of a config.
 type Key struct{ ID, Digest string }
 
-// An entry takes about overhead bytes, the JSON, and the decoded value, which is twice as large.
-const sizeFactor, overhead = 3, 512
-
-// New makes a cache of up to so many bytes. If that is less than 1, it keeps nothing.
-func New[V Sized](bytes int64, m *telemetry.Metrics) (*Cache[V], error) {
+// New makes a cache of up to maxBytes. If that is less than 1, it keeps nothing.
+func New[V Sized](maxBytes int64, m *telemetry.Metrics) (*Cache[V], error) {
 	entries, err := otter.New(&otter.Options[Key, V]{
-		MaximumWeight: uint64(max(bytes, 1)),
-		Weigher:       func(_ Key, v V) uint32 { return uint32(min(sizeFactor*v.Size()+overhead, math.MaxUint32)) },
+		MaximumWeight: uint64(max(maxBytes, 1)),
+		Weigher:       weigh[V],
 		// Maintenance is short, so it runs on the caller's goroutine: that costs less than
 		// starting one, and none outlives Close.
 		Executor: func(task func()) { task() },
@@ -46,7 +43,7 @@ func New[V Sized](bytes int64, m *telemetry.Metrics) (*Cache[V], error) {
 	}
 	return &Cache[V]{
 		entries: entries,
-		off:     bytes < 1,
+		off:     maxBytes < 1,
 		hits:    m.CacheHits.WithLabelValues(telemetry.CacheNear),
 		misses:  m.CacheMisses.WithLabelValues(telemetry.CacheNear),
 	}, nil
@@ -83,4 +80,13 @@ func (c *Cache[V]) Drop(key Key) { c.entries.Invalidate(key) }
 func (c *Cache[V]) Close() {
 	c.entries.InvalidateAll()
 	c.entries.StopAllGoroutines()
+}
+
+// weigh estimates the bytes of memory that an entry takes.
+func weigh[V Sized](_ Key, v V) uint32 {
+	const (
+		overhead   = 512
+		sizeFactor = 3 // the JSON, and the decoded value, which is twice as large
+	)
+	return uint32(min(overhead+sizeFactor*v.Size(), math.MaxUint32))
 }
