@@ -30,21 +30,28 @@ type backend struct {
 	closed   atomic.Bool
 }
 
-// newBackend checks the options of a constructor, which by names in errors.
-func newBackend(by string, client redis.UniversalClient, o Options) (*backend, error) {
+// newBackend checks the arguments of a constructor, whose name appears in errors.
+func newBackend(constructor string, client redis.UniversalClient, o Options) (*backend, error) {
 	if client == nil {
-		return nil, invalid("no client given to %s; use Conn.Client", by)
+		return nil, invalid("no client given to %s; use Conn.Client", constructor)
 	}
 	if err := o.validateStore(); err != nil {
 		return nil, err
 	}
-	space, _ := o.space()
+	space, _ := o.space() // validateStore has checked it
 	tel, err := o.telemetry()
 	if err != nil {
 		return nil, err
 	}
 	o = o.withDefaults().withoutCredentials()
-	return &backend{client: client, space: space, settings: o, envelope: o.envelope(tel.Metrics.KeyUses), log: tel.Log, metrics: tel.Metrics}, nil
+	return &backend{
+		client:   client,
+		space:    space,
+		settings: o,
+		envelope: o.envelope(tel.Metrics.KeyUses),
+		log:      tel.Log,
+		metrics:  tel.Metrics,
+	}, nil
 }
 
 // Close makes later calls return ErrClosed. It removes nothing and leaves the client open.
@@ -57,7 +64,10 @@ func (b *backend) Close() error {
 // encode returns the canonical JSON of a value.
 func (b *backend) encode(v any) ([]byte, error) {
 	text, err := encodeValue(b.settings.Codec, v)
-	return text, errors.Join(err, b.checkSize(text))
+	if err != nil {
+		return nil, err
+	}
+	return text, b.checkSize(text)
 }
 
 func (b *backend) checkSize(value []byte) error {
@@ -67,8 +77,8 @@ func (b *backend) checkSize(value []byte) error {
 	return nil
 }
 
-// life returns a time to live, which defaults to Options.TTL.
-func (b *backend) life(ttl time.Duration) (time.Duration, error) {
+// ttlOrDefault checks a caller's time to live, and replaces 0 by Options.TTL.
+func (b *backend) ttlOrDefault(ttl time.Duration) (time.Duration, error) {
 	ttl = cmp.Or(ttl, b.settings.TTL)
 	if ttl < time.Millisecond {
 		return 0, fmt.Errorf("%w: the time to live is %v; use at least 1ms, or 0 for the usual one", ErrInvalidValue, ttl)
@@ -89,26 +99,35 @@ func (b *backend) check(op operation, field string, ids ...string) error {
 	return nil
 }
 
-// pipeline sends commands that are safe to repeat in one round trip, on Cluster in one for each node. See
-// patiently and batch.Send.
+// pipeline sends the commands that queue adds in one round trip, on Cluster in one for each node. They
+// must be safe to repeat. An error that concerns only one key stays on its command: see batch.Send.
 func (b *backend) pipeline(ctx context.Context, op operation, queue func(p redis.Pipeliner)) error {
-	return b.patiently(ctx, op, func() error {
+	return b.repeatInOutage(ctx, op, func() error {
 		err := batch.Send(ctx, b.client.Pipelined, queue)
-		return op.wrap(ctx, "", err)
+		return op.wrap(ctx, err)
 	})
 }
 
-// patiently makes a call that is safe to repeat. In an activity of a worker with the plugin, it
-// waits for the end of an outage instead of returning ErrUnavailable.
-func (b *backend) patiently(ctx context.Context, op operation, call func() error) error {
-	defer outage.Begin(ctx)()
+// repeatInOutage makes a call that is safe to repeat. In an activity of a worker with the plugin, it
+// waits for the end of an outage and calls again. Elsewhere it returns ErrUnavailable.
+func (b *backend) repeatInOutage(ctx context.Context, op operation, call func() error) error {
+	end := outage.Begin(ctx)
+	defer end()
 	for !b.closed.Load() {
 		err := call()
-		if err == nil || errors.Is(err, ErrOutcomeUnknown) || !outage.Wait(ctx, err) {
+		if err == nil || errors.Is(err, ErrOutcomeUnknown) {
+			return err
+		}
+		if repeat := outage.Wait(ctx, err); !repeat {
 			return err
 		}
 	}
 	return op.fail(ErrClosed)
+}
+
+// extendKey queues the command that lets an existing key live for at least this time. It never shortens a life.
+func extendKey(ctx context.Context, p redis.Pipeliner, key string, life time.Duration) {
+	p.Do(ctx, "pexpire", key, life.Milliseconds(), "gt")
 }
 
 // Families of keys, in errors and in the authenticated data of encrypted values.
@@ -119,27 +138,33 @@ const (
 	countersFamily = "counters"
 )
 
-// operation names what a call does, and the family of its keys, in errors.
+// operation has what the errors of a call begin with: what the call does, and the family of its keys.
 type operation struct{ name, family string }
 
 // fail adds the operation to err.
 func (o operation) fail(err error) error { return fmt.Errorf("%s (%s): %w", o.name, o.family, err) }
 
-// failAt does the same for one of several arguments.
+// failAt is fail for an error about the argument with index i of n.
 func (o operation) failAt(argument string, i, n int, err error) error {
 	return o.fail(fmt.Errorf("%s %d of %d: %w", argument, i+1, n, err))
 }
 
-// missing returns an ErrNotFound. cause is as MissingError.Err.
-func (o operation) missing(id string, cause error) error {
-	return &MissingError{Op: o.name, Family: o.family, ID: id, Err: cause}
+// missing returns the ErrNotFound for an id.
+func (o operation) missing(id string) error { return o.missingBecause(id, nil) }
+
+// missingBecause is missing with the answer of the Source, which becomes MissingError.Err.
+func (o operation) missingBecause(id string, answer error) error {
+	return &MissingError{Op: o.name, Family: o.family, ID: id, Err: answer}
 }
 
-// wrap turns an error of the client into one of this package. id is what a read asked for, if it was one value.
-func (o operation) wrap(ctx context.Context, id string, err error) error {
+// wrap turns an error of the client into one of this package. It returns nil for nil.
+func (o operation) wrap(ctx context.Context, err error) error { return o.wrapRead(ctx, "", err) }
+
+// wrapRead is wrap for a read of one value, whose id appears in an ErrNotFound.
+func (o operation) wrapRead(ctx context.Context, id string, err error) error {
 	switch {
 	case errors.Is(err, redis.Nil):
-		return o.missing(id, nil)
+		return o.missing(id)
 	case rediserr.IsWrongType(err):
 		return o.fail(ErrWrongType)
 	}

@@ -83,7 +83,7 @@ var cacheKind = regexp.MustCompile(`^[a-z0-9_-]{1,40}$`)
 // Set ContextTimeoutEnabled in the client's options, as Conn.Client does. Otherwise calls
 // wait for the client's time-outs if Redis does not answer.
 func NewCache[T any](client redis.UniversalClient, c CacheOptions[T], o Options) (*Cache[T], error) {
-	if err := errors.Join(readsMasters("NewCache", client), c.validate()); err != nil {
+	if err := errors.Join(refuseRing("NewCache", client), refuseReplicaReads("NewCache", client), c.validate()); err != nil {
 		return nil, err
 	}
 	b, err := newBackend("NewCache", client, o)
@@ -91,31 +91,40 @@ func NewCache[T any](client redis.UniversalClient, c CacheOptions[T], o Options)
 		return nil, err
 	}
 	engine := statecache.New(statecache.Options[T]{
-		Client: client, Space: b.space, Envelope: b.envelope, Log: b.log, Metrics: b.metrics,
-		Kind: c.Kind, StateKind: c.Kind, Version: c.Version, Load: c.Load,
+		Client:        client,
+		Space:         b.space,
+		Envelope:      b.envelope,
+		Log:           b.log,
+		Metrics:       b.metrics,
+		Kind:          c.Kind,
+		StateKind:     c.Kind,
+		Version:       c.Version,
+		Load:          c.Load,
 		TTL:           cmp.Or(c.TTL, DefaultCacheTTL),
 		ChangeTimeout: cmp.Or(c.ChangeTimeout, DefaultChangeTimeout),
 		Wait:          cacheWait,
 		Marshal:       func(state any) ([]byte, error) { return marshal(b.settings.Codec, state) },
 		Unmarshal:     func(data []byte, state any) error { return b.settings.Codec.Unmarshal(data, state) },
-		Check:         func(op string, ids ...string) error { return b.check(onStates(op), "state id", ids...) },
-		Wrap:          func(ctx context.Context, op string, err error) error { return onStates(op).wrap(ctx, "", err) },
+		Check:         func(op string, ids ...string) error { return b.check(stateOperation(op), "state id", ids...) },
+		Wrap:          func(ctx context.Context, op string, err error) error { return stateOperation(op).wrap(ctx, err) },
 	})
 	return &Cache[T]{backend: b, engine: engine}, nil
 }
 
-func onStates(op string) operation { return operation{op, statecache.Family} }
+func stateOperation(op string) operation { return operation{op, statecache.Family} }
 
 func (c CacheOptions[T]) validate() error {
 	var errs []error
-	if !cacheKind.MatchString(c.Kind) || c.Version != "" && !cacheKind.MatchString(c.Version) {
+	validVersion := c.Version == "" || cacheKind.MatchString(c.Version)
+	if !cacheKind.MatchString(c.Kind) || !validVersion {
 		errs = append(errs, invalid(`CacheOptions.Kind is %.60q and CacheOptions.Version %.60q; use 1 to 40 of a-z, 0-9, "_" and "-"`,
 			c.Kind, c.Version))
 	}
 	if c.Load == nil {
 		errs = append(errs, invalid("CacheOptions.Load is missing; it reads a state from the database"))
 	}
-	if c.TTL != 0 && c.TTL < time.Second || c.ChangeTimeout != 0 && c.ChangeTimeout < time.Second {
+	tooShort := func(d time.Duration) bool { return d != 0 && d < time.Second }
+	if tooShort(c.TTL) || tooShort(c.ChangeTimeout) {
 		errs = append(errs, invalid("CacheOptions.TTL is %v and CacheOptions.ChangeTimeout %v; use at least 1s, or 0 for the default",
 			c.TTL, c.ChangeTimeout))
 	}

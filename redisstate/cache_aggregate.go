@@ -14,7 +14,7 @@ type Aggregate[H, P any] struct {
 	Parts map[string]P
 }
 
-// maxAggregateBytes is the least bound for the JSON of a state with parts.
+// maxAggregateBytes is how much JSON a state with parts may have, unless Options.MaxConfigBytes allows more.
 const maxAggregateBytes = 64 << 20
 
 // NewAggregateCache makes a cache of states with parts. Everything is as with NewCache, but a
@@ -24,6 +24,7 @@ func NewAggregateCache[H, P any](client redis.UniversalClient, c CacheOptions[Ag
 	if err != nil {
 		return nil, err
 	}
+	// The engine reads the Codec from these settings at each use.
 	cache.settings.Codec = partsCodec[H, P]{cache.settings.Codec}
 	cache.engine.StateKind += ".parts" // earlier releases keep a hash under the kind itself
 	cache.engine.Envelope.Limit = max(cache.envelope.Limit, maxAggregateBytes)
@@ -58,7 +59,7 @@ func (c partsCodec[H, P]) Marshal(v any) ([]byte, error) {
 			return nil, err
 		}
 	}
-	return json.Marshal(encodedParts{head, parts})
+	return json.Marshal(encodedParts{Head: head, Parts: parts})
 }
 
 func (c partsCodec[H, P]) Unmarshal(data []byte, v any) error {

@@ -30,48 +30,42 @@ type stdCodec struct{}
 func (stdCodec) Marshal(v any) ([]byte, error)      { return canonicaljson.Marshal(v) }
 func (stdCodec) Unmarshal(data []byte, v any) error { return canonicaljson.Unmarshal(data, v) }
 
-// reworded is an error whose text replaces those of its causes, which may contain values; errors.As
-// still finds them.
-type reworded struct {
-	text   string
-	causes []error
+// encodeValue returns the canonical JSON of a value; a []byte or json.RawMessage is JSON
+// already.
+func encodeValue(codec Codec, v any) ([]byte, error) {
+	switch text := v.(type) {
+	case nil:
+		return nil, fmt.Errorf("%w: it is nil; give it a value", ErrInvalidValue)
+	case json.RawMessage:
+		return canonical(canonicaljson.Of, text)
+	case []byte:
+		out, err := canonical(canonicaljson.Of, text)
+		if err != nil {
+			return nil, fmt.Errorf("%w; a []byte is taken as JSON already", err)
+		}
+		return out, nil
+	}
+
+	text, err := marshal(codec, v)
+	if err != nil {
+		return nil, err
+	}
+	if err := checkReadable(codec, v, text); err != nil {
+		return nil, err
+	}
+	if _, trusted := codec.(stdCodec); trusted {
+		return canonical(canonicaljson.OfMarshalled, text)
+	}
+	return canonical(canonicaljson.Of, text)
 }
 
-func (e *reworded) Error() string   { return e.text }
-func (e *reworded) Unwrap() []error { return e.causes }
-
-func codecError(sentinel error, detail string, cause error) error {
-	return &reworded{sentinel.Error() + ": " + detail, []error{sentinel, cause}}
-}
-
-// decode decodes JSON into v, a pointer. The error names the field that does not fit.
-func decode(op operation, codec Codec, text []byte, v any) error {
-	cause := codec.Unmarshal(text, v)
-	if cause == nil {
-		return nil
+// canonical calls a function of package canonicaljson, and makes its error an ErrInvalidValue.
+func canonical(of func(text []byte) ([]byte, error), text []byte) ([]byte, error) {
+	out, err := of(text)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrInvalidValue, err)
 	}
-	detail := "it does not decode into " + strings.TrimPrefix(fmt.Sprintf("%T", v), "*")
-	if field := misfit(reflect.TypeOf(v), cause); field != "" {
-		detail += ", because of " + field
-	}
-	return op.fail(codecError(ErrCorrupt, detail+"; read it as the type that was saved", cause))
-}
-
-// misfit names the field of a struct that cause is about, and the type that was needed there. It
-// leaves out the rest of the path: that may contain map keys, which must not appear in errors.
-func misfit(t reflect.Type, cause error) string {
-	for t.Kind() == reflect.Pointer {
-		t = t.Elem()
-	}
-	wrong, ok := errors.AsType[*json.UnmarshalTypeError](cause)
-	if !ok || wrong.Type == nil || wrong.Field == "" || t.Kind() != reflect.Struct {
-		return ""
-	}
-	field, _, inside := strings.Cut(wrong.Field, ".")
-	if inside {
-		return fmt.Sprintf("a part of field %s (%v)", field, wrong.Type)
-	}
-	return fmt.Sprintf("field %s (%v)", field, wrong.Type)
+	return out, nil
 }
 
 // marshal returns the JSON of a value. It is an error if the JSON lacks a part of the value.
@@ -87,52 +81,66 @@ func marshal(codec Codec, v any) ([]byte, error) {
 	return text, nil
 }
 
-// checkReadable rejects a value that its own type cannot be read from, such as one with a field of
-// an interface type. It tries that only for types that may have this problem.
-func checkReadable(codec Codec, v any, made []byte) error {
-	t := reflect.TypeOf(v)
-	for t.Kind() == reflect.Pointer {
-		t = t.Elem()
-	}
+// checkReadable rejects a value whose JSON does not decode into the value's own type, such as one with a
+// field of an interface type. It tries the decoding only for types that may have this problem.
+func checkReadable(codec Codec, v any, text []byte) error {
+	t := withoutPointers(reflect.TypeOf(v))
 	if canonicaljson.ReadsBack(t) {
 		return nil
 	}
-	cause := codec.Unmarshal(made, reflect.New(t).Interface())
+	cause := codec.Unmarshal(text, reflect.New(t).Interface())
 	if cause == nil {
 		return nil
 	}
-	place := cmp.Or(misfit(t, cause), fmt.Sprintf("the value (%v)", t))
+	place := cmp.Or(faultyField(t, cause), fmt.Sprintf("the value (%v)", t))
 	return codecError(ErrInvalidValue, place+" could not be read back from its JSON; "+
 		"give it a concrete type or an UnmarshalJSON method, or save it as json.RawMessage", cause)
 }
 
-// encodeValue returns the canonical JSON of a value; a []byte or json.RawMessage is JSON
-// already.
-func encodeValue(codec Codec, v any) ([]byte, error) {
-	var text []byte
-	_, marshalled := codec.(stdCodec) // by encoding/json, whose output needs fewer checks
-	hint := ""
-	switch raw := v.(type) {
-	case nil:
-		return nil, fmt.Errorf("%w: it is nil; give it a value", ErrInvalidValue)
-	case []byte:
-		text, marshalled = raw, false
-		hint = "; a []byte is taken as JSON already"
-	case json.RawMessage:
-		text, marshalled = raw, false
-	default:
-		var err error
-		text, err = marshal(codec, v)
-		if err != nil {
-			return nil, err
-		}
-		if err := checkReadable(codec, v, text); err != nil {
-			return nil, err
-		}
+// decode decodes JSON into v, a pointer. The error names the field that does not fit.
+func decode(op operation, codec Codec, text []byte, v any) error {
+	cause := codec.Unmarshal(text, v)
+	if cause == nil {
+		return nil
 	}
-	out, err := canonicaljson.Of(text, marshalled)
-	if err != nil {
-		return nil, fmt.Errorf("%w: %w%s", ErrInvalidValue, err, hint)
+	detail := "it does not decode into " + strings.TrimPrefix(fmt.Sprintf("%T", v), "*")
+	if field := faultyField(reflect.TypeOf(v), cause); field != "" {
+		detail += ", because of " + field
 	}
-	return out, nil
+	return op.fail(codecError(ErrCorrupt, detail+"; read it as the type that was saved", cause))
 }
+
+// faultyField names the field of a struct that cause is about, and the type that was needed there. It
+// leaves out the rest of the path: that may contain map keys, which must not appear in errors.
+func faultyField(t reflect.Type, cause error) string {
+	wrong, ok := errors.AsType[*json.UnmarshalTypeError](cause)
+	if !ok || wrong.Type == nil || wrong.Field == "" || withoutPointers(t).Kind() != reflect.Struct {
+		return ""
+	}
+	field, _, inside := strings.Cut(wrong.Field, ".")
+	if inside {
+		return fmt.Sprintf("a part of field %s (%v)", field, wrong.Type)
+	}
+	return fmt.Sprintf("field %s (%v)", field, wrong.Type)
+}
+
+func withoutPointers(t reflect.Type) reflect.Type {
+	for t.Kind() == reflect.Pointer {
+		t = t.Elem()
+	}
+	return t
+}
+
+// codecError returns an error that wraps sentinel and cause, without the text of cause, which may contain values.
+func codecError(sentinel error, detail string, cause error) error {
+	return &reworded{text: sentinel.Error() + ": " + detail, causes: []error{sentinel, cause}}
+}
+
+// reworded is an error whose text replaces those of its causes. errors.Is and errors.As still find them.
+type reworded struct {
+	text   string
+	causes []error
+}
+
+func (e *reworded) Error() string   { return e.text }
+func (e *reworded) Unwrap() []error { return e.causes }

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/compozy/temporal-redis/internal/stored/envelope"
@@ -41,6 +42,14 @@ type Config struct {
 	content *content
 }
 
+// content is the JSON of a config. It never changes, so all readers share it, and it keeps
+// one decoded value per Go type.
+type content struct {
+	json    []byte // canonical; read-only
+	codec   Codec
+	decoded sync.Map // reflect.Type of T -> *T
+}
+
 // NewConfig makes a Config from a value without a store, for tests and for other
 // implementations of ConfigStore. Errors: ErrInvalidKey, ErrInvalidValue.
 func NewConfig(id, workflow string, v any) (Config, error) {
@@ -51,11 +60,16 @@ func NewConfig(id, workflow string, v any) (Config, error) {
 	if err != nil {
 		return Config{}, fmt.Errorf("redisstate: new config: %w", err)
 	}
-	return configOf(id, envelope.Value{Sum: sha256.Sum256(text), Workflow: workflow, Payload: text}, stdCodec{}), nil
+	value := envelope.Value{Sum: sha256.Sum256(text), Workflow: workflow, Payload: text}
+	return configOf(id, value, stdCodec{}), nil
 }
 
 func configOf(id string, v envelope.Value, codec Codec) Config {
-	return Config{Ref: Ref{id, toDigest(v.Sum)}, Workflow: v.Workflow, content: &content{json: v.Payload, codec: codec}}
+	return Config{
+		Ref:      Ref{ID: id, Digest: toDigest(v.Sum)},
+		Workflow: v.Workflow,
+		content:  &content{json: v.Payload, codec: codec},
+	}
 }
 
 // IsZero reports whether c holds no content.
@@ -108,7 +122,7 @@ func Decode[T any](c Config) (*T, error) {
 		if err := decode(opDecode, c.content.codec, c.content.json, into); err != nil {
 			return nil, err
 		}
-		v, _ = c.content.decoded.LoadOrStore(reflect.TypeFor[T](), into)
+		v, _ = c.content.decoded.LoadOrStore(reflect.TypeFor[T](), into) // another reader may have been faster
 	}
 	return v.(*T), nil //nolint:errcheck,forcetypeassert // the key is the type
 }

@@ -117,14 +117,14 @@ func TestValues_are_read_as_the_type_that_was_saved_or_refused(t *testing.T) {
 
 // Some codecs put map keys into the path of a field, for example encoding/json/v2. Map keys may be
 // secret.
-func TestMisfit_names_fields_but_no_map_keys(t *testing.T) {
+func TestFaultyField_names_fields_but_no_map_keys(t *testing.T) {
 	t.Parallel()
 	type task struct{ Steps map[string]int }
 	wrong := &json.UnmarshalTypeError{Type: reflect.TypeFor[int](), Field: "Steps.C4n4ry"}
-	if got := misfit(reflect.TypeFor[**task](), wrong); got != "a part of field Steps (int)" {
+	if got := faultyField(reflect.TypeFor[**task](), wrong); got != "a part of field Steps (int)" {
 		t.Errorf("in a struct: got %q; want the field", got)
 	}
-	if got := misfit(reflect.TypeFor[map[string]task](), wrong); got != "" {
+	if got := faultyField(reflect.TypeFor[map[string]task](), wrong); got != "" {
 		t.Errorf("in a map: got %q; want nothing", got)
 	}
 }

@@ -1,7 +1,6 @@
 package redisstate
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -50,7 +49,7 @@ const hostsClient = "the host's client"
 // an embedded Redis: the first command opens a connection, and Check tests it. Errors wrap
 // ErrInvalidOptions, also if a certificate file cannot be read.
 func Connect(_ context.Context, o Options) (*Conn, error) {
-	o, target, err := o.connection()
+	o, target, err := o.resolveConnection()
 	if err != nil {
 		return nil, err
 	}
@@ -62,72 +61,34 @@ func Connect(_ context.Context, o Options) (*Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &Conn{client: o.Client, endpoint: hostsClient, log: tel.Log}
+	o = o.withDefaults()
+
+	c := &Conn{log: tel.Log}
 	if o.Client != nil {
-		c.kind = kindOf(o.Client)
-	} else if err := c.open(o.withDefaults(), target); err != nil {
+		c.adopt(o.Client)
+	} else if err := c.open(o, target); err != nil {
 		return nil, err
 	}
+
 	monitor := health.New(c.client, health.Options{
-		Name: cmp.Or(o.Name, defaultName), Space: space, Log: tel.Log, Metrics: tel.Metrics, Host: o.Client != nil,
+		Name:    o.Name,
+		Space:   space,
+		Log:     tel.Log,
+		Metrics: tel.Metrics,
+		Host:    o.Client != nil,
 	})
 	c.health = Health{monitor}
-	forget := func() {}
+	stopObserving := func() {}
 	if o.Client == nil || o.InstrumentClient {
-		forget = redishook.Add(c.client, tel, cmp.Or(o.SlowThreshold, DefaultSlowThreshold), monitor.Observe)
+		stopObserving = redishook.Add(c.client, tel, o.SlowThreshold, monitor.Observe)
 	}
+
 	c.close = sync.OnceValue(func() error {
-		forget()
-		return errors.Join(monitor.Close(), c.closeOwnClient())
+		stopObserving()
+		monitorErr := monitor.Close() // first, since it uses the client
+		return errors.Join(monitorErr, c.closeOwnClient())
 	})
 	return c, nil
-}
-
-// open makes a client of our own.
-func (c *Conn) open(o Options, t redisurl.Target) error {
-	tlsConfig, err := o.TLS.config(t, c.log)
-	if err != nil {
-		return err
-	}
-	c.endpoint, c.kind = t.Endpoint(), t.Kind
-	c.quotedPassword = isQuoted(o.Password) || isQuoted(o.SentinelPassword)
-	c.dialer = &redisdial.Dialer{Timeout: o.DialTimeout, TLS: tlsConfig}
-	dial := c.dialer.Dial
-	switch t.Kind {
-	case redisurl.Embedded:
-		c.embedded, err = acquireEmbedded(t.Name)
-		if err != nil {
-			return err
-		}
-		t.Addrs = []string{c.embedded.redis.Addr()}
-		o.Username, o.Password = "", c.embedded.password
-	case redisurl.Sentinel:
-		c.master = sentinel.New(sentinel.Options{
-			Name: t.Name, Addrs: t.Addrs, Username: o.SentinelUsername, Password: o.SentinelPassword,
-			Dial: c.dialer.Dial, Log: c.log.With("client", cmp.Or(o.Name, defaultName)),
-		})
-		dial = c.master.Dial
-	}
-	c.addrs = t.Addrs
-	c.client = o.newClient(t, dial, tlsConfig)
-	return nil
-}
-
-func isQuoted(password string) bool { return strings.Trim(password, "\"' \t\r\n") != password }
-
-// closeOwnClient ends what open made.
-func (c *Conn) closeOwnClient() error {
-	if c.dialer == nil {
-		return nil
-	}
-	err := c.client.Close()
-	if c.master != nil {
-		c.master.Close()
-	}
-	if c.embedded != nil {
-		c.embedded.release()
-	}
-	return err
 }
 
 // Client returns the client, which the application may use too. Do not close it.
@@ -143,4 +104,69 @@ func (c *Conn) Close() error {
 		return rediserr.Wrap(context.Background(), "redisstate: close", "connection", err)
 	}
 	return nil
+}
+
+// adopt uses the client of the application.
+func (c *Conn) adopt(client redis.UniversalClient) {
+	c.client = client
+	c.endpoint = hostsClient
+	c.kind = kindOf(client)
+}
+
+// open makes a client of our own.
+func (c *Conn) open(o Options, t redisurl.Target) error {
+	tlsConfig, err := o.TLS.config(t, c.log)
+	if err != nil {
+		return err
+	}
+	c.endpoint = t.Endpoint()
+	c.kind = t.Kind
+	c.quotedPassword = isQuoted(o.Password) || isQuoted(o.SentinelPassword)
+	c.dialer = &redisdial.Dialer{Timeout: o.DialTimeout, TLS: tlsConfig}
+
+	dial := c.dialer.Dial
+	switch t.Kind {
+	case redisurl.Embedded:
+		c.embedded, err = acquireEmbedded(t.Name)
+		if err != nil {
+			return err
+		}
+		t.Addrs = []string{c.embedded.redis.Addr()}
+		o.Username = ""
+		o.Password = c.embedded.password
+	case redisurl.Sentinel:
+		c.master = sentinel.New(sentinel.Options{
+			Name:     t.Name,
+			Addrs:    t.Addrs,
+			Username: o.SentinelUsername,
+			Password: o.SentinelPassword,
+			Dial:     c.dialer.Dial,
+			Log:      c.log.With("client", o.Name),
+		})
+		dial = c.master.Dial
+	}
+
+	c.addrs = t.Addrs
+	c.client = o.newClient(t, dial, tlsConfig)
+	return nil
+}
+
+func isQuoted(password string) bool { return strings.Trim(password, "\"' \t\r\n") != password }
+
+// ownsClient reports whether Connect made the client.
+func (c *Conn) ownsClient() bool { return c.dialer != nil }
+
+// closeOwnClient ends what open made.
+func (c *Conn) closeOwnClient() error {
+	if !c.ownsClient() {
+		return nil
+	}
+	err := c.client.Close()
+	if c.master != nil {
+		c.master.Close()
+	}
+	if c.embedded != nil {
+		c.embedded.release()
+	}
+	return err
 }

@@ -16,10 +16,10 @@ type certificateFiles struct {
 	options TLSOptions
 	log     *slog.Logger
 
-	mu       sync.Mutex
-	config   *tls.Config // from the files when they were last usable
-	bundle   []byte      // the text of config.RootCAs, which may take milliseconds to parse
-	unusable bool        // the log has said that the files are unusable now
+	mu     sync.Mutex
+	config *tls.Config // from the files when they were last usable
+	bundle []byte      // the text of config.RootCAs; parsing it again may take milliseconds
+	warned bool        // the files are unusable now, and the log has said so
 }
 
 // current returns the settings for a new connection. While the files are unusable, as when a renewal has
@@ -28,14 +28,14 @@ func (f *certificateFiles) current() *tls.Config {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	err := f.read()
-	if err != nil && !f.unusable {
+	if err != nil && !f.warned {
 		f.log.Warn("The files for TLS are unusable; new connections use what they contained before", "op", "tls", "error", err)
 	}
-	f.unusable = err != nil
+	f.warned = err != nil
 	return f.config
 }
 
-// read replaces config, unless it returns an error.
+// read reads the files into config. After an error, config stays as it was.
 func (f *certificateFiles) read() error {
 	o := f.options
 	config := &tls.Config{MinVersion: tls.VersionTLS12, ServerName: o.ServerName}

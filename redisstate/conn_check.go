@@ -26,9 +26,9 @@ const checkTimeout = 5 * time.Second
 // Use Inspect to examine the server when a process starts, and Health to know at any time
 // whether Redis takes writes.
 func (c *Conn) Check(ctx context.Context) error {
-	return c.check(ctx, "redisstate: check of Redis at "+c.endpoint+c.security(), func(ctx context.Context) error {
-		return c.client.Ping(ctx).Err()
-	})
+	op := "redisstate: check of Redis at " + c.endpoint + c.security()
+	ping := func(ctx context.Context) error { return c.client.Ping(ctx).Err() }
+	return c.check(ctx, op, ping)
 }
 
 // check sends a request within checkTimeout, and adds the remedy to its error.
@@ -40,8 +40,9 @@ func (c *Conn) check(ctx context.Context, op string, request func(context.Contex
 	if err == nil || errors.Is(err, ErrUnsuitable) {
 		return err
 	}
-	// Without ctx, because a deadline that passes means here that Redis did not answer in
-	// time, not that the caller gave up.
+
+	// Wrap must not see that ctx has ended: here a deadline that passes means that Redis did not
+	// answer in time, not that the caller gave up.
 	err = rediserr.Wrap(context.WithoutCancel(ctx), op, "connection", err)
 	if remedy := c.remedy(err, began); remedy != "" {
 		return fmt.Errorf("%w; %s", err, remedy)
@@ -52,7 +53,7 @@ func (c *Conn) check(ctx context.Context, op string, request func(context.Contex
 // security says in errors whether the connection is encrypted, if that is known.
 func (c *Conn) security() string {
 	switch {
-	case c.dialer == nil:
+	case !c.ownsClient():
 		return ""
 	case c.dialer.TLS != nil:
 		return " with TLS"
@@ -72,7 +73,7 @@ func (c *Conn) remedy(err error, began time.Time) string {
 			"if that is no part of it, remove it from REDIS_PASSWORD or REDIS_SENTINEL_PASSWORD, or where else the password is from"
 	case reason != rediserr.ReasonConnection && reason != rediserr.ReasonTimeout:
 		return ""
-	case c.dialer == nil:
+	case !c.ownsClient():
 		return "see that Redis runs, and that the client has its address and reaches it"
 	}
 	if c.master != nil {
@@ -80,13 +81,22 @@ func (c *Conn) remedy(err error, began time.Time) string {
 			return remedy
 		}
 	}
-	return c.remedyOfNetwork(err, c.dialer.Unreached(began.Add(-sentinel.AskTimeout)))
+	// The check may have waited for a question to the sentinels that began before it.
+	unreached := c.dialer.Unreached(began.Add(-sentinel.AskTimeout))
+	if c.kind == redisurl.Cluster {
+		if remedy := c.remedyOfCluster(unreached); remedy != "" {
+			return remedy
+		}
+	}
+	return c.remedyOfNetwork(err, unreached)
 }
 
-// remedyOfSentinels tells from the sentinels' last answers why their master does not answer. It is empty if they do not answer either.
+// remedyOfSentinels tells from the sentinels' last answers why their master does not answer.
+// It is empty if they do not answer either.
 func (c *Conn) remedyOfSentinels() string {
 	const (
-		failOver = "a fail-over is under way or about to begin: wait for the sentinels to promote a replica (down-after-milliseconds), and check again"
+		failOver = "a fail-over is under way or about to begin: " +
+			"wait for the sentinels to promote a replica (down-after-milliseconds), and check again"
 		announce = "open the way from this machine to that address, or let the servers announce one that it reaches (replica-announce-ip)"
 	)
 	opinion, addr := c.master.Opinion()
@@ -101,33 +111,48 @@ func (c *Conn) remedyOfSentinels() string {
 	return ""
 }
 
+// remedyOfCluster names a node that does not answer while others do. It is empty if there is none.
+func (c *Conn) remedyOfCluster(unreached []redisdial.Attempt) string {
+	for _, node := range unreached {
+		if inURL := slices.Contains(c.addrs, node.Addr); !inURL {
+			return "the Cluster names its node " + node.Addr + ", which does not answer; if that node is down, wait for the fail-over; " +
+				"otherwise open the way from this machine to it, or let the nodes announce addresses that it reaches (cluster-announce-ip)"
+		}
+	}
+	if len(unreached) > 0 && len(unreached) < len(c.addrs) {
+		return "the node " + unreached[0].Addr + " does not answer; " +
+			"if it is down, wait for the Cluster to promote its replica (cluster-node-timeout), and check again; " +
+			"otherwise correct the URL, or open the way from this machine to it"
+	}
+	return ""
+}
+
 // remedyOfNetwork tells from how far the dials got why Redis does not answer.
 func (c *Conn) remedyOfNetwork(err error, unreached []redisdial.Attempt) string {
+	if c.dialer.TLS == nil && errors.Is(err, io.EOF) { // a TLS server closes the connection when it reads a plain command
+		return "does this port want TLS? then use rediss://"
+	}
+
 	timedOut := rediserr.ReasonOf(err) == rediserr.ReasonTimeout
-	announced := slices.IndexFunc(unreached, func(a redisdial.Attempt) bool { return !slices.Contains(c.addrs, a.Addr) })
+	if len(unreached) == 0 { // all dials have succeeded
+		if timedOut {
+			return "the server accepted the connection and does not answer; see whether it is a Redis, and whether it is stopped or overloaded"
+		}
+		return ""
+	}
+
+	dial := unreached[0]
 	_, unknownHost := errors.AsType[*net.DNSError](err)
 	switch {
-	case announced >= 0 && c.kind == redisurl.Cluster:
-		return "the Cluster names its node " + unreached[announced].Addr + ", which does not answer; if that node is down, wait for the fail-over; " +
-			"otherwise open the way from this machine to it, or let the nodes announce addresses that it reaches (cluster-announce-ip)"
-	case c.kind == redisurl.Cluster && len(unreached) > 0 && len(unreached) < len(c.addrs):
-		return "the node " + unreached[0].Addr + " does not answer; if it is down, wait for the Cluster to promote its replica (cluster-node-timeout), " +
-			"and check again; otherwise correct the URL, or open the way from this machine to it"
-	case c.dialer.TLS == nil && errors.Is(err, io.EOF): // a TLS server closes the connection when it reads a plain command
-		return "does this port want TLS? then use rediss://"
-	case len(unreached) == 0 && timedOut:
-		return "the server accepted the connection and does not answer; see whether it is a Redis, and whether it is stopped or overloaded"
-	case len(unreached) == 0:
-		return ""
-	case unreached[0].Accepted && timedOut: // a Redis without TLS waits for more of what it takes for a command
+	case dial.Accepted && timedOut: // a Redis without TLS waits for more of what it takes for a command
 		return "the server accepted the connection and does not answer the TLS handshake; it may be stopped or overloaded; " +
 			"or does this port speak TLS? else use redis://"
-	case unreached[0].Accepted:
+	case dial.Accepted:
 		return "the server ended the TLS handshake; see its log"
 	case unknownHost:
 		return "correct the host in the URL, or the DNS of this machine"
 	case timedOut:
-		return "nothing answers at " + unreached[0].Addr + ": check host and port, and that firewalls, security groups and routes let this machine through"
+		return "nothing answers at " + dial.Addr + ": check host and port, and that firewalls, security groups and routes let this machine through"
 	}
 	return "start Redis there, or correct the URL"
 }

@@ -63,7 +63,7 @@ func (h *Health) Status() HealthStatus {
 // Status, so that you miss no change.
 func (h *Health) Changed() <-chan struct{} { return h.monitor.Changed() }
 
-// Available reports whether the state is not HealthDown, so that work can go on.
+// Available reports whether the state is not HealthDown, so that work that needs Redis can run.
 func (h *Health) Available() bool { return h.monitor.Available() }
 
 // AwaitAvailable waits until the state is not HealthDown. It returns the error of ctx if

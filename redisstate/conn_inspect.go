@@ -89,12 +89,13 @@ func (c *Conn) Inspect(ctx context.Context) (Report, error) {
 	bounded, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 	if err := c.Check(bounded); err != nil {
-		return report, c.unsuitableKind(err)
+		return report, c.explainWrongDeployment(err)
 	}
 	if c.kind == redisurl.Embedded {
 		return report, nil
 	}
-	if members, ok := c.client.(*redis.ClusterClient); ok && readsReplicas(members) {
+
+	if readsReplicas(c.client) {
 		report.add(TopicReplicaRead, c.endpoint, "the client reads from replicas, which are behind their masters: "+
 			"a config that was just saved may not be found; give a client without ReadOnly, RouteByLatency and RouteRandomly")
 	}
@@ -102,39 +103,51 @@ func (c *Conn) Inspect(ctx context.Context) (Report, error) {
 	if err != nil {
 		return report, err
 	}
-	for _, f := range report.Findings {
-		level := slog.LevelWarn
-		if !f.Warning() {
-			level = slog.LevelInfo
+	c.logFindings(ctx, report.Findings)
+	return report, nil
+}
+
+func (c *Conn) logFindings(ctx context.Context, findings []Finding) {
+	for _, f := range findings {
+		level := slog.LevelInfo
+		if f.Warning() {
+			level = slog.LevelWarn
 		}
 		c.log.Log(ctx, level, "inspection of Redis", "op", "inspect", "topic", string(f.Topic), "redis", f.Node, "reason", f.Text)
 	}
-	return report, nil
 }
 
 // inspectMasters adds what is known of each master to the report.
 func (c *Conn) inspectMasters(ctx context.Context, report *Report) error {
 	var mu sync.Mutex // eachMaster calls the function concurrently
 	return eachMaster(ctx, c.client, func(ctx context.Context, master redis.UniversalClient) error {
-		var node Report
-		err := c.inspectNode(ctx, master, &node)
+		facts, err := c.askNode(ctx, master)
+		if err != nil {
+			return err
+		}
+		node := facts.report(c.addressOf(master))
+
 		mu.Lock()
 		defer mu.Unlock()
-		report.Nodes = append(report.Nodes, node.Nodes...)
-		report.Findings = append(report.Findings, node.Findings...)
-		return err
+		report.Nodes = append(report.Nodes, node)
+		if err := c.checkUsable(node); err != nil {
+			return err
+		}
+		report.addFindings(node, facts)
+		return nil
 	})
 }
 
+// opInspect begins the errors of Inspect. An address follows it.
 const opInspect = "redisstate: inspection of Redis at "
 
 func (r *Report) add(topic Topic, node, text string) {
-	r.Findings = append(r.Findings, Finding{topic, node, text})
+	r.Findings = append(r.Findings, Finding{Topic: topic, Node: node, Text: text})
 }
 
-// unsuitableKind adds the likely reason to err if the server does not know the commands of
+// explainWrongDeployment adds the likely reason to err if the server does not know the commands of
 // Cluster or Sentinel.
-func (c *Conn) unsuitableKind(err error) error {
+func (c *Conn) explainWrongDeployment(err error) error {
 	rejected := rediserr.IsReply(err) && rediserr.Classify(context.Background(), err) == rediserr.Permanent
 	if !rejected && !rediserr.IsUnknownCommand(err) {
 		return err

@@ -18,40 +18,16 @@ import (
 // added SET with both NX and GET, and PEXPIRE with GT.
 const oldestMajor = 7
 
-// neededCommands are those that operators rename or services leave out, and that this module needs.
+// neededCommands are commands that this module needs, and that operators sometimes rename or services leave out.
 var neededCommands = []string{"eval", "evalsha", "bzpopmin", "watch", "multi", "exec", "publish", "subscribe", "scan"}
 
-// inspectNode adds what is known of one server to the report. It returns an error if the server
-// cannot be used now.
-func (c *Conn) inspectNode(ctx context.Context, client redis.UniversalClient, r *Report) error {
-	address := c.endpoint
-	if node, ok := client.(*redis.Client); ok && c.kind == redisurl.Cluster {
-		address = node.Options().Addr
+// addressOf returns the NodeReport.Address of a master.
+func (c *Conn) addressOf(master redis.UniversalClient) string {
+	node, ok := master.(*redis.Client)
+	if ok && c.kind == redisurl.Cluster {
+		return node.Options().Addr
 	}
-	facts, err := c.askNode(ctx, client)
-	if err != nil {
-		return err
-	}
-	node := facts.report(address)
-	r.Nodes = append(r.Nodes, node)
-	if err := c.checkUsable(node); err != nil {
-		return err
-	}
-	if facts.infoDenied {
-		r.add(TopicUnknown, address, "the user may not call INFO, so that version, memory policy and persistence were not looked at; "+
-			"see that the policy is noeviction, or grant +info")
-	}
-	r.addSettings(node)
-	const allSlots = "16384"
-	if assigned := facts.fields["cluster_slots_assigned"]; assigned != "" && assigned != allSlots {
-		r.add(TopicSlots, address, "only "+assigned+" of "+allSlots+" slots have a master (cluster-require-full-coverage is off): "+
-			"keys of the others cannot be reached; assign them")
-	}
-	for _, command := range facts.missingCommands {
-		r.add(TopicCommands, address, "Redis does not have "+strings.ToUpper(command)+" under that name: activities that need it wait, "+
-			"and status events may stay in the worker; remove its rename-command from Redis' configuration")
-	}
-	return nil
+	return c.endpoint
 }
 
 // nodeFacts is what a server says of itself, as far as the user may ask.
@@ -64,8 +40,8 @@ type nodeFacts struct {
 // askNode gets the facts of a server in one round trip.
 func (c *Conn) askNode(ctx context.Context, client redis.UniversalClient) (nodeFacts, error) {
 	pipe := client.Pipeline()
-	info := pipe.Info(ctx) // all sections, since Redis 6 accepts only one at a time, and that version is to be recognized
-	cluster := new(redis.StringCmd)
+	info := pipe.Info(ctx)          // without a list of sections, which Redis 6 would refuse instead of naming its version
+	cluster := new(redis.StringCmd) // stays empty without a Cluster
 	if c.kind == redisurl.Cluster {
 		cluster = pipe.ClusterInfo(ctx)
 	}
@@ -74,6 +50,7 @@ func (c *Conn) askNode(ctx context.Context, client redis.UniversalClient) (nodeF
 		ask = append(ask, name)
 	}
 	commands := pipe.Do(ctx, ask...)
+
 	cmds, err := rediserr.Settle(pipe.Exec(ctx))
 	for _, cmd := range cmds {
 		class := rediserr.Classify(ctx, cmd.Err())
@@ -116,36 +93,45 @@ func (f nodeFacts) report(address string) NodeReport {
 	}
 }
 
-// checkUsable returns an error if the server cannot be used.
+// checkUsable returns an error if the server cannot be used: ErrUnsuitable if an operator has to act, and
+// ErrUnavailable if that passes.
 func (c *Conn) checkUsable(n NodeReport) error {
-	wrong := func(format string, args ...any) error {
-		return fmt.Errorf(opInspect+"%s: %w: it "+format, append([]any{n.Address, ErrUnsuitable}, args...)...)
+	op := opInspect + n.Address
+	unsuitable := func(text string) error { return fmt.Errorf("%s: %w: %s", op, ErrUnsuitable, text) }
+	unavailable := func(text string) error {
+		return &Error{Op: op, Family: configFamily, Class: rediserr.Unavailable, Err: errors.New(text)}
 	}
-	passes := func(text string) error {
-		return &Error{Op: opInspect + n.Address, Family: configFamily, Class: rediserr.Unavailable, Err: errors.New(text)}
-	}
-	major, _, _ := strings.Cut(n.Version, ".")
-	version, err := strconv.Atoi(major)
 	switch {
-	case err == nil && version < oldestMajor:
-		return wrong("is Redis %s; use %d.0 or newer", n.Version, oldestMajor)
+	case isTooOld(n.Version):
+		return unsuitable(fmt.Sprintf("it is Redis %s; use %d.0 or newer", n.Version, oldestMajor))
 	case n.Mode == "sentinel":
-		return wrong("is a sentinel, which keeps no data; use redis+sentinel://host:port/master")
+		return unsuitable("it is a sentinel, which keeps no data; use redis+sentinel://host:port/master")
 	case n.Mode == "cluster" && c.kind != redisurl.Cluster:
-		return wrong("is a node of a Redis Cluster; use redis+cluster://host:port, or a redis.ClusterClient")
+		return unsuitable("it is a node of a Redis Cluster; use redis+cluster://host:port, or a redis.ClusterClient")
 	case n.Role == "slave" && c.kind == redisurl.Sentinel:
-		return passes("the server that the sentinels name is still a replica; a fail-over is under way")
+		return unavailable("the server that the sentinels name is still a replica; a fail-over is under way")
 	case n.Role == "slave":
-		return wrong("is a replica and refuses writes (READONLY); " +
+		return unsuitable("it is a replica and refuses writes (READONLY); " +
 			"name the primary in REDIS_URL, or the sentinels by redis+sentinel://host:port/master so that it is found")
 	case n.ClusterState == "fail":
-		return passes("the cluster's state is fail: a slot has no master, or this node is cut off; see CLUSTER INFO there")
+		return unavailable("the cluster's state is fail: a slot has no master, or this node is cut off; see CLUSTER INFO there")
 	}
 	return nil
 }
 
-// addSettings adds the risks in the server's settings.
-func (r *Report) addSettings(n NodeReport) {
+// isTooOld reports false for a version that is no number.
+func isTooOld(version string) bool {
+	digits, _, _ := strings.Cut(version, ".")
+	major, err := strconv.Atoi(digits)
+	return err == nil && major < oldestMajor
+}
+
+// addFindings adds what an operator should know of a usable server.
+func (r *Report) addFindings(n NodeReport, facts nodeFacts) {
+	if facts.infoDenied {
+		r.add(TopicUnknown, n.Address, "the user may not call INFO, so that version, memory policy and persistence were not looked at; "+
+			"see that the policy is noeviction, or grant +info")
+	}
 	if policy := n.MaxMemoryPolicy; policy != "" && policy != "noeviction" {
 		text := "maxmemory-policy is " + policy + ": when the memory is full, Redis removes leases, configs and events before their time" +
 			" (volatile policies too, as all keys of this module expire); two activities may then hold one lock, and a config is not found" +
@@ -159,5 +145,14 @@ func (r *Report) addSettings(n NodeReport) {
 		r.add(TopicPersistence, n.Address, "there is no append-only file: a restart forgets who holds which lock, "+
 			"so another may be granted it while its holder still works, and it forgets configs; "+
 			"set appendonly yes (for locks with appendfsync always), and be able to save configs again")
+	}
+	const allSlots = "16384"
+	if assigned := facts.fields["cluster_slots_assigned"]; assigned != "" && assigned != allSlots {
+		r.add(TopicSlots, n.Address, "only "+assigned+" of "+allSlots+" slots have a master (cluster-require-full-coverage is off): "+
+			"keys of the others cannot be reached; assign them")
+	}
+	for _, command := range facts.missingCommands {
+		r.add(TopicCommands, n.Address, "Redis does not have "+strings.ToUpper(command)+" under that name: activities that need it wait, "+
+			"and status events may stay in the worker; remove its rename-command from Redis' configuration")
 	}
 }

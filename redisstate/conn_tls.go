@@ -35,9 +35,9 @@ type TLSOptions struct {
 	// ServerName is the name that the server's certificate must contain. Defaults to the
 	// host in the URL.
 	ServerName string
-	// Config replaces the files, for certificates from elsewhere. It is cloned, and its
-	// MinVersion is raised to TLS 1.2. InsecureSkipVerify is an error unless there is a
-	// VerifyConnection too. Defaults to none.
+	// Config replaces the files and ServerName, for certificates from elsewhere. It is cloned,
+	// and its MinVersion is raised to TLS 1.2. InsecureSkipVerify is an error unless there is
+	// a VerifyConnection too. Defaults to none.
 	Config *tls.Config
 }
 
@@ -66,9 +66,12 @@ func (o TLSOptions) validate(t redisurl.Target) error {
 	return nil
 }
 
-// enabled reports whether to encrypt. What never leaves this machine needs no encryption.
+// enabled reports whether to encrypt.
 func (o TLSOptions) enabled(t redisurl.Target) bool {
-	return t.Kind != redisurl.Embedded && t.Kind != redisurl.UnixSocket && (o.Mode == TLSOn || t.TLS)
+	if t.Kind == redisurl.Embedded || t.Kind == redisurl.UnixSocket {
+		return false // the data never leaves this machine
+	}
+	return o.Mode == TLSOn || t.TLS
 }
 
 // config returns the source of the TLS settings for each new connection, or nil if TLS is off. Without a

@@ -4,19 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"math"
 	"regexp"
-	"slices"
 	"strconv"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
 	"github.com/redis/go-redis/v9"
 
 	"github.com/compozy/temporal-redis/internal/connection/batch"
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
-	"github.com/compozy/temporal-redis/internal/telemetry"
 )
 
 // Limits of counters and gauges.
@@ -75,17 +71,20 @@ func (c *Counters) Incr(ctx context.Context, name string, delta int64) (int64, e
 	if delta < 0 {
 		return 0, opIncr.fail(fmt.Errorf("%w: %d is negative; a counter only rises, use a gauge", ErrInvalidValue, delta))
 	}
-	reply := new(redis.IntCmd)
+	var reply *redis.IntCmd
 	err := c.change(ctx, opIncr, c.space.Counters(), name, func(p redis.Pipeliner) {
 		reply = p.HIncrBy(ctx, c.space.Counters(), name, delta)
 	})
+	if reply == nil { // nothing was sent
+		return 0, err
+	}
 	return reply.Val(), err
 }
 
 // SetGauge sets a gauge to a finite value. Repeating it is safe. Errors: ErrInvalidKey,
 // ErrInvalidValue, ErrOutcomeUnknown.
 func (c *Counters) SetGauge(ctx context.Context, name string, value float64) error {
-	if err := finite(opSetGauge, value); err != nil {
+	if err := checkFinite(opSetGauge, value); err != nil {
 		return err
 	}
 	return c.change(ctx, opSetGauge, c.space.Gauges(), name, func(p redis.Pipeliner) {
@@ -96,13 +95,16 @@ func (c *Counters) SetGauge(ctx context.Context, name string, value float64) err
 // AddGauge adds delta, which must be finite, to a gauge and returns its new value. Errors:
 // those of SetGauge.
 func (c *Counters) AddGauge(ctx context.Context, name string, delta float64) (float64, error) {
-	if err := finite(opAddGauge, delta); err != nil {
+	if err := checkFinite(opAddGauge, delta); err != nil {
 		return 0, err
 	}
-	reply := new(redis.FloatCmd)
+	var reply *redis.FloatCmd
 	err := c.change(ctx, opAddGauge, c.space.Gauges(), name, func(p redis.Pipeliner) {
 		reply = p.HIncrByFloat(ctx, c.space.Gauges(), name, delta)
 	})
+	if reply == nil { // nothing was sent
+		return 0, err
+	}
 	return reply.Val(), err
 }
 
@@ -123,19 +125,19 @@ func (c *Counters) Delete(ctx context.Context, names ...string) error {
 
 // change makes one change, in a transaction: if an answer is lost, go-redis repeats single
 // commands and pipelines, but no transactions.
-func (c *Counters) change(ctx context.Context, op operation, key, name string, add func(redis.Pipeliner)) error {
+func (c *Counters) change(ctx context.Context, op operation, key, name string, queue func(redis.Pipeliner)) error {
 	if err := checkNames(op, name); err != nil {
 		return err
 	}
-	return c.patiently(ctx, op, func() error {
+	return c.repeatInOutage(ctx, op, func() error {
 		if ctx.Err() != nil { // nothing was sent
-			return op.wrap(ctx, "", ctx.Err())
+			return op.wrap(ctx, ctx.Err())
 		}
 		err := batch.Send(ctx, c.client.TxPipelined, func(p redis.Pipeliner) {
-			add(p)
+			queue(p)
 			batch.Lengthen(ctx, p, key, CountersTTL)
 		})
-		failure := op.wrap(ctx, "", err)
+		failure := op.wrap(ctx, err)
 		if rediserr.MayHaveRun(err) {
 			return fmt.Errorf("%w; %w", failure, ErrOutcomeUnknown)
 		}
@@ -156,8 +158,8 @@ func checkNames(op operation, names ...string) error {
 	return nil
 }
 
-func finite(op operation, v float64) error {
-	if math.IsNaN(v) || math.IsInf(v, 0) {
+func checkFinite(op operation, v float64) error {
+	if !isFinite(v) {
 		return op.fail(fmt.Errorf("%w: %v is not finite", ErrInvalidValue, v))
 	}
 	return nil
@@ -187,81 +189,47 @@ func (c *Counters) Snapshot(ctx context.Context) (now CountersSnapshot, err erro
 		counters = p.HGetAll(ctx, c.space.Counters())
 		gauges = p.HGetAll(ctx, c.space.Gauges())
 	})
-	if err == nil {
-		err = opSnapshot.wrap(ctx, "", errors.Join(counters.Err(), gauges.Err()))
-	}
 	if err != nil {
 		return now, err
 	}
-	var badCounters, badGauges error
-	now.Counters, badCounters = parseNumbers(counters.Val(), func(text string) (int64, error) { return strconv.ParseInt(text, 10, 64) })
-	now.Gauges, badGauges = parseNumbers(gauges.Val(), func(text string) (float64, error) {
-		v, err := strconv.ParseFloat(text, 64)
-		return v, errors.Join(err, finite(opSnapshot, v))
-	})
-	if badCounters != nil || badGauges != nil {
-		err = opSnapshot.fail(fmt.Errorf("%w: some values are not numbers; another program writes in this namespace", ErrCorrupt))
+	if err := errors.Join(counters.Err(), gauges.Err()); err != nil { // a key of another type
+		return now, opSnapshot.wrap(ctx, err)
 	}
-	return now, err
+
+	var countersOK, gaugesOK bool
+	now.Counters, countersOK = parseNumbers(counters.Val(), parseCounter)
+	now.Gauges, gaugesOK = parseNumbers(gauges.Val(), parseGauge)
+	if !countersOK || !gaugesOK {
+		return now, opSnapshot.fail(fmt.Errorf("%w: some values are not numbers; another program writes in this namespace", ErrCorrupt))
+	}
+	return now, nil
 }
 
-// parseNumbers parses the values with valid names. The error is that of a value, which it contains.
-func parseNumbers[N int64 | float64](raw map[string]string, parse func(string) (N, error)) (parsed map[string]N, bad error) {
+// parseNumbers parses the values with valid names, and reports whether all of these are numbers.
+func parseNumbers[N int64 | float64](raw map[string]string, parse func(string) (N, bool)) (parsed map[string]N, allOK bool) {
 	parsed = make(map[string]N, len(raw))
+	allOK = true
 	for name, text := range raw {
 		if !validNumberName.MatchString(name) {
 			continue
 		}
-		n, err := parse(text)
-		if err != nil {
-			bad = err
-			continue
+		if n, ok := parse(text); ok {
+			parsed[name] = n
+		} else {
+			allOK = false
 		}
-		parsed[name] = n
 	}
-	return parsed, bad
+	return parsed, allOK
 }
 
-// Collector exports the counters and gauges, read from Redis at each scrape:
-//
-//	redis_shared_total{namespace,name}
-//	redis_shared_value{namespace,name}
-//	redis_shared_snapshot_timestamp_seconds{namespace}
-//
-// The timestamp is the Unix time at which they were read. A scrape waits for Redis for at most a
-// second, and exports nothing if that does not answer. It exports up to MaxCounters names of each
-// kind, the first ones in alphabetical order.
-//
-// All processes share the numbers. So register the collector in one process, or query the
-// maximum over instances, not the sum. Prometheus treats a counter that fell, after an expiry,
-// a flush or a fail-over, as a reset.
-func (c *Counters) Collector() prometheus.Collector {
-	return countersCollector{telemetry.NewShared(c.space.Namespace()), c}
+func parseCounter(text string) (int64, bool) {
+	n, err := strconv.ParseInt(text, 10, 64)
+	return n, err == nil
 }
 
-type countersCollector struct {
-	telemetry.Shared
-	counters *Counters
+func parseGauge(text string) (float64, bool) {
+	v, err := strconv.ParseFloat(text, 64)
+	return v, err == nil && isFinite(v)
 }
 
-// Collect implements prometheus.Collector.
-func (c countersCollector) Collect(to chan<- prometheus.Metric) {
-	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
-	defer cancel()
-	now, err := c.counters.Snapshot(ctx)
-	if err != nil && !errors.Is(err, ErrCorrupt) { // then it has the numbers that could be parsed
-		return
-	}
-	for _, name := range firstNames(now.Counters) {
-		to <- prometheus.MustNewConstMetric(c.Counter, prometheus.CounterValue, float64(now.Counters[name]), name)
-	}
-	for _, name := range firstNames(now.Gauges) {
-		to <- prometheus.MustNewConstMetric(c.Gauge, prometheus.GaugeValue, now.Gauges[name], name)
-	}
-	to <- prometheus.MustNewConstMetric(c.Timestamp, prometheus.GaugeValue, float64(time.Now().Unix()))
-}
-
-func firstNames[N any](of map[string]N) []string {
-	names := slices.Sorted(maps.Keys(of))
-	return names[:min(len(names), MaxCounters)]
-}
+func isFinite(v float64) bool { return !math.IsNaN(v) && !math.IsInf(v, 0) }

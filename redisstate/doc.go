@@ -22,8 +22,8 @@
 //     background, unless Options.FixedTTL is set; Extend and ExtendWorkflow extend it at
 //     once. Only Delete, DeleteWorkflow and Redis itself end it earlier.
 //   - Options.Source restores configs that Redis lost. Each process calls it once at a
-//     time per key, and never during an outage. What it returns never replaces what Redis has, and readers
-//     by Ref never get other content.
+//     time per key, and never during an outage. What it returns never replaces what Redis
+//     has, and readers by Ref never get other content.
 //   - A call with an invalid entry writes nothing.
 //   - Errors say what to do, by errors.Is. ErrUnavailable passes by itself. ErrDenied needs
 //     an operator. ErrNotFound means that the config has to be saved again. The other errors

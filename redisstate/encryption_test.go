@@ -199,16 +199,16 @@ func TestStore_replaces_a_forged_previous_version(t *testing.T) {
 		o     Options
 		forge func(own, other sum) []byte
 	}{
-		"other content":  {strict, func(_, other sum) []byte { return header(other).Encode(envelope.Envelope{}, "a") }},
-		"other workflow": {strict, func(own, _ sum) []byte { return header(own).Encode(envelope.Envelope{}, "a") }},
+		"other content":  {strict, func(_, other sum) []byte { return forgedValue(other).Encode(envelope.Envelope{}, "a") }},
+		"other workflow": {strict, func(own, _ sum) []byte { return forgedValue(own).Encode(envelope.Envelope{}, "a") }},
 		"another key": {strict, func(own, _ sum) []byte {
-			return header(own).Encode(envelope.Envelope{Keys: ringOf(t, sameID("k")).ring()}, "a")
+			return forgedValue(own).Encode(envelope.Envelope{Keys: ringOf(t, sameID("k")).ring()}, "a")
 		}},
 		"earlier content": {strict, func(sum, sum) []byte {
 			return earlier.Encode(envelope.Envelope{Keys: ringOf(t, key("old")).ring()}, "a")
 		}},
 		"encryption not required": {lenient, func(own, _ sum) []byte {
-			forged := header(own)
+			forged := forgedValue(own)
 			forged.Payload = []byte(`"A"`)
 			return forged.Encode(envelope.Envelope{}, "a")
 		}},
@@ -232,7 +232,7 @@ func TestStore_replaces_a_forged_previous_version(t *testing.T) {
 	}
 }
 
-// header returns a value whose header claims to be for the content with this digest.
-func header(of sum) envelope.Value {
+// forgedValue returns a value whose header claims to be for the content with this digest.
+func forgedValue(of sum) envelope.Value {
 	return envelope.Value{Sum: of, TTL: 1000 * time.Hour, Workflow: "attacker", Payload: []byte("1")}
 }

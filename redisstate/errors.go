@@ -86,20 +86,24 @@ type MissingError struct {
 
 // Error names the operation, the key family, the id and the remedy.
 func (e *MissingError) Error() string {
-	name, remedy := e.Family, "save it again, or give it a longer time to live (Options.TTL)"
+	const maxShownID = 200 // bytes
+	name := e.Family
 	if e.ID != "" {
-		name += " " + strconv.Quote(excerpt.Of(e.ID, 200))
+		name += " " + strconv.Quote(excerpt.Of(e.ID, maxShownID))
 	}
+	return fmt.Sprintf("%s (%s): %v; %s", e.Op, name, ErrNotFound, e.remedy())
+}
+
+func (e *MissingError) remedy() string {
 	switch {
 	case e.Family != configFamily:
+		return "save it again, or give it a longer time to live (Options.TTL)"
 	case e.Err == nil:
-		remedy = "save it again, set Options.Source to regenerate it, or raise Options.TTL"
+		return "save it again, set Options.Source to regenerate it, or raise Options.TTL"
 	case errors.Is(e.Err, ErrSourceMismatch):
-		remedy = ErrSourceMismatch.Error() + ": use the ref of the new content, make Source keep earlier content, or raise Options.TTL"
-	default:
-		remedy = "Options.Source does not have it either: save it again, or raise Options.TTL"
+		return ErrSourceMismatch.Error() + ": use the ref of the new content, make Source keep earlier content, or raise Options.TTL"
 	}
-	return fmt.Sprintf("%s (%s): %v; %s", e.Op, name, ErrNotFound, remedy)
+	return "Options.Source does not have it either: save it again, or raise Options.TTL"
 }
 
 // Is reports true for ErrNotFound.

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"slices"
 	"strings"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -85,16 +84,18 @@ func (r *KeyRing) Replace(keys ...EncryptionKey) error {
 		return invalid("a key ring needs at least one key")
 	}
 	var errs []error
+	taken := make(map[string]bool, len(keys))
 	fresh := make([]*envelope.Key, 0, len(keys))
 	for i, k := range keys {
-		s, err := envelope.NewKey(k.ID, k.Key)
+		key, err := envelope.NewKey(k.ID, k.Key)
 		switch {
 		case err != nil:
 			errs = append(errs, invalid("encryption key %d of %d: %w", i+1, len(keys), err))
-		case slices.ContainsFunc(fresh, func(other *envelope.Key) bool { return other.ID == s.ID }):
-			errs = append(errs, invalid("encryption key %d of %d: the id %q is there twice; give each key its own", i+1, len(keys), s.ID))
+		case taken[key.ID]:
+			errs = append(errs, invalid("encryption key %d of %d: the id %q is there twice; give each key its own", i+1, len(keys), key.ID))
 		default:
-			fresh = append(fresh, s)
+			taken[key.ID] = true
+			fresh = append(fresh, key)
 		}
 	}
 	if len(errs) > 0 {
@@ -107,8 +108,8 @@ func (r *KeyRing) Replace(keys ...EncryptionKey) error {
 // IDs returns the ids of the keys, newest first.
 func (r *KeyRing) IDs() []string {
 	var ids []string
-	for _, s := range r.ring().Keys() {
-		ids = append(ids, s.ID)
+	for _, key := range r.ring().Keys() {
+		ids = append(ids, key.ID)
 	}
 	return ids
 }
@@ -132,12 +133,17 @@ func (r *KeyRing) ring() *envelope.Ring { return (*envelope.Ring)(r) }
 
 // envelope returns the settings by which stored values are encoded and decoded.
 func (o Options) envelope(uses *prometheus.CounterVec) envelope.Envelope {
-	for _, key := range o.Keys.ring().Keys() { // series start at 0, since Prometheus does not count the first value as an increase
+	// Each series starts at 0, since Prometheus does not count its first value as an increase.
+	for _, key := range o.Keys.ring().Keys() {
 		uses.WithLabelValues(key.ID, telemetry.Encrypted)
 		uses.WithLabelValues(key.ID, telemetry.Decrypted)
 	}
 	return envelope.Envelope{
-		Compression: string(o.Compression), Keys: o.Keys.ring(), Required: o.RequireEncryption, Limit: o.MaxConfigBytes, Uses: uses,
+		Compression: string(o.Compression),
+		Keys:        o.Keys.ring(),
+		Required:    o.RequireEncryption,
+		Limit:       o.MaxConfigBytes,
+		Uses:        uses,
 	}
 }
 
@@ -155,19 +161,27 @@ func ParseEncryptionKeys(text string) ([]EncryptionKey, error) {
 			if entry == "" {
 				continue
 			}
-			id, encoded, _ := strings.Cut(entry, ":")
-			secret, err := base64.RawStdEncoding.Strict().DecodeString(strings.TrimRight(encoded, "="))
-			if err != nil || len(secret) != EncryptionKeyBytes || !envelope.ValidKeyID(id) {
+			key, ok := parseEncryptionKey(entry)
+			if !ok {
 				return nil, invalid("encryption key %d is malformed; use id:base64 with %d bytes, as openssl rand -base64 %d makes them",
 					len(keys)+1, EncryptionKeyBytes, EncryptionKeyBytes)
 			}
-			keys = append(keys, EncryptionKey{ID: id, Key: secret})
+			keys = append(keys, key)
 		}
 	}
 	if len(keys) == 0 {
 		return nil, invalid("no encryption keys given; use id:base64, newest first")
 	}
 	return keys, nil
+}
+
+// parseEncryptionKey parses id:base64, with or without padding.
+func parseEncryptionKey(entry string) (key EncryptionKey, ok bool) {
+	id, encoded, _ := strings.Cut(entry, ":")
+	unpadded := strings.TrimRight(encoded, "=")
+	secret, err := base64.RawStdEncoding.Strict().DecodeString(unpadded)
+	ok = err == nil && len(secret) == EncryptionKeyBytes && envelope.ValidKeyID(id)
+	return EncryptionKey{ID: id, Key: secret}, ok
 }
 
 // ReadEncryptionKeys reads keys from a file with one id:base64 per line, newest first. Only

@@ -173,7 +173,7 @@ type Options struct {
 // Validate reports everything that is wrong with o, without any I/O. The error wraps
 // ErrInvalidOptions.
 func (o Options) Validate() error {
-	_, _, err := o.connection()
+	_, _, err := o.resolveConnection()
 	return errors.Join(err, o.validateStore())
 }
 
@@ -181,14 +181,18 @@ func (o Options) Validate() error {
 // SentinelMaster. Username and Password stay unless the URL has its own; credentials in
 // o.URL do not carry over. Use it for locks on several independent masters.
 func (o Options) At(url string) Options {
-	if t, _ := redisurl.Parse(url); t.Username+t.Password != "" { // Validate reports a malformed URL
+	target, _ := redisurl.Parse(url) // Validate reports a malformed URL
+	if target.Username != "" || target.Password != "" {
 		o.Username, o.Password = "", ""
 	}
-	o.URL, o.Client, o.SentinelMaster = url, nil, ""
+	o.URL = url
+	o.Client = nil
+	o.SentinelMaster = ""
 	return o
 }
 
 func (o Options) withDefaults() Options {
+	o.Name = cmp.Or(o.Name, defaultName)
 	o.DialTimeout = cmp.Or(o.DialTimeout, DefaultDialTimeout)
 	o.ReadTimeout = cmp.Or(o.ReadTimeout, DefaultReadTimeout)
 	o.WriteTimeout = cmp.Or(o.WriteTimeout, DefaultWriteTimeout)
@@ -243,7 +247,8 @@ func (o Options) validateStore() error {
 const maxValueBytes = 512<<20 - 1<<16
 
 func (o Options) space() (keys.Space, error) {
-	space, err := keys.NewSpace(o.Namespace, "")
+	const noChannelPrefix = "" // this package has no channels of workflows
+	space, err := keys.NewSpace(o.Namespace, noChannelPrefix)
 	if err != nil {
 		return space, invalid("Namespace: %w", err)
 	}

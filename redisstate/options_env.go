@@ -60,7 +60,7 @@ func OptionsFromEnv(base Options, lookup func(name string) (value string, found 
 	e.text(&o.Namespace, "REDIS_NAMESPACE")
 	fromEnv(&e, &o.TTL, "REDIS_TTL", aDuration, time.ParseDuration)
 	fromEnv(&e, &o.MaxConfigBytes, "REDIS_MAX_CONFIG_BYTES", aSize, strconv.Atoi)
-	fromEnv(&e, &o.NearCacheBytes, "REDIS_NEAR_CACHE_BYTES", aSize, func(s string) (int64, error) { return strconv.ParseInt(s, 10, 64) })
+	fromEnv(&e, &o.NearCacheBytes, "REDIS_NEAR_CACHE_BYTES", aSize, parseInt64)
 	e.text((*string)(&o.Compression), "REDIS_COMPRESSION")
 	e.keys(&o.Keys)
 	fromEnv(&e, &o.RequireEncryption, "REDIS_REQUIRE_ENCRYPTION", aBool, strconv.ParseBool)
@@ -72,6 +72,7 @@ func OptionsFromEnv(base Options, lookup func(name string) (value string, found 
 const (
 	aDuration = "a duration with a unit, like 100ms or 24h"
 	aSize     = "a number of bytes, like 1048576"
+	aNumber   = "a number"
 	aBool     = "true or false"
 )
 
@@ -96,6 +97,7 @@ func fromEnv[T comparable](e *environment, field *T, name, remedy string, parse 
 	*field = value
 }
 
+// text is fromEnv for a field that takes any text, and so needs no remedy.
 func (e *environment) text(field *string, name string) {
 	fromEnv(e, field, name, "", func(s string) (string, error) { return s, nil })
 }
@@ -109,13 +111,7 @@ func (e *environment) connection(o *Options) {
 	if inCode.Password == "" {
 		e.text(&o.Password, "REDIS_PASSWORD")
 	}
-	fromEnv(e, &o.TLS.Mode, "REDIS_TLS", aBool, func(s string) (TLSMode, error) {
-		on, err := strconv.ParseBool(s)
-		if on {
-			return TLSOn, err
-		}
-		return TLSOff, err
-	})
+	fromEnv(e, &o.TLS.Mode, "REDIS_TLS", aBool, parseTLSMode)
 	if o.TLS.Config == nil {
 		e.text(&o.TLS.CAFile, "REDIS_TLS_CA")
 		e.text(&o.TLS.CertFile, "REDIS_TLS_CERT")
@@ -128,28 +124,41 @@ func (e *environment) connection(o *Options) {
 	e.text(&o.ClientName, "REDIS_CLIENT_NAME")
 }
 
-// keys reads the encryption keys from one of two variables.
+// keys sets a key ring that is unset from one of two variables.
 func (e *environment) keys(field **KeyRing) {
-	name, file := "REDIS_ENCRYPTION_KEYS", "REDIS_ENCRYPTION_KEYS_FILE"
-	inList, _ := e.lookup(name)
-	inFile, _ := e.lookup(file)
+	const listVariable, fileVariable = "REDIS_ENCRYPTION_KEYS", "REDIS_ENCRYPTION_KEYS_FILE"
+	list, _ := e.lookup(listVariable)
+	file, _ := e.lookup(fileVariable)
+	if *field != nil || (list == "" && file == "") {
+		return
+	}
+
+	variable := listVariable
 	var keys []EncryptionKey
 	var err error
 	switch {
-	case *field != nil, inList+inFile == "":
-		return
-	case inFile == "":
-		keys, err = ParseEncryptionKeys(inList)
-	case inList == "":
-		name = file
-		keys, err = ReadEncryptionKeys(inFile)
+	case list != "" && file != "":
+		err = invalid("%s is set too; use one of them", fileVariable)
+	case list != "":
+		keys, err = ParseEncryptionKeys(list)
 	default:
-		err = invalid("%s is set too; use one of them", file)
+		variable = fileVariable
+		keys, err = ReadEncryptionKeys(file)
 	}
 	if err == nil {
 		*field, err = NewKeyRing(keys...)
 	}
 	if err != nil {
-		e.errs = append(e.errs, fmt.Errorf("%s: %w", name, err))
+		e.errs = append(e.errs, fmt.Errorf("%s: %w", variable, err))
 	}
+}
+
+func parseInt64(text string) (int64, error) { return strconv.ParseInt(text, 10, 64) }
+
+func parseTLSMode(text string) (TLSMode, error) {
+	on, err := strconv.ParseBool(text)
+	if on {
+		return TLSOn, err
+	}
+	return TLSOff, err
 }

@@ -86,7 +86,7 @@ func TestOptionsFromEnv_prefers_options_set_in_code(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			got, target, err := o.connection()
+			got, target, err := o.resolveConnection()
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -189,7 +189,7 @@ func TestOptions_At_keeps_credentials_unless_the_URL_has_some(t *testing.T) {
 			t.Errorf("%s: got %v; want nil", url, err)
 			continue
 		}
-		got, target, err := o.connection()
+		got, target, err := o.resolveConnection()
 		if err != nil || got.Username != want.username || got.Password != want.password || target.Name != want.master || o.PoolSize != 7 ||
 			o.Client != nil {
 			t.Errorf("%s: got user %q, password %q, master %q, %v; want %v",

@@ -38,7 +38,7 @@ func (s *Sessions) Open(executionID string) (*Session, error) {
 	if err := s.check(opSessionOpen, "execution id", executionID); err != nil {
 		return nil, err
 	}
-	return &Session{shared: s.backend, key: s.space.Session(executionID), aad: keys.Escape(executionID) + ":"}, nil
+	return &Session{backend: s.backend, key: s.space.Session(executionID), escapedID: keys.Escape(executionID)}, nil
 }
 
 // ExecutionID returns the id of a workflow run for Sessions.Open. Each run has its own, so
@@ -66,28 +66,28 @@ func ExecutionID(workflowID, runID string) string {
 // Every method may return errors wrapping ErrUnavailable, ErrDenied, ErrClosed or
 // ErrWrongType, and the context's error when it ends.
 type Session struct {
-	shared *backend // without its Close
-	key    string
-	aad    string // with the name of a value, the id that its encryption is bound to
+	backend   *backend // not embedded, since a Session has no Close
+	key       string   // of the hash in Redis
+	escapedID string   // of the execution
 }
 
 // Get reads one value. Errors: ErrNotFound, ErrInvalidKey, ErrCorrupt,
 // ErrNewerFormat, ErrUnknownKey, ErrNotEncrypted, ErrTooLarge.
 func (s *Session) Get(ctx context.Context, name string) (v SessionValue, err error) {
-	if err := s.shared.check(opSessionGet, "value name", name); err != nil {
-		return v, err
+	if err := s.backend.check(opSessionGet, "value name", name); err != nil {
+		return SessionValue{}, err
 	}
 	var reply *redis.StringCmd
-	err = s.read(ctx, opSessionGet, name, func(p redis.Pipeliner) redis.Cmder {
-		reply = p.HGet(ctx, s.key, name)
-		return reply
+	err = s.backend.repeatInOutage(ctx, opSessionGet, func() error {
+		s.readAndExtend(ctx, func(p redis.Pipeliner) { reply = p.HGet(ctx, s.key, name) })
+		return opSessionGet.wrapRead(ctx, name, reply.Err())
 	})
 	if err != nil {
-		return v, err
+		return SessionValue{}, err
 	}
 	v, err = s.open(name, reply.Val())
 	if err != nil {
-		return v, opSessionGet.fail(err)
+		return SessionValue{}, opSessionGet.fail(err)
 	}
 	return v, nil
 }
@@ -97,13 +97,14 @@ func (s *Session) Get(ctx context.Context, name string) (v SessionValue, err err
 // others.
 func (s *Session) All(ctx context.Context) (map[string]SessionValue, error) {
 	var reply *redis.MapStringStringCmd
-	err := s.read(ctx, opSessionAll, "", func(p redis.Pipeliner) redis.Cmder {
-		reply = p.HGetAll(ctx, s.key)
-		return reply
+	err := s.backend.repeatInOutage(ctx, opSessionAll, func() error {
+		s.readAndExtend(ctx, func(p redis.Pipeliner) { reply = p.HGetAll(ctx, s.key) })
+		return opSessionAll.wrap(ctx, reply.Err())
 	})
 	if err != nil {
 		return nil, err
 	}
+
 	values := make(map[string]SessionValue, len(reply.Val()))
 	var errs []error
 	for name, raw := range reply.Val() {
@@ -117,18 +118,6 @@ func (s *Session) All(ctx context.Context) (map[string]SessionValue, error) {
 	return values, errors.Join(errs...)
 }
 
-// read runs a read, and extends the life of the session. Redis may refuse only the latter.
-func (s *Session) read(ctx context.Context, op operation, name string, add func(redis.Pipeliner) redis.Cmder) error {
-	return s.shared.patiently(ctx, op, func() error {
-		var reply redis.Cmder
-		_ = batch.Send(ctx, s.shared.client.Pipelined, func(p redis.Pipeliner) {
-			reply = add(p)
-			p.Do(ctx, "pexpire", s.key, s.shared.settings.TTL.Milliseconds(), "gt")
-		})
-		return op.wrap(ctx, name, reply.Err())
-	})
-}
-
 // Set writes one value, marshalled to JSON by Options.Codec; a []byte or json.RawMessage
 // must already be JSON. Errors: ErrInvalidKey, ErrInvalidValue, ErrTooLarge.
 func (s *Session) Set(ctx context.Context, name string, v any) error {
@@ -139,50 +128,73 @@ func (s *Session) Set(ctx context.Context, name string, v any) error {
 // unknown which. See Set.
 func (s *Session) SetMany(ctx context.Context, values map[string]any) error {
 	names := slices.Sorted(maps.Keys(values))
-	if err := s.shared.check(opSessionSet, "value name", names...); err != nil {
+	if err := s.backend.check(opSessionSet, "value name", names...); err != nil {
 		return err
 	}
 	if len(names) == 0 {
 		return nil
 	}
+
 	var errs []error
 	fields := make(map[string]any, len(names))
 	for i, name := range names {
-		text, err := s.shared.encode(values[name])
+		text, err := s.backend.encode(values[name])
 		if err != nil {
 			errs = append(errs, opSessionSet.failAt("value", i, len(names), err))
 			continue
 		}
-		fields[name] = s.shared.envelope.Seal(sessionFamily, s.aad+name, text)
+		fields[name] = s.backend.envelope.Seal(sessionFamily, s.valueID(name), text)
 	}
 	if err := errors.Join(errs...); err != nil {
 		return err
 	}
-	return s.shared.patiently(ctx, opSessionSet, func() error {
-		err := batch.Send(ctx, s.shared.client.TxPipelined, func(p redis.Pipeliner) {
+
+	return s.backend.repeatInOutage(ctx, opSessionSet, func() error {
+		err := batch.Send(ctx, s.backend.client.TxPipelined, func(p redis.Pipeliner) {
 			p.HSet(ctx, s.key, fields)
-			batch.Lengthen(ctx, p, s.key, s.shared.settings.TTL)
+			batch.Lengthen(ctx, p, s.key, s.backend.settings.TTL)
 		})
-		return opSessionSet.wrap(ctx, "", err)
+		return opSessionSet.wrap(ctx, err)
 	})
 }
 
 // Delete removes values and ignores names that do not exist. With ErrInvalidKey it removes
 // nothing.
 func (s *Session) Delete(ctx context.Context, names ...string) error {
-	if err := s.shared.check(opSessionDelete, "value name", names...); err != nil {
+	if err := s.backend.check(opSessionDelete, "value name", names...); err != nil {
 		return err
 	}
 	if len(names) == 0 {
 		return nil
 	}
-	return s.shared.pipeline(ctx, opSessionDelete, func(p redis.Pipeliner) { p.HDel(ctx, s.key, names...) })
+	return s.backend.pipeline(ctx, opSessionDelete, func(p redis.Pipeliner) { p.HDel(ctx, s.key, names...) })
 }
 
 // Drop removes the whole session. It is no error if the session does not exist.
 func (s *Session) Drop(ctx context.Context) error {
-	return s.shared.pipeline(ctx, opSessionDrop, func(p redis.Pipeliner) { p.Del(ctx, s.key) })
+	return s.backend.pipeline(ctx, opSessionDrop, func(p redis.Pipeliner) { p.Del(ctx, s.key) })
 }
+
+// readAndExtend sends a read and extends the life of the session. The caller looks only at the error of
+// its own command, so the read succeeds even if Redis refuses the extension.
+func (s *Session) readAndExtend(ctx context.Context, queueRead func(redis.Pipeliner)) {
+	_ = batch.Send(ctx, s.backend.client.Pipelined, func(p redis.Pipeliner) {
+		queueRead(p)
+		extendKey(ctx, p, s.key, s.backend.settings.TTL)
+	})
+}
+
+// open decodes a value from Redis.
+func (s *Session) open(name, raw string) (SessionValue, error) {
+	text, err := s.backend.envelope.Open(sessionFamily, s.valueID(name), []byte(raw))
+	if err != nil {
+		return SessionValue{}, err
+	}
+	return SessionValue{json: text, codec: s.backend.settings.Codec}, nil
+}
+
+// valueID returns the id to which the encryption of a value is bound.
+func (s *Session) valueID(name string) string { return s.escapedID + ":" + name }
 
 var (
 	opSessionOpen   = operation{"redisstate: open session", sessionFamily}

@@ -25,18 +25,20 @@ func (v SessionValue) JSON() json.RawMessage { return slices.Clone(v.json) }
 func DecodeSession[T any](v SessionValue) (T, error) {
 	var into, none T
 	if v.json == nil {
-		return none, opSessionGet.missing("", nil)
+		return none, opSessionGet.missing("")
 	}
 	if err := decode(opSessionGet, v.codec, v.json, &into); err != nil {
 		return none, err
 	}
-	if isNull(v.json) {
-		// Decoding null leaves a T that cannot be nil at its zero value, which nobody saved.
-		if again, err := v.codec.Marshal(&into); err != nil || !isNull(again) {
-			return none, opSessionGet.fail(&reworded{
-				fmt.Sprintf("it is nil, and %v cannot be; read it as a pointer", reflect.TypeFor[T]()), []error{ErrNotFound},
-			})
-		}
+	if !isNull(v.json) {
+		return into, nil
+	}
+
+	// Decoding null leaves a T that cannot be nil at its zero value, which nobody saved.
+	again, err := v.codec.Marshal(&into)
+	if err != nil || !isNull(again) {
+		text := fmt.Sprintf("it is nil, and %v cannot be; read it as a pointer", reflect.TypeFor[T]())
+		return none, opSessionGet.fail(&reworded{text: text, causes: []error{ErrNotFound}})
 	}
 	return into, nil
 }
@@ -52,13 +54,4 @@ func SessionGet[T any](ctx context.Context, s *Session, name string) (T, error) 
 		return none, err
 	}
 	return DecodeSession[T](v)
-}
-
-// open decodes a value from Redis.
-func (s *Session) open(name, raw string) (SessionValue, error) {
-	text, err := s.shared.envelope.Open(sessionFamily, s.aad+name, []byte(raw))
-	if err != nil {
-		return SessionValue{}, err
-	}
-	return SessionValue{json: text, codec: s.shared.settings.Codec}, nil
 }

@@ -66,20 +66,20 @@ type Scope struct {
 type Store struct {
 	*backend
 	near   *nearcache.Cache[*cachedConfig]
-	loads  flight.Group[Key, Config]
-	hits   prometheus.Counter // reads that found the config in Redis
-	misses prometheus.Counter
-	now    func() time.Time // for the scores of indexes
-	began  time.Time        // the zero of Store.clock
-	ctx    context.Context  // ends with Close
+	loads  flight.Group[Key, Config] // from the Source
+	hits   prometheus.Counter        // reads that found the config in Redis
+	misses prometheus.Counter        // reads that did not
+	now    func() time.Time          // for the scores of indexes
+	began  time.Time                 // the zero of Store.clock
+	ctx    context.Context           // ends with Close
 	cancel context.CancelFunc
 
 	trimmedAt atomic.Int64 // when a write last trimmed an index, in Unix microseconds
-	logDenied sync.Once    // that the user may not publish
+	logDenied sync.Once    // logs that the user may not publish
 
 	extending sync.Mutex            // held by extendDue, so that one runs at a time
 	mu        sync.Mutex            // guards due
-	due       map[Key]*cachedConfig // whose lives extendDue has to extend
+	due       map[Key]*cachedConfig // reads add to it, and extendDue extends their lives
 }
 
 var (
@@ -95,8 +95,8 @@ var (
 // For a client that is neither a *redis.Client nor a *redis.ClusterClient, Scan expects a
 // single server. No I/O. Errors wrap ErrInvalidOptions.
 func NewStore(client redis.UniversalClient, o Options) (*Store, error) {
-	if _, ok := client.(*redis.Ring); ok {
-		return nil, readsMasters("NewStore", client)
+	if err := refuseRing("NewStore", client); err != nil {
+		return nil, err
 	}
 	b, err := newBackend("NewStore", client, o)
 	if err != nil {
@@ -113,8 +113,11 @@ func NewStore(client redis.UniversalClient, o Options) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	s.loads.Op, s.loads.Log = opSource.name, b.log
-	s.loads.Ended = opSource.fail(fmt.Errorf("%w: it panicked or ended its goroutine", ErrSourceFailed))
+	s.loads = flight.Group[Key, Config]{
+		Op:         opSource.name,
+		Log:        b.log,
+		ErrAborted: opSource.fail(fmt.Errorf("%w: it panicked or ended its goroutine", ErrSourceFailed)),
+	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	return s, nil
 }
@@ -131,6 +134,18 @@ func (s *Store) Close() error {
 	s.near.Close()
 	return nil
 }
+
+// redisKey returns the key of Redis that holds the current content of an id or, with a digest, a previous
+// version.
+func (s *Store) redisKey(at Key) string {
+	if at.Digest == "" {
+		return s.space.Config(at.ID)
+	}
+	return s.space.ConfigAt(at.ID, string(at.Digest))
+}
+
+// maxBatch is the largest number of configs or names in one pipeline.
+const maxBatch = 1000
 
 var (
 	opGet    = operation{"redisstate: get", configFamily}

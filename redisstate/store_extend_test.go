@@ -105,7 +105,7 @@ func TestReads_extend_many_configs_together(t *testing.T) {
 
 func TestReads_wait_for_a_quarter_of_the_TTL(t *testing.T) {
 	t.Parallel()
-	const quarter = time.Hour / extendPart
+	const quarter = time.Hour / extensionsPerTTL
 	for name, test := range map[string]struct {
 		left, pass time.Duration
 		due        bool
@@ -117,7 +117,7 @@ func TestReads_wait_for_a_quarter_of_the_TTL(t *testing.T) {
 		"extended, and just read": {left: 24 * time.Hour, pass: quarter - time.Minute},
 	} {
 		s, c := newStore(t, newClient(t, newServer(t)), quiet()), &cachedConfig{ttl: time.Hour}
-		s.schedule(c, test.left)
+		s.scheduleExtension(c, test.left)
 		s.began = s.began.Add(-test.pass)
 		before := c.extendAt.Load()
 		s.extendIfDue(c)

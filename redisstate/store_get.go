@@ -5,12 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/redis/go-redis/v9"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/compozy/temporal-redis/internal/nearcache"
 	"github.com/compozy/temporal-redis/internal/stored/envelope"
 )
 
@@ -20,7 +18,7 @@ func (s *Store) Get(ctx context.Context, key Key) (Config, error) {
 	if s.closed.Load() {
 		return Config{}, opGet.fail(ErrClosed)
 	}
-	if c, ok := s.near.Get(near(key)); ok {
+	if c, ok := s.near.Get(nearKey(key)); ok {
 		s.extendIfDue(c)
 		return c.Config, nil
 	}
@@ -34,16 +32,6 @@ func (s *Store) Get(ctx context.Context, key Key) (Config, error) {
 	return r.config, r.err
 }
 
-// near returns the key of a config in the near cache.
-func near(key Key) nearcache.Key { return nearcache.Key{ID: key.ID, Digest: string(key.Digest)} }
-
-// Near reports whether the near cache could answer Get for this key now. It does not count
-// as a read: it neither extends the config's life nor changes metrics.
-func (s *Store) Near(key Key) bool {
-	_, found := s.near.Find(near(key))
-	return found && !s.closed.Load()
-}
-
 // GetMany implements ConfigStore. It reads keys that are not in the near cache in batches of 64
 // MiB / Options.MaxConfigBytes (64 by default). A batch takes one round trip (on Cluster one per
 // node, concurrently), and a second one if a digest in it names overwritten content. Then it
@@ -52,22 +40,21 @@ func (s *Store) GetMany(ctx context.Context, keys ...Key) (map[Key]Config, error
 	if s.closed.Load() {
 		return nil, opGet.fail(ErrClosed)
 	}
-	found := make(map[Key]Config, len(keys))
-	wanted, err := s.uncached(keys, found)
+	found, uncached, err := s.readNear(keys)
 	if err != nil {
 		return nil, err
 	}
+
 	var errs []error
 	batchSize := min(max(maxReadBytes/s.settings.MaxConfigBytes, 1), maxBatch)
-	for batch := range slices.Chunk(wanted, batchSize) {
+	for batch := range slices.Chunk(uncached, batchSize) {
 		if err := s.read(ctx, batch); err != nil {
 			return nil, err
 		}
 		for _, r := range batch {
-			switch {
-			case r.err == nil:
+			if r.err == nil {
 				found[r.key] = r.config
-			case !errors.Is(r.err, ErrNotFound) || errors.Is(r.err, ErrSourceMismatch):
+			} else if !r.absent() {
 				errs = append(errs, r.err)
 			}
 		}
@@ -76,12 +63,10 @@ func (s *Store) GetMany(ctx context.Context, keys ...Key) (map[Key]Config, error
 }
 
 const (
-	// maxBatch is the largest number of commands with small replies in one pipeline.
-	maxBatch = 1000
 	// maxReadBytes limits the configs that one pipeline reads, which has to end within one time-out.
 	maxReadBytes = 64 << 20
-	// sourceParallel is how many loads one GetMany runs at a time.
-	sourceParallel = 8
+	// parallelLoads is how many configs one GetMany loads from the Source at a time.
+	parallelLoads = 8
 )
 
 // configRead is one key of Get or GetMany and its result.
@@ -91,9 +76,14 @@ type configRead struct {
 	err    error
 }
 
-// uncached checks all keys. It adds those in the near cache to found and returns the
-// others, each once.
-func (s *Store) uncached(keys []Key, found map[Key]Config) (rest []*configRead, err error) {
+// absent reports whether the config just does not exist, which is no error for GetMany.
+func (r *configRead) absent() bool {
+	return errors.Is(r.err, ErrNotFound) && !errors.Is(r.err, ErrSourceMismatch)
+}
+
+// readNear checks all keys. It returns the configs that the near cache has, and one read for each other key.
+func (s *Store) readNear(keys []Key) (found map[Key]Config, uncached []*configRead, err error) {
+	found = make(map[Key]Config, len(keys))
 	seen := make(map[Key]bool, len(keys))
 	for i, key := range keys {
 		if seen[key] {
@@ -101,53 +91,64 @@ func (s *Store) uncached(keys []Key, found map[Key]Config) (rest []*configRead, 
 		}
 		seen[key] = true
 		if err := key.check(); err != nil {
-			return nil, opGet.failAt("key", i, len(keys), err)
+			return nil, nil, opGet.failAt("key", i, len(keys), err)
 		}
-		if c, ok := s.near.Get(near(key)); ok {
+		if c, ok := s.near.Get(nearKey(key)); ok {
 			s.extendIfDue(c)
 			found[key] = c.Config
 		} else {
-			rest = append(rest, &configRead{key: key})
+			uncached = append(uncached, &configRead{key: key})
 		}
 	}
-	return rest, nil
+	return found, uncached, nil
 }
 
-// read reads a batch: current contents, then previous versions for the digests that are not
-// current, then what Redis does not have from the Source. The result is only an error that concerns
-// all keys; others are in the batch.
+// read gives each read of a batch its result: from the current content, else from a previous version,
+// else from the Source. It returns an error only if that concerns all keys.
 func (s *Store) read(ctx context.Context, batch []*configRead) error {
 	if err := s.fetch(ctx, batch, currentContent); err != nil {
 		return err
 	}
-	var previous []*configRead
+
+	var notCurrent []*configRead
 	for _, r := range batch {
 		if r.err != nil && r.key.Digest != "" {
-			previous = append(previous, r)
+			notCurrent = append(notCurrent, r)
 		}
 	}
-	if len(previous) > 0 {
-		if err := s.fetch(ctx, previous, previousVersion); err != nil {
+	if len(notCurrent) > 0 {
+		if err := s.fetch(ctx, notCurrent, previousVersion); err != nil {
 			return err
 		}
 	}
-	var loads errgroup.Group
-	loads.SetLimit(sourceParallel)
+
+	var missing []*configRead
 	for _, r := range batch {
 		switch {
 		case r.err == nil:
 			s.hits.Inc()
 		case errors.Is(r.err, ErrNotFound):
 			s.misses.Inc()
-			if s.settings.Source != nil {
-				loads.Go(func() error {
-					r.config, r.err = s.regenerate(ctx, r.key)
-					return nil
-				})
-			}
+			missing = append(missing, r)
 		}
 	}
-	return loads.Wait()
+	if len(missing) > 0 && s.settings.Source != nil {
+		s.regenerateAll(ctx, missing)
+	}
+	return nil
+}
+
+// regenerateAll gives each read the answer of the Source.
+func (s *Store) regenerateAll(ctx context.Context, missing []*configRead) {
+	var loads errgroup.Group
+	loads.SetLimit(parallelLoads)
+	for _, r := range missing {
+		loads.Go(func() error {
+			r.config, r.err = s.regenerate(ctx, r.key)
+			return nil
+		})
+	}
+	_ = loads.Wait() // the reads have the errors
 }
 
 // place is one of the two keys of Redis that may hold the content of a digest.
@@ -168,7 +169,7 @@ func (s *Store) fetch(ctx context.Context, batch []*configRead, from place) erro
 			if from == previousVersion {
 				at = r.key
 			}
-			name := s.name(at)
+			name := s.redisKey(at)
 			lives[i] = p.PTTL(ctx, name) // first, so that the life is never that of an older value
 			values[i] = p.Get(ctx, name)
 		}
@@ -176,59 +177,45 @@ func (s *Store) fetch(ctx context.Context, batch []*configRead, from place) erro
 	if err != nil {
 		return err
 	}
+
 	for i, r := range batch {
-		c, err := s.decode(ctx, r.key, from, values[i], lives[i].Val())
-		switch {
-		case err == nil:
+		v, err := s.open(ctx, r.key, from, values[i])
+		if from == previousVersion && errors.Is(err, ErrNotFound) {
+			continue // r keeps the error of the current content, which says more
+		}
+		r.err = err
+		if err == nil {
+			c := s.remember(configOf(r.key.ID, v, s.settings.Codec), v.TTL, lives[i].Val())
 			s.extendIfDue(c)
-			r.config, r.err = c.Config, nil
-		case from == currentContent || !errors.Is(err, ErrNotFound): // else the error of the current content says more
-			r.err = err
+			r.config = c.Config
 		}
 	}
 	return nil
 }
 
-// decode decodes a stored config and adds it to the near cache.
-func (s *Store) decode(ctx context.Context, key Key, from place, reply *redis.StringCmd, left time.Duration) (*cachedConfig, error) {
+// open decodes the reply to a GET, if it has the content that key names.
+func (s *Store) open(ctx context.Context, key Key, from place, reply *redis.StringCmd) (envelope.Value, error) {
 	raw, err := reply.Bytes()
 	if err != nil {
-		return nil, opGet.wrap(ctx, key.ID, err)
+		return envelope.Value{}, opGet.wrapRead(ctx, key.ID, err)
 	}
+
+	// The header of a newer format still has the digest, so the digest is compared before that error counts.
 	v, err := envelope.DecodeHeader(raw)
 	otherContent := key.Digest != "" && key.Digest != toDigest(v.Sum)
 	switch {
 	case errors.Is(err, ErrCorrupt):
-		return nil, opGet.fail(err)
+		return v, opGet.fail(err)
 	case otherContent && from == previousVersion: // another program wrote it
-		return nil, opGet.fail(fmt.Errorf("%w: a previous version is stored under the digest of other content", ErrCorrupt))
-	case otherContent: // the id was overwritten, by content that need not be readable
-		return nil, opGet.missing(key.ID, nil)
+		return v, opGet.fail(fmt.Errorf("%w: a previous version is stored under the digest of other content", ErrCorrupt))
+	case otherContent: // someone has overwritten the id
+		return v, opGet.missing(key.ID)
 	case err != nil:
-		return nil, opGet.fail(err)
+		return v, opGet.fail(err)
 	}
+
 	if err := v.Open(s.envelope, key.ID); err != nil {
-		return nil, opGet.fail(err)
+		return v, opGet.fail(err)
 	}
-	return s.remember(configOf(key.ID, v, s.settings.Codec), v.TTL, left), nil
-}
-
-// remember adds a config to the near cache. If that has the content already, its decoded values stay.
-func (s *Store) remember(config Config, ttl, left time.Duration) *cachedConfig {
-	c := &cachedConfig{Config: config, ttl: ttl}
-	if known, ok := s.near.Find(near(c.Ref.Key())); ok {
-		c.content = known.content
-	}
-	s.schedule(c, left)
-	s.near.Add(near(c.Ref.Key()), c)
-	return c
-}
-
-// name returns the key of Redis that holds the current content of an id or, with a digest, a previous
-// version.
-func (s *Store) name(at Key) string {
-	if at.Digest == "" {
-		return s.space.Config(at.ID)
-	}
-	return s.space.ConfigAt(at.ID, string(at.Digest))
+	return v, nil
 }

@@ -5,11 +5,12 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/compozy/temporal-redis/internal/stored/envelope"
 )
 
 // MetadataStore keeps bytes under names, for data about an execution that the application
@@ -55,18 +56,20 @@ func (s *Store) AddMetadata(ctx context.Context, name string, data []byte, ttl t
 
 // writeMetadata reports whether it wrote the data. condition is an option of SET.
 func (s *Store) writeMetadata(ctx context.Context, op operation, name string, data []byte, ttl time.Duration, condition ...any) (bool, error) {
-	ttl, err := s.life(ttl)
-	if err := errors.Join(err, checkID("metadata name", name), s.checkSize(data)); err != nil {
+	ttl, ttlErr := s.ttlOrDefault(ttl)
+	if err := errors.Join(ttlErr, checkID("metadata name", name), s.checkSize(data)); err != nil {
 		return false, op.fail(err)
 	}
-	// The time to live is stored with the data, because reads extend it by that.
-	plain := binary.AppendUvarint(make([]byte, 0, binary.MaxVarintLen64+len(data)), uint64(ttl.Milliseconds()))
-	raw := s.envelope.Seal(metadataFamily, name, append(plain, data...))
+
+	raw := s.envelope.Seal(metadataFamily, name, prependTTL(ttl, data))
+	set := []any{"set", s.space.Metadata(name), raw, "px", ttl.Milliseconds()}
+	set = append(set, condition...)
 	var reply *redis.Cmd
-	err = s.pipeline(ctx, op, func(p redis.Pipeliner) {
-		reply = p.Do(ctx, append([]any{"set", s.space.Metadata(name), raw, "px", ttl.Milliseconds()}, condition...)...)
-	})
-	return err == nil && reply.Err() == nil, err
+	err := s.pipeline(ctx, op, func(p redis.Pipeliner) { reply = p.Do(ctx, set...) })
+	if err != nil {
+		return false, err
+	}
+	return reply.Err() == nil, nil // redis.Nil if the condition was not met
 }
 
 // Metadata implements MetadataStore.
@@ -83,23 +86,25 @@ func (s *Store) Metadata(ctx context.Context, name string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	raw, err := reply.Bytes()
 	if err != nil {
-		return nil, opMetadata.wrap(ctx, name, err)
+		return nil, opMetadata.wrapRead(ctx, name, err)
 	}
 	plain, err := s.envelope.Open(metadataFamily, name, raw)
 	if err != nil {
 		return nil, opMetadata.fail(err)
 	}
-	ms, n := binary.Uvarint(plain)
-	if n <= 0 || ms > uint64(math.MaxInt64/int64(time.Millisecond)) {
-		return nil, opMetadata.fail(fmt.Errorf("%w: its time to live is unreadable", ErrCorrupt))
+	ttl, data, err := cutTTL(plain)
+	if err != nil {
+		return nil, opMetadata.fail(err)
 	}
-	ttl := time.Duration(ms) * time.Millisecond
-	if !s.settings.FixedTTL && left.Val() < ttl-ttl/extendPart {
+
+	extensionDue := left.Val() < ttl-ttl/extensionsPerTTL
+	if extensionDue && !s.settings.FixedTTL {
 		_ = s.client.Do(ctx, "pexpire", s.space.Metadata(name), ttl.Milliseconds(), "gt").Err() // a later read tries again
 	}
-	return plain[n:], nil
+	return data, nil
 }
 
 // DeleteMetadata implements MetadataStore.
@@ -123,4 +128,20 @@ func (s *Store) DeleteMetadata(ctx context.Context, names ...string) (int, error
 		}
 	}
 	return removed, nil
+}
+
+// prependTTL returns the body of stored metadata. It begins with the time to live, by which reads extend it.
+func prependTTL(ttl time.Duration, data []byte) []byte {
+	body := make([]byte, 0, binary.MaxVarintLen64+len(data))
+	body = binary.AppendUvarint(body, uint64(ttl.Milliseconds()))
+	return append(body, data...)
+}
+
+// cutTTL is the inverse of prependTTL.
+func cutTTL(body []byte) (ttl time.Duration, data []byte, err error) {
+	ms, n := binary.Uvarint(body)
+	if n <= 0 || ms > envelope.MaxMilliseconds {
+		return 0, nil, fmt.Errorf("%w: its time to live is unreadable", ErrCorrupt)
+	}
+	return time.Duration(ms) * time.Millisecond, body[n:], nil
 }

@@ -15,59 +15,28 @@ import (
 // When an id gets other content, its previous version moves to a key that contains the digest,
 // where its refs find it.
 
-// replacement is a write that changes what its id has.
-type replacement struct {
-	*configWrite
-	old  storedConfig
-	left *redis.DurationCmd // until old expires, which Extend may have put off
-}
-
-// storedConfig is a value that a write found under its id.
-type storedConfig struct {
-	envelope.Value
-	raw []byte
-	err error // from decoding it
-}
-
-// foundBy decodes what the last command of a write found. The second result is false if the id was new.
-func (s *Store) foundBy(w *configWrite) (storedConfig, bool) {
-	raw, err := w.had.Bytes()
-	if err != nil {
-		return storedConfig{}, false
-	}
-	v, err := envelope.DecodeHeader(raw)
-	if err == nil {
-		err = v.Open(s.envelope, w.Ref.ID)
-	}
-	return storedConfig{Value: v, raw: raw, err: err}, true
-}
-
-// corrupt values are of no use to refs. Others may be readable for processes that have the key or a newer release.
-func (c storedConfig) corrupt() bool { return errors.Is(c.err, ErrCorrupt) }
-
-func (c storedConfig) sameContentAs(w *configWrite) bool { return !c.corrupt() && c.Sum == w.value.Sum }
-
-func (c storedConfig) otherContentThan(w *configWrite) bool {
-	return !c.corrupt() && c.Sum != w.value.Sum
-}
-
-// overwrite finishes the writes whose ids had content before. A step with nothing to send takes no round trip.
+// overwrite finishes the writes whose ids had content before, in three steps. A step with nothing to
+// send takes no round trip.
 func (s *Store) overwrite(ctx context.Context, writes []*configWrite) error {
 	var unchanged []*configWrite
 	var replacements []*replacement
+	var replacedIDs []string
 	for _, w := range writes {
 		old, existed := s.foundBy(w)
-		switch {
-		case !existed:
-		case old.sameContentAs(w) && s.needsNoRewrite(old, w):
-			unchanged = append(unchanged, w)
-		default:
-			replacements = append(replacements, &replacement{configWrite: w, old: old})
+		if !existed {
+			continue
 		}
+		if s.isUpToDate(old, w) {
+			unchanged = append(unchanged, w)
+			continue
+		}
+		replacements = append(replacements, &replacement{configWrite: w, old: old})
+		replacedIDs = append(replacedIDs, w.Ref.ID)
 	}
+
 	err := s.pipeline(ctx, opSet, func(p redis.Pipeliner) {
 		for _, w := range unchanged {
-			p.Do(ctx, "pexpire", s.space.Config(w.Ref.ID), w.value.TTL.Milliseconds(), "gt")
+			extendKey(ctx, p, s.space.Config(w.Ref.ID), w.value.TTL)
 		}
 		for _, r := range replacements {
 			s.beforeReplacing(ctx, p, r)
@@ -77,19 +46,16 @@ func (s *Store) overwrite(ctx context.Context, writes []*configWrite) error {
 		return err
 	}
 
-	var ids []string
 	err = s.pipeline(ctx, opSet, func(p redis.Pipeliner) {
 		for _, r := range replacements {
 			s.replace(ctx, p, r)
 		}
 	})
-	for _, r := range replacements {
-		ids = append(ids, r.Ref.ID)
-	}
-	s.announce(ctx, ids...) // also after an error, since the writes may have been executed
+	s.announce(ctx, replacedIDs...) // also after an error, since Redis may have executed the writes
 	if err != nil {
 		return err
 	}
+
 	return s.pipeline(ctx, opSet, func(p redis.Pipeliner) {
 		for _, r := range replacements {
 			s.afterReplacing(ctx, p, r)
@@ -97,59 +63,105 @@ func (s *Store) overwrite(ctx context.Context, writes []*configWrite) error {
 	})
 }
 
-// needsNoRewrite reports whether the same content is stored as w would store it.
-func (s *Store) needsNoRewrite(old storedConfig, w *configWrite) bool {
-	return old.err == nil && s.envelope.Current(old.Value) && old.Workflow == w.value.Workflow && w.value.TTL <= old.TTL
+// replacement is a write that changes what its id has. The content may stay the same, with another
+// workflow, time to live or encryption key.
+type replacement struct {
+	*configWrite
+	old     storedValue
+	oldLeft *redis.DurationCmd // time until old expires; after Extend it exceeds old.TTL
 }
 
-// beforeReplacing keeps other content as a previous version.
+// storedValue is a config with its bytes in Redis.
+type storedValue struct {
+	envelope.Value
+	raw []byte
+	err error // from decoding it
+}
+
+// foundBy decodes what the last SET of a write found.
+func (s *Store) foundBy(w *configWrite) (found storedValue, existed bool) {
+	raw, err := w.reply.Bytes()
+	if err != nil {
+		return storedValue{}, false
+	}
+	v, err := envelope.DecodeHeader(raw)
+	if err == nil {
+		err = v.Open(s.envelope, w.Ref.ID)
+	}
+	return storedValue{Value: v, raw: raw, err: err}, true
+}
+
+// corrupt reports whether no process can read the value, so that it is neither the same nor other content.
+// After other errors, a process with the right key or of a newer release may still read it.
+func (v storedValue) corrupt() bool { return errors.Is(v.err, ErrCorrupt) }
+
+func (v storedValue) sameContentAs(w *configWrite) bool { return !v.corrupt() && v.Sum == w.value.Sum }
+
+func (v storedValue) otherContentThan(w *configWrite) bool {
+	return !v.corrupt() && v.Sum != w.value.Sum
+}
+
+// isUpToDate reports whether Redis has what w would store, so that w only has to extend its life.
+func (s *Store) isUpToDate(old storedValue, w *configWrite) bool {
+	return old.err == nil &&
+		old.sameContentAs(w) &&
+		old.Workflow == w.value.Workflow &&
+		old.TTL >= w.value.TTL &&
+		s.envelope.UsesNewestKey(old.Value)
+}
+
+// beforeReplacing keeps other content as a previous version, so that its refs never find nothing.
 func (s *Store) beforeReplacing(ctx context.Context, p redis.Pipeliner, r *replacement) {
 	if r.old.otherContentThan(r.configWrite) {
-		r.left = p.PTTL(ctx, s.space.Config(r.Ref.ID))
-		s.keepPrevious(ctx, p, r.Ref.ID, r.old, 0)
+		r.oldLeft = p.PTTL(ctx, s.space.Config(r.Ref.ID))
+		s.keepPrevious(ctx, p, r.Ref.ID, r.old, r.old.TTL)
 	}
 }
 
-// replace writes the id. The same content never lives shorter than before.
+// replace writes the id. No content lives shorter than it would have before.
 func (s *Store) replace(ctx context.Context, p redis.Pipeliner, r *replacement) {
-	if r.old.otherContentThan(r.configWrite) && r.left.Val() > r.old.TTL {
-		s.keepPrevious(ctx, p, r.Ref.ID, r.old, r.left.Val())
-	}
 	name := s.space.Config(r.Ref.ID)
-	if r.left == nil || r.old.sameContentAs(r.configWrite) {
-		r.left = p.PTTL(ctx, name)
+	switch {
+	case r.old.corrupt():
+		r.oldLeft = p.PTTL(ctx, name)
+		s.write(ctx, p, r.configWrite, "px", r.value.TTL.Milliseconds())
+
+	case r.old.sameContentAs(r.configWrite):
+		r.oldLeft = p.PTTL(ctx, name)
+		r.value.TTL = max(r.value.TTL, r.old.TTL)
+		r.raw = r.value.Encode(s.envelope, r.Ref.ID)
+		s.write(ctx, p, r.configWrite, "keepttl")
+		batch.Lengthen(ctx, p, name, r.value.TTL)
+
+	default:
+		if left := r.oldLeft.Val(); left > r.old.TTL { // beforeReplacing did not know that yet
+			s.keepPrevious(ctx, p, r.Ref.ID, r.old, left)
+		}
+		s.write(ctx, p, r.configWrite, "px", r.value.TTL.Milliseconds())
 	}
-	if !r.old.sameContentAs(r.configWrite) {
-		s.write(ctx, p, r.configWrite, "px", r.life.Milliseconds())
-		return
-	}
-	r.value.TTL = max(r.value.TTL, r.old.TTL)
-	r.life = r.value.TTL
-	r.raw = r.value.Encode(s.envelope, r.Ref.ID)
-	s.write(ctx, p, r.configWrite, "keepttl")
-	batch.Lengthen(ctx, p, name, r.life)
 }
 
-// afterReplacing lists the same content for as long as it lives, and keeps what another writer saved in between.
+// afterReplacing acts on the replies to replace.
 func (s *Store) afterReplacing(ctx context.Context, p redis.Pipeliner, r *replacement) {
-	if r.old.sameContentAs(r.configWrite) && r.left.Val() > r.life {
-		s.list(ctx, p, r.value.Workflow, ID(r.Ref.ID), r.left.Val())
+	// The same content has kept its expiry, and the index has to list it for as long.
+	left := r.oldLeft.Val()
+	if r.old.sameContentAs(r.configWrite) && left > r.value.TTL {
+		s.addToIndex(ctx, p, r.value.Workflow, ID(r.Ref.ID), left)
 	}
-	between, existed := s.foundBy(r.configWrite)
-	if existed && between.otherContentThan(r.configWrite) && !bytes.Equal(between.raw, r.old.raw) {
-		s.keepPrevious(ctx, p, r.Ref.ID, between, r.left.Val())
+
+	// Another writer may have saved the id in between, and has refs to its content too.
+	replaced, existed := s.foundBy(r.configWrite)
+	byAnotherWriter := existed && !bytes.Equal(replaced.raw, r.old.raw)
+	if byAnotherWriter && replaced.otherContentThan(r.configWrite) {
+		s.keepPrevious(ctx, p, r.Ref.ID, replaced, max(replaced.TTL, left))
 	}
 }
 
-// keepPrevious keeps overwritten content for its time to live, or for the time that it had left if that is longer.
-func (s *Store) keepPrevious(ctx context.Context, p redis.Pipeliner, id string, old storedConfig, left time.Duration) {
-	s.keep(ctx, p, Key{id, toDigest(old.Sum)}, old.Value, old.raw, max(old.TTL, left))
-}
-
-// keep queues commands that store a previous version for at least this time. It replaces an existing
+// keepPrevious queues commands that store a previous version for at least this life. It replaces an existing
 // copy, which may be encrypted under an older key or belong to another workflow.
-func (s *Store) keep(ctx context.Context, p redis.Pipeliner, at Key, v envelope.Value, raw []byte, life time.Duration) {
-	s.list(ctx, p, v.Workflow, at, life)
-	p.Do(ctx, "set", s.name(at), raw, "keepttl")
-	batch.Lengthen(ctx, p, s.name(at), life)
+func (s *Store) keepPrevious(ctx context.Context, p redis.Pipeliner, id string, v storedValue, life time.Duration) {
+	at := Key{ID: id, Digest: toDigest(v.Sum)}
+	s.addToIndex(ctx, p, v.Workflow, at, life)
+	p.Do(ctx, "set", s.redisKey(at), v.raw, "keepttl")
+	batch.Lengthen(ctx, p, s.redisKey(at), life)
 }

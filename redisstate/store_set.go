@@ -6,8 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
-	"slices"
-	"time"
 
 	"github.com/redis/go-redis/v9"
 
@@ -48,6 +46,17 @@ func (s *Store) Add(ctx context.Context, entries ...Entry) (added []bool, err er
 	return added, nil
 }
 
+// RefOf returns the ref that Set would return for an entry, and does no I/O. With it, a program whose
+// Source has the config can begin while Redis is away: the first read by the ref saves the config.
+// Errors: those of Set for an invalid entry.
+func (s *Store) RefOf(e Entry) (Ref, error) {
+	writes, err := s.prepare([]Entry{e})
+	if err != nil {
+		return Ref{}, err
+	}
+	return writes[0].Ref, nil
+}
+
 // save writes entries, and adds what it saved to the near cache.
 func (s *Store) save(ctx context.Context, op operation, entries []Entry) ([]*configWrite, error) {
 	all, err := s.prepare(entries)
@@ -65,20 +74,27 @@ func (s *Store) save(ctx context.Context, op operation, entries []Entry) ([]*con
 	return all, nil
 }
 
-// savePart writes what fits into one pipeline. Only Set overwrites.
+// savePart writes what fits into one pipeline. op is opSet or opAdd; only the former overwrites.
 func (s *Store) savePart(ctx context.Context, op operation, part []*configWrite) error {
 	if err := s.create(ctx, op, part); err != nil {
 		return err
 	}
-	overwrites := op == opSet && slices.ContainsFunc(part, func(w *configWrite) bool { return !w.isNew() })
-	if overwrites {
-		if err := s.overwrite(ctx, part); err != nil {
+
+	var existing []*configWrite
+	for _, w := range part {
+		if !w.isNew() {
+			existing = append(existing, w)
+		}
+	}
+	if op == opSet && len(existing) > 0 {
+		if err := s.overwrite(ctx, existing); err != nil {
 			return err
 		}
 	}
+
 	for _, w := range part {
 		if op == opSet || w.isNew() {
-			s.remember(w.Config, w.value.TTL, w.life)
+			s.remember(w.Config, w.value.TTL, w.value.TTL)
 		}
 	}
 	return nil
@@ -88,14 +104,12 @@ func (s *Store) savePart(ctx context.Context, op operation, part []*configWrite)
 type configWrite struct {
 	Config
 	value envelope.Value
-	raw   []byte        // value, encoded
-	life  time.Duration // until it expires; at least its time to live
-
-	had *redis.StringCmd // what the id had before the last command that wrote it
+	raw   []byte           // value, encoded
+	reply *redis.StringCmd // to the last SET of the id: what the id had before
 }
 
 // isNew reports whether the id had no content.
-func (w *configWrite) isNew() bool { return errors.Is(w.had.Err(), redis.Nil) }
+func (w *configWrite) isNew() bool { return errors.Is(w.reply.Err(), redis.Nil) }
 
 // prepare checks and encodes all entries, before anything is written.
 func (s *Store) prepare(entries []Entry) ([]*configWrite, error) {
@@ -115,11 +129,11 @@ func (s *Store) prepareEntry(e Entry) (*configWrite, error) {
 	if err := errors.Join(checkID("config id", e.ID), checkWorkflow(e.Workflow)); err != nil {
 		return nil, err
 	}
-	ttl, err := s.life(e.TTL)
+	ttl, err := s.ttlOrDefault(e.TTL)
 	if err != nil {
 		return nil, err
 	}
-	if v := reflect.ValueOf(e.Value); v.Kind() == reflect.Pointer && v.IsNil() { // readers would decode it into an empty config
+	if isNilPointer(e.Value) { // readers would decode it into an empty config
 		return nil, fmt.Errorf("%w: %T is nil; give it a value", ErrInvalidValue, e.Value)
 	}
 	payload, err := s.encode(e.Value)
@@ -127,7 +141,16 @@ func (s *Store) prepareEntry(e Entry) (*configWrite, error) {
 		return nil, err
 	}
 	v := envelope.Value{Sum: sha256.Sum256(payload), TTL: ttl, Workflow: e.Workflow, Payload: payload}
-	return &configWrite{Config: configOf(e.ID, v, s.settings.Codec), value: v, raw: v.Encode(s.envelope, e.ID), life: ttl}, nil
+	return &configWrite{
+		Config: configOf(e.ID, v, s.settings.Codec),
+		value:  v,
+		raw:    v.Encode(s.envelope, e.ID),
+	}, nil
+}
+
+func isNilPointer(value any) bool {
+	v := reflect.ValueOf(value)
+	return v.Kind() == reflect.Pointer && v.IsNil()
 }
 
 // maxWriteBytes limits the configs that one pipeline writes, so that a slow network sends them within
@@ -141,8 +164,8 @@ func nextPipeline(writes []*configWrite) []*configWrite {
 	seen := make(map[string]bool)
 	for i, w := range writes {
 		size += len(w.raw)
-		full := i == maxBatch || i > 0 && size > maxWriteBytes
-		if full || seen[w.Ref.ID] {
+		tooLarge := size > maxWriteBytes && i > 0 // the first one always fits
+		if i == maxBatch || tooLarge || seen[w.Ref.ID] {
 			return writes[:i]
 		}
 		seen[w.Ref.ID] = true
@@ -150,20 +173,20 @@ func nextPipeline(writes []*configWrite) []*configWrite {
 	return writes
 }
 
-// create writes the ids that have no content yet, and lists all of them. The replies contain what the
-// other ids have.
+// create writes the ids that have no content yet. For the others, the replies contain what they have.
+// It adds all ids to their indexes.
 func (s *Store) create(ctx context.Context, op operation, batch []*configWrite) error {
 	return s.pipeline(ctx, op, func(p redis.Pipeliner) {
 		for _, w := range batch {
-			s.write(ctx, p, w, "px", w.life.Milliseconds(), "nx")
+			s.write(ctx, p, w, "px", w.value.TTL.Milliseconds(), "nx")
 		}
 	})
 }
 
-// write queues the commands that list and save a config under its id. options are those of SET.
+// write queues the commands that add a config to its index and save it under its id. options are those of SET.
 func (s *Store) write(ctx context.Context, p redis.Pipeliner, w *configWrite, options ...any) {
-	s.list(ctx, p, w.value.Workflow, ID(w.Ref.ID), w.life)
+	s.addToIndex(ctx, p, w.value.Workflow, ID(w.Ref.ID), w.value.TTL)
 	args := append([]any{"set", s.space.Config(w.Ref.ID), w.raw, "get"}, options...)
-	w.had = redis.NewStringCmd(ctx, args...)
-	_ = p.Process(ctx, w.had)
+	w.reply = redis.NewStringCmd(ctx, args...)
+	_ = p.Process(ctx, w.reply) // a pipeline only queues it
 }

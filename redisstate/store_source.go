@@ -1,7 +1,6 @@
 package redisstate
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -51,41 +50,55 @@ func (s *Store) regenerate(ctx context.Context, key Key) (Config, error) {
 	return config, err
 }
 
+// load asks the Source and saves its answer. outcome is a label of the metric of loads.
 func (s *Store) load(ctx context.Context, key Key) (config Config, outcome string, err error) {
 	entry, err := s.settings.Source.Load(ctx, key)
 	if errors.Is(err, ErrNotFound) {
-		return Config{}, telemetry.SourceMissing, opGet.missing(key.ID, err)
+		return Config{}, telemetry.SourceMissing, opGet.missingBecause(key.ID, err)
 	}
-	if err == nil && cmp.Or(entry.ID, key.ID) != key.ID {
+	if err == nil && entry.ID != "" && entry.ID != key.ID {
 		err = errors.New("it gave a config with another id")
 	}
 	if err != nil {
 		return Config{}, telemetry.SourceFailed, opSource.fail(fmt.Errorf("%w: %w", ErrSourceFailed, err))
 	}
+
 	entry.ID = key.ID
 	w, err := s.prepareEntry(entry)
-	// In an outage it is served without saving it, so do not wait for the end.
-	ctx = outage.NewContext(ctx, func(context.Context, error) bool { return false })
-	switch {
-	case err != nil:
-		return Config{}, telemetry.SourceFailed, opSource.fail(err)
-	case key.Digest != "" && key.Digest != w.Ref.Digest:
-		return Config{}, telemetry.SourceMismatch, opGet.missing(key.ID, ErrSourceMismatch)
-	case key.Digest != "": // it may be older than the current content
-		err = s.pipeline(ctx, opSet, func(p redis.Pipeliner) { s.keep(ctx, p, w.Ref.Key(), w.value, w.raw, w.life) })
-	default:
-		err = s.create(ctx, opSet, []*configWrite{w})
-	}
 	if err != nil {
+		return Config{}, telemetry.SourceFailed, opSource.fail(err)
+	}
+	if key.Digest != "" && key.Digest != w.Ref.Digest {
+		return Config{}, telemetry.SourceMismatch, opGet.missingBecause(key.ID, ErrSourceMismatch)
+	}
+
+	// The reader can have the config without Redis, so nothing below waits for the end of an outage.
+	ctx = outage.NewContext(ctx, neverWait)
+	if err := s.saveLoaded(ctx, key, w); err != nil {
 		s.log.WarnContext(ctx, "A config was loaded from Options.Source and could not be saved in Redis; it is served without",
 			"op", opSource.name, "family", configFamily, "error", err)
 		return w.Config, telemetry.SourceUnsaved, nil
 	}
-	if key.Digest == "" && w.had.Err() == nil { // another writer saved it meanwhile, so it is newer
+
+	if key.Digest == "" && w.reply.Err() == nil { // another writer has saved the id meanwhile, and its content is newer
 		r := &configRead{key: key}
 		if err := s.fetch(ctx, []*configRead{r}, currentContent); err == nil {
 			return r.config, telemetry.SourceLoaded, r.err
 		}
 	}
-	return s.remember(w.Config, w.value.TTL, w.life).Config, telemetry.SourceLoaded, nil
+	cached := s.remember(w.Config, w.value.TTL, w.value.TTL)
+	return cached.Config, telemetry.SourceLoaded, nil
+}
+
+func neverWait(context.Context, error) bool { return false }
+
+// saveLoaded saves what the Source has returned for key. It never replaces the current content of the id.
+func (s *Store) saveLoaded(ctx context.Context, key Key, w *configWrite) error {
+	if key.Digest == "" {
+		return s.create(ctx, opSet, []*configWrite{w})
+	}
+	// The content of a digest may be outdated, so only refs get it.
+	return s.pipeline(ctx, opSet, func(p redis.Pipeliner) {
+		s.keepPrevious(ctx, p, key.ID, storedValue{Value: w.value, raw: w.raw}, w.value.TTL)
+	})
 }

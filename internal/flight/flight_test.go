@@ -69,7 +69,7 @@ func TestGroup_cancels_a_load_when_all_callers_leave(t *testing.T) {
 func TestGroup_reports_loads_that_did_not_finish(t *testing.T) {
 	t.Parallel()
 	ended := errors.New("ended")
-	g := Group[string, int]{Ended: ended, Log: slog.New(slog.DiscardHandler)}
+	g := Group[string, int]{ErrAborted: ended, Log: slog.New(slog.DiscardHandler)}
 	for name, end := range map[string]func(){"runtime.Goexit": runtime.Goexit, "a panic": func() { panic("x") }} {
 		if _, err := g.Do(t.Context(), "a", func(context.Context) (int, error) {
 			end()

@@ -16,8 +16,8 @@ import (
 // Bounds of the requests before and after a commit. They are short because the application may hold
 // locks on rows meanwhile.
 const (
-	changeWait     = 2 * time.Second
-	changeWaitEach = 10 * time.Millisecond // in addition, for each id
+	requestTimeout     = 2 * time.Second
+	requestTimeoutEach = 10 * time.Millisecond // in addition, for each id
 )
 
 // change is a transaction of the application on some states.
@@ -26,7 +26,9 @@ type change struct {
 	ids  []string
 }
 
-func (c change) wait() time.Duration { return changeWait + time.Duration(len(c.ids))*changeWaitEach }
+func (c change) timeout() time.Duration {
+	return requestTimeout + time.Duration(len(c.ids))*requestTimeoutEach
+}
 
 // Invalidate removes states and their guards.
 func (e *Engine[T]) Invalidate(ctx context.Context, ids ...string) error {
@@ -60,13 +62,13 @@ func (e *Engine[T]) Change(ctx context.Context, ids []string, commit func(contex
 	return err
 }
 
-// mark lists a change, and then deletes the guards of its states. From the listing on, nobody stores
-// a state. After an error some marks may exist; they expire.
+// mark lists a change, and then deletes the guards of its states. Readers that see the listed change store
+// no state. After an error the change may be listed for some states, until it expires.
 func (e *Engine[T]) mark(ctx context.Context, c change) error {
 	if err := e.Check(OpChange, c.ids...); err != nil {
 		return err
 	}
-	bounded, cancel := context.WithTimeout(ctx, c.wait())
+	bounded, cancel := context.WithTimeout(ctx, c.timeout())
 	defer cancel()
 	now := time.Now()
 	err := e.sendForEach(bounded, c.ids, func(p redis.Pipeliner, keys stateKeys) {
@@ -78,9 +80,10 @@ func (e *Engine[T]) mark(ctx context.Context, c change) error {
 	return e.Wrap(ctx, OpChange, err)
 }
 
-// finish ends a change whose outcome is known. It only logs an error, since the database has that outcome.
+// finish ends a change whose outcome is known. It only logs an error of Redis, since that
+// does not change the outcome in the database.
 func (e *Engine[T]) finish(ctx context.Context, c change) {
-	bounded, cancel := context.WithTimeout(ctx, c.wait())
+	bounded, cancel := context.WithTimeout(ctx, c.timeout())
 	defer cancel()
 	if err := e.drop(bounded, c); err != nil {
 		e.count(telemetry.StateUnconfirmed, 1)

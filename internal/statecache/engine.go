@@ -32,8 +32,8 @@ const (
 // ErrRolledBack says that a transaction was not committed and never will be.
 var ErrRolledBack = errors.New("rolled back")
 
-// clocksDiffer is by how much the clocks of processes may differ.
-const clocksDiffer = time.Minute
+// maxClockSkew is how much the clocks of processes may differ.
+const maxClockSkew = time.Minute
 
 // Options are the settings of an Engine. All are required but Version.
 type Options[T any] struct {
@@ -48,7 +48,7 @@ type Options[T any] struct {
 	TTL, ChangeTimeout time.Duration
 	Load               func(ctx context.Context, id string) (T, error)
 
-	// StateKind is in the names of the states themselves. Guards and changes have Kind.
+	// StateKind is the kind in the keys of the states themselves. The keys of guards and changes have Kind.
 	StateKind string
 	// Wait is how long a read waits for Redis, but at most half the time that its caller has.
 	Wait      time.Duration
@@ -63,8 +63,8 @@ type Options[T any] struct {
 // Engine caches states of one kind. It is safe for concurrent use.
 type Engine[T any] struct {
 	Options[T]
-	flights   flight.Group[loadKey, T]
-	warnOnce  sync.Once    // for the first state that cannot be cached
+	loads     flight.Group[loadKey, T]
+	warnOnce  sync.Once    // only the first state that cannot be cached is logged
 	skipUntil atomic.Int64 // until when reads do not ask Redis, in Unix nanoseconds
 
 	hits, misses prometheus.Counter
@@ -80,24 +80,29 @@ func New[T any](o Options[T]) *Engine[T] {
 		bypassed: o.Metrics.CacheBypass.WithLabelValues(telemetry.CacheState),
 	}
 	e.Log = o.Log.With("family", Family, "kind", o.Kind)
-	e.flights.Op, e.flights.Log = opLoad, o.Log
-	e.flights.Ended = fmt.Errorf("%s (%s): CacheOptions.Load or Options.Codec panicked or ended its goroutine", opLoad, Family)
+	e.loads.Op, e.loads.Log = opLoad, o.Log
+	e.loads.ErrAborted = fmt.Errorf("%s (%s): CacheOptions.Load or Options.Codec panicked or ended its goroutine", opLoad, Family)
 	return e
 }
 
 // Close cancels the loads that are under way.
-func (e *Engine[T]) Close() { e.flights.Close() }
+func (e *Engine[T]) Close() { e.loads.Close() }
 
 // stateKeys are the keys of one state in Redis.
 type stateKeys struct{ guard, state, changes string }
 
 func (e *Engine[T]) keysOf(id string) stateKeys {
-	return stateKeys{guard: e.Space.StateGuard(e.Kind, id), state: e.Space.State(e.StateKind, id), changes: e.Space.StateChanges(e.Kind, id)}
+	return stateKeys{
+		guard:   e.Space.StateGuard(e.Kind, id),
+		state:   e.Space.State(e.StateKind, id),
+		changes: e.Space.StateChanges(e.Kind, id),
+	}
 }
 
-// abandonedBefore returns the score up to which listed changes should have ended long ago: their processes died.
+// abandonedBefore returns the score below which a listed change counts as abandoned by a process that died.
+// A change's score is the time by which it has to end, in Unix microseconds.
 func abandonedBefore(now time.Time) string {
-	return strconv.FormatInt(now.Add(-clocksDiffer).UnixMicro(), 10)
+	return strconv.FormatInt(now.Add(-maxClockSkew).UnixMicro(), 10)
 }
 
 func (e *Engine[T]) count(event string, n int) {

@@ -20,7 +20,7 @@ import (
 )
 
 const (
-	// skipFor is for how long reads skip Redis after it did not answer.
+	// skipFor is how long reads skip Redis after it did not answer.
 	skipFor = time.Second
 	// parallelLoads is how many states one GetMany loads at a time.
 	parallelLoads = 8
@@ -59,61 +59,61 @@ func (e *Engine[T]) GetMany(ctx context.Context, ids ...string) (map[string]T, [
 		}
 		states[id] = state
 	}
-	var loads errgroup.Group
-	loads.SetLimit(parallelLoads)
+	var group errgroup.Group
+	group.SetLimit(parallelLoads)
 	for i, seen := range e.lookUp(ctx, ids...) {
 		if state, ok := e.open(ids[i], seen); ok { // on this goroutine, since a panic of a Codec is the caller's
 			collect(ids[i], state, nil)
 			continue
 		}
-		loads.Go(func() error {
+		group.Go(func() error {
 			state, err := e.load(ctx, ids[i], seen)
 			collect(ids[i], state, err)
 			return nil
 		})
 	}
-	_ = loads.Wait() // errs has the errors
+	_ = group.Wait() // errs has the errors
 	return states, errs
 }
 
-// found is what Redis has for an id. Each command has its own error.
-type found struct {
+// lookup has the replies of Redis for one id. Each command has its own error.
+type lookup struct {
 	created *redis.StatusCmd // creates the guard, if there was none
 	guard   *redis.StringCmd // the guard under which a state is valid now
 	changes *redis.IntCmd    // how many changes are under way
 	state   *redis.StringCmd
 }
 
-// err returns why the guard or the number of changes is unknown, or Redis takes no writes.
-func (f found) err() error {
-	refused := f.created.Err()
+// err returns an error if Redis takes no writes, or if the guard or the number of changes is unknown.
+func (seen lookup) err() error {
+	refused := seen.created.Err()
 	if errors.Is(refused, redis.Nil) { // there was a guard
 		refused = nil
 	}
-	return cmp.Or(refused, f.guard.Err(), f.changes.Err())
+	return cmp.Or(refused, seen.guard.Err(), seen.changes.Err())
 }
 
 // changing reports whether a change is under way. Older releases replace the guard by a mark meanwhile.
-func (f found) changing() bool {
-	return f.changes.Val() != 0 || strings.HasPrefix(f.guard.Val(), "!")
+func (seen lookup) changing() bool {
+	return seen.changes.Val() != 0 || strings.HasPrefix(seen.guard.Val(), "!")
 }
 
 // lookUp reads states and their guards. It creates missing guards.
-func (e *Engine[T]) lookUp(ctx context.Context, ids ...string) []found {
+func (e *Engine[T]) lookUp(ctx context.Context, ids ...string) []lookup {
 	pipe := e.Client.Pipeline()
-	all := make([]found, len(ids))
+	all := make([]lookup, len(ids))
 	for i, id := range ids {
 		keys := e.keysOf(id)
-		all[i] = found{
+		all[i] = lookup{
 			created: pipe.SetArgs(ctx, keys.guard, rand.Text(), redis.SetArgs{Mode: "NX", TTL: e.TTL}),
 			guard:   pipe.Get(ctx, keys.guard),
-			// Behind the guard: a change that this misses deletes the guard later.
+			// This has to follow the guard: a change that is not listed yet will delete the guard.
 			changes: pipe.ZCount(ctx, keys.changes, abandonedBefore(time.Now()), "+inf"),
 			state:   pipe.Get(ctx, keys.state),
 		}
 	}
 	cmds := pipe.Cmds()
-	err := e.ask(ctx, func(ctx context.Context) error {
+	err := e.askRedis(ctx, func(ctx context.Context) error {
 		_, err := pipe.Exec(ctx)
 		return rediserr.PipelineError(err, cmds)
 	})
@@ -122,13 +122,13 @@ func (e *Engine[T]) lookUp(ctx context.Context, ids ...string) []found {
 }
 
 // open decodes the state that Redis has, if it is valid.
-func (e *Engine[T]) open(id string, f found) (state T, ok bool) {
-	replica := rediserr.ReasonOf(f.created.Err()) == rediserr.ReasonReadOnly // it may lack an invalidation
-	guard := f.guard.Val()
-	if replica || guard == "" || f.state.Err() != nil {
+func (e *Engine[T]) open(id string, seen lookup) (state T, ok bool) {
+	replica := rediserr.ReasonOf(seen.created.Err()) == rediserr.ReasonReadOnly // a replica may lack an invalidation
+	guard := seen.guard.Val()
+	if replica || guard == "" || seen.state.Err() != nil {
 		return state, false
 	}
-	sealed, valid := strings.CutPrefix(f.state.Val(), e.prefix(guard))
+	sealed, valid := strings.CutPrefix(seen.state.Val(), e.prefix(guard))
 	if !valid {
 		e.count(telemetry.StateStale, 1)
 		return state, false
@@ -138,7 +138,7 @@ func (e *Engine[T]) open(id string, f found) (state T, ok bool) {
 		err = e.Unmarshal(plain, &state)
 	}
 	if err != nil {
-		e.unfit(err)
+		e.reportUncacheable(err)
 		return state, false
 	}
 	e.hits.Inc()
@@ -148,24 +148,24 @@ func (e *Engine[T]) open(id string, f found) (state T, ok bool) {
 // prefix returns what precedes the encoded state: its guard, and the version of the application.
 func (e *Engine[T]) prefix(guard string) string { return guard + e.Version + ":" }
 
-// boundTo returns to what an encrypted state is bound, in addition to its kind.
+// boundTo returns the id to which the encryption of a state is bound.
 func (e *Engine[T]) boundTo(id, guard string) string { return e.Version + ":" + guard + id }
 
 // load calls Load and stores its result, unless the state is being changed.
-func (e *Engine[T]) load(ctx context.Context, id string, f found) (T, error) {
+func (e *Engine[T]) load(ctx context.Context, id string, seen lookup) (T, error) {
 	e.misses.Inc()
-	key := loadKey{id, f.guard.Val()}
-	mayStore := f.err() == nil && !f.changing()
+	key := loadKey{id, seen.guard.Val()}
+	mayStore := seen.err() == nil && !seen.changing()
 	if !mayStore {
 		key.guard = rand.Text() // no caller may join: the state may change after the load began
-		if rediserr.Classify(ctx, f.err()) == rediserr.Denied {
-			e.warn(e.Wrap(ctx, OpGet, f.err()))
+		if rediserr.Classify(ctx, seen.err()) == rediserr.Denied {
+			e.warnUncached(e.Wrap(ctx, OpGet, seen.err()))
 		}
 		e.count(telemetry.StateBypass, 1)
 		began := time.Now()
 		defer func() { e.bypassed.Add(time.Since(began).Seconds()) }()
 	}
-	state, err := e.flights.Do(ctx, key, func(ctx context.Context) (T, error) {
+	state, err := e.loads.Do(ctx, key, func(ctx context.Context) (T, error) {
 		state, err := e.loadWithoutValues(ctx, id)
 		if err == nil && mayStore {
 			e.store(ctx, id, key.guard, state)
@@ -173,7 +173,7 @@ func (e *Engine[T]) load(ctx context.Context, id string, f found) (T, error) {
 		return state, err
 	})
 	if err != nil {
-		closed := e.Check(OpGet)
+		closed := e.Check(OpGet) // if Close has cancelled the load, the caller gets ErrClosed
 		return state, cmp.Or(closed, err)
 	}
 	return state, nil
@@ -199,17 +199,18 @@ func (e *Engine[T]) store(ctx context.Context, id, guard string, state T) {
 		err = envelope.ErrTooLarge
 	}
 	if err != nil {
-		e.unfit(err)
+		e.reportUncacheable(err)
 		return
 	}
-	value := e.prefix(guard) + string(e.Envelope.Seal(Family+":"+e.Kind, e.boundTo(id, guard), plain))
-	_ = e.ask(ctx, func(ctx context.Context) error { return e.Client.Set(ctx, e.keysOf(id).state, value, e.TTL).Err() })
+	sealed := e.Envelope.Seal(Family+":"+e.Kind, e.boundTo(id, guard), plain)
+	value := e.prefix(guard) + string(sealed)
+	_ = e.askRedis(ctx, func(ctx context.Context) error { return e.Client.Set(ctx, e.keysOf(id).state, value, e.TTL).Err() })
 }
 
-// ask calls do, which sends a request to Redis, with a bounded context. After a failed connection
+// askRedis calls do, which sends a request to Redis, with a bounded context. After a failed connection
 // or a time-out it asks nothing for a while: the state is in the database too, and each read would
 // wait for a server that does not answer.
-func (e *Engine[T]) ask(ctx context.Context, do func(context.Context) error) error {
+func (e *Engine[T]) askRedis(ctx context.Context, do func(context.Context) error) error {
 	if time.Now().UnixNano() < e.skipUntil.Load() {
 		return errSkipped
 	}
@@ -226,13 +227,13 @@ func (e *Engine[T]) ask(ctx context.Context, do func(context.Context) error) err
 	return err
 }
 
-// unfit counts a state that cannot be encoded or decoded.
-func (e *Engine[T]) unfit(err error) {
+// reportUncacheable counts and logs a state that cannot be encoded or decoded.
+func (e *Engine[T]) reportUncacheable(err error) {
 	e.count(telemetry.StateUnfit, 1)
-	e.warn(err)
+	e.warnUncached(err)
 }
 
-func (e *Engine[T]) warn(err error) {
+func (e *Engine[T]) warnUncached(err error) {
 	e.warnOnce.Do(func() {
 		e.Log.Warn("A state cannot be cached; every read loads it from the database", "op", OpGet, "error", err)
 	})

@@ -15,27 +15,37 @@ import (
 // their names, there is no white space, and strings have only necessary escapes. Numbers
 // stay as they are written, since no number type holds all of them. An object with the same
 // member twice is an error, because decoders disagree about its meaning.
-//
-// With marshalled, text must come from Marshal. This saves a check.
-func Of(text []byte, marshalled bool) ([]byte, error) {
+func Of(text []byte) ([]byte, error) {
 	if !utf8.Valid(text) {
-		return nil, errors.New("it is not valid UTF-8")
+		return nil, errNotUTF8
 	}
-	if !marshalled {
-		compact := bytes.NewBuffer(make([]byte, 0, len(text)))
-		if json.Compact(compact, text) != nil { // the error may contain a part of the text
-			return nil, errors.New("it is not valid JSON")
-		}
-		text = compact.Bytes()
+	compact := bytes.NewBuffer(make([]byte, 0, len(text)))
+	if err := json.Compact(compact, text); err != nil {
+		return nil, errors.New("it is not valid JSON") // err may contain a part of the text
 	}
-	w := writer{in: text, out: make([]byte, 0, len(text))} // the canonical form is not longer
+	return rewrite(compact.Bytes())
+}
+
+// OfMarshalled is Of for a text from Marshal. It saves the check that this is JSON without white space.
+func OfMarshalled(text []byte) ([]byte, error) {
+	if !utf8.Valid(text) { // a MarshalJSON method may return any bytes in a string
+		return nil, errNotUTF8
+	}
+	return rewrite(text)
+}
+
+var errNotUTF8 = errors.New("it is not valid UTF-8")
+
+func rewrite(compact []byte) ([]byte, error) {
+	w := writer{in: compact, out: make([]byte, 0, len(compact))} // the canonical form is not longer
 	if err := w.value(); err != nil {
 		return nil, err
 	}
 	return w.out, nil
 }
 
-// writer reads valid JSON without white space.
+// writer moves JSON from in to out, and brings it into canonical form on the way. in must be valid JSON
+// without white space. Each of the methods value, array, object, string and literal moves one such element.
 type writer struct {
 	in, out []byte
 	sorted  []byte // buffer for the members of an object
@@ -55,27 +65,34 @@ func (w *writer) value() error {
 		return w.array()
 	case '"':
 		w.string()
-	default: // a number, true, false or null
-		end := 0
-		for end < len(w.in) && w.in[end] != ',' && w.in[end] != ']' && w.in[end] != '}' {
-			end++
-		}
-		w.copy(end)
+	default:
+		w.literal()
 	}
 	return nil
 }
 
+// literal copies a number, true, false or null.
+func (w *writer) literal() {
+	for i, c := range w.in {
+		if c == ',' || c == ']' || c == '}' {
+			w.copy(i)
+			return
+		}
+	}
+	w.copy(len(w.in)) // it is the whole document
+}
+
 func (w *writer) array() error {
-	w.copy(1) // the bracket
+	w.copy(len("["))
 	for w.in[0] != ']' {
 		if err := w.value(); err != nil {
 			return err
 		}
 		if w.in[0] == ',' {
-			w.copy(1)
+			w.copy(len(","))
 		}
 	}
-	w.copy(1)
+	w.copy(len("]"))
 	return nil
 }
 
@@ -86,7 +103,7 @@ type member struct {
 }
 
 func (w *writer) object() error {
-	w.copy(1)
+	w.copy(len("{"))
 	first := len(w.out)
 	var few [16]member // most objects need no allocation
 	members := few[:0]
@@ -94,16 +111,17 @@ func (w *writer) object() error {
 		m := member{start: len(w.out)}
 		w.string()
 		m.name = decoded(w.out[m.start:])
-		w.copy(1) // the colon
+		w.copy(len(":"))
 		if err := w.value(); err != nil {
 			return err
 		}
 		m.end = len(w.out)
 		members = append(members, m)
 		if w.in[0] == ',' {
-			w.copy(1)
+			w.copy(len(","))
 		}
 	}
+
 	if !ascending(members) {
 		slices.SortFunc(members, func(a, b member) int { return bytes.Compare(a.name, b.name) })
 		if !ascending(members) {
@@ -111,7 +129,7 @@ func (w *writer) object() error {
 		}
 		w.rearrange(first, members)
 	}
-	w.copy(1)
+	w.copy(len("}"))
 	return nil
 }
 
@@ -125,7 +143,7 @@ func ascending(members []member) bool {
 	return true
 }
 
-// rearrange puts the members that out has from first on into this order.
+// rearrange puts the members of an object into this order. They begin at out[first].
 func (w *writer) rearrange(first int, members []member) {
 	if w.sorted == nil {
 		w.sorted = make([]byte, 0, cap(w.out))
@@ -150,50 +168,63 @@ func decoded(text []byte) []byte {
 
 // string copies a string and brings its escapes into canonical form.
 func (w *writer) string() {
-	w.copy(1)
-	afterQuote := len(w.in) // how much of the input follows the next quote, which may be an escaped one
+	w.copy(len(`"`))
+	throughQuote := 0 // length of the input up to and with the next quote, which may be an escaped one
 	for {
-		if len(w.in) <= afterQuote { // not for each escape, which would take quadratic time
-			afterQuote = len(w.in) - bytes.IndexByte(w.in, '"') - 1
+		if throughQuote <= 0 { // a new search after each escape would take quadratic time
+			throughQuote = bytes.IndexByte(w.in, '"') + 1
 		}
-		throughQuote := len(w.in) - afterQuote
 		backslash := bytes.IndexByte(w.in[:throughQuote], '\\')
 		if backslash < 0 {
 			w.copy(throughQuote)
 			return
 		}
+		before := len(w.in)
 		w.copy(backslash)
 		w.escape()
+		throughQuote -= before - len(w.in)
 	}
 }
 
-// escape copies one escape. Only quotes, backslashes, control characters and halves of surrogate
-// pairs need one, and get the shortest.
+// escape copies one escape, or writes its character if that needs none.
 func (w *writer) escape() {
 	switch w.in[1] {
-	case '/':
-		w.in = w.in[1:]
-		w.copy(1)
-		return
 	case 'u':
+		w.writeRune(w.readRune())
+	case '/':
+		w.out = append(w.out, '/')
+		w.in = w.in[len(`\/`):]
 	default:
-		w.copy(2)
-		return
+		w.copy(len(`\n`))
 	}
+}
+
+const unicodeEscapeBytes = len(`\u0000`)
+
+// readRune reads an escape \uXXXX, or two if they are a surrogate pair.
+func (w *writer) readRune() rune {
 	r := codeUnit(w.in)
-	w.in = w.in[6:]
-	if utf16.IsSurrogate(r) && w.in[0] == '\\' && w.in[1] == 'u' {
-		if pair := utf16.DecodeRune(r, codeUnit(w.in)); pair != utf8.RuneError {
-			r = pair
-			w.in = w.in[6:]
-		}
+	w.in = w.in[unicodeEscapeBytes:]
+	if !utf16.IsSurrogate(r) || !bytes.HasPrefix(w.in, []byte(`\u`)) {
+		return r
 	}
+	pair := utf16.DecodeRune(r, codeUnit(w.in))
+	if pair == utf8.RuneError {
+		return r
+	}
+	w.in = w.in[unicodeEscapeBytes:]
+	return pair
+}
+
+// writeRune writes a character of a string. Only quotes, backslashes, control characters and halves of
+// surrogate pairs need an escape, and they get the shortest one.
+func (w *writer) writeRune(r rune) {
 	switch {
 	case utf16.IsSurrogate(r):
 		w.out = fmt.Appendf(w.out, `\u%04x`, r)
 	case r < ' ' || r == '"' || r == '\\':
-		text, _ := json.Marshal(string(r)) // a string has JSON
-		w.out = append(w.out, text[1:len(text)-1]...)
+		quoted, _ := json.Marshal(string(r)) // it cannot fail for a string
+		w.out = append(w.out, quoted[1:len(quoted)-1]...)
 	default:
 		w.out = utf8.AppendRune(w.out, r)
 	}
@@ -201,6 +232,6 @@ func (w *writer) escape() {
 
 // codeUnit parses the escape \uXXXX at the start of text.
 func codeUnit(text []byte) rune {
-	n, _ := strconv.ParseUint(string(text[2:6]), 16, 16) // it is valid
+	n, _ := strconv.ParseUint(string(text[len(`\u`):unicodeEscapeBytes]), 16, 16) // it is valid
 	return rune(n)
 }

@@ -32,11 +32,11 @@ func TestCanonical_gives_equal_values_one_form(t *testing.T) {
 		"{\"\\n\":1,\"\\t\":2,\"!\":3}":          "{\"\\t\":2,\"\\n\":1,\"!\":3}", // sorted by the decoded names
 		`{"é":1,"z":2,"\ud800":3}`:               `{"z":2,"é":1,"\ud800":3}`,
 	} {
-		got, err := Of([]byte(in), false)
+		got, err := Of([]byte(in))
 		if err != nil || string(got) != want {
 			t.Errorf("%s: got %s, %v; want %s", in, got, err, want)
 		}
-		if again, err := Of(got, false); err != nil || !bytes.Equal(again, got) {
+		if again, err := Of(got); err != nil || !bytes.Equal(again, got) {
 			t.Errorf("%s: got %s, %v the second time; want %s", in, again, err, got)
 		}
 	}
@@ -58,7 +58,7 @@ func TestCanonical_sorts_large_objects(t *testing.T) {
 		members = append(members, strings.Trim(string(text), "{}"))
 	}
 	rand.Shuffle(len(members), func(i, j int) { members[i], members[j] = members[j], members[i] })
-	got, err := Of([]byte("{"+strings.Join(members, ",")+"}"), false)
+	got, err := Of([]byte("{" + strings.Join(members, ",") + "}"))
 	if err != nil || !bytes.Equal(got, want) {
 		t.Fatalf("got %s, %v; want %s", got, err, want)
 	}
@@ -88,8 +88,8 @@ func TestCanonical_keeps_the_meaning(t *testing.T) {
 		if err := json.Indent(&indented, plain, "\t", "  "); err != nil {
 			t.Fatal(err)
 		}
-		a, errA := Of(plain, true)
-		b, errB := Of(indented.Bytes(), false)
+		a, errA := OfMarshalled(plain)
+		b, errB := Of(indented.Bytes())
 		if errA != nil || errB != nil || !bytes.Equal(a, b) {
 			t.Fatalf("got %s, %v and %s, %v; want equal texts", a, errA, b, errB)
 		}
@@ -111,14 +111,14 @@ func FuzzCanonical(f *testing.F) {
 		f.Add([]byte(text))
 	}
 	f.Fuzz(func(t *testing.T, text []byte) {
-		got, err := Of(text, false)
+		got, err := Of(text)
 		if err != nil {
 			return
 		}
 		if !json.Valid(got) {
 			t.Fatalf("%q: got %q, which is not JSON", text, got)
 		}
-		if again, err := Of(got, false); err != nil || !bytes.Equal(got, again) {
+		if again, err := Of(got); err != nil || !bytes.Equal(got, again) {
 			t.Fatalf("%q: got %q, %v the second time", got, again, err)
 		}
 		var before, after any

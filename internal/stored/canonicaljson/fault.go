@@ -3,9 +3,9 @@ package canonicaljson
 import (
 	"bytes"
 	"cmp"
-	"encoding"
 	"encoding/json"
 	"fmt"
+	"iter"
 	"math"
 	"reflect"
 	"slices"
@@ -15,30 +15,19 @@ import (
 	"github.com/compozy/temporal-redis/internal/excerpt"
 )
 
-var (
-	jsonMarshaler = reflect.TypeFor[json.Marshaler]()
-	textMarshaler = reflect.TypeFor[encoding.TextMarshaler]()
-	errorType     = reflect.TypeFor[error]()
-)
-
-// marshalsItself reports whether encoding/json leaves the encoding to methods of t.
-func marshalsItself(t reflect.Type) bool {
-	p := reflect.PointerTo(t)
-	return t.Kind() != reflect.Interface && (p.Implements(jsonMarshaler) || p.Implements(textMarshaler))
-}
-
 // Refused explains why v has no JSON: place, Go type and remedy of the first part that
 // encoding/json refuses. It is empty if there is none.
-func Refused(v any) string { return find(reflect.ValueOf(v), "", 0, refusal) }
+func Refused(v any) string { return firstFault(part{value: reflect.ValueOf(v)}, refusal) }
 
 // Lost does the same for a part of v that is missing in the JSON that encoding/json made without an
 // error: bytes of a string that are not UTF-8, or the text of an error.
 func Lost(v any, made []byte) string {
-	// encoding/json writes U+FFFD as an escape only where it replaces invalid bytes.
+	// Most texts need no search. encoding/json writes U+FFFD as an escape only where it replaces invalid
+	// bytes, and it writes a struct without exported fields as {}.
 	if !bytes.Contains(made, []byte(`\ufffd`)) && !bytes.Contains(made, []byte(`{}`)) {
 		return ""
 	}
-	return find(reflect.ValueOf(v), "", 0, loss)
+	return firstFault(part{value: reflect.ValueOf(v)}, loss)
 }
 
 const (
@@ -47,53 +36,74 @@ const (
 	maxShownKey   = 40   // bytes of a map's key in it
 )
 
-// find calls check for v and all that encoding/json writes for it, except inside of types that marshal
-// themselves. It returns the first answer with its place.
-func find(v reflect.Value, place string, depth int, check func(reflect.Value) string) string {
-	if !v.IsValid() {
+// part is a value, or something inside of it.
+type part struct {
+	value reflect.Value
+	place string // the way to it, like ".tools[2].name"
+	depth int
+}
+
+// firstFault calls check for p and for everything that encoding/json writes for it, except inside of types that
+// marshal themselves. It returns the first answer with its place, or "" if there is none.
+func firstFault(p part, check func(reflect.Value) string) string {
+	if !p.value.IsValid() {
 		return ""
 	}
-	what := check(v)
-	if depth > maxFaultDepth {
-		what = `contains itself, or has too many levels; leave the field that leads back out, with the tag json:"-"`
+	fault := check(p.value)
+	if p.depth > maxFaultDepth {
+		fault = `contains itself, or has too many levels; leave the field that leads back out, with the tag json:"-"`
 	}
-	if what != "" {
-		place = excerpt.Of(cmp.Or(strings.TrimPrefix(place, "."), "the value"), maxPlace)
-		return fmt.Sprintf("%s (%v) %s", place, v.Type(), what)
+	if fault != "" {
+		place := cmp.Or(strings.TrimPrefix(p.place, "."), "the value")
+		return fmt.Sprintf("%s (%v) %s", excerpt.Of(place, maxPlace), p.value.Type(), fault)
 	}
-	if marshalsItself(v.Type()) {
+
+	if marshalsItself(p.value.Type()) {
 		return ""
 	}
-	found := ""
-	in := func(part reflect.Value, name string) bool {
-		found = find(part, place+name, depth+1, check)
-		return found != ""
-	}
-	switch v.Kind() {
-	case reflect.Pointer, reflect.Interface:
-		in(v.Elem(), "")
-	case reflect.Struct:
-		for field, value := range v.Fields() {
-			name, _, _ := strings.Cut(field.Tag.Get("json"), ",")
-			written := (field.IsExported() || field.Anonymous) && field.Tag.Get("json") != "-"
-			if written && in(value, "."+cmp.Or(name, field.Name)) {
-				break
-			}
-		}
-	case reflect.Slice, reflect.Array:
-		for i := range v.Len() {
-			if in(v.Index(i), fmt.Sprintf("[%d]", i)) {
-				break
-			}
-		}
-	case reflect.Map:
-		for _, key := range sortedKeys(v) {
-			if name := "." + shown(key); in(key, name) || in(v.MapIndex(key), name) {
-				break
-			}
+	for name, value := range children(p.value) {
+		child := part{value: value, place: p.place + name, depth: p.depth + 1}
+		if found := firstFault(child, check); found != "" {
+			return found
 		}
 	}
-	return found
+	return ""
+}
+
+// children yields what encoding/json writes directly inside of v, each with its step in a place.
+func children(v reflect.Value) iter.Seq2[string, reflect.Value] {
+	return func(yield func(string, reflect.Value) bool) {
+		switch v.Kind() {
+		case reflect.Pointer, reflect.Interface:
+			yield("", v.Elem())
+		case reflect.Struct:
+			for field, value := range v.Fields() {
+				if !isEncoded(field) {
+					continue
+				}
+				name, _, _ := strings.Cut(field.Tag.Get("json"), ",")
+				if !yield("."+cmp.Or(name, field.Name), value) {
+					return
+				}
+			}
+		case reflect.Slice, reflect.Array:
+			for i := range v.Len() {
+				if !yield(fmt.Sprintf("[%d]", i), v.Index(i)) {
+					return
+				}
+			}
+		case reflect.Map:
+			for _, key := range sortedKeys(v) {
+				name := "." + shown(key)
+				if !yield(name, key) {
+					return
+				}
+				if !yield(name, v.MapIndex(key)) {
+					return
+				}
+			}
+		}
+	}
 }
 
 func sortedKeys(v reflect.Value) []reflect.Value {
@@ -102,7 +112,7 @@ func sortedKeys(v reflect.Value) []reflect.Value {
 
 func shown(key reflect.Value) string { return excerpt.Line(fmt.Sprint(key), maxShownKey) }
 
-// refusal says why encoding/json refuses v, apart from its parts.
+// refusal says why encoding/json refuses v. It does not look at the children of v.
 func refusal(v reflect.Value) string {
 	switch v.Kind() {
 	case reflect.Float32, reflect.Float64:
@@ -122,10 +132,11 @@ func refusal(v reflect.Value) string {
 	return ""
 }
 
-// badKey names a key that cannot be the name of a member, as YAML has them.
+// badKey names a key of a map that cannot be the name of a JSON member. Maps from YAML often have such keys.
 func badKey(v reflect.Value) string {
 	t := v.Type().Key()
-	if t.Kind() == reflect.String || (t.Kind() >= reflect.Int && t.Kind() <= reflect.Uintptr) || t.Implements(textMarshaler) {
+	isInteger := t.Kind() >= reflect.Int && t.Kind() <= reflect.Uintptr
+	if t.Kind() == reflect.String || isInteger || t.Implements(textMarshaler) {
 		return ""
 	}
 	for _, key := range sortedKeys(v) {
@@ -142,7 +153,7 @@ func badKey(v reflect.Value) string {
 	return "has no JSON; use a map[string]any"
 }
 
-// loss says what encoding/json leaves out of v, apart from its parts.
+// loss says what encoding/json leaves out of v. It does not look at the children of v.
 func loss(v reflect.Value) string {
 	if marshalsItself(v.Type()) {
 		return ""
@@ -150,11 +161,17 @@ func loss(v reflect.Value) string {
 	if v.Kind() == reflect.String && !utf8.ValidString(v.String()) {
 		return "is not valid UTF-8; convert it, or use a field of type []byte"
 	}
-	p := reflect.PointerTo(v.Type())
-	if v.Kind() == reflect.Struct && !v.IsZero() && v.CanInterface() && (p.Implements(errorType) || p.Implements(protoMessage)) {
-		if text, err := json.Marshal(v.Interface()); err == nil && string(text) == "{}" {
-			return "has only fields that encoding/json leaves out; save its text"
-		}
+	if !isErrorOrMessage(v.Type()) || v.IsZero() || !v.CanInterface() {
+		return ""
+	}
+	if text, err := json.Marshal(v.Interface()); err == nil && string(text) == "{}" {
+		return "has only fields that encoding/json leaves out; save its text"
 	}
 	return ""
+}
+
+// isErrorOrMessage reports whether t is a struct of a kind whose unexported fields often hold all its content.
+func isErrorOrMessage(t reflect.Type) bool {
+	p := reflect.PointerTo(t)
+	return t.Kind() == reflect.Struct && (p.Implements(reflect.TypeFor[error]()) || p.Implements(protoMessage))
 }

@@ -12,34 +12,44 @@ import (
 // encoding/json can read most protobuf messages that it writes, and released versions store them
 // that way. It cannot read a oneof, for example. Such messages are stored in their own JSON.
 
-// Marshal returns the JSON of v, without white space.
-func Marshal(v any) ([]byte, error) {
-	if m := messageOf(v); m != nil {
-		return marshalMessage(m)
-	}
-	return json.Marshal(v)
-}
-
 var protoMessage = reflect.TypeFor[proto.Message]()
 
 // messageOf returns the protobuf message that v is, or points to, or nil.
 func messageOf(v any) proto.Message {
-	m, ok := v.(proto.Message)
-	if !ok {
-		if at := reflect.ValueOf(v); at.Kind() == reflect.Pointer && at.Type().Elem().Implements(protoMessage) {
+	m, isMessage := v.(proto.Message)
+	if !isMessage {
+		at := reflect.ValueOf(v)
+		if at.Kind() == reflect.Pointer && at.Type().Elem().Implements(protoMessage) {
 			m, _ = reflect.TypeAssert[proto.Message](at.Elem())
 		}
 	}
-	if m == nil || !m.ProtoReflect().IsValid() ||
-		reflect.TypeOf(m.ProtoReflect().Interface()) != reflect.TypeOf(m) { // nil, or a struct that embeds a message
+	if m == nil || !m.ProtoReflect().IsValid() { // a nil pointer is not valid
+		return nil
+	}
+	onlyEmbedsOne := reflect.TypeOf(m) != reflect.TypeOf(m.ProtoReflect().Interface())
+	if onlyEmbedsOne {
 		return nil
 	}
 	return m
 }
 
+// targetMessage returns the protobuf message to decode into, or nil if v points to none. If v points
+// to a nil pointer to a message, it allocates the message.
+func targetMessage(v any) proto.Message {
+	pointer := reflect.ValueOf(v)
+	if pointer.Kind() != reflect.Pointer || pointer.IsNil() {
+		return nil
+	}
+	target := pointer.Elem()
+	if target.Kind() == reflect.Pointer && target.IsNil() && target.Type().Implements(protoMessage) {
+		target.Set(reflect.New(target.Type().Elem()))
+	}
+	return messageOf(v)
+}
+
 func marshalMessage(m proto.Message) ([]byte, error) {
 	text, err := json.Marshal(m)
-	if back := m.ProtoReflect().New().Interface(); err == nil && readStrictly(text, back) == nil && proto.Equal(m, back) {
+	if err == nil && decodesTo(text, m) {
 		return text, nil
 	}
 	text, err = protojson.Marshal(m)
@@ -49,20 +59,31 @@ func marshalMessage(m proto.Message) ([]byte, error) {
 	return json.Marshal(json.RawMessage(text)) // without protojson's white space
 }
 
-// unmarshalMessage reads what marshalMessage wrote, also by a process with another version of the
+// decodesTo reports whether encoding/json reads text as a message that equals want.
+func decodesTo(text []byte, want proto.Message) bool {
+	got := want.ProtoReflect().New().Interface()
+	if err := readStrictly(text, got); err != nil {
+		return false
+	}
+	return proto.Equal(got, want)
+}
+
+// unmarshalMessage reads what marshalMessage wrote, even in a process with another version of the
 // schema.
 func unmarshalMessage(text []byte, m proto.Message) error {
-	if readStrictly(text, m) == nil {
+	if err := readStrictly(text, m); err == nil {
 		return nil
 	}
-	err := protojson.UnmarshalOptions{DiscardUnknown: true}.Unmarshal(text, m)
-	if err != nil {
-		proto.Reset(m)
-		if json.Unmarshal(text, m) == nil {
-			return nil
-		}
+	protoErr := protojson.UnmarshalOptions{DiscardUnknown: true}.Unmarshal(text, m)
+	if protoErr == nil {
+		return nil
 	}
-	return err
+	// encoding/json may have written it, with fields that this schema lacks.
+	proto.Reset(m)
+	if err := json.Unmarshal(text, m); err != nil {
+		return protoErr
+	}
+	return nil
 }
 
 // readStrictly is json.Unmarshal, but returns an error for unknown fields.

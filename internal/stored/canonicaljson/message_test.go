@@ -35,7 +35,7 @@ func TestMessages_are_read_as_they_were_written(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		canonical, err := Of(text, true)
+		canonical, err := OfMarshalled(text)
 		if err != nil {
 			t.Fatal(err)
 		}

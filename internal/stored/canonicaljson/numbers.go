@@ -2,36 +2,22 @@ package canonicaljson
 
 import (
 	"bytes"
-	"encoding"
 	"encoding/json"
 	"reflect"
 	"strconv"
 	"strings"
 )
 
-// Unmarshal is json.Unmarshal, with two exceptions. A number decoded into an interface (as in a
-// map[string]any) becomes a json.Number if a float64 would lose digits of it. And it reads
-// protobuf messages from their own JSON too.
-func Unmarshal(data []byte, v any) error {
-	if at := reflect.ValueOf(v); at.Kind() == reflect.Pointer && !at.IsNil() && string(data) != "null" {
-		at = at.Elem()
-		if at.Kind() == reflect.Pointer && at.IsNil() && at.Type().Implements(protoMessage) {
-			at.Set(reflect.New(at.Type().Elem()))
-		}
-		if m := messageOf(v); m != nil {
-			return unmarshalMessage(data, m)
-		}
-	}
-	if !hasLongNumber(data) {
-		return json.Unmarshal(data, v)
-	}
+// unmarshalLongNumbers decodes all numbers in interfaces as json.Number, and then makes those a
+// float64 that lose no digits by it.
+func unmarshalLongNumbers(data []byte, v any) error {
 	decoder := json.NewDecoder(bytes.NewReader(data))
 	decoder.UseNumber()
-	err := decoder.Decode(v)
-	if err == nil {
-		shortener{}.shorten(reflect.ValueOf(v))
+	if err := decoder.Decode(v); err != nil {
+		return err
 	}
-	return err
+	restoreFloats(reflect.ValueOf(v), make(map[uintptr]bool))
+	return nil
 }
 
 // exactDigits is the number of decimal digits that every float64 can hold.
@@ -55,22 +41,9 @@ func hasLongNumber(data []byte) bool {
 	return false
 }
 
-var (
-	jsonUnmarshaler = reflect.TypeFor[json.Unmarshaler]()
-	textUnmarshaler = reflect.TypeFor[encoding.TextUnmarshaler]()
-)
-
-// unmarshalsItself reports whether encoding/json leaves the decoding to methods of t.
-func unmarshalsItself(t reflect.Type) bool {
-	p := reflect.PointerTo(t)
-	return p.Implements(jsonUnmarshaler) || p.Implements(textUnmarshaler)
-}
-
-// shortener holds the pointers that it followed: a value that the caller made may contain itself.
-type shortener map[uintptr]bool
-
-// shorten replaces each json.Number in an interface by a float64, if that has the same digits.
-func (s shortener) shorten(v reflect.Value) {
+// restoreFloats replaces each json.Number in an interface by a float64, if that has the same digits. visited
+// has the pointers that it has followed, since a value that the caller made may contain itself.
+func restoreFloats(v reflect.Value, visited map[uintptr]bool) {
 	if unmarshalsItself(v.Type()) {
 		return
 	}
@@ -79,46 +52,56 @@ func (s shortener) shorten(v reflect.Value) {
 		if v.IsNil() || !v.CanSet() {
 			return
 		}
-		number, ok := reflect.TypeAssert[json.Number](v.Elem())
-		if !ok {
-			s.shorten(v.Elem())
-		} else if f, err := number.Float64(); err == nil && isNumber(f, number.String()) {
+		number, isNumber := reflect.TypeAssert[json.Number](v.Elem())
+		if !isNumber {
+			restoreFloats(v.Elem(), visited)
+			return
+		}
+		if f, exact := exactFloat(number); exact {
 			v.Set(reflect.ValueOf(f))
 		}
 	case reflect.Pointer:
-		if !v.IsNil() && !s[v.Pointer()] {
-			s[v.Pointer()] = true
-			s.shorten(v.Elem())
+		if !v.IsNil() && !visited[v.Pointer()] {
+			visited[v.Pointer()] = true
+			restoreFloats(v.Elem(), visited)
 		}
 	case reflect.Struct:
 		for field, value := range v.Fields() {
 			if field.IsExported() || field.Anonymous {
-				s.shorten(value)
+				restoreFloats(value, visited)
 			}
 		}
 	case reflect.Slice, reflect.Array:
 		for i := range v.Len() {
-			s.shorten(v.Index(i))
+			restoreFloats(v.Index(i), visited)
 		}
 	case reflect.Map:
 		for key, value := range v.Seq2() {
-			changed := reflect.New(value.Type()).Elem()
-			changed.Set(value)
-			s.shorten(changed)
-			v.SetMapIndex(key, changed)
+			settable := reflect.New(value.Type()).Elem() // the values of a map are not
+			settable.Set(value)
+			restoreFloats(settable, visited)
+			v.SetMapIndex(key, settable)
 		}
 	}
 }
 
-// isNumber reports whether f is the number in text: formatted with as many digits, or with
-// as few as identify a float64, it has the same digits.
-func isNumber(f float64, text string) bool {
-	digits := digitsOf(text)
-	return len(digits) <= exactDigits || digitsOf(strconv.FormatFloat(f, 'e', len(digits)-1, 64)) == digits ||
-		strings.TrimRight(digitsOf(strconv.FormatFloat(f, 'e', -1, 64)), "0") == strings.TrimRight(digits, "0")
+// exactFloat returns the float64 of a number, and whether that has the same digits: either when it is formatted
+// with as many digits, or with as few as identify a float64.
+func exactFloat(number json.Number) (f float64, exact bool) {
+	f, err := number.Float64()
+	if err != nil {
+		return 0, false
+	}
+	digits := digitsOf(number.String())
+	if len(digits) <= exactDigits {
+		return f, true
+	}
+	asMany := digitsOf(strconv.FormatFloat(f, 'e', len(digits)-1, 64))
+	fewest := digitsOf(strconv.FormatFloat(f, 'e', -1, 64))
+	return f, asMany == digits || strings.TrimRight(fewest, "0") == strings.TrimRight(digits, "0")
 }
 
-// digitsOf returns the digits of a number without leading zeros and exponent.
+// digitsOf returns the digits of a number without sign, leading zeros, point and exponent.
 func digitsOf(text string) string {
 	if i := strings.IndexAny(text, "eE"); i >= 0 {
 		text = text[:i]

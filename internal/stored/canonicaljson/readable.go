@@ -7,8 +7,8 @@ import (
 
 var readable sync.Map // reflect.Type -> bool
 
-// ReadsBack reports whether encoding/json can read all values of a type that it can write. If not,
-// it depends on the value: an interface that is nil can be read, for example.
+// ReadsBack reports whether encoding/json can read every value of a type that it can write. If not, it may
+// still read some: a field of an interface type is readable while it is nil, for example.
 func ReadsBack(t reflect.Type) bool {
 	if known, ok := readable.Load(t); ok {
 		return known == true
@@ -18,7 +18,7 @@ func ReadsBack(t reflect.Type) bool {
 	return reads
 }
 
-// readsBack does this for a type and all that it contains. seen has the types under examination.
+// readsBack examines a type and all that it contains. seen ends the recursion in types that contain themselves.
 func readsBack(t reflect.Type, seen map[reflect.Type]bool) bool {
 	if seen[t] {
 		return true
@@ -39,11 +39,11 @@ func readsBack(t reflect.Type, seen map[reflect.Type]bool) bool {
 		return readsBack(t.Key(), seen) && readsBack(t.Elem(), seen)
 	case reflect.Struct:
 		for f := range t.Fields() {
-			hidden := !f.IsExported()
-			if (hidden && !f.Anonymous) || f.Tag.Get("json") == "-" {
+			if !isEncoded(f) {
 				continue
 			}
-			if (hidden && f.Type.Kind() == reflect.Pointer) || !readsBack(f.Type, seen) {
+			cannotAllocate := !f.IsExported() && f.Type.Kind() == reflect.Pointer // an embedded pointer to an unexported struct
+			if cannotAllocate || !readsBack(f.Type, seen) {
 				return false
 			}
 		}

@@ -33,13 +33,13 @@ var (
 
 const (
 	dictionaryID = 1 // of dictionary1, as stored in a value
-	// s2Limit is the largest value in bytes that S2 compresses with a dictionary: it finds nothing to
-	// compress after that.
+	// s2Limit is the largest value in bytes that gets the dictionary with S2. With a dictionary, S2 finds
+	// nothing to compress beyond that size.
 	s2Limit = 64 << 10
 )
 
-// The whole process shares these, and makes them on first use, since their tables are much larger than
-// a value. They start no goroutines.
+// The whole process shares these coders, since their tables are much larger than a value. It makes them on
+// first use. They start no goroutines.
 var (
 	s2Dictionary = sync.OnceValue(func() *s2.Dict { return s2.MakeDict(dictionary1, []byte(`{"agent":{"actions":[{"id":"`)) })
 	zstdEncoder  = sync.OnceValue(func() *zstd.Encoder {
@@ -58,7 +58,7 @@ var (
 	})
 )
 
-// must is for arguments that are always valid.
+// must returns the result of a constructor whose arguments are always valid.
 func must[T any](v T, err error) T {
 	if err != nil {
 		panic("envelope: " + err.Error())
@@ -66,32 +66,50 @@ func must[T any](v T, err error) T {
 	return v
 }
 
-// compress returns the body for plain and its flags.
+// compress returns the body for plain, and its flags. A value over the limit stays uncompressed, since
+// readers would refuse to decompress it.
 func compress(how string, plain []byte, limit int) (body []byte, flags byte) {
 	if len(plain) > limit {
 		return plain, 0
 	}
-	size := binary.AppendUvarint(nil, uint64(len(plain)))
-	withDictionary := append([]byte{dictionaryID}, size...)
 	switch {
 	case how == Zstd:
-		body, flags = zstdEncoder().EncodeAll(plain, withDictionary), flagZstd|flagDictionary
+		flags = flagZstd | flagDictionary
 	case how == S2 && len(plain) <= s2Limit:
-		body, flags = append(withDictionary, s2Dictionary().EncodeBetter(nil, plain)...), flagS2|flagDictionary
+		flags = flagS2 | flagDictionary
 	case how == S2:
-		body, flags = append(size, s2.EncodeBetter(nil, plain)...), flagS2
+		flags = flagS2
+	default:
+		return plain, 0
 	}
-	if flags == 0 || len(body) >= len(plain) {
+
+	if flags&flagDictionary != 0 {
+		body = append(body, dictionaryID)
+	}
+	body = binary.AppendUvarint(body, uint64(len(plain)))
+	body = encode(flags, body, plain)
+	if len(body) >= len(plain) {
 		return plain, 0
 	}
 	return body, flags
+}
+
+// encode appends the S2 block or the Zstandard frame of plain to body.
+func encode(flags byte, body, plain []byte) []byte {
+	switch {
+	case flags&flagZstd != 0:
+		return zstdEncoder().EncodeAll(plain, body)
+	case flags&flagDictionary != 0:
+		return append(body, s2Dictionary().EncodeBetter(nil, plain)...)
+	}
+	return append(body, s2.EncodeBetter(nil, plain)...)
 }
 
 // decompress is the inverse of compress. It checks that the decompressed size is at most
 // limit bytes before it allocates anything. Errors wrap ErrCorrupt, ErrNewerFormat or
 // ErrTooLarge.
 func decompress(flags byte, body []byte, limit int) ([]byte, error) {
-	switch flags & (flagS2 | flagZstd | flagDictionary) {
+	switch flags & compressionFlags {
 	case 0:
 		return body, nil
 	case flagDictionary, flagS2 | flagZstd, flagS2 | flagZstd | flagDictionary:
@@ -106,15 +124,16 @@ func decompress(flags byte, body []byte, limit int) ([]byte, error) {
 		}
 		body = body[1:]
 	}
-	size, n := binary.Uvarint(body)
-	if n <= 0 {
+
+	size, data, ok := cutUvarint(body)
+	if !ok {
 		return nil, fmt.Errorf("%w: its size is unreadable", ErrCorrupt)
 	}
 	if size > uint64(limit) {
-		return nil, fmt.Errorf("%w: it would have %d bytes once decompressed; if it is no attack, raise Options.MaxConfigBytes (%d is the bound here)",
-			ErrTooLarge, size, limit)
+		return nil, fmt.Errorf("%w: it would have %d bytes once decompressed; "+
+			"if it is no attack, raise Options.MaxConfigBytes (%d is the bound here)", ErrTooLarge, size, limit)
 	}
-	plain, err := decode(flags, body[n:], int(size))
+	plain, err := decode(flags, data, int(size))
 	if err != nil || uint64(len(plain)) != size {
 		return nil, fmt.Errorf("%w: it cannot be decompressed", ErrCorrupt)
 	}

@@ -7,7 +7,7 @@
 //
 // # Stored bytes, version 1
 //
-// Every later version has to read them. value.go and compress.go have the rules for later versions.
+// Every later version has to read them. format.go and compress.go have the rules for later versions.
 //
 //	config      version (1 byte), flags (1), SHA-256 of the canonical JSON (32), time to live in ms
 //	            (uvarint), workflow id (uvarint length, bytes), body: the JSON, compressed, then
@@ -23,14 +23,9 @@
 package envelope
 
 import (
-	"bytes"
 	"errors"
-	"fmt"
-	"slices"
 
 	"github.com/prometheus/client_golang/prometheus"
-
-	"github.com/compozy/temporal-redis/internal/telemetry"
 )
 
 // Errors about stored values, for errors.Is. Package redisstate exports and explains them.
@@ -52,105 +47,54 @@ type Envelope struct {
 	Uses        *prometheus.CounterVec // counts uses of keys; may be nil
 }
 
-func (e Envelope) newest() *Key {
-	if keys := e.Keys.Keys(); len(keys) > 0 {
-		return keys[0]
-	}
-	return nil
+// Seal encodes a value that is no config: metadata, a session's value or a cached state. If it encrypts,
+// Open needs the same key family and id.
+func (e Envelope) Seal(family, id string, plain []byte) []byte {
+	head := make([]byte, formatBytes, formatBytes+maxEncryptionBytes+len(plain))
+	head[versionAt] = formatVersion
+	return e.appendBody(head, family, id, plain)
 }
 
-// find returns the key that a body was encrypted under, and the rest of the body. Errors wrap ErrUnknownKey
-// or ErrCorrupt.
-func (e Envelope) find(body []byte) (*Key, []byte, error) {
-	for _, k := range e.Keys.Keys() {
-		if sealed, ok := bytes.CutPrefix(body, k.mark); ok {
-			return k, sealed, nil
+// Open is the inverse of Seal. The result may share memory with raw. Errors wrap
+// ErrCorrupt, ErrNewerFormat, ErrUnknownKey, ErrNotEncrypted or ErrTooLarge.
+func (e Envelope) Open(family, id string, raw []byte) ([]byte, error) {
+	if err := checkFormat(raw, formatBytes); err != nil {
+		return nil, err
+	}
+	head, body := raw[:formatBytes], raw[formatBytes:]
+	return e.openBody(head, body, family, id)
+}
+
+// appendBody compresses and encrypts plain and appends it to head, which contains everything
+// before the body. It sets the flags in head.
+func (e Envelope) appendBody(head []byte, family, id string, plain []byte) []byte {
+	body, flags := compress(e.Compression, plain, e.limit())
+	head[flagsAt] |= flags
+	key := e.Keys.newest()
+	if key == nil {
+		return append(head, body...)
+	}
+	head[flagsAt] |= flagEncrypted // before the encryption, which authenticates the flags
+	return e.encrypt(key, head, body, family, id)
+}
+
+// openBody decrypts and decompresses a body.
+func (e Envelope) openBody(head, body []byte, family, id string) ([]byte, error) {
+	flags := head[flagsAt]
+	if flags&flagEncrypted == 0 {
+		if e.Required {
+			return nil, ErrNotEncrypted
 		}
+		return decompress(flags, body, e.limit())
 	}
-	id := ""
-	if len(body) > 0 && len(body) > int(body[0]) {
-		id = string(body[1:][:body[0]])
+	decrypted, err := e.decrypt(head, body, family, id)
+	if err != nil {
+		return nil, err
 	}
-	if !ValidKeyID(id) {
-		return nil, nil, fmt.Errorf("%w: its encryption is unreadable", ErrCorrupt)
-	}
-	if slices.ContainsFunc(e.Keys.Keys(), func(k *Key) bool { return k.ID == id }) {
-		return nil, nil, fmt.Errorf("%w: the key ring has another key under the id %q", ErrUnknownKey, id)
-	}
-	return nil, nil, fmt.Errorf("%w: add the key with the id %q to Options.Keys (REDIS_ENCRYPTION_KEYS)", ErrUnknownKey, id)
-}
-
-func (e Envelope) used(key *Key, how string) {
-	if e.Uses != nil {
-		e.Uses.WithLabelValues(key.ID, how).Inc()
-	}
+	return decompress(flags, decrypted, e.limit())
 }
 
 // minLimit lets processes with a small MaxConfigBytes read what others saved.
 const minLimit = 1 << 20
 
-func (e Envelope) bound() int { return max(e.Limit, minLimit) }
-
-// The additional authenticated data of an encrypted body are a label, the key family, the id and the key id, each
-// preceded by its length, and everything before the body. So decryption fails if a value was
-// moved to another id or family, or if its version, flags, digest, time to live or workflow
-// were changed.
-const (
-	sealLabel    = "temporal-redis 1"
-	nonceBytes   = 12
-	tagBytes     = 16
-	maxSealBytes = 1 + MaxKeyID + checkBytes + nonceBytes + tagBytes
-)
-
-// wrap compresses and encrypts plain and appends it to head, which contains everything
-// before the body. It sets the flags in head.
-func (e Envelope) wrap(head []byte, family, id string, plain []byte) []byte {
-	body, flags := compress(e.Compression, plain, e.bound())
-	head[flagsAt] |= flags
-	key := e.newest()
-	if key == nil {
-		return append(head, body...)
-	}
-	head[flagsAt] |= flagSealed
-	bindings := key.bindings(head, family, id)
-	e.used(key, telemetry.Encrypted)
-	return key.aead.Seal(append(head, key.mark...), nil, body, bindings) //nolint:gosec // G407: this AEAD makes a random nonce itself and takes none
-}
-
-// unwrap decrypts and decompresses a body.
-func (e Envelope) unwrap(head, body []byte, family, id string) ([]byte, error) {
-	if head[flagsAt]&flagSealed != 0 {
-		var err error
-		body, err = e.decrypt(head, body, family, id)
-		if err != nil {
-			return nil, err
-		}
-	} else if e.Required {
-		return nil, ErrNotEncrypted
-	}
-	return decompress(head[flagsAt], body, e.bound())
-}
-
-// decrypt decrypts a body. Errors wrap ErrUnknownKey or ErrCorrupt.
-func (e Envelope) decrypt(head, body []byte, family, id string) ([]byte, error) {
-	key, sealed, err := e.find(body)
-	if err != nil {
-		return nil, err
-	}
-	plain, err := key.aead.Open(nil, nil, sealed, key.bindings(head, family, id))
-	if err != nil {
-		return nil, fmt.Errorf("%w: it was changed, or moved here from another key", ErrCorrupt)
-	}
-	e.used(key, telemetry.Decrypted)
-	return plain, nil
-}
-
-// Current reports whether a stored value is encrypted as a new one would be: under the
-// newest key, or not at all if there is none.
-func (e Envelope) Current(v Value) bool {
-	key := e.newest()
-	if v.head[flagsAt]&flagSealed == 0 {
-		return key == nil
-	}
-	return key != nil && bytes.HasPrefix(v.body, key.mark)
-}
+func (e Envelope) limit() int { return max(e.Limit, minLimit) }

@@ -50,7 +50,7 @@ func TestBlob_format_never_changes(t *testing.T) {
 		t.Fatalf("got %x; want 010078", got)
 	}
 	raw := Envelope{Keys: ring(key(t, "a"))}.Seal("metadata", "id", []byte("x"))
-	if want := []byte{1, flagSealed, 1, 'a'}; !bytes.HasPrefix(raw, want) || len(raw) != len(want)+4+nonceBytes+1+tagBytes {
+	if want := []byte{1, flagEncrypted, 1, 'a'}; !bytes.HasPrefix(raw, want) || len(raw) != len(want)+4+nonceBytes+1+tagBytes {
 		t.Fatalf("got %x; want the header %x", raw, want)
 	}
 }
@@ -133,14 +133,15 @@ func TestEnvelope_encrypts_with_the_newest_key_and_decrypts_with_all(t *testing.
 func TestEnvelope_never_repeats_a_nonce(t *testing.T) {
 	t.Parallel()
 	o := Envelope{Keys: ring(key(t, "a"))}
+	nonceAt := formatBytes + len(o.Keys.newest().mark)
 	seen := make(map[string]bool)
 	for range 1000 {
-		_, sealed, _ := o.find(o.Seal("metadata", "id", []byte("x"))[blobHead:])
-		if nonce := string(sealed[:nonceBytes]); seen[nonce] {
+		raw := o.Seal("metadata", "id", []byte("x"))
+		nonce := string(raw[nonceAt : nonceAt+nonceBytes])
+		if seen[nonce] {
 			t.Fatal("a nonce was used twice")
-		} else {
-			seen[nonce] = true
 		}
+		seen[nonce] = true
 	}
 }
 

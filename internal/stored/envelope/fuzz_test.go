@@ -26,14 +26,14 @@ func FuzzDecodeValue(f *testing.F) {
 		}
 	}
 	plain := v.Encode(Envelope{}, "id")
-	f.Add(append(bytes.Clone(plain[:sumHead]), bytes.Repeat([]byte{0xff}, 20)...))
+	f.Add(append(bytes.Clone(plain[:digestEnd]), bytes.Repeat([]byte{0xff}, 20)...))
 	f.Fuzz(func(t *testing.T, raw []byte) {
 		before := bytes.Clone(raw)
 		got, err := DecodeHeader(raw)
 		if err == nil && (got.TTL < 0 || len(got.Workflow)+len(got.body) > len(raw)) {
 			t.Fatalf("%x: got the header %+v", raw, got)
 		}
-		if err == nil && got.head[flagsAt]&flagSealed == 0 {
+		if err == nil && got.head[flagsAt]&flagEncrypted == 0 {
 			plain, _ := decompress(got.head[flagsAt], got.body, bound)
 			if got.head[flagsAt]&(flagS2|flagZstd) != 0 && cap(plain) > bound {
 				t.Fatalf("%x: allocated %d bytes; want at most %d", raw, cap(plain), bound)

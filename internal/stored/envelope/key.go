@@ -5,9 +5,9 @@ import (
 	"crypto/cipher"
 	"crypto/hmac"
 	"crypto/sha256"
-	"encoding/binary"
 	"fmt"
 	"regexp"
+	"slices"
 	"sync/atomic"
 )
 
@@ -23,8 +23,8 @@ const (
 // Key is an encryption key.
 type Key struct {
 	ID string // stored values contain it
-	// mark begins the values that the key encrypted. It has the id, and check bytes that distinguish keys
-	// with the same id. A process that has the wrong key can thus say so, and does not report a corrupt value.
+	// mark begins each body that the key encrypted. It has the id, and check bytes that distinguish keys
+	// with the same id. So a process that has the wrong key can say that, instead of reporting a corrupt value.
 	mark []byte
 	aead cipher.AEAD
 }
@@ -37,11 +37,17 @@ func NewKey(id string, secret []byte) (*Key, error) {
 	if len(secret) != KeyBytes {
 		return nil, fmt.Errorf("%q has %d bytes; use %d random ones", id, len(secret), KeyBytes)
 	}
+	block := must(aes.NewCipher(secret))
+	aead := must(cipher.NewGCMWithRandomNonce(block))
+	return &Key{ID: id, mark: markOf(id, secret), aead: aead}, nil
+}
+
+// markOf returns the length of the id, the id and the check bytes.
+func markOf(id string, secret []byte) []byte {
 	mac := hmac.New(sha256.New, secret)
 	mac.Write([]byte("temporal-redis key check 1"))
-	mark := append([]byte{byte(len(id))}, id...)
-	aead := must(cipher.NewGCMWithRandomNonce(must(aes.NewCipher(secret))))
-	return &Key{ID: id, mark: append(mark, mac.Sum(nil)[:checkBytes]...), aead: aead}, nil
+	check := mac.Sum(nil)[:checkBytes]
+	return slices.Concat([]byte{byte(len(id))}, []byte(id), check)
 }
 
 // Ring holds the keys of Envelopes. They can be replaced at any time.
@@ -61,18 +67,15 @@ func (r *Ring) Keys() []*Key {
 	return nil
 }
 
+// newest returns the key that encrypts, or nil if there is none.
+func (r *Ring) newest() *Key {
+	if keys := r.Keys(); len(keys) > 0 {
+		return keys[0]
+	}
+	return nil
+}
+
 var validKeyID = regexp.MustCompile(`^[A-Za-z0-9._-]+$`)
 
 // ValidKeyID reports whether a key may have this id.
 func ValidKeyID(id string) bool { return len(id) <= MaxKeyID && validKeyID.MatchString(id) }
-
-// bindings returns the additional authenticated data of a value encrypted with k.
-func (k *Key) bindings(head []byte, family, id string) []byte {
-	parts := [...]string{sealLabel, family, id, k.ID}
-	out := make([]byte, 0, len(parts)*binary.MaxVarintLen16+len(sealLabel)+len(family)+len(id)+len(k.ID)+len(head))
-	for _, part := range parts {
-		out = binary.AppendUvarint(out, uint64(len(part)))
-		out = append(out, part...)
-	}
-	return append(out, head...)
-}

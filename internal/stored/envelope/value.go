@@ -13,36 +13,19 @@ import (
 	"github.com/compozy/temporal-redis/internal/keys"
 )
 
-// Everything before the body is unencrypted, so that a process without the key can list and
-// extend configs, and keep them as previous versions.
-//
-// Rules for later releases: use a new flag for another kind of body, and a new version for
-// another layout. Readers reject a value with a flag that they do not know. Version, flags and
-// digest keep their places, so that every writer can keep a previous version that it cannot read.
 const (
-	formatVersion = 1
-	lastVersion   = 31 // versions are control characters, with which no text begins
-	versionAt     = 0
-	flagsAt       = 1
-	digestAt      = 2
+	// The digest of a config follows version and flags.
+	digestAt  = formatBytes
+	digestEnd = digestAt + sha256.Size
 
-	sumHead = digestAt + sha256.Size
 	// HeadBytes is how many bytes of a stored value DecodeHeader needs.
-	HeadBytes = sumHead + 2*binary.MaxVarintLen64 + keys.MaxIDBytes
+	HeadBytes = digestEnd + 2*binary.MaxVarintLen64 + keys.MaxIDBytes
+	// MaxMilliseconds is the longest stored time to live that fits a time.Duration.
+	MaxMilliseconds = uint64(math.MaxInt64 / time.Millisecond)
 )
 
 // configFamily is the key family in the authenticated data of encrypted configs.
 const configFamily = "config"
-
-// Flags. The highest bit must stay unused: tests of other releases use it as an unknown flag.
-const (
-	flagS2         = 1 << 0 // the body is an s2 block
-	flagZstd       = 1 << 1 // the body is a zstd frame
-	flagDictionary = 1 << 2 // the body names the dictionary that it was compressed with
-	flagSealed     = 1 << 3 // the body is encrypted
-
-	knownFlags = flagS2 | flagZstd | flagDictionary | flagSealed
-)
 
 // SumPrefix begins the text of a Sum and names its algorithm.
 const SumPrefix = "sha256:"
@@ -71,62 +54,52 @@ type Value struct {
 
 // Encode returns the bytes to store for v under an id.
 func (v Value) Encode(e Envelope, id string) []byte {
-	head := make([]byte, 0, sumHead+2*binary.MaxVarintLen64+len(v.Workflow)+maxSealBytes+len(v.Payload))
-	head = append(head, formatVersion, 0) // wrap sets the flags
+	const noFlags = 0 // appendBody sets them
+	maxHead := digestEnd + 2*binary.MaxVarintLen64 + len(v.Workflow)
+	head := make([]byte, 0, maxHead+maxEncryptionBytes+len(v.Payload)) // with room for the body
+	head = append(head, formatVersion, noFlags)
 	head = append(head, v.Sum[:]...)
 	head = binary.AppendUvarint(head, uint64(v.TTL.Milliseconds()))
 	head = binary.AppendUvarint(head, uint64(len(v.Workflow)))
-	return e.wrap(append(head, v.Workflow...), configFamily, id, v.Payload)
-}
-
-// checkFormat checks version and flags. size is the least length of everything before the
-// body. Errors wrap ErrCorrupt or ErrNewerFormat.
-func checkFormat(raw []byte, size int) error {
-	if len(raw) == 0 || raw[versionAt] == 0 || raw[versionAt] > lastVersion {
-		return fmt.Errorf("%w: it does not start as a value of this module does", ErrCorrupt)
-	}
-	if len(raw) < size {
-		return fmt.Errorf("%w: it is cut short", ErrCorrupt)
-	}
-	if version, unknown := raw[versionAt], raw[flagsAt]&^knownFlags; version > formatVersion || unknown != 0 {
-		return fmt.Errorf("%w (version %d, known up to %d; unknown flags %#02x)", ErrNewerFormat, version, formatVersion, unknown)
-	}
-	return nil
+	head = append(head, v.Workflow...)
+	return e.appendBody(head, configFamily, id, v.Payload)
 }
 
 // DecodeHeader decodes everything before the body. The first HeadBytes of a stored value
 // are enough. Errors wrap ErrCorrupt, or ErrNewerFormat: then the result has only the digest.
 func DecodeHeader(raw []byte) (Value, error) {
-	err := checkFormat(raw, sumHead)
+	err := checkFormat(raw, digestEnd)
 	if errors.Is(err, ErrCorrupt) {
 		return Value{}, err
 	}
-	v := Value{Sum: Sum(raw[digestAt:sumHead])}
+	sum := Sum(raw[digestAt:digestEnd])
 	if err != nil {
-		return v, err
+		return Value{Sum: sum}, err
 	}
-	rest := raw[sumHead:]
-	ms, n := binary.Uvarint(rest)
-	if n <= 0 || ms == 0 || ms > uint64(math.MaxInt64/int64(time.Millisecond)) {
+
+	ms, rest, ok := cutUvarint(raw[digestEnd:])
+	if !ok || ms == 0 || ms > MaxMilliseconds {
 		return Value{}, fmt.Errorf("%w: its time to live is unreadable", ErrCorrupt)
 	}
-	v.TTL = time.Duration(ms) * time.Millisecond
-	rest = rest[n:]
-	length, n := binary.Uvarint(rest)
-	if n <= 0 || length > uint64(len(rest)-n) {
+	length, rest, ok := cutUvarint(rest)
+	if !ok || length > uint64(len(rest)) {
 		return Value{}, fmt.Errorf("%w: its workflow is unreadable", ErrCorrupt)
 	}
-	v.Workflow = string(rest[n : n+int(length)])
-	v.body = rest[n+int(length):]
-	v.head = raw[:len(raw)-len(v.body)]
-	return v, nil
+	workflow, body := rest[:length], rest[length:]
+	return Value{
+		Sum:      sum,
+		TTL:      time.Duration(ms) * time.Millisecond,
+		Workflow: string(workflow),
+		head:     raw[:len(raw)-len(body)],
+		body:     body,
+	}, nil
 }
 
 // Open decrypts and decompresses the body, and checks it against the digest. If it is encrypted, that
 // also proves that someone with the key wrote this header under this id. Errors wrap ErrUnknownKey,
 // ErrNotEncrypted, ErrCorrupt, ErrNewerFormat or ErrTooLarge.
 func (v *Value) Open(e Envelope, id string) error {
-	payload, err := e.unwrap(v.head, v.body, configFamily, id)
+	payload, err := e.openBody(v.head, v.body, configFamily, id)
 	if err != nil {
 		return err
 	}
@@ -135,4 +108,13 @@ func (v *Value) Open(e Envelope, id string) error {
 	}
 	v.Payload = payload
 	return nil
+}
+
+// cutUvarint returns the number with which data begins, and what follows it.
+func cutUvarint(data []byte) (number uint64, rest []byte, ok bool) {
+	number, n := binary.Uvarint(data)
+	if n <= 0 {
+		return 0, nil, false
+	}
+	return number, data[n:], true
 }

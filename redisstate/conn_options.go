@@ -1,0 +1,130 @@
+package redisstate
+
+import (
+	"cmp"
+	"errors"
+	"net/url"
+	"regexp"
+	"strconv"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/compozy/temporal-redis/internal/connection/redisurl"
+)
+
+// Upper bounds, so that a typing error does not exhaust the server.
+const (
+	maxPoolSize   = 10_000
+	maxMaxRetries = 10
+)
+
+var (
+	validName       = regexp.MustCompile(`^[a-z0-9_-]{0,32}$`) // becomes the value of a metric's label
+	validClientName = regexp.MustCompile(`^[!-~]*$`)           // what CLIENT SETNAME accepts
+)
+
+// resolveConnection fills the unset fields of the connection from the URL, and reports everything that is
+// wrong with them. With a Client, the target is empty. No I/O.
+func (o Options) resolveConnection() (Options, redisurl.Target, error) {
+	var target redisurl.Target
+	var errs []error
+	if !validName.MatchString(o.Name) {
+		errs = append(errs, invalid("Name is %.40q; use up to 32 of a-z, 0-9, - and _, one of a few fixed names", o.Name))
+	}
+	switch {
+	case o.Client != nil:
+		if _, isRing := o.Client.(*redis.Ring); isRing {
+			errs = append(errs, invalid("Client is a redis.Ring; use a Client or a ClusterClient"))
+		}
+	case o.URL == "":
+		errs = append(errs, invalid("no Redis given; set REDIS_URL or Options.URL, "+
+			"for example redis://localhost:6379, or embedded:// for a Redis inside this process"))
+	default:
+		var err error
+		target, err = o.fillFromURL()
+		errs = append(errs, err)
+	}
+	return o, target, errors.Join(errs...)
+}
+
+// fillFromURL fills unset fields from the URL and checks them.
+func (o *Options) fillFromURL() (redisurl.Target, error) {
+	target, err := redisurl.Parse(o.URL)
+	if err != nil {
+		return target, invalid("%w", err)
+	}
+	paramsErr := o.fillFromParams(target.Params)
+	if target.Kind == redisurl.Embedded {
+		// It ignores login and TLS, since the environment may have those of a real Redis.
+		return target, errors.Join(o.validatePool(), paramsErr)
+	}
+
+	o.Username = cmp.Or(o.Username, target.Username)
+	o.Password = cmp.Or(o.Password, target.Password)
+	if target.Kind == redisurl.Sentinel {
+		target.Name = cmp.Or(o.SentinelMaster, target.Name)
+	}
+	return target, errors.Join(o.validatePool(), paramsErr, o.validateLogin(target), o.TLS.validate(target))
+}
+
+// fillFromParams fills unset fields from the parameters of the URL, by the rules for environment variables.
+func (o *Options) fillFromParams(params url.Values) error {
+	if params.Get("max_retries") == "0" {
+		params.Set("max_retries", "-1") // in Options, 0 means the default
+	}
+	take := func(name string) (string, bool) {
+		value, found := params.Get(name), params.Has(name)
+		params.Del(name)
+		return value, found
+	}
+	e := environment{lookup: take}
+	e.text(&o.ClientName, "client_name")
+	fromEnv(&e, &o.DialTimeout, "dial_timeout", aDuration, time.ParseDuration)
+	fromEnv(&e, &o.ReadTimeout, "read_timeout", aDuration, time.ParseDuration)
+	fromEnv(&e, &o.WriteTimeout, "write_timeout", aDuration, time.ParseDuration)
+	fromEnv(&e, &o.PoolTimeout, "pool_timeout", aDuration, time.ParseDuration)
+	fromEnv(&e, &o.IdleTimeout, "idle_timeout", aDuration, time.ParseDuration)
+	fromEnv(&e, &o.PoolSize, "pool_size", aNumber, strconv.Atoi)
+	fromEnv(&e, &o.MinIdleConns, "min_idle_conns", aNumber, strconv.Atoi)
+	fromEnv(&e, &o.MaxRetries, "max_retries", aNumber, strconv.Atoi)
+
+	var unknown error
+	if len(params) > 0 { // nothing has taken these
+		unknown = invalid("URL has an unknown parameter; the documentation of package redisstate lists them. TLS has options of its own")
+	}
+	return errors.Join(unknown, errors.Join(e.errs...))
+}
+
+// validatePool checks time-outs, the sizes of the pool and retries.
+func (o Options) validatePool() error {
+	var errs []error
+	if min(o.DialTimeout, o.ReadTimeout, o.WriteTimeout, o.PoolTimeout, o.IdleTimeout) < 0 {
+		errs = append(errs, invalid("DialTimeout, ReadTimeout, WriteTimeout, PoolTimeout or IdleTimeout is negative; "+
+			"use a positive duration, or 0 for the default"))
+	}
+	if min(o.PoolSize, o.MinIdleConns) < 0 || max(o.PoolSize, o.MinIdleConns) > maxPoolSize {
+		errs = append(errs, invalid("PoolSize is %d and MinIdleConns %d; use up to %d, or 0 for the default",
+			o.PoolSize, o.MinIdleConns, maxPoolSize))
+	}
+	if o.MaxRetries > maxMaxRetries {
+		errs = append(errs, invalid("MaxRetries is %d; use at most %d, or a negative number for none", o.MaxRetries, maxMaxRetries))
+	}
+	return errors.Join(errs...)
+}
+
+// validateLogin checks what a new connection tells the server or the sentinels.
+func (o Options) validateLogin(target redisurl.Target) error {
+	var errs []error
+	if target.Kind == redisurl.Sentinel && target.Name == "" {
+		errs = append(errs, invalid("no sentinel master given; use redis+sentinel://host:port/master or REDIS_SENTINEL_MASTER"))
+	}
+	// Redis' user "default" needs no password if none is configured.
+	if o.Username != "" && o.Username != "default" && o.Password == "" {
+		errs = append(errs, invalid("a user without a password is given; set REDIS_PASSWORD or Options.Password too"))
+	}
+	if !validClientName.MatchString(o.ClientName) {
+		errs = append(errs, invalid("ClientName (REDIS_CLIENT_NAME) has a space or a special character; use letters, digits and - . _ ~ :"))
+	}
+	return errors.Join(errs...)
+}
