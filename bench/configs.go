@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"time"
 
@@ -22,30 +23,29 @@ import (
 // configRows measure reads and writes of task configs of 2 KB by one caller.
 func configRows() []harness.Row {
 	// The batches make the slices of both sides last about 8 ms.
-	decoding := harness.Plan{Slices: 10, Samples: 25, Batch: 2000, TheirBatch: 10}
+	fromMemory := harness.Plan{Slices: 10, Samples: 25, Batch: 2000, TheirBatch: 10}
+	roundTrips := harness.Plan{Slices: 30, Samples: 40}
+	noNearCache := redisstate.Options{NearCacheBytes: -1}
 	return []harness.Row{
 		{
 			Key: "config_hit_vs_badger", Target: harness.AtLeast(100),
 			How: "typed read from memory; Badger 4.7 and JSON",
-			Run: configs{plan: decoding, read: true, other: badgerGet, outcome: harness.Throughput}.run,
+			Run: configs{plan: fromMemory, reads: true, peer: badgerGet, outcome: harness.Throughput}.run,
 		},
 		{
 			Key: "config_hit_vs_rueidis", Target: harness.AtLeast(80),
 			How: "the same; rueidis' client-side cache and JSON",
-			Run: configs{plan: decoding, read: true, other: rueidisGet, outcome: harness.Throughput}.run,
+			Run: configs{plan: fromMemory, reads: true, peer: rueidisGet, outcome: harness.Throughput}.run,
 		},
 		{
 			Key: "config_miss_vs_goredis", Target: harness.AtMost(1.15),
 			How: "typed read from Redis; GET and JSON",
-			Run: configs{
-				plan: harness.Plan{Slices: 30, Samples: 40}, read: true, options: redisstate.Options{NearCacheBytes: -1}, other: goRedisGet,
-				outcome: harness.Latency,
-			}.run,
+			Run: configs{plan: roundTrips, reads: true, options: noNearCache, peer: goRedisGet, outcome: harness.Latency}.run,
 		},
 		{
 			Key: "config_set_vs_goredis", Target: harness.AtMost(1.4),
 			How: "new config for a workflow; JSON and SET EX",
-			Run: configs{plan: harness.Plan{Slices: 30, Samples: 40}, other: goRedisSet, outcome: harness.Latency}.run,
+			Run: configs{plan: roundTrips, peer: goRedisSet, outcome: harness.Latency}.run,
 		},
 		{
 			Key: "memory_vs_json", Target: harness.AtMost(0.5),
@@ -58,9 +58,9 @@ func configRows() []harness.Row {
 // configs compares typed reads or writes of our store with those of another library.
 type configs struct {
 	plan    harness.Plan
-	read    bool
+	reads   bool // or else writes
 	options redisstate.Options
-	other   func(ctx context.Context, env *harness.Env, client *redis.Client, configs []*taskconfig.Config) (harness.Op, error)
+	peer    func(ctx context.Context, env *harness.Env, client *redis.Client, configs []*taskconfig.Config) (harness.Op, error)
 	outcome func([]harness.Round) harness.Outcome
 }
 
@@ -74,37 +74,59 @@ func (c configs) run(ctx context.Context, env *harness.Env) (harness.Outcome, er
 	if err != nil {
 		return harness.Outcome{}, err
 	}
-	typed := redisstate.For[taskconfig.Config](w.store)
-	// Writes are of new configs, and reads from Redis never repeat one within a round.
-	n := c.plan.Operations(env)
-	if c.read {
-		n = min(c.plan.PerRound(env), 1200)
+
+	all := c.generate(env)
+	ourSide := storeSet
+	if c.reads {
+		ourSide = storeGet
 	}
-	r := env.Rand()
-	all := taskconfig.Copies(r, taskconfig.Make(r, min(n, 1200)), n)
-	ours := func(ctx context.Context, n int) error {
-		_, err := typed.Set(ctx, workflowOf(n), all[n].ID, all[n])
-		return err
-	}
-	if c.read {
-		refs, err := save(ctx, w.store, all)
-		if err != nil {
-			return harness.Outcome{}, err
-		}
-		ours = func(ctx context.Context, n int) error {
-			_, _, err := typed.Get(ctx, refs[n%len(refs)].Key())
-			return err
-		}
-	}
-	theirs, err := c.other(ctx, env, client, all)
+	ours, err := ourSide(ctx, w.store, all)
 	if err != nil {
 		return harness.Outcome{}, err
 	}
+	theirs, err := c.peer(ctx, env, client, all)
+	if err != nil {
+		return harness.Outcome{}, err
+	}
+
 	rounds, err := c.plan.Compare(ctx, env, ours, theirs)
 	if err != nil {
 		return harness.Outcome{}, err
 	}
 	return c.outcome(rounds), nil
+}
+
+// generate returns so many configs that each write is of a new one, and that reads from Redis repeat none
+// within a round.
+func (c configs) generate(env *harness.Env) []*taskconfig.Config {
+	const maxContents = 1200 // further configs differ from these only in their ids
+	n := c.plan.Operations(env)
+	if c.reads {
+		n = min(c.plan.PerRound(env), maxContents)
+	}
+	r := env.Rand()
+	contents := taskconfig.Make(r, min(n, maxContents))
+	return taskconfig.Copies(r, contents, n)
+}
+
+func storeGet(ctx context.Context, store *redisstate.Store, configs []*taskconfig.Config) (harness.Op, error) {
+	refs, err := save(ctx, store, configs)
+	if err != nil {
+		return nil, err
+	}
+	typed := redisstate.For[taskconfig.Config](store)
+	return func(ctx context.Context, n int) error {
+		_, _, err := typed.Get(ctx, refs[n%len(refs)].Key())
+		return err
+	}, nil
+}
+
+func storeSet(_ context.Context, store *redisstate.Store, configs []*taskconfig.Config) (harness.Op, error) {
+	typed := redisstate.For[taskconfig.Config](store)
+	return func(ctx context.Context, n int) error {
+		_, err := typed.Set(ctx, workflowOf(n), configs[n].ID, configs[n])
+		return err
+	}, nil
 }
 
 // badgerGet reads from a database with the options of Compozy.
@@ -152,11 +174,11 @@ func fillBadger(dir string, configs []*taskconfig.Config) error {
 	return errors.Join(batch.Flush(), db.Close())
 }
 
-func rueidisGet(ctx context.Context, env *harness.Env, redis *redis.Client, configs []*taskconfig.Config) (harness.Op, error) {
-	if err := setAll(ctx, redis, configs); err != nil {
+func rueidisGet(ctx context.Context, env *harness.Env, goRedis *redis.Client, configs []*taskconfig.Config) (harness.Op, error) {
+	if err := setAll(ctx, goRedis, configs); err != nil {
 		return nil, err
 	}
-	client, err := rueidis.NewClient(rueidis.ClientOption{InitAddress: []string{redis.Options().Addr}})
+	client, err := rueidis.NewClient(rueidis.ClientOption{InitAddress: []string{goRedis.Options().Addr}})
 	if err != nil {
 		return nil, err
 	}
@@ -165,18 +187,22 @@ func rueidisGet(ctx context.Context, env *harness.Env, redis *redis.Client, conf
 		return nil
 	})
 	return func(ctx context.Context, n int) error { // the warm-up fills the cache
-		return client.DoCache(ctx, client.B().Get().Key(configs[n%len(configs)].ID).Cache(), time.Hour).DecodeJSON(new(taskconfig.Config))
+		get := client.B().Get().Key(configs[n%len(configs)].ID).Cache()
+		return client.DoCache(ctx, get, time.Hour).DecodeJSON(new(taskconfig.Config))
 	}, nil
 }
 
 func goRedisGet(ctx context.Context, _ *harness.Env, client *redis.Client, configs []*taskconfig.Config) (harness.Op, error) {
+	if err := setAll(ctx, client, configs); err != nil {
+		return nil, err
+	}
 	return func(ctx context.Context, n int) error {
 		text, err := client.Get(ctx, configs[n%len(configs)].ID).Bytes()
 		if err != nil {
 			return err
 		}
 		return json.Unmarshal(text, new(taskconfig.Config))
-	}, setAll(ctx, client, configs)
+	}, nil
 }
 
 func goRedisSet(_ context.Context, _ *harness.Env, client *redis.Client, configs []*taskconfig.Config) (harness.Op, error) {
@@ -191,9 +217,9 @@ func goRedisSet(_ context.Context, _ *harness.Env, client *redis.Client, configs
 
 // setAll saves configs as JSON under their ids, 500 in each round trip.
 func setAll(ctx context.Context, client *redis.Client, configs []*taskconfig.Config) error {
-	for first := 0; first < len(configs); first += 500 {
+	for batch := range slices.Chunk(configs, 500) {
 		_, err := client.Pipelined(ctx, func(p redis.Pipeliner) error {
-			for _, c := range configs[first:min(first+500, len(configs))] {
+			for _, c := range batch {
 				text, err := json.Marshal(c)
 				if err != nil {
 					return err
@@ -216,24 +242,8 @@ func runMemory(ctx context.Context, env *harness.Env) (harness.Outcome, error) {
 	for range env.Rounds() {
 		configs := taskconfig.Make(r, env.Size(5000, 200))
 		err := env.Scope(func(env *harness.Env) error {
-			var pair harness.Pair
-			server, client, err := env.Redis(ctx, 1)
-			if err != nil {
-				return err
-			}
-			w, err := newStore(ctx, env, redisstate.Options{URL: server.URL(), Compression: redisstate.CompressionZstd})
-			if err != nil {
-				return err
-			}
-			pair.Ours, err = growth(ctx, client, func() error {
-				_, err := save(ctx, w.store, configs)
-				return err
-			})
-			if err != nil {
-				return err
-			}
-			pair.Theirs, err = growth(ctx, client, func() error { return setAll(ctx, client, configs) })
-			pairs = append(pairs, harness.Pair{Ours: pair.Ours / float64(len(configs)), Theirs: pair.Theirs / float64(len(configs))})
+			pair, err := memoryPerConfig(ctx, env, configs)
+			pairs = append(pairs, pair)
 			return err
 		})
 		if err != nil {
@@ -241,6 +251,33 @@ func runMemory(ctx context.Context, env *harness.Env) (harness.Outcome, error) {
 		}
 	}
 	return harness.Ratio(harness.Bytes, pairs), nil
+}
+
+// memoryPerConfig saves configs on a new server, first with the store and then as plain JSON.
+func memoryPerConfig(ctx context.Context, env *harness.Env, configs []*taskconfig.Config) (harness.Pair, error) {
+	const poolSize = 1
+	server, client, err := env.Redis(ctx, poolSize)
+	if err != nil {
+		return harness.Pair{}, err
+	}
+	w, err := newStore(ctx, env, redisstate.Options{URL: server.URL(), Compression: redisstate.CompressionZstd})
+	if err != nil {
+		return harness.Pair{}, err
+	}
+
+	ours, err := growth(ctx, client, func() error {
+		_, err := save(ctx, w.store, configs)
+		return err
+	})
+	if err != nil {
+		return harness.Pair{}, err
+	}
+	theirs, err := growth(ctx, client, func() error { return setAll(ctx, client, configs) })
+	if err != nil {
+		return harness.Pair{}, err
+	}
+	n := float64(len(configs))
+	return harness.Pair{Ours: ours / n, Theirs: theirs / n}, nil
 }
 
 // growth returns by how many bytes write makes the server's memory grow, without the buffers of
