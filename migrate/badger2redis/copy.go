@@ -193,8 +193,8 @@ func (m *migration) compareConfigs(ctx context.Context, entries []redisstate.Ent
 		if err != nil {
 			return err
 		}
-		if size := want[i].Size(); size > m.maxBytes {
-			return fmt.Errorf("%w: %d bytes; raise REDIS_MAX_CONFIG_BYTES (%d) here and for the workers", redisstate.ErrTooLarge, size, m.maxBytes)
+		if err := m.checkSize(want[i].Size()); err != nil {
+			return err
 		}
 		keys[i] = redisstate.ID(e.ID)
 	}
@@ -213,6 +213,10 @@ func (m *migration) compareConfigs(ctx context.Context, entries []redisstate.Ent
 
 // metadata writes metadata byte for byte.
 func (m *migration) metadata(ctx context.Context, key []byte, name string, data []byte, ttl time.Duration) error {
+	if err := m.checkSize(len(data)); err != nil {
+		m.report.reject(key, err)
+		return nil
+	}
 	counts := &m.report.Metadata
 	if !m.dryRun {
 		added, err := m.store.AddMetadata(ctx, name, data, ttl)
@@ -247,5 +251,13 @@ func (m *migration) metadata(ctx context.Context, key []byte, name string, data 
 		return err
 	}
 	m.report.count(func() { counts.compared(err == nil, bytes.Equal(found, data)) })
+	return nil
+}
+
+// checkSize refuses what the store would refuse, so that a dry run finds it too.
+func (m *migration) checkSize(size int) error {
+	if size > m.maxBytes {
+		return fmt.Errorf("%w: %d bytes; raise REDIS_MAX_CONFIG_BYTES (%d) here and for the workers", redisstate.ErrTooLarge, size, m.maxBytes)
+	}
 	return nil
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/compozy/temporal-redis/compozy"
+	"github.com/compozy/temporal-redis/internal/testinfra/loopback"
 	"github.com/compozy/temporal-redis/redisstate"
 )
 
@@ -104,6 +105,17 @@ func server(t testing.TB) (*miniredis.Miniredis, string, *redis.Client) {
 	client := redis.NewClient(&redis.Options{Addr: s.Addr()})
 	t.Cleanup(func() { _ = client.Close() })
 	return s, "redis://" + s.Addr(), client
+}
+
+// deadAddress reserves an address on which nothing listens, until the end of the test.
+func deadAddress(t *testing.T) string {
+	t.Helper()
+	port, err := loopback.Port()
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { loopback.Release(port) })
+	return loopback.Address(port)
 }
 
 func TestMigrate_copies_configs_and_metadata(t *testing.T) {
@@ -244,6 +256,7 @@ func TestMigrate_reports_invalid_entries_and_copies_the_others(t *testing.T) {
 	dir := writeOldStore(t)
 	db := openBadger(t, dir)
 	bad := map[string]string{"no JSON": "secret text", "twice": `{"a":1,"a":2}`, "\xff": `{}`, "large": `"` + strings.Repeat("x", 1<<20) + `"`}
+	bad["metadata:large"] = strings.Repeat("x", 1<<20+1)
 	for key, value := range bad {
 		write(t, db, key, value)
 	}
@@ -276,7 +289,7 @@ func TestMigrate_reports_damaged_files(t *testing.T) {
 		"a value log that was cut off":     {"*.vlog", func(b []byte) []byte { return b[:len(b)/2] }, errDamaged.Error(), 2},
 		"a value log that has disappeared": {"*.vlog", nil, errDamaged.Error(), 2},
 		"a table that was cut off":         {"*.sst", func(b []byte) []byte { return b[:len(b)/2] }, "", 0},
-		"a manifest that was cut off":      {"MANIFEST", func(b []byte) []byte { return b[:len(b)-3] }, "MANIFEST is damaged or was cut off", 0},
+		"a manifest that was cut off":      {"MANIFEST", func(b []byte) []byte { return b[:len(b)-3] }, "was cut off; restore the directory from a copy\n", 0},
 		"a table that has disappeared":     {"*.sst", nil, "file does not exist for table", 0},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -310,6 +323,28 @@ func TestMigrate_reports_damaged_files(t *testing.T) {
 				t.Errorf("want %d copied: %+v", c.copied, got)
 			}
 		})
+	}
+}
+
+// Badger would delete such a table. The name of the directory must not count as a pattern.
+func TestMigrate_keeps_a_table_that_the_manifest_does_not_list(t *testing.T) {
+	t.Parallel()
+	dir := filepath.Join(t.TempDir(), "task_configs [copy]")
+	if err := os.CopyFS(dir, os.DirFS(writeOldStore(t))); err != nil {
+		t.Fatal(err)
+	}
+	table := readFiles(t, dir)["000001.sst"]
+	if err := os.WriteFile(filepath.Join(dir, "000099.sst"), []byte(table), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	before := readFiles(t, dir)
+	_, url, _ := server(t)
+	got := call(t, url, nil, dir)
+	if got.code != exitFailed || !strings.Contains(got.err, "000099.sst is not in the store's MANIFEST") {
+		t.Errorf("got %+v; want a refusal that names the table", got)
+	}
+	if !maps.Equal(before, readFiles(t, dir)) {
+		t.Error("the old store has changed")
 	}
 }
 
@@ -366,7 +401,7 @@ func TestErrors_name_the_remedy(t *testing.T) {
 		"no backup":           {url, "SQLite format 3, and more", []string{"-"}, exitFailed, "this is no Badger backup"},
 		"no Redis":            {"", "", []string{inUse}, exitFailed, "set REDIS_URL"},
 		"an embedded Redis":   {"embedded://", "", []string{inUse}, exitFailed, "set REDIS_URL to the workers' Redis server"},
-		"Redis is not there":  {"redis://127.0.0.1:1", "", []string{inUse}, exitFailed, "Redis"},
+		"Redis is not there":  {"redis://" + deadAddress(t), "", []string{inUse}, exitFailed, "Redis"},
 		"no source":           {url, "", nil, exitUsage, "want one source"},
 		"a flag behind":       {url, "", []string{inUse, "--verify"}, exitUsage, "write --verify before the source"},
 		"an unknown conflict": {url, "", []string{"--on-conflict", "ask", inUse}, exitUsage, "use skip, overwrite or fail"},

@@ -21,11 +21,15 @@ func checkTables(dir string) error {
 	if err != nil {
 		return err
 	}
-	tables, err := filepath.Glob(filepath.Join(dir, "*.sst"))
+	files, err := os.ReadDir(dir)
 	if err != nil {
 		return fmt.Errorf("list the tables: %w", err)
 	}
-	for _, path := range tables {
+	for _, entry := range files {
+		if filepath.Ext(entry.Name()) != ".sst" {
+			continue
+		}
+		path := filepath.Join(dir, entry.Name())
 		if id, ok := table.ParseFileID(path); !ok || !listed(id) {
 			return fmt.Errorf("%s is not in the store's %s, which is damaged; restore the directory from a copy", path, badger.ManifestFilename)
 		}
@@ -56,8 +60,11 @@ func manifest(path string) (listed func(id uint64) bool, err error) {
 		return nil, fmt.Errorf("read the manifest: %w", err)
 	}
 	all, whole, err := badger.ReplayManifestFile(file, 0, badger.DefaultOptions(""))
-	if err != nil || whole != info.Size() {
+	if err != nil {
 		return nil, fmt.Errorf("%s is damaged or was cut off; restore the directory from a copy: %w", path, err)
+	}
+	if whole != info.Size() {
+		return nil, fmt.Errorf("%s is damaged or was cut off; restore the directory from a copy", path)
 	}
 	return func(id uint64) bool {
 		_, ok := all.Tables[id]
