@@ -9,7 +9,6 @@ import (
 	"math/rand/v2"
 	"os"
 	"os/exec"
-	"strings"
 	"testing"
 	"time"
 
@@ -27,112 +26,131 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// The store is written with the Badger version that Compozy used.
+// startServer starts a redis-server.
+func startServer(t *testing.T, opts ...redistest.Option) (testRedis, *redistest.Server) {
+	t.Helper()
+	server := redistest.Start(t, opts...)
+	return testRedis{t: t, url: server.URL(), client: server.Client(t)}, server
+}
+
+// keys returns the number of keys, or 0 if Redis does not answer.
+func (r testRedis) keys() int { return int(r.client.DBSize(r.t.Context()).Val()) }
+
+// awaitKeys returns when Redis has n keys, or when stop closes.
+func (r testRedis) awaitKeys(n int, stop <-chan struct{}) {
+	for r.keys() < n {
+		select {
+		case <-time.After(time.Millisecond):
+		case <-stop:
+			return
+		}
+	}
+}
+
+// A program in the module bench writes the store, because that module has the Badger version that Compozy used.
 func TestMigrate_reads_stores_of_the_Badger_version_of_Compozy(t *testing.T) {
 	t.Parallel()
-	entries := map[string]string{}
-	maps.Copy(entries, wantConfigs)
+	entries := maps.Clone(wantConfigs)
 	for name, data := range wantMetadata {
 		entries[metadataPrefix+name] = data
 	}
-	in, err := json.Marshal(entries)
-	if err != nil {
-		t.Fatal(err)
-	}
+	input, err := json.Marshal(entries)
+	must(t, err)
 	dir := t.TempDir()
-	old := exec.CommandContext(t.Context(), "go", "run", "./internal/oldstore", dir)
-	old.Dir, old.Stdin = "../../bench", bytes.NewReader(in)
-	if out, err := old.CombinedOutput(); err != nil {
+	writer := exec.CommandContext(t.Context(), "go", "run", "./internal/oldstore", dir)
+	writer.Dir = "../../bench"
+	writer.Stdin = bytes.NewReader(input)
+	if out, err := writer.CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	redis := redistest.Start(t)
-	if got := call(t, redis.URL(), nil, "--verify", dir); got.code != 0 {
-		t.Errorf("%+v", got)
-	}
-	checkMigrated(t, redis.Client(t))
+
+	redis, _ := startServer(t)
+	redis.migrate("--verify", dir).wantCode(exitOK)
+	redis.wantOldStore()
 }
 
-// The test kills the command ten times, each time at a later entry.
+// manyEntries take long enough that a test can interrupt their migration.
+const manyEntries = 50_000
+
+// The test kills the command once in each tenth of the entries.
 func TestMigrate_can_be_repeated_after_a_kill(t *testing.T) {
 	t.Parallel()
-	const entries = 50_000
-	dir := t.TempDir()
-	writeMany(t, dir, entries)
-	redis := redistest.Start(t)
-	client := redis.Client(t)
+	dir := writeMany(t, manyEntries)
+	redis, _ := startServer(t)
 	random := rand.New(rand.NewPCG(seed.Get(), 0))
-	for kills := range 10 {
-		command := exec.CommandContext(t.Context(), os.Args[0], dir)
-		command.Env = append(os.Environ(), runAsCommand+"=1", "REDIS_URL="+redis.URL())
-		if err := command.Start(); err != nil {
-			t.Fatal(err)
-		}
-		ended := make(chan error, 1)
-		go func() { ended <- command.Wait() }()
-		at := int64(kills*entries/10 + random.IntN(entries/10))
-		for client.DBSize(t.Context()).Val() < at && len(ended) == 0 {
-			<-time.After(time.Millisecond)
-		}
-		_ = command.Process.Kill()
-		<-ended
-		t.Logf("killed at %d of %d", client.DBSize(t.Context()).Val(), entries)
+	const tenth = manyEntries / 10
+	for round := range 10 {
+		redis.migrateAndKill(dir, round*tenth+random.IntN(tenth))
+		t.Logf("killed at %d of %d", redis.keys(), manyEntries)
 	}
-	got, r := callJSON(t, redis.URL(), "--verify", dir)
-	if got.code != 0 || r.Configs.Same != entries || r.Configs.Skipped == 0 || client.DBSize(t.Context()).Val() != entries {
-		t.Errorf("%+v; Redis has %d keys", got, client.DBSize(t.Context()).Val())
+
+	got := redis.migrate("--json", "--verify", dir)
+	got.wantCode(exitOK)
+	configs := got.report().Configs
+	if configs.Same != manyEntries || configs.Skipped == 0 {
+		t.Errorf("got %+v; want %d that are the same, and some skipped", configs, manyEntries)
 	}
+	if keys := redis.keys(); keys != manyEntries {
+		t.Errorf("got %d keys; want %d", keys, manyEntries)
+	}
+}
+
+// migrateAndKill runs the command as a process, and kills it when Redis has so many keys.
+func (r testRedis) migrateAndKill(dir string, keys int) {
+	r.t.Helper()
+	process := exec.CommandContext(r.t.Context(), os.Args[0], dir)
+	process.Env = append(os.Environ(), runAsCommand+"=1", "REDIS_URL="+r.url)
+	must(r.t, process.Start())
+	ended := make(chan struct{})
+	go func() {
+		_ = process.Wait()
+		close(ended)
+	}()
+
+	r.awaitKeys(keys, ended)
+	_ = process.Process.Kill() // it may have ended
+	<-ended
 }
 
 func TestMigrate_can_be_repeated_after_an_outage_of_Redis(t *testing.T) {
 	t.Parallel()
-	const entries = 50_000
-	dir := t.TempDir()
-	writeMany(t, dir, entries)
-	for name, c := range map[string]struct {
-		fail, mend func(t *testing.T, redis *redistest.Server)
-		message    string
+	dir := writeMany(t, manyEntries)
+	for name, test := range map[string]struct {
+		fault   func(testRedis, *redistest.Server) (end func())
+		message string
 	}{
-		"out of memory": {
-			func(t *testing.T, redis *redistest.Server) { configure(t, redis, "maxmemory", "4mb") },
-			func(t *testing.T, redis *redistest.Server) { configure(t, redis, "maxmemory", "0") },
-			"memory",
-		},
-		"restarted": {
-			func(t *testing.T, redis *redistest.Server) {
-				go func() {
-					for redis.Client(t).DBSize(t.Context()).Val() < entries/10 {
-						<-time.After(time.Millisecond)
-					}
-					redis.Kill()
-				}()
-			},
-			func(t *testing.T, redis *redistest.Server) {
-				if err := redis.Restart(t.Context()); err != nil {
-					t.Fatal(err)
-				}
-			},
-			"Redis",
-		},
+		"out of memory": {fault: limitMemory, message: "memory"},
+		"restarted":     {fault: killAfterATenth, message: "Redis"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			redis := redistest.Start(t, redistest.WithPersistence())
-			c.fail(t, redis)
-			got := call(t, redis.URL(), nil, dir)
-			if got.code != exitFailed || !strings.Contains(got.err, c.message) || !strings.Contains(got.err, "run it again") {
-				t.Errorf("want %q: %+v", c.message, got)
-			}
-			c.mend(t, redis)
-			if got, r := callJSON(t, redis.URL(), "--verify", dir); got.code != 0 || r.Configs.Same != entries {
-				t.Errorf("%+v", got)
+			redis, server := startServer(t, redistest.WithPersistence())
+			endFault := test.fault(redis, server)
+			failed := redis.migrate(dir)
+			failed.wantCode(exitFailed)
+			failed.wantStderr(test.message)
+			failed.wantStderr("run it again")
+
+			endFault()
+			repeated := redis.migrate("--json", "--verify", dir)
+			repeated.wantCode(exitOK)
+			if same := repeated.report().Configs.Same; same != manyEntries {
+				t.Errorf("got %d configs as in Badger; want %d", same, manyEntries)
 			}
 		})
 	}
 }
 
-func configure(t *testing.T, redis *redistest.Server, name, value string) {
-	t.Helper()
-	if err := redis.Client(t).ConfigSet(t.Context(), name, value).Err(); err != nil {
-		t.Fatal(err)
-	}
+func limitMemory(r testRedis, _ *redistest.Server) (end func()) {
+	setLimit := func(limit string) { must(r.t, r.client.ConfigSet(r.t.Context(), "maxmemory", limit).Err()) }
+	setLimit("4mb")
+	return func() { setLimit("0") }
+}
+
+func killAfterATenth(r testRedis, server *redistest.Server) (end func()) {
+	go func() {
+		r.awaitKeys(manyEntries/10, r.t.Context().Done())
+		server.Kill()
+	}()
+	return func() { server.MustRestart(r.t) }
 }

@@ -18,26 +18,35 @@ type counts struct {
 	Copied      int `json:"copied"`
 	Skipped     int `json:"skipped"`     // Redis had them already, and they stay unchanged
 	Overwritten int `json:"overwritten"` // Redis had them already
-	// Results of reading back; in a dry run, of comparing with what Redis has now.
+
+	// These count how Redis compares with Badger: after the copy with --verify, and instead of it in a dry run.
 	Same      int `json:"same"`
 	Different int `json:"different"`
 	Missing   int `json:"missing"`
 }
 
-// compared counts one entry that was compared with Redis.
-func (c *counts) compared(found, same bool) {
+// comparison returns the counts of one entry that was compared with Redis.
+func comparison(found, same bool) counts {
 	switch {
 	case !found:
-		c.Missing++
+		return counts{Missing: 1}
 	case same:
-		c.Same++
-	default:
-		c.Different++
+		return counts{Same: 1}
 	}
+	return counts{Different: 1}
 }
 
-// lost reports whether reading back found an error. Skipped entries may differ.
-func (c *counts) lost() bool {
+func (c *counts) add(more counts) {
+	c.Copied += more.Copied
+	c.Skipped += more.Skipped
+	c.Overwritten += more.Overwritten
+	c.Same += more.Same
+	c.Different += more.Different
+	c.Missing += more.Missing
+}
+
+// verifyFailed reports whether reading back found an error. Skipped entries may differ.
+func (c *counts) verifyFailed() bool {
 	return c.Missing > 0 || c.Different > c.Skipped
 }
 
@@ -60,83 +69,92 @@ type report struct {
 	Memory     int64       `json:"peak_memory_bytes"` // 0 if unknown
 
 	began time.Time
-	mu    sync.Mutex // guards all counts
-	done  int
+	mu    sync.Mutex               // guards the counts and rejections while the writers run
+	done  int                      // entries of both kinds
 	bar   *progressbar.ProgressBar // nil without a terminal
 }
 
-// newReport makes a report that shows its progress if w is a terminal. total is the number of entries, or
-// -1 if unknown.
+// newReport returns a report that shows its progress if w is a terminal. total is the number of entries, or
+// unknownTotal.
 func newReport(w io.Writer, total int64) *report {
 	r := &report{Rejections: []rejection{}, began: time.Now()}
-	if file, ok := w.(*os.File); ok && term.IsTerminal(int(file.Fd())) {
-		r.bar = progressbar.NewOptions64(total, progressbar.OptionSetWriter(w), progressbar.OptionShowCount(),
-			progressbar.OptionShowIts(), progressbar.OptionSetItsString("entries"), progressbar.OptionSetPredictTime(true),
-			progressbar.OptionThrottle(100*time.Millisecond), progressbar.OptionClearOnFinish())
+	file, isFile := w.(*os.File)
+	if isFile && term.IsTerminal(int(file.Fd())) {
+		r.bar = progressbar.NewOptions64(total,
+			progressbar.OptionSetWriter(w),
+			progressbar.OptionShowCount(),
+			progressbar.OptionShowIts(),
+			progressbar.OptionSetItsString("entries"),
+			progressbar.OptionSetPredictTime(true),
+			progressbar.OptionThrottle(100*time.Millisecond),
+			progressbar.OptionClearOnFinish(),
+		)
 	}
 	return r
 }
 
 // progress adds n finished entries.
 func (r *report) progress(n int) {
-	r.count(func() { r.done += n })
+	r.mu.Lock()
+	r.done += n
+	r.mu.Unlock()
 	if r.bar != nil {
 		_ = r.bar.Add(n)
 	}
 }
 
-// count calls change with the lock held.
-func (r *report) count(change func()) {
+func (r *report) countConfigs(more counts) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	change()
+	r.Configs.add(more)
+}
+
+func (r *report) countMetadata(more counts) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.Metadata.add(more)
 }
 
 // reject records an entry that cannot be copied.
-func (r *report) reject(key []byte, reason error) {
+func (r *report) reject(key string, reason error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.Rejected++
 	if len(r.Rejections) < maxRejections {
-		r.Rejections = append(r.Rejections, rejection{string(key), reason.Error()})
+		r.Rejections = append(r.Rejections, rejection{Key: key, Reason: reason.Error()})
 	}
 }
 
 // end records time and memory, and removes the progress bar.
 func (r *report) end() {
-	r.Seconds, r.Memory = time.Since(r.began).Seconds(), peakMemory()
+	r.Seconds = time.Since(r.began).Seconds()
+	r.Memory = peakMemory()
 	if r.bar != nil {
 		_ = r.bar.Finish()
 	}
 }
 
-// failed reports whether the migration needs attention.
-func (r *report) failed(dryRun bool) bool {
-	return r.Rejected > 0 || !dryRun && (r.Configs.lost() || r.Metadata.lost())
-}
-
-func (r *report) writeJSON(w io.Writer) error {
-	encoder := json.NewEncoder(w)
-	encoder.SetIndent("", "  ")
-	return encoder.Encode(r)
-}
-
-// write prints the report as text.
-func (r *report) write(w io.Writer, dryRun, verified bool) {
-	for _, kind := range []struct {
-		name string
-		*counts
-	}{{"configs", &r.Configs}, {"metadata", &r.Metadata}} {
-		if dryRun {
-			_, _ = fmt.Fprintf(w, "%-9s %d to copy; %d in Redis already, %d of them with other content\n",
-				kind.name, kind.Missing, kind.Same+kind.Different, kind.Different)
-			continue
-		}
-		_, _ = fmt.Fprintf(w, "%-9s %d copied, %d skipped, %d overwritten\n", kind.name, kind.Copied, kind.Skipped, kind.Overwritten)
-		if verified {
-			_, _ = fmt.Fprintf(w, "%-9s read back: %d as in Badger, %d different, %d missing\n", "", kind.Same, kind.Different, kind.Missing)
-		}
+// needsAttention reports whether entries were left out, or Redis does not have them as it should.
+func (r *report) needsAttention(s settings) bool {
+	if r.Rejected > 0 {
+		return true
 	}
+	if s.dryRun { // it wrote nothing, so entries may be missing
+		return false
+	}
+	return r.Configs.verifyFailed() || r.Metadata.verifyFailed()
+}
+
+// write prints the report as text or as JSON.
+func (r *report) write(w io.Writer, s settings) error {
+	if s.json {
+		encoder := json.NewEncoder(w)
+		encoder.SetIndent("", "  ")
+		return encoder.Encode(r)
+	}
+
+	r.Configs.write(w, "configs", s)
+	r.Metadata.write(w, "metadata", s)
 	for _, rejected := range r.Rejections {
 		_, _ = fmt.Fprintf(w, "left out  %q: %s\n", rejected.Key, rejected.Reason)
 	}
@@ -144,6 +162,19 @@ func (r *report) write(w io.Writer, dryRun, verified bool) {
 		_, _ = fmt.Fprintf(w, "left out  %d more\n", more)
 	}
 	_, _ = fmt.Fprintf(w, "%d entries in %.1f s, with %d MB of memory\n", r.done, r.Seconds, r.Memory>>20)
+	return nil
+}
+
+// write prints the lines of one kind of entries.
+func (c *counts) write(w io.Writer, kind string, s settings) {
+	if s.dryRun {
+		_, _ = fmt.Fprintf(w, "%-9s %d to copy; %d in Redis already, %d of them with other content\n", kind, c.Missing, c.Same+c.Different, c.Different)
+		return
+	}
+	_, _ = fmt.Fprintf(w, "%-9s %d copied, %d skipped, %d overwritten\n", kind, c.Copied, c.Skipped, c.Overwritten)
+	if s.verify {
+		_, _ = fmt.Fprintf(w, "%-9s read back: %d as in Badger, %d different, %d missing\n", "", c.Same, c.Different, c.Missing)
+	}
 }
 
 // peakMemory returns the greatest memory use of the process in bytes, or 0 if the system is

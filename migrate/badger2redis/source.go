@@ -16,17 +16,21 @@ import (
 
 // entry is an entry of the old store.
 type entry struct {
-	key, value []byte
-	expires    time.Time // zero if it never expires
-	damaged    error     // why the value cannot be read
+	key     string
+	value   []byte
+	expires time.Time // zero if it never expires
+	damaged error     // why the value cannot be read
 }
 
 // source is an old store, opened for reading only.
 type source struct {
 	entries iter.Seq2[entry, error] // ends after an error
-	total   int64                   // estimated number of entries; -1 if unknown
-	Close   func() error
+	total   int64                   // estimated number of entries, or unknownTotal
+	close   func() error
 }
+
+// unknownTotal makes the progress bar show no end.
+const unknownTotal = -1
 
 // openSource opens a directory, a backup file, or a backup on standard input if place is
 // "-".
@@ -57,24 +61,35 @@ func openDirectory(path string) (*source, error) {
 	if err := checkTables(path); err != nil {
 		return nil, err
 	}
-	db, err := badger.Open(badger.DefaultOptions(path).WithReadOnly(true).WithLogger(nil).WithMetricsEnabled(false).
-		WithVerifyValueChecksum(true).WithCompression(options.None).WithBlockCacheSize(0)) // everything is read once
+
+	db, err := badger.Open(readOnlyOptions(path))
 	if err != nil {
 		return nil, openError(path, err)
 	}
-	if err := verify(db); err != nil {
+	if err := verifyBlocks(db); err != nil {
 		return nil, errors.Join(fmt.Errorf("%s is damaged; restore it from a copy: %w", path, err), db.Close())
 	}
-	s := &source{entries: readDirectory(db), Close: db.Close}
+
+	s := &source{entries: entriesOf(db), close: db.Close}
 	for _, table := range db.Tables() {
 		s.total += int64(table.KeyCount)
 	}
 	return s, nil
 }
 
-// verify checks the checksums of all blocks before reading begins. Badger's iterator would
+func readOnlyOptions(path string) badger.Options {
+	return badger.DefaultOptions(path).
+		WithReadOnly(true).
+		WithVerifyValueChecksum(true).
+		WithLogger(nil).
+		WithMetricsEnabled(false).
+		WithBlockCacheSize(0).        // the migration reads each block once
+		WithCompression(options.None) // or Badger demands a cache; the manifest tells how each table is compressed
+}
+
+// verifyBlocks checks the checksums of all blocks before reading begins. Badger's iterator would
 // skip a damaged block, and so return entries that this block deletes or replaces.
-func verify(db *badger.DB) (err error) {
+func verifyBlocks(db *badger.DB) (err error) {
 	defer func() {
 		if p := recover(); p != nil { // Badger panics at a block that it cannot decompress
 			err = fmt.Errorf("a block is unreadable: %v", p)
@@ -85,7 +100,8 @@ func verify(db *badger.DB) (err error) {
 
 // openError adds the remedy to an error of opening a store.
 func openError(path string, err error) error {
-	switch text := err.Error(); { // Badger does not wrap these errors
+	text := err.Error() // Badger does not wrap these errors
+	switch {
 	case strings.Contains(text, "Another process is using this Badger database"):
 		return fmt.Errorf("%s is in use; stop the worker that has it open, and run this again", path)
 	case strings.Contains(text, badger.ErrTruncateNeeded.Error()):
@@ -96,22 +112,15 @@ func openError(path string, err error) error {
 	return fmt.Errorf("open %s: %w", path, err)
 }
 
-// readDirectory returns the newest version of each key that was neither deleted nor has
-// expired.
-func readDirectory(db *badger.DB) iter.Seq2[entry, error] {
+// entriesOf returns the newest version of each key that was neither deleted nor has expired.
+func entriesOf(db *badger.DB) iter.Seq2[entry, error] {
 	return func(yield func(entry, error) bool) {
 		err := db.View(func(txn *badger.Txn) error {
 			items := txn.NewIterator(badger.IteratorOptions{PrefetchValues: true, PrefetchSize: batchEntries})
 			defer items.Close()
 			for items.Rewind(); items.Valid(); items.Next() {
-				item := items.Item()
-				e := entry{key: item.KeyCopy(nil), expires: expiry(item.ExpiresAt())}
-				e.value, e.damaged = item.ValueCopy(nil)
-				if e.damaged == nil && len(e.value) == 0 && item.ValueSize() > 0 {
-					e.damaged = errDamaged // Badger only logs this error
-				}
-				if !yield(e, nil) {
-					return nil
+				if !yield(entryOf(items.Item()), nil) {
+					break
 				}
 			}
 			return nil
@@ -122,6 +131,14 @@ func readDirectory(db *badger.DB) iter.Seq2[entry, error] {
 	}
 }
 
+func entryOf(item *badger.Item) entry {
+	value, err := item.ValueCopy(nil)
+	if err == nil && len(value) == 0 && item.ValueSize() > 0 {
+		err = errDamaged // Badger only logs this error
+	}
+	return entry{key: string(item.Key()), value: value, expires: expiry(item.ExpiresAt()), damaged: err}
+}
+
 var errDamaged = errors.New("its value in Badger's value log is damaged or missing")
 
 // expiry converts Badger's expiry time.
@@ -129,5 +146,6 @@ func expiry(seconds uint64) time.Time {
 	if seconds == 0 {
 		return time.Time{}
 	}
-	return time.Unix(int64(min(seconds, 1<<40)), 0)
+	const farFuture = 1 << 40 // larger numbers could overflow
+	return time.Unix(int64(min(seconds, farFuture)), 0)
 }

@@ -13,11 +13,8 @@ import (
 // checkTables checks that Badger's manifest lists all tables, and that none was cut off.
 // Badger would remove tables that are not listed, even from a store opened for reading
 // only, and would crash at one that was cut off.
-//
-// A table ends with its index, the length of the index, its checksum and the length of the
-// checksum.
 func checkTables(dir string) error {
-	listed, err := manifest(filepath.Join(dir, badger.ManifestFilename))
+	manifest, err := readManifest(filepath.Join(dir, badger.ManifestFilename))
 	if err != nil {
 		return err
 	}
@@ -25,31 +22,18 @@ func checkTables(dir string) error {
 	if err != nil {
 		return fmt.Errorf("list the tables: %w", err)
 	}
-	for _, entry := range files {
-		if filepath.Ext(entry.Name()) != ".sst" {
+	for _, file := range files {
+		if filepath.Ext(file.Name()) != ".sst" {
 			continue
 		}
-		path := filepath.Join(dir, entry.Name())
-		if id, ok := table.ParseFileID(path); !ok || !listed(id) {
-			return fmt.Errorf("%s is not in the store's %s, which is damaged; restore the directory from a copy", path, badger.ManifestFilename)
-		}
-		file, err := os.Open(path)
-		if err != nil {
-			return fmt.Errorf("open a table: %w", err)
-		}
-		whole := hasIndex(file)
-		if err := file.Close(); err != nil {
-			return fmt.Errorf("read a table: %w", err)
-		}
-		if !whole {
-			return fmt.Errorf("%s is damaged or was cut off; restore the directory from a copy", path)
+		if err := checkTable(filepath.Join(dir, file.Name()), manifest); err != nil {
+			return err
 		}
 	}
 	return nil
 }
 
-// manifest returns a function that reports whether the store's manifest lists a table.
-func manifest(path string) (listed func(id uint64) bool, err error) {
+func readManifest(path string) (*badger.Manifest, error) {
 	file, err := os.Open(path)
 	if err != nil {
 		return nil, fmt.Errorf("open the manifest: %w", err)
@@ -59,35 +43,62 @@ func manifest(path string) (listed func(id uint64) bool, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("read the manifest: %w", err)
 	}
-	all, whole, err := badger.ReplayManifestFile(file, 0, badger.DefaultOptions(""))
+
+	const externalMagic = 0 // Badger's default, which Compozy keeps
+	manifest, validBytes, err := badger.ReplayManifestFile(file, externalMagic, badger.DefaultOptions(""))
 	if err != nil {
-		return nil, fmt.Errorf("%s is damaged or was cut off; restore the directory from a copy: %w", path, err)
+		return nil, fmt.Errorf("%w: %w", cutOff(path), err)
 	}
-	if whole != info.Size() {
-		return nil, fmt.Errorf("%s is damaged or was cut off; restore the directory from a copy", path)
+	if validBytes != info.Size() {
+		return nil, cutOff(path)
 	}
-	return func(id uint64) bool {
-		_, ok := all.Tables[id]
-		return ok
-	}, nil
+	return &manifest, nil
 }
 
+func checkTable(path string, manifest *badger.Manifest) error {
+	id, hasID := table.ParseFileID(path)
+	_, listed := manifest.Tables[id]
+	if !hasID || !listed {
+		return fmt.Errorf("%s is not in the store's %s, which is damaged; restore the directory from a copy", path, badger.ManifestFilename)
+	}
+
+	file, err := os.Open(path)
+	if err != nil {
+		return fmt.Errorf("open a table: %w", err)
+	}
+	defer func() { _ = file.Close() }()
+	if !hasIndex(file) {
+		return cutOff(path)
+	}
+	return nil
+}
+
+// hasIndex reports whether the lengths at the end of a table fit into it. A table ends with its index, the
+// length of the index, its checksum and the length of the checksum.
 func hasIndex(table *os.File) bool {
 	info, err := table.Stat()
 	if err != nil {
 		return false
 	}
-	end := info.Size()
-	for range 2 { // the checksum, then the index
-		var length [4]byte
-		end -= int64(len(length))
-		if end < 0 {
-			return false
-		}
-		if _, err := table.ReadAt(length[:], end); err != nil {
-			return false
-		}
-		end -= int64(binary.BigEndian.Uint32(length[:]))
+	checksumStart, ok := startOfPart(table, info.Size())
+	if !ok {
+		return false
 	}
-	return end >= 0
+	_, ok = startOfPart(table, checksumStart)
+	return ok
+}
+
+// startOfPart returns where a part of a table starts whose length is in the 4 bytes before end.
+func startOfPart(table *os.File, end int64) (start int64, ok bool) {
+	var length [4]byte
+	lengthStart := end - int64(len(length))
+	if _, err := table.ReadAt(length[:], lengthStart); err != nil { // also if lengthStart is negative
+		return 0, false
+	}
+	start = lengthStart - int64(binary.BigEndian.Uint32(length[:]))
+	return start, start >= 0
+}
+
+func cutOff(path string) error {
+	return fmt.Errorf("%s is damaged or was cut off; restore the directory from a copy", path)
 }

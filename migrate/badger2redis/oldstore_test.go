@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"strings"
@@ -12,7 +13,7 @@ import (
 	"github.com/dgraph-io/badger/v4"
 )
 
-// Entries of the old store, as Compozy writes them.
+// Keys of the old store: task execution ids.
 const (
 	basic     = "2uTfJq8kSxJcK3pMZ0yV7dWnR1a" // a KSUID
 	parallel  = "2uTfJqB9w0bYvXQ5eLhG6tRzN4c"
@@ -21,8 +22,10 @@ const (
 
 // wantConfigs has the configs that Redis must have after the migration, by task execution id.
 var wantConfigs = map[string]string{
-	basic:     `{"id":"summarize","type":"basic","with":{"big":123456789012345678901234567890,"exact":0.10,"html":"<b>&amp;</b>","text":"žluťoučký kůň 🦆"}}`,
-	parallel:  `{"id":"all","type":"parallel","strategy":"wait_all","tasks":[{"id":"a"},{"id":"b"}],"config":"` + strings.Repeat("fifty kilobytes ", 3200) + `"}`,
+	basic: `{"id":"summarize","type":"basic","with":{"big":123456789012345678901234567890,"exact":0.10,` +
+		`"html":"<b>&amp;</b>","text":"žluťoučký kůň 🦆"}}`,
+	parallel: `{"id":"all","type":"parallel","strategy":"wait_all","tasks":[{"id":"a"},{"id":"b"}],` +
+		`"config":"` + strings.Repeat("fifty kilobytes ", 3200) + `"}`,
 	unusualID: `{}`,
 }
 
@@ -45,20 +48,9 @@ func writeOldStore(t testing.TB) string {
 	for name, data := range wantMetadata {
 		write(t, db, "metadata:"+name, data)
 	}
-	err := db.Update(func(txn *badger.Txn) error {
-		if err := txn.Delete([]byte("deleted")); err != nil {
-			return err
-		}
-		expired := badger.NewEntry([]byte("expired"), []byte(`{}`))
-		expired.ExpiresAt = uint64(time.Now().Add(-time.Hour).Unix())
-		return txn.SetEntry(expired)
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := db.Close(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, db.Update(func(txn *badger.Txn) error { return txn.Delete([]byte("deleted")) }))
+	writeWithTTL(t, db, "expired", -time.Hour)
+	must(t, db.Close())
 	return dir
 }
 
@@ -67,36 +59,38 @@ func openBadger(t testing.TB, dir string) *badger.DB {
 	t.Helper()
 	db, err := badger.Open(badger.DefaultOptions(dir).WithSyncWrites(true).WithLogger(nil).
 		WithMemTableSize(1 << 20).WithValueThreshold(1 << 10).WithValueLogFileSize(4 << 20))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return db
 }
 
 func write(t testing.TB, db *badger.DB, key, value string) {
 	t.Helper()
-	if err := db.Update(func(txn *badger.Txn) error { return txn.Set([]byte(key), []byte(value)) }); err != nil {
-		t.Fatal(err)
-	}
+	must(t, db.Update(func(txn *badger.Txn) error { return txn.Set([]byte(key), []byte(value)) }))
 }
 
-// writeMany writes n small configs, whose ids are numbers.
-func writeMany(t testing.TB, dir string, n int) {
+// writeWithTTL writes an empty config that expires.
+func writeWithTTL(t testing.TB, db *badger.DB, key string, ttl time.Duration) {
 	t.Helper()
+	entry := badger.NewEntry([]byte(key), []byte(`{}`)).WithTTL(ttl)
+	must(t, db.Update(func(txn *badger.Txn) error { return txn.SetEntry(entry) }))
+}
+
+// writeMany writes a store with n small configs, whose ids are numbers, and returns its directory.
+func writeMany(t testing.TB, n int) string {
+	t.Helper()
+	dir := t.TempDir()
 	db := openBadger(t, dir)
 	batch := db.NewWriteBatch()
 	for i := range n {
-		if err := batch.Set(fmt.Appendf(nil, "%027d", i), fmt.Appendf(nil, `{"id":"task-%d","type":"basic"}`, i)); err != nil {
-			t.Fatal(err)
-		}
+		must(t, batch.Set([]byte(numberedID(i)), fmt.Appendf(nil, `{"id":"task-%d","type":"basic"}`, i)))
 	}
-	if err := batch.Flush(); err != nil {
-		t.Fatal(err)
-	}
-	if err := db.Close(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, batch.Flush())
+	must(t, db.Close())
+	return dir
 }
+
+// numberedID returns an id with the length of a KSUID.
+func numberedID(n int) string { return fmt.Sprintf("%027d", n) }
 
 // writeBackup returns the output of `badger backup` for a store.
 func writeBackup(t testing.TB, dir string) []byte {
@@ -114,16 +108,20 @@ func writeBackup(t testing.TB, dir string) []byte {
 func readFiles(t testing.TB, dir string) map[string]string {
 	t.Helper()
 	files, err := os.ReadDir(dir)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	all := make(map[string]string)
 	for _, file := range files {
 		text, err := os.ReadFile(filepath.Join(dir, file.Name()))
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		all[file.Name()] = string(text)
 	}
 	return all
+}
+
+// wantUnchanged fails the test unless a directory has the files that readFiles has returned before.
+func wantUnchanged(t testing.TB, dir string, before map[string]string) {
+	t.Helper()
+	if !maps.Equal(before, readFiles(t, dir)) {
+		t.Error("the old store has changed")
+	}
 }

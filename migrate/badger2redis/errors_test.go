@@ -1,0 +1,186 @@
+package main
+
+import (
+	"bytes"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/compozy/temporal-redis/internal/testinfra/loopback"
+)
+
+// The command names what the damage has made unreadable. If that is only an entry, it copies the others.
+func TestMigrate_reports_damaged_files(t *testing.T) {
+	t.Parallel()
+	const manifestCutOff = "MANIFEST is damaged or was cut off; restore the directory from a copy\n"
+	for name, test := range map[string]struct {
+		files        string
+		damage       func(file string) error
+		message      string
+		copiesOthers bool
+	}{
+		"a flipped byte in a table":        {files: "*.sst", damage: edit(flipByte), message: "000001.sst"},
+		"a table that was cut off":         {files: "*.sst", damage: edit(cutHalf), message: "000001.sst"},
+		"a table that has disappeared":     {files: "*.sst", damage: os.Remove, message: "file does not exist for table"},
+		"a manifest that was cut off":      {files: "MANIFEST", damage: edit(cutLastBytes), message: manifestCutOff},
+		"a flipped byte in a value log":    {files: "*.vlog", damage: edit(flipByte), message: errDamaged.Error(), copiesOthers: true},
+		"a value log that was cut off":     {files: "*.vlog", damage: edit(cutHalf), message: errDamaged.Error(), copiesOthers: true},
+		"a value log that has disappeared": {files: "*.vlog", damage: os.Remove, message: errDamaged.Error(), copiesOthers: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			dir := writeOldStore(t)
+			files, err := filepath.Glob(filepath.Join(dir, test.files))
+			if err != nil || len(files) == 0 {
+				t.Fatalf("there is no file %s: %v", test.files, err)
+			}
+			for _, file := range files {
+				must(t, test.damage(file))
+			}
+			before := readFiles(t, dir)
+
+			redis, _ := startEmbedded(t)
+			got := redis.migrate(dir)
+			wantUnchanged(t, dir, before)
+			got.wantCode(exitFailed)
+			wantText(t, got.output(), test.message)
+			if test.copiesOthers {
+				got.wantStdout("configs   2 copied") // only the large config is in the value log
+			}
+		})
+	}
+}
+
+// edit returns a function that changes the content of a file.
+func edit(change func([]byte) []byte) func(file string) error {
+	return func(file string) error {
+		content, err := os.ReadFile(file)
+		if err != nil {
+			return err
+		}
+		return os.WriteFile(file, change(content), 0o600)
+	}
+}
+
+func flipByte(content []byte) []byte {
+	content[len(content)/2] ^= 0xff
+	return content
+}
+
+func cutHalf(content []byte) []byte { return content[:len(content)/2] }
+
+func cutLastBytes(content []byte) []byte { return content[:len(content)-3] }
+
+// Badger would delete such a table. The name of the directory must not count as a pattern.
+func TestMigrate_keeps_a_table_that_the_manifest_does_not_list(t *testing.T) {
+	t.Parallel()
+	dir := filepath.Join(t.TempDir(), "task_configs [copy]")
+	must(t, os.CopyFS(dir, os.DirFS(writeOldStore(t))))
+	table := readFiles(t, dir)["000001.sst"]
+	must(t, os.WriteFile(filepath.Join(dir, "000099.sst"), []byte(table), 0o600))
+	before := readFiles(t, dir)
+
+	redis, _ := startEmbedded(t)
+	got := redis.migrate(dir)
+	wantUnchanged(t, dir, before)
+	got.wantCode(exitFailed)
+	got.wantStderr("000099.sst is not in the store's MANIFEST")
+}
+
+// The command can read the store after Badger has opened and closed it.
+func TestMigrate_refuses_a_store_that_was_not_closed(t *testing.T) {
+	t.Parallel()
+	running := t.TempDir()
+	db := openBadger(t, running)
+	defer func() { _ = db.Close() }()
+	write(t, db, basic, `{}`)
+	dir := filepath.Join(t.TempDir(), "copy") // has the files that a killed worker would leave
+	must(t, os.CopyFS(dir, os.DirFS(running)))
+	before := readFiles(t, dir)
+
+	redis, _ := startEmbedded(t)
+	refused := redis.migrate(dir)
+	wantUnchanged(t, dir, before)
+	refused.wantCode(exitFailed)
+	refused.wantStderr("was not closed cleanly")
+
+	must(t, openBadger(t, dir).Close()) // as the old worker does, or badger backup
+	copied := redis.migrate("--json", dir)
+	copied.wantCode(exitOK)
+	wantCounts(t, "configs", copied.report().Configs, counts{Copied: 1})
+}
+
+func TestErrors_of_the_source_name_the_remedy(t *testing.T) {
+	t.Parallel()
+	inUse := t.TempDir()
+	db := openBadger(t, inUse)
+	t.Cleanup(func() { _ = db.Close() })
+	backup := writeBackup(t, writeOldStore(t))
+
+	for name, test := range map[string]struct {
+		source  string
+		stdin   []byte
+		message string
+	}{
+		"in use":           {source: inUse, message: "is in use; stop the worker"},
+		"no store":         {source: t.TempDir(), message: "is no Badger store"},
+		"not there":        {source: filepath.Join(t.TempDir(), "missing"), message: "no such file"},
+		"a backup cut off": {source: "-", stdin: cutLastBytes(backup), message: "it was cut off"},
+		"an empty backup":  {source: "-", message: "the backup is empty"},
+		"no backup":        {source: "-", stdin: []byte("SQLite format 3, and more"), message: "this is no Badger backup"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			redis, _ := startEmbedded(t)
+			got := redis.migrateWithInput(bytes.NewReader(test.stdin), test.source)
+			got.wantCode(exitFailed)
+			got.wantStderr(test.message)
+		})
+	}
+}
+
+func TestErrors_of_Redis_name_the_remedy(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct{ url, message string }{
+		"no Redis":           {url: "", message: "set REDIS_URL"},
+		"an embedded Redis":  {url: "embedded://", message: "set REDIS_URL to the workers' Redis server"},
+		"Redis is not there": {url: "redis://" + deadAddress(t), message: "Redis"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			got := testRedis{t: t, url: test.url}.migrate(writeOldStore(t))
+			got.wantCode(exitFailed)
+			got.wantStderr(test.message)
+		})
+	}
+}
+
+// deadAddress reserves an address on which nothing listens, until the end of the test.
+func deadAddress(t *testing.T) string {
+	t.Helper()
+	port, err := loopback.Port()
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { loopback.Release(port) })
+	return loopback.Address(port)
+}
+
+func TestErrors_of_the_arguments_name_the_remedy(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	for message, args := range map[string][]string{
+		"want one source":                  nil,
+		"write --verify before the source": {dir, "--verify"},
+		"use skip, overwrite or fail":      {"--on-conflict", "ask", dir},
+		"use whole milliseconds":           {"--ttl", "1us", dir},
+	} {
+		t.Run(message, func(t *testing.T) {
+			t.Parallel()
+			redis, _ := startEmbedded(t)
+			got := redis.migrate(args...)
+			got.wantCode(exitUsage)
+			got.wantStderr(message)
+		})
+	}
+}

@@ -1,0 +1,74 @@
+package main
+
+import (
+	"flag"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+)
+
+// settings are the arguments of the command.
+type settings struct {
+	source            string
+	temporalNamespace string
+	namespace         string // of the keys
+	onConflict        string
+	ttl               time.Duration
+	dryRun            bool
+	verify            bool
+	json              bool
+}
+
+// Values of --on-conflict: what to do with a key that Redis has already.
+const (
+	onConflictSkip      = "skip"
+	onConflictOverwrite = "overwrite"
+	onConflictFail      = "fail"
+)
+
+const usage = "usage: badger2redis [flags] SOURCE\n\n" +
+	"SOURCE is the directory of a Badger store, a file from `badger backup`, or - for standard input.\n\n"
+
+// parseFlags returns the settings. It also writes its error to stderr.
+func parseFlags(args []string, stderr io.Writer) (settings, error) {
+	var s settings
+	f := flag.NewFlagSet("badger2redis", flag.ContinueOnError)
+	f.SetOutput(stderr)
+	f.Usage = func() {
+		_, _ = fmt.Fprint(stderr, usage)
+		f.PrintDefaults()
+	}
+	f.StringVar(&s.temporalNamespace, "temporal-namespace", "default", "the Temporal `namespace` whose workers are to find the configs")
+	f.StringVar(&s.namespace, "namespace", "", "`prefix` of the keys, if the workers set one (default REDIS_NAMESPACE, else by the Temporal namespace)")
+	f.DurationVar(&s.ttl, "ttl", 0, "time to live of entries that have none in Badger (default REDIS_TTL, else 24h)")
+	f.StringVar(&s.onConflict, "on-conflict", onConflictSkip, "what to do with entries that Redis has already: skip, overwrite or fail")
+	f.BoolVar(&s.dryRun, "dry-run", false, "check all entries and count them, but write nothing")
+	f.BoolVar(&s.verify, "verify", false, "read everything back and compare it")
+	f.BoolVar(&s.json, "json", false, "write the report as JSON")
+	if err := f.Parse(args); err != nil {
+		return s, err
+	}
+
+	if err := s.check(f.Args()); err != nil {
+		_, _ = fmt.Fprintf(stderr, "badger2redis: %v (badger2redis --help tells more)\n", err)
+		return s, err
+	}
+	s.source = f.Arg(0)
+	return s, nil
+}
+
+// check checks the flags, and the arguments that follow them.
+func (s settings) check(args []string) error {
+	switch {
+	case len(args) > 1 && strings.HasPrefix(args[1], "-"):
+		return fmt.Errorf("write %s before the source", args[1])
+	case len(args) != 1:
+		return fmt.Errorf("want one source, got %d", len(args))
+	case s.onConflict != onConflictSkip && s.onConflict != onConflictOverwrite && s.onConflict != onConflictFail:
+		return fmt.Errorf("--on-conflict is %q; use skip, overwrite or fail", s.onConflict)
+	case s.ttl < 0 || s.ttl%time.Millisecond != 0:
+		return fmt.Errorf("--ttl is %v; use whole milliseconds, like 24h", s.ttl)
+	}
+	return nil
+}
