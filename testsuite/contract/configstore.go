@@ -65,7 +65,7 @@ func ConfigStore(t *testing.T, open func(tb testing.TB) ConfigStoreBackend) *Tal
 	return run(t, "ConfigStore", configStoreCases, open)
 }
 
-// ConfigStoreElsewhere is ConfigStore.
+// ConfigStoreElsewhere does the same as ConfigStore. It remains for tests of earlier versions.
 func ConfigStoreElsewhere(t *testing.T, open func(tb testing.TB) ConfigStoreBackend) *Tally {
 	t.Helper()
 	return ConfigStore(t, open)
@@ -76,15 +76,19 @@ func ConfigStoreElsewhere(t *testing.T, open func(tb testing.TB) ConfigStoreBack
 // may have other data.
 func ConfigStoreOnRedis(tb testing.TB, connect func(tb testing.TB) redis.UniversalClient) ConfigStoreBackend {
 	tb.Helper()
-	b := newRedisKeys(connect(tb))
+	keys := newRedisKeys(connect(tb))
 	return ConfigStoreBackend{
 		Open: func(tb testing.TB, opts redisstate.Options) Store {
 			tb.Helper()
-			opts.Namespace, opts.Registerer, opts.Logger = b.namespace, prometheus.NewRegistry(), slog.New(slog.DiscardHandler)
+			opts.Namespace = keys.namespace
+			opts.Registerer = prometheus.NewRegistry()
+			opts.Logger = slog.New(slog.DiscardHandler)
 			store, err := redisstate.NewStore(connect(tb), opts)
-			return closeAtEnd(tb, store, err)
+			must(tb, err)
+			closeAtEnd(tb, store)
+			return store
 		},
-		Pass:  b.pass,
-		Flush: b.flush,
+		Pass:  keys.pass,
+		Flush: keys.flush,
 	}
 }

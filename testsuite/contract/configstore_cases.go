@@ -13,34 +13,41 @@ import (
 	"github.com/compozy/temporal-redis/redisstate"
 )
 
-var (
-	idA = redisstate.ID("a")
-	wf  = redisstate.Scope{Workflow: "wf"}
-)
+// currentA is the key of whatever content the config "a" has now.
+var currentA = redisstate.ID("a")
+
+// defaultTTL leaves the time to live to the store, or to the config.
+const defaultTTL = 0
 
 func keepsContent(tb testing.TB, b ConfigStoreBackend) {
 	const text = `{"big":9223372036854775807,"deep":[[[{"x":[]}]]],"e":1e400,"half":3.5,"s":"\u0000\" \\ / 😀 \ud800 é","z":-0.0}`
-	s := b.open(tb)
-	key := s.set(redisstate.Entry{ID: "a", Workflow: "wf-1", Value: []byte("\n " + text)})
-	for _, reader := range []testStore{s, b.open(tb)} {
-		for _, read := range []redisstate.Key{idA, key} {
-			config, err := reader.Get(tb.Context(), read)
-			if err != nil || config.Ref.Key() != key || config.Workflow != "wf-1" || string(config.JSON()) != text {
-				tb.Fatalf("got %v of %q with %s, %v; want %v with %s", config.Ref, config.Workflow, config.JSON(), err, key, text)
-			}
+	writer := b.open(tb)
+	saved := writer.set(redisstate.Entry{ID: "a", Workflow: "wf-1", Value: []byte("\n " + text)})
+	for _, reader := range []testStore{writer, b.open(tb)} {
+		for _, key := range []redisstate.Key{currentA, saved} {
+			config, err := reader.Get(tb.Context(), key)
+			must(tb, err)
+			wantEqual(tb, "key", config.Ref.Key(), saved)
+			wantEqual(tb, "workflow", config.Workflow, "wf-1")
+			wantEqual(tb, "content", string(config.JSON()), text)
 		}
 	}
 }
 
 func keepsOverwritten(tb testing.TB, b ConfigStoreBackend) {
-	writer, other := b.open(tb), b.openWith(tb, redisstate.Options{NearCacheBytes: -1})
-	var keys []redisstate.Key
-	for i := range 12 {
-		keys = append(keys, writer.save("a", i%5)) // repeats each content
-		for _, s := range []testStore{writer, other} {
-			s.wantConfig(idA, i%5)
-			for n, key := range keys {
-				s.wantConfig(key, n%5)
+	writer, other := b.open(tb), b.openWithoutMemory(tb)
+	saved := make(map[version]redisstate.Key)
+	for _, current := range []version{0, 1, 2, 3, 4, 0, 1, 2, 3, 4, 0, 1} {
+		key := writer.save("a", current)
+		if earlier, ok := saved[current]; ok {
+			wantEqual(tb, "key of repeated content", key, earlier)
+		}
+		saved[current] = key
+
+		for _, reader := range []testStore{writer, other} {
+			reader.wantConfig(currentA, current)
+			for v, key := range saved {
+				reader.wantConfig(key, v)
 			}
 		}
 	}
@@ -49,70 +56,87 @@ func keepsOverwritten(tb testing.TB, b ConfigStoreBackend) {
 // Each writer reads by its own references while the others overwrite the config.
 func keepsContentUnderWriters(tb testing.TB, b ConfigStoreBackend) {
 	const writers, rounds = 8, 15
-	var refs [writers * rounds]redisstate.Ref
+	var keys [writers * rounds]redisstate.Key // by version
 	var all sync.WaitGroup
 	for w := range writers {
-		writer, reader := b.open(tb), b.openWith(tb, redisstate.Options{NearCacheBytes: -1})
+		writer, reader := b.open(tb), b.openWithoutMemory(tb)
 		all.Go(func() {
-			for n := w * rounds; n < (w+1)*rounds; n++ {
-				saved, err := writer.Set(tb.Context(), redisstate.Entry{ID: "a", Workflow: "wf", Value: content(n)})
+			for round := range rounds {
+				v := version(w*rounds + round)
+				key, err := writeAndReadBack(tb.Context(), writer, reader, v)
 				if err != nil {
-					tb.Errorf("set: %v", err)
+					tb.Errorf("version %d: %v", v, err)
 					return
 				}
-				refs[n] = saved[0]
-				config, err := reader.Get(tb.Context(), refs[n].Key())
-				if errors.Is(err, redisstate.ErrNotFound) {
-					continue // allowed for a moment while another writer overwrites it; checked below
-				}
-				if err != nil || !bytes.Equal(config.JSON(), content(n)) {
-					tb.Errorf("the ref of content %d gave %s, %v", n, config.JSON(), err)
-				}
+				keys[v] = key
 			}
 		})
 	}
 	all.Wait()
+
 	reader := b.open(tb)
-	for n, ref := range refs {
-		reader.wantConfig(ref.Key(), n)
+	for v, key := range keys {
+		reader.wantConfig(key, version(v))
 	}
+}
+
+// writeAndReadBack saves a version of the config "a". It returns an error if its key then gives other content.
+func writeAndReadBack(ctx context.Context, writer, reader Store, v version) (redisstate.Key, error) {
+	refs, err := writer.Set(ctx, redisstate.Entry{ID: "a", Workflow: testWorkflow, Value: v.content()})
+	if err != nil {
+		return redisstate.Key{}, fmt.Errorf("set: %w", err)
+	}
+	key := refs[0].Key()
+	config, err := reader.Get(ctx, key)
+	switch {
+	case errors.Is(err, redisstate.ErrNotFound): // it may be missing for a moment while another writer overwrites it
+	case err != nil:
+		return key, fmt.Errorf("get: %w", err)
+	case !bytes.Equal(config.JSON(), v.content()):
+		return key, fmt.Errorf("its reference gave %s", config.JSON())
+	}
+	return key, nil
 }
 
 func keepsIDsApart(tb testing.TB, b ConfigStoreBackend) {
 	const workflow = "w{}:*\n"
-	s, other := b.open(tb), b.open(tb)
-	overwritten := s.save("a", -1)
+	const oldVersion = version(-1)
+	writer, reader := b.open(tb), b.open(tb)
+	overwritten := writer.save("a", oldVersion)
 	ids := []string{
 		"a", "A", "a ", "a\x00", "a:b", "a%3Ab", "a%253Ab", "a:b@c", "a@" + string(overwritten.Digest), "a/b\\c",
 		"{}:*?[]", "line\nbreak", "%25", "ключ-鍵-🔑", " ", ".", "\x00", "\"'`", strings.Repeat("x", 1024), strings.Repeat("{", 1024),
 	}
 	keys := make([]redisstate.Key, len(ids))
 	for i, id := range ids {
-		keys[i] = s.set(redisstate.Entry{ID: id, Workflow: workflow, Value: content(i)})
-		must(tb, s.SetMetadata(tb.Context(), id, []byte(id), 0))
+		keys[i] = writer.saveFor(workflow, id, version(i))
+		must(tb, writer.SetMetadata(tb.Context(), id, []byte(id), defaultTTL))
 	}
+
 	for i, id := range ids {
-		other.wantConfig(redisstate.ID(id), i)
-		other.wantConfig(keys[i], i)
+		reader.wantConfig(redisstate.ID(id), version(i))
+		reader.wantConfig(keys[i], version(i))
 	}
-	other.wantMetadata(ids...)
-	other.wantConfig(overwritten, -1)
-	other.wantMissing(redisstate.ID("b"), redisstate.Key{ID: "b", Digest: overwritten.Digest}) // content of another id
-	other.wantIDs(redisstate.Scope{Workflow: workflow}, ids...)
-	other.wantIDs(redisstate.Scope{}, ids...)
+	reader.wantMetadata(ids...)
+	reader.wantConfig(overwritten, oldVersion)
+	digestOfAnotherID := redisstate.Key{ID: "b", Digest: overwritten.Digest}
+	reader.wantMissing(redisstate.ID("b"), digestOfAnotherID)
+	reader.wantIDs(redisstate.Scope{Workflow: workflow}, ids...)
+	reader.wantIDs(ofAllWorkflows, ids...)
 }
 
-// Overwritten content and metadata are not listed.
+// Overwritten content and metadata are not listed. A config belongs to the workflow that has saved it last.
 func listsScopes(tb testing.TB, b ConfigStoreBackend) {
-	s, other := b.open(tb), b.open(tb)
-	must(tb, s.SetMetadata(tb.Context(), "builds", nil, 0))
-	for _, workflow := range []string{"three", "two", "two"} { // the last one counts
-		for n, id := range []string{"build:1", "build*", "builder", "b?"} {
-			s.set(redisstate.Entry{ID: id, Workflow: workflow, Value: content(n)})
-			s.set(redisstate.Entry{ID: id, Workflow: workflow, Value: content(n + 1)})
+	writer, reader := b.open(tb), b.open(tb)
+	must(tb, writer.SetMetadata(tb.Context(), "builds", nil, defaultTTL))
+	for _, workflow := range []string{"three", "two", "two"} {
+		for i, id := range []string{"build:1", "build*", "builder", "b?"} {
+			writer.saveFor(workflow, id, version(i))
+			writer.saveFor(workflow, id, version(i+1))
 		}
 	}
-	s.set(redisstate.Entry{ID: "build:1", Workflow: "one", Value: content(1)}) // the same content
+	writer.saveFor("one", "build:1", v1) // the content stays the same
+
 	for scope, want := range map[redisstate.Scope][]string{
 		{}:                                 {"build:1", "build*", "builder", "b?"},
 		{Workflow: "one"}:                  {"build:1"},
@@ -123,47 +147,60 @@ func listsScopes(tb testing.TB, b ConfigStoreBackend) {
 		{Prefix: "build*"}:                 {"build*"},
 		{Prefix: "b?"}:                     {"b?"},
 	} {
-		other.wantIDs(scope, want...)
+		reader.wantIDs(scope, want...)
 	}
 }
 
 func deletesByIDAndDigest(tb testing.TB, b ConfigStoreBackend) {
 	s := b.open(tb)
-	remove := func(keys ...redisstate.Key) {
+	removeOne := func(keys ...redisstate.Key) {
 		tb.Helper()
-		s.wantCount(1)(s.Delete(tb.Context(), keys...))
-		s.wantCount(0)(s.Delete(tb.Context(), keys...))
+		wantEqual(tb, "deleted configs", s.remove(keys...), 1)
+		wantEqual(tb, "deleted configs of a second call", s.remove(keys...), 0)
 	}
-	old, now := s.save("a", 1), s.save("a", 2)
-	remove(idA, redisstate.ID("missing"))
+	old := s.save("a", v1)
+	current := s.save("a", v2)
+
+	removeOne(currentA, redisstate.ID("missing"))
 	for _, reader := range []testStore{s, b.open(tb)} {
-		reader.wantMissing(idA, now)
-		reader.wantConfig(old, 1)
-		reader.wantIDs(wf)
+		reader.wantMissing(currentA, current)
+		reader.wantConfig(old, v1)
+		reader.wantIDs(ofTestWorkflow)
 	}
-	s.save("a", 2)
-	remove(old)
+
+	s.save("a", v2)
+	removeOne(old)
 	for _, reader := range []testStore{s, b.open(tb)} {
 		reader.wantMissing(old)
-		reader.wantConfig(idA, 2)
+		reader.wantConfig(currentA, v2)
 	}
-	remove(now)
-	b.open(tb).wantMissing(idA, now)
+
+	removeOne(current)
+	b.open(tb).wantMissing(currentA, current)
 }
 
 func writesAllOrNothing(tb testing.TB, b ConfigStoreBackend) {
-	s := b.openWith(tb, redisstate.Options{MaxConfigBytes: 200})
-	good := redisstate.Entry{ID: "good", Workflow: "wf", Value: 1}
+	const maxBytes = 200
+	s := b.openWith(tb, redisstate.Options{MaxConfigBytes: maxBytes})
+	good := redisstate.Entry{ID: "good", Workflow: testWorkflow, Value: 1}
 	for want, invalid := range map[error][]redisstate.Entry{
 		redisstate.ErrInvalidKey: {
-			{Value: 1}, {ID: strings.Repeat("x", 1025), Value: 1}, {ID: "\xff\xfe", Value: 1}, {ID: "a", Workflow: "\xff", Value: 1},
+			{Value: 1},
+			{ID: strings.Repeat("x", 1025), Value: 1},
+			{ID: "\xff\xfe", Value: 1},
+			{ID: "a", Workflow: "\xff", Value: 1},
 		},
 		redisstate.ErrInvalidValue: {
-			{ID: "a"}, {ID: "a", Value: []byte("not json")}, {ID: "a", Value: []byte(`{"a":1,"b":2,"a":3}`)}, {ID: "a", Value: make(chan int)},
+			{ID: "a"},
+			{ID: "a", Value: []byte("not json")},
+			{ID: "a", Value: []byte(`{"a":1,"b":2,"a":3}`)},
+			{ID: "a", Value: make(chan int)},
 			{ID: "a", Value: map[string]any{"a": "\xff"}}, // encoding/json would replace it
 			{ID: "a", Value: 1, TTL: -1},
 		},
-		redisstate.ErrTooLarge: {{ID: "a", Value: strings.Repeat("x", 199)}}, // 201 bytes with its quotes
+		redisstate.ErrTooLarge: {
+			{ID: "a", Value: strings.Repeat("x", maxBytes-1)}, // its quotes make it one byte too long
+		},
 	} {
 		for _, entry := range invalid {
 			refs, err := s.Set(tb.Context(), good, entry, good)
@@ -171,42 +208,46 @@ func writesAllOrNothing(tb testing.TB, b ConfigStoreBackend) {
 			wantEqual(tb, "refs", refs, nil)
 		}
 	}
-	s.wantIDs(redisstate.Scope{})
-	s.wantIDs(wf)
+	s.wantIDs(ofAllWorkflows)
+	s.wantIDs(ofTestWorkflow)
 }
 
 func rejectsInvalidKeys(tb testing.TB, b ConfigStoreBackend) {
-	s, ctx := b.open(tb), tb.Context()
-	kept := s.save("kept", 1)
-	for _, bad := range []redisstate.Key{{}, redisstate.ID("\xff"), {ID: "kept", Digest: "sha256:"}, {ID: "kept", Digest: kept.Digest + "0"}} {
-		for what, err := range map[string]error{
-			"get":             errOf(s.Get(ctx, bad)),
-			"get many":        errOf(s.GetMany(ctx, kept, bad)),
-			"delete":          errOf(s.Delete(ctx, kept, bad)),
-			"extend":          errOf(s.Extend(ctx, 2*shortTTL, kept, bad)),
-			"TTL":             errOf(s.TTL(ctx, bad)),
-			"set metadata":    s.SetMetadata(ctx, "", nil, 0),
-			"metadata":        errOf(s.Metadata(ctx, "")),
-			"extend workflow": errOf(s.ExtendWorkflow(ctx, "", 2*shortTTL)),
-			"delete workflow": errOf(s.DeleteWorkflow(ctx, "")),
-		} {
-			wantErr(tb, what, err, redisstate.ErrInvalidKey)
-		}
+	ctx := tb.Context()
+	s := b.open(tb)
+	wantInvalid := func(what string, err error) {
+		tb.Helper()
+		wantErr(tb, what, err, redisstate.ErrInvalidKey)
 	}
-	s.wantLife(shortTTL, kept)
+	kept := s.save("kept", v1)
+
+	for _, bad := range []redisstate.Key{{}, redisstate.ID("\xff"), {ID: "kept", Digest: "sha256:"}, {ID: "kept", Digest: kept.Digest + "0"}} {
+		wantInvalid("get", errOf(s.Get(ctx, bad)))
+		wantInvalid("get many", errOf(s.GetMany(ctx, kept, bad)))
+		wantInvalid("delete", errOf(s.Delete(ctx, kept, bad)))
+		wantInvalid("extend", errOf(s.Extend(ctx, 2*shortTTL, kept, bad)))
+		wantInvalid("TTL", errOf(s.TTL(ctx, bad)))
+	}
+	wantInvalid("set metadata", s.SetMetadata(ctx, "", nil, defaultTTL))
+	wantInvalid("metadata", errOf(s.Metadata(ctx, "")))
+	wantInvalid("extend workflow", errOf(s.ExtendWorkflow(ctx, "", 2*shortTTL)))
+	wantInvalid("delete workflow", errOf(s.DeleteWorkflow(ctx, "")))
+	s.wantTTL(shortTTL, kept)
 }
 
 func expires(tb testing.TB, b ConfigStoreBackend) {
 	s := b.open(tb)
-	old := s.set(redisstate.Entry{ID: "a", Workflow: "wf", Value: content(1), TTL: 4 * shortTTL})
-	now := s.save("a", 2) // with the store's time to live
-	s.wantLife(4*shortTTL, old)
-	s.wantLife(shortTTL, now, idA)
+	old := s.set(redisstate.Entry{ID: "a", Workflow: testWorkflow, Value: v1.content(), TTL: 4 * shortTTL})
+	current := s.save("a", v2) // with the store's time to live
+	s.wantTTL(4*shortTTL, old)
+	s.wantTTL(shortTTL, current, currentA)
+
 	b.Pass(tb, 2*shortTTL)
 	reader := b.open(tb)
-	reader.wantMissing(idA, now)
-	reader.wantIDs(wf)
-	reader.wantConfig(old, 1)
+	reader.wantMissing(currentA, current)
+	reader.wantIDs(ofTestWorkflow)
+	reader.wantConfig(old, v1)
+
 	b.Pass(tb, 3*shortTTL)
 	b.open(tb).wantMissing(old)
 }
@@ -214,64 +255,73 @@ func expires(tb testing.TB, b ConfigStoreBackend) {
 // The config's own time to live counts, not the reader's.
 func extendsByUse(tb testing.TB, b ConfigStoreBackend) {
 	s := b.open(tb)
-	saved, read, unused := s.save("saved", 1), s.save("read", 1), s.save("unused", 1)
+	saved := s.save("saved", v1)
+	read := s.save("read", v1)
+	unused := s.save("unused", v1)
+
 	b.Pass(tb, shortTTL*3/4)
-	s.save("saved", 1)
-	b.openWith(tb, redisstate.Options{TTL: 8 * shortTTL}).wantConfig(read, 1)
+	s.save("saved", v1)
+	reader := b.openWith(tb, redisstate.Options{TTL: 8 * shortTTL})
+	reader.wantConfig(read, v1)
 	await(tb, "a read to extend the time to live", func() bool {
 		left, err := s.TTL(tb.Context(), read)
 		return err == nil && left > shortTTL/2
 	})
-	s.wantLife(shortTTL, saved, read)
-	s.wantLife(shortTTL/4, unused)
+	s.wantTTL(shortTTL, saved, read)
+	s.wantTTL(shortTTL/4, unused)
+
 	b.Pass(tb, shortTTL/2)
-	s.wantIDs(wf, "saved", "read")
+	s.wantIDs(ofTestWorkflow, "saved", "read")
 }
 
 // Overwritten content also belongs to the workflow. A config that another workflow has saved since
 // does not.
 func extendsAndDeletesWorkflow(tb testing.TB, b ConfigStoreBackend) {
-	s, ctx := b.open(tb), tb.Context()
-	old, now := s.save("a", 1), s.save("a", 2)
-	s.save("moved", 1)
-	moved := s.set(redisstate.Entry{ID: "moved", Workflow: "other", Value: content(1)})
+	s := b.open(tb)
+	old := s.save("a", v1)
+	current := s.save("a", v2)
+	s.save("moved", v1)
+	moved := s.saveFor("other", "moved", v1)
 	b.Pass(tb, shortTTL/2)
-	s.wantCount(1)(s.ExtendWorkflow(ctx, "wf", 4*shortTTL))
-	s.wantCount(2)(s.Extend(ctx, 2*shortTTL, old, now, redisstate.ID("missing"))) // never shorter
-	s.wantLife(4*shortTTL, old, now)
-	s.wantLife(shortTTL/2, moved)
-	s.wantCount(1)(s.Extend(ctx, 0, moved)) // by its own time to live
-	s.wantLife(shortTTL, moved)
 
-	s.wantCount(1)(b.open(tb).DeleteWorkflow(ctx, "wf"))
-	s.wantCount(0)(s.DeleteWorkflow(ctx, "wf"))
-	fresh := b.open(tb)
-	fresh.wantMissing(old, now)
-	fresh.wantConfig(moved, 1)
-	fresh.wantIDs(redisstate.Scope{}, "moved")
+	wantEqual(tb, "extended configs of the workflow", s.extendWorkflow(testWorkflow, 4*shortTTL), 1)
+	wantEqual(tb, "extended contents", s.extend(2*shortTTL, old, current, redisstate.ID("missing")), 2)
+	s.wantTTL(4*shortTTL, old, current) // the second call has not shortened it
+	s.wantTTL(shortTTL/2, moved)
+	wantEqual(tb, "configs extended by their own time to live", s.extend(defaultTTL, moved), 1)
+	s.wantTTL(shortTTL, moved)
+
+	wantEqual(tb, "deleted configs of the workflow", b.open(tb).removeWorkflow(testWorkflow), 1)
+	wantEqual(tb, "deleted configs of a second call", s.removeWorkflow(testWorkflow), 0)
+	reader := b.open(tb)
+	reader.wantMissing(old, current)
+	reader.wantConfig(moved, v1)
+	reader.wantIDs(ofAllWorkflows, "moved")
 }
 
 func keepsMetadata(tb testing.TB, b ConfigStoreBackend) {
-	s, other, ctx := b.open(tb), b.open(tb), tb.Context()
-	s.save("a", 1) // a config with the same name
+	ctx := tb.Context()
+	writer, reader := b.open(tb), b.open(tb)
+	writer.save("a", v1) // a config with the same name
 	for _, name := range []string{"a", "b", "\x00\n"} {
-		must(tb, s.SetMetadata(ctx, name, []byte("overwritten"), 4*shortTTL))
-		must(tb, s.SetMetadata(ctx, name, []byte(name), 0))
-		other.wantMetadata(name)
+		must(tb, writer.SetMetadata(ctx, name, []byte("overwritten"), 4*shortTTL))
+		must(tb, writer.SetMetadata(ctx, name, []byte(name), defaultTTL))
+		reader.wantMetadata(name)
 	}
-	s.wantCount(1)(s.DeleteMetadata(ctx, "a", "missing"))
-	wantErr(tb, "deleted metadata", errOf(other.Metadata(ctx, "a")), redisstate.ErrNotFound)
-	other.wantConfig(idA, 1)
-	s.wantCount(1)(s.Delete(ctx, idA, redisstate.ID("b")))
-	other.wantMetadata("b")
 
-	must(tb, s.SetMetadata(ctx, "long", []byte("long"), 4*shortTTL))
+	wantEqual(tb, "deleted metadata", writer.removeMetadata("a", "missing"), 1)
+	wantErr(tb, "deleted metadata", errOf(reader.Metadata(ctx, "a")), redisstate.ErrNotFound)
+	reader.wantConfig(currentA, v1)
+	wantEqual(tb, "deleted configs", writer.remove(currentA, redisstate.ID("b")), 1)
+	reader.wantMetadata("b")
+
+	must(tb, writer.SetMetadata(ctx, "long", []byte("long"), 4*shortTTL))
 	b.Pass(tb, 2*shortTTL)
-	other.wantMetadata("long")
-	wantErr(tb, "expired metadata", errOf(other.Metadata(ctx, "b")), redisstate.ErrNotFound)
+	reader.wantMetadata("long")
+	wantErr(tb, "expired metadata", errOf(reader.Metadata(ctx, "b")), redisstate.ErrNotFound)
 }
 
-// The source has the first content of every config except "none".
+// The source has version 1 of every config except "none".
 func regenerates(tb testing.TB, b ConfigStoreBackend) {
 	var loads atomic.Int64
 	source := redisstate.SourceFunc(func(_ context.Context, key redisstate.Key) (redisstate.Entry, error) {
@@ -279,25 +329,29 @@ func regenerates(tb testing.TB, b ConfigStoreBackend) {
 		if key.ID == "none" {
 			return redisstate.Entry{}, fmt.Errorf("no row: %w", redisstate.ErrNotFound)
 		}
-		return redisstate.Entry{Workflow: "wf", Value: content(1), TTL: 2 * shortTTL}, nil
+		return redisstate.Entry{Workflow: testWorkflow, Value: v1.content(), TTL: 2 * shortTTL}, nil
 	})
-	first, second := b.open(tb).save("a", 1), b.open(tb).save("a", 2)
-	for i, key := range []redisstate.Key{idA, first} {
+	inSource := b.open(tb).save("a", v1)
+	notInSource := b.open(tb).save("a", v2)
+
+	for _, key := range []redisstate.Key{currentA, inSource} {
 		b.Flush(tb)
+		loads.Store(0)
 		s := b.openWith(tb, redisstate.Options{Source: source})
-		s.wantConfig(key, 1)
-		s.wantConfig(key, 1)
-		wantEqual(tb, "loads", loads.Load(), int64(i+1))
-		plain := b.open(tb) // the first store has saved it
-		plain.wantConfig(key, 1)
-		plain.wantLife(2*shortTTL, key)
+		s.wantConfig(key, v1)
+		s.wantConfig(key, v1)
+		wantEqual(tb, "loads for two reads", loads.Load(), 1)
+		withoutSource := b.open(tb) // finds what s has saved
+		withoutSource.wantConfig(key, v1)
+		withoutSource.wantTTL(2*shortTTL, key)
 	}
+
 	s := b.openWith(tb, redisstate.Options{Source: source})
-	err := errOf(s.Get(tb.Context(), second))
+	_, err := s.Get(tb.Context(), notInSource)
 	wantErr(tb, "other content", err, redisstate.ErrSourceMismatch)
 	wantErr(tb, "other content", err, redisstate.ErrNotFound)
-	found, err := s.GetMany(tb.Context(), first, redisstate.ID("b"), redisstate.ID("c"), redisstate.ID("none"))
-	if err != nil || len(found) != 3 {
-		tb.Fatalf("got %d configs, %v; want 3", len(found), err)
-	}
+
+	found, err := s.GetMany(tb.Context(), inSource, redisstate.ID("b"), redisstate.ID("c"), redisstate.ID("none"))
+	must(tb, err)
+	wantEqual(tb, "number of configs", len(found), 3)
 }

@@ -87,11 +87,11 @@ func (r *failureRecorder) Fatalf(string, ...any) {
 }
 
 // passes reports whether the stores that wrap returns pass a case.
-func passes(t *testing.T, promise string, wrap func(Store) Store) bool {
+func passes(t *testing.T, caseName string, wrap func(Store) Store) bool {
 	t.Helper()
-	at := slices.IndexFunc(configStoreCases, func(c testCase[ConfigStoreBackend]) bool { return c.name == promise })
+	at := slices.IndexFunc(configStoreCases, func(c testCase[ConfigStoreBackend]) bool { return c.name == caseName })
 	if at < 0 {
-		t.Fatalf("there is no case %q", promise)
+		t.Fatalf("there is no case %q", caseName)
 	}
 	r := &failureRecorder{TB: t}
 	backend := embeddedConfigs(t)
@@ -105,19 +105,19 @@ func passes(t *testing.T, promise string, wrap func(Store) Store) bool {
 
 func TestConfigStore_rejects_stores_with_a_fault(t *testing.T) {
 	t.Parallel()
-	for promise, wrap := range map[string]func(Store) Store{
+	for caseName, wrap := range map[string]func(Store) Store{
 		"reads current content by id and overwritten content by digest": func(s Store) Store { return returnsCurrent{s} },
 		"keeps each digest's content while many write the same id":      func(s Store) Store { return losesOverwritten{s} },
 		"writes nothing when an entry is invalid":                       func(s Store) Store { return writesHalf{s} },
 		"expires each content after its time to live":                   func(s Store) Store { return ignoresTTL{s} },
 		"deletes current content by id and any content by digest":       func(s Store) Store { return ignoresDigest{s} },
 	} {
-		t.Run(promise, func(t *testing.T) {
+		t.Run(caseName, func(t *testing.T) {
 			t.Parallel()
-			if !passes(t, promise, func(s Store) Store { return s }) {
+			if !passes(t, caseName, func(s Store) Store { return s }) {
 				t.Error("the case rejects a store without a fault")
 			}
-			if passes(t, promise, wrap) {
+			if passes(t, caseName, wrap) {
 				t.Error("the case accepts a store with a fault")
 			}
 		})

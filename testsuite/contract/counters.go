@@ -26,7 +26,7 @@ type CountersBackend struct {
 }
 
 var counterCases = []testCase[CountersBackend]{
-	{"shares counters and gauges, which may have the same names", countersCount},
+	{"shares counters and gauges, which may have the same names", sharesCounters},
 	{"starts from zero after a month without a write", countersExpire},
 }
 
@@ -45,60 +45,83 @@ func Counters(t *testing.T, open func(tb testing.TB) CountersBackend) *Tally {
 // may have other data.
 func CountersOnRedis(tb testing.TB, connect func(tb testing.TB) redis.UniversalClient) CountersBackend {
 	tb.Helper()
-	b := newRedisKeys(connect(tb))
+	keys := newRedisKeys(connect(tb))
 	return CountersBackend{
 		Open: func(tb testing.TB) *redisstate.Counters {
 			tb.Helper()
-			counters, err := redisstate.NewCounters(connect(tb), redisstate.Options{Namespace: b.namespace})
-			return closeAtEnd(tb, counters, err)
+			counters, err := redisstate.NewCounters(connect(tb), redisstate.Options{Namespace: keys.namespace})
+			must(tb, err)
+			closeAtEnd(tb, counters)
+			return counters
 		},
-		Pass:  b.pass,
-		Flush: b.flush,
+		Pass:  keys.pass,
+		Flush: keys.flush,
 	}
 }
 
-// wantNumbers fails the test unless these are all counters and gauges.
-func wantNumbers(tb testing.TB, c *redisstate.Counters, counters map[string]int64, gauges map[string]float64) {
+// The values of counters and of gauges, by name.
+type (
+	counterValues = map[string]int64
+	gaugeValues   = map[string]float64
+)
+
+// wantSnapshot fails the test unless these are all counters and gauges.
+func wantSnapshot(tb testing.TB, c *redisstate.Counters, counters counterValues, gauges gaugeValues) {
 	tb.Helper()
 	got, err := c.Snapshot(tb.Context())
-	if err != nil || !maps.Equal(got.Counters, counters) || !maps.Equal(got.Gauges, gauges) {
-		tb.Fatalf("got %v, %v; want %v, %v", got, err, counters, gauges)
+	must(tb, err)
+	if !maps.Equal(got.Counters, counters) || !maps.Equal(got.Gauges, gauges) {
+		tb.Fatalf("got the counters %v and the gauges %v; want %v and %v", got.Counters, got.Gauges, counters, gauges)
 	}
 }
 
-func countersCount(tb testing.TB, b CountersBackend) {
-	c, other, ctx := b.Open(tb), b.Open(tb), tb.Context()
-	var counter int64
-	for i, delta := range []int64{0, 1, 41, math.MaxInt64 - 42} {
-		counter += delta
-		got, err := []*redisstate.Counters{c, other}[i%2].Incr(ctx, "a", delta)
+func sharesCounters(tb testing.TB, b CountersBackend) {
+	ctx := tb.Context()
+	one, other := b.Open(tb), b.Open(tb)
+	var sum int64
+	for _, step := range []struct {
+		by    *redisstate.Counters
+		delta int64
+	}{{one, 0}, {other, 1}, {one, 41}, {other, math.MaxInt64 - 42}} {
+		sum += step.delta
+		got, err := step.by.Incr(ctx, "a", step.delta)
 		must(tb, err)
-		wantEqual(tb, "counter", got, counter)
-		wantNumbers(tb, other, map[string]int64{"a": counter}, nil)
+		wantEqual(tb, "counter", got, sum)
+		wantSnapshot(tb, other, counterValues{"a": sum}, gaugeValues{})
 	}
-	for _, v := range []float64{1e15, -1e-7, 2} {
-		must(tb, c.SetGauge(ctx, "a", v))
+
+	for _, value := range []float64{1e15, -1e-7, 2} {
+		must(tb, one.SetGauge(ctx, "a", value))
 		got, err := other.AddGauge(ctx, "a", 0.5)
 		must(tb, err)
-		wantEqual(tb, "gauge", got, v+0.5)
+		wantEqual(tb, "gauge", got, value+0.5)
 	}
-	wantNumbers(tb, c, map[string]int64{"a": counter}, map[string]float64{"a": 2.5})
-	must(tb, c.SetGauge(ctx, "b", 1))
-	must(tb, c.Delete(ctx, "a", "none"))
-	wantNumbers(tb, other, nil, map[string]float64{"b": 1})
+	wantSnapshot(tb, one, counterValues{"a": sum}, gaugeValues{"a": 2.5})
+
+	must(tb, one.SetGauge(ctx, "b", 1))
+	must(tb, one.Delete(ctx, "a", "none"))
+	wantSnapshot(tb, other, counterValues{}, gaugeValues{"b": 1})
 }
 
+// All counters expire together, and so do all gauges.
 func countersExpire(tb testing.TB, b CountersBackend) {
-	c, ctx := b.Open(tb), tb.Context()
-	must(tb, errOf(c.Incr(ctx, "a", 1)))
+	ctx := tb.Context()
+	c := b.Open(tb)
+	increment := func(name string) {
+		tb.Helper()
+		_, err := c.Incr(ctx, name, 1)
+		must(tb, err)
+	}
+	increment("a")
 	must(tb, c.SetGauge(ctx, "a", 1))
 	for range 3 {
 		b.Pass(tb, redisstate.CountersTTL*3/4)
-		must(tb, errOf(c.Incr(ctx, "b", 1)))
+		increment("b")
 	}
-	wantNumbers(tb, c, map[string]int64{"a": 1, "b": 3}, nil) // the gauges were not written
+	wantSnapshot(tb, c, counterValues{"a": 1, "b": 3}, gaugeValues{})
+
 	b.Pass(tb, redisstate.CountersTTL+time.Minute)
-	wantNumbers(tb, c, nil, nil)
-	must(tb, errOf(c.Incr(ctx, "a", 1)))
-	wantNumbers(tb, c, map[string]int64{"a": 1}, nil)
+	wantSnapshot(tb, c, counterValues{}, gaugeValues{})
+	increment("a")
+	wantSnapshot(tb, c, counterValues{"a": 1}, gaugeValues{})
 }

@@ -44,7 +44,8 @@ func TestLocks_and_events_with_Sentinel_and_ACLs(t *testing.T) {
 		})
 		t.Run(name+", events", func(t *testing.T) {
 			t.Parallel()
-			contract.PubSub(t, func(tb testing.TB) contract.PubSubBackend { return contract.PubSubOnRedis(tb, connect(tb), false) })
+			const sharded = false
+			contract.PubSub(t, func(tb testing.TB) contract.PubSubBackend { return contract.PubSubOnRedis(tb, connect(tb), sharded) })
 		})
 	}
 }

@@ -56,11 +56,11 @@ func LockManager(t *testing.T, open func(tb testing.TB) LockManagerBackend) {
 // may have other data.
 func LockManagerOnRedis(tb testing.TB, connect func(tb testing.TB) redis.UniversalClient) LockManagerBackend {
 	tb.Helper()
-	b := newRedisKeys(connect(tb))
+	keys := newRedisKeys(connect(tb))
 	return LockManagerBackend{
 		Open: func(tb testing.TB, opts locking.Options) locking.LockManager {
 			tb.Helper()
-			opts.Namespace = b.namespace
+			opts.Namespace = keys.namespace
 			opts.Registerer = prometheus.NewRegistry()
 			opts.Logger = slog.New(slog.DiscardHandler)
 			m, err := locking.New(connect(tb), opts)
@@ -72,37 +72,6 @@ func LockManagerOnRedis(tb testing.TB, connect func(tb testing.TB) redis.Univers
 			})
 			return m
 		},
-		Flush: b.flush,
+		Flush: keys.flush,
 	}
-}
-
-// testLocker is the LockManager of one process. Its methods fail the test if a call does not have
-// the expected result.
-type testLocker struct {
-	locking.LockManager
-	tb testing.TB
-}
-
-func (b LockManagerBackend) open(tb testing.TB) testLocker {
-	tb.Helper()
-	return testLocker{b.Open(tb, shortLeases), tb}
-}
-
-func (l testLocker) acquire(resource string, opts ...locking.Option) *locking.Lease {
-	l.tb.Helper()
-	lease, err := l.Acquire(l.tb.Context(), resource, opts...)
-	must(l.tb, err)
-	return lease
-}
-
-// wantHeld fails the test unless the lock "r" is held.
-func (l testLocker) wantHeld() {
-	l.tb.Helper()
-	_, err := l.Acquire(l.tb.Context(), "r", locking.WithWait(0))
-	wantErr(l.tb, "acquire", err, locking.ErrNotAcquired)
-}
-
-func release(tb testing.TB, lease *locking.Lease) {
-	tb.Helper()
-	must(tb, lease.Release(context.Background()))
 }

@@ -62,12 +62,15 @@ func PubSub(t *testing.T, open func(tb testing.TB) PubSubBackend) {
 // which need a Cluster. The servers may have other data.
 func PubSubOnRedis(tb testing.TB, client redis.UniversalClient, sharded bool) PubSubBackend {
 	tb.Helper()
-	b := newRedisKeys(client)
+	keys := newRedisKeys(client)
 	return PubSubBackend{
 		OpenPublisher: func(tb testing.TB, o notifier.PublisherOptions) PubSubPublisher {
 			tb.Helper()
-			o.Namespace, o.ChannelPrefix, o.Sharded = b.namespace, b.namespace, sharded
-			o.Registerer, o.Logger = prometheus.NewRegistry(), slog.New(slog.DiscardHandler)
+			o.Namespace = keys.namespace
+			o.ChannelPrefix = keys.namespace
+			o.Sharded = sharded
+			o.Registerer = prometheus.NewRegistry()
+			o.Logger = slog.New(slog.DiscardHandler)
 			p, err := notifier.NewPublisher(client, o)
 			must(tb, err)
 			tb.Cleanup(func() { _ = p.Close(context.Background()) })
@@ -75,11 +78,16 @@ func PubSubOnRedis(tb testing.TB, client redis.UniversalClient, sharded bool) Pu
 		},
 		OpenSubscriber: func(tb testing.TB, o notifier.SubscriberOptions) PubSubSubscriber {
 			tb.Helper()
-			o.Namespace, o.ChannelPrefix, o.Sharded = b.namespace, b.namespace, sharded
-			o.Registerer, o.Logger = prometheus.NewRegistry(), slog.New(slog.DiscardHandler)
+			o.Namespace = keys.namespace
+			o.ChannelPrefix = keys.namespace
+			o.Sharded = sharded
+			o.Registerer = prometheus.NewRegistry()
+			o.Logger = slog.New(slog.DiscardHandler)
 			h, err := notifier.NewSubscriber(client, o)
-			return closeAtEnd(tb, h, err)
+			must(tb, err)
+			closeAtEnd(tb, h)
+			return h
 		},
-		Flush: b.flush,
+		Flush: keys.flush,
 	}
 }

@@ -21,23 +21,22 @@ func newRedisKeys(client redis.UniversalClient) redisKeys {
 	return redisKeys{client: client, namespace: "contract:" + uuid.NewString()}
 }
 
-// closeAtEnd returns the result of a constructor, and closes it at the end of the test.
-func closeAtEnd[C io.Closer](tb testing.TB, c C, err error) C {
+// closeAtEnd closes c at the end of the test.
+func closeAtEnd(tb testing.TB, c io.Closer) {
 	tb.Helper()
-	must(tb, err)
 	tb.Cleanup(func() {
 		if err := c.Close(); err != nil {
 			tb.Error(err)
 		}
 	})
-	return c
 }
 
 // forEachKey calls do for every key of the namespace.
 func (r redisKeys) forEachKey(tb testing.TB, do func(ctx context.Context, key string) error) {
 	tb.Helper()
-	onNode := func(ctx context.Context, node redis.Cmdable) error {
-		keys := node.Scan(ctx, 0, r.namespace+":*", 1000).Iterator()
+	const keysPerReply = 1000
+	scan := func(ctx context.Context, server redis.Cmdable) error {
+		keys := server.Scan(ctx, 0, r.namespace+":*", keysPerReply).Iterator()
 		for keys.Next(ctx) {
 			if err := do(ctx, keys.Val()); err != nil {
 				return err
@@ -45,11 +44,14 @@ func (r redisKeys) forEachKey(tb testing.TB, do func(ctx context.Context, key st
 		}
 		return keys.Err()
 	}
-	if cluster, ok := r.client.(*redis.ClusterClient); ok {
-		must(tb, cluster.ForEachMaster(tb.Context(), func(ctx context.Context, node *redis.Client) error { return onNode(ctx, node) }))
-	} else {
-		must(tb, onNode(tb.Context(), r.client))
+
+	cluster, isCluster := r.client.(*redis.ClusterClient)
+	if !isCluster {
+		must(tb, scan(tb.Context(), r.client))
+		return
 	}
+	err := cluster.ForEachMaster(tb.Context(), func(ctx context.Context, server *redis.Client) error { return scan(ctx, server) })
+	must(tb, err)
 }
 
 // pass subtracts d from the time to live of all keys, so that no test has to wait.
@@ -60,7 +62,7 @@ func (r redisKeys) pass(tb testing.TB, d time.Duration) {
 		switch {
 		case err != nil:
 			return err
-		case left == -1: // it would stay in Redis forever
+		case left == -1: // the reply for a key without a time to live
 			tb.Errorf("the key %s never expires", key)
 			return nil
 		case left <= d:

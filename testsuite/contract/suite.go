@@ -33,6 +33,13 @@ func run[B any](t *testing.T, suite string, all []testCase[B], open func(tb test
 // testTimeout limits each wait of a test. A correct backend never needs that long.
 const testTimeout = 30 * time.Second
 
+const (
+	// shortTTL is the time to live of configs and sessions in the suites.
+	shortTTL = time.Hour
+	// clockTolerance is how much real time a case may take without affecting its checks of times to live.
+	clockTolerance = time.Minute
+)
+
 // wantEqual fails the test unless got is want.
 func wantEqual[T any](tb testing.TB, what string, got, want T) {
 	tb.Helper()
@@ -41,16 +48,11 @@ func wantEqual[T any](tb testing.TB, what string, got, want T) {
 	}
 }
 
-// wantErr fails the test unless err is want and none of the others.
-func wantErr(tb testing.TB, what string, err, want error, others ...error) {
+// wantErr fails the test unless err is want.
+func wantErr(tb testing.TB, what string, err, want error) {
 	tb.Helper()
 	if !errors.Is(err, want) {
 		tb.Fatalf("%s: got the error %v; want %v", what, err, want)
-	}
-	for _, other := range others {
-		if errors.Is(err, other) {
-			tb.Fatalf("%s: the error %v is also %v", what, err, other)
-		}
 	}
 }
 
@@ -70,10 +72,11 @@ func await(tb testing.TB, what string, done func() bool) {
 	tb.Helper()
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
-	for giveUp := time.After(testTimeout); !done(); {
+	timeout := time.After(testTimeout)
+	for !done() {
 		select {
 		case <-tick.C:
-		case <-giveUp:
+		case <-timeout:
 			tb.Fatalf("timed out waiting for %s", what)
 		}
 	}

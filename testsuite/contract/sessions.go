@@ -48,16 +48,19 @@ func Sessions(t *testing.T, open func(tb testing.TB) SessionsBackend) *Tally {
 // may have other data.
 func SessionsOnRedis(tb testing.TB, connect func(tb testing.TB) redis.UniversalClient) SessionsBackend {
 	tb.Helper()
-	b := newRedisKeys(connect(tb))
+	keys := newRedisKeys(connect(tb))
 	return SessionsBackend{
 		Open: func(tb testing.TB, opts redisstate.Options) *redisstate.Sessions {
 			tb.Helper()
-			opts.Namespace, opts.Registerer = b.namespace, prometheus.NewRegistry()
+			opts.Namespace = keys.namespace
+			opts.Registerer = prometheus.NewRegistry()
 			sessions, err := redisstate.NewSessions(connect(tb), opts)
-			return closeAtEnd(tb, sessions, err)
+			must(tb, err)
+			closeAtEnd(tb, sessions)
+			return sessions
 		},
-		Pass:  b.pass,
-		Flush: b.flush,
+		Pass:  keys.pass,
+		Flush: keys.flush,
 	}
 }
 
@@ -83,15 +86,18 @@ func (s testSession) wantAll(want map[string]any) {
 	}
 	for name, value := range want {
 		one, err := s.Get(s.tb.Context(), name)
-		if text := fmt.Sprint(value); err != nil || string(one.JSON()) != text || string(all[name].JSON()) != text {
-			s.tb.Fatalf("%.40q: got %s, %v, and %s with all; want %s", name, one.JSON(), err, all[name].JSON(), text)
-		}
+		must(s.tb, err)
+		wantEqual(s.tb, fmt.Sprintf("%.40q by Get", name), string(one.JSON()), fmt.Sprint(value))
+		wantEqual(s.tb, fmt.Sprintf("%.40q by All", name), string(all[name].JSON()), fmt.Sprint(value))
 	}
 	wantErr(s.tb, "a missing value", errOf(s.Get(s.tb.Context(), "missing")), redisstate.ErrNotFound)
 }
 
 func sessionKeepsValues(tb testing.TB, b SessionsBackend) {
-	s, same, other, ctx := b.open(tb, "e", 0), b.open(tb, "e", 0), b.open(tb, "other", 0), tb.Context()
+	ctx := tb.Context()
+	s := b.open(tb, "e", defaultTTL)
+	same := b.open(tb, "e", defaultTTL) // in another process
+	other := b.open(tb, "other", defaultTTL)
 	must(tb, other.Set(ctx, "a", 5))
 	values := map[string]any{"big": math.MaxInt64}
 	for i, name := range []string{
@@ -99,20 +105,24 @@ func sessionKeepsValues(tb testing.TB, b SessionsBackend) {
 	} {
 		values[name] = i
 	}
+
 	same.wantAll(nil)
 	must(tb, s.Set(ctx, "a", -1))
 	for range 2 { // callers repeat writes whose reply was lost
 		must(tb, s.SetMany(ctx, values))
 		same.wantAll(values)
 	}
+
 	must(tb, s.Delete(ctx, "a", "none", "a"))
 	delete(values, "a")
 	same.wantAll(values)
+
 	for range 2 {
 		must(tb, s.Drop(ctx))
 		same.wantAll(nil)
 	}
 	other.wantAll(map[string]any{"a": 5})
+
 	b.Flush(tb)
 	must(tb, other.Set(ctx, "b", 6)) // the id of a lost session can be used again
 	other.wantAll(map[string]any{"b": 6})
@@ -120,7 +130,8 @@ func sessionKeepsValues(tb testing.TB, b SessionsBackend) {
 
 // All values of a session expire together.
 func sessionExpires(tb testing.TB, b SessionsBackend) {
-	s, ctx := b.open(tb, "e", shortTTL), tb.Context()
+	ctx := tb.Context()
+	s := b.open(tb, "e", shortTTL)
 	must(tb, s.Set(ctx, "first", 0))
 	for _, use := range []func() error{
 		func() error { return s.Set(ctx, "a", 1) },
@@ -132,10 +143,12 @@ func sessionExpires(tb testing.TB, b SessionsBackend) {
 	}
 	b.Pass(tb, shortTTL*3/4)
 	s.wantAll(map[string]any{"first": 0, "a": 1})
+
 	b.Pass(tb, shortTTL+time.Minute)
 	s.wantAll(nil)
 
-	must(tb, b.open(tb, "e", 8*shortTTL).Set(ctx, "a", 1))
+	longLived := b.open(tb, "e", 8*shortTTL)
+	must(tb, longLived.Set(ctx, "a", 1))
 	must(tb, s.Set(ctx, "b", 2)) // a shorter time to live does not shorten it
 	b.Pass(tb, 7*shortTTL)
 	s.wantAll(map[string]any{"a": 1, "b": 2})

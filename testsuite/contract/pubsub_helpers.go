@@ -29,13 +29,13 @@ type pubSub struct {
 	tb         testing.TB
 }
 
-// Lengths of the log.
+// These are the lengths of the log, in events.
 const (
 	defaultLog = 0
 	shortLog   = 16
 )
 
-// open opens both.
+// open opens a publisher and a subscriber.
 func (b PubSubBackend) open(tb testing.TB, logLength int) pubSub {
 	tb.Helper()
 	return pubSub{
@@ -54,12 +54,15 @@ func (p pubSub) publish(events ...notifier.Event) {
 	must(p.tb, p.Flush(p.tb.Context()))
 }
 
+// numbers are the numbers from first to last, both included.
+type numbers struct{ first, last int }
+
 // publishNumbers publishes numbered events of the workflow "wf".
-func (p pubSub) publishNumbers(from, to int) {
+func (p pubSub) publishNumbers(all numbers) {
 	p.tb.Helper()
 	var events []notifier.Event
-	for i := from; i < to; i++ {
-		events = append(events, numberedEvent("wf", i))
+	for n := all.first; n <= all.last; n++ {
+		events = append(events, numberedEvent("wf", n))
 	}
 	p.publish(events...)
 }
@@ -75,6 +78,12 @@ func (p pubSub) subscribe(workflow string, opts ...notifier.SubscribeOption) sub
 type subscription struct {
 	*notifier.Subscription
 	tb testing.TB
+}
+
+// next waits for the next event.
+func (s subscription) next() notifier.Event {
+	s.tb.Helper()
+	return s.receive(1)[0]
 }
 
 // receive waits for the next n events, and checks their order.
@@ -130,11 +139,13 @@ func (s subscription) want(all ...string) []notifier.Event {
 	return events
 }
 
-func (s subscription) wantNumbers(from, to int) []notifier.Event {
+// wantNumbers receives numbered events, and returns the last one.
+func (s subscription) wantNumbers(all numbers) notifier.Event {
 	s.tb.Helper()
-	var all []string
-	for i := from; i < to; i++ {
-		all = append(all, fmt.Sprint(i))
+	var texts []string
+	for n := all.first; n <= all.last; n++ {
+		texts = append(texts, fmt.Sprint(n))
 	}
-	return s.want(all...)
+	events := s.want(texts...)
+	return events[len(events)-1]
 }

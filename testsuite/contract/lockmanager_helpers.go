@@ -1,0 +1,62 @@
+package contract
+
+import (
+	"context"
+	"sync"
+	"testing"
+
+	"github.com/compozy/temporal-redis/locking"
+)
+
+// noWait makes Acquire try once.
+var noWait = locking.WithWait(0)
+
+// testLocker is the LockManager of one process. Its methods fail the test if a call does not have
+// the expected result.
+type testLocker struct {
+	locking.LockManager
+	tb testing.TB
+}
+
+func (b LockManagerBackend) open(tb testing.TB) testLocker {
+	tb.Helper()
+	return testLocker{b.Open(tb, shortLeases), tb}
+}
+
+func (l testLocker) acquire(resource string, opts ...locking.Option) *locking.Lease {
+	l.tb.Helper()
+	lease, err := l.Acquire(l.tb.Context(), resource, opts...)
+	must(l.tb, err)
+	return lease
+}
+
+// wantRefused fails the test unless somebody holds the lock "r", or all places of the limit "r".
+func (l testLocker) wantRefused(opts ...locking.Option) {
+	l.tb.Helper()
+	_, err := l.Acquire(l.tb.Context(), "r", append(opts, noWait)...)
+	wantErr(l.tb, "acquire", err, locking.ErrNotAcquired)
+}
+
+func release(tb testing.TB, lease *locking.Lease) {
+	tb.Helper()
+	must(tb, lease.Release(context.Background()))
+}
+
+// startWaiter calls Acquire in the background, and returns when that call waits or has ended. The waiter calls
+// granted while it has the lease, and then releases it and sends its result.
+func (l testLocker) startWaiter(resource string, granted func()) (result <-chan error) {
+	waiting := make(chan struct{})
+	signalWaiting := sync.OnceFunc(func() { close(waiting) })
+	ended := make(chan error, 1)
+	go func() {
+		defer signalWaiting()
+		lease, err := l.Acquire(l.tb.Context(), resource, locking.WithWaitCallback(func(locking.Waiting) { signalWaiting() }))
+		if err == nil {
+			granted()
+			err = lease.Release(context.Background())
+		}
+		ended <- err
+	}()
+	<-waiting
+	return ended
+}
