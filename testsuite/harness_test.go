@@ -86,3 +86,47 @@ func TestActivity_that_ignores_its_time_out_does_not_end_the_test_process(t *tes
 		t.Errorf("got %v; want a time-out", env.GetWorkflowError())
 	}
 }
+
+// runCritical runs the activity "act" with the lock of its workflow.
+func runCritical(ctx workflow.Context) error {
+	ctx = workflow.WithActivityOptions(ctx, workflow.ActivityOptions{StartToCloseTimeout: time.Minute})
+	ctx = interceptors.WithPolicy(ctx, interceptors.Critical)
+	return workflow.ExecuteActivity(ctx, "act").Get(ctx, nil)
+}
+
+func TestActivity_that_panics_releases_its_lock(t *testing.T) {
+	t.Parallel()
+	env := testsuite.NewWorkflowEnvironment(t, testsuite.Options{})
+	started := 0
+	env.RegisterActivityWithOptions(func(context.Context) error {
+		started++
+		if started == 1 {
+			panic("no money")
+		}
+		return nil
+	}, activity.RegisterOptions{Name: "act"})
+	env.ExecuteWorkflow(runCritical)
+	if err := env.GetWorkflowError(); err != nil || started != 2 {
+		t.Errorf("got %v after %d starts; want success after 2", err, started)
+	}
+}
+
+// In a test environment, the plugin marks an attempt that does not count by a non-retryable error with a delay.
+// An author's own error of that kind must not look like this mark.
+func TestActivity_whose_final_error_has_a_delay_runs_once(t *testing.T) {
+	t.Parallel()
+	env := testsuite.NewWorkflowEnvironment(t, testsuite.Options{})
+	started := 0
+	env.RegisterActivityWithOptions(func(context.Context) error {
+		started++
+		if started > 1 {
+			return nil
+		}
+		options := temporal.ApplicationErrorOptions{NonRetryable: true, NextRetryDelay: time.Second}
+		return temporal.NewApplicationErrorWithOptions("never", "Mine", options)
+	}, activity.RegisterOptions{Name: "act"})
+	env.ExecuteWorkflow(runCritical)
+	if err := env.GetWorkflowError(); err == nil || started != 1 {
+		t.Errorf("got %v after %d starts; want the error after 1", err, started)
+	}
+}

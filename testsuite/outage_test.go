@@ -39,67 +39,45 @@ func chargeEachMinute(ctx workflow.Context, ref redisstate.Ref) (int, error) {
 	return total, nil
 }
 
+// chargeThroughAnOutage runs chargeEachMinute while Redis is away for ten minutes. It returns the environment, how
+// often the code of the activity began, and the virtual time of the workflow.
+func chargeThroughAnOutage(t *testing.T, options worker.Options) (env *testsuite.WorkflowEnvironment, started int, took time.Duration) {
+	t.Helper()
+	options.Redis.NearCacheBytes = -1
+	env = testsuite.NewWorkflowEnvironment(t, testsuite.Options{Plugin: options})
+	env.RegisterActivityWithOptions(func(ctx context.Context) (int, error) {
+		started++
+		return charge(ctx)
+	}, activity.RegisterOptions{Name: "charge"})
+	refs := env.SaveConfigs(redisstate.Entry{ID: "charge", Value: chargeConfig{Amount: 42}})
+	began := env.Now()
+	env.RegisterDelayedCallback(env.StopRedis, 90*time.Second)
+	env.RegisterDelayedCallback(env.StartRedis, 90*time.Second+10*time.Minute)
+	env.ExecuteWorkflow(chargeEachMinute, refs[0])
+	return env, started, env.Now().Sub(began)
+}
+
 func TestActivity_loses_no_attempt_in_an_outage_of_ten_virtual_minutes(t *testing.T) {
 	t.Parallel()
-	for _, attempts := range []interceptors.Mode{interceptors.On, interceptors.Off} {
-		t.Run("attempts "+attempts.String(), func(t *testing.T) {
-			t.Parallel()
-			options := worker.Options{
-				Redis: redisstate.Options{NearCacheBytes: -1},
-				Pause: interceptors.Pause{Attempts: attempts},
-			}
-			if attempts == interceptors.Off { // Redis is still down at the end
-				options.FlushTimeout = 100 * time.Millisecond
-			}
-			env := testsuite.NewWorkflowEnvironment(t, testsuite.Options{Plugin: options})
-			started := 0
-			env.RegisterActivityWithOptions(func(ctx context.Context) (int, error) {
-				started++
-				config, err := activities.Config[chargeConfig](ctx)
-				if err != nil {
-					return 0, err
-				}
-				return config.Amount, nil
-			}, activity.RegisterOptions{Name: "charge"})
-			refs := env.SaveConfigs(redisstate.Entry{ID: "charge", Value: chargeConfig{Amount: 42}})
-			began := env.Now()
-			env.RegisterDelayedCallback(env.StopRedis, 90*time.Second)
-			env.RegisterDelayedCallback(env.StartRedis, 90*time.Second+10*time.Minute)
-			env.ExecuteWorkflow(chargeEachMinute, refs[0])
-			var total int
-			err := env.GetWorkflowResult(&total)
-			if attempts == interceptors.Off {
-				if err == nil {
-					t.Error("got no error; want an outage that uses up the attempts")
-				}
-				return
-			}
-			if err != nil || total != 5*42 || started != 5 {
-				t.Errorf("got total %d after %d starts, %v; want %d after 5", total, started, err, 5*42)
-			}
-			if took := env.Now().Sub(began); took < 13*time.Minute {
-				t.Errorf("the workflow took %v of virtual time; want at least 13m", took)
-			}
-		})
+	env, started, took := chargeThroughAnOutage(t, worker.Options{Pause: interceptors.Pause{Attempts: interceptors.On}})
+	var total int
+	err := env.GetWorkflowResult(&total)
+	if err != nil || total != 5*42 || started != 5 {
+		t.Errorf("got total %d after %d starts, %v; want %d after 5", total, started, err, 5*42)
+	}
+	if took < 13*time.Minute {
+		t.Errorf("the workflow took %v of virtual time; want at least 13m", took)
 	}
 }
 
-func TestActivity_that_panics_releases_its_lock(t *testing.T) {
+func TestActivity_loses_its_attempts_in_an_outage_if_the_options_say_so(t *testing.T) {
 	t.Parallel()
-	env := testsuite.NewWorkflowEnvironment(t, testsuite.Options{})
-	started := 0
-	env.RegisterActivityWithOptions(func(context.Context) error {
-		if started++; started == 1 {
-			panic("no money")
-		}
-		return nil
-	}, activity.RegisterOptions{Name: "act"})
-	env.ExecuteWorkflow(func(ctx workflow.Context) error {
-		ctx = workflow.WithActivityOptions(ctx, workflow.ActivityOptions{StartToCloseTimeout: time.Minute})
-		return workflow.ExecuteActivity(interceptors.WithPolicy(ctx, interceptors.Critical), "act").Get(ctx, nil)
+	env, _, _ := chargeThroughAnOutage(t, worker.Options{
+		Pause:        interceptors.Pause{Attempts: interceptors.Off},
+		FlushTimeout: 100 * time.Millisecond, // Redis is still down at the end
 	})
-	if err := env.GetWorkflowError(); err != nil || started != 2 {
-		t.Errorf("got %v after %d starts; want success after 2", err, started)
+	if env.GetWorkflowError() == nil {
+		t.Error("got no error; want an outage that uses up the attempts")
 	}
 }
 
@@ -176,26 +154,5 @@ func TestStore_calls_in_an_activity_wait_for_Redis(t *testing.T) {
 				t.Error(err)
 			}
 		})
-	}
-}
-
-// The kit has its own mark for attempts that do not count: a final error with a delay.
-func TestActivity_whose_final_error_has_a_delay_runs_once(t *testing.T) {
-	t.Parallel()
-	env := testsuite.NewWorkflowEnvironment(t, testsuite.Options{})
-	started := 0
-	env.RegisterActivityWithOptions(func(context.Context) error {
-		started++
-		if started > 1 {
-			return nil
-		}
-		return temporal.NewApplicationErrorWithOptions("never", "Mine", temporal.ApplicationErrorOptions{NonRetryable: true, NextRetryDelay: time.Second})
-	}, activity.RegisterOptions{Name: "act"})
-	env.ExecuteWorkflow(func(ctx workflow.Context) error {
-		ctx = workflow.WithActivityOptions(ctx, workflow.ActivityOptions{StartToCloseTimeout: time.Minute})
-		return workflow.ExecuteActivity(interceptors.WithPolicy(ctx, interceptors.Critical), "act").Get(ctx, nil)
-	})
-	if err := env.GetWorkflowError(); err == nil || started != 1 {
-		t.Errorf("got %v after %d starts; want the error after 1", err, started)
 	}
 }

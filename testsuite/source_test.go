@@ -47,31 +47,42 @@ func chargeTwice(ctx workflow.Context, ref redisstate.Ref) (int, error) {
 	return total, nil
 }
 
+// chargeAroundAFlush runs chargeTwice on a worker with the given source, which may be nil.
+func chargeAroundAFlush(t *testing.T, source redisstate.Source) (total int, err error) {
+	t.Helper()
+	options := redisstate.Options{NearCacheBytes: -1, Source: source}
+	env := testsuite.NewWorkflowEnvironment(t, testsuite.Options{Plugin: worker.Options{Redis: options}})
+	env.RegisterActivity(charge)
+	env.RegisterActivityWithOptions(func(context.Context) error {
+		env.FlushRedis()
+		return nil
+	}, activity.RegisterOptions{Name: "flush"})
+	refs := env.SaveConfigs(redisstate.Entry{ID: "charge", Value: chargeConfig{Amount: 42}})
+	env.ExecuteWorkflow(chargeTwice, refs[0])
+	err = env.GetWorkflowResult(&total)
+	return total, err
+}
+
 func TestSource_regenerates_configs_after_a_flush(t *testing.T) {
 	t.Parallel()
-	for name, hasSource := range map[string]bool{"with a source": true, "without one": false} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			var loads atomic.Int64
-			options := redisstate.Options{NearCacheBytes: -1}
-			if hasSource {
-				options.Source = chargesSource(&loads)
-			}
-			env := testsuite.NewWorkflowEnvironment(t, testsuite.Options{Plugin: worker.Options{Redis: options}})
-			env.RegisterActivity(charge)
-			env.RegisterActivityWithOptions(func(context.Context) error { env.FlushRedis(); return nil }, activity.RegisterOptions{Name: "flush"})
-			refs := env.SaveConfigs(redisstate.Entry{ID: "charge", Value: chargeConfig{Amount: 42}})
-			env.ExecuteWorkflow(chargeTwice, refs[0])
-			var total int
-			err := env.GetWorkflowResult(&total)
-			if hasSource && (err != nil || total != 84 || loads.Load() != 1) {
-				t.Errorf("got total %d after %d loads, %v; want 84 after 1", total, loads.Load(), err)
-			}
-			app, ok := errors.AsType[*temporal.ApplicationError](err)
-			if !hasSource && (!ok || app.Type() != interceptors.ConfigNotFound) {
-				t.Errorf("got %d, %v; want ConfigNotFound", total, err)
-			}
-		})
+	var loads atomic.Int64
+	total, err := chargeAroundAFlush(t, chargesSource(&loads))
+	if err != nil || total != 84 || loads.Load() != 1 {
+		t.Errorf("got total %d after %d loads, %v; want 84 after 1", total, loads.Load(), err)
+	}
+}
+
+func TestConfig_is_not_found_after_a_flush_without_a_source(t *testing.T) {
+	t.Parallel()
+	_, err := chargeAroundAFlush(t, nil)
+	wantRetryableConfigNotFound(t, err)
+}
+
+func wantRetryableConfigNotFound(t *testing.T, err error) {
+	t.Helper()
+	app, ok := errors.AsType[*temporal.ApplicationError](err)
+	if !ok || app.Type() != interceptors.ConfigNotFound || app.NonRetryable() {
+		t.Fatalf("got %v; want a retryable ConfigNotFound", err)
 	}
 }
 
@@ -96,10 +107,7 @@ func TestWorker_without_a_source_leaves_the_activity_to_one_with_a_source(t *tes
 		env.SetCall(config.Ref, "charge-card", interceptors.Policy{})
 	}
 	_, err = withoutSource.ExecuteActivity(charge)
-	app, ok := errors.AsType[*temporal.ApplicationError](err)
-	if !ok || app.Type() != interceptors.ConfigNotFound || app.NonRetryable() {
-		t.Fatalf("without a source: got %v; want a retryable ConfigNotFound", err)
-	}
+	wantRetryableConfigNotFound(t, err)
 	result, err := withSource.ExecuteActivity(charge)
 	if err != nil {
 		t.Fatal(err)
@@ -129,8 +137,5 @@ func TestSource_that_fails_is_retried(t *testing.T) {
 	env.RegisterActivity(charge)
 	env.SetCall(config.Ref, "charge-card", interceptors.Policy{})
 	_, err = env.ExecuteActivity(charge)
-	app, ok := errors.AsType[*temporal.ApplicationError](err)
-	if !ok || app.Type() != interceptors.ConfigNotFound || app.NonRetryable() {
-		t.Fatalf("got %v; want a retryable ConfigNotFound", err)
-	}
+	wantRetryableConfigNotFound(t, err)
 }
