@@ -75,13 +75,15 @@ func (s *ConfigStore[T]) Get(ctx context.Context, taskExecID string) (*T, error)
 	}
 	stored, err := s.store.Get(ctx, redisstate.ID(taskExecID))
 	if errors.Is(err, redisstate.ErrNotFound) {
-		return nil, &hostError{"config not found for taskExecID " + shown(taskExecID), []error{ErrNotFound, err}}
-	}
-	config := new(T)
-	if err == nil {
-		err = stored.Unmarshal(config) // not redisstate.Decode, whose result is shared: Compozy changes the config
+		return nil, withText("config not found for taskExecID "+shown(taskExecID), ErrNotFound, err)
 	}
 	if err != nil {
+		return nil, failed("get config for taskExecID", taskExecID, err)
+	}
+
+	// Compozy changes the config, so it cannot have the shared result of redisstate.Decode.
+	config := new(T)
+	if err := stored.Unmarshal(config); err != nil {
 		return nil, failed("get config for taskExecID", taskExecID, err)
 	}
 	return config, nil
@@ -105,7 +107,8 @@ func (s *ConfigStore[T]) SaveMetadata(ctx context.Context, key string, data []by
 	if data == nil {
 		return errNilData
 	}
-	return failed("save metadata for key", key, s.store.SetMetadata(ctx, key, data, s.options.TTL))
+	err := s.store.SetMetadata(ctx, key, data, s.options.TTL)
+	return failed("save metadata for key", key, err)
 }
 
 // GetMetadata returns the bytes under a key, which the caller may change. Errors:
@@ -116,12 +119,12 @@ func (s *ConfigStore[T]) GetMetadata(ctx context.Context, key string) ([]byte, e
 	}
 	data, err := s.store.Metadata(ctx, key)
 	if errors.Is(err, redisstate.ErrNotFound) {
-		return nil, &hostError{"metadata not found for key " + shown(key), []error{ErrNotFound, err}}
+		return nil, withText("metadata not found for key "+shown(key), ErrNotFound, err)
 	}
 	if err != nil {
 		return nil, failed("get metadata for key", key, err)
 	}
-	return append(make([]byte, 0, len(data)), data...), nil
+	return append([]byte{}, data...), nil // a copy, which is not nil even if it is empty
 }
 
 // DeleteMetadata removes the bytes under a key. It is no error if there are none.
@@ -141,12 +144,12 @@ func (s *ConfigStore[T]) Close() error {
 }
 
 // check makes the same checks as Compozy, in the same order and with the same texts.
-func (s *ConfigStore[T]) check(ctx context.Context, id string, empty error) error {
-	switch err := ctx.Err(); {
-	case err != nil:
-		return fmt.Errorf("context canceled: %w", err)
+func (s *ConfigStore[T]) check(ctx context.Context, id string, errEmptyID error) error {
+	switch {
+	case ctx.Err() != nil:
+		return fmt.Errorf("context canceled: %w", ctx.Err())
 	case id == "":
-		return empty
+		return errEmptyID
 	case s.closed.Load():
 		return fmt.Errorf("compozy: config store: %w", redisstate.ErrClosed)
 	}

@@ -16,21 +16,24 @@ var ErrNotFound = errors.New("not found")
 
 // Errors for invalid arguments.
 var (
-	errNoTaskExecID = &hostError{"taskExecID cannot be empty", []error{redisstate.ErrInvalidKey}}
-	errNoKey        = &hostError{"key cannot be empty", []error{redisstate.ErrInvalidKey}}
-	errNilConfig    = &hostError{"config cannot be nil", []error{redisstate.ErrInvalidValue}}
-	errNilData      = &hostError{"data cannot be nil", []error{redisstate.ErrInvalidValue}}
+	errNoTaskExecID = withText("taskExecID cannot be empty", redisstate.ErrInvalidKey)
+	errNoKey        = withText("key cannot be empty", redisstate.ErrInvalidKey)
+	errNilConfig    = withText("config cannot be nil", redisstate.ErrInvalidValue)
+	errNilData      = withText("data cannot be nil", redisstate.ErrInvalidValue)
 )
 
 // hostError has the text that Compozy's callers look for. errors.Is finds the errors that it wraps,
 // and Compozy's own by its text, since this module cannot import Compozy.
 type hostError struct {
-	text string
-	all  []error
+	text    string
+	wrapped []error
 }
 
+// withText returns a hostError.
+func withText(text string, wrapped ...error) error { return &hostError{text: text, wrapped: wrapped} }
+
 func (e *hostError) Error() string        { return e.text }
-func (e *hostError) Unwrap() []error      { return e.all }
+func (e *hostError) Unwrap() []error      { return e.wrapped }
 func (e *hostError) Is(target error) bool { return target.Error() == e.text }
 
 // failed adds what the adapter did to an error of the store.

@@ -9,16 +9,16 @@ import (
 // matches reports whether a channel matches a pattern of PSUBSCRIBE
 // (https://redis.io/docs/latest/commands/psubscribe).
 func matches(pattern, channel string) (bool, error) {
-	ok, err := path.Match(flat(pattern), flat(channel))
+	ok, err := path.Match(withoutSlash(pattern), withoutSlash(channel))
 	if err != nil {
 		err = fmt.Errorf("%q is not a valid pattern: %w; close each [ with ], and put \\ before special characters", pattern, err)
 	}
 	return ok, err
 }
 
-// flat replaces the slash, the only character that path.Match treats differently from
+// withoutSlash replaces the slash, the only character that path.Match treats differently from
 // Redis, by a byte that does not occur in texts.
-func flat(s string) string { return strings.ReplaceAll(s, "/", "\x00") }
+func withoutSlash(s string) string { return strings.ReplaceAll(s, "/", "\x00") }
 
 // mayMatchWorkflows reports whether a pattern may match channels of workflows, by its text before the first
 // special character.

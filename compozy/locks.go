@@ -30,8 +30,8 @@ type LockOptions struct {
 	// Wait is how long Acquire waits for a lock that another holder has. Defaults to 0: it
 	// tries once, as in Compozy.
 	Wait time.Duration
-	// NotAcquired, NotHeld and NotOwned are errors of the application that errors.Is is to
-	// find too. Compozy's own are found by their texts without this. Defaults to none.
+	// NotAcquired, NotHeld and NotOwned are errors of the application that errors.Is shall
+	// find too. It finds Compozy's own by their texts, without these fields. Defaults to none.
 	NotAcquired, NotHeld, NotOwned error
 }
 
@@ -51,7 +51,8 @@ func NewLockManager[L any](leases Leases, o LockOptions) *LockManager[L] {
 	if leases == nil {
 		panic("compozy: NewLockManager needs leases; use locking.New or worker.Plugin.Locks")
 	}
-	if _, ok := any((*Lock)(nil)).(L); !ok {
+	_, implementsL := any(new(Lock)).(L)
+	if !implementsL {
 		panic(fmt.Sprintf("compozy: NewLockManager: *Lock does not have the methods of %T", (*L)(nil)))
 	}
 	return &LockManager[L]{leases: leases, options: o}
@@ -75,12 +76,12 @@ func (m *LockManager[L]) Acquire(ctx context.Context, resource string, ttl time.
 	if ttl > 0 {
 		ttl = max(ttl, locking.MinTTL)
 	}
-	if ttl != 0 {
+	if ttl != 0 { // the manager refuses a negative one
 		opts = append(opts, locking.WithTTL(ttl))
 	}
 	lease, err := m.leases.Acquire(ctx, cmp.Or(resource, noName), opts...)
 	if errors.Is(err, locking.ErrNotAcquired) {
-		return none, answer(ErrLockNotAcquired, m.options.NotAcquired, err)
+		return none, lockError(ErrLockNotAcquired, m.options.NotAcquired, err)
 	}
 	if err != nil {
 		return none, fmt.Errorf("failed to acquire lock: %w", err)
@@ -113,14 +114,14 @@ func (l *Lock) Refresh(ctx context.Context) error {
 // whileHeld calls a method of the lease if the lock is held, and returns the error that Compozy expects.
 func (l *Lock) whileHeld(ctx context.Context, call func(context.Context) error, name string) error {
 	if err := l.lease.Err(); err != nil {
-		return answer(ErrLockNotHeld, l.options.NotHeld, err)
+		return lockError(ErrLockNotHeld, l.options.NotHeld, err)
 	}
 	err := call(ctx)
 	switch {
 	case err == nil:
 		return nil
 	case errors.Is(err, locking.ErrNotHeld):
-		return answer(ErrLockNotOwned, l.options.NotOwned, err)
+		return lockError(ErrLockNotOwned, l.options.NotOwned, err)
 	}
 	return fmt.Errorf("failed to %s lock: %w", name, err)
 }
@@ -136,9 +137,9 @@ func (l *Lock) IsHeld() bool { return l.lease.Err() == nil }
 // with the lock.
 func (l *Lock) Lease() *locking.Lease { return l.lease }
 
-// answer returns an error with the text of sentinel. errors.Is also finds the application's error and
+// lockError returns an error with the text of sentinel. errors.Is also finds the application's error and
 // the cause.
-func answer(sentinel, host, cause error) error {
+func lockError(sentinel, host, cause error) error {
 	all := []error{sentinel}
 	if !errors.Is(cause, context.Canceled) { // a release cancels the lease's context; the caller did not cancel anything
 		all = append(all, cause)
@@ -146,5 +147,5 @@ func answer(sentinel, host, cause error) error {
 	if host != nil {
 		all = append(all, host)
 	}
-	return &hostError{sentinel.Error(), all}
+	return withText(sentinel.Error(), all...)
 }

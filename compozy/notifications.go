@@ -75,7 +75,7 @@ type NotificationSystem[M, X any] struct {
 	stop    context.CancelFunc
 	running sync.WaitGroup
 
-	mu      sync.Mutex
+	mu      sync.Mutex // guards the metrics, and the start of subscriptions against Close
 	metrics NotificationMetrics
 }
 
@@ -124,17 +124,22 @@ func (n *NotificationSystem[M, X]) Publish(ctx context.Context, channel string, 
 	if err != nil {
 		return n.notPublished(fmt.Errorf("failed to publish message: %w", err))
 	}
-	n.count(func(m *NotificationMetrics) {
-		m.MessagesPublished++
-		latency := time.Since(start)
-		if m.AverageLatency != 0 {
-			latency = (m.AverageLatency + latency) / 2
-		}
-		m.AverageLatency = latency
-	})
+	n.countPublished(time.Since(start))
 	return nil
 }
 
+func (n *NotificationSystem[M, X]) countPublished(latency time.Duration) {
+	n.count(func(m *NotificationMetrics) {
+		m.MessagesPublished++
+		if m.AverageLatency == 0 {
+			m.AverageLatency = latency
+		} else {
+			m.AverageLatency = (m.AverageLatency + latency) / 2
+		}
+	})
+}
+
+// notPublished counts an error, and returns it.
 func (n *NotificationSystem[M, X]) notPublished(err error) error {
 	n.count(func(m *NotificationMetrics) { m.PublishErrors++ })
 	return err
@@ -151,11 +156,12 @@ func (n *NotificationSystem[M, X]) PublishWorkflowEvent(ctx context.Context, wor
 // workflowID is empty. If one fails it still publishes the other.
 func (n *NotificationSystem[M, X]) PublishTaskEvent(ctx context.Context, taskID, workflowID, event, status string, data map[string]any) error {
 	ev := WorkflowEvent{TaskID: taskID, WorkflowID: workflowID, Event: event, Status: status, Data: data, Timestamp: time.Now()}
-	var err error
+	var workflowErr error
 	if workflowID != "" {
-		err = n.Publish(ctx, workflowChannel+workflowID, ev)
+		workflowErr = n.Publish(ctx, workflowChannel+workflowID, ev)
 	}
-	return errors.Join(err, n.Publish(ctx, taskChannel+taskID, ev))
+	taskErr := n.Publish(ctx, taskChannel+taskID, ev)
+	return errors.Join(workflowErr, taskErr)
 }
 
 // GetMetrics returns the counts since the adapter was made.

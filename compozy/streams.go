@@ -46,7 +46,7 @@ func NewStreamPublisher[ID ~string, E, V any](
 	if publisher == nil || hub == nil || o.Event == nil || o.Envelope == nil {
 		panic("compozy: NewStreamPublisher needs a publisher, a hub and both functions; see worker.Plugin.Publisher and Subscriber")
 	}
-	return &StreamPublisher[ID, E, V]{publisher, hub, o}
+	return &StreamPublisher[ID, E, V]{publisher: publisher, hub: hub, options: o}
 }
 
 // streamed is the data of an event that the adapter published.
@@ -66,14 +66,16 @@ func (p *StreamPublisher[ID, E, V]) Publish(ctx context.Context, execID ID, even
 	case kind == "":
 		return none, errors.New("streaming: event type is required")
 	}
+
 	payload, err := json.Marshal(data)
 	if err != nil {
 		return none, fmt.Errorf("streaming: marshal payload: %w", err)
 	}
-	body, err := json.Marshal(streamed{kind, payload})
+	body, err := json.Marshal(streamed{Type: kind, Data: payload})
 	if err != nil {
 		return none, fmt.Errorf("streaming: marshal payload: %w", err)
 	}
+
 	now := time.Now().UTC()
 	id, err := p.publisher.Append(ctx, notifier.Event{Kind: notifier.KindProgress, WorkflowID: string(execID), Time: now, Data: body})
 	if err != nil {
@@ -105,9 +107,7 @@ func envelopeOf[ID ~string](execID ID, ev notifier.Event) Envelope[ID] {
 		e.Type, e.Data = s.Type, s.Data
 		return e
 	}
-	if body, err := json.Marshal(ev); err == nil {
-		e.Data = body
-	}
+	e.Data, _ = json.Marshal(ev) // the event was read from JSON
 	return e
 }
 

@@ -15,6 +15,9 @@ import (
 	"github.com/compozy/temporal-redis/notifier"
 )
 
+// outBuffer is the capacity of the channel that a subscriber gets.
+const outBuffer = 100
+
 // subscribeTimeout bounds how long a subscription waits for Redis.
 const subscribeTimeout = 5 * time.Second
 
@@ -57,6 +60,7 @@ func (n *NotificationSystem[M, X]) SubscribeToAllTasks(ctx context.Context) (<-c
 	return n.SubscribePattern(ctx, taskChannel+"*")
 }
 
+// notSubscribed counts an error, and returns it.
 func (n *NotificationSystem[M, X]) notSubscribed(err error) error {
 	n.count(func(m *NotificationMetrics) { m.SubscribeErrors++ })
 	return err
@@ -69,7 +73,7 @@ func (n *NotificationSystem[M, X]) subscribe(ctx context.Context, names []string
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	forgetClose := context.AfterFunc(n.ctx, cancel)
-	s := &subscription[M, X]{system: n, ctx: ctx, out: make(chan M, 100)}
+	s := &subscription[M, X]{system: n, ctx: ctx, out: make(chan M, outBuffer)}
 	var err error
 	for _, name := range names {
 		err = listen(s, name)
@@ -78,7 +82,8 @@ func (n *NotificationSystem[M, X]) subscribe(ctx context.Context, names []string
 			break
 		}
 	}
-	go func() {
+
+	go func() { // also after an error, since earlier channels may be delivering
 		defer n.end()
 		defer forgetClose()
 		s.delivering.Wait()
@@ -116,7 +121,7 @@ func (s *subscription[M, X]) listenToChannel(channel string) error {
 // listenToPattern adds the channels that match a pattern: those of workflows from the event logs, others from
 // pub/sub.
 func (s *subscription[M, X]) listenToPattern(pattern string) error {
-	if _, err := matches(pattern, ""); err != nil {
+	if _, err := matches(pattern, ""); err != nil { // only checks the pattern
 		return err
 	}
 	if mayMatchWorkflows(pattern) {
@@ -150,7 +155,11 @@ func (s *subscription[M, X]) listenPlain(connection *bus.Bus, name string) error
 	}
 	unsubscribe := connection.Subscribe(name, bus.Listener{State: report, Message: s.queuePlain})
 	context.AfterFunc(s.ctx, unsubscribe)
+	return s.awaitConfirmation(states)
+}
 
+// awaitConfirmation returns the first state of a subscription that is no outage: nil, or why Redis refused it.
+func (s *subscription[M, X]) awaitConfirmation(states <-chan error) error {
 	ctx, cancel := context.WithTimeout(s.ctx, subscribeTimeout)
 	defer cancel()
 	var outage error
@@ -203,7 +212,8 @@ func (s *subscription[M, X]) deliverPlain() {
 func (s *subscription[M, X]) deliverEvents(events <-chan notifier.Event, pattern string) {
 	for ev := range events {
 		channel := workflowChannel + ev.WorkflowID
-		if wanted, _ := matches(pattern, channel); wanted && !ev.Snapshot {
+		wanted, _ := matches(pattern, channel) // listenToPattern has checked the pattern
+		if wanted && !ev.Snapshot {
 			s.deliver(Message{Channel: channel, Payload: payloadOf(ev), Time: time.Now()})
 		}
 	}

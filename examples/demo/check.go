@@ -17,7 +17,7 @@ import (
 const charges = 3 // of the order
 
 // check compares what happened with what the plugin promises, and prints both.
-func (d *demo) check(ctx context.Context, s seen, out io.Writer) error {
+func (d *demo) check(ctx context.Context, s *seen, out io.Writer) error {
 	log, err := os.ReadFile(d.log) //nolint:gosec // made by this process
 	if err != nil {
 		return err
@@ -29,11 +29,13 @@ func (d *demo) check(ctx context.Context, s seen, out io.Writer) error {
 	work := readLog(string(log))
 	slices.Sort(s.delays)
 	delay := s.delays[len(s.delays)/2]
+
 	failed := false
 	report := func(ok bool, format string, args ...any) {
 		word := "ok  "
 		if !ok {
-			word, failed = "FAIL", true
+			word = "FAIL"
+			failed = true
 		}
 		_, _ = fmt.Fprintf(out, word+"  "+format+"\n", args...)
 	}
@@ -56,27 +58,30 @@ func (d *demo) check(ctx context.Context, s seen, out io.Writer) error {
 // work is what the workers logged.
 type work struct {
 	started, atOnce int
-	rising          bool // the fences
+	rising          bool // each fence was higher than the one before
 }
 
 var logged = regexp.MustCompile(`(?m) (?:charging \d+ under fence (\d+)|charged \d+)$`)
 
 // readLog reads the lines that chargeCard logs at its start and its end.
 func readLog(log string) work {
-	w, now, last := work{rising: true}, 0, uint64(0)
-	for _, line := range logged.FindAllStringSubmatch(log, -1) {
-		if line[1] == "" {
-			now--
+	w := work{rising: true}
+	var running int
+	var lastFence uint64
+	for _, match := range logged.FindAllStringSubmatch(log, -1) {
+		fenceText := match[1]
+		if fenceText == "" { // a charge has ended
+			running--
 			continue
 		}
-		now++
+		running++
 		w.started++
-		w.atOnce = max(w.atOnce, now)
-		fence, err := strconv.ParseUint(line[1], 10, 64)
-		if err != nil || fence <= last {
+		w.atOnce = max(w.atOnce, running)
+		fence, err := strconv.ParseUint(fenceText, 10, 64)
+		if err != nil || fence <= lastFence {
 			w.rising = false
 		}
-		last = fence
+		lastFence = fence
 	}
 	return w
 }

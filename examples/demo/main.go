@@ -40,7 +40,7 @@ func main() {
 
 // settings are the flags.
 type settings struct {
-	redis, temporal string // of the user; "": the demo starts one
+	redis, temporal string // the user's servers; if one is empty, the demo starts its own
 	chaos           bool
 }
 
@@ -57,13 +57,13 @@ func parse(args []string) (s settings, err error) {
 	f.StringVar(&s.redis, "redis", "", "")
 	f.StringVar(&s.temporal, "temporal", "", "")
 	f.BoolVar(&s.chaos, "chaos", true, "")
-	f.String("tree", "", "") // this and the next ones are of earlier demos
+	f.String("tree", "", "") // earlier versions had this flag and the next two
 	f.String("out", "", "")
 	f.Bool("observe", false, "")
 	if err := f.Parse(args); err != nil {
 		return s, err
 	}
-	if strings.HasPrefix(s.redis, "embedded:") { // is inside of one process, and the demo has several
+	if strings.HasPrefix(s.redis, "embedded:") { // that Redis is inside one process, and the demo has several
 		s.redis = ""
 	}
 	given := make(map[string]bool)
@@ -123,7 +123,8 @@ func show(ctx context.Context, s settings, out io.Writer) error {
 		return err
 	}
 	_, _ = fmt.Fprint(out, nextSteps)
-	if file, ok := out.(*os.File); ok && term.IsTerminal(int(file.Fd())) {
+	file, isFile := out.(*os.File)
+	if isFile && term.IsTerminal(int(file.Fd())) {
 		_, _ = fmt.Fprintf(out, "\nThe page stays open until Ctrl-C: %s\n", d.page)
 		<-ctx.Done()
 	}

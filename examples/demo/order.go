@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"time"
@@ -33,56 +34,71 @@ type seen struct {
 	began, paused map[string]bool // tasks whose code ran, and those that waited for Redis
 	delays        []time.Duration // from an event to the screen, before the outage
 	outage        time.Duration   // how long this process could not reach Redis either
+	outageIsDue   bool            // killRedis has begun
 }
 
 // follow starts the order and shows its events until it has ended.
-func (d *demo) follow(ctx context.Context, out io.Writer) (seen, error) {
-	s := seen{began: make(map[string]bool), paused: make(map[string]bool)}
+func (d *demo) follow(ctx context.Context, out io.Writer) (*seen, error) {
 	sub, err := d.hub.Subscribe(ctx, d.order, notifier.WithStatusSource(worker.NewStatusSource(d.temporal, nil)))
 	if err != nil {
-		return s, err
+		return nil, err
 	}
 	defer sub.Close()
-	if err := d.run(d.order); err != nil {
-		return s, err
+	if err := d.startProgram(d.order); err != nil {
+		return nil, err
 	}
+
+	s := &seen{began: make(map[string]bool), paused: make(map[string]bool)}
 	view := screen.New(out, screen.Options{})
 	refresh := time.NewTicker(refreshEvery)
 	defer refresh.Stop()
-	var outage chan error // nil before it
+	restarted := make(chan error, 1)
 	for err == nil {
 		select {
 		case ev := <-sub.Events():
 			err = view.Draw(ev)
-			if outage == nil {
-				s.delays = append(s.delays, time.Since(ev.Time))
+			s.note(ev)
+			if ev.EndsWorkflow() {
+				return s, errors.Join(err, errorOf(ev))
 			}
-			switch {
-			case ev.EndsWorkflow() && ev.Status == notifier.StatusSuccess:
-				return s, err
-			case ev.EndsWorkflow():
-				return s, fmt.Errorf("the order ended as %s: %s", ev.Status, ev.Reason)
-			case ev.Status == notifier.StatusPaused:
-				s.paused[ev.TaskID] = true
-			case ev.Status == notifier.StatusRunning && !ev.OfWorkflow():
-				s.began[ev.TaskID] = true
+			secondChargeRuns := len(s.began) == 2
+			if secondChargeRuns && d.killable != nil && !s.outageIsDue {
+				s.outageIsDue = true
+				go func() { restarted <- d.killRedis(ctx) }()
 			}
-			if d.killable != nil && outage == nil && len(s.began) == 2 {
-				outage = make(chan error, 1)
-				go func() { outage <- d.killRedis(ctx) }()
-			}
-		case err = <-outage:
 		case <-refresh.C:
-			away := d.hub.Outage()
-			if away.Away {
+			outage := d.hub.Outage()
+			if outage.Away {
 				s.outage += refreshEvery
 			}
-			err = view.Refresh(away, nil)
+			err = view.Refresh(outage, nil)
+		case err = <-restarted:
 		case <-ctx.Done():
 			err = ctx.Err()
 		}
 	}
-	return s, err
+	return nil, err
+}
+
+// note adds an event that is on the screen.
+func (s *seen) note(ev notifier.Event) {
+	if !s.outageIsDue {
+		s.delays = append(s.delays, time.Since(ev.Time))
+	}
+	switch {
+	case ev.Status == notifier.StatusPaused:
+		s.paused[ev.TaskID] = true
+	case ev.Status == notifier.StatusRunning && !ev.OfWorkflow():
+		s.began[ev.TaskID] = true
+	}
+}
+
+// errorOf returns an error unless the final event of the order says that it succeeded.
+func errorOf(final notifier.Event) error {
+	if final.Status != notifier.StatusSuccess {
+		return fmt.Errorf("the order ended as %s: %s", final.Status, final.Reason)
+	}
+	return nil
 }
 
 // killRedis kills the demo's Redis, and starts it again later. Its data is on disk.

@@ -25,6 +25,8 @@ import (
 	"github.com/compozy/temporal-redis/worker"
 )
 
+const workers = 2
+
 // Time-outs of the start and the end.
 const (
 	connectTimeout = 10 * time.Second
@@ -33,82 +35,98 @@ const (
 
 // demo has the servers and workers of a run.
 type demo struct {
-	order    string
-	page     string
-	log      string            // file with the log of both workers
-	killable *redistest.Server // nil if Redis stays up
+	order           string // the id of the workflow
+	redisURL        string
+	temporalAddress string
+	page            string            // its URL
+	log             string            // the file with the log of both workers
+	killable        *redistest.Server // nil if Redis stays up
+
+	// These belong to this process, which only watches.
 	temporal client.Client
 	plugin   *worker.Plugin
 	hub      *notifier.Hub
 
-	program string   // examples/order
-	env     []string // of its processes
-	stops   []func() // in the order of the starts
+	stops []func() // in the order of the starts
 }
 
 // begin starts Redis, Temporal, two workers and the page. If one fails, it stops all.
-func begin(ctx context.Context, s settings) (d *demo, err error) {
-	d = &demo{order: "order-" + time.Now().Format("150405")}
-	defer func() {
-		if err != nil {
-			d.stop()
-		}
-	}()
+func begin(ctx context.Context, s settings) (*demo, error) {
+	d := &demo{order: "order-" + time.Now().Format("150405"), redisURL: s.redis, temporalAddress: s.temporal}
+	if err := d.start(ctx, s); err != nil {
+		d.stop()
+		return nil, err
+	}
+	return d, nil
+}
+
+func (d *demo) start(ctx context.Context, s settings) error {
 	dir, err := os.MkdirTemp("", "demo-")
 	if err != nil {
-		return d, err
+		return err
 	}
-	d.stops = append(d.stops, func() { _ = os.RemoveAll(dir) })
-	self, err := os.Executable()
+	d.onStop(func() { _ = os.RemoveAll(dir) })
+	d.log = filepath.Join(dir, "workers.log")
+
+	if d.redisURL == "" {
+		if err := d.startRedis(ctx, dir, s); err != nil {
+			return err
+		}
+	}
+	if d.temporalAddress == "" {
+		if err := d.startTemporal(ctx); err != nil {
+			return err
+		}
+	}
+	if err := d.connect(ctx); err != nil {
+		return err
+	}
+	for range workers {
+		if err := d.startProgram(); err != nil {
+			return err
+		}
+	}
+	return d.serve(ctx)
+}
+
+func (d *demo) startRedis(ctx context.Context, dir string, s settings) error {
+	server, err := redistest.Run(ctx, dir, redistest.WithPersistence())
 	if err != nil {
-		return d, err
+		return err
 	}
-	d.program, d.log = filepath.Join(filepath.Dir(self), "order"), filepath.Join(dir, "workers.log")
-	if s.redis == "" {
-		server, err := redistest.Run(ctx, dir, redistest.WithPersistence())
-		if err != nil {
-			return d, err
-		}
-		d.stops = append(d.stops, server.Close)
-		s.redis = server.URL()
-		if s.chaos {
-			d.killable = server
-		}
+	d.onStop(server.Close)
+	d.redisURL = server.URL()
+	if s.chaos {
+		d.killable = server
 	}
-	if s.temporal == "" {
-		server, err := devserver.Start(ctx, nil)
-		if err != nil {
-			return d, fmt.Errorf("%w; or name a server by --temporal", err)
-		}
-		d.stops = append(d.stops, server.Stop)
-		s.temporal = server.Addr()
+	return nil
+}
+
+func (d *demo) startTemporal(ctx context.Context) error {
+	server, err := devserver.Start(ctx, nil)
+	if err != nil {
+		return fmt.Errorf("%w; or name a server by --temporal", err)
 	}
-	if err := d.connect(ctx, s); err != nil {
-		return d, err
-	}
-	// With a task queue of its own, your other workers do not get the order.
-	d.env = append(procs.Environ("TEMPORAL_", "REDIS_"), "REDIS_URL="+s.redis, "TEMPORAL_ADDRESS="+s.temporal, "TASK_QUEUE="+d.order)
-	for range 2 {
-		if err := d.run(); err != nil {
-			return d, err
-		}
-	}
-	return d, d.serve(ctx)
+	d.onStop(server.Stop)
+	d.temporalAddress = server.Addr()
+	return nil
 }
 
 // connect connects this process, which only watches.
-func (d *demo) connect(ctx context.Context, s settings) (err error) {
+func (d *demo) connect(ctx context.Context) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 	quiet := slog.New(slog.DiscardHandler) // a log would disturb the table
 	d.plugin, err = worker.NewPlugin(worker.Options{
-		Redis: redisstate.Options{URL: s.redis}, Environment: func(string) (string, bool) { return "", false },
-		Logger: quiet, Registerer: prometheus.NewRegistry(),
+		Redis:       redisstate.Options{URL: d.redisURL},
+		Environment: func(string) (string, bool) { return "", false },
+		Logger:      quiet,
+		Registerer:  prometheus.NewRegistry(),
 	})
 	if err != nil {
 		return fmt.Errorf("--redis: %w", err)
 	}
-	d.stops = append(d.stops, func() {
+	d.onStop(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), stopTimeout)
 		defer cancel()
 		_ = d.plugin.Close(ctx) // the process ends
@@ -120,26 +138,37 @@ func (d *demo) connect(ctx context.Context, s settings) (err error) {
 	if err != nil {
 		return err
 	}
-	d.temporal, err = client.DialContext(ctx, client.Options{HostPort: s.temporal, Logger: sdklog.NewStructuredLogger(quiet)})
+	d.temporal, err = client.DialContext(ctx, client.Options{HostPort: d.temporalAddress, Logger: sdklog.NewStructuredLogger(quiet)})
 	if err != nil {
-		return fmt.Errorf("--temporal: no Temporal server at %.200q: %w", s.temporal, err)
+		return fmt.Errorf("--temporal: no Temporal server at %.200q: %w", d.temporalAddress, err)
 	}
-	d.stops = append(d.stops, d.temporal.Close)
+	d.onStop(d.temporal.Close)
 	return nil
 }
 
-// run starts the order program: without arguments as a worker, or to start an order.
-func (d *demo) run(args ...string) error {
+// startProgram starts examples/order. Without arguments that is a worker; with one it starts an order.
+func (d *demo) startProgram(args ...string) error {
+	self, err := os.Executable()
+	if err != nil {
+		return err
+	}
+	program := filepath.Join(filepath.Dir(self), "order")
+	env := append(procs.Environ("TEMPORAL_", "REDIS_"),
+		"REDIS_URL="+d.redisURL,
+		"TEMPORAL_ADDRESS="+d.temporalAddress,
+		"TASK_QUEUE="+d.order, // so that your other workers do not get the order
+	)
+
 	log, err := os.OpenFile(d.log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600) //nolint:gosec // made by this process
 	if err != nil {
 		return err
 	}
 	defer func() { _ = log.Close() }() // the process has its own
-	process, err := procs.Start(procs.Command{Path: d.program, Args: args, Env: d.env, Output: log})
+	process, err := procs.Start(procs.Command{Path: program, Args: args, Env: env, Output: log})
 	if err != nil {
 		return fmt.Errorf("%w; make demo builds it", err)
 	}
-	d.stops = append(d.stops, func() { process.Stop(stopTimeout) })
+	d.onStop(func() { process.Stop(stopTimeout) })
 	return nil
 }
 
@@ -155,10 +184,12 @@ func (d *demo) serve(ctx context.Context) error {
 	}
 	server := &http.Server{Handler: handler, ReadHeaderTimeout: time.Second}
 	go func() { _ = server.Serve(listener) }() // until Close
-	d.stops = append(d.stops, func() { _ = server.Close() })
+	d.onStop(func() { _ = server.Close() })
 	d.page = "http://" + listener.Addr().String() + "/?workflow=" + url.QueryEscape(d.order)
 	return nil
 }
+
+func (d *demo) onStop(stop func()) { d.stops = append(d.stops, stop) }
 
 // stop stops everything in the reverse order. An order that still runs on the user's Temporal server
 // is terminated, since its workers end.

@@ -52,7 +52,8 @@ const (
 // lease can write until the next holder has called Guard. Guard locks the row of the fence until
 // the transaction ends, so the transactions of two holders run one after the other.
 func Guard(ctx context.Context, tx pgx.Tx, lease Claimant) error {
-	if place, ok := lease.(interface{ Place() int }); ok && place.Place() > 0 {
+	withPlace, ok := lease.(interface{ Place() int })
+	if ok && withPlace.Place() > 0 {
 		return errPlace
 	}
 	var stored uint64

@@ -50,7 +50,7 @@ func New(pool *pgxpool.Pool, client redis.UniversalClient, o redisstate.Options)
 	if err != nil {
 		return nil, fmt.Errorf("pgstate: %w", err)
 	}
-	return &States{pool, cache}, nil
+	return &States{pool: pool, cache: cache}, nil
 }
 
 // Close ends the cache.

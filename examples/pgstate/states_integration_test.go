@@ -130,11 +130,11 @@ func TestGuard_orders_concurrent_transactions(t *testing.T) {
 	t.Parallel()
 	_, pool := start(t, redistest.Start(t))
 	for name, test := range map[string]struct {
-		first, second uint64
-		refused       bool
+		first, second uint64 // fences
+		want          error
 	}{
-		"the newer lease waits": {1, 2, false},
-		"the older lease waits": {2, 1, true},
+		"the newer lease waits": {first: 1, second: 2},
+		"the older lease waits": {first: 2, second: 1, want: ErrStaleFence},
 	} {
 		second := make(chan error, 1)
 		must(t, pgx.BeginFunc(t.Context(), pool, func(tx pgx.Tx) error {
@@ -144,16 +144,22 @@ func TestGuard_orders_concurrent_transactions(t *testing.T) {
 			go func() {
 				second <- pgx.BeginFunc(t.Context(), pool, func(tx pgx.Tx) error { return Guard(t.Context(), tx, lease{name, test.second}) })
 			}()
-			for waiting := 0; waiting == 0; {
-				const blocked = "SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'Lock' AND datname = current_database()"
-				if err := pool.QueryRow(t.Context(), blocked).Scan(&waiting); err != nil {
-					return err
-				}
-			}
-			return nil
+			return awaitBlockedTransaction(t.Context(), pool)
 		}))
-		if err := <-second; errors.Is(err, ErrStaleFence) != test.refused || (err != nil) != test.refused {
-			t.Errorf("%s: got %v for the second lease; want ErrStaleFence: %v", name, err, test.refused)
+		if err := <-second; !errors.Is(err, test.want) {
+			t.Errorf("%s: got %v for the second lease; want %v", name, err, test.want)
+		}
+	}
+}
+
+// awaitBlockedTransaction returns when a transaction waits for a lock of PostgreSQL.
+func awaitBlockedTransaction(ctx context.Context, pool *pgxpool.Pool) error {
+	const countBlocked = "SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'Lock' AND datname = current_database()"
+	for {
+		var blocked int
+		err := pool.QueryRow(ctx, countBlocked).Scan(&blocked)
+		if err != nil || blocked > 0 {
+			return err
 		}
 	}
 }
