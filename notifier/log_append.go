@@ -3,6 +3,7 @@ package notifier
 import (
 	"context"
 	"math/rand/v2"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -22,7 +23,7 @@ import (
 //	KEYS: counter of ids, epoch, log, snapshot, details
 //	ARGV: publish or spublish, channel, time in µs and epoch for a new log, length of the log,
 //	      retention and time to live in ms, whether to check permissions, and for each event: its body, run id,
-//	      score ("p" for progress, "" for a gap) and task key
+//	      score ("p" for progress, "" to leave the snapshot as it is) and task key
 const appendScript = `
 local call = redis.call
 local function id(n)
@@ -166,23 +167,31 @@ func (l *eventLog) appendCommand(ctx context.Context, command, script string, b 
 		command, script, 5, k.Seq, k.Epoch, k.Log, k.Snapshot, k.Details,
 		publish, k.Channel, seed, newEpoch(seed), l.length, l.retention.Milliseconds(), timeToLive.Milliseconds(), checkPermissions,
 	}
-	for _, e := range b.entries {
-		args = append(args, e.encode(), e.RunID, scoreArgument(e), e.TaskKey())
+	scores := scoreArguments(b.entries)
+	for i, e := range b.entries {
+		args = append(args, e.encode(), e.RunID, scores[i], e.TaskKey())
 	}
 	cmd := redis.NewCmd(ctx, args...)
 	cmd.SetFirstKeyPos(3)
 	return cmd
 }
 
-// scoreArgument tells appendScript how an entry changes the snapshot.
-func scoreArgument(e *entry) string {
-	switch e.Kind {
-	case KindStatus:
-		return strconv.FormatInt(scoreOf(&e.Event), 10)
-	case KindProgress:
-		return "p"
+// scoreArguments tells appendScript how each entry changes the snapshot. A status does not change it if a
+// newer one of its task follows. That saves Redis four commands, for most events of a short activity.
+func scoreArguments(entries []*entry) []string {
+	arguments := make([]string, len(entries))
+	highest := make(map[string]int64) // by task key: the score of the statuses that follow
+	for i, e := range slices.Backward(entries) {
+		task, score := e.TaskKey(), scoreOf(&e.Event)
+		switch {
+		case e.Kind == KindProgress:
+			arguments[i] = "p"
+		case e.Kind == KindStatus && score >= highest[task]:
+			arguments[i] = strconv.FormatInt(score, 10)
+			highest[task] = score
+		}
 	}
-	return ""
+	return arguments
 }
 
 // newEpoch returns the epoch of a new log. It begins with the seed, the number before the first id,
