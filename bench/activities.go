@@ -34,6 +34,11 @@ func activityRows() []harness.Row {
 			Run: stepping{ours: byReference, theirs: byArgument}.throughput,
 		},
 		{
+			Key: "load_config_gzip",
+			How: "the same, but the worker without the plugin compresses its requests, as the SDK does by default",
+			Run: stepping{ours: byReference, theirs: byArgument, theirsCompresses: true}.throughput,
+		},
+		{
 			Key: "limit_load", Target: harness.AtLeast(0.9),
 			How: "activities a second as in `load`, with a limit as high as the worker's 50 slots; the same without a limit",
 			Run: stepping{ours: limited, theirs: byReference}.throughput,
@@ -77,7 +82,10 @@ func (s *stage) pluginFor(input steps) *worker.Plugin {
 }
 
 // stepping compares two ways to run stepsWorkflow.
-type stepping struct{ ours, theirs func(*stage) steps }
+type stepping struct {
+	ours, theirs     func(*stage) steps
+	theirsCompresses bool
+}
 
 // latency compares the time of one workflow, while no other runs.
 func (c stepping) latency(ctx context.Context, env *harness.Env) (harness.Outcome, error) {
@@ -120,19 +128,18 @@ func (c stepping) compare(ctx context.Context, env *harness.Env, plan harness.Pl
 	if err != nil {
 		return nil, err
 	}
-	start := func(queue string, input steps) (harness.Op, error) {
-		s, err := stage.start(env, queue, stage.pluginFor(input), workerSlots, registerSteps)
-		return operation(s, input), err
-	}
-	ours, err := start("ours", c.ours(stage))
+	ourInput, theirInput := c.ours(stage), c.theirs(stage)
+	ours, err := stage.start(env, setup{queue: "ours", plugin: stage.pluginFor(ourInput), slots: workerSlots, register: registerSteps})
 	if err != nil {
 		return nil, err
 	}
-	theirs, err := start("theirs", c.theirs(stage))
+	theirs, err := stage.start(env, setup{
+		queue: "theirs", plugin: stage.pluginFor(theirInput), slots: workerSlots, register: registerSteps, compresses: c.theirsCompresses,
+	})
 	if err != nil {
 		return nil, err
 	}
-	return plan.Compare(ctx, env, ours, theirs)
+	return plan.Compare(ctx, env, operation(ours, ourInput), operation(theirs, theirInput))
 }
 
 func registerSteps(r sdkworker.Registry) {

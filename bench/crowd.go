@@ -12,24 +12,25 @@ import (
 
 	sdkworker "go.temporal.io/sdk/worker"
 	"go.temporal.io/sdk/workflow"
-	"golang.org/x/sync/errgroup"
 
 	"github.com/compozy/temporal-redis/activities"
 	"github.com/compozy/temporal-redis/bench/internal/harness"
 	"github.com/compozy/temporal-redis/interceptors"
+	"github.com/compozy/temporal-redis/worker"
 )
 
 // crowdRows measure a worker that runs 1,000 activities at once, each of a workflow of its own.
 func crowdRows() []harness.Row {
+	both := new(crowds)
 	return []harness.Row{
 		{
 			Key: "crowd_memory",
 			How: "heap and stacks of a worker that runs 1,000 activities, each with config, lock and progress every second; without the plugin",
-			Run: crowded{harness.Bytes, func(u usage) float64 { return u.bytes }}.run,
+			Run: both.row(harness.Bytes, func(u usage) float64 { return u.bytes }),
 		},
 		{
 			Key: "crowd_processor", How: "part of a core that this worker takes; without the plugin, where the activities only wait",
-			Run: crowded{harness.Part, func(u usage) float64 { return u.cores }}.run,
+			Run: both.row(harness.Part, func(u usage) float64 { return u.cores }),
 		},
 	}
 }
@@ -37,26 +38,37 @@ func crowdRows() []harness.Row {
 // usage is what a worker takes while its activities run.
 type usage struct{ bytes, cores float64 }
 
-// crowded compares one figure of the usage.
-type crowded struct {
-	unit   string
-	figure func(usage) float64
+// crowds has the usage with and without the plugin. One measurement serves all rows.
+type crowds struct {
+	measured     bool
+	ours, theirs usage
 }
 
-func (c crowded) run(ctx context.Context, env *harness.Env) (harness.Outcome, error) {
+// row returns the row that compares one figure of the usage.
+func (c *crowds) row(unit string, figure func(usage) float64) func(context.Context, *harness.Env) (harness.Outcome, error) {
+	return func(ctx context.Context, env *harness.Env) (harness.Outcome, error) {
+		if err := c.measureOnce(ctx, env); err != nil {
+			return harness.Outcome{}, err
+		}
+		return harness.Ratio(unit, []harness.Pair{{Ours: figure(c.ours), Theirs: figure(c.theirs)}}), nil
+	}
+}
+
+func (c *crowds) measureOnce(ctx context.Context, env *harness.Env) error {
+	if c.measured {
+		return nil
+	}
 	stage, err := newStage(ctx, env)
 	if err != nil {
-		return harness.Outcome{}, err
+		return err
 	}
-	theirs, err := measureCrowd(ctx, env, stage, "theirs", bare(stage))
+	c.theirs, err = measureCrowd(ctx, env, stage, "theirs", bare(stage))
 	if err != nil {
-		return harness.Outcome{}, err
+		return err
 	}
-	ours, err := measureCrowd(ctx, env, stage, "ours", locked(stage))
-	if err != nil {
-		return harness.Outcome{}, err
-	}
-	return harness.Ratio(c.unit, []harness.Pair{{Ours: c.figure(ours), Theirs: c.figure(theirs)}}), nil
+	c.ours, err = measureCrowd(ctx, env, stage, "ours", locked(stage))
+	c.measured = err == nil
+	return err
 }
 
 // crowd holds activities until it has been measured.
@@ -72,32 +84,36 @@ func measureCrowd(ctx context.Context, env *harness.Env, stage *stage, queue str
 	watchFor := time.Duration(env.Size(20, 1)) * time.Second // leases are renewed every 10 s
 	c := &crowd{complete: make(chan struct{}), measured: make(chan struct{})}
 	c.missing.Store(int64(size))
+	register := func(r sdkworker.Registry) {
+		r.RegisterWorkflow(crowdWorkflow)
+		r.RegisterActivity(c.Stay)
+	}
+	// Each open poll reserves a slot. Without more slots, the last activities would wait for a poll to expire.
+	slots := size + worker.DefaultActivityPollers
+
 	before := memoryInUse()
 	err = env.Scope(func(env *harness.Env) error {
-		s, err := stage.start(env, queue, stage.pluginFor(input), size, func(r sdkworker.Registry) {
-			r.RegisterWorkflow(crowdWorkflow)
-			r.RegisterActivity(c.Stay)
-		})
+		s, err := stage.start(env, setup{queue: queue, plugin: stage.pluginFor(input), slots: slots, register: register})
 		if err != nil {
 			return err
 		}
-		var runs []func() error
-		for i := range size {
-			wait, err := s.begin(ctx, strconv.Itoa(i), crowdWorkflow, input)
+		waits := make([]func() error, size)
+		for i := range waits {
+			waits[i], err = s.begin(ctx, strconv.Itoa(i), crowdWorkflow, input)
 			if err != nil {
 				return err
 			}
-			runs = append(runs, wait)
 		}
 		used, err = c.measure(ctx, watchFor)
 		if err != nil {
 			return err
 		}
-		var all errgroup.Group
-		for _, wait := range runs {
-			all.Go(wait)
+		for _, wait := range waits {
+			if err := wait(); err != nil {
+				return err
+			}
 		}
-		return all.Wait()
+		return nil
 	})
 	used.bytes -= before
 	return used, err

@@ -53,12 +53,12 @@ func engineRows() []harness.Row {
 			Run: compare(plugin, badgerAsInstalled, smallProject).meanTime,
 		},
 		{
-			Key: "engine_same", Target: harness.AtMost(0.9),
+			Key: "engine_same", Target: harness.AtMost(0.8),
 			How: "median on the same server with these settings: plugin; Badger",
 			Run: compare(plugin, badger, smallProject).medianTime,
 		},
 		{
-			Key: "engine_large", Target: harness.AtMost(0.75),
+			Key: "engine_large", Target: harness.AtMost(0.5),
 			How: "the same with 90 KB of instructions for the agents",
 			Run: compare(plugin, badger, largeProject).medianTime,
 		},

@@ -75,33 +75,41 @@ type side struct {
 	plugin *worker.Plugin // nil: the worker has none
 }
 
-// start starts a worker with the plugin, or without one if that is nil. It has the same pollers either way,
-// so that a row shows what the plugin costs, and not what its better defaults gain.
-func (s *stage) start(env *harness.Env, queue string, plugin *worker.Plugin, slots int, register func(sdkworker.Registry)) (side, error) {
-	options := client.Options{
-		HostPort:          s.temporal,
-		Logger:            log.NewStructuredLogger(slog.New(slog.DiscardHandler)),
-		ConnectionOptions: devserver.Connection(),
+// setup describes the worker of a side.
+type setup struct {
+	queue      string
+	plugin     *worker.Plugin // nil: it has none
+	slots      int            // for activities
+	register   func(sdkworker.Registry)
+	compresses bool // its requests to Temporal, which the plugin never does
+}
+
+// start starts a worker. It has the same pollers with and without the plugin, so that a row shows what the
+// plugin costs, and not what its better defaults gain.
+func (s *stage) start(env *harness.Env, setup setup) (side, error) {
+	options := client.Options{HostPort: s.temporal, Logger: log.NewStructuredLogger(slog.New(slog.DiscardHandler))}
+	if !setup.compresses {
+		options.ConnectionOptions = devserver.Connection()
 	}
-	if plugin != nil {
-		options.Plugins = []client.Plugin{plugin}
+	if setup.plugin != nil {
+		options.Plugins = []client.Plugin{setup.plugin}
 	}
 	c, err := client.Dial(options)
 	if err != nil {
 		return side{}, err
 	}
 	env.OnClose(c.Close)
-	w := sdkworker.New(c, queue, sdkworker.Options{
-		MaxConcurrentActivityExecutionSize: slots,
+	w := sdkworker.New(c, setup.queue, sdkworker.Options{
+		MaxConcurrentActivityExecutionSize: setup.slots,
 		MaxConcurrentActivityTaskPollers:   worker.DefaultActivityPollers,
 		MaxConcurrentWorkflowTaskPollers:   worker.DefaultWorkflowPollers,
 	})
-	register(w)
+	setup.register(w)
 	if err := w.Start(); err != nil {
 		return side{}, err
 	}
 	env.OnClose(w.Stop)
-	return side{client: c, queue: queue, plugin: plugin}, nil
+	return side{client: c, queue: setup.queue, plugin: setup.plugin}, nil
 }
 
 // begin starts a workflow, and returns a function that waits for its end.
