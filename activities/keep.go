@@ -40,22 +40,29 @@ func KeepConfigs(ctx workflow.Context, every time.Duration) (stop func()) {
 	ctx, cancel := workflow.WithCancel(ctx)
 	workflow.Go(ctx, func(ctx workflow.Context) {
 		for ctx.Err() == nil {
-			var extended int
-			err := workflow.ExecuteActivity(withTimeout(ctx), ExtendConfigsName, 2*every).Get(ctx, &extended)
-			switch {
-			case ctx.Err() != nil:
-			case err != nil:
-				workflow.GetLogger(ctx).Warn("configs were not extended", "op", ExtendConfigsName, "error", err)
-			case extended == 0:
-				workflow.GetLogger(ctx).Warn("no config was extended", "op", ExtendConfigsName,
-					"reason", "nothing is saved under this workflow's id; set redisstate.Entry.Workflow to it")
-			}
-			if workflow.Sleep(ctx, every) != nil {
+			extendOnce(ctx, 2*every)
+			if err := workflow.Sleep(ctx, every); err != nil {
 				return
 			}
 		}
 	})
 	return cancel
+}
+
+// extendOnce runs the activity that extends the configs, and logs if that has extended none.
+func extendOnce(ctx workflow.Context, ttl time.Duration) {
+	var extended int
+	err := workflow.ExecuteActivity(withTimeout(ctx), ExtendConfigsName, ttl).Get(ctx, &extended)
+	if ctx.Err() != nil {
+		return
+	}
+	switch {
+	case err != nil:
+		workflow.GetLogger(ctx).Warn("configs were not extended", "op", ExtendConfigsName, "error", err)
+	case extended == 0:
+		workflow.GetLogger(ctx).Warn("no config was extended", "op", ExtendConfigsName,
+			"reason", "nothing is saved under this workflow's id; set redisstate.Entry.Workflow to it")
+	}
 }
 
 // extendConfigs extends the configs of the activity's workflow and returns the number of current

@@ -74,33 +74,33 @@ func newKeepHarness(t *testing.T) *keepHarness {
 
 // waitThenCharge waits for longer than configs live, and then runs an activity with each
 // reference.
-func waitThenCharge(keep bool) func(workflow.Context, []redisstate.Ref) (int, error) {
-	return func(ctx workflow.Context, refs []redisstate.Ref) (int, error) {
-		if keep {
-			defer activities.KeepConfigs(ctx, 0)()
-		}
-		if err := workflow.Sleep(ctx, longWait-2*time.Hour); err != nil {
+func waitThenCharge(ctx workflow.Context, refs []redisstate.Ref) (total int, err error) {
+	if err := workflow.Sleep(ctx, longWait-2*time.Hour); err != nil {
+		return 0, err
+	}
+	ctx = workflow.WithActivityOptions(ctx, workflow.ActivityOptions{
+		StartToCloseTimeout: time.Minute, RetryPolicy: &temporal.RetryPolicy{MaximumAttempts: 1},
+	})
+	for _, ref := range refs {
+		var amount int
+		if err := workflow.ExecuteActivity(interceptors.WithConfig(ctx, ref), "charge").Get(ctx, &amount); err != nil {
 			return 0, err
 		}
-		total := 0
-		ctx = workflow.WithActivityOptions(ctx, workflow.ActivityOptions{
-			StartToCloseTimeout: time.Minute, RetryPolicy: &temporal.RetryPolicy{MaximumAttempts: 1},
-		})
-		for _, ref := range refs {
-			var amount int
-			if err := workflow.ExecuteActivity(interceptors.WithConfig(ctx, ref), "charge").Get(ctx, &amount); err != nil {
-				return 0, err
-			}
-			total += amount
-		}
-		return total, nil
+		total += amount
 	}
+	return total, nil
+}
+
+func keepWaitThenCharge(ctx workflow.Context, refs []redisstate.Ref) (total int, err error) {
+	stop := activities.KeepConfigs(ctx, 0)
+	defer stop()
+	return waitThenCharge(ctx, refs)
 }
 
 func TestKeepConfigs_keeps_configs_of_a_waiting_workflow(t *testing.T) {
 	t.Parallel()
 	k := newKeepHarness(t)
-	k.ExecuteWorkflow(waitThenCharge(true), k.stored)
+	k.ExecuteWorkflow(keepWaitThenCharge, k.stored)
 	var total int
 	if err := k.GetWorkflowResult(&total); err != nil || total != 83 {
 		t.Fatalf("got %d, %v; want 83", total, err)
@@ -113,7 +113,7 @@ func TestKeepConfigs_keeps_configs_of_a_waiting_workflow(t *testing.T) {
 func TestConfigs_expire_without_KeepConfigs(t *testing.T) {
 	t.Parallel()
 	k := newKeepHarness(t)
-	k.ExecuteWorkflow(waitThenCharge(false), k.stored)
+	k.ExecuteWorkflow(waitThenCharge, k.stored)
 	app, ok := errors.AsType[*temporal.ApplicationError](k.GetWorkflowError())
 	if !ok || app.Type() != interceptors.ConfigNotFound {
 		t.Fatalf("got %v; want ConfigNotFound", k.GetWorkflowError())
@@ -143,7 +143,8 @@ func TestKeepConfigs_warns_if_the_workflow_has_no_configs(t *testing.T) {
 			env := suite.NewTestWorkflowEnvironment()
 			env.SetWorkerOptions(sdkworker.Options{Plugins: []sdkworker.Plugin{k.Plugin()}})
 			env.ExecuteWorkflow(func(ctx workflow.Context) error {
-				defer activities.KeepConfigs(ctx, time.Hour)()
+				stop := activities.KeepConfigs(ctx, time.Hour)
+				defer stop()
 				return workflow.Sleep(ctx, 90*time.Minute)
 			})
 			if err := env.GetWorkflowError(); err != nil {

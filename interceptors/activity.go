@@ -1,6 +1,7 @@
 package interceptors
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,22 +24,22 @@ type attempt struct {
 	worker   *workerInterceptor
 	outbound interceptor.ActivityOutboundInterceptor // the SDK's own
 
-	// begin sets these, and they do not change afterwards.
+	// These do not change once the attempt waits or its code runs, so other goroutines may read them.
 	info     activity.Info // the SDK's: it counts all attempts
 	began    time.Time
 	env      envelope
 	policy   Policy
 	clock    *activitytask.Clock
-	res      Resources
+	res      Resources                // empty if the plugin is closed
 	leave    func()                   // says that res is not needed any more
 	progress *notifier.PacedPublisher // for events of the author's code; nil: no publisher
 
-	slot        activitytask.Slot
-	resume      func()             // ends the pause of the clock before the code; nil: there is none
-	config      *redisstate.Config // nil: none
-	leases      []*locking.Lease   // that are held
-	codeStarted bool
-	retryIn     time.Duration // not 0: the attempt does not count, and the next one follows after this delay
+	slot      activitytask.Slot
+	endPause  func()             // ends the pause of the clock before the code; nil: there is none
+	config    *redisstate.Config // nil: none
+	leases    []*locking.Lease   // that are held
+	codeBegan bool
+	retryIn   time.Duration // the delay before the next attempt if this one is given back, else 0
 
 	heartbeats heartbeats
 	publishing sync.Mutex     // guards published: calls of stores in the author's code publish, too
@@ -47,24 +48,24 @@ type attempt struct {
 
 // ExecuteActivity runs the attempt, from the header to the outcome.
 func (a *attempt) ExecuteActivity(ctx context.Context, in *interceptor.ExecuteActivityInput) (result any, err error) {
-	ctx, refused := a.begin(ctx)
-	err = errPanic // remains if the following code panics
+	ctx, refusal := a.begin(ctx)
+	err = errPanic // each return replaces it, and a panic does not
 	defer func() { err = a.finish(ctx, err) }()
-	if refused != nil {
-		return nil, refused
+	if refusal != nil {
+		return nil, refusal
 	}
 
 	ctx = a.withResources(ctx)
-	if unready := a.waitUntil(ctx, a.prepare); unready != nil {
-		return nil, unready
+	if err := a.waitUntilPrepared(ctx); err != nil {
+		return nil, err
 	}
 
 	a.publish(ctx, notifier.StatusRunning, "")
-	result, failed := a.runCode(ctx, func(ctx context.Context) (any, error) { return a.Next.ExecuteActivity(ctx, in) })
+	result, codeErr := a.runCode(ctx, func(ctx context.Context) (any, error) { return a.Next.ExecuteActivity(ctx, in) })
+
 	a.slot.Leave() // before the locks, whose next holder may need it
-	failed = a.unlock(ctx, failed)
-	if failed != nil {
-		return nil, failed
+	if err := a.unlock(ctx, codeErr); err != nil {
+		return nil, err
 	}
 	return result, nil
 }
@@ -72,37 +73,48 @@ func (a *attempt) ExecuteActivity(ctx context.Context, in *interceptor.ExecuteAc
 // begin reads the call's header and starts the attempt's clock. It does not use Redis. The context that
 // it returns ends with the attempt's time. An error means that the attempt may not run.
 func (a *attempt) begin(ctx context.Context) (context.Context, error) {
-	a.info, a.began, a.leave = a.outbound.GetInfo(ctx), time.Now(), func() {}
-	res, leave, closed := a.worker.host.Enter()
-	if closed == nil {
-		a.res, a.leave = res, leave
-	}
-	env, invalid := readHeader(ctx)
-	a.env, a.policy = env, a.worker.options.policy(a.info.ActivityType.Name, env.Policy)
-	a.clock, ctx = activitytask.Begin(ctx, a.info, a.call(ctx))
+	a.info = a.outbound.GetInfo(ctx)
+	a.began = time.Now()
+	errClosed := a.enterHost()
+
+	env, errHeader := readHeader(ctx)
+	a.env = env
+	a.policy = a.worker.options.policy(a.info.ActivityType.Name, env.Policy)
+
+	a.clock, ctx = activitytask.Begin(ctx, a.info, a.callForClock(ctx))
 	if a.clock.Shifted() {
 		a.slot = activitytask.WorkerOf(ctx).Slot(a.info.TaskQueue)
 	}
 
-	ours := a.res.TemporalNamespace
-	switch {
-	case invalid != nil:
-		return ctx, invalid
-	case ours != "" && a.info.Namespace != "" && ours != a.info.Namespace: // the two would share configs, locks and events
-		return ctx, fmt.Errorf("%w: the plugin's keys are those of Temporal namespace %q and the activity is of %q; "+
-			"put the plugin on the worker's client, or set worker.Options.TemporalNamespace", errPolicy, ours, a.info.Namespace)
-	case a.hasNoAttemptLeft():
-		return ctx, errNoAttemptLeft()
-	case closed != nil && a.needsRedis(): // other activities run without events
-		return ctx, fmt.Errorf("%w: %w", errNotRunning, closed)
+	if err := cmp.Or(errHeader, a.checkNamespace(), a.checkAttemptsLeft()); err != nil {
+		return ctx, err
+	}
+	if errClosed != nil && a.needsRedis() { // other activities run without events
+		return ctx, fmt.Errorf("%w: %w", errNotRunning, errClosed)
 	}
 	return ctx, nil
 }
 
-func (a *attempt) needsRedis() bool { return a.wantsConfig() || a.wantsLocks() || a.pauses() }
+// enterHost gets the resources. It fails if the plugin is closed.
+func (a *attempt) enterHost() error {
+	res, leave, err := a.worker.host.Enter()
+	if err != nil {
+		a.leave = func() {}
+		return err
+	}
+	a.res, a.leave = res, leave
+	return nil
+}
 
-func (a *attempt) wantsConfig() bool {
-	return a.policy.Config == On || (a.policy.Config == Default && a.env.Ref != nil)
+// checkNamespace refuses an activity of another Temporal namespace than the one in the plugin's keys. The two
+// would share configs, locks and events.
+func (a *attempt) checkNamespace() error {
+	ofKeys, ofActivity := a.res.TemporalNamespace, a.info.Namespace
+	if ofKeys == "" || ofActivity == "" || ofKeys == ofActivity {
+		return nil
+	}
+	return fmt.Errorf("%w: the plugin's keys are those of Temporal namespace %q and the activity is of %q; "+
+		"put the plugin on the worker's client, or set worker.Options.TemporalNamespace", errPolicy, ofKeys, ofActivity)
 }
 
 // progressEvery is the shortest interval between two progress events of an attempt.
@@ -115,7 +127,8 @@ func (a *attempt) withResources(ctx context.Context) context.Context {
 	}
 	run := a.info.WorkflowExecution
 	if a.res.Sessions != nil && run.ID != "" { // standalone activities have no workflow
-		if session, err := a.res.Sessions.Open(redisstate.ExecutionID(run.ID, run.RunID)); err == nil {
+		session, err := a.res.Sessions.Open(redisstate.ExecutionID(run.ID, run.RunID))
+		if err == nil { // otherwise activities.Session tells the code that there is none
 			ctx = redisstate.NewSessionContext(ctx, session)
 		}
 	}
@@ -144,13 +157,13 @@ func (a *attempt) prepare(ctx context.Context) error {
 var errNoRef = errors.New("the policy asks for a config but the call carries no ref; " +
 	"schedule it with interceptors.WithConfig, or set Policy.Config to Default")
 
-// loadConfig reads the config of the call's ref.
+// loadConfig reads the config of the call's ref, unless it has done so before an outage.
 func (a *attempt) loadConfig(ctx context.Context) error {
-	if !a.wantsConfig() || a.config != nil {
+	if !a.needsConfig() || a.config != nil {
 		return nil
 	}
 	if a.env.Ref == nil {
-		return fmt.Errorf("%w: activity type %q: %w", errPolicy, a.info.ActivityType.Name, errNoRef)
+		return a.policyError(errNoRef)
 	}
 	config, err := a.res.Store.Get(ctx, a.env.Ref.Key())
 	if err != nil {
@@ -163,7 +176,7 @@ func (a *attempt) loadConfig(ctx context.Context) error {
 // runCode runs the author's code in a context that has the config, ends with the leases, and makes calls
 // of stores wait for Redis.
 func (a *attempt) runCode(ctx context.Context, code func(context.Context) (any, error)) (any, error) {
-	a.codeStarted = true
+	a.codeBegan = true
 	if a.config != nil {
 		ctx = redisstate.WithConfig(ctx, *a.config)
 	}
@@ -183,8 +196,9 @@ func (a *attempt) finish(ctx context.Context, err error) error {
 		a.progress.Flush() // progress must not follow the final status
 	}
 	if len(a.leases) > 0 { // left by a panic
-		_ = a.release(ctx, false)
+		a.release(ctx)
 	}
+
 	status, reason, f := a.outcome(ctx, err)
 	if f != nil {
 		a.giveBack(ctx, f)

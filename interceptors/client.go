@@ -46,18 +46,18 @@ func (o *clientOutbound) publish(ctx context.Context, workflowID string, ev noti
 	publish(ctx, &o.owner.options, o.owner.host.Publisher(), ev)
 }
 
-// accepted publishes that the server has accepted a workflow, unless err says that it has not.
-func (o *clientOutbound) accepted(ctx context.Context, workflowType string, run client.WorkflowRun, err error) (client.WorkflowRun, error) {
-	if err == nil {
-		o.publish(ctx, run.GetID(), notifier.Event{RunID: run.GetRunID(), WorkflowType: workflowType, Status: notifier.StatusPending})
-	}
-	return run, err
+// publishPending publishes that the server has accepted a workflow.
+func (o *clientOutbound) publishPending(ctx context.Context, workflowType string, run client.WorkflowRun) {
+	o.publish(ctx, run.GetID(), notifier.Event{RunID: run.GetRunID(), WorkflowType: workflowType, Status: notifier.StatusPending})
 }
 
 // ExecuteWorkflow publishes PENDING once the server accepted the workflow.
 func (o *clientOutbound) ExecuteWorkflow(ctx context.Context, in *interceptor.ClientExecuteWorkflowInput) (client.WorkflowRun, error) {
 	run, err := o.Next.ExecuteWorkflow(payloads.OfStart(ctx), in)
-	return o.accepted(ctx, in.WorkflowType, run, err)
+	if err == nil {
+		o.publishPending(ctx, in.WorkflowType, run)
+	}
+	return run, err
 }
 
 // SignalWithStartWorkflow publishes PENDING. If the run already existed, subscribers ignore the
@@ -66,7 +66,10 @@ func (o *clientOutbound) SignalWithStartWorkflow(
 	ctx context.Context, in *interceptor.ClientSignalWithStartWorkflowInput,
 ) (client.WorkflowRun, error) {
 	run, err := o.Next.SignalWithStartWorkflow(payloads.OfStart(ctx), in)
-	return o.accepted(ctx, in.WorkflowType, run, err)
+	if err == nil {
+		o.publishPending(ctx, in.WorkflowType, run)
+	}
+	return run, err
 }
 
 // UpdateWithStartWorkflow publishes PENDING, as SignalWithStartWorkflow does.
@@ -82,18 +85,20 @@ func (o *clientOutbound) UpdateWithStartWorkflow(
 
 // TerminateWorkflow publishes FAILED as the final event, because workers do not see terminations.
 func (o *clientOutbound) TerminateWorkflow(ctx context.Context, in *interceptor.ClientTerminateWorkflowInput) error {
-	run := o.run(ctx, in.WorkflowID, in.RunID)
-	err := o.Next.TerminateWorkflow(ctx, in)
-	if err == nil {
-		run.Status, run.Reason, run.Final = notifier.StatusFailed, "terminated", true
-		o.publish(ctx, in.WorkflowID, run)
+	end := o.describeRun(ctx, in.WorkflowID, in.RunID)
+	if err := o.Next.TerminateWorkflow(ctx, in); err != nil {
+		return err
 	}
-	return err
+	end.Status = notifier.StatusFailed
+	end.Reason = "terminated"
+	end.Final = true
+	o.publish(ctx, in.WorkflowID, end)
+	return nil
 }
 
-// run returns the run that a call refers to. Without a run id it asks the server, which also tells
+// describeRun returns an event about the run that a call refers to. Without a run id it asks the server, which also tells
 // the run's type and start. Call it before that call: afterwards, another run may have started.
-func (o *clientOutbound) run(ctx context.Context, workflowID, runID string) notifier.Event {
+func (o *clientOutbound) describeRun(ctx context.Context, workflowID, runID string) notifier.Event {
 	if runID != "" {
 		return notifier.Event{RunID: runID}
 	}

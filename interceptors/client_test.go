@@ -85,9 +85,10 @@ func TestClientPublishesEventsOfTheRunThatItChanged(t *testing.T) {
 		_, err := out.UpdateWithStartWorkflow(ctx, &interceptor.ClientUpdateWithStartWorkflowInput{})
 		return err
 	}
-	event := func(run string, s notifier.Status, reason string, final bool) []notifier.Event {
-		return []notifier.Event{{Kind: notifier.KindStatus, WorkflowID: "wf", RunID: run, Status: s, Reason: reason, Final: final}}
+	terminated := func(run string) []notifier.Event {
+		return []notifier.Event{{Kind: notifier.KindStatus, WorkflowID: "wf", RunID: run, Status: notifier.StatusFailed, Reason: "terminated", Final: true}}
 	}
+	pending := []notifier.Event{{Kind: notifier.KindStatus, WorkflowID: "wf", RunID: "the run", Status: notifier.StatusPending}}
 	refused := errors.New("refused")
 	for name, c := range map[string]struct {
 		server fakeServer
@@ -97,21 +98,21 @@ func TestClientPublishesEventsOfTheRunThatItChanged(t *testing.T) {
 	}{
 		"a termination without a run id ends the open run": {
 			call: terminate(""), calls: []string{"describe", "terminate"},
-			want: event("the run", notifier.StatusFailed, "terminated", true),
+			want: terminated("the run"),
 		},
 		"a termination with a run id needs no DescribeWorkflow": {
 			call: terminate("given"), calls: []string{"terminate"},
-			want: event("given", notifier.StatusFailed, "terminated", true),
+			want: terminated("given"),
 		},
 		"a termination is published even if DescribeWorkflow fails": {
 			server: fakeServer{describeFails: true}, call: terminate(""), calls: []string{"describe", "terminate"},
-			want: event("", notifier.StatusFailed, "terminated", true),
+			want: terminated(""),
 		},
 		"a failed termination publishes nothing": {
 			server: fakeServer{refusal: refused}, call: terminate(""), calls: []string{"describe", "terminate"},
 		},
 		"an update with start publishes PENDING": {
-			call: start, want: event("the run", notifier.StatusPending, "", false),
+			call: start, want: pending,
 		},
 		"a failed update with start publishes nothing": {
 			server: fakeServer{refusal: refused}, call: start,
@@ -132,7 +133,7 @@ func TestClientPublishesEventsOfTheRunThatItChanged(t *testing.T) {
 			if !slices.Equal(temporal.calls, c.calls) {
 				t.Errorf("got the calls %v; want %v", temporal.calls, c.calls)
 			}
-			if len(host.events) != len(c.want) || (len(c.want) == 1 && !sameEvent(host.events[0], c.want[0])) {
+			if !slices.EqualFunc(host.events, c.want, sameEvent) {
 				t.Errorf("got the events %+v; want %+v", host.events, c.want)
 			}
 		})

@@ -12,14 +12,16 @@
 // ExecuteActivity in activity.go runs an attempt from top to bottom. "The author's code" is the
 // activity that a user registered:
 //
-//	read the policy from the header
+//	read the policy from the header                                   header.go
 //	wait while Redis is away           PAUSED                         wait.go
 //	read the config
 //	take a slot                        WAITING, if none is free       wait.go
 //	take the locks, then the places    WAITING, if others have them   lock.go
 //	run the author's code              RUNNING; its context ends if a lock is lost
-//	release the locks
+//	release the locks                                                 leases.go
 //	classify the outcome                                              outcome.go
+//
+// In the workflow, schedule.go writes the header, and ending.go publishes how the run ended.
 //
 // A Policy per activity type decides which steps apply, and WithPolicy overrides it for a call.
 // Activities of another Temporal namespace than the one in the worker's keys are refused.

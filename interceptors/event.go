@@ -6,9 +6,11 @@ import (
 
 	"go.opentelemetry.io/otel/propagation"
 
-	"github.com/compozy/temporal-redis/internal/temporalapi/history"
 	"github.com/compozy/temporal-redis/notifier"
 )
+
+// Three places publish statuses, all through publish: an attempt (below), a workflow (workflow.go and
+// ending.go) and a client (client.go).
 
 // publish passes a status, with Temporal's workflow id, to the background publisher. An invalid event is
 // logged and dropped, so that publishing never fails the caller.
@@ -29,14 +31,12 @@ func traceparent(ctx context.Context) string {
 	return carrier["traceparent"]
 }
 
-func reasonOf(err error) string { return history.ReasonOf(err) }
-
 // publish publishes a status of the attempt.
 func (a *attempt) publish(ctx context.Context, s notifier.Status, reason string) {
 	a.publishEvent(ctx, notifier.Event{Status: s, Reason: reason})
 }
 
-// publishEvent publishes an event of the attempt that has its status, reason and wait, unless it says
+// publishEvent completes an event that has its status, reason and wait, and publishes it unless it says
 // nothing new.
 func (a *attempt) publishEvent(ctx context.Context, ev notifier.Event) {
 	run := a.info.WorkflowExecution
@@ -45,21 +45,34 @@ func (a *attempt) publishEvent(ctx context.Context, ev notifier.Event) {
 	}
 	a.publishing.Lock()
 	defer a.publishing.Unlock()
-	last := a.published
-	sameWait := ev.Wait == nil || last.Wait != nil && *ev.Wait == *last.Wait
-	if ev.Status == last.Status && ev.Reason == last.Reason && sameWait {
+	if repeats(ev, a.published) {
 		return
 	}
 	a.published = ev
-	ev.WorkflowID, ev.RunID = run.ID, run.RunID
-	ev.TaskID, ev.Call = a.task(), a.env.Call
-	ev.ActivityID, ev.ActivityType = a.info.ActivityID, a.info.ActivityType.Name
+
+	ev.WorkflowID = run.ID
+	ev.RunID = run.RunID
+	ev.TaskID = a.task()
+	ev.Call = a.env.Call
+	ev.ActivityID = a.info.ActivityID
+	ev.ActivityType = a.info.ActivityType.Name
 	ev.Attempt = a.info.Attempt
 	if givenBack := a.clock.GivenBack(); givenBack > 0 {
 		ev.Try = ev.Attempt - givenBack
 	}
 	ev.Traceparent = traceparent(ctx)
 	publish(ctx, &a.worker.options, a.res.Publisher, ev)
+}
+
+// repeats reports whether an event says no more than the last one.
+func repeats(ev, last notifier.Event) bool {
+	if ev.Status != last.Status || ev.Reason != last.Reason {
+		return false
+	}
+	if ev.Wait == nil {
+		return true
+	}
+	return last.Wait != nil && *ev.Wait == *last.Wait
 }
 
 // task is the name given by WithTask, else the activity type.

@@ -9,7 +9,6 @@ import (
 	commonpb "go.temporal.io/api/common/v1"
 	"go.temporal.io/sdk/converter"
 	"go.temporal.io/sdk/interceptor"
-	"go.temporal.io/sdk/workflow"
 
 	"github.com/compozy/temporal-redis/internal/excerpt"
 	"github.com/compozy/temporal-redis/redisstate"
@@ -41,69 +40,21 @@ type envelope struct {
 	Limits *original `json:"limits,omitempty"`
 }
 
-type workflowKey int
-
-const (
-	refKey workflowKey = iota
-	taskKey
-	policyKey
-	namedKey
-	pluginKey // in the workflow's context if its worker has the plugin
-)
-
-// WithConfig gives the config of ref to the activities that are scheduled with the returned
-// context. They read it with activities.Config. Only the ref enters history.
-func WithConfig(ctx workflow.Context, ref redisstate.Ref) workflow.Context {
-	warnWithoutPlugin(ctx, "activities get no config")
-	return workflow.WithValue(ctx, refKey, ref)
-}
-
-// MaxTaskBytes is the longest task name that events carry.
-const MaxTaskBytes = 256
-
-// WithTask sets the task name in the status events of the activities that are scheduled with the
-// returned context. Names are cut to MaxTaskBytes, without invalid UTF-8. Defaults to the
-// activity type.
-func WithTask(ctx workflow.Context, taskID string) workflow.Context {
-	return workflow.WithValue(ctx, taskKey, excerpt.Of(taskID, MaxTaskBytes))
-}
-
-// WithPolicy overrides the policy of the activities scheduled with the returned
-// context. Fields left at Default keep the worker's policy.
-func WithPolicy(ctx workflow.Context, p Policy) workflow.Context {
-	if p.Lock == On {
-		warnWithoutPlugin(ctx, "critical activities run without a lock")
-	}
-	return workflow.WithValue(ctx, policyKey, p)
-}
-
-// warnWithoutPlugin logs an effect if the workflow's worker has no plugin, which would add the
-// header.
-func warnWithoutPlugin(ctx workflow.Context, effect string) {
-	if ctx.Value(pluginKey) == nil {
-		workflow.GetLogger(ctx).Warn(effect+": this worker has no temporal-redis plugin", "remedy", "give the plugin to the worker's client")
-	}
-}
-
-func envelopeOf(ctx workflow.Context, activityType string) envelope {
-	var e envelope
-	if ref, ok := ctx.Value(refKey).(redisstate.Ref); ok {
-		e.Ref = &ref
-	}
-	e.Task, _ = ctx.Value(taskKey).(string)
-	e.Policy, _ = ctx.Value(policyKey).(Policy)
-	if n, ok := ctx.Value(namedKey).(named); ok && !isOfSession(activityType) {
-		e.Named = &n
-	}
-	return e
+// readsConfig reports whether the call has a config under a policy.
+func (e *envelope) readsConfig(p Policy) bool {
+	return p.Config == On || (p.Config == Default && e.Ref != nil)
 }
 
 // takesLocks reports whether the call takes locks or places under a policy.
 func (e *envelope) takesLocks(p Policy) bool { return p.Lock == On || e.Named != nil }
 
-// waitsForRedis reports whether the call waits for Redis instead of failing.
-func (e *envelope) waitsForRedis(p Policy, activityType string) bool {
-	return p.pauses(activityType, e.Ref != nil) || p.Pause == Default && e.Named != nil
+// pausesInOutages reports whether the call waits for Redis instead of failing. Those that use Redis do,
+// unless their policy says otherwise.
+func (e *envelope) pausesInOutages(p Policy, activityType string) bool {
+	if p.Pause != Default {
+		return p.Pause == On
+	}
+	return isOwn(activityType) || e.takesLocks(p) || e.readsConfig(p)
 }
 
 func encodeEnvelope(e envelope) (*commonpb.Payload, error) {
@@ -143,11 +94,11 @@ func decodeHeader(ctx context.Context) (e envelope, err error) {
 	if e.Ref != nil && e.Ref.Digest == "" {
 		return envelope{}, fmt.Errorf("interceptors: %w", errNotPinned)
 	}
-	if e.Original == nil && e.Limits != nil {
+	if e.Original == nil && e.Limits != nil { // of version 0.1
 		e.Original = e.Limits
 		e.Original.Bound = e.Limits.Attempts
 	}
-	if o := e.Original; o != nil && (min(o.Attempts, o.Bound) < 0 || min(o.StartToClose, o.ScheduleToClose) < 0) {
+	if e.Original != nil && e.Original.hasNegativeOptions() {
 		return envelope{}, fmt.Errorf("interceptors: the header %q has negative options", headerKey)
 	}
 	e.Task = excerpt.Of(e.Task, MaxTaskBytes)
@@ -165,7 +116,9 @@ func TaskOf(header *commonpb.Header, activityType string) (task string, call int
 	if !ok {
 		return activityType, 0, true
 	}
-	return cmp.Or(excerpt.Of(e.Task, MaxTaskBytes), activityType), max(e.Call, 0), e.Policy.Status != Off && !e.Hidden
+	task = cmp.Or(excerpt.Of(e.Task, MaxTaskBytes), activityType)
+	published = e.Policy.Status != Off && !e.Hidden
+	return task, max(e.Call, 0), published
 }
 
 // NeedsRedis reports whether an activity with this header surely waits while Redis is away. An
@@ -182,9 +135,14 @@ func AsksForTime(header *commonpb.Header) bool {
 	return ok && e.Attempts != nil
 }
 
+// envelopeIn returns the envelope in a header as it is, without checks.
 func envelopeIn(header *commonpb.Header) (e envelope, ok bool) {
 	payload, ok := header.GetFields()[headerKey]
-	return e, ok && converter.GetDefaultDataConverter().FromPayload(payload, &e) == nil
+	if !ok {
+		return envelope{}, false
+	}
+	err := converter.GetDefaultDataConverter().FromPayload(payload, &e)
+	return e, err == nil
 }
 
 // Header returns a header with a config, a task name and a policy for activities that no workflow

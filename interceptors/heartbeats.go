@@ -7,7 +7,7 @@ import (
 
 	"go.temporal.io/sdk/converter"
 
-	"github.com/compozy/temporal-redis/internal/temporalapi/activitytask"
+	"github.com/compozy/temporal-redis/internal/connection/outage"
 )
 
 // heartbeatEvery is the interval of heartbeats during a wait, unless the heartbeat time-out needs a
@@ -26,8 +26,11 @@ const slowPreparation = 100 * time.Millisecond
 // heartbeatIfSlow sends heartbeats until end is called, unless that happens soon. It calls onStop if the
 // worker stops meanwhile.
 func (a *attempt) heartbeatIfSlow(ctx context.Context, onStop func()) (end func()) {
-	return activitytask.IfSlow(slowPreparation, func(ended <-chan struct{}) { a.heartbeatUntil(ctx, ended, onStop) })
+	return outage.IfSlow(slowPreparation, func(ended <-chan struct{}) { a.heartbeatUntil(ctx, ended, onStop) })
 }
+
+// ignoreStop is the onStop of a wait that goes on while the worker stops.
+func ignoreStop() {}
 
 // heartbeatUntil sends the heartbeats of a wait. They prevent a time-out, and their replies tell the SDK
 // that the activity was canceled, paused or reset, upon which it ends the context.
@@ -41,13 +44,14 @@ func (a *attempt) heartbeatUntil(ctx context.Context, ended <-chan struct{}, onS
 		a.heartbeat(ctx)       // the code may have used most of the time-out before it began to wait
 		defer a.heartbeat(ctx) // and has all of it afterwards
 	}
-	stopping, tick := a.outbound.GetWorkerStopChannel(ctx), time.Tick(every)
+	stopping := a.outbound.GetWorkerStopChannel(ctx)
+	tick := time.Tick(every)
 	for {
 		select {
 		case <-tick:
 			a.heartbeat(ctx)
 		case <-stopping:
-			stopping = nil
+			stopping = nil // a closed channel would be ready again
 			onStop()
 		case <-ended:
 			return
@@ -80,11 +84,12 @@ const maxDetails = 64
 // earlierDetails returns the heartbeat details of earlier attempts, undecoded, or nil if the data
 // converter does not support that.
 func (a *attempt) earlierDetails(ctx context.Context) (details []any) {
-	raw, targets := make([]converter.RawValue, maxDetails), make([]any, maxDetails)
+	raw := make([]converter.RawValue, maxDetails)
+	targets := make([]any, maxDetails)
 	for i := range raw {
 		targets[i] = &raw[i]
 	}
-	if a.outbound.GetHeartbeatDetails(ctx, targets...) != nil {
+	if err := a.outbound.GetHeartbeatDetails(ctx, targets...); err != nil {
 		return nil
 	}
 	for _, one := range raw {

@@ -44,12 +44,12 @@ func keyOf(t *testing.T, server *miniredis.Miniredis, suffix string) string {
 	return ""
 }
 
-// attempts returns a workflow that runs the activity "act" as task "t", with up to n attempts.
-func attempts(n int32, p interceptors.Policy) func(workflow.Context) error {
+// oneAttempt returns a workflow that runs the activity "act" as task "t", without retries.
+func oneAttempt(p interceptors.Policy) func(workflow.Context) error {
 	return func(ctx workflow.Context) error {
 		ctx = workflow.WithActivityOptions(ctx, workflow.ActivityOptions{
 			StartToCloseTimeout: time.Minute,
-			RetryPolicy:         &temporal.RetryPolicy{MaximumAttempts: n, InitialInterval: time.Millisecond},
+			RetryPolicy:         &temporal.RetryPolicy{MaximumAttempts: 1},
 		})
 		return workflow.ExecuteActivity(interceptors.WithPolicy(interceptors.WithTask(ctx, "t"), p), "act").Get(ctx, nil)
 	}
@@ -75,7 +75,7 @@ func TestPanicsAndBinaryErrorsArePublishedAsFailures(t *testing.T) {
 			t.Parallel()
 			env := testsuite.NewWorkflowEnvironment(t, testsuite.Options{})
 			env.RegisterActivityWithOptions(c.activity, activity.RegisterOptions{Name: "act"})
-			env.ExecuteWorkflow(attempts(1, interceptors.Policy{}))
+			env.ExecuteWorkflow(oneAttempt(interceptors.Policy{}))
 			lines := describe(env.Events(t.Context(), workflowID, ended))
 			if !slices.Contains(lines, c.want) || !slices.Contains(lines, "t FAILED attempt=0 final=true") {
 				t.Errorf("got the events %q; want %q and a final failure", lines, c.want)
@@ -90,8 +90,8 @@ func TestPanicOfAKeyFunctionIsPublishedAsAFailure(t *testing.T) {
 	env := testsuite.NewWorkflowEnvironment(t, testsuite.Options{Plugin: worker.Options{
 		LockKey: func(activity.Info) (string, error) { panic("boom") },
 	}})
-	env.RegisterActivityWithOptions(func(context.Context) error { return nil }, activity.RegisterOptions{Name: "act"})
-	env.ExecuteWorkflow(attempts(1, interceptors.Critical))
+	env.RegisterActivityWithOptions(doNothing, activity.RegisterOptions{Name: "act"})
+	env.ExecuteWorkflow(oneAttempt(interceptors.Critical))
 	if err := env.GetWorkflowError(); err == nil || !strings.Contains(err.Error(), "boom") {
 		t.Errorf("got %v; want the panic", err)
 	}
@@ -125,9 +125,7 @@ func TestInvalidCallsFailForGood(t *testing.T) {
 			}
 			env.SetCall(ref, "", c.policy)
 			_, err := env.ExecuteActivity(charge)
-			if app := applicationError(t, err); app.Type() != c.want || !app.NonRetryable() {
-				t.Errorf("got the error %s, non-retryable %v: %v", app.Type(), app.NonRetryable(), err)
-			}
+			wantFinal(t, err, c.want)
 		})
 	}
 }
@@ -141,10 +139,7 @@ func TestPermanentErrorsAreNonRetryable(t *testing.T) {
 	for want, ref := range map[string]redisstate.Ref{interceptors.ConfigUnusable: text, activities.PluginMisuse: {}} {
 		env.SetCall(ref, "", interceptors.Policy{})
 		_, err := env.ExecuteActivity(charge)
-		if app := applicationError(t, err); app.Type() != want || !app.NonRetryable() {
-			t.Errorf("got the error %s, non-retryable %v; want %s, non-retryable: %v",
-				app.Type(), app.NonRetryable(), want, err)
-		}
+		wantFinal(t, err, want)
 	}
 }
 
@@ -186,7 +181,7 @@ func TestSessionActivitiesTakeNoLock(t *testing.T) {
 func TestLongTaskNamesAreTruncatedBetweenCharacters(t *testing.T) {
 	t.Parallel()
 	env := testsuite.NewWorkflowEnvironment(t, testsuite.Options{})
-	env.RegisterActivityWithOptions(func(context.Context) error { return nil }, activity.RegisterOptions{Name: "act"})
+	env.RegisterActivityWithOptions(doNothing, activity.RegisterOptions{Name: "act"})
 	long := strings.Repeat("\u00e4", interceptors.MaxTaskBytes/2) // exactly as long as the limit
 	env.ExecuteWorkflow(func(ctx workflow.Context) error {
 		ctx = workflow.WithActivityOptions(ctx, workflow.ActivityOptions{StartToCloseTimeout: time.Minute})

@@ -12,6 +12,7 @@ import (
 	"go.temporal.io/sdk/temporal"
 
 	"github.com/compozy/temporal-redis/internal/temporalapi/activitytask"
+	"github.com/compozy/temporal-redis/internal/temporalapi/history"
 	"github.com/compozy/temporal-redis/locking"
 )
 
@@ -23,9 +24,11 @@ const overrunGrace = time.Minute
 func withLeases(ctx context.Context, leases []*locking.Lease) (_ context.Context, end func()) {
 	code, cancel := context.WithCancelCause(locking.NewContext(ctx, leases...))
 	returned := make(chan struct{})
-	stops := []func() bool{context.AfterFunc(ctx, func() { releaseIfOverrun(ctx, leases, returned) })}
+	watchAttempt := context.AfterFunc(ctx, func() { releaseIfOverrun(ctx, leases, returned) })
+	stops := []func() bool{watchAttempt}
 	for _, lease := range leases {
-		stops = append(stops, context.AfterFunc(lease.Context(), func() { cancel(context.Cause(lease.Context())) }))
+		watchLease := context.AfterFunc(lease.Context(), func() { cancel(context.Cause(lease.Context())) })
+		stops = append(stops, watchLease)
 	}
 	return code, func() {
 		for _, stop := range stops {
@@ -52,59 +55,91 @@ func releaseIfOverrun(ctx context.Context, leases []*locking.Lease, returned <-c
 	}
 }
 
-// unlock releases the locks after the author's code, which returned err. It returns an error if
-// another activity may have had one of the locks meanwhile: the result is then not used.
-func (a *attempt) unlock(ctx context.Context, err error) error {
+var errPendingLock = errors.New("activity.ErrResultPending under a lock: the work would go on after the lease; " +
+	"finish the work before returning, or set Policy.Lock to Off")
+
+// unlock releases the locks after the author's code, and returns that code's error. It returns another one if
+// some other activity may have had one of the locks meanwhile: the result is then not used.
+func (a *attempt) unlock(ctx context.Context, codeErr error) error {
 	if len(a.leases) == 0 {
-		return err
+		return codeErr
 	}
-	defer a.clock.Pause(activitytask.ForRedis)() // the code has ended in time, however long Redis takes
-	defer a.heartbeatIfSlow(ctx, func() {})()
-	lost := a.release(ctx, err == nil)
-	switch canceled := context.Cause(ctx); {
-	case errors.Is(err, activity.ErrResultPending):
-		return fmt.Errorf("%w: activity type %q: %w", errPolicy, a.info.ActivityType.Name, errPendingLock)
-	case lost == nil:
-		return err
-	case temporal.IsCanceledError(canceled): // no retry is wanted
-		return canceled
-	case err != nil:
-		// Only the text of err: the loss of the lock canceled the context, and err must not be
+	resume := a.clock.Pause(activitytask.ForRedis) // the code has ended in time, however long Redis takes
+	defer resume()
+	endHeartbeats := a.heartbeatIfSlow(ctx, ignoreStop)
+	defer endHeartbeats()
+
+	loss := a.endLeases(func(lease *locking.Lease) error {
+		if codeErr == nil && lease.Err() != nil {
+			return a.releaseLost(ctx, lease)
+		}
+		return releaseLease(ctx, lease)
+	})
+	interruption := context.Cause(ctx)
+	switch {
+	case errors.Is(codeErr, activity.ErrResultPending):
+		return a.policyError(errPendingLock)
+	case loss == nil:
+		return codeErr
+	case temporal.IsCanceledError(interruption): // no retry is wanted
+		return interruption
+	case codeErr != nil:
+		// Only its text: the loss of the lock canceled the code's context, and the error must not be
 		// taken for a cancellation of the activity.
-		return fmt.Errorf("%w: %w; the activity said: %s", errLeaseLost, lost, reasonOf(err))
+		return fmt.Errorf("%w: %w; the activity said: %s", errLeaseLost, loss, history.ReasonOf(codeErr))
 	}
-	return fmt.Errorf("%w: %w", errLeaseLost, lost)
+	return fmt.Errorf("%w: %w", errLeaseLost, loss)
 }
 
-// release releases all locks concurrently, even if the attempt's context has ended, and reports
-// whether one was lost. Only Redis knows for sure: it may have been flushed since the last
-// renewal. With regain, a lost lock counts as held if nobody else had it.
-func (a *attempt) release(ctx context.Context, regain bool) error {
-	leases, lost := a.leases, make([]error, len(a.leases))
+// release releases the locks of an attempt that has no result, and so need not know whether one was lost.
+func (a *attempt) release(ctx context.Context) {
+	_ = a.endLeases(func(lease *locking.Lease) error { return releaseLease(ctx, lease) })
+}
+
+// endLeases calls end for all leases of the attempt at once, and joins the errors.
+func (a *attempt) endLeases(end func(*locking.Lease) error) error {
+	leases := a.leases
 	a.leases = nil
-	var releases sync.WaitGroup
-	for i, lease := range leases {
-		if slices.Index(leases, lease) < i { // a key function may return a name twice
-			continue
-		}
-		releases.Go(func() {
-			regained := regain && lease.Err() != nil && a.regain(ctx, lease)
-			// After another error, package locking tries again until the lock's TTL ends.
-			if err := lease.Release(ctx); errors.Is(err, locking.ErrNotHeld) && !regained {
-				lost[i] = err
-			}
-		})
+	if len(leases) == 1 { // the usual case, for which a goroutine would only add time
+		return end(leases[0])
 	}
-	releases.Wait()
-	return errors.Join(lost...)
+	errs := make([]error, len(leases))
+	var all sync.WaitGroup
+	for i, lease := range leases {
+		if !slices.Contains(leases[:i], lease) { // a key function may return a name twice
+			all.Go(func() { errs[i] = end(lease) })
+		}
+	}
+	all.Wait()
+	return errors.Join(errs...)
+}
+
+// releaseLease releases a lock, even if ctx has ended, and returns an error if it was lost. Only Redis knows that for
+// sure: it may have been flushed since the last renewal.
+func releaseLease(ctx context.Context, lease *locking.Lease) error {
+	err := lease.Release(ctx)
+	if errors.Is(err, locking.ErrNotHeld) {
+		return err
+	}
+	return nil // after another error, package locking tries again until the lock's TTL ends
+}
+
+// releaseLost is releaseLease for a lease that is known to be lost. The loss does no harm if nobody else had the lock.
+func (a *attempt) releaseLost(ctx context.Context, lost *locking.Lease) error {
+	harmless := a.nobodyHadLockSince(ctx, lost)
+	loss := releaseLease(ctx, lost)
+	if harmless {
+		return nil
+	}
+	return loss
 }
 
 // regainWait limits the wait for a lost lock that another activity holds.
 const regainWait = 2 * time.Second
 
-// regain reports whether nobody else has had a lock since its lease was lost.
-func (a *attempt) regain(ctx context.Context, lost *locking.Lease) bool {
-	if !a.available() { // a request that Redis executes later would count as another holder
+// nobodyHadLockSince takes a lost lock again, to find out whether anybody else has had it.
+func (a *attempt) nobodyHadLockSince(ctx context.Context, lost *locking.Lease) bool {
+	if a.redisIsAway() { // a request that Redis executes later would count as another holder
 		return false
 	}
 	next, err := a.res.Locks.Acquire(ctx, lost.Resource(), locking.Again(lost), locking.WithWait(regainWait))

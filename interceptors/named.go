@@ -95,26 +95,3 @@ func validateName(function, name string) error {
 	}
 	return nil
 }
-
-// reservedLockKey is the Policy.LockKey in the header of a call that names locks or limits. Workers before
-// version 0.4 know nothing of these. They have no such key function either, and so refuse the activity with
-// a retryable error instead of running it unlocked. They quote the key in it.
-const reservedLockKey = "WithLock and WithLimit need temporal-redis 0.4 or newer"
-
-// forOlderWorkers returns the envelope as it is sent.
-func (e envelope) forOlderWorkers() envelope {
-	if e.Named != nil {
-		n := *e.Named
-		n.Lock, n.LockKey = e.Policy.Lock, e.Policy.LockKey
-		e.Named, e.Policy.Lock, e.Policy.LockKey = &n, On, reservedLockKey
-	}
-	return e
-}
-
-// asWritten undoes forOlderWorkers.
-func (e envelope) asWritten() envelope {
-	if e.Named != nil {
-		e.Policy.Lock, e.Policy.LockKey = e.Named.Lock, e.Named.LockKey
-	}
-	return e
-}

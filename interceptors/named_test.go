@@ -54,34 +54,58 @@ func TestActivityHasWhatItsCallNames(t *testing.T) {
 	t.Parallel()
 	const ofWorkflow = "default-test-namespace/default-test-workflow-id"
 	for name, test := range map[string]struct {
-		names []naming
-		want  []string
-		fence bool
+		names    []naming
+		leases   []string
+		hasFence bool
 	}{
-		"a lock":                  {[]naming{withLock("customer/acme")}, []string{"customer/acme"}, true},
-		"a limit":                 {[]naming{withLimit("anthropic", 1)}, []string{"anthropic, place 1"}, false},
-		"locks before places":     {[]naming{withLimit("b", 1), withLimit("a", 1), withLock("z")}, []string{"z", "a, place 1", "b, place 1"}, true},
-		"the same limit twice":    {[]naming{withLimit("a", 9), withLimit("a", 1)}, []string{"a, place 1"}, false},
-		"a lock and a limit":      {[]naming{withLock("a"), withLimit("a", 1)}, []string{"a", "a, place 1"}, true},
-		"a lock and Critical":     {[]naming{withLock("a"), withCritical}, []string{ofWorkflow, "a"}, true},
-		"the longest name, twice": {[]naming{withLock(longestName), withLock(longestName)}, []string{longestName, longestName}, true},
+		"a lock": {
+			names: []naming{withLock("customer/acme")}, leases: []string{"customer/acme"}, hasFence: true,
+		},
+		"a limit": {
+			names: []naming{withLimit("anthropic", 1)}, leases: []string{"anthropic, place 1"},
+		},
+		"locks before places": {
+			names: []naming{withLimit("b", 1), withLimit("a", 1), withLock("z")}, leases: []string{"z", "a, place 1", "b, place 1"}, hasFence: true,
+		},
+		"the same limit twice": {
+			names: []naming{withLimit("a", 9), withLimit("a", 1)}, leases: []string{"a, place 1"},
+		},
+		"a lock and a limit": {
+			names: []naming{withLock("a"), withLimit("a", 1)}, leases: []string{"a", "a, place 1"}, hasFence: true,
+		},
+		"a lock and Critical": {
+			names: []naming{withLock("a"), withCritical}, leases: []string{ofWorkflow, "a"}, hasFence: true,
+		},
+		"the longest name, twice": {
+			names: []naming{withLock(longestName), withLock(longestName)}, leases: []string{longestName, longestName}, hasFence: true,
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			var got []string
-			var noFence error
+			var fenceErr error
 			err := runNamed(testsuite.NewWorkflowEnvironment(t, testsuite.Options{}), func(ctx context.Context) error {
 				for _, lease := range locking.AllFromContext(ctx) {
-					got = append(got, strings.TrimSuffix(fmt.Sprint(lease.Resource(), ", place ", lease.Place()), ", place 0"))
+					got = append(got, nameOf(lease))
 				}
-				_, noFence = activities.Fence(ctx)
+				_, fenceErr = activities.Fence(ctx)
 				return nil
 			}, test.names...)
-			if err != nil || !slices.Equal(got, test.want) || (noFence == nil) != test.fence {
-				t.Errorf("got the leases %q, %v, and from Fence %v; want %q", got, err, noFence, test.want)
+			if err != nil || !slices.Equal(got, test.leases) {
+				t.Errorf("got the leases %q, %v; want %q", got, err, test.leases)
+			}
+			if hasFence := fenceErr == nil; hasFence != test.hasFence {
+				t.Errorf("got %v from Fence; want a fence: %v", fenceErr, test.hasFence)
 			}
 		})
 	}
+}
+
+func nameOf(lease *locking.Lease) string {
+	if lease.Place() == 0 {
+		return lease.Resource()
+	}
+	return fmt.Sprint(lease.Resource(), ", place ", lease.Place())
 }
 
 var longestName = strings.Repeat("ü", interceptors.MaxNameBytes/2)
@@ -98,11 +122,12 @@ func TestInvalidNamesFailTheFuture(t *testing.T) {
 		t.Run(cause, func(t *testing.T) {
 			t.Parallel()
 			env := testsuite.NewWorkflowEnvironment(t, testsuite.Options{})
-			env.SetOnActivityStartedListener(func(*activity.Info, context.Context, converter.EncodedValues) { t.Error("the activity was scheduled") })
-			err := applicationError(t, runNamed(env, func(context.Context) error { return nil }, name))
-			if err.Type() != interceptors.PolicyInvalid || !err.NonRetryable() || !strings.Contains(err.Message(), cause) {
-				t.Errorf("got %v", err)
-			}
+			env.SetOnActivityStartedListener(func(*activity.Info, context.Context, converter.EncodedValues) {
+				t.Error("the activity was scheduled")
+			})
+			err := runNamed(env, doNothing, name)
+			wantFinal(t, err, interceptors.PolicyInvalid)
+			wantText(t, err, cause)
 		})
 	}
 }
@@ -110,19 +135,28 @@ func TestInvalidNamesFailTheFuture(t *testing.T) {
 func TestActivityWaitsForWhatTheTestHolds(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {
-		hold func(*testsuite.WorkflowEnvironment) func()
+		hold func(*testsuite.WorkflowEnvironment) (release func())
 		name naming
 		want notifier.Wait
 	}{
-		"a lock":  {func(e *testsuite.WorkflowEnvironment) func() { return e.HoldLock("acme") }, withLock("acme"), notifier.Wait{Lock: "acme", Task: "the test"}},
-		"a limit": {func(e *testsuite.WorkflowEnvironment) func() { return e.HoldLimit("ai", 3) }, withLimit("ai", 3), notifier.Wait{Lock: "ai", Places: 3}},
+		"a lock": {
+			hold: func(env *testsuite.WorkflowEnvironment) func() { return env.HoldLock("acme") },
+			name: withLock("acme"),
+			want: notifier.Wait{Lock: "acme", Task: "the test"},
+		},
+		"a limit": {
+			hold: func(env *testsuite.WorkflowEnvironment) func() { return env.HoldLimit("ai", 3) },
+			name: withLimit("ai", 3),
+			want: notifier.Wait{Lock: "ai", Places: 3},
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			env := testsuite.NewWorkflowEnvironment(t, testsuite.Options{})
-			env.RegisterDelayedCallback(test.hold(env), 10*time.Minute)
+			release := test.hold(env)
+			env.RegisterDelayedCallback(release, 10*time.Minute)
 			began := env.Now()
-			err := runNamed(env, func(context.Context) error { return nil }, test.name)
+			err := runNamed(env, doNothing, test.name)
 			if took := env.Now().Sub(began); err != nil || took < 10*time.Minute || took > 12*time.Minute {
 				t.Errorf("got %v after %v; want success after 10m", err, took)
 			}

@@ -10,47 +10,8 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"go.temporal.io/api/workflowservice/v1"
 	"go.temporal.io/sdk/activity"
-
-	"github.com/compozy/temporal-redis/locking"
-	"github.com/compozy/temporal-redis/notifier"
-	"github.com/compozy/temporal-redis/redisstate"
 )
-
-// Resources are what the interceptors work with. A Host provides them, and they can be used until
-// their release function is called.
-type Resources struct {
-	Store     redisstate.ConfigStore
-	Sessions  Sessions // nil: activities get no session
-	Locks     locking.LockManager
-	Publisher notifier.Publisher
-	// TemporalNamespace is the one in the names of the keys; "" if the program has set the names itself.
-	TemporalNamespace string
-	// Health reports whether the Redis of the configs is available, LockHealth whether a majority
-	// of the lock masters is, too. nil: unknown; each attempt finds out for itself.
-	Health, LockHealth Availability
-	// Deprecated: GatedFor is not used.
-	GatedFor func(taskQueue string, since time.Time) time.Duration
-	// Temporal is asked how workflows ended. nil: there is no server, or the plugin is not on the
-	// client; then the final status is what the worker's code returned.
-	Temporal workflowservice.WorkflowServiceClient
-}
-
-// Sessions opens the session of an execution without I/O.
-type Sessions interface {
-	Open(executionID string) (*redisstate.Session, error)
-}
-
-// Host owns the resources; package worker implements it.
-type Host interface {
-	// Enter counts one running activity and returns the resources, which stay open until release
-	// is called. It does no network I/O.
-	Enter() (res Resources, release func(), err error)
-	// Publisher returns the publisher for workflow and client code, or nil if there is none (in
-	// replays). It does not block.
-	Publisher() notifier.Publisher
-}
 
 // ErrInvalidOptions is wrapped by the errors of NewWorker, NewClient and Options.Validate.
 var ErrInvalidOptions = errors.New("invalid options")
@@ -136,13 +97,6 @@ func (o Options) validate() error {
 	}
 	if err := errors.Join(errs...); err != nil {
 		return fmt.Errorf("%w: %w", ErrInvalidOptions, err)
-	}
-	return nil
-}
-
-func needsHost(host Host) error {
-	if host == nil {
-		return fmt.Errorf("interceptors: %w: a Host is needed; package worker has one", ErrInvalidOptions)
 	}
 	return nil
 }

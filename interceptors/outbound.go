@@ -1,7 +1,6 @@
 package interceptors
 
 import (
-	"cmp"
 	"context"
 
 	"go.temporal.io/sdk/activity"
@@ -30,13 +29,7 @@ func (o *activityOutbound) GetInfo(ctx context.Context) activity.Info {
 	info := o.Next.GetInfo(ctx)
 	activitytask.Restore(&info, o.attempt.clock)
 	if author := o.attempt.env.widened(); author != nil {
-		info.StartToCloseTimeout = cmp.Or(author.StartToClose, author.ScheduleToClose) // as the server does
-		info.ScheduleToCloseTimeout = author.ScheduleToClose
-		if info.RetryPolicy != nil {
-			policy := *info.RetryPolicy
-			policy.MaximumAttempts = author.Attempts
-			info.RetryPolicy = &policy
-		}
+		author.restoreInfo(&info)
 	}
 	return info
 }
@@ -46,6 +39,6 @@ func (o *activityOutbound) RecordHeartbeat(ctx context.Context, details ...any) 
 	h := &o.attempt.heartbeats
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.details = append([]any{}, details...) // not nil: there are none any more
+	h.details = append([]any{}, details...) // never nil, which would mean those of an earlier attempt
 	o.Next.RecordHeartbeat(ctx, details...)
 }

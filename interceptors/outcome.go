@@ -3,67 +3,18 @@ package interceptors
 import (
 	"context"
 	"errors"
-	"math/rand/v2"
+	"fmt"
 	"slices"
-	"time"
 
 	"go.temporal.io/sdk/activity"
 	"go.temporal.io/sdk/temporal"
 
 	"github.com/compozy/temporal-redis/internal/telemetry"
 	"github.com/compozy/temporal-redis/internal/temporalapi/activitytask"
+	"github.com/compozy/temporal-redis/internal/temporalapi/history"
 	"github.com/compozy/temporal-redis/locking"
 	"github.com/compozy/temporal-redis/notifier"
 	"github.com/compozy/temporal-redis/redisstate"
-)
-
-// Types of the ApplicationErrors that this package returns to Temporal. They
-// are part of the public contract: retry policies may name them.
-const (
-	// RedisUnavailable: Redis could not serve the attempt for a reason that
-	// passes. Retryable, benign, with a next-retry delay.
-	RedisUnavailable = "RedisUnavailable"
-	// RedisDenied: wrong password, missing ACL permission or TLS trust, after a
-	// good start of the worker. Retryable, since an operator is changing
-	// something.
-	RedisDenied = "RedisDenied"
-	// LockContended: another activity held the lock until the wait timed out, the attempt was
-	// paused or reset, or its worker stopped. Retryable, benign, with a next-retry delay.
-	LockContended = "LockContended"
-	// LeaseLost: the lease ended while the activity ran; its result is not
-	// used. Retryable.
-	LeaseLost = "LeaseLost"
-	// ConfigNotFound: the config that the ref names is not in Redis, and this
-	// worker's redisstate.Options.Source did not bring it back. Retryable, with a
-	// next-retry delay, since another worker or the program may save it.
-	ConfigNotFound = "ConfigNotFound"
-	// ConfigTooNew: the config was written by a newer release of this module,
-	// as happens in a rolling upgrade. Retryable, since an upgraded worker can
-	// read it.
-	ConfigTooNew = "ConfigTooNew"
-	// ConfigKeyUnknown: the config is encrypted under a key that this worker does
-	// not have, as happens in a rotation of keys. Retryable, since another worker
-	// may have it.
-	ConfigKeyUnknown = "ConfigKeyUnknown"
-	// LockKeyUnknown: the policy names a function that this worker's Options.LockKeys
-	// do not have, as happens in a rolling upgrade of the program. Retryable, since
-	// another worker may have it.
-	LockKeyUnknown = "LockKeyUnknown"
-	// ConfigUnusable: the config, its ref or the header cannot be used as it
-	// is. Not retryable.
-	ConfigUnusable = "ConfigUnusable"
-	// PolicyInvalid: the policy asks for something that this kind of activity
-	// cannot have. Not retryable.
-	PolicyInvalid = "PolicyInvalid"
-	// TimedOut: workers before version 0.4 report a time-out so. It wraps the temporal.TimeoutError.
-	// Now the server reports all time-outs, as without the plugin.
-	TimedOut = "TimedOut"
-	// WorkerNotRunning: an activity began before the worker had started or after it had stopped.
-	// Retryable.
-	WorkerNotRunning = "WorkerNotRunning"
-	// WorkerBusy: the worker has taken the attempt while others waited, and then had no slot for it.
-	// Retryable, benign, with a next-retry delay.
-	WorkerBusy = "WorkerBusy"
 )
 
 // Fixed reasons in status events. Other reasons are the texts of errors.
@@ -86,13 +37,18 @@ var (
 	errPanic      = errors.New("panic")
 )
 
+// policyError returns the error of an activity that cannot have what its policy asks for.
+func (a *attempt) policyError(why error) error {
+	return fmt.Errorf("%w: activity type %q: %w", errPolicy, a.info.ActivityType.Name, why)
+}
+
 // reaction is what happens after an error.
 type reaction int
 
 const (
-	fails   reaction = iota // the activity fails
-	retries                 // Temporal retries it, if it has attempts left
-	pauses                  // the same, but the attempt does not count if the author's code had not begun
+	fails     reaction = iota // the activity fails
+	retries                   // Temporal retries it, if it has attempts left
+	givesBack                 // the same, but the attempt does not count if the author's code had not begun
 )
 
 // fault says what is reported to Temporal and to subscribers for an error.
@@ -102,7 +58,7 @@ type fault struct {
 	reaction   reaction
 	status     notifier.Status // "": FAILED, with the error's text as its reason
 	reason     string
-	waitsFor   activitytask.Wait // if the reaction is pauses; the zero value is Redis
+	waitsFor   activitytask.Wait // if the reaction is givesBack; the zero value is Redis
 	beforeCode bool              // from the author's code, such an error is the author's own
 }
 
@@ -110,14 +66,14 @@ type fault struct {
 // applies: errConfig and errPolicy also wrap more specific errors.
 var faults = []fault{
 	{is: redisstate.ErrCorrupt, errType: ConfigUnusable},
-	{is: redisstate.ErrUnavailable, errType: RedisUnavailable, reaction: pauses, status: notifier.StatusPaused, reason: reasonRedis},
-	{is: redisstate.ErrClosed, errType: RedisUnavailable, reaction: pauses, status: notifier.StatusPaused, reason: reasonRedis},
-	{is: redisstate.ErrDenied, errType: RedisDenied, reaction: pauses, status: notifier.StatusPaused, reason: reasonRedis},
-	{is: locking.ErrNotAcquired, errType: LockContended, reaction: pauses, waitsFor: activitytask.ForTurn,
+	{is: redisstate.ErrUnavailable, errType: RedisUnavailable, reaction: givesBack, status: notifier.StatusPaused, reason: reasonRedis},
+	{is: redisstate.ErrClosed, errType: RedisUnavailable, reaction: givesBack, status: notifier.StatusPaused, reason: reasonRedis},
+	{is: redisstate.ErrDenied, errType: RedisDenied, reaction: givesBack, status: notifier.StatusPaused, reason: reasonRedis},
+	{is: locking.ErrNotAcquired, errType: LockContended, reaction: givesBack, waitsFor: activitytask.ForTurn,
 		status: notifier.StatusWaiting, reason: reasonLock},
-	{is: errNoSlot, errType: WorkerBusy, reaction: pauses, waitsFor: activitytask.ForTurn,
+	{is: errNoSlot, errType: WorkerBusy, reaction: givesBack, waitsFor: activitytask.ForTurn,
 		status: notifier.StatusWaiting, reason: reasonSlot},
-	{is: errNotRunning, errType: WorkerNotRunning, reaction: pauses},
+	{is: errNotRunning, errType: WorkerNotRunning, reaction: givesBack},
 	{is: errLeaseLost, errType: LeaseLost, reaction: retries},
 	{is: errNoKey, errType: LockKeyUnknown, reaction: retries},
 	{is: errPolicy, errType: PolicyInvalid},
@@ -138,7 +94,7 @@ func (a *attempt) outcome(ctx context.Context, err error) (status notifier.Statu
 	cause := context.Cause(ctx) // nil: ctx has not ended
 	switch {
 	case errors.Is(cause, context.DeadlineExceeded): // whatever the code returned: nobody gets it
-		return notifier.StatusTimedOut, reasonOf(cause), nil
+		return notifier.StatusTimedOut, history.ReasonOf(cause), nil
 	case err == nil:
 		return notifier.StatusSuccess, "", nil
 	case errors.Is(err, errPanic): // the SDK turns the panic into an error
@@ -146,29 +102,33 @@ func (a *attempt) outcome(ctx context.Context, err error) (status notifier.Statu
 	case errors.Is(err, activity.ErrResultPending):
 		return notifier.StatusWaiting, reasonPending, nil
 	case temporal.IsCanceledError(cause) && (errors.Is(err, context.Canceled) || temporal.IsCanceledError(err)):
-		return notifier.StatusCanceled, reasonOf(err), nil
+		return notifier.StatusCanceled, history.ReasonOf(err), nil
 	}
 	f = a.faultOf(err)
 	if f != nil && f.status != "" {
 		return f.status, f.reason, f
 	}
-	return notifier.StatusFailed, reasonOf(err), f
+	return notifier.StatusFailed, history.ReasonOf(err), f
 }
 
-// faultOf returns the fault of an error; nil: it is the author's own, like every ApplicationError
-// that the author's code returns.
+// faultOf returns the fault of an error, or nil if the error is the author's own.
 func (a *attempt) faultOf(err error) *fault {
-	fromAuthorsCode := a.codeStarted && !isOwn(a.info.ActivityType.Name)
-	if _, chosen := errors.AsType[*temporal.ApplicationError](err); chosen && a.codeStarted {
+	_, isApplicationError := errors.AsType[*temporal.ApplicationError](err)
+	if isApplicationError && a.codeBegan { // the author has chosen what happens
 		return nil
 	}
-	i := slices.IndexFunc(faults, func(f fault) bool { return errors.Is(err, f.is) && (!f.beforeCode || !fromAuthorsCode) })
+	i := slices.IndexFunc(faults, func(f fault) bool {
+		if f.beforeCode && a.authorsCodeBegan() {
+			return false
+		}
+		return errors.Is(err, f.is)
+	})
 	if i < 0 {
 		return nil
 	}
 	f := &faults[i]
-	ordinaryOutage := a.policy.Pause == Off || a.worker.options.Pause.Retry != On
-	if f.reaction == pauses && f.waitsFor == activitytask.ForRedis && ordinaryOutage {
+	outagesAreFailures := a.policy.Pause == Off || a.worker.options.Pause.Retry != On
+	if outagesAreFailures && f.reaction == givesBack && f.waitsFor == activitytask.ForRedis {
 		return nil
 	}
 	return f
@@ -177,7 +137,7 @@ func (a *attempt) faultOf(err error) *fault {
 // logRefusalByRedis logs once that Redis refuses what an activity needs. If it refuses the user
 // altogether, the health monitors log that.
 func (a *attempt) logRefusalByRedis(ctx context.Context, f *fault, err error) {
-	if f.errType != RedisDenied || !a.available() {
+	if f.errType != RedisDenied || a.redisIsAway() {
 		return
 	}
 	a.worker.warnedOfRedis.Do(func() {
@@ -192,21 +152,14 @@ func (a *attempt) logRefusalByRedis(ctx context.Context, f *fault, err error) {
 func (a *attempt) errorOf(f *fault, err error) error {
 	metrics := a.worker.metrics
 	options := temporal.ApplicationErrorOptions{NonRetryable: f.reaction == fails}
-	if f.reaction == pauses {
+	if f.reaction == givesBack {
 		options.Category = temporal.ApplicationErrorCategoryBenign
 		metrics.ActivityRetries.WithLabelValues(f.errType).Inc()
 	}
-	if a.retryIn > 0 {
+	if a.isGivenBack() {
 		options.NextRetryDelay = a.retryIn
 		options.NonRetryable = a.env.Again // see testenv.go
 		metrics.ActivityPause.WithLabelValues(telemetry.PauseRetry).Add(a.retryIn.Seconds())
 	}
 	return temporal.NewApplicationErrorWithOptions(err.Error(), f.errType, options) // a cause would repeat the text
-}
-
-// retryDelay is Options.RetryDelay times the number of the attempt, 5 at most. It is random, so
-// that the activities of an outage do not all return at once.
-func (w *workerInterceptor) retryDelay(attempt int32) time.Duration {
-	mean := w.options.RetryDelay * time.Duration(min(max(attempt, 1), 5))
-	return mean/2 + rand.N(mean)
 }

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"testing"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"go.temporal.io/sdk/activity"
 	"go.temporal.io/sdk/temporal"
 
@@ -14,8 +15,6 @@ import (
 	"github.com/compozy/temporal-redis/locking"
 	"github.com/compozy/temporal-redis/notifier"
 	"github.com/compozy/temporal-redis/redisstate"
-
-	"github.com/prometheus/client_golang/prometheus"
 )
 
 // attemptOf returns an attempt without an SDK.
@@ -31,82 +30,175 @@ func attemptOf(t *testing.T, o Options) *attempt {
 	return a
 }
 
-// One function decides on both the status event and the error for Temporal.
-func TestOutcomeHasStatusAndError(t *testing.T) {
-	t.Parallel()
-	outage, plain := fmt.Errorf("x: %w", redisstate.ErrUnavailable), errors.New("no money")
-	config := func(err error) error { return fmt.Errorf("%w: %w", errConfig, err) }
-	critical := Policy{Lock: On}
-	const fail, pause, wait, cancel = notifier.StatusFailed, notifier.StatusPaused, notifier.StatusWaiting, notifier.StatusCanceled
-	for name, test := range map[string]struct {
-		err     error
-		code    bool  // the author's code returned it
-		cause   error // why the context ended; nil: it has not
-		policy  Policy
-		status  notifier.Status
-		reason  string
-		errType string // "" for the error unchanged
-		final   bool
-		counts  bool
-	}{
-		"success":                         {code: true, status: notifier.StatusSuccess, counts: true},
-		"a failure":                       {err: plain, code: true, status: fail, reason: "no money", counts: true},
-		"a failure with a type":           {err: temporal.NewApplicationError("no money", "Poor"), code: true, status: fail, reason: "no money", counts: true},
-		"a context of the code's own":     {err: fmt.Errorf("request: %w", context.Canceled), code: true, status: fail, reason: "request: context canceled", counts: true},
-		"a pending result":                {err: activity.ErrResultPending, code: true, status: wait, reason: "result pending", counts: true},
-		"canceled":                        {err: context.Canceled, code: true, cause: temporal.NewCanceledError(), status: cancel, reason: "context canceled", counts: true},
-		"the worker stops":                {err: context.Canceled, code: true, cause: errors.New("shutdown"), status: fail, reason: "context canceled", counts: true},
-		"canceled in a wait":              {err: outage, cause: temporal.NewCanceledError(), status: cancel, reason: "canceled", counts: true},
-		"the server's time-out":           {err: context.DeadlineExceeded, code: true, cause: context.DeadlineExceeded, status: notifier.StatusTimedOut, reason: "context deadline exceeded", counts: true},
-		"Redis is away":                   {err: outage, status: pause, reason: "redis", errType: RedisUnavailable},
-		"Redis refuses":                   {err: config(redisstate.ErrDenied), status: pause, reason: "redis", errType: RedisDenied},
-		"an outage in the code":           {err: outage, code: true, status: pause, reason: "redis", errType: RedisUnavailable, counts: true},
-		"an outage with Pause Off":        {err: outage, policy: Policy{Pause: Off}, status: fail, reason: "x: " + redisstate.ErrUnavailable.Error(), counts: true},
-		"the same for a config":           {err: config(outage), policy: Policy{Pause: Off}, status: fail, counts: true},
-		"the lock is held":                {err: locking.ErrNotAcquired, policy: critical, status: wait, reason: "lock", errType: LockContended},
-		"the worker stops in a wait":      {err: context.Canceled, cause: errors.New("shutdown"), policy: critical, status: wait, reason: "lock", errType: LockContended},
-		"an operator pauses it in a wait": {err: outage, cause: activity.ErrActivityPaused, status: pause, reason: "redis", errType: RedisUnavailable},
-		"a late result":                   {code: true, cause: context.DeadlineExceeded, status: notifier.StatusTimedOut, counts: true},
-		"no slot":                         {err: errNoSlot, status: wait, reason: "slot", errType: WorkerBusy},
-		"the lease is lost":               {err: fmt.Errorf("%w: x", errLeaseLost), code: true, status: fail, errType: LeaseLost, counts: true},
-		"a config that is gone":           {err: config(redisstate.ErrNotFound), status: fail, errType: ConfigNotFound, counts: true},
-		"a config of a later release":     {err: config(redisstate.ErrNewerFormat), status: fail, errType: ConfigTooNew, counts: true},
-		"a config under an unknown key":   {err: config(redisstate.ErrUnknownKey), status: fail, errType: ConfigKeyUnknown, counts: true},
-		"a corrupt config":                {err: config(redisstate.ErrCorrupt), status: fail, errType: ConfigUnusable, final: true, counts: true},
-		"a config of another type":        {err: config(plain), status: fail, errType: ConfigUnusable, final: true, counts: true},
-		"the code found no config":        {err: redisstate.ErrNotFound, code: true, status: fail, counts: true},
-	} {
+// ending is how an attempt ends.
+type ending struct {
+	err    error
+	inCode bool  // the author's code returned err; otherwise the steps before it did
+	cause  error // why the context ended; nil: it has not
+	policy Policy
+}
+
+// verdict is what subscribers and Temporal learn of an ending.
+type verdict struct {
+	status       notifier.Status
+	reason       string // "" in a wanted verdict: any
+	errType      string // "": Temporal gets no ApplicationError of the plugin's
+	nonRetryable bool
+	givenBack    bool
+}
+
+// wantVerdict ends an attempt, and compares what is reported.
+func wantVerdict(t *testing.T, end ending, want verdict) {
+	t.Helper()
+	ctx, cancel := context.WithCancelCause(t.Context())
+	defer cancel(nil)
+	if end.cause != nil {
+		cancel(end.cause)
+	}
+	a := attemptOf(t, Options{})
+	a.policy = a.worker.options.policy("act", end.policy)
+	a.codeBegan = end.inCode
+	err := end.err
+	if !end.inCode {
+		err = a.errorOfWait(ctx, err)
+	}
+
+	status, reason, f := a.outcome(ctx, err)
+	got := verdict{status: status}
+	if want.reason != "" {
+		got.reason = reason
+	}
+	if f != nil {
+		a.env.Again = true // so that giving back needs no server
+		got.givenBack = a.giveBack(ctx, f)
+		a.env.Again = false
+		reported, _ := a.errorOf(f, err).(*temporal.ApplicationError) //nolint:errorlint // Temporal examines the outermost error only
+		got.errType, got.nonRetryable = reported.Type(), reported.NonRetryable()
+		if hasDelay := reported.NextRetryDelay() > 0; hasDelay != got.givenBack {
+			t.Errorf("got the delay %v; want the author's back-off for attempts that count, and only for these", reported.NextRetryDelay())
+		}
+	}
+	if got != want {
+		t.Errorf("got  %+v\nwant %+v", got, want)
+	}
+}
+
+type outcomeCases map[string]struct {
+	end  ending
+	want verdict
+}
+
+func (cases outcomeCases) run(t *testing.T) {
+	for name, test := range cases {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			ctx, end := context.WithCancelCause(t.Context())
-			defer end(nil)
-			if test.cause != nil {
-				end(test.cause)
-			}
-			a := attemptOf(t, Options{})
-			a.policy, a.codeStarted = a.worker.options.policy("act", test.policy), test.code
-			got := test.err
-			if !test.code {
-				got = a.interrupted(ctx, got)
-			}
-			status, reason, f := a.outcome(ctx, got)
-			a.env.Again = true // giving back needs no server
-			free := f != nil && a.giveBack(ctx, f)
-			a.env.Again = false
-			if f != nil {
-				got = a.errorOf(f, got)
-			}
-			if status != test.status || test.reason != "" && reason != test.reason || free == test.counts {
-				t.Errorf("got %s, %q, not counted: %v; want %s, %q", status, reason, free, test.status, test.reason)
-			}
-			app, isApp := got.(*temporal.ApplicationError)      //nolint:errorlint // Temporal examines the outermost error only
-			if test.errType == "" && isApp && app != test.err { //nolint:errorlint // must be the same value
-				t.Errorf("got the error %v; want it unchanged", got)
-			}
-			// The author's back-off applies to attempts that count.
-			if test.errType != "" && (!isApp || app.Type() != test.errType || app.NonRetryable() != test.final || free != (app.NextRetryDelay() > 0)) {
-				t.Errorf("got the error %v", got)
-			}
+			wantVerdict(t, test.end, test.want)
 		})
 	}
+}
+
+var (
+	errOutage  = fmt.Errorf("x: %w", redisstate.ErrUnavailable)
+	errNoMoney = errors.New("no money")
+)
+
+func ofConfig(err error) error { return fmt.Errorf("%w: %w", errConfig, err) }
+
+func TestOutcome_of_the_authors_code(t *testing.T) {
+	t.Parallel()
+	outcomeCases{
+		"success": {
+			ending{inCode: true},
+			verdict{status: notifier.StatusSuccess},
+		},
+		"a failure": {
+			ending{inCode: true, err: errNoMoney},
+			verdict{status: notifier.StatusFailed, reason: "no money"},
+		},
+		"a failure with a type": {
+			ending{inCode: true, err: temporal.NewApplicationError("no money", "Poor")},
+			verdict{status: notifier.StatusFailed, reason: "no money"},
+		},
+		"a context of the code's own": {
+			ending{inCode: true, err: fmt.Errorf("request: %w", context.Canceled)},
+			verdict{status: notifier.StatusFailed, reason: "request: context canceled"},
+		},
+		"a pending result": {
+			ending{inCode: true, err: activity.ErrResultPending},
+			verdict{status: notifier.StatusWaiting, reason: "result pending"},
+		},
+		"canceled": {
+			ending{inCode: true, err: context.Canceled, cause: temporal.NewCanceledError()},
+			verdict{status: notifier.StatusCanceled, reason: "context canceled"},
+		},
+		"the worker stops": {
+			ending{inCode: true, err: context.Canceled, cause: errors.New("shutdown")},
+			verdict{status: notifier.StatusFailed, reason: "context canceled"},
+		},
+		"the server's time-out": {
+			ending{inCode: true, err: context.DeadlineExceeded, cause: context.DeadlineExceeded},
+			verdict{status: notifier.StatusTimedOut, reason: "context deadline exceeded"},
+		},
+		"a late result": {
+			ending{inCode: true, cause: context.DeadlineExceeded},
+			verdict{status: notifier.StatusTimedOut},
+		},
+		"an outage": {
+			ending{inCode: true, err: errOutage},
+			verdict{status: notifier.StatusPaused, reason: "redis", errType: RedisUnavailable},
+		},
+		"a lost lease": {
+			ending{inCode: true, err: fmt.Errorf("%w: x", errLeaseLost)},
+			verdict{status: notifier.StatusFailed, errType: LeaseLost},
+		},
+		"it found no config": {
+			ending{inCode: true, err: redisstate.ErrNotFound},
+			verdict{status: notifier.StatusFailed},
+		},
+	}.run(t)
+}
+
+func TestOutcome_of_a_wait(t *testing.T) {
+	t.Parallel()
+	paused := verdict{status: notifier.StatusPaused, reason: "redis", errType: RedisUnavailable, givenBack: true}
+	contended := verdict{status: notifier.StatusWaiting, reason: "lock", errType: LockContended, givenBack: true}
+	outcomeCases{
+		"Redis is away":         {ending{err: errOutage}, paused},
+		"an operator pauses it": {ending{err: errOutage, cause: activity.ErrActivityPaused}, paused},
+		"the lock is held":      {ending{err: locking.ErrNotAcquired, policy: Critical}, contended},
+		"the worker stops":      {ending{err: context.Canceled, cause: errors.New("shutdown"), policy: Critical}, contended},
+		"canceled": {
+			ending{err: errOutage, cause: temporal.NewCanceledError()},
+			verdict{status: notifier.StatusCanceled, reason: "canceled"},
+		},
+		"Redis refuses": {
+			ending{err: ofConfig(redisstate.ErrDenied)},
+			verdict{status: notifier.StatusPaused, reason: "redis", errType: RedisDenied, givenBack: true},
+		},
+		"an outage with Pause Off": {
+			ending{err: errOutage, policy: Policy{Pause: Off}},
+			verdict{status: notifier.StatusFailed, reason: errOutage.Error()},
+		},
+		"the same for a config": {
+			ending{err: ofConfig(errOutage), policy: Policy{Pause: Off}},
+			verdict{status: notifier.StatusFailed},
+		},
+		"no slot": {
+			ending{err: errNoSlot},
+			verdict{status: notifier.StatusWaiting, reason: "slot", errType: WorkerBusy, givenBack: true},
+		},
+	}.run(t)
+}
+
+func TestOutcome_of_a_config_that_cannot_be_read(t *testing.T) {
+	t.Parallel()
+	retried := func(errType string) verdict { return verdict{status: notifier.StatusFailed, errType: errType} }
+	unusable := verdict{status: notifier.StatusFailed, errType: ConfigUnusable, nonRetryable: true}
+	outcomeCases{
+		"gone":                 {ending{err: ofConfig(redisstate.ErrNotFound)}, retried(ConfigNotFound)},
+		"of a later release":   {ending{err: ofConfig(redisstate.ErrNewerFormat)}, retried(ConfigTooNew)},
+		"under an unknown key": {ending{err: ofConfig(redisstate.ErrUnknownKey)}, retried(ConfigKeyUnknown)},
+		"corrupt":              {ending{err: ofConfig(redisstate.ErrCorrupt)}, unusable},
+		"any other error":      {ending{err: ofConfig(errNoMoney)}, unusable},
+	}.run(t)
 }

@@ -74,19 +74,10 @@ func (p Policy) over(base Policy) Policy {
 }
 
 func (p Policy) validate(name string) error {
-	if most := max(p.Config, p.Lock, p.Status, p.Pause); most > Off {
+	if max(p.Config, p.Lock, p.Status, p.Pause) > Off {
 		return fmt.Errorf("interceptors: policy of %s: got %+v; use Default, On or Off for each step", name, p)
 	}
 	return nil
-}
-
-// pauses reports whether an activity waits for Redis instead of failing. Those that use Redis do,
-// unless their policy says otherwise.
-func (p Policy) pauses(activityType string, hasRef bool) bool {
-	if p.Pause != Default {
-		return p.Pause == On
-	}
-	return isOwn(activityType) || p.Lock == On || p.Config == On || (p.Config == Default && hasRef)
 }
 
 // ownPrefix is the prefix of the types of the plugin's own activities (package activities). These

@@ -50,19 +50,15 @@ func (h lockHost) Enter() (interceptors.Resources, func(), error) {
 
 func (lockHost) Publisher() notifier.Publisher { return nil }
 
-// runActivity runs an activity with the interceptor, and returns a channel for its error.
-func runActivity(inbound interceptor.WorkerInterceptor, do func(context.Context) error) <-chan error {
+// runActivity runs an activity that does nothing, with the interceptor.
+func runActivity(inbound interceptor.WorkerInterceptor) error {
 	var suite sdktestsuite.WorkflowTestSuite
 	env := suite.NewTestActivityEnvironment()
 	env.SetTestTimeout(time.Minute)
 	env.SetWorkerOptions(sdkworker.Options{Interceptors: []interceptor.WorkerInterceptor{inbound}})
-	env.RegisterActivityWithOptions(do, activity.RegisterOptions{Name: "act"})
-	done := make(chan error, 1)
-	go func() {
-		_, err := env.ExecuteActivity("act")
-		done <- err
-	}()
-	return done
+	env.RegisterActivityWithOptions(doNothing, activity.RegisterOptions{Name: "act"})
+	_, err := env.ExecuteActivity("act")
+	return err
 }
 
 // The health probe can succeed with fewer rights than activities need. Then the activity itself
@@ -70,7 +66,8 @@ func runActivity(inbound interceptor.WorkerInterceptor, do func(context.Context)
 func TestActivityLogsARefusalThatTheProbeMisses(t *testing.T) {
 	t.Parallel()
 	registry := prometheus.NewRegistry()
-	manager, err := locking.New(redis.NewClient(&redis.Options{Addr: miniredis.RunT(t).Addr()}), locking.Options{Logger: slog.New(slog.DiscardHandler), Registerer: registry})
+	client := redis.NewClient(&redis.Options{Addr: miniredis.RunT(t).Addr()})
+	manager, err := locking.New(client, locking.Options{Logger: slog.New(slog.DiscardHandler), Registerer: registry})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -85,9 +82,12 @@ func TestActivityLogsARefusalThatTheProbeMisses(t *testing.T) {
 	}
 	for _, granted := range []bool{false, false, true} {
 		locks.granted = granted
-		err := <-runActivity(inbound, func(context.Context) error { return nil })
-		if refused := err != nil && strings.Contains(err.Error(), "refused"); refused == granted {
-			t.Errorf("rights granted: %v; got %v", granted, err)
+		err := runActivity(inbound)
+		if granted && err != nil {
+			t.Errorf("got %v with the rights", err)
+		}
+		if !granted {
+			wantText(t, err, "refused")
 		}
 		if n := strings.Count(log.String(), "op=activity"); n != 1 {
 			t.Errorf("got %d log lines of the activities; want 1: %s", n, log.String())

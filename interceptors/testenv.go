@@ -21,18 +21,19 @@ func isOfTestEnvironment(runID string) bool {
 // untilCounted schedules an activity until it ends by an attempt that counts. Each attempt takes real
 // time, so the pauses grow with the wait: to a tenth of it.
 func untilCounted(ctx workflow.Context, schedule scheduler) workflow.Future {
-	future, last := workflow.NewFuture(ctx)
+	future, result := workflow.NewFuture(ctx)
 	workflow.Go(ctx, func(ctx workflow.Context) {
 		began := workflow.Now(ctx)
 		for {
-			one := schedule(ctx)
-			delay, givenBack := delayIfGivenBack(one.Get(ctx, nil))
+			scheduled := schedule(ctx)
+			delay, givenBack := delayIfGivenBack(scheduled.Get(ctx, nil))
 			if !givenBack {
-				last.Chain(one)
+				result.Chain(scheduled)
 				return
 			}
-			if err := workflow.Sleep(ctx, max(delay, workflow.Now(ctx).Sub(began)/10)); err != nil {
-				last.SetError(err)
+			waited := workflow.Now(ctx).Sub(began)
+			if err := workflow.Sleep(ctx, max(delay, waited/10)); err != nil {
+				result.SetError(err)
 				return
 			}
 		}
@@ -46,6 +47,6 @@ func delayIfGivenBack(err error) (delay time.Duration, givenBack bool) {
 	if !isApp || !app.NonRetryable() || app.NextRetryDelay() == 0 {
 		return 0, false
 	}
-	ours := slices.ContainsFunc(faults, func(f fault) bool { return f.reaction == pauses && f.errType == app.Type() })
+	ours := slices.ContainsFunc(faults, func(f fault) bool { return f.reaction == givesBack && f.errType == app.Type() })
 	return app.NextRetryDelay(), ours
 }

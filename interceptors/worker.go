@@ -18,7 +18,8 @@ type workerInterceptor struct {
 	host    Host
 	options Options
 	metrics *telemetry.Metrics
-	holding atomic.Int64 // attempts that wait for Redis
+
+	waitingForRedis atomic.Int64 // attempts
 
 	warnedOfTemporal, warnedOfClient, warnedOfRedis sync.Once
 }
@@ -35,6 +36,7 @@ func NewWorker(host Host, options Options) (interceptor.WorkerInterceptor, error
 	if err != nil {
 		return nil, fmt.Errorf("interceptors: %w: %w", ErrInvalidOptions, err)
 	}
+	// A series that begins at 0 shows its first increase.
 	for _, errType := range []string{RedisUnavailable, RedisDenied, LockContended, WorkerNotRunning, WorkerBusy} {
 		instruments.Metrics.ActivityRetries.WithLabelValues(errType)
 	}
@@ -57,6 +59,11 @@ func (w *workerInterceptor) InterceptWorkflow(
 	in := &workflowInbound{worker: w}
 	in.Next = next
 	return in
+}
+
+// hasRoomToWait reports whether one attempt more may wait for Redis.
+func (w *workerInterceptor) hasRoomToWait() bool {
+	return w.waitingForRedis.Load() < int64(w.options.Pause.HoldSlots)
 }
 
 // logRefusalByTemporal logs once that the server does not change the options of activities.

@@ -123,7 +123,7 @@ func TestWorkflowPublishesEveryStatus(t *testing.T) {
 func TestEachActivityCallHasItsOwnTaskKey(t *testing.T) {
 	t.Parallel()
 	env := testsuite.NewWorkflowEnvironment(t, testsuite.Options{})
-	env.RegisterActivityWithOptions(func(context.Context) error { return nil }, activity.RegisterOptions{Name: "step"})
+	env.RegisterActivityWithOptions(doNothing, activity.RegisterOptions{Name: "step"})
 	env.ExecuteWorkflow(func(ctx workflow.Context) error {
 		ctx = workflow.WithActivityOptions(ctx, workflow.ActivityOptions{StartToCloseTimeout: time.Minute})
 		for range 2 {
@@ -153,7 +153,7 @@ func TestEachActivityCallHasItsOwnTaskKey(t *testing.T) {
 func TestWorkflowPublishesResultsThatArriveAtItsEnd(t *testing.T) {
 	t.Parallel()
 	env := testsuite.NewWorkflowEnvironment(t, testsuite.Options{})
-	env.RegisterActivityWithOptions(func(context.Context) error { return nil }, activity.RegisterOptions{Name: "step"})
+	env.RegisterActivityWithOptions(doNothing, activity.RegisterOptions{Name: "step"})
 	env.ExecuteWorkflow(func(ctx workflow.Context) error {
 		ctx = workflow.WithActivityOptions(ctx, workflow.ActivityOptions{StartToCloseTimeout: time.Minute})
 		future := workflow.ExecuteActivity(ctx, "step")

@@ -1,11 +1,9 @@
 package activitytask
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"log/slog"
-	"math"
 	"time"
 
 	commonpb "go.temporal.io/api/common/v1"
@@ -15,7 +13,9 @@ import (
 
 // task is what the server said of an attempt when it handed it out.
 type task struct {
-	token   string
+	// shifted says that a Connection has moved the SDK's deadline. Without that, more time is of no use.
+	shifted bool
+	token   string // "" unless shifted
 	attempt int32
 	// options has the time-outs with which the activity was scheduled, whatever has changed since, and the
 	// present bound of attempts.
@@ -51,7 +51,7 @@ func (c Call) widened() bool { return c.StartToClose > 0 || c.ScheduleToClose > 
 func Begin(ctx context.Context, info activity.Info, call Call) (*Clock, context.Context) {
 	c := clockOf(info.TaskToken)
 	if c == nil {
-		c = newClock(taskOf(info), serverOf(info, call), false)
+		c = newClock(taskOf(info), serverOf(info, call))
 	}
 	if c.server == nil { // the SDK's context has the right deadline
 		return c, ctx
@@ -59,20 +59,20 @@ func Begin(ctx context.Context, info activity.Info, call Call) (*Clock, context.
 	c.mu.Lock()
 	c.enter(running)
 	c.onRefusal = call.OnRefusal
-	if c.shifted {
+	if c.task.shifted {
 		c.slot = WorkerOf(ctx).Slot(info.TaskQueue)
 	}
 	c.mu.Unlock()
-	// Only earlier attempts change options. After a reset the attempt is the first again.
-	if c.task.attempt > 1 || call.widened() || c.task.options.attempts > cmp.Or(call.Attempts, unbounded) {
+
+	if c.mayHaveOtherOptions(call) {
 		c.restore(ctx, call)
 	}
 	return c, c.withDeadline(ctx)
 }
 
+// taskOf is for a task that did not come through a Connection.
 func taskOf(info activity.Info) task {
-	now := time.Now()
-	t := task{attempt: info.Attempt, started: now, scheduled: info.ScheduledTime}
+	t := task{attempt: info.Attempt, started: time.Now(), scheduled: info.ScheduledTime}
 	t.options = options{startToClose: info.StartToCloseTimeout, scheduleToClose: info.ScheduleToCloseTimeout}
 	if info.RetryPolicy != nil {
 		t.options.attempts = info.RetryPolicy.MaximumAttempts
@@ -85,86 +85,11 @@ func serverOf(info activity.Info, call Call) *server {
 	if call.Service == nil || run.ID == "" || info.IsLocalActivity {
 		return nil
 	}
-	return &server{call.Service(), info.Namespace, &commonpb.WorkflowExecution{WorkflowId: run.ID, RunId: run.RunID}, info.ActivityID}
-}
-
-// unbounded is a MaximumAttempts that no activity reaches. It stands for "no bound" once an attempt was
-// given back, so that the server's number tells how many were.
-const unbounded = 1 << 30
-
-// restoreTimeout bounds the delay of an attempt by a server that does not answer.
-const restoreTimeout = 5 * time.Second
-
-// restore sets the author's options again, or an operator's, and finds out how many attempts were given back.
-//
-// Those are the attempts that the server allows beyond the author's, unless an operator has added them. To
-// tell that, an activity keeps one unit of start-to-close once it was given back.
-func (c *Clock) restore(ctx context.Context, call Call) {
-	ctx, cancel := context.WithTimeout(ctx, restoreTimeout)
-	defer cancel()
-	c.updating.Lock()
-	defer c.updating.Unlock()
-	if c.read(ctx) != nil {
-		c.trustServer()
-		return
-	}
-	_ = c.write(ctx, func(now time.Time) options { // if that fails, tick asks in time
-		if c.own.startToClose == c.task.options.startToClose.Truncate(time.Millisecond) {
-			c.own.startToClose = c.task.options.startToClose
-		}
-		waitedBefore := c.granted.startToClose != c.own.startToClose || call.widened()
-		attempts := c.granted.attempts
-		if call.Known && waitedBefore {
-			attempts = c.countGivenBack(call)
-		}
-		if call.widened() && c.granted.startToClose == c.task.options.startToClose {
-			c.narrow(call, now)
-		}
-		restored := c.wanted(now)
-		restored.attempts = attempts
-		return restored
-	})
-}
-
-// trustServer is for an attempt that could not read its options. Earlier attempts may have got more time for
-// outages, so it leaves schedule-to-close to the server.
-func (c *Clock) trustServer() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if all := c.task.options.scheduleToClose; all > 0 && !c.refused {
-		c.own.scheduleToClose = c.task.started.Sub(c.task.scheduled) + all
-		c.granted.scheduleToClose = c.own.scheduleToClose
-		c.setTimer(time.Now())
-	}
-}
-
-// countGivenBack sets givenBack, and returns how many attempts the server should allow.
-func (c *Clock) countGivenBack(call Call) int32 {
-	allowed, scheduled := c.granted.attempts, call.Attempts
-	if call.Unlimited && (allowed == 0 || allowed == math.MaxInt32) {
-		return scheduled
-	}
-	if scheduled == 0 || allowed >= unbounded {
-		scheduled = unbounded
-	}
-	added := allowed - scheduled
-	switch {
-	case added <= 0:
-	case c.task.attempt == 1: // a reset: the author's attempts begin again, and no others
-		return call.Attempts
-	case added < c.task.attempt: // more can only be an operator's
-		c.givenBack = added
-	}
-	return allowed
-}
-
-// narrow replaces the longer time-outs of a version before 0.4 by the author's. How long its workers have
-// waited for Redis is not known, so schedule-to-close begins now.
-func (c *Clock) narrow(call Call, now time.Time) {
-	c.own.startToClose = min(c.own.startToClose, cmp.Or(call.StartToClose, call.ScheduleToClose))
-	if call.ScheduleToClose > 0 {
-		c.own.scheduleToClose = min(c.own.scheduleToClose, now.Sub(c.task.scheduled)+call.ScheduleToClose)
-		c.own.startToClose = min(c.own.startToClose, call.ScheduleToClose)
+	return &server{
+		service:    call.Service(),
+		namespace:  info.Namespace,
+		execution:  &commonpb.WorkflowExecution{WorkflowId: run.ID, RunId: run.RunID},
+		activityID: info.ActivityID,
 	}
 }
 
@@ -185,12 +110,13 @@ func Restore(info *activity.Info, c *Clock) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	info.StartToCloseTimeout, info.ScheduleToCloseTimeout = c.task.options.startToClose, c.task.options.scheduleToClose
+	info.StartToCloseTimeout = c.task.options.startToClose
+	info.ScheduleToCloseTimeout = c.task.options.scheduleToClose
 	info.Deadline = earlier(info.Deadline, c.deadline(time.Now()))
 	info.Attempt -= c.givenBack
 	if c.givenBack > 0 && info.RetryPolicy != nil {
 		policy := *info.RetryPolicy
-		policy.MaximumAttempts = (policy.MaximumAttempts - c.givenBack) % unbounded
+		policy.MaximumAttempts = (policy.MaximumAttempts - c.givenBack) % unbounded // unbounded is 0 to the author
 		info.RetryPolicy = &policy
 	}
 }
@@ -200,33 +126,48 @@ func (c *Clock) End(err error) {
 	if c.server == nil {
 		return
 	}
-	pending := errors.Is(err, activity.ErrResultPending) // no report follows
-	if c.leave(pending, err != nil) {
+	c.mu.Lock()
+	now := time.Now()
+	c.leave(now)
+	mustAsk := c.mustAskAtEnd(now, err)
+	c.mu.Unlock()
+
+	if mustAsk {
 		c.updating.Lock()
 		c.ask()
 		c.updating.Unlock()
 	}
-	if pending || !c.shifted {
+	seesReport := c.task.shifted && !isPending(err)
+	if !seesReport {
 		c.forget()
 	}
 }
 
-// leave ends the phase running. It reports whether the server needs options that no tick will send.
-func (c *Clock) leave(pending, failed bool) (ask bool) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	now := time.Now()
-	if c.phase == running && !now.Before(c.expiry(now)) { // also if the timer is late
+// isPending reports whether the code leaves the activity to be completed later, so that no report follows.
+func isPending(err error) bool { return errors.Is(err, activity.ErrResultPending) }
+
+// leave ends the phase running. The caller holds mu.
+func (c *Clock) leave(now time.Time) {
+	if c.phase == running && !now.Before(c.expiry(now)) { // the timer may be late
 		c.expire()
 		c.forgetSoon()
 	}
 	c.enter(reporting)
 	c.endContext(context.Canceled)
-	switch {
-	case c.phase == reported || !c.flexible() || !now.Before(c.endBy(c.granted)):
+}
+
+// mustAskAtEnd reports whether the server needs options that no tick will send, after an attempt that returns
+// err. The caller holds mu.
+func (c *Clock) mustAskAtEnd(now time.Time, err error) bool {
+	serverHasEndedIt := !now.Before(c.endBy(c.granted))
+	if c.phase == reported || !c.flexible() || serverHasEndedIt {
 		return false
-	case failed && c.wanted(now).scheduleToClose > c.granted.scheduleToClose: // the next attempt needs the outage's time
-		return true
 	}
-	return (pending || c.expired) && c.mustAsk(now) // the server ends the attempt, at the right time
+	if err != nil && c.wanted(now).scheduleToClose > c.granted.scheduleToClose {
+		return true // the next attempt needs the outage's time
+	}
+	if isPending(err) || c.expired { // the server's time-out ends the attempt, and has to come at the right time
+		return c.serverEndsAtWrongTime(now)
+	}
+	return false
 }

@@ -30,37 +30,42 @@ const (
 type Clock struct {
 	task   task
 	server *server // nil: there is nobody to ask
-	// shifted says that Connection has moved the SDK's deadline. Without that, more time is of no use.
-	shifted bool
 
 	// updating is held during requests. They name no attempt, so one that is still under way when this
-	// attempt is reported would change the next.
+	// attempt is reported would change the next. Lock it before mu.
 	updating sync.Mutex
 
-	mu        sync.Mutex
+	mu sync.Mutex // guards the rest
+
+	// What the server knows.
 	own       options     // the author's, or an operator's
 	granted   options     // what the server has, as far as is known
 	grantedAt time.Time   // when the server last said so
 	refused   bool        // the server does not change options
 	onRefusal func(error) // nil before Begin
+	givenBack int32       // earlier attempts that do not count
 
-	pauses    [2]int // by Wait: how many are under way
-	accounted time.Time
-	waited    time.Duration // until accounted, for any reason
-	outage    time.Duration // the part of waited that was ForRedis
+	// The waits.
+	pauses      [2]int        // by Wait: how many are under way
+	accountedAt time.Time     // the two sums count the waits up to this time
+	allWaits    time.Duration // for any reason
+	redisWaits  time.Duration // the part of allWaits that was ForRedis
 
+	// The course of the attempt.
 	phase      phase
 	timer      *time.Timer             // calls tick
 	expired    bool                    // the attempt's time is over
 	endContext context.CancelCauseFunc // ends the context that Begin returned; nil before that
-	givenBack  int32                   // earlier attempts that do not count
-	unpause    *time.Duration          // not nil: the activity is paused until the report, and then goes on within this time
-	details    *commonpb.Payloads      // of the last heartbeat
-	slot       Slot                    // while a payload waits; between Begin and End the interceptors have their own
-	unread     bool                    // a payload, perhaps of this task, could not be read in an outage
-	release    func()                  // not nil: the clock is paused because a payload waits for Redis
+
+	// For giveback.go and payload.go.
+	unpauseWithin  *time.Duration     // not nil: the activity is paused until the report, and then goes on within this time
+	details        *commonpb.Payloads // of the last heartbeat
+	slot           Slot               // while a payload waits; between Begin and End the interceptors have their own
+	payloadUnread  bool               // a payload, perhaps of this task, could not be read in an outage
+	endPayloadWait func()             // not nil: the clock is paused because a payload waits for Redis
 }
 
+// phase is where a task is; see the package's comment.
 type phase int
 
 const (
@@ -70,13 +75,13 @@ const (
 	reported // or given back: the clock has no more to do
 )
 
-func newClock(t task, s *server, shifted bool) *Clock {
+func newClock(t task, s *server) *Clock {
 	assumed := t.options
 	if t.attempt > 1 && assumed.scheduleToClose > 0 {
 		// Earlier attempts may have got more. The clock must not expire before it has asked.
 		assumed.scheduleToClose = max(assumed.scheduleToClose, t.started.Sub(t.scheduled)+2*restoreTimeout)
 	}
-	c := &Clock{task: t, server: s, shifted: shifted, own: assumed, granted: assumed, grantedAt: t.started}
+	c := &Clock{task: t, server: s, own: assumed, granted: assumed, grantedAt: t.started}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.timer = time.AfterFunc(askFor, c.tick)
@@ -89,7 +94,7 @@ func newClock(t task, s *server, shifted bool) *Clock {
 }
 
 // Shifted reports whether the task came through a Connection.
-func (c *Clock) Shifted() bool { return c.shifted }
+func (c *Clock) Shifted() bool { return c.task.shifted }
 
 // Flexible reports whether the attempt gets more time for its waits. If not, they count as its own time.
 func (c *Clock) Flexible() bool {
@@ -97,8 +102,6 @@ func (c *Clock) Flexible() bool {
 	defer c.mu.Unlock()
 	return c.flexible()
 }
-
-func (c *Clock) flexible() bool { return c.shifted && c.server != nil && !c.refused }
 
 // Pause stops the attempt's time until resume is called, once. Pauses may overlap.
 func (c *Clock) Pause(why Wait) (resume func()) {
@@ -112,6 +115,10 @@ func (c *Clock) Pause(why Wait) (resume func()) {
 	}
 }
 
+// The caller holds mu for the unexported methods of this file, except for tick and ask.
+
+func (c *Clock) flexible() bool { return c.task.shifted && c.server != nil && !c.refused }
+
 func (c *Clock) countPause(why Wait, change int) {
 	now := time.Now()
 	c.account(now)
@@ -123,13 +130,14 @@ func (c *Clock) paused() bool { return c.pauses[ForRedis]+c.pauses[ForTurn] > 0 
 
 // account adds the time since its last call to the waits that are under way.
 func (c *Clock) account(now time.Time) {
+	passed := now.Sub(c.accountedAt)
 	if c.paused() {
-		c.waited += now.Sub(c.accounted)
+		c.allWaits += passed
 	}
 	if c.pauses[ForRedis] > 0 {
-		c.outage += now.Sub(c.accounted)
+		c.redisWaits += passed
 	}
-	c.accounted = now
+	c.accountedAt = now
 }
 
 // credit returns the time that an attempt gets for waits. The usual round trips to Redis are not worth
@@ -144,10 +152,10 @@ func credit(waited time.Duration) time.Duration {
 // endBy returns when options end the attempt.
 func (c *Clock) endBy(o options) time.Time {
 	end := c.task.started.Add(o.startToClose)
-	if all := c.task.scheduled.Add(o.scheduleToClose); o.scheduleToClose > 0 && all.Before(end) {
-		return all
+	if o.scheduleToClose == 0 {
+		return end
 	}
-	return end
+	return earlier(end, c.task.scheduled.Add(o.scheduleToClose))
 }
 
 // deadline returns when the author's time ends if the attempt waits no more from now on.
@@ -157,27 +165,31 @@ func (c *Clock) deadline(now time.Time) time.Time {
 	}
 	c.account(now)
 	due := c.own
-	due.startToClose += credit(c.waited)
+	due.startToClose += credit(c.allWaits)
 	if due.scheduleToClose > 0 {
-		due.scheduleToClose += credit(c.outage)
+		due.scheduleToClose += credit(c.redisWaits)
 	}
 	return c.endBy(due)
 }
 
-// wanted returns the options that the server should have now.
+// wanted returns the options that the server should have now. During a wait they last for askFor from now on.
+// After it they are longer than the author's by exactly the waits.
 func (c *Clock) wanted(now time.Time) options {
 	c.account(now)
-	waited, outage := credit(c.waited), credit(c.outage)
-	if c.paused() && waited > 0 {
-		waited = now.Add(askFor).Sub(c.task.started.Add(c.own.startToClose))
-	}
-	if c.pauses[ForRedis] > 0 && outage > 0 {
-		outage = now.Add(askFor).Sub(c.task.scheduled.Add(c.own.scheduleToClose))
+	askUntil := now.Add(askFor)
+
+	moreStartToClose := credit(c.allWaits)
+	if c.paused() && moreStartToClose > 0 {
+		moreStartToClose = askUntil.Sub(c.task.started.Add(c.own.startToClose))
 	}
 	if c.givenBack > 0 {
-		waited = max(waited, unit) // see Clock.restore
+		moreStartToClose = max(moreStartToClose, unit) // see Clock.restored
 	}
-	return c.own.lengthen(waited, outage, c.granted.attempts)
+	moreScheduleToClose := credit(c.redisWaits)
+	if c.pauses[ForRedis] > 0 && moreScheduleToClose > 0 {
+		moreScheduleToClose = askUntil.Sub(c.task.scheduled.Add(c.own.scheduleToClose))
+	}
+	return c.own.lengthen(moreStartToClose, moreScheduleToClose).withAttempts(c.granted.attempts)
 }
 
 // expiry returns when the attempt ends unless the server grants more.
@@ -186,8 +198,8 @@ func (c *Clock) expiry(now time.Time) time.Time {
 	switch {
 	case !c.paused() || !c.flexible():
 		return earlier(granted, c.deadline(now))
-	case c.pauses[ForRedis] == 0 && c.own.scheduleToClose > 0:
-		return earlier(granted, c.task.scheduled.Add(c.own.scheduleToClose+credit(c.outage)))
+	case c.pauses[ForRedis] == 0 && c.own.scheduleToClose > 0: // a wait for its turn does not stop schedule-to-close
+		return earlier(granted, c.task.scheduled.Add(c.own.scheduleToClose+credit(c.redisWaits)))
 	}
 	return granted
 }
@@ -197,21 +209,27 @@ func (c *Clock) askAt(expiry time.Time) time.Time {
 	return expiry.Add(-min(askBefore, expiry.Sub(c.grantedAt)/2))
 }
 
-// mustAsk reports whether the server would end the attempt at another time than it should.
-func (c *Clock) mustAsk(now time.Time) bool {
+// serverEndsAtWrongTime reports whether the server needs other options, and would take them.
+func (c *Clock) serverEndsAtWrongTime(now time.Time) bool {
 	return c.flexible() && !c.endBy(c.wanted(now)).Equal(c.endBy(c.granted))
 }
 
+// isOver reports whether the timer has no more to do.
+func (c *Clock) isOver() bool { return c.expired || c.phase == reported }
+
 // setTimer has tick called when there may be something to do.
 func (c *Clock) setTimer(now time.Time) {
-	if c.expired || c.phase == reported {
+	if c.isOver() {
 		return
 	}
-	next := c.expiry(now)
-	if ask := c.askAt(next); now.Before(ask) {
-		next = ask
-	} else if c.flexible() && (c.paused() || c.mustAsk(now)) {
-		next = earlier(next, now.Add(unit/2))
+	expiry := c.expiry(now)
+	askAt := c.askAt(expiry)
+	next := expiry
+	switch {
+	case now.Before(askAt):
+		next = askAt
+	case c.flexible() && c.paused(), c.serverEndsAtWrongTime(now): // it looks again and again, until it has asked
+		next = earlier(expiry, now.Add(unit/2))
 	}
 	c.timer.Reset(next.Sub(now))
 }
@@ -219,23 +237,33 @@ func (c *Clock) setTimer(now time.Time) {
 // tick ends the attempt's time, or asks for more. It runs on the timer's goroutine.
 func (c *Clock) tick() {
 	c.mu.Lock()
-	if c.expired || c.phase == reported {
-		c.mu.Unlock()
+	mustAsk := c.advance(time.Now())
+	c.mu.Unlock()
+	if !mustAsk {
 		return
 	}
-	now := time.Now()
+	if !c.updating.TryLock() { // a request is under way, and the next tick looks again
+		return
+	}
+	defer c.updating.Unlock()
+	c.ask()
+}
+
+// advance ends the attempt's time or sets the next tick, and reports whether to ask the server now. The next tick
+// does not wait for that request, which may outlast the time.
+func (c *Clock) advance(now time.Time) (mustAsk bool) {
+	if c.isOver() {
+		return false
+	}
 	expiry := c.expiry(now)
-	ask := !now.Before(c.askAt(expiry)) && now.Before(c.endBy(c.granted)) && c.mustAsk(now)
+	isTimeToAsk := !now.Before(c.askAt(expiry)) && now.Before(c.endBy(c.granted))
+	mustAsk = isTimeToAsk && c.serverEndsAtWrongTime(now)
 	if now.Before(expiry) {
-		c.setTimer(now) // before the request, which may outlast the time
+		c.setTimer(now)
 	} else {
 		c.expire()
 	}
-	c.mu.Unlock()
-	if ask && c.updating.TryLock() {
-		defer c.updating.Unlock()
-		c.ask()
-	}
+	return mustAsk
 }
 
 // ask gives the server the options that it should have. The caller holds updating.
@@ -245,9 +273,18 @@ func (c *Clock) ask() {
 	c.mu.Unlock()
 	ctx, cancel := context.WithDeadline(context.Background(), earlier(end, time.Now().Add(requestTimeout)))
 	defer cancel()
-	if c.read(ctx) == nil {
-		_ = c.write(ctx, c.wanted) // tick tries again while there is time
+	if err := c.read(ctx); err != nil {
+		return // tick tries again while there is time
 	}
+	_ = c.write(ctx, c.wanted) // the same
+}
+
+// enter sets the phase.
+func (c *Clock) enter(next phase) {
+	if c.phase != reported { // the activity's code may complete it by its token
+		c.phase = next
+	}
+	c.followPayloads()
 }
 
 func (c *Clock) expire() {

@@ -73,7 +73,8 @@ func (f *fakeServer) end() time.Duration {
 // begin begins a first attempt.
 func begin(t *testing.T, o options) (*Clock, context.Context, *fakeServer) {
 	f := &fakeServer{t: t, began: time.Now(), options: o}
-	c := newClock(task{token: rand.Text(), attempt: 1, options: o, started: f.began, scheduled: f.began}, &server{service: f}, true)
+	first := task{shifted: true, token: rand.Text(), attempt: 1, options: o, started: f.began, scheduled: f.began}
+	c := newClock(first, &server{service: f})
 	clocks.Store(c.task.token, c)
 	_, ctx := Begin(t.Context(), activity.Info{TaskToken: []byte(c.task.token)}, Call{})
 	t.Cleanup(c.forget)
@@ -89,22 +90,43 @@ func TestClock_ends_the_attempt_after_its_time_and_its_waits(t *testing.T) {
 		wait, want   time.Duration
 		mostRequests int
 	}{
-		"no wait":                         {options: options{startToClose: minute}, want: minute},
-		"a round trip to Redis":           {options: options{startToClose: sec}, wait: time.Millisecond, want: sec},
-		"a short wait":                    {options: options{startToClose: minute}, wait: 5 * sec, want: minute + 5*sec, mostRequests: 2},
-		"an hour's outage":                {options: options{startToClose: sec / 3}, wait: hour, want: hour + sec/3, mostRequests: 2*180 + 4},
-		"the same with schedule-to-close": {options: options{5 * minute, 6 * minute, 0}, wait: hour, want: hour + 5*minute, mostRequests: 2 * 180},
-		"only schedule-to-close":          {options: options{minute, minute, 0}, wait: 2 * minute, want: 3 * minute, mostRequests: 12},
-		"a lock":                          {options: options{startToClose: 10 * sec}, why: ForTurn, wait: minute, want: 70 * sec, mostRequests: 10},
-		"a lock within schedule-to-close": {options: options{minute, 90 * sec, 0}, why: ForTurn, wait: minute, want: 90 * sec, mostRequests: 4},
-		"a lock beyond schedule-to-close": {options: options{10 * sec, minute, 0}, why: ForTurn, wait: hour, want: minute, mostRequests: 8},
-		"a lock and no time of its own":   {options: options{minute, minute, 0}, why: ForTurn, wait: hour, want: minute},
+		"no wait": {
+			options: options{startToClose: minute}, want: minute,
+		},
+		"a round trip to Redis": {
+			options: options{startToClose: sec}, wait: time.Millisecond, want: sec,
+		},
+		"a short wait": {
+			options: options{startToClose: minute}, wait: 5 * sec, want: minute + 5*sec, mostRequests: 2,
+		},
+		"an hour's outage": {
+			options: options{startToClose: sec / 3}, wait: hour, want: hour + sec/3, mostRequests: 2*180 + 4,
+		},
+		"the same with schedule-to-close": {
+			options: options{startToClose: 5 * minute, scheduleToClose: 6 * minute}, wait: hour, want: hour + 5*minute, mostRequests: 2 * 180,
+		},
+		"only schedule-to-close": {
+			options: options{startToClose: minute, scheduleToClose: minute}, wait: 2 * minute, want: 3 * minute, mostRequests: 12,
+		},
+		"a lock": {
+			options: options{startToClose: 10 * sec}, why: ForTurn, wait: minute, want: 70 * sec, mostRequests: 10,
+		},
+		"a lock within schedule-to-close": {
+			options: options{startToClose: minute, scheduleToClose: 90 * sec}, why: ForTurn, wait: minute, want: 90 * sec, mostRequests: 4,
+		},
+		"a lock beyond schedule-to-close": {
+			options: options{startToClose: 10 * sec, scheduleToClose: minute}, why: ForTurn, wait: hour, want: minute, mostRequests: 8,
+		},
+		"a lock and no time of its own": {
+			options: options{startToClose: minute, scheduleToClose: minute}, why: ForTurn, wait: hour, want: minute,
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
 				c, ctx, server := begin(t, test.options)
-				time.AfterFunc(test.wait, c.Pause(test.why))
+				resume := c.Pause(test.why)
+				time.AfterFunc(test.wait, resume)
 				<-ctx.Done()
 				if took := time.Since(server.began); took != test.want || !errors.Is(ctx.Err(), context.DeadlineExceeded) {
 					t.Errorf("the context ended after %v with %v; want %v", took, ctx.Err(), test.want)
@@ -127,7 +149,7 @@ func TestClock_asks_for_little_at_a_time(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c, _, server := begin(t, options{startToClose: 10 * time.Second})
-		defer c.Pause(ForRedis)()
+		c.Pause(ForRedis) // for good
 		for range 100 {
 			<-time.After(7 * time.Second)
 			server.mu.Lock()
@@ -154,7 +176,7 @@ func TestClock_keeps_to_the_authors_time_if_the_server_refuses(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c, ctx, server := begin(t, options{startToClose: time.Minute})
 				server.refusal = test.refusal
-				defer c.Pause(ForRedis)()
+				c.Pause(ForRedis) // for good
 				<-ctx.Done()
 				synctest.Wait()
 				if took := time.Since(server.began); took != time.Minute || server.requests > test.mostRequests {
@@ -169,7 +191,7 @@ func TestWithoutUnits_undoes_lengthen_and_nothing_else(t *testing.T) {
 	t.Parallel()
 	for _, own := range []time.Duration{time.Millisecond, 1234 * time.Millisecond, 5 * time.Minute, 1000 * time.Hour} {
 		for _, more := range []time.Duration{0, time.Nanosecond, time.Second, 24 * time.Hour} {
-			if got := withoutUnits(options{startToClose: own}.lengthen(more, 0, 0).startToClose); got != own {
+			if got := withoutUnits(options{startToClose: own}.lengthen(more, 0).startToClose); got != own {
 				t.Errorf("%v, lengthened by %v: got %v back", own, more, got)
 			}
 		}

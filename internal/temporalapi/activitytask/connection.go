@@ -73,30 +73,45 @@ func (n Connection) Intercept(
 const shift = 10 * 365 * 24 * time.Hour
 
 // arrive starts the clock of a task, and moves the SDK's deadline.
-func (n Connection) arrive(t *workflowservice.PollActivityTaskQueueResponse, conn grpc.ClientConnInterface, slot Slot) {
-	standalone := t.GetWorkflowExecution().GetWorkflowId() == ""
-	if standalone || clockOf(t.GetTaskToken()) != nil { // an empty reply, too; or the connection has two of these
+func (n Connection) arrive(arrived *workflowservice.PollActivityTaskQueueResponse, conn grpc.ClientConnInterface, slot Slot) {
+	if arrived.GetWorkflowExecution().GetWorkflowId() == "" { // a standalone activity, or an empty reply
 		return
 	}
-	now := time.Now()
-	queued := max(t.GetStartedTime().AsTime().Sub(t.GetScheduledTime().AsTime()), 0) // both by the server's clock
-	// The SDK reads the server's time by this machine's clock. If that is behind, the clock would ask too late.
-	scheduled := now.Add(-max(queued, now.Sub(t.GetScheduledTime().AsTime())))
-	o := options{t.GetStartToCloseTimeout().AsDuration(), t.GetScheduleToCloseTimeout().AsDuration(), t.GetRetryPolicy().GetMaximumAttempts()}
-	c := newClock(
-		task{
-			token: string(t.GetTaskToken()), attempt: t.GetAttempt(), options: o, started: now, scheduled: scheduled,
-			heartbeat: t.GetHeartbeatTimeout().AsDuration(), logger: n.Logger,
-		},
-		&server{workflowservice.NewWorkflowServiceClient(conn), t.GetWorkflowNamespace(), t.GetWorkflowExecution(), t.GetActivityId()},
-		true,
-	)
+	if clockOf(arrived.GetTaskToken()) != nil { // the connection has this interceptor twice
+		return
+	}
+	c := newClock(n.taskOf(arrived), &server{
+		service:    workflowservice.NewWorkflowServiceClient(conn),
+		namespace:  arrived.GetWorkflowNamespace(),
+		execution:  arrived.GetWorkflowExecution(),
+		activityID: arrived.GetActivityId(),
+	})
 	clocks.Store(c.task.token, c)
+	arrived.StartToCloseTimeout = durationpb.New(shift)
+	arrived.ScheduleToCloseTimeout = nil
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.details, c.slot = t.GetHeartbeatDetails(), slot
+	c.details = arrived.GetHeartbeatDetails()
+	c.slot = slot
 	c.enter(arriving)
-	t.StartToCloseTimeout, t.ScheduleToCloseTimeout = durationpb.New(shift), nil
+}
+
+func (n Connection) taskOf(arrived *workflowservice.PollActivityTaskQueueResponse) task {
+	now := time.Now()
+	scheduledAt := arrived.GetScheduledTime().AsTime() // by the server's clock
+	// The SDK reads the server's time by this machine's clock. If that is behind, the clock would ask too late.
+	age := max(now.Sub(scheduledAt), arrived.GetStartedTime().AsTime().Sub(scheduledAt), 0)
+	return task{
+		shifted:   true,
+		token:     string(arrived.GetTaskToken()),
+		attempt:   arrived.GetAttempt(),
+		options:   optionsOf(arrived),
+		started:   now,
+		scheduled: now.Add(-age),
+		heartbeat: arrived.GetHeartbeatTimeout().AsDuration(),
+		logger:    n.Logger,
+	}
 }
 
 // report sends the result of an attempt, unless its time is over. The SDK drops such a result, too, so
@@ -109,7 +124,8 @@ func report(ctx context.Context, token []byte, send func(context.Context) error)
 	defer c.resumeActivity()
 	c.forget()
 	c.mu.Lock()
-	late, paused := c.expired, c.unpause != nil
+	late := c.expired
+	paused := c.unpauseWithin != nil
 	c.mu.Unlock()
 	switch {
 	case late:
@@ -133,7 +149,7 @@ func (c *Clock) forget() {
 	clocks.CompareAndDelete(c.task.token, c)
 }
 
-// forgetSoon is for a clock whose time is over. The SDK does not report every task.
+// forgetSoon is for a clock whose time is over. The SDK does not report every task. The caller holds mu.
 func (c *Clock) forgetSoon() {
 	c.timer.Stop()
 	c.timer = time.AfterFunc(time.Hour, func() {

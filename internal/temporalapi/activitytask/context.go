@@ -15,6 +15,7 @@ type deadlineContext struct {
 	done chan struct{}
 }
 
+// withDeadline returns a context that ends with the attempt's time.
 func (c *Clock) withDeadline(parent context.Context) context.Context {
 	inner, cancel := context.WithCancelCause(parent)
 	ctx := &deadlineContext{Context: inner, clock: c, done: make(chan struct{})}
@@ -22,7 +23,8 @@ func (c *Clock) withDeadline(parent context.Context) context.Context {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.endContext = cancel
-	if now := time.Now(); c.expired || !now.Before(c.expiry(now)) { // the code must not begin before the timer has fired
+	now := time.Now()
+	if c.expired || !now.Before(c.expiry(now)) { // the timer may be late, and the code must not begin meanwhile
 		c.expire()
 	}
 	return ctx
@@ -45,7 +47,7 @@ func (d *deadlineContext) Err() error {
 	if err == nil {
 		return nil
 	}
-	<-d.done
+	<-d.done // whoever gets an error finds Done closed
 	if errors.Is(context.Cause(d.Context), context.DeadlineExceeded) {
 		return context.DeadlineExceeded
 	}

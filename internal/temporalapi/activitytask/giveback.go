@@ -30,46 +30,29 @@ func (c *Clock) GiveBack(ctx context.Context, why Wait, delay time.Duration) boo
 	defer cancel()
 	c.updating.Lock()
 	defer c.updating.Unlock()
+
 	c.mu.Lock()
-	useless, details := c.expired || c.refused, c.details
+	tooLate := c.expired || c.refused
 	c.mu.Unlock()
-	if useless || c.read(ctx) != nil {
+	if tooLate {
 		return false
 	}
-	// The SDK holds heartbeats back, and may not know of a cancellation or of an operator's pause yet.
-	var state *workflowservice.RecordActivityTaskHeartbeatResponse
-	if c.shifted {
-		err := repeat(ctx, func() (err error) {
-			state, err = c.server.heartbeat(ctx, c.task.token, details)
-			return err
-		})
-		if isGone(err) { // the activity has another attempt by now
-			c.undoIfReset(ctx)
-		}
-		if err != nil {
-			return false
-		}
-	}
-	if state.GetCancelRequested() { // the server would take a failure for the activity's result
+	if err := c.read(ctx); err != nil {
 		return false
 	}
-
-	// The server ends retries at the schedule-to-close time-out that the activity was scheduled with,
-	// whatever it has granted since. Only an activity that is paused gets another attempt after that.
-	all := c.task.options.scheduleToClose
-	pause := all > 0 && time.Since(c.task.scheduled)+delay+reportMargin > all && !state.GetActivityPaused()
-	if pause && !c.pauseUntilReported(ctx, delay) {
-		pause = false
-		if time.Since(c.task.scheduled)+delay > all {
+	state, err := c.askForState(ctx)
+	if err != nil || state.GetCancelRequested() { // after a cancellation, the server would take a failure for the result
+		return false
+	}
+	if !state.GetActivityPaused() {
+		if retries := c.ensureRetry(ctx, delay); !retries {
 			return false
 		}
 	}
 
-	err := c.write(ctx, func(now time.Time) options { return c.forNextAttempt(now, why, delay) })
-	if err != nil && (isRefusal(err) || isGone(err)) {
-		if pause {
-			c.resumeActivity()
-		}
+	err = c.write(ctx, func(now time.Time) options { return c.forNextAttempt(now, why, delay) })
+	if isFinal(err) {
+		c.resumeActivity()
 		return false
 	}
 	// A request without a reply may have been executed. If the attempt went on, the code could then run
@@ -80,10 +63,48 @@ func (c *Clock) GiveBack(ctx context.Context, why Wait, delay time.Duration) boo
 	return true
 }
 
+// askForState sends a heartbeat, whose reply tells of a cancellation and of an operator's pause. The SDK holds
+// heartbeats back, and may not know of these yet. The state is nil if the clock does not have the task's token.
+func (c *Clock) askForState(ctx context.Context) (state *workflowservice.RecordActivityTaskHeartbeatResponse, err error) {
+	if !c.task.shifted {
+		return nil, nil
+	}
+	c.mu.Lock()
+	details := c.details
+	c.mu.Unlock()
+	err = repeat(ctx, func() (err error) {
+		state, err = c.server.heartbeat(ctx, c.task.token, details)
+		return err
+	})
+	if isGone(err) { // the activity has another attempt by now
+		c.undoIfReset(ctx)
+	}
+	return state, err
+}
+
+// ensureRetry reports whether the server will start another attempt after this delay. It ends retries at the
+// schedule-to-close time-out that the activity was scheduled with, whatever it has granted since. Only an activity
+// that is paused gets another attempt after that, so ensureRetry pauses it if need be.
+func (c *Clock) ensureRetry(ctx context.Context, delay time.Duration) bool {
+	if c.task.options.scheduleToClose == 0 {
+		return true
+	}
+	lastRetry := c.task.scheduled.Add(c.task.options.scheduleToClose)
+	if time.Until(lastRetry) >= delay+reportMargin {
+		return true
+	}
+	if paused := c.pauseUntilReported(ctx, delay); paused {
+		return true
+	}
+	return time.Until(lastRetry) >= delay // with luck
+}
+
 // undoIfReset takes back the attempts that workers have added, if an operator has reset the activity during this
 // attempt. The server then counts from 1 again, and ends this attempt by its time-out, which must not count.
 func (c *Clock) undoIfReset(ctx context.Context) {
-	if attempt := c.server.attempt(ctx); attempt == 0 || attempt >= c.task.attempt {
+	present := c.server.attempt(ctx)
+	wasReset := 0 < present && present < c.task.attempt
+	if !wasReset {
 		return
 	}
 	_ = c.write(ctx, func(time.Time) options {
@@ -96,22 +117,23 @@ func (c *Clock) undoIfReset(ctx context.Context) {
 	})
 }
 
-// forNextAttempt returns the options with which the attempt is given back.
+// forNextAttempt returns the options with which the attempt is given back. The caller holds mu.
 func (c *Clock) forNextAttempt(now time.Time, why Wait, delay time.Duration) options {
 	c.account(now)
-	outage := c.outage
+	moreScheduleToClose := c.redisWaits
 	if why == ForRedis {
-		outage += 2*delay + time.Second // an unpause takes up to twice the delay, and the server's timers are late
+		moreScheduleToClose += 2*delay + time.Second // an unpause takes up to twice the delay, and the server's timers are late
 	}
-	// Start-to-close lasts until the report, and has at least the unit that Clock.restore looks for.
-	more := max(now.Add(reportMargin).Sub(c.task.started.Add(c.own.startToClose)), unit)
-	return c.own.lengthen(more, max(outage, unit), cmp.Or(c.granted.attempts, unbounded)+1)
+	// Start-to-close lasts until the report, and has at least the unit that Clock.restored looks for.
+	moreStartToClose := now.Add(reportMargin).Sub(c.task.started.Add(c.own.startToClose))
+	longer := c.own.lengthen(max(moreStartToClose, unit), max(moreScheduleToClose, unit))
+	return longer.withAttempts(cmp.Or(c.granted.attempts, unbounded) + 1)
 }
 
 // pauseUntilReported pauses the activity, and reports whether that worked. Only a Connection sees the
 // report, after which the activity has to go on.
 func (c *Clock) pauseUntilReported(ctx context.Context, delay time.Duration) bool {
-	if !c.shifted {
+	if !c.task.shifted {
 		return false
 	}
 	err := c.server.pause(ctx)
@@ -121,22 +143,23 @@ func (c *Clock) pauseUntilReported(ctx context.Context, delay time.Duration) boo
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	jitter := 2 * delay
-	c.unpause = &jitter // also after an error: the request may have been executed
+	c.unpauseWithin = &jitter // also after an error: the request may have been executed
 	return err == nil
 }
 
-// resumeActivity undoes pauseUntilReported.
+// resumeActivity undoes pauseUntilReported, if that was called.
 func (c *Clock) resumeActivity() {
 	c.mu.Lock()
-	jitter := c.unpause
-	c.unpause = nil
+	jitter := c.unpauseWithin
+	c.unpauseWithin = nil
 	c.mu.Unlock()
 	if jitter == nil {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
 	defer cancel()
-	if err := c.server.unpause(ctx, *jitter); err != nil && !isGone(err) {
+	err := c.server.unpause(ctx, *jitter)
+	if err != nil && !isGone(err) {
 		c.task.logger.Error("an activity stays paused; continue it with `temporal activity unpause`",
 			"op", "activity", "workflow_id", c.server.execution.GetWorkflowId(), "activity_id", c.server.activityID, "error", err)
 	}

@@ -31,24 +31,28 @@ func withoutUnits(timeout time.Duration) time.Duration {
 
 // lengthen returns options with longer time-outs, and never with shorter ones: the server would cut the
 // heartbeat time-out to them for good.
-func (o options) lengthen(startToClose, scheduleToClose time.Duration, attempts int32) options {
-	o.attempts = attempts
-	base := o.startToClose.Truncate(time.Millisecond)
+func (o options) lengthen(moreStartToClose, moreScheduleToClose time.Duration) options {
+	rounded := o.startToClose.Truncate(time.Millisecond)
 	var units int64
-	if startToClose > 0 {
-		units = unitsIn(o.startToClose - base + startToClose)
+	if moreStartToClose > 0 {
+		units = unitsIn(o.startToClose - rounded + moreStartToClose)
 	}
 	if o.scheduleToClose > 0 {
-		o.scheduleToClose += max(scheduleToClose, 0)
+		o.scheduleToClose += max(moreScheduleToClose, 0)
 		units = min(units, unitsIn(o.scheduleToClose-o.startToClose)) // more is of no use
 	}
 	if units <= 0 {
 		return o
 	}
-	o.startToClose = base + time.Duration(units)*unit
+	o.startToClose = rounded + time.Duration(units)*unit
 	if o.scheduleToClose > 0 { // the server would cut start-to-close to it, and so to no multiple of unit
 		o.scheduleToClose = max(o.scheduleToClose, o.startToClose)
 	}
+	return o
+}
+
+func (o options) withAttempts(attempts int32) options {
+	o.attempts = attempts
 	return o
 }
 
@@ -56,24 +60,24 @@ func (o options) lengthen(startToClose, scheduleToClose time.Duration, attempts 
 // that of an earlier attempt. The caller holds updating.
 func (c *Clock) read(ctx context.Context) error {
 	c.mu.Lock()
-	over := c.phase == reported
+	isReported := c.phase == reported
 	c.mu.Unlock()
-	if over {
+	if isReported {
 		return context.Canceled
 	}
-	now, err := c.server.setOptions(ctx, options{}, options{})
+	present, err := c.server.getOptions(ctx)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if err != nil {
 		return c.failed(err)
 	}
-	if now.startToClose != c.granted.startToClose {
-		c.own.startToClose = withoutUnits(now.startToClose)
+	if present.startToClose != c.granted.startToClose {
+		c.own.startToClose = withoutUnits(present.startToClose)
 	}
-	if now.scheduleToClose != c.granted.scheduleToClose {
-		c.own.scheduleToClose = now.scheduleToClose
+	if present.scheduleToClose != c.granted.scheduleToClose {
+		c.own.scheduleToClose = present.scheduleToClose
 	}
-	c.granted = now
+	c.granted = present
 	return nil
 }
 
@@ -81,7 +85,8 @@ func (c *Clock) read(ctx context.Context) error {
 // updating.
 func (c *Clock) write(ctx context.Context, want func(now time.Time) options) error {
 	c.mu.Lock()
-	from, to := c.granted, want(time.Now())
+	from := c.granted
+	to := want(time.Now())
 	c.mu.Unlock()
 	var err error
 	if to != from {
@@ -92,14 +97,15 @@ func (c *Clock) write(ctx context.Context, want func(now time.Time) options) err
 	if err != nil {
 		return c.failed(err)
 	}
-	c.granted, c.grantedAt = to, time.Now()
+	c.granted = to
+	c.grantedAt = time.Now()
 	c.setTimer(c.grantedAt)
 	return nil
 }
 
-// failed notes what the error of a request means for further ones, and returns it.
+// failed notes what the error of a request means for further ones, and returns it. The caller holds mu.
 func (c *Clock) failed(err error) error {
-	if !isRefusal(err) && !isGone(err) {
+	if !isFinal(err) {
 		return err
 	}
 	c.refused = true

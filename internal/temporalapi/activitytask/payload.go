@@ -29,46 +29,46 @@ func PayloadWaits() (done func()) {
 
 // PayloadUnread says that a payload has waited for Redis in vain, so that its task is about to fail.
 func PayloadUnread() {
-	for _, value := range clocks.Range {
-		c, _ := value.(*Clock)
-		c.mu.Lock()
-		c.unread = c.phase == arriving
-		c.mu.Unlock()
-	}
+	eachClock(func(c *Clock) { c.payloadUnread = c.phase == arriving })
 }
 
+// countPayloads counts a payload that begins or ends to wait. The first and the last one concern all clocks.
 func countPayloads(change int64) {
 	payloadsMu.Lock()
 	defer payloadsMu.Unlock()
-	if now := waitingPayloads.Add(change); now > 0 && now-change > 0 {
-		return
+	before := waitingPayloads.Load()
+	after := waitingPayloads.Add(change)
+	if before == 0 || after == 0 {
+		eachClock((*Clock).followPayloads)
 	}
+}
+
+// eachClock calls f for each clock, under its mu.
+func eachClock(f func(*Clock)) {
 	for _, value := range clocks.Range {
 		c, _ := value.(*Clock)
 		c.mu.Lock()
-		c.enter(c.phase)
+		f(c)
 		c.mu.Unlock()
 	}
 }
 
-// enter sets the phase, and pauses the clock and frees the slot for as long as a payload may hold up the task.
-func (c *Clock) enter(next phase) {
-	if c.phase != reported { // the activity's code may complete it by its token
-		c.phase = next
-	}
-	heldUp := (c.phase == arriving || c.phase == reporting) && !c.expired && waitingPayloads.Load() > 0
+// followPayloads pauses the clock and frees the slot for as long as a payload may hold up the task. The caller holds mu.
+func (c *Clock) followPayloads() {
+	isWithSDK := c.phase == arriving || c.phase == reporting
+	heldUp := isWithSDK && !c.expired && waitingPayloads.Load() > 0
 	switch {
-	case heldUp && c.release == nil:
-		ctx, cancel := context.WithCancel(context.Background())
-		c.release = cancel
+	case heldUp && c.endPayloadWait == nil:
+		waiting, end := context.WithCancel(context.Background())
+		c.endPayloadWait = end
 		c.countPause(ForRedis, +1)
 		c.slot.StepAside()
 		if c.task.heartbeat > 0 {
-			go c.heartbeat(ctx, c.details)
+			go c.heartbeat(waiting, c.details)
 		}
-	case !heldUp && c.release != nil:
-		c.release()
-		c.release = nil
+	case !heldUp && c.endPayloadWait != nil:
+		c.endPayloadWait()
+		c.endPayloadWait = nil
 		c.countPause(ForRedis, -1)
 		c.slot.Leave()
 	}
@@ -85,15 +85,18 @@ func noteDetails(heartbeat *workflowservice.RecordActivityTaskHeartbeatRequest) 
 
 // heartbeat sends heartbeats until ctx ends. Those of the SDK are out of reach here.
 func (c *Clock) heartbeat(ctx context.Context, details *commonpb.Payloads) {
-	for next := unit; ; next = c.task.heartbeat / 2 {
+	pause := unit // the first one comes soon: the time-out may be nearly over
+	for {
 		select {
-		case <-time.After(next):
+		case <-time.After(pause):
 		case <-ctx.Done():
 			return
 		}
-		if _, err := c.server.heartbeat(ctx, c.task.token, details); isGone(err) {
+		_, err := c.server.heartbeat(ctx, c.task.token, details)
+		if isGone(err) {
 			return
 		}
+		pause = c.task.heartbeat / 2
 	}
 }
 
@@ -108,10 +111,13 @@ func giveBackUnread(ctx context.Context, report *workflowservice.RespondActivity
 		return
 	}
 	c.mu.Lock()
-	unread := c.phase == arriving && c.unread
+	unread := c.phase == arriving && c.payloadUnread
 	c.mu.Unlock()
 	failure := report.GetFailure().GetApplicationFailureInfo()
-	if unread && failure != nil && c.GiveBack(ctx, ForRedis, unreadDelay) {
+	if !unread || failure == nil {
+		return
+	}
+	if c.GiveBack(ctx, ForRedis, unreadDelay) {
 		failure.NextRetryDelay = durationpb.New(unreadDelay)
 	}
 }

@@ -25,8 +25,13 @@ type server struct {
 	activityID string
 }
 
+// getOptions returns the activity's options. The server has no request for that but an update of no field.
+func (s *server) getOptions(ctx context.Context) (options, error) {
+	return s.setOptions(ctx, options{}, options{})
+}
+
 // setOptions sets the fields in which to differs from from, and returns all options.
-func (s *server) setOptions(ctx context.Context, from, to options) (now options, err error) {
+func (s *server) setOptions(ctx context.Context, from, to options) (present options, err error) {
 	request := &workflowservice.UpdateActivityOptionsRequest{
 		Namespace: s.namespace,
 		Execution: s.execution,
@@ -40,11 +45,25 @@ func (s *server) setOptions(ctx context.Context, from, to options) (now options,
 	}
 	err = repeat(ctx, func() error {
 		response, err := s.service.UpdateActivityOptions(ctx, request)
-		o := response.GetActivityOptions()
-		now = options{o.GetStartToCloseTimeout().AsDuration(), o.GetScheduleToCloseTimeout().AsDuration(), o.GetRetryPolicy().GetMaximumAttempts()}
+		present = optionsOf(response.GetActivityOptions())
 		return err
 	})
-	return now, err
+	return present, err
+}
+
+// withOptions is a message of the server that has the options of an activity.
+type withOptions interface {
+	GetStartToCloseTimeout() *durationpb.Duration
+	GetScheduleToCloseTimeout() *durationpb.Duration
+	GetRetryPolicy() *commonpb.RetryPolicy
+}
+
+func optionsOf(message withOptions) options {
+	return options{
+		startToClose:    message.GetStartToCloseTimeout().AsDuration(),
+		scheduleToClose: message.GetScheduleToCloseTimeout().AsDuration(),
+		attempts:        message.GetRetryPolicy().GetMaximumAttempts(),
+	}
 }
 
 func changed(from, to options) *fieldmaskpb.FieldMask {
@@ -109,9 +128,10 @@ func (s *server) unpause(ctx context.Context, jitter time.Duration) error {
 // repeat repeats a request until the server has given a final answer, or ctx ends. The server may be busy
 // or limit the namespace's rate, so the pauses double.
 func repeat(ctx context.Context, request func() error) error {
-	for pause := 50 * time.Millisecond; ; pause *= 2 {
+	pause := 50 * time.Millisecond
+	for {
 		err := request()
-		if err == nil || isRefusal(err) || isGone(err) {
+		if err == nil || isFinal(err) {
 			return err
 		}
 		select {
@@ -119,8 +139,12 @@ func repeat(ctx context.Context, request func() error) error {
 		case <-ctx.Done():
 			return err
 		}
+		pause *= 2
 	}
 }
+
+// isFinal reports whether the server would fail the same request in the same way.
+func isFinal(err error) bool { return isRefusal(err) || isGone(err) }
 
 // isRefusal reports whether the server does not have the request, or does not allow it.
 func isRefusal(err error) bool {

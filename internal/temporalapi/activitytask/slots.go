@@ -70,7 +70,12 @@ func (s *Slots) reserve() (*worker.SlotPermit, <-chan struct{}) {
 func (*Slots) MarkSlotUsed(worker.SlotMarkUsedInfo) {}
 
 // ReleaseSlot implements worker.SlotSupplier.
-func (s *Slots) ReleaseSlot(worker.SlotReleaseInfo) { s.add(&s.permits, -1) }
+func (s *Slots) ReleaseSlot(worker.SlotReleaseInfo) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.permits--
+	s.wakeReservers()
+}
 
 // MaxSlots implements worker.SlotSupplier. The SDK subtracts all attempts from it for its metric of
 // available slots.
@@ -80,10 +85,15 @@ func (s *Slots) MaxSlots() int {
 	return s.size + s.waiting
 }
 
-func (s *Slots) add(count *int, change int) {
+func (s *Slots) countWaiting(change int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	*count += change
+	s.waiting += change
+	s.wakeReservers()
+}
+
+// wakeReservers makes those who wait in ReserveSlot try again. The caller holds mu.
+func (s *Slots) wakeReservers() {
 	if s.freed != nil {
 		close(s.freed)
 		s.freed = nil
@@ -93,19 +103,27 @@ func (s *Slots) add(count *int, change int) {
 // Slot is the part that one attempt has in the Slots of its worker. The zero value is that of an attempt
 // which keeps the SDK's slot whatever it does. It is not safe for concurrent use.
 type Slot struct {
-	slots          *Slots
-	taken, waiting bool
+	slots *Slots
+	state slotState
 }
+
+type slotState int
+
+const (
+	unused  slotState = iota
+	taken             // the attempt may run its code
+	waiting           // the worker may take another task in its place
+)
 
 // TryTake takes a slot for the attempt's code if one is free, and reports whether it has one.
 func (s *Slot) TryTake() bool {
-	if s.slots == nil || s.taken {
+	if s.slots == nil || s.state == taken {
 		return true
 	}
 	if !s.slots.code.TryAcquire(1) {
 		return false
 	}
-	s.set(true, false)
+	s.enter(taken)
 	return true
 }
 
@@ -118,28 +136,29 @@ func (s *Slot) Take(ctx context.Context) error {
 	if err := s.slots.code.Acquire(ctx, 1); err != nil {
 		return err
 	}
-	s.set(true, false)
+	s.enter(taken)
 	return nil
 }
 
 // StepAside lets the worker take another task while this attempt waits.
-func (s *Slot) StepAside() { s.set(false, true) }
+func (s *Slot) StepAside() { s.enter(waiting) }
 
 // Leave says that the attempt neither runs its code nor waits any more.
-func (s *Slot) Leave() { s.set(false, false) }
+func (s *Slot) Leave() { s.enter(unused) }
 
-func (s *Slot) set(taken, waiting bool) {
-	if s.slots == nil {
+// enter changes the state. For taken, the caller has acquired the slot.
+func (s *Slot) enter(next slotState) {
+	if s.slots == nil || next == s.state {
 		return
 	}
-	if s.taken && !taken {
+	switch s.state {
+	case taken:
 		s.slots.code.Release(1)
+	case waiting:
+		s.slots.countWaiting(-1)
 	}
-	switch {
-	case waiting && !s.waiting:
-		s.slots.add(&s.slots.waiting, +1)
-	case !waiting && s.waiting:
-		s.slots.add(&s.slots.waiting, -1)
+	if next == waiting {
+		s.slots.countWaiting(+1)
 	}
-	s.taken, s.waiting = taken, waiting
+	s.state = next
 }

@@ -6,22 +6,35 @@ import (
 	"testing/synctest"
 )
 
+// takesTask reserves a slot as the SDK does before it polls, and reports whether it got one.
+func takesTask(slots *Slots) bool { return slots.TryReserveSlot(nil) != nil }
+
 func TestSlots_let_others_run_while_an_attempt_waits(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		slots := NewSlots(1, 10)
 		waiter, other := Slot{slots: slots}, Slot{slots: slots}
-		if slots.TryReserveSlot(nil) == nil || !waiter.TryTake() || slots.TryReserveSlot(nil) != nil {
-			t.Fatal("one slot does not take exactly one task")
+		if !takesTask(slots) {
+			t.Fatal("the worker takes no task")
 		}
+		if !waiter.TryTake() {
+			t.Fatal("the first attempt gets no slot")
+		}
+		if takesTask(slots) {
+			t.Fatal("a worker with one slot takes a second task")
+		}
+
 		polled := make(chan error)
 		go func() {
 			_, err := slots.ReserveSlot(context.Background(), nil)
 			polled <- err
 		}()
 		waiter.StepAside()
-		if err := <-polled; err != nil || !other.TryTake() {
-			t.Fatalf("got %v; want a slot for another task", err)
+		if err := <-polled; err != nil {
+			t.Fatalf("got %v; want the worker to take another task", err)
+		}
+		if !other.TryTake() {
+			t.Fatal("the other task gets no slot while the first one waits")
 		}
 
 		resumed := make(chan error, 1)
@@ -32,19 +45,27 @@ func TestSlots_let_others_run_while_an_attempt_waits(t *testing.T) {
 		}
 		other.Leave()
 		slots.ReleaseSlot(nil)
-		if err := <-resumed; err != nil || slots.TryReserveSlot(nil) != nil {
-			t.Errorf("got %v; want the attempt to have the only slot", err)
+		if err := <-resumed; err != nil {
+			t.Errorf("got %v; want the first attempt to have the slot again", err)
+		}
+		if takesTask(slots) {
+			t.Error("the worker takes another task while its only slot is taken")
 		}
 	})
 }
 
 func TestSlots_take_no_more_tasks_while_too_many_attempts_wait(t *testing.T) {
 	t.Parallel()
-	slots, taken := NewSlots(1, 3), 0
-	for ; taken < 10 && slots.TryReserveSlot(nil) != nil; taken++ {
-		(&Slot{slots: slots}).StepAside()
+	const mostWaiting = 3
+	slots := NewSlots(1, mostWaiting)
+	for n := range mostWaiting {
+		if !takesTask(slots) {
+			t.Fatalf("the worker takes no task while %d attempts wait", n)
+		}
+		attempt := Slot{slots: slots}
+		attempt.StepAside()
 	}
-	if taken != 3 {
-		t.Errorf("the worker took %d tasks that wait; want 3", taken)
+	if takesTask(slots) {
+		t.Errorf("the worker takes another task while %d attempts wait", mostWaiting)
 	}
 }

@@ -24,25 +24,41 @@ const sdkSlots = 1000
 func Configure(o *worker.Options, queue string, mostWaiting int) (*Worker, error) {
 	w := &Worker{queue: queue}
 	if o.Tuner == nil && mostWaiting > 0 {
-		w.slots = NewSlots(cmp.Or(max(o.MaxConcurrentActivityExecutionSize, 0), sdkSlots), mostWaiting)
-		fixed, err := worker.NewFixedSizeTuner(worker.FixedSizeTunerOptions{
-			NumWorkflowSlots:      o.MaxConcurrentWorkflowTaskExecutionSize,
-			NumActivitySlots:      o.MaxConcurrentActivityExecutionSize,
-			NumLocalActivitySlots: o.MaxConcurrentLocalActivityExecutionSize,
-			NumNexusSlots:         o.MaxConcurrentNexusTaskExecutionSize,
-		})
-		if err != nil {
+		size := o.MaxConcurrentActivityExecutionSize
+		if size <= 0 {
+			size = sdkSlots
+		}
+		w.slots = NewSlots(size, mostWaiting)
+		if err := setTuner(o, w.slots); err != nil {
 			return nil, err
 		}
-		o.Tuner = tuner{fixed, w.slots}
-		// The SDK refuses these beside a tuner. It also refuses a single workflow slot, and still has to see that.
-		o.MaxConcurrentActivityExecutionSize, o.MaxConcurrentLocalActivityExecutionSize, o.MaxConcurrentNexusTaskExecutionSize = 0, 0, 0
-		if o.MaxConcurrentWorkflowTaskExecutionSize != 1 {
-			o.MaxConcurrentWorkflowTaskExecutionSize = 0
-		}
 	}
-	o.BackgroundActivityContext = context.WithValue(cmp.Or(o.BackgroundActivityContext, context.Background()), workerKey{}, w)
+	background := cmp.Or(o.BackgroundActivityContext, context.Background())
+	o.BackgroundActivityContext = context.WithValue(background, workerKey{}, w)
 	return w, nil
+}
+
+// setTuner replaces the numbers of slots in a worker's options by a tuner that has the same.
+func setTuner(o *worker.Options, slots *Slots) error {
+	fixed, err := worker.NewFixedSizeTuner(worker.FixedSizeTunerOptions{
+		NumWorkflowSlots:      o.MaxConcurrentWorkflowTaskExecutionSize,
+		NumActivitySlots:      o.MaxConcurrentActivityExecutionSize,
+		NumLocalActivitySlots: o.MaxConcurrentLocalActivityExecutionSize,
+		NumNexusSlots:         o.MaxConcurrentNexusTaskExecutionSize,
+	})
+	if err != nil {
+		return err
+	}
+	o.Tuner = tuner{WorkerTuner: fixed, slots: slots}
+
+	// The SDK refuses these beside a tuner.
+	o.MaxConcurrentActivityExecutionSize = 0
+	o.MaxConcurrentLocalActivityExecutionSize = 0
+	o.MaxConcurrentNexusTaskExecutionSize = 0
+	if o.MaxConcurrentWorkflowTaskExecutionSize != 1 { // it also refuses a single workflow slot, and still has to see that
+		o.MaxConcurrentWorkflowTaskExecutionSize = 0
+	}
+	return nil
 }
 
 // tuner is the SDK's own, with other slots for activities.

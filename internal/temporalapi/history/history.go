@@ -6,6 +6,7 @@
 package history
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -39,7 +40,8 @@ func CloseEvent(ctx context.Context, server workflowservice.WorkflowServiceClien
 		WaitNewEvent:           wait,
 		SkipArchival:           true,
 	}
-	for pause := firstPause; ; pause *= 2 {
+	pause := firstPause
+	for {
 		last, err := lastEvent(ctx, server, request)
 		if err == nil && (last != nil || !wait) {
 			return last, nil
@@ -47,11 +49,9 @@ func CloseEvent(ctx context.Context, server workflowservice.WorkflowServiceClien
 		select {
 		case <-time.After(pause):
 		case <-ctx.Done():
-			if err != nil {
-				return nil, err
-			}
-			return nil, ctx.Err()
+			return nil, cmp.Or(err, ctx.Err())
 		}
+		pause *= 2
 	}
 }
 

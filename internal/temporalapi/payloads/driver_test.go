@@ -41,17 +41,23 @@ func payloadOf(size int) *commonpb.Payload {
 
 var order = converter.StorageDriverWorkflowInfo{WorkflowID: "order"}
 
-// wantStored stores a payload, and reads it back.
-func wantStored(t *testing.T, d *Driver, payload *commonpb.Payload) (claim map[string]string) {
+// storeAndReadBack fails the test unless it reads the payload that it stored.
+func storeAndReadBack(t *testing.T, d *Driver, payload *commonpb.Payload) (claim map[string]string) {
 	t.Helper()
 	claim, err := d.store(t.Context(), order, payload)
 	if err != nil {
 		t.Fatal(err)
 	}
 	raw, err := d.read(t.Context(), claim)
+	if err != nil {
+		t.Fatal(err)
+	}
 	got := new(commonpb.Payload)
-	if err != nil || proto.Unmarshal(raw, got) != nil || !proto.Equal(got, payload) {
-		t.Fatalf("read %d bytes, %v; want the %d that were stored", len(got.GetData()), err, len(payload.GetData()))
+	if err := proto.Unmarshal(raw, got); err != nil {
+		t.Fatal(err)
+	}
+	if !proto.Equal(got, payload) {
+		t.Fatalf("read %d bytes; want the %d that were stored", len(got.GetData()), len(payload.GetData()))
 	}
 	return claim
 }
@@ -60,7 +66,7 @@ func TestRead_reports_a_client_that_the_program_has_closed(t *testing.T) {
 	t.Parallel()
 	client := redis.NewClient(&redis.Options{Addr: mini.Start(t).Addr()})
 	d := newDriver(t, redisstate.Options{Client: client})
-	claim := wantStored(t, d, payloadOf(10))
+	claim := storeAndReadBack(t, d, payloadOf(10))
 	if err := client.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -105,10 +111,10 @@ func TestStore_sends_an_equal_payload_again_only_if_Redis_needs_it(t *testing.T)
 			defer client.Close()
 			client.AddHook(sent)
 			d := newDriver(t, redisstate.Options{Client: client})
-			wantStored(t, d, payloadOf(10_000))
+			storeAndReadBack(t, d, payloadOf(10_000))
 			first := sent.n
 			test.meanwhile(server)
-			wantStored(t, d, payloadOf(10_000))
+			storeAndReadBack(t, d, payloadOf(10_000))
 			if first == 0 || (sent.n > first) != test.again {
 				t.Errorf("sent %d bytes at first and %d the second time; want it sent again: %v", first, sent.n-first, test.again)
 			}
@@ -121,7 +127,7 @@ func TestStore_puts_only_so_much_of_a_workflow_into_history(t *testing.T) {
 	server := mini.Start(t)
 	d := newDriver(t, redisstate.Options{URL: "redis://" + server.Addr(), MaxRetries: -1})
 	server.Close()
-	if claim := wantStored(t, d, payloadOf(1_000_000)); claim[claimPayload] == "" {
+	if claim := storeAndReadBack(t, d, payloadOf(1_000_000)); claim[claimPayload] == "" {
 		t.Errorf("got the claim %v; want one with the payload", claim)
 	}
 	short, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)

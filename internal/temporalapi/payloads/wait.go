@@ -23,7 +23,9 @@ func OfStart(ctx context.Context) context.Context { return context.WithValue(ctx
 // waitToStore returns the context in which payloads are stored. The result of an activity and the arguments
 // of a start exist nowhere else, so they wait until their own context ends.
 func waitToStore(ctx context.Context) (_ context.Context, done func()) {
-	if activitytask.WorkerOf(ctx) != nil || ctx.Value(startKey{}) != nil {
+	ofActivity := activitytask.WorkerOf(ctx) != nil
+	ofStart := ctx.Value(startKey{}) != nil
+	if ofActivity || ofStart {
 		return ctx, holdUpActivities()
 	}
 	return context.WithTimeout(ctx, waitLimit)
@@ -44,8 +46,9 @@ const slow = 100 * time.Millisecond
 
 // holdUpActivities gives the activity that a payload may belong to more time, unless done is called soon.
 func holdUpActivities() (done func()) {
-	return activitytask.IfSlow(slow, func(ended <-chan struct{}) {
-		defer activitytask.PayloadWaits()()
+	return outage.IfSlow(slow, func(ended <-chan struct{}) {
+		done := activitytask.PayloadWaits()
+		defer done()
 		<-ended
 	})
 }
@@ -62,8 +65,9 @@ const writeTimeout = 3 * time.Second
 
 // whileAvailable returns a context for one try, which ends as soon as Redis is known to be away.
 func whileAvailable(ctx context.Context, conn *redisstate.Conn) (_ context.Context, done func()) {
-	ctx, cancel := context.WithTimeout(outage.NewContext(ctx, func(context.Context, error) bool { return false }), writeTimeout)
-	end := activitytask.IfSlow(slow, func(ended <-chan struct{}) {
+	ctx = outage.NewContext(ctx, func(context.Context, error) (repeat bool) { return false }) // even if the caller's calls wait
+	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
+	end := outage.IfSlow(slow, func(ended <-chan struct{}) {
 		for {
 			changed := conn.Health().Changed()
 			if !conn.Health().Available() {
@@ -87,7 +91,10 @@ func throughOutages(ctx context.Context, conn *redisstate.Conn, giveUp func() bo
 	var retry backoff.Backoff
 	began := time.Now()
 	return outage.NewContext(ctx, func(ctx context.Context, err error) bool {
-		if !isOutage(err) || time.Since(began) > time.Second && giveUp() {
+		if !isAway(err) {
+			return false
+		}
+		if time.Since(began) > time.Second && giveUp() {
 			return false
 		}
 		if conn.Health().Available() {
@@ -100,6 +107,9 @@ func throughOutages(ctx context.Context, conn *redisstate.Conn, giveUp func() bo
 	})
 }
 
-func isOutage(err error) bool {
+func neverGiveUp() bool { return false }
+
+// isAway reports whether err means that Redis is away, and may come back.
+func isAway(err error) bool {
 	return errors.Is(err, redisstate.ErrUnavailable) || errors.Is(err, redisstate.ErrDenied)
 }

@@ -19,7 +19,7 @@ import (
 )
 
 // stopped is a host that has stopped when the first attempts begin.
-type stopped struct{ attempts int }
+type stopped struct{ attempts int } // that find it stopped
 
 func (s *stopped) Enter() (Resources, func(), error) {
 	if s.attempts > 0 {
@@ -42,7 +42,11 @@ func TestAttemptsOnAStoppedWorkerDoNotCount(t *testing.T) {
 	env := suite.NewTestWorkflowEnvironment()
 	env.SetWorkerOptions(worker.Options{Interceptors: []interceptor.WorkerInterceptor{around}})
 	entered := 0
-	env.RegisterActivityWithOptions(func() error { entered++; return errors.New("no money") }, activity.RegisterOptions{Name: "act"})
+	alwaysFails := func() error {
+		entered++
+		return errNoMoney
+	}
+	env.RegisterActivityWithOptions(alwaysFails, activity.RegisterOptions{Name: "act"})
 	env.ExecuteWorkflow(func(ctx workflow.Context) error {
 		ctx = workflow.WithActivityOptions(ctx, workflow.ActivityOptions{
 			StartToCloseTimeout: time.Minute, RetryPolicy: &temporal.RetryPolicy{MaximumAttempts: 5},
@@ -51,5 +55,17 @@ func TestAttemptsOnAStoppedWorkerDoNotCount(t *testing.T) {
 	})
 	if err := env.GetWorkflowError(); err == nil || entered != 5 {
 		t.Errorf("got %d runs of the code, %v; want 5", entered, err)
+	}
+}
+
+func TestRetryDelayGrowsToFiveTimesTheOption(t *testing.T) {
+	t.Parallel()
+	w := &workerInterceptor{options: Options{RetryDelay: time.Second}}
+	for attempt, mean := range map[int32]time.Duration{1: time.Second, 3: 3 * time.Second, 100: 5 * time.Second} {
+		for range 100 {
+			if got := w.retryDelay(attempt); got < mean/2 || got >= mean*3/2 {
+				t.Errorf("attempt %d: got %v; want half to one and a half times %v", attempt, got, mean)
+			}
+		}
 	}
 }

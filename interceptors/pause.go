@@ -9,15 +9,6 @@ import (
 	commonpb "go.temporal.io/api/common/v1"
 )
 
-// Availability reports whether activities can use Redis. Package worker implements it. It must be
-// safe for concurrent use.
-type Availability interface {
-	// Available is false while Redis is known to be away.
-	Available() bool
-	// Deprecated: Changed is not called any more. It may return nil.
-	Changed() <-chan struct{}
-}
-
 // Pause controls how activities wait while Redis is away. The zero value has all steps on.
 type Pause struct {
 	// Hold lets an attempt wait in the worker until Redis answers. With Off, it is given back at once.
@@ -50,8 +41,11 @@ const (
 
 func (p Pause) withDefaults() Pause {
 	return Pause{
-		Hold: cmp.Or(p.Hold, On), HoldFor: cmp.Or(p.HoldFor, DefaultHoldFor), HoldSlots: cmp.Or(p.HoldSlots, DefaultHoldSlots),
-		Retry: cmp.Or(p.Retry, On), Attempts: cmp.Or(p.Attempts, On),
+		Hold:      cmp.Or(p.Hold, On),
+		HoldFor:   cmp.Or(p.HoldFor, DefaultHoldFor),
+		HoldSlots: cmp.Or(p.HoldSlots, DefaultHoldSlots),
+		Retry:     cmp.Or(p.Retry, On),
+		Attempts:  cmp.Or(p.Attempts, On),
 	}
 }
 

@@ -17,11 +17,13 @@ import (
 
 // withWaitingCalls returns a context in which calls of stores wait for Redis.
 func (a *attempt) withWaitingCalls(code context.Context) context.Context {
-	if a.worker.options.Pause.Hold != On || a.policy.Pause == Off || a.info.IsLocalActivity || isOwn(a.info.ActivityType.Name) {
+	mayWait := a.worker.options.Pause.Hold == On && a.policy.Pause != Off && !a.info.IsLocalActivity
+	if !mayWait || isOwn(a.info.ActivityType.Name) { // the plugin's own activities are given back instead
 		return code
 	}
-	ctx := outage.WithWatch(code, func() func() { return a.watchCall(code) })
-	return outage.NewContext(ctx, func(call context.Context, err error) bool { return a.waitInCall(code, call, err) })
+	watch := func() (end func()) { return a.watchCall(code) }
+	wait := func(call context.Context, err error) (repeat bool) { return a.waitInCall(code, call, err) }
+	return outage.NewContext(outage.WithWatch(code, watch), wait)
 }
 
 // slowCall is the time after which a call counts as a wait for Redis. The time of quicker ones is the
@@ -30,9 +32,10 @@ const slowCall = 250 * time.Millisecond
 
 // watchCall pauses the clock and sends heartbeats from when a call turns out to be slow until end is called.
 func (a *attempt) watchCall(code context.Context) (end func()) {
-	return activitytask.IfSlow(slowCall, func(ended <-chan struct{}) {
-		defer a.clock.Pause(activitytask.ForRedis)()
-		a.heartbeatUntil(code, ended, func() {})
+	return outage.IfSlow(slowCall, func(ended <-chan struct{}) {
+		resume := a.clock.Pause(activitytask.ForRedis)
+		defer resume()
+		a.heartbeatUntil(code, ended, ignoreStop)
 	})
 }
 
@@ -44,18 +47,13 @@ const stopGrace = 10 * time.Second
 func (a *attempt) waitInCall(code, call context.Context, err error) bool {
 	ctx, cancel := context.WithCancel(a.clock.ForWait(call))
 	defer cancel()
-	defer context.AfterFunc(code, cancel)() // the call's context may outlive the activity
-	if !a.passes(ctx, err) || ctx.Err() != nil {
+	stop := context.AfterFunc(code, cancel) // the call's context may outlive the activity
+	defer stop()
+	if !a.failedByOutage(ctx, err) || ctx.Err() != nil {
 		return false
 	}
-	go func() {
-		select {
-		case <-a.outbound.GetWorkerStopChannel(code):
-			sleep(ctx, min(stopGrace, a.worker.options.Pause.HoldFor))
-			cancel()
-		case <-ctx.Done():
-		}
-	}()
+
+	go a.cancelAfterWorkerStops(ctx, a.outbound.GetWorkerStopChannel(code), cancel)
 	if !a.waitForRedis(ctx) {
 		return false
 	}
@@ -63,15 +61,25 @@ func (a *attempt) waitInCall(code, call context.Context, err error) bool {
 	return true
 }
 
-// passes reports whether err is an outage. If Redis has refused a call, the health monitors find out
-// within a second whether it refuses the user, or only this call.
-func (a *attempt) passes(ctx context.Context, err error) bool {
+// cancelAfterWorkerStops calls cancel some time after the worker began to stop. It returns when ctx ends.
+func (a *attempt) cancelAfterWorkerStops(ctx context.Context, workerStops <-chan struct{}, cancel func()) {
+	select {
+	case <-workerStops:
+		sleep(ctx, min(stopGrace, a.worker.options.Pause.HoldFor))
+		cancel()
+	case <-ctx.Done():
+	}
+}
+
+// failedByOutage reports whether a call that failed with err has met an outage. If Redis has refused it, the
+// health monitors find out within a second whether Redis refuses the user, or only this call.
+func (a *attempt) failedByOutage(ctx context.Context, err error) bool {
 	if !errors.Is(err, redisstate.ErrDenied) {
 		return errors.Is(err, redisstate.ErrUnavailable)
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
-	for a.available() {
+	for !a.redisIsAway() {
 		if !sleep(ctx, checkEvery/4) {
 			return false
 		}

@@ -1,0 +1,41 @@
+package activities
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"go.temporal.io/sdk/temporal"
+
+	"github.com/compozy/temporal-redis/redisstate"
+)
+
+// Errors of this package, for errors.Is. They are mistakes in the program, and are wrapped in
+// non-retryable ApplicationErrors of type PluginMisuse.
+var (
+	// ErrNoPlugin says that the context is not that of an activity on a worker with the plugin.
+	ErrNoPlugin = errors.New("no Redis plugin in this context; " +
+		"call it with an activity's context, and put worker.NewPlugin on the worker or its client")
+	// ErrNoConfig says that the activity was scheduled without a config.
+	ErrNoConfig = errors.New("the activity was scheduled without a config; " +
+		"use interceptors.WithConfig in the workflow, and give the plugin to the worker that runs the workflow")
+	// ErrNoLease says that the activity holds no lease.
+	ErrNoLease = errors.New("the activity holds no lease; schedule it with interceptors.WithLock, or with the policy interceptors.Critical")
+)
+
+// PluginMisuse is the type of ApplicationErrors about mistakes in the program. They are not
+// retryable.
+const PluginMisuse = "PluginMisuse"
+
+// misuse returns a non-retryable error, which activities may return unchanged.
+func misuse(op string, err error) error {
+	return temporal.NewNonRetryableApplicationError(fmt.Sprintf("activities: %s: %v", op, err), PluginMisuse, err)
+}
+
+// missing returns the error for a context without what op needs: err, or ErrNoPlugin.
+func missing(ctx context.Context, op string, err error) error {
+	if _, ok := redisstate.StoreFromContext(ctx); !ok {
+		return misuse(op, ErrNoPlugin)
+	}
+	return misuse(op, err)
+}

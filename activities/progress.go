@@ -1,0 +1,60 @@
+package activities
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+
+	"go.opentelemetry.io/otel/propagation"
+	"go.temporal.io/sdk/activity"
+
+	"github.com/compozy/temporal-redis/notifier"
+)
+
+// Done is the progress of an activity, to pass to Progress. `temporal-redis watch` and the page in
+// the browser show it.
+type Done struct {
+	// Done of Total units of work are done; Total is 0 if it is unknown.
+	Done  int64 `json:"done"`
+	Total int64 `json:"total,omitempty"`
+	// Message is a line of text for people.
+	Message string `json:"message,omitempty"`
+}
+
+// Progress publishes data, for example a Done, as JSON in a progress event of the running
+// activity. Of several calls within 100 ms only the last is published. It does not wait for Redis
+// and does not fail during an outage. Errors: ErrNoPlugin, notifier.ErrInvalidEvent (for example
+// if data is too large), and those of encoding/json.
+func Progress(ctx context.Context, data any) error {
+	publisher, ok := notifier.FromContext(ctx)
+	if !ok || !activity.IsActivity(ctx) {
+		return misuse("progress", ErrNoPlugin)
+	}
+	body, err := json.Marshal(data)
+	if err != nil {
+		return fmt.Errorf("activities: progress: encode data: %w", err)
+	}
+	call, _ := notifier.CallFromContext(ctx)
+	info := activity.GetInfo(ctx)
+	var try int32
+	if info.Attempt != call.Attempt { // attempts were given back
+		try = info.Attempt
+	}
+	carrier := propagation.MapCarrier{}
+	propagation.TraceContext{}.Inject(ctx, carrier)
+	return publisher.Publish(notifier.Event{
+		Kind:         notifier.KindProgress,
+		WorkflowID:   call.WorkflowID,
+		RunID:        info.WorkflowExecution.RunID,
+		TaskID:       call.TaskID,
+		Call:         call.Call,
+		Try:          try,
+		ActivityID:   info.ActivityID,
+		ActivityType: info.ActivityType.Name,
+		Attempt:      cmp.Or(call.Attempt, info.Attempt),
+		Status:       notifier.StatusRunning,
+		Traceparent:  carrier["traceparent"],
+		Data:         body,
+	})
+}

@@ -1,0 +1,144 @@
+package interceptors
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	enumspb "go.temporal.io/api/enums/v1"
+	"go.temporal.io/api/workflowservice/v1"
+	"go.temporal.io/sdk/activity"
+	"go.temporal.io/sdk/temporal"
+	"go.temporal.io/sdk/workflow"
+
+	"github.com/compozy/temporal-redis/internal/temporalapi/activitytask"
+)
+
+// This file has what workers of released versions need, and what is needed for the activities that they have
+// scheduled: in a rolling upgrade, old and new workers run each other's activities.
+
+// original is the author's activity options, in the header of activities that may wait for Redis.
+// Versions before 0.4 scheduled these with longer time-outs, and their workers wait only if the header has
+// this.
+type original struct {
+	// Attempts is the retry policy's MaximumAttempts; 0 has no bound.
+	Attempts int32 `json:"attempts,omitempty"`
+	// Bound is the MaximumAttempts that the server got; 0 has no bound.
+	Bound int32 `json:"bound,omitempty"`
+	// StartToClose and ScheduleToClose are the time-outs; 0: not set.
+	StartToClose    time.Duration `json:"start_to_close,omitempty"`
+	ScheduleToClose time.Duration `json:"schedule_to_close,omitempty"`
+	// TimeoutEnds says that the retry policy excludes StartToClose time-outs.
+	TimeoutEnds bool `json:"timeout_ends,omitempty"`
+	// Locked says that the activity runs under a lock.
+	Locked bool `json:"locked,omitempty"`
+	// Initial, Coefficient and Maximum are the retry policy's intervals; 0: not set.
+	Initial     time.Duration `json:"initial,omitempty"`
+	Coefficient float64       `json:"coefficient,omitempty"`
+	Maximum     time.Duration `json:"maximum,omitempty"`
+}
+
+// originalOf returns the options of an activity that is about to be scheduled, for the header.
+func originalOf(given workflow.ActivityOptions, locked bool) *original {
+	retry := retryPolicyOf(given)
+	return &original{
+		Attempts:        retry.MaximumAttempts,
+		Bound:           retry.MaximumAttempts,
+		StartToClose:    given.StartToCloseTimeout,
+		ScheduleToClose: given.ScheduleToCloseTimeout,
+		TimeoutEnds:     slices.Contains(retry.NonRetryableErrorTypes, "TemporalTimeout:"+enumspb.TIMEOUT_TYPE_START_TO_CLOSE.String()),
+		Locked:          locked,
+		Initial:         retry.InitialInterval,
+		Coefficient:     retry.BackoffCoefficient,
+		Maximum:         retry.MaximumInterval,
+	}
+}
+
+func retryPolicyOf(given workflow.ActivityOptions) temporal.RetryPolicy {
+	if given.RetryPolicy == nil {
+		return temporal.RetryPolicy{}
+	}
+	return *given.RetryPolicy
+}
+
+// widened returns the author's options if a version before 0.4 has scheduled the activity, else nil.
+func (e *envelope) widened() *original {
+	if e.Attempts != nil {
+		return nil
+	}
+	return e.Original
+}
+
+// callForClock returns what the attempt's clock has to know of the call.
+func (a *attempt) callForClock(ctx context.Context) activitytask.Call {
+	call := activitytask.Call{OnRefusal: a.worker.logRefusalByTemporal}
+	if a.asksServer() {
+		call.Service = func() workflowservice.WorkflowServiceClient { return a.outbound.GetClient(ctx).WorkflowService() }
+	}
+	if a.env.Attempts != nil {
+		call.Known = true
+		call.Attempts = *a.env.Attempts
+	}
+	if author := a.env.widened(); author != nil {
+		call.Known = true
+		call.Attempts = author.Bound
+		call.Unlimited = a.env.Limits != nil
+		call.StartToClose = author.StartToClose
+		call.ScheduleToClose = author.ScheduleToClose
+	}
+	return call
+}
+
+// checkAttemptsLeft fails if the server has started more attempts than the author allows. Version 0.1 told it
+// no bound.
+func (a *attempt) checkAttemptsLeft() error {
+	author := a.env.Limits
+	if author == nil || author.Attempts == 0 {
+		return nil
+	}
+	if counted := a.info.Attempt - a.clock.GivenBack(); counted <= author.Attempts {
+		return nil
+	}
+	return temporal.NewNonRetryableApplicationError("the activity has used all attempts that its retry policy allows", "", nil)
+}
+
+// restoreInfo puts the author's options into the info of an activity that was scheduled with wider ones.
+func (o *original) restoreInfo(info *activity.Info) {
+	info.StartToCloseTimeout = cmp.Or(o.StartToClose, o.ScheduleToClose) // as the server does
+	info.ScheduleToCloseTimeout = o.ScheduleToClose
+	if info.RetryPolicy != nil {
+		policy := *info.RetryPolicy
+		policy.MaximumAttempts = o.Attempts
+		info.RetryPolicy = &policy
+	}
+}
+
+func (o *original) hasNegativeOptions() bool {
+	return o.Attempts < 0 || o.Bound < 0 || o.StartToClose < 0 || o.ScheduleToClose < 0
+}
+
+// reservedLockKey is the Policy.LockKey in the header of a call that names locks or limits. Workers before
+// version 0.4 know nothing of these. They have no such key function either, and so refuse the activity with
+// a retryable error instead of running it unlocked. They quote the key in it.
+const reservedLockKey = "WithLock and WithLimit need temporal-redis 0.4 or newer"
+
+// forOlderWorkers returns the envelope as it is sent.
+func (e envelope) forOlderWorkers() envelope {
+	if e.Named == nil {
+		return e
+	}
+	named := *e.Named
+	named.Lock, named.LockKey = e.Policy.Lock, e.Policy.LockKey
+	e.Named = &named
+	e.Policy.Lock, e.Policy.LockKey = On, reservedLockKey
+	return e
+}
+
+// asWritten undoes forOlderWorkers.
+func (e envelope) asWritten() envelope {
+	if e.Named != nil {
+		e.Policy.Lock, e.Policy.LockKey = e.Named.Lock, e.Named.LockKey
+	}
+	return e
+}

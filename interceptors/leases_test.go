@@ -1,0 +1,198 @@
+package interceptors
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"testing"
+	"time"
+
+	"github.com/alicebob/miniredis/v2"
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/redis/go-redis/v9"
+	"go.temporal.io/sdk/activity"
+	"go.temporal.io/sdk/temporal"
+
+	"github.com/compozy/temporal-redis/locking"
+)
+
+// locksOn returns another lock manager for the server.
+func locksOn(t *testing.T, server *miniredis.Miniredis) *locking.Manager {
+	t.Helper()
+	client := redis.NewClient(&redis.Options{Addr: server.Addr(), MaxRetries: -1})
+	m, err := locking.New(client, locking.Options{Logger: slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := errors.Join(m.Close(context.Background()), client.Close()); err != nil {
+			t.Error(err)
+		}
+	})
+	return m
+}
+
+// critical returns an attempt of an activity that takes the lock of its workflow.
+func critical(t *testing.T, locks locking.LockManager, o Options) *attempt {
+	t.Helper()
+	a := attemptOf(t, o)
+	a.info.Namespace = "default"
+	a.info.WorkflowExecution.ID = "order-17"
+	a.policy = Policy{Config: Off, Lock: On, Status: Off, Pause: On}
+	a.res = Resources{Locks: locks}
+	a.began = time.Now()
+	return a
+}
+
+// run runs an attempt from its lock to its end.
+func (a *attempt) run(ctx context.Context, code func(context.Context) error) error {
+	err := a.lock(ctx)
+	if err == nil {
+		_, err = a.runCode(ctx, func(ctx context.Context) (any, error) { return nil, code(ctx) })
+		err = a.unlock(ctx, err)
+	}
+	if _, _, f := a.outcome(ctx, err); f != nil {
+		return a.errorOf(f, err)
+	}
+	return err
+}
+
+// If an activity lost its lease but no other owner had the lock since, its result counts. That
+// also holds if a key function returns a resource twice.
+func TestResultCountsIfNoOtherOwnerHadTheLock(t *testing.T) {
+	t.Parallel()
+	server := miniredis.RunT(t)
+	a := critical(t, locksOn(t, server), Options{LockKeys: map[string]func(activity.Info) ([]string, error){
+		"accounts": func(activity.Info) ([]string, error) { return []string{"b", "a", "b"}, nil },
+	}})
+	a.policy.LockKey = "accounts"
+	err := a.run(t.Context(), func(ctx context.Context) error {
+		server.Del("temporal-redis:lock:{b}")
+		for _, lease := range locking.AllFromContext(ctx) {
+			err := lease.Renew(t.Context())
+			if lease.Resource() == "b" && !errors.Is(err, locking.ErrNotHeld) {
+				t.Errorf("got %v from Renew; want ErrNotHeld", err)
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		t.Error(err)
+	}
+}
+
+// lossCase is an attempt whose lock is lost while its code runs.
+type lossCase struct {
+	endsBeforeLoss error // the cause with which the attempt's context ends before the loss; nil: it does not
+	unnoticed      bool  // only the release finds the loss
+	endsAfterLoss  error
+	code           func(context.Context) error // what the code returns after all that
+}
+
+// run returns the attempt's error for Temporal.
+func (c lossCase) run(t *testing.T) error {
+	server := miniredis.RunT(t)
+	ctx, cancel := context.WithCancelCause(t.Context())
+	defer cancel(nil)
+	return critical(t, locksOn(t, server), Options{}).run(ctx, func(ctx context.Context) error {
+		if c.endsBeforeLoss != nil {
+			cancel(c.endsBeforeLoss)
+		}
+		server.FlushAll()
+		if !c.unnoticed {
+			lease, _ := locking.FromContext(ctx)
+			if err := lease.Renew(t.Context()); !errors.Is(err, locking.ErrNotHeld) {
+				t.Errorf("got %v from Renew; want ErrNotHeld", err)
+			}
+			<-ctx.Done()
+		}
+		if c.endsAfterLoss != nil {
+			cancel(c.endsAfterLoss)
+			<-ctx.Done()
+		}
+		return c.code(ctx)
+	})
+}
+
+func returns(err error) func(context.Context) error {
+	return func(context.Context) error { return err }
+}
+
+func isLeaseLost(err error) bool {
+	app, isApp := errors.AsType[*temporal.ApplicationError](err)
+	return isApp && app.Type() == LeaseLost
+}
+
+// Without the cancellation, the activity would be retried.
+func TestCancellationPrevailsOverALostLease(t *testing.T) {
+	t.Parallel()
+	canceled := temporal.NewCanceledError()
+	for name, test := range map[string]lossCase{
+		"the code returns ctx.Err":                {endsAfterLoss: canceled, code: context.Context.Err},
+		"the code returns the cause":              {endsAfterLoss: canceled, code: context.Cause},
+		"the code returns an error":               {endsAfterLoss: canceled, code: returns(errNoMoney)},
+		"the code returns CanceledError":          {endsAfterLoss: canceled, code: returns(canceled)},
+		"the code fails for good":                 {endsAfterLoss: canceled, code: returns(temporal.NewNonRetryableApplicationError("no", "No", nil))},
+		"the release finds the loss":              {endsAfterLoss: canceled, unnoticed: true, code: context.Context.Err},
+		"the same, and the code returns an error": {endsAfterLoss: canceled, unnoticed: true, code: returns(errNoMoney)},
+		"canceled before the loss":                {endsBeforeLoss: canceled, code: context.Context.Err},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			if err := test.run(t); !temporal.IsCanceledError(err) || isLeaseLost(err) {
+				t.Errorf("got %v (%T); want a CanceledError", err, err)
+			}
+		})
+	}
+}
+
+func TestLostLeasePrevailsOverWhatTheCodeReturns(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]lossCase{
+		"success":          {unnoticed: true, code: returns(nil)},
+		"ctx.Err":          {code: context.Context.Err},
+		"an error":         {code: returns(errNoMoney)},
+		"CanceledError":    {code: returns(temporal.NewCanceledError())},
+		"the worker stops": {endsAfterLoss: context.Canceled, code: context.Context.Err},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			if err := test.run(t); !isLeaseLost(err) || temporal.IsCanceledError(err) {
+				t.Errorf("got %v (%T); want LeaseLost", err, err)
+			}
+		})
+	}
+}
+
+// Code that has outlived its time-out keeps out the next attempt, but not for ever.
+func TestCodeThatOverrunsLosesItsLock(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct {
+		late time.Duration
+		held bool
+	}{
+		"by a moment":    {late: time.Second, held: true},
+		"by much longer": {late: overrunGrace},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			locks := locksOn(t, miniredis.RunT(t))
+			lease, err := locks.Acquire(t.Context(), "order")
+			if err != nil {
+				t.Fatal(err)
+			}
+			over, cancel := context.WithDeadline(t.Context(), time.Now().Add(-test.late))
+			defer cancel()
+			_, end := withLeases(over, []*locking.Lease{lease})
+			defer end()
+			wait := 10 * time.Second
+			if test.held {
+				wait = 200 * time.Millisecond
+			}
+			_, err = locks.Acquire(t.Context(), "order", locking.WithWait(wait))
+			if held := errors.Is(err, locking.ErrNotAcquired); held != test.held {
+				t.Errorf("the next attempt got %v; want the lock to be held: %v", err, test.held)
+			}
+		})
+	}
+}

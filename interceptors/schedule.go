@@ -1,0 +1,186 @@
+package interceptors
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+
+	"go.temporal.io/sdk/interceptor"
+	"go.temporal.io/sdk/temporal"
+	"go.temporal.io/sdk/workflow"
+
+	"github.com/compozy/temporal-redis/internal/temporalapi/history"
+	"github.com/compozy/temporal-redis/notifier"
+)
+
+// workflowOutbound sees the activities that a run schedules.
+type workflowOutbound struct {
+	interceptor.WorkflowOutboundInterceptorBase
+	in *workflowInbound
+}
+
+// ExecuteActivity adds the call's config ref, task name, number and policy to the header and
+// publishes PENDING. The result is published when the run sees it.
+func (o *workflowOutbound) ExecuteActivity(ctx workflow.Context, activityType string, args ...any) workflow.Future {
+	env, policy := o.nextCall(ctx, activityType)
+	if o.in.worker.options.Pause.Attempts == On {
+		env.noteOptions(ctx, activityType, policy)
+	}
+	future := schedule(ctx, &env, func(ctx workflow.Context) workflow.Future {
+		return o.Next.ExecuteActivity(ctx, activityType, args...)
+	})
+	if policy.Status == On {
+		call := newActivityCall(future, &env, activityType)
+		o.in.publishPending(ctx, call)
+		o.in.observeWhenReady(ctx, call)
+	}
+	return future
+}
+
+// ExecuteLocalActivity is ExecuteActivity without PENDING: a local activity
+// starts at once, in the worker that runs the workflow.
+func (o *workflowOutbound) ExecuteLocalActivity(ctx workflow.Context, activityType string, args ...any) workflow.Future {
+	env, policy := o.nextCall(ctx, activityType)
+	future := schedule(ctx, &env, func(ctx workflow.Context) workflow.Future {
+		return o.Next.ExecuteLocalActivity(ctx, activityType, args...)
+	})
+	if policy.Status == On {
+		o.in.observeWhenReady(ctx, newActivityCall(future, &env, activityType))
+	}
+	return future
+}
+
+// nextCall counts a call, and returns its envelope and its policy on this worker.
+func (o *workflowOutbound) nextCall(ctx workflow.Context, activityType string) (envelope, Policy) {
+	o.in.calls++
+	env := envelopeOf(ctx, activityType)
+	policy := o.in.worker.options.policy(activityType, env.Policy)
+	env.Call = o.in.calls
+	env.Hidden = policy.Status != On
+	return env, policy
+}
+
+// noteOptions notes what attempts have to know of the activity's options. It changes none.
+func (e *envelope) noteOptions(ctx workflow.Context, activityType string, policy Policy) {
+	given := workflow.GetActivityOptions(ctx)
+	attempts := retryPolicyOf(given).MaximumAttempts
+	e.Attempts = &attempts
+	if e.pausesInOutages(policy, activityType) {
+		e.Original = originalOf(given, e.takesLocks(policy))
+		e.Again = isOfTestEnvironment(workflow.GetInfo(ctx).WorkflowExecution.RunID)
+	}
+}
+
+// scheduler passes a call on to the SDK.
+type scheduler func(workflow.Context) workflow.Future
+
+// schedule schedules an activity with its envelope in the header. If the call names a lock or limit that cannot
+// be, it adds nothing to history, and returns a future that has failed.
+func schedule(ctx workflow.Context, env *envelope, next scheduler) workflow.Future {
+	if env.Named != nil {
+		if err := env.Named.validate(); err != nil {
+			future, result := workflow.NewFuture(ctx)
+			result.SetError(temporal.NewNonRetryableApplicationError(err.Error(), PolicyInvalid, nil))
+			return future
+		}
+	}
+	writeHeader(ctx, env)
+	if env.Again {
+		return untilCounted(ctx, next)
+	}
+	return next(ctx)
+}
+
+func writeHeader(ctx workflow.Context, env *envelope) {
+	payload, err := encodeEnvelope(*env)
+	if err != nil {
+		workflow.GetLogger(ctx).Error("activity scheduled without the plugin's header", "error", err)
+		return
+	}
+	if header := interceptor.WorkflowHeader(ctx); header != nil {
+		header[headerKey] = payload
+	}
+}
+
+// activityCall is a scheduled activity whose result is published when the run sees it.
+type activityCall struct {
+	future workflow.Future
+	event  notifier.Event // without a status
+}
+
+func newActivityCall(future workflow.Future, env *envelope, activityType string) *activityCall {
+	event := notifier.Event{TaskID: cmp.Or(env.Task, activityType), Call: env.Call, ActivityType: activityType}
+	return &activityCall{future: future, event: event}
+}
+
+func (i *workflowInbound) publishPending(ctx workflow.Context, call *activityCall) {
+	ev := call.event
+	ev.Status = notifier.StatusPending
+	i.publish(ctx, ev)
+}
+
+// observeWhenReady publishes the result of a call when it arrives. The coroutine adds no command to history, so
+// replays do not notice it.
+func (i *workflowInbound) observeWhenReady(ctx workflow.Context, call *activityCall) {
+	i.unobserved = append(i.unobserved, call)
+	workflow.GoNamed(ctx, fmt.Sprintf("temporal-redis-observe-%d", call.event.Call), func(ctx workflow.Context) {
+		_ = call.future.Get(ctx, nil) // observe reads the result
+		i.observe(ctx, call)
+	})
+}
+
+// observeReady publishes the results that arrived together with the end of the workflow's code,
+// in the order of the calls. Their coroutines will not run any more.
+func (i *workflowInbound) observeReady(ctx workflow.Context) {
+	for _, call := range slices.Clone(i.unobserved) {
+		if call.future.IsReady() {
+			i.observe(ctx, call)
+		}
+	}
+}
+
+// observe publishes the result of a call, once.
+func (i *workflowInbound) observe(ctx workflow.Context, call *activityCall) {
+	at := slices.Index(i.unobserved, call)
+	if at < 0 {
+		return
+	}
+	i.unobserved = slices.Delete(i.unobserved, at, at+1)
+	ev := call.event
+	ev.Final = true
+	ev.Status, ev.Reason = observedStatus(call.future.Get(ctx, nil))
+	i.publish(ctx, ev)
+}
+
+// observedStatus returns the status of a task whose activity returned err.
+func observedStatus(err error) (status notifier.Status, reason string) {
+	if err == nil {
+		return notifier.StatusSuccess, ""
+	}
+	if temporal.IsCanceledError(err) {
+		return notifier.StatusCanceled, history.ReasonOf(err)
+	}
+	if timeout := timeoutOf(err); timeout != nil {
+		return notifier.StatusTimedOut, timeout.Message()
+	}
+	return notifier.StatusFailed, history.ReasonOf(err)
+}
+
+// serversTimeout is, like TimedOut, the type of an ApplicationError with which workers before version 0.4
+// report a time-out.
+const serversTimeout = "TimeoutError"
+
+// timeoutOf returns the time-out that has ended an activity, or nil. Only the direct cause of the ActivityError
+// counts: a failure may wrap a time-out of something else, and a time-out wraps the last failure before it.
+//
+//nolint:errorlint // see above
+func timeoutOf(activityErr error) *temporal.TimeoutError {
+	cause := errors.Unwrap(activityErr)
+	app, isApp := cause.(*temporal.ApplicationError)
+	if isApp && (app.Type() == TimedOut || app.Type() == serversTimeout) {
+		cause = app.Unwrap()
+	}
+	timeout, _ := cause.(*temporal.TimeoutError)
+	return timeout
+}

@@ -1,0 +1,68 @@
+package interceptors
+
+import (
+	"go.temporal.io/sdk/workflow"
+
+	"github.com/compozy/temporal-redis/internal/excerpt"
+	"github.com/compozy/temporal-redis/redisstate"
+)
+
+// What workflow code says about the activities that it schedules. WithLock and WithLimit are in named.go.
+
+type workflowKey int
+
+const (
+	refKey workflowKey = iota
+	taskKey
+	policyKey
+	namedKey
+	pluginKey // in the workflow's context if its worker has the plugin
+)
+
+// WithConfig gives the config of ref to the activities that are scheduled with the returned
+// context. They read it with activities.Config. Only the ref enters history.
+func WithConfig(ctx workflow.Context, ref redisstate.Ref) workflow.Context {
+	warnWithoutPlugin(ctx, "activities get no config")
+	return workflow.WithValue(ctx, refKey, ref)
+}
+
+// MaxTaskBytes is the longest task name that events carry.
+const MaxTaskBytes = 256
+
+// WithTask sets the task name in the status events of the activities that are scheduled with the
+// returned context. Names are cut to MaxTaskBytes, without invalid UTF-8. Defaults to the
+// activity type.
+func WithTask(ctx workflow.Context, taskID string) workflow.Context {
+	return workflow.WithValue(ctx, taskKey, excerpt.Of(taskID, MaxTaskBytes))
+}
+
+// WithPolicy overrides the policy of the activities scheduled with the returned
+// context. Fields left at Default keep the worker's policy.
+func WithPolicy(ctx workflow.Context, p Policy) workflow.Context {
+	if p.Lock == On {
+		warnWithoutPlugin(ctx, "critical activities run without a lock")
+	}
+	return workflow.WithValue(ctx, policyKey, p)
+}
+
+// warnWithoutPlugin logs an effect if the workflow's worker has no plugin, which would add the
+// header.
+func warnWithoutPlugin(ctx workflow.Context, effect string) {
+	if ctx.Value(pluginKey) == nil {
+		workflow.GetLogger(ctx).Warn(effect+": this worker has no temporal-redis plugin", "remedy", "give the plugin to the worker's client")
+	}
+}
+
+// envelopeOf returns what the workflow's code has said about a call.
+func envelopeOf(ctx workflow.Context, activityType string) envelope {
+	var e envelope
+	if ref, ok := ctx.Value(refKey).(redisstate.Ref); ok {
+		e.Ref = &ref
+	}
+	e.Task, _ = ctx.Value(taskKey).(string)
+	e.Policy, _ = ctx.Value(policyKey).(Policy)
+	if n, ok := ctx.Value(namedKey).(named); ok && !isOfSession(activityType) {
+		e.Named = &n
+	}
+	return e
+}

@@ -1,0 +1,115 @@
+package payloads
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/base64"
+	"encoding/hex"
+	"fmt"
+
+	commonpb "go.temporal.io/api/common/v1"
+	"go.temporal.io/sdk/converter"
+	"golang.org/x/sync/errgroup"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/compozy/temporal-redis/redisstate"
+)
+
+// Store implements converter.StorageDriver.
+func (d *Driver) Store(ctx converter.StorageDriverStoreContext, all []*commonpb.Payload) ([]converter.StorageDriverClaim, error) {
+	within, done := waitToStore(ctx.Context)
+	defer done()
+	claims := make([]converter.StorageDriverClaim, len(all))
+	var storing errgroup.Group
+	for i, payload := range all {
+		storing.Go(func() error {
+			return ctx.GetLimiter().Permit(within, payload, func() (err error) {
+				claims[i].ClaimData, err = d.store(within, ctx.Target, payload)
+				return err
+			})
+		})
+	}
+	return claims, storing.Wait()
+}
+
+// store writes a payload and returns the data of its claim. An error would lose the result of an activity.
+// So if Redis goes away at this moment, the claim holds the payload itself, or the write waits.
+func (d *Driver) store(ctx context.Context, target converter.StorageDriverTargetInfo, payload *commonpb.Payload) (map[string]string, error) {
+	raw, err := proto.MarshalOptions{Deterministic: true}.Marshal(payload)
+	if err != nil {
+		return nil, err
+	}
+	conn, options, err := d.connect(ctx)
+	if err != nil {
+		return nil, err
+	}
+	namespace := options.Namespace + namespaceSuffix
+	once, cancel := whileAvailable(ctx, conn)
+	claim, err := d.write(once, namespace, raw)
+	cancel()
+	if err == nil {
+		d.history.reset()
+		return claim, nil
+	}
+	if d.history.take(target, base64.StdEncoding.EncodedLen(len(raw))) {
+		d.options.Logger.WarnContext(ctx, "a large payload goes into history, as it cannot be stored in Redis", "op", "payload", "error", err)
+		return map[string]string{claimPayload: base64.StdEncoding.EncodeToString(raw)}, nil
+	}
+	claim, err = d.write(throughOutages(ctx, conn, neverGiveUp), namespace, raw)
+	if err != nil {
+		return nil, fmt.Errorf("worker: store a payload of %d bytes, for which history has no room, in Redis: %w", len(raw), err)
+	}
+	return claim, nil
+}
+
+// write writes a payload to Redis, unless that has it already.
+func (d *Driver) write(ctx context.Context, namespace string, raw []byte) (claim map[string]string, err error) {
+	store, err := d.storeOf(ctx, namespace)
+	if err != nil {
+		return nil, err
+	}
+	sum := sha256.Sum256(raw)
+	key := redisstate.Key{ID: hex.EncodeToString(sum[:])}
+	key.Digest = d.storedDigest(key.ID)
+	if key.Digest != "" {
+		if fresh := d.isFresh(ctx, store, key); fresh {
+			return claimOf(namespace, key), nil
+		}
+	}
+	refs, err := store.Set(ctx, redisstate.Entry{ID: key.ID, Value: base64.StdEncoding.EncodeToString(raw)})
+	if err != nil {
+		return nil, err
+	}
+	key = refs[0].Key()
+	d.remember(key)
+	return claimOf(namespace, key), nil
+}
+
+func claimOf(namespace string, key redisstate.Key) map[string]string {
+	return map[string]string{claimID: key.ID, claimDigest: string(key.Digest), claimNamespace: namespace}
+}
+
+// isFresh reports whether Redis has a payload with nearly all of its time to live. Only Redis knows: it may
+// have lost its data.
+func (d *Driver) isFresh(ctx context.Context, store *redisstate.Store, key redisstate.Key) bool {
+	left, err := store.TTL(ctx, key)
+	return err == nil && left > d.options.TTL-d.options.TTL/100
+}
+
+func (d *Driver) storedDigest(id string) redisstate.Digest {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.stored[id]
+}
+
+// mostRemembered bounds Driver.stored, to about a megabyte.
+const mostRemembered = 4096
+
+func (d *Driver) remember(key redisstate.Key) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if len(d.stored) >= mostRemembered {
+		clear(d.stored)
+	}
+	d.stored[key.ID] = key.Digest
+}
