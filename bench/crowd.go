@@ -26,11 +26,15 @@ func crowdRows() []harness.Row {
 		{
 			Key: "crowd_memory",
 			How: "heap and stacks of a worker that runs 1,000 activities, each with config, lock and progress every second; without the plugin",
-			Run: both.row(harness.Bytes, func(u usage) float64 { return u.bytes }),
+			Run: both.row(func(ours, theirs usage) harness.Outcome {
+				return harness.Ratio(harness.Bytes, []harness.Pair{{Ours: ours.bytes, Theirs: theirs.bytes}})
+			}),
 		},
 		{
 			Key: "crowd_processor", How: "part of a core that this worker takes; without the plugin, where the activities only wait",
-			Run: both.row(harness.Part, func(u usage) float64 { return u.cores }),
+			Run: both.row(func(ours, theirs usage) harness.Outcome { // no ratio: theirs is nearly 0
+				return harness.OursOnly(harness.Part, []harness.Pair{{Ours: ours.cores, Theirs: theirs.cores}})
+			}),
 		},
 	}
 }
@@ -45,12 +49,12 @@ type crowds struct {
 }
 
 // row returns the row that compares one figure of the usage.
-func (c *crowds) row(unit string, figure func(usage) float64) func(context.Context, *harness.Env) (harness.Outcome, error) {
+func (c *crowds) row(compare func(ours, theirs usage) harness.Outcome) func(context.Context, *harness.Env) (harness.Outcome, error) {
 	return func(ctx context.Context, env *harness.Env) (harness.Outcome, error) {
 		if err := c.measureOnce(ctx, env); err != nil {
 			return harness.Outcome{}, err
 		}
-		return harness.Ratio(unit, []harness.Pair{{Ours: figure(c.ours), Theirs: figure(c.theirs)}}), nil
+		return compare(c.ours, c.theirs), nil
 	}
 }
 
@@ -58,15 +62,14 @@ func (c *crowds) measureOnce(ctx context.Context, env *harness.Env) error {
 	if c.measured {
 		return nil
 	}
-	stage, err := newStage(ctx, env)
+	err := env.Scope(func(env *harness.Env) (err error) {
+		c.theirs, err = measureCrowd(ctx, env, bare)
+		return err
+	})
 	if err != nil {
 		return err
 	}
-	c.theirs, err = measureCrowd(ctx, env, stage, "theirs", bare(stage))
-	if err != nil {
-		return err
-	}
-	c.ours, err = measureCrowd(ctx, env, stage, "ours", locked(stage))
+	c.ours, err = measureCrowd(ctx, env, locked)
 	c.measured = err == nil
 	return err
 }
@@ -78,50 +81,45 @@ type crowd struct {
 	measured chan struct{} // closed to end them
 }
 
-// measureCrowd starts a worker and its activities, measures this process, and stops them.
-func measureCrowd(ctx context.Context, env *harness.Env, stage *stage, queue string, input steps) (used usage, err error) {
+// measureCrowd starts servers, a worker and its activities, and measures this process. It does not wait for the
+// workflows: the development server needs over a minute for a thousand that end at once.
+func measureCrowd(ctx context.Context, env *harness.Env, inputOf func(*stage) steps) (usage, error) {
+	stage, err := newStage(ctx, env)
+	if err != nil {
+		return usage{}, err
+	}
 	size := env.Size(1000, 5)
-	watchFor := time.Duration(env.Size(20, 1)) * time.Second // leases are renewed every 10 s
 	c := &crowd{complete: make(chan struct{}), measured: make(chan struct{})}
 	c.missing.Store(int64(size))
-	register := func(r sdkworker.Registry) {
-		r.RegisterWorkflow(crowdWorkflow)
-		r.RegisterActivity(c.Stay)
-	}
-	// Each open poll reserves a slot. Without more slots, the last activities would wait for a poll to expire.
-	slots := size + worker.DefaultActivityPollers
+	defer close(c.measured)
+	input := inputOf(stage)
 
 	before := memoryInUse()
-	err = env.Scope(func(env *harness.Env) error {
-		s, err := stage.start(env, setup{queue: queue, plugin: stage.pluginFor(input), slots: slots, register: register})
-		if err != nil {
-			return err
-		}
-		waits := make([]func() error, size)
-		for i := range waits {
-			waits[i], err = s.begin(ctx, strconv.Itoa(i), crowdWorkflow, input)
-			if err != nil {
-				return err
-			}
-		}
-		used, err = c.measure(ctx, watchFor)
-		if err != nil {
-			return err
-		}
-		for _, wait := range waits {
-			if err := wait(); err != nil {
-				return err
-			}
-		}
-		return nil
+	s, err := stage.start(env, setup{
+		queue:  "crowd",
+		plugin: stage.pluginFor(input),
+		slots:  size + worker.DefaultActivityPollers, // each open poll reserves one
+		register: func(r sdkworker.Registry) {
+			r.RegisterWorkflow(crowdWorkflow)
+			r.RegisterActivity(c.Stay)
+		},
 	})
+	if err != nil {
+		return usage{}, err
+	}
+	for i := range size {
+		if _, err := s.start(ctx, strconv.Itoa(i), crowdWorkflow, input); err != nil {
+			return usage{}, err
+		}
+	}
+	watchFor := time.Duration(env.Size(20, 1)) * time.Second // leases are renewed every 10 s
+	used, err := c.measure(ctx, watchFor)
 	used.bytes -= before
 	return used, err
 }
 
-// measure waits until all activities run, watches the process for a time, and ends them.
+// measure waits until all activities run, and then watches the process for a time.
 func (c *crowd) measure(ctx context.Context, watchFor time.Duration) (usage, error) {
-	defer close(c.measured)
 	select {
 	case <-c.complete:
 	case <-ctx.Done():

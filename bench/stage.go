@@ -112,22 +112,18 @@ func (s *stage) start(env *harness.Env, setup setup) (side, error) {
 	return side{client: c, queue: setup.queue, plugin: setup.plugin}, nil
 }
 
-// begin starts a workflow, and returns a function that waits for its end.
-func (s side) begin(ctx context.Context, id string, workflow, input any) (wait func() error, err error) {
-	run, err := s.client.ExecuteWorkflow(ctx, client.StartWorkflowOptions{ID: s.queue + "-" + id, TaskQueue: s.queue}, workflow, input)
-	if err != nil {
-		return nil, err
-	}
-	return func() error { return run.Get(ctx, nil) }, nil
+// start starts a workflow.
+func (s side) start(ctx context.Context, id string, workflow, input any) (client.WorkflowRun, error) {
+	return s.client.ExecuteWorkflow(ctx, client.StartWorkflowOptions{ID: s.queue + "-" + id, TaskQueue: s.queue}, workflow, input)
 }
 
 // run runs a workflow to its end.
 func (s side) run(ctx context.Context, id string, workflow, input any) error {
-	wait, err := s.begin(ctx, id, workflow, input)
+	run, err := s.start(ctx, id, workflow, input)
 	if err != nil {
 		return err
 	}
-	return wait()
+	return run.Get(ctx, nil)
 }
 
 // flush waits until the side's events are in Redis, so that sending them takes none of the other side's time.
