@@ -23,11 +23,11 @@ type Backoff struct {
 }
 
 // Next counts a failure and returns how long to wait. The waits begin with 25 ms and double up to
-// Longest. Each is varied by up to 25%, so that many processes do not try at the same moment.
+// Longest, with Jitter.
 func (b *Backoff) Next() time.Duration {
-	wait := min(first<<min(b.Failures, 16), Longest)
+	doublings := min(b.Failures, 16) // more would overflow one day
 	b.Failures++
-	return wait*3/4 + rand.N(wait/2)
+	return Jitter(min(first<<doublings, Longest))
 }
 
 // Wait counts a failure and waits. It returns ctx's error if ctx ends first.
@@ -41,3 +41,6 @@ func (b *Backoff) Wait(ctx context.Context) error {
 		return ctx.Err()
 	}
 }
+
+// Jitter varies a wait by up to 25%, so that many processes do not try at the same moment.
+func Jitter(wait time.Duration) time.Duration { return wait*3/4 + rand.N(wait/2) }

@@ -19,7 +19,7 @@ func TestBackoff_doubles_its_waits_up_to_the_longest(t *testing.T) {
 	}
 	b.Failures = 1000
 	if got := b.Next(); got < Longest*3/4 || got > Longest*5/4 {
-		t.Errorf("after many failures the wait is %v", got)
+		t.Errorf("after many failures the wait is %v; want about %v", got, Longest)
 	}
 }
 
@@ -30,7 +30,7 @@ func TestWait_ends_with_its_context(t *testing.T) {
 		defer cancel()
 		var b Backoff
 		if err := b.Wait(ctx); !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("got %v", err)
+			t.Errorf("got %v; want the error of the context", err)
 		}
 		if err := b.Wait(t.Context()); err != nil {
 			t.Error(err)

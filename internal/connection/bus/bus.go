@@ -3,7 +3,6 @@ package bus
 import (
 	"cmp"
 	"context"
-	"errors"
 	"log/slog"
 	"maps"
 	"slices"
@@ -11,9 +10,7 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
-	"golang.org/x/sync/errgroup"
 
-	"github.com/compozy/temporal-redis/internal/connection/backoff"
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
 	"github.com/compozy/temporal-redis/internal/connection/redislog"
 )
@@ -43,27 +40,33 @@ type Listener struct {
 type Bus struct {
 	client  redis.UniversalClient
 	options Options
-	ctx     context.Context
-	stop    context.CancelFunc
-	running sync.WaitGroup
-	start   sync.Once
-	changed chan struct{} // signals that unsent has names
+	changed chan struct{} // tells keepSending that unsent has names
 
-	mu          sync.Mutex
-	listeners   map[string][]*Listener // by name; the slices are replaced, never changed
+	ctx     context.Context // ends with Close
+	stop    context.CancelFunc
+	start   sync.Once
+	running sync.WaitGroup // the goroutine of run
+
+	mu          sync.Mutex             // guards the fields below
+	listeners   map[string][]*Listener // by name; the slices are replaced, never changed, so callbacks run without mu
 	unsent      []string               // names whose listeners have changed, which Redis was not told
 	unconfirmed map[string]bool        // names that Redis was asked for on this connection, without an answer yet
-	lost        time.Time              // first connection error since Redis confirmed a subscription; zero without one
+	lostSince   time.Time              // first connection error since Redis confirmed a subscription; zero without one
 }
 
 // New returns a bus, which connects at the first call of Subscribe. Close does not close the client.
 func New(client redis.UniversalClient, options Options) *Bus {
-	b := &Bus{
-		client: client, options: options, changed: make(chan struct{}, 1),
-		listeners: make(map[string][]*Listener), unconfirmed: make(map[string]bool),
+	quiet := redislog.Discard(context.Background()) // the bus logs a lost connection itself
+	ctx, stop := context.WithCancel(quiet)
+	return &Bus{
+		client:      client,
+		options:     options,
+		changed:     make(chan struct{}, 1),
+		ctx:         ctx,
+		stop:        stop,
+		listeners:   make(map[string][]*Listener),
+		unconfirmed: make(map[string]bool),
 	}
-	b.ctx, b.stop = context.WithCancel(redislog.NewContext(context.Background(), nil)) // the bus logs a lost connection itself
-	return b
 }
 
 // Subscribe adds a listener of a name, until unsubscribe is called; some messages may still come after
@@ -75,6 +78,27 @@ func (b *Bus) Subscribe(name string, l Listener) (unsubscribe func()) {
 	b.tellRedis(name) // also if the name has other listeners, so that this one gets a confirmation
 	b.start.Do(func() { b.running.Go(b.run) })
 	return func() { b.remove(name, &l) }
+}
+
+// Connected reports false from a connection error until Redis confirms a subscription again. It is true
+// while there is no subscription.
+func (b *Bus) Connected() bool { return b.LostSince().IsZero() }
+
+// LostSince returns when the connection was lost, or the zero time while Connected.
+func (b *Bus) LostSince() time.Time {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if len(b.listeners) == 0 {
+		return time.Time{}
+	}
+	return b.lostSince
+}
+
+// Close closes the connection and waits for its goroutines.
+func (b *Bus) Close() {
+	b.stop()
+	b.start.Do(func() {}) // so that Subscribe does not connect any more
+	b.running.Wait()
 }
 
 func (b *Bus) remove(name string, l *Listener) {
@@ -99,104 +123,15 @@ func (b *Bus) tellRedis(name string) {
 	}
 }
 
-// Connected reports false from a connection error until Redis confirms a subscription again. It is true
-// while there is no subscription.
-func (b *Bus) Connected() bool { return b.LostSince().IsZero() }
-
-// LostSince returns when the connection was lost, or the zero time while Connected.
-func (b *Bus) LostSince() time.Time {
+// resubscribeAll prepares a new connection, which has no subscriptions yet.
+func (b *Bus) resubscribeAll() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if len(b.listeners) == 0 {
-		return time.Time{}
-	}
-	return b.lost
-}
-
-// Close closes the connection and waits for its goroutines.
-func (b *Bus) Close() {
-	b.stop()
-	b.start.Do(func() {}) // so that Subscribe does not connect any more
-	b.running.Wait()
-}
-
-// run connects, again after each failure, until Close.
-func (b *Bus) run() {
-	var retry backoff.Backoff
-	for {
-		began := time.Now()
-		b.disconnected(b.connect())
-		if time.Since(began) > backoff.Longest {
-			retry.Failures = 0
-		}
-		if retry.Wait(b.ctx) != nil {
-			return
-		}
-	}
-}
-
-// connect serves the subscriptions on one connection until it fails.
-func (b *Bus) connect() error {
-	pubsub := b.client.Subscribe(b.ctx) // connects with the first command
-	defer pubsub.Close()
-	b.mu.Lock()
 	b.unsent = slices.Collect(maps.Keys(b.listeners))
 	clear(b.unconfirmed)
-	b.mu.Unlock()
-	if err := b.send(b.ctx, pubsub); err != nil {
-		return err
-	}
-	both, ctx := errgroup.WithContext(b.ctx)
-	both.Go(func() error { return b.receive(pubsub) })
-	both.Go(func() error {
-		defer pubsub.Close() // ends receive
-		return b.keepSending(ctx, pubsub)
-	})
-	return both.Wait()
 }
 
-// keepSending calls send after each change and for each probe, until the connection fails.
-func (b *Bus) keepSending(ctx context.Context, pubsub *redis.PubSub) error {
-	probe := time.NewTicker(b.options.ProbeEvery)
-	defer probe.Stop()
-	for {
-		select {
-		case <-b.changed:
-		case <-probe.C:
-		case <-ctx.Done():
-			return ctx.Err()
-		}
-		if err := b.send(ctx, pubsub); err != nil {
-			return err
-		}
-	}
-}
-
-// send tells Redis which subscriptions have begun and ended, and sends a PING.
-func (b *Bus) send(ctx context.Context, pubsub *redis.PubSub) error {
-	ctx, cancel := context.WithTimeout(ctx, b.options.Timeout)
-	defer cancel()
-	subscribe, unsubscribe := pubsub.Subscribe, pubsub.Unsubscribe
-	switch {
-	case b.options.Patterns:
-		subscribe, unsubscribe = pubsub.PSubscribe, pubsub.PUnsubscribe
-	case b.options.Sharded:
-		subscribe, unsubscribe = pubsub.SSubscribe, pubsub.SUnsubscribe
-	}
-	begun, ended := b.takeUnsent()
-	if len(ended) > 0 { // without names, it would end all
-		if err := unsubscribe(ctx, ended...); err != nil {
-			return err
-		}
-	}
-	if len(begun) > 0 {
-		if err := subscribe(ctx, begun...); err != nil {
-			return err
-		}
-	}
-	return pubsub.Ping(ctx)
-}
-
+// takeUnsent returns the names to subscribe to and to unsubscribe from. The former are unconfirmed from now on.
 func (b *Bus) takeUnsent() (begun, ended []string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -212,58 +147,22 @@ func (b *Bus) takeUnsent() (begun, ended []string) {
 	return begun, ended
 }
 
-// silentAfter is the number of probe intervals without any message after which a connection counts as
-// dead.
-const silentAfter = 3
-
-// errMoved means that the slot of a sharded channel has moved to another master.
-var errMoved = errors.New("the channel has moved to another master")
-
-// receive hands out messages and confirmations until the connection fails.
-func (b *Bus) receive(pubsub *redis.PubSub) error {
-	// go-redis reconnects with this context after an error, but it does not replace a silent
-	// connection. The bus replaces both, so an ended context prevents a second connection.
-	ended, end := context.WithCancel(b.ctx)
-	end()
-	inUse := false // Redis has confirmed a subscription on this connection
-	for {
-		message, err := pubsub.ReceiveTimeout(ended, silentAfter*b.options.ProbeEvery)
-		if err != nil {
-			if !inUse || rediserr.ReasonOf(err) != rediserr.ReasonDenied {
-				return err
-			}
-			b.refused(err)
-			continue
-		}
-		switch m := message.(type) {
-		case *redis.Subscription:
-			switch m.Kind {
-			case "subscribe", "psubscribe", "ssubscribe":
-				inUse = true
-				b.confirmed(m.Channel)
-			case "sunsubscribe": // by the server
-				return errMoved
-			}
-		case *redis.Message:
-			for _, l := range b.listenersOf(cmp.Or(m.Pattern, m.Channel)) {
-				l.Message(m)
-			}
-		}
-	}
-}
-
-func (b *Bus) listenersOf(name string) []*Listener {
+// deliver passes a message to the listeners of its pattern or channel.
+func (b *Bus) deliver(m *redis.Message) {
 	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.listeners[name]
+	listeners := b.listeners[cmp.Or(m.Pattern, m.Channel)]
+	b.mu.Unlock()
+	for _, l := range listeners {
+		l.Message(m)
+	}
 }
 
 // confirmed tells the listeners of a name that its subscription is in force.
 func (b *Bus) confirmed(name string) {
 	b.mu.Lock()
 	delete(b.unconfirmed, name)
-	if !b.lost.IsZero() {
-		b.lost = time.Time{}
+	if !b.lostSince.IsZero() {
+		b.lostSince = time.Time{}
 		b.options.Log.Info("pub/sub connection is back", "op", b.options.Op, "family", b.options.Family)
 	}
 	listeners := b.listeners[name]
@@ -289,21 +188,18 @@ func (b *Bus) refused(err error) {
 	}
 }
 
-// disconnected records a connection error, and logs the first one of an outage.
+// disconnected tells all listeners of a connection error, and logs the first one of an outage.
 func (b *Bus) disconnected(err error) {
-	if b.ctx.Err() != nil {
-		return
-	}
-	if cluster, ok := b.client.(*redis.ClusterClient); ok {
-		cluster.ReloadState(b.ctx) // does not block
-	}
 	err = rediserr.Wrap(b.ctx, b.options.Op, b.options.Family, err)
 	b.mu.Lock()
-	if b.lost.IsZero() {
-		b.lost = time.Now()
+	if b.lostSince.IsZero() {
+		b.lostSince = time.Now()
 		b.options.Log.Warn("pub/sub connection lost", "op", b.options.Op, "family", b.options.Family, "error", err)
 	}
-	listeners := slices.Concat(slices.Collect(maps.Values(b.listeners))...)
+	var listeners []*Listener
+	for _, ofName := range b.listeners {
+		listeners = append(listeners, ofName...)
+	}
 	b.mu.Unlock()
 	for _, l := range listeners {
 		l.State(err)

@@ -33,8 +33,11 @@ func record(t *testing.T, client *redis.Client, o Options) *recorder {
 	t.Helper()
 	t.Cleanup(func() { _ = client.Close() })
 	r := &recorder{confirmed: make(chan string, 1000), lost: make(chan error, 1000), messages: make(chan *redis.Message, 1000)}
-	o.ProbeEvery, o.Timeout = 300*time.Millisecond, 3*time.Second
-	o.Op, o.Family, o.Log = "test: listen", "test", slog.New(slog.DiscardHandler)
+	o.ProbeEvery = 300 * time.Millisecond
+	o.Timeout = 3 * time.Second
+	o.Op = "test: listen"
+	o.Family = "test"
+	o.Log = slog.New(slog.DiscardHandler)
 	r.Bus = New(client, o)
 	t.Cleanup(r.Close)
 	return r
@@ -128,7 +131,8 @@ func TestBus_keeps_a_quiet_connection(t *testing.T) {
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()
 	for range 2 * silentAfter {
-		for commands := server.CommandCount(); server.CommandCount() == commands; { // until the next probe
+		before := server.CommandCount()
+		for server.CommandCount() == before { // until the next probe
 			<-tick.C
 		}
 	}

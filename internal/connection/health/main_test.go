@@ -55,7 +55,8 @@ type testMonitor struct {
 	pool   atomic.Pointer[redis.PoolStats]
 }
 
-func optionsOf(t testing.TB, log *telemetrytest.Log) Options {
+// testOptions returns options with a registry of their own, and without a log.
+func testOptions(t *testing.T) Options {
 	t.Helper()
 	tel, err := telemetry.New(telemetry.Config{Registerer: prometheus.NewRegistry()})
 	if err != nil {
@@ -65,53 +66,71 @@ func optionsOf(t testing.TB, log *telemetrytest.Log) Options {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return Options{Name: "configs", Space: space, Log: slog.New(slog.NewTextHandler(log, nil)), Metrics: tel.Metrics}
+	return Options{Name: "configs", Space: space, Log: slog.New(slog.DiscardHandler), Metrics: tel.Metrics}
 }
 
+func closeNothing() error { return nil }
+
+// start returns a monitor that is up.
 func start(t *testing.T) *testMonitor {
 	t.Helper()
-	w := &testMonitor{result: succeeds}
-	w.pool.Store(&redis.PoolStats{})
-	o := optionsOf(t, &w.log)
-	w.metrics = o.Metrics
-	w.Monitor = newMonitor(func(ctx context.Context) result {
-		w.mu.Lock()
-		defer w.mu.Unlock() // set and count wait for the end of a probe
-		w.probes++
-		if w.during != nil {
-			w.during(ctx)
-		}
-		return w.result
-	}, func() error { return nil }, w.pool.Load, o)
-	w.Start()
+	m := &testMonitor{result: succeeds}
+	m.pool.Store(&redis.PoolStats{})
+	o := testOptions(t)
+	o.Log = slog.New(slog.NewTextHandler(&m.log, nil))
+	m.metrics = o.Metrics
+	m.Monitor = newMonitor(m.fakeProbe, closeNothing, m.pool.Load, o)
+	m.Start()
 	t.Cleanup(func() {
-		if err := w.Close(); err != nil {
+		if err := m.Close(); err != nil {
 			t.Error(err)
 		}
 	})
 	synctest.Wait() // for the first probe
-	w.want(t, Up, "")
-	return w
+	m.want(t, Up, rediserr.ReasonNone)
+	return m
 }
 
-func (w *testMonitor) set(r result) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.result = r
+func (m *testMonitor) fakeProbe(ctx context.Context) result {
+	m.mu.Lock()
+	defer m.mu.Unlock() // probesReturn and probeCount wait for the end of a probe
+	m.probes++
+	if m.during != nil {
+		m.during(ctx)
+	}
+	return m.result
 }
 
-// probesIn returns how many probes there are in a time, while do is called every 10 ms.
-func (w *testMonitor) probesIn(d time.Duration, do func()) int {
-	count := func() int {
-		w.mu.Lock()
-		defer w.mu.Unlock()
-		return w.probes
+func (m *testMonitor) probesReturn(r result) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.result = r
+}
+
+func (m *testMonitor) probeCount() int {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.probes
+}
+
+// step is how far the helpers advance the time at once.
+const step = 10 * time.Millisecond
+
+// probesIn returns how many probes there are in a time, with traffic in each step.
+func (m *testMonitor) probesIn(d time.Duration, traffic func(*testMonitor)) int {
+	before := m.probeCount()
+	for range d / step {
+		traffic(m)
+		advance(step)
 	}
-	before := count()
-	for end := time.Now().Add(d); time.Now().Before(end); advance(10 * time.Millisecond) {
-		do()
+	return m.probeCount() - before
+}
+
+func (m *testMonitor) awaitProbe() {
+	before := m.probeCount()
+	for m.probeCount() == before {
+		advance(step)
 	}
-	return count() - before
 }
 
 // advance advances the virtual time by d, and waits for all goroutines that become active until then.
@@ -120,27 +139,31 @@ func advance(d time.Duration) {
 	synctest.Wait()
 }
 
-func (w *testMonitor) want(t *testing.T, state State, reason rediserr.Reason) {
+func (m *testMonitor) want(t *testing.T, state State, reason rediserr.Reason) {
 	t.Helper()
-	if got := w.Status(); got.State != state || got.Reason != reason || w.Available() != (state != Down) {
+	if got := m.Status(); got.State != state || got.Reason != reason || m.Available() != (state != Down) {
 		t.Fatalf("got %v (%s); want %v (%s)", got.State, got.Reason, state, reason)
 	}
 }
 
-func (w *testMonitor) fail() { w.Observe(redis.ErrPoolTimeout, rediserr.Unavailable) }
+func (m *testMonitor) commandSucceeds() { m.Observe(nil, rediserr.OK) }
+func (m *testMonitor) commandFails()    { m.Observe(redis.ErrPoolTimeout, rediserr.Unavailable) }
 
 // outage has probes return r, and waits until the monitor is down.
-func (w *testMonitor) outage(t *testing.T, r result) {
+func (m *testMonitor) outage(t *testing.T, r result) {
 	t.Helper()
-	w.set(r)
-	w.fail()
+	m.probesReturn(r)
+	m.commandFails()
 	advance(2 * retryEvery)
-	w.want(t, Down, rediserr.ReasonOf(r.err))
+	m.want(t, Down, rediserr.ReasonOf(r.err))
 }
 
-func levels(log string) (all string) {
+// levels returns the level of each line of a log.
+func levels(log string) (all []string) {
 	for line := range strings.Lines(log) {
-		all += line[strings.Index(line, "level=")+6:][:1]
+		_, rest, _ := strings.Cut(line, "level=")
+		level, _, _ := strings.Cut(rest, " ")
+		all = append(all, level)
 	}
 	return all
 }

@@ -3,6 +3,8 @@ package health
 import (
 	"context"
 	"errors"
+	"math"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -13,115 +15,113 @@ import (
 
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
 	"github.com/compozy/temporal-redis/internal/telemetry"
-	"github.com/compozy/temporal-redis/internal/telemetry/telemetrytest"
 )
 
 func TestMonitor_is_down_after_a_failed_command_and_a_failed_probe(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {
-		probe  result
-		during func(*testMonitor) // happens during the probe
-		want   State
-		reason rediserr.Reason
+		probe           result
+		trafficSucceeds bool // during the probe
+		want            State
+		reason          rediserr.Reason
 	}{
-		"the probe succeeds":                 {succeeds, nil, Up, ""},
-		"the probe fails too":                {noConnection, nil, Down, rediserr.ReasonConnection},
-		"Redis accepts and never answers":    {timesOut, nil, Down, rediserr.ReasonTimeout},
-		"Redis refuses writes":               {outOfMemory, nil, Down, rediserr.ReasonOOM},
-		"Redis refuses the user":             {denied, nil, Down, rediserr.ReasonDenied},
-		"a part of a Cluster is away":        {partialOutage, nil, Degraded, rediserr.ReasonConnection},
-		"only the probe is not answered":     {timesOut, (*testMonitor).answer, Degraded, rediserr.ReasonTimeout},
-		"Redis answers, but refuses writes":  {outOfMemory, (*testMonitor).answer, Down, rediserr.ReasonOOM},
-		"only some commands are not allowed": {succeeds, (*testMonitor).answer, Up, ""},
+		"the probe succeeds":                 {probe: succeeds, want: Up},
+		"the probe fails too":                {probe: noConnection, want: Down, reason: rediserr.ReasonConnection},
+		"Redis accepts and never answers":    {probe: timesOut, want: Down, reason: rediserr.ReasonTimeout},
+		"Redis refuses writes":               {probe: outOfMemory, want: Down, reason: rediserr.ReasonOOM},
+		"Redis refuses the user":             {probe: denied, want: Down, reason: rediserr.ReasonDenied},
+		"a part of a Cluster is away":        {probe: partialOutage, want: Degraded, reason: rediserr.ReasonConnection},
+		"only the probe is not answered":     {probe: timesOut, trafficSucceeds: true, want: Degraded, reason: rediserr.ReasonTimeout},
+		"Redis answers, but refuses writes":  {probe: outOfMemory, trafficSucceeds: true, want: Down, reason: rediserr.ReasonOOM},
+		"only some commands are not allowed": {probe: succeeds, trafficSucceeds: true, want: Up},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
-				w := start(t)
-				w.set(test.probe)
-				w.during = func(context.Context) {
+				m := start(t)
+				m.probesReturn(test.probe)
+				m.during = func(context.Context) {
 					<-time.After(10 * time.Millisecond)
-					if test.during != nil {
-						test.during(w)
+					if test.trafficSucceeds {
+						m.commandSucceeds()
 					}
 				}
 				advance(retryEvery)
 				for range 100 { // a burst
-					w.fail()
+					m.commandFails()
 				}
 				synctest.Wait()
-				w.want(t, Degraded, rediserr.ReasonPool) // until the probe ends
+				m.want(t, Degraded, rediserr.ReasonPool) // until the probe ends
 				advance(10 * time.Millisecond)
-				w.want(t, test.want, test.reason)
+				m.want(t, test.want, test.reason)
 			})
 		})
 	}
 }
 
-func (w *testMonitor) answer() { w.Observe(nil, rediserr.OK) }
-
 func TestMonitor_detects_an_outage_without_traffic(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		w := start(t)
-		w.set(noConnection)
+		m := start(t)
+		m.probesReturn(noConnection)
 		advance(idleEvery)
-		w.want(t, Degraded, rediserr.ReasonConnection)
+		m.want(t, Degraded, rediserr.ReasonConnection)
 		advance(retryEvery * 5 / 4)
-		w.want(t, Down, rediserr.ReasonConnection)
+		m.want(t, Down, rediserr.ReasonConnection)
 	})
 }
 
 func TestMonitor_asks_at_once_whether_a_refused_command_is_the_only_one(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		w := start(t)
-		w.set(denied)
+		m := start(t)
+		m.probesReturn(denied)
 		advance(retryEvery)
-		w.answer()
-		w.Observe(replyError("NOPERM x"), rediserr.Denied)
+		m.commandSucceeds()
+		m.Observe(replyError("NOPERM x"), rediserr.Denied)
 		advance(slowEvery * 5 / 4)
-		w.want(t, Down, rediserr.ReasonDenied)
+		m.want(t, Down, rediserr.ReasonDenied)
 	})
 }
 
 func TestMonitor_limits_its_probes(t *testing.T) {
 	t.Parallel()
 	observe := func(err error) func(*testMonitor) {
-		return func(w *testMonitor) { w.Observe(err, rediserr.Classify(context.Background(), err)) }
+		return func(m *testMonitor) { m.Observe(err, rediserr.Classify(context.Background(), err)) }
 	}
 	for name, test := range map[string]struct {
 		outage      *result
 		traffic     func(*testMonitor)
 		least, most int // probes in 10 s
 	}{
-		"answers":                {nil, observe(nil), 0, 0},
-		"missing keys":           {nil, observe(redis.Nil), 0, 0},
-		"wrong types":            {nil, observe(replyError("WRONGTYPE x")), 0, 0},
-		"lost races":             {nil, observe(redis.TxFailedErr), 0, 0},
-		"nothing":                {nil, func(*testMonitor) {}, 9, 10},
-		"callers that gave up":   {nil, observe(context.Canceled), 9, 10},
-		"a closed client":        {nil, observe(redis.ErrClosed), 9, 10},
-		"forbidden commands":     {nil, observe(replyError("NOPERM x")), 50, 100},
-		"unsendable arguments":   {nil, observe(errors.New("redis: can't marshal x")), 9, 10},
-		"some commands time out": {nil, (*testMonitor).fail, 50, 100},
-		"no connection":          {&noConnection, (*testMonitor).fail, 80, 135},
-		"denied":                 {&denied, (*testMonitor).fail, 16, 28},
-		"a part is away":         {&partialOutage, (*testMonitor).fail, 16, 28},
+		"answers":                {traffic: observe(nil), least: 0, most: 0},
+		"missing keys":           {traffic: observe(redis.Nil), least: 0, most: 0},
+		"wrong types":            {traffic: observe(replyError("WRONGTYPE x")), least: 0, most: 0},
+		"lost races":             {traffic: observe(redis.TxFailedErr), least: 0, most: 0},
+		"nothing":                {traffic: func(*testMonitor) {}, least: 9, most: 10},
+		"callers that gave up":   {traffic: observe(context.Canceled), least: 9, most: 10},
+		"a closed client":        {traffic: observe(redis.ErrClosed), least: 9, most: 10},
+		"forbidden commands":     {traffic: observe(replyError("NOPERM x")), least: 50, most: 100},
+		"unsendable arguments":   {traffic: observe(errors.New("redis: can't marshal x")), least: 9, most: 10},
+		"some commands time out": {traffic: (*testMonitor).commandFails, least: 50, most: 100},
+		"no connection":          {outage: &noConnection, traffic: (*testMonitor).commandFails, least: 80, most: 135},
+		"denied":                 {outage: &denied, traffic: (*testMonitor).commandFails, least: 16, most: 28},
+		"a part is away":         {outage: &partialOutage, traffic: (*testMonitor).commandFails, least: 16, most: 28},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
-				w := start(t)
+				m := start(t)
 				if test.outage != nil {
-					w.set(*test.outage)
-					w.fail()
+					m.probesReturn(*test.outage)
+					m.commandFails()
 					advance(time.Second)
 				}
-				if got := w.probesIn(10*time.Second, func() { test.traffic(w) }); got < test.least || got > test.most {
+				got := m.probesIn(10*time.Second, test.traffic)
+				if got < test.least || got > test.most {
 					t.Errorf("got %d probes in 10 s; want %d to %d", got, test.least, test.most)
 				}
-				if test.outage == nil && !w.Available() {
+				if test.outage == nil && !m.Available() {
 					t.Error("got down; want available")
 				}
 			})
@@ -132,33 +132,31 @@ func TestMonitor_limits_its_probes(t *testing.T) {
 func TestMonitor_is_up_again_after_two_good_probes(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		w := start(t)
-		if err := w.AwaitAvailable(t.Context()); err != nil {
+		m := start(t)
+		if err := m.AwaitAvailable(t.Context()); err != nil {
 			t.Error(err)
 		}
-		w.outage(t, noConnection)
-		w.answer() // a success of traffic is not enough
-		w.want(t, Down, rediserr.ReasonConnection)
+		m.outage(t, noConnection)
+		m.commandSucceeds() // a success of traffic is not enough
+		m.want(t, Down, rediserr.ReasonConnection)
 		for range 5 { // a server that crashes as soon as it is up
-			w.set(succeeds)
-			for probes := 0; probes == 0; {
-				probes = w.probesIn(10*time.Millisecond, func() {})
-			}
-			w.set(noConnection)
+			m.probesReturn(succeeds)
+			m.awaitProbe()
+			m.probesReturn(noConnection)
 			advance(2 * retryEvery)
-			w.want(t, Down, rediserr.ReasonConnection)
+			m.want(t, Down, rediserr.ReasonConnection)
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		if err := w.AwaitAvailable(ctx); !errors.Is(err, context.DeadlineExceeded) {
+		if err := m.AwaitAvailable(ctx); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("got %v; want the error of the context", err)
 		}
-		w.set(succeeds)
+		m.probesReturn(succeeds)
 		began := time.Now()
-		if err := w.AwaitAvailable(t.Context()); err != nil {
+		if err := m.AwaitAvailable(t.Context()); err != nil {
 			t.Error(err)
 		}
-		w.want(t, Up, "")
+		m.want(t, Up, rediserr.ReasonNone)
 		if took := time.Since(began); took > 250*time.Millisecond {
 			t.Errorf("up after %v; want 250ms at most", took)
 		}
@@ -168,18 +166,27 @@ func TestMonitor_is_up_again_after_two_good_probes(t *testing.T) {
 func TestMonitor_logs_an_outage_once(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		w := start(t)
-		for _, reasons := range [][]result{{noConnection, outOfMemory}, {denied, noConnection, denied}, {noConnection, denied}} {
-			w.outage(t, reasons[0])
-			for _, next := range append(reasons[1:], succeeds) {
-				w.set(next)
+		m := start(t)
+		for _, outage := range [][]result{{noConnection, outOfMemory}, {denied, noConnection, denied}, {noConnection, denied}} {
+			m.outage(t, outage[0])
+			for _, next := range append(outage[1:], succeeds) {
+				m.probesReturn(next)
 				advance(5 * time.Second)
 			}
-			w.want(t, Up, "")
+			m.want(t, Up, rediserr.ReasonNone)
 		}
-		log := w.log.String()
-		if got := levels(log); got != "WIEIWEI" || strings.Contains(log, "C4n4ry") {
-			t.Errorf("got levels %s of %s; want WIEIWEI, and no text of an error", got, log)
+
+		log := m.log.String()
+		want := []string{
+			"WARN", "INFO", // away, back
+			"ERROR", "INFO", // denied, back
+			"WARN", "ERROR", "INFO", // away, denied, back
+		}
+		if got := levels(log); !slices.Equal(got, want) {
+			t.Errorf("got the levels %v; want %v in the log:\n%s", got, want, log)
+		}
+		if strings.Contains(log, "C4n4ry") {
+			t.Errorf("got the text of an error in the log:\n%s", log)
 		}
 		for _, part := range []string{"client=configs reason=connection duration=5", "reason=denied remedy="} {
 			if !strings.Contains(log, part) {
@@ -189,67 +196,84 @@ func TestMonitor_logs_an_outage_once(t *testing.T) {
 	})
 }
 
+// measured are the values of a monitor's metrics.
+type measured struct {
+	up, down, outages, outageSeconds float64
+	used, idle, poolTimeouts         float64
+}
+
+func (m *testMonitor) wantMetrics(t *testing.T, when string, want measured) {
+	t.Helper()
+	got := measured{
+		up:            testutil.ToFloat64(m.metrics.HealthState.WithLabelValues("configs", Up.String())),
+		down:          testutil.ToFloat64(m.metrics.HealthState.WithLabelValues("configs", Down.String())),
+		outages:       testutil.ToFloat64(m.metrics.Outages.WithLabelValues("configs", "connection")),
+		outageSeconds: math.Round(testutil.ToFloat64(m.metrics.OutageSeconds)),
+		used:          testutil.ToFloat64(m.metrics.PoolConnections.WithLabelValues("configs", telemetry.ConnectionsUsed)),
+		idle:          testutil.ToFloat64(m.metrics.PoolConnections.WithLabelValues("configs", telemetry.ConnectionsIdle)),
+		poolTimeouts:  testutil.ToFloat64(m.metrics.PoolTimeouts),
+	}
+	if got != want {
+		t.Errorf("%s: got %+v; want %+v", when, got, want)
+	}
+}
+
 func TestMonitor_measures_outages_and_connections(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		w := start(t)
-		check := func(when string, up, down, outages, seconds, used, idle, timeouts float64) {
-			t.Helper()
-			m := w.metrics
-			got := [...]float64{
-				testutil.ToFloat64(m.HealthState.WithLabelValues("configs", Up.String())),
-				testutil.ToFloat64(m.HealthState.WithLabelValues("configs", Down.String())),
-				testutil.ToFloat64(m.Outages.WithLabelValues("configs", "connection")), testutil.ToFloat64(m.OutageSeconds),
-				testutil.ToFloat64(m.PoolConnections.WithLabelValues("configs", telemetry.ConnectionsUsed)),
-				testutil.ToFloat64(m.PoolConnections.WithLabelValues("configs", telemetry.ConnectionsIdle)), testutil.ToFloat64(m.PoolTimeouts),
-			}
-			got[3] = float64(int(got[3] + 0.5))
-			if want := [...]float64{up, down, outages, seconds, used, idle, timeouts}; got != want {
-				t.Errorf("%s: got %v; want %v", when, got, want)
-			}
-		}
-		check("at the start", 1, 0, 0, 0, 0, 0, 0)
-		w.pool.Store(&redis.PoolStats{TotalConns: 5, IdleConns: 2, Timeouts: 3})
+		m := start(t)
+		m.wantMetrics(t, "at the start", measured{up: 1})
+
+		m.pool.Store(&redis.PoolStats{TotalConns: 5, IdleConns: 2, Timeouts: 3})
 		advance(idleEvery)
-		check("busy", 1, 0, 0, 0, 3, 2, 3)
-		w.pool.Store(&redis.PoolStats{TotalConns: 2, IdleConns: 2, Timeouts: 1})
+		m.wantMetrics(t, "busy", measured{up: 1, used: 3, idle: 2, poolTimeouts: 3})
+
+		m.pool.Store(&redis.PoolStats{TotalConns: 2, IdleConns: 2, Timeouts: 1})
 		advance(idleEvery)
-		check("a node of a Cluster is gone", 1, 0, 0, 0, 0, 2, 3)
-		w.outage(t, noConnection)
+		m.wantMetrics(t, "a node of a Cluster is gone", measured{up: 1, idle: 2, poolTimeouts: 3})
+
+		m.outage(t, noConnection)
 		advance(10 * time.Second)
-		check("in an outage", 0, 1, 1, 10, 0, 2, 3)
-		w.set(succeeds)
+		m.wantMetrics(t, "in an outage", measured{down: 1, outages: 1, outageSeconds: 10, idle: 2, poolTimeouts: 3})
+
+		m.probesReturn(succeeds)
 		advance(time.Second)
-		check("after it", 1, 0, 1, 10, 0, 2, 3)
-		if err := w.Close(); err != nil {
+		m.wantMetrics(t, "after it", measured{up: 1, outages: 1, outageSeconds: 10, idle: 2, poolTimeouts: 3})
+
+		if err := m.Close(); err != nil {
 			t.Error(err)
 		}
-		w.fail()
-		check("closed", 0, 0, 1, 10, 0, 0, 3)
+		m.commandFails()
+		m.wantMetrics(t, "closed", measured{outages: 1, outageSeconds: 10, poolTimeouts: 3})
 	})
 }
 
 func TestMonitor_can_start_and_close_under_traffic(t *testing.T) {
 	t.Parallel()
-	o := optionsOf(t, new(telemetrytest.Log))
-	for i := range 50 {
-		probing, closed := make(chan struct{}), false
-		m := newMonitor(func(ctx context.Context) result {
+	o := testOptions(t)
+	emptyPool := func() *redis.PoolStats { return &redis.PoolStats{} }
+	for round := range 50 {
+		probing := make(chan struct{})
+		closed := false
+		probeUntilClose := func(ctx context.Context) result {
 			close(probing)
 			<-ctx.Done()
 			if closed {
 				t.Error("closed during a probe")
 			}
 			return succeeds
-		}, func() error {
+		}
+		closeProber := func() error {
 			closed = true
 			return nil
-		}, func() *redis.PoolStats { return &redis.PoolStats{} }, o)
+		}
+		m := newMonitor(probeUntilClose, closeProber, emptyPool, o)
+
 		m.Observe(redis.ErrPoolTimeout, rediserr.Unavailable)
 		if got := m.Status(); got != (Status{}) || !m.Available() {
 			t.Errorf("before Start: got %+v; want the unknown state", got)
 		}
-		if i > 0 {
+		if round > 0 { // the first round closes a monitor that never started
 			go m.Start()
 			m.Start()
 			go m.Observe(redis.ErrPoolTimeout, rediserr.Unavailable)
@@ -263,7 +287,7 @@ func TestMonitor_can_start_and_close_under_traffic(t *testing.T) {
 }
 
 func TestObserve_of_a_success_allocates_nothing(t *testing.T) {
-	m := newMonitor(nil, func() error { return nil }, nil, optionsOf(t, new(telemetrytest.Log)))
+	m := newMonitor(nil, closeNothing, nil, testOptions(t))
 	defer func() { _ = m.Close() }()
 	if got := testing.AllocsPerRun(1000, func() { m.Observe(nil, rediserr.OK) }); got != 0 {
 		t.Errorf("got %v allocations; want none", got)

@@ -17,90 +17,116 @@ type result struct {
 	err    error
 }
 
-// probeTTL is the time to live of the probe's key.
-const probeTTL = 10 * time.Second
+const (
+	// probeTimeout limits one probe, including its dial.
+	probeTimeout = time.Second
+	// probeTTL is the time to live of the probe's key.
+	probeTTL = 10 * time.Second
+	// probePool is the size of the pool for probes, which use one connection at a time.
+	probePool = 2
+	// probeIdle is the time after which an unused connection is closed: a network may drop it between two probes.
+	probeIdle = 3 * time.Second
+)
 
-// prober makes probes. Only one goroutine uses it.
+// prober makes probes. Only the goroutine of the Monitor uses it.
 type prober struct {
-	monitored redis.UniversalClient
-	own       bool                  // probes have a client of their own, unless the monitored one is of an unknown type
-	client    redis.UniversalClient // nil until the next probe makes it
-	key       string
-	failed    bool // the last probe found a fault
-	wrote     bool // a write has succeeded
+	monitored   redis.UniversalClient
+	madeByHost  bool                  // see Options.Host
+	own         redis.UniversalClient // for probes alone; nil until the next probe makes it
+	key         string
+	lastFailed  bool // the last probe of a Cluster found a fault
+	everWritten bool // a write of the key has succeeded
 }
 
 func newProber(client redis.UniversalClient, o Options) *prober {
-	return &prober{monitored: client, own: !o.Host, key: o.Space.Health(0)}
+	return &prober{monitored: client, madeByHost: o.Host, key: o.Space.Health(0)}
 }
 
-// probe makes one probe. ctx has a deadline. A client that found an outage is closed: its connection
-// may be half-open, and a Cluster's nodes may come back with other addresses.
+// probe makes one probe. ctx has a deadline.
 func (p *prober) probe(ctx context.Context) result {
-	if p.client == nil && p.own {
-		p.client = redisdial.Separate(p.monitored, setProbeOptions)
-	}
-	client := p.client
-	if client == nil {
-		client = p.monitored
-		ctx = context.WithValue(ctx, probeKey{}, true)
-		if one, ok := client.(*redis.Client); ok {
-			client = one.WithTimeout(probeTimeout)
-		}
-	}
+	ctx, client := p.chooseClient(ctx)
 	var r result
 	if cluster, ok := client.(*redis.ClusterClient); ok {
 		r = p.probeCluster(ctx, cluster)
+		p.reloadSlotsAfterFault(ctx, cluster, r)
 	} else {
 		err := p.write(ctx, client)
 		r = result{usable: err == nil, err: err}
 	}
+
 	if !r.usable && rediserr.ReasonOf(r.err) != rediserr.ReasonDenied {
-		_ = p.close() // it has failed already
+		// The next probe gets a new client: this one's connection may be half-open, and a Cluster's
+		// nodes may come back with other addresses.
+		_ = p.close()
 	}
 	return r
+}
+
+// chooseClient returns the prober's own client. If the monitored one cannot be copied, because the
+// program made it or its type is unknown, it returns that one, and marks ctx for IsProbe.
+func (p *prober) chooseClient(ctx context.Context) (context.Context, redis.UniversalClient) {
+	if p.own == nil && !p.madeByHost {
+		p.own = redisdial.Separate(p.monitored, setProbeOptions)
+	}
+	if p.own != nil {
+		return ctx, p.own
+	}
+
+	ctx = context.WithValue(ctx, probeKey{}, true)
+	if single, ok := p.monitored.(*redis.Client); ok {
+		return ctx, single.WithTimeout(probeTimeout)
+	}
+	return ctx, p.monitored
 }
 
 // probeCluster writes the key and sends PING to every master. The Cluster is usable while a master
 // answers, unless it refuses the write.
 func (p *prober) probeCluster(ctx context.Context, client *redis.ClusterClient) result {
-	half, cancel := context.WithTimeout(ctx, probeTimeout/2)
+	writeCtx, cancel := context.WithTimeout(ctx, probeTimeout/2) // leaves time for the PINGs
 	defer cancel()
-	err := p.write(half, client)
-	var answering atomic.Bool
-	lost := client.ForEachMaster(ctx, func(ctx context.Context, master *redis.Client) error {
+	writeErr := p.write(writeCtx, client)
+
+	var someMasterAnswers atomic.Bool
+	pingErr := client.ForEachMaster(ctx, func(ctx context.Context, master *redis.Client) error {
 		err := master.Ping(ctx).Err()
 		if err == nil {
-			answering.Store(true)
+			someMasterAnswers.Store(true)
 		}
 		return err
 	})
-	r := result{usable: err == nil, err: err}
-	if err == nil {
-		r.err = lost
-	} else if answering.Load() && rediserr.ReasonOf(err).AboutConnection() {
-		r.usable = true // the key's master is away
+
+	if writeErr == nil {
+		return result{usable: true, err: pingErr}
 	}
-	if monitored, ok := p.monitored.(*redis.ClusterClient); ok && (r.err != nil || p.failed) {
-		// They do not notice a fail-over by themselves while commands wait for the end of the outage. A new
-		// client could ask the silent master for the slots, and take that for an outage.
+	onlyTheKeysMasterIsAway := someMasterAnswers.Load() && rediserr.ReasonOf(writeErr).AboutConnection()
+	return result{usable: onlyTheKeysMasterIsAway, err: writeErr}
+}
+
+// reloadSlotsAfterFault lets both clients of a Cluster look for new masters, if this probe or the last
+// one found a fault. They would not notice a fail-over by themselves while commands wait for the end of the
+// outage. A new client is no remedy: it could ask the silent master for the slots, and take that for an outage.
+func (p *prober) reloadSlotsAfterFault(ctx context.Context, client *redis.ClusterClient, r result) {
+	failed := r.err != nil
+	monitored, ok := p.monitored.(*redis.ClusterClient)
+	if ok && (failed || p.lastFailed) {
 		monitored.ReloadState(ctx)
 		client.ReloadState(ctx)
 	}
-	p.failed = r.err != nil
-	return r
+	p.lastFailed = failed
 }
 
-// write writes the key, or sends PING if the user may never write it: that says nothing about other keys.
-// A reply that concerns only this command, or says that the slot has moved, shows that Redis works.
+// write writes the key, and returns an error only if that concerns Redis as a whole.
 func (p *prober) write(ctx context.Context, client redis.UniversalClient) error {
 	err := client.Set(ctx, p.key, "", probeTTL).Err()
 	if err == nil {
-		p.wrote = true
+		p.everWritten = true
+		return nil
 	}
-	if !p.wrote && rediserr.ReasonOf(err) == rediserr.ReasonDenied {
+	if !p.everWritten && rediserr.ReasonOf(err) == rediserr.ReasonDenied {
+		// The user's ACL rule may leave out this key, which says nothing about the others.
 		err = client.Ping(ctx).Err()
 	}
+
 	onlyThisCommand := rediserr.IsReply(err) && rediserr.Classify(context.Background(), err) == rediserr.Permanent
 	slotMoved := rediserr.ReasonOf(err) == rediserr.ReasonFailover
 	if onlyThisCommand || slotMoved {
@@ -109,13 +135,14 @@ func (p *prober) write(ctx context.Context, client redis.UniversalClient) error 
 	return err
 }
 
+// close closes the prober's own client, if it has one.
 func (p *prober) close() error {
-	client := p.client
-	p.client = nil
-	if client == nil {
+	if p.own == nil {
 		return nil
 	}
-	return client.Close()
+	err := p.own.Close()
+	p.own = nil
+	return err
 }
 
 // probeKey is the context key that marks the probes that go through the monitored client.
@@ -125,13 +152,12 @@ type probeKey struct{}
 // well: it would count as two failures, and so lead to Down.
 func IsProbe(ctx context.Context) bool { return ctx.Value(probeKey{}) != nil }
 
-const (
-	probePool = 2               // connections; one is used at a time
-	probeIdle = 3 * time.Second // after which a connection is closed: a network may drop it between two probes
-)
-
 // setProbeOptions sets short time-outs and a small pool.
 func setProbeOptions(o *redis.Options) {
-	o.DialTimeout, o.ReadTimeout, o.WriteTimeout, o.PoolTimeout = probeTimeout, probeTimeout, probeTimeout, probeTimeout
-	o.PoolSize, o.ConnMaxIdleTime = probePool, probeIdle
+	o.DialTimeout = probeTimeout
+	o.ReadTimeout = probeTimeout
+	o.WriteTimeout = probeTimeout
+	o.PoolTimeout = probeTimeout
+	o.PoolSize = probePool
+	o.ConnMaxIdleTime = probeIdle
 }

@@ -12,7 +12,6 @@ import (
 
 	"github.com/compozy/temporal-redis/internal/connection/redisdial"
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
-	"github.com/compozy/temporal-redis/internal/telemetry/telemetrytest"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest/mini"
 )
 
@@ -23,26 +22,38 @@ func newClient(t *testing.T, o redis.Options) *redis.Client {
 	return client
 }
 
-// probe returns a function that makes a probe and checks its reason and whether Redis is usable.
-func probe(t *testing.T, client redis.UniversalClient, o Options) (*prober, func(want rediserr.Reason)) {
-	t.Helper()
+type testProber struct {
+	*prober
+	t *testing.T
+}
+
+func newTestProber(t *testing.T, client redis.UniversalClient, o Options) testProber {
 	p := newProber(client, o)
 	t.Cleanup(func() { _ = p.close() })
-	return p, func(want rediserr.Reason) {
-		t.Helper()
-		ctx, cancel := context.WithTimeout(t.Context(), probeTimeout)
-		defer cancel()
-		if got := p.probe(ctx); rediserr.ReasonOf(got.err) != want || got.usable != (want == "") {
-			t.Errorf("got %+v; want the reason %q", got, want)
-		}
+	return testProber{p, t}
+}
+
+// wantReason makes a probe. With ReasonNone it has to succeed, with any other reason to fail.
+func (p testProber) wantReason(want rediserr.Reason) {
+	p.t.Helper()
+	ctx, cancel := context.WithTimeout(p.t.Context(), probeTimeout)
+	defer cancel()
+	got := p.probe(ctx)
+	if rediserr.ReasonOf(got.err) != want || got.usable != (want == rediserr.ReasonNone) {
+		p.t.Errorf("got %+v; want the reason %q", got, want)
 	}
+}
+
+func (p testProber) wantSuccess() {
+	p.t.Helper()
+	p.wantReason(rediserr.ReasonNone)
 }
 
 func TestProbe_writes_a_key_and_returns_why_that_was_refused(t *testing.T) {
 	t.Parallel()
 	server := mini.Start(t)
-	_, probe := probe(t, newClient(t, redis.Options{Addr: server.Addr()}), optionsOf(t, new(telemetrytest.Log)))
-	probe("")
+	p := newTestProber(t, newClient(t, redis.Options{Addr: server.Addr()}), testOptions(t))
+	p.wantSuccess()
 	if names := server.Keys(); len(names) != 1 || !strings.HasPrefix(names[0], "ns:") || server.TTL(names[0]) != probeTTL {
 		t.Errorf("got keys %q; want one in the namespace, with a TTL", names)
 	}
@@ -52,41 +63,49 @@ func TestProbe_writes_a_key_and_returns_why_that_was_refused(t *testing.T) {
 		"CLUSTERDOWN The cluster is down":                              rediserr.ReasonClusterDown,
 		"NOPERM this user has no permissions to run the 'set' command": rediserr.ReasonDenied, // nor for PING
 		"ERR max number of clients reached":                            rediserr.ReasonClients,
-		"WRONGTYPE x":                                                  "",
-		"UNBLOCKED x":                                                  "",
+		"WRONGTYPE x":                                                  rediserr.ReasonNone,
+		"UNBLOCKED x":                                                  rediserr.ReasonNone,
 	} {
 		server.SetError(reply)
-		probe(want)
+		p.wantReason(want)
 		server.SetError("")
-		probe("")
+		p.wantSuccess()
 	}
 	server.Close()
 	for range 3 * probePool { // without redisdial, the pool would now dial once a second only
-		probe(rediserr.ReasonConnection)
+		p.wantReason(rediserr.ReasonConnection)
 	}
 	mini.Restart(t, server)
-	probe("")
+	p.wantSuccess()
 }
 
-// Neither the client's time-outs nor its full pool delay a probe.
-func TestProbe_has_a_connection_of_its_own(t *testing.T) {
+// patientClient has one connection, and time-outs of an hour.
+func patientClient(t *testing.T, addr string) *redis.Client {
+	return newClient(t, redis.Options{
+		Addr: addr, PoolSize: 1, MaxRetries: 10,
+		DialTimeout: time.Hour, ReadTimeout: time.Hour, WriteTimeout: time.Hour, PoolTimeout: time.Hour,
+	})
+}
+
+func TestProbe_is_not_delayed_by_the_time_outs_of_the_client(t *testing.T) {
 	t.Parallel()
-	slow := redis.Options{
-		Addr: silentServer(t), MaxRetries: 10, DialTimeout: time.Hour, ReadTimeout: time.Hour, WriteTimeout: time.Hour, PoolTimeout: time.Hour, PoolSize: 1,
-	}
-	_, silent := probe(t, newClient(t, slow), optionsOf(t, new(telemetrytest.Log)))
+	p := newTestProber(t, patientClient(t, silentServer(t)), testOptions(t))
 	began := time.Now()
-	silent(rediserr.ReasonTimeout)
-	if time.Since(began) > 3*time.Second {
-		t.Errorf("took %v; want at most 3s", time.Since(began))
+	p.wantReason(rediserr.ReasonTimeout)
+	if took := time.Since(began); took > 3*time.Second {
+		t.Errorf("took %v; want at most 3s", took)
 	}
-	slow.Addr = mini.Start(t).Addr()
-	client := newClient(t, slow)
-	_, probe := probe(t, client, optionsOf(t, new(telemetrytest.Log)))
-	if err := client.Watch(t.Context(), func(*redis.Tx) error {
-		probe("")
+}
+
+func TestProbe_is_not_delayed_by_a_full_pool(t *testing.T) {
+	t.Parallel()
+	client := patientClient(t, mini.Start(t).Addr())
+	p := newTestProber(t, client, testOptions(t))
+	withTheOnlyConnection := func(*redis.Tx) error {
+		p.wantSuccess()
 		return nil
-	}, "k"); err != nil { // uses the only connection
+	}
+	if err := client.Watch(t.Context(), withTheOnlyConnection, "k"); err != nil {
 		t.Error(err)
 	}
 }
@@ -102,19 +121,18 @@ func silentServer(t *testing.T) string {
 	return listener.Addr().String()
 }
 
-// commands is a hook that fails SET, and counts those that are not probes.
-type commands struct {
-	redis.Hook
+// setHook fails each SET with err, unless that is nil, and counts those that are not probes.
+type setHook struct {
 	err     error
 	traffic atomic.Int64
 }
 
-func (*commands) DialHook(next redis.DialHook) redis.DialHook { return next }
-func (*commands) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+func (*setHook) DialHook(next redis.DialHook) redis.DialHook { return next }
+func (*setHook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
 	return next
 }
 
-func (c *commands) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
+func (c *setHook) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
 	return func(ctx context.Context, cmd redis.Cmder) error {
 		if cmd.Name() != "set" {
 			return next(ctx, cmd)
@@ -130,31 +148,33 @@ func (c *commands) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
 	}
 }
 
-// A user who may not write any more, because an operator changed its rules, is an outage.
+var errSetDenied = replyError("NOPERM this user has no permissions to run the 'set' command")
+
 func TestProbe_uses_PING_if_it_could_never_write(t *testing.T) {
 	t.Parallel()
-	for _, wrote := range []bool{false, true} {
-		p, probe := probe(t, newClient(t, redis.Options{Addr: mini.Start(t).Addr()}), optionsOf(t, new(telemetrytest.Log)))
-		want := rediserr.ReasonNone
-		if wrote {
-			probe(rediserr.ReasonNone)
-			want = rediserr.ReasonDenied
-		} else {
-			p.client = redisdial.Separate(p.monitored, setProbeOptions)
-		}
-		p.client.AddHook(&commands{err: replyError("NOPERM this user has no permissions to run the 'set' command")})
-		probe(want)
-	}
+	p := newTestProber(t, newClient(t, redis.Options{Addr: mini.Start(t).Addr()}), testOptions(t))
+	p.own = redisdial.Separate(p.monitored, setProbeOptions)
+	p.own.AddHook(&setHook{err: errSetDenied})
+	p.wantSuccess()
+}
+
+// An operator has changed the user's rules, which is an outage.
+func TestProbe_fails_if_it_may_no_longer_write(t *testing.T) {
+	t.Parallel()
+	p := newTestProber(t, newClient(t, redis.Options{Addr: mini.Start(t).Addr()}), testOptions(t))
+	p.wantSuccess()
+	p.own.AddHook(&setHook{err: errSetDenied})
+	p.wantReason(rediserr.ReasonDenied)
 }
 
 // A failed probe that also counted as traffic would be two failures, and so lead to Down.
 func TestProbe_through_the_monitored_client_does_not_count_as_traffic(t *testing.T) {
 	t.Parallel()
 	client := newClient(t, redis.Options{Addr: mini.Start(t).Addr(), MaxRetries: -1})
-	var seen commands
+	var seen setHook
 	client.AddHook(&seen)
-	_, probe := probe(t, struct{ *redis.Client }{client}, optionsOf(t, new(telemetrytest.Log))) // a client of an unknown type
-	probe("")
+	p := newTestProber(t, struct{ *redis.Client }{client}, testOptions(t)) // a client of an unknown type
+	p.wantSuccess()
 	if seen.traffic.Load() != 0 {
 		t.Errorf("got %d commands of traffic; want none", seen.traffic.Load())
 	}
@@ -162,7 +182,7 @@ func TestProbe_through_the_monitored_client_does_not_count_as_traffic(t *testing
 
 // tunnel is a hook that dials another address, as a host may do.
 type tunnel struct {
-	commands
+	setHook
 	addr string
 }
 
@@ -177,10 +197,10 @@ func TestProbe_uses_the_hosts_client(t *testing.T) {
 	server := mini.Start(t)
 	client := newClient(t, redis.Options{Addr: silentServer(t), MaxRetries: -1})
 	client.AddHook(&tunnel{addr: server.Addr()})
-	o := optionsOf(t, new(telemetrytest.Log))
+	o := testOptions(t)
 	o.Host = true
-	_, probe := probe(t, client, o)
-	probe("")
+	p := newTestProber(t, client, o)
+	p.wantSuccess()
 	server.Close()
-	probe(rediserr.ReasonConnection)
+	p.wantReason(rediserr.ReasonConnection)
 }

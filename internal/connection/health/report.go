@@ -14,14 +14,17 @@ import (
 
 // reporter writes metrics and the log of one monitor.
 type reporter struct {
-	name         string
-	logger       *slog.Logger
-	metrics      *telemetry.Metrics
-	stats        func() *redis.PoolStats // of the client's pool
-	countedUntil time.Time               // until when the metric includes the current outage
-	deniedLogged bool                    // the log has said in the current outage that Redis denies access
-	reason       rediserr.Reason         // with which the current outage began
-	pool         redis.PoolStats         // as last added to the metrics
+	name      string
+	logger    *slog.Logger
+	metrics   *telemetry.Metrics
+	poolStats func() *redis.PoolStats
+
+	countedUntil time.Time // until when the metric includes the current outage; Monitor.mu guards it
+
+	// Only the goroutine of the Monitor uses these.
+	countedPool  redis.PoolStats // as last added to the metrics
+	firstReason  rediserr.Reason // with which the current outage began
+	deniedLogged bool            // the log has said in the current outage that Redis denies access
 }
 
 // begin adds the monitor to the metrics. All series start at 0, so that Prometheus sees the first
@@ -35,32 +38,39 @@ func (r *reporter) begin() {
 		r.metrics.Outages.WithLabelValues(r.name, string(why))
 	}
 	r.metrics.HealthState.WithLabelValues(r.name, Unknown.String()).Inc()
-	r.addConnections(redis.PoolStats{})
+	r.setPool(redis.PoolStats{})
 }
 
 // end removes the monitor from the gauges.
 func (r *reporter) end(last State) {
 	r.metrics.HealthState.WithLabelValues(r.name, last.String()).Dec()
-	r.addConnections(redis.PoolStats{Timeouts: r.pool.Timeouts})
+	r.setPool(redis.PoolStats{Timeouts: r.countedPool.Timeouts})
 }
 
-func (r *reporter) countConnections() { r.addConnections(*r.stats()) }
+func (r *reporter) countConnections() { r.setPool(*r.poolStats()) }
 
-// addConnections adds the changes in the client's pool to the metrics. They hold the sum of all
-// clients with the same name.
-func (r *reporter) addConnections(now redis.PoolStats) {
-	// At least 0: go-redis does not read the two numbers at the same moment.
-	used := func(s redis.PoolStats) float64 { return max(float64(s.TotalConns)-float64(s.IdleConns), 0) }
-	r.metrics.PoolConnections.WithLabelValues(r.name, telemetry.ConnectionsIdle).Add(float64(now.IdleConns) - float64(r.pool.IdleConns))
-	r.metrics.PoolConnections.WithLabelValues(r.name, telemetry.ConnectionsUsed).Add(used(now) - used(r.pool))
-	// The number decreases when a Cluster loses a node.
-	r.metrics.PoolTimeouts.WithLabelValues(r.name).Add(max(float64(now.Timeouts)-float64(r.pool.Timeouts), 0))
-	r.pool = now
+// setPool brings this client's share of the metrics up to date. It adds differences, because the metrics
+// hold the sum of all clients with the same name.
+func (r *reporter) setPool(now redis.PoolStats) {
+	before := r.countedPool
+	r.countedPool = now
+
+	moreIdle := float64(now.IdleConns) - float64(before.IdleConns)
+	moreUsed := usedConnections(now) - usedConnections(before)
+	moreTimeouts := max(float64(now.Timeouts)-float64(before.Timeouts), 0) // the number decreases when a Cluster loses a node
+	r.metrics.PoolConnections.WithLabelValues(r.name, telemetry.ConnectionsIdle).Add(moreIdle)
+	r.metrics.PoolConnections.WithLabelValues(r.name, telemetry.ConnectionsUsed).Add(moreUsed)
+	r.metrics.PoolTimeouts.WithLabelValues(r.name).Add(moreTimeouts)
 }
 
-// count adds a change of the status to the metrics. The duration of an outage is added bit by bit
+// usedConnections returns at least 0, because go-redis does not read the two numbers at the same moment.
+func usedConnections(s redis.PoolStats) float64 {
+	return max(float64(s.TotalConns)-float64(s.IdleConns), 0)
+}
+
+// countChange adds a change of the status to the metrics. The duration of an outage is added bit by bit
 // while it lasts. The caller holds Monitor.mu.
-func (r *reporter) count(before, now Status) {
+func (r *reporter) countChange(before, now Status) {
 	r.metrics.HealthState.WithLabelValues(r.name, before.State.String()).Dec()
 	r.metrics.HealthState.WithLabelValues(r.name, now.State.String()).Inc()
 	switch {
@@ -72,12 +82,12 @@ func (r *reporter) count(before, now Status) {
 	r.countedUntil = time.Now()
 }
 
-// log logs the beginning and the end of an outage, and once in each that access is denied. Only
-// the goroutine of the probes calls it.
+// log logs the beginning and the end of an outage, and once in each outage that access is denied.
 func (r *reporter) log(ctx context.Context, before, now Status, cause error) {
 	began := now.State == Down && before.State != Down
 	if began {
-		r.deniedLogged, r.reason = false, now.Reason
+		r.deniedLogged = false
+		r.firstReason = now.Reason
 	}
 	log := r.logger.With("op", "health", "client", r.name)
 	switch {
@@ -89,6 +99,6 @@ func (r *reporter) log(ctx context.Context, before, now Status, cause error) {
 	case began:
 		log.WarnContext(ctx, "Redis is away; waiting activities continue as soon as it is back", "reason", string(now.Reason))
 	case before.State == Down && now.State != Down:
-		log.InfoContext(ctx, "Redis is back", "reason", string(r.reason), "duration", now.Since.Sub(before.Since))
+		log.InfoContext(ctx, "Redis is back", "reason", string(r.firstReason), "duration", now.Since.Sub(before.Since))
 	}
 }

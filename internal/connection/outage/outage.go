@@ -9,21 +9,25 @@ type (
 	watchKey struct{}
 )
 
-// NewContext returns a context whose calls wait. A call that failed with err passes it to wait,
-// and is repeated if wait returns true. wait returns false if err is no outage, or at the latest
-// when its context ends.
+// NewContext returns a context whose calls wait. A call that has failed passes its error to wait.
+// wait blocks during an outage, and returns true if the call is to be repeated. It returns false
+// if the error is no outage, and at the latest when its context ends.
 func NewContext(ctx context.Context, wait func(ctx context.Context, err error) bool) context.Context {
 	return context.WithValue(ctx, waitKey{}, wait)
 }
 
-// Wait reports whether to repeat a call that failed with err.
+// Wait waits for the end of the outage that err shows, if ctx is from NewContext. It reports whether
+// to repeat the call.
 func Wait(ctx context.Context, err error) bool {
 	wait, ok := ctx.Value(waitKey{}).(func(context.Context, error) bool)
-	return ok && wait(ctx, err)
+	if !ok {
+		return false
+	}
+	return wait(ctx, err)
 }
 
-// WithWatch returns a context whose calls say when they begin and end, with all their waits and
-// repetitions. A Redis that hangs holds up a call for seconds before that fails.
+// WithWatch returns a context whose calls report when they begin and end, waits and repetitions
+// included. So the caller can notice a Redis that hangs, seconds before the call fails.
 func WithWatch(ctx context.Context, begin func() (end func())) context.Context {
 	return context.WithValue(ctx, watchKey{}, begin)
 }

@@ -30,14 +30,16 @@ func NewClient(o *redis.Options) *redis.Client {
 	return redis.NewClient(&own)
 }
 
-// deferError returns a dialler that never fails. If dial fails, it returns a connection whose
+type dialFunc = func(ctx context.Context, network, addr string) (net.Conn, error)
+
+// deferError returns a dialer that never fails. If dial fails, it returns a connection whose
 // first use returns the error of dial.
-func deferError(dial func(context.Context, string, string) (net.Conn, error)) func(context.Context, string, string) (net.Conn, error) {
+func deferError(dial dialFunc) dialFunc {
 	return func(ctx context.Context, network, addr string) (net.Conn, error) {
 		conn, err := dial(ctx, network, addr)
 		if err != nil {
 			unused, _ := net.Pipe()
-			// Wrapped once more, because go-redis unwraps errors once that occur while it initializes a connection.
+			// go-redis removes one layer from an error that occurs while it initializes a connection, so add one.
 			return &brokenConn{unused, fmt.Errorf("%w", err)}, nil
 		}
 		return conn, nil

@@ -34,10 +34,10 @@ func TestMain(m *testing.M) {
 }
 
 // stopped returns the address of a server that is down, and a function that starts it.
-func stopped(t *testing.T) (string, func()) {
+func stopped(t *testing.T) (address string, start func()) {
 	t.Helper()
 	server := mini.Start(t)
-	address := server.Addr()
+	address = server.Addr()
 	server.Close()
 	return address, func() {
 		mini.Restart(t, server)
@@ -56,15 +56,15 @@ func TestNewClient_fails_only_the_command_that_needed_a_failed_dial(t *testing.T
 	for range 20 { // five times the size of the pool
 		err := client.Get(t.Context(), "k").Err()
 		if dial, ok := errors.AsType[*net.OpError](err); !ok || dial.Op != "dial" {
-			t.Fatalf("got %v", err)
+			t.Fatalf("got %v; want the error of the dial", err)
 		}
 	}
 	start()
 	if err := client.Get(t.Context(), "k").Err(); !errors.Is(err, redis.Nil) {
-		t.Errorf("the first command after Redis returned: %v", err)
+		t.Errorf("got %v from the first command after Redis returned; want redis.Nil", err)
 	}
 	if got := logged.Load() - before; got != 0 {
-		t.Errorf("%d lines on the standard error", got)
+		t.Errorf("got %d lines about dials in the log of go-redis; want none", got)
 	}
 }
 
@@ -88,7 +88,7 @@ func TestNewClient_works_with_idle_connections(t *testing.T) {
 		}
 	}
 	if failed != 0 {
-		t.Errorf("%d commands failed", failed)
+		t.Errorf("%d commands failed after Redis returned; want none", failed)
 	}
 }
 
@@ -111,9 +111,9 @@ func TestNewClient_serves_the_nodes_of_a_Cluster(t *testing.T) {
 	}
 	start()
 	if err := cluster.Get(t.Context(), "k").Err(); !errors.Is(err, redis.Nil) {
-		t.Errorf("the first command after Redis returned: %v", err)
+		t.Errorf("got %v from the first command after Redis returned; want redis.Nil", err)
 	}
 	if got := logged.Load() - before; got != 0 {
-		t.Errorf("%d lines on the standard error", got)
+		t.Errorf("got %d lines about dials in the log of go-redis; want none", got)
 	}
 }

@@ -26,8 +26,8 @@ type Dialer struct {
 // Attempt is a dial that has failed, or is under way.
 type Attempt struct {
 	Addr     string
-	Accepted bool // the server accepted the connection, and the TLS handshake followed
-	ended    time.Time
+	Accepted bool      // the server accepted the connection, and the TLS handshake followed
+	ended    time.Time // zero while the dial is under way
 }
 
 // As in go-redis, the kernel finds a dead peer of an idle connection after 45 s.
@@ -39,7 +39,8 @@ func (d *Dialer) Dial(ctx context.Context, network, addr string) (net.Conn, erro
 	defer cancel()
 
 	d.note(Attempt{Addr: addr})
-	conn, err := (&net.Dialer{KeepAliveConfig: keepAlive}).DialContext(ctx, network, addr)
+	plain := net.Dialer{KeepAliveConfig: keepAlive}
+	conn, err := plain.DialContext(ctx, network, addr)
 	accepted := err == nil
 	if accepted && d.TLS != nil {
 		d.note(Attempt{Addr: addr, Accepted: true})
@@ -54,6 +55,14 @@ func (d *Dialer) Dial(ctx context.Context, network, addr string) (net.Conn, erro
 	defer d.mu.Unlock()
 	delete(d.unreached, addr)
 	return conn, nil
+}
+
+// Unreached returns the last attempts, by address, that are under way or have failed since a time.
+func (d *Dialer) Unreached(since time.Time) []Attempt {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	attempts := slices.SortedFunc(maps.Values(d.unreached), func(a, b Attempt) int { return strings.Compare(a.Addr, b.Addr) })
+	return slices.DeleteFunc(attempts, func(a Attempt) bool { return a.endedBefore(since) })
 }
 
 // handshake encrypts conn, or closes it. Without a ServerName, the certificate has to name the host of addr.
@@ -79,16 +88,9 @@ func (d *Dialer) note(a Attempt) {
 	if d.unreached == nil {
 		d.unreached = make(map[string]Attempt)
 	}
-	maps.DeleteFunc(d.unreached, func(_ string, old Attempt) bool { return old.endedBefore(time.Now().Add(-rememberFor)) })
+	oldestKept := time.Now().Add(-rememberFor)
+	maps.DeleteFunc(d.unreached, func(_ string, old Attempt) bool { return old.endedBefore(oldestKept) })
 	d.unreached[a.Addr] = a
 }
 
 func (a Attempt) endedBefore(t time.Time) bool { return !a.ended.IsZero() && a.ended.Before(t) }
-
-// Unreached returns the last attempts, by address, that are under way or have failed since a time.
-func (d *Dialer) Unreached(since time.Time) []Attempt {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	attempts := slices.SortedFunc(maps.Values(d.unreached), func(a, b Attempt) int { return strings.Compare(a.Addr, b.Addr) })
-	return slices.DeleteFunc(attempts, func(a Attempt) bool { return a.endedBefore(since) })
-}

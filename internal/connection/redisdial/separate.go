@@ -13,29 +13,43 @@ import (
 // and logs nothing. change adjusts the options for each server. Separate returns nil if client is neither a
 // *redis.Client nor a *redis.ClusterClient.
 func Separate(client redis.UniversalClient, change func(*redis.Options)) redis.UniversalClient {
-	separated := func(o redis.Options) *redis.Options {
-		o.MaxRetries = -1
-		o.DialerRetries = 1
-		o.ContextTimeoutEnabled = true
-		o.PipelinePoolSize = -1
-		o.MinIdleConns, o.MaxActiveConns = 0, 0
-		// These belong to the original client.
-		o.Limiter, o.PushNotificationProcessor, o.ClientSideCache, o.ClientSideCacheConfig = nil, nil, nil, nil
-		o.MaintNotificationsConfig = &maintnotifications.Config{Mode: maintnotifications.ModeDisabled}
-		change(&o)
-		return &o
-	}
 	switch client := client.(type) {
 	case *redis.Client:
-		return quiet(NewClient(separated(*client.Options())))
+		o := separateOptions(*client.Options())
+		change(o)
+		return quiet(NewClient(o))
 	case *redis.ClusterClient:
-		o := *client.Options()
-		newClient := o.NewClient
-		o.MaxRedirects = -1
-		o.NewClient = func(node *redis.Options) *redis.Client { return quiet(newClient(separated(*node))) }
-		return quiet(redis.NewClusterClient(&o))
+		cluster := *client.Options()
+		cluster.MaxRedirects = none
+		newNodeClient := cluster.NewClient
+		cluster.NewClient = func(node *redis.Options) *redis.Client {
+			o := separateOptions(*node)
+			change(o)
+			return quiet(newNodeClient(o))
+		}
+		return quiet(redis.NewClusterClient(&cluster))
 	}
 	return nil
+}
+
+// none switches off an option of go-redis, for which 0 means the default.
+const none = -1
+
+func separateOptions(o redis.Options) *redis.Options {
+	o.MaxRetries = none
+	o.DialerRetries = 1 // one try
+	o.ContextTimeoutEnabled = true
+	o.PipelinePoolSize = none
+	o.MinIdleConns = 0
+	o.MaxActiveConns = 0
+
+	// These belong to the original client.
+	o.Limiter = nil
+	o.PushNotificationProcessor = nil
+	o.ClientSideCache = nil
+	o.ClientSideCacheConfig = nil
+	o.MaintNotificationsConfig = &maintnotifications.Config{Mode: maintnotifications.ModeDisabled}
+	return &o
 }
 
 // quiet keeps go-redis from logging the faults of a client. Its commands return them.
@@ -49,9 +63,9 @@ type quietHook struct{}
 func (quietHook) DialHook(next redis.DialHook) redis.DialHook { return deferError(next) }
 
 func (quietHook) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
-	return func(ctx context.Context, cmd redis.Cmder) error { return next(redislog.NewContext(ctx, nil), cmd) }
+	return func(ctx context.Context, cmd redis.Cmder) error { return next(redislog.Discard(ctx), cmd) }
 }
 
 func (quietHook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
-	return func(ctx context.Context, cmds []redis.Cmder) error { return next(redislog.NewContext(ctx, nil), cmds) }
+	return func(ctx context.Context, cmds []redis.Cmder) error { return next(redislog.Discard(ctx), cmds) }
 }

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"io"
 	"net"
-	"slices"
 	"strings"
 
 	"github.com/redis/go-redis/v9"
@@ -40,6 +39,7 @@ func (c Class) String() string {
 	return [...]string{"ok", "not_found", "unavailable", "denied", "canceled", "closed", "permanent"}[c]
 }
 
+// meaning is what an error means for the caller, and why it occurred.
 type meaning struct {
 	class  Class
 	reason Reason
@@ -70,19 +70,22 @@ func meaningOf(err error) meaning {
 	case errors.Is(err, redis.TxFailedErr):
 		return meaning{Unavailable, ReasonConflict}
 	}
-	if text, ok := reply(err); ok {
+	if text, ok := replyText(err); ok {
 		return meaningOfReply(text)
 	}
 	return meaningOfClientError(err)
 }
 
 func meaningOfReply(text string) meaning {
-	matches := func(known knownReply) bool { return strings.HasPrefix(text, known.begins) }
-	if i := slices.IndexFunc(outages, matches); i >= 0 {
-		return meaning{Unavailable, outages[i].reason}
+	for _, known := range outages {
+		if strings.HasPrefix(text, known.begins) {
+			return meaning{Unavailable, known.reason}
+		}
 	}
-	if i := slices.IndexFunc(denials, matches); i >= 0 {
-		return meaning{Denied, denials[i].reason}
+	for _, known := range denials {
+		if strings.HasPrefix(text, known.begins) {
+			return meaning{Denied, known.reason}
+		}
 	}
 	return meaning{Permanent, ReasonRefused}
 }
@@ -110,13 +113,13 @@ func isConnection(err error) bool {
 	return ofNetwork || ended || ofClient
 }
 
-// reply returns the text of an error reply, from its error code on.
-func reply(err error) (text string, ok bool) {
-	said, ok := errors.AsType[redis.Error](err)
+// replyText returns the text of an error reply, without the general code "ERR ".
+func replyText(err error) (text string, ok bool) {
+	reply, ok := errors.AsType[redis.Error](err)
 	if !ok {
 		return "", false
 	}
-	return strings.TrimPrefix(said.Error(), "ERR "), true
+	return strings.TrimPrefix(reply.Error(), "ERR "), true
 }
 
 func isTimeout(err error) bool {
@@ -126,12 +129,12 @@ func isTimeout(err error) bool {
 	return errors.Is(err, context.DeadlineExceeded)
 }
 
-// isTLS reports whether a TLS handshake failed because of a certificate, which does not pass by
-// itself. crypto/tls reports an alert of either side as an operation with one of these names.
+// isTLS reports whether a TLS handshake failed because of a certificate, which does not pass by itself.
 func isTLS(err error) bool {
-	operation, _ := errors.AsType[*net.OpError](err)
-	_, certificate := errors.AsType[*tls.CertificateVerificationError](err)
-	_, record := errors.AsType[tls.RecordHeaderError](err)
-	alert := operation != nil && (operation.Op == "remote error" || operation.Op == "local error")
-	return certificate || record || alert
+	_, badCertificate := errors.AsType[*tls.CertificateVerificationError](err)
+	_, peerSpeaksNoTLS := errors.AsType[tls.RecordHeaderError](err)
+	// crypto/tls reports an alert of either side as an operation with one of these names.
+	operation, isOperation := errors.AsType[*net.OpError](err)
+	alert := isOperation && (operation.Op == "remote error" || operation.Op == "local error")
+	return badCertificate || peerSpeaksNoTLS || alert
 }

@@ -29,10 +29,11 @@ type Error struct {
 
 // Error returns the operation, key family and cause, without keys, values or secrets.
 func (e *Error) Error() string {
-	return fmt.Sprintf("%s (%s): %s: %s", e.Op, e.Family, e.reason(), Text(e.Err))
+	return fmt.Sprintf("%s (%s): %s: %s", e.Op, e.Family, e.explanation(), Text(e.Err))
 }
 
-func (e *Error) reason() string {
+// explanation says what the error means, and the remedy if there is one.
+func (e *Error) explanation() string {
 	switch e.Class {
 	case Unavailable:
 		if Code(e.Err) == "MOVED" { // a Cluster's client follows it
@@ -53,13 +54,10 @@ func (e *Error) reason() string {
 	}
 }
 
-// Text returns the text of an error from Redis or its client on one line. It cuts off
-// arguments and replies, which some errors repeat.
+// Text returns the text of an error from Redis or its client on one line. Some errors repeat
+// arguments or replies, which may be secret; Text cuts those off.
 func Text(err error) string {
-	text := err.Error()
-	if command, _, repeats := strings.Cut(text, ", with args beginning with"); repeats {
-		text = command
-	}
+	text, _, _ := strings.Cut(err.Error(), ", with args beginning with")
 	for _, unreadable := range []string{"redis: can't parse", "redis: can't read", "redis: can't marshal", "redis: invalid reply"} {
 		if i := strings.Index(text, unreadable); i >= 0 {
 			text = text[:i+len(unreadable)]

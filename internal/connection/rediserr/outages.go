@@ -3,8 +3,13 @@ package rediserr
 // outages lists the error replies that count as an outage: activities wait for its end, and use no attempt.
 // The texts are from server.c (shared.*err) and cluster.c of Redis 7.0.
 //
-// To add one, write how it begins, without "ERR ", and its reason. A new Reason also goes into reason.go
-// and into the table "Reasons" of docs/monitoring.md. For errors that are no replies, see meaningOfClientError.
+// To make another reply count as an outage:
+//
+//  1. Add a row here: how the reply begins, without "ERR ", and the reason for logs and metrics.
+//  2. Add the whole reply to the table in classify_test.go.
+//  3. Only if no Reason fits: add one to reason.go, and to the table "Reasons" of docs/monitoring.md.
+//
+// Errors of the network and of go-redis are no replies; meaningOfClientError in classify.go classifies them.
 var outages = []knownReply{
 	{"LOADING ", ReasonLoading},
 	{"BUSY ", ReasonBusy},

@@ -11,18 +11,18 @@ import (
 
 // IsReply reports whether err is an error reply of Redis.
 func IsReply(err error) bool {
-	_, ok := reply(err)
+	_, ok := replyText(err)
 	return ok
 }
 
 // Code returns the code that an error reply begins with, like WRONGTYPE. It is empty for
 // other errors.
 func Code(err error) string {
-	said, ok := errors.AsType[redis.Error](err)
+	reply, ok := errors.AsType[redis.Error](err)
 	if !ok {
 		return ""
 	}
-	code, _, _ := strings.Cut(said.Error(), " ")
+	code, _, _ := strings.Cut(reply.Error(), " ")
 	if strings.Trim(code, "ABCDEFGHIJKLMNOPQRSTUVWXYZ") != "" {
 		return ""
 	}
@@ -42,13 +42,13 @@ func IsWrongType(err error) bool { return Code(err) == "WRONGTYPE" }
 // IsUnknownCommand reports whether Redis does not know the command, or knows it by another
 // name.
 func IsUnknownCommand(err error) bool {
-	text, _ := reply(err)
+	text, _ := replyText(err)
 	return strings.HasPrefix(text, "unknown ") || strings.HasPrefix(text, "Unknown Redis command")
 }
 
 // IsKeyDenied reports whether the user may not access a key, whatever the command.
 func IsKeyDenied(err error) bool {
-	text, _ := reply(err)
+	text, _ := replyText(err)
 	return Code(err) == "NOPERM" && strings.Contains(text, " to access ")
 }
 
@@ -88,13 +88,15 @@ func Settle(cmds []redis.Cmder, err error) ([]redis.Cmder, error) {
 // Exec returned it, unless err only says that a key does not exist or that a transaction
 // was aborted because of one of its commands.
 func PipelineError(err error, cmds []redis.Cmder) error {
-	missing, aborted := errors.Is(err, redis.Nil), redis.IsExecAbortError(err)
+	missing := errors.Is(err, redis.Nil)
+	aborted := redis.IsExecAbortError(err)
 	if !missing && !aborted {
 		return err
 	}
 	for _, cmd := range cmds {
-		if e := cmd.Err(); e != nil && !errors.Is(e, redis.Nil) && !redis.IsExecAbortError(e) {
-			return e
+		cause := cmd.Err()
+		if cause != nil && !errors.Is(cause, redis.Nil) && !redis.IsExecAbortError(cause) {
+			return cause
 		}
 	}
 	if aborted {

@@ -6,15 +6,10 @@
 package redishook
 
 import (
-	"cmp"
 	"context"
-	"log/slog"
 	"net"
-	"regexp"
 	"runtime"
-	"slices"
 	"strconv"
-	"strings"
 	"sync"
 	"time"
 	"weak"
@@ -22,10 +17,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/redis/go-redis/v9"
 	"go.opentelemetry.io/otel/attribute"
-	"go.opentelemetry.io/otel/codes"
 	"go.opentelemetry.io/otel/trace"
 
-	"github.com/compozy/temporal-redis/internal/connection/health"
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
 	"github.com/compozy/temporal-redis/internal/connection/redislog"
 	"github.com/compozy/temporal-redis/internal/telemetry"
@@ -34,21 +27,18 @@ import (
 // Observer receives the result of each operation of a client.
 type Observer func(err error, class rediserr.Class)
 
+// hook implements redis.Hook.
 type hook struct {
-	log       *slog.Logger
 	clientLog *redislog.Sink
+	slowLog   *slowLog
 	tracer    trace.Tracer
-	hist      *prometheus.HistogramVec
-	slow      time.Duration // negative: never
-	attrs     []attribute.KeyValue
-	observers sync.Map // set of *Observer; a host may open several redisstate.Conns on a client
-
-	mu       sync.Mutex
-	warnedAt time.Time // of a slow operation
-	unlogged int       // slow operations since then
+	attrs     []attribute.KeyValue // of each span
+	durations *prometheus.HistogramVec
+	observers sync.Map // set of *Observer; a program may open several redisstate.Conns on a client
 }
 
-// hooks holds the hooks by weak pointer to their clients.
+// hooks holds the hook of each client, because go-redis neither lists nor removes hooks. Its keys
+// are weak pointers, so that it keeps no client alive.
 var hooks sync.Map
 
 // Add adds a hook to client, unless it has one, and an observer until remove is called. Operations that
@@ -57,8 +47,11 @@ var hooks sync.Map
 // *redis.ClusterClient.
 func Add(client redis.UniversalClient, tel *telemetry.Telemetry, slow time.Duration, observe Observer) (remove func()) {
 	h := &hook{
-		log: tel.Log, clientLog: &redislog.Sink{Log: tel.Log}, tracer: tel.Tracer, hist: tel.Metrics.OpDuration, slow: slow,
-		attrs: []attribute.KeyValue{attribute.String("db.system.name", "redis")},
+		clientLog: &redislog.Sink{Log: tel.Log},
+		slowLog:   &slowLog{log: tel.Log, threshold: slow},
+		tracer:    tel.Tracer,
+		attrs:     []attribute.KeyValue{attribute.String("db.system.name", "redis")},
+		durations: tel.Metrics.OpDuration,
 	}
 	switch c := client.(type) {
 	case *redis.Client:
@@ -71,14 +64,15 @@ func Add(client redis.UniversalClient, tel *telemetry.Telemetry, slow time.Durat
 	return func() { h.observers.Delete(&observe) }
 }
 
-func addOnce[T any](client *T, fresh *hook, add func(redis.Hook)) *hook {
+// addOnce returns the hook of client. If it has none yet, addOnce adds fresh.
+func addOnce[T any](client *T, fresh *hook, addHook func(redis.Hook)) *hook {
 	key := weak.Make(client)
-	known, seen := hooks.LoadOrStore(key, fresh)
-	if !seen {
+	stored, hadOne := hooks.LoadOrStore(key, fresh)
+	if !hadOne {
 		runtime.AddCleanup(client, func(key weak.Pointer[T]) { hooks.Delete(key) }, key)
-		add(fresh)
+		addHook(fresh)
 	}
-	h, _ := known.(*hook) // the map has no other values
+	h, _ := stored.(*hook) // the map has no other values
 	return h
 }
 
@@ -100,9 +94,9 @@ func (h *hook) DialHook(next redis.DialHook) redis.DialHook { return next }
 // ProcessHook records one command.
 func (h *hook) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
 	return func(ctx context.Context, cmd redis.Cmder) error {
-		ctx, end := h.start(ctx, "", cmd)
+		ctx, op := h.begin(ctx, cmd.Name(), cmd)
 		err := next(ctx, cmd)
-		end(err)
+		h.end(ctx, op, err)
 		return err
 	}
 }
@@ -110,104 +104,14 @@ func (h *hook) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
 // ProcessPipelineHook records a pipeline or a transaction as one operation.
 func (h *hook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
 	return func(ctx context.Context, cmds []redis.Cmder) error {
-		batch, queued := "pipeline", cmds
-		if n := len(cmds); n >= 2 && cmds[0].Name() == "multi" {
-			batch, queued = "multi", cmds[1:n-1]
+		name, queued := "pipeline", cmds
+		if len(cmds) >= 2 && cmds[0].Name() == "multi" {
+			name = "multi"
+			queued = cmds[1 : len(cmds)-1] // without MULTI and EXEC
 		}
-		ctx, end := h.start(ctx, batch, queued...)
+		ctx, op := h.begin(ctx, name, queued...)
 		err := next(ctx, cmds)
-		end(rediserr.PipelineError(err, cmds))
+		h.end(ctx, op, rediserr.PipelineError(err, cmds))
 		return err
 	}
-}
-
-var clientSpan = trace.WithSpanKind(trace.SpanKindClient)
-
-// start begins an operation: a command, or a batch of them. Its span is named as in the semantic
-// conventions, where a pipeline of one command counts as that command.
-func (h *hook) start(ctx context.Context, batch string, cmds ...redis.Cmder) (_ context.Context, end func(error)) {
-	command := commonName(cmds)
-	name := strings.ToUpper(command)
-	if len(cmds) != 1 {
-		name = strings.TrimSpace(strings.ToUpper(batch) + " " + name)
-	}
-	began := time.Now()
-	ctx, span := h.tracer.Start(redislog.NewContext(ctx, h.clientLog), name, clientSpan)
-	if span.IsRecording() {
-		span.SetAttributes(h.attrs...)
-		span.SetAttributes(attribute.String("db.operation.name", name))
-		if len(cmds) != 1 {
-			span.SetAttributes(attribute.Int("db.operation.batch.size", len(cmds)))
-		}
-	}
-	return ctx, func(err error) { h.end(ctx, cmp.Or(batch, command), span, time.Since(began), err) }
-}
-
-// commonName returns the name of the commands if they all have the same, else "".
-func commonName(cmds []redis.Cmder) string {
-	if len(cmds) == 0 {
-		return ""
-	}
-	name := cmds[0].Name()
-	if slices.ContainsFunc(cmds[1:], func(c redis.Cmder) bool { return c.Name() != name }) {
-		return ""
-	}
-	return name
-}
-
-// blocking matches commands that wait on the server, so that they never count as slow.
-var blocking = regexp.MustCompile("^(b[lrz].*(pop|move).*|xread.*|wait|[ps]?subscribe)$")
-
-func (h *hook) end(ctx context.Context, op string, span trace.Span, took time.Duration, err error) {
-	class := rediserr.Classify(ctx, err)
-	if err == nil || !health.IsProbe(ctx) {
-		h.notifyObservers(err, class)
-	}
-	outcome := class.String()
-	switch {
-	case class == rediserr.OK, class == rediserr.NotFound:
-		outcome = rediserr.OK.String()
-	case rediserr.ReasonOf(err) == rediserr.ReasonConflict: // an optimistic transaction lost a race, which is normal
-		outcome = string(rediserr.ReasonConflict)
-	default:
-		// Use the code of the reply, or the class: its text may contain arguments.
-		code := rediserr.Code(err)
-		if code != "" {
-			span.SetAttributes(attribute.String("db.response.status_code", code))
-		}
-		span.SetAttributes(attribute.String("error.type", cmp.Or(code, outcome)))
-		span.SetStatus(codes.Error, outcome)
-	}
-	h.hist.WithLabelValues(op, outcome).Observe(took.Seconds())
-	span.End()
-	// What Redis did not serve is an outage, which the health monitor logs once.
-	served := class == rediserr.OK || class == rediserr.NotFound || class == rediserr.Permanent
-	if h.slow >= 0 && took >= h.slow && served && !blocking.MatchString(op) {
-		h.warnOfSlow(ctx, op, took)
-	}
-}
-
-func (h *hook) notifyObservers(err error, class rediserr.Class) {
-	for observer := range h.observers.Range {
-		if observe, ok := observer.(*Observer); ok {
-			(*observe)(err, class)
-		}
-	}
-}
-
-// warnEvery limits the warnings of a client. When Redis stalls, all operations under way are slow.
-const warnEvery = time.Minute
-
-// warnOfSlow logs a slow operation, with the number of those that it left out since the last warning.
-func (h *hook) warnOfSlow(ctx context.Context, op string, took time.Duration) {
-	h.mu.Lock()
-	if time.Since(h.warnedAt) < warnEvery {
-		h.unlogged++
-		h.mu.Unlock()
-		return
-	}
-	unlogged := h.unlogged
-	h.warnedAt, h.unlogged = time.Now(), 0
-	h.mu.Unlock()
-	h.log.WarnContext(ctx, "slow Redis operation", "op", op, "duration", took, "others_since_last_warning", unlogged)
 }

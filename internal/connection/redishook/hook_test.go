@@ -3,7 +3,9 @@ package redishook
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -15,6 +17,7 @@ import (
 	"github.com/redis/go-redis/v9/maintnotifications"
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/codes"
+	sdktrace "go.opentelemetry.io/otel/sdk/trace"
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
@@ -34,7 +37,8 @@ func newClient(t *testing.T, server *miniredis.Miniredis) *redis.Client {
 	return client
 }
 
-func newTelemetry(t *testing.T, c telemetry.Config) *telemetry.Telemetry {
+// instrument adds the hook, with an observer that does nothing.
+func instrument(t *testing.T, client *redis.Client, c telemetry.Config, slow time.Duration) {
 	t.Helper()
 	if c.Registerer == nil {
 		c.Registerer = prometheus.NewRegistry()
@@ -43,65 +47,85 @@ func newTelemetry(t *testing.T, c telemetry.Config) *telemetry.Telemetry {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return tel
+	Add(client, tel, slow, func(error, rediserr.Class) {})
 }
 
-func ignore(error, rediserr.Class) {}
+// Thresholds for slow operations.
+const (
+	noneIsSlow = time.Hour
+	allAreSlow = time.Nanosecond
+)
+
+// attributeOf returns an attribute of a span as text, or "".
+func attributeOf(span sdktrace.ReadOnlySpan, key attribute.Key) string {
+	attributes := attribute.NewSet(span.Attributes()...)
+	value, found := attributes.Value(key)
+	if !found {
+		return ""
+	}
+	return fmt.Sprint(value.AsInterface())
+}
+
+func wantAttributes(t *testing.T, span sdktrace.ReadOnlySpan, want map[attribute.Key]string) {
+	t.Helper()
+	for key, value := range want {
+		if got := attributeOf(span, key); got != value {
+			t.Errorf("%s: got %s %q; want %q", span.Name(), key, got, value)
+		}
+	}
+}
 
 func TestHook_makes_a_span_per_operation(t *testing.T) {
 	t.Parallel()
 	server := mini.Start(t)
 	spans, provider := telemetrytest.Spans(t)
 	client := newClient(t, server)
-	Add(client, newTelemetry(t, telemetry.Config{TracerProvider: provider}), time.Hour, ignore)
-	ctx, parent := provider.Tracer("test").Start(t.Context(), "activity")
-	if _, err := client.TxPipelined(ctx, func(p redis.Pipeliner) error {
+	instrument(t, client, telemetry.Config{TracerProvider: provider}, noneIsSlow)
+
+	ctx, activity := provider.Tracer("test").Start(t.Context(), "activity")
+	defer activity.End()
+	_, err := client.TxPipelined(ctx, func(p redis.Pipeliner) error {
 		p.Set(ctx, "k", "v", 0)
 		p.Incr(ctx, "n")
 		return nil
-	}); err != nil {
+	})
+	if err != nil {
 		t.Fatal(err)
 	}
 	if err := client.Get(ctx, "missing").Err(); !errors.Is(err, redis.Nil) {
-		t.Fatalf("found what is not there: %v", err)
+		t.Fatalf("got %v; want redis.Nil", err)
 	}
 	server.SetError("OOM command not allowed when used memory > 'maxmemory'.")
 	if err := client.Get(ctx, "k").Err(); err == nil {
-		t.Fatal("no error")
+		t.Fatal("got no error; want OOM")
 	}
-	parent.End()
-	var names []string
-	for _, span := range spans.Ended() {
-		if span.Name() == "activity" || slices.Contains([]string{"HELLO", "PIPELINE", "AUTH", "CLIENT", "SELECT"}, span.Name()) {
-			continue // those are of the new connection
+
+	want := []struct{ name, errorCode string }{{name: "MULTI"}, {name: "GET"}, {name: "GET", errorCode: "OOM"}}
+	got := slices.DeleteFunc(spans.Ended(), func(span sdktrace.ReadOnlySpan) bool {
+		return slices.Contains([]string{"HELLO", "PIPELINE", "AUTH", "CLIENT", "SELECT"}, span.Name()) // of a new connection
+	})
+	if len(got) != len(want) {
+		t.Fatalf("got %d spans; want %v", len(got), want)
+	}
+	for i, span := range got {
+		if span.Name() != want[i].name {
+			t.Errorf("got the span %s; want %s", span.Name(), want[i].name)
 		}
-		names = append(names, span.Name())
-		if span.Parent().SpanID() != parent.SpanContext().SpanID() || span.SpanKind() != trace.SpanKindClient {
+		if span.Parent().SpanID() != activity.SpanContext().SpanID() || span.SpanKind() != trace.SpanKindClient {
 			t.Errorf("%s is not a client span of the activity", span.Name())
 		}
-		attrs := attribute.NewSet(span.Attributes()...)
-		for key, want := range map[attribute.Key]string{
-			"db.system.name": "redis", "db.operation.name": span.Name(), "server.address": "127.0.0.1", "db.namespace": "2",
-		} {
-			if got, _ := attrs.Value(key); got.AsString() != want {
-				t.Errorf("%s: %s is %q; want %q", span.Name(), key, got.AsString(), want)
-			}
+		if failed := span.Status().Code == codes.Error; failed != (want[i].errorCode != "") {
+			t.Errorf("%s: got the status %v; want an error only for the outage", span.Name(), span.Status())
 		}
-		if _, ok := attrs.Value("server.port"); !ok {
-			t.Errorf("%s has no server.port", span.Name())
-		}
-		failed := span.Status().Code == codes.Error
-		for _, key := range []attribute.Key{"error.type", "db.response.status_code"} {
-			if code, _ := attrs.Value(key); failed != (code.AsString() == "OOM") {
-				t.Errorf("%s failed: %v, %s is %q", span.Name(), failed, key, code.AsString())
-			}
-		}
-	}
-	if want := []string{"MULTI", "GET", "GET"}; !slices.Equal(names, want) {
-		t.Fatalf("the spans are %v; want %v", names, want)
-	}
-	if last := spans.Ended()[len(spans.Ended())-2]; last.Status().Code != codes.Error {
-		t.Errorf("the outage is not in the last span: %v", last.Status())
+		wantAttributes(t, span, map[attribute.Key]string{
+			"db.system.name":          "redis",
+			"db.operation.name":       want[i].name,
+			"db.namespace":            "2",
+			"server.address":          "127.0.0.1",
+			"server.port":             server.Port(),
+			"error.type":              want[i].errorCode,
+			"db.response.status_code": want[i].errorCode,
+		})
 	}
 }
 
@@ -110,37 +134,36 @@ func TestHook_names_a_pipeline_after_its_common_command(t *testing.T) {
 	t.Parallel()
 	spans, provider := telemetrytest.Spans(t)
 	client := newClient(t, mini.Start(t))
-	Add(client, newTelemetry(t, telemetry.Config{TracerProvider: provider}), time.Hour, ignore)
-	type batch func(context.Context, func(redis.Pipeliner) error) ([]redis.Cmder, error)
+	instrument(t, client, telemetry.Config{TracerProvider: provider}, noneIsSlow)
 	for _, test := range []struct {
-		send     batch
-		commands []string
-		name     string
-		size     int64 // 0: none
+		send      func(context.Context, func(redis.Pipeliner) error) ([]redis.Cmder, error)
+		commands  []string
+		name      string
+		batchSize string
 	}{
-		{client.Pipelined, []string{"incr"}, "INCR", 0},
-		{client.TxPipelined, []string{"incr"}, "INCR", 0},
-		{client.Pipelined, []string{"incr", "incr"}, "PIPELINE INCR", 2},
-		{client.TxPipelined, []string{"incr", "incr", "incr"}, "MULTI INCR", 3},
-		{client.Pipelined, []string{"incr", "get"}, "PIPELINE", 2},
-		{client.TxPipelined, []string{"incr", "get"}, "MULTI", 2},
+		{send: client.Pipelined, commands: []string{"incr"}, name: "INCR"},
+		{send: client.TxPipelined, commands: []string{"incr"}, name: "INCR"},
+		{send: client.Pipelined, commands: []string{"incr", "incr"}, name: "PIPELINE INCR", batchSize: "2"},
+		{send: client.TxPipelined, commands: []string{"incr", "incr", "incr"}, name: "MULTI INCR", batchSize: "3"},
+		{send: client.Pipelined, commands: []string{"incr", "get"}, name: "PIPELINE", batchSize: "2"},
+		{send: client.TxPipelined, commands: []string{"incr", "get"}, name: "MULTI", batchSize: "2"},
 	} {
-		if _, err := test.send(t.Context(), func(p redis.Pipeliner) error {
+		_, err := test.send(t.Context(), func(p redis.Pipeliner) error {
 			for _, command := range test.commands {
 				p.Do(t.Context(), command, "k")
 			}
 			return nil
-		}); err != nil {
+		})
+		if err != nil {
 			t.Fatal(err)
 		}
+
 		ended := spans.Ended()
-		last := ended[len(ended)-1]
-		attrs := attribute.NewSet(last.Attributes()...)
-		name, _ := attrs.Value("db.operation.name")
-		size, sized := attrs.Value("db.operation.batch.size")
-		if last.Name() != test.name || name.AsString() != test.name || sized != (test.size > 0) || size.AsInt64() != test.size {
-			t.Errorf("%v is %q, operation %q, batch size %v; want %q, %d", test.commands, last.Name(), name.AsString(), size.AsInt64(), test.name, test.size)
+		span := ended[len(ended)-1]
+		if span.Name() != test.name {
+			t.Errorf("%v: got the span %q; want %q", test.commands, span.Name(), test.name)
 		}
+		wantAttributes(t, span, map[attribute.Key]string{"db.operation.name": test.name, "db.operation.batch.size": test.batchSize})
 	}
 }
 
@@ -148,19 +171,32 @@ func TestHook_measures_commands_and_pipelines(t *testing.T) {
 	t.Parallel()
 	registry := prometheus.NewRegistry()
 	client := newClient(t, mini.Start(t))
-	Add(client, newTelemetry(t, telemetry.Config{Registerer: registry}), time.Hour, ignore)
+	instrument(t, client, telemetry.Config{Registerer: registry}, noneIsSlow)
 	_ = client.Do(t.Context(), "invented", "x").Err()
 	if err := client.Set(t.Context(), "k", "v", 0).Err(); err != nil {
 		t.Fatal(err)
 	}
 	_ = client.Get(t.Context(), "missing").Err()
-	if _, err := client.Pipelined(t.Context(), func(p redis.Pipeliner) error {
+	_, err := client.Pipelined(t.Context(), func(p redis.Pipeliner) error {
 		p.Get(t.Context(), "missing")
 		p.LPush(t.Context(), "k", "x")
 		return nil
-	}); err == nil {
-		t.Fatal("no error")
+	})
+	if err == nil {
+		t.Fatal("got no error; want WRONGTYPE")
 	}
+
+	got := countOperations(t, registry)
+	for labels, want := range map[string]uint64{"invented denied": 1, "set ok": 1, "get ok": 1, "pipeline permanent": 1} {
+		if got[labels] != want {
+			t.Errorf("%s: counted %d; want %d of %v", labels, got[labels], want, got)
+		}
+	}
+}
+
+// countOperations returns how many operations were measured, by "op outcome".
+func countOperations(t *testing.T, registry *prometheus.Registry) map[string]uint64 {
+	t.Helper()
 	families, err := registry.Gather()
 	if err != nil {
 		t.Fatal(err)
@@ -178,11 +214,7 @@ func TestHook_measures_commands_and_pipelines(t *testing.T) {
 			got[strings.Join(labels, " ")] = metric.GetHistogram().GetSampleCount()
 		}
 	}
-	for labels, want := range map[string]uint64{"invented denied": 1, "set ok": 1, "get ok": 1, "pipeline permanent": 1} {
-		if got[labels] != want {
-			t.Errorf("%s: counted %d; want %d of %v", labels, got[labels], want, got)
-		}
-	}
+	return got
 }
 
 func TestHook_warns_about_slow_operations_only(t *testing.T) {
@@ -193,11 +225,11 @@ func TestHook_warns_about_slow_operations_only(t *testing.T) {
 		away      bool
 		warns     bool
 	}{
-		"slow":      {threshold: time.Nanosecond, command: []any{"get", "C4n4ry"}, warns: true},
-		"fast":      {threshold: time.Hour, command: []any{"get", "C4n4ry"}},
+		"slow":      {threshold: allAreSlow, command: []any{"get", "C4n4ry"}, warns: true},
+		"fast":      {threshold: noneIsSlow, command: []any{"get", "C4n4ry"}},
 		"never":     {threshold: -1, command: []any{"get", "C4n4ry"}},
-		"blocking":  {threshold: time.Nanosecond, command: []any{"blpop", "C4n4ry", "0.01"}},
-		"an outage": {threshold: time.Nanosecond, command: []any{"get", "C4n4ry"}, away: true},
+		"blocking":  {threshold: allAreSlow, command: []any{"blpop", "C4n4ry", "0.01"}},
+		"an outage": {threshold: allAreSlow, command: []any{"get", "C4n4ry"}, away: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -205,19 +237,14 @@ func TestHook_warns_about_slow_operations_only(t *testing.T) {
 			server := mini.Start(t)
 			client := newClient(t, server)
 			_ = client.Ping(t.Context()).Err() // connects, so that the handshake is not the first slow operation
-			Add(client, newTelemetry(t, telemetry.Config{Logger: slog.New(slog.NewTextHandler(&out, nil))}), test.threshold, ignore)
+			instrument(t, client, telemetry.Config{Logger: slog.New(slog.NewTextHandler(&out, nil))}, test.threshold)
 			if test.away {
 				server.Close()
 			}
 			_ = client.Do(t.Context(), test.command...).Err()
-			line := ""
-			for l := range strings.SplitSeq(out.String(), "\n") {
-				if strings.Contains(l, "op="+test.command[0].(string)) {
-					line = l
-				}
-			}
-			if warned := strings.Contains(line, "level=WARN") && strings.Contains(line, "duration="); warned != test.warns {
-				t.Fatalf("logged %q", out.String())
+			warning := regexp.MustCompile(fmt.Sprintf("level=WARN .*op=%s duration=", test.command[0]))
+			if warned := warning.MatchString(out.String()); warned != test.warns {
+				t.Fatalf("got the log %q; want a warning: %v", out.String(), test.warns)
 			}
 			if strings.Contains(out.String(), "C4n4ry") {
 				t.Fatalf("the key is in the log: %q", out.String())
@@ -232,7 +259,7 @@ func TestHook_warns_once_about_many_slow_operations_and_never_about_refused_ones
 	server := mini.Start(t)
 	client := newClient(t, server)
 	_ = client.Ping(t.Context()).Err()
-	Add(client, newTelemetry(t, telemetry.Config{Logger: slog.New(slog.NewTextHandler(&out, nil))}), time.Nanosecond, ignore)
+	instrument(t, client, telemetry.Config{Logger: slog.New(slog.NewTextHandler(&out, nil))}, allAreSlow)
 
 	server.SetError("NOPERM no permissions")
 	_ = client.Get(t.Context(), "k").Err()
@@ -253,7 +280,7 @@ func TestAdd_adds_a_hook_once(t *testing.T) {
 	client := newClient(t, mini.Start(t))
 	spans, provider := telemetrytest.Spans(t)
 	for range 3 {
-		Add(client, newTelemetry(t, telemetry.Config{TracerProvider: provider}), time.Hour, ignore)
+		instrument(t, client, telemetry.Config{TracerProvider: provider}, noneIsSlow)
 	}
 	_ = client.Get(t.Context(), "k").Err()
 	n := 0
@@ -263,6 +290,6 @@ func TestAdd_adds_a_hook_once(t *testing.T) {
 		}
 	}
 	if n != 1 {
-		t.Fatalf("one GET made %d spans", n)
+		t.Fatalf("one GET made %d spans; want 1", n)
 	}
 }

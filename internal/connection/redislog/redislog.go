@@ -37,10 +37,13 @@ type Sink struct {
 
 type sinkKey struct{}
 
-// NewContext returns a context for commands whose lines go to sink. A nil sink drops them.
+// NewContext returns a context for commands whose lines go to sink.
 func NewContext(ctx context.Context, sink *Sink) context.Context {
 	return context.WithValue(ctx, sinkKey{}, sink)
 }
+
+// Discard returns a context for commands whose lines are dropped.
+func Discard(ctx context.Context) context.Context { return NewContext(ctx, nil) }
 
 // write logs the first line of an outage.
 func (s *Sink) write(ctx context.Context, format string, args ...any) {
@@ -67,7 +70,7 @@ func (r router) Printf(ctx context.Context, format string, args ...any) {
 	case !ours:
 		const callerInGoRedis = 3
 		_ = r.others.Output(callerInGoRedis, fmt.Sprintf(format, args...))
-	case sink != nil:
+	case sink != nil: // not discarded
 		sink.write(ctx, format, args...)
 	}
 }

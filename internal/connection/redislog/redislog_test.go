@@ -23,7 +23,7 @@ func TestLines_about_our_commands_reach_our_log_once_for_each_outage(t *testing.
 			}
 			<-time.After(quietFor)
 		}
-		logger.Printf(NewContext(t.Context(), nil), "about a probe")
+		logger.Printf(Discard(t.Context()), "about a probe")
 		logger.Printf(t.Context(), "about another client")
 
 		if got := ours.String(); strings.Count(got, "drain failed") != outages || strings.Contains(got, "C4n4ry") {

@@ -33,20 +33,22 @@ type Target struct {
 	Params             url.Values // the other parameters
 }
 
-// schemes are the supported schemes.
-var schemes = map[string]struct {
-	kind Kind
-	tls  bool
-	port string
-}{
-	"redis":           {Standalone, false, "6379"},
-	"rediss":          {Standalone, true, "6379"},
-	"unix":            {UnixSocket, false, ""},
-	"redis+sentinel":  {Sentinel, false, "26379"},
-	"rediss+sentinel": {Sentinel, true, "26379"},
-	"redis+cluster":   {Cluster, false, "6379"},
-	"rediss+cluster":  {Cluster, true, "6379"},
-	"embedded":        {Embedded, false, ""},
+// scheme is what the scheme of a URL says.
+type scheme struct {
+	kind        Kind
+	tls         bool
+	defaultPort string
+}
+
+var schemes = map[string]scheme{
+	"redis":           {kind: Standalone, defaultPort: "6379"},
+	"rediss":          {kind: Standalone, defaultPort: "6379", tls: true},
+	"redis+sentinel":  {kind: Sentinel, defaultPort: "26379"},
+	"rediss+sentinel": {kind: Sentinel, defaultPort: "26379", tls: true},
+	"redis+cluster":   {kind: Cluster, defaultPort: "6379"},
+	"rediss+cluster":  {kind: Cluster, defaultPort: "6379", tls: true},
+	"unix":            {kind: UnixSocket},
+	"embedded":        {kind: Embedded},
 }
 
 // Errors of Parse. They never quote the URL, since any part of a mistyped one may be of the password.
@@ -64,54 +66,102 @@ var (
 // all characters in passwords, and its errors quote them.
 func Parse(raw string) (Target, error) {
 	name, rest, _ := strings.Cut(strings.TrimSpace(raw), "://")
-	scheme, known := schemes[strings.ToLower(name)]
+	s, known := schemes[strings.ToLower(name)]
 	if !known {
 		return Target{}, errScheme
 	}
-	t := Target{Kind: scheme.kind, TLS: scheme.tls}
-	at := strings.LastIndexByte(rest, '@') // the password may contain others
-	user, password, _ := strings.Cut(rest[:max(at, 0)], ":")
-	rest, query, _ := strings.Cut(rest[at+1:], "?")
-	hosts, path, _ := strings.Cut(rest, "/")
-	var errs [4]error
-	t.Username, errs[0] = url.PathUnescape(user)
-	t.Password, errs[1] = url.PathUnescape(password)
-	path, errs[2] = url.PathUnescape(path)
-	t.Params, errs[3] = url.ParseQuery(query)
-	if errors.Join(errs[:]...) != nil {
-		return Target{}, errEncoding
+	p, err := split(rest)
+	if err != nil {
+		return Target{}, err
 	}
+
+	t := Target{Kind: s.kind, TLS: s.tls, Username: p.user, Password: p.password, Params: p.params}
+	database := p.path
 	switch t.Kind {
 	case Embedded:
-		t.Name = hosts
+		t.Name = p.hosts
 	case UnixSocket:
-		if hosts != "" || path == "" {
-			return Target{}, errPath
-		}
-		t.Addrs = []string{"/" + path}
-		path = "" // it names no database
-	default:
-		for host := range strings.SplitSeq(hosts, ",") {
-			addr, err := parseHost(host, scheme.port)
-			if err != nil {
-				return Target{}, err
-			}
-			t.Addrs = append(t.Addrs, addr)
-		}
+		t.Addrs, err = parseSocket(p)
+		database = ""
+	case Sentinel:
+		t.Addrs, err = parseHosts(p.hosts, s)
+		t.Name, database, _ = strings.Cut(p.path, "/")
+	case Standalone, Cluster:
+		t.Addrs, err = parseHosts(p.hosts, s)
 	}
-	if t.Kind == Standalone && len(t.Addrs) > 1 {
-		return Target{}, errHosts
+	if err != nil {
+		return Target{}, err
 	}
-	if t.Kind == Sentinel {
-		t.Name, path, _ = strings.Cut(path, "/")
-	}
-	db, err := strconv.ParseUint(cmp.Or(t.Params.Get("db"), strings.Trim(path, "/"), "0"), 10, 31)
-	if err != nil || t.Kind == Cluster && db != 0 {
-		return Target{}, errDatabase
-	}
-	t.DB = int(db)
+
+	database = cmp.Or(t.Params.Get("db"), strings.Trim(database, "/"), "0")
 	t.Params.Del("db")
+	t.DB, err = parseDatabase(database, t.Kind)
+	if err != nil {
+		return Target{}, err
+	}
 	return t, nil
+}
+
+// Endpoint returns the address without credentials.
+func (t Target) Endpoint() string {
+	addrs := strings.Join(t.Addrs, ",")
+	switch t.Kind {
+	case UnixSocket:
+		return "unix://" + addrs
+	case Embedded:
+		return "embedded://" + t.Name
+	case Sentinel:
+		return addrs + "/" + t.Name
+	}
+	return addrs
+}
+
+// parts are the decoded parts of user:password@hosts/path?params.
+type parts struct {
+	user, password, hosts, path string
+	params                      url.Values
+}
+
+func split(text string) (parts, error) {
+	var user, password string
+	if at := strings.LastIndexByte(text, '@'); at >= 0 { // the last one: the password may contain others
+		user, password, _ = strings.Cut(text[:at], ":")
+		text = text[at+1:]
+	}
+	text, query, _ := strings.Cut(text, "?")
+	hosts, path, _ := strings.Cut(text, "/")
+
+	user, userErr := url.PathUnescape(user)
+	password, passwordErr := url.PathUnescape(password)
+	path, pathErr := url.PathUnescape(path)
+	params, queryErr := url.ParseQuery(query)
+	if errors.Join(userErr, passwordErr, pathErr, queryErr) != nil {
+		return parts{}, errEncoding
+	}
+	return parts{user: user, password: password, hosts: hosts, path: path, params: params}, nil
+}
+
+func parseSocket(p parts) ([]string, error) {
+	if p.hosts != "" || p.path == "" {
+		return nil, errPath
+	}
+	return []string{"/" + p.path}, nil
+}
+
+// parseHosts returns host:port for each of the hosts, which are separated by commas.
+func parseHosts(hosts string, s scheme) ([]string, error) {
+	var addrs []string
+	for host := range strings.SplitSeq(hosts, ",") {
+		addr, err := parseHost(host, s.defaultPort)
+		if err != nil {
+			return nil, err
+		}
+		addrs = append(addrs, addr)
+	}
+	if s.kind == Standalone && len(addrs) > 1 {
+		return nil, errHosts
+	}
+	return addrs, nil
 }
 
 // parseHost returns host:port for a host with or without a port.
@@ -127,16 +177,11 @@ func parseHost(host, defaultPort string) (string, error) {
 	return net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), defaultPort)), nil
 }
 
-// Endpoint returns the address without credentials.
-func (t Target) Endpoint() string {
-	addrs := strings.Join(t.Addrs, ",")
-	switch t.Kind {
-	case UnixSocket:
-		return "unix://" + addrs
-	case Embedded:
-		return "embedded://" + t.Name
-	case Sentinel:
-		return addrs + "/" + t.Name
+func parseDatabase(text string, kind Kind) (int, error) {
+	const bits = 31 // so that it fits an int on every machine
+	db, err := strconv.ParseUint(text, 10, bits)
+	if err != nil || (kind == Cluster && db != 0) {
+		return 0, errDatabase
 	}
-	return addrs
+	return int(db), nil
 }

@@ -34,17 +34,13 @@ type sentinel struct {
 	client     *redis.Client
 	stop       context.CancelFunc
 
-	withholds bool // it has refused SENTINEL MASTER; only its goroutine uses this
+	refusesDetails bool // it has refused SENTINEL MASTER; only its goroutine uses this
 
 	// Master.mu guards these:
-	view
-	askedAt time.Time
-	err     error
+	view              // its last answer
+	askedAt time.Time // when the question for it was sent; zero before the first answer or failure
+	err     error     // why the last question failed
 }
-
-// votes reports whether the sentinel counts towards the majority. Those of the URL do so before their
-// first answer too, or the quickest would decide alone.
-func (s *sentinel) votes() bool { return s.master != "" || s.configured && s.err == nil }
 
 func (m *Master) askConfigured() {
 	m.mu.Lock()
@@ -67,13 +63,28 @@ func (m *Master) add(addr string) {
 	m.asking.Go(func() { m.keepAsking(ctx, s) })
 }
 
+// newClient returns a small client that asks once, and sends nothing but the questions.
 func (m *Master) newClient(addr string) *redis.Client {
 	return redisdial.NewClient(&redis.Options{
-		Addr: addr, Dialer: m.options.Dial, Username: m.options.Username, Password: m.options.Password,
-		DialTimeout: AskTimeout, ReadTimeout: AskTimeout, WriteTimeout: AskTimeout, ContextTimeoutEnabled: true,
-		MaxRetries: -1, DialerRetries: 1,
-		PoolSize: 1, PipelinePoolSize: -1, ReadBufferSize: 4 << 10, WriteBufferSize: 4 << 10,
-		Protocol: 2, DisableIdentity: true,
+		Addr:     addr,
+		Dialer:   m.options.Dial,
+		Username: m.options.Username,
+		Password: m.options.Password,
+
+		DialTimeout:           AskTimeout,
+		ReadTimeout:           AskTimeout,
+		WriteTimeout:          AskTimeout,
+		ContextTimeoutEnabled: true,
+		MaxRetries:            -1, // none
+		DialerRetries:         1,  // one try
+
+		PoolSize:         1,
+		PipelinePoolSize: -1, // none
+		ReadBufferSize:   4 << 10,
+		WriteBufferSize:  4 << 10,
+
+		Protocol:                 2,
+		DisableIdentity:          true,
 		MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
 	})
 }
@@ -108,29 +119,39 @@ func (m *Master) keepAsking(ctx context.Context, s *sentinel) {
 func (m *Master) ask(ctx context.Context, s *sentinel) (view, error) {
 	ctx, cancel := context.WithTimeout(ctx, AskTimeout)
 	defer cancel()
-	place := redis.NewStringSliceCmd(ctx, "sentinel", "get-master-addr-by-name", m.options.Name)
+	address := redis.NewStringSliceCmd(ctx, "sentinel", "get-master-addr-by-name", m.options.Name)
 	details := redis.NewMapStringStringCmd(ctx, "sentinel", "master", m.options.Name)
 	pipe := s.client.Pipeline()
-	_ = pipe.Process(ctx, place)
-	if !s.withholds {
+	_ = pipe.Process(ctx, address)
+	if !s.refusesDetails {
 		_ = pipe.Process(ctx, details)
 	}
 	_, _ = rediserr.Settle(pipe.Exec(ctx)) // each command has its error
 
-	hostAndPort, err := place.Result()
-	switch {
-	case errors.Is(err, redis.Nil), err == nil && len(hostAndPort) != 2:
+	hostAndPort, err := address.Result()
+	if err != nil {
+		return view{}, s.explain(err)
+	}
+	if len(hostAndPort) != 2 {
 		return view{}, errNoMaster
-	case rediserr.ReasonOf(err) == rediserr.ReasonDenied && !rediserr.IsUnknownCommand(err):
-		return view{}, rediserr.WithRemedy(fmt.Errorf("sentinel %s: %w", s.addr, err),
-			"the sentinels have a user and a password of their own: check REDIS_SENTINEL_PASSWORD, REDIS_SENTINEL_USERNAME and that user's ACL rules")
-	case err != nil:
-		return view{}, fmt.Errorf("sentinel %s: %w", s.addr, err)
 	}
 	if rediserr.ReasonOf(details.Err()) == rediserr.ReasonDenied {
-		s.withholds = true // the ACL rule of earlier releases lacks it
+		s.refusesDetails = true // the ACL rule of earlier releases lacks the command
 	}
 	return view{master: net.JoinHostPort(hostAndPort[0], hostAndPort[1]), details: details.Val()}, nil
+}
+
+// explain turns the error of a question into one for the operator.
+func (s *sentinel) explain(err error) error {
+	if errors.Is(err, redis.Nil) {
+		return errNoMaster
+	}
+	err = fmt.Errorf("sentinel %s: %w", s.addr, err)
+	if rediserr.ReasonOf(err) == rediserr.ReasonDenied && !rediserr.IsUnknownCommand(err) {
+		return rediserr.WithRemedy(err,
+			"the sentinels have a user and a password of their own: check REDIS_SENTINEL_PASSWORD, REDIS_SENTINEL_USERNAME and that user's ACL rules")
+	}
+	return err
 }
 
 // discover adds the sentinels that s reaches, and removes those that neither s nor this client reaches.
@@ -149,32 +170,14 @@ func (m *Master) discover(ctx context.Context, s *sentinel) {
 			m.add(addr)
 		}
 	}
-	m.sentinels = slices.DeleteFunc(m.sentinels, func(other *sentinel) bool {
-		gone := !other.configured && other.err != nil && !alive[other.addr]
-		if gone {
-			other.stop()
-		}
-		return gone
-	})
-}
 
-// whyUnknown returns an error if the sentinels of the URL have all answered or failed, and no master is known. A
-// sentinel's refusal says more than a failed connection to another. The caller holds mu.
-func (m *Master) whyUnknown() error {
-	if m.addr != "" {
-		return nil
-	}
-	var why error
-	for _, s := range m.sentinels {
-		switch {
-		case s.configured && s.askedAt.IsZero():
-			return nil
-		case s.err != nil && (why == nil || rediserr.IsReply(s.err) || errors.Is(s.err, errNoMaster)):
-			why = s.err
+	var kept []*sentinel
+	for _, known := range m.sentinels {
+		if known.configured || known.err == nil || alive[known.addr] {
+			kept = append(kept, known)
+		} else {
+			known.stop()
 		}
 	}
-	if !m.unwatched {
-		return errDisagree
-	}
-	return why
+	m.sentinels = kept
 }

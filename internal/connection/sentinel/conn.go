@@ -23,9 +23,10 @@ func (c *conn) Read(p []byte) (int, error) {
 	if n == 0 {
 		return 0, c.explain(err)
 	}
-	if distrust := c.master.awaitTrust(c.addr, *c.readDeadline.Load()); distrust != nil {
-		c.abort(distrust)
-		return 0, distrust
+	deadline := *c.readDeadline.Load()
+	if trustErr := c.master.awaitTrust(c.addr, deadline); trustErr != nil {
+		c.abort(trustErr)
+		return 0, trustErr
 	}
 	return n, err
 }
@@ -53,7 +54,7 @@ func (c *conn) explain(err error) error {
 	return err
 }
 
-// abort ends the connection at once, and wakes who waits on it.
+// abort ends the connection at once, and wakes the goroutines that wait on it.
 func (c *conn) abort(why error) {
 	c.aborted.Store(&why)
 	socket := c.Conn
@@ -65,9 +66,7 @@ func (c *conn) abort(why error) {
 
 // Close implements net.Conn.
 func (c *conn) Close() error {
-	c.master.mu.Lock()
-	delete(c.master.conns, c)
-	c.master.mu.Unlock()
+	c.master.forget(c)
 	err := c.Conn.Close()
 	if c.aborted.Load() != nil {
 		return nil // it was closed before
@@ -90,7 +89,8 @@ func (c *conn) SyscallConn() (syscall.RawConn, error) {
 	return hiddenSocket{}, nil
 }
 
-// hiddenSocket stands for the socket under TLS. The pool would take its encrypted bytes for a reply.
+// hiddenSocket stands for the socket under TLS, and passes every check. With the real one, the pool
+// would take encrypted bytes for an unread reply.
 type hiddenSocket struct{}
 
 func (hiddenSocket) Control(func(uintptr)) error    { return nil }

@@ -2,7 +2,7 @@
 //
 // In a fail-over the old master keeps answering for seconds, and the sentinels name the new one at
 // different times. A client that follows one sentinel, as go-redis' own does, then reads the old master
-// while others write to the new one, and takes what they saved for missing. Three rules prevent that:
+// while others write to the new one, and misses what they have saved. Three rules prevent that:
 //
 //   - The master is the server that a majority of the answering sentinels name. A Master asks each of them
 //     every 100 ms, also those that the URL leaves out.
@@ -14,7 +14,7 @@
 // meanwhile is lost. So from the moment when a sentinel reports that it leads a fail-over, replies wait for
 // its outcome, and go-redis then repeats their commands on the new master.
 //
-// Two cases are left to chance. While no sentinel answers, the client stays with the last master. And a
+// The rules do not cover two cases. While no sentinel answers, the client stays with the last master. And a
 // process uses its first master at once, since it cannot know whether that one is new.
 //
 // Not for durability: a fail-over can still lose writes, if the replica lags or the report comes late.

@@ -2,13 +2,11 @@ package sentinel
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"log/slog"
 	"net"
 	"os"
-	"slices"
 	"sync"
 	"time"
 
@@ -16,21 +14,18 @@ import (
 )
 
 const (
-	// trustFor is how long the sentinels' answer holds, and so how long a new master stays unused.
+	// trustFor is how long an answer of the sentinels is valid, and so how long a new master stays unused.
 	trustFor = 300 * time.Millisecond
 	// askEvery is the time between two questions to a sentinel. It is short enough that replies do not wait for the next one.
 	askEvery = trustFor / 3
-	// holdFor limits how long replies wait for a fail-over. It takes about a second, unless the chosen replica dies.
-	holdFor = 3 * time.Second
+	// longestFailOver limits how long replies wait for a fail-over. One takes about a second, unless the chosen replica dies.
+	longestFailOver = 3 * time.Second
 	// AskTimeout limits one question, including its dial.
 	AskTimeout = time.Second
 )
 
-var (
-	// errReplaced is an end of the connection, after which go-redis repeats a command on a new one.
-	errReplaced = fmt.Errorf("redis: the sentinels have replaced this master: %w", io.ErrUnexpectedEOF)
-	errDisagree = errors.New("redis: the sentinels name different masters; a fail-over is under way, or they do not reach each other")
-)
+// errReplaced looks like the end of a connection, so that go-redis repeats the command on a new one.
+var errReplaced = fmt.Errorf("redis: the sentinels have replaced this master: %w", io.ErrUnexpectedEOF)
 
 // Options are the settings of a Master.
 type Options struct {
@@ -50,15 +45,15 @@ type Master struct {
 	stop    context.CancelFunc
 	asking  sync.WaitGroup // one goroutine for each sentinel
 
-	mu         sync.Mutex
-	sentinels  []*sentinel
-	answered   chan struct{} // closed and replaced after each answer or failure of a sentinel
-	addr       string        // of the master; empty until a majority has named one
-	namedAt    time.Time     // a majority named addr at this time or later
-	usableFrom time.Time     // when other clients no longer trust the master before it
-	holdUntil  time.Time     // zero unless a sentinel is replacing the master
-	unwatched  bool          // no sentinel answers
-	conns      map[*conn]bool
+	mu              sync.Mutex // guards the fields below
+	sentinels       []*sentinel
+	answered        chan struct{} // closed and replaced after each answer or failure of a sentinel
+	noneAnswers     bool          // all sentinels fail
+	addr            string        // of the master; empty until a majority has named one
+	namedAt         time.Time     // a majority named addr at this time or later
+	usableFrom      time.Time     // when other clients no longer trust the previous master
+	failOverWaitEnd time.Time     // until when replies wait; zero unless a sentinel is replacing the master
+	conns           map[*conn]bool
 }
 
 // New returns a Master. It asks the sentinels from the first Dial until Close.
@@ -88,29 +83,40 @@ func (m *Master) Dial(ctx context.Context, network, _ string) (net.Conn, error) 
 		return nil, err
 	}
 	c := &conn{Conn: opened, master: m, addr: addr}
-	c.readDeadline.Store(new(time.Time))
+	c.readDeadline.Store(&time.Time{}) // none
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.conns[c] = true
 	return c, nil
 }
 
+// forget removes a closed connection.
+func (m *Master) forget(c *conn) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	delete(m.conns, c)
+}
+
 // awaitUsable returns the address of the master once the client may use it.
 func (m *Master) awaitUsable(ctx context.Context) (string, error) {
 	for {
 		m.mu.Lock()
-		addr, tooEarlyBy, answered := m.addr, time.Until(m.usableFrom), m.answered
-		refusal := m.whyUnknown()
+		addr := m.addr
+		untilUsable := time.Until(m.usableFrom)
+		answered := m.answered
+		err := m.whyUnknown()
 		m.mu.Unlock()
 
-		var usable <-chan time.Time
-		switch {
-		case refusal != nil:
-			return "", refusal
-		case addr != "" && tooEarlyBy <= 0:
-			return addr, nil
-		case addr != "":
-			usable = time.After(tooEarlyBy)
+		if err != nil {
+			return "", err
+		}
+		var usable <-chan time.Time // nil while no master is known
+		if addr != "" {
+			if untilUsable <= 0 {
+				return addr, nil
+			}
+			usable = time.After(untilUsable)
 		}
 		select {
 		case <-usable:
@@ -123,23 +129,25 @@ func (m *Master) awaitUsable(ctx context.Context) (string, error) {
 	}
 }
 
-// awaitTrust returns nil if a reply that came from addr just now came from the master. Usually it knows
+// awaitTrust returns nil if addr, whose reply has just arrived, is still the master. Usually it knows
 // that at once. During a fail-over, and after a stall of this process or of the sentinels, it waits for
 // their next answers, up to the deadline unless that is zero.
 func (m *Master) awaitTrust(addr string, deadline time.Time) error {
 	arrived := time.Now()
-	var timedOut <-chan time.Time
+	var timedOut <-chan time.Time // made at the first wait, so that most replies need no timer
 	for {
 		m.mu.Lock()
-		replaced, answered := m.addr != addr, m.answered
-		named := m.unwatched || arrived.Sub(m.namedAt) < trustFor
-		held := time.Now().Before(m.holdUntil)
+		replaced := m.addr != addr
+		namedRecently := arrived.Sub(m.namedAt) < trustFor
+		failingOver := time.Now().Before(m.failOverWaitEnd)
+		trusted := (namedRecently || m.noneAnswers) && !failingOver
+		answered := m.answered
 		m.mu.Unlock()
 
 		if replaced {
 			return errReplaced
 		}
-		if named && !held {
+		if trusted {
 			return nil
 		}
 		if timedOut == nil && !deadline.IsZero() {
@@ -153,77 +161,4 @@ func (m *Master) awaitTrust(addr string, deadline time.Time) error {
 			return redis.ErrClosed
 		}
 	}
-}
-
-// record notes what a sentinel answered to a question that was sent at askedAt, and follows the majority.
-func (m *Master) record(s *sentinel, askedAt time.Time, answer view, err error) {
-	m.mu.Lock()
-	s.askedAt, s.view, s.err = askedAt, answer, err
-	before, wasUnwatched := m.addr, m.unwatched
-	m.unwatched = !slices.ContainsFunc(m.sentinels, (*sentinel).votes)
-	if addr, at, found := majority(m.sentinels); found {
-		m.follow(addr)
-		m.namedAt = at
-	}
-	m.noteFailOver()
-	now, unwatched := m.addr, m.unwatched
-	close(m.answered)
-	m.answered = make(chan struct{})
-	m.mu.Unlock()
-
-	switch {
-	case before == "": // the errors of commands tell what is wrong
-	case now != before:
-		m.options.Log.Info("The sentinels have replaced the master of Redis", "op", "sentinel", "old", before, "new", now)
-	case unwatched && !wasUnwatched:
-		m.options.Log.Warn("No sentinel answers; the client stays with the last master, and would miss a fail-over", "op", "sentinel", "master", now)
-	}
-}
-
-// noteFailOver begins to hold replies when a sentinel begins to replace the master. The caller holds mu.
-func (m *Master) noteFailOver() {
-	underWay := slices.ContainsFunc(m.sentinels, func(s *sentinel) bool { return s.replaces(m.addr) })
-	switch {
-	case !underWay:
-		m.holdUntil = time.Time{}
-	case m.holdUntil.IsZero():
-		m.holdUntil = time.Now().Add(holdFor)
-	}
-}
-
-// follow makes addr the master, and ends the connections to the one before. The caller holds mu.
-func (m *Master) follow(addr string) {
-	if addr == m.addr {
-		return
-	}
-	if m.addr != "" {
-		m.usableFrom = time.Now().Add(trustFor)
-	}
-	m.addr = addr
-	for c := range m.conns {
-		c.abort(errReplaced)
-	}
-}
-
-// majority returns the master that more than half of the voting sentinels name, and a time since which
-// that many have named it.
-func majority(sentinels []*sentinel) (addr string, at time.Time, found bool) {
-	voters := 0
-	votes := make(map[string][]time.Time)
-	for _, s := range sentinels {
-		if s.votes() {
-			voters++
-		}
-		if s.master != "" {
-			votes[s.master] = append(votes[s.master], s.askedAt)
-		}
-	}
-	needed := voters/2 + 1
-	for addr, times := range votes {
-		if len(times) >= needed {
-			slices.SortFunc(times, time.Time.Compare)
-			return addr, times[len(times)-needed], true
-		}
-	}
-	return "", time.Time{}, false
 }

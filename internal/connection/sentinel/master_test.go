@@ -28,6 +28,28 @@ type fakeSentinel struct {
 	master atomic.Pointer[miniredis.Miniredis]
 	leads  atomic.Bool // a fail-over of the master that it names
 	asked  atomic.Int64
+	known  [][]string // the reply to SENTINEL SENTINELS
+}
+
+// answer serves the command SENTINEL.
+func (s *fakeSentinel) answer(peer *server.Peer, _ string, args []string) {
+	master := s.master.Load()
+	switch args[0] {
+	case "sentinels":
+		peer.WriteLen(len(s.known))
+		for _, other := range s.known {
+			peer.WriteStrings(other)
+		}
+	case "master":
+		flags := "master"
+		if s.leads.Load() {
+			flags += ",failover_in_progress"
+		}
+		peer.WriteStrings([]string{"ip", master.Host(), "port", master.Port(), "flags", flags})
+	case "get-master-addr-by-name":
+		peer.WriteStrings([]string{master.Host(), master.Port()})
+		s.asked.Add(1)
+	}
 }
 
 // deployment has three sentinels and two servers, which answer GET who with "old" and "new".
@@ -38,37 +60,19 @@ type deployment struct {
 }
 
 func newDeployment(t *testing.T) *deployment {
-	t.Parallel()
 	d := &deployment{T: t, old: mini.Start(t), new: mini.Start(t)}
 	if err := errors.Join(d.old.Set("who", "old"), d.new.Set("who", "new")); err != nil {
 		t.Fatal(err)
 	}
-	var hostsAndPorts [][]string
 	for i := range d.sentinels {
-		s := &fakeSentinel{Miniredis: mini.Start(t)}
-		s.master.Store(d.old)
-		d.sentinels[i] = s
-		hostsAndPorts = append(hostsAndPorts, []string{"ip", s.Host(), "port", s.Port()})
+		d.sentinels[i] = &fakeSentinel{Miniredis: mini.Start(t)}
+		d.sentinels[i].master.Store(d.old)
 	}
 	for _, s := range d.sentinels {
-		err := s.Server().Register("SENTINEL", func(peer *server.Peer, _ string, args []string) {
-			if args[0] == "sentinels" {
-				peer.WriteLen(len(hostsAndPorts))
-				for _, other := range hostsAndPorts {
-					peer.WriteStrings(other)
-				}
-				return
-			}
-			master := s.master.Load()
-			if args[0] == "master" {
-				flags := map[bool]string{false: "master", true: "master,failover_in_progress"}[s.leads.Load()]
-				peer.WriteStrings([]string{"ip", master.Host(), "port", master.Port(), "flags", flags})
-				return
-			}
-			peer.WriteStrings([]string{master.Host(), master.Port()})
-			s.asked.Add(1)
-		})
-		if err != nil {
+		for _, other := range d.sentinels {
+			s.known = append(s.known, []string{"ip", other.Host(), "port", other.Port()})
+		}
+		if err := s.Server().Register("SENTINEL", s.answer); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -119,6 +123,7 @@ func (d *deployment) awaitQuestions(s *fakeSentinel) {
 
 // Promise: No client reads from the old master after another one has used the new master
 func TestClients_never_use_two_masters_at_once(t *testing.T) {
+	t.Parallel()
 	d := newDeployment(t)
 	early, late := d.sentinels[0], d.sentinels[2]
 	writer := d.clientOf(early)
@@ -131,7 +136,9 @@ func TestClients_never_use_two_masters_at_once(t *testing.T) {
 	early.master.Store(d.new)
 	d.sentinels[1].master.Store(d.new)
 	d.await("the new master", func() bool {
-		first, second, third := d.who(writer), d.who(reader), d.who(writer)
+		first := d.who(writer)
+		second := d.who(reader)
+		third := d.who(writer)
 		if strings.Contains(first+second+third, "newold") {
 			t.Fatalf("the clients read from %s, %s and %s; want no old after a new", first, second, third)
 		}
@@ -140,6 +147,7 @@ func TestClients_never_use_two_masters_at_once(t *testing.T) {
 }
 
 func TestClient_ignores_a_minority_of_the_sentinels(t *testing.T) {
+	t.Parallel()
 	d := newDeployment(t)
 	wrong := d.sentinels[0]
 	wrong.master.Store(d.new)
@@ -149,6 +157,7 @@ func TestClient_ignores_a_minority_of_the_sentinels(t *testing.T) {
 }
 
 func TestCommand_that_waits_on_the_old_master_moves_to_the_new_one(t *testing.T) {
+	t.Parallel()
 	d := newDeployment(t)
 	client := d.clientOf(d.sentinels[:]...)
 	d.who(client)
@@ -166,6 +175,7 @@ func TestCommand_that_waits_on_the_old_master_moves_to_the_new_one(t *testing.T)
 }
 
 func TestWrite_during_a_fail_over_is_acknowledged_only_by_the_new_master(t *testing.T) {
+	t.Parallel()
 	d := newDeployment(t)
 	client := d.clientOf(d.sentinels[:]...)
 	d.who(client)
@@ -185,6 +195,7 @@ func TestWrite_during_a_fail_over_is_acknowledged_only_by_the_new_master(t *test
 }
 
 func TestClient_follows_the_last_sentinel_and_then_stays_with_its_master(t *testing.T) {
+	t.Parallel()
 	d := newDeployment(t)
 	last := d.sentinels[2]
 	client := d.clientOf(d.sentinels[0])
@@ -198,5 +209,8 @@ func TestClient_follows_the_last_sentinel_and_then_stays_with_its_master(t *test
 
 	last.Close()
 	closed := time.Now()
-	d.await("the end of the last answer's validity", func() bool { return d.who(client) == "new" && time.Since(closed) > 2*trustFor })
+	d.await("the end of the last answer's validity", func() bool {
+		answering := d.who(client) // fails the test if the client gives up
+		return answering == "new" && time.Since(closed) > 2*trustFor
+	})
 }

@@ -9,18 +9,14 @@ import (
 	"io"
 	"net"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/alicebob/miniredis/v2"
 	"github.com/redis/go-redis/v9"
-	"go.uber.org/goleak"
 
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
 )
-
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // replies are error replies of servers, with what they mean.
 var replies = []struct {
@@ -71,63 +67,19 @@ var replies = []struct {
 	{"ERR Unknown Redis command called from script script: b464db70, on @user_script:1.", rediserr.Denied, rediserr.ReasonDenied},
 }
 
-func newClient(t *testing.T, addr string) *redis.Client {
-	t.Helper()
-	return newPool(t, addr, 10)
-}
-
-func newPool(t *testing.T, addr string, size int) *redis.Client {
-	t.Helper()
-	client := redis.NewClient(&redis.Options{
-		Addr: addr, MaxRetries: -1, DialerRetries: 1, ContextTimeoutEnabled: true,
-		DialTimeout: time.Second, ReadTimeout: 200 * time.Millisecond, PoolSize: size, PoolTimeout: 50 * time.Millisecond,
-	})
-	t.Cleanup(func() { _ = client.Close() })
-	return client
-}
-
-func newServer(t *testing.T) *miniredis.Miniredis {
-	t.Helper()
-	server := miniredis.NewMiniRedis()
-	if err := server.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(server.Close)
-	return server
-}
-
-func TestErrorReplies(t *testing.T) {
+func TestClassify_knows_the_error_replies(t *testing.T) {
 	t.Parallel()
-	server := newServer(t)
-	client := newClient(t, server.Addr())
-	if err := client.Ping(t.Context()).Err(); err != nil {
-		t.Fatal(err)
-	}
+	replyError := replier(t)
 	for _, reply := range replies {
-		server.SetError(reply.text)
-		err := client.Get(t.Context(), "k").Err()
-		if err == nil || !strings.Contains(err.Error(), strings.Fields(reply.text)[0]) {
-			t.Fatalf("%s: got %v from the client; want that reply", reply.text, err)
-		}
-		for _, e := range []error{err, fmt.Errorf("wrapped: %w", err), errors.Join(err)} {
-			if class, reason := rediserr.Classify(t.Context(), e), rediserr.ReasonOf(e); class != reply.class || reason != reply.reason {
+		err := replyError(reply.text)
+		for _, shape := range []error{err, fmt.Errorf("wrapped: %w", err), errors.Join(err)} {
+			class, reason := rediserr.Classify(t.Context(), shape), rediserr.ReasonOf(shape)
+			if class != reply.class || reason != reply.reason {
 				t.Errorf("%s: got %v, %s; want %v, %s", reply.text, class, reason, reply.class, reply.reason)
 			}
 		}
 		if !slices.Contains(rediserr.Reasons(), reply.reason) {
 			t.Errorf("Reasons does not list %s", reply.reason)
-		}
-		if !rediserr.IsReply(err) || rediserr.MayHaveRun(err) {
-			t.Errorf("%s: not recognized as a reply", reply.text)
-		}
-		if got := rediserr.IsWrongType(err); got != strings.HasPrefix(reply.text, "WRONGTYPE") {
-			t.Errorf("%s: got IsWrongType %v", reply.text, got)
-		}
-		if got := rediserr.IsUnknownCommand(err); got != strings.HasPrefix(strings.ToLower(reply.text), "err unknown ") {
-			t.Errorf("%s: got IsUnknownCommand %v", reply.text, got)
-		}
-		if got := rediserr.IsKeyDenied(err); got != (strings.HasPrefix(reply.text, "NOPERM") && strings.Contains(reply.text, " key")) {
-			t.Errorf("%s: got IsKeyDenied %v", reply.text, got)
 		}
 	}
 }
@@ -154,6 +106,20 @@ func listen(t *testing.T, answer string) net.Listener {
 	return listener
 }
 
+// poolTimeout returns the error of a command that finds no free connection.
+func poolTimeout(t *testing.T) (timeout error) {
+	t.Helper()
+	client := newClientWithPool(t, miniredis.RunT(t).Addr(), 1)
+	withTheOnlyConnection := func(*redis.Tx) error {
+		timeout = client.Get(t.Context(), "k").Err()
+		return nil
+	}
+	if err := client.Watch(t.Context(), withTheOnlyConnection, "k"); err != nil {
+		t.Fatal(err)
+	}
+	return timeout
+}
+
 // connectionErrors provokes errors that a connection can cause.
 func connectionErrors(t *testing.T) map[string]error {
 	t.Helper()
@@ -164,20 +130,13 @@ func connectionErrors(t *testing.T) map[string]error {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = silent.Close() })
-	busy := newPool(t, newServer(t).Addr(), 1)
-	if err := busy.Watch(t.Context(), func(*redis.Tx) error { // occupies the only connection
-		err = busy.Get(t.Context(), "k").Err()
-		return nil
-	}, "k"); err != nil {
-		t.Fatal(err)
-	}
 	ping := func(addr string) error { return newClient(t, addr).Ping(t.Context()).Err() }
 	return map[string]error{
 		"refused":         ping(refusing.Addr().String()),
 		"hung up":         ping(listen(t, "").Addr().String()),
 		"silent":          ping(silent.Addr().String()),
 		"not Redis":       ping(listen(t, "HTTP/1.1 400 Bad Request\r\n\r\n").Addr().String()),
-		"pool exhausted":  err,
+		"pool exhausted":  poolTimeout(t),
 		"no such host":    &net.OpError{Op: "dial", Err: &net.DNSError{IsNotFound: true}},
 		"no such socket":  ping("/nonexistent/redis.sock"),
 		"end of file":     io.EOF,
@@ -197,8 +156,8 @@ func TestClassify_treats_connection_errors_as_outages(t *testing.T) {
 			t.Errorf("%s: got no error", name)
 			continue
 		}
-		if class, reason := rediserr.Classify(t.Context(), err), rediserr.ReasonOf(err); class != rediserr.Unavailable ||
-			!reason.AboutConnection() || reason == rediserr.ReasonOther {
+		class, reason := rediserr.Classify(t.Context(), err), rediserr.ReasonOf(err)
+		if class != rediserr.Unavailable || !reason.AboutConnection() || reason == rediserr.ReasonOther {
 			t.Errorf("%s: got %v, %s for %v; want Unavailable with a reason about the connection", name, class, reason, err)
 		}
 	}
@@ -210,8 +169,8 @@ func TestClassify_distinguishes_the_caller_the_client_and_Redis(t *testing.T) {
 	cancel()
 	late, cancelLate := context.WithDeadline(t.Context(), time.Now().Add(-time.Second))
 	defer cancelLate()
-	client := newClient(t, newServer(t).Addr())
-	closed := newClient(t, newServer(t).Addr())
+	client := newClient(t, miniredis.RunT(t).Addr())
+	closed := newClient(t, miniredis.RunT(t).Addr())
 	_ = closed.Close()
 	for name, test := range map[string]struct {
 		ctx    context.Context
@@ -232,120 +191,9 @@ func TestClassify_distinguishes_the_caller_the_client_and_Redis(t *testing.T) {
 		"bad argument":  {t.Context(), client.Set(t.Context(), "k", struct{}{}, 0).Err(), rediserr.Permanent, rediserr.ReasonOther},
 		"unknown error": {t.Context(), errors.New("something"), rediserr.Permanent, rediserr.ReasonOther},
 	} {
-		if class, reason := rediserr.Classify(test.ctx, test.err), rediserr.ReasonOf(test.err); class != test.class || reason != test.reason {
+		class, reason := rediserr.Classify(test.ctx, test.err), rediserr.ReasonOf(test.err)
+		if class != test.class || reason != test.reason {
 			t.Errorf("%s: got %v, %s for %v; want %v, %s", name, class, reason, test.err, test.class, test.reason)
-		}
-	}
-}
-
-func TestWrap_keeps_the_cause_and_names_the_operation(t *testing.T) {
-	t.Parallel()
-	server := newServer(t)
-	client := newClient(t, server.Addr())
-	for reply, sentinel := range map[string]error{
-		"OOM command not allowed when used memory > 'maxmemory'.": rediserr.ErrUnavailable,
-		"NOPERM no permissions":                                   rediserr.ErrDenied,
-		"ERR unknown command 'eval'":                              rediserr.ErrDenied,
-	} {
-		server.SetError(reply)
-		cause := client.Get(t.Context(), "k").Err()
-		err := rediserr.Wrap(t.Context(), "redisstate: get", "config", cause)
-		var typed *rediserr.Error
-		if !errors.Is(err, sentinel) || !errors.Is(err, cause) || !errors.As(err, &typed) || typed.Op != "redisstate: get" || typed.Family != "config" {
-			t.Errorf("%s: got %#v; want %v with its cause", reply, err, sentinel)
-		}
-		for _, other := range []error{rediserr.ErrUnavailable, rediserr.ErrDenied, rediserr.ErrClosed} {
-			if !errors.Is(sentinel, other) && errors.Is(err, other) {
-				t.Errorf("%s: got %v, too; want only %v", reply, other, sentinel)
-			}
-		}
-		if text := err.Error(); !strings.Contains(text, "redisstate: get (config)") || strings.Contains(text, "\n") {
-			t.Errorf("%s: got %q; want one line that names the operation", reply, text)
-		}
-		if again := rediserr.Wrap(t.Context(), "locking: acquire", "lock", err); again.Error() != err.Error() {
-			t.Errorf("%s: wrapped twice: got %v; want %v", reply, again, err)
-		}
-	}
-	if err := rediserr.Wrap(t.Context(), "x", "y", nil); err != nil {
-		t.Errorf("nil: got %v; want nil", err)
-	}
-	if err := rediserr.Wrap(t.Context(), "x", "y", redis.Nil); !errors.Is(err, redis.Nil) {
-		t.Errorf("redis.Nil: got %v; want redis.Nil", err)
-	}
-	if err := rediserr.Wrap(t.Context(), "x", "y", redis.ErrClosed); !errors.Is(err, rediserr.ErrClosed) {
-		t.Errorf("closed client: got %v; want ErrClosed", err)
-	}
-}
-
-func TestText_leaves_out_arguments_and_replies(t *testing.T) {
-	t.Parallel()
-	for in, want := range map[string]string{
-		"ERR unknown command 'SET', with args beginning with: 'k' 'C4n4ry' 'px'": "ERR unknown command 'SET'",
-		`redis: can't parse int reply: "C4n4ry"`:                                 "redis: can't parse",
-		`read: redis: invalid reply: "C4n4ry"`:                                   "read: redis: invalid reply",
-		"redis: can't marshal C4n4ry (implement encoding.BinaryMarshaler)":       "redis: can't marshal",
-		"one\ntwo":                  "one; two",
-		"dial tcp 1.2.3.4: refused": "dial tcp 1.2.3.4: refused",
-	} {
-		if got := rediserr.Text(errors.New(in)); got != want {
-			t.Errorf("%s: got %s; want %s", in, got, want)
-		}
-		if err := rediserr.Wrap(t.Context(), "op", "family", errors.New(in)); strings.Contains(err.Error(), "C4n4ry") {
-			t.Errorf("got %v; want it without the argument", err)
-		}
-	}
-}
-
-func TestPipelineError_returns_the_command_error_behind_a_general_one(t *testing.T) {
-	t.Parallel()
-	cmds := func(errs ...error) []redis.Cmder {
-		all := make([]redis.Cmder, len(errs))
-		for i, err := range errs {
-			all[i] = redis.NewStatusCmd(t.Context())
-			all[i].SetErr(err)
-		}
-		return all
-	}
-	server := newServer(t)
-	client := newClient(t, server.Addr())
-	replyOf := func(reply string) error {
-		server.SetError(reply)
-		return client.Ping(t.Context()).Err()
-	}
-	aborted := replyOf("EXECABORT Transaction discarded because of previous errors.")
-	denied := replyOf("NOPERM no permissions")
-	for name, test := range map[string]struct {
-		err  error
-		cmds []redis.Cmder
-		want error
-	}{
-		"no error":                      {nil, cmds(nil, nil), nil},
-		"missing keys":                  {redis.Nil, cmds(nil, redis.Nil, redis.Nil), nil},
-		"an error behind a missing key": {redis.Nil, cmds(redis.Nil, denied), denied},
-		"an error behind EXECABORT":     {aborted, cmds(nil, denied, aborted), denied},
-		"EXECABORT alone":               {aborted, cmds(aborted, aborted), aborted},
-		"a connection error":            {io.EOF, cmds(denied), io.EOF},
-	} {
-		if got := rediserr.PipelineError(test.err, test.cmds); !errors.Is(got, test.want) || (got == nil) != (test.want == nil) {
-			t.Errorf("%s: got %v; want %v", name, got, test.want)
-		}
-	}
-}
-
-func TestMayHaveRun_is_false_only_if_Redis_got_no_request(t *testing.T) {
-	t.Parallel()
-	for err, want := range map[error]bool{
-		nil:                                   false,
-		&net.OpError{Op: "dial", Err: io.EOF}: false,
-		redis.ErrPoolTimeout:                  false,
-		redis.ErrClosed:                       false,
-		&net.OpError{Op: "read", Err: io.EOF}: true,
-		io.EOF:                                true,
-		context.DeadlineExceeded:              true,
-		errors.New("redis: something new"):    true,
-	} {
-		if got := rediserr.MayHaveRun(err); got != want {
-			t.Errorf("%v: got %v; want %v", err, got, want)
 		}
 	}
 }

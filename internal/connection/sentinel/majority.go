@@ -1,0 +1,116 @@
+package sentinel
+
+import (
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/compozy/temporal-redis/internal/connection/rediserr"
+)
+
+var errDisagree = errors.New("redis: the sentinels name different masters; a fail-over is under way, or they do not reach each other")
+
+// record notes what a sentinel answered to a question that was sent at askedAt, and follows the majority.
+func (m *Master) record(s *sentinel, askedAt time.Time, answer view, err error) {
+	m.mu.Lock()
+	oldAddr, noneAnsweredBefore := m.addr, m.noneAnswers
+	s.askedAt = askedAt
+	s.view = answer
+	s.err = err
+	m.countVotes()
+	newAddr, noneAnswers := m.addr, m.noneAnswers
+	close(m.answered)
+	m.answered = make(chan struct{})
+	m.mu.Unlock()
+
+	switch {
+	case oldAddr == "": // no master was known, and the errors of commands tell why
+	case newAddr != oldAddr:
+		m.options.Log.Info("The sentinels have replaced the master of Redis", "op", "sentinel", "old", oldAddr, "new", newAddr)
+	case noneAnswers && !noneAnsweredBefore:
+		m.options.Log.Warn("No sentinel answers; the client stays with the last master, and would miss a fail-over", "op", "sentinel", "master", newAddr)
+	}
+}
+
+// countVotes draws the conclusions from the last answers of all sentinels. The caller holds mu.
+func (m *Master) countVotes() {
+	m.noneAnswers = !slices.ContainsFunc(m.sentinels, (*sentinel).votes)
+	if addr, namedAt, found := majority(m.sentinels); found {
+		m.follow(addr)
+		m.namedAt = namedAt
+	}
+
+	failingOver := slices.ContainsFunc(m.sentinels, func(s *sentinel) bool { return s.replaces(m.addr) })
+	switch {
+	case !failingOver:
+		m.failOverWaitEnd = time.Time{}
+	case m.failOverWaitEnd.IsZero(): // it has just begun
+		m.failOverWaitEnd = time.Now().Add(longestFailOver)
+	}
+}
+
+// votes reports whether the sentinel counts towards the majority. Those of the URL do so before their
+// first answer too, or the quickest would decide alone.
+func (s *sentinel) votes() bool {
+	return s.master != "" || (s.configured && s.err == nil)
+}
+
+// majority returns the master that more than half of the voting sentinels name, and a time since which
+// that many have named it.
+func majority(sentinels []*sentinel) (addr string, namedAt time.Time, found bool) {
+	voters := 0
+	votes := make(map[string][]time.Time) // by master: when each of its sentinels was asked
+	for _, s := range sentinels {
+		if s.votes() {
+			voters++
+		}
+		if s.master != "" {
+			votes[s.master] = append(votes[s.master], s.askedAt)
+		}
+	}
+
+	needed := voters/2 + 1
+	for addr, times := range votes {
+		if len(times) >= needed {
+			slices.SortFunc(times, time.Time.Compare)
+			newestMajority := times[len(times)-needed:]
+			return addr, newestMajority[0], true
+		}
+	}
+	return "", time.Time{}, false
+}
+
+// follow makes addr the master, and ends the connections to the one before. The caller holds mu.
+func (m *Master) follow(addr string) {
+	if addr == m.addr {
+		return
+	}
+	if m.addr != "" {
+		m.usableFrom = time.Now().Add(trustFor)
+	}
+	m.addr = addr
+	for c := range m.conns {
+		c.abort(errReplaced)
+	}
+}
+
+// whyUnknown returns an error if no master is known, although all sentinels of the URL have answered or
+// failed. The caller holds mu.
+func (m *Master) whyUnknown() error {
+	firstAnswerPending := func(s *sentinel) bool { return s.configured && s.askedAt.IsZero() }
+	if m.addr != "" || slices.ContainsFunc(m.sentinels, firstAnswerPending) {
+		return nil
+	}
+	if !m.noneAnswers {
+		return errDisagree
+	}
+
+	var why error
+	for _, s := range m.sentinels {
+		refuses := rediserr.IsReply(s.err) || errors.Is(s.err, errNoMaster) // that says more than a failed connection
+		if why == nil || refuses {
+			why = s.err
+		}
+	}
+	return why
+}
