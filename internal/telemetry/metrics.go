@@ -4,8 +4,8 @@ import "github.com/prometheus/client_golang/prometheus"
 
 // Metrics are all collectors of the module. Counters start at 0 for each value of their labels, so
 // that alerts notice the first increase. This package creates those series, or the package that
-// knows the values. The product requirements fix the first three names, so some lack the usual
-// suffixes.
+// knows the values. redis_cache_hits and redis_cache_misses lack the usual suffix _total; dashboards
+// depend on these names.
 type Metrics struct {
 	CacheHits, CacheMisses, CacheBypass *prometheus.CounterVec
 	StateCache                          *prometheus.CounterVec
@@ -28,65 +28,8 @@ type Metrics struct {
 	PublishDrops              prometheus.Counter
 
 	ActivityRetries, ActivityPause *prometheus.CounterVec
-	ActivitiesHolding, PausedPolls prometheus.Gauge
+	ActivitiesHolding              prometheus.Gauge
 }
-
-// Label values of Metrics.PubSubMsgs.
-const (
-	Published = "published"
-	Received  = "received"
-)
-
-// Label values of Metrics.CacheHits and CacheMisses.
-const (
-	CacheNear  = "near"  // the in-process cache of a worker
-	CacheRedis = "redis" // Redis, as a cache for configs from redisstate.Options.Source
-	CacheState = "state" // Redis, as a cache for the program's database (redisstate.Cache)
-)
-
-// Label values of Metrics.SourceLoads.
-const (
-	SourceLoaded   = "loaded"
-	SourceUnsaved  = "unsaved"  // loaded and returned, but not saved in Redis
-	SourceMissing  = "missing"  // the source does not have it
-	SourceMismatch = "mismatch" // it has other content than the reference requires
-	SourceFailed   = "failed"
-)
-
-// Label values of Metrics.TTLExtensions.
-const (
-	ExtensionSent   = "sent"
-	ExtensionFailed = "failed" // Redis returned an error
-)
-
-// Values of the label "use" of Metrics.KeyUses. The other label has the ids of keys.
-const (
-	Encrypted = "encrypt"
-	Decrypted = "decrypt"
-)
-
-// Label values of Metrics.StateCache.
-const (
-	StateStale       = "stale"       // a read found an invalidated state and did not use it
-	StateBypass      = "bypass"      // a read used the database because of a change in progress or an outage of Redis
-	StateInvalidated = "invalidated" // a state was removed
-	StateUnfit       = "unfit"       // a state could not be encoded or decoded, or is too large
-	StateRefused     = "refused"     // a change did not begin, because Redis did not store its marker
-	StateUnknown     = "unknown"     // it is unknown whether a change was committed; the state is not cached until the marker expires
-	StateUnconfirmed = "unconfirmed" // the write after a change failed; the state is not cached until the marker expires
-)
-
-// Label values of Metrics.ActivityPause.
-const (
-	PauseHold  = "hold"  // in the worker
-	PauseRetry = "retry" // until the next attempt
-)
-
-// Label values of Metrics.PoolConnections.
-const (
-	ConnectionsUsed = "used"
-	ConnectionsIdle = "idle"
-)
 
 // fastBuckets are for operations of Redis and the near cache: 50 µs to 5 s.
 var fastBuckets = []float64{.00005, .0001, .00025, .0005, .001, .0025, .005, .01, .025, .05, .1, .2, .5, 1, 2.5, 5}
@@ -97,34 +40,28 @@ var slowBuckets = []float64{.001, .005, .025, .1, .5, 1, 2.5, 5, 10, 30, 60, 120
 func newMetrics(reg prometheus.Registerer) (*Metrics, error) {
 	r := &registrar{reg: reg}
 	m := &Metrics{
+		// Configs and cached states.
 		CacheHits: r.counters("redis_cache_hits",
 			"Reads of configs and states that a cache answered.", "cache", CacheNear, CacheRedis, CacheState),
-		LockContention: r.counter("redis_lock_contention_total",
-			"Lock acquisitions that found the lock held by another owner."),
-		PubSubMsgs: r.counters("redis_pubsub_msgs_total",
-			"Events published to and received from Redis pub/sub.", "direction", Published, Received),
-
 		CacheMisses: r.counters("redis_cache_misses",
 			"Reads of configs and states that a cache could not answer.", "cache", CacheNear, CacheRedis, CacheState),
 		CacheBypass: r.counters("redis_cache_bypass_seconds_total",
 			"Time during which reads bypassed a cache: near, while invalidations did not arrive; state, in loads whose result could not be cached.",
 			"cache", CacheNear, CacheState),
-		OpDuration: r.histogramVec("redis_operation_duration_seconds",
-			"Duration of Redis commands and pipelines.", fastBuckets, "op", "outcome"),
-
 		SourceLoads: r.counters("redis_source_loads_total",
 			"Loads of missing configs from redisstate.Options.Source, by outcome.",
 			"outcome", SourceLoaded, SourceUnsaved, SourceMissing, SourceMismatch, SourceFailed),
 		TTLExtensions: r.counters("redis_ttl_extensions_total",
 			"Extensions of times to live by reads, by outcome.", "outcome", ExtensionSent, ExtensionFailed),
-
 		KeyUses: r.counterVec("redis_encryption_key_uses_total",
 			"Values encrypted and decrypted, by the id of the key.", "key", "use"),
-
 		StateCache: r.counters("redis_state_cache_total",
 			"Events of the cache of states, without hits and misses.",
 			"event", StateStale, StateBypass, StateInvalidated, StateUnfit, StateRefused, StateUnknown, StateUnconfirmed),
 
+		// Locks.
+		LockContention: r.counter("redis_lock_contention_total",
+			"Lock acquisitions that found the lock held by another owner."),
 		LockAcquire: r.counters("redis_lock_acquire_total",
 			"Lock acquisitions, by outcome.", "outcome", LockAcquired, LockContended, LockUnavailable, LockCanceled, LockFailed),
 		LockWait: r.histogram("redis_lock_wait_seconds",
@@ -134,6 +71,9 @@ func newMetrics(reg prometheus.Registerer) (*Metrics, error) {
 		LockLost: r.counters("redis_lock_lost_total",
 			"Leases that ended before their release, by reason.", "reason", LostExpired, LostGone, LostDeadline, LostSuspended, LostClosed),
 
+		// Events.
+		PubSubMsgs: r.counters("redis_pubsub_msgs_total",
+			"Events published to and received from Redis pub/sub.", "direction", Published, Received),
 		PubSubLatency: r.histogram("redis_pubsub_latency_seconds",
 			"Time from an event's creation to its reception by a subscriber.", fastBuckets),
 		PublishBuffer: r.gauge("redis_publish_buffer_events",
@@ -143,15 +83,18 @@ func newMetrics(reg prometheus.Registerer) (*Metrics, error) {
 		PublishErrors: r.counters("redis_publish_errors_total",
 			"Failed attempts to publish, by class of error.", "class"),
 
+		// Activities.
 		ActivityRetries: r.counters("redis_activity_retries_total",
 			"Activity attempts that ended with a retryable error because of Redis or a lock, by type of error.", "type"),
-
 		ActivitiesHolding: r.gauge("redis_activities_holding",
 			"Activity attempts that wait for Redis."),
 		ActivityPause: r.counters("redis_activity_pause_seconds_total",
 			"Time that activities waited for Redis or a lock: hold, in the worker; retry, until their next attempt.",
 			"layer", PauseHold, PauseRetry),
 
+		// Connections.
+		OpDuration: r.histogramVec("redis_operation_duration_seconds",
+			"Duration of Redis commands and pipelines.", fastBuckets, "op", "outcome"),
 		HealthState: r.gaugeVec("redis_health_state",
 			"Number of clients with this name in the state; with one plugin in the process, 1 for the current state and 0 for the others.",
 			"client", "state"),
@@ -159,18 +102,15 @@ func newMetrics(reg prometheus.Registerer) (*Metrics, error) {
 			"Outages of Redis that this client detected, by their first cause.", "client", "reason"),
 		OutageSeconds: r.counters("redis_outage_seconds_total",
 			"Duration of the outages of Redis that this client detected.", "client"),
-
 		PoolConnections: r.gaugeVec("redis_pool_connections",
 			"Open connections of the client's pool, by state.", "client", "state"),
 		PoolTimeouts: r.counters("redis_pool_timeouts_total",
 			"Operations that got no connection from the client's pool in time.", "client"),
 		EvictingServers: r.gaugeVec("redis_evicting_servers",
 			"Servers of the client that evict keys when their memory is full, as found at the start.", "client"),
-
-		PausedPolls: r.gauge("redis_paused_polls",
-			"Always 0."),
 	}
 	// Dashboards of earlier releases ask for these series.
+	r.gauge("redis_paused_polls", "Always 0.")
 	r.counters("redis_near_cache_total", "Always 0.", "event", "filled", "overtaken", "bell", "flushed")
 	return m, r.err
 }

@@ -37,7 +37,8 @@ func (r *registrar) counterVec(name, help string, labels ...string) *prometheus.
 	return register(r, prometheus.NewCounterVec(prometheus.CounterOpts{Name: name, Help: help}, labels))
 }
 
-// counters registers a counter for each value of a label. The values may be incomplete.
+// counters registers a counter with one label, and creates a series for each of the values. The label
+// may get other values later.
 func (r *registrar) counters(name, help, label string, values ...string) *prometheus.CounterVec {
 	vec := r.counterVec(name, help, label)
 	for _, value := range values {

@@ -31,12 +31,12 @@ func TestMetrics_required_by_the_product_exist_from_the_start(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	there := make(map[string]bool)
+	exists := make(map[string]bool)
 	for _, family := range families {
-		there[family.GetName()] = true
+		exists[family.GetName()] = true
 	}
 	for _, name := range []string{"redis_cache_hits", "redis_lock_contention_total", "redis_pubsub_msgs_total"} {
-		if !there[name] {
+		if !exists[name] {
 			t.Errorf("got no metric %s", name)
 		}
 	}
@@ -72,7 +72,7 @@ func TestNew_fails_if_the_registry_has_another_metric_of_that_name(t *testing.T)
 	registry.MustRegister(prometheus.NewGauge(prometheus.GaugeOpts{Name: "redis_cache_hits", Help: "another"}))
 	_, err := telemetry.New(telemetry.Config{Registerer: registry})
 	if err == nil || !strings.Contains(err.Error(), "registry of its own") || strings.Contains(err.Error(), "\n") {
-		t.Fatalf("got %v", err)
+		t.Fatalf("got %v; want one line with the remedy", err)
 	}
 }
 
@@ -96,7 +96,7 @@ func TestNew_has_a_default_for_everything(t *testing.T) {
 	t.Parallel()
 	tel := newTelemetry(t, prometheus.NewRegistry())
 	if tel.Log == nil || tel.Tracer == nil || tel.Metrics == nil {
-		t.Fatalf("got %+v", tel)
+		t.Fatalf("got %+v; want no nil field", tel)
 	}
 	_, span := tel.Tracer.Start(t.Context(), "x")
 	span.End()

@@ -2,6 +2,18 @@ package telemetry
 
 import "go.opentelemetry.io/otel/attribute"
 
+// Spans of package locking. Their attributes never have the name of a resource.
+const (
+	SpanLockAcquire = "lock.acquire"
+	SpanLockRelease = "lock.release"
+)
+
+// Attributes of the lock spans.
+const (
+	AttrLockOutcome   = attribute.Key("lock.outcome")   // a label value of Metrics.LockAcquire
+	AttrLockContended = attribute.Key("lock.contended") // whether another owner held the lock
+)
+
 // Spans of package notifier. Their attributes do not contain workflow ids.
 const (
 	SpanPublish   = "events.publish"   // a round trip of the publisher, in the trace of its first event
