@@ -22,11 +22,13 @@ const (
 // build builds the Temporal CLI in the module in dir, and reports its progress.
 func build(ctx context.Context, dir, program string, progress io.Writer) error {
 	list := exec.CommandContext(ctx, "go", "list", "-mod=readonly", "-trimpath", "-deps", "-f", "{{if .Stale}}{{.ImportPath}}{{end}}", cliPackage)
-	list.Dir, list.Stderr = dir, progress // it downloads the modules, and names each
+	list.Dir = dir
+	list.Stderr = progress // it downloads the modules, and names each
 	stale, err := list.Output()
 	if err != nil {
 		return fmt.Errorf("devserver: go list in %s: %w", toolsDir, err)
 	}
+
 	cmd := exec.CommandContext(ctx, "go", "build", "-v", "-mod=readonly", "-trimpath", "-ldflags=-s -w", "-o", program, cliPackage)
 	cmd.Dir = dir
 	output, err := cmd.StderrPipe()
@@ -56,14 +58,15 @@ func report(output io.Reader, total int, every time.Duration, progress io.Writer
 	}()
 	ticker := time.NewTicker(every)
 	defer ticker.Stop()
-	began, built := time.Now(), 0
+	began := time.Now()
+	built := 0
 	for {
 		select {
 		case line, more := <-lines:
 			switch {
 			case !more:
 				return
-			case strings.ContainsAny(line, " \t:"):
+			case strings.ContainsAny(line, " \t:"): // no name of a package
 				_, _ = fmt.Fprintln(progress, line)
 			default:
 				built++

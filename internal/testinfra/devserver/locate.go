@@ -24,15 +24,20 @@ const toolsDir = "tools/temporal"
 // Root returns the directory of this repository, which contains the working directory.
 func Root() (string, error) {
 	start, err := os.Getwd()
-	for dir := start; err == nil; dir = filepath.Dir(dir) {
+	if err != nil {
+		return "", fmt.Errorf("devserver: %w", err)
+	}
+	dir := start
+	for {
 		if _, err := os.Stat(filepath.Join(dir, toolsDir, "go.mod")); err == nil {
 			return dir, nil
 		}
-		if dir == filepath.Dir(dir) {
+		parent := filepath.Dir(dir)
+		if parent == dir {
 			return "", fmt.Errorf("devserver: no %s/go.mod above %s: run inside the repository", toolsDir, start)
 		}
+		dir = parent
 	}
-	return "", fmt.Errorf("devserver: %w", err)
 }
 
 // usable matches the version of CLIs whose server is 1.29 or newer.
@@ -48,7 +53,8 @@ func Locate(ctx context.Context, root string) (string, error) {
 	for _, path := range candidates {
 		cmd := exec.CommandContext(ctx, path, "--version")
 		cmd.Env = environ()
-		if version, err := cmd.Output(); err == nil && usable.Match(version) {
+		version, err := cmd.Output()
+		if err == nil && usable.Match(version) {
 			return filepath.Abs(path)
 		}
 	}
@@ -77,6 +83,7 @@ func Provide(ctx context.Context, root string, progress io.Writer) error {
 		return fmt.Errorf("devserver: %w", err)
 	}
 	defer func() { _ = os.RemoveAll(dir) }()
+
 	_, _ = fmt.Fprintln(progress, "Temporal development server: downloading")
 	program, err := download(ctx, dir)
 	if err != nil {

@@ -55,24 +55,25 @@ func Start(ctx context.Context, settings map[string]string, options ...func(*tes
 	if err != nil {
 		return nil, err
 	}
-	all := maps.Clone(fastSettings)
-	maps.Copy(all, settings)
 	o := testsuite.DevServerOptions{
 		ExistingPath:  program,
 		ClientOptions: &client.Options{Logger: quiet, ConnectionOptions: Connection()},
-	}
-	for _, name := range slices.Sorted(maps.Keys(all)) {
-		o.ExtraArgs = append(o.ExtraArgs, "--dynamic-config-value", name+"="+all[name])
+		ExtraArgs:     settingsFlags(settings),
 	}
 	for _, change := range options {
 		change(&o)
 	}
+
 	output, err := os.CreateTemp("", "temporal-*.log")
 	if err != nil {
 		return nil, fmt.Errorf("devserver: open log: %w", err)
 	}
-	defer func() { _, _ = output.Close(), os.Remove(output.Name()) }() // the server has its own
+	defer func() { // the server keeps its own handle of the file
+		_ = output.Close()
+		_ = os.Remove(output.Name())
+	}()
 	o.Stdout, o.Stderr = output, output
+
 	ctx, cancel := context.WithTimeout(ctx, time.Minute) // a busy machine needs ten times as long as an idle one
 	defer cancel()
 	server, err := testsuite.StartDevServer(ctx, o)
@@ -80,20 +81,35 @@ func Start(ctx context.Context, settings map[string]string, options ...func(*tes
 		return nil, fmt.Errorf("devserver: start %s: %w\n%s", program, err, procs.Tail(output.Name()))
 	}
 	s := &Server{server: server}
-	// The frontend answers before the other services know the namespace.
+	if err := s.awaitNamespace(ctx); err != nil {
+		s.Stop()
+		return nil, fmt.Errorf("devserver: start: %w\n%s", err, procs.Tail(output.Name()))
+	}
+	return s, nil
+}
+
+// settingsFlags returns the CLI's flags for fastSettings and for these, which override them.
+func settingsFlags(settings map[string]string) (flags []string) {
+	all := maps.Clone(fastSettings)
+	maps.Copy(all, settings)
+	for _, name := range slices.Sorted(maps.Keys(all)) {
+		flags = append(flags, "--dynamic-config-value", name+"="+all[name])
+	}
+	return flags
+}
+
+// awaitNamespace waits until all services know the namespace "default". The frontend answers before that.
+func (s *Server) awaitNamespace(ctx context.Context) error {
+	request := &workflowservice.ListOpenWorkflowExecutionsRequest{Namespace: "default"}
 	for {
-		request := &workflowservice.ListOpenWorkflowExecutionsRequest{Namespace: "default"}
-		_, err := server.Client().WorkflowService().ListOpenWorkflowExecutions(ctx, request)
+		_, err := s.server.Client().WorkflowService().ListOpenWorkflowExecutions(ctx, request)
 		if err == nil {
-			return s, nil
-		}
-		if ctx.Err() != nil {
-			s.Stop()
-			return nil, fmt.Errorf("devserver: start: %w\n%s", err, procs.Tail(output.Name()))
+			return nil
 		}
 		select {
 		case <-time.After(20 * time.Millisecond):
 		case <-ctx.Done():
+			return err
 		}
 	}
 }

@@ -16,24 +16,25 @@ import (
 // port+10000, the bus port of a Redis Cluster node.
 const (
 	firstPort = 12000
-	ports     = 10000
+	portCount = 10000
 )
 
-// reserved has an open UDP socket with the same number for each reserved port. The kernel allows
-// only one process to have it, and closes it when the process ends, even if that is killed. So it
-// works like a lock file.
 var (
-	mu        sync.Mutex
+	mu sync.Mutex // guards the two below
+	// reserved has an open UDP socket with the same number for each reserved port. The kernel allows
+	// only one process to have it, and closes it when the process ends, even if that is killed. So it
+	// works like a lock file.
 	reserved  = map[int]net.PacketConn{}
-	preferred []int
+	preferred []int // Port tries these before random ones
 )
 
-// Prefer makes Port try n ports first, which depend on the seed.
+// Prefer makes Port try a block of n ports first. The seed chooses the block.
 func Prefer(seed, n int) {
 	mu.Lock()
 	defer mu.Unlock()
+	block := seed % (portCount / n)
 	for i := range n {
-		preferred = append(preferred, firstPort+seed%(ports/n)*n+i)
+		preferred = append(preferred, firstPort+block*n+i)
 	}
 }
 
@@ -43,7 +44,7 @@ func Port() (int, error) {
 	mu.Lock()
 	defer mu.Unlock()
 	for range 200 {
-		port := firstPort + rand.IntN(ports)
+		port := firstPort + rand.IntN(portCount)
 		if len(preferred) > 0 {
 			port, preferred = preferred[0], preferred[1:]
 		}
@@ -67,14 +68,17 @@ func isFree(port int) bool {
 	syscall.ForkLock.RLock()
 	defer syscall.ForkLock.RUnlock()
 	listener, err := net.Listen("tcp", Address(port))
-	return err == nil && listener.Close() == nil
+	if err != nil {
+		return false
+	}
+	return listener.Close() == nil
 }
 
 // Listen reserves a port and calls listen with it, and tries up to five ports if other programs
 // have taken them. It returns the port, which the caller must Release, or the last error.
-func Listen(listen func(port int) error) (int, error) {
-	for n := 1; ; n++ {
-		port, err := Port()
+func Listen(listen func(port int) error) (port int, err error) {
+	for range 5 {
+		port, err = Port()
 		if err != nil {
 			return 0, err
 		}
@@ -83,10 +87,11 @@ func Listen(listen func(port int) error) (int, error) {
 			return port, nil
 		}
 		Release(port)
-		if n == 5 || !errors.Is(err, syscall.EADDRINUSE) {
-			return 0, err
+		if !errors.Is(err, syscall.EADDRINUSE) {
+			break
 		}
 	}
+	return 0, err
 }
 
 // Release ends the reservation of a port. A second call does nothing.

@@ -48,38 +48,46 @@ func Start(tb testing.TB, settings ...string) *Server {
 // Run creates a database cluster and starts its server. settings are "name=value" lines of
 // postgresql.conf. ctx limits only the start. The server ends by Close, which removes its
 // directory, or with this process.
-func Run(ctx context.Context, settings ...string) (s *Server, err error) {
+func Run(ctx context.Context, settings ...string) (*Server, error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	bin, err := programs()
 	if err != nil {
 		return nil, err
 	}
-	s = &Server{bin: bin}
-	defer func() {
-		if err != nil {
-			s.Close()
-		}
-	}()
-	s.dir, err = os.MkdirTemp("", "pgtest-")
+	dir, err := os.MkdirTemp("", "pgtest-")
 	if err != nil {
 		return nil, fmt.Errorf("pgtest: make directory: %w", err)
 	}
-	account, err := s.handOver()
-	if err != nil {
+
+	s := &Server{bin: bin, dir: dir}
+	if err := s.start(ctx, settings); err != nil {
+		s.Close()
 		return nil, err
 	}
-	initdb := exec.CommandContext(ctx, filepath.Join(bin, "initdb"), "-D", s.file("data"), "-U", "postgres",
-		"-A", "trust", "-E", "UTF8", "--locale", "C", "--no-sync")
-	initdb.Dir, initdb.Env, initdb.SysProcAttr = s.dir, environ(), &syscall.SysProcAttr{Credential: account}
-	if output, err := initdb.CombinedOutput(); err != nil {
-		return nil, fmt.Errorf("pgtest: initdb: %w\n%s", err, output)
+	return s, nil
+}
+
+func (s *Server) start(ctx context.Context, settings []string) error {
+	account, err := s.handOver()
+	if err != nil {
+		return err
 	}
+
+	initdb := exec.CommandContext(ctx, filepath.Join(s.bin, "initdb"), "-D", s.file("data"), "-U", "postgres",
+		"-A", "trust", "-E", "UTF8", "--locale", "C", "--no-sync")
+	initdb.Dir = s.dir
+	initdb.Env = environ()
+	initdb.SysProcAttr = &syscall.SysProcAttr{Credential: account}
+	if output, err := initdb.CombinedOutput(); err != nil {
+		return fmt.Errorf("pgtest: initdb: %w\n%s", err, output)
+	}
+
 	_, err = loopback.Listen(func(port int) error {
 		s.port = port
 		return s.launch(ctx, account, settings)
 	})
-	return s, err
+	return err
 }
 
 // programs returns the directory of the newest version that Debian has installed, which is not on PATH,
@@ -118,16 +126,19 @@ func (s *Server) launch(ctx context.Context, account *syscall.Credential, settin
 	for _, setting := range settings {
 		args = append(args, "-c", setting)
 	}
-	s.process, err = procs.StartServer(ctx, procs.Command{
+	command := procs.Command{
 		Path: filepath.Join(s.bin, "postgres"), Args: args, Dir: s.dir, Env: environ(), Credential: account,
 		StopSignal: syscall.SIGQUIT, // an immediate shutdown, which also frees the shared memory
-	}, s.file("log"), func(ctx context.Context) error {
-		// The socket is in the server's own directory, so no other server can answer.
-		ready := exec.CommandContext(ctx, filepath.Join(s.bin, "pg_isready"), "-q", "-h", s.dir, "-p", strconv.Itoa(s.port))
-		ready.Env = environ()
-		return ready.Run()
-	})
+	}
+	s.process, err = procs.StartServer(ctx, command, s.file("log"), s.checkReady)
 	return err
+}
+
+// checkReady uses the socket in the server's own directory, so that no other server can answer.
+func (s *Server) checkReady(ctx context.Context) error {
+	ready := exec.CommandContext(ctx, filepath.Join(s.bin, "pg_isready"), "-q", "-h", s.dir, "-p", strconv.Itoa(s.port))
+	ready.Env = environ()
+	return ready.Run()
 }
 
 // URL returns a postgres:// URL for the superuser and the database postgres.

@@ -7,6 +7,7 @@
 package procs
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -44,33 +45,37 @@ type Process struct {
 
 // Start runs the command in a process group of its own, which Ctrl-C in a terminal does not reach.
 func Start(c Command) (*Process, error) {
-	p := &Process{cmd: exec.Command(c.Path, c.Args...), stop: c.StopSignal, done: make(chan struct{})}
-	if p.stop == 0 {
-		p.stop = syscall.SIGTERM
-	}
-	p.cmd.Dir, p.cmd.Env = c.Dir, append([]string{}, c.Env...)
+	cmd := exec.Command(c.Path, c.Args...)
+	cmd.Dir = c.Dir
+	cmd.Env = append([]string{}, c.Env...) // never nil, which would mean the environment of this process
 	if c.Output != nil {
-		p.cmd.Stdout, p.cmd.Stderr = c.Output, c.Output
+		cmd.Stdout, cmd.Stderr = c.Output, c.Output
 	}
-	p.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Credential: c.Credential}
-	endWithThread(p.cmd.SysProcAttr)
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Credential: c.Credential}
+	endWithThread(cmd.SysProcAttr)
+
+	p := &Process{cmd: cmd, stop: cmp.Or(c.StopSignal, syscall.SIGTERM), done: make(chan struct{})}
 	started := make(chan error, 1)
-	go func() {
-		// Linux ends the child with the thread that started it. So this thread waits for the child.
-		runtime.LockOSThread()
-		err := p.cmd.Start()
-		started <- err
-		if err != nil {
-			return
-		}
-		p.err = p.cmd.Wait()
-		_ = syscall.Kill(-p.cmd.Process.Pid, syscall.SIGKILL) // what the child has started
-		close(p.done)
-	}()
+	go p.run(started)
 	if err := <-started; err != nil {
 		return nil, fmt.Errorf("procs: start %s: %w", c.Path, err)
 	}
 	return p, nil
+}
+
+// run starts the child and waits for it, on one thread: Linux ends the child with the thread that started it.
+func (p *Process) run(started chan<- error) {
+	runtime.LockOSThread()
+	err := p.cmd.Start()
+	started <- err
+	if err != nil {
+		return
+	}
+
+	p.err = p.cmd.Wait()
+	group := -p.cmd.Process.Pid
+	_ = syscall.Kill(group, syscall.SIGKILL) // ends what the child has started
+	close(p.done)
 }
 
 // StartServer starts a server, writes its output to logFile, and calls ready until that returns nil.
@@ -81,7 +86,7 @@ func StartServer(ctx context.Context, c Command, logFile string, ready func(ctx 
 	if err != nil {
 		return nil, fmt.Errorf("procs: open log: %w", err)
 	}
-	defer func() { _ = output.Close() }() // the server has its own
+	defer func() { _ = output.Close() }() // the server keeps its own handle of the file
 	c.Output = output
 	p, err := Start(c)
 	if err != nil {
@@ -94,10 +99,11 @@ func StartServer(ctx context.Context, c Command, logFile string, ready func(ctx 
 		}
 		select {
 		case <-p.done:
-			if log := Tail(logFile); !strings.Contains(strings.ToLower(log), "address already in use") {
-				return nil, fmt.Errorf("procs: %s ended at once: %w\n%s", c.Path, p.err, log)
+			log := Tail(logFile)
+			if strings.Contains(strings.ToLower(log), "address already in use") {
+				return nil, syscall.EADDRINUSE
 			}
-			return nil, syscall.EADDRINUSE
+			return nil, fmt.Errorf("procs: %s ended at once: %w\n%s", c.Path, p.err, log)
 		case <-ctx.Done():
 			p.Kill()
 			return nil, fmt.Errorf("procs: %s is not ready: %w: %w\n%s", c.Path, ctx.Err(), err, Tail(logFile))
@@ -112,7 +118,9 @@ func Tail(logFile string) string {
 	if err != nil {
 		return "no log: " + err.Error()
 	}
-	return strings.TrimSpace(string(text[max(0, len(text)-4<<10):]))
+	const tailBytes = 4 << 10
+	from := max(0, len(text)-tailBytes)
+	return strings.TrimSpace(string(text[from:]))
 }
 
 // Err returns nil while the child runs and after exit code 0, else an *exec.ExitError.

@@ -54,15 +54,17 @@ func newCertificates(dir string) (*Certificates, error) {
 		return nil, err
 	}
 	certPEM := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})
-	c := &Certificates{ClientCertFile: filepath.Join(dir, "tls.crt"), ClientKeyFile: filepath.Join(dir, "tls.key")}
-	c.CAFile = c.ClientCertFile
-	for file, content := range map[string][]byte{
-		c.ClientCertFile: certPEM, c.ClientKeyFile: pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: keyDER}),
-	} {
-		if err := os.WriteFile(file, content, 0o600); err != nil {
-			return nil, err
-		}
+	keyPEM := pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: keyDER})
+
+	certFile, keyFile := filepath.Join(dir, "tls.crt"), filepath.Join(dir, "tls.key")
+	if err := os.WriteFile(certFile, certPEM, 0o600); err != nil {
+		return nil, err
 	}
+	if err := os.WriteFile(keyFile, keyPEM, 0o600); err != nil {
+		return nil, err
+	}
+
+	c := &Certificates{CAFile: certFile, ClientCertFile: certFile, ClientKeyFile: keyFile}
 	pool := x509.NewCertPool()
 	pool.AppendCertsFromPEM(certPEM)
 	c.client = &tls.Config{

@@ -16,17 +16,17 @@ import (
 // Client returns a new client of the default user over TCP. It closes with the test.
 func (s *Server) Client(tb testing.TB) *redis.Client {
 	tb.Helper()
-	return closing(tb, s.Options())
+	return newClient(tb, s.Options())
 }
 
 // ControlClient returns a new client of a user with all rights, which the ACL of the test does
 // not change. It closes with the test.
 func (s *Server) ControlClient(tb testing.TB) *redis.Client {
 	tb.Helper()
-	return closing(tb, s.controlOptions())
+	return newClient(tb, s.controlOptions())
 }
 
-func closing(tb testing.TB, options *redis.Options) *redis.Client {
+func newClient(tb testing.TB, options *redis.Options) *redis.Client {
 	tb.Helper()
 	client := redis.NewClient(options)
 	tb.Cleanup(func() { _ = client.Close() })
@@ -64,6 +64,20 @@ func (s *Server) control(do func(*redis.Client) error) error {
 		return fmt.Errorf("redistest: %s: %w", s.Addr(), err)
 	}
 	return nil
+}
+
+// do sends one command as the user with all rights.
+func (s *Server) do(ctx context.Context, command ...any) error {
+	return s.control(func(client *redis.Client) error { return client.Do(ctx, command...).Err() })
+}
+
+// clusterID returns the id of a node of a Cluster.
+func (s *Server) clusterID(ctx context.Context) (id string, err error) {
+	err = s.control(func(client *redis.Client) error {
+		id, err = client.ClusterMyID(ctx).Result()
+		return err
+	})
+	return id, err
 }
 
 // info returns the fields of a section of INFO.

@@ -6,7 +6,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strconv"
+	"net/url"
+	"slices"
 	"strings"
 	"testing"
 
@@ -14,8 +15,8 @@ import (
 )
 
 const (
-	masters   = 3
-	slotCount = 16384
+	masterCount = 3
+	slotCount   = 16384
 )
 
 // Cluster is a Redis Cluster of three masters with a replica each.
@@ -46,12 +47,10 @@ func RunCluster(ctx context.Context, dir string, opts ...Option) (*Cluster, erro
 		return nil, err
 	}
 	c := &Cluster{settings: shared}
-	members := make([]settings, 2*masters)
-	for i := range members {
-		members[i] = shared.with(append(replicating(shared),
-			"cluster-enabled yes", "cluster-node-timeout 1000", "cluster-allow-replica-migration no")...)
-	}
-	c.nodes, err = runGroup(ctx, dir, members)
+	node := shared.
+		with(replicationDirectives(shared)...).
+		with("cluster-enabled yes", "cluster-node-timeout 1000", "cluster-allow-replica-migration no")
+	c.nodes, err = runGroup(ctx, dir, slices.Repeat([]settings{node}, 2*masterCount))
 	if err != nil {
 		return nil, err
 	}
@@ -65,57 +64,82 @@ func RunCluster(ctx context.Context, dir string, opts ...Option) (*Cluster, erro
 // form joins the nodes to a cluster: the first three become masters, and each of the others a
 // replica of one of them.
 func (c *Cluster) form(ctx context.Context) error {
-	ids := make([]string, len(c.nodes))
-	err := each(c.nodes, func(i int, client *redis.Client) (err error) {
-		// A node accepts an epoch and slots only before it knows others.
-		err = client.Do(ctx, "cluster", "set-config-epoch", i+1).Err()
-		if err == nil && i < masters {
-			err = client.ClusterAddSlotsRange(ctx, i*slotCount/masters, (i+1)*slotCount/masters-1).Err()
+	masters, replicas := c.nodes[:masterCount], c.nodes[masterCount:]
+
+	// A node accepts an epoch and slots only before it knows others.
+	for i, node := range c.nodes {
+		if err := node.do(ctx, "cluster", "set-config-epoch", i+1); err != nil {
+			return err
 		}
-		if err == nil {
-			ids[i], err = client.ClusterMyID(ctx).Result()
+	}
+	for i, master := range masters {
+		if err := master.do(ctx, "cluster", "addslotsrange", firstSlotOf(i), firstSlotOf(i+1)-1); err != nil {
+			return err
 		}
-		return err
-	})
-	if err == nil {
-		err = each(c.nodes[1:], func(_ int, client *redis.Client) error {
-			return client.ClusterMeet(ctx, "127.0.0.1", strconv.Itoa(c.nodes[0].Port())).Err()
-		})
 	}
-	if err == nil {
-		err = each(c.nodes[masters:], func(i int, client *redis.Client) error {
-			// It fails until the node knows the master.
-			return until(ctx, "a replica", func() error { return client.ClusterReplicate(ctx, ids[i]).Err() })
-		})
+
+	for _, node := range c.nodes[1:] {
+		if err := node.do(ctx, "cluster", "meet", "127.0.0.1", c.nodes[0].Port()); err != nil {
+			return err
+		}
 	}
-	if err != nil {
-		return err
+	for i, replica := range replicas {
+		masterID, err := masters[i].clusterID(ctx)
+		if err != nil {
+			return err
+		}
+		// The command fails until the node knows the master.
+		err = until(ctx, "a replica", func() error { return replica.do(ctx, "cluster", "replicate", masterID) })
+		if err != nil {
+			return err
+		}
 	}
 	return c.awaitWhole(ctx)
 }
+
+// firstSlotOf returns the first slot that form gives to a master.
+func firstSlotOf(master int) int { return master * slotCount / masterCount }
 
 // awaitWhole waits until every node sees six connected nodes, and each master has its replica in
 // sync.
 func (c *Cluster) awaitWhole(ctx context.Context) error {
 	err := until(ctx, "a whole cluster", func() error {
-		return each(c.nodes, func(_ int, client *redis.Client) error {
-			info, err := client.ClusterInfo(ctx).Result()
-			if err != nil {
-				return err
-			}
-			nodes, err := client.ClusterNodes(ctx).Result()
-			if err == nil && (!strings.Contains(info, "cluster_state:ok") || strings.Contains(nodes, "fail") ||
-				strings.Contains(nodes, "handshake") || strings.Count(nodes, " connected") != len(c.nodes) ||
-				strings.Count(nodes, "master -") != masters) {
-				err = errors.New("it does not see a whole cluster:\n" + nodes)
-			}
-			return err
-		})
+		return each(c.nodes, func(_ int, client *redis.Client) error { return c.checkNodesView(ctx, client) })
 	})
 	if err != nil {
 		return err
 	}
 	return c.Settle(ctx)
+}
+
+// checkNodesView returns an error unless the node sees a whole cluster.
+func (c *Cluster) checkNodesView(ctx context.Context, node *redis.Client) error {
+	if err := checkClusterState(ctx, node); err != nil {
+		return err
+	}
+	nodes, err := node.ClusterNodes(ctx).Result()
+	if err != nil {
+		return err
+	}
+	unsettled := strings.Contains(nodes, "fail") || strings.Contains(nodes, "handshake")
+	connected := strings.Count(nodes, " connected")
+	masters := strings.Count(nodes, "master -")
+	if unsettled || connected != len(c.nodes) || masters != masterCount {
+		return errors.New("it does not see a whole cluster:\n" + nodes)
+	}
+	return nil
+}
+
+// checkClusterState returns an error unless the node knows a master for each slot.
+func checkClusterState(ctx context.Context, node *redis.Client) error {
+	info, err := node.ClusterInfo(ctx).Result()
+	if err != nil {
+		return err
+	}
+	if !strings.Contains(info, "cluster_state:ok") {
+		return errors.New("its cluster is not complete")
+	}
+	return nil
 }
 
 // Nodes returns all six servers. After a fail-over, their order has no meaning.
@@ -133,7 +157,7 @@ func (c *Cluster) URL() string { return c.URLFor("", c.settings.password) }
 
 // URLFor is URL for another user.
 func (c *Cluster) URLFor(user, password string) string {
-	return serverURL(c.settings, "+cluster", addresses(c.nodes), "", user, password)
+	return c.settings.url(user, password, url.URL{Scheme: "+cluster", Host: addresses(c.nodes)})
 }
 
 // Slot returns the slot of a key.
@@ -153,23 +177,30 @@ func (c *Cluster) Owner(ctx context.Context, slot int) (master, replica *Server,
 		if node.killed() {
 			continue // saves the time for dialing it
 		}
-		err = node.control(func(client *redis.Client) error {
-			ranges, err := client.ClusterSlots(ctx).Result() //nolint:staticcheck // SHARDS has no order of master and replica
-			for _, r := range ranges {
-				if r.Start <= slot && slot <= r.End {
-					master = c.at(r.Nodes[0].Addr)
-					if len(r.Nodes) > 1 {
-						replica = c.at(r.Nodes[1].Addr)
-					}
-				}
-			}
+		var ranges []redis.ClusterSlot
+		err = node.control(func(client *redis.Client) (err error) {
+			ranges, err = client.ClusterSlots(ctx).Result() //nolint:staticcheck // SHARDS has no order of master and replica
 			return err
 		})
+		master, replica = c.ownerIn(ranges, slot)
 		if master != nil {
 			return master, replica, nil
 		}
 	}
 	return nil, nil, fmt.Errorf("redistest: no node knows the owner of slot %d: %w", slot, err)
+}
+
+func (c *Cluster) ownerIn(ranges []redis.ClusterSlot, slot int) (master, replica *Server) {
+	for _, r := range ranges {
+		if slot < r.Start || slot > r.End {
+			continue
+		}
+		master = c.at(r.Nodes[0].Addr)
+		if len(r.Nodes) > 1 {
+			replica = c.at(r.Nodes[1].Addr)
+		}
+	}
+	return master, replica
 }
 
 func (c *Cluster) at(addr string) *Server {
@@ -183,12 +214,13 @@ func (c *Cluster) at(addr string) *Server {
 
 // Settle waits until each replica has the writes that its master had at the time of the call.
 func (c *Cluster) Settle(ctx context.Context) error {
-	for i := range masters {
-		master, _, err := c.Owner(ctx, i*slotCount/masters)
-		if err == nil {
-			err = master.inStep(ctx, 1)
-		}
+	const replicasEach = 1
+	for i := range masterCount {
+		master, _, err := c.Owner(ctx, firstSlotOf(i))
 		if err != nil {
+			return err
+		}
+		if err := master.awaitReplicas(ctx, replicasEach); err != nil {
 			return err
 		}
 	}
@@ -208,13 +240,13 @@ func (c *Cluster) pair(ctx context.Context, slot int) (master, replica *Server, 
 // returns the new master when the cluster is complete again.
 func (c *Cluster) Failover(ctx context.Context, slot int) (*Server, error) {
 	_, replica, err := c.pair(ctx, slot)
-	if err == nil {
-		err = replica.control(func(client *redis.Client) error { return client.ClusterFailover(ctx).Err() })
-	}
-	if err == nil {
-		err = c.awaitMaster(ctx, slot, replica)
-	}
 	if err != nil {
+		return nil, err
+	}
+	if err := replica.do(ctx, "cluster", "failover"); err != nil {
+		return nil, err
+	}
+	if err := c.awaitMaster(ctx, slot, replica); err != nil {
 		return nil, err
 	}
 	return replica, c.awaitWhole(ctx)
@@ -234,15 +266,13 @@ func (c *Cluster) KillMaster(ctx context.Context, slot int) (killed, promoted *S
 // awaitMaster waits until a replica is the slot's master, and sees a complete cluster.
 func (c *Cluster) awaitMaster(ctx context.Context, slot int, replica *Server) error {
 	return until(ctx, "the promotion of "+replica.Addr(), func() error {
-		if master, _, err := c.Owner(ctx, slot); err != nil || master != replica {
-			return errors.Join(errors.New("there is another master"), err)
-		}
-		return replica.control(func(client *redis.Client) error {
-			text, err := client.ClusterInfo(ctx).Result()
-			if err == nil && !strings.Contains(text, "cluster_state:ok") {
-				err = errors.New("its cluster is not complete")
-			}
+		master, _, err := c.Owner(ctx, slot)
+		if err != nil {
 			return err
-		})
+		}
+		if master != replica {
+			return errors.New("there is another master")
+		}
+		return replica.control(func(client *redis.Client) error { return checkClusterState(ctx, client) })
 	})
 }

@@ -10,14 +10,13 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"testing"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 )
 
-// replicating makes replicas sync at once, and without files.
-func replicating(s settings) []string {
+// replicationDirectives returns the directives with which replicas sync at once, and without files.
+func replicationDirectives(s settings) []string {
 	lines := []string{"repl-diskless-sync yes", "repl-diskless-sync-delay 0", "repl-diskless-load swapdb", "repl-ping-replica-period 1"}
 	if s.tls != tlsOff {
 		lines = append(lines, "tls-replication yes", "tls-cluster yes")
@@ -31,16 +30,11 @@ func replicating(s settings) []string {
 // runGroup starts a server for each of the settings, in directories below dir. If one fails, it
 // stops all.
 func runGroup(ctx context.Context, dir string, members []settings) ([]*Server, error) {
-	servers, errs := make([]*Server, len(members)), make([]error, len(members))
+	servers := make([]*Server, len(members))
+	errs := make([]error, len(members))
 	var all sync.WaitGroup
 	for i, member := range members {
-		all.Go(func() {
-			place, err := os.MkdirTemp(dir, "node-")
-			if err == nil {
-				servers[i], err = run(ctx, place, member)
-			}
-			errs[i] = err
-		})
+		all.Go(func() { servers[i], errs[i] = runBelow(ctx, dir, member) })
 	}
 	all.Wait()
 	if err := errors.Join(errs...); err != nil {
@@ -48,6 +42,14 @@ func runGroup(ctx context.Context, dir string, members []settings) ([]*Server, e
 		return nil, err
 	}
 	return servers, nil
+}
+
+func runBelow(ctx context.Context, parent string, configured settings) (*Server, error) {
+	dir, err := os.MkdirTemp(parent, "node-")
+	if err != nil {
+		return nil, err
+	}
+	return run(ctx, dir, configured)
 }
 
 // until calls reached until it returns no error, for at most 30 s.
@@ -67,34 +69,41 @@ func until(ctx context.Context, what string, reached func() error) error {
 	}
 }
 
-// inStep waits until n replicas have the writes that the server has now.
-func (s *Server) inStep(ctx context.Context, n int) error {
-	var want int64 = -1
+// awaitReplicas waits until the server is a master, and n replicas have the writes that it has then.
+func (s *Server) awaitReplicas(ctx context.Context, n int) error {
+	const unknown = -1
+	var wantOffset int64 = unknown
 	return until(ctx, "replicas in step", func() error {
-		now, err := s.info(ctx, "replication")
+		info, err := s.info(ctx, "replication")
 		if err != nil {
 			return err
 		}
-		if want < 0 && now["role"] == "master" {
-			want, err = strconv.ParseInt(now["master_repl_offset"], 10, 64)
+		if info["role"] != "master" {
+			return fmt.Errorf("%s is a %s", s.Addr(), info["role"])
+		}
+		if wantOffset == unknown {
+			wantOffset, err = strconv.ParseInt(info["master_repl_offset"], 10, 64)
 			if err != nil {
 				return err
 			}
 		}
-		reached := 0
+
 		for i := range n {
-			replica := now["slave"+strconv.Itoa(i)]
-			_, offset, _ := strings.Cut(replica, "offset=")
-			offset, _, _ = strings.Cut(offset, ",")
-			if has, err := strconv.ParseInt(offset, 10, 64); err == nil && has >= want && strings.Contains(replica, "state=online") {
-				reached++
+			replica := info["slave"+strconv.Itoa(i)]
+			if !hasReached(replica, wantOffset) {
+				return fmt.Errorf("%s has the replica %q; want it online at offset %d", s.Addr(), replica, wantOffset)
 			}
-		}
-		if now["role"] != "master" || reached < n {
-			return fmt.Errorf("%s is a %s with %d replicas in step", s.Addr(), now["role"], reached)
 		}
 		return nil
 	})
+}
+
+// hasReached reads a replica's line of INFO, like "ip=127.0.0.1,port=6380,state=online,offset=14,lag=0".
+func hasReached(replica string, want int64) bool {
+	_, rest, _ := strings.Cut(replica, "offset=")
+	number, _, _ := strings.Cut(rest, ",")
+	offset, err := strconv.ParseInt(number, 10, 64)
+	return err == nil && offset >= want && strings.Contains(replica, "state=online")
 }
 
 func addresses(servers []*Server) string {
@@ -105,49 +114,11 @@ func addresses(servers []*Server) string {
 	return strings.Join(list, ",")
 }
 
-// SharedEnv and SharedClusterEnv are the variables that pass a redis-server and a Cluster to all
-// packages of a test run. They contain the ports, separated by commas.
-const (
-	SharedEnv        = "TEMPORAL_REDIS_TEST_SERVER"
-	SharedClusterEnv = "TEMPORAL_REDIS_TEST_CLUSTER"
-)
-
-// Shared returns the redis-server that all tests of a run share. It has no password and no
-// persistence. Each test uses its own namespace, cannot stop the server, and must not change
-// its configuration. Without SharedEnv, the test gets its own server.
-func Shared(tb testing.TB) *Server {
-	tb.Helper()
-	if os.Getenv(SharedEnv) == "" {
-		return Start(tb)
-	}
-	return attach(tb, SharedEnv)[0]
-}
-
-// SharedCluster is Shared for a Cluster of three masters with a replica each.
-func SharedCluster(tb testing.TB) *Cluster {
-	tb.Helper()
-	if os.Getenv(SharedClusterEnv) == "" {
-		return StartCluster(tb)
-	}
-	return &Cluster{nodes: attach(tb, SharedClusterEnv)}
-}
-
-func attach(tb testing.TB, variable string) (servers []*Server) {
-	tb.Helper()
-	for text := range strings.SplitSeq(os.Getenv(variable), ",") {
-		port, err := strconv.Atoi(text)
-		if err != nil {
-			tb.Fatalf("redistest: %s has %q; want ports", variable, text)
-		}
-		servers = append(servers, &Server{port: port, closed: true})
-	}
-	return servers
-}
-
 // each calls do for all servers one after the other, with a client of the user with all rights.
 func each(servers []*Server, do func(i int, client *redis.Client) error) error {
 	for i, s := range servers {
-		if err := s.control(func(client *redis.Client) error { return do(i, client) }); err != nil {
+		err := s.control(func(client *redis.Client) error { return do(i, client) })
+		if err != nil {
 			return err
 		}
 	}

@@ -4,7 +4,6 @@ package redistest
 
 import (
 	"context"
-	"errors"
 
 	"github.com/redis/go-redis/v9"
 )
@@ -24,26 +23,26 @@ func (c *Cluster) BeginMigration(ctx context.Context, slot int) (*Migration, err
 	if err != nil {
 		return nil, err
 	}
-	to, _, err := c.Owner(ctx, (slot+slotCount/masters)%slotCount)
+	to, _, err := c.Owner(ctx, (slot+slotCount/masterCount)%slotCount)
 	if err != nil {
 		return nil, err
 	}
-	var ids [2]string
-	err = each([]*Server{from, to}, func(i int, client *redis.Client) (err error) {
-		ids[i], err = client.ClusterMyID(ctx).Result()
-		return err
-	})
+	fromID, err := from.clusterID(ctx)
 	if err != nil {
 		return nil, err
 	}
-	m := &Migration{slot, from, to, ids[1]}
-	return m, errors.Join(m.assign(ctx, to, "importing", ids[0]), m.assign(ctx, from, "migrating", ids[1]))
-}
+	toID, err := to.clusterID(ctx)
+	if err != nil {
+		return nil, err
+	}
 
-func (m *Migration) assign(ctx context.Context, at *Server, state, id string) error {
-	return at.control(func(client *redis.Client) error {
-		return client.Do(ctx, "cluster", "setslot", m.slot, state, id).Err()
-	})
+	if err := to.do(ctx, "cluster", "setslot", slot, "importing", fromID); err != nil {
+		return nil, err
+	}
+	if err := from.do(ctx, "cluster", "setslot", slot, "migrating", toID); err != nil {
+		return nil, err
+	}
+	return &Migration{slot: slot, from: from, to: to, toID: toID}, nil
 }
 
 // Move moves up to most keys of the slot, and returns their number.
@@ -53,7 +52,8 @@ func (m *Migration) Move(ctx context.Context, most int) (moved int, err error) {
 		if err != nil || len(keys) == 0 {
 			return err
 		}
-		args := []any{"migrate", "127.0.0.1", m.to.Port(), "", 0, 5000, "auth2", controlUser, controlUser, "keys"}
+		const database, timeoutMS = 0, 5000
+		args := []any{"migrate", "127.0.0.1", m.to.Port(), "", database, timeoutMS, "auth2", controlUser, controlUser, "keys"}
 		for _, key := range keys {
 			args = append(args, key)
 		}
@@ -65,13 +65,18 @@ func (m *Migration) Move(ctx context.Context, most int) (moved int, err error) {
 
 // Finish moves the remaining keys and assigns the slot to its new master.
 func (m *Migration) Finish(ctx context.Context) error {
-	for moved := 1; moved > 0; {
-		var err error
-		moved, err = m.Move(ctx, 100)
+	for {
+		moved, err := m.Move(ctx, 100)
 		if err != nil {
 			return err
 		}
+		if moved == 0 {
+			break
+		}
 	}
 	// The new owner comes first. In the other order, the slot would have no owner for a moment.
-	return errors.Join(m.assign(ctx, m.to, "node", m.toID), m.assign(ctx, m.from, "node", m.toID))
+	if err := m.to.do(ctx, "cluster", "setslot", m.slot, "node", m.toID); err != nil {
+		return err
+	}
+	return m.from.do(ctx, "cluster", "setslot", m.slot, "node", m.toID)
 }

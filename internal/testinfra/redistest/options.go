@@ -4,9 +4,6 @@ package redistest
 
 import (
 	"fmt"
-	"os"
-	"path/filepath"
-	"strconv"
 	"strings"
 )
 
@@ -52,7 +49,10 @@ func WithUser(name string, rules ...string) Option {
 // WithACLFile keeps the users in a file, so that ACL LOAD and ACL SAVE work. lines are lines of an
 // ACL file, such as "user default off".
 func WithACLFile(lines ...string) Option {
-	return func(s *settings) { s.aclFile, s.users = true, append(s.users, lines...) }
+	return func(s *settings) {
+		s.aclFile = true
+		s.users = append(s.users, lines...)
+	}
 }
 
 // WithUnixSocket also listens on a Unix socket. See Server.UnixURL.
@@ -95,53 +95,4 @@ func configure(dir string, opts []Option) (s settings, err error) {
 func (s settings) with(lines ...string) settings {
 	s.lines = append(lines, s.lines...)
 	return s
-}
-
-const (
-	controlUser = "redistest" // and its password
-	configName  = "redis.conf"
-)
-
-// writeConfig writes the configuration. Secrets are in files, since every user of the machine can
-// read a command line.
-func (s *Server) writeConfig() error {
-	port, o := strconv.Itoa(s.port), &s.settings
-	lines := []string{"bind 127.0.0.1", directive("dir", s.dir), `save ""`, "appendonly no", `logfile ""`, "enable-debug-command yes"}
-	if o.tls == tlsOff {
-		lines = append(lines, "port "+port)
-	} else {
-		auth := map[tlsMode]string{tlsServer: "no", tlsMutual: "yes"}[o.tls]
-		lines = append(lines, "port 0", "tls-port "+port, "tls-auth-clients "+auth,
-			directive("tls-ca-cert-file", o.certificates.CAFile),
-			directive("tls-cert-file", o.certificates.ClientCertFile), directive("tls-key-file", o.certificates.ClientKeyFile))
-	}
-	if o.unixSocket {
-		lines = append(lines, directive("unixsocket", s.socket()), "unixsocketperm 700")
-	}
-	users := append([]string{"user " + controlUser + " on >" + controlUser + " ~* &* +@all"}, o.users...)
-	if o.aclFile {
-		file := filepath.Join(s.dir, "users.acl")
-		if err := os.WriteFile(file, []byte(strings.Join(users, "\n")+"\n"), 0o600); err != nil {
-			return fmt.Errorf("redistest: configure: %w", err)
-		}
-		lines = append(lines, directive("aclfile", file))
-	} else {
-		lines = append(lines, users...)
-		if o.password != "" {
-			lines = append(lines, directive("requirepass", o.password))
-		}
-	}
-	lines = append(lines, o.lines...)
-	if err := os.WriteFile(filepath.Join(s.dir, configName), []byte(strings.Join(lines, "\n")+"\n"), 0o600); err != nil {
-		return fmt.Errorf("redistest: configure: %w", err)
-	}
-	return nil
-}
-
-// directive returns a line of redis.conf, whose values may have any characters.
-func directive(name string, values ...string) string {
-	for _, value := range values {
-		name += " " + strconv.QuoteToASCII(value)
-	}
-	return name
 }

@@ -6,6 +6,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/url"
+	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -16,8 +19,8 @@ import (
 const SentinelMaster = "redistest"
 
 const (
-	replicas  = 2
-	sentinels = 3
+	replicaCount  = 2
+	sentinelCount = 3
 )
 
 // Sentinel is a primary with two replicas and three sentinels.
@@ -25,9 +28,9 @@ const (
 // Replication is asynchronous: a fail-over loses the writes that the new primary has not
 // received. Call Settle first to prevent that.
 type Sentinel struct {
-	settings settings
-	data     []*Server
-	watchers []*Server
+	settings  settings
+	nodes     []*Server // the primary and the replicas
+	sentinels []*Server
 }
 
 // StartSentinel runs a Sentinel deployment until the test ends. The options apply to the
@@ -36,10 +39,10 @@ func StartSentinel(tb testing.TB, opts ...Option) *Sentinel {
 	tb.Helper()
 	s := &Sentinel{}
 	if err := s.start(tb.Context(), scratch(tb), opts); err != nil {
-		closeAll(append(s.data, s.watchers...))
+		closeAll(slices.Concat(s.nodes, s.sentinels))
 		tb.Fatal(err)
 	}
-	stopAtEnd(tb, append(s.Nodes(), s.watchers...)...)
+	stopAtEnd(tb, slices.Concat(s.nodes, s.sentinels)...)
 	return s
 }
 
@@ -48,35 +51,35 @@ func (s *Sentinel) start(ctx context.Context, dir string, opts []Option) (err er
 	if err != nil {
 		return err
 	}
-	data := s.settings.with(replicating(s.settings)...)
-	s.data, err = runGroup(ctx, dir, []settings{data})
+	node := s.settings.with(replicationDirectives(s.settings)...)
+	primary, err := runBelow(ctx, dir, node)
 	if err != nil {
 		return err
 	}
-	port := fmt.Sprint(s.data[0].Port())
-	var others []settings
-	for range replicas {
-		others = append(others, data.with("replicaof 127.0.0.1 "+port))
-	}
-	for range sentinels {
-		others = append(others, s.sentinel(port))
-	}
-	servers, err := runGroup(ctx, dir, others)
+	s.nodes = []*Server{primary}
+
+	port := strconv.Itoa(primary.Port())
+	replicas := slices.Repeat([]settings{node.with("replicaof 127.0.0.1 " + port)}, replicaCount)
+	sentinels := slices.Repeat([]settings{s.sentinelSettings(port)}, sentinelCount)
+	others, err := runGroup(ctx, dir, slices.Concat(replicas, sentinels))
 	if err != nil {
 		return err
 	}
-	s.data, s.watchers = append(s.data, servers[:replicas]...), servers[replicas:]
-	if err := each(s.watchers, func(_ int, client *redis.Client) error { return shortenIntervals(ctx, client) }); err != nil {
+	s.nodes = append(s.nodes, others[:replicaCount]...)
+	s.sentinels = others[replicaCount:]
+
+	err = each(s.sentinels, func(_ int, client *redis.Client) error { return shortenIntervals(ctx, client) })
+	if err != nil {
 		return err
 	}
-	return s.awaitWhole(ctx, s.data[0])
+	return s.awaitWhole(ctx, primary)
 }
 
-// sentinel returns the settings of a sentinel. It does not need the users and the configuration of
+// sentinelSettings returns the settings of a sentinel. It does not need the users and the configuration of
 // the other servers.
-func (s *Sentinel) sentinel(port string) settings {
+func (s *Sentinel) sentinelSettings(port string) settings {
 	lines := []string{
-		fmt.Sprintf("sentinel monitor %s 127.0.0.1 %s %d", SentinelMaster, port, sentinels/2+1),
+		fmt.Sprintf("sentinel monitor %s 127.0.0.1 %s %d", SentinelMaster, port, sentinelCount/2+1),
 		"sentinel down-after-milliseconds " + SentinelMaster + " 600",
 		"sentinel failover-timeout " + SentinelMaster + " 3000",
 		"sentinel parallel-syncs " + SentinelMaster + " 2",
@@ -116,10 +119,10 @@ func shortenIntervals(ctx context.Context, sentinel *redis.Client) error {
 }
 
 // Nodes returns the primary and the replicas, in any order.
-func (s *Sentinel) Nodes() []*Server { return append([]*Server{}, s.data...) }
+func (s *Sentinel) Nodes() []*Server { return slices.Clone(s.nodes) }
 
 // Sentinels returns the three sentinels.
-func (s *Sentinel) Sentinels() []*Server { return s.watchers }
+func (s *Sentinel) Sentinels() []*Server { return s.sentinels }
 
 // Certificates returns the certificates of WithTLS and WithMutualTLS, or nil.
 func (s *Sentinel) Certificates() *Certificates { return s.settings.certificates }
@@ -130,23 +133,23 @@ func (s *Sentinel) URL() string { return s.URLFor("", s.settings.password) }
 
 // URLFor is URL for another user.
 func (s *Sentinel) URLFor(user, password string) string {
-	return serverURL(s.settings, "+sentinel", addresses(s.watchers), "/"+SentinelMaster+"/0", user, password)
+	return s.settings.url(user, password, url.URL{Scheme: "+sentinel", Host: addresses(s.sentinels), Path: "/" + SentinelMaster + "/0"})
 }
 
 // Primary returns the server that the first sentinel names.
 func (s *Sentinel) Primary(ctx context.Context) (primary *Server, err error) {
-	err = s.watchers[0].control(func(client *redis.Client) error {
-		place, err := client.Do(ctx, "sentinel", "get-master-addr-by-name", SentinelMaster).StringSlice()
+	err = s.sentinels[0].control(func(client *redis.Client) error {
+		hostAndPort, err := client.Do(ctx, "sentinel", "get-master-addr-by-name", SentinelMaster).StringSlice()
 		if err != nil {
 			return err
 		}
-		for _, node := range s.data {
-			if node.Addr() == strings.Join(place, ":") {
+		for _, node := range s.nodes {
+			if node.Addr() == strings.Join(hostAndPort, ":") {
 				primary = node
 				return nil
 			}
 		}
-		return fmt.Errorf("it names the primary %q", place)
+		return fmt.Errorf("it names the primary %q", hostAndPort)
 	})
 	return primary, err
 }
@@ -154,26 +157,34 @@ func (s *Sentinel) Primary(ctx context.Context) (primary *Server, err error) {
 // awaitWhole waits until every sentinel sees this primary running, the other sentinels and both
 // replicas, and the replicas are in sync.
 func (s *Sentinel) awaitWhole(ctx context.Context, primary *Server) error {
-	want := fmt.Sprintf("status=ok,address=%s,slaves=%d,sentinels=%d", primary.Addr(), replicas, sentinels)
 	err := until(ctx, "a whole Sentinel deployment", func() error {
-		return each(s.watchers, func(_ int, client *redis.Client) error {
-			state, err := client.Info(ctx, "sentinel").Result()
-			if err != nil {
-				return err
-			}
-			list, err := client.Do(ctx, "sentinel", "replicas", SentinelMaster).Slice()
-			text := fmt.Sprint(list)
-			linked := strings.Count(text, "flags slave ") == replicas && strings.Count(text, "master-link-status ok") == replicas
-			if err == nil && (!strings.Contains(state, want) || !linked) {
-				err = fmt.Errorf("it sees %s and the replicas %s", state, text)
-			}
-			return err
-		})
+		return each(s.sentinels, func(_ int, client *redis.Client) error { return checkSentinelsView(ctx, client, primary) })
 	})
 	if err != nil {
 		return err
 	}
-	return primary.inStep(ctx, replicas)
+	return primary.awaitReplicas(ctx, replicaCount)
+}
+
+// checkSentinelsView returns an error unless the sentinel sees a whole deployment with this primary.
+func checkSentinelsView(ctx context.Context, sentinel *redis.Client, primary *Server) error {
+	state, err := sentinel.Info(ctx, "sentinel").Result()
+	if err != nil {
+		return err
+	}
+	reply, err := sentinel.Do(ctx, "sentinel", "replicas", SentinelMaster).Slice()
+	if err != nil {
+		return err
+	}
+
+	wantState := fmt.Sprintf("status=ok,address=%s,slaves=%d,sentinels=%d", primary.Addr(), replicaCount, sentinelCount)
+	replicas := fmt.Sprint(reply)
+	healthy := strings.Count(replicas, "flags slave ")
+	linked := strings.Count(replicas, "master-link-status ok")
+	if !strings.Contains(state, wantState) || healthy != replicaCount || linked != replicaCount {
+		return fmt.Errorf("it sees %s and the replicas %s", state, replicas)
+	}
+	return nil
 }
 
 // Settle waits until both replicas have the writes that the primary had at the time of the
@@ -183,23 +194,27 @@ func (s *Sentinel) Settle(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return primary.inStep(ctx, replicas)
+	return primary.awaitReplicas(ctx, replicaCount)
 }
 
 // Failover lets the sentinels promote a replica while the primary runs, as an operator would.
 // It returns the new primary when the deployment is complete again.
 func (s *Sentinel) Failover(ctx context.Context) (*Server, error) {
-	_, after, err := s.replace(ctx, func(*Server) error {
-		return until(ctx, "a sentinel that starts the fail-over", func() error {
-			return s.watchers[0].control(func(client *redis.Client) error {
-				return client.Do(ctx, "sentinel", "failover", SentinelMaster).Err()
-			})
-		})
+	old, err := s.Primary(ctx)
+	if err != nil {
+		return nil, err
+	}
+	err = until(ctx, "a sentinel that starts the fail-over", func() error {
+		return s.sentinels[0].do(ctx, "sentinel", "failover", SentinelMaster)
 	})
 	if err != nil {
 		return nil, err
 	}
-	return after, s.awaitWhole(ctx, after)
+	promoted, err := s.awaitOther(ctx, old)
+	if err != nil {
+		return nil, err
+	}
+	return promoted, s.awaitWhole(ctx, promoted)
 }
 
 // AwaitReplaced waits until another server than old is the primary, and the deployment is complete again.
@@ -213,23 +228,13 @@ func (s *Sentinel) AwaitReplaced(ctx context.Context, old *Server) error {
 
 // KillPrimary kills the primary with SIGKILL. It returns that server and the promoted replica.
 func (s *Sentinel) KillPrimary(ctx context.Context) (killed, promoted *Server, err error) {
-	return s.replace(ctx, func(primary *Server) error {
-		primary.Kill()
-		return nil
-	})
-}
-
-// replace ends the primary's role by end, and waits until another server accepts writes.
-func (s *Sentinel) replace(ctx context.Context, end func(primary *Server) error) (before, after *Server, err error) {
-	before, err = s.Primary(ctx)
+	killed, err = s.Primary(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
-	if err := end(before); err != nil {
-		return nil, nil, err
-	}
-	after, err = s.awaitOther(ctx, before)
-	return before, after, err
+	killed.Kill()
+	promoted, err = s.awaitOther(ctx, killed)
+	return killed, promoted, err
 }
 
 // awaitOther waits until the first sentinel names another primary than old, and that one has the role.
@@ -240,10 +245,13 @@ func (s *Sentinel) awaitOther(ctx context.Context, old *Server) (primary *Server
 			return err
 		}
 		state, err := primary.info(ctx, "replication")
-		if err == nil && (primary == old || state["role"] != "master") {
-			err = fmt.Errorf("%s is a %s", primary.Addr(), state["role"])
+		if err != nil {
+			return err
 		}
-		return err
+		if primary == old || state["role"] != "master" {
+			return fmt.Errorf("%s is a %s", primary.Addr(), state["role"])
+		}
+		return nil
 	})
 	return primary, err
 }

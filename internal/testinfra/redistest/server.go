@@ -112,17 +112,23 @@ func (s *Server) launch(ctx context.Context) error {
 	defer func() { _ = client.Close() }()
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
-	s.process, err = procs.StartServer(ctx, procs.Command{
-		Path: program, Args: append([]string{filepath.Join(s.dir, configName)}, s.settings.arguments...),
-		Dir: s.dir, Env: []string{"LC_ALL=C"},
-	}, s.logFile(), func(ctx context.Context) error {
-		conn, err := new(net.Dialer).DialContext(ctx, "tcp", s.Addr()) // go-redis would wait 100 ms between two attempts
+
+	command := procs.Command{
+		Path: program,
+		Args: append([]string{filepath.Join(s.dir, configName)}, s.settings.arguments...),
+		Dir:  s.dir,
+		Env:  []string{"LC_ALL=C"},
+	}
+	answers := func(ctx context.Context) error {
+		// Dial first: go-redis would wait 100 ms between two attempts.
+		conn, err := new(net.Dialer).DialContext(ctx, "tcp", s.Addr())
 		if err != nil {
 			return err
 		}
 		_ = conn.Close()
 		return client.Ping(ctx).Err()
-	})
+	}
+	s.process, err = procs.StartServer(ctx, command, s.logFile(), answers)
 	return err
 }
 
@@ -208,7 +214,7 @@ func (s *Server) URL() string { return s.URLFor("", s.settings.password) }
 
 // URLFor is URL for another user.
 func (s *Server) URLFor(user, password string) string {
-	return serverURL(s.settings, "", s.Addr(), "/0", user, password)
+	return s.settings.url(user, password, url.URL{Host: s.Addr(), Path: "/0"})
 }
 
 // UnixURL returns a unix:// URL for the default user, with its password.
@@ -217,10 +223,12 @@ func (s *Server) UnixURL() string {
 	return u.String()
 }
 
-func serverURL(s settings, kind, host, path, user, password string) string {
-	u := url.URL{Scheme: "redis" + kind, Host: host, Path: path}
-	if s.tls != tlsOff {
-		u.Scheme = "rediss" + kind
+// url completes u, whose Scheme is "", "+sentinel" or "+cluster".
+func (s settings) url(user, password string, u url.URL) string {
+	if s.tls == tlsOff {
+		u.Scheme = "redis" + u.Scheme
+	} else {
+		u.Scheme = "rediss" + u.Scheme
 	}
 	if user != "" || password != "" {
 		u.User = url.UserPassword(user, password)

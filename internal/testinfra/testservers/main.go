@@ -52,73 +52,84 @@ func run(ctx context.Context, command []string) error {
 		return err
 	}
 	defer func() { _ = os.RemoveAll(dir) }()
-	environment, stop, err := start(ctx, dir)
-	defer stop()
-	if err != nil {
+
+	var shared servers
+	defer shared.stop()
+	if err := shared.start(ctx, dir); err != nil {
 		return err
 	}
+
 	cmd := exec.CommandContext(ctx, command[0], command[1:]...)
-	cmd.Env = append(os.Environ(), environment...)
+	cmd.Env = append(os.Environ(), shared.environment()...)
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
 	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
 	return cmd.Run()
 }
 
-// portsEach is how many ports a checkout prefers: a redis-server, six nodes and Temporal.
-const portsEach = 8
+// servers are the shared servers. Each is nil until it runs.
+type servers struct {
+	redis    *redistest.Server
+	cluster  *redistest.Cluster
+	temporal *devserver.Server
+}
 
-// start starts all servers. stop stops those that run, also after an error.
-func start(ctx context.Context, dir string) (environment []string, stop func(), err error) {
-	var (
-		server   *redistest.Server
-		cluster  *redistest.Cluster
-		temporal *devserver.Server
-	)
-	stop = func() {
-		if server != nil {
-			server.Close()
-		}
-		if cluster != nil {
-			cluster.Close()
-		}
-		if temporal != nil {
-			temporal.Stop()
-		}
+// start starts all servers. Call stop also after an error.
+func (s *servers) start(ctx context.Context, dir string) error {
+	if err := preferPortsOfThisCheckout(); err != nil {
+		return err
 	}
+	temporalPort, err := loopback.Port() // released with this process
+	if err != nil {
+		return err
+	}
+	s.redis, err = redistest.Run(ctx, dir)
+	if err != nil {
+		return err
+	}
+
+	onItsPort := func(o *testsuite.DevServerOptions) { o.ClientOptions.HostPort = loopback.Address(temporalPort) }
+	var clusterErr, temporalErr error
+	var starting sync.WaitGroup
+	starting.Go(func() { s.cluster, clusterErr = redistest.RunCluster(ctx, dir) })
+	starting.Go(func() { s.temporal, temporalErr = devserver.Start(ctx, nil, onItsPort) })
+	starting.Wait()
+	return errors.Join(clusterErr, temporalErr)
+}
+
+func preferPortsOfThisCheckout() error {
+	const ports = 8 // Temporal, a redis-server and six nodes
 	checkout, err := os.Getwd()
 	if err != nil {
-		return nil, stop, err
+		return err
 	}
 	hash := fnv.New32a()
 	_, _ = hash.Write([]byte(checkout))
-	loopback.Prefer(int(hash.Sum32()), portsEach)
+	loopback.Prefer(int(hash.Sum32()), ports)
+	return nil
+}
 
-	address, err := loopback.Port() // released with this process
-	if err != nil {
-		return nil, stop, err
-	}
-	server, err = redistest.Run(ctx, dir)
-	if err != nil {
-		return nil, stop, err
-	}
-	var errs [2]error
-	var both sync.WaitGroup
-	both.Go(func() { cluster, errs[0] = redistest.RunCluster(ctx, dir) })
-	both.Go(func() {
-		temporal, errs[1] = devserver.Start(ctx, nil, func(o *testsuite.DevServerOptions) { o.ClientOptions.HostPort = loopback.Address(address) })
-	})
-	both.Wait()
-	if err := errors.Join(errs[:]...); err != nil {
-		return nil, stop, err
-	}
+// environment returns the variables through which tests find the servers.
+func (s *servers) environment() []string {
 	var nodes []string
-	for _, node := range cluster.Nodes() {
+	for _, node := range s.cluster.Nodes() {
 		nodes = append(nodes, strconv.Itoa(node.Port()))
 	}
 	slices.Sort(nodes) // they have started in any order
 	return []string{
-		redistest.SharedEnv + "=" + strconv.Itoa(server.Port()),
+		redistest.SharedEnv + "=" + strconv.Itoa(s.redis.Port()),
 		redistest.SharedClusterEnv + "=" + strings.Join(nodes, ","),
-		devserver.AddrEnv + "=" + temporal.Addr(),
-	}, stop, nil
+		devserver.AddrEnv + "=" + s.temporal.Addr(),
+	}
+}
+
+func (s *servers) stop() {
+	if s.redis != nil {
+		s.redis.Close()
+	}
+	if s.cluster != nil {
+		s.cluster.Close()
+	}
+	if s.temporal != nil {
+		s.temporal.Stop()
+	}
 }

@@ -48,7 +48,7 @@ type Proxy struct {
 	ctx      context.Context // ends with the proxy
 	end      context.CancelFunc
 
-	mu     sync.Mutex
+	mu     sync.Mutex // guards the fields below
 	target string
 	links  map[*link]struct{}
 	faults faults
@@ -60,13 +60,6 @@ type faults struct {
 	delay         time.Duration
 	swallow       Direction
 	resetCommands bool
-}
-
-// link is a connection through the proxy. Proxy.mu guards swallow and loseNext.
-type link struct {
-	client, server net.Conn
-	swallow        Direction
-	loseNext       bool
 }
 
 // Start runs a proxy to the server at target, a host:port, for the test.
@@ -133,7 +126,10 @@ func (p *Proxy) Redirect(target string) {
 // Heal ends all faults; closed connections stay closed.
 func (p *Proxy) Heal() {
 	p.change(func() { p.faults = faults{} })
-	p.each(func(l *link) { l.swallow, l.loseNext = 0, false })
+	p.each(func(l *link) {
+		l.swallow = 0
+		l.loseNext = false
+	})
 }
 
 func (p *Proxy) change(do func()) {
@@ -147,115 +143,5 @@ func (p *Proxy) each(do func(*link)) {
 	defer p.mu.Unlock()
 	for l := range p.links {
 		do(l)
-	}
-}
-
-func (p *Proxy) accept() {
-	for p.ctx.Err() == nil {
-		if client, err := p.listener.Accept(); err == nil {
-			p.running.Go(func() { p.serve(client) })
-		}
-	}
-}
-
-// serve forwards a connection. It refuses one whose target Redirect has replaced meanwhile, since
-// that could no longer reset it.
-func (p *Proxy) serve(client net.Conn) {
-	p.mu.Lock()
-	target := p.target
-	p.mu.Unlock()
-	l := &link{client: client}
-	server, err := (&net.Dialer{}).DialContext(p.ctx, "tcp", target)
-	if err == nil {
-		l.server = server
-	}
-	p.mu.Lock()
-	if err != nil || p.target != target || p.ctx.Err() != nil {
-		p.counts.Refused++
-		p.mu.Unlock()
-		l.abort()
-		return
-	}
-	p.links[l] = struct{}{}
-	p.mu.Unlock()
-	p.running.Go(func() { p.forward(l, l.client, l.server, ToServer) })
-	p.forward(l, l.server, l.client, ToClient)
-	p.mu.Lock()
-	delete(p.links, l)
-	p.mu.Unlock()
-}
-
-// forward copies data from one side to the other until either closes.
-func (p *Proxy) forward(l *link, from, to net.Conn, way Direction) {
-	defer l.close()
-	buffer := make([]byte, 64<<10)
-	for {
-		n, err := from.Read(buffer)
-		if n > 0 {
-			what, wait := p.decide(l, way)
-			if wait > 0 {
-				select {
-				case <-time.After(wait):
-				case <-p.ctx.Done():
-				}
-			}
-			switch what {
-			case reset:
-				l.abort()
-				return
-			case deliver:
-				if _, err := to.Write(buffer[:n]); err != nil {
-					return
-				}
-			case discard:
-			}
-		}
-		if err != nil {
-			return
-		}
-	}
-}
-
-// action is what the proxy does with a piece of data.
-type action int
-
-const (
-	deliver action = iota
-	discard
-	reset // the connection
-)
-
-// decide returns what to do with a piece of data, and how long to wait first.
-func (p *Proxy) decide(l *link, way Direction) (action, time.Duration) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	switch {
-	case (p.faults.swallow|l.swallow)&way != 0:
-		p.counts.Swallowed++
-		return discard, 0
-	case way == ToClient && l.loseNext:
-		p.counts.RepliesLost++
-		return reset, p.faults.delay
-	case way == ToServer && p.faults.resetCommands:
-		return reset, p.faults.delay
-	}
-	return deliver, p.faults.delay
-}
-
-// abort resets both connections, so that a reader gets an error and not EOF.
-func (l *link) abort() {
-	for _, conn := range []net.Conn{l.client, l.server} {
-		if tcp, ok := conn.(*net.TCPConn); ok {
-			_ = tcp.SetLinger(0)
-		}
-	}
-	l.close()
-}
-
-// close closes both connections normally: delivered data arrives.
-func (l *link) close() {
-	_ = l.client.Close()
-	if l.server != nil {
-		_ = l.server.Close()
 	}
 }
