@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -20,18 +21,87 @@ import (
 	"github.com/compozy/temporal-redis/interceptors"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest/faultproxy"
-	"github.com/compozy/temporal-redis/worker"
 )
 
 // scenario is an activity, with the behavior of the author's code in each attempt.
 type scenario struct {
-	behavior        []string // by attempt; the last one repeats. See (*recording).act
+	behavior        []string // by attempt; the last one repeats. See (*recording).behave
 	attempts        int32
 	nonRetryable    []string      // NonRetryableErrorTypes
 	startToClose    time.Duration // start-to-close time-out
 	scheduleToClose time.Duration // schedule-to-close time-out
 	heartbeat       time.Duration // heartbeat time-out
 	outagesAfter    []int         // after which attempts Redis goes down; 0 is before the first
+}
+
+// In the scenarios, time-outs that must not expire are long. Those that must expire still leave time for
+// the rest of an attempt on a busy machine.
+var scenarios = map[string]scenario{
+	"Compozy's own options": {
+		behavior: []string{"plain", "ok"},
+		attempts: 3, startToClose: 300 * time.Second, scheduleToClose: 360 * time.Second,
+		outagesAfter: []int{0, 1},
+	},
+	"three failures": {
+		behavior: []string{"plain", "wrapped", "typed"},
+		attempts: 3, startToClose: 30 * time.Second,
+		outagesAfter: []int{0, 2},
+	},
+	"unlimited": {
+		behavior:     []string{"plain", "plain", "plain", "ok"},
+		startToClose: 30 * time.Second,
+		outagesAfter: []int{0, 3},
+	},
+	"a delay that the author chose": {
+		behavior: []string{"delayed", "delayed", "ok"},
+		attempts: 3, startToClose: 30 * time.Second,
+		outagesAfter: []int{1},
+	},
+	"a non-retryable error": {
+		behavior: []string{"plain", "never"},
+		attempts: 3, startToClose: 30 * time.Second,
+		outagesAfter: []int{0, 1},
+	},
+	"a panic, then success": {
+		behavior: []string{"panic", "ok"},
+		attempts: 3, startToClose: 30 * time.Second,
+		outagesAfter: []int{0, 1},
+	},
+	"a time-out, then success": {
+		behavior: []string{"late", "ok"},
+		attempts: 2, startToClose: 5 * time.Second,
+		outagesAfter: []int{0, 1},
+	},
+	"ignored time-outs": {
+		behavior: []string{"stuck"},
+		attempts: 2, startToClose: 5 * time.Second,
+		outagesAfter: []int{0},
+	},
+	"a non-retryable time-out": {
+		behavior:     []string{"late"},
+		nonRetryable: []string{"TemporalTimeout:StartToClose"}, startToClose: 5 * time.Second,
+		outagesAfter: []int{0},
+	},
+	"schedule-to-close ends before a retry": {
+		behavior:     []string{"plain", "late"},
+		startToClose: 20 * time.Second, scheduleToClose: 20 * time.Second,
+		outagesAfter: []int{0},
+	},
+	"schedule-to-close ends in an attempt": {
+		behavior:        []string{"late"},
+		scheduleToClose: 6 * time.Second,
+		outagesAfter:    []int{0},
+	},
+	"heartbeat details": {
+		behavior:     []string{"heartbeat one", "plain", "heartbeat two", "ok"},
+		startToClose: 30 * time.Second, heartbeat: 20 * time.Second,
+		outagesAfter: []int{0, 1, 2, 3},
+	},
+	"missing heartbeats": {
+		behavior: []string{"late", "ok"},
+		attempts: 2, startToClose: 30 * time.Second, heartbeat: 5 * time.Second,
+		outagesAfter: []int{0},
+	},
 }
 
 // attemptsPerOutage is the number of attempts that find Redis down before it comes back.
@@ -42,52 +112,43 @@ const attemptsPerOutage = 3
 // outage uses none of the author's attempts and time-outs.
 func TestOutagesUseNoneOfTheAuthorsLimits(t *testing.T) {
 	t.Parallel()
-	const sec = time.Second
-	server, plain := redistest.Start(t), newPlainSetup(t)
+	server := redistest.Start(t)
+	plain := newPlainSetup(t)
 	// The scenarios mostly wait, but not all can run at once: the dev server would lose replies
 	// to polls, also on plain Temporal, and each lost reply is an attempt that times out.
 	const parallelScenarios = 8
 	slots := make(chan struct{}, parallelScenarios)
 	var all sync.WaitGroup
-	// Time-outs that must not expire are long. Those that must expire still leave time for the
-	// rest of an attempt on a busy machine.
-	for name, s := range map[string]scenario{
-		"Compozy's own options":                 {behavior: []string{"plain", "ok"}, attempts: 3, startToClose: 300 * sec, scheduleToClose: 360 * sec, outagesAfter: []int{0, 1}},
-		"three failures":                        {behavior: []string{"plain", "wrapped", "typed"}, attempts: 3, startToClose: 30 * sec, outagesAfter: []int{0, 2}},
-		"unlimited":                             {behavior: []string{"plain", "plain", "plain", "ok"}, startToClose: 30 * sec, outagesAfter: []int{0, 3}},
-		"a delay that the author chose":         {behavior: []string{"delayed", "delayed", "ok"}, attempts: 3, startToClose: 30 * sec, outagesAfter: []int{1}},
-		"a non-retryable error":                 {behavior: []string{"plain", "never"}, attempts: 3, startToClose: 30 * sec, outagesAfter: []int{0, 1}},
-		"a panic, then success":                 {behavior: []string{"panic", "ok"}, attempts: 3, startToClose: 30 * sec, outagesAfter: []int{0, 1}},
-		"a time-out, then success":              {behavior: []string{"late", "ok"}, attempts: 2, startToClose: 5 * sec, outagesAfter: []int{0, 1}},
-		"ignored time-outs":                     {behavior: []string{"stuck"}, attempts: 2, startToClose: 5 * sec, outagesAfter: []int{0}},
-		"a non-retryable time-out":              {behavior: []string{"late"}, nonRetryable: []string{"TemporalTimeout:StartToClose"}, startToClose: 5 * sec, outagesAfter: []int{0}},
-		"schedule-to-close ends before a retry": {behavior: []string{"plain", "late"}, startToClose: 20 * sec, scheduleToClose: 20 * sec, outagesAfter: []int{0}},
-		"schedule-to-close ends in an attempt":  {behavior: []string{"late"}, scheduleToClose: 6 * sec, outagesAfter: []int{0}},
-		"heartbeat details":                     {behavior: []string{"heartbeat one", "plain", "heartbeat two", "ok"}, startToClose: 30 * sec, heartbeat: 20 * sec, outagesAfter: []int{0, 1, 2, 3}},
-		"missing heartbeats":                    {behavior: []string{"late", "ok"}, attempts: 2, startToClose: 30 * sec, heartbeat: 5 * sec, outagesAfter: []int{0}},
-	} {
+	for name, s := range scenarios {
 		slots <- struct{}{}
 		all.Go(func() {
 			defer func() { <-slots }()
 			t.Run(name, func(t *testing.T) {
-				want, got := s.run(t, plain, nil), s.runWithOutages(t, server)
-				if got.result != want.result {
-					t.Errorf("the workflow got %q; want %q, as on plain Temporal", got.result, want.result)
-				}
-				if !reflect.DeepEqual(got.entries, want.entries) {
-					t.Errorf("the author's code got\n%+v\nwant, as on plain Temporal\n%+v", got.entries, want.entries)
-				}
-				if got.begun > len(got.entries)+got.paused {
-					t.Errorf("got %d attempts; want %d of the author's and %d that found Redis down", got.begun, len(got.entries), got.paused)
-				}
-				outageAfterTheEnd := s.attempts > 0 && s.outagesAfter[len(s.outagesAfter)-1] >= int(s.attempts)
-				if least := attemptsPerOutage * len(s.outagesAfter); got.paused < least && !outageAfterTheEnd {
-					t.Errorf("got %d attempts that found Redis down; want at least %d", got.paused, least)
-				}
+				want := s.runPlain(t, plain)
+				got := s.runWithOutages(t, server)
+				got.wantLike(t, want)
 			})
 		})
 	}
 	all.Wait()
+}
+
+// wantLike compares a run with outages to one on plain Temporal.
+func (r *recording) wantLike(t *testing.T, plain *recording) {
+	t.Helper()
+	if r.result != plain.result {
+		t.Errorf("the workflow got %q; want %q, as on plain Temporal", r.result, plain.result)
+	}
+	if !reflect.DeepEqual(r.entries, plain.entries) {
+		t.Errorf("the author's code got\n%+v\nwant, as on plain Temporal\n%+v", r.entries, plain.entries)
+	}
+	if r.begun > len(r.entries)+r.paused {
+		t.Errorf("got %d attempts; want %d of the author's and %d that found Redis down", r.begun, len(r.entries), r.paused)
+	}
+	outageAfterTheEnd := r.attempts != unlimited && slices.Max(r.outagesAfter) >= int(r.attempts)
+	if least := attemptsPerOutage * len(r.outagesAfter); r.paused < least && !outageAfterTheEnd {
+		t.Errorf("got %d attempts that found Redis down; want at least %d", r.paused, least)
+	}
 }
 
 // attemptInfo is what one attempt of the author's code sees of itself.
@@ -113,27 +174,37 @@ type recording struct {
 
 // act is the author's code.
 func (r *recording) act(ctx context.Context) (string, error) {
+	seen := attemptInfoOf(ctx)
+	r.mu.Lock()
+	earlierRuns := len(r.entries)
+	r.entries = append(r.entries, seen)
+	r.mu.Unlock()
+
+	defer r.loseRedisAfter(earlierRuns + 1)
+	return r.behave(ctx, r.behavior[min(earlierRuns, len(r.behavior)-1)])
+}
+
+func attemptInfoOf(ctx context.Context) attemptInfo {
 	info := activity.GetInfo(ctx)
-	e := attemptInfo{Attempt: info.Attempt, StartToClose: info.StartToCloseTimeout, ScheduleToClose: info.ScheduleToCloseTimeout}
+	seen := attemptInfo{Attempt: info.Attempt, StartToClose: info.StartToCloseTimeout, ScheduleToClose: info.ScheduleToCloseTimeout}
 	deadline, ok := ctx.Deadline()
-	e.Bounded = ok && time.Until(deadline) <= info.StartToCloseTimeout
+	seen.Bounded = ok && time.Until(deadline) <= info.StartToCloseTimeout
 	if activity.HasHeartbeatDetails(ctx) {
 		var a, b, c string // one more than the code recorded
 		if err := activity.GetHeartbeatDetails(ctx, &a, &b, &c); err != nil {
-			e.DetailsErr = err.Error()
+			seen.DetailsErr = err.Error()
 		}
-		e.Details = a + "," + b + c
+		seen.Details = a + "," + b + c
 	}
-	r.mu.Lock()
-	n := len(r.entries)
-	r.entries = append(r.entries, e)
-	r.mu.Unlock()
-	defer r.loseRedis(n + 1)
+	return seen
+}
 
+func (r *recording) behave(ctx context.Context, behavior string) (string, error) {
 	plain := errors.New("a plain error")
-	switch does, detail, _ := strings.Cut(r.behavior[min(n, len(r.behavior)-1)], " "); does {
+	does, detail, _ := strings.Cut(behavior, " ")
+	switch does {
 	case "ok":
-		return fmt.Sprintf("done in attempt %d", info.Attempt), nil
+		return fmt.Sprintf("done in attempt %d", activity.GetInfo(ctx).Attempt), nil
 	case "wrapped":
 		return "", fmt.Errorf("around it: %w", plain)
 	case "typed":
@@ -159,12 +230,10 @@ func (r *recording) act(ctx context.Context) (string, error) {
 	return "", plain
 }
 
-// loseRedis starts an outage if the scenario has one after this attempt.
-func (r *recording) loseRedis(entry int) {
-	for _, at := range r.outagesAfter {
-		if at == entry && r.proxy != nil {
-			r.proxy.ResetCommands()
-		}
+// loseRedisAfter starts an outage if the scenario has one after this attempt.
+func (r *recording) loseRedisAfter(attempt int) {
+	if r.proxy != nil && slices.Contains(r.outagesAfter, attempt) {
+		r.proxy.ResetCommands()
 	}
 }
 
@@ -177,12 +246,14 @@ func (r *recording) begins([]any) {
 // ends gets the error that the plugin returned. It ends the outage after enough attempts have
 // found Redis down.
 func (r *recording) ends(err error) {
-	if app, ok := errors.AsType[*temporal.ApplicationError](err); !ok || app.Type() != interceptors.RedisUnavailable {
+	app, ok := errors.AsType[*temporal.ApplicationError](err)
+	if !ok || app.Type() != interceptors.RedisUnavailable {
 		return
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.paused++; r.paused%attemptsPerOutage == 0 {
+	r.paused++
+	if r.paused%attemptsPerOutage == 0 {
 		r.proxy.Heal()
 	}
 }
@@ -197,20 +268,24 @@ func returnOutcome(ctx workflow.Context, c calls) (string, error) {
 	return result + outcome, nil
 }
 
+func (s scenario) runPlain(t *testing.T, plain *setup) *recording {
+	t.Helper()
+	var noProxy *faultproxy.Proxy
+	return s.run(t, plain, noProxy)
+}
+
 func (s scenario) runWithOutages(t *testing.T, server *redistest.Server) *recording {
 	t.Helper()
 	proxy := faultproxy.Start(t, server.Addr())
-	st := newSetup(t, "redis://"+proxy.Addr(), func(o *worker.Options) {
-		o.Redis.NearCacheBytes, o.Redis.MaxRetries = -1, -1
-		o.RetryDelay, o.Pause.HoldFor = 20*time.Millisecond, 20*time.Millisecond
-	})
+	st := newSetup(t, "redis://"+proxy.Addr(), withoutNearCache, withoutRedisRetries, givingBackAfter(20*time.Millisecond))
 	defer proxy.Heal()
 	return s.run(t, st, proxy)
 }
 
 func (s scenario) run(t *testing.T, st *setup, proxy *faultproxy.Proxy) *recording {
 	t.Helper()
-	ctx, r := testContext(t), &recording{scenario: s, proxy: proxy}
+	ctx := testContext(t)
+	r := &recording{scenario: s, proxy: proxy}
 	call := calls{Options: workflow.ActivityOptions{
 		StartToCloseTimeout: s.startToClose, ScheduleToCloseTimeout: s.scheduleToClose, HeartbeatTimeout: s.heartbeat,
 		RetryPolicy: &temporal.RetryPolicy{
@@ -219,15 +294,16 @@ func (s scenario) run(t *testing.T, st *setup, proxy *faultproxy.Proxy) *recordi
 		},
 	}}
 	if proxy != nil {
-		call.Config = st.save(ctx, t, anyConfig)[0]
+		call.Config = st.saveAnyConfig(ctx, t)
 	}
-	r.loseRedis(0)
+	r.loseRedisAfter(0)
 	own := &setup{client: st.client, queue: newID()}
-	o := observeAttempts(r.begins, r.ends)
-	o.MaxConcurrentActivityTaskPollers, o.MaxConcurrentWorkflowTaskPollers = 2, 2 // there are many workers
+	o := observedBy(&observer{begins: r.begins, ends: r.ends})
+	o.MaxConcurrentActivityTaskPollers = 2
+	o.MaxConcurrentWorkflowTaskPollers = 2 // there are many workers
 	w := own.startWorker(t, o, func(registry sdkworker.Registry) {
 		registry.RegisterWorkflow(returnOutcome)
-		registry.RegisterActivityWithOptions(r.act, activity.RegisterOptions{Name: "act"})
+		register(registry, "act", r.act)
 	})
 	defer w.Stop()
 	run := own.start(ctx, t, returnOutcome, call)

@@ -4,12 +4,14 @@ package e2e
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
-	"go.temporal.io/sdk/activity"
+	"go.temporal.io/sdk/client"
 	"go.temporal.io/sdk/interceptor"
 	"go.temporal.io/sdk/temporal"
 	sdkworker "go.temporal.io/sdk/worker"
@@ -29,7 +31,8 @@ type calls struct {
 
 // callActivities is the workflow of tests that examine only activities.
 func callActivities(ctx workflow.Context, c calls) error {
-	ctx = interceptors.WithPolicy(workflow.WithActivityOptions(ctx, c.Options), c.Policy)
+	ctx = workflow.WithActivityOptions(ctx, c.Options)
+	ctx = interceptors.WithPolicy(ctx, c.Policy)
 	if c.Config != (redisstate.Ref{}) {
 		ctx = interceptors.WithConfig(ctx, c.Config)
 	}
@@ -52,7 +55,7 @@ func (s *setup) serve(t *testing.T, o sdkworker.Options, act func(context.Contex
 		if !o.DisableWorkflowWorker {
 			r.RegisterWorkflow(callActivities)
 		}
-		r.RegisterActivityWithOptions(act, activity.RegisterOptions{Name: "act"})
+		register(r, "act", act)
 	})
 }
 
@@ -83,16 +86,42 @@ func attempts(n int32) workflow.ActivityOptions {
 	}
 }
 
-// observeAttempts returns options of a worker that calls begins before each attempt, and ends
-// after it. Both run outside the plugin's interceptors.
-func observeAttempts(begins func(args []any), ends func(err error)) sdkworker.Options {
-	return sdkworker.Options{Interceptors: []interceptor.WorkerInterceptor{&observer{begins: begins, ends: ends}}}
+// unlimited is the number of attempts that means no limit.
+const unlimited = 0
+
+// needsRedis is the policy of an activity that waits for Redis, although it has no config and no lock.
+var needsRedis = interceptors.Policy{Pause: interceptors.On}
+
+// succeed is the code of an activity that does nothing.
+func succeed(context.Context) error { return nil }
+
+// failing is the code of an activity that always fails. It counts its runs.
+type failing struct{ runs atomic.Int32 }
+
+func (f *failing) act(context.Context) error {
+	f.runs.Add(1)
+	return errors.New("always fails")
 }
 
+// wantRuns waits until the workflow fails, and checks how often the activity's code ran.
+func (f *failing) wantRuns(ctx context.Context, t *testing.T, run client.WorkflowRun, want int32) {
+	t.Helper()
+	err := run.Get(ctx, nil)
+	if got := f.runs.Load(); err == nil || got != want {
+		t.Errorf("got %d runs and the error %v; want %d runs and an error", got, err, want)
+	}
+}
+
+// observer is an interceptor outside the plugin's. It calls begins before each attempt, and ends,
+// unless that is nil, after it.
 type observer struct {
 	interceptor.WorkerInterceptorBase
 	begins func(args []any)
 	ends   func(err error)
+}
+
+func observedBy(o *observer) sdkworker.Options {
+	return sdkworker.Options{Interceptors: []interceptor.WorkerInterceptor{o}}
 }
 
 func (w *observer) InterceptActivity(_ context.Context, next interceptor.ActivityInboundInterceptor) interceptor.ActivityInboundInterceptor {
@@ -107,7 +136,9 @@ type observedActivity struct {
 func (a *observedActivity) ExecuteActivity(ctx context.Context, in *interceptor.ExecuteActivityInput) (any, error) {
 	a.observer.begins(in.Args)
 	result, err := a.Next.ExecuteActivity(ctx, in)
-	a.observer.ends(err)
+	if a.observer.ends != nil {
+		a.observer.ends(err)
+	}
 	return result, err
 }
 

@@ -1,5 +1,13 @@
 // Package e2e has the end-to-end tests. They run the plugin with a real Temporal server and a real
 // redis-server, in one process and in several.
 //
+// The tests share these helpers:
+//
+//	fixture   a client with the plugin (setup), its workers and workflows
+//	calls     a workflow that only calls activities, and code for those
+//	cuttable  a setup whose way to Redis a test can cut
+//	operator  what the server says of a pending activity, and what an operator can do to it
+//	process   workers in processes of their own, and a monitor of their critical sections
+//
 // Not for: behavior that a unit test can check.
 package e2e

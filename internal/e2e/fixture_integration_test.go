@@ -3,12 +3,15 @@
 package e2e
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
-	"slices"
+	"regexp"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -16,12 +19,13 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.temporal.io/api/enums/v1"
 	"go.temporal.io/api/history/v1"
-	workflowpb "go.temporal.io/api/workflow/v1"
+	"go.temporal.io/sdk/activity"
 	"go.temporal.io/sdk/client"
 	sdklog "go.temporal.io/sdk/log"
 	sdkworker "go.temporal.io/sdk/worker"
 	"google.golang.org/grpc"
 
+	"github.com/compozy/temporal-redis/internal/telemetry/telemetrytest"
 	"github.com/compozy/temporal-redis/internal/testinfra/devserver"
 	"github.com/compozy/temporal-redis/notifier"
 	"github.com/compozy/temporal-redis/redisstate"
@@ -39,11 +43,11 @@ func testContext(t *testing.T) context.Context {
 }
 
 // eventually polls until a condition holds. It is for conditions that send no notification.
-func eventually(ctx context.Context, t *testing.T, what string, is func() bool) {
+func eventually(ctx context.Context, t *testing.T, what string, holds func() bool) {
 	t.Helper()
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
-	for !is() {
+	for !holds() {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
@@ -72,8 +76,37 @@ type setup struct {
 	queue  string
 }
 
+// option changes the options of the plugin.
+type option func(*worker.Options)
+
+// withoutNearCache lets every read of a config go to Redis.
+func withoutNearCache(o *worker.Options) { o.Redis.NearCacheBytes = -1 }
+
+// withoutRedisRetries keeps go-redis from repeating commands, so that an outage shows at once.
+func withoutRedisRetries(o *worker.Options) { o.Redis.MaxRetries = -1 }
+
+// givingBackAfter lets attempts wait for Redis for this long, and the next one follow as soon.
+func givingBackAfter(wait time.Duration) option {
+	return func(o *worker.Options) {
+		o.Pause.HoldFor = wait
+		o.RetryDelay = wait
+	}
+}
+
+// brief is a short wait, so that the following steps happen soon.
+const brief = 50 * time.Millisecond
+
 // newSetup connects a client with the plugin. The client closes with the test.
-func newSetup(t *testing.T, redisURL string, change func(*worker.Options), dial ...grpc.DialOption) *setup {
+func newSetup(t *testing.T, redisURL string, options ...option) *setup {
+	t.Helper()
+	plugin := newPlugin(t, redisURL, options...)
+	s := dialSetup(t, client.Options{Plugins: []client.Plugin{plugin}})
+	s.plugin = plugin
+	return s
+}
+
+// newPlugin returns a plugin that closes with the test.
+func newPlugin(t *testing.T, redisURL string, options ...option) *worker.Plugin {
 	t.Helper()
 	o := worker.Options{
 		Redis:       redisstate.Options{URL: redisURL},
@@ -84,7 +117,7 @@ func newSetup(t *testing.T, redisURL string, change func(*worker.Options), dial 
 		Registerer: prometheus.NewRegistry(),
 		Logger:     slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn})),
 	}
-	if change != nil {
+	for _, change := range options {
 		change(&o)
 	}
 	plugin, err := worker.NewPlugin(o)
@@ -94,9 +127,7 @@ func newSetup(t *testing.T, redisURL string, change func(*worker.Options), dial 
 			t.Errorf("close: %v", err)
 		}
 	})
-	s := dialSetup(t, client.Options{Plugins: []client.Plugin{plugin}}, dial...)
-	s.plugin = plugin
-	return s
+	return plugin
 }
 
 // newPlainSetup connects a client without the plugin.
@@ -105,37 +136,79 @@ func newPlainSetup(t *testing.T) *setup {
 	return dialSetup(t, client.Options{})
 }
 
-func dialSetup(t *testing.T, o client.Options, dial ...grpc.DialOption) *setup {
+func dialSetup(t *testing.T, o client.Options) *setup {
 	t.Helper()
-	o.HostPort, o.Logger, o.ConnectionOptions = temporalAddr, quiet, devserver.Connection()
-	o.ConnectionOptions.DialOptions = dial
+	o.HostPort = cmp.Or(o.HostPort, temporalAddr)
+	o.Logger = cmp.Or(o.Logger, quiet)
+	o.ConnectionOptions.GrpcCompression = devserver.Connection().GrpcCompression
 	c, err := client.Dial(o)
 	must(t, err)
 	t.Cleanup(c.Close)
 	return &setup{client: c, queue: newID()}
 }
 
-// beforeRequests calls a function before each request to the Temporal server.
-func beforeRequests(do func(ctx context.Context, request any)) grpc.DialOption {
+// beforeRequests replaces the client by one that calls do before each request to the Temporal server.
+// If do returns an error, the request fails with it. Call it before any worker starts.
+func (s *setup) beforeRequests(t *testing.T, do requestHook) {
+	t.Helper()
+	o := client.Options{Plugins: []client.Plugin{s.plugin}}
+	o.ConnectionOptions.DialOptions = []grpc.DialOption{do.dialOption()}
+	s.client = dialSetup(t, o).client
+}
+
+type requestHook func(ctx context.Context, request any) error
+
+func (do requestHook) dialOption() grpc.DialOption {
 	return grpc.WithChainUnaryInterceptor(
 		func(ctx context.Context, method string, in, out any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
-			do(ctx, in)
+			if err := do(ctx, in); err != nil {
+				return err
+			}
 			return invoke(ctx, method, in, out, conn, opts...)
 		})
 }
 
-// startWorker starts a worker, which stops with the test; register adds its workflows and
-// activities.
-func (s *setup) startWorker(t *testing.T, o sdkworker.Options, register func(sdkworker.Registry)) sdkworker.Worker {
+// is reports whether a request has the type T.
+func is[T any](request any) bool {
+	_, ok := request.(T)
+	return ok
+}
+
+// countRequests counts the requests of type T to the Temporal server. See beforeRequests.
+func countRequests[T any](t *testing.T, s *setup) *atomic.Int32 {
 	t.Helper()
-	// The SDK reports a deadlock if a workflow task takes a second. On a busy machine that is
-	// normal.
+	count := new(atomic.Int32)
+	s.beforeRequests(t, func(_ context.Context, request any) error {
+		if is[T](request) {
+			count.Add(1)
+		}
+		return nil
+	})
+	return count
+}
+
+// startWorker starts a worker, which stops with the test; registerAll adds its workflows and
+// activities.
+func (s *setup) startWorker(t *testing.T, o sdkworker.Options, registerAll func(sdkworker.Registry)) sdkworker.Worker {
+	t.Helper()
+	// The SDK reports a deadlock if a workflow task takes a second. On a busy machine that is normal.
 	o.DeadlockDetectionTimeout = 10 * time.Second
 	w := sdkworker.New(s.client, s.queue, o)
-	register(w)
+	registerAll(w)
 	must(t, w.Start())
 	t.Cleanup(w.Stop)
 	return w
+}
+
+// register adds an activity under a name.
+func register(r sdkworker.Registry, name string, code any) {
+	r.RegisterActivityWithOptions(code, activity.RegisterOptions{Name: name})
+}
+
+// run runs a workflow under a new id, and returns its error.
+func (s *setup) run(ctx context.Context, t *testing.T, workflow any, args ...any) error {
+	t.Helper()
+	return s.start(ctx, t, workflow, args...).Get(ctx, nil)
 }
 
 // start starts a workflow under a new id.
@@ -172,7 +245,8 @@ func (s *setup) logHistory(t *testing.T, run client.WorkflowRun) {
 // history reads the history of a run so far.
 func (s *setup) history(ctx context.Context, t *testing.T, run client.WorkflowRun) *history.History {
 	t.Helper()
-	events := s.client.GetWorkflowHistory(ctx, run.GetID(), run.GetRunID(), false, enums.HISTORY_EVENT_FILTER_TYPE_ALL_EVENT)
+	const awaitEnd = false
+	events := s.client.GetWorkflowHistory(ctx, run.GetID(), run.GetRunID(), awaitEnd, enums.HISTORY_EVENT_FILTER_TYPE_ALL_EVENT)
 	h := &history.History{}
 	for events.HasNext() {
 		event, err := events.Next()
@@ -182,17 +256,11 @@ func (s *setup) history(ctx context.Context, t *testing.T, run client.WorkflowRu
 	return h
 }
 
-// untilPending waits until a pending activity of the run meets the condition.
-func (s *setup) untilPending(ctx context.Context, t *testing.T, run client.WorkflowRun, what string, is func(*workflowpb.PendingActivityInfo) bool) {
+// saveAnyConfig saves a config for activities that need one with any content.
+func (s *setup) saveAnyConfig(ctx context.Context, t *testing.T) redisstate.Ref {
 	t.Helper()
-	eventually(ctx, t, what, func() bool {
-		described, err := s.client.DescribeWorkflowExecution(ctx, run.GetID(), run.GetRunID())
-		return err == nil && slices.ContainsFunc(described.GetPendingActivities(), is)
-	})
+	return s.save(ctx, t, redisstate.Entry{ID: "any", Value: stepConfig{"any"}})[0]
 }
-
-// anyConfig is for activities that need a config with any content.
-var anyConfig = redisstate.Entry{ID: "any", Value: stepConfig{"any"}}
 
 // save saves configs as a host does.
 func (s *setup) save(ctx context.Context, t *testing.T, entries ...redisstate.Entry) []redisstate.Ref {
@@ -232,6 +300,13 @@ func (s *setup) watch(ctx context.Context, t *testing.T, workflowID string) (col
 	}
 }
 
+// events returns the events of a workflow from the first to its end.
+func (s *setup) events(ctx context.Context, t *testing.T, workflowID string) []notifier.Event {
+	t.Helper()
+	collect := s.watch(ctx, t, workflowID)
+	return collect()
+}
+
 // get sends a request to the plugin's HTTP handler.
 func (s *setup) get(t *testing.T, path string) (status int, body string) {
 	t.Helper()
@@ -247,9 +322,31 @@ func (s *setup) ready(t *testing.T) bool {
 	return status == http.StatusOK
 }
 
+func (s *setup) untilReady(ctx context.Context, t *testing.T) {
+	t.Helper()
+	eventually(ctx, t, "the worker is ready", func() bool { return s.ready(t) })
+}
+
+func (s *setup) untilNotReady(ctx context.Context, t *testing.T) {
+	t.Helper()
+	eventually(ctx, t, "the worker notices the outage", func() bool { return !s.ready(t) })
+}
+
+// untilWaiting waits until exactly n attempts wait for Redis.
+func (s *setup) untilWaiting(ctx context.Context, t *testing.T, n int) {
+	t.Helper()
+	metric := fmt.Sprint("redis_activities_holding ", n)
+	eventually(ctx, t, fmt.Sprint(n, " attempts wait for Redis"), func() bool { return s.hasMetric(t, metric) })
+}
+
 // hasMetric reports whether /metrics has this line.
 func (s *setup) hasMetric(t *testing.T, line string) bool {
 	t.Helper()
 	_, metrics := s.get(t, "/metrics")
 	return strings.Contains(metrics, "\n"+line+"\n")
+}
+
+// logLines returns the lines of a log that match a pattern.
+func logLines(log *telemetrytest.Log, pattern string) []string {
+	return regexp.MustCompile(".*"+pattern+".*").FindAllString(log.String(), -1)
 }

@@ -3,217 +3,51 @@
 package e2e
 
 import (
-	"bufio"
 	"context"
-	"encoding/json"
-	"fmt"
-	"io"
-	"net"
-	"os"
-	"os/exec"
-	"sync"
 	"testing"
-	"time"
 
-	sdkworker "go.temporal.io/sdk/worker"
+	"go.temporal.io/sdk/client"
 
-	"github.com/compozy/temporal-redis/activities"
 	"github.com/compozy/temporal-redis/interceptors"
-	"github.com/compozy/temporal-redis/internal/testinfra/devserver"
-	"github.com/compozy/temporal-redis/internal/testinfra/procs"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
-	"github.com/compozy/temporal-redis/worker"
 )
 
-// section is a critical section. It connects to the monitor at addr, and ends when the monitor releases
-// it.
-func section(ctx context.Context, addr string) error {
-	conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", addr)
-	if err != nil {
-		return err
-	}
-	defer conn.Close()
-	fence, _ := activities.Fence(ctx) // 0 without a lock
-	if _, err := fmt.Fprintln(conn, os.Getpid(), fence); err != nil {
-		return err
-	}
-	_, err = bufio.NewReader(conn).ReadString('\n')
-	return err
-}
+// sectionCount is how many critical sections a workflow of these tests runs in parallel.
+const sectionCount = 16
 
-// monitor accepts the critical sections of all processes.
-type monitor struct {
-	addr      string
-	entered   chan entry
-	lastFence uint64
-}
-
-// entry is a critical section that runs.
-type entry struct {
-	pid   int
-	fence uint64
-	conn  net.Conn
-}
-
-func (e entry) release(t *testing.T) {
+// startSections starts two worker processes, and a workflow whose activities are sections with this policy.
+func startSections(ctx context.Context, t *testing.T, policy interceptors.Policy) (*sectionMonitor, client.WorkflowRun) {
 	t.Helper()
-	if _, err := fmt.Fprintln(e.conn, "done"); err != nil {
-		t.Error(err)
+	url := redistest.Start(t).URL()
+	monitor := newMonitor(t)
+	s := newSetup(t, url)
+	s.serveWorkflows(t)
+	for range 2 { // with few slots, so that one worker cannot take all sections
+		workerProcess{RedisURL: url, Queue: s.queue, Monitor: monitor.addr, Slots: 4}.start(t)
 	}
-}
-
-func newMonitor(t *testing.T) *monitor {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
-	d := &monitor{addr: l.Addr().String(), entered: make(chan entry, 100)}
-	var listening sync.WaitGroup
-	listening.Go(func() {
-		for {
-			conn, err := l.Accept()
-			if err != nil {
-				return
-			}
-			t.Cleanup(func() { _ = conn.Close() })
-			e := entry{conn: conn}
-			if _, err := fmt.Fscanln(conn, &e.pid, &e.fence); err == nil {
-				d.entered <- e
-			}
-		}
-	})
-	t.Cleanup(func() {
-		_ = l.Close()
-		listening.Wait()
-	})
-	return d
-}
-
-// next waits until a section begins. Its fence must be higher than all before.
-func (d *monitor) next(ctx context.Context, t *testing.T) entry {
-	t.Helper()
-	select {
-	case e := <-d.entered:
-		if e.fence <= d.lastFence {
-			t.Errorf("got fence %d after %d; want a higher one", e.fence, d.lastFence)
-		}
-		d.lastFence = e.fence
-		return e
-	case <-ctx.Done():
-		t.Fatal("no section begins")
-		return entry{}
-	}
-}
-
-// releaseOneByOne releases n sections, and fails if two run at once. It returns the number of
-// sections by process.
-func (d *monitor) releaseOneByOne(ctx context.Context, t *testing.T, n int) (processes map[int]int) {
-	t.Helper()
-	processes = make(map[int]int)
-	for range n {
-		e := d.next(ctx, t)
-		select {
-		case other := <-d.entered:
-			t.Fatalf("process %d has a section with fence %d while process %d has one with fence %d; want one at a time",
-				other.pid, other.fence, e.pid, e.fence)
-		case <-time.After(50 * time.Millisecond):
-		}
-		processes[e.pid]++
-		e.release(t)
-	}
-	return processes
-}
-
-// workerProcess is a worker in its own process. Its activities are critical sections.
-type workerProcess struct {
-	RedisURL, Queue, Monitor string
-	Slots                    int
-	LockTTL                  time.Duration
-}
-
-// processEnv is the variable that passes the workerProcess, as JSON, to its process.
-const processEnv = "TEMPORAL_REDIS_E2E_PROCESS"
-
-func (p workerProcess) start(t *testing.T) *os.Process {
-	t.Helper()
-	self, err := os.Executable()
-	must(t, err)
-	config, err := json.Marshal(p)
-	must(t, err)
-	cmd := exec.CommandContext(t.Context(), self, "-test.run=^TestWorkerProcess$")
-	cmd.Env = append(procs.Environ(), devserver.AddrEnv+"="+temporalAddr, processEnv+"="+string(config))
-	startReady(t, cmd)
-	return cmd.Process
-}
-
-// TestWorkerProcess tests nothing. It is the main function of a workerProcess.
-func TestWorkerProcess(t *testing.T) {
-	var p workerProcess
-	if json.Unmarshal([]byte(os.Getenv(processEnv)), &p) != nil {
-		t.Skip("other tests run this in a separate process")
-	}
-	s := newSetup(t, p.RedisURL, func(o *worker.Options) { o.LockTTL = p.LockTTL })
-	s.queue = p.Queue
-	o := sdkworker.Options{DisableWorkflowWorker: true, MaxConcurrentActivityExecutionSize: p.Slots}
-	s.serve(t, o, func(ctx context.Context) error { return section(ctx, p.Monitor) })
-	fmt.Println("ready")
-	_, _ = io.Copy(io.Discard, os.Stdin) // until the test ends
-}
-
-// startReady starts a program, and returns when that has printed "ready"; out is the output
-// after that line. stop lets the program end before the test does.
-func startReady(t *testing.T, cmd *exec.Cmd) (out *bufio.Reader, stop func()) {
-	t.Helper()
-	cmd.Stderr = t.Output()
-	stdin, err := cmd.StdinPipe() // the child ends when this closes, even if this process is killed
-	must(t, err)
-	stdout, err := cmd.StdoutPipe()
-	must(t, err)
-	must(t, cmd.Start())
-	stop = sync.OnceFunc(func() {
-		_ = stdin.Close()
-		if err := cmd.Wait(); err != nil && t.Context().Err() == nil {
-			t.Errorf("child: %v", err)
-		}
-	})
-	t.Cleanup(stop)
-	out = bufio.NewReader(stdout)
-	if line, err := out.ReadString('\n'); err != nil || line != "ready\n" {
-		t.Fatalf("got %q, %v from the child; want ready", line, err)
-	}
-	return out, stop
+	return monitor, s.start(ctx, t, callActivities, calls{N: sectionCount, Options: attempts(unlimited), Policy: policy})
 }
 
 func TestCriticalActivitiesRunOneAtATimeInTwoProcesses(t *testing.T) {
 	t.Parallel()
-	const sections = 16
-	for name, test := range map[string]struct {
-		policy interceptors.Policy
-		check  func(context.Context, *testing.T, *monitor)
-	}{
-		"with the lock they never overlap": {interceptors.Critical, func(ctx context.Context, t *testing.T, d *monitor) {
-			if processes := d.releaseOneByOne(ctx, t, sections); len(processes) != 2 {
-				t.Errorf("got sections in %d processes; want 2: %v", len(processes), processes)
-			}
-		}},
-		// Proves that the monitor sees an overlap.
-		"without the lock they overlap": {interceptors.Policy{}, func(ctx context.Context, t *testing.T, d *monitor) {
-			eventually(ctx, t, "two sections run", func() bool { return len(d.entered) >= 2 })
-			for range sections {
-				(<-d.entered).release(t)
-			}
-		}},
-	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			ctx, url, d := testContext(t), redistest.Start(t).URL(), newMonitor(t)
-			s := newSetup(t, url, nil)
-			s.serveWorkflows(t)
-			for range 2 { // with few slots, so that one worker cannot take all sections
-				workerProcess{RedisURL: url, Queue: s.queue, Monitor: d.addr, Slots: 4}.start(t)
-			}
-			run := s.start(ctx, t, callActivities, calls{N: sections, Options: attempts(0), Policy: test.policy})
-			test.check(ctx, t, d)
-			must(t, run.Get(ctx, nil))
-		})
+	ctx := testContext(t)
+	monitor, run := startSections(ctx, t, interceptors.Critical)
+	processes := monitor.releaseOneByOne(ctx, t, sectionCount)
+	if len(processes) != 2 {
+		t.Errorf("got sections in %d processes; want 2: %v", len(processes), processes)
 	}
+	must(t, run.Get(ctx, nil))
+}
+
+// Proves that the monitor sees an overlap.
+func TestActivitiesWithoutTheLockOverlapInTwoProcesses(t *testing.T) {
+	t.Parallel()
+	ctx := testContext(t)
+	monitor, run := startSections(ctx, t, interceptors.Policy{})
+	eventually(ctx, t, "two sections run", func() bool { return len(monitor.entered) >= 2 })
+	for range sectionCount {
+		running := <-monitor.entered
+		running.release(t)
+	}
+	must(t, run.Get(ctx, nil))
 }

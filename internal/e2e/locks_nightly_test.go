@@ -13,16 +13,13 @@ import (
 	"time"
 
 	"github.com/google/uuid"
-	commonpb "go.temporal.io/api/common/v1"
 	"go.temporal.io/api/enums/v1"
-	workflowpb "go.temporal.io/api/workflow/v1"
 	"go.temporal.io/api/workflowservice/v1"
 	"go.temporal.io/sdk/activity"
 	"go.temporal.io/sdk/client"
 	"go.temporal.io/sdk/temporal"
 	sdkworker "go.temporal.io/sdk/worker"
 	"go.temporal.io/sdk/workflow"
-	"google.golang.org/grpc"
 
 	"github.com/compozy/temporal-redis/interceptors"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
@@ -31,36 +28,56 @@ import (
 	"github.com/compozy/temporal-redis/worker"
 )
 
+// lock acquires the lock of a workflow.
+func (s *setup) lock(ctx context.Context, t *testing.T, workflowID string) *locking.Lease {
+	t.Helper()
+	locks, err := s.plugin.Locks(ctx)
+	must(t, err)
+	lease, err := locks.Acquire(ctx, "default/"+workflowID, locking.WithWait(10*time.Second))
+	must(t, err)
+	t.Cleanup(func() { _ = lease.Release(context.Background()) })
+	return lease
+}
+
+// untilContended waits until an activity has found its lock taken.
+func (s *setup) untilContended(ctx context.Context, t *testing.T) {
+	t.Helper()
+	eventually(ctx, t, "an activity waits for a lock", func() bool { return !s.hasMetric(t, "redis_lock_contention_total 0") })
+}
+
 // If a worker is killed while it holds the lock, the lease ends after the rest of its TTL. Then
 // another worker gets the lock, and Temporal retries the lost activity.
 func TestLeaseOfAKilledWorkerExpires(t *testing.T) {
 	t.Parallel()
 	const ttl = 2 * time.Second
-	ctx, url, d := testContext(t), redistest.Start(t).URL(), newMonitor(t)
+	ctx := testContext(t)
+	url := redistest.Start(t).URL()
+	monitor := newMonitor(t)
 	s := newSetup(t, url, func(o *worker.Options) {
-		// Temporal notices a dead worker later by these two: they lengthen the time-out.
-		o.LockWait, o.Pause.HoldFor = 2*ttl, time.Second
+		// Long waits would lengthen the time-out by which Temporal notices the dead worker.
+		o.LockWait = 2 * ttl
+		o.Pause.HoldFor = time.Second
 	})
 	// Another worker runs the workflow tasks: one that the killed worker had taken would be
 	// lost for 10 s.
 	s.serveWorkflows(t)
 	workers := make(map[int]*os.Process)
 	for range 2 { // with one slot, so that the killed worker has taken no other activity
-		process := workerProcess{RedisURL: url, Queue: s.queue, Monitor: d.addr, Slots: 1, LockTTL: ttl}.start(t)
+		process := workerProcess{RedisURL: url, Queue: s.queue, Monitor: monitor.addr, Slots: 1, LockTTL: ttl}.start(t)
 		workers[process.Pid] = process
 	}
 	run := s.start(ctx, t, callActivities, calls{
 		N: 2, Options: workflow.ActivityOptions{StartToCloseTimeout: 4 * time.Second}, Policy: interceptors.Critical,
 	})
-	victim := d.next(ctx, t)
+	victim := monitor.next(ctx, t)
 	must(t, workers[victim.pid].Kill())
 	killed := time.Now()
-	successor := d.next(ctx, t)
+	successor := monitor.next(ctx, t)
 	if took := time.Since(killed); took > ttl+time.Second {
 		t.Errorf("the next owner got the lock after %s; want at most the TTL and a second", took)
 	}
 	successor.release(t)
-	again := d.next(ctx, t)
+	again := monitor.next(ctx, t)
 	again.release(t)
 	must(t, run.Get(ctx, nil))
 	if successor.pid == victim.pid || again.pid == victim.pid {
@@ -72,29 +89,32 @@ func TestLeaseOfAKilledWorkerExpires(t *testing.T) {
 // it.
 func TestNewRunWaitsForTheLockOfAnEarlierRun(t *testing.T) {
 	t.Parallel()
-	ctx, d := testContext(t), newMonitor(t)
+	ctx := testContext(t)
+	monitor := newMonitor(t)
 	s := newSetup(t, redistest.Start(t).URL(), func(o *worker.Options) { o.DefaultPolicy = interceptors.Critical })
-	s.serve(t, sdkworker.Options{}, func(ctx context.Context) error { return section(ctx, d.addr) })
+	s.serve(t, sdkworker.Options{}, func(ctx context.Context) error { return section(ctx, monitor.addr) })
 	id := newID()
 	collect := s.watch(ctx, t, id)
-	run := s.startWith(ctx, t, client.StartWorkflowOptions{ID: id}, callActivities, calls{Options: attempts(0)})
-	earlier := d.next(ctx, t)
-	if _, err := s.client.ResetWorkflowExecution(ctx, &workflowservice.ResetWorkflowExecutionRequest{
-		Namespace: "default", WorkflowExecution: &commonpb.WorkflowExecution{WorkflowId: id, RunId: run.GetRunID()},
-		Reason: "test", WorkflowTaskFinishEventId: 4, RequestId: uuid.NewString(),
-	}); err != nil {
-		t.Fatal(err)
-	}
-	eventually(ctx, t, "the new run waits for the lock", func() bool { return !s.hasMetric(t, "redis_lock_contention_total 0") })
-	if len(d.entered) > 0 {
+	run := s.startWith(ctx, t, client.StartWorkflowOptions{ID: id}, callActivities, calls{Options: attempts(unlimited)})
+	earlier := monitor.next(ctx, t)
+	const firstWorkflowTaskCompleted = 4 // the id of that event
+	_, err := s.client.ResetWorkflowExecution(ctx, &workflowservice.ResetWorkflowExecutionRequest{
+		Namespace: "default", WorkflowExecution: executionOf(run),
+		Reason: "test", WorkflowTaskFinishEventId: firstWorkflowTaskCompleted, RequestId: uuid.NewString(),
+	})
+	must(t, err)
+	s.untilContended(ctx, t)
+	if len(monitor.entered) > 0 {
 		t.Error("the critical sections of both runs overlap")
 	}
 	earlier.release(t)
-	d.next(ctx, t).release(t)
+	monitor.next(ctx, t).release(t)
 	must(t, s.client.GetWorkflow(ctx, id, "").Get(ctx, nil))
-	if !slices.ContainsFunc(collect(), func(ev notifier.Event) bool {
+
+	newRunWaits := func(ev notifier.Event) bool {
 		return ev.Status == notifier.StatusWaiting && ev.Reason == "lock" && ev.RunID != run.GetRunID()
-	}) {
+	}
+	if !slices.ContainsFunc(collect(), newRunWaits) {
 		t.Error("the new run publishes no WAITING event")
 	}
 }
@@ -109,29 +129,32 @@ type blockedWorkflow struct {
 	entered atomic.Int32
 }
 
-func startBlocked(ctx context.Context, t *testing.T, lockWait time.Duration, dial ...grpc.DialOption) *blockedWorkflow {
+func waitingForLocks(wait time.Duration) option {
+	return func(o *worker.Options) { o.LockWait = wait }
+}
+
+func startBlocked(ctx context.Context, t *testing.T, s *setup) *blockedWorkflow {
 	t.Helper()
-	l := &blockedWorkflow{setup: newSetup(t, redistest.Start(t).URL(), func(o *worker.Options) {
-		o.LockWait = lockWait
-	}, dial...)}
-	l.worker = l.serveOne(t)
+	b := &blockedWorkflow{setup: s}
+	b.worker = b.serveOne(t)
 	id := newID()
-	l.lease = l.lock(ctx, t, id)
+	b.lease = b.lock(ctx, t, id)
+
 	twice := compozyOptions
-	twice.RetryPolicy, twice.WaitForCancellation = &temporal.RetryPolicy{MaximumAttempts: 2}, true
-	l.run = l.startWith(ctx, t, client.StartWorkflowOptions{ID: id}, callActivities, calls{Options: twice, Policy: interceptors.Critical})
-	eventually(ctx, t, "the activity waits for the lock", func() bool {
-		return !l.hasMetric(t, "redis_lock_contention_total 0")
-	})
-	return l
+	twice.RetryPolicy = &temporal.RetryPolicy{MaximumAttempts: 2}
+	twice.WaitForCancellation = true
+	b.run = b.startWith(ctx, t, client.StartWorkflowOptions{ID: id}, callActivities, calls{Options: twice, Policy: interceptors.Critical})
+	b.untilContended(ctx, t)
+	return b
 }
 
 // serveOne starts a worker with one slot. When it stops, it has no open poll that could take
 // the next attempt.
-func (l *blockedWorkflow) serveOne(t *testing.T) sdkworker.Worker {
+func (b *blockedWorkflow) serveOne(t *testing.T) sdkworker.Worker {
 	t.Helper()
-	return l.serve(t, sdkworker.Options{MaxConcurrentActivityExecutionSize: 1}, func(context.Context) error {
-		if l.entered.Add(1) == 1 {
+	return b.serve(t, sdkworker.Options{MaxConcurrentActivityExecutionSize: 1}, func(context.Context) error {
+		runs := b.entered.Add(1)
+		if runs == 1 {
 			return errors.New("interrupted")
 		}
 		return nil
@@ -139,14 +162,14 @@ func (l *blockedWorkflow) serveOne(t *testing.T) sdkworker.Worker {
 }
 
 // wantBothAttempts releases the lock, and fails if the wait has used an attempt.
-func (l *blockedWorkflow) wantBothAttempts(ctx context.Context, t *testing.T) {
+func (b *blockedWorkflow) wantBothAttempts(ctx context.Context, t *testing.T) {
 	t.Helper()
-	if n := l.entered.Load(); n != 0 {
+	if n := b.entered.Load(); n != 0 {
 		t.Errorf("the activity's code ran %d times without the lock; want 0", n)
 	}
-	must(t, l.lease.Release(ctx))
-	if err := l.run.Get(ctx, nil); err != nil || l.entered.Load() != 2 {
-		t.Errorf("got %v after %d runs; want no error after 2", err, l.entered.Load())
+	must(t, b.lease.Release(ctx))
+	if err := b.run.Get(ctx, nil); err != nil || b.entered.Load() != 2 {
+		t.Errorf("got %v after %d runs; want no error after 2", err, b.entered.Load())
 	}
 }
 
@@ -155,21 +178,26 @@ func (l *blockedWorkflow) wantBothAttempts(ctx context.Context, t *testing.T) {
 func TestStopDuringALockWaitUsesNoAttempt(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
-	requested, passOn := make(chan struct{}), make(chan struct{})
+	requested := make(chan struct{})
+	passOn := make(chan struct{})
 	request := sync.OnceFunc(func() { close(requested) })
-	l := startBlocked(ctx, t, 0, beforeRequests(func(ctx context.Context, message any) {
-		if _, is := message.(*workflowservice.UpdateActivityOptionsRequest); is { // which allows one more attempt
+	s := newSetup(t, redistest.Start(t).URL())
+	s.beforeRequests(t, func(ctx context.Context, message any) error {
+		if is[*workflowservice.UpdateActivityOptionsRequest](message) { // which allows one more attempt
 			request()
 			select {
 			case <-passOn:
 			case <-ctx.Done():
 			}
 		}
-	}))
+		return nil
+	})
+	b := startBlocked(ctx, t, s)
+
 	stopped := make(chan struct{})
 	go func() {
 		defer close(stopped)
-		l.worker.Stop()
+		b.worker.Stop()
 	}()
 	select {
 	case <-requested:
@@ -183,28 +211,22 @@ func TestStopDuringALockWaitUsesNoAttempt(t *testing.T) {
 	}
 	close(passOn)
 	<-stopped
-	l.serveOne(t)
-	l.wantBothAttempts(ctx, t)
+	b.serveOne(t)
+	b.wantBothAttempts(ctx, t)
 }
 
 // An operator's pause ends the wait for the lock, and that attempt does not count.
 func TestOperatorPauseDuringALockWaitUsesNoAttempt(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
-	l := startBlocked(ctx, t, 10*time.Minute)
-	operator, execution := l.client.WorkflowService(), &commonpb.WorkflowExecution{WorkflowId: l.run.GetID()}
-	_, err := operator.PauseActivity(ctx, &workflowservice.PauseActivityRequest{
-		Namespace: "default", Execution: execution, Activity: &workflowservice.PauseActivityRequest_Type{Type: "act"},
+	b := startBlocked(ctx, t, newSetup(t, redistest.Start(t).URL(), waitingForLocks(10*time.Minute)))
+	b.pauseActivity(ctx, t, b.run)
+	b.untilPending(ctx, t, b.run, "the wait ends", inState(enums.PENDING_ACTIVITY_STATE_PAUSED))
+	_, err := b.client.WorkflowService().UnpauseActivity(ctx, &workflowservice.UnpauseActivityRequest{
+		Namespace: "default", Execution: executionOf(b.run), Activity: &workflowservice.UnpauseActivityRequest_Type{Type: "act"},
 	})
 	must(t, err)
-	l.untilPending(ctx, t, l.run, "the wait ends", func(a *workflowpb.PendingActivityInfo) bool {
-		return a.GetState() == enums.PENDING_ACTIVITY_STATE_PAUSED
-	})
-	_, err = operator.UnpauseActivity(ctx, &workflowservice.UnpauseActivityRequest{
-		Namespace: "default", Execution: execution, Activity: &workflowservice.UnpauseActivityRequest_Type{Type: "act"},
-	})
-	must(t, err)
-	l.wantBothAttempts(ctx, t)
+	b.wantBothAttempts(ctx, t)
 }
 
 // Workers learn of a cancellation from replies to heartbeats. This activity has no heartbeat
@@ -213,15 +235,15 @@ func TestCancellationEndsALockWait(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
 	const wait = 2 * time.Minute
-	l := startBlocked(ctx, t, wait)
+	b := startBlocked(ctx, t, newSetup(t, redistest.Start(t).URL(), waitingForLocks(wait)))
 	requested := time.Now()
-	l.cancelActivity(ctx, t, l.run)
-	if took := time.Since(requested); took > wait/2 || l.entered.Load() != 0 {
-		t.Errorf("the wait ended after %s and %d runs; want it soon, and no run", took, l.entered.Load())
+	b.wantCancelEndsActivity(ctx, t, b.run)
+	if took := time.Since(requested); took > wait/2 || b.entered.Load() != 0 {
+		t.Errorf("the wait ended after %s and %d runs; want it soon, and no run", took, b.entered.Load())
 	}
 }
 
-func (s *setup) cancelActivity(ctx context.Context, t *testing.T, run client.WorkflowRun) {
+func (s *setup) wantCancelEndsActivity(ctx context.Context, t *testing.T, run client.WorkflowRun) {
 	t.Helper()
 	must(t, s.client.CancelWorkflow(ctx, run.GetID(), run.GetRunID()))
 	if err := run.Get(ctx, nil); !temporal.IsCanceledError(err) {
@@ -238,12 +260,14 @@ func TestLongLockWaitsUseNoAttemptAndKeepHeartbeatDetails(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
 	s := newSetup(t, redistest.Start(t).URL(), func(o *worker.Options) {
-		o.LockWait, o.RetryDelay = 3*time.Second, 10*time.Millisecond // a heartbeat comes after 2 s
+		o.LockWait = 3 * time.Second
+		o.RetryDelay = 10 * time.Millisecond // a heartbeat comes after 2 s
 	})
 	var entered atomic.Int32
 	details := make(chan string, 1)
 	s.serve(t, sdkworker.Options{}, func(ctx context.Context) error {
-		if entered.Add(1) == 1 {
+		runs := entered.Add(1)
+		if runs == 1 {
 			activity.RecordHeartbeat(ctx, "page 7")
 			return errors.New("interrupted")
 		}
@@ -253,13 +277,12 @@ func TestLongLockWaitsUseNoAttemptAndKeepHeartbeatDetails(t *testing.T) {
 		return err
 	})
 	twice := attempts(2)
-	twice.HeartbeatTimeout, twice.RetryPolicy.InitialInterval = 4*time.Second, 3*time.Second
+	twice.HeartbeatTimeout = 4 * time.Second
+	twice.RetryPolicy.InitialInterval = 3 * time.Second
 	run := s.start(ctx, t, callActivities, calls{Options: twice, Policy: interceptors.Critical})
-	s.untilPending(ctx, t, run, "the first attempt has failed", func(a *workflowpb.PendingActivityInfo) bool { return a.GetLastFailure() != nil })
+	s.untilPending(ctx, t, run, "the first attempt has failed", func(a *pendingActivity) bool { return a.GetLastFailure() != nil })
 	lease := s.lock(ctx, t, run.GetID())
-	s.untilPending(ctx, t, run, "three more attempts have waited without success", func(a *workflowpb.PendingActivityInfo) bool {
-		return a.GetAttempt() > 4
-	})
+	s.untilPending(ctx, t, run, "three more attempts have waited without success", pastAttempt(4))
 	if n := entered.Load(); n != 1 {
 		t.Errorf("the author's code ran %d times without the lock; want 0", n-1)
 	}

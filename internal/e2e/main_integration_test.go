@@ -25,34 +25,43 @@ func TestMain(m *testing.M) {
 	if size, ok := devserver.StickyCacheSize(); ok {
 		worker.SetStickyWorkflowCacheSize(size)
 	}
-	os.Exit(run(m))
+	addSlotsForWaitingTests()
+	exitCode, err := runWithTemporal(m)
+	if err != nil {
+		fmt.Fprintln(os.Stderr, "e2e:", err)
+	}
+	os.Exit(exitCode)
 }
 
 // waitingTests is the number of tests that mostly wait for an outage to end, for a minute or
 // more. They get slots in addition to those of -parallel.
 const waitingTests = 2
 
-func run(m *testing.M) (code int) {
+func addSlotsForWaitingTests() {
 	flag.Parse()
-	slots := flag.Lookup("test.parallel")
-	if n, err := strconv.Atoi(slots.Value.String()); err == nil {
-		_ = slots.Value.Set(strconv.Itoa(n + waitingTests))
+	parallel := flag.Lookup("test.parallel").Value
+	if n, err := strconv.Atoi(parallel.String()); err == nil {
+		_ = parallel.Set(strconv.Itoa(n + waitingTests))
 	}
+}
+
+// runWithTemporal runs the tests beside a Temporal server, and then looks for goroutines that they have left.
+func runWithTemporal(m *testing.M) (exitCode int, err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 	defer cancel()
 	addr, stop, err := devserver.Shared(ctx)
 	if err != nil {
-		fmt.Fprintln(os.Stderr, "e2e:", err)
-		return 1
+		return 1, err
 	}
 	temporalAddr = addr
-	code = m.Run()
+	exitCode = m.Run()
 	stop()
-	if code == 0 {
-		if err := goleak.Find(leak.DeadDial()); err != nil {
-			fmt.Fprintln(os.Stderr, "e2e:", err)
-			return 1
-		}
+
+	if exitCode != 0 {
+		return exitCode, nil
 	}
-	return code
+	if err := goleak.Find(leak.DeadDial()); err != nil {
+		return 1, err
+	}
+	return 0, nil
 }

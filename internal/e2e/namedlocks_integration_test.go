@@ -12,7 +12,6 @@ import (
 	"testing"
 	"time"
 
-	"go.temporal.io/sdk/activity"
 	"go.temporal.io/sdk/client"
 	sdkworker "go.temporal.io/sdk/worker"
 	"go.temporal.io/sdk/workflow"
@@ -26,11 +25,11 @@ import (
 type payment struct {
 	Customer string // "": no lock
 	Limit    int    // of the provider; 0: none
-	Attempts int32
 }
 
 func pay(ctx workflow.Context, p payment) error {
-	ctx = interceptors.WithTask(workflow.WithActivityOptions(ctx, attempts(max(p.Attempts, 1))), "charge")
+	ctx = workflow.WithActivityOptions(ctx, attempts(1))
+	ctx = interceptors.WithTask(ctx, "charge")
 	if p.Limit > 0 {
 		ctx = interceptors.WithLimit(ctx, "provider", p.Limit)
 	}
@@ -40,49 +39,58 @@ func pay(ctx workflow.Context, p payment) error {
 	return workflow.ExecuteActivity(ctx, "charge", p).Get(ctx, nil)
 }
 
+const oneWorker = 1
+
 // servePayments starts workers with a plugin each on one task queue, and returns the setup of the first.
 func servePayments(t *testing.T, redisURL string, workers int, charge func(context.Context, payment) error) *setup {
 	t.Helper()
 	all := make([]*setup, workers)
 	for i := range all {
-		all[i] = newSetup(t, redisURL, nil)
+		all[i] = newSetup(t, redisURL)
 		all[i].queue = all[0].queue
 		all[i].startWorker(t, sdkworker.Options{DisableEagerActivities: true}, func(r sdkworker.Registry) {
 			r.RegisterWorkflow(pay)
-			r.RegisterActivityWithOptions(charge, activity.RegisterOptions{Name: "charge"})
+			register(r, "charge", charge)
 		})
 	}
 	return all[0]
 }
 
-// overlaps counts the activities that run at once, by name. Each waits until enough have run at once.
+// overlaps counts the payments that run at once. Each waits until enough have run at once.
 type overlaps struct {
 	enough  int
-	reached chan struct{}
+	reached chan struct{} // closed when enough run at once
 
-	mu        sync.Mutex
-	now, most map[string]int // "" counts all
+	mu         sync.Mutex
+	all        gauge
+	byCustomer map[string]gauge
+}
+
+// gauge is a number of running payments, and its highest value.
+type gauge struct{ now, most int }
+
+func (g gauge) plus(change int) gauge {
+	return gauge{now: g.now + change, most: max(g.most, g.now+change)}
 }
 
 func newOverlaps(enough int) *overlaps {
-	return &overlaps{enough: enough, reached: make(chan struct{}), now: map[string]int{}, most: map[string]int{}}
+	return &overlaps{enough: enough, reached: make(chan struct{}), byCustomer: map[string]gauge{}}
 }
 
-func (o *overlaps) add(change int, names ...string) {
+func (o *overlaps) add(change int, customer string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.now[""]+change == o.enough && o.most[""] < o.enough {
+	mostBefore := o.all.most
+	o.all = o.all.plus(change)
+	o.byCustomer[customer] = o.byCustomer[customer].plus(change)
+	if mostBefore < o.enough && o.all.most == o.enough {
 		close(o.reached)
-	}
-	for _, name := range append(names, "") {
-		o.now[name] += change
-		o.most[name] = max(o.most[name], o.now[name])
 	}
 }
 
 func (o *overlaps) charge(ctx context.Context, p payment) error {
-	o.add(+1, "customer/"+p.Customer)
-	defer o.add(-1, "customer/"+p.Customer)
+	o.add(+1, p.Customer)
+	defer o.add(-1, p.Customer)
 	select {
 	case <-o.reached:
 		<-time.After(20 * time.Millisecond) // so that an overlap would show
@@ -105,34 +113,38 @@ func (s *setup) payAll(ctx context.Context, t *testing.T, n int, of func(i int) 
 
 func TestNamedLocksKeepCustomersApartAndNoOthers(t *testing.T) {
 	t.Parallel()
-	const customers = 10
-	ctx, seen := testContext(t), newOverlaps(customers)
-	s := servePayments(t, redistest.Start(t).URL(), 2, seen.charge)
-	s.payAll(ctx, t, 50, func(i int) payment { return payment{Customer: fmt.Sprint(i % customers)} })
-	for name, most := range seen.most {
-		if name != "" && most != 1 {
-			t.Errorf("%d payments of %s ran at once", most, name)
+	const workers, customers, payments = 2, 10, 50
+	ctx := testContext(t)
+	seen := newOverlaps(customers)
+	s := servePayments(t, redistest.Start(t).URL(), workers, seen.charge)
+	s.payAll(ctx, t, payments, func(i int) payment { return payment{Customer: fmt.Sprint(i % customers)} })
+	for customer, running := range seen.byCustomer {
+		if running.most != 1 {
+			t.Errorf("%d payments of customer %s ran at once; want 1", running.most, customer)
 		}
 	}
 }
 
 func TestNamedLimitIsReachedAndNeverExceeded(t *testing.T) {
 	t.Parallel()
-	const limit = 5
-	ctx, seen := testContext(t), newOverlaps(limit)
-	s := servePayments(t, redistest.Start(t).URL(), 3, seen.charge)
-	s.payAll(ctx, t, 40, func(int) payment { return payment{Limit: limit} })
-	if seen.most[""] != limit {
-		t.Errorf("%d activities ran at once; want %d", seen.most[""], limit)
+	const workers, limit, payments = 3, 5, 40
+	ctx := testContext(t)
+	seen := newOverlaps(limit)
+	s := servePayments(t, redistest.Start(t).URL(), workers, seen.charge)
+	s.payAll(ctx, t, payments, func(int) payment { return payment{Limit: limit} })
+	if seen.all.most != limit {
+		t.Errorf("%d activities ran at once; want %d", seen.all.most, limit)
 	}
 }
 
-// The second payment of a customer waits for the first. Meanwhile it says for whom, and it has no place of
-// the limit: the payment of another customer gets the last one.
+// The second payment of a customer waits for the first. Its event names the holder. It takes no place of
+// the limit meanwhile, so the payment of another customer gets the last one.
 func TestNamedLockIsAwaitedWithoutAPlace(t *testing.T) {
 	t.Parallel()
-	ctx, entered, proceed := testContext(t), make(chan struct{}, 2), make(chan struct{})
-	s := servePayments(t, redistest.Start(t).URL(), 1, func(_ context.Context, p payment) error {
+	ctx := testContext(t)
+	entered := make(chan struct{}, 2)
+	proceed := make(chan struct{})
+	s := servePayments(t, redistest.Start(t).URL(), oneWorker, func(_ context.Context, p payment) error {
 		if p.Customer == "acme" {
 			entered <- struct{}{}
 			<-proceed
@@ -146,7 +158,8 @@ func TestNamedLockIsAwaitedWithoutAPlace(t *testing.T) {
 	must(t, err)
 	var wait *notifier.Wait
 	eventually(ctx, t, "the second payment waits", func() bool {
-		events, _ := hub.Read(ctx, second.GetID(), 0, 0)
+		const fromStart, noLimit = 0, 0
+		events, _ := hub.Read(ctx, second.GetID(), fromStart, noLimit)
 		for _, ev := range events {
 			wait = cmp.Or(wait, ev.Wait)
 		}
@@ -155,7 +168,7 @@ func TestNamedLockIsAwaitedWithoutAPlace(t *testing.T) {
 	if wait.Lock != "customer/acme" || wait.Task != "charge" || wait.WorkflowID != first.GetID() || wait.Since.IsZero() {
 		t.Errorf("got the wait %+v; want one for charge of %s", wait, first.GetID())
 	}
-	must(t, s.start(ctx, t, pay, payment{Customer: "other", Limit: 2}).Get(ctx, nil))
+	must(t, s.run(ctx, t, pay, payment{Customer: "other", Limit: 2}))
 	close(proceed)
 	must(t, errors.Join(first.Get(ctx, nil), second.Get(ctx, nil)))
 }
@@ -164,7 +177,7 @@ func TestNamedLockIsAwaitedWithoutAPlace(t *testing.T) {
 func TestNamedLockThatIsInvalidReplays(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
-	s := servePayments(t, redistest.Shared(t).URL(), 1, func(context.Context, payment) error { return nil })
+	s := servePayments(t, redistest.Shared(t).URL(), oneWorker, func(context.Context, payment) error { return nil })
 	run := s.start(ctx, t, pay, payment{Customer: strings.Repeat("x", interceptors.MaxNameBytes)})
 	if err := run.Get(ctx, nil); err == nil || !strings.Contains(err.Error(), "use at most 256") {
 		t.Errorf("got %v; want an error that names the bound", err)

@@ -31,7 +31,7 @@ type occupancy struct {
 	most    int
 }
 
-func watchOccupancy(ctx context.Context, t *testing.T, d *monitor) *occupancy {
+func watchOccupancy(ctx context.Context, t *testing.T, monitor *sectionMonitor) *occupancy {
 	t.Helper()
 	o := &occupancy{running: make(map[entry]bool)}
 	random := rand.New(rand.NewPCG(seed.Get(), 0))
@@ -44,7 +44,7 @@ func watchOccupancy(ctx context.Context, t *testing.T, d *monitor) *occupancy {
 	sections.Go(func() {
 		for {
 			select {
-			case e := <-d.entered:
+			case e := <-monitor.entered:
 				lasts := 4*time.Second + time.Duration(random.Int64N(int64(4*time.Second)))
 				sections.Go(func() { o.run(ctx, e, lasts) })
 			case <-ctx.Done():
@@ -84,10 +84,13 @@ func (o *occupancy) killAHolder(t *testing.T, workers map[int]*os.Process) (sect
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for e := range o.running {
-		if o.killed == 0 {
-			o.killed = e.pid
-			must(t, workers[e.pid].Kill())
-		}
+		o.killed = e.pid // any one will do
+	}
+	if o.killed == 0 {
+		t.Fatal("no section runs")
+	}
+	must(t, workers[o.killed].Kill())
+	for e := range o.running {
 		if e.pid == o.killed {
 			delete(o.running, e)
 			sections++
@@ -112,17 +115,22 @@ func (o *occupancy) average() float64 {
 
 func TestLimitStaysFullAndHoldsThroughAKilledWorkerAndAnOutage(t *testing.T) {
 	t.Parallel()
-	const places, activities, outage, fullWithin = 20, 200, 30 * time.Second, 35 * time.Second
+	const (
+		places     = 20
+		activities = 200
+		outage     = 30 * time.Second
+		fullWithin = 35 * time.Second
+	)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*testTimeout)
 	defer cancel()
 	server := redistest.Start(t)
-	d := newMonitor(t)
-	seen := watchOccupancy(ctx, t, d)
-	s := newSetup(t, server.URL(), nil)
+	monitor := newMonitor(t)
+	seen := watchOccupancy(ctx, t, monitor)
+	s := newSetup(t, server.URL())
 	s.startWorker(t, sdkworker.Options{LocalActivityWorkerOnly: true}, func(r sdkworker.Registry) { r.RegisterWorkflow(callWithLimit) })
 	workers := make(map[int]*os.Process)
 	for range 3 {
-		process := workerProcess{RedisURL: server.URL(), Queue: s.queue, Monitor: d.addr, Slots: places}.start(t)
+		process := workerProcess{RedisURL: server.URL(), Queue: s.queue, Monitor: monitor.addr, Slots: places}.start(t)
 		workers[process.Pid] = process
 	}
 	wantFull := func(after string) {
@@ -143,11 +151,13 @@ func TestLimitStaysFullAndHoldsThroughAKilledWorkerAndAnOutage(t *testing.T) {
 	run := s.start(ctx, t, callWithLimit, places, calls{N: activities, Options: workflow.ActivityOptions{StartToCloseTimeout: 20 * time.Second}})
 	wantFull("the start")
 
-	t.Logf("killed a worker with %d places", seen.killAHolder(t, workers))
+	held := seen.killAHolder(t, workers)
+	t.Logf("killed a worker with %d places", held)
 	wantFull("the kill")
 
 	must(t, server.Pause())
 	<-time.After(outage)
+
 	must(t, server.Resume())
 	wantFull("the outage")
 

@@ -18,6 +18,7 @@ import (
 
 	"github.com/compozy/temporal-redis/activities"
 	"github.com/compozy/temporal-redis/interceptors"
+	"github.com/compozy/temporal-redis/internal/telemetry/telemetrytest"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/redisstate"
 	"github.com/compozy/temporal-redis/worker"
@@ -57,7 +58,8 @@ const perGroup = 3
 // throughOutage runs two groups of activities. When the outage begins, those of the first run
 // or wait for a lock. Those of the second are scheduled while Redis is down.
 func throughOutage(ctx workflow.Context, ref redisstate.Ref) error {
-	ctx = interceptors.WithConfig(workflow.WithActivityOptions(ctx, compozyOptions), ref)
+	ctx = workflow.WithActivityOptions(ctx, compozyOptions)
+	ctx = interceptors.WithConfig(ctx, ref)
 	var all []workflow.Future
 	schedule := func(group string, p interceptors.Policy) {
 		for range perGroup {
@@ -94,88 +96,100 @@ func TestOutagePausesAWorkflow(t *testing.T) {
 	all.Wait()
 }
 
-func (away outage) pausesAWorkflow(t *testing.T, long time.Duration) {
-	ctx, cancel := context.WithTimeout(t.Context(), long+testTimeout)
-	defer cancel()
-	server := redistest.Start(t, redistest.WithPersistence(),
-		redistest.WithUser(userName, append([]string{"on", ">" + userSecret}, strings.Fields(userMay)...)...))
-	log := &logBuffer{}
-	s := newSetup(t, server.URLFor(userName, userSecret), func(o *worker.Options) {
-		o.Redis.NearCacheBytes = -1 // every read of a config goes to Redis
-		o.Logger = slog.New(slog.NewTextHandler(log, nil))
-	})
-	var begun, entered counts
-	proceed := make(chan struct{}) // closed when running activities may end
-	o := observeAttempts(func(args []any) { begun.add(args[0].(string)) }, func(error) {})
-	s.startWorker(t, o, func(r sdkworker.Registry) {
-		r.RegisterWorkflow(throughOutage)
-		r.RegisterActivityWithOptions(func(ctx context.Context, group string) error {
-			if _, err := activities.Config[stepConfig](ctx); err != nil {
-				return err
-			}
-			entered.add(group)
-			if activity.GetInfo(ctx).Attempt != 1 {
-				entered.add("retry")
-			}
-			select {
-			case <-proceed:
-				if group == "before" { // the code calls a store during the outage
-					_, err := activities.SaveConfigs(ctx, redisstate.Entry{ID: "late", Value: group})
-					return err
-				}
-				return nil
-			case <-ctx.Done():
-				return context.Cause(ctx)
-			}
-		}, activity.RegisterOptions{Name: "step"})
-	})
-	run := s.start(ctx, t, throughOutage, s.save(ctx, t, anyConfig)[0])
-	eventually(ctx, t, "activities run and wait for the lock", func() bool {
-		return entered.of("before") == perGroup && entered.of("before, locked") == 1 &&
-			begun.of("before, locked") == perGroup
-	})
+// steps is the code of the activities of throughOutage, and what it has seen.
+type steps struct {
+	begun, entered counts        // attempts, and runs of the code, by group
+	proceed        chan struct{} // closed when running activities may end
+}
 
-	away.begin(t, server)
-	began := time.Now()
-	must(t, s.client.SignalWorkflow(ctx, run.GetID(), run.GetRunID(), "Redis is down", nil))
-	eventually(ctx, t, "attempts begin during the outage", func() bool {
-		return begun.of("during") > 0 && begun.of("during, locked") > 0
-	})
-	close(proceed)
-	noticed := long > time.Second // an outage of a second is over before the worker notices it
-	if noticed {
-		eventually(ctx, t, "activities wait for Redis", func() bool {
-			return !s.hasMetric(t, "redis_activities_holding 0")
-		})
-		eventually(ctx, t, "the worker is not ready", func() bool { return !s.ready(t) })
-	}
-	<-time.After(time.Until(began.Add(long)))
-	if noticed && s.ready(t) {
-		t.Errorf("the worker is ready after %v without Redis", long)
-	}
-	if n := entered.of("during") + entered.of("during, locked"); n > 0 {
-		t.Errorf("got %d activities whose code ran without Redis; want 0", n)
-	}
-	away.end(t, server)
-	back := time.Now()
+func (c *steps) begins(args []any) { c.begun.add(args[0].(string)) }
 
-	if err := run.Get(ctx, nil); err != nil {
-		t.Fatalf("got %v; want no error; attempts by group: %v; runs of the code by group: %v",
-			err, begun.all(), entered.all())
+func (c *steps) step(ctx context.Context, group string) error {
+	if _, err := activities.Config[stepConfig](ctx); err != nil {
+		return err
 	}
-	if took := time.Since(back); away.refusal && took > 10*time.Second { // a third of a lease
-		t.Errorf("the workflow ended %v after Redis accepted the worker again; want at most 10 s",
-			took)
+	c.entered.add(group)
+	if activity.GetInfo(ctx).Attempt != 1 {
+		c.entered.add("retry")
 	}
+
+	select {
+	case <-c.proceed:
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+	if group == "before" { // the code calls a store during the outage
+		_, err := activities.SaveConfigs(ctx, redisstate.Entry{ID: "late", Value: group})
+		return err
+	}
+	return nil
+}
+
+// wantOneRunEach checks that the code of each activity ran once, in its first attempt.
+func (c *steps) wantOneRunEach(t *testing.T) {
+	t.Helper()
 	for _, group := range []string{"before", "before, locked", "during", "during, locked"} {
-		if n := entered.of(group); n != perGroup {
+		if n := c.entered.of(group); n != perGroup {
 			t.Errorf("group %q: the code ran %d times; want %d", group, n, perGroup)
 		}
 	}
-	if n := entered.of("retry"); n > 0 {
+	if n := c.entered.of("retry"); n > 0 {
 		t.Errorf("the code ran in %d retries; want 0", n)
 	}
-	eventually(ctx, t, "the worker is ready again", func() bool { return s.ready(t) })
+}
+
+func (away outage) pausesAWorkflow(t *testing.T, long time.Duration) {
+	ctx, cancel := context.WithTimeout(t.Context(), long+testTimeout)
+	defer cancel()
+	server := redistest.Start(t, redistest.WithPersistence(), redistest.WithUser(userName, "on", ">"+userSecret, userMay))
+	log := new(telemetrytest.Log)
+	logging := func(o *worker.Options) { o.Logger = slog.New(slog.NewTextHandler(log, nil)) }
+	s := newSetup(t, server.URLFor(userName, userSecret), withoutNearCache, logging)
+	code := &steps{proceed: make(chan struct{})}
+	s.startWorker(t, observedBy(&observer{begins: code.begins}), func(r sdkworker.Registry) {
+		r.RegisterWorkflow(throughOutage)
+		register(r, "step", code.step)
+	})
+
+	// Before the outage.
+	run := s.start(ctx, t, throughOutage, s.saveAnyConfig(ctx, t))
+	eventually(ctx, t, "activities run", func() bool { return code.entered.of("before") == perGroup })
+	eventually(ctx, t, "one activity has the lock, and the others wait for it", func() bool {
+		return code.entered.of("before, locked") == 1 && code.begun.of("before, locked") == perGroup
+	})
+
+	// During it.
+	away.begin(t, server)
+	endsAt := time.Now().Add(long)
+	must(t, s.client.SignalWorkflow(ctx, run.GetID(), run.GetRunID(), "Redis is down", nil))
+	eventually(ctx, t, "attempts begin during the outage", func() bool {
+		return code.begun.of("during") > 0 && code.begun.of("during, locked") > 0
+	})
+	close(code.proceed)
+	noticed := long > time.Second // an outage of a second is over before the worker notices it
+	if noticed {
+		eventually(ctx, t, "activities wait for Redis", func() bool { return !s.hasMetric(t, "redis_activities_holding 0") })
+		s.untilNotReady(ctx, t)
+	}
+	<-time.After(time.Until(endsAt))
+	if noticed && s.ready(t) {
+		t.Errorf("the worker is ready after %v without Redis", long)
+	}
+	if n := code.entered.of("during") + code.entered.of("during, locked"); n > 0 {
+		t.Errorf("got %d activities whose code ran without Redis; want 0", n)
+	}
+
+	// After it.
+	away.end(t, server)
+	back := time.Now()
+	if err := run.Get(ctx, nil); err != nil {
+		t.Fatalf("got %v; want no error; attempts by group: %v; runs of the code by group: %v", err, code.begun.all(), code.entered.all())
+	}
+	if took := time.Since(back); away.refusal && took > 10*time.Second { // a third of a lease
+		t.Errorf("the workflow ended %v after Redis accepted the worker again; want at most 10 s", took)
+	}
+	code.wantOneRunEach(t)
+	s.untilReady(ctx, t)
 	if long >= 10*time.Second { // every connection has noticed the outage by then
 		away.checkReports(t, s, log)
 	}
@@ -183,47 +197,27 @@ func (away outage) pausesAWorkflow(t *testing.T, long time.Duration) {
 
 // checkReports checks what operators see: one outage for each connection, and one log line at
 // level ERROR if they have to act.
-func (away outage) checkReports(t *testing.T, s *setup, log *logBuffer) {
+func (away outage) checkReports(t *testing.T, s *setup, log *telemetrytest.Log) {
 	t.Helper()
 	if !s.hasMetric(t, "redis_activities_holding 0") {
 		t.Error("activities still wait for Redis")
 	}
 	_, metrics := s.get(t, "/metrics")
-	errorLines := log.lines("level=ERROR")
+	errorLines := logLines(log, "level=ERROR")
 	for _, name := range []string{"configs", "locks"} {
 		counted := regexp.MustCompile(`redis_outages_total{client="`+name+`",.*} [1-9]`).FindAllString(metrics, -1)
 		if len(counted) != 1 || !strings.HasSuffix(counted[0], " 1") {
-			t.Errorf("got the outages %[2]q of the client %[1]s; want one", name, counted)
+			t.Errorf("got the outages %q of the client %s; want one", counted, name)
 		}
-		if lines := log.lines("level=ERROR.*op=health.*client=" + name); away.refusal != (len(lines) == 1) {
-			t.Errorf("got the error lines %[2]q of the client %[1]s; want one only if Redis refuses the worker",
-				name, lines)
+		if lines := logLines(log, "level=ERROR.*op=health.*client="+name); away.refusal != (len(lines) == 1) {
+			t.Errorf("got the error lines %q of the client %s; want one only if Redis refuses the worker", lines, name)
 		}
 	}
-	publisher := len(log.lines("level=ERROR.*op=publish")) // one more line may say that it buffers the events
+	publisher := len(logLines(log, "level=ERROR.*op=publish")) // one more line may say that it buffers the events
 	if away.refusal && (publisher > 1 || len(errorLines) != 2+publisher) {
 		t.Errorf("got other error lines: %q", errorLines)
 	}
-	if lines := log.lines(userSecret); len(lines) > 0 {
+	if lines := logLines(log, userSecret); len(lines) > 0 {
 		t.Errorf("the password is in the log: %q", lines)
 	}
-}
-
-// logBuffer is a log that a test reads.
-type logBuffer struct {
-	mu   sync.Mutex
-	text strings.Builder
-}
-
-func (j *logBuffer) Write(p []byte) (int, error) {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	return j.text.Write(p)
-}
-
-// lines returns the lines that match a pattern.
-func (j *logBuffer) lines(pattern string) []string {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	return regexp.MustCompile(".*"+pattern+".*").FindAllString(j.text.String(), -1)
 }

@@ -15,9 +15,7 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
-	workflowpb "go.temporal.io/api/workflow/v1"
 	"go.temporal.io/api/workflowservice/v1"
-	"go.temporal.io/sdk/activity"
 	"go.temporal.io/sdk/client"
 	"go.temporal.io/sdk/temporal"
 	sdkworker "go.temporal.io/sdk/worker"
@@ -60,67 +58,101 @@ func byOperator(away, back string) outage {
 // difference.
 func TestPauseOptions(t *testing.T) {
 	t.Parallel()
-	const never = 0
 	for name, test := range map[string]struct {
-		cached   bool // the worker has the config in its near cache
-		pause    interceptors.Pause
-		back     int  // Redis comes back when this many attempts have begun
-		attempts int  // 0: any number
-		reported bool // Temporal gets the error RedisUnavailable
-		fails    bool
+		cached    bool // the worker has the config in its near cache
+		pause     interceptors.Pause
+		backAfter int // Redis comes back when this many attempts have begun; 0: never
+
+		wantAttempts int  // 0: any number
+		wantReported bool // Temporal gets the error RedisUnavailable
+		wantFailure  bool
 	}{
-		"a config in memory needs no Redis":              {cached: true, back: never, attempts: 1},
-		"an attempt waits":                               {back: 1, attempts: 1},
-		"without Hold an attempt ends and is retried":    {pause: interceptors.Pause{Hold: interceptors.Off}, back: 4, reported: true},
-		"without Attempts an outage uses attempts":       {pause: interceptors.Pause{HoldFor: brief, Attempts: interceptors.Off}, back: never, attempts: 3, reported: true, fails: true},
-		"without Retry an outage is an ordinary failure": {pause: interceptors.Pause{HoldFor: brief, Retry: interceptors.Off}, back: never, attempts: 3, fails: true},
+		"a config in memory needs no Redis": {cached: true, wantAttempts: 1},
+		"an attempt waits":                  {backAfter: 1, wantAttempts: 1},
+		"without Hold an attempt ends and is retried": {
+			pause: interceptors.Pause{Hold: interceptors.Off}, backAfter: 4,
+			wantReported: true,
+		},
+		"without Attempts an outage uses attempts": {
+			pause:        interceptors.Pause{HoldFor: brief, Attempts: interceptors.Off},
+			wantAttempts: 3, wantReported: true, wantFailure: true,
+		},
+		"without Retry an outage is an ordinary failure": {
+			pause:        interceptors.Pause{HoldFor: brief, Retry: interceptors.Off},
+			wantAttempts: 3, wantFailure: true,
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			ctx, server := testContext(t), redistest.Start(t, redistest.WithPersistence())
-			s := newSetup(t, server.URL(), func(o *worker.Options) {
-				o.Pause, o.Redis.MaxRetries = test.pause, -1
-				if !test.cached {
-					o.Redis.NearCacheBytes = -1
-				}
-			})
-			var seen counts
-			o := observeAttempts(func([]any) { seen.add("begun") }, func(err error) {
-				if app, ok := err.(*temporal.ApplicationError); ok { //nolint:errorlint // as Temporal does
-					seen.add(app.Type())
-				}
-			})
-			s.serve(t, o, func(context.Context) error { seen.add("entered"); return nil })
-			config := s.save(ctx, t, anyConfig)[0]
-			eventually(ctx, t, "the worker is ready", func() bool { return s.ready(t) })
+			ctx := testContext(t)
+			server := redistest.Start(t, redistest.WithPersistence())
+			options := []option{withoutRedisRetries, func(o *worker.Options) { o.Pause = test.pause }}
+			if !test.cached {
+				options = append(options, withoutNearCache)
+			}
+			s := newSetup(t, server.URL(), options...)
+			var code succeeding
+			var seen attemptCounter
+			s.serve(t, observedBy(&observer{begins: seen.begins, ends: seen.ends}), code.act)
+			config := s.saveAnyConfig(ctx, t)
+			s.untilReady(ctx, t)
+
 			server.Kill()
-			eventually(ctx, t, "the worker knows that Redis is down", func() bool { return !s.ready(t) })
+			s.untilNotReady(ctx, t)
 			run := s.start(ctx, t, callActivities, calls{Options: compozyOptions, Config: config})
-			if test.back != never {
-				eventually(ctx, t, "attempts have begun during the outage", func() bool {
-					return seen.of("begun") == test.back
-				})
-				if !test.reported {
-					eventually(ctx, t, "the attempt waits", func() bool {
-						return s.hasMetric(t, "redis_activities_holding 1")
-					})
+			if test.backAfter > 0 {
+				eventually(ctx, t, "attempts have begun during the outage", func() bool { return int(seen.begun.Load()) == test.backAfter })
+				if !test.wantReported {
+					s.untilWaiting(ctx, t, 1)
 				}
-				if seen.of("entered") > 0 {
+				if code.runs.Load() > 0 {
 					t.Error("the author's code ran without Redis")
 				}
 				server.MustRestart(t)
 			}
-			if err := run.Get(ctx, nil); (err != nil) != test.fails || (seen.of("entered") == 1) == test.fails {
-				t.Errorf("got %v after %d runs of the author's code", err, seen.of("entered"))
+
+			if !test.wantFailure {
+				code.wantRuns(ctx, t, run, 1)
+			} else if err := run.Get(ctx, nil); err == nil || code.runs.Load() > 0 {
+				t.Errorf("got %v after %d runs of the author's code; want an error and no run", err, code.runs.Load())
 			}
-			if n := seen.of("begun"); test.attempts > 0 && n != test.attempts {
-				t.Errorf("got %d attempts; want %d", n, test.attempts)
+			if got := int(seen.begun.Load()); test.wantAttempts > 0 && got != test.wantAttempts {
+				t.Errorf("got %d attempts; want %d", got, test.wantAttempts)
 			}
-			if (seen.of(interceptors.RedisUnavailable) > 0) != test.reported {
-				t.Errorf("got %d attempts that ended with RedisUnavailable", seen.of(interceptors.RedisUnavailable))
+			if got := seen.unavailable.Load(); (got > 0) != test.wantReported {
+				t.Errorf("got %d attempts that ended with RedisUnavailable; want some: %v", got, test.wantReported)
 			}
 			server.MustRestart(t) // for the buffered events
 		})
+	}
+}
+
+// attemptCounter counts, for an observer, the attempts that began, and those that ended with RedisUnavailable.
+type attemptCounter struct{ begun, unavailable atomic.Int32 }
+
+func (c *attemptCounter) begins([]any) { c.begun.Add(1) }
+
+func (c *attemptCounter) ends(err error) {
+	app, ok := err.(*temporal.ApplicationError) //nolint:errorlint // as Temporal does
+	if ok && app.Type() == interceptors.RedisUnavailable {
+		c.unavailable.Add(1)
+	}
+}
+
+// succeeding is the code of an activity that succeeds. It counts its runs.
+type succeeding struct{ runs atomic.Int32 }
+
+func (c *succeeding) act(context.Context) error {
+	c.runs.Add(1)
+	return nil
+}
+
+// wantRuns waits until the workflow succeeds, and checks how often the activity's code ran.
+func (c *succeeding) wantRuns(ctx context.Context, t *testing.T, run client.WorkflowRun, want int32) {
+	t.Helper()
+	err := run.Get(ctx, nil)
+	if got := c.runs.Load(); err != nil || got != want {
+		t.Errorf("got %v after %d runs of the code; want success after %d", err, got, want)
 	}
 }
 
@@ -139,6 +171,15 @@ func countSignals(ctx workflow.Context, c calls) error {
 	return callActivities(ctx, c)
 }
 
+// query returns the workflow's answer to a query, or the zero value if there is none yet.
+func query[T any](ctx context.Context, s *setup, run client.WorkflowRun, name string) (result T) {
+	answer, err := s.client.QueryWorkflow(ctx, run.GetID(), run.GetRunID(), name)
+	if err == nil {
+		_ = answer.Get(&result)
+	}
+	return result
+}
+
 // While an activity waits for Redis, signals, queries, cancellation and termination of its
 // workflow work. The last two also end the wait at once.
 //
@@ -147,15 +188,15 @@ func TestWorkflowRespondsWhileItsActivityWaitsForRedis(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
 	server := redistest.Start(t)
-	s := newSetup(t, server.URL(), func(o *worker.Options) {
-		o.Redis.NearCacheBytes = -1
+	s := newSetup(t, server.URL(), withoutNearCache, func(o *worker.Options) {
 		o.Pause.HoldFor = 4 * testTimeout // no wait ends by itself
 	})
 	s.startWorker(t, sdkworker.Options{}, func(r sdkworker.Registry) {
 		r.RegisterWorkflow(countSignals)
-		r.RegisterActivityWithOptions(func(context.Context) error { return nil }, activity.RegisterOptions{Name: "act"})
+		register(r, "act", succeed)
 	})
-	call := calls{Options: compozyOptions, Config: s.save(ctx, t, anyConfig)[0]}
+	call := calls{Options: compozyOptions, Config: s.saveAnyConfig(ctx, t)}
+
 	must(t, server.Pause())
 	begin := func(t *testing.T, call calls) client.WorkflowRun {
 		t.Helper()
@@ -163,11 +204,13 @@ func TestWorkflowRespondsWhileItsActivityWaitsForRedis(t *testing.T) {
 		s.untilPending(ctx, t, run, "the activity waits", isStarted)
 		return run
 	}
+	const noHeartbeats = 0
 	cancel := func(t *testing.T, heartbeats time.Duration) {
 		t.Helper()
 		call := call
-		call.Options.WaitForCancellation, call.Options.HeartbeatTimeout = true, heartbeats
-		s.cancelActivity(ctx, t, begin(t, call))
+		call.Options.WaitForCancellation = true
+		call.Options.HeartbeatTimeout = heartbeats
+		s.wantCancelEndsActivity(ctx, t, begin(t, call))
 	}
 	var all sync.WaitGroup // most of the time is waiting
 	for name, do := range map[string]func(*testing.T){
@@ -175,11 +218,9 @@ func TestWorkflowRespondsWhileItsActivityWaitsForRedis(t *testing.T) {
 			run := begin(t, call)
 			must(t, s.client.SignalWorkflow(ctx, run.GetID(), run.GetRunID(), "signal", "x"))
 			eventually(ctx, t, "the signal is counted", func() bool {
-				var received int
-				answer, err := s.client.QueryWorkflow(ctx, run.GetID(), run.GetRunID(), "received")
-				return err == nil && answer.Get(&received) == nil && received == 1
+				return query[int](ctx, s, run, "received") == 1
 			})
-			s.untilPending(ctx, t, run, "the activity still waits", func(a *workflowpb.PendingActivityInfo) bool {
+			s.untilPending(ctx, t, run, "the activity still waits", func(a *pendingActivity) bool {
 				return isStarted(a) && a.GetAttempt() == 1
 			})
 			must(t, s.client.CancelWorkflow(ctx, run.GetID(), run.GetRunID()))
@@ -187,7 +228,7 @@ func TestWorkflowRespondsWhileItsActivityWaitsForRedis(t *testing.T) {
 				t.Errorf("got %v; want a cancellation", err)
 			}
 		},
-		"cancellation ends the wait":                 func(t *testing.T) { cancel(t, 0) },
+		"cancellation ends the wait":                 func(t *testing.T) { cancel(t, noHeartbeats) },
 		"cancellation ends the wait with heartbeats": func(t *testing.T) { cancel(t, 30*time.Second) },
 		"termination": func(t *testing.T) {
 			run := begin(t, call)
@@ -200,9 +241,8 @@ func TestWorkflowRespondsWhileItsActivityWaitsForRedis(t *testing.T) {
 		all.Go(func() { t.Run(name, do) })
 	}
 	all.Wait()
-	eventually(ctx, t, "the activities end while Redis is down", func() bool {
-		return s.hasMetric(t, "redis_activities_holding 0")
-	})
+	s.untilWaiting(ctx, t, 0) // the activities end while Redis is down
+
 	must(t, server.Resume())
 }
 
@@ -218,36 +258,36 @@ func TestManyWaitingActivitiesOverloadNeitherTemporalNorRedis(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), long+2*testTimeout)
 	defer cancel()
-	var heartbeats, begun, entered atomic.Int32
-	count := beforeRequests(func(_ context.Context, request any) {
-		if _, is := request.(*workflowservice.RecordActivityTaskHeartbeatRequest); is {
-			heartbeats.Add(1)
-		}
-	})
 	server := redistest.Start(t)
-	s := newSetup(t, server.URL(), func(o *worker.Options) { o.Redis.NearCacheBytes = -1 }, count)
-	o := observeAttempts(func([]any) { begun.Add(1) }, func(error) {})
-	s.serve(t, o, func(context.Context) error { entered.Add(1); return nil })
-	work := calls{N: n, Options: compozyOptions, Config: s.save(ctx, t, anyConfig)[0]}
+	s := newSetup(t, server.URL(), withoutNearCache)
+	heartbeats := countRequests[*workflowservice.RecordActivityTaskHeartbeatRequest](t, s)
+	var code succeeding
+	var seen attemptCounter
+	s.serve(t, observedBy(&observer{begins: seen.begins}), code.act)
+	work := calls{N: n, Options: compozyOptions, Config: s.saveAnyConfig(ctx, t)}
 
 	// The usual rate depends on the load of the machine, so the test measures it before and
 	// after the outage.
 	var usual []int
+	const roundsPerMeasure = 2
 	measure := func() {
-		for range 2 {
-			usual = append(usual, busiestSecond(ctx, t, server, func() { must(t, s.start(ctx, t, callActivities, work).Get(ctx, nil)) }))
+		for range roundsPerMeasure {
+			rate := busiestSecond(ctx, t, server, func() { must(t, s.run(ctx, t, callActivities, work)) })
+			usual = append(usual, rate)
 		}
 	}
 	measure()
+
 	must(t, server.Pause())
 	paused := time.Now()
 	run := s.start(ctx, t, callActivities, work)
-	eventually(ctx, t, "all activities wait", func() bool { return begun.Load() >= 3*n })
+	eventually(ctx, t, "all activities wait", func() bool { return seen.begun.Load() >= (roundsPerMeasure+1)*n })
 	<-time.After(time.Until(paused.Add(long)))
 	most := n * int32(time.Since(paused)/(10*time.Second))
 	if sent := heartbeats.Load(); sent > most {
 		t.Errorf("%d activities sent %d heartbeats in %v; want at most %d", n, sent, long, most)
 	}
+
 	must(t, server.Resume())
 	recovery := busiestSecond(ctx, t, server, func() { must(t, run.Get(ctx, nil)) })
 	measure()
@@ -256,8 +296,9 @@ func TestManyWaitingActivitiesOverloadNeitherTemporalNorRedis(t *testing.T) {
 	if recovery > 2*slices.Max(usual) {
 		t.Errorf("got %d commands/s after the outage; want at most twice the usual %v", recovery, usual)
 	}
-	if entered.Load() != 5*n {
-		t.Errorf("the author's code ran %d times; want %d", entered.Load(), 5*n)
+	const wantRuns = (2*roundsPerMeasure + 1) * n
+	if got := code.runs.Load(); got != wantRuns {
+		t.Errorf("the author's code ran %d times; want %d", got, wantRuns)
 	}
 }
 
@@ -274,12 +315,15 @@ func busiestSecond(ctx context.Context, t *testing.T, server *redistest.Server, 
 		const step = 100 * time.Millisecond
 		tick := time.NewTicker(step)
 		defer tick.Stop()
-		for counts := []int{commands(ctx, t, control)}; ; {
+		const stepsPerSecond = int(time.Second / step)
+		totals := []int{commands(ctx, t, control)}
+		for {
 			select {
 			case <-tick.C:
-				counts = append(counts, commands(ctx, t, control))
-				last := len(counts) - 1
-				most = max(most, counts[last]-counts[max(last-int(time.Second/step), 0)])
+				now := commands(ctx, t, control)
+				aSecondAgo := totals[max(len(totals)-stepsPerSecond, 0)]
+				most = max(most, now-aSecondAgo)
+				totals = append(totals, now)
 			case <-done:
 				return
 			}
@@ -307,22 +351,23 @@ func commands(ctx context.Context, t *testing.T, control *redis.Client) int {
 // kept their slots.
 func TestFullTaskQueueOutlastsAnOutage(t *testing.T) {
 	t.Parallel()
-	const n, slots, toStart = 300, 10, 5 * time.Second
-	ctx, server := testContext(t), redistest.Start(t, redistest.WithPersistence())
-	s := newSetup(t, server.URL(), func(o *worker.Options) { o.Redis.NearCacheBytes = -1 })
-	var entered atomic.Int32
-	s.serve(t, sdkworker.Options{MaxConcurrentActivityExecutionSize: slots}, func(context.Context) error { entered.Add(1); return nil })
-	call := calls{N: n, Config: s.save(ctx, t, anyConfig)[0], Options: workflow.ActivityOptions{
+	const n, slots = 300, 10
+	const toStart = 5 * time.Second
+	ctx := testContext(t)
+	server := redistest.Start(t, redistest.WithPersistence())
+	s := newSetup(t, server.URL(), withoutNearCache)
+	var code succeeding
+	s.serve(t, sdkworker.Options{MaxConcurrentActivityExecutionSize: slots}, code.act)
+	call := calls{N: n, Config: s.saveAnyConfig(ctx, t), Options: workflow.ActivityOptions{
 		ScheduleToStartTimeout: toStart, ScheduleToCloseTimeout: 2 * toStart, RetryPolicy: &temporal.RetryPolicy{MaximumAttempts: 1},
 	}}
+
 	server.Kill()
-	eventually(ctx, t, "the worker notices the outage", func() bool { return !s.ready(t) })
+	s.untilNotReady(ctx, t)
 	run := s.start(ctx, t, callActivities, call)
 	<-time.After(6 * toStart)
 	server.MustRestart(t)
 	back := time.Now()
-	if err := run.Get(ctx, nil); err != nil || entered.Load() != n {
-		t.Errorf("got %v after %d runs of the code; want success after %d", err, entered.Load(), n)
-	}
+	code.wantRuns(ctx, t, run, n)
 	t.Logf("%d activities on %d slots ended %v after the outage", n, slots, time.Since(back))
 }

@@ -10,13 +10,11 @@ import (
 	"testing"
 	"time"
 
-	"go.temporal.io/sdk/activity"
 	"go.temporal.io/sdk/client"
-	"go.temporal.io/sdk/log"
+	sdklog "go.temporal.io/sdk/log"
 	sdkworker "go.temporal.io/sdk/worker"
 	"go.temporal.io/sdk/workflow"
 
-	"github.com/compozy/temporal-redis/internal/testinfra/devserver"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/worker"
 )
@@ -32,16 +30,16 @@ func echoWorkflow(ctx workflow.Context, text string) (string, error) {
 
 func registerEcho(r sdkworker.Registry) {
 	r.RegisterWorkflow(echoWorkflow)
-	r.RegisterActivityWithOptions(func(_ context.Context, text string) (string, error) { return text, nil }, activity.RegisterOptions{Name: "echo"})
+	register(r, "echo", func(_ context.Context, text string) (string, error) { return text, nil })
 }
 
-func external(o *worker.Options) { o.ExternalPayloads.MinBytes = 10_000 }
+func withExternalPayloads(o *worker.Options) { o.ExternalPayloads.MinBytes = 10_000 }
 
 func TestLargePayloadsStayOutOfHistory(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
 	server := redistest.Start(t, redistest.WithPersistence())
-	s := newSetup(t, server.URL(), external)
+	s := newSetup(t, server.URL(), withExternalPayloads)
 	s.startWorker(t, sdkworker.Options{}, registerEcho)
 	run := s.start(ctx, t, echoWorkflow, project)
 	var got string
@@ -63,8 +61,9 @@ func TestLargePayloadsStayOutOfHistory(t *testing.T) {
 	}
 
 	must(t, server.Client(t).FlushAll(ctx).Err())
-	other := newSetup(t, server.URL(), external) // with an empty near cache
-	if err := other.client.GetWorkflow(ctx, run.GetID(), run.GetRunID()).Get(ctx, &got); err == nil || !strings.Contains(err.Error(), "is not in Redis any more") {
+	other := newSetup(t, server.URL(), withExternalPayloads) // with an empty near cache
+	err = other.client.GetWorkflow(ctx, run.GetID(), run.GetRunID()).Get(ctx, &got)
+	if err == nil || !strings.Contains(err.Error(), "is not in Redis any more") {
 		t.Errorf("got %v for a payload that Redis lost; want an error that says so", err)
 	}
 }
@@ -73,16 +72,11 @@ func TestLargePayloadsStayOutOfHistory(t *testing.T) {
 func TestLargePayloadsKeepToTheLimitOfTheSDK(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
-	s := newSetup(t, redistest.Shared(t).URL(), external)
+	s := newSetup(t, redistest.Shared(t).URL(), withExternalPayloads)
 	var warnings bytes.Buffer // nothing else uses this client
-	c, err := client.Dial(client.Options{
-		HostPort: temporalAddr, ConnectionOptions: devserver.Connection(), Plugins: []client.Plugin{s.plugin},
-		Logger: log.NewStructuredLogger(slog.New(slog.NewTextHandler(&warnings, &slog.HandlerOptions{Level: slog.LevelWarn}))),
-	})
-	must(t, err)
-	defer c.Close()
-	_, err = c.ExecuteWorkflow(ctx, client.StartWorkflowOptions{ID: newID(), TaskQueue: s.queue, WorkflowRunTimeout: time.Minute}, echoWorkflow, project)
-	must(t, err)
+	logger := sdklog.NewStructuredLogger(slog.New(slog.NewTextHandler(&warnings, &slog.HandlerOptions{Level: slog.LevelWarn})))
+	logging := dialSetup(t, client.Options{Plugins: []client.Plugin{s.plugin}, Logger: logger})
+	logging.startWith(ctx, t, client.StartWorkflowOptions{ID: newID(), WorkflowRunTimeout: time.Minute}, echoWorkflow, project)
 	if warnings.Len() > 0 {
 		t.Errorf("got the warnings %s; want none", &warnings)
 	}
@@ -93,10 +87,11 @@ func TestLargePayloadsSurviveAnOutage(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
 	server := redistest.Start(t, redistest.WithPersistence())
-	s := newSetup(t, server.URL(), external)
+	s := newSetup(t, server.URL(), withExternalPayloads)
 	run := s.start(ctx, t, echoWorkflow, project)
+
 	server.Kill()
-	other := newSetup(t, server.URL(), external)
+	other := newSetup(t, server.URL(), withExternalPayloads)
 	other.queue = s.queue
 	other.startWorker(t, sdkworker.Options{}, registerEcho)
 	<-time.After(2 * time.Second)
@@ -109,7 +104,9 @@ func TestLargePayloadsSurviveAnOutage(t *testing.T) {
 
 func TestLargeStartsOfAClientWithoutRedis(t *testing.T) {
 	t.Parallel()
-	ctx, s := testContext(t), newCuttable(t, external)
+	ctx := testContext(t)
+	s := newCuttable(t, withExternalPayloads)
+	const fitsIntoHistory, fitsOnlyIntoRedis = 1_700_000, 2_800_000
 	s.proxy.ResetCommands()
 	start := func(ctx context.Context, size int) error {
 		options := client.StartWorkflowOptions{ID: newID(), TaskQueue: s.queue, WorkflowRunTimeout: time.Minute}
@@ -120,14 +117,14 @@ func TestLargeStartsOfAClientWithoutRedis(t *testing.T) {
 	configs, _, err := s.plugin.Conns(ctx)
 	must(t, err)
 	eventually(ctx, t, "the client notices the outage", func() bool { return !configs.Health().Available() })
-	if err := start(ctx, 1_700_000); err != nil {
+	if err := start(ctx, fitsIntoHistory); err != nil {
 		t.Errorf("an argument that fits into history: %v", err)
 	}
 	short, cancel := context.WithTimeout(ctx, 300*time.Millisecond)
 	defer cancel()
-	if err := start(short, 2_800_000); err == nil || short.Err() == nil {
+	if err := start(short, fitsOnlyIntoRedis); err == nil || short.Err() == nil {
 		t.Errorf("got %v for an argument that fits only into Redis; want it to wait until the context ends", err)
 	}
 	time.AfterFunc(300*time.Millisecond, s.proxy.Heal)
-	must(t, start(ctx, 2_800_000))
+	must(t, start(ctx, fitsOnlyIntoRedis))
 }

@@ -4,33 +4,21 @@ package e2e
 
 import (
 	"context"
-	"fmt"
-	"os"
-	"path/filepath"
 	"reflect"
 	"regexp"
-	"slices"
-	"strings"
 	"testing"
 	"time"
 
-	"go.opentelemetry.io/otel/attribute"
-	sdktrace "go.opentelemetry.io/otel/sdk/trace"
-	"go.opentelemetry.io/otel/sdk/trace/tracetest"
-	"go.temporal.io/sdk/activity"
 	"go.temporal.io/sdk/client"
 	"go.temporal.io/sdk/temporal"
 	sdkworker "go.temporal.io/sdk/worker"
 	"go.temporal.io/sdk/workflow"
-
-	"github.com/redis/go-redis/v9"
 
 	"github.com/compozy/temporal-redis/activities"
 	"github.com/compozy/temporal-redis/interceptors"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/notifier"
 	"github.com/compozy/temporal-redis/redisstate"
-	"github.com/compozy/temporal-redis/worker"
 )
 
 type stepConfig struct {
@@ -96,8 +84,8 @@ func (s *setup) servePipeline(t *testing.T, read any) {
 	t.Helper()
 	s.startWorker(t, sdkworker.Options{}, func(r sdkworker.Registry) {
 		r.RegisterWorkflow(pipeline)
-		r.RegisterActivityWithOptions(read, activity.RegisterOptions{Name: "read"})
-		r.RegisterActivityWithOptions(fail, activity.RegisterOptions{Name: "fail"})
+		register(r, "read", read)
+		register(r, "fail", fail)
 		r.RegisterActivity(shout)
 	})
 }
@@ -111,7 +99,7 @@ func (s *setup) runPipeline(ctx context.Context, t *testing.T) (client.WorkflowR
 	run := s.startWith(ctx, t, client.StartWorkflowOptions{ID: id}, pipeline, s.save(ctx, t, pipelineConfigs...))
 	var result string
 	if err := run.Get(ctx, &result); err != nil || result != "one two! three" {
-		t.Fatalf("got %q, %v", result, err)
+		t.Fatalf("got %q, %v; want the texts of the three configs", result, err)
 	}
 	return run, collect()
 }
@@ -126,11 +114,11 @@ var pipelineConfigs = []redisstate.Entry{
 func TestPipelinePublishesEveryStatusAndMetric(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
-	s := newSetup(t, redistest.Start(t).URL(), nil)
+	s := newSetup(t, redistest.Start(t).URL())
 	run, events := s.runPipeline(ctx, t)
 	for i, ev := range events {
 		if ev.RunID != run.GetRunID() || (i > 0 && ev.ID <= events[i-1].ID) {
-			t.Errorf("event %d is %+v", i, ev)
+			t.Errorf("event %d is %+v; want one of the run, with a higher id than the one before", i, ev)
 		}
 	}
 	success := []string{"PENDING", "RUNNING", "SUCCESS", "SUCCESS!"} // a free lock adds no WAITING
@@ -152,90 +140,5 @@ func TestPipelinePublishesEveryStatusAndMetric(t *testing.T) {
 		if !regexp.MustCompile(pattern).MatchString(metrics) {
 			t.Errorf("/metrics has nothing like %s", pattern)
 		}
-	}
-}
-
-// The spans of Temporal and Redis share one trace, which contains no part of a config, a
-// password or a key.
-func TestTraceIncludesRedisAndNoValues(t *testing.T) {
-	t.Parallel()
-	const canary = "canary-93ab51"
-	ctx := testContext(t)
-	spans := tracetest.NewInMemoryExporter()
-	provider := sdktrace.NewTracerProvider(sdktrace.WithSyncer(spans))
-	server := redistest.Start(t, redistest.WithPassword(canary))
-	s := newSetup(t, server.URL(), func(o *worker.Options) {
-		o.TracerProvider = provider
-		o.Redis.Password = canary
-		o.Redis.NearCacheBytes = -1 // every read goes to Redis
-	})
-	s.servePipeline(t, read)
-
-	ctx, root := provider.Tracer("test").Start(ctx, "root")
-	refs := s.save(ctx, t, redisstate.Entry{ID: "e2e/" + canary, Value: stepConfig{canary}})
-	run := s.start(ctx, t, pipeline, []redisstate.Ref{refs[0], refs[0], refs[0]})
-	must(t, run.Get(ctx, nil))
-	root.End()
-
-	trace := root.SpanContext().TraceID()
-	var activitySpans, redisInActivities int
-	parents := map[string]string{}
-	for _, span := range spans.GetSpans() {
-		parents[span.SpanContext.SpanID().String()] = span.Name
-	}
-	for _, span := range spans.GetSpans() {
-		text := fmt.Sprint(span.Name, span.Attributes, span.Events, span.Status)
-		if strings.Contains(text, canary) {
-			t.Errorf("span %s contains the canary: %s", span.Name, text)
-		}
-		if span.SpanContext.TraceID() != trace {
-			continue
-		}
-		if strings.HasPrefix(span.Name, "RunActivity:") {
-			activitySpans++
-		}
-		isRedis := slices.ContainsFunc(span.Attributes, func(kv attribute.KeyValue) bool {
-			return kv.Key == "db.system.name" && kv.Value.AsString() == "redis"
-		})
-		if isRedis && strings.HasPrefix(parents[span.Parent.SpanID().String()], "RunActivity:read") {
-			redisInActivities++
-		}
-	}
-	if activitySpans < 4 || redisInActivities == 0 {
-		t.Errorf("got %d activity spans with %d Redis spans in the root's trace; want at least 4 and 1",
-			activitySpans, redisInActivities)
-	}
-
-	// The server must need the password, or the check above proves nothing.
-	if err := redis.NewClient(&redis.Options{Addr: server.Addr()}).Ping(ctx).Err(); err == nil {
-		t.Error("the server asks for no password")
-	}
-}
-
-// The files in deploy/redis work as docs/deploying.md says. Their user may run every command
-// that a worker needs, and has the rules that docs/acl.md shows.
-func TestPipelineRunsOnTheConfigurationInDeploy(t *testing.T) {
-	t.Parallel()
-	ctx := testContext(t)
-	settings, err := filepath.Abs("../../deploy/redis/redis.conf")
-	must(t, err)
-	users, err := os.ReadFile("../../deploy/redis/users.acl")
-	must(t, err)
-	server := redistest.Start(t, redistest.WithConfig("include", settings), redistest.WithACLFile(strings.Split(string(users), "\n")...))
-	s := newSetup(t, server.URLFor("worker", "SECRET"), nil)
-	s.runPipeline(ctx, t)
-	if report, err := s.plugin.Inspect(ctx); err != nil || len(report.Findings) > 0 {
-		t.Errorf("got the findings %v, %v; want none", report.Findings, err)
-	}
-	if denied, err := server.ControlClient(t).Do(ctx, "acl", "log").Slice(); err != nil || len(denied) > 0 {
-		t.Errorf("got the refused commands %v, %v; want none", denied, err)
-	}
-	if err := server.Client(t).Ping(ctx).Err(); err == nil {
-		t.Error("Redis answers without a password")
-	}
-	page, err := os.ReadFile("../../docs/acl.md")
-	must(t, err)
-	if _, worker, _ := strings.Cut(string(users), "\n"); !strings.Contains(string(page), "    "+worker) {
-		t.Error("docs/acl.md has other rules for workers")
 	}
 }

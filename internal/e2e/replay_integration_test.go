@@ -3,7 +3,6 @@
 package e2e
 
 import (
-	"errors"
 	"flag"
 	"fmt"
 	"os"
@@ -12,7 +11,6 @@ import (
 	"testing"
 
 	"github.com/google/uuid"
-	"github.com/prometheus/client_golang/prometheus"
 	"go.temporal.io/api/history/v1"
 	"go.temporal.io/api/temporalproto"
 	sdkworker "go.temporal.io/sdk/worker"
@@ -20,7 +18,6 @@ import (
 
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/redisstate"
-	"github.com/compozy/temporal-redis/worker"
 )
 
 var record = flag.Bool("record", false, "record the golden histories again")
@@ -52,9 +49,11 @@ func TestGoldenHistoriesReplay(t *testing.T) {
 // would prove nothing.
 func TestReplayDetectsAnotherWorkflow(t *testing.T) {
 	t.Parallel()
-	r := newReplayer(t, true)
+	const withPlugin = true
+	r := newReplayer(t, withPlugin)
 	r.RegisterWorkflowWithOptions(func(ctx workflow.Context, _ []redisstate.Ref) error {
-		return workflow.ExecuteActivity(workflow.WithActivityOptions(ctx, attempts(0)), "fail").Get(ctx, nil) // pipeline begins with read
+		ctx = workflow.WithActivityOptions(ctx, attempts(unlimited))
+		return workflow.ExecuteActivity(ctx, "fail").Get(ctx, nil) // pipeline begins with read
 	}, workflow.RegisterOptions{Name: "pipeline"})
 	err := r.ReplayWorkflowHistoryFromJSONFile(quiet, goldenFile("with-plugin"))
 	if err == nil || !strings.Contains(err.Error(), "TMPRL1100") { // Temporal's code for nondeterminism
@@ -66,13 +65,7 @@ func newReplayer(t *testing.T, withPlugin bool) sdkworker.WorkflowReplayer {
 	t.Helper()
 	var o sdkworker.WorkflowReplayerOptions
 	if withPlugin {
-		plugin, err := worker.NewPlugin(worker.Options{
-			Redis:       redisstate.Options{URL: "embedded://" + uuid.NewString()},
-			Environment: func(string) (string, bool) { return "", false },
-			Registerer:  prometheus.NewRegistry(),
-		})
-		must(t, err)
-		o.Plugins = []sdkworker.Plugin{plugin} // needs no Close: a replay opens no connection
+		o.Plugins = []sdkworker.Plugin{newPlugin(t, "embedded://"+uuid.NewString())}
 	}
 	r, err := sdkworker.NewWorkflowReplayerWithOptions(o)
 	must(t, err)
@@ -81,7 +74,9 @@ func newReplayer(t *testing.T, withPlugin bool) sdkworker.WorkflowReplayer {
 
 func recordPipeline(t *testing.T) {
 	t.Helper()
-	ctx, s, plain := testContext(t), newSetup(t, redistest.Start(t).URL(), nil), newPlainSetup(t)
+	ctx := testContext(t)
+	s := newSetup(t, redistest.Start(t).URL())
+	plain := newPlainSetup(t)
 	run, _ := s.runPipeline(ctx, t)
 	writeGolden(t, "with-plugin", s.history(ctx, t, run))
 	plain.servePipeline(t, readWithout)
@@ -93,5 +88,6 @@ func recordPipeline(t *testing.T) {
 func writeGolden(t *testing.T, name string, h *history.History) {
 	t.Helper()
 	body, err := temporalproto.CustomJSONMarshalOptions{}.Marshal(h)
-	must(t, errors.Join(err, os.WriteFile(goldenFile(name), append(body, '\n'), 0o600)))
+	must(t, err)
+	must(t, os.WriteFile(goldenFile(name), append(body, '\n'), 0o600))
 }

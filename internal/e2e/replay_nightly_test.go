@@ -13,8 +13,6 @@ import (
 
 	"go.temporal.io/api/enums/v1"
 	"go.temporal.io/api/history/v1"
-	workflowpb "go.temporal.io/api/workflow/v1"
-	"go.temporal.io/sdk/activity"
 	"go.temporal.io/sdk/client"
 	"go.temporal.io/sdk/temporal"
 	sdkworker "go.temporal.io/sdk/worker"
@@ -68,10 +66,13 @@ func race(ctx workflow.Context, refs []redisstate.Ref) (string, error) {
 		RetryPolicy: &temporal.RetryPolicy{InitialInterval: 10 * time.Millisecond, MaximumAttempts: 3},
 	})
 	var failed error
-	open, selector := 0, workflow.NewSelector(ctx)
+	open := 0
+	selector := workflow.NewSelector(ctx)
 	run := func(task string, ref int, p interceptors.Policy, then func()) {
 		open++
-		call := interceptors.WithPolicy(interceptors.WithTask(interceptors.WithConfig(ctx, refs[ref]), task), p)
+		call := interceptors.WithConfig(ctx, refs[ref])
+		call = interceptors.WithTask(call, task)
+		call = interceptors.WithPolicy(call, p)
 		selector.AddFuture(workflow.ExecuteActivity(call, "read"), func(f workflow.Future) {
 			open--
 			if err := f.Get(ctx, nil); err != nil {
@@ -120,7 +121,7 @@ func startRace(ctx context.Context, t *testing.T, s *setup, read any, refs []red
 	t.Helper()
 	s.startWorker(t, sdkworker.Options{}, func(r sdkworker.Registry) {
 		r.RegisterWorkflow(race)
-		r.RegisterActivityWithOptions(read, activity.RegisterOptions{Name: "read"})
+		register(r, "read", read)
 	})
 	return raceRun{s, s.start(ctx, t, race, refs)}
 }
@@ -137,9 +138,8 @@ func (r raceRun) send(ctx context.Context, t *testing.T, word string, others ...
 	must(t, r.client.SignalWorkflow(ctx, r.run.GetID(), r.run.GetRunID(), "word", word))
 	for _, what := range append(others, word, word+"-noted") {
 		eventually(ctx, t, "the run saw "+what, func() bool {
-			var order []string
-			answer, err := r.client.QueryWorkflow(ctx, r.run.GetID(), r.run.GetRunID(), "order")
-			return err == nil && answer.Get(&order) == nil && slices.Contains(order, what)
+			order := query[[]string](ctx, r.setup, r.run, "order")
+			return slices.Contains(order, what)
 		})
 	}
 }
@@ -168,7 +168,8 @@ func (r raceRun) finish(ctx context.Context, t *testing.T) *history.History {
 // Histories read at any time of the pause replay with and without the plugin.
 func TestPauseDoesNotChangeHistory(t *testing.T) {
 	t.Parallel()
-	ctx, server := testContext(t), redistest.Start(t)
+	ctx := testContext(t)
+	server := redistest.Start(t)
 	histories := make(map[string]*history.History)
 
 	calm := startRace(ctx, t, newPlainSetup(t), readWithout, make([]redisstate.Ref, 3))
@@ -177,26 +178,26 @@ func TestPauseDoesNotChangeHistory(t *testing.T) {
 	calm.send(ctx, t, "three")
 	histories[withoutPlugin] = calm.finish(ctx, t)
 
-	s := newSetup(t, server.URL(), func(o *worker.Options) {
-		o.Redis.NearCacheBytes = -1 // every read of a config goes to Redis
-		o.Pause.HoldFor = 500 * time.Millisecond
-	})
+	s := newSetup(t, server.URL(), withoutNearCache, func(o *worker.Options) { o.Pause.HoldFor = 500 * time.Millisecond })
 	paused := startRace(ctx, t, s, read, s.save(ctx, t, pipelineConfigs...))
 	paused.prepare(ctx, t)
 	histories[beforePause] = s.history(ctx, t, paused.run)
+
 	must(t, server.Pause())
 	paused.send(ctx, t, "two")
 	s.untilPending(ctx, t, paused.run, "activities wait", isStarted)
 	histories[whileWaiting] = s.history(ctx, t, paused.run)
-	s.untilPending(ctx, t, paused.run, "activities wait for a retry", func(a *workflowpb.PendingActivityInfo) bool {
+	s.untilPending(ctx, t, paused.run, "activities wait for a retry", func(a *pendingActivity) bool {
 		return a.GetState() == enums.PENDING_ACTIVITY_STATE_SCHEDULED && a.GetAttempt() > 1
 	})
 	paused.send(ctx, t, "three")
 	histories[betweenRetries] = s.history(ctx, t, paused.run)
+
 	must(t, server.Resume())
 	histories[afterPause] = paused.finish(ctx, t)
 
-	got, want := eventCounts(t, histories[afterPause]), eventCounts(t, histories[withoutPlugin])
+	got := eventCounts(t, histories[afterPause])
+	want := eventCounts(t, histories[withoutPlugin])
 	if !maps.Equal(got, want) {
 		t.Errorf("got the events %v with a pause; want %v, as without one", got, want)
 	}

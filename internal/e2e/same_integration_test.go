@@ -38,17 +38,17 @@ var behaviors = []string{
 // must end it are short, and all others long.
 func randomSample(r *rand.Rand, does string) sample {
 	const short, long = 2 * time.Second, time.Minute
-	one := func(of ...time.Duration) time.Duration { return of[r.IntN(len(of))] }
+	oneOf := func(of ...time.Duration) time.Duration { return of[r.IntN(len(of))] }
 	retry := &temporal.RetryPolicy{
-		InitialInterval: one(10*time.Millisecond, time.Second/30), MaximumInterval: one(0, time.Second/3, time.Second),
+		InitialInterval: oneOf(10*time.Millisecond, time.Second/30), MaximumInterval: oneOf(0, time.Second/3, time.Second),
 		BackoffCoefficient: 1 + r.Float64(), MaximumAttempts: 1 + r.Int32N(3),
 	}
 	if r.IntN(2) == 0 {
 		retry.NonRetryableErrorTypes = []string{"named"}
 	}
 	o := workflow.ActivityOptions{
-		StartToCloseTimeout: one(long, long+time.Second/3), ScheduleToCloseTimeout: one(0, 2*long), ScheduleToStartTimeout: one(0, long),
-		HeartbeatTimeout: one(0, long), RetryPolicy: retry, WaitForCancellation: true,
+		StartToCloseTimeout: oneOf(long, long+time.Second/3), ScheduleToCloseTimeout: oneOf(0, 2*long), ScheduleToStartTimeout: oneOf(0, long),
+		HeartbeatTimeout: oneOf(0, long), RetryPolicy: retry, WaitForCancellation: true,
 	}
 	s := sample{Does: does, Details: r.IntN(2) == 0}
 	if r.IntN(2) == 0 && does != "ignores its deadline" { // a lock is there to keep out the next attempt
@@ -56,15 +56,19 @@ func randomSample(r *rand.Rand, does string) sample {
 	}
 	switch does {
 	case "fails twice":
-		retry.MaximumAttempts = 0
+		retry.MaximumAttempts = unlimited
 	case "asks for too long a delay":
 		o.ScheduleToCloseTimeout = 2 * long
 	case "waits for its deadline", "ignores its deadline":
-		o.StartToCloseTimeout, retry.MaximumAttempts = short, 2
+		o.StartToCloseTimeout = short
+		retry.MaximumAttempts = 2
 	case "waits for schedule-to-close":
-		o.StartToCloseTimeout, o.ScheduleToCloseTimeout, retry.MaximumAttempts = 0, 2*short, 0
+		o.StartToCloseTimeout = 0
+		o.ScheduleToCloseTimeout = 2 * short
+		retry.MaximumAttempts = unlimited
 	case "sends no heartbeats":
-		o.HeartbeatTimeout, retry.MaximumAttempts = short, 1
+		o.HeartbeatTimeout = short
+		retry.MaximumAttempts = 1
 	case "is canceled":
 		o.HeartbeatTimeout = 2 * short
 	}
@@ -88,7 +92,7 @@ func runSample(ctx workflow.Context, s sample) (string, error) {
 
 // describeError lists the parts of an error that a workflow can examine.
 func describeError(err error) (text string) {
-	for ; err != nil; err = errors.Unwrap(err) {
+	for err != nil {
 		switch err := err.(type) { //nolint:errorlint // examines each error of the chain
 		case *temporal.ActivityError:
 			text += err.RetryState().String()
@@ -104,6 +108,7 @@ func describeError(err error) (text string) {
 		default:
 			text += fmt.Sprintf(" | %T %v", err, err)
 		}
+		err = errors.Unwrap(err)
 	}
 	return text
 }
@@ -199,14 +204,16 @@ func (o *observed) behave(ctx context.Context, does string, info activity.Info) 
 // Promise: While Redis answers, an activity behaves as on a worker without the plugin
 func TestActivitiesBehaveAsWithoutThePlugin(t *testing.T) {
 	t.Parallel()
-	ctx, r := testContext(t), rand.New(rand.NewPCG(seed.Get(), 0))
+	ctx := testContext(t)
+	r := rand.New(rand.NewPCG(seed.Get(), 0))
 	seen := &observed{ended: t.Context().Done(), lines: make(map[string][]string)}
-	plain, ours := newPlainSetup(t), newSetup(t, redistest.Shared(t).URL(), nil)
-	config := ours.save(ctx, t, anyConfig)[0]
+	plain := newPlainSetup(t)
+	ours := newSetup(t, redistest.Shared(t).URL())
+	config := ours.saveAnyConfig(ctx, t)
 	for _, s := range []*setup{plain, ours} {
 		s.startWorker(t, sdkworker.Options{}, func(r sdkworker.Registry) {
 			r.RegisterWorkflow(runSample)
-			r.RegisterActivityWithOptions(seen.act, activity.RegisterOptions{Name: "act"})
+			register(r, "act", seen.act)
 		})
 	}
 	var all sync.WaitGroup
@@ -214,7 +221,8 @@ func TestActivitiesBehaveAsWithoutThePlugin(t *testing.T) {
 		without := randomSample(r, does)
 		with := without
 		with.Config = config
-		wantRun, gotRun := plain.start(ctx, t, runSample, without), ours.start(ctx, t, runSample, with)
+		wantRun := plain.start(ctx, t, runSample, without)
+		gotRun := ours.start(ctx, t, runSample, with)
 		all.Go(func() {
 			var want, got string
 			if err := errors.Join(wantRun.Get(ctx, &want), gotRun.Get(ctx, &got)); err != nil {
@@ -222,7 +230,8 @@ func TestActivitiesBehaveAsWithoutThePlugin(t *testing.T) {
 			}
 			wantSeen, gotSeen := seen.of(wantRun.GetID()), seen.of(gotRun.GetID())
 			if got != want || !slices.Equal(gotSeen, wantSeen) || len(wantSeen) == 0 {
-				t.Errorf("an activity that %s, %+v, %+v:\ngot  %s\n     %q\nwant %s\n     %q", does, with, with.Options.RetryPolicy, got, gotSeen, want, wantSeen)
+				t.Errorf("an activity that %s, %+v, %+v:\ngot  %s\n     %q\nwant %s\n     %q",
+					does, with, with.Options.RetryPolicy, got, gotSeen, want, wantSeen)
 			}
 		})
 	}

@@ -3,10 +3,17 @@
 package e2e
 
 import (
+	"context"
+	"errors"
+	"strings"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"go.temporal.io/sdk/client"
+	"go.temporal.io/sdk/temporal"
 	sdkworker "go.temporal.io/sdk/worker"
+	"go.temporal.io/sdk/workflow"
 
 	"github.com/compozy/temporal-redis/internal/testinfra/devserver"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
@@ -14,20 +21,160 @@ import (
 	"github.com/compozy/temporal-redis/worker"
 )
 
+// eventsOf runs a function as a workflow to its end, and returns its events.
+func eventsOf(t *testing.T, function any, o client.StartWorkflowOptions, w sdkworker.Options) []notifier.Event {
+	t.Helper()
+	ctx := testContext(t)
+	s := newSetup(t, redistest.Shared(t).URL())
+	s.startWorker(t, w, func(r sdkworker.Registry) {
+		r.RegisterWorkflowWithOptions(function, workflow.RegisterOptions{Name: "ends"})
+	})
+	o.ID = newID()
+	collect := s.watch(ctx, t, o.ID)
+	s.startWith(ctx, t, o, "ends")
+	return collect()
+}
+
+// refusal is an error type that a user defines.
+type refusal struct{}
+
+func (*refusal) Error() string { return "not today" }
+
+// The last status of a run is that of Temporal's history, even if the workflow's code returned
+// something else.
+//
+// Promise: The final event of a run says what Temporal's history says
+func TestTheLastStatusIsThatOfTheHistory(t *testing.T) {
+	t.Parallel()
+	failOnPanic := sdkworker.Options{WorkflowPanicPolicy: sdkworker.FailWorkflow}
+	plain := newPlainSetup(t)
+	var signaled atomic.Bool
+	for name, test := range map[string]struct {
+		workflow any
+		start    client.StartWorkflowOptions
+		worker   sdkworker.Options
+		want     notifier.Status
+		reason   string // part of the event's reason
+	}{
+		"a success": {workflow: func(workflow.Context) (string, error) { return "done", nil }, want: notifier.StatusSuccess},
+		"a result that cannot be encoded": {
+			workflow: func(workflow.Context) (any, error) { return make(chan int), nil },
+			want:     notifier.StatusFailed, reason: "chan int",
+		},
+		"a result over the size limit": {
+			workflow: func(workflow.Context) (string, error) { return strings.Repeat("x", 3<<20), nil },
+			want:     notifier.StatusFailed, reason: "size limit",
+		},
+		"an error type that the retry policy leaves out": {
+			workflow: func(workflow.Context) error { return &refusal{} },
+			start:    client.StartWorkflowOptions{RetryPolicy: &temporal.RetryPolicy{NonRetryableErrorTypes: []string{"refusal"}}},
+			want:     notifier.StatusFailed, reason: "not today",
+		},
+		"a retry that would pass the execution time-out": {
+			workflow: func(workflow.Context) error { return errors.New("not today") },
+			start: client.StartWorkflowOptions{
+				WorkflowExecutionTimeout: time.Minute, RetryPolicy: &temporal.RetryPolicy{InitialInterval: time.Hour},
+			},
+			want: notifier.StatusFailed, reason: "not today",
+		},
+		"a panic that fails the workflow": {
+			workflow: func(workflow.Context) error { panic("not today") },
+			worker:   failOnPanic, want: notifier.StatusFailed, reason: "panic",
+		},
+		"a panic beside the workflow's main function": {
+			workflow: func(ctx workflow.Context) error {
+				workflow.Go(ctx, func(workflow.Context) { panic("not today") })
+				return workflow.Sleep(ctx, time.Hour)
+			},
+			worker: failOnPanic, want: notifier.StatusFailed, reason: "panic",
+		},
+		// The server rejects a completion if a signal has arrived meanwhile, and the code runs
+		// again.
+		"a failure after a signal that came while the code returned its success": {
+			workflow: func(ctx workflow.Context) error {
+				if workflow.GetSignalChannel(ctx, "object").ReceiveAsync(nil) {
+					return errors.New("somebody objects")
+				}
+				isFirstRun := !signaled.Swap(true)
+				if isFirstRun {
+					return plain.client.SignalWorkflow(context.Background(), workflow.GetInfo(ctx).WorkflowExecution.ID, "", "object", nil)
+				}
+				return nil
+			},
+			want: notifier.StatusFailed, reason: "somebody objects",
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			events := eventsOf(t, test.workflow, test.start, test.worker)
+			if last := events[len(events)-1]; last.Status != test.want || !strings.Contains(last.Reason, test.reason) {
+				t.Errorf("got %s, %q; want %s, %q", last.Status, last.Reason, test.want, test.reason)
+			}
+		})
+	}
+}
+
+// If a new run follows a retry or continue-as-new, subscribers get its PENDING at once. They
+// get an end of the first run only if it failed.
+func TestSubscribersGetTheNextRun(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct {
+		first func(ctx workflow.Context) error
+		ends  notifier.Status // of the first run
+	}{
+		"retried": {
+			first: func(workflow.Context) error { return errors.New("try again") },
+			ends:  notifier.StatusFailed,
+		},
+		"continued as new": {
+			first: func(ctx workflow.Context) error { return workflow.NewContinueAsNewError(ctx, "ends") },
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			succeedsInTheSecondRun := func(ctx workflow.Context) error {
+				if info := workflow.GetInfo(ctx); info.Attempt > 1 || info.ContinuedExecutionRunID != "" {
+					return nil
+				}
+				return test.first(ctx)
+			}
+			retrying := client.StartWorkflowOptions{RetryPolicy: &temporal.RetryPolicy{InitialInterval: 100 * time.Millisecond}}
+			events := eventsOf(t, succeedsInTheSecondRun, retrying, sdkworker.Options{})
+
+			first, last := events[0].RunID, events[len(events)-1]
+			if last.Status != notifier.StatusSuccess || last.RunID == first {
+				t.Errorf("got %+v as the last event; want SUCCESS of the next run", last)
+			}
+			var ended notifier.Status
+			pending := false
+			for _, ev := range events {
+				if ev.RunID == last.RunID && ev.Status == notifier.StatusPending {
+					pending = true
+				}
+				if ev.RunID == first && ev.Status.Terminal() {
+					ended = ev.Status
+				}
+			}
+			if ended != test.ends || !pending {
+				t.Errorf("got the end %q of the first run; want %q; got PENDING of the next: %t",
+					ended, test.ends, pending)
+			}
+		})
+	}
+}
+
 func TestFinalEventComesFromAServerThatSendsRawHistory(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
 	server, err := devserver.Start(ctx, map[string]string{"frontend.sendRawWorkflowHistory": "true"})
 	must(t, err)
 	t.Cleanup(server.Stop)
-	s := newSetup(t, redistest.Shared(t).URL(), nil)
-	s.client, err = client.Dial(client.Options{HostPort: server.Addr(), Logger: quiet, Plugins: []client.Plugin{s.plugin}})
-	must(t, err)
-	t.Cleanup(s.client.Close)
+	s := newSetup(t, redistest.Shared(t).URL())
+	s.client = dialSetup(t, client.Options{HostPort: server.Addr(), Plugins: []client.Plugin{s.plugin}}).client
 	s.startWorker(t, sdkworker.Options{}, registerTwoTasks)
 
-	run := s.start(ctx, t, twoTasks, "")
-	events := s.watch(ctx, t, run.GetID())()
+	run := s.start(ctx, t, twoTasks, noError)
+	events := s.events(ctx, t, run.GetID())
 	if end := events[len(events)-1]; end.Status != notifier.StatusSuccess {
 		t.Errorf("the worker published the end %+v; want SUCCESS", end)
 	}

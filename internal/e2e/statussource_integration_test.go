@@ -28,7 +28,7 @@ type sourceEvents <-chan notifier.Event
 
 func subscribeWithSource(ctx context.Context, t *testing.T, redisURL, workflowID string) sourceEvents {
 	t.Helper()
-	redis, _, err := newSetup(t, redisURL, nil).plugin.Redis(ctx)
+	redis, _, err := newSetup(t, redisURL).plugin.Redis(ctx)
 	must(t, err)
 	hub, err := notifier.NewSubscriber(redis, notifier.SubscriberOptions{
 		Namespace: keys.NamespaceFor("default"), StatusEvery: 50 * time.Millisecond,
@@ -36,13 +36,17 @@ func subscribeWithSource(ctx context.Context, t *testing.T, redisURL, workflowID
 	})
 	must(t, err)
 	t.Cleanup(func() { _ = hub.Close() })
-	sub, err := hub.Subscribe(ctx, workflowID, notifier.WithStatusSource(worker.NewStatusSource(newPlainSetup(t).client, nil)))
+	source := worker.NewStatusSource(newPlainSetup(t).client, nil)
+	sub, err := hub.Subscribe(ctx, workflowID, notifier.WithStatusSource(source))
 	must(t, err)
 	t.Cleanup(sub.Close)
 	return sub.Events()
 }
 
-// await waits until the source reports a status of a task, or of the workflow if task is "".
+// theWorkflow is the task id in events of the workflow itself.
+const theWorkflow = ""
+
+// await waits until the source reports a status of a task.
 func (s sourceEvents) await(ctx context.Context, t *testing.T, task string, want notifier.Status) notifier.Event {
 	t.Helper()
 	for {
@@ -57,12 +61,15 @@ func (s sourceEvents) await(ctx context.Context, t *testing.T, task string, want
 	}
 }
 
+// noError is the error type with which a task of twoTasks succeeds.
+const noError = ""
+
 // twoTasks runs a task that succeeds, and one that ends with an error of the given type.
 func twoTasks(ctx workflow.Context, errType string) error {
 	ctx = workflow.WithActivityOptions(ctx, workflow.ActivityOptions{
 		StartToCloseTimeout: time.Minute, RetryPolicy: &temporal.RetryPolicy{InitialInterval: time.Hour},
 	})
-	if err := workflow.ExecuteActivity(interceptors.WithTask(ctx, "first"), "task", "").Get(ctx, nil); err != nil {
+	if err := workflow.ExecuteActivity(interceptors.WithTask(ctx, "first"), "task", noError).Get(ctx, nil); err != nil {
 		return err
 	}
 	return workflow.ExecuteActivity(interceptors.WithTask(ctx, "second"), "task", errType).Get(ctx, nil)
@@ -70,34 +77,38 @@ func twoTasks(ctx workflow.Context, errType string) error {
 
 func registerTwoTasks(r sdkworker.Registry) {
 	r.RegisterWorkflow(twoTasks)
-	r.RegisterActivityWithOptions(func(ctx context.Context, errType string) error {
+	register(r, "task", func(ctx context.Context, errType string) error {
 		switch errType {
-		case "":
+		case noError:
 			return nil
 		case "still running":
 			<-activity.GetWorkerStopChannel(ctx)
 			return nil
 		}
 		return temporal.NewApplicationError("as planned", errType)
-	}, activity.RegisterOptions{Name: "task"})
+	})
 }
 
 func TestStatusSourceReportsEndsThatNoWorkerPublishes(t *testing.T) {
 	t.Parallel()
-	ctx, url := testContext(t), redistest.Shared(t).URL()
-	s, plain := newSetup(t, url, nil), newPlainSetup(t)
+	ctx := testContext(t)
+	url := redistest.Shared(t).URL()
+	s := newSetup(t, url)
+	plain := newPlainSetup(t)
 
-	run := s.start(ctx, t, twoTasks, "")
+	run := s.start(ctx, t, twoTasks, noError)
 	events := subscribeWithSource(ctx, t, url, run.GetID())
 	must(t, plain.client.TerminateWorkflow(ctx, run.GetID(), "", "enough"))
-	if ev := events.await(ctx, t, "", notifier.StatusFailed); !ev.EndsWorkflow() || ev.Reason != "terminated: enough" || ev.RunID != run.GetRunID() {
-		t.Errorf("got %+v for a termination", ev)
+	ev := events.await(ctx, t, theWorkflow, notifier.StatusFailed)
+	if !ev.EndsWorkflow() || ev.Reason != "terminated: enough" || ev.RunID != run.GetRunID() {
+		t.Errorf("got %+v; want the end of the run, with the reason of the termination", ev)
 	}
 
-	run = s.startWith(ctx, t, client.StartWorkflowOptions{ID: newID(), WorkflowExecutionTimeout: time.Second}, twoTasks, "")
+	run = s.startWith(ctx, t, client.StartWorkflowOptions{ID: newID(), WorkflowExecutionTimeout: time.Second}, twoTasks, noError)
 	events = subscribeWithSource(ctx, t, url, run.GetID())
-	if ev := events.await(ctx, t, "", notifier.StatusTimedOut); !ev.EndsWorkflow() {
-		t.Errorf("got %+v for a time-out", ev)
+	ev = events.await(ctx, t, theWorkflow, notifier.StatusTimedOut)
+	if !ev.EndsWorkflow() {
+		t.Errorf("got %+v for a time-out; want the end of the workflow", ev)
 	}
 
 	source := worker.NewStatusSource(plain.client, nil)
@@ -109,11 +120,12 @@ func TestStatusSourceReportsEndsThatNoWorkerPublishes(t *testing.T) {
 // The subscriber gets no events of the worker, which publishes to another Redis.
 func TestStatusSourceReportsTasksWhoseEventsAreLost(t *testing.T) {
 	t.Parallel()
-	ctx, url := testContext(t), redistest.Shared(t).URL()
-	elsewhere := newSetup(t, redistest.Start(t).URL(), nil)
+	ctx := testContext(t)
+	url := redistest.Shared(t).URL()
+	elsewhere := newSetup(t, redistest.Start(t).URL())
 	elsewhere.startWorker(t, sdkworker.Options{}, registerTwoTasks)
 	for errType, want := range map[string]notifier.Event{
-		"":                            {Status: notifier.StatusSuccess, Final: true},
+		noError:                       {Status: notifier.StatusSuccess, Final: true},
 		"still running":               {Status: notifier.StatusRunning, Attempt: 1},
 		interceptors.RedisUnavailable: {Status: notifier.StatusPaused, Attempt: 1, Reason: "redis"},
 		interceptors.LockContended:    {Status: notifier.StatusWaiting, Attempt: 1, Reason: "lock"},
@@ -128,8 +140,9 @@ func TestStatusSourceReportsTasksWhoseEventsAreLost(t *testing.T) {
 			}
 			events := subscribeWithSource(ctx, t, url, run.GetID())
 			if want.Final {
-				if ev := events.await(ctx, t, "", notifier.StatusSuccess); !ev.EndsWorkflow() {
-					t.Errorf("got %+v for the end", ev)
+				ev := events.await(ctx, t, theWorkflow, notifier.StatusSuccess)
+				if !ev.EndsWorkflow() {
+					t.Errorf("got %+v; want the end of the workflow", ev)
 				}
 			}
 			ev := events.await(ctx, t, "second", want.Status)
@@ -158,7 +171,7 @@ func TestStatusSourceLeavesOutTasksThatTheWorkersPolicyHides(t *testing.T) {
 			ctx := testContext(t)
 			s := newSetup(t, redistest.Shared(t).URL(), hide)
 			s.startWorker(t, sdkworker.Options{}, registerTwoTasks)
-			run := s.start(ctx, t, twoTasks, "")
+			run := s.start(ctx, t, twoTasks, noError)
 			must(t, run.Get(ctx, nil))
 			states, err := worker.NewStatusSource(s.client, nil).States(ctx, run.GetID())
 			if err != nil || len(states) != 1 || !states[0].OfWorkflow() {
@@ -172,17 +185,20 @@ func TestStatusSourceLeavesOutTasksThatTheWorkersPolicyHides(t *testing.T) {
 // publish.
 func TestStatusSourceReportsATaskWhoseFirstAttemptWaitsForRedis(t *testing.T) {
 	t.Parallel()
-	ctx, server := testContext(t), redistest.Start(t)
-	s := newSetup(t, server.URL(), nil)
-	s.serve(t, sdkworker.Options{}, func(context.Context) error { return nil })
-	eventually(ctx, t, "the worker is ready", func() bool { return s.ready(t) })
+	ctx := testContext(t)
+	server := redistest.Start(t)
+	s := newSetup(t, server.URL())
+	s.serve(t, sdkworker.Options{}, succeed)
+	s.untilReady(ctx, t)
 	o := client.StartWorkflowOptions{ID: newID()}
 	events := subscribeWithSource(ctx, t, server.URL(), o.ID)
+
 	server.Kill()
-	eventually(ctx, t, "the worker notices the outage", func() bool { return !s.ready(t) })
-	run := s.startWith(ctx, t, o, callActivities, calls{Options: attempts(0), Policy: interceptors.Critical})
-	if ev := events.await(ctx, t, "act", notifier.StatusPaused); ev.Reason != "redis" || ev.Attempt != 1 {
-		t.Errorf("got %+v", ev)
+	s.untilNotReady(ctx, t)
+	run := s.startWith(ctx, t, o, callActivities, calls{Options: attempts(unlimited), Policy: interceptors.Critical})
+	ev := events.await(ctx, t, "act", notifier.StatusPaused)
+	if ev.Reason != "redis" || ev.Attempt != 1 {
+		t.Errorf("got %+v; want attempt 1 with the reason redis", ev)
 	}
 	described, err := s.client.DescribeWorkflowExecution(ctx, run.GetID(), "")
 	must(t, err)

@@ -15,7 +15,6 @@ import (
 	"testing"
 	"time"
 
-	workflowpb "go.temporal.io/api/workflow/v1"
 	"go.temporal.io/sdk/client"
 	sdkworker "go.temporal.io/sdk/worker"
 	"go.temporal.io/sdk/workflow"
@@ -82,42 +81,58 @@ func TestReleasesAndThisVersionWorkTogether(t *testing.T) {
 		t.Run(version, func(t *testing.T) {
 			t.Parallel()
 			before := buildUpgrade(t, releaseTree(t, commit))
-			shareWorkAndData(t, before, now)
-			t.Run("its workers refuse an activity with a named lock", func(t *testing.T) {
-				t.Parallel()
-				refuseNamedLock(t, before, now)
-			})
-			for name, programs := range map[string][2]string{"upgrade": {before, now}, "downgrade": {now, before}} {
-				t.Run("in an outage/"+name, func(t *testing.T) {
+			redisURL := redistest.Start(t).URL()
+			parallel := func(name string, test func(*testing.T)) {
+				t.Run(name, func(t *testing.T) {
 					t.Parallel()
-					changeWorkersInAnOutage(t, programs[0], programs[1], version != "0.1.0")
+					test(t)
 				})
+			}
+
+			parallel("a workflow moves from one to the other", func(t *testing.T) { moveAWorkflow(t, redisURL, before, now) })
+			parallel("its workers refuse an activity with a named lock", func(t *testing.T) { refuseNamedLock(t, before, now) })
+			for name, c := range map[string]change{"upgrade": {from: before, to: now}, "downgrade": {from: now, to: before}} {
+				mustSucceed := version != "0.1.0"
+				parallel("in an outage/"+name, func(t *testing.T) { changeWorkersInAnOutage(t, c, mustSucceed) })
+				parallel("one changes the data of the other/"+name, func(t *testing.T) { shareData(t, redisURL, name, c) })
+				parallel("one changes the sealed data of the other/"+name, func(t *testing.T) { shareData(t, redisURL, name+"_sealed", c, sealed...) })
 			}
 		})
 	}
 }
 
+// change is the change from one program to another.
+type change struct{ from, to string }
+
+// sealed is the environment with which values are compressed and encrypted.
+var sealed = []string{"REDIS_COMPRESSION=zstd", "REDIS_ENCRYPTION_KEYS=k:" + strings.Repeat("A", 43) + "="}
+
 // changeWorkersInAnOutage has one program schedule activities and wait for Redis, and the other run them.
 // They succeed in the last attempt that their author allows, or never. Version 0.1 uses up attempts in an
 // outage, so with it they may fail.
-func changeWorkersInAnOutage(t *testing.T, first, second string, succeed bool) {
+func changeWorkersInAnOutage(t *testing.T, c change, mustSucceed bool) {
 	const activities, allowed = 4, 3
-	ctx, s, dir := testContext(t), newCuttable(t, nil), t.TempDir()
+	ctx := testContext(t)
+	s := newCuttable(t)
+	dir := t.TempDir()
 	redisURL := "redis://" + s.proxy.Addr()
-	_, stop := startReady(t, upgradeCommand(t, redisURL, first, "work", s.queue))
+	_, stop := startReady(t, upgradeCommand(t, redisURL, c.from, "work", s.queue))
 	s.proxy.ResetCommands()
 	run := s.start(ctx, t, "Tries", dir, activities)
 	s.untilPending(ctx, t, run, "activities wait", isStarted)
 	<-time.After(12 * time.Second) // released workers give attempts back after 10 s
 	stop()
-	startReady(t, upgradeCommand(t, redisURL, second, "work", s.queue))
+	startReady(t, upgradeCommand(t, redisURL, c.to, "work", s.queue))
 	<-time.After(3 * time.Second)
+
 	s.proxy.Heal()
 	var succeeded []bool
 	must(t, run.Get(ctx, &succeeded))
 	for i, ok := range succeeded {
 		runs, _ := os.ReadFile(filepath.Join(dir, fmt.Sprint(i)))
-		if len(runs) > allowed || succeed && (len(runs) != allowed || ok != (i%2 == 0)) {
+		writtenToSucceed := i%2 == 0
+		asWritten := len(runs) == allowed && ok == writtenToSucceed
+		if len(runs) > allowed || (mustSucceed && !asWritten) {
 			t.Errorf("activity %d ran %d times and succeeded: %v; want %d runs", i, len(runs), ok, allowed)
 		}
 	}
@@ -125,19 +140,24 @@ func changeWorkersInAnOutage(t *testing.T, first, second string, succeed bool) {
 
 // tryUnderLock runs the activity Try of testdata/upgrade, which succeeds in its third run.
 func tryUnderLock(ctx workflow.Context, queue, file string) error {
-	options := attempts(0)
-	options.TaskQueue, options.RetryPolicy.InitialInterval = queue, 200*time.Millisecond
+	options := attempts(unlimited)
+	options.TaskQueue = queue
+	options.RetryPolicy.InitialInterval = 200 * time.Millisecond
 	ctx = interceptors.WithLock(workflow.WithActivityOptions(ctx, options), "customer/acme")
-	return workflow.ExecuteActivity(ctx, "Try", file, true).Get(ctx, nil)
+	const succeeds = true
+	return workflow.ExecuteActivity(ctx, "Try", file, succeeds).Get(ctx, nil)
 }
 
 func refuseNamedLock(t *testing.T, before, now string) {
-	ctx, redisURL, queue, file := testContext(t), redistest.Start(t).URL(), newID(), filepath.Join(t.TempDir(), "runs")
-	s := newSetup(t, redisURL, nil)
+	ctx := testContext(t)
+	redisURL := redistest.Start(t).URL()
+	queue := newID()
+	file := filepath.Join(t.TempDir(), "runs")
+	s := newSetup(t, redisURL)
 	s.startWorker(t, sdkworker.Options{}, func(r sdkworker.Registry) { r.RegisterWorkflow(tryUnderLock) })
 	startReady(t, upgradeCommand(t, redisURL, before, "work", queue))
 	run := s.start(ctx, t, tryUnderLock, queue, file)
-	s.untilPending(ctx, t, run, "the release has refused two attempts", func(a *workflowpb.PendingActivityInfo) bool {
+	s.untilPending(ctx, t, run, "the release has refused two attempts", func(a *pendingActivity) bool {
 		return a.GetAttempt() > 2 && strings.Contains(a.GetLastFailure().GetMessage(), "0.4 or newer")
 	})
 	if runs, err := os.ReadFile(file); err == nil {
@@ -147,95 +167,98 @@ func refuseNamedLock(t *testing.T, before, now string) {
 	must(t, run.Get(ctx, nil))
 }
 
-func shareWorkAndData(t *testing.T, before, now string) {
-	redisURL := redistest.Start(t).URL()
-	command := func(t *testing.T, program string, args ...string) *exec.Cmd {
+// moveAWorkflow runs rounds of critical sections: on the release, on both, and on this version.
+// A viewer of each version watches.
+func moveAWorkflow(t *testing.T, redisURL, before, now string) {
+	const sections = 16 // of the round on both
+	ctx := testContext(t)
+	s := newSetup(t, redisURL)
+	monitor := newMonitor(t)
+	id := newID()
+	// Each round ends before the old worker stops: the first release loses results while it
+	// stops, and the SDK drops tasks that arrive then until they time out.
+	round := func(n int) {
 		t.Helper()
-		return upgradeCommand(t, redisURL, program, args...)
+		must(t, s.client.SignalWorkflow(ctx, id, "", "round", n))
+		processes := monitor.releaseOneByOne(ctx, t, n)
+		if n > 1 && len(processes) != 2 {
+			t.Errorf("got sections in %d processes; want 2: %v", len(processes), processes)
+		}
+		eventually(ctx, t, "the round is over", func() bool {
+			described, err := s.client.DescribeWorkflowExecution(ctx, id, "")
+			return err == nil && described.GetPendingActivities() == nil && described.GetPendingWorkflowTask() == nil
+		})
+	}
+	viewers := map[string]io.Reader{}
+	for name, program := range map[string]string{"the release": before, "this one": now} {
+		viewers[name], _ = startReady(t, upgradeCommand(t, redisURL, program, "watch", id))
 	}
 
-	t.Run("a workflow moves from one release to the other", func(t *testing.T) {
-		t.Parallel()
-		ctx := testContext(t)
-		s, d, id := newSetup(t, redisURL, nil), newMonitor(t), newID()
-		// Each round ends before the old worker stops: the first release loses results while it
-		// stops, and the SDK drops tasks that arrive then until they time out.
-		round := func(n int) {
-			t.Helper()
-			must(t, s.client.SignalWorkflow(ctx, id, "", "round", n))
-			if processes := d.releaseOneByOne(ctx, t, n); n > 1 && len(processes) != 2 {
-				t.Errorf("got sections in %d processes; want 2: %v", len(processes), processes)
-			}
-			eventually(ctx, t, "the round is over", func() bool {
-				now, err := s.client.DescribeWorkflowExecution(ctx, id, "")
-				return err == nil && now.GetPendingActivities() == nil && now.GetPendingWorkflowTask() == nil
-			})
-		}
-		const sections = 16
-		viewers := map[string]io.Reader{}
-		for name, program := range map[string]string{"the release": before, "this one": now} {
-			viewers[name], _ = startReady(t, command(t, program, "watch", id))
-		}
-		_, stop := startReady(t, command(t, before, "work", s.queue))
-		run := s.startWith(ctx, t, client.StartWorkflowOptions{ID: id}, "Rounds", s.save(ctx, t, redisstate.Entry{ID: id, Value: d.addr})[0])
-		round(1)
-		startReady(t, command(t, now, "work", s.queue))
-		round(sections)
-		stop()
-		round(1)
-		round(0)
-		if err := run.Get(ctx, nil); err != nil { // a second attempt of a section would fail
-			t.Fatal(err)
-		}
-		const n = 1 + sections + 1
-		want := map[notifier.Status]int{notifier.StatusPending: n + 1, notifier.StatusRunning: n + 1, notifier.StatusSuccess: 2*n + 1}
-		for name, out := range viewers {
-			got, last := map[notifier.Status]int{}, int64(0)
-			for events, event := json.NewDecoder(out), (notifier.Event{}); !event.EndsWorkflow(); last = event.ID {
-				event = notifier.Event{}
-				must(t, events.Decode(&event))
-				if event.ID <= last {
-					got["out of order"]++
-				}
-				got[event.Status]++ // a gap event has no status
-			}
-			delete(got, notifier.StatusWaiting)
-			if !maps.Equal(got, want) {
-				t.Errorf("%s got %v; want %v", name, got, want)
-			}
-		}
-	})
+	_, stopRelease := startReady(t, upgradeCommand(t, redisURL, before, "work", s.queue))
+	config := s.save(ctx, t, redisstate.Entry{ID: id, Value: monitor.addr})[0]
+	run := s.startWith(ctx, t, client.StartWorkflowOptions{ID: id}, "Rounds", config)
+	round(1)
+	startReady(t, upgradeCommand(t, redisURL, now, "work", s.queue))
+	round(sections)
+	stopRelease()
+	round(1)
+	round(0)                   // ends the workflow
+	must(t, run.Get(ctx, nil)) // a second attempt of a section would fail
 
+	// Each task has two events SUCCESS, of its attempt and of its end. The workflow has one of each status.
+	const tasks = 1 + sections + 1
+	want := map[notifier.Status]int{notifier.StatusPending: tasks + 1, notifier.StatusRunning: tasks + 1, notifier.StatusSuccess: 2*tasks + 1}
+	for name, out := range viewers {
+		got := countStatuses(t, out)
+		delete(got, notifier.StatusWaiting)
+		if !maps.Equal(got, want) {
+			t.Errorf("%s got %v; want %v", name, got, want)
+		}
+	}
+}
+
+// countStatuses counts the events that a viewer prints, up to the end of the workflow. A gap event
+// counts under the empty status.
+func countStatuses(t *testing.T, viewer io.Reader) map[notifier.Status]int {
+	t.Helper()
+	counted := map[notifier.Status]int{}
+	events := json.NewDecoder(viewer)
+	var lastID int64
+	for {
+		var event notifier.Event
+		must(t, events.Decode(&event))
+		if event.ID <= lastID {
+			t.Errorf("got event %d after %d; want a higher id", event.ID, lastID)
+		}
+		lastID = event.ID
+		counted[event.Status]++
+		if event.EndsWorkflow() {
+			return counted
+		}
+	}
+}
+
+// shareData has one program save a text with every kind of storage, and the other one a second text.
+// Both have to read the same.
+func shareData(t *testing.T, redisURL, id string, c change, env ...string) {
+	run := func(program string, args ...string) string {
+		cmd := upgradeCommand(t, redisURL, program, args...)
+		cmd.Env = append(cmd.Env, env...)
+		cmd.Stderr = t.Output()
+		out, err := cmd.Output()
+		must(t, err)
+		return string(out)
+	}
 	first, second := strings.Repeat("1", 50), strings.Repeat("2", 50) // long enough to be compressed
-	want := fmt.Sprintf(`{"ByRef":{%[1]q:%[1]q,%[2]q:%[2]q},"ByID":%[2]q,"OfWorkflow":1,"Metadata":%[2]q,"State":%[2]q,"Parts":{%[1]q:%[1]q,%[2]q:%[2]q},"Counter":2,"Gauge":%[3]d}`+"\n",
-		first, second, len(second))
-	sealed := []string{"REDIS_COMPRESSION=zstd", "REDIS_ENCRYPTION_KEYS=k:" + strings.Repeat("A", 43) + "="}
-	for id, test := range map[string]struct {
-		programs [2]string
-		env      []string
-	}{
-		"upgrade":          {[2]string{before, now}, nil},
-		"downgrade":        {[2]string{now, before}, nil},
-		"upgrade_sealed":   {[2]string{before, now}, sealed},
-		"downgrade_sealed": {[2]string{now, before}, sealed},
-	} {
-		t.Run("one release reads and changes the data of the other/"+id, func(t *testing.T) {
-			t.Parallel()
-			run := func(program string, args ...string) string {
-				cmd := command(t, program, args...)
-				cmd.Env = append(cmd.Env, test.env...)
-				cmd.Stderr = t.Output()
-				out, err := cmd.Output()
-				must(t, err)
-				return string(out)
-			}
-			run(test.programs[0], "save", id, first)
-			run(test.programs[1], "save", id, second)
-			for _, program := range test.programs {
-				if got := run(program, "read", id); got != want {
-					t.Errorf("got %s\nwant %s", got, want)
-				}
-			}
-		})
+	run(c.from, "save", id, first)
+	run(c.to, "save", id, second)
+
+	both := fmt.Sprintf(`{%[1]q:%[1]q,%[2]q:%[2]q}`, first, second)
+	want := fmt.Sprintf(`{"ByRef":%[1]s,"ByID":%[2]q,"OfWorkflow":1,"Metadata":%[2]q,"State":%[2]q,"Parts":%[1]s,"Counter":2,"Gauge":%[3]d}`,
+		both, second, len(second))
+	for _, program := range []string{c.from, c.to} {
+		if got := run(program, "read", id); got != want+"\n" {
+			t.Errorf("got %s\nwant %s", got, want)
+		}
 	}
 }

@@ -12,9 +12,7 @@ import (
 	"time"
 
 	activitypb "go.temporal.io/api/activity/v1"
-	commonpb "go.temporal.io/api/common/v1"
 	"go.temporal.io/api/enums/v1"
-	workflowpb "go.temporal.io/api/workflow/v1"
 	"go.temporal.io/api/workflowservice/v1"
 	"go.temporal.io/sdk/activity"
 	"go.temporal.io/sdk/client"
@@ -44,16 +42,17 @@ func TestWaitInTheCodeGetsMoreTime(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			ctx, s := testContext(t), newCuttable(t, func(o *worker.Options) { o.Redis.ReadTimeout = tight + time.Second })
+			ctx := testContext(t)
+			s := newCuttable(t, func(o *worker.Options) { o.Redis.ReadTimeout = tight + time.Second })
 			s.serve(t, sdkworker.Options{}, func(ctx context.Context) error {
 				begin(s.proxy)
-				time.AfterFunc(tight+2*time.Second, s.proxy.Heal)
+				time.AfterFunc(beyondTight, s.proxy.Heal)
 				_, err := activities.SaveConfigs(ctx, redisstate.Entry{ID: newID(), Value: 1})
 				return err
 			})
-			options := once()
+			options := tightAttempt()
 			options.HeartbeatTimeout = tight
-			must(t, s.start(ctx, t, callActivities, calls{Options: options}).Get(ctx, nil))
+			must(t, s.run(ctx, t, callActivities, calls{Options: options}))
 		})
 	}
 }
@@ -65,27 +64,32 @@ func TestWaitLeavesTheNextAttemptItsOptions(t *testing.T) {
 	for name, want := range map[string]time.Duration{"the author's": tight, "an operator's": tight + time.Second} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			ctx, s := testContext(t), newCuttable(t, nil)
+			ctx := testContext(t)
+			s := newCuttable(t)
 			atServer := make(chan time.Duration, 1)
 			s.serve(t, sdkworker.Options{}, func(ctx context.Context) error {
 				if activity.GetInfo(ctx).Attempt == 1 {
 					<-ctx.Done()
 					return nil // too late
 				}
-				atServer <- pendingOf(ctx).GetActivityOptions().GetStartToCloseTimeout().AsDuration()
+				described, err := s.client.DescribeWorkflowExecution(ctx, activity.GetInfo(ctx).WorkflowExecution.ID, "")
+				if err != nil {
+					return err
+				}
+				atServer <- described.GetPendingActivities()[0].GetActivityOptions().GetStartToCloseTimeout().AsDuration()
 				return nil
 			})
+
 			s.cut(ctx, t)
 			options := attempts(2)
 			options.StartToCloseTimeout = tight
 			run := s.start(ctx, t, callActivities, calls{Options: options, Policy: needsRedis})
 			s.untilWaiting(ctx, t, 1)
 			if want != tight {
-				s.update(ctx, t, run, &activitypb.ActivityOptions{StartToCloseTimeout: durationpb.New(want)}, "start_to_close_timeout")
+				s.updateActivity(ctx, t, run, &activitypb.ActivityOptions{StartToCloseTimeout: durationpb.New(want)}, "start_to_close_timeout")
 			}
-			s.untilPending(ctx, t, run, "the attempt has got more time", func(a *workflowpb.PendingActivityInfo) bool {
-				return a.GetActivityOptions().GetStartToCloseTimeout().AsDuration() > 30*time.Second
-			})
+			s.untilPending(ctx, t, run, "the attempt has got more time", startToCloseAbove(30*time.Second))
+
 			s.proxy.Heal()
 			back := time.Now()
 			must(t, run.Get(ctx, nil))
@@ -101,23 +105,28 @@ func TestWaitLeavesTheNextAttemptItsOptions(t *testing.T) {
 
 func TestWaitForALockCountsAgainstScheduleToCloseOnly(t *testing.T) {
 	t.Parallel()
-	ctx, s := testContext(t), newSetup(t, redistest.Shared(t).URL(), nil)
-	s.serve(t, sdkworker.Options{MaxConcurrentActivityExecutionSize: 1}, func(context.Context) error { return nil })
-	begin := func(options workflow.ActivityOptions) (client.WorkflowRun, func(context.Context) error) {
+	ctx := testContext(t)
+	s := newSetup(t, redistest.Shared(t).URL())
+	s.serve(t, sdkworker.Options{MaxConcurrentActivityExecutionSize: 1}, succeed)
+	startLockedOut := func(options workflow.ActivityOptions) (client.WorkflowRun, *locking.Lease) {
 		id := newID()
 		lease := s.lock(ctx, t, id)
-		return s.startWith(ctx, t, client.StartWorkflowOptions{ID: id}, callActivities, calls{Options: options, Policy: interceptors.Critical}), lease.Release
+		run := s.startWith(ctx, t, client.StartWorkflowOptions{ID: id}, callActivities, calls{Options: options, Policy: interceptors.Critical})
+		return run, lease
 	}
-	open := once()
-	open.ScheduleToCloseTimeout = 0
-	patient, release := begin(open)
+	startToCloseOnly := tightAttempt()
+	startToCloseOnly.ScheduleToCloseTimeout = 0
+	patient, lease := startLockedOut(startToCloseOnly)
 	s.untilPending(ctx, t, patient, "the first activity waits", isStarted)
-	bounded, _ := begin(once())
-	timeout, is := errors.AsType[*temporal.TimeoutError](bounded.Get(ctx, nil))
-	if !is || timeout.TimeoutType() != enums.TIMEOUT_TYPE_SCHEDULE_TO_CLOSE {
-		t.Errorf("got %v; want a schedule-to-close time-out", timeout)
+
+	bounded, _ := startLockedOut(tightAttempt())
+	err := bounded.Get(ctx, nil)
+	timeout, timedOut := errors.AsType[*temporal.TimeoutError](err)
+	if !timedOut || timeout.TimeoutType() != enums.TIMEOUT_TYPE_SCHEDULE_TO_CLOSE {
+		t.Errorf("got %v; want a schedule-to-close time-out", err)
 	}
-	must(t, release(ctx))
+
+	must(t, lease.Release(ctx))
 	must(t, patient.Get(ctx, nil))
 }
 
@@ -126,27 +135,32 @@ func TestWaitForALockCountsAgainstScheduleToCloseOnly(t *testing.T) {
 // Promise: A worker that stops, or that alone has no Redis, hands its waiting activities to others
 func TestWaitGoesOnAtAnotherWorker(t *testing.T) {
 	t.Parallel()
-	for name, holdFor := range map[string]time.Duration{"the worker stops": time.Hour, "the worker has waited for HoldFor": tight + 3*time.Second} {
+	for name, test := range map[string]struct {
+		holdFor time.Duration
+		stops   bool
+	}{
+		"the worker stops":                  {holdFor: time.Hour, stops: true},
+		"the worker has waited for HoldFor": {holdFor: beyondTight + time.Second},
+	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			ctx, s := testContext(t), newCuttable(t, func(o *worker.Options) { o.Pause.HoldFor, o.RetryDelay = holdFor, 200*time.Millisecond })
-			var runs atomic.Int32
-			act := func(context.Context) error { runs.Add(1); return nil }
+			ctx := testContext(t)
+			s := newCuttable(t, func(o *worker.Options) { o.Pause.HoldFor, o.RetryDelay = test.holdFor, 200*time.Millisecond })
+			var code succeeding
 			s.serveWorkflows(t)
-			first := s.serve(t, sdkworker.Options{DisableWorkflowWorker: true}, act)
+			first := s.serve(t, sdkworker.Options{DisableWorkflowWorker: true}, code.act)
+
 			s.cut(ctx, t)
-			run := s.start(ctx, t, callActivities, calls{Options: once(), Policy: needsRedis})
+			run := s.start(ctx, t, callActivities, calls{Options: tightAttempt(), Policy: needsRedis})
 			s.untilWaiting(ctx, t, 1)
-			other := newSetup(t, s.direct, nil)
+			other := newSetup(t, s.directURL)
 			other.queue = s.queue
-			other.serve(t, sdkworker.Options{DisableWorkflowWorker: true}, act)
-			if holdFor == time.Hour {
-				outlast()
+			other.serve(t, sdkworker.Options{DisableWorkflowWorker: true}, code.act)
+			if test.stops {
+				<-time.After(beyondTight)
 				first.Stop()
 			}
-			if err := run.Get(ctx, nil); err != nil || runs.Load() != 1 {
-				t.Errorf("got %v after %d runs; want success after 1", err, runs.Load())
-			}
+			code.wantRuns(ctx, t, run, 1)
 		})
 	}
 }
@@ -154,89 +168,86 @@ func TestWaitGoesOnAtAnotherWorker(t *testing.T) {
 // Without the permission, an attempt waits for as long as its own time allows.
 func TestWaitCountsAsOwnTimeIfTheServerRefuses(t *testing.T) {
 	t.Parallel()
-	refuse := grpc.WithChainUnaryInterceptor(
-		func(ctx context.Context, method string, in, out any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
-			if _, is := in.(*workflowservice.UpdateActivityOptionsRequest); is {
-				return status.Error(codes.PermissionDenied, "Request unauthorized.")
-			}
-			return invoke(ctx, method, in, out, conn, opts...)
-		})
-	ctx, s := testContext(t), newCuttable(t, func(o *worker.Options) { o.Pause.HoldFor = time.Second }, refuse)
-	s.serve(t, sdkworker.Options{}, func(context.Context) error { return nil })
+	ctx := testContext(t)
+	s := newCuttable(t, func(o *worker.Options) { o.Pause.HoldFor = time.Second })
+	s.beforeRequests(t, func(_ context.Context, request any) error {
+		if is[*workflowservice.UpdateActivityOptionsRequest](request) {
+			return status.Error(codes.PermissionDenied, "Request unauthorized.")
+		}
+		return nil
+	})
+	s.serve(t, sdkworker.Options{}, succeed)
+
 	s.cut(ctx, t)
 	enough := s.start(ctx, t, callActivities, calls{Options: attempts(1), Policy: needsRedis})
-	err := s.start(ctx, t, callActivities, calls{Options: once(), Policy: needsRedis}).Get(ctx, nil)
+	err := s.run(ctx, t, callActivities, calls{Options: tightAttempt(), Policy: needsRedis})
 	if !errors.As(err, new(*temporal.TimeoutError)) {
 		t.Errorf("got %v for an activity with less time than the outage; want a time-out", err)
 	}
+
 	s.proxy.Heal()
 	must(t, enough.Get(ctx, nil))
-	if lines := s.log.lines("UpdateActivityOptions"); len(lines) != 1 {
+	if lines := logLines(s.log, "UpdateActivityOptions"); len(lines) != 1 {
 		t.Errorf("got the log lines %q; want one", lines)
 	}
 }
 
-// Its client's connection does not move the SDK's deadline, so attempts are given back before that.
+// Without the plugin on its client, a worker cannot move the SDK's deadline. So it gives attempts back before that.
 func TestWaitOnAWorkerWhoseClientLacksThePlugin(t *testing.T) {
 	t.Parallel()
-	ctx, s := testContext(t), newCuttable(t, nil)
+	ctx := testContext(t)
+	s := newCuttable(t)
 	s.client = newPlainSetup(t).client
-	s.serve(t, sdkworker.Options{Plugins: []sdkworker.Plugin{s.plugin}}, func(context.Context) error { return nil })
+	s.serve(t, sdkworker.Options{Plugins: []sdkworker.Plugin{s.plugin}}, succeed)
+
 	s.cut(ctx, t)
-	options := once()
+	options := tightAttempt()
 	options.ScheduleToCloseTimeout = 0
 	run := s.start(ctx, t, callActivities, calls{Options: options, Policy: needsRedis})
-	outlast()
+	<-time.After(beyondTight)
+
 	s.proxy.Heal()
 	must(t, run.Get(ctx, nil))
-	if lines := s.log.lines("give the plugin to the client"); len(lines) != 1 {
+	if lines := logLines(s.log, "give the plugin to the client"); len(lines) != 1 {
 		t.Errorf("got the log lines %q; want one", lines)
 	}
-}
-
-// lock acquires the lock of a workflow.
-func (s *setup) lock(ctx context.Context, t *testing.T, workflowID string) *locking.Lease {
-	t.Helper()
-	locks, err := s.plugin.Locks(ctx)
-	must(t, err)
-	lease, err := locks.Acquire(ctx, "default/"+workflowID, locking.WithWait(10*time.Second))
-	must(t, err)
-	t.Cleanup(func() { _ = lease.Release(context.Background()) })
-	return lease
 }
 
 // Redis hangs when the code has ended and its lock is released. That takes longer than the code has left.
 func TestWaitForAReleaseLosesNoResult(t *testing.T) {
 	t.Parallel()
-	ctx, s := testContext(t), newCuttable(t, nil)
+	ctx := testContext(t)
+	s := newCuttable(t)
 	s.serve(t, sdkworker.Options{}, func(context.Context) error {
 		<-time.After(tight / 2)
 		s.proxy.BlackHole(faultproxy.ToServer)
 		return nil
 	})
-	must(t, s.start(ctx, t, callActivities, calls{Options: once(), Policy: interceptors.Critical}).Get(ctx, nil))
+	must(t, s.run(ctx, t, callActivities, calls{Options: tightAttempt(), Policy: interceptors.Critical}))
 }
 
 // After schedule-to-close, the failure that gives an attempt back has to reach the server during the pause.
 func TestWaitOutlastsAReportThatFails(t *testing.T) {
 	t.Parallel()
 	var reports atomic.Int32
-	failFirst := grpc.WithChainUnaryInterceptor(
-		func(ctx context.Context, method string, in, out any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
-			if _, is := in.(*workflowservice.RespondActivityTaskFailedRequest); is && reports.Add(1) == 1 {
-				return status.Error(codes.Unavailable, "as planned")
-			}
-			return invoke(ctx, method, in, out, conn, opts...)
-		})
-	ctx, s := testContext(t), newCuttable(t, func(o *worker.Options) { o.Pause.HoldFor = tight + 2*time.Second })
-	c, err := client.Dial(client.Options{HostPort: temporalAddr, Logger: quiet, Plugins: []client.Plugin{s.plugin, &dialing{option: failFirst}}})
-	must(t, err)
-	t.Cleanup(c.Close)
-	s.client = c
-	s.serve(t, sdkworker.Options{}, func(context.Context) error { return nil })
+	var failFirstReport requestHook = func(_ context.Context, request any) error {
+		if !is[*workflowservice.RespondActivityTaskFailedRequest](request) {
+			return nil
+		}
+		if reports.Add(1) > 1 {
+			return nil
+		}
+		return status.Error(codes.Unavailable, "as planned")
+	}
+	ctx := testContext(t)
+	s := newCuttable(t, func(o *worker.Options) { o.Pause.HoldFor = beyondTight })
+	s.client = dialSetup(t, client.Options{Plugins: []client.Plugin{s.plugin, &dialing{option: failFirstReport.dialOption()}}}).client
+	s.serve(t, sdkworker.Options{}, succeed)
+
 	s.cut(ctx, t)
-	run := s.start(ctx, t, callActivities, calls{Options: once(), Policy: needsRedis})
+	run := s.start(ctx, t, callActivities, calls{Options: tightAttempt(), Policy: needsRedis})
 	eventually(ctx, t, "the report is repeated", func() bool { return reports.Load() > 1 })
+
 	s.proxy.Heal()
 	must(t, run.Get(ctx, nil))
 }
@@ -257,33 +268,35 @@ func (d *dialing) ConfigureClient(_ context.Context, o client.PluginConfigureCli
 // A reset during a wait gives the activity its author's attempts, not those that workers have added.
 func TestWaitThatIsResetKeepsTheAttemptLimit(t *testing.T) {
 	t.Parallel()
-	ctx, s := testContext(t), newCuttable(t, func(o *worker.Options) { o.Pause.HoldFor, o.RetryDelay = 3*time.Second, brief })
+	ctx := testContext(t)
+	s := newCuttable(t, func(o *worker.Options) { o.Pause.HoldFor, o.RetryDelay = 3*time.Second, brief })
 	var code failing
 	s.serve(t, sdkworker.Options{}, code.act)
+
 	s.cut(ctx, t)
 	options := attempts(2)
 	options.HeartbeatTimeout = tight
 	run := s.start(ctx, t, callActivities, calls{Options: options, Policy: needsRedis})
-	s.untilPending(ctx, t, run, "the seventh attempt waits", func(a *workflowpb.PendingActivityInfo) bool {
+	s.untilPending(ctx, t, run, "the seventh attempt waits", func(a *pendingActivity) bool {
 		return a.GetAttempt() == 7 && isStarted(a) && time.Since(a.GetLastStartedTime().AsTime()) > time.Second/2
 	})
-	_, err := s.client.WorkflowService().ResetActivity(ctx, &workflowservice.ResetActivityRequest{
-		Namespace: "default", Execution: &commonpb.WorkflowExecution{WorkflowId: run.GetID()},
-		Activity: &workflowservice.ResetActivityRequest_Type{Type: "act"},
-	})
-	must(t, err)
-	s.untilPending(ctx, t, run, "the attempt after the reset begins", func(a *workflowpb.PendingActivityInfo) bool { return a.GetAttempt() > 1 })
+	s.resetActivity(ctx, t, run)
+	s.untilPending(ctx, t, run, "the attempt after the reset begins", pastAttempt(1))
+
 	s.proxy.Heal()
 	code.wantRuns(ctx, t, run, 2)
 }
 
 // TestWaitOfAThousand logs what docs/outages.md says of the cost of waits. Run it alone for that.
 func TestWaitOfAThousand(t *testing.T) {
-	const n, measured = 1000, 80 * time.Second // with one round of giving back
-	var requests atomic.Int64
-	ctx, s := testContext(t), newCuttable(t, nil, beforeRequests(func(context.Context, any) { requests.Add(1) }))
-	var runs atomic.Int32
-	s.serve(t, sdkworker.Options{}, func(context.Context) error { runs.Add(1); return nil })
+	const n = 1000
+	const measured = 80 * time.Second // with one round of giving back
+	ctx := testContext(t)
+	s := newCuttable(t)
+	requests := countRequests[any](t, s.setup)
+	var code succeeding
+	s.serve(t, sdkworker.Options{}, code.act)
+
 	s.cut(ctx, t)
 	memoryBefore := memoryInUse()
 	options := attempts(1)
@@ -293,16 +306,21 @@ func TestWaitOfAThousand(t *testing.T) {
 		all = append(all, s.start(ctx, t, callActivities, calls{N: 10, Options: options, Policy: needsRedis}))
 	}
 	s.untilWaiting(ctx, t, n)
-	requestsBefore, processorBefore, memory := requests.Load(), processorTime(t), memoryInUse()-memoryBefore
+
+	megabytes := (memoryInUse() - memoryBefore) / 1e6
+	requestsBefore := requests.Load()
+	processorBefore := processorTime(t)
 	<-time.After(measured)
-	t.Logf("%d waiting attempts: %.0f requests a second, %.0f %% of a core, %d MB", n,
-		float64(requests.Load()-requestsBefore)/measured.Seconds(), 100*float64(processorTime(t)-processorBefore)/float64(measured), memory/1e6)
+	requestRate := float64(requests.Load()-requestsBefore) / measured.Seconds()
+	percentOfACore := 100 * float64(processorTime(t)-processorBefore) / float64(measured)
+	t.Logf("%d waiting attempts: %.0f requests a second, %.0f %% of a core, %d MB", n, requestRate, percentOfACore, megabytes)
+
 	s.proxy.Heal()
 	for _, run := range all {
 		must(t, run.Get(ctx, nil))
 	}
-	if runs.Load() != n {
-		t.Errorf("the code ran %d times; want %d", runs.Load(), n)
+	if got := code.runs.Load(); got != n {
+		t.Errorf("the code ran %d times; want %d", got, n)
 	}
 }
 

@@ -22,7 +22,6 @@ import (
 
 	"github.com/compozy/temporal-redis/activities"
 	"github.com/compozy/temporal-redis/interceptors"
-	"github.com/compozy/temporal-redis/notifier"
 	"github.com/compozy/temporal-redis/redisstate"
 	"github.com/compozy/temporal-redis/worker"
 )
@@ -30,7 +29,8 @@ import (
 func main() {
 	ctx := context.Background()
 	plugin := must(worker.NewPlugin(worker.Options{}))
-	switch do, args := os.Args[1], os.Args[2:]; do {
+	command, args := os.Args[1], os.Args[2:]
+	switch command {
 	case "work":
 		work(plugin, args[0])
 	case "watch":
@@ -38,7 +38,8 @@ func main() {
 	case "save":
 		open(ctx, plugin, args[0]).save(ctx, args[1])
 	case "read":
-		check(json.NewEncoder(os.Stdout).Encode(open(ctx, plugin, args[0]).read(ctx)))
+		all := open(ctx, plugin, args[0]).read(ctx)
+		check(json.NewEncoder(os.Stdout).Encode(all))
 	}
 	check(plugin.Close(ctx))
 }
@@ -114,9 +115,11 @@ func Tries(ctx workflow.Context, dir string, n int) ([]bool, error) {
 		StartToCloseTimeout: 30 * time.Second, ScheduleToCloseTimeout: 2 * time.Minute,
 		RetryPolicy: &temporal.RetryPolicy{InitialInterval: 100 * time.Millisecond, BackoffCoefficient: 1, MaximumAttempts: 3},
 	})
+	ctx = interceptors.WithPolicy(ctx, interceptors.Critical)
 	var all []workflow.Future
 	for i := range n {
-		all = append(all, workflow.ExecuteActivity(interceptors.WithPolicy(ctx, interceptors.Critical), Try, fmt.Sprint(dir, "/", i), i%2 == 0))
+		file, succeeds := fmt.Sprint(dir, "/", i), i%2 == 0
+		all = append(all, workflow.ExecuteActivity(ctx, Try, file, succeeds))
 	}
 	var succeeded []bool
 	for _, one := range all {
@@ -137,11 +140,15 @@ func Try(_ context.Context, file string, succeeds bool) error {
 
 // watch prints the events of a workflow up to its end.
 func watch(ctx context.Context, plugin *worker.Plugin, id string) {
-	subscription := must(must(plugin.Subscriber(ctx)).Subscribe(ctx, id))
+	hub := must(plugin.Subscriber(ctx))
+	subscription := must(hub.Subscribe(ctx, id))
 	fmt.Println("ready")
-	for out, event := json.NewEncoder(os.Stdout), (notifier.Event{}); !event.EndsWorkflow(); {
-		event = <-subscription.Events()
+	out := json.NewEncoder(os.Stdout)
+	for event := range subscription.Events() {
 		check(out.Encode(event))
+		if event.EndsWorkflow() {
+			return
+		}
 	}
 }
 
@@ -158,21 +165,26 @@ type host struct {
 func open(ctx context.Context, plugin *worker.Plugin, id string) host {
 	redis, options, err := plugin.Redis(ctx)
 	check(err)
-	h := host{id: id, store: must(plugin.Store(ctx)), counters: must(plugin.Counters(ctx)), session: must(must(plugin.Sessions(ctx)).Open(id))}
-	// The metadata and the session stand for the database.
-	h.states = must(redisstate.NewCache(redis, redisstate.CacheOptions[string]{Kind: "text", TTL: time.Hour, Load: func(ctx context.Context, id string) (string, error) {
-		text, err := h.store.Metadata(ctx, id)
-		return string(text), err
-	}}, options))
-	h.parts = must(redisstate.NewAggregateCache(redis, redisstate.CacheOptions[texts]{Kind: "texts", TTL: time.Hour, Load: func(ctx context.Context, _ string) (texts, error) {
-		all, err := h.session.All(ctx)
-		state := texts{Parts: map[string]string{}}
-		for text := range all {
-			state.Parts[text] = text
-		}
-		return state, err
-	}}, options))
+	sessions := must(plugin.Sessions(ctx))
+	h := host{id: id, store: must(plugin.Store(ctx)), counters: must(plugin.Counters(ctx)), session: must(sessions.Open(id))}
+	h.states = must(redisstate.NewCache(redis, redisstate.CacheOptions[string]{Kind: "text", TTL: time.Hour, Load: h.loadState}, options))
+	h.parts = must(redisstate.NewAggregateCache(redis, redisstate.CacheOptions[texts]{Kind: "texts", TTL: time.Hour, Load: h.loadParts}, options))
 	return h
+}
+
+// loadState and loadParts read the metadata and the session, which stand for the database.
+func (h host) loadState(ctx context.Context, id string) (string, error) {
+	text, err := h.store.Metadata(ctx, id)
+	return string(text), err
+}
+
+func (h host) loadParts(ctx context.Context, _ string) (texts, error) {
+	all, err := h.session.All(ctx)
+	state := texts{Parts: map[string]string{}}
+	for text := range all {
+		state.Parts[text] = text
+	}
+	return state, err
 }
 
 // texts is a state with parts.
@@ -207,14 +219,17 @@ type found struct {
 
 func (h host) read(ctx context.Context) found {
 	f := found{ByRef: map[string]string{}}
-	for text, ref := range must(h.session.All(ctx)) {
-		config := must(h.store.Get(ctx, must(redisstate.DecodeSession[redisstate.Ref](ref)).Key()))
+	for text, value := range must(h.session.All(ctx)) {
+		ref := must(redisstate.DecodeSession[redisstate.Ref](value))
+		config := must(h.store.Get(ctx, ref.Key()))
 		f.ByRef[text] = *must(redisstate.Decode[string](config))
 	}
-	f.ByID = *must(redisstate.Decode[string](must(h.store.Get(ctx, redisstate.ID(h.id)))))
+	newest := must(h.store.Get(ctx, redisstate.ID(h.id)))
+	f.ByID = *must(redisstate.Decode[string](newest))
 	f.OfWorkflow = must(h.store.Count(ctx, redisstate.Scope{Workflow: h.id}))
 	f.Metadata = string(must(h.store.Metadata(ctx, h.id)))
-	f.State, f.Parts = must(h.states.Get(ctx, h.id)), must(h.parts.Get(ctx, h.id)).Parts
+	f.State = must(h.states.Get(ctx, h.id))
+	f.Parts = must(h.parts.Get(ctx, h.id)).Parts
 	numbers := must(h.counters.Snapshot(ctx))
 	f.Counter, f.Gauge = numbers.Counters[h.id], numbers.Gauges[h.id]
 	return f

@@ -1,0 +1,42 @@
+//go:build integration
+
+package e2e
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
+)
+
+// The files in deploy/redis work as docs/deploying.md says. Their user may run every command
+// that a worker needs, and has the rules that docs/acl.md shows.
+func TestPipelineRunsOnTheConfigurationInDeploy(t *testing.T) {
+	t.Parallel()
+	ctx := testContext(t)
+	settings, err := filepath.Abs("../../deploy/redis/redis.conf")
+	must(t, err)
+	users, err := os.ReadFile("../../deploy/redis/users.acl")
+	must(t, err)
+	server := redistest.Start(t, redistest.WithConfig("include", settings), redistest.WithACLFile(strings.Split(string(users), "\n")...))
+	s := newSetup(t, server.URLFor("worker", "SECRET"))
+	s.runPipeline(ctx, t)
+	if report, err := s.plugin.Inspect(ctx); err != nil || len(report.Findings) > 0 {
+		t.Errorf("got the findings %v, %v; want none", report.Findings, err)
+	}
+	denied, err := server.ControlClient(t).Do(ctx, "acl", "log").Slice()
+	if err != nil || len(denied) > 0 {
+		t.Errorf("got the refused commands %v, %v; want none", denied, err)
+	}
+	if err := server.Client(t).Ping(ctx).Err(); err == nil {
+		t.Error("Redis answers without a password")
+	}
+	page, err := os.ReadFile("../../docs/acl.md")
+	must(t, err)
+	_, workersRules, _ := strings.Cut(string(users), "\n")
+	if !strings.Contains(string(page), "    "+workersRules) {
+		t.Error("docs/acl.md has other rules for workers")
+	}
+}
