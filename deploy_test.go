@@ -1,50 +1,45 @@
 package temporalredis_test
 
 import (
-	"io/fs"
 	"path/filepath"
-	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
 	"go.yaml.in/yaml/v3"
 )
 
-// There is no Docker, Kubernetes or Grafana in the tests: this is all that is known of
-// their files.
+// The tests have no Docker, Kubernetes or Grafana, so they can only parse the files for these.
 func TestFilesOfDeployParse(t *testing.T) {
 	t.Parallel()
-	err := filepath.WalkDir("deploy", func(file string, _ fs.DirEntry, err error) error {
-		if err != nil || !regexp.MustCompile(`\.(ya?ml|json)$`).MatchString(file) {
-			return err
+	for _, file := range filesBelow(t, "deploy") {
+		if slices.Contains([]string{".yaml", ".yml", ".json"}, filepath.Ext(file)) { // JSON is YAML
+			parseYAML(t, file, new(any))
 		}
-		var content any
-		if err := yaml.Unmarshal([]byte(read(t, file)), &content); err != nil { // JSON is YAML
-			t.Errorf("%s: %v", file, err)
-		}
-		return nil
-	})
-	if err != nil {
-		t.Fatal(err)
 	}
+}
+
+func TestComposeFileHasItsVolumesAndConfigs(t *testing.T) {
+	t.Parallel()
 	var compose struct {
 		Services map[string]struct{ Volumes []string }
 		Configs  map[string]struct{ Content string }
 	}
-	if err := yaml.Unmarshal([]byte(read(t, "deploy/compose.yaml")), &compose); err != nil {
-		t.Fatal(err)
-	}
+	parseYAML(t, "deploy/compose.yaml", &compose)
+
 	for _, service := range compose.Services {
 		for _, volume := range service.Volumes {
-			if file, _, _ := strings.Cut(volume, ":"); strings.HasPrefix(file, "./") {
-				read(t, filepath.Join("deploy", file))
+			source, _, _ := strings.Cut(volume, ":")
+			if strings.HasPrefix(source, "./") {
+				read(t, filepath.Join("deploy", source)) // fails if the file is missing
 			}
 		}
 	}
 	for name, config := range compose.Configs {
 		var content map[string]any
-		if err := yaml.Unmarshal([]byte(config.Content), &content); err != nil || len(content) == 0 {
-			t.Errorf("config %s: %v, %v", name, content, err)
+		err := yaml.Unmarshal([]byte(config.Content), &content)
+		if err != nil || len(content) == 0 {
+			t.Errorf("config %s: got %v, %v; want a YAML mapping", name, content, err)
 		}
 	}
 }
@@ -59,14 +54,16 @@ func TestEachAlertTellsWhatToDo(t *testing.T) {
 			}
 		}
 	}
-	if err := yaml.Unmarshal([]byte(read(t, "deploy/prometheus/rules.yml")), &rules); err != nil {
-		t.Fatal(err)
-	}
-	tests, page := read(t, "deploy/prometheus/rules_test.yml"), read(t, "docs/monitoring.md")
+	parseYAML(t, "deploy/prometheus/rules.yml", &rules)
+	tests := read(t, "deploy/prometheus/rules_test.yml")
+	page := read(t, "docs/monitoring.md")
+
 	for _, rule := range rules.Groups[0].Rules {
-		says := rule.Annotations
-		if says["summary"] == "" || says["description"] == "" || !strings.HasSuffix(says["runbook_url"], "/docs/monitoring.md#"+strings.ToLower(rule.Alert)) {
-			t.Errorf("%s lacks a summary, a description or the link to its paragraph", rule.Alert)
+		if rule.Annotations["summary"] == "" || rule.Annotations["description"] == "" {
+			t.Errorf("%s lacks a summary or a description", rule.Alert)
+		}
+		if link := "/docs/monitoring.md#" + anchorOf(rule.Alert); !strings.HasSuffix(rule.Annotations["runbook_url"], link) {
+			t.Errorf("%s lacks the link to %s", rule.Alert, link)
 		}
 		if !strings.Contains(page, "\n### "+rule.Alert+"\n") {
 			t.Errorf("docs/monitoring.md has no paragraph %s", rule.Alert)
@@ -74,5 +71,12 @@ func TestEachAlertTellsWhatToDo(t *testing.T) {
 		if !strings.Contains(tests, `alertname="`+rule.Alert+`"`) {
 			t.Errorf("rules_test.yml does not test %s", rule.Alert)
 		}
+	}
+}
+
+func parseYAML(t *testing.T, file string, into any) {
+	t.Helper()
+	if err := yaml.Unmarshal([]byte(read(t, file)), into); err != nil {
+		t.Fatalf("%s: %v", file, err)
 	}
 }

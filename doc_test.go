@@ -7,12 +7,13 @@ import (
 	"testing"
 )
 
-// go get notes the checksums of what the package at the root imports. What that does not
-// reach fails to build with "missing go.sum entry".
+// go get notes checksums only for the dependencies of the package at the root. A package that is
+// not among them may fail to build, with "missing go.sum entry".
 func TestAfter_go_get_of_the_module_every_package_builds(t *testing.T) {
 	t.Parallel()
-	noted := list(t, "-deps", ".")
-	for _, pkg := range list(t, "-f", `{{if ne .Name "main"}}{{.ImportPath}}{{end}}`, "./...") {
+	noted := goList(t, "-deps", ".")
+	libraries := goList(t, "-f", `{{if ne .Name "main"}}{{.ImportPath}}{{end}}`, "./...")
+	for _, pkg := range libraries {
 		if strings.Contains(pkg, "/internal/") || strings.Contains(pkg, "/examples/") {
 			continue
 		}
@@ -22,7 +23,7 @@ func TestAfter_go_get_of_the_module_every_package_builds(t *testing.T) {
 	}
 }
 
-func list(t *testing.T, args ...string) []string {
+func goList(t *testing.T, args ...string) []string {
 	t.Helper()
 	var stderr strings.Builder
 	cmd := exec.CommandContext(t.Context(), "go", append([]string{"list"}, args...)...)
