@@ -4,13 +4,14 @@
 set -eu
 export DEBIAN_FRONTEND=noninteractive LC_ALL=C NEEDRESTART_SUSPEND=1
 
+# Debian asks this program whether a new package may start its service.
 policy=/usr/sbin/policy-rc.d
 kept=$policy.kept-by-temporal-redis
 mark="# put here by temporal-redis' scripts/apt-install.sh while it installs"
 
 ours() { [ -f "$policy" ] && grep -qF "$mark" "$policy"; }
 
-# Also mends what a killed run has left.
+# Puts the machine's own policy back. It also mends what a killed run has left.
 restore() {
 	if ours; then rm -f "$policy"; fi
 	if [ -e "$kept" ] || [ -L "$kept" ]; then mv -f "$kept" "$policy"; fi
@@ -43,7 +44,8 @@ forbid_services
 update() {
 	tries=0
 	while ! apt-get -q update 9>&- 2>"$errors"; do
-		grep -q 'Could not get lock' "$errors" && [ $tries -lt 30 ] || return 1
+		grep -q 'Could not get lock' "$errors" || return 1
+		[ $tries -lt 30 ] || return 1
 		tries=$((tries + 1))
 		echo "apt's lists are locked by another process; waiting"
 		sleep 10

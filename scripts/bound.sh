@@ -2,11 +2,10 @@
 # Runs a command that ends when make ends, with all that it started.
 # usage: scripts/bound.sh COMMAND [ARG...]
 #
-# `go test` and `go run` leave their children behind when they are killed. So
-# the command gets a process group of its own; that group is ended when this
-# script is signalled (Ctrl-C, kill), and by a watcher when this script or make
-# is gone without a word (kill -9). What the tests started dies with them, see
-# internal/testinfra/procs.
+# `go test` and `go run` leave their children behind when they are killed. So the
+# command gets a process group of its own. This script ends that group when it gets
+# a signal (Ctrl-C, kill). A watcher ends it when this script or make is killed
+# (kill -9). The servers of the tests then end too, see internal/testinfra/procs.
 set -u
 set -m # background jobs get process groups
 
@@ -17,6 +16,7 @@ job=$!
 
 end_job() { kill -s "$1" -- "-$job" 2>/dev/null; }
 
+# The watcher.
 (
 	trap '' INT TERM HUP
 	while kill -0 "$make" 2>/dev/null && kill -0 $$ 2>/dev/null; do
@@ -30,12 +30,22 @@ end_job() { kill -s "$1" -- "-$job" 2>/dev/null; }
 watcher=$!
 disown
 
-for signal in INT TERM HUP; do
-	trap "end_job $signal; wait $job; kill -s KILL -- -$watcher; trap - $signal; kill -s $signal \$\$" $signal
-done
+end_watcher() { kill -s KILL -- "-$watcher" 2>/dev/null; }
+
+# Passes a signal on to the command, waits for it, and then dies of that signal.
+pass_on() {
+	end_job "$1"
+	wait "$job"
+	end_watcher
+	trap - "$1"
+	kill -s "$1" $$
+}
+trap 'pass_on INT' INT
+trap 'pass_on TERM' TERM
+trap 'pass_on HUP' HUP
 
 wait "$job"
 code=$?
-kill -s KILL -- "-$watcher" 2>/dev/null
+end_watcher
 end_job TERM # nothing of the group outlives the command
 exit $code

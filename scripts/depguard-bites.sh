@@ -1,7 +1,6 @@
 #!/usr/bin/env bash
-# Shows that each rule of depguard in .golangci.yml bites: a copy of the tree gets a
-# package with a forbidden import for each, and the linter has to refuse every one by
-# that rule's name.
+# Shows that each rule of depguard in .golangci.yml works. It adds packages with forbidden
+# imports to a copy of the tree, and the linter has to refuse each by the name of its rule.
 # usage: scripts/depguard-bites.sh   (after make deps-lint)
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -14,8 +13,8 @@ cd "$copy"
 module=github.com/compozy/temporal-redis
 wanted=()
 
-# bites RULE DIRECTORY IMPORT [FILE]: in a package of its own below the directory, as
-# the compiler itself refuses most of these imports in the directory's (a cycle).
+# bites RULE DIRECTORY IMPORT [FILE] adds a package with the import below the directory. In the
+# directory's own package, most of these imports would be cycles, which do not compile.
 bites() {
 	local dir=$2/badimport${#wanted[@]} file=${4:-bad_import.go}
 	mkdir -p "$dir"

@@ -1,6 +1,6 @@
 #!/bin/sh
-# Installs what is missing of: redis-server postgresql cc prometheus chromium.
-# usage: scripts/deps.sh [NAME...]
+# Installs what is missing of the named programs.
+# usage: scripts/deps.sh [redis-server] [postgresql] [cc] [prometheus] [chromium]
 # When nothing is missing it takes a moment and touches neither network nor apt.
 set -eu
 cd "$(dirname "$0")/.."
@@ -10,7 +10,7 @@ fail() {
 	exit 1
 }
 
-# install_with_apt PACKAGE...; the reason why not is in $refusal.
+# install_with_apt PACKAGE...: if it fails, $refusal says why.
 install_with_apt() {
 	echo "installing by apt: $*"
 	if [ "$(id -u)" -eq 0 ]; then
@@ -37,11 +37,9 @@ install_with_apt() {
 debian_packages() {
 	for name in $missing; do
 		case $name in
-		redis-server) echo redis-server ;;
-		postgresql) echo postgresql ;;
-		prometheus) echo prometheus ;;
 		chromium) echo chromium fonts-dejavu-core ;;
 		cc) echo gcc libc6-dev ;;
+		*) echo "$name" ;;
 		esac
 	done
 }

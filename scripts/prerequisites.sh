@@ -1,5 +1,5 @@
 #!/bin/sh
-# What `make` cannot install: git and Go. One line of remedy each.
+# Checks for git and Go, which `make` cannot install, and names the remedy if one is missing.
 set -eu
 
 fail() {

@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# Tries the set-up in bare Debian roots: for each suite, as root, as a user with
-# passwordless sudo, and as a user without, who has to be told what is missing. The very
-# first case starts with empty Go caches and runs `make test`; the others find what it
-# built and install only. Needs root; uses chroot, so it belongs on a machine that may be
-# thrown away.
+# Tries the set-up in bare Debian roots. For each suite it runs three cases: as root, as a user
+# with passwordless sudo, and as a user without sudo, whom make has to tell what is missing.
+# The very first case starts with empty Go caches and runs `make test`; the others reuse the
+# caches and only install. The script needs root and uses chroot, so run it on a machine that
+# you can throw away.
 #
 # usage: scripts/setup-matrix.sh [SUITE...]        (default: stable oldstable)
 #   CASES="root sudo nosudo"   which of the three
@@ -60,7 +60,7 @@ in_root() { # ROOT USER COMMAND
 		/bin/bash -c "cd ~ && $3"
 }
 
-# A bare root with git, make, sudo's package only where asked for, and Go.
+# Makes a bare root with git, make and Go.
 make_base() { # SUITE
 	local base=$roots/$1-base
 	[ ! -e "$base/ready" ] || return 0
@@ -108,7 +108,7 @@ run_case() { # SUITE CASE STEPS
 	in_root "$root" "$user" "cd temporal-redis && $steps" >"$log" 2>&1 </dev/null || code=$?
 	verdict="exit $code"
 	if [ "$kind" = nosudo ]; then
-		grep -q 'apt-get install' "$log" && [ $code -ne 0 ] || verdict+=", NOT TOLD WHAT TO INSTALL"
+		if [ $code -eq 0 ] || ! grep -q 'apt-get install' "$log"; then verdict+=", NOT TOLD WHAT TO INSTALL"; fi
 	elif [ $code -ne 0 ]; then
 		verdict+=", FAILED"
 	fi
@@ -121,7 +121,7 @@ run_case() { # SUITE CASE STEPS
 	done
 	[ -z "$left" ] || verdict+=", LEFT RUNNING: $left"
 	printf '%-10s %-7s %4d s  %s: %s\n' "$suite" "$kind" $((SECONDS - started)) "$steps" "$verdict"
-	case $verdict in *[A-Z][A-Z]*)
+	case $verdict in *[A-Z][A-Z]*) # each fault above is in capitals
 		failed=1
 		tail -n 30 "$log" | sed 's/^/    /'
 		;;

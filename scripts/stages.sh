@@ -4,9 +4,9 @@
 # usage: scripts/stages.sh [-k] TARGET...   (from make)
 set -uo pipefail
 
-keep=
+keep_going=
 if [ "$1" = -k ]; then
-	keep=yes
+	keep_going=yes
 	shift
 fi
 failed=""
@@ -16,7 +16,10 @@ for target in "$@"; do
 	start=$SECONDS
 	"${MAKE:-make}" --no-print-directory "$target" || failed+=" $target"
 	times+=$(printf '%5d s  %s' $((SECONDS - start)) "$target")$'\n'
-	[ -z "$failed" ] || [ -n "$keep" ] || break
+	if [ -n "$failed" ] && [ -z "$keep_going" ]; then break; fi
 done
 printf '\n%s%5d s  in all\n' "$times" $((SECONDS - begun))
-[ -z "$failed" ] || { echo "failed:$failed" && exit 1; }
+if [ -n "$failed" ]; then
+	echo "failed:$failed"
+	exit 1
+fi

@@ -12,15 +12,15 @@ groups:
           runbook_url: https://github.com/compozy/temporal-redis/blob/main/docs/monitoring.md#temporalredisaway
 
       - alert: TemporalRedisUnstable
-        expr: max by (job, client) (sum without (reason) (increase(redis_outages_total[1h]))) > 3.5 # increase() makes a little more of 3
+        expr: max by (job, client) (sum without (reason) (increase(redis_outages_total[1h]))) > 3.5 # not 3: increase() extrapolates
         labels: { severity: warning }
         annotations:
           summary: "Redis ({{ $labels.client }}) went away {{ $value | printf \"%.0f\" }} times within an hour for a process of {{ $labels.job }}"
           description: "Check the network, the server's restarts and its fail-overs."
           runbook_url: https://github.com/compozy/temporal-redis/blob/main/docs/monitoring.md#temporalredisunstable
 
-      # A read that the memory cannot answer goes on to Redis and counts there.
-      # Few misses are no matter, whatever their share.
+      # Misses of the near cache do not count: such a read asks Redis, and counts there.
+      # Fewer than 100 misses raise no alert, whatever their share.
       - alert: TemporalRedisCacheMisses
         expr: |
           sum by (job) (rate(redis_cache_hits[10m]))
@@ -79,7 +79,7 @@ groups:
           description: "Raise PoolSize, unless Redis is slow: then connections are in use for longer than they should be."
           runbook_url: https://github.com/compozy/temporal-redis/blob/main/docs/monitoring.md#temporalredispoolexhausted
 
-      # BZPOPMIN waits by intent.
+      # BZPOPMIN is left out, because it is meant to block.
       - alert: TemporalRedisSlow
         expr: |
           histogram_quantile(0.99, sum by (job, op, le)

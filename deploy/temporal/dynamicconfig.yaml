@@ -7,7 +7,7 @@
 history.transferProcessorMaxPollRPS:
   - value: 2000
 
-# Workers get the activities that their own workflows schedule with the answer, without a poll.
-# The default from server 1.32.
+# A worker gets the activities that its workflows schedule at once, without a poll.
+# This is the default from server 1.32 on.
 system.enableActivityEagerExecution:
   - value: true
