@@ -27,27 +27,22 @@ func TestContracts_on_every_backend(t *testing.T) {
 		redistest.WithSentinelPassword("watch"), redistest.WithMutualTLS())
 	cluster := redistest.StartCluster(t, redistest.WithPassword("p/@:w"), redistest.WithUser("worker", clusterRules...))
 	tlsCluster := redistest.StartCluster(t, redistest.WithTLS())
-	trusted := func(c *redistest.Certificates) redisstate.TLSOptions { return redisstate.TLSOptions{CAFile: c.CAFile} }
-	mutualTLS := trusted(mutual.Certificates())
-	mutualTLS.CertFile, mutualTLS.KeyFile = mutual.Certificates().ClientCertFile, mutual.Certificates().ClientKeyFile
 	for _, sentinel := range sentinels.Sentinels() {
 		createUser(t, sentinel, "watcher", sentinelRules...)
 	}
 	t.Cleanup(func() { // the client does not report what a sentinel denied
 		for _, sentinel := range sentinels.Sentinels() {
-			if denied, err := sentinel.ControlClient(t).Do(context.Background(), "acl", "log").Slice(); err != nil || len(denied) > 0 {
+			denied, err := sentinel.ControlClient(t).Do(context.Background(), "acl", "log").Slice()
+			if err != nil || len(denied) > 0 {
 				t.Errorf("%s: got denials %v, %v; want none", sentinel.Addr(), denied, err)
 			}
 		}
 	})
-	certificates := sentinels.Certificates()
-	sentinelTLS := trusted(certificates)
-	sentinelTLS.CertFile, sentinelTLS.KeyFile = certificates.ClientCertFile, certificates.ClientKeyFile
 
 	sentinelOptions := redisstate.Options{
-		URL: sentinels.URL(), SentinelUsername: "watcher", SentinelPassword: "watcher-secret", TLS: sentinelTLS,
+		URL: sentinels.URL(), SentinelUsername: "watcher", SentinelPassword: "watcher-secret", TLS: withClientCertificate(sentinels.Certificates()),
 	}
-	clusterOptions := redisstate.Options{URL: tlsCluster.URL(), TLS: trusted(tlsCluster.Certificates())}
+	clusterOptions := redisstate.Options{URL: tlsCluster.URL(), TLS: trusting(tlsCluster.Certificates())}
 	testAll := func(t *testing.T, o redisstate.Options) {
 		testConfigs(t, o)
 		testSessions(t, o)
@@ -58,8 +53,8 @@ func TestContracts_on_every_backend(t *testing.T) {
 	}{
 		"TCP":                           {redisstate.Options{URL: plain.URL()}, testAll},
 		"unix socket":                   {redisstate.Options{URL: plain.UnixURL()}, testAll},
-		"TLS":                           {redisstate.Options{URL: encrypted.URL(), TLS: trusted(encrypted.Certificates())}, testAll},
-		"mutual TLS":                    {redisstate.Options{URL: mutual.URL(), TLS: mutualTLS}, testAll},
+		"TLS":                           {redisstate.Options{URL: encrypted.URL(), TLS: trusting(encrypted.Certificates())}, testAll},
+		"mutual TLS":                    {redisstate.Options{URL: mutual.URL(), TLS: withClientCertificate(mutual.Certificates())}, testAll},
 		"least-privilege user":          {redisstate.Options{URL: plain.URLFor("worker", "worker-secret")}, testConfigs},
 		"least-privilege session user":  {redisstate.Options{URL: plain.URLFor("state", "state-secret")}, testSessions},
 		"Sentinel, mutual TLS":          {sentinelOptions, testAll},
@@ -80,6 +75,14 @@ func TestContracts_on_every_backend(t *testing.T) {
 			return contract.ConfigStoreOnRedis(tb, func(tb testing.TB) redis.UniversalClient { return dial(tb, options) })
 		})
 	})
+}
+
+func trusting(c *redistest.Certificates) redisstate.TLSOptions {
+	return redisstate.TLSOptions{CAFile: c.CAFile}
+}
+
+func withClientCertificate(c *redistest.Certificates) redisstate.TLSOptions {
+	return redisstate.TLSOptions{CAFile: c.CAFile, CertFile: c.ClientCertFile, KeyFile: c.ClientKeyFile}
 }
 
 // testConfigs runs the contract of ConfigStore.

@@ -80,81 +80,73 @@ func (h *history) read(c *Cache[parts], id string) error {
 	return nil
 }
 
-// Ways to change a state, chosen at random. After a late commit, reads go to the database until
-// the mark of the change expires.
+// changeKind is a way to change a state.
+type changeKind int
+
 const (
-	invalidated = iota
+	invalidated changeKind = iota
 	changed
 	rolledBack
-	committedLate
+	committedLate // then reads go to the database until the mark of the change expires
 )
 
-func (h *history) change(c *Cache[parts], id, part string, how int) {
-	var commit int64
+// change changes a part of a state through a cache. If that returns nil, reads have to see the commit.
+func (h *history) change(c *Cache[parts], id, part string, kind changeKind) {
 	ctx := h.t.Context()
-	if how == invalidated {
+	var commit int64
+	var err error
+	if kind == invalidated {
 		commit = h.commit(id, part)
-		if c.Invalidate(ctx, id) == nil {
-			raise(h.acked[id], commit)
-		}
-		return
+		err = c.Invalidate(ctx, id)
+	} else {
+		err = c.engine.Change(ctx, []string{id}, func(context.Context) error {
+			switch kind {
+			case rolledBack:
+				return fmt.Errorf("conflict: %w", ErrRolledBack)
+			case committedLate:
+				h.late.Go(func() { h.commitLate(id, part) })
+				return errors.New("connection lost in COMMIT")
+			}
+			commit = h.commit(id, part)
+			return nil
+		})
 	}
-	if c.engine.Change(ctx, []string{id}, func(context.Context) error {
-		switch how {
-		case rolledBack:
-			return fmt.Errorf("conflict: %w", ErrRolledBack)
-		case committedLate:
-			h.late.Go(func() {
-				for range 1000 {
-					runtime.Gosched()
-				}
-				raise(h.acked[id], h.commit(id, part))
-			})
-			return errors.New("connection lost in COMMIT")
-		}
-		commit = h.commit(id, part)
-		return nil
-	}) == nil {
+	if err == nil {
 		raise(h.acked[id], commit)
 	}
 }
 
-// run lets writers and readers use the caches concurrently, and calls fault now and then. A fault
-// that loses acknowledged writes may hide a commit in doubt from others.
-func (h *history) run(fault func(), losesWrites bool) {
-	const writers, readers, changes = 4, 6, 200
+func (h *history) commitLate(id, part string) {
+	for range 1000 {
+		runtime.Gosched()
+	}
+	raise(h.acked[id], h.commit(id, part))
+}
+
+// fault disturbs Redis during a run. The zero value is none.
+type fault struct {
+	inject func()
+	// losesWrites means that Redis may forget a commit in doubt, so the run makes no such commits.
+	losesWrites bool
+}
+
+// run lets writers and readers use the caches concurrently.
+func (h *history) run(f fault) {
+	const writers, readers = 4, 6
+	const writerSeed, readerSeed = 1, 2
 	var writing, reading sync.WaitGroup
 	var done atomic.Bool
-	for n := range writers {
-		writing.Go(func() {
-			random := rand.New(rand.NewPCG(1, uint64(n)))
-			for i := range changes {
-				how := random.IntN(committedLate)
-				if !losesWrites && i > changes*9/10 && random.IntN(4) == 0 {
-					how = committedLate
-				}
-				h.change(h.caches[random.IntN(len(h.caches))], h.ids[random.IntN(len(h.ids))], strconv.Itoa(random.IntN(3)), how)
-				if fault != nil && i%50 == 49 {
-					fault()
-				}
-			}
-		})
+	for n := range uint64(writers) {
+		writing.Go(func() { h.keepChanging(rand.New(rand.NewPCG(writerSeed, n)), f) })
 	}
-	for n := range readers {
-		reading.Go(func() {
-			random := rand.New(rand.NewPCG(2, uint64(n)))
-			for !done.Load() {
-				if err := h.read(h.caches[random.IntN(len(h.caches))], h.ids[random.IntN(len(h.ids))]); err != nil {
-					h.t.Error(err)
-					return
-				}
-			}
-		})
+	for n := range uint64(readers) {
+		reading.Go(func() { h.keepReading(rand.New(rand.NewPCG(readerSeed, n)), &done) })
 	}
 	writing.Wait()
 	h.late.Wait()
 	done.Store(true)
 	reading.Wait()
+
 	var hits float64
 	for _, c := range h.caches {
 		hits += hitsOf(c)
@@ -163,6 +155,33 @@ func (h *history) run(fault func(), losesWrites bool) {
 		h.t.Error("got no hits; want some")
 	}
 }
+
+// keepChanging makes random changes, and injects the fault now and then.
+func (h *history) keepChanging(random *rand.Rand, f fault) {
+	const changes, changesPerFault = 200, 50
+	for i := range changes {
+		kind := pick(random, []changeKind{invalidated, changed, rolledBack})
+		nearTheEnd := i > changes*9/10 // earlier, a late commit would leave nothing cached to test
+		if !f.losesWrites && nearTheEnd && random.IntN(4) == 0 {
+			kind = committedLate
+		}
+		h.change(pick(random, h.caches), pick(random, h.ids), pick(random, []string{"0", "1", "2"}), kind)
+		if f.inject != nil && (i+1)%changesPerFault == 0 {
+			f.inject()
+		}
+	}
+}
+
+func (h *history) keepReading(random *rand.Rand, done *atomic.Bool) {
+	for !done.Load() {
+		if err := h.read(pick(random, h.caches), pick(random, h.ids)); err != nil {
+			h.t.Error(err)
+			return
+		}
+	}
+}
+
+func pick[T any](random *rand.Rand, from []T) T { return from[random.IntN(len(from))] }
 
 // raise sets n to v, unless n is larger.
 func raise(n *atomic.Int64, v int64) {
@@ -177,5 +196,5 @@ func raise(n *atomic.Int64, v int64) {
 func TestCache_returns_no_state_from_before_a_finished_change(t *testing.T) {
 	t.Parallel()
 	server := newServer(t)
-	historyOf(t, newClient(t, server), newClient(t, server)).run(nil, false)
+	historyOf(t, newClient(t, server), newClient(t, server)).run(fault{})
 }

@@ -11,7 +11,7 @@ import (
 
 func TestCache_returns_no_state_from_before_a_finished_change_on_redis_server(t *testing.T) {
 	t.Parallel()
-	for name, fault := range map[string][]any{
+	for name, command := range map[string][]any{
 		"no fault":           nil,
 		"connections killed": {"client", "kill", "type", "normal", "skipme", "no"},
 		"flush":              {"flushall"},
@@ -20,13 +20,13 @@ func TestCache_returns_no_state_from_before_a_finished_change_on_redis_server(t 
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			server := redistest.Start(t)
-			var inject func()
-			if fault != nil {
+			f := fault{losesWrites: name == "flush"}
+			if command != nil {
 				control := server.Client(t)
 				// "client kill" kills this connection too, so it returns an error.
-				inject = func() { _ = control.Do(t.Context(), fault...).Err() }
+				f.inject = func() { _ = control.Do(t.Context(), command...).Err() }
 			}
-			historyOf(t, server.Client(t), server.Client(t)).run(inject, name == "flush")
+			historyOf(t, server.Client(t), server.Client(t)).run(f)
 		})
 	}
 }
@@ -36,22 +36,20 @@ func TestCache_answers_while_Redis_refuses_writes(t *testing.T) {
 	t.Parallel()
 	host, port, _ := strings.Cut(silentServer(t), ":")
 	for name, test := range map[string]struct {
-		fault []any
-		loads int
+		fault           []any
+		loadsOfTwoReads int
 	}{
-		"full":        {[]any{"config", "set", "maxmemory", "1"}, 1},
-		"no replicas": {[]any{"config", "set", "min-replicas-to-write", "1"}, 1},
-		"a replica":   {[]any{"replicaof", host, port}, 2},
+		"full":        {fault: []any{"config", "set", "maxmemory", "1"}, loadsOfTwoReads: 1},
+		"no replicas": {fault: []any{"config", "set", "min-replicas-to-write", "1"}, loadsOfTwoReads: 1},
+		"a replica":   {fault: []any{"replicaof", host, port}, loadsOfTwoReads: 2},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			server, r := redistest.Start(t), newRows("a")
-			c := cacheOf(t, server.Client(t), CacheOptions[parts]{Load: r.load}, quiet())
+			c := r.newCache(t, server.Client(t))
 			r.wantRead(t, c, read{version: 1, loadsSoFar: 1})
-			if err := server.ControlClient(t).Do(t.Context(), test.fault...).Err(); err != nil {
-				t.Fatal(err)
-			}
-			r.wantRead(t, c, read{version: 1, loadsSoFar: test.loads})
+			must(t, server.ControlClient(t).Do(t.Context(), test.fault...).Err())
+			r.wantRead(t, c, read{version: 1, loadsSoFar: test.loadsOfTwoReads})
 		})
 	}
 }
@@ -59,9 +57,10 @@ func TestCache_answers_while_Redis_refuses_writes(t *testing.T) {
 // The ACL rules are those of docs/acl.md.
 func TestCache_needs_only_the_documented_ACL_rules(t *testing.T) {
 	t.Parallel()
-	server := redistest.Start(t, redistest.WithUser("worker", "on", ">worker-secret", "resetkeys", "~temporal-redis:*", "resetchannels", "-@all",
-		"+ping", "+get", "+set", "+pexpire", "+del", "+zadd", "+zremrangebyscore", "+zrem", "+multi", "+exec", "+mget", "+zcount", "+hset", "+hgetall"))
-	historyOf(t, connect(t, Options{URL: server.URLFor("worker", "worker-secret")}).Client()).run(nil, false)
+	const rules = "on >worker-secret resetkeys ~temporal-redis:* resetchannels -@all " +
+		"+ping +get +set +pexpire +del +zadd +zremrangebyscore +zrem +multi +exec +mget +zcount +hset +hgetall"
+	server := redistest.Start(t, redistest.WithUser("worker", strings.Fields(rules)...))
+	historyOf(t, connect(t, Options{URL: server.URLFor("worker", "worker-secret")}).Client()).run(fault{})
 	if denied, err := server.ControlClient(t).Do(t.Context(), "acl", "log").Slice(); err != nil || len(denied) > 0 {
 		t.Errorf("got the refused commands %v, %v; want none", denied, err)
 	}

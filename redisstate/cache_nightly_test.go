@@ -11,5 +11,5 @@ import (
 func TestCache_returns_no_state_from_before_a_finished_change_on_Cluster(t *testing.T) {
 	t.Parallel()
 	cluster := redistest.StartCluster(t)
-	historyOf(t, connect(t, Options{URL: cluster.URL()}).Client(), connect(t, Options{URL: cluster.URL()}).Client()).run(nil, false)
+	historyOf(t, connect(t, Options{URL: cluster.URL()}).Client(), connect(t, Options{URL: cluster.URL()}).Client()).run(fault{})
 }

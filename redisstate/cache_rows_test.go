@@ -2,7 +2,6 @@ package redisstate
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"sync"
@@ -49,16 +48,21 @@ func (r *rows) load(_ context.Context, id string) (parts, error) {
 func (r *rows) write(id string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.states[id] = parts{Head: r.states[id].Head + 1, Parts: map[string]int{"x": r.states[id].Head + 1, "y": 1}}
+	version := r.states[id].Head + 1
+	r.states[id] = parts{Head: version, Parts: map[string]int{"x": version, "y": 1}}
+}
+
+// newCache returns a cache of the rows, with default options.
+func (r *rows) newCache(t testing.TB, client redis.UniversalClient) *Cache[parts] {
+	t.Helper()
+	return cacheOf(t, client, CacheOptions[parts]{Load: r.load}, quiet())
 }
 
 func cacheOf(t testing.TB, client redis.UniversalClient, c CacheOptions[parts], o Options) *Cache[parts] {
 	t.Helper()
 	c.Kind = "workflow"
 	cache, err := NewCache(client, c, o)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	cache.engine.Wait = time.Minute // a busy machine is not an outage
 	t.Cleanup(func() { _ = cache.Close() })
 	return cache
@@ -84,15 +88,21 @@ func hitsOf(c *Cache[parts]) float64 {
 	return testutil.ToFloat64(c.metrics.CacheHits.WithLabelValues(telemetry.CacheState))
 }
 
-// changeRow writes the row a in a change whose commit returns err.
-func changeRow(t *testing.T, c *Cache[parts], r *rows, err error) {
+// change writes the row a, and tells the cache.
+func (r *rows) change(t *testing.T, c *Cache[parts]) {
 	t.Helper()
-	ch := c.Changes()
-	PutPart(ch, "a", "x", 1)
-	if got := ch.Commit(t.Context(), func(context.Context) error {
+	changes := c.Changes()
+	PutPart(changes, "a", "x", 1)
+	err := changes.Commit(t.Context(), func(context.Context) error {
 		r.write("a")
-		return err
-	}); !errors.Is(got, err) {
-		t.Errorf("got %v for the change; want %v", got, err)
+		return nil
+	})
+	if err != nil {
+		t.Errorf("got %v for the change; want nil", err)
 	}
+}
+
+// changeWith calls Cache.Change for the row a.
+func changeWith(ctx context.Context, c *Cache[parts], commit func() error) error {
+	return c.Change(ctx, []string{"a"}, func(context.Context) (map[string]parts, error) { return nil, commit() })
 }

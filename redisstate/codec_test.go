@@ -4,20 +4,26 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
+	"math"
+	"reflect"
+	"strconv"
+	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 )
 
 // countingCodec keeps numbers as json.Number and counts its calls.
 type countingCodec struct{ marshals, unmarshals atomic.Int64 }
 
-func (e *countingCodec) Marshal(v any) ([]byte, error) {
-	e.marshals.Add(1)
+func (c *countingCodec) Marshal(v any) ([]byte, error) {
+	c.marshals.Add(1)
 	return json.Marshal(v)
 }
 
-func (e *countingCodec) Unmarshal(data []byte, v any) error {
-	e.unmarshals.Add(1)
+func (c *countingCodec) Unmarshal(data []byte, v any) error {
+	c.unmarshals.Add(1)
 	d := json.NewDecoder(bytes.NewReader(data))
 	d.UseNumber()
 	return d.Decode(v)
@@ -28,11 +34,6 @@ func TestCodec_encodes_and_decodes_every_value(t *testing.T) {
 	t.Parallel()
 	type values = map[string]any
 	client := newClient(t, newServer(t))
-	with := func(e *countingCodec) Options {
-		o := quiet()
-		o.Codec, o.NearCacheBytes = e, -1
-		return o
-	}
 	for name, use := range map[string]func(ctx context.Context, o Options) (values, error){
 		"Typed": func(ctx context.Context, o Options) (values, error) {
 			typed := For[values](newStore(t, client, o))
@@ -56,7 +57,8 @@ func TestCodec_encodes_and_decodes_every_value(t *testing.T) {
 			if err != nil {
 				return nil, err
 			}
-			return v, config.Unmarshal(&v)
+			err = config.Unmarshal(&v)
+			return v, err
 		},
 		"Session": func(ctx context.Context, o Options) (values, error) {
 			session := openSession(t, newSessions(t, client, o), "run")
@@ -81,13 +83,126 @@ func TestCodec_encodes_and_decodes_every_value(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			var codec countingCodec
-			got, err := use(t.Context(), with(&codec))
-			if n, ok := got["n"].(json.Number); err != nil || !ok || n != "1" {
+			o := quiet()
+			o.Codec = &codec
+			o.NearCacheBytes = noNearCache
+			got, err := use(t.Context(), o)
+			if err != nil || got["n"] != json.Number("1") {
 				t.Errorf("got %#v, %v; want n as json.Number", got, err)
 			}
 			if codec.marshals.Load() == 0 || codec.unmarshals.Load() == 0 {
 				t.Errorf("got %d calls of Marshal and %d of Unmarshal; want some", codec.marshals.Load(), codec.unmarshals.Load())
 			}
 		})
+	}
+}
+
+// leakyValue returns its content in errors.
+type leakyValue struct{ Secret string }
+
+func (p leakyValue) MarshalJSON() ([]byte, error) {
+	return nil, errors.New("cannot marshal " + p.Secret)
+}
+
+func (p *leakyValue) UnmarshalJSON(text []byte) error {
+	return errors.New("cannot unmarshal " + string(text))
+}
+
+func TestCodec_errors_contain_the_cause_but_no_values(t *testing.T) {
+	t.Parallel()
+	const canary = "C4n4ry"
+	config, err := NewConfig("a", "", map[string]any{"n": canary, "list": []any{1, canary}})
+	must(t, err)
+	wrongField := errorOf(Decode[struct{ N int }](config))
+
+	for name, test := range map[string]struct{ got, want error }{
+		"marshal":                      {errorOf(NewConfig("a", "", leakyValue{canary})), ErrInvalidValue},
+		"infinite":                     {errorOf(NewConfig("a", "", math.Inf(1))), ErrInvalidValue},
+		"a text that is not UTF-8":     {errorOf(NewConfig("a", "", canary+"\xff")), ErrInvalidValue},
+		"decode":                       {errorOf(Decode[leakyValue](config)), ErrCorrupt},
+		"wrong type":                   {errorOf(Decode[[]int](config)), ErrCorrupt},
+		"wrong type of field":          {wrongField, ErrCorrupt},
+		"custom field":                 {errorOf(Decode[struct{ List []time.Time }](config)), ErrCorrupt},
+		"decode the zero Config":       {errorOf(Decode[doc](Config{})), ErrNotFound},
+		"unmarshal":                    {config.Unmarshal(new(leakyValue)), ErrCorrupt},
+		"unmarshal into nothing":       {config.Unmarshal(nil), ErrInvalidValue},
+		"unmarshal into a nil pointer": {config.Unmarshal((*doc)(nil)), ErrInvalidValue},
+		"unmarshal into a value":       {config.Unmarshal(doc{}), ErrInvalidValue},
+		"unmarshal the zero Config":    {Config{}.Unmarshal(new(doc)), ErrNotFound},
+	} {
+		if !errors.Is(test.got, test.want) || strings.Contains(test.got.Error(), canary) {
+			t.Errorf("%s: got %v; want %v without the value", name, test.got, test.want)
+		}
+	}
+
+	_, hasCause := errors.AsType[*json.UnmarshalTypeError](wrongField)
+	if !hasCause || !strings.Contains(wrongField.Error(), "because of field N (int)") {
+		t.Errorf("got %v; want it to wrap the cause and name the field N", wrongField)
+	}
+}
+
+type shape interface{ Area() int }
+
+type square struct{ Side int }
+
+func (s square) Area() int { return s.Side * s.Side }
+
+// money has methods that encoding/json uses for writing only.
+type money struct{ cents int }
+
+func (m money) MarshalText() ([]byte, error) { return []byte(strconv.Itoa(m.cents)), nil }
+
+// A value that could be saved but not read is refused, and the message names the field.
+func TestValues_are_read_as_the_type_that_was_saved_or_refused(t *testing.T) {
+	t.Parallel()
+	type drawing struct {
+		Name   string           `json:"name"`
+		Shapes []shape          `json:"shapes"`
+		Prices map[string]money `json:"prices"`
+		Last   error            `json:"last"`
+		Detail any
+	}
+	for name, test := range map[string]struct {
+		value any
+		want  string // in the error; empty means that it can be read
+	}{
+		"interfaces without a value":  {value: drawing{Name: "a"}},
+		"an interface":                {drawing{Shapes: []shape{square{1}}}, "field shapes (redisstate.shape) could not be read back"},
+		"an error":                    {&drawing{Last: errors.New("away")}, "last (errors.errorString)"},
+		"a type that is only written": {drawing{Prices: map[string]money{"a": {1}}}, "field prices (redisstate.money)"},
+		"a value of any type":         {value: drawing{Detail: map[string]any{"a": 1.5}}},
+	} {
+		config, err := NewConfig("a", "", test.value)
+		if test.want != "" {
+			if !errors.Is(err, ErrInvalidValue) || !strings.Contains(err.Error(), test.want) {
+				t.Errorf("%s: got %v; want ErrInvalidValue with %q", name, err, test.want)
+			}
+			continue
+		}
+		if err != nil {
+			t.Errorf("%s: got %v", name, err)
+			continue
+		}
+		back := reflect.New(reflect.TypeOf(test.value))
+		if err := config.Unmarshal(back.Interface()); err != nil {
+			t.Errorf("%s: got %v from %s", name, err, config.JSON())
+		}
+		if again, err := NewConfig("a", "", back.Elem().Interface()); err != nil || again.Ref != config.Ref {
+			t.Errorf("%s: got %s, %v; want %s", name, again.JSON(), err, config.JSON())
+		}
+	}
+}
+
+// Some codecs put map keys into the path of a field, for example encoding/json/v2. Map keys may be
+// secret.
+func TestFaultyField_names_fields_but_no_map_keys(t *testing.T) {
+	t.Parallel()
+	type task struct{ Steps map[string]int }
+	wrong := &json.UnmarshalTypeError{Type: reflect.TypeFor[int](), Field: "Steps.C4n4ry"}
+	if got := faultyField(reflect.TypeFor[**task](), wrong); got != "a part of field Steps (int)" {
+		t.Errorf("in a struct: got %q; want the field", got)
+	}
+	if got := faultyField(reflect.TypeFor[map[string]task](), wrong); got != "" {
+		t.Errorf("in a map: got %q; want nothing", got)
 	}
 }

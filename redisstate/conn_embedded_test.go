@@ -12,38 +12,28 @@ func TestEmbedded_is_shared_by_name_until_its_last_connection_closes(t *testing.
 	t.Parallel()
 	url := "embedded://" + t.Name()
 	realTLS := TLSOptions{Mode: TLSOn, CAFile: "/no/such/file"} // an embedded Redis ignores these
-	one, two := connect(t, Options{URL: url}), connect(t, Options{URL: url, TLS: realTLS, SentinelMaster: "m"})
+	one := connect(t, Options{URL: url})
+	two := connect(t, Options{URL: url, TLS: realTLS, SentinelMaster: "m"})
 	other := connect(t, Options{URL: url + "-other"})
 	for _, conn := range []*Conn{one, two, other} {
-		if err := conn.Check(t.Context()); err != nil {
-			t.Fatal(err)
-		}
+		must(t, conn.Check(t.Context()))
 	}
 	if one.Endpoint() != url {
 		t.Errorf("got endpoint %s; want %s", one.Endpoint(), url)
 	}
-	set := func(c *Conn, value string) {
-		t.Helper()
-		if err := c.Client().Set(t.Context(), "k", value, 0).Err(); err != nil {
-			t.Fatal(err)
-		}
-	}
+
 	get := func(c *Conn) string { return c.Client().Get(t.Context(), "k").Val() }
-	set(one, "mine")
+	must(t, one.Client().Set(t.Context(), "k", "mine", time.Hour).Err())
 	if get(two) != "mine" || get(other) != "" {
 		t.Fatalf("got %q from the same name and %q from another; want mine and nothing", get(two), get(other))
 	}
 	for range 2 { // the second Close has no effect
-		if err := one.Close(); err != nil {
-			t.Fatal(err)
-		}
+		must(t, one.Close())
 	}
 	if get(two) != "mine" {
 		t.Fatal("the data was lost when the first connection closed")
 	}
-	if err := two.Close(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, two.Close())
 	if again := connect(t, Options{URL: url}); get(again) != "" {
 		t.Fatal("the data still exists after the last connection closed")
 	}

@@ -27,19 +27,19 @@ const (
 )
 
 // watch returns a connection whose health is watched and up.
-func watch(t *testing.T, url string, change ...func(*redisstate.Options)) (*redisstate.Conn, *telemetrytest.Log) {
+func watch(t *testing.T, o redisstate.Options) (*redisstate.Conn, *telemetrytest.Log) {
 	t.Helper()
-	o := redisstate.Options{URL: url, Name: "configs"}
-	for _, do := range change {
-		do(&o)
-	}
+	o.Name = "configs"
 	conn, log := newConn(t, o)
 	conn.Health().Start()
-	await(t, conn, redisstate.HealthUp, "", discovery)
+	await(t, conn, redisstate.HealthUp, anyReason, discovery)
 	return conn, log
 }
 
-// await waits for a state and, if given, a reason. It returns how long that took.
+// anyReason lets await accept a state with any reason.
+const anyReason = ""
+
+// await waits for a state with a reason. It returns how long that took.
 func await(t *testing.T, conn *redisstate.Conn, want redisstate.HealthState, reason string, within time.Duration) time.Duration {
 	t.Helper()
 	began := time.Now()
@@ -47,7 +47,7 @@ func await(t *testing.T, conn *redisstate.Conn, want redisstate.HealthState, rea
 	defer again.Stop()
 	for {
 		s := conn.Health().Status()
-		if s.State == want && (reason == "" || s.Reason == reason) {
+		if s.State == want && (reason == anyReason || s.Reason == reason) {
 			return time.Since(began)
 		}
 		if time.Since(began) > within {
@@ -55,19 +55,6 @@ func await(t *testing.T, conn *redisstate.Conn, want redisstate.HealthState, rea
 		}
 		<-again.C
 	}
-}
-
-// awaitAvailable waits until Redis is up or degraded, so that nothing is paused.
-func awaitAvailable(t *testing.T, conn *redisstate.Conn, within time.Duration) time.Duration {
-	t.Helper()
-	began := time.Now()
-	for !conn.Health().Available() {
-		if time.Since(began) > within {
-			t.Fatalf("got %+v after %v; want it available", conn.Health().Status(), within)
-		}
-		<-time.After(time.Millisecond)
-	}
-	return time.Since(began)
 }
 
 // traffic sends commands until the returned function is called.
@@ -132,24 +119,20 @@ func TestHealth_reports_an_outage_and_its_end(t *testing.T) {
 				t.Parallel()
 				server := redistest.Start(t)
 				proxy := faultproxy.Start(t, server.Addr())
-				conn, log := watch(t, "redis://"+proxy.Addr())
+				conn, log := watch(t, redisstate.Options{URL: "redis://" + proxy.Addr()})
 				stop := traffic(conn, callers)
 				defer stop()
-				if err := test.begin(server, proxy); err != nil {
-					t.Fatal(err)
-				}
-				found := await(t, conn, redisstate.HealthDown, test.reason, discovery)
-				if err := test.end(t, server, proxy); err != nil {
-					t.Fatal(err)
-				}
-				up := await(t, conn, redisstate.HealthUp, "", recovery+test.lostProbe)
+				must(t, test.begin(server, proxy))
+				untilDown := await(t, conn, redisstate.HealthDown, test.reason, discovery)
+				must(t, test.end(t, server, proxy))
+				untilUp := await(t, conn, redisstate.HealthUp, anyReason, recovery+test.lostProbe)
 				began := time.Now()
 				for time.Since(began) < recovery { // commands succeed at once
 					if err := conn.Client().Get(t.Context(), "temporal-redis:k").Err(); errors.Is(err, redis.Nil) {
 						break
 					}
 				}
-				t.Logf("down after %v, up after %v, first successful command after another %v", found, up, time.Since(began))
+				t.Logf("down after %v, up after %v, first successful command after another %v", untilDown, untilUp, time.Since(began))
 				stop()
 				awaitLog(log, "Redis is back")
 				if text := log.String(); strings.Count(text, "op=health") != 2 || strings.Contains(text, "level=ERROR") {
@@ -181,19 +164,16 @@ func TestHealth_is_down_while_Redis_refuses_writes(t *testing.T) {
 		t.Run(reason, func(t *testing.T) {
 			t.Parallel()
 			server := redistest.Start(t)
-			conn, _ := watch(t, server.URL())
+			conn, _ := watch(t, redisstate.Options{URL: server.URL()})
 			control := server.ControlClient(t)
-			if err := test.begin(t.Context(), control); err != nil {
-				t.Fatal(err)
-			}
+			must(t, test.begin(t.Context(), control))
 			if err := conn.Check(t.Context()); err != nil { // PING does not notice that writes fail
 				t.Errorf("PING: got %v; want nil", err)
 			}
-			found := await(t, conn, redisstate.HealthDown, reason, discovery)
-			if err := test.end(t.Context(), control); err != nil {
-				t.Fatal(err)
-			}
-			t.Logf("down after %v, up after %v", found, await(t, conn, redisstate.HealthUp, "", recovery))
+			untilDown := await(t, conn, redisstate.HealthDown, reason, discovery)
+			must(t, test.end(t.Context(), control))
+			untilUp := await(t, conn, redisstate.HealthUp, anyReason, recovery)
+			t.Logf("down after %v, up after %v", untilDown, untilUp)
 		})
 	}
 }
@@ -202,28 +182,30 @@ func TestHealth_needs_only_the_documented_ACL_rules(t *testing.T) {
 	t.Parallel()
 	// From docs/acl.md.
 	for name, rules := range map[string]string{
-		"a worker":             "resetkeys ~temporal-redis:* resetchannels &workflow:* &temporal-redis:* +@all -@admin -@dangerous +info",
-		"a lock master's user": "resetkeys ~temporal-redis:* resetchannels -@all +ping +info +time +eval +set +get +del +pexpire +expire +zadd +zincrby +bzpopmin +client|setname",
-		"a saver":              "resetkeys ~temporal-redis:* resetchannels -@all +ping +get +getrange +set +pexpire +pttl +exists +del +zadd +zrem +zscan +zrangebyscore +zremrangebyscore +scan +multi +exec +watch +unwatch",
+		"a worker": "resetkeys ~temporal-redis:* resetchannels &workflow:* &temporal-redis:* +@all -@admin -@dangerous +info",
+		"a lock master's user": "resetkeys ~temporal-redis:* resetchannels -@all +ping +info +time " +
+			"+eval +set +get +del +pexpire +expire +zadd +zincrby +bzpopmin +client|setname",
+		"a saver": "resetkeys ~temporal-redis:* resetchannels -@all +ping +get +getrange +set +pexpire +pttl +exists +del " +
+			"+zadd +zrem +zscan +zrangebyscore +zremrangebyscore +scan +multi +exec +watch +unwatch",
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			server := redistest.Start(t, redistest.WithUser("u", append([]string{"on", ">pw"}, strings.Fields(rules)...)...))
-			conn, log := watch(t, server.URLFor("u", "pw"), func(o *redisstate.Options) { o.Namespace = "temporal-redis:default" })
+			_, log := watch(t, redisstate.Options{URL: server.URLFor("u", "pw"), Namespace: "temporal-redis:default"})
 			if n := server.ControlClient(t).Exists(t.Context(), "temporal-redis:default:@health:{0}").Val(); n != 1 {
 				t.Error("the probe wrote no key")
 			}
 			if text := log.String(); text != "" {
 				t.Errorf("got the log %s; want none", text)
 			}
-			_ = conn
 		})
 	}
 }
 
 // awaitLog waits for a line in the log, which is written after the state changes.
 func awaitLog(log *telemetrytest.Log, line string) {
-	for deadline := time.Now().Add(discovery); !strings.Contains(log.String(), line) && time.Now().Before(deadline); {
+	began := time.Now()
+	for !strings.Contains(log.String(), line) && time.Since(began) < discovery {
 		<-time.After(time.Millisecond)
 	}
 }

@@ -5,6 +5,7 @@ package redisstate_test
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/redisstate"
@@ -13,40 +14,36 @@ import (
 func TestHealth_of_a_Cluster_survives_a_promotion_but_is_down_without_a_slot(t *testing.T) {
 	t.Parallel()
 	deployment := redistest.StartCluster(t)
-	conn, log := watch(t, deployment.URL())
+	conn, log := watch(t, redisstate.Options{URL: deployment.URL()})
 	const slot = 1
 	_, promoted, err := deployment.KillMaster(t.Context(), slot)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Logf("available %v after the promotion", awaitAvailable(t, conn, recovery))
-	t.Logf("up after another %v", await(t, conn, redisstate.HealthUp, "", discovery))
+	must(t, err)
+	took := awaitAvailable(t, conn, recovery)
+	t.Logf("available %v after the promotion", took)
+	took = await(t, conn, redisstate.HealthUp, anyReason, discovery)
+	t.Logf("up after another %v", took)
 	if text := log.String(); strings.Contains(text, "Redis is away") && !strings.Contains(text, "clusterdown") {
 		t.Errorf("got the log %s; want no outage except clusterdown", text)
 	}
 	promoted.Kill() // its slots have no master now
-	found := await(t, conn, redisstate.HealthDown, "clusterdown", discovery)
+	untilDown := await(t, conn, redisstate.HealthDown, "clusterdown", discovery)
 	promoted.MustRestart(t)
-	t.Logf("down after %v, up after %v", found, await(t, conn, redisstate.HealthUp, "", discovery))
+	took = await(t, conn, redisstate.HealthUp, anyReason, discovery)
+	t.Logf("down after %v, up after %v", untilDown, took)
 }
 
 func TestHealth_of_a_Cluster_is_only_degraded_by_a_silent_master(t *testing.T) {
 	t.Parallel()
 	// With a shorter time-out the replica can be promoted between two probes, and nobody notices.
 	deployment := redistest.StartCluster(t, redistest.WithConfig("cluster-node-timeout", "4000"))
-	conn, log := watch(t, deployment.URL())
+	conn, log := watch(t, redisstate.Options{URL: deployment.URL()})
 	master, _, err := deployment.Owner(t.Context(), 1)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := master.Pause(); err != nil {
-		t.Fatal(err)
-	}
-	await(t, conn, redisstate.HealthDegraded, "", discovery)
-	t.Logf("up after %v, since the replica was promoted", await(t, conn, redisstate.HealthUp, "", 3*discovery))
-	if err := master.Resume(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
+	must(t, master.Pause())
+	await(t, conn, redisstate.HealthDegraded, anyReason, discovery)
+	took := await(t, conn, redisstate.HealthUp, anyReason, 3*discovery)
+	t.Logf("up after %v, since the replica was promoted", took)
+	must(t, master.Resume())
 	if text := log.String(); strings.Contains(text, "Redis is away") && !strings.Contains(text, "clusterdown") {
 		t.Errorf("got the log %s; want no outage except clusterdown", text)
 	}
@@ -55,21 +52,35 @@ func TestHealth_of_a_Cluster_is_only_degraded_by_a_silent_master(t *testing.T) {
 func TestHealth_follows_a_fail_over_with_Sentinel(t *testing.T) {
 	t.Parallel()
 	deployment := redistest.StartSentinel(t)
-	conn, log := watch(t, deployment.URL())
+	conn, log := watch(t, redisstate.Options{URL: deployment.URL()})
 	stop := traffic(conn, 4)
 	defer stop()
 	if _, err := deployment.Failover(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	await(t, conn, redisstate.HealthUp, "", discovery)
+	await(t, conn, redisstate.HealthUp, anyReason, discovery)
 	t.Logf("planned fail-over: %s", log)
 	if _, _, err := deployment.KillPrimary(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	// Some sentinels may still name the old primary for a while.
-	t.Logf("up %v after the promotion: %s", await(t, conn, redisstate.HealthUp, "", discovery), log)
+	took := await(t, conn, redisstate.HealthUp, anyReason, discovery)
+	t.Logf("up %v after the promotion: %s", took, log)
 	awaitLog(log, "Redis is back")
 	if text := log.String(); !strings.Contains(text, "Redis is away") || !strings.Contains(text, "Redis is back") {
 		t.Errorf("got the log %s; want the outage and its end", text)
 	}
+}
+
+// awaitAvailable waits until Redis is up or degraded, so that nothing is paused.
+func awaitAvailable(t *testing.T, conn *redisstate.Conn, within time.Duration) time.Duration {
+	t.Helper()
+	began := time.Now()
+	for !conn.Health().Available() {
+		if time.Since(began) > within {
+			t.Fatalf("got %+v after %v; want it available", conn.Health().Status(), within)
+		}
+		<-time.After(time.Millisecond)
+	}
+	return time.Since(began)
 }

@@ -10,9 +10,6 @@ import (
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest/mini"
 )
 
-// patience bounds how long tests wait.
-const patience = 30 * time.Second
-
 func awaitHealth(t *testing.T, h *Health, want HealthState) HealthStatus {
 	t.Helper()
 	late := time.After(patience)
@@ -34,9 +31,7 @@ func TestHealth_follows_the_Redis_of_the_applications_client_after_Start(t *test
 	server, o := newServer(t), quiet()
 	o.Client = newClient(t, server)
 	conn := connect(t, o)
-	if err := conn.Check(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	must(t, conn.Check(t.Context()))
 	if s := conn.Health().Status(); s != (HealthStatus{}) || s.State.String() != "unknown" || len(server.Keys()) != 0 {
 		t.Errorf("before Start: got %+v and the keys %q; want neither", s, server.Keys())
 	}
@@ -66,9 +61,7 @@ func TestHealth_notices_errors_of_ordinary_commands(t *testing.T) {
 	// An earlier connection instrumented the application's client, and its hook remains.
 	earlier := quiet()
 	earlier.Client, earlier.InstrumentClient = client, true
-	if err := connect(t, earlier).Close(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, connect(t, earlier).Close())
 	for name, o := range map[string]Options{
 		"our client":                             {URL: "redis://" + server.Addr(), MaxRetries: -1},
 		"the application's client, instrumented": {Client: client, InstrumentClient: true},

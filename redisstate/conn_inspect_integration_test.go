@@ -4,6 +4,7 @@ package redisstate_test
 
 import (
 	"errors"
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -22,56 +23,71 @@ func topics(report redisstate.Report) string {
 
 func TestInspect_reports_settings_that_an_operator_should_change(t *testing.T) {
 	t.Parallel()
+	const password = "C4n4ry"
 	for name, test := range map[string]struct {
-		opts    []redistest.Option
-		user    string
-		topics  string
-		message []string
+		server   []redistest.Option
+		user     string
+		topics   string
+		warnings int
+		logged   []string // once each
 	}{
-		"recommended settings": {[]redistest.Option{redistest.WithPersistence(), redistest.WithPassword("C4n4ry")}, "", "", nil},
+		"recommended settings": {
+			server: []redistest.Option{redistest.WithPersistence(), redistest.WithPassword(password)},
+		},
 		"volatile eviction policy": {
-			[]redistest.Option{redistest.WithPersistence(), redistest.WithConfig("maxmemory-policy", "volatile-ttl")},
-			"", "eviction", []string{"maxmemory-policy is volatile-ttl", "volatile policies too", "no maxmemory is set"},
+			server:   []redistest.Option{redistest.WithPersistence(), redistest.WithConfig("maxmemory-policy", "volatile-ttl")},
+			topics:   "eviction",
+			warnings: 1,
+			logged:   []string{"op=inspect", "reason=", "maxmemory-policy is volatile-ttl", "volatile policies too", "no maxmemory is set"},
 		},
 		"a renamed command": {
-			[]redistest.Option{redistest.WithPersistence(), redistest.WithConfig("rename-command", "EVAL", "ev-x1")}, "", "commands",
-			[]string{"does not have EVAL under that name"},
+			server:   []redistest.Option{redistest.WithPersistence(), redistest.WithConfig("rename-command", "EVAL", "ev-x1")},
+			topics:   "commands",
+			warnings: 1,
+			logged:   []string{"op=inspect", "reason=", "does not have EVAL under that name"},
 		},
 		"user without INFO": {
-			[]redistest.Option{redistest.WithUser("app", "on", ">C4n4ry", "~*", "+@all", "-@dangerous")},
-			"app", "unknown", []string{"may not call INFO", "+info"},
+			server: []redistest.Option{redistest.WithUser("app", "on", ">"+password, "~*", "+@all", "-@dangerous")},
+			user:   "app",
+			topics: "unknown",
+			logged: []string{"op=inspect", "reason=", "may not call INFO", "+info"},
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			server := redistest.Start(t, test.opts...)
+			server := redistest.Start(t, test.server...)
 			url := server.URL()
 			if test.user != "" {
-				url = server.URLFor(test.user, "C4n4ry")
+				url = server.URLFor(test.user, password)
 			}
 			conn, log := newConn(t, redisstate.Options{URL: url})
+
 			report, err := conn.Inspect(t.Context())
 			if err != nil || topics(report) != test.topics {
 				t.Fatalf("got the findings %q, %v; want %q", topics(report), err, test.topics)
 			}
-			if node := report.Nodes[0]; test.user == "" &&
-				(!strings.HasPrefix(node.Version, "7.") && !strings.HasPrefix(node.Version, "8.") || node.Role != "master") {
-				t.Errorf("got %+v; want a master of version 7 or 8", node)
+			if test.user == "" {
+				wantMasterOfKnownVersion(t, report.Nodes[0])
 			}
+
 			text := log.String()
-			for _, message := range append(test.message, "op=inspect", "reason=") {
-				if test.topics != "" && strings.Count(text, message) != 1 {
-					t.Errorf("got %q %d times in the log %s; want once", message, strings.Count(text, message), text)
+			for _, message := range test.logged {
+				if n := strings.Count(text, message); n != 1 {
+					t.Errorf("got %q %d times in the log %s; want once", message, n, text)
 				}
 			}
-			wantWarnings := 1
-			if test.topics == "" || test.topics == "unknown" {
-				wantWarnings = 0
-			}
-			if got := strings.Count(text, "level=WARN"); got != wantWarnings || strings.Contains(text, "C4n4ry") {
-				t.Errorf("got %d warnings; want %d, and no secret: %s", got, wantWarnings, text)
+			if got := strings.Count(text, "level=WARN"); got != test.warnings || strings.Contains(text, password) {
+				t.Errorf("got %d warnings; want %d, and no secret: %s", got, test.warnings, text)
 			}
 		})
+	}
+}
+
+func wantMasterOfKnownVersion(t *testing.T, node redisstate.NodeReport) {
+	t.Helper()
+	knownVersion := strings.HasPrefix(node.Version, "7.") || strings.HasPrefix(node.Version, "8.")
+	if !knownVersion || node.Role != "master" {
+		t.Errorf("got %+v; want a master of version 7 or 8", node)
 	}
 }
 
@@ -81,9 +97,7 @@ func TestInspect_refuses_unsuitable_servers_with_a_remedy(t *testing.T) {
 	group := redistest.StartSentinel(t, redistest.WithPassword("C4n4ry"))
 	shards := redistest.StartCluster(t)
 	primary, err := group.Primary(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	var replica *redistest.Server
 	for _, node := range group.Nodes() {
 		if node != primary {
@@ -104,9 +118,9 @@ func TestInspect_refuses_unsuitable_servers_with_a_remedy(t *testing.T) {
 	} {
 		conn, _ := newConn(t, redisstate.Options{URL: test.url})
 		_, err := conn.Inspect(t.Context())
-		if !errors.Is(err, test.want) || !strings.Contains(err.Error(), test.message) || strings.Contains(err.Error(), "C4n4ry") ||
-			strings.Contains(err.Error(), "\n") {
-			t.Errorf("%s: got %v; want %v with %s in one line", name, err, test.want, test.message)
+		wantRemedy(t, err, test.want, test.message)
+		if text := fmt.Sprint(err); strings.Contains(text, "C4n4ry") || strings.Contains(text, "\n") {
+			t.Errorf("%s: got %q; want one line without the password", name, text)
 		}
 	}
 	t.Run("a cluster that is down is suitable", func(t *testing.T) { checkClusterDown(t, shards) })
@@ -120,9 +134,7 @@ func checkClusterDown(t *testing.T, shards *redistest.Cluster) {
 		t.Fatal(err)
 	}
 	master, replica, err := shards.Owner(t.Context(), 0)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	replica.Kill()
 	master.Kill()
 	deadline := time.Now().Add(30 * time.Second)
@@ -131,10 +143,10 @@ func checkClusterDown(t *testing.T, shards *redistest.Cluster) {
 		if err != nil && !errors.Is(err, redisstate.ErrUnavailable) {
 			t.Fatalf("got %v; want ErrUnavailable", err)
 		}
-		if err != nil && strings.Contains(err.Error(), "start Redis there") {
+		if strings.Contains(fmt.Sprint(err), "start Redis there") {
 			t.Fatalf("got %v; want advice for a node of a Cluster", err)
 		}
-		if err != nil && strings.Contains(err.Error(), "cluster's state is fail") {
+		if strings.Contains(fmt.Sprint(err), "cluster's state is fail") {
 			return
 		}
 		if time.Now().After(deadline) {

@@ -17,14 +17,10 @@ import (
 func serve(t *testing.T, commands map[string]server.Cmd) string {
 	t.Helper()
 	s, err := server.NewServer("127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	t.Cleanup(s.Close)
 	for name, answer := range commands {
-		if err := s.Register(name, answer); err != nil {
-			t.Fatal(err)
-		}
+		must(t, s.Register(name, answer))
 	}
 	return s.Addr().String()
 }
@@ -41,16 +37,16 @@ func inspect(t *testing.T, info string) (Report, error) {
 
 func TestInspect_refuses_a_Redis_that_is_too_old(t *testing.T) {
 	t.Parallel()
-	for version, refused := range map[string]bool{
-		"6.2.14": true, "5.0.3": true, "7.0.0": false, "7.2.4": false, "8.0.1": false, "10.0.0": false, "255.255.255": false,
-		"": false, "unstable": false,
-	} {
-		report, err := inspect(t, "# Server\r\nredis_version:"+version+"\r\nrole:master\r\n")
-		if errors.Is(err, ErrUnsuitable) != refused || (refused && !strings.Contains(err.Error(), "7.0 or newer")) || (!refused && err != nil) {
-			t.Errorf("%q: got %v; want ErrUnsuitable: %v", version, err, refused)
-		}
-		if !refused && report.Nodes[0].Version != version {
-			t.Errorf("%q: got %+v", version, report.Nodes[0])
+	inspectVersion := func(version string) (Report, error) {
+		return inspect(t, "# Server\r\nredis_version:"+version+"\r\nrole:master\r\n")
+	}
+	for _, old := range []string{"6.2.14", "5.0.3"} {
+		wantError(t, old, errorOf(inspectVersion(old)), ErrUnsuitable, "7.0 or newer")
+	}
+	for _, version := range []string{"7.0.0", "7.2.4", "8.0.1", "10.0.0", "255.255.255", "", "unstable"} {
+		report, err := inspectVersion(version)
+		if err != nil || report.Nodes[0].Version != version {
+			t.Errorf("got %+v, %v; want a node of the version %q", report, err, version)
 		}
 	}
 }
@@ -82,13 +78,12 @@ const valkeyInfo = "# Server\r\nredis_version:7.2.4\r\nserver_name:valkey\r\nval
 
 func TestInspect_refuses_a_Cluster_node_and_a_Sentinel_of_Valkey(t *testing.T) {
 	t.Parallel()
-	for mode, remedy := range map[string]string{"cluster": "redis+cluster://", "sentinel": "redis+sentinel://", "standalone": ""} {
-		report, err := inspect(t, strings.Replace(valkeyInfo, "MODE", mode, 1))
-		switch {
-		case remedy == "" && (err != nil || report.Nodes[0].Mode != mode):
-			t.Errorf("%s: got %+v, %v; want no error", mode, report, err)
-		case remedy != "" && (!errors.Is(err, ErrUnsuitable) || !strings.Contains(err.Error(), remedy)):
-			t.Errorf("%s: got %v; want ErrUnsuitable with %s", mode, err, remedy)
-		}
+	inspectMode := func(mode string) (Report, error) { return inspect(t, strings.Replace(valkeyInfo, "MODE", mode, 1)) }
+	wantError(t, "cluster", errorOf(inspectMode("cluster")), ErrUnsuitable, "redis+cluster://")
+	wantError(t, "sentinel", errorOf(inspectMode("sentinel")), ErrUnsuitable, "redis+sentinel://")
+
+	report, err := inspectMode("standalone")
+	if err != nil || report.Nodes[0].Mode != "standalone" {
+		t.Errorf("got %+v, %v; want a standalone node", report, err)
 	}
 }

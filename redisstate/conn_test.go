@@ -21,9 +21,7 @@ func connect(t testing.TB, o Options) *Conn {
 		o.Registerer = prometheus.NewRegistry()
 	}
 	conn, err := Connect(t.Context(), o)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	t.Cleanup(func() {
 		if err := conn.Close(); err != nil {
 			t.Error(err)
@@ -77,9 +75,7 @@ func TestConnect_names_the_certificate_file_that_it_cannot_read(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	empty := filepath.Join(dir, "empty.pem")
-	if err := os.WriteFile(empty, []byte("nothing"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.WriteFile(empty, []byte("nothing"), 0o600))
 	for name, test := range map[string]struct {
 		tls     TLSOptions
 		message string
@@ -89,9 +85,7 @@ func TestConnect_names_the_certificate_file_that_it_cannot_read(t *testing.T) {
 		"no certificate":    {TLSOptions{CertFile: empty, KeyFile: empty}, "REDIS_TLS_CERT"},
 	} {
 		_, err := Connect(t.Context(), Options{URL: "rediss://h", TLS: test.tls, Registerer: prometheus.NewRegistry()})
-		if !errors.Is(err, ErrInvalidOptions) || !strings.Contains(err.Error(), test.message) {
-			t.Errorf("%s: got %v; want %s", name, err, test.message)
-		}
+		wantError(t, name, err, ErrInvalidOptions, test.message)
 	}
 }
 
@@ -100,9 +94,7 @@ func TestConnect_does_not_close_the_client_of_the_application(t *testing.T) {
 	server := newServer(t)
 	client := newClient(t, server)
 	conn, err := Connect(t.Context(), Options{Client: client, Registerer: prometheus.NewRegistry()})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	if conn.Client() != redis.UniversalClient(client) {
 		t.Error("got another client")
 	}

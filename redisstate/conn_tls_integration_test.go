@@ -3,7 +3,6 @@
 package redisstate_test
 
 import (
-	"errors"
 	"os"
 	"strings"
 	"testing"
@@ -16,7 +15,9 @@ import (
 
 func TestCheck_names_the_cause_of_TLS_errors(t *testing.T) {
 	t.Parallel()
-	encrypted, mutual, plain := redistest.Start(t, redistest.WithTLS()), redistest.Start(t, redistest.WithMutualTLS()), redistest.Start(t)
+	plain := redistest.Start(t)
+	encrypted := redistest.Start(t, redistest.WithTLS())
+	mutual := redistest.Start(t, redistest.WithMutualTLS())
 	trusted := redisstate.TLSOptions{CAFile: encrypted.Certificates().CAFile}
 	elsewhere := redisstate.TLSOptions{CAFile: trusted.CAFile, ServerName: "elsewhere.example"}
 	for name, test := range map[string]struct {
@@ -43,9 +44,7 @@ func TestCheck_names_the_cause_of_TLS_errors(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			conn, _ := newConn(t, test.o)
-			if err := conn.Check(t.Context()); !errors.Is(err, test.want) || !strings.Contains(err.Error(), test.message) {
-				t.Fatalf("got %v; want %v with %q", err, test.want, test.message)
-			}
+			wantRemedy(t, conn.Check(t.Context()), test.want, test.message)
 		})
 	}
 }
@@ -68,6 +67,7 @@ func TestConnections_use_replaced_certificates(t *testing.T) {
 	dir := t.TempDir()
 	files := redisstate.TLSOptions{CAFile: dir + "/ca", CertFile: dir + "/cert", KeyFile: dir + "/key"}
 	install(t, before.Certificates(), files)
+	// With this IdleTimeout, each check opens a new connection.
 	conn, log := newConn(t, redisstate.Options{URL: "rediss://" + proxy.Addr(), TLS: files, IdleTimeout: time.Nanosecond})
 	must(t, conn.Check(t.Context()))
 

@@ -10,16 +10,17 @@ import (
 // Another program may have written over a value, or a person copied one by hand.
 func TestReads_return_readable_configs_and_errors_for_damaged_ones(t *testing.T) {
 	t.Parallel()
-	v := newTestRedis(t)
-	s := v.open(Options{})
-	good, old := v.set(s, "good", 1).Key(), v.set(s, "a", 1).Key()
-	v.set(s, "a", 2)
-	raw := v.raw("good")
-	v.put("text", "hello")
-	v.put("cut", raw[:len(raw)-1])
-	v.put("newer", string(raw[0]+1)+raw[1:])
-	v.put("a@"+string(old.Digest), v.raw("a")) // content 2 under the digest of content 1
-	if _, err := v.server.Push("temporal-redis:config:list", "something"); err != nil {
+	r := newRawRedis(t)
+	s := r.openStore(Options{})
+	good := r.set(s, "good", 1).Key()
+	old := r.set(s, "a", 1).Key()
+	r.set(s, "a", 2)
+	raw := r.raw("good")
+	r.setRaw("text", "hello")
+	r.setRaw("cut", raw[:len(raw)-1])
+	r.setRaw("newer", string(raw[0]+1)+raw[1:])   // the first byte is the version
+	r.setRaw("a@"+string(old.Digest), r.raw("a")) // content 2 under the digest of content 1
+	if _, err := r.server.Push("temporal-redis:config:list", "something"); err != nil {
 		t.Fatal(err)
 	}
 	for key, want := range map[Key]error{
@@ -32,8 +33,8 @@ func TestReads_return_readable_configs_and_errors_for_damaged_ones(t *testing.T)
 			t.Errorf("%v: got %v, %v; want the readable config and %v", key, found, err, want)
 		}
 	}
-	v.set(s, "text", 1) // repairs it
-	v.wantConfig(s, ID("text"), "1")
+	r.set(s, "text", 1) // repairs it
+	r.wantConfig(s, ID("text"), "1")
 }
 
 func TestSession_returns_readable_values_and_an_error_for_the_others(t *testing.T) {
@@ -41,9 +42,7 @@ func TestSession_returns_readable_values_and_an_error_for_the_others(t *testing.
 	const key = "temporal-redis:session:execution"
 	server, ctx := newServer(t), t.Context()
 	s := openSession(t, newSessions(t, newClient(t, server), quiet()), "execution")
-	if err := s.Set(ctx, "good", 1); err != nil {
-		t.Fatal(err)
-	}
+	must(t, s.Set(ctx, "good", 1))
 	server.HSet(key, "bad", "hello")
 	_, err := s.Get(ctx, "bad")
 	wantError(t, "get", err, ErrCorrupt)
@@ -60,9 +59,7 @@ func TestSession_returns_readable_values_and_an_error_for_the_others(t *testing.
 	}
 
 	server.Del(key)
-	if err := server.Set(key, "a string"); err != nil {
-		t.Fatal(err)
-	}
+	must(t, server.Set(key, "a string"))
 	_, err = s.Get(ctx, "good")
 	wantError(t, "get from a string", err, ErrWrongType)
 	wantError(t, "set in a string", s.Set(ctx, "good", 1), ErrWrongType)
@@ -88,9 +85,7 @@ func TestCounters_report_invalid_numbers(t *testing.T) {
 		}
 	}
 	server.Del(key)
-	if err := server.Set(key, "a string"); err != nil {
-		t.Fatal(err)
-	}
+	must(t, server.Set(key, "a string"))
 	if _, err := c.Incr(ctx, "good", 1); !errors.Is(err, ErrWrongType) || errors.Is(err, ErrOutcomeUnknown) {
 		t.Errorf("got %v; want only ErrWrongType", err)
 	}

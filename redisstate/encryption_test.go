@@ -4,107 +4,65 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/alicebob/miniredis/v2"
+	"github.com/prometheus/client_golang/prometheus/testutil"
 
 	"github.com/compozy/temporal-redis/internal/stored/envelope"
+	"github.com/compozy/temporal-redis/internal/telemetry"
 )
 
-// testRedis is a Redis with methods to open stores, and to read and write raw values.
-type testRedis struct {
-	testing.TB
-	server *miniredis.Miniredis
-}
-
-func newTestRedis(tb testing.TB) testRedis { return testRedis{tb, newServer(tb)} }
-
-func (v testRedis) open(o Options) *Store {
-	v.Helper()
-	o.NearCacheBytes = -1
-	return newStore(v, newClient(v, v.server), o)
-}
-
-func (v testRedis) set(s *Store, id string, value any) Ref {
-	v.Helper()
-	return save(v, s, Entry{ID: id, Workflow: "wf", Value: value})[0]
-}
-
-func (v testRedis) raw(id string) string {
-	v.Helper()
-	raw, err := v.server.Get("temporal-redis:config:" + id)
-	if err != nil {
-		v.Fatal(err)
-	}
-	return raw
-}
-
-func (v testRedis) put(id, raw string) {
-	v.Helper()
-	if err := v.server.Set("temporal-redis:config:"+id, raw); err != nil {
-		v.Fatal(err)
-	}
-}
-
-// wantConfig reads a key. It expects this JSON or this error.
-func (v testRedis) wantConfig(s *Store, key Key, want any) {
-	v.Helper()
-	config, err := s.Get(v.Context(), key)
-	switch want := want.(type) {
-	case error:
-		if !errors.Is(err, want) {
-			v.Fatalf("%v: got %s, %v; want %v", key, config.JSON(), err, want)
-		}
-	case string:
-		if err != nil || string(config.JSON()) != want {
-			v.Fatalf("%v: got %s, %v; want %s", key, config.JSON(), err, want)
-		}
-	}
-}
-
-var long = strings.Repeat("a prompt of some length. ", 20)
+var longText = strings.Repeat("a prompt of some length. ", 20)
 
 func TestStore_refuses_swapped_encrypted_configs(t *testing.T) {
 	t.Parallel()
-	v := newTestRedis(t)
-	o := Options{Keys: mustRing(t, "a"), Compression: CompressionZstd}
-	writer := v.open(o)
-	one, two := v.set(writer, "one", "content of one "+long), v.set(writer, "two", "content of two "+long)
-	rawOne, rawTwo := v.raw("one"), v.raw("two")
-	v.put("one", rawTwo)
-	v.put("two", rawOne)
+	r := newRawRedis(t)
+	o := Options{Keys: ringWithIDs(t, "a"), Compression: CompressionZstd}
+	writer := r.openStore(o)
+	one := r.set(writer, "one", "content of one "+longText)
+	two := r.set(writer, "two", "content of two "+longText)
+	rawOne, rawTwo := r.raw("one"), r.raw("two")
+	r.setRaw("one", rawTwo)
+	r.setRaw("two", rawOne)
 	// Neither the writer nor another process may return swapped configs.
-	for _, reader := range []*Store{writer, v.open(o)} {
+	for _, reader := range []*Store{writer, r.openStore(o)} {
 		for key, want := range map[Key]error{
-			ID("one"): ErrCorrupt, ID("two"): ErrCorrupt, {ID: "one", Digest: two.Digest}: ErrCorrupt, one.Key(): ErrNotFound, two.Key(): ErrNotFound,
+			ID("one"):                       ErrCorrupt,
+			ID("two"):                       ErrCorrupt,
+			{ID: "one", Digest: two.Digest}: ErrCorrupt,
+			one.Key():                       ErrNotFound,
+			two.Key():                       ErrNotFound,
 		} {
-			v.wantConfig(reader, key, want)
+			r.wantReadError(reader, key, want)
 		}
 	}
+
 	// The digest in the header is not encrypted, but it cannot be swapped either.
-	const header = 2 + sha256.Size
-	v.put("one", rawTwo[:header]+rawOne[header:])
-	v.wantConfig(writer, ID("one"), ErrCorrupt)
-	v.put("one", strings.Replace(rawOne, "wf", "xx", 1))
-	v.wantConfig(writer, ID("one"), ErrCorrupt)
-	v.put("one", rawOne)
-	v.wantConfig(v.open(o), one.Key(), `"content of one `+long+`"`)
+	const digestEnd = 2 + sha256.Size // after version and flags
+	r.setRaw("one", rawTwo[:digestEnd]+rawOne[digestEnd:])
+	r.wantReadError(writer, ID("one"), ErrCorrupt)
+	r.setRaw("one", strings.Replace(rawOne, "wf", "xx", 1))
+	r.wantReadError(writer, ID("one"), ErrCorrupt)
+	r.setRaw("one", rawOne)
+	r.wantConfig(r.openStore(o), one.Key(), `"content of one `+longText+`"`)
 }
 
 func TestStore_encrypts_an_unencrypted_config_when_it_is_saved_again(t *testing.T) {
 	t.Parallel()
-	v := newTestRedis(t)
-	plain, sealed := v.open(Options{}), v.open(Options{Keys: mustRing(t, "a"), TTL: time.Hour})
-	strict := v.open(Options{Keys: mustRing(t, "a"), RequireEncryption: true})
-	ref := v.set(plain, "id", 1)
-	v.wantConfig(sealed, ref.Key(), "1")
-	v.wantConfig(strict, ref.Key(), ErrNotEncrypted)
-	v.set(sealed, "id", 1)
-	v.wantConfig(strict, ref.Key(), "1")
-	v.wantConfig(plain, ref.Key(), ErrUnknownKey)
-	if ttl := v.server.TTL("temporal-redis:config:id"); ttl != DefaultTTL {
+	r := newRawRedis(t)
+	plain := r.openStore(Options{})
+	sealed := r.openStore(Options{Keys: ringWithIDs(t, "a"), TTL: time.Hour})
+	strict := r.openStore(Options{Keys: ringWithIDs(t, "a"), RequireEncryption: true})
+	ref := r.set(plain, "id", 1)
+	r.wantConfig(sealed, ref.Key(), "1")
+	r.wantReadError(strict, ref.Key(), ErrNotEncrypted)
+	r.set(sealed, "id", 1)
+	r.wantConfig(strict, ref.Key(), "1")
+	r.wantReadError(plain, ref.Key(), ErrUnknownKey)
+	if ttl := r.server.TTL("temporal-redis:config:id"); ttl != DefaultTTL {
 		t.Fatalf("got TTL %v after the encryption; want %v", ttl, DefaultTTL)
 	}
 }
@@ -112,20 +70,20 @@ func TestStore_encrypts_an_unencrypted_config_when_it_is_saved_again(t *testing.
 // References stay valid if a process without the key overwrites the config.
 func TestStore_keeps_previous_versions_without_having_their_key(t *testing.T) {
 	t.Parallel()
-	v := newTestRedis(t)
-	keyed := Options{Keys: mustRing(t, "a"), Compression: CompressionZstd}
-	old := v.set(v.open(keyed), "id", long)
-	keyless := v.open(Options{})
-	fresh := v.set(keyless, "id", 2)
-	v.wantConfig(keyless, ID("id"), "2")
-	v.wantConfig(keyless, old.Key(), ErrUnknownKey)
-	for key, want := range map[Key]string{old.Key(): `"` + long + `"`, fresh.Key(): "2"} {
-		v.wantConfig(v.open(keyed), key, want)
+	r := newRawRedis(t)
+	keyed := Options{Keys: ringWithIDs(t, "a"), Compression: CompressionZstd}
+	old := r.set(r.openStore(keyed), "id", longText)
+	keyless := r.openStore(Options{})
+	fresh := r.set(keyless, "id", 2)
+	r.wantConfig(keyless, ID("id"), "2")
+	r.wantReadError(keyless, old.Key(), ErrUnknownKey)
+	for key, want := range map[Key]string{old.Key(): `"` + longText + `"`, fresh.Key(): "2"} {
+		r.wantConfig(r.openStore(keyed), key, want)
 	}
 	// A writer without the key saves the same content again, so that it can read it.
-	v.set(v.open(keyed), "id", 3)
-	same := v.set(keyless, "id", 3)
-	v.wantConfig(v.open(Options{}), same.Key(), "3")
+	r.set(r.openStore(keyed), "id", 3)
+	same := r.set(keyless, "id", 3)
+	r.wantConfig(r.openStore(Options{}), same.Key(), "3")
 }
 
 // A previous version is encrypted with the key of its last writer. The key of the first writer may
@@ -133,26 +91,33 @@ func TestStore_keeps_previous_versions_without_having_their_key(t *testing.T) {
 func TestStore_encrypts_a_previous_version_with_the_key_of_its_last_writer(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct{ first, then, last Options }{
-		"encryption enabled": {then: Options{Keys: mustRing(t, "a")}, last: Options{Keys: mustRing(t, "a"), RequireEncryption: true}},
-		"key rotated":        {first: Options{Keys: mustRing(t, "a")}, then: Options{Keys: mustRing(t, "b", "a")}, last: Options{Keys: mustRing(t, "b")}},
+		"encryption enabled": {
+			then: Options{Keys: ringWithIDs(t, "a")},
+			last: Options{Keys: ringWithIDs(t, "a"), RequireEncryption: true},
+		},
+		"key rotated": {
+			first: Options{Keys: ringWithIDs(t, "a")},
+			then:  Options{Keys: ringWithIDs(t, "b", "a")},
+			last:  Options{Keys: ringWithIDs(t, "b")},
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			v := newTestRedis(t)
-			first, then := v.open(test.first), v.open(test.then)
-			ref := v.set(first, "id", "again")
-			v.set(first, "id", "between")
-			life := v.server.TTL("temporal-redis:config:id@" + string(ref.Digest))
+			r := newRawRedis(t)
+			first, then := r.openStore(test.first), r.openStore(test.then)
+			ref := r.set(first, "id", "again")
+			r.set(first, "id", "between")
+			life := r.server.TTL("temporal-redis:config:id@" + string(ref.Digest))
 			again := Entry{ID: "id", Workflow: "other", Value: "again", TTL: time.Minute}
 			if refs, err := then.Set(t.Context(), again); err != nil || refs[0] != ref {
 				t.Fatalf("got %v, %v; want %v", refs, err, ref)
 			}
-			v.set(then, "id", "last")
-			v.wantConfig(v.open(test.last), ref.Key(), `"again"`)
-			if config, err := v.open(test.last).Get(t.Context(), ref.Key()); err != nil || config.Workflow != "other" {
+			r.set(then, "id", "last")
+			r.wantConfig(r.openStore(test.last), ref.Key(), `"again"`)
+			if config, err := r.openStore(test.last).Get(t.Context(), ref.Key()); err != nil || config.Workflow != "other" {
 				t.Errorf("got the workflow %q, %v; want other", config.Workflow, err)
 			}
-			if now := v.server.TTL("temporal-redis:config:id@" + string(ref.Digest)); now != life {
+			if now := r.server.TTL("temporal-redis:config:id@" + string(ref.Digest)); now != life {
 				t.Errorf("got TTL %v; want %v", now, life)
 			}
 		})
@@ -163,24 +128,24 @@ func TestStore_encrypts_a_previous_version_with_the_key_of_its_last_writer(t *te
 // others, by id and by reference.
 func TestStore_reads_every_compression(t *testing.T) {
 	t.Parallel()
-	v := newTestRedis(t)
+	r := newRawRedis(t)
 	all := []Compression{"", CompressionNone, CompressionS2, CompressionZstd}
 	refs := make(map[Ref]string)
-	for i, w := range all {
-		ref := v.set(v.open(Options{Compression: w}), "id", fmt.Sprint(i, long))
-		refs[ref] = fmt.Sprintf("%q", fmt.Sprint(i, long))
-		for _, r := range all {
-			reader := v.open(Options{Compression: r, Keys: mustRing(t, "a")})
-			v.wantConfig(reader, ID("id"), refs[ref])
+	for i, ofWriter := range all {
+		ref := r.set(r.openStore(Options{Compression: ofWriter}), "id", fmt.Sprint(i, longText))
+		refs[ref] = fmt.Sprintf("%q", fmt.Sprint(i, longText))
+		for _, ofReader := range all {
+			reader := r.openStore(Options{Compression: ofReader, Keys: ringWithIDs(t, "a")})
+			r.wantConfig(reader, ID("id"), refs[ref])
 			for ref, want := range refs {
-				v.wantConfig(reader, ref.Key(), want)
+				r.wantConfig(reader, ref.Key(), want)
 			}
 		}
 	}
 	// Another compression alone is no reason to write a config again.
-	before := v.raw("id")
-	v.set(v.open(Options{Compression: CompressionS2}), "id", fmt.Sprint(3, long))
-	if v.raw("id") != before {
+	before := r.raw("id")
+	r.set(r.openStore(Options{Compression: CompressionS2}), "id", fmt.Sprint(3, longText))
+	if r.raw("id") != before {
 		t.Fatal("rewrote an unchanged config with another compression")
 	}
 }
@@ -189,50 +154,94 @@ func TestStore_reads_every_compression(t *testing.T) {
 // must not encrypt it, and must replace it.
 func TestStore_replaces_a_forged_previous_version(t *testing.T) {
 	t.Parallel()
-	ring := ringOf(t, key("k"))
+	ring := ringWithIDs(t, "k", "old")
 	strict := Options{Keys: ring, RequireEncryption: true}
-	ring = ringOf(t, key("k"), key("old"))
-	strict.Keys = ring
 	lenient := Options{Keys: ring}
+
+	const content = `"A"` // of the real previous version
+	forged := func(digestOf, payload string) envelope.Value {
+		return envelope.Value{Sum: sha256.Sum256([]byte(digestOf)), TTL: 1000 * time.Hour, Workflow: "attacker", Payload: []byte(payload)}
+	}
 	earlier := envelope.Value{Sum: sha256.Sum256([]byte("4")), TTL: time.Hour, Workflow: "wf", Payload: []byte("4")}
 	for name, test := range map[string]struct {
-		o     Options
-		forge func(own, other sum) []byte
+		o           Options
+		planted     envelope.Value
+		encryptedBy *KeyRing
 	}{
-		"other content":  {strict, func(_, other sum) []byte { return forgedValue(other).Encode(envelope.Envelope{}, "a") }},
-		"other workflow": {strict, func(own, _ sum) []byte { return forgedValue(own).Encode(envelope.Envelope{}, "a") }},
-		"another key": {strict, func(own, _ sum) []byte {
-			return forgedValue(own).Encode(envelope.Envelope{Keys: ringOf(t, sameID("k")).ring()}, "a")
-		}},
-		"earlier content": {strict, func(sum, sum) []byte {
-			return earlier.Encode(envelope.Envelope{Keys: ringOf(t, key("old")).ring()}, "a")
-		}},
-		"encryption not required": {lenient, func(own, _ sum) []byte {
-			forged := forgedValue(own)
-			forged.Payload = []byte(`"A"`)
-			return forged.Encode(envelope.Envelope{}, "a")
-		}},
+		"other content":           {o: strict, planted: forged("1", "1")},
+		"other workflow":          {o: strict, planted: forged(content, "1")},
+		"another key":             {o: strict, planted: forged(content, "1"), encryptedBy: ringOf(t, otherKeyWithID("k"))},
+		"earlier content":         {o: strict, planted: earlier, encryptedBy: ringWithIDs(t, "old")},
+		"encryption not required": {o: lenient, planted: forged(content, content)},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			v := newTestRedis(t)
-			s := v.open(test.o)
-			own := v.set(s, "a", "A")
+			r := newRawRedis(t)
+			s := r.openStore(test.o)
+			own := r.set(s, "a", "A")
 			previous := "a@" + string(own.Digest)
-			v.put(previous, string(test.forge(sha256.Sum256([]byte(`"A"`)), sha256.Sum256([]byte("1")))))
-			v.set(s, "a", "B")
-			v.wantConfig(s, own.Key(), `"A"`)
-			config, err := v.open(strict).Get(t.Context(), own.Key())
+			r.setRaw(previous, string(test.planted.Encode(envelope.Envelope{Keys: test.encryptedBy.ring()}, "a")))
+
+			r.set(s, "a", "B")
+
+			r.wantConfig(s, own.Key(), content)
+			config, err := r.openStore(strict).Get(t.Context(), own.Key())
 			if err != nil || config.Workflow != "wf" {
 				t.Errorf("got the workflow %q, %v; want wf", config.Workflow, err)
 			}
-			v.put("a", v.raw(previous)) // encrypted bytes are valid under the same id
-			v.wantConfig(s, ID("a"), `"A"`)
+			r.setRaw("a", r.raw(previous)) // encrypted bytes are valid under the same id
+			r.wantConfig(s, ID("a"), content)
 		})
 	}
 }
 
-// forgedValue returns a value whose header claims to be for the content with this digest.
-func forgedValue(of sum) envelope.Value {
-	return envelope.Value{Sum: of, TTL: 1000 * time.Hour, Workflow: "attacker", Payload: []byte("1")}
+func TestStore_uses_rotated_keys_at_once(t *testing.T) {
+	t.Parallel()
+	r := newRawRedis(t)
+	ring := ringWithIDs(t, "one")
+	s := r.openStore(Options{Keys: ring})
+	type uses struct{ encrypted, decrypted float64 }
+	wantUses := func(id string, want uses) {
+		t.Helper()
+		got := uses{
+			encrypted: testutil.ToFloat64(s.metrics.KeyUses.WithLabelValues(id, telemetry.Encrypted)),
+			decrypted: testutil.ToFloat64(s.metrics.KeyUses.WithLabelValues(id, telemetry.Decrypted)),
+		}
+		if got != want {
+			t.Errorf("key %s: got %+v; want %+v", id, got, want)
+		}
+	}
+	if got := testutil.CollectAndCount(s.metrics.KeyUses); got != 2 { // they start at 0
+		t.Errorf("got %d series of key uses; want 2", got)
+	}
+	ref := r.set(s, "id", 1)
+	wantUses("one", uses{encrypted: 1, decrypted: 0})
+
+	two := testKey("two")
+	must(t, ring.Replace(two, testKey("one")))
+	clear(two.Key) // the ring has a copy
+	err := ring.Replace(testKey("three"), EncryptionKey{ID: "short"})
+	if !errors.Is(err, ErrInvalidOptions) || !slices.Equal(ring.IDs(), []string{"two", "one"}) {
+		t.Errorf("invalid key: got %v and the ids %v; want ErrInvalidOptions and no change", err, ring.IDs())
+	}
+	r.wantConfig(s, ref.Key(), "1")
+	wantUses("one", uses{encrypted: 1, decrypted: 1})
+	wantUses("two", uses{encrypted: 0, decrypted: 0})
+
+	before := r.raw("id")
+	r.set(s, "id", 1) // the same content, encrypted with an old key
+	after := r.raw("id")
+	if !strings.Contains(before, "one") || !strings.Contains(after, "two") {
+		t.Fatalf("got %q, then %q; want the key ids one, then two", before, after)
+	}
+	r.set(s, "id", 1)
+	if r.raw("id") != after {
+		t.Fatal("rewrote a config that was encrypted with the newest key")
+	}
+
+	must(t, ring.Replace(testKey("two")))
+	r.wantConfig(r.openStore(Options{Keys: ring}), ref.Key(), "1")
+	if keys := r.server.Keys(); len(keys) != 2 {
+		t.Fatalf("got the keys %v; want no previous version of unchanged content", keys)
+	}
 }

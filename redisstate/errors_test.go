@@ -22,101 +22,64 @@ type allTypes struct {
 func newAllTypes(t *testing.T, client redis.UniversalClient) allTypes {
 	t.Helper()
 	sessions := newSessions(t, client, quiet())
-	store := newStore(t, client, quiet())
-	return allTypes{store, sessions, openSession(t, sessions, "execution"), newCounters(t, client)}
+	return allTypes{
+		store:    newStore(t, client, quiet()),
+		sessions: sessions,
+		session:  openSession(t, sessions, "execution"),
+		counters: newCounters(t, client),
+	}
 }
 
-func (e allTypes) operations() map[string]func(ctx context.Context) error {
-	store, session, counters, pinned := e.store, e.session, e.counters, Key{"a", toDigest(sum{})}
-	return map[string]func(ctx context.Context) error{
-		"Get": func(ctx context.Context) error {
-			_, err := store.Get(ctx, ID("a"))
-			return err
-		},
-		"Get, ref": func(ctx context.Context) error {
-			_, err := store.Get(ctx, pinned)
-			return err
-		},
-		"GetMany": func(ctx context.Context) error {
-			_, err := store.GetMany(ctx, ID("a"), ID("b"), pinned)
-			return err
-		},
-		"Set": func(ctx context.Context) error {
-			_, err := store.Set(ctx, Entry{ID: "a", Value: 1, Workflow: "w"}, Entry{ID: "b", Value: 2})
-			return err
-		},
-		"Delete": func(ctx context.Context) error {
-			_, err := store.Delete(ctx, ID("a"), pinned)
-			return err
-		},
-		"TTL": func(ctx context.Context) error {
-			_, err := store.TTL(ctx, ID("a"))
-			return err
-		},
-		"TTL, ref": func(ctx context.Context) error {
-			_, err := store.TTL(ctx, pinned)
-			return err
-		},
-		"Extend": func(ctx context.Context) error {
-			_, err := store.Extend(ctx, time.Hour, ID("a"), pinned)
-			return err
-		},
-		"Count": func(ctx context.Context) error {
-			_, err := store.Count(ctx, Scope{Workflow: "w"})
-			return err
-		},
-		"Count, all": func(ctx context.Context) error {
-			_, err := store.Count(ctx, Scope{})
-			return err
-		},
-		"Scan": func(ctx context.Context) error {
+// operations returns a call of each method that sends a request, by its name.
+func (a allTypes) operations(ctx context.Context) map[string]func() error {
+	store, session, counters := a.store, a.session, a.counters
+	pinned := unknownVersion("a")
+	entries := []Entry{{ID: "a", Value: 1, Workflow: "w"}, {ID: "b", Value: 2}}
+	return map[string]func() error{
+		"Get":        func() error { return errorOf(store.Get(ctx, ID("a"))) },
+		"Get, ref":   func() error { return errorOf(store.Get(ctx, pinned)) },
+		"GetMany":    func() error { return errorOf(store.GetMany(ctx, ID("a"), ID("b"), pinned)) },
+		"Set":        func() error { return errorOf(store.Set(ctx, entries...)) },
+		"Delete":     func() error { return errorOf(store.Delete(ctx, ID("a"), pinned)) },
+		"TTL":        func() error { return errorOf(store.TTL(ctx, ID("a"))) },
+		"TTL, ref":   func() error { return errorOf(store.TTL(ctx, pinned)) },
+		"Extend":     func() error { return errorOf(store.Extend(ctx, time.Hour, ID("a"), pinned)) },
+		"Count":      func() error { return errorOf(store.Count(ctx, Scope{Workflow: "w"})) },
+		"Count, all": func() error { return errorOf(store.Count(ctx, Scope{})) },
+		"Scan": func() error {
 			for _, err := range store.Scan(ctx, Scope{Workflow: "w"}) {
 				return err
 			}
 			return nil
 		},
-		"ExtendWorkflow": func(ctx context.Context) error {
-			_, err := store.ExtendWorkflow(ctx, "w", time.Hour)
-			return err
-		},
-		"DeleteWorkflow": func(ctx context.Context) error {
-			_, err := store.DeleteWorkflow(ctx, "w")
-			return err
-		},
-		"SetMetadata": func(ctx context.Context) error { return store.SetMetadata(ctx, "m", []byte("x"), time.Hour) },
-		"Metadata": func(ctx context.Context) error {
-			_, err := store.Metadata(ctx, "m")
-			return err
-		},
-		"DeleteMetadata": func(ctx context.Context) error {
-			_, err := store.DeleteMetadata(ctx, "m", "n")
-			return err
-		},
-		"Session.Get": func(ctx context.Context) error {
-			_, err := session.Get(ctx, "v")
-			return err
-		},
-		"Session.All": func(ctx context.Context) error {
-			_, err := session.All(ctx)
-			return err
-		},
-		"Session.Set":    func(ctx context.Context) error { return session.Set(ctx, "v", 1) },
-		"Session.Delete": func(ctx context.Context) error { return session.Delete(ctx, "v") },
-		"Session.Drop":   func(ctx context.Context) error { return session.Drop(ctx) },
-		"Counters.Incr": func(ctx context.Context) error {
-			_, err := counters.Incr(ctx, "n", 1)
-			return err
-		},
-		"Counters.Set": func(ctx context.Context) error { return counters.SetGauge(ctx, "g", 1) },
-		"Counters.Add": func(ctx context.Context) error {
-			_, err := counters.AddGauge(ctx, "g", 1)
-			return err
-		},
-		"Counters.Delete": func(ctx context.Context) error { return counters.Delete(ctx, "n", "g") },
-		"Snapshot": func(ctx context.Context) error {
-			_, err := counters.Snapshot(ctx)
-			return err
-		},
+		"ExtendWorkflow":  func() error { return errorOf(store.ExtendWorkflow(ctx, "w", time.Hour)) },
+		"DeleteWorkflow":  func() error { return errorOf(store.DeleteWorkflow(ctx, "w")) },
+		"SetMetadata":     func() error { return store.SetMetadata(ctx, "m", []byte("x"), time.Hour) },
+		"Metadata":        func() error { return errorOf(store.Metadata(ctx, "m")) },
+		"DeleteMetadata":  func() error { return errorOf(store.DeleteMetadata(ctx, "m", "n")) },
+		"Session.Get":     func() error { return errorOf(session.Get(ctx, "v")) },
+		"Session.All":     func() error { return errorOf(session.All(ctx)) },
+		"Session.Set":     func() error { return session.Set(ctx, "v", 1) },
+		"Session.Delete":  func() error { return session.Delete(ctx, "v") },
+		"Session.Drop":    func() error { return session.Drop(ctx) },
+		"Counters.Incr":   func() error { return errorOf(counters.Incr(ctx, "n", 1)) },
+		"Counters.Set":    func() error { return counters.SetGauge(ctx, "g", 1) },
+		"Counters.Add":    func() error { return errorOf(counters.AddGauge(ctx, "g", 1)) },
+		"Counters.Delete": func() error { return counters.Delete(ctx, "n", "g") },
+		"Snapshot":        func() error { return errorOf(counters.Snapshot(ctx)) },
+	}
+}
+
+// wantClass checks that every operation returns an error of this class and of no other.
+func (a allTypes) wantClass(t *testing.T, want error) {
+	t.Helper()
+	for operation, call := range a.operations(t.Context()) {
+		err := call()
+		for _, class := range []error{ErrDenied, ErrUnavailable, ErrClosed} {
+			if errors.Is(err, class) != errors.Is(want, class) {
+				t.Errorf("%s: got %v; want only %v", operation, err, want)
+			}
+		}
 	}
 }
 
@@ -131,57 +94,72 @@ func newDeniedClient(t *testing.T) redis.UniversalClient {
 	return client
 }
 
-func TestEveryOperation_returns_the_class_of_an_error(t *testing.T) {
+// newReplyingClient returns a client that gets this error reply to every command.
+func newReplyingClient(t *testing.T, reply replyError) redis.UniversalClient {
+	t.Helper()
+	client := newClient(t, newServer(t))
+	client.AddHook(hook{before: func([]redis.Cmder) error { return reply }})
+	return client
+}
+
+func TestEveryOperation_returns_the_class_of_an_error_reply(t *testing.T) {
 	t.Parallel()
-	working := func(t *testing.T) redis.UniversalClient { return newClient(t, newServer(t)) }
-	replies := func(reply string) func(*testing.T, allTypes) {
-		return func(_ *testing.T, e allTypes) {
-			e.store.client.AddHook(hook{before: func([]redis.Cmder) error { return replyError(reply) }})
-		}
-	}
 	for name, test := range map[string]struct {
-		client func(t *testing.T) redis.UniversalClient
-		then   func(t *testing.T, e allTypes)
-		want   error
+		reply replyError
+		want  error
 	}{
-		"wrong password":    {client: newDeniedClient, want: ErrDenied},
-		"no permission":     {working, replies("NOPERM this user has no permissions to run the 'get' command"), ErrDenied},
-		"no server":         {client: func(t *testing.T) redis.UniversalClient { return newDeadClient(t) }, want: ErrUnavailable},
-		"loading":           {working, replies(string(errLoading)), ErrUnavailable},
-		"out of memory":     {working, replies("OOM command not allowed when used memory > 'maxmemory'."), ErrUnavailable},
-		"read-only replica": {working, replies("READONLY You can't write against a read only replica."), ErrUnavailable},
-		"Cluster node":      {working, replies("MOVED 866 h:1"), ErrUnavailable}, // this client does not follow MOVED
-		"too many clients":  {working, replies("ERR max number of clients reached"), ErrUnavailable},
-		"closed client":     {working, func(_ *testing.T, e allTypes) { _ = e.store.client.Close() }, ErrClosed},
-		"closed store, sessions and counters": {working, func(t *testing.T, e allTypes) {
-			for range 2 {
-				if err := errors.Join(e.store.Close(), e.sessions.Close(), e.counters.Close()); err != nil {
-					t.Error(err)
-				}
-			}
-			if err := e.store.client.Ping(t.Context()).Err(); err != nil {
-				t.Errorf("got %v from the client after Close; want nil", err)
-			}
-		}, ErrClosed},
+		"no permission":     {"NOPERM this user has no permissions to run the 'get' command", ErrDenied},
+		"loading":           {errLoading, ErrUnavailable},
+		"out of memory":     {"OOM command not allowed when used memory > 'maxmemory'.", ErrUnavailable},
+		"read-only replica": {"READONLY You can't write against a read only replica.", ErrUnavailable},
+		"too many clients":  {"ERR max number of clients reached", ErrUnavailable},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			all := newAllTypes(t, test.client(t))
-			if test.then != nil {
-				test.then(t, all)
-			}
-			for operation, do := range all.operations() {
-				err := do(t.Context())
-				for _, class := range []error{ErrDenied, ErrUnavailable, ErrClosed} {
-					if errors.Is(err, class) != errors.Is(test.want, class) {
-						t.Errorf("%s: got %v; want %v", operation, err, test.want)
-					}
-				}
-				if name == "Cluster node" && !strings.Contains(err.Error(), "redis+cluster://") {
-					t.Errorf("%s: got %v; want the remedy redis+cluster://", operation, err)
-				}
-			}
+			newAllTypes(t, newReplyingClient(t, test.reply)).wantClass(t, test.want)
 		})
+	}
+}
+
+func TestEveryOperation_names_the_remedy_if_a_plain_client_meets_a_Cluster(t *testing.T) {
+	t.Parallel()
+	all := newAllTypes(t, newReplyingClient(t, "MOVED 866 h:1"))
+	all.wantClass(t, ErrUnavailable)
+	for operation, call := range all.operations(t.Context()) {
+		if err := call(); !strings.Contains(fmt.Sprint(err), "redis+cluster://") {
+			t.Errorf("%s: got %v; want the remedy redis+cluster://", operation, err)
+		}
+	}
+}
+
+func TestEveryOperation_returns_ErrDenied_for_a_wrong_password(t *testing.T) {
+	t.Parallel()
+	newAllTypes(t, newDeniedClient(t)).wantClass(t, ErrDenied)
+}
+
+func TestEveryOperation_returns_ErrUnavailable_without_a_server(t *testing.T) {
+	t.Parallel()
+	newAllTypes(t, newDeadClient(t)).wantClass(t, ErrUnavailable)
+}
+
+func TestEveryOperation_returns_ErrClosed_on_a_closed_client(t *testing.T) {
+	t.Parallel()
+	client := newClient(t, newServer(t))
+	all := newAllTypes(t, client)
+	must(t, client.Close())
+	all.wantClass(t, ErrClosed)
+}
+
+func TestEveryOperation_returns_ErrClosed_after_Close_which_leaves_the_client_open(t *testing.T) {
+	t.Parallel()
+	client := newClient(t, newServer(t))
+	all := newAllTypes(t, client)
+	for range 2 { // closing twice is safe
+		must(t, errors.Join(all.store.Close(), all.sessions.Close(), all.counters.Close()))
+	}
+	all.wantClass(t, ErrClosed)
+	if err := client.Ping(t.Context()).Err(); err != nil {
+		t.Errorf("got %v from the client after Close; want nil", err)
 	}
 }
 
@@ -196,17 +174,13 @@ func TestNotFound_names_the_remedy(t *testing.T) {
 		return Entry{Value: 2}, nil
 	})
 	sourced := newStore(t, client, Options{Source: source})
-	_, get := plain.Get(t.Context(), ID("none"))
-	_, life := plain.TTL(t.Context(), ID("none"))
-	_, neither := sourced.Get(t.Context(), ID("none"))
-	_, other := sourced.Get(t.Context(), Key{"a", toDigest(sum{})})
 	for err, remedy := range map[error]string{
-		get: "set Options.Source", life: "set Options.Source", neither: "Options.Source does not have it", other: "Source has other content",
+		errorOf(plain.Get(t.Context(), ID("none"))):            "set Options.Source",
+		errorOf(plain.TTL(t.Context(), ID("none"))):            "set Options.Source",
+		errorOf(sourced.Get(t.Context(), ID("none"))):          "Options.Source does not have it",
+		errorOf(sourced.Get(t.Context(), unknownVersion("a"))): "Source has other content",
 	} {
-		wantError(t, remedy, err, ErrNotFound)
-		if text := err.Error(); !strings.Contains(text, remedy) || !strings.Contains(text, "Options.TTL") || !strings.Contains(text, "config") {
-			t.Errorf("got %v; want it with %q", err, remedy)
-		}
+		wantError(t, remedy, err, ErrNotFound, remedy, "Options.TTL", "config")
 	}
 }
 
@@ -215,8 +189,8 @@ func TestEveryOperation_returns_when_its_context_is_canceled(t *testing.T) {
 	all := newAllTypes(t, newClient(t, newServer(t)))
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	for operation, do := range all.operations() {
-		err := do(ctx)
+	for operation, call := range all.operations(ctx) {
+		err := call()
 		if !errors.Is(err, context.Canceled) || errors.Is(err, ErrUnavailable) || errors.Is(err, ErrOutcomeUnknown) {
 			t.Errorf("%s: got %v; want context.Canceled", operation, err)
 		}
@@ -226,5 +200,27 @@ func TestEveryOperation_returns_when_its_context_is_canceled(t *testing.T) {
 	}
 	if now, err := all.counters.Snapshot(t.Context()); err != nil || len(now.Counters)+len(now.Gauges) != 0 {
 		t.Errorf("got the counters %v, %v; want none", now, err)
+	}
+}
+
+func TestNotFound_names_the_missing_key(t *testing.T) {
+	t.Parallel()
+	ctx, client := t.Context(), newClient(t, newServer(t))
+	store := newStore(t, client, quiet())
+	session := openSession(t, newSessions(t, client, quiet()), "execution")
+	for want, err := range map[string]error{
+		`"order-17/charge"`: errorOf(store.Get(ctx, ID("order-17/charge"))),
+		`"pinned"`:          errorOf(store.Get(ctx, unknownVersion("pinned"))),
+		`"a name"`:          errorOf(store.Metadata(ctx, "a name")),
+		`"a value"`:         errorOf(session.Get(ctx, "a value")),
+		`éé"`:               errorOf(store.Get(ctx, ID(strings.Repeat("é", 300)))), // only its beginning
+	} {
+		if !errors.Is(err, ErrNotFound) || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v; want ErrNotFound with %s", err, want)
+			continue
+		}
+		if strings.Contains(err.Error(), "\uFFFD") || len(err.Error()) > 500 {
+			t.Errorf("got %v; want at most 500 bytes, and no character cut in two", err)
+		}
 	}
 }

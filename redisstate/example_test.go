@@ -34,7 +34,10 @@ func openEmbedded(name string) (*redisstate.Store, func()) {
 	if err != nil {
 		log.Fatal(err)
 	}
-	return store, func() { _, _ = store.Close(), conn.Close() }
+	return store, func() {
+		_ = store.Close()
+		_ = conn.Close()
+	}
 }
 
 func Example() {

@@ -9,11 +9,10 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// hook calls functions before and after each command or pipeline of a client. It ignores the
+// hook calls a function before each command or pipeline of a client. It ignores the
 // commands that go-redis sends on a new connection.
 type hook struct {
 	before func(cmds []redis.Cmder) error // an error is returned for all commands, and nothing is sent
-	after  func(cmds []redis.Cmder)       // may change the replies
 }
 
 func (hook) DialHook(next redis.DialHook) redis.DialHook { return next }
@@ -34,56 +33,33 @@ func (h hook) around(cmds []redis.Cmder, send func() error) error {
 	if slices.Contains([]string{"hello", "auth", "client", "select"}, cmds[0].Name()) {
 		return send()
 	}
-	if h.before != nil {
-		if err := h.before(cmds); err != nil {
-			for _, cmd := range cmds {
-				cmd.SetErr(err)
-			}
-			return err
+	if err := h.before(cmds); err != nil {
+		for _, cmd := range cmds {
+			cmd.SetErr(err)
 		}
-	}
-	err := send()
-	if h.after == nil {
 		return err
 	}
-	h.after(cmds)
-	for _, cmd := range cmds {
-		if err == nil {
-			err = cmd.Err()
-		}
-	}
-	return err
+	return send()
 }
 
-// pipelinesOnly is a hook that ignores single commands.
-type pipelinesOnly struct{ hook }
-
-func (pipelinesOnly) ProcessHook(next redis.ProcessHook) redis.ProcessHook { return next }
-
-// pipelineHook calls before and after for each pipeline of a client. It numbers them from 1.
+// pipelineHook counts the pipelines of a client. It calls before, if set, with the number of each, from 1.
 type pipelineHook struct {
 	pipelines atomic.Int64
-	before    func(number int, cmds []redis.Cmder) error
-	after     func(number int)
+	before    func(number int, cmds []redis.Cmder)
 }
 
 func (*pipelineHook) DialHook(next redis.DialHook) redis.DialHook          { return next }
 func (*pipelineHook) ProcessHook(next redis.ProcessHook) redis.ProcessHook { return next }
+
 func (h *pipelineHook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
-	return hook{
-		before: func(cmds []redis.Cmder) error {
-			number := int(h.pipelines.Add(1))
-			if h.before == nil {
-				return nil
-			}
-			return h.before(number, cmds)
-		},
-		after: func([]redis.Cmder) {
-			if h.after != nil {
-				h.after(int(h.pipelines.Load()))
-			}
-		},
-	}.ProcessPipelineHook(next)
+	count := func(cmds []redis.Cmder) error {
+		number := int(h.pipelines.Add(1))
+		if h.before != nil {
+			h.before(number, cmds)
+		}
+		return nil
+	}
+	return hook{before: count}.ProcessPipelineHook(next)
 }
 
 // commandLog records the names of the commands that a client sends, by request.
@@ -93,25 +69,25 @@ type commandLog struct {
 }
 
 func recordCommands(client *redis.Client) *commandLog {
-	s := new(commandLog)
+	l := new(commandLog)
 	client.AddHook(hook{before: func(cmds []redis.Cmder) error {
 		var names []string
 		for _, cmd := range cmds {
 			names = append(names, cmd.Name())
 		}
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		s.requests = append(s.requests, names)
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		l.requests = append(l.requests, names)
 		return nil
 	}})
-	return s
+	return l
 }
 
 // count returns how often a command was sent.
-func (s *commandLog) count(command string) (n int) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, name := range slices.Concat(s.requests...) {
+func (l *commandLog) count(command string) (n int) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, name := range slices.Concat(l.requests...) {
 		if name == command {
 			n++
 		}

@@ -7,32 +7,27 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"slices"
 	"strings"
 	"testing"
-
-	"github.com/prometheus/client_golang/prometheus/testutil"
-
-	"github.com/compozy/temporal-redis/internal/telemetry"
 )
 
-// key returns an encryption key derived from its id.
-func key(id string) EncryptionKey {
+// testKey returns an encryption key derived from its id.
+func testKey(id string) EncryptionKey {
 	return EncryptionKey{ID: id, Key: bytes.Repeat([]byte(id + "-0123456789abcdef")[:16], 2)}
 }
 
-// sameID returns another key with the same id as key(id).
-func sameID(id string) EncryptionKey {
-	k := key(id)
+// otherKeyWithID returns another key with the same id as testKey(id).
+func otherKeyWithID(id string) EncryptionKey {
+	k := testKey(id)
 	k.Key[0] ^= 1
 	return k
 }
 
-func mustRing(tb testing.TB, ids ...string) *KeyRing {
+func ringWithIDs(tb testing.TB, ids ...string) *KeyRing {
 	tb.Helper()
 	keys := make([]EncryptionKey, len(ids))
 	for i, id := range ids {
-		keys[i] = key(id)
+		keys[i] = testKey(id)
 	}
 	return ringOf(tb, keys...)
 }
@@ -50,14 +45,14 @@ func TestKeyRing_refuses_invalid_keys(t *testing.T) {
 	t.Parallel()
 	for name, keys := range map[string][]EncryptionKey{
 		"none":            nil,
-		"no id":           {{Key: key("a").Key}},
-		"a long id":       {{ID: strings.Repeat("x", 33), Key: key("a").Key}},
-		"an id with a :":  {{ID: "a:b", Key: key("a").Key}},
-		"an id in UTF-8":  {{ID: "ä", Key: key("a").Key}},
+		"no id":           {{Key: testKey("a").Key}},
+		"a long id":       {{ID: strings.Repeat("x", 33), Key: testKey("a").Key}},
+		"an id with a :":  {{ID: "a:b", Key: testKey("a").Key}},
+		"an id in UTF-8":  {{ID: "ä", Key: testKey("a").Key}},
 		"a short key":     {{ID: "a", Key: make([]byte, 16)}},
 		"a long key":      {{ID: "a", Key: make([]byte, 33)}},
-		"the same id":     {key("a"), key("b"), sameID("a")},
-		"one good of two": {key("a"), {ID: "b"}},
+		"the same id":     {testKey("a"), testKey("b"), otherKeyWithID("a")},
+		"one good of two": {testKey("a"), {ID: "b"}},
 	} {
 		ring, err := NewKeyRing(keys...)
 		if !errors.Is(err, ErrInvalidOptions) || ring != nil {
@@ -78,7 +73,10 @@ func TestKeyRing_prints_no_key(t *testing.T) {
 	logger.Info("x", "ring", ring, "key", k, "options", o)
 	slog.New(slog.NewJSONHandler(&log, nil)).Info("x", "ring", ring, "key", k)
 	var shown []string
-	for _, v := range []any{ring, k, &k, []EncryptionKey{k}, struct{ Ring *KeyRing }{ring}, o, map[string]any{"k": k}, struct{ hidden *KeyRing }{ring}} {
+	for _, v := range []any{
+		ring, struct{ Ring *KeyRing }{ring}, struct{ hidden *KeyRing }{ring}, o,
+		k, &k, []EncryptionKey{k}, map[string]any{"k": k},
+	} {
 		for _, verb := range []string{"%v", "%+v", "%#v", "%s", "%q", "%x", "%d"} {
 			shown = append(shown, fmt.Sprintf(verb, v))
 		}
@@ -88,13 +86,13 @@ func TestKeyRing_prints_no_key(t *testing.T) {
 	}
 	shown = append(shown, log.String(), ring.String(), ring.GoString(), k.String(), k.GoString(),
 		EncryptionKey{ID: canary + "=", Key: nil}.String())
-	forms := []string{
+	formsOfTheSecret := []string{
 		canary, fmt.Sprintf("%x", canary), fmt.Sprintf("%X", canary), base64.StdEncoding.EncodeToString([]byte(canary)),
 		fmt.Sprintf("%d", k.Key), fmt.Sprintf("%#v", k.Key),
 	}
 	named := 0
 	for _, text := range shown {
-		for _, form := range forms {
+		for _, form := range formsOfTheSecret {
 			if strings.Contains(text, strings.Trim(form, "[]=")) {
 				t.Errorf("got the key in %s", text)
 			}
@@ -112,7 +110,7 @@ func encoded(k EncryptionKey) string { return k.ID + ":" + base64.StdEncoding.En
 
 func TestParseEncryptionKeys_reads_lists_and_lines(t *testing.T) {
 	t.Parallel()
-	a, b := encoded(key("a")), encoded(key("b"))
+	a, b := encoded(testKey("a")), encoded(testKey("b"))
 	for name, text := range map[string]string{
 		"list":           a + "," + b,
 		"spaces":         " " + a + " , " + b + " ,",
@@ -121,7 +119,7 @@ func TestParseEncryptionKeys_reads_lists_and_lines(t *testing.T) {
 		"no padding":     strings.TrimRight(a, "=") + "," + strings.TrimRight(b, "="),
 	} {
 		keys, err := ParseEncryptionKeys(text)
-		if err != nil || len(keys) != 2 || keys[0].ID != "a" || !bytes.Equal(keys[1].Key, key("b").Key) {
+		if err != nil || len(keys) != 2 || keys[0].ID != "a" || !bytes.Equal(keys[1].Key, testKey("b").Key) {
 			t.Errorf("%s: got %v, %v; want the keys a and b", name, keys, err)
 		}
 	}
@@ -129,7 +127,7 @@ func TestParseEncryptionKeys_reads_lists_and_lines(t *testing.T) {
 
 func TestParseEncryptionKeys_errors_contain_no_key(t *testing.T) {
 	t.Parallel()
-	secret := base64.StdEncoding.EncodeToString(key("secret").Key)
+	secret := base64.StdEncoding.EncodeToString(testKey("secret").Key)
 	for name, text := range map[string]string{
 		"empty":        "",
 		"comments":     "# " + secret,
@@ -138,7 +136,7 @@ func TestParseEncryptionKeys_errors_contain_no_key(t *testing.T) {
 		"swapped":      secret + ":a",
 		"short":        "a:" + secret[:20],
 		"not base64":   "a:" + secret[:30] + "!" + secret[31:],
-		"one good one": encoded(key("a")) + ",b:" + secret[:20],
+		"one good one": encoded(testKey("a")) + ",b:" + secret[:20],
 	} {
 		keys, err := ParseEncryptionKeys(text)
 		if !errors.Is(err, ErrInvalidOptions) || keys != nil {
@@ -148,54 +146,5 @@ func TestParseEncryptionKeys_errors_contain_no_key(t *testing.T) {
 		if strings.Contains(err.Error(), secret[:10]) {
 			t.Errorf("%s: got the key in the error %v", name, err)
 		}
-	}
-}
-
-func TestStore_uses_rotated_keys_at_once(t *testing.T) {
-	t.Parallel()
-	v := newTestRedis(t)
-	ring := mustRing(t, "one")
-	s := v.open(Options{Keys: ring})
-	wantUses := func(id string, encrypted, decrypted float64) {
-		t.Helper()
-		e := testutil.ToFloat64(s.metrics.KeyUses.WithLabelValues(id, telemetry.Encrypted))
-		d := testutil.ToFloat64(s.metrics.KeyUses.WithLabelValues(id, telemetry.Decrypted))
-		if e != encrypted || d != decrypted {
-			t.Errorf("key %s: got %v encrypted and %v decrypted values; want %v and %v", id, e, d, encrypted, decrypted)
-		}
-	}
-	if got := testutil.CollectAndCount(s.metrics.KeyUses); got != 2 { // they start at 0
-		t.Errorf("got %d series of key uses; want 2", got)
-	}
-	ref := v.set(s, "id", 1)
-	wantUses("one", 1, 0)
-	two := key("two")
-	if err := ring.Replace(two, key("one")); err != nil {
-		t.Fatal(err)
-	}
-	clear(two.Key) // the ring has a copy
-	if err := ring.Replace(key("three"), EncryptionKey{ID: "short"}); !errors.Is(err, ErrInvalidOptions) ||
-		!slices.Equal(ring.IDs(), []string{"two", "one"}) {
-		t.Errorf("invalid key: got %v and the ids %v; want ErrInvalidOptions and no change", err, ring.IDs())
-	}
-	v.wantConfig(s, ref.Key(), "1")
-	wantUses("one", 1, 1)
-	wantUses("two", 0, 0)
-	before := v.raw("id")
-	v.set(s, "id", 1) // the same content, encrypted with an old key
-	after := v.raw("id")
-	if !strings.Contains(before, "one") || !strings.Contains(after, "two") {
-		t.Fatalf("got %q, then %q; want the key ids one, then two", before, after)
-	}
-	v.set(s, "id", 1)
-	if v.raw("id") != after {
-		t.Fatal("rewrote a config that was encrypted with the newest key")
-	}
-	if err := ring.Replace(key("two")); err != nil {
-		t.Fatal(err)
-	}
-	v.wantConfig(v.open(Options{Keys: ring}), ref.Key(), "1")
-	if keys := v.server.Keys(); len(keys) != 2 {
-		t.Fatalf("got the keys %v; want no previous version of unchanged content", keys)
 	}
 }

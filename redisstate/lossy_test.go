@@ -15,7 +15,7 @@ import (
 // lossyDialer makes connections that lose replies. The server executes the request, and then the
 // connection ends.
 type lossyDialer struct {
-	drop func(request []byte) bool // whether to lose the reply; nil means never
+	drop func(request []byte) bool // whether to lose the reply
 	lost atomic.Int64
 }
 
@@ -42,7 +42,9 @@ type lossyConn struct {
 }
 
 func (c *lossyConn) Write(request []byte) (int, error) {
-	c.dropping = c.dropping || c.dialer.drop != nil && c.dialer.drop(request)
+	if !c.dropping {
+		c.dropping = c.dialer.drop(request)
+	}
 	return c.Conn.Write(request)
 }
 
@@ -62,6 +64,9 @@ func (c *lossyConn) Read(reply []byte) (int, error) {
 func everyThird(command string) func([]byte) bool {
 	var seen atomic.Int64
 	return func(request []byte) bool {
-		return bytes.Contains(bytes.ToLower(request), []byte("\r\n"+command+"\r\n")) && seen.Add(1)%3 == 0
+		if !bytes.Contains(bytes.ToLower(request), []byte("\r\n"+command+"\r\n")) {
+			return false
+		}
+		return seen.Add(1)%3 == 0
 	}
 }

@@ -1,11 +1,11 @@
 package redisstate
 
 import (
-	"bytes"
 	"cmp"
 	"log/slog"
 	"net"
 	"testing"
+	"time"
 
 	"github.com/alicebob/miniredis/v2"
 	"github.com/prometheus/client_golang/prometheus"
@@ -20,12 +20,16 @@ import (
 	"github.com/compozy/temporal-redis/internal/testinfra/seed"
 )
 
-type sum = envelope.Sum
-
 func TestMain(m *testing.M) {
 	seed.Rapid()
 	goleak.VerifyTestMain(m, leak.DeadDial())
 }
+
+// patience bounds how long tests wait.
+const patience = 30 * time.Second
+
+// noNearCache is the Options.NearCacheBytes with which every read goes to Redis.
+const noNearCache = -1
 
 // quiet returns options with a private registry and without logs.
 func quiet() Options {
@@ -35,13 +39,18 @@ func quiet() Options {
 // newServer starts a Redis whose clock FastForward advances.
 func newServer(t testing.TB) *miniredis.Miniredis {
 	t.Helper()
-	server := mini.Start(t)
-	return server
+	return mini.Start(t)
 }
 
 func newClient(t testing.TB, server *miniredis.Miniredis) *redis.Client {
 	t.Helper()
-	client := redis.NewClient(&redis.Options{Addr: server.Addr(), ContextTimeoutEnabled: true, MaxRetries: -1})
+	return newClientAt(t, server.Addr())
+}
+
+// newClientAt returns a client that repeats no commands.
+func newClientAt(t testing.TB, addr string) *redis.Client {
+	t.Helper()
+	client := redis.NewClient(&redis.Options{Addr: addr, ContextTimeoutEnabled: true, MaxRetries: -1})
 	t.Cleanup(func() { _ = client.Close() })
 	return client
 }
@@ -50,9 +59,7 @@ func newClient(t testing.TB, server *miniredis.Miniredis) *redis.Client {
 func unusedAddress(t testing.TB) string {
 	t.Helper()
 	port, err := loopback.Port()
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	t.Cleanup(func() { loopback.Release(port) })
 	return loopback.Address(port)
 }
@@ -61,9 +68,7 @@ func unusedAddress(t testing.TB) string {
 func silentServer(t testing.TB) string {
 	t.Helper()
 	listener, err := net.Listen("tcp", "127.0.0.1:0") // the kernel accepts connections
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	t.Cleanup(func() { _ = listener.Close() })
 	return listener.Addr().String()
 }
@@ -71,18 +76,15 @@ func silentServer(t testing.TB) string {
 // newDeadClient returns a client without a server.
 func newDeadClient(t testing.TB) *redis.Client {
 	t.Helper()
-	client := redis.NewClient(&redis.Options{Addr: unusedAddress(t), ContextTimeoutEnabled: true, MaxRetries: -1})
-	t.Cleanup(func() { _ = client.Close() })
-	return client
+	return newClientAt(t, unusedAddress(t))
 }
 
 func newStore(t testing.TB, client redis.UniversalClient, o Options) *Store {
 	t.Helper()
-	o.Registerer, o.Logger = cmp.Or(o.Registerer, quiet().Registerer), cmp.Or(o.Logger, quiet().Logger)
+	o.Registerer = cmp.Or(o.Registerer, quiet().Registerer)
+	o.Logger = cmp.Or(o.Logger, quiet().Logger)
 	store, err := NewStore(client, o)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	t.Cleanup(func() {
 		if err := store.Close(); err != nil {
 			t.Error(err)
@@ -102,24 +104,14 @@ func save(t testing.TB, s *Store, entries ...Entry) []Ref {
 	return refs
 }
 
-// wantCount checks the number that a method returns: wantCount(t, 1)(s.Delete(...)).
-func wantCount(t testing.TB, want int) func(n int, err error) {
-	t.Helper()
-	return func(n int, err error) {
-		t.Helper()
-		if n != want || err != nil {
-			t.Errorf("got %d, %v; want %d", n, err, want)
-		}
-	}
-}
+// unknownVersion returns the key of content that nobody has saved under the id.
+func unknownVersion(id string) Key { return Key{ID: id, Digest: toDigest(envelope.Sum{})} }
 
 // metricsOf returns the metrics of a registry.
 func metricsOf(t testing.TB, registerer prometheus.Registerer) *telemetry.Metrics {
 	t.Helper()
 	tel, err := telemetry.New(telemetry.Config{Registerer: registerer})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return tel.Metrics
 }
 
@@ -129,9 +121,9 @@ type doc struct {
 	N    int    `json:"n"`
 }
 
-// formats returns options for different stored formats.
-func formats(tb testing.TB) map[string]Options {
-	ring := ringOf(tb, EncryptionKey{ID: "k1", Key: bytes.Repeat([]byte("k"), 32)})
+// storedFormats returns options for different stored formats.
+func storedFormats(tb testing.TB) map[string]Options {
+	ring := ringWithIDs(tb, "k1")
 	return map[string]Options{
 		"plain":                    {},
 		"compressed and encrypted": {Compression: CompressionZstd, Keys: ring, RequireEncryption: true},

@@ -4,9 +4,11 @@ package redisstate
 
 import (
 	"context"
+	"fmt"
 	"testing"
 	"time"
 
+	"github.com/redis/go-redis/v9"
 	"pgregory.net/rapid"
 
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
@@ -14,7 +16,7 @@ import (
 
 func TestStore_behaves_like_a_map_on_redis_server(t *testing.T) {
 	t.Parallel()
-	for name, format := range formats(t) {
+	for name, format := range storedFormats(t) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			client := redistest.Start(t).Client(t)
@@ -27,4 +29,26 @@ func TestStore_behaves_like_a_map_on_redis_server(t *testing.T) {
 			})
 		})
 	}
+}
+
+// age simulates passing time on a real server: it reduces the TTLs of all keys.
+func age(ctx context.Context, client *redis.Client, d time.Duration) error {
+	keys := client.Scan(ctx, 0, "*", 1000).Iterator()
+	for keys.Next(ctx) {
+		remaining, err := client.PTTL(ctx, keys.Val()).Result()
+		switch {
+		case err != nil:
+			return err
+		case remaining < 0:
+			return fmt.Errorf("%s never expires", keys.Val())
+		case remaining <= d:
+			err = client.Del(ctx, keys.Val()).Err()
+		default:
+			err = client.PExpire(ctx, keys.Val(), remaining-d).Err()
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return keys.Err()
 }

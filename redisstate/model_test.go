@@ -1,11 +1,12 @@
 package redisstate
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"fmt"
-	"maps"
 	"slices"
+	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -15,7 +16,7 @@ import (
 
 func TestStore_behaves_like_a_map_on_embedded_Redis(t *testing.T) {
 	t.Parallel()
-	for name, format := range formats(t) {
+	for name, format := range storedFormats(t) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			server := newServer(t)
@@ -31,247 +32,268 @@ func TestStore_behaves_like_a_map_on_embedded_Redis(t *testing.T) {
 	}
 }
 
-// age simulates passing time on a real server: it reduces the TTLs of all keys.
-func age(ctx context.Context, client *redis.Client, d time.Duration) error {
-	keys := client.Scan(ctx, 0, "*", 1000).Iterator()
-	for keys.Next(ctx) {
-		remaining, err := client.PTTL(ctx, keys.Val()).Result()
-		switch {
-		case err != nil:
-			return err
-		case remaining < 0:
-			return fmt.Errorf("%s never expires", keys.Val())
-		case remaining <= d:
-			err = client.Del(ctx, keys.Val()).Err()
-		default:
-			err = client.PExpire(ctx, keys.Val(), remaining-d).Err()
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return keys.Err()
-}
-
-// modelEntry is content in the model. Times are since the start of the test.
-type modelEntry struct {
-	value    int
-	workflow string
-	ttl      time.Duration
-	expires  time.Duration
-}
-
-// model implements a store with maps.
-type model struct {
-	now      time.Duration
-	current  map[string]modelEntry
-	previous map[Ref]modelEntry
-	listed   map[string]*modelIndex // indexes of previous versions, by workflow
-	refs     map[Ref]int            // the content of every reference
-}
-
-func newModel() *model {
-	return &model{
-		current: map[string]modelEntry{}, previous: map[Ref]modelEntry{}, listed: map[string]*modelIndex{},
-		refs: map[Ref]int{},
-	}
-}
-
-func (m *model) live(id string) (modelEntry, bool) {
-	e, ok := m.current[id]
-	return e, ok && e.expires > m.now
-}
-
-func (m *model) has(ref Ref) bool {
-	if e, ok := m.live(ref.ID); ok && e.value == m.refs[ref] {
-		return true
-	}
-	return m.previous[ref].expires > m.now
-}
-
-func (m *model) set(ref Ref, e modelEntry) {
-	e.expires = m.now + e.ttl
-	old, ok := m.live(ref.ID)
-	switch {
-	case ok && old.value != e.value:
-		for r, v := range m.refs {
-			if r.ID == ref.ID && v == old.value {
-				m.addPrevious(r, old, max(m.now+old.ttl, old.expires))
-			}
-		}
-	case ok && old.workflow == e.workflow && e.ttl <= old.ttl:
-		old.expires = max(old.expires, e.expires)
-		e = old
-	case ok:
-		e.ttl = max(e.ttl, old.ttl)
-		e.expires = max(old.expires, m.now+e.ttl)
-	}
-	m.current[ref.ID] = e
-	m.refs[ref] = e.value
-}
+// modelTTL is the Options.TTL of the stores.
+const modelTTL = 2 * time.Hour
 
 var (
-	modelIDs       = rapid.SampledFrom([]string{"a", "a:1", "{x}"})
-	modelWorkflows = rapid.SampledFrom([]string{"", "w1", "w2"})
-	modelTTLs      = rapid.SampledFrom([]time.Duration{0, time.Hour, 4 * time.Hour})
+	anyID             = rapid.SampledFrom([]string{"a", "a:1", "{x}"})
+	anyWorkflow       = rapid.SampledFrom([]string{"w1", "w2"})
+	anyWorkflowOrNone = rapid.SampledFrom([]string{"", "w1", "w2"})
+	anyEntryTTL       = rapid.SampledFrom([]time.Duration{0, time.Hour, 4 * time.Hour})
+	anyExtension      = rapid.SampledFrom([]time.Duration{0, time.Hour, 8 * time.Hour})
 )
 
-// checkModel calls random methods of a store and of the model, and compares the results. The store
-// exact has no near cache and must agree. The store cached may return references that Redis has
-// lost.
+// modelRun calls random methods of stores and of the model, and compares the results.
+type modelRun struct {
+	ctx    context.Context
+	model  *model
+	exact  *Store                    // has no near cache, so it must agree with the model
+	cached *Store                    // may also answer for references that Redis has lost
+	pass   func(time.Duration) error // lets time pass in Redis
+}
+
 func checkModel(t *rapid.T, client redis.UniversalClient, format Options, pass func(time.Duration) error) {
-	ctx := context.Background()
-	open := func(near int64) *Store {
-		o := quiet()
-		o.Compression, o.Keys, o.RequireEncryption = format.Compression, format.Keys, format.RequireEncryption
-		o.TTL, o.NearCacheBytes, o.FixedTTL = 2*time.Hour, near, true // the model does not know when reads extend
+	m := newModel()
+	open := func(nearCacheBytes int64) *Store {
+		o := format
+		o.Logger = quiet().Logger
+		o.Registerer = quiet().Registerer
+		o.NearCacheBytes = nearCacheBytes
+		o.TTL = modelTTL
+		o.FixedTTL = true // the model does not know when reads extend
 		store, err := NewStore(client, o)
 		if err != nil {
 			t.Fatal(err)
 		}
+		store.now = func() time.Time { return time.Now().Add(m.now) }
 		return store
 	}
-	exact, cached := open(-1), open(0)
-	defer func() { _, _ = exact.Close(), cached.Close() }()
-	m := newModel()
-	for _, store := range []*Store{exact, cached} {
-		store.now = func() time.Time { return time.Now().Add(m.now) }
-	}
-	known := func(t *rapid.T) Ref {
-		refs := make([]Ref, 0, len(m.refs))
-		for ref := range m.refs {
-			refs = append(refs, ref)
-		}
-		slices.SortFunc(refs, func(a, b Ref) int {
-			return slices.Compare([]string{a.ID, string(a.Digest)}, []string{b.ID, string(b.Digest)})
-		})
-		if len(refs) == 0 {
-			t.Skip("no ref yet") // rapid chooses another action
-		}
-		return rapid.SampledFrom(refs).Draw(t, "ref")
-	}
-	wantScan := func(t *rapid.T, scope Scope, want func(id string, e modelEntry) bool) {
-		var got, wanted []string
-		for key, err := range exact.Scan(ctx, scope) {
-			if err != nil {
-				t.Fatalf("scan: got %v", err)
-			}
-			got = append(got, key.ID)
-		}
-		for id := range m.current {
-			if e, ok := m.live(id); ok && want(id, e) {
-				wanted = append(wanted, id)
-			}
-		}
-		slices.Sort(got)
-		slices.Sort(wanted)
-		if !slices.Equal(got, wanted) {
-			t.Fatalf("scan %+v: got %v; want %v", scope, got, wanted)
-		}
-	}
-	actions := map[string]func(*rapid.T){
-		"set": func(t *rapid.T) {
-			n := rapid.IntRange(1, 4).Draw(t, "n")
-			entries := make([]Entry, n)
-			for i := range entries {
-				entries[i] = Entry{
-					ID: modelIDs.Draw(t, "id"), Workflow: modelWorkflows.Draw(t, "workflow"),
-					Value: rapid.IntRange(0, 2).Draw(t, "value"), TTL: modelTTLs.Draw(t, "ttl"),
-				}
-			}
-			writer := rapid.SampledFrom([]*Store{exact, cached}).Draw(t, "writer")
-			refs, err := writer.Set(ctx, entries...)
-			if err != nil {
-				t.Fatalf("set: got %v", err)
-			}
-			for i, e := range entries {
-				ttl := e.TTL
-				if ttl == 0 {
-					ttl = 2 * time.Hour
-				}
-				m.set(refs[i], modelEntry{value: e.Value.(int), workflow: e.Workflow, ttl: ttl})
-			}
-		},
-		"get": func(t *rapid.T) {
-			id := modelIDs.Draw(t, "id")
-			want, ok := m.live(id)
-			for _, store := range []*Store{exact, cached} {
-				config, err := store.Get(ctx, ID(id))
-				if !ok {
-					if !errors.Is(err, ErrNotFound) {
-						t.Fatalf("get %s: got %s, %v; want ErrNotFound", id, config.JSON(), err)
-					}
-					continue
-				}
-				if err != nil || string(config.JSON()) != fmt.Sprint(want.value) || config.Workflow != want.workflow {
-					t.Fatalf("get %s: got %s of %q, %v; want %+v", id, config.JSON(), config.Workflow, err, want)
-				}
-			}
-		},
-		"get by ref": func(t *rapid.T) {
-			ref := known(t)
-			for _, store := range []*Store{exact, cached} {
-				config, err := store.Get(ctx, ref.Key())
-				switch {
-				case err == nil && (m.has(ref) || store == cached):
-					if string(config.JSON()) != fmt.Sprint(m.refs[ref]) || config.Ref != ref {
-						t.Fatalf("%v: got %s as %v; want %d", ref, config.JSON(), config.Ref, m.refs[ref])
-					}
-				case m.has(ref) || !errors.Is(err, ErrNotFound):
-					t.Fatalf("%v: got %s, %v; want it: %v", ref, config.JSON(), err, m.has(ref))
-				}
-			}
-		},
-		"get many": func(t *rapid.T) {
-			a, b, ref := modelIDs.Draw(t, "a"), modelIDs.Draw(t, "b"), known(t)
-			found, err := exact.GetMany(ctx, ID(a), ID(b), ref.Key())
-			if err != nil {
-				t.Fatalf("get many: got %v", err)
-			}
-			for _, id := range []string{a, b} {
-				want, ok := m.live(id)
-				if got, there := found[ID(id)]; there != ok || (ok && string(got.JSON()) != fmt.Sprint(want.value)) {
-					t.Fatalf("get many: got %s for %s; want %+v, %v", got.JSON(), id, want, ok)
-				}
-			}
-			if got, there := found[ref.Key()]; there != m.has(ref) || (there && string(got.JSON()) != fmt.Sprint(m.refs[ref])) {
-				t.Fatalf("get many: got %s for %v; want %d, %v", got.JSON(), ref, m.refs[ref], m.has(ref))
-			}
-		},
-		"delete": func(t *rapid.T) {
-			id := modelIDs.Draw(t, "id")
-			_, ok := m.live(id)
-			if n, err := cached.Delete(ctx, ID(id)); err != nil || (n == 1) != ok {
-				t.Fatalf("delete %s: got %d, %v; want it deleted: %v", id, n, err, ok)
-			}
-			delete(m.current, id)
-		},
-		"delete by ref": func(t *rapid.T) {
-			ref := known(t)
-			if n, err := exact.Delete(ctx, ref.Key()); err != nil || (n == 1) != m.has(ref) {
-				t.Fatalf("delete %v: got %d, %v; want it deleted: %v", ref, n, err, m.has(ref))
-			}
-			if e, ok := m.live(ref.ID); ok && e.value == m.refs[ref] {
-				delete(m.current, ref.ID)
-			}
-			delete(m.previous, ref)
-		},
-		"scan a workflow": func(t *rapid.T) {
-			workflow := rapid.SampledFrom([]string{"w1", "w2"}).Draw(t, "workflow")
-			wantScan(t, Scope{Workflow: workflow}, func(_ string, e modelEntry) bool { return e.workflow == workflow })
-		},
-		"scan": func(t *rapid.T) { wantScan(t, Scope{}, func(string, modelEntry) bool { return true }) },
-		"scan a prefix": func(t *rapid.T) {
-			wantScan(t, Scope{Prefix: "a"}, func(id string, _ modelEntry) bool { return id[0] == 'a' })
-		},
-		"pass time": func(t *rapid.T) {
-			d := time.Duration(rapid.IntRange(1, 3).Draw(t, "steps")) * 37 * time.Minute
-			if err := pass(d); err != nil {
-				t.Fatal(err)
-			}
-			m.now += d
-		},
-	}
-	maps.Copy(actions, m.lifetimeActions(ctx, exact, known))
-	t.Repeat(actions)
+	r := modelRun{ctx: context.Background(), model: m, exact: open(noNearCache), cached: open(DefaultNearCacheBytes), pass: pass}
+	defer r.exact.Close()
+	defer r.cached.Close()
+
+	t.Repeat(map[string]func(*rapid.T){
+		"set":               r.set,
+		"get":               r.getByID,
+		"get by ref":        r.getByRef,
+		"get many":          r.getMany,
+		"delete":            func(t *rapid.T) { r.delete(t, r.cached, drawID(t)) },
+		"delete by ref":     func(t *rapid.T) { r.delete(t, r.exact, r.drawRef(t)) },
+		"delete a workflow": r.deleteWorkflow,
+		"scan":              func(t *rapid.T) { r.scan(t, Scope{}) },
+		"scan a prefix":     func(t *rapid.T) { r.scan(t, Scope{Prefix: "a"}) },
+		"scan a workflow":   func(t *rapid.T) { r.scan(t, Scope{Workflow: anyWorkflow.Draw(t, "workflow")}) },
+		"count":             r.count,
+		"ttl":               r.ttl,
+		"extend":            r.extend,
+		"extend a workflow": r.extendWorkflow,
+		"pass time":         r.passTime,
+	})
 }
+
+func drawID(t *rapid.T) Key { return ID(anyID.Draw(t, "id")) }
+
+// drawRef returns the key of a reference that Set has returned.
+func (r modelRun) drawRef(t *rapid.T) Key {
+	refs := r.model.knownRefs()
+	if len(refs) == 0 {
+		t.Skip("no ref yet") // rapid chooses another action
+	}
+	return rapid.SampledFrom(refs).Draw(t, "ref").Key()
+}
+
+func (r modelRun) set(t *rapid.T) {
+	entries := make([]Entry, rapid.IntRange(1, 4).Draw(t, "entries"))
+	for i := range entries {
+		entries[i] = Entry{
+			ID:       anyID.Draw(t, "id"),
+			Workflow: anyWorkflowOrNone.Draw(t, "workflow"),
+			Value:    rapid.IntRange(0, 2).Draw(t, "value"),
+			TTL:      anyEntryTTL.Draw(t, "ttl"),
+		}
+	}
+	writer := rapid.SampledFrom([]*Store{r.exact, r.cached}).Draw(t, "writer")
+	refs, err := writer.Set(r.ctx, entries...)
+	if err != nil {
+		t.Fatalf("set: got %v", err)
+	}
+	for i, e := range entries {
+		r.model.set(refs[i], modelEntry{value: e.Value.(int), workflow: e.Workflow, ttl: cmp.Or(e.TTL, modelTTL)})
+	}
+}
+
+func (r modelRun) getByID(t *rapid.T) {
+	key := drawID(t)
+	want, exists := r.model.live(key.ID)
+	for _, store := range []*Store{r.exact, r.cached} {
+		config, err := store.Get(r.ctx, key)
+		if !exists {
+			wantNotFound(t, key, err)
+			continue
+		}
+		if err != nil || !hasValue(config, want.value) || config.Workflow != want.workflow {
+			t.Fatalf("%v: got %s of %q, %v; want %+v", key, config.JSON(), config.Workflow, err, want)
+		}
+	}
+}
+
+func (r modelRun) getByRef(t *rapid.T) {
+	key := r.drawRef(t)
+	want, exists := r.model.read(key)
+	for _, store := range []*Store{r.exact, r.cached} {
+		config, err := store.Get(r.ctx, key)
+		fromMemory := store == r.cached && err == nil
+		if !exists && !fromMemory {
+			wantNotFound(t, key, err)
+			continue
+		}
+		if err != nil || !hasValue(config, want) || config.Ref.Key() != key {
+			t.Fatalf("%v: got %s as %v, %v; want %d", key, config.JSON(), config.Ref, err, want)
+		}
+	}
+}
+
+func (r modelRun) getMany(t *rapid.T) {
+	keys := []Key{drawID(t), drawID(t), r.drawRef(t)}
+	found, err := r.exact.GetMany(r.ctx, keys...)
+	if err != nil {
+		t.Fatalf("get many: got %v", err)
+	}
+	for _, key := range keys {
+		want, exists := r.model.read(key)
+		config, isFound := found[key]
+		if isFound != exists {
+			t.Fatalf("%v: got a config: %v; want %v", key, isFound, exists)
+		}
+		if exists && !hasValue(config, want) {
+			t.Fatalf("%v: got %s; want %d", key, config.JSON(), want)
+		}
+	}
+}
+
+func (r modelRun) delete(t *rapid.T, store *Store, key Key) {
+	want := r.existing(key)
+	if n, err := store.Delete(r.ctx, key); err != nil || n != want {
+		t.Fatalf("delete %v: got %d, %v; want %d", key, n, err, want)
+	}
+	r.model.delete(key)
+}
+
+func (r modelRun) deleteWorkflow(t *rapid.T) {
+	workflow := anyWorkflow.Draw(t, "workflow")
+	ids := r.model.currentOf(workflow)
+	previous := r.model.previousOf(workflow)
+	if n, err := r.exact.DeleteWorkflow(r.ctx, workflow); err != nil || n != len(ids) {
+		t.Fatalf("DeleteWorkflow: got %d, %v; want %d", n, err, len(ids))
+	}
+	for _, id := range ids {
+		delete(r.model.current, id)
+	}
+	for _, ref := range previous {
+		delete(r.model.previous, ref)
+		r.wantTTL(t, ref.Key())
+	}
+}
+
+func (r modelRun) scan(t *rapid.T, scope Scope) {
+	var got, want []string
+	for key, err := range r.exact.Scan(r.ctx, scope) {
+		if err != nil {
+			t.Fatalf("scan: got %v", err)
+		}
+		got = append(got, key.ID)
+	}
+	slices.Sort(got)
+	for _, id := range r.model.currentOf(scope.Workflow) {
+		if strings.HasPrefix(id, scope.Prefix) {
+			want = append(want, id)
+		}
+	}
+	if !slices.Equal(got, want) {
+		t.Fatalf("scan %+v: got %v; want %v", scope, got, want)
+	}
+}
+
+func (r modelRun) count(t *rapid.T) {
+	workflow := anyWorkflow.Draw(t, "workflow")
+	ids := r.model.currentOf(workflow)
+	if n, err := r.exact.Count(r.ctx, Scope{Workflow: workflow}); err != nil || n != len(ids) {
+		t.Fatalf("Count: got %d, %v; want the number of %v", n, err, ids)
+	}
+}
+
+func (r modelRun) ttl(t *rapid.T) {
+	r.wantTTL(t, drawID(t))
+	r.wantTTL(t, r.drawRef(t))
+}
+
+func (r modelRun) extend(t *rapid.T) {
+	keys := []Key{drawID(t), r.drawRef(t)}
+	ttl := anyExtension.Draw(t, "ttl")
+	want := r.existing(keys...)
+	if n, err := r.exact.Extend(r.ctx, ttl, keys...); err != nil || n != want {
+		t.Fatalf("Extend: got %d, %v; want %d", n, err, want)
+	}
+	for _, key := range keys {
+		r.model.extend(key, ttl)
+		r.wantTTL(t, key)
+	}
+}
+
+func (r modelRun) extendWorkflow(t *rapid.T) {
+	workflow := anyWorkflow.Draw(t, "workflow")
+	ttl := anyExtension.Draw(t, "ttl")
+	ids := r.model.currentOf(workflow)
+	if n, err := r.exact.ExtendWorkflow(r.ctx, workflow, ttl); err != nil || n != len(ids) {
+		t.Fatalf("ExtendWorkflow: got %d, %v; want %d", n, err, len(ids))
+	}
+	for _, id := range ids {
+		r.model.extend(ID(id), ttl)
+		r.wantTTL(t, ID(id))
+	}
+	for _, ref := range r.model.previousOf(workflow) {
+		r.model.extendPrevious(ref, ttl) // not the same content as a current config, which may belong to another workflow
+		r.wantTTL(t, ref.Key())
+	}
+}
+
+func (r modelRun) passTime(t *rapid.T) {
+	const step = 37 * time.Minute // no time to live is a multiple of it, so no config expires just at a check
+	d := time.Duration(rapid.IntRange(1, 3).Draw(t, "steps")) * step
+	if err := r.pass(d); err != nil {
+		t.Fatal(err)
+	}
+	r.model.now += d
+}
+
+// existing returns how many of the keys name a config in the model.
+func (r modelRun) existing(keys ...Key) int {
+	n := 0
+	for _, key := range keys {
+		if r.model.ttl(key) > 0 {
+			n++
+		}
+	}
+	return n
+}
+
+func (r modelRun) wantTTL(t *rapid.T, key Key) {
+	const longestRun = time.Minute // on a real server, real time passes too
+	want := r.model.ttl(key)
+	got, err := r.exact.TTL(r.ctx, key)
+	if want == 0 {
+		wantNotFound(t, key, err)
+		return
+	}
+	if err != nil || got > want || got < want-longestRun {
+		t.Fatalf("TTL of %v: got %v, %v; want %v", key, got, err, want)
+	}
+}
+
+func wantNotFound(t *rapid.T, key Key, err error) {
+	if !errors.Is(err, ErrNotFound) {
+		t.Fatalf("%v: got %v; want ErrNotFound", key, err)
+	}
+}
+
+func hasValue(config Config, value int) bool { return string(config.JSON()) == strconv.Itoa(value) }

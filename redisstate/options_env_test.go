@@ -2,6 +2,7 @@ package redisstate
 
 import (
 	"errors"
+	"fmt"
 	"maps"
 	"os"
 	"path/filepath"
@@ -37,7 +38,7 @@ func TestOptionsFromEnv_reads_every_variable_and_trims_it(t *testing.T) {
 			"REDIS_SENTINEL_MASTER": "m", "REDIS_SENTINEL_USERNAME": "su", "REDIS_CLIENT_NAME": "c",
 			"REDIS_NAMESPACE": "ns", "REDIS_TTL": "2h", "REDIS_MAX_CONFIG_BYTES": "10", "REDIS_NEAR_CACHE_BYTES": "-1",
 			"REDIS_SLOW_THRESHOLD": "7ms", "REDIS_COMPRESSION": "s2", "REDIS_REQUIRE_ENCRYPTION": "True",
-			"REDIS_ENCRYPTION_KEYS": encoded(key("k1")),
+			"REDIS_ENCRYPTION_KEYS": encoded(testKey("k1")),
 		}
 		for name, value := range variables {
 			variables[name] = wrap.before + value + wrap.after
@@ -75,7 +76,8 @@ func TestOptionsFromEnv_prefers_options_set_in_code(t *testing.T) {
 		"URL in code with a password":               {Options{URL: "redis://:up@code"}, "", "", "up", "code:6379"},
 		"URL in code with user and password":        {Options{URL: "redis://uu:up@code"}, "", "uu", "up", "code:6379"},
 		"URL in code with a user only":              {Options{URL: "redis://uu@code"}, "", "uu", "ep", "code:6379"},
-		"everything in code":                        {Options{URL: "redis://uu:up@code", Username: "cu", Password: "cp"}, "", "cu", "cp", "code:6379"},
+
+		"everything in code": {Options{URL: "redis://uu:up@code", Username: "cu", Password: "cp"}, "", "cu", "cp", "code:6379"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -83,13 +85,9 @@ func TestOptionsFromEnv_prefers_options_set_in_code(t *testing.T) {
 			delete(vars, test.drop)
 			test.base.Namespace = "code"
 			o, err := OptionsFromEnv(test.base, env(vars))
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			got, target, err := o.resolveConnection()
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			if got.Username != test.user || got.Password != test.pass || target.Addrs[0] != test.addr {
 				t.Errorf("got %s:%s at %s; want %s:%s at %s", got.Username, got.Password, target.Addrs[0], test.user, test.pass, test.addr)
 			}
@@ -104,9 +102,7 @@ func TestOptionsFromEnv_ignores_connection_variables_if_there_is_a_client(t *tes
 	t.Parallel()
 	client := newDeadClient(t)
 	o, err := OptionsFromEnv(Options{Client: client}, env(map[string]string{"REDIS_URL": "redis://env", "REDIS_TLS": "maybe", "REDIS_TTL": "1h"}))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	if o.URL != "" || o.TTL != time.Hour {
 		t.Fatalf("got URL %q and TTL %v; want no URL and 1h", o.URL, o.TTL)
 	}
@@ -134,24 +130,27 @@ func TestOptionsFromEnv_names_all_malformed_variables_but_no_values(t *testing.T
 func TestOptionsFromEnv_reads_keys_from_one_of_two_variables(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "keys")
-	if err := os.WriteFile(file, []byte(encoded(key("f"))), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.WriteFile(file, []byte(encoded(testKey("f"))), 0o600))
 	const list, inFile = "REDIS_ENCRYPTION_KEYS", "REDIS_ENCRYPTION_KEYS_FILE"
 	o, err := OptionsFromEnv(Options{}, env(map[string]string{inFile: file}))
 	if err != nil || !slices.Equal(o.Keys.IDs(), []string{"f"}) {
 		t.Errorf("got %v, %v; want the key f from the file", o.Keys, err)
 	}
-	inCode := Options{Keys: mustRing(t, "code")}
+	inCode := Options{Keys: ringWithIDs(t, "code")}
 	o, err = OptionsFromEnv(inCode, env(map[string]string{list: "bad"}))
 	if err != nil || o.Keys != inCode.Keys {
 		t.Errorf("got %v, %v; want the keys set in code", o.Keys, err)
 	}
 	for _, bad := range []map[string]string{
-		{list: "bad"}, {list: encoded(key("a")) + "," + encoded(key("a"))}, {inFile: file + "-missing"}, {list: encoded(key("a")), inFile: file},
+		{list: "bad"},
+		{list: encoded(testKey("a")) + "," + encoded(testKey("a"))},
+		{inFile: file + "-missing"},
+		{list: encoded(testKey("a")), inFile: file},
 	} {
-		if o, err := OptionsFromEnv(Options{}, env(bad)); !errors.Is(err, ErrInvalidOptions) || !strings.Contains(err.Error(), list) || o.Keys != nil {
-			t.Errorf("%s: got %v, %v; want ErrInvalidOptions", bad, o.Keys, err)
+		o, err := OptionsFromEnv(Options{}, env(bad))
+		wantError(t, fmt.Sprint(bad), err, ErrInvalidOptions, list)
+		if o.Keys != nil {
+			t.Errorf("%s: got %v; want no keys", bad, o.Keys)
 		}
 	}
 }
@@ -164,26 +163,22 @@ func TestPassword_errors_mention_quotes_and_blanks_around_it(t *testing.T) {
 	server.RequireAuth("secret")
 	quoted := newServer(t)
 	quoted.RequireAuth(`"secret"`)
-	check := func(addr string, variables map[string]string) error {
-		if variables["REDIS_URL"] == "" {
-			variables["REDIS_URL"] = "redis://" + addr
-		}
+	check := func(addr, password string) error {
+		variables := map[string]string{"REDIS_URL": "redis://" + addr, "REDIS_PASSWORD": password}
 		o, err := OptionsFromEnv(quiet(), env(variables))
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		return connect(t, o).Check(t.Context())
 	}
 	for _, password := range []string{"secret", "secret\n", "secret\r\n"} {
-		if err := check(server.Addr(), map[string]string{"REDIS_PASSWORD": password}); err != nil {
+		if err := check(server.Addr(), password); err != nil {
 			t.Errorf("%q: got %v; want nil", password, err)
 		}
 	}
-	if err := check(quoted.Addr(), map[string]string{"REDIS_PASSWORD": `"secret"`}); err != nil {
+	if err := check(quoted.Addr(), `"secret"`); err != nil {
 		t.Errorf("password with quotes: got %v; want nil", err)
 	}
 	for _, password := range []string{`"secret"`, "'secret'", " secret", "secret\t"} {
-		err := check(server.Addr(), map[string]string{"REDIS_PASSWORD": password})
+		err := check(server.Addr(), password)
 		if !errors.Is(err, ErrDenied) || !strings.Contains(err.Error(), "quote or white space") ||
 			!strings.Contains(err.Error(), "REDIS_PASSWORD") || strings.Contains(err.Error(), "secret") {
 			t.Errorf("%q: got %v; want the quote or white space, and the variable", password, err)

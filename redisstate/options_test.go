@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/tls"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"log/slog"
 	"strings"
@@ -52,50 +51,35 @@ func TestValidate_errors_name_the_option(t *testing.T) {
 		"a ring without keys": {Options{URL: "redis://h", Keys: new(KeyRing)}, "Keys"},
 		"encryption, no keys": {Options{URL: "redis://h", RequireEncryption: true}, "RequireEncryption"},
 	} {
-		err := test.o.Validate()
-		if !errors.Is(err, ErrInvalidOptions) || !strings.Contains(err.Error(), test.message) || strings.Contains(err.Error(), "\n") {
-			t.Errorf("%s: got %v; want one line with %s", name, err, test.message)
-		}
+		wantError(t, name, test.o.Validate(), ErrInvalidOptions, test.message)
 	}
 }
 
-// Constructors refuse invalid options and unsuitable clients.
-func TestConstructors_refuse_invalid_options(t *testing.T) {
+func TestConstructors_refuse_invalid_options_and_unsuitable_clients(t *testing.T) {
 	t.Parallel()
 	taken := prometheus.NewRegistry()
 	taken.MustRegister(prometheus.NewGauge(prometheus.GaugeOpts{Name: "redis_cache_hits"}))
-	client, ring := newClient(t, newServer(t)), redis.NewRing(&redis.RingOptions{})
-	replicas := redis.NewClusterClient(&redis.ClusterOptions{ReadOnly: true})
-	t.Cleanup(func() { _, _ = ring.Close(), replicas.Close() })
+	client := newClient(t, newServer(t))
+	ring := redis.NewRing(&redis.RingOptions{})
+	t.Cleanup(func() { _ = ring.Close() })
 	load := func(context.Context, string) (int, error) { return 1, nil }
 	constructors := map[string]func(redis.UniversalClient, Options) error{
 		"Connect": func(c redis.UniversalClient, o Options) error {
 			o.Client = c
-			_, err := Connect(t.Context(), o)
-			return err
+			return errorOf(Connect(t.Context(), o))
 		},
-		"NewStore": func(c redis.UniversalClient, o Options) error {
-			_, err := NewStore(c, o)
-			return err
-		},
-		"NewSessions": func(c redis.UniversalClient, o Options) error {
-			_, err := NewSessions(c, o)
-			return err
-		},
-		"NewCounters": func(c redis.UniversalClient, o Options) error {
-			_, err := NewCounters(c, o)
-			return err
-		},
+		"NewStore":    func(c redis.UniversalClient, o Options) error { return errorOf(NewStore(c, o)) },
+		"NewSessions": func(c redis.UniversalClient, o Options) error { return errorOf(NewSessions(c, o)) },
+		"NewCounters": func(c redis.UniversalClient, o Options) error { return errorOf(NewCounters(c, o)) },
 		"NewCache": func(c redis.UniversalClient, o Options) error {
-			_, err := NewCache(c, CacheOptions[int]{Kind: "k", Load: load}, o)
-			return err
+			return errorOf(NewCache(c, CacheOptions[int]{Kind: "k", Load: load}, o))
 		},
 	}
 	for name, test := range map[string]struct {
-		client  redis.UniversalClient
-		o       Options
-		by      string
-		message string
+		client    redis.UniversalClient
+		o         Options
+		refusedBy string
+		message   string
 	}{
 		"no client":               {nil, Options{}, "Connect NewStore NewSessions NewCounters NewCache", ""},
 		"a namespace":             {client, Options{Namespace: "a b"}, "Connect NewStore NewSessions NewCounters NewCache", "Namespace"},
@@ -110,11 +94,9 @@ func TestConstructors_refuse_invalid_options(t *testing.T) {
 		if test.o.Registerer == nil {
 			test.o.Registerer = prometheus.NewRegistry()
 		}
-		for constructor := range strings.FieldsSeq(test.by) {
+		for constructor := range strings.FieldsSeq(test.refusedBy) {
 			err := constructors[constructor](test.client, test.o)
-			if !errors.Is(err, ErrInvalidOptions) || !strings.Contains(err.Error(), test.message) || strings.Contains(err.Error(), "\n") {
-				t.Errorf("%s, %s: got %v; want one line with %s", name, constructor, err, test.message)
-			}
+			wantError(t, name+", "+constructor, err, ErrInvalidOptions, test.message)
 		}
 	}
 }
@@ -190,10 +172,12 @@ func TestOptions_At_keeps_credentials_unless_the_URL_has_some(t *testing.T) {
 			continue
 		}
 		got, target, err := o.resolveConnection()
-		if err != nil || got.Username != want.username || got.Password != want.password || target.Name != want.master || o.PoolSize != 7 ||
-			o.Client != nil {
-			t.Errorf("%s: got user %q, password %q, master %q, %v; want %v",
-				url, got.Username, got.Password, target.Name, err, want)
+		must(t, err)
+		if got.Username != want.username || got.Password != want.password || target.Name != want.master {
+			t.Errorf("%s: got user %q, password %q, master %q; want %+v", url, got.Username, got.Password, target.Name, want)
+		}
+		if o.PoolSize != base.PoolSize || o.Client != nil {
+			t.Errorf("%s: got PoolSize %d and the Client %v; want %d and none", url, o.PoolSize, o.Client, base.PoolSize)
 		}
 	}
 	if err := base.At("what?").Validate(); err == nil {
@@ -212,9 +196,7 @@ func TestOptions_print_no_secrets(t *testing.T) {
 		logger := slog.New(slog.NewTextHandler(&log, nil))
 		logger.Info("x", "options", shown)
 		text, err := json.Marshal(shown)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		all := fmt.Sprintf("%v %+v %#v %s %q %d", shown, shown, shown, shown, shown, shown) + log.String() + string(text)
 		if strings.Contains(all, canary) {
 			t.Errorf("%T: got the secret in %s", shown, all)

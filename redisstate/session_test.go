@@ -12,9 +12,7 @@ import (
 func newSessions(t testing.TB, client redis.UniversalClient, o Options) *Sessions {
 	t.Helper()
 	s, err := NewSessions(client, o)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	t.Cleanup(func() { _ = s.Close() })
 	return s
 }
@@ -22,21 +20,21 @@ func newSessions(t testing.TB, client redis.UniversalClient, o Options) *Session
 func openSession(t testing.TB, s *Sessions, executionID string) *Session {
 	t.Helper()
 	session, err := s.Open(executionID)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return session
 }
 
 func TestExecutionID_is_unique_for_each_run(t *testing.T) {
 	t.Parallel()
-	seen := map[string][2]string{}
+	type execution struct{ workflowID, runID string }
+	seen := map[string]execution{}
 	long := strings.Repeat("w", 1000)
-	for _, run := range [][2]string{
+	for _, run := range []execution{
 		{"w", "r"}, {"w", "r2"}, {"w/r", ""}, {"w", "/r"}, {"w/", "r"}, {"w%2F", "r"}, {"wr", ""}, {"", "wr"},
-		{long, strings.Repeat("r", 36)}, {long + "w", strings.Repeat("r", 36)}, {long, strings.Repeat("r", 35) + "s"}, {strings.Repeat("/", 1000), "r"},
+		{long, strings.Repeat("r", 36)}, {long + "w", strings.Repeat("r", 36)}, {long, strings.Repeat("r", 35) + "s"},
+		{strings.Repeat("/", 1000), "r"},
 	} {
-		id := ExecutionID(run[0], run[1])
+		id := ExecutionID(run.workflowID, run.runID)
 		if other, taken := seen[id]; taken {
 			t.Errorf("got the same id for %q and %q", run, other)
 		}
@@ -53,9 +51,7 @@ func TestExecutionID_is_unique_for_each_run(t *testing.T) {
 func TestSessionGet_checks_the_type(t *testing.T) {
 	t.Parallel()
 	s := openSession(t, newSessions(t, newClient(t, newServer(t)), quiet()), "execution")
-	if err := s.SetMany(t.Context(), map[string]any{"draft": (*doc)(nil), "text": "x"}); err != nil {
-		t.Fatal(err)
-	}
+	must(t, s.SetMany(t.Context(), map[string]any{"draft": (*doc)(nil), "text": "x"}))
 	if got, err := SessionGet[doc](t.Context(), s, "draft"); !errors.Is(err, ErrNotFound) {
 		t.Errorf("struct from a nil pointer: got %+v, %v; want ErrNotFound", got, err)
 	}
@@ -64,14 +60,6 @@ func TestSessionGet_checks_the_type(t *testing.T) {
 	}
 	if got, err := SessionGet[int](t.Context(), s, "text"); !errors.Is(err, ErrCorrupt) {
 		t.Errorf("number from a text: got %d, %v; want ErrCorrupt", got, err)
-	}
-}
-
-// wantError checks that err is want, in one short line.
-func wantError(t *testing.T, what string, err, want error) {
-	t.Helper()
-	if !errors.Is(err, want) || strings.Contains(err.Error(), "\n") || len(err.Error()) > 400 {
-		t.Errorf("%s: got %v; want one short line of %v", what, err, want)
 	}
 }
 
@@ -96,8 +84,8 @@ func TestSession_writes_nothing_if_a_value_is_invalid(t *testing.T) {
 	} {
 		err := s.SetMany(t.Context(), map[string]any{"Good": 1, test.name: test.value, "x": 3})
 		wantError(t, what, err, test.want)
-		if errors.Is(err, ErrTooLarge) && !strings.Contains(err.Error(), "MaxConfigBytes") {
-			t.Errorf("got %v; want it to name MaxConfigBytes", err)
+		if errors.Is(err, ErrTooLarge) {
+			wantError(t, what, err, ErrTooLarge, "MaxConfigBytes")
 		}
 		if all, err := s.All(t.Context()); err != nil || len(all) != 0 {
 			t.Errorf("%s: got %d values, %v; want 0", what, len(all), err)
@@ -112,17 +100,12 @@ func TestSession_refuses_invalid_ids_and_names(t *testing.T) {
 	t.Parallel()
 	sessions := newSessions(t, newClient(t, newServer(t)), quiet())
 	s := openSession(t, sessions, "execution")
-	if err := s.Set(t.Context(), "kept", 1); err != nil {
-		t.Fatal(err)
-	}
+	must(t, s.Set(t.Context(), "kept", 1))
 	for _, bad := range []string{"", strings.Repeat("x", 1025), strings.Repeat("x", 10_000), "\xff\xfe", "a\xc3"} {
-		_, open := sessions.Open(bad)
-		_, get := s.Get(t.Context(), bad)
-		for what, err := range map[string]error{
-			"open": open, "get": get, "set": s.Set(t.Context(), bad, 1), "delete": s.Delete(t.Context(), "kept", bad),
-		} {
-			wantError(t, what, err, ErrInvalidKey)
-		}
+		wantError(t, "open", errorOf(sessions.Open(bad)), ErrInvalidKey)
+		wantError(t, "get", errorOf(s.Get(t.Context(), bad)), ErrInvalidKey)
+		wantError(t, "set", s.Set(t.Context(), bad, 1), ErrInvalidKey)
+		wantError(t, "delete", s.Delete(t.Context(), "kept", bad), ErrInvalidKey)
 	}
 	if err := sessions.Close(); err != nil {
 		t.Error(err)

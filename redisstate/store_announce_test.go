@@ -2,7 +2,6 @@ package redisstate
 
 import (
 	"bytes"
-	"errors"
 	"log/slog"
 	"testing"
 	"time"
@@ -13,14 +12,13 @@ import (
 // Processes before 0.4.0 with NearCacheByKey rely on these messages.
 func TestStore_announces_changed_configs(t *testing.T) {
 	t.Parallel()
-	byID := func(s *Store, _ Ref) (int, error) { return s.Delete(t.Context(), ID("a")) }
 	saving := func(e Entry) func(*Store, Ref) (int, error) {
 		return func(s *Store, _ Ref) (int, error) { return len(save(t, s, e)), nil }
 	}
 	for name, change := range map[string]func(*Store, Ref) (int, error){
 		"other content":             saving(Entry{ID: "a", Value: 2}),
 		"another workflow":          saving(Entry{ID: "a", Value: 1, Workflow: "w2"}),
-		"deleted":                   byID,
+		"deleted":                   func(s *Store, _ Ref) (int, error) { return s.Delete(t.Context(), ID("a")) },
 		"deleted by its ref":        func(s *Store, ref Ref) (int, error) { return s.Delete(t.Context(), ref.Key()) },
 		"deleted with its workflow": func(s *Store, _ Ref) (int, error) { return s.DeleteWorkflow(t.Context(), "w") },
 	} {
@@ -37,20 +35,6 @@ func TestStore_announces_changed_configs(t *testing.T) {
 		if message, _ := got.(*redis.Message); err != nil || message.Payload != "{temporal-redis:config:a}" {
 			t.Errorf("%s: got %v, %v; want the key in braces", name, got, err)
 		}
-	}
-}
-
-func TestNearCacheByKey_has_no_effect(t *testing.T) {
-	t.Parallel()
-	server := newServer(t)
-	s := newStore(t, newClient(t, server), Options{NearCacheByKey: true})
-	save(t, s, Entry{ID: "a", Value: 1})
-	if _, err := s.Get(t.Context(), ID("a")); err != nil {
-		t.Fatal(err)
-	}
-	server.FlushAll()
-	if _, err := s.Get(t.Context(), ID("a")); !errors.Is(err, ErrNotFound) {
-		t.Errorf("got %v after a flush; want ErrNotFound", err)
 	}
 }
 

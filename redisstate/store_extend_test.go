@@ -25,26 +25,14 @@ func extensions(t *testing.T, reg prometheus.Registerer) (sent, failed int) {
 	return read(telemetry.ExtensionSent), read(telemetry.ExtensionFailed)
 }
 
-// until waits until done returns true.
-func until(t *testing.T, what string, done func() bool) {
-	t.Helper()
-	tick := time.NewTicker(time.Millisecond)
-	defer tick.Stop()
-	limit := time.After(20 * time.Second)
-	for !done() {
-		select {
-		case <-tick.C:
-		case <-limit:
-			t.Fatalf("timed out: %s", what)
-		}
-	}
-}
+// passTime advances the clock by which a store extends configs.
+func passTime(s *Store, d time.Duration) { s.began = s.began.Add(-d) }
 
 func TestReads_extend_the_TTL_without_a_write_per_read(t *testing.T) {
 	t.Parallel()
 	server := newServer(t)
 	writer := newStore(t, newClient(t, server), quiet())
-	for name, near := range map[string]int64{"with a near cache": 0, "without": -1} {
+	for name, near := range map[string]int64{"with a near cache": DefaultNearCacheBytes, "without": noNearCache} {
 		refs := save(t, writer, Entry{ID: name, Workflow: "wf", Value: 1})
 		server.FastForward(DefaultTTL / 2)
 		o := quiet()
@@ -86,9 +74,9 @@ func TestReads_extend_many_configs_together(t *testing.T) {
 		entries[i] = Entry{ID: strconv.Itoa(i), Value: i}
 	}
 	refs := save(t, store, entries...)
-	store.began = store.began.Add(-DefaultTTL / 2)
-	h := &pipelineHook{}
-	client.AddHook(h)
+	passTime(store, DefaultTTL/2)
+	requests := &pipelineHook{}
+	client.AddHook(requests)
 	for _, ref := range refs {
 		if _, err := store.Get(t.Context(), ref.Key()); err != nil {
 			t.Fatal(err)
@@ -98,8 +86,8 @@ func TestReads_extend_many_configs_together(t *testing.T) {
 		sent, _ := extensions(t, o.Registerer)
 		return sent == len(refs)
 	})
-	if n := h.pipelines.Load(); n > 100 {
-		t.Errorf("got %d requests for %d configs", n, len(refs))
+	if n := requests.pipelines.Load(); n > 100 {
+		t.Errorf("got %d requests for %d configs; want at most 100", n, len(refs))
 	}
 }
 
@@ -118,7 +106,7 @@ func TestReads_wait_for_a_quarter_of_the_TTL(t *testing.T) {
 	} {
 		s, c := newStore(t, newClient(t, newServer(t)), quiet()), &cachedConfig{ttl: time.Hour}
 		s.scheduleExtension(c, test.left)
-		s.began = s.began.Add(-test.pass)
+		passTime(s, test.pass)
 		before := c.extendAt.Load()
 		s.extendIfDue(c)
 		if due := c.extendAt.Load() != before; due != test.due {
@@ -167,9 +155,7 @@ func TestStore_can_be_closed_during_reads(t *testing.T) {
 	client := newClient(t, server)
 	for range 50 {
 		store, err := NewStore(client, quiet())
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		refs := save(t, store, Entry{ID: "a", Workflow: "wf", Value: 1, TTL: time.Millisecond * 400})
 		var all sync.WaitGroup
 		for range 4 {

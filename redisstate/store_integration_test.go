@@ -32,13 +32,14 @@ func TestACL_rules_need_more_for_a_database_or_a_client_name(t *testing.T) {
 	more := append(slices.Clone(workerRules), "+select", "+client|setname")
 	server := redistest.Start(t, redistest.WithUser("worker", workerRules...), redistest.WithUser("more", more...))
 	for suffix, command := range map[string]string{"/1": "'select'", "/0?client_name=saver": "'client|setname'"} {
-		for user, denied := range map[string]bool{"worker": true, "more": false} {
+		checkAs := func(user string) error {
 			url := strings.TrimSuffix(server.URLFor(user, "worker-secret"), "/0") + suffix
 			conn, _ := newConn(t, redisstate.Options{URL: url})
-			err := conn.Check(t.Context())
-			if errors.Is(err, redisstate.ErrDenied) != denied || (err == nil) == denied || (denied && !strings.Contains(err.Error(), command)) {
-				t.Errorf("%s with %s: got %v; want ErrDenied: %v", user, suffix, err, denied)
-			}
+			return conn.Check(t.Context())
+		}
+		wantRemedy(t, checkAs("worker"), redisstate.ErrDenied, command)
+		if err := checkAs("more"); err != nil {
+			t.Errorf("%s with the longer rule: got %v; want nil", suffix, err)
 		}
 	}
 }

@@ -2,7 +2,6 @@ package redisstate
 
 import (
 	"errors"
-	"slices"
 	"strconv"
 	"testing"
 	"time"
@@ -22,24 +21,23 @@ func TestSet_keeps_references_of_other_processes_readable(t *testing.T) {
 	}{
 		"other content":    {value: 3},
 		"the same content": {value: 1},
-		"encrypted":        {o: Options{Keys: mustRing(t, "a")}, value: 3},
+		"encrypted":        {o: Options{Keys: ringWithIDs(t, "a")}, value: 3},
 	} {
-		for at := range 5 { // 0 means that no other process writes
+		for interruptedAt := range 5 { // requests count from 1, so with 0 no other process writes
 			server, o := newServer(t), test.o
-			o.NearCacheBytes = -1
+			o.NearCacheBytes = noNearCache
 			other := newStore(t, newClient(t, server), o)
 			refs := save(t, other, Entry{ID: "a", Workflow: "w", Value: 1})
 			client := newClient(t, server)
-			client.AddHook(&pipelineHook{before: func(number int, _ []redis.Cmder) error {
-				if number == at {
+			client.AddHook(&pipelineHook{before: func(number int, _ []redis.Cmder) {
+				if number == interruptedAt {
 					refs = append(refs, save(t, other, Entry{ID: "a", Workflow: "w", Value: 2})...)
 				}
-				return nil
 			}})
 			refs = append(refs, save(t, newStore(t, client, o), Entry{ID: "a", Workflow: "z", Value: test.value})...)
 			for i, ref := range refs {
 				if _, err := other.Get(t.Context(), ref.Key()); err != nil {
-					t.Errorf("%s, written before request %d: reference %d: got %v", name, at, i+1, err)
+					t.Errorf("%s, written before request %d: reference %d: got %v; want its content", name, interruptedAt, i+1, err)
 				}
 			}
 		}
@@ -53,25 +51,25 @@ func TestSet_takes_few_round_trips(t *testing.T) {
 		many[i] = Entry{ID: "new" + strconv.Itoa(i), Value: i}
 	}
 	for name, test := range map[string]struct {
-		entries []Entry
-		want    int
+		entries    []Entry
+		roundTrips int
 	}{
-		"many new ids":     {many, 1},
-		"new ids":          {[]Entry{{ID: "new", Workflow: "w", Value: 1}, {ID: "newer", Workflow: "x", Value: 2}}, 1},
-		"unchanged":        {[]Entry{{ID: "a", Workflow: "w", Value: 1}}, 2},
-		"other contents":   {[]Entry{{ID: "a", Value: 2}, {ID: "b", Value: 2}, {ID: "new", Value: 2}}, 4},
-		"another workflow": {[]Entry{{ID: "a", Workflow: "x", Value: 1}}, 3},
-		"a longer TTL":     {[]Entry{{ID: "a", Workflow: "w", Value: 1, TTL: 2 * DefaultTTL}}, 3},
+		"many new ids":     {roundTrips: 1, entries: many},
+		"new ids":          {roundTrips: 1, entries: []Entry{{ID: "new", Workflow: "w", Value: 1}, {ID: "newer", Workflow: "x", Value: 2}}},
+		"unchanged":        {roundTrips: 2, entries: []Entry{{ID: "a", Workflow: "w", Value: 1}}},
+		"other contents":   {roundTrips: 4, entries: []Entry{{ID: "a", Value: 2}, {ID: "b", Value: 2}, {ID: "new", Value: 2}}},
+		"another workflow": {roundTrips: 3, entries: []Entry{{ID: "a", Workflow: "x", Value: 1}}},
+		"a longer TTL":     {roundTrips: 3, entries: []Entry{{ID: "a", Workflow: "w", Value: 1, TTL: 2 * DefaultTTL}}},
 	} {
 		client := newClient(t, newServer(t))
-		h := &pipelineHook{}
-		client.AddHook(h)
+		requests := &pipelineHook{}
+		client.AddHook(requests)
 		s := newStore(t, client, quiet())
 		save(t, s, Entry{ID: "a", Workflow: "w", Value: 1}, Entry{ID: "b", Workflow: "w", Value: 1})
-		h.pipelines.Store(0)
-		save(t, s, slices.Clone(test.entries)...)
-		if int(h.pipelines.Load()) != test.want {
-			t.Errorf("%s: got %d round trips; want %d", name, h.pipelines.Load(), test.want)
+		requests.pipelines.Store(0)
+		save(t, s, test.entries...)
+		if int(requests.pipelines.Load()) != test.roundTrips {
+			t.Errorf("%s: got %d round trips; want %d", name, requests.pipelines.Load(), test.roundTrips)
 		}
 	}
 }
@@ -80,8 +78,8 @@ func TestSet_takes_few_round_trips(t *testing.T) {
 // second one: deleting the first workflow keeps its references readable.
 func TestStore_lists_a_previous_version_for_its_last_workflow(t *testing.T) {
 	t.Parallel()
-	for name, o := range map[string]Options{"plain": {}, "encrypted": {Keys: mustRing(t, "a")}} {
-		o.NearCacheBytes = -1
+	for name, o := range map[string]Options{"plain": {}, "encrypted": {Keys: ringWithIDs(t, "a")}} {
+		o.NearCacheBytes = noNearCache
 		s := newStore(t, newClient(t, newServer(t)), o)
 		set := func(workflow string, value int, ttl time.Duration) Ref {
 			return save(t, s, Entry{ID: "a", Workflow: workflow, Value: value, TTL: ttl})[0]

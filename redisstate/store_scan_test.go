@@ -44,29 +44,23 @@ func TestIndex_drops_configs_long_after_their_expiry(t *testing.T) {
 	save(t, s, Entry{ID: "old", Workflow: "w", Value: 1, TTL: time.Hour}, Entry{ID: "a", Workflow: "w", Value: 1})
 	save(t, s, Entry{ID: "old", Workflow: "w", Value: 2, TTL: time.Hour}) // creates a previous version
 	for i, test := range []struct {
-		ahead time.Duration
-		want  bool
+		ahead  time.Duration
+		listed bool
 	}{
-		{trimAfter + time.Hour - time.Minute, true},
-		{trimAfter + time.Hour + time.Minute, false},
+		{ahead: trimAfter + time.Hour - time.Minute, listed: true},
+		{ahead: trimAfter + time.Hour + time.Minute, listed: false},
 	} {
 		setClockAhead(s, test.ahead)
 		save(t, s, Entry{ID: "a", Workflow: "w", Value: i + 2})
 		for _, index := range []string{s.space.WorkflowIndex("w"), s.space.WorkflowPreviousIndex("w")} {
 			got, err := server.ZMembers(index)
-			if err != nil {
-				t.Fatal(err)
-			}
-			if old := slices.ContainsFunc(got, func(m string) bool { return strings.HasSuffix(m, "old") }); old != test.want {
-				t.Errorf("%s after %v: got %v; want old: %v", index, test.ahead, got, test.want)
+			must(t, err)
+			listed := slices.ContainsFunc(got, func(member string) bool { return strings.HasSuffix(member, "old") })
+			if listed != test.listed {
+				t.Errorf("%s after %v: got %v; want old listed: %v", index, test.ahead, got, test.listed)
 			}
 		}
 	}
-}
-
-func wantListed(t *testing.T, s *Store, workflow string, want int) {
-	t.Helper()
-	wantCount(t, want)(s.Count(t.Context(), Scope{Workflow: workflow}))
 }
 
 // A fail-over of a Cluster can lose an index without its configs.

@@ -31,7 +31,7 @@ func TestSource_is_not_called_during_an_outage(t *testing.T) {
 		return Entry{Value: 1}, nil
 	})
 	store := newStore(t, newClient(t, server), Options{Source: source})
-	pinned := Key{"a", toDigest(sum{})}
+	pinned := unknownVersion("a")
 	for _, reply := range []string{"LOADING Redis is loading the dataset in memory", "NOPERM no permissions"} {
 		server.SetError(reply)
 		_, one := store.Get(t.Context(), ID("a"))
@@ -88,7 +88,7 @@ func TestSource_counts_its_loads(t *testing.T) {
 		return Entry{Value: 1}, nil
 	})
 	store := newStore(t, newClient(t, newServer(t)), o)
-	for _, key := range []Key{ID("a"), ID("a"), ID("b"), ID("none"), ID("bad"), {"c", toDigest(sum{})}} {
+	for _, key := range []Key{ID("a"), ID("a"), ID("b"), ID("none"), ID("bad"), unknownVersion("c")} {
 		_, _ = store.Get(t.Context(), key)
 	}
 	for outcome, want := range map[string]int{
@@ -109,18 +109,18 @@ func TestSource_does_not_overwrite_configs_saved_during_a_load(t *testing.T) {
 			server := newServer(t)
 			writer := newStore(t, newClient(t, server), quiet())
 			source := SourceFunc(func(context.Context, Key) (Entry, error) {
-				save(t, writer, Entry{ID: "a", Workflow: "x", Value: saved})
-				return Entry{Workflow: "w", Value: "source's"}, nil
+				save(t, writer, Entry{ID: "a", Workflow: "of the writer", Value: saved})
+				return Entry{Workflow: "of the source", Value: "source's"}, nil
 			})
 			reader := newStore(t, newClient(t, server), Options{Source: source})
 			if config, err := reader.Get(t.Context(), ID("a")); err != nil || string(config.JSON()) != strconv.Quote(saved) {
 				t.Errorf("got %s, %v; want what was saved", config.JSON(), err)
 			}
-			if _, err := reader.Get(t.Context(), Key{"a", toDigest(sum{})}); !errors.Is(err, ErrSourceMismatch) {
+			if _, err := reader.Get(t.Context(), unknownVersion("a")); !errors.Is(err, ErrSourceMismatch) {
 				t.Errorf("reference: got %v; want ErrSourceMismatch", err)
 			}
-			wantListed(t, reader, "w", 0)
-			wantListed(t, reader, "x", 1)
+			wantListed(t, reader, "of the source", 0)
+			wantListed(t, reader, "of the writer", 1)
 		})
 	}
 }
@@ -140,10 +140,68 @@ func TestClose_cancels_loads(t *testing.T) {
 		got <- err
 	}()
 	<-called
-	if err := store.Close(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, store.Close())
 	if err := <-got; !errors.Is(err, ErrClosed) {
 		t.Fatalf("got %v; want ErrClosed", err)
+	}
+}
+
+func TestRefOf_names_what_the_Source_has_without_saving_it(t *testing.T) {
+	t.Parallel()
+	server, entry := newServer(t), Entry{ID: "charge", Value: map[string]int{"amount": 42}}
+	source := SourceFunc(func(context.Context, Key) (Entry, error) { return entry, nil })
+	store := newStore(t, newClient(t, server), Options{Source: source})
+	ref, err := store.RefOf(entry)
+	if err != nil || len(server.Keys()) > 0 {
+		t.Fatalf("got %v and the keys %q; want no error and no keys", err, server.Keys())
+	}
+	if config, err := store.Get(t.Context(), ref.Key()); err != nil || config.Ref != ref {
+		t.Errorf("read %v, %v; want %v", config.Ref, err, ref)
+	}
+	if saved, err := store.Set(t.Context(), entry); err != nil || saved[0] != ref {
+		t.Errorf("Set returned %v, %v; want %v", saved, err, ref)
+	}
+}
+
+func TestSource_failures_are_reported_and_not_remembered(t *testing.T) {
+	t.Parallel()
+	databaseDown := errors.New("the database is down")
+	for name, test := range map[string]struct {
+		entry Entry
+		err   error
+		want  error
+	}{
+		"error":           {err: databaseDown, want: ErrSourceFailed},
+		"cause":           {err: databaseDown, want: databaseDown},
+		"panic":           {want: ErrSourceFailed},
+		"another id":      {entry: Entry{ID: "b", Value: 1}, want: ErrSourceFailed},
+		"no value":        {want: ErrInvalidValue},
+		"too large value": {entry: Entry{Value: strings.Repeat("x", 200)}, want: ErrTooLarge},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			broken := true
+			load := func(context.Context, Key) (Entry, error) {
+				switch {
+				case !broken:
+					return Entry{Value: 1}, nil
+				case name == "panic":
+					panic("in the source")
+				}
+				return test.entry, test.err
+			}
+			s := newStore(t, newClient(t, newServer(t)), Options{MaxConfigBytes: 100, Source: SourceFunc(load)})
+			_, err := s.Get(t.Context(), ID("a"))
+			wantError(t, "get", err, test.want)
+			if errors.Is(err, ErrNotFound) || errors.Is(err, ErrUnavailable) {
+				t.Errorf("got %v; want only %v", err, test.want)
+			}
+			_, err = s.GetMany(t.Context(), ID("a"))
+			wantError(t, "get many", err, test.want)
+			broken = false
+			if _, err := s.Get(t.Context(), ID("a")); err != nil {
+				t.Errorf("got %v after the source worked again", err)
+			}
+		})
 	}
 }

@@ -33,9 +33,7 @@ func TestStore_reports_an_index_of_the_wrong_type(t *testing.T) {
 	t.Parallel()
 	server := newServer(t)
 	store := newStore(t, newClient(t, server), quiet())
-	if err := server.Set("temporal-redis:index:wf", "a string"); err != nil {
-		t.Fatal(err)
-	}
+	must(t, server.Set("temporal-redis:index:wf", "a string"))
 	if _, err := store.Set(t.Context(), Entry{ID: "a", Workflow: "wf", Value: 1}); !errors.Is(err, ErrWrongType) {
 		t.Fatalf("Set: got %v; want ErrWrongType", err)
 	}
@@ -49,23 +47,26 @@ func TestStore_reports_an_index_of_the_wrong_type(t *testing.T) {
 // This happens after a downgrade and during a rolling upgrade.
 func TestStore_extends_overwrites_and_deletes_configs_of_a_newer_release(t *testing.T) {
 	t.Parallel()
-	for name, newer := range map[string]struct{ version, flags byte }{"with another flag": {0, 0x40}, "in a newer version": {1, 0}} {
+	const versionAt, flagsAt, unknownFlag = 0, 1, 0x40
+	for name, makeNewer := range map[string]func(raw []byte){
+		"with another flag":  func(raw []byte) { raw[flagsAt] |= unknownFlag },
+		"in a newer version": func(raw []byte) { raw[versionAt]++ },
+	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			v := newTestRedis(t)
-			s := v.open(Options{})
-			ref := v.set(s, "a", 1)
-			raw := []byte(v.raw("a"))
-			raw[0] += newer.version
-			raw[1] |= newer.flags
-			v.put("a", string(raw))
-			v.server.SetTTL(s.space.Config("a"), time.Hour)
+			r := newRawRedis(t)
+			s := r.openStore(Options{})
+			ref := r.set(s, "a", 1)
+			raw := []byte(r.raw("a"))
+			makeNewer(raw)
+			r.setRaw("a", string(raw))
+			r.server.SetTTL(s.space.Config("a"), time.Hour)
 			wantCount(t, 1)(s.ExtendWorkflow(t.Context(), "wf", 8*time.Hour))
 			if remaining, err := s.TTL(t.Context(), ref.Key()); remaining != 8*time.Hour || err != nil {
 				t.Errorf("got TTL %v, %v; want 8h", remaining, err)
 			}
-			v.set(s, "a", 2)
-			if v.raw("a@"+string(ref.Digest)) != string(raw) {
+			r.set(s, "a", 2)
+			if r.raw("a@"+string(ref.Digest)) != string(raw) {
 				t.Error("the previous version was not kept")
 			}
 			wantCount(t, 1)(s.Delete(t.Context(), ref.Key()))
@@ -80,7 +81,10 @@ func TestAdd_keeps_existing_configs(t *testing.T) {
 	there := Entry{ID: "there", Workflow: "its own", Value: "old", TTL: time.Minute}
 	save(t, store, there)
 	added, err := store.Add(t.Context(),
-		Entry{ID: "new", Workflow: "wf", Value: "new"}, Entry{ID: "there", Workflow: "wf", Value: "new"}, Entry{ID: "new", Value: "again"})
+		Entry{ID: "new", Workflow: "wf", Value: "new"},
+		Entry{ID: "there", Workflow: "wf", Value: "new"},
+		Entry{ID: "new", Value: "again"},
+	)
 	if err != nil || !slices.Equal(added, []bool{true, false, false}) {
 		t.Errorf("got %v, %v; want only the first one added", added, err)
 	}
@@ -95,9 +99,7 @@ func TestAdd_keeps_existing_configs(t *testing.T) {
 	for workflow, want := range map[string]string{"wf": "new", "its own": "there"} {
 		var ids []string
 		for key, err := range store.Scan(t.Context(), Scope{Workflow: workflow}) {
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			ids = append(ids, key.ID)
 		}
 		if !slices.Equal(ids, []string{want}) {
@@ -120,13 +122,15 @@ func TestGetMany_reads_large_configs_in_several_pipelines(t *testing.T) {
 		if i%3 == 0 { // some are small
 			text = strconv.Itoa(i)
 		}
-		entries, keys = append(entries, Entry{ID: strconv.Itoa(i), Value: text}), append(keys, ID(strconv.Itoa(i)))
+		entries = append(entries, Entry{ID: strconv.Itoa(i), Value: text})
+		keys = append(keys, ID(strconv.Itoa(i)))
 	}
 	refs := save(t, writer, entries...)
+
 	client := newClient(t, server)
 	var mu sync.Mutex
 	most := 0 // bytes that one pipeline may return, if all configs have the maximum size
-	client.AddHook(pipelinesOnly{hook{before: func(cmds []redis.Cmder) error {
+	client.AddHook(&pipelineHook{before: func(_ int, cmds []redis.Cmder) {
 		total := 0
 		for _, cmd := range cmds {
 			switch cmd.Name() {
@@ -139,9 +143,10 @@ func TestGetMany_reads_large_configs_in_several_pipelines(t *testing.T) {
 		mu.Lock()
 		defer mu.Unlock()
 		most = max(most, total)
-		return nil
-	}}})
-	found, err := newStore(t, client, Options{NearCacheBytes: -1, MaxConfigBytes: largest}).GetMany(t.Context(), keys...)
+	}})
+	reader := newStore(t, client, Options{NearCacheBytes: noNearCache, MaxConfigBytes: largest})
+
+	found, err := reader.GetMany(t.Context(), keys...)
 	if err != nil || len(found) != n {
 		t.Fatalf("got %d of %d configs, %v", len(found), n, err)
 	}
@@ -152,40 +157,5 @@ func TestGetMany_reads_large_configs_in_several_pipelines(t *testing.T) {
 	}
 	if most == 0 || most > bound {
 		t.Errorf("got up to %d bytes in one pipeline; want at most %d", most, bound)
-	}
-}
-
-func TestNotFound_names_the_missing_key(t *testing.T) {
-	t.Parallel()
-	client := newClient(t, newServer(t))
-	store := newStore(t, client, quiet())
-	session := openSession(t, newSessions(t, client, quiet()), "execution")
-	long := strings.Repeat("é", 300)
-	for want, read := range map[string]func() error{
-		`"order-17/charge"`: func() error {
-			_, err := store.Get(t.Context(), ID("order-17/charge"))
-			return err
-		},
-		`"pinned"`: func() error {
-			_, err := store.Get(t.Context(), Key{"pinned", toDigest(sum{})})
-			return err
-		},
-		`"a name"`: func() error {
-			_, err := store.Metadata(t.Context(), "a name")
-			return err
-		},
-		`"a value"`: func() error {
-			_, err := session.Get(t.Context(), "a value")
-			return err
-		},
-		`éé"`: func() error {
-			_, err := store.Get(t.Context(), ID(long))
-			return err
-		},
-	} {
-		err := read()
-		if !errors.Is(err, ErrNotFound) || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "\uFFFD") || len(err.Error()) > 500 {
-			t.Errorf("got %v; want ErrNotFound with %s", err, want)
-		}
 	}
 }

@@ -66,18 +66,25 @@ func TestGroup_cancels_a_load_when_all_callers_leave(t *testing.T) {
 	})
 }
 
+var errAborted = errors.New("aborted")
+
 func TestGroup_reports_loads_that_did_not_finish(t *testing.T) {
 	t.Parallel()
-	ended := errors.New("ended")
-	g := Group[string, int]{ErrAborted: ended, Log: slog.New(slog.DiscardHandler)}
+	g := Group[string, int]{ErrAborted: errAborted, Log: slog.New(slog.DiscardHandler)}
 	for name, end := range map[string]func(){"runtime.Goexit": runtime.Goexit, "a panic": func() { panic("x") }} {
-		if _, err := g.Do(t.Context(), "a", func(context.Context) (int, error) {
+		_, err := g.Do(t.Context(), "a", func(context.Context) (int, error) {
 			end()
 			return 0, nil
-		}); !errors.Is(err, ended) {
-			t.Errorf("after %s: got %v; want %v", name, err, ended)
+		})
+		if !errors.Is(err, errAborted) {
+			t.Errorf("after %s: got %v; want %v", name, err, errAborted)
 		}
 	}
+}
+
+func TestGroup_cancels_its_loads_at_Close_and_begins_no_others(t *testing.T) {
+	t.Parallel()
+	g := Group[string, int]{ErrAborted: errAborted}
 	waiting := make(chan error, 1)
 	begun := make(chan struct{})
 	go func() {
@@ -93,7 +100,7 @@ func TestGroup_reports_loads_that_did_not_finish(t *testing.T) {
 	if err := <-waiting; !errors.Is(err, context.Canceled) {
 		t.Errorf("during Close: got %v; want context.Canceled", err)
 	}
-	if n, err := g.Do(t.Context(), "a", func(context.Context) (int, error) { return 1, nil }); n != 0 || !errors.Is(err, ended) {
-		t.Errorf("after Close: got %d, %v; want %v", n, err, ended)
+	if n, err := g.Do(t.Context(), "a", func(context.Context) (int, error) { return 1, nil }); n != 0 || !errors.Is(err, errAborted) {
+		t.Errorf("after Close: got %d, %v; want %v", n, err, errAborted)
 	}
 }

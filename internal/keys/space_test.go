@@ -35,6 +35,7 @@ func TestSpace_returns_the_documented_names(t *testing.T) {
 		s.StateChanges("workflow", "w"):    "temporal-redis:changes:workflow:{w}",
 		s.Gauges():                         "temporal-redis:@gauges",
 		s.WorkflowPreviousIndex("w@"):      "temporal-redis:index:w%40@aside",
+		s.Failed():                         "temporal-redis:failed",
 		s.Invalidation():                   "temporal-redis:invalidate",
 		s.Lock("r{}"):                      "temporal-redis:lock:{r%7B%7D}",
 		s.Fence("r"):                       "temporal-redis:fence:{r}",
@@ -61,10 +62,10 @@ func TestSpace_returns_the_documented_names(t *testing.T) {
 func TestNewSpace_rejects_prefixes_with_special_characters(t *testing.T) {
 	t.Parallel()
 	for _, bad := range []string{"a b", "a{b}", "a*", "a?", "[a]", "a\n", "é", "a@b", strings.Repeat("a", MaxNamespaceBytes+1)} {
-		for _, prefix := range [][2]string{{bad, ""}, {"", bad}} {
-			_, err := NewSpace(prefix[0], prefix[1])
+		for _, prefix := range []struct{ namespace, channel string }{{namespace: bad}, {channel: bad}} {
+			_, err := NewSpace(prefix.namespace, prefix.channel)
 			if err == nil || strings.Contains(err.Error(), "\n") || len(err.Error()) > 200 {
-				t.Errorf("%.20q: got %v", prefix, err)
+				t.Errorf("%.20q: got %v; want an error of one short line", prefix, err)
 			}
 		}
 	}

@@ -35,13 +35,14 @@ func newCache(tb testing.TB, bytes int64) *Cache[config] {
 
 func TestCache_stays_within_its_size(t *testing.T) {
 	t.Parallel()
-	c := newCache(t, 100<<10)
+	const maxBytes = 100 << 10
+	c := newCache(t, maxBytes)
 	for i := range 200 {
-		c.Add(Key{fmt.Sprint(i), "digest"}, 4000)
+		c.Add(Key{fmt.Sprint(i), "digest"}, config(4000))
 	}
 	c.entries.CleanUp()
-	if kept := c.entries.WeightedSize(); kept > 100<<10 || kept == 0 {
-		t.Fatalf("got %d bytes; want 1 to %d", kept, 100<<10)
+	if kept := c.entries.WeightedSize(); kept > maxBytes || kept == 0 {
+		t.Fatalf("got %d bytes; want 1 to %d", kept, maxBytes)
 	}
 }
 
@@ -54,6 +55,6 @@ func BenchmarkAdd(b *testing.B) {
 	}
 	b.ReportAllocs()
 	for i := 0; b.Loop(); i++ {
-		c.Add(Key{ids[i%len(ids)], "digest"}, 2048)
+		c.Add(Key{ids[i%len(ids)], "digest"}, config(2048))
 	}
 }

@@ -122,8 +122,9 @@ func FuzzCanonical(f *testing.F) {
 			t.Fatalf("%q: got %q, %v the second time", got, again, err)
 		}
 		var before, after any
-		if errBefore, errAfter := json.Unmarshal(text, &before), json.Unmarshal(got, &after); (errBefore == nil) != (errAfter == nil) ||
-			!reflect.DeepEqual(before, after) {
+		errBefore := json.Unmarshal(text, &before)
+		errAfter := json.Unmarshal(got, &after)
+		if (errBefore == nil) != (errAfter == nil) || !reflect.DeepEqual(before, after) {
 			t.Fatalf("%q: got %v, %v; want %v, %v", text, after, errAfter, before, errBefore)
 		}
 	})

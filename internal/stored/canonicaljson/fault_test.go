@@ -19,16 +19,16 @@ type node struct {
 
 func TestRefused_names_place_type_and_remedy(t *testing.T) {
 	t.Parallel()
-	type any1 = map[any]any
+	type yamlMap = map[any]any
 	loop := &node{}
 	loop.In = []any{loop}
 	for want, value := range map[string]any{
 		`tool.responses (map[interface {}]interface {}) has the key 200 (int), but keys in JSON are strings; quote the key 200`: map[string]any{
-			"tool": map[string]any{"name": "prices", "responses": any1{404: 1, 200: 2, "x": 3}}},
-		`a[0] (map[interface {}]interface {}) has the key null, but keys`: map[string]any{"a": []any{any1{nil: 1}}},
+			"tool": map[string]any{"name": "prices", "responses": yamlMap{404: 1, 200: 2, "x": 3}}},
+		`a[0] (map[interface {}]interface {}) has the key null, but keys`: map[string]any{"a": []any{yamlMap{nil: 1}}},
 		`In[0].In[0].In[0].`: loop,
 		`the value (map[bool]int) has the key true (bool)`:                  map[bool]int{true: 1},
-		`a (map[interface {}]interface {}) has no JSON; use a map[string]`:  map[string]any{"a": any1{"b": 1}},
+		`a (map[interface {}]interface {}) has no JSON; use a map[string]`:  map[string]any{"a": yamlMap{"b": 1}},
 		`limits.timeout (float64) is +Inf, which JSON does not have`:        map[string]any{"limits": map[string]any{"timeout": math.Inf(1)}},
 		`In[1].Name (float32) is NaN`:                                       node{In: []any{1, struct{ Name float32 }{float32(math.NaN())}}},
 		`In (chan int) has no JSON; leave it out, in a struct with the tag`: &node{In: make(chan int)},

@@ -18,33 +18,50 @@ import (
 
 var compressions = []string{S2, Zstd}
 
+// smallLimit is a limit in bytes that the short values of these tests stay under.
+const smallLimit = 1000
+
 func TestCompression_round_trip(t *testing.T) {
 	t.Parallel()
 	noise := make([]byte, 5000)
 	_, _ = rand.Read(noise)
-	for name, plain := range map[string][]byte{
-		"empty":                 nil,
-		"short":                 []byte(`{"a":1}`),
-		"noise":                 noise,
-		"config":                []byte(`{"agent":{"actions":[{"id":"analyze","prompt":"Analyze it"}],"id":"a"},"id":"x","type":"basic"}`),
-		"with dictionary":       bytes.Repeat([]byte("0123456789abcdef"), s2Limit/16),
-		"beyond the dictionary": bytes.Repeat([]byte("0123456789abcdef"), s2Limit/16+1),
-		"above the limit":       bytes.Repeat([]byte("x"), minLimit+1),
+	const withS2, withZstd = flagS2 | flagDictionary, flagZstd | flagDictionary
+	config := `{"agent":{"actions":[{"id":"analyze","prompt":"Analyze it"}],"id":"a"},"id":"x","type":"basic"}`
+	for name, test := range map[string]struct {
+		plain []byte
+		flags map[string]byte // by compression; none means that the value stays as it is
+	}{
+		"empty":           {},
+		"short":           {plain: []byte(`{"a":1}`)},
+		"noise":           {plain: noise},
+		"above the limit": {plain: bytes.Repeat([]byte("x"), minLimit+1)},
+		"config": {
+			plain: []byte(config),
+			flags: map[string]byte{S2: withS2, Zstd: withZstd},
+		},
+		"with dictionary": {
+			plain: bytes.Repeat([]byte("0123456789abcdef"), s2Limit/16),
+			flags: map[string]byte{S2: withS2, Zstd: withZstd},
+		},
+		"beyond the dictionary": {
+			plain: bytes.Repeat([]byte("0123456789abcdef"), s2Limit/16+1),
+			flags: map[string]byte{S2: flagS2, Zstd: withZstd},
+		},
 	} {
 		for _, c := range compressions {
-			body, flags := compress(c, plain, minLimit)
-			if len(body) > len(plain) || (flags == 0) != bytes.Equal(body, plain) {
-				t.Errorf("%s, %s: got %d bytes for %d, flags %x", name, c, len(body), len(plain), flags)
+			body, flags := compress(c, test.plain, minLimit)
+			if flags != test.flags[c] {
+				t.Errorf("%s, %s: got flags %x; want %x", name, c, flags, test.flags[c])
+			}
+			if flags == 0 && !bytes.Equal(body, test.plain) {
+				t.Errorf("%s, %s: got other bytes without flags; want the value", name, c)
+			}
+			if flags != 0 && len(body) >= len(test.plain) {
+				t.Errorf("%s, %s: got %d bytes; want fewer than %d", name, c, len(body), len(test.plain))
 			}
 			got, err := decompress(flags, body, minLimit)
-			if err != nil || !bytes.Equal(got, plain) {
-				t.Errorf("%s, %s: got %d bytes for %d, %v", name, c, len(got), len(plain), err)
-			}
-			if wanted := len(plain) >= 90 && len(plain) <= minLimit && name != "noise"; wanted != (flags != 0) {
-				t.Errorf("%s, %s: got flags %x; want compression: %v", name, c, flags, wanted)
-			}
-			if withDictionary := flags&flagDictionary != 0; flags != 0 && withDictionary != (c == Zstd || len(plain) <= s2Limit) {
-				t.Errorf("%s, %s: got flags %x for %d bytes", name, c, flags, len(plain))
+			if err != nil || !bytes.Equal(got, test.plain) {
+				t.Errorf("%s, %s: got %d bytes, %v; want the %d of the value", name, c, len(got), err, len(test.plain))
 			}
 		}
 	}
@@ -75,8 +92,8 @@ func TestCompression_reads_values_of_the_first_release(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got, err := decompress(stored.flags, body, 1000); err != nil || string(got) != plain {
-			b, f := compress(name, []byte(plain), 1000)
+		if got, err := decompress(stored.flags, body, smallLimit); err != nil || string(got) != plain {
+			b, f := compress(name, []byte(plain), smallLimit)
 			t.Errorf("%s: got %q, %v; compress now gives %x %x", name, got, err, f, b)
 		}
 	}
@@ -85,9 +102,9 @@ func TestCompression_reads_values_of_the_first_release(t *testing.T) {
 func TestCompression_reports_an_unknown_dictionary_as_a_newer_format(t *testing.T) {
 	t.Parallel()
 	for _, c := range compressions {
-		body, flags := compress(c, bytes.Repeat([]byte("abc"), 100), 1000)
+		body, flags := compress(c, bytes.Repeat([]byte("abc"), 100), smallLimit)
 		body[0] = dictionaryID + 1
-		if _, err := decompress(flags, body, 1000); !errors.Is(err, ErrNewerFormat) || !strings.Contains(err.Error(), "dictionary 2") {
+		if _, err := decompress(flags, body, smallLimit); !errors.Is(err, ErrNewerFormat) || !strings.Contains(err.Error(), "dictionary 2") {
 			t.Errorf("%s: got %v; want ErrNewerFormat", c, err)
 		}
 	}
@@ -97,7 +114,7 @@ func TestCompression_reports_damaged_values(t *testing.T) {
 	t.Parallel()
 	plain := bytes.Repeat([]byte("abc"), 100)
 	for _, c := range compressions {
-		body, flags := compress(c, plain, 1000)
+		body, flags := compress(c, plain, smallLimit)
 		other := bytes.Clone(body)
 		other[1]++ // the stored size
 		for name, bad := range map[string]struct {
@@ -114,7 +131,7 @@ func TestCompression_reports_damaged_values(t *testing.T) {
 			"only a dictionary":     {flagDictionary, body},
 			"the other compression": {flags ^ flagS2 ^ flagZstd, body},
 		} {
-			if _, err := decompress(bad.flags, bad.body, 1000); !errors.Is(err, ErrCorrupt) {
+			if _, err := decompress(bad.flags, bad.body, smallLimit); !errors.Is(err, ErrCorrupt) {
 				t.Errorf("%s, %s: got %v; want ErrCorrupt", c, name, err)
 			}
 		}

@@ -7,9 +7,9 @@ import (
 	"testing"
 )
 
-func TestBlob_round_trip(t *testing.T) {
+func TestSeal_round_trip(t *testing.T) {
 	t.Parallel()
-	for name, o := range map[string]Envelope{
+	for name, e := range map[string]Envelope{
 		"plain":     {},
 		"s2":        {Compression: S2},
 		"zstd":      {Compression: Zstd},
@@ -17,24 +17,24 @@ func TestBlob_round_trip(t *testing.T) {
 		"both":      {Keys: ring(key(t, "a")), Compression: Zstd, Required: true},
 	} {
 		for _, plain := range []string{"", "x", strings.Repeat("hello ", 1000), string(make([]byte, minLimit+1))} {
-			raw := o.Seal("metadata", "id", []byte(plain))
-			got, err := o.Open("metadata", "id", raw)
+			raw := e.Seal("metadata", "id", []byte(plain))
+			got, err := e.Open("metadata", "id", raw)
 			if err != nil || string(got) != plain {
 				t.Errorf("%s: got %d bytes for %d, %v", name, len(got), len(plain), err)
 			}
-			if o.Keys != nil && len(plain) > 1 && bytes.Contains(raw, []byte(plain[:min(len(plain), 100)])) {
+			if e.Keys != nil && len(plain) > 1 && bytes.Contains(raw, []byte(plain[:min(len(plain), 100)])) {
 				t.Errorf("%s: stored in clear: %q", name, raw[:100])
 			}
 		}
 	}
 }
 
-func TestBlob_zero_value_reads_unencrypted_values(t *testing.T) {
+func TestSeal_zero_value_reads_unencrypted_values(t *testing.T) {
 	t.Parallel()
-	for _, o := range []Envelope{{}, {Compression: S2}, {Compression: Zstd}} {
-		raw := o.Seal("metadata", "id", []byte(strings.Repeat("x", 500)))
+	for _, e := range []Envelope{{}, {Compression: S2}, {Compression: Zstd}} {
+		raw := e.Seal("metadata", "id", []byte(strings.Repeat("x", 500)))
 		if got, err := (Envelope{}).Open("metadata", "id", raw); err != nil || len(got) != 500 {
-			t.Errorf("%s: got %q, %v; want 500 bytes", o.Compression, got, err)
+			t.Errorf("%s: got %q, %v; want 500 bytes", e.Compression, got, err)
 		}
 	}
 	raw := Envelope{Keys: ring(key(t, "k-7"))}.Seal("metadata", "id", []byte("x"))
@@ -44,25 +44,26 @@ func TestBlob_zero_value_reads_unencrypted_values(t *testing.T) {
 }
 
 // Other releases read this format, so these bytes must never change.
-func TestBlob_format_never_changes(t *testing.T) {
+func TestSeal_format_never_changes(t *testing.T) {
 	t.Parallel()
 	if got := (Envelope{}).Seal("metadata", "id", []byte("x")); !bytes.Equal(got, []byte{1, 0, 'x'}) {
 		t.Fatalf("got %x; want 010078", got)
 	}
 	raw := Envelope{Keys: ring(key(t, "a"))}.Seal("metadata", "id", []byte("x"))
-	if want := []byte{1, flagEncrypted, 1, 'a'}; !bytes.HasPrefix(raw, want) || len(raw) != len(want)+4+nonceBytes+1+tagBytes {
+	if want := []byte{1, flagEncrypted, 1, 'a'}; !bytes.HasPrefix(raw, want) || len(raw) != len(want)+4+nonceBytes+len("x")+tagBytes {
 		t.Fatalf("got %x; want the header %x", raw, want)
 	}
 }
 
 func TestEnvelope_is_bound_to_its_family_and_id(t *testing.T) {
 	t.Parallel()
-	o := Envelope{Keys: ring(key(t, "a"), key(t, "b"))}
-	raw := o.Seal("metadata", "one", []byte("secret"))
-	for _, other := range [][2]string{
-		{"metadata", "two"}, {"session", "one"}, {"metadataone", ""}, {"", "metadataone"}, {"metadat", "aone"}, {"metadata", "on"}, {"metadata", "one\x00"},
+	e := Envelope{Keys: ring(key(t, "a"), key(t, "b"))}
+	raw := e.Seal("metadata", "one", []byte("secret"))
+	for _, other := range []struct{ family, id string }{
+		{"metadata", "two"}, {"session", "one"}, {"metadata", "on"}, {"metadata", "one\x00"},
+		{"metadataone", ""}, {"", "metadataone"}, {"metadat", "aone"},
 	} {
-		if got, err := o.Open(other[0], other[1], raw); !errors.Is(err, ErrCorrupt) {
+		if got, err := e.Open(other.family, other.id, raw); !errors.Is(err, ErrCorrupt) {
 			t.Errorf("as %q: got %q, %v; want ErrCorrupt", other, got, err)
 		}
 	}
@@ -70,17 +71,17 @@ func TestEnvelope_is_bound_to_its_family_and_id(t *testing.T) {
 
 func TestEnvelope_detects_every_changed_byte(t *testing.T) {
 	t.Parallel()
-	o := Envelope{Keys: ring(key(t, "a")), Compression: Zstd}
-	raw := o.Seal("metadata", "id", []byte(strings.Repeat("secret ", 20)))
+	e := Envelope{Keys: ring(key(t, "a")), Compression: Zstd}
+	raw := e.Seal("metadata", "id", []byte(strings.Repeat("secret ", 20)))
 	for at := range raw {
 		for _, bit := range []byte{1, 0x80} {
 			bad := bytes.Clone(raw)
 			bad[at] ^= bit
-			if got, err := o.Open("metadata", "id", bad); err == nil {
+			if got, err := e.Open("metadata", "id", bad); err == nil {
 				t.Errorf("byte %d changed: got %q; want an error", at, got)
 			}
 		}
-		if got, err := o.Open("metadata", "id", raw[:at]); err == nil {
+		if got, err := e.Open("metadata", "id", raw[:at]); err == nil {
 			t.Errorf("truncated at %d: got %q; want an error", at, got)
 		}
 	}
@@ -96,7 +97,7 @@ func TestEnvelope_distinguishes_a_missing_key_a_wrong_key_and_damage(t *testing.
 	}{
 		"no ring":     {nil, ErrUnknownKey, `"new"`},
 		"missing key": {ring(key(t, "old")), ErrUnknownKey, `"new"`},
-		"wrong key":   {ring(sameID(t, "new")), ErrUnknownKey, "another key"},
+		"wrong key":   {ring(otherKeyWithID(t, "new")), ErrUnknownKey, "another key"},
 	} {
 		_, err := (Envelope{Keys: test.ring}).Open("metadata", "id", raw)
 		if !errors.Is(err, test.want) || errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(), test.text) {
@@ -132,11 +133,11 @@ func TestEnvelope_encrypts_with_the_newest_key_and_decrypts_with_all(t *testing.
 
 func TestEnvelope_never_repeats_a_nonce(t *testing.T) {
 	t.Parallel()
-	o := Envelope{Keys: ring(key(t, "a"))}
-	nonceAt := formatBytes + len(o.Keys.newest().mark)
+	e := Envelope{Keys: ring(key(t, "a"))}
+	nonceAt := formatBytes + len(e.Keys.newest().mark)
 	seen := make(map[string]bool)
 	for range 1000 {
-		raw := o.Seal("metadata", "id", []byte("x"))
+		raw := e.Seal("metadata", "id", []byte("x"))
 		nonce := string(raw[nonceAt : nonceAt+nonceBytes])
 		if seen[nonce] {
 			t.Fatal("a nonce was used twice")
@@ -147,13 +148,13 @@ func TestEnvelope_never_repeats_a_nonce(t *testing.T) {
 
 func TestEnvelope_refuses_unencrypted_values_if_encryption_is_required(t *testing.T) {
 	t.Parallel()
-	o := Envelope{Keys: ring(key(t, "a"))}
+	e := Envelope{Keys: ring(key(t, "a"))}
 	plain := Envelope{}.Seal("metadata", "id", []byte("planted"))
-	if got, err := o.Open("metadata", "id", plain); err != nil || string(got) != "planted" {
+	if got, err := e.Open("metadata", "id", plain); err != nil || string(got) != "planted" {
 		t.Fatalf("got %q, %v; want planted", got, err)
 	}
-	o.Required = true
-	if got, err := o.Open("metadata", "id", plain); !errors.Is(err, ErrNotEncrypted) {
+	e.Required = true
+	if got, err := e.Open("metadata", "id", plain); !errors.Is(err, ErrNotEncrypted) {
 		t.Fatalf("got %q, %v; want ErrNotEncrypted", got, err)
 	}
 }

@@ -11,7 +11,6 @@ import (
 // FuzzDecodeValue decodes any bytes as a config. Decoding must not panic or exceed the
 // memory limit. A config that it can read must survive being stored again.
 func FuzzDecodeValue(f *testing.F) {
-	const bound = 4 << 10
 	own := ring(key(f, "a"))
 	payload := []byte(`{"agent":{"id":"reviewer","instructions":"You are a careful analyst."},"id":"x","type":"basic"}`)
 	v := Value{Sum: sha256.Sum256(payload), TTL: time.Hour, Workflow: "wf", Payload: payload}
@@ -30,32 +29,20 @@ func FuzzDecodeValue(f *testing.F) {
 	f.Fuzz(func(t *testing.T, raw []byte) {
 		before := bytes.Clone(raw)
 		got, err := DecodeHeader(raw)
-		if err == nil && (got.TTL < 0 || len(got.Workflow)+len(got.body) > len(raw)) {
-			t.Fatalf("%x: got the header %+v", raw, got)
-		}
-		if err == nil && got.head[flagsAt]&flagEncrypted == 0 {
-			plain, _ := decompress(got.head[flagsAt], got.body, bound)
-			if got.head[flagsAt]&(flagS2|flagZstd) != 0 && cap(plain) > bound {
-				t.Fatalf("%x: allocated %d bytes; want at most %d", raw, cap(plain), bound)
-			}
-		}
 		if err == nil {
+			wantWithinBounds(t, raw, got)
 			err = got.Open(Envelope{Keys: own}, "id")
 		}
 		if !bytes.Equal(raw, before) {
 			t.Fatalf("decoding changed %x to %x", before, raw)
 		}
 		if err != nil {
-			for _, known := range []error{ErrCorrupt, ErrNewerFormat, ErrUnknownKey, ErrTooLarge} {
-				if errors.Is(err, known) {
-					return
-				}
-			}
-			t.Fatalf("%x: got %v; want a known error", raw, err)
+			wantKnownError(t, raw, err)
+			return
 		}
 		for _, e := range []Envelope{{}, {Keys: own, Compression: S2}} {
 			again, err := opened(got.Encode(e, "id"), e, "id")
-			if err != nil || again.Sum != got.Sum || again.Workflow != got.Workflow || again.TTL != got.TTL || !bytes.Equal(again.Payload, got.Payload) {
+			if err != nil || !sameValue(again, got) {
 				t.Fatalf("%x: stored again: got %+v, %v; want %+v", raw, again, err, got)
 			}
 		}
@@ -71,14 +58,40 @@ func FuzzBlob(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, data []byte, id string) {
 		reader := all[len(all)-1]
-		if _, err := reader.Open("metadata", id, data); err != nil && !errors.Is(err, ErrCorrupt) && !errors.Is(err, ErrNewerFormat) &&
-			!errors.Is(err, ErrUnknownKey) && !errors.Is(err, ErrTooLarge) {
-			t.Fatalf("%x: got %v; want a known error", data, err)
+		if _, err := reader.Open("metadata", id, data); err != nil {
+			wantKnownError(t, data, err)
 		}
-		for _, b := range all {
-			if got, err := reader.Open("metadata", id, b.Seal("metadata", id, data)); err != nil || !bytes.Equal(got, data) {
+		for _, writer := range all {
+			if got, err := reader.Open("metadata", id, writer.Seal("metadata", id, data)); err != nil || !bytes.Equal(got, data) {
 				t.Fatalf("%x: got %x, %v", data, got, err)
 			}
 		}
 	})
+}
+
+// wantWithinBounds checks that a decoded header is possible, and that decompressing its body keeps to a limit.
+func wantWithinBounds(t *testing.T, raw []byte, v Value) {
+	t.Helper()
+	if v.TTL < 0 || len(v.Workflow)+len(v.body) > len(raw) {
+		t.Fatalf("%x: got the header %+v", raw, v)
+	}
+	flags := v.head[flagsAt]
+	if flags&flagEncrypted != 0 || flags&(flagS2|flagZstd) == 0 {
+		return
+	}
+	const limit = 4 << 10
+	plain, _ := decompress(flags, v.body, limit)
+	if cap(plain) > limit {
+		t.Fatalf("%x: allocated %d bytes; want at most %d", raw, cap(plain), limit)
+	}
+}
+
+func wantKnownError(t *testing.T, raw []byte, err error) {
+	t.Helper()
+	for _, known := range []error{ErrCorrupt, ErrNewerFormat, ErrUnknownKey, ErrTooLarge} {
+		if errors.Is(err, known) {
+			return
+		}
+	}
+	t.Fatalf("%x: got %v; want a known error", raw, err)
 }

@@ -6,18 +6,18 @@ import (
 )
 
 // key returns an encryption key derived from its id.
-func key(tb testing.TB, id string) *Key { return keyOf(tb, id, secretOf(id)) }
+func key(tb testing.TB, id string) *Key { return keyWithSecret(tb, id, secretOf(id)) }
 
 func secretOf(id string) []byte { return bytes.Repeat([]byte(id + "-0123456789abcdef")[:16], 2) }
 
-// sameID returns another key with the same id as key(tb, id).
-func sameID(tb testing.TB, id string) *Key {
+// otherKeyWithID returns another key with the same id as key(tb, id).
+func otherKeyWithID(tb testing.TB, id string) *Key {
 	secret := secretOf(id)
 	secret[0] ^= 1
-	return keyOf(tb, id, secret)
+	return keyWithSecret(tb, id, secret)
 }
 
-func keyOf(tb testing.TB, id string, secret []byte) *Key {
+func keyWithSecret(tb testing.TB, id string, secret []byte) *Key {
 	tb.Helper()
 	k, err := NewKey(id, secret)
 	if err != nil {
@@ -40,4 +40,8 @@ func opened(raw []byte, e Envelope, id string) (Value, error) {
 		err = v.Open(e, id)
 	}
 	return v, err
+}
+
+func sameValue(a, b Value) bool {
+	return a.Sum == b.Sum && a.TTL == b.TTL && a.Workflow == b.Workflow && bytes.Equal(a.Payload, b.Payload)
 }

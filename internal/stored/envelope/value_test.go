@@ -16,11 +16,15 @@ func TestValue_round_trip(t *testing.T) {
 	for _, v := range []Value{
 		{Payload: []byte(`{}`), TTL: time.Millisecond},
 		{Payload: []byte(`"x"`), TTL: 24 * time.Hour, Workflow: "wf"},
-		{Payload: bytes.Repeat([]byte("1"), 100_000), TTL: time.Duration(math.MaxInt64).Truncate(time.Millisecond), Workflow: strings.Repeat("w", 1024)},
+		{
+			Payload:  bytes.Repeat([]byte("1"), 100_000),
+			TTL:      time.Duration(math.MaxInt64).Truncate(time.Millisecond),
+			Workflow: strings.Repeat("w", 1024),
+		},
 	} {
 		v.Sum = sha256.Sum256(v.Payload)
 		got, err := opened(v.Encode(Envelope{}, "a"), Envelope{}, "a")
-		if err != nil || got.Sum != v.Sum || got.TTL != v.TTL || got.Workflow != v.Workflow || !bytes.Equal(got.Payload, v.Payload) {
+		if err != nil || !sameValue(got, v) {
 			t.Errorf("got TTL %v, %v; want %v and equal content", got.TTL, err, v.TTL)
 		}
 	}
@@ -31,14 +35,17 @@ func TestValue_format_never_changes(t *testing.T) {
 	t.Parallel()
 	payload := []byte(`{"a":1}`)
 	v := Value{Sum: sha256.Sum256(payload), TTL: 24 * time.Hour, Workflow: "wf", Payload: payload}
-	const want = "0100" + "015abd7f5cc57a2dd94b7590f04ad8084273905ee33ec5cebeae62276a97f862" +
-		"80b89929" + "027766" + "7b2261223a317d"
+	const want = "0100" + // version and flags
+		"015abd7f5cc57a2dd94b7590f04ad8084273905ee33ec5cebeae62276a97f862" + // digest
+		"80b89929" + // time to live
+		"027766" + // workflow
+		"7b2261223a317d" // body
 	if got := hex.EncodeToString(v.Encode(Envelope{}, "a")); got != want {
 		t.Fatalf("got %s; want %s", got, want)
 	}
 }
 
-func TestValidSum(t *testing.T) {
+func TestValidSum_accepts_only_what_String_returns(t *testing.T) {
 	t.Parallel()
 	s := Sum(sha256.Sum256([]byte("x")))
 	if !ValidSum(s.String()) {
@@ -51,7 +58,9 @@ func TestValidSum(t *testing.T) {
 	}
 }
 
-func fixedKey(tb testing.TB, id string) *Key { return keyOf(tb, id, bytes.Repeat([]byte("k"), 32)) }
+func fixedKey(tb testing.TB, id string) *Key {
+	return keyWithSecret(tb, id, bytes.Repeat([]byte("k"), 32))
+}
 
 // To print new values: go test ./internal/stored/envelope -run Encrypted_formats -v
 const (

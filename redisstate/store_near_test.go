@@ -1,7 +1,7 @@
 package redisstate
 
 import (
-	"fmt"
+	"errors"
 	"sync"
 	"testing"
 
@@ -11,15 +11,24 @@ import (
 	"github.com/compozy/temporal-redis/internal/telemetry"
 )
 
-// cacheCounts returns the cache metrics of the store with this registry.
-func cacheCounts(t *testing.T, reg prometheus.Registerer) (nearHits, nearMisses, hits, misses int) {
+// cacheCounts are the metrics of reads.
+type cacheCounts struct{ nearHits, nearMisses, redisHits, redisMisses int }
+
+func wantCacheCounts(t *testing.T, reg prometheus.Registerer, want cacheCounts) {
 	t.Helper()
 	m := metricsOf(t, reg)
-	read := func(v *prometheus.CounterVec, label string) int {
+	count := func(v *prometheus.CounterVec, label string) int {
 		return int(testutil.ToFloat64(v.WithLabelValues(label)))
 	}
-	return read(m.CacheHits, telemetry.CacheNear), read(m.CacheMisses, telemetry.CacheNear),
-		read(m.CacheHits, telemetry.CacheRedis), read(m.CacheMisses, telemetry.CacheRedis)
+	got := cacheCounts{
+		nearHits:    count(m.CacheHits, telemetry.CacheNear),
+		nearMisses:  count(m.CacheMisses, telemetry.CacheNear),
+		redisHits:   count(m.CacheHits, telemetry.CacheRedis),
+		redisMisses: count(m.CacheMisses, telemetry.CacheRedis),
+	}
+	if got != want {
+		t.Errorf("got %+v; want %+v", got, want)
+	}
 }
 
 // Promise: Workers serve referenced content from memory after its first read, also while Redis is away
@@ -30,22 +39,17 @@ func TestNearCache_answers_refs_without_Redis(t *testing.T) {
 	store := newStore(t, newClient(t, server), o)
 	typed := For[doc](store)
 	ref, err := typed.Set(t.Context(), "wf", "a", &doc{"a", 1})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	server.Close()
 	for range 3 {
 		if got, gotRef, err := typed.Get(t.Context(), ref.Key()); err != nil || got.N != 1 || gotRef != ref {
-			t.Fatalf("got %v, %v, %v", got, gotRef, err)
+			t.Fatalf("got %v, %v, %v; want the config and %v", got, gotRef, err, ref)
 		}
 	}
 	if found, err := typed.GetMany(t.Context(), ref.Key()); err != nil || found[ref.Key()].N != 1 {
-		t.Fatalf("got %v, %v", found, err)
+		t.Fatalf("got %v, %v; want the config", found, err)
 	}
-	hits, misses, redisHits, redisMisses := cacheCounts(t, o.Registerer)
-	if hits != 4 || misses != 0 || redisHits != 0 || redisMisses != 0 {
-		t.Fatalf("got %d, %d, %d, %d; want 4 near hits and nothing else", hits, misses, redisHits, redisMisses)
-	}
+	wantCacheCounts(t, o.Registerer, cacheCounts{nearHits: 4})
 }
 
 func TestNearCache_counts_hits_and_misses_of_each_cache(t *testing.T) {
@@ -55,13 +59,16 @@ func TestNearCache_counts_hits_and_misses_of_each_cache(t *testing.T) {
 	ref := save(t, writer, Entry{ID: "a", Value: doc{"a", 1}})[0]
 	o := quiet()
 	store := newStore(t, newClient(t, server), o)
-	for _, key := range []Key{ref.Key(), ref.Key(), ID("a"), ID("b")} { // near miss + hit, near hit, hit, miss
+	for _, key := range []Key{
+		ref.Key(), // a near miss, and a hit in Redis
+		ref.Key(), // a near hit
+		ID("a"),   // a hit in Redis
+		ID("b"),   // a miss in Redis
+	} {
 		_, _ = store.Get(t.Context(), key)
 	}
 	_, _ = store.GetMany(t.Context(), ref.Key(), ID("a"), ID("b"))
-	if a, b, c, d := cacheCounts(t, o.Registerer); a != 2 || b != 1 || c != 3 || d != 2 {
-		t.Fatalf("got near %d/%d, Redis %d/%d; want 2/1, 3/2", a, b, c, d)
-	}
+	wantCacheCounts(t, o.Registerer, cacheCounts{nearHits: 2, nearMisses: 1, redisHits: 3, redisMisses: 2})
 }
 
 func TestNearCache_reports_cached_configs_without_a_read(t *testing.T) {
@@ -69,16 +76,16 @@ func TestNearCache_reports_cached_configs_without_a_read(t *testing.T) {
 	o := quiet()
 	store := newStore(t, newClient(t, newServer(t)), o)
 	pinned := save(t, store, Entry{ID: "a", Value: 1})[0].Key()
-	before := fmt.Sprint(cacheCounts(t, o.Registerer))
-	other := Ref{ID: "b", Digest: pinned.Digest}.Key()
-	if !store.Near(pinned) || store.Near(ID("a")) || store.Near(ID("b")) || store.Near(other) {
-		t.Error("got another answer than that only the ref of a is cached")
+	otherID := Key{ID: "b", Digest: pinned.Digest}
+	for key, want := range map[Key]bool{pinned: true, ID("a"): false, ID("b"): false, otherID: false} {
+		if got := store.Near(key); got != want {
+			t.Errorf("%v: got %v; want %v", key, got, want)
+		}
 	}
-	if after := fmt.Sprint(cacheCounts(t, o.Registerer)); after != before {
-		t.Errorf("got the counts %s; want %s", after, before)
-	}
-	if err := store.Close(); err != nil || store.Near(pinned) {
-		t.Errorf("after Close: still cached, or got the error %v", err)
+	wantCacheCounts(t, o.Registerer, cacheCounts{})
+	must(t, store.Close())
+	if store.Near(pinned) {
+		t.Error("got true after Close; want false")
 	}
 }
 
@@ -101,7 +108,7 @@ func TestNearCache_decodes_a_config_once_per_type(t *testing.T) {
 	}
 	generic, _, err := For[map[string]any](store).Get(t.Context(), ref.Key())
 	if err != nil || (*generic)["name"] != "a" {
-		t.Fatalf("got %v, %v", generic, err)
+		t.Fatalf("got %v, %v; want the config", generic, err)
 	}
 	if again, _, _ := For[map[string]any](store).Get(t.Context(), ID("a")); again != generic {
 		t.Fatal("decoded the second type twice")
@@ -116,11 +123,23 @@ func TestNearCache_hit_allocates_nothing(t *testing.T) {
 	store := newStore(t, newClient(t, server), quiet())
 	typed := For[doc](store)
 	ref, err := typed.Set(t.Context(), "", "a", &doc{"a", 1})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	key, ctx := ref.Key(), t.Context()
 	if n := testing.AllocsPerRun(1000, func() { _, _, _ = typed.Get(ctx, key) }); n > 0.01 {
 		t.Fatalf("got %v allocations per hit; want 0", n)
+	}
+}
+
+func TestNearCacheByKey_has_no_effect(t *testing.T) {
+	t.Parallel()
+	server := newServer(t)
+	s := newStore(t, newClient(t, server), Options{NearCacheByKey: true})
+	save(t, s, Entry{ID: "a", Value: 1})
+	if _, err := s.Get(t.Context(), ID("a")); err != nil {
+		t.Fatal(err)
+	}
+	server.FlushAll()
+	if _, err := s.Get(t.Context(), ID("a")); !errors.Is(err, ErrNotFound) {
+		t.Errorf("got %v after a flush; want ErrNotFound", err)
 	}
 }
