@@ -4,18 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"github.com/prometheus/client_golang/prometheus/testutil"
 )
-
-func (m *Manager) contentions() int {
-	return int(testutil.ToFloat64(m.telemetry.Metrics.LockContention))
-}
 
 // If only the reply to the first request was lost, the second request finds its own token in Redis.
 func TestAcquire_retries_with_the_same_token(t *testing.T) {
@@ -24,7 +17,7 @@ func TestAcquire_retries_with_the_same_token(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			inVirtualTime(t, func(t *testing.T, fake *fakeMasters, m *Manager) {
 				fake.inject("obtain", firstCalls(2, broken))
-				release(t, acquire(t, m, "r", WithWait(0)))
+				release(t, acquire(t, m, "r", noWait))
 				if fake.count("obtain") != 3 {
 					t.Fatalf("got %d requests; want 3", fake.count("obtain"))
 				}
@@ -81,15 +74,15 @@ func TestAcquire_refuses_a_grant_that_is_about_to_expire(t *testing.T) {
 
 func TestAcquire_waits_as_long_as_its_options_allow(t *testing.T) {
 	t.Parallel()
-	in := func(d time.Duration) Option { return func(r *request) { r.deadline = time.Now().Add(d) } }
+	deadlineIn := func(d time.Duration) Option { return func(r *request) { r.deadline = time.Now().Add(d) } }
 	for name, test := range map[string]struct {
 		opts []Option
 		want time.Duration
 	}{
 		"Options.Wait":                {want: DefaultWait},
 		"WithWait":                    {opts: []Option{WithWait(25 * time.Second)}, want: 25 * time.Second},
-		"no wait":                     {opts: []Option{WithWait(0)}},
-		"a deadline that comes first": {opts: []Option{WithWait(time.Hour), in(7 * time.Second)}, want: 7 * time.Second},
+		"no wait":                     {opts: []Option{noWait}},
+		"a deadline that comes first": {opts: []Option{WithWait(time.Hour), deadlineIn(7 * time.Second)}, want: 7 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inVirtualTime(t, func(t *testing.T, fake *fakeMasters, m *Manager) {
@@ -114,26 +107,9 @@ func TestAcquire_requests_the_lock_as_soon_as_it_is_woken(t *testing.T) {
 		synctest.Wait()
 		release(t, lease)
 		fake.wakeUps <- struct{}{}
-		wantErr(t, <-granted, nil)
+		must(t, <-granted)
 		if took := time.Since(fake.started); took > 0 {
 			t.Errorf("the hand-over took %v; want no time", took)
-		}
-	})
-}
-
-// Callers use such values for "no limit". They must not overflow.
-func TestAcquire_accepts_the_longest_wait_and_the_latest_deadline(t *testing.T) {
-	inVirtualTime(t, func(t *testing.T, _ *fakeMasters, m *Manager) {
-		lease := acquire(t, m, "r", WithWait(math.MaxInt64), WithDeadline(time.Date(9999, 12, 31, 0, 0, 0, 0, time.UTC)))
-		if remaining := time.Until(lease.Deadline()); remaining != validity {
-			t.Errorf("got a lease for %s; want %s", remaining, validity)
-		}
-		pause(time.Minute)
-		if err := lease.Err(); err != nil {
-			t.Errorf("after a minute: got %v; want a valid lease", err)
-		}
-		if r, err := m.newRequest("r", []Option{WithWait(math.MaxInt64)}); err != nil || r.wait != forEver {
-			t.Errorf("got a wait of %s, %v; want %s", r.wait, err, forEver)
 		}
 	})
 }
@@ -178,7 +154,7 @@ func TestAcquire_that_is_canceled_in_the_queue_does_not_block_later_waiters(t *t
 		cancel()
 		wantErr(t, <-first, context.Canceled)
 		release(t, holder)
-		wantErr(t, <-second, nil)
+		must(t, <-second)
 	})
 }
 

@@ -2,11 +2,7 @@ package locking
 
 import (
 	"context"
-	"io"
-	"net"
 	"strings"
-	"sync/atomic"
-	"syscall"
 	"testing"
 	"time"
 
@@ -22,75 +18,44 @@ type embeddedQuorum struct {
 	t       *testing.T
 	keys    lockKeys
 	servers []*miniredis.Miniredis
-	faults  []*atomic.Int32 // by master: what happens to its commands
+	links   []*link // by master
 }
 
-// Faults of a master.
-const (
-	healthy             = iota
-	unreachable         // it refuses connections
-	refusing            // it replies with an error
-	replyLost           // it executes commands, and the client gets no reply
-	awayAfterOneRequest // replyLost for one script, then unreachable
-)
+// noIdleGoroutines makes each goroutine end after its request, so that tasks.Wait returns.
+const noIdleGoroutines = 0
 
 func newEmbeddedQuorum(t *testing.T, masters int) *embeddedQuorum {
 	t.Helper()
 	space, err := keys.NewSpace("test", "")
-	if err != nil {
-		t.Fatal(err)
-	}
-	e := &embeddedQuorum{t: t, keys: keysOf(space, "r", noPlace), quorum: &quorum{background: newBackground(0)}}
+	must(t, err)
+	e := &embeddedQuorum{t: t, keys: keysOf(space, "r", noPlace), quorum: &quorum{background: newBackground(noIdleGoroutines)}}
 	for range masters {
 		server := miniredis.RunT(t)
-		fault := new(atomic.Int32)
 		client := dial(t, server.Addr())
-		client.AddHook(disturbed(fault))
 		e.servers = append(e.servers, server)
-		e.faults = append(e.faults, fault)
-		e.masters = append(e.masters, e.newMaster(client, 0))
+		e.links = append(e.links, addLink(client))
+		e.masters = append(e.masters, e.newMaster(client, Options{}))
 	}
 	t.Cleanup(e.tasks.Wait)
 	return e
 }
 
 // newMaster returns a master that repeats no release by itself, so that tests decide on each request.
-func (e *embeddedQuorum) newMaster(client redis.UniversalClient, quarantine time.Duration) *master {
-	closed := newBackground(0)
+func (e *embeddedQuorum) newMaster(client redis.UniversalClient, opts Options) *master {
+	closed := newBackground(noIdleGoroutines)
 	closed.cancel()
-	return newMaster(client, quarantine, noLog, closed)
+	return newMaster(client, opts.Quarantine, noLog, closed)
 }
 
-func disturbed(fault *atomic.Int32) commandHook {
-	return func(ctx context.Context, cmds []redis.Cmder, send redis.ProcessPipelineHook) (err error) {
-		switch fault.Load() {
-		case healthy:
-			return send(ctx, cmds)
-		case unreachable:
-			err = &net.OpError{Op: "dial", Net: "tcp", Err: syscall.ECONNREFUSED}
-		case refusing:
-			err = replyError("READONLY You can't write against a read only replica.")
-		case replyLost:
-			_ = send(ctx, cmds)
-			err = io.EOF
-		case awayAfterOneRequest:
-			if cmds[0].Name() != "evalsha" { // of a new connection
-				return send(ctx, cmds)
-			}
-			_ = send(ctx, cmds)
-			fault.Store(unreachable)
-			err = io.EOF
-		}
-		for _, cmd := range cmds {
-			cmd.SetErr(err)
-		}
-		return err
+func (e *embeddedQuorum) setFault(fault linkFault, masters ...int) {
+	for _, i := range masters {
+		e.links[i].set(fault)
 	}
 }
 
-func (e *embeddedQuorum) setFault(fault int32, masters ...int) {
-	for _, i := range masters {
-		e.faults[i].Store(fault)
+func (e *embeddedQuorum) setFaultOfAll(fault linkFault) {
+	for _, l := range e.links {
+		l.set(fault)
 	}
 }
 
@@ -115,27 +80,28 @@ func (e *embeddedQuorum) obtain() (*quorumLock, error) {
 func (e *embeddedQuorum) acquire() *quorumLock {
 	e.t.Helper()
 	l, err := e.obtain()
-	if err != nil {
-		e.t.Fatal(err)
-	}
+	must(e.t, err)
 	return l
 }
 
 // release releases the lock, and returns when all masters have answered.
 func (e *embeddedQuorum) release(l *quorumLock) {
 	e.t.Helper()
-	if err := l.release(e.ctx()); err != nil {
-		e.t.Fatal(err)
-	}
+	must(e.t, l.release(e.ctx()))
 	e.tasks.Wait()
 }
 
-// mastersWith returns the number of masters that have a lock.
-func (e *embeddedQuorum) mastersWith(l *quorumLock) (n int) {
+// wantOnMasters fails the test unless so many masters have a lock.
+func (e *embeddedQuorum) wantOnMasters(l *quorumLock, want int) {
+	e.t.Helper()
+	got := 0
 	for _, server := range e.servers {
-		if value, _ := server.Get(e.keys.lock); strings.HasPrefix(value, l.token) {
-			n++
+		value, _ := server.Get(e.keys.lock) // empty if it has none
+		if strings.HasPrefix(value, l.token) {
+			got++
 		}
 	}
-	return n
+	if got != want {
+		e.t.Errorf("%d masters have the lock; want %d", got, want)
+	}
 }

@@ -48,7 +48,8 @@ func ExampleManager_Acquire() {
 	_, err = manager.Acquire(ctx, "default/order-17", locking.WithWait(0))
 	fmt.Println("held by another:", errors.Is(err, locking.ErrNotAcquired))
 
-	fmt.Println("released:", lease.Release(ctx) == nil)
+	err = lease.Release(ctx)
+	fmt.Println("released:", err == nil)
 	next, err := manager.Acquire(ctx, "default/order-17", locking.WithWait(time.Second))
 	fmt.Println("granted:", err == nil, "with a higher fence:", next.Fence() > lease.Fence())
 	// Output:

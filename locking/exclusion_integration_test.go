@@ -47,7 +47,7 @@ func TestLock_has_one_holder_while_processes_are_killed(t *testing.T) {
 	for _, masters := range []int{1, 3} {
 		t.Run(fmt.Sprint(masters, " masters"), func(t *testing.T) {
 			t.Parallel()
-			st := newStressTest(t, masters, processConfig{Quarantine: -1, Hold: 50 * time.Millisecond})
+			st := newStressTest(t, masters, processConfig{Quarantine: noQuarantine, Hold: 50 * time.Millisecond})
 			st.start()
 			for victim := range 2 {
 				st.killHolder(victim)
@@ -69,7 +69,7 @@ func TestLimit_holds_while_a_holder_is_killed_and_Redis_is_away(t *testing.T) {
 	for _, masters := range []int{1, 3} {
 		t.Run(fmt.Sprint(masters, " masters"), func(t *testing.T) {
 			t.Parallel()
-			st := newStressTest(t, masters, processConfig{Quarantine: -1, Hold: 30 * time.Millisecond, Places: places})
+			st := newStressTest(t, masters, processConfig{Quarantine: noQuarantine, Hold: 30 * time.Millisecond, Places: places})
 			st.start()
 			st.awaitLeases(minLeases / 2)
 

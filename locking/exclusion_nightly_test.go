@@ -28,7 +28,7 @@ func TestLock_has_one_holder_while_processes_are_suspended(t *testing.T) {
 	for _, masters := range []int{1, 3} {
 		t.Run(fmt.Sprint(masters, " masters"), func(t *testing.T) {
 			t.Parallel()
-			st := newStressTest(t, masters, processConfig{Quarantine: -1, Hold: 100 * time.Millisecond})
+			st := newStressTest(t, masters, processConfig{Quarantine: noQuarantine, Hold: 100 * time.Millisecond})
 			st.start()
 			// Repeat until a process was suspended between its last check of the lease and its write.
 			for round := 0; round < 2 || staleWrites(st.events()) == 0; round++ {

@@ -73,9 +73,7 @@ func newFake() *fakeMasters {
 func (f *fakeMasters) manager(t *testing.T, opts Options) *Manager {
 	t.Helper()
 	m, err := newManager(f, f.clock.now, quiet(opts))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	closeLater(t, m)
 	return m
 }
@@ -85,13 +83,7 @@ func (f *fakeMasters) call(ctx context.Context, operation string, do func() erro
 	if ctx.Err() != nil {
 		return wrap("fake", ctx.Err())
 	}
-	f.mu.Lock()
-	f.calls[operation] = append(f.calls[operation], time.Since(f.started))
-	injected := none
-	if plan := f.faults[operation]; plan != nil {
-		injected = plan(len(f.calls[operation]))
-	}
-	f.mu.Unlock()
+	injected := f.record(operation)
 	switch injected {
 	case none, lostReply:
 	case lostCall:
@@ -102,6 +94,7 @@ func (f *fakeMasters) call(ctx context.Context, operation string, do func() erro
 		<-ctx.Done()
 		return wrap("fake", ctx.Err())
 	}
+
 	f.mu.Lock()
 	err := do()
 	latency := f.latency[operation]
@@ -111,6 +104,18 @@ func (f *fakeMasters) call(ctx context.Context, operation string, do func() erro
 		return errOutage
 	}
 	return err
+}
+
+// record records a call of an operation, and returns its fault.
+func (f *fakeMasters) record(operation string) fault {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.calls[operation] = append(f.calls[operation], time.Since(f.started))
+	faultOf := f.faults[operation]
+	if faultOf == nil {
+		return none
+	}
+	return faultOf(len(f.calls[operation]))
 }
 
 func (f *fakeMasters) lock(c claim) lock {
@@ -137,7 +142,9 @@ func (l *fakeLock) obtain(ctx context.Context, ttl time.Duration) (fence uint64,
 			return new(refusal)
 		}
 		s.fence++
-		fence, s.holder, s.expires = s.fence, l.token, time.Now().Add(ttl)
+		s.holder = l.token
+		s.expires = time.Now().Add(ttl)
+		fence = s.fence
 		return nil
 	})
 	return fence, err
@@ -245,6 +252,9 @@ func firstCalls(n int, f fault) func(int) fault {
 
 // skewedClock is the system clock with a wall clock that a test can set.
 type skewedClock struct{ skew atomic.Int64 }
+
+// setWallAhead sets how far the wall clock is ahead of the monotonic one.
+func (c *skewedClock) setWallAhead(d time.Duration) { c.skew.Store(int64(d)) }
 
 func (c *skewedClock) now() instant {
 	i := systemClock()

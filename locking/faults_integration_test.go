@@ -15,7 +15,7 @@ import (
 // masterFault is a temporary fault of one master.
 type masterFault struct {
 	begin    func(st *stressTest, random *rand.Rand, master int) (end func())
-	duration time.Duration // at most
+	duration time.Duration // the longest time from begin to end
 	// affected returns the number of connections or replies that it affected. It is nil for faults that always
 	// affect some.
 	affected func(faultproxy.Counts) int
@@ -62,7 +62,7 @@ func repeated(do func(st *stressTest, master int)) func(*stressTest, *rand.Rand,
 	}
 }
 
-// harmlessFaults end no lease.
+// harmlessFaults end no lease, so their tests are quick.
 var harmlessFaults = map[string]masterFault{
 	"loses its scripts": {begin: repeated(func(st *stressTest, master int) { st.control(master, "script", "flush") })},
 	"loses connections": {begin: repeated(func(st *stressTest, master int) { st.proxies[master].Reset() })},
@@ -71,6 +71,7 @@ var harmlessFaults = map[string]masterFault{
 	})},
 }
 
+// masterFaults may end leases.
 var masterFaults = map[string]masterFault{
 	"is killed": {
 		begin: func(st *stressTest, _ *rand.Rand, master int) func() {
@@ -130,10 +131,12 @@ func writeFaults(t *testing.T) []writeFault {
 	}
 }
 
+// control runs a command on a master, past its proxy.
 func (st *stressTest) control(master int, command ...any) {
 	st.check(st.controls[master].Do(context.Background(), command...).Err())
 }
 
+// check fails the test if there is an error. Unlike must, any goroutine may call it.
 func (st *stressTest) check(err error) {
 	if err != nil {
 		st.t.Error(err)

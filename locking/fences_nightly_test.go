@@ -24,18 +24,23 @@ func TestFences_rise(t *testing.T) {
 		loseData func(st *stressTest)
 		times    int
 	}{
-		"when one is flushed":                          {masters: 1, loseData: flush(0), times: 8},
-		"when all are flushed":                         {masters: 3, loseData: flush(0, 1, 2), times: 8},
-		"when a majority is flushed":                   {masters: 3, loseData: flush(1, 2), times: 8},
-		"when a majority restarts empty":               {masters: 3, loseData: restartEmpty(0, 1), times: 8},
-		"when a replica of the only master takes over": {masters: 1, loseData: failOver([]int{0}), times: 3},
-		"when a replica of one of three takes over":    {masters: 3, loseData: failOver([]int{1}, 0), times: 3},
+		"when one is flushed":            {masters: 1, loseData: flush(0), times: 8},
+		"when all are flushed":           {masters: 3, loseData: flush(0, 1, 2), times: 8},
+		"when a majority is flushed":     {masters: 3, loseData: flush(1, 2), times: 8},
+		"when a majority restarts empty": {masters: 3, loseData: restartEmpty(0, 1), times: 8},
+
+		"when a replica of the only master takes over": {masters: 1, times: 3, loseData: failOver{replaced: []int{0}}.run},
+		"when a replica of one of three takes over": {
+			masters: 3, times: 3, loseData: failOver{replaced: []int{1}, unreachable: []int{0}}.run,
+		},
 		// no remaining master knows the last fences
-		"when replicas of two of three take over": {masters: 3, loseData: failOver([]int{0, 2}, 1), times: 3},
+		"when replicas of two of three take over": {
+			masters: 3, times: 3, loseData: failOver{replaced: []int{0, 2}, unreachable: []int{1}}.run,
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			st := newStressTest(t, test.masters, processConfig{Quarantine: -1, Hold: 4 * time.Millisecond})
+			st := newStressTest(t, test.masters, processConfig{Quarantine: noQuarantine, Hold: 4 * time.Millisecond})
 			st.start()
 			for range test.times {
 				st.awaitLeases(minLeases / stressProcesses)
@@ -65,36 +70,41 @@ func restartEmpty(masters ...int) func(*stressTest) {
 }
 
 // failOver replaces masters by replicas that lack the last grants: there the lock is free, and its counter is
-// too low. Some other masters are unreachable during the last grants and until the new masters have granted
-// leases.
-func failOver(masters []int, unreachable ...int) func(*stressTest) {
-	return func(st *stressTest) {
-		standbys := make(map[int]*standby)
-		for _, master := range masters {
-			standbys[master] = startReplica(st.t, st.masters[master])
+// too low.
+type failOver struct {
+	replaced    []int
+	unreachable []int // masters that are unreachable from the last grants until the new masters have granted leases
+}
+
+func (f failOver) run(st *stressTest) {
+	standbys := make(map[int]*standby)
+	for _, master := range f.replaced {
+		standbys[master] = startReplica(st.t, st.masters[master])
+	}
+	for _, s := range standbys {
+		s.stopReplication()
+	}
+	st.awaitLeases(2 * minLeases) // more than the requests during the fail-over, which raise the counter, too
+
+	for _, master := range f.unreachable {
+		st.proxies[master].BlackHole(faultproxy.Both)
+	}
+	for master, s := range standbys { // kill all before the first promotion
+		if s.link.Counts().Swallowed == 0 {
+			st.t.Fatal("the replica has all data; want some missing")
 		}
-		for _, s := range standbys {
-			s.stopReplication()
-		}
-		st.awaitLeases(2 * minLeases) // more than the requests during the fail-over, which raise the counter, too
-		for _, master := range unreachable {
-			st.proxies[master].BlackHole(faultproxy.Both)
-		}
-		for master, s := range standbys { // kill all before the first promotion
-			if s.link.Counts().Swallowed == 0 {
-				st.t.Fatal("the replica has all data; want some missing")
-			}
-			st.masters[master].Kill()
-		}
-		for master, s := range standbys {
-			s.promote(st.t)
-			st.proxies[master].Redirect(s.Addr())
-			st.masters[master], st.controls[master] = s.Server, s.ControlClient(st.t)
-		}
-		st.awaitLeases(minLeases / stressProcesses)
-		for _, master := range unreachable {
-			st.proxies[master].Heal()
-		}
+		st.masters[master].Kill()
+	}
+	for master, s := range standbys {
+		s.promote(st.t)
+		st.proxies[master].Redirect(s.Addr())
+		st.masters[master] = s.Server
+		st.controls[master] = s.ControlClient(st.t)
+	}
+
+	st.awaitLeases(minLeases / stressProcesses)
+	for _, master := range f.unreachable {
+		st.proxies[master].Heal()
 	}
 }
 
@@ -109,7 +119,7 @@ func startReplica(t *testing.T, master *redistest.Server) *standby {
 	t.Helper()
 	s := &standby{redistest.Start(t), faultproxy.Start(t, master.Addr())}
 	host, port, err := net.SplitHostPort(s.link.Addr())
-	wantErr(t, err, nil)
+	must(t, err)
 	runCommand(t, master, "config", "set", "repl-diskless-sync-delay", "0")
 	runCommand(t, s.Server, "replicaof", host, port)
 	control := master.ControlClient(t)

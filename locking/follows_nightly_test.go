@@ -39,6 +39,7 @@ func TestFollows_is_false_if_masters_may_have_forgotten_a_grant(t *testing.T) {
 				first := acquire(t, a, "r")
 				s.deleteLock(t, first)
 				wantErr(t, first.Renew(t.Context()), ErrNotHeld)
+
 				var after []func()
 				for i, master := range s {
 					after = append(after, test.event(t, master, proxies[i]))
@@ -49,8 +50,10 @@ func TestFollows_is_false_if_masters_may_have_forgotten_a_grant(t *testing.T) {
 				for _, do := range after {
 					do()
 				}
-				if next := acquire(t, a, "r"); next.Follows(first) != test.want {
-					t.Errorf("got %v; want %v", !test.want, test.want)
+
+				next := acquire(t, a, "r")
+				if got := next.Follows(first); got != test.want {
+					t.Errorf("got Follows %t; want %t", got, test.want)
 				}
 			})
 		}

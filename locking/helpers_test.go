@@ -4,14 +4,24 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/redis/go-redis/v9"
 )
 
-var noLog = slog.New(slog.DiscardHandler)
+const noQuarantine = -1
+
+var (
+	noLog = slog.New(slog.DiscardHandler)
+	// noWait makes Acquire try once.
+	noWait = WithWait(0)
+	// aLock stands where other cases of a test have WithPlaces.
+	aLock Option
+)
 
 // quiet returns opts with a new metrics registry and without a log.
 func quiet(opts Options) Options {
@@ -42,17 +52,13 @@ func closeLater(tb testing.TB, m *Manager) {
 func acquire(t *testing.T, m *Manager, resource string, opts ...Option) *Lease {
 	t.Helper()
 	lease, err := m.Acquire(t.Context(), resource, opts...)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return lease
 }
 
 func release(t *testing.T, lease *Lease) {
 	t.Helper()
-	if err := lease.Release(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	must(t, lease.Release(t.Context()))
 }
 
 // acquireAsync acquires and releases a resource in the background. It sends the error, or nil.
@@ -68,6 +74,21 @@ func acquireAsync(ctx context.Context, m *Manager, resource string, opts ...Opti
 	return result
 }
 
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// wantText fails the test unless the text of err contains want.
+func wantText(t *testing.T, err error, want string) {
+	t.Helper()
+	if err == nil || !strings.Contains(err.Error(), want) {
+		t.Errorf("got error %v; want %q in it", err, want)
+	}
+}
+
 func wantErr(t *testing.T, err, target error) {
 	t.Helper()
 	if !errors.Is(err, target) {
@@ -75,26 +96,12 @@ func wantErr(t *testing.T, err, target error) {
 	}
 }
 
-// replyError is an error reply of Redis.
-type replyError string
-
-func (e replyError) Error() string { return string(e) }
-func (replyError) RedisError()     {}
-
-// commandHook is called instead of sending a pipeline or a single command.
-type commandHook func(ctx context.Context, cmds []redis.Cmder, send redis.ProcessPipelineHook) error
-
-func (commandHook) DialHook(next redis.DialHook) redis.DialHook { return next }
-
-func (h commandHook) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
-	return func(ctx context.Context, cmd redis.Cmder) error {
-		return h(ctx, []redis.Cmder{cmd}, func(ctx context.Context, _ []redis.Cmder) error { return next(ctx, cmd) })
-	}
+// contentions returns how many acquisitions have found another holder.
+func (m *Manager) contentions() int {
+	return int(testutil.ToFloat64(m.telemetry.Metrics.LockContention))
 }
 
-func (h commandHook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
-	return func(ctx context.Context, cmds []redis.Cmder) error { return h(ctx, cmds, next) }
+// lostLeases returns how many leases were lost for a reason.
+func (m *Manager) lostLeases(reason string) int {
+	return int(testutil.ToFloat64(m.telemetry.Metrics.LockLost.WithLabelValues(reason)))
 }
-
-// releaseTimeout is the longest time that a release takes, according to its documentation.
-const releaseTimeout = 5 * time.Second

@@ -13,12 +13,12 @@ func oneHolder(history []event) error {
 	sure := surelyHeldUntil(history)
 	grants := only(kindGranted, history)
 	slices.SortFunc(grants, func(a, b event) int { return cmp.Compare(a.Return, b.Return) })
-	until := int64(0)
+	var heldUntil int64 // by the earlier leases
 	for _, e := range grants {
-		if e.Return < until {
+		if e.Return < heldUntil {
 			return fmt.Errorf("lease %s was granted while another was held", e.Lease)
 		}
-		until = max(until, sure[e.Lease])
+		heldUntil = max(heldUntil, sure[e.Lease])
 	}
 	return fencesRise(history)
 }

@@ -2,47 +2,15 @@ package locking
 
 import (
 	"context"
-	"errors"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"github.com/prometheus/client_golang/prometheus/testutil"
 
 	"github.com/compozy/temporal-redis/internal/telemetry"
 )
 
 // validity is how long a lease with a TTL of 30 s is valid.
 const validity = 30*time.Second - 610*time.Millisecond
-
-func (m *Manager) countLost(reason string) int {
-	return int(testutil.ToFloat64(m.telemetry.Metrics.LockLost.WithLabelValues(reason)))
-}
-
-func TestLease_is_renewed_every_ten_seconds_until_its_release(t *testing.T) {
-	inVirtualTime(t, func(t *testing.T, fake *fakeMasters, m *Manager) {
-		lease := acquire(t, m, "r")
-		pause(time.Hour + time.Second)
-		synctest.Wait()
-		if err := lease.Err(); err != nil {
-			t.Fatal(err)
-		}
-		for i, at := range fake.calls["renew"] {
-			if want := time.Duration(i+1) * 10 * time.Second; at != want {
-				t.Fatalf("renewal %d was at %s; want %s", i+1, at, want)
-			}
-		}
-		if n := fake.count("renew"); n != 360 {
-			t.Fatalf("%d renewals in an hour; want 360", n)
-		}
-		release(t, lease)
-		pause(time.Hour)
-		if n := fake.count("renew"); n != 360 {
-			t.Fatalf("renewed %d times after the release", n-360)
-		}
-	})
-}
 
 func TestLease_validity_counts_from_when_the_request_was_sent(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, fake *fakeMasters, m *Manager) {
@@ -86,7 +54,7 @@ func TestLease_ends_before_its_lock_expires_in_Redis(t *testing.T) {
 					t.Fatalf("got %d renewals; want at least 5", fake.count("renew"))
 				}
 				synctest.Wait()
-				if n := m.countLost(telemetry.LostExpired); n != 1 {
+				if n := m.lostLeases(telemetry.LostExpired); n != 1 {
 					t.Fatalf("counted %d lost leases; want 1", n)
 				}
 				wantErr(t, lease.Release(t.Context()), ErrNotHeld)
@@ -95,55 +63,19 @@ func TestLease_ends_before_its_lock_expires_in_Redis(t *testing.T) {
 	}
 }
 
-func TestLease_survives_renewals_that_fail_for_less_than_its_validity(t *testing.T) {
-	t.Parallel()
-	for name, broken := range map[string]fault{"calls lost": lostCall, "replies lost": lostReply, "calls hang": hangs} {
-		t.Run(name, func(t *testing.T) {
-			inVirtualTime(t, func(t *testing.T, fake *fakeMasters, m *Manager) {
-				lease := acquire(t, m, "r")
-				fake.inject("renew", func(int) fault {
-					if time.Since(fake.started) < 25*time.Second {
-						return broken
-					}
-					return none
-				})
-				pause(2 * time.Minute)
-				if err := lease.Err(); err != nil {
-					t.Fatal(err)
-				}
-			})
-		})
-	}
-}
-
-func TestLease_ends_when_a_renewal_finds_no_lock(t *testing.T) {
-	inVirtualTime(t, func(t *testing.T, fake *fakeMasters, m *Manager) {
-		lease := acquire(t, m, "r")
-		bound, cancel := lease.Bind(t.Context())
-		defer cancel()
-		fake.flush()
-		awaitEnd(t, bound)
-		wantErr(t, context.Cause(bound), ErrLost)
-		wantErr(t, lease.Err(), errGone)
-		if at := time.Since(fake.started); at != 10*time.Second {
-			t.Fatalf("noticed after %s; want the first renewal, 10 s", at)
-		}
-	})
-}
-
 func TestLease_is_lost_after_a_long_suspension_of_the_machine(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, fake *fakeMasters, m *Manager) {
 		polled, watched := acquire(t, m, "polled"), acquire(t, m, "watched")
 		pause(3 * time.Second)
-		fake.clock.skew.Store(int64(time.Minute)) // the monotonic clock stood still
-		wantErr(t, polled.Err(), ErrLost)         // Err notices it at once
+		fake.clock.setWallAhead(time.Minute) // the monotonic clock stood still
+		wantErr(t, polled.Err(), ErrLost)    // Err notices it at once
 
 		awaitEnd(t, watched.Context()) // its Context ends soon after
 		if noticed := time.Since(fake.started) - 3*time.Second; noticed > watchEvery {
 			t.Fatalf("noticed after %s; want at most %s", noticed, watchEvery)
 		}
 		synctest.Wait()
-		if n := m.countLost(telemetry.LostSuspended); n != 2 {
+		if n := m.lostLeases(telemetry.LostSuspended); n != 2 {
 			t.Fatalf("counted %d suspended leases; want 2", n)
 		}
 	})
@@ -153,7 +85,7 @@ func TestLease_does_not_get_longer_when_the_wall_clock_is_set_back(t *testing.T)
 	inVirtualTime(t, func(t *testing.T, fake *fakeMasters, m *Manager) {
 		lease := acquire(t, m, "r")
 		fake.inject("renew", always(lostCall))
-		fake.clock.skew.Store(-int64(time.Hour))
+		fake.clock.setWallAhead(-time.Hour)
 		awaitEnd(t, lease.Context())
 		if used := time.Since(fake.started); used > validity {
 			t.Fatalf("ended after %s; want at most %s", used, validity)
@@ -175,11 +107,9 @@ func TestLease_ends_at_the_time_of_WithDeadline(t *testing.T) {
 				}
 				cause := context.Cause(lease.Context())
 				wantErr(t, cause, ErrLost)
-				if !strings.Contains(cause.Error(), "WithDeadline") {
-					t.Fatal(cause)
-				}
+				wantText(t, cause, "WithDeadline")
 				if remaining := fake.remainingTTL(m, "r"); remaining == 0 || remaining > MinTTL {
-					t.Fatalf("Redis keeps the lock for %s after the lease ended", remaining)
+					t.Fatalf("Redis keeps the lock for %s after the lease ended; want a moment, at most %s", remaining, MinTTL)
 				}
 			})
 		})
@@ -190,88 +120,17 @@ func TestDeadline_moves_forward_after_a_suspension_and_is_past_after_a_release(t
 	inVirtualTime(t, func(t *testing.T, fake *fakeMasters, m *Manager) {
 		lease := acquire(t, m, "r")
 		before := time.Until(lease.Deadline())
-		fake.clock.skew.Store(int64(8 * time.Second)) // the machine was suspended
-		if after := time.Until(lease.Deadline()); before != validity || before-after != 8*time.Second {
-			t.Errorf("got %s left, and %s after a suspension of 8 s", before, after)
+		fake.clock.setWallAhead(8 * time.Second) // the machine was suspended
+		after := time.Until(lease.Deadline())
+		if before != validity || after != validity-8*time.Second {
+			t.Errorf("got %s left, and %s after a suspension of 8 s; want %s, and 8 s less", before, after, validity)
 		}
-		fake.clock.skew.Store(0)
+
+		fake.clock.setWallAhead(0)
 		pause(time.Second)
 		release(t, lease)
 		if deadline := lease.Deadline(); deadline.After(time.Now()) { // callers may use it as a time-out
 			t.Errorf("got a deadline in %s after the release; want a past one", time.Until(deadline))
 		}
-	})
-}
-
-func TestRelease(t *testing.T) {
-	t.Parallel()
-	for name, test := range map[string]struct {
-		plan  func(int) fault
-		ended bool // the context of Release
-		want  error
-	}{
-		"deletes the lock":               {plan: always(none)},
-		"works with an ended context":    {plan: always(none), ended: true},
-		"is retried when a call is lost": {plan: firstCalls(2, lostCall), ended: true},
-
-		"gives up after a second of an outage": {plan: firstCalls(10, lostCall), want: ErrUnavailable},
-		"gives up after a hang":                {plan: firstCalls(2, hangs), want: ErrUnavailable},
-		"gives up after a second of refusals":  {plan: firstCalls(10, denied), want: ErrDenied},
-	} {
-		t.Run(name, func(t *testing.T) {
-			inVirtualTime(t, func(t *testing.T, fake *fakeMasters, m *Manager) {
-				lease := acquire(t, m, "r")
-				fake.inject("release", func(call int) fault {
-					if lease.Context().Err() == nil {
-						t.Error("the lock was released before the context of the lease ended")
-					}
-					return test.plan(call)
-				})
-				ctx, cancel := context.WithCancel(t.Context())
-				defer cancel()
-				if test.ended {
-					cancel()
-				}
-				start := time.Now()
-				err := lease.Release(ctx)
-				wantErr(t, err, test.want)
-				if took := time.Since(start); took > releaseTimeout {
-					t.Fatalf("took %s; want at most %s", took, releaseTimeout)
-				}
-				if again := lease.Release(ctx); !errors.Is(again, err) {
-					t.Fatalf("the second Release returned %v; want the first one's %v", again, err)
-				}
-				cause := context.Cause(lease.Context())
-				wantErr(t, cause, context.Canceled)
-				if errors.Is(cause, ErrLost) {
-					t.Fatal("a released lease counts as lost")
-				}
-				if err == nil && fake.remainingTTL(m, "r") != 0 { // for the rest, see TestRelease_continues_in_the_background
-					t.Fatal("the lock is still held")
-				}
-			})
-		})
-	}
-}
-
-func TestRenew_returns_whether_Redis_has_the_lock(t *testing.T) {
-	inVirtualTime(t, func(t *testing.T, fake *fakeMasters, m *Manager) {
-		lease := acquire(t, m, "r")
-		pause(5 * time.Second)
-		before := lease.Deadline()
-		wantErr(t, lease.Renew(t.Context()), nil)
-		if moved := lease.Deadline().Sub(before); moved != 5*time.Second {
-			t.Errorf("the deadline moved by %v; want 5s", moved)
-		}
-		fake.inject("renew", always(lostCall))
-		wantErr(t, lease.Renew(t.Context()), ErrUnavailable)
-		if err := lease.Err(); err != nil {
-			t.Errorf("after an outage: got %v; want a valid lease", err)
-		}
-		fake.inject("renew", nil)
-		fake.flush()
-		wantErr(t, lease.Renew(t.Context()), ErrNotHeld)
-		wantErr(t, lease.Err(), ErrLost)
-		wantErr(t, lease.Renew(t.Context()), ErrNotHeld)
 	})
 }

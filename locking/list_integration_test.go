@@ -15,9 +15,7 @@ func TestList_needs_only_a_majority_of_the_masters(t *testing.T) {
 	m := s.open(t, longLeases)
 	acquire(t, m, "r")
 	for _, silent := range s[:2] {
-		if err := silent.Pause(); err != nil {
-			t.Fatal(err)
-		}
+		must(t, silent.Pause())
 		defer func() { _ = silent.Resume() }()
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
@@ -54,7 +52,8 @@ func TestList_shows_the_figures_of_the_holder(t *testing.T) {
 
 	owner.WorkflowID = strings.Repeat("€", 341) // what fits into 1024 bytes
 	age := time.Since(granted)
-	if got := list(); got.Fence != lease.Fence() || got.Age < age || got.Owner != owner {
+	got := list()
+	if got.Fence != lease.Fence() || got.Age < age || got.Owner != owner {
 		t.Errorf("got %+v; want the fence %d, and an age of at least %v", got, lease.Fence(), age)
 	}
 }

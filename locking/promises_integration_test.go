@@ -5,7 +5,6 @@ package locking
 import (
 	"context"
 	"fmt"
-	"strings"
 	"testing"
 	"time"
 
@@ -38,26 +37,27 @@ func TestPromise_a_lease_ends_before_another_has_it(t *testing.T) {
 	}
 }
 
-// The counter of master 1 is far ahead. Masters 1 and 2 grant the second lease, with a fence from it. Masters
-// 2 and 3 grant the third lease, which needs a higher fence.
+// The counter of master 0 is far ahead. Masters 0 and 1 grant the second lease, with a fence from it. Masters
+// 1 and 2 grant the third lease, which needs a higher fence.
 func TestPromise_a_majority_stores_each_fence(t *testing.T) {
 	t.Parallel()
 	s := startMasters(t, 3)
 	first := acquire(t, s.open(t, longLeases), "r")
 	release(t, first)
-	ahead := first.Fence() + uint64(time.Hour/time.Microsecond)
-	runCommand(t, s[0], "zadd", keysOf(first.manager.space, "r", noPlace).fence, "gt", ahead, fenceMember)
+	ahead := first.Fence() + uint64(time.Hour.Microseconds())
+	runCommand(t, s[0], "zadd", first.manager.space.Fence("r"), "gt", ahead, fenceMember)
+
 	s[2].Kill()
 	second := acquire(t, s.open(t, longLeases), "r")
 	release(t, second)
+	wantHigherFence(t, second.Fence(), ahead)
+
 	s[2].MustRestart(t)
 	s[0].Kill()
 	third := acquire(t, s.open(t, longLeases), "r")
 	release(t, third)
+	wantHigherFence(t, third.Fence(), second.Fence())
 	s[0].MustRestart(t) // the Managers need it when they close
-	if second.Fence() < ahead || third.Fence() <= second.Fence() {
-		t.Errorf("got fences %d and %d; want higher ones each time than %d", second.Fence(), third.Fence(), ahead)
-	}
 }
 
 // B reads the clocks of the masters over a slow connection, so they seem to be behind. Then A gets a lease, the
@@ -88,9 +88,7 @@ func TestPromise_fences_rise_after_a_flush_although_a_process_read_the_clocks_la
 				runCommand(t, master, "flushall")
 			}
 			second := acquire(t, b, "r")
-			if second.Fence() <= first.Fence() {
-				t.Errorf("got fence %d after %d; want a higher one", second.Fence(), first.Fence())
-			}
+			wantHigherFence(t, second.Fence(), first.Fence())
 		})
 	}
 }
@@ -106,8 +104,8 @@ func delayClockReplies(delay time.Duration) commandHook {
 	}
 }
 
-// acquireAfterRestart has B request a lock that A holds on masters 1 and 2, after master 2 has lost it in a
-// restart. Masters 2 and 3 are a majority for B, which is connected to all since before the restart.
+// acquireAfterRestart has B request a lock that A holds on masters 0 and 1, after master 1 has lost it in a
+// restart. Masters 1 and 2 are a majority for B, which is connected to all since before the restart.
 func acquireAfterRestart(t *testing.T, s masterServers, b *Manager) error {
 	t.Helper()
 	release(t, acquire(t, b, "other")) // when no master is in quarantine
@@ -118,7 +116,7 @@ func acquireAfterRestart(t *testing.T, s masterServers, b *Manager) error {
 	for name, value := range map[string]string{"appendonly": "yes", "appendfsync": "always", "no-appendfsync-on-rewrite": "no"} {
 		runCommand(t, s[1], "config", "set", name, value) // data is safe from now on, but not since the restart
 	}
-	lease, err := b.Acquire(t.Context(), "r", WithWait(0))
+	lease, err := b.Acquire(t.Context(), "r", noWait)
 	if held.Err() != nil {
 		t.Fatalf("the first lease ended: %v", held.Err())
 	}
@@ -131,21 +129,20 @@ func acquireAfterRestart(t *testing.T, s masterServers, b *Manager) error {
 func wantQuarantine(t *testing.T, err error) {
 	t.Helper()
 	wantErr(t, err, ErrNotAcquired)
-	if !strings.Contains(err.Error(), "Quarantine") {
-		t.Errorf("got %v; want the quarantine named", err)
-	}
+	wantText(t, err, "Quarantine")
 }
 
 func TestPromise_a_restarted_master_has_no_vote(t *testing.T) {
 	t.Parallel()
-	for name, quarantine := range map[string]time.Duration{"in quarantine": shortLeases.TTL, "without quarantine": -1} {
+	for name, quarantine := range map[string]time.Duration{"in quarantine": shortLeases.TTL, "without quarantine": noQuarantine} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			s, opts := startMasters(t, 3), shortLeases
+			s := startMasters(t, 3)
+			opts := shortLeases
 			opts.Quarantine = quarantine
 			err := acquireAfterRestart(t, s, s.open(t, opts))
 			if quarantine < 0 {
-				wantErr(t, err, nil) // shows that the quarantine is needed
+				must(t, err) // shows that the quarantine is needed
 			} else {
 				wantQuarantine(t, err)
 			}

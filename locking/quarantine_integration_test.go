@@ -11,6 +11,9 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/testutil"
+
+	"github.com/compozy/temporal-redis/internal/telemetry"
 )
 
 func TestQuarantine_is_told_to_waiters_the_log_and_operators(t *testing.T) {
@@ -18,11 +21,11 @@ func TestQuarantine_is_told_to_waiters_the_log_and_operators(t *testing.T) {
 	s := startMasters(t, 3)
 	var log bytes.Buffer
 	m, err := NewQuorum(s.clients(t), Options{Logger: slog.New(slog.NewTextHandler(&log, nil)), Registerer: prometheus.NewRegistry()})
-	wantErr(t, err, nil)
+	must(t, err)
 	closeLater(t, m)
 	inQuarantine := func(left time.Duration) bool { return left > 0 && left < 2*DefaultTTL }
 
-	for _, kind := range []Option{nil, WithPlaces(3)} {
+	for _, kind := range []Option{aLock, WithPlaces(3)} {
 		first := firstWaiting(t, m, kind)
 		startWaiter(t, m, "r", kind)
 		behindAnother := firstWaiting(t, m, kind)
@@ -41,8 +44,29 @@ func TestQuarantine_is_told_to_waiters_the_log_and_operators(t *testing.T) {
 		t.Errorf("without a quarantine: got %v, %v; want 0", left, err)
 	}
 
-	wantErr(t, m.Close(t.Context()), nil) // nobody writes the log any more
+	must(t, m.Close(t.Context())) // nobody writes the log any more
 	if text := log.String(); strings.Count(text, "lock master restarted") != 3 || !strings.Contains(text, "master=2 grants_in=") {
 		t.Errorf("got the log\n%s\nwant one line for each master", text)
+	}
+}
+
+// After a start of all masters nobody holds a lock, so alerts on contention must not fire.
+func TestQuarantine_does_not_count_as_contention(t *testing.T) {
+	t.Parallel()
+	m := startMasters(t, 3).open(t, Options{})
+	callbacks := 0
+	for _, wait := range []time.Duration{0, time.Millisecond} {
+		_, err := m.Acquire(t.Context(), "r", WithWait(wait), WithWaitCallback(func(Waiting) { callbacks++ }))
+		wantQuarantine(t, err)
+	}
+	if callbacks == 0 {
+		t.Error("got no callback during the wait for the end of the quarantine")
+	}
+	outcomes := m.telemetry.Metrics.LockAcquire
+	contended := testutil.ToFloat64(outcomes.WithLabelValues(telemetry.LockContended))
+	unavailable := testutil.ToFloat64(outcomes.WithLabelValues(telemetry.LockUnavailable))
+	if m.contentions() != 0 || contended != 0 || unavailable != 2 {
+		t.Errorf("counted contention %d times, %v outcomes as contended and %v as unavailable; want 0, 0, 2",
+			m.contentions(), contended, unavailable)
 	}
 }

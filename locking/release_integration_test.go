@@ -3,9 +3,7 @@
 package locking
 
 import (
-	"context"
 	"fmt"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -14,17 +12,6 @@ import (
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest/faultproxy"
 )
-
-// locksOn returns the keys of all locks and places on a server.
-func locksOn(t *testing.T, server *redis.Client) (found []string) {
-	t.Helper()
-	for _, pattern := range []string{"*:lock:*", "*:limit:*"} {
-		keys, err := server.Keys(t.Context(), pattern).Result()
-		wantErr(t, err, nil)
-		found = append(found, keys...)
-	}
-	return found
-}
 
 // The masters execute the request, and its replies come too late.
 func TestAcquire_releases_what_it_may_have_got_without_a_reply(t *testing.T) {
@@ -42,35 +29,30 @@ func TestAcquire_releases_what_it_may_have_got_without_a_reply(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s := startMasters(t, test.masters)
-			var clients []redis.UniversalClient
-			var faults []*atomic.Int32
-			for _, master := range s {
-				fault := new(atomic.Int32)
-				client := dial(t, master.Addr())
-				client.AddHook(disturbed(fault))
-				clients = append(clients, client)
-				faults = append(faults, fault)
-			}
-			m := openOn(t, longLeases, clients...)
-			for _, master := range s {
+			clients := s.clients(t)
+			var links []*link
+			for i, master := range s {
+				links = append(links, addLink(clients[i]))
 				release(t, acquire(t, masterServers{master}.open(t, longLeases), "loads the scripts"))
 			}
-			for _, fault := range faults[:test.withoutReply] {
-				fault.Store(awayAfterOneRequest)
+			m := openOn(t, longLeases, clients...)
+
+			for _, l := range links[:test.withoutReply] {
+				l.set(awayAfterOneRequest)
 			}
 			wantErr(t, <-acquireAsync(t.Context(), m, "r", test.kind), test.want)
 			first := s[0].ControlClient(t)
 			eventually(t, "the request is executed", func() bool { return len(first.Keys(t.Context(), "*grant:{r}*").Val()) == 1 })
+
 			for i, master := range s {
-				faults[i].Store(healthy)
-				control := master.ControlClient(t)
-				eventually(t, "the master has no lock", func() bool { return len(locksOn(t, control)) == 0 })
+				links[i].set(healthy)
+				awaitNoLocks(t, master)
 			}
 		})
 	}
 }
 
-// A stopped server executes the requests that it has received when it goes on.
+// A stopped server executes the requests that it has received when it continues.
 func TestLock_is_free_when_a_stopped_master_goes_on(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
@@ -81,9 +63,9 @@ func TestLock_is_free_when_a_stopped_master_goes_on(t *testing.T) {
 	m := openOn(t, longLeases, client)
 	release(t, acquire(t, m, "connects"))
 
-	wantErr(t, server.Pause(), nil)
+	must(t, server.Pause())
 	_, err := m.Acquire(t.Context(), "r")
-	wantErr(t, server.Resume(), nil)
+	must(t, server.Resume())
 	wantErr(t, err, ErrUnavailable)
 	control := server.ControlClient(t)
 	eventually(t, "the request is executed", func() bool { return control.Exists(t.Context(), m.space.LockGrant("r")).Val() == 1 })
@@ -121,8 +103,7 @@ func TestRelease_continues_in_the_background(t *testing.T) {
 			end := test.fault(t, server, proxy)
 			wantErr(t, lease.Release(t.Context()), test.want)
 			end()
-			control := server.ControlClient(t)
-			eventually(t, "the lock is released", func() bool { return len(locksOn(t, control)) == 0 })
+			awaitNoLocks(t, server)
 		})
 	}
 }
@@ -132,12 +113,8 @@ func TestRelease_sends_a_master_that_is_away_one_request_at_a_time(t *testing.T)
 	const leases = 100
 	s := startMasters(t, 3)
 	clients := s.clients(t)
-	var fault atomic.Int32
-	var requests atomic.Int64
-	clients[0].AddHook(commandHook(func(ctx context.Context, cmds []redis.Cmder, send redis.ProcessPipelineHook) error {
-		requests.Add(1)
-		return disturbed(&fault)(ctx, cmds, send)
-	}))
+	requests := countRoundTrips(clients[0])
+	toFirst := addLink(clients[0])
 	m := openOn(t, longLeases, clients...)
 	var held []*Lease
 	for i := range leases {
@@ -146,57 +123,16 @@ func TestRelease_sends_a_master_that_is_away_one_request_at_a_time(t *testing.T)
 	control := s[0].ControlClient(t)
 	eventually(t, "the first master has all locks", func() bool { return len(locksOn(t, control)) == leases })
 
-	fault.Store(unreachable)
+	toFirst.set(unreachable)
 	requests.Store(0)
 	for _, lease := range held {
 		release(t, lease)
 	}
 	<-time.After(20 * firstPause) // each lease would try four more times meanwhile
 	if n := requests.Load(); n > 2*leases {
-		t.Errorf("got %d requests for %d releases", n, leases)
+		t.Errorf("got %d requests for %d releases; want at most twice as many", n, leases)
 	}
-	fault.Store(healthy)
-	eventually(t, "all locks are released", func() bool { return len(locksOn(t, control)) == 0 })
-}
 
-// An outage may be longer than the TTL, and a released lock must not stay in memory for long.
-func TestLock_leaves_its_history_for_an_hour(t *testing.T) {
-	t.Parallel()
-	s := startMasters(t, 1)
-	m, other, control := s.open(t, longLeases), s.open(t, longLeases), s[0].ControlClient(t)
-	k := keysOf(m.space, "r", noPlace)
-	wantAnHour := func(after string) {
-		t.Helper()
-		for _, key := range []string{k.grant, k.fence} {
-			if ttl := control.TTL(t.Context(), key).Val(); ttl > time.Hour || ttl < 59*time.Minute {
-				t.Errorf("after %s: %s lives for %v; want an hour", after, key, ttl)
-			}
-		}
-	}
-	lease := acquire(t, m, "r")
-	wantAnHour("the grant")
-	_, err := other.Acquire(t.Context(), "r", WithWait(0))
-	wantErr(t, err, ErrNotAcquired)
-	wantAnHour("a refusal")
-	runCommand(t, s[0], "expire", k.grant, 60)
-	runCommand(t, s[0], "expire", k.fence, 60)
-	wantErr(t, lease.Renew(t.Context()), nil)
-	wantAnHour("a renewal")
-	release(t, lease)
-	wantAnHour("the release")
-}
-
-func TestFollows_is_true_after_an_outage_that_is_longer_than_the_TTL(t *testing.T) {
-	t.Parallel()
-	s := startMasters(t, 1)
-	client, proxy := behindProxy(t, s[0])
-	m := openOn(t, longLeases, client)
-	lost := acquire(t, m, "r", WithTTL(MinTTL))
-	proxy.ResetCommands()
-	control := s[0].ControlClient(t)
-	eventually(t, "the lock expires", func() bool { return len(locksOn(t, control)) == 0 })
-	proxy.Heal()
-	if !acquire(t, m, "r", Again(lost)).Follows(lost) {
-		t.Error("Follows is false, though nobody else had the lock")
-	}
+	toFirst.set(healthy)
+	awaitNoLocks(t, s[0])
 }

@@ -27,7 +27,8 @@ func TestRefusal_combines_the_answers_of_three_masters(t *testing.T) {
 		for _, answer := range test.answers {
 			r.add(answer)
 		}
-		if got := r.refusal(); got.grantsIn != test.grantsIn || !slices.Equal(got.free, test.free) {
+		got := r.refusal()
+		if got.grantsIn != test.grantsIn || !slices.Equal(got.free, test.free) {
 			t.Errorf("%s: got a grant in %v and free places %v; want %v and %v", name, got.grantsIn, got.free, test.grantsIn, test.free)
 		}
 	}

@@ -5,11 +5,15 @@ import (
 	"encoding/hex"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/alicebob/miniredis/v2"
+	"github.com/prometheus/client_golang/prometheus"
 	"github.com/redis/go-redis/v9"
+	sdktrace "go.opentelemetry.io/otel/sdk/trace"
+	"go.opentelemetry.io/otel/sdk/trace/tracetest"
 )
 
 func TestValues_print_no_password(t *testing.T) {
@@ -20,11 +24,11 @@ func TestValues_print_no_password(t *testing.T) {
 	client := redis.NewClient(&redis.Options{Addr: server.Addr(), Password: password})
 	t.Cleanup(func() { _ = client.Close() })
 	m, err := New(client, quiet(Options{}))
-	wantErr(t, err, nil)
+	must(t, err)
 	lease := acquire(t, m, "r")
-	_, refused := m.Acquire(t.Context(), "r", WithWait(0))
+	_, refused := m.Acquire(t.Context(), "r", noWait)
 	release(t, lease)
-	wantErr(t, m.Close(t.Context()), nil) // so that nothing changes while it is printed
+	must(t, m.Close(t.Context())) // so that nothing changes while it is printed
 
 	type host struct { // fmt calls no methods of such fields
 		locks LockManager
@@ -42,5 +46,47 @@ func TestValues_print_no_password(t *testing.T) {
 		if strings.Contains(out.String(), form) {
 			t.Errorf("the output has %s", form)
 		}
+	}
+}
+
+func TestManager_keeps_names_out_of_traces_logs_and_errors(t *testing.T) {
+	t.Parallel()
+	const canary = "canary-resource"
+	var (
+		output bytes.Buffer
+		spans  = tracetest.NewSpanRecorder()
+		fake   = newFake()
+	)
+	m, err := newManager(fake, systemClock, Options{
+		Registerer:     prometheus.NewRegistry(),
+		Logger:         slog.New(slog.NewTextHandler(&output, &slog.HandlerOptions{Level: slog.LevelDebug})),
+		TracerProvider: sdktrace.NewTracerProvider(sdktrace.WithSpanProcessor(spans)),
+	})
+	must(t, err)
+
+	lease := acquire(t, m, canary)
+	_, held := m.Acquire(t.Context(), canary, noWait)
+	wantErr(t, held, ErrNotAcquired)
+	fake.flush()
+	gone := lease.Release(t.Context())
+	wantErr(t, gone, ErrNotHeld)
+	kept := acquire(t, m, canary)
+	must(t, m.Close(t.Context()))
+	_, closed := m.Acquire(t.Context(), canary)
+	fmt.Fprintln(&output, held, gone, kept.Err(), closed)
+
+	var names []string
+	for _, span := range spans.Ended() {
+		names = append(names, span.Name())
+		fmt.Fprintln(&output, span.Name(), span.Attributes(), span.Events(), span.Status())
+	}
+	if want := []string{"lock.acquire", "lock.acquire", "lock.release", "lock.acquire"}; !slices.Equal(names, want) {
+		t.Errorf("got the spans %v; want %v", names, want)
+	}
+	if !strings.Contains(output.String(), "lease lost") {
+		t.Error("the lost lease was not logged")
+	}
+	if strings.Contains(output.String(), canary) || strings.Contains(output.String(), lease.lock.(*fakeLock).token) {
+		t.Errorf("got a name or a token in:\n%s", output.String())
 	}
 }

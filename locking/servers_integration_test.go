@@ -3,10 +3,14 @@
 package locking
 
 import (
+	"context"
+	"fmt"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/alicebob/miniredis/v2"
 	"github.com/redis/go-redis/v9"
 
 	"github.com/compozy/temporal-redis/internal/testinfra/loopback"
@@ -19,9 +23,9 @@ const testTimeout = 30 * time.Second
 
 var (
 	// shortLeases are options for leases that end a second after the last reply of Redis.
-	shortLeases = Options{TTL: time.Second, RenewEvery: 200 * time.Millisecond, Wait: testTimeout, Quarantine: -1}
+	shortLeases = Options{TTL: time.Second, RenewEvery: 200 * time.Millisecond, Wait: testTimeout, Quarantine: noQuarantine}
 	// longLeases are options for leases that outlive a test without a renewal.
-	longLeases = Options{TTL: 2 * time.Minute, RenewEvery: time.Minute, Wait: testTimeout, Quarantine: -1}
+	longLeases = Options{TTL: 2 * time.Minute, RenewEvery: time.Minute, Wait: testTimeout, Quarantine: noQuarantine}
 )
 
 // masterServers are the independent masters of a lock.
@@ -53,9 +57,7 @@ func (s masterServers) open(t *testing.T, opts Options) *Manager {
 func openOn(t *testing.T, opts Options, clients ...redis.UniversalClient) *Manager {
 	t.Helper()
 	m, err := NewQuorum(clients, quiet(opts))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	closeLater(t, m)
 	return m
 }
@@ -103,9 +105,7 @@ func deadPort(t *testing.T) int {
 // runCommand runs a command as a user with all permissions.
 func runCommand(t *testing.T, server *redistest.Server, command ...any) {
 	t.Helper()
-	if err := server.ControlClient(t).Do(t.Context(), command...).Err(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, server.ControlClient(t).Do(t.Context(), command...).Err())
 }
 
 // deleteLock deletes the lock of a lease on all masters.
@@ -143,4 +143,76 @@ func eventually(tb testing.TB, what string, condition func() bool) {
 			tb.Fatalf("did not happen: %s", what)
 		}
 	}
+}
+
+// onEachDeployment runs a parallel test for each kind of masters. open returns the Manager of a new process.
+func onEachDeployment(t *testing.T, test func(t *testing.T, open func() *Manager)) {
+	t.Helper()
+	t.Parallel()
+	for _, masters := range []int{1, 3, 5} {
+		t.Run(fmt.Sprint(masters, " masters"), func(t *testing.T) {
+			t.Parallel()
+			s := startMasters(t, masters)
+			test(t, func() *Manager { return s.open(t, longLeases) })
+		})
+	}
+	t.Run("Cluster", func(t *testing.T) {
+		t.Parallel()
+		addr := redistest.SharedCluster(t).Nodes()[0].Addr()
+		opts := longLeases
+		opts.Namespace = newToken()
+		test(t, func() *Manager {
+			client := redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{addr}, ContextTimeoutEnabled: true, MaxRetries: -1})
+			t.Cleanup(func() { _ = client.Close() })
+			return openOn(t, opts, client)
+		})
+	})
+	t.Run("miniredis", func(t *testing.T) {
+		t.Parallel()
+		server := miniredis.RunT(t)
+		test(t, func() *Manager { return openOn(t, longLeases, dial(t, server.Addr())) })
+	})
+}
+
+// firstWaiting returns what an Acquire of "r" is told when it begins to wait, and cancels it then.
+func firstWaiting(t *testing.T, m *Manager, opts ...Option) (told Waiting) {
+	t.Helper()
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	callback := WithWaitCallback(func(w Waiting) {
+		told = w
+		cancel()
+	})
+	wantErr(t, <-acquireAsync(ctx, m, "r", append(opts, callback)...), context.Canceled)
+	return told
+}
+
+// countRoundTrips counts the round trips of a client from now on, except those for INFO.
+func countRoundTrips(client redis.UniversalClient) *atomic.Int64 {
+	trips := new(atomic.Int64)
+	client.AddHook(commandHook(func(ctx context.Context, cmds []redis.Cmder, send redis.ProcessPipelineHook) error {
+		if cmds[0].Name() != "info" {
+			trips.Add(1)
+		}
+		return send(ctx, cmds)
+	}))
+	return trips
+}
+
+// locksOn returns the keys of all locks and places on a server.
+func locksOn(t *testing.T, server *redis.Client) (found []string) {
+	t.Helper()
+	for _, pattern := range []string{"*:lock:*", "*:limit:*"} {
+		keys, err := server.Keys(t.Context(), pattern).Result()
+		must(t, err)
+		found = append(found, keys...)
+	}
+	return found
+}
+
+// awaitNoLocks returns when a server has no locks and no places.
+func awaitNoLocks(t *testing.T, server *redistest.Server) {
+	t.Helper()
+	control := server.ControlClient(t)
+	eventually(t, "the master has no lock", func() bool { return len(locksOn(t, control)) == 0 })
 }

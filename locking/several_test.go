@@ -22,18 +22,19 @@ func (m *recordingManager) Acquire(ctx context.Context, resource string, opts ..
 func TestAcquireAll_acquires_leases_in_the_order_of_their_names(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, _ *fakeMasters, m *Manager) {
 		recorder := &recordingManager{Manager: m}
-		leases, err := AcquireAll(t.Context(), recorder, []string{"c", "a", "b", "a"})
-		if err != nil {
-			t.Fatal(err)
-		}
+		resources := []string{"c", "a", "b", "a"}
+		leases, err := AcquireAll(t.Context(), recorder, slices.Clone(resources))
+		must(t, err)
 		var names []string
 		for _, lease := range leases {
 			names = append(names, lease.Resource())
 			release(t, lease)
 		}
-		if !slices.Equal(recorder.requested, []string{"a", "b", "c"}) ||
-			!slices.Equal(names, []string{"c", "a", "b", "a"}) || leases[1] != leases[3] {
-			t.Errorf("got requests for %v and leases of %v", recorder.requested, names)
+		if want := []string{"a", "b", "c"}; !slices.Equal(recorder.requested, want) {
+			t.Errorf("got requests for %v; want %v", recorder.requested, want)
+		}
+		if !slices.Equal(names, resources) || leases[1] != leases[3] {
+			t.Errorf("got leases of %v; want %v, with one lease of a", names, resources)
 		}
 	})
 }
@@ -44,8 +45,8 @@ func TestAcquireAll_has_one_wait_for_all_and_holds_none_after_an_error(t *testin
 		manager Options
 		opts    []Option
 	}{
-		"WithWait":     {Options{}, []Option{WithWait(3 * time.Second)}},
-		"Options.Wait": {Options{Wait: 3 * time.Second}, nil},
+		"WithWait":     {opts: []Option{WithWait(3 * time.Second)}},
+		"Options.Wait": {manager: Options{Wait: 3 * time.Second}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inVirtualTime(t, func(t *testing.T, fake *fakeMasters, other *Manager) {
@@ -57,7 +58,7 @@ func TestAcquireAll_has_one_wait_for_all_and_holds_none_after_an_error(t *testin
 				if took := time.Since(fake.started); took < 3*time.Second || took > 3500*time.Millisecond {
 					t.Errorf("it took %v; want 3s", took)
 				}
-				release(t, acquire(t, m, "a", WithWait(0)))
+				release(t, acquire(t, m, "a", noWait))
 				release(t, held)
 			})
 		})
@@ -80,7 +81,7 @@ func TestAcquireAll_fails_if_it_loses_a_lease_while_it_waits_for_another(t *test
 			t.Errorf("got %v, %v; want no leases, and not ErrLost", leases, err)
 		}
 		for _, resource := range []string{"a", "b"} {
-			release(t, acquire(t, other, resource, WithWait(0)))
+			release(t, acquire(t, other, resource, noWait))
 		}
 	})
 }
@@ -97,23 +98,8 @@ func TestAcquireAll_releases_in_parallel(t *testing.T) {
 		_, err := AcquireAll(ctx, m, []string{"a", "b", "c", "d", "e", "f", "g", "h", "z"}, WithWait(time.Minute))
 		wantErr(t, err, context.Canceled)
 		if took := time.Since(fake.started) - time.Second; took > releaseTimeout+time.Second {
-			t.Errorf("it returned %v after its context ended", took)
+			t.Errorf("it returned %v after its context ended; want the time of one release", took)
 		}
-		fake.inject("release", nil)
-	})
-}
-
-func TestAcquire_refuses_a_resource_whose_lease_its_context_carries(t *testing.T) {
-	inVirtualTime(t, func(t *testing.T, fake *fakeMasters, m *Manager) {
-		one, two := acquire(t, m, "one"), acquire(t, m, "two")
-		ctx := NewContext(t.Context(), one, two)
-		for _, resource := range []string{"one", "two"} {
-			_, err := m.Acquire(ctx, resource)
-			wantErr(t, err, ErrReentrant)
-		}
-		wantErr(t, <-acquireAsync(ctx, m, "three"), nil)
-		wantErr(t, <-acquireAsync(ctx, fake.manager(t, Options{Namespace: "elsewhere"}), "one"), nil)
-		release(t, one)
-		wantErr(t, <-acquireAsync(ctx, m, "one"), nil) // its lease was released
+		fake.inject("release", always(none))
 	})
 }

@@ -4,9 +4,10 @@ package locking
 
 import (
 	"fmt"
-	"slices"
 	"testing"
 	"time"
+
+	"github.com/redis/go-redis/v9"
 )
 
 // Each round is a split vote, then a wait for a release. A wait for the silent master's reply would take at
@@ -18,33 +19,49 @@ func TestLock_does_not_wait_for_a_silent_master(t *testing.T) {
 			t.Parallel()
 			s := startMasters(t, 3)
 			holder, waiter := s.open(t, longLeases), s.open(t, longLeases)
-			wantErr(t, s[silent].Pause(), nil)
+			must(t, s[silent].Pause())
 			defer func() { _ = s[silent].Resume() }()
-			answering := slices.Delete(slices.Clone(s), silent, silent+1)
-			controls := answering[0].ControlClient(t)
-			lock := holder.space.Lock("r")
+			answering := s[(silent+1)%3].ControlClient(t)
 
-			fastestSplit, fastestWakeUp := testTimeout, testTimeout
+			fastestSplit, fastestHandOver := testTimeout, testTimeout
 			for range 5 {
-				wantErr(t, controls.Set(t.Context(), lock, newToken(), 0).Err(), nil)
-				l := waiter.masters.lock(claim{keys: keysOf(waiter.space, "r", noPlace)})
-				began := time.Now()
-				_, err := l.obtain(t.Context(), DefaultTTL)
-				l.undo()
-				fastestSplit = min(fastestSplit, time.Since(began))
-				wantErr(t, err, errHeld)
-				wantErr(t, controls.Del(t.Context(), lock).Err(), nil)
-
-				lease := acquire(t, holder, "r")
-				granted := startWaiter(t, waiter, "r")
-				began = time.Now()
-				release(t, lease)
-				wantErr(t, <-granted, nil)
-				fastestWakeUp = min(fastestWakeUp, time.Since(began))
+				fastestSplit = min(fastestSplit, timeSplitVote(t, waiter, answering))
+				fastestHandOver = min(fastestHandOver, timeHandOver(t, holder, waiter))
 			}
-			if fastestSplit >= undoWait || fastestWakeUp >= waitLongest/2 {
-				t.Errorf("the fastest refusal took %v, and the fastest wake-up %v", fastestSplit, fastestWakeUp)
+			if fastestSplit >= undoWait {
+				t.Errorf("the fastest refusal took %v; want less than %v", fastestSplit, undoWait)
+			}
+			if fastestHandOver >= waitLongest/2 {
+				t.Errorf("the fastest hand-over took %v; want less than %v", fastestHandOver, waitLongest/2)
 			}
 		})
 	}
+}
+
+// timeSplitVote returns how long it takes to request "r" and to undo that, while one master refuses it.
+func timeSplitVote(t *testing.T, m *Manager, refusingMaster *redis.Client) time.Duration {
+	t.Helper()
+	k := keysOf(m.space, "r", noPlace)
+	must(t, refusingMaster.Set(t.Context(), k.lock, newToken(), 0).Err())
+
+	l := m.masters.lock(claim{keys: k})
+	began := time.Now()
+	_, err := l.obtain(t.Context(), DefaultTTL)
+	l.undo()
+	took := time.Since(began)
+
+	wantErr(t, err, errHeld)
+	must(t, refusingMaster.Del(t.Context(), k.lock).Err())
+	return took
+}
+
+// timeHandOver returns the time from a release of "r" until a waiter has had it.
+func timeHandOver(t *testing.T, holder, waiter *Manager) time.Duration {
+	t.Helper()
+	lease := acquire(t, holder, "r")
+	granted := startWaiter(t, waiter, "r")
+	began := time.Now()
+	release(t, lease)
+	must(t, <-granted)
+	return time.Since(began)
 }

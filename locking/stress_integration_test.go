@@ -29,7 +29,7 @@ var seed = flag.Uint64("seed", seeds.Get(), "seed of the stress tests")
 
 const (
 	stressProcesses = 4
-	minLeases       = 60 // for a history that can show errors
+	minLeases       = 60 // a shorter history would seldom show an error
 )
 
 // stressTest runs processes that compete for one lock. They reach its masters through proxies.
@@ -69,32 +69,38 @@ func newStressTest(t *testing.T, masters int, config processConfig) *stressTest 
 func (st *stressTest) start() {
 	st.t.Helper()
 	for number := range stressProcesses {
-		st.config.Number = number
-		config, err := json.Marshal(st.config)
-		if err != nil {
-			st.t.Fatal(err)
-		}
-		p := &childProcess{Cmd: exec.CommandContext(context.Background(), os.Args[0]), ended: make(chan error, 1)}
-		p.Env = append(os.Environ(), processVariable+"="+string(config))
-		p.Stderr = os.Stderr
-		in, inErr := p.StdinPipe()
-		out, outErr := p.StdoutPipe()
-		if err := errors.Join(inErr, outErr, p.Start()); err != nil {
-			st.t.Fatal(err)
-		}
-		p.stdin = in
-		go func() {
-			st.readEvents(out)
-			p.ended <- p.Wait()
-			close(p.ended)
-		}()
-		st.t.Cleanup(func() {
-			_ = p.Process.Kill()
-			<-p.ended
-		})
-		st.processes = append(st.processes, p)
+		st.processes = append(st.processes, st.startProcess(number))
 	}
 	st.awaitLeases(1)
+}
+
+// startProcess runs the test binary as a process, and kills it at the end of the test.
+func (st *stressTest) startProcess(number int) *childProcess {
+	st.t.Helper()
+	config := st.config
+	config.Number = number
+	configText, err := json.Marshal(config)
+	must(st.t, err)
+
+	p := &childProcess{Cmd: exec.CommandContext(context.Background(), os.Args[0]), ended: make(chan error, 1)}
+	p.Env = append(os.Environ(), processVariable+"="+string(configText))
+	p.Stderr = os.Stderr
+	p.stdin, err = p.StdinPipe()
+	must(st.t, err)
+	stdout, err := p.StdoutPipe()
+	must(st.t, err)
+	must(st.t, p.Start())
+
+	go func() {
+		st.readEvents(stdout)
+		p.ended <- p.Wait()
+		close(p.ended)
+	}()
+	st.t.Cleanup(func() {
+		_ = p.Process.Kill()
+		<-p.ended
+	})
+	return p
 }
 
 // readEvents adds the events of a process to the history.
@@ -102,7 +108,7 @@ func (st *stressTest) readEvents(out io.Reader) {
 	events := json.NewDecoder(out)
 	for {
 		var e event
-		if events.Decode(&e) != nil { // the process ended, or was killed in the middle of a line
+		if err := events.Decode(&e); err != nil { // the process ended, or was killed in the middle of a line
 			return
 		}
 		st.add(e)
@@ -160,7 +166,7 @@ func (st *stressTest) awaitHolder(number int) {
 func (st *stressTest) killHolder(number int) {
 	st.t.Helper()
 	st.awaitHolder(number)
-	wantErr(st.t, st.processes[number].Process.Kill(), nil)
+	must(st.t, st.processes[number].Process.Kill())
 	<-st.processes[number].ended
 }
 
@@ -173,8 +179,18 @@ func (st *stressTest) awaitRecovery() {
 	})
 }
 
-// finish ends the processes and checks the history. If a check fails, it saves the history.
-func (st *stressTest) finish(checks ...func([]event) error) {
+// finish ends the processes and checks the history. If the check fails, it saves the history.
+func (st *stressTest) finish(check func([]event) error) {
+	st.t.Helper()
+	st.stopProcesses()
+	history := st.events()
+	st.t.Logf("leases: %v, refusals: %d", grantsByProcess(history), st.count(kindRefused))
+	if err := check(history); err != nil {
+		st.t.Errorf("%v; seed %d, history in %s", err, *seed, saveHistory(history))
+	}
+}
+
+func (st *stressTest) stopProcesses() {
 	st.t.Helper()
 	for _, p := range st.processes {
 		_ = p.stdin.Close()
@@ -182,8 +198,8 @@ func (st *stressTest) finish(checks ...func([]event) error) {
 	for _, p := range st.processes {
 		select {
 		case err := <-p.ended:
-			status, ok := errors.AsType[*exec.ExitError](err)
-			killed := ok && !status.Exited()
+			status, hasStatus := errors.AsType[*exec.ExitError](err)
+			killed := hasStatus && !status.Exited()
 			if err != nil && !killed {
 				st.t.Errorf("a process ended with %v", err)
 			}
@@ -191,19 +207,14 @@ func (st *stressTest) finish(checks ...func([]event) error) {
 			st.t.Error("a process does not end")
 		}
 	}
-	history := st.events()
-	st.t.Logf("leases: %v, refusals: %d", grantsByProcess(history), st.count(kindRefused))
-	var failed []error
-	for _, check := range checks {
-		failed = append(failed, check(history))
-	}
-	if errors.Join(failed...) == nil {
-		return
-	}
+}
+
+// saveHistory writes a history into a file that outlives the test. It returns its name, or why there is none.
+func saveHistory(history []event) string {
 	text, _ := json.MarshalIndent(history, "", " ")
 	file := filepath.Join(os.TempDir(), fmt.Sprintf("locking-history-%d.json", time.Now().UnixNano()))
 	if err := os.WriteFile(file, text, 0o600); err != nil {
-		file = err.Error()
+		return err.Error()
 	}
-	st.t.Errorf("%v; seed %d, history in %s", errors.Join(failed...), *seed, file)
+	return file
 }

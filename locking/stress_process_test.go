@@ -70,6 +70,7 @@ func runProcess(config string, in io.Reader, out io.Writer) error {
 		return err
 	}
 	p.random = rand.New(rand.NewPCG(p.Seed, uint64(p.Number)))
+
 	var clients []redis.UniversalClient
 	for _, addr := range p.Masters {
 		client := redis.NewClient(&redis.Options{
@@ -82,6 +83,7 @@ func runProcess(config string, in io.Reader, out io.Writer) error {
 	if err != nil {
 		return err
 	}
+
 	ctx, stop := context.WithCancel(context.Background())
 	go func() {
 		_, _ = io.Copy(io.Discard, in)
@@ -93,6 +95,7 @@ func runProcess(config string, in io.Reader, out io.Writer) error {
 			return err
 		}
 	}
+
 	closing, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
 	return m.Close(closing)
@@ -106,11 +109,9 @@ type stressProcess struct {
 	out *json.Encoder
 }
 
-func (p *stressProcess) report(e event) error { return p.out.Encode(e) }
-
-// useLock acquires one lease, writes under it and releases it.
+// useLock acquires one lease, holds it, writes under it and releases it.
 func (p *stressProcess) useLock(ctx context.Context, m *Manager) error {
-	var kind Option
+	kind := aLock
 	if p.Places > 0 {
 		kind = WithPlaces(p.Places)
 	}
@@ -121,40 +122,52 @@ func (p *stressProcess) useLock(ctx context.Context, m *Manager) error {
 	case ctx.Err() != nil:
 		return nil //nolint:nilerr // the test is over
 	case errors.Is(err, ErrNotAcquired), errors.Is(err, ErrUnavailable):
-		return p.report(event{Kind: kindRefused, By: p.Number, Call: called, Return: sharedClock(), Error: err.Error()})
+		p.report(event{Kind: kindRefused, Call: called, Error: err.Error()})
+		return nil
 	default:
 		return err
 	}
-	e := event{By: p.Number, Lease: lease.ID(), Place: lease.Place(), Fence: lease.Fence()}
-	report := func(kind string, call int64) error {
-		e.Kind, e.Call, e.Return = kind, call, sharedClock()
-		return p.report(e)
+
+	granted := p.report(eventOf(lease, kindGranted, called))
+	surelyHeld := p.hold(lease, granted)
+	p.report(eventOf(lease, kindWritten, surelyHeld))
+	err = lease.Release(ctx)
+	if err != nil && !errors.Is(err, ErrNotHeld) && !errors.Is(err, ErrUnavailable) {
+		return fmt.Errorf("release: %w", err)
 	}
-	if err := report(kindGranted, called); err != nil {
-		return err
-	}
-	sure := e.Return // the last time at which the lease was surely held
-	hold := time.After(time.Duration(p.random.Int64N(int64(p.Hold) + 1)))
-	for holding := true; holding; {
-		now := sharedClock()
+	p.report(eventOf(lease, kindEnded, surelyHeld))
+	return nil
+}
+
+// hold keeps a lease for a random time, or until it is lost. It returns the last time at which it was surely held.
+func (p *stressProcess) hold(lease *Lease, granted int64) (surelyHeld int64) {
+	surelyHeld = granted
+	done := time.After(time.Duration(p.random.Int64N(int64(p.Hold) + 1)))
+	for {
+		now := sharedClock() // before the check, since the process may be suspended in between
 		if lease.Err() != nil {
-			break
+			return surelyHeld
 		}
-		sure = now
-		if err := report(kindHeld, sure); err != nil {
-			return err
-		}
+		surelyHeld = now
+		p.report(eventOf(lease, kindHeld, surelyHeld))
 		select {
-		case <-hold:
-			holding = false
+		case <-done:
+			return surelyHeld
 		case <-time.After(5 * time.Millisecond):
 		}
 	}
-	if err := report(kindWritten, sure); err != nil {
-		return err
+}
+
+func eventOf(lease *Lease, kind string, call int64) event {
+	return event{Kind: kind, Call: call, Lease: lease.ID(), Place: lease.Place(), Fence: lease.Fence()}
+}
+
+// report prints an event that ends now, and returns that time. It panics if the test no longer reads.
+func (p *stressProcess) report(e event) (now int64) {
+	e.By = p.Number
+	e.Return = sharedClock()
+	if err := p.out.Encode(e); err != nil {
+		panic(err)
 	}
-	if err := lease.Release(ctx); err != nil && !errors.Is(err, ErrNotHeld) && !errors.Is(err, ErrUnavailable) {
-		return fmt.Errorf("release: %w", err)
-	}
-	return report(kindEnded, sure)
+	return e.Return
 }

@@ -26,7 +26,7 @@ type oldProcess struct {
 func buildReleased(t *testing.T, commit string) (program string) {
 	t.Helper()
 	source, err := filepath.Abs("testdata/upgrade/main.go")
-	wantErr(t, err, nil)
+	must(t, err)
 	module := t.TempDir()
 	program = filepath.Join(t.TempDir(), "upgrade")
 	for _, command := range []*exec.Cmd{
@@ -47,15 +47,15 @@ func startReleased(t *testing.T, program string, s masterServers) *oldProcess {
 		cmd.Args = append(cmd.Args, master.Addr())
 	}
 	in, err := cmd.StdinPipe()
-	wantErr(t, err, nil)
+	must(t, err)
 	out, err := cmd.StdoutPipe()
-	wantErr(t, err, nil)
-	wantErr(t, cmd.Start(), nil)
+	must(t, err)
+	must(t, cmd.Start())
 	t.Cleanup(func() {
 		_ = in.Close()
 		_ = cmd.Wait()
 	})
-	return &oldProcess{t, in, bufio.NewReader(out)}
+	return &oldProcess{t: t, in: in, out: bufio.NewReader(out)}
 }
 
 func (p *oldProcess) send(command string) { _, _ = fmt.Fprintln(p.in, command) }
@@ -64,8 +64,9 @@ func (p *oldProcess) send(command string) { _, _ = fmt.Fprintln(p.in, command) }
 func (p *oldProcess) reply() (fence uint64) {
 	p.t.Helper()
 	line, err := p.out.ReadString('\n')
-	if _, scanErr := fmt.Sscan(line, &fence); err != nil || scanErr != nil {
-		p.t.Fatalf("got %q, %v, %v", line, err, scanErr)
+	must(p.t, err)
+	if _, err := fmt.Sscan(line, &fence); err != nil {
+		p.t.Fatalf("got the reply %q; want a fence", line)
 	}
 	return fence
 }
@@ -87,76 +88,115 @@ func TestLock_is_shared_with_released_versions(t *testing.T) {
 				t.Run(fmt.Sprint(masters, " masters"), func(t *testing.T) {
 					t.Parallel()
 					s := startMasters(t, masters)
-					shareLock(t, s, s.open(t, longLeases), startReleased(t, program, s))
+					u := &upgrade{t: t, masters: s, current: s.open(t, longLeases), old: startReleased(t, program, s)}
+					u.checkHandOvers()
+					u.checkFollows()
 				})
 			}
 		})
 	}
 }
 
-func shareLock(t *testing.T, s masterServers, m *Manager, old *oldProcess) {
-	t.Helper()
-	var last uint64
-	wokenByOld, wokenByNew := testTimeout, testTimeout // the fastest of each
-	owner := WithOwner(Owner{Task: "charge", WorkflowID: "order-9"})
-	granted := func(fence uint64) {
-		t.Helper()
-		if fence <= last {
-			t.Fatalf("got fence %d after %d; want a higher one", fence, last)
-		}
-		last = fence
-	}
-	waits := func() {
-		t.Helper()
-		eventually(t, "the other process blocks in Redis", func() bool {
-			held, err := m.List(t.Context())
-			return err == nil && len(held) == 1 && held[0].Waiters == 1 && held[0].Holder != ""
-		})
-	}
-	for range 5 {
-		granted(old.do("acquire"))
-		_, err := m.Acquire(t.Context(), "r", WithWait(0))
-		wantErr(t, err, ErrNotAcquired)
-		next := make(chan *Lease, 1)
-		go func() {
-			lease, _ := m.Acquire(t.Context(), "r", owner)
-			next <- lease
-		}()
-		waits()
-		began := time.Now()
-		old.do("release")
-		lease := <-next
-		wokenByOld = min(wokenByOld, time.Since(began))
-		granted(lease.Fence())
+// upgrade has a process of this version and one of a released version, which use the same lock.
+type upgrade struct {
+	t         *testing.T
+	masters   masterServers
+	current   *Manager
+	old       *oldProcess
+	lastFence uint64
+}
 
-		if fence := old.do("try"); fence != 0 {
-			t.Fatal("two processes hold the lock")
-		}
-		if fence := old.do("list"); fence < lease.Fence() {
+// checkHandOvers passes the lock back and forth. Each version must exclude and wake the other.
+func (u *upgrade) checkHandOvers() {
+	t := u.t
+	fastestToCurrent, fastestToOld := testTimeout, testTimeout
+	for range 5 {
+		u.granted(u.old.do("acquire"))
+		lease, took := u.handOverToCurrent()
+		fastestToCurrent = min(fastestToCurrent, took)
+
+		if fence := u.old.do("list"); fence < lease.Fence() {
 			t.Fatalf("the released version lists the fence %d; want at least %d", fence, lease.Fence())
 		}
-		old.send("acquire")
-		waits()
-		began = time.Now()
-		release(t, lease)
-		granted(old.reply())
-		wokenByNew = min(wokenByNew, time.Since(began))
-		old.do("release")
+		fastestToOld = min(fastestToOld, u.handOverToOld(lease))
+		u.old.do("release")
 	}
-	if max(wokenByOld, wokenByNew) > waitLongest/4 {
-		t.Errorf("the fastest wake-ups took %v and %v; want less", wokenByOld, wokenByNew)
+	if max(fastestToCurrent, fastestToOld) > waitLongest/4 {
+		t.Errorf("the fastest hand-overs took %v and %v; want at most %v", fastestToCurrent, fastestToOld, waitLongest/4)
 	}
-	for _, between := range []bool{false, true} {
-		lost := acquire(t, m, "r")
-		s.deleteLock(t, lost)
-		if between {
-			granted(old.do("acquire"))
-			old.do("release")
-		}
-		next := acquire(t, m, "r")
-		if next.Follows(lost) == between && (between || len(s) == 1) { // with several masters, one may lag behind
-			t.Errorf("after a grant to the other version: %t, got Follows %t", between, !between)
-		}
-		release(t, next)
+}
+
+// handOverToCurrent lets the old process release the lock while the current one waits for it.
+func (u *upgrade) handOverToCurrent() (_ *Lease, took time.Duration) {
+	t := u.t
+	_, err := u.current.Acquire(t.Context(), "r", noWait)
+	wantErr(t, err, ErrNotAcquired)
+	next := make(chan *Lease, 1)
+	go func() {
+		lease, _ := u.current.Acquire(t.Context(), "r", WithOwner(Owner{Task: "charge", WorkflowID: "order-9"}))
+		next <- lease
+	}()
+	u.awaitWaiter()
+
+	began := time.Now()
+	u.old.do("release")
+	lease := <-next
+	took = time.Since(began)
+	u.granted(lease.Fence())
+	return lease, took
+}
+
+// handOverToOld releases a lease while the old process waits for it.
+func (u *upgrade) handOverToOld(lease *Lease) (took time.Duration) {
+	if fence := u.old.do("try"); fence != 0 {
+		u.t.Fatal("two processes hold the lock")
 	}
+	u.old.send("acquire")
+	u.awaitWaiter()
+
+	began := time.Now()
+	release(u.t, lease)
+	u.granted(u.old.reply())
+	return time.Since(began)
+}
+
+// checkFollows checks that Follows notices a grant to the old process.
+func (u *upgrade) checkFollows() {
+	follows := u.loseAndAcquireAgain(func() {})
+	if !follows && len(u.masters) == 1 { // of several masters, one may lag behind
+		u.t.Error("Follows is false, though nobody else had the lock")
+	}
+
+	follows = u.loseAndAcquireAgain(func() {
+		u.granted(u.old.do("acquire"))
+		u.old.do("release")
+	})
+	if follows {
+		u.t.Error("Follows is true despite a grant to the released version")
+	}
+}
+
+func (u *upgrade) loseAndAcquireAgain(between func()) (follows bool) {
+	lost := acquire(u.t, u.current, "r")
+	u.masters.deleteLock(u.t, lost)
+	between()
+	next := acquire(u.t, u.current, "r")
+	defer release(u.t, next)
+	return next.Follows(lost)
+}
+
+// granted fails the test unless the fence of a new lease is higher than the last one.
+func (u *upgrade) granted(fence uint64) {
+	u.t.Helper()
+	wantHigherFence(u.t, fence, u.lastFence)
+	u.lastFence = fence
+}
+
+// awaitWaiter returns when List shows a holder and one waiter.
+func (u *upgrade) awaitWaiter() {
+	u.t.Helper()
+	eventually(u.t, "the other process blocks in Redis", func() bool {
+		held, err := u.current.List(u.t.Context())
+		return err == nil && len(held) == 1 && held[0].Waiters == 1 && held[0].Holder != ""
+	})
 }

@@ -68,7 +68,7 @@ func TestWaiter_is_woken_by_a_release(t *testing.T) {
 				granted := acquireAsync(t.Context(), waiter, resource)
 				awaitBlockedWaiter(t, holder, resource)
 				release(t, lease)
-				wantErr(t, <-granted, nil)
+				must(t, <-granted)
 				if waits.lastWasWoken.Load() {
 					return
 				}
@@ -83,7 +83,7 @@ func takeOnHome(t *testing.T, m *Manager, resource string) {
 	t.Helper()
 	k := keysOf(m.space, resource, noPlace)
 	home := m.masters.(*quorum).home(k)
-	wantErr(t, home.client.Set(t.Context(), k.lock, newToken(), 0).Err(), nil)
+	must(t, home.client.Set(t.Context(), k.lock, newToken(), 0).Err())
 }
 
 // The user may not run BZPOPMIN.
@@ -93,7 +93,7 @@ func TestWaiter_polls_where_it_may_not_block(t *testing.T) {
 	lease := acquire(t, s.open(t, longLeases), "r")
 	granted := startWaiter(t, openOn(t, longLeases, clientAs(t, s[0], "locker", "pw")), "r")
 	release(t, lease)
-	wantErr(t, <-granted, nil)
+	must(t, <-granted)
 }
 
 func TestWaiters_may_outnumber_connections(t *testing.T) {
@@ -129,17 +129,14 @@ func TestWaiter_waits_while_a_minority_of_the_masters_is_down(t *testing.T) {
 				s[i].Kill()
 			}
 			m := s.open(t, longLeases)
-			for range 20 { // before and after its breakers open
-				if _, err := m.Acquire(t.Context(), "r", WithWait(0)); err == nil {
-					t.Error("two processes hold the lock")
-				} else {
-					wantErr(t, err, ErrNotAcquired)
-				}
+			for range 20 { // before and after go-redis stops dialing the missing masters
+				_, err := m.Acquire(t.Context(), "r", noWait)
+				wantErr(t, err, ErrNotAcquired)
 			}
 			after := startWaiter(t, s.open(t, longLeases), "r")
 			release(t, holder)
-			wantErr(t, <-before, nil)
-			wantErr(t, <-after, nil)
+			must(t, <-before)
+			must(t, <-after)
 		})
 	}
 }
@@ -168,5 +165,78 @@ func TestWaiter_that_is_canceled_returns_at_once_and_keeps_no_wake_up(t *testing
 	}
 	if fastest > waitLongest/8 {
 		t.Errorf("the fastest of five waiters returned after %v; want at most %v", fastest, waitLongest/8)
+	}
+}
+
+func TestWaiting_names_the_holder(t *testing.T) {
+	onEachDeployment(t, func(t *testing.T, open func() *Manager) {
+		holder, waiter := open(), open()
+		owner := Owner{Task: `charge "at":1`, WorkflowID: "order-9"}
+		for places, kind := range map[int]Option{0: aLock, 3: WithPlaces(3)} {
+			before := time.Now().Truncate(time.Microsecond)
+			acquire(t, holder, "r", kind, WithOwner(owner))
+			after := time.Now()
+			for range places - 1 {
+				acquire(t, holder, "r", kind, WithOwner(Owner{Task: "a later one"}))
+			}
+			first := firstWaiting(t, waiter, kind)
+			startWaiter(t, waiter, "r", kind)
+			behindAnother := firstWaiting(t, waiter, kind)
+			for _, w := range []Waiting{first, behindAnother} {
+				namesTarget := w.Resource == "r" && w.Places == places
+				namesHolder := w.Owner == owner && !w.Since.Before(before) && !w.Since.After(after)
+				if !namesTarget || !namesHolder || w.GrantsIn != 0 {
+					t.Errorf("got %+v; want %d places, and %+v since %v", w, places, owner, before)
+				}
+			}
+		}
+	})
+}
+
+func TestWaiters_of_a_process_cost_Redis_no_more_than_one(t *testing.T) {
+	t.Parallel()
+	const waiters = 1000
+	for name, test := range map[string]struct {
+		places         int
+		kind           Option
+		tripsPerWaiter int64
+	}{
+		"a lock":  {places: 1, tripsPerWaiter: 3},                          // a refusal, the grant and the release
+		"a limit": {places: 100, kind: WithPlaces(100), tripsPerWaiter: 3}, // one or two to find a place, and the release
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := startMasters(t, 1)
+			holder := s.open(t, longLeases)
+			var leases []*Lease
+			for range test.places {
+				leases = append(leases, acquire(t, holder, "r", test.kind))
+			}
+			client := dial(t, s[0].Addr())
+			trips := countRoundTrips(client)
+			m := openOn(t, longLeases, client)
+			began := time.Now()
+			var granted []<-chan error
+			for range waiters {
+				granted = append(granted, startWaiter(t, m, "r", test.kind, WithWait(10*testTimeout))) // the last one waits for all others
+			}
+			eventually(t, "List counts all waiters", func() bool {
+				held, err := holder.List(t.Context())
+				return err == nil && held[0].Waiters == waiters
+			})
+			duringWait := trips.Swap(0)
+			if want := int64(5 + time.Since(began)/waitLongest); duringWait > want {
+				t.Errorf("got %d round trips during the wait; want at most %d", duringWait, want)
+			}
+
+			release(t, leases[0])
+			for _, result := range granted {
+				must(t, <-result)
+			}
+			toServeAll := trips.Load()
+			if want := waiters * test.tripsPerWaiter * 11 / 10; toServeAll > want {
+				t.Errorf("got %d round trips to serve all; want at most %d", toServeAll, want)
+			}
+		})
 	}
 }

@@ -25,7 +25,8 @@ func main() {
 		panic(err)
 	}
 	var lease *locking.Lease
-	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
+	lines := bufio.NewScanner(os.Stdin)
+	for lines.Scan() {
 		ctx := context.Background()
 		switch lines.Text() {
 		case "try":
@@ -33,7 +34,8 @@ func main() {
 		case "acquire":
 			lease, err = m.Acquire(ctx, "r", locking.WithWait(time.Minute))
 		case "list": // replies with the fence of the only lock, if it can read its holder
-			if held, err := m.List(ctx); err != nil || len(held) != 1 || held[0].Holder == "" {
+			held, err := m.List(ctx)
+			if err != nil || len(held) != 1 || held[0].Holder == "" {
 				fmt.Println(0, held, err)
 			} else {
 				fmt.Println(held[0].Fence)

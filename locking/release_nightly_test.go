@@ -53,10 +53,11 @@ func TestManager_leaves_no_locks_behind(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	wantErr(t, m.Close(t.Context()), nil) // also waits for requests in the background
+	must(t, m.Close(t.Context())) // also waits for requests in the background
 	for i, master := range s {
-		if locks, err := master.ControlClient(t).Keys(t.Context(), "*:lock:*").Result(); err != nil || len(locks) > 0 {
-			t.Errorf("master %d: got locks %v, %v; want none", i, locks, err)
+		locks := locksOn(t, master.ControlClient(t))
+		if len(locks) > 0 {
+			t.Errorf("master %d: got locks %v; want none", i, locks)
 		}
 	}
 }

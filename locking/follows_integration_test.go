@@ -1,0 +1,80 @@
+//go:build integration
+
+package locking
+
+import (
+	"testing"
+	"time"
+)
+
+// An outage may be longer than the TTL, and a released lock must not stay in memory for long.
+func TestLock_leaves_its_history_for_an_hour(t *testing.T) {
+	t.Parallel()
+	s := startMasters(t, 1)
+	m, other := s.open(t, longLeases), s.open(t, longLeases)
+	control := s[0].ControlClient(t)
+	k := keysOf(m.space, "r", noPlace)
+	wantAnHour := func(after string) {
+		t.Helper()
+		for _, key := range []string{k.grant, k.fence} {
+			ttl := control.TTL(t.Context(), key).Val()
+			if ttl > time.Hour || ttl < 59*time.Minute {
+				t.Errorf("after %s: %s lives for %v; want an hour", after, key, ttl)
+			}
+		}
+	}
+	lease := acquire(t, m, "r")
+	wantAnHour("the grant")
+	_, err := other.Acquire(t.Context(), "r", noWait)
+	wantErr(t, err, ErrNotAcquired)
+	wantAnHour("a refusal")
+	runCommand(t, s[0], "expire", k.grant, 60)
+	runCommand(t, s[0], "expire", k.fence, 60)
+	must(t, lease.Renew(t.Context()))
+	wantAnHour("a renewal")
+	release(t, lease)
+	wantAnHour("the release")
+}
+
+func TestFollows_is_true_after_an_outage_that_is_longer_than_the_TTL(t *testing.T) {
+	t.Parallel()
+	s := startMasters(t, 1)
+	client, proxy := behindProxy(t, s[0])
+	m := openOn(t, longLeases, client)
+	lost := acquire(t, m, "r", WithTTL(MinTTL))
+	proxy.ResetCommands()
+	awaitNoLocks(t, s[0]) // the lock expires
+	proxy.Heal()
+	next := acquire(t, m, "r", Again(lost))
+	if !next.Follows(lost) {
+		t.Error("Follows is false, though nobody else had the lock")
+	}
+}
+
+func TestAgain_takes_the_same_place(t *testing.T) {
+	t.Parallel()
+	s := startMasters(t, 1)
+	m, other := s.open(t, longLeases), s.open(t, longLeases)
+	owner := Owner{Task: "charge"}
+	for name, kind := range map[string]Option{"lock": aLock, "place": WithPlaces(1000)} {
+		lost := acquire(t, m, "r", kind, WithOwner(owner))
+		s.deleteLock(t, lost)
+		wantErr(t, lost.Renew(t.Context()), ErrNotHeld)
+		next := acquire(t, m, "r", Again(lost))
+		if next.Place() != lost.Place() || !next.Follows(lost) {
+			t.Errorf("%s: got place %d after %d, and Follows %t; want the same place, and true", name, next.Place(), lost.Place(), next.Follows(lost))
+		}
+
+		told := firstWaiting(t, other, Again(lost)) // it waits although other places are free
+		if told.Owner != owner {
+			t.Errorf("%s: got a wait for %+v; want %+v", name, told.Owner, owner)
+		}
+		between := startWaiter(t, other, "r", Again(lost))
+		release(t, next)
+		must(t, <-between)
+		last := acquire(t, m, "r", Again(next))
+		if last.Follows(next) {
+			t.Errorf("%s: Follows is true despite a grant in between", name)
+		}
+	}
+}

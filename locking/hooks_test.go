@@ -1,0 +1,79 @@
+package locking
+
+import (
+	"context"
+	"io"
+	"net"
+	"sync/atomic"
+	"syscall"
+
+	"github.com/redis/go-redis/v9"
+)
+
+// commandHook is called instead of sending a pipeline or a single command.
+type commandHook func(ctx context.Context, cmds []redis.Cmder, send redis.ProcessPipelineHook) error
+
+func (commandHook) DialHook(next redis.DialHook) redis.DialHook { return next }
+
+func (h commandHook) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
+	return func(ctx context.Context, cmd redis.Cmder) error {
+		return h(ctx, []redis.Cmder{cmd}, func(ctx context.Context, _ []redis.Cmder) error { return next(ctx, cmd) })
+	}
+}
+
+func (h commandHook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+	return func(ctx context.Context, cmds []redis.Cmder) error { return h(ctx, cmds, next) }
+}
+
+// replyError is an error reply of Redis.
+type replyError string
+
+func (e replyError) Error() string { return string(e) }
+func (replyError) RedisError()     {}
+
+// link stands between a client and its master, and can have a fault.
+type link struct{ fault atomic.Int32 }
+
+type linkFault int32
+
+const (
+	healthy             linkFault = iota
+	unreachable                   // the master refuses connections
+	refusing                      // it replies with an error
+	replyLost                     // it executes commands, and the client gets no reply
+	awayAfterOneRequest           // replyLost for one script, then unreachable
+)
+
+// addLink makes all commands of a client pass a new link.
+func addLink(client redis.UniversalClient) *link {
+	l := new(link)
+	client.AddHook(commandHook(l.pass))
+	return l
+}
+
+func (l *link) set(fault linkFault) { l.fault.Store(int32(fault)) }
+
+func (l *link) pass(ctx context.Context, cmds []redis.Cmder, send redis.ProcessPipelineHook) (err error) {
+	switch linkFault(l.fault.Load()) {
+	case healthy:
+		return send(ctx, cmds)
+	case unreachable:
+		err = &net.OpError{Op: "dial", Net: "tcp", Err: syscall.ECONNREFUSED}
+	case refusing:
+		err = replyError("READONLY You can't write against a read only replica.")
+	case replyLost:
+		_ = send(ctx, cmds)
+		err = io.EOF
+	case awayAfterOneRequest:
+		if cmds[0].Name() != "evalsha" { // the commands set up a new connection
+			return send(ctx, cmds)
+		}
+		_ = send(ctx, cmds)
+		l.set(unreachable)
+		err = io.EOF
+	}
+	for _, cmd := range cmds {
+		cmd.SetErr(err)
+	}
+	return err
+}
