@@ -62,11 +62,11 @@
 // after each new one.
 //
 // Each master also has a counter and a copy of the last lock. A script (grant.lua) travels in the pipeline of
-// redislock's request. After a grant, it raises the counter to the clock of the masters and adds one. The fence is the
-// highest number of the majority, and a majority has to store it before Acquire returns the lease; so a later majority
-// gets a higher one. A lost counter starts again at the clock, which has moved on by more than the number of
-// requests. So fences have gaps. Lease.Follows compares the copies, to find out whether another holder had the
-// resource between two leases.
+// redislock's request. After a grant, it raises the counter to the clock in microseconds, or by one if it is
+// ahead. The fence is the highest number of the majority, and a majority has to store it before Acquire returns
+// the lease; so a later majority gets a higher one. A lost counter starts again at the clock, which has moved on
+// by more than the number of requests. So fences have gaps. Lease.Follows compares the copies, to find out
+// whether another holder had the resource between two leases.
 //
 // A master may execute a request long after it has timed out. So what a failed request may have got is released,
 // and a release is repeated until the master confirms it.
