@@ -24,18 +24,21 @@ import (
 // lockTTL is the life of locks on both sides.
 const lockTTL = 30 * time.Second
 
+// lockNames is the number of resources that each side locks in turn.
+const lockNames = 100
+
 // lockRows measure how long it takes to acquire and release a lock without contention.
 func lockRows() []harness.Row {
 	return []harness.Row{
 		{
 			Key: "lock_1_vs_redislock", Target: harness.AtMost(1.5),
 			How: "lease with fence and renewal, 1 master; redislock",
-			Run: locks{masters: 1, other: withRedislock}.run,
+			Run: locks{masters: 1, peer: withRedislock}.run,
 		},
 		{
 			Key: "lock_3_vs_redsync", Target: harness.AtMost(1),
 			How: "the same on 3 masters; redsync",
-			Run: locks{masters: 3, other: withRedsync}.run,
+			Run: locks{masters: 3, peer: withRedsync}.run,
 		},
 		{
 			Key: "limit_vs_lock", Target: harness.AtMost(1.5),
@@ -45,9 +48,10 @@ func lockRows() []harness.Row {
 	}
 }
 
+// locks compares a Manager with a peer on the same masters.
 type locks struct {
 	masters int
-	other   func([]redis.UniversalClient) lockAndRelease
+	peer    func([]redis.UniversalClient) lockAndRelease
 }
 
 // lockAndRelease acquires the lock of a resource and releases it.
@@ -69,10 +73,10 @@ func (l locks) run(ctx context.Context, env *harness.Env) (harness.Outcome, erro
 	if err != nil {
 		return harness.Outcome{}, err
 	}
-	ours, theirs := withManager(manager), l.other(clients)
+	ours, theirs := withManager(manager), l.peer(clients)
 	rounds, err := lockPlan.Compare(ctx, env,
-		func(ctx context.Context, n int) error { return ours(ctx, "ours"+strconv.Itoa(n%100)) },
-		func(ctx context.Context, n int) error { return theirs(ctx, "theirs"+strconv.Itoa(n%100)) })
+		func(ctx context.Context, n int) error { return ours(ctx, "ours"+strconv.Itoa(n%lockNames)) },
+		func(ctx context.Context, n int) error { return theirs(ctx, "theirs"+strconv.Itoa(n%lockNames)) })
 	if err != nil {
 		return harness.Outcome{}, err
 	}
@@ -101,8 +105,10 @@ func limitVsLock(ctx context.Context, env *harness.Env) (harness.Outcome, error)
 
 func newLockManager(ctx context.Context, env *harness.Env, clients ...redis.UniversalClient) (*locking.Manager, error) {
 	manager, err := locking.NewQuorum(clients, locking.Options{
-		TTL: lockTTL, Quarantine: -1, // new servers have no locks to forget
-		Logger: slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry(),
+		TTL:        lockTTL,
+		Quarantine: -1, // none, because new servers have no locks to forget
+		Logger:     slog.New(slog.DiscardHandler),
+		Registerer: prometheus.NewRegistry(),
 	})
 	if err != nil {
 		return nil, err

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"reflect"
 	"strings"
 	"sync"
 	"testing"
@@ -66,13 +67,6 @@ func newConfigs(t testing.TB) hostConfigStore {
 	return compozy.NewConfigStore(store, compozy.Options[TaskConfig]{})
 }
 
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 const execID = "2xkFZq0uWvZl5kT0m3N4P5Q6R7S"
 
 func TestConfigStore_returns_saved_configs(t *testing.T) {
@@ -84,12 +78,13 @@ func TestConfigStore_returns_saved_configs(t *testing.T) {
 	}
 	must(t, s.Save(t.Context(), execID, saved))
 	got, err := s.Get(t.Context(), execID)
-	if err != nil || fmt.Sprint(got.With, got.Env, got.ID, got.Type, *got.Next) != fmt.Sprint(saved.With, saved.Env, saved.ID, saved.Type, next) {
-		t.Fatalf("got %+v, %v", got, err)
+	if err != nil || !reflect.DeepEqual(got, saved) {
+		t.Fatalf("got %+v, %v; want %+v", got, err, saved)
 	}
+
 	must(t, s.Save(t.Context(), execID, &TaskConfig{ID: "other"}))
 	if got, err := s.Get(t.Context(), execID); err != nil || got.ID != "other" || got.Env != nil {
-		t.Fatalf("after an overwrite: got %+v, %v", got, err)
+		t.Fatalf("after an overwrite: got %+v, %v; want only the new config", got, err)
 	}
 }
 
@@ -103,7 +98,7 @@ func TestConfigStore_returns_copies(t *testing.T) {
 			for range 20 {
 				got, err := s.Get(t.Context(), execID)
 				if err != nil || len(got.Env) != 1 || got.Env["K"] != "v" {
-					t.Errorf("got %+v, %v", got, err)
+					t.Errorf("got %+v, %v; want the config as it was saved", got, err)
 					return
 				}
 				got.Env[fmt.Sprint(i)] = "mine"
@@ -118,7 +113,7 @@ func TestConfigStore_returns_copies(t *testing.T) {
 	for range 2 {
 		got, err := s.GetMetadata(t.Context(), "k")
 		if err != nil || string(got) != "abc" {
-			t.Fatalf("got %q, %v", got, err)
+			t.Fatalf("got %q, %v; want abc", got, err)
 		}
 		got[0] = 'y'
 	}
@@ -137,12 +132,10 @@ func TestConfigStore_returns_Compozys_not_found_errors(t *testing.T) {
 		config, err := s.Get(t.Context(), id)
 		data, metadataErr := s.GetMetadata(t.Context(), id)
 		if config != nil || data != nil {
-			t.Fatalf("got %v, %q", config, data)
+			t.Fatalf("got %v, %q; want nothing", config, data)
 		}
 		for text, err := range map[string]error{"config not found for taskExecID " + id: err, "metadata not found for key " + id: metadataErr} {
-			if err == nil || err.Error() != text {
-				t.Errorf("got %v; want %s", err, text)
-			}
+			wantErrorText(t, err, text)
 			if !errors.Is(err, compozy.ErrNotFound) || !errors.Is(err, redisstate.ErrNotFound) {
 				t.Errorf("got %v; want ErrNotFound", err)
 			}
@@ -166,7 +159,7 @@ func TestConfigStore_separates_metadata_from_configs(t *testing.T) {
 	}
 	must(t, s.DeleteMetadata(t.Context(), "same"))
 	if got, err := s.Get(t.Context(), "same"); err != nil || got.ID != "config" {
-		t.Fatalf("got %+v, %v", got, err)
+		t.Fatalf("got %+v, %v; want the config of the same name", got, err)
 	}
 }
 
@@ -250,20 +243,20 @@ func TestConfigStore_errors_have_one_line_and_no_values(t *testing.T) {
 	for _, err := range []error{bad, other, below} {
 		if !errors.Is(err, redisstate.ErrCorrupt) || errors.Is(err, compozy.ErrNotFound) ||
 			!strings.HasPrefix(err.Error(), "failed to get config for taskExecID ") {
-			t.Errorf("got %v", err)
+			t.Errorf("got %v; want ErrCorrupt with Compozy's text", err)
 		}
 	}
 	_, hostile := s.Get(t.Context(), "a\nb\x1b")
 	_, long := s.Get(t.Context(), strings.Repeat("x", 10_000))
 	huge := s.Save(t.Context(), "huge", &TaskConfig{ID: strings.Repeat(canary, 1<<20)})
 	if !errors.Is(hostile, compozy.ErrNotFound) || !errors.Is(long, redisstate.ErrInvalidKey) || !errors.Is(huge, redisstate.ErrTooLarge) {
-		t.Errorf("got %v, %v, %v", hostile, long, huge)
+		t.Errorf("got %v, %v, %v; want ErrNotFound, ErrInvalidKey, ErrTooLarge", hostile, long, huge)
 	}
 	must(t, conn.Close())
 	away := s.Save(t.Context(), "away", &TaskConfig{ID: canary})
 	for _, err := range []error{bad, other, below, hostile, long, huge, away} {
 		if text := err.Error(); strings.Contains(text, canary) || strings.ContainsAny(text, "\n\x1b") || len(text) > 400 {
-			t.Errorf("got %q", text)
+			t.Errorf("got %q; want one short line without the value", text)
 		}
 	}
 }
@@ -298,10 +291,10 @@ func TestConfigStore_Close_leaves_the_store_open(t *testing.T) {
 		must(t, s.Close())
 	}
 	if _, err := s.Get(t.Context(), execID); !errors.Is(err, redisstate.ErrClosed) {
-		t.Errorf("after Close: got %v", err)
+		t.Errorf("after Close: got %v; want ErrClosed", err)
 	}
 	if got, err := other.Get(t.Context(), execID); err != nil || got.ID != "a" {
-		t.Errorf("other adapter: got %+v, %v", got, err)
+		t.Errorf("other adapter: got %+v, %v; want the config", got, err)
 	}
 	must(t, conn.Check(t.Context()))
 }

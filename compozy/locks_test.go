@@ -54,7 +54,7 @@ func TestLockManager_behaves_like_Compozys(t *testing.T) {
 	lock, err := one.Acquire(acquiring, "r", 0)
 	stop() // like Compozy's lock, this one does not depend on the context
 	if err != nil || lock.Resource() != "r" || !lock.IsHeld() {
-		t.Fatalf("got %v, %v", lock, err)
+		t.Fatalf("got %v, %v; want a held lock of r", lock, err)
 	}
 	_, err = other.Acquire(ctx, "r", time.Minute)
 	for _, want := range []error{compozy.ErrLockNotAcquired, locking.ErrNotAcquired, hostErr} {
@@ -62,24 +62,27 @@ func TestLockManager_behaves_like_Compozys(t *testing.T) {
 			t.Errorf("got %v for a held lock; want %v", err, want)
 		}
 	}
-	if err.Error() != "lock could not be acquired" {
-		t.Errorf("got the text %q", err)
+	wantErrorText(t, err, "lock could not be acquired")
+
+	must(t, lock.Refresh(ctx))
+	if !lock.IsHeld() {
+		t.Error("IsHeld after Refresh: got false; want true")
 	}
-	if err := lock.Refresh(ctx); err != nil || !lock.IsHeld() {
-		t.Errorf("Refresh: got %v", err)
+	must(t, lock.Release(ctx))
+	if lock.IsHeld() {
+		t.Error("IsHeld after Release: got true; want false")
 	}
-	if err := lock.Release(ctx); err != nil || lock.IsHeld() {
-		t.Errorf("Release: got %v, held %v", err, lock.IsHeld())
-	}
+
 	for name, do := range map[string]func(context.Context) error{"Release": lock.Release, "Refresh": lock.Refresh} {
 		err := do(ctx)
 		if !errors.Is(err, compozy.ErrLockNotHeld) || errors.Is(err, context.Canceled) || err.Error() != "lock is not currently held" {
-			t.Errorf("%s after Release: got %v", name, err)
+			t.Errorf("%s after Release: got %v; want ErrLockNotHeld with its text, and no cancellation", name, err)
 		}
 	}
-	if next, err := other.Acquire(ctx, "r", time.Minute); err != nil || next.Release(ctx) != nil {
-		t.Errorf("the next owner got %v", err)
-	}
+
+	next, err := other.Acquire(ctx, "r", time.Minute)
+	must(t, err)
+	must(t, next.Release(ctx))
 }
 
 // Compozy declares these errors, with the same texts, in engine/infra/cache/lock_manager.go.
@@ -152,7 +155,7 @@ func TestLockManager_accepts_short_TTLs_and_an_empty_name(t *testing.T) {
 		t.Errorf("got the name %q; want an empty one", name)
 	}
 	if _, err := locks.Acquire(ctx, "", 0); !errors.Is(err, compozy.ErrLockNotAcquired) {
-		t.Errorf("second owner: got %v", err)
+		t.Errorf("second owner: got %v; want ErrLockNotAcquired", err)
 	}
 	if err := lock.Release(ctx); err != nil {
 		t.Error(err)
@@ -164,7 +167,7 @@ func TestLockManager_rejects_invalid_arguments(t *testing.T) {
 	_, conn := newStore(t)
 	locks := newLocks(t, conn.Client(), compozy.LockOptions{})
 	if _, err := locks.Acquire(t.Context(), "r", -time.Second); !errors.Is(err, locking.ErrInvalidOptions) {
-		t.Errorf("TTL -1 s: got %v", err)
+		t.Errorf("TTL -1 s: got %v; want ErrInvalidOptions", err)
 	}
 	if _, err := locks.Acquire(nil, "r", 0); err == nil { //nolint:staticcheck // Compozy's manager rejects nil too
 		t.Error("got no error for a nil context")
@@ -173,13 +176,14 @@ func TestLockManager_rejects_invalid_arguments(t *testing.T) {
 		"no leases":       func() { compozy.NewLockManager[hostLock](nil, compozy.LockOptions{}) },
 		"wrong interface": func() { compozy.NewLockManager[interface{ Unlock() }](new(locking.Manager), compozy.LockOptions{}) },
 	} {
-		func() {
-			defer func() {
-				if recover() == nil {
-					t.Errorf("%s: no panic", name)
-				}
-			}()
-			construct()
-		}()
+		if !panics(construct) {
+			t.Errorf("%s: got no panic", name)
+		}
 	}
+}
+
+func panics(call func()) (panicked bool) {
+	defer func() { panicked = recover() != nil }()
+	call()
+	return false
 }

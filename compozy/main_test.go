@@ -9,3 +9,18 @@ import (
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m, leak.DeadDial()) }
+
+func must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// wantErrorText fails the test unless err has exactly this text.
+func wantErrorText(t testing.TB, err error, want string) {
+	t.Helper()
+	if err == nil || err.Error() != want {
+		t.Errorf("got the error %v; want %q", err, want)
+	}
+}

@@ -19,8 +19,7 @@ import (
 	"github.com/compozy/temporal-redis/notifier"
 )
 
-// These types and interfaces are Compozy's, from its packages cache, streaming and core, under
-// other names.
+// These types and interfaces are Compozy's, from its package cache, under other names.
 type (
 	hostMessage struct {
 		Channel string
@@ -46,29 +45,9 @@ type (
 		SubscribeToAllWorkflows(ctx context.Context) (<-chan hostMessage, error)
 		SubscribeToAllTasks(ctx context.Context) (<-chan hostMessage, error)
 	}
-	hostID    string
-	hostEvent struct {
-		Type string
-		Data any
-	}
-	hostEnvelope struct {
-		ID        int64
-		ExecID    hostID
-		Type      string
-		Timestamp time.Time
-		Data      json.RawMessage
-	}
-	hostPublisher interface {
-		Publish(ctx context.Context, execID hostID, event hostEvent) (hostEnvelope, error)
-		Replay(ctx context.Context, execID hostID, afterID int64, limit int) ([]hostEnvelope, error)
-		Channel(execID hostID) string
-	}
 )
 
-var (
-	_ hostNotificationSystem = (*compozy.NotificationSystem[hostMessage, hostMetrics])(nil)
-	_ hostPublisher          = (*compozy.StreamPublisher[hostID, hostEvent, hostEnvelope])(nil)
-)
+var _ hostNotificationSystem = (*compozy.NotificationSystem[hostMessage, hostMetrics])(nil)
 
 // harness has a publisher and a subscriber on embedded Redis.
 type harness struct {
@@ -93,12 +72,12 @@ func newHarnessOn(t *testing.T, server *miniredis.Miniredis) harness {
 	hub, err := notifier.NewSubscriber(client, notifier.SubscriberOptions{Logger: log, Registerer: prometheus.NewRegistry()})
 	must(t, err)
 	t.Cleanup(func() { _ = hub.Close() })
-	return harness{client, publisher, hub}
+	return harness{client: client, publisher: publisher, hub: hub}
 }
 
-func (n harness) notifications(t *testing.T) hostNotificationSystem {
+func (h harness) notifications(t *testing.T) hostNotificationSystem {
 	t.Helper()
-	system := compozy.NewNotificationSystem(n.client, n.publisher, n.hub, compozy.NotificationOptions[hostMessage, hostMetrics]{
+	system := compozy.NewNotificationSystem(h.client, h.publisher, h.hub, compozy.NotificationOptions[hostMessage, hostMetrics]{
 		Message: func(m compozy.Message) hostMessage { return hostMessage(m) },
 		Metrics: func(m compozy.NotificationMetrics) hostMetrics { return hostMetrics(m) },
 		Logger:  slog.New(slog.DiscardHandler),
@@ -124,62 +103,82 @@ func message(t *testing.T, messages <-chan hostMessage) (channel string, ev comp
 
 func TestNotificationSystem_delivers_published_events(t *testing.T) {
 	t.Parallel()
-	h := newHarness(t)
-	one, other := h.notifications(t), h.notifications(t)
 	ctx := t.Context()
-	subs := make(map[string]<-chan hostMessage)
-	for name, subscribe := range map[string]func() (<-chan hostMessage, error){
-		"the workflow":  func() (<-chan hostMessage, error) { return other.SubscribeToWorkflow(ctx, "order 1") },
-		"the task":      func() (<-chan hostMessage, error) { return other.SubscribeToTask(ctx, "pay") },
-		"all workflows": func() (<-chan hostMessage, error) { return other.SubscribeToAllWorkflows(ctx) },
-		"all tasks":     func() (<-chan hostMessage, error) { return other.SubscribeToAllTasks(ctx) },
-		"both":          func() (<-chan hostMessage, error) { return other.Subscribe(ctx, "workflow:order 1", "other") },
-	} {
-		messages, err := subscribe()
+	h := newHarness(t)
+	sender, receiver := h.notifications(t), h.notifications(t)
+	subscribed := func(messages <-chan hostMessage, err error) <-chan hostMessage {
+		t.Helper()
 		must(t, err)
-		subs[name] = messages
+		return messages
 	}
-	if m := other.GetMetrics(); m.ActiveChannels != 5 {
-		t.Errorf("got %d subscriptions; want 5", m.ActiveChannels)
+	twoChannels := subscribed(receiver.Subscribe(ctx, "workflow:order 1", "other"))
+	subscriptions := map[string]struct {
+		messages <-chan hostMessage
+		channel  string
+	}{
+		"the workflow":  {subscribed(receiver.SubscribeToWorkflow(ctx, "order 1")), "workflow:order 1"},
+		"all workflows": {subscribed(receiver.SubscribeToAllWorkflows(ctx)), "workflow:order 1"},
+		"the task":      {subscribed(receiver.SubscribeToTask(ctx, "pay")), "task:pay"},
+		"all tasks":     {subscribed(receiver.SubscribeToAllTasks(ctx)), "task:pay"},
+		"two channels":  {twoChannels, "workflow:order 1"},
 	}
-	must(t, one.PublishTaskEvent(ctx, "pay", "order 1", "task_started", "running", map[string]any{"n": 1}))
-	for name, want := range map[string]string{
-		"the workflow": "workflow:order 1", "all workflows": "workflow:order 1", "both": "workflow:order 1",
-		"the task": "task:pay", "all tasks": "task:pay",
-	} {
-		channel, ev := message(t, subs[name])
+	if n := receiver.GetMetrics().ActiveChannels; n != len(subscriptions) {
+		t.Errorf("got %d subscriptions; want %d", n, len(subscriptions))
+	}
+
+	must(t, sender.PublishTaskEvent(ctx, "pay", "order 1", "task_started", "running", map[string]any{"n": 1}))
+	for name, sub := range subscriptions {
+		channel, ev := message(t, sub.messages)
 		isOfTheTask := ev.TaskID == "pay" && ev.WorkflowID == "order 1"
 		hasItsContent := ev.Event == "task_started" && ev.Status == "running" && ev.Data["n"] == 1.0
-		if channel != want || !isOfTheTask || !hasItsContent {
-			t.Errorf("%s: got %+v on %q", name, ev, channel)
+		if channel != sub.channel || !isOfTheTask || !hasItsContent {
+			t.Errorf("%s: got %+v on %q; want the published event on %q", name, ev, channel, sub.channel)
 		}
 	}
-	must(t, one.Publish(ctx, "other", map[string]string{"event": "hello"}))
-	if channel, ev := message(t, subs["both"]); channel != "other" || ev.Event != "hello" {
-		t.Errorf("got %+v on %q", ev, channel)
+
+	must(t, sender.Publish(ctx, "other", map[string]string{"event": "hello"}))
+	channel, ev := message(t, twoChannels)
+	if channel != "other" || ev.Event != "hello" {
+		t.Errorf("got %+v on %q; want hello on other", ev, channel)
 	}
-	// Subscribers also get the plugin's own events.
+	metrics := sender.GetMetrics()
+	if metrics.MessagesPublished != 3 || metrics.PublishErrors != 0 || metrics.AverageLatency <= 0 {
+		t.Errorf("got the metrics %+v; want 3 messages with a latency, and no errors", metrics)
+	}
+}
+
+func TestNotificationSystem_delivers_the_events_of_the_plugin(t *testing.T) {
+	t.Parallel()
+	h := newHarness(t)
+	messages, err := h.notifications(t).SubscribeToWorkflow(t.Context(), "order 1")
+	must(t, err)
 	failed := notifier.Event{WorkflowID: "order 1", RunID: "r", TaskID: "pay", Attempt: 2, Status: notifier.StatusFailed, Reason: "no money"}
 	must(t, h.publisher.Publish(failed))
-	_, ev := message(t, subs["the workflow"])
-	if ev.Event != "status" || ev.Status != "FAILED" || ev.Data["reason"] != "no money" || ev.Data["attempt"] != 2.0 || ev.TaskID != "pay" {
-		t.Errorf("got %+v", ev)
+
+	_, ev := message(t, messages)
+	hasItsHead := ev.Event == "status" && ev.Status == "FAILED" && ev.TaskID == "pay"
+	hasItsData := ev.Data["reason"] == "no money" && ev.Data["attempt"] == 2.0
+	if !hasItsHead || !hasItsData {
+		t.Errorf("got %+v; want the fields of %+v", ev, failed)
 	}
-	if m := one.GetMetrics(); m.MessagesPublished != 3 || m.PublishErrors != 0 || m.AverageLatency <= 0 {
-		t.Errorf("got the metrics %+v", m)
+}
+
+func TestNotificationSystem_returns_Compozys_errors_for_invalid_input(t *testing.T) {
+	t.Parallel()
+	ctx := t.Context()
+	system := newHarness(t).notifications(t)
+	err := system.Publish(ctx, "x", func() {})
+	if err == nil || !strings.HasPrefix(err.Error(), "failed to marshal message: ") {
+		t.Errorf("got %v; want an error of marshaling", err)
 	}
-	err := one.Publish(ctx, "x", func() {})
-	if err == nil || !strings.HasPrefix(err.Error(), "failed to marshal message: ") || one.GetMetrics().PublishErrors != 1 {
-		t.Errorf("message without a JSON form: got %v", err)
+	if n := system.GetMetrics().PublishErrors; n != 1 {
+		t.Errorf("counted %d errors; want 1", n)
 	}
-	for name, subscribe := range map[string]func() error{
-		"at least one channel must be specified": func() error { _, err := one.Subscribe(ctx); return err },
-		"at least one pattern must be specified": func() error { _, err := one.SubscribePattern(ctx); return err },
-	} {
-		if err := subscribe(); err == nil || err.Error() != name {
-			t.Errorf("got %v; want %q", err, name)
-		}
-	}
+
+	_, err = system.Subscribe(ctx)
+	wantErrorText(t, err, "at least one channel must be specified")
+	_, err = system.SubscribePattern(ctx)
+	wantErrorText(t, err, "at least one pattern must be specified")
 }
 
 func TestNotificationSystem_shares_connections_among_subscribers(t *testing.T) {
@@ -206,7 +205,7 @@ func TestNotificationSystem_shares_connections_among_subscribers(t *testing.T) {
 	must(t, system.PublishTaskEvent(t.Context(), "shared", "", "task_started", "running", nil))
 	for _, messages := range viewers {
 		if channel, _ := message(t, messages); channel != "task:shared" {
-			t.Errorf("got a message on %q", channel)
+			t.Errorf("got a message on %q; want task:shared", channel)
 		}
 	}
 }
@@ -232,7 +231,7 @@ func TestNotificationSystem_matches_workflows_by_any_pattern(t *testing.T) {
 		for len(got) < len(want) {
 			channel, ev := message(t, subs[pattern])
 			if ev.Event == "" {
-				t.Errorf("%s: got %+v on %q", pattern, ev, channel)
+				t.Errorf("%s: got %+v on %q; want a published event", pattern, ev, channel)
 			}
 			got = append(got, channel)
 		}
@@ -260,7 +259,8 @@ func TestNotificationSystem_logs_task_events_after_an_outage(t *testing.T) {
 	}
 	mini.Restart(t, server)
 	must(t, h.publisher.Flush(t.Context()))
-	if events, err := h.hub.Read(t.Context(), "order", 0, 0); err != nil || len(events) != 1 {
+	events, err := h.hub.Read(t.Context(), "order", fromStart, noLimit)
+	if err != nil || len(events) != 1 {
 		t.Errorf("got %d events in the log, %v; want 1", len(events), err)
 	}
 }
@@ -275,11 +275,9 @@ func TestNotificationSystem_Close_ends_subscriptions(t *testing.T) {
 	second, err := system.SubscribeToAllWorkflows(t.Context())
 	must(t, err)
 	cancel()
-	for range first {
-	}
+	awaitClose(first)
 	must(t, system.Close())
-	for range second {
-	}
+	awaitClose(second)
 	must(t, system.Close())
 	if _, err := system.Subscribe(t.Context(), "a"); err == nil {
 		t.Error("got no error from Subscribe after Close")
@@ -287,44 +285,7 @@ func TestNotificationSystem_Close_ends_subscriptions(t *testing.T) {
 	must(t, h.client.Ping(t.Context()).Err()) // Close leaves the host's client open
 }
 
-func TestStreamPublisher_replays_published_events(t *testing.T) {
-	t.Parallel()
-	h := newHarness(t)
-	var p hostPublisher = compozy.NewStreamPublisher(h.publisher, h.hub, compozy.StreamOptions[hostID, hostEvent, hostEnvelope]{
-		Event:    func(e hostEvent) (string, any) { return e.Type, e.Data },
-		Envelope: func(e compozy.Envelope[hostID]) hostEnvelope { return hostEnvelope(e) },
-	})
-	var last int64
-	for n := range 3 {
-		e, err := p.Publish(t.Context(), "exec", hostEvent{"llm_chunk", map[string]int{"n": n}})
-		must(t, err)
-		if e.ID <= last || e.ExecID != "exec" || e.Type != "llm_chunk" || string(e.Data) != fmt.Sprintf(`{"n":%d}`, n) {
-			t.Errorf("got %+v after event %d", e, last)
-		}
-		last = e.ID
-	}
-	must(t, h.publisher.Publish(notifier.Event{WorkflowID: "exec", Status: notifier.StatusSuccess, Final: true}))
-	must(t, h.publisher.Flush(t.Context()))
-	all, err := p.Replay(t.Context(), "exec", last-1, 0)
-	must(t, err)
-	if len(all) != 2 || all[0].ID != last || string(all[0].Data) != `{"n":2}` {
-		t.Fatalf("Replay: got %+v; want the last chunk and one more event", all)
-	}
-	if all[1].Type != "status" || !strings.Contains(string(all[1].Data), `"SUCCESS"`) {
-		t.Errorf("Replay: got %+v; want the plugin's status", all[1])
-	}
-	if some, err := p.Replay(t.Context(), "exec", 0, 2); err != nil || len(some) != 2 {
-		t.Errorf("Replay with limit 2: got %d events, %v", len(some), err)
-	}
-	if got := p.Channel("exec 1"); got != "workflow:exec%201" {
-		t.Errorf("got the channel %q", got)
-	}
-	for name, e := range map[string]hostEvent{"streaming: event type is required": {}, "streaming: marshal payload": {"x", func() {}}} {
-		if _, err := p.Publish(t.Context(), "exec", e); err == nil || !strings.HasPrefix(err.Error(), name) {
-			t.Errorf("got %v; want %q", err, name)
-		}
-	}
-	if _, err := p.Publish(t.Context(), "", hostEvent{"x", 1}); err == nil || err.Error() != "streaming: exec id is required" {
-		t.Errorf("without an id: got %v", err)
+func awaitClose(messages <-chan hostMessage) {
+	for range messages {
 	}
 }

@@ -19,7 +19,7 @@ func TestDemo_explains_what_it_does_not_take(t *testing.T) {
 		code := run(t.Context(), strings.Fields(args), &out, &errs)
 		oneLine := strings.Count(errs.String(), "\n") == 1 && out.Len() == 0
 		if code != exitUsage || !strings.Contains(errs.String(), want) || !oneLine {
-			t.Errorf("%s: got exit code %d, output %q, errors %q", args, code, out.String(), errs.String())
+			t.Errorf("%s: got exit code %d, output %q, errors %q; want %d and one line with %q", args, code, out.String(), errs.String(), exitUsage, want)
 		}
 	}
 }

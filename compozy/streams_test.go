@@ -1,0 +1,102 @@
+package compozy_test
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/compozy/temporal-redis/compozy"
+	"github.com/compozy/temporal-redis/notifier"
+)
+
+// These types and interfaces are Compozy's, from its packages streaming and core, under other names.
+type (
+	hostID    string
+	hostEvent struct {
+		Type string
+		Data any
+	}
+	hostEnvelope struct {
+		ID        int64
+		ExecID    hostID
+		Type      string
+		Timestamp time.Time
+		Data      json.RawMessage
+	}
+	hostPublisher interface {
+		Publish(ctx context.Context, execID hostID, event hostEvent) (hostEnvelope, error)
+		Replay(ctx context.Context, execID hostID, afterID int64, limit int) ([]hostEnvelope, error)
+		Channel(execID hostID) string
+	}
+)
+
+// These are arguments of Replay, and of notifier.Hub.Read.
+const (
+	fromStart = 0
+	noLimit   = 0
+)
+
+func (h harness) streams() hostPublisher {
+	return compozy.NewStreamPublisher(h.publisher, h.hub, compozy.StreamOptions[hostID, hostEvent, hostEnvelope]{
+		Event:    func(e hostEvent) (string, any) { return e.Type, e.Data },
+		Envelope: func(e compozy.Envelope[hostID]) hostEnvelope { return hostEnvelope(e) },
+	})
+}
+
+func TestStreamPublisher_replays_published_events(t *testing.T) {
+	t.Parallel()
+	ctx := t.Context()
+	h := newHarness(t)
+	streams := h.streams()
+	var lastID int64
+	for n := range 3 {
+		e, err := streams.Publish(ctx, "exec", hostEvent{Type: "llm_chunk", Data: map[string]int{"n": n}})
+		must(t, err)
+		if e.ID <= lastID || e.ExecID != "exec" || e.Type != "llm_chunk" || string(e.Data) != fmt.Sprintf(`{"n":%d}`, n) {
+			t.Errorf("got %+v; want chunk %d with an id above %d", e, n, lastID)
+		}
+		lastID = e.ID
+	}
+	must(t, h.publisher.Publish(notifier.Event{WorkflowID: "exec", Status: notifier.StatusSuccess, Final: true}))
+	must(t, h.publisher.Flush(ctx))
+
+	rest, err := streams.Replay(ctx, "exec", lastID-1, noLimit)
+	must(t, err)
+	if len(rest) != 2 || rest[0].ID != lastID || string(rest[0].Data) != `{"n":2}` {
+		t.Fatalf("got %+v; want the last chunk and one more event", rest)
+	}
+	if rest[1].Type != "status" || !strings.Contains(string(rest[1].Data), `"SUCCESS"`) {
+		t.Errorf("got %+v; want the plugin's status", rest[1])
+	}
+
+	const limit = 2
+	some, err := streams.Replay(ctx, "exec", fromStart, limit)
+	if err != nil || len(some) != limit {
+		t.Errorf("got %d events, %v; want %d", len(some), err, limit)
+	}
+}
+
+func TestStreamPublisher_names_the_channel_of_the_plugin(t *testing.T) {
+	t.Parallel()
+	got := newHarness(t).streams().Channel("exec 1")
+	if want := "workflow:exec%201"; got != want {
+		t.Errorf("got the channel %q; want %q", got, want)
+	}
+}
+
+func TestStreamPublisher_returns_Compozys_errors_for_invalid_input(t *testing.T) {
+	t.Parallel()
+	ctx := t.Context()
+	streams := newHarness(t).streams()
+	_, err := streams.Publish(ctx, "", hostEvent{Type: "x", Data: 1})
+	wantErrorText(t, err, "streaming: exec id is required")
+	_, err = streams.Publish(ctx, "exec", hostEvent{})
+	wantErrorText(t, err, "streaming: event type is required")
+	_, err = streams.Publish(ctx, "exec", hostEvent{Type: "x", Data: func() {}})
+	if err == nil || !strings.HasPrefix(err.Error(), "streaming: marshal payload") {
+		t.Errorf("got %v; want an error of marshaling", err)
+	}
+}
