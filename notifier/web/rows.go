@@ -20,8 +20,9 @@ const (
 	listEvery = time.Second
 	// loadingEvery replaces listEvery until all workflows have been read.
 	loadingEvery = 100 * time.Millisecond
-	// gatherFor is how long the selected workflow waits for further events before its rows are made.
-	gatherFor = 15 * time.Millisecond
+	// gatherFor is how long the selected workflow waits for further events before its rows are made. It only has to
+	// cover events that were published together: workers have gathered theirs already.
+	gatherFor = 2 * time.Millisecond
 	// pauseFactor lengthens these pauses to a multiple of the time that making the rows took, so that a page with very
 	// many rows takes about a tenth of a core at most.
 	pauseFactor = 10
