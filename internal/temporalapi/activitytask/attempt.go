@@ -26,6 +26,16 @@ type task struct {
 	logger    *slog.Logger
 }
 
+// age returns how long before this attempt the activity was scheduled.
+func (t task) age() time.Duration { return t.started.Sub(t.scheduled) }
+
+// mayFollowAnother reports whether the activity may have had an attempt before this one. The number alone does not
+// tell: server 1.28 hands out the same one again if the activity was paused in between, as by Clock.ensureRetry.
+func (t task) mayFollowAnother() bool {
+	isOverdue := t.options.scheduleToClose > 0 && t.age() >= t.options.scheduleToClose
+	return t.attempt > 1 || isOverdue
+}
+
 // Call is what the workflow has said about an activity.
 type Call struct {
 	// Attempts is the MaximumAttempts with which it was scheduled; 0: no bound. If Known is false, nobody

@@ -77,9 +77,9 @@ const (
 
 func newClock(t task, s *server) *Clock {
 	assumed := t.options
-	if t.attempt > 1 && assumed.scheduleToClose > 0 {
+	if t.mayFollowAnother() && assumed.scheduleToClose > 0 {
 		// Earlier attempts may have got more. The clock must not expire before it has asked.
-		assumed.scheduleToClose = max(assumed.scheduleToClose, t.started.Sub(t.scheduled)+2*restoreTimeout)
+		assumed.scheduleToClose = max(assumed.scheduleToClose, t.age()+2*restoreTimeout)
 	}
 	c := &Clock{task: t, server: s, own: assumed, granted: assumed, grantedAt: t.started}
 	c.mu.Lock()

@@ -214,3 +214,31 @@ func TestClock_leaves_the_next_attempt_the_time_of_an_outage(t *testing.T) {
 		}
 	})
 }
+
+// Server 1.28 does not count an attempt that was given back while its activity was paused.
+func TestClock_finds_the_time_that_a_first_attempt_has_from_an_earlier_one(t *testing.T) {
+	t.Parallel()
+	scheduledWith := options{startToClose: time.Minute, scheduleToClose: time.Minute}
+	for name, test := range map[string]struct{ granted, want time.Duration }{
+		"after an outage":   {granted: 90 * time.Second, want: 20 * time.Second},
+		"without an outage": {granted: time.Minute, want: 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				now := time.Now()
+				fake := &fakeServer{t: t, began: now, options: options{startToClose: time.Minute, scheduleToClose: test.granted}}
+				late := task{shifted: true, token: rand.Text(), attempt: 1, options: scheduledWith, started: now, scheduled: now.Add(-70 * time.Second)}
+				c := newClock(late, &server{service: fake})
+				clocks.Store(late.token, c)
+				defer c.forget()
+
+				_, ctx := Begin(t.Context(), activity.Info{TaskToken: []byte(late.token)}, Call{})
+				<-ctx.Done()
+				if took := time.Since(now); took != test.want {
+					t.Errorf("the context ended after %v; want %v", took, test.want)
+				}
+			})
+		})
+	}
+}

@@ -21,7 +21,7 @@ const restoreTimeout = 5 * time.Second
 // change them, but after a reset the attempt is the first again.
 func (c *Clock) mayHaveOtherOptions(call Call) bool {
 	hasAddedAttempts := c.task.options.attempts > cmp.Or(call.Attempts, unbounded)
-	return c.task.attempt > 1 || hasAddedAttempts || call.widened()
+	return c.task.mayFollowAnother() || hasAddedAttempts || call.widened()
 }
 
 // restore sets the author's options again, or an operator's, and finds out how many attempts were given back.
@@ -68,7 +68,7 @@ func (c *Clock) trustServer() {
 	if scheduleToClose == 0 || c.refused {
 		return
 	}
-	c.own.scheduleToClose = c.task.started.Sub(c.task.scheduled) + scheduleToClose
+	c.own.scheduleToClose = c.task.age() + scheduleToClose
 	c.granted.scheduleToClose = c.own.scheduleToClose
 	c.setTimer(time.Now())
 }
