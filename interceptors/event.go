@@ -9,8 +9,8 @@ import (
 	"github.com/compozy/temporal-redis/notifier"
 )
 
-// Three places publish statuses, all through publish: an attempt (below), a workflow (workflow.go and
-// ending.go) and a client (client.go).
+// Statuses are built for an attempt (below), for a call as its workflow sees it (schedule.go), for a run
+// (workflow.go, ending.go), and for what a client does to a run (client.go). All go through publish.
 
 // publish passes a status, with Temporal's workflow id, to the background publisher. An invalid event is
 // logged and dropped, so that publishing never fails the caller.

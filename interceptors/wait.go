@@ -23,8 +23,10 @@ import (
 //	WAITING  slot    the worker's slots are all taken  takeSlot         Pause.HoldFor
 //	WAITING  lock    others have its lock or limit     lock (lock.go)   LockWait
 //
-// Meanwhile its clock is paused, it has no slot, and it sends heartbeats. After that time, or when the worker
-// stops, it is given back (giveback.go). Once the code runs, only its calls of stores wait (storecalls.go).
+// A wait uses none of the attempt's start-to-close time: its activitytask.Clock is paused, and asks the server for
+// more. The attempt also frees its slot, and sends heartbeats. When the limit above is reached, or the worker
+// stops, the worker gives the attempt back to Temporal, which schedules another and does not count this one
+// (giveback.go). needs.go says who may wait. Once the code runs, only its calls of stores wait (storecalls.go).
 
 // waitUntilPrepared calls prepare until that succeeds, fails for a reason that waiting does not help, or the
 // attempt is given back.

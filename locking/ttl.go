@@ -6,7 +6,7 @@ import "time"
 // after each third of the TTL. LockTTL of worker.Options sets the TTL for the plugin, Options.TTL for a Manager,
 // and WithTTL for one lease. With several masters, Options.Quarantine must be at least the longest TTL in use.
 const (
-	// DefaultTTL is the default of Options.TTL.
+	// DefaultTTL is the default of Options.TTL, and of the plugin's LockTTL.
 	DefaultTTL = 30 * time.Second
 	// MinTTL is the shortest accepted TTL.
 	MinTTL = time.Second
@@ -16,8 +16,8 @@ const (
 	renewalsPerTTL = 3
 )
 
-// historyTTL is how long a master keeps the fence and the copy of a lock after the grant or the last renewal.
-// So Lease.Follows can look back over an outage of this length.
+// historyTTL is how long a master remembers a lock's last fence and last holder, from the grant or the last renewal.
+// So Lease.Follows can tell after an outage of this length whether anybody else had the lock.
 const historyTTL = time.Hour
 
 // WithTTL sets the lease's TTL, in whole milliseconds and at least 1 s. A TTL other than

@@ -7,10 +7,12 @@ import (
 
 // To add a field:
 //
-//  1. Declare it in Event, with omitempty. Set it where package interceptors builds the event. It then reaches
-//     subscribers, the JSON of watch and serve, and State.Event.
-//  2. If it is a text or a time, add a line to checkFields in event_validate.go.
-//  3. If it can change while the status stays, add a line to sameState below. Else subscribers miss the change.
+//  1. Declare it in Event, with omitempty. Set it in package interceptors: its event.go builds the events of
+//     attempts, and names the other places. It then reaches subscribers, the JSON of watch and serve, and State.Event.
+//  2. A text or a time needs a line in checkFields (event_validate.go). A pointer or a slice needs a copy in normalize
+//     (event_json.go).
+//  3. If it can change while the status stays, compare it in sameState below and in repeats (interceptors/event.go).
+//     Both drop events that seem to say nothing new.
 //  4. Add it to the table of fields in docs/events.md.
 
 // Event is one entry of a workflow's event log. Its JSON form is stable: later versions may add

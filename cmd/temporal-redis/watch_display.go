@@ -9,7 +9,7 @@ import (
 	"github.com/compozy/temporal-redis/notifier"
 )
 
-// display shows events and the state of the connections; see screen.Screen.
+// display shows events and the state of the connections; see screen.Screen. The columns are in internal/screen/columns.go.
 type display interface {
 	IsTable() bool
 	Past(events ...notifier.Event)

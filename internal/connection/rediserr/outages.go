@@ -5,7 +5,8 @@ package rediserr
 //
 // To make another reply count as an outage:
 //
-//  1. Add a row here: how the reply begins, without "ERR ", and the reason for logs and metrics.
+//  1. Add a row here: how the reply begins, without "ERR ", and the reason for logs and metrics. End a code
+//     with a space, so that "BUSY " does not match BUSYGROUP.
 //  2. Add the whole reply to the table in classify_test.go.
 //  3. Only if no Reason fits: add one to reason.go, and to the table "Reasons" of docs/monitoring.md.
 //
