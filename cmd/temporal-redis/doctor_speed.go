@@ -80,18 +80,18 @@ func (d *doctorCommand) addSpeed(s speed) {
 	}
 }
 
-// measureSpeed measures the second half of the steps of a workflow, and one request.
+// measureSpeed measures one request, and the second half of the steps of a workflow.
 func (d *doctorCommand) measureSpeed(ctx context.Context, c client.Client) (speed, error) {
-	began, err := d.runSteps(ctx, c)
-	if err != nil {
-		return speed{}, err
-	}
-
 	asked := time.Now()
 	if _, err := c.WorkflowService().GetSystemInfo(ctx, &workflowservice.GetSystemInfoRequest{}); err != nil {
 		return speed{}, err
 	}
 	measured := speed{request: time.Since(asked)}
+
+	began, err := d.runSteps(ctx, c) // last, since the stop of its worker may use up ctx
+	if err != nil {
+		return speed{}, err
+	}
 	for i := len(began) / 2; i < len(began); i++ {
 		measured.steps = append(measured.steps, began[i].Sub(began[i-1]))
 	}
