@@ -179,11 +179,20 @@ func (r *reader) read(starting []*Subscription) error {
 	r.deliver(missed.events)
 
 	for _, s := range starting {
-		first := r.hub.resume(r.workflowID, s.begin, v)
-		s.start(first.events)
+		s.start(r.eventsSince(s.begin, v))
 		s.tell(answer{states: r.answer}, r.tracker.tasks)
 	}
 	return nil
+}
+
+// eventsSince returns the events that bring a subscription to the reader's position. If the log is gone, what lies
+// between the two is lost. The gap cannot wait for the next log: a workflow that has ended writes none.
+func (r *reader) eventsSince(begin beginning, v *view) []Event {
+	logIsGone := v.epoch == "" && begin.from.id > 0
+	if logIsGone && begin.from.id != r.at.id {
+		return []Event{r.hub.gap(r.workflowID, v, GapRestarted)}
+	}
+	return r.hub.resume(r.workflowID, begin, v).events
 }
 
 // deliver hands events up to the position to the subscriptions.

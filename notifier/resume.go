@@ -49,9 +49,7 @@ func (h *Hub) resume(workflowID string, begin beginning, v *view) resumption {
 	case gap == "":
 		r.events = slices.DeleteFunc(entries, func(ev Event) bool { return ev.ID <= from.id })
 	default:
-		h.warnOfGap(gap)
-		notice := Event{Kind: KindGap, WorkflowID: workflowID, Epoch: v.epoch, Reason: gap, Time: time.Now().UTC()}
-		r.events = slices.Concat([]Event{notice}, missedStates(v, seen), entries)
+		r.events = slices.Concat([]Event{h.gap(workflowID, v, gap)}, missedStates(v, seen), entries)
 	}
 
 	r.tracker.markEarlierRuns(r.events)
@@ -59,10 +57,12 @@ func (h *Hub) resume(workflowID string, begin beginning, v *view) resumption {
 	return r
 }
 
-func (h *Hub) warnOfGap(reason string) {
+// gap logs that a subscription has missed events, and returns the event that tells it so.
+func (h *Hub) gap(workflowID string, v *view, reason string) Event {
 	h.gapLog.Do(func() {
 		h.tel.Log.Warn("a subscription missed events and got a snapshot", "op", "subscribe", "family", family, "reason", reason)
 	})
+	return Event{Kind: KindGap, WorkflowID: workflowID, Epoch: v.epoch, Reason: reason, Time: time.Now().UTC()}
 }
 
 // statesAndNews returns the entries since a time and, before them, the present states that are older. For the zero

@@ -132,13 +132,19 @@ func (s *Subscription) add(events []Event) {
 // closeIfIdle ends the subscription if that loses no event: it has passed on all that it got, and its reader keeps up
 // with the log. The consumer can still take the events that are in the channel.
 func (s *Subscription) closeIfIdle() {
-	s.mu.Lock()
-	idle := !s.behind && !s.sending && len(s.queue) == 0
-	s.mu.Unlock()
-	if !idle {
+	if !s.isIdle() { // also if it has no reader yet
 		return
 	}
-	if _, failure := s.reader.state(); failure == nil {
+	if _, failure := s.reader.state(); failure != nil {
+		return
+	}
+	if s.isIdle() { // again: the reader may just have recovered, and pushed what it had missed
 		s.Close()
 	}
+}
+
+func (s *Subscription) isIdle() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return !s.behind && !s.sending && len(s.queue) == 0
 }
