@@ -2,6 +2,7 @@ package locking
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"time"
 )
@@ -96,13 +97,26 @@ func (l *quorumLock) restore(ctx context.Context, ttl time.Duration, answered []
 func (l *quorumLock) release(ctx context.Context) error {
 	home := l.home(l.keys)
 	r := l.ask(ctx, func(ctx context.Context, i int) error {
-		wake := l.masters[i] == home
-		return l.onMaster[i].releaseNowOrLater(ctx, wake)
+		if l.masters[i] == home {
+			return l.releaseAtHome(ctx, &l.onMaster[i])
+		}
+		return l.onMaster[i].releaseNowOrLater(ctx, withoutWakeUp)
 	})
 	if r.answered() >= l.majority() && r.refused < l.majority() {
 		return nil // a majority is free, and nothing shows that the lease was lost
 	}
 	return r.err()
+}
+
+// releaseAtHome releases the lock on the master on which its waiters block, and wakes one. It does that also if
+// only other masters have granted the lock.
+func (l *quorumLock) releaseAtHome(ctx context.Context, home *masterLock) error {
+	grantedElsewhere := len(l.masters) > 1 && !home.isGranted()
+	err := home.releaseNowOrLater(ctx, withWakeUp)
+	if grantedElsewhere && errors.Is(err, errGone) {
+		home.sendWakeUp(l.keys.queue, l.keys.place)
+	}
+	return err
 }
 
 // follows compares the votes for both locks. A grant to another holder in between would have changed a majority.

@@ -99,9 +99,6 @@ func (l *masterLock) release(ctx context.Context, wake bool) error {
 		}
 	}
 	if l.granted == nil {
-		if wake { // other masters may have granted the lock, and its waiters block on this one
-			l.sendWakeUp(l.keys.queue, l.keys.place)
-		}
 		return errGone
 	}
 
