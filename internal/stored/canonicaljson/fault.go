@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
-	"iter"
 	"math"
 	"reflect"
 	"slices"
@@ -17,7 +16,7 @@ import (
 
 // Refused explains why v has no JSON: place, Go type and remedy of the first part that
 // encoding/json refuses. It is empty if there is none.
-func Refused(v any) string { return firstFault(part{value: reflect.ValueOf(v)}, refusal) }
+func Refused(v any) string { return check(refusal).firstFault(reflect.ValueOf(v), 0).String() }
 
 // Lost does the same for a part of v that is missing in the JSON that encoding/json made without an
 // error: bytes of a string that are not UTF-8, or the text of an error.
@@ -27,7 +26,7 @@ func Lost(v any, made []byte) string {
 	if !bytes.Contains(made, []byte(`\ufffd`)) && !bytes.Contains(made, []byte(`{}`)) {
 		return ""
 	}
-	return firstFault(part{value: reflect.ValueOf(v)}, loss)
+	return check(loss).firstFault(reflect.ValueOf(v), 0).String()
 }
 
 const (
@@ -36,78 +35,110 @@ const (
 	maxShownKey   = 40   // bytes of a map's key in it
 )
 
-// part is a value, or something inside of it.
-type part struct {
-	value reflect.Value
-	place string // the way to it, like ".tools[2].name"
-	depth int
+// fault is what is wrong with a part of a value.
+type fault struct {
+	place  string // the way to the part, like ".tools[2].name"
+	of     reflect.Type
+	reason string
 }
 
-// firstFault calls check for p and for everything that encoding/json writes for it, except inside of types that
-// marshal themselves. It returns the first answer with its place, or "" if there is none.
-func firstFault(p part, check func(reflect.Value) string) string {
-	if !p.value.IsValid() {
+// String returns "" for nil.
+func (f *fault) String() string {
+	if f == nil {
 		return ""
 	}
-	fault := check(p.value)
-	if p.depth > maxFaultDepth {
-		fault = `contains itself, or has too many levels; leave the field that leads back out, with the tag json:"-"`
-	}
-	if fault != "" {
-		place := cmp.Or(strings.TrimPrefix(p.place, "."), "the value")
-		return fmt.Sprintf("%s (%v) %s", excerpt.Of(place, maxPlace), p.value.Type(), fault)
-	}
-
-	if marshalsItself(p.value.Type()) {
-		return ""
-	}
-	for name, value := range children(p.value) {
-		child := part{value: value, place: p.place + name, depth: p.depth + 1}
-		if found := firstFault(child, check); found != "" {
-			return found
-		}
-	}
-	return ""
+	place := cmp.Or(strings.TrimPrefix(f.place, "."), "the value")
+	return fmt.Sprintf("%s (%v) %s", excerpt.Of(place, maxPlace), f.of, f.reason)
 }
 
-// children yields what encoding/json writes directly inside of v, each with its step in a place.
-func children(v reflect.Value) iter.Seq2[string, reflect.Value] {
-	return func(yield func(string, reflect.Value) bool) {
-		switch v.Kind() {
-		case reflect.Pointer, reflect.Interface:
-			yield("", v.Elem())
-		case reflect.Struct:
-			for field, value := range v.Fields() {
-				if !isEncoded(field) {
-					continue
-				}
-				name, _, _ := strings.Cut(field.Tag.Get("json"), ",")
-				if !yield("."+cmp.Or(name, field.Name), value) {
-					return
-				}
-			}
-		case reflect.Slice, reflect.Array:
-			for i := range v.Len() {
-				if !yield(fmt.Sprintf("[%d]", i), v.Index(i)) {
-					return
-				}
-			}
-		case reflect.Map:
-			for _, key := range sortedKeys(v) {
-				name := "." + shown(key)
-				if !yield(name, key) {
-					return
-				}
-				if !yield(name, v.MapIndex(key)) {
-					return
-				}
-			}
-		}
-	}
+// behind puts a step before the place. So only the way to a fault is formatted, and most values have none.
+func (f *fault) behind(step string) *fault {
+	f.place = step + f.place
+	return f
 }
 
+// check returns why a value is faulty, or "". It does not look inside of the value.
+type check func(reflect.Value) (reason string)
+
+// firstFault checks v and everything that encoding/json writes for it, except inside of types that marshal
+// themselves. It returns nil if it finds no fault.
+func (c check) firstFault(v reflect.Value, depth int) *fault {
+	if !v.IsValid() {
+		return nil
+	}
+	if depth > maxFaultDepth {
+		return &fault{of: v.Type(), reason: `contains itself, or has too many levels; leave the field that leads back out, with the tag json:"-"`}
+	}
+	if reason := c(v); reason != "" {
+		return &fault{of: v.Type(), reason: reason}
+	}
+	if marshalsItself(v.Type()) {
+		return nil
+	}
+
+	switch v.Kind() {
+	case reflect.Pointer, reflect.Interface:
+		return c.firstFault(v.Elem(), depth+1)
+	case reflect.Struct:
+		return c.inFields(v, depth+1)
+	case reflect.Slice, reflect.Array:
+		return c.inElements(v, depth+1)
+	case reflect.Map:
+		return c.inMembers(v, depth+1)
+	}
+	return nil
+}
+
+func (c check) inFields(v reflect.Value, depth int) *fault {
+	for field, value := range v.Fields() {
+		if !isEncoded(field) {
+			continue
+		}
+		if f := c.firstFault(value, depth); f != nil {
+			name, _, _ := strings.Cut(field.Tag.Get("json"), ",")
+			return f.behind("." + cmp.Or(name, field.Name))
+		}
+	}
+	return nil
+}
+
+func (c check) inElements(v reflect.Value, depth int) *fault {
+	if v.Type().Elem() == reflect.TypeFor[byte]() { // they may be a million, and all have a JSON form
+		return nil
+	}
+	for i := range v.Len() {
+		if f := c.firstFault(v.Index(i), depth); f != nil {
+			return f.behind(fmt.Sprintf("[%d]", i))
+		}
+	}
+	return nil
+}
+
+func (c check) inMembers(v reflect.Value, depth int) *fault {
+	for _, key := range sortedKeys(v) {
+		f := c.firstFault(key, depth)
+		if f == nil {
+			f = c.firstFault(v.MapIndex(key), depth)
+		}
+		if f != nil {
+			return f.behind("." + shown(key))
+		}
+	}
+	return nil
+}
+
+// sortedKeys returns the keys of a map in an order that makes each search find the same fault.
 func sortedKeys(v reflect.Value) []reflect.Value {
-	return slices.SortedFunc(v.Seq(), func(a, b reflect.Value) int { return strings.Compare(fmt.Sprint(a), fmt.Sprint(b)) })
+	keys := v.MapKeys()
+	slices.SortFunc(keys, func(a, b reflect.Value) int { return strings.Compare(textOf(a), textOf(b)) })
+	return keys
+}
+
+func textOf(key reflect.Value) string {
+	if key.Kind() == reflect.String {
+		return key.String()
+	}
+	return fmt.Sprint(key)
 }
 
 func shown(key reflect.Value) string { return excerpt.Line(fmt.Sprint(key), maxShownKey) }

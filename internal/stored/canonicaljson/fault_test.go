@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"math"
+	"reflect"
 	"strings"
 	"testing"
 	"time"
@@ -74,5 +75,17 @@ func TestLost_finds_what_is_missing_in_the_JSON(t *testing.T) {
 		if got := Lost(test.value, made); !strings.HasPrefix(got, test.want) || (got == "") != (test.want == "") {
 			t.Errorf("%s: got %q for %s; want %q", name, got, made, test.want)
 		}
+	}
+}
+
+func TestFirstFault_does_not_check_each_byte_of_a_slice(t *testing.T) {
+	t.Parallel()
+	checked := 0
+	count := check(func(reflect.Value) string {
+		checked++
+		return ""
+	})
+	if f := count.firstFault(reflect.ValueOf(make([]byte, 1000)), 0); f != nil || checked != 1 {
+		t.Errorf("got %q after %d checks; want no fault after one", f, checked)
 	}
 }
