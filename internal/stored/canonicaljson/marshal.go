@@ -1,7 +1,9 @@
 package canonicaljson
 
 import (
+	"bytes"
 	"encoding"
+	"encoding/base64"
 	"encoding/json"
 	"reflect"
 )
@@ -19,6 +21,12 @@ func Marshal(v any) ([]byte, error) {
 // map[string]any) becomes a json.Number if a float64 would lose digits of it. And it reads
 // protobuf messages from their own JSON too.
 func Unmarshal(data []byte, v any) error {
+	if to, isBytes := v.(*[]byte); isBytes && to != nil {
+		if decoded, ok := plainBase64(data); ok {
+			*to = decoded
+			return nil
+		}
+	}
 	if string(data) != "null" {
 		if m := targetMessage(v); m != nil {
 			return unmarshalMessage(data, m)
@@ -28,6 +36,18 @@ func Unmarshal(data []byte, v any) error {
 		return unmarshalLongNumbers(data, v)
 	}
 	return json.Unmarshal(data, v)
+}
+
+// plainBase64 decodes a JSON string of base64 without escapes. Large payloads are stored so, and encoding/json
+// takes ten times as long, because it scans the string three times first.
+func plainBase64(data []byte) (decoded []byte, ok bool) {
+	text, opened := bytes.CutPrefix(data, []byte(`"`))
+	text, closed := bytes.CutSuffix(text, []byte(`"`))
+	if !opened || !closed {
+		return nil, false
+	}
+	decoded, err := base64.StdEncoding.AppendDecode([]byte{}, text)
+	return decoded, err == nil
 }
 
 var (

@@ -145,3 +145,18 @@ func TestStore_puts_only_so_much_of_a_workflow_into_history(t *testing.T) {
 		t.Errorf("got %v for another workflow; want a claim with the payload", err)
 	}
 }
+
+// Workers of released versions read what this one stores.
+func TestStore_keeps_a_payload_as_a_config_with_its_bytes_in_base64(t *testing.T) {
+	t.Parallel()
+	d := newDriver(t, redisstate.Options{URL: "redis://" + mini.Start(t).Addr()})
+	claim := storeAndReadBack(t, d, &commonpb.Payload{Data: []byte{0xfb, 0xff, 0xbf, 0xff, 0xff}})
+	store, err := d.storeOf(t.Context(), claim[claimNamespace])
+	if err != nil {
+		t.Fatal(err)
+	}
+	config, err := store.Get(t.Context(), redisstate.ID(claim[claimID]))
+	if want := `"EgX7/7///w=="`; err != nil || string(config.JSON()) != want {
+		t.Errorf("got %s, %v; want %s", config.JSON(), err, want)
+	}
+}

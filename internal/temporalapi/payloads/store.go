@@ -76,7 +76,7 @@ func (d *Driver) write(ctx context.Context, namespace string, raw []byte) (claim
 			return claimOf(namespace, key), nil
 		}
 	}
-	refs, err := store.Set(ctx, redisstate.Entry{ID: key.ID, Value: base64.StdEncoding.EncodeToString(raw)})
+	refs, err := store.Set(ctx, redisstate.Entry{ID: key.ID, Value: binary(raw)})
 	if err != nil {
 		return nil, err
 	}
@@ -84,6 +84,9 @@ func (d *Driver) write(ctx context.Context, namespace string, raw []byte) (claim
 	d.remember(key)
 	return claimOf(namespace, key), nil
 }
+
+// binary is stored as a JSON string in base64. A store takes a plain []byte for JSON.
+type binary []byte
 
 func claimOf(namespace string, key redisstate.Key) map[string]string {
 	return map[string]string{claimID: key.ID, claimDigest: string(key.Digest), claimNamespace: namespace}
