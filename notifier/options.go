@@ -48,6 +48,9 @@ type PublisherOptions struct {
 	// Linger delays events so that those that follow soon share their round trip, at most 1 s. Defaults
 	// to 0.
 	Linger time.Duration
+	// BusyLinger replaces Linger as long as each round trip has events of 4 or more workflow ids, at most
+	// 1 s. A longer wait then saves Redis the most work. Defaults to Linger.
+	BusyLinger time.Duration
 	// Timeout limits one round trip, at least 1 ms. Defaults to 3 s.
 	Timeout time.Duration
 	// DrainTimeout limits Flush and Close if their context has no deadline, at least 1 ms.
@@ -140,6 +143,7 @@ func (o PublisherOptions) validate() error {
 		within("MaxDataBytes", o.MaxDataBytes, 1, 1<<20),
 		within("Concurrency", o.Concurrency, 0, 256),
 		within("Linger", o.Linger, 0, time.Second),
+		within("BusyLinger", o.BusyLinger, 0, time.Second),
 		within("Timeout", o.Timeout, time.Millisecond, maxDuration),
 		within("DrainTimeout", o.DrainTimeout, time.Millisecond, maxDuration),
 	)

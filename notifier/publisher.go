@@ -1,6 +1,7 @@
 package notifier
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -108,12 +109,14 @@ func (p *BackgroundPublisher) checkEvent(ev *Event) error { return ev.check(p.op
 // for each master, so that one which is away delays no other.
 func (p *BackgroundPublisher) send(l *line) {
 	var retry backoff.Backoff
+	busy := false
 	for p.ctx.Err() == nil {
-		p.linger(l)
+		p.linger(l, busy)
 		batches := p.queue.take(l)
 		if len(batches) == 0 {
 			return
 		}
+		busy = len(batches) >= busyWorkflows
 		kept, outage := p.deliver(batches)
 		p.queue.setOutage(l, outage)
 		if outage == nil {
@@ -124,13 +127,20 @@ func (p *BackgroundPublisher) send(l *line) {
 	}
 }
 
+// busyWorkflows is the number of workflow ids in a round trip from which the next one waits for BusyLinger.
+const busyWorkflows = 4
+
 // linger waits for events that can share the next round trip.
-func (p *BackgroundPublisher) linger(l *line) {
-	if p.options.Linger == 0 {
+func (p *BackgroundPublisher) linger(l *line, busy bool) {
+	wait := p.options.Linger
+	if busy {
+		wait = cmp.Or(p.options.BusyLinger, wait)
+	}
+	if wait == 0 {
 		return
 	}
 	select {
-	case <-time.After(p.options.Linger):
+	case <-time.After(wait):
 	case <-l.urgent:
 	case <-p.ctx.Done():
 	}

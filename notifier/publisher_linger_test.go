@@ -1,6 +1,8 @@
 package notifier
 
 import (
+	"slices"
+	"strconv"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -26,4 +28,46 @@ func TestPublisher_sends_the_events_of_a_short_task_in_one_batch(t *testing.T) {
 			t.Fatal(err)
 		}
 	})
+}
+
+func TestPublisher_waits_longer_only_while_many_workflows_publish(t *testing.T) {
+	t.Parallel()
+	const linger, busyLinger = 10 * time.Millisecond, 50 * time.Millisecond
+	for name, test := range map[string]struct {
+		options   PublisherOptions
+		workflows int
+		wait      time.Duration // after their round trip
+	}{
+		"few workflows":        {PublisherOptions{Linger: linger, BusyLinger: busyLinger}, 3, linger},
+		"many workflows":       {PublisherOptions{Linger: linger, BusyLinger: busyLinger}, 4, busyLinger},
+		"without a BusyLinger": {PublisherOptions{Linger: linger}, 4, linger},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				s, start := newTestSink(), time.Now()
+				p := testPublisher(t, s, test.options)
+				for w := range test.workflows {
+					mustPublish(t, p, status(strconv.Itoa(w), "a", 1, StatusRunning))
+				}
+				for _, wait := range []time.Duration{linger, test.wait} { // two round trips of one workflow follow
+					<-time.After(wait)
+					synctest.Wait()
+					mustPublish(t, p, progress("0", "a"))
+				}
+				<-time.After(time.Second)
+				if err := p.Close(t.Context()); err != nil {
+					t.Fatal(err)
+				}
+
+				var got []time.Duration
+				for _, at := range slices.Compact(s.appends) {
+					got = append(got, at.Sub(start))
+				}
+				if want := []time.Duration{linger, linger + test.wait, linger + test.wait + linger}; !slices.Equal(got, want) {
+					t.Errorf("got round trips after %v; want %v", got, want)
+				}
+			})
+		})
+	}
 }

@@ -105,10 +105,10 @@ type Options struct {
 	// WorkflowID maps Temporal's workflow id to the id under which events are published. Defaults
 	// to the workflow id itself.
 	WorkflowID func(temporalWorkflowID string) string
-	// Events limits the status events: MaxDataBytes, LogLength, SnapshotTasks, Retention, Buffer
-	// and Linger. The plugin itself sets Namespace, ChannelPrefix, Sharded, DrainTimeout, Logger,
-	// Registerer and TracerProvider. Defaults to the defaults of notifier.PublisherOptions, and a
-	// Linger of 25 ms.
+	// Events limits the status events: MaxDataBytes, LogLength, SnapshotTasks, Retention, Buffer,
+	// Linger and BusyLinger. The plugin itself sets Namespace, ChannelPrefix, Sharded, DrainTimeout,
+	// Logger, Registerer and TracerProvider. Defaults to the defaults of notifier.PublisherOptions;
+	// without a Linger, that is 25 ms and BusyLinger 75 ms.
 	Events notifier.PublisherOptions
 	// ChannelPrefix is put before workflow:<id> in channel names. Defaults to none.
 	ChannelPrefix string
@@ -163,9 +163,12 @@ const (
 	DefaultWorkflowPollers = 16
 )
 
-// defaultLinger is the default of Events.Linger. It saves short activities a round trip, and people
-// who watch do not notice the delay.
-const defaultLinger = 25 * time.Millisecond
+// Defaults of Events.Linger and Events.BusyLinger. With them an event reaches a screen within 50 ms, and that
+// of a busy worker within 200 ms.
+const (
+	defaultLinger     = 25 * time.Millisecond
+	defaultBusyLinger = 75 * time.Millisecond
+)
 
 func (o Options) withDefaults() Options {
 	if o.Environment == nil {
@@ -176,7 +179,10 @@ func (o Options) withDefaults() Options {
 	o.ExternalPayloads.TTL = cmp.Or(o.ExternalPayloads.TTL, DefaultPayloadTTL)
 	o.LockTTL = cmp.Or(o.LockTTL, locking.DefaultTTL)
 	o.LockRenewEvery = cmp.Or(o.LockRenewEvery, o.LockTTL/3)
-	o.Events.Linger = cmp.Or(o.Events.Linger, defaultLinger)
+	if o.Events.Linger == 0 { // one that is set also holds while the worker is busy
+		o.Events.Linger = defaultLinger
+		o.Events.BusyLinger = cmp.Or(o.Events.BusyLinger, defaultBusyLinger)
+	}
 	o.StartTimeout = cmp.Or(o.StartTimeout, DefaultStartTimeout)
 	o.DrainTimeout = cmp.Or(o.DrainTimeout, DefaultDrainTimeout)
 	o.FlushTimeout = cmp.Or(o.FlushTimeout, DefaultFlushTimeout)
