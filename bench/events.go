@@ -39,47 +39,12 @@ func eventRows() []harness.Row {
 			How: "p99 in ms from publish to subscriber, single events: the plugin's publisher, which waits for more; Append, which does not",
 			Run: runEventDelay,
 		},
+		{
+			Key: "event_delay_load", Target: harness.AtMost(200),
+			How: "p99 in ms from a status to its subscriber, for the workflows of `load`: 20 at once; one alone",
+			Run: runEventDelayAtLoad,
+		},
 	}
-}
-
-func runEventDelay(ctx context.Context, env *harness.Env) (harness.Outcome, error) {
-	plugin, err := newPlugin(ctx, env)
-	if err != nil {
-		return harness.Outcome{}, err
-	}
-	publisher, err := plugin.Publisher(ctx)
-	if err != nil {
-		return harness.Outcome{}, err
-	}
-	hub, err := plugin.Subscriber(ctx)
-	if err != nil {
-		return harness.Outcome{}, err
-	}
-	subscription, err := hub.Subscribe(ctx, "bench")
-	if err != nil {
-		return harness.Outcome{}, err
-	}
-	env.OnClose(subscription.Close)
-	event := notifier.Event{Kind: notifier.KindProgress, WorkflowID: "bench", TaskID: "task", Attempt: 1}
-	receive := func(publishErr error) error {
-		if publishErr != nil {
-			return publishErr
-		}
-		<-subscription.Events()
-		return subscription.Err()
-	}
-	published := func(context.Context, int) error { return receive(publisher.Publish(event)) }
-	appended := func(ctx context.Context, _ int) error {
-		_, err := publisher.Append(ctx, event)
-		return receive(err)
-	}
-	rounds, err := harness.Plan{Slices: 1, Samples: 100}.Compare(ctx, env, published, appended)
-	if err != nil {
-		return harness.Outcome{}, err
-	}
-	outcome := harness.LatencyP99(rounds)
-	outcome.Value = outcome.Ours / 1000
-	return outcome, nil
 }
 
 // delivery compares how events and plain messages reach all subscribers.

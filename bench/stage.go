@@ -112,9 +112,12 @@ func (s *stage) start(env *harness.Env, setup setup) (side, error) {
 	return side{client: c, queue: setup.queue, plugin: setup.plugin}, nil
 }
 
+// workflowID makes an id that the other side does not use.
+func (s side) workflowID(id string) string { return s.queue + "-" + id }
+
 // start starts a workflow.
 func (s side) start(ctx context.Context, id string, workflow, input any) (client.WorkflowRun, error) {
-	return s.client.ExecuteWorkflow(ctx, client.StartWorkflowOptions{ID: s.queue + "-" + id, TaskQueue: s.queue}, workflow, input)
+	return s.client.ExecuteWorkflow(ctx, client.StartWorkflowOptions{ID: s.workflowID(id), TaskQueue: s.queue}, workflow, input)
 }
 
 // run runs a workflow to its end.

@@ -69,7 +69,7 @@ func register(w sdkworker.Worker) {
 			return nil
 		},
 		"step": func(_ context.Context) error {
-			<-time.After(50 * time.Millisecond)
+			<-time.After(250 * time.Millisecond) // at low load: the browser has drawn one step before the next begins
 			return nil
 		},
 	} {
