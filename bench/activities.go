@@ -34,7 +34,7 @@ func activityRows() []harness.Row {
 			Run: stepping{ours: byReference, theirs: byArgument}.throughput,
 		},
 		{
-			Key: "load_config_gzip",
+			Key: "load_config_gzip", Target: harness.AtLeast(1.25),
 			How: "the same, but the worker without the plugin compresses its requests, as the SDK does by default",
 			Run: stepping{ours: byReference, theirs: byArgument, theirsCompresses: true}.throughput,
 		},
