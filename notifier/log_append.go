@@ -2,7 +2,6 @@ package notifier
 
 import (
 	"context"
-	_ "embed"
 	"math/rand/v2"
 	"slices"
 	"strconv"
@@ -12,8 +11,74 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-//go:embed log_append.lua
-var appendScript string
+// appendScript appends events to the log, updates the snapshot, and publishes the events, each with its id. It
+// returns the last id, the number of tasks in the snapshot, and 1 if a run begins or the time to live was
+// extended.
+//
+// Redis does not undo a script that ends with an error. So the script can check first whether the user may run
+// its commands, and it publishes last: Redis allows PUBLISH also while it refuses writes. Commands that older
+// versions did not need go through pcall for the same reason.
+// It extends the time to live of a key when less than the retention is left, so also when the key is new.
+//
+//	KEYS: counter of ids, epoch, log, snapshot, details
+//	ARGV: publish or spublish, channel, time in µs and epoch for a new log, length of the log,
+//	      retention and time to live in ms, whether to check permissions, and for each event: its body, run id,
+//	      score ("p" for progress, "" to leave the snapshot as it is) and task key
+const appendScript = `
+local call = redis.call
+local function id(n)
+	return string.format('%.0f', n)
+end
+
+if ARGV[8] == '1' and redis.acl_check_cmd then
+	local needed = {incrby = KEYS[1], rpush = KEYS[3], ltrim = KEYS[3], zadd = KEYS[4], zcard = KEYS[4],
+		hset = KEYS[5], hdel = KEYS[5], setnx = KEYS[2], pexpire = KEYS[1], [ARGV[1]] = ARGV[2]}
+	for command, name in pairs(needed) do
+		if not redis.acl_check_cmd(command, name, '') then
+			return redis.error_reply('NOPERM this user may not run ' .. command .. ' on the keys or channels of events')
+		end
+	end
+end
+
+local count, known = (#ARGV - 8) / 4, call('GET', KEYS[1])
+local before = tonumber(known or ARGV[3])
+call('INCRBY', KEYS[1], known and count or id(before + count))
+call('SETNX', KEYS[2], ARGV[4])
+local begun, bodies, last = false, {}, nil
+for i = 1, count do
+	local body, run, score, task = unpack(ARGV, 4 * i + 5, 4 * i + 8)
+	bodies[i] = body
+	if run ~= last then
+		begun, last = redis.pcall('HSETNX', KEYS[5], 'r:' .. run, id(before + i)) ~= 0 or begun, run
+	end
+	if score == 'p' then
+		call('HSET', KEYS[5], 'p:' .. task, body)
+	elseif score ~= '' then
+		local old = tonumber(redis.pcall('ZMSCORE', KEYS[4], task)[1] or 0)
+		if old < tonumber(score) then
+			call('ZADD', KEYS[4], 'GT', score, task)
+			call('HDEL', KEYS[5], id(old) .. ':' .. task, 'p:' .. task)
+		end
+		if old <= tonumber(score) then
+			call('HSET', KEYS[5], score .. ':' .. task, body)
+		end
+	end
+end
+if call('RPUSH', KEYS[3], unpack(bodies)) > tonumber(ARGV[5]) then
+	call('LTRIM', KEYS[3], '-' .. ARGV[5], -1)
+end
+for _, key in ipairs(KEYS) do
+	local left = redis.pcall('PTTL', key)
+	if type(left) ~= 'number' or left < tonumber(ARGV[6]) and left ~= -2 then
+		call('PEXPIRE', key, ARGV[7])
+		begun = true
+	end
+end
+local tasks = call('ZCARD', KEYS[4])
+for i = 1, count do
+	call(ARGV[1], ARGV[2], '{"id":' .. id(before + i) .. ',' .. string.sub(bodies[i], 2))
+end
+return {before + count, tasks, begun and 1 or 0}`
 
 var appendDigest = redis.NewScript(appendScript).Hash()
 
@@ -59,7 +124,7 @@ func (l *eventLog) append(ctx context.Context, batches []*batch) []appended {
 		lastID, tasks, begun := reply[0], reply[1], reply[2]
 		results[i] = appended{lastID: lastID, begun: begun == 1}
 		if tasks > int64(l.tasks) {
-			_ = l.prune(ctx, batches[i].workflowID) // the append of the next new task tries again
+			_ = l.prune(ctx, batches[i].workflowID) // the next append tries again
 		}
 	}
 	l.permitted.Store(allSucceeded)
