@@ -71,3 +71,20 @@ func TestPublisher_waits_longer_only_while_many_workflows_publish(t *testing.T) 
 		})
 	}
 }
+
+func TestPublisher_does_not_linger_until_a_small_buffer_is_full(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const events = 100
+		s := newTestSink()
+		p := testPublisher(t, s, PublisherOptions{Buffer: 16, Linger: time.Second})
+		for range events {
+			mustPublish(t, p, progress("w", "a"))
+			<-time.After(time.Millisecond)
+		}
+		if err := p.Close(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		expect(t, s.appended(t, "w"), slices.Repeat([]string{"a progress"}, events))
+	})
+}

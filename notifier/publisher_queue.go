@@ -86,7 +86,7 @@ func (q *queue) put(ev Event) error {
 	q.number++
 	b.waiting = append(b.waiting, &entry{Event: ev, Source: q.source, Number: q.number})
 	q.addToDepth(1)
-	if q.depth >= maxTaken {
+	if q.depth >= min(maxTaken, q.capacity/2) { // to wait longer would save no round trip, or drop events
 		signal(b.line.urgent)
 	}
 	if q.depth > q.capacity {

@@ -107,8 +107,8 @@ type Options struct {
 	WorkflowID func(temporalWorkflowID string) string
 	// Events limits the status events: MaxDataBytes, LogLength, SnapshotTasks, Retention, Buffer,
 	// Linger and BusyLinger. The plugin itself sets Namespace, ChannelPrefix, Sharded, DrainTimeout,
-	// Logger, Registerer and TracerProvider. Defaults to the defaults of notifier.PublisherOptions;
-	// without a Linger, that is 25 ms and BusyLinger 75 ms.
+	// Logger, Registerer and TracerProvider. Defaults to the defaults of notifier.PublisherOptions,
+	// except that a Linger of 0 means 25 ms, and BusyLinger then defaults to 75 ms.
 	Events notifier.PublisherOptions
 	// ChannelPrefix is put before workflow:<id> in channel names. Defaults to none.
 	ChannelPrefix string
@@ -163,8 +163,8 @@ const (
 	DefaultWorkflowPollers = 16
 )
 
-// Defaults of Events.Linger and Events.BusyLinger. With them an event reaches a screen within 50 ms, and that
-// of a busy worker within 200 ms.
+// Defaults of Events.Linger and Events.BusyLinger. An event should reach a screen within 50 ms, and that of
+// a busy worker within 200 ms.
 const (
 	defaultLinger     = 25 * time.Millisecond
 	defaultBusyLinger = 75 * time.Millisecond

@@ -85,7 +85,7 @@ func (d *Driver) write(ctx context.Context, namespace string, raw []byte) (claim
 	return claimOf(namespace, key), nil
 }
 
-// binary is stored as a JSON string in base64. A store takes a plain []byte for JSON.
+// binary is stored as a JSON string in base64. A store would treat a plain []byte as JSON text.
 type binary []byte
 
 func claimOf(namespace string, key redisstate.Key) map[string]string {
