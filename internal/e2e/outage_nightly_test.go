@@ -348,9 +348,9 @@ func commands(ctx context.Context, t *testing.T, control *redis.Client) int {
 }
 
 // Activities would wait in the task queue for longer than their time-outs allow, if those that wait for Redis
-// kept their slots.
+// kept their slots. The test is not parallel: the server has to hand out 60 activities a second, and beside other
+// tests under the race detector it managed 35.
 func TestFullTaskQueueOutlastsAnOutage(t *testing.T) {
-	t.Parallel()
 	const n, slots = 300, 10
 	const toStart = 5 * time.Second
 	ctx := testContext(t)
