@@ -17,7 +17,8 @@ import (
 //
 // Redis does not undo a script that ends with an error. So the script can check first whether the user may run
 // its commands, and it publishes last: Redis allows PUBLISH also while it refuses writes. Commands that older
-// versions did not need go through pcall for the same reason.
+// versions did not need go through pcall for the same reason. Only a definite denial stops the append: if the
+// check itself fails, the real commands decide. Redis 8.8 requires the right number of arguments in that check.
 // It extends the time to live of a key when less than the retention is left, so also when the key is new.
 //
 //	KEYS: counter of ids, epoch, log, snapshot, details
@@ -31,11 +32,14 @@ local function id(n)
 end
 
 if ARGV[8] == '1' and redis.acl_check_cmd then
-	local needed = {incrby = KEYS[1], rpush = KEYS[3], ltrim = KEYS[3], zadd = KEYS[4], zcard = KEYS[4],
-		hset = KEYS[5], hdel = KEYS[5], setnx = KEYS[2], pexpire = KEYS[1], [ARGV[1]] = ARGV[2]}
-	for command, name in pairs(needed) do
-		if not redis.acl_check_cmd(command, name, '') then
-			return redis.error_reply('NOPERM this user may not run ' .. command .. ' on the keys or channels of events')
+	local needed = {
+		{'incrby', KEYS[1], '1'}, {'pexpire', KEYS[1], '1'}, {'setnx', KEYS[2], ''},
+		{'rpush', KEYS[3], ''}, {'ltrim', KEYS[3], '0', '-1'}, {'zadd', KEYS[4], '1', ''}, {'zcard', KEYS[4]},
+		{'hset', KEYS[5], '', ''}, {'hdel', KEYS[5], ''}, {ARGV[1], ARGV[2], ''}}
+	for _, command in ipairs(needed) do
+		local answered, allowed = pcall(redis.acl_check_cmd, unpack(command))
+		if answered and not allowed then
+			return redis.error_reply('NOPERM this user may not run ' .. command[1] .. ' on the keys or channels of events')
 		end
 	end
 end
