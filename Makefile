@@ -132,7 +132,7 @@ race cold: export CGO_ENABLED := 1
 .PHONY: nightly
 nightly: ## everything else, an hour: races, all set-ups of Redis, long outages, fuzzing (SEED=n repeats one)
 	@echo "SEED=$(SEED)"
-	@$(STAGES) -k deps-test deps-race deps-alerts deps-browser race cold failover fuzz imports alerts server-settings setup-matrix
+	@$(STAGES) -k deps-test deps-race deps-alerts deps-browser race cold versions failover fuzz imports alerts server-settings setup-matrix
 
 .PHONY: race
 race: export TEMPORAL_DEBUG := 1
@@ -144,6 +144,15 @@ race: prerequisites ## all tests under the race detector, also on other deployme
 cold: export TEMPORAL_REDIS_TEST_STICKY := 0
 cold: prerequisites ## tests with workflows again, without Temporal's sticky cache
 	@$(SERVERS) go test -count=1 -tags integration,nightly -parallel 4 ./internal/e2e ./worker
+
+# NEWEST_REDIS, NEWEST_VALKEY and NEWEST_TEMPORAL are paths of programs to use instead of conda-forge's.
+PACKAGES ?=
+.PHONY: versions
+versions: export TEMPORAL_DEBUG := 1
+versions: prerequisites ## the tests on the newest Redis, Valkey and Temporal, from conda-forge by micromamba (PACKAGES=./locking)
+	@scripts/deps.sh postgresql
+	@mkdir -p .build && go build -o .build/testservers ./internal/testinfra/testservers
+	@$(BOUND) scripts/versions.sh $(PACKAGES)
 
 REPEAT ?= 1
 .PHONY: failover

@@ -43,22 +43,36 @@ func Root() (string, error) {
 // usable matches the version of CLIs whose server is 1.29 or newer.
 var usable = regexp.MustCompile(`\(Server 1\.(29|[3-9]\d)\.`)
 
-// Locate returns the path of a Temporal CLI whose server is 1.29 or newer: that in root/bin, else
-// that on PATH. The error names the remedy.
+// ProgramEnv is the variable with the path of a Temporal CLI to use instead of any other.
+const ProgramEnv = "TEMPORAL_REDIS_TEST_TEMPORAL_CLI"
+
+// Locate returns the path of a Temporal CLI whose server is 1.29 or newer: that of ProgramEnv, else that in
+// root/bin, else that on PATH. The error names the remedy.
 func Locate(ctx context.Context, root string) (string, error) {
+	if chosen := os.Getenv(ProgramEnv); chosen != "" {
+		if !isUsable(ctx, chosen) {
+			return "", fmt.Errorf("devserver: %s is no Temporal CLI with a server of version 1.29 or newer: correct or unset %s", chosen, ProgramEnv)
+		}
+		return filepath.Abs(chosen)
+	}
+
 	candidates := []string{filepath.Join(root, "bin", "temporal")}
 	if path, err := exec.LookPath("temporal"); err == nil {
 		candidates = append(candidates, path)
 	}
 	for _, path := range candidates {
-		cmd := exec.CommandContext(ctx, path, "--version")
-		cmd.Env = environ()
-		version, err := cmd.Output()
-		if err == nil && usable.Match(version) {
+		if isUsable(ctx, path) {
 			return filepath.Abs(path)
 		}
 	}
 	return "", errors.New("devserver: no Temporal CLI with a server of version 1.29 or newer in bin/ or on PATH: run `make deps-demo`")
+}
+
+func isUsable(ctx context.Context, program string) bool {
+	cmd := exec.CommandContext(ctx, program, "--version")
+	cmd.Env = environ()
+	version, err := cmd.Output()
+	return err == nil && usable.Match(version)
 }
 
 // environ returns the environment for the CLI, without the user's configuration of Temporal.
