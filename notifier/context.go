@@ -15,6 +15,10 @@ func NewContext(ctx context.Context, p Publisher) context.Context {
 }
 
 // FromContext returns the publisher of the running activity. ok is false if ctx has none.
+//
+// That publisher limits the rate of progress events (KindProgress) to one per task in 100 ms. It sends the first
+// immediately, and then the latest of each interval. It drops the others, and Publish returns nil for them. So let
+// each progress event carry the whole state, not a change. Events of other kinds are not limited.
 func FromContext(ctx context.Context) (p Publisher, ok bool) {
 	p, ok = ctx.Value(publisherKey).(Publisher)
 	return p, ok && p != nil
