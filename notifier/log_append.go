@@ -13,7 +13,10 @@ import (
 
 // appendScript appends events to the log, updates the snapshot, and publishes the events, each with its id. It
 // returns the last id, the number of tasks in the snapshot, and 1 if a run begins or the time to live was
-// extended.
+// extended. In that case it also returns the number of fields in the details, otherwise 0.
+//
+// It stores progress only for tasks in the snapshot. No reader would see other progress, since the first status
+// of a task deletes it.
 //
 // Redis does not undo a script that ends with an error. So the script can check first whether the user may run
 // its commands, and it publishes last: Redis allows PUBLISH also while it refuses writes. Commands that older
@@ -56,7 +59,9 @@ for i = 1, count do
 		begun, last = redis.pcall('HSETNX', KEYS[5], 'r:' .. run, id(before + i)) ~= 0 or begun, run
 	end
 	if score == 'p' then
-		call('HSET', KEYS[5], 'p:' .. task, body)
+		if redis.pcall('ZMSCORE', KEYS[4], task)[1] ~= false then
+			call('HSET', KEYS[5], 'p:' .. task, body)
+		end
 	elseif score ~= '' then
 		local old = tonumber(redis.pcall('ZMSCORE', KEYS[4], task)[1] or 0)
 		if old < tonumber(score) then
@@ -79,10 +84,11 @@ for _, key in ipairs(KEYS) do
 	end
 end
 local tasks = call('ZCARD', KEYS[4])
+local fields = begun and redis.pcall('HLEN', KEYS[5])
 for i = 1, count do
 	call(ARGV[1], ARGV[2], '{"id":' .. id(before + i) .. ',' .. string.sub(bodies[i], 2))
 end
-return {before + count, tasks, begun and 1 or 0}`
+return {before + count, tasks, begun and 1 or 0, type(fields) == 'number' and fields or 0}`
 
 var appendDigest = redis.NewScript(appendScript).Hash()
 
@@ -125,9 +131,9 @@ func (l *eventLog) append(ctx context.Context, batches []*batch) []appended {
 			allSucceeded = false
 			continue
 		}
-		lastID, tasks, begun := reply[0], reply[1], reply[2]
+		lastID, tasks, begun, fields := reply[0], reply[1], reply[2], reply[3]
 		results[i] = appended{lastID: lastID, begun: begun == 1}
-		if tasks > int64(l.tasks) {
+		if l.needsPruning(tasks, fields) {
 			_ = l.prune(ctx, batches[i].workflowID) // the next append tries again
 		}
 	}

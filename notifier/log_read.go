@@ -11,6 +11,9 @@ import (
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
 )
 
+// progressField is the prefix of the fields in the details hash that hold the last progress of a task.
+const progressField = "p:"
+
 // view is the content of a log at one moment.
 type view struct {
 	epoch   string            // "" when there is no log
@@ -94,8 +97,7 @@ func (v *view) addStates(scores []redis.Z) {
 	for _, z := range scores {
 		task := fmt.Sprint(z.Member)
 		statusField := strconv.FormatInt(int64(z.Score), 10) + ":" + task
-		progressField := "p:" + task
-		for _, field := range []string{statusField, progressField} {
+		for _, field := range []string{statusField, progressField + task} {
 			body, found := v.details[field]
 			if !found || inLog[body] {
 				continue

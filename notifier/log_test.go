@@ -50,6 +50,38 @@ func TestLog_limits_its_size(t *testing.T) {
 	}
 }
 
+func TestLog_limits_the_details_of_tasks_and_runs_without_statuses(t *testing.T) {
+	t.Parallel()
+	server, client := embedded(t)
+	p := openPublisher(t, client, PublisherOptions{SnapshotTasks: 16})
+	k := eventKeys(t, "w")
+	wantFields := func(after string, most int) {
+		t.Helper()
+		mustFlush(t, p)
+		fields, _ := server.HKeys(k.Details)
+		if len(fields) > most || server.HGet(k.Details, "p:r/running") == "" {
+			t.Errorf("after %s: got the fields %q; want at most %d, with the progress of the running task", after, fields, most)
+		}
+	}
+
+	mustPublish(t, p, status("w", "running", 1, StatusRunning), progress("w", "running"))
+	for i := range 100 {
+		mustPublish(t, p, progress("w", fmt.Sprint(i)))
+	}
+	wantFields("progress of 100 tasks", 3)
+
+	for i := range 100 {
+		server.HSet(k.Details, fmt.Sprint("p:r/", i), "{}")
+	}
+	mustPublish(t, p, ofRun("next", progress("w", "a")))
+	wantFields("progress that an earlier release stored", 4)
+
+	for i := range 100 {
+		mustPublish(t, p, ofRun(fmt.Sprint("run ", i), progress("w", "a")))
+	}
+	wantFields("100 runs", 3*16)
+}
+
 // Not every event extends the time to live of the log.
 func TestLog_is_kept_for_the_retention_after_its_last_event(t *testing.T) {
 	t.Parallel()
