@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -19,6 +20,11 @@ const (
 	// those without an open subscription are forgotten, and their last events may be
 	// delivered again if their ids are used again.
 	maxWorkflows = 10_000
+	// maxBusy limits the memory that a stalled consumer costs. While so many workflow ids have events in memory for
+	// the consumer, further ids are postponed: their events wait in Redis.
+	maxBusy = 1000
+	// maxPostponed limits the number of postponed workflow ids. Further ones are skipped, and reported as a gap.
+	maxPostponed = 100_000
 )
 
 // All is a subscription to all workflow ids. It is safe for concurrent use. Use Hub.SubscribeAll to
@@ -32,16 +38,20 @@ type All struct {
 	began    time.Time
 	begun    chan struct{}  // closed after the first listing
 	running  sync.WaitGroup // one goroutine for each open subscription to a workflow id
+	busy     atomic.Int64   // how many of these read their first events, or wait for the consumer
+	maxBusy  int64          // the constant of that name; tests lower it
 
 	// Only the goroutine of run uses these.
 	listed    time.Time            // when the last listing began
 	workflows map[string]*followed // by workflow id
+	postponed postponedIDs
 }
 
 // followed is a workflow id that has, or had, a subscription of its own.
 type followed struct {
 	subscription *Subscription
-	since        time.Time     // when the subscription began
+	since        time.Time // when the subscription began
+	wasPostponed bool
 	ended        chan struct{} // closed when forward has returned
 	at           position      // of the last event that was delivered; forward owns it until ended is closed
 }
@@ -53,8 +63,12 @@ func (w *followed) isOpen() bool { return w.subscription.ctx.Err() == nil }
 // is new if its Event.Time is after the call, so if a publisher's clock is slow, the first status
 // of a new workflow may arrive as part of a snapshot.
 //
-// A slow consumer gets all events, or a gap. But Redis lists an ended workflow for 15 minutes only, so a
-// subscription that is cut off from Redis for longer misses, without a gap, workflows that begin and end meanwhile.
+// A slow consumer gets all events, or a gap. Once the events of 1,000 workflow ids wait for it, those of further
+// ids wait in Redis, within PublisherOptions.Retention. Each of these ids then starts with its whole log instead of a
+// snapshot. Beyond 100,000 such ids, workflows are skipped, and a gap without a WorkflowID reports that.
+//
+// Redis lists an ended workflow for 15 minutes only, so a subscription that is cut off from Redis for longer
+// misses, without a gap, workflows that begin and end meanwhile.
 //
 // Each workflow id costs one more read of its log in Redis, so use SubscribeAll for hundreds of
 // workflows, and Hub.Overview for thousands. opts are those of Subscribe except After. The errors
@@ -80,7 +94,9 @@ func newAll(ctx context.Context, h *Hub, settings subscribeSettings, began time.
 		settings:  settings,
 		began:     began,
 		begun:     make(chan struct{}),
+		maxBusy:   maxBusy,
 		workflows: make(map[string]*followed),
+		postponed: postponedIDs{limit: maxPostponed, has: make(map[string]bool)},
 	}
 	a.ids = newFollower(a.ctx, h)
 	return a
@@ -102,6 +118,8 @@ func (a *All) run() {
 
 // update acts on the mail. It returns why the index cannot be followed.
 func (a *All) update(m mail) error {
+	a.followPostponed()
+
 	err := m.lost
 	// The follower's timer does not fire while messages come.
 	overdue := len(m.messages) > 0 && time.Since(a.listed) > a.hub.listEvery
@@ -151,45 +169,122 @@ func (a *All) list() error {
 	return nil
 }
 
-// follow opens a subscription to a workflow id, unless one is open. It begins after the last event of an earlier
-// one.
+// follow opens a subscription to a workflow id unless one is open, or postpones that. The first listing is not
+// postponed, since its workflows start with a snapshot; maxWorkflows limits it.
 func (a *All) follow(id string) {
-	before := a.workflows[id]
-	if before != nil && before.isOpen() {
+	if w := a.workflows[id]; w != nil && w.isOpen() {
 		return
 	}
+	mustWait := len(a.postponed.queue) > 0 || a.busy.Load() >= a.maxBusy
+	if mustWait && !a.listed.IsZero() {
+		a.postponed.push(id)
+		return
+	}
+	a.open(id, &followed{})
+}
+
+// followPostponed opens subscriptions to postponed workflow ids, as far as the consumer has caught up.
+func (a *All) followPostponed() {
+	for len(a.postponed.queue) > 0 && a.busy.Load() < a.maxBusy {
+		id := a.postponed.pop()
+		if id != skippedIDs {
+			a.open(id, &followed{wasPostponed: true})
+			continue
+		}
+		a.busy.Add(1)
+		a.running.Go(func() {
+			defer a.leaveBusy()
+			_ = a.send(a.hub.gap("", new(view), GapTrimmed)) // fails only if the subscription has ended
+		})
+	}
+}
+
+// leaveBusy ends a count in busy, and wakes run if postponed workflow ids can be followed again.
+func (a *All) leaveBusy() {
+	if a.busy.Add(-1) == a.maxBusy-1 {
+		signal(a.ids.wake)
+	}
+}
+
+// open opens the subscription of w to a workflow id. It starts after the last event of an earlier one.
+func (a *All) open(id string, w *followed) {
+	before := a.workflows[id]
 	if len(a.workflows) >= maxWorkflows {
 		maps.DeleteFunc(a.workflows, func(_ string, w *followed) bool { return !w.isOpen() })
 	}
 
-	s := newSubscription(a.hub.newStream(a.ctx), a.settings)
-	w := &followed{subscription: s, since: time.Now(), ended: make(chan struct{})}
+	w.subscription = newSubscription(a.hub.newStream(a.ctx), a.settings)
+	w.since = time.Now()
+	w.ended = make(chan struct{})
 	a.workflows[id] = w
+	a.busy.Add(1)
 	a.running.Go(func() {
 		defer close(w.ended)
 		if before != nil {
 			<-before.ended // it may still have events for the consumer
 			w.at = before.at
 		}
-		a.forward(id, w)
+		err := a.join(id, w)
+		a.leaveBusy()
+		if err == nil {
+			a.forward(w)
+		}
 	})
 }
 
-// forward passes the events of a workflow id to the consumer, until its subscription ends.
-func (a *All) forward(id string, w *followed) {
+// join starts the subscription to a workflow id, and waits until it has its first events or has ended.
+func (a *All) join(id string, w *followed) error {
 	s := w.subscription
-	if w.at != (position{}) {
+	// A postponed id may have outgrown its log meanwhile. Only a start at a position reports that as a gap.
+	if w.at != (position{}) || w.wasPostponed {
 		s.begin = beginning{at: atPosition, from: w.at}
 	}
 	if err := a.hub.join(s, id, a.settings.source); err != nil {
-		return
+		return err
 	}
-	for ev := range s.Events() {
-		if err := a.send(ev); err != nil {
-			continue // until the subscription has ended too
-		}
-		if ev.ID > 0 {
+	select {
+	case <-s.begun:
+	case <-s.ctx.Done():
+	}
+	return nil
+}
+
+// forward passes the events of a workflow id to the consumer, until its subscription ends.
+func (a *All) forward(w *followed) {
+	for ev := range w.subscription.Events() {
+		a.busy.Add(1)
+		err := a.send(ev)
+		a.leaveBusy()
+		if err == nil && ev.ID > 0 {
 			w.at = position{epoch: ev.Epoch, id: ev.ID}
 		}
 	}
+}
+
+// postponedIDs is a queue of distinct workflow ids, of limited length.
+type postponedIDs struct {
+	limit int
+	queue []string
+	has   map[string]bool
+}
+
+// skippedIDs stands in the queue for the workflow ids that did not fit. No workflow id is empty.
+const skippedIDs = ""
+
+func (p *postponedIDs) push(id string) {
+	switch {
+	case p.has[id]:
+	case len(p.queue) < p.limit:
+		p.queue = append(p.queue, id)
+		p.has[id] = true
+	case p.queue[len(p.queue)-1] != skippedIDs:
+		p.queue = append(p.queue, skippedIDs)
+	}
+}
+
+func (p *postponedIDs) pop() string {
+	id := p.queue[0]
+	p.queue = p.queue[1:]
+	delete(p.has, id)
+	return id
 }

@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/redis/go-redis/v9"
+
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest/faultproxy"
 )
 
@@ -174,6 +176,76 @@ func TestSubscribeAll_keeps_the_events_of_an_ended_workflow_for_a_slow_consumer(
 				return server.PubSubNumSub("workflow:w")["workflow:w"] == 0
 			})
 		})
+	}
+}
+
+// stalledAll returns a subscription whose consumer has not read while 60 workflows published two events each, and
+// one more outgrew its log.
+func stalledAll(t *testing.T, busy int64, postponed int) *All {
+	t.Helper()
+	_, client := embedded(t)
+	p := openPublisher(t, client, PublisherOptions{LogLength: 16})
+	h := openHub(t, client, SubscriberOptions{})
+	all := newAll(t.Context(), h, subscribeSettings{}, time.Now())
+	all.maxBusy, all.postponed.limit = busy, postponed
+	for range streamBuffer {
+		all.out <- Event{WorkflowID: "unread"}
+	}
+	if err := all.list(); err != nil {
+		t.Fatal(err)
+	}
+
+	// The test calls update in place of run, so that it knows when every message has been handled.
+	announce := func(id string) {
+		t.Helper()
+		mustFlush(t, p)
+		if err := all.update(mail{messages: []*redis.Message{{Channel: h.log.space.Channel(id)}}}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for n := range 60 {
+		id := fmt.Sprint(n)
+		mustPublish(t, p, status(id, "", 0, StatusRunning), final(id, "", StatusSuccess))
+		announce(id)
+	}
+	for n := range 20 {
+		mustPublish(t, p, status("long", fmt.Sprint(n), 1, StatusRunning))
+	}
+	mustPublish(t, p, final("long", "", StatusSuccess))
+	announce("long")
+
+	// An id does not count as busy between its first read and its first event, so a few more may be open.
+	if open := int64(len(all.workflows)); open > 3*busy {
+		t.Fatalf("got %d open subscriptions; want about %d", open, busy)
+	}
+	h.start(all.run)
+	return all
+}
+
+func TestSubscribeAll_leaves_events_in_Redis_while_its_consumer_is_stalled(t *testing.T) {
+	t.Parallel()
+	all := stalledAll(t, 4, maxPostponed)
+	got := make(map[string][]string) // by workflow id
+	for ended := 0; ended < 61; {
+		ev := nextOfAll(t, all)
+		got[ev.WorkflowID] = append(got[ev.WorkflowID], string(ev.Status)+ev.Reason)
+		if ev.EndsWorkflow() {
+			ended++
+		}
+	}
+	for n := range 60 {
+		expect(t, got[fmt.Sprint(n)], []string{"RUNNING", "SUCCESS"})
+	}
+	expect(t, got["long"][:1], []string{GapTrimmed})
+}
+
+func TestSubscribeAll_reports_workflows_that_it_skips_for_a_stalled_consumer(t *testing.T) {
+	t.Parallel()
+	all := stalledAll(t, 4, 10)
+	for {
+		if ev := nextOfAll(t, all); ev.Kind == KindGap && ev.WorkflowID == "" {
+			return
+		}
 	}
 }
 
