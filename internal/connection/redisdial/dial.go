@@ -7,6 +7,8 @@
 // dials only once a second, so that commands still fail for up to a second after Redis has
 // returned.
 //
+// A client of NewClient also replaces all its connections when its server has become a replica.
+//
 // Not for retrying, nor for choosing the address.
 package redisdial
 
@@ -26,8 +28,11 @@ func NewClient(o *redis.Options) *redis.Client {
 	if own.Dialer == nil {
 		own.Dialer = redis.NewDialer(&own)
 	}
-	own.Dialer = deferError(own.Dialer) // not by a hook: the pool dials idle connections before it has a hook
-	return redis.NewClient(&own)
+	demoted := new(demotions)
+	own.Dialer = deferError(demoted.track(own.Dialer)) // not by a hook: the pool dials idle connections before it has a hook
+	client := redis.NewClient(&own)
+	client.AddHook(demoted)
+	return client
 }
 
 type dialFunc = func(ctx context.Context, network, addr string) (net.Conn, error)

@@ -2,7 +2,8 @@
 // own log, once for each outage.
 //
 // go-redis has one logger for the whole process, and gives it the command's context. This package sets
-// that logger before main begins, so a program's own redis.SetLogger replaces it. Lines about the
+// that logger before main begins, so a redis.SetLogger in or after main replaces it. One in the init
+// function of another package may run first, and is then replaced. Lines about the
 // program's other clients still go to standard error.
 package redislog
 

@@ -6,6 +6,8 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
+
+	"github.com/compozy/temporal-redis/internal/connection/redisdial"
 )
 
 // conn is a connection to a master. It passes on replies only while the sentinels name that master.
@@ -83,16 +85,5 @@ func (c *conn) SyscallConn() (syscall.RawConn, error) {
 	if why := c.aborted.Load(); why != nil {
 		return nil, *why
 	}
-	if socket, ok := c.Conn.(syscall.Conn); ok {
-		return socket.SyscallConn()
-	}
-	return hiddenSocket{}, nil
+	return redisdial.Socket(c.Conn)
 }
-
-// hiddenSocket stands for the socket under TLS, and passes every check. With the real one, the pool
-// would take encrypted bytes for an unread reply.
-type hiddenSocket struct{}
-
-func (hiddenSocket) Control(func(uintptr)) error    { return nil }
-func (hiddenSocket) Read(func(uintptr) bool) error  { return nil }
-func (hiddenSocket) Write(func(uintptr) bool) error { return nil }
