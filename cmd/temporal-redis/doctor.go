@@ -11,6 +11,9 @@ import (
 	"github.com/spf13/cobra"
 )
 
+// doctorName starts the names of what doctor creates in Redis and in Temporal.
+const doctorName = "temporal-redis-doctor"
+
 // doctorCommand holds the flags and the findings of a run of doctor.
 type doctorCommand struct {
 	connection
@@ -23,7 +26,7 @@ type doctorCommand struct {
 // finding is the result of one check.
 type finding struct {
 	Status status `json:"status"`
-	Server string `json:"server"` // configs or lock-1, lock-2..., as in metrics, or temporal
+	Server string `json:"server"` // configs or lock-1, lock-2..., as in metrics; locks for all lock masters; or temporal
 	Check  string `json:"check"`
 	Text   string `json:"text"`
 }
@@ -42,6 +45,7 @@ func doctor(s streams, env lookup) *cobra.Command {
 		Use:   "doctor",
 		Short: "Check Redis, its settings and permissions, and Temporal, as the workers need them",
 		Long: "Connect like a worker with the same environment, and print ok, warn or fail for each check.\n" +
+			"It writes, reads and deletes a config, a lock and an event with a name of its own.\n" +
 			"The exit code is 0 if no check failed, 1 if one did, 2 for wrong usage.",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if (d.queue != "" || d.speed) && d.temporalAddress == "" {
@@ -57,7 +61,7 @@ func doctor(s streams, env lookup) *cobra.Command {
 	f.StringVar(&d.channelPrefix, "channel-prefix", "", "prefix of the channels, if the workers set one (ChannelPrefix)")
 	f.StringVar(&d.temporalAddress, "temporal", "", "host:port of a Temporal server to check as well (default: none)")
 	f.StringVar(&d.queue, "task-queue", "", "with --temporal: check which workers of this task queue lack the plugin, or have an old one")
-	f.BoolVar(&d.speed, "speed", false, "with --temporal: run a small workflow on a task queue of its own, and measure how long a step takes")
+	f.BoolVar(&d.speed, "speed", false, "with --temporal: run two small workflows, to time a step and to check that a running attempt can get more time")
 	return cmd
 }
 
@@ -73,16 +77,20 @@ func (d *doctorCommand) run(ctx context.Context, s streams, env lookup) error {
 		return err
 	}
 
-	failed := 0
+	if failed := d.failures(); failed > 0 {
+		return fmt.Errorf("%d of %d checks failed", failed, len(d.findings))
+	}
+	return nil
+}
+
+// failures returns the number of checks that have failed so far.
+func (d *doctorCommand) failures() (failed int) {
 	for _, found := range d.findings {
 		if found.Status == statusFail {
 			failed++
 		}
 	}
-	if failed > 0 {
-		return fmt.Errorf("%d of %d checks failed", failed, len(d.findings))
-	}
-	return nil
+	return failed
 }
 
 // add adds a finding, with its text on one line.
@@ -95,10 +103,6 @@ func (d *doctorCommand) write(to io.Writer) error {
 	if d.asJSON {
 		return printJSON(to, d.findings)
 	}
-	var rows [][]string
-	for _, found := range d.findings {
-		rows = append(rows, []string{string(found.Status), found.Server, found.Check, quoted(found.Text)})
-	}
-	_, err := io.WriteString(to, aligned(rows))
+	_, err := io.WriteString(to, findingsTable(d.findings, findingsWidth(to)))
 	return err
 }

@@ -41,6 +41,25 @@ func documentedUser(t *testing.T, user string) redistest.Option {
 	return redistest.WithACLFile(string(line[1]))
 }
 
+func TestDoctor_passes_lock_masters_with_the_documented_user_and_with_that_of_earlier_releases(t *testing.T) {
+	t.Parallel()
+	master := redistest.Start(t, documentedUser(t, "locks"))
+	env := map[string]string{"REDIS_URL": redistest.Start(t).URL(), "REDIS_LOCK_URLS": master.URLFor("locks", "SECRET")}
+	_, found := runDoctor(t, env)
+	wantFinding(t, found, "locks lock", statusOK, "")
+	if got := found["lock-1 commands"]; got.Status != statusOK || strings.Contains(got.Text, "grant") {
+		t.Errorf("got %+v; want nothing to grant", got)
+	}
+
+	if err := master.ControlClient(t).Do(t.Context(), "acl", "setuser", "locks", "-mget", "-mset", "-msetnx").Err(); err != nil {
+		t.Fatal(err)
+	}
+	_, found = runDoctor(t, env)
+	wantFinding(t, found, "locks lock", statusOK, "")
+	wantFinding(t, found, "lock-1 commands", statusOK, "to 0.10, grant +mget +mset +msetnx")
+	wantNoKeysOfDoctor(t, master)
+}
+
 type note struct{ Text string }
 
 func critical(ctx workflow.Context, ref redisstate.Ref) error {
@@ -183,7 +202,10 @@ func wantOnlyCommandsThatDoctorChecks(t *testing.T, server *redistest.Server) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	known := strings.Fields(lockCommands + " " + otherCommands)
+	var known []string
+	for _, c := range slices.Concat(lockCalls, otherCalls) {
+		known = append(known, c.command())
+	}
 	// The client sends these at the start, other checks try them, or the test itself uses them.
 	// Naming a connection is optional for a blocking wait.
 	known = append(known, "hello", "ping", "info", "publish", "subscribe", "unsubscribe", "client|setname", "client|setinfo", "command|info",

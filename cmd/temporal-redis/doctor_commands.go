@@ -2,46 +2,67 @@ package main
 
 import (
 	"context"
+	"math/rand/v2"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/compozy/temporal-redis/internal/connection/redisdial"
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
+	"github.com/compozy/temporal-redis/internal/keys"
 )
 
-// Commands that the plugin uses, named as in ACL rules. Lock masters need only lockCommands.
-const (
-	lockCommands  = "set get getrange copy pexpire expire zadd zincrby zrem bzpopmin evalsha eval time client|setname del"
-	otherCommands = "setnx exists pttl mget incrby scan watch unwatch multi exec " +
-		"hset hsetnx hget hgetall hdel hexists hlen hincrby hincrbyfloat rpush rpushx lrange ltrim " +
-		"zcard zcount zmscore zrange zrangebyscore zremrangebyscore zscan"
-)
+// call is a harmless call of a command: its name as in ACL rules, and its arguments. KEY stands for a key of doctor's own.
+type call string
 
-// missingScript returns which commands the user may not call on the key that is the first argument, or Redis does
-// not have. It does not declare the key, since that may belong to another master.
-const missingScript = `
-local missing, key = {}, table.remove(ARGV, 1)
-for _, name in ipairs(redis.acl_check_cmd and ARGV or {}) do -- an embedded Redis has no permissions
-	local command, sub = string.match(name, '([^|]+)|?(.*)')
-	local known, allowed = pcall(redis.acl_check_cmd, command, sub ~= '' and sub or key, key, key)
-	if not (known and allowed) then
-		table.insert(missing, name)
-	end
-end
-return missing`
+func (c call) command() string {
+	name, _, _ := strings.Cut(string(c), " ")
+	return name
+}
+
+func (c call) arguments(key string) (args []any) {
+	for word := range strings.FieldsSeq(strings.Replace(string(c), "|", " ", 1)) {
+		if word == "KEY" {
+			word = key
+		}
+		args = append(args, word)
+	}
+	return args
+}
+
+// Calls of all commands that the plugin uses.
+var (
+	// lockCalls are all that a lock master needs.
+	lockCalls = []call{
+		"set KEY 1 px 10000", "get KEY", "getrange KEY 0 0", "copy KEY KEY", "zadd KEY 1 m", "zincrby KEY 1 m", "zrem KEY m",
+		"bzpopmin KEY 0.01", "evalsha 0 0", "eval return 0", "time", "client|setname doctor", "expire KEY 10", "pexpire KEY 10000", "del KEY",
+	}
+	otherCalls = []call{
+		"setnx KEY 1", "exists KEY", "pttl KEY", "mget KEY", "incrby KEY 1", "scan 0 count 1", "watch KEY", "unwatch",
+		"hset KEY f 1", "hsetnx KEY f 1", "hget KEY f", "hgetall KEY", "hdel KEY f", "hexists KEY f", "hlen KEY",
+		"hincrby KEY f 1", "hincrbyfloat KEY f 1", "rpush KEY 1", "rpushx KEY 1", "lrange KEY 0 0", "ltrim KEY 0 0",
+		"zcard KEY", "zcount KEY 0 0", "zmscore KEY m", "zrange KEY 0 0", "zrangebyscore KEY 0 0", "zremrangebyscore KEY 0 0", "zscan KEY 0",
+		"del KEY", "multi", "exec",
+	}
+	// clusterCalls are sent before a command whose slot is moving.
+	clusterCalls = []call{"asking"}
+	// newRedislockCalls are needed only by programs that upgrade bsm/redislock to 0.10.
+	newRedislockCalls = []call{"mget KEY", "mset KEY 1", "msetnx KEY 1", "del KEY"}
+)
 
 // writeRemedies are the remedies if Redis rejects writes.
 var writeRemedies = map[rediserr.Reason]string{
-	rediserr.ReasonOOM:        "its memory is full: raise maxmemory, or shorten the time to live of configs",
+	rediserr.ReasonOOM:        "its memory is full: raise maxmemory, or shorten the TTL of configs",
 	rediserr.ReasonMisconf:    "it cannot write to its disk: see its log",
-	rediserr.ReasonNoReplicas: "after a fail-over, wait for its replicas; otherwise start them, or lower min-replicas-to-write",
+	rediserr.ReasonNoReplicas: "after a failover, wait for its replicas; otherwise start them, or lower min-replicas-to-write",
 	rediserr.ReasonReadOnly:   "it is a replica now: name the sentinels in the URL",
 }
 
 // checkCommands checks which commands the user may call, and whether Redis accepts writes.
-func (d *doctorCommand) checkCommands(ctx context.Context, name string, client *redis.Client, key, commands string) {
+func (d *doctorCommand) checkCommands(ctx context.Context, name string, client *redis.Client, space keys.Space, calls []call) {
+	key := space.Health(1<<20 + rand.N(1<<30)) // of the family that workers write, but none of their keys
 	writeErr := client.Set(ctx, key, "", time.Second).Err()
 	readErr := client.Get(ctx, key).Err()
 	if rediserr.IsKeyDenied(writeErr) || rediserr.IsKeyDenied(readErr) {
@@ -49,39 +70,65 @@ func (d *doctorCommand) checkCommands(ctx context.Context, name string, client *
 		return
 	}
 
-	missing, err := missingCommands(ctx, client, key, commands)
+	missing, err := missingCommands(ctx, client, key, calls)
 	if err != nil {
 		d.addFailedRequest(name, "commands", err)
 		return
 	}
-	d.addCommands(name, missing)
+	var missingForUpgrade []string
+	if len(missing) == 0 {
+		missingForUpgrade, _ = missingCommands(ctx, client, key, newRedislockCalls) // only for a hint
+	}
+	d.addCommands(name, missing, missingForUpgrade)
 
 	if remedy := writeRemedies[rediserr.ReasonOf(writeErr)]; remedy != "" {
 		d.add(statusFail, name, "writes", "%s; %s", rediserr.Text(writeErr), remedy)
 	}
 }
 
-// missingCommands returns, sorted, the commands that the user may not call on a key, or that Redis does not have.
-func missingCommands(ctx context.Context, client *redis.Client, key, commands string) ([]string, error) {
-	missing, err := client.Eval(ctx, missingScript, nil, strings.Fields(key+" "+commands)).StringSlice()
-	if err != nil && rediserr.Classify(ctx, err) == rediserr.Denied {
-		return []string{"eval"}, nil // without it, the others are unknown
+// missingCommands sends the calls, and returns, sorted, the commands that the user may not call or that Redis does not
+// have. Redis checks both before anything else, so any other error reply, such as WRONGTYPE or MOVED, is a pass.
+func missingCommands(ctx context.Context, client *redis.Client, key string, calls []call) (missing []string, err error) {
+	// The calls change the state of their connection, so it must not return to the client's pool.
+	own := redisdial.Separate(client, func(*redis.Options) {})
+	defer func() { _ = own.Close() }()
+	pipe := own.Pipeline()
+	for _, c := range calls {
+		pipe.Do(ctx, c.arguments(key)...)
+	}
+	replies, _ := rediserr.Settle(pipe.Exec(ctx)) // each has its own error
+	for i, reply := range replies {
+		err := reply.Err()
+		switch {
+		case err == nil:
+		case !rediserr.IsReply(err), rediserr.IsShutOut(err):
+			return nil, err
+		case rediserr.ReasonOf(err) == rediserr.ReasonDenied, isDeniedExec(err):
+			missing = append(missing, calls[i].command())
+		}
 	}
 	slices.Sort(missing)
-	return missing, err
+	return slices.Compact(missing), nil
+}
+
+// isDeniedExec reports whether err denies EXEC. Redis wraps that denial in an EXECABORT.
+func isDeniedExec(err error) bool {
+	return redis.IsExecAbortError(err) && strings.Contains(err.Error(), "NOPERM")
 }
 
 // addCommands adds the finding about missing commands. Workers can do without those of CLIENT.
-func (d *doctorCommand) addCommands(name string, missing []string) {
+func (d *doctorCommand) addCommands(name string, missing, missingForUpgrade []string) {
+	const complete = "the user may call all commands that the plugin uses"
 	lacksRequired := slices.ContainsFunc(missing, func(command string) bool { return !strings.HasPrefix(command, "client|") })
-	grant := "+" + strings.Join(missing, " +")
+	grant := func(commands []string) string { return "grant +" + strings.Join(commands, " +") + " (docs/acl.md)" }
 	switch {
 	case lacksRequired:
-		d.add(statusFail, name, "commands", "the user may not call all commands that the plugin needs, or Redis does not have them; "+
-			"grant %s (docs/acl.md)", grant)
+		d.add(statusFail, name, "commands", "the user may not call all commands that the plugin needs, or Redis does not have them; %s", grant(missing))
 	case len(missing) > 0:
-		d.add(statusWarn, name, "commands", "temporal-redis locks cannot count waiters, as a command is missing; grant %s (docs/acl.md)", grant)
+		d.add(statusWarn, name, "commands", "temporal-redis locks cannot count waiters, as a command is missing; %s", grant(missing))
+	case len(missingForUpgrade) > 0:
+		d.add(statusOK, name, "commands", "%s; before a program upgrades bsm/redislock to 0.10, %s", complete, grant(missingForUpgrade))
 	default:
-		d.add(statusOK, name, "commands", "the user may call all commands that the plugin uses")
+		d.add(statusOK, name, "commands", complete)
 	}
 }

@@ -3,6 +3,7 @@
 package main
 
 import (
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -95,6 +96,50 @@ func TestDoctor_finds_problems_of_a_server(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+func TestDoctor_tries_a_config_a_lock_and_an_event_and_leaves_nothing(t *testing.T) {
+	t.Parallel()
+	server := redistest.Start(t, documentedUser(t, "worker"))
+	_, found := runDoctor(t, map[string]string{"REDIS_URL": server.URLFor("worker", "SECRET")})
+	for _, check := range []string{"commands", "config", "lock", "event"} {
+		wantFinding(t, found, "configs "+check, statusOK, "")
+	}
+	wantNoKeysOfDoctor(t, server)
+}
+
+// The user may call every command, but not on the keys of one family. Only real work shows that.
+func TestDoctor_finds_what_only_fails_for_real(t *testing.T) {
+	t.Parallel()
+	patterns := map[string][]string{"config": {"~*:config:*", "~*:index:*"}, "lock": {"~*:lock*", "~*:fence:*"}, "event": {"~*:events:*", "~*:active"}}
+	for denied := range patterns {
+		t.Run(denied, func(t *testing.T) {
+			t.Parallel()
+			rules := []string{"on", ">C4n4ry", "&*", "+@all", "~*@health*"}
+			for family, allowed := range patterns {
+				if family != denied {
+					rules = append(rules, allowed...)
+				}
+			}
+			server := redistest.Start(t, redistest.WithUser("worker", rules...))
+			code, found := runDoctor(t, map[string]string{"REDIS_URL": server.URLFor("worker", "C4n4ry")})
+			wantFinding(t, found, "configs "+denied, statusFail, "NOPERM")
+			if code != exitFailed {
+				t.Errorf("got exit code %d; want %d", code, exitFailed)
+			}
+			wantNoKeysOfDoctor(t, server)
+		})
+	}
+}
+
+// wantNoKeysOfDoctor fails if a server has another key than that of the health monitors.
+func wantNoKeysOfDoctor(t *testing.T, server *redistest.Server) {
+	t.Helper()
+	left, err := server.ControlClient(t).Keys(t.Context(), "*").Result()
+	left = slices.DeleteFunc(left, func(key string) bool { return strings.HasSuffix(key, ":@health:{0}") })
+	if err != nil || len(left) > 0 {
+		t.Errorf("got the keys %q, %v; want none", left, err)
 	}
 }
 

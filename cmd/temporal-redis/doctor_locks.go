@@ -5,18 +5,19 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/compozy/temporal-redis/internal/keys"
 	"github.com/compozy/temporal-redis/redisstate"
 	"github.com/compozy/temporal-redis/worker"
 )
 
 func lockMasterName(i int) string { return fmt.Sprintf("lock-%d", i+1) }
 
-// checkLockMasters checks the servers of REDIS_LOCK_URLS. key is one that the user may write.
-func (d *doctorCommand) checkLockMasters(ctx context.Context, masters []*redisstate.Conn, key string) {
+// checkLockMasters checks the servers of REDIS_LOCK_URLS.
+func (d *doctorCommand) checkLockMasters(ctx context.Context, masters []*redisstate.Conn, space keys.Space) {
 	byRunID := make(map[string]string) // the first lock master that is this server
 	for i, conn := range masters {
 		name := lockMasterName(i)
-		report, _ := d.checkDeployment(ctx, name, conn, key, lockCommands)
+		report, _ := d.checkDeployment(ctx, name, conn, space, lockCalls)
 		for _, node := range report.Nodes {
 			if node.RunID == "" { // unknown
 				continue
@@ -32,15 +33,16 @@ func (d *doctorCommand) checkLockMasters(ctx context.Context, masters []*redisst
 	}
 }
 
-// checkQuarantine warns of lock masters that grant nothing yet because they have restarted.
-func (d *doctorCommand) checkQuarantine(ctx context.Context, plugin *worker.Plugin) {
+// checkQuarantine warns of lock masters that grant nothing yet because they have restarted. It reports whether a majority
+// grants locks.
+func (d *doctorCommand) checkQuarantine(ctx context.Context, plugin *worker.Plugin) (grantsLocks bool) {
 	locks, err := plugin.Locks(ctx)
 	if err != nil {
-		return // checkRedis has reported it
+		return false // checkRedis has reported it
 	}
 	waits, err := locks.GrantsIn(ctx)
 	if err != nil {
-		return // checkDeployment has reported the masters that do not answer
+		return false // checkDeployment has reported the masters that do not answer
 	}
 	restarted := 0
 	for _, wait := range waits {
@@ -48,8 +50,9 @@ func (d *doctorCommand) checkQuarantine(ctx context.Context, plugin *worker.Plug
 			restarted++
 		}
 	}
+	grantsLocks = restarted <= len(waits)/2
 	effect := "the others grant locks meanwhile"
-	if restarted > len(waits)/2 {
+	if !grantsLocks {
 		effect = "until a majority does, activities wait for their locks"
 	}
 	for i, wait := range waits {
@@ -58,4 +61,5 @@ func (d *doctorCommand) checkQuarantine(ctx context.Context, plugin *worker.Plug
 				max(wait, time.Second).Seconds(), effect)
 		}
 	}
+	return grantsLocks
 }

@@ -44,21 +44,33 @@ func (d *doctorCommand) checkRedis(ctx context.Context, env lookup) {
 		return
 	}
 
-	key := space.Health(0) // workers write it too, so the user must be allowed to
-	_, usable := d.checkDeployment(ctx, "configs", configs, key, lockCommands+" "+otherCommands)
+	_, usable := d.checkDeployment(ctx, "configs", configs, space, slices.Concat(lockCalls, otherCalls))
 	if usable {
 		d.checkPubSub(ctx, configs.Client(), space)
 	}
-	d.checkLockMasters(ctx, masters, key)
+	configsPassed := d.failures() == 0
+	d.checkLockMasters(ctx, masters, space)
+	lockServer, grantsLocks := "configs", true
 	if len(masters) > 0 {
-		d.checkQuarantine(ctx, plugin)
+		lockServer, grantsLocks = "locks", d.checkQuarantine(ctx, plugin)
+	}
+	allPassed := d.failures() == 0
+
+	// After a failed check, a trial would only repeat its finding.
+	trial := d.newTrial(plugin, configs, masters, space)
+	if configsPassed {
+		d.try(ctx, "configs", "config", trial.config, "saved a config, read it back and deleted it")
+		d.try(ctx, "configs", "event", trial.event, "published an event, received it and deleted it")
+	}
+	if allPassed && grantsLocks {
+		d.try(ctx, lockServer, "lock", trial.lock, "acquired a lock, renewed it and released it")
 	}
 }
 
-// checkDeployment checks the servers behind a connection. key is one that the user may write, and commands are those
-// that the user needs. usable reports whether the servers answer.
+// checkDeployment checks the servers behind a connection. calls are those of the commands that the user needs.
+// usable reports whether the servers answer.
 func (d *doctorCommand) checkDeployment(
-	ctx context.Context, name string, conn *redisstate.Conn, key, commands string,
+	ctx context.Context, name string, conn *redisstate.Conn, space keys.Space, calls []call,
 ) (report redisstate.Report, usable bool) {
 	ctx, cancel := context.WithTimeout(ctx, d.timeout)
 	defer cancel()
@@ -70,13 +82,13 @@ func (d *doctorCommand) checkDeployment(
 	d.addReport(name, report)
 
 	if report.Deployment == "cluster" {
-		commands += " asking" // sent before a command whose slot is moving
+		calls = slices.Concat(clusterCalls, calls)
 	}
 	err = eachMaster(ctx, conn.Client(), func(ctx context.Context, master *redis.Client) {
 		server := serverName(name, report, master.Options().Addr)
 		d.checkTLS(ctx, server, master)
 		d.checkTime(ctx, server, master)
-		d.checkCommands(ctx, server, master, key, commands)
+		d.checkCommands(ctx, server, master, space, calls)
 	})
 	if err != nil {
 		d.addFailedRequest(name, "server", err)

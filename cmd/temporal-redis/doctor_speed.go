@@ -2,13 +2,11 @@ package main
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"time"
 
 	"go.temporal.io/api/workflowservice/v1"
 	"go.temporal.io/sdk/client"
-	sdkworker "go.temporal.io/sdk/worker"
 	"go.temporal.io/sdk/workflow"
 )
 
@@ -100,7 +98,6 @@ func (d *doctorCommand) measureSpeed(ctx context.Context, c client.Client) (spee
 
 // runSteps runs a workflow of empty activities on a task queue of its own, and returns when each of them began.
 func (d *doctorCommand) runSteps(ctx context.Context, c client.Client) ([]time.Time, error) {
-	const workflowType = "temporal-redis-doctor"
 	var began []time.Time
 	step := func() (last bool, err error) { //nolint:unparam // Temporal wants an error
 		began = append(began, time.Now())
@@ -117,21 +114,7 @@ func (d *doctorCommand) runSteps(ctx context.Context, c client.Client) ([]time.T
 		return nil
 	}
 
-	name := fmt.Sprint(workflowType, "-", time.Now().UnixNano())
-	w := sdkworker.New(c, name, sdkworker.Options{})
-	w.RegisterActivity(step)
-	w.RegisterWorkflowWithOptions(steps, workflow.RegisterOptions{Name: workflowType})
-	if err := w.Start(); err != nil {
-		return nil, err
-	}
-	defer w.Stop()
-
-	options := client.StartWorkflowOptions{ID: name, TaskQueue: name, WorkflowExecutionTimeout: d.timeout}
-	run, err := c.ExecuteWorkflow(ctx, options, workflowType)
-	if err != nil {
-		return nil, err
-	}
-	if err := run.Get(ctx, nil); err != nil {
+	if err := runWorkflow(ctx, c, d.timeout, steps, step, nil); err != nil {
 		return nil, err
 	}
 	return began, nil

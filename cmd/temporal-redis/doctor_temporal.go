@@ -2,26 +2,27 @@ package main
 
 import (
 	"context"
-	"errors"
+	"fmt"
+	"time"
 
-	"go.temporal.io/api/activity/v1"
-	"go.temporal.io/api/common/v1"
-	"go.temporal.io/api/serviceerror"
 	"go.temporal.io/api/workflowservice/v1"
 	"go.temporal.io/sdk/client"
-	"google.golang.org/protobuf/types/known/fieldmaskpb"
+	sdkworker "go.temporal.io/sdk/worker"
+	"go.temporal.io/sdk/workflow"
 )
 
 // checkTemporal checks the Temporal server.
 func (d *doctorCommand) checkTemporal(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, d.timeout)
-	defer cancel()
+	ctx, disconnect := context.WithCancel(ctx)
+	defer disconnect()
 	c, err := dialTemporal(ctx, d.temporalAddress, d.temporalNamespace)
 	if err != nil {
 		d.add(statusFail, "temporal", "server", "%v", err)
 		return
 	}
-	info, err := c.WorkflowService().GetSystemInfo(ctx, &workflowservice.GetSystemInfoRequest{})
+	bounded, cancel := context.WithTimeout(ctx, d.timeout)
+	defer cancel()
+	info, err := c.WorkflowService().GetSystemInfo(bounded, &workflowservice.GetSystemInfoRequest{})
 	if err != nil {
 		d.add(statusFail, "temporal", "server", "%s does not answer: %v; name its frontend, on port 7233, "+
 			"and see that firewalls let this machine through; doctor connects without TLS", d.temporalAddress, err)
@@ -29,41 +30,36 @@ func (d *doctorCommand) checkTemporal(ctx context.Context) {
 	}
 
 	d.add(statusOK, "temporal", "server", "Temporal %s at %s", info.GetServerVersion(), d.temporalAddress)
-	d.checkAttempts(ctx, c, info.GetServerVersion())
+	d.checkAttempts(bounded, c, info.GetServerVersion())
 	if d.queue != "" {
-		if err := d.checkWorkers(ctx, c); err != nil {
+		if err := d.checkWorkers(bounded, c); err != nil {
 			d.add(statusFail, "temporal", "workers", "%v", err)
 		}
 	}
-	if d.speed {
-		if err := d.checkSpeed(ctx, c); err != nil {
-			d.add(statusFail, "temporal", "speed", "the workflow that measures it did not end: %v; on a slow server, raise --timeout", err)
-		}
+	if !d.speed {
+		return
 	}
+	if err := d.checkSpeed(bounded, c); err != nil {
+		d.add(statusFail, "temporal", "speed", "the workflow that measures it did not end: %v; on a slow server, raise --timeout", err)
+		return
+	}
+	d.checkExtension(ctx, c)
 }
 
-// checkAttempts checks whether the server lets workers change the options of an activity. They need that so that
-// waits for Redis and for locks use none of its time and attempts. The request names an activity that does not exist,
-// so a server that allows it answers "not found".
-func (d *doctorCommand) checkAttempts(ctx context.Context, c client.Client, version string) {
-	_, err := c.WorkflowService().UpdateActivityOptions(ctx, &workflowservice.UpdateActivityOptionsRequest{
-		Namespace:       d.temporalNamespace,
-		Execution:       &common.WorkflowExecution{WorkflowId: "temporal-redis-doctor"},
-		Activity:        &workflowservice.UpdateActivityOptionsRequest_Id{Id: "1"},
-		ActivityOptions: &activity.ActivityOptions{RetryPolicy: &common.RetryPolicy{MaximumAttempts: 1}},
-		UpdateMask:      &fieldmaskpb.FieldMask{Paths: []string{"retry_policy.maximum_attempts"}},
-	})
-	const effect = "waits for Redis and locks count as an activity's own time"
-	_, off := errors.AsType[*serviceerror.Unimplemented](err)
-	_, denied := errors.AsType[*serviceerror.PermissionDenied](err)
-	switch {
-	case off:
-		d.add(statusWarn, "temporal", "attempts", "on Temporal %s, %s; use 1.28.1 or newer, "+
-			"or set frontend.activityAPIsEnabled in the dynamic configuration of 1.28.0", version, effect)
-	case denied:
-		d.add(statusWarn, "temporal", "attempts", "the server refuses UpdateActivityOptions, so %s; "+
-			"allow the workers UpdateActivityOptions, PauseActivity and UnpauseActivity", effect)
-	default:
-		d.add(statusOK, "temporal", "attempts", "an outage of Redis uses up no attempts")
+// runWorkflow runs a workflow and its activity on a worker and a task queue of their own. result may be nil.
+func runWorkflow(ctx context.Context, c client.Client, timeout time.Duration, workflowFunc, activityFunc, result any) error {
+	name := fmt.Sprint(doctorName, "-", time.Now().UnixNano())
+	w := sdkworker.New(c, name, sdkworker.Options{})
+	w.RegisterActivity(activityFunc)
+	w.RegisterWorkflowWithOptions(workflowFunc, workflow.RegisterOptions{Name: doctorName})
+	if err := w.Start(); err != nil {
+		return err
 	}
+	defer w.Stop()
+
+	run, err := c.ExecuteWorkflow(ctx, client.StartWorkflowOptions{ID: name, TaskQueue: name, WorkflowExecutionTimeout: timeout}, doctorName)
+	if err != nil {
+		return err
+	}
+	return run.Get(ctx, result)
 }

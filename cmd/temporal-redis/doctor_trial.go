@@ -1,0 +1,157 @@
+package main
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"log/slog"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/redis/go-redis/v9"
+
+	"github.com/compozy/temporal-redis/internal/keys"
+	"github.com/compozy/temporal-redis/notifier"
+	"github.com/compozy/temporal-redis/redisstate"
+	"github.com/compozy/temporal-redis/worker"
+)
+
+// trialTTL is the TTL of the config and the event of a trial, in case doctor is killed before it deletes them.
+const trialTTL = time.Minute
+
+// trial writes, reads back and deletes a real config, lock and event with the code that workers use. It finds what
+// no check of settings and permissions can, such as a script that fails on this version of Redis.
+type trial struct {
+	plugin        *worker.Plugin
+	configs       redis.UniversalClient
+	lockMasters   []redis.UniversalClient
+	space         keys.Space
+	channelPrefix string
+	name          string // of the config, the lock and the workflow
+}
+
+func (d *doctorCommand) newTrial(plugin *worker.Plugin, configs *redisstate.Conn, lockMasters []*redisstate.Conn, space keys.Space) *trial {
+	t := &trial{plugin: plugin, configs: configs.Client(), space: space, channelPrefix: d.channelPrefix, name: doctorName + "-" + rand.Text()}
+	if len(lockMasters) == 0 {
+		lockMasters = []*redisstate.Conn{configs}
+	}
+	for _, master := range lockMasters {
+		t.lockMasters = append(t.lockMasters, master.Client())
+	}
+	return t
+}
+
+// try runs one part of a trial, and adds its finding. success is the text if it passes.
+func (d *doctorCommand) try(ctx context.Context, server, check string, part func(context.Context) error, success string) {
+	ctx, cancel := context.WithTimeout(ctx, d.timeout)
+	defer cancel()
+	if err := part(ctx); err != nil {
+		d.add(statusFail, server, check, "a test %s failed, and so would those of workers: %v", check, err)
+		return
+	}
+	d.add(statusOK, server, check, "%s", success)
+}
+
+// cleanUp adds the error of remove to *err, unless that has one. It runs remove even if ctx is done.
+func cleanUp(ctx context.Context, err *error, remove func(context.Context) error) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*time.Second)
+	defer cancel()
+	if removeErr := remove(ctx); removeErr != nil && *err == nil {
+		*err = fmt.Errorf("delete it: %w", removeErr)
+	}
+}
+
+func (t *trial) config(ctx context.Context) (err error) {
+	store, err := t.plugin.Store(ctx)
+	if err != nil {
+		return err
+	}
+	defer cleanUp(ctx, &err, func(ctx context.Context) error {
+		_, err := store.DeleteWorkflow(ctx, t.name) // leaves the index to expire
+		return errors.Join(err, t.configs.Del(ctx, t.space.WorkflowIndex(t.name)).Err())
+	})
+
+	refs, err := store.Set(ctx, redisstate.Entry{ID: t.name, Workflow: t.name, Value: map[string]string{"by": t.name}, TTL: trialTTL})
+	if err != nil {
+		return err
+	}
+	read, err := store.Get(ctx, redisstate.ID(t.name)) // by id, since a read by reference is served from memory
+	if err != nil {
+		return err
+	}
+	if read.Ref != refs[0] {
+		return errors.New("a read returned other content than was saved; check what stands between this machine and Redis")
+	}
+	return nil
+}
+
+func (t *trial) lock(ctx context.Context) (err error) {
+	locks, err := t.plugin.Locks(ctx)
+	if err != nil {
+		return err
+	}
+	defer cleanUp(ctx, &err, func(ctx context.Context) error {
+		errs := []error{locks.Close(ctx)} // waits for the masters that a release does not wait for
+		for _, master := range t.lockMasters {
+			errs = append(errs, master.Del(ctx, t.space.Lock(t.name), t.space.Fence(t.name), t.space.LockGrant(t.name), t.space.LockQueue(t.name)).Err())
+		}
+		return errors.Join(errs...)
+	})
+
+	lease, err := locks.Acquire(ctx, t.name)
+	if err != nil {
+		return err
+	}
+	if err := lease.Renew(ctx); err != nil { // succeeds only if Redis has the lock with this lease's token
+		return err
+	}
+	return lease.Release(ctx)
+}
+
+// event uses a namespace below that of the workers, so that their subscribers and lists of workflows do not show it.
+func (t *trial) event(ctx context.Context) (err error) {
+	space, err := keys.NewSpace(t.space.Namespace()+":doctor", t.channelPrefix)
+	if err != nil {
+		return err
+	}
+	quiet := slog.New(slog.DiscardHandler)
+	hub, err := notifier.NewSubscriber(t.configs, notifier.SubscriberOptions{
+		Namespace: space.Namespace(), ChannelPrefix: t.channelPrefix, Logger: quiet, Registerer: prometheus.NewRegistry(),
+	})
+	if err != nil {
+		return err
+	}
+	defer func() { _ = hub.Close() }()
+	publisher, err := notifier.NewPublisher(t.configs, notifier.PublisherOptions{
+		Namespace: space.Namespace(), ChannelPrefix: t.channelPrefix, Logger: quiet, Registerer: prometheus.NewRegistry(), Retention: trialTTL,
+	})
+	if err != nil {
+		return err
+	}
+	defer cleanUp(ctx, &err, func(ctx context.Context) error {
+		closeErr := publisher.Close(ctx) // first, since it writes the index
+		log := space.Events(t.name)
+		return errors.Join(closeErr,
+			t.configs.Del(ctx, log.Seq, log.Epoch, log.Log, log.Snapshot, log.Details).Err(),
+			t.configs.ZRem(ctx, space.Active(), t.name).Err())
+	})
+	return t.publishAndReceive(ctx, publisher, hub)
+}
+
+func (t *trial) publishAndReceive(ctx context.Context, publisher *notifier.BackgroundPublisher, hub *notifier.Hub) error {
+	subscription, err := hub.Subscribe(ctx, t.name)
+	if err != nil {
+		return err
+	}
+	id, err := publisher.Append(ctx, notifier.Event{Kind: notifier.KindStatus, WorkflowID: t.name, RunID: t.name, Status: notifier.StatusRunning})
+	if err != nil {
+		return err
+	}
+	for received := range subscription.Events() { // until ctx is done
+		if received.ID == id {
+			return nil
+		}
+	}
+	return errors.New("it was accepted, but did not reach a subscriber within --timeout; check what stands between this machine and Redis")
+}
