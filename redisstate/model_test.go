@@ -65,7 +65,7 @@ func checkModel(t *rapid.T, client redis.UniversalClient, format Options, pass f
 		if err != nil {
 			t.Fatal(err)
 		}
-		store.now = func() time.Time { return time.Now().Add(m.now) }
+		store.keys.index.now = func() time.Time { return time.Now().Add(m.now) }
 		return store
 	}
 	r := modelRun{ctx: context.Background(), model: m, exact: open(noNearCache), cached: open(DefaultNearCacheBytes), pass: pass}

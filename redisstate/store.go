@@ -2,84 +2,27 @@ package redisstate
 
 import (
 	"context"
-	"fmt"
+	"errors"
 	"iter"
-	"sync"
-	"sync/atomic"
+	"slices"
+	"strings"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
 	"github.com/redis/go-redis/v9"
 
-	"github.com/compozy/temporal-redis/internal/flight"
 	"github.com/compozy/temporal-redis/internal/nearcache"
-	"github.com/compozy/temporal-redis/internal/telemetry"
 )
-
-// ConfigStore keeps configs. Implementations are safe for concurrent use and pass the suite
-// in testsuite/contract.
-//
-// Every method may also return errors wrapping ErrUnavailable, ErrDenied or ErrClosed, and
-// the context's error when it ends.
-type ConfigStore interface {
-	// Get reads a config: the current content of the key's id or, with a digest, exactly
-	// that content. Errors: ErrNotFound, ErrInvalidKey, ErrCorrupt, ErrNewerFormat,
-	// ErrUnknownKey, ErrNotEncrypted, ErrTooLarge, ErrWrongType.
-	Get(ctx context.Context, key Key) (Config, error)
-	// GetMany reads several configs at once. The map lacks configs that do not exist. If
-	// some cannot be read, their errors are joined and the map holds the others. With
-	// ErrInvalidKey it reads nothing.
-	GetMany(ctx context.Context, keys ...Key) (map[Key]Config, error)
-	// Set saves configs and returns their refs in the order of the entries. If any entry is
-	// invalid it writes nothing and returns ErrInvalidKey, ErrInvalidValue or ErrTooLarge.
-	// After an error from Redis some entries may have been written; saving again is safe.
-	//
-	// Saving the same content again returns the same ref and extends its life; it never shortens
-	// it. If the id has other content, that stays readable by its refs. With concurrent
-	// writers of an id, it may be missing for a moment (see Store.Set).
-	Set(ctx context.Context, entries ...Entry) ([]Ref, error)
-	// Delete removes configs and returns how many existed: the current content of the key's
-	// id or, with a digest, exactly that content. Refs to overwritten content keep working,
-	// and other processes may still have the removed content in their near caches. The
-	// number may be too low if a connection broke and the client repeated the command. With
-	// ErrInvalidKey it removes nothing.
-	Delete(ctx context.Context, keys ...Key) (int, error)
-	// Scan lists the ids of current configs as keys without digests, each once, in no
-	// particular order. It may or may not list configs that are saved or removed meanwhile.
-	// An error ends the listing. Errors: ErrInvalidKey.
-	Scan(ctx context.Context, scope Scope) iter.Seq2[Key, error]
-}
-
-// Scope selects the configs that Scan lists: those that match all fields that are set. The
-// zero value selects all configs of the namespace.
-type Scope struct {
-	// Workflow selects the configs of a workflow. Scan reads them from an index, then the
-	// header of each: a round trip for each 1000 configs.
-	Workflow string
-	// Prefix selects ids that begin with it. Without Workflow, Scan walks over all keys of
-	// every Redis master, which is for operators and too slow for workflows.
-	Prefix string
-}
 
 // Store implements ConfigStore, MetadataStore and Lifetimes on Redis. NewStore makes one.
 // It is safe for concurrent use.
 type Store struct {
 	*backend
-	near   *nearcache.Cache[*cachedConfig]
-	loads  flight.Group[Key, Config] // from the Source
-	hits   prometheus.Counter        // reads that found the config in Redis
-	misses prometheus.Counter        // reads that did not
-	now    func() time.Time          // for the scores of indexes
-	began  time.Time                 // the zero of Store.clock
-	ctx    context.Context           // ends with Close
-	cancel context.CancelFunc
-
-	trimmedAt atomic.Int64 // when a write last trimmed an index, in Unix microseconds
-	logDenied sync.Once    // logs that the user may not publish
-
-	extending sync.Mutex            // held by extendDue, so that one runs at a time
-	mu        sync.Mutex            // guards due
-	due       map[Key]*cachedConfig // reads add to it, and extendDue extends their lives
+	near      *nearConfigs
+	reader    *configReader
+	writer    *configWriter
+	loader    *sourceLoader
+	keys      *configKeys
+	announcer *announcer
 }
 
 var (
@@ -102,23 +45,19 @@ func NewStore(client redis.UniversalClient, o Options) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Store{
-		backend: b,
-		hits:    b.metrics.CacheHits.WithLabelValues(telemetry.CacheRedis),
-		misses:  b.metrics.CacheMisses.WithLabelValues(telemetry.CacheRedis),
-		now:     time.Now,
-		began:   time.Now(),
-	}
-	s.near, err = nearcache.New[*cachedConfig](b.settings.NearCacheBytes, b.metrics)
+	cache, err := nearcache.New[*cachedConfig](b.settings.NearCacheBytes, b.metrics)
 	if err != nil {
 		return nil, err
 	}
-	s.loads = flight.Group[Key, Config]{
-		Op:         opSource.name,
-		Log:        b.log,
-		ErrAborted: opSource.fail(fmt.Errorf("%w: it panicked or ended its goroutine", ErrSourceFailed)),
-	}
-	s.ctx, s.cancel = context.WithCancel(context.Background())
+
+	index := &workflowIndex{backend: b, now: time.Now}
+	s := &Store{backend: b}
+	s.keys = &configKeys{backend: b, index: index}
+	s.announcer = &announcer{backend: b}
+	s.near = &nearConfigs{cache: cache, extender: newTTLExtender(b, s.keys)}
+	s.reader = newConfigReader(b, s.near)
+	s.writer = &configWriter{backend: b, index: index, near: s.near, announcer: s.announcer}
+	s.loader = newSourceLoader(b, s.reader, s.writer, s.near)
 	return s, nil
 }
 
@@ -129,19 +68,246 @@ func (s *Store) Close() error {
 	if wasClosed {
 		return nil
 	}
-	s.loads.Close()
-	s.cancel()
-	s.near.Close()
+	s.loader.loads.Close()
+	s.near.close()
 	return nil
 }
 
-// redisKey returns the key of Redis that holds the current content of an id or, with a digest, a previous
-// version.
-func (s *Store) redisKey(at Key) string {
-	if at.Digest == "" {
-		return s.space.Config(at.ID)
+// Get implements ConfigStore. The near cache answers a key with a digest that this process
+// has read or saved before, without a request to Redis. A key without a digest always goes to Redis.
+func (s *Store) Get(ctx context.Context, key Key) (Config, error) {
+	if s.closed.Load() {
+		return Config{}, opGet.fail(ErrClosed)
 	}
-	return s.space.ConfigAt(at.ID, string(at.Digest))
+	if config, ok := s.near.get(key); ok {
+		return config, nil
+	}
+	if err := key.check(); err != nil {
+		return Config{}, opGet.fail(err)
+	}
+	r := &configRead{key: key}
+	if err := s.read(ctx, []*configRead{r}); err != nil {
+		return Config{}, err
+	}
+	return r.config, r.err
+}
+
+// GetMany implements ConfigStore. It reads keys that are not in the near cache in batches of 64
+// MiB / Options.MaxConfigBytes (64 by default). A batch takes one round trip (on Cluster one per
+// node, concurrently), and a second one if a digest in it names overwritten content. Then it
+// loads missing configs from the Source, 8 at a time.
+func (s *Store) GetMany(ctx context.Context, keys ...Key) (map[Key]Config, error) {
+	if s.closed.Load() {
+		return nil, opGet.fail(ErrClosed)
+	}
+	found, uncached, err := s.reader.readNear(keys)
+	if err != nil {
+		return nil, err
+	}
+
+	var errs []error
+	batchSize := min(max(maxReadBytes/s.settings.MaxConfigBytes, 1), maxBatch)
+	for batch := range slices.Chunk(uncached, batchSize) {
+		if err := s.read(ctx, batch); err != nil {
+			return nil, err
+		}
+		for _, r := range batch {
+			if r.err == nil {
+				found[r.key] = r.config
+			} else if !r.absent() {
+				errs = append(errs, r.err)
+			}
+		}
+	}
+	return found, errors.Join(errs...)
+}
+
+// maxReadBytes limits the configs that one pipeline reads, which has to end within one time-out.
+const maxReadBytes = 64 << 20
+
+// read sets the result of each read of a batch: from Redis, or else from the Source. It returns an error
+// only if it affects all keys.
+func (s *Store) read(ctx context.Context, batch []*configRead) error {
+	missing, err := s.reader.readRedis(ctx, batch)
+	if len(missing) > 0 && s.settings.Source != nil {
+		s.loader.regenerateAll(ctx, missing)
+	}
+	return err
+}
+
+// Near reports whether the near cache could answer Get for this key now. It does not count
+// as a read: it neither extends the config's life nor changes metrics.
+func (s *Store) Near(key Key) bool {
+	return s.near.has(key) && !s.closed.Load()
+}
+
+// Set implements ConfigStore. New configs take one round trip together, and unchanged ones a second
+// one, which extends their time to live. An id that has other content takes three more.
+//
+// Before Set overwrites an id it stores the previous version, for its refs. If another writer saves
+// the id in between, Set stores that writer's version one round trip late. Until then, reads of a
+// ref to it return ErrNotFound (or ask the Source), never other content. If the connection breaks at
+// that moment, that version is lost. To avoid this, use a new id for each content.
+func (s *Store) Set(ctx context.Context, entries ...Entry) ([]Ref, error) {
+	batch, err := s.writer.save(ctx, opSet, entries)
+	if err != nil {
+		return nil, err
+	}
+	refs := make([]Ref, len(batch))
+	for i, w := range batch {
+		refs[i] = w.Ref
+	}
+	return refs, nil
+}
+
+// Add saves the entries whose ids have no config yet, and reports for each entry whether it
+// did. Existing configs stay as they are, and do not live longer. Otherwise Add works like Set. If a
+// connection broke and the client repeated the command, an entry that was added may be reported as
+// existing.
+func (s *Store) Add(ctx context.Context, entries ...Entry) (added []bool, err error) {
+	batch, err := s.writer.save(ctx, opAdd, entries)
+	if err != nil {
+		return nil, err
+	}
+	for _, w := range batch {
+		added = append(added, w.isNew())
+	}
+	return added, nil
+}
+
+// RefOf returns the ref that Set would return for an entry, and does no I/O. With it, a program whose
+// Source has the config can begin while Redis is away: the first read by the ref saves the config.
+// Errors: those of Set for an invalid entry.
+func (s *Store) RefOf(e Entry) (Ref, error) {
+	writes, err := s.writer.prepare([]Entry{e})
+	if err != nil {
+		return Ref{}, err
+	}
+	return writes[0].Ref, nil
+}
+
+// Delete implements ConfigStore, in three round trips. If another writer saves other content for an id at
+// the same time, Delete by a ref may remove that too.
+func (s *Store) Delete(ctx context.Context, keys ...Key) (int, error) {
+	found, existing, err := s.keys.find(ctx, opDelete, keys)
+	if err != nil {
+		return 0, err
+	}
+	err = s.remove(ctx, found)
+	for _, key := range keys { // the near cache may have a config that Redis has lost
+		s.near.drop(key)
+	}
+	return existing, err
+}
+
+// DeleteWorkflow implements Lifetimes. It is not a transaction. A config that another
+// writer saves for the workflow at the same time either stays and is listed, or is removed.
+// If a writer moves a config to another workflow at that moment, it may be removed too,
+// without an error for that writer.
+func (s *Store) DeleteWorkflow(ctx context.Context, workflow string) (int, error) {
+	current, previous, err := s.keys.configsOf(ctx, opDelete, workflow)
+	if err != nil {
+		return 0, err
+	}
+	return len(current), s.remove(ctx, slices.Concat(current, previous))
+}
+
+// remove deletes configs from Redis and from this process's near cache. Indexes still list them until
+// they would have expired.
+func (s *Store) remove(ctx context.Context, configs []header) error {
+	for batch := range slices.Chunk(configs, maxBatch) {
+		err := s.pipeline(ctx, opDelete, func(p redis.Pipeliner) {
+			for _, h := range batch {
+				p.Del(ctx, configName(s.space, h.at))
+			}
+		})
+
+		// This follows an error too, since Redis may have executed the deletions.
+		ids := make([]string, len(batch))
+		for i, h := range batch {
+			ids[i] = h.at.ID
+			s.near.drop(h.exact())
+		}
+		s.announcer.announce(ctx, ids...)
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Scan implements ConfigStore.
+func (s *Store) Scan(ctx context.Context, scope Scope) iter.Seq2[Key, error] {
+	return func(yield func(Key, error) bool) {
+		ids, err := s.keys.scan(ctx, scope)
+		if err != nil {
+			yield(Key{}, err)
+			return
+		}
+		for _, id := range ids {
+			if !strings.HasPrefix(id, scope.Prefix) {
+				continue
+			}
+			if !yield(ID(id), nil) {
+				return
+			}
+		}
+	}
+}
+
+// Count implements Lifetimes.
+func (s *Store) Count(ctx context.Context, scope Scope) (int, error) {
+	n := 0
+	for _, err := range s.Scan(ctx, scope) {
+		if err != nil {
+			return 0, err
+		}
+		n++
+	}
+	return n, nil
+}
+
+// TTL implements Lifetimes.
+func (s *Store) TTL(ctx context.Context, key Key) (time.Duration, error) {
+	found, _, err := s.keys.find(ctx, opTTL, []Key{key})
+	if err != nil {
+		return 0, err
+	}
+	if len(found) == 0 {
+		return 0, opTTL.missing(key.ID)
+	}
+	longest := found[0].left
+	for _, h := range found {
+		if h.left < 0 { // it never expires
+			return h.left, nil
+		}
+		longest = max(longest, h.left)
+	}
+	return longest, nil
+}
+
+// Extend implements Lifetimes.
+func (s *Store) Extend(ctx context.Context, ttl time.Duration, keys ...Key) (int, error) {
+	if _, err := s.ttlOrDefault(ttl); err != nil {
+		return 0, opExtend.fail(err)
+	}
+	found, existing, err := s.keys.find(ctx, opExtend, keys)
+	if err != nil {
+		return 0, err
+	}
+	return existing, s.keys.extend(ctx, ttl, found)
+}
+
+// ExtendWorkflow implements Lifetimes.
+func (s *Store) ExtendWorkflow(ctx context.Context, workflow string, ttl time.Duration) (int, error) {
+	if _, err := s.ttlOrDefault(ttl); err != nil {
+		return 0, opExtend.fail(err)
+	}
+	current, previous, err := s.keys.configsOf(ctx, opExtend, workflow)
+	if err != nil {
+		return 0, err
+	}
+	return len(current), s.keys.extend(ctx, ttl, slices.Concat(current, previous))
 }
 
 // maxBatch is the largest number of configs or names in one pipeline.

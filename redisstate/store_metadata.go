@@ -13,27 +13,6 @@ import (
 	"github.com/compozy/temporal-redis/internal/stored/envelope"
 )
 
-// MetadataStore keeps bytes under names, for data about an execution that the application
-// changes in place. Unlike a config, metadata has no digest and no workflow, and Scan does
-// not list it. Store implements MetadataStore.
-//
-// Every method may also return errors wrapping ErrUnavailable, ErrDenied or ErrClosed, and
-// the context's error when it ends.
-type MetadataStore interface {
-	// SetMetadata saves data under a name and replaces what was there. ttl is its time to
-	// live, in whole milliseconds; 0 means Options.TTL. Errors: ErrInvalidKey,
-	// ErrInvalidValue, ErrTooLarge.
-	SetMetadata(ctx context.Context, name string, data []byte, ttl time.Duration) error
-	// Metadata returns the data saved under a name. The caller may change the bytes.
-	// Errors: ErrNotFound, ErrInvalidKey, ErrCorrupt, ErrNewerFormat, ErrUnknownKey,
-	// ErrNotEncrypted, ErrTooLarge, ErrWrongType.
-	Metadata(ctx context.Context, name string) ([]byte, error)
-	// DeleteMetadata removes the data under these names and returns how many existed. The
-	// number may be too low if a connection broke and the client repeated the command. With
-	// ErrInvalidKey it removes nothing.
-	DeleteMetadata(ctx context.Context, names ...string) (int, error)
-}
-
 var (
 	opSetMetadata    = operation{"redisstate: set metadata", metadataFamily}
 	opAddMetadata    = operation{"redisstate: add metadata", metadataFamily}

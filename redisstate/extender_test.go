@@ -26,7 +26,10 @@ func extensions(t *testing.T, reg prometheus.Registerer) (sent, failed int) {
 }
 
 // passTime advances the clock by which a store extends configs.
-func passTime(s *Store, d time.Duration) { s.began = s.began.Add(-d) }
+func passTime(s *Store, d time.Duration) {
+	e := s.near.extender
+	e.started = e.started.Add(-d)
+}
 
 func TestReads_extend_the_TTL_without_a_write_per_read(t *testing.T) {
 	t.Parallel()
@@ -105,10 +108,10 @@ func TestReads_wait_for_a_quarter_of_the_TTL(t *testing.T) {
 		"extended, and just read": {left: 24 * time.Hour, pass: quarter - time.Minute},
 	} {
 		s, c := newStore(t, newClient(t, newServer(t)), quiet()), &cachedConfig{ttl: time.Hour}
-		s.scheduleExtension(c, test.left)
+		s.near.extender.scheduleExtension(c, test.left)
 		passTime(s, test.pass)
 		before := c.extendAt.Load()
-		s.extendIfDue(c)
+		s.near.extender.extendIfDue(c)
 		if due := c.extendAt.Load() != before; due != test.due {
 			t.Errorf("%s: got an extension: %v; want %v", name, due, test.due)
 		}

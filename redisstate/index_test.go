@@ -9,7 +9,9 @@ import (
 )
 
 // setClockAhead sets the clock of a store ahead of the clock of Redis.
-func setClockAhead(s *Store, d time.Duration) { s.now = func() time.Time { return time.Now().Add(d) } }
+func setClockAhead(s *Store, d time.Duration) {
+	s.keys.index.now = func() time.Time { return time.Now().Add(d) }
+}
 
 func TestScan_lists_each_live_config_of_a_workflow_once(t *testing.T) {
 	t.Parallel()

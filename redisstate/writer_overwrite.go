@@ -17,16 +17,16 @@ import (
 
 // overwrite finishes the writes whose ids had content before, in three steps. A step with nothing to
 // send takes no round trip.
-func (s *Store) overwrite(ctx context.Context, writes []*configWrite) error {
+func (cw *configWriter) overwrite(ctx context.Context, writes []*configWrite) error {
 	var unchanged []*configWrite
 	var replacements []*replacement
 	var replacedIDs []string
 	for _, w := range writes {
-		old, existed := s.foundBy(w)
+		old, existed := cw.foundBy(w)
 		if !existed {
 			continue
 		}
-		if s.isUpToDate(old, w) {
+		if cw.isUpToDate(old, w) {
 			unchanged = append(unchanged, w)
 			continue
 		}
@@ -34,31 +34,31 @@ func (s *Store) overwrite(ctx context.Context, writes []*configWrite) error {
 		replacedIDs = append(replacedIDs, w.Ref.ID)
 	}
 
-	err := s.pipeline(ctx, opSet, func(p redis.Pipeliner) {
+	err := cw.pipeline(ctx, opSet, func(p redis.Pipeliner) {
 		for _, w := range unchanged {
-			extendKey(ctx, p, s.space.Config(w.Ref.ID), w.value.TTL)
+			extendKey(ctx, p, cw.space.Config(w.Ref.ID), w.value.TTL)
 		}
 		for _, r := range replacements {
-			s.beforeReplacing(ctx, p, r)
+			cw.beforeReplacing(ctx, p, r)
 		}
 	})
 	if err != nil || len(replacements) == 0 {
 		return err
 	}
 
-	err = s.pipeline(ctx, opSet, func(p redis.Pipeliner) {
+	err = cw.pipeline(ctx, opSet, func(p redis.Pipeliner) {
 		for _, r := range replacements {
-			s.replace(ctx, p, r)
+			cw.replace(ctx, p, r)
 		}
 	})
-	s.announce(ctx, replacedIDs...) // also after an error, since Redis may have executed the writes
+	cw.announcer.announce(ctx, replacedIDs...) // also after an error, since Redis may have executed the writes
 	if err != nil {
 		return err
 	}
 
-	return s.pipeline(ctx, opSet, func(p redis.Pipeliner) {
+	return cw.pipeline(ctx, opSet, func(p redis.Pipeliner) {
 		for _, r := range replacements {
-			s.afterReplacing(ctx, p, r)
+			cw.afterReplacing(ctx, p, r)
 		}
 	})
 }
@@ -79,14 +79,14 @@ type storedValue struct {
 }
 
 // foundBy decodes what the last SET of a write found.
-func (s *Store) foundBy(w *configWrite) (found storedValue, existed bool) {
+func (cw *configWriter) foundBy(w *configWrite) (found storedValue, existed bool) {
 	raw, err := w.reply.Bytes()
 	if err != nil {
 		return storedValue{}, false
 	}
 	v, err := envelope.DecodeHeader(raw)
 	if err == nil {
-		err = v.Open(s.envelope, w.Ref.ID)
+		err = v.Open(cw.envelope, w.Ref.ID)
 	}
 	return storedValue{Value: v, raw: raw, err: err}, true
 }
@@ -102,66 +102,66 @@ func (v storedValue) otherContentThan(w *configWrite) bool {
 }
 
 // isUpToDate reports whether Redis has what w would store, so that w only has to extend its life.
-func (s *Store) isUpToDate(old storedValue, w *configWrite) bool {
+func (cw *configWriter) isUpToDate(old storedValue, w *configWrite) bool {
 	return old.err == nil &&
 		old.sameContentAs(w) &&
 		old.Workflow == w.value.Workflow &&
 		old.TTL >= w.value.TTL &&
-		s.envelope.UsesNewestKey(old.Value)
+		cw.envelope.UsesNewestKey(old.Value)
 }
 
 // beforeReplacing keeps other content as a previous version, so that its refs never find nothing.
-func (s *Store) beforeReplacing(ctx context.Context, p redis.Pipeliner, r *replacement) {
+func (cw *configWriter) beforeReplacing(ctx context.Context, p redis.Pipeliner, r *replacement) {
 	if r.old.otherContentThan(r.configWrite) {
-		r.oldLeft = p.PTTL(ctx, s.space.Config(r.Ref.ID))
-		s.keepPrevious(ctx, p, r.Ref.ID, r.old, r.old.TTL)
+		r.oldLeft = p.PTTL(ctx, cw.space.Config(r.Ref.ID))
+		cw.keepPrevious(ctx, p, r.Ref.ID, r.old, r.old.TTL)
 	}
 }
 
 // replace writes the id. No content lives shorter than it would have before.
-func (s *Store) replace(ctx context.Context, p redis.Pipeliner, r *replacement) {
-	name := s.space.Config(r.Ref.ID)
+func (cw *configWriter) replace(ctx context.Context, p redis.Pipeliner, r *replacement) {
+	name := cw.space.Config(r.Ref.ID)
 	switch {
 	case r.old.corrupt():
 		r.oldLeft = p.PTTL(ctx, name)
-		s.write(ctx, p, r.configWrite, "px", r.value.TTL.Milliseconds())
+		cw.write(ctx, p, r.configWrite, "px", r.value.TTL.Milliseconds())
 
 	case r.old.sameContentAs(r.configWrite):
 		r.oldLeft = p.PTTL(ctx, name)
 		r.value.TTL = max(r.value.TTL, r.old.TTL)
-		r.raw = r.value.Encode(s.envelope, r.Ref.ID)
-		s.write(ctx, p, r.configWrite, "keepttl")
+		r.raw = r.value.Encode(cw.envelope, r.Ref.ID)
+		cw.write(ctx, p, r.configWrite, "keepttl")
 		batch.Lengthen(ctx, p, name, r.value.TTL)
 
 	default:
 		if left := r.oldLeft.Val(); left > r.old.TTL { // beforeReplacing did not know that yet
-			s.keepPrevious(ctx, p, r.Ref.ID, r.old, left)
+			cw.keepPrevious(ctx, p, r.Ref.ID, r.old, left)
 		}
-		s.write(ctx, p, r.configWrite, "px", r.value.TTL.Milliseconds())
+		cw.write(ctx, p, r.configWrite, "px", r.value.TTL.Milliseconds())
 	}
 }
 
 // afterReplacing acts on the replies to replace.
-func (s *Store) afterReplacing(ctx context.Context, p redis.Pipeliner, r *replacement) {
+func (cw *configWriter) afterReplacing(ctx context.Context, p redis.Pipeliner, r *replacement) {
 	// The same content has kept its expiry, and the index has to list it for as long.
 	left := r.oldLeft.Val()
 	if r.old.sameContentAs(r.configWrite) && left > r.value.TTL {
-		s.addToIndex(ctx, p, r.value.Workflow, ID(r.Ref.ID), left)
+		cw.index.add(ctx, p, r.value.Workflow, ID(r.Ref.ID), left)
 	}
 
 	// Another writer may have saved the id in between, and has refs to its content too.
-	replaced, existed := s.foundBy(r.configWrite)
+	replaced, existed := cw.foundBy(r.configWrite)
 	byAnotherWriter := existed && !bytes.Equal(replaced.raw, r.old.raw)
 	if byAnotherWriter && replaced.otherContentThan(r.configWrite) {
-		s.keepPrevious(ctx, p, r.Ref.ID, replaced, max(replaced.TTL, left))
+		cw.keepPrevious(ctx, p, r.Ref.ID, replaced, max(replaced.TTL, left))
 	}
 }
 
 // keepPrevious queues commands that store a previous version for at least this life. It replaces an existing
 // copy, which may be encrypted under an older key or belong to another workflow.
-func (s *Store) keepPrevious(ctx context.Context, p redis.Pipeliner, id string, v storedValue, life time.Duration) {
+func (cw *configWriter) keepPrevious(ctx context.Context, p redis.Pipeliner, id string, v storedValue, life time.Duration) {
 	at := Key{ID: id, Digest: toDigest(v.Sum)}
-	s.addToIndex(ctx, p, v.Workflow, at, life)
-	p.Do(ctx, "set", s.redisKey(at), v.raw, "keepttl")
-	batch.Lengthen(ctx, p, s.redisKey(at), life)
+	cw.index.add(ctx, p, v.Workflow, at, life)
+	p.Do(ctx, "set", configName(cw.space, at), v.raw, "keepttl")
+	batch.Lengthen(ctx, p, configName(cw.space, at), life)
 }

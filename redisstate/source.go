@@ -6,8 +6,10 @@ import (
 	"fmt"
 
 	"github.com/redis/go-redis/v9"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/compozy/temporal-redis/internal/connection/outage"
+	"github.com/compozy/temporal-redis/internal/flight"
 	"github.com/compozy/temporal-redis/internal/telemetry"
 )
 
@@ -35,24 +37,59 @@ type SourceFunc func(ctx context.Context, key Key) (Entry, error)
 // Load calls f.
 func (f SourceFunc) Load(ctx context.Context, key Key) (Entry, error) { return f(ctx, key) }
 
+// sourceLoader regenerates missing configs from Options.Source and saves them in Redis.
+type sourceLoader struct {
+	*backend
+	reader *configReader
+	writer *configWriter
+	near   *nearConfigs
+	loads  flight.Group[Key, Config]
+}
+
+func newSourceLoader(b *backend, reader *configReader, writer *configWriter, near *nearConfigs) *sourceLoader {
+	l := &sourceLoader{backend: b, reader: reader, writer: writer, near: near}
+	l.loads = flight.Group[Key, Config]{
+		Op:         opSource.name,
+		Log:        b.log,
+		ErrAborted: opSource.fail(fmt.Errorf("%w: it panicked or ended its goroutine", ErrSourceFailed)),
+	}
+	return l
+}
+
+// parallelLoads is how many configs one GetMany loads from the Source at a time.
+const parallelLoads = 8
+
+// regenerateAll gives each read the answer of the Source.
+func (l *sourceLoader) regenerateAll(ctx context.Context, missing []*configRead) {
+	var loads errgroup.Group
+	loads.SetLimit(parallelLoads)
+	for _, r := range missing {
+		loads.Go(func() error {
+			r.config, r.err = l.regenerate(ctx, r.key)
+			return nil
+		})
+	}
+	_ = loads.Wait() // the reads have the errors
+}
+
 // regenerate loads a config that Redis does not have. Concurrent readers of a key share one
 // load.
-func (s *Store) regenerate(ctx context.Context, key Key) (Config, error) {
-	config, err := s.loads.Do(ctx, key, func(ctx context.Context) (config Config, err error) {
+func (l *sourceLoader) regenerate(ctx context.Context, key Key) (Config, error) {
+	config, err := l.loads.Do(ctx, key, func(ctx context.Context) (config Config, err error) {
 		outcome := telemetry.SourceFailed // also if the Source panics
-		defer func() { s.metrics.SourceLoads.WithLabelValues(outcome).Inc() }()
-		config, outcome, err = s.load(ctx, key)
+		defer func() { l.metrics.SourceLoads.WithLabelValues(outcome).Inc() }()
+		config, outcome, err = l.load(ctx, key)
 		return config, err
 	})
-	if err != nil && s.closed.Load() {
+	if err != nil && l.closed.Load() {
 		return Config{}, opSource.fail(ErrClosed)
 	}
 	return config, err
 }
 
 // load asks the Source and saves its answer. outcome is a label of the metric of loads.
-func (s *Store) load(ctx context.Context, key Key) (config Config, outcome string, err error) {
-	entry, err := s.settings.Source.Load(ctx, key)
+func (l *sourceLoader) load(ctx context.Context, key Key) (config Config, outcome string, err error) {
+	entry, err := l.settings.Source.Load(ctx, key)
 	if errors.Is(err, ErrNotFound) {
 		return Config{}, telemetry.SourceMissing, opGet.missingBecause(key.ID, err)
 	}
@@ -64,7 +101,7 @@ func (s *Store) load(ctx context.Context, key Key) (config Config, outcome strin
 	}
 
 	entry.ID = key.ID
-	w, err := s.prepareEntry(entry)
+	w, err := l.writer.prepareEntry(entry)
 	if err != nil {
 		return Config{}, telemetry.SourceFailed, opSource.fail(err)
 	}
@@ -74,31 +111,31 @@ func (s *Store) load(ctx context.Context, key Key) (config Config, outcome strin
 
 	// The reader can have the config without Redis, so nothing below waits for the end of an outage.
 	ctx = outage.NewContext(ctx, neverWait)
-	if err := s.saveLoaded(ctx, key, w); err != nil {
-		s.log.WarnContext(ctx, "A config was loaded from Options.Source and could not be saved in Redis; it is served without",
+	if err := l.saveLoaded(ctx, key, w); err != nil {
+		l.log.WarnContext(ctx, "A config was loaded from Options.Source and could not be saved in Redis; it is served without",
 			"op", opSource.name, "family", configFamily, "error", err)
 		return w.Config, telemetry.SourceUnsaved, nil
 	}
 
 	if key.Digest == "" && w.reply.Err() == nil { // another writer has saved the id meanwhile, and its content is newer
 		r := &configRead{key: key}
-		if err := s.fetch(ctx, []*configRead{r}, currentContent); err == nil {
+		if err := l.reader.fetch(ctx, []*configRead{r}, currentContent); err == nil {
 			return r.config, telemetry.SourceLoaded, r.err
 		}
 	}
-	cached := s.remember(w.Config, w.value.TTL, w.value.TTL)
+	cached := l.near.remember(w.Config, w.value.TTL, w.value.TTL)
 	return cached.Config, telemetry.SourceLoaded, nil
 }
 
 func neverWait(context.Context, error) bool { return false }
 
 // saveLoaded saves what the Source has returned for key. It never replaces the current content of the id.
-func (s *Store) saveLoaded(ctx context.Context, key Key, w *configWrite) error {
+func (l *sourceLoader) saveLoaded(ctx context.Context, key Key, w *configWrite) error {
 	if key.Digest == "" {
-		return s.create(ctx, opSet, []*configWrite{w})
+		return l.writer.create(ctx, opSet, []*configWrite{w})
 	}
 	// The content of a digest may be outdated, so only refs get it.
-	return s.pipeline(ctx, opSet, func(p redis.Pipeliner) {
-		s.keepPrevious(ctx, p, key.ID, storedValue{Value: w.value, raw: w.raw}, w.value.TTL)
+	return l.pipeline(ctx, opSet, func(p redis.Pipeliner) {
+		l.writer.keepPrevious(ctx, p, key.ID, storedValue{Value: w.value, raw: w.raw}, w.value.TTL)
 	})
 }

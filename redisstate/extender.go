@@ -4,12 +4,30 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/compozy/temporal-redis/internal/telemetry"
 )
 
-// Reads extend the lives of configs, in the background and in batches.
+// ttlExtender extends the TTLs of configs that are read, in the background and in batches.
+type ttlExtender struct {
+	*backend
+	keys    *configKeys
+	started time.Time       // the zero of clock
+	ctx     context.Context // canceled by stop
+	stop    context.CancelFunc
+
+	extending sync.Mutex            // held by extendDue, so that one runs at a time
+	mu        sync.Mutex            // guards due
+	due       map[Key]*cachedConfig // reads add to it, and extendDue extends their TTLs
+}
+
+func newTTLExtender(b *backend, keys *configKeys) *ttlExtender {
+	e := &ttlExtender{backend: b, keys: keys, started: time.Now()}
+	e.ctx, e.stop = context.WithCancel(context.Background())
+	return e
+}
 
 const (
 	// extensionsPerTTL is how often reads extend a value, at most, within its time to live.
@@ -23,22 +41,22 @@ const (
 )
 
 // clock returns the nanoseconds since the store began. It costs less than time.Now, which matters for reads from memory.
-func (s *Store) clock() int64 { return int64(time.Since(s.began)) }
+func (e *ttlExtender) clock() int64 { return int64(time.Since(e.started)) }
 
 // scheduleExtension sets from when a read extends the life of a config that expires after left.
-func (s *Store) scheduleExtension(c *cachedConfig, left time.Duration) {
+func (e *ttlExtender) scheduleExtension(c *cachedConfig, left time.Duration) {
 	interval := c.ttl / extensionsPerTTL
 	usedUp := c.ttl - left // negative if Extend has given it more than its time to live
 	wait := min(max(interval-usedUp, 0), interval)
-	c.extendAt.Store(s.clock() + int64(wait))
+	c.extendAt.Store(e.clock() + int64(wait))
 }
 
 // extendIfDue extends the life of a config that was read. It does so in the background. Every
 // read calls it, so it usually only compares times.
-func (s *Store) extendIfDue(c *cachedConfig) {
-	now := s.clock()
+func (e *ttlExtender) extendIfDue(c *cachedConfig) {
+	now := e.clock()
 	dueAt := c.extendAt.Load()
-	if s.settings.FixedTTL || now < dueAt {
+	if e.settings.FixedTTL || now < dueAt {
 		return
 	}
 	nextAt := now + int64(c.ttl/extensionsPerTTL)
@@ -47,37 +65,40 @@ func (s *Store) extendIfDue(c *cachedConfig) {
 		return
 	}
 
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if len(s.due) == 0 {
-		s.due = make(map[Key]*cachedConfig)
-		time.AfterFunc(extendDelay, s.extendDue)
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if len(e.due) == 0 {
+		e.due = make(map[Key]*cachedConfig)
+		time.AfterFunc(extendDelay, e.extendDue)
 	}
-	s.due[c.Ref.Key()] = c
+	e.due[c.Ref.Key()] = c
 }
 
 // extendDue extends the configs that reads have queued. It runs on the goroutine of a timer. It logs no
 // errors, since reads report an outage, and later reads extend the lives again.
-func (s *Store) extendDue() {
-	s.extending.Lock()
-	defer s.extending.Unlock()
+func (e *ttlExtender) extendDue() {
+	e.extending.Lock()
+	defer e.extending.Unlock()
 
-	s.mu.Lock()
-	due := s.due
-	s.due = nil
-	s.mu.Unlock()
+	e.mu.Lock()
+	due := e.due
+	e.due = nil
+	e.mu.Unlock()
 
-	ctx, cancel := context.WithTimeout(s.ctx, extendTimeout)
+	ctx, cancel := context.WithTimeout(e.ctx, extendTimeout)
 	defer cancel()
 	const ownTTL = 0
-	_, err := s.Extend(ctx, ownTTL, slices.Collect(maps.Keys(due))...)
+	found, _, err := e.keys.find(ctx, opExtend, slices.Collect(maps.Keys(due)))
+	if err == nil {
+		err = e.keys.extend(ctx, ownTTL, found)
+	}
 
 	outcome := telemetry.ExtensionSent
 	if err != nil {
 		outcome = telemetry.ExtensionFailed
 		for _, c := range due {
-			c.extendAt.Store(s.clock() + int64(c.ttl/retriesPerTTL))
+			c.extendAt.Store(e.clock() + int64(c.ttl/retriesPerTTL))
 		}
 	}
-	s.metrics.TTLExtensions.WithLabelValues(outcome).Add(float64(len(due)))
+	e.metrics.TTLExtensions.WithLabelValues(outcome).Add(float64(len(due)))
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -11,12 +12,19 @@ import (
 	"github.com/compozy/temporal-redis/internal/connection/batch"
 )
 
+// workflowIndex maintains the indexes by which the configs of a workflow are found.
+//
 // A workflow has two indexes: one lists the ids of its configs, the other their previous versions, as
 // "<digest> <id>". Both are sorted sets. A score is the time when the member expires, in microseconds
 // since 1970, by the clock of the process that wrote it.
 //
 // An index may also list configs that are gone or belong to another workflow by now, so readers
 // check the header of each config. Scores only serve to remove members long after their expiry.
+type workflowIndex struct {
+	*backend
+	now       func() time.Time // for the scores
+	trimmedAt atomic.Int64     // when a write last trimmed an index, in Unix microseconds
+}
 
 const (
 	// trimAfter is how long after its expiry a later write removes a member. Without that, the index of a
@@ -27,20 +35,20 @@ const (
 	trimEvery = 100 * time.Millisecond
 )
 
-// addToIndex queues commands that list a config for at least this life. A key with a digest is a previous version.
-func (s *Store) addToIndex(ctx context.Context, p redis.Pipeliner, workflow string, at Key, life time.Duration) {
+// add queues commands that list a config for at least this life. A key with a digest is a previous version.
+func (x *workflowIndex) add(ctx context.Context, p redis.Pipeliner, workflow string, at Key, life time.Duration) {
 	if workflow == "" {
 		return
 	}
-	now := s.now()
+	now := x.now()
 	var index, member string
 	var trim bool
 	if at.Digest == "" {
-		index = s.space.WorkflowIndex(workflow)
+		index = x.space.WorkflowIndex(workflow)
 		member = at.ID
-		trim = s.takeTurnToTrim(now)
+		trim = x.takeTurnToTrim(now)
 	} else {
-		index = s.space.WorkflowPreviousIndex(workflow)
+		index = x.space.WorkflowPreviousIndex(workflow)
 		member = string(at.Digest) + " " + at.ID
 		trim = true // such writes are rare
 	}
@@ -55,50 +63,22 @@ func (s *Store) addToIndex(ctx context.Context, p redis.Pipeliner, workflow stri
 }
 
 // takeTurnToTrim reports whether a write at this time is one that trims its index.
-func (s *Store) takeTurnToTrim(now time.Time) bool {
-	last := time.UnixMicro(s.trimmedAt.Load())
+func (x *workflowIndex) takeTurnToTrim(now time.Time) bool {
+	last := time.UnixMicro(x.trimmedAt.Load())
 	if now.Sub(last).Abs() < trimEvery { // Abs, since the clock may be set back
 		return false
 	}
-	s.trimmedAt.Store(now.UnixMicro())
+	x.trimmedAt.Store(now.UnixMicro())
 	return true
 }
 
-// configsOf returns the current configs of a workflow, and its previous versions. They include those
-// that this release cannot read, for which Get returns the reason.
-func (s *Store) configsOf(ctx context.Context, op operation, workflow string) (current, previous []header, err error) {
-	if err := checkID("workflow id", workflow); err != nil {
-		return nil, nil, op.fail(err)
-	}
-	listed, err := s.readIndexes(ctx, op, workflow)
-	if err != nil {
-		return nil, nil, err
-	}
-	headers, err := s.readHeaders(ctx, op, listed)
-	if err != nil {
-		return nil, nil, err
-	}
-
-	for _, h := range headers {
-		if moved := h.readable() && h.workflow != workflow; moved {
-			continue
-		}
-		if h.at.Digest == "" {
-			current = append(current, h)
-		} else {
-			previous = append(previous, h)
-		}
-	}
-	return current, previous, nil
-}
-
-// readIndexes returns what the two indexes of a workflow list.
-func (s *Store) readIndexes(ctx context.Context, op operation, workflow string) ([]Key, error) {
+// list returns what the two indexes of a workflow list.
+func (x *workflowIndex) list(ctx context.Context, op operation, workflow string) ([]Key, error) {
 	var ids, versions *redis.StringSliceCmd
-	err := s.pipeline(ctx, op, func(p redis.Pipeliner) {
+	err := x.pipeline(ctx, op, func(p redis.Pipeliner) {
 		all := &redis.ZRangeBy{Min: "-inf", Max: "+inf"} // the ACL rules of released versions lack ZRANGE
-		ids = p.ZRangeByScore(ctx, s.space.WorkflowIndex(workflow), all)
-		versions = p.ZRangeByScore(ctx, s.space.WorkflowPreviousIndex(workflow), all)
+		ids = p.ZRangeByScore(ctx, x.space.WorkflowIndex(workflow), all)
+		versions = p.ZRangeByScore(ctx, x.space.WorkflowPreviousIndex(workflow), all)
 	})
 	if err != nil {
 		return nil, err

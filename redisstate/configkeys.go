@@ -1,0 +1,209 @@
+package redisstate
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/compozy/temporal-redis/internal/connection/batch"
+	"github.com/compozy/temporal-redis/internal/keys"
+	"github.com/compozy/temporal-redis/internal/stored/envelope"
+)
+
+// configKeys works on the Redis keys of configs by their names and headers alone. It never decodes a
+// body, so it can find, extend and list configs that this process cannot decrypt.
+type configKeys struct {
+	*backend
+	index *workflowIndex
+}
+
+// header describes a Redis key that holds a config.
+type header struct {
+	at     Key           // as for configName: without a digest it is the current content of the id
+	digest Digest        // of the content
+	left   time.Duration // until it expires; negative means never
+
+	// These are zero if this release cannot read the header.
+	ttl      time.Duration
+	workflow string
+}
+
+// exact returns the key that names exactly this content.
+func (h header) exact() Key { return Key{ID: h.at.ID, Digest: h.digest} }
+
+func (h header) readable() bool { return h.ttl != 0 }
+
+// find returns the keys of Redis that hold the configs, and how many of the configs exist. The content of
+// a digest may be the current one, a previous version, or both.
+func (k *configKeys) find(ctx context.Context, op operation, keys []Key) (found []header, existing int, err error) {
+	wanted := make(map[Key]bool, len(keys))
+	places := make(map[Key]bool, len(keys))
+	for i, key := range keys {
+		if err := key.check(); err != nil {
+			return nil, 0, op.failAt("key", i, len(keys), err)
+		}
+		wanted[key] = true
+		places[key] = true
+		places[ID(key.ID)] = true
+	}
+
+	headers, err := k.readHeaders(ctx, op, slices.Collect(maps.Keys(places)))
+	if err != nil {
+		return nil, 0, err
+	}
+
+	absent := maps.Clone(wanted)
+	for _, h := range headers {
+		if wanted[h.at] || wanted[h.exact()] {
+			found = append(found, h)
+		}
+		delete(absent, h.at)
+		delete(absent, h.exact())
+	}
+	return found, len(wanted) - len(absent), nil
+}
+
+// noSuchKey is the reply of PTTL for a key that does not exist.
+const noSuchKey = -2
+
+// readHeaders returns the headers of those places that exist, in their order.
+func (k *configKeys) readHeaders(ctx context.Context, op operation, places []Key) ([]header, error) {
+	var headers []header
+	for batch := range slices.Chunk(places, maxBatch) {
+		heads := make([]*redis.StringCmd, len(batch))
+		lives := make([]*redis.DurationCmd, len(batch))
+		err := k.pipeline(ctx, op, func(p redis.Pipeliner) {
+			for i, at := range batch {
+				heads[i] = p.GetRange(ctx, configName(k.space, at), 0, envelope.HeadBytes-1)
+				lives[i] = p.PTTL(ctx, configName(k.space, at))
+			}
+		})
+		if err != nil {
+			return nil, err
+		}
+
+		for i, at := range batch {
+			left := lives[i].Val()
+			if left == noSuchKey {
+				continue
+			}
+			// A value of another type or format counts too, so that it can be deleted.
+			raw, _ := heads[i].Bytes()
+			v, _ := envelope.DecodeHeader(raw)
+			headers = append(headers, header{at: at, digest: toDigest(v.Sum), left: left, ttl: v.TTL, workflow: v.Workflow})
+		}
+	}
+	return headers, nil
+}
+
+// configsOf returns the current configs of a workflow, and its previous versions. They include those
+// that this release cannot read, for which Get returns the reason.
+func (k *configKeys) configsOf(ctx context.Context, op operation, workflow string) (current, previous []header, err error) {
+	if err := checkID("workflow id", workflow); err != nil {
+		return nil, nil, op.fail(err)
+	}
+	listed, err := k.index.list(ctx, op, workflow)
+	if err != nil {
+		return nil, nil, err
+	}
+	headers, err := k.readHeaders(ctx, op, listed)
+	if err != nil {
+		return nil, nil, err
+	}
+
+	for _, h := range headers {
+		if moved := h.readable() && h.workflow != workflow; moved {
+			continue
+		}
+		if h.at.Digest == "" {
+			current = append(current, h)
+		} else {
+			previous = append(previous, h)
+		}
+	}
+	return current, previous, nil
+}
+
+// extend extends configs and their indexes. A ttl of 0 means the time to live that is stored with each.
+func (k *configKeys) extend(ctx context.Context, ttl time.Duration, configs []header) error {
+	life := func(h header) time.Duration { return cmp.Or(ttl, h.ttl, k.settings.TTL) }
+	for part := range slices.Chunk(configs, maxBatch) {
+		err := k.pipeline(ctx, opExtend, func(p redis.Pipeliner) {
+			for _, h := range part {
+				extendKey(ctx, p, configName(k.space, h.at), life(h))
+			}
+		})
+		if err != nil {
+			return err
+		}
+
+		// A Redis that is out of memory refuses the ZADD in this. That is no error: the indexes list the configs already.
+		_ = batch.Send(ctx, k.client.Pipelined, func(p redis.Pipeliner) {
+			for _, h := range part {
+				k.index.add(ctx, p, h.workflow, h.at, life(h))
+			}
+		})
+	}
+	return nil
+}
+
+// scan returns the ids of a workflow's current configs, or without a workflow those that begin with the prefix.
+func (k *configKeys) scan(ctx context.Context, scope Scope) ([]string, error) {
+	if len(scope.Prefix) > keys.MaxIDBytes {
+		return nil, opScan.fail(checkID("prefix", scope.Prefix))
+	}
+	if scope.Workflow == "" {
+		return k.scanMasters(ctx, scope.Prefix)
+	}
+	current, _, err := k.configsOf(ctx, opScan, scope.Workflow)
+	if err != nil {
+		return nil, err
+	}
+	ids := make([]string, len(current))
+	for i, h := range current {
+		ids[i] = h.at.ID
+	}
+	return ids, nil
+}
+
+// scanCount is how many keys Redis examines per step. Such a step blocks it for well under a
+// millisecond.
+const scanCount = 1000
+
+// scanMasters walks over the keys of every master, and returns the ids that begin with the prefix.
+func (k *configKeys) scanMasters(ctx context.Context, prefix string) ([]string, error) {
+	if k.closed.Load() {
+		return nil, opScan.fail(ErrClosed)
+	}
+	const firstCursor = 0
+	pattern := k.space.Config(prefix) + "*"
+
+	var mu sync.Mutex             // eachMaster calls the function concurrently
+	seen := make(map[string]bool) // SCAN may return a key twice
+	err := eachMaster(ctx, k.client, func(ctx context.Context, master redis.UniversalClient) error {
+		names := master.Scan(ctx, firstCursor, pattern, scanCount).Iterator()
+		for names.Next(ctx) {
+			if id, isCurrent := k.space.ConfigID(names.Val()); isCurrent {
+				mu.Lock()
+				seen[id] = true
+				mu.Unlock()
+			}
+		}
+		return names.Err()
+	})
+	return slices.Collect(maps.Keys(seen)), opScan.wrap(ctx, err)
+}
+
+// configName returns the key of Redis that holds the current content of an id or, with a digest, a previous
+// version.
+func configName(space keys.Space, at Key) string {
+	if at.Digest == "" {
+		return space.Config(at.ID)
+	}
+	return space.ConfigAt(at.ID, string(at.Digest))
+}

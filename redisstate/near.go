@@ -1,0 +1,60 @@
+package redisstate
+
+import (
+	"sync/atomic"
+	"time"
+
+	"github.com/compozy/temporal-redis/internal/nearcache"
+)
+
+// nearConfigs is the near cache of a Store. Reading a config from it extends the config's TTL in Redis.
+type nearConfigs struct {
+	cache    *nearcache.Cache[*cachedConfig]
+	extender *ttlExtender
+}
+
+// cachedConfig is an entry of the near cache.
+type cachedConfig struct {
+	Config
+	ttl      time.Duration // as stored with the config
+	extendAt atomic.Int64  // time by ttlExtender.clock from which a read extends the config's life
+}
+
+// get returns a cached config, and counts as a read of it.
+func (n *nearConfigs) get(key Key) (Config, bool) {
+	c, ok := n.cache.Get(nearKey(key))
+	if !ok {
+		return Config{}, false
+	}
+	n.extender.extendIfDue(c)
+	return c.Config, true
+}
+
+// has reports whether a config is cached, and does not count as a read.
+func (n *nearConfigs) has(key Key) bool {
+	_, found := n.cache.Find(nearKey(key))
+	return found
+}
+
+// remember adds a config to the near cache. It expires in Redis after left. If the cache has the
+// content already, its decoded values stay.
+func (n *nearConfigs) remember(config Config, ttl, left time.Duration) *cachedConfig {
+	key := nearKey(config.Ref.Key())
+	c := &cachedConfig{Config: config, ttl: ttl}
+	if known, ok := n.cache.Find(key); ok {
+		c.content = known.content
+	}
+	n.extender.scheduleExtension(c, left)
+	n.cache.Add(key, c)
+	return c
+}
+
+func (n *nearConfigs) drop(key Key) { n.cache.Drop(nearKey(key)) }
+
+// close empties the cache and cancels the extensions in flight.
+func (n *nearConfigs) close() {
+	n.extender.stop()
+	n.cache.Close()
+}
+
+func nearKey(key Key) nearcache.Key { return nearcache.Key{ID: key.ID, Digest: string(key.Digest)} }

@@ -1,0 +1,163 @@
+package redisstate
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/redis/go-redis/v9"
+
+	"github.com/compozy/temporal-redis/internal/stored/envelope"
+	"github.com/compozy/temporal-redis/internal/telemetry"
+)
+
+// configReader reads configs from the near cache and from Redis.
+type configReader struct {
+	*backend
+	near   *nearConfigs
+	hits   prometheus.Counter // reads that found the config in Redis
+	misses prometheus.Counter // reads that did not
+}
+
+func newConfigReader(b *backend, near *nearConfigs) *configReader {
+	return &configReader{
+		backend: b,
+		near:    near,
+		hits:    b.metrics.CacheHits.WithLabelValues(telemetry.CacheRedis),
+		misses:  b.metrics.CacheMisses.WithLabelValues(telemetry.CacheRedis),
+	}
+}
+
+// configRead is one key of Get or GetMany and its result.
+type configRead struct {
+	key    Key
+	config Config
+	err    error
+}
+
+// absent reports whether the config just does not exist, which is no error for GetMany.
+func (r *configRead) absent() bool {
+	return errors.Is(r.err, ErrNotFound) && !errors.Is(r.err, ErrSourceMismatch)
+}
+
+// readNear checks all keys. It returns the configs that the near cache has, and one read for each other key.
+func (cr *configReader) readNear(keys []Key) (found map[Key]Config, uncached []*configRead, err error) {
+	found = make(map[Key]Config, len(keys))
+	seen := make(map[Key]bool, len(keys))
+	for i, key := range keys {
+		if seen[key] {
+			continue
+		}
+		seen[key] = true
+		if err := key.check(); err != nil {
+			return nil, nil, opGet.failAt("key", i, len(keys), err)
+		}
+		if config, ok := cr.near.get(key); ok {
+			found[key] = config
+		} else {
+			uncached = append(uncached, &configRead{key: key})
+		}
+	}
+	return found, uncached, nil
+}
+
+// readRedis sets the result of each read of a batch: from the current content, or else from a previous
+// version. It returns the reads that found nothing, and an error only if it affects all keys.
+func (cr *configReader) readRedis(ctx context.Context, batch []*configRead) (missing []*configRead, err error) {
+	if err := cr.fetch(ctx, batch, currentContent); err != nil {
+		return nil, err
+	}
+
+	var notCurrent []*configRead
+	for _, r := range batch {
+		if r.err != nil && r.key.Digest != "" {
+			notCurrent = append(notCurrent, r)
+		}
+	}
+	if len(notCurrent) > 0 {
+		if err := cr.fetch(ctx, notCurrent, previousVersion); err != nil {
+			return nil, err
+		}
+	}
+
+	for _, r := range batch {
+		switch {
+		case r.err == nil:
+			cr.hits.Inc()
+		case errors.Is(r.err, ErrNotFound):
+			cr.misses.Inc()
+			missing = append(missing, r)
+		}
+	}
+	return missing, nil
+}
+
+// place is one of the two keys of Redis that may hold the content of a digest.
+type place int
+
+const (
+	currentContent  place = iota // config:<id>
+	previousVersion              // config:<id>@<digest>
+)
+
+// fetch reads a batch from one place.
+func (cr *configReader) fetch(ctx context.Context, batch []*configRead, from place) error {
+	values := make([]*redis.StringCmd, len(batch))
+	lives := make([]*redis.DurationCmd, len(batch))
+	err := cr.pipeline(ctx, opGet, func(p redis.Pipeliner) {
+		for i, r := range batch {
+			at := ID(r.key.ID)
+			if from == previousVersion {
+				at = r.key
+			}
+			name := configName(cr.space, at)
+			lives[i] = p.PTTL(ctx, name) // first, so that the life is never that of an older value
+			values[i] = p.Get(ctx, name)
+		}
+	})
+	if err != nil {
+		return err
+	}
+
+	for i, r := range batch {
+		v, err := cr.open(ctx, r.key, from, values[i])
+		if from == previousVersion && errors.Is(err, ErrNotFound) {
+			continue // r keeps the error of the current content, which says more
+		}
+		r.err = err
+		if err == nil {
+			c := cr.near.remember(configOf(r.key.ID, v, cr.settings.Codec), v.TTL, lives[i].Val())
+			cr.near.extender.extendIfDue(c)
+			r.config = c.Config
+		}
+	}
+	return nil
+}
+
+// open decodes the reply to a GET, if it has the content that key names.
+func (cr *configReader) open(ctx context.Context, key Key, from place, reply *redis.StringCmd) (envelope.Value, error) {
+	raw, err := reply.Bytes()
+	if err != nil {
+		return envelope.Value{}, opGet.wrapRead(ctx, key.ID, err)
+	}
+
+	// The header of a newer format still has the digest, so the digest is compared before that error counts.
+	v, err := envelope.DecodeHeader(raw)
+	otherContent := key.Digest != "" && key.Digest != toDigest(v.Sum)
+	switch {
+	case errors.Is(err, ErrCorrupt):
+		return v, opGet.fail(err)
+	case otherContent && from == previousVersion: // another program wrote it
+		return v, opGet.fail(fmt.Errorf("%w: a previous version is stored under the digest of other content", ErrCorrupt))
+	case otherContent: // someone has overwritten the id
+		return v, opGet.missing(key.ID)
+	case err != nil:
+		return v, opGet.fail(err)
+	}
+
+	if err := v.Open(cr.envelope, key.ID); err != nil {
+		return v, opGet.fail(err)
+	}
+	return v, nil
+}
