@@ -164,6 +164,83 @@ func (n *NotificationSystem[M, X]) PublishTaskEvent(ctx context.Context, taskID,
 	return errors.Join(workflowErr, taskErr)
 }
 
+// outBuffer is the capacity of the channel that a subscriber gets.
+const outBuffer = 100
+
+// Subscribe returns the messages that are published on these channels from now on. The
+// returned channel is closed when ctx ends or the adapter is closed.
+func (n *NotificationSystem[M, X]) Subscribe(ctx context.Context, channels ...string) (<-chan M, error) {
+	if len(channels) == 0 {
+		return nil, n.notSubscribed(errors.New("at least one channel must be specified"))
+	}
+	return n.subscribe(ctx, channels, (*subscription[M, X]).listenToChannel)
+}
+
+// SubscribePattern is Subscribe for all channels that match the patterns, as in PSUBSCRIBE.
+// It returns each event of channels workflow:<id> once. Messages of other channels are lost
+// while the connection is down.
+func (n *NotificationSystem[M, X]) SubscribePattern(ctx context.Context, patterns ...string) (<-chan M, error) {
+	if len(patterns) == 0 {
+		return nil, n.notSubscribed(errors.New("at least one pattern must be specified"))
+	}
+	return n.subscribe(ctx, patterns, (*subscription[M, X]).listenToPattern)
+}
+
+// SubscribeToWorkflow returns the events of a workflow and its tasks.
+func (n *NotificationSystem[M, X]) SubscribeToWorkflow(ctx context.Context, workflowID string) (<-chan M, error) {
+	return n.Subscribe(ctx, workflowChannel+workflowID)
+}
+
+// SubscribeToTask returns the messages on task:<id>.
+func (n *NotificationSystem[M, X]) SubscribeToTask(ctx context.Context, taskID string) (<-chan M, error) {
+	return n.Subscribe(ctx, taskChannel+taskID)
+}
+
+// SubscribeToAllWorkflows returns the events of all workflows.
+func (n *NotificationSystem[M, X]) SubscribeToAllWorkflows(ctx context.Context) (<-chan M, error) {
+	return n.SubscribePattern(ctx, workflowChannel+"*")
+}
+
+// SubscribeToAllTasks returns the messages on task:<id> for all ids.
+func (n *NotificationSystem[M, X]) SubscribeToAllTasks(ctx context.Context) (<-chan M, error) {
+	return n.SubscribePattern(ctx, taskChannel+"*")
+}
+
+// notSubscribed counts an error, and returns it.
+func (n *NotificationSystem[M, X]) notSubscribed(err error) error {
+	n.count(func(m *NotificationMetrics) { m.SubscribeErrors++ })
+	return err
+}
+
+// subscribe makes a subscription, and calls listen for each of its channels or patterns.
+func (n *NotificationSystem[M, X]) subscribe(ctx context.Context, names []string, listen func(*subscription[M, X], string) error) (<-chan M, error) {
+	if err := n.begin(); err != nil {
+		return nil, n.notSubscribed(err)
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	forgetClose := context.AfterFunc(n.ctx, cancel)
+	s := &subscription[M, X]{system: n, ctx: ctx, out: make(chan M, outBuffer)}
+	var err error
+	for _, name := range names {
+		err = listen(s, name)
+		if err != nil {
+			cancel()
+			break
+		}
+	}
+
+	go func() { // also after an error, since earlier channels may be delivering
+		defer n.end()
+		defer forgetClose()
+		s.delivering.Wait()
+		close(s.out)
+	}()
+	if err != nil {
+		return nil, n.notSubscribed(fmt.Errorf("failed to confirm subscription: %w", err))
+	}
+	return s.out, nil
+}
+
 // GetMetrics returns the counts since the adapter was made.
 func (n *NotificationSystem[M, X]) GetMetrics() X {
 	n.mu.Lock()

@@ -8,11 +8,8 @@ import (
 	"log/slog"
 	"strings"
 
-	"github.com/prometheus/client_golang/prometheus"
-
 	"github.com/compozy/temporal-redis/internal/environ"
 	"github.com/compozy/temporal-redis/internal/stored/envelope"
-	"github.com/compozy/temporal-redis/internal/telemetry"
 )
 
 // EncryptionKeyBytes is the length of a key: AES-256.
@@ -130,22 +127,6 @@ func (r *KeyRing) LogValue() slog.Value { return slog.StringValue(r.String()) }
 func (r *KeyRing) MarshalJSON() ([]byte, error) { return json.Marshal(r.String()) }
 
 func (r *KeyRing) ring() *envelope.Ring { return (*envelope.Ring)(r) }
-
-// envelope returns the settings by which stored values are encoded and decoded.
-func (o Options) envelope(uses *prometheus.CounterVec) envelope.Envelope {
-	// Each series starts at 0, since Prometheus does not count its first value as an increase.
-	for _, key := range o.Keys.ring().Keys() {
-		uses.WithLabelValues(key.ID, telemetry.Encrypted)
-		uses.WithLabelValues(key.ID, telemetry.Decrypted)
-	}
-	return envelope.Envelope{
-		Compression: string(o.Compression),
-		Keys:        o.Keys.ring(),
-		Required:    o.RequireEncryption,
-		Limit:       o.MaxConfigBytes,
-		Uses:        uses,
-	}
-}
 
 // ParseEncryptionKeys parses keys in the format of REDIS_ENCRYPTION_KEYS: id:base64, newest
 // first, separated by commas or line breaks. It skips empty lines and those that start with

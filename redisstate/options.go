@@ -267,6 +267,22 @@ func (o Options) telemetry() (*telemetry.Telemetry, error) {
 	return tel, nil
 }
 
+// envelope returns the settings by which stored values are encoded and decoded.
+func (o Options) envelope(uses *prometheus.CounterVec) envelope.Envelope {
+	// Each series starts at 0, since Prometheus does not count its first value as an increase.
+	for _, key := range o.Keys.ring().Keys() {
+		uses.WithLabelValues(key.ID, telemetry.Encrypted)
+		uses.WithLabelValues(key.ID, telemetry.Decrypted)
+	}
+	return envelope.Envelope{
+		Compression: string(o.Compression),
+		Keys:        o.Keys.ring(),
+		Required:    o.RequireEncryption,
+		Limit:       o.MaxConfigBytes,
+		Uses:        uses,
+	}
+}
+
 // invalid returns an ErrInvalidOptions. The text names the option and the remedy.
 func invalid(format string, args ...any) error {
 	return fmt.Errorf("redisstate: %w: %w", ErrInvalidOptions, fmt.Errorf(format, args...))

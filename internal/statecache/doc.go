@@ -4,9 +4,9 @@
 // Beside each state Redis keeps a guard, a random word, and a list of the changes that are under way. A
 // state is valid only under the guard that it was loaded under.
 //
-//   - A read (read.go) gets the guard, or creates it. If it loads the state, it stores that under this
+//   - A read (engine_read.go) gets the guard, or creates it. If it loads the state, it stores that under this
 //     guard, unless a change is listed.
-//   - A change (change.go) lists itself and deletes the guard before its commit. After the commit it
+//   - A change (engine_change.go) lists itself and deletes the guard before its commit. After the commit it
 //     deletes the guard again, and then leaves the list.
 //   - An invalidation deletes the guard.
 //
