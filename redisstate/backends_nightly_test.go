@@ -69,7 +69,7 @@ func TestContracts_on_every_backend(t *testing.T) {
 	t.Run("embedded", func(t *testing.T) {
 		t.Parallel()
 		// Each case gets a server, since its clock changes all keys.
-		contract.ConfigStoreElsewhere(t, func(tb testing.TB) contract.ConfigStoreBackend {
+		contract.ConfigStore(t, func(tb testing.TB) contract.ConfigStoreBackend {
 			// Transactions are slow on a busy machine.
 			options := redisstate.Options{URL: "embedded://" + rand.Text(), ReadTimeout: time.Minute}
 			return contract.ConfigStoreOnRedis(tb, func(tb testing.TB) redis.UniversalClient { return dial(tb, options) })
@@ -89,7 +89,7 @@ func withClientCertificate(c *redistest.Certificates) redisstate.TLSOptions {
 func testConfigs(t *testing.T, o redisstate.Options) {
 	t.Helper()
 	connect := sharedClients(t, o)
-	contract.ConfigStoreElsewhere(t, func(tb testing.TB) contract.ConfigStoreBackend { return contract.ConfigStoreOnRedis(tb, connect()) })
+	contract.ConfigStore(t, func(tb testing.TB) contract.ConfigStoreBackend { return contract.ConfigStoreOnRedis(tb, connect()) })
 }
 
 // stateRules are the ACL rules for sessions and counters.

@@ -31,15 +31,6 @@ func NewAggregateCache[H, P any](client redis.UniversalClient, c CacheOptions[Ag
 	return cache, nil
 }
 
-// PutHead is Changes.Invalidate for one state. Earlier releases stored the head.
-func PutHead[H, P any](ch *Changes[Aggregate[H, P]], id string, _ H) { ch.Invalidate(id) }
-
-// PutPart is Changes.Invalidate for one state. Earlier releases stored the part.
-func PutPart[H, P any](ch *Changes[Aggregate[H, P]], id, _ string, _ P) { ch.Invalidate(id) }
-
-// RemovePart is Changes.Invalidate for one state. Earlier releases removed the part.
-func RemovePart[H, P any](ch *Changes[Aggregate[H, P]], id, _ string) { ch.Invalidate(id) }
-
 // partsCodec gives the head and each part to the application's Codec. That may treat some types in its own
 // way, as ours does with protobuf messages, and would not find them inside of an Aggregate.
 type partsCodec[H, P any] struct{ Codec }

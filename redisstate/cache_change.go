@@ -71,9 +71,6 @@ func (ch *Changes[T]) Invalidate(ids ...string) {
 	}
 }
 
-// Put is Invalidate for one state. Earlier releases stored the new state.
-func (ch *Changes[T]) Put(id string, _ T) { ch.Invalidate(id) }
-
 // Commit wraps the commit of the transaction as Cache.Change does, and returns the same
 // errors. commit must only commit: record all changes before. Reads of the changed states
 // go to the database from just before the commit until its end is known. If nothing was

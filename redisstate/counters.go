@@ -27,14 +27,10 @@ const (
 	MaxCounterNameBytes = 64
 )
 
-var (
-	// ErrOutcomeUnknown means that the connection broke between a change and the answer of
-	// Redis, which made the change once or not at all. If you repeat the call, the change may
-	// count twice.
-	ErrOutcomeUnknown = errors.New("whether it was counted is unknown")
-	// ErrTooManyNames was returned by earlier releases for names beyond MaxCounters.
-	ErrTooManyNames = errors.New("too many names")
-)
+// ErrOutcomeUnknown means that the connection broke between a change and the answer of
+// Redis, which made the change once or not at all. If you repeat the call, the change may
+// count twice.
+var ErrOutcomeUnknown = errors.New("whether it was counted is unknown")
 
 // Counters are numbers that all processes of a namespace share: counters, which only rise,
 // and gauges. Redis keeps each kind in one hash. NewCounters makes them. They are safe for

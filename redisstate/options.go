@@ -133,8 +133,10 @@ type Options struct {
 	// config counts as three times its JSON, since the cache keeps the decoded value too.
 	// Negative means no cache. Defaults to 64 MiB.
 	NearCacheBytes int64
-	// NearCacheByKey has no effect since 0.4.0: reads by id go to Redis, and see the last Set
-	// that returned. For reads from memory, use a Ref.
+	// NearCacheByKey made earlier releases serve reads by id from memory.
+	//
+	// Deprecated: It has had no effect since 0.4.0. Reads by id go to Redis and see the last
+	// completed Set. To read from memory, use a Ref.
 	NearCacheByKey bool
 
 	// Format of values

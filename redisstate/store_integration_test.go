@@ -23,7 +23,7 @@ func TestConfigStore_on_redis_server_and_on_a_Cluster(t *testing.T) {
 		return func(tb testing.TB) contract.ConfigStoreBackend { return contract.ConfigStoreOnRedis(tb, connect()) }
 	}
 	t.Run("redis-server", func(t *testing.T) { contract.ConfigStore(t, on(redistest.Shared(t).URL())) })
-	t.Run("Cluster", func(t *testing.T) { contract.ConfigStoreElsewhere(t, on(redistest.SharedCluster(t).URL())) })
+	t.Run("Cluster", func(t *testing.T) { contract.ConfigStore(t, on(redistest.SharedCluster(t).URL())) })
 }
 
 // docs/acl.md lists these two commands as optional.

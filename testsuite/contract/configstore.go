@@ -30,9 +30,11 @@ type ConfigStoreBackend struct {
 	// Flush deletes all stored values.
 	Flush func(tb testing.TB)
 
-	// The suite no longer uses these fields.
-	Stored       func(tb testing.TB, key redisstate.Key) []byte
-	Damage       func(tb testing.TB, key redisstate.Key, raw []byte)
+	// Deprecated: The suite does not call Stored.
+	Stored func(tb testing.TB, key redisstate.Key) []byte
+	// Deprecated: The suite does not call Damage.
+	Damage func(tb testing.TB, key redisstate.Key, raw []byte)
+	// Deprecated: The suite does not call MetadataLife.
 	MetadataLife func(tb testing.TB, name string) time.Duration
 }
 
@@ -63,12 +65,6 @@ var configStoreCases = []testCase[ConfigStoreBackend]{
 func ConfigStore(t *testing.T, open func(tb testing.TB) ConfigStoreBackend) *Tally {
 	t.Helper()
 	return run(t, "ConfigStore", configStoreCases, open)
-}
-
-// ConfigStoreElsewhere does the same as ConfigStore. It remains for tests of earlier versions.
-func ConfigStoreElsewhere(t *testing.T, open func(tb testing.TB) ConfigStoreBackend) *Tally {
-	t.Helper()
-	return ConfigStore(t, open)
 }
 
 // ConfigStoreOnRedis is the backend of redisstate.Store on a Redis. connect returns a client for

@@ -21,7 +21,7 @@ type CountersBackend struct {
 	// Flush deletes all stored values.
 	Flush func(tb testing.TB)
 
-	// The suite no longer uses this field.
+	// Deprecated: The suite does not call Damage.
 	Damage func(tb testing.TB, name, text string)
 }
 

@@ -35,7 +35,7 @@ type PubSubBackend struct {
 	// Flush deletes all data, as FLUSHALL does.
 	Flush func(tb testing.TB)
 
-	// The suite no longer uses this field.
+	// Deprecated: The suite does not call Listeners.
 	Listeners func(tb testing.TB, channel string) int
 }
 

@@ -23,8 +23,9 @@ type SessionsBackend struct {
 	// Flush deletes all stored values.
 	Flush func(tb testing.TB)
 
-	// The suite no longer uses these fields.
+	// Deprecated: The suite does not call Damage.
 	Damage func(tb testing.TB, executionID, name string, raw []byte)
+	// Deprecated: The suite does not call Stored.
 	Stored func(tb testing.TB, executionID, name string) []byte
 }
 
