@@ -29,7 +29,7 @@ func (a *announcer) announce(ctx context.Context, ids ...string) {
 		return
 	}
 	a.logDenied.Do(func() {
-		a.log.InfoContext(ctx, "This user may not publish; processes before 0.4.0 with Options.NearCacheByKey may read old configs for up to 30 s",
-			"op", opSet.name, "family", configFamily, "remedy", "give it +publish and the channel "+a.space.Invalidation())
+		a.log.InfoContext(ctx, "The Redis user is not allowed to publish; processes before 0.4.0 with Options.NearCacheByKey may read stale configs for up to 30 s",
+			"op", opSet.name, "family", configFamily, "remedy", "grant it +publish and the channel "+a.space.Invalidation())
 	})
 }

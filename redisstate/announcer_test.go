@@ -57,7 +57,7 @@ func TestStore_writes_without_permission_to_publish(t *testing.T) {
 		save(t, s, Entry{ID: "a", Value: i, Workflow: "w"})
 	}
 	wantCount(t, 1)(s.Delete(t.Context(), ID("a")))
-	if n := bytes.Count(log.Bytes(), []byte("may not publish")); n != 1 {
+	if n := bytes.Count(log.Bytes(), []byte("not allowed to publish")); n != 1 {
 		t.Errorf("got %d messages; want 1: %s", n, &log)
 	}
 }

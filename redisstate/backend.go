@@ -33,7 +33,7 @@ type backend struct {
 // newBackend checks the arguments of a constructor, whose name appears in errors.
 func newBackend(constructor string, client redis.UniversalClient, o Options) (*backend, error) {
 	if client == nil {
-		return nil, invalid("no client given to %s; use Conn.Client", constructor)
+		return nil, invalid("no client passed to %s; use Conn.Client", constructor)
 	}
 	if err := o.validateStore(); err != nil {
 		return nil, err
@@ -81,7 +81,7 @@ func (b *backend) checkSize(value []byte) error {
 func (b *backend) ttlOrDefault(ttl time.Duration) (time.Duration, error) {
 	ttl = cmp.Or(ttl, b.settings.TTL)
 	if ttl < time.Millisecond {
-		return 0, fmt.Errorf("%w: the time to live is %v; use at least 1ms, or 0 for the usual one", ErrInvalidValue, ttl)
+		return 0, fmt.Errorf("%w: the TTL is %v; use at least 1ms, or 0 for the default", ErrInvalidValue, ttl)
 	}
 	return ttl, nil
 }

@@ -117,11 +117,11 @@ func (c CacheOptions[T]) validate() error {
 	var errs []error
 	validVersion := c.Version == "" || cacheKind.MatchString(c.Version)
 	if !cacheKind.MatchString(c.Kind) || !validVersion {
-		errs = append(errs, invalid(`CacheOptions.Kind is %.60q and CacheOptions.Version %.60q; use 1 to 40 of a-z, 0-9, "_" and "-"`,
+		errs = append(errs, invalid(`CacheOptions.Kind is %.60q and CacheOptions.Version %.60q; use 1 to 40 characters from a-z, 0-9, "_" and "-"`,
 			c.Kind, c.Version))
 	}
 	if c.Load == nil {
-		errs = append(errs, invalid("CacheOptions.Load is missing; it reads a state from the database"))
+		errs = append(errs, invalid("CacheOptions.Load is missing; set it to a function that reads a state from the database"))
 	}
 	tooShort := func(d time.Duration) bool { return d != 0 && d < time.Second }
 	if tooShort(c.TTL) || tooShort(c.ChangeTimeout) {

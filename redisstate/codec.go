@@ -41,7 +41,7 @@ func encodeValue(codec Codec, v any) ([]byte, error) {
 	case []byte:
 		out, err := canonical(canonicaljson.Of, text)
 		if err != nil {
-			return nil, fmt.Errorf("%w; a []byte is taken as JSON already", err)
+			return nil, fmt.Errorf("%w; a []byte must already be JSON", err)
 		}
 		return out, nil
 	}
@@ -72,7 +72,7 @@ func canonical(of func(text []byte) ([]byte, error), text []byte) ([]byte, error
 func marshal(codec Codec, v any) ([]byte, error) {
 	text, err := codec.Marshal(v)
 	if err != nil {
-		reason := cmp.Or(canonicaljson.Refused(v), fmt.Sprintf("%T cannot be marshalled to JSON", v))
+		reason := cmp.Or(canonicaljson.Refused(v), fmt.Sprintf("%T cannot be marshaled to JSON", v))
 		return nil, codecError(ErrInvalidValue, reason, err)
 	}
 	if lost := canonicaljson.Lost(v, text); lost != "" {

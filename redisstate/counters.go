@@ -30,7 +30,7 @@ const (
 // ErrOutcomeUnknown means that the connection broke between a change and the answer of
 // Redis, which made the change once or not at all. If you repeat the call, the change may
 // count twice.
-var ErrOutcomeUnknown = errors.New("whether it was counted is unknown")
+var ErrOutcomeUnknown = errors.New("the update may or may not have been applied")
 
 // Counters are numbers that all processes of a namespace share: counters, which only rise,
 // and gauges. Redis keeps each kind in one hash. NewCounters makes them. They are safe for
@@ -65,7 +65,7 @@ func NewCounters(client redis.UniversalClient, o Options) (*Counters, error) {
 // delta, ErrOutcomeUnknown.
 func (c *Counters) Incr(ctx context.Context, name string, delta int64) (int64, error) {
 	if delta < 0 {
-		return 0, opIncr.fail(fmt.Errorf("%w: %d is negative; a counter only rises, use a gauge", ErrInvalidValue, delta))
+		return 0, opIncr.fail(fmt.Errorf("%w: %d is negative; counters only increase, so use a gauge", ErrInvalidValue, delta))
 	}
 	var reply *redis.IntCmd
 	err := c.change(ctx, opIncr, c.space.Counters(), name, func(p redis.Pipeliner) {
@@ -148,7 +148,7 @@ var validNumberName = regexp.MustCompile(`^[a-z0-9_]{1,` + strconv.Itoa(MaxCount
 func checkNames(op operation, names ...string) error {
 	for _, name := range names {
 		if !validNumberName.MatchString(name) {
-			return op.fail(fmt.Errorf("%w: the name is not 1 to %d of a-z, 0-9 and '_'", ErrInvalidKey, MaxCounterNameBytes))
+			return op.fail(fmt.Errorf("%w: the name must be 1 to %d characters from a-z, 0-9 and '_'", ErrInvalidKey, MaxCounterNameBytes))
 		}
 	}
 	return nil

@@ -24,7 +24,7 @@ var (
 	ErrClosed = rediserr.ErrClosed
 	// ErrNotFound means that the config or metadata is not in Redis: it expired, was
 	// evicted or deleted, or was never saved. A MissingError wraps it.
-	ErrNotFound = errors.New("not found: it was never saved in this Redis and namespace, expired, or was evicted or deleted")
+	ErrNotFound = errors.New("not found: it expired, was evicted or deleted, or was never saved in this Redis and namespace")
 	// ErrCorrupt means that the stored bytes are not those that were saved, or do not
 	// decode into the requested type. Trying again does not help.
 	ErrCorrupt = envelope.ErrCorrupt
@@ -64,7 +64,7 @@ type Error = rediserr.Error
 var (
 	// ErrSourceMismatch means that Options.Source returned other content for the id than
 	// the Ref names, so that the Ref's content is lost. A MissingError wraps it.
-	ErrSourceMismatch = errors.New("Options.Source has other content for this id than the ref names")
+	ErrSourceMismatch = errors.New("Options.Source returned content that does not match the ref's digest")
 	// ErrSourceFailed means that a config is not in Redis and that Options.Source failed
 	// to load it. Trying again may help.
 	ErrSourceFailed = errors.New("the config is not in Redis and Options.Source failed to load it")
@@ -97,11 +97,11 @@ func (e *MissingError) Error() string {
 func (e *MissingError) remedy() string {
 	switch {
 	case e.Family != configFamily:
-		return "save it again, or give it a longer time to live (Options.TTL)"
+		return "save it again, or give it a longer TTL (Options.TTL)"
 	case e.Err == nil:
 		return "save it again, set Options.Source to regenerate it, or raise Options.TTL"
 	case errors.Is(e.Err, ErrSourceMismatch):
-		return ErrSourceMismatch.Error() + ": use the ref of the new content, make Source keep earlier content, or raise Options.TTL"
+		return ErrSourceMismatch.Error() + ": use the new content's ref, keep earlier versions in the Source, or raise Options.TTL"
 	}
 	return "Options.Source does not have it either: save it again, or raise Options.TTL"
 }

@@ -178,7 +178,7 @@ func TestNotFound_names_the_remedy(t *testing.T) {
 		errorOf(plain.Get(t.Context(), ID("none"))):            "set Options.Source",
 		errorOf(plain.TTL(t.Context(), ID("none"))):            "set Options.Source",
 		errorOf(sourced.Get(t.Context(), ID("none"))):          "Options.Source does not have it",
-		errorOf(sourced.Get(t.Context(), unknownVersion("a"))): "Source has other content",
+		errorOf(sourced.Get(t.Context(), unknownVersion("a"))): "does not match the ref's digest",
 	} {
 		wantError(t, remedy, err, ErrNotFound, remedy, "Options.TTL", "config")
 	}

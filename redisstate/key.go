@@ -58,7 +58,7 @@ func (k Key) check() error {
 		return err
 	}
 	if k.Digest != "" && !envelope.ValidSum(string(k.Digest)) {
-		return fmt.Errorf("%w: the digest is not %s and 64 lower-case hex digits; use the one in the Ref", ErrInvalidKey, DigestPrefix)
+		return fmt.Errorf("%w: the digest must be %s followed by 64 lowercase hex digits; use the one in the Ref", ErrInvalidKey, DigestPrefix)
 	}
 	return nil
 }

@@ -89,7 +89,7 @@ func (r *KeyRing) Replace(keys ...EncryptionKey) error {
 		case err != nil:
 			errs = append(errs, invalid("encryption key %d of %d: %w", i+1, len(keys), err))
 		case taken[key.ID]:
-			errs = append(errs, invalid("encryption key %d of %d: the id %q is there twice; give each key its own", i+1, len(keys), key.ID))
+			errs = append(errs, invalid("encryption key %d of %d: the id %q is used twice; give each key a unique id", i+1, len(keys), key.ID))
 		default:
 			taken[key.ID] = true
 			fresh = append(fresh, key)
@@ -144,7 +144,7 @@ func ParseEncryptionKeys(text string) ([]EncryptionKey, error) {
 			}
 			key, ok := parseEncryptionKey(entry)
 			if !ok {
-				return nil, invalid("encryption key %d is malformed; use id:base64 with %d bytes, as openssl rand -base64 %d makes them",
+				return nil, invalid("encryption key %d is malformed; use id:base64 with %d bytes, for example from openssl rand -base64 %d",
 					len(keys)+1, EncryptionKeyBytes, EncryptionKeyBytes)
 			}
 			keys = append(keys, key)
@@ -171,7 +171,7 @@ func parseEncryptionKey(entry string) (key EncryptionKey, ok bool) {
 func ReadEncryptionKeys(file string) ([]EncryptionKey, error) {
 	text, err := environ.ReadText(file)
 	if err != nil {
-		return nil, invalid("encryption keys: the file: %w", err)
+		return nil, invalid("encryption keys: cannot read the file: %w", err)
 	}
 	return ParseEncryptionKeys(text)
 }

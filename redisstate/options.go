@@ -237,7 +237,7 @@ func (o Options) validateStore() error {
 	}
 	switch {
 	case o.Keys != nil && len(o.Keys.ring().Keys()) == 0:
-		errs = append(errs, invalid("Keys has no key; make it with NewKeyRing"))
+		errs = append(errs, invalid("Keys has no key; create it with NewKeyRing"))
 	case o.Keys == nil && o.RequireEncryption:
 		errs = append(errs, invalid("RequireEncryption needs keys; set Options.Keys or REDIS_ENCRYPTION_KEYS"))
 	}
@@ -312,7 +312,7 @@ func (o Options) redacted() string {
 	} else if t, err := redisurl.Parse(o.URL); err == nil {
 		place = t.Endpoint()
 	}
-	return fmt.Sprintf("redisstate.Options{%s, namespace %q, secrets and the rest left out}", place, o.Namespace)
+	return fmt.Sprintf("redisstate.Options{%s, namespace %q, other fields redacted}", place, o.Namespace)
 }
 
 // Format prints the endpoint and the namespace, whatever the verb, so that passwords do not

@@ -37,7 +37,7 @@ func DecodeSession[T any](v SessionValue) (T, error) {
 	// Decoding null leaves a T that cannot be nil at its zero value, which nobody saved.
 	again, err := v.codec.Marshal(&into)
 	if err != nil || !isNull(again) {
-		text := fmt.Sprintf("it is nil, and %v cannot be; read it as a pointer", reflect.TypeFor[T]())
+		text := fmt.Sprintf("the stored value is nil, which %v cannot hold; read it as a pointer", reflect.TypeFor[T]())
 		return none, opSessionGet.fail(&reworded{text: text, causes: []error{ErrNotFound}})
 	}
 	return into, nil

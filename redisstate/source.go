@@ -51,7 +51,7 @@ func newSourceLoader(b *backend, reader *configReader, writer *configWriter, nea
 	l.loads = flight.Group[Key, Config]{
 		Op:         opSource.name,
 		Log:        b.log,
-		ErrAborted: opSource.fail(fmt.Errorf("%w: it panicked or ended its goroutine", ErrSourceFailed)),
+		ErrAborted: opSource.fail(fmt.Errorf("%w: it panicked or called runtime.Goexit", ErrSourceFailed)),
 	}
 	return l
 }
@@ -94,7 +94,7 @@ func (l *sourceLoader) load(ctx context.Context, key Key) (config Config, outcom
 		return Config{}, telemetry.SourceMissing, opGet.missingBecause(key.ID, err)
 	}
 	if err == nil && entry.ID != "" && entry.ID != key.ID {
-		err = errors.New("it gave a config with another id")
+		err = errors.New("it returned a config with a different id")
 	}
 	if err != nil {
 		return Config{}, telemetry.SourceFailed, opSource.fail(fmt.Errorf("%w: %w", ErrSourceFailed, err))
@@ -112,7 +112,7 @@ func (l *sourceLoader) load(ctx context.Context, key Key) (config Config, outcom
 	// The reader can have the config without Redis, so nothing below waits for the end of an outage.
 	ctx = outage.NewContext(ctx, neverWait)
 	if err := l.saveLoaded(ctx, key, w); err != nil {
-		l.log.WarnContext(ctx, "A config was loaded from Options.Source and could not be saved in Redis; it is served without",
+		l.log.WarnContext(ctx, "Could not save a config from Options.Source in Redis; serving it anyway",
 			"op", opSource.name, "family", configFamily, "error", err)
 		return w.Config, telemetry.SourceUnsaved, nil
 	}

@@ -120,7 +120,7 @@ func prependTTL(ttl time.Duration, data []byte) []byte {
 func cutTTL(body []byte) (ttl time.Duration, data []byte, err error) {
 	ms, n := binary.Uvarint(body)
 	if n <= 0 || ms > envelope.MaxMilliseconds {
-		return 0, nil, fmt.Errorf("%w: its time to live is unreadable", ErrCorrupt)
+		return 0, nil, fmt.Errorf("%w: its TTL is malformed", ErrCorrupt)
 	}
 	return time.Duration(ms) * time.Millisecond, body[n:], nil
 }

@@ -17,7 +17,7 @@ type Claimant interface {
 
 // ErrStaleFence means that a later lease has already written, or another lease with the same
 // fence. The caller has lost its lease, perhaps without noticing.
-var ErrStaleFence = errors.New("pgstate: a later lease has written already")
+var ErrStaleFence = errors.New("pgstate: a later lease has already written")
 
 // StaleFenceError is an ErrStaleFence with both fences: that of the caller's lease and the higher
 // or equal one in the database.
@@ -28,13 +28,13 @@ type StaleFenceError struct {
 
 // Error implements error.
 func (e *StaleFenceError) Error() string {
-	return fmt.Sprintf("%v: this lease has the fence %d, and the database has %d", ErrStaleFence, e.Fence, e.Stored)
+	return fmt.Sprintf("%v: this lease has fencing token %d, but the database has %d", ErrStaleFence, e.Fence, e.Stored)
 }
 
 // Is makes errors.Is match ErrStaleFence.
 func (*StaleFenceError) Is(target error) bool { return target == ErrStaleFence }
 
-var errPlace = errors.New("pgstate: a place of a limit cannot guard a write, because others hold the limit too; take a lock")
+var errPlace = errors.New("pgstate: a permit cannot guard a write, because its limit has other holders; use a lock")
 
 const (
 	storeFence = `INSERT INTO fences AS f (resource, fence, owner) VALUES ($1, $2, $3)
@@ -62,11 +62,11 @@ func Guard(ctx context.Context, tx pgx.Tx, lease Claimant) error {
 		return nil
 	}
 	if !errors.Is(err, pgx.ErrNoRows) {
-		return fmt.Errorf("pgstate: guard by fence: %w", err)
+		return fmt.Errorf("pgstate: check fencing token: %w", err)
 	}
 	// The row has a fence that forbids this one.
 	if err := tx.QueryRow(ctx, selectFence, lease.Resource()).Scan(&stored); err != nil {
-		return fmt.Errorf("pgstate: guard by fence: %w", err)
+		return fmt.Errorf("pgstate: check fencing token: %w", err)
 	}
 	return &StaleFenceError{Resource: lease.Resource(), Fence: lease.Fence(), Stored: stored}
 }

@@ -81,7 +81,7 @@ func New[T any](o Options[T]) *Engine[T] {
 	}
 	e.Log = o.Log.With("family", Family, "kind", o.Kind)
 	e.loads.Op, e.loads.Log = opLoad, o.Log
-	e.loads.ErrAborted = fmt.Errorf("%s (%s): CacheOptions.Load or Options.Codec panicked or ended its goroutine", opLoad, Family)
+	e.loads.ErrAborted = fmt.Errorf("%s (%s): CacheOptions.Load or Options.Codec panicked or called runtime.Goexit", opLoad, Family)
 	return e
 }
 

@@ -87,7 +87,7 @@ func (e *Engine[T]) finish(ctx context.Context, c change) {
 	defer cancel()
 	if err := e.drop(bounded, c); err != nil {
 		e.count(telemetry.StateUnconfirmed, 1)
-		e.Log.WarnContext(ctx, "Redis did not accept the update after a change; reads go to the database until the mark expires",
+		e.Log.WarnContext(ctx, "Could not update Redis after a commit; reads go to the database until ChangeTimeout has passed",
 			"op", OpChange, "states", len(c.ids), "error", e.Wrap(ctx, OpChange, err))
 	}
 }

@@ -26,7 +26,7 @@ const (
 	parallelLoads = 8
 )
 
-var errSkipped = errors.New("no answer from Redis to an earlier request")
+var errSkipped = errors.New("skipped Redis because it did not respond to an earlier request")
 
 // loadKey identifies a load. Callers share one only if they saw the same guard: another
 // guard may mean that the state has changed since the load began.

@@ -27,17 +27,17 @@ func openBackup(backup io.Reader) (*source, error) {
 
 	dir, err := os.MkdirTemp("", "badger2redis-")
 	if err != nil {
-		return nil, fmt.Errorf("make a directory for the backup: %w", err)
+		return nil, fmt.Errorf("create a temporary directory for the backup: %w", err)
 	}
 	db, err := badger.Open(badger.DefaultOptions(dir).WithLogger(nil))
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("make a store for the backup: %w", err), os.RemoveAll(dir))
+		return nil, errors.Join(fmt.Errorf("create a temporary store for the backup: %w", err), os.RemoveAll(dir))
 	}
 	closeAndRemove := func() error { return errors.Join(db.Close(), os.RemoveAll(dir)) }
 
 	err = db.Load(in, writers)
 	if errors.Is(err, io.ErrUnexpectedEOF) {
-		err = errors.New("it was cut off; make it again")
+		err = errors.New("it is truncated; create it again")
 	}
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("read the backup: %w", err), closeAndRemove())
@@ -52,7 +52,7 @@ func checkBeginning(in *bufio.Reader) error {
 		return errors.New("the backup is empty; check whether the command that wrote it failed")
 	}
 	if err != nil || binary.LittleEndian.Uint64(length) > maxListBytes {
-		return errors.New("this is no Badger backup; badger backup writes one, and a directory is read as it is")
+		return errors.New("this is not a Badger backup; create one with badger backup, or pass the store's directory")
 	}
 	return nil
 }

@@ -12,7 +12,7 @@ import (
 // The command names what the damage has made unreadable. If that is only an entry, it copies the others.
 func TestMigrate_reports_damaged_files(t *testing.T) {
 	t.Parallel()
-	const manifestCutOff = "MANIFEST is damaged or was cut off; restore the directory from a copy\n"
+	const manifestCutOff = "MANIFEST is damaged or truncated; restore the directory from a copy\n"
 	for name, test := range map[string]struct {
 		files        string
 		damage       func(file string) error
@@ -123,11 +123,11 @@ func TestErrors_of_the_source_name_the_remedy(t *testing.T) {
 		message string
 	}{
 		"in use":           {source: inUse, message: "is in use; stop the worker"},
-		"no store":         {source: t.TempDir(), message: "is no Badger store"},
+		"no store":         {source: t.TempDir(), message: "is not a Badger store"},
 		"not there":        {source: filepath.Join(t.TempDir(), "missing"), message: "no such file"},
-		"a backup cut off": {source: "-", stdin: cutLastBytes(backup), message: "it was cut off"},
+		"a backup cut off": {source: "-", stdin: cutLastBytes(backup), message: "it is truncated"},
 		"an empty backup":  {source: "-", message: "the backup is empty"},
-		"no backup":        {source: "-", stdin: []byte("SQLite format 3, and more"), message: "this is no Badger backup"},
+		"no backup":        {source: "-", stdin: []byte("SQLite format 3, and more"), message: "this is not a Badger backup"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -170,10 +170,10 @@ func TestErrors_of_the_arguments_name_the_remedy(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	for message, args := range map[string][]string{
-		"want one source":                  nil,
-		"write --verify before the source": {dir, "--verify"},
-		"use skip, overwrite or fail":      {"--on-conflict", "ask", dir},
-		"use whole milliseconds":           {"--ttl", "1us", dir},
+		"expected one source":            nil,
+		"put --verify before the source": {dir, "--verify"},
+		"use skip, overwrite or fail":    {"--on-conflict", "ask", dir},
+		"use whole milliseconds":         {"--ttl", "1us", dir},
 	} {
 		t.Run(message, func(t *testing.T) {
 			t.Parallel()

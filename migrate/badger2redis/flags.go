@@ -39,11 +39,11 @@ func parseFlags(args []string, stderr io.Writer) (settings, error) {
 		_, _ = fmt.Fprint(stderr, usage)
 		f.PrintDefaults()
 	}
-	f.StringVar(&s.temporalNamespace, "temporal-namespace", "default", "the Temporal `namespace` whose workers are to find the configs")
-	f.StringVar(&s.namespace, "namespace", "", "`prefix` of the keys, if the workers set one (default REDIS_NAMESPACE, else by the Temporal namespace)")
-	f.DurationVar(&s.ttl, "ttl", 0, "time to live of entries that have none in Badger (default REDIS_TTL, else 24h)")
-	f.StringVar(&s.onConflict, "on-conflict", onConflictSkip, "what to do with entries that Redis has already: skip, overwrite or fail")
-	f.BoolVar(&s.dryRun, "dry-run", false, "check all entries and count them, but write nothing")
+	f.StringVar(&s.temporalNamespace, "temporal-namespace", "default", "the Temporal `namespace` of the workers that will read the configs")
+	f.StringVar(&s.namespace, "namespace", "", "key `prefix`, if the workers set one (default REDIS_NAMESPACE, else derived from the Temporal namespace)")
+	f.DurationVar(&s.ttl, "ttl", 0, "TTL for entries that have none in Badger (default REDIS_TTL, else 24h)")
+	f.StringVar(&s.onConflict, "on-conflict", onConflictSkip, "what to do with entries that already exist in Redis: skip, overwrite or fail")
+	f.BoolVar(&s.dryRun, "dry-run", false, "validate and count all entries, but write nothing")
 	f.BoolVar(&s.verify, "verify", false, "read everything back and compare it")
 	f.BoolVar(&s.json, "json", false, "write the report as JSON")
 	if err := f.Parse(args); err != nil {
@@ -51,7 +51,7 @@ func parseFlags(args []string, stderr io.Writer) (settings, error) {
 	}
 
 	if err := s.check(f.Args()); err != nil {
-		_, _ = fmt.Fprintf(stderr, "badger2redis: %v (badger2redis --help tells more)\n", err)
+		_, _ = fmt.Fprintf(stderr, "badger2redis: %v (see badger2redis --help)\n", err)
 		return s, err
 	}
 	s.source = f.Arg(0)
@@ -62,9 +62,9 @@ func parseFlags(args []string, stderr io.Writer) (settings, error) {
 func (s settings) check(args []string) error {
 	switch {
 	case len(args) > 1 && strings.HasPrefix(args[1], "-"):
-		return fmt.Errorf("write %s before the source", args[1])
+		return fmt.Errorf("put %s before the source", args[1])
 	case len(args) != 1:
-		return fmt.Errorf("want one source, got %d", len(args))
+		return fmt.Errorf("expected one source, got %d", len(args))
 	case s.onConflict != onConflictSkip && s.onConflict != onConflictOverwrite && s.onConflict != onConflictFail:
 		return fmt.Errorf("--on-conflict is %q; use skip, overwrite or fail", s.onConflict)
 	case s.ttl < 0 || s.ttl%time.Millisecond != 0:

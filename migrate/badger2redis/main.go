@@ -75,7 +75,7 @@ func (c command) run(ctx context.Context, args []string) int {
 	case err != nil:
 		c.say(err.Error())
 		if began && !errors.Is(err, errConflict) {
-			c.say("what was copied stays; run it again to copy the rest")
+			c.say("entries copied so far are kept; run it again to copy the rest")
 		}
 		return exitFailed
 	case r.needsAttention(s):
@@ -137,7 +137,7 @@ func (c command) redisOptions(s settings) (redisstate.Options, error) {
 	case o.URL == "":
 		return o, errors.New("no Redis given; set REDIS_URL, like redis://localhost:6379")
 	case strings.HasPrefix(o.URL, "embedded:"):
-		return o, errors.New("embedded:// is a Redis inside this process, which ends with it; set REDIS_URL to the workers' Redis server")
+		return o, errors.New("embedded:// runs Redis inside this process, so its data would be lost on exit; set REDIS_URL to the workers' Redis server")
 	}
 	o.Namespace = cmp.Or(o.Namespace, keys.NamespaceFor(s.temporalNamespace))
 	o.TTL = cmp.Or(o.TTL, redisstate.DefaultTTL)

@@ -35,7 +35,7 @@ func TestMigrate_copies_configs_and_metadata(t *testing.T) {
 			got := redis.migrateWithInput(test.stdin, "--verify", test.source)
 			got.wantCode(exitOK)
 			got.wantStdout("configs   3 copied, 0 skipped, 0 overwritten")
-			got.wantStdout("read back: 3 as in Badger, 0 different, 0 missing")
+			got.wantStdout("read back: 3 identical, 0 different, 0 missing")
 			got.wantStdout("metadata  2 copied, 0 skipped, 0 overwritten")
 			redis.wantOldStore()
 			wantUnchanged(t, dir, before)
@@ -105,7 +105,7 @@ func TestOnConflict_fails(t *testing.T) {
 	redis := startWithNewerEntries(t)
 	got := redis.migrate("--json", "--on-conflict", onConflictFail, writeOldStore(t))
 	got.wantCode(exitFailed)
-	got.wantStderr("an entry is in Redis already: ")
+	got.wantStderr("an entry already exists in Redis: ")
 	if n := got.report().Metadata.Overwritten; n != 0 {
 		t.Errorf("got %d overwritten entries; want none", n)
 	}
@@ -130,7 +130,7 @@ func TestDryRun_writes_nothing(t *testing.T) {
 	redis, server := startEmbedded(t)
 	before := redis.migrate("--dry-run", dir)
 	before.wantCode(exitOK)
-	before.wantStdout("configs   3 to copy; 0 in Redis already")
+	before.wantStdout("configs   3 to copy; 0 already in Redis")
 	if keys := server.Keys(); len(keys) > 0 {
 		t.Errorf("got the keys %v; want none", keys)
 	}
@@ -138,7 +138,7 @@ func TestDryRun_writes_nothing(t *testing.T) {
 	redis.migrate(dir).wantCode(exitOK)
 	after := redis.migrate("--dry-run", dir)
 	after.wantCode(exitOK)
-	after.wantStdout("configs   0 to copy; 3 in Redis already, 0 of them with other content")
+	after.wantStdout("configs   0 to copy; 3 already in Redis, 0 of them with different content")
 }
 
 func TestMigrate_reports_invalid_entries_and_copies_the_others(t *testing.T) {

@@ -289,9 +289,9 @@ func isInvalid(err error) bool {
 	return errors.Is(err, redisstate.ErrInvalidValue) || errors.Is(err, redisstate.ErrInvalidKey) || errors.Is(err, redisstate.ErrTooLarge)
 }
 
-var errConflict = errors.New("an entry is in Redis already")
+var errConflict = errors.New("an entry already exists in Redis")
 
 // conflict returns the error of --on-conflict fail.
 func conflict(key string) error {
-	return fmt.Errorf("%w: %q; --on-conflict skip leaves such entries, and overwrite replaces them", errConflict, key)
+	return fmt.Errorf("%w: %q; use --on-conflict skip to keep existing entries, or overwrite to replace them", errConflict, key)
 }

@@ -156,24 +156,24 @@ func (r *report) write(w io.Writer, s settings) error {
 	r.Configs.write(w, "configs", s)
 	r.Metadata.write(w, "metadata", s)
 	for _, rejected := range r.Rejections {
-		_, _ = fmt.Fprintf(w, "left out  %q: %s\n", rejected.Key, rejected.Reason)
+		_, _ = fmt.Fprintf(w, "rejected  %q: %s\n", rejected.Key, rejected.Reason)
 	}
 	if more := r.Rejected - len(r.Rejections); more > 0 {
-		_, _ = fmt.Fprintf(w, "left out  %d more\n", more)
+		_, _ = fmt.Fprintf(w, "rejected  %d more\n", more)
 	}
-	_, _ = fmt.Fprintf(w, "%d entries in %.1f s, with %d MB of memory\n", r.done, r.Seconds, r.Memory>>20)
+	_, _ = fmt.Fprintf(w, "%d entries in %.1f s, peak memory %d MB\n", r.done, r.Seconds, r.Memory>>20)
 	return nil
 }
 
 // write prints the lines of one kind of entries.
 func (c *counts) write(w io.Writer, kind string, s settings) {
 	if s.dryRun {
-		_, _ = fmt.Fprintf(w, "%-9s %d to copy; %d in Redis already, %d of them with other content\n", kind, c.Missing, c.Same+c.Different, c.Different)
+		_, _ = fmt.Fprintf(w, "%-9s %d to copy; %d already in Redis, %d of them with different content\n", kind, c.Missing, c.Same+c.Different, c.Different)
 		return
 	}
 	_, _ = fmt.Fprintf(w, "%-9s %d copied, %d skipped, %d overwritten\n", kind, c.Copied, c.Skipped, c.Overwritten)
 	if s.verify {
-		_, _ = fmt.Fprintf(w, "%-9s read back: %d as in Badger, %d different, %d missing\n", "", c.Same, c.Different, c.Missing)
+		_, _ = fmt.Fprintf(w, "%-9s read back: %d identical, %d different, %d missing\n", "", c.Same, c.Different, c.Missing)
 	}
 }
 

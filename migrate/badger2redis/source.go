@@ -55,7 +55,7 @@ func openSource(place string, stdin io.Reader) (*source, error) {
 
 func openDirectory(path string) (*source, error) {
 	if _, err := os.Stat(filepath.Join(path, badger.ManifestFilename)); err != nil {
-		return nil, fmt.Errorf("%s is no Badger store: it has no file %s; Compozy's is in ~/.compozy/cache/task_configs "+
+		return nil, fmt.Errorf("%s is not a Badger store: it has no %s file; Compozy keeps its store in ~/.compozy/cache/task_configs "+
 			"or $XDG_CACHE_HOME/compozy/task_configs", path, badger.ManifestFilename)
 	}
 	if err := checkTables(path); err != nil {
@@ -105,7 +105,7 @@ func openError(path string, err error) error {
 	case strings.Contains(text, "Another process is using this Badger database"):
 		return fmt.Errorf("%s is in use; stop the worker that has it open, and run this again", path)
 	case strings.Contains(text, badger.ErrTruncateNeeded.Error()):
-		return fmt.Errorf("%s was not closed cleanly, so its last entries are in a log that only Badger itself may finish; "+
+		return fmt.Errorf("%s was not closed cleanly, so its last entries are in a log that only Badger itself can replay; "+
 			"start the old worker once and stop it with SIGTERM, or write a backup with Badger's own command "+
 			"(go run github.com/dgraph-io/badger/v4/badger@latest backup --dir %[1]s -f badger.bak) and migrate that", path)
 	}

@@ -100,5 +100,5 @@ func startOfPart(table *os.File, end int64) (start int64, ok bool) {
 }
 
 func cutOff(path string) error {
-	return fmt.Errorf("%s is damaged or was cut off; restore the directory from a copy", path)
+	return fmt.Errorf("%s is damaged or truncated; restore the directory from a copy", path)
 }

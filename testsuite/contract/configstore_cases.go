@@ -263,7 +263,7 @@ func extendsByUse(tb testing.TB, b ConfigStoreBackend) {
 	s.save("saved", v1)
 	reader := b.openWith(tb, redisstate.Options{TTL: 8 * shortTTL})
 	reader.wantConfig(read, v1)
-	await(tb, "a read to extend the time to live", func() bool {
+	await(tb, "a read to extend the TTL", func() bool {
 		left, err := s.TTL(tb.Context(), read)
 		return err == nil && left > shortTTL/2
 	})
@@ -288,7 +288,7 @@ func extendsAndDeletesWorkflow(tb testing.TB, b ConfigStoreBackend) {
 	wantEqual(tb, "extended contents", s.extend(2*shortTTL, old, current, redisstate.ID("missing")), 2)
 	s.wantTTL(4*shortTTL, old, current) // the second call has not shortened it
 	s.wantTTL(shortTTL/2, moved)
-	wantEqual(tb, "configs extended by their own time to live", s.extend(defaultTTL, moved), 1)
+	wantEqual(tb, "configs extended by their own TTL", s.extend(defaultTTL, moved), 1)
 	s.wantTTL(shortTTL, moved)
 
 	wantEqual(tb, "deleted configs of the workflow", b.open(tb).removeWorkflow(testWorkflow), 1)

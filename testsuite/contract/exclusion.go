@@ -24,9 +24,9 @@ func (e *Exclusion) Enter(fence uint64) {
 	switch {
 	case e.err != nil: // the first error stays
 	case e.inside > 1:
-		e.err = fmt.Errorf("visit %d, with fence %d: %d holders at the same time", e.visits, fence, e.inside)
+		e.err = fmt.Errorf("visit %d, with fencing token %d: %d holders at the same time", e.visits, fence, e.inside)
 	case fence <= e.fence:
-		e.err = fmt.Errorf("visit %d: fence %d after fence %d", e.visits, fence, e.fence)
+		e.err = fmt.Errorf("visit %d: fencing token %d after token %d", e.visits, fence, e.fence)
 	}
 	e.fence = max(e.fence, fence)
 }

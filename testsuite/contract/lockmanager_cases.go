@@ -21,7 +21,7 @@ func grantsFree(tb testing.TB, b LockManagerBackend) {
 		must(tb, lease.Err())
 		wantEqual(tb, "resource", lease.Resource(), resource)
 		if lease.Fence() == 0 {
-			tb.Errorf("%.40q: got the fence 0; want a higher one", resource)
+			tb.Errorf("%.40q: got fencing token 0; want a higher one", resource)
 		}
 		if left := time.Until(lease.Deadline()); left > shortLeases.TTL {
 			tb.Errorf("%.40q: got a lease for %v; want at most the TTL, %v", resource, left, shortLeases.TTL)
@@ -132,7 +132,7 @@ func endsWhenLockIsDeleted(tb testing.TB, b LockManagerBackend) {
 
 	next := m.acquire("r")
 	if next.Fence() <= lease.Fence() || next.Follows(lease) {
-		tb.Errorf("got fence %d after %d; want a higher one, without Follows", next.Fence(), lease.Fence())
+		tb.Errorf("got fencing token %d after %d; want a higher one, without Follows", next.Fence(), lease.Fence())
 	}
 	release(tb, next)
 }
@@ -146,7 +146,7 @@ func limitsLeases(tb testing.TB, b LockManagerBackend) {
 
 	release(tb, second)
 	third := one.acquire("r", limit)
-	wantEqual(tb, "place after a release", third.Place(), second.Place())
+	wantEqual(tb, "permit after a release", third.Place(), second.Place())
 	release(tb, first)
 	release(tb, third)
 }

@@ -57,7 +57,7 @@ func TestExclusion_rejects_fences_that_do_not_rise(t *testing.T) {
 			section.Enter(fence)
 			section.Leave()
 		}
-		if err := section.Err(); err == nil || !strings.Contains(err.Error(), "after fence") {
+		if err := section.Err(); err == nil || !strings.Contains(err.Error(), "after token") {
 			t.Errorf("%s fences: got %v; want an error", name, err)
 		}
 	}

@@ -125,7 +125,7 @@ func (w *writer) object() error {
 	if !ascending(members) {
 		slices.SortFunc(members, func(a, b member) int { return bytes.Compare(a.name, b.name) })
 		if !ascending(members) {
-			return errors.New("it has an object with the same member twice")
+			return errors.New("it has an object with a duplicate key")
 		}
 		w.rearrange(first, members)
 	}

@@ -67,7 +67,7 @@ func (c check) firstFault(v reflect.Value, depth int) *fault {
 		return nil
 	}
 	if depth > maxFaultDepth {
-		return &fault{of: v.Type(), reason: `contains itself, or has too many levels; leave the field that leads back out, with the tag json:"-"`}
+		return &fault{of: v.Type(), reason: `has a cycle or is nested too deeply; omit the field that causes it with the tag json:"-"`}
 	}
 	if reason := c(v); reason != "" {
 		return &fault{of: v.Type(), reason: reason}
@@ -148,16 +148,16 @@ func refusal(v reflect.Value) string {
 	switch v.Kind() {
 	case reflect.Float32, reflect.Float64:
 		if n := v.Float(); math.IsInf(n, 0) || math.IsNaN(n) {
-			return fmt.Sprintf("is %v, which JSON does not have; write it as a string, or leave it out", n)
+			return fmt.Sprintf("is %v, which JSON cannot represent; write it as a string, or omit it", n)
 		}
 	case reflect.Chan, reflect.Func, reflect.Complex64, reflect.Complex128, reflect.UnsafePointer:
-		return `has no JSON; leave it out, in a struct with the tag json:"-"`
+		return `has no JSON encoding; omit it, in a struct with the tag json:"-"`
 	case reflect.Map:
 		return badKey(v)
 	}
 	if marshalsItself(v.Type()) && v.CanInterface() {
 		if _, err := json.Marshal(v.Interface()); err != nil {
-			return "refuses to be marshalled; give it another value"
+			return "failed to marshal itself; use another value"
 		}
 	}
 	return ""
@@ -181,7 +181,7 @@ func badKey(v reflect.Value) string {
 			return fmt.Sprintf("has the key %v (%v), but keys in JSON are strings; quote the key %[1]v", shown(key), key.Type())
 		}
 	}
-	return "has no JSON; use a map[string]any"
+	return "has no JSON encoding; use a map[string]any"
 }
 
 // loss says what encoding/json leaves out of v. It does not look at the children of v.
@@ -196,7 +196,7 @@ func loss(v reflect.Value) string {
 		return ""
 	}
 	if text, err := json.Marshal(v.Interface()); err == nil && string(text) == "{}" {
-		return "has only fields that encoding/json leaves out; save its text"
+		return "has only fields that encoding/json omits; save its text instead"
 	}
 	return ""
 }

@@ -28,12 +28,12 @@ func TestRefused_names_place_type_and_remedy(t *testing.T) {
 			"tool": map[string]any{"name": "prices", "responses": yamlMap{404: 1, 200: 2, "x": 3}}},
 		`a[0] (map[interface {}]interface {}) has the key null, but keys`: map[string]any{"a": []any{yamlMap{nil: 1}}},
 		`In[0].In[0].In[0].`: loop,
-		`the value (map[bool]int) has the key true (bool)`:                  map[bool]int{true: 1},
-		`a (map[interface {}]interface {}) has no JSON; use a map[string]`:  map[string]any{"a": yamlMap{"b": 1}},
-		`limits.timeout (float64) is +Inf, which JSON does not have`:        map[string]any{"limits": map[string]any{"timeout": math.Inf(1)}},
-		`In[1].Name (float32) is NaN`:                                       node{In: []any{1, struct{ Name float32 }{float32(math.NaN())}}},
-		`In (chan int) has no JSON; leave it out, in a struct with the tag`: &node{In: make(chan int)},
-		`at (time.Time) refuses to be marshalled`:                           map[string]time.Time{"at": time.Unix(1e15, 0)},
+		`the value (map[bool]int) has the key true (bool)`:                          map[bool]int{true: 1},
+		`a (map[interface {}]interface {}) has no JSON encoding; use a map[string]`: map[string]any{"a": yamlMap{"b": 1}},
+		`limits.timeout (float64) is +Inf, which JSON cannot represent`:             map[string]any{"limits": map[string]any{"timeout": math.Inf(1)}},
+		`In[1].Name (float32) is NaN`:                                               node{In: []any{1, struct{ Name float32 }{float32(math.NaN())}}},
+		`In (chan int) has no JSON encoding; omit it, in a struct with the tag`:     &node{In: make(chan int)},
+		`at (time.Time) failed to marshal itself`:                                   map[string]time.Time{"at": time.Unix(1e15, 0)},
 	} {
 		if _, err := json.Marshal(value); err == nil {
 			t.Errorf("%s: encoding/json marshals it", want)

@@ -117,21 +117,21 @@ func decompress(flags byte, body []byte, limit int) ([]byte, error) {
 	}
 	if flags&flagDictionary != 0 {
 		if len(body) == 0 || body[0] == 0 {
-			return nil, fmt.Errorf("%w: its dictionary is unreadable", ErrCorrupt)
+			return nil, fmt.Errorf("%w: its dictionary id is malformed", ErrCorrupt)
 		}
 		if body[0] != dictionaryID {
-			return nil, fmt.Errorf("%w (dictionary %d, known up to %d)", ErrNewerFormat, body[0], dictionaryID)
+			return nil, fmt.Errorf("%w (dictionary %d, supported up to %d)", ErrNewerFormat, body[0], dictionaryID)
 		}
 		body = body[1:]
 	}
 
 	size, data, ok := cutUvarint(body)
 	if !ok {
-		return nil, fmt.Errorf("%w: its size is unreadable", ErrCorrupt)
+		return nil, fmt.Errorf("%w: its size is malformed", ErrCorrupt)
 	}
 	if size > uint64(limit) {
-		return nil, fmt.Errorf("%w: it would have %d bytes once decompressed; "+
-			"if it is no attack, raise Options.MaxConfigBytes (%d is the bound here)", ErrTooLarge, size, limit)
+		return nil, fmt.Errorf("%w: it would decompress to %d bytes; "+
+			"if you trust it, raise Options.MaxConfigBytes (the limit here is %d)", ErrTooLarge, size, limit)
 	}
 	plain, err := decode(flags, data, int(size))
 	if err != nil || uint64(len(plain)) != size {

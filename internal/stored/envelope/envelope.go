@@ -37,9 +37,9 @@ import (
 // Errors about stored values, for errors.Is. Package redisstate exports and explains them.
 var (
 	ErrCorrupt      = errors.New("stored value is corrupt")
-	ErrNewerFormat  = errors.New("stored value was written by a newer release in a format unknown here; upgrade this process")
+	ErrNewerFormat  = errors.New("stored value was written by a newer release in an unknown format; upgrade this process")
 	ErrUnknownKey   = errors.New("encrypted under a key that this process does not have")
-	ErrNotEncrypted = errors.New("not encrypted, which Options.RequireEncryption refuses; save it again")
+	ErrNotEncrypted = errors.New("not encrypted, but Options.RequireEncryption is set; save it again")
 	ErrTooLarge     = errors.New("value is too large")
 )
 
@@ -140,7 +140,7 @@ func (e Envelope) decrypt(head, body []byte, family, id string) ([]byte, error) 
 	ciphertext := body[len(key.mark):]
 	plain, err := key.aead.Open(nil, nil, ciphertext, additionalData(key, head, family, id))
 	if err != nil {
-		return nil, fmt.Errorf("%w: it was changed, or moved here from another key", ErrCorrupt)
+		return nil, fmt.Errorf("%w: it was modified, or copied from another Redis key", ErrCorrupt)
 	}
 	e.countUse(key, telemetry.Decrypted)
 	return plain, nil
@@ -157,10 +157,10 @@ func (e Envelope) keyOf(body []byte) (*Key, error) {
 
 	id := keyIDIn(body)
 	if !ValidKeyID(id) {
-		return nil, fmt.Errorf("%w: its encryption is unreadable", ErrCorrupt)
+		return nil, fmt.Errorf("%w: its encryption header is malformed", ErrCorrupt)
 	}
 	if slices.ContainsFunc(keys, func(key *Key) bool { return key.ID == id }) {
-		return nil, fmt.Errorf("%w: the key ring has another key under the id %q", ErrUnknownKey, id)
+		return nil, fmt.Errorf("%w: the key ring has a different key with the id %q", ErrUnknownKey, id)
 	}
 	return nil, fmt.Errorf("%w: add the key with the id %q to Options.Keys (REDIS_ENCRYPTION_KEYS)", ErrUnknownKey, id)
 }

@@ -97,7 +97,7 @@ func TestEnvelope_distinguishes_a_missing_key_a_wrong_key_and_damage(t *testing.
 	}{
 		"no ring":     {nil, ErrUnknownKey, `"new"`},
 		"missing key": {ring(key(t, "old")), ErrUnknownKey, `"new"`},
-		"wrong key":   {ring(otherKeyWithID(t, "new")), ErrUnknownKey, "another key"},
+		"wrong key":   {ring(otherKeyWithID(t, "new")), ErrUnknownKey, "a different key"},
 	} {
 		_, err := (Envelope{Keys: test.ring}).Open("metadata", "id", raw)
 		if !errors.Is(err, test.want) || errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(), test.text) {

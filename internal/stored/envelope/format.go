@@ -32,15 +32,15 @@ const (
 // ErrNewerFormat.
 func checkFormat(raw []byte, minBytes int) error {
 	if len(raw) == 0 || raw[versionAt] == 0 || raw[versionAt] > lastVersion {
-		return fmt.Errorf("%w: it does not start as a value of this module does", ErrCorrupt)
+		return fmt.Errorf("%w: it does not have a temporal-redis header", ErrCorrupt)
 	}
 	if len(raw) < minBytes {
-		return fmt.Errorf("%w: it is cut short", ErrCorrupt)
+		return fmt.Errorf("%w: it is truncated", ErrCorrupt)
 	}
 	version := raw[versionAt]
 	unknownFlags := raw[flagsAt] &^ knownFlags
 	if version > formatVersion || unknownFlags != 0 {
-		return fmt.Errorf("%w (version %d, known up to %d; unknown flags %#02x)", ErrNewerFormat, version, formatVersion, unknownFlags)
+		return fmt.Errorf("%w (version %d, supported up to %d; unknown flags %#02x)", ErrNewerFormat, version, formatVersion, unknownFlags)
 	}
 	return nil
 }

@@ -32,10 +32,10 @@ type Key struct {
 // NewKey makes a key from its id and secret. Errors contain no key material.
 func NewKey(id string, secret []byte) (*Key, error) {
 	if !ValidKeyID(id) {
-		return nil, fmt.Errorf("its id cannot be used; use 1 to %d letters, digits and - . _", MaxKeyID)
+		return nil, fmt.Errorf("its id is invalid; use 1 to %d letters, digits and - . _", MaxKeyID)
 	}
 	if len(secret) != KeyBytes {
-		return nil, fmt.Errorf("%q has %d bytes; use %d random ones", id, len(secret), KeyBytes)
+		return nil, fmt.Errorf("%q has %d bytes; use %d random bytes", id, len(secret), KeyBytes)
 	}
 	block := must(aes.NewCipher(secret))
 	aead := must(cipher.NewGCMWithRandomNonce(block))

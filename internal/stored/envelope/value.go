@@ -79,11 +79,11 @@ func DecodeHeader(raw []byte) (Value, error) {
 
 	ms, rest, ok := cutUvarint(raw[digestEnd:])
 	if !ok || ms == 0 || ms > MaxMilliseconds {
-		return Value{}, fmt.Errorf("%w: its time to live is unreadable", ErrCorrupt)
+		return Value{}, fmt.Errorf("%w: its TTL is malformed", ErrCorrupt)
 	}
 	length, rest, ok := cutUvarint(rest)
 	if !ok || length > uint64(len(rest)) {
-		return Value{}, fmt.Errorf("%w: its workflow is unreadable", ErrCorrupt)
+		return Value{}, fmt.Errorf("%w: its workflow id is malformed", ErrCorrupt)
 	}
 	workflow, body := rest[:length], rest[length:]
 	return Value{
@@ -104,7 +104,7 @@ func (v *Value) Open(e Envelope, id string) error {
 		return err
 	}
 	if sha256.Sum256(payload) != v.Sum {
-		return fmt.Errorf("%w: its content does not have the digest that was stored with it", ErrCorrupt)
+		return fmt.Errorf("%w: its content does not match its stored digest", ErrCorrupt)
 	}
 	v.Payload = payload
 	return nil
