@@ -22,17 +22,17 @@ type Store interface {
 
 // Options are the settings of a ConfigStore of T. The zero value works.
 type Options[T any] struct {
-	// Workflow returns the id of the workflow that a config belongs to, by which
-	// redisstate.Store.Scan finds it; "" means none. It must not change the config. Defaults
-	// to none, since Compozy's interface does not have it.
+	// Workflow returns the id of the workflow that a config belongs to, so that
+	// redisstate.Store.Scan can find it; "" means none. It must not modify the config. Defaults to
+	// none, since Compozy's interface has no workflow id.
 	Workflow func(taskExecID string, config *T) string
 	// TTL is the time to live of configs and metadata, in whole milliseconds.
 	// Defaults to the store's.
 	TTL time.Duration
 }
 
-// ConfigStore has the methods of Compozy's services.ConfigStore. T is the application's
-// config type. NewConfigStore makes it. It is safe for concurrent use.
+// ConfigStore has the methods of Compozy's services.ConfigStore. T is the application's config
+// type. Create one with NewConfigStore. It is safe for concurrent use.
 //
 // In addition to the errors named below, methods return those of redisstate.ConfigStore,
 // wrapped: errors.Is finds redisstate.ErrUnavailable and the others.
@@ -42,8 +42,7 @@ type ConfigStore[T any] struct {
 	closed  atomic.Bool
 }
 
-// NewConfigStore makes a ConfigStore on a store, which it never closes. It panics if store
-// is nil.
+// NewConfigStore creates a ConfigStore that uses store and never closes it. It panics if store is nil.
 func NewConfigStore[T any](store Store, o Options[T]) *ConfigStore[T] {
 	if store == nil {
 		panic("compozy: NewConfigStore needs a store; use redisstate.NewStore or worker.Plugin.Store")
@@ -81,7 +80,7 @@ func (s *ConfigStore[T]) Get(ctx context.Context, taskExecID string) (*T, error)
 		return nil, failed("get config for taskExecID", taskExecID, err)
 	}
 
-	// Compozy changes the config, so it cannot have the shared result of redisstate.Decode.
+	// Compozy modifies the config, so it cannot be given the shared result of redisstate.Decode.
 	config := new(T)
 	if err := stored.Unmarshal(config); err != nil {
 		return nil, failed("get config for taskExecID", taskExecID, err)
@@ -89,7 +88,7 @@ func (s *ConfigStore[T]) Get(ctx context.Context, taskExecID string) (*T, error)
 	return config, nil
 }
 
-// Delete removes the config of a task execution id. It is no error if there is none.
+// Delete removes the config of a task execution id. It is not an error if there is none.
 func (s *ConfigStore[T]) Delete(ctx context.Context, taskExecID string) error {
 	if err := s.check(ctx, taskExecID, errNoTaskExecID); err != nil {
 		return err
@@ -111,8 +110,7 @@ func (s *ConfigStore[T]) SaveMetadata(ctx context.Context, key string, data []by
 	return failed("save metadata for key", key, err)
 }
 
-// GetMetadata returns the bytes under a key, which the caller may change. Errors:
-// ErrNotFound.
+// GetMetadata returns the bytes under a key, which the caller may modify. Errors: ErrNotFound.
 func (s *ConfigStore[T]) GetMetadata(ctx context.Context, key string) ([]byte, error) {
 	if err := s.check(ctx, key, errNoKey); err != nil {
 		return nil, err
@@ -127,7 +125,7 @@ func (s *ConfigStore[T]) GetMetadata(ctx context.Context, key string) ([]byte, e
 	return append([]byte{}, data...), nil // a copy, which is not nil even if it is empty
 }
 
-// DeleteMetadata removes the bytes under a key. It is no error if there are none.
+// DeleteMetadata removes the bytes under a key. It is not an error if there are none.
 func (s *ConfigStore[T]) DeleteMetadata(ctx context.Context, key string) error {
 	if err := s.check(ctx, key, errNoKey); err != nil {
 		return err
@@ -143,7 +141,7 @@ func (s *ConfigStore[T]) Close() error {
 	return nil
 }
 
-// check makes the same checks as Compozy, in the same order and with the same texts.
+// check performs the same checks as Compozy, in the same order and with the same messages.
 func (s *ConfigStore[T]) check(ctx context.Context, id string, errEmptyID error) error {
 	switch {
 	case ctx.Err() != nil:

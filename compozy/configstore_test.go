@@ -124,7 +124,7 @@ func TestConfigStore_returns_Compozys_not_found_errors(t *testing.T) {
 	s := newConfigs(t)
 	must(t, s.Save(t.Context(), "gone", &TaskConfig{ID: "a"}))
 	must(t, s.SaveMetadata(t.Context(), "gone", []byte("1")))
-	for range 2 { // deleting what does not exist is no error
+	for range 2 { // deleting what does not exist is not an error
 		must(t, s.Delete(t.Context(), "gone"))
 		must(t, s.DeleteMetadata(t.Context(), "gone"))
 	}

@@ -1,26 +1,27 @@
-// Package compozy implements Compozy's own interfaces for task configs, locks, notifications
-// and streams on this module, so that Compozy replaces each implementation in one line:
+// Package compozy implements Compozy's own interfaces for task configs, locks, notifications and
+// streams on top of this module, so that Compozy can replace each implementation in one line:
 //
 //	var configs services.ConfigStore = compozy.NewConfigStore(store, compozy.Options[task.Config]{})
 //	var locks cache.LockManager = compozy.NewLockManager[cache.Lock](manager, compozy.LockOptions{})
 //
 // # Promises
 //
-//   - Methods behave like Compozy's. Errors have the texts that its callers look for, for
+//   - Methods behave like Compozy's. Errors have the messages that its callers look for, for
 //     example "config not found for taskExecID <id>". errors.Is also finds ErrNotFound and
 //     redisstate.ErrNotFound in them.
-//   - ConfigStore.Get returns a new copy, which Compozy may change.
-//   - Deleting a config that does not exist is no error.
-//   - Close ends only the adapter. The store and its client stay open.
+//   - ConfigStore.Get returns a new copy, which Compozy may modify.
+//   - Deleting a config that does not exist is not an error.
+//   - Close closes only the adapter. The store and its client stay open.
 //   - Errors contain ids, as Compozy's do, but no values.
 //
-// The errors of locks have Compozy's texts, and errors.Is finds cache.ErrLockNotAcquired and
-// the others by them. Locks are renewed until they are released, even if the context of Acquire
-// ends. IsHeld compares clocks, so it is right after the process was stopped for a while.
+// Lock errors have Compozy's messages, and errors.Is matches cache.ErrLockNotAcquired and the
+// others by message. Locks are renewed until they are released, even if the context passed to
+// Acquire is canceled. IsHeld checks the clock, so it is correct even after the process was
+// suspended.
 //
 // Unlike in Compozy's stores, a config expires (see redisstate.Options.TTL) and has at most
-// redisstate.Options.MaxConfigBytes, and ids are 1 to 1024 bytes of UTF-8. JSON with the same
-// member twice is an error.
+// redisstate.Options.MaxConfigBytes, and ids are 1 to 1024 bytes of UTF-8. JSON with a duplicate
+// key is an error.
 //
 // # Notifications and streams
 //
@@ -45,7 +46,7 @@
 // # New code
 //
 // Use the other packages directly in new code. redisstate.ConfigStore has refs, which always
-// name the same content, and a near cache; here each read decodes a new copy. locking has
-// leases with a context and a fencing token. notifier has subscriptions that begin with the
-// current state and report lost events.
+// resolve to the same content, and a near cache; here each read decodes a new copy. locking has
+// leases with a context and a fencing token. notifier has subscriptions that start with the current
+// state and report lost events.
 package compozy

@@ -9,9 +9,9 @@ import (
 	"github.com/compozy/temporal-redis/redisstate"
 )
 
-// ErrNotFound means that there is no config for the task execution id, or no metadata under
-// the key: it was never saved, was deleted or has expired. The error that wraps it has
-// Compozy's text.
+// ErrNotFound means that there is no config for the task execution id, or no metadata under the
+// key: it was never saved, was deleted or has expired. The error that wraps it has Compozy's
+// message.
 var ErrNotFound = errors.New("not found")
 
 // Errors for invalid arguments.
@@ -22,21 +22,24 @@ var (
 	errNilData      = withText("data cannot be nil", redisstate.ErrInvalidValue)
 )
 
-// hostError has the text that Compozy's callers look for. errors.Is finds the errors that it wraps,
-// and Compozy's own by its text, since this module cannot import Compozy.
-type hostError struct {
+// compozyError has the message that Compozy's callers look for. errors.Is matches the errors that
+// it wraps. It also matches Compozy's own sentinel by message, since this module cannot import
+// Compozy.
+type compozyError struct {
 	text    string
 	wrapped []error
 }
 
-// withText returns a hostError.
-func withText(text string, wrapped ...error) error { return &hostError{text: text, wrapped: wrapped} }
+// withText returns a compozyError.
+func withText(text string, wrapped ...error) error {
+	return &compozyError{text: text, wrapped: wrapped}
+}
 
-func (e *hostError) Error() string        { return e.text }
-func (e *hostError) Unwrap() []error      { return e.wrapped }
-func (e *hostError) Is(target error) bool { return target.Error() == e.text }
+func (e *compozyError) Error() string        { return e.text }
+func (e *compozyError) Unwrap() []error      { return e.wrapped }
+func (e *compozyError) Is(target error) bool { return target.Error() == e.text }
 
-// failed adds what the adapter did to an error of the store.
+// failed adds what the adapter did to a store error.
 func failed(what, id string, err error) error {
 	if err == nil {
 		return nil

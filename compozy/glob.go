@@ -17,11 +17,11 @@ func matches(pattern, channel string) (bool, error) {
 }
 
 // withoutSlash replaces the slash, the only character that path.Match treats differently from
-// Redis, by a byte that does not occur in texts.
+// Redis, with a byte that does not occur in text.
 func withoutSlash(s string) string { return strings.ReplaceAll(s, "/", "\x00") }
 
-// mayMatchWorkflows reports whether a pattern may match channels of workflows, by its text before the first
-// special character.
+// mayMatchWorkflows reports whether a pattern may match workflow channels, judging by its text
+// before the first special character.
 func mayMatchWorkflows(pattern string) bool {
 	special := strings.IndexAny(pattern, `*?[\`)
 	if special < 0 {

@@ -2,7 +2,7 @@ package compozy
 
 import "testing"
 
-func TestMatches_is_as_in_Redis(t *testing.T) {
+func TestMatches_agrees_with_Redis(t *testing.T) {
 	t.Parallel()
 	for pattern, want := range map[string]struct{ yes, no []string }{
 		"workflow:*":       {yes: []string{"workflow:a", "workflow:a/b"}, no: []string{"task:a"}},

@@ -10,11 +10,11 @@ import (
 	"github.com/compozy/temporal-redis/locking"
 )
 
-// Errors of locks, with Compozy's texts.
+// Lock errors, with Compozy's messages.
 var (
-	// ErrLockNotAcquired means that another holder has the lock.
+	// ErrLockNotAcquired means that someone else holds the lock.
 	ErrLockNotAcquired = errors.New("lock could not be acquired")
-	// ErrLockNotHeld means that the lock was released or lost before.
+	// ErrLockNotHeld means that the lock was already released or lost.
 	ErrLockNotHeld = errors.New("lock is not currently held")
 	// ErrLockNotOwned means that the lock in Redis is gone or belongs to another holder.
 	ErrLockNotOwned = errors.New("lock is not owned by this instance")
@@ -27,23 +27,23 @@ type Leases interface {
 
 // LockOptions are the settings of a LockManager. The zero value works.
 type LockOptions struct {
-	// Wait is how long Acquire waits for a lock that another holder has. Defaults to 0: it
-	// tries once, as in Compozy.
+	// Wait is how long Acquire waits for a lock that someone else holds. Defaults to 0: it tries
+	// once, as in Compozy.
 	Wait time.Duration
-	// NotAcquired, NotHeld and NotOwned are errors of the application that errors.Is shall
-	// find too. It finds Compozy's own by their texts, without these fields. Defaults to none.
+	// NotAcquired, NotHeld and NotOwned are application errors that errors.Is should also match. It
+	// matches Compozy's own by message, without these fields. Defaults to none.
 	NotAcquired, NotHeld, NotOwned error
 }
 
 // LockManager has the methods of Compozy's cache.LockManager. L is the application's Lock
-// interface, which *Lock has to implement. NewLockManager makes it. It is safe for
+// interface, which *Lock has to implement. Create one with NewLockManager. It is safe for
 // concurrent use.
 type LockManager[L any] struct {
 	leases  Leases
 	options LockOptions
 }
 
-// NewLockManager makes a LockManager on leases, which it never closes. It panics if leases is
+// NewLockManager creates a LockManager that uses leases and never closes it. It panics if leases is
 // nil or if *Lock does not implement L:
 //
 //	var locks cache.LockManager = compozy.NewLockManager[cache.Lock](manager, compozy.LockOptions{})
@@ -61,10 +61,10 @@ func NewLockManager[L any](leases Leases, o LockOptions) *LockManager[L] {
 // noName is the resource for the empty name, which Compozy allows.
 const noName = "lock:"
 
-// Acquire acquires the lock of a resource and renews it in the background until its release, even
-// if ctx ends. A ttl below 1 s counts as 1 s; 0 means that of the manager. With several lock
-// masters it is at most the manager's quarantine, which is its TTL unless an option sets a longer
-// one.
+// Acquire acquires the lock of a resource and renews it in the background until it is released,
+// even if ctx is canceled. A ttl below 1 s counts as 1 s; 0 means the manager's TTL. With several
+// lock masters it is at most the manager's quarantine, which is its TTL unless an option sets a
+// longer one.
 //
 // Errors: ErrLockNotAcquired, and those of locking.Manager.Acquire, wrapped.
 func (m *LockManager[L]) Acquire(ctx context.Context, resource string, ttl time.Duration) (L, error) {
@@ -76,7 +76,7 @@ func (m *LockManager[L]) Acquire(ctx context.Context, resource string, ttl time.
 	if ttl > 0 {
 		ttl = max(ttl, locking.MinTTL)
 	}
-	if ttl != 0 { // the manager refuses a negative one
+	if ttl != 0 { // the manager rejects a negative one
 		opts = append(opts, locking.WithTTL(ttl))
 	}
 	lease, err := m.leases.Acquire(ctx, cmp.Or(resource, noName), opts...)
@@ -98,15 +98,15 @@ type Lock struct {
 	options  LockOptions
 }
 
-// Release releases the lock, even if ctx has ended. Errors: ErrLockNotHeld if it was
-// released or lost before; ErrLockNotOwned if Redis finds that it is gone or belongs to
-// another holder; locking.ErrUnavailable if Redis does not confirm the release.
+// Release releases the lock, even if ctx is done. Errors: ErrLockNotHeld if it was already released
+// or lost; ErrLockNotOwned if Redis finds that it is gone or belongs to another holder;
+// locking.ErrUnavailable if Redis does not confirm the release.
 func (l *Lock) Release(ctx context.Context) error {
 	return l.whileHeld(ctx, l.lease.Release, "release")
 }
 
-// Refresh renews the lock now, in addition to the renewals in the background. Errors: those
-// of Release. After locking.ErrUnavailable the lock may still be held.
+// Refresh renews the lock now, in addition to the background renewals. Errors: those of Release.
+// After locking.ErrUnavailable the lock may still be held.
 func (l *Lock) Refresh(ctx context.Context) error {
 	return l.whileHeld(ctx, l.lease.Renew, "refresh")
 }
@@ -129,23 +129,23 @@ func (l *Lock) whileHeld(ctx context.Context, call func(context.Context) error, 
 // Resource returns the name that was acquired.
 func (l *Lock) Resource() string { return l.resource }
 
-// IsHeld reports whether the lock is held. It compares clocks, so it is right even if the
-// process was stopped and no renewal had time to fail.
+// IsHeld reports whether the lock is held. It checks the clock, so it is correct even if the
+// process was suspended and no renewal had time to fail.
 func (l *Lock) IsHeld() bool { return l.lease.Err() == nil }
 
-// Lease returns the underlying lease, which has the fencing token, and a context that ends
-// with the lock.
+// Lease returns the underlying lease, which has the fencing token, and a context that is canceled
+// when the lock is released or lost.
 func (l *Lock) Lease() *locking.Lease { return l.lease }
 
-// lockError returns an error with the text of sentinel. errors.Is also finds the application's error and
-// the cause.
-func lockError(sentinel, host, cause error) error {
+// lockError returns an error with the message of sentinel. errors.Is also matches the application's
+// error and the cause.
+func lockError(sentinel, appErr, cause error) error {
 	all := []error{sentinel}
 	if !errors.Is(cause, context.Canceled) { // a release cancels the lease's context; the caller did not cancel anything
 		all = append(all, cause)
 	}
-	if host != nil {
-		all = append(all, host)
+	if appErr != nil {
+		all = append(all, appErr)
 	}
 	return withText(sentinel.Error(), all...)
 }

@@ -51,8 +51,7 @@ type NotificationOptions[M, X any] struct {
 	Message func(Message) M
 	// Metrics returns the application's cache.NotificationMetrics.
 	Metrics func(NotificationMetrics) X
-	// Logger logs when the connection is lost and when it is back. Defaults to
-	// slog.Default().
+	// Logger logs when the connection is lost and when it is restored. Defaults to slog.Default().
 	Logger *slog.Logger
 }
 
@@ -60,9 +59,9 @@ type NotificationOptions[M, X any] struct {
 // application's Message type and X its NotificationMetrics type. It is safe for concurrent use.
 //
 // Messages on workflow:<id> go through the event log of the workflow. Subscribers receive each
-// event once, as a WorkflowEvent, however slow they are. All other channels are plain pub/sub
-// channels of Redis: messages without a subscriber are lost, and a subscriber that is more than
-// 1,000 messages behind loses the oldest, which DroppedMessages counts.
+// event once, as a WorkflowEvent, however slow they are. All other channels are plain Redis pub/sub
+// channels: messages without a subscriber are lost, and a subscriber that is more than 1,000
+// messages behind loses the oldest, which DroppedMessages counts.
 type NotificationSystem[M, X any] struct {
 	client    redis.UniversalClient
 	publisher notifier.Publisher
@@ -71,7 +70,7 @@ type NotificationSystem[M, X any] struct {
 
 	channels, patterns *bus.Bus // all plain subscriptions share these two connections
 
-	ctx     context.Context //nolint:containedctx // ends with Close
+	ctx     context.Context //nolint:containedctx // canceled by Close
 	stop    context.CancelFunc
 	running sync.WaitGroup
 
@@ -85,9 +84,9 @@ const (
 	taskChannel     = "task:"
 )
 
-// NewNotificationSystem makes a NotificationSystem. client is for channels other than
-// workflow:<id>. It never closes client, publisher or hub, and panics if one of them or a
-// function of the options is nil. The package's documentation shows a call.
+// NewNotificationSystem creates a NotificationSystem. client is for channels other than
+// workflow:<id>. It never closes client, publisher or hub, and panics if any of them or either
+// function in the options is nil. The package documentation has an example.
 func NewNotificationSystem[M, X any](
 	client redis.UniversalClient, publisher notifier.Publisher, hub *notifier.Hub, o NotificationOptions[M, X],
 ) *NotificationSystem[M, X] {
@@ -107,9 +106,8 @@ func NewNotificationSystem[M, X any](
 	return n
 }
 
-// Publish sends message, as JSON, to a channel. For workflow:<id> it sends in the
-// background, and an outage of Redis is no error. For other channels it returns after
-// sending.
+// Publish sends message, as JSON, to a channel. For workflow:<id> it sends in the background, and a
+// Redis outage is not an error. For other channels it returns after sending.
 func (n *NotificationSystem[M, X]) Publish(ctx context.Context, channel string, message any) error {
 	start := time.Now()
 	payload, err := json.Marshal(message)
@@ -167,8 +165,8 @@ func (n *NotificationSystem[M, X]) PublishTaskEvent(ctx context.Context, taskID,
 // outBuffer is the capacity of the channel that a subscriber gets.
 const outBuffer = 100
 
-// Subscribe returns the messages that are published on these channels from now on. The
-// returned channel is closed when ctx ends or the adapter is closed.
+// Subscribe returns the messages that are published on these channels from now on. The returned
+// channel is closed when ctx is done or the adapter is closed.
 func (n *NotificationSystem[M, X]) Subscribe(ctx context.Context, channels ...string) (<-chan M, error) {
 	if len(channels) == 0 {
 		return nil, n.notSubscribed(errors.New("at least one channel must be specified"))
@@ -176,9 +174,9 @@ func (n *NotificationSystem[M, X]) Subscribe(ctx context.Context, channels ...st
 	return n.subscribe(ctx, channels, (*subscription[M, X]).listenToChannel)
 }
 
-// SubscribePattern is Subscribe for all channels that match the patterns, as in PSUBSCRIBE.
-// It returns each event of channels workflow:<id> once. Messages of other channels are lost
-// while the connection is down.
+// SubscribePattern is Subscribe for all channels that match the patterns, as in PSUBSCRIBE. It
+// returns each event on a workflow:<id> channel once. Messages of other channels are lost while the
+// connection is down.
 func (n *NotificationSystem[M, X]) SubscribePattern(ctx context.Context, patterns ...string) (<-chan M, error) {
 	if len(patterns) == 0 {
 		return nil, n.notSubscribed(errors.New("at least one pattern must be specified"))
@@ -212,7 +210,7 @@ func (n *NotificationSystem[M, X]) notSubscribed(err error) error {
 	return err
 }
 
-// subscribe makes a subscription, and calls listen for each of its channels or patterns.
+// subscribe creates a subscription and calls listen for each of its channels or patterns.
 func (n *NotificationSystem[M, X]) subscribe(ctx context.Context, names []string, listen func(*subscription[M, X], string) error) (<-chan M, error) {
 	if err := n.begin(); err != nil {
 		return nil, n.notSubscribed(err)
@@ -241,15 +239,15 @@ func (n *NotificationSystem[M, X]) subscribe(ctx context.Context, names []string
 	return s.out, nil
 }
 
-// GetMetrics returns the counts since the adapter was made.
+// GetMetrics returns the counts since the adapter was created.
 func (n *NotificationSystem[M, X]) GetMetrics() X {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.options.Metrics(n.metrics)
 }
 
-// Close ends all subscriptions and waits for them. Client, publisher and hub stay open.
-// Closing twice is safe.
+// Close cancels all subscriptions and waits for them. Client, publisher and hub stay open. Closing
+// twice is safe.
 func (n *NotificationSystem[M, X]) Close() error {
 	n.mu.Lock()
 	n.stop()

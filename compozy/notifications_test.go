@@ -265,7 +265,7 @@ func TestNotificationSystem_logs_task_events_after_an_outage(t *testing.T) {
 	}
 }
 
-func TestNotificationSystem_Close_ends_subscriptions(t *testing.T) {
+func TestNotificationSystem_Close_cancels_subscriptions(t *testing.T) {
 	t.Parallel()
 	h := newHarness(t)
 	system := h.notifications(t)
@@ -282,7 +282,7 @@ func TestNotificationSystem_Close_ends_subscriptions(t *testing.T) {
 	if _, err := system.Subscribe(t.Context(), "a"); err == nil {
 		t.Error("got no error from Subscribe after Close")
 	}
-	must(t, h.client.Ping(t.Context()).Err()) // Close leaves the host's client open
+	must(t, h.client.Ping(t.Context()).Err()) // Close leaves the application's client open
 }
 
 func awaitClose(messages <-chan hostMessage) {

@@ -29,17 +29,16 @@ type StreamOptions[ID ~string, E, V any] struct {
 }
 
 // StreamPublisher has the methods of Compozy's streaming.Publisher. ID, E and V are the
-// application's core.ID, Event and Envelope. It writes events into the log of the
-// execution, between those of the worker plugin, with rising ids. It is safe for concurrent
-// use.
+// application's core.ID, Event and Envelope. It writes events to the execution's log, interleaved
+// with those of the worker plugin, with increasing ids. It is safe for concurrent use.
 type StreamPublisher[ID ~string, E, V any] struct {
 	publisher *notifier.BackgroundPublisher
 	hub       *notifier.Hub
 	options   StreamOptions[ID, E, V]
 }
 
-// NewStreamPublisher makes a StreamPublisher. It never closes publisher or hub, and panics
-// if one of them or a function of the options is nil.
+// NewStreamPublisher creates a StreamPublisher. It never closes publisher or hub, and panics if
+// either of them or either function in the options is nil.
 func NewStreamPublisher[ID ~string, E, V any](
 	publisher *notifier.BackgroundPublisher, hub *notifier.Hub, o StreamOptions[ID, E, V],
 ) *StreamPublisher[ID, E, V] {

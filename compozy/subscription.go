@@ -20,13 +20,13 @@ const subscribeTimeout = 5 * time.Second
 // subscription is one call of Subscribe or SubscribePattern, for one or several channels.
 type subscription[M, X any] struct {
 	system     *NotificationSystem[M, X]
-	ctx        context.Context //nolint:containedctx // ends with the subscription
+	ctx        context.Context //nolint:containedctx // canceled when the subscription ends
 	out        chan M
-	plain      chan Message   // messages of plain channels that wait for the subscriber; nil without such channels
+	plain      chan Message   // queued messages of plain channels; nil without such channels
 	delivering sync.WaitGroup // goroutines that send to out
 }
 
-// listenToChannel adds a channel: that of a workflow from its event log, any other from pub/sub.
+// listenToChannel adds a channel. A workflow channel is read from its event log, any other from pub/sub.
 func (s *subscription[M, X]) listenToChannel(channel string) error {
 	id, ofWorkflow := strings.CutPrefix(channel, workflowChannel)
 	if !ofWorkflow {
@@ -40,8 +40,8 @@ func (s *subscription[M, X]) listenToChannel(channel string) error {
 	return nil
 }
 
-// listenToPattern adds the channels that match a pattern: those of workflows from the event logs, others from
-// pub/sub.
+// listenToPattern adds the channels that match a pattern. Workflow channels are read from the event
+// logs, others from pub/sub.
 func (s *subscription[M, X]) listenToPattern(pattern string) error {
 	if _, err := matches(pattern, ""); err != nil { // only checks the pattern
 		return err
@@ -59,20 +59,20 @@ func (s *subscription[M, X]) listenToPattern(pattern string) error {
 	return s.listenPlain(s.system.patterns, pattern)
 }
 
-// maxWaiting is how many messages of plain pub/sub channels wait for a slow subscriber.
-const maxWaiting = 1000
+// maxQueued is how many plain pub/sub messages are queued for a slow subscriber.
+const maxQueued = 1000
 
 // listenPlain subscribes to a plain pub/sub channel or to a pattern, and waits until Redis confirms that.
 func (s *subscription[M, X]) listenPlain(connection *bus.Bus, name string) error {
 	if s.plain == nil {
-		s.plain = make(chan Message, maxWaiting)
+		s.plain = make(chan Message, maxQueued)
 		s.delivering.Go(s.deliverPlain)
 	}
 	states := make(chan error, 16)
 	report := func(state error) {
 		select {
 		case states <- state:
-		default: // nobody waits for the confirmation any more
+		default: // nobody waits for the confirmation anymore
 		}
 	}
 	unsubscribe := connection.Subscribe(name, bus.Listener{State: report, Message: s.queuePlain})
@@ -80,7 +80,8 @@ func (s *subscription[M, X]) listenPlain(connection *bus.Bus, name string) error
 	return s.awaitConfirmation(states)
 }
 
-// awaitConfirmation returns the first state of a subscription that is no outage: nil, or why Redis refused it.
+// awaitConfirmation returns the first state of a subscription that is not an outage: nil, or why
+// Redis rejected it.
 func (s *subscription[M, X]) awaitConfirmation(states <-chan error) error {
 	ctx, cancel := context.WithTimeout(s.ctx, subscribeTimeout)
 	defer cancel()
@@ -98,8 +99,8 @@ func (s *subscription[M, X]) awaitConfirmation(states <-chan error) error {
 	}
 }
 
-// queuePlain adds a message to those that wait for the subscriber. If these are too many, it drops the
-// oldest: it runs on the connection that all subscribers share, and must not wait.
+// queuePlain queues a message for the subscriber. If the queue is full, it drops the oldest
+// message: it runs on the connection that all subscribers share, and must not block.
 func (s *subscription[M, X]) queuePlain(received *redis.Message) {
 	if strings.HasPrefix(received.Channel, workflowChannel) {
 		return // the event logs have those

@@ -13,12 +13,12 @@ import (
 // announcer tells processes of releases before 0.4.0 that configs have changed.
 type announcer struct {
 	*backend
-	logDenied sync.Once // logs that the user may not publish
+	logDenied sync.Once // logs once that the Redis user is not allowed to publish
 }
 
-// announce publishes that the configs of ids have changed. Only processes before 0.4.0 listen, if they
-// set NearCacheByKey; without the message they read the old config for up to 30 s. The release after
-// 0.4.0 can do without this file.
+// announce publishes an invalidation for each id. The only subscribers are processes before 0.4.0
+// that set NearCacheByKey; without the message they would read a stale config for up to 30 s. This
+// file can be removed once those releases no longer share a Redis with this one.
 func (a *announcer) announce(ctx context.Context, ids ...string) {
 	err := batch.Send(ctx, a.client.Pipelined, func(p redis.Pipeliner) {
 		for _, id := range ids {

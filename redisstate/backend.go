@@ -19,7 +19,7 @@ import (
 	"github.com/compozy/temporal-redis/internal/telemetry"
 )
 
-// backend is what a Store, Sessions, Counters and a Cache have in common.
+// backend holds the client, settings and telemetry that Store, Sessions, Counters and Cache all need.
 type backend struct {
 	client   redis.UniversalClient
 	space    keys.Space
@@ -30,7 +30,7 @@ type backend struct {
 	closed   atomic.Bool
 }
 
-// newBackend checks the arguments of a constructor, whose name appears in errors.
+// newBackend validates the arguments of a constructor. The constructor's name is used in errors.
 func newBackend(constructor string, client redis.UniversalClient, o Options) (*backend, error) {
 	if client == nil {
 		return nil, invalid("no client passed to %s; use Conn.Client", constructor)
@@ -77,7 +77,7 @@ func (b *backend) checkSize(value []byte) error {
 	return nil
 }
 
-// ttlOrDefault checks a caller's time to live, and replaces 0 by Options.TTL.
+// ttlOrDefault validates a caller's TTL and replaces 0 with Options.TTL.
 func (b *backend) ttlOrDefault(ttl time.Duration) (time.Duration, error) {
 	ttl = cmp.Or(ttl, b.settings.TTL)
 	if ttl < time.Millisecond {
@@ -99,18 +99,18 @@ func (b *backend) check(op operation, field string, ids ...string) error {
 	return nil
 }
 
-// pipeline sends the commands that queue adds in one round trip, on Cluster in one for each node. They
-// must be safe to repeat. An error that concerns only one key stays on its command: see batch.Send.
+// pipeline sends the commands that queue adds in one round trip, or one per node on Cluster. They
+// must be idempotent. An error that affects only one key is left on its command: see batch.Send.
 func (b *backend) pipeline(ctx context.Context, op operation, queue func(p redis.Pipeliner)) error {
-	return b.repeatInOutage(ctx, op, func() error {
+	return b.retryInOutage(ctx, op, func() error {
 		err := batch.Send(ctx, b.client.Pipelined, queue)
 		return op.wrap(ctx, err)
 	})
 }
 
-// repeatInOutage makes a call that is safe to repeat. In an activity of a worker with the plugin, it
-// waits for the end of an outage and calls again. Elsewhere it returns ErrUnavailable.
-func (b *backend) repeatInOutage(ctx context.Context, op operation, call func() error) error {
+// retryInOutage runs an idempotent call. In an activity on a worker with the plugin, it waits for
+// an outage to end and then retries. Elsewhere it returns ErrUnavailable.
+func (b *backend) retryInOutage(ctx context.Context, op operation, call func() error) error {
 	end := outage.Begin(ctx)
 	defer end()
 	for !b.closed.Load() {
@@ -118,19 +118,19 @@ func (b *backend) repeatInOutage(ctx context.Context, op operation, call func() 
 		if err == nil || errors.Is(err, ErrOutcomeUnknown) {
 			return err
 		}
-		if repeat := outage.Wait(ctx, err); !repeat {
+		if retry := outage.Wait(ctx, err); !retry {
 			return err
 		}
 	}
 	return op.fail(ErrClosed)
 }
 
-// extendKey queues the command that lets an existing key live for at least this time. It never shortens a life.
-func extendKey(ctx context.Context, p redis.Pipeliner, key string, life time.Duration) {
-	p.Do(ctx, "pexpire", key, life.Milliseconds(), "gt")
+// extendKey queues a command that raises the TTL of an existing key to at least ttl. It never shortens it.
+func extendKey(ctx context.Context, p redis.Pipeliner, key string, ttl time.Duration) {
+	p.Do(ctx, "pexpire", key, ttl.Milliseconds(), "gt")
 }
 
-// Families of keys, in errors and in the authenticated data of encrypted values.
+// Key families, used in errors and in the authenticated data of encrypted values.
 const (
 	configFamily   = "config"
 	metadataFamily = "metadata"
@@ -138,13 +138,13 @@ const (
 	countersFamily = "counters"
 )
 
-// operation has what the errors of a call begin with: what the call does, and the family of its keys.
+// operation is the prefix of a call's errors: what the call does, and its key family.
 type operation struct{ name, family string }
 
 // fail adds the operation to err.
 func (o operation) fail(err error) error { return fmt.Errorf("%s (%s): %w", o.name, o.family, err) }
 
-// failAt is fail for an error about the argument with index i of n.
+// failAt is fail for an error about the argument at index i, out of n.
 func (o operation) failAt(argument string, i, n int, err error) error {
 	return o.fail(fmt.Errorf("%s %d of %d: %w", argument, i+1, n, err))
 }
@@ -152,12 +152,12 @@ func (o operation) failAt(argument string, i, n int, err error) error {
 // missing returns the ErrNotFound for an id.
 func (o operation) missing(id string) error { return o.missingBecause(id, nil) }
 
-// missingBecause is missing with the answer of the Source, which becomes MissingError.Err.
-func (o operation) missingBecause(id string, answer error) error {
-	return &MissingError{Op: o.name, Family: o.family, ID: id, Err: answer}
+// missingBecause is missing with the Source's error, which becomes MissingError.Err.
+func (o operation) missingBecause(id string, sourceErr error) error {
+	return &MissingError{Op: o.name, Family: o.family, ID: id, Err: sourceErr}
 }
 
-// wrap turns an error of the client into one of this package. It returns nil for nil.
+// wrap converts a client error into one of this package's errors. It returns nil for nil.
 func (o operation) wrap(ctx context.Context, err error) error { return o.wrapRead(ctx, "", err) }
 
 // wrapRead is wrap for a read of one value, whose id appears in an ErrNotFound.

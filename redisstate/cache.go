@@ -13,16 +13,16 @@ import (
 	"github.com/compozy/temporal-redis/internal/statecache"
 )
 
-// Cache keeps frequently read rows of the application's database in Redis; each is called a
-// state here. Get answers from Redis or calls Load. Writers use Change or Changes, or call
-// Invalidate after the write. NewCache makes a Cache, and NewAggregateCache one whose
-// states have parts. It is safe for concurrent use.
+// Cache keeps frequently read rows of the application's database in Redis; each is called a state
+// here. Get reads from Redis or calls Load. Writers use Change or Changes, or call Invalidate after
+// the write. Create a Cache with NewCache, or with NewAggregateCache if its states have parts. It
+// is safe for concurrent use.
 //
-// A Get that begins after a Change or an Invalidate returned gives the state that this left in
-// the database, or a newer one. This holds as long as Redis keeps acknowledged writes and the
-// clocks of processes differ by less than a minute. A state may be outdated for up to TTL if
-// Redis is flushed, evicts keys or loses acknowledged writes in a fail-over, or if someone writes
-// to the database without Change and Invalidate.
+// A Get that starts after a Change or Invalidate has returned sees the state that was then in the
+// database, or a newer one. This holds as long as Redis keeps acknowledged writes and the clocks of
+// processes differ by less than a minute. A state may be stale for up to TTL if Redis is flushed,
+// evicts keys or loses acknowledged writes in a failover, or if someone writes to the database
+// without Change and Invalidate.
 //
 // If a process dies or loses Redis between its commit and the end of its Change, or does
 // not know whether it committed, reads of the changed states go to the database for
@@ -34,9 +34,9 @@ type Cache[T any] struct {
 
 // CacheOptions are the settings of a Cache.
 type CacheOptions[T any] struct {
-	// Kind names the kind of state, for example "workflow": 1 to 40 lower-case letters,
-	// digits, "_" or "-". It is part of key names. Caches of one Kind share their states, so
-	// they must have the same T.
+	// Kind names the kind of state, for example "workflow": 1 to 40 lowercase letters, digits, "_"
+	// or "-". It is part of key names. Caches of one Kind share their states, so they must use the
+	// same T.
 	Kind string
 	// Version is the version of T: up to 40 characters as in Kind. Change it whenever T
 	// changes, so that processes do not read states of another version during a rolling
@@ -45,13 +45,12 @@ type CacheOptions[T any] struct {
 	// Load reads a state from the database. Required. Callers get its errors, and errors are
 	// not cached; return one wrapping ErrNotFound for an id that does not exist.
 	//
-	// It must read committed data: not from a replica that lags, and not inside a
-	// transaction of the caller. Therefore its context has no values of the caller's, except
-	// the span and the baggage. The context ends when no caller waits any more, or with
-	// Close.
+	// It must read committed data: not from a lagging replica, and not inside the caller's
+	// transaction. Its context therefore carries none of the caller's values except the span and
+	// the baggage. The context is canceled when no caller is waiting anymore, or by Close.
 	Load func(ctx context.Context, id string) (T, error)
-	// TTL is the longest time that a state is used without loading it again, at least one
-	// second. Defaults to one minute.
+	// TTL is how long a cached state may be used before it is loaded again, at least one second.
+	// Defaults to one minute.
 	TTL time.Duration
 	// ChangeTimeout is how long reads go to the database after a Change that did not finish,
 	// at least one second. The transaction in a Change may take three quarters of it.
@@ -65,23 +64,23 @@ const (
 	DefaultChangeTimeout = time.Minute
 )
 
-// cacheWait is how long a read waits for Redis, but at most half the time that its caller has.
+// cacheWait is how long a read waits for Redis, capped at half the time left until its caller's deadline.
 const cacheWait = 250 * time.Millisecond
 
 // cacheKind matches valid Kinds and Versions.
 var cacheKind = regexp.MustCompile(`^[a-z0-9_-]{1,40}$`)
 
-// NewCache makes a cache on a client, which it never closes. It uses these options:
-// Namespace, MaxConfigBytes (of one state; larger ones are not cached), Codec, Compression,
-// Keys, RequireEncryption, Logger, Registerer and TracerProvider. No I/O. Errors wrap
+// NewCache creates a cache that uses client and never closes it. It uses these options: Namespace,
+// MaxConfigBytes (per state; larger ones are not cached), Codec, Compression, Keys,
+// RequireEncryption, Logger, Registerer and TracerProvider. It does no I/O. Errors wrap
 // ErrInvalidOptions.
 //
-// A redis.Ring and a client that reads from replicas are errors, since they could miss an
-// invalidation. NewCache cannot detect a client of NewFailoverClient with ReplicaOnly: with
-// that one every read is a load and every Change fails.
+// A redis.Ring and a client that reads from replicas are rejected, since they could miss an
+// invalidation. NewCache cannot detect a client from NewFailoverClient with ReplicaOnly; with such
+// a client every read goes to the database and every Change fails.
 //
-// Set ContextTimeoutEnabled in the client's options, as Conn.Client does. Otherwise calls
-// wait for the client's time-outs if Redis does not answer.
+// Set ContextTimeoutEnabled in the client's options, as Conn.Client does. Otherwise calls wait for
+// the client's timeouts if Redis does not respond.
 func NewCache[T any](client redis.UniversalClient, c CacheOptions[T], o Options) (*Cache[T], error) {
 	if err := errors.Join(refuseRing("NewCache", client), refuseReplicaReads("NewCache", client), c.validate()); err != nil {
 		return nil, err
@@ -131,27 +130,26 @@ func (c CacheOptions[T]) validate() error {
 	return errors.Join(errs...)
 }
 
-// Close makes later calls return ErrClosed. It cancels loads that are under way, which
-// return ErrClosed too. It removes nothing from Redis and leaves the client open. Closing
-// twice is safe.
+// Close makes later calls return ErrClosed. It cancels loads that are in flight, which return
+// ErrClosed too. It removes nothing from Redis and leaves the client open. Closing twice is safe.
 func (c *Cache[T]) Close() error {
 	c.closed.Store(true)
 	c.engine.Close()
 	return nil
 }
 
-// Get returns the state of an id, from Redis if that has a valid one, else from Load. Callers in
-// one process share a Load of the same id, unless the state was invalidated since it began. While
-// Redis cannot be used, and while a Change of the state is under way or did not finish, each
-// caller runs its own. Callers that share a Load share its result: treat it as read-only. Errors:
-// ErrInvalidKey, ErrClosed, and those of Load.
+// Get returns the state of an id, from Redis if it has a valid one, otherwise from Load. Concurrent
+// callers in one process share a Load of the same id, unless the state was invalidated after it
+// started. While Redis is unavailable, or a Change of the state is in progress or did not finish,
+// each caller runs its own. Callers that share a Load share its result: treat it as read-only.
+// Errors: ErrInvalidKey, ErrClosed, and those of Load.
 func (c *Cache[T]) Get(ctx context.Context, id string) (state T, err error) {
 	return c.engine.Get(ctx, id)
 }
 
-// GetMany returns the states of several ids. It asks Redis in one round trip, on Cluster
-// one per node. The map lacks ids for which Load returned ErrNotFound. Other errors are
-// joined and returned with the states that were found.
+// GetMany returns the states of several ids. It queries Redis in one round trip, or one per node on
+// Cluster. The map omits ids for which Load returned ErrNotFound. Other errors are joined and
+// returned with the states that were found.
 func (c *Cache[T]) GetMany(ctx context.Context, ids ...string) (map[string]T, error) {
 	if err := c.engine.Check(statecache.OpGet, ids...); err != nil {
 		return nil, err

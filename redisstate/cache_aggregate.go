@@ -14,25 +14,26 @@ type Aggregate[H, P any] struct {
 	Parts map[string]P
 }
 
-// maxAggregateBytes is how much JSON a state with parts may have, unless Options.MaxConfigBytes allows more.
+// maxAggregateBytes is the maximum size of an aggregate's JSON, unless Options.MaxConfigBytes allows more.
 const maxAggregateBytes = 64 << 20
 
-// NewAggregateCache makes a cache of states with parts. Everything is as with NewCache, but a
-// state may have 64 MiB of JSON if Options.MaxConfigBytes is less.
+// NewAggregateCache creates a cache of states with parts. It works like NewCache, except that a
+// state may have up to 64 MiB of JSON even if Options.MaxConfigBytes is lower.
 func NewAggregateCache[H, P any](client redis.UniversalClient, c CacheOptions[Aggregate[H, P]], o Options) (*Cache[Aggregate[H, P]], error) {
 	cache, err := NewCache(client, c, o)
 	if err != nil {
 		return nil, err
 	}
-	// The engine reads the Codec from these settings at each use.
+	// The engine reads the Codec from these settings on every use.
 	cache.settings.Codec = partsCodec[H, P]{cache.settings.Codec}
 	cache.engine.StateKind += ".parts" // earlier releases keep a hash under the kind itself
 	cache.engine.Envelope.Limit = max(cache.envelope.Limit, maxAggregateBytes)
 	return cache, nil
 }
 
-// partsCodec gives the head and each part to the application's Codec. That may treat some types in its own
-// way, as ours does with protobuf messages, and would not find them inside of an Aggregate.
+// partsCodec passes the head and each part to the application's Codec separately. A Codec may
+// handle some types specially, as ours does protobuf messages, and would not find them inside an
+// Aggregate.
 type partsCodec[H, P any] struct{ Codec }
 
 type encodedParts = Aggregate[json.RawMessage, json.RawMessage]

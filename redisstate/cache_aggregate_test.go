@@ -13,7 +13,7 @@ import (
 // hidden has a field that only topCodec encodes.
 type hidden struct{ n int }
 
-// topCodec treats a type in its own way, but not inside of other values, as the default Codec does with
+// topCodec handles a type specially, but not inside other values, as the default Codec does with
 // protobuf messages.
 type topCodec struct{}
 

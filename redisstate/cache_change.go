@@ -8,36 +8,35 @@ import (
 	"sync"
 )
 
-// Invalidate removes states from the cache. Call it after changing the database without
-// Change. Loads that began before it are not used.
+// Invalidate removes states from the cache. Call it after changing the database without Change.
+// Loads that started before it are not used.
 //
-// Errors: ErrInvalidKey, ErrClosed, and ErrUnavailable: then a state may still be used for
-// up to TTL, so try again. If Redis does not answer, Invalidate waits until ctx ends, or
-// for as long as the client tries (about 6 s by default).
+// Errors: ErrInvalidKey, ErrClosed, and ErrUnavailable: in that case a stale state may be used for
+// up to TTL, so retry. If Redis does not respond, Invalidate waits until ctx is done or the client
+// stops retrying (about 6 s by default).
 func (c *Cache[T]) Invalidate(ctx context.Context, ids ...string) error {
 	return c.engine.Invalidate(ctx, ids...)
 }
 
-// Change wraps a transaction of the application that changes the states of ids. It marks
-// the states as changing, so that no reader uses or stores them, and then calls commit. After
-// the commit it removes the states, and the next Get of each loads it.
+// Change wraps an application transaction that changes the states of ids. It marks the states as
+// changing, so that no reader uses or stores them, and then calls commit. After the commit it
+// removes the states, and the next Get of each loads it.
 //
 // If Redis does not accept the marks, Change does not call commit. The error then wraps
-// ErrRolledBack, and ErrUnavailable (after 2 s, if Redis does not answer) or ErrDenied.
+// ErrRolledBack, and ErrUnavailable (after 2 s, if Redis does not respond) or ErrDenied.
 //
-// The context of commit ends after three quarters of CacheOptions.ChangeTimeout. When
+// The context passed to commit times out after three quarters of CacheOptions.ChangeTimeout. When
 // commit returns, its transaction must have ended. Change ignores the states that it returns;
 // earlier releases stored them.
 //
-// If commit returns an error, Change returns it unchanged. The transaction may still have
-// been committed then, as after a panic, so reads go to the database until ChangeTimeout
-// ends. To avoid that, let the error wrap ErrRolledBack. For a transaction of several
-// statements prefer Changes, which marks states only during the commit, so that earlier
-// errors cost nothing.
+// If commit returns an error, Change returns it unchanged. The transaction may still have been
+// committed then, as after a panic, so reads go to the database until ChangeTimeout has passed. To
+// avoid that, wrap ErrRolledBack in the error. For a transaction of several statements prefer
+// Changes, which marks states only during the commit, so that earlier errors cost nothing.
 //
 // If Redis fails after the commit, Change returns nil and reads go to the database until
-// ChangeTimeout ends. The work after the commit takes up to 2 s and 10 ms per id, even if
-// ctx has ended.
+// ChangeTimeout has passed. The work after the commit takes up to 2 s plus 10 ms per id, even if
+// ctx is done.
 func (c *Cache[T]) Change(ctx context.Context, ids []string, commit func(ctx context.Context) (map[string]T, error)) error {
 	return c.engine.Change(ctx, ids, func(ctx context.Context) error {
 		_, err := commit(ctx)
@@ -45,9 +44,9 @@ func (c *Cache[T]) Change(ctx context.Context, ids []string, commit func(ctx con
 	})
 }
 
-// Changes records what a transaction of the application changes. Its Commit then updates
-// the cache. Make one with Cache.Changes for each transaction, and drop it if the
-// transaction is rolled back. It is safe for concurrent use.
+// Changes records which states an application transaction changes. Its Commit then updates the
+// cache. Create one with Cache.Changes for each transaction, and discard it if the transaction is
+// rolled back. It is safe for concurrent use.
 //
 // After a rollback to a savepoint, call Invalidate for the states that were recorded since
 // then.
@@ -71,10 +70,10 @@ func (ch *Changes[T]) Invalidate(ids ...string) {
 	}
 }
 
-// Commit wraps the commit of the transaction as Cache.Change does, and returns the same
-// errors. commit must only commit: record all changes before. Reads of the changed states
-// go to the database from just before the commit until its end is known. If nothing was
-// recorded, Commit only calls commit.
+// Commit wraps the commit of the transaction as Cache.Change does, and returns the same errors.
+// commit must only commit: record all changes before. Reads of the changed states go to the
+// database from just before the commit until its outcome is known. If nothing was recorded, Commit
+// only calls commit.
 //
 // To commit changes of several caches, call the Commit of one inside that of the other. After an
 // error that wraps ErrRolledBack, as when Redis does not accept the marks, the record remains and

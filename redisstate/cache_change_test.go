@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-func TestCache_caches_again_at_once_after_a_rollback(t *testing.T) {
+func TestCache_caches_again_immediately_after_a_rollback(t *testing.T) {
 	t.Parallel()
 	r := newRows("a")
 	c := r.newCache(t, newClient(t, newServer(t)))
@@ -29,7 +29,7 @@ func TestCache_loads_states_while_a_commit_is_in_doubt(t *testing.T) {
 	for name, commit := range map[string]func() error{
 		"the reply was lost": func() error { return replyLost },
 		"panicked":           func() error { panic("x") },
-		"ended its goroutine": func() error {
+		"called Goexit": func() error {
 			runtime.Goexit()
 			return nil
 		},
@@ -64,9 +64,9 @@ func TestCache_loads_states_while_a_commit_is_in_doubt(t *testing.T) {
 	}
 }
 
-// Two caches take part in one transaction. Redis accepts the outer change and refuses the inner
+// Two caches take part in one transaction. Redis accepts the outer change and rejects the inner
 // one, so nothing is committed. Then both can be committed again.
-func TestChanges_can_be_committed_again_after_Redis_refused_one(t *testing.T) {
+func TestChanges_can_be_committed_again_after_Redis_rejected_one(t *testing.T) {
 	t.Parallel()
 	r := newRows("a")
 	c := r.newCache(t, newClient(t, newServer(t)))

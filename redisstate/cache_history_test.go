@@ -26,7 +26,7 @@ type history struct {
 	late   sync.WaitGroup // commits after their change returned an error
 }
 
-// historyOf makes two caches on each client.
+// historyOf creates two caches on each client.
 func historyOf(t *testing.T, clients ...redis.UniversalClient) *history {
 	h := &history{t: t, ids: []string{"a", "b", "c"}, rows: map[string]parts{}, acked: map[string]*atomic.Int64{}}
 	for _, id := range h.ids {

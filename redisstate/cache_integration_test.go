@@ -31,8 +31,8 @@ func TestCache_returns_no_state_from_before_a_finished_change_on_redis_server(t 
 	}
 }
 
-// A replica may lack an invalidation, so it gives no hits.
-func TestCache_answers_while_Redis_refuses_writes(t *testing.T) {
+// A replica may have missed an invalidation, so reads from it never count as hits.
+func TestCache_serves_reads_while_Redis_rejects_writes(t *testing.T) {
 	t.Parallel()
 	host, port, _ := strings.Cut(silentServer(t), ":")
 	for name, test := range map[string]struct {
@@ -62,6 +62,6 @@ func TestCache_needs_only_the_documented_ACL_rules(t *testing.T) {
 	server := redistest.Start(t, redistest.WithUser("worker", strings.Fields(rules)...))
 	historyOf(t, connect(t, Options{URL: server.URLFor("worker", "worker-secret")}).Client()).run(fault{})
 	if denied, err := server.ControlClient(t).Do(t.Context(), "acl", "log").Slice(); err != nil || len(denied) > 0 {
-		t.Errorf("got the refused commands %v, %v; want none", denied, err)
+		t.Errorf("got denied commands %v, %v; want none", denied, err)
 	}
 }

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-func TestCache_reads_the_database_and_refuses_changes_while_Redis_is_down(t *testing.T) {
+func TestCache_reads_the_database_and_rejects_changes_while_Redis_is_down(t *testing.T) {
 	t.Parallel()
 	client, r := newClient(t, newServer(t)), newRows("a")
 	down := outageOf(client)
@@ -59,7 +59,7 @@ func TestCache_loads_states_until_ChangeTimeout_if_Redis_fails_during_a_commit(t
 	r.wantRead(t, c, read{version: 2, loadsSoFar: 4})
 }
 
-// A server that accepts connections and never answers delays one read.
+// A server that accepts connections and never responds delays one read.
 func TestCache_skips_a_silent_Redis(t *testing.T) {
 	t.Parallel()
 	client, r := newClientAt(t, silentServer(t)), newRows("a")

@@ -88,7 +88,7 @@ func hitsOf(c *Cache[parts]) float64 {
 	return testutil.ToFloat64(c.metrics.CacheHits.WithLabelValues(telemetry.CacheState))
 }
 
-// change writes the row a, and tells the cache.
+// change writes the row a, and notifies the cache.
 func (r *rows) change(t *testing.T, c *Cache[parts]) {
 	t.Helper()
 	changes := c.Changes()

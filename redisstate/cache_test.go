@@ -144,9 +144,9 @@ func TestCache_gives_Load_only_the_span_and_the_baggage_of_its_caller(t *testing
 }
 
 // If a Load does not end, the check for leaked goroutines in TestMain fails.
-func TestCache_ends_a_Load_when_no_caller_waits_or_at_Close(t *testing.T) {
+func TestCache_cancels_a_Load_when_no_caller_waits_or_at_Close(t *testing.T) {
 	t.Parallel()
-	// hanging returns a cache whose Load calls begun, and then waits for the end of its context.
+	// hanging returns a cache whose Load calls begun, and then waits for its context to be done.
 	hanging := func(t *testing.T, begun func()) *Cache[parts] {
 		load := func(ctx context.Context, _ string) (parts, error) {
 			begun()
@@ -226,7 +226,7 @@ func TestCache_versions_share_invalidations_but_no_states(t *testing.T) {
 	r.wantRead(t, v1, read{version: 2, loadsSoFar: 4})
 }
 
-func TestNewCache_refuses_invalid_options_and_clients(t *testing.T) {
+func TestNewCache_rejects_invalid_options_and_clients(t *testing.T) {
 	t.Parallel()
 	client, load := newClient(t, newServer(t)), newRows().load
 	for want, o := range map[string]CacheOptions[parts]{

@@ -11,27 +11,25 @@ import (
 	"github.com/compozy/temporal-redis/internal/stored/canonicaljson"
 )
 
-// Codec turns values into JSON and back. It must be safe for concurrent use and must
-// marshal to valid JSON. The store brings the JSON into its canonical form, so a digest
-// does not depend on the Codec.
+// Codec turns values into JSON and back. It must be safe for concurrent use and must marshal to
+// valid JSON. The store canonicalizes the JSON, so a digest does not depend on the Codec.
 type Codec interface {
 	// Marshal returns the JSON of a value.
 	Marshal(v any) ([]byte, error)
-	// Unmarshal decodes JSON into v. It must neither change nor keep data, which all
-	// readers of the content share.
+	// Unmarshal decodes JSON into v. It must neither modify nor retain data, which all readers of
+	// the content share.
 	Unmarshal(data []byte, v any) error
 }
 
 // stdCodec is encoding/json with two exceptions: a number decoded into an interface becomes a
-// json.Number if a float64 would lose digits of it, and protobuf messages that encoding/json could
-// not read again have their own JSON.
+// json.Number if a float64 would lose precision, and protobuf messages that encoding/json cannot
+// round-trip are encoded with protojson.
 type stdCodec struct{}
 
 func (stdCodec) Marshal(v any) ([]byte, error)      { return canonicaljson.Marshal(v) }
 func (stdCodec) Unmarshal(data []byte, v any) error { return canonicaljson.Unmarshal(data, v) }
 
-// encodeValue returns the canonical JSON of a value; a []byte or json.RawMessage is JSON
-// already.
+// encodeValue returns the canonical JSON of a value; a []byte or json.RawMessage must already be JSON.
 func encodeValue(codec Codec, v any) ([]byte, error) {
 	switch text := v.(type) {
 	case nil:
@@ -54,12 +52,12 @@ func encodeValue(codec Codec, v any) ([]byte, error) {
 		return nil, err
 	}
 	if _, trusted := codec.(stdCodec); trusted {
-		return canonical(canonicaljson.OfMarshalled, text)
+		return canonical(canonicaljson.OfMarshaled, text)
 	}
 	return canonical(canonicaljson.Of, text)
 }
 
-// canonical calls a function of package canonicaljson, and makes its error an ErrInvalidValue.
+// canonical calls a function of package canonicaljson, and wraps its error in ErrInvalidValue.
 func canonical(of func(text []byte) ([]byte, error), text []byte) ([]byte, error) {
 	out, err := of(text)
 	if err != nil {
@@ -68,11 +66,11 @@ func canonical(of func(text []byte) ([]byte, error), text []byte) ([]byte, error
 	return out, nil
 }
 
-// marshal returns the JSON of a value. It is an error if the JSON lacks a part of the value.
+// marshal returns the JSON of a value. It fails if part of the value would be lost.
 func marshal(codec Codec, v any) ([]byte, error) {
 	text, err := codec.Marshal(v)
 	if err != nil {
-		reason := cmp.Or(canonicaljson.Refused(v), fmt.Sprintf("%T cannot be marshaled to JSON", v))
+		reason := cmp.Or(canonicaljson.Rejected(v), fmt.Sprintf("%T cannot be marshaled to JSON", v))
 		return nil, codecError(ErrInvalidValue, reason, err)
 	}
 	if lost := canonicaljson.Lost(v, text); lost != "" {
@@ -81,8 +79,9 @@ func marshal(codec Codec, v any) ([]byte, error) {
 	return text, nil
 }
 
-// checkReadable rejects a value whose JSON does not decode into the value's own type, such as one with a
-// field of an interface type. It tries the decoding only for types that may have this problem.
+// checkReadable rejects a value whose JSON does not decode into the value's own type, such as one
+// with a field of an interface type. It attempts to decode only for types that may have this
+// problem.
 func checkReadable(codec Codec, v any, text []byte) error {
 	t := withoutPointers(reflect.TypeOf(v))
 	if canonicaljson.ReadsBack(t) {
@@ -110,8 +109,8 @@ func decode(op operation, codec Codec, text []byte, v any) error {
 	return op.fail(codecError(ErrCorrupt, detail+"; read it as the type that was saved", cause))
 }
 
-// faultyField names the field of a struct that cause is about, and the type that was needed there. It
-// leaves out the rest of the path: that may contain map keys, which must not appear in errors.
+// faultyField returns the struct field that cause refers to, and the type expected there. It omits
+// the rest of the path, which may contain map keys, which must not appear in errors.
 func faultyField(t reflect.Type, cause error) string {
 	wrong, ok := errors.AsType[*json.UnmarshalTypeError](cause)
 	if !ok || wrong.Type == nil || wrong.Field == "" || withoutPointers(t).Kind() != reflect.Struct {

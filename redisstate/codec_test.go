@@ -152,8 +152,8 @@ type money struct{ cents int }
 
 func (m money) MarshalText() ([]byte, error) { return []byte(strconv.Itoa(m.cents)), nil }
 
-// A value that could be saved but not read is refused, and the message names the field.
-func TestValues_are_read_as_the_type_that_was_saved_or_refused(t *testing.T) {
+// A value that could be saved but not read is rejected, and the message names the field.
+func TestValues_are_read_as_the_type_that_was_saved_or_rejected(t *testing.T) {
 	t.Parallel()
 	type drawing struct {
 		Name   string           `json:"name"`

@@ -16,16 +16,16 @@ import (
 
 // Entry is a config to save.
 type Entry struct {
-	// ID is the config's id, see Key. Saving an id again replaces its config. Where each
-	// workflow has its own config, put the workflow id into it ("order-17/charge").
+	// ID is the config's id; see Key. Saving an id again replaces its config. Where each workflow
+	// has its own config, put the workflow id into it ("order-17/charge").
 	ID string
 	// Workflow is the id of the workflow that the config belongs to. Scan,
 	// ExtendWorkflow and DeleteWorkflow find the config by it. Saving the id again with
 	// another Workflow, or with none, moves the config there, even if the content is the
 	// same. Defaults to none.
 	Workflow string
-	// Value is marshalled to JSON by Options.Codec; a []byte or json.RawMessage must
-	// already be JSON. It must not be nil or a nil pointer.
+	// Value is marshaled to JSON by Options.Codec; a []byte or json.RawMessage must already be
+	// JSON. It must not be nil or a nil pointer.
 	Value any
 	// TTL is the time to live, in whole milliseconds. Defaults to Options.TTL.
 	TTL time.Duration
@@ -34,7 +34,7 @@ type Entry struct {
 // Config is a config that was read from a store. It is small, may be copied, and is safe
 // for concurrent use. The zero value holds no content; see IsZero.
 type Config struct {
-	// Ref names exactly this content.
+	// Ref identifies exactly this content.
 	Ref Ref
 	// Workflow is the id of the workflow that it was saved for; may be empty.
 	Workflow string
@@ -50,8 +50,8 @@ type content struct {
 	decoded sync.Map // reflect.Type of T -> *T
 }
 
-// NewConfig makes a Config from a value without a store, for tests and for other
-// implementations of ConfigStore. Errors: ErrInvalidKey, ErrInvalidValue.
+// NewConfig creates a Config from a value without a store, for tests and for other implementations
+// of ConfigStore. Errors: ErrInvalidKey, ErrInvalidValue.
 func NewConfig(id, workflow string, v any) (Config, error) {
 	if err := errors.Join(checkID("config id", id), checkWorkflow(workflow)); err != nil {
 		return Config{}, fmt.Errorf("redisstate: new config: %w", err)
@@ -91,11 +91,11 @@ func (c Config) Size() int {
 	return len(c.content.json)
 }
 
-// Unmarshal decodes the config into v, which must be a pointer, with the Codec of the store
-// that it was read from. Each call decodes again, so the caller may change the result.
+// Unmarshal decodes the config into v, which must be a pointer, with the Codec of the store that it
+// was read from. Each call decodes again, so the caller may modify the result.
 //
 // Errors: ErrCorrupt if the content does not fit v, which may then be partly filled;
-// ErrInvalidValue if v is not a pointer; ErrNotFound for the zero Config. Their texts
+// ErrInvalidValue if v is not a pointer; ErrNotFound for the zero Config. The error messages
 // contain no values.
 func (c Config) Unmarshal(v any) error {
 	if c.content == nil {
@@ -110,8 +110,8 @@ func (c Config) Unmarshal(v any) error {
 // Decode returns the config decoded into T. The near cache keeps one decoded value per type
 // with the config, which all its readers share: treat it as read-only.
 //
-// Errors: ErrCorrupt if the content does not fit T, and ErrNotFound for the zero Config.
-// Their texts contain no values.
+// Errors: ErrCorrupt if the content does not fit T, and ErrNotFound for the zero Config. The error
+// messages contain no values.
 func Decode[T any](c Config) (*T, error) {
 	if c.content == nil {
 		return nil, opDecode.fail(ErrNotFound)
@@ -127,8 +127,8 @@ func Decode[T any](c Config) (*T, error) {
 	return v.(*T), nil //nolint:errcheck,forcetypeassert // the key is the type
 }
 
-// Typed reads and writes configs of one Go type. For makes one. It holds only the store, so
-// making one for each use costs nothing.
+// Typed reads and writes configs of one Go type. Create one with For. It holds only the store, so
+// creating one for each use costs nothing.
 type Typed[T any] struct {
 	store ConfigStore
 }
@@ -147,8 +147,8 @@ func (t Typed[T]) Get(ctx context.Context, key Key) (*T, Ref, error) {
 	return v, config.Ref, err
 }
 
-// GetMany reads several configs and decodes them. The map lacks configs that do not exist.
-// With an error, it holds those that could be read and decoded.
+// GetMany reads several configs and decodes them. The map omits configs that do not exist. If there
+// is an error, it still holds those that could be read and decoded.
 func (t Typed[T]) GetMany(ctx context.Context, keys ...Key) (map[Key]*T, error) {
 	configs, err := t.store.GetMany(ctx, keys...)
 	values := make(map[Key]*T, len(configs))

@@ -50,7 +50,7 @@ func TestTyped_GetMany_returns_the_configs_that_it_can_decode(t *testing.T) {
 	}
 }
 
-// Assertions and mocks of the application's tests compare them so.
+// Assertions and mocks in application tests compare configs this way.
 func TestConfigs_with_the_same_content_are_equal(t *testing.T) {
 	t.Parallel()
 	s := newStore(t, newClient(t, newServer(t)), quiet())

@@ -24,35 +24,35 @@ type configKeys struct {
 
 // header describes a Redis key that holds a config.
 type header struct {
-	at     Key           // as for configName: without a digest it is the current content of the id
+	at     Key           // which Redis key: see configName
 	digest Digest        // of the content
-	left   time.Duration // until it expires; negative means never
+	left   time.Duration // remaining TTL; negative if it never expires
 
 	// These are zero if this release cannot read the header.
 	ttl      time.Duration
 	workflow string
 }
 
-// exact returns the key that names exactly this content.
+// exact returns the key that identifies exactly this content.
 func (h header) exact() Key { return Key{ID: h.at.ID, Digest: h.digest} }
 
 func (h header) readable() bool { return h.ttl != 0 }
 
-// find returns the keys of Redis that hold the configs, and how many of the configs exist. The content of
-// a digest may be the current one, a previous version, or both.
+// find returns the headers of the Redis keys that hold the configs, and how many of the configs
+// exist. The content of a digest may be the current one, a previous version, or both.
 func (k *configKeys) find(ctx context.Context, op operation, keys []Key) (found []header, existing int, err error) {
 	wanted := make(map[Key]bool, len(keys))
-	places := make(map[Key]bool, len(keys))
+	locations := make(map[Key]bool, len(keys))
 	for i, key := range keys {
 		if err := key.check(); err != nil {
 			return nil, 0, op.failAt("key", i, len(keys), err)
 		}
 		wanted[key] = true
-		places[key] = true
-		places[ID(key.ID)] = true
+		locations[key] = true
+		locations[ID(key.ID)] = true
 	}
 
-	headers, err := k.readHeaders(ctx, op, slices.Collect(maps.Keys(places)))
+	headers, err := k.readHeaders(ctx, op, slices.Collect(maps.Keys(locations)))
 	if err != nil {
 		return nil, 0, err
 	}
@@ -71,16 +71,16 @@ func (k *configKeys) find(ctx context.Context, op operation, keys []Key) (found 
 // noSuchKey is the reply of PTTL for a key that does not exist.
 const noSuchKey = -2
 
-// readHeaders returns the headers of those places that exist, in their order.
-func (k *configKeys) readHeaders(ctx context.Context, op operation, places []Key) ([]header, error) {
+// readHeaders returns the headers of those locations that exist, in order.
+func (k *configKeys) readHeaders(ctx context.Context, op operation, locations []Key) ([]header, error) {
 	var headers []header
-	for batch := range slices.Chunk(places, maxBatch) {
+	for batch := range slices.Chunk(locations, maxBatch) {
 		heads := make([]*redis.StringCmd, len(batch))
-		lives := make([]*redis.DurationCmd, len(batch))
+		ttls := make([]*redis.DurationCmd, len(batch))
 		err := k.pipeline(ctx, op, func(p redis.Pipeliner) {
 			for i, at := range batch {
 				heads[i] = p.GetRange(ctx, configName(k.space, at), 0, envelope.HeadBytes-1)
-				lives[i] = p.PTTL(ctx, configName(k.space, at))
+				ttls[i] = p.PTTL(ctx, configName(k.space, at))
 			}
 		})
 		if err != nil {
@@ -88,7 +88,7 @@ func (k *configKeys) readHeaders(ctx context.Context, op operation, places []Key
 		}
 
 		for i, at := range batch {
-			left := lives[i].Val()
+			left := ttls[i].Val()
 			if left == noSuchKey {
 				continue
 			}
@@ -101,8 +101,8 @@ func (k *configKeys) readHeaders(ctx context.Context, op operation, places []Key
 	return headers, nil
 }
 
-// configsOf returns the current configs of a workflow, and its previous versions. They include those
-// that this release cannot read, for which Get returns the reason.
+// configsOf returns the current configs of a workflow, and its previous versions. They include
+// configs that this release cannot read; Get reports why.
 func (k *configKeys) configsOf(ctx context.Context, op operation, workflow string) (current, previous []header, err error) {
 	if err := checkID("workflow id", workflow); err != nil {
 		return nil, nil, op.fail(err)
@@ -129,30 +129,32 @@ func (k *configKeys) configsOf(ctx context.Context, op operation, workflow strin
 	return current, previous, nil
 }
 
-// extend extends configs and their indexes. A ttl of 0 means the time to live that is stored with each.
+// extend extends the TTLs of configs and their indexes. A ttl of 0 means the TTL stored with each config.
 func (k *configKeys) extend(ctx context.Context, ttl time.Duration, configs []header) error {
-	life := func(h header) time.Duration { return cmp.Or(ttl, h.ttl, k.settings.TTL) }
+	ttlOf := func(h header) time.Duration { return cmp.Or(ttl, h.ttl, k.settings.TTL) }
 	for part := range slices.Chunk(configs, maxBatch) {
 		err := k.pipeline(ctx, opExtend, func(p redis.Pipeliner) {
 			for _, h := range part {
-				extendKey(ctx, p, configName(k.space, h.at), life(h))
+				extendKey(ctx, p, configName(k.space, h.at), ttlOf(h))
 			}
 		})
 		if err != nil {
 			return err
 		}
 
-		// A Redis that is out of memory refuses the ZADD in this. That is no error: the indexes list the configs already.
+		// Redis rejects the ZADD if it is out of memory. That is harmless: the indexes already list
+		// the configs.
 		_ = batch.Send(ctx, k.client.Pipelined, func(p redis.Pipeliner) {
 			for _, h := range part {
-				k.index.add(ctx, p, h.workflow, h.at, life(h))
+				k.index.add(ctx, p, h.workflow, h.at, ttlOf(h))
 			}
 		})
 	}
 	return nil
 }
 
-// scan returns the ids of a workflow's current configs, or without a workflow those that begin with the prefix.
+// scan returns the ids of a workflow's current configs, or, without a workflow, those that start
+// with the prefix.
 func (k *configKeys) scan(ctx context.Context, scope Scope) ([]string, error) {
 	if len(scope.Prefix) > keys.MaxIDBytes {
 		return nil, opScan.fail(checkID("prefix", scope.Prefix))
@@ -175,7 +177,7 @@ func (k *configKeys) scan(ctx context.Context, scope Scope) ([]string, error) {
 // millisecond.
 const scanCount = 1000
 
-// scanMasters walks over the keys of every master, and returns the ids that begin with the prefix.
+// scanMasters iterates over the keys of every master and returns the ids that start with the prefix.
 func (k *configKeys) scanMasters(ctx context.Context, prefix string) ([]string, error) {
 	if k.closed.Load() {
 		return nil, opScan.fail(ErrClosed)
@@ -199,8 +201,8 @@ func (k *configKeys) scanMasters(ctx context.Context, prefix string) ([]string, 
 	return slices.Collect(maps.Keys(seen)), opScan.wrap(ctx, err)
 }
 
-// configName returns the key of Redis that holds the current content of an id or, with a digest, a previous
-// version.
+// configName returns the name of the Redis key that holds the current content of an id or, with a
+// digest, a previous version.
 func configName(space keys.Space, at Key) string {
 	if at.Digest == "" {
 		return space.Config(at.ID)

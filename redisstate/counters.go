@@ -17,41 +17,39 @@ import (
 
 // Limits of counters and gauges.
 const (
-	// CountersTTL is how long the counters of a namespace live after the last write to any of
+	// CountersTTL is how long the counters of a namespace are kept after the last write to any of
 	// them. The same holds for gauges.
 	CountersTTL = 30 * 24 * time.Hour
 	// MaxCounters is how many counters, and how many gauges, a Collector exports. Their names
-	// become values of a metric's label.
+	// become metric label values.
 	MaxCounters = 256
-	// MaxCounterNameBytes is the greatest length of a name.
+	// MaxCounterNameBytes is the maximum length of a name.
 	MaxCounterNameBytes = 64
 )
 
-// ErrOutcomeUnknown means that the connection broke between a change and the answer of
-// Redis, which made the change once or not at all. If you repeat the call, the change may
-// count twice.
+// ErrOutcomeUnknown means that the connection broke before Redis replied, so the update was applied
+// either once or not at all. If you retry the call, it may be applied twice.
 var ErrOutcomeUnknown = errors.New("the update may or may not have been applied")
 
-// Counters are numbers that all processes of a namespace share: counters, which only rise,
-// and gauges. Redis keeps each kind in one hash. NewCounters makes them. They are safe for
+// Counters are numbers that all processes of a namespace share: counters, which only increase, and
+// gauges. Redis keeps each kind in one hash. Create them with NewCounters. They are safe for
 // concurrent use and run nothing in the background.
 //
-// Redis makes each change at most once. Unlike other commands, the client does not repeat a
-// change if its answer was lost; the error then wraps both ErrOutcomeUnknown and
-// ErrUnavailable.
+// Each update is applied at most once. Unlike other commands, an update is not retried if its reply
+// was lost; the error then wraps both ErrOutcomeUnknown and ErrUnavailable.
 //
-// Names are 1 to MaxCounterNameBytes of a-z, 0-9 and '_'. Use a fixed set of them, never ids.
+// Names are 1 to MaxCounterNameBytes characters from a-z, 0-9 and '_'. Use a fixed set of them, never ids.
 //
-// Do not use Counters for accounting: an expiry, a flush or a fail-over loses them.
+// Do not use Counters for accounting: an expiry, a flush or a failover loses them.
 //
-// Every method may return errors wrapping ErrUnavailable, ErrDenied, ErrClosed or
-// ErrWrongType, and the context's error when it ends.
+// Every method may return errors wrapping ErrUnavailable, ErrDenied, ErrClosed or ErrWrongType, and
+// the context's error if it is canceled or times out.
 type Counters struct {
 	*backend
 }
 
-// NewCounters makes counters on a client, which it never closes. It uses only Options.Namespace
-// and the options of telemetry. No I/O. Errors wrap ErrInvalidOptions.
+// NewCounters creates counters that use client and never close it. It uses only Options.Namespace
+// and the telemetry options, and does no I/O. Errors wrap ErrInvalidOptions.
 func NewCounters(client redis.UniversalClient, o Options) (*Counters, error) {
 	b, err := newBackend("NewCounters", client, o)
 	if err != nil {
@@ -68,7 +66,7 @@ func (c *Counters) Incr(ctx context.Context, name string, delta int64) (int64, e
 		return 0, opIncr.fail(fmt.Errorf("%w: %d is negative; counters only increase, so use a gauge", ErrInvalidValue, delta))
 	}
 	var reply *redis.IntCmd
-	err := c.change(ctx, opIncr, c.space.Counters(), name, func(p redis.Pipeliner) {
+	err := c.update(ctx, opIncr, c.space.Counters(), name, func(p redis.Pipeliner) {
 		reply = p.HIncrBy(ctx, c.space.Counters(), name, delta)
 	})
 	if reply == nil { // nothing was sent
@@ -77,13 +75,13 @@ func (c *Counters) Incr(ctx context.Context, name string, delta int64) (int64, e
 	return reply.Val(), err
 }
 
-// SetGauge sets a gauge to a finite value. Repeating it is safe. Errors: ErrInvalidKey,
+// SetGauge sets a gauge to a finite value. It is safe to retry. Errors: ErrInvalidKey,
 // ErrInvalidValue, ErrOutcomeUnknown.
 func (c *Counters) SetGauge(ctx context.Context, name string, value float64) error {
 	if err := checkFinite(opSetGauge, value); err != nil {
 		return err
 	}
-	return c.change(ctx, opSetGauge, c.space.Gauges(), name, func(p redis.Pipeliner) {
+	return c.update(ctx, opSetGauge, c.space.Gauges(), name, func(p redis.Pipeliner) {
 		p.HSet(ctx, c.space.Gauges(), name, strconv.FormatFloat(value, 'g', -1, 64))
 	})
 }
@@ -95,7 +93,7 @@ func (c *Counters) AddGauge(ctx context.Context, name string, delta float64) (fl
 		return 0, err
 	}
 	var reply *redis.FloatCmd
-	err := c.change(ctx, opAddGauge, c.space.Gauges(), name, func(p redis.Pipeliner) {
+	err := c.update(ctx, opAddGauge, c.space.Gauges(), name, func(p redis.Pipeliner) {
 		reply = p.HIncrByFloat(ctx, c.space.Gauges(), name, delta)
 	})
 	if reply == nil { // nothing was sent
@@ -119,13 +117,13 @@ func (c *Counters) Delete(ctx context.Context, names ...string) error {
 	})
 }
 
-// change makes one change, in a transaction: if an answer is lost, go-redis repeats single
-// commands and pipelines, but no transactions.
-func (c *Counters) change(ctx context.Context, op operation, key, name string, queue func(redis.Pipeliner)) error {
+// update applies one update in a transaction, because go-redis retries single commands and
+// pipelines after a lost reply, but not transactions.
+func (c *Counters) update(ctx context.Context, op operation, key, name string, queue func(redis.Pipeliner)) error {
 	if err := checkNames(op, name); err != nil {
 		return err
 	}
-	return c.repeatInOutage(ctx, op, func() error {
+	return c.retryInOutage(ctx, op, func() error {
 		if ctx.Err() != nil { // nothing was sent
 			return op.wrap(ctx, ctx.Err())
 		}
@@ -169,8 +167,8 @@ var (
 	opSnapshot       = operation{"redisstate: snapshot of counters", countersFamily}
 )
 
-// CountersSnapshot holds the values of all counters and gauges by name. All counters are of one
-// moment, and all gauges of one, which may be slightly later.
+// CountersSnapshot holds the values of all counters and gauges by name. The counters are read
+// atomically, and so are the gauges, possibly a moment later.
 type CountersSnapshot struct {
 	Counters map[string]int64
 	Gauges   map[string]float64

@@ -19,12 +19,12 @@ import (
 //	redis_shared_snapshot_timestamp_seconds{namespace}
 //
 // The timestamp is the Unix time at which they were read. A scrape waits for Redis for at most a
-// second, and exports nothing if that does not answer. It exports up to MaxCounters names of each
+// second, and exports nothing if Redis does not respond. It exports up to MaxCounters names of each
 // kind, the first ones in alphabetical order.
 //
-// All processes share the numbers. So register the collector in one process, or query the
-// maximum over instances, not the sum. Prometheus treats a counter that fell, after an expiry,
-// a flush or a fail-over, as a reset.
+// All processes share the numbers. So register the collector in one process, or query the maximum
+// over instances, not the sum. Prometheus treats a counter that decreased after an expiry, a flush
+// or a failover as a reset.
 func (c *Counters) Collector() prometheus.Collector {
 	return countersCollector{Shared: telemetry.NewShared(c.space.Namespace()), counters: c}
 }

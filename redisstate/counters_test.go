@@ -62,7 +62,7 @@ func TestCounters_never_count_twice_when_replies_are_lost(t *testing.T) {
 	}
 }
 
-func TestCounters_distinguish_refused_commands_from_unknown_outcomes(t *testing.T) {
+func TestCounters_distinguish_rejected_commands_from_unknown_outcomes(t *testing.T) {
 	t.Parallel()
 	server := newServer(t)
 	c := newCounters(t, newClient(t, server))
@@ -71,7 +71,7 @@ func TestCounters_distinguish_refused_commands_from_unknown_outcomes(t *testing.
 	}
 	server.SetError("OOM command not allowed when used memory > 'maxmemory'.")
 	if _, err := c.Incr(t.Context(), "a", 1); !errors.Is(err, ErrUnavailable) || errors.Is(err, ErrOutcomeUnknown) {
-		t.Errorf("refused: got %v; want only ErrUnavailable", err)
+		t.Errorf("rejected: got %v; want only ErrUnavailable", err)
 	}
 	server.SetError("")
 	offline := newCounters(t, newClient(t, server))
@@ -81,7 +81,7 @@ func TestCounters_distinguish_refused_commands_from_unknown_outcomes(t *testing.
 	}
 }
 
-func TestCounters_refuse_invalid_names_and_numbers(t *testing.T) {
+func TestCounters_reject_invalid_names_and_numbers(t *testing.T) {
 	t.Parallel()
 	c, ctx := newCounters(t, newClient(t, newServer(t))), t.Context()
 	for _, name := range []string{"kept", "0_", strings.Repeat("a", 64)} {

@@ -1,12 +1,13 @@
-// Package redisstate keeps data of workflows in Redis:
+// Package redisstate stores workflow data in Redis:
 //
-//   - Store: configs, which workflows pass on by reference, and metadata
+//   - Store: configs, which workflows pass by reference, and metadata
 //   - Cache: rows of the application's database that are read often
 //   - Sessions: values that the activities of one workflow run share
 //   - Counters: numbers that all processes share
 //
-// A config is JSON under an id. Saving it returns a Ref: the id and the SHA-256 digest of the
-// canonical JSON. Workflows pass on the Ref, so the content stays out of their histories.
+// A config is a JSON document stored under an id. Saving it returns a Ref: the id and the SHA-256
+// digest of the canonical JSON. Workflows pass the Ref around, so the content stays out of their
+// histories.
 //
 //	conn, err := redisstate.Connect(ctx, options)
 //	store, err := redisstate.NewStore(conn.Client(), options)
@@ -15,19 +16,19 @@
 //
 // # Promises
 //
-//   - Reading by Ref returns exactly the content that was saved, or an error. Saving other
-//     content under the id keeps the previous version for its refs. Store.Set names the one
-//     case in which it can be missing: several writers of one id.
-//   - Every config expires, by default after 24 hours. Reading extends its life in the
-//     background, unless Options.FixedTTL is set; Extend and ExtendWorkflow extend it at
-//     once. Only Delete, DeleteWorkflow and Redis itself end it earlier.
-//   - Options.Source restores configs that Redis lost. Each process calls it once at a
-//     time per key, and never during an outage. What it returns never replaces what Redis
-//     has, and readers by Ref never get other content.
+//   - Reading by Ref returns exactly the content that was saved, or an error. Overwriting an id
+//     keeps the previous version readable by its refs. The one exception, concurrent writers of the
+//     same id, is described at Store.Set.
+//   - Every config expires, by default after 24 hours. Reading extends its TTL in the background,
+//     unless Options.FixedTTL is set; Extend and ExtendWorkflow extend it immediately. Only Delete,
+//     DeleteWorkflow and Redis itself can remove it earlier.
+//   - Options.Source restores configs that Redis lost. Each process makes at most one concurrent
+//     call per key, and none during an outage. Its result never replaces what Redis has, and a read
+//     by Ref never gets different content.
 //   - A call with an invalid entry writes nothing.
-//   - Errors say what to do, by errors.Is. ErrUnavailable passes by itself. ErrDenied needs
-//     an operator. ErrNotFound means that the config has to be saved again. The other errors
-//     are about one value or one call.
+//   - errors.Is tells you what to do. ErrUnavailable is transient. ErrDenied needs an operator.
+//     ErrNotFound means that the config has to be saved again. The other errors affect only one
+//     value or one call.
 //   - Errors, logs, metrics, spans and key names contain no passwords and no values. Errors
 //     contain at most the first 200 bytes of an id.
 //
@@ -35,13 +36,13 @@
 //
 // Get with a digest looks in these places, in this order:
 //
-//  1. the near cache of this process, without a request to Redis
+//  1. the near cache of this process, without querying Redis
 //  2. config:<id>, the current content, if it has this digest
 //  3. config:<id>@<digest>, a previous version
 //  4. Options.Source
 //
-// If none has it, the error is an ErrNotFound in a MissingError. Get without a digest reads
-// config:<id>, then asks the Source.
+// If none has it, the error is a MissingError that wraps ErrNotFound. Get without a digest reads
+// config:<id>, then calls the Source.
 //
 // The content of a digest never changes, so the near cache needs no invalidation for reads by
 // Ref. It keeps one decoded value per Ref and type, which all readers share: treat what
@@ -69,15 +70,15 @@
 // override the URL.
 //
 // embedded runs a Redis inside the process, for tests and demos. Connections with the same name
-// share it. Closing the last of them ends it and discards its data.
+// share it. Closing the last of them stops it and discards its data.
 //
-// Conn.Inspect examines the server when a process starts, and Conn.Check tests whether it
-// answers now. Conn.Health, once started, knows at any time whether Redis can be used.
+// Conn.Inspect examines the server when a process starts, and Conn.Check tests whether it responds
+// now. Conn.Health, once started, continuously tracks whether Redis is available.
 //
 // # Limits
 //
 //   - Every user of Redis can see key names, so keep secrets out of ids.
 //   - Configs are small: see Options.MaxConfigBytes.
-//   - Redis may lose its last writes, so keep the means to make a config again.
+//   - Redis may lose its most recent writes, so make sure that you can regenerate a config.
 //   - For locks and events, see packages locking and notifier.
 package redisstate

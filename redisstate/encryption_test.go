@@ -17,7 +17,7 @@ import (
 
 var longText = strings.Repeat("a prompt of some length. ", 20)
 
-func TestStore_refuses_swapped_encrypted_configs(t *testing.T) {
+func TestStore_rejects_swapped_encrypted_configs(t *testing.T) {
 	t.Parallel()
 	r := newRawRedis(t)
 	o := Options{Keys: ringWithIDs(t, "a"), Compression: CompressionZstd}
@@ -107,7 +107,7 @@ func TestStore_encrypts_a_previous_version_with_the_key_of_its_last_writer(t *te
 			first, then := r.openStore(test.first), r.openStore(test.then)
 			ref := r.set(first, "id", "again")
 			r.set(first, "id", "between")
-			life := r.server.TTL("temporal-redis:config:id@" + string(ref.Digest))
+			ttl := r.server.TTL("temporal-redis:config:id@" + string(ref.Digest))
 			again := Entry{ID: "id", Workflow: "other", Value: "again", TTL: time.Minute}
 			if refs, err := then.Set(t.Context(), again); err != nil || refs[0] != ref {
 				t.Fatalf("got %v, %v; want %v", refs, err, ref)
@@ -117,8 +117,8 @@ func TestStore_encrypts_a_previous_version_with_the_key_of_its_last_writer(t *te
 			if config, err := r.openStore(test.last).Get(t.Context(), ref.Key()); err != nil || config.Workflow != "other" {
 				t.Errorf("got the workflow %q, %v; want other", config.Workflow, err)
 			}
-			if now := r.server.TTL("temporal-redis:config:id@" + string(ref.Digest)); now != life {
-				t.Errorf("got TTL %v; want %v", now, life)
+			if now := r.server.TTL("temporal-redis:config:id@" + string(ref.Digest)); now != ttl {
+				t.Errorf("got TTL %v; want %v", now, ttl)
 			}
 		})
 	}
@@ -142,7 +142,7 @@ func TestStore_reads_every_compression(t *testing.T) {
 			}
 		}
 	}
-	// Another compression alone is no reason to write a config again.
+	// A different compression alone does not cause a rewrite.
 	before := r.raw("id")
 	r.set(r.openStore(Options{Compression: CompressionS2}), "id", fmt.Sprint(3, longText))
 	if r.raw("id") != before {
@@ -195,7 +195,7 @@ func TestStore_replaces_a_forged_previous_version(t *testing.T) {
 	}
 }
 
-func TestStore_uses_rotated_keys_at_once(t *testing.T) {
+func TestStore_uses_rotated_keys_immediately(t *testing.T) {
 	t.Parallel()
 	r := newRawRedis(t)
 	ring := ringWithIDs(t, "one")

@@ -11,48 +11,46 @@ import (
 	"github.com/compozy/temporal-redis/internal/stored/envelope"
 )
 
-// Errors of this package, for errors.Is. Those about Redis itself are the same
-// values that locking and notifier use.
+// Errors of this package, for errors.Is. The errors about Redis itself are the same values that
+// locking and notifier use.
 var (
-	// ErrUnavailable means that Redis cannot serve the operation at the moment. A write
-	// may or may not have been executed; repeating it is safe.
+	// ErrUnavailable means that Redis cannot serve the operation at the moment. A write may or may
+	// not have been executed; retrying it is safe.
 	ErrUnavailable = rediserr.ErrUnavailable
-	// ErrDenied means that Redis refused access: user, password, ACL or TLS. An operator
-	// has to act.
+	// ErrDenied means that Redis denied access because of the user, password, ACL or TLS settings.
+	// An operator has to fix them.
 	ErrDenied = rediserr.ErrDenied
 	// ErrClosed means that the store or its client was closed.
 	ErrClosed = rediserr.ErrClosed
 	// ErrNotFound means that the config or metadata is not in Redis: it expired, was
 	// evicted or deleted, or was never saved. A MissingError wraps it.
 	ErrNotFound = errors.New("not found: it expired, was evicted or deleted, or was never saved in this Redis and namespace")
-	// ErrCorrupt means that the stored bytes are not those that were saved, or do not
-	// decode into the requested type. Trying again does not help.
+	// ErrCorrupt means that the stored bytes are not those that were saved, or do not decode into
+	// the requested type. Retrying does not help.
 	ErrCorrupt = envelope.ErrCorrupt
 	// ErrNewerFormat means that a newer release of this module wrote the value in a
 	// format that this one does not know. A newer worker can read it.
 	ErrNewerFormat = envelope.ErrNewerFormat
-	// ErrUnknownKey means that the value is encrypted under a key that is not in
-	// Options.Keys: its id is missing there or names another key. A process that has the
-	// key can read it.
+	// ErrUnknownKey means that the value is encrypted under a key that is not in Options.Keys: its
+	// id is missing or belongs to a different key. A process that has the key can read it.
 	ErrUnknownKey = envelope.ErrUnknownKey
 	// ErrNotEncrypted means that the value is not encrypted, although
 	// Options.RequireEncryption is set.
 	ErrNotEncrypted = envelope.ErrNotEncrypted
-	// ErrWrongType means that another program stored another type of value under the
-	// config's key.
+	// ErrWrongType means that another program stored a value of a different type under the config's key.
 	ErrWrongType = errors.New("the key holds another type of value; another program writes in this namespace")
 	// ErrTooLarge means that a config or metadata exceeds Options.MaxConfigBytes, when it
 	// is saved or when a stored one is decompressed.
 	ErrTooLarge = envelope.ErrTooLarge
 	// ErrInvalidKey means that an id, a digest or a workflow id is malformed.
 	ErrInvalidKey = errors.New("invalid key")
-	// ErrInvalidValue means that a value cannot be saved as JSON, that a time to live is
-	// negative or under 1 ms, or that the target of a decoding is not a pointer.
+	// ErrInvalidValue means that a value cannot be saved as JSON, that a TTL is negative or under
+	// 1 ms, or that a decoding target is not a pointer.
 	ErrInvalidValue = errors.New("invalid value")
-	// ErrRolledBack is for the application to wrap: it says that the transaction in
-	// Cache.Change or Changes.Commit was not committed and never will be.
+	// ErrRolledBack is for the application to wrap: it reports that the transaction in Cache.Change
+	// or Changes.Commit was not committed and never will be.
 	ErrRolledBack = statecache.ErrRolledBack
-	// ErrInvalidOptions means that options or environment variables are wrong.
+	// ErrInvalidOptions means that options or environment variables are invalid.
 	ErrInvalidOptions = errors.New("invalid options")
 )
 
@@ -60,13 +58,13 @@ var (
 // error; errors.As finds it. It wraps the client's own error.
 type Error = rediserr.Error
 
-// Errors of Source, for errors.Is.
+// Source errors, for errors.Is.
 var (
-	// ErrSourceMismatch means that Options.Source returned other content for the id than
-	// the Ref names, so that the Ref's content is lost. A MissingError wraps it.
+	// ErrSourceMismatch means that Options.Source returned content that does not match the Ref's
+	// digest, so the referenced content is lost. A MissingError wraps it.
 	ErrSourceMismatch = errors.New("Options.Source returned content that does not match the ref's digest")
-	// ErrSourceFailed means that a config is not in Redis and that Options.Source failed
-	// to load it. Trying again may help.
+	// ErrSourceFailed means that a config is not in Redis and that Options.Source failed to load
+	// it. Retrying may help.
 	ErrSourceFailed = errors.New("the config is not in Redis and Options.Source failed to load it")
 )
 

@@ -84,7 +84,7 @@ func (a allTypes) wantClass(t *testing.T, want error) {
 }
 
 // newDeniedClient returns a client with a wrong password. go-redis then returns pipelines whose
-// commands have neither an error nor a value. Callers must not take that for a reply.
+// commands have neither an error nor a value. Callers must not mistake that for a reply.
 func newDeniedClient(t *testing.T) redis.UniversalClient {
 	t.Helper()
 	server := newServer(t)

@@ -48,7 +48,7 @@ func Example() {
 		log.Fatal(err)
 	}
 	defer conn.Close()
-	if err := conn.Check(ctx); err != nil { // fails if Redis is down or refuses the credentials
+	if err := conn.Check(ctx); err != nil { // fails if Redis is down or rejects the credentials
 		log.Fatal(err)
 	}
 	store, err := redisstate.NewStore(conn.Client(), options)

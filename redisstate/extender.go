@@ -30,29 +30,32 @@ func newTTLExtender(b *backend, keys *configKeys) *ttlExtender {
 }
 
 const (
-	// extensionsPerTTL is how often reads extend a value, at most, within its time to live.
+	// extensionsPerTTL is the maximum number of times that reads extend a value within one TTL.
 	extensionsPerTTL = 4
-	// retriesPerTTL is how often they try while extensions fail.
+	// retriesPerTTL replaces extensionsPerTTL while extensions are failing.
 	retriesPerTTL = 32
-	// extendDelay is how long an extension waits for others, since many configs may be due at once.
+	// extendDelay is how long an extension waits to be batched with others, since many configs may
+	// be due together.
 	extendDelay = 20 * time.Millisecond
-	// extendTimeout limits an extension in the background.
+	// extendTimeout is the timeout of a background extension.
 	extendTimeout = 5 * time.Second
 )
 
-// clock returns the nanoseconds since the store began. It costs less than time.Now, which matters for reads from memory.
+// clock returns the nanoseconds since the store was created. It is cheaper than time.Now, which
+// matters for reads from memory.
 func (e *ttlExtender) clock() int64 { return int64(time.Since(e.started)) }
 
-// scheduleExtension sets from when a read extends the life of a config that expires after left.
+// scheduleExtension sets the earliest time at which a read extends the config's TTL. left is its
+// remaining TTL.
 func (e *ttlExtender) scheduleExtension(c *cachedConfig, left time.Duration) {
 	interval := c.ttl / extensionsPerTTL
-	usedUp := c.ttl - left // negative if Extend has given it more than its time to live
+	usedUp := c.ttl - left // negative if Extend has raised it above its configured TTL
 	wait := min(max(interval-usedUp, 0), interval)
 	c.extendAt.Store(e.clock() + int64(wait))
 }
 
-// extendIfDue extends the life of a config that was read. It does so in the background. Every
-// read calls it, so it usually only compares times.
+// extendIfDue queues a background extension for a config that was read, if one is due. Every read
+// calls it, so the common case is only a time comparison.
 func (e *ttlExtender) extendIfDue(c *cachedConfig) {
 	now := e.clock()
 	dueAt := c.extendAt.Load()
@@ -74,8 +77,8 @@ func (e *ttlExtender) extendIfDue(c *cachedConfig) {
 	e.due[c.Ref.Key()] = c
 }
 
-// extendDue extends the configs that reads have queued. It runs on the goroutine of a timer. It logs no
-// errors, since reads report an outage, and later reads extend the lives again.
+// extendDue extends the configs that reads have queued. It runs on a timer's goroutine. It does not
+// log errors: reads report an outage, and later reads retry the extension.
 func (e *ttlExtender) extendDue() {
 	e.extending.Lock()
 	defer e.extending.Unlock()

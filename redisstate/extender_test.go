@@ -118,7 +118,7 @@ func TestReads_wait_for_a_quarter_of_the_TTL(t *testing.T) {
 	}
 }
 
-func TestReads_extend_a_config_at_once_if_another_process_gave_it_a_shorter_TTL(t *testing.T) {
+func TestReads_extend_a_config_immediately_if_another_process_gave_it_a_shorter_TTL(t *testing.T) {
 	t.Parallel()
 	server := newServer(t)
 	store, other := newStore(t, newClient(t, server), quiet()), newStore(t, newClient(t, server), quiet())

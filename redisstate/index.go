@@ -14,12 +14,12 @@ import (
 
 // workflowIndex maintains the indexes by which the configs of a workflow are found.
 //
-// A workflow has two indexes: one lists the ids of its configs, the other their previous versions, as
-// "<digest> <id>". Both are sorted sets. A score is the time when the member expires, in microseconds
-// since 1970, by the clock of the process that wrote it.
+// A workflow has two indexes: one lists the ids of its configs, the other their previous versions,
+// as "<digest> <id>". Both are sorted sets. A score is the time when the member expires, in Unix
+// microseconds, by the clock of the process that wrote it.
 //
-// An index may also list configs that are gone or belong to another workflow by now, so readers
-// check the header of each config. Scores only serve to remove members long after their expiry.
+// An index may also list configs that are gone or now belong to another workflow, so readers check
+// the header of each config. Scores are used only to remove members long after their expiry.
 type workflowIndex struct {
 	*backend
 	now       func() time.Time // for the scores
@@ -27,16 +27,16 @@ type workflowIndex struct {
 }
 
 const (
-	// trimAfter is how long after its expiry a later write removes a member. Without that, the index of a
-	// workflow that never ends would grow for ever.
+	// trimAfter is how long after its expiry a later write removes a member. Without that, the
+	// index of a workflow that never ends would grow forever.
 	trimAfter = time.Hour
-	// trimEvery is the least time between two trims by the same store. The writes in between save a command,
-	// and an index that gets many writes still gets many trims.
+	// trimEvery is the minimum time between two trims by the same store. The writes in between save
+	// a command, and an index that gets many writes still gets many trims.
 	trimEvery = 100 * time.Millisecond
 )
 
-// add queues commands that list a config for at least this life. A key with a digest is a previous version.
-func (x *workflowIndex) add(ctx context.Context, p redis.Pipeliner, workflow string, at Key, life time.Duration) {
+// add queues commands that keep a config listed for at least ttl. A key with a digest is a previous version.
+func (x *workflowIndex) add(ctx context.Context, p redis.Pipeliner, workflow string, at Key, ttl time.Duration) {
 	if workflow == "" {
 		return
 	}
@@ -46,7 +46,7 @@ func (x *workflowIndex) add(ctx context.Context, p redis.Pipeliner, workflow str
 	if at.Digest == "" {
 		index = x.space.WorkflowIndex(workflow)
 		member = at.ID
-		trim = x.takeTurnToTrim(now)
+		trim = x.claimTrim(now)
 	} else {
 		index = x.space.WorkflowPreviousIndex(workflow)
 		member = string(at.Digest) + " " + at.ID
@@ -57,13 +57,13 @@ func (x *workflowIndex) add(ctx context.Context, p redis.Pipeliner, workflow str
 		longExpired := now.Add(-trimAfter).UnixMicro()
 		p.ZRemRangeByScore(ctx, index, "-inf", strconv.FormatInt(longExpired, 10))
 	}
-	expiry := now.UnixMicro() + life.Microseconds()
+	expiry := now.UnixMicro() + ttl.Microseconds()
 	p.Do(ctx, "zadd", index, "gt", expiry, member)
-	batch.Lengthen(ctx, p, index, life)
+	batch.Lengthen(ctx, p, index, ttl)
 }
 
-// takeTurnToTrim reports whether a write at this time is one that trims its index.
-func (x *workflowIndex) takeTurnToTrim(now time.Time) bool {
+// claimTrim reports whether this write should trim its index, and if so records the time.
+func (x *workflowIndex) claimTrim(now time.Time) bool {
 	last := time.UnixMicro(x.trimmedAt.Load())
 	if now.Sub(last).Abs() < trimEvery { // Abs, since the clock may be set back
 		return false
@@ -72,7 +72,7 @@ func (x *workflowIndex) takeTurnToTrim(now time.Time) bool {
 	return true
 }
 
-// list returns what the two indexes of a workflow list.
+// list returns the members of a workflow's two indexes.
 func (x *workflowIndex) list(ctx context.Context, op operation, workflow string) ([]Key, error) {
 	var ids, versions *redis.StringSliceCmd
 	err := x.pipeline(ctx, op, func(p redis.Pipeliner) {

@@ -65,7 +65,7 @@ func TestIndex_drops_configs_long_after_their_expiry(t *testing.T) {
 	}
 }
 
-// A fail-over of a Cluster can lose an index without its configs.
+// A Cluster failover can lose an index without its configs.
 func TestIndex_is_restored_when_a_config_is_extended(t *testing.T) {
 	t.Parallel()
 	server := newServer(t)

@@ -7,28 +7,27 @@ import (
 	"github.com/compozy/temporal-redis/internal/stored/envelope"
 )
 
-// DigestPrefix begins every Digest and names its algorithm.
+// DigestPrefix starts every Digest and names its algorithm.
 const DigestPrefix = envelope.SumPrefix
 
-// Digest identifies content: "sha256:" and 64 lower-case hex digits of the
-// SHA-256 of the canonical JSON.
+// Digest identifies content: "sha256:" and 64 lowercase hex digits of the SHA-256 of the canonical JSON.
 type Digest string
 
-// Key names a config. Without a digest it means the current content of the id; with one,
+// Key identifies a config. Without a digest it means the current content of the id; with one,
 // exactly that content.
 type Key struct {
-	// ID is the config's id: 1 to 1024 bytes of UTF-8, with any characters. Names of keys
-	// in Redis contain it percent-encoded, so it must not be secret.
+	// ID is the config's id: 1 to 1024 bytes of UTF-8, with any characters. Redis key names contain
+	// it percent-encoded, so it must not be secret.
 	ID string
-	// Digest selects one content. Defaults to the current one.
+	// Digest selects a specific version. Defaults to the current one.
 	Digest Digest
 }
 
 // ID returns the Key of the current content of id.
 func ID(id string) Key { return Key{ID: id} }
 
-// Ref names the content that Set saved. It is small and contains no secret, so workflows
-// can pass it on through their histories.
+// Ref identifies the content that Set saved. It is small and contains no secret, so workflows can
+// pass it through their histories.
 type Ref struct {
 	ID     string `json:"id"`
 	Digest Digest `json:"digest"`
@@ -37,7 +36,7 @@ type Ref struct {
 // Key returns the Key of exactly this content.
 func (r Ref) Key() Key { return Key(r) }
 
-// checkID checks an id that becomes part of a key's name.
+// checkID checks an id that becomes part of a Redis key name.
 func checkID(field, id string) error {
 	if err := keys.Check(field, id); err != nil {
 		return fmt.Errorf("%w: %w", ErrInvalidKey, err)

@@ -15,10 +15,10 @@ import (
 // EncryptionKeyBytes is the length of a key: AES-256.
 const EncryptionKeyBytes = envelope.KeyBytes
 
-// MaxEncryptionKeyID bounds the id of a key, in bytes.
+// MaxEncryptionKeyID is the maximum length of a key's id, in bytes.
 const MaxEncryptionKeyID = envelope.MaxKeyID
 
-// EncryptionKey is a key and its id. Printing, logging or marshalling it shows only the id.
+// EncryptionKey is a key and its id. Printing, logging or marshaling it shows only the id.
 type EncryptionKey struct {
 	// ID identifies the key in stored values; it is not secret. 1 to 32 letters, digits and
 	// - . _
@@ -43,7 +43,7 @@ func (k EncryptionKey) LogValue() slog.Value { return slog.StringValue(k.String(
 // MarshalJSON returns the id.
 func (k EncryptionKey) MarshalJSON() ([]byte, error) { return json.Marshal(k.String()) }
 
-// shownID hides a malformed id: someone may have put the secret into its place.
+// shownID hides a malformed id: someone may have passed the secret as the id.
 func shownID(id string) string {
 	if !envelope.ValidKeyID(id) {
 		return "without a valid id"
@@ -51,14 +51,14 @@ func shownID(id string) string {
 	return id
 }
 
-// KeyRing holds encryption keys. The first, newest, one encrypts new values, and all of
-// them decrypt. NewKeyRing makes one. It is safe for concurrent use, several stores may
-// share it, and Replace changes its keys while they work. Printing, logging or marshalling
-// it shows only the ids of its keys.
+// KeyRing holds encryption keys. The first (newest) key encrypts new values, and all of them
+// decrypt. Create one with NewKeyRing. It is safe for concurrent use, several stores may share it,
+// and Replace changes its keys while they are in use. Printing, logging or marshaling it shows only
+// the ids of its keys.
 type KeyRing envelope.Ring
 
-// NewKeyRing makes a key ring of at least one key, newest first. Errors wrap
-// ErrInvalidOptions and contain no key material.
+// NewKeyRing creates a key ring with at least one key, newest first. Errors wrap ErrInvalidOptions
+// and contain no key material.
 func NewKeyRing(keys ...EncryptionKey) (*KeyRing, error) {
 	r := new(KeyRing)
 	if err := r.Replace(keys...); err != nil {
@@ -67,15 +67,15 @@ func NewKeyRing(keys ...EncryptionKey) (*KeyRing, error) {
 	return r, nil
 }
 
-// Replace replaces all keys of the ring at once; the new ones come newest first. Operations
-// under way use either the old or the new keys. If it returns an error the ring is
-// unchanged. Errors wrap ErrInvalidOptions and contain no key material.
+// Replace atomically replaces all keys of the ring; pass them newest first. Operations in flight
+// use either the old or the new keys. If it returns an error the ring is unchanged. Errors wrap
+// ErrInvalidOptions and contain no key material.
 //
-// To rotate keys, first add the new key behind the old one in every process. Then put it
-// first everywhere. Remove the old one when no stored value needs it. With FixedTTL that is
-// one TTL after the last write under the old key. Otherwise reads extend values, which keep
-// their key until they are saved again: watch the metric redis_encryption_key_uses_total,
-// which counts what each key decrypts.
+// To rotate keys, first add the new key after the old one in every process. Then put it first
+// everywhere. Remove the old one when no stored value needs it. With FixedTTL that is one TTL after
+// the last write under the old key. Otherwise reads extend the TTLs of values, which keep their key
+// until they are saved again: watch the metric redis_encryption_key_uses_total, which counts what
+// each key decrypts.
 func (r *KeyRing) Replace(keys ...EncryptionKey) error {
 	if len(keys) == 0 {
 		return invalid("a key ring needs at least one key")
@@ -128,9 +128,9 @@ func (r *KeyRing) MarshalJSON() ([]byte, error) { return json.Marshal(r.String()
 
 func (r *KeyRing) ring() *envelope.Ring { return (*envelope.Ring)(r) }
 
-// ParseEncryptionKeys parses keys in the format of REDIS_ENCRYPTION_KEYS: id:base64, newest
-// first, separated by commas or line breaks. It skips empty lines and those that start with
-// #. Errors wrap ErrInvalidOptions and contain nothing of the text.
+// ParseEncryptionKeys parses keys in the format of REDIS_ENCRYPTION_KEYS: id:base64, newest first,
+// separated by commas or line breaks. It skips empty lines and those that start with #. Errors wrap
+// ErrInvalidOptions and never quote the text.
 func ParseEncryptionKeys(text string) ([]EncryptionKey, error) {
 	var keys []EncryptionKey
 	for line := range strings.Lines(text) {
@@ -165,9 +165,9 @@ func parseEncryptionKey(entry string) (key EncryptionKey, ok bool) {
 	return EncryptionKey{ID: id, Key: secret}, ok
 }
 
-// ReadEncryptionKeys reads keys from a file with one id:base64 per line, newest first. Only
-// this process should be able to read the file. To rotate keys, read it again and pass the
-// result to KeyRing.Replace. Errors wrap ErrInvalidOptions and contain nothing of the file.
+// ReadEncryptionKeys reads keys from a file with one id:base64 per line, newest first. Only this
+// process should be able to read the file. To rotate keys, read it again and pass the result to
+// KeyRing.Replace. Errors wrap ErrInvalidOptions and never quote the file.
 func ReadEncryptionKeys(file string) ([]EncryptionKey, error) {
 	text, err := environ.ReadText(file)
 	if err != nil {

@@ -41,7 +41,7 @@ func ringOf(tb testing.TB, keys ...EncryptionKey) *KeyRing {
 	return ring
 }
 
-func TestKeyRing_refuses_invalid_keys(t *testing.T) {
+func TestKeyRing_rejects_invalid_keys(t *testing.T) {
 	t.Parallel()
 	for name, keys := range map[string][]EncryptionKey{
 		"none":            nil,

@@ -12,8 +12,8 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// lossyDialer makes connections that lose replies. The server executes the request, and then the
-// connection ends.
+// lossyDialer creates connections that lose replies. The server executes the request, and then the
+// connection is closed.
 type lossyDialer struct {
 	drop func(request []byte) bool // whether to lose the reply
 	lost atomic.Int64

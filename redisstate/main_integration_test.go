@@ -16,7 +16,7 @@ import (
 	"github.com/compozy/temporal-redis/redisstate"
 )
 
-// newConn connects to Redis without checking that it answers. It also returns the log.
+// newConn connects to Redis without checking that it responds. It also returns the log.
 func newConn(tb testing.TB, o redisstate.Options) (*redisstate.Conn, *telemetrytest.Log) {
 	tb.Helper()
 	log := new(telemetrytest.Log)
@@ -54,7 +54,7 @@ func newStore(t *testing.T, client redis.UniversalClient) *redisstate.Store {
 	return store
 }
 
-// sharedClients makes three clients, which all tests below t share. Connections are slow with the
+// sharedClients creates three clients, which all tests below t share. Connections are slow with the
 // race detector, and there are hundreds of tests.
 func sharedClients(t *testing.T, o redisstate.Options) func() func(testing.TB) redis.UniversalClient {
 	t.Helper()

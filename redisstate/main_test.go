@@ -47,7 +47,7 @@ func newClient(t testing.TB, server *miniredis.Miniredis) *redis.Client {
 	return newClientAt(t, server.Addr())
 }
 
-// newClientAt returns a client that repeats no commands.
+// newClientAt returns a client that does not retry commands.
 func newClientAt(t testing.TB, addr string) *redis.Client {
 	t.Helper()
 	client := redis.NewClient(&redis.Options{Addr: addr, ContextTimeoutEnabled: true, MaxRetries: -1})
@@ -64,7 +64,7 @@ func unusedAddress(t testing.TB) string {
 	return loopback.Address(port)
 }
 
-// silentServer returns the address of a server that accepts connections and never answers.
+// silentServer returns the address of a server that accepts connections and never responds.
 func silentServer(t testing.TB) string {
 	t.Helper()
 	listener, err := net.Listen("tcp", "127.0.0.1:0") // the kernel accepts connections

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// model says with maps what a store has to hold. Its times count from the start of the test.
+// model describes, with plain maps, what a store must hold. Its times count from the start of the test.
 type model struct {
 	now      time.Duration
 	current  map[string]modelEntry // by id
@@ -59,7 +59,7 @@ func (m *model) isCurrent(key Key) bool {
 	return ok && (key.Digest == "" || m.contents[Ref(key)] == e.value)
 }
 
-// ttl returns how long the config of a key still lives, or 0 if it does not exist.
+// ttl returns the remaining TTL of a key's config, or 0 if it does not exist.
 func (m *model) ttl(key Key) time.Duration {
 	expires := m.previous[Ref(key)].expires
 	if m.isCurrent(key) {
@@ -154,7 +154,7 @@ func (m *model) keepPrevious(id string, old modelEntry) {
 	index.expires = max(index.expires, expires)
 }
 
-// extend lets the config of a key live for at least ttl. 0 means its own time to live.
+// extend raises the TTL of a key's config to at least ttl. 0 means the TTL that it was saved with.
 func (m *model) extend(key Key, ttl time.Duration) {
 	if m.isCurrent(key) {
 		e := m.current[key.ID]

@@ -48,7 +48,7 @@ type modelRun struct {
 	ctx    context.Context
 	model  *model
 	exact  *Store                    // has no near cache, so it must agree with the model
-	cached *Store                    // may also answer for references that Redis has lost
+	cached *Store                    // may also serve references that Redis has lost
 	pass   func(time.Duration) error // lets time pass in Redis
 }
 
@@ -258,7 +258,7 @@ func (r modelRun) extendWorkflow(t *rapid.T) {
 }
 
 func (r modelRun) passTime(t *rapid.T) {
-	const step = 37 * time.Minute // no time to live is a multiple of it, so no config expires just at a check
+	const step = 37 * time.Minute // no TTL is a multiple of it, so no config expires just at a check
 	d := time.Duration(rapid.IntRange(1, 3).Draw(t, "steps")) * step
 	if err := r.pass(d); err != nil {
 		t.Fatal(err)

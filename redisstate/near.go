@@ -17,7 +17,7 @@ type nearConfigs struct {
 type cachedConfig struct {
 	Config
 	ttl      time.Duration // as stored with the config
-	extendAt atomic.Int64  // time by ttlExtender.clock from which a read extends the config's life
+	extendAt atomic.Int64  // when a read should next extend the TTL, by ttlExtender.clock
 }
 
 // get returns a cached config, and counts as a read of it.
@@ -36,9 +36,9 @@ func (n *nearConfigs) has(key Key) bool {
 	return found
 }
 
-// remember adds a config to the near cache. It expires in Redis after left. If the cache has the
-// content already, its decoded values stay.
-func (n *nearConfigs) remember(config Config, ttl, left time.Duration) *cachedConfig {
+// add caches a config. left is its remaining TTL in Redis. If the content is already cached, its
+// decoded values are kept.
+func (n *nearConfigs) add(config Config, ttl, left time.Duration) *cachedConfig {
 	key := nearKey(config.Ref.Key())
 	c := &cachedConfig{Config: config, ttl: ttl}
 	if known, ok := n.cache.Find(key); ok {

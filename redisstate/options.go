@@ -41,14 +41,14 @@ const (
 //
 // Most programs set URL and nothing else. These five matter in production:
 //
-//   - URL says where Redis is.
-//   - Password logs in, if the URL has none.
-//   - TTL says how long Redis keeps a config that nobody reads.
+//   - URL is the address of Redis.
+//   - Password authenticates, if the URL has no password.
+//   - TTL is how long Redis keeps a config that nobody reads.
 //   - Source restores configs that Redis no longer has.
 //   - Keys encrypt what Redis stores.
 //
-// The others have defaults that suit most programs. The fields stand in groups: server and
-// login, connections, storage, the format of values, and telemetry.
+// The others have defaults that suit most programs. The fields are grouped into server and login,
+// connections, storage, the format of values, and telemetry.
 type Options struct {
 	// Server and login
 
@@ -61,8 +61,8 @@ type Options struct {
 	// Password is the user's password. It overrides the password in the URL. Defaults to
 	// that one, or else to none.
 	Password string
-	// TLS are the settings of encrypted connections. Defaults to what the URL's scheme
-	// says: rediss and rediss+... use TLS.
+	// TLS are the settings of encrypted connections. Defaults to the URL's scheme: rediss and
+	// rediss+... use TLS.
 	TLS TLSOptions
 	// SentinelMaster is the name of the master that the sentinels watch. It overrides the
 	// name in the URL. Defaults to that one.
@@ -70,11 +70,11 @@ type Options struct {
 	// SentinelUsername and SentinelPassword are the credentials for the sentinels.
 	// Defaults to none.
 	SentinelUsername, SentinelPassword string
-	// Client is an existing client of the application to use instead of a new one. This package
-	// never closes it and ignores the other connection options. Set ContextTimeoutEnabled in its
-	// options, or calls outlast the deadlines of their contexts. A redis.Ring is an error, since its
-	// servers do not know of each other. A client of redis.NewFailoverClient may read from the old
-	// master during a fail-over, which one made from URL does not. Defaults to none.
+	// Client is an existing client to use instead of creating one. This package never closes it and
+	// ignores the other connection options. Set ContextTimeoutEnabled in its options, or calls will
+	// run past their context deadlines. A redis.Ring is rejected, since its servers are independent
+	// of each other. A client from redis.NewFailoverClient may read from the old master during a
+	// failover; a client created from URL does not. Defaults to none.
 	Client redis.UniversalClient
 	// InstrumentClient adds spans, duration metrics and slow-operation warnings to
 	// Client, once even if several Conns use it. Defaults to false, since the application
@@ -83,31 +83,30 @@ type Options struct {
 
 	// Connections
 
-	// Name names the connection in the logs and metrics of Health: up to 32 characters of
-	// a-z, 0-9, - and _. It becomes the value of a metric's label, so use a few fixed
-	// names. Defaults to "redis".
+	// Name names the connection in the logs and metrics of Health: up to 32 characters of a-z, 0-9,
+	// - and _. It becomes a metric label value, so use a few fixed names. Defaults to "redis".
 	Name string
 	// ClientName is the name in CLIENT LIST: letters, digits and - . _ ~ :
 	// Defaults to none.
 	ClientName string
-	// DialTimeout bounds how long opening a connection may take. Defaults to 3 s.
+	// DialTimeout is the timeout for opening a connection. Defaults to 3 s.
 	DialTimeout time.Duration
-	// ReadTimeout bounds the wait for a reply. An earlier deadline of the caller's context
+	// ReadTimeout is the timeout for reading a reply. An earlier deadline of the caller's context
 	// applies too. Defaults to 3 s.
 	ReadTimeout time.Duration
-	// WriteTimeout bounds the sending of a command. Defaults to 3 s.
+	// WriteTimeout is the timeout for sending a command. Defaults to 3 s.
 	WriteTimeout time.Duration
-	// PoolTimeout bounds the wait for a free connection. Defaults to 4 s.
+	// PoolTimeout is how long to wait for a free connection. Defaults to 4 s.
 	PoolTimeout time.Duration
-	// IdleTimeout is after how long an unused connection is closed. Keep it below the
+	// IdleTimeout is how long a connection may stay unused before it is closed. Keep it below the
 	// timeout setting of Redis. Defaults to 5 min.
 	IdleTimeout time.Duration
 	// PoolSize is the number of connections per Redis node. Defaults to 32.
 	PoolSize int
 	// MinIdleConns is the number of idle connections to keep open. Defaults to 0.
 	MinIdleConns int
-	// MaxRetries is how often the client repeats a failed command (but no transaction), after 8
-	// to 128 ms; negative means never. Defaults to 2.
+	// MaxRetries is how many times the client retries a failed command (but not a transaction),
+	// with a backoff of 8 to 128 ms; negative means never. Defaults to 2.
 	MaxRetries int
 
 	// Storage
@@ -119,9 +118,9 @@ type Options struct {
 	// TTL is the time to live of configs without one of their own, in whole milliseconds.
 	// Defaults to 24 h.
 	TTL time.Duration
-	// FixedTTL lets configs expire one TTL after their last Set or Extend. Defaults to
-	// false: reads extend the life of a config too. A process does that in the background,
-	// at most once per quarter of the TTL.
+	// FixedTTL makes configs expire one TTL after their last Set or Extend. Defaults to false:
+	// reads also extend a config's TTL. Each process does so in the background, at most once per
+	// quarter of the TTL.
 	FixedTTL bool
 	// Source loads configs that are no longer in Redis. Defaults to none: reading such a
 	// config returns ErrNotFound.
@@ -129,8 +128,8 @@ type Options struct {
 	// MaxConfigBytes is the largest config accepted by Set, in bytes of
 	// canonical JSON. Defaults to 1 MiB.
 	MaxConfigBytes int
-	// NearCacheBytes bounds the near cache: an in-process cache of configs read by Ref. A
-	// config counts as three times its JSON, since the cache keeps the decoded value too.
+	// NearCacheBytes limits the size of the near cache: an in-process cache of configs read by Ref.
+	// A config counts as three times its JSON, since the cache keeps the decoded value too.
 	// Negative means no cache. Defaults to 64 MiB.
 	NearCacheBytes int64
 	// NearCacheByKey made earlier releases serve reads by id from memory.
@@ -141,27 +140,27 @@ type Options struct {
 
 	// Format of values
 
-	// Codec turns values into JSON and back. Defaults to encoding/json, except that a
-	// number decoded into an interface (as in a map[string]any) becomes a json.Number if a
-	// float64 would lose digits of it.
+	// Codec turns values into JSON and back. Defaults to encoding/json, except that a number
+	// decoded into an interface (as in a map[string]any) becomes a json.Number if a float64 would
+	// lose precision.
 	Codec Codec
 	// Compression is the compression of new values: none, s2 or zstd. Reading needs no
 	// setting. Defaults to none.
 	Compression Compression
-	// Keys are the encryption keys. The newest one encrypts new values (AES-256-GCM), and
-	// all of them decrypt; docs/security.md describes what that protects and how to rotate
-	// keys. Values that are not encrypted stay readable, see RequireEncryption. Defaults to
-	// none: nothing is encrypted.
+	// Keys are the encryption keys. The newest one encrypts new values (AES-256-GCM), and all of
+	// them decrypt; docs/security.md describes what that protects and how to rotate keys. Values
+	// that are not encrypted stay readable; see RequireEncryption. Defaults to none: nothing is
+	// encrypted.
 	Keys *KeyRing
-	// RequireEncryption makes reads fail with ErrNotEncrypted for values that are not
-	// encrypted, so that nobody can plant one without a key. It needs Keys. Switch it on
-	// when all older values have been saved again or have expired. Defaults to false.
+	// RequireEncryption makes reads fail with ErrNotEncrypted for values that are not encrypted, so
+	// that nobody can plant one without a key. It needs Keys. Enable it once all older values have
+	// been saved again or have expired. Defaults to false.
 	RequireEncryption bool
 
 	// Telemetry
 
-	// SlowThreshold is the duration from which a Redis operation is logged as a warning, at
-	// most one a minute; negative means never. Defaults to 100 ms.
+	// SlowThreshold is the duration at which a Redis operation is logged as slow, with at most one
+	// warning a minute; negative means never. Defaults to 100 ms.
 	SlowThreshold time.Duration
 	// Logger receives warnings and errors for operators. Defaults to slog.Default().
 	Logger *slog.Logger
@@ -179,9 +178,9 @@ func (o Options) Validate() error {
 	return errors.Join(err, o.validateStore())
 }
 
-// At returns the options for another server: o with this URL, without Client and
-// SentinelMaster. Username and Password stay unless the URL has its own; credentials in
-// o.URL do not carry over. Use it for locks on several independent masters.
+// At returns the options for another server: o with this URL, without Client and SentinelMaster.
+// Username and Password are kept unless the URL has its own; credentials in o.URL do not carry
+// over. Use it for locks on several independent masters.
 func (o Options) At(url string) Options {
 	target, _ := redisurl.Parse(url) // Validate reports a malformed URL
 	if target.Username != "" || target.Password != "" {
@@ -212,8 +211,8 @@ func (o Options) withDefaults() Options {
 	return o
 }
 
-// withoutCredentials returns o for keeping in an unexported field. fmt prints such a field
-// without calling its Format method.
+// withoutCredentials returns a copy of o that is safe to keep in an unexported field. fmt prints
+// such fields without calling its Format method.
 func (o Options) withoutCredentials() Options {
 	o.URL, o.Username, o.Password = "", "", ""
 	o.SentinelUsername, o.SentinelPassword = "", ""
@@ -249,7 +248,7 @@ func (o Options) validateStore() error {
 const maxValueBytes = 512<<20 - 1<<16
 
 func (o Options) space() (keys.Space, error) {
-	const noChannelPrefix = "" // this package has no channels of workflows
+	const noChannelPrefix = "" // this package uses no workflow channels
 	space, err := keys.NewSpace(o.Namespace, noChannelPrefix)
 	if err != nil {
 		return space, invalid("Namespace: %w", err)
@@ -269,7 +268,7 @@ func (o Options) telemetry() (*telemetry.Telemetry, error) {
 	return tel, nil
 }
 
-// envelope returns the settings by which stored values are encoded and decoded.
+// envelope returns the settings for encoding and decoding stored values.
 func (o Options) envelope(uses *prometheus.CounterVec) envelope.Envelope {
 	// Each series starts at 0, since Prometheus does not count its first value as an increase.
 	for _, key := range o.Keys.ring().Keys() {
@@ -294,29 +293,28 @@ func invalid(format string, args ...any) error {
 // names its compression.
 type Compression string
 
-// The compressions. A value that would not get smaller is stored uncompressed.
+// Supported compression algorithms. A value that would not get smaller is stored uncompressed.
 const (
 	// CompressionNone stores values as they are.
 	CompressionNone Compression = "none"
-	// CompressionS2 costs the least time.
+	// CompressionS2 is the fastest.
 	CompressionS2 Compression = envelope.S2
-	// CompressionZstd takes the least memory in Redis.
+	// CompressionZstd uses the least memory in Redis.
 	CompressionZstd Compression = envelope.Zstd
 )
 
 // redacted describes o by its endpoint and namespace, without secrets.
 func (o Options) redacted() string {
-	place := "no usable URL"
+	endpoint := "no usable URL"
 	if o.Client != nil {
-		place = hostsClient
+		endpoint = hostsClient
 	} else if t, err := redisurl.Parse(o.URL); err == nil {
-		place = t.Endpoint()
+		endpoint = t.Endpoint()
 	}
-	return fmt.Sprintf("redisstate.Options{%s, namespace %q, other fields redacted}", place, o.Namespace)
+	return fmt.Sprintf("redisstate.Options{%s, namespace %q, other fields redacted}", endpoint, o.Namespace)
 }
 
-// Format prints the endpoint and the namespace, whatever the verb, so that passwords do not
-// get into logs.
+// Format prints the endpoint and the namespace, for every verb, so that passwords do not leak into logs.
 func (o Options) Format(f fmt.State, _ rune) { _, _ = fmt.Fprint(f, o.redacted()) }
 
 // LogValue returns what Format prints.

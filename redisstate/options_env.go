@@ -11,8 +11,8 @@ import (
 	"github.com/compozy/temporal-redis/internal/environ"
 )
 
-// OptionsFromEnv returns base with its unset fields filled from the environment. Fields
-// that are set in base stay:
+// OptionsFromEnv returns base with its unset fields filled from the environment. Fields that are
+// set in base are kept:
 //
 //	REDIS_URL                address of Redis, see Options.URL
 //	REDIS_USERNAME           user; overrides the user in REDIS_URL
@@ -27,27 +27,26 @@ import (
 //	REDIS_SENTINEL_PASSWORD  password for the sentinels
 //	REDIS_CLIENT_NAME        name in CLIENT LIST
 //	REDIS_NAMESPACE          prefix of the keys
-//	REDIS_TTL                time to live of configs, like 24h
+//	REDIS_TTL                TTL of configs, like 24h
 //	REDIS_MAX_CONFIG_BYTES   largest config, in bytes
-//	REDIS_NEAR_CACHE_BYTES   bound of the in-process cache, in bytes; -1 is none
+//	REDIS_NEAR_CACHE_BYTES   size of the in-process cache, in bytes; -1 is none
 //	REDIS_COMPRESSION        none, s2 or zstd
 //	REDIS_ENCRYPTION_KEYS    id:base64,id:base64; newest first
 //	REDIS_ENCRYPTION_KEYS_FILE  file of id:base64 lines; newest first
-//	REDIS_REQUIRE_ENCRYPTION true refuses stored values that are not encrypted
-//	REDIS_SLOW_THRESHOLD     duration from which operations are logged, like 100ms
+//	REDIS_REQUIRE_ENCRYPTION true rejects stored values that are not encrypted
+//	REDIS_SLOW_THRESHOLD     log operations that take this long, like 100ms
 //
-// User and password come from the first of these places that has them: Options.Username
-// and Password, base.URL, REDIS_USERNAME and REDIS_PASSWORD, REDIS_URL. REDIS_USERNAME is
-// not combined with a password in base.URL. If base.Client is set, the variables of the
-// connection are ignored.
+// User and password come from the first of these that has them: Options.Username and Password,
+// base.URL, REDIS_USERNAME and REDIS_PASSWORD, REDIS_URL. REDIS_USERNAME is not combined with a
+// password in base.URL. If base.Client is set, the connection variables are ignored.
 //
-// An empty variable counts as unset. Quotes and white space around a value are removed;
-// from a password only a line break at its end, since it may contain any character. The
-// file of keys is read once; see ReadEncryptionKeys for reading it again.
+// An empty variable counts as unset. Quotes and white space around a value are removed. A password
+// may contain any character, so only a trailing line break is removed from it. The key file is read
+// once; see ReadEncryptionKeys for reading it again.
 //
-// lookup finds a variable; nil means os.LookupEnv. Errors wrap ErrInvalidOptions and name
-// each malformed variable, never its value; the returned options still contain the values
-// of the others. Validate, Connect and NewStore check whether the options fit together.
+// lookup finds a variable; nil means os.LookupEnv. Errors wrap ErrInvalidOptions and name each
+// malformed variable, never its value; the returned options still contain the values of the others.
+// Validate, Connect and NewStore check whether the options are consistent.
 func OptionsFromEnv(base Options, lookup func(name string) (value string, found bool)) (Options, error) {
 	if lookup == nil {
 		lookup = os.LookupEnv

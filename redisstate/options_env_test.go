@@ -155,7 +155,7 @@ func TestOptionsFromEnv_reads_keys_from_one_of_two_variables(t *testing.T) {
 	}
 }
 
-// Passwords may contain any character, so only a line break at the end is removed. If Redis refuses
+// Passwords may contain any character, so only a line break at the end is removed. If Redis rejects
 // a password with quotes or blanks around it, the error says so.
 func TestPassword_errors_mention_quotes_and_blanks_around_it(t *testing.T) {
 	t.Parallel()

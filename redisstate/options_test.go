@@ -55,7 +55,7 @@ func TestValidate_errors_name_the_option(t *testing.T) {
 	}
 }
 
-func TestConstructors_refuse_invalid_options_and_unsuitable_clients(t *testing.T) {
+func TestConstructors_reject_invalid_options_and_unsuitable_clients(t *testing.T) {
 	t.Parallel()
 	taken := prometheus.NewRegistry()
 	taken.MustRegister(prometheus.NewGauge(prometheus.GaugeOpts{Name: "redis_cache_hits"}))
@@ -76,10 +76,10 @@ func TestConstructors_refuse_invalid_options_and_unsuitable_clients(t *testing.T
 		},
 	}
 	for name, test := range map[string]struct {
-		client    redis.UniversalClient
-		o         Options
-		refusedBy string
-		message   string
+		client     redis.UniversalClient
+		o          Options
+		rejectedBy string
+		message    string
 	}{
 		"no client":               {nil, Options{}, "Connect NewStore NewSessions NewCounters NewCache", ""},
 		"a namespace":             {client, Options{Namespace: "a b"}, "Connect NewStore NewSessions NewCounters NewCache", "Namespace"},
@@ -94,7 +94,7 @@ func TestConstructors_refuse_invalid_options_and_unsuitable_clients(t *testing.T
 		if test.o.Registerer == nil {
 			test.o.Registerer = prometheus.NewRegistry()
 		}
-		for constructor := range strings.FieldsSeq(test.refusedBy) {
+		for constructor := range strings.FieldsSeq(test.rejectedBy) {
 			err := constructors[constructor](test.client, test.o)
 			wantError(t, name+", "+constructor, err, ErrInvalidOptions, test.message)
 		}

@@ -36,12 +36,13 @@ type configRead struct {
 	err    error
 }
 
-// absent reports whether the config just does not exist, which is no error for GetMany.
+// absent reports whether the config simply does not exist, which is not an error for GetMany.
 func (r *configRead) absent() bool {
 	return errors.Is(r.err, ErrNotFound) && !errors.Is(r.err, ErrSourceMismatch)
 }
 
-// readNear checks all keys. It returns the configs that the near cache has, and one read for each other key.
+// readNear validates all keys. It returns the configs that the near cache has, and one read for
+// each other key.
 func (cr *configReader) readNear(keys []Key) (found map[Key]Config, uncached []*configRead, err error) {
 	found = make(map[Key]Config, len(keys))
 	seen := make(map[Key]bool, len(keys))
@@ -93,18 +94,18 @@ func (cr *configReader) readRedis(ctx context.Context, batch []*configRead) (mis
 	return missing, nil
 }
 
-// place is one of the two keys of Redis that may hold the content of a digest.
-type place int
+// location is one of the two Redis keys that may hold the content of a digest.
+type location int
 
 const (
-	currentContent  place = iota // config:<id>
-	previousVersion              // config:<id>@<digest>
+	currentContent  location = iota // config:<id>
+	previousVersion                 // config:<id>@<digest>
 )
 
-// fetch reads a batch from one place.
-func (cr *configReader) fetch(ctx context.Context, batch []*configRead, from place) error {
+// fetch reads a batch from one location.
+func (cr *configReader) fetch(ctx context.Context, batch []*configRead, from location) error {
 	values := make([]*redis.StringCmd, len(batch))
-	lives := make([]*redis.DurationCmd, len(batch))
+	ttls := make([]*redis.DurationCmd, len(batch))
 	err := cr.pipeline(ctx, opGet, func(p redis.Pipeliner) {
 		for i, r := range batch {
 			at := ID(r.key.ID)
@@ -112,7 +113,7 @@ func (cr *configReader) fetch(ctx context.Context, batch []*configRead, from pla
 				at = r.key
 			}
 			name := configName(cr.space, at)
-			lives[i] = p.PTTL(ctx, name) // first, so that the life is never that of an older value
+			ttls[i] = p.PTTL(ctx, name) // first, so that the TTL is never that of an older value
 			values[i] = p.Get(ctx, name)
 		}
 	})
@@ -123,11 +124,11 @@ func (cr *configReader) fetch(ctx context.Context, batch []*configRead, from pla
 	for i, r := range batch {
 		v, err := cr.open(ctx, r.key, from, values[i])
 		if from == previousVersion && errors.Is(err, ErrNotFound) {
-			continue // r keeps the error of the current content, which says more
+			continue // r keeps the error of the current content, which is more informative
 		}
 		r.err = err
 		if err == nil {
-			c := cr.near.remember(configOf(r.key.ID, v, cr.settings.Codec), v.TTL, lives[i].Val())
+			c := cr.near.add(configOf(r.key.ID, v, cr.settings.Codec), v.TTL, ttls[i].Val())
 			cr.near.extender.extendIfDue(c)
 			r.config = c.Config
 		}
@@ -135,14 +136,15 @@ func (cr *configReader) fetch(ctx context.Context, batch []*configRead, from pla
 	return nil
 }
 
-// open decodes the reply to a GET, if it has the content that key names.
-func (cr *configReader) open(ctx context.Context, key Key, from place, reply *redis.StringCmd) (envelope.Value, error) {
+// open decodes the reply to a GET, if it has the content that key identifies.
+func (cr *configReader) open(ctx context.Context, key Key, from location, reply *redis.StringCmd) (envelope.Value, error) {
 	raw, err := reply.Bytes()
 	if err != nil {
 		return envelope.Value{}, opGet.wrapRead(ctx, key.ID, err)
 	}
 
-	// The header of a newer format still has the digest, so the digest is compared before that error counts.
+	// The header of a newer format still has the digest, so a digest mismatch takes precedence over
+	// ErrNewerFormat.
 	v, err := envelope.DecodeHeader(raw)
 	otherContent := key.Digest != "" && key.Digest != toDigest(v.Sum)
 	switch {

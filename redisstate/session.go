@@ -14,14 +14,14 @@ import (
 	"github.com/compozy/temporal-redis/internal/keys"
 )
 
-// Sessions opens sessions. A session holds values under names that the activities of one
-// workflow run share. Redis keeps it in one hash. NewSessions makes Sessions. They are safe
-// for concurrent use and run nothing in the background.
+// Sessions opens sessions. A session holds named values that the activities of one workflow run
+// share. Redis keeps it in one hash. Create Sessions with NewSessions. They are safe for concurrent
+// use and run nothing in the background.
 type Sessions struct{ *backend }
 
-// NewSessions makes Sessions on a client, which it never closes. It uses these options:
-// Namespace, TTL (of a whole session), MaxConfigBytes (of one value), Codec, Compression,
-// Keys, RequireEncryption, Logger, Registerer and TracerProvider. No I/O. Errors wrap
+// NewSessions creates Sessions that use client and never close it. It uses these options:
+// Namespace, TTL (of a whole session), MaxConfigBytes (of one value), Codec, Compression, Keys,
+// RequireEncryption, Logger, Registerer and TracerProvider. It does no I/O. Errors wrap
 // ErrInvalidOptions.
 func NewSessions(client redis.UniversalClient, o Options) (*Sessions, error) {
 	b, err := newBackend("NewSessions", client, o)
@@ -31,9 +31,9 @@ func NewSessions(client redis.UniversalClient, o Options) (*Sessions, error) {
 	return &Sessions{b}, nil
 }
 
-// Open returns the session of an execution without any I/O. Redis creates the session with
-// its first value. The id is 1 to 1024 bytes of UTF-8; ExecutionID makes the one of a
-// workflow run. Errors: ErrInvalidKey, ErrClosed.
+// Open returns the session of an execution without any I/O. Redis creates the session with its
+// first value. The id is 1 to 1024 bytes of UTF-8; ExecutionID returns the id for a workflow run.
+// Errors: ErrInvalidKey, ErrClosed.
 func (s *Sessions) Open(executionID string) (*Session, error) {
 	if err := s.check(opSessionOpen, "execution id", executionID); err != nil {
 		return nil, err
@@ -46,7 +46,7 @@ func (s *Sessions) Open(executionID string) (*Session, error) {
 // not find half-finished values of an earlier one.
 //
 // The run id alone would be unique; the workflow id helps people who look at keys. Both are
-// escaped, and an id that becomes too long is replaced by its hash.
+// escaped, and an id that becomes too long is replaced with its hash.
 func ExecutionID(workflowID, runID string) string {
 	id := keys.Escape(workflowID) + "/" + keys.Escape(runID)
 	if len(id) > keys.MaxIDBytes {
@@ -60,11 +60,11 @@ func ExecutionID(workflowID, runID string) string {
 // values may refer to the same session. It is safe for concurrent use; writers of the same name
 // overwrite each other.
 //
-// A session expires Options.TTL after its last use. Nothing shortens its life. After
-// ErrUnavailable it is unknown whether Redis executed a write; repeating it is safe.
+// A session expires Options.TTL after its last use. Nothing shortens its TTL. After ErrUnavailable
+// it is unknown whether Redis executed a write; retrying it is safe.
 //
-// Every method may return errors wrapping ErrUnavailable, ErrDenied, ErrClosed or
-// ErrWrongType, and the context's error when it ends.
+// Every method may return errors wrapping ErrUnavailable, ErrDenied, ErrClosed or ErrWrongType, and
+// the context's error if it is canceled or times out.
 type Session struct {
 	backend   *backend // not embedded, since a Session has no Close
 	key       string   // of the hash in Redis
@@ -78,7 +78,7 @@ func (s *Session) Get(ctx context.Context, name string) (v SessionValue, err err
 		return SessionValue{}, err
 	}
 	var reply *redis.StringCmd
-	err = s.backend.repeatInOutage(ctx, opSessionGet, func() error {
+	err = s.backend.retryInOutage(ctx, opSessionGet, func() error {
 		s.readAndExtend(ctx, func(p redis.Pipeliner) { reply = p.HGet(ctx, s.key, name) })
 		return opSessionGet.wrapRead(ctx, name, reply.Err())
 	})
@@ -97,7 +97,7 @@ func (s *Session) Get(ctx context.Context, name string) (v SessionValue, err err
 // others.
 func (s *Session) All(ctx context.Context) (map[string]SessionValue, error) {
 	var reply *redis.MapStringStringCmd
-	err := s.backend.repeatInOutage(ctx, opSessionAll, func() error {
+	err := s.backend.retryInOutage(ctx, opSessionAll, func() error {
 		s.readAndExtend(ctx, func(p redis.Pipeliner) { reply = p.HGetAll(ctx, s.key) })
 		return opSessionAll.wrap(ctx, reply.Err())
 	})
@@ -118,14 +118,14 @@ func (s *Session) All(ctx context.Context) (map[string]SessionValue, error) {
 	return values, errors.Join(errs...)
 }
 
-// Set writes one value, marshalled to JSON by Options.Codec; a []byte or json.RawMessage
-// must already be JSON. Errors: ErrInvalidKey, ErrInvalidValue, ErrTooLarge.
+// Set writes one value, marshaled to JSON by Options.Codec; a []byte or json.RawMessage must
+// already be JSON. Errors: ErrInvalidKey, ErrInvalidValue, ErrTooLarge.
 func (s *Session) Set(ctx context.Context, name string, v any) error {
 	return s.SetMany(ctx, map[string]any{name: v})
 }
 
-// SetMany writes several values: all or, with an error, none. With ErrUnavailable it is
-// unknown which. See Set.
+// SetMany writes several values atomically: all of them or, if it returns an error, none. After
+// ErrUnavailable, either may have happened. See Set.
 func (s *Session) SetMany(ctx context.Context, values map[string]any) error {
 	names := slices.Sorted(maps.Keys(values))
 	if err := s.backend.check(opSessionSet, "value name", names...); err != nil {
@@ -149,7 +149,7 @@ func (s *Session) SetMany(ctx context.Context, values map[string]any) error {
 		return err
 	}
 
-	return s.backend.repeatInOutage(ctx, opSessionSet, func() error {
+	return s.backend.retryInOutage(ctx, opSessionSet, func() error {
 		err := batch.Send(ctx, s.backend.client.TxPipelined, func(p redis.Pipeliner) {
 			p.HSet(ctx, s.key, fields)
 			batch.Lengthen(ctx, p, s.key, s.backend.settings.TTL)
@@ -170,13 +170,13 @@ func (s *Session) Delete(ctx context.Context, names ...string) error {
 	return s.backend.pipeline(ctx, opSessionDelete, func(p redis.Pipeliner) { p.HDel(ctx, s.key, names...) })
 }
 
-// Drop removes the whole session. It is no error if the session does not exist.
+// Drop removes the whole session. It is not an error if the session does not exist.
 func (s *Session) Drop(ctx context.Context) error {
 	return s.backend.pipeline(ctx, opSessionDrop, func(p redis.Pipeliner) { p.Del(ctx, s.key) })
 }
 
-// readAndExtend sends a read and extends the life of the session. The caller looks only at the error of
-// its own command, so the read succeeds even if Redis refuses the extension.
+// readAndExtend sends a read and extends the session's TTL. The caller checks only its own
+// command's error, so the read succeeds even if Redis rejects the extension.
 func (s *Session) readAndExtend(ctx context.Context, queueRead func(redis.Pipeliner)) {
 	_ = batch.Send(ctx, s.backend.client.Pipelined, func(p redis.Pipeliner) {
 		queueRead(p)

@@ -96,7 +96,7 @@ func TestSession_writes_nothing_if_a_value_is_invalid(t *testing.T) {
 	}
 }
 
-func TestSession_refuses_invalid_ids_and_names(t *testing.T) {
+func TestSession_rejects_invalid_ids_and_names(t *testing.T) {
 	t.Parallel()
 	sessions := newSessions(t, newClient(t, newServer(t)), quiet())
 	s := openSession(t, sessions, "execution")

@@ -19,9 +19,9 @@ type SessionValue struct {
 // JSON returns a copy of the value's JSON; nil for the zero SessionValue.
 func (v SessionValue) JSON() json.RawMessage { return slices.Clone(v.json) }
 
-// DecodeSession decodes v into a new T. Errors: ErrCorrupt if the value does not fit T;
-// ErrNotFound for the zero SessionValue, and for one that was saved from a nil pointer if a
-// T cannot be nil. Their texts contain no values.
+// DecodeSession decodes v into a new T. Errors: ErrCorrupt if the value does not fit T; ErrNotFound
+// for the zero SessionValue, and for one that was saved from a nil pointer if a T cannot be nil.
+// The error messages contain no values.
 func DecodeSession[T any](v SessionValue) (T, error) {
 	var into, none T
 	if v.json == nil {

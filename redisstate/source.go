@@ -13,25 +13,25 @@ import (
 	"github.com/compozy/temporal-redis/internal/telemetry"
 )
 
-// Source loads configs that are no longer in Redis. Implement it if the application keeps
-// configs in a database or can make them again. It must be safe for concurrent use.
+// Source loads configs that are no longer in Redis. Implement it if the application keeps configs
+// in a database or can regenerate them. It must be safe for concurrent use.
 type Source interface {
-	// Load returns the config of key.ID as an Entry for Set; an empty Entry.ID means key.ID. If
-	// key has a digest, the caller needs exactly that content: a source that keeps earlier
-	// content finds it by key.Digest, any other returns its current content. Content with this
-	// digest is saved only for refs, and Scan does not list it. For other content the reader gets
-	// ErrSourceMismatch.
+	// Load returns the config of key.ID as an Entry for Set; an empty Entry.ID means key.ID. If key
+	// has a digest, the caller needs exactly that content: a source that keeps earlier versions
+	// looks it up by key.Digest, and any other source returns its current content. Content with
+	// this digest is saved only for refs, and Scan does not list it. If the content does not match,
+	// the reader gets ErrSourceMismatch.
 	//
-	// Return an error wrapping ErrNotFound if there is no such config. Texts of errors reach
-	// callers and Temporal, so keep secrets out of them.
+	// Return an error wrapping ErrNotFound if there is no such config. Error messages reach callers
+	// and Temporal, so keep secrets out of them.
 	//
-	// ctx has the values of the first reader's context. It ends when all readers have given
-	// up or the store is closed. If a config is deleted while it is loaded, the load may
-	// save it again: delete it in the source first.
+	// ctx has the values of the first reader's context. It is canceled when all readers have given
+	// up or the store is closed. If a config is deleted while it is being loaded, the load may save
+	// it again: delete it in the source first.
 	Load(ctx context.Context, key Key) (Entry, error)
 }
 
-// SourceFunc makes a function a Source.
+// SourceFunc adapts a function to the Source interface.
 type SourceFunc func(ctx context.Context, key Key) (Entry, error)
 
 // Load calls f.
@@ -59,7 +59,7 @@ func newSourceLoader(b *backend, reader *configReader, writer *configWriter, nea
 // parallelLoads is how many configs one GetMany loads from the Source at a time.
 const parallelLoads = 8
 
-// regenerateAll gives each read the answer of the Source.
+// regenerateAll sets the result of each read from the Source.
 func (l *sourceLoader) regenerateAll(ctx context.Context, missing []*configRead) {
 	var loads errgroup.Group
 	loads.SetLimit(parallelLoads)
@@ -87,7 +87,7 @@ func (l *sourceLoader) regenerate(ctx context.Context, key Key) (Config, error) 
 	return config, err
 }
 
-// load asks the Source and saves its answer. outcome is a label of the metric of loads.
+// load calls the Source and saves the result. outcome is a label value for the SourceLoads metric.
 func (l *sourceLoader) load(ctx context.Context, key Key) (config Config, outcome string, err error) {
 	entry, err := l.settings.Source.Load(ctx, key)
 	if errors.Is(err, ErrNotFound) {
@@ -109,7 +109,7 @@ func (l *sourceLoader) load(ctx context.Context, key Key) (config Config, outcom
 		return Config{}, telemetry.SourceMismatch, opGet.missingBecause(key.ID, ErrSourceMismatch)
 	}
 
-	// The reader can have the config without Redis, so nothing below waits for the end of an outage.
+	// The reader can be served without Redis, so nothing below waits for an outage to end.
 	ctx = outage.NewContext(ctx, neverWait)
 	if err := l.saveLoaded(ctx, key, w); err != nil {
 		l.log.WarnContext(ctx, "Could not save a config from Options.Source in Redis; serving it anyway",
@@ -117,13 +117,13 @@ func (l *sourceLoader) load(ctx context.Context, key Key) (config Config, outcom
 		return w.Config, telemetry.SourceUnsaved, nil
 	}
 
-	if key.Digest == "" && w.reply.Err() == nil { // another writer has saved the id meanwhile, and its content is newer
+	if key.Digest == "" && w.reply.Err() == nil { // another writer saved the id in the meantime, and its content is newer
 		r := &configRead{key: key}
 		if err := l.reader.fetch(ctx, []*configRead{r}, currentContent); err == nil {
 			return r.config, telemetry.SourceLoaded, r.err
 		}
 	}
-	cached := l.near.remember(w.Config, w.value.TTL, w.value.TTL)
+	cached := l.near.add(w.Config, w.value.TTL, w.value.TTL)
 	return cached.Config, telemetry.SourceLoaded, nil
 }
 
@@ -134,7 +134,7 @@ func (l *sourceLoader) saveLoaded(ctx context.Context, key Key, w *configWrite) 
 	if key.Digest == "" {
 		return l.writer.create(ctx, opSet, []*configWrite{w})
 	}
-	// The content of a digest may be outdated, so only refs get it.
+	// Content loaded by digest may be outdated, so it is saved only as a previous version.
 	return l.pipeline(ctx, opSet, func(p redis.Pipeliner) {
 		l.writer.keepPrevious(ctx, p, key.ID, storedValue{Value: w.value, raw: w.raw}, w.value.TTL)
 	})

@@ -13,8 +13,8 @@ import (
 	"github.com/compozy/temporal-redis/internal/nearcache"
 )
 
-// Store implements ConfigStore, MetadataStore and Lifetimes on Redis. NewStore makes one.
-// It is safe for concurrent use.
+// Store implements ConfigStore, MetadataStore and Lifetimes on Redis. Create one with NewStore. It
+// is safe for concurrent use.
 type Store struct {
 	*backend
 	near      *nearConfigs
@@ -31,12 +31,12 @@ var (
 	_ Lifetimes     = (*Store)(nil)
 )
 
-// NewStore makes a store on a client, which it never closes. It uses these options:
-// Namespace, TTL, FixedTTL, Source, MaxConfigBytes, NearCacheBytes, Codec,
-// Compression, Keys, RequireEncryption, Logger, Registerer and TracerProvider.
+// NewStore creates a store that uses client and never closes it. It uses these options: Namespace,
+// TTL, FixedTTL, Source, MaxConfigBytes, NearCacheBytes, Codec, Compression, Keys,
+// RequireEncryption, Logger, Registerer and TracerProvider.
 //
-// For a client that is neither a *redis.Client nor a *redis.ClusterClient, Scan expects a
-// single server. No I/O. Errors wrap ErrInvalidOptions.
+// For a client that is neither a *redis.Client nor a *redis.ClusterClient, Scan expects a single
+// server. NewStore does no I/O. Errors wrap ErrInvalidOptions.
 func NewStore(client redis.UniversalClient, o Options) (*Store, error) {
 	if err := refuseRing("NewStore", client); err != nil {
 		return nil, err
@@ -61,8 +61,8 @@ func NewStore(client redis.UniversalClient, o Options) (*Store, error) {
 	return s, nil
 }
 
-// Close ends the store; later calls return ErrClosed. It cancels loads from Source and discards
-// extensions of times to live that are under way. The client stays open. Closing twice is safe.
+// Close closes the store; later calls return ErrClosed. It cancels Source loads and TTL extensions
+// that are in flight. The client stays open. Closing twice is safe.
 func (s *Store) Close() error {
 	wasClosed := s.closed.Swap(true)
 	if wasClosed {
@@ -73,8 +73,8 @@ func (s *Store) Close() error {
 	return nil
 }
 
-// Get implements ConfigStore. The near cache answers a key with a digest that this process
-// has read or saved before, without a request to Redis. A key without a digest always goes to Redis.
+// Get implements ConfigStore. If the key has a digest that this process has read or saved before,
+// the near cache serves it without querying Redis. A key without a digest always goes to Redis.
 func (s *Store) Get(ctx context.Context, key Key) (Config, error) {
 	if s.closed.Load() {
 		return Config{}, opGet.fail(ErrClosed)
@@ -92,10 +92,10 @@ func (s *Store) Get(ctx context.Context, key Key) (Config, error) {
 	return r.config, r.err
 }
 
-// GetMany implements ConfigStore. It reads keys that are not in the near cache in batches of 64
-// MiB / Options.MaxConfigBytes (64 by default). A batch takes one round trip (on Cluster one per
-// node, concurrently), and a second one if a digest in it names overwritten content. Then it
-// loads missing configs from the Source, 8 at a time.
+// GetMany implements ConfigStore. It reads keys that are not in the near cache in batches of 64 MiB
+// / Options.MaxConfigBytes (64 by default). A batch takes one round trip (on Cluster one per node,
+// concurrently), plus a second if one of its digests refers to overwritten content. Then it loads
+// missing configs from the Source, 8 at a time.
 func (s *Store) GetMany(ctx context.Context, keys ...Key) (map[Key]Config, error) {
 	if s.closed.Load() {
 		return nil, opGet.fail(ErrClosed)
@@ -122,7 +122,7 @@ func (s *Store) GetMany(ctx context.Context, keys ...Key) (map[Key]Config, error
 	return found, errors.Join(errs...)
 }
 
-// maxReadBytes limits the configs that one pipeline reads, which has to end within one time-out.
+// maxReadBytes limits how much one pipeline reads, because the whole pipeline shares one timeout.
 const maxReadBytes = 64 << 20
 
 // read sets the result of each read of a batch: from Redis, or else from the Source. It returns an error
@@ -135,19 +135,20 @@ func (s *Store) read(ctx context.Context, batch []*configRead) error {
 	return err
 }
 
-// Near reports whether the near cache could answer Get for this key now. It does not count
-// as a read: it neither extends the config's life nor changes metrics.
+// Near reports whether the near cache could serve Get for this key now. It does not count as a
+// read: it neither extends the config's TTL nor changes metrics.
 func (s *Store) Near(key Key) bool {
 	return s.near.has(key) && !s.closed.Load()
 }
 
-// Set implements ConfigStore. New configs take one round trip together, and unchanged ones a second
-// one, which extends their time to live. An id that has other content takes three more.
+// Set implements ConfigStore. All new configs share one round trip. Unchanged ones take a second,
+// which extends their TTL. Overwriting an id with different content takes three more.
 //
-// Before Set overwrites an id it stores the previous version, for its refs. If another writer saves
-// the id in between, Set stores that writer's version one round trip late. Until then, reads of a
-// ref to it return ErrNotFound (or ask the Source), never other content. If the connection breaks at
-// that moment, that version is lost. To avoid this, use a new id for each content.
+// Before Set overwrites an id it stores the previous version, so that its refs keep working. If
+// another writer saves the id in between, Set stores that writer's version one round trip late.
+// Until then, reads of a ref to it return ErrNotFound (or call the Source), never different
+// content. If the connection breaks at that moment, that version is lost. To avoid this, use a new
+// id for each version.
 func (s *Store) Set(ctx context.Context, entries ...Entry) ([]Ref, error) {
 	batch, err := s.writer.save(ctx, opSet, entries)
 	if err != nil {
@@ -160,9 +161,9 @@ func (s *Store) Set(ctx context.Context, entries ...Entry) ([]Ref, error) {
 	return refs, nil
 }
 
-// Add saves the entries whose ids have no config yet, and reports for each entry whether it
-// did. Existing configs stay as they are, and do not live longer. Otherwise Add works like Set. If a
-// connection broke and the client repeated the command, an entry that was added may be reported as
+// Add saves the entries whose ids have no config yet, and reports for each entry whether it did.
+// Existing configs are left unchanged, including their TTL. Otherwise Add works like Set. If a
+// connection broke and the client retried the command, an entry that was added may be reported as
 // existing.
 func (s *Store) Add(ctx context.Context, entries ...Entry) (added []bool, err error) {
 	batch, err := s.writer.save(ctx, opAdd, entries)
@@ -175,9 +176,9 @@ func (s *Store) Add(ctx context.Context, entries ...Entry) (added []bool, err er
 	return added, nil
 }
 
-// RefOf returns the ref that Set would return for an entry, and does no I/O. With it, a program whose
-// Source has the config can begin while Redis is away: the first read by the ref saves the config.
-// Errors: those of Set for an invalid entry.
+// RefOf returns the ref that Set would return for an entry, and does no I/O. It lets a program
+// whose Source has the config start while Redis is unavailable: the first read by the ref saves the
+// config. Errors: those of Set for an invalid entry.
 func (s *Store) RefOf(e Entry) (Ref, error) {
 	writes, err := s.writer.prepare([]Entry{e})
 	if err != nil {
@@ -186,8 +187,8 @@ func (s *Store) RefOf(e Entry) (Ref, error) {
 	return writes[0].Ref, nil
 }
 
-// Delete implements ConfigStore, in three round trips. If another writer saves other content for an id at
-// the same time, Delete by a ref may remove that too.
+// Delete implements ConfigStore, in three round trips. If another writer overwrites an id
+// concurrently, Delete by a ref may remove that too.
 func (s *Store) Delete(ctx context.Context, keys ...Key) (int, error) {
 	found, existing, err := s.keys.find(ctx, opDelete, keys)
 	if err != nil {
@@ -200,10 +201,10 @@ func (s *Store) Delete(ctx context.Context, keys ...Key) (int, error) {
 	return existing, err
 }
 
-// DeleteWorkflow implements Lifetimes. It is not a transaction. A config that another
-// writer saves for the workflow at the same time either stays and is listed, or is removed.
-// If a writer moves a config to another workflow at that moment, it may be removed too,
-// without an error for that writer.
+// DeleteWorkflow implements Lifetimes. It is not a transaction. A config that another writer saves
+// for the workflow at the same time is either kept and listed, or is removed. If a writer moves a
+// config to another workflow at that moment, it may be removed too, without an error for that
+// writer.
 func (s *Store) DeleteWorkflow(ctx context.Context, workflow string) (int, error) {
 	current, previous, err := s.keys.configsOf(ctx, opDelete, workflow)
 	if err != nil {
@@ -222,7 +223,7 @@ func (s *Store) remove(ctx context.Context, configs []header) error {
 			}
 		})
 
-		// This follows an error too, since Redis may have executed the deletions.
+		// Do this even after an error, since Redis may have executed the deletions.
 		ids := make([]string, len(batch))
 		for i, h := range batch {
 			ids[i] = h.at.ID
@@ -310,7 +311,7 @@ func (s *Store) ExtendWorkflow(ctx context.Context, workflow string, ttl time.Du
 	return len(current), s.keys.extend(ctx, ttl, slices.Concat(current, previous))
 }
 
-// maxBatch is the largest number of configs or names in one pipeline.
+// maxBatch is the maximum number of configs or names in one pipeline.
 const maxBatch = 1000
 
 var (

@@ -45,7 +45,7 @@ func TestACL_rules_need_more_for_a_database_or_a_client_name(t *testing.T) {
 }
 
 // Commands that free memory or extend TTLs work even if Redis has no memory left.
-func TestStore_only_refuses_to_save_while_Redis_is_full(t *testing.T) {
+func TestStore_rejects_only_saves_while_Redis_is_full(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
 	client := dial(t, redisstate.Options{URL: server.URL()})

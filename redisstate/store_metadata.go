@@ -26,9 +26,9 @@ func (s *Store) SetMetadata(ctx context.Context, name string, data []byte, ttl t
 	return err
 }
 
-// AddMetadata saves data like SetMetadata, but only if the name has none yet, and reports
-// whether it did. It may report false for data that it has just saved, if a connection
-// broke and the client repeated the command.
+// AddMetadata saves data like SetMetadata, but only if the name does not exist yet, and reports
+// whether it did. It may report false for data that it has just saved, if a connection broke and
+// the client retried the command.
 func (s *Store) AddMetadata(ctx context.Context, name string, data []byte, ttl time.Duration) (added bool, err error) {
 	return s.writeMetadata(ctx, opAddMetadata, name, data, ttl, "nx")
 }
@@ -109,7 +109,8 @@ func (s *Store) DeleteMetadata(ctx context.Context, names ...string) (int, error
 	return removed, nil
 }
 
-// prependTTL returns the body of stored metadata. It begins with the time to live, by which reads extend it.
+// prependTTL returns the body of stored metadata. It starts with the TTL, which reads need in order
+// to extend it.
 func prependTTL(ttl time.Duration, data []byte) []byte {
 	body := make([]byte, 0, binary.MaxVarintLen64+len(data))
 	body = binary.AppendUvarint(body, uint64(ttl.Milliseconds()))

@@ -108,7 +108,7 @@ func TestAdd_keeps_existing_configs(t *testing.T) {
 	}
 }
 
-// A pipeline has one time-out, so it may only return a limited number of bytes. Otherwise a read of
+// A pipeline has one timeout, so it may only return a limited number of bytes. Otherwise a read of
 // many large configs would always time out.
 func TestGetMany_reads_large_configs_in_several_pipelines(t *testing.T) {
 	t.Parallel()

@@ -21,12 +21,12 @@ type configWriter struct {
 	announcer *announcer
 }
 
-// configWrite is an entry of Set or Add on its way into Redis.
+// configWrite is a pending write of one entry of Set or Add.
 type configWrite struct {
 	Config
 	value envelope.Value
 	raw   []byte           // value, encoded
-	reply *redis.StringCmd // to the last SET of the id: what the id had before
+	reply *redis.StringCmd // reply to the last SET: the id's previous value
 }
 
 // isNew reports whether the id had no content.
@@ -49,7 +49,7 @@ func (cw *configWriter) save(ctx context.Context, op operation, entries []Entry)
 	return all, nil
 }
 
-// savePart writes what fits into one pipeline. op is opSet or opAdd; only the former overwrites.
+// savePart writes what fits into one pipeline. op is opSet, which overwrites, or opAdd, which does not.
 func (cw *configWriter) savePart(ctx context.Context, op operation, part []*configWrite) error {
 	if err := cw.create(ctx, op, part); err != nil {
 		return err
@@ -69,13 +69,13 @@ func (cw *configWriter) savePart(ctx context.Context, op operation, part []*conf
 
 	for _, w := range part {
 		if op == opSet || w.isNew() {
-			cw.near.remember(w.Config, w.value.TTL, w.value.TTL)
+			cw.near.add(w.Config, w.value.TTL, w.value.TTL)
 		}
 	}
 	return nil
 }
 
-// prepare checks and encodes all entries, before anything is written.
+// prepare validates and encodes all entries before anything is written.
 func (cw *configWriter) prepare(entries []Entry) ([]*configWrite, error) {
 	var errs []error
 	batch := make([]*configWrite, len(entries))
@@ -117,12 +117,12 @@ func isNilPointer(value any) bool {
 	return v.Kind() == reflect.Pointer && v.IsNil()
 }
 
-// maxWriteBytes limits the configs that one pipeline writes, so that a slow network sends them within
-// one time-out.
+// maxWriteBytes limits how much one pipeline writes, so that it finishes within one timeout even on
+// a slow network.
 const maxWriteBytes = 8 << 20
 
-// nextPipeline returns the first writes, as many as go into one pipeline. An id occurs there only once, so
-// that its last entry wins.
+// nextPipeline returns the longest prefix of writes that fits in one pipeline. An id appears at
+// most once per pipeline, so that its last entry wins.
 func nextPipeline(writes []*configWrite) []*configWrite {
 	size := 0
 	seen := make(map[string]bool)
@@ -137,8 +137,8 @@ func nextPipeline(writes []*configWrite) []*configWrite {
 	return writes
 }
 
-// create writes the ids that have no content yet. For the others, the replies contain what they have.
-// It adds all ids to their indexes.
+// create writes the ids that have no content yet. For the others, the replies contain the existing
+// value. It adds all ids to their indexes.
 func (cw *configWriter) create(ctx context.Context, op operation, batch []*configWrite) error {
 	return cw.pipeline(ctx, op, func(p redis.Pipeliner) {
 		for _, w := range batch {

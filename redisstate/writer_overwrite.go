@@ -12,8 +12,8 @@ import (
 	"github.com/compozy/temporal-redis/internal/stored/envelope"
 )
 
-// When an id gets other content, its previous version moves to a key that contains the digest,
-// where its refs find it.
+// When an id is overwritten with different content, its previous version moves to a key that
+// contains the digest, where its refs find it.
 
 // overwrite finishes the writes whose ids had content before, in three steps. A step with nothing to
 // send takes no round trip.
@@ -22,7 +22,7 @@ func (cw *configWriter) overwrite(ctx context.Context, writes []*configWrite) er
 	var replacements []*replacement
 	var replacedIDs []string
 	for _, w := range writes {
-		old, existed := cw.foundBy(w)
+		old, existed := cw.oldValue(w)
 		if !existed {
 			continue
 		}
@@ -63,12 +63,12 @@ func (cw *configWriter) overwrite(ctx context.Context, writes []*configWrite) er
 	})
 }
 
-// replacement is a write that changes what its id has. The content may stay the same, with another
-// workflow, time to live or encryption key.
+// replacement is a write that changes the value stored under its id. The content may be the same,
+// with only the workflow, TTL or encryption key changing.
 type replacement struct {
 	*configWrite
 	old     storedValue
-	oldLeft *redis.DurationCmd // time until old expires; after Extend it exceeds old.TTL
+	oldLeft *redis.DurationCmd // remaining TTL of old; after Extend it can exceed old.TTL
 }
 
 // storedValue is a config with its bytes in Redis.
@@ -78,8 +78,8 @@ type storedValue struct {
 	err error // from decoding it
 }
 
-// foundBy decodes what the last SET of a write found.
-func (cw *configWriter) foundBy(w *configWrite) (found storedValue, existed bool) {
+// oldValue decodes the value that the write's last SET found under the id.
+func (cw *configWriter) oldValue(w *configWrite) (found storedValue, existed bool) {
 	raw, err := w.reply.Bytes()
 	if err != nil {
 		return storedValue{}, false
@@ -91,8 +91,9 @@ func (cw *configWriter) foundBy(w *configWrite) (found storedValue, existed bool
 	return storedValue{Value: v, raw: raw, err: err}, true
 }
 
-// corrupt reports whether no process can read the value, so that it is neither the same nor other content.
-// After other errors, a process with the right key or of a newer release may still read it.
+// corrupt reports whether no process can read the value, in which case it counts as neither the
+// same nor different content. After other errors, a process with the right key or of a newer
+// release may still read it.
 func (v storedValue) corrupt() bool { return errors.Is(v.err, ErrCorrupt) }
 
 func (v storedValue) sameContentAs(w *configWrite) bool { return !v.corrupt() && v.Sum == w.value.Sum }
@@ -101,7 +102,7 @@ func (v storedValue) otherContentThan(w *configWrite) bool {
 	return !v.corrupt() && v.Sum != w.value.Sum
 }
 
-// isUpToDate reports whether Redis has what w would store, so that w only has to extend its life.
+// isUpToDate reports whether Redis already has what w would store, so that w only has to extend the TTL.
 func (cw *configWriter) isUpToDate(old storedValue, w *configWrite) bool {
 	return old.err == nil &&
 		old.sameContentAs(w) &&
@@ -110,7 +111,8 @@ func (cw *configWriter) isUpToDate(old storedValue, w *configWrite) bool {
 		cw.envelope.UsesNewestKey(old.Value)
 }
 
-// beforeReplacing keeps other content as a previous version, so that its refs never find nothing.
+// beforeReplacing saves different old content as a previous version first, so that its refs resolve
+// throughout.
 func (cw *configWriter) beforeReplacing(ctx context.Context, p redis.Pipeliner, r *replacement) {
 	if r.old.otherContentThan(r.configWrite) {
 		r.oldLeft = p.PTTL(ctx, cw.space.Config(r.Ref.ID))
@@ -118,7 +120,7 @@ func (cw *configWriter) beforeReplacing(ctx context.Context, p redis.Pipeliner, 
 	}
 }
 
-// replace writes the id. No content lives shorter than it would have before.
+// replace writes the id. No content expires earlier than it otherwise would have.
 func (cw *configWriter) replace(ctx context.Context, p redis.Pipeliner, r *replacement) {
 	name := cw.space.Config(r.Ref.ID)
 	switch {
@@ -134,7 +136,7 @@ func (cw *configWriter) replace(ctx context.Context, p redis.Pipeliner, r *repla
 		batch.Lengthen(ctx, p, name, r.value.TTL)
 
 	default:
-		if left := r.oldLeft.Val(); left > r.old.TTL { // beforeReplacing did not know that yet
+		if left := r.oldLeft.Val(); left > r.old.TTL { // beforeReplacing did not know the remaining TTL yet
 			cw.keepPrevious(ctx, p, r.Ref.ID, r.old, left)
 		}
 		cw.write(ctx, p, r.configWrite, "px", r.value.TTL.Milliseconds())
@@ -150,18 +152,18 @@ func (cw *configWriter) afterReplacing(ctx context.Context, p redis.Pipeliner, r
 	}
 
 	// Another writer may have saved the id in between, and has refs to its content too.
-	replaced, existed := cw.foundBy(r.configWrite)
+	replaced, existed := cw.oldValue(r.configWrite)
 	byAnotherWriter := existed && !bytes.Equal(replaced.raw, r.old.raw)
 	if byAnotherWriter && replaced.otherContentThan(r.configWrite) {
 		cw.keepPrevious(ctx, p, r.Ref.ID, replaced, max(replaced.TTL, left))
 	}
 }
 
-// keepPrevious queues commands that store a previous version for at least this life. It replaces an existing
-// copy, which may be encrypted under an older key or belong to another workflow.
-func (cw *configWriter) keepPrevious(ctx context.Context, p redis.Pipeliner, id string, v storedValue, life time.Duration) {
+// keepPrevious queues commands that store a previous version for at least ttl. It replaces an
+// existing copy, which may be encrypted under an older key or belong to another workflow.
+func (cw *configWriter) keepPrevious(ctx context.Context, p redis.Pipeliner, id string, v storedValue, ttl time.Duration) {
 	at := Key{ID: id, Digest: toDigest(v.Sum)}
-	cw.index.add(ctx, p, v.Workflow, at, life)
+	cw.index.add(ctx, p, v.Workflow, at, ttl)
 	p.Do(ctx, "set", configName(cw.space, at), v.raw, "keepttl")
-	batch.Lengthen(ctx, p, configName(cw.space, at), life)
+	batch.Lengthen(ctx, p, configName(cw.space, at), ttl)
 }

@@ -1,3 +1,3 @@
-// Package pgstate is an example to copy: a guard that refuses writes of stale leases, and a table
-// of PostgreSQL that is read through Redis.
+// Package pgstate is an example to copy: a guard that rejects writes from stale leases, and a
+// PostgreSQL table that is read through Redis.
 package pgstate

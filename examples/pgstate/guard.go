@@ -8,7 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// Claimant is what Guard needs of a lease. *locking.Lease implements it.
+// Claimant is the part of a lease that Guard needs. *locking.Lease implements it.
 type Claimant interface {
 	Resource() string
 	Fence() uint64
@@ -16,11 +16,11 @@ type Claimant interface {
 }
 
 // ErrStaleFence means that a later lease has already written, or another lease with the same
-// fence. The caller has lost its lease, perhaps without noticing.
+// fencing token. The caller has lost its lease, perhaps without noticing.
 var ErrStaleFence = errors.New("pgstate: a later lease has already written")
 
-// StaleFenceError is an ErrStaleFence with both fences: that of the caller's lease and the higher
-// or equal one in the database.
+// StaleFenceError is an ErrStaleFence with both fencing tokens: that of the caller's lease and the
+// higher or equal one in the database.
 type StaleFenceError struct {
 	Resource      string
 	Fence, Stored uint64
@@ -34,7 +34,7 @@ func (e *StaleFenceError) Error() string {
 // Is makes errors.Is match ErrStaleFence.
 func (*StaleFenceError) Is(target error) bool { return target == ErrStaleFence }
 
-var errPlace = errors.New("pgstate: a permit cannot guard a write, because its limit has other holders; use a lock")
+var errPermit = errors.New("pgstate: a permit cannot guard a write, because its limit has other holders; use a lock")
 
 const (
 	storeFence = `INSERT INTO fences AS f (resource, fence, owner) VALUES ($1, $2, $3)
@@ -44,17 +44,17 @@ const (
 	selectFence = `SELECT fence FROM fences WHERE resource = $1`
 )
 
-// Guard returns a *StaleFenceError if a later lease of the resource has already written.
-// Otherwise it stores the fence of this lease inside the transaction. It also refuses an equal
-// fence of another lease.
+// Guard returns a *StaleFenceError if a later lease of the resource has already written. Otherwise
+// it stores this lease's fencing token inside the transaction. It also rejects a token that another
+// lease has already stored.
 //
-// Call it first in the transaction, before reading the rows to change. A holder that lost its
-// lease can write until the next holder has called Guard. Guard locks the row of the fence until
-// the transaction ends, so the transactions of two holders run one after the other.
+// Call it first in the transaction, before reading the rows to change. A holder that lost its lease
+// can write until the next holder has called Guard. Guard locks the token's row until the
+// transaction ends, so the transactions of two holders run one after the other.
 func Guard(ctx context.Context, tx pgx.Tx, lease Claimant) error {
-	withPlace, ok := lease.(interface{ Place() int })
-	if ok && withPlace.Place() > 0 {
-		return errPlace
+	permit, ok := lease.(interface{ Place() int })
+	if ok && permit.Place() > 0 {
+		return errPermit
 	}
 	var stored uint64
 	err := tx.QueryRow(ctx, storeFence, lease.Resource(), lease.Fence(), lease.ID()).Scan(&stored)
@@ -64,7 +64,7 @@ func Guard(ctx context.Context, tx pgx.Tx, lease Claimant) error {
 	if !errors.Is(err, pgx.ErrNoRows) {
 		return fmt.Errorf("pgstate: check fencing token: %w", err)
 	}
-	// The row has a fence that forbids this one.
+	// The row has a higher token, or the same token from another lease.
 	if err := tx.QueryRow(ctx, selectFence, lease.Resource()).Scan(&stored); err != nil {
 		return fmt.Errorf("pgstate: check fencing token: %w", err)
 	}

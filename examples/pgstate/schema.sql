@@ -4,7 +4,7 @@ CREATE TABLE IF NOT EXISTS states (
     output jsonb
 );
 
--- For each locked resource: the highest fence under which a transaction wrote.
+-- For each locked resource: the highest fencing token under which a transaction wrote.
 CREATE TABLE IF NOT EXISTS fences (
     resource text PRIMARY KEY,
     fence    bigint NOT NULL,

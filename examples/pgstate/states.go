@@ -34,7 +34,7 @@ type States struct {
 	cache *redisstate.Cache[State]
 }
 
-// New makes a States on a pool and a client, which it never closes.
+// New creates a States that uses pool and client and never closes them.
 func New(pool *pgxpool.Pool, client redis.UniversalClient, o redisstate.Options) (*States, error) {
 	cache, err := redisstate.NewCache(client, redisstate.CacheOptions[State]{
 		Kind: "state",
@@ -53,23 +53,24 @@ func New(pool *pgxpool.Pool, client redis.UniversalClient, o redisstate.Options)
 	return &States{pool: pool, cache: cache}, nil
 }
 
-// Close ends the cache.
+// Close closes the cache.
 func (s *States) Close() error { return s.cache.Close() }
 
-// Get returns a state as the last Change that returned left it, or a newer one. Errors: those of
+// Get returns a state as the last completed Change left it, or a newer one. Errors: those of
 // PostgreSQL, and redisstate.ErrNotFound.
 func (s *States) Get(ctx context.Context, id string) (State, error) { return s.cache.Get(ctx, id) }
 
-// ErrCommitUnknown means that the connection was lost during COMMIT. The transaction may be
-// committed or not.
+// ErrCommitUnknown means that the connection was lost during COMMIT. The transaction may or may not
+// have been committed.
 var ErrCommitUnknown = errors.New("pgstate: it is unknown whether the transaction was committed")
 
-// commitTimeout bounds a COMMIT.
+// commitTimeout is the timeout of a COMMIT.
 const commitTimeout = 15 * time.Second
 
 // Change runs do in a transaction that changes the state with this id. After an error or a panic
-// nothing is committed, except perhaps with ErrCommitUnknown. If Redis cannot be used, Change does
-// not commit, and the error wraps redisstate.ErrUnavailable or redisstate.ErrDenied.
+// nothing is committed, except perhaps with ErrCommitUnknown. If Redis is unavailable or denies
+// access, Change does not commit, and the error wraps redisstate.ErrUnavailable or
+// redisstate.ErrDenied.
 func (s *States) Change(ctx context.Context, id string, do func(ctx context.Context, tx pgx.Tx) error) error {
 	tx, err := s.pool.Begin(ctx)
 	if err != nil {
@@ -89,8 +90,8 @@ func (s *States) Change(ctx context.Context, id string, do func(ctx context.Cont
 	})
 }
 
-// commitError wraps an error of COMMIT in ErrRolledBack if the transaction is certainly not
-// committed, and in ErrCommitUnknown otherwise.
+// commitError wraps a COMMIT error in ErrRolledBack if the transaction is certainly not committed,
+// and in ErrCommitUnknown otherwise.
 func commitError(err error) error {
 	if err == nil {
 		return nil

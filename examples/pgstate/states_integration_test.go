@@ -85,7 +85,7 @@ func TestStates_returns_what_the_last_change_left(t *testing.T) {
 }
 
 // A process that lost its lease without noticing changes nothing.
-func TestGuard_refuses_writes_of_a_stale_lease(t *testing.T) {
+func TestGuard_rejects_writes_from_a_stale_lease(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
 	states, _ := start(t, server)
@@ -107,20 +107,20 @@ func TestGuard_refuses_writes_of_a_stale_lease(t *testing.T) {
 	}
 	old := acquire()
 	must(t, write(old, "old"))
-	must(t, server.ControlClient(t).FlushAll(t.Context()).Err()) // Redis loses the lock and its fence counter
+	must(t, server.ControlClient(t).FlushAll(t.Context()).Err()) // Redis loses the lock and its fencing token counter
 	next := acquire()
 	must(t, write(next, "next"))
 	must(t, write(next, "next again"))
 	for _, lease := range []Claimant{old, otherLease{next}} {
 		err := write(lease, "stale")
 		if stale, ok := errors.AsType[*StaleFenceError](err); !ok || !errors.Is(err, ErrStaleFence) || stale.Stored != next.Fence() {
-			t.Errorf("got %v; want ErrStaleFence with the fence %d", err, next.Fence())
+			t.Errorf("got %v; want ErrStaleFence with fencing token %d", err, next.Fence())
 		}
 	}
 	states.wantStatus(t, "next again")
 }
 
-// otherLease has the fence of a lease, and another id.
+// otherLease has the same fencing token as a lease, but a different id.
 type otherLease struct{ Claimant }
 
 func (otherLease) ID() string { return "other" }
@@ -130,7 +130,7 @@ func TestGuard_orders_concurrent_transactions(t *testing.T) {
 	t.Parallel()
 	_, pool := start(t, redistest.Start(t))
 	for name, test := range map[string]struct {
-		first, second uint64 // fences
+		first, second uint64 // fencing tokens
 		want          error
 	}{
 		"the newer lease waits": {first: 1, second: 2},
@@ -152,7 +152,7 @@ func TestGuard_orders_concurrent_transactions(t *testing.T) {
 	}
 }
 
-// awaitBlockedTransaction returns when a transaction waits for a lock of PostgreSQL.
+// awaitBlockedTransaction returns when a transaction waits for a PostgreSQL lock.
 func awaitBlockedTransaction(ctx context.Context, pool *pgxpool.Pool) error {
 	const countBlocked = "SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'Lock' AND datname = current_database()"
 	for {
@@ -164,7 +164,7 @@ func awaitBlockedTransaction(ctx context.Context, pool *pgxpool.Pool) error {
 	}
 }
 
-// lease is a lease with a chosen fence.
+// lease is a lease with a chosen fencing token.
 type lease struct {
 	resource string
 	fence    uint64

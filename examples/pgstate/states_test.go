@@ -12,7 +12,7 @@ import (
 	"github.com/compozy/temporal-redis/redisstate"
 )
 
-// notSentError is an error of pgx from before it sent anything.
+// notSentError is a pgx error that occurred before anything was sent.
 type notSentError struct{ error }
 
 func (notSentError) SafeToRetry() bool { return true }
@@ -42,14 +42,14 @@ func TestCommitError_distinguishes_a_rollback_from_an_unknown_outcome(t *testing
 	}
 }
 
-// placeLease is a lease of a limit.
-type placeLease struct{ Claimant }
+// permitLease is a lease that holds a permit.
+type permitLease struct{ Claimant }
 
-func (placeLease) Place() int { return 3 }
+func (permitLease) Place() int { return 3 }
 
-func TestGuard_refuses_a_place_of_a_limit(t *testing.T) {
+func TestGuard_rejects_a_permit(t *testing.T) {
 	t.Parallel()
-	if err := Guard(t.Context(), nil, placeLease{}); !errors.Is(err, errPlace) {
-		t.Errorf("got %v; want %v", err, errPlace)
+	if err := Guard(t.Context(), nil, permitLease{}); !errors.Is(err, errPermit) {
+		t.Errorf("got %v; want %v", err, errPermit)
 	}
 }

@@ -1,8 +1,8 @@
 // Package environ reads environment variables, and the text files that variables and flags name.
 //
 // It removes what tools put around values: quotes from .env files, carriage returns and byte-order
-// marks from Windows editors, and newlines from Kubernetes secrets. Passwords lose only line ends,
-// since they may contain any other character.
+// marks from Windows editors, and newlines from Kubernetes secrets. Only trailing line breaks are
+// removed from passwords, since they may contain any other character.
 //
 // Not for interpreting the values.
 package environ

@@ -11,10 +11,10 @@ import (
 	"unicode/utf16"
 )
 
-// ReadText reads a text file in UTF-8 or UTF-16, with any line ends, and returns UTF-8 with "\n". It removes
-// byte-order marks everywhere: a file that was joined from several has them in its middle too.
+// ReadText reads a text file in UTF-8 or UTF-16, with any line endings, and returns UTF-8 with
+// "\n". It removes byte-order marks everywhere: concatenated files have them in the middle too.
 //
-// The error leaves out the file's name: the user may have given the secret itself in its place.
+// The error omits the file name, because the user may have passed the secret itself instead.
 func ReadText(file string) (string, error) {
 	content, err := os.ReadFile(file)
 	if withPath, ok := errors.AsType[*fs.PathError](err); ok {
@@ -32,8 +32,8 @@ var normalizer = strings.NewReplacer(
 	"\r", "\n",
 )
 
-// decode returns text as UTF-8. UTF-16 begins with its byte-order mark, or else with an ASCII character,
-// one of whose two bytes is 0.
+// decode returns text as UTF-8. UTF-16 starts with its byte-order mark, or else with an ASCII
+// character, one of whose two bytes is 0.
 func decode(content []byte) string {
 	firstZero := bytes.IndexByte(content, 0)
 	switch {
@@ -53,8 +53,8 @@ func fromUTF16(content []byte, order binary.ByteOrder) string {
 	return string(utf16.Decode(units))
 }
 
-// ReadPEM is ReadText for certificates and keys. It also repairs two things for which encoding/pem
-// skips a block without an error: indented lines, and files that were joined without a line end.
+// ReadPEM is ReadText for certificates and keys. It also repairs two things that make encoding/pem
+// silently skip a block: indented lines, and files that were concatenated without a line break.
 func ReadPEM(file string) ([]byte, error) {
 	text, err := ReadText(file)
 	if err != nil {

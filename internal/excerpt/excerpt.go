@@ -5,8 +5,8 @@ import (
 	"unicode/utf8"
 )
 
-// Of returns the beginning of text, at most limit bytes. It does not cut characters, and replaces
-// invalid UTF-8 by U+FFFD. limit must not be negative.
+// Of truncates text to at most limit bytes. It does not split characters, and replaces invalid
+// UTF-8 with U+FFFD. limit must not be negative.
 func Of(text string, limit int) string {
 	text = strings.ToValidUTF8(text, "\uFFFD")
 	if len(text) <= limit {
@@ -18,7 +18,7 @@ func Of(text string, limit int) string {
 	return text[:limit]
 }
 
-// CutMark ends a text that Line has cut.
+// CutMark ends a text that Line has truncated.
 const CutMark = "… [cut]"
 
 // Line puts a text on one line, with one space for each run of white space. If the line has more than limit

@@ -6,7 +6,7 @@ import (
 	"unicode/utf8"
 )
 
-func TestOf_is_the_longest_start_that_fits(t *testing.T) {
+func TestOf_is_the_longest_prefix_that_fits(t *testing.T) {
 	t.Parallel()
 	for _, test := range []struct {
 		text  string
@@ -34,7 +34,7 @@ func TestOf_is_the_longest_start_that_fits(t *testing.T) {
 	}
 }
 
-func TestLine_is_one_line_and_says_that_it_was_cut(t *testing.T) {
+func TestLine_is_one_line_and_marks_truncation(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]string{
 		"":                               "",

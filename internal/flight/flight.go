@@ -1,8 +1,8 @@
-// Package flight shares one load of a value between all callers that ask for it at the same
-// time, like golang.org/x/sync/singleflight, but with contexts.
+// Package flight shares one load of a value between all callers that request it concurrently, like
+// golang.org/x/sync/singleflight, but with contexts.
 //
-// A caller whose context ends stops waiting at once. A load is cancelled when all its callers have
-// stopped waiting, and the next caller starts another.
+// A caller whose context is done stops waiting immediately. A load is canceled when all its callers
+// have stopped waiting, and the next caller starts another.
 //
 // Not for caching: a value is forgotten when its load ends.
 package flight
@@ -15,8 +15,8 @@ import (
 	"sync"
 )
 
-// Group holds the loads that are under way. Set the exported fields before the first use. A Group is
-// safe for concurrent use.
+// Group holds the loads that are in flight. Set the exported fields before the first use. A Group
+// is safe for concurrent use.
 type Group[K comparable, V any] struct {
 	Op         string       // the operation, for errors and logs
 	ErrAborted error        // the result of a load that panicked or called runtime.Goexit
@@ -36,9 +36,9 @@ type call[V any] struct {
 	err     error
 }
 
-// Do returns the result of load. It joins a load of the same key that is under way, or else starts
-// one, whose context has the values of ctx but does not end with it. If ctx ends first, Do returns
-// ctx's error. After Close it returns ErrAborted.
+// Do returns the result of load. It joins a load of the same key that is in flight, or starts one
+// with a context that has the values of ctx but is not canceled with it. If ctx is done first, Do
+// returns ctx's error. After Close it returns ErrAborted.
 func (g *Group[K, V]) Do(ctx context.Context, key K, load func(context.Context) (V, error)) (V, error) {
 	var none V
 	c, open := g.join(ctx, key, load)
@@ -54,7 +54,7 @@ func (g *Group[K, V]) Do(ctx context.Context, key K, load func(context.Context) 
 	}
 }
 
-// Close cancels the loads under way. None begins afterwards.
+// Close cancels the loads in flight. No new load starts afterward.
 func (g *Group[K, V]) Close() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -74,8 +74,8 @@ func (g *Group[K, V]) join(ctx context.Context, key K, load func(context.Context
 	if g.calls == nil {
 		g.calls = make(map[K]*call[V])
 	}
-	c, underWay := g.calls[key]
-	if !underWay {
+	c, inFlight := g.calls[key]
+	if !inFlight {
 		shared, cancel := context.WithCancel(context.WithoutCancel(ctx)) //nolint:gosec // end calls it
 		c = &call[V]{done: make(chan struct{}), cancel: cancel}
 		g.calls[key] = c
@@ -98,7 +98,7 @@ func (g *Group[K, V]) leave(key K, c *call[V]) {
 // run is the goroutine of a load.
 func (g *Group[K, V]) run(ctx context.Context, key K, c *call[V], load func(context.Context) (V, error)) {
 	defer func() {
-		if p := recover(); p != nil { // on this goroutine, a panic of the application's code would end the process
+		if p := recover(); p != nil { // on this goroutine, a panic in application code would crash the process
 			g.Log.ErrorContext(ctx, "a load panicked", "op", g.Op, "type", fmt.Sprintf("%T", p), "stack", string(debug.Stack()))
 		}
 		g.mu.Lock()

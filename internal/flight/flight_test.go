@@ -82,7 +82,7 @@ func TestGroup_reports_loads_that_did_not_finish(t *testing.T) {
 	}
 }
 
-func TestGroup_cancels_its_loads_at_Close_and_begins_no_others(t *testing.T) {
+func TestGroup_cancels_its_loads_at_Close_and_starts_no_others(t *testing.T) {
 	t.Parallel()
 	g := Group[string, int]{ErrAborted: errAborted}
 	waiting := make(chan error, 1)

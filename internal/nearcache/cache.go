@@ -1,4 +1,4 @@
-// Package nearcache keeps configs from Redis in the process's memory, by id and digest. The content of a
+// Package nearcache keeps configs from Redis in process memory, by id and digest. The content of a
 // digest never changes, so nothing has to be invalidated.
 //
 // Not for the current config of an id, which only Redis knows, nor for rows of the application's
@@ -26,16 +26,16 @@ type Cache[V Sized] struct {
 // Sized is a config that knows the length of its JSON in bytes.
 type Sized interface{ Size() int }
 
-// Key names the content of a config.
+// Key identifies the content of a config.
 type Key struct{ ID, Digest string }
 
-// New makes a cache of up to maxBytes. If that is less than 1, it keeps nothing.
+// New creates a cache of up to maxBytes. If that is less than 1, it keeps nothing.
 func New[V Sized](maxBytes int64, m *telemetry.Metrics) (*Cache[V], error) {
 	entries, err := otter.New(&otter.Options[Key, V]{
 		MaximumWeight: uint64(max(maxBytes, 1)),
 		Weigher:       weigh[V],
-		// Maintenance is short, so it runs on the caller's goroutine: that costs less than
-		// starting one, and none outlives Close.
+		// Maintenance is short, so it runs on the caller's goroutine: that is cheaper than starting
+		// one, and none outlives Close.
 		Executor: func(task func()) { task() },
 	})
 	if err != nil {
@@ -76,7 +76,7 @@ func (c *Cache[V]) Add(key Key, value V) {
 // Drop removes a config.
 func (c *Cache[V]) Drop(key Key) { c.entries.Invalidate(key) }
 
-// Close empties the cache and ends its goroutines.
+// Close empties the cache and stops its goroutines.
 func (c *Cache[V]) Close() {
 	c.entries.InvalidateAll()
 	c.entries.StopAllGoroutines()

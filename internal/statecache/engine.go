@@ -29,13 +29,13 @@ const (
 	opLoad       = "redisstate: load state"
 )
 
-// ErrRolledBack says that a transaction was not committed and never will be.
+// ErrRolledBack reports that a transaction was not committed and never will be.
 var ErrRolledBack = errors.New("rolled back")
 
 // maxClockSkew is how much the clocks of processes may differ.
 const maxClockSkew = time.Minute
 
-// Options are the settings of an Engine. All are required but Version.
+// Options are the settings of an Engine. All except Version are required.
 type Options[T any] struct {
 	Client   redis.UniversalClient
 	Space    keys.Space
@@ -48,15 +48,16 @@ type Options[T any] struct {
 	TTL, ChangeTimeout time.Duration
 	Load               func(ctx context.Context, id string) (T, error)
 
-	// StateKind is the kind in the keys of the states themselves. The keys of guards and changes have Kind.
+	// StateKind is the kind used in the keys of the states themselves. The keys of guards and
+	// changes use Kind.
 	StateKind string
-	// Wait is how long a read waits for Redis, but at most half the time that its caller has.
+	// Wait is how long a read waits for Redis, capped at half the time left until its caller's deadline.
 	Wait      time.Duration
 	Marshal   func(state any) ([]byte, error)
 	Unmarshal func(data []byte, state any) error
 	// Check returns an error if the cache is closed or an id is malformed.
 	Check func(op string, ids ...string) error
-	// Wrap turns an error of the client into one of package redisstate.
+	// Wrap converts a client error into a redisstate error.
 	Wrap func(ctx context.Context, op string, err error) error
 }
 
@@ -65,13 +66,13 @@ type Engine[T any] struct {
 	Options[T]
 	loads     flight.Group[loadKey, T]
 	warnOnce  sync.Once    // only the first state that cannot be cached is logged
-	skipUntil atomic.Int64 // until when reads do not ask Redis, in Unix nanoseconds
+	skipUntil atomic.Int64 // reads skip Redis until this time, in Unix nanoseconds
 
 	hits, misses prometheus.Counter
 	bypassed     prometheus.Counter // seconds spent in loads that could not be stored
 }
 
-// New makes an engine without any I/O.
+// New creates an engine without any I/O.
 func New[T any](o Options[T]) *Engine[T] {
 	e := &Engine[T]{
 		Options:  o,
@@ -85,7 +86,7 @@ func New[T any](o Options[T]) *Engine[T] {
 	return e
 }
 
-// Close cancels the loads that are under way.
+// Close cancels the loads that are in flight.
 func (e *Engine[T]) Close() { e.loads.Close() }
 
 // stateKeys are the keys of one state in Redis.
@@ -99,8 +100,8 @@ func (e *Engine[T]) keysOf(id string) stateKeys {
 	}
 }
 
-// abandonedBefore returns the score below which a listed change counts as abandoned by a process that died.
-// A change's score is the time by which it has to end, in Unix microseconds.
+// abandonedBefore returns the score below which a listed change counts as abandoned by a process
+// that died. A change's score is its deadline, in Unix microseconds.
 func abandonedBefore(now time.Time) string {
 	return strconv.FormatInt(now.Add(-maxClockSkew).UnixMicro(), 10)
 }

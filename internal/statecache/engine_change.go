@@ -13,14 +13,14 @@ import (
 	"github.com/compozy/temporal-redis/internal/telemetry"
 )
 
-// Bounds of the requests before and after a commit. They are short because the application may hold
-// locks on rows meanwhile.
+// Timeouts of the requests before and after a commit. They are short because the application may
+// hold row locks meanwhile.
 const (
 	requestTimeout     = 2 * time.Second
 	requestTimeoutEach = 10 * time.Millisecond // in addition, for each id
 )
 
-// change is a transaction of the application on some states.
+// change is an application transaction that changes some states.
 type change struct {
 	name string // in the lists of changes; empty for an invalidation, which is not listed
 	ids  []string
@@ -41,7 +41,7 @@ func (e *Engine[T]) Invalidate(ctx context.Context, ids ...string) error {
 // Change marks states as changing, calls commit, and removes states and marks. If the outcome of commit is
 // unknown, the marks stay until they expire.
 func (e *Engine[T]) Change(ctx context.Context, ids []string, commit func(context.Context) error) error {
-	began := time.Now()
+	start := time.Now()
 	c := change{name: rand.Text(), ids: distinct(ids)}
 	if err := e.mark(ctx, c); err != nil {
 		e.count(telemetry.StateRefused, 1)
@@ -55,7 +55,7 @@ func (e *Engine[T]) Change(ctx context.Context, ids []string, commit func(contex
 			e.count(telemetry.StateUnknown, 1)
 		}
 	}()
-	bounded, stop := context.WithDeadline(ctx, began.Add(e.ChangeTimeout*3/4))
+	bounded, stop := context.WithDeadline(ctx, start.Add(e.ChangeTimeout*3/4))
 	defer stop()
 	err := commit(bounded)
 	outcomeKnown = err == nil || errors.Is(err, ErrRolledBack)
@@ -80,8 +80,8 @@ func (e *Engine[T]) mark(ctx context.Context, c change) error {
 	return e.Wrap(ctx, OpChange, err)
 }
 
-// finish ends a change whose outcome is known. It only logs an error of Redis, since that
-// does not change the outcome in the database.
+// finish ends a change whose outcome is known. A Redis error is only logged, since it does not
+// affect the outcome in the database.
 func (e *Engine[T]) finish(ctx context.Context, c change) {
 	bounded, cancel := context.WithTimeout(ctx, c.timeout())
 	defer cancel()
@@ -107,7 +107,7 @@ func (e *Engine[T]) drop(ctx context.Context, c change) error {
 }
 
 // sendForEach sends the commands that queue adds for each id. They need no transaction: their order
-// is enough, and a Redis that is out of memory accepts deletions only outside of one.
+// is enough, and a Redis that is out of memory accepts deletions only outside a transaction.
 func (e *Engine[T]) sendForEach(ctx context.Context, ids []string, queue func(redis.Pipeliner, stateKeys)) error {
 	return batch.Send(ctx, e.Client.Pipelined, func(p redis.Pipeliner) {
 		for _, id := range ids {

@@ -20,7 +20,7 @@ import (
 )
 
 const (
-	// skipFor is how long reads skip Redis after it did not answer.
+	// skipFor is how long reads skip Redis after it failed to respond.
 	skipFor = time.Second
 	// parallelLoads is how many states one GetMany loads at a time.
 	parallelLoads = 8
@@ -28,11 +28,11 @@ const (
 
 var errSkipped = errors.New("skipped Redis because it did not respond to an earlier request")
 
-// loadKey identifies a load. Callers share one only if they saw the same guard: another
-// guard may mean that the state has changed since the load began.
+// loadKey identifies a load. Callers share one only if they saw the same guard: another guard may
+// mean that the state has changed since the load started.
 type loadKey struct{ id, guard string }
 
-// Get returns a state from Redis if that has a valid one, else from Load.
+// Get returns a state from Redis if it has a valid one, otherwise from Load.
 func (e *Engine[T]) Get(ctx context.Context, id string) (state T, err error) {
 	if err := e.Check(OpGet, id); err != nil {
 		return state, err
@@ -62,7 +62,7 @@ func (e *Engine[T]) GetMany(ctx context.Context, ids ...string) (map[string]T, [
 	var group errgroup.Group
 	group.SetLimit(parallelLoads)
 	for i, seen := range e.lookUp(ctx, ids...) {
-		if state, ok := e.open(ids[i], seen); ok { // on this goroutine, since a panic of a Codec is the caller's
+		if state, ok := e.open(ids[i], seen); ok { // on this goroutine, so that a Codec's panic reaches the caller
 			collect(ids[i], state, nil)
 			continue
 		}
@@ -76,24 +76,25 @@ func (e *Engine[T]) GetMany(ctx context.Context, ids ...string) (map[string]T, [
 	return states, errs
 }
 
-// lookup has the replies of Redis for one id. Each command has its own error.
+// lookup holds the Redis replies for one id. Each command has its own error.
 type lookup struct {
 	created *redis.StatusCmd // creates the guard, if there was none
 	guard   *redis.StringCmd // the guard under which a state is valid now
-	changes *redis.IntCmd    // how many changes are under way
+	changes *redis.IntCmd    // how many changes are in progress
 	state   *redis.StringCmd
 }
 
-// err returns an error if Redis takes no writes, or if the guard or the number of changes is unknown.
+// err returns an error if Redis rejects writes, or if the guard or the number of changes is unknown.
 func (seen lookup) err() error {
-	refused := seen.created.Err()
-	if errors.Is(refused, redis.Nil) { // there was a guard
-		refused = nil
+	writeErr := seen.created.Err()
+	if errors.Is(writeErr, redis.Nil) { // there was a guard
+		writeErr = nil
 	}
-	return cmp.Or(refused, seen.guard.Err(), seen.changes.Err())
+	return cmp.Or(writeErr, seen.guard.Err(), seen.changes.Err())
 }
 
-// changing reports whether a change is under way. Older releases replace the guard by a mark meanwhile.
+// changing reports whether a change is in progress. Older releases signal that by replacing the
+// guard with a mark.
 func (seen lookup) changing() bool {
 	return seen.changes.Val() != 0 || strings.HasPrefix(seen.guard.Val(), "!")
 }
@@ -113,17 +114,17 @@ func (e *Engine[T]) lookUp(ctx context.Context, ids ...string) []lookup {
 		}
 	}
 	cmds := pipe.Cmds()
-	err := e.askRedis(ctx, func(ctx context.Context) error {
+	err := e.queryRedis(ctx, func(ctx context.Context) error {
 		_, err := pipe.Exec(ctx)
 		return rediserr.PipelineError(err, cmds)
 	})
-	_, _ = rediserr.Settle(cmds, err) // gives the error to commands that were not sent
+	_, _ = rediserr.Settle(cmds, err) // sets the error on commands that were not sent
 	return all
 }
 
 // open decodes the state that Redis has, if it is valid.
 func (e *Engine[T]) open(id string, seen lookup) (state T, ok bool) {
-	replica := rediserr.ReasonOf(seen.created.Err()) == rediserr.ReasonReadOnly // a replica may lack an invalidation
+	replica := rediserr.ReasonOf(seen.created.Err()) == rediserr.ReasonReadOnly // a replica may have missed an invalidation
 	guard := seen.guard.Val()
 	if replica || guard == "" || seen.state.Err() != nil {
 		return state, false
@@ -145,7 +146,7 @@ func (e *Engine[T]) open(id string, seen lookup) (state T, ok bool) {
 	return state, true
 }
 
-// prefix returns what precedes the encoded state: its guard, and the version of the application.
+// prefix returns what precedes the encoded state: its guard, and CacheOptions.Version.
 func (e *Engine[T]) prefix(guard string) string { return guard + e.Version + ":" }
 
 // boundTo returns the id to which the encryption of a state is bound.
@@ -157,13 +158,13 @@ func (e *Engine[T]) load(ctx context.Context, id string, seen lookup) (T, error)
 	key := loadKey{id, seen.guard.Val()}
 	mayStore := seen.err() == nil && !seen.changing()
 	if !mayStore {
-		key.guard = rand.Text() // no caller may join: the state may change after the load began
+		key.guard = rand.Text() // no caller may join: the state may change after the load started
 		if rediserr.Classify(ctx, seen.err()) == rediserr.Denied {
 			e.warnUncached(e.Wrap(ctx, OpGet, seen.err()))
 		}
 		e.count(telemetry.StateBypass, 1)
-		began := time.Now()
-		defer func() { e.bypassed.Add(time.Since(began).Seconds()) }()
+		start := time.Now()
+		defer func() { e.bypassed.Add(time.Since(start).Seconds()) }()
 	}
 	state, err := e.loads.Do(ctx, key, func(ctx context.Context) (T, error) {
 		state, err := e.loadWithoutValues(ctx, id)
@@ -173,7 +174,7 @@ func (e *Engine[T]) load(ctx context.Context, id string, seen lookup) (T, error)
 		return state, err
 	})
 	if err != nil {
-		closed := e.Check(OpGet) // if Close has cancelled the load, the caller gets ErrClosed
+		closed := e.Check(OpGet) // if Close canceled the load, the caller gets ErrClosed
 		return state, cmp.Or(closed, err)
 	}
 	return state, nil
@@ -204,13 +205,13 @@ func (e *Engine[T]) store(ctx context.Context, id, guard string, state T) {
 	}
 	sealed := e.Envelope.Seal(Family+":"+e.Kind, e.boundTo(id, guard), plain)
 	value := e.prefix(guard) + string(sealed)
-	_ = e.askRedis(ctx, func(ctx context.Context) error { return e.Client.Set(ctx, e.keysOf(id).state, value, e.TTL).Err() })
+	_ = e.queryRedis(ctx, func(ctx context.Context) error { return e.Client.Set(ctx, e.keysOf(id).state, value, e.TTL).Err() })
 }
 
-// askRedis calls do, which sends a request to Redis, with a bounded context. After a failed connection
-// or a time-out it asks nothing for a while: the state is in the database too, and each read would
-// wait for a server that does not answer.
-func (e *Engine[T]) askRedis(ctx context.Context, do func(context.Context) error) error {
+// queryRedis calls do, which sends a request to Redis, with a timeout. After a connection failure
+// or a timeout it skips Redis for a while: the state is in the database too, and every read would
+// otherwise wait for an unresponsive server.
+func (e *Engine[T]) queryRedis(ctx context.Context, do func(context.Context) error) error {
 	if time.Now().UnixNano() < e.skipUntil.Load() {
 		return errSkipped
 	}

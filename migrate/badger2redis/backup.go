@@ -11,8 +11,8 @@ import (
 	"github.com/dgraph-io/badger/v4"
 )
 
-// A backup begins with the length of its first list of entries, in lengthBytes bytes. Badger's lists are shorter
-// than maxListBytes.
+// A backup starts with the length of its first list of entries, in lengthBytes bytes. Badger's
+// lists are shorter than maxListBytes.
 const (
 	lengthBytes  = 8
 	maxListBytes = 1 << 30
@@ -21,7 +21,7 @@ const (
 // openBackup loads the output of `badger backup` into a temporary store.
 func openBackup(backup io.Reader) (*source, error) {
 	in := bufio.NewReader(backup)
-	if err := checkBeginning(in); err != nil {
+	if err := checkHeader(in); err != nil {
 		return nil, err
 	}
 
@@ -45,8 +45,9 @@ func openBackup(backup io.Reader) (*source, error) {
 	return &source{entries: entriesOf(db), total: unknownTotal, close: closeAndRemove}, nil
 }
 
-// checkBeginning refuses what is no backup. Badger would take its first bytes for a length, and allocate that much.
-func checkBeginning(in *bufio.Reader) error {
+// checkHeader rejects input that is not a backup. Badger would interpret its first bytes as a
+// length and allocate that much.
+func checkHeader(in *bufio.Reader) error {
 	length, err := in.Peek(lengthBytes)
 	if errors.Is(err, io.EOF) && len(length) == 0 {
 		return errors.New("the backup is empty; check whether the command that wrote it failed")

@@ -18,7 +18,7 @@ import (
 	"github.com/compozy/temporal-redis/redisstate"
 )
 
-// defaultNamespace begins the keys of workers in the Temporal namespace default.
+// defaultNamespace is the key prefix of workers in the Temporal namespace default.
 const defaultNamespace = "temporal-redis:default"
 
 // testRedis is the Redis into which a test migrates.

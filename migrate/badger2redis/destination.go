@@ -13,7 +13,7 @@ type destination struct {
 	store *redisstate.Store
 }
 
-// openDestination connects to Redis, and checks that it answers.
+// openDestination connects to Redis and checks that it responds.
 func openDestination(ctx context.Context, o redisstate.Options) (*destination, error) {
 	conn, err := redisstate.Connect(ctx, o)
 	if err != nil {

@@ -12,7 +12,7 @@ import (
 // The command names what the damage has made unreadable. If that is only an entry, it copies the others.
 func TestMigrate_reports_damaged_files(t *testing.T) {
 	t.Parallel()
-	const manifestCutOff = "MANIFEST is damaged or truncated; restore the directory from a copy\n"
+	const manifestTruncated = "MANIFEST is damaged or truncated; restore the directory from a copy\n"
 	for name, test := range map[string]struct {
 		files        string
 		damage       func(file string) error
@@ -20,11 +20,11 @@ func TestMigrate_reports_damaged_files(t *testing.T) {
 		copiesOthers bool
 	}{
 		"a flipped byte in a table":        {files: "*.sst", damage: edit(flipByte), message: "000001.sst"},
-		"a table that was cut off":         {files: "*.sst", damage: edit(cutHalf), message: "000001.sst"},
+		"a truncated table":                {files: "*.sst", damage: edit(cutHalf), message: "000001.sst"},
 		"a table that has disappeared":     {files: "*.sst", damage: os.Remove, message: "file does not exist for table"},
-		"a manifest that was cut off":      {files: "MANIFEST", damage: edit(cutLastBytes), message: manifestCutOff},
+		"a truncated manifest":             {files: "MANIFEST", damage: edit(cutLastBytes), message: manifestTruncated},
 		"a flipped byte in a value log":    {files: "*.vlog", damage: edit(flipByte), message: errDamaged.Error(), copiesOthers: true},
-		"a value log that was cut off":     {files: "*.vlog", damage: edit(cutHalf), message: errDamaged.Error(), copiesOthers: true},
+		"a truncated value log":            {files: "*.vlog", damage: edit(cutHalf), message: errDamaged.Error(), copiesOthers: true},
 		"a value log that has disappeared": {files: "*.vlog", damage: os.Remove, message: errDamaged.Error(), copiesOthers: true},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -88,7 +88,7 @@ func TestMigrate_keeps_a_table_that_the_manifest_does_not_list(t *testing.T) {
 }
 
 // The command can read the store after Badger has opened and closed it.
-func TestMigrate_refuses_a_store_that_was_not_closed(t *testing.T) {
+func TestMigrate_rejects_a_store_that_was_not_closed(t *testing.T) {
 	t.Parallel()
 	running := t.TempDir()
 	db := openBadger(t, running)
@@ -122,12 +122,12 @@ func TestErrors_of_the_source_name_the_remedy(t *testing.T) {
 		stdin   []byte
 		message string
 	}{
-		"in use":           {source: inUse, message: "is in use; stop the worker"},
-		"no store":         {source: t.TempDir(), message: "is not a Badger store"},
-		"not there":        {source: filepath.Join(t.TempDir(), "missing"), message: "no such file"},
-		"a backup cut off": {source: "-", stdin: cutLastBytes(backup), message: "it is truncated"},
-		"an empty backup":  {source: "-", message: "the backup is empty"},
-		"no backup":        {source: "-", stdin: []byte("SQLite format 3, and more"), message: "this is not a Badger backup"},
+		"in use":             {source: inUse, message: "is in use; stop the worker"},
+		"no store":           {source: t.TempDir(), message: "is not a Badger store"},
+		"not there":          {source: filepath.Join(t.TempDir(), "missing"), message: "no such file"},
+		"a truncated backup": {source: "-", stdin: cutLastBytes(backup), message: "it is truncated"},
+		"an empty backup":    {source: "-", message: "the backup is empty"},
+		"no backup":          {source: "-", stdin: []byte("SQLite format 3, and more"), message: "this is not a Badger backup"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

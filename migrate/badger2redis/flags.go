@@ -20,7 +20,7 @@ type settings struct {
 	json              bool
 }
 
-// Values of --on-conflict: what to do with a key that Redis has already.
+// Values of --on-conflict: what to do with a key that already exists in Redis.
 const (
 	onConflictSkip      = "skip"
 	onConflictOverwrite = "overwrite"
@@ -58,7 +58,7 @@ func parseFlags(args []string, stderr io.Writer) (settings, error) {
 	return s, nil
 }
 
-// check checks the flags, and the arguments that follow them.
+// check validates the flags and the arguments that follow them.
 func (s settings) check(args []string) error {
 	switch {
 	case len(args) > 1 && strings.HasPrefix(args[1], "-"):

@@ -1,11 +1,11 @@
 // Command badger2redis copies task configs from the embedded Badger store of Compozy's workers into
-// Redis, where workers with the plugin find them at once.
+// Redis, where workers with the plugin can read them immediately.
 //
 //	badger2redis [flags] SOURCE
 //
-// SOURCE is the store's directory, a file that `badger backup` wrote, or - for such a backup
-// on standard input. The command does not change it. It connects to Redis by the same
-// variables as the workers, REDIS_URL and others. See docs/migration.md.
+// SOURCE is the store's directory, a file that `badger backup` wrote, or - for such a backup on
+// standard input. The command does not modify it. It connects to Redis with the same environment
+// variables as the workers, such as REDIS_URL. See docs/migration.md.
 package main
 
 import (
@@ -37,7 +37,7 @@ const (
 )
 
 func main() {
-	logging.Disable() // the command reports the errors of go-redis itself
+	logging.Disable() // the command reports go-redis errors itself
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	c := command{env: os.LookupEnv, stdin: os.Stdin, stdout: os.Stdout, stderr: os.Stderr}
 	code := c.run(ctx, os.Args[1:])
@@ -45,7 +45,7 @@ func main() {
 	os.Exit(code)
 }
 
-// command has what one run gets from its process.
+// command holds the environment and standard streams of one run.
 type command struct {
 	env            func(name string) (string, bool)
 	stdin          io.Reader
@@ -63,19 +63,19 @@ func (c command) run(ctx context.Context, args []string) int {
 	}
 
 	r, err := c.migrate(ctx, s)
-	began := r != nil
-	if began {
+	started := r != nil
+	if started {
 		err = errors.Join(err, r.write(c.stdout, s))
 	}
 
 	switch {
 	case ctx.Err() != nil:
-		c.say("interrupted; run it again to copy the rest")
+		c.printError("interrupted; run it again to copy the rest")
 		return exitInterrupted
 	case err != nil:
-		c.say(err.Error())
-		if began && !errors.Is(err, errConflict) {
-			c.say("entries copied so far are kept; run it again to copy the rest")
+		c.printError(err.Error())
+		if started && !errors.Is(err, errConflict) {
+			c.printError("entries copied so far are kept; run it again to copy the rest")
 		}
 		return exitFailed
 	case r.needsAttention(s):
@@ -84,7 +84,7 @@ func (c command) run(ctx context.Context, args []string) int {
 	return exitOK
 }
 
-func (c command) say(text string) { _, _ = fmt.Fprintln(c.stderr, "badger2redis:", text) }
+func (c command) printError(text string) { _, _ = fmt.Fprintln(c.stderr, "badger2redis:", text) }
 
 // migrate opens Redis and the old store, and copies the entries. The report is nil if it could not open both.
 func (c command) migrate(ctx context.Context, s settings) (_ *report, err error) {
@@ -119,13 +119,13 @@ func (c command) migrate(ctx context.Context, s settings) (_ *report, err error)
 	return m.report, err
 }
 
-// redisOptions returns the options that a worker would take from the same variables, changed by the flags.
+// redisOptions returns the options that a worker would take from the same variables, overridden by the flags.
 func (c command) redisOptions(s settings) (redisstate.Options, error) {
 	const off = -1
 	o, err := redisstate.OptionsFromEnv(redisstate.Options{
 		Namespace:      s.namespace,
 		TTL:            s.ttl,
-		FixedTTL:       true, // --verify must not extend times to live
+		FixedTTL:       true, // --verify must not extend TTLs
 		NearCacheBytes: off,  // --verify must read from Redis
 		SlowThreshold:  off,
 		Registerer:     prometheus.NewRegistry(),

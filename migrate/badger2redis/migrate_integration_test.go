@@ -33,7 +33,7 @@ func startServer(t *testing.T, opts ...redistest.Option) (testRedis, *redistest.
 	return testRedis{t: t, url: server.URL(), client: server.Client(t)}, server
 }
 
-// keys returns the number of keys, or 0 if Redis does not answer.
+// keys returns the number of keys, or 0 if Redis does not respond.
 func (r testRedis) keys() int { return int(r.client.DBSize(r.t.Context()).Val()) }
 
 // awaitKeys returns when Redis has n keys, or when stop closes.
@@ -95,7 +95,7 @@ func TestMigrate_can_be_repeated_after_a_kill(t *testing.T) {
 	}
 }
 
-// migrateAndKill runs the command as a process, and kills it when Redis has so many keys.
+// migrateAndKill runs the command as a process, and kills it when Redis has the given number of keys.
 func (r testRedis) migrateAndKill(dir string, keys int) {
 	r.t.Helper()
 	process := exec.CommandContext(r.t.Context(), os.Args[0], dir)
@@ -135,7 +135,7 @@ func TestMigrate_can_be_repeated_after_an_outage_of_Redis(t *testing.T) {
 			repeated := redis.migrate("--json", "--verify", dir)
 			repeated.wantCode(exitOK)
 			if same := repeated.report().Configs.Same; same != manyEntries {
-				t.Errorf("got %d configs as in Badger; want %d", same, manyEntries)
+				t.Errorf("got %d identical configs; want %d", same, manyEntries)
 			}
 		})
 	}

@@ -61,7 +61,7 @@ func TestMigrate_keeps_the_TTL_of_entries(t *testing.T) {
 	} {
 		got := server.TTL(defaultNamespace + ":" + key)
 		if got > want || got < want-time.Minute {
-			t.Errorf("%s lives for %v; want %v", key, got, want)
+			t.Errorf("%s has TTL %v; want %v", key, got, want)
 		}
 	}
 }

@@ -15,12 +15,12 @@ import (
 )
 
 const (
-	// batchEntries and batchBytes bound the entries written in one round trip.
+	// batchEntries and batchBytes limit the entries written in one round trip.
 	batchEntries = 256
 	batchBytes   = 1 << 20
 	// writers is how many batches are written at a time.
 	writers = 4
-	// metadataPrefix begins the keys of metadata. All other keys are task execution ids.
+	// metadataPrefix starts metadata keys. All other keys are task execution ids.
 	metadataPrefix = "metadata:"
 )
 
@@ -35,7 +35,7 @@ type migration struct {
 	report     *report
 }
 
-// run copies all entries of a source. After an error, entries that were written stay.
+// run copies all entries of a source. After an error, entries that were already written are kept.
 func (m *migration) run(ctx context.Context, s *source) error {
 	group, ctx := errgroup.WithContext(ctx)
 	batches := make(chan []entry)
@@ -146,7 +146,7 @@ func (m *migration) writeAndCompareConfigs(ctx context.Context, entries []rediss
 	return nil
 }
 
-// writeConfigs adds the configs that Redis does not have, and treats the others as --on-conflict says.
+// writeConfigs adds the configs that Redis does not have, and handles the others according to --on-conflict.
 func (m *migration) writeConfigs(ctx context.Context, entries []redisstate.Entry) error {
 	added, err := m.store.Add(ctx, entries...)
 	if err != nil {
@@ -232,7 +232,7 @@ func (m *migration) writeAndCompareMetadata(ctx context.Context, name string, da
 	return nil
 }
 
-// writeMetadata adds metadata that Redis does not have, and else does what --on-conflict says.
+// writeMetadata adds metadata that Redis does not have, and otherwise follows --on-conflict.
 func (m *migration) writeMetadata(ctx context.Context, name string, data []byte, ttl time.Duration) error {
 	added, err := m.store.AddMetadata(ctx, name, data, ttl)
 	if err != nil {
@@ -268,7 +268,7 @@ func (m *migration) compareMetadata(ctx context.Context, name string, data []byt
 	return nil
 }
 
-// ttlOf returns the time to live that an entry gets in Redis.
+// ttlOf returns the TTL that an entry gets in Redis.
 func (m *migration) ttlOf(e entry) time.Duration {
 	if e.expires.IsZero() {
 		return m.ttl
@@ -276,7 +276,7 @@ func (m *migration) ttlOf(e entry) time.Duration {
 	return time.Until(e.expires).Truncate(time.Millisecond)
 }
 
-// checkSize refuses what the store would refuse, so that a dry run finds it too.
+// checkSize rejects what the store would reject, so that a dry run finds it too.
 func (m *migration) checkSize(size int) error {
 	if size > m.maxBytes {
 		return fmt.Errorf("%w: %d bytes; raise REDIS_MAX_CONFIG_BYTES (%d) here and for the workers", redisstate.ErrTooLarge, size, m.maxBytes)
@@ -284,7 +284,7 @@ func (m *migration) checkSize(size int) error {
 	return nil
 }
 
-// isInvalid reports whether err is about an entry, which the migration then leaves out, and not about Redis.
+// isInvalid reports whether err is about an entry, which the migration then rejects, rather than about Redis.
 func isInvalid(err error) bool {
 	return errors.Is(err, redisstate.ErrInvalidValue) || errors.Is(err, redisstate.ErrInvalidKey) || errors.Is(err, redisstate.ErrTooLarge)
 }

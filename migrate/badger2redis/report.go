@@ -16,8 +16,8 @@ import (
 // counts are the results for the entries of one kind.
 type counts struct {
 	Copied      int `json:"copied"`
-	Skipped     int `json:"skipped"`     // Redis had them already, and they stay unchanged
-	Overwritten int `json:"overwritten"` // Redis had them already
+	Skipped     int `json:"skipped"`     // already in Redis, left unchanged
+	Overwritten int `json:"overwritten"` // already in Redis, replaced
 
 	// These count how Redis compares with Badger: after the copy with --verify, and instead of it in a dry run.
 	Same      int `json:"same"`
@@ -68,16 +68,16 @@ type report struct {
 	Seconds    float64     `json:"seconds"`
 	Memory     int64       `json:"peak_memory_bytes"` // 0 if unknown
 
-	began time.Time
-	mu    sync.Mutex               // guards the counts and rejections while the writers run
-	done  int                      // entries of both kinds
-	bar   *progressbar.ProgressBar // nil without a terminal
+	started time.Time
+	mu      sync.Mutex               // guards the counts and rejections while the writers run
+	done    int                      // entries of both kinds
+	bar     *progressbar.ProgressBar // nil without a terminal
 }
 
 // newReport returns a report that shows its progress if w is a terminal. total is the number of entries, or
 // unknownTotal.
 func newReport(w io.Writer, total int64) *report {
-	r := &report{Rejections: []rejection{}, began: time.Now()}
+	r := &report{Rejections: []rejection{}, started: time.Now()}
 	file, isFile := w.(*os.File)
 	if isFile && term.IsTerminal(int(file.Fd())) {
 		r.bar = progressbar.NewOptions64(total,
@@ -127,14 +127,14 @@ func (r *report) reject(key string, reason error) {
 
 // end records time and memory, and removes the progress bar.
 func (r *report) end() {
-	r.Seconds = time.Since(r.began).Seconds()
+	r.Seconds = time.Since(r.started).Seconds()
 	r.Memory = peakMemory()
 	if r.bar != nil {
 		_ = r.bar.Finish()
 	}
 }
 
-// needsAttention reports whether entries were left out, or Redis does not have them as it should.
+// needsAttention reports whether entries were rejected or failed verification.
 func (r *report) needsAttention(s settings) bool {
 	if r.Rejected > 0 {
 		return true
@@ -177,8 +177,7 @@ func (c *counts) write(w io.Writer, kind string, s settings) {
 	}
 }
 
-// peakMemory returns the greatest memory use of the process in bytes, or 0 if the system is
-// not Linux.
+// peakMemory returns the peak memory use of the process in bytes, or 0 if the system is not Linux.
 func peakMemory() int64 {
 	status, err := os.ReadFile("/proc/self/status")
 	if err != nil {

@@ -29,23 +29,22 @@ type source struct {
 	close   func() error
 }
 
-// unknownTotal makes the progress bar show no end.
+// unknownTotal makes the progress bar indeterminate.
 const unknownTotal = -1
 
-// openSource opens a directory, a backup file, or a backup on standard input if place is
-// "-".
-func openSource(place string, stdin io.Reader) (*source, error) {
-	if place == "-" {
+// openSource opens a directory, a backup file, or a backup on standard input if path is "-".
+func openSource(path string, stdin io.Reader) (*source, error) {
+	if path == "-" {
 		return openBackup(stdin)
 	}
-	info, err := os.Stat(place)
+	info, err := os.Stat(path)
 	if err != nil {
 		return nil, fmt.Errorf("open the old store: %w", err)
 	}
 	if info.IsDir() {
-		return openDirectory(place)
+		return openDirectory(path)
 	}
-	file, err := os.Open(place)
+	file, err := os.Open(path)
 	if err != nil {
 		return nil, fmt.Errorf("open the backup: %w", err)
 	}
@@ -84,21 +83,21 @@ func readOnlyOptions(path string) badger.Options {
 		WithLogger(nil).
 		WithMetricsEnabled(false).
 		WithBlockCacheSize(0).        // the migration reads each block once
-		WithCompression(options.None) // or Badger demands a cache; the manifest tells how each table is compressed
+		WithCompression(options.None) // or Badger demands a cache; the manifest records how each table is compressed
 }
 
-// verifyBlocks checks the checksums of all blocks before reading begins. Badger's iterator would
-// skip a damaged block, and so return entries that this block deletes or replaces.
+// verifyBlocks checks the checksums of all blocks before reading starts. Badger's iterator would
+// skip a damaged block, and so return entries that this block deletes or repaths.
 func verifyBlocks(db *badger.DB) (err error) {
 	defer func() {
-		if p := recover(); p != nil { // Badger panics at a block that it cannot decompress
+		if p := recover(); p != nil { // Badger panics on a block that it cannot decompress
 			err = fmt.Errorf("a block is unreadable: %v", p)
 		}
 	}()
 	return db.VerifyChecksum()
 }
 
-// openError adds the remedy to an error of opening a store.
+// openError adds the remedy to an error from opening a store.
 func openError(path string, err error) error {
 	text := err.Error() // Badger does not wrap these errors
 	switch {
@@ -112,7 +111,7 @@ func openError(path string, err error) error {
 	return fmt.Errorf("open %s: %w", path, err)
 }
 
-// entriesOf returns the newest version of each key that was neither deleted nor has expired.
+// entriesOf returns the newest version of each key that is neither deleted nor expired.
 func entriesOf(db *badger.DB) iter.Seq2[entry, error] {
 	return func(yield func(entry, error) bool) {
 		err := db.View(func(txn *badger.Txn) error {

@@ -10,9 +10,9 @@ import (
 	"github.com/dgraph-io/badger/v4/table"
 )
 
-// checkTables checks that Badger's manifest lists all tables, and that none was cut off.
-// Badger would remove tables that are not listed, even from a store opened for reading
-// only, and would crash at one that was cut off.
+// checkTables checks that Badger's manifest lists all tables, and that none is truncated. Badger
+// would remove tables that are not listed, even from a store opened for reading only, and would
+// crash on a truncated one.
 func checkTables(dir string) error {
 	manifest, err := readManifest(filepath.Join(dir, badger.ManifestFilename))
 	if err != nil {
@@ -47,10 +47,10 @@ func readManifest(path string) (*badger.Manifest, error) {
 	const externalMagic = 0 // Badger's default, which Compozy keeps
 	manifest, validBytes, err := badger.ReplayManifestFile(file, externalMagic, badger.DefaultOptions(""))
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w", cutOff(path), err)
+		return nil, fmt.Errorf("%w: %w", truncatedError(path), err)
 	}
 	if validBytes != info.Size() {
-		return nil, cutOff(path)
+		return nil, truncatedError(path)
 	}
 	return &manifest, nil
 }
@@ -68,7 +68,7 @@ func checkTable(path string, manifest *badger.Manifest) error {
 	}
 	defer func() { _ = file.Close() }()
 	if !hasIndex(file) {
-		return cutOff(path)
+		return truncatedError(path)
 	}
 	return nil
 }
@@ -88,7 +88,7 @@ func hasIndex(table *os.File) bool {
 	return ok
 }
 
-// startOfPart returns where a part of a table starts whose length is in the 4 bytes before end.
+// startOfPart returns the offset of the table section whose length is stored in the 4 bytes before end.
 func startOfPart(table *os.File, end int64) (start int64, ok bool) {
 	var length [4]byte
 	lengthStart := end - int64(len(length))
@@ -99,6 +99,6 @@ func startOfPart(table *os.File, end int64) (start int64, ok bool) {
 	return start, start >= 0
 }
 
-func cutOff(path string) error {
+func truncatedError(path string) error {
 	return fmt.Errorf("%s is damaged or truncated; restore the directory from a copy", path)
 }

@@ -20,12 +20,11 @@ type Store interface {
 
 // ConfigStoreBackend is an empty store for one test.
 type ConfigStoreBackend struct {
-	// Open returns another store on the same configs, as another process would have it: without
-	// memory shared with earlier stores. It closes the store at the end of the test. The suite
-	// sets a TTL and a size limit in the options; the backend adds others, such as namespace and
-	// telemetry.
+	// Open returns another store on the same configs, like that of another process: it shares no
+	// memory with earlier stores. It closes the store at the end of the test. The suite sets a TTL
+	// and a size limit in the options; the backend adds others, such as namespace and telemetry.
 	Open func(tb testing.TB, opts redisstate.Options) Store
-	// Pass makes the stored values older by d.
+	// Pass ages the stored values by d.
 	Pass func(tb testing.TB, d time.Duration)
 	// Flush deletes all stored values.
 	Flush func(tb testing.TB)
@@ -48,28 +47,27 @@ var configStoreCases = []testCase[ConfigStoreBackend]{
 	{"writes nothing when an entry is invalid", writesAllOrNothing},
 	{"changes nothing when a key is invalid", rejectsInvalidKeys},
 
-	{"expires each content after its time to live", expires},
-	{"extends the time to live of configs that are saved or read", extendsByUse},
+	{"expires each content after its TTL", expires},
+	{"extends the TTL of configs that are saved or read", extendsByUse},
 	{"extends and deletes all configs of a workflow", extendsAndDeletesWorkflow},
-	{"keeps metadata apart from configs, until its time to live ends", keepsMetadata},
+	{"keeps metadata separate from configs until its TTL expires", keepsMetadata},
 	{"regenerates missing configs from its source, but only the referenced content", regenerates},
 }
 
-// ConfigStore tests that the stores of a backend keep the contract of redisstate.ConfigStore:
-// references that always return the same content, no partial writes of invalid input, times to
-// live and their extension, listings, metadata, regeneration, typed errors. It calls open once for
-// each test; the tests run in parallel. It logs how many cases passed and returns the count, see
-// Tally.
+// ConfigStore tests that the stores of a backend satisfy the contract of redisstate.ConfigStore:
+// references that always return the same content, no partial writes of invalid input, TTLs and
+// their extension, listings, metadata, regeneration, typed errors. It calls open once for each
+// test; the tests run in parallel. It logs how many cases passed and returns the count; see Tally.
 //
-// It does not test outages of Redis.
+// It does not test Redis outages.
 func ConfigStore(t *testing.T, open func(tb testing.TB) ConfigStoreBackend) *Tally {
 	t.Helper()
 	return run(t, "ConfigStore", configStoreCases, open)
 }
 
-// ConfigStoreOnRedis is the backend of redisstate.Store on a Redis. connect returns a client for
-// another process, which may be the same client again, and closes it after the test. The servers
-// may have other data.
+// ConfigStoreOnRedis returns a backend that runs redisstate.Store on Redis. connect returns a
+// client for another process, which may be the same client again, and closes it after the test. The
+// servers may have other data.
 func ConfigStoreOnRedis(tb testing.TB, connect func(tb testing.TB) redis.UniversalClient) ConfigStoreBackend {
 	tb.Helper()
 	keys := newRedisKeys(connect(tb))

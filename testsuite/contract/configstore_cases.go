@@ -16,7 +16,7 @@ import (
 // currentA is the key of whatever content the config "a" has now.
 var currentA = redisstate.ID("a")
 
-// defaultTTL leaves the time to live to the store, or to the config.
+// defaultTTL selects the TTL of the store or of the config.
 const defaultTTL = 0
 
 func keepsContent(tb testing.TB, b ConfigStoreBackend) {
@@ -80,7 +80,8 @@ func keepsContentUnderWriters(tb testing.TB, b ConfigStoreBackend) {
 	}
 }
 
-// writeAndReadBack saves a version of the config "a". It returns an error if its key then gives other content.
+// writeAndReadBack saves a version of the config "a". It returns an error if its key then returns
+// different content.
 func writeAndReadBack(ctx context.Context, writer, reader Store, v version) (redisstate.Key, error) {
 	refs, err := writer.Set(ctx, redisstate.Entry{ID: "a", Workflow: testWorkflow, Value: v.content()})
 	if err != nil {
@@ -238,7 +239,7 @@ func rejectsInvalidKeys(tb testing.TB, b ConfigStoreBackend) {
 func expires(tb testing.TB, b ConfigStoreBackend) {
 	s := b.open(tb)
 	old := s.set(redisstate.Entry{ID: "a", Workflow: testWorkflow, Value: v1.content(), TTL: 4 * shortTTL})
-	current := s.save("a", v2) // with the store's time to live
+	current := s.save("a", v2) // with the store's TTL
 	s.wantTTL(4*shortTTL, old)
 	s.wantTTL(shortTTL, current, currentA)
 
@@ -252,7 +253,7 @@ func expires(tb testing.TB, b ConfigStoreBackend) {
 	b.open(tb).wantMissing(old)
 }
 
-// The config's own time to live counts, not the reader's.
+// The config's own TTL applies, not the reader's.
 func extendsByUse(tb testing.TB, b ConfigStoreBackend) {
 	s := b.open(tb)
 	saved := s.save("saved", v1)
@@ -263,7 +264,7 @@ func extendsByUse(tb testing.TB, b ConfigStoreBackend) {
 	s.save("saved", v1)
 	reader := b.openWith(tb, redisstate.Options{TTL: 8 * shortTTL})
 	reader.wantConfig(read, v1)
-	await(tb, "a read to extend the TTL", func() bool {
+	eventually(tb, "a read to extend the TTL", func() bool {
 		left, err := s.TTL(tb.Context(), read)
 		return err == nil && left > shortTTL/2
 	})

@@ -23,7 +23,7 @@ func (b ConfigStoreBackend) open(tb testing.TB) testStore {
 	return b.openWith(tb, redisstate.Options{TTL: shortTTL, FixedTTL: true})
 }
 
-// openWithoutMemory opens a store that answers no read from memory.
+// openWithoutMemory opens a store that serves no read from memory.
 func (b ConfigStoreBackend) openWithoutMemory(tb testing.TB) testStore {
 	tb.Helper()
 	return b.openWith(tb, redisstate.Options{NearCacheBytes: -1})
@@ -151,13 +151,13 @@ func (s testStore) wantIDs(scope redisstate.Scope, want ...string) {
 	wantEqual(s.tb, fmt.Sprintf("count of %+v", scope), count, len(want))
 }
 
-// wantTTL fails the test unless the configs have about this time to live left.
+// wantTTL fails the test unless the configs have about this TTL left.
 func (s testStore) wantTTL(want time.Duration, keys ...redisstate.Key) {
 	s.tb.Helper()
 	for _, key := range keys {
 		got, err := s.TTL(s.tb.Context(), key)
 		if err != nil || got > want || got < want-clockTolerance {
-			s.tb.Fatalf("%v: got the time to live %v, %v; want %v", key, got, err, want)
+			s.tb.Fatalf("%v: got TTL %v, %v; want %v", key, got, err, want)
 		}
 	}
 }

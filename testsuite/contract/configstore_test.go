@@ -109,7 +109,7 @@ func TestConfigStore_rejects_stores_with_a_fault(t *testing.T) {
 		"reads current content by id and overwritten content by digest": func(s Store) Store { return returnsCurrent{s} },
 		"keeps each digest's content while many write the same id":      func(s Store) Store { return losesOverwritten{s} },
 		"writes nothing when an entry is invalid":                       func(s Store) Store { return writesHalf{s} },
-		"expires each content after its time to live":                   func(s Store) Store { return ignoresTTL{s} },
+		"expires each content after its TTL":                            func(s Store) Store { return ignoresTTL{s} },
 		"deletes current content by id and any content by digest":       func(s Store) Store { return ignoresDigest{s} },
 	} {
 		t.Run(caseName, func(t *testing.T) {

@@ -16,7 +16,7 @@ type CountersBackend struct {
 	// Open returns another Counters on the same numbers, like that of another process, and closes
 	// it at the end of the test.
 	Open func(tb testing.TB) *redisstate.Counters
-	// Pass makes the stored values older by d.
+	// Pass ages the stored values by d.
 	Pass func(tb testing.TB, d time.Duration)
 	// Flush deletes all stored values.
 	Flush func(tb testing.TB)
@@ -31,8 +31,8 @@ var counterCases = []testCase[CountersBackend]{
 }
 
 // Counters tests that the counters of a backend keep the promises of redisstate.Counters. It calls
-// open once for each test; the tests run in parallel. It logs how many cases passed and returns
-// the count, see Tally.
+// open once for each test; the tests run in parallel. It logs how many cases passed and returns the
+// count; see Tally.
 //
 // It does not test lost replies.
 func Counters(t *testing.T, open func(tb testing.TB) CountersBackend) *Tally {
@@ -40,9 +40,9 @@ func Counters(t *testing.T, open func(tb testing.TB) CountersBackend) *Tally {
 	return run(t, "Counters", counterCases, open)
 }
 
-// CountersOnRedis is the backend of redisstate.Counters on a Redis. connect returns a client for
-// another process, which may be the same client again, and closes it after the test. The servers
-// may have other data.
+// CountersOnRedis returns a backend that runs redisstate.Counters on Redis. connect returns a
+// client for another process, which may be the same client again, and closes it after the test. The
+// servers may have other data.
 func CountersOnRedis(tb testing.TB, connect func(tb testing.TB) redis.UniversalClient) CountersBackend {
 	tb.Helper()
 	keys := newRedisKeys(connect(tb))

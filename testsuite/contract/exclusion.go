@@ -5,8 +5,8 @@ import (
 	"sync"
 )
 
-// Exclusion checks that only one holder at a time is in a critical section, and that fences rise.
-// The zero value is ready to use. It is safe for concurrent use.
+// Exclusion checks that only one holder at a time is in a critical section, and that fencing tokens
+// increase. The zero value is ready to use. It is safe for concurrent use.
 type Exclusion struct {
 	mu     sync.Mutex
 	inside int // holders in the critical section
@@ -15,14 +15,14 @@ type Exclusion struct {
 	err    error
 }
 
-// Enter records that a holder with the given fence begins its critical section.
+// Enter records that a holder with the given fencing token enters its critical section.
 func (e *Exclusion) Enter(fence uint64) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.visits++
 	e.inside++
 	switch {
-	case e.err != nil: // the first error stays
+	case e.err != nil: // keep the first error
 	case e.inside > 1:
 		e.err = fmt.Errorf("visit %d, with fencing token %d: %d holders at the same time", e.visits, fence, e.inside)
 	case fence <= e.fence:
@@ -31,7 +31,7 @@ func (e *Exclusion) Enter(fence uint64) {
 	e.fence = max(e.fence, fence)
 }
 
-// Leave records the end of the critical section that Enter began.
+// Leave records the end of the critical section that Enter started.
 func (e *Exclusion) Leave() {
 	e.mu.Lock()
 	defer e.mu.Unlock()

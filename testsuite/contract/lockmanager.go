@@ -18,10 +18,9 @@ type LockManagerBackend struct {
 	// manager at the end of the test. The suite sets a TTL and a renewal interval in the options;
 	// the backend adds others, such as namespace and telemetry.
 	Open func(tb testing.TB, opts locking.Options) locking.LockManager
-	// Flush deletes all data, as FLUSHALL does. If it is nil, the suite leaves out the tests that
-	// need it.
+	// Flush deletes all data, as FLUSHALL does. If it is nil, the suite omits the tests that need it.
 	Flush func(tb testing.TB)
-	// MayMissFollowers says that Lease.Follows may be false although there was no grant in
+	// MayMissFollowers means that Lease.Follows may be false although there was no grant in
 	// between. That can happen with several masters, if one lags behind.
 	MayMissFollowers bool
 }
@@ -35,25 +34,25 @@ var lockManagerCases = []testCase[LockManagerBackend]{
 	{"returns ErrNotAcquired when the wait times out", rejectsAfterWaitTimeout},
 	{"grants released locks to waiters, in order within a manager", servesWaiters},
 	{"reports whether another grant came in between", reportsWhetherGrantFollows},
-	{"renews a lock until its release, which ends the contexts of its lease", renewsUntilRelease},
+	{"renews a lock until its release, which cancels the contexts of its lease", renewsUntilRelease},
 	{"ends a lease whose lock was deleted", endsWhenLockIsDeleted},
-	{"has one holder at a time, whose fence is higher than that of the last", excludesOthers},
-	{"grants as many leases of a limit as it has places", limitsLeases},
+	{"has one holder at a time, whose fencing token is higher than the previous one", excludesOthers},
+	{"grants as many leases of a limit as it has permits", limitsLeases},
 }
 
-// LockManager tests that the managers of a backend keep the contract of locking.LockManager: one
-// holder at a time, waits with a limit and in order, fences that rise, leases that end with a
+// LockManager tests that the managers of a backend satisfy the contract of locking.LockManager: one
+// holder at a time, ordered waits with a timeout, increasing fencing tokens, leases that end with a
 // cause. It calls open once for each test; the tests run in parallel.
 //
-// It does not test faults of servers and networks.
+// It does not test server or network failures.
 func LockManager(t *testing.T, open func(tb testing.TB) LockManagerBackend) {
 	t.Helper()
 	run(t, "LockManager", lockManagerCases, open)
 }
 
-// LockManagerOnRedis is the backend of locking.Manager on a Redis. connect returns a client for
-// another process, which may be the same client again, and closes it after the test. The servers
-// may have other data.
+// LockManagerOnRedis returns a backend that runs locking.Manager on Redis. connect returns a client
+// for another process, which may be the same client again, and closes it after the test. The
+// servers may have other data.
 func LockManagerOnRedis(tb testing.TB, connect func(tb testing.TB) redis.UniversalClient) LockManagerBackend {
 	tb.Helper()
 	keys := newRedisKeys(connect(tb))

@@ -33,7 +33,7 @@ func rejectsAfterWaitTimeout(tb testing.TB, b LockManagerBackend) {
 	const wait = 150 * time.Millisecond
 	one, other := b.open(tb), b.open(tb)
 	lease := one.acquire("r")
-	one.wantRefused()
+	one.wantNotAcquired()
 
 	start := time.Now()
 	_, err := other.Acquire(tb.Context(), "r", locking.WithWait(wait))
@@ -75,7 +75,7 @@ func servesWaiters(tb testing.TB, b LockManagerBackend) {
 func reportsWhetherGrantFollows(tb testing.TB, b LockManagerBackend) {
 	one, other := b.open(tb), b.open(tb)
 	first := one.acquire("r")
-	other.wantRefused()
+	other.wantNotAcquired()
 	release(tb, first)
 	second := one.acquire("r")
 	if !second.Follows(first) && !b.MayMissFollowers {
@@ -96,13 +96,13 @@ func renewsUntilRelease(tb testing.TB, b LockManagerBackend) {
 	ctx, cancel := context.WithCancel(tb.Context())
 	first, err := one.Acquire(ctx, "r")
 	must(tb, err)
-	cancel() // ends neither the lease nor its renewals
+	cancel() // cancels neither the lease nor its renewals
 	bound, unbind := first.Bind(tb.Context())
 	defer unbind()
 
 	last := first.Deadline()
-	await(tb, "the lease to be renewed", func() bool { return first.Deadline().After(last) })
-	other.wantRefused()
+	eventually(tb, "the lease to be renewed", func() bool { return first.Deadline().After(last) })
+	other.wantNotAcquired()
 	must(tb, errors.Join(first.Err(), bound.Err()))
 
 	must(tb, first.Release(ctx))
@@ -115,7 +115,7 @@ func renewsUntilRelease(tb testing.TB, b LockManagerBackend) {
 
 	second := other.acquire("r", noWait)
 	release(tb, first) // must not release the second lock
-	one.wantRefused()
+	one.wantNotAcquired()
 	release(tb, second)
 }
 
@@ -141,7 +141,7 @@ func limitsLeases(tb testing.TB, b LockManagerBackend) {
 	one, other := b.open(tb), b.open(tb)
 	limit := locking.WithPlaces(2)
 	first, second := one.acquire("r", limit), other.acquire("r", limit)
-	one.wantRefused(limit)
+	one.wantNotAcquired(limit)
 	release(tb, one.acquire("r", noWait)) // the lock of that name is free
 
 	release(tb, second)
@@ -156,8 +156,9 @@ func excludesOthers(tb testing.TB, b LockManagerBackend) {
 	must(tb, runContenders(tb.Context(), open))
 }
 
-// runContenders lets several goroutines on each of several managers lock the same resource again and again. It
-// returns an error if the lock had two holders at a time, or if a fence did not rise.
+// runContenders lets several goroutines on each of several managers lock the same resource again
+// and again. It returns an error if the lock had two holders at a time, or if a fencing token did
+// not increase.
 func runContenders(ctx context.Context, open func() locking.LockManager) error {
 	const managers, contendersPerManager, rounds = 4, 4, 10
 	var section Exclusion

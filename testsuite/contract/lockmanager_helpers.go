@@ -30,8 +30,8 @@ func (l testLocker) acquire(resource string, opts ...locking.Option) *locking.Le
 	return lease
 }
 
-// wantRefused fails the test unless somebody holds the lock "r", or all places of the limit "r".
-func (l testLocker) wantRefused(opts ...locking.Option) {
+// wantNotAcquired fails the test unless somebody holds the lock "r", or all permits of the limit "r".
+func (l testLocker) wantNotAcquired(opts ...locking.Option) {
 	l.tb.Helper()
 	_, err := l.Acquire(l.tb.Context(), "r", append(opts, noWait)...)
 	wantErr(l.tb, "acquire", err, locking.ErrNotAcquired)
@@ -42,8 +42,8 @@ func release(tb testing.TB, lease *locking.Lease) {
 	must(tb, lease.Release(context.Background()))
 }
 
-// startWaiter calls Acquire in the background, and returns when that call waits or has ended. The waiter calls
-// granted while it has the lease, and then releases it and sends its result.
+// startWaiter calls Acquire in the background, and returns when that call waits or has ended. The
+// waiter calls granted while it holds the lease, and then releases it and sends its result.
 func (l testLocker) startWaiter(resource string, granted func()) (result <-chan error) {
 	waiting := make(chan struct{})
 	signalWaiting := sync.OnceFunc(func() { close(waiting) })

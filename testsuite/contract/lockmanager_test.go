@@ -38,7 +38,7 @@ func TestExclusion_rejects_a_lock_with_several_holders(t *testing.T) {
 	err := runContenders(t.Context(), func() locking.LockManager {
 		return sharedLocker{backend.Open(t, shortLeases), &callers}
 	})
-	if err == nil { // the fences of different resources may not rise either
+	if err == nil { // the fencing tokens of different resources need not increase either
 		t.Fatal("the suite accepts a lock with several holders")
 	}
 	var section Exclusion
@@ -49,7 +49,7 @@ func TestExclusion_rejects_a_lock_with_several_holders(t *testing.T) {
 	}
 }
 
-func TestExclusion_rejects_fences_that_do_not_rise(t *testing.T) {
+func TestExclusion_rejects_fencing_tokens_that_do_not_increase(t *testing.T) {
 	t.Parallel()
 	for name, fences := range map[string][]uint64{"repeated": {1, 2, 2}, "falling": {7, 8, 5}} {
 		var section Exclusion

@@ -41,25 +41,25 @@ type PubSubBackend struct {
 
 var pubSubCases = []testCase[PubSubBackend]{
 	{"delivers all events in one order, also those before a close", deliversInOrder},
-	{"begins with a snapshot of the tasks, without late events", beginsWithSnapshot},
+	{"starts with a snapshot of the tasks, without late events", startsWithSnapshot},
 	{"delivers every event between the snapshot and live events", missesNothing},
 	{"replays the log from its start and from a known event, and reports a gap if it was trimmed", replaysLog},
 	{"reports a gap if the log was lost, for example by a flush", reportsLostLog},
 	{"distinguishes workflow ids with any characters", keepsWorkflowsApart},
 }
 
-// PubSub tests that a pair of notifier's Publisher and Subscriber keeps its contract: order, no
+// PubSub tests that a pair of notifier's Publisher and Subscriber satisfies its contract: order, no
 // duplicates, snapshot, replay, reported gaps. It calls open once for each test; the tests run in
 // parallel.
 //
-// It does not test faults of servers and networks.
+// It does not test server or network failures.
 func PubSub(t *testing.T, open func(tb testing.TB) PubSubBackend) {
 	t.Helper()
 	run(t, "PubSub", pubSubCases, open)
 }
 
-// PubSubOnRedis is the backend of package notifier on a Redis. sharded selects sharded channels,
-// which need a Cluster. The servers may have other data.
+// PubSubOnRedis returns a backend that runs package notifier on Redis. sharded selects sharded
+// channels, which need a Cluster. The servers may have other data.
 func PubSubOnRedis(tb testing.TB, client redis.UniversalClient, sharded bool) PubSubBackend {
 	tb.Helper()
 	keys := newRedisKeys(client)

@@ -42,7 +42,7 @@ func deliversInOrder(tb testing.TB, b PubSubBackend) {
 	}
 }
 
-// closeAndWantClosed closes a publisher twice, and fails the test unless it then refuses events.
+// closeAndWantClosed closes a publisher twice, and fails the test unless it then rejects events.
 func closeAndWantClosed(tb testing.TB, p PubSubPublisher) {
 	tb.Helper()
 	for range 2 {
@@ -56,15 +56,15 @@ func closeAndWantClosed(tb testing.TB, p PubSubPublisher) {
 	}
 }
 
-func beginsWithSnapshot(tb testing.TB, b PubSubBackend) {
+func startsWithSnapshot(tb testing.TB, b PubSubBackend) {
 	p := b.open(tb, shortLog)
 	timedOut := taskEvent("over", 0, notifier.StatusTimedOut)
 	timedOut.Final = true
 	for _, ev := range []notifier.Event{
 		taskEvent("late", 1, notifier.StatusRunning),
-		taskEvent("late", 0, notifier.StatusPending), // arrives after its attempt began
+		taskEvent("late", 0, notifier.StatusPending), // arrives after its attempt started
 		taskEvent("zombie", 2, notifier.StatusRunning),
-		taskEvent("zombie", 1, notifier.StatusSuccess), // is of an earlier attempt
+		taskEvent("zombie", 1, notifier.StatusSuccess), // belongs to an earlier attempt
 		timedOut,
 		taskEvent("over", 3, notifier.StatusSuccess), // arrives after the final event
 		{WorkflowID: "wf", RunID: "run-1", Status: notifier.StatusRunning},

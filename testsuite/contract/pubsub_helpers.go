@@ -108,8 +108,9 @@ func (s subscription) receive(n int) []notifier.Event {
 	return events
 }
 
-// mayFollow reports whether a subscription may deliver next after previous. Except around a gap, ids rise
-// within one epoch. In a snapshot, a status that the log no longer has comes without an id.
+// mayFollow reports whether a subscription may deliver next after previous. Except around a gap,
+// ids increase within one epoch. In a snapshot, a status that the log no longer has comes without
+// an id.
 func mayFollow(previous, next notifier.Event) bool {
 	if previous.Kind == notifier.KindGap || next.Kind == notifier.KindGap {
 		return true

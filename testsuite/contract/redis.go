@@ -54,7 +54,7 @@ func (r redisKeys) forEachKey(tb testing.TB, do func(ctx context.Context, key st
 	must(tb, err)
 }
 
-// pass subtracts d from the time to live of all keys, so that no test has to wait.
+// pass subtracts d from the TTL of all keys, so that no test has to wait.
 func (r redisKeys) pass(tb testing.TB, d time.Duration) {
 	tb.Helper()
 	r.forEachKey(tb, func(ctx context.Context, key string) error {
@@ -62,7 +62,7 @@ func (r redisKeys) pass(tb testing.TB, d time.Duration) {
 		switch {
 		case err != nil:
 			return err
-		case left == -1: // the reply for a key without a time to live
+		case left == -1: // the reply for a key without a TTL
 			tb.Errorf("the key %s never expires", key)
 			return nil
 		case left <= d:

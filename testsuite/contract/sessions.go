@@ -18,7 +18,7 @@ type SessionsBackend struct {
 	// Open returns another Sessions on the same values, like that of another process, and closes
 	// it at the end of the test. The suite sets a TTL in the options.
 	Open func(tb testing.TB, opts redisstate.Options) *redisstate.Sessions
-	// Pass makes the stored values older by d.
+	// Pass ages the stored values by d.
 	Pass func(tb testing.TB, d time.Duration)
 	// Flush deletes all stored values.
 	Flush func(tb testing.TB)
@@ -31,22 +31,22 @@ type SessionsBackend struct {
 
 var sessionCases = []testCase[SessionsBackend]{
 	{"keeps values of any name for all processes, until they are deleted", sessionKeepsValues},
-	{"expires after its time to live, which each use extends and none shortens", sessionExpires},
+	{"expires after its TTL, which each use extends and none shortens", sessionExpires},
 }
 
 // Sessions tests that the sessions of a backend keep the promises of redisstate.Sessions. It calls
-// open once for each test; the tests run in parallel. It logs how many cases passed and returns
-// the count, see Tally.
+// open once for each test; the tests run in parallel. It logs how many cases passed and returns the
+// count; see Tally.
 //
-// It does not test outages of Redis.
+// It does not test Redis outages.
 func Sessions(t *testing.T, open func(tb testing.TB) SessionsBackend) *Tally {
 	t.Helper()
 	return run(t, "Sessions", sessionCases, open)
 }
 
-// SessionsOnRedis is the backend of redisstate.Sessions on a Redis. connect returns a client for
-// another process, which may be the same client again, and closes it after the test. The servers
-// may have other data.
+// SessionsOnRedis returns a backend that runs redisstate.Sessions on Redis. connect returns a
+// client for another process, which may be the same client again, and closes it after the test. The
+// servers may have other data.
 func SessionsOnRedis(tb testing.TB, connect func(tb testing.TB) redis.UniversalClient) SessionsBackend {
 	tb.Helper()
 	keys := newRedisKeys(connect(tb))
@@ -109,7 +109,7 @@ func sessionKeepsValues(tb testing.TB, b SessionsBackend) {
 
 	same.wantAll(nil)
 	must(tb, s.Set(ctx, "a", -1))
-	for range 2 { // callers repeat writes whose reply was lost
+	for range 2 { // callers retry writes whose reply was lost
 		must(tb, s.SetMany(ctx, values))
 		same.wantAll(values)
 	}
@@ -150,7 +150,7 @@ func sessionExpires(tb testing.TB, b SessionsBackend) {
 
 	longLived := b.open(tb, "e", 8*shortTTL)
 	must(tb, longLived.Set(ctx, "a", 1))
-	must(tb, s.Set(ctx, "b", 2)) // a shorter time to live does not shorten it
+	must(tb, s.Set(ctx, "b", 2)) // a shorter TTL does not shorten it
 	b.Pass(tb, 7*shortTTL)
 	s.wantAll(map[string]any{"a": 1, "b": 2})
 }

@@ -34,9 +34,9 @@ func run[B any](t *testing.T, suite string, all []testCase[B], open func(tb test
 const testTimeout = 30 * time.Second
 
 const (
-	// shortTTL is the time to live of configs and sessions in the suites.
+	// shortTTL is the TTL of configs and sessions in the suites.
 	shortTTL = time.Hour
-	// clockTolerance is how much real time a case may take without affecting its checks of times to live.
+	// clockTolerance is how much real time a case may take without affecting its TTL checks.
 	clockTolerance = time.Minute
 )
 
@@ -67,8 +67,8 @@ func must(tb testing.TB, err error) {
 // errOf returns the error of a call, without its result.
 func errOf[T any](_ T, err error) error { return err }
 
-// await calls done until it returns true. Use it for background work whose end nothing signals.
-func await(tb testing.TB, what string, done func() bool) {
+// eventually polls done until it returns true. Use it for background work that does not signal completion.
+func eventually(tb testing.TB, what string, done func() bool) {
 	tb.Helper()
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()

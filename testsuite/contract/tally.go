@@ -22,8 +22,8 @@ func (t *Tally) Suite() string { return t.suite }
 func (t *Tally) Cases() int { return t.cases }
 
 // Kept returns how many cases passed. Cases run in parallel after the suite's function has
-// returned, so the number is final only in cleanups of the test that the suite was given, or of
-// its parents.
+// returned, so the number is final only in cleanups of the test that the suite was given, or of its
+// parents.
 func (t *Tally) Kept() int { return int(t.passed.Load()) }
 
 // newTally returns a Tally that logs its count when t and its subtests have ended.

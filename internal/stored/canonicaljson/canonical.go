@@ -11,10 +11,10 @@ import (
 	"unicode/utf8"
 )
 
-// Of returns the canonical form of a JSON document. Members are sorted by the bytes of
-// their names, there is no white space, and strings have only necessary escapes. Numbers
-// stay as they are written, since no number type holds all of them. An object with the same
-// member twice is an error, because decoders disagree about its meaning.
+// Of returns the canonical form of a JSON document. Members are sorted by the bytes of their names,
+// there is no white space, and strings have only necessary escapes. Numbers are kept as written,
+// since no numeric type can hold all of them. An object with a duplicate key is an error, because
+// decoders disagree about its meaning.
 func Of(text []byte) ([]byte, error) {
 	if !utf8.Valid(text) {
 		return nil, errNotUTF8
@@ -26,8 +26,8 @@ func Of(text []byte) ([]byte, error) {
 	return rewrite(compact.Bytes())
 }
 
-// OfMarshalled is Of for a text from Marshal. It saves the check that this is JSON without white space.
-func OfMarshalled(text []byte) ([]byte, error) {
+// OfMarshaled is Of for a text from Marshal. It skips the check that this is JSON without white space.
+func OfMarshaled(text []byte) ([]byte, error) {
 	if !utf8.Valid(text) { // a MarshalJSON method may return any bytes in a string
 		return nil, errNotUTF8
 	}
@@ -44,8 +44,8 @@ func rewrite(compact []byte) ([]byte, error) {
 	return w.out, nil
 }
 
-// writer moves JSON from in to out, and brings it into canonical form on the way. in must be valid JSON
-// without white space. Each of the methods value, array, object, string and literal moves one such element.
+// writer moves JSON from in to out, canonicalizing it on the way. in must be valid JSON without
+// white space. Each of the methods value, array, object, string and literal moves one such element.
 type writer struct {
 	in, out []byte
 	sorted  []byte // buffer for the members of an object
@@ -143,7 +143,7 @@ func ascending(members []member) bool {
 	return true
 }
 
-// rearrange puts the members of an object into this order. They begin at out[first].
+// rearrange puts the members of an object into this order. They start at out[first].
 func (w *writer) rearrange(first int, members []member) {
 	if w.sorted == nil {
 		w.sorted = make([]byte, 0, cap(w.out))
@@ -166,10 +166,10 @@ func decoded(text []byte) []byte {
 	return []byte(content)
 }
 
-// string copies a string and brings its escapes into canonical form.
+// string copies a string and canonicalizes its escapes.
 func (w *writer) string() {
 	w.copy(len(`"`))
-	throughQuote := 0 // length of the input up to and with the next quote, which may be an escaped one
+	throughQuote := 0 // length of the input up to and including the next quote, which may be an escaped one
 	for {
 		if throughQuote <= 0 { // a new search after each escape would take quadratic time
 			throughQuote = bytes.IndexByte(w.in, '"') + 1
@@ -186,7 +186,7 @@ func (w *writer) string() {
 	}
 }
 
-// escape copies one escape, or writes its character if that needs none.
+// escape copies one escape, or writes its character if it needs no escaping.
 func (w *writer) escape() {
 	switch w.in[1] {
 	case 'u':

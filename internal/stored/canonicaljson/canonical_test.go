@@ -88,7 +88,7 @@ func TestCanonical_keeps_the_meaning(t *testing.T) {
 		if err := json.Indent(&indented, plain, "\t", "  "); err != nil {
 			t.Fatal(err)
 		}
-		a, errA := OfMarshalled(plain)
+		a, errA := OfMarshaled(plain)
 		b, errB := Of(indented.Bytes())
 		if errA != nil || errB != nil || !bytes.Equal(a, b) {
 			t.Fatalf("got %s, %v and %s, %v; want equal texts", a, errA, b, errB)

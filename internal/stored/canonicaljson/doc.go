@@ -1,4 +1,4 @@
-// Package canonicaljson brings JSON documents into a canonical form, so that equal documents
-// have equal digests. It also decodes JSON without losing digits of numbers, and detects
-// strings that encoding/json would change.
+// Package canonicaljson converts JSON documents to a canonical form, so that equal documents have
+// equal digests. It also decodes JSON without losing numeric precision, and detects strings that
+// encoding/json would change.
 package canonicaljson

@@ -14,30 +14,30 @@ import (
 	"github.com/compozy/temporal-redis/internal/excerpt"
 )
 
-// Refused explains why v has no JSON: place, Go type and remedy of the first part that
-// encoding/json refuses. It is empty if there is none.
-func Refused(v any) string { return check(refusal).firstFault(reflect.ValueOf(v), 0).String() }
+// Rejected explains why v cannot be marshaled: the path, Go type and remedy for the first part that
+// encoding/json rejects. It is empty if there is none.
+func Rejected(v any) string { return check(rejection).firstFault(reflect.ValueOf(v), 0).String() }
 
-// Lost does the same for a part of v that is missing in the JSON that encoding/json made without an
-// error: bytes of a string that are not UTF-8, or the text of an error.
-func Lost(v any, made []byte) string {
+// Lost does the same for a part of v that encoding/json silently dropped from its output: bytes of
+// a string that are not UTF-8, or the text of an error.
+func Lost(v any, output []byte) string {
 	// Most texts need no search. encoding/json writes U+FFFD as an escape only where it replaces invalid
 	// bytes, and it writes a struct without exported fields as {}.
-	if !bytes.Contains(made, []byte(`\ufffd`)) && !bytes.Contains(made, []byte(`{}`)) {
+	if !bytes.Contains(output, []byte(`\ufffd`)) && !bytes.Contains(output, []byte(`{}`)) {
 		return ""
 	}
 	return check(loss).firstFault(reflect.ValueOf(v), 0).String()
 }
 
 const (
-	maxFaultDepth = 1000 // bounds the search in values that contain themselves
-	maxPlace      = 200  // bytes of a place in a message
+	maxFaultDepth = 1000 // bounds the search in cyclic values
+	maxPath       = 200  // bytes of a path in a message
 	maxShownKey   = 40   // bytes of a map's key in it
 )
 
 // fault is what is wrong with a part of a value.
 type fault struct {
-	place  string // the way to the part, like ".tools[2].name"
+	path   string // to the part, like ".tools[2].name"
 	of     reflect.Type
 	reason string
 }
@@ -47,21 +47,22 @@ func (f *fault) String() string {
 	if f == nil {
 		return ""
 	}
-	place := cmp.Or(strings.TrimPrefix(f.place, "."), "the value")
-	return fmt.Sprintf("%s (%v) %s", excerpt.Of(place, maxPlace), f.of, f.reason)
+	path := cmp.Or(strings.TrimPrefix(f.path, "."), "the value")
+	return fmt.Sprintf("%s (%v) %s", excerpt.Of(path, maxPath), f.of, f.reason)
 }
 
-// behind puts a step before the place. So only the way to a fault is formatted, and most values have none.
-func (f *fault) behind(step string) *fault {
-	f.place = step + f.place
+// prepend adds a step to the front of the path. Building the path backward means that nothing is
+// formatted for values without a fault.
+func (f *fault) prepend(step string) *fault {
+	f.path = step + f.path
 	return f
 }
 
-// check returns why a value is faulty, or "". It does not look inside of the value.
+// check returns why a value is faulty, or "". It does not look inside the value.
 type check func(reflect.Value) (reason string)
 
-// firstFault checks v and everything that encoding/json writes for it, except inside of types that marshal
-// themselves. It returns nil if it finds no fault.
+// firstFault checks v and everything that encoding/json writes for it, except inside types that
+// marshal themselves. It returns nil if it finds no fault.
 func (c check) firstFault(v reflect.Value, depth int) *fault {
 	if !v.IsValid() {
 		return nil
@@ -96,19 +97,19 @@ func (c check) inFields(v reflect.Value, depth int) *fault {
 		}
 		if f := c.firstFault(value, depth); f != nil {
 			name, _, _ := strings.Cut(field.Tag.Get("json"), ",")
-			return f.behind("." + cmp.Or(name, field.Name))
+			return f.prepend("." + cmp.Or(name, field.Name))
 		}
 	}
 	return nil
 }
 
 func (c check) inElements(v reflect.Value, depth int) *fault {
-	if v.Type().Elem() == reflect.TypeFor[byte]() { // they may be a million, and all have a JSON form
+	if v.Type().Elem() == reflect.TypeFor[byte]() { // there may be millions, and all can be encoded
 		return nil
 	}
 	for i := range v.Len() {
 		if f := c.firstFault(v.Index(i), depth); f != nil {
-			return f.behind(fmt.Sprintf("[%d]", i))
+			return f.prepend(fmt.Sprintf("[%d]", i))
 		}
 	}
 	return nil
@@ -121,7 +122,7 @@ func (c check) inMembers(v reflect.Value, depth int) *fault {
 			f = c.firstFault(v.MapIndex(key), depth)
 		}
 		if f != nil {
-			return f.behind("." + shown(key))
+			return f.prepend("." + shown(key))
 		}
 	}
 	return nil
@@ -143,8 +144,8 @@ func textOf(key reflect.Value) string {
 
 func shown(key reflect.Value) string { return excerpt.Line(fmt.Sprint(key), maxShownKey) }
 
-// refusal says why encoding/json refuses v. It does not look at the children of v.
-func refusal(v reflect.Value) string {
+// rejection explains why encoding/json rejects v. It does not look at the children of v.
+func rejection(v reflect.Value) string {
 	switch v.Kind() {
 	case reflect.Float32, reflect.Float64:
 		if n := v.Float(); math.IsInf(n, 0) || math.IsNaN(n) {
@@ -184,7 +185,7 @@ func badKey(v reflect.Value) string {
 	return "has no JSON encoding; use a map[string]any"
 }
 
-// loss says what encoding/json leaves out of v. It does not look at the children of v.
+// loss explains what encoding/json drops from v. It does not look at the children of v.
 func loss(v reflect.Value) string {
 	if marshalsItself(v.Type()) {
 		return ""

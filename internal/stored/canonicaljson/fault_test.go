@@ -18,7 +18,7 @@ type node struct {
 	In     any
 }
 
-func TestRefused_names_place_type_and_remedy(t *testing.T) {
+func TestRejected_names_path_type_and_remedy(t *testing.T) {
 	t.Parallel()
 	type yamlMap = map[any]any
 	loop := &node{}
@@ -38,7 +38,7 @@ func TestRefused_names_place_type_and_remedy(t *testing.T) {
 		if _, err := json.Marshal(value); err == nil {
 			t.Errorf("%s: encoding/json marshals it", want)
 		}
-		if got := Refused(value); !strings.HasPrefix(got, want) {
+		if got := Rejected(value); !strings.HasPrefix(got, want) {
 			t.Errorf("got  %s\nwant %s", got, want)
 		}
 	}
@@ -51,7 +51,7 @@ func TestLost_finds_what_is_missing_in_the_JSON(t *testing.T) {
 	loop.Parent = loop
 	for name, test := range map[string]struct {
 		value any
-		want  string // begins the answer
+		want  string // a prefix of the result
 	}{
 		"a string":              {bad, "the value (string) is not valid UTF-8"},
 		"in a map":              {map[string]any{"a": []any{1, bad}}, "a[1] (string)"},

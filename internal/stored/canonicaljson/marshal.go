@@ -8,8 +8,8 @@ import (
 	"reflect"
 )
 
-// Marshal is json.Marshal, except that a protobuf message gets its own JSON if encoding/json could not
-// read it again.
+// Marshal is json.Marshal, except that a protobuf message is encoded with protojson if
+// encoding/json cannot round-trip it.
 func Marshal(v any) ([]byte, error) {
 	if m := messageOf(v); m != nil {
 		return marshalMessage(m)
@@ -18,8 +18,8 @@ func Marshal(v any) ([]byte, error) {
 }
 
 // Unmarshal is json.Unmarshal, with two exceptions. A number decoded into an interface (as in a
-// map[string]any) becomes a json.Number if a float64 would lose digits of it. And it reads
-// protobuf messages from their own JSON too.
+// map[string]any) becomes a json.Number if a float64 would lose precision. And it also reads
+// protobuf messages that protojson encoded.
 func Unmarshal(data []byte, v any) error {
 	if to, isBytes := v.(*[]byte); isBytes && to != nil {
 		if decoded, ok := plainBase64(data); ok {
@@ -38,8 +38,8 @@ func Unmarshal(data []byte, v any) error {
 	return json.Unmarshal(data, v)
 }
 
-// plainBase64 decodes a JSON string of base64 without escapes. Large payloads are stored so, and encoding/json
-// takes ten times as long, because it scans the string three times first.
+// plainBase64 decodes a JSON string of base64 without escapes. Large payloads are stored this way,
+// and encoding/json takes ten times as long, because it scans the string three times first.
 func plainBase64(data []byte) (decoded []byte, ok bool) {
 	text, opened := bytes.CutPrefix(data, []byte(`"`))
 	text, closed := bytes.CutSuffix(text, []byte(`"`))

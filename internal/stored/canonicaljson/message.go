@@ -10,7 +10,7 @@ import (
 )
 
 // encoding/json can read most protobuf messages that it writes, and released versions store them
-// that way. It cannot read a oneof, for example. Such messages are stored in their own JSON.
+// that way. It cannot read a oneof, for example. Such messages are stored with protojson.
 
 var protoMessage = reflect.TypeFor[proto.Message]()
 

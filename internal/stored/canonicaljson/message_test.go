@@ -35,7 +35,7 @@ func TestMessages_are_read_as_they_were_written(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		canonical, err := OfMarshalled(text)
+		canonical, err := OfMarshaled(text)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -65,7 +65,7 @@ func TestMessages_may_be_behind_pointers(t *testing.T) {
 	}
 }
 
-// Released versions write and read messages by encoding/json.
+// Released versions write and read messages with encoding/json.
 func TestMessages_are_shared_with_released_versions(t *testing.T) {
 	t.Parallel()
 	hour := durationpb.New(time.Hour)

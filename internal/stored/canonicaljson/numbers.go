@@ -8,8 +8,8 @@ import (
 	"strings"
 )
 
-// unmarshalLongNumbers decodes all numbers in interfaces as json.Number, and then makes those a
-// float64 that lose no digits by it.
+// unmarshalLongNumbers decodes all numbers in interfaces as json.Number, and then converts to
+// float64 those that lose no precision.
 func unmarshalLongNumbers(data []byte, v any) error {
 	decoder := json.NewDecoder(bytes.NewReader(data))
 	decoder.UseNumber()
@@ -41,8 +41,8 @@ func hasLongNumber(data []byte) bool {
 	return false
 }
 
-// restoreFloats replaces each json.Number in an interface by a float64, if that has the same digits. visited
-// has the pointers that it has followed, since a value that the caller made may contain itself.
+// restoreFloats replaces each json.Number in an interface with a float64, if that has the same
+// digits. visited holds the pointers already followed, since the caller's value may be cyclic.
 func restoreFloats(v reflect.Value, visited map[uintptr]bool) {
 	if unmarshalsItself(v.Type()) {
 		return
@@ -77,7 +77,7 @@ func restoreFloats(v reflect.Value, visited map[uintptr]bool) {
 		}
 	case reflect.Map:
 		for key, value := range v.Seq2() {
-			settable := reflect.New(value.Type()).Elem() // the values of a map are not
+			settable := reflect.New(value.Type()).Elem() // map values are not settable
 			settable.Set(value)
 			restoreFloats(settable, visited)
 			v.SetMapIndex(key, settable)

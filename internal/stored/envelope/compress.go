@@ -17,10 +17,10 @@ const (
 	Zstd = "zstd"
 )
 
-// dictionary1 is text as it is typical for configs: words of prompts, names of members,
-// fragments of schemas and templates. References to its end take the fewest bytes.
-// dictionary1Tables are the entropy tables that precede the text in a zstd dictionary.
-// zstd.BuildDict made them from prose and random tokens in configs.
+// dictionary1 is text typical of configs: words of prompts, names of members, fragments of schemas
+// and templates. References to its end take the fewest bytes. dictionary1Tables are the entropy
+// tables that precede the text in a zstd dictionary. zstd.BuildDict generated them from prose and
+// random tokens in configs.
 //
 // Never change a byte of either, since stored values depend on them. A better dictionary gets
 // a new id, and readers must have it one release before writers use it.
@@ -38,8 +38,8 @@ const (
 	s2Limit = 64 << 10
 )
 
-// The whole process shares these coders, since their tables are much larger than a value. It makes them on
-// first use. They start no goroutines.
+// The whole process shares these coders, since their tables are much larger than a value. They are
+// created on first use. They start no goroutines.
 var (
 	s2Dictionary = sync.OnceValue(func() *s2.Dict { return s2.MakeDict(dictionary1, []byte(`{"agent":{"actions":[{"id":"`)) })
 	zstdEncoder  = sync.OnceValue(func() *zstd.Encoder {

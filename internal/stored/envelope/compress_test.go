@@ -145,8 +145,8 @@ type bomb struct {
 	data  []byte
 }
 
-// bombs returns small compressed values that decompress to 100 MB of zeros. They are made
-// once, because that is slow with the race detector.
+// bombs returns small compressed values that decompress to 100 MB of zeros. They are built once,
+// because that is slow with the race detector.
 var bombs = sync.OnceValues(func() (map[string]bomb, error) {
 	encoder, err := zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1))
 	if err != nil {
@@ -178,7 +178,7 @@ var bombs = sync.OnceValues(func() (map[string]bomb, error) {
 })
 
 // This test is not parallel, because it measures the allocations of the process.
-func TestCompression_refuses_a_bomb_before_it_allocates_memory(t *testing.T) {
+func TestCompression_rejects_a_bomb_before_it_allocates_memory(t *testing.T) {
 	all, err := bombs()
 	if err != nil {
 		t.Fatal(err)

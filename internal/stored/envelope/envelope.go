@@ -1,15 +1,15 @@
 // Package envelope encodes values for Redis and decodes them: it compresses, then encrypts,
 // and binds encrypted values to their key in Redis.
 //
-// A reader that does not know a format returns an error and does not guess. Decompressing a
-// value takes no more memory than Envelope.Limit allows. Errors contain neither values nor
-// encryption keys.
+// A reader that does not know a format returns an error instead of guessing. Decompressing a value
+// takes no more memory than Envelope.Limit allows. Errors contain neither values nor encryption
+// keys.
 //
 // # Stored bytes, version 1
 //
-// Every later version has to read them. format.go and compress.go have the rules for later versions.
+// Every later version must be able to read them. format.go and compress.go have the rules for later versions.
 //
-//	config      version (1 byte), flags (1), SHA-256 of the canonical JSON (32), time to live in ms
+//	config      version (1 byte), flags (1), SHA-256 of the canonical JSON (32), TTL in ms
 //	            (uvarint), workflow id (uvarint length, bytes), body: the JSON, compressed, then
 //	            encrypted
 //	others      version, flags, body
@@ -18,8 +18,8 @@
 //	encrypted   key id (1 byte length, bytes), check bytes of the key (4), random nonce (12),
 //	            AES-256-GCM with its tag (16)
 //
-// "Others" are metadata, whose body begins with the time to live in ms (uvarint), session values, and
-// cached states, whose body begins with the guard, the host's version and a colon.
+// "Others" are metadata, whose body starts with the TTL in ms (uvarint), session values, and cached
+// states, whose body starts with the guard, the application's version and a colon.
 package envelope
 
 import (
@@ -53,8 +53,8 @@ type Envelope struct {
 	Uses        *prometheus.CounterVec // counts uses of keys; may be nil
 }
 
-// Seal encodes a value that is no config: metadata, a session's value or a cached state. If it encrypts,
-// Open needs the same key family and id.
+// Seal encodes a value that is not a config: metadata, a session value or a cached state. If it
+// encrypts, Open needs the same key family and id.
 func (e Envelope) Seal(family, id string, plain []byte) []byte {
 	head := make([]byte, formatBytes, formatBytes+maxEncryptionBytes+len(plain))
 	head[versionAt] = formatVersion
@@ -128,7 +128,7 @@ func (e Envelope) encrypt(key *Key, head, body []byte, family, id string) []byte
 	e.countUse(key, telemetry.Encrypted)
 	authenticated := additionalData(key, head, family, id)
 	out := append(head, key.mark...)
-	return key.aead.Seal(out, nil, body, authenticated) //nolint:gosec // G407: this AEAD makes a random nonce itself and takes none
+	return key.aead.Seal(out, nil, body, authenticated) //nolint:gosec // G407: this AEAD generates a random nonce itself and takes none
 }
 
 // decrypt decrypts a body. Errors wrap ErrUnknownKey or ErrCorrupt.
@@ -165,7 +165,7 @@ func (e Envelope) keyOf(body []byte) (*Key, error) {
 	return nil, fmt.Errorf("%w: add the key with the id %q to Options.Keys (REDIS_ENCRYPTION_KEYS)", ErrUnknownKey, id)
 }
 
-// keyIDIn returns the id with which an encrypted body begins, or "" if the body is too short.
+// keyIDIn returns the key id at the start of an encrypted body, or "" if the body is too short.
 func keyIDIn(body []byte) string {
 	if len(body) == 0 {
 		return ""
@@ -177,9 +177,10 @@ func keyIDIn(body []byte) string {
 	return string(rest[:length])
 }
 
-// additionalData returns what the encryption authenticates beside the body: a label, the key family, the id and
-// the key's id, each after its length, and then the head. So decryption fails if someone moved a value to
-// another id or family, or changed its version, flags, digest, time to live or workflow.
+// additionalData returns what the encryption authenticates in addition to the body: a label, the
+// key family, the id and the key's id, each prefixed with its length, and then the head. So
+// decryption fails if someone moved a value to another id or family, or changed its version, flags,
+// digest, TTL or workflow.
 func additionalData(key *Key, head []byte, family, id string) []byte {
 	const label = "temporal-redis 1"
 	parts := [...]string{label, family, id, key.ID}

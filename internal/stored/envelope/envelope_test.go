@@ -146,7 +146,7 @@ func TestEnvelope_never_repeats_a_nonce(t *testing.T) {
 	}
 }
 
-func TestEnvelope_refuses_unencrypted_values_if_encryption_is_required(t *testing.T) {
+func TestEnvelope_rejects_unencrypted_values_if_encryption_is_required(t *testing.T) {
 	t.Parallel()
 	e := Envelope{Keys: ring(key(t, "a"))}
 	plain := Envelope{}.Seal("metadata", "id", []byte("planted"))

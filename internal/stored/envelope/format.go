@@ -2,15 +2,15 @@ package envelope
 
 import "fmt"
 
-// Every stored value begins with a version and flags. Everything before the body is unencrypted, so that a
-// process without the key can list and extend configs, and keep them as previous versions.
+// Every stored value starts with a version and flags. Everything before the body is unencrypted, so
+// that a process without the key can list and extend configs, and keep them as previous versions.
 //
-// Rules for later releases: use a new flag for another kind of body, and a new version for
-// another layout. Readers reject a value with a flag that they do not know. Version, flags and
-// digest keep their places, so that every writer can keep a previous version that it cannot read.
+// Rules for later releases: use a new flag for another kind of body, and a new version for another
+// layout. Readers reject a value with a flag that they do not know. Version, flags and digest keep
+// their positions, so that every writer can keep a previous version that it cannot read.
 const (
 	formatVersion = 1
-	lastVersion   = 31 // versions are control characters, with which no text begins
+	lastVersion   = 31 // versions are control characters, which no text starts with
 
 	versionAt   = 0
 	flagsAt     = 1

@@ -69,7 +69,8 @@ func FuzzBlob(f *testing.F) {
 	})
 }
 
-// wantWithinBounds checks that a decoded header is possible, and that decompressing its body keeps to a limit.
+// wantWithinBounds checks that a decoded header is possible, and that decompressing its body stays
+// within a limit.
 func wantWithinBounds(t *testing.T, raw []byte, v Value) {
 	t.Helper()
 	if v.TTL < 0 || len(v.Workflow)+len(v.body) > len(raw) {

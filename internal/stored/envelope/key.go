@@ -14,7 +14,7 @@ import (
 const (
 	// KeyBytes is the length of a key: AES-256.
 	KeyBytes = 32
-	// MaxKeyID is the greatest length of a key's id in bytes.
+	// MaxKeyID is the maximum length of a key's id in bytes.
 	MaxKeyID = 32
 
 	checkBytes = 4
@@ -23,13 +23,14 @@ const (
 // Key is an encryption key.
 type Key struct {
 	ID string // stored values contain it
-	// mark begins each body that the key encrypted. It has the id, and check bytes that distinguish keys
-	// with the same id. So a process that has the wrong key can say that, instead of reporting a corrupt value.
+	// mark starts each body that the key encrypted. It holds the id, and check bytes that
+	// distinguish keys with the same id. So a process that has the wrong key can report that
+	// instead of a corrupt value.
 	mark []byte
 	aead cipher.AEAD
 }
 
-// NewKey makes a key from its id and secret. Errors contain no key material.
+// NewKey creates a key from its id and secret. Errors contain no key material.
 func NewKey(id string, secret []byte) (*Key, error) {
 	if !ValidKeyID(id) {
 		return nil, fmt.Errorf("its id is invalid; use 1 to %d letters, digits and - . _", MaxKeyID)
@@ -53,7 +54,7 @@ func markOf(id string, secret []byte) []byte {
 // Ring holds the keys of Envelopes. They can be replaced at any time.
 type Ring struct{ keys atomic.Pointer[[]*Key] }
 
-// Set replaces all keys at once. The first, newest, one encrypts; all of them decrypt.
+// Set atomically replaces all keys. The first (newest) key encrypts; all of them decrypt.
 func (r *Ring) Set(keys []*Key) { r.keys.Store(&keys) }
 
 // Keys returns the keys. A nil *Ring has none.

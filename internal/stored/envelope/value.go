@@ -20,20 +20,20 @@ const (
 
 	// HeadBytes is how many bytes of a stored value DecodeHeader needs.
 	HeadBytes = digestEnd + 2*binary.MaxVarintLen64 + keys.MaxIDBytes
-	// MaxMilliseconds is the longest stored time to live that fits a time.Duration.
+	// MaxMilliseconds is the longest stored TTL that fits a time.Duration.
 	MaxMilliseconds = uint64(math.MaxInt64 / time.Millisecond)
 )
 
 // configFamily is the key family in the authenticated data of encrypted configs.
 const configFamily = "config"
 
-// SumPrefix begins the text of a Sum and names its algorithm.
+// SumPrefix starts the text of a Sum and names its algorithm.
 const SumPrefix = "sha256:"
 
 // Sum is the SHA-256 digest of a config's canonical JSON.
 type Sum [sha256.Size]byte
 
-// String returns SumPrefix and 64 lower-case hex digits.
+// String returns SumPrefix and 64 lowercase hex digits.
 func (s Sum) String() string { return SumPrefix + hex.EncodeToString(s[:]) }
 
 // ValidSum reports whether String can return text.
@@ -110,7 +110,7 @@ func (v *Value) Open(e Envelope, id string) error {
 	return nil
 }
 
-// cutUvarint returns the number with which data begins, and what follows it.
+// cutUvarint returns the number at the start of data, and what follows it.
 func cutUvarint(data []byte) (number uint64, rest []byte, ok bool) {
 	number, n := binary.Uvarint(data)
 	if n <= 0 {

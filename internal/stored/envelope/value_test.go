@@ -37,7 +37,7 @@ func TestValue_format_never_changes(t *testing.T) {
 	v := Value{Sum: sha256.Sum256(payload), TTL: 24 * time.Hour, Workflow: "wf", Payload: payload}
 	const want = "0100" + // version and flags
 		"015abd7f5cc57a2dd94b7590f04ad8084273905ee33ec5cebeae62276a97f862" + // digest
-		"80b89929" + // time to live
+		"80b89929" + // TTL
 		"027766" + // workflow
 		"7b2261223a317d" // body
 	if got := hex.EncodeToString(v.Encode(Envelope{}, "a")); got != want {
