@@ -37,6 +37,15 @@
 //	<ns>:limitgrant:{<name>}:<place>  as for a lock
 //	<ns>:limitq:{<name>}              sorted set: released places, each of which wakes one waiter
 //	<ns>:limitwait:{<name>}           "<n> <waiter>": places 1 to n go only to those who wait
+//	<ns>:@queue:limit...              the five families above, for the limit of the task queue <name>.
+//	                                  A place of either kind may name the highest counted one ("highest")
+//	<ns>:@limits:{0}:overrides        a version of 16 characters, then JSON: what operators have set,
+//	                                  by "<kind>:<name>"; <kind> is queue or limit; times in ms
+//	...:backoffs                      a version, then JSON: the end of each backoff in ms, by the same ids
+//	...:budget:<task queue>           the time in µs at which its token budget is out of debt
+//	...:sent:<process id>             number of the last batch of spent tokens that a process has sent
+//	...:report:<process id>           JSON: the limits that a process uses, and its waiters
+//	...:reports                       sorted set: ids of those processes, scored by expiry in ms
 //	<ns>:events:{<channel>}:seq       id of the channel's last event
 //	...:log                           list: its events, as JSON
 //	...:snapshot                      sorted set: its tasks, scored by attempt and status

@@ -22,6 +22,9 @@ type Metrics struct {
 	LockAcquire, LockLost *prometheus.CounterVec
 	LockWait, LockHold    prometheus.Histogram
 
+	QueuePermits, QueueLimit               *prometheus.GaugeVec
+	QueueTokens, QueueRefunds, QueuePaused *prometheus.CounterVec
+
 	PubSubMsgs, PublishErrors *prometheus.CounterVec
 	PubSubLatency             prometheus.Histogram
 	PublishBuffer             prometheus.Gauge
@@ -109,8 +112,23 @@ func newMetrics(reg prometheus.Registerer) (*Metrics, error) {
 		EvictingServers: r.gaugeVec("redis_evicting_servers",
 			"Servers of the client that evict keys when their memory is full, as found at the start.", "client"),
 	}
+	m.registerQueueLimits(r)
 	// Dashboards of earlier releases ask for these series.
 	r.gauge("redis_paused_polls", "Always 0.")
 	r.counters("redis_near_cache_total", "Always 0.", "event", "filled", "overtaken", "bell", "flushed")
 	return m, r.err
+}
+
+// registerQueueLimits registers the metrics of queue limits. The program's options bound their label task_queue.
+func (m *Metrics) registerQueueLimits(r *registrar) {
+	m.QueuePermits = r.gaugeVec("redis_queue_limit_permits_in_use",
+		"Activities of this process that run under the limit of the task queue.", "task_queue")
+	m.QueueLimit = r.gaugeVec("redis_queue_limit_permits",
+		"Concurrency of the task queue over all workers, after an operator's override.", "task_queue")
+	m.QueueTokens = r.counterVec("redis_queue_limit_tokens_spent_total",
+		"Tokens that activities of this process have spent, without refunds.", "task_queue")
+	m.QueueRefunds = r.counterVec("redis_queue_limit_tokens_refunded_total",
+		"Tokens that activities of this process have refunded by spending a negative number.", "task_queue")
+	m.QueuePaused = r.counterVec("redis_queue_limit_paused_seconds_total",
+		"Time during which the limit let nothing start, by reason: budget, backoff or operator.", "task_queue", "reason")
 }

@@ -4,10 +4,12 @@ import (
 	"cmp"
 	"fmt"
 	"log/slog"
+	"sync"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"go.opentelemetry.io/otel"
 	"go.opentelemetry.io/otel/trace"
+	"go.opentelemetry.io/otel/trace/noop"
 )
 
 // Scope is the instrumentation scope of this module's spans.
@@ -41,3 +43,9 @@ func New(c Config) (*Telemetry, error) {
 		Metrics: metrics,
 	}, nil
 }
+
+// Discard returns a Telemetry whose logs, spans and metrics go nowhere.
+var Discard = sync.OnceValue(func() *Telemetry {
+	metrics, _ := newMetrics(prometheus.NewRegistry()) // nothing in a new registry can collide
+	return &Telemetry{Log: slog.New(slog.DiscardHandler), Tracer: noop.NewTracerProvider().Tracer(Scope), Metrics: metrics}
+})
