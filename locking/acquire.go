@@ -57,7 +57,7 @@ func (m *Manager) Acquire(ctx context.Context, resource string, opts ...Option) 
 	defer m.tasks.Done()
 
 	a := newAcquisition(m, req)
-	ctx, span := m.telemetry.Tracer.Start(ctx, telemetry.SpanLockAcquire)
+	ctx, span := m.telemetryOf(req.taskQueue).Tracer.Start(ctx, telemetry.SpanLockAcquire)
 	defer span.End()
 	lease, err := a.run(ctx)
 	a.recordOutcome(span, err)
@@ -188,7 +188,9 @@ func (a *acquisition) awaitRelease(ctx context.Context, atMost time.Duration) {
 	w := waiter{target: a.req.target, keys: a.nextKeys(), inProcess: a.turn.waiters()}
 	released, woken := a.manager.masters.wait(ctx, w, atMost)
 	if woken {
-		a.nextPlace = released
+		if released <= a.req.places { // a higher one only lowers the count of taken places
+			a.nextPlace = released
+		}
 		a.justWoken = true
 		a.everWoken = true
 	}
@@ -279,6 +281,8 @@ func (a *acquisition) newLease(l lock, fence uint64, sent instant, ttl time.Dura
 		resource:   a.req.resource,
 		place:      a.nextPlace,
 		places:     a.req.places,
+		highest:    a.req.highest,
+		taskQueue:  a.req.taskQueue,
 		owner:      a.req.owner,
 		lock:       l,
 		fence:      fence,
@@ -303,16 +307,17 @@ func (a *acquisition) nextClaim() claim {
 			Task:     a.req.owner.Task,
 			Workflow: a.req.owner.WorkflowID,
 			Places:   a.req.places,
+			Highest:  a.req.highest,
 		},
 	}
 	if a.req.anyPlace() {
-		c.search = search{places: a.req.places, woken: a.everWoken, reserveAs: a.reserveAs}
+		c.search = search{places: a.req.places, highest: a.req.highest, woken: a.everWoken, reserveAs: a.reserveAs}
 	}
 	return c
 }
 
 func (a *acquisition) nextKeys() lockKeys {
-	return keysOf(a.manager.space, a.req.resource, a.nextPlace)
+	return keysOf(spaceOf(a.manager.space, a.req.taskQueue), a.req.resource, a.nextPlace)
 }
 
 func (a *acquisition) waitLeft() time.Duration { return time.Until(a.waitEnd) }

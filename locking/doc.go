@@ -42,6 +42,8 @@
 //     old holder: it remembers the highest fence and refuses lower ones. This works once the
 //     new holder has sent its fence, so send it before reading the data to change.
 //
+// An operator's Manager.ForceRelease sets the first two aside for one lease.
+//
 // The third promise relies on the clocks of the masters. Fences can start lower if a counter is lost and the clock
 // is set back, or if several masters lose theirs within 0.1 s after a grant; Manager.Raise repairs that.
 //
@@ -79,6 +81,9 @@
 // A request for a limit tries a random place. If that is taken, the script names free ones, and the next request
 // takes one of them. The wake-up of a release names its place. A woken waiter that others pass over reserves the
 // places until it has one, so that nobody starves.
+//
+// A limit that was lowered still has holders on its higher places. With WithHighestPlace, the script counts them
+// too, and takes back a grant that would exceed the new number.
 //
 // acquire.go has these steps from top to bottom. lock.go says what they ask of the masters, and redlock.go how
 // a majority answers. ttl.go says how long a lock lives.

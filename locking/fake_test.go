@@ -199,6 +199,8 @@ func (*fakeMasters) raise(context.Context, lockKeys, uint64) error { return nil 
 
 func (*fakeMasters) list(context.Context, keys.Space) ([]Held, error) { return nil, nil }
 
+func (*fakeMasters) forceRelease(context.Context, lockKeys, string) error { return nil }
+
 func (*fakeMasters) grantsIn(context.Context) ([]time.Duration, error) { return nil, nil }
 
 // remainingTTL returns how long a resource stays locked without a renewal, or 0 if it is free.

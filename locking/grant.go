@@ -35,6 +35,7 @@ type grantRequest struct {
 type vote struct {
 	fence    uint64
 	previous string   // the lock that was granted before, "" if unknown
+	taken    []string // the other places that are taken, if the request counted them
 	process  *process // that granted it
 }
 
@@ -88,7 +89,7 @@ func (l *masterLock) sendRequest(ctx context.Context, req grantRequest) ([]strin
 	if req.search.places > 0 {
 		s := req.search
 		keys = append(keys, k.queue, k.reserved)
-		args = append(args, k.placePrefix, k.place, s.places, s.woken, s.reserveAs, reservationTTL.Milliseconds())
+		args = append(args, k.placePrefix, k.place, s.places, s.woken, s.reserveAs, reservationTTL.Milliseconds(), s.highest)
 	}
 
 	var reply *redis.Cmd
@@ -121,9 +122,9 @@ func (l *masterLock) take(ctx context.Context, req grantRequest, behind func(red
 // parseGrant returns the vote or the refusal in a reply of grant.lua.
 func parseGrant(reply []string) (*vote, *refusal, error) {
 	switch {
-	case len(reply) == 3 && reply[0] == "granted":
+	case len(reply) >= 3 && reply[0] == "granted":
 		fence, err := strconv.ParseFloat(reply[1], 64)
-		return &vote{fence: uint64(min(fence, maxFence)), previous: reply[2]}, nil, err
+		return &vote{fence: uint64(min(fence, maxFence)), previous: reply[2], taken: reply[3:]}, nil, err
 	case len(reply) >= 2 && reply[0] == "refused":
 		refused := new(refusal)
 		_, refused.holder = parseLock(reply[1])

@@ -1,7 +1,7 @@
 -- Runs behind redislock's request for a lock, in the same round trip. If the request was granted, it counts
 -- the fence and keeps a copy of the lock. If not, it tells who has the lock, and which places are free.
 --
--- Granted: {'granted', fence, the lock that was granted before}
+-- Granted: {'granted', fence, the lock that was granted before, other taken places if they were counted...}
 -- Refused: {'refused', the lock of the holder, free places...}
 local lock, counter, copy = KEYS[1], KEYS[2], KEYS[3]
 local wanted, proposedFence, historyTTL = ARGV[1], ARGV[2], ARGV[3]
@@ -45,14 +45,31 @@ local reservedPlaces, reservedBy = string.match(redis.call('GET', reservation) o
 local reserved = woken and 0 or tonumber(reservedPlaces)
 local mayReserve = waiter ~= '' and (reservedBy == '' or reservedBy == waiter)
 
-if found == wanted and place > reserved then
+-- After a limit was lowered, holders may still have places above it. They count as well.
+local highest, taken = tonumber(ARGV[10]), {}
+for other = 1, highest > places and highest or 0 do
+	local value = redis.pcall('GET', prefix .. other) -- a failure counts as taken
+	if value and value ~= wanted then
+		table.insert(taken, tostring(other))
+		if #taken == places then
+			break
+		end
+	end
+end
+local full = #taken == places
+
+if found == wanted and place > reserved and not full then
 	redis.call('ZREM', queue, ARGV[5]) -- the wake-up of the last release
 	if mayReserve then
 		redis.call('DEL', reservation)
 	end
-	return grant()
+	local reply = grant()
+	for _, other in ipairs(taken) do
+		table.insert(reply, other)
+	end
+	return reply
 elseif found == wanted then
-	redis.call('DEL', lock) -- the place is reserved for another
+	redis.call('DEL', lock) -- the place is reserved for another, or the limit is full
 end
 
 -- The search stops at 8 free places, so it reads about as many as are taken, however large the limit is.
@@ -65,7 +82,7 @@ for step = 0, places - 1 do
 		if at and at < oldestAt then
 			oldestLock, oldestAt = value, at
 		end
-	elseif not value and other > reserved then
+	elseif not value and other > reserved and not full then
 		table.insert(free, tostring(other))
 		if #free == 8 then
 			break

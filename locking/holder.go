@@ -34,8 +34,9 @@ type holder struct {
 	At       int64  `json:"at"` // when it requested the lock: microseconds on the clock of its machine
 	Task     string `json:"task,omitempty"`
 	Workflow string `json:"workflow,omitempty"`
-	Places   int    `json:"of,omitempty"`    // WithPlaces
-	Fence    uint64 `json:"fence,omitempty"` // only on a master that got the lock after a renewal
+	Places   int    `json:"of,omitempty"`      // WithPlaces
+	Highest  int    `json:"highest,omitempty"` // WithHighestPlace
+	Fence    uint64 `json:"fence,omitempty"`   // only on a master that got the lock after a renewal
 }
 
 // text returns the stored form.

@@ -15,6 +15,14 @@ type lockKeys struct {
 	reserved    string // string: up to which number a waiter has reserved the places, and its name
 }
 
+// spaceOf returns the space of the limits of task queues, or else that of locks and other limits.
+func spaceOf(space keys.Space, taskQueue bool) keys.Space {
+	if taskQueue {
+		return space.TaskQueues()
+	}
+	return space
+}
+
 // keysOf returns the keys of a place of a limit, or of a lock for noPlace.
 func keysOf(space keys.Space, resource string, place int) lockKeys {
 	if place == noPlace {

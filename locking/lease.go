@@ -12,8 +12,10 @@ import (
 type Lease struct {
 	manager    *Manager
 	resource   string
-	place      int // noPlace for a lock
-	places     int // of the limit
+	place      int  // noPlace for a lock
+	places     int  // of the limit
+	highest    int  // see WithHighestPlace
+	taskQueue  bool // see ForTaskQueue
 	owner      Owner
 	lock       lock
 	fence      uint64

@@ -43,6 +43,13 @@ type Held struct {
 	// for a lock.
 	Place  int
 	Places int
+	// HighestPlace is what the holder gave to WithHighestPlace. It is 0 for a worker of version 0.4.0,
+	// which ignores an operator's overrides.
+	HighestPlace int
+	// TaskQueue reports that Resource is a task queue, and the place one of its limit (see ForTaskQueue).
+	TaskQueue bool
+
+	token string // for ForceRelease
 }
 
 // listTimeout bounds List.
@@ -51,8 +58,8 @@ const listTimeout = 10 * time.Second
 // scanCount is the COUNT of SCAN: about how many keys Redis examines per reply.
 const scanCount = 1000
 
-// List returns all locks and taken places of the namespace, by name and place. It uses SCAN on
-// every master, so use it for diagnosis only. Errors: ErrUnavailable if fewer than a majority of
+// List returns all locks and taken places of the namespace, by name and place, with those of task
+// queues last. It uses SCAN on every master, so use it for diagnosis only. Errors: ErrUnavailable if fewer than a majority of
 // the masters answered, ErrDenied, ErrClosed.
 func (m *Manager) List(ctx context.Context) ([]Held, error) {
 	if !m.beginTask() {
@@ -79,8 +86,18 @@ func (q *quorum) list(ctx context.Context, space keys.Space) ([]Held, error) {
 		held.Of = len(q.masters)
 		all = append(all, held)
 	}
-	slices.SortFunc(all, func(a, b Held) int { return cmp.Or(cmp.Compare(a.Resource, b.Resource), cmp.Compare(a.Place, b.Place)) })
+	slices.SortFunc(all, func(a, b Held) int {
+		return cmp.Or(cmp.Compare(a.rank(), b.rank()), cmp.Compare(a.Resource, b.Resource), cmp.Compare(a.Place, b.Place))
+	})
 	return all, nil
+}
+
+// rank sorts the places of task queues behind the rest.
+func (h Held) rank() int {
+	if h.TaskQueue {
+		return 1
+	}
+	return 0
 }
 
 // listing collects the locks on all servers.
@@ -95,8 +112,13 @@ type listing struct {
 
 // lockName names a lock, or with place > 0 a place of a limit.
 type lockName struct {
-	resource string
-	place    int
+	resource  string
+	place     int
+	taskQueue bool
+}
+
+func (n lockName) keys(space keys.Space) lockKeys {
+	return keysOf(spaceOf(space, n.taskQueue), n.resource, n.place)
 }
 
 // storedLock is what one master has of a lock.
@@ -125,7 +147,7 @@ func (l *listing) addLocks(ctx context.Context, server redis.UniversalClient) er
 // a key twice.
 func (l *listing) scanNames(ctx context.Context, server redis.UniversalClient) (map[lockName]bool, error) {
 	names := make(map[lockName]bool)
-	for _, pattern := range []string{l.space.LockPattern(), l.space.PlacePattern()} {
+	for _, pattern := range []string{l.space.LockPattern(), l.space.PlacePattern(), l.space.TaskQueues().PlacePattern()} {
 		scan := server.Scan(ctx, 0, pattern, scanCount).Iterator()
 		for scan.Next(ctx) {
 			if name, ok := l.nameOf(scan.Val()); ok {
@@ -144,12 +166,15 @@ func (l *listing) nameOf(key string) (lockName, bool) {
 	if resource, ok := l.space.LockResource(key); ok {
 		return lockName{resource: resource}, true
 	}
+	if queue, place, ok := l.space.TaskQueues().PlaceOf(key); ok {
+		return lockName{resource: queue, place: place, taskQueue: true}, true
+	}
 	resource, place, ok := l.space.PlaceOf(key)
 	return lockName{resource: resource, place: place}, ok
 }
 
 func (l *listing) addLock(ctx context.Context, server redis.UniversalClient, name lockName) error {
-	k := keysOf(l.space, name.resource, name.place)
+	k := name.keys(l.space)
 	pipe := server.Pipeline()
 	value := pipe.Get(ctx, k.lock)
 	ttl := pipe.PTTL(ctx, k.lock)
@@ -199,6 +224,9 @@ func (l *listing) describe(name lockName) Held {
 	held.Holder = by.By
 	held.Owner = by.owner()
 	held.Places = by.Places
+	held.HighestPlace = by.Highest
+	held.TaskQueue = name.taskQueue
+	held.token = copies[0].token
 	if since := by.since(); !since.IsZero() {
 		held.Age = max(time.Since(since), 0)
 	}
@@ -210,7 +238,7 @@ func (l *listing) waitersFor(name lockName) int {
 	if l.waitersUnknown {
 		return -1
 	}
-	queue := keysOf(l.space, name.resource, name.place).queue
+	queue := name.keys(l.space).queue
 	return l.waiters[waiterName(queue)]
 }
 

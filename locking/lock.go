@@ -23,6 +23,8 @@ type masters interface {
 	raise(ctx context.Context, k lockKeys, fence uint64) error
 	// list is Manager.List.
 	list(ctx context.Context, space keys.Space) ([]Held, error)
+	// forceRelease deletes the lock of a token that another process may have. It returns errGone if no master had it.
+	forceRelease(ctx context.Context, k lockKeys, token string) error
 	// grantsIn is Manager.GrantsIn.
 	grantsIn(ctx context.Context) ([]time.Duration, error)
 }
@@ -55,6 +57,7 @@ type claim struct {
 // search asks a master that refuses a place to name free ones. The zero value does not.
 type search struct {
 	places    int    // of the limit
+	highest   int    // see WithHighestPlace
 	woken     bool   // the caller is a waiter whom a release has woken, so it may take reserved places
 	reserveAs string // if not empty, reserve the places under this name until one is granted; see grant.lua
 }

@@ -57,7 +57,7 @@ func (l *Lease) lose(reason string, why error) {
 
 // recordLoss counts and logs the loss of the lease.
 func (l *Lease) recordLoss(reason string, cause error) {
-	tel := l.manager.telemetry
+	tel := l.manager.telemetryOf(l.taskQueue)
 	held := time.Since(l.acquired.mono)
 	tel.Metrics.LockLost.WithLabelValues(reason).Inc()
 	tel.Metrics.LockHold.Observe(held.Seconds())
@@ -65,5 +65,5 @@ func (l *Lease) recordLoss(reason string, cause error) {
 	if reason == telemetry.LostDeadline || reason == telemetry.LostClosed {
 		level = slog.LevelInfo
 	}
-	tel.Log.Log(context.Background(), level, "lease lost", "reason", reason, "held", held, "error", cause)
+	l.manager.telemetry.Log.Log(context.Background(), level, "lease lost", "reason", reason, "held", held, "error", cause)
 }

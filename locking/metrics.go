@@ -11,9 +11,17 @@ import (
 	"github.com/compozy/temporal-redis/internal/telemetry"
 )
 
+// telemetryOf returns where the metrics and spans of a lease go. Those of a task queue's limit go nowhere.
+func (m *Manager) telemetryOf(taskQueue bool) *telemetry.Telemetry {
+	if taskQueue {
+		return telemetry.Discard()
+	}
+	return m.telemetry
+}
+
 // recordOutcome counts how an acquisition ended, and notes that in its span.
 func (a *acquisition) recordOutcome(span trace.Span, err error) {
-	metrics := a.manager.telemetry.Metrics
+	metrics := a.manager.telemetryOf(a.req.taskQueue).Metrics
 	outcome := a.outcomeOf(err)
 	metrics.LockAcquire.WithLabelValues(outcome).Inc()
 	if err == nil {
@@ -46,5 +54,5 @@ func (a *acquisition) countContention(r *refusal) {
 		return
 	}
 	a.contended = true
-	a.manager.telemetry.Metrics.LockContention.Inc()
+	a.manager.telemetryOf(a.req.taskQueue).Metrics.LockContention.Inc()
 }

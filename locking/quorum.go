@@ -86,10 +86,15 @@ type visitor func(ctx context.Context, i int, server redis.UniversalClient) erro
 // visitServers visits the server of each master, or all servers of a master that is a Cluster, at the same time.
 // It waits for all, and fails unless a majority of the masters succeeded.
 func (q *quorum) visitServers(ctx context.Context, op string, visit visitor) error {
+	return q.visitMasters(op, func(i int) error { return q.visitMaster(ctx, i, visit) })
+}
+
+// visitMasters visits all masters at the same time. It waits for all, and fails unless a majority succeeded.
+func (q *quorum) visitMasters(op string, visit func(i int) error) error {
 	errs := make([]error, len(q.masters))
 	var visits sync.WaitGroup
 	for i := range q.masters {
-		visits.Go(func() { errs[i] = q.visitMaster(ctx, i, visit) })
+		visits.Go(func() { errs[i] = visit(i) })
 	}
 	visits.Wait()
 

@@ -32,6 +32,8 @@ func (l *quorumLock) obtain(ctx context.Context, ttl time.Duration) (fence uint6
 	req := grantRequest{text: l.text, ttl: ttl, fence: l.proposeFence(), search: l.search}
 	r := l.ask(ctx, func(ctx context.Context, i int) error { return l.onMaster[i].obtain(ctx, req) })
 	switch {
+	case r.confirmed >= l.majority() && l.othersFillTheLimit():
+		return 0, new(refusal)
 	case r.confirmed >= l.majority():
 		l.fence, err = l.agreeOnFence(ctx)
 		return l.fence, err
@@ -39,6 +41,23 @@ func (l *quorumLock) obtain(ctx context.Context, ttl time.Duration) (fence uint6
 		return 0, r.refusal()
 	}
 	return 0, r.err()
+}
+
+// othersFillTheLimit counts the places of a lowered limit that any of the granting masters has. Each of them may
+// lack another one, but every lease is on one master of a majority at least.
+func (l *quorumLock) othersFillTheLimit() bool {
+	if l.search.highest <= l.search.places {
+		return false
+	}
+	taken := make(map[string]bool)
+	for i := range l.onMaster {
+		if vote := l.onMaster[i].vote.Load(); vote != nil {
+			for _, place := range vote.taken {
+				taken[place] = true
+			}
+		}
+	}
+	return len(taken) >= l.search.places
 }
 
 // undoWait is how long undo waits for masters, so that they do not refuse the next request of this process.

@@ -36,7 +36,7 @@ func (l *Lease) releaseOnce(ctx context.Context) error {
 	}
 	defer l.manager.tasks.Done() // the task that finish began
 
-	tel := l.manager.telemetry
+	tel := l.manager.telemetryOf(l.taskQueue)
 	ctx, span := tel.Tracer.Start(ctx, telemetry.SpanLockRelease)
 	defer span.End()
 	tel.Metrics.LockHold.Observe(time.Since(l.acquired.mono).Seconds())

@@ -34,6 +34,28 @@ func WithPlaces(n int) Option {
 	}
 }
 
+// WithHighestPlace is for a limit whose number of places changes while leases are held. Other holders may have
+// places up to highest, and Acquire counts them: it grants a place only while fewer than the n of WithPlaces are
+// taken. If highest is above n, each request reads that many keys, and 10,000 at most. Defaults to counting nothing.
+func WithHighestPlace(highest int) Option {
+	return func(r *request) {
+		if highest < 1 {
+			r.err = fmt.Errorf("%w: WithHighestPlace(%d); places count from 1", ErrInvalidOptions, highest)
+		}
+		r.highest = min(highest, maxCountedPlaces)
+	}
+}
+
+// maxCountedPlaces bounds the time for which a request with WithHighestPlace blocks Redis.
+const maxCountedPlaces = 10_000
+
+// ForTaskQueue makes the resource the name of a task queue, whose limit has nothing in common with a lock or
+// limit of the same name. It needs WithPlaces. The worker's plugin uses it for queue limits. Waiting is their
+// normal state, so these leases are left out of the metrics and spans of locks.
+func ForTaskQueue() Option {
+	return func(r *request) { r.taskQueue = true }
+}
+
 // Again asks for exactly the lock or the place of a lost lease, and for the same owner. Pass
 // lost.Resource() to Acquire. Lease.Follows then tells whether another holder had it in between.
 func Again(lost *Lease) Option {
@@ -43,6 +65,8 @@ func Again(lost *Lease) Option {
 			return
 		}
 		r.places = lost.places
+		r.highest = lost.highest
+		r.taskQueue = lost.taskQueue
 		r.onlyPlace = lost.place
 		r.owner = lost.owner
 	}
@@ -103,8 +127,10 @@ const noPlace = 0
 // target is what an Acquire asks for: a lock, any place of a limit, or one place of a limit.
 type target struct {
 	resource  string
-	places    int // of the limit; 0 for a lock
-	onlyPlace int // see Again; noPlace if any place will do, and for a lock
+	places    int  // of the limit; 0 for a lock
+	onlyPlace int  // see Again; noPlace if any place will do, and for a lock
+	highest   int  // see WithHighestPlace; 0 without it
+	taskQueue bool // see ForTaskQueue
 }
 
 // anyPlace reports whether the target is any place of a limit.
@@ -134,6 +160,8 @@ func (r request) check(quarantine time.Duration) error {
 	switch {
 	case r.err != nil:
 		return r.err
+	case r.places == 0 && (r.taskQueue || r.highest > 0):
+		return fmt.Errorf("%w: ForTaskQueue and WithHighestPlace are for limits; add WithPlaces", ErrInvalidOptions)
 	case r.ttl < MinTTL:
 		return fmt.Errorf("%w: WithTTL(%s); use at least %s", ErrInvalidOptions, r.ttl, MinTTL)
 	case r.wait < 0:
@@ -158,7 +186,8 @@ func checkResource(name string) error {
 // could wait.
 func (m *Manager) wouldWaitForItself(ctx context.Context, want target) bool {
 	return slices.ContainsFunc(AllFromContext(ctx), func(l *Lease) bool {
-		sameName := l != nil && l.resource == want.resource && l.manager.opts.Namespace == m.opts.Namespace
+		sameName := l != nil && l.resource == want.resource && l.taskQueue == want.taskQueue &&
+			l.manager.opts.Namespace == m.opts.Namespace
 		if !sameName || l.Err() != nil {
 			return false
 		}

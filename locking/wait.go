@@ -110,7 +110,7 @@ func (m *master) pop(ctx context.Context, w waiter, atMost time.Duration) (place
 	}
 
 	place = int(pop.Val().Score)
-	if place > w.places { // others give the limit more places
+	if place > max(w.places, w.highest) { // others give the limit more places
 		m.sendWakeUp(w.keys.queue, place)
 		return 0, errCannotBlock // it would get the same wake-up again
 	}
