@@ -1,0 +1,172 @@
+package limits
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/compozy/temporal-redis/internal/connection/rediserr"
+	"github.com/compozy/temporal-redis/internal/keys"
+)
+
+// adminTimeout bounds each method of an Admin.
+const adminTimeout = 10 * time.Second
+
+// Admin lists and changes limits for on-call. List needs only TIME, GET and ZRANGEBYSCORE. A change also needs
+// WATCH, UNWATCH, MULTI, EXEC and SET, so Redis denies it to a user that may only read. Errors wrap ErrInvalid, or
+// are those of package rediserr. It is safe for concurrent use.
+type Admin struct {
+	client redis.UniversalClient
+	space  keys.Space
+}
+
+// NewAdmin returns an Admin. It does no I/O.
+func NewAdmin(client redis.UniversalClient, space keys.Space) *Admin {
+	return &Admin{client: client, space: space}
+}
+
+// Change says who changes a limit, and for how long.
+type Change struct {
+	By  string        // shown by List; up to 1024 bytes
+	For time.Duration // 0: until Reset
+}
+
+func (c Change) check() error {
+	if c.For < 0 {
+		return fmt.Errorf("%w: the duration is %s; use a positive one, or none", ErrInvalid, c.For)
+	}
+	if err := keys.Check("the operator's name", c.By); err != nil {
+		return fmt.Errorf("%w: %w", ErrInvalid, err)
+	}
+	return nil
+}
+
+func (c Change) setting(value int, now millis) setting {
+	s := setting{Value: value, By: c.By, At: now}
+	if c.For > 0 {
+		s.Until = now + millis(c.For.Milliseconds())
+	}
+	return s
+}
+
+// Set overrides those values of a limit that are not 0 in to. An earlier override of the other value stays, and so
+// does a pause. No worker has to use the name yet.
+func (a *Admin) Set(ctx context.Context, id ID, to Values, c Change) error {
+	if err := errors.Join(checkID(id), checkOverride(id, to), c.check()); err != nil {
+		return fmt.Errorf("limits: set: %w", err)
+	}
+	ctx, cancel := context.WithTimeout(ctx, adminTimeout)
+	defer cancel()
+	reports, err := a.readReports(ctx)
+	if err != nil {
+		return wrap("set", err)
+	}
+	highestBase := 0
+	for _, r := range reports {
+		highestBase = max(highestBase, r.Limits[id.String()].Base.Concurrency)
+	}
+
+	return a.update(ctx, "set", id, func(o *override, now millis) {
+		if to.Concurrency > 0 {
+			o.setConcurrency(c.setting(to.Concurrency, now), highestBase)
+		}
+		if to.TokensPerMinute > 0 {
+			o.Tokens = c.setting(to.TokensPerMinute, now)
+		}
+	})
+}
+
+// Pause lets nothing start under a limit. It replaces an earlier pause.
+func (a *Admin) Pause(ctx context.Context, id ID, c Change) error {
+	if err := errors.Join(checkID(id), c.check()); err != nil {
+		return fmt.Errorf("limits: pause: %w", err)
+	}
+	return a.update(ctx, "pause", id, func(o *override, now millis) { o.Pause = c.setting(0, now) })
+}
+
+// Reset removes the overrides and the pause of a limit, and reports whether it had any. A backoff and the debt of
+// the budget stay.
+func (a *Admin) Reset(ctx context.Context, id ID) (had bool, err error) {
+	if err := checkID(id); err != nil {
+		return false, fmt.Errorf("limits: reset: %w", err)
+	}
+	err = a.update(ctx, "reset", id, func(o *override, now millis) {
+		had = o.inForce(now)
+		o.reset(now)
+	})
+	return had && err == nil, err
+}
+
+func checkID(id ID) error {
+	if id.Kind != Queue && id.Kind != Named {
+		return fmt.Errorf("%w: a %q is no limit; use the kind %q or %q", ErrInvalid, id.Kind, Queue, Named)
+	}
+	if err := keys.Check("the limit's name", id.Name); err != nil {
+		return fmt.Errorf("%w: %w", ErrInvalid, err)
+	}
+	return nil
+}
+
+func checkOverride(id ID, to Values) error {
+	switch {
+	case to == Values{}:
+		return fmt.Errorf("%w: give a concurrency or tokens per minute of at least 1; to let nothing start, pause the limit", ErrInvalid)
+	case to.Concurrency < 0 || to.Concurrency > MaxConcurrency:
+		return fmt.Errorf("%w: the concurrency is %d; use 1 to %d", ErrInvalid, to.Concurrency, MaxConcurrency)
+	case to.TokensPerMinute < 0:
+		return fmt.Errorf("%w: tokens per minute are %d; use at least 1", ErrInvalid, to.TokensPerMinute)
+	case to.TokensPerMinute > 0 && id.Kind != Queue:
+		return fmt.Errorf("%w: only the limit of a task queue has a token budget; set the concurrency instead", ErrInvalid)
+	}
+	return nil
+}
+
+// update changes the override of one limit in a transaction, and drops those that have ended.
+func (a *Admin) update(ctx context.Context, op string, id ID, change func(o *override, now millis)) error {
+	ctx, cancel := context.WithTimeout(ctx, adminTimeout)
+	defer cancel()
+	key := a.space.LimitOverrides()
+	transaction := func(tx *redis.Tx) error {
+		clock, err := tx.Time(ctx).Result()
+		if err != nil {
+			return err
+		}
+		stored, err := valueOf(tx.Get(ctx, key))
+		if err != nil {
+			return err
+		}
+
+		now, all := millisOf(clock), parseTable[override](stored).entries
+		o := all[id.String()]
+		change(&o, now)
+		all[id.String()] = o
+		maps.DeleteFunc(all, func(_ string, o override) bool { return !o.inForce(now) && !o.Peak.appliesAt(now) })
+		text, _ := json.Marshal(all) // strings and numbers can always be encoded
+		cmds, err := tx.TxPipelined(ctx, func(pipe redis.Pipeliner) error {
+			return pipe.Set(ctx, key, newVersion()+string(text), 0).Err()
+		})
+		return rediserr.PipelineError(err, cmds)
+	}
+	for {
+		err := a.client.Watch(ctx, transaction, key)
+		if !errors.Is(err, redis.TxFailedErr) {
+			return wrap(op, err)
+		}
+		sleep(ctx, rand.N(10*time.Millisecond)) // another operator was quicker; Watch notices the end of ctx
+	}
+}
+
+// valueOf returns "" for a key that is missing or has another type, as sync.lua does.
+func valueOf(get *redis.StringCmd) (string, error) {
+	value, err := get.Result()
+	if errors.Is(err, redis.Nil) || rediserr.IsWrongType(err) {
+		return "", nil
+	}
+	return value, err
+}

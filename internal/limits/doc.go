@@ -1,0 +1,44 @@
+// Package limits keeps what all workers have to know about a limit besides its permits: an operator's overrides,
+// and the time before which nothing starts. It lives in the main Redis. Package locking has the permits.
+//
+// A worker process has one View. On-call commands use an Admin.
+//
+//	id := limits.ID{Kind: limits.Named, Name: "anthropic"}
+//	state, err := view.Read(ctx, id, limits.Values{Concurrency: 20}) // the code's values
+//	if state.Reason != limits.Open { <-state.Changed ... }           // and read again
+//	lease, err := locks.Acquire(ctx, id.Name, WithPlaces(state.Concurrency), WithHighestPlace(state.Highest))
+//
+// # Three times
+//
+// Each is stored apart, by Redis' clock, and the latest wins.
+//
+//	budget    View.Spend moves it by tokens ÷ rate. It is never more than Burst behind the clock, so an unused
+//	          budget allows that many seconds of tokens at once. Only queue limits have one.
+//	backoff   View.Backoff only ever moves it forward.
+//	pause     Admin.Pause sets it, and Admin.Reset removes it.
+//
+// Budget and backoff are never more than MaxDelay ahead of the clock.
+//
+// # How it works
+//
+// The overrides of all limits are one value in Redis, and so are their backoffs. Each begins with a version. Five
+// times a second a View runs one script (sync.lua), which returns those values if their versions have changed, and
+// the budgets of the View's queues. So a View knows every override, also of names that it has not used yet, and
+// the number of names costs Redis nothing. A View whose names have not been used for a minute sends nothing.
+//
+// Spend and Backoff take effect in the View immediately, and start the next sync, which carries them. Spent
+// tokens travel in numbered batches. A batch is sent again until Redis confirms it, and Redis charges it once.
+//
+// A View that has had no reply for a second reports Unavailable for every limit, because it could be missing a
+// pause. If Redis denies the script, the View logs that and continues with what it knows: the code's values,
+// and the budget and backoffs of its own process.
+//
+// About once a second, a View also stores a report of its limits and waiters, from which Admin.List is made.
+//
+// All keys share one slot of a Cluster. A View needs no channel, and only commands that configs and locks need.
+//
+// # Not for
+//
+//   - Exact budgets: calls in flight overshoot.
+//   - Durable settings: if Redis loses an override, the code's value applies.
+package limits

@@ -1,0 +1,103 @@
+package limits
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/compozy/temporal-redis/internal/connection/rediserr"
+)
+
+const (
+	// Burst is how much of an unused token budget is saved up.
+	Burst = 10 * time.Second
+	// MaxDelay caps a backoff and the debt of a budget, so that one bad number cannot stop a fleet for a day.
+	MaxDelay = time.Hour
+	// MaxConcurrency is the highest override. Package locking counts no more permits.
+	MaxConcurrency = 10_000
+)
+
+// ErrInvalid is wrapped by errors about arguments.
+var ErrInvalid = errors.New("invalid argument")
+
+// Kind separates limits of the same name. Its values are stored in Redis.
+type Kind string
+
+// The kinds.
+const (
+	Queue Kind = "queue" // the limit of a task queue
+	Named Kind = "limit" // a limit of WithLimit
+	Lock  Kind = "lock"  // no limit: only the waiters of a lock are counted
+)
+
+// ID names a limit.
+type ID struct {
+	Kind Kind
+	Name string
+}
+
+// String returns the stored form.
+func (id ID) String() string { return string(id.Kind) + ":" + id.Name }
+
+func parseID(stored string) ID {
+	kind, name, _ := strings.Cut(stored, ":")
+	return ID{Kind: Kind(kind), Name: name}
+}
+
+// Values are the numbers of a limit.
+type Values struct {
+	Concurrency     int `json:"concurrency,omitempty"`
+	TokensPerMinute int `json:"tokens,omitempty"` // 0: no budget
+}
+
+// Reason says why a limit lets nothing start. Its values are metric labels.
+type Reason string
+
+// The reasons.
+const (
+	Open        Reason = ""            // activities may start
+	Budget      Reason = "budget"      // the token budget is in debt
+	Backoff     Reason = "backoff"     // an activity has called Backoff
+	Paused      Reason = "operator"    // an operator has paused the limit
+	Unavailable Reason = "unavailable" // Redis has not responded for a second, or not yet
+)
+
+// State is what applies to a limit now.
+type State struct {
+	// Values are the code's, after overrides.
+	Values
+	// Highest is the highest permit that a holder may have, for locking.WithHighestPlace. It is at least Concurrency.
+	Highest int
+	// Reason is that of the latest of the three times, or Open if all have passed.
+	Reason Reason
+	// NotBefore is that time, on this machine's clock. It is zero if the limit is Open, and if the end is unknown:
+	// Unavailable, or Paused until a reset. A refund or a reset can end the wait sooner.
+	NotBefore time.Time
+	// Changed is closed when Concurrency, Highest or Reason may have changed, also by the passing of time.
+	Changed <-chan struct{}
+}
+
+// Why describes for people why an activity waits for the limit, as in "waiting for limit anthropic (5 of 5 in use)".
+func (s State) Why() string {
+	left := max(time.Until(s.NotBefore).Round(time.Second), time.Second)
+	switch {
+	case s.Reason == Open:
+		return fmt.Sprintf("%d of %d in use", s.Concurrency, s.Concurrency)
+	case s.Reason == Budget:
+		return fmt.Sprintf("token budget used up for %s", left)
+	case s.Reason == Backoff:
+		return fmt.Sprintf("backing off for %s", left)
+	case s.Reason == Paused && s.NotBefore.IsZero():
+		return "paused by an operator"
+	case s.Reason == Paused:
+		return fmt.Sprintf("paused by an operator for %s", left)
+	}
+	return "Redis unavailable"
+}
+
+// wrap classifies an error of Redis. A timeout counts as an outage.
+func wrap(op string, err error) error {
+	return rediserr.Wrap(context.Background(), "limits: "+op, "limits", err)
+}

@@ -1,0 +1,276 @@
+package limits
+
+import (
+	"context"
+	_ "embed"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/compozy/temporal-redis/internal/connection/rediserr"
+)
+
+//go:embed sync.lua
+var syncSource string
+
+var syncScript = redis.NewScript(syncSource)
+
+const (
+	// opTimeout bounds a request of a View.
+	opTimeout = 2 * time.Second
+	// reviewEvery is the interval at which a View looks for times that have passed, so how late it can notice one.
+	reviewEvery = 100 * time.Millisecond
+	// deniedPause is the interval of syncs while Redis denies them.
+	deniedPause = 5 * time.Second
+)
+
+// run does the work of a View until Close. Each of the three loops has its own goroutine, so that neither a silent
+// Redis nor a large report delays the others.
+func (v *View) run(ctx context.Context) {
+	defer close(v.stopped)
+	s := &syncer{View: v}
+	for {
+		select {
+		case <-v.syncNow: // a name is used
+		case <-ctx.Done():
+			s.flush()
+			return
+		}
+
+		inUse, idle := context.WithCancel(ctx)
+		var loops sync.WaitGroup
+		loops.Go(func() { s.syncUntil(inUse) })
+		loops.Go(func() { v.reportUntil(inUse) })
+		v.reviewWhileInUse(ctx)
+		idle()
+		loops.Wait()
+		v.refreshIfInUse() // the ending loop may have taken the signal of a new name
+	}
+}
+
+func (v *View) refreshIfInUse() {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if len(v.entries) > 0 && !v.closed {
+		v.Refresh()
+	}
+}
+
+func (v *View) reviewWhileInUse(ctx context.Context) {
+	for inUse := true; inUse && sleep(ctx, reviewEvery); {
+		v.mu.Lock()
+		inUse = v.review(time.Now())
+		v.mu.Unlock()
+	}
+}
+
+// sleep returns false if ctx ends first.
+func sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// syncer runs sync.lua for a View, one request at a time.
+type syncer struct {
+	*View
+	batch  map[ID]time.Duration // spent, and not confirmed by Redis; it does not change until then
+	number int                  // of that batch
+}
+
+// request is what one sync sends.
+type request struct {
+	keys     []string
+	args     []any
+	queues   []ID
+	backoffs map[ID]time.Time
+}
+
+func (s *syncer) syncUntil(ctx context.Context) {
+	for ctx.Err() == nil {
+		switch err := s.sync(); {
+		case err == nil:
+			select {
+			case <-s.syncNow:
+			case <-time.After(syncEvery):
+			case <-ctx.Done():
+			}
+		case isOutage(err):
+			sleep(ctx, syncEvery)
+		default:
+			sleep(ctx, deniedPause)
+		}
+	}
+}
+
+// isOutage reports whether Redis serves nobody of this process, as opposed to rejecting this script.
+func isOutage(err error) bool {
+	return errors.Is(err, rediserr.ErrUnavailable) || errors.Is(err, rediserr.ErrClosed) || rediserr.IsShutOut(err)
+}
+
+// flush sends what is unsent: an unconfirmed batch, and then the rest.
+func (s *syncer) flush() {
+	for s.hasUnsent() {
+		if err := s.sync(); err != nil {
+			s.log.Warn("spent tokens or backoffs of this process did not reach Redis", "error", err)
+			return
+		}
+	}
+}
+
+func (s *syncer) hasUnsent() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, e := range s.entries {
+		if e.unsent != 0 || e.backoffUnsent {
+			return true
+		}
+	}
+	return len(s.batch) > 0
+}
+
+func (s *syncer) sync() error {
+	ctx, cancel := context.WithTimeout(context.Background(), opTimeout)
+	defer cancel()
+	req := s.newRequest()
+	reply, err := syncScript.Run(ctx, s.client, req.keys, req.args...).StringSlice()
+	if err == nil {
+		err = s.accept(req, reply)
+	}
+	if err == nil {
+		return nil
+	}
+	err = wrap("sync", err)
+	if !isOutage(err) {
+		s.continueAlone(err)
+	}
+	return err
+}
+
+func (s *syncer) newRequest() request {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	req := request{
+		keys:     []string{s.space.LimitOverrides(), s.space.LimitBackoffs(), s.space.LimitSent(s.id)},
+		backoffs: make(map[ID]time.Time),
+	}
+	if len(s.batch) == 0 {
+		s.beginBatch()
+	}
+
+	var costs []any
+	backoffMillis := make(map[string]int64)
+	for id, e := range s.entries {
+		if e.backoffUnsent {
+			req.backoffs[id] = e.backoff
+			backoffMillis[id.String()] = max(time.Until(e.backoff).Milliseconds(), 0)
+		}
+		if id.Kind == Queue {
+			req.queues = append(req.queues, id)
+			req.keys = append(req.keys, s.space.LimitBudget(id.Name))
+			costs = append(costs, s.batch[id].Microseconds())
+		}
+	}
+
+	var backoffs []byte
+	var version string
+	if len(backoffMillis) > 0 {
+		backoffs, _ = json.Marshal(backoffMillis) // strings and numbers can always be encoded
+		version = newVersion()
+	}
+	number := 0
+	if len(s.batch) > 0 {
+		number = s.number
+	}
+	req.args = []any{s.overrides.version, s.backoffs.version, version, backoffs, number, Burst.Microseconds(), MaxDelay.Microseconds()}
+	req.args = append(req.args, costs...)
+	return req
+}
+
+// beginBatch moves what is unsent into a new batch. The caller holds the mutex.
+func (s *syncer) beginBatch() {
+	s.batch = make(map[ID]time.Duration)
+	s.number++
+	for id, e := range s.entries {
+		if e.unsent != 0 {
+			s.batch[id] = e.unsent
+			e.unsent = 0
+		}
+	}
+}
+
+// accept takes over a reply of sync.lua.
+func (s *syncer) accept(req request, reply []string) error {
+	const firstBudget, unchanged = 3, "="
+	now := time.Now()
+	if len(reply) != firstBudget+len(req.queues) {
+		return fmt.Errorf("an unknown reply of %d elements", len(reply))
+	}
+	redisNow := parseMicros(reply[0])
+	overrides, backoffs := s.overrides, s.backoffs // only this goroutine changes them
+	if reply[1] != unchanged {
+		overrides = parseTable[override](reply[1])
+	}
+	if reply[2] != unchanged {
+		backoffs = parseTable[millis](reply[2])
+	}
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.overrides, s.backoffs = overrides, backoffs
+	s.skew = redisNow.Sub(now)
+	resumed := !s.isFresh(now)
+	s.syncedAt, s.denied, s.batch = now, false, nil
+	for id, sent := range req.backoffs {
+		if e := s.entries[id]; e != nil && e.backoff.Equal(sent) {
+			e.backoffUnsent = false
+		}
+	}
+	for i, id := range req.queues {
+		if e := s.entries[id]; e != nil {
+			stored := now.Add(parseMicros(reply[firstBudget+i]).Sub(redisNow))
+			e.budget, e.budgetKnown = charge(stored, e.unsent, now), true
+			s.notify(id, e, now)
+		}
+	}
+	if resumed { // callers of Read are waiting
+		s.notifyAll(now)
+	}
+	return nil
+}
+
+// continueAlone lets limits work with what this process knows, after an error that no retry will change.
+func (s *syncer) continueAlone(err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.denied {
+		s.log.Warn("this worker ignores overrides of limits, and shares no token budget or backoff; "+
+			"allow its Redis user EVAL, EVALSHA, TIME, GET, GETRANGE and SET", "error", err)
+	}
+	s.denied, s.batch = true, nil
+	for _, e := range s.entries {
+		e.unsent, e.backoffUnsent = 0, false
+	}
+	s.notifyAll(time.Now())
+}
+
+// notifyAll is notify for all names. The caller holds the mutex.
+func (v *View) notifyAll(now time.Time) {
+	for id, e := range v.entries {
+		v.notify(id, e, now)
+	}
+}
+
+// parseMicros returns a time long ago for a text that is no number.
+func parseMicros(text string) time.Time {
+	micros, _ := strconv.ParseInt(text, 10, 64)
+	return time.UnixMicro(micros)
+}
