@@ -1,0 +1,43 @@
+// Package queuelimit limits how many activities of a task queue run over all workers. A worker takes a permit
+// before it polls, so the backlog stays in Temporal, with its order, priorities and metrics.
+//
+// Each worker has a Pool. It is the slot supplier of the worker's activities, and the interceptor claims a permit
+// from it for each attempt:
+//
+//	pool := queuelimit.New(queue, base, innerSlots) // when the worker is configured; put it into the Tuner
+//	pool.Start(resources)                           // when Redis is open
+//	permit, err := pool.Claim(ctx)                  // in each attempt; TryClaim does not wait
+//	defer permit.Release()
+//	pool.StopPolling()                              // when the worker begins to stop
+//	pool.Close(ctx)                                 // when it has stopped
+//
+// # The way of a permit
+//
+//	Redis --> a poll --> its task --> an attempt --> Redis
+//	            |           |
+//	            +-----------+-- unclaimed for a second --> Redis
+//
+// ReserveSlot takes a slot of the inner supplier, then waits for a permit, and only then lets the SDK poll. The
+// SDK does not link a slot to its task, so an attempt claims any permit that a task or a poll has. A released
+// permit always returns to Redis, which hands it to the worker that has waited longest. That happens while the SDK
+// still reports the result, so it costs no time.
+//
+// A poll that has had no task for a second releases its permit, or an idle worker would starve a busy one. It stays
+// open, because canceling a poll loses tasks. While a poll is open without a permit, the worker opens no other. So
+// few tasks arrive without a permit, and those wait in Claim.
+//
+// One goroutine (supply.go) acquires one permit at a time, for the first of these that needs one:
+//
+//  1. a running activity whose permit was lost in an outage; it is not canceled
+//  2. an attempt that waits in Claim
+//  3. a poller that waits in ReserveSlot
+//
+// The last two get nothing while the limit is paused (package limits) or Redis is unavailable, and polls release
+// their permits then. So they do when an override lowers the concurrency. After an outage, the permits of running
+// activities are checked first, because Redis may have returned without them.
+//
+// # Not for
+//
+//   - Local activities and sessions: they have other slots, and must not call Claim.
+//   - Exclusion: after an outage more activities may run than the limit allows, until those from before it finish.
+package queuelimit

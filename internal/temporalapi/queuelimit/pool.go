@@ -1,0 +1,267 @@
+package queuelimit
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"go.temporal.io/sdk/worker"
+
+	"github.com/compozy/temporal-redis/internal/limits"
+	"github.com/compozy/temporal-redis/internal/telemetry"
+	"github.com/compozy/temporal-redis/locking"
+)
+
+// ErrClosed is returned by Claim after Close.
+var ErrClosed = errors.New("queuelimit: the worker has stopped")
+
+// Resources are what a Pool needs once Redis is open. All are required.
+type Resources struct {
+	Locks     locking.LockManager
+	View      *limits.View
+	Health    Health
+	Telemetry *telemetry.Telemetry
+}
+
+// Health reports whether Redis serves.
+type Health interface {
+	Available() bool
+	Changed() <-chan struct{} // is closed at the next change
+}
+
+// Pool has the permits of one worker for one task queue. It is safe for concurrent use.
+type Pool struct {
+	id    limits.ID
+	base  limits.Values
+	inner worker.SlotSupplier
+
+	review  chan struct{} // has one element if the supplier has to look at the pool again
+	closing chan struct{}
+	tasks   sync.WaitGroup // the supplier, and releases in Redis
+
+	mu       sync.Mutex
+	res      *Resources // nil before Start
+	metrics  metrics
+	slots    []*slot              // that the SDK has for a poll, or for a task whose permit is unclaimed; oldest first
+	pollers  []chan *slot         // wait in ReserveSlot
+	claims   []chan *Permit       // wait in Claim
+	running  map[*Permit]struct{} // claimed and not released
+	stopping bool
+	closed   bool
+}
+
+// New returns the Pool of a task queue whose limit in the code is base, with a Concurrency of at least 1. inner
+// supplies the worker's own slots. The worker does not poll before Start.
+func New(queue string, base limits.Values, inner worker.SlotSupplier) *Pool {
+	return &Pool{
+		id:      limits.ID{Kind: limits.Queue, Name: queue},
+		base:    base,
+		inner:   inner,
+		review:  make(chan struct{}, 1),
+		closing: make(chan struct{}),
+		running: make(map[*Permit]struct{}),
+	}
+}
+
+// Start lets the Pool acquire permits. It does not wait for Redis. A second Start, and one after Close, does nothing.
+func (p *Pool) Start(res Resources) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.res != nil || p.closed {
+		return
+	}
+	p.res = &res
+	p.metrics = newMetrics(res.Telemetry.Metrics, p.id.Name)
+	p.tasks.Go((&supplier{Pool: p}).run)
+}
+
+// TryClaim returns a permit, without I/O, or nil if the Pool has none or the limit lets nothing start.
+func (p *Pool) TryClaim() *Permit {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.tryClaim()
+}
+
+// Claim returns a permit, and waits for one behind earlier calls. It returns the error of ctx, or ErrClosed.
+func (p *Pool) Claim(ctx context.Context) (*Permit, error) {
+	granted := make(chan *Permit, 1)
+	p.mu.Lock()
+	if permit := p.tryClaim(); permit != nil {
+		p.mu.Unlock()
+		return permit, nil
+	}
+	p.claims = append(p.claims, granted)
+	p.mu.Unlock()
+	p.wakeSupplier()
+
+	var err error
+	select {
+	case permit := <-granted:
+		return permit, nil
+	case <-ctx.Done():
+		err = ctx.Err()
+	case <-p.closing:
+		err = ErrClosed
+	}
+
+	p.mu.Lock()
+	wasWaiting := remove(&p.claims, granted)
+	p.mu.Unlock()
+	if !wasWaiting {
+		(<-granted).Release()
+	}
+	return nil, err
+}
+
+// State returns what applies to the limit. Its method Why describes why Claim waits.
+func (p *Pool) State() limits.State {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.state()
+}
+
+// Spend charges tokens to the queue's budget, or refunds a negative number. It does not wait. Before Start it does
+// nothing.
+func (p *Pool) Spend(tokens int) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.res != nil {
+		p.metrics.countTokens(tokens)
+		p.res.View.Spend(p.id.Name, p.base, tokens)
+	}
+}
+
+// Backoff lets nothing of the queue start on any worker for d. It does not wait. Before Start it does nothing.
+func (p *Pool) Backoff(d time.Duration) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.res != nil {
+		p.res.View.Backoff(p.id, d)
+	}
+}
+
+// StopPolling releases the permits of open polls, and allows no further poll. Attempts can still claim permits.
+func (p *Pool) StopPolling() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.stopping = true
+	p.releaseUnclaimed(func(s *slot) bool { return !s.hasTask })
+}
+
+// Close releases the permits that no attempt has, and ends Claim. It waits for the releases that have begun, and
+// returns the error of ctx if that ends first. An activity that still runs keeps its permit until it releases it,
+// or until the lock manager closes. Close may be called again.
+func (p *Pool) Close(ctx context.Context) error {
+	p.mu.Lock()
+	if !p.closed {
+		p.releaseUnclaimed(func(*slot) bool { return true })
+		p.stopping, p.closed = true, true
+		close(p.closing)
+	}
+	p.mu.Unlock()
+
+	done := make(chan struct{})
+	go func() {
+		p.tasks.Wait()
+		close(done)
+	}()
+	select {
+	case <-done:
+		return nil
+	case <-ctx.Done():
+		return fmt.Errorf("queuelimit: close: permits are still being released: %w", context.Cause(ctx))
+	}
+}
+
+// Permit is the right of one attempt to run. It has no context: losing it cancels nothing.
+type Permit struct {
+	pool  *Pool
+	lease *locking.Lease // the supplier replaces one that was lost; guarded by the pool's mutex
+}
+
+// Release returns the permit, without waiting for Redis. Any goroutine may call it, more than once, and while the
+// activity still has its slot. A nil Permit does nothing.
+func (permit *Permit) Release() {
+	if permit == nil {
+		return
+	}
+	p := permit.pool
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if _, runs := p.running[permit]; runs {
+		delete(p.running, permit)
+		p.metrics.inUse.Dec()
+		p.release(permit.lease)
+	}
+}
+
+func (p *Pool) wakeSupplier() {
+	select {
+	case p.review <- struct{}{}:
+	default:
+	}
+}
+
+// The callers of the methods below hold the mutex.
+
+func (p *Pool) state() limits.State {
+	if p.res == nil {
+		return limits.State{Values: p.base, Highest: p.base.Concurrency, Reason: limits.Unavailable}
+	}
+	state := p.res.View.State(p.id, p.base)
+	if !p.res.Health.Available() {
+		state.Reason, state.NotBefore = limits.Unavailable, time.Time{}
+	}
+	return state
+}
+
+func (p *Pool) tryClaim() *Permit {
+	state := p.state()
+	if state.Reason != limits.Open {
+		return nil
+	}
+	usable := func(s *slot) bool { return s.lease != nil && s.grantedOf <= state.Concurrency && s.lease.Err() == nil }
+	i := slices.IndexFunc(p.slots, func(s *slot) bool { return s.hasTask && usable(s) })
+	if i < 0 {
+		i = slices.IndexFunc(p.slots, usable)
+	}
+	if i < 0 {
+		return nil
+	}
+	return p.newPermit(p.takeLease(p.slots[i]))
+}
+
+func (p *Pool) newPermit(lease *locking.Lease) *Permit {
+	permit := &Permit{pool: p, lease: lease}
+	p.running[permit] = struct{}{}
+	p.metrics.inUse.Inc()
+	return permit
+}
+
+// release releases a lease in the background. Package locking retries what Redis does not confirm.
+func (p *Pool) release(lease *locking.Lease) {
+	release := func() { _ = lease.Release(context.Background()) }
+	if p.closed { // Close may be waiting for the tasks already
+		go release()
+		return
+	}
+	p.tasks.Go(release)
+}
+
+// remove reports whether the list had the element.
+func remove[T comparable](list *[]T, element T) bool {
+	i := slices.Index(*list, element)
+	if i >= 0 {
+		*list = slices.Delete(*list, i, i+1)
+	}
+	return i >= 0
+}
+
+func takeFirst[T any](list *[]T) T {
+	first := (*list)[0]
+	*list = slices.Delete(*list, 0, 1)
+	return first
+}

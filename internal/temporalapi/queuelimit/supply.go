@@ -1,0 +1,204 @@
+package queuelimit
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/compozy/temporal-redis/internal/limits"
+	"github.com/compozy/temporal-redis/locking"
+)
+
+const (
+	// reviewEvery is the interval at which the supplier looks for lost permits and updates the metrics.
+	reviewEvery = time.Second
+	// retryAfter is the pause after a request for a permit has failed.
+	retryAfter = 250 * time.Millisecond
+	// acquireWait is the wait of one Acquire. The supplier then begins another.
+	acquireWait = time.Hour
+)
+
+// supplier acquires the permits of a Pool, and hands them out. Only the goroutine of run uses its fields.
+type supplier struct {
+	*Pool
+	pending *request // nil: none
+	unsure  bool     // there was an outage, so Redis may have lost the permits of running activities
+	failing bool     // the last request failed for another reason, which is logged
+}
+
+// request is an attempt to get one permit.
+type request struct {
+	concurrency, highest int
+	cancel               context.CancelFunc
+	canceled             bool
+
+	done  chan struct{}
+	lease *locking.Lease
+	err   error
+}
+
+func (s *supplier) run() {
+	tick := time.NewTicker(reviewEvery)
+	defer tick.Stop()
+	for {
+		healthChanged := s.res.Health.Changed()
+		state := s.adjust()
+		var done <-chan struct{}
+		if s.pending != nil {
+			done = s.pending.done
+		}
+
+		select {
+		case <-done:
+			s.finishRequest()
+		case <-s.review:
+		case <-state.Changed:
+		case <-healthChanged:
+		case <-tick.C:
+		case <-s.closing:
+			s.abandonRequest()
+			return
+		}
+	}
+}
+
+// adjust brings the pool in line with the state of the limit, and requests a permit if one is needed.
+func (s *supplier) adjust() limits.State {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	state := s.state()
+	s.metrics.observe(state)
+	s.releaseUnclaimed(func(slot *slot) bool { return state.Reason != limits.Open || slot.grantedOf > state.Concurrency })
+
+	outage := state.Reason == limits.Unavailable
+	s.unsure = s.unsure || outage
+	switch r := s.pending; {
+	case r == nil:
+		if !outage && s.needsPermit(state) {
+			s.beginRequest(state)
+		}
+	case outage || r.concurrency != state.Concurrency || r.highest != state.Highest:
+		// A request that is only not needed any more goes on. Canceling it could lose the wake-up of a release, and
+		// the permit would be idle until another worker asks again.
+		r.canceled = true
+		r.cancel()
+	}
+	return state
+}
+
+// needsPermit reports whether anybody would get a permit now. The caller holds the mutex.
+func (s *supplier) needsPermit(state limits.State) bool {
+	if state.Reason == limits.Open && (len(s.claims) > 0 || s.mayPoll()) {
+		return true
+	}
+	return s.runningWithoutLease() != nil || (s.unsure && len(s.running) > 0)
+}
+
+// runningWithoutLease returns the permit of an activity that has lost its lease, or nil. The caller holds the mutex.
+func (s *supplier) runningWithoutLease() *Permit {
+	for permit := range s.running {
+		if permit.lease.Context().Err() != nil {
+			return permit
+		}
+	}
+	return nil
+}
+
+// beginRequest acquires a permit in the background. The caller holds the mutex.
+func (s *supplier) beginRequest(state limits.State) {
+	var toCheck []*locking.Lease
+	if s.unsure {
+		for permit := range s.running {
+			toCheck = append(toCheck, permit.lease)
+		}
+		s.unsure = false
+	}
+
+	ctx, cancel := context.WithCancel(context.Background())
+	r := &request{concurrency: state.Concurrency, highest: state.Highest, cancel: cancel, done: make(chan struct{})}
+	s.pending = r
+	go func() {
+		defer close(r.done)
+		defer cancel()
+		if r.err = renewAll(ctx, toCheck); r.err == nil {
+			r.lease, r.err = s.res.Locks.Acquire(ctx, s.id.Name, locking.ForTaskQueue(),
+				locking.WithPlaces(r.concurrency), locking.WithHighestPlace(r.highest), locking.WithWait(acquireWait))
+		}
+		if r.err != nil {
+			select {
+			case <-time.After(retryAfter):
+			case <-ctx.Done():
+			}
+		}
+	}()
+}
+
+// renewAll ends the leases that Redis no longer has. It fails if that remains unknown for one.
+func renewAll(ctx context.Context, leases []*locking.Lease) error {
+	errs := make([]error, len(leases))
+	var all sync.WaitGroup
+	for i, lease := range leases {
+		all.Go(func() {
+			if err := lease.Renew(ctx); !errors.Is(err, locking.ErrNotHeld) {
+				errs[i] = err
+			}
+		})
+	}
+	all.Wait()
+	for _, err := range errs {
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// finishRequest hands out the permit of the request that has ended.
+func (s *supplier) finishRequest() {
+	r := s.pending
+	s.pending = nil
+	if r.err != nil {
+		s.noteFailure(r)
+		return
+	}
+	s.failing = false
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	state := s.state()
+	mayStart := state.Reason == limits.Open && r.concurrency <= state.Concurrency && !s.unsure && !s.closed
+	switch uncovered := s.runningWithoutLease(); {
+	case uncovered != nil:
+		uncovered.lease = r.lease
+	case mayStart && len(s.claims) > 0:
+		takeFirst(&s.claims) <- s.newPermit(r.lease)
+	case mayStart && s.mayPoll():
+		takeFirst(&s.pollers) <- s.newSlot(r.lease, r.concurrency)
+		// The permit's last holder may just have met a 429 or used up the budget. Redis responds before Temporal does.
+		s.res.View.Refresh()
+	default:
+		s.release(r.lease)
+	}
+}
+
+func (s *supplier) noteFailure(r *request) {
+	s.unsure = true
+	expected := r.canceled || errors.Is(r.err, locking.ErrNotAcquired) || errors.Is(r.err, locking.ErrUnavailable)
+	if !expected && !s.failing {
+		s.failing = true
+		s.res.Telemetry.Log.Error("cannot acquire a permit, so the worker does not poll for activities", "task_queue", s.id.Name, "error", r.err)
+	}
+}
+
+func (s *supplier) abandonRequest() {
+	r := s.pending
+	if r == nil {
+		return
+	}
+	r.cancel()
+	<-r.done
+	if r.err == nil {
+		_ = r.lease.Release(context.Background()) // package locking retries what Redis does not confirm
+	}
+}
