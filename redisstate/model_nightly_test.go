@@ -34,17 +34,17 @@ func TestStore_behaves_like_a_map_on_redis_server(t *testing.T) {
 // age simulates passing time on a real server: it reduces the TTLs of all keys.
 func age(ctx context.Context, client *redis.Client, d time.Duration) error {
 	keys := client.Scan(ctx, 0, "*", 1000).Iterator()
-	for keys.Next(ctx) {
-		remaining, err := client.PTTL(ctx, keys.Val()).Result()
+	for key := range keys.Vals(ctx) {
+		remaining, err := client.PTTL(ctx, key).Result()
 		switch {
 		case err != nil:
 			return err
 		case remaining < 0:
-			return fmt.Errorf("%s never expires", keys.Val())
+			return fmt.Errorf("%s never expires", key)
 		case remaining <= d:
-			err = client.Del(ctx, keys.Val()).Err()
+			err = client.Del(ctx, key).Err()
 		default:
-			err = client.PExpire(ctx, keys.Val(), remaining-d).Err()
+			err = client.PExpire(ctx, key, remaining-d).Err()
 		}
 		if err != nil {
 			return err
