@@ -1,0 +1,217 @@
+//go:build integration
+
+package queuelimit_test
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus/testutil"
+	"github.com/redis/go-redis/v9"
+	"go.temporal.io/sdk/worker"
+
+	"github.com/compozy/temporal-redis/internal/limits"
+	"github.com/compozy/temporal-redis/internal/temporalapi/queuelimit"
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
+)
+
+func onEachDeployment(t *testing.T, concurrency int, test func(f *fleet)) {
+	t.Parallel()
+	t.Run("server", func(t *testing.T) {
+		t.Parallel()
+		test(newFleet(t, concurrency, redistest.Shared(t)))
+	})
+	t.Run("3 lock masters", func(t *testing.T) {
+		t.Parallel()
+		test(newFleet(t, concurrency, redistest.Shared(t), redistest.Start(t), redistest.Start(t), redistest.Start(t)))
+	})
+	t.Run("cluster", func(t *testing.T) {
+		t.Parallel()
+		seed := redistest.SharedCluster(t).Nodes()[0].Addr()
+		test(newFleetOn(t, concurrency, func() redis.UniversalClient {
+			client := redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{seed}, ContextTimeoutEnabled: true})
+			t.Cleanup(func() { _ = client.Close() })
+			return client
+		}))
+	})
+}
+
+func TestPool_leaves_the_backlog_in_temporal_and_never_exceeds_the_limit(t *testing.T) {
+	onEachDeployment(t, 4, func(f *fleet) {
+		workers := f.startWorkers(3)
+		complete := f.schedule(40)
+		f.awaitRunning(4)
+		f.wantStarted(4)
+		if waiting := f.waiting.Load(); waiting > 3*4 { // those that arrived on polls from before the backlog
+			f.Errorf("got %d attempts that wait in workers; want the backlog in Temporal", waiting)
+		}
+		inUse := 0.0
+		for _, w := range workers {
+			inUse += testutil.ToFloat64(w.metrics.QueuePermits)
+		}
+		complete()
+		if most := f.mostRunning.Load(); most != 4 || inUse != 4 {
+			f.Errorf("got at most %d running activities, and %v in the metric; want 4", most, inUse)
+		}
+	})
+}
+
+func TestOverride_starts_nothing_until_fewer_than_the_new_number_run(t *testing.T) {
+	onEachDeployment(t, 6, func(f *fleet) {
+		workers := f.startWorkers(3)
+		complete := f.schedule(20)
+		f.awaitRunning(6)
+		f.must(f.admin.Set(f.Context(), f.id, limits.Values{Concurrency: 3}, alex))
+		f.awaitState(workers, limits.Open, 3)
+		for range 3 {
+			f.finish <- struct{}{}
+		}
+		f.wantStarted(6)
+		f.finish <- struct{}{}
+		f.eventually("the next activity starts", func() bool { return f.started.Load() == 7 })
+
+		f.must(f.admin.Set(f.Context(), f.id, limits.Values{Concurrency: 8}, alex))
+		f.awaitRunning(8)
+		complete()
+	})
+}
+
+func TestPause_backoff_and_budget_stop_all_workers(t *testing.T) {
+	t.Parallel()
+	for reason, stop := range map[limits.Reason]func(*fleet, member){
+		limits.Paused:  func(f *fleet, _ member) { f.must(f.admin.Pause(f.Context(), f.id, alex)) },
+		limits.Backoff: func(_ *fleet, w member) { w.Backoff(time.Hour) },
+		limits.Budget:  func(_ *fleet, w member) { w.Spend(6000) },
+	} {
+		t.Run(string(reason), func(t *testing.T) {
+			t.Parallel()
+			f := newFleet(t, 2, redistest.Shared(t))
+			f.base.TokensPerMinute = 100
+			workers := f.startWorkers(2)
+			complete := f.schedule(10)
+			f.awaitRunning(2)
+			stop(f, workers[0])
+			f.awaitState(workers, reason, 2)
+			f.finish <- struct{}{}
+			f.finish <- struct{}{}
+			f.eventually("no permit is held", func() bool { return f.permitsHeld() == 0 })
+			f.wantStarted(2)
+			paused := workers[1].metrics.QueuePaused.WithLabelValues(f.id.Name, string(reason))
+			f.eventually("the metric counts the pause", func() bool { return testutil.ToFloat64(paused) > 0 })
+
+			if reason != limits.Backoff { // nothing shortens that
+				workers[1].Spend(-6000)
+				_, err := f.admin.Reset(f.Context(), f.id)
+				f.must(err)
+				complete()
+			}
+		})
+	}
+}
+
+func TestIdle_worker_releases_its_permits_and_keeps_its_polls(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, 2, redistest.Shared(t))
+	f.startWorker(f.id.Name+"-idle", worker.Options{})
+	f.eventually("the idle worker has all permits", func() bool { return f.permitsHeld() == 2 })
+	f.startWorkers(1)
+	f.eventually("all polls are idle", func() bool { return f.permitsHeld() == 0 })
+	complete := f.schedule(10)
+	f.awaitRunning(2)
+	complete()
+}
+
+// The tests below play the SDK's part.
+
+func (f *fleet) reserve(m member) *worker.SlotPermit {
+	f.Helper()
+	ctx, cancel := context.WithTimeout(f.Context(), testTimeout)
+	defer cancel()
+	slot, err := m.ReserveSlot(ctx, nil)
+	f.must(err)
+	return slot
+}
+
+func (f *fleet) wantNoPoll(m member) {
+	f.Helper()
+	ctx, cancel := context.WithTimeout(f.Context(), 200*time.Millisecond)
+	defer cancel()
+	if _, err := m.ReserveSlot(ctx, nil); !errors.Is(err, context.DeadlineExceeded) {
+		f.Fatalf("got %v; want no poll", err)
+	}
+}
+
+func (f *fleet) claim(m member) *queuelimit.Permit {
+	f.Helper()
+	ctx, cancel := context.WithTimeout(f.Context(), testTimeout)
+	defer cancel()
+	permit, err := m.Claim(ctx)
+	f.must(err)
+	return permit
+}
+
+type slotInfo struct {
+	worker.SlotReleaseInfo
+	slot *worker.SlotPermit
+}
+
+func (i slotInfo) Permit() *worker.SlotPermit { return i.slot }
+
+func TestPoll_without_a_permit_keeps_its_worker_from_opening_another(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, 5, redistest.Shared(t))
+	m := f.newPool(2)
+	idle := f.reserve(m)
+	f.eventually("the poll has released its permit", func() bool { return f.permitsHeld() == 0 })
+	f.wantNoPoll(m)
+	if m.TryClaim() != nil || m.TryReserveSlot(nil) != nil {
+		t.Error("got a permit or an eager slot; want none")
+	}
+	m.MarkSlotUsed(slotInfo{slot: idle})
+	f.claim(m)
+	f.reserve(m) // the canceled reservation has returned the second inner slot
+}
+
+func TestPermit_of_a_hung_activity_is_released_once_and_its_slot_stays_in_use(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, 1, redistest.Shared(t))
+	hung, other := f.newPool(1), f.newPool(1)
+	slot := f.reserve(hung)
+	hung.MarkSlotUsed(slotInfo{slot: slot})
+	permit := f.claim(hung)
+	f.wantNoPoll(other)
+
+	permit.Release()
+	next := f.claim(other)
+	permit.Release()
+	if held, inUse := f.permitsHeld(), testutil.ToFloat64(hung.metrics.QueuePermits); held != 1 || inUse != 0 {
+		t.Errorf("got %d permits, and %v in the first worker's metric; want 1 and 0", held, inUse)
+	}
+	next.Release()
+	f.wantNoPoll(hung)
+	hung.ReleaseSlot(slotInfo{slot: slot})
+	f.reserve(hung)
+}
+
+func TestStopping_worker_keeps_only_the_permits_of_its_activities(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, 5, redistest.Shared(t))
+	m := f.newPool(10)
+	f.claim(m)
+	f.reserve(m)
+	m.StopPolling()
+	if m.TryClaim() != nil {
+		t.Error("got the permit of the open poll; want it released")
+	}
+	f.wantNoPoll(m)
+	f.claim(m).Release() // a task that still arrives
+	f.must(m.Close(t.Context()))
+	if held := f.permitsHeld(); held != 1 {
+		t.Errorf("got %d permits; want that of the running activity", held)
+	}
+	if _, err := m.Claim(t.Context()); !errors.Is(err, queuelimit.ErrClosed) {
+		t.Errorf("got %v; want ErrClosed", err)
+	}
+}
