@@ -149,8 +149,8 @@ func (l *listing) scanNames(ctx context.Context, server redis.UniversalClient) (
 	names := make(map[lockName]bool)
 	for _, pattern := range []string{l.space.LockPattern(), l.space.PlacePattern(), l.space.TaskQueues().PlacePattern()} {
 		scan := server.Scan(ctx, 0, pattern, scanCount).Iterator()
-		for scan.Next(ctx) {
-			if name, ok := l.nameOf(scan.Val()); ok {
+		for key := range scan.Vals(ctx) {
+			if name, ok := l.nameOf(key); ok {
 				names[name] = true
 			}
 		}

@@ -119,7 +119,7 @@ func (a *Admin) readClock(ctx context.Context) (time.Time, error) {
 
 // readReports returns the reports that have not expired, by the name of their process.
 func (a *Admin) readReports(ctx context.Context) ([]report, error) {
-	//nolint:staticcheck // the ACL rules of the manual allow this command, and not all of them allow ZRANGE
+	// The ACL rules of the manual allow this command, and not all of them allow ZRANGE.
 	processes, err := a.client.ZRangeByScore(ctx, a.space.LimitReports(), &redis.ZRangeBy{Min: "-inf", Max: "+inf"}).Result()
 	if err != nil {
 		return nil, err
