@@ -67,14 +67,14 @@ func (c *Conn) remedy(err error, began time.Time) string {
 	reason := rediserr.ReasonOf(err)
 	switch {
 	case wrongName:
-		return "name a host of the certificate by REDIS_TLS_SERVER_NAME or Options.TLS.ServerName"
+		return "set REDIS_TLS_SERVER_NAME or Options.TLS.ServerName to a host of the certificate"
 	case reason == rediserr.ReasonDenied && c.quotedPassword:
 		return "the password begins or ends with a quote or white space: " +
-			"if that is no part of it, remove it from REDIS_PASSWORD or REDIS_SENTINEL_PASSWORD, or where else the password is from"
+			"if that is not part of it, remove it from REDIS_PASSWORD or REDIS_SENTINEL_PASSWORD, or wherever the password is set"
 	case reason != rediserr.ReasonConnection && reason != rediserr.ReasonTimeout:
 		return ""
 	case !c.ownsClient():
-		return "see that Redis runs, and that the client has its address and reaches it"
+		return "check that Redis is running, and that the client has its address and can reach it"
 	}
 	if c.master != nil {
 		if remedy := c.remedyOfSentinels(); remedy != "" {
@@ -91,43 +91,43 @@ func (c *Conn) remedy(err error, began time.Time) string {
 	return c.remedyOfNetwork(err, unreached)
 }
 
-// remedyOfSentinels tells from the sentinels' last answers why their master does not answer.
+// remedyOfSentinels tells from the sentinels' last answers why their master does not respond.
 // It is empty if they do not answer either.
 func (c *Conn) remedyOfSentinels() string {
 	const (
-		failOver = "a fail-over is under way or about to begin: " +
+		failover = "a failover is in progress or about to start: " +
 			"wait for the sentinels to promote a replica (down-after-milliseconds), and check again"
-		announce = "open the way from this machine to that address, or let the servers announce one that it reaches (replica-announce-ip)"
+		announce = "allow connections from this machine to that address, or have the servers announce a reachable one (replica-announce-ip)"
 	)
 	opinion, addr := c.master.Opinion()
 	switch opinion {
 	case sentinel.Failing:
-		return "the sentinels do not reach the master " + addr + " either, or are replacing it; " + failOver
+		return "the sentinels cannot reach the master " + addr + " either, or are replacing it; " + failover
 	case sentinel.Reachable:
 		return "the sentinels name the master " + addr + " and reach it; " + announce
 	case sentinel.Withheld:
-		return "the sentinels name the master " + addr + "; if it is down, " + failOver + "; otherwise " + announce
+		return "the sentinels name the master " + addr + "; if it is down, " + failover + "; otherwise " + announce
 	}
 	return ""
 }
 
-// remedyOfCluster names a node that does not answer while others do. It is empty if there is none.
+// remedyOfCluster names a node that does not respond while others do. It is empty if there is none.
 func (c *Conn) remedyOfCluster(unreached []redisdial.Attempt) string {
 	for _, node := range unreached {
 		if inURL := slices.Contains(c.addrs, node.Addr); !inURL {
-			return "the Cluster names its node " + node.Addr + ", which does not answer; if that node is down, wait for the fail-over; " +
-				"otherwise open the way from this machine to it, or let the nodes announce addresses that it reaches (cluster-announce-ip)"
+			return "the Cluster names its node " + node.Addr + ", which does not respond; if that node is down, wait for the failover; " +
+				"otherwise allow connections from this machine to it, or have the nodes announce reachable addresses (cluster-announce-ip)"
 		}
 	}
 	if len(unreached) > 0 && len(unreached) < len(c.addrs) {
-		return "the node " + unreached[0].Addr + " does not answer; " +
+		return "the node " + unreached[0].Addr + " does not respond; " +
 			"if it is down, wait for the Cluster to promote its replica (cluster-node-timeout), and check again; " +
-			"otherwise correct the URL, or open the way from this machine to it"
+			"otherwise correct the URL, or allow connections from this machine to it"
 	}
 	return ""
 }
 
-// remedyOfNetwork tells from how far the dials got why Redis does not answer.
+// remedyOfNetwork tells from how far the dials got why Redis does not respond.
 func (c *Conn) remedyOfNetwork(err error, unreached []redisdial.Attempt) string {
 	if c.dialer.TLS == nil && errors.Is(err, io.EOF) { // a TLS server closes the connection when it reads a plain command
 		return "does this port want TLS? then use rediss://"
@@ -136,7 +136,7 @@ func (c *Conn) remedyOfNetwork(err error, unreached []redisdial.Attempt) string 
 	timedOut := rediserr.ReasonOf(err) == rediserr.ReasonTimeout
 	if len(unreached) == 0 { // all dials have succeeded
 		if timedOut {
-			return "the server accepted the connection and does not answer; see whether it is a Redis, and whether it is stopped or overloaded"
+			return "the server accepted the connection and does not respond; check that it is Redis, and that it is not stopped or overloaded"
 		}
 		return ""
 	}
@@ -145,14 +145,14 @@ func (c *Conn) remedyOfNetwork(err error, unreached []redisdial.Attempt) string 
 	_, unknownHost := errors.AsType[*net.DNSError](err)
 	switch {
 	case dial.Accepted && timedOut: // a Redis without TLS waits for more of what it takes for a command
-		return "the server accepted the connection and does not answer the TLS handshake; it may be stopped or overloaded; " +
+		return "the server accepted the connection and does not respond the TLS handshake; it may be stopped or overloaded; " +
 			"or does this port speak TLS? else use redis://"
 	case dial.Accepted:
-		return "the server ended the TLS handshake; see its log"
+		return "the server aborted the TLS handshake; see its log"
 	case unknownHost:
 		return "correct the host in the URL, or the DNS of this machine"
 	case timedOut:
-		return "nothing answers at " + dial.Addr + ": check host and port, and that firewalls, security groups and routes let this machine through"
+		return "nothing responds at " + dial.Addr + ": check host and port, and that firewalls, security groups and routes let this machine through"
 	}
 	return "start Redis there, or correct the URL"
 }

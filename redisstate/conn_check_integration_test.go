@@ -61,7 +61,7 @@ func TestCheck_blames_the_network_and_not_TLS_for_a_host_that_drops_packets(t *t
 		t.Run(scheme, func(t *testing.T) {
 			t.Parallel()
 			err := inspectBriefly(t, redisstate.Options{URL: scheme + "://" + addr, SentinelMaster: "main"})
-			wantRemedy(t, err, redisstate.ErrUnavailable, "nothing answers at "+addr+": check host and port, and that firewalls")
+			wantRemedy(t, err, redisstate.ErrUnavailable, "nothing responds at "+addr+": check host and port, and that firewalls")
 		})
 	}
 }
@@ -70,7 +70,7 @@ func TestCheck_tells_a_stopped_server_from_an_unreachable_one(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
 	must(t, server.Pause())
-	wantRemedy(t, inspectBriefly(t, redisstate.Options{URL: server.URL()}), redisstate.ErrUnavailable, "accepted the connection and does not answer")
+	wantRemedy(t, inspectBriefly(t, redisstate.Options{URL: server.URL()}), redisstate.ErrUnavailable, "accepted the connection and does not respond")
 }
 
 func TestCheck_names_an_unreachable_address_that_a_Cluster_announces(t *testing.T) {
@@ -108,13 +108,13 @@ func TestCheck_with_sentinels(t *testing.T) {
 		}
 		must(t, inspectBriefly(t, redisstate.Options{URL: group.URL(), SentinelUsername: "watcher", SentinelPassword: "SECRET", ClientName: "named"}))
 	})
-	t.Run("says that a fail-over is about to begin", func(t *testing.T) {
+	t.Run("says that a failover is about to start", func(t *testing.T) {
 		primary, err := group.Primary(t.Context())
 		must(t, err)
 		for _, node := range group.Nodes() { // so that none is promoted before the check
 			must(t, node.Pause())
 		}
 		err = inspectBriefly(t, redisstate.Options{URL: group.URL(), SentinelUsername: "watcher", SentinelPassword: "SECRET"})
-		wantRemedy(t, err, redisstate.ErrUnavailable, "the sentinels do not reach the master "+primary.Addr()+" either")
+		wantRemedy(t, err, redisstate.ErrUnavailable, "the sentinels cannot reach the master "+primary.Addr()+" either")
 	})
 }

@@ -79,7 +79,7 @@ func (f Finding) Warning() bool { return f.Topic != TopicUnknown }
 // memory policy, persistence and cluster state. It ends with ctx, and after 5 seconds at the
 // latest.
 //
-// Inspect logs the findings with Options.Logger. It is no error if Redis does not answer INFO,
+// Inspect logs the findings with Options.Logger. It is no error if Redis does not respond INFO,
 // which some managed services deny.
 //
 // Errors: those of Check, and ErrUnsuitable, whose text names the remedy. Redis 7.0 or

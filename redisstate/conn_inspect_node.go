@@ -105,13 +105,13 @@ func (c *Conn) checkUsable(n NodeReport) error {
 	case isTooOld(n.Version):
 		return unsuitable(fmt.Sprintf("it is Redis %s; use %d.0 or newer", n.Version, oldestMajor))
 	case n.Mode == "sentinel":
-		return unsuitable("it is a sentinel, which keeps no data; use redis+sentinel://host:port/master")
+		return unsuitable("it is a sentinel, which stores no data; use redis+sentinel://host:port/master")
 	case n.Mode == "cluster" && c.kind != redisurl.Cluster:
 		return unsuitable("it is a node of a Redis Cluster; use redis+cluster://host:port, or a redis.ClusterClient")
 	case n.Role == "slave" && c.kind == redisurl.Sentinel:
-		return unavailable("the server that the sentinels name is still a replica; a fail-over is under way")
+		return unavailable("the server that the sentinels name is still a replica; a failover is in progress")
 	case n.Role == "slave":
-		return unsuitable("it is a replica and refuses writes (READONLY); " +
+		return unsuitable("it is a replica and rejects writes (READONLY); " +
 			"name the primary in REDIS_URL, or the sentinels by redis+sentinel://host:port/master so that it is found")
 	case n.ClusterState == "fail":
 		return unavailable("the cluster's state is fail: a slot has no master, or this node is cut off; see CLUSTER INFO there")
@@ -129,21 +129,21 @@ func isTooOld(version string) bool {
 // addFindings adds what an operator should know of a usable server.
 func (r *Report) addFindings(n NodeReport, facts nodeFacts) {
 	if facts.infoDenied {
-		r.add(TopicUnknown, n.Address, "the user may not call INFO, so that version, memory policy and persistence were not looked at; "+
-			"see that the policy is noeviction, or grant +info")
+		r.add(TopicUnknown, n.Address, "the user may not call INFO, so version, memory policy and persistence were not checked; "+
+			"make sure that the policy is noeviction, or grant +info")
 	}
 	if policy := n.MaxMemoryPolicy; policy != "" && policy != "noeviction" {
-		text := "maxmemory-policy is " + policy + ": when the memory is full, Redis removes leases, configs and events before their time" +
-			" (volatile policies too, as all keys of this module expire); two activities may then hold one lock, and a config is not found" +
-			"; set noeviction, under which writes fail and are tried again, or use a separate Redis"
+		text := "maxmemory-policy is " + policy + ": when memory is full, Redis evicts locks, configs and events" +
+			" (volatile policies too, since all keys of the plugin have a TTL); two activities may then hold one lock, and configs go missing" +
+			"; set noeviction, under which writes fail and are retried, or use a separate Redis"
 		if n.MaxMemory == 0 {
-			text += " (no maxmemory is set here, so this begins when one is)"
+			text += " (no maxmemory is set here, so this applies once one is)"
 		}
 		r.add(TopicEviction, n.Address, text)
 	}
 	if n.AppendOnly == "no" {
-		r.add(TopicPersistence, n.Address, "there is no append-only file: a restart forgets who holds which lock, "+
-			"so another may be granted it while its holder still works, and it forgets configs; "+
+		r.add(TopicPersistence, n.Address, "there is no append-only file: a restart loses locks, "+
+			"so a lock may be granted again while its holder is still running, and it loses configs; "+
 			"set appendonly yes (for locks with appendfsync always), and be able to save configs again")
 	}
 	const allSlots = "16384"

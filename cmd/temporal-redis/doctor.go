@@ -43,10 +43,10 @@ func doctor(s streams, env lookup) *cobra.Command {
 	var d doctorCommand
 	cmd := &cobra.Command{
 		Use:   "doctor",
-		Short: "Check Redis, its settings and permissions, and Temporal, as the workers need them",
+		Short: "Check that Redis and Temporal are set up as workers need",
 		Long: "Connect like a worker with the same environment, and print ok, warn or fail for each check.\n" +
 			"It writes, reads and deletes a config, a lock and an event with a name of its own.\n" +
-			"The exit code is 0 if no check failed, 1 if one did, 2 for wrong usage.",
+			"The exit code is 0 if no check failed, 1 if one did, 2 for a usage error.",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if (d.queue != "" || d.speed) && d.temporalAddress == "" {
 				return errors.New("--task-queue and --speed need --temporal HOST:PORT")
@@ -57,7 +57,7 @@ func doctor(s streams, env lookup) *cobra.Command {
 	}
 	f := cmd.Flags()
 	d.flags(f)
-	f.BoolVar(&d.asJSON, "json", false, "one JSON array instead of lines")
+	f.BoolVar(&d.asJSON, "json", false, "print one JSON array instead of a table")
 	f.StringVar(&d.channelPrefix, "channel-prefix", "", "prefix of the channels, if the workers set one (ChannelPrefix)")
 	f.StringVar(&d.temporalAddress, "temporal", "", "host:port of a Temporal server to check as well (default: none)")
 	f.StringVar(&d.queue, "task-queue", "", "with --temporal: check which workers of this task queue lack the plugin, or have an old one")

@@ -130,7 +130,7 @@ func TestDocumentedUserHasTheRightsOfAWorker(t *testing.T) {
 	if err := withoutPlugin.Start(); err != nil {
 		t.Fatal(err)
 	}
-	awaitWorkers(ctx, t, env, doctorArgs, statusWarn, "1 of 2 have the plugin; give it to the clients of with 0")
+	awaitWorkers(ctx, t, env, doctorArgs, statusWarn, "1 of 2 have the plugin; add it to the clients of with 0")
 
 	withoutPlugin.Stop()
 	w.Stop()

@@ -54,10 +54,10 @@ var (
 
 // writeRemedies are the remedies if Redis rejects writes.
 var writeRemedies = map[rediserr.Reason]string{
-	rediserr.ReasonOOM:        "its memory is full: raise maxmemory, or shorten the TTL of configs",
-	rediserr.ReasonMisconf:    "it cannot write to its disk: see its log",
+	rediserr.ReasonOOM:        "Redis is out of memory: raise maxmemory, or shorten the TTL of configs",
+	rediserr.ReasonMisconf:    "Redis cannot write to disk: see its log",
 	rediserr.ReasonNoReplicas: "after a failover, wait for its replicas; otherwise start them, or lower min-replicas-to-write",
-	rediserr.ReasonReadOnly:   "it is a replica now: name the sentinels in the URL",
+	rediserr.ReasonReadOnly:   "the server is now a replica: put the sentinels in the URL",
 }
 
 // checkCommands checks which commands the user may call, and whether Redis accepts writes.
@@ -66,7 +66,7 @@ func (d *doctorCommand) checkCommands(ctx context.Context, name string, client *
 	writeErr := client.Set(ctx, key, "", time.Second).Err()
 	readErr := client.Get(ctx, key).Err()
 	if rediserr.IsKeyDenied(writeErr) || rediserr.IsKeyDenied(readErr) {
-		d.add(statusFail, name, "commands", "the user may not use the key %s; grant all keys of the namespace", key)
+		d.add(statusFail, name, "commands", "the user is denied access to the key %s; grant all keys of the namespace", key)
 		return
 	}
 
@@ -123,9 +123,9 @@ func (d *doctorCommand) addCommands(name string, missing, missingForUpgrade []st
 	grant := func(commands []string) string { return "grant +" + strings.Join(commands, " +") + " (docs/acl.md)" }
 	switch {
 	case lacksRequired:
-		d.add(statusFail, name, "commands", "the user may not call all commands that the plugin needs, or Redis does not have them; %s", grant(missing))
+		d.add(statusFail, name, "commands", "commands that the plugin needs are denied to the user, or Redis does not have them; %s", grant(missing))
 	case len(missing) > 0:
-		d.add(statusWarn, name, "commands", "temporal-redis locks cannot count waiters, as a command is missing; %s", grant(missing))
+		d.add(statusWarn, name, "commands", "an optional command is denied, so temporal-redis locks cannot count waiters; %s", grant(missing))
 	case len(missingForUpgrade) > 0:
 		d.add(statusOK, name, "commands", "%s; before a program upgrades bsm/redislock to 0.10, %s", complete, grant(missingForUpgrade))
 	default:

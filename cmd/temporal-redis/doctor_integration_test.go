@@ -32,11 +32,11 @@ func TestDoctor_finds_problems_of_a_server(t *testing.T) {
 			env:   map[string]string{"REDIS_URL": sound.URL()},
 			check: "configs memory", how: statusOK, text: "of 100 MB",
 		},
-		"a server certificate that ends in a day": {
+		"a server certificate that expires in a day": {
 			env:   map[string]string{"REDIS_URL": encrypted.URL(), "REDIS_TLS_CA": files.CAFile},
-			check: "configs tls", how: statusWarn, text: "certificate ends at",
+			check: "configs tls", how: statusWarn, text: "certificate expires at",
 		},
-		"a client certificate that ends in a day": {
+		"a client certificate that expires in a day": {
 			env: map[string]string{
 				"REDIS_URL": encrypted.URL(), "REDIS_TLS_CA": files.CAFile, "REDIS_TLS_CERT": files.ClientCertFile, "REDIS_TLS_KEY": files.ClientKeyFile,
 			},
@@ -52,7 +52,7 @@ func TestDoctor_finds_problems_of_a_server(t *testing.T) {
 		},
 		"keys without permission": {
 			env:   map[string]string{"REDIS_URL": limited.URLFor("worker", "C4n4ry"), "REDIS_NAMESPACE": "other"},
-			check: "configs commands", how: statusFail, text: "may not use the key other:",
+			check: "configs commands", how: statusFail, text: "denied access to the key other:",
 		},
 		"a renamed command": {
 			env:   map[string]string{"REDIS_URL": at(persistent, redistest.WithConfig("rename-command", "EVAL", "ev-x1"))},
@@ -68,7 +68,7 @@ func TestDoctor_finds_problems_of_a_server(t *testing.T) {
 		},
 		"a replica": {
 			env:   map[string]string{"REDIS_URL": at(redistest.WithConfig("replicaof", "127.0.0.1", port))},
-			check: "configs server", how: statusFail, text: "is a replica and refuses writes",
+			check: "configs server", how: statusFail, text: "is a replica and rejects writes",
 		},
 		"a full server": {
 			env:   map[string]string{"REDIS_URL": at(persistent, redistest.WithConfig("maxmemory", "500kb"))},
@@ -143,7 +143,7 @@ func wantNoKeysOfDoctor(t *testing.T, server *redistest.Server) {
 	}
 }
 
-func TestDoctor_says_when_restarted_lock_masters_grant_locks(t *testing.T) {
+func TestDoctor_reports_when_restarted_lock_masters_grant_locks(t *testing.T) {
 	t.Parallel()
 	urls := []string{redistest.Start(t).URL(), redistest.Start(t).URL(), redistest.Start(t).URL()}
 	_, found := runDoctor(t, map[string]string{"REDIS_URL": urls[0], "REDIS_LOCK_URLS": strings.Join(urls, ",")})

@@ -23,17 +23,17 @@ func (d *doctorCommand) checkLockMasters(ctx context.Context, masters []*redisst
 				continue
 			}
 			if other, twice := byRunID[node.RunID]; twice {
-				d.add(statusFail, name, "independence", "this is the same server as %s, which would have two votes; name different ones in %s",
+				d.add(statusFail, name, "independence", "this is the same server as %s, so it would have two votes; list independent servers in %s",
 					other, lockURLsVariable)
 				continue
 			}
 			byRunID[node.RunID] = name
-			d.add(statusOK, name, "independence", "no earlier lock master is the same server")
+			d.add(statusOK, name, "independence", "not the same server as any lock master listed before it")
 		}
 	}
 }
 
-// checkQuarantine warns of lock masters that grant nothing yet because they have restarted. It reports whether a majority
+// checkQuarantine warns of lock masters that are in quarantine after a restart. It reports whether a majority
 // grants locks.
 func (d *doctorCommand) checkQuarantine(ctx context.Context, plugin *worker.Plugin) (grantsLocks bool) {
 	locks, err := plugin.Locks(ctx)
@@ -42,7 +42,7 @@ func (d *doctorCommand) checkQuarantine(ctx context.Context, plugin *worker.Plug
 	}
 	waits, err := locks.GrantsIn(ctx)
 	if err != nil {
-		return false // checkDeployment has reported the masters that do not answer
+		return false // checkDeployment has reported the masters that do not respond
 	}
 	restarted := 0
 	for _, wait := range waits {
@@ -51,9 +51,9 @@ func (d *doctorCommand) checkQuarantine(ctx context.Context, plugin *worker.Plug
 		}
 	}
 	grantsLocks = restarted <= len(waits)/2
-	effect := "the others grant locks meanwhile"
+	effect := "the other masters grant locks until then"
 	if !grantsLocks {
-		effect = "until a majority does, activities wait for their locks"
+		effect = "activities wait for their locks until a majority grants them"
 	}
 	for i, wait := range waits {
 		if wait > 0 {

@@ -18,11 +18,11 @@ import (
 	"github.com/compozy/temporal-redis/worker"
 )
 
-// Thresholds of warnings.
+// Thresholds for warnings.
 const (
 	slowPing           = 5 * time.Millisecond
 	maxClockDifference = time.Second
-	almostFull         = 90 // per cent of maxmemory
+	almostFull         = 90 // percent of maxmemory
 )
 
 // checkRedis checks every Redis server that a worker with this environment uses.
@@ -68,7 +68,7 @@ func (d *doctorCommand) checkRedis(ctx context.Context, env lookup) {
 }
 
 // checkDeployment checks the servers behind a connection. calls are those of the commands that the user needs.
-// usable reports whether the servers answer.
+// usable reports whether the servers respond.
 func (d *doctorCommand) checkDeployment(
 	ctx context.Context, name string, conn *redisstate.Conn, space keys.Space, calls []call,
 ) (report redisstate.Report, usable bool) {
@@ -121,7 +121,7 @@ func eachMaster(ctx context.Context, client redis.UniversalClient, check func(co
 	return nil
 }
 
-// addReport adds what the servers of a deployment say about themselves.
+// addReport adds what the servers of a deployment report about themselves.
 func (d *doctorCommand) addReport(name string, report redisstate.Report) {
 	for _, node := range report.Nodes {
 		server := serverName(name, report, node.Address)
@@ -130,32 +130,32 @@ func (d *doctorCommand) addReport(name string, report redisstate.Report) {
 	}
 	for _, found := range report.Findings {
 		if found.Topic == redisstate.TopicCommands {
-			continue // checkCommands asks for them all
+			continue // checkCommands tries them all
 		}
 		d.add(statusWarn, serverName(name, report, found.Node), string(found.Topic), "%s", found.Text)
 	}
 }
 
-// addFailedRequest adds the error of a request to a server that has answered before.
+// addFailedRequest adds the error of a request to a server that has responded before.
 func (d *doctorCommand) addFailedRequest(name, check string, err error) {
 	if rediserr.ReasonOf(err) == rediserr.ReasonTimeout {
-		d.add(statusFail, name, check, "%s; the server or the network has stalled; check again, with a longer --timeout", rediserr.Text(err))
+		d.add(statusFail, name, check, "%s; the server or the network has stalled; retry with a longer --timeout", rediserr.Text(err))
 		return
 	}
 	d.add(statusFail, name, check, "%s", rediserr.Text(err))
 }
 
-// addSettings adds findings about the server and the settings that are right. Report.Findings
-// has those that are wrong.
+// addSettings adds findings about the server and its correct settings. Report.Findings
+// has the incorrect ones.
 func (d *doctorCommand) addSettings(name string, report redisstate.Report, node redisstate.NodeReport) {
 	state := node.Role
 	if node.ClusterState != "" {
 		state += ", cluster state " + node.ClusterState
 	}
 	d.add(statusOK, name, "server", "Redis %s at %s (%s, %s)",
-		cmp.Or(node.Version, "of an unknown version"), node.Address, report.Deployment, state)
+		cmp.Or(node.Version, "(unknown version)"), node.Address, report.Deployment, state)
 	if node.AppendOnly == "yes" {
-		d.add(statusOK, name, string(redisstate.TopicPersistence), "there is an append-only file")
+		d.add(statusOK, name, string(redisstate.TopicPersistence), "appendonly is yes")
 	}
 	if node.MaxMemoryPolicy == "noeviction" {
 		d.add(statusOK, name, string(redisstate.TopicEviction), "maxmemory-policy is noeviction")
@@ -169,11 +169,11 @@ func (d *doctorCommand) addMemory(name string, node redisstate.NodeReport) {
 	switch {
 	case used == 0: // unknown
 	case most == 0:
-		d.add(statusOK, name, "memory", "%d MB are used; there is no maxmemory", used/mb)
+		d.add(statusOK, name, "memory", "%d MB used; maxmemory is not set", used/mb)
 	case used*100 >= most*almostFull:
-		d.add(statusWarn, name, "memory", "%d of %d MB are used; raise maxmemory before Redis refuses writes", used/mb, most/mb)
+		d.add(statusWarn, name, "memory", "%d of %d MB used; raise maxmemory before Redis rejects writes", used/mb, most/mb)
 	default:
-		d.add(statusOK, name, "memory", "%d of %d MB are used", used/mb, most/mb)
+		d.add(statusOK, name, "memory", "%d of %d MB used", used/mb, most/mb)
 	}
 }
 
@@ -183,35 +183,35 @@ func (d *doctorCommand) checkTime(ctx context.Context, name string, client *redi
 	took := make([]time.Duration, roundTrips)
 	var difference time.Duration
 	for i := range took {
-		begun := time.Now()
+		start := time.Now()
 		serverTime, err := client.Time(ctx).Result()
 		if err != nil {
 			d.addFailedRequest(name, "latency", err)
 			return
 		}
-		took[i] = time.Since(begun)
-		halfway := begun.Add(took[i] / 2)
+		took[i] = time.Since(start)
+		halfway := start.Add(took[i] / 2)
 		difference = serverTime.Sub(halfway).Round(time.Millisecond)
 	}
 
 	slices.Sort(took)
 	median := took[len(took)/2].Round(time.Microsecond)
 	if median > slowPing {
-		d.add(statusWarn, name, "latency", "a round trip takes %s, and locks take several; "+
-			"run Redis near the workers, and see SLOWLOG GET there", median)
+		d.add(statusWarn, name, "latency", "a round trip takes %s, and a lock needs several; "+
+			"run Redis close to the workers, and check SLOWLOG GET", median)
 	} else {
 		d.add(statusOK, name, "latency", "a round trip takes %s", median)
 	}
 	if difference.Abs() > maxClockDifference {
-		d.add(statusWarn, name, "clock", "it differs from this machine's by %s: fences may not rise after Redis lost its data, "+
-			"and cached states may be outdated; synchronize both clocks with NTP", difference)
+		d.add(statusWarn, name, "clock", "differs from this machine's by %s: fencing tokens may not increase after Redis loses data, "+
+			"and cached states may be stale; synchronize both clocks with NTP", difference)
 	} else {
-		d.add(statusOK, name, "clock", "it differs from this machine's by %s", difference)
+		d.add(statusOK, name, "clock", "differs from this machine's by %s", difference)
 	}
 }
 
 // checkPubSub publishes a message and waits for it, and checks that the user may subscribe to
-// a channel of events.
+// an event channel.
 func (d *doctorCommand) checkPubSub(ctx context.Context, client redis.UniversalClient, space keys.Space) {
 	ctx, cancel := context.WithTimeout(ctx, d.timeout)
 	defer cancel()
@@ -237,10 +237,10 @@ func echo(ctx context.Context, client redis.UniversalClient, space keys.Space) (
 			return 0, err
 		}
 	}
-	begun := time.Now()
+	start := time.Now()
 	if err := client.Publish(ctx, own, "").Err(); err != nil {
 		return 0, err
 	}
 	_, err := listener.ReceiveMessage(ctx)
-	return time.Since(begun), err
+	return time.Since(start), err
 }

@@ -11,16 +11,16 @@ import (
 )
 
 const (
-	// mostSteps is the length of the workflow. Only its second half counts: a server as installed
-	// runs about 20 steps at once before its queues wait.
-	mostSteps = 60
-	// slowStep is more than a server needs whose queues do not wait, and less than queuePace.
+	// maxSteps is the length of the workflow. Only its second half counts: a server with default settings
+	// runs about 20 steps without delay before it throttles its queues.
+	maxSteps = 60
+	// slowStep is longer than a step takes without throttling, and shorter than queuePace.
 	slowStep = 30 * time.Millisecond
-	// requestsPerStep is how many requests a worker sends one after the other for a step.
+	// requestsPerStep is how many requests a worker sends sequentially for a step.
 	requestsPerStep = 3
-	// queuePace is how often a server as installed looks for new steps. No request tells that setting.
+	// queuePace is the interval at which a server with default settings polls for new tasks. No API reports that setting.
 	queuePace = 50 * time.Millisecond
-	// paceTolerance is by how much a step that waited for the queue differs from a multiple of queuePace.
+	// paceTolerance is how much a throttled step may differ from a multiple of queuePace.
 	paceTolerance = 8 * time.Millisecond
 )
 
@@ -38,7 +38,7 @@ func (s speed) median() time.Duration {
 func (s speed) fast() bool { return s.median() <= slowStep+requestsPerStep*s.request }
 
 // waitsForQueues reports whether the steps take multiples of queuePace: two thirds of them roughly, and their median
-// closely. On a machine that is only busy, steps take any time.
+// closely. On a machine that is only busy, step times are irregular.
 func (s speed) waitsForQueues() bool {
 	paced := 0
 	for _, took := range s.steps {
@@ -55,7 +55,7 @@ func offPace(took time.Duration) time.Duration {
 	return (took - nearest).Abs()
 }
 
-// checkSpeed measures how long a step of a workflow takes.
+// checkSpeed measures how long a workflow step takes.
 func (d *doctorCommand) checkSpeed(ctx context.Context, c client.Client) error {
 	measured, err := d.measureSpeed(ctx, c)
 	if err != nil {
@@ -68,40 +68,40 @@ func (d *doctorCommand) checkSpeed(ctx context.Context, c client.Client) error {
 func (d *doctorCommand) addSpeed(s speed) {
 	switch {
 	case s.fast():
-		d.add(statusOK, "temporal", "speed", "a step of a workflow takes %s, a request %s", s.median(), s.request.Round(100*time.Microsecond))
+		d.add(statusOK, "temporal", "speed", "a workflow step takes %s, a request %s", s.median(), s.request.Round(100*time.Microsecond))
 	case s.waitsForQueues():
-		d.add(statusWarn, "temporal", "speed", "a step of a workflow takes %s, mostly waiting in the server's queues; "+
+		d.add(statusWarn, "temporal", "speed", "a workflow step takes %s, mostly waiting in the server's queues; "+
 			"set history.transferProcessorMaxPollRPS to 2000 in its dynamic configuration", s.median())
 	default:
 		d.add(statusWarn, "temporal", "speed", "a step of a workflow takes %s, and the times vary: this machine, the server or its database is busy; "+
-			"measure again when they are quiet", s.median())
+			"measure again under less load", s.median())
 	}
 }
 
 // measureSpeed measures one request, and the second half of the steps of a workflow.
 func (d *doctorCommand) measureSpeed(ctx context.Context, c client.Client) (speed, error) {
-	asked := time.Now()
+	sent := time.Now()
 	if _, err := c.WorkflowService().GetSystemInfo(ctx, &workflowservice.GetSystemInfoRequest{}); err != nil {
 		return speed{}, err
 	}
-	measured := speed{request: time.Since(asked)}
+	measured := speed{request: time.Since(sent)}
 
-	began, err := d.runSteps(ctx, c) // last, since the stop of its worker may use up ctx
+	starts, err := d.runSteps(ctx, c) // last, since stopping its worker may use up ctx
 	if err != nil {
 		return speed{}, err
 	}
-	for i := len(began) / 2; i < len(began); i++ {
-		measured.steps = append(measured.steps, began[i].Sub(began[i-1]))
+	for i := len(starts) / 2; i < len(starts); i++ {
+		measured.steps = append(measured.steps, starts[i].Sub(starts[i-1]))
 	}
 	return measured, nil
 }
 
-// runSteps runs a workflow of empty activities on a task queue of its own, and returns when each of them began.
+// runSteps runs a workflow of empty activities on a task queue of its own, and returns when each of them started.
 func (d *doctorCommand) runSteps(ctx context.Context, c client.Client) ([]time.Time, error) {
-	var began []time.Time
+	var starts []time.Time
 	step := func() (last bool, err error) { //nolint:unparam // Temporal wants an error
-		began = append(began, time.Now())
-		return len(began) > mostSteps || time.Since(began[0]) > d.timeout/2, nil
+		starts = append(starts, time.Now())
+		return len(starts) > maxSteps || time.Since(starts[0]) > d.timeout/2, nil
 	}
 	steps := func(ctx workflow.Context) error {
 		ctx = workflow.WithActivityOptions(ctx, workflow.ActivityOptions{StartToCloseTimeout: d.timeout})
@@ -117,5 +117,5 @@ func (d *doctorCommand) runSteps(ctx context.Context, c client.Client) ([]time.T
 	if err := runWorkflow(ctx, c, d.timeout, steps, step, nil); err != nil {
 		return nil, err
 	}
-	return began, nil
+	return starts, nil
 }

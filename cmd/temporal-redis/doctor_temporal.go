@@ -24,8 +24,8 @@ func (d *doctorCommand) checkTemporal(ctx context.Context) {
 	defer cancel()
 	info, err := c.WorkflowService().GetSystemInfo(bounded, &workflowservice.GetSystemInfoRequest{})
 	if err != nil {
-		d.add(statusFail, "temporal", "server", "%s does not answer: %v; name its frontend, on port 7233, "+
-			"and see that firewalls let this machine through; doctor connects without TLS", d.temporalAddress, err)
+		d.add(statusFail, "temporal", "server", "%s does not respond: %v; use the address of the frontend (usually port 7233), "+
+			"and check that firewalls allow connections from this machine; doctor connects without TLS", d.temporalAddress, err)
 		return
 	}
 
@@ -40,7 +40,7 @@ func (d *doctorCommand) checkTemporal(ctx context.Context) {
 		return
 	}
 	if err := d.checkSpeed(bounded, c); err != nil {
-		d.add(statusFail, "temporal", "speed", "the workflow that measures it did not end: %v; on a slow server, raise --timeout", err)
+		d.add(statusFail, "temporal", "speed", "the test workflow did not complete: %v; on a slow server, raise --timeout", err)
 		return
 	}
 	d.checkExtension(ctx, c)

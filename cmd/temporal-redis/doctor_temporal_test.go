@@ -88,7 +88,7 @@ func TestDoctor_finds_workers_without_the_plugin(t *testing.T) {
 		},
 		"some": {
 			stub: stub{version: "1.28.0", options: off, polling: []string{"without", "with", "half", "old"}, workers: workers},
-			how:  statusWarn, text: "1 of 4 have the plugin; give it to the clients of half, without; the server has no heartbeat of old",
+			how:  statusWarn, text: "1 of 4 have the plugin; add it to the clients of half, without; the server has no heartbeat from old",
 			attempts: statusWarn,
 		},
 		"an earlier release": {
@@ -98,7 +98,7 @@ func TestDoctor_finds_workers_without_the_plugin(t *testing.T) {
 		},
 		"no one": {
 			stub: stub{version: "1.31.0", options: known, workers: workers},
-			how:  statusWarn, text: `nobody polls the task queue "q"`,
+			how:  statusWarn, text: `no worker polls the task queue "q"`,
 			attempts: statusOK,
 		},
 	} {

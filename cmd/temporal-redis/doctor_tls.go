@@ -11,10 +11,10 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// minCertificateLife is how long before its end doctor warns of a certificate.
-const minCertificateLife = 14 * 24 * time.Hour
+// certificateWarning is how long before a certificate expires doctor warns about it.
+const certificateWarning = 14 * 24 * time.Hour
 
-// checkTLS checks a connection made as the client makes them.
+// checkTLS dials like the client, and checks the encryption of that connection.
 func (d *doctorCommand) checkTLS(ctx context.Context, name string, client *redis.Client) {
 	o := client.Options()
 	conn, err := o.Dialer(ctx, o.Network, o.Addr)
@@ -31,12 +31,12 @@ func (d *doctorCommand) checkTLS(ctx context.Context, name string, client *redis
 	switch {
 	case encrypted != nil:
 		state := encrypted.ConnectionState()
-		d.addCertificate(name, "tls", tls.VersionName(state.Version)+", and the server's certificate", state.PeerCertificates[0])
+		d.addCertificate(name, "tls", tls.VersionName(state.Version)+"; the server certificate", state.PeerCertificates[0])
 		for _, own := range o.TLSConfig.Certificates {
-			d.addCertificate(name, "certificate", "the client's certificate (REDIS_TLS_CERT)", own.Leaf)
+			d.addCertificate(name, "certificate", "the client certificate (REDIS_TLS_CERT)", own.Leaf)
 		}
 	case isTCP && !remote.IP.IsLoopback():
-		d.add(statusWarn, name, "tls", "off: passwords and configs cross the network as plain text; use rediss://")
+		d.add(statusWarn, name, "tls", "off: passwords and configs cross the network unencrypted; use rediss://")
 	default:
 		d.add(statusOK, name, "tls", "off, and the server is on this machine")
 	}
@@ -53,10 +53,10 @@ func tlsOf(conn net.Conn) *tls.Conn {
 	return nil
 }
 
-// addCertificate adds a finding about the end of a certificate.
+// addCertificate adds a finding about the expiration of a certificate.
 func (d *doctorCommand) addCertificate(name, check, whose string, certificate *x509.Certificate) {
-	text := fmt.Sprintf("%s ends at %s", whose, certificate.NotAfter.UTC().Format(time.RFC3339))
-	if time.Until(certificate.NotAfter) < minCertificateLife {
+	text := fmt.Sprintf("%s expires at %s", whose, certificate.NotAfter.UTC().Format(time.RFC3339))
+	if time.Until(certificate.NotAfter) < certificateWarning {
 		d.add(statusWarn, name, check, "%s; renew it", text)
 		return
 	}

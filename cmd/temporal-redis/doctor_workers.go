@@ -26,14 +26,14 @@ func (d *doctorCommand) checkWorkers(ctx context.Context, c client.Client) error
 		return err
 	}
 	if len(polling) == 0 {
-		d.add(statusWarn, "temporal", "workers", "nobody polls the task queue %q in the namespace %s; start its workers, or correct the name",
+		d.add(statusWarn, "temporal", "workers", "no worker polls the task queue %q in the namespace %s; start its workers, or correct the name",
 			d.queue, d.temporalNamespace)
 		return nil
 	}
 	plugins, err := pluginsOf(ctx, c, d.temporalNamespace, d.queue)
 	if _, off := errors.AsType[*serviceerror.Unimplemented](err); off {
-		d.add(statusWarn, "temporal", "workers", "%d workers poll, and the server does not report which have the plugin; "+
-			"switch on frontend.WorkerHeartbeatsEnabled and frontend.ListWorkersEnabled there, and start the workers again", len(polling))
+		d.add(statusWarn, "temporal", "workers", "%d workers are polling, but the server does not report which have the plugin; "+
+			"enable frontend.WorkerHeartbeatsEnabled and frontend.ListWorkersEnabled in its dynamic configuration, and restart the workers", len(polling))
 		return nil
 	}
 	if err != nil {
@@ -43,7 +43,7 @@ func (d *doctorCommand) checkWorkers(ctx context.Context, c client.Client) error
 	return nil
 }
 
-// pluginState is what the heartbeats of a worker say of the plugin, from worst to best.
+// pluginState is what the heartbeats of a worker report about the plugin, from worst to best.
 type pluginState int
 
 const (
@@ -68,13 +68,13 @@ func (d *doctorCommand) addWorkers(polling map[string]bool, plugins map[string]p
 	withPlugin := len(identities[currentPlugin]) + len(identities[oldPlugin])
 	text := fmt.Sprintf("%d of %d have the plugin", withPlugin, len(polling))
 	if without := identities[noPlugin]; len(without) > 0 {
-		text += "; give it to the clients of " + strings.Join(without, ", ")
+		text += "; add it to the clients of " + strings.Join(without, ", ")
 	}
 	if old := identities[oldPlugin]; len(old) > 0 {
-		text += "; upgrade " + strings.Join(old, ", ") + " before workflows call WithLock or WithLimit: releases before 0.4.0 refuse such activities"
+		text += "; upgrade " + strings.Join(old, ", ") + " before workflows call WithLock or WithLimit: releases before 0.4.0 reject such activities"
 	}
 	if unknown := identities[noHeartbeat]; len(unknown) > 0 {
-		text += "; the server has no heartbeat of " + strings.Join(unknown, ", ")
+		text += "; the server has no heartbeat from " + strings.Join(unknown, ", ")
 	}
 	d.add(statusWarn, "temporal", "workers", "%s", text)
 }
@@ -96,11 +96,11 @@ func pollersOf(ctx context.Context, c client.Client, namespace, queue string) (m
 	polling := make(map[string]bool)
 	for kind, all := range byKind {
 		for _, partition := range all {
-			answer, err := c.DescribeTaskQueue(ctx, partition.GetKey(), kind)
+			response, err := c.DescribeTaskQueue(ctx, partition.GetKey(), kind)
 			if err != nil {
 				return nil, err
 			}
-			for _, poller := range answer.GetPollers() {
+			for _, poller := range response.GetPollers() {
 				polling[poller.GetIdentity()] = true
 			}
 		}
@@ -150,19 +150,19 @@ func listWorkers(ctx context.Context, c client.Client, namespace, queue string) 
 	var workers []listedWorker
 	request := &workflowservice.ListWorkersRequest{Namespace: namespace, Query: fmt.Sprintf("TaskQueue = %q", queue)}
 	for {
-		answer, err := c.WorkflowService().ListWorkers(ctx, request)
+		response, err := c.WorkflowService().ListWorkers(ctx, request)
 		if err != nil {
 			return nil, err
 		}
-		for _, w := range answer.GetWorkers() {
+		for _, w := range response.GetWorkers() {
 			workers = append(workers, w)
 		}
-		if len(answer.GetWorkers()) == 0 {
-			for _, w := range answer.GetWorkersInfo() { //nolint:staticcheck // the only field that Temporal 1.29 sets
+		if len(response.GetWorkers()) == 0 {
+			for _, w := range response.GetWorkersInfo() { //nolint:staticcheck // the only field that Temporal 1.29 sets
 				workers = append(workers, w.GetWorkerHeartbeat())
 			}
 		}
-		request.NextPageToken = answer.GetNextPageToken()
+		request.NextPageToken = response.GetNextPageToken()
 		if len(request.NextPageToken) == 0 {
 			return workers, nil
 		}
