@@ -219,7 +219,9 @@ func (d *doctorCommand) checkPubSub(ctx context.Context, client redis.UniversalC
 	switch {
 	case err == nil:
 		d.add(statusOK, "configs", "pubsub", "a published message arrived after %s", took.Round(time.Microsecond))
-	case rediserr.IsReply(err):
+	case rediserr.ReasonOf(err) == rediserr.ReasonOOM: // Redis 8.8; the check of writes fails too
+		d.add(statusWarn, "configs", "pubsub", "Redis is out of memory, and rejects new subscriptions; raise maxmemory")
+	case rediserr.ReasonOf(err) == rediserr.ReasonDenied:
 		d.add(statusFail, "configs", "pubsub", "%s; the user needs +publish +subscribe +unsubscribe, and the channels %s and %s:*",
 			rediserr.Text(err), space.ChannelPattern(), space.Namespace())
 	default:
