@@ -15,7 +15,7 @@ import (
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
 )
 
-// This file has what an Overview reads from Redis. All of it runs on the goroutine of Overview.run.
+// This file has the requests of an Overview to Redis. They run on the goroutine of Overview.run.
 
 const (
 	// maxRunning limits the running workflows of an overview. It keeps the newest.

@@ -1,7 +1,6 @@
 package notifier
 
 import (
-	"slices"
 	"time"
 )
 
@@ -63,52 +62,4 @@ func (w *listedWorkflow) take(ev Event) []Event {
 	}
 	w.summary = nil
 	return []Event{ev}
-}
-
-// eventOf returns the current event of the activity call or run that ev is about, or the zero Event.
-func (w *Workflow) eventOf(ev *Event) (current Event) {
-	if ev.OfWorkflow() {
-		current = w.Event()
-	} else if task := w.byKey[taskKeyInRun(ev)]; task != nil {
-		current = task.Event()
-	}
-	if current.Call != ev.Call || current.RunID != ev.RunID {
-		return Event{}
-	}
-	return current
-}
-
-// keptSteps is enough for the errors of the last attempts of a task.
-const keptSteps = 12
-
-// forgottenTask is what Summary needs of a task that has succeeded.
-type forgottenTask struct {
-	call     int64
-	searched string
-}
-
-// hasForgotten reports whether an event is of a task that forgetPast has removed.
-func (w *Workflow) hasForgotten(ev *Event) bool {
-	task, ok := w.forgotten[taskKeyInRun(ev)]
-	return ok && ev.Call <= task.call && !w.isOtherRun(ev)
-}
-
-// forgetPast frees what Summary does not need, so that many workflows fit into memory: the tasks that have succeeded,
-// and the old steps of the others. Tasks and their attempts are incomplete after it.
-func (w *Workflow) forgetPast() {
-	succeeded := func(task *Task) bool { return task.Final && task.Status == StatusSuccess }
-	for key, task := range w.byKey {
-		if surplus := len(task.steps) - keptSteps; surplus > 0 {
-			task.steps = slices.Clone(task.steps[surplus:])
-		}
-		if !succeeded(task) {
-			continue
-		}
-		if w.forgotten == nil {
-			w.forgotten = make(map[string]forgottenTask)
-		}
-		w.forgotten[key] = forgottenTask{call: task.event.Call, searched: task.searchedText()}
-		delete(w.byKey, key)
-	}
-	w.Tasks = slices.DeleteFunc(w.Tasks, succeeded)
 }

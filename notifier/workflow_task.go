@@ -2,8 +2,10 @@ package notifier
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 )
 
@@ -133,4 +135,192 @@ func (s step) isRepeatedBy(next step) bool {
 	sourceKnowsLess := next.fromSource && !s.fromSource && next.status == StatusRunning
 	same := s.status == next.status && s.reason == next.reason
 	return sourceKnowsLess || same
+}
+
+func (t *Task) searchedText() string {
+	texts := []string{t.Name, t.ActivityType}
+	if t.Wait != nil {
+		texts = append(texts, t.Wait.Lock)
+	}
+	for _, s := range t.steps {
+		if s.status.Failure() {
+			texts = append(texts, s.reason)
+		}
+	}
+	return strings.Join(slices.Compact(texts), "\n")
+}
+
+// Attempt is an attempt of a task, as the activity's code counts them. If an attempt of Temporal only waited for a lock
+// or for Redis, its time belongs to the Attempt that follows.
+type Attempt struct {
+	Try int32
+	// Status is how it ended, or its present status. Reason belongs to it.
+	Status Status
+	Reason string
+	Spans  []Span
+}
+
+// Span is a time in which an attempt had one status. A span with a terminal status is the pause before the next attempt.
+type Span struct {
+	Status Status
+	// Reason is what a WAITING or PAUSED attempt waits for; see WaitCause.
+	Reason string
+	From   time.Time
+	// To is zero while it goes on.
+	To time.Time
+}
+
+// Length returns the length of the span. One that goes on counts up to until.
+func (s Span) Length(until time.Time) time.Duration {
+	if !s.To.IsZero() {
+		until = s.To
+	}
+	return max(until.Sub(s.From), 0)
+}
+
+// noResult is the Reason of an attempt that Temporal has given up without a word from its worker.
+const noResult = "no result in time; its worker may have stopped"
+
+// Attempts returns the attempts of all calls of the task, the first one first.
+func (t *Task) Attempts() []Attempt {
+	steps := slices.Clone(t.steps)
+	fillTries(steps)
+	orderTimes(steps)
+
+	var attempts []Attempt
+	for i, s := range steps {
+		switch {
+		case i == 0 || s.call != steps[i-1].call:
+			attempts = append(attempts, Attempt{Try: s.try})
+		case s.try != steps[i-1].try:
+			attempts[len(attempts)-1].giveUp()
+			attempts = append(attempts, Attempt{Try: s.try})
+		}
+		var next *step
+		if i+1 < len(steps) {
+			next = &steps[i+1]
+		}
+		attempts[len(attempts)-1].add(s, next)
+	}
+
+	if last := lastOf(attempts); last != nil && !last.Status.Terminal() {
+		last.Status = t.Status // CANCELED if the workflow has ended
+	}
+	return attempts
+}
+
+// Ran returns how long the code of an attempt that has ended ran, or 0 if that is unknown.
+func (a Attempt) Ran() (ran time.Duration) {
+	for _, span := range a.Spans {
+		if span.Status == StatusRunning {
+			ran += span.Length(time.Time{})
+		}
+	}
+	return ran
+}
+
+// Describe returns the failure of an attempt in words: "attempt 1 failed after 30 s: context_length_exceeded".
+func (a Attempt) Describe() string {
+	verb := "failed"
+	if a.Status == StatusTimedOut {
+		verb = "timed out"
+	}
+	ran := a.Ran()
+	after := ""
+	switch {
+	case ran >= time.Second:
+		after = " after " + wholeSeconds(ran)
+	case ran >= time.Millisecond:
+		after = fmt.Sprintf(" after %d ms", ran.Milliseconds())
+	}
+	return fmt.Sprintf("attempt %d %s%s: %s", a.Try, verb, after, cmp.Or(a.Reason, "no reason given"))
+}
+
+// EarlierFailures returns the attempts that failed or timed out, without the one whose failure is the task's present State.
+func (t *Task) EarlierFailures() []Attempt {
+	attempts := t.Attempts()
+	last := lastOf(attempts)
+	if last != nil && t.Status.Failure() && last.Reason == t.Reason {
+		attempts = attempts[:len(attempts)-1]
+	}
+	return slices.DeleteFunc(attempts, func(a Attempt) bool { return !a.Status.Failure() })
+}
+
+// fillTries gives each step a try. Those of workflow code and of a status source have none.
+func fillTries(steps []step) {
+	var before step
+	for i := range steps {
+		s := &steps[i]
+		if s.call != before.call {
+			before = step{}
+		}
+		if s.try == 0 {
+			s.try = max(before.try, 1)
+			beforeRan := before.status == StatusRunning || before.status.Terminal()
+			if beforeRan && s.attempt > before.attempt && !s.final {
+				s.try++
+			}
+		}
+		before = *s
+	}
+}
+
+// orderTimes makes no step later than the next one. Clocks differ, and an attempt that Temporal has given up may end
+// after the next one began.
+func orderTimes(steps []step) {
+	for i := len(steps) - 2; i >= 0; i-- {
+		if steps[i].time.After(steps[i+1].time) {
+			steps[i].time = steps[i+1].time
+		}
+	}
+}
+
+// add adds a step to the attempt. next is the step after it, or nil.
+func (a *Attempt) add(s step, next *step) {
+	hasOwnFailure := a.Status.Failure() && a.Reason != ""
+	if !s.final || !hasOwnFailure { // the task's final status says less than the attempt's own error
+		a.Status = s.status
+		a.Reason = s.reason
+	}
+	if s.endsCall(next) {
+		return
+	}
+
+	span := Span{Status: s.status, From: s.time}
+	if s.status.waits() {
+		span.Reason = s.reason
+	}
+	if next != nil {
+		span.To = next.time
+	}
+	last := lastOf(a.Spans)
+	if last != nil && last.Status == span.Status && last.Reason == span.Reason {
+		last.To = span.To
+		return
+	}
+	a.Spans = append(a.Spans, span)
+}
+
+// endsCall reports whether no attempt follows a step, so that no span begins with it. next may be nil.
+func (s step) endsCall(next *step) bool {
+	if s.status.Failure() {
+		return s.final || (next != nil && next.final)
+	}
+	return s.status.Terminal()
+}
+
+// giveUp ends an attempt that another one has followed. Unless it has failed, Temporal did not get its result in time.
+func (a *Attempt) giveUp() {
+	if !a.Status.Failure() && a.Status != StatusCanceled {
+		a.Status = StatusTimedOut
+		a.Reason = noResult
+	}
+}
+
+// lastOf returns the last element of a slice, or nil.
+func lastOf[T any](s []T) *T {
+	if len(s) == 0 {
+		return nil
+	}
+	return &s[len(s)-1]
 }
