@@ -66,6 +66,8 @@ type Event struct {
 	// Wait says which lock the task waits for and who has it, in WAITING events whose Reason is "lock". Such an event
 	// comes again when the holder changes. Subscribers share it and must not change it.
 	Wait *Wait `json:"wait,omitempty"`
+	// NextAttempt is when Temporal retries a task that has failed. Only a StatusSource knows it.
+	NextAttempt time.Time `json:"next_attempt,omitzero"`
 	// Final says that Status is the final status of the task or workflow, not only of one
 	// attempt.
 	Final bool `json:"final,omitempty"`
@@ -94,5 +96,6 @@ func sameState(a, b *Event) bool {
 		a.Final == b.Final &&
 		a.Reason == b.Reason &&
 		a.ActivityID == b.ActivityID &&
+		a.NextAttempt.Equal(b.NextAttempt) &&
 		a.Wait.equal(b.Wait)
 }

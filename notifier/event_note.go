@@ -9,9 +9,9 @@ import (
 // keep it current without another event.
 type Note struct {
 	Text string `json:"text"`
-	// Since, if set, continues Text with the time that has passed: "for 12 s".
+	// Since, if set, continues Text with the time that has passed: "for 12s".
 	Since time.Time `json:"since,omitzero"`
-	// Until, if set, continues Text with the time that is left: "in 12 s".
+	// Until, if set, continues Text with the time that is left: "in 12s".
 	Until time.Time `json:"until,omitzero"`
 	// WorkflowID is another workflow that Text names, for a link.
 	WorkflowID string `json:"workflow_id,omitempty"`
@@ -28,14 +28,14 @@ func (n Note) Describe(now time.Time) string {
 	return n.Text
 }
 
-// wholeSeconds returns "12 s", "3 min 5 s" or "2 h 7 min". A negative duration, from clocks that differ, is "0 s".
+// wholeSeconds returns "12s", "3m5s" or "2h7m". A negative duration, from clocks that differ, is "0s".
 func wholeSeconds(d time.Duration) string {
 	s := int64(max(d, 0).Round(time.Second) / time.Second)
 	switch {
 	case s < 60:
-		return fmt.Sprintf("%d s", s)
+		return fmt.Sprintf("%ds", s)
 	case s < 3600:
-		return fmt.Sprintf("%d min %d s", s/60, s%60)
+		return fmt.Sprintf("%dm%ds", s/60, s%60)
 	}
-	return fmt.Sprintf("%d h %d min", s/3600, s%3600/60)
+	return fmt.Sprintf("%dh%dm", s/3600, s%3600/60)
 }

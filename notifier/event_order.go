@@ -1,6 +1,11 @@
 package notifier
 
-import "strconv"
+import (
+	"strconv"
+	"strings"
+
+	"github.com/compozy/temporal-redis/internal/reason"
+)
 
 // This file says what an event is about, and which of two events is the newer state.
 
@@ -59,6 +64,22 @@ func (e Event) EndsWorkflow() bool {
 // current state by TaskKey.
 func (e Event) Supersedes(prev Event) bool {
 	return e.TaskKey() == prev.TaskKey() && scoreOf(&e) >= scoreOf(&prev)
+}
+
+// waitsForTurn reports whether the task waits for a lock, a permit or a slot. Workers requeue such a task, so its wait
+// can span many of Temporal's attempts.
+func (e Event) waitsForTurn() bool {
+	return e.Status == StatusWaiting && (e.Reason == reasonLock || e.Reason == reasonSlot)
+}
+
+// reportsUnknown reports whether a status source has lost track of the worker of an attempt.
+func (e Event) reportsUnknown() bool {
+	return e.Origin != "" && e.Status == StatusRunning && strings.HasPrefix(e.Reason, reason.Unknown)
+}
+
+// reportsFailingCode reports whether a status source has found that the workflow's code keeps failing.
+func (e Event) reportsFailingCode() bool {
+	return e.Origin != "" && e.Status == StatusRunning && strings.HasPrefix(e.Reason, reason.WorkflowTaskFailed)
 }
 
 // The score of a state orders the states of a task: a final state is above all attempts, a later

@@ -55,6 +55,7 @@ func (e *Event) checkFields() error {
 		checkText("wait.workflow_id", wait.WorkflowID),
 		checkTime("time", e.Time),
 		checkTime("started", e.Started),
+		checkTime("next_attempt", e.NextAttempt),
 		checkTime("wait.since", wait.Since),
 		checkTime("wait.grants_at", wait.GrantsAt),
 	)

@@ -20,29 +20,26 @@ type Wait struct {
 	GrantsAt time.Time `json:"grants_at,omitzero"`
 }
 
-// Describe returns the wait in words, such as "waits for charge-1042 of order-9, which has had customer/acme
-// for 12 s". w may be nil, as in events of earlier versions.
+// Describe returns the wait in words, such as "waiting for lock customer/acme, held by order-9 (charge-1042) for 12s".
+// w may be nil, as in events of earlier versions.
 func (w *Wait) Describe(now time.Time) string { return w.note().Describe(now) }
 
 func (w *Wait) note() Note {
 	switch {
 	case w == nil || w.Lock == "":
-		return Note{Text: "waits for a lock"}
+		return Note{Text: "waiting for a lock"}
 	case !w.GrantsAt.IsZero():
-		return Note{Text: "waits for " + w.Lock + ": Redis restarted; grants locks", Until: w.GrantsAt}
+		return Note{Text: "waiting for " + w.Lock + ": Redis restarted and grants locks again", Until: w.GrantsAt}
 	case w.Places > 1:
-		return Note{Text: fmt.Sprintf("waits for one of the %d places of %s", w.Places, w.Lock)}
+		return Note{Text: fmt.Sprintf("waiting for limit %s (%d permits)", w.Lock, w.Places)}
 	case w.WorkflowID == "":
-		return Note{Text: "waits for the lock " + w.Lock}
+		return Note{Text: "waiting for lock " + w.Lock}
 	}
 	holder := w.WorkflowID
 	if w.Task != "" {
-		holder = w.Task + " of " + w.WorkflowID
+		holder += " (" + w.Task + ")"
 	}
-	if w.Since.IsZero() {
-		return Note{Text: "waits for " + holder + ", which has " + w.Lock, WorkflowID: w.WorkflowID}
-	}
-	return Note{Text: "waits for " + holder + ", which has had " + w.Lock, Since: w.Since, WorkflowID: w.WorkflowID}
+	return Note{Text: "waiting for lock " + w.Lock + ", held by " + holder, Since: w.Since, WorkflowID: w.WorkflowID}
 }
 
 // equal reports whether two waits, which may be nil, say the same.

@@ -12,16 +12,16 @@ func TestWait_Describe(t *testing.T) {
 	now := time.Date(2026, 11, 23, 4, 0, 0, 0, time.UTC)
 	before, after := now.Add(-12*time.Second), now.Add(12*time.Second)
 	for want, wait := range map[string]*Wait{
-		"waits for a lock":                            nil,
-		"waits for the lock customer/acme":            {Lock: "customer/acme"},
-		"waits for order-9, which has customer/acme":  {Lock: "customer/acme", WorkflowID: "order-9"},
-		"waits for one of the 20 places of anthropic": {Lock: "anthropic", Places: 20},
-		"waits for charge-1042 of order-9, which has had customer/acme for 12 s": {
+		"waiting for a lock":                              nil,
+		"waiting for lock customer/acme":                  {Lock: "customer/acme"},
+		"waiting for lock customer/acme, held by order-9": {Lock: "customer/acme", WorkflowID: "order-9"},
+		"waiting for limit anthropic (20 permits)":        {Lock: "anthropic", Places: 20},
+		"waiting for lock customer/acme, held by order-9 (charge-1042) for 12s": {
 			Lock: "customer/acme", Task: "charge-1042", WorkflowID: "order-9", Since: before,
 		},
-		"waits for order-9, which has had a for 0 s":         {Lock: "a", WorkflowID: "order-9", Since: after},
-		"waits for order-9, which has had a for 1 h 1 min":   {Lock: "a", WorkflowID: "order-9", Since: now.Add(-61 * time.Minute)},
-		"waits for a: Redis restarted; grants locks in 12 s": {Lock: "a", Places: 20, GrantsAt: after},
+		"waiting for lock a, held by order-9 for 0s":                   {Lock: "a", WorkflowID: "order-9", Since: after},
+		"waiting for lock a, held by order-9 for 1h1m":                 {Lock: "a", WorkflowID: "order-9", Since: now.Add(-61 * time.Minute)},
+		"waiting for a: Redis restarted and grants locks again in 12s": {Lock: "a", Places: 20, GrantsAt: after},
 	} {
 		if got := wait.Describe(now); got != want {
 			t.Errorf("got %q; want %q", got, want)

@@ -36,16 +36,16 @@ func (h *Hub) Outage() Outage {
 	return Outage{Away: true, Since: h.bus.LostSince(), Because: becauseLost}
 }
 
-// Explain returns the words that follow "Redis is away since 23:00:09", given the number of tasks known to wait:
-// "because it refuses connections; 12 tasks wait and go on by themselves".
+// Explain returns the words that follow "Redis unavailable since 23:00:09", given the number of tasks known to wait:
+// "because it refuses connections; 12 tasks are waiting and will resume automatically".
 func (o Outage) Explain(waiting int) string {
 	switch waiting {
 	case 0:
-		return "because " + o.Because + "; tasks that need it wait and go on by themselves"
+		return "because " + o.Because + "; tasks that need it wait and will resume automatically"
 	case 1:
-		return "because " + o.Because + "; 1 task waits and goes on by itself"
+		return "because " + o.Because + "; 1 task is waiting and will resume automatically"
 	}
-	return fmt.Sprintf("because %s; %d tasks wait and go on by themselves", o.Because, waiting)
+	return fmt.Sprintf("because %s; %d tasks are waiting and will resume automatically", o.Because, waiting)
 }
 
 const becauseLost = "the connection to it broke"
@@ -53,8 +53,8 @@ const becauseLost = "the connection to it broke"
 // causes are the reasons of outages in words.
 var causes = map[rediserr.Reason]string{
 	rediserr.ReasonConnection:  becauseLost,
-	rediserr.ReasonTimeout:     "it does not answer",
-	rediserr.ReasonPool:        "it does not answer",
+	rediserr.ReasonTimeout:     "it does not respond",
+	rediserr.ReasonPool:        "it does not respond",
 	rediserr.ReasonClients:     "it has too many clients",
 	rediserr.ReasonLoading:     "it is loading its data",
 	rediserr.ReasonBusy:        "a script keeps it busy",
@@ -62,8 +62,8 @@ var causes = map[rediserr.Reason]string{
 	rediserr.ReasonClusterDown: "a part of the Cluster has no master",
 	rediserr.ReasonMasterDown:  "it is a replica without a master",
 	rediserr.ReasonFailover:    "another server is becoming the master",
-	rediserr.ReasonDenied:      "it refuses the password or a command (temporal-redis doctor tells which)",
-	rediserr.ReasonTLS:         "the TLS handshake fails (temporal-redis doctor tells why)",
+	rediserr.ReasonDenied:      "it rejects the password or a command (temporal-redis doctor shows which)",
+	rediserr.ReasonTLS:         "the TLS handshake fails (temporal-redis doctor shows why)",
 }
 
 func outageOf(failure error, since time.Time) Outage {
@@ -78,7 +78,7 @@ func outageOf(failure error, since time.Time) Outage {
 	case noAddress:
 		because = "its name is not found"
 	case !known:
-		because = "it refuses requests (temporal-redis doctor tells why)"
+		because = "it rejects requests (temporal-redis doctor shows why)"
 	}
 	return Outage{Away: true, Since: since, Because: because}
 }

@@ -45,19 +45,13 @@ func (o *Overview) pollSource() {
 
 // due returns the workflows to ask about in this round: those whose last question or event is longest ago.
 func (o *Overview) due(outage Outage) []*listedWorkflow {
-	minQuiet := quietAfter
-	minPause := askAgainAfter
-	if outage.Away {
-		minQuiet = 0
-		minPause = outageSourceEvery
-	}
 	now := time.Now()
 
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	var due []*listedWorkflow // sorted by lastNews
 	for _, w := range o.workflows {
-		if w.ID == "" || w.Ended() || now.Sub(w.Updated) < minQuiet || now.Sub(w.asked) < minPause {
+		if w.ID == "" || w.Ended() || !w.isDue(now, outage) {
 			continue
 		}
 		at, _ := slices.BinarySearchFunc(due, w, func(a, b *listedWorkflow) int { return a.lastNews().Compare(b.lastNews()) })
@@ -69,8 +63,32 @@ func (o *Overview) due(outage Outage) []*listedWorkflow {
 	return due
 }
 
+// isDue reports whether the source should be queried about a workflow that has not ended.
+func (w *listedWorkflow) isDue(now time.Time, outage Outage) bool {
+	hasNews := w.askedAt != w.at.id
+	quiet := now.Sub(w.Updated) >= quietAfter
+	switch {
+	case outage.Away:
+		return hasNews || now.Sub(w.asked) >= outageSourceEvery
+	case quiet && hasNews:
+		return true
+	case now.Sub(w.asked) < askAgainAfter:
+		return false
+	}
+	return quiet || w.hasFailingCode() || w.hasDoubtfulTask(now)
+}
+
+// hasDoubtfulTask reports whether Temporal may know more of a task than its events: the time of its next attempt, or
+// that its worker has stopped.
+func (w *listedWorkflow) hasDoubtfulTask(now time.Time) bool {
+	return slices.ContainsFunc(w.Tasks, func(task *Task) bool {
+		isOld := task.Status.Rank() == rankActive && now.Sub(task.Since) >= longWait
+		return !task.Done() && (isOld || task.Status.Failure())
+	})
+}
+
 func (w *listedWorkflow) lastNews() time.Time {
-	if w.asked.IsZero() {
+	if w.Updated.After(w.asked) {
 		return w.Updated
 	}
 	return w.asked
@@ -78,17 +96,18 @@ func (w *listedWorkflow) lastNews() time.Time {
 
 // ask asks about a workflow, and applies the answer unless an event has come meanwhile.
 func (o *Overview) ask(w *listedWorkflow, outage Outage) {
-	asked := time.Now()
 	o.mu.Lock()
 	id := w.ID
-	w.asked = asked
+	w.asked = time.Now()
+	w.askedAt = w.at.id
+	needsTasks := w.hasDoubtfulTask(w.asked)
 	o.mu.Unlock()
 
 	ctx := o.ctx
 	source := o.options.StatusSource
 	if outage.Away { // no task can publish, so the source has to tell of the tasks, too
 		ctx = context.WithValue(ctx, awayKey{}, outage.Since)
-	} else if runs, ok := source.(runSource); ok {
+	} else if runs, ok := source.(runSource); ok && !needsTasks {
 		source = onlyRun{runs}
 	}
 	states, err := o.hub.askForStates(ctx, source, id)
@@ -98,7 +117,7 @@ func (o *Overview) ask(w *listedWorkflow, outage Outage) {
 	queue, _ := askForWorkers(ctx, o.options.StatusSource, id) // "" if it fails
 
 	o.change(func() []Event {
-		outdated := o.workflows[id] != w || !w.asked.Equal(asked)
+		outdated := o.workflows[id] != w || w.askedAt != w.at.id
 		if outdated {
 			return nil
 		}
@@ -117,7 +136,11 @@ func (w *listedWorkflow) takeAnswer(a answer) (news []Event) {
 		if w.hasForgotten(&ev) {
 			continue
 		}
-		known := w.eventOf(&ev)
+		state := w.stateOf(&ev)
+		if state.published != nil {
+			ev = reconcile(ev, *state.published)
+		}
+		known := state.Event()
 		if known.Status == "" || isNewer(&ev, &known, a.away) {
 			news = append(news, w.take(ev)...)
 		}

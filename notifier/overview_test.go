@@ -84,7 +84,7 @@ func TestOverview_follows_old_and_new_workflows(t *testing.T) {
 	f.waitFor(o, map[string]string{"old": "RUNNING charge"})
 	f.publish("old", chargeAt(0, 0, StatusFailed, "declined"), ownAt(0, StatusFailed, "declined"))
 	f.publish("new", begins, chargeAt(0, 1, StatusWaiting, "lock"))
-	f.waitFor(o, map[string]string{"old": "FAILED charge: declined", "new": "WAITING charge waits for a lock"})
+	f.waitFor(o, map[string]string{"old": "FAILED charge: declined", "new": "WAITING charge waiting for a lock"})
 
 	f.publish("old", changed(begins, func(ev *Event) { ev.RunID = "run-2" }))
 	f.publish("old", chargeAt(0, 1, StatusCanceled, "late")) // of the first run
@@ -119,7 +119,7 @@ func TestOverview_tells_of_an_outage_and_catches_up_after_it(t *testing.T) {
 	f := newOverviewTest(t)
 	f.publish("waits", begins, chargeAt(0, 1, StatusWaiting, "lock"))
 	o := f.open(OverviewOptions{})
-	f.waitFor(o, map[string]string{"waits": "WAITING charge waits for a lock"})
+	f.waitFor(o, map[string]string{"waits": "WAITING charge waiting for a lock"})
 	mustSubscribe(t, f.hub, "waits")
 	before := time.Now()
 	f.redis.Close()
@@ -132,7 +132,7 @@ func TestOverview_tells_of_an_outage_and_catches_up_after_it(t *testing.T) {
 	if err := o.Wait(t.Context()); !errors.Is(err, ErrUnavailable) {
 		t.Errorf("got %v; want ErrUnavailable", err)
 	}
-	f.waitFor(o, map[string]string{"waits": "PAUSED charge waits for Redis"})
+	f.waitFor(o, map[string]string{"waits": "PAUSED charge waiting for Redis"})
 	mini.Restart(t, f.redis)
 	f.publish("waits", succeeds)
 	f.waitFor(o, map[string]string{"waits": "SUCCESS "})

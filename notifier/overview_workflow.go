@@ -12,7 +12,8 @@ type listedWorkflow struct {
 	at      position  // in its log, without the body
 	numbers numbers   // finds repeated entries
 	summary *Summary  // nil after a change, until somebody asks for it
-	asked   time.Time // when the status source was asked; zero if there was an event since
+	asked   time.Time // when the status source was queried last
+	askedAt int64     // the id in at, at that time
 }
 
 // workflowOf returns the workflow that a log tells of.
@@ -40,14 +41,13 @@ func (w *listedWorkflow) takeEntry(e *entry, id int64) []Event {
 	}
 	e.Epoch = w.at.epoch
 	e.ID = id
-	w.asked = time.Time{}
 	return w.take(e.Event)
 }
 
 // take applies an event and returns it with Event.Previous. It returns none if the event repeats the state of its task.
 func (w *listedWorkflow) take(ev Event) []Event {
 	if ev.Kind == KindStatus {
-		before := w.eventOf(&ev)
+		before := w.stateOf(&ev).Event()
 		if sameState(&before, &ev) {
 			return nil
 		}

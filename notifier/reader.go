@@ -25,6 +25,7 @@ type reader struct {
 	unsubscribe func()
 	bus         *bus.Bus      // the hub's or, for a sharded channel, one of its own
 	news        chan struct{} // tells pollSource that subscriptions got events
+	stale       chan struct{} // tells pollSource that a subscription has begun with old events
 
 	// Only the reader's goroutine uses these.
 	hasRead    bool     // the log was read once
@@ -47,6 +48,7 @@ func newReader(h *Hub, workflowID, channel string) *reader {
 		stop:          stop,
 		bus:           h.bus,
 		news:          make(chan struct{}, 1),
+		stale:         make(chan struct{}, 1),
 		tracker:       newTracker(new(view)),
 		subscriptions: make(map[*Subscription]struct{}),
 	}
@@ -181,6 +183,9 @@ func (r *reader) read(starting []*Subscription) error {
 	for _, s := range starting {
 		s.start(r.eventsSince(s.begin, v))
 		s.tell(answer{states: r.answer}, r.tracker.tasks)
+	}
+	if len(starting) > 0 {
+		r.queryIfStale()
 	}
 	return nil
 }

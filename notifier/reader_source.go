@@ -7,8 +7,11 @@ import (
 
 // This file says when a reader asks its status source, and which states of the answer a subscription gets.
 
-// maxSourceFactor limits the time between two questions to a source without news, as a multiple of StatusEvery.
-const maxSourceFactor = 12
+// The longest times between two queries to a source, as multiples of StatusEvery.
+const (
+	maxSourceFactor  = 12 // while there is no news
+	busySourceFactor = 6  // while events come: they do not tell of the tasks of a worker that has stopped
+)
 
 // pollSource asks the status source when there are no events, and at once when an outage begins. It runs on a
 // goroutine of its own, since the source may be slow.
@@ -16,6 +19,8 @@ func (r *reader) pollSource() {
 	every := r.hub.options.StatusEvery
 	pause := every // between two questions
 	due := time.After(pause)
+	busy := time.NewTicker(busySourceFactor * every)
+	defer busy.Stop()
 	wasAway := false
 	for {
 		changed, failure := r.state()
@@ -33,13 +38,22 @@ func (r *reader) pollSource() {
 		case <-r.ctx.Done():
 			return
 		case <-changed:
+		case <-r.stale:
+			due = time.After(0)
 		case <-r.news:
-			if !away {
-				pause = every
-				due = time.After(pause)
+			if away {
+				continue
 			}
+			pause = every
+			select {
+			case <-busy.C:
+				_ = r.postAnswer() // the next query follows soon
+			default:
+			}
+			due = time.After(pause)
 		case <-due:
 			err := r.postAnswer()
+			busy.Reset(busySourceFactor * every)
 			if away || err != nil {
 				pause = min(every, outageSourceEvery)
 			} else {
@@ -47,6 +61,24 @@ func (r *reader) pollSource() {
 			}
 			due = time.After(pause)
 		}
+	}
+}
+
+// queryIfStale has the source queried now if the last event in the log is older than StatusEvery. A new subscription would
+// otherwise show a terminated workflow as running for that long.
+func (r *reader) queryIfStale() {
+	var last time.Time
+	for _, ev := range r.tracker.tasks {
+		if ev.Time.After(last) {
+			last = ev.Time
+		}
+	}
+	if !last.IsZero() && time.Since(last) > r.hub.options.StatusEvery {
+		select {
+		case <-r.news: // it is about the events that the subscription began with
+		default:
+		}
+		signal(r.stale)
 	}
 }
 
@@ -109,6 +141,7 @@ func (s *Subscription) tell(a answer, logged map[string]Event) (askSoon bool) {
 		key := ev.TaskKey()
 		known, isKnown := logged[key]
 		loggedAt := known.Time
+		ev = reconcile(ev, known)
 		earlier, wasTold := s.told[key]
 		if wasTold && earlier.loggedAt.Equal(loggedAt) {
 			known = earlier.event

@@ -15,7 +15,7 @@ import (
 type StatusSource interface {
 	// States returns one event for the newest run of a workflow id and one for each known task of
 	// it, or none if the workflow id is unknown. It sets RunID, WorkflowType, Started, TaskID,
-	// Call, ActivityID, ActivityType, Attempt, Status, Reason, Final and Time; other fields are
+	// Call, ActivityID, ActivityType, Attempt, Status, Reason, NextAttempt, Final and Time; other fields are
 	// ignored. ctx has a deadline; AwaySince(ctx) says whether Redis is unavailable. States must be safe for
 	// concurrent use.
 	States(ctx context.Context, workflowID string) ([]Event, error)
@@ -34,13 +34,13 @@ func AwaySince(ctx context.Context) time.Time {
 // OriginSource is the Event.Origin of events from a StatusSource.
 const OriginSource = "temporal"
 
-// WithStatusSource makes the subscription ask source when no events come for
-// SubscriberOptions.StatusEvery, and during an outage of Redis.
+// WithStatusSource makes the subscription query source when the workflow has had no event for
+// SubscriberOptions.StatusEvery, six times less often while events come, and during an outage of Redis.
 //
 // The events from source have OriginSource as Origin and no ID. They are delivered only if they are
-// newer than the log, or if a workflow ended in another way than the log says; during an outage
-// also if a task has changed between active statuses, such as RUNNING and PAUSED. If Redis is
-// unavailable at the beginning, Subscribe uses source.
+// newer than the log, if they add what no worker publishes, or if a workflow ended in another way than the log
+// says; during an outage also if a task has changed between active statuses, such as RUNNING and PAUSED. A task
+// that waits for a lock stays WAITING while it is requeued. If Redis is unavailable at the beginning, Subscribe uses source.
 //
 // Subscriptions of a Hub to the same workflow id share the source that was given last. Hub.Close
 // waits for source, which must return when its context ends.
@@ -135,21 +135,41 @@ func callSource[T any](ctx context.Context, method func(context.Context, string)
 	return method(ctx, workflowID)
 }
 
+// reconcile corrects the state of a task from the source by the last one that was published, where Temporal knows less
+// than the worker.
+func reconcile(ev, published Event) Event {
+	mayBeRequeued := ev.Status == StatusPending || ev.Status == StatusRunning || ev.waitsForTurn()
+	switch {
+	case ev.reportsUnknown() && published.Reason == reasonResult: // the result does not come from the worker
+		ev.Reason = ""
+	case ev.reportsUnknown():
+	case published.waitsForTurn() && mayBeRequeued: // the worker publishes RUNNING when the wait is over
+		ev.Status, ev.Reason, ev.Wait, ev.Time = published.Status, published.Reason, published.Wait, published.Time
+	case published.Status.Failure() && scoreOf(&ev) == scoreOf(&published) && !ev.Final: // the history's text may be encrypted
+		ev.Status, ev.Reason, ev.Time = published.Status, published.Reason, published.Time
+	}
+	return ev
+}
+
 // isNewer reports whether the state of a task from the source should be delivered, given the last
-// delivered one. away says that the log cannot be read.
+// delivered one. away means that the log cannot be read.
 func isNewer(ev, known *Event, away bool) bool {
 	score, knownScore := scoreOf(ev), scoreOf(known)
 	switch {
 	case ev.EndsWorkflow() && known.EndsWorkflow():
 		return ev.Status != known.Status // Temporal knows how the workflow ended
+	case ev.waitsForTurn() && known.waitsForTurn(): // a requeue
+		return false
 	case score != knownScore:
 		return score > knownScore
-	case ev.Status == known.Status || ev.Status.Rank() != rankActive:
-		return false
+	case ev.Status.Rank() != rankActive:
+		return !ev.NextAttempt.IsZero() && !ev.NextAttempt.Equal(known.NextAttempt)
 	case known.Origin == OriginSource:
+		return ev.Status != known.Status || ev.Reason != known.Reason
+	case ev.reportsUnknown(), ev.reportsFailingCode(): // no worker publishes these
 		return true
 	}
-	// The attempt has changed between RUNNING, WAITING and PAUSED, which the log tells better while it can be read.
+	// The attempt has changed between RUNNING, WAITING and PAUSED, which the log knows better while it can be read.
 	// The source also returns RUNNING for a task that waits for a lock.
-	return away && ev.Status != StatusRunning
+	return away && ev.Status != known.Status && ev.Status != StatusRunning
 }

@@ -215,3 +215,20 @@ func TestIsNewer_compares_a_state_of_the_source_with_the_known_one(t *testing.T)
 		}
 	}
 }
+
+func TestSubscribe_queries_the_source_immediately_if_the_log_is_old(t *testing.T) {
+	t.Parallel()
+	_, client := embedded(t)
+	p := openPublisher(t, client, PublisherOptions{})
+	old := status("w", "", 0, StatusRunning)
+	old.Time = time.Now().Add(-2 * time.Hour)
+	mustPublish(t, p, old)
+	mustFlush(t, p)
+	source := new(fakeSource)
+	source.set(final("w", "", StatusFailed))
+	s := mustSubscribe(t, openHub(t, client, SubscriberOptions{StatusEvery: time.Hour}), "w", WithStatusSource(source))
+	nextOf(t, s) // from the log
+	if ev := nextOf(t, s); !ev.EndsWorkflow() {
+		t.Errorf("got %+v; want the end of the workflow", ev)
+	}
+}

@@ -169,17 +169,17 @@ func (r *Run) Note() Note {
 	return r.State.Note()
 }
 
-// eventOf returns the current event of the activity call or run that ev is about, or the zero Event.
-func (w *Workflow) eventOf(ev *Event) (current Event) {
+// stateOf returns the state of the activity call or run that ev is about, or the zero State.
+func (w *Workflow) stateOf(ev *Event) (state State) {
 	if ev.OfWorkflow() {
-		current = w.Event()
+		state = w.State
 	} else if task := w.byKey[taskKeyInRun(ev)]; task != nil {
-		current = task.Event()
+		state = task.State
 	}
-	if current.Call != ev.Call || current.RunID != ev.RunID {
-		return Event{}
+	if current := state.Event(); current.Call != ev.Call || current.RunID != ev.RunID {
+		return State{}
 	}
-	return current
+	return state
 }
 
 // keptSteps is enough for the errors of the last attempts of a task.

@@ -26,5 +26,5 @@ func ExampleWorkflow() {
 	}
 	// Output:
 	// summarize SUCCESS
-	// attempt 1 failed after 30 s: context_length_exceeded
+	// attempt 1 failed after 30s: context_length_exceeded
 }

@@ -17,7 +17,8 @@ type State struct {
 	// Progress is the last progress of the present attempt, or nil.
 	Progress *Progress
 
-	event *Event // the current one; nil before the first
+	event     *Event // the current one; nil before the first
+	published *Event // the last current one that did not come from a status source; may be nil
 }
 
 // The plugin's own reasons of WAITING and PAUSED.
@@ -66,12 +67,20 @@ func (s State) Note() Note {
 	case s.waitsForLock():
 		return s.Wait.note()
 	case s.Status.waits():
-		return Note{Text: "waits for " + WaitCause(s.Reason)}
+		return Note{Text: "waiting for " + WaitCause(s.Reason)}
+	case s.isUnknown():
+		return Note{Text: s.Reason, Since: s.Since}
 	case s.Reason == "" && s.Progress != nil:
 		return Note{Text: s.Progress.Text}
 	}
 	return Note{Text: s.Reason}
 }
+
+// isUnknown reports whether the worker of the attempt may have stopped.
+func (s State) isUnknown() bool { return s.Status == StatusRunning && s.Event().reportsUnknown() }
+
+// hasFailingCode reports whether the workflow's code panics, is not deterministic, or is registered with no worker.
+func (s State) hasFailingCode() bool { return s.Event().reportsFailingCode() }
 
 // WaitCause returns what the Reason of a WAITING or PAUSED task stands for, such as "a lock" or "Redis".
 func WaitCause(reason string) string {
@@ -115,8 +124,11 @@ func (s *State) isReplacedBy(ev *Event) bool {
 	case scoreOf(ev) != scoreOf(s.event):
 		return scoreOf(ev) > scoreOf(s.event)
 	}
-	// Temporal also says RUNNING of an attempt that waits for a lock, so the worker's own word counts more.
-	sourceKnowsLess := ev.Origin != "" && s.event.Origin == "" && ev.Status == StatusRunning
+	if s.hasFailingCode() { // code that fails can publish RUNNING at each retry
+		return ev.Origin != ""
+	}
+	// Temporal also reports RUNNING for an attempt that waits for a lock, so the worker's event takes precedence.
+	sourceKnowsLess := ev.Origin != "" && s.event.Origin == "" && ev.Status == StatusRunning && ev.Reason == ""
 	return !sourceKnowsLess
 }
 
@@ -128,16 +140,23 @@ func (s *State) applyStatus(ev *Event) {
 	if ev.Status == s.Status && ev.Status.Terminal() && ev.Final {
 		reason = cmp.Or(reason, s.Reason) // it confirms the end of the last attempt
 	}
-	// Since stays when only the holder of the lock changes, or when Temporal begins another attempt for the same wait.
-	if ev.Status != s.Status || reason != s.Reason || ev.Final != s.Final {
+	// Since stays when only the holder of the lock changes, and when the task is requeued.
+	keepsWaiting := ev.waitsForTurn() && s.Event().waitsForTurn() && ev.Call == s.event.Call
+	if !keepsWaiting && (ev.Status != s.Status || reason != s.Reason || ev.Final != s.Final) {
 		s.Since = ev.Time
 	}
 
 	current := *ev
+	if keepsWaiting && ev.Wait == nil && ev.Reason == s.Reason { // a requeue does not name the lock
+		current.Wait = s.Wait
+	}
 	s.event = &current
+	if ev.Origin == "" {
+		s.published = &current
+	}
 	s.Status = ev.Status
 	s.Reason = reason
-	s.Wait = ev.Wait
+	s.Wait = current.Wait
 	s.Final = ev.Final
 }
 
@@ -154,7 +173,8 @@ func (s *State) isLaterAttempt(ev *Event) bool {
 
 // applyProgress takes progress unless its attempt is over, as after an outage that has delayed it.
 func (s *State) applyProgress(ev *Event) {
-	if s.isLaterAttempt(ev) { // its RUNNING is missing
+	provesAlive := s.isUnknown() && ev.Call == s.event.Call && ev.Attempt == s.event.Attempt && ev.Time.After(s.Since)
+	if s.isLaterAttempt(ev) || provesAlive { // its RUNNING is missing, or was replaced
 		s.applyStatus(runningOf(ev))
 	}
 	ofEarlierCall := ev.Call < s.event.Call

@@ -2,11 +2,13 @@ package notifier
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/compozy/temporal-redis/internal/excerpt"
+	"github.com/compozy/temporal-redis/internal/reason"
 )
 
 // Summary is a workflow in one row of a list. It does not change after it was made.
@@ -15,12 +17,19 @@ type Summary struct {
 	// Tasks is the number of tasks. TasksDone of them need no further attempt, and TasksBlocked wait for a lock or for Redis.
 	Tasks, TasksDone, TasksBlocked int
 	// Task and TaskState are the task that best explains the workflow. After the end, that is the one whose error has
-	// ended it. Before, it is the first of: a paused task, a waiting, a failed, a running one. Task is "" if there is none.
+	// ended it. Before, it is the first of: a task that has failed three times in a row, one whose worker may have stopped,
+	// a paused task, a waiting, a failed, a running one. Task is "" if there is none. For the first kind, TaskState has the
+	// status and the reason of the last failure, also while the next attempt runs.
 	Task      string
 	TaskState State
 
+	failures int    // in a row, of Task; 0 if they are fewer than maxFailures
+	waiters  int    // tasks that wait for the same lock or limit as Task, itself included
 	searched string // in lower case
 }
+
+// maxFailures is the number of failures in a row from which a task needs attention.
+const maxFailures = 3
 
 // Summary returns the summary of the workflow as it is now.
 func (w *Workflow) Summary() *Summary {
@@ -41,8 +50,41 @@ func (w *Workflow) Summary() *Summary {
 	if task := w.explainingTask(); task != nil {
 		s.Task = task.Name
 		s.TaskState = task.State
+		s.waiters = w.countWaiters(task.Wait)
+	}
+	if task, failures, last := w.failingTask(); task != nil {
+		s.Task = task.Name
+		s.TaskState = task.State
+		s.TaskState.Status, s.TaskState.Reason, s.TaskState.Wait = last.Status, last.Reason, nil
+		s.failures = failures
 	}
 	return s
+}
+
+// countWaiters returns the number of tasks that wait for the lock or limit of a wait, which may be nil.
+func (w *Workflow) countWaiters(wait *Wait) (n int) {
+	for _, task := range w.Tasks {
+		if wait != nil && task.Wait != nil && task.Wait.Lock == wait.Lock {
+			n++
+		}
+	}
+	return n
+}
+
+// failingTask returns the task with the most failures in a row and its last failure, or nil if no task has maxFailures.
+func (w *Workflow) failingTask() (worst *Task, failures int, last Attempt) {
+	if w.Ended() {
+		return nil, 0, Attempt{}
+	}
+	for _, task := range w.Tasks {
+		if task.Try < maxFailures {
+			continue
+		}
+		if n, attempt := task.failuresInARow(); n >= maxFailures && n > failures {
+			worst, failures, last = task, n, attempt
+		}
+	}
+	return worst, failures, last
 }
 
 // explainingTask returns the task for Summary.Task, or nil.
@@ -74,43 +116,79 @@ func (w *Workflow) hasEndedBy(task *Task) bool {
 var explaining = []Status{StatusCanceled, StatusPending, StatusRunning, StatusTimedOut, StatusFailed, StatusWaiting, StatusPaused}
 
 func explainsBetter(task, other *Task) bool {
+	if task.isUnknown() != other.isUnknown() {
+		return task.isUnknown()
+	}
 	if task.Status == other.Status {
 		return task.Since.Before(other.Since)
 	}
 	return slices.Index(explaining, task.Status) > slices.Index(explaining, other.Status)
 }
 
-// Shown returns the status for a list: that of the workflow, WAITING or PAUSED if a task of it is, or PENDING if no
-// worker is there.
+// Shown returns the status for a list. That is the workflow's own, except that it is PENDING if no worker polls, FAILED
+// while its code or a task keeps failing, and WAITING or PAUSED if a task is.
 func (s *Summary) Shown() Status {
-	if s.QueueWithoutWorker != "" && !s.Ended() {
+	switch {
+	case s.Ended():
+		return s.Status
+	case s.QueueWithoutWorker != "":
 		return StatusPending
-	}
-	if s.TaskState.Status.waits() {
+	case s.keepsFailing():
+		return StatusFailed
+	case s.TaskState.Status.waits():
 		return s.TaskState.Status
 	}
 	return s.Status
 }
 
-// Note says in one line what the workflow does, what it waits for or why it has failed, such as "charge: card declined".
+// Note reports in one line what the workflow does, what it waits for or why it has failed, such as "charge: card declined".
+// Of an error it has the cause; Reason has the whole text.
 func (s *Summary) Note() Note {
-	if s.Task == "" || s.QueueWithoutWorker != "" {
+	switch {
+	case s.QueueWithoutWorker != "" && !s.Ended():
 		return s.Run.Note()
+	case s.hasFailingCode():
+		return Note{Text: s.Reason}
+	case s.Task == "" && s.Status.Failure():
+		return Note{Text: reason.Cause(s.Reason)}
+	case s.Task == "":
+		return s.Run.Note()
+	case s.Ended():
+		return Note{Text: s.Task + ": " + reason.Cause(s.Reason)}
+	case s.TaskState.Status.Failure():
+		return s.retryNote()
 	}
+
 	note := s.TaskState.Note()
 	switch {
-	case s.Ended():
-		note.Text = s.Task + ": " + s.Reason
+	case s.waiters > 1 && s.TaskState.waitsForLock():
+		note.Text = fmt.Sprintf("%d tasks %s", s.waiters, note.Text)
 	case s.TaskState.Status.waits():
 		note.Text = s.Task + " " + note.Text
 	case s.TaskState.Status == StatusPending:
-		note.Text = s.Task + " waits for a worker"
-	case s.TaskState.Status.Failure():
-		note.Text = s.Task + " will be tried again: " + note.Text
+		note.Text = s.Task + " waiting for a worker"
 	case note.Text == "":
 		note.Text = s.Task
 	default:
 		note.Text = s.Task + ": " + note.Text
+	}
+	return note
+}
+
+// retryNote is the note about a task that has failed and will be retried.
+func (s *Summary) retryNote() Note {
+	const maxCause = 120 // bytes, so that the rest of the note is not cut off
+	current := s.TaskState.Event()
+	note := Note{Text: s.Task + ": " + excerpt.Line(reason.Cause(s.TaskState.Reason), maxCause)}
+	if s.failures > 0 {
+		note.Text += fmt.Sprintf("; %d failures in a row", s.failures)
+	}
+	switch {
+	case !current.NextAttempt.IsZero():
+		note.Text += "; next attempt"
+		note.Until = current.NextAttempt
+	case s.failures == 0:
+		note.Text += "; will be retried"
 	}
 	return note
 }
@@ -128,16 +206,22 @@ func (s *Summary) DuringOutage() *Summary {
 // longWait is how long a task waits for a lock, a worker or its next attempt before its workflow needs attention.
 const longWait = time.Minute
 
-// Group is a part of a list of workflows. The constants are in the order of the list.
+// Group is a part of a list of workflows. SortSummaries has their order.
 type Group int
 
 // The groups. Those before GroupRunning need attention.
 const (
-	GroupFailed  Group = iota // ended as FAILED or TIMED_OUT
-	GroupPaused               // a task is paused
-	GroupStuck                // no worker is there, or a task has waited for a minute for a lock, a worker or its next attempt
-	GroupRunning              // others that have not ended
-	GroupEnded                // succeeded or cancelled
+	// GroupFailed has the workflows that have ended as FAILED or TIMED_OUT, unless they were terminated.
+	GroupFailed Group = iota
+	// GroupPaused has those with a paused task.
+	GroupPaused
+	// GroupStuck has those whose code or task keeps failing, whose worker is missing, or whose task has waited a minute
+	// for a lock, a worker or its next attempt.
+	GroupStuck
+	// GroupRunning has the others that have not ended.
+	GroupRunning
+	// GroupEnded has those that have succeeded, or were canceled or terminated.
+	GroupEnded
 )
 
 // NeedsAttention reports whether someone should look at the workflows of the group.
@@ -151,10 +235,12 @@ func (s *Summary) Group(now time.Time) Group {
 	}
 	waits := state.waitsForLock() || state.Status == StatusPending || state.Status.Failure()
 	switch {
-	case s.Failed():
+	case s.Failed() && !reason.IsTermination(s.Reason):
 		return GroupFailed
 	case s.Ended():
 		return GroupEnded
+	case s.keepsFailing(), state.isUnknown():
+		return GroupStuck
 	case state.Status == StatusPaused:
 		return GroupPaused
 	case s.QueueWithoutWorker != "":
@@ -165,20 +251,36 @@ func (s *Summary) Group(now time.Time) Group {
 	return GroupRunning
 }
 
-// SortSummaries sorts workflows for a list by their Group. Within a group the newest comes first, by its end or else
-// its start.
+// keepsFailing reports whether Temporal retries the workflow's code or one of its tasks in vain.
+func (s *Summary) keepsFailing() bool { return s.hasFailingCode() || s.failures > 0 }
+
+// listOrder is the order of the groups in a list.
+var listOrder = []Group{GroupPaused, GroupStuck, GroupFailed, GroupRunning, GroupEnded}
+
+// rank returns the position of the workflow's part of a list.
+func (s *Summary) rank(now time.Time) int {
+	group := s.Group(now)
+	if group == GroupStuck && s.Shown() != StatusWaiting { // a wait can end without help, and these cannot
+		return -1
+	}
+	return slices.Index(listOrder, group)
+}
+
+// SortSummaries sorts workflows for a list: live trouble, then failures that are over, then GroupRunning and GroupEnded.
+// Live trouble begins with what is broken, and ends with long waits for locks. Within each part the newest workflow comes
+// first, by its end or else its start.
 func SortSummaries(list []*Summary, now time.Time) {
 	type key struct { // computed once for each workflow, since screens sort thousands each second
 		*Summary
-		group Group
-		at    int64
+		rank int
+		at   int64
 	}
 	keys := make([]key, len(list))
 	for i, s := range list {
-		keys[i] = key{s, s.Group(now), s.listedAt().UnixMicro()}
+		keys[i] = key{s, s.rank(now), s.listedAt().UnixMicro()}
 	}
 	slices.SortFunc(keys, func(a, b key) int {
-		if order := cmp.Or(cmp.Compare(a.group, b.group), cmp.Compare(b.at, a.at)); order != 0 {
+		if order := cmp.Or(cmp.Compare(a.rank, b.rank), cmp.Compare(b.at, a.at)); order != 0 {
 			return order
 		}
 		return cmp.Compare(a.ID, b.ID)

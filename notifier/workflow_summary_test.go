@@ -1,8 +1,90 @@
 package notifier
 
 import (
+	"slices"
 	"testing"
+	"time"
 )
+
+// failsTimes returns the events of attempts that fail, one a second.
+func failsTimes(n int) (events []Event) {
+	for i := range n {
+		events = append(events, chargeAt(i, int32(i+1), StatusRunning, ""), chargeAt(i, int32(i+1), StatusFailed, "busy"))
+	}
+	return events
+}
+
+// requeuedTimes returns the events of attempts that only wait for a permit, one a second.
+func requeuedTimes(n int) (events []Event) {
+	for i := range n {
+		ev := chargeAt(i, int32(i+1), StatusWaiting, "lock")
+		ev.Wait = &Wait{Lock: "anthropic", Places: 5}
+		events = append(events, ev)
+	}
+	return events
+}
+
+var panics = fromTemporal(ownAt(1, StatusRunning, "workflow task failed: nil map"))
+
+// lost returns the source's report that the worker of an attempt was last seen in second 5.
+func lost(attempt int32) Event {
+	return fromTemporal(chargeAt(5, attempt, StatusRunning, "state unknown: no sign of worker 7"))
+}
+
+func TestTask_Times_end_at_the_last_sign_of_its_worker(t *testing.T) {
+	t.Parallel()
+	if ran, _ := fold(charges, lost(1)).Tasks[0].Times(second(600)); ran != 5*time.Second {
+		t.Errorf("got %v; want 5s", ran)
+	}
+}
+
+// The worker publishes WAITING once. Temporal reports each requeue as an attempt that runs, fails and is scheduled.
+func TestSummary_keeps_a_wait_through_requeues(t *testing.T) {
+	t.Parallel()
+	w := &listedWorkflow{Workflow: *fold(begins, requeuedTimes(1)[0])}
+	wantWait := func(after string) {
+		t.Helper()
+		s := w.Summary()
+		if s.Note().Text != "charge waiting for limit anthropic (5 permits)" || !s.TaskState.Since.Equal(second(0)) {
+			t.Errorf("after %s: got %q since %v; want the first wait", after, s.Note().Text, s.TaskState.Since)
+		}
+	}
+	for attempt := int32(2); attempt < 9; attempt++ {
+		for status, reason := range map[Status]string{StatusPending: "", StatusRunning: "", StatusWaiting: "slot"} {
+			if news := w.takeAnswer(answer{states: []Event{fromTemporal(chargeAt(60, attempt, status, reason))}}); len(news) > 0 {
+				t.Errorf("got the event %+v for a requeue; want none", news[0])
+			}
+			wantWait("a requeue")
+		}
+	}
+
+	w.takeAnswer(answer{states: []Event{lost(9)}})
+	if !w.Tasks[0].isUnknown() {
+		t.Errorf("got %+v; want an unknown state while the worker is missing", w.Tasks[0].State)
+	}
+	w.takeAnswer(answer{states: []Event{fromTemporal(chargeAt(70, 9, StatusRunning, ""))}})
+	wantWait("the worker's return")
+}
+
+func TestSortSummaries_has_live_trouble_before_failures(t *testing.T) {
+	t.Parallel()
+	want := []*Summary{
+		fold(begins, panics).Summary(),
+		fold(chargeAt(0, 1, StatusPaused, "redis")).Summary(),
+		fold(requeuedTimes(1)...).Summary(),
+		fold(ownAt(90, StatusFailed, "declined")).Summary(),
+		fold(begins).Summary(),
+		fold(ownAt(95, StatusFailed, "terminated")).Summary(),
+	}
+	got := slices.Clone(want)
+	slices.Reverse(got)
+	SortSummaries(got, second(99))
+	for i := range got {
+		if got[i] != want[i] {
+			t.Errorf("got %q at %d; want %q", got[i].Note().Text, i, want[i].Note().Text)
+		}
+	}
+}
 
 func TestSummary_says_what_is_wrong(t *testing.T) {
 	t.Parallel()
@@ -13,16 +95,28 @@ func TestSummary_says_what_is_wrong(t *testing.T) {
 		group  Group
 		note   string
 	}{
-		"a task that runs":      {[]Event{progressAt(0, 1, `{"done":1,"of":5}`)}, 999, GroupRunning, "charge: 1 of 5"},
-		"a short wait":          {[]Event{chargeAt(0, 1, StatusWaiting, "lock")}, 59, GroupRunning, "charge waits for a lock"},
-		"a long wait":           {[]Event{chargeAt(0, 1, StatusWaiting, "lock")}, 60, GroupStuck, "charge waits for a lock"},
-		"a result from outside": {[]Event{chargeAt(0, 1, StatusWaiting, "result pending")}, 999, GroupRunning, "charge waits for its result"},
-		"no worker takes it":    {[]Event{chargeAt(0, 0, StatusPending, "")}, 60, GroupStuck, "charge waits for a worker"},
-		"a pause":               {[]Event{chargeAt(0, 1, StatusPaused, "redis")}, 1, GroupPaused, "charge waits for Redis"},
-		"a failed attempt":      {[]Event{chargeAt(0, 1, StatusFailed, "busy")}, 1, GroupRunning, "charge will be tried again: busy"},
-		"a task's error":        {failed, 3, GroupFailed, "charge: pay: card declined"},
-		"another error":         {[]Event{failed[0], ownAt(2, StatusFailed, "terminated")}, 3, GroupFailed, "terminated"},
-		"success":               {retried, 99, GroupEnded, ""},
+		"a task that runs":                {[]Event{progressAt(0, 1, `{"done":1,"of":5}`)}, 999, GroupRunning, "charge: 1 of 5"},
+		"a short wait":                    {[]Event{chargeAt(0, 1, StatusWaiting, "lock")}, 59, GroupRunning, "charge waiting for a lock"},
+		"a long wait":                     {[]Event{chargeAt(0, 1, StatusWaiting, "lock")}, 60, GroupStuck, "charge waiting for a lock"},
+		"a result from outside":           {[]Event{chargeAt(0, 1, StatusWaiting, "result pending")}, 999, GroupRunning, "charge waiting for its result"},
+		"no worker takes it":              {[]Event{chargeAt(0, 0, StatusPending, "")}, 60, GroupStuck, "charge waiting for a worker"},
+		"a pause":                         {[]Event{chargeAt(0, 1, StatusPaused, "redis")}, 1, GroupPaused, "charge waiting for Redis"},
+		"a failed attempt":                {[]Event{chargeAt(0, 1, StatusFailed, "busy")}, 1, GroupRunning, "charge: busy; will be retried"},
+		"a task's error":                  {failed, 3, GroupFailed, "charge: pay: card declined"},
+		"another error":                   {[]Event{failed[0], ownAt(2, StatusFailed, "gave up")}, 3, GroupFailed, "gave up"},
+		"a termination":                   {[]Event{ownAt(2, StatusFailed, "terminated: stuck")}, 3, GroupEnded, "terminated: stuck"},
+		"an error's cause":                {[]Event{ownAt(2, StatusFailed, `Post "https://a.example": EOF`)}, 3, GroupFailed, "EOF"},
+		"two failures":                    {failsTimes(2), 3, GroupRunning, "charge: busy; will be retried"},
+		"three failures":                  {failsTimes(3), 3, GroupStuck, "charge: busy; 3 failures in a row"},
+		"their next attempt":              {append(failsTimes(3), chargeAt(3, 4, StatusRunning, "")), 3, GroupStuck, "charge: busy; 3 failures in a row"},
+		"their success":                   {append(failsTimes(3), chargeAt(3, 4, StatusSuccess, "")), 3, GroupRunning, ""},
+		"failures beyond the log":         {failsTimes(11)[20:], 11, GroupStuck, "charge: busy; 11 failures in a row"},
+		"requeues that the server counts": {requeuedTimes(9), 9, GroupRunning, "charge waiting for limit anthropic (5 permits)"},
+		"code that panics":                {[]Event{begins, panics, begins}, 1, GroupStuck, "workflow task failed: nil map"},
+		"code that was fixed":             {[]Event{begins, panics, fromTemporal(begins)}, 1, GroupRunning, ""},
+		"a worker that has stopped":       {[]Event{charges, lost(1)}, 1, GroupStuck, "charge: state unknown: no sign of worker 7"},
+		"its progress after all":          {[]Event{charges, lost(1), progressAt(9, 1, `"half"`)}, 9, GroupRunning, "charge: half"},
+		"success":                         {retried, 99, GroupEnded, ""},
 	} {
 		s := fold(test.events...).Summary()
 		if group, note := s.Group(second(test.at)), s.Note().Text; group != test.group || note != test.note {

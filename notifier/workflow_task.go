@@ -22,8 +22,12 @@ type Task struct {
 	steps []step // in the order in which they happened, which is not that of their arrival
 }
 
-// Times returns how long the task has run, and how long it was WAITING or PAUSED. Pass Run.Until.
+// Times returns how long the task has run, and how long it was WAITING or PAUSED. Pass Run.Until. If the
+// task's worker may have stopped, the times count up to the last sign of it.
 func (t *Task) Times(until time.Time) (ran, waited time.Duration) {
+	if t.isUnknown() {
+		until = t.Since
+	}
 	for _, attempt := range t.Attempts() {
 		for _, span := range attempt.Spans {
 			switch span.Status {
@@ -60,6 +64,7 @@ func (t *Task) applyEvent(ev *Event) {
 		t.Name = cmp.Or(ev.TaskID, t.ActivityType, ev.ActivityID, "task "+strconv.FormatInt(ev.Call, 10))
 	}
 	switch {
+	case ev.reportsUnknown(): // the last step remains the last thing known
 	case ev.Kind != KindProgress:
 		t.addStep(ev)
 	case t.isLaterAttempt(ev): // its RUNNING is missing
@@ -192,6 +197,8 @@ func (t *Task) Attempts() []Attempt {
 		switch {
 		case i == 0 || s.call != steps[i-1].call:
 			attempts = append(attempts, Attempt{Try: s.try})
+		case s.try != steps[i-1].try && steps[i-1].status.waits() && steps[i-1].reason != reasonResult:
+			attempts[len(attempts)-1].Try = s.try // it never ran, but the server counted it
 		case s.try != steps[i-1].try:
 			attempts[len(attempts)-1].giveUp()
 			attempts = append(attempts, Attempt{Try: s.try})
@@ -219,7 +226,7 @@ func (a Attempt) Ran() (ran time.Duration) {
 	return ran
 }
 
-// Describe returns the failure of an attempt in words: "attempt 1 failed after 30 s: context_length_exceeded".
+// Describe returns the failure of an attempt in words: "attempt 1 failed after 30s: context_length_exceeded".
 func (a Attempt) Describe() string {
 	verb := "failed"
 	if a.Status == StatusTimedOut {
@@ -231,7 +238,7 @@ func (a Attempt) Describe() string {
 	case ran >= time.Second:
 		after = " after " + wholeSeconds(ran)
 	case ran >= time.Millisecond:
-		after = fmt.Sprintf(" after %d ms", ran.Milliseconds())
+		after = fmt.Sprintf(" after %dms", ran.Milliseconds())
 	}
 	return fmt.Sprintf("attempt %d %s%s: %s", a.Try, verb, after, cmp.Or(a.Reason, "no reason given"))
 }
@@ -244,6 +251,41 @@ func (t *Task) EarlierFailures() []Attempt {
 		attempts = attempts[:len(attempts)-1]
 	}
 	return slices.DeleteFunc(attempts, func(a Attempt) bool { return !a.Status.Failure() })
+}
+
+// failuresInARow returns how many attempts of the task's last call have failed or timed out, and the last of them. Requeues
+// are not failures.
+func (t *Task) failuresInARow() (n int, last Attempt) {
+	if t.Try == 0 || t.Done() {
+		return 0, Attempt{}
+	}
+	call := Task{State: t.State}
+	for _, s := range t.steps {
+		if s.call == t.event.Call {
+			call.steps = append(call.steps, s)
+		}
+	}
+	attempts := call.Attempts()
+	for _, attempt := range attempts {
+		if attempt.Status.Failure() {
+			n++
+			last = attempt
+		}
+	}
+	if n > 0 && attempts[0].Status.Failure() { // those before it are no longer in the log
+		n += int(call.firstTry()) - 1
+	}
+	return n, last
+}
+
+// firstTry returns the try of the oldest step that has one, or 1.
+func (t *Task) firstTry() int32 {
+	for _, s := range t.steps {
+		if s.try > 0 {
+			return s.try
+		}
+	}
+	return 1
 }
 
 // fillTries gives each step a try. Those of workflow code and of a status source have none.

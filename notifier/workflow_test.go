@@ -68,7 +68,7 @@ func TestWorkflow_keeps_why_earlier_attempts_failed(t *testing.T) {
 	t.Parallel()
 	w := fold(retried...)
 	task := w.Tasks[0]
-	if got, want := failuresOf(task), []string{"attempt 1 failed after 30 s: context_length_exceeded"}; !slices.Equal(got, want) {
+	if got, want := failuresOf(task), []string{"attempt 1 failed after 30s: context_length_exceeded"}; !slices.Equal(got, want) {
 		t.Errorf("got %q; want %q", got, want)
 	}
 	ran, waited := task.Times(w.Until(second(99)))

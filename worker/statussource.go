@@ -10,10 +10,10 @@ import (
 	"github.com/compozy/temporal-redis/notifier"
 )
 
-// StatusSource is a notifier.StatusSource that asks the Temporal server. It is safe for
+// StatusSource is a notifier.StatusSource that queries the Temporal server. It is safe for
 // concurrent use.
 type StatusSource struct {
-	client     client.Client
+	source     *statussource.Source
 	temporalID func(workflowID string) string
 }
 
@@ -39,29 +39,31 @@ var interceptorConventions = statussource.Conventions{
 // NewStatusSource returns a source for notifier.WithStatusSource. temporalID returns Temporal's
 // workflow id for the one under which events are published, the inverse of Options.WorkflowID;
 // nil means that they are the same. The caller closes the client. Each call of States makes one
-// call to the server, and one per 256 events of the history.
+// call to the server, and one per 256 events of the history. While attempts have run for over a minute, the
+// source also queries the pollers of their task queues, with three calls in 5 s for each queue.
 func NewStatusSource(c client.Client, temporalID func(workflowID string) string) *StatusSource {
 	if temporalID == nil {
 		temporalID = func(id string) string { return id }
 	}
-	return &StatusSource{client: c, temporalID: temporalID}
+	return &StatusSource{source: statussource.New(c, interceptorConventions), temporalID: temporalID}
 }
 
 // States implements notifier.StatusSource. Its errors are the client's.
 func (s *StatusSource) States(ctx context.Context, workflowID string) ([]notifier.Event, error) {
-	return statussource.States(ctx, s.client, s.temporalID(workflowID), interceptorConventions)
+	return s.source.States(ctx, s.temporalID(workflowID))
 }
 
 // Run returns the state of the newest run of a workflow id, without those of its tasks, or the zero Event
-// if the id is unknown. It makes one call to the server, and another one for how a run ended.
+// if the id is unknown. It makes one call to the server, and reads the history for how a run ended or why its
+// code fails.
 // The list of package notifier/web uses it.
 func (s *StatusSource) Run(ctx context.Context, workflowID string) (notifier.Event, error) {
-	return statussource.Run(ctx, s.client, s.temporalID(workflowID))
+	return s.source.Run(ctx, s.temporalID(workflowID))
 }
 
 // QueueWithoutWorker implements notifier.WorkerSource. A worker counts for 70 s after its last poll
 // began; one whose slots are all taken does not poll. It makes one call to the server, and one for
 // each task queue that the run waits for.
 func (s *StatusSource) QueueWithoutWorker(ctx context.Context, workflowID string) (string, error) {
-	return statussource.QueueWithoutWorker(ctx, s.client, s.temporalID(workflowID))
+	return s.source.QueueWithoutWorker(ctx, s.temporalID(workflowID))
 }

@@ -1,4 +1,4 @@
-// Package statussource asks Temporal for the status of a run and of its tasks, and answers with the
+// Package statussource queries Temporal for the status of a run and of its tasks, and responds with the
 // events that the plugin would have published. The history has what has ended, and the description
 // of the run what has not.
 package statussource
@@ -7,17 +7,20 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/url"
+	"slices"
+	"strings"
 	"time"
 
 	commonpb "go.temporal.io/api/common/v1"
 	enumspb "go.temporal.io/api/enums/v1"
 	historypb "go.temporal.io/api/history/v1"
 	"go.temporal.io/api/serviceerror"
-	workflowpb "go.temporal.io/api/workflow/v1"
 	"go.temporal.io/api/workflowservice/v1"
 	"go.temporal.io/sdk/client"
+	"google.golang.org/grpc/metadata"
 
-	"github.com/compozy/temporal-redis/internal/temporalapi/history"
+	"github.com/compozy/temporal-redis/internal/reason"
 	"github.com/compozy/temporal-redis/notifier"
 )
 
@@ -26,13 +29,13 @@ type Conventions struct {
 	// TaskOf returns the task and the number of the call of a scheduled activity, and whether the
 	// plugin publishes its status.
 	TaskOf func(header *commonpb.Header, activityType string) (task string, call int64, published bool)
-	// NeedsRedis reports whether an activity surely waits while Redis is away.
+	// NeedsRedis reports whether an activity surely waits while Redis is unavailable.
 	NeedsRedis func(header *commonpb.Header) bool
 	// LongestWait is how long an attempt waits for Redis before it ends.
 	LongestWait time.Duration
-	// Waits says why a task waits after an attempt that was given back, by the type of its ApplicationError.
+	// Waits says why a task waits after an attempt that was requeued, by the type of its ApplicationError.
 	Waits map[string]Wait
-	// TimeoutErrors are the types of ApplicationErrors that stand for a time-out.
+	// TimeoutErrors are the types of ApplicationErrors that stand for a timeout.
 	TimeoutErrors []string
 }
 
@@ -45,44 +48,103 @@ type Wait struct {
 // maxHistory is the number of events up to which a history is read.
 const maxHistory = 10_000
 
+// Source queries one Temporal namespace. It is safe for concurrent use.
+type Source struct {
+	client      client.Client
+	conventions Conventions
+	pollers     *pollers
+}
+
+// New returns a source that uses a client.
+func New(c client.Client, conventions Conventions) *Source {
+	return &Source{client: c, conventions: conventions, pollers: &pollers{client: c}}
+}
+
+// description is what the server knows of a run without reading its history.
+type description = workflowservice.DescribeWorkflowExecutionResponse
+
 // States returns the state of the newest run of a workflow id and those of its tasks, or nothing if the
 // id is unknown. It leaves out the tasks of a history that is longer than maxHistory.
-func States(ctx context.Context, c client.Client, workflowID string, conventions Conventions) ([]notifier.Event, error) {
-	described, err := describe(ctx, c, workflowID)
+func (s *Source) States(ctx context.Context, workflowID string) ([]notifier.Event, error) {
+	ctx = withResourceID(ctx, workflowID)
+	described, err := s.describe(ctx, workflowID)
 	if described == nil {
 		return nil, err
 	}
-	info := described.GetWorkflowExecutionInfo()
-	if info.GetHistoryLength() > maxHistory {
-		run, err := readEnd(ctx, c, info)
+	if described.GetWorkflowExecutionInfo().GetHistoryLength() > maxHistory {
+		run, err := s.runOf(ctx, described)
 		if err != nil {
 			return nil, err
 		}
 		return []notifier.Event{run}, nil
 	}
-	found := newTasks(conventions, notifier.AwaySince(ctx))
-	run, err := readHistory(ctx, c, info, enumspb.HISTORY_EVENT_FILTER_TYPE_ALL_EVENT, found.addEvent)
+
+	run := newRun(described)
+	found := newTasks(s.conventions, notifier.AwaySince(ctx))
+	err = s.readHistory(ctx, described, enumspb.HISTORY_EVENT_FILTER_TYPE_ALL_EVENT, func(ev *historypb.HistoryEvent) {
+		run.addEvent(ev)
+		found.addEvent(ev)
+	})
 	if err != nil {
 		return nil, err
 	}
 	for _, activity := range described.GetPendingActivities() {
-		found.addPending(activity)
+		t := found.addPending(activity)
+		if t == nil || t.Status != notifier.StatusRunning {
+			continue
+		}
+		if lastSeen, lost := s.pollers.lostWorker(ctx, queueOf(activity, described), activity); lost {
+			t.Reason = reason.Unknown + "no sign of worker " + activity.GetLastWorkerIdentity()
+			t.Time = lastSeen
+		}
 	}
-	return append([]notifier.Event{run}, found.statesIn(run)...), nil
+	state := run.state()
+	return append([]notifier.Event{state}, found.statesIn(state)...), nil
 }
 
 // Run returns the state of the newest run of a workflow id, or the zero Event if the id is unknown.
-func Run(ctx context.Context, c client.Client, workflowID string) (notifier.Event, error) {
-	described, err := describe(ctx, c, workflowID)
+func (s *Source) Run(ctx context.Context, workflowID string) (notifier.Event, error) {
+	ctx = withResourceID(ctx, workflowID)
+	described, err := s.describe(ctx, workflowID)
 	if described == nil {
 		return notifier.Event{}, err
 	}
-	return readEnd(ctx, c, described.GetWorkflowExecutionInfo())
+	return s.runOf(ctx, described)
 }
 
-// describe returns what the server knows of the newest run, or nil if it knows none.
-func describe(ctx context.Context, c client.Client, workflowID string) (*workflowservice.DescribeWorkflowExecutionResponse, error) {
-	described, err := c.DescribeWorkflowExecution(ctx, workflowID, "")
+// QueueWithoutWorker returns a task queue for which the newest run of a workflow id waits and which no worker polls, or "".
+func (s *Source) QueueWithoutWorker(ctx context.Context, workflowID string) (string, error) {
+	described, err := s.describe(withResourceID(ctx, workflowID), workflowID)
+	if described == nil {
+		return "", err
+	}
+	for _, queue := range awaitedQueues(described) {
+		reply, err := s.client.DescribeTaskQueue(withResourceID(ctx, queue.name), queue.name, queue.kind)
+		if err != nil {
+			return "", fmt.Errorf("worker: describe the task queue: %w", err)
+		}
+		if !slices.ContainsFunc(reply.GetPollers(), polls) {
+			return queue.name, nil
+		}
+	}
+	return "", nil
+}
+
+// withResourceID makes requests about a workflow or task queue possible whose name is not ASCII. The SDK copies the name
+// into a routing header unless the header is set, and gRPC rejects a header that is not printable ASCII.
+func withResourceID(ctx context.Context, name string) context.Context {
+	if !strings.ContainsFunc(name, func(r rune) bool { return r < ' ' || r > '~' }) {
+		return ctx
+	}
+	headers, _ := metadata.FromOutgoingContext(ctx)
+	headers = headers.Copy()
+	headers.Set("temporal-resource-id", url.PathEscape(name))
+	return metadata.NewOutgoingContext(ctx, headers)
+}
+
+// describe returns the description of the newest run, or nil if the server knows none.
+func (s *Source) describe(ctx context.Context, workflowID string) (*description, error) {
+	described, err := s.client.DescribeWorkflowExecution(ctx, workflowID, "")
 	if _, unknown := errors.AsType[*serviceerror.NotFound](err); unknown {
 		return nil, nil
 	}
@@ -92,43 +154,31 @@ func describe(ctx context.Context, c client.Client, workflowID string) (*workflo
 	return described, nil
 }
 
-// readEnd returns the state of a run, for which it reads at most the last event of its history.
-func readEnd(ctx context.Context, c client.Client, info *workflowpb.WorkflowExecutionInfo) (notifier.Event, error) {
-	if info.GetCloseTime() == nil {
-		return running(info), nil
+// runOf returns the state of a run. It reads the history only for how the run ended, or why its code fails.
+func (s *Source) runOf(ctx context.Context, described *description) (_ notifier.Event, err error) {
+	run := newRun(described)
+	info := described.GetWorkflowExecutionInfo()
+	switch {
+	case info.GetCloseTime() != nil:
+		err = s.readHistory(ctx, described, enumspb.HISTORY_EVENT_FILTER_TYPE_CLOSE_EVENT, run.addEvent)
+	case run.taskAttempt > 1 && info.GetHistoryLength() <= maxHistory:
+		err = s.readHistory(ctx, described, enumspb.HISTORY_EVENT_FILTER_TYPE_ALL_EVENT, run.addEvent)
 	}
-	return readHistory(ctx, c, info, enumspb.HISTORY_EVENT_FILTER_TYPE_CLOSE_EVENT, func(*historypb.HistoryEvent) {})
+	return run.state(), err
 }
 
-// readHistory passes the events of a run's history to visit, and returns the state of the run. A run that
-// continued as new counts as running, since its successor reports the end.
-func readHistory(
-	ctx context.Context, c client.Client, info *workflowpb.WorkflowExecutionInfo,
-	which enumspb.HistoryEventFilterType, visit func(*historypb.HistoryEvent),
-) (notifier.Event, error) {
-	run := running(info)
-	events := c.GetWorkflowHistory(ctx, info.GetExecution().GetWorkflowId(), run.RunID, false, which)
+// readHistory passes the events of a run's history to visit.
+func (s *Source) readHistory(
+	ctx context.Context, described *description, which enumspb.HistoryEventFilterType, visit func(*historypb.HistoryEvent),
+) error {
+	execution := described.GetWorkflowExecutionInfo().GetExecution()
+	events := s.client.GetWorkflowHistory(ctx, execution.GetWorkflowId(), execution.GetRunId(), false, which)
 	for events.HasNext() {
 		ev, err := events.Next()
 		if err != nil {
-			return run, fmt.Errorf("worker: read the history: %w", err)
-		}
-		if end, _ := history.EndOf(ev); end.Status != "" {
-			run.Status, run.Reason, run.Final = end.Status, end.Reason, end.Final
-			run.Time = ev.GetEventTime().AsTime()
+			return fmt.Errorf("worker: read the history: %w", err)
 		}
 		visit(ev)
 	}
-	return run, nil
-}
-
-// running returns the state of a run that has not ended.
-func running(info *workflowpb.WorkflowExecutionInfo) notifier.Event {
-	return notifier.Event{
-		RunID:        info.GetExecution().GetRunId(),
-		WorkflowType: info.GetType().GetName(),
-		Started:      info.GetStartTime().AsTime(),
-		Time:         time.Now().UTC(),
-		Status:       notifier.StatusRunning,
-	}
+	return nil
 }

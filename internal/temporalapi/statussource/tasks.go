@@ -16,7 +16,7 @@ import (
 // tasks collects the states of a run's tasks.
 type tasks struct {
 	Conventions
-	redisAwaySince time.Time // zero while Redis answers
+	redisAwaySince time.Time // zero while Redis is available
 
 	all         []*task
 	byScheduled map[int64]*task // by the id of the event that scheduled the activity
@@ -81,17 +81,20 @@ func (t *task) end(status notifier.Status, reason string, at time.Time) {
 	t.Attempt = 0
 }
 
-// addPending adds the state of an activity that has not ended, as the server describes it.
-func (ts *tasks) addPending(activity *workflowpb.PendingActivityInfo) {
+// addPending adds the state of an activity that has not ended, as the server describes it. It returns the activity's
+// task, or nil if it has none.
+func (ts *tasks) addPending(activity *workflowpb.PendingActivityInfo) *task {
 	// A task that has ended may have had the same id.
 	i := slices.IndexFunc(ts.all, func(t *task) bool { return t.ActivityID == activity.GetActivityId() && !t.Final })
 	if i < 0 { // it publishes no status, or was scheduled after the history was read
-		return
+		return nil
 	}
 	t := ts.all[i]
 	t.Attempt = activity.GetAttempt()
-	for _, at := range []*timestamppb.Timestamp{activity.GetScheduledTime(), activity.GetLastStartedTime(), activity.GetLastHeartbeatTime()} {
-		if at != nil && at.AsTime().After(t.Time) {
+	for _, at := range []*timestamppb.Timestamp{
+		activity.GetScheduledTime(), activity.GetLastStartedTime(), activity.GetLastHeartbeatTime(), activity.GetLastAttemptCompleteTime(),
+	} {
+		if at != nil && at.AsTime().After(t.Time) && at.AsTime().Before(time.Now()) { // a retry is scheduled for the future
 			t.Time = at.AsTime()
 		}
 	}
@@ -108,10 +111,11 @@ func (ts *tasks) addPending(activity *workflowpb.PendingActivityInfo) {
 	default:
 		ts.setBeforeAttempt(t, activity)
 	}
+	return t
 }
 
 // waitsForRedis reports whether an attempt that has started waits for Redis, which the server does not
-// know. It does if the previous attempt or this process found Redis away.
+// know. It does if the previous attempt or this process found Redis unavailable.
 func (ts *tasks) waitsForRedis(t *task, activity *workflowpb.PendingActivityInfo) bool {
 	began := activity.GetLastStartedTime().AsTime()
 	if time.Since(began) >= ts.LongestWait {
@@ -131,9 +135,13 @@ func (ts *tasks) setBeforeAttempt(t *task, activity *workflowpb.PendingActivityI
 	switch {
 	case t.Attempt <= 1:
 		t.Status, t.Attempt = notifier.StatusPending, 0 // as the workflow publishes it
-	case backsOff || last == notifier.StatusPaused:
+	case !last.Failure(): // it was requeued
 		t.Status, t.Reason = last, reason
 		t.Attempt--
+	case backsOff:
+		t.Status, t.Reason = last, reason
+		t.Attempt--
+		t.NextAttempt = activity.GetNextAttemptScheduleTime().AsTime()
 	default:
 		t.Status = notifier.StatusPending // it waits for a worker
 	}
@@ -141,7 +149,7 @@ func (ts *tasks) setBeforeAttempt(t *task, activity *workflowpb.PendingActivityI
 
 // afterAttempt returns the status and the reason of a task between two attempts.
 func (ts *tasks) afterAttempt(failure *failurepb.Failure) (notifier.Status, string) {
-	if wait, givenBack := ts.Waits[failure.GetApplicationFailureInfo().GetType()]; givenBack {
+	if wait, requeued := ts.Waits[failure.GetApplicationFailureInfo().GetType()]; requeued {
 		return wait.Status, wait.Reason
 	}
 	return ts.failedWith(failure)

@@ -24,7 +24,7 @@ func TestTasks_have_a_status_between_attempts(t *testing.T) {
 		"a retry":                       {failure: "NoMoney", next: later, want: notifier.StatusFailed, attempt: 1},
 		"a lock":                        {failure: "Taken", next: later, want: notifier.StatusWaiting, attempt: 1},
 		"a worker":                      {failure: "NoMoney", want: notifier.StatusPending, attempt: 2},
-		"a worker, after a lock":        {failure: "Taken", want: notifier.StatusPending, attempt: 2},
+		"a worker, after a lock":        {failure: "Taken", want: notifier.StatusWaiting, attempt: 1},
 		"Redis, without a next attempt": {failure: "Away", want: notifier.StatusPaused, attempt: 1},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -3,21 +3,23 @@ package statussource
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	enumspb "go.temporal.io/api/enums/v1"
 	taskqueuepb "go.temporal.io/api/taskqueue/v1"
-	"go.temporal.io/api/workflowservice/v1"
+	workflowpb "go.temporal.io/api/workflow/v1"
 	"go.temporal.io/sdk/client"
 )
 
 const (
-	// unservedAfter is how long a task has waited before the server is asked for the pollers of its queue.
+	// unservedAfter is how long a task has waited before the server is queried for the pollers of its queue.
 	unservedAfter = 2 * time.Second
 	// pollLasts is longer than one poll of a worker, a minute. The server lists a poller for five minutes.
 	pollLasts = 70 * time.Second
+	// pollersTTL is how long the pollers of a task queue are cached. Many workflows share a queue.
+	pollersTTL = 5 * time.Second
 )
 
 // taskQueue is one kind of tasks of a task queue.
@@ -26,30 +28,12 @@ type taskQueue struct {
 	kind enumspb.TaskQueueType
 }
 
-// QueueWithoutWorker returns a task queue for which the newest run of a workflow id waits and which no worker polls, or "".
-func QueueWithoutWorker(ctx context.Context, c client.Client, workflowID string) (string, error) {
-	described, err := describe(ctx, c, workflowID)
-	if described == nil {
-		return "", err
-	}
-	for _, queue := range awaitedQueues(described) {
-		reply, err := c.DescribeTaskQueue(ctx, queue.name, queue.kind)
-		if err != nil {
-			return "", fmt.Errorf("worker: describe the task queue: %w", err)
-		}
-		if !slices.ContainsFunc(reply.GetPollers(), polls) {
-			return queue.name, nil
-		}
-	}
-	return "", nil
-}
-
 func polls(poller *taskqueuepb.PollerInfo) bool {
 	return time.Since(poller.GetLastAccessTime().AsTime()) < pollLasts
 }
 
 // awaitedQueues returns the task queues in which tasks of a run have been waiting.
-func awaitedQueues(described *workflowservice.DescribeWorkflowExecutionResponse) (queues []taskQueue) {
+func awaitedQueues(described *description) (queues []taskQueue) {
 	if described.GetWorkflowExecutionInfo().GetCloseTime() != nil {
 		return nil
 	}
@@ -64,9 +48,94 @@ func awaitedQueues(described *workflowservice.DescribeWorkflowExecutionResponse)
 	}
 	for _, task := range described.GetPendingActivities() {
 		if task.GetState() == enumspb.PENDING_ACTIVITY_STATE_SCHEDULED {
-			name := cmp.Or(task.GetActivityOptions().GetTaskQueue().GetName(), own)
-			add(taskQueue{name, enumspb.TASK_QUEUE_TYPE_ACTIVITY}, task.GetScheduledTime().AsTime())
+			add(taskQueue{queueOf(task, described), enumspb.TASK_QUEUE_TYPE_ACTIVITY}, task.GetScheduledTime().AsTime())
 		}
 	}
 	return queues
+}
+
+// queueOf returns the task queue of an activity.
+func queueOf(activity *workflowpb.PendingActivityInfo, of *description) string {
+	return cmp.Or(activity.GetActivityOptions().GetTaskQueue().GetName(), of.GetExecutionConfig().GetTaskQueue().GetName())
+}
+
+// pollers knows when workers last polled task queues. It is safe for concurrent use.
+type pollers struct {
+	client client.Client
+
+	mu       sync.Mutex
+	byQueue  map[string]lastPolls // a nil value if the server did not list them
+	cachedAt time.Time
+}
+
+// lastPolls has the time of the last poll by the identity of the worker.
+type lastPolls map[string]time.Time
+
+func (l lastPolls) add(worker string, at time.Time) {
+	if at.After(l[worker]) {
+		l[worker] = at
+	}
+}
+
+// lostWorker reports whether the worker of a started attempt has neither polled nor sent a heartbeat for pollLasts, and
+// returns the last sign of it. Temporal itself notices a worker that has stopped only when the attempt times out.
+func (p *pollers) lostWorker(ctx context.Context, queue string, activity *workflowpb.PendingActivityInfo) (lastSeen time.Time, lost bool) {
+	worker := activity.GetLastWorkerIdentity()
+	signs := lastPolls{}
+	signs.add(worker, activity.GetLastStartedTime().AsTime())
+	signs.add(worker, activity.GetLastHeartbeatTime().AsTime())
+	if worker == "" || time.Since(signs[worker]) < pollLasts {
+		return time.Time{}, false
+	}
+	polled := p.of(ctx, queue)
+	signs.add(worker, polled[worker])
+	return signs[worker], polled != nil && time.Since(signs[worker]) >= pollLasts
+}
+
+// of returns the last polls of a task queue, or nil if the server does not list them.
+func (p *pollers) of(ctx context.Context, queue string) lastPolls {
+	p.mu.Lock()
+	if time.Since(p.cachedAt) > pollersTTL {
+		p.byQueue = make(map[string]lastPolls)
+		p.cachedAt = time.Now()
+	}
+	polled, cached := p.byQueue[queue]
+	p.mu.Unlock()
+	if cached {
+		return polled
+	}
+
+	polled = p.query(withResourceID(ctx, queue), queue)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.byQueue[queue] = polled
+	return polled
+}
+
+// query includes the polls for workflow tasks, since a worker whose slots are all taken does not poll for activities.
+func (p *pollers) query(ctx context.Context, queue string) lastPolls {
+	polled := lastPolls{}
+	for _, kind := range []enumspb.TaskQueueType{enumspb.TASK_QUEUE_TYPE_WORKFLOW, enumspb.TASK_QUEUE_TYPE_ACTIVITY} {
+		reply, err := p.client.DescribeTaskQueue(ctx, queue, kind)
+		if err != nil {
+			return nil
+		}
+		for _, poller := range reply.GetPollers() {
+			polled.add(poller.GetIdentity(), poller.GetLastAccessTime().AsTime())
+		}
+	}
+
+	// Those replies have all versions of workers, but one partition of the queue. This one has all partitions.
+	reply, err := p.client.DescribeTaskQueueEnhanced(ctx, client.DescribeTaskQueueEnhancedOptions{TaskQueue: queue, ReportPollers: true})
+	if err != nil {
+		return nil
+	}
+	for _, version := range reply.VersionsInfo { //nolint:staticcheck // the only list of the pollers of all partitions
+		for _, kind := range version.TypesInfo {
+			for _, poller := range kind.Pollers {
+				polled.add(poller.Identity, poller.LastAccessTime)
+			}
+		}
+	}
+	return polled
 }

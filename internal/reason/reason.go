@@ -1,0 +1,50 @@
+// Package reason has the conventions of notifier.Event.Reason that the status source writes and the screens read, and
+// finds the cause in the text of an error.
+package reason
+
+import (
+	"encoding/json"
+	"regexp"
+	"strings"
+)
+
+// Prefixes of the reason in a RUNNING event of the status source.
+const (
+	// WorkflowTaskFailed precedes the error with which the workflow's code keeps failing.
+	WorkflowTaskFailed = "workflow task failed: "
+	// Unknown precedes the explanation of why an attempt may not be running any more.
+	Unknown = "state unknown: "
+)
+
+// IsTermination reports whether the reason of a FAILED workflow is that someone terminated it.
+func IsTermination(text string) bool {
+	return text == "terminated" || strings.HasPrefix(text, "terminated: ")
+}
+
+var (
+	// wrapping matches what Temporal's SDK and net/http put around an error.
+	wrapping = regexp.MustCompile(`(activity|child workflow execution|workflow execution) error \([^)]*\): ` +
+		`| \(type: [^()]*, retryable: (true|false)\)` +
+		`|(?i:get|head|post|put|patch|delete) "https?://[^"]*": `)
+	// jsonMessage matches the message in the JSON body of an API's error response.
+	jsonMessage = regexp.MustCompile(`"message": ?("(?:[^"\\]|\\.)+")`)
+	// variable matches numbers and ids. It leaves numbers of up to three digits, such as HTTP statuses.
+	variable = regexp.MustCompile(`[\w-]*\d{4}[\w-]*|\b[0-9a-f]{8}[0-9a-f-]*\b|\breq_\w+`)
+)
+
+// Cause returns the part of an error's text that tells what went wrong, for places that have no room for all of it.
+func Cause(text string) string {
+	if match := jsonMessage.FindStringSubmatch(text); match != nil {
+		var message string
+		if err := json.Unmarshal([]byte(match[1]), &message); err == nil {
+			return strings.Join(strings.Fields(message), " ")
+		}
+	}
+	if unwrapped := wrapping.ReplaceAllString(text, ""); unwrapped != "" {
+		return unwrapped
+	}
+	return text
+}
+
+// Key returns a text that is equal for errors whose causes differ only in ids and long numbers.
+func Key(text string) string { return variable.ReplaceAllString(Cause(text), "#") }
