@@ -26,8 +26,9 @@ const (
 
 // tab is a page in Chromium.
 type tab struct {
-	t   *testing.T
-	ctx context.Context
+	t       *testing.T
+	ctx     context.Context
+	timeout time.Duration // of each wait
 }
 
 // openPage opens an address. The browser ends with the test.
@@ -45,7 +46,7 @@ func openPage(t *testing.T, url string) *tab {
 	t.Cleanup(cancel)
 	ctx, cancel := chromedp.NewContext(allocator)
 	t.Cleanup(cancel)
-	b := &tab{t, ctx}
+	b := &tab{t, ctx, timeout}
 	b.do(chromedp.Navigate(url))
 	return b
 }
@@ -73,7 +74,7 @@ func (b *tab) waitUntil(format string, arguments ...any) {
 	script := fmt.Sprintf(format, arguments...)
 	ticker := time.NewTicker(20 * time.Millisecond)
 	defer ticker.Stop()
-	deadline := time.Now().Add(timeout)
+	deadline := time.Now().Add(b.timeout)
 	for !get[bool](b, script) {
 		<-ticker.C
 		if time.Now().After(deadline) {

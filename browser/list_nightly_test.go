@@ -19,25 +19,29 @@ func TestPage_with_500_workflows(t *testing.T) {
 	browser := openPage(t, "about:blank")
 	open := func(t *testing.T, width int64, query string) *tab {
 		t.Helper()
-		page := &tab{t, browser.ctx}
+		page := &tab{t, browser.ctx, timeout}
 		page.setViewport(width, 900, "light")
 		page.do(chromedp.Navigate(server.url + query))
 		return page
 	}
 
-	t.Run("shows the failure and its causes without a click, and says so in its address", func(t *testing.T) {
+	t.Run("opens with live trouble, and has a failure and its causes one click away", func(t *testing.T) {
 		page := open(t, desktop, "/")
+		page.waitUntil(`location.search === '?workflow=order-17'`)
+		page.waitForText("header", "Without --temporal")
+		page.click("#list a[title=order-400]")
 		page.waitForText("#reason", "charge failed\npayment provider answered 402")
-		page.waitForText("#tasks", "attempt 2 failed after 6 s: gateway busy")
+		page.waitForText("#tasks", "attempt 2 failed after 6s: gateway busy")
 		page.waitUntil(`location.search === '?workflow=order-400'`)
-		page.waitForText("#list", "Needs attention 2\norder-400\nFailed\ncharge: payment provider")
+		page.waitForText("#list", "Needs attention 2\norder-17\nWaiting")
+		page.waitForText("#list", "order-400\nFailed\ncharge: payment provider")
 		page.checkLayouts("failed")
 	})
 	t.Run("shows it after one click on a phone", func(t *testing.T) {
 		page := open(t, phone, "/")
 		page.waitForText("#list", "order-400")
 		page.checkLayout("list", phone)
-		page.click("#list a")
+		page.click("#list a[title=order-400]")
 		page.waitForText("#reason", "payment provider answered 402")
 		page.click("#back")
 		page.waitUntil(`document.activeElement.title === 'order-400'`)
@@ -55,13 +59,13 @@ func TestPage_with_500_workflows(t *testing.T) {
 	})
 	t.Run("draws an attempt that timed out as that", func(t *testing.T) {
 		page := open(t, desktop, "/?workflow=order-400")
-		page.waitForText("#tasks", "attempt 1 timed out after 30 s")
+		page.waitForText("#tasks", "attempt 1 timed out after 30s")
 		page.waitUntil(`document.querySelector('.bar .TIMED_OUT') !== null && document.querySelector('.bar .RUNNING') === null`)
 	})
 	t.Run("links to who has the lock, and to children", func(t *testing.T) {
 		page := open(t, desktop, "/?workflow=order-17")
-		page.waitForText("#tasks", "waits for charge-1042 of order-9, which has had customer/acme for ")
-		page.waitForText("#tasks", "attempt 1 failed after 30 s: context_length_exceeded")
+		page.waitForText("#tasks", "waiting for lock customer/acme, held by order-9 (charge-1042) for ")
+		page.waitForText("#tasks", "attempt 1 failed after 30s: context_length_exceeded")
 		page.waitUntil(`document.querySelectorAll('#list li[style]').length === 2`)
 		page.checkLayouts("waiting")
 		if file := os.Getenv("PICTURE"); file != "" {
@@ -81,10 +85,10 @@ func TestPage_with_500_workflows(t *testing.T) {
 		page.waitForText("#tasks", "customer/acme")
 		page.run(`window.link = document.querySelector('#facts a[rel]'); link.focus();
 			const note = document.querySelector('#tasks td a').parentNode;
-			getSelection().setBaseAndExtent(note.firstChild, 0, note.firstChild, 9);
+			getSelection().setBaseAndExtent(note.firstChild, 0, note.firstChild, 11);
 			window.facts = document.getElementById('facts').innerText`)
 		page.waitUntil(`document.getElementById('facts').innerText !== window.facts`)
-		if !get[bool](page, `document.activeElement === window.link && getSelection().toString() === 'waits for'`) {
+		if !get[bool](page, `document.activeElement === window.link && getSelection().toString() === 'waiting for'`) {
 			t.Error("the link was replaced, or focus or selection were lost")
 		}
 	})
@@ -108,7 +112,7 @@ func TestPage_with_500_workflows(t *testing.T) {
 	})
 	t.Run("opens an id that is the beginning of others", func(t *testing.T) {
 		page := open(t, desktop, "/?workflow=order-3")
-		page.waitForText("#facts", "took 14.5 s")
+		page.waitForText("#facts", "took 14.5s")
 		page.search("order-10")
 		page.waitForText("#open", "Open the workflow with the id order-10")
 		page.click("#open a")
@@ -134,13 +138,13 @@ func TestPage_with_500_workflows(t *testing.T) {
 			t.Errorf("got %q; want a time with its zone", text)
 		}
 	})
-	t.Run("says since when and why Redis is away", func(t *testing.T) {
+	t.Run("says since when and why Redis is unavailable", func(t *testing.T) {
 		page := open(t, desktop, "/?workflow=order-17")
 		page.waitForStatus("charge-1043", "WAITING")
 		s.redis.Kill()
-		page.waitForText("#banner", "because it refuses connections; 1 task waits and goes on by itself.")
+		page.waitForText("#banner", "because it refuses connections; 1 task is waiting and will resume automatically.")
 		page.waitForStatus("charge-1043", "PAUSED")
-		if text := get[string](page, `document.getElementById('banner').innerText`); !strings.HasPrefix(text, "Redis is away since ") {
+		if text := get[string](page, `document.getElementById('banner').innerText`); !strings.HasPrefix(text, "Redis unavailable since ") {
 			t.Errorf("got %q; want the beginning of the outage", text)
 		}
 		page.checkLayouts("outage")
@@ -149,7 +153,7 @@ func TestPage_with_500_workflows(t *testing.T) {
 
 func TestPage_explains_an_empty_list(t *testing.T) {
 	page := openPage(t, newScene(t).serve().url)
-	page.waitForText("#none", "No workflow runs in the namespace default.")
+	page.waitForText("#none", "No workflow is running in the namespace default.")
 	page.checkLayouts("empty")
 }
 

@@ -74,7 +74,7 @@ func TestPage_shows_each_status_of_a_run(t *testing.T) {
 		t.Fatal(err)
 	}
 	next()
-	page.waitUntil(`document.getElementById('banner').textContent.startsWith('Redis is away')`)
+	page.waitUntil(`document.getElementById('banner').textContent.startsWith('Redis unavailable')`)
 	page.waitForStatus("ship", "PAUSED")
 	if err := redis.Resume(); err != nil {
 		t.Fatal(err)

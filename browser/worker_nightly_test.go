@@ -44,6 +44,7 @@ func startWorker(t *testing.T, redis *redistest.Server, address string) (*worker
 	}
 	w := sdkworker.New(c, t.Name(), sdkworker.Options{})
 	register(w)
+	registerBroken(w)
 	if err := w.Start(); err != nil {
 		t.Fatal(err)
 	}

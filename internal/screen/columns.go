@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/compozy/temporal-redis/internal/screen/view"
 	"github.com/compozy/temporal-redis/notifier"
 )
 
@@ -31,10 +32,11 @@ type column[R any] struct {
 	cell     func(row R, now time.Time) string
 }
 
-// taskRow is a row of `watch ID`: a task, or the workflow itself.
+// taskRow is a row of `watch ID`: a task, a folded group of tasks, or the workflow itself.
 type taskRow struct {
 	workflow *notifier.Workflow
-	task     *notifier.Task // nil in the row of the workflow; task.Event() has all fields of the task's last status
+	task     *notifier.Task // nil unless the row is one task; task.Event() has all fields of its last status
+	group    *view.Group    // nil unless the row is a group
 }
 
 func tryCell(r taskRow, _ time.Time) string {
@@ -44,20 +46,47 @@ func tryCell(r taskRow, _ time.Time) string {
 	return strconv.Itoa(int(r.task.Try))
 }
 
+// waitedCell shows, for a group of waiting tasks, the longest wait.
 func waitedCell(r taskRow, now time.Time) string {
-	if r.task == nil {
+	tasks := []*notifier.Task{r.task}
+	switch {
+	case r.group != nil && r.group.WaitsFor != "":
+		tasks = r.group.Tasks
+	case r.task == nil:
 		return ""
 	}
-	_, waited := r.task.Times(r.workflow.Until(now))
-	return clock(waited, r.task.Status)
+	var longest time.Duration
+	atLeast := false
+	for _, task := range tasks {
+		_, waited := task.Times(r.workflow.Until(now))
+		longest = max(longest, waited)
+		atLeast = atLeast || view.LacksBeginning(r.workflow, task)
+	}
+	return bounded(clock(longest, tasks[0].Status), atLeast)
 }
 
 func ranCell(r taskRow, now time.Time) string {
-	if r.task == nil {
+	switch {
+	case r.group != nil:
+		return ""
+	case r.task == nil:
 		return clock(r.workflow.Elapsed(now), r.workflow.Status)
 	}
 	ran, _ := r.task.Times(r.workflow.Until(now))
-	return clock(ran, r.task.Status)
+	mayHaveRun := r.task.Status.Terminal() || r.task.Try > 1
+	atLeast := view.TaskStatus(r.task.State) == view.Unknown || (mayHaveRun && view.LacksBeginning(r.workflow, r.task))
+	return bounded(clock(ran, r.task.Status), atLeast)
+}
+
+// bounded marks a time of which only a part, or nothing, is known.
+func bounded(text string, atLeast bool) string {
+	switch {
+	case !atLeast:
+		return text
+	case text == "":
+		return "?"
+	}
+	return ">" + text
 }
 
 func tasksCell(w *notifier.Summary, _ time.Time) string {

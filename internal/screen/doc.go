@@ -9,5 +9,6 @@
 //	table_workflows.go  the rows of `watch --all`
 //	terminal.go         fits a table into the terminal, and draws it over the last one
 //	lines.go            the output for a pipe
-//	notices.go          what both say when Redis or Temporal is away
+//	notices.go          what both report when Redis or Temporal is unavailable
+//	view/               what the page shows in the same way
 package screen

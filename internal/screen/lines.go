@@ -4,10 +4,11 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/compozy/temporal-redis/internal/screen/view"
 	"github.com/compozy/temporal-redis/notifier"
 )
 
-// lineFor returns the line that tells of an event, or "" if the event is no news. r is the row to which the event was
+// lineFor returns the line that reports an event, or "" if the event is no news. r is the row to which the event was
 // applied, and changed is the result of that.
 func (s *Screen) lineFor(ev *notifier.Event, r taskRow, changed bool) string {
 	switch {
@@ -31,10 +32,11 @@ func (s *Screen) workflowLine(w *notifier.Workflow) string {
 
 // rowLine returns the line for the state of a row at a time, or "" if the filter hides it.
 func (s *Screen) rowLine(r taskRow, note string, at time.Time) string {
-	status := s.stateOf(r).Status
-	if !s.shows(status) {
+	state := s.stateOf(r)
+	if !s.shows(state.Status) {
 		return ""
 	}
+	status := view.TaskStatus(state)
 	name := s.nameOf(r)
 	if r.task == nil {
 		name = "workflow " + name

@@ -7,7 +7,7 @@ import (
 	"github.com/compozy/temporal-redis/notifier"
 )
 
-// A table shows notices below its rows for as long as they hold. Lines tell when an outage begins and when it is over,
+// A table shows notices below its rows for as long as they hold. Lines report when an outage begins and when it is over,
 // but not when its cause changes.
 
 // maxError is how many bytes of Temporal's error are shown.
@@ -40,7 +40,7 @@ func (s *Screen) noteTemporal(err error) string {
 	away := err != nil
 	s.temporalNotice = ""
 	if away {
-		s.temporalNotice = "Temporal does not answer; trying again (" + excerpt.Line(err.Error(), maxError) + ")"
+		s.temporalNotice = "Temporal unavailable; retrying (" + excerpt.Line(err.Error(), maxError) + ")"
 	}
 
 	switch {
@@ -49,16 +49,16 @@ func (s *Screen) noteTemporal(err error) string {
 	case away:
 		return s.noticeLine(s.temporalNotice)
 	}
-	return s.noticeLine("Temporal answers again")
+	return s.noticeLine("Temporal is available again")
 }
 
-// redisNotice tells of an outage of Redis, or is "".
+// redisNotice describes an outage of Redis, or is "".
 func (s *Screen) redisNotice() string {
 	if !s.outage.Away {
 		return ""
 	}
 	since := s.outage.Since.Local().Format("15:04:05 MST")
-	return "Redis is away since " + since + " " + s.outage.Explain(s.blockedTasks())
+	return "Redis unavailable since " + since + " " + s.outage.Explain(s.blockedTasks())
 }
 
 // blockedTasks returns the number of tasks that are known to wait for Redis or for a lock.

@@ -10,10 +10,11 @@ import (
 
 	"golang.org/x/term"
 
+	"github.com/compozy/temporal-redis/internal/screen/view"
 	"github.com/compozy/temporal-redis/notifier"
 )
 
-// The size of a terminal that does not tell its own.
+// The size of a terminal that does not report its own.
 const (
 	defaultWidth  = 80
 	defaultHeight = 24
@@ -27,6 +28,8 @@ type Options struct {
 	All bool
 	// Only limits the output to workflows and tasks with these statuses. Defaults to all.
 	Only []notifier.Status
+	// Footer is a line that stays below the table. Defaults to none.
+	Footer string
 }
 
 // Screen shows events. It is not safe for concurrent use.
@@ -41,12 +44,13 @@ type Screen struct {
 	all            []*notifier.Summary // see SetWorkflows
 	absent         string              // the note of workflows without an event
 	outage         notifier.Outage
-	temporalNotice string // "" while Temporal answers
+	temporalNotice string // "" while Temporal responds
 
 	// What was shown last.
-	drawing string              // the table as it is on the terminal
-	shown   []*notifier.Summary // the workflows of all that have a row in it
-	printed time.Time           // the time in the last line
+	drawn      []string     // the lines of the table as it is on the terminal
+	drawnWidth int          // of the terminal at that time
+	shown      []*view.Fold // the workflows of all that have a row in it
+	printed    time.Time    // the time in the last line
 }
 
 // New returns a Screen that writes to out. It draws a table if out is a terminal that can move its
@@ -115,7 +119,7 @@ func (s *Screen) NoWorker(workflowID, queue string) error {
 }
 
 // Refresh shows the time that has passed, an outage of Redis, and the error of the last query to Temporal, which is nil
-// if Temporal answered or was not asked. Call it a few times a second.
+// if Temporal responded or was not queried. Call it a few times a second.
 func (s *Screen) Refresh(outage notifier.Outage, temporalErr error) error {
 	lines := s.noteRedis(outage)
 	lines += s.noteTemporal(temporalErr)
@@ -134,11 +138,15 @@ func (s *Screen) Finish() error {
 	return s.print(text.String())
 }
 
-// wholeErrors returns the errors of what the last table showed, which has room only for their beginnings.
+// wholeErrors returns the errors of what the last table showed, which has room only for their causes.
 func (s *Screen) wholeErrors() (errs []string) {
 	for _, w := range s.shown {
-		if w.Failed() && w.Reason != "" {
-			errs = append(errs, w.ID+": "+w.Note().Text)
+		task, text := view.ErrorOf(w.Summary)
+		if task != "" {
+			text = task + ": " + text
+		}
+		if text != "" {
+			errs = append(errs, andOthers(w.ID, len(w.Others))+": "+text)
 		}
 	}
 	for _, w := range s.board.workflows {

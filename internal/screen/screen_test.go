@@ -70,7 +70,7 @@ func TestFinish_prints_whole_errors_below_the_table(t *testing.T) {
 		because(long, final(at(3, "charge", failed))), because(long, final(at(4, "", failed))))
 	var out bytes.Buffer
 	s.out = &out
-	want := "\ncharge: attempt 1 failed after 1 s: busy\n\ncharge: " + long + "\n"
+	want := "\ncharge: attempt 1 failed after 1s: busy\n\ncharge: " + long + "\n"
 	err := s.Finish()
 	if err != nil || out.String() != want {
 		t.Errorf("got %q, %v; want %q", out.String(), err, want)
@@ -147,6 +147,9 @@ func TestScreen_redraws_in_place_what_has_changed(t *testing.T) {
 	if second := draw(at(1, "a", success)); !strings.HasPrefix(second, wrapOff+"\r\x1b[3A") || !strings.HasSuffix(second, eraseBelow+wrapOn) {
 		t.Errorf("second drawing: got %q; want it to begin three lines up, and to erase what is below", second)
 	}
+	if strings.Contains(out.String(), eraseRight+"w ") {
+		t.Errorf("second drawing: got %q; want it to leave the workflow's row alone", out.String())
+	}
 	if third := draw(at(0, "a", pending)); third != "" {
 		t.Errorf("without a change: got %q; want nothing", third)
 	}
@@ -173,8 +176,8 @@ func TestScreen_tells_when_a_server_goes_away_and_comes_back(t *testing.T) {
 	t.Parallel()
 	var out bytes.Buffer
 	lines, table := New(&out, Options{}), onTerminal(200, 24, Options{})
-	away := "Redis is away since " + epoch.Local().Format("15:04:05 MST") + " " + refused.Explain(0)
-	const silent = "Temporal does not answer; trying again (connection refused ?[2J)"
+	away := "Redis unavailable since " + epoch.Local().Format("15:04:05 MST") + " " + refused.Explain(0)
+	const silent = "Temporal unavailable; retrying (connection refused ?[2J)"
 	for _, state := range []struct {
 		redis    notifier.Outage
 		temporal error
@@ -183,7 +186,7 @@ func TestScreen_tells_when_a_server_goes_away_and_comes_back(t *testing.T) {
 		{},
 		{redis: refused, footer: []string{away}},
 		{redis: refused, temporal: errors.New("connection\nrefused \x1b[2J"), footer: []string{away, silent}},
-		{temporal: errors.New("it took too long"), footer: []string{"Temporal does not answer; trying again (it took too long)"}},
+		{temporal: errors.New("it took too long"), footer: []string{"Temporal unavailable; retrying (it took too long)"}},
 		{},
 	} {
 		if err := errors.Join(lines.Refresh(state.redis, state.temporal), table.Refresh(state.redis, state.temporal)); err != nil {
@@ -197,7 +200,7 @@ func TestScreen_tells_when_a_server_goes_away_and_comes_back(t *testing.T) {
 	for line := range strings.Lines(out.String()) {
 		got = append(got, strings.TrimSpace(line[len("12:00:00.000 --"):]))
 	}
-	if want := []string{away, silent, "Redis is back", "Temporal answers again"}; !slices.Equal(got, want) {
+	if want := []string{away, silent, "Redis is back", "Temporal is available again"}; !slices.Equal(got, want) {
 		t.Errorf("got the lines %q; want %q", got, want)
 	}
 }

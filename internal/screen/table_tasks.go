@@ -2,9 +2,13 @@ package screen
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
+	"strings"
 	"time"
 
+	"github.com/compozy/temporal-redis/internal/reason"
+	"github.com/compozy/temporal-redis/internal/screen/view"
 	"github.com/compozy/temporal-redis/notifier"
 )
 
@@ -15,33 +19,93 @@ func (s *Screen) taskTable(limit int, now time.Time) table {
 	t := table{rows: []row{titlesOf("TASK", taskColumns)}, hidden: len(all) - len(shown)}
 	var above *notifier.Workflow // of the last row of a workflow
 	for _, r := range shown {
-		next := row{
-			name:   s.nameOf(r),
-			status: s.stateOf(r).Status,
-			cells:  cellsOf(r, taskColumns, now),
-			note:   s.noteWithPastOf(r, now),
+		next := row{name: r.name(), cells: cellsOf(r, taskColumns, now)}
+		switch {
+		case r.group != nil:
+			next.status, next.note, next.waitsFor = r.group.Status, r.group.Note, r.group.WaitsFor
+		case r.task != nil:
+			state := s.stateOf(r)
+			next.status, next.note, next.waitsFor = view.TaskStatus(state), s.taskNote(r, now), view.WaitsFor(state)
+		default:
+			next.status, next.note = s.shownOf(r.workflow, now)
+			above = r.workflow
 		}
 		switch {
-		case r.task == nil:
-			above = r.workflow
-		case s.options.Many && r.workflow == above: // the name need not repeat the workflow's
+		case r.isWorkflow() || !s.options.Many:
+		case r.workflow == above: // the name need not repeat the workflow's
 			next.indent = "  "
-			next.name = r.task.Name
+		default:
+			next.name = s.nameOf(r)
 		}
 		t.rows = append(t.rows, next)
 	}
 	return t
 }
 
+// shownOf returns the status and the note of a workflow's own row. The status is the one that `watch --all` shows.
+func (s *Screen) shownOf(w *notifier.Workflow, now time.Time) (notifier.Status, string) {
+	if w.Status == "" {
+		return "-", s.absent
+	}
+	summary := w.Summary()
+	if s.outage.Away {
+		summary = summary.DuringOutage()
+	}
+	status := view.WorkflowStatus(summary)
+	if status == view.Failing || status.Failure() {
+		return status, summary.Note().Describe(now)
+	}
+	return status, w.Note().Describe(now)
+}
+
+// batchLines returns the counts, the progress bar and the rate of each batch on the board.
+func (s *Screen) batchLines(width int, now time.Time) (lines []string) {
+	const barWidth = 30
+	for _, w := range s.board.workflows {
+		batch := view.BatchOf(w, s.outage)
+		if batch == nil {
+			continue
+		}
+		headline := batch.Headline()
+		if s.options.Many {
+			headline = w.ID + ": " + headline
+		}
+		finished, total := batch.Finished()
+		filled := barWidth * finished / total
+		progress := fmt.Sprintf("[%s%s] %d/%d", strings.Repeat("#", filled), strings.Repeat("-", barWidth-filled), finished, total)
+		if rate := batch.Rate(now); rate != "" {
+			progress += ", " + rate + " so far"
+		}
+		lines = slices.Concat(lines, wrap(printable(headline), width, maxHeadlineLines), wrap(progress, width, 1))
+	}
+	return lines
+}
+
 // taskRows returns the rows that the filter lets through, each workflow before its tasks.
 func (s *Screen) taskRows() (rows []taskRow) {
 	for _, w := range s.board.workflows {
 		rows = append(rows, taskRow{workflow: w})
-		for _, task := range w.Tasks {
-			rows = append(rows, taskRow{workflow: w, task: task})
+		batch := view.BatchOf(w, s.outage)
+		if batch == nil {
+			rows = appendTasks(rows, w, w.Tasks)
+			continue
+		}
+		for _, group := range batch.Groups {
+			if group.Folded() {
+				rows = append(rows, taskRow{workflow: w, group: group})
+			} else {
+				rows = appendTasks(rows, w, group.Tasks)
+			}
 		}
 	}
 	return slices.DeleteFunc(rows, func(r taskRow) bool { return !s.shows(s.stateOf(r).Status) })
+}
+
+func appendTasks(rows []taskRow, w *notifier.Workflow, tasks []*notifier.Task) []taskRow {
+	for _, task := range tasks {
+		rows = append(rows, taskRow{workflow: w, task: task})
+	}
+	return rows
 }
 
 // mostImportant returns at most limit rows, in their order. It chooses by rank, and then prefers new statuses to old ones.
@@ -59,25 +123,44 @@ func mostImportant(rows []taskRow, limit int) []taskRow {
 // The ranks of rows, the most important first.
 const (
 	rankWorkflow = iota
+	rankGroup
 	rankBusyTask // it runs, waits or has failed
 	rankQuietTask
 )
 
 func (r taskRow) rank() int {
 	switch {
-	case r.task == nil:
+	case r.isWorkflow():
 		return rankWorkflow
+	case r.group != nil:
+		return rankGroup
 	case r.task.Status == notifier.StatusSuccess || r.task.Status == notifier.StatusPending:
 		return rankQuietTask
 	}
 	return rankBusyTask
 }
 
+func (r taskRow) isWorkflow() bool { return r.task == nil && r.group == nil }
+
+// state returns the state of the row; for a group, that of its first task.
 func (r taskRow) state() notifier.State {
-	if r.task == nil {
-		return r.workflow.State
+	switch {
+	case r.group != nil:
+		return r.group.Tasks[0].State
+	case r.task != nil:
+		return r.task.State
 	}
-	return r.task.State
+	return r.workflow.State
+}
+
+func (r taskRow) name() string {
+	switch {
+	case r.group != nil:
+		return view.Count(len(r.group.Tasks), "task")
+	case r.task != nil:
+		return r.task.Name
+	}
+	return r.workflow.ID
 }
 
 // stateOf returns the state to show for a row.
@@ -92,14 +175,24 @@ func (s *Screen) stateOf(r taskRow) notifier.State {
 	return state
 }
 
+// nameOf returns the name of a row, with that of its workflow if there are several.
 func (s *Screen) nameOf(r taskRow) string {
-	switch {
-	case r.task == nil:
-		return r.workflow.ID
-	case s.options.Many:
-		return r.workflow.ID + "/" + r.task.Name
+	if s.options.Many && !r.isWorkflow() {
+		return r.workflow.ID + "/" + r.name()
 	}
-	return r.task.Name
+	return r.name()
+}
+
+// taskNote returns the note of a task in a table, which has room only for the cause of an error.
+func (s *Screen) taskNote(r taskRow, now time.Time) string {
+	if !r.task.Status.Failure() {
+		return s.noteWithPastOf(r, now)
+	}
+	note := reason.Cause(r.task.Reason)
+	if next := view.NextAttempt(r.task); next.Text != "" {
+		return next.Describe(now) + ": " + note
+	}
+	return note
 }
 
 // noteOf returns the note about the present state of a row.
@@ -123,28 +216,47 @@ func (s *Screen) noteWithPastOf(r taskRow, now time.Time) string {
 	if len(earlier) == 0 {
 		return note
 	}
-	failure := earlier[len(earlier)-1].Describe()
+	last := earlier[len(earlier)-1]
+	if s.IsTable() {
+		last.Reason = reason.Cause(last.Reason)
+	}
+	failure := last.Describe()
 	if note == "" {
 		return failure
 	}
 	return note + "; " + failure
 }
 
-// errorsOf returns the whole errors of a workflow's tasks, and its own unless a task has the same.
+// errorsOf returns the whole errors of a workflow's tasks, and its own unless a task has the same. Tasks with the same
+// error share a line.
 func (s *Screen) errorsOf(w *notifier.Workflow) (errs []string) {
-	toldByTask := false
+	var texts []string
+	names := make(map[string][]string) // of tasks, by text
 	for _, task := range w.Tasks {
-		name := s.nameOf(taskRow{workflow: w, task: task})
-		for _, attempt := range task.EarlierFailures() {
-			errs = append(errs, name+": "+attempt.Describe())
-		}
+		own := view.EarlierFailures(task)
 		if task.Status.Failure() && task.Reason != "" {
-			errs = append(errs, name+": "+task.Reason)
-			toldByTask = toldByTask || task.Reason == w.Reason
+			own = append(own, task.Reason)
+		}
+		for _, text := range own {
+			if names[text] == nil {
+				texts = append(texts, text)
+			}
+			names[text] = append(names[text], s.nameOf(taskRow{workflow: w, task: task}))
 		}
 	}
-	if w.Status.Failure() && w.Reason != "" && !toldByTask {
-		errs = append(errs, "workflow "+w.ID+": "+w.Reason)
+	for _, text := range texts {
+		errs = append(errs, andOthers(names[text][0], len(names[text])-1)+": "+text)
+	}
+	if _, text := view.ErrorOf(w.Summary()); text != "" && names[text] == nil && text == w.Reason {
+		errs = append(errs, "workflow "+w.ID+": "+text)
 	}
 	return errs
+}
+
+// andOthers returns "order-1" or "order-1 and 5 more".
+func andOthers(name string, others int) string {
+	if others == 0 {
+		return name
+	}
+	return fmt.Sprintf("%s and %d more", name, others)
 }

@@ -23,10 +23,10 @@ func TestTable_counts_each_second_of_a_task_once(t *testing.T) {
 		at(10, "two", success), final(at(10.1, "two", success)),
 	)
 	const want = `TASK   STATUS    TRY  WAITED     RAN
-w      RUNNING                   12s
+w      PAUSED                    12s
 one    SUCCESS     1            5.0s
 two    SUCCESS     1    5.0s    5.0s  1 of 5
-three  PAUSED      1     12s          waits for Redis`
+three  PAUSED      1     12s          waiting for Redis`
 	wantTable(t, s, 12300*time.Millisecond, want)
 }
 
@@ -38,10 +38,10 @@ func TestTable_shows_that_an_outage_pauses_who_waits_for_a_lock(t *testing.T) {
 		t.Fatal(err)
 	}
 	got := s.fitted(200, 24, epoch)
-	if !strings.HasPrefix(got[2], "a     PAUSED ") || !strings.HasSuffix(got[2], "waits for Redis") || !strings.HasPrefix(got[3], "b     RUNNING") {
+	if !strings.HasPrefix(got[2], "a     PAUSED ") || !strings.HasSuffix(got[2], "waiting for Redis") || !strings.HasPrefix(got[3], "b     RUNNING") {
 		t.Errorf("got %q; want a PAUSED for Redis, and b RUNNING", got)
 	}
-	want := "Redis is away since " + epoch.Local().Format("15:04:05 MST") + " because it refuses connections; 1 task waits and goes on by itself"
+	want := "Redis unavailable since " + epoch.Local().Format("15:04:05 MST") + " because it refuses connections; 1 task is waiting and will resume automatically"
 	if got[4] != want {
 		t.Errorf("got %q; want %q", got[4], want)
 	}
@@ -58,11 +58,11 @@ func TestTable_indents_tasks_below_their_workflow(t *testing.T) {
 		t.Fatal(err)
 	}
 	wantTable(t, s, 12*time.Second, `TASK      STATUS    TRY  WAITED     RAN
-order-1   RUNNING                   12s
-  charge  WAITING     1     12s          waits for charge-1042 of order-9, which
-                                         has had customer/acme for 12 s
-order-2   RUNNING                   12s  No worker polls the task queue orders
-  ask     SUCCESS     2            3.0s  attempt 1 failed after 3 s: too long`)
+order-1   WAITING                   12s
+  charge  WAITING     1     12s          waiting for lock customer/acme, held by
+                                         order-9 (charge-1042) for 12s
+order-2   PENDING                   12s  No worker polls the task queue orders
+  ask     SUCCESS     2            3.0s  attempt 1 failed after 3s: too long`)
 }
 
 func TestTable_of_all_workflows_has_trouble_first(t *testing.T) {
@@ -72,12 +72,12 @@ func TestTable_of_all_workflows_has_trouble_first(t *testing.T) {
 		summaryOf(of("done", at(0, "", running), final(at(1, "", success)))),
 		summaryOf(of("runs", at(9, "", running), at(9, "ship", running))),
 		summaryOf(of("waits", at(0, "", running), because("lock", at(0, "charge", waiting)))),
-		failedOrder("failed"),
+		failedOrder("failed", "declined"),
 	})
-	wantTable(t, s, 70*time.Second, `1 running, 1 waits for a lock, 1 failed, 1 succeeded
+	wantTable(t, s, 70*time.Second, `1 running, 1 waiting, 1 failed, 1 succeeded
 WORKFLOW  STATUS    TASKS    TIME
+waits     WAITING     0/1   1m10s  charge waiting for a lock
 failed    FAILED      1/1    2.0s  charge: declined
-waits     WAITING     0/1   1m10s  charge waits for a lock
 runs      RUNNING     0/1    1m1s  ship
 done      SUCCESS            1.0s`)
 }
@@ -85,20 +85,22 @@ done      SUCCESS            1.0s`)
 func TestTable_of_all_workflows_leaves_room_beside_old_failures(t *testing.T) {
 	t.Parallel()
 	s := onTerminal(80, 6, Options{All: true})
-	s.SetWorkflows([]*notifier.Summary{failedOrder("a"), failedOrder("b"), failedOrder("c"), summaryOf(of("runs", at(0, "", running)))})
+	s.SetWorkflows([]*notifier.Summary{
+		failedOrder("a", "declined"), failedOrder("b", "declined"), failedOrder("c", "expired"), summaryOf(of("runs", at(0, "", running))),
+	})
 	wantTable(t, s, 5*time.Second, `1 running, 3 failed
 WORKFLOW  STATUS    TASKS    TIME
-a         FAILED      1/1    2.0s  charge: declined
+a +1      FAILED      1/1    2.0s  charge: declined
 runs      RUNNING              5s
-2 more do not fit`)
+1 more do not fit`)
 }
 
 // A terminal leaves its cursor on the last character of a full line, so erasing to the right would remove that.
 func TestTable_erases_nothing_behind_a_full_line(t *testing.T) {
 	t.Parallel()
 	s := onTerminal(50, 24, Options{}, because(strings.Repeat("x", 100), at(0, "a", failed)))
-	if !strings.Contains(s.drawing, "…\n") {
-		t.Errorf("got %q; want a line that ends with its last character", s.drawing)
+	if drawing := fmt.Sprint(s.out); !strings.Contains(drawing, "…\n") {
+		t.Errorf("got %q; want a line that ends with its last character", drawing)
 	}
 }
 
@@ -117,15 +119,15 @@ func TestTable_shows_calls_with_the_same_name_as_one_task(t *testing.T) {
 
 func TestTable_fits_into_its_terminal(t *testing.T) {
 	t.Parallel()
-	const runningTasks = 200
+	const runningTasks = 19       // more would be a batch
 	const rows = runningTasks + 2 // with the workflow, and a task that has ended
 	var events []notifier.Event
 	for i := range runningTasks {
-		task := fmt.Sprintf("a-task-with-quite-a-long-id-%s.%d", strings.Repeat("注", i%60), i)
+		task := fmt.Sprintf("a-task-with-quite-a-long-id-%s.%d", strings.Repeat("注", 3*i), i)
 		events = append(events, at(0, task, running), progress(task, `"zwölf \u001b[2J and many more words about it"`))
 	}
 	events = append(events, at(0, "done", running), at(1, "done", success))
-	for _, height := range []int{3, 5, 24, 300} {
+	for _, height := range []int{3, 5, 12, 300} {
 		s := onTerminal(70, height, Options{}, events...)
 		got := s.fitted(70, height-1, epoch)
 		if len(got) > max(height-1, 3) || strings.ContainsAny(strings.Join(got, ""), "\x1b\n\r\t") {
@@ -141,6 +143,78 @@ func TestTable_fits_into_its_terminal(t *testing.T) {
 		if slices.ContainsFunc(got, func(l string) bool { return strings.HasPrefix(l, "done") }) {
 			t.Errorf("got a task that ended instead of one that runs: %q", got)
 		}
+	}
+}
+
+// batch returns the events of 300 tasks behind a limit, after 17 minutes.
+func batch() (events []notifier.Event) {
+	events = append(events, at(0, "", running))
+	for i := range 300 {
+		task := fmt.Sprint("embed-", i)
+		waits := because("lock", at(0, task, waiting))
+		waits.Wait = &notifier.Wait{Lock: "anthropic", Places: 5}
+		events = append(events, at(0, task, pending), waits)
+		switch {
+		case i < 211:
+			events = append(events, at(9, task, running), final(at(10, task, success)))
+		case i < 215:
+			events = append(events, at(9, task, running), because(`400 {"message":"too long"}`, final(at(10, task, failed))))
+		case i < 217:
+			events = append(events, at(1000, task, running))
+		}
+	}
+	return events
+}
+
+func TestTable_folds_a_batch(t *testing.T) {
+	t.Parallel()
+	s := onTerminal(80, 24, Options{})
+	s.Past(batch()...)
+	wantTable(t, s, 17*time.Minute, `211 done, 2 running, 83 waiting for anthropic, 4 failed
+[#####################---------] 215/300, 12 per minute so far
+TASK       STATUS    TRY  WAITED     RAN
+w          WAITING                 17m0s
+4 tasks    FAILED                         too long
+embed-215  RUNNING     1  16m40s     20s
+embed-216  RUNNING     1  16m40s     20s
+83 tasks   WAITING         17m0s          waiting for limit anthropic (5
+                                          permits)
+211 tasks  SUCCESS`)
+}
+
+func TestTable_marks_times_that_the_log_has_lost(t *testing.T) {
+	t.Parallel()
+	s := onTerminal(80, 24, Options{}, notifier.Event{Kind: notifier.KindGap, WorkflowID: "w"}, at(0, "", running),
+		final(at(9, "old", success)), because("lock", at(10, "waits", waiting)), at(11, "new", pending), at(11, "new", running))
+	wantTable(t, s, 20*time.Second, `TASK   STATUS    TRY  WAITED     RAN
+w      WAITING                   20s
+old    SUCCESS             ?       ?
+waits  WAITING     1    >10s          waiting for a lock
+new    RUNNING     1              9s`)
+}
+
+func TestTable_keeps_the_name_of_a_limit_in_80_columns(t *testing.T) {
+	t.Parallel()
+	waits := because("lock", at(0, "ask-the-model-about-it", waiting))
+	waits.Wait = &notifier.Wait{Lock: "anthropic", Places: 5}
+	s := onTerminal(80, 5, Options{All: true})
+	s.SetWorkflows([]*notifier.Summary{summaryOf(of("import-9e3779b1-4b1d-4c6e-9a57-0c2f6a7be001", waits))})
+	if got := s.fitted(80, 4, epoch); !strings.HasSuffix(got[2], "for anthropic") {
+		t.Errorf("got %q; want a row that names the limit", got)
+	}
+}
+
+func TestFinish_prints_equal_errors_once(t *testing.T) {
+	t.Parallel()
+	s := onTerminal(80, 24, Options{})
+	for attempt := range int32(11) {
+		for _, task := range []string{"a", "b"} {
+			s.Past(with(because("refused", at(0, task, failed)), func(ev *notifier.Event) { ev.Attempt = attempt + 1 }))
+		}
+	}
+	want := []string{"a and 1 more: 10 earlier attempts failed with the same error", "a and 1 more: refused"}
+	if got := s.wholeErrors(); !slices.Equal(got, want) {
+		t.Errorf("got %q; want %q", got, want)
 	}
 }
 
@@ -162,8 +236,8 @@ func summaryOf(events []notifier.Event) *notifier.Summary {
 	return w.Summary()
 }
 
-func failedOrder(id string) *notifier.Summary {
-	return summaryOf(of(id, at(0, "", running), because("declined", final(at(1, "charge", failed))), because("declined", final(at(2, "", failed)))))
+func failedOrder(id, reason string) *notifier.Summary {
+	return summaryOf(of(id, at(0, "", running), because(reason, final(at(1, "charge", failed))), because(reason, final(at(2, "", failed)))))
 }
 
 func of(workflowID string, events ...notifier.Event) []notifier.Event {

@@ -6,89 +6,92 @@ import (
 	"strings"
 	"time"
 
+	"github.com/compozy/temporal-redis/internal/screen/view"
 	"github.com/compozy/temporal-redis/notifier"
 )
 
-// workflowTable returns one row for each workflow, trouble first, in at most limit rows besides the titles.
+// workflowTable returns one row for each workflow, trouble first, in at most limit rows besides the titles. Workflows with
+// the same error share a row.
 func (s *Screen) workflowTable(limit int, now time.Time) table {
 	filteredOut := func(w *notifier.Summary) bool { return !s.shows(w.Shown()) && !s.shows(w.Status) }
 	all := slices.DeleteFunc(slices.Clone(s.all), filteredOut)
 	notifier.SortSummaries(all, now)
-	s.shown = workflowsThatFit(all, limit)
+	s.shown = workflowsThatFit(view.FoldErrors(all), limit, now)
 
-	t := table{rows: []row{titlesOf("WORKFLOW", workflowColumns)}, hidden: len(all) - len(s.shown)}
+	t := table{rows: []row{titlesOf("WORKFLOW", workflowColumns)}, hidden: len(all)}
 	for _, w := range s.shown {
-		t.rows = append(t.rows, row{
-			name:   w.ID,
-			status: w.Shown(),
-			cells:  cellsOf(w, workflowColumns, now),
-			note:   w.Note().Describe(now),
-		})
+		t.hidden -= 1 + len(w.Others)
+		next := row{
+			name:     w.ID,
+			status:   view.WorkflowStatus(w.Summary),
+			cells:    cellsOf(w.Summary, workflowColumns, now),
+			note:     w.Note().Describe(now),
+			waitsFor: view.WaitsFor(w.TaskState),
+		}
+		if len(w.Others) > 0 {
+			next.name += fmt.Sprintf(" +%d", len(w.Others))
+		}
+		t.rows = append(t.rows, next)
 	}
 	return t
 }
 
-// workflowsThatFit returns at most limit of the sorted workflows. Failed ones come first and stay for a day, so they
-// have to leave up to half of the rows to running ones.
-func workflowsThatFit(sorted []*notifier.Summary, limit int) []*notifier.Summary {
-	var failed, running int
-	for _, w := range sorted {
-		switch {
-		case w.Failed():
-			failed++
-		case !w.Ended():
-			running++
+// workflowsThatFit returns at most limit of the sorted workflows. The groups that have not ended, and the failures, take
+// turns: neither a day's failures nor a long queue must push out all the rest.
+func workflowsThatFit(sorted []*view.Fold, limit int, now time.Time) []*view.Fold {
+	type candidate struct{ turn, index int }
+	var taken [notifier.GroupEnded + 1]int
+	taken[notifier.GroupEnded] = 3 * len(sorted) // they get what is left
+	candidates := make([]candidate, len(sorted))
+	for i, w := range sorted {
+		group := w.Group(now)
+		candidates[i] = candidate{turn: taken[group], index: i}
+		if group.NeedsAttention() {
+			taken[group]++
+		} else {
+			taken[group] += 3 // one row for three that need attention
 		}
 	}
-	roomForFailed := max(limit-running, (limit+1)/2)
-	fitting := slices.Concat(sorted[:min(failed, roomForFailed)], sorted[failed:])
-	return fitting[:min(len(fitting), limit)]
+	slices.SortStableFunc(candidates, func(a, b candidate) int { return a.turn - b.turn })
+	candidates = candidates[:min(len(candidates), limit)]
+	slices.SortFunc(candidates, func(a, b candidate) int { return a.index - b.index })
+
+	fitting := make([]*view.Fold, len(candidates))
+	for i, c := range candidates {
+		fitting[i] = sorted[c.index]
+	}
+	return fitting
 }
 
-// The words by which the headline counts workflows.
-const (
-	countRunning   = "running"
-	countLocked    = "wait for a lock"
-	countPaused    = "paused"
-	countNoWorker  = "without a worker"
-	countFailed    = "failed"
-	countCanceled  = "canceled"
-	countSucceeded = "succeeded"
-)
+// counted has the statuses in the order of the headline, with their words.
+var counted = []struct {
+	status notifier.Status
+	words  string
+}{
+	{notifier.StatusRunning, "running"},
+	{notifier.StatusWaiting, "waiting"},
+	{notifier.StatusPaused, "paused"},
+	{notifier.StatusPending, "pending"},
+	{view.Unknown, "unknown"},
+	{view.Failing, "failing"},
+	{notifier.StatusFailed, "failed"},
+	{notifier.StatusTimedOut, "timed out"},
+	{view.Terminated, "terminated"},
+	{notifier.StatusCanceled, "canceled"},
+	{notifier.StatusSuccess, "succeeded"},
+}
 
-// headline counts workflows: "20 running, 5 wait for a lock, 2 failed".
+// headline counts workflows by the status in their rows: "20 running, 5 waiting, 2 failed".
 func headline(workflows []*notifier.Summary) string {
-	counts := make(map[string]int)
+	counts := make(map[notifier.Status]int)
 	for _, w := range workflows {
-		counts[countedAs(w)]++
+		counts[view.WorkflowStatus(w)]++
 	}
 	var parts []string
-	for _, words := range []string{countRunning, countLocked, countPaused, countNoWorker, countFailed, countCanceled, countSucceeded} {
-		n := counts[words]
-		switch {
-		case n == 1 && words == countLocked:
-			parts = append(parts, "1 waits for a lock")
-		case n > 0 || words == countRunning:
-			parts = append(parts, fmt.Sprintf("%d %s", n, words))
+	for _, c := range counted {
+		if n := counts[c.status]; n > 0 || c.status == notifier.StatusRunning {
+			parts = append(parts, fmt.Sprintf("%d %s", n, c.words))
 		}
 	}
 	return strings.Join(parts, ", ")
-}
-
-func countedAs(w *notifier.Summary) string {
-	switch {
-	case w.Failed():
-		return countFailed
-	case w.Ended() && w.Status == notifier.StatusCanceled:
-		return countCanceled
-	case w.Ended():
-		return countSucceeded
-	case w.QueueWithoutWorker != "":
-		return countNoWorker
-	case w.Shown() == notifier.StatusPaused:
-		return countPaused
-	case w.TaskState.Blocked():
-		return countLocked
-	}
-	return countRunning
 }

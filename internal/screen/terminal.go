@@ -9,6 +9,7 @@ import (
 
 	"github.com/mattn/go-runewidth"
 
+	"github.com/compozy/temporal-redis/internal/screen/view"
 	"github.com/compozy/temporal-redis/notifier"
 )
 
@@ -23,8 +24,11 @@ const (
 
 // Widths, in cells of the terminal.
 const (
-	maxNameWidth = 32
-	minNoteWidth = 20 // a note with less room is cut instead of wrapped
+	maxNameWidth   = 32
+	minNameWidth   = 16
+	noteWidth      = 28 // long names are cut down to minNameWidth to leave this much for notes
+	minNoteWidth   = 20 // a note with less room is cut instead of wrapped
+	minStatusWidth = 9
 )
 
 // The most lines that a text may take.
@@ -47,6 +51,8 @@ type row struct {
 	status notifier.Status
 	cells  []string // of its columns
 	note   string
+	// waitsFor replaces a note that does not fit, so that the name of a lock or limit stays visible.
+	waitsFor string
 }
 
 func titlesOf[R any](name string, columns []column[R]) row {
@@ -73,24 +79,35 @@ var colors = map[notifier.Status]string{
 	notifier.StatusFailed:   "31", // red
 	notifier.StatusTimedOut: "31",
 	notifier.StatusCanceled: "35", // magenta
+	view.Terminated:         "35",
+	view.Failing:            "31",
+	view.Unknown:            "33",
 }
 
-// redrawn returns what draws the table over the previous one, or "" if it has not changed.
+// redrawn returns what draws the changed lines of the table over the previous one, or "" if it has not changed.
 func (s *Screen) redrawn() string {
 	width, height := s.size()
 	lines := s.fitted(width, height-1, time.Now()) // the cursor takes the last line
-	// Each line is erased before it is written, not after: the cursor stays on the last character of a full line.
-	drawing := eraseRight + strings.Join(lines, "\n"+eraseRight) + "\n"
-	if drawing == s.drawing {
+	resized := width != s.drawnWidth
+	if slices.Equal(lines, s.drawn) && !resized {
 		return ""
 	}
 
-	up := ""
-	if n := strings.Count(s.drawing, "\n"); n > 0 {
-		up = fmt.Sprintf(cursorUp, n)
+	var drawing strings.Builder
+	drawing.WriteString(wrapOff)
+	if len(s.drawn) > 0 {
+		fmt.Fprintf(&drawing, cursorUp, len(s.drawn))
 	}
-	s.drawing = drawing
-	return wrapOff + up + drawing + eraseBelow + wrapOn
+	for i, line := range lines {
+		if resized || i >= len(s.drawn) || line != s.drawn[i] {
+			// It is erased before it is written, not after: the cursor stays on the last character of a full line.
+			drawing.WriteString(eraseRight + line)
+		}
+		drawing.WriteString("\n")
+	}
+	s.drawn = lines
+	s.drawnWidth = width
+	return drawing.String() + eraseBelow + wrapOn
 }
 
 // fitted returns all lines that the terminal shows. They are at most height, unless not even one row would fit.
@@ -98,8 +115,11 @@ func (s *Screen) fitted(width, height int, now time.Time) []string {
 	var above, below []string
 	if s.options.All {
 		above = wrap(headline(s.all), width, maxHeadlineLines)
+	} else {
+		above = s.batchLines(width, now)
+		above = above[:min(len(above), height/2)]
 	}
-	for _, notice := range []string{s.redisNotice(), s.temporalNotice} {
+	for _, notice := range []string{s.redisNotice(), s.temporalNotice, s.options.Footer} {
 		below = append(below, wrap(printable(notice), width, maxNoticeLines)...)
 	}
 
@@ -113,11 +133,7 @@ func (s *Screen) fitted(width, height int, now time.Time) []string {
 	}
 
 	l := layoutOf(t.rows, width)
-	lines := s.format(t.rows, l)
-	if len(lines)-1 > limit { // without the titles
-		l.noteLines = 1
-		lines = s.format(t.rows, l)
-	}
+	lines := s.format(t.rows, l, 1+limit) // with the titles
 	switch {
 	case t.hidden > 0:
 		lines = append(lines, fmt.Sprintf("%d more do not fit", t.hidden))
@@ -129,40 +145,50 @@ func (s *Screen) fitted(width, height int, now time.Time) []string {
 
 // layout says how much room the parts of each row get.
 type layout struct {
-	width      int // of the terminal
-	nameWidth  int
-	cellWidths []int
-	noteLines  int
+	width       int // of the terminal
+	nameWidth   int
+	cellWidths  []int
+	statusWidth int
 }
 
 func layoutOf(rows []row, width int) layout {
-	l := layout{width: width, cellWidths: make([]int, len(rows[0].cells)), noteLines: maxNoteLines}
+	l := layout{width: width, cellWidths: make([]int, len(rows[0].cells)), statusWidth: minStatusWidth}
 	for _, r := range rows {
-		l.nameWidth = max(l.nameWidth, runewidth.StringWidth(r.shortName()))
+		l.nameWidth = max(l.nameWidth, runewidth.StringWidth(r.shortName(maxNameWidth)))
+		l.statusWidth = max(l.statusWidth, len(r.status))
 		for i, cell := range r.cells {
 			l.cellWidths[i] = max(l.cellWidths[i], runewidth.StringWidth(cell))
 		}
 	}
+
+	const gaps = 4 // after the name, and before the note
+	room := width - gaps - l.statusWidth - noteWidth
+	for _, cellWidth := range l.cellWidths {
+		room -= 1 + cellWidth
+	}
+	l.nameWidth = min(l.nameWidth, max(room, minNameWidth))
 	return l
 }
 
 // shortName returns the name with its indent. It cuts a long name at the beginning, since the ids of child workflows
 // often differ only at the end.
-func (r row) shortName() string {
-	return r.indent + runewidth.TruncatePrefix(printable(r.name), maxNameWidth-len(r.indent), "..")
+func (r row) shortName(width int) string {
+	return r.indent + runewidth.TruncatePrefix(printable(r.name), width-len(r.indent), "..")
 }
 
-func (s *Screen) format(rows []row, l layout) (lines []string) {
-	for _, r := range rows {
-		lines = append(lines, s.formatRow(r, l)...)
+// format returns the lines of the rows. As far as these stay within height, notes take further lines, the first rows first.
+func (s *Screen) format(rows []row, l layout, height int) (lines []string) {
+	for i, r := range rows {
+		spare := height - len(lines) - len(rows[i:])
+		lines = append(lines, s.formatRow(r, l, min(1+max(spare, 0), maxNoteLines))...)
 	}
 	return lines
 }
 
 // formatRow returns the line of a row, and further lines for the rest of a long note.
-func (s *Screen) formatRow(r row, l layout) []string {
-	name := runewidth.FillRight(r.shortName(), l.nameWidth) + "  "
-	cells := []string{fmt.Sprintf("%-9s", printable(string(r.status)))}
+func (s *Screen) formatRow(r row, l layout, noteLines int) []string {
+	name := runewidth.FillRight(r.shortName(l.nameWidth), l.nameWidth) + "  "
+	cells := []string{fmt.Sprintf("%-*s", l.statusWidth, printable(string(r.status)))}
 	for i, cell := range r.cells {
 		cells = append(cells, runewidth.FillLeft(printable(cell), l.cellWidths[i]))
 	}
@@ -170,17 +196,30 @@ func (s *Screen) formatRow(r row, l layout) []string {
 
 	indent := runewidth.StringWidth(beforeNote)
 	room := l.width - indent
-	text := printable(r.note)
-	note := []string{text}
-	if text != "" && room >= minNoteWidth {
-		note = wrap(text, room, l.noteLines)
-	}
+	note := fitNote(r, room, noteLines)
 
 	first := strings.TrimRight(beforeNote+note[0], " ")
 	first = runewidth.Truncate(first, l.width, "…")
 	lines := []string{s.colored(first, name, r.status)}
 	for _, more := range note[1:] {
 		lines = append(lines, strings.Repeat(" ", indent)+more)
+	}
+	return lines
+}
+
+// fitNote returns the lines of a row's note: at least one, and at most limit.
+func fitNote(r row, width, limit int) []string {
+	text := printable(r.note)
+	if width < minNoteWidth {
+		limit = 1
+	}
+	lines := wrap(text, max(width, 1), limit)
+	if len(lines) == 0 {
+		return []string{""}
+	}
+	name := printable(r.waitsFor)
+	if strings.Contains(text, name) && !strings.Contains(strings.Join(lines, " "), name) {
+		return wrap("for "+name, max(width, 1), limit)
 	}
 	return lines
 }

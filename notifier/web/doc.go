@@ -16,7 +16,7 @@
 // after its last one. If the log does not hold them all any more, it gets an event of kind gap and the
 // current states first.
 //
-// /rows takes the parameters of the page: workflow, search, status and limit. Its messages, named list
+// /rows takes the parameters of the page: workflow, search, status, limit and unfold. Its messages, named list
 // and workflow, have the parts that have changed, and null for those that are gone. Its format follows
 // the page and may change with it; the other formats only gain fields.
 //

@@ -37,8 +37,8 @@ func (h *handler) events(w http.ResponseWriter, r *http.Request) {
 	defer s.close()
 
 	// Browsers do not reconnect after an error response, so the stream stays open during an outage.
-	tellOutage := func() error { return s.comment("Redis is away") }
-	sub, err := h.subscribe(r.Context(), id, begin, tellOutage)
+	reportOutage := func() error { return s.comment("Redis is unavailable") }
+	sub, err := h.subscribe(r.Context(), id, begin, reportOutage)
 	if err != nil {
 		if !s.begun {
 			sendHubError(w, err)

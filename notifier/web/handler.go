@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"sync"
 
+	"github.com/compozy/temporal-redis/internal/screen/view"
 	"github.com/compozy/temporal-redis/notifier"
 )
 
@@ -16,7 +17,8 @@ import (
 type handler struct {
 	hub      *notifier.Hub
 	options  Options
-	index    []byte // the page
+	index    []byte              // the page
+	temporal *view.TrackedSource // options.StatusSource if that queries Temporal, or nil
 	streams  streams
 	overview func() *notifier.Overview // the first call starts the overview, which runs until the hub is closed
 }
@@ -37,8 +39,12 @@ func NewHandler(hub *notifier.Hub, options Options) (http.Handler, error) {
 	}
 
 	h := &handler{hub: hub, options: options, index: index, streams: streams{byClient: make(map[string]int)}}
+	if source, ok := options.StatusSource.(view.TemporalSource); ok {
+		h.temporal = &view.TrackedSource{TemporalSource: source}
+		h.options.StatusSource = h.temporal
+	}
 	h.overview = sync.OnceValue(func() *notifier.Overview {
-		return hub.Overview(context.Background(), notifier.OverviewOptions{StatusSource: options.StatusSource})
+		return hub.Overview(context.Background(), notifier.OverviewOptions{StatusSource: h.options.StatusSource})
 	})
 	if options.Preload {
 		h.overview()
@@ -82,7 +88,7 @@ func (h *handler) allowed(r *http.Request, workflowID string) bool {
 	return err == nil
 }
 
-// retryAfter is the Retry-After header of refused requests, in seconds.
+// retryAfter is the Retry-After header of rejected requests, in seconds.
 const retryAfter = "5"
 
 // sendError sends an error as JSON.
@@ -105,12 +111,12 @@ func explain(err error) (status int, text string) {
 	case errors.Is(err, notifier.ErrInvalidOptions):
 		return http.StatusBadRequest, err.Error()
 	case errors.Is(err, notifier.ErrUnavailable):
-		return http.StatusServiceUnavailable, "Redis is away"
+		return http.StatusServiceUnavailable, "Redis is unavailable"
 	case errors.Is(err, notifier.ErrClosed):
 		return http.StatusServiceUnavailable, "this server is stopping"
 	}
 	// Such as a missing permission. The error may name keys, so do not send it.
-	return http.StatusBadGateway, "Redis refuses the question; temporal-redis doctor tells why"
+	return http.StatusBadGateway, "Redis rejects the query; temporal-redis doctor shows why"
 }
 
 func sendJSON(w http.ResponseWriter, status int, answer any) {

@@ -46,7 +46,7 @@ func TestHandler_explains_errors(t *testing.T) {
 	}
 	f.redis.Close()
 	var answer struct{ Error string }
-	if status := f.get("/workflows/w", &answer); status != http.StatusServiceUnavailable || answer.Error != "Redis is away" {
+	if status := f.get("/workflows/w", &answer); status != http.StatusServiceUnavailable || answer.Error != "Redis is unavailable" {
 		t.Errorf("without Redis: got %d %q; want 503", status, answer.Error)
 	}
 }

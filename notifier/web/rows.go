@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/compozy/temporal-redis/notifier"
@@ -150,8 +151,9 @@ func (v *visitor) sendList() (next time.Duration, err error) {
 	loaded := overview.Loaded()
 	v.outage = overview.Outage()
 	v.listed = v.readable(overview.Summaries())
+	v.shareEnd()
 	rows := listParts(v.listed, v.query, began)
-	rows["state"] = stateOf(v.listed, loaded, v.outage)
+	rows["state"] = v.state(loaded)
 
 	pause := listEvery
 	if !loaded && !v.outage.Away {
@@ -164,9 +166,47 @@ func (v *visitor) sendList() (next time.Duration, err error) {
 // sendWorkflow sends what has changed in the selected workflow. It returns how long to gather changes the next time.
 func (v *visitor) sendWorkflow() (gather time.Duration, err error) {
 	began := time.Now()
+	v.shareEnd()
 	rows := v.workflowParts()
 	gather = max(gatherFor, pauseFactor*time.Since(began))
 	return gather, v.send("workflow", v.sentWorkflow.update(rows))
+}
+
+// shareEnd makes the list and the selected workflow agree on the end of its run. Each learns of a termination from its own
+// queries to Temporal.
+func (v *visitor) shareEnd() {
+	at := slices.IndexFunc(v.listed, func(w *notifier.Summary) bool { return w.ID == v.selected.ID && w.RunID == v.selected.RunID })
+	switch {
+	case at < 0 || v.listed[at].Ended() == v.selected.Ended():
+	case v.selected.Ended():
+		v.listed[at] = v.selected.Summary()
+	default:
+		v.selected.Apply(v.listed[at].Event())
+	}
+}
+
+// listState reports how far the page can be trusted.
+type listState struct {
+	Loaded    bool `json:"loaded"`
+	Workflows int  `json:"workflows"` // whatever the query
+	// During an outage the page shows "Redis unavailable since", AwaySince, and Away.
+	AwaySince time.Time `json:"away_since,omitzero"`
+	Away      string    `json:"away,omitempty"`
+	// TemporalFails is true while the queries of the status source fail.
+	TemporalFails bool `json:"temporal_fails,omitempty"`
+}
+
+func (v *visitor) state(loaded bool) listState {
+	state := listState{Loaded: loaded, Workflows: len(v.listed), TemporalFails: v.temporal.Failure() != nil}
+	if v.outage.Away {
+		waiting := 0
+		for _, w := range v.listed {
+			waiting += w.TasksBlocked
+		}
+		state.AwaySince = v.outage.Since.UTC()
+		state.Away = v.outage.Explain(waiting)
+	}
+	return state
 }
 
 // readable returns the workflows that the visitor may read. It asks about each one once.

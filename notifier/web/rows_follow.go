@@ -34,18 +34,18 @@ func (v *visitor) followSelected(ctx context.Context) workflowNews {
 
 // follow sends the events of a workflow, or why there are none, until ctx ends.
 func (h *handler) follow(ctx context.Context, id string, news workflowNews) {
-	tellOutage := func() error {
-		send(ctx, news.problems, "Its events are in Redis, which is away.")
+	reportOutage := func() error {
+		send(ctx, news.problems, "Its events are in Redis, which is unavailable.")
 		return ctx.Err()
 	}
-	sub, err := h.subscribe(ctx, id, wholeLog(), tellOutage)
+	sub, err := h.subscribe(ctx, id, wholeLog(), reportOutage)
 	if err != nil {
 		_, text := explain(err)
 		send(ctx, news.problems, text)
 		return
 	}
 
-	go func() { // a subscription does not tell that there is nothing to begin with
+	go func() { // a subscription does not report that there is nothing to begin with
 		states, err := h.hub.States(ctx, id)
 		if err == nil && len(states) == 0 {
 			send(ctx, news.problems, noEvents)

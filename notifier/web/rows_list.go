@@ -2,12 +2,15 @@ package web
 
 import (
 	"fmt"
+	"hash/fnv"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/compozy/temporal-redis/internal/excerpt"
+	"github.com/compozy/temporal-redis/internal/screen/view"
 	"github.com/compozy/temporal-redis/notifier"
 )
 
@@ -28,6 +31,7 @@ type query struct {
 	words    []string        // of the search, in lower case
 	status   notifier.Status // "" for all
 	limit    int
+	unfold   string // the workflowRow.Fold whose workflows get a row each, or ""
 }
 
 func queryOf(r *http.Request) (query, error) {
@@ -37,6 +41,7 @@ func queryOf(r *http.Request) (query, error) {
 		words:    strings.Fields(strings.ToLower(values.Get("search"))),
 		status:   notifier.Status(strings.ToUpper(values.Get("status"))),
 		limit:    defaultLimit,
+		unfold:   values.Get("unfold"),
 	}
 	if text := values.Get("limit"); text != "" {
 		limit, err := strconv.Atoi(text)
@@ -61,12 +66,15 @@ type workflowRow struct {
 	Trouble  notifier.Note   `json:"trouble,omitzero"` // why it has failed or waits
 	Children int             `json:"children,omitempty"`
 	Depth    int             `json:"depth,omitempty"` // 1 for a child below its parent
+	// Same is the number of other workflows with the same error. Fold is the value of the parameter unfold that shows them.
+	Same     int    `json:"same,omitempty"`
+	Fold     string `json:"fold,omitempty"`
+	Unfolded bool   `json:"unfolded,omitempty"`
 }
 
 func rowOf(w *notifier.Summary, now time.Time) workflowRow {
-	row := workflowRow{ID: w.ID, Type: w.Type, Status: w.Shown(), Started: w.Started, Ended: endOf(&w.Run)}
-	waits := w.Shown() != w.Status
-	if w.Group(now).NeedsAttention() || waits || w.TaskState.Status.Failure() {
+	row := workflowRow{ID: w.ID, Type: w.Type, Status: view.WorkflowStatus(w), Started: w.Started, Ended: endOf(&w.Run)}
+	if w.Group(now).NeedsAttention() || row.Status != w.Status || w.TaskState.Status.Failure() {
 		row.Trouble = w.Note()
 		row.Trouble.Text = excerpt.Line(row.Trouble.Text, maxNote)
 	}
@@ -84,28 +92,6 @@ type section struct {
 	IDs   []string `json:"ids"`
 }
 
-// listState says how far the list can be trusted.
-type listState struct {
-	Loaded    bool `json:"loaded"`
-	Workflows int  `json:"workflows"` // whatever the query
-	// During an outage the page shows "Redis is away since", AwaySince, and Away.
-	AwaySince time.Time `json:"away_since,omitzero"`
-	Away      string    `json:"away,omitempty"`
-}
-
-func stateOf(all []*notifier.Summary, loaded bool, outage notifier.Outage) listState {
-	state := listState{Loaded: loaded, Workflows: len(all)}
-	if outage.Away {
-		waiting := 0
-		for _, w := range all {
-			waiting += w.TasksBlocked
-		}
-		state.AwaySince = outage.Since.UTC()
-		state.Away = outage.Explain(waiting)
-	}
-	return state
-}
-
 // listParts returns the list: "counts" by status, "section N", and "row ID" for each workflow in a section.
 func listParts(all []*notifier.Summary, q query, now time.Time) parts {
 	found, counts := search(all, q)
@@ -119,7 +105,7 @@ func listParts(all []*notifier.Summary, q query, now time.Time) parts {
 	attention := &section{Title: "Needs attention"}
 	running := &section{Title: "Running"}
 	ended := &section{Title: "Ended"}
-	for _, w := range tops {
+	for _, w := range l.foldErrors(tops) {
 		switch w.Group(now) {
 		case notifier.GroupRunning:
 			l.addTop(running, w)
@@ -139,26 +125,24 @@ func listParts(all []*notifier.Summary, q query, now time.Time) parts {
 }
 
 // search returns the workflows that match a query, and how many match its words by status, with "" for all. A workflow
-// whose task waits counts as WAITING and as RUNNING.
+// counts once, under the status of its row.
 func search(all []*notifier.Summary, q query) (found []*notifier.Summary, counts map[notifier.Status]int) {
 	counts = map[notifier.Status]int{"": 0}
 	for _, w := range all {
 		if !w.Contains(q.words) {
 			continue
 		}
+		status := view.WorkflowStatus(w)
 		counts[""]++
-		counts[w.Status]++
-		if w.Shown() != w.Status {
-			counts[w.Shown()]++
-		}
-		if q.status == "" || q.status == w.Status || q.status == w.Shown() {
+		counts[status]++
+		if q.status == "" || q.status == status {
 			found = append(found, w)
 		}
 	}
 	return found, counts
 }
 
-// lister makes the rows of one list.
+// lister creates the rows of one list.
 type lister struct {
 	query
 	now      time.Time
@@ -196,6 +180,17 @@ func (l *lister) fold(all []*notifier.Summary) (tops []*notifier.Summary) {
 	return tops
 }
 
+// foldErrors folds workflows with the same error, except in the results of a search.
+func (l *lister) foldErrors(sorted []*notifier.Summary) (folds []*view.Fold) {
+	if len(l.words) == 0 {
+		return view.FoldErrors(sorted)
+	}
+	for _, w := range sorted {
+		folds = append(folds, &view.Fold{Summary: w})
+	}
+	return folds
+}
+
 // ancestors returns the ids of the listed parent of a workflow, of that one's parent, and so on. complete is false
 // if there are more than maxDepth.
 func ancestors(w *notifier.Summary, byID map[string]*notifier.Summary) (ids []string, complete bool) {
@@ -211,29 +206,47 @@ func ancestors(w *notifier.Summary, byID map[string]*notifier.Summary) (ids []st
 
 // addTop adds a workflow that is not folded to a section, or only counts it if its group is full. Each group has its own
 // limit, so that a day's failures do not push out what is paused now.
-func (l *lister) addTop(to *section, w *notifier.Summary) {
-	to.Total++
+func (l *lister) addTop(to *section, w *view.Fold) {
+	to.Total += 1 + len(w.Others)
 	group := w.Group(l.now)
 	if l.inGroup[group] == l.limit {
-		to.More++
+		to.More += 1 + len(w.Others)
 		return
 	}
 	l.inGroup[group]++
-	l.add(to, w, 0)
+	row := l.add(to, w.Summary, 0)
+	if len(w.Others) == 0 {
+		return
+	}
+
+	hash := fnv.New64a()
+	hash.Write([]byte(w.Key)) // the error is too long for an address
+	row.Fold = strconv.FormatUint(hash.Sum64(), 36)
+	row.Same = len(w.Others)
+	hasSelected := slices.ContainsFunc(w.Others, func(other *notifier.Summary) bool { return other.ID == l.selected })
+	row.Unfolded = row.Fold == l.unfold || hasSelected
+	if !row.Unfolded {
+		return
+	}
+	shown := min(len(w.Others), l.limit)
+	to.More += len(w.Others) - shown
+	for _, other := range w.Others[:shown] {
+		l.add(to, other, 1)
+	}
 }
 
 // add adds the row of a workflow to a section, and below it those of its children if they are unfolded.
-func (l *lister) add(to *section, w *notifier.Summary, depth int) {
-	row := rowOf(w, l.now)
+func (l *lister) add(to *section, w *notifier.Summary, depth int) *workflowRow {
+	row := new(rowOf(w, l.now))
 	children := l.children[w.ID]
 	row.Depth = depth
 	row.Children = len(children)
 	l.parts["row "+w.ID] = row
 	to.IDs = append(to.IDs, w.ID)
-	if !l.unfolded[w.ID] {
-		return
+	if l.unfolded[w.ID] {
+		for _, child := range children[:min(len(children), l.limit)] {
+			l.add(to, child, depth+1)
+		}
 	}
-	for _, child := range children[:min(len(children), l.limit)] {
-		l.add(to, child, depth+1)
-	}
+	return row
 }

@@ -80,7 +80,7 @@ func TestRows_sends_only_what_has_changed(t *testing.T) {
 	f.publish("b", running, task("charge", notifier.StatusRunning))
 	p.waitFor("section 1", `"total":2`)
 	f.publish("b", because("lock", task("charge", notifier.StatusWaiting)))
-	p.waitFor("row b", "charge waits for a lock")
+	p.waitFor("row b", "charge waiting for a lock")
 	if want := []string{"counts", "row b"}; !slices.Equal(p.last, want) {
 		t.Errorf("got the parts %q; want %q", p.last, want)
 	}
@@ -160,13 +160,15 @@ func TestListParts_orders_folds_and_filters_workflows(t *testing.T) {
 		query query
 		want  string
 	}{
-		"trouble first, children folded": {query{limit: 9}, "failed-2 failed-1 paused | own-child parent | done"},
-		"the parent selected":            {query{limit: 9, selected: "parent"}, "failed-2 failed-1 paused | own-child parent child | done"},
-		"a child selected":               {query{limit: 9, selected: "child"}, "failed-2 failed-1 paused | own-child parent child grandchild | done"},
-		"failures leave room":            {query{limit: 1}, "failed-2 paused | own-child | done"},
+		"trouble first, children folded": {query{limit: 9}, "paused failed-2 | own-child parent | done"},
+		"the parent selected":            {query{limit: 9, selected: "parent"}, "paused failed-2 | own-child parent child | done"},
+		"a child selected":               {query{limit: 9, selected: "child"}, "paused failed-2 | own-child parent child grandchild | done"},
+		"failures leave room":            {query{limit: 1}, "paused failed-2 | own-child | done"},
+		"an error's fold selected":       {query{limit: 9, selected: "failed-1"}, "paused failed-2 failed-1 | own-child parent | done"},
 		"an error":                       {query{limit: 9, words: []string{"card", "-1"}}, "failed-1"},
 		"a task":                         {query{limit: 9, words: []string{"ship"}}, "paused"},
 		"a child, beyond the limit":      {query{limit: 1, words: []string{"grand"}}, "grandchild"},
+		"no status twice":                {query{limit: 9, status: notifier.StatusRunning, words: []string{"paused"}}, ""},
 		"a status":                       {query{limit: 9, status: notifier.StatusPaused}, "paused"},
 	} {
 		if got := idsOf(listParts(all, test.query, time.Now())); got != test.want {

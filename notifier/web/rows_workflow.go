@@ -5,11 +5,12 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/compozy/temporal-redis/internal/screen/view"
 	"github.com/compozy/temporal-redis/notifier"
 )
 
 const (
-	// maxFailures is the number of earlier failures that a task's row has, the last ones.
+	// maxFailures is the number of earlier errors that a task's row has, the last ones.
 	maxFailures = 5
 	// maxSpans is the number of spans that a task's row has, the last ones.
 	maxSpans = 200
@@ -26,14 +27,35 @@ type headRow struct {
 	Status   notifier.Status `json:"status,omitempty"`
 	Started  time.Time       `json:"started,omitzero"`
 	Ended    time.Time       `json:"ended,omitzero"`
-	// Note is its error, or why it does not go on. FailedTask is the task whose error that is.
+	// Note is what is wrong with it. Error is the whole error if it has one, and FailedTask the task whose error that is.
 	Note         notifier.Note `json:"note,omitzero"`
+	Error        string        `json:"error,omitempty"`
 	FailedTask   string        `json:"failed_task,omitempty"`
 	Tasks        int           `json:"tasks"`
 	MoreChildren int           `json:"more_children,omitempty"`
 	Incomplete   bool          `json:"incomplete,omitempty"`
-	// Problem says why there are no events.
+	// Problem explains why there are no events.
 	Problem string `json:"problem,omitempty"`
+}
+
+// batchRow is a view.Batch.
+type batchRow struct {
+	Headline string     `json:"headline"`
+	Finished int        `json:"finished"`
+	Rate     string     `json:"rate,omitempty"`
+	Groups   []groupRow `json:"groups"`
+}
+
+// groupRow is a view.Group.
+type groupRow struct {
+	Key    string          `json:"key"`
+	Status notifier.Status `json:"status"`
+	Note   string          `json:"note,omitempty"`
+	Folded bool            `json:"folded,omitempty"`
+	Tasks  []int           `json:"tasks"` // the N of their parts
+	// WaitsSince is when the longest wait began, if the tasks wait. Partial means that it may have begun earlier.
+	WaitsSince time.Time `json:"waits_since,omitzero"`
+	Partial    bool      `json:"partial,omitempty"`
 }
 
 // taskRow is a notifier.Task.
@@ -43,13 +65,16 @@ type taskRow struct {
 	Status       notifier.Status    `json:"status"`
 	Try          int32              `json:"try,omitempty"`
 	Note         notifier.Note      `json:"note,omitzero"`
+	Next         notifier.Note      `json:"next,omitzero"` // when it is retried
 	Progress     *notifier.Progress `json:"progress,omitempty"`
 	Failures     []string           `json:"failures,omitempty"` // of earlier attempts
 	MoreFailures int                `json:"more_failures,omitempty"`
 	Spans        []spanRow          `json:"spans,omitempty"`
-	// Ran and Waited are milliseconds, Waited by what the task waited for. The page adds a last span that goes on.
+	// Ran and Waited are milliseconds, Waited by what the task waited for. The page adds a last span that continues.
 	Ran    int64            `json:"ran_ms"`
 	Waited map[string]int64 `json:"waited_ms,omitempty"`
+	// Partial means that the log has lost the first events of the task, so that its times are lower bounds.
+	Partial bool `json:"partial,omitempty"`
 }
 
 // spanRow is a notifier.Span.
@@ -59,10 +84,11 @@ type spanRow struct {
 	Try     int32           `json:"try"`
 	Outcome notifier.Status `json:"outcome,omitempty"` // of the attempt, in a RUNNING span
 	From    time.Time       `json:"from"`
-	To      time.Time       `json:"to,omitzero"` // zero: it goes on
+	To      time.Time       `json:"to,omitzero"` // zero: it continues
 }
 
-// workflowParts returns the selected workflow: "head", "task N" from 0, and "child ID". It returns none until something is known.
+// workflowParts returns the selected workflow: "head", "batch" if it is one, "task N" from 0, and "child ID". It returns none
+// until something is known.
 func (v *visitor) workflowParts() parts {
 	w := &v.selected
 	if w.ID == "" && v.problem == "" {
@@ -75,9 +101,12 @@ func (v *visitor) workflowParts() parts {
 	head := headRowOf(w, v.outage)
 	rows := make(parts)
 	for i, task := range w.Tasks {
-		rows["task "+strconv.Itoa(i)] = taskRowOf(task, head.Ended, v.outage)
+		rows["task "+strconv.Itoa(i)] = taskRowOf(w, task, v.outage)
 	}
 	now := time.Now()
+	if batch := view.BatchOf(w, v.outage); batch != nil {
+		rows["batch"] = batchRowOf(w, batch, now)
+	}
 	children := childrenOf(w, v.listed, now)
 	shown := min(len(children), maxChildren)
 	for _, child := range children[:shown] {
@@ -98,17 +127,39 @@ func headRowOf(w *notifier.Workflow, outage notifier.Outage) headRow {
 		RunID:      w.RunID,
 		Type:       w.Type,
 		ParentID:   w.ParentID,
-		Status:     summary.Shown(),
+		Status:     view.WorkflowStatus(summary),
 		Started:    w.Started,
 		Ended:      endOf(&w.Run),
 		Note:       w.Note(),
 		Tasks:      len(w.Tasks),
 		Incomplete: w.Incomplete,
 	}
-	if w.Ended() {
-		head.FailedTask = summary.Task
+	head.FailedTask, head.Error = view.ErrorOf(summary)
+	if head.Error != "" || head.Status == view.Unknown {
+		head.Note = summary.Note()
 	}
 	return head
+}
+
+func batchRowOf(w *notifier.Workflow, batch *view.Batch, now time.Time) batchRow {
+	index := make(map[*notifier.Task]int, len(w.Tasks))
+	for i, task := range w.Tasks {
+		index[task] = i
+	}
+	row := batchRow{Headline: batch.Headline(), Rate: batch.Rate(now)}
+	row.Finished, _ = batch.Finished()
+	for _, group := range batch.Groups {
+		next := groupRow{Key: group.Key, Status: group.Status, Note: group.Note, Folded: group.Folded()}
+		if group.WaitsFor != "" {
+			next.WaitsSince = group.Since
+		}
+		for _, task := range group.Tasks {
+			next.Tasks = append(next.Tasks, index[task])
+			next.Partial = next.Partial || view.LacksBeginning(w, task)
+		}
+		row.Groups = append(row.Groups, next)
+	}
+	return row
 }
 
 // childrenOf returns the children of the newest run of a workflow, sorted for a list.
@@ -123,28 +174,40 @@ func childrenOf(parent *notifier.Workflow, all []*notifier.Summary, now time.Tim
 	return children
 }
 
-// taskRowOf returns the row of a task. ended is the end of its workflow, or zero.
-func taskRowOf(task *notifier.Task, ended time.Time, outage notifier.Outage) taskRow {
+func taskRowOf(w *notifier.Workflow, task *notifier.Task, outage notifier.Outage) taskRow {
 	state := task.State
 	if outage.Away {
 		state = state.DuringOutage()
 	}
-	row := taskRow{Name: task.Name, ActivityType: task.ActivityType, Status: state.Status, Try: task.Try, Note: state.Note()}
-	if state.Status == notifier.StatusRunning {
+	row := taskRow{
+		Name:         task.Name,
+		ActivityType: task.ActivityType,
+		Status:       view.TaskStatus(state),
+		Try:          task.Try,
+		Note:         state.Note(),
+		Next:         view.NextAttempt(task),
+		Partial:      view.LacksBeginning(w, task),
+	}
+	if row.Status == notifier.StatusRunning {
 		row.Progress = state.Progress
 	}
 
-	failures := task.EarlierFailures()
+	failures := view.EarlierFailures(task)
 	row.MoreFailures = max(len(failures)-maxFailures, 0)
-	for _, attempt := range failures[row.MoreFailures:] {
-		row.Failures = append(row.Failures, attempt.Describe())
-	}
+	row.Failures = failures[row.MoreFailures:]
 
+	knownUntil := endOf(&w.Run) // zero while the last span continues
+	if row.Status == view.Unknown {
+		knownUntil = state.Since
+	}
 	for _, attempt := range task.Attempts() {
 		for _, span := range attempt.Spans {
-			span.To = cmp.Or(span.To, ended)
+			span.To = cmp.Or(span.To, knownUntil)
 			row.addSpan(span, attempt)
 		}
+	}
+	if row.Status == view.Unknown {
+		row.Spans = append(row.Spans, spanRow{Status: view.Unknown, Try: task.Try, From: knownUntil})
 	}
 	surplus := max(len(row.Spans)-maxSpans, 0)
 	row.Spans = row.Spans[surplus:]
@@ -153,7 +216,7 @@ func taskRowOf(task *notifier.Task, ended time.Time, outage notifier.Outage) tas
 
 func (row *taskRow) addSpan(span notifier.Span, of notifier.Attempt) {
 	next := spanRow{Status: span.Status, Try: of.Try, From: span.From, To: span.To}
-	length := span.Length(time.Time{}).Milliseconds() // 0 while it goes on
+	length := span.Length(time.Time{}).Milliseconds() // 0 while it continues
 	switch span.Status {
 	case notifier.StatusRunning:
 		row.Ran += length

@@ -1,6 +1,6 @@
 // One workflow: its facts, its failure, and its tasks and children on a time axis.
-import { $, element, update } from './dom.js';
-import { errorText, hideNeedlessButtons } from './error.js';
+import { $, element, update, updateRows } from './dom.js';
+import { errorText, hideNeedlessButtons, state as errorState } from './error.js';
 import { address, badge, duration, elapsed, isFailure, moment, now, sentence, statuses } from './words.js';
 
 const { namespace, temporalUi } = document.documentElement.dataset;
@@ -20,12 +20,14 @@ export function show(id, parts) {
   $('tasks').hidden = !tasks.length && !children.length;
   $('tasks').style.setProperty('--step', percent(axis.step, axis));
   update($('axis'), axis.ticks.map(at => element('span', { style: { left: percent(at, axis) } }, tickText(at, axis))));
-  update($('tasks').tBodies[0], tasks.map((task, i) => taskRow(task, i, head, axis)), children.map(child => childRow(child, axis)));
+  const batch = parts.get('batch');
+  update($('batch'), batch ? progressOf(batch, head) : []);
+  updateRows($('tasks').tBodies[0], rowsOf(head, batch, tasks, children, axis));
   const used = new Set(spans.map(kind));
   update($('legend'),
     Object.keys(patterns).filter(key => used.has(key)).map(key => element('span', {}, element('i', { class: key }), patterns[key])),
     head.more_children && element('span', {}, `${head.more_children} more children are not shown.`),
-    head.incomplete && element('span', {}, 'Older events are no longer in Redis, so times may be too short.'));
+    head.incomplete && element('span', {}, 'Older events are no longer in Redis, so bars may begin too late.'));
   hideNeedlessButtons();
 }
 
@@ -47,12 +49,16 @@ function pageOf(id, run) {
   return `${temporalUi.replace(/\/+$/, '')}/${path}`;
 }
 
-/** Why the workflow has failed, or does not go on. */
-function reason({ status, note, failed_task: task }) {
+/** Why the workflow has failed, or is stuck. The note has the cause, and the whole error follows if it has more. */
+function reason({ status, note, error, failed_task: task }) {
   if (!note) return [];
   if (!isFailure(status)) return element('p', { class: 'notice' }, sentence(note));
-  const verb = status === 'FAILED' ? 'failed' : 'timed out';
-  return element('div', { class: 'failure' }, element('b', {}, `${task ?? 'The workflow'} ${verb}`), errorText(note.text));
+  const verb = { FAILED: 'failed', TIMED_OUT: 'timed out', FAILING: 'keeps failing' }[status];
+  const addsToError = note.until || !`${task ? `${task}: ` : ''}${error}`.startsWith(note.text.replace(/… \[cut\]$/, ''));
+  return element('div', { class: 'failure' },
+    element('b', {}, `${task ?? 'The workflow'} ${verb}`),
+    addsToError && element('div', { class: 'cause' }, sentence({ ...note, text: task ? note.text.replace(`${task}: `, '') : note.text })),
+    error && (!addsToError || !note.text.includes(error)) && errorText(error));
 }
 
 // ---- The time axis
@@ -72,18 +78,19 @@ function axisOf({ started, ended }, spans) {
 
 const percent = (ms, axis) => `${(100 * ms / axis.length).toFixed(2)}%`;
 
-const units = [[86_400_000, 'd'], [3_600_000, 'h'], [60_000, 'min'], [1000, 's'], [1, 'ms']];
+const units = [[86_400_000, 'd'], [3_600_000, 'h'], [60_000, 'm'], [1000, 's'], [1, 'ms']];
 
-/** The label of a tick, in the unit of the step, so that it is short: '90 s'. */
+/** The label of a tick, in the unit of the step, so that it is short: '90s'. */
 function tickText(at, axis) {
   const [ms, unit] = units.find(([ms]) => axis.step >= ms);
-  return at ? `${at / ms} ${unit}` : '0';
+  return at ? `${at / ms}${unit}` : '0';
 }
 
 const lengthOf = (span, axis) => Math.max((span.to ? Date.parse(span.to) : axis.end) - Date.parse(span.from), 0);
 
 const patterns = {
-  PENDING: 'waits for a worker', lock: 'waits for a lock', redis: 'waits for Redis', held: 'waits', RETRY: 'waits for the next attempt',
+  PENDING: 'waiting for a worker', lock: 'waiting for a lock or limit', redis: 'waiting for Redis', held: 'waiting',
+  RETRY: 'waiting for the next attempt', UNKNOWN: 'unknown',
 };
 
 /** The class of a span's pattern. */
@@ -102,32 +109,92 @@ function bar(spans, axis) {
   return element('div', { class: 'bar', 'aria-hidden': 'true' }, parts); // the other cells say the same
 }
 
+// ---- Batches
+
+const openGroups = new Set(); // the keys of the folded rows that the user has opened
+
+/** Opens or closes a folded row, after a click on its button. */
+export function toggleGroup(button) {
+  const { key } = button.closest('tr').dataset;
+  if (!openGroups.delete(key)) openGroups.add(key);
+}
+
+function progressOf({ headline, finished, rate, groups }, { tasks }) {
+  const finishedFirst = groups.toSorted((a, b) => barOrder.indexOf(a.status) - barOrder.indexOf(b.status));
+  const bar = { class: 'shares', role: 'progressbar', 'aria-label': 'Finished tasks', 'aria-valuenow': finished, 'aria-valuemax': tasks };
+  return [
+    element('b', {}, headline),
+    element('div', bar, finishedFirst.map(group => element('i', { class: group.status, style: { 'flex-grow': group.tasks.length } }))),
+    element('small', {}, `${finished} of ${tasks} finished`, rate && `, ${rate} so far`),
+  ];
+}
+
+const barOrder = ['SUCCESS', 'FAILED', 'TIMED_OUT', 'CANCELED', 'RUNNING', 'UNKNOWN', 'PAUSED', 'WAITING', 'PENDING'];
+
+function groupRow({ status, note, tasks, waits_since: since, partial }, key) {
+  const open = openGroups.has(key);
+  return element('tr', { 'data-key': key, class: 'fold' },
+    element('th', { scope: 'row' }, element('button', { type: 'button', class: 'group', 'aria-expanded': String(open) }, `${tasks.length} tasks`)),
+    element('td', {}, note && element('small', { class: isFailure(status) && status }, note)),
+    element('td', {}, badge(status)),
+    element('td', {}),
+    element('td', {}),
+    element('td', {}, since && element('div', {}, bounded(duration(now() - Date.parse(since), true), partial), element('small', {}, 'the longest'))));
+}
+
+/** A time of which only a part may be known. */
+const bounded = (text, partial) => partial ? `at least ${text}` : text;
+
 // ---- The rows
 
+/** The rows of the table, for updateRows. Only those with a running clock depend on the time. */
+function rowsOf(head, batch, tasks, children, axis) {
+  const second = Math.floor(now() / 1000);
+  const shared = `${head.workflow_id} ${head.failed_task} ${head.error} ${axis.begin} ${axis.length} ${location.search} ${errorState()}`;
+  const row = (key, part, ticks, draw) => ({ key, inputs: [part, shared, ticks && second], draw });
+  const ofTask = i => row(`task ${i}`, tasks[i], tasks[i].spans?.some(span => !span.to), () => taskRow(tasks[i], i, head, axis));
+  const ofGroup = group => {
+    if (!group.folded) return group.tasks.map(ofTask);
+    const key = `group ${head.workflow_id} ${group.key}`;
+    const open = openGroups.has(key);
+    const shown = `${open} ${group.tasks.length} ${group.note} ${group.waits_since} ${group.partial}`;
+    return [row(key, shown, Boolean(group.waits_since), () => groupRow(group, key)), ...open ? group.tasks.map(ofTask) : []];
+  };
+  return [
+    ...batch ? batch.groups.flatMap(ofGroup) : tasks.map((_, i) => ofTask(i)),
+    ...children.map(child => row(`child ${child.workflow_id}`, child, !child.ended, () => childRow(child, axis))),
+  ];
+}
+
 function taskRow(task, index, head, axis) {
-  const { name, activity_type: type, status, spans = [] } = task;
+  const { name, activity_type: type, status, spans = [], partial } = task;
   const open = spans.find(span => !span.to); // its time is not in the sums
   const ran = task.ran_ms + (open?.status === 'RUNNING' ? lengthOf(open, axis) : 0);
   const waited = Object.entries(task.waited_ms ?? {}).map(([what, ms]) => [what, ms + (open?.for === what ? lengthOf(open, axis) : 0)]);
+  const mayHaveRun = isFailure(status) || status === 'SUCCESS' || status === 'CANCELED' || task.try > 1;
+  const ranIsPartial = status === 'UNKNOWN' || partial && mayHaveRun;
   return element('tr', { 'data-key': `task ${index}` },
     element('th', { scope: 'row' }, name, type && type !== name && element('small', {}, type)),
-    element('td', {}, bar(spans, axis), earlierFailures(task), noteOf(task, head)),
+    element('td', {}, bar(spans, axis), noteOf(task, head), task.next && element('small', {}, sentence(task.next)), earlierFailures(task)),
     element('td', {}, badge(status)),
     element('td', {}, task.try && String(task.try)),
-    element('td', {}, ran > 0 && duration(ran, open?.status === 'RUNNING')),
-    element('td', {}, waited.map(([what, ms]) => element('div', {}, `${duration(ms, open?.for === what)} for ${what}`))));
+    element('td', {}, ran > 0 ? bounded(duration(ran, open?.status === 'RUNNING'), ranIsPartial) : ranIsPartial && unknown()),
+    element('td', {}, waited.map(([what, ms]) => element('div', {}, `${bounded(duration(ms, open?.for === what), partial)} for ${what}`)),
+      partial && !waited.length && element('div', {}, unknown())));
 }
+
+const unknown = () => element('span', { class: 'UNKNOWN' }, 'unknown');
 
 function earlierFailures({ failures, more_failures: more }) {
   return failures && element('div', { 'data-key': 'failures', class: 'failures' },
-    more && element('small', {}, more === 1 ? '1 earlier attempt failed, too' : `${more} earlier attempts failed, too`),
+    more && element('small', {}, more === 1 ? '1 earlier error is not shown' : `${more} earlier errors are not shown`),
     failures.map(errorText));
 }
 
 function noteOf({ name, status, note, progress }, head) {
   if (!note) return '';
   if (isFailure(status)) {
-    const shownAbove = name === head.failed_task && note.text === head.note.text;
+    const shownAbove = name === head.failed_task && note.text === head.error;
     return !shownAbove && errorText(note.text);
   }
   return element('small', {},

@@ -1,10 +1,10 @@
-// Making and updating elements. All that comes from the server is shown as text.
+// Creating and updating elements. All that comes from the server is shown as text.
 
 export const $ = id => document.getElementById(id);
 
 const present = value => Boolean(value) || value === 0;
 
-/** Makes an element. Strings among the children become text; '', null, undefined and false are left out, also as attributes. */
+/** Creates an element. Strings among the children become text; '', null, undefined and false are left out, also as attributes. */
 export function element(name, { style, ...attributes }, ...children) {
   const made = document.createElement(name);
   for (const [attribute, value] of Object.entries(attributes)) {
@@ -36,10 +36,26 @@ export function update(parent, ...wanted) {
   if (document.activeElement !== focused) focused?.focus({ preventScroll: true }); // it has moved
 }
 
+const drawnFrom = new WeakMap(); // the inputs of the last drawing, by element
+
+/**
+ * Like update, for many rows: it draws a row only if one of its inputs has changed.
+ * @param {{key: string, inputs: any[], draw: () => Element}[]} rows draw returns an element whose data-key is key
+ */
+export function updateRows(parent, rows) {
+  const present = new Map([...parent.children].map(row => [row.dataset.key, row]));
+  update(parent, rows.map(({ key, inputs, draw }) => {
+    const old = present.get(key);
+    const before = drawnFrom.get(old);
+    return before && inputs.every((input, i) => input === before[i]) ? old : draw();
+  }));
+  rows.forEach(({ inputs }, i) => drawnFrom.set(parent.children[i], inputs));
+}
+
 const identity = node => `${node.nodeName} ${node.dataset?.key ?? ''}`;
 
 function change(old, node) {
-  if (old.isEqualNode(node)) return old;
+  if (old === node || old.isEqualNode(node)) return old;
   if (old instanceof Text) {
     old.data = node.data;
     return old;

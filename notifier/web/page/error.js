@@ -15,11 +15,15 @@ export function errorText(text) {
 
 /** Hides "Show all" where two lines are all. Call it after drawing. */
 export function hideNeedlessButtons() {
-  const whole = [...document.querySelectorAll('.error:not(.open) p')].filter(text => text.scrollHeight <= text.clientHeight + 1);
-  for (const text of whole) text.parentNode.querySelector('.unfold').hidden = true;
+  const texts = [...document.querySelectorAll('.error:not(.open) p')];
+  const isWhole = texts.map(text => text.scrollHeight <= text.clientHeight + 1); // all reads before the writes: one layout
+  texts.forEach((text, i) => text.parentNode.querySelector('.unfold').toggleAttribute('hidden', isWhole[i]));
 }
 
 let copied = '';
+
+/** Changes when the user unfolds or copies an error, so that rows with errors are drawn again. */
+export const state = () => `${copied} ${[...unfolded]}`;
 
 /** Handles a click on a button of an error. */
 export async function click(button) {

@@ -1,6 +1,6 @@
 // The page. Its address holds what the user has chosen, and one stream brings the rows for that address and their changes.
 import * as detail from './detail.js';
-import { $, update } from './dom.js';
+import { $, element, update } from './dom.js';
 import * as error from './error.js';
 import * as list from './list.js';
 import { address, moment, parameters, setClock } from './words.js';
@@ -34,7 +34,7 @@ function drawChanges() {
     document.title = selected ? `${selected} – Workflows` : 'Workflows';
     if (selected) document.body.className = 'one';
     else document.body.className = state?.workflows ? '' : 'none';
-    update($('banner'), lost || state?.away && ['Redis is away since ', moment(state.away_since), ` ${state.away}.`]);
+    update($('banner'), banners(state).map(content => element('p', {}, content)));
     $('list').classList.toggle('old', Boolean(lost));
     if (!listIsDrawn) list.show(known.list);
     listIsDrawn = true;
@@ -44,9 +44,18 @@ function drawChanges() {
   });
 }
 
-// ---- What the server tells
+/** The contents of the banners above all views, the most urgent first. */
+function banners(state) {
+  if (lost) return [lost];
+  return [
+    state?.away && ['Redis unavailable since ', moment(state.away_since), ` ${state.away}.`],
+    state?.temporal_fails && 'Queries to Temporal fail, so terminated, panicking and orphaned workflows may look healthy. Retrying.',
+  ].filter(Boolean);
+}
 
-const lostConnection = 'The connection to this page\'s server is lost. Trying again.';
+// ---- What the server sends
+
+const lostConnection = 'The connection to this page\'s server is lost. Reconnecting.';
 
 /** Opens the stream for the page's address. What is known stays on the screen until the stream replaces it. */
 function connect() {
@@ -87,13 +96,13 @@ function take({ time, parts: changed }, parts) {
   }
 }
 
-/** Asks why the server refuses a request, which an EventSource does not tell. */
+/** Finds out why the server rejects a request, which an EventSource does not report. */
 async function refusal(request) {
   try {
     const response = await fetch(request);
     if (!response.ok) return (await response.json()).error;
     await response.body.cancel();
-  } catch { /* the server is away */ }
+  } catch { /* the server is unavailable */ }
   return '';
 }
 
@@ -141,6 +150,11 @@ function adoptHash() {
 addEventListener('click', event => {
   if (event.target.matches('.error button')) error.click(event.target).then(draw);
   if (event.target.matches('button.more')) replace({ limit: list.higherLimit() });
+  if (event.target.matches('button.same')) replace(list.toggleFold(event.target));
+  if (event.target.matches('button.group')) {
+    detail.toggleGroup(event.target);
+    drawChanges();
+  }
   const link = event.target.closest('a');
   if (!link?.getAttribute('href')?.startsWith('?') || event.ctrlKey || event.metaKey || event.shiftKey || event.button) return;
   event.preventDefault();

@@ -3,10 +3,11 @@ import { element } from './dom.js';
 
 export const statuses = {
   PENDING: 'Pending', RUNNING: 'Running', WAITING: 'Waiting', PAUSED: 'Paused',
-  SUCCESS: 'Success', FAILED: 'Failed', TIMED_OUT: 'Timed out', CANCELED: 'Canceled',
+  UNKNOWN: 'Unknown', FAILING: 'Failing',
+  SUCCESS: 'Success', FAILED: 'Failed', TIMED_OUT: 'Timed out', TERMINATED: 'Terminated', CANCELED: 'Canceled',
 };
 
-export const isFailure = status => status === 'FAILED' || status === 'TIMED_OUT';
+export const isFailure = status => status === 'FAILED' || status === 'TIMED_OUT' || status === 'FAILING';
 
 export const badge = status => element('span', { class: 'status ' + status }, statuses[status] ?? status);
 
@@ -27,14 +28,14 @@ export function setClock(serverTime) { ahead = Date.now() - Date.parse(serverTim
 
 export const now = () => Date.now() - ahead;
 
-/** '4.2 s' or '3 min 20 s'; whole seconds for what changes each second. */
+/** '4.2s' or '3m20s'; whole seconds for what changes each second. */
 export function duration(ms, whole = false) {
   ms = Math.max(ms, 0);
-  if (ms < 1000 && !whole) return Math.round(ms) + ' ms';
-  if (ms < 60_000) return (whole ? Math.floor(ms / 1000) : (ms / 1000).toFixed(1)) + ' s';
+  if (ms < 1000 && !whole) return Math.round(ms) + 'ms';
+  if (ms < 60_000) return (whole ? Math.floor(ms / 1000) : (ms / 1000).toFixed(1)) + 's';
   const [days, hours, minutes, seconds] = [ms / 86_400_000, ms / 3_600_000 % 24, ms / 60_000 % 60, ms / 1000 % 60].map(Math.floor);
-  if (days) return `${days} d ${hours} h`;
-  return hours ? `${hours} h ${minutes} min` : `${minutes} min ${seconds} s`;
+  if (days) return `${days}d${hours}h`;
+  return hours ? `${hours}h${minutes}m` : `${minutes}m${seconds}s`;
 }
 
 /** How long a workflow took, or has been running; '' if its start is unknown. */
@@ -42,11 +43,11 @@ export function elapsed({ started, ended }) {
   return started ? duration((ended ? Date.parse(ended) : now()) - Date.parse(started), !ended) : '';
 }
 
-/** '3 min ago' or '2 h ago'. */
+/** '3m ago' or '2h ago'. */
 export function ago(time) {
   const minutes = Math.floor((now() - Date.parse(time)) / 60_000);
   if (minutes < 1) return 'just now';
-  return minutes < 60 ? `${minutes} min ago` : `${Math.floor(minutes / 60)} h ago`;
+  return minutes < 60 ? `${minutes}m ago` : `${Math.floor(minutes / 60)}h ago`;
 }
 
 const zones = new Intl.DateTimeFormat('en', { timeZoneName: 'short' });
@@ -66,7 +67,8 @@ export function sentence({ text, since, until, workflow_id: other }, { link = tr
   let clock = '';
   if (since) clock = ' for ' + duration(now() - Date.parse(since), true);
   else if (until) clock = ' in ' + duration(Date.parse(until) - now(), true);
-  const at = link && other ? text.indexOf(` ${other},`) + 1 : 0;
-  if (!at) return [text, clock];
+  const holder = `held by ${other}`;
+  const at = text.indexOf(holder) + holder.length - other?.length;
+  if (!link || !other || !text.includes(holder)) return [text, clock];
   return [text.slice(0, at), element('a', { href: address({ workflow: other }) }, other), text.slice(at + other.length), clock];
 }

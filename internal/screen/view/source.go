@@ -1,0 +1,73 @@
+package view
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+
+	"github.com/compozy/temporal-redis/notifier"
+)
+
+// TemporalSource has the queries of screens to Temporal; see worker.StatusSource.
+type TemporalSource interface {
+	notifier.StatusSource
+	notifier.WorkerSource
+	Run(ctx context.Context, workflowID string) (notifier.Event, error)
+}
+
+// TrackedSource is a source that remembers whether its last query failed. A screen has to report that, or broken
+// workflows would look healthy. It is safe for concurrent use.
+type TrackedSource struct {
+	TemporalSource
+	// OnChange is called when queries begin to fail, and with nil when they succeed again. It may be nil.
+	OnChange func(error)
+
+	failed atomic.Pointer[error] // of the last query; nil if it succeeded
+}
+
+// States implements notifier.StatusSource.
+func (t *TrackedSource) States(ctx context.Context, workflowID string) ([]notifier.Event, error) {
+	states, err := t.TemporalSource.States(ctx, workflowID)
+	t.remember(ctx, err)
+	return states, err
+}
+
+// Run is what an overview calls instead of States.
+func (t *TrackedSource) Run(ctx context.Context, workflowID string) (notifier.Event, error) {
+	run, err := t.TemporalSource.Run(ctx, workflowID)
+	t.remember(ctx, err)
+	return run, err
+}
+
+func (t *TrackedSource) remember(ctx context.Context, err error) {
+	if errors.Is(ctx.Err(), context.Canceled) {
+		return
+	}
+	var failure *error
+	if err != nil {
+		failure = &err
+	}
+	before := t.failed.Swap(failure)
+	if (before == nil) != (failure == nil) && t.OnChange != nil {
+		t.OnChange(err)
+	}
+}
+
+// Failure returns the error of the last query. A nil source has none.
+func (t *TrackedSource) Failure() error {
+	if t == nil {
+		return nil
+	}
+	if failure := t.failed.Load(); failure != nil {
+		return *failure
+	}
+	return nil
+}
+
+// OrNone returns the source as an interface, which is nil for a nil source.
+func (t *TrackedSource) OrNone() notifier.StatusSource {
+	if t == nil {
+		return nil
+	}
+	return t
+}
