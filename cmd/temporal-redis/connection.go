@@ -27,14 +27,18 @@ type connection struct {
 	sharded       bool // the workers publish events by sharded pub/sub
 	timeout       time.Duration
 
-	temporalAddress   string // host:port; may be empty
+	temporalAddress   string // host:port or fromEnvironment; may be empty
+	temporalProfile   string
 	temporalNamespace string
 
 	readsLocks bool // the command reads the lock masters, and needs no other Redis
+
+	flagSet *pflag.FlagSet
 }
 
 // flags adds the flags that all commands have.
 func (c *connection) flags(f *pflag.FlagSet) {
+	c.flagSet = f
 	f.StringVar(&c.url, "redis", "",
 		"URL of Redis; prefer REDIS_URL, since other users can see passwords on the command line (default REDIS_URL; for locks REDIS_LOCK_URLS)")
 	f.StringVar(&c.temporalNamespace, "temporal-namespace", "default", "the workers' Temporal namespace")
@@ -47,7 +51,10 @@ func (c *connection) flags(f *pflag.FlagSet) {
 func (c *connection) eventFlags(f *pflag.FlagSet) {
 	f.StringVar(&c.channelPrefix, "channel-prefix", "", "prefix of the channels, if the workers set one (ChannelPrefix)")
 	f.BoolVar(&c.sharded, "sharded", false, "the workers publish by sharded pub/sub (ShardedEvents)")
-	f.StringVar(&c.temporalAddress, "temporal", "", "host:port of the Temporal server to ask when events stop and while Redis is away (default: none)")
+	f.StringVar(&c.temporalAddress, "temporal", "",
+		"host:port of Temporal, which knows what no worker publishes; or env, to connect as the temporal CLI does: "+
+			"by the TEMPORAL_* variables and the default profile, with TLS and API keys (default: none)")
+	f.StringVar(&c.temporalProfile, "temporal-profile", "", "connect to Temporal with this profile of the temporal CLI")
 }
 
 // lockURLsVariable is the variable with the URLs of the lock masters.
@@ -98,7 +105,7 @@ func (c *connection) withPlugin(ctx context.Context, s streams, env lookup, do f
 	err = do(ctx, plugin)
 	timedOut := err != nil && rediserr.Classify(ctx, err) == rediserr.Canceled
 	if timedOut && !errors.Is(err, redisstate.ErrUnavailable) {
-		return fmt.Errorf("%w; Redis did not answer within --timeout; temporal-redis doctor tells why", err)
+		return fmt.Errorf("%w; Redis did not respond within --timeout; temporal-redis doctor shows why", err)
 	}
 	return err
 }
@@ -111,7 +118,7 @@ var (
 		"give the workers a Redis server, and name it by REDIS_URL or --redis")
 )
 
-// newPlugin makes the plugin, with changes of its options. It does not connect yet.
+// newPlugin creates the plugin, with changes of its options. It does not connect yet.
 func (c *connection) newPlugin(env lookup, log *slog.Logger, changes ...func(*worker.Options)) (*worker.Plugin, error) {
 	url := c.redisURL(env)
 	switch {
@@ -125,7 +132,7 @@ func (c *connection) newPlugin(env lookup, log *slog.Logger, changes ...func(*wo
 		Redis: redisstate.Options{
 			URL:           c.url,
 			Namespace:     c.namespace,
-			FixedTTL:      true, // reading a config here does not extend its time to live
+			FixedTTL:      true, // reading a config here does not extend its TTL
 			SlowThreshold: -1,   // no warnings between the output if Redis is far away
 		},
 		Environment:       c.environment(env),

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"strconv"
 	"strings"
 
@@ -8,7 +9,7 @@ import (
 )
 
 // helpWidth is the longest line of a help text.
-const helpWidth = 100
+const helpWidth = 80
 
 // examples are those of the help texts, by command.
 var examples = map[string]string{
@@ -19,12 +20,15 @@ var examples = map[string]string{
 	"watch": `  temporal-redis watch order-17 --temporal localhost:7233
   temporal-redis watch --all --status FAILED,PAUSED
   temporal-redis watch order-17 --json | jq -r .status`,
-	"serve": `  temporal-redis serve --temporal localhost:7233 --temporal-ui http://localhost:8233
+	"serve": `  temporal-redis serve --temporal localhost:7233 \
+    --temporal-ui http://localhost:8233
+  temporal-redis serve --temporal-profile cloud
   TEMPORAL_REDIS_TOKEN=$(cat token.txt) temporal-redis serve --listen :8088`,
 	"config": `  temporal-redis config charge-1042
   temporal-redis config --workflow order-17`,
 	"locks": `  temporal-redis locks
-  REDIS_LOCK_URLS=redis://a:6379,redis://b:6379,redis://c:6379 temporal-redis locks --json`,
+  REDIS_LOCK_URLS=redis://a:6379,redis://b:6379,redis://c:6379 \
+    temporal-redis locks --json`,
 	"doctor": `  temporal-redis doctor
   temporal-redis doctor --temporal localhost:7233 --task-queue orders --speed`,
 }
@@ -33,19 +37,30 @@ var examples = map[string]string{
 func completeHelp(root *cobra.Command) {
 	for _, command := range append(root.Commands(), root) {
 		command.Example = examples[command.Name()]
-		command.Long = reflow(command.Long)
+		command.Long = reflow(cmp.Or(command.Long, command.Short), helpWidth)
 	}
-	root.SetUsageTemplate(strings.ReplaceAll(root.UsageTemplate(), ".FlagUsages ", ".FlagUsagesWrapped "+strconv.Itoa(helpWidth)+" "))
+	root.SetUsageTemplate(strings.NewReplacer(
+		".FlagUsages ", ".FlagUsagesWrapped "+strconv.Itoa(helpWidth)+" ",
+		"{{.Short}}", "{{hanging .Short .NamePadding}}",
+	).Replace(root.UsageTemplate()))
 }
 
-// reflow breaks the paragraphs of a text into lines of at most helpWidth.
-func reflow(text string) string {
+func init() { cobra.AddTemplateFunc("hanging", hanging) }
+
+// hanging wraps the description in a list of commands whose names are padded to nameWidth.
+func hanging(description string, nameWidth int) string {
+	indent := len("  ") + nameWidth + len(" ")
+	return strings.ReplaceAll(reflow(description, helpWidth-indent), "\n", "\n"+strings.Repeat(" ", indent))
+}
+
+// reflow breaks the paragraphs of a text into lines of at most width.
+func reflow(text string, width int) string {
 	var paragraphs []string
 	for paragraph := range strings.SplitSeq(text, "\n\n") {
 		var lines []string
 		for word := range strings.FieldsSeq(paragraph) {
 			last := len(lines) - 1
-			if last < 0 || len(lines[last])+1+len(word) > helpWidth {
+			if last < 0 || len(lines[last])+1+len(word) > width {
 				lines = append(lines, word)
 				continue
 			}

@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/spf13/cobra"
 
+	"github.com/compozy/temporal-redis/internal/screen/view"
 	"github.com/compozy/temporal-redis/notifier/web"
 	"github.com/compozy/temporal-redis/worker"
 )
@@ -47,7 +48,7 @@ func serve(s streams, env lookup) *cobra.Command {
 	v.flags(f)
 	v.eventFlags(f)
 	f.StringVar(&v.listen, "listen", "127.0.0.1:8088", "host:port to listen on; for other machines it needs a token or TLS")
-	f.StringVar(&v.hosts, "host", "", "names, separated by commas, under which browsers may open the page without a token, besides localhost")
+	f.StringVar(&v.hosts, "host", "", "host names, separated by commas, under which browsers may open the page without a token, besides localhost")
 	f.StringVar(&v.temporalUI, "temporal-ui", "", "URL of Temporal's own UI, such as http://localhost:8233, for links from the page")
 	f.StringVar(&v.certFile, "tls-cert", "", "file with the certificate, as PEM")
 	f.StringVar(&v.keyFile, "tls-key", "", "file with its key, as PEM")
@@ -61,6 +62,12 @@ func (v *serveCommand) run(ctx context.Context, s streams, env lookup) error {
 		return err
 	}
 
+	source, err := v.statusSource(ctx, env)
+	if err != nil {
+		return err
+	}
+	reportOn(source, s)
+
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	plugin, err := v.newPlugin(env, s.warnings(), func(o *worker.Options) { o.Registerer = registry })
@@ -69,28 +76,43 @@ func (v *serveCommand) run(ctx context.Context, s streams, env lookup) error {
 	}
 	defer func() { _ = plugin.Close(context.WithoutCancel(ctx)) }()
 
-	handler, err := v.handler(ctx, plugin)
+	handler, err := v.handler(ctx, plugin, source)
 	if err != nil {
 		return err
 	}
 	return v.listenAndServe(ctx, v.guarded(handler, env), secure, s)
 }
 
+// reportOn writes to the standard error that there is no source, or when its queries fail. The page does not show
+// Temporal's errors, which may name addresses.
+func reportOn(source *view.TrackedSource, s streams) {
+	if source == nil {
+		_, _ = fmt.Fprintln(s.err, withoutTemporal)
+		return
+	}
+	log := s.warnings()
+	source.OnChange = func(err error) {
+		if err != nil {
+			log.Warn("Temporal unavailable; retrying", "error", err)
+		} else {
+			log.Warn("Temporal is available again")
+		}
+	}
+}
+
 // handler serves the page with its data, /healthz, /readyz and /metrics.
-func (v *serveCommand) handler(ctx context.Context, plugin *worker.Plugin) (http.Handler, error) {
+func (v *serveCommand) handler(ctx context.Context, plugin *worker.Plugin, source *view.TrackedSource) (http.Handler, error) {
 	hub, err := plugin.Subscriber(ctx)
 	if err != nil {
 		return nil, err
 	}
-	options := web.Options{MaxStreamsPerClient: v.streamsPerClient, Namespace: v.temporalNamespace, TemporalUI: v.temporalUI, Preload: true}
-	if v.temporalAddress != "" {
-		server, err := dialTemporal(ctx, v.temporalAddress, v.temporalNamespace)
-		if err != nil {
-			return nil, err
-		}
-		options.StatusSource = worker.NewStatusSource(server, nil)
-	}
-	pages, err := web.NewHandler(hub, options)
+	pages, err := web.NewHandler(hub, web.Options{
+		StatusSource:        source.OrNone(),
+		Namespace:           v.temporalNamespace,
+		TemporalUI:          v.temporalUI,
+		MaxStreamsPerClient: v.streamsPerClient,
+		Preload:             true,
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -106,7 +128,7 @@ func (v *serveCommand) handler(ctx context.Context, plugin *worker.Plugin) (http
 // readyTimeout bounds how long /readyz waits for Redis.
 const readyTimeout = 2 * time.Second
 
-// readiness answers whether Redis does. The plugin's own /readyz is about a worker, which serve does not have.
+// readiness reports whether Redis responds. The plugin's own /readyz is about a worker, which serve does not have.
 func readiness(plugin *worker.Plugin) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		ctx, cancel := context.WithTimeout(r.Context(), readyTimeout)

@@ -17,7 +17,7 @@ import (
 // tokenVariable is the variable with the token that protects the page.
 const tokenVariable = "TEMPORAL_REDIS_TOKEN"
 
-// checkAccess refuses flags with which other machines could read the workflows without a token and without TLS.
+// checkAccess rejects flags with which other machines could read the workflows without a token and without TLS.
 func (v *serveCommand) checkAccess(env lookup) error {
 	token, _ := env(tokenVariable)
 	hasCert := v.certFile != ""
@@ -62,21 +62,26 @@ func isLoopback(address string) bool {
 	return err == nil && (host == "localhost" || net.ParseIP(host).IsLoopback())
 }
 
-// requireHost refuses requests for other host names than those of this machine and the given ones. A
+// requireHost rejects requests for other host names than those of this machine and the given ones. A
 // page on the internet could otherwise point its own name at 127.0.0.1 and read the workflows. /healthz
-// and /readyz answer to all.
+// and /readyz respond to all.
 func requireHost(next http.Handler, names []string) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		host := strings.ToLower((&url.URL{Host: r.Host}).Hostname())
+		host := hostName(r.Host)
 		local := host == "localhost" || strings.HasSuffix(host, ".localhost") || net.ParseIP(host).IsLoopback()
-		given := slices.ContainsFunc(names, func(name string) bool { return host != "" && strings.EqualFold(strings.TrimSpace(name), host) })
+		given := slices.ContainsFunc(names, func(name string) bool { return host != "" && hostName(name) == host })
 		if !local && !given && !isProbe(r) {
-			const refusal = "without a token, this server answers only to localhost; to allow this name, start it with --host %.100q, or set %s"
+			const refusal = "without a token, this server responds only to localhost; to allow this name, start it with --host %.100q, or set %s"
 			http.Error(w, fmt.Sprintf(refusal, host, tokenVariable), http.StatusForbidden)
 			return
 		}
 		next.ServeHTTP(w, r)
 	})
+}
+
+// hostName returns the name in "name" or "name:port", in lower case. The port does not matter: a proxy may change it.
+func hostName(host string) string {
+	return strings.ToLower((&url.URL{Host: strings.TrimSpace(host)}).Hostname())
 }
 
 // isProbe reports whether a request only asks whether the server works.

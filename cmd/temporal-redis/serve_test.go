@@ -112,9 +112,10 @@ func TestServe_listens_to_other_machines_only_with_TLS_or_a_token(t *testing.T) 
 // A page on the internet can point its own name at 127.0.0.1.
 func TestServe_without_a_token_answers_only_to_known_host_names(t *testing.T) {
 	t.Parallel()
-	url := startServe(t, newEventPublisher(t).env(), "--host", "workflows.internal, box")
+	url := startServe(t, newEventPublisher(t).env(), "--host", "workflows.internal, box, Proxy:8088")
 	for host, want := range map[string]int{
 		"localhost:8088": http.StatusOK, "page.localhost": http.StatusOK, "127.0.0.1": http.StatusOK, "[::1]:8088": http.StatusOK, "BOX:80": http.StatusOK,
+		"proxy:8088":   http.StatusOK,
 		"evil.example": http.StatusForbidden, "localhost.evil.example": http.StatusForbidden, "192.0.2.1": http.StatusForbidden,
 	} {
 		status, text := get(t, url+"/workflows", func(r *http.Request) { r.Host = host })

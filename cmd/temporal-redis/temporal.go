@@ -1,23 +1,152 @@
 package main
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
+	"os"
+	"slices"
+	"strings"
 
+	"github.com/BurntSushi/toml"
 	"go.temporal.io/sdk/client"
+	"go.temporal.io/sdk/contrib/envconfig"
 	sdklog "go.temporal.io/sdk/log"
+	"google.golang.org/grpc"
+	grpcstatus "google.golang.org/grpc/status"
+
+	"github.com/compozy/temporal-redis/internal/screen/view"
+	"github.com/compozy/temporal-redis/worker"
 )
 
-// dialTemporal returns a client that connects when it is first used. Its connection is
-// closed when ctx ends.
-func dialTemporal(ctx context.Context, address, namespace string) (client.Client, error) {
-	c, err := client.NewLazyClient(client.Options{
-		HostPort: address, Namespace: namespace, Logger: sdklog.NewStructuredLogger(slog.New(slog.DiscardHandler)),
+// fromEnvironment is the value of --temporal that selects the TEMPORAL_* variables and the default profile.
+const fromEnvironment = "env"
+
+// withoutTemporal tells the user what watch and serve lack without --temporal. It fits into 80 columns.
+const withoutTemporal = "Without --temporal, terminated, panicking and orphaned workflows look healthy."
+
+// statusSource returns the source that the flags name, or nil if they name none. Call it before newPlugin: see temporalOptions.
+func (c *connection) statusSource(ctx context.Context, env lookup) (*view.TrackedSource, error) {
+	if c.temporalAddress == "" && c.temporalProfile == "" {
+		return nil, nil
+	}
+	options, err := c.temporalOptions(env)
+	if err != nil {
+		return nil, err
+	}
+	server, err := newTemporalClient(ctx, options)
+	if err != nil {
+		return nil, err
+	}
+	return &view.TrackedSource{TemporalSource: worker.NewStatusSource(server, nil)}, nil
+}
+
+// temporalOptions returns the options of the Temporal client. Variables and profiles apply only if a flag asks for them, so
+// that no key from the shell goes to an address for which it was not meant. Flags override them. The namespace that
+// they name becomes that of the connection, since the names of the keys in Redis derive from it.
+func (c *connection) temporalOptions(env lookup) (client.Options, error) {
+	if c.temporalAddress != fromEnvironment && c.temporalProfile == "" {
+		return client.Options{HostPort: c.temporalAddress, Namespace: c.temporalNamespace}, nil
+	}
+
+	profile, err := envconfig.LoadClientConfigProfile(envconfig.LoadClientConfigProfileOptions{
+		ConfigFileProfile: c.temporalProfile, EnvLookup: temporalEnvironment(env),
 	})
+	if syntax, ok := errors.AsType[toml.ParseError](err); ok { // its text quotes the file, which has keys
+		return client.Options{}, fmt.Errorf("line %d of Temporal's config file is not valid TOML; correct it, or set TEMPORAL_CONFIG_FILE",
+			syntax.Position.Line)
+	}
+	if err != nil {
+		return client.Options{}, fmt.Errorf("load the Temporal profile: %w; `temporal config list` shows the profiles", err)
+	}
+	secrets := secretsOf(&profile)
+	options, err := profile.ToClientOptions(envconfig.ToClientOptionsRequest{})
+	if err != nil {
+		return client.Options{}, fmt.Errorf("%s; check the TEMPORAL_TLS_* variables and the profile", secrets.redact(err.Error()))
+	}
+
+	if c.temporalAddress != fromEnvironment {
+		options.HostPort = cmp.Or(c.temporalAddress, options.HostPort)
+	}
+	if !c.flagSet.Changed("temporal-namespace") {
+		c.temporalNamespace = cmp.Or(options.Namespace, c.temporalNamespace)
+	}
+	options.Namespace = c.temporalNamespace
+	options.ConnectionOptions.DialOptions = []grpc.DialOption{grpc.WithChainUnaryInterceptor(secrets.redactErrors)}
+	return options, nil
+}
+
+// dialTemporal returns a client for an address, without TLS or credentials.
+func dialTemporal(ctx context.Context, address, namespace string) (client.Client, error) {
+	return newTemporalClient(ctx, client.Options{HostPort: address, Namespace: namespace})
+}
+
+// newTemporalClient returns a client that connects when it is first used. Its connection is closed when ctx ends.
+func newTemporalClient(ctx context.Context, options client.Options) (client.Client, error) {
+	options.Logger = sdklog.NewStructuredLogger(slog.New(slog.DiscardHandler))
+	c, err := client.NewLazyClient(options)
 	if err != nil {
 		return nil, fmt.Errorf("--temporal: %w", err)
 	}
 	context.AfterFunc(ctx, c.Close)
 	return c, nil
+}
+
+// temporalEnvironment lets envconfig read the variables of the command.
+type temporalEnvironment lookup
+
+// LookupEnv implements envconfig.EnvLookup. An empty variable counts as unset, as the REDIS_* variables do.
+func (e temporalEnvironment) LookupEnv(name string) (string, bool) {
+	value, _ := e(name)
+	return value, value != ""
+}
+
+// Environ implements envconfig.EnvLookup, which needs it to find the TEMPORAL_GRPC_META_* variables.
+func (e temporalEnvironment) Environ() (variables []string) {
+	for _, variable := range os.Environ() {
+		name, _, _ := strings.Cut(variable, "=")
+		if value, ok := e(name); ok {
+			variables = append(variables, name+"="+value)
+		}
+	}
+	return variables
+}
+
+// secrets are texts that must not be shown.
+type secrets []string
+
+func secretsOf(profile *envconfig.ClientConfigProfile) secrets {
+	s := secrets{profile.APIKey, strings.TrimPrefix(profile.GRPCMeta["authorization"], "Bearer ")}
+	if tls := profile.TLS; tls != nil {
+		for _, path := range []string{tls.ClientKeyPath, tls.ClientCertPath, tls.ServerCACertPath} {
+			if strings.Contains(path, "PRIVATE KEY") { // the content instead of the path
+				s = append(s, path)
+			}
+		}
+	}
+	return slices.DeleteFunc(s, func(secret string) bool { return secret == "" })
+}
+
+func (s secrets) redact(text string) string {
+	for _, secret := range s {
+		text = strings.ReplaceAll(text, secret, "[redacted]")
+	}
+	return text
+}
+
+// redactErrors is a gRPC interceptor. A proxy may quote the key that it rejects.
+func (s secrets) redactErrors(
+	ctx context.Context, method string, request, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, options ...grpc.CallOption,
+) error {
+	err := invoke(ctx, method, request, reply, conn, options...)
+	if err == nil {
+		return nil
+	}
+	failure := grpcstatus.Convert(err)
+	if redacted := s.redact(failure.Message()); redacted != failure.Message() {
+		return grpcstatus.Error(failure.Code(), redacted)
+	}
+	return err
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
+	"github.com/compozy/temporal-redis/internal/screen/view"
 	"github.com/compozy/temporal-redis/notifier"
 	"github.com/compozy/temporal-redis/worker"
 )
@@ -26,8 +27,8 @@ type watchCommand struct {
 	after  int64
 	all    bool
 	asJSON bool
-	only   []notifier.Status // empty for all
-	source *trackedSource    // nil without --temporal
+	only   []notifier.Status   // empty for all
+	source *view.TrackedSource // nil without --temporal
 }
 
 // watch returns the command. Package screen has its tables; to add a column, start at internal/screen/columns.go.
@@ -38,7 +39,7 @@ func watch(s streams, env lookup) *cobra.Command {
 		Short: "Show workflows and their tasks while they change",
 		Long: "Show the tasks of workflows, or with --all one row for each workflow, trouble first.\n" +
 			"In a pipe it prints one line for each change.\n\n" +
-			"With ids it waits for workflows that have not started, and ends with the last one.\n" +
+			"With ids it waits for workflows that have not started, and exits when the last one has ended.\n" +
 			"The exit code is that of the first one that did not succeed: 0 SUCCESS, 3 FAILED,\n" +
 			"4 TIMED_OUT, 5 CANCELED; 1 if the status is unknown.",
 		Args: func(_ *cobra.Command, ids []string) error { return w.checkArgs(ids) },
@@ -55,7 +56,7 @@ func watch(s streams, env lookup) *cobra.Command {
 	w.eventFlags(f)
 	f.BoolVar(&w.all, "all", false, "all workflows, until interrupted")
 	f.BoolVar(&w.asJSON, "json", false, "one JSON object per event instead of a table or lines")
-	f.Int64Var(&w.after, "after", 0, "begin after the event with this id (--json shows them) instead of with the current state")
+	f.Int64Var(&w.after, "after", 0, "start after the event with this id (--json shows them) instead of with the current state")
 	f.Func("status", "only workflows and tasks with this status, or one of several: RUNNING,WAITING", w.addStatuses)
 	return cmd
 }
@@ -86,7 +87,11 @@ func (w *watchCommand) addStatuses(list string) error {
 	return nil
 }
 
-func (w *watchCommand) run(ctx context.Context, s streams, env lookup) error {
+func (w *watchCommand) run(ctx context.Context, s streams, env lookup) (err error) {
+	w.source, err = w.statusSource(ctx, env)
+	if err != nil {
+		return err
+	}
 	plugin, err := w.newPlugin(env, slog.New(slog.DiscardHandler)) // the screen shows what happens to the connection
 	if err != nil {
 		return err
@@ -97,15 +102,11 @@ func (w *watchCommand) run(ctx context.Context, s streams, env lookup) error {
 		return err
 	}
 	defer func() { _ = hub.Close() }()
-	if w.temporalAddress != "" {
-		server, err := dialTemporal(ctx, w.temporalAddress, w.temporalNamespace)
-		if err != nil {
-			return err
-		}
-		w.source = &trackedSource{temporalSource: worker.NewStatusSource(server, nil)}
-	}
 
 	show := w.display(s)
+	if w.source == nil && !show.IsTable() { // a table has it as its footer
+		_, _ = fmt.Fprintln(s.err, withoutTemporal)
+	}
 	if w.all {
 		err = w.followAll(ctx, hub, show)
 	} else {
@@ -136,7 +137,7 @@ func (w *watchCommand) subscriber(ctx context.Context, plugin *worker.Plugin) (*
 	})
 }
 
-// explainOutage returns an error that says why Redis does not answer, at which address, and what the user can do.
+// explainOutage returns an error that explains why Redis does not respond, at which address, and what the user can do.
 func (w *watchCommand) explainOutage(ctx context.Context, plugin *worker.Plugin, err error) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
@@ -144,7 +145,7 @@ func (w *watchCommand) explainOutage(ctx context.Context, plugin *worker.Plugin,
 		err = fmt.Errorf("%s; check REDIS_URL, or run temporal-redis doctor", rediserr.Text(why))
 	}
 	if w.source == nil {
-		err = fmt.Errorf("%w; with --temporal HOST:PORT, watch queries the Temporal server while Redis is away", err)
+		err = fmt.Errorf("%w; with --temporal HOST:PORT, watch queries the Temporal server while Redis is unavailable", err)
 	}
 	return err
 }
@@ -152,7 +153,7 @@ func (w *watchCommand) explainOutage(ctx context.Context, plugin *worker.Plugin,
 // plainID matches ids that a shell takes as they are.
 var plainID = regexp.MustCompile(`^[\w.,:/@%+=-]+$`)
 
-// completions returns ids of running workflows, to complete the command line, or none if Redis does not answer
+// completions returns ids of running workflows, to complete the command line, or none if Redis does not respond
 // within a second.
 func (w *watchCommand) completions(ctx context.Context, env lookup) (ids []string) {
 	const firstPage, pageSize = 0, 100

@@ -17,7 +17,7 @@ func (w *watchCommand) followAll(ctx context.Context, hub *notifier.Hub, show di
 	listening, stop := context.WithCancel(ctx)
 	defer stop()
 	events := make(chan notifier.Event, maxBurst)
-	options := notifier.OverviewOptions{StatusSource: w.source.orNone()}
+	options := notifier.OverviewOptions{StatusSource: w.source.OrNone()}
 	if !show.IsTable() {
 		options.OnEvent = func(ev notifier.Event) { send(listening, events, ev) }
 	}
@@ -59,5 +59,5 @@ func (w *watchCommand) showOverview(overview *notifier.Overview, show display) e
 	if show.IsTable() || outage.Away { // lines need the workflows only to count the tasks that wait in an outage
 		show.SetWorkflows(overview.Summaries())
 	}
-	return show.Refresh(outage, w.source.failure())
+	return show.Refresh(outage, w.source.Failure())
 }

@@ -26,6 +26,9 @@ func (w *watchCommand) display(s streams) display {
 	if w.asJSON {
 		return newJSONLines(s, options)
 	}
+	if w.source == nil {
+		options.Footer = withoutTemporal
+	}
 	return screen.New(s.out, options)
 }
 

@@ -12,7 +12,7 @@ import (
 const (
 	// refreshEvery is how often clocks and the state of the connections are shown.
 	refreshEvery = 250 * time.Millisecond
-	// absentAfter is how long no event of a workflow comes before watch says that it waits.
+	// absentAfter is how long no event of a workflow comes before watch reports that it has not started.
 	absentAfter = time.Second
 	// settleTime is how long tasks may report their end after the workflow's.
 	settleTime = 200 * time.Millisecond
@@ -25,8 +25,17 @@ func (w *watchCommand) follow(ctx context.Context, hub *notifier.Hub, show displ
 	listening, stop := context.WithCancel(ctx)
 	defer stop()
 	ends := endings{ids: w.ids, byID: make(map[string]*notifier.Workflow)}
-	w.readPast(ctx, hub, show, ends)
-	next, err := w.subscribe(listening, hub)
+	var start []notifier.SubscribeOption
+	switch {
+	case w.after > 0:
+		start = append(start, notifier.After("", w.after))
+		w.readPast(ctx, hub, show, ends)
+	case show.IsTable(): // all that Redis has, and a gap if that is not all there was
+		start = append(start, notifier.After("", 0))
+	default:
+		w.readPast(ctx, hub, show, ends)
+	}
+	next, err := w.subscribe(listening, hub, start)
 	if err != nil {
 		return err
 	}
@@ -47,7 +56,7 @@ func (w *watchCommand) follow(ctx context.Context, hub *notifier.Hub, show displ
 		case <-absent:
 			err = w.showAbsent(show, ends)
 		case <-refresh.C:
-			err = show.Refresh(hub.Outage(), w.source.failure())
+			err = show.Refresh(hub.Outage(), w.source.Failure())
 			if err == nil && ends.allEnded() && time.Since(lastEvent) > settleTime {
 				return ends.result()
 			}
@@ -94,7 +103,7 @@ func withWaiting(first notifier.Event, events <-chan notifier.Event) []notifier.
 	return burst
 }
 
-// news is what the subscriptions to several workflows tell, merged for the goroutine of follow.
+// news is what the subscriptions to several workflows report, merged for the goroutine of follow.
 type news struct {
 	events  chan notifier.Event
 	workers chan workerNews
@@ -105,24 +114,21 @@ type news struct {
 type workerNews struct{ workflowID, queue string }
 
 // subscribe subscribes to the workflows until ctx ends.
-func (w *watchCommand) subscribe(ctx context.Context, hub *notifier.Hub) (news, error) {
-	opts := []notifier.SubscribeOption{notifier.WithStatusSource(w.source.orNone())}
-	if w.after > 0 {
-		opts = append(opts, notifier.After("", w.after))
-	}
+func (w *watchCommand) subscribe(ctx context.Context, hub *notifier.Hub, opts []notifier.SubscribeOption) (news, error) {
+	opts = append(opts, notifier.WithStatusSource(w.source.OrNone()))
 	n := news{events: make(chan notifier.Event, maxBurst), workers: make(chan workerNews), failed: make(chan error, len(w.ids))}
 	for _, id := range w.ids {
 		sub, err := hub.Subscribe(ctx, id, opts...)
 		if err != nil {
 			return n, err
 		}
-		queues := notifier.WatchWorkers(ctx, w.source.orNone(), id)
+		queues := notifier.WatchWorkers(ctx, w.source.OrNone(), id)
 		go n.forward(ctx, id, sub, queues)
 	}
 	return n, nil
 }
 
-// forward passes on what is told about one workflow, until its subscription ends.
+// forward passes on the news of one workflow, until its subscription ends.
 func (n news) forward(ctx context.Context, workflowID string, sub *notifier.Subscription, queues <-chan string) {
 	for {
 		select {

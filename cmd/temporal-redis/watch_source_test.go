@@ -14,12 +14,13 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/compozy/temporal-redis/internal/keys"
+	"github.com/compozy/temporal-redis/internal/screen/view"
 	"github.com/compozy/temporal-redis/notifier"
 )
 
 // fakeSource is a status source whose errors the test sets.
 type fakeSource struct {
-	temporalSource
+	view.TemporalSource
 	failure atomic.Pointer[error]
 }
 
@@ -37,7 +38,7 @@ func (f *fakeSource) States(context.Context, string) ([]notifier.Event, error) {
 }
 
 // follow watches one workflow id with a status source, until the test or the workflow ends.
-func follow(ctx context.Context, t *testing.T, p *eventPublisher, source temporalSource, id string, show display) error {
+func follow(ctx context.Context, t *testing.T, p *eventPublisher, source view.TemporalSource, id string, show display) error {
 	t.Helper()
 	client := redis.NewClient(&redis.Options{Addr: p.server.Addr(), ContextTimeoutEnabled: true, MaxRetries: -1})
 	defer func() { _ = client.Close() }()
@@ -49,7 +50,7 @@ func follow(ctx context.Context, t *testing.T, p *eventPublisher, source tempora
 		t.Fatal(err)
 	}
 	defer func() { _ = hub.Close() }()
-	w := &watchCommand{ids: []string{id}, source: &trackedSource{temporalSource: source}}
+	w := &watchCommand{ids: []string{id}, source: &view.TrackedSource{TemporalSource: source}}
 	return w.follow(ctx, hub, show)
 }
 
@@ -104,7 +105,7 @@ func TestWatch_writes_connection_changes_to_standard_error(t *testing.T) {
 	var out, errs strings.Builder
 	show := (&watchCommand{asJSON: true}).display(streams{&out, &errs})
 	err := show.Refresh(notifier.Outage{Away: true}, nil)
-	if err != nil || !strings.Contains(errs.String(), "Redis is away") || out.Len() > 0 {
+	if err != nil || !strings.Contains(errs.String(), "Redis unavailable") || out.Len() > 0 {
 		t.Errorf("got %v, the output %q and the errors %q; want an error about Redis", err, out.String(), errs.String())
 	}
 }
@@ -140,7 +141,7 @@ func TestWatch_counts_a_waiting_task_once_in_an_outage(t *testing.T) {
 		if err := show.Refresh(notifier.Outage{Away: true}, nil); err != nil {
 			t.Fatal(err)
 		}
-		if !strings.Contains(out.String(), "; 1 task waits") {
+		if !strings.Contains(out.String(), "; 1 task is waiting") {
 			t.Errorf("%s: got %q; want a notice about 1 task", name, out.String())
 		}
 	}
