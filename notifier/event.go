@@ -12,7 +12,7 @@ import (
 //  2. A text or a time needs a line in checkFields (event_validate.go). A pointer or a slice needs a copy in normalize
 //     (event_json.go).
 //  3. If it can change while the status stays, compare it in sameState below and in repeats (interceptors/event.go).
-//     Both drop events that seem to say nothing new.
+//     Both drop events that seem to be repeats.
 //  4. Add it to the table of fields in docs/events.md.
 
 // Event is one entry of a workflow's event log. Its JSON form is stable: later versions may add
@@ -53,8 +53,8 @@ type Event struct {
 	// Attempt is the attempt of the activity, counted from 1. It is 0 for the workflow itself and
 	// for events that workflow code publishes about a task.
 	Attempt int32 `json:"attempt,omitempty"`
-	// Try is the attempt as activity.GetInfo tells the activity's code: without attempts that found
-	// Redis away or the lock taken. 0 means that it is the same as Attempt.
+	// Try is the attempt as activity.GetInfo reports it to the activity's code: without the attempts that were
+	// requeued. 0 means that it is the same as Attempt.
 	Try int32 `json:"try,omitempty"`
 	// Status is required for KindStatus.
 	Status Status `json:"status,omitempty"`
@@ -63,18 +63,18 @@ type Event struct {
 	// Reason is one line of text for people: why a task waits, or what failed. A text that was too long ends
 	// with "… [cut]"; Temporal's history has all of it.
 	Reason string `json:"reason,omitempty"`
-	// Wait says which lock the task waits for and who has it, in WAITING events whose Reason is "lock". Such an event
+	// Wait names the lock that the task waits for and its holder, in WAITING events whose Reason is "lock". Such an event
 	// comes again when the holder changes. Subscribers share it and must not change it.
 	Wait *Wait `json:"wait,omitempty"`
 	// NextAttempt is when Temporal retries a task that has failed. Only a StatusSource knows it.
 	NextAttempt time.Time `json:"next_attempt,omitzero"`
-	// Final says that Status is the final status of the task or workflow, not only of one
+	// Final means that Status is the final status of the task or workflow, not only of one
 	// attempt.
 	Final bool `json:"final,omitempty"`
-	// Snapshot says that the event is the current state of a task, which is delivered instead of
+	// Snapshot means that the event is the current state of a task, which is delivered instead of
 	// the events that led to it.
 	Snapshot bool `json:"snapshot,omitempty"`
-	// EarlierRun says that a newer run of the workflow id has begun. So the newest run is that of the
+	// EarlierRun means that a newer run of the workflow id has begun. So the newest run is that of the
 	// last event with a RunID and without EarlierRun. It follows the order of the log, not the clocks
 	// of the publishers.
 	EarlierRun bool `json:"earlier_run,omitempty"`
@@ -89,7 +89,7 @@ type Event struct {
 	Data json.RawMessage `json:"data,omitempty"`
 }
 
-// sameState reports whether two statuses of one task say the same. Subscribers get only the first of them.
+// sameState reports whether two statuses of one task are equivalent. Subscribers get only the first of them.
 func sameState(a, b *Event) bool {
 	return a.Attempt == b.Attempt &&
 		a.Status == b.Status &&

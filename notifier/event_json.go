@@ -19,7 +19,7 @@ type entry struct {
 	Source string `json:"source,omitempty"`
 	Number int64  `json:"number,omitempty"`
 
-	dropped int // number of events that a gap of the publisher tells
+	dropped int // number of events that a gap of the publisher reports
 }
 
 // newSource returns a value for entry.Source.

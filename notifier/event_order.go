@@ -7,7 +7,7 @@ import (
 	"github.com/compozy/temporal-redis/internal/reason"
 )
 
-// This file says what an event is about, and which of two events is the newer state.
+// This file defines what an event is about, and which of two events is the newer state.
 
 // TaskKey identifies the subject of the event: one activity call of a run, or the run itself. It
 // uses Call before ActivityID, because workflow code does not know Temporal's activity id and
@@ -23,7 +23,7 @@ func (e Event) TaskKey() string {
 }
 
 // RowKey identifies the row in which a table of tasks, such as Workflow.Tasks, shows the event.
-// Activity calls that the author has given the same name (see interceptors.WithTask) are one task and
+// Activity calls that the user has given the same name (see interceptors.WithTask) are one task and
 // share a row; others have the row of their TaskKey.
 func (e Event) RowKey() string {
 	if e.TaskID != "" && e.TaskID != e.ActivityType {
@@ -33,7 +33,7 @@ func (e Event) RowKey() string {
 }
 
 // ReplacesRow reports whether e, which arrived after prev, is the current state of the row that shows
-// prev: that of the last activity call which shares the row. So a task that has a final status goes on
+// prev: that of the last activity call which shares the row. So a task that has a final status resumes
 // when its next call begins.
 func (e Event) ReplacesRow(prev Event) bool {
 	switch {

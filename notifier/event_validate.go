@@ -71,7 +71,7 @@ func checkText(name, text string) error {
 	return nil
 }
 
-// checkTime refuses what JSON cannot hold.
+// checkTime rejects what JSON cannot hold.
 func checkTime(name string, at time.Time) error {
 	if year := at.Year(); year < 0 || year > 9999 {
 		return invalidEvent("%s has the year %d; use 0 to 9999", name, year)

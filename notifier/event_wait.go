@@ -5,11 +5,11 @@ import (
 	"time"
 )
 
-// Wait says which lock a task waits for, and who has it. It is part of WAITING events whose Reason is "lock".
+// Wait names the lock or limit that a task waits for, and its holder. It is part of WAITING events whose Reason is "lock".
 type Wait struct {
 	// Lock is the name of the lock or limit.
 	Lock string `json:"lock,omitempty"`
-	// Places is the size of a limit, and 0 for a lock.
+	// Places is the number of permits of a limit, and 0 for a lock.
 	Places int `json:"places,omitempty"`
 	// Task and WorkflowID name the holder, and Since is when it got the lock. They are empty if unknown.
 	// WorkflowID is the id under which the holder's events are published.
@@ -42,7 +42,7 @@ func (w *Wait) note() Note {
 	return Note{Text: "waiting for lock " + w.Lock + ", held by " + holder, Since: w.Since, WorkflowID: w.WorkflowID}
 }
 
-// equal reports whether two waits, which may be nil, say the same.
+// equal reports whether two waits, which may be nil, are equivalent.
 func (w *Wait) equal(other *Wait) bool {
 	if w == nil || other == nil {
 		return w == other

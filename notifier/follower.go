@@ -29,7 +29,7 @@ type follower struct {
 type mail struct {
 	messages []*redis.Message
 	mustRead bool    // messages may be missing, or a subscription needs the log
-	answered bool    // the status source has answered
+	answered bool    // the status source has responded
 	answer   []Event // its answer
 
 	subscribed bool  // Redis has confirmed the subscription
@@ -150,7 +150,7 @@ func (f *follower) state() (changed <-chan struct{}, failure error) {
 }
 
 // await waits until begun is closed. It waits out a transient failure of the follower until ctx ends, and returns
-// any other at once.
+// any other immediately.
 func (f *follower) await(ctx context.Context, begun <-chan struct{}) error {
 	for {
 		changed, failure := f.state()

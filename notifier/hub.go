@@ -28,7 +28,7 @@ type Subscriber interface {
 }
 
 // Hub is a Subscriber whose subscriptions share one pub/sub connection to Redis, and one reader of
-// the log per workflow id. It is safe for concurrent use. Use NewSubscriber to make one.
+// the log per workflow id. It is safe for concurrent use. Use NewSubscriber to create one.
 type Hub struct {
 	options  SubscriberOptions
 	log      *eventLog
@@ -41,7 +41,7 @@ type Hub struct {
 	running sync.WaitGroup // the goroutines of readers, subscriptions and overviews
 
 	failing atomic.Int32   // number of followers that cannot read Redis
-	gapLog  rate.Sometimes // limits warnings about gaps, since a restart of Redis makes one in every log
+	gapLog  rate.Sometimes // limits warnings about gaps, since a restart of Redis causes one in every log
 
 	listEvery time.Duration // the constant of that name; tests shorten it
 
@@ -107,7 +107,7 @@ func (h *Hub) Subscribe(ctx context.Context, workflowID string, opts ...Subscrib
 func (h *Hub) Connected() bool { return h.bus.Connected() && h.failing.Load() == 0 }
 
 // Close ends all subscriptions with ErrClosed and closes the pub/sub connection. It waits for all
-// goroutines, which takes up to Timeout if Redis does not answer. It returns nil and may be called
+// goroutines, which takes up to Timeout if Redis does not respond. It returns nil and may be called
 // again.
 func (h *Hub) Close() error {
 	h.mu.Lock()
@@ -165,7 +165,7 @@ func (h *Hub) awaitBeginning(ctx context.Context, s *stream, f *follower, begun 
 }
 
 // isTransient reports whether a subscription that fails with err may succeed soon. A full memory, with which newer
-// servers refuse SUBSCRIBE, does not count.
+// servers reject SUBSCRIBE, does not count.
 func isTransient(err error) bool {
 	return errors.Is(err, ErrUnavailable) && rediserr.ReasonOf(err) != rediserr.ReasonOOM
 }
@@ -213,7 +213,7 @@ func (h *Hub) leave(s *Subscription) {
 func (h *Hub) followerFailed(err error) {
 	failing := h.failing.Add(1)
 	if failing == 1 {
-		h.tel.Log.Warn("event log not read, trying again", "op", "read", "family", family, "error", err)
+		h.tel.Log.Warn("event log not read, retrying", "op", "read", "family", family, "error", err)
 	}
 }
 

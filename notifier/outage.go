@@ -10,9 +10,9 @@ import (
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
 )
 
-// Outage says since when and why this process cannot read events from Redis. The zero value means that it can.
+// Outage reports since when and why this process cannot read events from Redis. The zero value means that it can.
 type Outage struct {
-	// Away is true from the first failure until Redis answers again.
+	// Away is true from the first failure until Redis responds again.
 	Away bool
 	// Since is when this process noticed it. It is zero if that is unknown.
 	Since time.Time

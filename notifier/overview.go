@@ -23,7 +23,7 @@ const (
 
 // OverviewOptions are the settings of an Overview. The zero value works.
 type OverviewOptions struct {
-	// StatusSource is asked about workflows without new events, and during an outage of Redis: about 20 workflows a
+	// StatusSource is queried for workflows without new events, and during an outage of Redis: about 20 workflows a
 	// second, and only while somebody calls Summaries or OnEvent is set. Defaults to none.
 	StatusSource StatusSource
 	// OnEvent gets the events, as SubscribeAll delivers them. The overview waits until it returns. Defaults to none.
@@ -33,7 +33,7 @@ type OverviewOptions struct {
 // Overview keeps a Summary of each workflow that Redis lists: up to 100,000 that run, and up to 10,000 each of those that
 // have failed within PublisherOptions.Retention and of those that have ended in the last 15 minutes. Children stay as
 // long as their parent. It has one pub/sub connection, and needs a few kB for each workflow. It is safe for concurrent use.
-// Use Hub.Overview to make one.
+// Use Hub.Overview to create one.
 type Overview struct {
 	hub     *Hub
 	options OverviewOptions

@@ -24,12 +24,12 @@ const (
 	maxEnded = 10_000
 	// parallelReads is the number of logs that are read at the same time.
 	parallelReads = 8
-	// readsAtOnce is the number of logs that are read before the next messages are applied.
-	readsAtOnce = 256
+	// readsPerBatch is the number of logs that are read before the next messages are applied.
+	readsPerBatch = 256
 	// firstEntries is how many entries of a log are read besides the snapshot, for the errors of earlier attempts.
 	firstEntries = 64
-	// comparedAtOnce is the number of logs whose ends one round trip asks for.
-	comparedAtOnce = 1000
+	// comparedPerTrip is the number of logs whose ends one round trip reads.
+	comparedPerTrip = 1000
 )
 
 // compare brings the overview up to date with the index and the logs. It reads logs even if the search for them has
@@ -56,7 +56,7 @@ func (o *Overview) findUnread() error {
 	}
 
 	knownIDs := slices.Collect(maps.Keys(known))
-	for part := range slices.Chunk(knownIDs, comparedAtOnce) {
+	for part := range slices.Chunk(knownIDs, comparedPerTrip) {
 		ends, err := o.readEnds(part)
 		if err != nil {
 			return err
@@ -141,7 +141,7 @@ func (o *Overview) readEnds(workflowIDs []string) (ends []int64, err error) {
 func (o *Overview) catchUp() error {
 	o.receiveWaiting()
 	unread := slices.Collect(maps.Keys(o.unread))
-	for ids := range slices.Chunk(unread, readsAtOnce) {
+	for ids := range slices.Chunk(unread, readsPerBatch) {
 		if err := o.read(ids); err != nil {
 			return err
 		}
@@ -176,7 +176,7 @@ func (o *Overview) read(ids []string) error {
 			if rediserr.ReasonOf(errs[i]) == rediserr.ReasonTimeout { // the others would wait as long
 				return errs[i]
 			}
-			return nil // other masters of a Cluster may answer
+			return nil // other masters of a Cluster may respond
 		})
 	}
 	timeout := group.Wait()
@@ -190,13 +190,13 @@ func (o *Overview) read(ids []string) error {
 	return cmp.Or(timeout, cmp.Or(errs...))
 }
 
-// isWrongType reports whether Redis has refused to read a log because one of its keys has another type.
+// isWrongType reports whether Redis has rejected a read of a log because one of its keys has another type.
 func isWrongType(err error) bool {
 	e, ok := errors.AsType[*rediserr.Error](err)
 	return ok && rediserr.Code(e.Err) == "WRONGTYPE"
 }
 
-// replace makes a workflow anew from its log.
+// replace rebuilds a workflow from its log.
 func (o *Overview) replace(workflowID string, v *view) {
 	w := o.workflowOf(v)
 	o.change(func() []Event {

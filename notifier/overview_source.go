@@ -6,23 +6,23 @@ import (
 	"time"
 )
 
-// Nobody publishes that a workflow was terminated, that it timed out without a worker, or anything while Redis is away.
-// So an Overview asks its status source about workflows that have been quiet.
+// Nobody publishes that a workflow was terminated, that it timed out without a worker, or anything while Redis is unavailable.
+// So an Overview queries its status source for workflows that have been quiet.
 
 const (
 	// quietAfter is how long after its last event a workflow is quiet.
 	quietAfter = 5 * time.Second
-	// askAgainAfter is how long an answer is used while Redis answers.
+	// askAgainAfter is how long a response is used while Redis is available.
 	askAgainAfter = 30 * time.Second
-	// questionsPerRound is the number of workflows that one round asks about, one at a time.
-	questionsPerRound = 5
+	// queriesPerRound is the number of workflows that one round queries, one at a time.
+	queriesPerRound = 5
 	// roundEvery is the time between two rounds.
 	roundEvery = 250 * time.Millisecond
-	// lookedAtFor is how long the source is asked after a call of Summaries.
+	// lookedAtFor is how long the source is queried after a call of Summaries.
 	lookedAtFor = time.Minute
 )
 
-// pollSource asks the status source until the overview ends. It runs on a goroutine of its own, since the source may be slow.
+// pollSource queries the status source until the overview ends. It runs on a goroutine of its own, since the source may be slow.
 func (o *Overview) pollSource() {
 	rounds := time.NewTicker(roundEvery)
 	defer rounds.Stop()
@@ -43,7 +43,7 @@ func (o *Overview) pollSource() {
 	}
 }
 
-// due returns the workflows to ask about in this round: those whose last question or event is longest ago.
+// due returns the workflows to query in this round: those whose last query or event is longest ago.
 func (o *Overview) due(outage Outage) []*listedWorkflow {
 	now := time.Now()
 
@@ -55,9 +55,9 @@ func (o *Overview) due(outage Outage) []*listedWorkflow {
 			continue
 		}
 		at, _ := slices.BinarySearchFunc(due, w, func(a, b *listedWorkflow) int { return a.lastNews().Compare(b.lastNews()) })
-		if at < questionsPerRound {
+		if at < queriesPerRound {
 			due = slices.Insert(due, at, w)
-			due = due[:min(len(due), questionsPerRound)]
+			due = due[:min(len(due), queriesPerRound)]
 		}
 	}
 	return due
@@ -94,7 +94,7 @@ func (w *listedWorkflow) lastNews() time.Time {
 	return w.asked
 }
 
-// ask asks about a workflow, and applies the answer unless an event has come meanwhile.
+// ask queries the source for a workflow, and applies the response unless an event has come meanwhile.
 func (o *Overview) ask(w *listedWorkflow, outage Outage) {
 	o.mu.Lock()
 	id := w.ID
@@ -105,7 +105,7 @@ func (o *Overview) ask(w *listedWorkflow, outage Outage) {
 
 	ctx := o.ctx
 	source := o.options.StatusSource
-	if outage.Away { // no task can publish, so the source has to tell of the tasks, too
+	if outage.Away { // no task can publish, so the source has to report the tasks, too
 		ctx = context.WithValue(ctx, awayKey{}, outage.Since)
 	} else if runs, ok := source.(runSource); ok && !needsTasks {
 		source = onlyRun{runs}
@@ -148,7 +148,7 @@ func (w *listedWorkflow) takeAnswer(a answer) (news []Event) {
 	return news
 }
 
-// runSource is a status source that can tell the state of a run without reading its history, as that of Temporal can.
+// runSource is a status source that can report the state of a run without reading its history, as that of Temporal can.
 type runSource interface {
 	Run(ctx context.Context, workflowID string) (Event, error)
 }

@@ -11,12 +11,12 @@ type listedWorkflow struct {
 	Workflow
 	at      position  // in its log, without the body
 	numbers numbers   // finds repeated entries
-	summary *Summary  // nil after a change, until somebody asks for it
+	summary *Summary  // nil after a change, until Summaries needs it
 	asked   time.Time // when the status source was queried last
 	askedAt int64     // the id in at, at that time
 }
 
-// workflowOf returns the workflow that a log tells of.
+// workflowOf returns the workflow that a log describes.
 func (o *Overview) workflowOf(v *view) *listedWorkflow {
 	t := newTracker(v)
 	events := t.snapshot(v.epoch) // what is older than the entries

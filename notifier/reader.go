@@ -10,7 +10,7 @@ import (
 	"github.com/compozy/temporal-redis/internal/telemetry"
 )
 
-// trackerSlack is how much a reader's tracker may grow, beyond twice its size, before the reader makes a new one from
+// trackerSlack is how much a reader's tracker may grow, beyond twice its size, before the reader creates a new one from
 // the log. A tracker forgets nothing by itself.
 const trackerSlack = 20_000
 
@@ -122,7 +122,7 @@ func (r *reader) followLog(m mail) error {
 func (r *reader) entriesIn(messages []*redis.Message) (next *view, complete bool) {
 	next = &view{epoch: r.at.epoch, seq: r.at.id}
 	if len(messages) > 0 && (r.at.epoch == "" || r.tracker.size() > r.maxTracked) {
-		return nil, false // only a read tells the epoch, and makes a new tracker
+		return nil, false // only a read returns the epoch, and creates a new tracker
 	}
 	for _, m := range messages {
 		id, body := parseMessage(m.Payload)

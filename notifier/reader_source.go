@@ -5,19 +5,19 @@ import (
 	"time"
 )
 
-// This file says when a reader asks its status source, and which states of the answer a subscription gets.
+// This file decides when a reader queries its status source, and which states of the answer a subscription gets.
 
 // The longest times between two queries to a source, as multiples of StatusEvery.
 const (
 	maxSourceFactor  = 12 // while there is no news
-	busySourceFactor = 6  // while events come: they do not tell of the tasks of a worker that has stopped
+	busySourceFactor = 6  // while events come: they do not cover the tasks of a worker that has stopped
 )
 
-// pollSource asks the status source when there are no events, and at once when an outage begins. It runs on a
+// pollSource queries the status source when there are no events, and immediately when an outage begins. It runs on a
 // goroutine of its own, since the source may be slow.
 func (r *reader) pollSource() {
 	every := r.hub.options.StatusEvery
-	pause := every // between two questions
+	pause := every // between two queries
 	due := time.After(pause)
 	busy := time.NewTicker(busySourceFactor * every)
 	defer busy.Stop()
@@ -82,7 +82,7 @@ func (r *reader) queryIfStale() {
 	}
 }
 
-// postAnswer asks the status source once, and posts its answer to the reader.
+// postAnswer queries the status source once, and posts its answer to the reader.
 func (r *reader) postAnswer() error {
 	r.mu.Lock()
 	source := r.source
@@ -100,7 +100,7 @@ func (r *reader) postAnswer() error {
 	return nil
 }
 
-// answer is what a status source has said about a workflow id.
+// answer is what a status source has reported for a workflow id.
 type answer struct {
 	states []Event
 	away   bool // the reader cannot read the log
@@ -125,7 +125,7 @@ type told struct {
 }
 
 // tell queues the states of an answer that are news for the subscription. logged holds the last status of each task in
-// the log. askSoon says that there was news, or that the subscription needs another answer.
+// the log. askSoon means that there was news, or that the subscription needs another answer.
 func (s *Subscription) tell(a answer, logged map[string]Event) (askSoon bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

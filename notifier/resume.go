@@ -57,7 +57,7 @@ func (h *Hub) resume(workflowID string, begin beginning, v *view) resumption {
 	return r
 }
 
-// gap logs that a subscription has missed events, and returns the event that tells it so.
+// gap logs that a subscription has missed events, and returns the event that reports it.
 func (h *Hub) gap(workflowID string, v *view, reason string) Event {
 	h.gapLog.Do(func() {
 		h.tel.Log.Warn("a subscription missed events and got a snapshot", "op", "subscribe", "family", family, "reason", reason)
@@ -104,7 +104,7 @@ func gapBefore(from position, v *view) string {
 	case from.id+1 < v.first():
 		return GapTrimmed
 	case from.id >= v.first() && from.body != "" && from.body != v.bodies[from.id-v.first()]:
-		return GapRestarted // Redis returned with older data after a crash or a fail-over
+		return GapRestarted // Redis returned with older data after a crash or a failover
 	}
 	return ""
 }

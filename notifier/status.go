@@ -12,8 +12,8 @@ const (
 	StatusPaused   Status = "PAUSED"    // waits for the end of an outage
 	StatusSuccess  Status = "SUCCESS"   // succeeded
 	StatusFailed   Status = "FAILED"    // failed with an error
-	StatusTimedOut Status = "TIMED_OUT" // exceeded a time-out
-	StatusCanceled Status = "CANCELED"  // was cancelled
+	StatusTimedOut Status = "TIMED_OUT" // exceeded a timeout
+	StatusCanceled Status = "CANCELED"  // was canceled
 )
 
 // Ranks of statuses within one attempt.

@@ -9,14 +9,14 @@ import (
 )
 
 // StatusSource returns the status of workflows and tasks from another place than Redis.
-// worker.NewStatusSource returns one that asks Temporal. It lets a subscription report changes that
+// worker.NewStatusSource returns one that queries Temporal. It lets a subscription report changes that
 // were never published (a terminated workflow, a worker that was killed), and continue during an
 // outage of Redis. See WithStatusSource.
 type StatusSource interface {
 	// States returns one event for the newest run of a workflow id and one for each known task of
 	// it, or none if the workflow id is unknown. It sets RunID, WorkflowType, Started, TaskID,
 	// Call, ActivityID, ActivityType, Attempt, Status, Reason, NextAttempt, Final and Time; other fields are
-	// ignored. ctx has a deadline; AwaySince(ctx) says whether Redis is unavailable. States must be safe for
+	// ignored. ctx has a deadline; AwaySince(ctx) reports whether Redis is unavailable. States must be safe for
 	// concurrent use.
 	States(ctx context.Context, workflowID string) ([]Event, error)
 }
@@ -39,7 +39,7 @@ const OriginSource = "temporal"
 //
 // The events from source have OriginSource as Origin and no ID. They are delivered only if they are
 // newer than the log, if they add what no worker publishes, or if a workflow ended in another way than the log
-// says; during an outage also if a task has changed between active statuses, such as RUNNING and PAUSED. A task
+// reports; during an outage also if a task has changed between active statuses, such as RUNNING and PAUSED. A task
 // that waits for a lock stays WAITING while it is requeued. If Redis is unavailable at the beginning, Subscribe uses source.
 //
 // Subscriptions of a Hub to the same workflow id share the source that was given last. Hub.Close
@@ -48,14 +48,14 @@ func WithStatusSource(source StatusSource) SubscribeOption {
 	return func(s *subscribeSettings) { s.source = source }
 }
 
-// WorkerSource is a StatusSource that also knows whether workers are there. That of worker.NewStatusSource is one.
+// WorkerSource is a StatusSource that also knows whether workers are polling. That of worker.NewStatusSource is one.
 type WorkerSource interface {
 	// QueueWithoutWorker returns a task queue for which the newest run of a workflow id waits and which no worker polls,
 	// or "". It must be safe for concurrent use.
 	QueueWithoutWorker(ctx context.Context, workflowID string) (string, error)
 }
 
-// WatchWorkers asks source every 5 s for the value of Run.QueueWithoutWorker, until ctx ends. The channel is never closed,
+// WatchWorkers queries source every 5 s for the value of Run.QueueWithoutWorker, until ctx ends. The channel is never closed,
 // and gets nothing if source is nil or no WorkerSource.
 func WatchWorkers(ctx context.Context, source StatusSource, workflowID string) <-chan string {
 	if _, ok := source.(WorkerSource); !ok {
@@ -83,19 +83,19 @@ func WatchWorkers(ctx context.Context, source StatusSource, workflowID string) <
 }
 
 const (
-	// watchWorkersEvery is the time between two questions of WatchWorkers.
+	// watchWorkersEvery is the time between two queries of WatchWorkers.
 	watchWorkersEvery = 5 * time.Second
-	// outageSourceEvery is the time between two questions about a workflow while Redis is unavailable.
+	// outageSourceEvery is the time between two queries for a workflow while Redis is unavailable.
 	outageSourceEvery = 2 * time.Second
 	// sourceTimeout limits one call of a source.
 	sourceTimeout = 5 * time.Second
 )
 
-// askForStates asks a source once, and returns its valid states as events for subscribers.
+// askForStates queries a source once, and returns its valid states as events for subscribers.
 func (h *Hub) askForStates(ctx context.Context, source StatusSource, workflowID string) ([]Event, error) {
 	said, err := callSource(ctx, source.States, workflowID)
 	if err != nil {
-		h.tel.Log.Debug("the status source did not answer, asking again", "op", "subscribe", "family", family, "error", err)
+		h.tel.Log.Debug("the status source did not respond, retrying", "op", "subscribe", "family", family, "error", err)
 		return nil, err
 	}
 	var states []Event
@@ -114,7 +114,7 @@ func (h *Hub) askForStates(ctx context.Context, source StatusSource, workflowID 
 	return states, nil
 }
 
-// askForWorkers asks a source once for a task queue without a worker. It returns "" if the source is no WorkerSource.
+// askForWorkers queries a source once for a task queue without a worker. It returns "" if the source is not a WorkerSource.
 func askForWorkers(ctx context.Context, source StatusSource, workflowID string) (queue string, err error) {
 	workers, ok := source.(WorkerSource)
 	if !ok {

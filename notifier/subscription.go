@@ -7,7 +7,7 @@ import (
 
 // Subscription delivers the events of a workflow id to one consumer. A slow consumer delays neither
 // other subscriptions nor publishers; it gets the events that it missed from the log in Redis. A
-// Subscription is safe for concurrent use. Use Hub.Subscribe to make one.
+// Subscription is safe for concurrent use. Use Hub.Subscribe to create one.
 type Subscription struct {
 	stream
 

@@ -8,7 +8,7 @@ import (
 )
 
 // tracker knows the sources, the current state of each task, and the runs of a log. With it, readers leave out
-// repeated entries, make snapshots, and set Event.Previous and Event.EarlierRun. It is not safe for concurrent
+// repeated entries, create snapshots, and set Event.Previous and Event.EarlierRun. It is not safe for concurrent
 // use.
 type tracker struct {
 	numbers  numbers
@@ -143,7 +143,7 @@ func (t *tracker) snapshot(epoch string) []Event {
 }
 
 // numbers holds the highest entry.Number of each source up to a position. A source appends its entries in
-// order, so this tells whether an entry is from before the position, even if the entry has no id any more.
+// order, so this shows whether an entry is from before the position, even if the entry has no id any more.
 type numbers map[string]int64
 
 // has reports whether an entry is from before the position.

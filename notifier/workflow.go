@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// Workflow is what events tell about the newest run of a workflow id: its status, its tasks and their attempts. The
+// Workflow is what events report about the newest run of a workflow id: its status, its tasks and their attempts. The
 // terminal and the page show nothing else. The zero value is ready for Apply. It is not safe for concurrent use.
 //
 // The snapshot with which a subscription begins gives it the statuses. For earlier attempts and for times it needs
@@ -15,7 +15,7 @@ type Workflow struct {
 	Run
 	// Tasks are in the order in which they appeared.
 	Tasks []*Task
-	// Incomplete says that there was a gap, so attempts may be missing and times too short.
+	// Incomplete means that there was a gap, so attempts may be missing and times too short.
 	Incomplete bool
 
 	byKey     map[string]*Task         // Tasks, by taskKeyInRun
@@ -35,13 +35,13 @@ type Run struct {
 	State
 	// Updated is the time of the latest event.
 	Updated time.Time
-	// QueueWithoutWorker is a task queue for which the run waits and which no worker polls. No event tells that: set it
+	// QueueWithoutWorker is a task queue for which the run waits and which no worker polls. No event reports that: set it
 	// from WatchWorkers. Apply clears it when a worker publishes RUNNING, and at the end.
 	QueueWithoutWorker string
 }
 
 // Apply adds the next event of the workflow id. A new run replaces all that was known. It returns the event's task, or
-// nil for the workflow itself. changed says that this now has another status or note. Repeated and late events change
+// nil for the workflow itself. changed reports whether this now has another status or note. Repeated and late events change
 // neither, but Task.Attempts includes late ones.
 func (w *Workflow) Apply(ev Event) (task *Task, changed bool) {
 	if ev.Kind == KindGap {

@@ -50,7 +50,7 @@ func (s State) waitsForRedis() bool { return s.Status == StatusPaused && s.Reaso
 
 func (s State) waitsForLock() bool { return s.Status == StatusWaiting && s.Reason == reasonLock }
 
-// DuringOutage returns the state to show while Redis is away. A task that waited for a lock is paused then, but the
+// DuringOutage returns the state to show while Redis is unavailable. A task that waited for a lock is paused then, but the
 // event about that comes when Redis is back.
 func (s State) DuringOutage() State {
 	if s.waitsForLock() {
@@ -61,7 +61,7 @@ func (s State) DuringOutage() State {
 	return s
 }
 
-// Note says why a task waits, what failed, or how far it is. Its Text is "" if there is nothing to say.
+// Note explains why a task waits, what failed, or how far it is. Its Text is "" if there is nothing to report.
 func (s State) Note() Note {
 	switch {
 	case s.waitsForLock():

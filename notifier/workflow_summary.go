@@ -11,7 +11,7 @@ import (
 	"github.com/compozy/temporal-redis/internal/reason"
 )
 
-// Summary is a workflow in one row of a list. It does not change after it was made.
+// Summary is a workflow in one row of a list. It is immutable.
 type Summary struct {
 	Run
 	// Tasks is the number of tasks. TasksDone of them need no further attempt, and TasksBlocked wait for a lock or for Redis.
@@ -193,7 +193,7 @@ func (s *Summary) retryNote() Note {
 	return note
 }
 
-// DuringOutage returns the summary to show while Redis is away; see State.DuringOutage.
+// DuringOutage returns the summary to show while Redis is unavailable; see State.DuringOutage.
 func (s *Summary) DuringOutage() *Summary {
 	if !s.TaskState.waitsForLock() {
 		return s

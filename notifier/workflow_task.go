@@ -46,7 +46,7 @@ type step struct {
 	call       int64
 	score      int64 // see scoreOf
 	attempt    int32 // as Temporal counts
-	try        int32 // as the activity's code counts; 0 if the event does not tell it
+	try        int32 // as the activity's code counts; 0 if the event does not have it
 	status     Status
 	reason     string
 	time       time.Time
@@ -82,7 +82,7 @@ func (t *Task) abandon() {
 	}
 }
 
-// addStep records a status. What a worker has published replaces what the status source has said of the same moment.
+// addStep records a status. What a worker has published replaces what the status source has reported for the same moment.
 func (t *Task) addStep(ev *Event) {
 	s := stepOf(ev)
 	if !s.fromSource {
@@ -132,7 +132,7 @@ func (s step) compare(other step) int {
 	return cmp.Or(cmp.Compare(s.call, other.call), cmp.Compare(s.score, other.score))
 }
 
-// isRepeatedBy reports whether the next step tells nothing new.
+// isRepeatedBy reports whether the next step adds nothing.
 func (s step) isRepeatedBy(next step) bool {
 	if s.compare(next) != 0 {
 		return false
@@ -171,11 +171,11 @@ type Span struct {
 	// Reason is what a WAITING or PAUSED attempt waits for; see WaitCause.
 	Reason string
 	From   time.Time
-	// To is zero while it goes on.
+	// To is zero while it continues.
 	To time.Time
 }
 
-// Length returns the length of the span. One that goes on counts up to until.
+// Length returns the length of the span. One that continues counts up to until.
 func (s Span) Length(until time.Time) time.Duration {
 	if !s.To.IsZero() {
 		until = s.To
@@ -183,7 +183,7 @@ func (s Span) Length(until time.Time) time.Duration {
 	return max(until.Sub(s.From), 0)
 }
 
-// noResult is the Reason of an attempt that Temporal has given up without a word from its worker.
+// noResult is the Reason of an attempt that Temporal has given up without a result from its worker.
 const noResult = "no result in time; its worker may have stopped"
 
 // Attempts returns the attempts of all calls of the task, the first one first.
@@ -320,7 +320,7 @@ func orderTimes(steps []step) {
 // add adds a step to the attempt. next is the step after it, or nil.
 func (a *Attempt) add(s step, next *step) {
 	hasOwnFailure := a.Status.Failure() && a.Reason != ""
-	if !s.final || !hasOwnFailure { // the task's final status says less than the attempt's own error
+	if !s.final || !hasOwnFailure { // the task's final status has less detail than the attempt's own error
 		a.Status = s.status
 		a.Reason = s.reason
 	}

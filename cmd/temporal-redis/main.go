@@ -56,7 +56,7 @@ const (
 	exitFailed = 1
 	exitUsage  = 2
 
-	// These say how the workflow of watch ended.
+	// These report how the workflow of watch ended.
 	exitWorkflowFailed   = 3
 	exitWorkflowTimedOut = 4
 	exitWorkflowCanceled = 5
@@ -123,7 +123,7 @@ func usageText(err error) string {
 // normalized returns the arguments as cobra needs them.
 func normalized(root *cobra.Command, given []string) (args []string) {
 	args = slices.Clone(given)
-	if len(args) > 1 && args[0] == "help" { // "help X" becomes "X --help", for which cobra refuses an unknown X
+	if len(args) > 1 && args[0] == "help" { // "help X" becomes "X --help", for which cobra rejects an unknown X
 		args = append(args[1:], "--help")
 	}
 	for i, arg := range args {

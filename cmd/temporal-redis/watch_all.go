@@ -43,7 +43,7 @@ func (w *watchCommand) followAll(ctx context.Context, hub *notifier.Hub, show di
 	return err
 }
 
-// failureToLoad returns why an overview has never read the workflows, or nil if watch should go on. Watch waits for the
+// failureToLoad returns why an overview has never read the workflows, or nil if watch should continue. Watch waits for the
 // end of an outage until the deadline, and without limit once the overview has loaded.
 func failureToLoad(overview *notifier.Overview, deadline time.Time) error {
 	failure := overview.Err()

@@ -28,7 +28,7 @@ type Options struct {
 	// Authorize is called for each request. If it returns an error, the response has status 403,
 	// without the text of the error. workflowID is "" for the page and for the list. Authorize
 	// is also called for each workflow in a list, which omits those with an error; the stream of the
-	// page asks once for each. Defaults to allowing all requests.
+	// page calls it once for each. Defaults to allowing all requests.
 	Authorize func(r *http.Request, workflowID string) error
 	// MaxStreams is the largest number of open event streams. Further requests get status 503.
 	// Defaults to 10,000.

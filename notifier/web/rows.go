@@ -13,18 +13,18 @@ import (
 	"github.com/compozy/temporal-redis/notifier"
 )
 
-// This file serves /rows, the stream of the page. rows_list.go and rows_workflow.go make what it sends, and
+// This file serves /rows, the stream of the page. rows_list.go and rows_workflow.go build what it sends, and
 // rows_follow.go brings the events of the selected workflow.
 
 const (
-	// listEvery is how often the list is made anew.
+	// listEvery is how often the list is rebuilt.
 	listEvery = time.Second
 	// loadingEvery replaces listEvery until all workflows have been read.
 	loadingEvery = 100 * time.Millisecond
-	// gatherFor is how long the selected workflow waits for further events before its rows are made. It only has to
+	// gatherFor is how long the selected workflow waits for further events before its rows are built. It only has to
 	// cover events that were published together: workers have gathered theirs already.
 	gatherFor = 2 * time.Millisecond
-	// pauseFactor lengthens these pauses to a multiple of the time that making the rows took, so that a page with very
+	// pauseFactor lengthens these pauses to a multiple of the time that building the rows took, so that a page with very
 	// many rows takes about a tenth of a core at most.
 	pauseFactor = 10
 )
@@ -62,7 +62,7 @@ type visitor struct {
 	query   query
 
 	mayRead  map[string]bool     // answers of Options.Authorize by workflow id
-	listed   []*notifier.Summary // the workflows that it may read, when the list was made last
+	listed   []*notifier.Summary // the workflows that it may read, when the list was last built
 	outage   notifier.Outage     // at that time
 	sentList sentParts
 
@@ -209,7 +209,7 @@ func (v *visitor) state(loaded bool) listState {
 	return state
 }
 
-// readable returns the workflows that the visitor may read. It asks about each one once.
+// readable returns the workflows that the visitor may read. It calls Authorize once for each.
 func (v *visitor) readable(all []*notifier.Summary) (allowed []*notifier.Summary) {
 	if v.options.Authorize == nil {
 		return all

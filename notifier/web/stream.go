@@ -44,7 +44,7 @@ func (h *handler) openStream(w http.ResponseWriter, r *http.Request) (s *stream,
 	return &stream{all: &h.streams, client: client, w: w, response: http.NewResponseController(w), timeout: h.options.writeTimeout}, true
 }
 
-// close frees the stream's place among the open ones.
+// close removes the stream from the open ones.
 func (s *stream) close() {
 	if s.zipped != nil {
 		s.all.compressed.Add(-1)
@@ -76,7 +76,7 @@ func (s *stream) comment(text string) error { return s.write(": " + text + "\n\n
 
 // write writes a whole message and flushes it.
 func (s *stream) write(text string) error {
-	// If a middleware hides the connection, only the time-outs of the host's server apply.
+	// If a middleware hides the connection, only the timeouts of the host's server apply.
 	_ = s.response.SetWriteDeadline(time.Now().Add(s.timeout))
 	// The connection may serve other requests, and with HTTP/2 a deadline ends the stream even if
 	// nothing is being written.

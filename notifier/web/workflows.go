@@ -17,7 +17,7 @@ const (
 	maxListed = 500
 	// listTimeout is how long /workflows waits until all workflows have been read.
 	listTimeout = 10 * time.Second
-	// noEvents is the answer about a workflow id of which Redis has nothing.
+	// noEvents is the response for a workflow id of which Redis has nothing.
 	noEvents = "There are no events of this workflow id in Redis: there is no such workflow, it publishes none, or they are over 24 hours old."
 )
 
@@ -38,7 +38,7 @@ type summary struct {
 	Current *notifier.Event `json:"current,omitempty"`
 }
 
-// workflowState is the answer of /workflow.
+// workflowState is the response of /workflow.
 type workflowState struct {
 	summary
 	Events []notifier.Event `json:"events"` // last status and progress of each task
