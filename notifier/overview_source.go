@@ -3,6 +3,7 @@ package notifier
 import (
 	"context"
 	"slices"
+	"sync"
 	"time"
 )
 
@@ -14,7 +15,7 @@ const (
 	quietAfter = 5 * time.Second
 	// askAgainAfter is how long a response is used while Redis is available.
 	askAgainAfter = 30 * time.Second
-	// queriesPerRound is the number of workflows that one round queries, one at a time.
+	// queriesPerRound is the number of workflows that one round queries concurrently.
 	queriesPerRound = 5
 	// roundEvery is the time between two rounds.
 	roundEvery = 250 * time.Millisecond
@@ -37,9 +38,11 @@ func (o *Overview) pollSource() {
 			continue
 		}
 		outage := o.Outage()
+		var round sync.WaitGroup
 		for _, w := range o.due(outage) {
-			o.ask(w, outage)
+			round.Go(func() { o.ask(w, outage) })
 		}
+		round.Wait()
 	}
 }
 
@@ -79,10 +82,10 @@ func (w *listedWorkflow) isDue(now time.Time, outage Outage) bool {
 }
 
 // hasDoubtfulTask reports whether Temporal may know more of a task than its events: the time of its next attempt, or
-// that its worker has stopped.
+// that no worker has it.
 func (w *listedWorkflow) hasDoubtfulTask(now time.Time) bool {
 	return slices.ContainsFunc(w.Tasks, func(task *Task) bool {
-		isOld := task.Status.Rank() == rankActive && now.Sub(task.Since) >= longWait
+		isOld := !task.Status.Terminal() && now.Sub(task.Since) >= longWait
 		return !task.Done() && (isOld || task.Status.Failure())
 	})
 }
@@ -138,7 +141,7 @@ func (w *listedWorkflow) takeAnswer(a answer) (news []Event) {
 		}
 		state := w.stateOf(&ev)
 		if state.published != nil {
-			ev = reconcile(ev, *state.published)
+			ev = reconcile(ev, *state.published, a.away)
 		}
 		known := state.Event()
 		if known.Status == "" || isNewer(&ev, &known, a.away) {

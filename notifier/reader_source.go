@@ -141,7 +141,7 @@ func (s *Subscription) tell(a answer, logged map[string]Event) (askSoon bool) {
 		key := ev.TaskKey()
 		known, isKnown := logged[key]
 		loggedAt := known.Time
-		ev = reconcile(ev, known)
+		ev = reconcile(ev, known, a.away)
 		earlier, wasTold := s.told[key]
 		if wasTold && earlier.loggedAt.Equal(loggedAt) {
 			known = earlier.event

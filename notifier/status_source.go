@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/compozy/temporal-redis/internal/excerpt"
+	"github.com/compozy/temporal-redis/internal/reason"
 )
 
 // StatusSource returns the status of workflows and tasks from another place than Redis.
@@ -87,6 +88,8 @@ const (
 	watchWorkersEvery = 5 * time.Second
 	// outageSourceEvery is the time between two queries for a workflow while Redis is unavailable.
 	outageSourceEvery = 2 * time.Second
+	// reportedWithin is the time within which a worker that has got an attempt has published a status of it.
+	reportedWithin = 10 * time.Second
 	// sourceTimeout limits one call of a source.
 	sourceTimeout = 5 * time.Second
 )
@@ -136,8 +139,9 @@ func callSource[T any](ctx context.Context, method func(context.Context, string)
 }
 
 // reconcile corrects the state of a task from the source by the last one that was published, where Temporal knows less
-// than the worker.
-func reconcile(ev, published Event) Event {
+// than the worker. away means that the log cannot be read.
+func reconcile(ev, published Event, away bool) Event {
+	isUnreported := ev.Status == StatusRunning && published.Status.Valid() && ev.Attempt > published.Attempt && !published.Final
 	mayBeRequeued := ev.Status == StatusPending || ev.Status == StatusRunning || ev.waitsForTurn()
 	switch {
 	case ev.reportsUnknown() && published.Reason == reasonResult: // the result does not come from the worker
@@ -145,6 +149,10 @@ func reconcile(ev, published Event) Event {
 	case ev.reportsUnknown():
 	case published.waitsForTurn() && mayBeRequeued: // the worker publishes RUNNING when the wait is over
 		ev.Status, ev.Reason, ev.Wait, ev.Time = published.Status, published.Reason, published.Wait, published.Time
+	case isUnreported && !away && time.Since(ev.Time) < reportedWithin:
+		ev.Attempt, ev.Status, ev.Reason = published.Attempt, published.Status, published.Reason
+	case isUnreported && !away: // Temporal may have handed it to a poll whose reply was lost
+		ev.Reason = reason.Unknown + "Temporal has started an attempt that no worker has reported"
 	case published.Status.Failure() && scoreOf(&ev) == scoreOf(&published) && !ev.Final: // the history's text may be encrypted
 		ev.Status, ev.Reason, ev.Time = published.Status, published.Reason, published.Time
 	}

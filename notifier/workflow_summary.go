@@ -148,7 +148,7 @@ func (s *Summary) Note() Note {
 	case s.QueueWithoutWorker != "" && !s.Ended():
 		return s.Run.Note()
 	case s.hasFailingCode():
-		return Note{Text: s.Reason}
+		return Note{Text: reason.Cause(strings.TrimPrefix(s.Reason, reason.WorkflowTaskFailed))}
 	case s.Task == "" && s.Status.Failure():
 		return Note{Text: reason.Cause(s.Reason)}
 	case s.Task == "":
@@ -215,8 +215,8 @@ const (
 	GroupFailed Group = iota
 	// GroupPaused has those with a paused task.
 	GroupPaused
-	// GroupStuck has those whose code or task keeps failing, whose worker is missing, or whose task has waited a minute
-	// for a lock, a worker or its next attempt.
+	// GroupStuck has those whose code or task keeps failing, whose worker is missing, or whose task has for a minute
+	// been in an unknown state or waited for a lock, a worker or its next attempt.
 	GroupStuck
 	// GroupRunning has the others that have not ended.
 	GroupRunning
@@ -233,13 +233,13 @@ func (s *Summary) Group(now time.Time) Group {
 	if s.Task == "" {
 		state = s.State
 	}
-	waits := state.waitsForLock() || state.Status == StatusPending || state.Status.Failure()
+	waits := state.waitsForLock() || state.isUnknown() || state.Status == StatusPending || state.Status.Failure()
 	switch {
 	case s.Failed() && !reason.IsTermination(s.Reason):
 		return GroupFailed
 	case s.Ended():
 		return GroupEnded
-	case s.keepsFailing(), state.isUnknown():
+	case s.keepsFailing():
 		return GroupStuck
 	case state.Status == StatusPaused:
 		return GroupPaused

@@ -66,6 +66,27 @@ func TestSummary_keeps_a_wait_through_requeues(t *testing.T) {
 	wantWait("the worker's return")
 }
 
+func TestReconcile_does_not_take_an_attempt_for_running_that_no_worker_has_reported(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct {
+		age     time.Duration
+		away    bool
+		status  Status
+		unknown bool
+	}{
+		"its event may be on the way": {age: time.Second, status: StatusPending},
+		"its event is overdue":        {age: time.Minute, status: StatusRunning, unknown: true},
+		"no worker can publish":       {age: time.Minute, away: true, status: StatusRunning},
+	} {
+		started := fromTemporal(charges)
+		started.Time = time.Now().Add(-test.age)
+		got := reconcile(started, chargeAt(0, 0, StatusPending, ""), test.away)
+		if got.Status != test.status || got.reportsUnknown() != test.unknown {
+			t.Errorf("%s: got %s %q; want %+v", name, got.Status, got.Reason, test)
+		}
+	}
+}
+
 func TestSortSummaries_has_live_trouble_before_failures(t *testing.T) {
 	t.Parallel()
 	want := []*Summary{
@@ -112,9 +133,9 @@ func TestSummary_says_what_is_wrong(t *testing.T) {
 		"their success":                   {append(failsTimes(3), chargeAt(3, 4, StatusSuccess, "")), 3, GroupRunning, ""},
 		"failures beyond the log":         {failsTimes(11)[20:], 11, GroupStuck, "charge: busy; 11 failures in a row"},
 		"requeues that the server counts": {requeuedTimes(9), 9, GroupRunning, "charge waiting for limit anthropic (5 permits)"},
-		"code that panics":                {[]Event{begins, panics, begins}, 1, GroupStuck, "workflow task failed: nil map"},
+		"code that panics":                {[]Event{begins, panics, begins}, 1, GroupStuck, "nil map"},
 		"code that was fixed":             {[]Event{begins, panics, fromTemporal(begins)}, 1, GroupRunning, ""},
-		"a worker that has stopped":       {[]Event{charges, lost(1)}, 1, GroupStuck, "charge: state unknown: no sign of worker 7"},
+		"a worker that has stopped":       {[]Event{charges, lost(1)}, 65, GroupStuck, "charge: state unknown: no sign of worker 7"},
 		"its progress after all":          {[]Event{charges, lost(1), progressAt(9, 1, `"half"`)}, 9, GroupRunning, "charge: half"},
 		"success":                         {retried, 99, GroupEnded, ""},
 	} {

@@ -76,7 +76,7 @@ func (s *Screen) batchLines(width int, now time.Time) (lines []string) {
 		if rate := batch.Rate(now); rate != "" {
 			progress += ", " + rate + " so far"
 		}
-		lines = slices.Concat(lines, wrap(printable(headline), width, maxHeadlineLines), wrap(progress, width, 1))
+		lines = slices.Concat(lines, wrapHeadline(printable(headline), width), wrap(progress, width, 1))
 	}
 	return lines
 }

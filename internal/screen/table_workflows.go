@@ -36,20 +36,26 @@ func (s *Screen) workflowTable(limit int, now time.Time) table {
 	return t
 }
 
-// workflowsThatFit returns at most limit of the sorted workflows. The groups that have not ended, and the failures, take
-// turns: neither a day's failures nor a long queue must push out all the rest.
+// workflowsThatFit returns at most limit of the sorted workflows. The kinds of workflows take turns: neither a day's
+// failures nor a long queue must push out all the rest.
 func workflowsThatFit(sorted []*view.Fold, limit int, now time.Time) []*view.Fold {
+	type kind struct {
+		group  notifier.Group
+		status notifier.Status
+	}
 	type candidate struct{ turn, index int }
-	var taken [notifier.GroupEnded + 1]int
-	taken[notifier.GroupEnded] = 3 * len(sorted) // they get what is left
+	const healthyEvery = 3 // turns
+	seen := make(map[kind]int)
 	candidates := make([]candidate, len(sorted))
 	for i, w := range sorted {
-		group := w.Group(now)
-		candidates[i] = candidate{turn: taken[group], index: i}
-		if group.NeedsAttention() {
-			taken[group]++
-		} else {
-			taken[group] += 3 // one row for three that need attention
+		k := kind{w.Group(now), w.Shown()}
+		candidates[i] = candidate{turn: seen[k], index: i}
+		seen[k]++
+		switch k.group {
+		case notifier.GroupRunning:
+			candidates[i].turn *= healthyEvery
+		case notifier.GroupEnded: // they get what is left
+			candidates[i].turn = healthyEvery * len(sorted)
 		}
 	}
 	slices.SortStableFunc(candidates, func(a, b candidate) int { return a.turn - b.turn })

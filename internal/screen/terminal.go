@@ -114,7 +114,7 @@ func (s *Screen) redrawn() string {
 func (s *Screen) fitted(width, height int, now time.Time) []string {
 	var above, below []string
 	if s.options.All {
-		above = wrap(headline(s.all), width, maxHeadlineLines)
+		above = wrapHeadline(headline(s.all), width)
 	} else {
 		above = s.batchLines(width, now)
 		above = above[:min(len(above), height/2)]
@@ -232,6 +232,15 @@ func (s *Screen) colored(line, name string, status notifier.Status) string {
 		return line
 	}
 	return fmt.Sprintf("%s\x1b[%sm%s\x1b[0m%s", name, color, status, rest)
+}
+
+// wrapHeadline breaks a list of counts after a comma, so that each number stays with its words.
+func wrapHeadline(text string, width int) []string {
+	comma := strings.LastIndex(runewidth.Truncate(text, width+1, ""), ", ")
+	if runewidth.StringWidth(text) <= width || comma < 0 {
+		return wrap(text, width, maxHeadlineLines)
+	}
+	return append([]string{text[:comma+1]}, wrap(text[comma+2:], width, maxHeadlineLines-1)...)
 }
 
 // wrap breaks a text at spaces into at most limit lines of a width. The last one ends with "…" if more follows.

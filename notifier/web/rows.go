@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/compozy/temporal-redis/internal/screen/view"
 	"github.com/compozy/temporal-redis/notifier"
 )
 
@@ -151,7 +152,7 @@ func (v *visitor) sendList() (next time.Duration, err error) {
 	loaded := overview.Loaded()
 	v.outage = overview.Outage()
 	v.listed = v.readable(overview.Summaries())
-	v.shareEnd()
+	v.reconcile()
 	rows := listParts(v.listed, v.query, began)
 	rows["state"] = v.state(loaded)
 
@@ -166,22 +167,25 @@ func (v *visitor) sendList() (next time.Duration, err error) {
 // sendWorkflow sends what has changed in the selected workflow. It returns how long to gather changes the next time.
 func (v *visitor) sendWorkflow() (gather time.Duration, err error) {
 	began := time.Now()
-	v.shareEnd()
+	v.reconcile()
 	rows := v.workflowParts()
 	gather = max(gatherFor, pauseFactor*time.Since(began))
 	return gather, v.send("workflow", v.sentWorkflow.update(rows))
 }
 
-// shareEnd makes the list and the selected workflow agree on the end of its run. Each learns of a termination from its own
-// queries to Temporal.
-func (v *visitor) shareEnd() {
+// reconcile makes the list and the selected workflow agree on bad news. Each learns it from its own queries to Temporal.
+func (v *visitor) reconcile() {
 	at := slices.IndexFunc(v.listed, func(w *notifier.Summary) bool { return w.ID == v.selected.ID && w.RunID == v.selected.RunID })
-	switch {
-	case at < 0 || v.listed[at].Ended() == v.selected.Ended():
-	case v.selected.Ended():
-		v.listed[at] = v.selected.Summary()
-	default:
-		v.selected.Apply(v.listed[at].Event())
+	if at < 0 {
+		return
+	}
+	if listed := v.listed[at]; listed.Ended() && !v.selected.Ended() {
+		v.selected.Apply(listed.Event())
+		return
+	}
+	selected := v.selected.Summary()
+	if status := view.WorkflowStatus(selected); selected.Ended() || status == view.Failing || status == view.Unknown {
+		v.listed[at] = selected
 	}
 }
 

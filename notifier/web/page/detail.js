@@ -54,11 +54,13 @@ function reason({ status, note, error, failed_task: task }) {
   if (!note) return [];
   if (!isFailure(status)) return element('p', { class: 'notice' }, sentence(note));
   const verb = { FAILED: 'failed', TIMED_OUT: 'timed out', FAILING: 'keeps failing' }[status];
-  const addsToError = note.until || !`${task ? `${task}: ` : ''}${error}`.startsWith(note.text.replace(/… \[cut\]$/, ''));
+  const cause = task ? note.text.replace(`${task}: `, '') : note.text;
+  const at = error?.indexOf(cause);
+  const showsCause = !(at >= 0 && at < 40); // unless the error begins with it
   return element('div', { class: 'failure' },
     element('b', {}, `${task ?? 'The workflow'} ${verb}`),
-    addsToError && element('div', { class: 'cause' }, sentence({ ...note, text: task ? note.text.replace(`${task}: `, '') : note.text })),
-    error && (!addsToError || !note.text.includes(error)) && errorText(error));
+    showsCause && element('div', { class: 'cause' }, sentence({ ...note, text: cause })),
+    error && !(showsCause && cause.includes(error)) && errorText(error));
 }
 
 // ---- The time axis
@@ -179,9 +181,12 @@ function taskRow(task, index, head, axis) {
     element('td', {}, badge(status)),
     element('td', {}, task.try && String(task.try)),
     element('td', {}, ran > 0 ? bounded(duration(ran, open?.status === 'RUNNING'), ranIsPartial) : ranIsPartial && unknown()),
-    element('td', {}, waited.map(([what, ms]) => element('div', {}, `${bounded(duration(ms, open?.for === what), partial)} for ${what}`)),
+    element('td', {}, waited.map(([what, ms]) => element('div', {}, bounded(duration(ms, open?.for === what), partial), causeOf(what))),
       partial && !waited.length && element('div', {}, unknown())));
 }
+
+/** What a time was spent waiting for. Spans do not tell a lock from a limit. */
+const causeOf = what => what !== 'a lock' && ` for ${what}`;
 
 const unknown = () => element('span', { class: 'UNKNOWN' }, 'unknown');
 
