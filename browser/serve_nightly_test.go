@@ -22,8 +22,12 @@ type serve struct {
 
 func startServe(t *testing.T, args ...string) *serve {
 	t.Helper()
-	s := &serve{t: t, program: filepath.Join(t.TempDir(), "temporal-redis"), args: args}
-	build := exec.Command("go", "build", "-o", s.program, "./cmd/temporal-redis")
+	program, err := filepath.Abs("../.build/browser/temporal-redis") // one for all tests, so that it is linked once
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := &serve{t: t, program: program, args: args}
+	build := exec.Command("go", "build", "-buildvcs=false", "-ldflags=-s -w", "-o", s.program, "./cmd/temporal-redis")
 	build.Dir = ".."
 	if output, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, output)

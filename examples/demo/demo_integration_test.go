@@ -29,7 +29,7 @@ func TestDemo_keeps_its_promises_through_an_outage(t *testing.T) {
 	defer cancel()
 	out, err := exec.CommandContext(ctx, demo).CombinedOutput()
 	for _, want := range []string{
-		"WAITING   charge-", "PAUSED    charge-", "SUCCESS   workflow order-", "Redis is away since ", "Redis is back",
+		"WAITING   charge-", "PAUSED    charge-", "SUCCESS   workflow order-", "Redis unavailable since ", "Redis is back",
 		"ok    the code ran 3 times for 3 charges", "docs/getting-started.md",
 	} {
 		if !strings.Contains(string(out), want) {
