@@ -14,7 +14,7 @@ func TestCompletion_knows_commands_flags_and_running_workflows(t *testing.T) {
 	p.publish("invoice", "r", runs)
 	for line, want := range map[string]string{
 		"wa":                        "watch",
-		"watch --t":                 "--temporal --temporal-namespace --timeout",
+		"watch --t":                 "--temporal --temporal-namespace --temporal-profile --timeout",
 		"watch order-17 --j":        "--json",
 		"config --w":                "--workflow",
 		"watch --json ":             "order-17 order-18 invoice", // the shell drops those that do not fit

@@ -104,7 +104,7 @@ func (w *watchCommand) run(ctx context.Context, s streams, env lookup) (err erro
 	defer func() { _ = hub.Close() }()
 
 	show := w.display(s)
-	if w.source == nil && !show.IsTable() { // a table has it as its footer
+	if w.source == nil && !show.IsTable() && isTerminal(s.err) { // a table has it as its footer, and a script does not expect it
 		_, _ = fmt.Fprintln(s.err, withoutTemporal)
 	}
 	if w.all {

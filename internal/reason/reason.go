@@ -5,6 +5,7 @@ package reason
 import (
 	"encoding/json"
 	"regexp"
+	"slices"
 	"strings"
 )
 
@@ -24,7 +25,7 @@ func IsTermination(text string) bool {
 var (
 	// wrapping matches what Temporal's SDK and net/http put around an error.
 	wrapping = regexp.MustCompile(`(activity|child workflow execution|workflow execution) error \([^)]*\): ` +
-		`| \(type: [^()]*, retryable: (true|false)\)` +
+		`| \(type: [^()]*\)` +
 		`|(?i:get|head|post|put|patch|delete) "https?://[^"]*": `)
 	// jsonMessage matches the message in the JSON body of an API's error response.
 	jsonMessage = regexp.MustCompile(`"message": ?("(?:[^"\\]|\\.)+")`)
@@ -41,7 +42,7 @@ func Cause(text string) string {
 		}
 	}
 	if unwrapped := wrapping.ReplaceAllString(text, ""); unwrapped != "" {
-		return unwrapped
+		return strings.Join(slices.Compact(strings.Split(unwrapped, ": ")), ": ") // the error of a retry wraps the one before
 	}
 	return text
 }

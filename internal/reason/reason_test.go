@@ -10,6 +10,7 @@ func TestCause_leaves_out_what_surrounds_it(t *testing.T) {
 		`ask: Post "https://api.example.com/v1": connection refused`:                                                    "ask: connection refused",
 		activityError + "card declined (type: NoMoney, retryable: true)":                                                "card declined",
 		`500 {"message":"the text was cut he… [cut]`:                                                                    `500 {"message":"the text was cut he… [cut]`,
+		"activity timeout (type: StartToClose): activity timeout (type: StartToClose)":                                  "activity timeout",
 		activityError:       activityError,
 		"dial tcp: refused": "dial tcp: refused",
 	} {

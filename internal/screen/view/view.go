@@ -73,6 +73,9 @@ func FoldErrors(sorted []*notifier.Summary) []*Fold {
 	keys := make(map[string]string) // by error, since many are equal and reason.Key is slow
 	for _, w := range sorted {
 		_, text := ErrorOf(w)
+		if WorkflowStatus(w) == Unknown { // a worker that stops leaves many
+			text = w.TaskState.Reason
+		}
 		if text == "" {
 			folds = append(folds, &Fold{Summary: w})
 			continue

@@ -71,7 +71,7 @@ func (r *run) state() notifier.Event {
 	case r.taskFailure != "":
 		state.Reason = reason.WorkflowTaskFailed + r.taskFailure
 	case r.taskAttempt > maxAttempts:
-		state.Reason = reason.WorkflowTaskFailed + "it keeps timing out or failing; see Temporal's history and the worker's log"
+		state.Reason = reason.WorkflowTaskFailed + "no worker completes the workflow task; see the workers' logs"
 	}
 	return state
 }

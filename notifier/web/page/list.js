@@ -62,7 +62,7 @@ function row(workflow, selected, tabStop) {
       element('span', { class: 'elapsed' }, trouble && ended ? ago(ended) : elapsed(workflow)),
       children && element('small', { class: 'children' }, children === 1 ? '1 child' : `${children} children`)),
     same && element('button', { type: 'button', class: 'same', 'data-fold': fold, 'aria-expanded': String(Boolean(unfolded)) },
-      `${same} more with this error`));
+      `${same} more ${status === 'UNKNOWN' ? 'in this state' : 'with this error'}`));
 }
 
 function whyEmpty(state) {
