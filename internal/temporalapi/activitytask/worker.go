@@ -61,17 +61,13 @@ func setTuner(o *worker.Options, slots *Slots) error {
 	return nil
 }
 
-// tuner is the SDK's own, with other slots for activities, and larger stacks for tasks (stack.go).
+// tuner is the SDK's own, with other slots for activities.
 type tuner struct {
 	worker.WorkerTuner
 	slots *Slots
 }
 
-func (t tuner) GetActivityTaskSlotSupplier() worker.SlotSupplier { return stackGrower{t.slots} }
-
-func (t tuner) GetWorkflowTaskSlotSupplier() worker.SlotSupplier {
-	return stackGrower{t.WorkerTuner.GetWorkflowTaskSlotSupplier()}
-}
+func (t tuner) GetActivityTaskSlotSupplier() worker.SlotSupplier { return t.slots }
 
 // WorkerOf returns the worker of the activity that ctx belongs to, or nil.
 func WorkerOf(ctx context.Context) *Worker {
