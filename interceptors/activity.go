@@ -25,23 +25,25 @@ type attempt struct {
 	outbound interceptor.ActivityOutboundInterceptor // the SDK's own
 
 	// These do not change once the attempt waits or its code runs, so other goroutines may read them.
-	info     activity.Info // the SDK's: it counts all attempts
-	began    time.Time
-	env      envelope
-	policy   Policy
-	clock    *activitytask.Clock
-	res      Resources                // empty if the plugin is closed
-	leave    func()                   // says that res is not needed any more
-	progress *notifier.PacedPublisher // for events of the author's code; nil: no publisher
+	info       activity.Info // the SDK's: it counts all attempts
+	began      time.Time
+	env        envelope
+	policy     Policy
+	clock      *activitytask.Clock
+	heartbeats *heartbeater
+	watcher    *activitytask.Watcher    // nil: there is no server to ask
+	res        Resources                // empty if the plugin is closed
+	leave      func()                   // says that res is not needed any more
+	progress   *notifier.PacedPublisher // for events of the author's code; nil: no publisher
 
 	slot      activitytask.Slot
 	endPause  func()             // ends the pause of the clock before the code; nil: there is none
 	config    *redisstate.Config // nil: none
 	leases    []*locking.Lease   // that are held
+	pacedAt   time.Duration      // how long the attempt had waited when it was last paced
 	codeBegan bool
 	retryIn   time.Duration // the delay before the next attempt if this one is given back, else 0
 
-	heartbeats heartbeats
 	publishing sync.Mutex     // guards published: calls of stores in the author's code publish, too
 	published  notifier.Event // the last status
 }
@@ -82,7 +84,9 @@ func (a *attempt) begin(ctx context.Context) (context.Context, error) {
 	a.policy = a.worker.options.policy(a.info.ActivityType.Name, env.Policy)
 
 	a.clock, ctx = activitytask.Begin(ctx, a.info, a.callForClock(ctx))
-	if a.clock.Shifted() {
+	a.heartbeats = newHeartbeater(a.outbound, a.clock, a.info)
+	if a.isFromServer() {
+		a.watcher = activitytask.NewWatcher(a.outbound.GetClient(ctx).WorkflowService(), a.info)
 		a.slot = activitytask.WorkerOf(ctx).Slot(a.info.TaskQueue)
 	}
 
@@ -141,17 +145,35 @@ func (a *attempt) withResources(ctx context.Context) context.Context {
 	})
 }
 
-// prepare gets what the author's code needs. The config comes first: it may have to be regenerated,
-// which must not happen inside a lease. The slot comes before the locks, so that no lock idles while its
-// holder queues.
+// prepare gets what the user's code needs. The config comes first: it may have to be regenerated, which must not
+// happen inside a lease. The slot comes before the locks, so that no lock is idle while its holder waits.
 func (a *attempt) prepare(ctx context.Context) error {
 	if err := a.loadConfig(ctx); err != nil {
 		return err
 	}
-	if err := a.takeSlot(ctx); err != nil {
-		return err
+	for {
+		if err := a.pace(ctx, activitytask.ForRedis); err != nil {
+			return err
+		}
+		if err := a.takeSlot(ctx); err != nil {
+			return err
+		}
+		if err := a.lock(ctx); err != nil {
+			return err
+		}
+		isWanted, err := a.isStillWanted(ctx)
+		if isWanted && holdsAll(a.leases) {
+			return nil
+		}
+
+		a.release(ctx)
+		if !isWanted && err == nil {
+			a.awaitCancellation(ctx)
+		}
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
 	}
-	return a.lock(ctx)
 }
 
 var errNoRef = errors.New("the policy asks for a config but the call carries no ref; " +
@@ -182,7 +204,7 @@ func (a *attempt) runCode(ctx context.Context, code func(context.Context) (any, 
 	}
 	if len(a.leases) > 0 {
 		var end func()
-		ctx, end = withLeases(ctx, a.leases)
+		ctx, end = withLeases(ctx, a.leases, a.watcher)
 		defer end()
 	}
 	return code(a.withWaitingCalls(ctx))

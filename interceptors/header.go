@@ -11,12 +11,13 @@ import (
 	"go.temporal.io/sdk/interceptor"
 
 	"github.com/compozy/temporal-redis/internal/excerpt"
+	"github.com/compozy/temporal-redis/internal/temporalapi/activitytask"
 	"github.com/compozy/temporal-redis/redisstate"
 )
 
 // headerKey is the plugin's only header field. The user's data converter does not encrypt it, so
 // it has references and settings, never content.
-const headerKey = "temporal-redis"
+const headerKey = activitytask.HeaderKey
 
 // envelope is what the workflow sends to the activity with one call.
 type envelope struct {

@@ -5,77 +5,130 @@ import (
 	"sync"
 	"time"
 
+	"go.temporal.io/sdk/activity"
 	"go.temporal.io/sdk/converter"
+	"go.temporal.io/sdk/interceptor"
 
 	"github.com/compozy/temporal-redis/internal/connection/outage"
+	"github.com/compozy/temporal-redis/internal/temporalapi/activitytask"
 )
 
-// heartbeatEvery is the interval of heartbeats during a wait, unless the heartbeat time-out needs a
-// shorter one. It is long because Temporal Cloud bills each heartbeat.
-const heartbeatEvery = 10 * time.Second
+// heartbeater sends the heartbeats of an attempt while it waits. They prevent a heartbeat timeout, and their
+// responses report that the activity was canceled, paused or reset, which cancels the attempt's context.
+// It is safe for concurrent use: several calls of the user's code may wait concurrently.
+type heartbeater struct {
+	sdk     interceptor.ActivityOutboundInterceptor
+	clock   *activitytask.Clock
+	timeout time.Duration // 0: none
+	isLocal bool
 
-// heartbeats are those of an attempt. Several calls of the author's code may wait at once.
-type heartbeats struct {
-	mu      sync.Mutex
-	details []any // the last ones of the author's code
+	mu       sync.Mutex // is held during sendThroughSDK
+	recorded recorded
 }
+
+// recorded is what the user's code has passed to its last heartbeat. The values themselves are never kept: the
+// code may change them.
+type recorded int
+
+const (
+	noHeartbeat recorded = iota
+	noDetails
+	someDetails
+)
+
+func newHeartbeater(sdk interceptor.ActivityOutboundInterceptor, clock *activitytask.Clock, info activity.Info) *heartbeater {
+	return &heartbeater{sdk: sdk, clock: clock, timeout: info.HeartbeatTimeout, isLocal: info.IsLocalActivity}
+}
+
+// heartbeatEvery is the interval of heartbeats during a wait, unless the heartbeat timeout needs a shorter one.
+// It is long because Temporal Cloud bills each heartbeat.
+const heartbeatEvery = 25 * time.Second
 
 // slowPreparation is the time after which the steps before the code count as a wait.
 const slowPreparation = 100 * time.Millisecond
 
-// heartbeatIfSlow sends heartbeats until end is called, unless that happens soon. It calls onStop if the
+// startIfSlow sends heartbeats until stop is called, unless that happens soon. It calls onWorkerStop if the
 // worker stops meanwhile.
-func (a *attempt) heartbeatIfSlow(ctx context.Context, onStop func()) (end func()) {
-	return outage.IfSlow(slowPreparation, func(ended <-chan struct{}) { a.heartbeatUntil(ctx, ended, onStop) })
+func (h *heartbeater) startIfSlow(ctx context.Context, onWorkerStop func()) (stop func()) {
+	return outage.IfSlow(slowPreparation, func(done <-chan struct{}) { h.sendUntil(ctx, done, onWorkerStop) })
 }
 
-// ignoreStop is the onStop of a wait that goes on while the worker stops.
+// ignoreStop is the onWorkerStop of a wait that continues while the worker stops.
 func ignoreStop() {}
 
-// heartbeatUntil sends the heartbeats of a wait. They prevent a time-out, and their replies tell the SDK
-// that the activity was canceled, paused or reset, upon which it ends the context.
-func (a *attempt) heartbeatUntil(ctx context.Context, ended <-chan struct{}, onStop func()) {
-	if a.info.IsLocalActivity {
+// sendUntil sends heartbeats until done is closed.
+func (h *heartbeater) sendUntil(ctx context.Context, done <-chan struct{}, onWorkerStop func()) {
+	if h.isLocal {
 		return
 	}
-	every := heartbeatEvery
-	if limit := a.info.HeartbeatTimeout; limit > 0 {
-		every = min(every, limit/2)
-		a.heartbeat(ctx)       // the code may have used most of the time-out before it began to wait
-		defer a.heartbeat(ctx) // and has all of it afterwards
+	waiting, stop := context.WithCancel(ctx)
+	var sender sync.WaitGroup
+	sender.Go(func() { h.sendRegularly(ctx, waiting) })
+	select {
+	case <-h.sdk.GetWorkerStopChannel(ctx):
+		onWorkerStop()
+		<-done
+	case <-done:
 	}
-	stopping := a.outbound.GetWorkerStopChannel(ctx)
-	tick := time.Tick(every)
-	for {
-		select {
-		case <-tick:
-			a.heartbeat(ctx)
-		case <-stopping:
-			stopping = nil // a closed channel would be ready again
-			onStop()
-		case <-ended:
-			return
-		}
+	stop()
+	sender.Wait()
+
+	if h.timeout > 0 { // the code has its whole heartbeat timeout after the wait
+		last, cancel := context.WithTimeout(h.clock.ForWait(ctx), min(h.timeout/2, time.Second))
+		defer cancel()
+		h.send(ctx, last)
 	}
 }
 
-// heartbeat sends one. It replaces the details of the last one at the server, so it repeats them. If the
-// data converter cannot encode them again, it sends nothing.
-func (a *attempt) heartbeat(ctx context.Context) {
-	h := &a.heartbeats
+func (h *heartbeater) sendRegularly(ctx, waiting context.Context) {
+	interval := heartbeatEvery
+	if h.timeout > 0 {
+		interval = min(interval, h.timeout/2)
+		h.send(ctx, waiting) // the code may have used most of the timeout before it started to wait
+	}
+	for sleep(waiting, interval) {
+		bounded, cancel := context.WithTimeout(h.clock.ForWait(waiting), interval)
+		h.send(ctx, bounded)
+		cancel()
+	}
+}
+
+// send sends one heartbeat of the attempt with the context ctx. It gives up when request is done.
+func (h *heartbeater) send(ctx, request context.Context) {
+	switch {
+	case ctx.Err() != nil:
+	case h.clock.SendsHeartbeats():
+		_, _ = h.clock.Heartbeat(request) // the next one tries again
+	default:
+		h.sendThroughSDK(ctx)
+	}
+}
+
+// noteHeartbeat is called before each heartbeat of the user's code.
+func (h *heartbeater) noteHeartbeat(details []any) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if ctx.Err() != nil {
-		return
+	h.recorded = noDetails
+	if len(details) > 0 {
+		h.recorded = someDetails
 	}
+}
+
+// sendThroughSDK is for attempts whose requests the plugin does not see. A heartbeat replaces the details of the
+// last one at the server, so it sends none if it cannot repeat them.
+func (h *heartbeater) sendThroughSDK(ctx context.Context) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
 	defer func() { _ = recover() }() // the data converter may panic at raw values
-	if h.details == nil && a.outbound.HasHeartbeatDetails(ctx) {
-		h.details = a.earlierDetails(ctx)
-		if h.details == nil {
-			return
+	switch {
+	case h.recorded == someDetails:
+	case h.recorded == noDetails, !h.sdk.HasHeartbeatDetails(ctx):
+		h.sdk.RecordHeartbeat(ctx)
+	default:
+		if details := h.earlierDetails(ctx); details != nil {
+			h.sdk.RecordHeartbeat(ctx, details...)
 		}
 	}
-	a.outbound.RecordHeartbeat(ctx, h.details...)
 }
 
 // maxDetails limits the heartbeat details that are repeated. The SDK does not return their number.
@@ -83,13 +136,13 @@ const maxDetails = 64
 
 // earlierDetails returns the heartbeat details of earlier attempts, undecoded, or nil if the data
 // converter does not support that.
-func (a *attempt) earlierDetails(ctx context.Context) (details []any) {
+func (h *heartbeater) earlierDetails(ctx context.Context) (details []any) {
 	raw := make([]converter.RawValue, maxDetails)
 	targets := make([]any, maxDetails)
 	for i := range raw {
 		targets[i] = &raw[i]
 	}
-	if err := a.outbound.GetHeartbeatDetails(ctx, targets...); err != nil {
+	if err := h.sdk.GetHeartbeatDetails(ctx, targets...); err != nil {
 		return nil
 	}
 	for _, one := range raw {

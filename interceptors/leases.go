@@ -16,16 +16,37 @@ import (
 	"github.com/compozy/temporal-redis/locking"
 )
 
-// overrunGrace is how long code that goes on after its time-out keeps its locks. It keeps out the next
-// attempt for that long, and code that hangs does not keep them for ever.
+// overrunGrace is how long code keeps its locks after Temporal has given up on it. It keeps out the next attempt
+// for that long, and code that hangs does not keep them forever.
 const overrunGrace = time.Minute
 
-// withLeases returns a context that has the leases, and ends when one of them is lost.
-func withLeases(ctx context.Context, leases []*locking.Lease) (_ context.Context, end func()) {
+// withLeases returns a context that has the leases. It is canceled when one of them is lost, or when watcher
+// finds that Temporal has given up on the attempt. watcher may be nil.
+func withLeases(ctx context.Context, leases []*locking.Lease, watcher *activitytask.Watcher) (_ context.Context, end func()) {
 	code, cancel := context.WithCancelCause(locking.NewContext(ctx, leases...))
-	returned := make(chan struct{})
-	watchAttempt := context.AfterFunc(ctx, func() { releaseIfOverrun(ctx, leases, returned) })
-	stops := []func() bool{watchAttempt}
+	running, returned := context.WithCancel(context.WithoutCancel(ctx))
+	releaseIn := func(d time.Duration) {
+		if sleep(running, d) {
+			for _, lease := range leases {
+				_ = lease.Release(running) // the result is late, and not used
+			}
+		}
+	}
+
+	stops := []func() bool{context.AfterFunc(ctx, func() {
+		if deadline, bounded := ctx.Deadline(); bounded {
+			releaseIn(time.Until(deadline) + overrunGrace)
+		}
+	})}
+	if watcher != nil {
+		watcher.NoteHeartbeat()
+		go func() {
+			if cause := watcher.AwaitEnd(running); cause != nil {
+				cancel(cause)
+				releaseIn(overrunGrace)
+			}
+		}()
+	}
 	for _, lease := range leases {
 		watchLease := context.AfterFunc(lease.Context(), func() { cancel(context.Cause(lease.Context())) })
 		stops = append(stops, watchLease)
@@ -34,25 +55,13 @@ func withLeases(ctx context.Context, leases []*locking.Lease) (_ context.Context
 		for _, stop := range stops {
 			stop()
 		}
-		close(returned)
+		returned()
 		cancel(nil)
 	}
 }
 
-// releaseIfOverrun releases the leases of an attempt whose context has ended, unless its code returns
-// within overrunGrace of its deadline.
-func releaseIfOverrun(ctx context.Context, leases []*locking.Lease, returned <-chan struct{}) {
-	deadline, bounded := ctx.Deadline()
-	if !bounded {
-		return
-	}
-	select {
-	case <-time.After(time.Until(deadline) + overrunGrace):
-		for _, lease := range leases {
-			_ = lease.Release(ctx) // the result is late, and not used
-		}
-	case <-returned:
-	}
+func holdsAll(leases []*locking.Lease) bool {
+	return !slices.ContainsFunc(leases, func(lease *locking.Lease) bool { return lease.Err() != nil })
 }
 
 var errPendingLock = errors.New("activity.ErrResultPending under a lock: the work would go on after the lease; " +
@@ -66,7 +75,7 @@ func (a *attempt) unlock(ctx context.Context, codeErr error) error {
 	}
 	resume := a.clock.Pause(activitytask.ForRedis) // the code has ended in time, however long Redis takes
 	defer resume()
-	endHeartbeats := a.heartbeatIfSlow(ctx, ignoreStop)
+	endHeartbeats := a.heartbeats.startIfSlow(ctx, ignoreStop)
 	defer endHeartbeats()
 
 	loss := a.endLeases(func(lease *locking.Lease) error {

@@ -183,7 +183,7 @@ func TestCodeThatOverrunsLosesItsLock(t *testing.T) {
 			}
 			over, cancel := context.WithDeadline(t.Context(), time.Now().Add(-test.late))
 			defer cancel()
-			_, end := withLeases(over, []*locking.Lease{lease})
+			_, end := withLeases(over, []*locking.Lease{lease}, nil)
 			defer end()
 			wait := 10 * time.Second
 			if test.held {

@@ -39,6 +39,10 @@ func (a *attempt) lock(ctx context.Context) error {
 			a.release(ctx) // those that it got
 			return err
 		}
+		if err := a.pace(ctx, activitytask.ForTurn); err != nil {
+			a.release(ctx)
+			return err
+		}
 		if a.takeSlotSoon(ctx) {
 			return nil
 		}
@@ -80,10 +84,8 @@ func (a *attempt) acquire(ctx context.Context, wanted named, giveUp time.Time) e
 		}
 		return err
 	}
-	for _, lease := range a.leases {
-		if lease.Err() != nil {
-			return fmt.Errorf("%w: a lease was lost during the wait for others", locking.ErrNotAcquired)
-		}
+	if !holdsAll(a.leases) {
+		return fmt.Errorf("%w: a lease was lost during the wait for others", locking.ErrNotAcquired)
 	}
 	return nil
 }

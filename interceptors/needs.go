@@ -1,6 +1,7 @@
 package interceptors
 
 import (
+	"cmp"
 	"errors"
 
 	"github.com/compozy/temporal-redis/redisstate"
@@ -30,9 +31,13 @@ func (a *attempt) waitsInWorker() bool {
 
 // asksServer reports whether the attempt asks the Temporal server for more time and more attempts.
 func (a *attempt) asksServer() bool {
-	run := a.info.WorkflowExecution
-	onServer := run.ID != "" && !a.info.IsLocalActivity && !isOfTestEnvironment(run.RunID)
-	return onServer && a.worker.options.Pause.Attempts == On
+	return a.isFromServer() && a.info.IsWorkflowActivity() && a.worker.options.Pause.Attempts == On
+}
+
+// isFromServer reports whether a Temporal server has dispatched the attempt.
+func (a *attempt) isFromServer() bool {
+	runID := cmp.Or(a.info.WorkflowExecution.RunID, a.info.ActivityRunID)
+	return runID != "" && !a.info.IsLocalActivity && !isOfTestEnvironment(runID)
 }
 
 // redisIsAway reports whether the health monitors have found a Redis away that the attempt needs.

@@ -7,6 +7,7 @@ import (
 	"go.temporal.io/sdk/interceptor"
 
 	"github.com/compozy/temporal-redis/internal/temporalapi/activitytask"
+	"github.com/compozy/temporal-redis/internal/temporalapi/payloads"
 )
 
 // Init adds the outbound interceptor, which serves the calls of the activity's code.
@@ -34,11 +35,18 @@ func (o *activityOutbound) GetInfo(ctx context.Context) activity.Info {
 	return info
 }
 
-// RecordHeartbeat remembers the details, since waits repeat them.
+// RecordHeartbeat notes the heartbeat for waits, and for the watcher of the locks.
 func (o *activityOutbound) RecordHeartbeat(ctx context.Context, details ...any) {
-	h := &o.attempt.heartbeats
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.details = append([]any{}, details...) // never nil, which would mean those of an earlier attempt
+	ctx = payloads.OfHeartbeat(ctx)
+	a := o.attempt
+	if a.clock == nil { // an interceptor of the program calls it before the attempt has started
+		o.Next.RecordHeartbeat(ctx, details...)
+		return
+	}
+	a.heartbeats.noteHeartbeat(details)
+	if a.watcher != nil {
+		a.watcher.NoteHeartbeat()
+	}
 	o.Next.RecordHeartbeat(ctx, details...)
+	a.clock.AfterHeartbeat()
 }

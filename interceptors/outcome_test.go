@@ -27,6 +27,7 @@ func attemptOf(t *testing.T, o Options) *attempt {
 	}
 	a := &attempt{worker: made.(*workerInterceptor), info: activity.Info{Attempt: 1, ActivityType: activity.Type{Name: "act"}}}
 	a.clock, _ = activitytask.Begin(t.Context(), a.info, activitytask.Call{})
+	a.heartbeats = newHeartbeater(nil, a.clock, activity.Info{IsLocalActivity: true})
 	return a
 }
 

@@ -35,7 +35,7 @@ func (a *attempt) watchCall(code context.Context) (end func()) {
 	return outage.IfSlow(slowCall, func(ended <-chan struct{}) {
 		resume := a.clock.Pause(activitytask.ForRedis)
 		defer resume()
-		a.heartbeatUntil(code, ended, ignoreStop)
+		a.heartbeats.sendUntil(code, ended, ignoreStop)
 	})
 }
 

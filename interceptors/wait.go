@@ -31,12 +31,12 @@ import (
 // waitUntilPrepared calls prepare until that succeeds, fails for a reason that waiting does not help, or the
 // attempt is given back.
 func (a *attempt) waitUntilPrepared(ctx context.Context) error {
-	if !a.needsRedis() && a.slot.TryTake() {
+	if !a.needsRedis() && a.clock.Waited() < longWait && a.slot.TryTake() {
 		return nil
 	}
 	waiting, interrupt := context.WithCancelCause(a.clock.ForWait(ctx))
 	defer interrupt(nil)
-	endHeartbeats := a.heartbeatIfSlow(ctx, func() { interrupt(errStopping) })
+	endHeartbeats := a.heartbeats.startIfSlow(ctx, func() { interrupt(errStopping) })
 	defer endHeartbeats()
 	a.pauseClock(activitytask.ForRedis) // from the start, since it takes seconds to find out that Redis hangs
 	defer a.resumeClock()
@@ -133,10 +133,55 @@ func (a *attempt) takeSlot(ctx context.Context) error {
 	return nil
 }
 
+// longWait is the wait after which an attempt is paced, and asks whether it is still wanted.
+const longWait = time.Second
+
+// pace delays an attempt that has waited, so that such attempts start no faster than the worker's options allow.
+func (a *attempt) pace(ctx context.Context, why activitytask.Wait) error {
+	starts := activitytask.WorkerOf(ctx).Starts()
+	if starts == nil || a.clock.Waited()-a.pacedAt < longWait {
+		return nil
+	}
+	defer func() { a.pacedAt = a.clock.Waited() }()
+	if starts.Allow() {
+		return nil
+	}
+	a.stepAside(why)
+	a.publish(ctx, notifier.StatusWaiting, reasonSlot)
+	if err := starts.Wait(ctx); err != nil {
+		return errNoSlot
+	}
+	return nil
+}
+
+// confirmWithin bounds how long an attempt keeps its locks while Temporal does not respond.
+const confirmWithin = 10 * time.Second
+
+// isStillWanted asks the server, after a long wait, whether the activity was canceled or its workflow has closed
+// meanwhile. An error means that the server did not respond.
+func (a *attempt) isStillWanted(ctx context.Context) (bool, error) {
+	if a.watcher == nil || a.clock.Waited() < longWait {
+		return true, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, confirmWithin)
+	defer cancel()
+	if a.clock.SendsHeartbeats() {
+		return a.clock.Heartbeat(ctx)
+	}
+	return a.watcher.IsWanted(ctx)
+}
+
+// awaitCancellation waits until the SDK has learned that the attempt is not wanted. It reports an attempt as
+// canceled only then, and throttles the heartbeats from which it learns that.
+func (a *attempt) awaitCancellation(ctx context.Context) {
+	a.heartbeats.send(ctx, ctx)
+	sleep(ctx, heartbeatEvery)
+}
+
 // stepAside begins a wait: it takes neither the attempt's time nor a slot.
 func (a *attempt) stepAside(why activitytask.Wait) {
 	a.pauseClock(why)
-	a.slot.StepAside()
+	a.slot.Yield()
 	if a.asksServer() && !a.clock.Shifted() {
 		a.worker.logNotOnClient()
 	}

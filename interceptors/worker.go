@@ -7,6 +7,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"go.temporal.io/api/serviceerror"
 	"go.temporal.io/sdk/interceptor"
 	"go.temporal.io/sdk/workflow"
 
@@ -66,18 +67,21 @@ func (w *workerInterceptor) hasRoomToWait() bool {
 	return w.waitingForRedis.Load() < int64(w.options.Pause.HoldSlots)
 }
 
-// logRefusalByTemporal logs once that the server does not change the options of activities.
+// logRefusalByTemporal logs once that the server does not change the options of an activity.
 func (w *workerInterceptor) logRefusalByTemporal(err error) {
-	w.warnedOfTemporal.Do(func() {
-		w.options.Logger.Warn("the Temporal server refuses UpdateActivityOptions, so waits for Redis and locks count as an activity's own time; "+
-			"give the worker that permission, on server 1.28.1 or newer", "op", "activity", "error", err)
-	})
+	message := "the Temporal server denies UpdateActivityOptions, so waits for Redis and locks count as an activity's own time; " +
+		"give the worker that permission, on server 1.28.1 or newer"
+	if _, isInvalid := errors.AsType[*serviceerror.InvalidArgument](err); isInvalid {
+		message = "the Temporal server rejects an update of an activity's options, so the activity cannot be requeued or given more time; " +
+			"correct the option that the error names"
+	}
+	w.warnedOfTemporal.Do(func() { w.options.Logger.Warn(message, "op", "activity", "error", err) })
 }
 
 // logNotOnClient logs once that the worker's connection to Temporal is not the plugin's.
 func (w *workerInterceptor) logNotOnClient() {
 	w.warnedOfClient.Do(func() {
-		w.options.Logger.Warn("waits for Redis and locks count as an activity's own time, and keep a slot; "+
+		w.options.Logger.Warn("waits for Redis and locks count as an activity's own time; "+
 			"give the plugin to the client that dials Temporal, not only to the worker or to NewClientFromExisting", "op", "activity")
 	})
 }

@@ -5,12 +5,12 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 
 	"go.temporal.io/api/workflowservice/v1"
 	"go.temporal.io/sdk/client"
 	"go.temporal.io/sdk/converter"
 	"go.temporal.io/sdk/interceptor"
+	"go.temporal.io/sdk/workflow"
 	"google.golang.org/grpc"
 
 	"github.com/compozy/temporal-redis/interceptors"
@@ -35,6 +35,10 @@ func (p *Plugin) ConfigureClient(_ context.Context, o client.PluginConfigureClie
 
 	p.addClientInterceptors(options)
 	p.addGRPCInterceptors(&options.ConnectionOptions)
+	if p.attemptsAskForTime() {
+		addPropagator(options)
+		options.MetricsHandler = activitytask.CorrectSlotsUsed(options.MetricsHandler)
+	}
 	if options.ConnectionOptions.GrpcCompression == nil {
 		// From 1 Gbit/s on, the SDK's gzip takes more time than it saves.
 		options.ConnectionOptions.GrpcCompression = &client.GrpcCompressionNone{}
@@ -47,7 +51,7 @@ func (p *Plugin) NewClient(
 	ctx context.Context, o client.PluginNewClientOptions, next func(context.Context, client.PluginNewClientOptions) error,
 ) error {
 	if o.FromExisting != nil { // the new client shares a connection that may lack our gRPC interceptors
-		p.useTemporal(o.FromExisting.WorkflowService())
+		p.useTemporal("", o.FromExisting.WorkflowService())
 	}
 	return next(ctx, o)
 }
@@ -103,11 +107,22 @@ func (p *Plugin) addClientInterceptors(o *client.Options) {
 	o.Interceptors = all
 }
 
+// addPropagator adds activitytask.Propagator before the program's own, whose contexts then have its deadline.
+func addPropagator(o *client.Options) {
+	isOurs := func(p workflow.ContextPropagator) bool {
+		_, isOurs := p.(activitytask.Propagator)
+		return isOurs
+	}
+	if !slices.ContainsFunc(o.ContextPropagators, isOurs) {
+		o.ContextPropagators = append([]workflow.ContextPropagator{activitytask.Propagator{}}, o.ContextPropagators...)
+	}
+}
+
 // addGRPCInterceptors lets the plugin see the client's requests to Temporal.
 func (p *Plugin) addGRPCInterceptors(o *client.ConnectionOptions) {
 	chain := []grpc.UnaryClientInterceptor{p.interceptRequest}
 	if p.attemptsAskForTime() {
-		tasks := activitytask.Connection{Worker: p.tasksOf, ServesTask: interceptors.AsksForTime, Logger: p.options.Logger}
+		tasks := activitytask.Connection{Worker: p.tasksOf, Logger: p.options.Logger}
 		chain = append(chain, tasks.Intercept)
 	}
 	o.DialOptions = append(slices.Clone(o.DialOptions), grpc.WithChainUnaryInterceptor(chain...))
@@ -119,18 +134,22 @@ func (p *Plugin) addGRPCInterceptors(o *client.ConnectionOptions) {
 func (p *Plugin) interceptRequest(
 	ctx context.Context, method string, request, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, options ...grpc.CallOption,
 ) error {
-	if strings.Contains(method, "/Poll") {
-		p.useTemporal(workflowservice.NewWorkflowServiceClient(conn))
+	if poll, isPoll := request.(*workflowservice.PollWorkflowTaskQueueRequest); isPoll {
+		p.useTemporal(poll.GetWorkerInstanceKey(), workflowservice.NewWorkflowServiceClient(conn))
 	}
 	addVersion(request)
 	return invoke(ctx, method, request, reply, conn, options...)
 }
 
-// useTemporal sets the connection on which the plugin asks how workflows ended.
-func (p *Plugin) useTemporal(service workflowservice.WorkflowServiceClient) {
+// useTemporal sets the connection on which the worker with this instance key queries how workflows ended. The
+// clients of one plugin may have different servers. Workers that have none of their own use the last one.
+func (p *Plugin) useTemporal(workerKey string, service workflowservice.WorkflowServiceClient) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.temporal = service
+	if state := p.workers[workerKey]; state != nil {
+		state.temporal = service
+	}
 }
 
 // attemptsAskForTime reports whether attempts that wait ask Temporal for more time.

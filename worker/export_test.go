@@ -17,8 +17,15 @@ func (p *Plugin) HealthMonitors() (all []*redisstate.Health) {
 	return all
 }
 
+// Workers returns how many workers the plugin remembers.
+func (p *Plugin) Workers() int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return len(p.workers)
+}
+
 // Enter uses Redis, as an interceptor does, until leave is called.
 func (p *Plugin) Enter() (leave func(), err error) {
-	_, leave, err = workerHost{p}.Enter()
+	_, leave, err = workerHost{plugin: p}.Enter()
 	return leave, err
 }

@@ -8,7 +8,10 @@ import (
 )
 
 // workerHost gives the interceptors of a worker access to the runtime.
-type workerHost struct{ plugin *Plugin }
+type workerHost struct {
+	plugin *Plugin
+	worker *workerState // nil for a client
+}
 
 // Enter counts a user of Redis, such as a running activity, so that Close waits for it.
 func (h workerHost) Enter() (_ interceptors.Resources, leave func(), _ error) {
@@ -30,6 +33,9 @@ func (h workerHost) Enter() (_ interceptors.Resources, leave func(), _ error) {
 		LockHealth:        rt.conns,
 		Temporal:          p.temporal,
 		TemporalNamespace: rt.temporalNamespace,
+	}
+	if h.worker != nil && h.worker.temporal != nil {
+		resources.Temporal = h.worker.temporal
 	}
 	return resources, h.leave, nil
 }

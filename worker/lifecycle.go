@@ -69,6 +69,7 @@ func (p *Plugin) StopWorker(
 	next(ctx, o)
 	state, _ := p.stateOf(o.WorkerInstanceKey)
 	p.stop(ctx, state)
+	p.forgetIfStopped(o.WorkerInstanceKey)
 }
 
 // Flush waits until the events published so far have reached Redis, or ctx

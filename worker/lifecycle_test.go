@@ -1,11 +1,14 @@
 package worker_test
 
 import (
+	"context"
 	"errors"
 	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
+
+	sdkworker "go.temporal.io/sdk/worker"
 
 	"github.com/compozy/temporal-redis/activities"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest/mini"
@@ -41,6 +44,19 @@ func TestPlugin_on_both_client_and_worker_acts_once(t *testing.T) {
 	}
 	w.stop()
 	w.stop() // one more call does nothing
+}
+
+func TestPlugin_forgets_workers_that_have_stopped(t *testing.T) {
+	t.Parallel()
+	plugin := newPlugin(t, testOptions())
+	configure := sdkworker.PluginConfigureWorkerOptions{WorkerInstanceKey: "one", TaskQueue: "q", WorkerOptions: new(sdkworker.Options)}
+	if err := plugin.ConfigureWorker(t.Context(), configure); err != nil || plugin.Workers() != 1 {
+		t.Fatalf("got %d workers, %v; want 1", plugin.Workers(), err)
+	}
+	plugin.StopWorker(t.Context(), sdkworker.PluginStopWorkerOptions{WorkerInstanceKey: "one"}, func(context.Context, sdkworker.PluginStopWorkerOptions) {})
+	if got := plugin.Workers(); got != 0 {
+		t.Errorf("the plugin remembers %d workers; want none", got)
+	}
 }
 
 func TestPlugin_can_be_closed_after_a_failed_start(t *testing.T) {

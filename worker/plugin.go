@@ -46,7 +46,7 @@ type Plugin struct {
 	closed          bool
 	namespace       string                                // Temporal's; "" until a client or the options set it
 	temporal        workflowservice.WorkflowServiceClient // nil before the first poll of a worker
-	workers         map[string]*workerState               // by the SDK's instance key
+	workers         map[string]*workerState               // by the SDK's instance key, until they stop
 	starts          int                                   // the sum of workerState.starts; 0 if no worker runs
 	users           int                                   // running activities, and queries how workflows ended
 	lastFlushFailed bool                                  // the last stop could not send all events, and has logged that
@@ -69,7 +69,7 @@ func NewPlugin(options Options) (*Plugin, error) {
 
 	p := &Plugin{options: &options, namespace: options.TemporalNamespace, workers: make(map[string]*workerState)}
 	p.payloads = p.newPayloadDriver()
-	p.clientInterceptor, err = interceptors.NewClient(clientHost{workerHost{p}}, options.forInterceptors())
+	p.clientInterceptor, err = interceptors.NewClient(clientHost{workerHost{plugin: p}}, options.forInterceptors())
 	if err != nil {
 		return nil, err
 	}

@@ -5,14 +5,15 @@ import (
 	"context"
 	"slices"
 
+	"go.temporal.io/api/workflowservice/v1"
 	sdkworker "go.temporal.io/sdk/worker"
 
 	"github.com/compozy/temporal-redis/interceptors"
 	"github.com/compozy/temporal-redis/internal/temporalapi/activitytask"
 )
 
-// ConfigureWorker adds the interceptors, and sets WorkerStopTimeout, the pollers and the Tuner if the
-// worker's options leave them unset. The Tuner has the numbers of slots that the options name.
+// ConfigureWorker adds the interceptors, and sets WorkerStopTimeout and the pollers if the worker's options
+// leave them unset. It wraps the Tuner, or sets one with the numbers of slots that the options name.
 // ConfigureWorker acts once per worker, however often the plugin is on it.
 func (p *Plugin) ConfigureWorker(_ context.Context, o sdkworker.PluginConfigureWorkerOptions) error {
 	options := o.WorkerOptions
@@ -25,7 +26,7 @@ func (p *Plugin) ConfigureWorker(_ context.Context, o sdkworker.PluginConfigureW
 		return nil // StartWorker reports it: an error from here would be a panic in the SDK
 	}
 
-	if err := p.addWorkerInterceptor(options); err != nil {
+	if err := p.addWorkerInterceptor(options, state); err != nil {
 		return err
 	}
 	options.WorkerStopTimeout = cmp.Or(options.WorkerStopTimeout, p.options.DrainTimeout)
@@ -53,16 +54,16 @@ func (p *Plugin) ConfigureWorkflowReplayer(_ context.Context, o sdkworker.Plugin
 	return p.storeExternally(&options.ExternalStorage)
 }
 
-func (p *Plugin) addWorkerInterceptor(o *sdkworker.Options) error {
+func (p *Plugin) addWorkerInterceptor(o *sdkworker.Options, state *workerState) error {
 	settings := p.options.forInterceptors()
 	settings.PanicsFail = o.WorkflowPanicPolicy == sdkworker.FailWorkflow
-	if slots := activitySlotsOf(o.Tuner); slots > 0 {
-		// With a tuner of the program's, attempts keep their slots while they wait. Leave half to the others.
+	if slots := activitySlotsOf(o.Tuner); slots > 0 && p.mostWaitingWithoutSlot() == 0 {
+		// Attempts keep their slots while they wait. Leave half to the others.
 		half := (slots + 1) / 2
 		settings.Pause.HoldSlots = cmp.Or(settings.Pause.HoldSlots, half)
 	}
 
-	inbound, err := interceptors.NewWorker(workerHost{p}, settings)
+	inbound, err := interceptors.NewWorker(workerHost{p, state}, settings)
 	if err != nil {
 		return err
 	}
@@ -109,14 +110,14 @@ func pollersAtLeast(n int) sdkworker.PollerBehavior {
 	})
 }
 
-// workerState is what the plugin knows of one worker. The plugin keeps it after a stop, because a
-// test environment starts and stops one worker often.
+// workerState is what the plugin knows of one worker.
 type workerState struct {
 	servedBy *Plugin // another instance of the plugin that came first, or nil; ConfigureWorker sets it
 
 	// Plugin.mu guards these.
-	starts int                  // without a stop yet; 2 if the plugin is on both the client and the worker
-	tasks  *activitytask.Worker // nil if another instance serves the worker
+	starts   int                                   // without a stop yet; 2 if the plugin is on both the client and the worker
+	tasks    *activitytask.Worker                  // nil if another instance serves the worker
+	temporal workflowservice.WorkflowServiceClient // nil before its first poll
 }
 
 // stateOf returns the state of the worker with this instance key, and creates it at the first call.
@@ -129,6 +130,16 @@ func (p *Plugin) stateOf(key string) (state *workerState, isNew bool) {
 	state = new(workerState)
 	p.workers[key] = state
 	return state, true
+}
+
+// forgetIfStopped forgets a worker that no longer runs. Only a test environment starts one again, and needs
+// nothing of its state.
+func (p *Plugin) forgetIfStopped(key string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if state := p.workers[key]; state != nil && state.starts == 0 {
+		delete(p.workers, key)
+	}
 }
 
 // tasksOf returns the worker with this instance key if it has the interceptors of this plugin, else nil.

@@ -27,6 +27,7 @@ type calls struct {
 	Options workflow.ActivityOptions
 	Policy  interceptors.Policy
 	Config  redisstate.Ref
+	Lock    string // "": none
 }
 
 // callActivities is the workflow of tests that examine only activities.
@@ -35,6 +36,9 @@ func callActivities(ctx workflow.Context, c calls) error {
 	ctx = interceptors.WithPolicy(ctx, c.Policy)
 	if c.Config != (redisstate.Ref{}) {
 		ctx = interceptors.WithConfig(ctx, c.Config)
+	}
+	if c.Lock != "" {
+		ctx = interceptors.WithLock(ctx, c.Lock)
 	}
 	var all []workflow.Future
 	for range max(c.N, 1) {

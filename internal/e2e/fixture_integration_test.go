@@ -27,6 +27,7 @@ import (
 
 	"github.com/compozy/temporal-redis/internal/telemetry/telemetrytest"
 	"github.com/compozy/temporal-redis/internal/testinfra/devserver"
+	"github.com/compozy/temporal-redis/locking"
 	"github.com/compozy/temporal-redis/notifier"
 	"github.com/compozy/temporal-redis/redisstate"
 	"github.com/compozy/temporal-redis/worker"
@@ -91,6 +92,11 @@ func givingBackAfter(wait time.Duration) option {
 		o.Pause.HoldFor = wait
 		o.RetryDelay = wait
 	}
+}
+
+// waitingForLocks lets attempts wait for a lock for this long.
+func waitingForLocks(wait time.Duration) option {
+	return func(o *worker.Options) { o.LockWait = wait }
 }
 
 // brief is a short wait, so that the following steps happen soon.
@@ -166,6 +172,19 @@ func (do requestHook) dialOption() grpc.DialOption {
 			}
 			return invoke(ctx, method, in, out, conn, opts...)
 		})
+}
+
+// dialing adds a dial option behind those of earlier plugins.
+type dialing struct {
+	client.PluginBase
+	option grpc.DialOption
+}
+
+func (*dialing) Name() string { return "dialing" }
+
+func (d *dialing) ConfigureClient(_ context.Context, o client.PluginConfigureClientOptions) error {
+	o.ClientOptions.ConnectionOptions.DialOptions = append(o.ClientOptions.ConnectionOptions.DialOptions, d.option)
+	return nil
 }
 
 // is reports whether a request has the type T.
@@ -270,6 +289,16 @@ func (s *setup) save(ctx context.Context, t *testing.T, entries ...redisstate.En
 	refs, err := store.Set(ctx, entries...)
 	must(t, err)
 	return refs
+}
+
+// hold takes a lock, and waits for it until ctx is done.
+func (s *setup) hold(ctx context.Context, t *testing.T, name string) *locking.Lease {
+	t.Helper()
+	locks, err := s.plugin.Locks(ctx)
+	must(t, err)
+	lease, err := locks.Acquire(ctx, name, locking.WithWait(testTimeout))
+	must(t, err)
+	return lease
 }
 
 // watch subscribes to a workflow from its first event. The returned function collects the

@@ -129,10 +129,6 @@ type blockedWorkflow struct {
 	entered atomic.Int32
 }
 
-func waitingForLocks(wait time.Duration) option {
-	return func(o *worker.Options) { o.LockWait = wait }
-}
-
 func startBlocked(ctx context.Context, t *testing.T, s *setup) *blockedWorkflow {
 	t.Helper()
 	b := &blockedWorkflow{setup: s}

@@ -32,6 +32,11 @@ func (s *setup) untilPending(ctx context.Context, t *testing.T, run client.Workf
 // isStarted reports whether a worker has the attempt.
 func isStarted(a *pendingActivity) bool { return a.GetState() == enums.PENDING_ACTIVITY_STATE_STARTED }
 
+// hasWaited holds once a worker has had the attempt for this long.
+func hasWaited(d time.Duration) func(*pendingActivity) bool {
+	return func(a *pendingActivity) bool { return isStarted(a) && time.Since(a.GetLastStartedTime().AsTime()) > d }
+}
+
 func inState(state enums.PendingActivityState) func(*pendingActivity) bool {
 	return func(a *pendingActivity) bool { return a.GetState() == state }
 }

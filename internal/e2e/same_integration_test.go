@@ -3,9 +3,11 @@
 package e2e
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -13,11 +15,14 @@ import (
 	"time"
 
 	"go.temporal.io/sdk/activity"
+	"go.temporal.io/sdk/client"
+	"go.temporal.io/sdk/interceptor"
 	"go.temporal.io/sdk/temporal"
 	sdkworker "go.temporal.io/sdk/worker"
 	"go.temporal.io/sdk/workflow"
 
 	"github.com/compozy/temporal-redis/interceptors"
+	redisoutage "github.com/compozy/temporal-redis/internal/connection/outage"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/internal/testinfra/seed"
 )
@@ -32,6 +37,7 @@ type sample struct {
 var behaviors = []string{
 	"succeeds", "fails", "fails twice", "fails for good", "fails with a named type", "panics", "asks for a delay", "asks for too long a delay",
 	"waits for its deadline", "waits for schedule-to-close", "ignores its deadline", "sends no heartbeats", "is canceled",
+	"returns too late", "is held up by an interceptor", "changes its details",
 }
 
 // randomSample returns an activity whose end does not depend on the speed of the machine: time-outs that
@@ -59,7 +65,10 @@ func randomSample(r *rand.Rand, does string) sample {
 		retry.MaximumAttempts = unlimited
 	case "asks for too long a delay":
 		o.ScheduleToCloseTimeout = 2 * long
-	case "waits for its deadline", "ignores its deadline":
+	case "changes its details":
+		o.HeartbeatTimeout = long
+		retry.MaximumAttempts = 2
+	case "waits for its deadline", "ignores its deadline", "returns too late", "is held up by an interceptor":
 		o.StartToCloseTimeout = short
 		retry.MaximumAttempts = 2
 	case "waits for schedule-to-close":
@@ -115,7 +124,8 @@ func describeError(err error) (text string) {
 
 // observed is what the code of samples saw, by workflow id.
 type observed struct {
-	ended <-chan struct{} // with the test
+	interceptor.WorkerInterceptorBase
+	ended chan struct{} // closed when all workflows have completed
 
 	mu    sync.Mutex
 	lines map[string][]string
@@ -131,6 +141,75 @@ func (o *observed) of(workflowID string) []string {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return slices.Clone(o.lines[workflowID])
+}
+
+// InterceptActivity makes observed an interceptor of the program's own.
+func (o *observed) InterceptActivity(_ context.Context, next interceptor.ActivityInboundInterceptor) interceptor.ActivityInboundInterceptor {
+	return &gate{interceptor.ActivityInboundInterceptorBase{Next: next}, o}
+}
+
+// gate holds up some samples until their context is done, as a rate limiter may.
+type gate struct {
+	interceptor.ActivityInboundInterceptorBase
+	seen *observed
+}
+
+func (g *gate) ExecuteActivity(ctx context.Context, in *interceptor.ExecuteActivityInput) (any, error) {
+	info := activity.GetInfo(ctx)
+	g.seen.note(info.WorkflowExecution.ID, fmt.Sprint("the interceptor has a deadline: ", timeLeft(ctx) <= info.StartToCloseTimeout))
+	if in.Args[0].(sample).Does != "is held up by an interceptor" {
+		return g.Next.ExecuteActivity(ctx, in)
+	}
+	select {
+	case <-ctx.Done():
+	case <-g.seen.ended:
+	}
+	return nil, ctx.Err()
+}
+
+// sdkCounts is a metrics handler and a log that count what the SDK reports about the ends of attempts.
+type sdkCounts struct {
+	client.MetricsHandler
+	counts
+}
+
+// counted is one metric of sdkCounts.
+type counted struct {
+	all  *counts
+	name string
+}
+
+func (c counted) Inc(int64)            { c.all.add(c.name) }
+func (c counted) Record(time.Duration) { c.all.add(c.name) }
+
+func (c *sdkCounts) WithTags(map[string]string) client.MetricsHandler { return c }
+
+func (c *sdkCounts) Counter(name string) client.MetricsCounter {
+	if name != "temporal_activity_execution_failed" {
+		return c.MetricsHandler.Counter(name)
+	}
+	return counted{&c.counts, name}
+}
+
+func (c *sdkCounts) Timer(name string) client.MetricsTimer {
+	if name != "temporal_activity_succeed_endtoend_latency" && name != "temporal_activity_execution_latency" {
+		return c.MetricsHandler.Timer(name)
+	}
+	return counted{&c.counts, name}
+}
+
+func (c *sdkCounts) Write(line []byte) (int, error) {
+	if bytes.Contains(line, []byte("Activity complete after timeout")) {
+		c.add("late results in the log")
+	}
+	return len(line), nil
+}
+
+// countedSetup connects a client that has these plugins and an sdkCounts.
+func countedSetup(t *testing.T, plugins ...client.Plugin) (*setup, *sdkCounts) {
+	t.Helper()
+	c := &sdkCounts{MetricsHandler: client.MetricsNopHandler}
+	return dialSetup(t, client.Options{Plugins: plugins, MetricsHandler: c, Logger: slog.New(slog.NewTextHandler(c, nil))}), c
 }
 
 // act is the code of all samples.
@@ -183,6 +262,16 @@ func (o *observed) behave(ctx context.Context, does string, info activity.Info) 
 			o.note(info.WorkflowExecution.ID, "the context ended with "+derived.Err().Error())
 		}
 		return derived.Err()
+	case "returns too late":
+		<-ctx.Done()
+	case "changes its details":
+		checkpoint := "recorded"
+		activity.RecordHeartbeat(ctx, &checkpoint)
+		checkpoint = "changed afterwards"
+		endCall := redisoutage.Begin(ctx) // a slow call of a store
+		<-time.After(400 * time.Millisecond)
+		endCall()
+		return errors.New("not ready")
 	case "ignores its deadline", "sends no heartbeats":
 		<-o.ended
 	case "is canceled":
@@ -206,15 +295,19 @@ func TestActivitiesBehaveAsWithoutThePlugin(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
 	r := rand.New(rand.NewPCG(seed.Get(), 0))
-	seen := &observed{ended: t.Context().Done(), lines: make(map[string][]string)}
-	plain := newPlainSetup(t)
-	ours := newSetup(t, redistest.Shared(t).URL())
+	seen := &observed{ended: make(chan struct{}), lines: make(map[string][]string)}
+	plugin := newPlugin(t, redistest.Shared(t).URL())
+	plain, wantCounts := countedSetup(t)
+	ours, gotCounts := countedSetup(t, plugin)
+	ours.plugin = plugin
 	config := ours.saveAnyConfig(ctx, t)
+	var workers []sdkworker.Worker
 	for _, s := range []*setup{plain, ours} {
-		s.startWorker(t, sdkworker.Options{}, func(r sdkworker.Registry) {
+		o := sdkworker.Options{Interceptors: []interceptor.WorkerInterceptor{seen}, WorkerStopTimeout: time.Minute}
+		workers = append(workers, s.startWorker(t, o, func(r sdkworker.Registry) {
 			r.RegisterWorkflow(runSample)
 			register(r, "act", seen.act)
-		})
+		}))
 	}
 	var all sync.WaitGroup
 	for _, does := range slices.Repeat(behaviors, 2) {
@@ -236,4 +329,12 @@ func TestActivitiesBehaveAsWithoutThePlugin(t *testing.T) {
 		})
 	}
 	all.Wait()
+
+	close(seen.ended)
+	for _, w := range workers {
+		w.Stop()
+	}
+	if got, want := gotCounts.all(), wantCounts.all(); got != want {
+		t.Errorf("the SDK has counted\n     %s\nwant %s", got, want)
+	}
 }

@@ -5,6 +5,7 @@ package e2e
 import (
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -160,6 +161,32 @@ func TestSubscribersGetTheNextRun(t *testing.T) {
 					ended, test.ends, pending)
 			}
 		})
+	}
+}
+
+// The other server does not know the workflows, and its worker polls last.
+func TestFinalEventsComeFromTheServerOfEachWorker(t *testing.T) {
+	t.Parallel()
+	ctx := testContext(t)
+	server, err := devserver.Start(ctx, nil)
+	must(t, err)
+	t.Cleanup(server.Stop)
+	first := newSetup(t, redistest.Shared(t).URL())
+	second := dialSetup(t, client.Options{HostPort: server.Addr(), Plugins: []client.Plugin{first.plugin}})
+	both := []*setup{first, second}
+	for _, s := range both {
+		s.serve(t, sdkworker.Options{}, succeed)
+	}
+
+	var runs []client.WorkflowRun
+	for _, s := range slices.Repeat(both, 10) {
+		runs = append(runs, s.start(ctx, t, callActivities, calls{Options: attempts(1)}))
+	}
+	for _, run := range runs {
+		events := first.events(ctx, t, run.GetID())
+		if last := events[len(events)-1]; last.Status != notifier.StatusSuccess {
+			t.Errorf("got the final event %+v; want SUCCESS", last)
+		}
 	}
 }
 

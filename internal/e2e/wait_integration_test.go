@@ -21,6 +21,7 @@ import (
 	"github.com/compozy/temporal-redis/activities"
 	"github.com/compozy/temporal-redis/interceptors"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
+	"github.com/compozy/temporal-redis/worker"
 )
 
 // The tests here need the server to give a running attempt more time, which its manual does not promise.
@@ -74,8 +75,6 @@ func TestWaitTakesNeitherTimeNorSlot(t *testing.T) {
 	}
 }
 
-// With a tuner of the host's, attempts wait in their slots, and so only half of them do.
-//
 // Promise: Activities that wait take no slot
 func TestWaitLeavesSlotsOfAHostsTuner(t *testing.T) {
 	t.Parallel()
@@ -86,14 +85,44 @@ func TestWaitLeavesSlotsOfAHostsTuner(t *testing.T) {
 	s.serve(t, sdkworker.Options{Tuner: tuner}, succeed)
 
 	s.cut(ctx, t)
-	first := s.start(ctx, t, callActivities, calls{Options: attempts(1), Policy: needsRedis})
-	s.untilWaiting(ctx, t, 1)
-	others := s.start(ctx, t, callActivities, calls{N: 2, Options: attempts(1), Policy: needsRedis})
-	s.untilPending(ctx, t, others, "an attempt was given back", pastAttempt(1))
+	waiting := s.start(ctx, t, callActivities, calls{N: 5, Options: attempts(1), Policy: needsRedis})
+	s.untilWaiting(ctx, t, 5)
 	must(t, s.run(ctx, t, callActivities, calls{Options: attempts(1)}))
 
 	s.proxy.Heal()
-	must(t, errors.Join(first.Get(ctx, nil), others.Get(ctx, nil)))
+	must(t, waiting.Get(ctx, nil))
+}
+
+// behindAWaiter runs two activities in a session. The first needs Redis.
+func behindAWaiter(ctx workflow.Context) error {
+	ctx = workflow.WithActivityOptions(ctx, attempts(1))
+	session, err := workflow.CreateSession(ctx, &workflow.SessionOptions{CreationTimeout: time.Minute, ExecutionTimeout: time.Minute})
+	if err != nil {
+		return err
+	}
+	defer workflow.CompleteSession(session)
+	waiter := workflow.ExecuteActivity(interceptors.WithPolicy(session, needsRedis), "act")
+	workflow.GetSignalChannel(ctx, "waits").Receive(ctx, nil)
+	return errors.Join(workflow.ExecuteActivity(session, "heal").Get(ctx, nil), waiter.Get(ctx, nil))
+}
+
+func TestWaitInASessionTakesNoSlot(t *testing.T) {
+	t.Parallel()
+	ctx := testContext(t)
+	s := newCuttable(t, func(o *worker.Options) { o.Pause.HoldFor = time.Hour })
+	s.startWorker(t, sdkworker.Options{EnableSessionWorker: true, MaxConcurrentActivityExecutionSize: 1}, func(r sdkworker.Registry) {
+		r.RegisterWorkflow(behindAWaiter)
+		register(r, "act", succeed)
+		register(r, "heal", func() error {
+			s.proxy.Heal()
+			return nil
+		})
+	})
+	s.cut(ctx, t)
+	run := s.start(ctx, t, behindAWaiter)
+	s.untilWaiting(ctx, t, 1)
+	must(t, s.client.SignalWorkflow(ctx, run.GetID(), "", "waits", nil))
+	must(t, run.Get(ctx, nil))
 }
 
 // besideASession runs one activity in a session and one outside of it.

@@ -19,7 +19,6 @@ import (
 	"go.temporal.io/sdk/temporal"
 	sdkworker "go.temporal.io/sdk/worker"
 	"go.temporal.io/sdk/workflow"
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -252,17 +251,59 @@ func TestWaitOutlastsAReportThatFails(t *testing.T) {
 	must(t, run.Get(ctx, nil))
 }
 
-// dialing adds a dial option behind those of earlier plugins.
-type dialing struct {
-	client.PluginBase
-	option grpc.DialOption
+// Temporal applies a rate when it dispatches a task, which was before the wait.
+func TestWaitEndsAtTheWorkersRate(t *testing.T) {
+	t.Parallel()
+	ctx := testContext(t)
+	s := newCuttable(t)
+	const n, perSecond = 12, 4
+	starts := make(chan time.Time, n)
+	s.serve(t, sdkworker.Options{TaskQueueActivitiesPerSecond: perSecond}, func(context.Context) error {
+		starts <- time.Now()
+		return nil
+	})
+
+	s.cut(ctx, t)
+	run := s.start(ctx, t, callActivities, calls{N: n, Options: compozyOptions, Policy: needsRedis})
+	s.untilWaiting(ctx, t, n)
+	<-time.After(time.Second) // shorter waits are not paced
+	healed := time.Now()
+	s.proxy.Heal()
+	must(t, run.Get(ctx, nil))
+	for i := range time.Duration(n) {
+		if after, earliest := (<-starts).Sub(healed), i*time.Second/perSecond; after < earliest {
+			t.Errorf("activity %d started %v after the outage; want at least %v", i+1, after, earliest)
+		}
+	}
 }
 
-func (*dialing) Name() string { return "dialing" }
+func TestWaitOutlastsALostConnectionToTemporal(t *testing.T) {
+	t.Parallel()
+	ctx := testContext(t)
+	s := newCuttable(t)
+	var isCut atomic.Bool
+	var lost atomic.Int32
+	s.beforeRequests(t, func(_ context.Context, request any) error {
+		if isCut.Load() && is[*workflowservice.RecordActivityTaskHeartbeatRequest](request) {
+			lost.Add(1)
+			return status.Error(codes.Unavailable, "as planned")
+		}
+		return nil
+	})
+	var code succeeding
+	s.serve(t, sdkworker.Options{}, code.act)
 
-func (d *dialing) ConfigureClient(_ context.Context, o client.PluginConfigureClientOptions) error {
-	o.ClientOptions.ConnectionOptions.DialOptions = append(o.ClientOptions.ConnectionOptions.DialOptions, d.option)
-	return nil
+	lease := s.hold(ctx, t, s.queue)
+	run := s.start(ctx, t, callActivities, calls{Options: attempts(1), Lock: s.queue})
+	s.untilPending(ctx, t, run, "the activity waits", hasWaited(2*time.Second))
+	isCut.Store(true)
+	must(t, lease.Release(ctx))
+	eventually(ctx, t, "the attempt has asked in vain for longer than it keeps a lock", func() bool { return lost.Load() > 10 })
+	if code.runs.Load() > 0 {
+		t.Error("the code has started without knowing whether it is still wanted")
+	}
+	isCut.Store(false)
+	code.wantRuns(ctx, t, run, 1)
 }
 
 // A reset during a wait gives the activity its author's attempts, not those that workers have added.

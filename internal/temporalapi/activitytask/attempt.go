@@ -6,7 +6,6 @@ import (
 	"log/slog"
 	"time"
 
-	commonpb "go.temporal.io/api/common/v1"
 	"go.temporal.io/api/workflowservice/v1"
 	"go.temporal.io/sdk/activity"
 )
@@ -77,7 +76,7 @@ func Begin(ctx context.Context, info activity.Info, call Call) (*Clock, context.
 	if c.mayHaveOtherOptions(call) {
 		c.restore(ctx, call)
 	}
-	return c, c.withDeadline(ctx)
+	return c, c.withDeadline(ctx, false)
 }
 
 // taskOf is for a task that did not come through a Connection.
@@ -91,16 +90,10 @@ func taskOf(info activity.Info) task {
 }
 
 func serverOf(info activity.Info, call Call) *server {
-	run := info.WorkflowExecution
-	if call.Service == nil || run.ID == "" || info.IsLocalActivity {
+	if call.Service == nil || info.WorkflowExecution.ID == "" || info.IsLocalActivity {
 		return nil
 	}
-	return &server{
-		service:    call.Service(),
-		namespace:  info.Namespace,
-		execution:  &commonpb.WorkflowExecution{WorkflowId: run.ID, RunId: run.RunID},
-		activityID: info.ActivityID,
-	}
+	return newServer(call.Service(), info)
 }
 
 // GivenBack returns how many earlier attempts do not count.
@@ -140,8 +133,12 @@ func (c *Clock) End(err error) {
 	now := time.Now()
 	c.leave(now)
 	mustAsk := c.mustAskAtEnd(now, err)
+	isLate := c.expired
 	c.mu.Unlock()
 
+	if isLate { // the SDK may not report it
+		c.resumeActivity()
+	}
 	if mustAsk {
 		c.updating.Lock()
 		c.ask()
@@ -160,10 +157,14 @@ func isPending(err error) bool { return errors.Is(err, activity.ErrResultPending
 func (c *Clock) leave(now time.Time) {
 	if c.phase == running && !now.Before(c.expiry(now)) { // the timer may be late
 		c.expire()
-		c.forgetSoon()
 	}
 	c.enter(reporting)
-	c.endContext(context.Canceled)
+	if c.expired {
+		c.forgetSoon()
+	}
+	if !c.cancelsSDK { // otherwise the program's interceptors still use the context, and the SDK cancels it
+		c.ctx.cancel(context.Canceled)
+	}
 }
 
 // mustAskAtEnd reports whether the server needs options that no tick will send, after an attempt that returns

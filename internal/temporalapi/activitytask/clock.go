@@ -4,8 +4,6 @@ import (
 	"context"
 	"sync"
 	"time"
-
-	commonpb "go.temporal.io/api/common/v1"
 )
 
 // Wait is a reason to pause a Clock.
@@ -28,8 +26,9 @@ const (
 
 // Clock keeps the time of one attempt. It is safe for concurrent use.
 type Clock struct {
-	task   task
-	server *server // nil: there is nobody to ask
+	task       task
+	server     *server     // nil: there is nobody to ask
+	heartbeats *heartbeats // nil unless the task came through a Connection
 
 	// updating is held during requests. They name no attempt, so one that is still under way when this
 	// attempt is reported would change the next. Lock it before mu.
@@ -53,16 +52,16 @@ type Clock struct {
 
 	// The course of the attempt.
 	phase      phase
-	timer      *time.Timer             // calls tick
-	expired    bool                    // the attempt's time is over
-	endContext context.CancelCauseFunc // ends the context that Begin returned; nil before that
+	timer      *time.Timer      // calls tick
+	expired    bool             // the attempt's time is over
+	ctx        *deadlineContext // the attempt's; nil before withDeadline
+	cancelsSDK bool             // that context is the SDK's own; see Propagator
 
 	// For giveback.go and payload.go.
-	unpauseWithin  *time.Duration     // not nil: the activity is paused until the report, and then goes on within this time
-	details        *commonpb.Payloads // of the last heartbeat
-	slot           Slot               // while a payload waits; between Begin and End the interceptors have their own
-	payloadUnread  bool               // a payload, perhaps of this task, could not be read in an outage
-	endPayloadWait func()             // not nil: the clock is paused because a payload waits for Redis
+	unpauseWithin  *time.Duration // not nil: the activity is paused until the report, and then goes on within this time
+	slot           Slot           // while a payload waits; between Begin and End the interceptors have their own
+	payloadUnread  bool           // a payload, perhaps of this task, could not be read in an outage
+	endPayloadWait func()         // not nil: the clock is paused because a payload waits for Redis
 }
 
 // phase is where a task is; see the package's comment.
@@ -101,6 +100,46 @@ func (c *Clock) Flexible() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.flexible()
+}
+
+// Deadline returns when the attempt's time is over if it waits no more from now on.
+func (c *Clock) Deadline() time.Time {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.deadline(time.Now())
+}
+
+// Waited returns how long the attempt has waited so far.
+func (c *Clock) Waited() time.Duration {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.account(time.Now())
+	return c.allWaits
+}
+
+// SendsHeartbeats reports whether Heartbeat may be called. If not, heartbeats have to go through the SDK, or it
+// would not learn of a cancellation.
+func (c *Clock) SendsHeartbeats() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.cancelsSDK
+}
+
+// Heartbeat sends a heartbeat with the details of the last one, and reports whether the server still wants the
+// attempt. If not, Heartbeat has canceled the attempt's context as the SDK would. An error means that the server did
+// not respond before ctx was done.
+func (c *Clock) Heartbeat(ctx context.Context) (isWanted bool, err error) {
+	state, err := c.heartbeats.send(ctx)
+	if cause := causeOf(state, err); cause != nil {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.ctx.cancel(cause)
+		return false, nil
+	}
+	if isRefusal(err) {
+		return true, nil
+	}
+	return err == nil, err
 }
 
 // Pause stops the attempt's time until resume is called, once. Pauses may overlap.
@@ -289,8 +328,8 @@ func (c *Clock) enter(next phase) {
 
 func (c *Clock) expire() {
 	c.expired = true
-	if c.endContext != nil {
-		c.endContext(context.DeadlineExceeded)
+	if c.ctx != nil {
+		c.ctx.cancel(context.DeadlineExceeded)
 	}
 	if c.phase != running {
 		c.forgetSoon()

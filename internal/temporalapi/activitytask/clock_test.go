@@ -13,6 +13,7 @@ import (
 	activitypb "go.temporal.io/api/activity/v1"
 	commonpb "go.temporal.io/api/common/v1"
 	"go.temporal.io/api/serviceerror"
+	workflowpb "go.temporal.io/api/workflow/v1"
 	"go.temporal.io/api/workflowservice/v1"
 	"go.temporal.io/sdk/activity"
 	"google.golang.org/grpc"
@@ -58,6 +59,41 @@ func (f *fakeServer) UpdateActivityOptions(
 		StartToCloseTimeout: durationpb.New(o.startToClose), ScheduleToCloseTimeout: durationpb.New(o.scheduleToClose),
 		RetryPolicy: &commonpb.RetryPolicy{MaximumAttempts: o.attempts},
 	}}, nil
+}
+
+// DescribeWorkflowExecution is what a clock tries if UpdateActivityOptions is unimplemented.
+func (f *fakeServer) DescribeWorkflowExecution(
+	context.Context, *workflowservice.DescribeWorkflowExecutionRequest, ...grpc.CallOption,
+) (*workflowservice.DescribeWorkflowExecutionResponse, error) {
+	return nil, f.refusal
+}
+
+// successorServer has only the requests that replace UpdateActivityOptions. As on server 1.32, an update needs a field.
+type successorServer struct{ *fakeServer }
+
+func (successorServer) UpdateActivityOptions(
+	context.Context, *workflowservice.UpdateActivityOptionsRequest, ...grpc.CallOption,
+) (*workflowservice.UpdateActivityOptionsResponse, error) {
+	return nil, serviceerror.NewUnimplemented("use UpdateActivityExecutionOptions")
+}
+
+func (s successorServer) UpdateActivityExecutionOptions(
+	ctx context.Context, r *workflowservice.UpdateActivityExecutionOptionsRequest, _ ...grpc.CallOption,
+) (*workflowservice.UpdateActivityExecutionOptionsResponse, error) {
+	if len(r.GetUpdateMask().GetPaths()) == 0 {
+		return nil, serviceerror.NewInvalidArgument("UpdateMask must specify at least one path")
+	}
+	update := &workflowservice.UpdateActivityOptionsRequest{ActivityOptions: r.GetActivityOptions(), UpdateMask: r.GetUpdateMask()}
+	updated, err := s.fakeServer.UpdateActivityOptions(ctx, update)
+	return &workflowservice.UpdateActivityExecutionOptionsResponse{ActivityOptions: updated.GetActivityOptions()}, err
+}
+
+func (s successorServer) DescribeWorkflowExecution(
+	ctx context.Context, _ *workflowservice.DescribeWorkflowExecutionRequest, _ ...grpc.CallOption,
+) (*workflowservice.DescribeWorkflowExecutionResponse, error) {
+	present, err := s.fakeServer.UpdateActivityOptions(ctx, nil)
+	pending := []*workflowpb.PendingActivityInfo{{ActivityOptions: present.GetActivityOptions()}}
+	return &workflowservice.DescribeWorkflowExecutionResponse{PendingActivities: pending}, err
 }
 
 func (f *fakeServer) timedOut() bool { return time.Since(f.began) > f.end() }
@@ -185,6 +221,19 @@ func TestClock_keeps_to_the_authors_time_if_the_server_refuses(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestClock_uses_the_successor_of_an_unimplemented_request(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c, ctx, server := begin(t, options{startToClose: time.Minute})
+		c.server.service = successorServer{server}
+		time.AfterFunc(2*time.Minute, c.Pause(ForRedis))
+		<-ctx.Done()
+		if took := time.Since(server.began); took != 3*time.Minute {
+			t.Errorf("the context was done after %v; want 3m", took)
+		}
+	})
 }
 
 func TestWithoutUnits_undoes_lengthen_and_nothing_else(t *testing.T) {

@@ -6,9 +6,10 @@ import (
 	"sync"
 	"time"
 
-	commonpb "go.temporal.io/api/common/v1"
 	"go.temporal.io/api/workflowservice/v1"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/durationpb"
 )
 
@@ -22,14 +23,17 @@ func clockOf(token []byte) *Clock {
 	return c
 }
 
+// HeaderKey is the header field that the interceptors add to each activity that a workflow schedules. The server
+// may hand such a task to the same worker immediately (an eager activity), in the response to a request that does
+// not name the worker. The field then shows that the worker calls Begin. Its value may be encoded by a codec, or
+// stored externally.
+const HeaderKey = "temporal-redis"
+
 // Connection sees the activity tasks and the reports on a client's connection to Temporal. It must leave
 // alone the tasks of workers whose interceptors do not call Begin: their code would have no deadline.
 type Connection struct {
 	// Worker returns the worker with this instance key if it calls Begin, else nil.
 	Worker func(key string) *Worker
-	// ServesTask reports whether the worker that has scheduled a task with this header calls Begin. The server
-	// may hand it the task at once (an eager activity), in the reply to a request that does not name the worker.
-	ServesTask func(*commonpb.Header) bool
 	// Logger receives errors that cannot be returned.
 	Logger *slog.Logger
 }
@@ -48,7 +52,12 @@ func (n Connection) Intercept(
 		giveBackUnread(ctx, request)
 		return report(ctx, request.GetTaskToken(), send)
 	case *workflowservice.RecordActivityTaskHeartbeatRequest:
-		noteDetails(request)
+		if c := clockOf(request.GetTaskToken()); c != nil {
+			return c.heartbeats.intercept(ctx, request, send)
+		}
+		if ctx.Value(ownHeartbeatKey{}) != nil { // without its details it would erase those at the server
+			return status.Error(codes.NotFound, "the attempt has ended")
+		}
 	}
 	if err := send(ctx); err != nil {
 		return err
@@ -57,12 +66,13 @@ func (n Connection) Intercept(
 	case *workflowservice.PollActivityTaskQueueResponse:
 		poll, _ := request.(*workflowservice.PollActivityTaskQueueRequest)
 		if worker := n.Worker(poll.GetWorkerInstanceKey()); worker != nil {
-			n.arrive(reply, conn, worker.Slot(poll.GetTaskQueue().GetName()))
+			n.arrive(poll, reply, conn, worker.Slot(poll.GetTaskQueue().GetName()))
 		}
 	case *workflowservice.RespondWorkflowTaskCompletedResponse:
+		completion, _ := request.(*workflowservice.RespondWorkflowTaskCompletedRequest)
 		for _, eager := range reply.GetActivityTasks() {
-			if n.ServesTask(eager.GetHeader()) {
-				n.arrive(eager, conn, Slot{})
+			if _, isOurs := eager.GetHeader().GetFields()[HeaderKey]; isOurs {
+				n.arrive(completion, eager, conn, Slot{})
 			}
 		}
 	}
@@ -72,27 +82,38 @@ func (n Connection) Intercept(
 // shift is how far the SDK's deadline is moved: further than any wait.
 const shift = 10 * 365 * 24 * time.Hour
 
+// taskRequest is a request to which the server responds with activity tasks.
+type taskRequest interface {
+	GetNamespace() string
+	GetIdentity() string
+}
+
 // arrive starts the clock of a task, and moves the SDK's deadline.
-func (n Connection) arrive(arrived *workflowservice.PollActivityTaskQueueResponse, conn grpc.ClientConnInterface, slot Slot) {
+func (n Connection) arrive(request taskRequest, arrived *workflowservice.PollActivityTaskQueueResponse, conn *grpc.ClientConn, slot Slot) {
 	if arrived.GetWorkflowExecution().GetWorkflowId() == "" { // a standalone activity, or an empty reply
 		return
 	}
 	if clockOf(arrived.GetTaskToken()) != nil { // the connection has this interceptor twice
 		return
 	}
-	c := newClock(n.taskOf(arrived), &server{
+	if arrived.GetWorkflowNamespace() == "" { // the server leaves it out when it has retried the start of the task
+		arrived.WorkflowNamespace = request.GetNamespace()
+	}
+	s := &server{
 		service:    workflowservice.NewWorkflowServiceClient(conn),
 		namespace:  arrived.GetWorkflowNamespace(),
 		execution:  arrived.GetWorkflowExecution(),
 		activityID: arrived.GetActivityId(),
-	})
+		identity:   request.GetIdentity(),
+	}
+	c := newClock(n.taskOf(arrived), s)
+	c.heartbeats = newHeartbeats(s, arrived.GetTaskToken(), arrived.GetHeartbeatDetails())
 	clocks.Store(c.task.token, c)
 	arrived.StartToCloseTimeout = durationpb.New(shift)
 	arrived.ScheduleToCloseTimeout = nil
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.details = arrived.GetHeartbeatDetails()
 	c.slot = slot
 	c.enter(arriving)
 }
@@ -133,7 +154,7 @@ func report(ctx context.Context, token []byte, send func(context.Context) error)
 	case paused: // the SDK would repeat a report that fails only after the pause has ended
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), requestTimeout)
 		defer cancel()
-		return repeat(ctx, func() error { return send(ctx) })
+		return retry(ctx, func() error { return send(ctx) })
 	}
 	return send(ctx)
 }
@@ -152,7 +173,11 @@ func (c *Clock) forget() {
 // forgetSoon is for a clock whose time is over. The SDK does not report every task. The caller holds mu.
 func (c *Clock) forgetSoon() {
 	c.timer.Stop()
-	c.timer = time.AfterFunc(time.Hour, func() {
+	keep := time.Hour // its code would have no deadline without the clock
+	if c.phase == reporting {
+		keep = time.Minute
+	}
+	c.timer = time.AfterFunc(keep, func() {
 		c.mu.Lock()
 		runs := c.phase == running
 		c.mu.Unlock()

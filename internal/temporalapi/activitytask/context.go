@@ -3,37 +3,119 @@ package activitytask
 import (
 	"context"
 	"errors"
+	"sync"
 	"time"
+
+	"go.temporal.io/sdk/activity"
+	"go.temporal.io/sdk/workflow"
 )
 
-// deadlineContext ends like one of context.WithDeadline, but its deadline is that of a Clock, which moves.
-type deadlineContext struct {
-	context.Context // is canceled with the cause DeadlineExceeded
-	clock           *Clock
-	// done is a channel of its own, because contexts that are derived from this one would otherwise take
-	// the error Canceled directly from the embedded one.
-	done chan struct{}
+// Propagator gives the SDK's own context of an attempt the deadline of its Clock. It propagates nothing. Extract
+// is the only hook between the arrival of a task and the context from which the SDK derives all others. So the
+// program's interceptors have the right deadline, and the SDK itself handles late results and cancellations.
+type Propagator struct{}
+
+var _ workflow.ContextPropagator = Propagator{}
+
+// Extract implements workflow.ContextPropagator.
+func (Propagator) Extract(ctx context.Context, _ workflow.HeaderReader) (context.Context, error) {
+	if !activity.IsActivity(ctx) {
+		return ctx, nil
+	}
+	c := clockOf(activity.GetInfo(ctx).TaskToken)
+	if c == nil {
+		return ctx, nil
+	}
+	return c.withDeadline(ctx, true), nil
 }
 
-// withDeadline returns a context that ends with the attempt's time.
-func (c *Clock) withDeadline(parent context.Context) context.Context {
-	inner, cancel := context.WithCancelCause(parent)
-	ctx := &deadlineContext{Context: inner, clock: c, done: make(chan struct{})}
-	context.AfterFunc(inner, func() { close(ctx.done) })
+// Inject does nothing.
+func (Propagator) Inject(context.Context, workflow.HeaderWriter) error { return nil }
+
+// InjectFromWorkflow does nothing.
+func (Propagator) InjectFromWorkflow(workflow.Context, workflow.HeaderWriter) error { return nil }
+
+// ExtractToWorkflow does nothing.
+func (Propagator) ExtractToWorkflow(ctx workflow.Context, _ workflow.HeaderReader) (workflow.Context, error) {
+	return ctx, nil
+}
+
+// withDeadline returns a context that is done when the attempt's time is over. If the attempt has such a
+// context already, parent descends from it, and is returned. ofSDK says that the SDK gets the context.
+func (c *Clock) withDeadline(parent context.Context, ofSDK bool) context.Context {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.endContext = cancel
+	ctx := parent
+	if c.ctx == nil {
+		c.ctx = newDeadlineContext(parent, c.Deadline)
+		ctx = c.ctx
+		c.cancelsSDK = ofSDK
+	}
 	now := time.Now()
-	if c.expired || !now.Before(c.expiry(now)) { // the timer may be late, and the code must not begin meanwhile
+	if c.expired || !now.Before(c.expiry(now)) { // the timer may be late, and the code must not start meanwhile
 		c.expire()
 	}
 	return ctx
 }
 
+// AfterHeartbeat is called after each heartbeat of the user's code. If the SDK has canceled the attempt, the
+// code's context is done when it returns, as without the plugin.
+func (c *Clock) AfterHeartbeat() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.ctx != nil {
+		c.ctx.propagate()
+	}
+}
+
+// deadlineContext is like a context of context.WithDeadline, but its deadline moves.
+type deadlineContext struct {
+	context.Context // is canceled with the cause DeadlineExceeded
+	cancelEmbedded  context.CancelCauseFunc
+	deadline        func() time.Time
+	// done is a channel of its own, because derived contexts would otherwise take the error Canceled directly
+	// from the embedded context.
+	done chan struct{}
+
+	finished sync.Once
+	mu       sync.Mutex
+	children map[*func()]bool // the functions that cancel derived contexts; nil once done is closed
+}
+
+// newDeadlineContext returns a context that reports the given deadline. The caller has to enforce it, by calling
+// cancel with the cause context.DeadlineExceeded.
+func newDeadlineContext(parent context.Context, deadline func() time.Time) *deadlineContext {
+	d := &deadlineContext{deadline: deadline, done: make(chan struct{}), children: make(map[*func()]bool)}
+	d.Context, d.cancelEmbedded = context.WithCancelCause(parent)
+	context.AfterFunc(d.Context, d.propagate)
+	return d
+}
+
+// cancel cancels the context. Derived contexts are done when it returns.
+func (d *deadlineContext) cancel(cause error) {
+	d.cancelEmbedded(cause)
+	d.propagate()
+}
+
+// propagate closes done and cancels the derived contexts, if the embedded context is canceled.
+func (d *deadlineContext) propagate() {
+	if d.Context.Err() == nil {
+		return
+	}
+	d.finished.Do(func() {
+		d.mu.Lock()
+		children := d.children
+		d.children = nil
+		close(d.done)
+		d.mu.Unlock()
+		for cancel := range children {
+			(*cancel)()
+		}
+	})
+}
+
 func (d *deadlineContext) Deadline() (time.Time, bool) {
-	d.clock.mu.Lock()
-	deadline := d.clock.deadline(time.Now())
-	d.clock.mu.Unlock()
+	deadline := d.deadline()
 	if outer, ok := d.Context.Deadline(); ok {
 		return earlier(outer, deadline), true
 	}
@@ -54,13 +136,26 @@ func (d *deadlineContext) Err() error {
 	return err
 }
 
-// AfterFunc saves derived contexts a goroutine each.
-func (d *deadlineContext) AfterFunc(f func()) (stop func() bool) {
-	return context.AfterFunc(d.Context, f)
+// AfterFunc is called by package context for each context that is derived from this one.
+func (d *deadlineContext) AfterFunc(cancel func()) (stop func() bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.children == nil {
+		go cancel() // the caller holds a mutex that cancel needs
+		return func() bool { return false }
+	}
+	d.children[&cancel] = true
+	return func() bool {
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		wasPending := d.children[&cancel]
+		delete(d.children, &cancel)
+		return wasPending
+	}
 }
 
-// ForWait returns a context for the steps of a wait, which ends with ctx. If the attempt's deadline moves, it
-// reports none: context.WithTimeout sets no timer if its parent seems to end earlier.
+// ForWait returns a context for the steps of a wait, which is done with ctx. If the attempt's deadline moves, it
+// reports none: context.WithTimeout sets no timer if its parent seems to expire earlier.
 func (c *Clock) ForWait(ctx context.Context) context.Context {
 	if !c.Flexible() {
 		return ctx

@@ -69,13 +69,7 @@ func (c *Clock) askForState(ctx context.Context) (state *workflowservice.RecordA
 	if !c.task.shifted {
 		return nil, nil
 	}
-	c.mu.Lock()
-	details := c.details
-	c.mu.Unlock()
-	err = repeat(ctx, func() (err error) {
-		state, err = c.server.heartbeat(ctx, c.task.token, details)
-		return err
-	})
+	state, err = c.heartbeats.send(ctx)
 	if isGone(err) { // the activity has another attempt by now
 		c.undoIfReset(ctx)
 	}
@@ -102,7 +96,8 @@ func (c *Clock) ensureRetry(ctx context.Context, delay time.Duration) bool {
 // undoIfReset takes back the attempts that workers have added, if an operator has reset the activity during this
 // attempt. The server then counts from 1 again, and ends this attempt by its time-out, which must not count.
 func (c *Clock) undoIfReset(ctx context.Context) {
-	present := c.server.attempt(ctx)
+	pending, _ := c.server.describe(ctx)
+	present := pending.GetAttempt()
 	wasReset := 0 < present && present < c.task.attempt
 	if !wasReset {
 		return

@@ -3,6 +3,8 @@ package activitytask
 import (
 	"context"
 	"time"
+
+	"google.golang.org/grpc/codes"
 )
 
 // options are those of an activity that this package changes.
@@ -88,12 +90,17 @@ func (c *Clock) write(ctx context.Context, want func(now time.Time) options) err
 	from := c.granted
 	to := want(time.Now())
 	c.mu.Unlock()
+	raisesAttempts := to.attempts > from.attempts
 	var err error
 	if to != from {
 		to, err = c.server.setOptions(ctx, from, to)
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if codeOf(err) == codes.InvalidArgument && raisesAttempts { // the server may still grant time
+		c.reportRefusal(err)
+		return err
+	}
 	if err != nil {
 		return c.failed(err)
 	}
@@ -113,8 +120,14 @@ func (c *Clock) failed(err error) error {
 		c.own, c.granted = c.task.options, c.task.options
 	}
 	c.setTimer(time.Now())
-	if isRefusal(err) && c.onRefusal != nil {
-		c.onRefusal(err)
+	if isRefusal(err) {
+		c.reportRefusal(err)
 	}
 	return err
+}
+
+func (c *Clock) reportRefusal(err error) {
+	if c.onRefusal != nil {
+		c.onRefusal(err)
+	}
 }

@@ -6,7 +6,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	commonpb "go.temporal.io/api/common/v1"
 	"go.temporal.io/api/workflowservice/v1"
 	"google.golang.org/protobuf/types/known/durationpb"
 )
@@ -62,41 +61,15 @@ func (c *Clock) followPayloads() {
 		waiting, end := context.WithCancel(context.Background())
 		c.endPayloadWait = end
 		c.countPause(ForRedis, +1)
-		c.slot.StepAside()
+		c.slot.Yield()
 		if c.task.heartbeat > 0 {
-			go c.heartbeat(waiting, c.details)
+			go c.heartbeats.keepAlive(waiting, c.task.heartbeat)
 		}
 	case !heldUp && c.endPayloadWait != nil:
 		c.endPayloadWait()
 		c.endPayloadWait = nil
 		c.countPause(ForRedis, -1)
 		c.slot.Leave()
-	}
-}
-
-// noteDetails remembers the details of a heartbeat, since each heartbeat replaces those of the last.
-func noteDetails(heartbeat *workflowservice.RecordActivityTaskHeartbeatRequest) {
-	if c := clockOf(heartbeat.GetTaskToken()); c != nil {
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		c.details = heartbeat.GetDetails()
-	}
-}
-
-// heartbeat sends heartbeats until ctx ends. Those of the SDK are out of reach here.
-func (c *Clock) heartbeat(ctx context.Context, details *commonpb.Payloads) {
-	pause := unit // the first one comes soon: the time-out may be nearly over
-	for {
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
-			return
-		}
-		_, err := c.server.heartbeat(ctx, c.task.token, details)
-		if isGone(err) {
-			return
-		}
-		pause = c.task.heartbeat / 2
 	}
 }
 

@@ -3,18 +3,21 @@ package activitytask
 import (
 	"context"
 	"math/rand/v2"
+	"sync/atomic"
 	"time"
 
 	activitypb "go.temporal.io/api/activity/v1"
 	commonpb "go.temporal.io/api/common/v1"
 	"go.temporal.io/api/serviceerror"
+	workflowpb "go.temporal.io/api/workflow/v1"
 	"go.temporal.io/api/workflowservice/v1"
+	"go.temporal.io/sdk/activity"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/fieldmaskpb"
 )
 
-// requestTimeout bounds a change of options, with its repetitions.
+// requestTimeout bounds a request, with its retries.
 const requestTimeout = 15 * time.Second
 
 // server makes the requests about one activity.
@@ -23,32 +26,92 @@ type server struct {
 	namespace  string
 	execution  *commonpb.WorkflowExecution
 	activityID string
+	identity   string // of the worker; may be empty
+
+	policy atomic.Pointer[commonpb.RetryPolicy] // as the server last reported it; nil before that
 }
 
-// getOptions returns the activity's options. The server has no request for that but an update of no field.
+func newServer(service workflowservice.WorkflowServiceClient, info activity.Info) *server {
+	run := info.WorkflowExecution
+	return &server{
+		service:    service,
+		namespace:  info.Namespace,
+		execution:  &commonpb.WorkflowExecution{WorkflowId: run.ID, RunId: run.RunID},
+		activityID: info.ActivityID,
+	}
+}
+
+// resourceID is what proxies in front of Temporal route a request by.
+func (s *server) resourceID() string { return "workflow:" + s.execution.GetWorkflowId() }
+
+// getOptions returns the activity's options. The cheapest request for that is an update of no field.
 func (s *server) getOptions(ctx context.Context) (options, error) {
 	return s.setOptions(ctx, options{}, options{})
 }
 
 // setOptions sets the fields in which to differs from from, and returns all options.
-func (s *server) setOptions(ctx context.Context, from, to options) (present options, err error) {
-	request := &workflowservice.UpdateActivityOptionsRequest{
-		Namespace: s.namespace,
-		Execution: s.execution,
-		Activity:  &workflowservice.UpdateActivityOptionsRequest_Id{Id: s.activityID},
-		ActivityOptions: &activitypb.ActivityOptions{
-			StartToCloseTimeout:    durationpb.New(to.startToClose),
-			ScheduleToCloseTimeout: durationpb.New(to.scheduleToClose),
-			RetryPolicy:            &commonpb.RetryPolicy{MaximumAttempts: to.attempts},
-		},
-		UpdateMask: changed(from, to),
-	}
-	err = repeat(ctx, func() error {
-		response, err := s.service.UpdateActivityOptions(ctx, request)
-		present = optionsOf(response.GetActivityOptions())
+func (s *server) setOptions(ctx context.Context, from, to options) (options, error) {
+	update, mask := updateOf(from, to, s.policy.Load())
+	var present *activitypb.ActivityOptions
+	err := orSuccessor(ctx, func() error {
+		response, err := s.service.UpdateActivityOptions(ctx, &workflowservice.UpdateActivityOptionsRequest{
+			Namespace: s.namespace, Execution: s.execution, Activity: &workflowservice.UpdateActivityOptionsRequest_Id{Id: s.activityID},
+			ActivityOptions: update, UpdateMask: mask,
+		})
+		present = response.GetActivityOptions()
+		return err
+	}, func() error {
+		if len(mask.GetPaths()) == 0 { // the successor rejects an update of no field
+			pending, err := s.describe(ctx)
+			present = pending.GetActivityOptions()
+			return err
+		}
+		response, err := s.service.UpdateActivityExecutionOptions(ctx, &workflowservice.UpdateActivityExecutionOptionsRequest{
+			Namespace: s.namespace, WorkflowId: s.execution.GetWorkflowId(), RunId: s.execution.GetRunId(), ActivityId: s.activityID,
+			ResourceId: s.resourceID(), ActivityOptions: update, UpdateMask: mask,
+		})
+		present = response.GetActivityOptions()
 		return err
 	})
-	return present, err
+	if err == nil {
+		s.policy.Store(present.GetRetryPolicy())
+	}
+	return optionsOf(present), err
+}
+
+// updateOf returns the update that changes the options of an activity with this retry policy.
+func updateOf(from, to options, policy *commonpb.RetryPolicy) (*activitypb.ActivityOptions, *fieldmaskpb.FieldMask) {
+	update := &activitypb.ActivityOptions{
+		StartToCloseTimeout:    durationpb.New(to.startToClose),
+		ScheduleToCloseTimeout: durationpb.New(to.scheduleToClose),
+		RetryPolicy:            &commonpb.RetryPolicy{MaximumAttempts: to.attempts},
+	}
+	mask := new(fieldmaskpb.FieldMask)
+	if from.startToClose != to.startToClose {
+		mask.Paths = append(mask.Paths, "start_to_close_timeout")
+	}
+	if from.scheduleToClose != to.scheduleToClose {
+		mask.Paths = append(mask.Paths, "schedule_to_close_timeout")
+	}
+	if from.attempts == to.attempts {
+		return update, mask
+	}
+	mask.Paths = append(mask.Paths, "retry_policy.maximum_attempts")
+
+	// The server accepts any intervals in a policy with one attempt, since they have no effect. From 1.32 on,
+	// it validates them when an update allows more.
+	if from.attempts == 1 && !hasValidIntervals(policy) {
+		update.RetryPolicy.InitialInterval = durationpb.New(time.Second)
+		update.RetryPolicy.MaximumInterval = durationpb.New(time.Second)
+		update.RetryPolicy.BackoffCoefficient = 1
+		mask.Paths = append(mask.Paths, "retry_policy.initial_interval", "retry_policy.maximum_interval", "retry_policy.backoff_coefficient")
+	}
+	return update, mask
+}
+
+func hasValidIntervals(policy *commonpb.RetryPolicy) bool {
+	initial, maximum := policy.GetInitialInterval().AsDuration(), policy.GetMaximumInterval().AsDuration()
+	return initial >= 0 && (maximum == 0 || maximum >= initial) && policy.GetBackoffCoefficient() >= 1
 }
 
 // withOptions is a message of the server that has the options of an activity.
@@ -66,94 +129,122 @@ func optionsOf(message withOptions) options {
 	}
 }
 
-func changed(from, to options) *fieldmaskpb.FieldMask {
-	mask := new(fieldmaskpb.FieldMask)
-	if from.startToClose != to.startToClose {
-		mask.Paths = append(mask.Paths, "start_to_close_timeout")
-	}
-	if from.scheduleToClose != to.scheduleToClose {
-		mask.Paths = append(mask.Paths, "schedule_to_close_timeout")
-	}
-	if from.attempts != to.attempts {
-		mask.Paths = append(mask.Paths, "retry_policy.maximum_attempts")
-	}
-	return mask
+// heartbeat sends a heartbeat without details for the attempt with this token.
+func (s *server) heartbeat(ctx context.Context, token []byte) (*workflowservice.RecordActivityTaskHeartbeatResponse, error) {
+	return s.service.RecordActivityTaskHeartbeat(ctx, &workflowservice.RecordActivityTaskHeartbeatRequest{
+		Namespace: s.namespace, TaskToken: token, Identity: s.identity, ResourceId: s.resourceID(),
+	})
 }
 
-// heartbeat sends a heartbeat of the attempt with this token.
-func (s *server) heartbeat(
-	ctx context.Context, token string, details *commonpb.Payloads,
-) (*workflowservice.RecordActivityTaskHeartbeatResponse, error) {
-	request := &workflowservice.RecordActivityTaskHeartbeatRequest{Namespace: s.namespace, TaskToken: []byte(token), Details: details}
-	return s.service.RecordActivityTaskHeartbeat(ctx, request)
-}
+var errNotPending = serviceerror.NewNotFound("the activity is not pending")
 
-// attempt returns the number of the activity's present attempt, or 0 if that is not known.
-func (s *server) attempt(ctx context.Context) int32 {
-	described, _ := s.service.DescribeWorkflowExecution(ctx, &workflowservice.DescribeWorkflowExecutionRequest{
+// describe returns what the server knows of the activity. Its response has all pending activities of the workflow.
+func (s *server) describe(ctx context.Context) (*workflowpb.PendingActivityInfo, error) {
+	response, err := s.service.DescribeWorkflowExecution(ctx, &workflowservice.DescribeWorkflowExecutionRequest{
 		Namespace: s.namespace, Execution: s.execution,
 	})
-	for _, pending := range described.GetPendingActivities() {
+	if err != nil {
+		return nil, err
+	}
+	if response.GetWorkflowExecutionInfo().GetCloseTime() != nil { // a closed workflow still lists its activities
+		return nil, errNotPending
+	}
+	for _, pending := range response.GetPendingActivities() {
 		if pending.GetActivityId() == s.activityID {
-			return pending.GetAttempt()
+			return pending, nil
 		}
 	}
-	return 0
+	return nil, errNotPending
 }
 
-// pause pauses the activity. An attempt that runs goes on.
+// describeStandalone is describe for an activity without a workflow.
+func (s *server) describeStandalone(ctx context.Context, runID string) (*activitypb.ActivityExecutionInfo, error) {
+	response, err := s.service.DescribeActivityExecution(ctx, &workflowservice.DescribeActivityExecutionRequest{
+		Namespace: s.namespace, ActivityId: s.activityID, RunId: runID,
+	})
+	if err == nil && response.GetInfo().GetCloseTime() != nil {
+		return nil, errNotPending
+	}
+	return response.GetInfo(), err
+}
+
+// pause pauses the activity. An attempt that runs continues.
 func (s *server) pause(ctx context.Context) error {
-	request := &workflowservice.PauseActivityRequest{
-		Namespace: s.namespace, Execution: s.execution, Activity: &workflowservice.PauseActivityRequest_Id{Id: s.activityID},
-		Reason: "temporal-redis hands the activity to another worker; unpause it if this lasts",
-	}
-	return repeat(ctx, func() error {
-		_, err := s.service.PauseActivity(ctx, request)
+	const reason = "temporal-redis hands the activity to another worker; unpause it if this lasts"
+	return orSuccessor(ctx, func() error {
+		_, err := s.service.PauseActivity(ctx, &workflowservice.PauseActivityRequest{
+			Namespace: s.namespace, Execution: s.execution, Activity: &workflowservice.PauseActivityRequest_Id{Id: s.activityID}, Reason: reason,
+		})
+		return err
+	}, func() error {
+		_, err := s.service.PauseActivityExecution(ctx, &workflowservice.PauseActivityExecutionRequest{
+			Namespace: s.namespace, WorkflowId: s.execution.GetWorkflowId(), RunId: s.execution.GetRunId(), ActivityId: s.activityID,
+			ResourceId: s.resourceID(), Reason: reason,
+		})
 		return err
 	})
 }
 
-// unpause lets the activity go on after a random time of at most jitter.
+// unpause resumes the activity after a random time of at most jitter.
 func (s *server) unpause(ctx context.Context, jitter time.Duration) error {
-	request := &workflowservice.UnpauseActivityRequest{
-		Namespace: s.namespace, Execution: s.execution, Activity: &workflowservice.UnpauseActivityRequest_Id{Id: s.activityID},
-		Jitter: durationpb.New(jitter),
-	}
-	return repeat(ctx, func() error {
-		_, err := s.service.UnpauseActivity(ctx, request)
+	return orSuccessor(ctx, func() error {
+		_, err := s.service.UnpauseActivity(ctx, &workflowservice.UnpauseActivityRequest{
+			Namespace: s.namespace, Execution: s.execution, Activity: &workflowservice.UnpauseActivityRequest_Id{Id: s.activityID},
+			Jitter: durationpb.New(jitter),
+		})
+		return err
+	}, func() error {
+		_, err := s.service.UnpauseActivityExecution(ctx, &workflowservice.UnpauseActivityExecutionRequest{
+			Namespace: s.namespace, WorkflowId: s.execution.GetWorkflowId(), RunId: s.execution.GetRunId(), ActivityId: s.activityID,
+			ResourceId: s.resourceID(), Jitter: durationpb.New(jitter),
+		})
 		return err
 	})
 }
 
-// repeat repeats a request until the server has given a final answer, or ctx ends. The server may be busy
-// or limit the namespace's rate, so the pauses double.
-func repeat(ctx context.Context, request func() error) error {
-	pause := 50 * time.Millisecond
+// orSuccessor is retry for a request that Temporal's API has announced to replace. If the server no longer has
+// it, orSuccessor makes the new one.
+func orSuccessor(ctx context.Context, request, successor func() error) error {
+	err := retry(ctx, request)
+	if codeOf(err) == codes.Unimplemented {
+		return retry(ctx, successor)
+	}
+	return err
+}
+
+// retry makes a request until the server has given a final response, or ctx is done. The server may be busy
+// or limit the namespace's rate, so the delays double.
+func retry(ctx context.Context, request func() error) error {
+	delay := 50 * time.Millisecond
 	for {
 		err := request()
-		if err == nil || isFinal(err) {
+		if err == nil || isFinal(err) || !sleep(ctx, delay/2+rand.N(delay)) {
 			return err
 		}
-		select {
-		case <-time.After(pause/2 + rand.N(pause)):
-		case <-ctx.Done():
-			return err
-		}
-		pause *= 2
+		delay *= 2
 	}
 }
+
+// sleep reports whether the time has passed before ctx was done.
+func sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+func codeOf(err error) codes.Code { return serviceerror.ToStatus(err).Code() }
 
 // isFinal reports whether the server would fail the same request in the same way.
 func isFinal(err error) bool { return isRefusal(err) || isGone(err) }
 
 // isRefusal reports whether the server does not have the request, or does not allow it.
 func isRefusal(err error) bool {
-	switch serviceerror.ToStatus(err).Code() {
-	case codes.Unimplemented, codes.PermissionDenied, codes.InvalidArgument:
-		return true
-	}
-	return false
+	code := codeOf(err)
+	return code == codes.Unimplemented || code == codes.PermissionDenied || code == codes.InvalidArgument
 }
 
-// isGone reports whether the activity or its workflow has ended.
-func isGone(err error) bool { return serviceerror.ToStatus(err).Code() == codes.NotFound }
+// isGone reports whether the activity or its workflow has closed.
+func isGone(err error) bool { return codeOf(err) == codes.NotFound }

@@ -2,106 +2,285 @@ package activitytask
 
 import (
 	"context"
+	"slices"
 	"sync"
+	"time"
 
 	"go.temporal.io/sdk/worker"
-	"golang.org/x/sync/semaphore"
 )
 
-// Slots is the slot supplier for the activities of one worker. It is the SDK's fixed one, except that
-// attempts which wait do not count.
+// Slots wraps a worker's slot supplier, so that attempts that wait do not count against it.
 //
-// The SDK reserves a slot before it polls, and keeps it until the report. That permit says how many tasks
-// the worker takes. An attempt that has waited needs more than a permit to run its code: there may be
-// others by now, and polls that are open. So code is counted apart.
+// The SDK reserves a slot before it polls, and keeps it until the report. It does not link a slot to its task,
+// so the supplier's slots are a pool here. When an attempt starts to wait, one of them is released to the
+// supplier, and the worker can take another task. Code runs only while the pool has a slot for it. That may be
+// the slot of an open poll, or else an idle poll would block an attempt that has finished waiting.
 type Slots struct {
-	size, mostWaiting int
-	code              *semaphore.Weighted // of size: attempts that run their code
+	supplier   worker.SlotSupplier
+	maxWaiting int
 
 	mu      sync.Mutex
-	permits int           // that the SDK has: for polls and for all attempts
-	waiting int           // attempts
-	freed   chan struct{} // is closed when a permit may have become free; nil: nobody waits for one
+	info    worker.SlotReservationInfo // of the SDK's last reservation; nil before the first
+	unused  []*worker.SlotPermit       // the pool: the supplier's slots that are not marked as used,
+	used    []*worker.SlotPermit       // and those that are
+	issued  int                        // slots that the SDK has from Slots, for polls and for all attempts
+	waiting int                        // attempts
+	running int                        // attempts that may run their code
+
+	queue       []chan struct{} // attempts in Take, first come first served; each is closed when it may run
+	stopGrowing func()          // not nil while a goroutine reserves slots for the queue
+	hasRoom     chan struct{}   // closed when fewer than maxWaiting attempts wait; nil if nobody waits for that
 }
 
 var _ worker.SlotSupplier = (*Slots)(nil)
 
-// NewSlots returns a supplier of size slots. It takes no more tasks while mostWaiting attempts wait.
-func NewSlots(size, mostWaiting int) *Slots {
-	return &Slots{size: size, mostWaiting: mostWaiting, code: semaphore.NewWeighted(int64(size))}
+// NewSlots wraps a supplier. The worker takes no more tasks while maxWaiting attempts wait.
+func NewSlots(supplier worker.SlotSupplier, maxWaiting int) *Slots {
+	return &Slots{supplier: supplier, maxWaiting: maxWaiting}
 }
 
 // ReserveSlot implements worker.SlotSupplier.
-func (s *Slots) ReserveSlot(ctx context.Context, _ worker.SlotReservationInfo) (*worker.SlotPermit, error) {
+func (s *Slots) ReserveSlot(ctx context.Context, info worker.SlotReservationInfo) (*worker.SlotPermit, error) {
 	for {
-		permit, freed := s.reserve()
-		if permit != nil {
-			return permit, nil
+		if hasRoom := s.roomToWait(info); hasRoom != nil {
+			select {
+			case <-hasRoom:
+				continue
+			case <-ctx.Done():
+				return nil, ctx.Err()
+			}
 		}
-		select {
-		case <-freed:
-		case <-ctx.Done():
-			return nil, ctx.Err()
+		slot, err := s.supplier.ReserveSlot(ctx, reservation{info, s})
+		if err != nil || slot == nil {
+			return nil, err
+		}
+		if s.issue(slot) {
+			return new(worker.SlotPermit), nil
 		}
 	}
 }
 
 // TryReserveSlot implements worker.SlotSupplier.
-func (s *Slots) TryReserveSlot(worker.SlotReservationInfo) *worker.SlotPermit {
-	permit, _ := s.reserve()
-	return permit
-}
-
-// reserve returns a permit, or else a channel that tells when to try again.
-func (s *Slots) reserve() (*worker.SlotPermit, <-chan struct{}) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.permits-s.waiting < s.size && s.waiting < s.mostWaiting {
-		s.permits++
-		return new(worker.SlotPermit), nil
+func (s *Slots) TryReserveSlot(info worker.SlotReservationInfo) *worker.SlotPermit {
+	if s.roomToWait(info) != nil {
+		return nil
 	}
-	if s.freed == nil {
-		s.freed = make(chan struct{})
+	slot := s.supplier.TryReserveSlot(reservation{info, s})
+	if slot == nil || !s.issue(slot) {
+		return nil
 	}
-	return nil, s.freed
+	return new(worker.SlotPermit)
 }
 
 // MarkSlotUsed implements worker.SlotSupplier.
-func (*Slots) MarkSlotUsed(worker.SlotMarkUsedInfo) {}
-
-// ReleaseSlot implements worker.SlotSupplier.
-func (s *Slots) ReleaseSlot(worker.SlotReleaseInfo) {
+func (s *Slots) MarkSlotUsed(info worker.SlotMarkUsedInfo) {
 	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.permits--
-	s.wakeReservers()
-}
-
-// MaxSlots implements worker.SlotSupplier. The SDK subtracts all attempts from it for its metric of
-// available slots.
-func (s *Slots) MaxSlots() int {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.size + s.waiting
-}
-
-func (s *Slots) countWaiting(change int) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.waiting += change
-	s.wakeReservers()
-}
-
-// wakeReservers makes those who wait in ReserveSlot try again. The caller holds mu.
-func (s *Slots) wakeReservers() {
-	if s.freed != nil {
-		close(s.freed)
-		s.freed = nil
+	defer s.mu.Unlock() // the slot must not be released before the supplier knows that it is used
+	if slot := pop(&s.unused); slot != nil {
+		s.used = append(s.used, slot)
+		s.supplier.MarkSlotUsed(infoOf(info, slot, taskProcessed))
 	}
 }
 
-// Slot is the part that one attempt has in the Slots of its worker. The zero value is that of an attempt
-// which keeps the SDK's slot whatever it does. It is not safe for concurrent use.
+// ReleaseSlot implements worker.SlotSupplier.
+func (s *Slots) ReleaseSlot(info worker.SlotReleaseInfo) {
+	s.update(releaseReason(info.Reason()), func() { s.issued-- })
+}
+
+// MaxSlots implements worker.SlotSupplier. The SDK subtracts all attempts from it for its gauge of available
+// slots, including those that wait.
+func (s *Slots) MaxSlots() int {
+	size := s.supplier.MaxSlots()
+	if size == 0 { // unknown
+		return 0
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return size + s.waiting
+}
+
+// roomToWait returns nil if the worker may take another task, or else a channel that is closed when it may.
+func (s *Slots) roomToWait(info worker.SlotReservationInfo) <-chan struct{} {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.info = info
+	if s.waiting < s.maxWaiting {
+		return nil
+	}
+	if s.hasRoom == nil {
+		s.hasRoom = make(chan struct{})
+	}
+	return s.hasRoom
+}
+
+// issue adds a slot to the pool, and reports whether the SDK gets it. It does not if attempts that have
+// waited need it.
+func (s *Slots) issue(slot *worker.SlotPermit) (issued bool) {
+	s.update(slotUnused, func() {
+		s.unused = append(s.unused, slot)
+		s.serveQueue()
+		issued = s.size() > s.issued-s.waiting
+		if issued {
+			s.issued++
+		}
+	})
+	return issued
+}
+
+// update calls change under the mutex, and acts on the new state. If the pool then has too many slots, it
+// prefers to release those that match the reason.
+func (s *Slots) update(reason releaseReason, change func()) {
+	s.mu.Lock()
+	waitedBefore := s.waiting
+	change()
+	s.serveQueue()
+	s.growForQueue()
+	if s.hasRoom != nil && s.waiting < s.maxWaiting {
+		close(s.hasRoom)
+		s.hasRoom = nil
+	}
+	if s.waiting != waitedBefore {
+		reportWaiting(s.info.MetricsHandler(), s.waiting)
+	}
+	surplus := s.takeSurplus(reason)
+	s.mu.Unlock()
+
+	for _, slot := range surplus {
+		s.supplier.ReleaseSlot(slot)
+	}
+}
+
+// The caller holds mu for size, serveQueue, growForQueue and takeSurplus.
+
+func (s *Slots) size() int { return len(s.unused) + len(s.used) }
+
+// serveQueue lets attempts of the queue run, as far as the pool has slots.
+func (s *Slots) serveQueue() {
+	for len(s.queue) > 0 && s.running < s.size() {
+		close(s.queue[0])
+		s.queue = s.queue[1:]
+		s.waiting--
+		s.running++
+	}
+}
+
+// growForQueue reserves slots in the background for as long as the queue is not empty.
+func (s *Slots) growForQueue() {
+	switch {
+	case len(s.queue) > 0 && s.stopGrowing == nil:
+		ctx, cancel := context.WithCancel(context.Background())
+		s.stopGrowing = cancel
+		go s.grow(ctx, reservation{s.info, s})
+	case len(s.queue) == 0 && s.stopGrowing != nil:
+		s.stopGrowing()
+		s.stopGrowing = nil
+	}
+}
+
+// takeSurplus removes the slots that no poll and no attempt needs from the pool.
+func (s *Slots) takeSurplus(reason releaseReason) (surplus []worker.SlotReleaseInfo) {
+	for s.size() > max(s.issued-s.waiting, s.running) {
+		wantsUsed := reason == taskProcessed && len(s.used) > 0
+		if wantsUsed || len(s.unused) == 0 {
+			surplus = append(surplus, infoOf(s.info, pop(&s.used), taskProcessed))
+		} else {
+			surplus = append(surplus, infoOf(s.info, pop(&s.unused), slotUnused))
+		}
+	}
+	return surplus
+}
+
+// grow adds slots to the pool until ctx is canceled.
+func (s *Slots) grow(ctx context.Context, info reservation) {
+	for ctx.Err() == nil {
+		slot, err := s.supplier.ReserveSlot(ctx, info)
+		if err != nil || slot == nil {
+			sleep(ctx, time.Second) // as the SDK does
+			continue
+		}
+		s.update(slotUnused, func() { s.unused = append(s.unused, slot) })
+	}
+}
+
+// tryRun lets an attempt run if that needs no wait, and reports whether it may.
+func (s *Slots) tryRun(from slotState) (mayRun bool) {
+	run := func() {
+		mayRun = len(s.queue) == 0 && s.running < s.size()
+		if mayRun {
+			s.count(from, slotRunning)
+		}
+	}
+	var info worker.SlotReservationInfo
+	s.update(slotUnused, func() {
+		info = s.info
+		run()
+	})
+	if mayRun {
+		return true
+	}
+	if slot := s.supplier.TryReserveSlot(reservation{info, s}); slot != nil {
+		s.update(slotUnused, func() {
+			s.unused = append(s.unused, slot)
+			run()
+		})
+	}
+	return mayRun
+}
+
+// awaitRun blocks until an attempt that waits may run, and reports whether that happened before ctx was done.
+func (s *Slots) awaitRun(ctx context.Context) (mayRun bool) {
+	turn := make(chan struct{})
+	s.update(slotUnused, func() { s.queue = append(s.queue, turn) })
+	select {
+	case <-turn:
+		return true
+	case <-ctx.Done():
+	}
+	s.update(slotUnused, func() {
+		position := slices.Index(s.queue, turn)
+		mayRun = position < 0
+		if !mayRun {
+			s.queue = slices.Delete(s.queue, position, position+1)
+		}
+	})
+	return mayRun
+}
+
+// count counts an attempt that changes its state. The caller holds mu.
+func (s *Slots) count(from, to slotState) {
+	switch from {
+	case slotRunning:
+		s.running--
+	case slotWaiting:
+		s.waiting--
+	}
+	switch to {
+	case slotRunning:
+		s.running++
+	case slotWaiting:
+		s.waiting++
+	}
+}
+
+// isInUse reports whether the SDK uses the slots. A test environment does not.
+func (s *Slots) isInUse() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.info != nil
+}
+
+// pop removes and returns the oldest slot of a list, or nil.
+func pop(slots *[]*worker.SlotPermit) *worker.SlotPermit {
+	if len(*slots) == 0 {
+		return nil
+	}
+	oldest := (*slots)[0]
+	*slots = (*slots)[1:]
+	return oldest
+}
+
+// Slot is one attempt's part in the Slots of its worker. The zero value is that of an attempt that keeps the
+// SDK's slot whatever it does. It is not safe for concurrent use.
 type Slot struct {
 	slots *Slots
 	state slotState
@@ -110,55 +289,46 @@ type Slot struct {
 type slotState int
 
 const (
-	unused  slotState = iota
-	taken             // the attempt may run its code
-	waiting           // the worker may take another task in its place
+	slotIdle    slotState = iota
+	slotRunning           // the attempt may run its code
+	slotWaiting           // the worker may take another task instead
 )
 
-// TryTake takes a slot for the attempt's code if one is free, and reports whether it has one.
+// TryTake takes a slot for the attempt's code if one is free, and reports whether the attempt has one.
 func (s *Slot) TryTake() bool {
-	if s.slots == nil || s.state == taken {
+	if s.slots == nil || s.state == slotRunning {
 		return true
 	}
-	if !s.slots.code.TryAcquire(1) {
+	if !s.slots.tryRun(s.state) {
 		return false
 	}
-	s.enter(taken)
+	s.state = slotRunning
 	return true
 }
 
-// Take waits for a slot, behind those that began to wait earlier.
+// Take waits for a slot, behind the attempts that started to wait earlier.
 func (s *Slot) Take(ctx context.Context) error {
 	if s.TryTake() {
 		return nil
 	}
-	s.StepAside()
-	if err := s.slots.code.Acquire(ctx, 1); err != nil {
-		return err
+	s.Yield()
+	if !s.slots.awaitRun(ctx) {
+		return ctx.Err()
 	}
-	s.enter(taken)
+	s.state = slotRunning
 	return nil
 }
 
-// StepAside lets the worker take another task while this attempt waits.
-func (s *Slot) StepAside() { s.enter(waiting) }
+// Yield lets the worker take another task while this attempt waits.
+func (s *Slot) Yield() { s.enter(slotWaiting) }
 
-// Leave says that the attempt neither runs its code nor waits any more.
-func (s *Slot) Leave() { s.enter(unused) }
+// Leave reports that the attempt neither runs its code nor waits any more.
+func (s *Slot) Leave() { s.enter(slotIdle) }
 
-// enter changes the state. For taken, the caller has acquired the slot.
 func (s *Slot) enter(next slotState) {
 	if s.slots == nil || next == s.state {
 		return
 	}
-	switch s.state {
-	case taken:
-		s.slots.code.Release(1)
-	case waiting:
-		s.slots.countWaiting(-1)
-	}
-	if next == waiting {
-		s.slots.countWaiting(+1)
-	}
+	s.slots.update(taskProcessed, func() { s.slots.count(s.state, next) })
 	s.state = next
 }

@@ -2,17 +2,78 @@ package activitytask
 
 import (
 	"context"
+	"sync"
 	"testing"
 	"testing/synctest"
+
+	"go.temporal.io/sdk/client"
+	"go.temporal.io/sdk/worker"
 )
 
+// sdk is the SDK's side of a slot supplier.
+type sdk struct {
+	worker.SlotReservationInfo
+	metrics client.MetricsHandler
+}
+
+func (s sdk) MetricsHandler() client.MetricsHandler { return s.metrics }
+
+// processed is what the SDK passes for a slot that a task has used.
+var processed = infoOf(sdk{}, nil, taskProcessed)
+
+// strictSupplier is a program's own supplier, which wants each of its slots back once.
+type strictSupplier struct {
+	worker.SlotSupplier
+	t *testing.T
+
+	mu     sync.Mutex
+	issued map[*worker.SlotPermit]bool
+}
+
+func newSlots(t *testing.T, size, maxWaiting int) (*Slots, *strictSupplier) {
+	fixed, err := worker.NewFixedSizeSlotSupplier(size)
+	if err != nil {
+		t.Fatal(err)
+	}
+	supplier := &strictSupplier{SlotSupplier: fixed, t: t, issued: make(map[*worker.SlotPermit]bool)}
+	return NewSlots(supplier, maxWaiting), supplier
+}
+
+func (s *strictSupplier) ReserveSlot(ctx context.Context, info worker.SlotReservationInfo) (*worker.SlotPermit, error) {
+	slot, err := s.SlotSupplier.ReserveSlot(ctx, info)
+	return s.note(slot), err
+}
+
+func (s *strictSupplier) TryReserveSlot(info worker.SlotReservationInfo) *worker.SlotPermit {
+	return s.note(s.SlotSupplier.TryReserveSlot(info))
+}
+
+func (s *strictSupplier) note(slot *worker.SlotPermit) *worker.SlotPermit {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if slot != nil {
+		s.issued[slot] = true
+	}
+	return slot
+}
+
+func (s *strictSupplier) ReleaseSlot(info worker.SlotReleaseInfo) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.issued[info.Permit()] {
+		s.t.Error("the supplier gets a slot back that it has not issued")
+	}
+	delete(s.issued, info.Permit())
+	s.SlotSupplier.ReleaseSlot(info)
+}
+
 // takesTask reserves a slot as the SDK does before it polls, and reports whether it got one.
-func takesTask(slots *Slots) bool { return slots.TryReserveSlot(nil) != nil }
+func takesTask(slots *Slots) bool { return slots.TryReserveSlot(sdk{}) != nil }
 
 func TestSlots_let_others_run_while_an_attempt_waits(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		slots := NewSlots(1, 10)
+		slots, _ := newSlots(t, 1, 10)
 		waiter, other := Slot{slots: slots}, Slot{slots: slots}
 		if !takesTask(slots) {
 			t.Fatal("the worker takes no task")
@@ -26,10 +87,10 @@ func TestSlots_let_others_run_while_an_attempt_waits(t *testing.T) {
 
 		polled := make(chan error)
 		go func() {
-			_, err := slots.ReserveSlot(context.Background(), nil)
+			_, err := slots.ReserveSlot(context.Background(), sdk{})
 			polled <- err
 		}()
-		waiter.StepAside()
+		waiter.Yield()
 		if err := <-polled; err != nil {
 			t.Fatalf("got %v; want the worker to take another task", err)
 		}
@@ -44,7 +105,7 @@ func TestSlots_let_others_run_while_an_attempt_waits(t *testing.T) {
 			t.Fatal("two attempts run in one slot")
 		}
 		other.Leave()
-		slots.ReleaseSlot(nil)
+		slots.ReleaseSlot(processed)
 		if err := <-resumed; err != nil {
 			t.Errorf("got %v; want the first attempt to have the slot again", err)
 		}
@@ -56,16 +117,87 @@ func TestSlots_let_others_run_while_an_attempt_waits(t *testing.T) {
 
 func TestSlots_take_no_more_tasks_while_too_many_attempts_wait(t *testing.T) {
 	t.Parallel()
-	const mostWaiting = 3
-	slots := NewSlots(1, mostWaiting)
-	for n := range mostWaiting {
+	const maxWaiting = 3
+	slots, _ := newSlots(t, 1, maxWaiting)
+	for n := range maxWaiting {
 		if !takesTask(slots) {
 			t.Fatalf("the worker takes no task while %d attempts wait", n)
 		}
 		attempt := Slot{slots: slots}
-		attempt.StepAside()
+		attempt.Yield()
 	}
 	if takesTask(slots) {
-		t.Errorf("the worker takes another task while %d attempts wait", mostWaiting)
+		t.Errorf("the worker takes another task while %d attempts wait", maxWaiting)
+	}
+}
+
+// No poll is open here, so the attempts have to get their slots from the supplier themselves.
+func TestSlots_resume_as_many_attempts_as_the_supplier_allows_and_return_all_its_slots(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const size, attempts = 3, 10
+		slots, supplier := newSlots(t, size, 100)
+		running := make(chan *Slot, attempts)
+		var all []*Slot
+		for range attempts {
+			if !takesTask(slots) {
+				t.Fatal("the worker takes no task")
+			}
+			slots.MarkSlotUsed(processed)
+			attempt := &Slot{slots: slots}
+			attempt.Yield()
+			all = append(all, attempt)
+		}
+		for _, attempt := range all {
+			go func() {
+				if err := attempt.Take(t.Context()); err != nil {
+					t.Error(err)
+				}
+				running <- attempt
+			}()
+		}
+		for left := attempts; left > 0; left-- {
+			synctest.Wait()
+			if got, want := len(running), min(size, left); got != want {
+				t.Fatalf("%d of %d attempts run; want %d", got, left, want)
+			}
+			(<-running).Leave()
+			slots.ReleaseSlot(processed)
+		}
+		synctest.Wait()
+		if len(supplier.issued) > 0 {
+			t.Errorf("the supplier misses %d slots", len(supplier.issued))
+		}
+	})
+}
+
+// lastGauge is a metrics handler that remembers the last value of any gauge.
+type lastGauge struct {
+	client.MetricsHandler
+	value float64
+}
+
+func (g *lastGauge) WithTags(map[string]string) client.MetricsHandler { return g }
+func (g *lastGauge) Gauge(string) client.MetricsGauge                 { return g }
+func (g *lastGauge) Update(value float64)                             { g.value = value }
+
+func TestSlots_leave_waiting_attempts_out_of_the_gauge_of_used_slots(t *testing.T) {
+	t.Parallel()
+	gauge := new(lastGauge)
+	metrics := CorrectSlotsUsed(gauge).WithTags(map[string]string{"task_queue": "q"}).WithTags(map[string]string{"worker_type": "ActivityWorker"})
+	slots, _ := newSlots(t, 4, 10)
+	for range 3 {
+		slots.TryReserveSlot(sdk{metrics: metrics})
+	}
+	metrics.Gauge(slotsUsedGauge).Update(3)
+
+	attempt := Slot{slots: slots}
+	attempt.Yield()
+	if gauge.value != 2 {
+		t.Errorf("got %v used slots while one of 3 attempts waits; want 2", gauge.value)
+	}
+	attempt.TryTake()
+	if gauge.value != 3 {
+		t.Errorf("got %v used slots after the wait; want 3", gauge.value)
 	}
 }

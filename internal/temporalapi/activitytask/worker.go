@@ -3,43 +3,63 @@ package activitytask
 import (
 	"cmp"
 	"context"
+	"strings"
 
 	"go.temporal.io/sdk/worker"
+	"golang.org/x/time/rate"
 )
 
 // Worker is what the activities of one worker share. Their contexts have it, also while the SDK stores
 // their results.
 type Worker struct {
-	queue string
-	slots *Slots // nil: the host has a tuner of its own
+	queue               string
+	slots, sessionSlots *Slots        // nil: attempts keep their slots while they wait
+	starts              *rate.Limiter // nil: the worker's options have no rate
 }
 
 type workerKey struct{}
 
-// sdkSlots is the SDK's default of MaxConcurrentActivityExecutionSize.
-const sdkSlots = 1000
-
-// Configure changes the options of a worker, so that up to mostWaiting of its attempts wait without a slot.
-// With a mostWaiting of 0, or a tuner of the host's, they keep theirs.
-func Configure(o *worker.Options, queue string, mostWaiting int) (*Worker, error) {
-	w := &Worker{queue: queue}
-	if o.Tuner == nil && mostWaiting > 0 {
-		size := o.MaxConcurrentActivityExecutionSize
-		if size <= 0 {
-			size = sdkSlots
-		}
-		w.slots = NewSlots(size, mostWaiting)
-		if err := setTuner(o, w.slots); err != nil {
+// Configure changes the options of a worker, so that up to maxWaiting of its attempts wait without a slot.
+// With a maxWaiting of 0, they keep theirs.
+func Configure(o *worker.Options, queue string, maxWaiting int) (*Worker, error) {
+	w := &Worker{queue: queue, starts: limiterOf(o)}
+	if maxWaiting > 0 {
+		if err := EnsureTuner(o); err != nil {
 			return nil, err
 		}
+		w.slots = wrap(o.Tuner.GetActivityTaskSlotSupplier(), maxWaiting)
+		w.sessionSlots = wrap(o.Tuner.GetSessionActivitySlotSupplier(), maxWaiting)
+		o.Tuner = tuner{WorkerTuner: o.Tuner, worker: w}
 	}
 	background := cmp.Or(o.BackgroundActivityContext, context.Background())
 	o.BackgroundActivityContext = context.WithValue(background, workerKey{}, w)
 	return w, nil
 }
 
-// setTuner replaces the numbers of slots in a worker's options by a tuner that has the same.
-func setTuner(o *worker.Options, slots *Slots) error {
+// wrap returns nil for a supplier that a program's tuner does not have.
+func wrap(supplier worker.SlotSupplier, maxWaiting int) *Slots {
+	if supplier == nil {
+		return nil
+	}
+	return NewSlots(supplier, maxWaiting)
+}
+
+// limiterOf returns a limiter with the lower of the rates in a worker's options, or nil if they have none.
+func limiterOf(o *worker.Options) *rate.Limiter {
+	ofWorker, ofQueue := o.WorkerActivitiesPerSecond, o.TaskQueueActivitiesPerSecond
+	lower := min(cmp.Or(ofWorker, ofQueue), cmp.Or(ofQueue, ofWorker))
+	if lower <= 0 {
+		return nil
+	}
+	return rate.NewLimiter(rate.Limit(lower), 1)
+}
+
+// EnsureTuner replaces the numbers of slots in a worker's options by a tuner that has the same, unless the
+// options have a tuner.
+func EnsureTuner(o *worker.Options) error {
+	if o.Tuner != nil {
+		return nil
+	}
 	fixed, err := worker.NewFixedSizeTuner(worker.FixedSizeTunerOptions{
 		NumWorkflowSlots:      o.MaxConcurrentWorkflowTaskExecutionSize,
 		NumActivitySlots:      o.MaxConcurrentActivityExecutionSize,
@@ -49,25 +69,36 @@ func setTuner(o *worker.Options, slots *Slots) error {
 	if err != nil {
 		return err
 	}
-	o.Tuner = tuner{WorkerTuner: fixed, slots: slots}
+	o.Tuner = fixed
 
-	// The SDK refuses these beside a tuner.
+	// The SDK rejects these beside a tuner.
 	o.MaxConcurrentActivityExecutionSize = 0
 	o.MaxConcurrentLocalActivityExecutionSize = 0
 	o.MaxConcurrentNexusTaskExecutionSize = 0
-	if o.MaxConcurrentWorkflowTaskExecutionSize != 1 { // it also refuses a single workflow slot, and still has to see that
+	if o.MaxConcurrentWorkflowTaskExecutionSize != 1 { // it also rejects a single workflow slot, and still has to see that
 		o.MaxConcurrentWorkflowTaskExecutionSize = 0
 	}
 	return nil
 }
 
-// tuner is the SDK's own, with other slots for activities.
+// tuner replaces the suppliers for activities by a worker's Slots.
 type tuner struct {
 	worker.WorkerTuner
-	slots *Slots
+	worker *Worker
 }
 
-func (t tuner) GetActivityTaskSlotSupplier() worker.SlotSupplier { return t.slots }
+func (t tuner) GetActivityTaskSlotSupplier() worker.SlotSupplier { return supplierOf(t.worker.slots) }
+
+func (t tuner) GetSessionActivitySlotSupplier() worker.SlotSupplier {
+	return supplierOf(t.worker.sessionSlots)
+}
+
+func supplierOf(slots *Slots) worker.SlotSupplier {
+	if slots == nil {
+		return nil
+	}
+	return slots
+}
 
 // WorkerOf returns the worker of the activity that ctx belongs to, or nil.
 func WorkerOf(ctx context.Context) *Worker {
@@ -75,11 +106,32 @@ func WorkerOf(ctx context.Context) *Worker {
 	return w
 }
 
-// Slot returns the slot of a new attempt from a task queue. Activities in sessions have other queues than the
-// worker, and the SDK gives them other slots. w may be nil.
+// Slot returns the slot of a new attempt from a task queue. w may be nil.
 func (w *Worker) Slot(queue string) Slot {
-	if w == nil || queue != w.queue {
+	var slots *Slots
+	switch {
+	case w == nil:
+	case queue == w.queue:
+		slots = w.slots
+	case !strings.HasSuffix(queue, sessionCreationSuffix):
+		slots = w.sessionSlots
+	}
+	if slots == nil || !slots.isInUse() {
 		return Slot{}
 	}
-	return Slot{slots: w.slots}
+	return Slot{slots: slots}
+}
+
+// sessionCreationSuffix ends the name of the task queue on which the SDK creates sessions. Its slots are not
+// the tuner's. The activities in sessions have a third queue.
+const sessionCreationSuffix = "__internal_session_creation"
+
+// Starts returns the limiter for the starts of attempts that have waited, or nil if there is none. Temporal and
+// the SDK apply the worker's rates when they dispatch a task, so such attempts would all start at the same
+// moment. w may be nil.
+func (w *Worker) Starts() *rate.Limiter {
+	if w == nil {
+		return nil
+	}
+	return w.starts
 }

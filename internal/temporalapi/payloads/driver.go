@@ -78,7 +78,7 @@ func (d *Driver) SelectDriver(ctx converter.StorageDriverSelectContext, payload 
 	if !away {
 		return d, nil
 	}
-	if fits := d.history.take(ctx.Target, proto.Size(payload)); fits {
+	if fits := d.history.take(ctx.Context, ctx.Target, proto.Size(payload)); fits {
 		return nil, nil
 	}
 	return d, nil

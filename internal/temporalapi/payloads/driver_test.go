@@ -136,7 +136,7 @@ func TestStore_puts_only_so_much_of_a_workflow_into_history(t *testing.T) {
 		t.Errorf("got %v for a second payload; want it to wait until its context ends", err)
 	}
 	for range 3 {
-		if claim, err := d.store(t.Context(), nil, payloadOf(1_000_000)); err != nil || claim[claimPayload] == "" {
+		if claim, err := d.store(OfHeartbeat(t.Context()), order, payloadOf(1_000_000)); err != nil || claim[claimPayload] == "" {
 			t.Errorf("got %v for the details of a heartbeat; want a claim with the payload", err)
 		}
 	}

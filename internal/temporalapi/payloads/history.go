@@ -1,6 +1,7 @@
 package payloads
 
 import (
+	"context"
 	"sync"
 
 	"go.temporal.io/sdk/converter"
@@ -11,6 +12,13 @@ import (
 // the workflow. The SDK does not say which payloads go together, so all of a workflow count.
 const roomInHistory = 2_000_000
 
+type heartbeatKey struct{}
+
+// OfHeartbeat marks the context of a heartbeat. Its details replace those of the last one, so they do not add up.
+func OfHeartbeat(ctx context.Context) context.Context {
+	return context.WithValue(ctx, heartbeatKey{}, true)
+}
+
 // historyBudget counts the payloads that went into history since Redis last took one.
 type historyBudget struct {
 	mu   sync.Mutex
@@ -18,8 +26,8 @@ type historyBudget struct {
 }
 
 // take reports whether so many bytes more fit into the history of the target, and counts them if so.
-func (b *historyBudget) take(target converter.StorageDriverTargetInfo, bytes int) bool {
-	if target == nil { // the details of a heartbeat, which replace those of the last one
+func (b *historyBudget) take(ctx context.Context, target converter.StorageDriverTargetInfo, bytes int) bool {
+	if target == nil || ctx.Value(heartbeatKey{}) != nil {
 		return bytes <= roomInHistory
 	}
 	b.mu.Lock()

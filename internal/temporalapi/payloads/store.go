@@ -51,7 +51,7 @@ func (d *Driver) store(ctx context.Context, target converter.StorageDriverTarget
 		d.history.reset()
 		return claim, nil
 	}
-	if d.history.take(target, base64.StdEncoding.EncodedLen(len(raw))) {
+	if d.history.take(ctx, target, base64.StdEncoding.EncodedLen(len(raw))) {
 		d.options.Logger.WarnContext(ctx, "a large payload goes into history, as it cannot be stored in Redis", "op", "payload", "error", err)
 		return map[string]string{claimPayload: base64.StdEncoding.EncodeToString(raw)}, nil
 	}

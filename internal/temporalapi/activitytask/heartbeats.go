@@ -1,0 +1,94 @@
+package activitytask
+
+import (
+	"context"
+	"time"
+
+	commonpb "go.temporal.io/api/common/v1"
+	"go.temporal.io/api/workflowservice/v1"
+	"go.temporal.io/sdk/activity"
+	"go.temporal.io/sdk/temporal"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+)
+
+// heartbeats sends the plugin's own heartbeats of one attempt.
+//
+// Each heartbeat replaces the details of the last one at the server, so ours repeat those. They do not go through
+// the SDK, which would throttle them and needs the details as values. They carry a copy of the bytes that
+// Connection saw last, and get it only when they reach Connection: a codec further out must not encode it again.
+type heartbeats struct {
+	server *server
+	token  []byte
+
+	// sending is a mutex that is held during each heartbeat, including the SDK's, so that old details never
+	// overtake new ones. It guards details.
+	sending chan struct{}
+	details *commonpb.Payloads
+}
+
+func newHeartbeats(s *server, token []byte, details *commonpb.Payloads) *heartbeats {
+	return &heartbeats{server: s, token: token, sending: make(chan struct{}, 1), details: proto.CloneOf(details)}
+}
+
+// ownHeartbeatKey has the heartbeats in the context of a request that they make.
+type ownHeartbeatKey struct{}
+
+// send sends a heartbeat, and retries until the server responds or ctx is done.
+func (h *heartbeats) send(ctx context.Context) (state *workflowservice.RecordActivityTaskHeartbeatResponse, err error) {
+	ctx = context.WithValue(ctx, ownHeartbeatKey{}, h)
+	err = retry(ctx, func() (err error) {
+		state, err = h.server.heartbeat(ctx, h.token)
+		return err
+	})
+	return state, err
+}
+
+// interceptedKey marks the context of a heartbeat that has passed intercept. A connection may have it twice.
+type interceptedKey struct{}
+
+// intercept is called by Connection for each heartbeat of the attempt. It adds the details to ours, and notes
+// those of the others.
+func (h *heartbeats) intercept(ctx context.Context, request *workflowservice.RecordActivityTaskHeartbeatRequest, send func(context.Context) error) error {
+	if ctx.Value(interceptedKey{}) != nil {
+		return send(ctx)
+	}
+	select {
+	case h.sending <- struct{}{}:
+		defer func() { <-h.sending }()
+	case <-ctx.Done():
+		return status.FromContextError(ctx.Err()).Err()
+	}
+	if ctx.Value(ownHeartbeatKey{}) == h {
+		request.Details = proto.CloneOf(h.details)
+	} else {
+		h.details = proto.CloneOf(request.GetDetails())
+	}
+	return send(context.WithValue(ctx, interceptedKey{}, true))
+}
+
+// keepAlive sends heartbeats until ctx is done, often enough for this heartbeat timeout.
+func (h *heartbeats) keepAlive(ctx context.Context, timeout time.Duration) {
+	interval := unit // the first one comes soon: the timeout may be nearly over
+	for sleep(ctx, interval) {
+		if _, err := h.send(ctx); isGone(err) {
+			return
+		}
+		interval = timeout / 2
+	}
+}
+
+// causeOf returns the cause with which the SDK would cancel an attempt after this outcome of a heartbeat, or nil.
+func causeOf(state *workflowservice.RecordActivityTaskHeartbeatResponse, err error) error {
+	switch {
+	case isGone(err):
+		return err
+	case state.GetCancelRequested():
+		return temporal.NewCanceledError()
+	case state.GetActivityPaused():
+		return activity.ErrActivityPaused
+	case state.GetActivityReset():
+		return activity.ErrActivityReset
+	}
+	return nil
+}
