@@ -21,6 +21,8 @@ var (
 		"use interceptors.WithConfig in the workflow, and give the plugin to the worker that runs the workflow")
 	// ErrNoLease says that the activity holds no lease.
 	ErrNoLease = errors.New("the activity holds no lease; schedule it with interceptors.WithLock, or with the policy interceptors.Critical")
+	// ErrNoLimit says that the activity does not run under a limit to which Spend or Backoff could apply.
+	ErrNoLimit = errors.New("the activity runs under no limit")
 )
 
 // PluginMisuse is the type of ApplicationErrors about mistakes in the program. They are not

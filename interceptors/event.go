@@ -64,6 +64,15 @@ func (a *attempt) publishEvent(ctx context.Context, ev notifier.Event) {
 	publish(ctx, &a.worker.options, a.res.Publisher, ev)
 }
 
+// assumePublished notes the attempt's first status without publishing it, because an earlier attempt has done so.
+func (a *attempt) assumePublished(ev notifier.Event) {
+	a.publishing.Lock()
+	defer a.publishing.Unlock()
+	if a.published.Status == "" {
+		a.published = ev
+	}
+}
+
 // repeats reports whether an event says no more than the last one.
 func repeats(ev, last notifier.Event) bool {
 	if ev.Status != last.Status || ev.Reason != last.Reason {

@@ -2,6 +2,7 @@ package interceptors
 
 import (
 	"context"
+	"errors"
 	"math/rand/v2"
 	"time"
 )
@@ -11,7 +12,7 @@ import (
 
 // giveBack keeps an attempt that ends by a fault from counting, and reports whether that worked. It does so only
 // if the fault passes and the author's code has not begun. It makes requests to the Temporal server.
-func (a *attempt) giveBack(ctx context.Context, f *fault) bool {
+func (a *attempt) giveBack(ctx context.Context, f *fault, err error) bool {
 	if f.reaction != givesBack || a.authorsCodeBegan() {
 		return false
 	}
@@ -19,14 +20,33 @@ func (a *attempt) giveBack(ctx context.Context, f *fault) bool {
 		return true
 	}
 	delay := a.delayOfNextAttempt(ctx)
+	wait, _ := errors.AsType[*waitError](err)
+	isEarly := wait != nil && wait.delay > 0
+	if isEarly {
+		delay = wait.delay
+	}
 	if a.env.Again { // there is no server: the workflow schedules the activity again
 		a.retryIn = delay
 		return true
 	}
-	if a.clock.GiveBack(ctx, f.waitsFor, delay) {
-		a.retryIn = delay
+	if !a.clock.GiveBack(ctx, f.waitsFor, delay) {
+		a.staysInWorker = true
+		return false
 	}
-	return a.isGivenBack()
+	a.retryIn = delay
+	if isEarly {
+		wait.ticket.OnWake(a.clock.Waker())
+	}
+	return true
+}
+
+// maxRequeueDelay returns the longest delay with which the attempt may be requeued before it has waited for
+// Options.LockWait, or 0 if it has to stay.
+func (a *attempt) maxRequeueDelay() time.Duration {
+	if a.staysInWorker {
+		return 0
+	}
+	return a.clock.MaxRequeueDelay()
 }
 
 func (a *attempt) isGivenBack() bool { return a.retryIn > 0 }

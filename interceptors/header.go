@@ -29,6 +29,9 @@ type envelope struct {
 	Hidden bool `json:"hidden,omitempty"`
 	// Named is nil if the call names no lock and no limit.
 	Named *named `json:"named,omitempty"`
+	// Priority is the priority key of a call that takes locks, or that of its workflow; 0: none. The server leaves
+	// it out of eager tasks.
+	Priority int `json:"priority,omitempty"`
 	// Attempts is the MaximumAttempts with which the activity is scheduled; 0 has no bound. Versions before
 	// 0.4 did not send it.
 	Attempts *int32 `json:"attempts,omitempty"`

@@ -40,13 +40,14 @@ func critical(t *testing.T, locks locking.LockManager, o Options) *attempt {
 	a.info.WorkflowExecution.ID = "order-17"
 	a.policy = Policy{Config: Off, Lock: On, Status: Off, Pause: On}
 	a.res = Resources{Locks: locks}
+	a.locks = a.newLocker()
 	a.began = time.Now()
 	return a
 }
 
 // run runs an attempt from its lock to its end.
 func (a *attempt) run(ctx context.Context, code func(context.Context) error) error {
-	err := a.lock(ctx)
+	err := a.prepare(ctx)
 	if err == nil {
 		_, err = a.runCode(ctx, func(ctx context.Context) (any, error) { return nil, code(ctx) })
 		err = a.unlock(ctx, err)
@@ -183,7 +184,7 @@ func TestCodeThatOverrunsLosesItsLock(t *testing.T) {
 			}
 			over, cancel := context.WithDeadline(t.Context(), time.Now().Add(-test.late))
 			defer cancel()
-			_, end := withLeases(over, []*locking.Lease{lease}, nil)
+			_, end := holder{leases: []*locking.Lease{lease}}.watch(over)
 			defer end()
 			wait := 10 * time.Second
 			if test.held {

@@ -9,6 +9,7 @@ import (
 	"go.temporal.io/sdk/workflow"
 
 	"github.com/compozy/temporal-redis/internal/excerpt"
+	"github.com/compozy/temporal-redis/internal/waitlist"
 )
 
 // MaxNameBytes is the longest name of a lock or a limit.
@@ -19,7 +20,8 @@ const MaxNameBytes = 256
 //
 //	ctx = interceptors.WithLock(ctx, "customer/"+order.Customer)
 //
-// Each call adds a lock. An activity that waits for one takes no slot and none of its start-to-close time.
+// Each call adds a lock. Child workflows do not inherit it. An activity that waits for a lock takes no slot and
+// none of its start-to-close time. The waiters of a worker get it by Temporal's priority, and then by age.
 // If it loses a lock, for example in a long outage of Redis, its context ends and Temporal tries it again.
 //
 // The name has 1 to MaxNameBytes bytes of UTF-8; otherwise the activity's future has an error of the type
@@ -35,9 +37,15 @@ func WithLock(ctx workflow.Context, name string) workflow.Context {
 //
 //	ctx = interceptors.WithLimit(ctx, "anthropic", 20)
 //
-// Each takes one of n places, which is a lock in all other respects (see WithLock). It takes its locks first,
-// so that it keeps no place while it waits for one of them. An activity that gives 10 where others give 20
-// uses only the places 1 to 10. Each call adds a limit, or replaces the one with the same name.
+// Each holds one of n permits, which is a lock in all other respects (see WithLock). It takes its locks first,
+// and holds no permit while it waits for a lock or another limit. Each call adds a limit, or replaces the one with
+// the same name.
+//
+// An activity that gives 10 where others give 20 uses only the permits 1 to 10, so up to 20 run until the last
+// of those others has finished. `temporal-redis limits set` changes a limit for all of them.
+//
+// A limit with a fixed name, such as that of a model provider, is better given a task queue of its own with
+// worker.Options.QueueLimits: waiting then costs no requests to Temporal.
 //
 // If the name is invalid or n is less than 1, the activity's future has an error of the type PolicyInvalid.
 func WithLimit(ctx workflow.Context, name string, n int) workflow.Context {
@@ -61,6 +69,8 @@ type limit struct {
 	Name   string `json:"name"`
 	Places int    `json:"places"`
 }
+
+func (l limit) line() waitlist.Name { return waitlist.Name{Name: l.Name, Permits: l.Places} }
 
 func namedOf(ctx workflow.Context) named {
 	n, _ := ctx.Value(namedKey).(named)

@@ -13,14 +13,21 @@ func (a *attempt) needsConfig() bool { return a.env.readsConfig(a.policy) }
 
 func (a *attempt) needsLocks() bool { return a.env.takesLocks(a.policy) }
 
-func (a *attempt) needsRedis() bool { return a.needsConfig() || a.needsLocks() || a.pausesInOutages() }
+func (a *attempt) needsRedis() bool {
+	return a.needsConfig() || a.needsAllOfRedis() || a.pausesInOutages()
+}
 
 // needsAllOfRedis reports whether the attempt needs the masters of the locks too, and not only the Redis of the
 // configs. Code with the policy Pause may use both.
-func (a *attempt) needsAllOfRedis() bool { return a.needsLocks() || a.policy.Pause == On }
+func (a *attempt) needsAllOfRedis() bool {
+	return a.needsLocks() || a.queue.isLimited() || a.policy.Pause == On
+}
 
 // pausesInOutages reports whether an outage delays the activity instead of failing it.
 func (a *attempt) pausesInOutages() bool {
+	if a.queue.isLimited() {
+		return a.policy.Pause != Off
+	}
 	return a.env.pausesInOutages(a.policy, a.info.ActivityType.Name)
 }
 

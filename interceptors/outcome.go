@@ -156,10 +156,12 @@ func (a *attempt) errorOf(f *fault, err error) error {
 		options.Category = temporal.ApplicationErrorCategoryBenign
 		metrics.ActivityRetries.WithLabelValues(f.errType).Inc()
 	}
+	message := err.Error()
 	if a.isGivenBack() {
+		message += "; not an error, and not counted as an attempt"
 		options.NextRetryDelay = a.retryIn
 		options.NonRetryable = a.env.Again // see testenv.go
 		metrics.ActivityPause.WithLabelValues(telemetry.PauseRetry).Add(a.retryIn.Seconds())
 	}
-	return temporal.NewApplicationErrorWithOptions(err.Error(), f.errType, options) // a cause would repeat the text
+	return temporal.NewApplicationErrorWithOptions(message, f.errType, options) // a cause would repeat the text
 }

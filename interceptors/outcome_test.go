@@ -27,6 +27,7 @@ func attemptOf(t *testing.T, o Options) *attempt {
 	}
 	a := &attempt{worker: made.(*workerInterceptor), info: activity.Info{Attempt: 1, ActivityType: activity.Type{Name: "act"}}}
 	a.clock, _ = activitytask.Begin(t.Context(), a.info, activitytask.Call{})
+	a.locks = new(locker)
 	a.heartbeats = newHeartbeater(nil, a.clock, activity.Info{IsLocalActivity: true})
 	return a
 }
@@ -71,7 +72,7 @@ func wantVerdict(t *testing.T, end ending, want verdict) {
 	}
 	if f != nil {
 		a.env.Again = true // so that giving back needs no server
-		got.givenBack = a.giveBack(ctx, f)
+		got.givenBack = a.giveBack(ctx, f, err)
 		a.env.Again = false
 		reported, _ := a.errorOf(f, err).(*temporal.ApplicationError) //nolint:errorlint // Temporal examines the outermost error only
 		got.errType, got.nonRetryable = reported.Type(), reported.NonRetryable()

@@ -51,6 +51,14 @@ func (o *workflowOutbound) ExecuteLocalActivity(ctx workflow.Context, activityTy
 	return future
 }
 
+// ExecuteChildWorkflow warns if the context has locks or limits, which apply to activities only.
+func (o *workflowOutbound) ExecuteChildWorkflow(ctx workflow.Context, workflowType string, args ...any) workflow.ChildWorkflowFuture {
+	if ctx.Value(namedKey) != nil && !workflow.IsReplaying(ctx) {
+		o.in.worker.logChildWithoutLocks(workflowType)
+	}
+	return o.Next.ExecuteChildWorkflow(ctx, workflowType, args...)
+}
+
 // nextCall counts a call, and returns its envelope and its policy on this worker.
 func (o *workflowOutbound) nextCall(ctx workflow.Context, activityType string) (envelope, Policy) {
 	o.in.calls++
@@ -58,6 +66,9 @@ func (o *workflowOutbound) nextCall(ctx workflow.Context, activityType string) (
 	policy := o.in.worker.options.policy(activityType, env.Policy)
 	env.Call = o.in.calls
 	env.Hidden = policy.Status != On
+	if env.takesLocks(policy) {
+		env.Priority = cmp.Or(workflow.GetActivityOptions(ctx).Priority.PriorityKey, workflow.GetInfo(ctx).Priority.PriorityKey)
+	}
 	return env, policy
 }
 

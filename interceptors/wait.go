@@ -21,7 +21,7 @@ import (
 //	status   reason  cause                             function         for at most
 //	PAUSED   redis   Redis is away                     waitForRedis     Pause.HoldFor
 //	WAITING  slot    the worker's slots are all taken  takeSlot         Pause.HoldFor
-//	WAITING  lock    others have its lock or limit     lock (lock.go)   LockWait
+//	WAITING  lock    others hold its lock or permit    turn.go          LockWait
 //
 // A wait uses none of the attempt's start-to-close time: its activitytask.Clock is paused, and asks the server for
 // more. The attempt also frees its slot, and sends heartbeats. When the limit above is reached, or the worker
@@ -51,7 +51,7 @@ func (a *attempt) waitUntilPrepared(ctx context.Context) error {
 		if f == nil || f.reaction != givesBack {
 			return err
 		}
-		if a.giveBack(ctx, f) {
+		if a.giveBack(ctx, f, err) {
 			return err
 		}
 		// The server did not take the attempt back. To end now would use it up, so it waits on if it may.
@@ -103,6 +103,7 @@ func (a *attempt) waitForRedis(ctx context.Context) bool {
 	w.metrics.ActivitiesHolding.Inc()
 	defer func() {
 		w.waitingForRedis.Add(-1)
+		w.lastOutageWait.Store(time.Now().Unix())
 		w.metrics.ActivitiesHolding.Dec()
 		w.metrics.ActivityPause.WithLabelValues(telemetry.PauseHold).Add(time.Since(began).Seconds())
 	}()
@@ -210,9 +211,9 @@ func (a *attempt) errorOfWait(ctx context.Context, err error) error {
 		return err
 	case temporal.IsCanceledError(interruption), errors.Is(interruption, context.DeadlineExceeded):
 		return interruption
-	case isOutage(err), errors.Is(err, errNoSlot):
+	case isOutage(err), errors.Is(err, errNoSlot), errors.Is(err, locking.ErrNotAcquired):
 		return err
-	case a.needsLocks():
+	case a.needsLocks(), a.queue.isLimited():
 		return fmt.Errorf("%w: %w", locking.ErrNotAcquired, err)
 	}
 	return fmt.Errorf("%w: %w", redisstate.ErrUnavailable, err)

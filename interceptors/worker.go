@@ -6,12 +6,14 @@ import (
 	"fmt"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"go.temporal.io/api/serviceerror"
 	"go.temporal.io/sdk/interceptor"
 	"go.temporal.io/sdk/workflow"
 
 	"github.com/compozy/temporal-redis/internal/telemetry"
+	"github.com/compozy/temporal-redis/internal/waitlist"
 )
 
 type workerInterceptor struct {
@@ -20,9 +22,11 @@ type workerInterceptor struct {
 	options Options
 	metrics *telemetry.Metrics
 
-	waitingForRedis atomic.Int64 // attempts
+	waitingForRedis            atomic.Int64 // attempts
+	lastOutageWait             atomic.Int64 // when an attempt last waited for Redis, in Unix seconds
+	lines, linesOfLimitedQueue *waitlist.Lines
 
-	warnedOfTemporal, warnedOfClient, warnedOfRedis sync.Once
+	warnedOfTemporal, warnedOfClient, warnedOfRedis, warnedOfChild sync.Once
 }
 
 // NewWorker returns the interceptor for the activities and workflows of a worker or replayer.
@@ -41,8 +45,16 @@ func NewWorker(host Host, options Options) (interceptor.WorkerInterceptor, error
 	for _, errType := range []string{RedisUnavailable, RedisDenied, LockContended, WorkerNotRunning, WorkerBusy} {
 		instruments.Metrics.ActivityRetries.WithLabelValues(errType)
 	}
-	return &workerInterceptor{host: host, options: options, metrics: instruments.Metrics}, nil
+	return &workerInterceptor{
+		host: host, options: options, metrics: instruments.Metrics,
+		lines:               waitlist.New(waitlist.Options{Horizon: 20 * time.Second, MinNear: 10, MaxPresent: maxWaitingForTurn}),
+		linesOfLimitedQueue: waitlist.New(waitlist.Options{Horizon: maxWaitWithPermit, MinNear: 1, MaxPresent: maxWaitingForTurn}),
+	}, nil
 }
+
+// maxWaitingForTurn bounds the attempts of a worker that wait for locks and permits. It is well below the number of
+// waiting attempts at which a worker stops polling.
+const maxWaitingForTurn = DefaultHoldSlots / 2
 
 // InterceptActivity adds the steps of this package to every attempt.
 func (w *workerInterceptor) InterceptActivity(
@@ -65,6 +77,20 @@ func (w *workerInterceptor) InterceptWorkflow(
 // hasRoomToWait reports whether one attempt more may wait for Redis.
 func (w *workerInterceptor) hasRoomToWait() bool {
 	return w.waitingForRedis.Load() < int64(w.options.Pause.HoldSlots)
+}
+
+// hadOutageLately reports whether an activity that returns from a requeue now may have PAUSED as its last status.
+func (w *workerInterceptor) hadOutageLately() bool {
+	return time.Since(time.Unix(w.lastOutageWait.Load(), 0)) < time.Minute
+}
+
+// logChildWithoutLocks logs once that a child workflow does not get the locks and limits of its context.
+//
+//workflowcheck:ignore
+func (w *workerInterceptor) logChildWithoutLocks(workflowType string) {
+	w.warnedOfChild.Do(func() {
+		w.options.Logger.Warn("a child workflow does not inherit WithLock and WithLimit; call them in the child", "op", "workflow", "workflow_type", workflowType)
+	})
 }
 
 // logRefusalByTemporal logs once that the server does not change the options of an activity.

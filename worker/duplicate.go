@@ -47,5 +47,6 @@ func (p *Plugin) warnOfDuplicate() {
 func (o Options) equivalent(other Options) bool {
 	samePolicies := o.DefaultPolicy == other.DefaultPolicy && maps.Equal(o.Policies, other.Policies)
 	sameServers := o.Redis.URL == other.Redis.URL && o.Redis.Client == other.Redis.Client && slices.Equal(o.LockURLs, other.LockURLs)
-	return samePolicies && sameServers && o.Redis.Namespace == other.Redis.Namespace
+	sameLimits := maps.Equal(o.QueueLimits, other.QueueLimits)
+	return samePolicies && sameLimits && sameServers && o.Redis.Namespace == other.Redis.Namespace
 }

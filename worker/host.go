@@ -4,6 +4,8 @@ import (
 	"context"
 
 	"github.com/compozy/temporal-redis/interceptors"
+	"github.com/compozy/temporal-redis/internal/limits"
+	"github.com/compozy/temporal-redis/internal/temporalapi/queuelimit"
 	"github.com/compozy/temporal-redis/notifier"
 )
 
@@ -52,6 +54,23 @@ func (h workerHost) Publisher() notifier.Publisher {
 		return rt.publisher
 	}
 	return nil
+}
+
+// Limits returns the shared state of limits, or nil while Redis is not open.
+func (h workerHost) Limits() *limits.View {
+	if rt := h.plugin.current(); rt != nil {
+		return rt.limits
+	}
+	return nil
+}
+
+// QueueLimit reports whether a task queue has a limit, and returns the worker's permits if it polls that queue.
+func (h workerHost) QueueLimit(queue string) (_ *queuelimit.Pool, isLimited bool) {
+	if h.worker != nil && h.worker.pool != nil && queue == h.worker.queue {
+		return h.worker.pool, true
+	}
+	_, isLimited = h.plugin.options.QueueLimits[queue]
+	return nil, isLimited
 }
 
 // clientHost gives the client's interceptors access to the runtime. It opens Redis if no worker

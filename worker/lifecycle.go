@@ -54,6 +54,9 @@ func (p *Plugin) StartWorker(
 		p.stop(ctx, state)
 		return err
 	}
+	if state.pool != nil {
+		state.pool.Start(rt.forQueueLimits())
+	}
 	return nil
 }
 
@@ -66,8 +69,16 @@ func (p *Plugin) StopWorker(
 	stopped := p.payloads.WorkerStops()
 	defer stopped()
 
-	next(ctx, o)
 	state, _ := p.stateOf(o.WorkerInstanceKey)
+	if state.pool != nil {
+		state.pool.StopPolling()
+	}
+	next(ctx, o)
+	if state.pool != nil {
+		releasing, cancel := context.WithTimeout(context.WithoutCancel(ctx), p.options.FlushTimeout)
+		defer cancel()
+		_ = state.pool.Close(releasing) // a permit that is not released expires
+	}
 	p.stop(ctx, state)
 	p.forgetIfStopped(o.WorkerInstanceKey)
 }

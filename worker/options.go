@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"os"
 	"time"
 
@@ -50,6 +51,15 @@ type Options struct {
 	// Redis of the configs.
 	LockURLs []string
 
+	// === Limits of task queues ===
+	//
+	// QueueLimits limits the activities of task queues over all workers, by the queue's name. A worker
+	// takes a permit before it polls, so the backlog stays in Temporal, with its order and priorities.
+	// Give every worker of such a queue the same limit, and leave schedule-to-start and schedule-to-close
+	// timeouts unset, since they run while a task waits. Local activities and sessions are not limited.
+	// Defaults to none.
+	QueueLimits map[string]Limit
+
 	// === Environment and namespace ===
 	//
 	// Environment looks up an environment variable. Set a function that finds nothing to ignore
@@ -75,8 +85,9 @@ type Options struct {
 	// LockRenewEvery is the interval of renewals; at least 10 ms and at most half of LockTTL.
 	// Defaults to 10 s, or a third of a LockTTL that is set.
 	LockRenewEvery time.Duration
-	// LockWait is how long an attempt waits for its locks. Then the worker gives it back to Temporal,
-	// which does not count it. With a negative value attempts do not wait. Defaults to 1 min.
+	// LockWait is how long an attempt waits in the worker for its locks and permits. Then the worker
+	// requeues it, which uses no attempt. One whose turn is far off is requeued immediately. With a
+	// negative value attempts do not wait. Defaults to 1 min.
 	LockWait time.Duration
 	// LockQuarantine is how long a restarted lock master grants no locks, since it may have lost
 	// some; at least LockTTL, or negative for none. Defaults to LockTTL, and to none with a
@@ -177,6 +188,7 @@ func (o Options) withDefaults() Options {
 	o.Environment = environ.Clean(o.Environment)
 
 	o.ExternalPayloads.TTL = cmp.Or(o.ExternalPayloads.TTL, DefaultPayloadTTL)
+	o.QueueLimits = maps.Clone(o.QueueLimits)
 	o.LockTTL = cmp.Or(o.LockTTL, locking.DefaultTTL)
 	o.LockRenewEvery = cmp.Or(o.LockRenewEvery, o.LockTTL/3)
 	if o.Events.Linger == 0 { // one that is set also holds while the worker is busy
@@ -222,6 +234,7 @@ func (o Options) validate() error {
 		o.Redis.Validate(),
 		o.forInterceptors().Validate(),
 		o.validateLockURLs(),
+		validateQueueLimits(o.QueueLimits),
 	)
 
 	o.Redis.Namespace = "" // Redis.Validate has checked it; the next two would repeat its error

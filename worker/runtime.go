@@ -5,10 +5,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
+	"strings"
 
 	"go.temporal.io/sdk/client"
 
 	"github.com/compozy/temporal-redis/internal/keys"
+	"github.com/compozy/temporal-redis/internal/limits"
+	"github.com/compozy/temporal-redis/internal/telemetry"
+	"github.com/compozy/temporal-redis/internal/temporalapi/queuelimit"
 	"github.com/compozy/temporal-redis/locking"
 	"github.com/compozy/temporal-redis/notifier"
 	"github.com/compozy/temporal-redis/redisstate"
@@ -20,11 +25,13 @@ type runtime struct {
 	options           redisstate.Options // with the final namespace
 	temporalNamespace string             // names the keys; "" if Redis.Namespace does
 	conns             *connections
+	telemetry         *telemetry.Telemetry
 
 	store     *redisstate.Store
 	sessions  *redisstate.Sessions
 	counters  *redisstate.Counters
 	locks     *locking.Manager
+	limits    *limits.View
 	publisher *notifier.BackgroundPublisher
 	hub       *notifier.Hub
 }
@@ -98,8 +105,28 @@ func (rt *runtime) createResources(o Options) (err error) {
 	if rt.locks, err = locking.NewQuorum(rt.conns.lockClients(), o.forLocks()); err != nil {
 		return err
 	}
-	rt.publisher, err = notifier.NewPublisher(configs, o.forPublisher())
-	return err
+	if rt.telemetry, err = telemetry.New(telemetry.Config{Logger: o.Logger, Registerer: o.Registerer}); err != nil {
+		return err
+	}
+	space, err := keys.NewSpace(o.Redis.Namespace, "")
+	if err != nil {
+		return err
+	}
+	if rt.publisher, err = notifier.NewPublisher(configs, o.forPublisher()); err != nil {
+		return err
+	}
+	rt.limits = limits.NewView(configs, space, processName(), o.Logger)
+	return nil
+}
+
+// processName is the host and the process id, as in the list of lock holders.
+func processName() string {
+	host, _ := os.Hostname()
+	return fmt.Sprintf("%s/%d", cmp.Or(strings.ToValidUTF8(host, ""), "unknown"), os.Getpid())
+}
+
+func (rt *runtime) forQueueLimits() queuelimit.Resources {
+	return queuelimit.Resources{Locks: rt.locks, View: rt.limits, Health: rt.conns.configs.Health(), Telemetry: rt.telemetry}
 }
 
 // abandonPublisher closes the publisher without waiting for its events. It logs how many are lost.
@@ -112,6 +139,7 @@ func (rt *runtime) abandonPublisher(ctx context.Context) {
 // close closes all resources but the publisher, which the caller has closed. Call it once.
 func (rt *runtime) close(ctx context.Context) error {
 	return errors.Join(
+		rt.limits.Close(ctx),
 		rt.locks.Close(ctx),
 		rt.hub.Close(),
 		rt.counters.Close(),

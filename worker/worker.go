@@ -10,6 +10,7 @@ import (
 
 	"github.com/compozy/temporal-redis/interceptors"
 	"github.com/compozy/temporal-redis/internal/temporalapi/activitytask"
+	"github.com/compozy/temporal-redis/internal/temporalapi/queuelimit"
 )
 
 // ConfigureWorker adds the interceptors, and sets WorkerStopTimeout and the pollers if the worker's options
@@ -35,6 +36,11 @@ func (p *Plugin) ConfigureWorker(_ context.Context, o sdkworker.PluginConfigureW
 	}
 
 	tasks, err := activitytask.Configure(options, o.TaskQueue, p.mostWaitingWithoutSlot())
+	if err != nil {
+		return err
+	}
+	state.queue = o.TaskQueue
+	state.pool, err = p.options.limitQueue(options, o.TaskQueue)
 	if err != nil {
 		return err
 	}
@@ -112,7 +118,10 @@ func pollersAtLeast(n int) sdkworker.PollerBehavior {
 
 // workerState is what the plugin knows of one worker.
 type workerState struct {
-	servedBy *Plugin // another instance of the plugin that came first, or nil; ConfigureWorker sets it
+	// ConfigureWorker sets these.
+	servedBy *Plugin // another instance of the plugin that came first, or nil
+	queue    string
+	pool     *queuelimit.Pool // nil if the task queue has no limit
 
 	// Plugin.mu guards these.
 	starts   int                                   // without a stop yet; 2 if the plugin is on both the client and the worker

@@ -27,8 +27,9 @@ const (
 // Clock keeps the time of one attempt. It is safe for concurrent use.
 type Clock struct {
 	task       task
-	server     *server     // nil: there is nobody to ask
-	heartbeats *heartbeats // nil unless the task came through a Connection
+	server     *server       // nil: there is nobody to ask
+	reported   chan struct{} // closed when the server has the report
+	heartbeats *heartbeats   // nil unless the task came through a Connection
 
 	// updating is held during requests. They name no attempt, so one that is still under way when this
 	// attempt is reported would change the next. Lock it before mu.
@@ -39,6 +40,7 @@ type Clock struct {
 	// What the server knows.
 	own       options     // the author's, or an operator's
 	granted   options     // what the server has, as far as is known
+	readAt    time.Time   // when the clock last read them
 	grantedAt time.Time   // when the server last said so
 	refused   bool        // the server does not change options
 	onRefusal func(error) // nil before Begin
@@ -80,7 +82,7 @@ func newClock(t task, s *server) *Clock {
 		// Earlier attempts may have got more. The clock must not expire before it has asked.
 		assumed.scheduleToClose = max(assumed.scheduleToClose, t.age()+2*restoreTimeout)
 	}
-	c := &Clock{task: t, server: s, own: assumed, granted: assumed, grantedAt: t.started}
+	c := &Clock{task: t, server: s, reported: make(chan struct{}), own: assumed, granted: assumed, grantedAt: t.started}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.timer = time.AfterFunc(askFor, c.tick)

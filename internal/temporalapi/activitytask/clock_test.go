@@ -113,7 +113,7 @@ func begin(t *testing.T, o options) (*Clock, context.Context, *fakeServer) {
 	c := newClock(first, &server{service: f})
 	clocks.Store(c.task.token, c)
 	_, ctx := Begin(t.Context(), activity.Info{TaskToken: []byte(c.task.token)}, Call{})
-	t.Cleanup(c.forget)
+	t.Cleanup(func() { c.forget() })
 	return c, ctx, f
 }
 

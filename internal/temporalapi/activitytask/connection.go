@@ -50,6 +50,7 @@ func (n Connection) Intercept(
 		return report(ctx, request.GetTaskToken(), send)
 	case *workflowservice.RespondActivityTaskFailedRequest:
 		giveBackUnread(ctx, request)
+		correctBackoff(request)
 		return report(ctx, request.GetTaskToken(), send)
 	case *workflowservice.RecordActivityTaskHeartbeatRequest:
 		if c := clockOf(request.GetTaskToken()); c != nil {
@@ -142,8 +143,10 @@ func report(ctx context.Context, token []byte, send func(context.Context) error)
 	if c == nil {
 		return send(ctx)
 	}
+	if isFirstReport := c.forget(); isFirstReport {
+		defer close(c.reported)
+	}
 	defer c.resumeActivity()
-	c.forget()
 	c.mu.Lock()
 	late := c.expired
 	paused := c.unpauseWithin != nil
@@ -159,15 +162,15 @@ func report(ctx context.Context, token []byte, send func(context.Context) error)
 	return send(ctx)
 }
 
-// forget ends the clock, after the request that it may be making.
-func (c *Clock) forget() {
+// forget ends the clock, after the request that it may be making. It reports whether the clock was still known.
+func (c *Clock) forget() bool {
 	c.updating.Lock()
 	defer c.updating.Unlock()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.enter(reported)
 	c.timer.Stop()
-	clocks.CompareAndDelete(c.task.token, c)
+	return clocks.CompareAndDelete(c.task.token, c)
 }
 
 // forgetSoon is for a clock whose time is over. The SDK does not report every task. The caller holds mu.

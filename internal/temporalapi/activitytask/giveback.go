@@ -11,6 +11,10 @@ import (
 // reportMargin is the time that the report of a failure may need to reach the server.
 const reportMargin = 5 * time.Second
 
+// recently is the age up to which what the server has said is not asked again. Most attempts behind a backlog are
+// requeued as soon as they arrive, and then need three requests instead of five.
+const recently = time.Second
+
 // givingBack bounds the attempts of a process that are being given back. Those of an outage all want to
 // at the same moment, and must not keep the server from those that ask for time.
 var givingBack = make(chan struct{}, 16)
@@ -24,6 +28,7 @@ func (c *Clock) GiveBack(ctx context.Context, why Wait, delay time.Duration) boo
 	if c.server == nil {
 		return false
 	}
+	isCanceled := ctx.Err() != nil
 	givingBack <- struct{}{}
 	defer func() { <-givingBack }()
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), requestTimeout)
@@ -33,14 +38,21 @@ func (c *Clock) GiveBack(ctx context.Context, why Wait, delay time.Duration) boo
 
 	c.mu.Lock()
 	tooLate := c.expired || c.refused
+	knowsOptions := time.Since(c.readAt) < recently
 	c.mu.Unlock()
 	if tooLate {
 		return false
 	}
-	if err := c.read(ctx); err != nil {
-		return false
+	if !knowsOptions {
+		if err := c.read(ctx); err != nil {
+			return false
+		}
 	}
-	state, err := c.askForState(ctx)
+	var state *workflowservice.RecordActivityTaskHeartbeatResponse
+	var err error
+	if isCanceled || time.Since(c.task.started) >= recently { // the server dispatches no task that is canceled or paused
+		state, err = c.askForState(ctx)
+	}
 	if err != nil || state.GetCancelRequested() { // after a cancellation, the server would take a failure for the result
 		return false
 	}
@@ -61,6 +73,22 @@ func (c *Clock) GiveBack(ctx context.Context, why Wait, delay time.Duration) boo
 	defer c.mu.Unlock()
 	c.enter(reported)
 	return true
+}
+
+// MaxRequeueDelay returns the longest delay with which the attempt can be requeued now, or 0 if it cannot be without
+// a risk. The delay leaves half of what remains of schedule-to-close.
+func (c *Clock) MaxRequeueDelay() time.Duration {
+	if !c.Flexible() {
+		return 0
+	}
+	if c.task.options.scheduleToClose == 0 {
+		return shift
+	}
+	half := time.Until(c.task.scheduled.Add(c.task.options.scheduleToClose)) / 2
+	if half < 2*reportMargin {
+		return 0
+	}
+	return half
 }
 
 // askForState sends a heartbeat, whose reply tells of a cancellation and of an operator's pause. The SDK holds

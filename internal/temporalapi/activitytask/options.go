@@ -80,6 +80,7 @@ func (c *Clock) read(ctx context.Context) error {
 		c.own.scheduleToClose = present.scheduleToClose
 	}
 	c.granted = present
+	c.readAt = time.Now()
 	return nil
 }
 

@@ -1,0 +1,40 @@
+package activities
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/compozy/temporal-redis/internal/limits"
+)
+
+// Spend charges tokens to the budget of the activity's task queue (worker.Limit.TokensPerMinute). While the
+// budget is in debt, no activity of that queue starts on any worker. The running ones continue.
+//
+// Call it with what a call has used. Or call it before with an estimate, and afterwards with the difference,
+// which may be negative. The debt is capped at an hour.
+//
+// Spend does not wait for Redis: in an outage the worker keeps the sum and sends it later. It fails only if the
+// task queue has no limit. Errors: ErrNoLimit, ErrNoPlugin.
+func Spend[N ~int | ~int32 | ~int64](ctx context.Context, tokens N) error {
+	spend := limits.FromContext(ctx).Spend
+	if spend == nil {
+		return missing(ctx, "spend", fmt.Errorf("%w with a token budget; add its task queue to worker.Options.QueueLimits", ErrNoLimit))
+	}
+	spend(int(tokens))
+	return nil
+}
+
+// Backoff lets nothing start under the activity's limits for d, on all workers. Call it with the Retry-After of a
+// provider's 429, and then return an error, so that Temporal retries the activity. It applies to the limit of the
+// task queue and to those of interceptors.WithLimit. It never shortens a backoff, and d is capped at an hour.
+//
+// Backoff does not wait, neither for d nor for Redis. It fails only outside a limit. Errors: ErrNoLimit, ErrNoPlugin.
+func Backoff(ctx context.Context, d time.Duration) error {
+	backoff := limits.FromContext(ctx).Backoff
+	if backoff == nil {
+		return missing(ctx, "backoff", fmt.Errorf("%w; add its task queue to worker.Options.QueueLimits, or schedule it with WithLimit", ErrNoLimit))
+	}
+	backoff(d)
+	return nil
+}

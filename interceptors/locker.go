@@ -1,0 +1,338 @@
+package interceptors
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/compozy/temporal-redis/internal/limits"
+	"github.com/compozy/temporal-redis/internal/waitlist"
+	"github.com/compozy/temporal-redis/locking"
+)
+
+// locker takes and holds the locks of one attempt, and its permits of WithLimit. It belongs to the goroutine of
+// ExecuteActivity.
+type locker struct {
+	manager locking.LockManager
+	view    *limits.View // nil: the host has none, and limits are as the code gives them
+	lines   *waitlist.Lines
+	waiter  waitlist.Waiter
+	owner   locking.Owner // what others see of the attempt while it holds a lock
+
+	// onWait is called about once a second while the attempt waits. An error ends the wait.
+	onWait func(*waitlist.Ticket, waitlist.Turn) error
+
+	locks  []string // in the order in which the code gets their leases
+	limits []limit  // by name
+	held   []grant
+}
+
+// grant is a lock or a permit that an attempt holds.
+type grant struct {
+	name  waitlist.Name
+	lease *locking.Lease
+	since time.Time
+}
+
+// acquire waits until the attempt holds everything. Locks come first, in the order of their names, so that nobody
+// deadlocks. After an error it holds nothing.
+func (l *locker) acquire(ctx context.Context, giveUp time.Time) (err error) {
+	defer func() {
+		if err != nil {
+			l.release(ctx)
+		}
+	}()
+	for _, name := range slices.Compact(slices.Sorted(slices.Values(l.locks))) {
+		if err := l.await(ctx, waitlist.Name{Name: name}, giveUp, l.onWait); err != nil {
+			return err
+		}
+	}
+	if len(l.limits) == 0 {
+		return nil
+	}
+	return l.acquirePermits(ctx, giveUp)
+}
+
+// acquirePermits waits for a permit of one limit, and then takes those of the others if they are free. If one is
+// not, it releases all permits and waits for that one. So a tenant that has used up its own limit holds no permits
+// of a limit that it shares with others.
+func (l *locker) acquirePermits(ctx context.Context, giveUp time.Time) error {
+	locks := len(l.held)
+	awaited := slices.MaxFunc(l.limits, func(a, b limit) int { return cmp.Compare(l.lines.Backlog(a.line()), l.lines.Backlog(b.line())) })
+	for {
+		if err := l.await(ctx, awaited.line(), giveUp, l.onWait); err != nil {
+			return err
+		}
+		full, err := l.takeOtherPermits(ctx, awaited)
+		if !errors.Is(err, errFull) {
+			return err
+		}
+		_ = endAll(l.held[locks:], func(g grant) error { return releaseLease(ctx, g.lease) })
+		l.held = l.held[:locks]
+		awaited = full
+	}
+}
+
+var errFull = errors.New("no permit is free")
+
+// tieBreak is how long the holder of a permit waits for one of a limit with a later name. Two attempts that each
+// hold what the other needs would otherwise both let go, again and again.
+const tieBreak = 100 * time.Millisecond
+
+// takeOtherPermits returns errFull with the first limit that has no free permit.
+func (l *locker) takeOtherPermits(ctx context.Context, held limit) (full limit, _ error) {
+	for _, other := range l.limits {
+		if other == held {
+			continue
+		}
+		giveUp := time.Now()
+		if other.Name > held.Name {
+			giveUp = giveUp.Add(tieBreak)
+		}
+		err := l.await(ctx, other.line(), giveUp, func(*waitlist.Ticket, waitlist.Turn) error {
+			if time.Now().Before(giveUp) {
+				return nil
+			}
+			return errFull
+		})
+		if err != nil {
+			return other, err
+		}
+	}
+	return limit{}, nil
+}
+
+// recheckEvery is the interval at which a waiter calls onWait.
+const recheckEvery = 800 * time.Millisecond
+
+// await waits in the line of a name until the attempt holds it, or onWait fails. onWait is also called at giveUp.
+func (l *locker) await(ctx context.Context, name waitlist.Name, giveUp time.Time, onWait func(*waitlist.Ticket, waitlist.Turn) error) (err error) {
+	ticket := l.lines.Join(name, l.waiter)
+	defer func() {
+		if wait, ok := errors.AsType[*waitError](err); ok {
+			ticket.Requeue(wait.delay)
+		} else {
+			ticket.Leave()
+		}
+	}()
+
+	for ctx.Err() == nil {
+		state := l.stateOf(name)
+		if ticket.Turn().IsFirst {
+			if state.Reason == limits.Open {
+				granted, err := l.request(ctx, ticket, name, state, giveUp, onWait)
+				if granted || err != nil {
+					return err
+				}
+				continue
+			}
+			if state.Reason == limits.Unavailable && awaitSync(ctx, state) {
+				continue
+			}
+			ticket.Block(blocker{id: idOf(name), state: state}, state.Concurrency)
+		}
+
+		if turn := ticket.Turn(); turn.Blocker != nil {
+			if err := onWait(ticket, turn); err != nil {
+				return err
+			}
+		}
+		recheck := recheckEvery
+		if left := time.Until(giveUp); left > 0 {
+			recheck = min(left, recheck)
+		}
+		select {
+		case <-ticket.Changed():
+		case <-state.Changed:
+		case <-time.After(recheck):
+		case <-ctx.Done():
+		}
+	}
+	return ctx.Err()
+}
+
+// awaitSync waits for a moment for the state of a limit, which is unknown at its first use. It reports whether the
+// state may be known now.
+func awaitSync(ctx context.Context, state limits.State) bool {
+	select {
+	case <-state.Changed:
+		return true
+	case <-time.After(recheckEvery):
+	case <-ctx.Done():
+	}
+	return false
+}
+
+// errStartOver ends a request that another waiter or other values have to replace.
+var errStartOver = errors.New("the line or the limit has changed")
+
+// request asks Redis for the first waiter of a line, and waits for a release. It returns false and no error if the
+// caller has to start over.
+func (l *locker) request(
+	ctx context.Context, ticket *waitlist.Ticket, name waitlist.Name, state limits.State, giveUp time.Time,
+	onWait func(*waitlist.Ticket, waitlist.Turn) error,
+) (granted bool, _ error) {
+	requesting, interrupt := context.WithCancelCause(ctx)
+	var watcher sync.WaitGroup
+	defer watcher.Wait()
+	defer interrupt(nil)
+
+	hasWaited := false
+	options := []locking.Option{
+		locking.WithOwner(l.owner),
+		locking.WithWait(max(time.Until(giveUp), time.Millisecond)), // without any wait there would be no callback
+		locking.WithWaitCallback(func(refusal locking.Waiting) {
+			ticket.Block(blocker{id: idOf(name), state: state, refusal: refusal}, state.Concurrency)
+			if err := onWait(ticket, ticket.Turn()); err != nil {
+				interrupt(err)
+			}
+			if !hasWaited {
+				watcher.Go(func() { interrupt(awaitChange(requesting, ticket, state)) })
+			}
+			hasWaited = true
+		}),
+	}
+	if name.Permits > 0 {
+		options = append(options, locking.WithPlaces(state.Concurrency), locking.WithHighestPlace(state.Highest))
+	}
+	lease, err := l.manager.Acquire(requesting, name.Name, options...)
+
+	switch cause := context.Cause(requesting); {
+	case err == nil && l.stateOf(name).Concurrency < state.Concurrency: // an operator has lowered the limit meanwhile
+		_ = releaseLease(ctx, lease)
+		return false, nil
+	case err == nil:
+		ticket.Granted(!hasWaited)
+		l.held = append(l.held, grant{name: name, lease: lease, since: time.Now()})
+		return true, nil
+	case errors.Is(cause, errStartOver):
+		return false, nil
+	case cause != nil && ctx.Err() == nil: // of onWait
+		return false, cause
+	case errors.Is(err, locking.ErrNotAcquired) && hasWaited:
+		return false, onWait(ticket, ticket.Turn())
+	}
+	return false, err
+}
+
+// awaitChange returns errStartOver when another waiter becomes the first, the limit changes, or ctx is done.
+func awaitChange(ctx context.Context, ticket *waitlist.Ticket, state limits.State) error {
+	for ticket.Turn().IsFirst {
+		select {
+		case <-ticket.Changed():
+		case <-state.Changed:
+			return errStartOver
+		case <-ctx.Done():
+			return errStartOver
+		}
+	}
+	return errStartOver
+}
+
+// stateOf returns what applies to a limit now. That of a lock is always open.
+func (l *locker) stateOf(name waitlist.Name) limits.State {
+	base := limits.Values{Concurrency: name.Permits}
+	if name.Permits == 0 || l.view == nil {
+		return limits.State{Values: base, Highest: name.Permits}
+	}
+	return l.view.State(idOf(name), base)
+}
+
+func idOf(name waitlist.Name) limits.ID {
+	if name.Permits == 0 {
+		return limits.ID{Kind: limits.Lock, Name: name.Name}
+	}
+	return limits.ID{Kind: limits.Named, Name: name.Name}
+}
+
+// mayStart reports whether all leases are still held, and no limit has been paused since its grant.
+func (l *locker) mayStart() bool {
+	return !slices.ContainsFunc(l.held, func(g grant) bool { return g.lease.Err() != nil || l.stateOf(g.name).Reason != limits.Open })
+}
+
+// leases returns the leases as the code gets them: the locks in the order of the call, and then the permits.
+func (l *locker) leases() (leases []*locking.Lease) {
+	add := func(name waitlist.Name) {
+		if at := slices.IndexFunc(l.held, func(g grant) bool { return g.name == name }); at >= 0 {
+			leases = append(leases, l.held[at].lease)
+		}
+	}
+	for _, name := range l.locks {
+		add(waitlist.Name{Name: name})
+	}
+	for _, limit := range l.limits {
+		add(limit.line())
+	}
+	return leases
+}
+
+// backoff lets nothing start under the attempt's limits for d. Any goroutine may call it.
+func (l *locker) backoff(d time.Duration) {
+	if l.view == nil {
+		return
+	}
+	for _, limit := range l.limits {
+		l.view.Backoff(idOf(limit.line()), d)
+	}
+}
+
+// release releases everything for an attempt that has no result, and so need not know whether a lease was lost.
+func (l *locker) release(ctx context.Context) {
+	_ = endAll(l.held, func(g grant) error { return releaseLease(ctx, g.lease) })
+	l.held = nil
+}
+
+// releaseAfterCode releases everything, and returns an error if another activity may have held a part of it meanwhile.
+// With mayRegain, it takes a lost lease again to find that out.
+func (l *locker) releaseAfterCode(ctx context.Context, mayRegain bool) (loss error) {
+	held := l.held
+	l.held = nil
+	return endAll(held, func(g grant) error {
+		l.lines.Released(g.name, time.Since(g.since))
+		harmless := mayRegain && g.lease.Err() != nil && l.nobodyHeldSince(ctx, g.lease)
+		if loss := releaseLease(ctx, g.lease); !harmless {
+			return loss
+		}
+		return nil
+	})
+}
+
+// regainWait limits the wait for a lost lock that another activity holds.
+const regainWait = 2 * time.Second
+
+// nobodyHeldSince takes a lost lock again, to find out whether anybody else has held it.
+func (l *locker) nobodyHeldSince(ctx context.Context, lost *locking.Lease) bool {
+	next, err := l.manager.Acquire(ctx, lost.Resource(), locking.Again(lost), locking.WithWait(regainWait))
+	if err != nil {
+		return false
+	}
+	err = next.Release(ctx)
+	return next.Follows(lost) && !errors.Is(err, locking.ErrNotHeld)
+}
+
+// endAll calls end for all grants concurrently, and joins the errors.
+func endAll(grants []grant, end func(grant) error) error {
+	if len(grants) == 1 { // the usual case, for which a goroutine would only add time
+		return end(grants[0])
+	}
+	errs := make([]error, len(grants))
+	var all sync.WaitGroup
+	for i, g := range grants {
+		all.Go(func() { errs[i] = end(g) })
+	}
+	all.Wait()
+	return errors.Join(errs...)
+}
+
+// releaseLease releases a lock, even if ctx is done, and returns an error if it was lost. Only Redis knows that for
+// sure: it may have been flushed since the last renewal.
+func releaseLease(ctx context.Context, lease *locking.Lease) error {
+	err := lease.Release(ctx)
+	if errors.Is(err, locking.ErrNotHeld) {
+		return err
+	}
+	return nil // after another error, package locking retries until the lock's TTL expires
+}

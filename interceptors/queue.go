@@ -1,0 +1,98 @@
+package interceptors
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/compozy/temporal-redis/internal/connection/outage"
+	"github.com/compozy/temporal-redis/internal/limits"
+	"github.com/compozy/temporal-redis/internal/temporalapi/queuelimit"
+)
+
+// queuePermit is an attempt's part in the limit of its task queue. The zero value is that of a task queue
+// without a limit.
+type queuePermit struct {
+	name   string           // of the task queue, if it has a limit
+	pool   *queuelimit.Pool // nil in a test environment, where the limit has no effect
+	permit *queuelimit.Permit
+}
+
+func (q *queuePermit) isLimited() bool { return q.pool != nil }
+
+func (q *queuePermit) holdsPermit() bool { return q.permit != nil }
+
+// tryClaim reports whether the attempt has a permit or needs none. The worker has usually taken it before it polled.
+func (q *queuePermit) tryClaim() bool {
+	if q.isLimited() && !q.holdsPermit() {
+		q.permit = q.pool.TryClaim()
+	}
+	return !q.isLimited() || q.holdsPermit()
+}
+
+// claim waits for a permit. Unless it gets one soon, it calls onWait about once a second, on another goroutine. An
+// error of onWait ends the wait.
+func (q *queuePermit) claim(ctx context.Context, onWait func(blocker) error) (err error) {
+	if q.tryClaim() {
+		return nil
+	}
+	claiming, interrupt := context.WithCancelCause(ctx)
+	defer interrupt(nil)
+	stopWatching := outage.IfSlow(slowPreparation, func(claimed <-chan struct{}) { interrupt(q.watch(claimed, onWait)) })
+	q.permit, err = q.pool.Claim(claiming)
+	stopWatching()
+
+	switch {
+	case errors.Is(err, queuelimit.ErrClosed):
+		return fmt.Errorf("%w: %w", errNotRunning, err)
+	case err != nil && ctx.Err() == nil:
+		return context.Cause(claiming)
+	}
+	return err
+}
+
+// watch calls onWait until it fails, or claimed is closed.
+func (q *queuePermit) watch(claimed <-chan struct{}, onWait func(blocker) error) error {
+	for {
+		state := q.pool.State()
+		if err := onWait(blocker{id: limits.ID{Kind: limits.Queue, Name: q.name}, state: state}); err != nil {
+			return err
+		}
+		select {
+		case <-state.Changed:
+		case <-time.After(recheckEvery):
+		case <-claimed:
+			return nil
+		}
+	}
+}
+
+// mayStart reports whether the limit has not been paused since the claim.
+func (q *queuePermit) mayStart() bool { return !q.isLimited() || q.pool.State().Reason == limits.Open }
+
+func (q *queuePermit) release() {
+	q.permit.Release()
+	q.permit = nil
+}
+
+// scope returns what the attempt's code may do to the limit, and to those of its locker.
+func (q *queuePermit) scope(named *locker) (s limits.Scope) {
+	pool := q.pool
+	if q.name != "" {
+		s.Spend = func(tokens int) {
+			if pool != nil {
+				pool.Spend(tokens)
+			}
+		}
+	}
+	if q.name != "" || len(named.limits) > 0 {
+		s.Backoff = func(d time.Duration) {
+			if pool != nil {
+				pool.Backoff(d)
+			}
+			named.backoff(d)
+		}
+	}
+	return s
+}

@@ -1,0 +1,183 @@
+//go:build integration
+
+package e2e
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"go.temporal.io/api/workflowservice/v1"
+	"go.temporal.io/sdk/activity"
+	sdkworker "go.temporal.io/sdk/worker"
+
+	"github.com/compozy/temporal-redis/activities"
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
+	"github.com/compozy/temporal-redis/worker"
+)
+
+// limitedWorkers returns the setups of workers that share a task queue with a limit. Each has a plugin of its own.
+func limitedWorkers(t *testing.T, workers int, limit worker.Limit) (all []*setup) {
+	t.Helper()
+	queue := newID()
+	for range workers {
+		s := newSetup(t, redistest.Shared(t).URL(), func(o *worker.Options) { o.QueueLimits = map[string]worker.Limit{queue: limit} })
+		s.queue = queue
+		all = append(all, s)
+	}
+	return all
+}
+
+// Workflows and activities share the task queue here, so the server offers eager activities.
+//
+// Promise: The backlog of a queue limit stays in Temporal, and costs no requests
+func TestQueueLimitLeavesTheBacklogInTemporal(t *testing.T) {
+	t.Parallel()
+	ctx := testContext(t)
+	const limit, n = 3, 30
+	all := limitedWorkers(t, 2, worker.Limit{Concurrency: limit})
+	seen := newOverlaps(limit)
+	open := make(chan struct{})
+	var extra atomic.Int32
+	for _, s := range all {
+		s.beforeRequests(t, func(_ context.Context, r any) error {
+			if is[*workflowservice.UpdateActivityOptionsRequest](r) || is[*workflowservice.RespondActivityTaskFailedRequest](r) {
+				extra.Add(1)
+			}
+			return nil
+		})
+		s.serveJobs(t, sdkworker.Options{}, func(ctx context.Context, _ string) error {
+			<-open
+			return seen.charge(ctx, payment{})
+		})
+	}
+
+	options := attempts(1)
+	options.StartToCloseTimeout = 10 * time.Minute
+	run := all[0].start(ctx, t, runJobs, jobsLike(job{Name: "call", Options: &options}, n))
+	all[0].untilAll(ctx, t, run, limit, hasWaited(time.Second))
+	// Polls that were idle for a second have no permit, and may have got a task.
+	if taken := len(all[0].pending(ctx, t, run, isStarted)); taken > limit*(1+len(all)) {
+		t.Errorf("the workers have taken %d of %d tasks behind a limit of %d", taken, n, limit)
+	}
+	close(open)
+	must(t, run.Get(ctx, nil))
+	if seen.all.most != limit || extra.Load() > 0 {
+		t.Errorf("%d activities ran concurrently, with %d extra requests; want %d, and none", seen.all.most, extra.Load(), limit)
+	}
+}
+
+func TestQueueLimitIsNotKeptByTheWaitersForALock(t *testing.T) {
+	t.Parallel()
+	ctx := testContext(t)
+	s := limitedWorkers(t, 1, worker.Limit{Concurrency: 1})[0]
+	var order starts
+	s.serveJobs(t, sdkworker.Options{}, order.note)
+
+	lease := s.hold(ctx, t, s.queue)
+	waiters := s.start(ctx, t, runJobs, jobsLike(job{Name: "locked", Lock: s.queue}, 2))
+	s.untilAll(ctx, t, waiters, 2, pastAttempt(1))
+	must(t, s.run(ctx, t, runJobs, []job{{Name: "free"}}))
+	must(t, lease.Release(ctx))
+	must(t, waiters.Get(ctx, nil))
+	if got := order.all(); len(got) != 3 || got[0] != "free" {
+		t.Errorf("got the order %v; want the job without a lock first", got)
+	}
+}
+
+func TestQueueLimitIsReleasedWhenAResultIsPending(t *testing.T) {
+	t.Parallel()
+	ctx := testContext(t)
+	s := limitedWorkers(t, 1, worker.Limit{Concurrency: 1})[0]
+	tokens := make(chan []byte, 2)
+	s.serveJobs(t, sdkworker.Options{}, func(ctx context.Context, _ string) error {
+		tokens <- activity.GetInfo(ctx).TaskToken
+		return activity.ErrResultPending
+	})
+	run := s.start(ctx, t, runJobs, jobsLike(job{Name: "async"}, 2))
+	eventually(ctx, t, "both have run", func() bool { return len(tokens) == 2 })
+	must(t, errors.Join(s.client.CompleteActivity(ctx, <-tokens, nil, nil), s.client.CompleteActivity(ctx, <-tokens, nil, nil)))
+	must(t, run.Get(ctx, nil))
+}
+
+// Promise: Nothing starts under a limit while its budget is in debt or a backoff lasts
+func TestSpendAndBackoffDelayAllWorkers(t *testing.T) {
+	t.Parallel()
+	const delay, tokensPerSecond = 2 * time.Second, 1000
+	backoff := func(ctx context.Context) error { return activities.Backoff(ctx, delay) }
+	for name, test := range map[string]struct {
+		isNamed bool
+		call    func(context.Context) error
+	}{
+		"Spend beyond the burst of 10 s": {call: func(ctx context.Context) error { return activities.Spend(ctx, 12*tokensPerSecond) }},
+		"Backoff of a queue limit":       {call: backoff},
+		"Backoff of WithLimit":           {call: backoff, isNamed: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			ctx := testContext(t)
+			all := limitedWorkers(t, 2, worker.Limit{Concurrency: 1, TokensPerMinute: 60 * tokensPerSecond})
+			next := job{Name: "next"}
+			if test.isNamed {
+				next.Limits = map[string]int{all[0].queue: 1}
+				all[0].queue += "-shared"
+				all[1].queue = all[0].queue
+			}
+			var calledAt atomic.Pointer[time.Time]
+			for _, s := range all {
+				s.serveJobs(t, sdkworker.Options{}, func(ctx context.Context, _ string) error {
+					now := time.Now()
+					if calledAt.CompareAndSwap(nil, &now) {
+						defer func() { <-time.After(time.Second) }() // the time within which other workers know
+						return test.call(ctx)
+					}
+					if after := now.Sub(*calledAt.Load()); after < delay-10*time.Millisecond {
+						t.Errorf("an activity started after %v; want %v", after, delay)
+					}
+					return nil
+				})
+			}
+			must(t, all[0].run(ctx, t, runJobs, jobsLike(next, 5)))
+		})
+	}
+}
+
+func TestSpendAndBackoffFailOutsideALimit(t *testing.T) {
+	t.Parallel()
+	ctx := testContext(t)
+	s := newSetup(t, redistest.Shared(t).URL())
+	s.serveJobs(t, sdkworker.Options{}, func(ctx context.Context, name string) error {
+		if err := activities.Spend(ctx, 1); !errors.Is(err, activities.ErrNoLimit) {
+			t.Errorf("%s: got %v from Spend; want ErrNoLimit", name, err)
+		}
+		if err := activities.Backoff(ctx, 0); errors.Is(err, activities.ErrNoLimit) != (name == "lock") {
+			t.Errorf("%s: got %v from Backoff", name, err)
+		}
+		return nil
+	})
+	must(t, s.run(ctx, t, runJobs, []job{{Name: "lock", Lock: s.queue}, {Name: "limit", Limits: map[string]int{s.queue: 1}}}))
+}
+
+func TestQueueLimitWorksWithTemporalsRate(t *testing.T) {
+	t.Parallel()
+	ctx := testContext(t)
+	const limit, perSecond, n = 8, 8, 32
+	s := limitedWorkers(t, 1, worker.Limit{Concurrency: limit})[0]
+	started := make(chan time.Time, n)
+	s.serveJobs(t, sdkworker.Options{TaskQueueActivitiesPerSecond: perSecond}, func(context.Context, string) error {
+		started <- time.Now()
+		return nil
+	})
+	must(t, s.run(ctx, t, runJobs, jobsLike(job{Name: "call"}, n)))
+	var all []time.Time
+	for range n {
+		all = append(all, <-started)
+	}
+	took := slices.MaxFunc(all, time.Time.Compare).Sub(slices.MinFunc(all, time.Time.Compare))
+	if atLeast := (n - 2*perSecond) * time.Second / perSecond; took < atLeast { // the server allows a burst
+		t.Errorf("%d activities started within %v; want at least %v", n, took, atLeast)
+	}
+}

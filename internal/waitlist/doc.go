@@ -1,0 +1,28 @@
+// Package waitlist orders the activities of one worker that wait for the same lock or limit, and decides which of
+// them stay in the worker. It does no I/O.
+//
+// Each name has a line, ordered by Temporal's priority and then by the time at which the activity was scheduled.
+// Both survive a requeue, so an activity returns to its position. Only the first waiter in the worker asks Redis.
+//
+//	          Join                    Leave
+//	arrives --------> in the worker --------> has the lock, or has failed
+//	   ^                    |
+//	   |                    | Requeue: its turn is far off, or it has waited for long enough
+//	   +---- in Temporal <--+
+//
+// A waiter stays if its turn is expected within the horizon. The others are requeued with a delay that brings them
+// back shortly before their turn. They keep their position meanwhile, so that later arrivals get longer delays.
+//
+// # The estimate
+//
+// A line moves at permits ÷ mean hold time. That is too high if other workers share the permits, and is meant to
+// be: an activity that returns early is requeued again, but one that returns late leaves permits idle. Observed
+// throughput would not do, because idle permits lower it, which lengthens the delays, which idles more permits.
+//
+// The estimate is too low when a stuck lock is released or a limit is raised. Requeued waiters then reach the
+// front long before they are due, and the line wakes them.
+//
+// # Not for
+//
+// An order over several workers: each knows only its own waiters, and workers take turns in Redis.
+package waitlist

@@ -1,0 +1,125 @@
+package waitlist
+
+import (
+	"slices"
+	"sync"
+	"time"
+)
+
+// Options say how many waiters stay in the worker.
+type Options struct {
+	// Horizon is the time within which the turn of a waiter has to be expected.
+	Horizon time.Duration
+	// MinNear is the number of waiters of a line that stay even if their turn is further off.
+	MinNear int
+	// MaxPresent bounds the waiters of all lines together.
+	MaxPresent int
+}
+
+// Name identifies a line. Calls that give a limit different sizes do not wait for each other.
+type Name struct {
+	Name    string
+	Permits int // 0 for a lock
+}
+
+// Waiter is what determines the position of an activity.
+type Waiter struct {
+	Priority  int // lower comes first
+	Scheduled time.Time
+	Call      int64  // orders the activities that a workflow has scheduled together
+	ID        string // the same for all attempts of an activity
+}
+
+// Lines has the lines of one worker. It is safe for concurrent use.
+type Lines struct {
+	options Options
+
+	mu        sync.Mutex
+	byName    map[Name]*line
+	present   int  // waiters of all lines
+	reviewing bool // a timer will call review
+}
+
+// New returns empty lines. They need no Close: a timer runs only while waiters are requeued.
+func New(o Options) *Lines { return &Lines{options: o, byName: make(map[Name]*line)} }
+
+// Join puts a waiter into the line of a name. The caller must call Leave or Requeue.
+func (ls *Lines) Join(name Name, w Waiter) *Ticket {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	l := ls.byName[name]
+	if l == nil {
+		l = &line{permits: max(name.Permits, 1), movedAt: time.Now()}
+		ls.byName[name] = l
+	}
+	t := &Ticket{lines: ls, name: name, line: l, waiter: w, changed: make(chan struct{}, 1)}
+	if earlier := remove(&l.requeued, t); earlier != nil {
+		t.Memo = earlier.Memo
+	}
+	l.present = insert(l.present, t)
+	ls.present++
+	l.notifyFirst()
+	return t
+}
+
+// Backlog returns how many waiters a name has for each of its permits.
+func (ls *Lines) Backlog(name Name) float64 {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	l := ls.byName[name]
+	if l == nil {
+		return 0
+	}
+	return float64(len(l.present)+len(l.requeued)) / float64(l.permits)
+}
+
+// Released reports that an activity has held a lock or permit for this long.
+func (ls *Lines) Released(name Name, held time.Duration) {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	l := ls.byName[name]
+	if l == nil {
+		return
+	}
+	if l.hold == 0 {
+		l.hold = held
+	}
+	l.hold += (held - l.hold) / 16
+	l.movedAt = time.Now()
+	ls.wakeLate(l)
+}
+
+// reviewEvery is the interval at which lines with requeued waiters are reviewed.
+const reviewEvery = time.Second
+
+// review forgets the waiters that have returned to other workers, and wakes those that are late.
+func (ls *Lines) review() {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	ls.reviewing = false
+	overdue := time.Now().Add(-lateness)
+	for name, l := range ls.byName {
+		l.requeued = slices.DeleteFunc(l.requeued, func(t *Ticket) bool { return t.due.Before(overdue) })
+		ls.wakeLate(l)
+		ls.keepOrForget(name, l)
+	}
+}
+
+// The caller holds mu for the methods below.
+
+func (ls *Lines) wakeLate(l *line) {
+	if ls.present < ls.options.MaxPresent/2 {
+		l.wakeLate(ls.options, time.Now())
+	}
+}
+
+// keepOrForget forgets a line that is empty, and has one reviewed that has requeued waiters.
+func (ls *Lines) keepOrForget(name Name, l *line) {
+	switch {
+	case len(l.present)+len(l.requeued) == 0:
+		delete(ls.byName, name)
+	case len(l.requeued) > 0 && !ls.reviewing:
+		ls.reviewing = true
+		time.AfterFunc(reviewEvery, ls.review)
+	}
+}

@@ -1,0 +1,124 @@
+package waitlist
+
+import (
+	"slices"
+	"time"
+)
+
+// Ticket is the position of one attempt in a line.
+type Ticket struct {
+	// Memo is the caller's. Join takes it over from the activity's last attempt, if that was requeued from this line.
+	Memo string
+
+	lines   *Lines
+	name    Name
+	line    *line
+	waiter  Waiter
+	changed chan struct{}
+
+	// Lines.mu guards these, which Requeue and OnWake set.
+	due  time.Time
+	wake func(due time.Time) time.Time
+}
+
+// Turn is the state of a ticket at one moment.
+type Turn struct {
+	IsFirst bool // of the waiters in the worker
+	Blocker any  // what the first waiter has passed to Block; nil if the name may be free
+	Ahead   int  // waiters before this one, including those in Temporal
+	Length  int  // all waiters of the line
+
+	IsFar bool          // the waiter should not stay in the worker
+	Delay time.Duration // after which it should return if it is requeued now
+}
+
+// crowdedDelay is the shortest delay while the worker has too many waiters.
+const crowdedDelay = 10 * time.Second
+
+// Turn returns the state of the ticket.
+func (t *Ticket) Turn() Turn {
+	ls, l := t.lines, t.line
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	now := time.Now()
+	turn := Turn{IsFirst: l.present[0] == t, Blocker: l.blocker, Ahead: l.ahead(t), Length: len(l.present) + len(l.requeued)}
+	turn.IsFar = turn.Ahead >= l.near(ls.options, now)
+	turn.Delay = l.delay(turn.Ahead, ls.options, now)
+	if ls.present > ls.options.MaxPresent {
+		turn.IsFar = true
+		turn.Delay = max(turn.Delay, crowdedDelay)
+	}
+	return turn
+}
+
+// Changed receives a value when the ticket may have become the first or lost that position, and when the line
+// becomes blocked.
+func (t *Ticket) Changed() <-chan struct{} { return t.changed }
+
+func (t *Ticket) notify() {
+	select {
+	case t.changed <- struct{}{}:
+	default:
+	}
+}
+
+// Block tells all waiters why the first one has to wait, and how many permits the name has now.
+func (t *Ticket) Block(blocker any, permits int) {
+	t.lines.mu.Lock()
+	defer t.lines.mu.Unlock()
+	l := t.line
+	if l.blocker == nil {
+		for _, other := range l.present {
+			other.notify()
+		}
+	}
+	l.blocker, l.permits = blocker, max(permits, 1)
+}
+
+// Granted reports that the waiter has got the lock or permit. If it did not have to wait for Redis to grant it, more
+// may be free.
+func (t *Ticket) Granted(immediately bool) {
+	t.lines.mu.Lock()
+	defer t.lines.mu.Unlock()
+	t.line.movedAt = time.Now()
+	if immediately {
+		t.line.blocker = nil
+	}
+}
+
+// Leave removes the waiter from its line.
+func (t *Ticket) Leave() {
+	t.lines.mu.Lock()
+	defer t.lines.mu.Unlock()
+	t.leave()
+	t.lines.keepOrForget(t.name, t.line)
+}
+
+// Requeue is Leave for a waiter that keeps its position, and returns after the delay.
+func (t *Ticket) Requeue(delay time.Duration) {
+	t.lines.mu.Lock()
+	defer t.lines.mu.Unlock()
+	t.leave()
+	t.due = time.Now().Add(delay)
+	t.line.requeued = insert(t.line.requeued, t)
+	t.lines.keepOrForget(t.name, t.line)
+}
+
+// OnWake sets the function that has a requeued waiter return before it is due. It must not block, and returns when
+// the waiter is due afterwards.
+func (t *Ticket) OnWake(wake func(due time.Time) time.Time) {
+	t.lines.mu.Lock()
+	defer t.lines.mu.Unlock()
+	t.wake = wake
+}
+
+func (t *Ticket) leave() {
+	l := t.line
+	at := slices.Index(l.present, t) // two attempts of an activity may be present, if the first has timed out
+	l.present = slices.Delete(l.present, at, at+1)
+	t.lines.present--
+	if len(l.present) == 0 {
+		l.blocker = nil
+	}
+	l.notifyFirst()
+}
