@@ -23,10 +23,11 @@ type clientMetrics struct{ client.MetricsHandler }
 
 func (m clientMetrics) WithTags(tags map[string]string) client.MetricsHandler {
 	tagged := m.MetricsHandler.WithTags(tags)
+	has := func(tag string) bool { return tags[tag] != "" && tags[tag] != "none" }
 	switch {
 	case tags["worker_type"] == "ActivityWorker":
 		return &workerMetrics{MetricsHandler: tagged, gauge: tagged.Gauge(slotsUsedGauge)}
-	case tags["worker_type"] != "", tags["workflow_type"] != "", tags["activity_type"] != "":
+	case has("worker_type"), has("workflow_type"), has("activity_type"):
 		return tagged
 	}
 	return clientMetrics{tagged}

@@ -184,7 +184,8 @@ func (g *lastGauge) Update(value float64)                             { g.value 
 func TestSlots_leave_waiting_attempts_out_of_the_gauge_of_used_slots(t *testing.T) {
 	t.Parallel()
 	gauge := new(lastGauge)
-	metrics := CorrectSlotsUsed(gauge).WithTags(map[string]string{"task_queue": "q"}).WithTags(map[string]string{"worker_type": "ActivityWorker"})
+	ofClient := CorrectSlotsUsed(gauge).WithTags(map[string]string{"worker_type": "none", "activity_type": "none"})
+	metrics := ofClient.WithTags(map[string]string{"worker_type": "ActivityWorker"})
 	slots, _ := newSlots(t, 4, 10)
 	for range 3 {
 		slots.TryReserveSlot(sdk{metrics: metrics})
