@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"net/url"
 	"slices"
+	"strings"
 
 	"go.temporal.io/api/workflowservice/v1"
 	"go.temporal.io/sdk/client"
@@ -12,6 +14,7 @@ import (
 	"go.temporal.io/sdk/interceptor"
 	"go.temporal.io/sdk/workflow"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
 
 	"github.com/compozy/temporal-redis/interceptors"
 	"github.com/compozy/temporal-redis/internal/temporalapi/activitytask"
@@ -138,7 +141,20 @@ func (p *Plugin) interceptRequest(
 		p.useTemporal(poll.GetWorkerInstanceKey(), workflowservice.NewWorkflowServiceClient(conn))
 	}
 	addVersion(request)
-	return invoke(ctx, method, request, reply, conn, options...)
+	return invoke(withValidResourceID(ctx), method, request, reply, conn, options...)
+}
+
+// withValidResourceID escapes the routing header into which SDK 1.53 copies a workflow id. gRPC rejects a header
+// that is not printable ASCII, so no request about such a workflow would be sent.
+func withValidResourceID(ctx context.Context) context.Context {
+	const name = "temporal-resource-id"
+	headers, _ := metadata.FromOutgoingContext(ctx) // a copy
+	id := strings.Join(headers.Get(name), ",")
+	if !strings.ContainsFunc(id, func(r rune) bool { return r < ' ' || r > '~' }) {
+		return ctx
+	}
+	headers.Set(name, url.PathEscape(id))
+	return metadata.NewOutgoingContext(ctx, headers)
 }
 
 // useTemporal sets the connection on which the worker with this instance key queries how workflows ended. The

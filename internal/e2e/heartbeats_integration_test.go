@@ -118,6 +118,18 @@ func TestEagerActivityWithAnEncodedHeaderGetsMoreTime(t *testing.T) {
 	must(t, run.Get(ctx, nil))
 }
 
+func TestWorkflowWhoseIDIsNotASCIIWaitsAndCompletes(t *testing.T) {
+	t.Parallel()
+	ctx := testContext(t)
+	s := newCuttable(t, waitingForLocks(brief))
+	s.serve(t, sdkworker.Options{}, succeed)
+	lease := s.hold(ctx, t, s.queue)
+	run := s.startWith(ctx, t, client.StartWorkflowOptions{ID: "注文-🚀-" + newID()}, callActivities, calls{Options: attempts(1), Lock: s.queue})
+	s.untilPending(ctx, t, run, "the attempt was requeued", pastAttempt(1))
+	must(t, lease.Release(ctx))
+	must(t, run.Get(ctx, nil))
+}
+
 // The server leaves the namespace out of a task whose start it has retried.
 func TestTaskWithoutANamespaceIsRequeued(t *testing.T) {
 	t.Parallel()
