@@ -13,42 +13,8 @@ import (
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
 )
 
-// Status describes a limit, or the waiters of a lock. Its times are on Redis' clock.
-type Status struct {
-	ID
-	// Workers are the processes that use the name, or did in the last minute. Their reports are about a second old.
-	Workers []Worker
-	// Base has the highest values in their code, and Effective is Base after overrides.
-	Base, Effective Values
-	// Concurrency, TokensPerMinute and Pause are what operators have set. Each is nil if it does not apply.
-	Concurrency, TokensPerMinute, Pause *Override
-	// BackoffUntil and DebtUntil are the ends of a backoff and of the budget's debt. Each is zero if it has passed.
-	BackoffUntil, DebtUntil time.Time
-	// TokensLeft is what the budget allows now. It is negative in debt, and 0 without a budget.
-	TokensLeft int
-	// Waiters is the number of activities that wait in workers or were requeued by them, without Temporal's
-	// backlog. OldestWait is for how long the first of them has waited.
-	Waiters    int
-	OldestWait time.Duration
-}
-
-// Worker is one process that uses a limit.
-type Worker struct {
-	Process string
-	Base    Values // in its code; of several concurrencies, the highest
-	Uses    Values // after the overrides that it knows
-}
-
-// Override is one thing that an operator has set.
-type Override struct {
-	Value int // 0 for a pause
-	By    string
-	At    time.Time
-	Until time.Time // zero: until a reset
-}
-
 // List returns the limits that a worker uses or that have an override, a pause or a backoff, and the locks that
-// have waiters, by name and kind.
+// have waiters, by name and kind. It knows no holders: see WithHolders.
 func (a *Admin) List(ctx context.Context) ([]Status, error) {
 	ctx, cancel := context.WithTimeout(ctx, adminTimeout)
 	defer cancel()
@@ -82,9 +48,10 @@ func (a *Admin) list(ctx context.Context) ([]Status, error) {
 		if err := a.addBudget(ctx, status, now); err != nil {
 			return nil, err
 		}
+		status.setReason()
 		all = append(all, *status)
 	}
-	slices.SortFunc(all, func(a, b Status) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Kind, b.Kind)) })
+	sortByName(all)
 	return all, nil
 }
 

@@ -1,0 +1,119 @@
+package limits
+
+import (
+	"cmp"
+	"slices"
+	"time"
+)
+
+// Status describes a limit, or the waiters of a lock. Its times are on Redis' clock. Package worker exports it, so
+// the fields of this file's types are public API.
+type Status struct {
+	ID
+	// Workers are the processes that use the name, or did in the last minute. Their reports are about a second old.
+	// Workers of version 0.4.0 do not report.
+	Workers []Worker
+	// Holders has an element for each permit in use, the oldest first.
+	Holders []Holder
+	// Base has the highest values in the workers' code, and Effective is Base after overrides.
+	Base, Effective Values
+	// Concurrency, TokensPerMinute and Pause are what operators have set. Each is nil if it does not apply.
+	Concurrency, TokensPerMinute, Pause *Override
+	// BackoffUntil and DebtUntil are the ends of a backoff and of the budget's debt. Each is zero if it has passed.
+	BackoffUntil, DebtUntil time.Time
+	// Reason is why nothing starts: "operator", "backoff" or "budget", whichever ends last. It is empty if
+	// activities may start. NotBefore is that end, or zero for a pause that lasts until a reset.
+	Reason    Reason
+	NotBefore time.Time
+	// TokensLeft is what the budget allows now. It is negative in debt, and 0 without a budget.
+	TokensLeft int
+	// Waiters is the number of activities that wait in workers or were requeued by them, without Temporal's
+	// backlog. OldestWait is for how long the first of them has waited.
+	Waiters    int
+	OldestWait time.Duration
+}
+
+// Worker is one process that uses a limit.
+type Worker struct {
+	Process string
+	Base    Values // in its code; of several concurrencies, the highest
+	Uses    Values // after the overrides that it knows
+}
+
+// Holder holds one permit of a limit.
+type Holder struct {
+	Process string
+	// WorkflowID and Task are empty for the permit of a task queue, which a worker acquires before it polls. An idle
+	// worker holds one for up to a second.
+	WorkflowID, Task string
+	Age              time.Duration
+	// IgnoresOverrides is true for a worker of version 0.4.0, and for a program that acquires permits itself.
+	IgnoresOverrides bool
+}
+
+// Override is one thing that an operator has set.
+type Override struct {
+	Value int // 0 for a pause
+	By    string
+	At    time.Time
+	Until time.Time // zero: until a reset
+}
+
+func (s *Status) setReason() {
+	extend := func(reason Reason, until time.Time) {
+		if until.After(s.NotBefore) {
+			s.Reason, s.NotBefore = reason, until
+		}
+	}
+	extend(Budget, s.DebtUntil)
+	extend(Backoff, s.BackoffUntil)
+	if s.Pause == nil {
+		return
+	}
+	extend(Paused, s.Pause.Until)
+	if s.Pause.Until.IsZero() {
+		s.Reason, s.NotBefore = Paused, time.Time{}
+	}
+}
+
+// Permit is a permit in use, as the lock masters have it.
+type Permit struct {
+	ID
+	Holder
+	Concurrency int // that its holder knows
+}
+
+// WithHolders returns the limits of Admin.List with their holders, and without the locks. It adds the limits that
+// are only known by their permits.
+func WithHolders(listed []Status, permits []Permit) []Status {
+	byID := make(map[ID]Status)
+	for _, s := range listed {
+		if s.Kind != Lock {
+			byID[s.ID] = s
+		}
+	}
+	for _, permit := range permits {
+		s := byID[permit.ID]
+		s.ID = permit.ID
+		s.Holders = append(s.Holders, permit.Holder)
+		if len(s.Workers) == 0 && permit.IgnoresOverrides { // no report has the value in the code
+			s.Base.Concurrency = max(s.Base.Concurrency, permit.Concurrency)
+		}
+		if len(s.Workers) == 0 && s.Concurrency == nil {
+			s.Effective.Concurrency = max(s.Effective.Concurrency, permit.Concurrency)
+		}
+		byID[s.ID] = s
+	}
+
+	all := make([]Status, 0, len(byID))
+	for _, s := range byID {
+		slices.SortStableFunc(s.Holders, func(a, b Holder) int { return cmp.Compare(b.Age, a.Age) })
+		all = append(all, s)
+	}
+	sortByName(all)
+	return all
+}
+
+func sortByName(all []Status) {
+	slices.SortFunc(all, func(a, b Status) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Kind, b.Kind)) })
+}

@@ -1,0 +1,141 @@
+package worker
+
+import (
+	"context"
+	"errors"
+
+	"github.com/compozy/temporal-redis/internal/keys"
+	"github.com/compozy/temporal-redis/internal/limits"
+	"github.com/compozy/temporal-redis/locking"
+)
+
+// LimitID names a limit. A task queue and a limit of WithLimit may have the same name, and are two limits.
+//
+//	worker.LimitID{Kind: worker.QueueLimit, Name: "anthropic"}
+type LimitID = limits.ID
+
+// The values of LimitID.Kind.
+const (
+	QueueLimit = limits.Queue // of Options.QueueLimits
+	NamedLimit = limits.Named // of WithLimit
+)
+
+// LimitChange says who changes a limit, and for how long. By is required, and Plugin.Limits shows it. Without For,
+// the change lasts until Plugin.ResetLimit.
+//
+//	worker.LimitChange{By: "alex", For: 30 * time.Minute}
+type LimitChange = limits.Change
+
+// LimitStatus describes a limit. Its times are on Redis' clock. It has these fields:
+//
+//	Kind, Name                           its LimitID
+//	Base, Effective                      Concurrency and TokensPerMinute in the code, and after overrides
+//	Concurrency, TokensPerMinute, Pause  what operators have set, or nil: Value, By, At, Until (zero: until a reset)
+//	Holders                              the permits in use: Process, WorkflowID, Task, Age, IgnoresOverrides
+//	Waiters, OldestWait                  activities that wait in workers or were requeued, without Temporal's backlog
+//	TokensLeft                           of the budget; negative in debt
+//	Reason, NotBefore                    why nothing starts ("operator", "backoff", "budget" or ""), and until when
+//	BackoffUntil, DebtUntil              the ends of a backoff and of the budget's debt, or zero
+//	Workers                              the processes that used it in the last minute: Process, Base, Uses
+//
+// A holder with IgnoresOverrides is a worker of version 0.4.0, or a program that acquires permits itself.
+type LimitStatus = limits.Status
+
+// Limits returns the limits that are in use or have an override, a pause or a backoff, sorted by name. It scans the
+// keys of the lock masters, so call it for people and not for each activity. Errors wrap redisstate.ErrUnavailable
+// or redisstate.ErrDenied, or are those of locking.Manager.List. See Store.
+func (p *Plugin) Limits(ctx context.Context) ([]LimitStatus, error) {
+	admin, err := p.limitAdmin(ctx)
+	if err != nil {
+		return nil, err
+	}
+	locks, err := p.Locks(ctx)
+	if err != nil {
+		return nil, err
+	}
+	listed, err := admin.List(ctx)
+	if err != nil {
+		return nil, err
+	}
+	held, err := locks.List(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return limits.WithHolders(listed, permitsOf(held)), nil
+}
+
+// SetLimit overrides those values of a limit that are not 0 in to. All workers obey within a second: running
+// activities finish, and nothing starts until fewer than the new number run. The override survives deploys. If Redis
+// loses it, the code's value applies. No worker has to use the name yet. Only a QueueLimit has TokensPerMinute.
+// Errors wrap ErrInvalidOptions, redisstate.ErrUnavailable or redisstate.ErrDenied. See Store.
+func (p *Plugin) SetLimit(ctx context.Context, id LimitID, to Limit, change LimitChange) error {
+	admin, err := p.limitAdmin(ctx)
+	if err != nil {
+		return err
+	}
+	return limitError(admin.Set(ctx, id, limits.Values(to), change))
+}
+
+// PauseLimit lets no activity start under a limit. Running activities finish. The schedule-to-start and
+// schedule-to-close timeouts of waiting ones keep running. See SetLimit.
+func (p *Plugin) PauseLimit(ctx context.Context, id LimitID, change LimitChange) error {
+	admin, err := p.limitAdmin(ctx)
+	if err != nil {
+		return err
+	}
+	return limitError(admin.Pause(ctx, id, change))
+}
+
+// ResetLimit removes the overrides and the pause of a limit, and reports whether it had any. A backoff and the debt
+// of the token budget stay. See SetLimit.
+func (p *Plugin) ResetLimit(ctx context.Context, id LimitID) (bool, error) {
+	admin, err := p.limitAdmin(ctx)
+	if err != nil {
+		return false, err
+	}
+	had, err := admin.Reset(ctx, id)
+	return had, limitError(err)
+}
+
+func (p *Plugin) limitAdmin(ctx context.Context) (*limits.Admin, error) {
+	client, options, err := p.Redis(ctx)
+	if err != nil {
+		return nil, err
+	}
+	space, err := keys.NewSpace(options.Namespace, "")
+	if err != nil {
+		return nil, err
+	}
+	return limits.NewAdmin(client, space), nil
+}
+
+// limitError makes an error about arguments one that callers can match.
+func limitError(err error) error {
+	if errors.Is(err, limits.ErrInvalid) {
+		return invalidLimitError{err}
+	}
+	return err
+}
+
+// invalidLimitError is an ErrInvalidOptions that keeps its own text.
+type invalidLimitError struct{ error }
+
+func (invalidLimitError) Is(target error) bool { return target == ErrInvalidOptions }
+
+func permitsOf(held []locking.Held) []limits.Permit {
+	var permits []limits.Permit
+	for _, h := range held {
+		if h.Place == 0 || h.Masters <= h.Of/2 { // a minority is no lease
+			continue
+		}
+		id := LimitID{Kind: NamedLimit, Name: h.Resource}
+		if h.TaskQueue {
+			id.Kind = QueueLimit
+		}
+		holder := limits.Holder{
+			Process: h.Holder, WorkflowID: h.Owner.WorkflowID, Task: h.Owner.Task, Age: h.Age, IgnoresOverrides: h.HighestPlace == 0,
+		}
+		permits = append(permits, limits.Permit{ID: id, Holder: holder, Concurrency: h.Places})
+	}
+	return permits
+}
