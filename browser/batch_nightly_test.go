@@ -46,7 +46,7 @@ func TestPage_folds_a_batch(t *testing.T) {
 
 	page.click(".fold:last-child button")
 	page.waitUntil(`document.querySelectorAll('#tasks tbody tr').length === 10 + 211`)
-	page.waitForText(".fold + tr:not(.fold)", "embed-0\n\t\n\tSuccess\t\tunknown")
+	page.waitForText(".fold + tr:not(.fold) td:nth-child(5)", "unknown") // how long embed-0 ran
 
 	page.run(`window.drawn = 0;
 		const create = document.createElement.bind(document);

@@ -143,7 +143,9 @@ func TestPage_never_shows_a_terminated_workflow_as_running_beside_its_row(t *tes
 func TestPage_shows_the_task_of_a_killed_worker_as_unknown(t *testing.T) {
 	c := newCluster(t)
 	run := c.start("orphan", shipsSlowly)
-	_, err := c.plain.WorkflowService().PollActivityTaskQueue(t.Context(), &workflowservice.PollActivityTaskQueueRequest{
+	ctx, cancel := context.WithTimeout(t.Context(), timeout)
+	defer cancel()
+	_, err := c.plain.WorkflowService().PollActivityTaskQueue(ctx, &workflowservice.PollActivityTaskQueueRequest{
 		Namespace: "default", TaskQueue: &taskqueue.TaskQueue{Name: "killed"}, Identity: "7@killed",
 	})
 	if err != nil {

@@ -69,6 +69,7 @@ func TestPage_with_500_workflows(t *testing.T) {
 		page.waitUntil(`document.querySelectorAll('#list li[style]').length === 2`)
 		page.checkLayouts("waiting")
 		if file := os.Getenv("PICTURE"); file != "" {
+			page.run(`document.getElementById('partial').remove()`) // the manual's command has --temporal
 			page.setViewport(desktop, 560, "light")
 			page.saveScreenshot(file)
 		}

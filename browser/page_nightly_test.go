@@ -123,11 +123,15 @@ func TestPage_names_the_task_queue_that_no_worker_polls(t *testing.T) {
 const recordChanges = `
 window.seen = [];
 new MutationObserver(() => {
+	document.querySelector('.group[aria-expanded=false]')?.click(); // so many steps are a batch
 	const rows = [...document.querySelectorAll('#tasks tbody tr')].filter(r => r.cells[0].textContent === 'step');
-	const status = rows.at(-1)?.querySelector('.status').classList[1];
+	const index = row => Number(row.dataset.key.split(' ')[1]);
+	const newest = rows.toSorted((a, b) => index(a) - index(b)).at(-1);
+	const row = newest && index(newest) - 4; // five tasks precede step 1
+	const status = newest?.querySelector('.status').classList[1];
 	const last = window.seen.at(-1);
-	const changed = !last || last.row !== rows.length || last.status !== status;
-	if (status && changed) window.seen.push({ row: rows.length, status, at: Date.now() });
+	const changed = !last || row > last.row || row === last.row && status !== last.status;
+	if (status && changed) window.seen.push({ row, status, at: Date.now() });
 }).observe(document.getElementById('tasks'), { childList: true, subtree: true, characterData: true });`
 
 // logLatencies logs the time from publishing each status of the steps until the page showed it.

@@ -142,7 +142,8 @@ func callSource[T any](ctx context.Context, method func(context.Context, string)
 // than the worker. away means that the log cannot be read.
 func reconcile(ev, published Event, away bool) Event {
 	isUnreported := ev.Status == StatusRunning && published.Status.Valid() && ev.Attempt > published.Attempt && !published.Final
-	mayBeRequeued := ev.Status == StatusPending || ev.Status == StatusRunning || ev.waitsForTurn()
+	outageIsOver := ev.Status == StatusPaused && ev.Reason == reasonRedis && !away
+	mayBeRequeued := ev.Status == StatusPending || ev.Status == StatusRunning || ev.waitsForTurn() || outageIsOver
 	switch {
 	case ev.reportsUnknown() && published.Reason == reasonResult: // the result does not come from the worker
 		ev.Reason = ""

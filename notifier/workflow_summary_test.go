@@ -50,7 +50,7 @@ func TestSummary_keeps_a_wait_through_requeues(t *testing.T) {
 		}
 	}
 	for attempt := int32(2); attempt < 9; attempt++ {
-		for status, reason := range map[Status]string{StatusPending: "", StatusRunning: "", StatusWaiting: "slot"} {
+		for status, reason := range map[Status]string{StatusPending: "", StatusRunning: "", StatusWaiting: "slot", StatusPaused: "redis"} {
 			if news := w.takeAnswer(answer{states: []Event{fromTemporal(chargeAt(60, attempt, status, reason))}}); len(news) > 0 {
 				t.Errorf("got the event %+v for a requeue; want none", news[0])
 			}
