@@ -2,17 +2,13 @@ package interceptors
 
 import (
 	"cmp"
-	"context"
 	"slices"
 	"time"
 
 	enumspb "go.temporal.io/api/enums/v1"
-	"go.temporal.io/api/workflowservice/v1"
 	"go.temporal.io/sdk/activity"
 	"go.temporal.io/sdk/temporal"
 	"go.temporal.io/sdk/workflow"
-
-	"github.com/compozy/temporal-redis/internal/temporalapi/activitytask"
 )
 
 // This file has what workers of released versions need, and what is needed for the activities that they have
@@ -68,39 +64,6 @@ func (e *envelope) widened() *original {
 		return nil
 	}
 	return e.Original
-}
-
-// callForClock returns what the attempt's clock has to know of the call.
-func (a *attempt) callForClock(ctx context.Context) activitytask.Call {
-	call := activitytask.Call{OnRefusal: a.worker.logRefusalByTemporal}
-	if a.asksServer() {
-		call.Service = func() workflowservice.WorkflowServiceClient { return a.outbound.GetClient(ctx).WorkflowService() }
-	}
-	if a.env.Attempts != nil {
-		call.Known = true
-		call.Attempts = *a.env.Attempts
-	}
-	if author := a.env.widened(); author != nil {
-		call.Known = true
-		call.Attempts = author.Bound
-		call.Unlimited = a.env.Limits != nil
-		call.StartToClose = author.StartToClose
-		call.ScheduleToClose = author.ScheduleToClose
-	}
-	return call
-}
-
-// checkAttemptsLeft fails if the server has started more attempts than the author allows. Version 0.1 told it
-// no bound.
-func (a *attempt) checkAttemptsLeft() error {
-	author := a.env.Limits
-	if author == nil || author.Attempts == 0 {
-		return nil
-	}
-	if counted := a.info.Attempt - a.clock.GivenBack(); counted <= author.Attempts {
-		return nil
-	}
-	return temporal.NewNonRetryableApplicationError("the activity has used all attempts that its retry policy allows", "", nil)
 }
 
 // restoreInfo puts the author's options into the info of an activity that was scheduled with wider ones.

@@ -2,6 +2,7 @@ package interceptors
 
 import (
 	"context"
+	"log/slog"
 	"time"
 
 	enumspb "go.temporal.io/api/enums/v1"
@@ -48,7 +49,7 @@ func endOfCode(info *workflow.Info, err error) notifier.Event {
 // publishEnd publishes in the background how a run ended, and that its successor has started.
 //
 //workflowcheck:ignore
-func (w *workerInterceptor) publishEnd(info *workflow.Info, code codeEnd) {
+func publishEnd(w *workerInterceptor, info *workflow.Info, code codeEnd) {
 	res, leave, err := w.host.Enter()
 	if err != nil { // the plugin is closed, or this is a replayer
 		return
@@ -57,12 +58,12 @@ func (w *workerInterceptor) publishEnd(info *workflow.Info, code codeEnd) {
 	announce := func(ev notifier.Event) {
 		ev.WorkflowID = info.WorkflowExecution.ID
 		ev.WorkflowType = info.WorkflowType.Name
-		ev.ParentID = w.parentOf(info)
+		ev.ParentID = parentOf(&w.options, info)
 		publish(context.Background(), &w.options, res.Publisher, ev)
 	}
 	go func() {
 		defer leave()
-		end, nextRunID := w.findEnd(res.Temporal, info, code)
+		end, nextRunID := findEnd(w.options.Logger, res.Temporal, info, code)
 		if end.Status != "" {
 			end.RunID = info.WorkflowExecution.RunID
 			end.Started = info.WorkflowStartTime
@@ -80,8 +81,8 @@ const findEndTimeout = 20 * time.Second
 
 // findEnd returns the end of a run as its history has it, and the id of its successor. Without a
 // server, the end is what the code returned. The end is empty if there is nothing to publish.
-func (w *workerInterceptor) findEnd(
-	server workflowservice.WorkflowServiceClient, info *workflow.Info, code codeEnd,
+func findEnd(
+	logger *slog.Logger, server workflowservice.WorkflowServiceClient, info *workflow.Info, code codeEnd,
 ) (end notifier.Event, nextRunID string) {
 	if server == nil {
 		return code.event, ""
@@ -92,7 +93,7 @@ func (w *workerInterceptor) findEnd(
 	isAboutToEnd := code.how != interrupted
 	last, err := history.CloseEvent(ctx, server, run, isAboutToEnd)
 	if err != nil {
-		w.options.Logger.Warn("it is not known how a workflow ended, and not published", "op", "publish", "family", "events", "error", err)
+		logger.Warn("it is not known how a workflow ended, and not published", "op", "publish", "family", "events", "error", err)
 		return notifier.Event{}, ""
 	}
 	if code.how != codeReturned && last.GetEventType() != enumspb.EVENT_TYPE_WORKFLOW_EXECUTION_FAILED {

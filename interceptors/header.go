@@ -132,13 +132,6 @@ func NeedsRedis(header *commonpb.Header) bool {
 	return ok && e.Original != nil && (e.Original.Locked || e.Ref == nil)
 }
 
-// AsksForTime reports whether the activity with this header was scheduled on a worker whose interceptors
-// ask the server for time while an attempt waits.
-func AsksForTime(header *commonpb.Header) bool {
-	e, ok := envelopeIn(header)
-	return ok && e.Attempts != nil
-}
-
 // envelopeIn returns the envelope in a header as it is, without checks.
 func envelopeIn(header *commonpb.Header) (e envelope, ok bool) {
 	payload, ok := header.GetFields()[headerKey]

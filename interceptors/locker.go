@@ -30,6 +30,33 @@ type locker struct {
 	held   []grant
 }
 
+// newLocker returns the locker of an attempt, which does not know yet what it has to take.
+func newLocker(c *call) *locker {
+	const defaultPriority = 3 // Temporal's
+	run := c.info.WorkflowExecution
+	l := &locker{
+		manager: c.res.Locks,
+		lines:   c.worker.lines,
+		owner:   locking.Owner{Task: c.task()},
+		waiter: waitlist.Waiter{
+			Priority:  cmp.Or(c.info.Priority.PriorityKey, c.env.Priority, defaultPriority),
+			Scheduled: c.info.ScheduledTime,
+			Call:      c.env.Call,
+			ID:        cmp.Or(run.RunID, c.info.ActivityRunID) + "/" + c.info.ActivityID,
+		},
+	}
+	if run.ID != "" {
+		l.owner.WorkflowID = c.worker.options.WorkflowID(run.ID)
+	}
+	if host, ok := c.worker.host.(limitHost); ok {
+		l.view = host.Limits()
+	}
+	if c.queueLimit.isEnforced() {
+		l.lines = c.worker.linesOfLimitedQueue
+	}
+	return l
+}
+
 // grant is a lock or a permit that an attempt holds.
 type grant struct {
 	name  waitlist.Name

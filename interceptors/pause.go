@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"time"
-
-	commonpb "go.temporal.io/api/common/v1"
 )
 
 // Pause controls how activities wait while Redis is away. The zero value has all steps on.
@@ -35,8 +33,6 @@ type Pause struct {
 const (
 	DefaultHoldFor   = time.Minute
 	DefaultHoldSlots = 1000
-	// Deprecated: see Pause.OutageBudget.
-	DefaultOutageBudget = 24 * time.Hour
 )
 
 func (p Pause) withDefaults() Pause {
@@ -62,8 +58,3 @@ func (p Pause) validate() error {
 	}
 	return errors.Join(errs...)
 }
-
-// Holding returns false.
-//
-// Deprecated: workers publish a status event when an activity waits for Redis.
-func Holding(*commonpb.Payloads, int32) (since time.Time, holds bool) { return time.Time{}, false }

@@ -3,8 +3,6 @@ package interceptors
 import (
 	"cmp"
 	"errors"
-	"fmt"
-	"slices"
 
 	"go.temporal.io/sdk/interceptor"
 	"go.temporal.io/sdk/temporal"
@@ -123,45 +121,6 @@ type activityCall struct {
 func newActivityCall(future workflow.Future, env *envelope, activityType string) *activityCall {
 	event := notifier.Event{TaskID: cmp.Or(env.Task, activityType), Call: env.Call, ActivityType: activityType}
 	return &activityCall{future: future, event: event}
-}
-
-func (i *workflowInbound) publishPending(ctx workflow.Context, call *activityCall) {
-	ev := call.event
-	ev.Status = notifier.StatusPending
-	i.publish(ctx, ev)
-}
-
-// observeWhenReady publishes the result of a call when it arrives. The coroutine adds no command to history, so
-// replays do not notice it.
-func (i *workflowInbound) observeWhenReady(ctx workflow.Context, call *activityCall) {
-	i.unobserved = append(i.unobserved, call)
-	workflow.GoNamed(ctx, fmt.Sprintf("temporal-redis-observe-%d", call.event.Call), func(ctx workflow.Context) {
-		_ = call.future.Get(ctx, nil) // observe reads the result
-		i.observe(ctx, call)
-	})
-}
-
-// observeReady publishes the results that arrived together with the end of the workflow's code,
-// in the order of the calls. Their coroutines will not run any more.
-func (i *workflowInbound) observeReady(ctx workflow.Context) {
-	for _, call := range slices.Clone(i.unobserved) {
-		if call.future.IsReady() {
-			i.observe(ctx, call)
-		}
-	}
-}
-
-// observe publishes the result of a call, once.
-func (i *workflowInbound) observe(ctx workflow.Context, call *activityCall) {
-	at := slices.Index(i.unobserved, call)
-	if at < 0 {
-		return
-	}
-	i.unobserved = slices.Delete(i.unobserved, at, at+1)
-	ev := call.event
-	ev.Final = true
-	ev.Status, ev.Reason = observedStatus(call.future.Get(ctx, nil))
-	i.publish(ctx, ev)
 }
 
 // observedStatus returns the status of a task whose activity returned err.

@@ -26,8 +26,8 @@ func untilCounted(ctx workflow.Context, schedule scheduler) workflow.Future {
 		began := workflow.Now(ctx)
 		for {
 			scheduled := schedule(ctx)
-			delay, givenBack := delayIfGivenBack(scheduled.Get(ctx, nil))
-			if !givenBack {
+			delay, isRequeued := delayIfRequeued(scheduled.Get(ctx, nil))
+			if !isRequeued {
 				result.Chain(scheduled)
 				return
 			}
@@ -41,12 +41,12 @@ func untilCounted(ctx workflow.Context, schedule scheduler) workflow.Future {
 	return future
 }
 
-// delayIfGivenBack returns the delay before the next attempt if err says that this one does not count.
-func delayIfGivenBack(err error) (delay time.Duration, givenBack bool) {
+// delayIfRequeued returns the delay before the next attempt if err says that this one does not count.
+func delayIfRequeued(err error) (delay time.Duration, isRequeued bool) {
 	app, isApp := errors.AsType[*temporal.ApplicationError](err)
 	if !isApp || !app.NonRetryable() || app.NextRetryDelay() == 0 {
 		return 0, false
 	}
-	ours := slices.ContainsFunc(faults, func(f fault) bool { return f.reaction == givesBack && f.errType == app.Type() })
+	ours := slices.ContainsFunc(faults, func(f fault) bool { return f.reaction == requeues && f.errType == app.Type() })
 	return app.NextRetryDelay(), ours
 }

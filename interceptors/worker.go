@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -60,7 +61,7 @@ const maxWaitingForTurn = DefaultHoldSlots / 2
 func (w *workerInterceptor) InterceptActivity(
 	_ context.Context, next interceptor.ActivityInboundInterceptor,
 ) interceptor.ActivityInboundInterceptor {
-	a := &attempt{worker: w}
+	a := &attempt{call: call{worker: w}}
 	a.Next = next
 	return a
 }
@@ -79,6 +80,13 @@ func (w *workerInterceptor) hasRoomToWait() bool {
 	return w.waitingForRedis.Load() < int64(w.options.Pause.HoldSlots)
 }
 
+// retryDelay is Options.RetryDelay times the number of the attempt, 5 at most. It is random, so
+// that the activities of an outage do not all return at the same moment.
+func (w *workerInterceptor) retryDelay(attempt int32) time.Duration {
+	mean := w.options.RetryDelay * time.Duration(min(max(attempt, 1), 5))
+	return mean/2 + rand.N(mean)
+}
+
 // hadOutageLately reports whether an activity that returns from a requeue now may have PAUSED as its last status.
 func (w *workerInterceptor) hadOutageLately() bool {
 	return time.Since(time.Unix(w.lastOutageWait.Load(), 0)) < time.Minute
@@ -93,8 +101,8 @@ func (w *workerInterceptor) logChildWithoutLocks(workflowType string) {
 	})
 }
 
-// logRefusalByTemporal logs once that the server does not change the options of an activity.
-func (w *workerInterceptor) logRefusalByTemporal(err error) {
+// logRejectionByTemporal logs once that the server does not change the options of an activity.
+func (w *workerInterceptor) logRejectionByTemporal(err error) {
 	message := "the Temporal server denies UpdateActivityOptions, so waits for Redis and locks count as an activity's own time; " +
 		"give the worker that permission, on server 1.28.1 or newer"
 	if _, isInvalid := errors.AsType[*serviceerror.InvalidArgument](err); isInvalid {
@@ -102,6 +110,14 @@ func (w *workerInterceptor) logRefusalByTemporal(err error) {
 			"correct the option that the error names"
 	}
 	w.warnedOfTemporal.Do(func() { w.options.Logger.Warn(message, "op", "activity", "error", err) })
+}
+
+// logDenialByRedis logs once that Redis denies what an activity needs.
+func (w *workerInterceptor) logDenialByRedis(ctx context.Context, activityType string, err error) {
+	w.warnedOfRedis.Do(func() {
+		w.options.Logger.WarnContext(ctx, "Redis refuses a command or key that an activity needs; grant the permission (docs/acl.md)",
+			"op", "activity", "activity_type", activityType, "error", err)
+	})
 }
 
 // logNotOnClient logs once that the worker's connection to Temporal is not the plugin's.

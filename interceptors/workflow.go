@@ -2,6 +2,8 @@ package interceptors
 
 import (
 	"context"
+	"fmt"
+	"slices"
 
 	"go.temporal.io/sdk/interceptor"
 	"go.temporal.io/sdk/workflow"
@@ -40,10 +42,10 @@ func (i *workflowInbound) ExecuteWorkflow(ctx workflow.Context, in *interceptor.
 			}
 			cause := recover()
 			if cause == nil { // the SDK ends the coroutine
-				i.worker.publishEnd(info, codeEnd{how: interrupted})
+				publishEnd(i.worker, info, codeEnd{how: interrupted})
 				return
 			}
-			i.worker.publishEnd(info, codeEnd{how: panicked})
+			publishEnd(i.worker, info, codeEnd{how: panicked})
 			panic(cause)
 		}()
 	}
@@ -52,7 +54,7 @@ func (i *workflowInbound) ExecuteWorkflow(ctx workflow.Context, in *interceptor.
 	returned = true
 	i.observeReady(ctx)
 	if !workflow.IsReplaying(ctx) {
-		i.worker.publishEnd(info, codeEnd{how: codeReturned, event: endOfCode(info, err)})
+		publishEnd(i.worker, info, codeEnd{how: codeReturned, event: endOfCode(info, err)})
 	}
 	return result, err
 }
@@ -73,15 +75,54 @@ func (i *workflowInbound) publish(ctx workflow.Context, ev notifier.Event) {
 	ev.WorkflowID, ev.RunID = info.WorkflowExecution.ID, info.WorkflowExecution.RunID
 	if ev.OfWorkflow() {
 		ev.WorkflowType, ev.Started = info.WorkflowType.Name, info.WorkflowStartTime
-		ev.ParentID = i.worker.parentOf(info)
+		ev.ParentID = parentOf(&i.worker.options, info)
 	}
 	publish(context.Background(), &i.worker.options, i.worker.host.Publisher(), ev)
 }
 
+func (i *workflowInbound) publishPending(ctx workflow.Context, call *activityCall) {
+	ev := call.event
+	ev.Status = notifier.StatusPending
+	i.publish(ctx, ev)
+}
+
+// observeWhenReady publishes the result of a call when it arrives. The coroutine adds no command to history, so
+// replays do not notice it.
+func (i *workflowInbound) observeWhenReady(ctx workflow.Context, call *activityCall) {
+	i.unobserved = append(i.unobserved, call)
+	workflow.GoNamed(ctx, fmt.Sprintf("temporal-redis-observe-%d", call.event.Call), func(ctx workflow.Context) {
+		_ = call.future.Get(ctx, nil) // observe reads the result
+		i.observe(ctx, call)
+	})
+}
+
+// observeReady publishes the results that arrived together with the end of the workflow's code,
+// in the order of the calls. Their coroutines will not run any more.
+func (i *workflowInbound) observeReady(ctx workflow.Context) {
+	for _, call := range slices.Clone(i.unobserved) {
+		if call.future.IsReady() {
+			i.observe(ctx, call)
+		}
+	}
+}
+
+// observe publishes the result of a call, once.
+func (i *workflowInbound) observe(ctx workflow.Context, call *activityCall) {
+	at := slices.Index(i.unobserved, call)
+	if at < 0 {
+		return
+	}
+	i.unobserved = slices.Delete(i.unobserved, at, at+1)
+	ev := call.event
+	ev.Final = true
+	ev.Status, ev.Reason = observedStatus(call.future.Get(ctx, nil))
+	i.publish(ctx, ev)
+}
+
 // parentOf returns the id under which the events of a workflow's parent are published, or "".
-func (w *workerInterceptor) parentOf(info *workflow.Info) string {
+func parentOf(o *Options, info *workflow.Info) string {
 	if info.ParentWorkflowExecution == nil {
 		return ""
 	}
-	return w.options.WorkflowID(info.ParentWorkflowExecution.ID)
+	return o.WorkflowID(info.ParentWorkflowExecution.ID)
 }

@@ -2,31 +2,15 @@ package activitytask
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"time"
-)
 
-// Wait is a reason to pause a Clock.
-type Wait int
-
-const (
-	// ForRedis is a wait in an outage. It counts against no time-out.
-	ForRedis Wait = iota
-	// ForTurn is a wait for a lock or a slot. It counts against schedule-to-close.
-	ForTurn
-)
-
-const (
-	// askFor is the time that a waiting attempt asks for, again and again. The server notices a dead
-	// worker after at most this long, or after the author's time-out if that is longer.
-	askFor = 30 * time.Second
-	// askBefore is how long before the end of its time an attempt asks at the earliest.
-	askBefore = 10 * time.Second
+	"go.temporal.io/sdk/activity"
 )
 
 // Clock keeps the time of one attempt. It is safe for concurrent use.
 type Clock struct {
-	task       task
 	server     *server       // nil: there is nobody to ask
 	reported   chan struct{} // closed when the server has the report
 	heartbeats *heartbeats   // nil unless the task came through a Connection
@@ -37,20 +21,9 @@ type Clock struct {
 
 	mu sync.Mutex // guards the rest
 
-	// What the server knows.
-	own       options     // the author's, or an operator's
-	granted   options     // what the server has, as far as is known
-	readAt    time.Time   // when the clock last read them
-	grantedAt time.Time   // when the server last said so
-	refused   bool        // the server does not change options
-	onRefusal func(error) // nil before Begin
-	givenBack int32       // earlier attempts that do not count
-
-	// The waits.
-	pauses      [2]int        // by Wait: how many are under way
-	accountedAt time.Time     // the two sums count the waits up to this time
-	allWaits    time.Duration // for any reason
-	redisWaits  time.Duration // the part of allWaits that was ForRedis
+	timeouts
+	readAt      time.Time   // when the clock last read the options
+	onRejection func(error) // nil before Begin
 
 	// The course of the attempt.
 	phase      phase
@@ -59,7 +32,7 @@ type Clock struct {
 	ctx        *deadlineContext // the attempt's; nil before withDeadline
 	cancelsSDK bool             // that context is the SDK's own; see Propagator
 
-	// For giveback.go and payload.go.
+	// For clock_requeue.go and payloads.go.
 	unpauseWithin  *time.Duration // not nil: the activity is paused until the report, and then goes on within this time
 	slot           Slot           // while a payload waits; between Begin and End the interceptors have their own
 	payloadUnread  bool           // a payload, perhaps of this task, could not be read in an outage
@@ -77,12 +50,7 @@ const (
 )
 
 func newClock(t task, s *server) *Clock {
-	assumed := t.options
-	if t.mayFollowAnother() && assumed.scheduleToClose > 0 {
-		// Earlier attempts may have got more. The clock must not expire before it has asked.
-		assumed.scheduleToClose = max(assumed.scheduleToClose, t.age()+2*restoreTimeout)
-	}
-	c := &Clock{task: t, server: s, reported: make(chan struct{}), own: assumed, granted: assumed, grantedAt: t.started}
+	c := &Clock{timeouts: newTimeouts(t), server: s, reported: make(chan struct{})}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.timer = time.AfterFunc(askFor, c.tick)
@@ -93,6 +61,80 @@ func newClock(t task, s *server) *Clock {
 	c.setTimer(time.Now())
 	return c
 }
+
+// Begin returns the clock of the attempt that has this info from the SDK, and a context that ends with
+// the attempt's time. Call End when the attempt returns.
+func Begin(ctx context.Context, info activity.Info, call Call) (*Clock, context.Context) {
+	c := clockOf(info.TaskToken)
+	if c == nil {
+		c = newClock(taskOf(info), serverOf(info, call))
+	}
+	if c.server == nil { // the SDK's context has the right deadline
+		return c, ctx
+	}
+	c.mu.Lock()
+	c.enter(running)
+	c.onRejection = call.OnRejection
+	if c.task.shifted {
+		c.slot = WorkerOf(ctx).Slot(info.TaskQueue)
+	}
+	c.mu.Unlock()
+
+	if c.mayHaveOtherOptions(call) {
+		c.restore(ctx, call)
+	}
+	return c, c.withDeadline(ctx, false)
+}
+
+// Restore changes the SDK's info to what it would be without waits. c is nil before Begin.
+func Restore(info *activity.Info, c *Clock) {
+	if c == nil {
+		c = clockOf(info.TaskToken)
+	}
+	if c == nil || c.server == nil {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	info.StartToCloseTimeout = c.task.options.startToClose
+	info.ScheduleToCloseTimeout = c.task.options.scheduleToClose
+	info.Deadline = earlier(info.Deadline, c.deadline(time.Now()))
+	info.Attempt -= c.requeued
+	if c.requeued > 0 && info.RetryPolicy != nil {
+		policy := *info.RetryPolicy
+		policy.MaximumAttempts = (policy.MaximumAttempts - c.requeued) % unbounded // unbounded is 0 to the author
+		info.RetryPolicy = &policy
+	}
+}
+
+// End says that the interceptors are done with the attempt, which returns err.
+func (c *Clock) End(err error) {
+	if c.server == nil {
+		return
+	}
+	c.mu.Lock()
+	now := time.Now()
+	c.leave(now)
+	mustAsk := c.mustAskAtEnd(now, err)
+	isLate := c.expired
+	c.mu.Unlock()
+
+	if isLate { // the SDK may not report it
+		c.resumeActivity()
+	}
+	if mustAsk {
+		c.updating.Lock()
+		c.ask()
+		c.updating.Unlock()
+	}
+	seesReport := c.task.shifted && !isPending(err)
+	if !seesReport {
+		c.forget()
+	}
+}
+
+// isPending reports whether the code leaves the activity to be completed later, so that no report follows.
+func isPending(err error) bool { return errors.Is(err, activity.ErrResultPending) }
 
 // Shifted reports whether the task came through a Connection.
 func (c *Clock) Shifted() bool { return c.task.shifted }
@@ -138,7 +180,7 @@ func (c *Clock) Heartbeat(ctx context.Context) (isWanted bool, err error) {
 		c.ctx.cancel(cause)
 		return false, nil
 	}
-	if isRefusal(err) {
+	if isRejection(err) {
 		return true, nil
 	}
 	return err == nil, err
@@ -156,103 +198,57 @@ func (c *Clock) Pause(why Wait) (resume func()) {
 	}
 }
 
-// The caller holds mu for the unexported methods of this file, except for tick and ask.
+// Requeued returns how many earlier attempts do not count.
+func (c *Clock) Requeued() int32 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.requeued
+}
 
-func (c *Clock) flexible() bool { return c.task.shifted && c.server != nil && !c.refused }
+// AfterHeartbeat is called after each heartbeat of the user's code. If the SDK has canceled the attempt, the
+// code's context is done when it returns, as without the plugin.
+func (c *Clock) AfterHeartbeat() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.ctx != nil {
+		c.ctx.propagate()
+	}
+}
+
+// ForWait returns a context for the steps of a wait, which is done with ctx. If the attempt's deadline moves, it
+// reports none: context.WithTimeout sets no timer if its parent seems to expire earlier.
+func (c *Clock) ForWait(ctx context.Context) context.Context {
+	if !c.Flexible() {
+		return ctx
+	}
+	return withoutDeadline{ctx}
+}
+
+// withDeadline returns a context that is done when the attempt's time is over. If the attempt has such a
+// context already, parent descends from it, and is returned. ofSDK says that the SDK gets the context.
+func (c *Clock) withDeadline(parent context.Context, ofSDK bool) context.Context {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	ctx := parent
+	if c.ctx == nil {
+		c.ctx = newDeadlineContext(parent, c.Deadline)
+		ctx = c.ctx
+		c.cancelsSDK = ofSDK
+	}
+	now := time.Now()
+	if c.expired || !now.Before(c.expiry(now)) { // the timer may be late, and the code must not start meanwhile
+		c.expire()
+	}
+	return ctx
+}
+
+// The caller holds mu for the rest of this file, except for tick and forget.
 
 func (c *Clock) countPause(why Wait, change int) {
 	now := time.Now()
 	c.account(now)
 	c.pauses[why] += change
 	c.setTimer(now)
-}
-
-func (c *Clock) paused() bool { return c.pauses[ForRedis]+c.pauses[ForTurn] > 0 }
-
-// account adds the time since its last call to the waits that are under way.
-func (c *Clock) account(now time.Time) {
-	passed := now.Sub(c.accountedAt)
-	if c.paused() {
-		c.allWaits += passed
-	}
-	if c.pauses[ForRedis] > 0 {
-		c.redisWaits += passed
-	}
-	c.accountedAt = now
-}
-
-// credit returns the time that an attempt gets for waits. The usual round trips to Redis are not worth
-// a request.
-func credit(waited time.Duration) time.Duration {
-	if waited < unit {
-		return 0
-	}
-	return waited
-}
-
-// endBy returns when options end the attempt.
-func (c *Clock) endBy(o options) time.Time {
-	end := c.task.started.Add(o.startToClose)
-	if o.scheduleToClose == 0 {
-		return end
-	}
-	return earlier(end, c.task.scheduled.Add(o.scheduleToClose))
-}
-
-// deadline returns when the author's time ends if the attempt waits no more from now on.
-func (c *Clock) deadline(now time.Time) time.Time {
-	if !c.flexible() {
-		return earlier(c.endBy(c.own), c.endBy(c.granted))
-	}
-	c.account(now)
-	due := c.own
-	due.startToClose += credit(c.allWaits)
-	if due.scheduleToClose > 0 {
-		due.scheduleToClose += credit(c.redisWaits)
-	}
-	return c.endBy(due)
-}
-
-// wanted returns the options that the server should have now. During a wait they last for askFor from now on.
-// After it they are longer than the author's by exactly the waits.
-func (c *Clock) wanted(now time.Time) options {
-	c.account(now)
-	askUntil := now.Add(askFor)
-
-	moreStartToClose := credit(c.allWaits)
-	if c.paused() && moreStartToClose > 0 {
-		moreStartToClose = askUntil.Sub(c.task.started.Add(c.own.startToClose))
-	}
-	if c.givenBack > 0 {
-		moreStartToClose = max(moreStartToClose, unit) // see Clock.restored
-	}
-	moreScheduleToClose := credit(c.redisWaits)
-	if c.pauses[ForRedis] > 0 && moreScheduleToClose > 0 {
-		moreScheduleToClose = askUntil.Sub(c.task.scheduled.Add(c.own.scheduleToClose))
-	}
-	return c.own.lengthen(moreStartToClose, moreScheduleToClose).withAttempts(c.granted.attempts)
-}
-
-// expiry returns when the attempt ends unless the server grants more.
-func (c *Clock) expiry(now time.Time) time.Time {
-	granted := c.endBy(c.granted)
-	switch {
-	case !c.paused() || !c.flexible():
-		return earlier(granted, c.deadline(now))
-	case c.pauses[ForRedis] == 0 && c.own.scheduleToClose > 0: // a wait for its turn does not stop schedule-to-close
-		return earlier(granted, c.task.scheduled.Add(c.own.scheduleToClose+credit(c.redisWaits)))
-	}
-	return granted
-}
-
-// askAt returns from when on the clock compares the server's time with its own.
-func (c *Clock) askAt(expiry time.Time) time.Time {
-	return expiry.Add(-min(askBefore, expiry.Sub(c.grantedAt)/2))
-}
-
-// serverEndsAtWrongTime reports whether the server needs other options, and would take them.
-func (c *Clock) serverEndsAtWrongTime(now time.Time) bool {
-	return c.flexible() && !c.endBy(c.wanted(now)).Equal(c.endBy(c.granted))
 }
 
 // isOver reports whether the timer has no more to do.
@@ -307,19 +303,6 @@ func (c *Clock) advance(now time.Time) (mustAsk bool) {
 	return mustAsk
 }
 
-// ask gives the server the options that it should have. The caller holds updating.
-func (c *Clock) ask() {
-	c.mu.Lock()
-	end := c.endBy(c.granted) // afterwards a request would reach the next attempt
-	c.mu.Unlock()
-	ctx, cancel := context.WithDeadline(context.Background(), earlier(end, time.Now().Add(requestTimeout)))
-	defer cancel()
-	if err := c.read(ctx); err != nil {
-		return // tick tries again while there is time
-	}
-	_ = c.write(ctx, c.wanted) // the same
-}
-
 // enter sets the phase.
 func (c *Clock) enter(next phase) {
 	if c.phase != reported { // the activity's code may complete it by its token
@@ -338,9 +321,81 @@ func (c *Clock) expire() {
 	}
 }
 
-func earlier(a, b time.Time) time.Time {
-	if b.Before(a) {
-		return b
+// leave ends the phase running. The caller holds mu.
+func (c *Clock) leave(now time.Time) {
+	if c.phase == running && !now.Before(c.expiry(now)) { // the timer may be late
+		c.expire()
 	}
-	return a
+	c.enter(reporting)
+	if c.expired {
+		c.forgetSoon()
+	}
+	if !c.cancelsSDK { // otherwise the program's interceptors still use the context, and the SDK cancels it
+		c.ctx.cancel(context.Canceled)
+	}
+}
+
+// mustAskAtEnd reports whether the server needs options that no tick will send, after an attempt that returns
+// err. The caller holds mu.
+func (c *Clock) mustAskAtEnd(now time.Time, err error) bool {
+	serverHasEndedIt := !now.Before(c.endBy(c.granted))
+	if c.phase == reported || !c.flexible() || serverHasEndedIt {
+		return false
+	}
+	if err != nil && c.wanted(now).scheduleToClose > c.granted.scheduleToClose {
+		return true // the next attempt needs the outage's time
+	}
+	if isPending(err) || c.expired { // the server's time-out ends the attempt, and has to come at the right time
+		return c.serverEndsAtWrongTime(now)
+	}
+	return false
+}
+
+// forget ends the clock, after the request that it may be making. It reports whether the clock was still known.
+func (c *Clock) forget() bool {
+	c.updating.Lock()
+	defer c.updating.Unlock()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.enter(reported)
+	c.timer.Stop()
+	return clocks.CompareAndDelete(c.task.token, c)
+}
+
+// forgetSoon is for a clock whose time is over. The SDK does not report every task. The caller holds mu.
+func (c *Clock) forgetSoon() {
+	c.timer.Stop()
+	keep := time.Hour // its code would have no deadline without the clock
+	if c.phase == reporting {
+		keep = time.Minute
+	}
+	c.timer = time.AfterFunc(keep, func() {
+		c.mu.Lock()
+		runs := c.phase == running
+		c.mu.Unlock()
+		if !runs {
+			c.forget()
+		}
+	})
+}
+
+// followPayloads pauses the clock and frees the slot for as long as a payload may hold up the task. The caller holds mu.
+func (c *Clock) followPayloads() {
+	isWithSDK := c.phase == arriving || c.phase == reporting
+	heldUp := isWithSDK && !c.expired && waitingPayloads.Load() > 0
+	switch {
+	case heldUp && c.endPayloadWait == nil:
+		waiting, end := context.WithCancel(context.Background())
+		c.endPayloadWait = end
+		c.countPause(ForRedis, +1)
+		c.slot.Yield()
+		if c.task.heartbeat > 0 {
+			go c.heartbeats.keepAlive(waiting, c.task.heartbeat)
+		}
+	case !heldUp && c.endPayloadWait != nil:
+		c.endPayloadWait()
+		c.endPayloadWait = nil
+		c.countPause(ForRedis, -1)
+		c.slot.Leave()
+	}
 }

@@ -49,7 +49,7 @@ func (n Connection) Intercept(
 	case *workflowservice.RespondActivityTaskCanceledRequest:
 		return report(ctx, request.GetTaskToken(), send)
 	case *workflowservice.RespondActivityTaskFailedRequest:
-		giveBackUnread(ctx, request)
+		requeueIfUnread(ctx, request)
 		correctBackoff(request)
 		return report(ctx, request.GetTaskToken(), send)
 	case *workflowservice.RecordActivityTaskHeartbeatRequest:
@@ -160,32 +160,4 @@ func report(ctx context.Context, token []byte, send func(context.Context) error)
 		return retry(ctx, func() error { return send(ctx) })
 	}
 	return send(ctx)
-}
-
-// forget ends the clock, after the request that it may be making. It reports whether the clock was still known.
-func (c *Clock) forget() bool {
-	c.updating.Lock()
-	defer c.updating.Unlock()
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.enter(reported)
-	c.timer.Stop()
-	return clocks.CompareAndDelete(c.task.token, c)
-}
-
-// forgetSoon is for a clock whose time is over. The SDK does not report every task. The caller holds mu.
-func (c *Clock) forgetSoon() {
-	c.timer.Stop()
-	keep := time.Hour // its code would have no deadline without the clock
-	if c.phase == reporting {
-		keep = time.Minute
-	}
-	c.timer = time.AfterFunc(keep, func() {
-		c.mu.Lock()
-		runs := c.phase == running
-		c.mu.Unlock()
-		if !runs {
-			c.forget()
-		}
-	})
 }

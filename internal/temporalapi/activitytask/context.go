@@ -40,34 +40,6 @@ func (Propagator) ExtractToWorkflow(ctx workflow.Context, _ workflow.HeaderReade
 	return ctx, nil
 }
 
-// withDeadline returns a context that is done when the attempt's time is over. If the attempt has such a
-// context already, parent descends from it, and is returned. ofSDK says that the SDK gets the context.
-func (c *Clock) withDeadline(parent context.Context, ofSDK bool) context.Context {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	ctx := parent
-	if c.ctx == nil {
-		c.ctx = newDeadlineContext(parent, c.Deadline)
-		ctx = c.ctx
-		c.cancelsSDK = ofSDK
-	}
-	now := time.Now()
-	if c.expired || !now.Before(c.expiry(now)) { // the timer may be late, and the code must not start meanwhile
-		c.expire()
-	}
-	return ctx
-}
-
-// AfterHeartbeat is called after each heartbeat of the user's code. If the SDK has canceled the attempt, the
-// code's context is done when it returns, as without the plugin.
-func (c *Clock) AfterHeartbeat() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.ctx != nil {
-		c.ctx.propagate()
-	}
-}
-
 // deadlineContext is like a context of context.WithDeadline, but its deadline moves.
 type deadlineContext struct {
 	context.Context // is canceled with the cause DeadlineExceeded
@@ -152,15 +124,6 @@ func (d *deadlineContext) AfterFunc(cancel func()) (stop func() bool) {
 		delete(d.children, &cancel)
 		return wasPending
 	}
-}
-
-// ForWait returns a context for the steps of a wait, which is done with ctx. If the attempt's deadline moves, it
-// reports none: context.WithTimeout sets no timer if its parent seems to expire earlier.
-func (c *Clock) ForWait(ctx context.Context) context.Context {
-	if !c.Flexible() {
-		return ctx
-	}
-	return withoutDeadline{ctx}
 }
 
 type withoutDeadline struct{ context.Context }

@@ -1,23 +1,80 @@
-// Package activitytask lets an attempt of an activity wait without using its time or a slot.
+// Package activitytask lets an attempt of an activity wait without using its time, an attempt or a slot.
 //
-// The server enforces all time-outs and counts all attempts. A Clock knows how long its attempt has
-// waited, and asks the server for that much more with UpdateActivityOptions:
+// The server enforces all timeouts and counts all attempts. A Clock knows how long its attempt has waited, and asks
+// the server for that much more:
 //
 //	start-to-close      is longer by all waits
 //	schedule-to-close   is longer by the waits for Redis
-//	maximum attempts    is higher by the attempts that workers gave back
+//	maximum attempts    is higher by the attempts that were requeued
 //
-// It asks only when the server's time is about to end, so most waits need no request.
+// It asks only when the server's time is about to run out, so most waits need no request.
 //
-// The SDK has a deadline of its own, and drops results that come after it. Connection moves that
-// deadline out of the way when a task arrives. The Clock then ends the code's context, and Connection
-// drops late results, at the moment when the SDK would have, plus the waits.
+// # States
 //
-//	arriving    the SDK reads the arguments       Connection makes the Clock
-//	running     the interceptors have the task    from Begin to End
-//	reporting   the SDK stores the result         until Connection sees the report
+//	Connection sees the task, creates the Clock, and moves the SDK's deadline ten years ahead
+//	   |
+//	   v
+//	ARRIVING    the SDK reads the arguments; Propagator gives its context the Clock's deadline
+//	   | Begin
+//	   v
+//	RUNNING     the interceptors wait (Pause), and run the code ---- Requeue ----+
+//	   | End                                                                     |
+//	   v                                                                         |
+//	REPORTING   the SDK stores the result                                        |
+//	   | Connection sees the report                                              |
+//	   v                                                                         |
+//	REPORTED    the Clock makes no more requests  <------------------------------+
 //
-// Slots replaces the SDK's fixed number of activity slots by one that leaves out waiting attempts.
+// In the first three, the attempt expires when its time plus its waits are over. Its context is then done with
+// DeadlineExceeded, so the SDK drops the result and the server's timeout counts, as without the plugin.
 //
-// Not for local and standalone activities: the server has no such request for them.
+// # Requests
+//
+//	UpdateActivityOptions, no field   reads the options: before each change, and when a retry starts
+//	                                  wakes a requeued activity (Waker)
+//	UpdateActivityOptions             asks for 30 s more, from 10 s before a timeout; takes that time back when the
+//	                                  next attempt starts; allows one attempt more before a requeue
+//	RecordActivityTaskHeartbeat       keeps a waiting attempt alive, and learns of a cancellation (heartbeats.go)
+//	PauseActivity, UnpauseActivity    surround the failure that requeues an attempt after schedule-to-close
+//	GetWorkflowExecutionHistory       has the workflow of a lock holder closed? (Watcher)
+//	DescribeWorkflowExecution         is an attempt whose heartbeat is overdue still alive? was it reset?
+//
+// Requests about options name an activity, not an attempt. One that arrived late would change the next attempt, so
+// the report waits for it. If the server no longer has a request, its announced successor is used (server.go).
+//
+// # The odd numbers
+//
+// An operator may change the same options, and the server stores nothing that tells who did. So the values tell it:
+//
+//   - Workers lengthen start-to-close in units of 100 ms + 1 ns. People type whole milliseconds, so the nanoseconds
+//     of a timeout are the number of units to take back. 1m0.300000003s is one minute and three units.
+//   - An activity that was requeued keeps one unit. The attempts that the server allows beyond the configured ones
+//     are then requeues, and otherwise an operator's.
+//   - 1073741824 (2^30) stands for "no maximum" once an attempt was requeued, because 0 cannot count. A maximum of
+//     1073741827 attempts in Temporal's UI is no maximum, and three requeues.
+//
+// # What depends on undocumented behavior
+//
+// The requests about options are in public preview. The tests named here are in internal/e2e; run them with
+// `make versions` before you support another server or SDK.
+//
+//	new timeouts apply to the running attempt (the         TestWaitTakesNeitherTimeNorSlot,
+//	documentation says: to the next)                       TestWaitInTheCodeGetsMoreTime
+//	an update of no field returns the options              TestWaitLeavesTheNextAttemptItsOptions
+//	the server keeps the nanoseconds of a timeout          TestWaitEndsWithAnAttemptThatDoesNotCount
+//	a paused activity is retried after schedule-to-close   TestWaitGoesOnAtAnotherWorker
+//	an update replaces the delay of a pending retry        TestWaitersWhoseTurnIsFarOffWaitInTemporal
+//	the SDK takes its deadline from the poll's response,   TestActivitiesBehaveAsWithoutThePlugin
+//	and derives its context from a propagator's
+//	the SDK reserves a slot before it polls                TestWaitLeavesSlotsOfAHostsTuner
+//
+// # Files
+//
+// clock.go has the states and the timer, clock_requests.go and clock_requeue.go the requests, and timeouts.go the
+// arithmetic. slots.go wraps the worker's slot supplier, so that attempts that wait do not count against it.
+//
+// # Not for
+//
+// Local and standalone activities get no more time: the server has no such request for the first, and disables it
+// for the second.
 package activitytask

@@ -1,10 +1,7 @@
 package activitytask
 
 import (
-	"context"
 	"time"
-
-	"google.golang.org/grpc/codes"
 )
 
 // options are those of an activity that this package changes.
@@ -56,79 +53,4 @@ func (o options) lengthen(moreStartToClose, moreScheduleToClose time.Duration) o
 func (o options) withAttempts(attempts int32) options {
 	o.attempts = attempts
 	return o
-}
-
-// read learns the server's options. What this clock did not set itself is an operator's choice, or
-// that of an earlier attempt. The caller holds updating.
-func (c *Clock) read(ctx context.Context) error {
-	c.mu.Lock()
-	isReported := c.phase == reported
-	c.mu.Unlock()
-	if isReported {
-		return context.Canceled
-	}
-	present, err := c.server.getOptions(ctx)
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if err != nil {
-		return c.failed(err)
-	}
-	if present.startToClose != c.granted.startToClose {
-		c.own.startToClose = withoutUnits(present.startToClose)
-	}
-	if present.scheduleToClose != c.granted.scheduleToClose {
-		c.own.scheduleToClose = present.scheduleToClose
-	}
-	c.granted = present
-	c.readAt = time.Now()
-	return nil
-}
-
-// write sets the options that want returns, which runs under mu. It follows read, and the caller holds
-// updating.
-func (c *Clock) write(ctx context.Context, want func(now time.Time) options) error {
-	c.mu.Lock()
-	from := c.granted
-	to := want(time.Now())
-	c.mu.Unlock()
-	raisesAttempts := to.attempts > from.attempts
-	var err error
-	if to != from {
-		to, err = c.server.setOptions(ctx, from, to)
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if codeOf(err) == codes.InvalidArgument && raisesAttempts { // the server may still grant time
-		c.reportRefusal(err)
-		return err
-	}
-	if err != nil {
-		return c.failed(err)
-	}
-	c.granted = to
-	c.grantedAt = time.Now()
-	c.setTimer(c.grantedAt)
-	return nil
-}
-
-// failed notes what the error of a request means for further ones, and returns it. The caller holds mu.
-func (c *Clock) failed(err error) error {
-	if !isFinal(err) {
-		return err
-	}
-	c.refused = true
-	if c.grantedAt.Equal(c.task.started) { // nobody has changed anything, whatever newClock has assumed
-		c.own, c.granted = c.task.options, c.task.options
-	}
-	c.setTimer(time.Now())
-	if isRefusal(err) {
-		c.reportRefusal(err)
-	}
-	return err
-}
-
-func (c *Clock) reportRefusal(err error) {
-	if c.onRefusal != nil {
-		c.onRefusal(err)
-	}
 }

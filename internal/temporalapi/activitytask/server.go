@@ -238,10 +238,10 @@ func sleep(ctx context.Context, d time.Duration) bool {
 func codeOf(err error) codes.Code { return serviceerror.ToStatus(err).Code() }
 
 // isFinal reports whether the server would fail the same request in the same way.
-func isFinal(err error) bool { return isRefusal(err) || isGone(err) }
+func isFinal(err error) bool { return isRejection(err) || isGone(err) }
 
-// isRefusal reports whether the server does not have the request, or does not allow it.
-func isRefusal(err error) bool {
+// isRejection reports whether the server does not have the request, or does not allow it.
+func isRejection(err error) bool {
 	code := codeOf(err)
 	return code == codes.Unimplemented || code == codes.PermissionDenied || code == codes.InvalidArgument
 }

@@ -39,7 +39,7 @@ func (w *Watcher) NoteHeartbeat() {
 // IsWanted reports whether the server still has the attempt, and has no request to cancel or pause it.
 func (w *Watcher) IsWanted(ctx context.Context) (bool, error) {
 	state, err := w.state(ctx)
-	if isRefusal(err) {
+	if isRejection(err) {
 		return true, nil // the worker may not ask
 	}
 	return state == enumspb.PENDING_ACTIVITY_STATE_STARTED, err

@@ -11,24 +11,28 @@ import (
 	"github.com/compozy/temporal-redis/internal/temporalapi/queuelimit"
 )
 
-// queuePermit is an attempt's part in the limit of its task queue. The zero value is that of a task queue
-// without a limit.
-type queuePermit struct {
-	name   string           // of the task queue, if it has a limit
-	pool   *queuelimit.Pool // nil in a test environment, where the limit has no effect
-	permit *queuelimit.Permit
+// queueLimit is the limit of a task queue. The zero value is that of a task queue without one.
+type queueLimit struct {
+	name string           // of the task queue
+	pool *queuelimit.Pool // nil in a test environment, where the limit has no effect
 }
 
-func (q *queuePermit) isLimited() bool { return q.pool != nil }
+func (l *queueLimit) isEnforced() bool { return l.pool != nil }
+
+// queuePermit is an attempt's part in the limit of its task queue.
+type queuePermit struct {
+	queueLimit
+	permit *queuelimit.Permit
+}
 
 func (q *queuePermit) holdsPermit() bool { return q.permit != nil }
 
 // tryClaim reports whether the attempt has a permit or needs none. The worker has usually taken it before it polled.
 func (q *queuePermit) tryClaim() bool {
-	if q.isLimited() && !q.holdsPermit() {
+	if q.isEnforced() && !q.holdsPermit() {
 		q.permit = q.pool.TryClaim()
 	}
-	return !q.isLimited() || q.holdsPermit()
+	return !q.isEnforced() || q.holdsPermit()
 }
 
 // claim waits for a permit. Unless it gets one soon, it calls onWait about once a second, on another goroutine. An
@@ -69,7 +73,7 @@ func (q *queuePermit) watch(claimed <-chan struct{}, onWait func(blocker) error)
 }
 
 // mayStart reports whether the limit has not been paused since the claim.
-func (q *queuePermit) mayStart() bool { return !q.isLimited() || q.pool.State().Reason == limits.Open }
+func (q *queuePermit) mayStart() bool { return !q.isEnforced() || q.pool.State().Reason == limits.Open }
 
 func (q *queuePermit) release() {
 	q.permit.Release()

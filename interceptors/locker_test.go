@@ -40,14 +40,13 @@ func critical(t *testing.T, locks locking.LockManager, o Options) *attempt {
 	a.info.WorkflowExecution.ID = "order-17"
 	a.policy = Policy{Config: Off, Lock: On, Status: Off, Pause: On}
 	a.res = Resources{Locks: locks}
-	a.locks = a.newLocker()
-	a.began = time.Now()
+	a.waiter.locks = newLocker(&a.call)
 	return a
 }
 
 // run runs an attempt from its lock to its end.
 func (a *attempt) run(ctx context.Context, code func(context.Context) error) error {
-	err := a.prepare(ctx)
+	err := a.waiter.prepare(ctx)
 	if err == nil {
 		_, err = a.runCode(ctx, func(ctx context.Context) (any, error) { return nil, code(ctx) })
 		err = a.unlock(ctx, err)

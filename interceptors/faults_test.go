@@ -25,10 +25,11 @@ func attemptOf(t *testing.T, o Options) *attempt {
 	if err != nil {
 		t.Fatal(err)
 	}
-	a := &attempt{worker: made.(*workerInterceptor), info: activity.Info{Attempt: 1, ActivityType: activity.Type{Name: "act"}}}
+	a := &attempt{call: call{worker: made.(*workerInterceptor), info: activity.Info{Attempt: 1, ActivityType: activity.Type{Name: "act"}}}}
 	a.clock, _ = activitytask.Begin(t.Context(), a.info, activitytask.Call{})
-	a.locks = new(locker)
-	a.heartbeats = newHeartbeater(nil, a.clock, activity.Info{IsLocalActivity: true})
+	a.status = &reporter{call: &a.call}
+	a.waiter = newWaiter(t.Context(), &a.call, a.status)
+	a.waiter.heartbeats.isLocal = true // so that it sends none
 	return a
 }
 
@@ -59,10 +60,10 @@ func wantVerdict(t *testing.T, end ending, want verdict) {
 	}
 	a := attemptOf(t, Options{})
 	a.policy = a.worker.options.policy("act", end.policy)
-	a.codeBegan = end.inCode
+	a.codeStarted = end.inCode
 	err := end.err
 	if !end.inCode {
-		err = a.errorOfWait(ctx, err)
+		err = a.waiter.errorOfWait(ctx, err)
 	}
 
 	status, reason, f := a.outcome(ctx, err)
@@ -72,7 +73,7 @@ func wantVerdict(t *testing.T, end ending, want verdict) {
 	}
 	if f != nil {
 		a.env.Again = true // so that giving back needs no server
-		got.givenBack = a.giveBack(ctx, f, err)
+		got.givenBack = a.waiter.requeuer.requeue(ctx, f, err)
 		a.env.Again = false
 		reported, _ := a.errorOf(f, err).(*temporal.ApplicationError) //nolint:errorlint // Temporal examines the outermost error only
 		got.errType, got.nonRetryable = reported.Type(), reported.NonRetryable()

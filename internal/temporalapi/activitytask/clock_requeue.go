@@ -1,11 +1,13 @@
 package activitytask
 
 import (
-	"cmp"
 	"context"
+	"math"
 	"time"
 
+	commonpb "go.temporal.io/api/common/v1"
 	"go.temporal.io/api/workflowservice/v1"
+	"google.golang.org/protobuf/types/known/durationpb"
 )
 
 // reportMargin is the time that the report of a failure may need to reach the server.
@@ -15,29 +17,29 @@ const reportMargin = 5 * time.Second
 // requeued as soon as they arrive, and then need three requests instead of five.
 const recently = time.Second
 
-// givingBack bounds the attempts of a process that are being given back. Those of an outage all want to
+// requeueing bounds the attempts of a process that are being given back. Those of an outage all want to
 // at the same moment, and must not keep the server from those that ask for time.
-var givingBack = make(chan struct{}, 16)
+var requeueing = make(chan struct{}, 16)
 
-// GiveBack has the server allow one attempt more, so that the failure which ends this one does not count.
-// why is what the attempt has waited for, and delay the failure's NextRetryDelay. GiveBack reports whether
+// Requeue has the server allow one attempt more, so that the failure which ends this one does not count.
+// why is what the attempt has waited for, and delay the failure's NextRetryDelay. Requeue reports whether
 // the attempt has to end now. If not, a failure would count, or be final.
 //
 // ctx is the attempt's, and may have ended.
-func (c *Clock) GiveBack(ctx context.Context, why Wait, delay time.Duration) bool {
+func (c *Clock) Requeue(ctx context.Context, why Wait, delay time.Duration) bool {
 	if c.server == nil {
 		return false
 	}
 	isCanceled := ctx.Err() != nil
-	givingBack <- struct{}{}
-	defer func() { <-givingBack }()
+	requeueing <- struct{}{}
+	defer func() { <-requeueing }()
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), requestTimeout)
 	defer cancel()
 	c.updating.Lock()
 	defer c.updating.Unlock()
 
 	c.mu.Lock()
-	tooLate := c.expired || c.refused
+	tooLate := c.expired || c.rejected
 	knowsOptions := time.Since(c.readAt) < recently
 	c.mu.Unlock()
 	if tooLate {
@@ -132,25 +134,12 @@ func (c *Clock) undoIfReset(ctx context.Context) {
 	}
 	_ = c.write(ctx, func(time.Time) options {
 		undone := c.granted
-		if c.givenBack > 0 {
-			undone.attempts -= c.givenBack - 1
-			c.givenBack = 1
+		if c.requeued > 0 {
+			undone.attempts -= c.requeued - 1
+			c.requeued = 1
 		}
 		return undone
 	})
-}
-
-// forNextAttempt returns the options with which the attempt is given back. The caller holds mu.
-func (c *Clock) forNextAttempt(now time.Time, why Wait, delay time.Duration) options {
-	c.account(now)
-	moreScheduleToClose := c.redisWaits
-	if why == ForRedis {
-		moreScheduleToClose += 2*delay + time.Second // an unpause takes up to twice the delay, and the server's timers are late
-	}
-	// Start-to-close lasts until the report, and has at least the unit that Clock.restored looks for.
-	moreStartToClose := now.Add(reportMargin).Sub(c.task.started.Add(c.own.startToClose))
-	longer := c.own.lengthen(max(moreStartToClose, unit), max(moreScheduleToClose, unit))
-	return longer.withAttempts(cmp.Or(c.granted.attempts, unbounded) + 1)
 }
 
 // pauseUntilReported pauses the activity, and reports whether that worked. Only a Connection sees the
@@ -160,7 +149,7 @@ func (c *Clock) pauseUntilReported(ctx context.Context, delay time.Duration) boo
 		return false
 	}
 	err := c.server.pause(ctx)
-	if isRefusal(err) {
+	if isRejection(err) {
 		return false
 	}
 	c.mu.Lock()
@@ -185,5 +174,53 @@ func (c *Clock) resumeActivity() {
 	if err != nil && !isGone(err) {
 		c.task.logger.Error("an activity stays paused; continue it with `temporal activity unpause`",
 			"op", "activity", "workflow_id", c.server.execution.GetWorkflowId(), "activity_id", c.server.activityID, "error", err)
+	}
+}
+
+// Waker returns a function that ends the delay of an attempt that has just been requeued. It gets the time at which
+// the activity is due, returns the new one, and does not block.
+//
+// Any update of an activity's options makes the server replace that delay by the backoff of the retry policy.
+func (c *Clock) Waker() func(due time.Time) time.Time {
+	s, reported := c.server, c.reported // not the whole clock: thousands of activities may be requeued
+	earliest := time.Now().Add(backoffAfter(s.policy.Load(), c.task.attempt+1))
+	return func(due time.Time) time.Time {
+		if !earliest.Before(due) {
+			return due
+		}
+		go func() {
+			ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
+			defer cancel()
+			select {
+			case <-reported:
+				_, _ = s.getOptions(ctx) // an update of no field; if it fails, it returns when it is due
+			case <-ctx.Done():
+			}
+		}()
+		return later(earliest, time.Now())
+	}
+}
+
+// backoffAfter returns the delay that a retry policy gives after the attempt with this number has failed.
+func backoffAfter(policy *commonpb.RetryPolicy, attempt int32) time.Duration {
+	const forever = 100 * 365 * 24 * time.Hour
+	maximum := policy.GetMaximumInterval().AsDuration()
+	if maximum == 0 {
+		maximum = forever
+	}
+	delay := float64(policy.GetInitialInterval().AsDuration()) * math.Pow(policy.GetBackoffCoefficient(), float64(attempt-1))
+	return time.Duration(min(delay, float64(maximum)))
+}
+
+// correctBackoff gives a failure the backoff that it would have without the attempts that were requeued. The server
+// counts those too.
+func correctBackoff(report *workflowservice.RespondActivityTaskFailedRequest) {
+	c := clockOf(report.GetTaskToken())
+	failure := report.GetFailure().GetApplicationFailureInfo()
+	if c == nil || failure == nil || failure.GetNonRetryable() || failure.GetNextRetryDelay().AsDuration() > 0 {
+		return
+	}
+	if requeued := c.Requeued(); requeued > 0 {
+		failure.NextRetryDelay = durationpb.New(backoffAfter(c.server.policy.Load(), c.task.attempt-requeued))
 	}
 }

@@ -16,10 +16,10 @@ import (
 // turnWait is one wait of an attempt for its locks and permits. It publishes the wait, and decides when the
 // attempt is requeued.
 type turnWait struct {
-	attempt *attempt
-	giveUp  time.Time // see Options.LockWait
+	*waiter
+	giveUp time.Time // see Options.LockWait
 
-	began       time.Time                       // zero until the attempt has to wait
+	started     time.Time                       // zero until the attempt has to wait
 	waitsFor    blocker                         // the last reason
 	stopCounted func(requeuedFor time.Duration) // not nil while `temporal-redis limits` counts the attempt as a waiter
 }
@@ -29,76 +29,74 @@ const maxWaitWithPermit = 2 * time.Second
 
 // inLine is called about once a second while the attempt waits in a line. It returns an error if the attempt has
 // to wait in another way: for Redis, or in Temporal.
-func (w *turnWait) inLine(ctx context.Context, ticket *waitlist.Ticket, turn waitlist.Turn) error {
-	a := w.attempt
+func (t *turnWait) inLine(ctx context.Context, ticket *waitlist.Ticket, turn waitlist.Turn) error {
 	why, _ := turn.Blocker.(blocker)
-	if err := w.note(why); err != nil {
+	if err := t.note(why); err != nil {
 		return err
 	}
-	heldByTest := a.env.Again && why.refusal.Owner.Task != "" && why.refusal.Owner.WorkflowID == ""
-	keepsPermitTooLong := a.queue.holdsPermit() && time.Since(w.began) >= maxWaitWithPermit-recheckEvery
-	maxDelay := a.maxRequeueDelay()
+	heldByTest := t.env.Again && why.refusal.Owner.Task != "" && why.refusal.Owner.WorkflowID == ""
+	keepsPermitTooLong := t.queue.holdsPermit() && time.Since(t.started) >= maxWaitWithPermit-recheckEvery
+	maxDelay := t.requeuer.maxEarlyDelay()
 	requeuesEarly := maxDelay > 0 && (turn.IsFar || keepsPermitTooLong)
-	w.publishInLine(ctx, ticket, turn, requeuesEarly)
+	t.publishInLine(ctx, ticket, turn, requeuesEarly)
 
 	switch {
 	case requeuesEarly:
 		return &waitError{why: why, delay: min(turn.Delay, maxDelay), ticket: ticket}
 	case heldByTest: // it releases the lock in virtual time, which stands still while an attempt runs
 		return &waitError{why: why}
-	case !time.Now().Before(w.giveUp):
+	case !time.Now().Before(t.giveUp):
 		return &waitError{why: why}
 	case keepsPermitTooLong:
-		a.queue.release()
+		t.queue.release()
 	}
 	return nil
 }
 
 // forQueue is inLine for an attempt that has arrived without a permit of its task queue.
-func (w *turnWait) forQueue(ctx context.Context, why blocker) error {
-	if err := w.note(why); err != nil {
+func (t *turnWait) forQueue(ctx context.Context, why blocker) error {
+	if err := t.note(why); err != nil {
 		return err
 	}
-	w.attempt.publishEvent(ctx, why.event(false))
-	if !time.Now().Before(w.giveUp) {
+	t.status.publishEvent(ctx, why.event(false))
+	if !time.Now().Before(t.giveUp) {
 		return &waitError{why: why}
 	}
 	return nil
 }
 
 // note starts or continues the wait. It fails if the real reason for it is an outage.
-func (w *turnWait) note(why blocker) error {
-	a := w.attempt
-	if a.waitsInWorker() && a.redisIsAway() {
-		return errRedisIsAway
+func (t *turnWait) note(why blocker) error {
+	if t.waitsInWorker() && t.redisIsUnavailable() {
+		return errUnavailable
 	}
-	if w.began.IsZero() {
-		w.began = time.Now()
+	if t.started.IsZero() {
+		t.started = time.Now()
 	}
 	if why.state.Reason == limits.Unavailable {
-		a.stepAside(activitytask.ForRedis)
+		t.startWait(activitytask.ForRedis)
 	} else {
-		a.stepAside(activitytask.ForTurn)
+		t.startWait(activitytask.ForTurn)
 	}
-	if view := a.locks.view; view != nil && (w.stopCounted == nil || why.id != w.waitsFor.id) {
-		w.end(nil)
-		w.stopCounted = view.CountWaiter(why.id, a.locks.waiter.ID, a.info.ScheduledTime)
+	if view := t.locks.view; view != nil && (t.stopCounted == nil || why.id != t.waitsFor.id) {
+		t.end(nil)
+		t.stopCounted = view.CountWaiter(why.id, t.locks.waiter.ID, t.info.ScheduledTime)
 	}
-	w.waitsFor = why
+	t.waitsFor = why
 	return nil
 }
 
 // end ends the wait, which has failed with err unless that is nil.
-func (w *turnWait) end(err error) {
-	if w.stopCounted == nil {
+func (t *turnWait) end(err error) {
+	if t.stopCounted == nil {
 		return
 	}
 	var requeuedFor time.Duration
 	if wait, isRequeued := errors.AsType[*waitError](err); isRequeued {
 		requeuedFor = max(wait.delay, shortestWait)
 	}
-	w.stopCounted(requeuedFor)
-	w.stopCounted = nil
+	t.stopCounted(requeuedFor)
+	t.stopCounted = nil
 }
 
 // Every waiter that names the holder of a lock publishes an event whenever that changes. So in a long line only
@@ -109,19 +107,18 @@ const (
 )
 
 // publishInLine publishes WAITING, unless an earlier attempt of the activity has published the same.
-func (w *turnWait) publishInLine(ctx context.Context, ticket *waitlist.Ticket, turn waitlist.Turn, requeuesEarly bool) {
-	a := w.attempt
-	event := w.waitsFor.event(turn.Length <= shortLine || turn.Ahead < front)
-	requeued := a.clock.GivenBack()
-	try := a.info.Attempt - requeued
+func (t *turnWait) publishInLine(ctx context.Context, ticket *waitlist.Ticket, turn waitlist.Turn, requeuesEarly bool) {
+	event := t.waitsFor.event(turn.Length <= shortLine || turn.Ahead < front)
+	requeued := t.clock.Requeued()
+	try := t.info.Attempt - requeued
 	memo := fmt.Sprint(try, *event.Wait)
 
 	// The last attempt may have been on another worker. If none has run and Redis was available, it has waited too.
 	isPassingThrough := requeuesEarly && requeued > 0 && try == 1
-	if (memo == ticket.Memo || isPassingThrough) && !a.worker.hadOutageLately() {
-		a.assumePublished(event)
+	if (memo == ticket.Memo || isPassingThrough) && !t.worker.hadOutageLately() {
+		t.status.assumePublished(event)
 	}
-	a.publishEvent(ctx, event)
+	t.status.publishEvent(ctx, event)
 	ticket.Memo = memo
 }
 

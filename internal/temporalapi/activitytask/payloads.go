@@ -52,33 +52,12 @@ func eachClock(f func(*Clock)) {
 	}
 }
 
-// followPayloads pauses the clock and frees the slot for as long as a payload may hold up the task. The caller holds mu.
-func (c *Clock) followPayloads() {
-	isWithSDK := c.phase == arriving || c.phase == reporting
-	heldUp := isWithSDK && !c.expired && waitingPayloads.Load() > 0
-	switch {
-	case heldUp && c.endPayloadWait == nil:
-		waiting, end := context.WithCancel(context.Background())
-		c.endPayloadWait = end
-		c.countPause(ForRedis, +1)
-		c.slot.Yield()
-		if c.task.heartbeat > 0 {
-			go c.heartbeats.keepAlive(waiting, c.task.heartbeat)
-		}
-	case !heldUp && c.endPayloadWait != nil:
-		c.endPayloadWait()
-		c.endPayloadWait = nil
-		c.countPause(ForRedis, -1)
-		c.slot.Leave()
-	}
-}
-
-// unreadDelay is the delay before the next attempt of one that giveBackUnread gave back. The worker may be
+// unreadDelay is the delay before the next attempt of one that requeueIfUnread gave back. The worker may be
 // stopping, and its polls must have ended by then.
 const unreadDelay = time.Second
 
-// giveBackUnread gives back an attempt that fails because its arguments have waited for Redis in vain.
-func giveBackUnread(ctx context.Context, report *workflowservice.RespondActivityTaskFailedRequest) {
+// requeueIfUnread gives back an attempt that fails because its arguments have waited for Redis in vain.
+func requeueIfUnread(ctx context.Context, report *workflowservice.RespondActivityTaskFailedRequest) {
 	c := clockOf(report.GetTaskToken())
 	if c == nil {
 		return
@@ -90,7 +69,7 @@ func giveBackUnread(ctx context.Context, report *workflowservice.RespondActivity
 	if !unread || failure == nil {
 		return
 	}
-	if c.GiveBack(ctx, ForRedis, unreadDelay) {
+	if c.Requeue(ctx, ForRedis, unreadDelay) {
 		failure.NextRetryDelay = durationpb.New(unreadDelay)
 	}
 }

@@ -1,0 +1,259 @@
+package interceptors
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+
+	"go.temporal.io/sdk/activity"
+	"go.temporal.io/sdk/interceptor"
+	"go.temporal.io/sdk/temporal"
+
+	"github.com/compozy/temporal-redis/internal/limits"
+	"github.com/compozy/temporal-redis/internal/telemetry"
+	"github.com/compozy/temporal-redis/internal/temporalapi/activitytask"
+	"github.com/compozy/temporal-redis/internal/temporalapi/history"
+	"github.com/compozy/temporal-redis/internal/temporalapi/payloads"
+	"github.com/compozy/temporal-redis/notifier"
+	"github.com/compozy/temporal-redis/redisstate"
+)
+
+// attempt intercepts one attempt of an activity. The SDK creates one for each.
+type attempt struct {
+	interceptor.ActivityInboundInterceptorBase
+	call
+
+	// begin sets these.
+	leave  func() // reports that the resources are no longer needed
+	status *reporter
+	waiter *waiter // waits for what the code needs, and holds it
+}
+
+// ExecuteActivity runs the attempt, from the header to the outcome.
+func (a *attempt) ExecuteActivity(ctx context.Context, in *interceptor.ExecuteActivityInput) (result any, err error) {
+	ctx, rejection := a.begin(ctx)
+	err = errPanic // each return replaces it, and a panic does not
+	defer func() { err = a.finish(ctx, err) }()
+	if rejection != nil {
+		return nil, rejection
+	}
+
+	ctx = a.withResources(ctx)
+	if err := a.waiter.waitUntilPrepared(ctx); err != nil {
+		return nil, err
+	}
+
+	a.status.publish(ctx, notifier.StatusRunning, "")
+	result, codeErr := a.runCode(ctx, func(ctx context.Context) (any, error) { return a.Next.ExecuteActivity(ctx, in) })
+
+	if err := a.unlock(ctx, codeErr); err != nil {
+		return nil, err
+	}
+	return result, nil
+}
+
+// begin reads the header and starts the attempt's clock. It does not use Redis. The context that it returns is done
+// when the attempt's time is over. An error means that the attempt may not run.
+func (a *attempt) begin(ctx context.Context) (context.Context, error) {
+	a.info = a.sdk.GetInfo(ctx)
+	errClosed := a.enterHost()
+	env, errHeader := readHeader(ctx)
+	a.env = env
+	a.policy = a.worker.options.policy(a.info.ActivityType.Name, env.Policy)
+	a.queueLimit = a.findQueueLimit()
+
+	a.clock, ctx = activitytask.Begin(ctx, a.info, a.forClock(ctx))
+	a.status = &reporter{call: &a.call}
+	a.waiter = newWaiter(ctx, &a.call, a.status)
+
+	if err := cmp.Or(errHeader, a.checkNamespace(), a.checkAttemptsLeft()); err != nil {
+		return ctx, err
+	}
+	if errClosed != nil && a.needsRedis() { // other activities run without events
+		return ctx, fmt.Errorf("%w: %w", errNotRunning, errClosed)
+	}
+	return ctx, nil
+}
+
+// enterHost gets the resources. It fails if the plugin is closed.
+func (a *attempt) enterHost() error {
+	res, leave, err := a.worker.host.Enter()
+	if err != nil {
+		a.leave = func() {}
+		return err
+	}
+	a.res, a.leave = res, leave
+	return nil
+}
+
+// withResources adds to the context what package activities reads from it.
+func (a *attempt) withResources(ctx context.Context) context.Context {
+	if a.res.Store != nil {
+		ctx = redisstate.NewContext(ctx, a.res.Store)
+	}
+	run := a.info.WorkflowExecution
+	if a.res.Sessions != nil && run.ID != "" { // standalone activities have no workflow
+		session, err := a.res.Sessions.Open(redisstate.ExecutionID(run.ID, run.RunID))
+		if err == nil { // otherwise activities.Session reports that there is none
+			ctx = redisstate.NewSessionContext(ctx, session)
+		}
+	}
+	return a.status.withProgress(ctx)
+}
+
+// runCode runs the user's code. Its context has the config, is canceled if a lease is lost, and makes calls of
+// stores wait for Redis.
+func (a *attempt) runCode(ctx context.Context, code func(context.Context) (any, error)) (any, error) {
+	a.codeStarted = true
+	w := a.waiter
+	if w.config != nil {
+		ctx = redisstate.WithConfig(ctx, *w.config)
+	}
+	if len(w.locks.held) > 0 || w.queue.holdsPermit() {
+		var end func()
+		ctx, end = holder{leases: w.locks.leases(), permit: w.queue.permit, watcher: w.watcher}.watch(ctx)
+		defer end()
+	}
+	if scope := w.queue.scope(w.locks); scope.Backoff != nil {
+		ctx = limits.NewContext(ctx, scope)
+	}
+	return code(withWaitingStores(ctx, w))
+}
+
+var errPendingLock = errors.New("activity.ErrResultPending under a lock: the work would go on after the lease; " +
+	"finish the work before returning, or set Policy.Lock to Off")
+
+// unlock releases everything after the user's code, and returns that code's error. It returns another one if some
+// other activity may have held one of the locks meanwhile: the result is then not used.
+func (a *attempt) unlock(ctx context.Context, codeErr error) error {
+	w := a.waiter
+	w.slot.Leave() // before the locks, whose next holder may need it
+	w.queue.release()
+	if len(w.locks.held) == 0 {
+		return codeErr
+	}
+	resume := a.clock.Pause(activitytask.ForRedis) // the code has returned in time, however long Redis takes
+	defer resume()
+	stopHeartbeats := w.heartbeats.startIfSlow(ctx, ignoreStop)
+	defer stopHeartbeats()
+
+	mayRegain := codeErr == nil && !a.redisIsUnavailable() // a request that Redis executes later would count as another holder
+	loss := w.locks.releaseAfterCode(ctx, mayRegain)
+	interruption := context.Cause(ctx)
+	switch {
+	case errors.Is(codeErr, activity.ErrResultPending):
+		return a.policyError(errPendingLock)
+	case loss == nil:
+		return codeErr
+	case temporal.IsCanceledError(interruption): // no retry is wanted
+		return interruption
+	case codeErr != nil:
+		// Only its text: the loss of the lock canceled the code's context, and the error must not be
+		// taken for a cancellation of the activity.
+		return fmt.Errorf("%w: %w; the activity said: %s", errLeaseLost, loss, history.ReasonOf(codeErr))
+	}
+	return fmt.Errorf("%w: %w", errLeaseLost, loss)
+}
+
+// finish completes every attempt, and returns the error for Temporal.
+func (a *attempt) finish(ctx context.Context, err error) error {
+	defer a.leave() // last, since the rest still uses Redis
+	a.waiter.slot.Leave()
+	a.status.flushProgress() // progress must not follow the final status
+	a.waiter.release(ctx)    // what a panic has left
+
+	status, reason, f := a.outcome(ctx, err)
+	if f != nil {
+		a.waiter.requeuer.requeue(ctx, f, err)
+		if f.errType == RedisDenied && !a.redisIsUnavailable() { // if Redis denies the user altogether, the health monitors log that
+			a.worker.logDenialByRedis(ctx, a.info.ActivityType.Name, err)
+		}
+		err = a.errorOf(f, err)
+	}
+	a.status.publish(ctx, status, reason)
+	a.clock.End(err)
+	return err
+}
+
+// outcome classifies the end of an attempt. No other function does. Without a fault, err is the user's own, or nil.
+func (a *attempt) outcome(ctx context.Context, err error) (status notifier.Status, reason string, f *fault) {
+	cause := context.Cause(ctx) // nil: ctx is not done
+	switch {
+	case errors.Is(cause, context.DeadlineExceeded): // whatever the code returned: nobody gets it
+		return notifier.StatusTimedOut, history.ReasonOf(cause), nil
+	case err == nil:
+		return notifier.StatusSuccess, "", nil
+	case errors.Is(err, errPanic): // the SDK turns the panic into an error
+		return notifier.StatusFailed, reasonPanic, nil
+	case errors.Is(err, activity.ErrResultPending):
+		return notifier.StatusWaiting, reasonPending, nil
+	case temporal.IsCanceledError(cause) && (errors.Is(err, context.Canceled) || temporal.IsCanceledError(err)):
+		return notifier.StatusCanceled, history.ReasonOf(err), nil
+	}
+	f = faultOf(&a.call, err)
+	if f != nil && f.status != "" {
+		return f.status, f.reason, f
+	}
+	return notifier.StatusFailed, history.ReasonOf(err), f
+}
+
+// errorOf returns the error for Temporal after a fault. It is not wrapped: Temporal would lose its type, delay and
+// category. Only an attempt that is requeued gets a delay, since the configured backoff is for attempts that count.
+func (a *attempt) errorOf(f *fault, err error) error {
+	metrics := a.worker.metrics
+	options := temporal.ApplicationErrorOptions{NonRetryable: f.reaction == fails}
+	if f.reaction == requeues {
+		options.Category = temporal.ApplicationErrorCategoryBenign
+		metrics.ActivityRetries.WithLabelValues(f.errType).Inc()
+	}
+	message := err.Error()
+	if delay := a.waiter.requeuer.delay; delay > 0 {
+		message += "; not an error, and not counted as an attempt"
+		options.NextRetryDelay = delay
+		options.NonRetryable = a.env.Again // see testenv.go
+		metrics.ActivityPause.WithLabelValues(telemetry.PauseRetry).Add(delay.Seconds())
+	}
+	return temporal.NewApplicationErrorWithOptions(message, f.errType, options) // a cause would repeat the text
+}
+
+// Init adds the outbound interceptor, which serves the calls of the activity's code.
+func (a *attempt) Init(outbound interceptor.ActivityOutboundInterceptor) error {
+	a.sdk = outbound
+	out := &activityOutbound{attempt: a}
+	out.Next = outbound
+	return a.Next.Init(out)
+}
+
+// activityOutbound shows the user's code what it would see without the plugin. The program's own interceptors may
+// call it before the attempt has begun.
+type activityOutbound struct {
+	interceptor.ActivityOutboundInterceptorBase
+	attempt *attempt
+}
+
+// GetInfo returns the configured timeouts, and the number of attempts that count.
+func (o *activityOutbound) GetInfo(ctx context.Context) activity.Info {
+	info := o.Next.GetInfo(ctx)
+	activitytask.Restore(&info, o.attempt.clock)
+	if configured := o.attempt.env.widened(); configured != nil {
+		configured.restoreInfo(&info)
+	}
+	return info
+}
+
+// RecordHeartbeat notes the heartbeat for waits, and for the watcher of the locks.
+func (o *activityOutbound) RecordHeartbeat(ctx context.Context, details ...any) {
+	ctx = payloads.OfHeartbeat(ctx)
+	w := o.attempt.waiter
+	if w == nil {
+		o.Next.RecordHeartbeat(ctx, details...)
+		return
+	}
+	w.heartbeats.noteHeartbeat(details)
+	if w.watcher != nil {
+		w.watcher.NoteHeartbeat()
+	}
+	o.Next.RecordHeartbeat(ctx, details...)
+	w.clock.AfterHeartbeat()
+}

@@ -1,0 +1,222 @@
+package interceptors
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"slices"
+
+	"go.temporal.io/api/workflowservice/v1"
+	"go.temporal.io/sdk/activity"
+	"go.temporal.io/sdk/interceptor"
+	"go.temporal.io/sdk/temporal"
+
+	"github.com/compozy/temporal-redis/internal/keys"
+	"github.com/compozy/temporal-redis/internal/temporalapi/activitytask"
+	"github.com/compozy/temporal-redis/redisstate"
+)
+
+// call is what the parts of an attempt know about it: what it needs, by its policy and its header, and whether it can
+// have that now. Its methods do no I/O. Its fields do not change once the attempt waits or its code runs, so any
+// goroutine may read them.
+type call struct {
+	worker *workerInterceptor
+	sdk    interceptor.ActivityOutboundInterceptor
+
+	info       activity.Info // the SDK's: it counts all attempts
+	env        envelope
+	policy     Policy
+	queueLimit queueLimit
+	clock      *activitytask.Clock
+	res        Resources // empty if the plugin is closed
+
+	codeStarted bool // set between the wait and the code
+}
+
+// task is the name given by WithTask, else the activity type.
+func (c *call) task() string { return cmp.Or(c.env.Task, c.info.ActivityType.Name) }
+
+// usersCodeStarted is false for the plugin's own activities, since these may run any number of times.
+func (c *call) usersCodeStarted() bool { return c.codeStarted && !isOwn(c.info.ActivityType.Name) }
+
+// isFromServer reports whether a Temporal server has dispatched the attempt.
+func (c *call) isFromServer() bool {
+	runID := cmp.Or(c.info.WorkflowExecution.RunID, c.info.ActivityRunID)
+	return runID != "" && !c.info.IsLocalActivity && !isOfTestEnvironment(runID)
+}
+
+// asksServer reports whether the attempt asks the Temporal server for more time and more attempts.
+func (c *call) asksServer() bool {
+	return c.isFromServer() && c.info.IsWorkflowActivity() && c.worker.options.Pause.Attempts == On
+}
+
+func (c *call) needsConfig() bool { return c.env.readsConfig(c.policy) }
+
+// needsLease reports whether the attempt needs a lock or a permit of any kind.
+func (c *call) needsLease() bool { return c.env.takesLocks(c.policy) || c.queueLimit.isEnforced() }
+
+func (c *call) needsRedis() bool { return c.needsConfig() || c.needsLease() || c.pausesInOutages() }
+
+// needsAllOfRedis reports whether the attempt needs the lock masters too, and not only the Redis of the configs.
+// Code with the policy Pause may use both.
+func (c *call) needsAllOfRedis() bool { return c.needsLease() || c.policy.Pause == On }
+
+// pausesInOutages reports whether an outage delays the activity instead of failing it.
+func (c *call) pausesInOutages() bool {
+	if c.queueLimit.isEnforced() {
+		return c.policy.Pause != Off
+	}
+	return c.env.pausesInOutages(c.policy, c.info.ActivityType.Name)
+}
+
+// waitsInWorker reports whether the attempt waits here while Redis is unavailable. Otherwise it returns immediately.
+func (c *call) waitsInWorker() bool {
+	return c.pausesInOutages() && c.worker.options.Pause.Hold == On && !c.info.IsLocalActivity
+}
+
+// redisIsUnavailable reports whether the health monitors have found a Redis unavailable that the attempt needs.
+func (c *call) redisIsUnavailable() bool {
+	health := c.res.Health
+	if c.needsAllOfRedis() {
+		health = c.res.LockHealth
+	}
+	return health != nil && !health.Available()
+}
+
+// memoryIsEnough reports whether the attempt needs only a config that this process has in memory.
+func (c *call) memoryIsEnough() bool {
+	if c.needsAllOfRedis() || c.env.Ref == nil {
+		return false
+	}
+	store, hasMemory := c.res.Store.(interface{ Near(redisstate.Key) bool })
+	return hasMemory && store.Near(c.env.Ref.Key())
+}
+
+// findQueueLimit returns the limit of the attempt's task queue. Activities in sessions have other task queues.
+func (c *call) findQueueLimit() queueLimit {
+	host, ok := c.worker.host.(limitHost)
+	if !ok || c.info.IsLocalActivity {
+		return queueLimit{}
+	}
+	pool, isLimited := host.QueueLimit(c.info.TaskQueue)
+	switch {
+	case !isLimited:
+		return queueLimit{}
+	case !c.isFromServer():
+		return queueLimit{name: c.info.TaskQueue}
+	}
+	return queueLimit{name: c.info.TaskQueue, pool: pool}
+}
+
+// forClock returns what the attempt's clock has to know.
+func (c *call) forClock(ctx context.Context) activitytask.Call {
+	known := activitytask.Call{OnRejection: c.worker.logRejectionByTemporal}
+	if c.asksServer() {
+		known.Service = func() workflowservice.WorkflowServiceClient { return c.sdk.GetClient(ctx).WorkflowService() }
+	}
+	if c.env.Attempts != nil {
+		known.Known = true
+		known.Attempts = *c.env.Attempts
+	}
+	if configured := c.env.widened(); configured != nil {
+		known.Known = true
+		known.Attempts = configured.Bound
+		known.Unlimited = c.env.Limits != nil
+		known.StartToClose = configured.StartToClose
+		known.ScheduleToClose = configured.ScheduleToClose
+	}
+	return known
+}
+
+// checkNamespace rejects an activity of another Temporal namespace than the one in the plugin's keys. The two
+// would share configs, locks and events.
+func (c *call) checkNamespace() error {
+	ofKeys, ofActivity := c.res.TemporalNamespace, c.info.Namespace
+	if ofKeys == "" || ofActivity == "" || ofKeys == ofActivity {
+		return nil
+	}
+	return fmt.Errorf("%w: the plugin's keys are those of Temporal namespace %q and the activity is of %q; "+
+		"put the plugin on the worker's client, or set worker.Options.TemporalNamespace", errPolicy, ofKeys, ofActivity)
+}
+
+// checkAttemptsLeft fails if the server has started more attempts than the retry policy allows. Version 0.1 gave it
+// no bound.
+func (c *call) checkAttemptsLeft() error {
+	configured := c.env.Limits
+	if configured == nil || configured.Attempts == 0 {
+		return nil
+	}
+	if counted := c.info.Attempt - c.clock.Requeued(); counted <= configured.Attempts {
+		return nil
+	}
+	return temporal.NewNonRetryableApplicationError("the activity has used all attempts that its retry policy allows", "", nil)
+}
+
+// policyError returns the error of an activity that cannot have what its policy asks for.
+func (c *call) policyError(why error) error {
+	return fmt.Errorf("%w: activity type %q: %w", errPolicy, c.info.ActivityType.Name, why)
+}
+
+var (
+	errLocalLock = errors.New("a local activity cannot hold a lock: waiting for it would block the workflow task; " +
+		"run it as a regular activity, or set Policy.Lock to Off")
+	errNoKey = errors.New("this worker's Options.LockKeys have no such function; " +
+		"give it one, as the worker that scheduled the activity has")
+	errNoWorkflow = errors.New("the activity has no workflow to lock; set Options.LockKey, or Policy.Lock to Off")
+)
+
+// wantedLocks returns the locks of the policy and then those of WithLock, and the limits by name.
+func (c *call) wantedLocks() (locks []string, limits []limit, err error) {
+	if c.env.takesLocks(c.policy) && c.info.IsLocalActivity {
+		return nil, nil, c.policyError(errLocalLock)
+	}
+	if c.policy.Lock == On {
+		locks, err = c.locksOfPolicy()
+	}
+	if named := c.env.Named; named != nil {
+		locks = slices.Concat(locks, named.Locks)
+		limits = slices.SortedFunc(slices.Values(named.Limits), func(a, b limit) int { return cmp.Compare(a.Name, b.Name) })
+	}
+	return locks, limits, err
+}
+
+// locksOfPolicy returns the names that the policy's key function gives.
+func (c *call) locksOfPolicy() ([]string, error) {
+	function := c.policy.LockKey
+	if function == "" {
+		name, err := c.worker.options.LockKey(c.info)
+		if err != nil {
+			return nil, c.policyError(err)
+		}
+		return []string{name}, nil
+	}
+
+	namesOf := c.worker.options.LockKeys[function]
+	if namesOf == nil {
+		return nil, fmt.Errorf("Policy.LockKey is %q: %w", function, errNoKey)
+	}
+	names, err := namesOf(c.info)
+	if err != nil {
+		return nil, c.policyError(err)
+	}
+	if len(names) == 0 {
+		return nil, c.policyError(fmt.Errorf("the key function %q names nothing to lock; name a resource, or set Policy.Lock to Off", function))
+	}
+	return names, nil
+}
+
+// workflowLockKey is the default of Options.LockKey.
+func workflowLockKey(info activity.Info) (string, error) {
+	if info.WorkflowExecution.ID == "" {
+		return "", errNoWorkflow
+	}
+	key := keys.Escape(info.Namespace) + "/" + info.WorkflowExecution.ID
+	if len(key) > keys.MaxIDBytes {
+		sum := sha256.Sum256([]byte(key))
+		return "sha256/" + hex.EncodeToString(sum[:]), nil
+	}
+	return key, nil
+}

@@ -1,0 +1,102 @@
+package interceptors
+
+import (
+	"errors"
+	"slices"
+
+	"go.temporal.io/sdk/temporal"
+
+	"github.com/compozy/temporal-redis/internal/temporalapi/activitytask"
+	"github.com/compozy/temporal-redis/locking"
+	"github.com/compozy/temporal-redis/notifier"
+	"github.com/compozy/temporal-redis/redisstate"
+)
+
+// Fixed reasons in status events. Other reasons are the texts of errors.
+const (
+	reasonLock    = "lock"
+	reasonPending = "result pending"
+	reasonPanic   = "panic"
+	reasonRedis   = "redis"
+	reasonSlot    = "slot"
+)
+
+// Errors that the steps of an attempt wrap.
+var (
+	errConfig     = errors.New("the activity's config")
+	errPolicy     = errors.New("the policy does not fit the activity")
+	errLeaseLost  = errors.New("the lease was lost while the activity ran; its result is not used")
+	errNotRunning = errors.New("the worker's Redis plugin is not running")
+	errNoSlot     = errors.New("all activity slots of the worker are taken")
+	errStopping   = errors.New("the worker stops")
+	errPanic      = errors.New("panic")
+)
+
+// reaction is what happens after an error.
+type reaction int
+
+const (
+	fails    reaction = iota // the activity fails
+	retries                  // Temporal retries it, if it has attempts left
+	requeues                 // the same, but the attempt does not count if the author's code had not begun
+)
+
+// fault says what is reported to Temporal and to subscribers for an error.
+type fault struct {
+	is         error
+	errType    string
+	reaction   reaction
+	status     notifier.Status // "": FAILED, with the error's text as its reason
+	reason     string
+	waitsFor   activitytask.Wait // if the reaction is requeues; the zero value is Redis
+	beforeCode bool              // from the author's code, such an error is the author's own
+}
+
+// faults lists the errors that are not simply failures of the author's code. The first match
+// applies: errConfig and errPolicy also wrap more specific errors.
+var faults = []fault{
+	{is: redisstate.ErrCorrupt, errType: ConfigUnusable},
+	{is: redisstate.ErrUnavailable, errType: RedisUnavailable, reaction: requeues, status: notifier.StatusPaused, reason: reasonRedis},
+	{is: redisstate.ErrClosed, errType: RedisUnavailable, reaction: requeues, status: notifier.StatusPaused, reason: reasonRedis},
+	{is: redisstate.ErrDenied, errType: RedisDenied, reaction: requeues, status: notifier.StatusPaused, reason: reasonRedis},
+	{is: locking.ErrNotAcquired, errType: LockContended, reaction: requeues, waitsFor: activitytask.ForTurn,
+		status: notifier.StatusWaiting, reason: reasonLock},
+	{is: errNoSlot, errType: WorkerBusy, reaction: requeues, waitsFor: activitytask.ForTurn,
+		status: notifier.StatusWaiting, reason: reasonSlot},
+	{is: errNotRunning, errType: WorkerNotRunning, reaction: requeues},
+	{is: errLeaseLost, errType: LeaseLost, reaction: retries},
+	{is: errNoKey, errType: LockKeyUnknown, reaction: retries},
+	{is: errPolicy, errType: PolicyInvalid},
+	{is: locking.ErrInvalidResource, errType: PolicyInvalid, beforeCode: true}, // from the key function
+	{is: redisstate.ErrNotFound, errType: ConfigNotFound, reaction: retries, beforeCode: true},
+	{is: redisstate.ErrSourceFailed, errType: ConfigNotFound, reaction: retries, beforeCode: true},
+	{is: redisstate.ErrNewerFormat, errType: ConfigTooNew, reaction: retries, beforeCode: true},
+	{is: redisstate.ErrUnknownKey, errType: ConfigKeyUnknown, reaction: retries, beforeCode: true},
+	{is: redisstate.ErrWrongType, errType: ConfigUnusable, beforeCode: true},
+	{is: redisstate.ErrTooLarge, errType: ConfigUnusable, beforeCode: true},
+	{is: redisstate.ErrInvalidKey, errType: ConfigUnusable, beforeCode: true},
+	{is: errConfig, errType: ConfigUnusable}, // only this value is affected
+}
+
+// faultOf returns the fault of an error, or nil if the error is the author's own.
+func faultOf(c *call, err error) *fault {
+	_, isApplicationError := errors.AsType[*temporal.ApplicationError](err)
+	if isApplicationError && c.codeStarted { // the author has chosen what happens
+		return nil
+	}
+	i := slices.IndexFunc(faults, func(f fault) bool {
+		if f.beforeCode && c.usersCodeStarted() {
+			return false
+		}
+		return errors.Is(err, f.is)
+	})
+	if i < 0 {
+		return nil
+	}
+	f := &faults[i]
+	outagesAreFailures := c.policy.Pause == Off || c.worker.options.Pause.Retry != On
+	if outagesAreFailures && f.reaction == requeues && f.waitsFor == activitytask.ForRedis {
+		return nil
+	}
+	return f
+}

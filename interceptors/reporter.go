@@ -1,0 +1,112 @@
+package interceptors
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"go.opentelemetry.io/otel/propagation"
+
+	"github.com/compozy/temporal-redis/notifier"
+)
+
+// reporter publishes the statuses and the progress of one attempt. It is safe for concurrent use: calls of stores in
+// the user's code publish, too.
+type reporter struct {
+	*call
+	progress *notifier.PacedPublisher // for events of the user's code; nil: there is no publisher
+
+	mu   sync.Mutex
+	last notifier.Event
+}
+
+// progressEvery is the shortest interval between two progress events of an attempt.
+const progressEvery = 100 * time.Millisecond
+
+// withProgress adds to the context what the user's code needs to publish events. Call it once, before the code.
+func (r *reporter) withProgress(ctx context.Context) context.Context {
+	if r.res.Publisher != nil {
+		r.progress = notifier.Pace(r.res.Publisher, progressEvery)
+		ctx = notifier.NewContext(ctx, r.progress)
+	}
+	workflowID := r.worker.options.WorkflowID(r.info.WorkflowExecution.ID)
+	return notifier.WithCall(ctx, notifier.Call{WorkflowID: workflowID, TaskID: r.task(), Call: r.env.Call, Attempt: r.info.Attempt})
+}
+
+func (r *reporter) flushProgress() {
+	if r.progress != nil {
+		r.progress.Flush()
+	}
+}
+
+// publish publishes a status of the attempt.
+func (r *reporter) publish(ctx context.Context, s notifier.Status, reason string) {
+	r.publishEvent(ctx, notifier.Event{Status: s, Reason: reason})
+}
+
+// publishEvent completes an event that has its status, reason and wait, and publishes it unless it has nothing new.
+func (r *reporter) publishEvent(ctx context.Context, ev notifier.Event) {
+	run := r.info.WorkflowExecution
+	if r.policy.Status != On || run.ID == "" {
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if addsNothing(ev, r.last) {
+		return
+	}
+	r.last = ev
+
+	ev.WorkflowID = run.ID
+	ev.RunID = run.RunID
+	ev.TaskID = r.task()
+	ev.Call = r.env.Call
+	ev.ActivityID = r.info.ActivityID
+	ev.ActivityType = r.info.ActivityType.Name
+	ev.Attempt = r.info.Attempt
+	if requeued := r.clock.Requeued(); requeued > 0 {
+		ev.Try = ev.Attempt - requeued
+	}
+	ev.Traceparent = traceparent(ctx)
+	publish(ctx, &r.worker.options, r.res.Publisher, ev)
+}
+
+// assumePublished notes the attempt's first status without publishing it, because an earlier attempt has done so.
+func (r *reporter) assumePublished(ev notifier.Event) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.last.Status == "" {
+		r.last = ev
+	}
+}
+
+// addsNothing reports whether an event has no more to report than the last one.
+func addsNothing(ev, last notifier.Event) bool {
+	if ev.Status != last.Status || ev.Reason != last.Reason {
+		return false
+	}
+	if ev.Wait == nil {
+		return true
+	}
+	return last.Wait != nil && *ev.Wait == *last.Wait
+}
+
+// publish passes a status, with Temporal's workflow id, to the background publisher. All statuses go through it:
+// those of attempts, of calls as their workflow sees them (schedule.go), of runs (workflow.go, ending.go) and of
+// clients (client.go). An invalid event is logged and dropped, so that publishing never fails the caller.
+func publish(ctx context.Context, o *Options, p notifier.Publisher, ev notifier.Event) {
+	if p == nil {
+		return
+	}
+	ev.Kind, ev.WorkflowID = notifier.KindStatus, o.WorkflowID(ev.WorkflowID)
+	if err := p.Publish(ev); err != nil {
+		o.Logger.WarnContext(ctx, "event not published", "op", "publish", "family", "events", "error", err)
+	}
+}
+
+// traceparent returns the W3C trace context of ctx, or "".
+func traceparent(ctx context.Context) string {
+	carrier := propagation.MapCarrier{}
+	propagation.TraceContext{}.Inject(ctx, carrier)
+	return carrier["traceparent"]
+}

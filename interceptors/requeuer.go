@@ -1,0 +1,90 @@
+package interceptors
+
+import (
+	"context"
+	"errors"
+	"time"
+)
+
+// requeuer hands an attempt back to Temporal, where it continues its wait or reaches another worker. The attempt
+// fails with a retryable error, and the server allows one attempt more, so it does not count.
+type requeuer struct {
+	*call
+	arrived time.Time
+
+	delay     time.Duration // before the next attempt if this one is requeued, else 0
+	hasFailed bool          // the server did not allow a requeue
+}
+
+// requeue makes sure that an attempt that returns err does not count against MaximumAttempts, and reports whether
+// that worked. It does so only if the fault is transient and the user's code has not started. It makes requests to
+// the Temporal server.
+func (r *requeuer) requeue(ctx context.Context, f *fault, err error) bool {
+	if f.reaction != requeues || r.usersCodeStarted() {
+		return false
+	}
+	if r.delay > 0 {
+		return true
+	}
+	delay := r.usualDelay(ctx)
+	wait, _ := errors.AsType[*waitError](err)
+	isEarly := wait != nil && wait.delay > 0
+	if isEarly {
+		delay = wait.delay
+	}
+	// In a test environment there is no server: the workflow schedules the activity again.
+	if !r.env.Again && !r.clock.Requeue(ctx, f.waitsFor, delay) {
+		r.hasFailed = true
+		return false
+	}
+	r.delay = delay
+	if isEarly {
+		wait.ticket.OnWake(r.clock.Waker())
+	}
+	return true
+}
+
+// maxEarlyDelay returns the longest delay with which the attempt may be requeued before it has waited for
+// Options.LockWait, or 0 if it has to stay.
+func (r *requeuer) maxEarlyDelay() time.Duration {
+	if r.hasFailed {
+		return 0
+	}
+	return r.clock.MaxRequeueDelay()
+}
+
+// usualDelay returns the delay before the next attempt. One that has waited needs none, unless its worker stops: the
+// worker's last polls must not get the next attempt.
+func (r *requeuer) usualDelay(ctx context.Context) time.Duration {
+	hasWaited := time.Since(r.arrived) >= r.worker.options.RetryDelay
+	if hasWaited && !r.env.Again && !r.workerStops(ctx) {
+		return shortestWait
+	}
+	return r.worker.retryDelay(r.info.Attempt)
+}
+
+func (r *requeuer) workerStops(ctx context.Context) bool {
+	select {
+	case <-r.sdk.GetWorkerStopChannel(ctx):
+		return true
+	default:
+		return false
+	}
+}
+
+// After a requeue, the same worker gets the next attempt as likely as any other. So that the activity soon finds a
+// worker that can reach Redis, its next waits are short. Each costs requests, so there are limits.
+const (
+	shortWaits              = 5   // of one activity
+	maxConcurrentShortWaits = 100 // while more attempts of the worker wait for Redis, no wait is short
+)
+
+// maxWaitForRedis returns how long the attempt waits for Redis before it is requeued.
+func (r *requeuer) maxWaitForRedis() time.Duration {
+	options := &r.worker.options
+	requeued := r.clock.Requeued()
+	if 0 < requeued && requeued <= shortWaits && r.worker.waitingForRedis.Load() < maxConcurrentShortWaits {
+		return min(options.Pause.HoldFor, options.RetryDelay)
+	}
+	return options.Pause.HoldFor
+}

@@ -1,0 +1,91 @@
+package interceptors
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/compozy/temporal-redis/internal/connection/outage"
+	"github.com/compozy/temporal-redis/internal/temporalapi/activitytask"
+	"github.com/compozy/temporal-redis/notifier"
+	"github.com/compozy/temporal-redis/redisstate"
+)
+
+// storeWaiter makes calls of the plugin's stores in the user's code wait for Redis, because an error would use an
+// attempt. They get more time and send heartbeats like a wait before the code, but they keep the slot, and the
+// attempt can no longer be requeued.
+type storeWaiter struct {
+	*waiter
+	code context.Context //nolint:containedctx // the activity's, which a call's own context may outlive
+}
+
+// withWaitingStores returns a context in which calls of stores wait for Redis.
+func withWaitingStores(code context.Context, w *waiter) context.Context {
+	mayWait := w.worker.options.Pause.Hold == On && w.policy.Pause != Off && !w.info.IsLocalActivity
+	if !mayWait || isOwn(w.info.ActivityType.Name) { // the plugin's own activities are requeued instead
+		return code
+	}
+	s := storeWaiter{waiter: w, code: code}
+	return outage.NewContext(outage.WithWatch(code, s.watch), s.wait)
+}
+
+// slowCall is the time after which a call counts as a wait for Redis. The time of quicker ones is the
+// code's own, as without the plugin.
+const slowCall = 250 * time.Millisecond
+
+// watch pauses the clock and sends heartbeats from when a call turns out to be slow until end is called.
+func (s storeWaiter) watch() (end func()) {
+	return outage.IfSlow(slowCall, func(returned <-chan struct{}) {
+		resume := s.clock.Pause(activitytask.ForRedis)
+		defer resume()
+		s.heartbeats.sendUntil(s.code, returned, ignoreStop)
+	})
+}
+
+// wait waits until Redis is available, and reports whether to retry the call that failed with err.
+func (s storeWaiter) wait(call context.Context, err error) (retry bool) {
+	ctx, cancel := context.WithCancel(s.clock.ForWait(call))
+	defer cancel()
+	stop := context.AfterFunc(s.code, cancel)
+	defer stop()
+	if !s.failedByOutage(ctx, err) || ctx.Err() != nil {
+		return false
+	}
+
+	go s.cancelAfterWorkerStops(ctx, s.sdk.GetWorkerStopChannel(s.code), cancel)
+	if !s.waitForRedis(ctx) {
+		return false
+	}
+	s.status.publish(s.code, notifier.StatusRunning, "")
+	return true
+}
+
+// stopGrace is how long a call keeps waiting after its worker has started to stop. It is a third of the default
+// stop timeout, so that the code can still return and its failure be reported.
+const stopGrace = 10 * time.Second
+
+// cancelAfterWorkerStops calls cancel some time after the worker has started to stop. It returns when ctx is done.
+func (s storeWaiter) cancelAfterWorkerStops(ctx context.Context, workerStops <-chan struct{}, cancel func()) {
+	select {
+	case <-workerStops:
+		sleep(ctx, min(stopGrace, s.worker.options.Pause.HoldFor))
+		cancel()
+	case <-ctx.Done():
+	}
+}
+
+// failedByOutage reports whether a call that failed with err has met an outage. If Redis has denied it, the
+// health monitors find out within a second whether Redis denies the user, or only this call.
+func (s storeWaiter) failedByOutage(ctx context.Context, err error) bool {
+	if !errors.Is(err, redisstate.ErrDenied) {
+		return errors.Is(err, redisstate.ErrUnavailable)
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	for !s.redisIsUnavailable() {
+		if !sleep(ctx, checkEvery/4) {
+			return false
+		}
+	}
+	return true
+}

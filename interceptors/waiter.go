@@ -1,0 +1,387 @@
+package interceptors
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"time"
+
+	"go.temporal.io/sdk/temporal"
+
+	"github.com/compozy/temporal-redis/internal/telemetry"
+	"github.com/compozy/temporal-redis/internal/temporalapi/activitytask"
+	"github.com/compozy/temporal-redis/internal/waitlist"
+	"github.com/compozy/temporal-redis/locking"
+	"github.com/compozy/temporal-redis/notifier"
+	"github.com/compozy/temporal-redis/redisstate"
+)
+
+// waiter waits for what the user's code needs, and holds it. Before its code starts, an attempt may wait for:
+//
+//	status   reason  cause                               function                for at most
+//	PAUSED   redis   Redis is unavailable                waitForRedis            Pause.HoldFor
+//	WAITING  slot    the worker's rate, after a wait     pace
+//	WAITING  lock    its task queue has no free permit   queuePermit.claim       LockWait
+//	WAITING  slot    the worker has no free slot         takeSlot                Pause.HoldFor
+//	WAITING  lock    others hold its lock or permit      locker.acquire          LockWait
+//
+// A wait uses none of the attempt's start-to-close timeout: its activitytask.Clock is paused, and asks the server for
+// more time. The attempt also frees its slot, and sends heartbeats. When the limit above is reached, when its turn
+// is far off (turnwait.go), or when the worker stops, the attempt is requeued (requeuer.go).
+//
+// The fields that change belong to the goroutine of ExecuteActivity.
+type waiter struct {
+	*call
+	status     *reporter
+	heartbeats *heartbeater
+	watcher    *activitytask.Watcher // nil: there is no server to ask
+	requeuer   *requeuer
+
+	config *redisstate.Config // nil: none
+	queue  queuePermit
+	slot   activitytask.Slot
+	locks  *locker
+
+	endPause func()        // ends the pause of the clock; nil: there is none
+	pacedAt  time.Duration // how long the attempt had waited when it was last paced
+}
+
+func newWaiter(ctx context.Context, c *call, status *reporter) *waiter {
+	w := &waiter{
+		call:       c,
+		status:     status,
+		heartbeats: newHeartbeater(c.sdk, c.clock, c.info),
+		requeuer:   &requeuer{call: c, arrived: time.Now()},
+		queue:      queuePermit{queueLimit: c.queueLimit},
+		locks:      newLocker(c),
+	}
+	if c.isFromServer() {
+		w.watcher = activitytask.NewWatcher(c.sdk.GetClient(ctx).WorkflowService(), c.info)
+		w.slot = activitytask.WorkerOf(ctx).Slot(c.info.TaskQueue)
+	}
+	return w
+}
+
+// waitUntilPrepared calls prepare until that succeeds, fails for a reason that waiting does not help, or the
+// attempt is requeued.
+func (w *waiter) waitUntilPrepared(ctx context.Context) error {
+	if !w.needsRedis() && w.clock.Waited() < longWait && w.slot.TryTake() {
+		return nil
+	}
+	waiting, interrupt := context.WithCancelCause(w.clock.ForWait(ctx))
+	defer interrupt(nil)
+	stopHeartbeats := w.heartbeats.startIfSlow(ctx, func() { interrupt(errStopping) })
+	defer stopHeartbeats()
+	w.pauseClock(activitytask.ForRedis) // from the start, since it takes seconds to find out that Redis hangs
+	defer w.resumeClock()
+
+	for {
+		err := w.prepareThroughOutages(waiting)
+		if err == nil {
+			return nil
+		}
+		err = w.errorOfWait(waiting, err)
+		f := faultOf(w.call, err)
+		if f == nil || f.reaction != requeues || w.requeuer.requeue(ctx, f, err) {
+			return err
+		}
+		// The server did not allow the requeue. To return now would use an attempt, so it keeps waiting if it may.
+		if !w.asksServer() || !w.mayWaitAfter(err) {
+			return err
+		}
+		if !sleep(waiting, min(w.worker.options.RetryDelay, checkEvery)) {
+			return w.errorOfWait(waiting, err)
+		}
+	}
+}
+
+// errUnavailable is the error of an attempt that did not try Redis, because the health monitors found it unavailable.
+var errUnavailable = fmt.Errorf("interceptors: wait: %w", redisstate.ErrUnavailable)
+
+// prepareThroughOutages calls prepare again after each outage, until the attempt has waited for long enough.
+func (w *waiter) prepareThroughOutages(ctx context.Context) error {
+	if !w.waitsInWorker() {
+		return w.prepare(ctx)
+	}
+	giveUp := time.Now().Add(waitLimit(ctx, w.requeuer.maxWaitForRedis()))
+	err := errUnavailable
+	if !w.redisIsUnavailable() || w.memoryIsEnough() {
+		err = w.prepare(ctx)
+	}
+	for isOutage(err) && w.worker.hasRoomToWait() {
+		w.startWait(activitytask.ForRedis)
+		bounded, cancel := context.WithDeadline(ctx, giveUp)
+		isAvailable := w.waitForRedis(bounded)
+		cancel()
+		if !isAvailable {
+			return err
+		}
+		err = w.prepare(ctx)
+	}
+	return err
+}
+
+// checkEvery is the mean time between two checks of a waiting attempt whether Redis is available.
+// It is random, so that not all resume at the same moment.
+const checkEvery = 200 * time.Millisecond
+
+// waitForRedis waits until Redis is not known to be unavailable. It returns false if ctx is done before that. Any
+// goroutine may call it.
+func (w *waiter) waitForRedis(ctx context.Context) bool {
+	w.status.publish(ctx, notifier.StatusPaused, reasonRedis)
+	worker := w.worker
+	started := time.Now()
+	worker.waitingForRedis.Add(1)
+	worker.metrics.ActivitiesHolding.Inc()
+	defer func() {
+		worker.waitingForRedis.Add(-1)
+		worker.lastOutageWait.Store(time.Now().Unix())
+		worker.metrics.ActivitiesHolding.Dec()
+		worker.metrics.ActivityPause.WithLabelValues(telemetry.PauseHold).Add(time.Since(started).Seconds())
+	}()
+
+	for sleep(ctx, checkEvery/2+rand.N(checkEvery)) {
+		if !w.redisIsUnavailable() {
+			return true
+		}
+	}
+	return false
+}
+
+// prepare gets what the user's code needs. The config comes first: it may have to be regenerated, which must not
+// happen inside a lease. After an error, the attempt holds no lock and no permit.
+func (w *waiter) prepare(ctx context.Context) (err error) {
+	if err := w.loadConfig(ctx); err != nil {
+		return err
+	}
+	if w.locks.locks, w.locks.limits, err = w.wantedLocks(); err != nil {
+		return err
+	}
+	turn := &turnWait{waiter: w, giveUp: time.Now().Add(waitLimit(ctx, w.worker.options.LockWait))}
+	defer func() { turn.end(err) }()
+	w.locks.onWait = func(ticket *waitlist.Ticket, state waitlist.Turn) error { return turn.inLine(ctx, ticket, state) }
+
+	for ctx.Err() == nil {
+		mayStart, err := w.takeTurn(ctx, turn)
+		if mayStart {
+			return nil
+		}
+		w.release(ctx)
+		if errors.Is(err, errNotWanted) {
+			w.awaitCancellation(ctx)
+		} else if err != nil {
+			return err
+		}
+	}
+	return ctx.Err()
+}
+
+var errNoRef = errors.New("the policy asks for a config but the call carries no ref; " +
+	"schedule it with interceptors.WithConfig, or set Policy.Config to Default")
+
+// loadConfig reads the config of the call's ref, unless it has done so before an outage.
+func (w *waiter) loadConfig(ctx context.Context) error {
+	if !w.needsConfig() || w.config != nil {
+		return nil
+	}
+	if w.env.Ref == nil {
+		return w.policyError(errNoRef)
+	}
+	config, err := w.res.Store.Get(ctx, w.env.Ref.Key())
+	if err != nil {
+		return fmt.Errorf("%w: %w", errConfig, err)
+	}
+	w.config = &config
+	return nil
+}
+
+// slotGrace is how long an attempt that has waited for its locks keeps them while it has no slot.
+const slotGrace = time.Second
+
+var errNotWanted = errors.New("the server no longer wants the attempt")
+
+// takeTurn takes the permit of the task queue, a slot, and then the locks, so that no lock is idle while its holder
+// waits. It returns false and no error if the attempt has to release everything and start over.
+func (w *waiter) takeTurn(ctx context.Context, turn *turnWait) (mayStart bool, _ error) {
+	if err := w.pace(ctx, activitytask.ForRedis); err != nil {
+		return false, err
+	}
+	if err := w.queue.claim(ctx, func(why blocker) error { return turn.forQueue(ctx, why) }); err != nil {
+		return false, err
+	}
+	if err := w.takeSlot(ctx); err != nil {
+		return false, err
+	}
+	if err := w.locks.acquire(ctx, turn.giveUp); err != nil {
+		return false, err
+	}
+	if err := w.pace(ctx, activitytask.ForTurn); err != nil {
+		return false, err
+	}
+	if !w.retakeSlot(ctx) {
+		return false, nil // an attempt that has a slot may be waiting for the locks
+	}
+	isWanted, err := w.isStillWanted(ctx)
+	if err == nil && !isWanted {
+		return false, errNotWanted
+	}
+	return isWanted && w.locks.mayStart() && w.queue.mayStart(), nil
+}
+
+// release releases the attempt's locks and permits.
+func (w *waiter) release(ctx context.Context) {
+	w.queue.release()
+	w.locks.release(ctx)
+}
+
+// takeSlot takes a slot for the user's code. None may be free, because the worker has taken other tasks while
+// attempts waited.
+func (w *waiter) takeSlot(ctx context.Context) error {
+	if w.slot.TryTake() {
+		return nil
+	}
+	w.startWait(activitytask.ForTurn)
+	w.status.publish(ctx, notifier.StatusWaiting, reasonSlot)
+	ctx, cancel := context.WithTimeout(ctx, w.worker.options.Pause.HoldFor)
+	defer cancel()
+	if err := w.slot.Take(ctx); err != nil {
+		return errNoSlot
+	}
+	return nil
+}
+
+// retakeSlot takes the slot and the permit of the task queue again, if the attempt has released them to wait for its
+// locks. It reports whether it has both within slotGrace.
+func (w *waiter) retakeSlot(ctx context.Context) bool {
+	if w.queue.tryClaim() && w.slot.TryTake() {
+		return true
+	}
+	ctx, cancel := context.WithTimeout(ctx, slotGrace)
+	defer cancel()
+	return w.queue.claim(ctx, func(blocker) error { return nil }) == nil && w.slot.Take(ctx) == nil
+}
+
+// longWait is the wait after which an attempt is paced, and asks whether it is still wanted.
+const longWait = time.Second
+
+// pace delays an attempt that has waited, so that such attempts start no faster than the worker's options allow.
+func (w *waiter) pace(ctx context.Context, why activitytask.Wait) error {
+	starts := activitytask.WorkerOf(ctx).Starts()
+	if starts == nil || w.clock.Waited()-w.pacedAt < longWait {
+		return nil
+	}
+	defer func() { w.pacedAt = w.clock.Waited() }()
+	if starts.Allow() {
+		return nil
+	}
+	w.startWait(why)
+	w.status.publish(ctx, notifier.StatusWaiting, reasonSlot)
+	if err := starts.Wait(ctx); err != nil {
+		return errNoSlot
+	}
+	return nil
+}
+
+// confirmWithin bounds how long an attempt keeps its locks while Temporal does not respond.
+const confirmWithin = 10 * time.Second
+
+// isStillWanted asks the server, after a long wait, whether the activity was canceled or its workflow has closed
+// meanwhile. An error means that the server did not respond.
+func (w *waiter) isStillWanted(ctx context.Context) (bool, error) {
+	if w.watcher == nil || w.clock.Waited() < longWait {
+		return true, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, confirmWithin)
+	defer cancel()
+	if w.clock.SendsHeartbeats() {
+		return w.clock.Heartbeat(ctx)
+	}
+	return w.watcher.IsWanted(ctx)
+}
+
+// awaitCancellation waits until the SDK has learned that the attempt is not wanted. It reports an attempt as
+// canceled only then, and throttles the heartbeats from which it learns that.
+func (w *waiter) awaitCancellation(ctx context.Context) {
+	w.heartbeats.send(ctx, ctx)
+	sleep(ctx, heartbeatEvery)
+}
+
+// startWait starts a wait, which uses neither the attempt's time nor a slot.
+func (w *waiter) startWait(why activitytask.Wait) {
+	w.pauseClock(why)
+	w.slot.Yield()
+	if w.asksServer() && !w.clock.Shifted() {
+		w.worker.logNotOnClient()
+	}
+}
+
+// pauseClock pauses the attempt's clock, or changes the reason for that.
+func (w *waiter) pauseClock(why activitytask.Wait) {
+	endPause := w.clock.Pause(why) // before the last pause ends, so that the clock does not run in between
+	w.resumeClock()
+	w.endPause = endPause
+}
+
+func (w *waiter) resumeClock() {
+	if w.endPause != nil {
+		w.endPause()
+		w.endPause = nil
+	}
+}
+
+// errorOfWait returns the error of an attempt whose preparation failed with err. If the worker stops, or an operator
+// has paused or reset the activity, the attempt is requeued as if it had waited for long enough.
+func (w *waiter) errorOfWait(ctx context.Context, err error) error {
+	interruption := context.Cause(ctx)
+	switch {
+	case interruption == nil:
+		return err
+	case temporal.IsCanceledError(interruption), errors.Is(interruption, context.DeadlineExceeded):
+		return interruption
+	case isOutage(err), errors.Is(err, errNoSlot), errors.Is(err, locking.ErrNotAcquired):
+		return err
+	case w.needsLease():
+		return fmt.Errorf("%w: %w", locking.ErrNotAcquired, err)
+	}
+	return fmt.Errorf("%w: %w", redisstate.ErrUnavailable, err)
+}
+
+// mayWaitAfter reports whether the options let an attempt wait for what it lacks according to err.
+func (w *waiter) mayWaitAfter(err error) bool {
+	switch {
+	case isOutage(err):
+		return w.waitsInWorker()
+	case errors.Is(err, locking.ErrNotAcquired):
+		return w.worker.options.LockWait > 0
+	}
+	return true
+}
+
+// isOutage reports whether err means that Redis is unavailable, or that this worker has closed its connection.
+func isOutage(err error) bool {
+	return errors.Is(err, redisstate.ErrUnavailable) || errors.Is(err, redisstate.ErrDenied) || errors.Is(err, redisstate.ErrClosed)
+}
+
+// shortestWait keeps the halves of waitLimit from getting ever smaller.
+const shortestWait = 10 * time.Millisecond
+
+// waitLimit shortens the limit of a wait, so that the code keeps half of the attempt's remaining time. That
+// matters only if the attempt gets no more time for its waits: otherwise ctx has no deadline.
+func waitLimit(ctx context.Context, limit time.Duration) time.Duration {
+	deadline, bounded := ctx.Deadline()
+	if !bounded {
+		return limit
+	}
+	return min(limit, max(time.Until(deadline)/2, shortestWait))
+}
+
+// sleep reports whether the time has passed before ctx was done.
+func sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}

@@ -1,0 +1,129 @@
+package activitytask
+
+import (
+	"context"
+	"time"
+
+	"google.golang.org/grpc/codes"
+)
+
+// This file has the requests with which a Clock reads and changes the options of its activity.
+
+// ask gives the server the options that it should have. The caller holds updating.
+func (c *Clock) ask() {
+	c.mu.Lock()
+	end := c.endBy(c.granted) // afterwards a request would reach the next attempt
+	c.mu.Unlock()
+	ctx, cancel := context.WithDeadline(context.Background(), earlier(end, time.Now().Add(requestTimeout)))
+	defer cancel()
+	if err := c.read(ctx); err != nil {
+		return // tick tries again while there is time
+	}
+	_ = c.write(ctx, c.wanted) // the same
+}
+
+// restoreTimeout bounds the delay of an attempt by a server that does not answer.
+const restoreTimeout = 5 * time.Second
+
+// The options of an activity outlast an attempt, so each retry first takes back the time that earlier attempts have
+// asked for. restore sets the author's options again, or an operator's, and finds out how many attempts were given back.
+func (c *Clock) restore(ctx context.Context, call Call) {
+	ctx, cancel := context.WithTimeout(ctx, restoreTimeout)
+	defer cancel()
+	c.updating.Lock()
+	defer c.updating.Unlock()
+	if err := c.read(ctx); err != nil {
+		c.trustServer()
+		return
+	}
+	_ = c.write(ctx, func(now time.Time) options { return c.restored(now, call) }) // if that fails, tick asks in time
+}
+
+// trustServer is for an attempt that could not read its options. Earlier attempts may have got more time for
+// outages, so it leaves schedule-to-close to the server.
+func (c *Clock) trustServer() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	scheduleToClose := c.task.options.scheduleToClose
+	if scheduleToClose == 0 || c.rejected {
+		return
+	}
+	c.own.scheduleToClose = c.task.age() + scheduleToClose
+	c.granted.scheduleToClose = c.own.scheduleToClose
+	c.setTimer(time.Now())
+}
+
+// read learns the server's options. What this clock did not set itself is an operator's choice, or
+// that of an earlier attempt. The caller holds updating.
+func (c *Clock) read(ctx context.Context) error {
+	c.mu.Lock()
+	isReported := c.phase == reported
+	c.mu.Unlock()
+	if isReported {
+		return context.Canceled
+	}
+	present, err := c.server.getOptions(ctx)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if err != nil {
+		return c.failed(err)
+	}
+	if present.startToClose != c.granted.startToClose {
+		c.own.startToClose = withoutUnits(present.startToClose)
+	}
+	if present.scheduleToClose != c.granted.scheduleToClose {
+		c.own.scheduleToClose = present.scheduleToClose
+	}
+	c.granted = present
+	c.readAt = time.Now()
+	return nil
+}
+
+// write sets the options that want returns, which runs under mu. It follows read, and the caller holds
+// updating.
+func (c *Clock) write(ctx context.Context, want func(now time.Time) options) error {
+	c.mu.Lock()
+	from := c.granted
+	to := want(time.Now())
+	c.mu.Unlock()
+	raisesAttempts := to.attempts > from.attempts
+	var err error
+	if to != from {
+		to, err = c.server.setOptions(ctx, from, to)
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if codeOf(err) == codes.InvalidArgument && raisesAttempts { // the server may still grant time
+		c.reportRejection(err)
+		return err
+	}
+	if err != nil {
+		return c.failed(err)
+	}
+	c.granted = to
+	c.grantedAt = time.Now()
+	c.setTimer(c.grantedAt)
+	return nil
+}
+
+// failed notes what the error of a request means for further ones, and returns it. The caller holds mu.
+func (c *Clock) failed(err error) error {
+	if !isFinal(err) {
+		return err
+	}
+	c.rejected = true
+	if c.grantedAt.Equal(c.task.started) { // nobody has changed anything, whatever newClock has assumed
+		c.own, c.granted = c.task.options, c.task.options
+	}
+	c.setTimer(time.Now())
+	if isRejection(err) {
+		c.reportRejection(err)
+	}
+	return err
+}
+
+func (c *Clock) reportRejection(err error) {
+	if c.onRejection != nil {
+		c.onRejection(err)
+	}
+}

@@ -1,0 +1,71 @@
+package activitytask
+
+import (
+	"log/slog"
+	"time"
+
+	"go.temporal.io/api/workflowservice/v1"
+	"go.temporal.io/sdk/activity"
+)
+
+// task is what the server said of an attempt when it handed it out.
+type task struct {
+	// shifted says that a Connection has moved the SDK's deadline. Without that, more time is of no use.
+	shifted bool
+	token   string // "" unless shifted
+	attempt int32
+	// options has the time-outs with which the activity was scheduled, whatever has changed since, and the
+	// present bound of attempts.
+	options            options
+	started, scheduled time.Time // by this machine's clock
+
+	heartbeat time.Duration // the time-out; 0: none
+	logger    *slog.Logger
+}
+
+// age returns how long before this attempt the activity was scheduled.
+func (t task) age() time.Duration { return t.started.Sub(t.scheduled) }
+
+// mayFollowAnother reports whether the activity may have had an attempt before this one. The number alone does not
+// tell: server 1.28 hands out the same one again if the activity was paused in between, as by Clock.ensureRetry.
+func (t task) mayFollowAnother() bool {
+	isOverdue := t.options.scheduleToClose > 0 && t.age() >= t.options.scheduleToClose
+	return t.attempt > 1 || isOverdue
+}
+
+// Call is what the workflow has said about an activity.
+type Call struct {
+	// Attempts is the MaximumAttempts with which it was scheduled; 0: no bound. If Known is false, nobody
+	// can tell which attempts were given back.
+	Attempts int32
+	Known    bool
+	// StartToClose and ScheduleToClose are the author's time-outs if a version before 0.4 has scheduled the
+	// activity with longer ones. Otherwise both are 0.
+	StartToClose, ScheduleToClose time.Duration
+	// Unlimited says that version 0.1 has scheduled the activity, which kept Attempts from the server.
+	Unlimited bool
+
+	// Service reaches the server if the task did not come through a Connection. nil: no request is made.
+	Service func() workflowservice.WorkflowServiceClient
+	// OnRejection is called if the server does not change the activity's options. It must not use the Clock.
+	OnRejection func(error)
+}
+
+func (c Call) widened() bool { return c.StartToClose > 0 || c.ScheduleToClose > 0 }
+
+// taskOf is for a task that did not come through a Connection.
+func taskOf(info activity.Info) task {
+	t := task{attempt: info.Attempt, started: time.Now(), scheduled: info.ScheduledTime}
+	t.options = options{startToClose: info.StartToCloseTimeout, scheduleToClose: info.ScheduleToCloseTimeout}
+	if info.RetryPolicy != nil {
+		t.options.attempts = info.RetryPolicy.MaximumAttempts
+	}
+	return t
+}
+
+func serverOf(info activity.Info, call Call) *server {
+	if call.Service == nil || info.WorkflowExecution.ID == "" || info.IsLocalActivity {
+		return nil
+	}
+	return newServer(call.Service(), info)
+}

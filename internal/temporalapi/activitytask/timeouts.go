@@ -1,0 +1,235 @@
+package activitytask
+
+import (
+	"cmp"
+	"math"
+	"time"
+)
+
+// Wait is a reason to pause a Clock.
+type Wait int
+
+const (
+	// ForRedis is a wait in an outage. It counts against no time-out.
+	ForRedis Wait = iota
+	// ForTurn is a wait for a lock or a slot. It counts against schedule-to-close.
+	ForTurn
+)
+
+const (
+	// askFor is the time that a waiting attempt asks for, again and again. The server notices a dead
+	// worker after at most this long, or after the author's time-out if that is longer.
+	askFor = 30 * time.Second
+	// askBefore is how long before the end of its time an attempt asks at the earliest.
+	askBefore = 10 * time.Second
+)
+
+// timeouts is the arithmetic of a Clock: from the waits of an attempt it computes the attempt's deadline, and the
+// options that the server should have. It makes no request, and Clock.mu guards it.
+type timeouts struct {
+	task task // does not change
+
+	// What the server knows.
+	own       options   // the configured ones, or an operator's
+	granted   options   // what the server has, as far as is known
+	grantedAt time.Time // when the server last confirmed that
+	rejected  bool      // the server does not change options
+	requeued  int32     // earlier attempts that do not count
+
+	// The waits.
+	pauses      [2]int        // by Wait: how many are in progress
+	accountedAt time.Time     // the two sums count the waits up to this time
+	allWaits    time.Duration // for any reason
+	redisWaits  time.Duration // the part of allWaits that was ForRedis
+}
+
+func newTimeouts(t task) timeouts {
+	assumed := t.options
+	if t.mayFollowAnother() && assumed.scheduleToClose > 0 {
+		// Earlier attempts may have got more. The clock must not expire before it has asked.
+		assumed.scheduleToClose = max(assumed.scheduleToClose, t.age()+2*restoreTimeout)
+	}
+	return timeouts{task: t, own: assumed, granted: assumed, grantedAt: t.started}
+}
+
+func (t *timeouts) flexible() bool { return t.task.shifted && !t.rejected }
+
+func (t *timeouts) paused() bool { return t.pauses[ForRedis]+t.pauses[ForTurn] > 0 }
+
+// account adds the time since its last call to the waits that are under way.
+func (t *timeouts) account(now time.Time) {
+	passed := now.Sub(t.accountedAt)
+	if t.paused() {
+		t.allWaits += passed
+	}
+	if t.pauses[ForRedis] > 0 {
+		t.redisWaits += passed
+	}
+	t.accountedAt = now
+}
+
+// credit returns the time that an attempt gets for waits. The usual round trips to Redis are not worth
+// a request.
+func credit(waited time.Duration) time.Duration {
+	if waited < unit {
+		return 0
+	}
+	return waited
+}
+
+// endBy returns when options end the attempt.
+func (t *timeouts) endBy(o options) time.Time {
+	end := t.task.started.Add(o.startToClose)
+	if o.scheduleToClose == 0 {
+		return end
+	}
+	return earlier(end, t.task.scheduled.Add(o.scheduleToClose))
+}
+
+// deadline returns when the author's time ends if the attempt waits no more from now on.
+func (t *timeouts) deadline(now time.Time) time.Time {
+	if !t.flexible() {
+		return earlier(t.endBy(t.own), t.endBy(t.granted))
+	}
+	t.account(now)
+	due := t.own
+	due.startToClose += credit(t.allWaits)
+	if due.scheduleToClose > 0 {
+		due.scheduleToClose += credit(t.redisWaits)
+	}
+	return t.endBy(due)
+}
+
+// wanted returns the options that the server should have now. During a wait they last for askFor from now on.
+// After it they are longer than the author's by exactly the waits.
+func (t *timeouts) wanted(now time.Time) options {
+	t.account(now)
+	askUntil := now.Add(askFor)
+
+	moreStartToClose := credit(t.allWaits)
+	if t.paused() && moreStartToClose > 0 {
+		moreStartToClose = askUntil.Sub(t.task.started.Add(t.own.startToClose))
+	}
+	if t.requeued > 0 {
+		moreStartToClose = max(moreStartToClose, unit) // see timeouts.restored
+	}
+	moreScheduleToClose := credit(t.redisWaits)
+	if t.pauses[ForRedis] > 0 && moreScheduleToClose > 0 {
+		moreScheduleToClose = askUntil.Sub(t.task.scheduled.Add(t.own.scheduleToClose))
+	}
+	return t.own.lengthen(moreStartToClose, moreScheduleToClose).withAttempts(t.granted.attempts)
+}
+
+// expiry returns when the attempt ends unless the server grants more.
+func (t *timeouts) expiry(now time.Time) time.Time {
+	granted := t.endBy(t.granted)
+	switch {
+	case !t.paused() || !t.flexible():
+		return earlier(granted, t.deadline(now))
+	case t.pauses[ForRedis] == 0 && t.own.scheduleToClose > 0: // a wait for its turn does not stop schedule-to-close
+		return earlier(granted, t.task.scheduled.Add(t.own.scheduleToClose+credit(t.redisWaits)))
+	}
+	return granted
+}
+
+// askAt returns from when on the clock compares the server's time with its own.
+func (t *timeouts) askAt(expiry time.Time) time.Time {
+	return expiry.Add(-min(askBefore, expiry.Sub(t.grantedAt)/2))
+}
+
+// serverEndsAtWrongTime reports whether the server needs other options, and would take them.
+func (t *timeouts) serverEndsAtWrongTime(now time.Time) bool {
+	return t.flexible() && !t.endBy(t.wanted(now)).Equal(t.endBy(t.granted))
+}
+
+// forNextAttempt returns the options with which the attempt is given back.
+func (t *timeouts) forNextAttempt(now time.Time, why Wait, delay time.Duration) options {
+	t.account(now)
+	moreScheduleToClose := t.redisWaits
+	if why == ForRedis {
+		moreScheduleToClose += 2*delay + time.Second // an unpause takes up to twice the delay, and the server's timers are late
+	}
+	// Start-to-close lasts until the report, and has at least the unit that timeouts.restored looks for.
+	moreStartToClose := now.Add(reportMargin).Sub(t.task.started.Add(t.own.startToClose))
+	longer := t.own.lengthen(max(moreStartToClose, unit), max(moreScheduleToClose, unit))
+	return longer.withAttempts(cmp.Or(t.granted.attempts, unbounded) + 1)
+}
+
+// unbounded is a MaximumAttempts that no activity reaches. It stands for "no bound" once an attempt was
+// given back, so that the server's number tells how many were.
+const unbounded = 1 << 30
+
+// mayHaveOtherOptions reports whether the activity's options may differ from the author's. Only earlier attempts
+// change them, but after a reset the attempt is the first again.
+func (t *timeouts) mayHaveOtherOptions(call Call) bool {
+	hasAddedAttempts := t.task.options.attempts > cmp.Or(call.Attempts, unbounded)
+	return t.task.mayFollowAnother() || hasAddedAttempts || call.widened()
+}
+
+// restored returns the options with which the attempt begins, once read has learned the server's.
+//
+// The attempts that were given back are those that the server allows beyond the author's, unless an operator has
+// added them. To tell that, an activity keeps one unit of start-to-close once it was given back.
+func (t *timeouts) restored(now time.Time, call Call) options {
+	scheduled := t.task.options
+	if t.own.startToClose == scheduled.startToClose.Truncate(time.Millisecond) { // lengthen has cut off the rest
+		t.own.startToClose = scheduled.startToClose
+	}
+	attempts := t.granted.attempts
+	waitedBefore := t.granted.startToClose != t.own.startToClose || call.widened()
+	if call.Known && waitedBefore {
+		attempts, t.requeued = t.countAttempts(call)
+	}
+	if call.widened() && t.granted.startToClose == scheduled.startToClose { // no worker has narrowed them yet
+		t.narrow(call, now)
+	}
+	restored := t.wanted(now)
+	restored.attempts = attempts
+	return restored
+}
+
+// countAttempts returns how many attempts the server should allow, and how many were given back.
+func (t *timeouts) countAttempts(call Call) (allowed, requeued int32) {
+	allowed = t.granted.attempts
+	if call.Unlimited && (allowed == 0 || allowed == math.MaxInt32) { // as version 0.1 has left it
+		return call.Attempts, 0
+	}
+	scheduled := call.Attempts
+	if scheduled == 0 || allowed >= unbounded {
+		scheduled = unbounded
+	}
+	added := allowed - scheduled
+	switch {
+	case added <= 0:
+		return allowed, 0
+	case t.task.attempt == 1: // a reset: the author's attempts begin again, and no others
+		return call.Attempts, 0
+	case added >= t.task.attempt: // more than there were: an operator has added them
+		return allowed, 0
+	}
+	return allowed, added
+}
+
+// narrow replaces the longer time-outs of a version before 0.4 by the author's. How long its workers have
+// waited for Redis is not known, so schedule-to-close begins now.
+func (t *timeouts) narrow(call Call, now time.Time) {
+	t.own.startToClose = min(t.own.startToClose, cmp.Or(call.StartToClose, call.ScheduleToClose))
+	if call.ScheduleToClose > 0 {
+		t.own.scheduleToClose = min(t.own.scheduleToClose, now.Sub(t.task.scheduled)+call.ScheduleToClose)
+		t.own.startToClose = min(t.own.startToClose, call.ScheduleToClose)
+	}
+}
+
+func earlier(a, b time.Time) time.Time {
+	if b.Before(a) {
+		return b
+	}
+	return a
+}
+
+func later(a, b time.Time) time.Time {
+	if b.After(a) {
+		return b
+	}
+	return a
+}
