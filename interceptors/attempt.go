@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 
 	"go.temporal.io/sdk/activity"
 	"go.temporal.io/sdk/interceptor"
@@ -25,9 +26,10 @@ type attempt struct {
 	call
 
 	// begin sets these.
-	leave  func() // reports that the resources are no longer needed
-	status *reporter
-	waiter *waiter // waits for what the code needs, and holds it
+	leave    func() // reports that the resources are no longer needed
+	status   *reporter
+	waiter   *waiter     // waits for what the code needs, and holds it
+	hasBegun atomic.Bool // the fields above are set; the program's interceptors may have goroutines that need them
 }
 
 // ExecuteActivity runs the attempt, from the header to the outcome.
@@ -66,6 +68,7 @@ func (a *attempt) begin(ctx context.Context) (context.Context, error) {
 	a.clock, ctx = activitytask.Begin(ctx, a.info, a.forClock(ctx))
 	a.status = &reporter{call: &a.call}
 	a.waiter = newWaiter(ctx, &a.call, a.status)
+	a.hasBegun.Store(true)
 
 	if err := cmp.Or(errHeader, a.checkNamespace(), a.checkAttemptsLeft()); err != nil {
 		return ctx, err
@@ -235,6 +238,10 @@ type activityOutbound struct {
 // GetInfo returns the configured timeouts, and the number of attempts that count.
 func (o *activityOutbound) GetInfo(ctx context.Context) activity.Info {
 	info := o.Next.GetInfo(ctx)
+	if !o.attempt.hasBegun.Load() {
+		activitytask.Restore(&info, nil)
+		return info
+	}
 	activitytask.Restore(&info, o.attempt.clock)
 	if configured := o.attempt.env.widened(); configured != nil {
 		configured.restoreInfo(&info)
@@ -245,11 +252,11 @@ func (o *activityOutbound) GetInfo(ctx context.Context) activity.Info {
 // RecordHeartbeat notes the heartbeat for waits, and for the watcher of the locks.
 func (o *activityOutbound) RecordHeartbeat(ctx context.Context, details ...any) {
 	ctx = payloads.OfHeartbeat(ctx)
-	w := o.attempt.waiter
-	if w == nil {
+	if !o.attempt.hasBegun.Load() {
 		o.Next.RecordHeartbeat(ctx, details...)
 		return
 	}
+	w := o.attempt.waiter
 	w.heartbeats.noteHeartbeat(details)
 	if w.watcher != nil {
 		w.watcher.NoteHeartbeat()

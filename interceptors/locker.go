@@ -22,6 +22,7 @@ type locker struct {
 	waiter  waitlist.Waiter
 	owner   locking.Owner // what others see of the attempt while it holds a lock
 
+	redisIsUnavailable func() bool
 	// onWait is called about once a second while the attempt waits. An error ends the wait.
 	onWait func(*waitlist.Ticket, waitlist.Turn) error
 
@@ -35,14 +36,16 @@ func newLocker(c *call) *locker {
 	const defaultPriority = 3 // Temporal's
 	run := c.info.WorkflowExecution
 	l := &locker{
-		manager: c.res.Locks,
-		lines:   c.worker.lines,
-		owner:   locking.Owner{Task: c.task()},
+		manager:            c.res.Locks,
+		lines:              c.worker.lines,
+		owner:              locking.Owner{Task: c.task()},
+		redisIsUnavailable: c.redisIsUnavailable,
 		waiter: waitlist.Waiter{
 			Priority:  cmp.Or(c.info.Priority.PriorityKey, c.env.Priority, defaultPriority),
 			Scheduled: c.info.ScheduledTime,
 			Call:      c.env.Call,
-			ID:        cmp.Or(run.RunID, c.info.ActivityRunID) + "/" + c.info.ActivityID,
+			Run:       cmp.Or(run.RunID, c.info.ActivityRunID),
+			ID:        c.info.ActivityID,
 		},
 	}
 	if run.ID != "" {
@@ -160,6 +163,8 @@ func (l *locker) await(ctx context.Context, name waitlist.Name, giveUp time.Time
 				continue
 			}
 			ticket.Block(blocker{id: idOf(name), state: state}, state.Concurrency)
+		} else if l.redisIsUnavailable() { // or each waiter would find that out for itself, one after the other
+			return errUnavailable
 		}
 
 		if turn := ticket.Turn(); turn.Blocker != nil {

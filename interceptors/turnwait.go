@@ -67,7 +67,7 @@ func (t *turnWait) forQueue(ctx context.Context, why blocker) error {
 
 // note starts or continues the wait. It fails if the real reason for it is an outage.
 func (t *turnWait) note(why blocker) error {
-	if t.waitsInWorker() && t.redisIsUnavailable() {
+	if t.redisIsUnavailable() && (t.waitsInWorker() || why.state.Reason == limits.Unavailable) {
 		return errUnavailable
 	}
 	if t.started.IsZero() {
@@ -80,7 +80,7 @@ func (t *turnWait) note(why blocker) error {
 	}
 	if view := t.locks.view; view != nil && (t.stopCounted == nil || why.id != t.waitsFor.id) {
 		t.end(nil)
-		t.stopCounted = view.CountWaiter(why.id, t.locks.waiter.ID, t.info.ScheduledTime)
+		t.stopCounted = view.CountWaiter(why.id, t.locks.waiter.Run+"/"+t.locks.waiter.ID, t.info.ScheduledTime)
 	}
 	t.waitsFor = why
 	return nil

@@ -196,8 +196,8 @@ func (w *waiter) loadConfig(ctx context.Context) error {
 	return nil
 }
 
-// slotGrace is how long an attempt that has waited for its locks keeps them while it has no slot.
-const slotGrace = time.Second
+// readyGrace is how long an attempt that has waited for its locks keeps them while it cannot start.
+const readyGrace = time.Second
 
 var errNotWanted = errors.New("the server no longer wants the attempt")
 
@@ -216,11 +216,8 @@ func (w *waiter) takeTurn(ctx context.Context, turn *turnWait) (mayStart bool, _
 	if err := w.locks.acquire(ctx, turn.giveUp); err != nil {
 		return false, err
 	}
-	if err := w.pace(ctx, activitytask.ForTurn); err != nil {
-		return false, err
-	}
-	if !w.retakeSlot(ctx) {
-		return false, nil // an attempt that has a slot may be waiting for the locks
+	if !w.isReadySoon(ctx) {
+		return false, nil // others may be able to use the locks
 	}
 	isWanted, err := w.isStillWanted(ctx)
 	if err == nil && !isWanted {
@@ -251,15 +248,16 @@ func (w *waiter) takeSlot(ctx context.Context) error {
 	return nil
 }
 
-// retakeSlot takes the slot and the permit of the task queue again, if the attempt has released them to wait for its
-// locks. It reports whether it has both within slotGrace.
-func (w *waiter) retakeSlot(ctx context.Context) bool {
-	if w.queue.tryClaim() && w.slot.TryTake() {
+// isReadySoon is for an attempt that may have waited for its locks. It paces it, and takes the slot and the permit of
+// the task queue again. It reports whether that worked within readyGrace.
+func (w *waiter) isReadySoon(ctx context.Context) bool {
+	if !w.mustBePaced(ctx) && w.queue.tryClaim() && w.slot.TryTake() {
 		return true
 	}
-	ctx, cancel := context.WithTimeout(ctx, slotGrace)
+	ctx, cancel := context.WithTimeout(ctx, readyGrace)
 	defer cancel()
-	return w.queue.claim(ctx, func(blocker) error { return nil }) == nil && w.slot.Take(ctx) == nil
+	keepWaiting := func(blocker) error { return nil }
+	return w.pace(ctx, activitytask.ForTurn) == nil && w.queue.claim(ctx, keepWaiting) == nil && w.slot.Take(ctx) == nil
 }
 
 // longWait is the wait after which an attempt is paced, and asks whether it is still wanted.
@@ -267,20 +265,22 @@ const longWait = time.Second
 
 // pace delays an attempt that has waited, so that such attempts start no faster than the worker's options allow.
 func (w *waiter) pace(ctx context.Context, why activitytask.Wait) error {
-	starts := activitytask.WorkerOf(ctx).Starts()
-	if starts == nil || w.clock.Waited()-w.pacedAt < longWait {
+	if !w.mustBePaced(ctx) {
 		return nil
 	}
-	defer func() { w.pacedAt = w.clock.Waited() }()
-	if starts.Allow() {
-		return nil
+	if starts := activitytask.WorkerOf(ctx).Starts(); !starts.Allow() {
+		w.startWait(why)
+		w.status.publish(ctx, notifier.StatusWaiting, reasonSlot)
+		if err := starts.Wait(ctx); err != nil {
+			return errNoSlot
+		}
 	}
-	w.startWait(why)
-	w.status.publish(ctx, notifier.StatusWaiting, reasonSlot)
-	if err := starts.Wait(ctx); err != nil {
-		return errNoSlot
-	}
+	w.pacedAt = w.clock.Waited()
 	return nil
+}
+
+func (w *waiter) mustBePaced(ctx context.Context) bool {
+	return activitytask.WorkerOf(ctx).Starts() != nil && w.clock.Waited()-w.pacedAt >= longWait
 }
 
 // confirmWithin bounds how long an attempt keeps its locks while Temporal does not respond.

@@ -255,6 +255,26 @@ func TestWaitDoesNotLengthenTheBackoff(t *testing.T) {
 	must(t, run.Get(ctx, nil)) // the server's own backoff would be an hour
 }
 
+func limitedWithoutPause(ctx workflow.Context, limit string) error {
+	ctx = interceptors.WithPolicy(ctx, interceptors.Policy{Pause: interceptors.Off})
+	return runJobs(ctx, []job{{Name: "call", Limits: map[string]int{limit: 1}}})
+}
+
+func TestLimitWithThePolicyPauseOffFailsInAnOutage(t *testing.T) {
+	t.Parallel()
+	ctx := testContext(t)
+	s := newCuttable(t)
+	var order starts
+	s.startWorker(t, sdkworker.Options{}, func(r sdkworker.Registry) {
+		r.RegisterWorkflow(limitedWithoutPause)
+		register(r, "job", order.note)
+	})
+	s.cut(ctx, t)
+	if err := s.run(ctx, t, limitedWithoutPause, s.queue); err == nil || ctx.Err() != nil {
+		t.Errorf("got %v; want the activity to fail", err)
+	}
+}
+
 func parentWithLimit(ctx workflow.Context) error {
 	ctx = interceptors.WithLimit(ctx, "provider", 1)
 	for range 2 {

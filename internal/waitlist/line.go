@@ -20,9 +20,10 @@ const (
 
 // line has the waiters of one name. Lines.mu guards it.
 type line struct {
-	present  []*Ticket // in the worker, in their order
-	requeued []*Ticket // in Temporal, in their order
-	blocker  any       // see Ticket.Block; nil if the name may be free
+	present    []*Ticket // in the worker, in their order
+	requeued   []*Ticket // in Temporal, in their order
+	emptySince time.Time // when the last waiter left the worker, or the last probe
+	blocker    any       // see Ticket.Block; nil if the name may be free
 
 	permits int           // 1 for a lock
 	hold    time.Duration // moving mean of the hold times; 0 before the first release
@@ -34,6 +35,7 @@ func byTurn(a, b *Ticket) int {
 		cmp.Compare(a.waiter.Priority, b.waiter.Priority),
 		a.waiter.Scheduled.Compare(b.waiter.Scheduled),
 		cmp.Compare(a.waiter.Call, b.waiter.Call),
+		cmp.Compare(a.waiter.Run, b.waiter.Run),
 		cmp.Compare(a.waiter.ID, b.waiter.ID),
 	)
 }
@@ -94,9 +96,20 @@ func (l *line) wakeLate(o Options, now time.Time) {
 			return
 		}
 		if t.wake != nil && t.due.Sub(now) > l.delay(ahead, o, now)+lateness {
-			t.due = t.wake(t.due)
-			t.wake = nil
+			t.wakeUp()
 		}
+	}
+}
+
+// probe wakes one waiter if none has been in the worker for a while. Those that are due first may have been canceled,
+// and permits may be idle.
+func (l *line) probe(now time.Time) {
+	if len(l.present) > 0 || now.Sub(l.emptySince) < lateness {
+		return
+	}
+	l.emptySince = now
+	if at := slices.IndexFunc(l.requeued, func(t *Ticket) bool { return t.wake != nil && t.due.Sub(now) > lateness }); at >= 0 {
+		l.requeued[at].wakeUp()
 	}
 }
 

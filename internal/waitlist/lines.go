@@ -27,7 +27,7 @@ type Waiter struct {
 	Priority  int // lower comes first
 	Scheduled time.Time
 	Call      int64  // orders the activities that a workflow has scheduled together
-	ID        string // the same for all attempts of an activity
+	Run, ID   string // of the workflow, and of the activity in it
 }
 
 // Lines has the lines of one worker. It is safe for concurrent use.
@@ -105,11 +105,27 @@ func (ls *Lines) review() {
 	}
 }
 
+// forgetRun removes the requeued waiters of a run, one of which is gone. They usually go together, and any others
+// return when they are due.
+func (ls *Lines) forgetRun(name Name, run string) {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	l := ls.byName[name]
+	if l == nil {
+		return
+	}
+	l.requeued = slices.DeleteFunc(l.requeued, func(t *Ticket) bool { return t.waiter.Run == run })
+	l.emptySince = time.Time{} // more may be gone
+	ls.wakeLate(l)
+	ls.keepOrForget(name, l)
+}
+
 // The caller holds mu for the methods below.
 
 func (ls *Lines) wakeLate(l *line) {
 	if ls.present < ls.options.MaxPresent/2 {
 		l.wakeLate(ls.options, time.Now())
+		l.probe(time.Now())
 	}
 }
 

@@ -15,7 +15,7 @@ var (
 
 // nth returns the waiter that was scheduled as number n.
 func nth(n int) Waiter {
-	return Waiter{Priority: 3, Scheduled: time.Unix(int64(n), 0), ID: fmt.Sprint(n)}
+	return Waiter{Priority: 3, Scheduled: time.Unix(int64(n), 0), Run: fmt.Sprint(n / 100), ID: fmt.Sprint(n)}
 }
 
 // inBubble runs a test in virtual time, and checks that the lines forget everything afterwards.
@@ -103,7 +103,7 @@ func TestLines_wake_waiters_only_if_their_turn_comes_sooner_than_expected(t *tes
 		near, far := fill(lines, 100, 10*time.Minute)
 		woken := make(chan string, len(far))
 		for _, ticket := range far {
-			ticket.OnWake(func(time.Time) time.Time {
+			ticket.OnWake(func(time.Time, func()) time.Time {
 				woken <- ticket.waiter.ID
 				return time.Now()
 			})
@@ -119,6 +119,32 @@ func TestLines_wake_waiters_only_if_their_turn_comes_sooner_than_expected(t *tes
 		}
 		if len(woken) == 0 || len(woken) > len(near) || <-woken != far[0].waiter.ID {
 			t.Errorf("%d waiters were woken when the line had run empty; want the next few", len(woken))
+		}
+	})
+}
+
+func TestLines_wake_a_waiter_behind_a_batch_that_was_terminated(t *testing.T) {
+	t.Parallel()
+	inBubble(t, func(t *testing.T, lines *Lines) {
+		near, far := fill(lines, 1501, time.Second)
+		for _, ticket := range far {
+			ticket.OnWake(func(_ time.Time, onGone func()) time.Time {
+				go onGone()
+				return time.Now()
+			})
+		}
+		woken := make(chan struct{})
+		far[len(far)-1].OnWake(func(time.Time, func()) time.Time {
+			close(woken)
+			return time.Now()
+		})
+		for _, ticket := range near {
+			ticket.Leave()
+		}
+		select {
+		case <-woken:
+		case <-time.After(10 * time.Second):
+			t.Error("the only live waiter is not woken")
 		}
 	})
 }

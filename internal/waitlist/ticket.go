@@ -18,8 +18,12 @@ type Ticket struct {
 
 	// Lines.mu guards these, which Requeue and OnWake set.
 	due  time.Time
-	wake func(due time.Time) time.Time
+	wake WakeFunc
 }
+
+// WakeFunc has a requeued waiter return before it is due. It must not block, and returns when the waiter is due
+// afterwards. It calls onGone, on another goroutine, if the activity was canceled or its workflow has closed.
+type WakeFunc func(due time.Time, onGone func()) time.Time
 
 // Turn is the state of a ticket at one moment.
 type Turn struct {
@@ -104,12 +108,18 @@ func (t *Ticket) Requeue(delay time.Duration) {
 	t.lines.keepOrForget(t.name, t.line)
 }
 
-// OnWake sets the function that has a requeued waiter return before it is due. It must not block, and returns when
-// the waiter is due afterwards.
-func (t *Ticket) OnWake(wake func(due time.Time) time.Time) {
+// OnWake sets the function that wakes a requeued waiter.
+func (t *Ticket) OnWake(wake WakeFunc) {
 	t.lines.mu.Lock()
 	defer t.lines.mu.Unlock()
 	t.wake = wake
+}
+
+// The caller holds Lines.mu for the methods below.
+
+func (t *Ticket) wakeUp() {
+	t.due = t.wake(t.due, func() { t.lines.forgetRun(t.name, t.waiter.Run) })
+	t.wake = nil
 }
 
 func (t *Ticket) leave() {
@@ -119,6 +129,7 @@ func (t *Ticket) leave() {
 	t.lines.present--
 	if len(l.present) == 0 {
 		l.blocker = nil
+		l.emptySince = time.Now()
 	}
 	l.notifyFirst()
 }

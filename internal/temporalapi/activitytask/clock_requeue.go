@@ -178,13 +178,13 @@ func (c *Clock) resumeActivity() {
 }
 
 // Waker returns a function that ends the delay of an attempt that has just been requeued. It gets the time at which
-// the activity is due, returns the new one, and does not block.
+// the activity is due, returns the new one, and does not block. It calls onGone later if the activity has closed.
 //
 // Any update of an activity's options makes the server replace that delay by the backoff of the retry policy.
-func (c *Clock) Waker() func(due time.Time) time.Time {
+func (c *Clock) Waker() func(due time.Time, onGone func()) time.Time {
 	s, reported := c.server, c.reported // not the whole clock: thousands of activities may be requeued
 	earliest := time.Now().Add(backoffAfter(s.policy.Load(), c.task.attempt+1))
-	return func(due time.Time) time.Time {
+	return func(due time.Time, onGone func()) time.Time {
 		if !earliest.Before(due) {
 			return due
 		}
@@ -193,7 +193,9 @@ func (c *Clock) Waker() func(due time.Time) time.Time {
 			defer cancel()
 			select {
 			case <-reported:
-				_, _ = s.getOptions(ctx) // an update of no field; if it fails, it returns when it is due
+				if _, err := s.getOptions(ctx); isGone(err) { // after another error it returns when it is due
+					onGone()
+				}
 			case <-ctx.Done():
 			}
 		}()

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.temporal.io/sdk/worker"
@@ -18,6 +19,7 @@ import (
 type Slots struct {
 	supplier   worker.SlotSupplier
 	maxWaiting int
+	poolSize   atomic.Int64 // a copy of size, which the supplier may read under a mutex of its own
 
 	mu      sync.Mutex
 	info    worker.SlotReservationInfo // of the SDK's last reservation; nil before the first
@@ -143,6 +145,7 @@ func (s *Slots) update(reason releaseReason, change func()) {
 		reportWaiting(s.info.MetricsHandler(), s.waiting)
 	}
 	surplus := s.takeSurplus(reason)
+	s.poolSize.Store(int64(s.size()))
 	s.mu.Unlock()
 
 	for _, slot := range surplus {

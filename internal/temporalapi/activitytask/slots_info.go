@@ -14,11 +14,7 @@ type reservation struct {
 	slots *Slots
 }
 
-func (r reservation) NumIssuedSlots() int {
-	r.slots.mu.Lock()
-	defer r.slots.mu.Unlock()
-	return r.slots.size()
-}
+func (r reservation) NumIssuedSlots() int { return int(r.slots.poolSize.Load()) }
 
 // releaseReason has the values of the SDK's SlotReleaseReason.
 type releaseReason int

@@ -26,8 +26,9 @@ type strictSupplier struct {
 	worker.SlotSupplier
 	t *testing.T
 
-	mu     sync.Mutex
-	issued map[*worker.SlotPermit]bool
+	mu       sync.Mutex
+	issued   map[*worker.SlotPermit]bool
+	lastInfo worker.SlotReservationInfo // of TryReserveSlot
 }
 
 func newSlots(t *testing.T, size, maxWaiting int) (*Slots, *strictSupplier) {
@@ -45,6 +46,9 @@ func (s *strictSupplier) ReserveSlot(ctx context.Context, info worker.SlotReserv
 }
 
 func (s *strictSupplier) TryReserveSlot(info worker.SlotReservationInfo) *worker.SlotPermit {
+	s.mu.Lock()
+	s.lastInfo = info
+	s.mu.Unlock()
 	return s.note(s.SlotSupplier.TryReserveSlot(info))
 }
 
@@ -55,6 +59,13 @@ func (s *strictSupplier) note(slot *worker.SlotPermit) *worker.SlotPermit {
 		s.issued[slot] = true
 	}
 	return slot
+}
+
+// MarkSlotUsed does what another goroutine may do meanwhile, under a mutex that MarkSlotUsed needs.
+func (s *strictSupplier) MarkSlotUsed(worker.SlotMarkUsedInfo) {
+	if got := s.lastInfo.NumIssuedSlots(); got != len(s.issued) {
+		s.t.Errorf("the supplier is told of %d issued slots; want %d", got, len(s.issued))
+	}
 }
 
 func (s *strictSupplier) ReleaseSlot(info worker.SlotReleaseInfo) {
