@@ -2,8 +2,6 @@ package worker
 
 import (
 	"errors"
-	"maps"
-	"slices"
 
 	"go.temporal.io/sdk/interceptor"
 )
@@ -37,16 +35,4 @@ func pluginAmong[I any](interceptors []I) *Plugin {
 		}
 	}
 	return nil
-}
-
-func (p *Plugin) warnOfDuplicate() {
-	p.options.Logger.Warn("this instance of the plugin does nothing here", "error", errTwoPlugins)
-}
-
-// equivalent reports whether activities run the same way with both options.
-func (o Options) equivalent(other Options) bool {
-	samePolicies := o.DefaultPolicy == other.DefaultPolicy && maps.Equal(o.Policies, other.Policies)
-	sameServers := o.Redis.URL == other.Redis.URL && o.Redis.Client == other.Redis.Client && slices.Equal(o.LockURLs, other.LockURLs)
-	sameLimits := maps.Equal(o.QueueLimits, other.QueueLimits)
-	return samePolicies && sameLimits && sameServers && o.Redis.Namespace == other.Redis.Namespace
 }

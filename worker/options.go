@@ -7,6 +7,9 @@ import (
 	"log/slog"
 	"maps"
 	"os"
+	"regexp"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -295,4 +298,66 @@ func (o Options) forSubscriber() notifier.SubscriberOptions {
 		Registerer:     o.Registerer,
 		TracerProvider: o.TracerProvider,
 	}
+}
+
+// equivalent reports whether activities run the same way with both options.
+func (o Options) equivalent(other Options) bool {
+	samePolicies := o.DefaultPolicy == other.DefaultPolicy && maps.Equal(o.Policies, other.Policies)
+	sameServers := o.Redis.URL == other.Redis.URL && o.Redis.Client == other.Redis.Client && slices.Equal(o.LockURLs, other.LockURLs)
+	sameLimits := maps.Equal(o.QueueLimits, other.QueueLimits)
+	return samePolicies && sameLimits && sameServers && o.Redis.Namespace == other.Redis.Namespace
+}
+
+// validateLockURLs checks LockURLs. Errors do not quote the URLs, which may contain passwords.
+func (o Options) validateLockURLs() error {
+	var errs []error
+	if n := len(o.LockURLs); n > 0 && n%2 == 0 {
+		errs = append(errs, fmt.Errorf("worker: LockURLs (%s) names %d masters; a majority needs an odd number, 3 or 5", lockURLsVariable, n))
+	}
+	for i, url := range o.LockURLs {
+		if err := o.Redis.At(url).Validate(); err != nil {
+			errs = append(errs, fmt.Errorf("worker: LockURLs (%s), master %d: %w", lockURLsVariable, i+1, err))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// lockURLsVariable is the environment variable of Options.LockURLs.
+const lockURLsVariable = "REDIS_LOCK_URLS"
+
+// commaBeforeScheme matches a comma between two URLs. Other commas separate the hosts of one URL.
+var commaBeforeScheme = regexp.MustCompile(`\s*,\s*([a-z]+(?:\+[a-z]+)?://)`)
+
+// splitURLs splits a list of URLs that are separated by commas or white space.
+func splitURLs(text string) []string {
+	separatedBySpaces := commaBeforeScheme.ReplaceAllString(text, " $1")
+	return strings.Fields(separatedBySpaces)
+}
+
+// ExternalPayloads moves large payloads (arguments and results of workflows and activities,
+// signals and others) from Temporal's history to Redis. Workflow code does not change.
+type ExternalPayloads struct {
+	// MinBytes is the size from which a payload is stored in Redis. Defaults to 0: none is.
+	MinBytes int
+	// TTL is the payloads' time to live, extended by reading. A history cannot be read without
+	// its payloads, so make it longer than the longest workflow, the retention of its Temporal
+	// namespace and the longest pause of a schedule. Defaults to 90 days.
+	TTL time.Duration
+}
+
+const (
+	// DefaultPayloadTTL is the default of ExternalPayloads.TTL.
+	DefaultPayloadTTL = 90 * 24 * time.Hour
+	minPayloadBytes   = 1 << 10
+)
+
+func (e ExternalPayloads) validate() error {
+	switch {
+	case e.MinBytes != 0 && e.MinBytes < minPayloadBytes:
+		return fmt.Errorf("worker: ExternalPayloads.MinBytes is %d; use 0 for none, or at least %d: history keeps 300 bytes in place of each",
+			e.MinBytes, minPayloadBytes)
+	case e.TTL < time.Millisecond:
+		return fmt.Errorf("worker: ExternalPayloads.TTL is %v; use 0 for the default (%v), or more than your workflows take", e.TTL, DefaultPayloadTTL)
+	}
+	return nil
 }

@@ -44,8 +44,8 @@ func validateQueueLimits(all map[string]Limit) error {
 
 // limitQueue makes a worker take a permit before it polls for an activity, and returns its permits. It returns nil
 // if the worker's task queue has no limit, or the worker does not poll for activities.
-func (o *Options) limitQueue(worker *sdkworker.Options, queue string) (*queuelimit.Pool, error) {
-	limit, isLimited := o.QueueLimits[queue]
+func limitQueue(worker *sdkworker.Options, queue string, all map[string]Limit) (*queuelimit.Pool, error) {
+	limit, isLimited := all[queue]
 	if !isLimited || worker.LocalActivityWorkerOnly {
 		return nil, nil
 	}

@@ -8,8 +8,6 @@ import (
 	"os"
 	"strings"
 
-	"go.temporal.io/sdk/client"
-
 	"github.com/compozy/temporal-redis/internal/keys"
 	"github.com/compozy/temporal-redis/internal/limits"
 	"github.com/compozy/temporal-redis/internal/telemetry"
@@ -34,38 +32,6 @@ type runtime struct {
 	limits    *limits.View
 	publisher *notifier.BackgroundPublisher
 	hub       *notifier.Hub
-}
-
-// current returns the runtime, or nil while Redis is not open.
-func (p *Plugin) current() *runtime {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.rt
-}
-
-// open returns the runtime, and creates it at the first call. It does no network I/O.
-func (p *Plugin) open(ctx context.Context) (*runtime, error) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.openLocked(ctx)
-}
-
-// openLocked is open for a caller that holds mu.
-func (p *Plugin) openLocked(ctx context.Context) (*runtime, error) {
-	if p.closed {
-		return nil, ErrClosed
-	}
-	if p.rt != nil {
-		return p.rt, nil
-	}
-
-	p.namespace = cmp.Or(p.namespace, client.DefaultNamespace) // from now on no client can change it
-	rt, err := newRuntime(ctx, *p.options, p.namespace)
-	if err != nil {
-		return nil, fmt.Errorf("worker: %w", err)
-	}
-	p.rt = rt
-	return rt, nil
 }
 
 func newRuntime(ctx context.Context, o Options, temporalNamespace string) (*runtime, error) {

@@ -3,6 +3,7 @@ package worker
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"net/url"
 	"slices"
@@ -12,13 +13,18 @@ import (
 	"go.temporal.io/sdk/client"
 	"go.temporal.io/sdk/converter"
 	"go.temporal.io/sdk/interceptor"
+	sdkworker "go.temporal.io/sdk/worker"
 	"go.temporal.io/sdk/workflow"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 
 	"github.com/compozy/temporal-redis/interceptors"
 	"github.com/compozy/temporal-redis/internal/temporalapi/activitytask"
+	"github.com/compozy/temporal-redis/internal/temporalapi/payloads"
+	"github.com/compozy/temporal-redis/redisstate"
 )
+
+// This file has what the plugin changes in the options of clients, workers and replayers.
 
 // ConfigureClient adds the client interceptor, and Temporal's tracing
 // interceptor when the plugin has a TracerProvider. Requests to the server are
@@ -170,3 +176,153 @@ func (p *Plugin) useTemporal(workerKey string, service workflowservice.WorkflowS
 
 // attemptsAskForTime reports whether attempts that wait ask Temporal for more time.
 func (p *Plugin) attemptsAskForTime() bool { return p.options.Pause.Attempts != interceptors.Off }
+
+// ConfigureWorker adds the interceptors, and sets WorkerStopTimeout and the pollers if the worker's options
+// leave them unset. It wraps the Tuner, or sets one with the numbers of slots that the options name.
+// ConfigureWorker acts once per worker, however often the plugin is on it.
+func (p *Plugin) ConfigureWorker(_ context.Context, o sdkworker.PluginConfigureWorkerOptions) error {
+	options := o.WorkerOptions
+	state, isNew := p.stateOf(o.WorkerInstanceKey)
+	if !isNew {
+		return nil
+	}
+	state.servedBy = pluginAmong(options.Interceptors)
+	if state.servedBy != nil {
+		return nil // StartWorker reports it: an error from here would be a panic in the SDK
+	}
+
+	if err := p.addWorkerInterceptor(options, state); err != nil {
+		return err
+	}
+	options.WorkerStopTimeout = cmp.Or(options.WorkerStopTimeout, p.options.DrainTimeout)
+	if !p.options.KeepPollers {
+		setPollers(options)
+	}
+
+	tasks, err := activitytask.Configure(options, o.TaskQueue, p.mostWaitingWithoutSlot())
+	if err != nil {
+		return err
+	}
+	state.queue = o.TaskQueue
+	state.pool, err = limitQueue(options, o.TaskQueue, p.options.QueueLimits)
+	if err != nil {
+		return err
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	state.tasks = tasks
+	return nil
+}
+
+// ConfigureWorkflowReplayer adds the workflow interceptor without Redis: a
+// replay publishes nothing.
+func (p *Plugin) ConfigureWorkflowReplayer(_ context.Context, o sdkworker.PluginConfigureWorkflowReplayerOptions) error {
+	options := o.WorkflowReplayerOptions
+	if !slices.Contains(options.Interceptors, p.replayInterceptor) {
+		options.Interceptors = append(slices.Clone(options.Interceptors), p.replayInterceptor)
+	}
+	return p.storeExternally(&options.ExternalStorage)
+}
+
+func (p *Plugin) addWorkerInterceptor(o *sdkworker.Options, state *workerState) error {
+	settings := p.options.forInterceptors()
+	settings.PanicsFail = o.WorkflowPanicPolicy == sdkworker.FailWorkflow
+	if slots := activitySlotsOf(o.Tuner); slots > 0 && p.mostWaitingWithoutSlot() == 0 {
+		// Attempts keep their slots while they wait. Leave half to the others.
+		half := (slots + 1) / 2
+		settings.Pause.HoldSlots = cmp.Or(settings.Pause.HoldSlots, half)
+	}
+
+	inbound, err := interceptors.NewWorker(workerHost{p, state}, settings)
+	if err != nil {
+		return err
+	}
+	o.Interceptors = append(slices.Clone(o.Interceptors), ownedWorkerInterceptor{inbound, p})
+	return nil
+}
+
+// activitySlotsOf returns how many activities a tuner runs at once, or 0 if that is unknown.
+func activitySlotsOf(tuner sdkworker.WorkerTuner) int {
+	if tuner == nil || tuner.GetActivityTaskSlotSupplier() == nil {
+		return 0
+	}
+	return tuner.GetActivityTaskSlotSupplier().MaxSlots()
+}
+
+// mostWaitingWithoutSlot returns how many attempts of a worker may give up their slots while they
+// wait. None may without the gRPC interceptor that ConfigureClient adds.
+func (p *Plugin) mostWaitingWithoutSlot() int {
+	if !p.onClient.Load() || !p.attemptsAskForTime() {
+		return 0
+	}
+	return max(p.options.Pause.HoldSlots, interceptors.DefaultHoldSlots)
+}
+
+// setPollers switches on Temporal's automatic scaling for the pollers that the worker's options
+// leave unset, with a higher minimum than the SDK's.
+func setPollers(o *sdkworker.Options) {
+	if o.MaxConcurrentActivityTaskPollers == 0 && o.ActivityTaskPollerBehavior == nil {
+		o.ActivityTaskPollerBehavior = pollersAtLeast(DefaultActivityPollers)
+	}
+	if o.MaxConcurrentWorkflowTaskPollers == 0 && o.WorkflowTaskPollerBehavior == nil {
+		o.WorkflowTaskPollerBehavior = pollersAtLeast(DefaultWorkflowPollers / 2) // the worker's sticky queue gets as many again
+	}
+	if o.MaxEagerActivityReservationsPerWorkflowTask == nil {
+		eager := DefaultActivityPollers // with the SDK's 3, most activities of a fan-out wait for a poll
+		o.MaxEagerActivityReservationsPerWorkflowTask = &eager
+	}
+}
+
+func pollersAtLeast(n int) sdkworker.PollerBehavior {
+	return sdkworker.NewPollerBehaviorAutoscaling(sdkworker.PollerBehaviorAutoscalingOptions{
+		InitialNumberOfPollers: n,
+		MinimumNumberOfPollers: n,
+	})
+}
+
+// errExternalStorage is returned if the client already has another external storage.
+var errExternalStorage = errors.New("Options.ExternalPayloads is set and the client has an ExternalStorage of its own; remove one")
+
+// ExternalStorage is the storage that the plugin sets on clients and replayers for
+// ExternalPayloads. Tools that read histories without the plugin need it.
+func (p *Plugin) ExternalStorage() converter.ExternalStorage {
+	return converter.ExternalStorage{
+		Drivers:              []converter.StorageDriver{p.payloads},
+		DriverSelector:       p.payloads,
+		PayloadSizeThreshold: max(p.options.ExternalPayloads.MinBytes, minPayloadBytes),
+	}
+}
+
+// storeExternally sets the plugin's storage on a client or replayer if ExternalPayloads is set.
+func (p *Plugin) storeExternally(storage *converter.ExternalStorage) error {
+	switch {
+	case p.options.ExternalPayloads.MinBytes == 0:
+		return nil
+	case len(storage.Drivers) == 0:
+		*storage = p.ExternalStorage()
+		return nil
+	case storage.Drivers[0].Name() == Name:
+		return nil // the plugin is on this client twice
+	}
+	return fmt.Errorf("worker: %w", errExternalStorage)
+}
+
+// newPayloadDriver returns the storage driver. Its name must never change, because histories contain it.
+func (p *Plugin) newPayloadDriver() *payloads.Driver {
+	return payloads.New(payloads.Options{
+		Name:   Name,
+		TTL:    p.options.ExternalPayloads.TTL,
+		Logger: p.options.Logger,
+		Connect: func(ctx context.Context) (*redisstate.Conn, redisstate.Options, error) {
+			rt, err := p.open(ctx)
+			if err != nil {
+				return nil, redisstate.Options{}, err
+			}
+			return rt.conns.configs.Conn, rt.options, nil
+		},
+	})
+}
+
+func (p *Plugin) warnOfDuplicate() {
+	p.options.Logger.Warn("this instance of the plugin does nothing here", "error", errTwoPlugins)
+}
