@@ -48,8 +48,8 @@ func doctor(s streams, env lookup) *cobra.Command {
 			"It writes, reads and deletes a config, a lock and an event with a name of its own.\n" +
 			"The exit code is 0 if no check failed, 1 if one did, 2 for a usage error.",
 		Args: func(cmd *cobra.Command, args []string) error {
-			if (d.queue != "" || d.speed) && d.temporalAddress == "" {
-				return errors.New("--task-queue and --speed need --temporal HOST:PORT")
+			if (d.queue != "" || d.speed) && !d.checksTemporal() {
+				return errors.New("--task-queue and --speed need --temporal or --temporal-profile")
 			}
 			return cobra.ExactArgs(0)(cmd, args)
 		},
@@ -59,7 +59,9 @@ func doctor(s streams, env lookup) *cobra.Command {
 	d.flags(f)
 	f.BoolVar(&d.asJSON, "json", false, "print one JSON array instead of a table")
 	f.StringVar(&d.channelPrefix, "channel-prefix", "", "prefix of the channels, if the workers set one (ChannelPrefix)")
-	f.StringVar(&d.temporalAddress, "temporal", "", "host:port of a Temporal server to check as well (default: none)")
+	f.StringVar(&d.temporalAddress, "temporal", "",
+		"host:port of a Temporal server to check as well; or env, to connect as the temporal CLI does, with TLS and API keys (default: none)")
+	f.StringVar(&d.temporalProfile, "temporal-profile", "", "check the Temporal server of this profile of the temporal CLI")
 	f.StringVar(&d.queue, "task-queue", "", "with --temporal: check which workers of this task queue lack the plugin, or have an old one")
 	f.BoolVar(&d.speed, "speed", false, "with --temporal: run two small workflows, to time a step and to check that a running attempt can get more time")
 	return cmd
@@ -67,9 +69,12 @@ func doctor(s streams, env lookup) *cobra.Command {
 
 // run checks everything and prints the findings.
 func (d *doctorCommand) run(ctx context.Context, s streams, env lookup) error {
+	options, err := d.temporalOptions(env) // first, because a profile's namespace names the keys in Redis
 	d.checkRedis(ctx, env)
-	if d.temporalAddress != "" {
-		d.checkTemporal(ctx)
+	if err != nil {
+		d.add(statusFail, "temporal", "server", "%v", err)
+	} else if d.checksTemporal() {
+		d.checkTemporal(ctx, options)
 	}
 
 	slices.SortStableFunc(d.findings, func(x, y finding) int { return strings.Compare(x.Server, y.Server) })
@@ -81,6 +86,10 @@ func (d *doctorCommand) run(ctx context.Context, s streams, env lookup) error {
 		return fmt.Errorf("%d of %d checks failed", failed, len(d.findings))
 	}
 	return nil
+}
+
+func (d *doctorCommand) checksTemporal() bool {
+	return d.temporalAddress != "" || d.temporalProfile != ""
 }
 
 // failures returns the number of checks that have failed so far.

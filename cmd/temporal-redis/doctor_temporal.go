@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -12,24 +13,26 @@ import (
 )
 
 // checkTemporal checks the Temporal server.
-func (d *doctorCommand) checkTemporal(ctx context.Context) {
+func (d *doctorCommand) checkTemporal(ctx context.Context, options client.Options) {
 	ctx, disconnect := context.WithCancel(ctx)
 	defer disconnect()
-	c, err := dialTemporal(ctx, d.temporalAddress, d.temporalNamespace)
+	c, err := newTemporalClient(ctx, options)
 	if err != nil {
 		d.add(statusFail, "temporal", "server", "%v", err)
 		return
 	}
+	address := cmp.Or(options.HostPort, client.DefaultHostPort)
 	bounded, cancel := context.WithTimeout(ctx, d.timeout)
 	defer cancel()
 	info, err := c.WorkflowService().GetSystemInfo(bounded, &workflowservice.GetSystemInfoRequest{})
 	if err != nil {
 		d.add(statusFail, "temporal", "server", "%s does not respond: %v; use the address of the frontend (usually port 7233), "+
-			"and check that firewalls allow connections from this machine; doctor connects without TLS", d.temporalAddress, err)
+			"and check that firewalls allow connections from this machine; for TLS and API keys, use --temporal env or --temporal-profile",
+			address, err)
 		return
 	}
 
-	d.add(statusOK, "temporal", "server", "Temporal %s at %s", info.GetServerVersion(), d.temporalAddress)
+	d.add(statusOK, "temporal", "server", "Temporal %s at %s", info.GetServerVersion(), address)
 	d.checkAttempts(bounded, c, info.GetServerVersion())
 	if d.queue != "" {
 		if err := d.checkWorkers(bounded, c); err != nil {

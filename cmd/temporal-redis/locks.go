@@ -15,6 +15,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/compozy/temporal-redis/internal/limits"
 	"github.com/compozy/temporal-redis/locking"
 	"github.com/compozy/temporal-redis/worker"
 )
@@ -26,49 +27,91 @@ type locksCommand struct {
 }
 
 func locks(s streams, env lookup) *cobra.Command {
-	c := locksCommand{connection: connection{readsLocks: true}}
+	var c locksCommand
 	cmd := &cobra.Command{
 		Use:   "locks",
-		Short: "List held locks and limits: task, workflow, holder, age, waiters",
-		Long: "List the locks that activities hold: which task of which workflow holds each, in which process and for\n" +
-			"how long, when it would end without renewal (TTL), its fence, how many wait for it, and how many lock\n" +
-			"masters have it. A limit has one row, with its taken places and its oldest holder; --json lists each place.\n" +
-			"It also names lock masters that have restarted and grant no locks yet.",
+		Short: "List held locks with their holders and waiters, or release one",
+		Long: "List the locks that activities hold: which task of which workflow holds each, in which process and for " +
+			"how long, when it would expire without renewal (TTL), its fencing token, how many wait for it, and how many lock " +
+			"masters have it. A limit of WithLimit has one row, with its permits in use and its oldest holder; --json lists each permit. " +
+			"It also names lock masters that have restarted and grant no locks yet.\n\n" +
+			"Workers report their waiters to the main Redis, so with REDIS_LOCK_URLS also set REDIS_URL. " +
+			"For the limits of task queues, see temporal-redis limits.",
 		Args: cobra.ExactArgs(0),
 		RunE: func(cmd *cobra.Command, _ []string) error { return c.run(cmd.Context(), s, env) },
 	}
-	c.flags(cmd.Flags())
-	cmd.Flags().BoolVar(&c.asJSON, "json", false, "one JSON array instead of a table")
+	c.addFlags(cmd)
+	addSubcommands(cmd, releaseLock(s, env))
 	return cmd
 }
 
+func (c *locksCommand) addFlags(cmd *cobra.Command) {
+	c.readsLocks = true
+	c.flags(cmd.Flags())
+	cmd.Flags().BoolVar(&c.asJSON, "json", false, "print one JSON array instead of a table")
+}
+
 func (c *locksCommand) run(ctx context.Context, s streams, env lookup) error {
-	return c.withPlugin(ctx, s, env, func(ctx context.Context, plugin *worker.Plugin) error {
-		held, grantsIn, err := readLocks(ctx, plugin)
+	all, grantsIn, err := c.read(ctx, s, env)
+	if err != nil {
+		return err
+	}
+	held := slices.DeleteFunc(slices.Clone(all), func(h locking.Held) bool { return h.TaskQueue })
+	notes := restartNotes(grantsIn)
+	if c.asJSON {
+		_, _ = io.WriteString(s.err, notes) // the output stays one array
+		return printJSON(s.out, lockLines(held))
+	}
+	if len(held) < len(all) {
+		notes += "temporal-redis limits shows the permits of task queues\n"
+	}
+	_, err = io.WriteString(s.out, lockTable(held, c.keyNamespace(env), findingsWidth(s.out))+notes)
+	return err
+}
+
+// reportsTimeout bounds the wait for the workers' reports. Locks are listed also while the main Redis is unavailable.
+const reportsTimeout = 3 * time.Second
+
+// read returns the locks and permits, and for each master the rest of its quarantine. It sends its requests
+// concurrently, because each waits for a server that is unavailable.
+func (c *locksCommand) read(ctx context.Context, s streams, env lookup) (held []locking.Held, grantsIn []time.Duration, err error) {
+	err = c.withPlugin(ctx, s, env, func(ctx context.Context, plugin *worker.Plugin) error {
+		manager, err := plugin.Locks(ctx)
 		if err != nil {
 			return err
 		}
-		if c.asJSON {
-			_, _ = io.WriteString(s.err, restartNotes(grantsIn)) // the output stays one array
-			return printJSON(s.out, lockLines(held))
-		}
-		_, err = io.WriteString(s.out, lockTable(held, c.keyNamespace(env))+restartNotes(grantsIn))
+		bounded, cancel := context.WithTimeout(ctx, reportsTimeout)
+		defer cancel()
+
+		// A user who may only list locks still gets them.
+		var reports []limits.Status
+		var optional sync.WaitGroup
+		optional.Go(func() { grantsIn, _ = manager.GrantsIn(ctx) })
+		optional.Go(func() { reports, _ = readLimitReports(bounded, plugin) })
+		held, err = manager.List(ctx)
+		optional.Wait()
+		addReportedWaiters(held, reports)
 		return err
 	})
+	return held, grantsIn, err
 }
 
-// readLocks returns the locks, and for each master the rest of its quarantine. It asks for both at the same time,
-// because each request waits for a master that is away.
-func readLocks(ctx context.Context, plugin *worker.Plugin) (held []locking.Held, grantsIn []time.Duration, err error) {
-	manager, err := plugin.Locks(ctx)
-	if err != nil {
-		return nil, nil, err
+// addReportedWaiters raises Held.Waiters to what workers report. The lock masters see only who waits there at this
+// moment. The reports also have the activities that wait behind those, or were requeued, but no waiters of version 0.4.0.
+func addReportedWaiters(held []locking.Held, reports []limits.Status) {
+	waiters := make(map[limits.ID]int)
+	for _, report := range reports {
+		waiters[report.ID] = report.Waiters
 	}
-	var asking sync.WaitGroup
-	asking.Go(func() { grantsIn, _ = manager.GrantsIn(ctx) }) // a user who may only list locks still gets them
-	held, err = manager.List(ctx)
-	asking.Wait()
-	return held, grantsIn, err
+	for i, h := range held {
+		id := limits.ID{Kind: limits.Lock, Name: h.Resource}
+		if h.Place > 0 {
+			id.Kind = limits.Named
+		}
+		if reported := waiters[id]; reported > 0 && !h.TaskQueue {
+			held[i].Waiters = max(h.Waiters, reported)
+		}
+	}
 }
 
 // restartNotes returns a line for each master in quarantine.
@@ -122,49 +165,53 @@ func lockLines(held []locking.Held) []lockLine {
 	return lines
 }
 
-// lockTable returns a table with a row for each lock, then one for each limit.
-func lockTable(held []locking.Held, namespace string) string {
+// lockTable returns a table with a row for each lock, then one for each limit. See fitted for width.
+func lockTable(held []locking.Held, namespace string, width int) string {
 	if len(held) == 0 {
 		return "no locks are held in the namespace " + namespace + "\n"
 	}
-	rows := [][]string{{"RESOURCE", "PLACES", "TASK", "WORKFLOW", "HOLDER", "AGE", "TTL", "FENCE", "WAITERS", "MASTERS"}}
-	limits := make(map[string][]locking.Held)
+	rows := [][]string{lockHeadings("PERMITS")}
+	permits := make(map[string][]locking.Held)
 	for _, h := range held {
 		if h.Place == 0 {
-			rows = append(rows, lockRow(h, "-"))
+			rows = append(rows, lockRow(h, none))
 		} else {
-			limits[h.Resource] = append(limits[h.Resource], h)
+			permits[h.Resource] = append(permits[h.Resource], h)
 		}
 	}
-	for _, name := range slices.Sorted(maps.Keys(limits)) {
-		rows = append(rows, limitRow(limits[name]))
+	for _, name := range slices.Sorted(maps.Keys(permits)) {
+		rows = append(rows, limitRow(permits[name]))
 	}
-	return aligned(rows)
+	return fitted(rows, width)
 }
 
-// limitRow returns the row of the oldest holder of a limit, with the number of taken places.
-func limitRow(places []locking.Held) []string {
+func lockHeadings(permits string) []string {
+	return []string{"RESOURCE", permits, "TASK", "WORKFLOW", "HOLDER", "AGE", "TTL", "FENCE", "WAITERS", "MASTERS"}
+}
+
+// limitRow returns the row of the oldest holder of a limit, with the number of permits in use.
+func limitRow(permits []locking.Held) []string {
 	var taken, size int
-	for _, h := range places {
+	for _, h := range permits {
 		size = max(size, h.Places)
 		if h.Masters > h.Of/2 { // a minority is no lease
 			taken++
 		}
 	}
-	oldest := slices.MaxFunc(places, func(a, b locking.Held) int { return cmp.Compare(a.Age, b.Age) })
+	oldest := slices.MaxFunc(permits, func(a, b locking.Held) int { return cmp.Compare(a.Age, b.Age) })
 	return lockRow(oldest, fmt.Sprintf("%d of %d", taken, size))
 }
 
-func lockRow(h locking.Held, places string) []string {
+func lockRow(h locking.Held, permits string) []string {
 	waiters := "?"
 	if h.Waiters >= 0 {
 		waiters = strconv.Itoa(h.Waiters)
 	}
 	return []string{
 		quoted(h.Resource),
-		places,
-		quoted(cmp.Or(h.Owner.Task, "-")),
-		quoted(cmp.Or(h.Owner.WorkflowID, "-")),
+		permits,
+		quoted(cmp.Or(h.Owner.Task, none)),
+		quoted(cmp.Or(h.Owner.WorkflowID, none)),
 		quoted(cmp.Or(h.Holder, "?")),
 		h.Age.Round(100 * time.Millisecond).String(),
 		h.TTL.Round(100 * time.Millisecond).String(),

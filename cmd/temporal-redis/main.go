@@ -106,7 +106,7 @@ func rootCommand(s streams, env lookup) *cobra.Command {
 	}
 	root.SetVersionTemplate("{{.Version}}\n")
 	root.CompletionOptions.SetDefaultShellCompDirective(cobra.ShellCompDirectiveNoFileComp)
-	root.AddCommand(watch(s, env), serve(s, env), config(s, env), locks(s, env), doctor(s, env), migrate(s), version(s))
+	root.AddCommand(watch(s, env), serve(s, env), config(s, env), locks(s, env), listLimits(s, env), doctor(s, env), migrate(s), version(s))
 	completeHelp(root)
 	root.SetOut(s.out)
 	root.SetErr(s.err)

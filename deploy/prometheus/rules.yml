@@ -54,6 +54,16 @@ groups:
           description: "Check that Redis keeps its data and that workers are not starved or suspended."
           runbook_url: https://github.com/compozy/temporal-redis/blob/main/docs/monitoring.md#temporalredisleaseslost
 
+      # Any worker that counts the pause keeps the alert pending, so a deploy does not restart the hour.
+      - alert: TemporalRedisLimitPaused
+        expr: sum by (job, task_queue) (rate(redis_queue_limit_paused_seconds_total{reason="operator"}[5m])) > 0
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: "An operator's pause has stopped the task queue {{ $labels.task_queue }} of {{ $labels.job }} for an hour"
+          description: "temporal-redis limits shows who paused it, and temporal-redis limits reset ends the pause."
+          runbook_url: https://github.com/compozy/temporal-redis/blob/main/docs/monitoring.md#temporalredislimitpaused
+
       - alert: TemporalRedisStatusLatency
         expr: histogram_quantile(0.99, sum by (job, le) (rate(redis_pubsub_latency_seconds_bucket[5m]))) > 0.2
         for: 5m

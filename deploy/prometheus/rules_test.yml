@@ -68,3 +68,20 @@ tests:
           - { labels: '{alertname="TemporalRedisPoolExhausted", job="ill"}', value: 1 }
           - { labels: '{alertname="TemporalRedisSlow", job="ill"}', value: 1 }
           - { labels: '{alertname="TemporalRedisEvicts", job="ill"}', value: 1 }
+
+  - interval: 1m
+    input_series:
+      # A pause that outlasts the deploy of a new worker.
+      - { series: 'redis_queue_limit_paused_seconds_total{job="ill",task_queue="q",reason="operator",instance="a"}', values: "0+60x30 stale" }
+      - { series: 'redis_queue_limit_paused_seconds_total{job="ill",task_queue="q",reason="operator",instance="b"}', values: "_x31 0+60x40" }
+      # A pause of 50 minutes, and a budget that is always used up.
+      - { series: 'redis_queue_limit_paused_seconds_total{job="well",task_queue="q",reason="operator"}', values: "0+60x50 3000x20" }
+      - { series: 'redis_queue_limit_paused_seconds_total{job="well",task_queue="q",reason="budget"}', values: "0+60x70" }
+    promql_expr_test:
+      - eval_time: 55m
+        expr: ALERTS{alertstate="firing"}
+        exp_samples: []
+      - eval_time: 65m
+        expr: count by (alertname, job, task_queue) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - { labels: '{alertname="TemporalRedisLimitPaused", job="ill", task_queue="q"}', value: 1 }

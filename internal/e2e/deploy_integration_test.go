@@ -35,8 +35,10 @@ func TestPipelineRunsOnTheConfigurationInDeploy(t *testing.T) {
 	}
 	page, err := os.ReadFile("../../docs/acl.md")
 	must(t, err)
-	_, workersRules, _ := strings.Cut(string(users), "\n")
-	if !strings.Contains(string(page), "    "+workersRules) {
-		t.Error("docs/acl.md has other rules for workers")
+	_, others, _ := strings.Cut(string(users), "\n")
+	for user := range strings.Lines(others) {
+		if !strings.Contains(string(page), "    "+strings.Replace(user, " off ", " on >SECRET ", 1)) {
+			t.Errorf("docs/acl.md has other rules than %s", user)
+		}
 	}
 }

@@ -1,6 +1,10 @@
 package telemetry
 
-import "github.com/prometheus/client_golang/prometheus"
+import (
+	"slices"
+
+	"github.com/prometheus/client_golang/prometheus"
+)
 
 // Metrics are all collectors of the module. Counters start at 0 for each value of their labels, so
 // that alerts notice the first increase. This package creates those series, or the package that
@@ -32,6 +36,7 @@ type Metrics struct {
 
 	ActivityRetries, ActivityPause *prometheus.CounterVec
 	ActivitiesHolding              prometheus.Gauge
+	ActivityLockWait               prometheus.Histogram
 }
 
 // fastBuckets are for operations of Redis and the near cache: 50 µs to 5 s.
@@ -39,6 +44,9 @@ var fastBuckets = []float64{.00005, .0001, .00025, .0005, .001, .0025, .005, .01
 
 // slowBuckets are for the times for which locks are waited for and held: 1 ms to 10 min.
 var slowBuckets = []float64{.001, .005, .025, .1, .5, 1, 2.5, 5, 10, 30, 60, 120, 300, 600}
+
+// backlogBuckets are for waits behind a backlog: 1 ms to 1 day.
+var backlogBuckets = slices.Concat(slowBuckets, []float64{1800, 3600, 3 * 3600, 8 * 3600, 24 * 3600})
 
 func newMetrics(reg prometheus.Registerer) (*Metrics, error) {
 	r := &registrar{reg: reg}
@@ -91,6 +99,8 @@ func newMetrics(reg prometheus.Registerer) (*Metrics, error) {
 			"Activity attempts that ended with a retryable error because of Redis or a lock, by type of error.", "type"),
 		ActivitiesHolding: r.gauge("redis_activities_holding",
 			"Activity attempts that wait for Redis."),
+		ActivityLockWait: r.histogram("redis_activity_lock_wait_seconds",
+			"Time until an activity held all its locks and permits of WithLimit, over all its requeues.", backlogBuckets),
 		ActivityPause: r.counters("redis_activity_pause_seconds_total",
 			"Time that activities waited for Redis or a lock: hold, in the worker; retry, until their next attempt.",
 			"layer", PauseHold, PauseRetry),

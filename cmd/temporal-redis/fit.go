@@ -1,0 +1,86 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/mattn/go-runewidth"
+	"github.com/spf13/cobra"
+)
+
+// none is a cell without a value.
+const none = "-"
+
+// fitted formats rows as a table, if that is at most width wide or width is 0. Otherwise each row becomes a
+// paragraph: its first cell, and below it the others with their headings.
+func fitted(rows [][]string, width int) string {
+	table := aligned(rows)
+	widest := 0
+	for line := range strings.SplitSeq(table, "\n") {
+		widest = max(widest, runewidth.StringWidth(line))
+	}
+	if width == 0 || widest <= width {
+		return table
+	}
+
+	const indent = "  "
+	var text strings.Builder
+	for _, row := range rows[1:] {
+		var fields []string
+		for i := 1; i < len(row); i++ {
+			if row[i] != none {
+				fields = append(fields, strings.ToLower(rows[0][i])+" "+row[i]+",")
+			}
+		}
+		last := len(fields) - 1
+		fields[last] = strings.TrimSuffix(fields[last], ",")
+		fields[0] = indent + fields[0]
+		text.WriteString(row[0] + "\n" + wrapped(fields, indent, width))
+	}
+	return text.String()
+}
+
+// wrapped joins words with spaces, and starts an indented line before one that would exceed width, unless that is 0.
+func wrapped(words []string, indent string, width int) string {
+	var text strings.Builder
+	line := words[0]
+	for _, word := range words[1:] {
+		if width > 0 && runewidth.StringWidth(line+" "+word) > width {
+			text.WriteString(line + "\n")
+			line = indent + word
+		} else {
+			line += " " + word
+		}
+	}
+	return text.String() + line + "\n"
+}
+
+// writeText writes a paragraph. In a terminal it wraps between words.
+func writeText(to io.Writer, text string) error {
+	_, err := io.WriteString(to, wrapped(strings.Split(text, " "), "", findingsWidth(to)))
+	return err
+}
+
+// warn writes a warning to the standard error.
+func warn(s streams, format string, args ...any) {
+	_ = writeText(s.err, "warning: "+fmt.Sprintf(format, args...))
+}
+
+// someOf joins names with commas. Of a long list it shows the beginning.
+func someOf(names []string) string {
+	const most = 20
+	if len(names) > most {
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
+	}
+	return strings.Join(names, ", ")
+}
+
+// addSubcommands adds subcommands, and shortens the line of the help text about them, which would not fit helpWidth.
+func addSubcommands(parent *cobra.Command, subcommands ...*cobra.Command) {
+	parent.AddCommand(subcommands...)
+	parent.SetUsageFunc(func(c *cobra.Command) error {
+		c.SetUsageTemplate(strings.Replace(c.Root().UsageTemplate(), "for more information about a command", "for details", 1))
+		return c.Root().UsageFunc()(c)
+	})
+}

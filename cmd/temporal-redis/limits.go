@@ -1,0 +1,159 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"go.temporal.io/api/enums/v1"
+	"go.temporal.io/api/taskqueue/v1"
+	"go.temporal.io/api/workflowservice/v1"
+	"go.temporal.io/sdk/client"
+
+	"github.com/compozy/temporal-redis/internal/keys"
+	"github.com/compozy/temporal-redis/internal/limits"
+	"github.com/compozy/temporal-redis/worker"
+)
+
+// limitsCommand holds the flags that limits and its subcommands share.
+type limitsCommand struct {
+	connection
+	asJSON bool
+
+	temporal client.Client // nil without --temporal
+}
+
+func listLimits(s streams, env lookup) *cobra.Command {
+	var c limitsCommand
+	cmd := &cobra.Command{
+		Use:   "limits",
+		Short: "List limits, and override or pause them without a deploy",
+		Long: "List the limits of task queues (KIND queue) and of WithLimit (KIND limit): the permits in use, the limit in " +
+			"the code, an operator's override, the waiting activities, the tokens left, and until when nothing starts.\n\n" +
+			"The backlog of a task queue is in Temporal, so WAITING includes it only with --temporal. " +
+			"If the workers have lock masters, set both REDIS_URL and REDIS_LOCK_URLS as they do.",
+		Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error { return c.run(cmd.Context(), s, env) },
+	}
+	c.addFlags(cmd)
+	addSubcommands(cmd, setLimit(s, env), pauseLimit(s, env), resetLimit(s, env))
+	return cmd
+}
+
+func (c *limitsCommand) addFlags(cmd *cobra.Command) {
+	f := cmd.Flags()
+	c.readsLocks = true
+	c.flags(f)
+	f.BoolVar(&c.asJSON, "json", false, "print one JSON array instead of a table")
+	f.StringVar(&c.temporalAddress, "temporal", "",
+		"host:port of Temporal, for the backlog of task queues; or env, to connect as the temporal CLI does (default: none)")
+	f.StringVar(&c.temporalProfile, "temporal-profile", "", "connect to Temporal with this profile of the temporal CLI")
+}
+
+func (c *limitsCommand) run(ctx context.Context, s streams, env lookup) error {
+	return c.connect(ctx, s, env, func(ctx context.Context, plugin *worker.Plugin) error {
+		all, err := plugin.Limits(ctx)
+		if err != nil {
+			return err
+		}
+		if len(all) == 0 && !c.asJSON {
+			return writeText(s.out, "no limits are in use in the namespace "+c.keyNamespace(env))
+		}
+		return c.show(ctx, s, all)
+	})
+}
+
+// connect is withPlugin for a command that needs the main Redis besides the lock masters, and may query Temporal.
+func (c *limitsCommand) connect(ctx context.Context, s streams, env lookup, do func(context.Context, *worker.Plugin) error) error {
+	switch url := c.mainURL(env); {
+	case url == "":
+		return errNoRedis
+	case strings.Contains(url, "embedded://"):
+		return errEmbedded
+	}
+
+	ctx, disconnect := context.WithCancel(ctx)
+	defer disconnect()
+	if c.temporalAddress != "" || c.temporalProfile != "" {
+		options, err := c.temporalOptions(env)
+		if err != nil {
+			return err
+		}
+		if c.temporal, err = newTemporalClient(ctx, options); err != nil {
+			return err
+		}
+	}
+	return c.withPlugin(ctx, s, env, do)
+}
+
+// mainURL returns the URL of the Redis that has everything but locks, or "".
+func (c *connection) mainURL(env lookup) string {
+	url, _ := env("REDIS_URL")
+	return cmp.Or(c.url, strings.TrimSpace(url))
+}
+
+// show prints limits, and warns of holders that ignore their overrides.
+func (c *limitsCommand) show(ctx context.Context, s streams, all []worker.LimitStatus) error {
+	views := make([]limitView, len(all))
+	for i, status := range all {
+		views[i].LimitStatus = status
+	}
+	if err := c.addBacklogs(ctx, views); err != nil {
+		warn(s, "WAITING lacks Temporal's backlog: %s", quoted(err.Error()))
+	}
+
+	var err error
+	if c.asJSON {
+		err = printJSON(s.out, limitLines(views))
+	} else {
+		_, err = io.WriteString(s.out, limitTable(views, findingsWidth(s.out), time.Now()))
+	}
+	for _, view := range views {
+		if processes := view.ignoringProcesses(); len(processes) > 0 && (view.Concurrency != nil || view.Pause != nil) {
+			warn(s, "permits of %s are held by %s. Workers of version 0.4.0 and programs that acquire permits themselves "+
+				"ignore overrides and pauses; upgrade or stop them.", quoted(view.Name), someOf(processes))
+		}
+	}
+	return err
+}
+
+// addBacklogs queries Temporal for the backlog of each task queue. It stops at the first error.
+func (c *limitsCommand) addBacklogs(ctx context.Context, views []limitView) error {
+	for i, view := range views {
+		if c.temporal == nil || view.Kind != worker.QueueLimit {
+			continue
+		}
+		queue, err := c.temporal.WorkflowService().DescribeTaskQueue(ctx, &workflowservice.DescribeTaskQueueRequest{
+			Namespace:     c.temporalNamespace,
+			TaskQueue:     &taskqueue.TaskQueue{Name: view.Name, Kind: enums.TASK_QUEUE_KIND_NORMAL},
+			TaskQueueType: enums.TASK_QUEUE_TYPE_ACTIVITY,
+			ReportStats:   true,
+		})
+		if err != nil {
+			return err
+		}
+		if queue.GetStats() == nil {
+			return fmt.Errorf("the server reports no statistics for the task queue %q; upgrade it", view.Name)
+		}
+		views[i].addBacklog(queue.GetStats())
+	}
+	return nil
+}
+
+// readLimitReports returns what the main Redis has about limits and about the waiters of locks. Unlike
+// Plugin.Limits, it needs no lock master.
+func readLimitReports(ctx context.Context, plugin *worker.Plugin) ([]limits.Status, error) {
+	redisClient, options, err := plugin.Redis(ctx)
+	if err != nil {
+		return nil, err
+	}
+	space, err := keys.NewSpace(options.Namespace, "")
+	if err != nil {
+		return nil, err
+	}
+	return limits.NewAdmin(redisClient, space).List(ctx)
+}

@@ -1,0 +1,140 @@
+package main
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/term"
+
+	"github.com/compozy/temporal-redis/locking"
+	"github.com/compozy/temporal-redis/worker"
+)
+
+// releaseCommand holds the flags of locks release.
+type releaseCommand struct {
+	locksCommand
+	permit    int // 0 for a lock
+	confirmed bool
+}
+
+const releaseWarning = "The next holder starts immediately, with a higher fencing token. This holder's context is canceled " +
+	"at its next renewal, within 10s by default. Until then both run."
+
+func releaseLock(s streams, env lookup) *cobra.Command {
+	var c releaseCommand
+	cmd := &cobra.Command{
+		Use:     "release NAME",
+		Short:   "Take a lock away from a holder that is stuck",
+		Long:    reflow("Show the holder of a lock, ask, and release the lock. "+releaseWarning, helpWidth),
+		Example: "  temporal-redis locks release customer/acme\n  temporal-redis locks release anthropic --permit 3 --yes",
+		Args:    cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return c.run(cmd.Context(), s, cmd.InOrStdin(), env, args[0])
+		},
+	}
+	c.addFlags(cmd)
+	cmd.Flags().BoolVar(&c.confirmed, "yes", false, "do not ask")
+	cmd.Flags().IntVar(&c.permit, "permit", 0, "release this permit of a limit of WithLimit instead of a lock")
+	return cmd
+}
+
+// run connects twice, so that the time for the answer does not count against --timeout.
+func (c *releaseCommand) run(ctx context.Context, s streams, in io.Reader, env lookup, name string) error {
+	all, _, err := c.read(ctx, s, env)
+	if err != nil {
+		return err
+	}
+	dialog := s.out
+	if c.asJSON || !c.confirmed {
+		dialog = s.err // the output stays one array, and the question is seen in a pipe
+	}
+	held, err := c.find(all, name, dialog, c.keyNamespace(env))
+	if err != nil {
+		return err
+	}
+	_, _ = io.WriteString(dialog, holderTable([]locking.Held{held}, findingsWidth(dialog)))
+	_ = writeText(dialog, releaseWarning)
+	if !c.confirmed {
+		if err := confirm(ctx, in, dialog, "Release it?"); err != nil {
+			return err
+		}
+	}
+
+	err = c.withPlugin(ctx, s, env, func(ctx context.Context, plugin *worker.Plugin) error {
+		manager, err := plugin.Locks(ctx)
+		if err != nil {
+			return err
+		}
+		return manager.ForceRelease(ctx, held)
+	})
+	switch {
+	case errors.Is(err, locking.ErrNotHeld):
+		return errors.New("that holder's lease has ended meanwhile; nothing was released")
+	case err != nil:
+		return err
+	case c.asJSON:
+		return printJSON(s.out, lockLines([]locking.Held{held}))
+	}
+	return writeText(s.out, "released "+quoted(name))
+}
+
+// find returns the lease to release. If the name is that of a limit, it shows the permits to choose from.
+func (c *releaseCommand) find(all []locking.Held, name string, dialog io.Writer, namespace string) (locking.Held, error) {
+	named := slices.DeleteFunc(slices.Clone(all), func(h locking.Held) bool { return h.Resource != name || h.TaskQueue })
+	if i := slices.IndexFunc(named, func(h locking.Held) bool { return h.Place == c.permit }); i >= 0 {
+		return named[i], nil
+	}
+	if len(named) == 0 {
+		return locking.Held{}, fmt.Errorf("nobody holds a lock %s in the namespace %s; temporal-redis locks lists the locks", quoted(name), namespace)
+	}
+	_, _ = io.WriteString(dialog, holderTable(named, findingsWidth(dialog)))
+	if named[len(named)-1].Place == 0 {
+		return locking.Held{}, fmt.Errorf("%s is a lock; leave out --permit", quoted(name))
+	}
+	return locking.Held{}, fmt.Errorf("%s is a limit; choose one of these with --permit", quoted(name))
+}
+
+// holderTable returns a row for each lease.
+func holderTable(held []locking.Held, width int) string {
+	rows := [][]string{lockHeadings("PERMIT")}
+	for _, h := range held {
+		permit := none
+		if h.Place > 0 {
+			permit = strconv.Itoa(h.Place)
+		}
+		rows = append(rows, lockRow(h, permit))
+	}
+	return fitted(rows, width)
+}
+
+var errNotConfirmed = errors.New("not confirmed; nothing was released")
+
+// confirm asks a question, and returns nil if the answer is yes.
+func confirm(ctx context.Context, in io.Reader, out io.Writer, question string) error {
+	if file, isFile := in.(*os.File); isFile && !term.IsTerminal(int(file.Fd())) {
+		return errors.New("there is no terminal to ask in; add --yes")
+	}
+	_, _ = fmt.Fprintf(out, "%s [y/N] ", question)
+	answers := make(chan string, 1)
+	go func() { // a read cannot be interrupted, but the process ends after an interrupt
+		line, _ := bufio.NewReader(in).ReadString('\n')
+		answers <- strings.ToLower(strings.TrimSpace(line))
+	}()
+	select {
+	case answer := <-answers:
+		if answer == "y" || answer == "yes" {
+			return nil
+		}
+	case <-ctx.Done():
+		_, _ = fmt.Fprintln(out)
+	}
+	return errNotConfirmed
+}
