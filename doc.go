@@ -1,19 +1,76 @@
-// Package temporalredis is a plugin for Temporal workers: activities read their
-// configs from Redis, critical ones run one at a time, and every status change is
-// published. Start with package worker.
+// Package temporalredis is a plugin for Temporal workers. With Redis, it adds limits and token
+// budgets over all workers, locks with fencing tokens, configs outside workflow history, and live
+// status. While Redis is unavailable, the activities that need it wait.
 //
-// There is nothing to call here. The package imports the others because go get notes
-// checksums for what the named package needs, and for nothing else: so
+// # Add the plugin
 //
-//	go get github.com/compozy/temporal-redis
+// Give the plugin to the client. All workers of that client get it too.
 //
-// is enough to build with any of them.
+//	plugin, err := temporalredis.NewPlugin(temporalredis.Options{}) // uses the Redis at REDIS_URL
+//	c, err := client.Dial(client.Options{Plugins: []client.Plugin{plugin}})
+//	w := worker.New(c, "orders", worker.Options{})
+//	err = w.Run(worker.InterruptCh())
+//	c.Close()
+//	err = plugin.Close(ctx)
+//
+// The command `temporal-redis watch --all` now shows its workflows as they run. [WithTask] names
+// an activity there, and [Progress] reports how far it is.
+//
+// # Protect a model provider
+//
+// Give the provider's calls a task queue of their own, and give that queue a [Limit]. A worker
+// takes a permit before it polls, so the backlog stays in Temporal, with its priorities.
+//
+//	plugin, err := temporalredis.NewPlugin(temporalredis.Options{
+//		QueueLimits: map[string]temporalredis.Limit{"anthropic": {Concurrency: 20, TokensPerMinute: 400_000}},
+//	})
+//
+// The activity reports what a call has used with [Spend], and a 429 with [Backoff].
+//
+//	err = temporalredis.Spend(ctx, usage.InputTokens+usage.OutputTokens)
+//	err = temporalredis.Backoff(ctx, retryAfter) // all workers wait
+//
+// # Take turns
+//
+// In a workflow, [WithLock] and [WithLimit] make activities take turns with those of all other
+// workflows that use the same name.
+//
+//	ctx = temporalredis.WithLock(ctx, "customer/"+order.Customer)
+//	err := workflow.ExecuteActivity(ctx, Charge, order).Get(ctx, nil)
+//
+// An activity can lose its lock, for example in a long outage of Redis. Its context is then
+// canceled, and Temporal retries it. [Fence] returns a fencing token, with which your database
+// can reject its late writes.
+//
+// # Keep large inputs out of history
+//
+// A config is a value that you save once and pass by reference. Save it before you start the
+// workflow, or in an activity with [SaveConfigs].
+//
+//	store, err := plugin.Store(ctx)
+//	refs, err := store.Set(ctx, temporalredis.Entry{ID: "prompt/summary", Value: prompt})
+//
+// The workflow hands the [Ref] to its activities with [WithConfig], and they read the value with
+// [Config].
+//
+//	ctx = temporalredis.WithConfig(ctx, ref)          // in the workflow
+//	prompt, err := temporalredis.Config[Prompt](ctx) // in the activity
+//
+// # Beyond this package
+//
+// The types here are aliases, so you can mix them with the packages that have the rest:
+//
+//   - [github.com/compozy/temporal-redis/testsuite] tests workflows without servers.
+//   - [github.com/compozy/temporal-redis/worker] documents each option and each method of [Plugin].
+//   - [github.com/compozy/temporal-redis/interceptors] has policies and the types of errors.
+//   - [github.com/compozy/temporal-redis/activities] has sessions, and keeps configs from expiring.
+//   - [github.com/compozy/temporal-redis/redisstate] has the config store, cached states and counters.
+//   - [github.com/compozy/temporal-redis/locking] has locks for code outside activities.
+//   - [github.com/compozy/temporal-redis/notifier] subscribes to status events, and
+//     [github.com/compozy/temporal-redis/notifier/web] serves them to browsers.
+//
+// The manual is at https://github.com/compozy/temporal-redis/tree/main/docs.
+//
+// Not for workers in other languages, for data that exists only in Redis, or for streaming a
+// model's tokens.
 package temporalredis
-
-import (
-	_ "github.com/compozy/temporal-redis/compozy"            // see above
-	_ "github.com/compozy/temporal-redis/notifier/web"       // see above
-	_ "github.com/compozy/temporal-redis/testsuite"          // see above
-	_ "github.com/compozy/temporal-redis/testsuite/contract" // see above
-	_ "github.com/compozy/temporal-redis/worker"             // see above
-)

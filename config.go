@@ -1,0 +1,52 @@
+package temporalredis
+
+import (
+	"context"
+
+	"go.temporal.io/sdk/workflow"
+
+	"github.com/compozy/temporal-redis/activities"
+	"github.com/compozy/temporal-redis/interceptors"
+	"github.com/compozy/temporal-redis/redisstate"
+)
+
+// Entry is a config to save: an ID, and a Value that can be encoded as JSON. By default it
+// expires after 24 hours without a read. [redisstate.Entry] describes each field.
+type Entry = redisstate.Entry
+
+// Ref refers to the exact content of a saved config, by its ID and its SHA-256 digest. It is small
+// enough for a workflow's arguments.
+type Ref = redisstate.Ref
+
+// SourceFunc restores a config that Redis no longer has, usually from your database. Set it as
+// Options.Redis.Source.
+type SourceFunc = redisstate.SourceFunc
+
+// Key names the config that a [SourceFunc] has to restore, by its ID.
+type Key = redisstate.Key
+
+// ErrNotFound reports that a config does not exist. A [SourceFunc] wraps it for an unknown ID.
+var ErrNotFound = redisstate.ErrNotFound
+
+// WithConfig gives a config to the activities that a workflow schedules with the returned context.
+// They read it with [Config]. Only ref enters workflow history.
+func WithConfig(ctx workflow.Context, ref Ref) workflow.Context {
+	return interceptors.WithConfig(ctx, ref)
+}
+
+// Config returns the config of the running activity, decoded into T. Activities share the
+// decoded value, so do not change it.
+//
+// It does no I/O, because the worker has read the config before the activity started. It fails if
+// the workflow did not call [WithConfig], or if the content does not fit T.
+func Config[T any](ctx context.Context) (*T, error) {
+	return activities.Config[T](ctx)
+}
+
+// SaveConfigs saves configs from an activity, and returns their references in the same order.
+// Saving the same content again, as a retry does, returns the same references.
+//
+// Outside an activity, use the store that the plugin's Store method returns.
+func SaveConfigs(ctx context.Context, entries ...Entry) ([]Ref, error) {
+	return activities.SaveConfigs(ctx, entries...)
+}

@@ -1,0 +1,39 @@
+package temporalredis
+
+import (
+	"context"
+	"time"
+
+	"go.temporal.io/sdk/workflow"
+
+	"github.com/compozy/temporal-redis/activities"
+	"github.com/compozy/temporal-redis/interceptors"
+)
+
+// WithLimit lets at most n of the activities that name this limit run concurrently, over all
+// workflows and workers. In all other respects it works like [WithLock].
+//
+// Use it for names that the workflow computes, such as a tenant's. For a fixed name, such as a
+// model provider's, prefer Options.QueueLimits: waiting there costs no requests to Temporal.
+func WithLimit(ctx workflow.Context, name string, n int) workflow.Context {
+	return interceptors.WithLimit(ctx, name, n)
+}
+
+// Spend charges tokens to the budget of the running activity's task queue (see [Limit]). While the
+// budget is in debt, no activity of that queue starts on any worker.
+//
+// Call it with what a model call has used. Or call it before with an estimate, and afterwards with
+// the difference, which may be negative. Spend does not wait for Redis, and fails only if the task
+// queue has no limit.
+func Spend[N ~int | ~int32 | ~int64](ctx context.Context, tokens N) error {
+	return activities.Spend(ctx, tokens)
+}
+
+// Backoff lets nothing start under the running activity's limits for d, on all workers. Call it
+// with the Retry-After of a 429, and then return an error, so that Temporal retries the activity.
+// It never shortens an earlier backoff, and d is capped at an hour.
+//
+// Backoff waits neither for d nor for Redis, and fails only if the activity runs under no limit.
+func Backoff(ctx context.Context, d time.Duration) error {
+	return activities.Backoff(ctx, d)
+}

@@ -1,0 +1,259 @@
+package temporalredis_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"testing"
+	"time"
+
+	"go.temporal.io/sdk/client"
+	"go.temporal.io/sdk/temporal"
+	"go.temporal.io/sdk/worker"
+	"go.temporal.io/sdk/workflow"
+
+	temporalredis "github.com/compozy/temporal-redis"
+	"github.com/compozy/temporal-redis/notifier/web"
+	"github.com/compozy/temporal-redis/testsuite"
+)
+
+// This file has the code of docs/recipes.md and README.md; pages_test.go compares them.
+
+// Protect a model provider.
+
+func runWorkers() error {
+	plugin, err := temporalredis.NewPlugin(temporalredis.Options{
+		QueueLimits: map[string]temporalredis.Limit{"anthropic": {Concurrency: 20, TokensPerMinute: 400_000}},
+	})
+	if err != nil {
+		return err
+	}
+	defer plugin.Close(context.Background())
+	c, err := client.Dial(client.Options{Plugins: []client.Plugin{plugin}})
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+
+	models := worker.New(c, "anthropic", worker.Options{}) // the queue with the limit
+	models.RegisterActivity(Generate)
+	if err := models.Start(); err != nil {
+		return err
+	}
+	defer models.Stop()
+
+	w := worker.New(c, "main", worker.Options{}) // workflows and all other activities
+	w.RegisterWorkflow(Batch)
+	return w.Run(worker.InterruptCh())
+}
+
+func Generate(ctx context.Context, prompt string) (string, error) {
+	reply, err := callProvider(ctx, prompt)
+	if limited, ok := errors.AsType[*RateLimitError](err); ok { // a 429: all workers wait
+		return "", errors.Join(err, temporalredis.Backoff(ctx, limited.RetryAfter))
+	}
+	if err != nil {
+		return "", err
+	}
+	return reply.Text, temporalredis.Spend(ctx, reply.Tokens)
+}
+
+func Batch(ctx workflow.Context, prompts []string) ([]string, error) {
+	ctx = workflow.WithActivityOptions(ctx, workflow.ActivityOptions{
+		TaskQueue:           "anthropic",
+		StartToCloseTimeout: 5 * time.Minute, // and no schedule-to-start or schedule-to-close
+	})
+	var calls []workflow.Future
+	for i, prompt := range prompts {
+		task := temporalredis.WithTask(ctx, fmt.Sprintf("prompt-%d", i+1))
+		calls = append(calls, workflow.ExecuteActivity(task, Generate, prompt))
+	}
+	replies := make([]string, len(calls))
+	for i, call := range calls {
+		if err := call.Get(ctx, &replies[i]); err != nil {
+			return nil, err
+		}
+	}
+	return replies, nil
+}
+
+// Let chats overtake a batch, and be fair between tenants.
+
+func startChat(ctx context.Context, c client.Client, question string) (client.WorkflowRun, error) {
+	options := client.StartWorkflowOptions{TaskQueue: "main", Priority: temporal.Priority{PriorityKey: 1}}
+	return c.ExecuteWorkflow(ctx, options, Batch, []string{question})
+}
+
+func startBatch(ctx context.Context, c client.Client, tenant string, prompts []string) (client.WorkflowRun, error) {
+	options := client.StartWorkflowOptions{TaskQueue: "main", Priority: temporal.Priority{FairnessKey: tenant}}
+	return c.ExecuteWorkflow(ctx, options, Batch, prompts)
+}
+
+func Export(ctx workflow.Context, tenant string) error {
+	ctx = workflow.WithStartToCloseTimeout(ctx, time.Minute)
+	ctx = temporalredis.WithLimit(ctx, "tenant/"+tenant, 5)
+	return workflow.ExecuteActivity(ctx, Generate, "Export.").Get(ctx, nil)
+}
+
+// One payment at a time for each customer.
+
+func Pay(ctx workflow.Context, payment Payment) error {
+	ctx = workflow.WithStartToCloseTimeout(ctx, time.Minute)
+	ctx = temporalredis.WithLock(ctx, "customer/"+payment.Customer)
+	return workflow.ExecuteActivity(ctx, Charge, payment).Get(ctx, nil)
+}
+
+func Charge(ctx context.Context, payment Payment) error {
+	token, err := temporalredis.Fence(ctx)
+	if err != nil {
+		return err
+	}
+	return debit(ctx, payment, token) // must reject a lower token, and ignore a payment.ID that it has seen
+}
+
+// Keep big prompts out of history.
+
+func savePrompt(ctx context.Context, plugin *temporalredis.Plugin, prompt Prompt) ([]temporalredis.Ref, error) {
+	store, err := plugin.Store(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return store.Set(ctx, temporalredis.Entry{ID: "prompt/review", Value: prompt})
+}
+
+func Review(ctx workflow.Context, prompt temporalredis.Ref) error {
+	ctx = workflow.WithStartToCloseTimeout(ctx, time.Minute)
+	ctx = temporalredis.WithConfig(ctx, prompt)
+	return workflow.ExecuteActivity(ctx, RunPrompt).Get(ctx, nil)
+}
+
+func RunPrompt(ctx context.Context) error {
+	prompt, err := temporalredis.Config[Prompt](ctx)
+	if err != nil {
+		return err
+	}
+	_, err = callProvider(ctx, prompt.Instructions)
+	return err
+}
+
+func restoreAndOffload(options *temporalredis.Options) {
+	options.Redis.Source = temporalredis.SourceFunc(func(ctx context.Context, key temporalredis.Key) (temporalredis.Entry, error) {
+		prompt, err := loadPrompt(ctx, key.ID) // wrap temporalredis.ErrNotFound if there is none
+		return temporalredis.Entry{Value: prompt}, err
+	})
+	options.ExternalPayloads = temporalredis.ExternalPayloads{MinBytes: 32 << 10} // at least 1,024
+}
+
+// Show progress in your own frontend.
+
+func Index(ctx context.Context) error {
+	return temporalredis.Progress(ctx, temporalredis.Done{Done: 3, Total: 5})
+}
+
+func mountStatus(ctx context.Context, mux *http.ServeMux, plugin *temporalredis.Plugin, c client.Client) error {
+	hub, err := plugin.Subscriber(ctx)
+	if err != nil {
+		return err
+	}
+	handler, err := web.NewHandler(hub, web.Options{
+		StatusSource: temporalredis.NewStatusSource(c, nil),
+		Authorize:    mayWatch, // func(r *http.Request, workflowID string) error
+	})
+	if err != nil {
+		return err
+	}
+	mux.Handle("/live/", http.StripPrefix("/live", handler))
+	return nil
+}
+
+// What the recipes leave to the reader.
+
+type (
+	Payment struct{ ID, Customer string }
+	Prompt  struct{ Instructions string }
+	Reply   struct {
+		Text   string
+		Tokens int
+	}
+	RateLimitError struct{ RetryAfter time.Duration }
+)
+
+func (*RateLimitError) Error() string { return "429" }
+
+func callProvider(_ context.Context, prompt string) (Reply, error) {
+	return Reply{Text: "re: " + prompt, Tokens: len(prompt)}, nil
+}
+
+func debit(context.Context, Payment, uint64) error { return nil }
+
+func loadPrompt(context.Context, string) (Prompt, error) {
+	return Prompt{Instructions: "Review this."}, nil
+}
+
+func mayWatch(*http.Request, string) error { return errors.New("not logged in") }
+
+// These need a Temporal server, so the tests only compile them.
+var _ = []any{runWorkers, startChat, startBatch}
+
+func TestRecipe_of_the_batch_returns_the_replies_in_order(t *testing.T) {
+	t.Parallel()
+	env := testsuite.NewWorkflowEnvironment(t, testsuite.Options{Plugin: temporalredis.Options{
+		QueueLimits: map[string]temporalredis.Limit{"anthropic": {Concurrency: 20, TokensPerMinute: 400_000}},
+	}})
+	env.RegisterActivity(Generate)
+	env.ExecuteWorkflow(Batch, []string{"a", "b"})
+
+	var replies []string
+	if err := env.GetWorkflowResult(&replies); err != nil || !slices.Equal(replies, []string{"re: a", "re: b"}) {
+		t.Errorf("got %q, %v; want both replies", replies, err)
+	}
+}
+
+func TestRecipe_of_the_payment_waits_for_the_customers_lock(t *testing.T) {
+	t.Parallel()
+	env := testsuite.NewWorkflowEnvironment(t, testsuite.Options{})
+	env.RegisterActivity(Charge)
+	env.RegisterDelayedCallback(env.HoldLock("customer/acme"), 10*time.Minute)
+	start := env.Now()
+	env.ExecuteWorkflow(Pay, Payment{ID: "payment-1", Customer: "acme"})
+
+	if err, waited := env.GetWorkflowError(), env.Now().Sub(start); err != nil || waited < 10*time.Minute {
+		t.Errorf("got %v after %v; want success after the lock's release", err, waited)
+	}
+}
+
+func TestRecipe_of_the_prompt_survives_the_loss_of_the_config(t *testing.T) {
+	t.Parallel()
+	options := temporalredis.Options{Redis: temporalredis.RedisOptions{NearCacheBytes: -1}}
+	restoreAndOffload(&options)
+	env := testsuite.NewWorkflowEnvironment(t, testsuite.Options{Plugin: options})
+	env.RegisterActivity(RunPrompt)
+	refs, err := savePrompt(t.Context(), env.Plugin(), Prompt{Instructions: "Review this."})
+	if err != nil {
+		t.Fatal(err)
+	}
+	env.FlushRedis()
+	env.ExecuteWorkflow(Review, refs[0])
+
+	if err := env.GetWorkflowError(); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestRecipe_of_the_frontend_denies_unknown_visitors(t *testing.T) {
+	t.Parallel()
+	env := testsuite.NewWorkflowEnvironment(t, testsuite.Options{})
+	mux := http.NewServeMux()
+	if err := mountStatus(t.Context(), mux, env.Plugin(), nil); err != nil {
+		t.Fatal(err)
+	}
+	response := httptest.NewRecorder()
+	mux.ServeHTTP(response, httptest.NewRequest(http.MethodGet, "/live/events?id=batch-7", nil))
+
+	if response.Code != http.StatusForbidden {
+		t.Errorf("got status %d; want 403", response.Code)
+	}
+}
