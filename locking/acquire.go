@@ -2,13 +2,13 @@ package locking
 
 // This file has the steps of Acquire from top to bottom. Each step calls the next one:
 //
-//	run                  waits until the call is the first of this process (turns.go)
-//	contend              requests the lock, and waits for its release while another holder has it
-//	requestWhileFree     requests it again at once if a refusal says that it may be free
-//	requestWithNewToken  repeats a request that got no answer, and undoes one that failed
+//	run                  waits until the call is first in this process (turns.go)
+//	contend              requests the lock, and waits for its release while someone else holds it
+//	requestWhileFree     requests it again immediately if a refusal shows that it may be free
+//	requestWithNewToken  retries a request that got no reply, and undoes one that failed
 //	attempt              sends one request to the masters (lock.go), and starts the lease
 //
-// request.go has what the caller asked for.
+// request.go has the options of a call.
 
 import (
 	"context"
@@ -20,25 +20,26 @@ import (
 )
 
 const (
-	// quickTries bounds the requests in quick succession, both while Redis does not answer and while the
-	// lock may be free.
+	// quickTries limits the number of quick retries, both while Redis is unavailable and while the lock may be
+	// free.
 	quickTries = 3
-	// firstPause is the average pause after the first of these requests. Each further pause is twice as long.
+	// firstPause is the average delay before the first quick retry. Each later delay is twice as long.
 	firstPause = 10 * time.Millisecond
-	// placeTries bounds the requests for places that the masters have named as free, and that others took first.
+	// placeTries limits the requests for permits that the masters reported as free, but that another process took
+	// first.
 	placeTries = 8
 	// callbackEvery is the interval of the wait callback. Acquire calls it between two waits.
 	callbackEvery = waitLongest
 )
 
-// Acquire returns the lease of resource, a name of 1 to 1024 bytes. If another holder has it,
-// Acquire waits (see WithWait). Waiters of one Manager are served in their order. With WithPlaces,
-// Acquire takes one place of the limit of that name.
+// Acquire returns a lease on resource, a name of 1 to 1024 bytes. If someone else holds it, Acquire waits (see
+// WithWait). The waiters of one Manager are served in order of arrival. With WithPlaces, Acquire takes one permit
+// of the limit with that name.
 //
-// ctx applies to the acquisition only; the lease does not end with it. If ctx ends first, Acquire
-// returns its error: at once during a wait, and within 3 s if Redis does not answer a request. It
-// releases in the background a lock that Redis may have granted. Call Close before the process
-// ends, or such a lock stays for its TTL.
+// ctx applies only to the acquisition; canceling it does not end the lease. If ctx is done first, Acquire returns
+// its error: immediately during a wait, and within 3 s if Redis does not respond to a request. A lock that Redis
+// may have granted is released in the background. Call Close before the process exits, or such a lock remains until
+// its TTL expires.
 //
 // Errors: ErrNotAcquired (held for the whole wait; try again later), ErrReentrant (ctx carries a
 // lease of resource), ErrUnavailable (an outage), ErrDenied, ErrInvalidResource, ErrInvalidOptions,
@@ -71,14 +72,14 @@ type acquisition struct {
 	started  instant
 	leaseEnd instant   // see WithDeadline
 	waitEnd  time.Time // see WithWait
-	turn     turn      // its position among the calls of this process that have the same target
+	turn     turn      // its position among the calls of this process that want the same target
 
-	nextPlace int    // the place that the next request asks for; noPlace for a lock
+	nextPlace int    // the permit that the next request asks for; noPlace for a lock
 	justWoken bool   // a release has ended the last wait
 	everWoken bool   // a release has ended one of the waits
-	reserveAs string // see search; set once another process has been quicker after a wake-up
+	reserveAs string // see search; set once another process has won the race after a wake-up
 
-	contended    bool // another holder has had the lock
+	contended    bool // someone else held the lock at some point
 	nextCallback time.Time
 }
 
@@ -98,7 +99,7 @@ func newAcquisition(m *Manager, req request) *acquisition {
 	}
 }
 
-// run waits until the acquisition is the first of this process, and then for the lock. Close ends both waits.
+// run waits until the acquisition is first in this process, and then for the lock. Close cancels both waits.
 func (a *acquisition) run(ctx context.Context) (*Lease, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -113,8 +114,8 @@ func (a *acquisition) run(ctx context.Context) (*Lease, error) {
 	return a.contend(ctx)
 }
 
-// awaitTurn blocks until the acquisition is the first of this process. WithWait bounds that time only once the
-// first one has met a refusal or an outage. Until then the lock may be free, and even a wait of 0 has to find out.
+// awaitTurn blocks until the acquisition is first in this process. WithWait limits that time only after the first
+// waiter has run into a refusal or an outage. Until then the lock may be free, and even a wait of 0 has to check.
 func (a *acquisition) awaitTurn(ctx context.Context) error {
 	for !a.turn.isFirst() {
 		refused, onRefusal := a.turn.lastRefusal()
@@ -123,7 +124,7 @@ func (a *acquisition) awaitTurn(ctx context.Context) error {
 			if a.waitLeft() <= 0 {
 				return wrap("locking: acquire", errNoAnswer)
 			}
-			a.callWaitCallback(new(refusal)) // nobody knows the holder
+			a.callWaitCallback(new(refusal)) // the holder is unknown
 		case refused != nil:
 			a.countContention(refused)
 			if a.waitLeft() <= 0 {
@@ -147,10 +148,10 @@ func (a *acquisition) awaitTurn(ctx context.Context) error {
 	return nil
 }
 
-// contend requests the lock and waits for its release, again and again, until it has a lease or the wait is over.
+// contend alternates between requesting the lock and waiting for its release, until it has a lease or times out.
 func (a *acquisition) contend(ctx context.Context) (*Lease, error) {
-	// Redis reads every place of a full limit before it refuses. So a waiter for a limit continues the wait of
-	// the one before it, instead of asking again.
+	// Redis reads every permit of a full limit before it rejects a request. So a waiter for a limit resumes the
+	// wait of its predecessor instead of sending another request.
 	inherited, _ := a.turn.lastRefusal()
 	if inherited != nil && a.req.anyPlace() {
 		a.countContention(inherited)
@@ -175,8 +176,8 @@ func (a *acquisition) contend(ctx context.Context) (*Lease, error) {
 	}
 }
 
-// awaitRelease blocks until a holder releases the lock or the given time has passed. It chooses the place that
-// the next request asks for: the released one, or else a random one.
+// awaitRelease blocks until a holder releases the lock or the given time has passed. It chooses the permit that the
+// next request asks for: the released one, or else a random one.
 func (a *acquisition) awaitRelease(ctx context.Context, atMost time.Duration) {
 	a.nextPlace = a.req.guessPlace()
 	a.justWoken = false
@@ -188,7 +189,7 @@ func (a *acquisition) awaitRelease(ctx context.Context, atMost time.Duration) {
 	w := waiter{target: a.req.target, keys: a.nextKeys(), inProcess: a.turn.waiters()}
 	released, woken := a.manager.masters.wait(ctx, w, atMost)
 	if woken {
-		if released <= a.req.places { // a higher one only lowers the count of taken places
+		if released <= a.req.places { // a higher one only lowers the count of taken permits
 			a.nextPlace = released
 		}
 		a.justWoken = true
@@ -196,7 +197,7 @@ func (a *acquisition) awaitRelease(ctx context.Context, atMost time.Duration) {
 	}
 }
 
-// requestWhileFree requests the lock, and requests it again as long as the refusals say that it may be free.
+// requestWhileFree requests the lock, and requests it again as long as the refusals show that it may be free.
 func (a *acquisition) requestWhileFree(ctx context.Context) (*Lease, error) {
 	for tries := 1; ; tries++ {
 		lease, err := a.requestWithNewToken(ctx)
@@ -213,18 +214,18 @@ func (a *acquisition) requestWhileFree(ctx context.Context) (*Lease, error) {
 		if a.justWoken && a.reserveAs == "" {
 			a.reserveAs = newToken()
 		}
-		// After a split vote, each process may have had only a minority of the masters. After a wake-up, the
+		// After a split vote, each process may have won only a minority of the masters. After a wake-up, the
 		// release may not have reached all masters yet.
 		mayBeFree := refused.split || a.justWoken
 		if !mayBeFree || tries > quickTries {
 			return nil, refused
 		}
-		sleep(ctx, quickPause(tries)) // the next attempt notices the end of ctx
+		sleep(ctx, quickPause(tries)) // the next attempt checks ctx
 	}
 }
 
-// requestWithNewToken requests the lock until Redis answers, a few times at most, and undoes a request that
-// failed. Each call has a new token, because the release that undoes the last one may arrive late.
+// requestWithNewToken requests the lock, retries a few times while Redis is unavailable, and undoes a request that
+// failed. Each call uses a new token, because the release that undoes the previous call may arrive late.
 func (a *acquisition) requestWithNewToken(ctx context.Context) (*Lease, error) {
 	l := a.manager.masters.lock(a.nextClaim())
 	for tries := 1; ; tries++ {
@@ -232,7 +233,7 @@ func (a *acquisition) requestWithNewToken(ctx context.Context) (*Lease, error) {
 		if err == nil {
 			return lease, nil
 		}
-		hasTime := a.waitLeft() > 0 || a.req.wait == 0 // a wait of 0 does not bound the time that Redis may take
+		hasTime := a.waitLeft() > 0 || a.req.wait == 0 // a wait of 0 does not limit how long Redis may take
 		if !errors.Is(err, ErrUnavailable) || tries == quickTries || !hasTime {
 			l.undo()
 			return nil, err
@@ -251,7 +252,7 @@ func (a *acquisition) attempt(ctx context.Context, l lock) (*Lease, error) {
 
 	sent := a.manager.now()
 	ttl := ttlToRequest(a.req.ttl, sent.until(a.leaseEnd))
-	// The request does not stop when ctx ends: it could reach Redis after the release that undoes it.
+	// The request ignores the cancellation of ctx. Otherwise it could reach Redis after the release that undoes it.
 	uncancelled, cancel := context.WithTimeout(context.WithoutCancel(ctx), min(opTimeout, ttl/2))
 	defer cancel()
 	fence, err := l.obtain(uncancelled, ttl)
@@ -268,7 +269,7 @@ func (a *acquisition) attempt(ctx context.Context, l lock) (*Lease, error) {
 		return nil, gaveUp(ctx)
 	}
 	if !a.justWoken {
-		a.turn.forgetRefusal() // more places may be free
+		a.turn.forgetRefusal() // more permits may be free
 	}
 	lease.start()
 	return lease, nil
@@ -322,8 +323,7 @@ func (a *acquisition) nextKeys() lockKeys {
 
 func (a *acquisition) waitLeft() time.Duration { return time.Until(a.waitEnd) }
 
-// callWaitCallback calls the wait callback if it is due: at the beginning of the wait, and then
-// about once a second.
+// callWaitCallback calls the wait callback if it is due: when the wait starts, and then about once a second.
 func (a *acquisition) callWaitCallback(why *refusal) {
 	if a.req.onWait == nil || a.req.wait == 0 || time.Now().Before(a.nextCallback) {
 		return
@@ -340,36 +340,36 @@ func (a *acquisition) callWaitCallback(why *refusal) {
 	})
 }
 
-// quickPause returns the pause after a number of requests in quick succession.
+// quickPause returns the delay before the next quick retry.
 func quickPause(tries int) time.Duration { return jitter(firstPause << (tries - 1)) }
 
 // Errors of an acquisition that count as an outage.
 var (
-	errNoAnswer       = fmt.Errorf("redis did not answer earlier requests of this process: %w", context.DeadlineExceeded)
+	errNoAnswer       = fmt.Errorf("redis did not respond to earlier requests from this process: %w", context.DeadlineExceeded)
 	errGrantedTooLate = fmt.Errorf("redis granted the lock too late to use it: %w", context.DeadlineExceeded)
 )
 
-// notAcquired returns the error of an acquisition whose wait is over.
+// notAcquired returns the error of an acquisition whose wait timed out.
 func (a *acquisition) notAcquired(last *refusal) error {
 	waited := time.Since(a.started.mono).Round(time.Millisecond)
 	const remedy = "try again later or wait longer (WithWait)"
 	switch {
 	case last.grantsIn > 0:
-		return fmt.Errorf("locking: acquire: %w after %s: masters have restarted and grant locks in %s, "+
+		return fmt.Errorf("locking: acquire: %w after %s: masters have restarted and will grant locks again in %s, "+
 			"because they may have lost a lease (Options.Quarantine); try again then",
 			ErrNotAcquired, waited, last.grantsIn.Round(100*time.Millisecond))
 	case a.req.anyPlace():
-		return fmt.Errorf("locking: acquire: %w: none of %d places is free after %s; %s", ErrNotAcquired, a.req.places, waited, remedy)
+		return fmt.Errorf("locking: acquire: %w: none of %d permits is free after %s; %s", ErrNotAcquired, a.req.places, waited, remedy)
 	}
-	return fmt.Errorf("locking: acquire: %w: still held by another after %s; %s", ErrNotAcquired, waited, remedy)
+	return fmt.Errorf("locking: acquire: %w: still held after %s; %s", ErrNotAcquired, waited, remedy)
 }
 
-// gaveUp returns the error of an acquisition whose context ended.
+// gaveUp returns the error of an acquisition whose context is done.
 func gaveUp(ctx context.Context) error {
 	cause := context.Cause(ctx)
 	switch {
 	case errors.Is(cause, ErrClosed):
-		return fmt.Errorf("locking: acquire: the manager was %w meanwhile", ErrClosed)
+		return fmt.Errorf("locking: acquire: the manager was %w during the wait", ErrClosed)
 	case errors.Is(cause, ctx.Err()):
 		return fmt.Errorf("locking: acquire: %w", cause)
 	}

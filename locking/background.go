@@ -8,9 +8,9 @@ import (
 // idleGoroutines bounds the goroutines that wait for the next request, see spawn.
 const idleGoroutines = 16
 
-// background keeps track of the work of a Manager, so that Close can end it and wait for it.
+// background tracks the work of a Manager, so that Close can cancel it and wait for it.
 type background struct {
-	closing context.Context //nolint:containedctx // ends when Close is called
+	closing context.Context //nolint:containedctx // canceled by Close
 	cancel  context.CancelFunc
 
 	mu    sync.Mutex     // guards the start of tasks against Close
@@ -25,7 +25,7 @@ func newBackground(maxIdle int) *background {
 	return b
 }
 
-// beginTask counts a task. It returns false after Close. If it returns true, the caller must call tasks.Done.
+// beginTask registers a task. It returns false after Close. If it returns true, the caller must call tasks.Done.
 func (b *background) beginTask() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -21,8 +21,8 @@ func systemClock() instant {
 	return instant{mono: now, wall: now.Round(0)}
 }
 
-// since returns the time from earlier to i. It uses the clock that advanced further, because the
-// clock of Redis may have advanced as far.
+// since returns the time from earlier to i. It uses whichever clock advanced more, because the clock of Redis may
+// have advanced just as much.
 func (i instant) since(earlier instant) time.Duration {
 	return max(i.mono.Sub(earlier.mono), i.wall.Sub(earlier.wall))
 }
@@ -32,7 +32,7 @@ func (i instant) until(later instant) time.Duration { return -i.since(later) }
 
 func (i instant) add(d time.Duration) instant { return instant{i.mono.Add(d), i.wall.Add(d)} }
 
-// sleep waits until d has passed or ctx has ended.
+// sleep waits until d has passed or ctx is done.
 func sleep(ctx context.Context, d time.Duration) {
 	select {
 	case <-time.After(d):

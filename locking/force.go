@@ -9,9 +9,10 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// ForceRelease frees a lock or a place that List has returned, whoever holds it. It is for an operator who knows
-// that the holder is stuck. The next holder may start immediately and gets a higher fence. The old holder loses
-// its lease at its next renewal (Options.RenewEvery), so until then only the fence keeps the two apart.
+// ForceRelease frees a lock or a permit that List has returned, whoever holds it. It is for an operator who knows
+// that the holder is stuck. The next holder may start immediately and gets a higher fencing token. The old holder
+// loses its lease at its next renewal (Options.RenewEvery), so until then only the fencing token protects the
+// resource from it.
 //
 // Errors: ErrNotHeld if that lease has ended since List, in which case a later holder keeps the lock;
 // ErrUnavailable unless a majority of the masters responded; ErrDenied; ErrInvalidOptions; ErrClosed.
@@ -34,7 +35,8 @@ func (m *Manager) ForceRelease(ctx context.Context, held Held) error {
 	return err
 }
 
-// deleteByToken leaves the fence and the copy of the lock, so the next grant counts on, and Lease.Follows sees it.
+// deleteByToken keeps the counter and the copy of the lock, so fencing tokens keep increasing and Lease.Follows
+// sees the next grant.
 var deleteByToken = redis.NewScript(`
 if redis.call('GETRANGE', KEYS[1], 0, #ARGV[1] - 1) == ARGV[1] then
 	return redis.call('DEL', KEYS[1])

@@ -19,28 +19,28 @@ var grantSource string
 
 var grantScript = redis.NewScript(grantSource)
 
-// reservationTTL is how long the places of a limit stay reserved after a request of the waiter. It lasts until
-// the next one.
+// reservationTTL is how long the permits of a limit stay reserved after the waiter's request. It covers the time
+// until its next request.
 const reservationTTL = waitLongest + 400*time.Millisecond
 
 // grantRequest is a request for a lock on one master.
 type grantRequest struct {
-	text   string // the holder, which Redis stores behind the token
+	text   string // the holder, which Redis stores after the token
 	ttl    time.Duration
 	fence  uint64 // see proposeFence
 	search search
 }
 
-// vote is what a master says about its last grant of a lock.
+// vote is what a master reports about its last grant of a lock.
 type vote struct {
 	fence    uint64
 	previous string   // the lock that was granted before, "" if unknown
-	taken    []string // the other places that are taken, if the request counted them
+	taken    []string // the other permits that are taken, if the request counted them
 	process  *process // that granted it
 }
 
-// obtain requests the lock, or requests it again with the same token. It returns a *refusal if another
-// holder has the lock, or if the master is in quarantine.
+// obtain requests the lock, or requests it again with the same token. It returns a *refusal if someone else holds
+// the lock, or if the master is in quarantine.
 func (l *masterLock) obtain(ctx context.Context, req grantRequest) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -55,18 +55,18 @@ func (l *masterLock) obtain(ctx context.Context, req grantRequest) error {
 	}
 	granted, refused, err := parseGrant(reply)
 	if err != nil {
-		return wrap("locking: read the fence", err)
+		return wrap("locking: read the fencing token", err)
 	}
 	if refused != nil {
 		l.granted = nil
-		if l.quarantine == 0 { // nobody needs the uptime
+		if l.quarantine == 0 { // the uptime is irrelevant
 			return refused
 		}
 	}
 
 	by, err := l.whoAnswered(ctx, l.keys.lock)
 	if err != nil {
-		return wrap("locking: ask for the uptime", err)
+		return wrap("locking: read the uptime", err)
 	}
 	grantsIn := l.grantsIn(by, sent)
 	if refused != nil {
@@ -103,7 +103,7 @@ func (l *masterLock) sendRequest(ctx context.Context, req grantRequest) ([]strin
 	return reply.StringSlice()
 }
 
-// take asks redislock for the lock, and sets l.granted. A refusal is no error.
+// take asks redislock for the lock, and sets l.granted. A refusal is not an error.
 func (l *masterLock) take(ctx context.Context, req grantRequest, behind func(redis.Pipeliner)) error {
 	l.scripts = l.newScripter(behind)
 	options := &redislock.Options{Token: l.token, Metadata: req.text}
@@ -137,5 +137,5 @@ func parseGrant(reply []string) (*vote, *refusal, error) {
 		}
 		return nil, refused, nil
 	}
-	return nil, nil, fmt.Errorf("an unknown reply of %d elements", len(reply))
+	return nil, nil, fmt.Errorf("unexpected reply with %d elements", len(reply))
 }

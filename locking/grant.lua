@@ -1,13 +1,13 @@
--- Runs behind redislock's request for a lock, in the same round trip. If the request was granted, it counts
--- the fence and keeps a copy of the lock. If not, it tells who has the lock, and which places are free.
+-- Runs after redislock's request for a lock, in the same round trip. If the request was granted, it issues the
+-- fencing token and stores a copy of the lock. If not, it returns the holder and the free permits.
 --
--- Granted: {'granted', fence, the lock that was granted before, other taken places if they were counted...}
--- Refused: {'refused', the lock of the holder, free places...}
+-- Granted: {'granted', fence, the lock that was granted before, other taken permits if they were counted...}
+-- Refused: {'refused', the lock of the holder, free permits...}
 local lock, counter, copy = KEYS[1], KEYS[2], KEYS[3]
 local wanted, proposedFence, historyTTL = ARGV[1], ARGV[2], ARGV[3]
 
--- A fence is at least the clock in microseconds, so that it rises even if the counter is lost. The caller proposes
--- its estimate of the clock, so that all masters count the same fence. An estimate may be 0.1 s behind at most.
+-- A fencing token is at least the clock in microseconds, so it increases even if the counter is lost. The caller
+-- proposes its estimate of the clock, so that all masters issue the same token. It may lag by at most 0.1 s.
 local function lowestFence()
 	local time = redis.call('TIME')
 	local clock = time[1] * 1e6 + time[2]
@@ -27,25 +27,25 @@ local function grant()
 end
 
 local found = redis.call('GET', lock)
-if #KEYS == 3 then -- a lock, or one given place
+if #KEYS == 3 then -- a lock, or one specific permit
 	if found == wanted then
 		return grant()
 	end
 	return {'refused', found or ''}
 end
 
--- The rest is for a request that will take any place of a limit.
+-- The rest is for a request that will take any permit of a limit.
 local queue, reservation = KEYS[4], KEYS[5]
 local prefix, place, places = ARGV[4], tonumber(ARGV[5]), tonumber(ARGV[6])
 local woken, waiter, reservationTTL = ARGV[7] == '1', ARGV[8], ARGV[9]
 
--- A process near Redis could always be quicker than the waiter whom a release wakes. So a waiter that was
--- passed over reserves its places. Until it has one, others get these only by waiting for a wake-up, too.
+-- A process close to Redis could always beat the waiter that a release wakes. So a waiter that lost the race
+-- reserves its permits. Until it gets one, others can take them only after a wake-up of their own.
 local reservedPlaces, reservedBy = string.match(redis.call('GET', reservation) or '0 ', '(%d+) (.*)')
 local reserved = woken and 0 or tonumber(reservedPlaces)
 local mayReserve = waiter ~= '' and (reservedBy == '' or reservedBy == waiter)
 
--- After a limit was lowered, holders may still have places above it. They count as well.
+-- After a limit was lowered, permits above it may still be held. They count as well.
 local highest, taken = tonumber(ARGV[10]), {}
 for other = 1, highest > places and highest or 0 do
 	local value = redis.pcall('GET', prefix .. other) -- a failure counts as taken
@@ -69,10 +69,10 @@ if found == wanted and place > reserved and not full then
 	end
 	return reply
 elseif found == wanted then
-	redis.call('DEL', lock) -- the place is reserved for another, or the limit is full
+	redis.call('DEL', lock) -- the permit is reserved for another waiter, or the limit is full
 end
 
--- The search stops at 8 free places, so it reads about as many as are taken, however large the limit is.
+-- The search stops at 8 free permits, so it reads about as many as are taken, however large the limit is.
 local free, oldestLock, oldestAt = {}, '', math.huge
 for step = 0, places - 1 do
 	local other = (place + step) % places + 1

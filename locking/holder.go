@@ -12,23 +12,24 @@ import (
 	"github.com/compozy/temporal-redis/internal/keys"
 )
 
-// Owner says for whom a process holds a lease. Every user of Redis can read it, so it must hold no secret.
+// Owner identifies on whose behalf a process holds a lease. Every Redis user can read it, so it must not contain
+// secrets.
 type Owner struct {
 	Task       string
 	WorkflowID string
 }
 
-// WithOwner stores the owner with the lock, for Manager.List and for those who wait (Waiting.Owner).
-// It cuts each field to 1024 bytes. Defaults to no owner.
+// WithOwner stores the owner with the lock, for Manager.List and for waiters (Waiting.Owner). It truncates each
+// field to 1024 bytes. Defaults to no owner.
 func WithOwner(owner Owner) Option {
 	cut := func(text string) string { return strings.ToValidUTF8(text[:min(len(text), keys.MaxIDBytes)], "") }
 	return func(r *request) { r.owner = Owner{Task: cut(owner.Task), WorkflowID: cut(owner.WorkflowID)} }
 }
 
-// maxHolder bounds Options.Holder in bytes.
+// maxHolder is the maximum length of Options.Holder in bytes.
 const maxHolder = 256
 
-// holder describes who has a lock. Redis stores it behind the token, as JSON.
+// holder describes who holds a lock. Redis stores it after the token, as JSON.
 type holder struct {
 	By       string `json:"by"` // Options.Holder
 	At       int64  `json:"at"` // when it requested the lock: microseconds on the clock of its machine
@@ -55,7 +56,7 @@ func (h holder) since() time.Time {
 	return time.UnixMicro(h.At)
 }
 
-// older returns the holder that has had its lock for longer. It prefers a known one.
+// older returns the holder that has held its lock for longer. It prefers a known one.
 func older(a, b holder) holder {
 	if a.At == 0 || (b.At != 0 && b.At < a.At) {
 		return b
@@ -79,7 +80,7 @@ const tokenLen = 22
 // length, because redislock compares a token with the beginning of the stored value.
 func newToken() string {
 	var random [16]byte
-	_, _ = rand.Read(random[:]) // never fails; the program ends if the system has no randomness
+	_, _ = rand.Read(random[:]) // never fails; the program crashes if the system has no randomness
 	return base64.RawURLEncoding.EncodeToString(random[:])
 }
 

@@ -2,20 +2,21 @@ package locking
 
 import "github.com/compozy/temporal-redis/internal/keys"
 
-// lockKeys are the keys of one lock, or of one place of a limit. They share a hash slot.
+// lockKeys are the keys of one lock, or of one permit of a limit. They share a hash slot.
 type lockKeys struct {
 	lock  string // string: a token and a holder; expires after the TTL
 	fence string // sorted set: the counter
 	grant string // string: copy of the last lock
 	queue string // sorted set: wake-ups that no waiter has taken yet; one for all places of a limit
 
-	// Only places have these.
+	// Only permits have these.
 	place       int
-	placePrefix string // the key of each place is this and its number
-	reserved    string // string: up to which number a waiter has reserved the places, and its name
+	placePrefix string // the key of a permit is this prefix followed by its number
+	reserved    string // string: the highest permit number that a waiter has reserved, and the waiter's name
 }
 
-// spaceOf returns the space of the limits of task queues, or else that of locks and other limits.
+// spaceOf returns the key space of task queue limits if taskQueue is set, and otherwise that of locks and named
+// limits.
 func spaceOf(space keys.Space, taskQueue bool) keys.Space {
 	if taskQueue {
 		return space.TaskQueues()
@@ -23,7 +24,7 @@ func spaceOf(space keys.Space, taskQueue bool) keys.Space {
 	return space
 }
 
-// keysOf returns the keys of a place of a limit, or of a lock for noPlace.
+// keysOf returns the keys of a permit of a limit, or of a lock for noPlace.
 func keysOf(space keys.Space, resource string, place int) lockKeys {
 	if place == noPlace {
 		return lockKeys{

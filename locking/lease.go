@@ -44,34 +44,35 @@ var errReleased = fmt.Errorf("locking: the lease was released: %w", context.Canc
 // Resource returns the name of the resource.
 func (l *Lease) Resource() string { return l.resource }
 
-// Place returns which place of a limit the lease has, from 1 (see WithPlaces). It returns 0 for a lock.
+// Place returns the number of the permit that the lease holds, starting at 1 (see WithPlaces). It returns 0 for a
+// lock.
 func (l *Lease) Place() int { return l.place }
 
-// Fence returns the fence of this lease. Of two leases of a resource, the later one has the
-// higher fence. Pass it with each write, and let the store refuse lower ones than it has seen.
-// Fences have gaps and fit into 53 bits. In a limit, they rise for each place on its own.
+// Fence returns the fencing token of this lease. Of two leases on a resource, the later one has the higher token.
+// Pass it with each write, and have the store reject tokens lower than the highest it has seen. Tokens have gaps
+// and fit into 53 bits. Each permit of a limit has its own sequence.
 func (l *Lease) Fence() uint64 { return l.fence }
 
-// ID returns a text that is different for each lease, even if Redis lost its counter and two
-// leases have the same fence. It is no secret.
+// ID returns a string that is unique to this lease, even if Redis lost its counter and two leases have the same
+// fencing token. It is not a secret.
 func (l *Lease) ID() string { return l.id }
 
-// Follows reports whether nobody else had the resource between earlier and this lease. A holder
-// that lost its lease and got it back may then keep what it did meanwhile. Follows returns false
-// if that is unknown: if a master restarted or took over since earlier, if other masters granted this
-// lease, if more than an hour has passed, or if the Redis user may not call INFO. Use it only if
-// earlier was lost, not after a release; see Again. It does no I/O.
+// Follows reports whether nobody else held the resource between earlier and this lease. If so, a holder that lost
+// its lease and reacquired it can keep the work that it did in between. Follows returns false if that is unknown:
+// if a master restarted or failed over since earlier, if different masters granted this lease, if more than an hour
+// has passed, or if the Redis user may not call INFO. Use it only if earlier was lost, not after a release; see
+// Again. It does no I/O.
 func (l *Lease) Follows(earlier *Lease) bool {
 	return earlier != nil && earlier.resource == l.resource && l.lock.follows(earlier.lock)
 }
 
-// Context returns a context that ends with the lease. Its cause (see context.Cause) is ErrLost if
-// the lease ended before its release, else context.Canceled. It does not depend on the context of
-// Acquire and has none of its values; see Bind.
+// Context returns a context that is canceled when the lease ends. Its cause (see context.Cause) is ErrLost if the
+// lease ended before its release, and otherwise context.Canceled. It does not depend on the context of Acquire and
+// has none of its values; see Bind.
 func (l *Lease) Context() context.Context { return l.ctx }
 
-// Bind returns a copy of ctx that also ends with the lease, with the same cause. Call the
-// returned function to free its resources.
+// Bind returns a copy of ctx that is also canceled when the lease ends, with the same cause. Call the returned
+// function to free its resources.
 func (l *Lease) Bind(ctx context.Context) (context.Context, context.CancelFunc) {
 	bound, cancel := context.WithCancelCause(ctx)
 	stop := context.AfterFunc(l.ctx, func() { cancel(context.Cause(l.ctx)) })
@@ -81,8 +82,7 @@ func (l *Lease) Bind(ctx context.Context) (context.Context, context.CancelFunc) 
 	}
 }
 
-// Deadline returns when the lease ends unless it is renewed, or a past time if it is over. Each
-// renewal moves it.
+// Deadline returns when the lease ends unless it is renewed, or a past time if it is over. Each renewal extends it.
 func (l *Lease) Deadline() time.Time {
 	if l.Err() != nil {
 		return l.acquired.mono
@@ -93,8 +93,8 @@ func (l *Lease) Deadline() time.Time {
 	return now.mono.Add(l.remaining(now))
 }
 
-// Err returns nil while the lease is held, then the cause of Context's end. It reads the clocks
-// itself, so it is right even directly after the process was suspended.
+// Err returns nil while the lease is held, and afterward the cause with which Context was canceled. It checks the
+// clocks itself, so it is correct even right after the process was suspended.
 func (l *Lease) Err() error {
 	if l.ctx.Err() == nil {
 		l.loseIfExpired()
@@ -107,8 +107,8 @@ func (l *Lease) remaining(now instant) time.Duration {
 	return min(now.until(l.validUntil), now.until(l.end))
 }
 
-// finish ends the lease, and reports whether it was held until then. If so, it begins a task of the Manager:
-// the caller must release the lock, and then call tasks.Done.
+// finish ends the lease, and reports whether it was held until then. If so, it starts a task of the Manager: the
+// caller must release the lock, and then call tasks.Done.
 func (l *Lease) finish(cause error) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()

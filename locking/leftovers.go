@@ -6,13 +6,13 @@ import (
 	"time"
 )
 
-// maxLeftovers bounds the leftovers of a master. Further locks end by their TTL. The first ones matter most:
-// their requests were on the way when the master stopped.
+// maxLeftovers limits the leftovers of a master. Any more locks are left to expire. The first ones matter most:
+// their requests were in flight when the master stopped.
 const maxLeftovers = 10_000
 
-// leftovers are the locks whose release one master has not confirmed. One goroutine releases them in turn,
-// until the master has confirmed all or the Manager closes. So a master that is away gets one request at a
-// time, however many leases end meanwhile.
+// leftovers are the locks whose release one master has not confirmed. One goroutine releases them one by one, until
+// the master has confirmed all or the Manager closes. So an unavailable master gets one request at a time, no
+// matter how many leases end.
 type leftovers struct {
 	*background
 	mu    sync.Mutex
@@ -44,7 +44,8 @@ func (o *leftovers) releaseAll(first *masterLock) {
 		sent := time.Now()
 		err := releaseLeftover(l)
 		if mayPass(err) {
-			// No pause follows a time-out, so that a request is waiting when a stopped master continues.
+			// Retry immediately after a timeout, so that a request is already pending when a stopped master
+			// resumes.
 			sleep(o.closing, jitter(pause)-time.Since(sent))
 			pause = min(2*pause, retryEvery)
 			l = o.postponeFirst()
@@ -60,8 +61,8 @@ func releaseLeftover(l *masterLock) error {
 	return l.release(ctx, withWakeUp)
 }
 
-// postponeFirst moves the first lock to the end, because other servers of a Cluster may answer. It returns the
-// new first one.
+// postponeFirst moves the first lock to the end, because other servers of a Cluster may be available. It returns
+// the new first one.
 func (o *leftovers) postponeFirst() *masterLock {
 	o.mu.Lock()
 	defer o.mu.Unlock()

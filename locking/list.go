@@ -16,51 +16,50 @@ import (
 	"github.com/compozy/temporal-redis/internal/keys"
 )
 
-// Held describes a lock in Redis, or a taken place of a limit.
+// Held describes a lock in Redis, or a held permit of a limit.
 type Held struct {
 	// Resource is its name.
 	Resource string
-	// Holder is Options.Holder of the process that has it; empty for locks of other programs.
+	// Holder is Options.Holder of the process that holds it; empty for locks of other programs.
 	Holder string
 	// Age is the time since it was granted: the clock of this machine minus that of the holder.
 	Age time.Duration
 	// TTL is the time until it expires unless it is renewed.
 	TTL time.Duration
-	// Fence is the lease's fence. It may be higher after Manager.Raise, and while a process of
-	// version 0.3.0 or older waits.
+	// Fence is the lease's fencing token. It may be higher after Manager.Raise, and while a process of version
+	// 0.3.0 or older waits.
 	Fence uint64
-	// Waiters is the number of Acquire calls that wait for the lock, or for any place of the limit.
-	// It may be a second old. Processes that poll are not counted, and one of version 0.3.0 or older
-	// counts once. -1: unknown, because Redis refuses CLIENT LIST.
+	// Waiters is the number of Acquire calls that wait for the lock, or for any permit of the limit. It may be a
+	// second old. Processes that poll are not counted, and one of version 0.3.0 or older counts once. It is -1 if
+	// Redis denies CLIENT LIST.
 	Waiters int
 	// Masters is the number of masters that have the lock, Of the number of all masters. Fewer
 	// than a majority means that the lease is being acquired, released or lost.
 	Masters int
 	Of      int
-	// Owner is what the holder gave to WithOwner.
+	// Owner is what the holder passed to WithOwner.
 	Owner Owner
-	// Place is the number of the place, and Places what its holder gave to WithPlaces. Both are 0
-	// for a lock.
+	// Place is the number of the permit, and Places is what its holder passed to WithPlaces. Both are 0 for a lock.
 	Place  int
 	Places int
-	// HighestPlace is what the holder gave to WithHighestPlace. It is 0 for a worker of version 0.4.0,
-	// which ignores an operator's overrides.
+	// HighestPlace is what the holder passed to WithHighestPlace. It is 0 for a worker of version 0.4.0, which
+	// ignores an operator's overrides.
 	HighestPlace int
-	// TaskQueue reports that Resource is a task queue, and the place one of its limit (see ForTaskQueue).
+	// TaskQueue reports that Resource is a task queue, and that this is a permit of its limit (see ForTaskQueue).
 	TaskQueue bool
 
 	token string // for ForceRelease
 }
 
-// listTimeout bounds List.
+// listTimeout is the timeout of List.
 const listTimeout = 10 * time.Second
 
 // scanCount is the COUNT of SCAN: about how many keys Redis examines per reply.
 const scanCount = 1000
 
-// List returns all locks and taken places of the namespace, by name and place, with those of task
-// queues last. It uses SCAN on every master, so use it for diagnosis only. Errors: ErrUnavailable if fewer than a majority of
-// the masters answered, ErrDenied, ErrClosed.
+// List returns all locks and held permits of the namespace, sorted by name and permit number, with those of task
+// queues last. It uses SCAN on every master, so use it for diagnostics only. Errors: ErrUnavailable if fewer than a
+// majority of the masters responded, ErrDenied, ErrClosed.
 func (m *Manager) List(ctx context.Context) ([]Held, error) {
 	if !m.beginTask() {
 		return nil, fmt.Errorf("locking: list: the manager is %w", ErrClosed)
@@ -92,7 +91,7 @@ func (q *quorum) list(ctx context.Context, space keys.Space) ([]Held, error) {
 	return all, nil
 }
 
-// rank sorts the places of task queues behind the rest.
+// rank sorts the permits of task queues after the rest.
 func (h Held) rank() int {
 	if h.TaskQueue {
 		return 1
@@ -104,13 +103,13 @@ func (h Held) rank() int {
 type listing struct {
 	space keys.Space
 
-	mu             sync.Mutex // all servers are asked at the same time
+	mu             sync.Mutex // all servers are queried concurrently
 	locks          map[lockName][]storedLock
 	waiters        map[string]int // by waiterName
 	waitersUnknown bool
 }
 
-// lockName names a lock, or with place > 0 a place of a limit.
+// lockName identifies a lock, or a permit of a limit if its number is above 0.
 type lockName struct {
 	resource  string
 	place     int
@@ -121,15 +120,15 @@ func (n lockName) keys(space keys.Space) lockKeys {
 	return keysOf(spaceOf(space, n.taskQueue), n.resource, n.place)
 }
 
-// storedLock is what one master has of a lock.
+// storedLock is what one master stores for a lock.
 type storedLock struct {
 	token   string
 	holder  holder
 	ttl     time.Duration
-	counter uint64 // of fences
+	counter uint64 // of fencing tokens
 }
 
-// addLocks adds the locks and places of one server.
+// addLocks adds the locks and permits of one server.
 func (l *listing) addLocks(ctx context.Context, server redis.UniversalClient) error {
 	names, err := l.scanNames(ctx, server)
 	if err != nil {
@@ -143,8 +142,8 @@ func (l *listing) addLocks(ctx context.Context, server redis.UniversalClient) er
 	return nil
 }
 
-// scanNames returns the names of the locks and places of one server. It returns a set, because SCAN may return
-// a key twice.
+// scanNames returns the names of the locks and permits of one server. It returns a set, because SCAN may return a
+// key twice.
 func (l *listing) scanNames(ctx context.Context, server redis.UniversalClient) (map[lockName]bool, error) {
 	names := make(map[lockName]bool)
 	for _, pattern := range []string{l.space.LockPattern(), l.space.PlacePattern(), l.space.TaskQueues().PlacePattern()} {
@@ -161,7 +160,7 @@ func (l *listing) scanNames(ctx context.Context, server redis.UniversalClient) (
 	return names, nil
 }
 
-// nameOf returns the name in the key of a lock or a place.
+// nameOf returns the name in the key of a lock or a permit.
 func (l *listing) nameOf(key string) (lockName, bool) {
 	if resource, ok := l.space.LockResource(key); ok {
 		return lockName{resource: resource}, true
@@ -183,7 +182,7 @@ func (l *listing) addLock(ctx context.Context, server redis.UniversalClient, nam
 		return err
 	}
 	if value.Val() == "" {
-		return nil // it ended meanwhile
+		return nil // released or expired since the scan
 	}
 	stored := storedLock{ttl: ttl.Val(), counter: uint64(counter.Val())}
 	stored.token, stored.holder = parseLock(value.Val())
@@ -200,7 +199,7 @@ func (l *listing) addWaiters(ctx context.Context, server redis.UniversalClient) 
 	clients, err := server.ClientList(ctx).Result()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	masterIsAway := errors.Is(wrap("locking: list", err), ErrUnavailable) // then nobody waits on it
+	masterIsAway := errors.Is(wrap("locking: list", err), ErrUnavailable) // then no waiter blocks on it
 	if err != nil && !masterIsAway {
 		l.waitersUnknown = true
 	}
@@ -211,7 +210,7 @@ func (l *listing) addWaiters(ctx context.Context, server redis.UniversalClient) 
 	}
 }
 
-// describe returns what most masters say about a lock.
+// describe returns what most masters report about a lock.
 func (l *listing) describe(name lockName) Held {
 	copies := withCommonestToken(l.locks[name])
 	held := Held{Resource: name.resource, Place: name.place, Masters: len(copies), Fence: fenceOf(copies), Waiters: l.waitersFor(name)}
@@ -252,8 +251,8 @@ func withCommonestToken(copies []storedLock) []storedLock {
 	return slices.DeleteFunc(slices.Clone(copies), func(stored storedLock) bool { return stored.token != token })
 }
 
-// fenceOf returns the fence of a lease. A master that got the lock after a renewal stores it with the holder.
-// If there is none, no master has counted since the grant, when a majority stored the fence.
+// fenceOf returns the fencing token of a lease. A master that got the lock after a renewal stores the token with
+// the holder. Without such a master, no counter has changed since the grant, when a majority stored the token.
 func fenceOf(copies []storedLock) uint64 {
 	var counters []uint64
 	for _, stored := range copies {

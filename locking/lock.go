@@ -9,39 +9,40 @@ import (
 	"github.com/compozy/temporal-redis/internal/keys"
 )
 
-// opTimeout bounds one request to the masters.
+// opTimeout is the timeout of one request to the masters.
 const opTimeout = 3 * time.Second
 
-// masters is what a Manager needs of the Redis masters. quorum implements it, and tests have a fake.
+// masters is what a Manager needs from the Redis masters. quorum implements it, and tests have a fake.
 type masters interface {
 	// lock returns the lock of a new token, without I/O.
 	lock(c claim) lock
-	// wait blocks until a release wakes the waiter, or the given time has passed. It returns the released
-	// place, or noPlace for a lock.
+	// wait blocks until a release wakes the waiter, or the given time has passed. It returns the released permit,
+	// or noPlace for a lock.
 	wait(ctx context.Context, w waiter, atMost time.Duration) (place int, woken bool)
-	// raise makes the next fences higher than the given one.
+	// raise makes the next fencing tokens higher than the given one.
 	raise(ctx context.Context, k lockKeys, fence uint64) error
 	// list is Manager.List.
 	list(ctx context.Context, space keys.Space) ([]Held, error)
-	// forceRelease deletes the lock of a token that another process may have. It returns errGone if no master had it.
+	// forceRelease deletes the lock of a token that another process may hold. It returns errGone if no master had
+	// it.
 	forceRelease(ctx context.Context, k lockKeys, token string) error
 	// grantsIn is Manager.GrantsIn.
 	grantsIn(ctx context.Context) ([]time.Duration, error)
 }
 
-// lock is the lock of one token on the masters. redlock.go implements it. It is safe for concurrent use,
-// except that obtain must not run twice at a time.
+// lock is the lock of one token on the masters. redlock.go implements it. It is safe for concurrent use, except
+// that obtain must not be called concurrently.
 type lock interface {
-	// obtain requests the lock and returns its fence. It may be repeated if Redis did not answer. It
+	// obtain requests the lock and returns its fencing token. It may be retried if Redis did not respond. It
 	// returns a *refusal if the masters do not grant the lock.
 	obtain(ctx context.Context, ttl time.Duration) (fence uint64, err error)
-	// undo releases what a failed obtain got, or may have got. It does not wait long: the rest ends in
-	// the background.
+	// undo releases whatever a failed obtain got or may have got. It waits only briefly, and finishes in the
+	// background.
 	undo()
 	// renew returns errGone if the masters no longer have the lock.
 	renew(ctx context.Context, ttl time.Duration) error
-	// release also wakes a waiter. It returns errGone if the masters no longer had the lock. What a master
-	// does not confirm is repeated in the background.
+	// release also wakes a waiter. It returns errGone if the masters no longer had the lock. An unconfirmed release
+	// is retried in the background.
 	release(ctx context.Context) error
 	// follows reports whether the masters granted the lock to nobody else after earlier.
 	follows(earlier lock) bool
@@ -54,40 +55,40 @@ type claim struct {
 	search search
 }
 
-// search asks a master that refuses a place to name free ones. The zero value does not.
+// search asks a master to return free permits if the requested one is taken. The zero value does not.
 type search struct {
 	places    int    // of the limit
 	highest   int    // see WithHighestPlace
-	woken     bool   // the caller is a waiter whom a release has woken, so it may take reserved places
-	reserveAs string // if not empty, reserve the places under this name until one is granted; see grant.lua
+	woken     bool   // the caller was woken by a release, so it may take reserved permits
+	reserveAs string // if not empty, reserve the permits under this name until one is granted; see grant.lua
 }
 
 // waiter is the first acquisition of a process for its target, while it waits for a release.
 type waiter struct {
 	target
-	keys      lockKeys // of the lock, or of any place of the limit
+	keys      lockKeys // of the lock, or of any permit of the limit
 	inProcess int      // number of acquisitions of this process that wait, this one included
 }
 
-// The masters answer with these errors. Their other errors are of type *rediserr.Error.
+// The masters return these errors. Their other errors are of type *rediserr.Error.
 var (
 	errHeld = errors.New("held by another")
 	errGone = errors.New("redis no longer has the lock")
 )
 
-// refusal says why one master, or the quorum, did not grant a lock. It is an errHeld.
+// refusal explains why one master, or the quorum, did not grant a lock. It matches errHeld.
 type refusal struct {
-	holder   holder        // who has the lock; for a limit, who has had a place for longest; zero if unknown
-	free     []int         // other places of the limit that are free
+	holder   holder        // who holds the lock; for a limit, who has held a permit longest; zero if unknown
+	free     []int         // other permits of the limit that are free
 	grantsIn time.Duration // the rest of the quarantine, if that is the reason; else 0
 
 	// Only refusals of the quorum have these.
 	split bool      // a minority of the masters granted the lock
-	at    time.Time // when an acquisition began to wait because of it
+	at    time.Time // when an acquisition started to wait because of it
 }
 
 func (*refusal) Error() string        { return errHeld.Error() }
 func (*refusal) Is(target error) bool { return target == errHeld }
 
-// anyFree returns one of the free places. It is random, so that processes seldom request the same one.
+// anyFree returns one of the free permits. It is random, so that processes rarely request the same one.
 func (r *refusal) anyFree() int { return r.free[rand.N(len(r.free))] }

@@ -18,7 +18,7 @@ var lossText = map[string]string{
 	telemetry.LostClosed:    "the manager was closed",
 }
 
-// loseIfExpired ends the lease if its time is over.
+// loseIfExpired ends the lease if it has expired.
 func (l *Lease) loseIfExpired() {
 	now := l.manager.now()
 	l.mu.Lock()
@@ -50,7 +50,7 @@ func (l *Lease) lose(reason string, why error) {
 	}
 	l.recordLoss(reason, cause)
 	go func() {
-		defer l.manager.tasks.Done()               // the task that finish began
+		defer l.manager.tasks.Done()               // the task that finish started
 		_ = l.requestRelease(context.Background()) // a master may still have the lock
 	}()
 }

@@ -16,8 +16,7 @@ import (
 
 // LockManager acquires leases. *Manager implements it.
 type LockManager interface {
-	// Acquire returns the lease of resource, and waits while another holder has it. See
-	// Manager.Acquire.
+	// Acquire returns the lease on resource, and waits while someone else holds it. See Manager.Acquire.
 	Acquire(ctx context.Context, resource string, opts ...Option) (*Lease, error)
 }
 
@@ -31,7 +30,7 @@ type Manager struct {
 	masters    masters
 	turns      turns
 	now        clock
-	quarantine time.Duration // of the masters, which bounds the TTL of leases; 0: none
+	quarantine time.Duration // of the masters; it limits the TTL of leases; 0: none
 
 	unavailable atomic.Bool // the last request failed because of an outage
 
@@ -51,9 +50,9 @@ func New(client redis.UniversalClient, opts Options) (*Manager, error) {
 // restart of a master. Close does not close the clients. NewQuorum does no I/O. Its errors wrap
 // ErrInvalidOptions.
 //
-// Set ContextTimeoutEnabled on the clients. Without it, a command to an unresponsive Redis ends only
-// after the client's ReadTimeout, and less time remains to renew a lease. Waiting for held resources
-// takes up to 64 further connections per master, with the client's settings.
+// Set ContextTimeoutEnabled on the clients. Without it, a command to an unresponsive Redis ends only after the
+// client's ReadTimeout, and less time remains to renew a lease. Waiting for held resources uses up to 64 additional
+// connections per master, with the client's settings.
 func NewQuorum(clients []redis.UniversalClient, opts Options) (*Manager, error) {
 	if err := checkClients(clients); err != nil {
 		return nil, fmt.Errorf("locking: new: %w: %w", ErrInvalidOptions, err)
@@ -112,9 +111,9 @@ func newManager(masters masters, now clock, opts Options) (*Manager, error) {
 	}, nil
 }
 
-// Close ends the Manager: waiting acquisitions return ErrClosed, and leases that are still held
-// end with cause ErrLost and are released. Close waits for that, and returns the error of ctx if
-// ctx ends first; the rest then ends in the background within seconds. Close may be called again.
+// Close shuts the Manager down: waiting acquisitions return ErrClosed, and leases that are still held end with
+// cause ErrLost and are released. Close waits for that. If ctx is done first, Close returns its error, and the
+// shutdown finishes in the background within seconds. Close may be called more than once.
 func (m *Manager) Close(ctx context.Context) error {
 	select {
 	case <-m.stop():

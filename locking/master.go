@@ -11,14 +11,14 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// silentAfter is how long a master may leave requests without any reply before it counts as silent. Then
-// nobody waits for it once a majority has answered, and waiters block on another one.
+// silentAfter is how long a master may leave requests without any reply before it counts as silent. Then nobody
+// waits for it once a majority has responded, and waiters block on another one.
 const silentAfter = 500 * time.Millisecond
 
 // master is one Redis master.
 type master struct {
 	client     redis.UniversalClient
-	waiting    redis.UniversalClient // has connections of its own for blocking waits; nil if waiters have to poll
+	waiting    redis.UniversalClient // has separate connections for blocking waits; nil if waiters have to poll
 	quarantine time.Duration         // see Options.Quarantine; 0: none
 	log        *slog.Logger
 	leftovers  leftovers
@@ -26,8 +26,8 @@ type master struct {
 	askedAt atomic.Pointer[time.Time] // when the first request since the last reply was sent; nil if there is none
 
 	oneServer bool                    // the client has a single server, and changes counts its new connections
-	changes   *atomic.Int64           // counts the events after which another process may answer, or one with other data
-	process   atomic.Pointer[process] // the last answer of INFO
+	changes   *atomic.Int64           // counts the events after which a different process, or one with different data, may respond
+	process   atomic.Pointer[process] // from the last reply to INFO
 	restarts  sync.Map                // the ids of the processes that logRestart has logged
 }
 
@@ -45,18 +45,18 @@ func newMaster(client redis.UniversalClient, quarantine time.Duration, log *slog
 		m.oneServer = true
 	}
 	if m.waiting != nil {
-		context.AfterFunc(b.closing, func() { _ = m.waiting.Close() }) // ends all waits
+		context.AfterFunc(b.closing, func() { _ = m.waiting.Close() }) // interrupts all waits
 	}
 	return m
 }
 
-// noteRequest starts the time of silence, unless an earlier request has started it.
+// noteRequest starts measuring the master's silence, unless an earlier request is still unanswered.
 func (m *master) noteRequest() {
 	now := time.Now()
 	m.askedAt.CompareAndSwap(nil, &now)
 }
 
-// noteReply ends the time of silence.
+// noteReply resets the master's silence.
 func (m *master) noteReply() { m.askedAt.Store(nil) }
 
 // silence returns for how long the master has left requests without any reply.
@@ -68,7 +68,7 @@ func (m *master) silence() time.Duration {
 	return time.Since(*askedAt)
 }
 
-// masterLock is the lock of one token on one master. grant.go, renew.go and release.go have its requests.
+// masterLock is the lock of one token on one master.
 type masterLock struct {
 	*master
 	keys  *lockKeys
@@ -79,10 +79,10 @@ type masterLock struct {
 	scripts    scripter
 	granted    *redislock.Lock // uses scripts; nil: the master does not have the lock, as far as its replies show
 	unanswered bool            // the last request for the lock got no reply, so the master may have it
-	ended      bool            // a release has begun, so no request for the lock may follow
+	ended      bool            // a release has started, so no request for the lock may follow
 	freed      bool            // a release has succeeded, or got no reply
 
-	isLeftover atomic.Bool // the master's leftovers have it, or had it
+	isLeftover atomic.Bool // it has been added to the master's leftovers
 }
 
 func (l *masterLock) isGranted() bool {
@@ -91,7 +91,7 @@ func (l *masterLock) isGranted() bool {
 	return l.granted != nil
 }
 
-// noteLoss notes that the master no longer has the lock.
+// noteLoss records that the master no longer has the lock.
 func (l *masterLock) noteLoss() {
 	l.granted = nil
 	l.changes.Add(1) // it may have been a replica for a while

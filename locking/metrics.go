@@ -11,7 +11,7 @@ import (
 	"github.com/compozy/temporal-redis/internal/telemetry"
 )
 
-// telemetryOf returns where the metrics and spans of a lease go. Those of a task queue's limit go nowhere.
+// telemetryOf returns where the metrics and spans of a lease go. Those of a task queue's limit are discarded.
 func (m *Manager) telemetryOf(taskQueue bool) *telemetry.Telemetry {
 	if taskQueue {
 		return telemetry.Discard()
@@ -19,7 +19,7 @@ func (m *Manager) telemetryOf(taskQueue bool) *telemetry.Telemetry {
 	return m.telemetry
 }
 
-// recordOutcome counts how an acquisition ended, and notes that in its span.
+// recordOutcome counts how an acquisition ended, and records that in its span.
 func (a *acquisition) recordOutcome(span trace.Span, err error) {
 	metrics := a.manager.telemetryOf(a.req.taskQueue).Metrics
 	outcome := a.outcomeOf(err)
@@ -48,7 +48,7 @@ func (a *acquisition) outcomeOf(err error) string {
 	return telemetry.LockFailed
 }
 
-// countContention counts the acquisition as contended, once, if another holder is the reason of a refusal.
+// countContention counts the acquisition as contended, once, if the refusal is due to another holder.
 func (a *acquisition) countContention(r *refusal) {
 	if r.grantsIn > 0 || a.contended {
 		return

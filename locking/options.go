@@ -31,13 +31,13 @@ type Options struct {
 	// Wait is how long Acquire waits for a held resource, unless WithWait sets another time.
 	// Defaults to 10 s.
 	Wait time.Duration
-	// Quarantine is how long a restarted master grants nothing, because it may have lost leases. Set
-	// at least the longest TTL of all processes. A negative value switches it off:
-	// then a restart can lead to two holders. Defaults to TTL with several masters, and to none
-	// with one, which would grant nothing for that long after each restart.
+	// Quarantine is how long a restarted master grants no locks, because it may have lost leases. Set it to at
+	// least the longest TTL that any process uses. A negative value disables it, and a restart can then lead to two
+	// holders. Defaults to TTL with several masters. With one master it defaults to none, because no lock could be
+	// acquired for that long after each restart.
 	Quarantine time.Duration
-	// Holder names this process in Manager.List: up to 256 bytes, no secret. Defaults to the host
-	// name and the process id.
+	// Holder names this process in Manager.List: up to 256 bytes, no secrets. Defaults to the host name and the
+	// process id.
 	Holder string
 	// Logger receives a record for each lost lease, without the resource's name, and for each
 	// master in quarantine. Defaults to slog.Default().
@@ -57,14 +57,13 @@ func (o Options) withDefaults() Options {
 	if o.Holder == "" {
 		o.Holder = defaultHolder()
 	}
-	if o.TTL >= MinTTL { // validate refuses a shorter one, and quotes it as given
+	if o.TTL >= MinTTL { // validate rejects a shorter one, and quotes it as given
 		o.TTL = o.TTL.Truncate(time.Millisecond)
 	}
 	return o
 }
 
-// Validate returns an error that names everything that is wrong with o. It wraps
-// ErrInvalidOptions. No I/O.
+// Validate returns an error that names everything that is wrong with o. It wraps ErrInvalidOptions. It does no I/O.
 func (o Options) Validate() error { return o.withDefaults().validate() }
 
 func (o Options) validate() error {
@@ -85,10 +84,10 @@ func (o Options) validate() error {
 		bad("Options.Holder is %d bytes long; use up to %d bytes of UTF-8", len(o.Holder), maxHolder)
 	}
 	if o.Quarantine > 0 && o.Quarantine < o.TTL {
-		bad("Options.Quarantine is %s; use at least TTL (%s), 0 for the default, or a negative one to switch it off", o.Quarantine, o.TTL)
+		bad("Options.Quarantine is %s; use at least TTL (%s), 0 for the default, or a negative value to disable it", o.Quarantine, o.TTL)
 	}
 	if o.Wait < 0 {
-		bad("Options.Wait is %s; use a positive time, or WithWait(0) to try once", o.Wait)
+		bad("Options.Wait is %s; use a positive duration, or WithWait(0) to try once", o.Wait)
 	}
 	return errors.Join(errs...)
 }

@@ -15,16 +15,16 @@ import (
 
 // process describes the Redis process of a master.
 type process struct {
-	// id names the process and its replication history. While it is the same, the master has forgotten no
-	// grant. "": unknown.
+	// id identifies the process and its replication history. As long as it stays the same, the master has not lost
+	// a grant. It is empty if unknown.
 	id      string
 	started time.Time // up to a second after its true start; zero: unknown
 	clock   uint64    // its time in microseconds
-	at      instant   // when it answered
-	changes int64     // master.changes before it was asked
+	at      instant   // when it responded
+	changes int64     // master.changes before the query
 }
 
-// infoEvery is how long an answer of INFO is used. Clocks drift and are set.
+// infoEvery is how long a reply to INFO is cached, because clocks drift and get adjusted.
 const infoEvery = 10 * time.Second
 
 // whoAnswered returns the process that has just answered a request for a key. A restart breaks all connections,
@@ -51,7 +51,7 @@ func (m *master) whoAnswered(ctx context.Context, key string) (*process, error) 
 	return p, nil
 }
 
-// askProcess asks a server for its process and its clock.
+// askProcess queries a server for its process and its clock.
 func askProcess(ctx context.Context, server redis.UniversalClient) (*process, error) {
 	pipe := server.Pipeline()
 	info := pipe.InfoMap(ctx, "server", "replication")
@@ -68,8 +68,8 @@ func askProcess(ctx context.Context, server redis.UniversalClient) (*process, er
 	}
 	uptime, err := strconv.Atoi(info.Item("Server", "uptime_in_seconds"))
 	if err == nil {
-		// Redis subtracts two times in whole seconds, so it may have been running for almost a
-		// second less than it says.
+		// Redis subtracts two times in whole seconds, so it may have been running for almost a second less than it
+		// reports.
 		p.started = time.Now().Add(time.Second - time.Duration(uptime)*time.Second)
 	}
 	return p, nil
@@ -83,8 +83,8 @@ func serverOf(ctx context.Context, client redis.UniversalClient, key string) (re
 	return client, nil
 }
 
-// latestClock returns the latest of the masters' clocks in microseconds, or 0 if no master has been asked yet.
-// It is behind by the time that the reply took.
+// latestClock returns the latest of the masters' clocks in microseconds, or 0 if no master has been queried yet. It
+// lags by the latency of the reply.
 func (q *quorum) latestClock() (latest uint64) {
 	now := systemClock()
 	for _, m := range q.masters {

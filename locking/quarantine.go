@@ -37,13 +37,13 @@ func (m *master) logRestart(p *process) {
 	}
 }
 
-// GrantsIn returns, for each master in the order of the clients, how long it still grants no locks because it
-// has restarted (see Options.Quarantine). That is 0 for a master that grants locks, and for one that does not
-// answer or refuses INFO. GrantsIn takes 3 s at most. Errors: ErrUnavailable if fewer than a majority of the
-// masters answered, ErrDenied, ErrClosed.
+// GrantsIn returns, for each master in the order of the clients, the time until it grants locks again after a
+// restart (see Options.Quarantine). That is 0 for a master that grants locks, and for one that does not respond or
+// denies INFO. GrantsIn takes at most 3 s. Errors: ErrUnavailable if fewer than a majority of the masters
+// responded, ErrDenied, ErrClosed.
 func (m *Manager) GrantsIn(ctx context.Context) ([]time.Duration, error) {
 	if !m.beginTask() {
-		return nil, fmt.Errorf("locking: ask for the uptime: the manager is %w", ErrClosed)
+		return nil, fmt.Errorf("locking: read the uptime: the manager is %w", ErrClosed)
 	}
 	defer m.tasks.Done()
 	ctx, cancel := context.WithTimeout(ctx, opTimeout)
@@ -52,9 +52,9 @@ func (m *Manager) GrantsIn(ctx context.Context) ([]time.Duration, error) {
 }
 
 func (q *quorum) grantsIn(ctx context.Context) ([]time.Duration, error) {
-	var mu sync.Mutex // the servers of a Cluster answer at the same time
+	var mu sync.Mutex // the servers of a Cluster respond concurrently
 	left := make([]time.Duration, len(q.masters))
-	err := q.visitServers(ctx, "locking: ask for the uptime", func(ctx context.Context, i int, server redis.UniversalClient) error {
+	err := q.visitServers(ctx, "locking: read the uptime", func(ctx context.Context, i int, server redis.UniversalClient) error {
 		p, err := askProcess(ctx, server)
 		if err != nil {
 			return err

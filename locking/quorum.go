@@ -20,10 +20,10 @@ func (q *quorum) majority() int { return majorityOf(len(q.masters)) }
 
 func majorityOf(masters int) int { return masters/2 + 1 }
 
-// ask sends a request to each master at the same time. It returns when a majority has confirmed it or has
-// refused it, or all have answered. If a majority has answered and disagrees, it waits for the others unless
-// they are silent. Masters that have not answered by then, or when ctx ends, count as unavailable. Their
-// requests end in the background.
+// ask sends a request to all masters concurrently. It returns when a majority has confirmed or rejected it, or when
+// all have responded. If a majority has responded but disagrees, it waits for the others unless they are silent.
+// Masters that have not responded by then, or when ctx is done, count as unavailable. Their requests finish in the
+// background.
 func (q *quorum) ask(ctx context.Context, request func(ctx context.Context, i int) error) replies {
 	r := replies{masters: len(q.masters)}
 	if len(q.masters) == 1 {
@@ -69,7 +69,7 @@ func untilSilent(masters []*master) (longest time.Duration) {
 	return longest
 }
 
-// each sends a request to each master in the background. The requests do not end with ctx.
+// each sends a request to each master in the background. Canceling ctx does not cancel the requests.
 func (q *quorum) each(ctx context.Context, request func(ctx context.Context, i int)) {
 	for i := range q.masters {
 		q.spawn(func() {
@@ -83,13 +83,13 @@ func (q *quorum) each(ctx context.Context, request func(ctx context.Context, i i
 // visitor does something on one server of master i.
 type visitor func(ctx context.Context, i int, server redis.UniversalClient) error
 
-// visitServers visits the server of each master, or all servers of a master that is a Cluster, at the same time.
-// It waits for all, and fails unless a majority of the masters succeeded.
+// visitServers visits the server of each master, or all servers of a master that is a Cluster, concurrently. It
+// waits for all, and fails unless a majority of the masters succeeded.
 func (q *quorum) visitServers(ctx context.Context, op string, visit visitor) error {
 	return q.visitMasters(op, func(i int) error { return q.visitMaster(ctx, i, visit) })
 }
 
-// visitMasters visits all masters at the same time. It waits for all, and fails unless a majority succeeded.
+// visitMasters visits all masters concurrently. It waits for all, and fails unless a majority succeeded.
 func (q *quorum) visitMasters(op string, visit func(i int) error) error {
 	errs := make([]error, len(q.masters))
 	var visits sync.WaitGroup

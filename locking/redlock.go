@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// quorumLock is a lock on all masters. The lease is valid as long as a majority has had it without
-// interruption. After each renewal, the other masters are asked for it again, and count from the next
-// renewal on. So the majority does not shrink over time.
+// quorumLock is a lock on all masters. The lease is valid as long as a majority has had it without interruption.
+// After each renewal, the other masters are asked for it again, and count toward the majority from the next renewal
+// on. So the majority does not shrink over time.
 type quorumLock struct {
 	*quorum
 	claim
@@ -43,8 +43,9 @@ func (l *quorumLock) obtain(ctx context.Context, ttl time.Duration) (fence uint6
 	return 0, r.err()
 }
 
-// othersFillTheLimit counts the places of a lowered limit that any of the granting masters has. Each of them may
-// lack another one, but every lease is on one master of a majority at least.
+// othersFillTheLimit reports whether other holders exhaust a lowered limit. It counts the permits that are taken on
+// any granting master: each master may be missing a different one, but every lease is on at least one master of any
+// majority.
 func (l *quorumLock) othersFillTheLimit() bool {
 	if l.search.highest <= l.search.places {
 		return false
@@ -60,7 +61,7 @@ func (l *quorumLock) othersFillTheLimit() bool {
 	return len(taken) >= l.search.places
 }
 
-// undoWait is how long undo waits for masters, so that they do not refuse the next request of this process.
+// undoWait is how long undo waits for masters, so that they do not reject the next request of this process.
 const undoWait = 100 * time.Millisecond
 
 func (l *quorumLock) undo() {
@@ -70,7 +71,7 @@ func (l *quorumLock) undo() {
 		ctx, cancel := context.WithTimeout(context.Background(), opTimeout)
 		defer cancel()
 		l.ask(ctx, func(ctx context.Context, i int) error {
-			return l.onMaster[i].releaseNowOrLater(ctx, withoutWakeUp) // a woken waiter would be refused, too
+			return l.onMaster[i].releaseNowOrLater(ctx, withoutWakeUp) // a woken waiter would be rejected too
 		})
 	})
 	select {
@@ -91,18 +92,20 @@ func (l *quorumLock) renew(ctx context.Context, ttl time.Duration) error {
 	if err := r.err(); err != nil {
 		return err
 	}
-	// Only a valid lease is restored. A new grant to a lost one would look to follows like another holder.
+	// Only a valid lease is restored. To the method follows, a new grant to a lost lease would look like another
+	// holder.
 	if len(l.masters) > 1 {
 		l.restore(ctx, ttl, answered)
 	}
 	return nil
 }
 
-// restore gives the lock, in the background, to the masters that do not have it. It first waits until a master
-// has answered the renewal, because only that answer shows whether the master has lost the lock.
+// restore gives the lock, in the background, to the masters that do not have it. It first waits until a master has
+// responded to the renewal, because only that reply shows whether the master has lost the lock.
 func (l *quorumLock) restore(ctx context.Context, ttl time.Duration, answered []sync.WaitGroup) {
 	restored := l.holder
-	// List reads the fence here. The changed text also keeps follows from taking this grant for the first one.
+	// List reads the fencing token here. The changed text also keeps follows from mistaking this grant for the
+	// first one.
 	restored.Fence = l.fence
 	req := grantRequest{text: restored.text(), ttl: ttl, fence: l.fence + 1}
 	l.each(ctx, func(ctx context.Context, i int) {
@@ -127,8 +130,8 @@ func (l *quorumLock) release(ctx context.Context) error {
 	return r.err()
 }
 
-// releaseAtHome releases the lock on the master on which its waiters block, and wakes one. It does that also if
-// only other masters have granted the lock.
+// releaseAtHome releases the lock on the master on which its waiters block, and wakes one. It does so even if only
+// other masters have granted the lock.
 func (l *quorumLock) releaseAtHome(ctx context.Context, home *masterLock) error {
 	grantedElsewhere := len(l.masters) > 1 && !home.isGranted()
 	err := home.releaseNowOrLater(ctx, withWakeUp)

@@ -13,15 +13,14 @@ import (
 	"github.com/compozy/temporal-redis/internal/telemetry"
 )
 
-// Release frees the resource and wakes the next waiter. The lease's context ends first. Release
-// works even if ctx has ended, and takes 5 s at most (longer with a client of your own without
-// ContextTimeoutEnabled).
+// Release frees the resource and wakes the next waiter. It cancels the lease's context first. Release works even if
+// ctx is done, and takes at most 5 s (longer with your own client if it lacks ContextTimeoutEnabled).
 //
-// Errors: ErrNotHeld if the lease was lost before; ErrUnavailable if Redis did not confirm and
-// ErrDenied if it refused, after which the resource is freed in the background, or when its TTL
-// ends. Nil means that the lease was held until the release, as far as the replies of Redis show: if
-// the reply to a release was lost and the next one finds no lock, Release assumes that the first one
-// succeeded. A second Release returns the result of the first.
+// Errors: ErrNotHeld if the lease was already lost; ErrUnavailable if Redis did not confirm and ErrDenied if it
+// denied the request, in which cases the resource is freed in the background, or when its TTL expires. Nil means
+// that the lease was held until the release, as far as the replies of Redis show: if the reply to a release was
+// lost and the next one finds no lock, Release assumes that the first one succeeded. A second Release returns the
+// result of the first.
 func (l *Lease) Release(ctx context.Context) error {
 	l.release.Do(func() { l.releaseErr = l.releaseOnce(context.WithoutCancel(ctx)) })
 	return l.releaseErr
@@ -34,7 +33,7 @@ func (l *Lease) releaseOnce(ctx context.Context) error {
 		// Only the text of the cause: the error must not match ErrLost.
 		return fmt.Errorf("locking: release: %w: %s", ErrNotHeld, context.Cause(l.ctx).Error())
 	}
-	defer l.manager.tasks.Done() // the task that finish began
+	defer l.manager.tasks.Done() // the task that finish started
 
 	tel := l.manager.telemetryOf(l.taskQueue)
 	ctx, span := tel.Tracer.Start(ctx, telemetry.SpanLockRelease)
@@ -48,10 +47,10 @@ func (l *Lease) releaseOnce(ctx context.Context) error {
 	return err
 }
 
-// releaseRetries is for how long Release tries again, to learn whether the lease was held until then.
+// releaseRetries is how long Release retries, in order to learn whether the lease was held until then.
 const releaseRetries = time.Second
 
-// free releases the lock, and tries again for a moment while the error may pass.
+// free releases the lock, and retries briefly while the error is transient.
 func (l *Lease) free(ctx context.Context) error {
 	end := time.Now().Add(releaseRetries)
 	for tries := 1; ; tries++ {
@@ -59,7 +58,7 @@ func (l *Lease) free(ctx context.Context) error {
 		if !mayPass(err) || time.Now().After(end) {
 			return err
 		}
-		sleep(ctx, min(quickPause(tries), releaseRetries/2)) // ctx does not end
+		sleep(ctx, min(quickPause(tries), releaseRetries/2)) // ctx is never canceled
 	}
 }
 
@@ -75,7 +74,7 @@ const (
 	withoutWakeUp = false
 )
 
-// releaseNowOrLater releases the lock. If the master does not confirm that, it repeats the release in the
+// releaseNowOrLater releases the lock. If the master does not confirm that, it retries the release in the
 // background.
 func (l *masterLock) releaseNowOrLater(ctx context.Context, wake bool) error {
 	err := l.release(ctx, wake)
@@ -103,7 +102,7 @@ func (l *masterLock) release(ctx context.Context, wake bool) error {
 	}
 
 	l.scripts = l.newScripter(nothingBehind)
-	l.scripts.noRetry = true // a second try after a lost reply would find no lock, as if the lease had been lost
+	l.scripts.noRetry = true // a retry after a lost reply would find no lock, as if the lease had been lost
 	if wake {
 		l.scripts.behind = func(pipe redis.Pipeliner) { addWakeUp(ctx, pipe, l.keys.queue, l.keys.place) }
 	}

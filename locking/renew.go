@@ -15,15 +15,14 @@ const (
 	// watchEvery is the interval at which a holder compares the clocks: timers stop while a
 	// machine is suspended.
 	watchEvery = time.Second
-	// retryEvery is the longest average pause after a failed renewal or release in the background.
+	// retryEvery is the longest average delay after a failed renewal or release in the background.
 	retryEvery = time.Second
 )
 
-// Renew renews the lease now, in addition to the renewals in the background, and so checks with
-// Redis that it is still held. It takes 3 s at most. Errors: ErrNotHeld if the lease is over;
-// ErrUnavailable if Redis did not confirm in time, ErrDenied if it refused, and the error of ctx
-// if it was canceled, after which the lease may still be held (see Err); ErrClosed if the Manager
-// is closed.
+// Renew renews the lease now, in addition to the background renewals, which confirms with Redis that it is still
+// held. It takes at most 3 s. Errors: ErrNotHeld if the lease has ended; ErrClosed if the Manager is closed;
+// ErrUnavailable if Redis did not confirm in time, ErrDenied if it denied the request, and the error of ctx if it
+// was canceled. After the last three, the lease may still be held (see Err).
 func (l *Lease) Renew(ctx context.Context) error {
 	if !l.manager.beginTask() {
 		return fmt.Errorf("locking: renew: the manager is %w", ErrClosed)
@@ -64,7 +63,7 @@ func (l *Lease) keep() {
 	for l.Err() == nil {
 		now := l.manager.now()
 		if now.until(renewAt) <= 0 {
-			renewAt = now.add(forEver) // until this renewal has ended
+			renewAt = now.add(forEver) // until this renewal has finished
 			l.manager.tasks.Go(func() { renewed <- l.renewInTime() })
 		}
 		nextCheck := min(time.Until(l.Deadline()), now.until(renewAt), watchEvery)
@@ -79,7 +78,7 @@ func (l *Lease) keep() {
 // renewInTime tries one renewal, and returns when to renew again.
 func (l *Lease) renewInTime() (next instant) {
 	sent := l.manager.now()
-	timeout := max(time.Until(l.Deadline())/3, 100*time.Millisecond) // leaves time for further tries
+	timeout := max(time.Until(l.Deadline())/3, 100*time.Millisecond) // leaves time for retries
 	ctx, cancel := context.WithTimeout(context.Background(), min(timeout, opTimeout))
 	defer cancel()
 	if err := l.renew(ctx); err != nil {
@@ -102,7 +101,7 @@ func (l *Lease) renew(ctx context.Context) error {
 	defer l.mu.Unlock()
 	l.renewErr = err
 	until := sent.add(validFor(ttl))
-	if err == nil && until.mono.After(l.validUntil.mono) { // a later renewal may have ended first
+	if err == nil && until.mono.After(l.validUntil.mono) { // a later renewal may have finished first
 		l.validUntil = until
 	}
 	return err
@@ -128,10 +127,10 @@ func (l *masterLock) renew(ctx context.Context, ttl time.Duration) error {
 	return nil
 }
 
-// extendHistory gives the fence and the copy of the lock a new life.
+// extendHistory resets the TTLs of the fencing token counter and of the copy of the lock.
 func (l *masterLock) extendHistory(ctx context.Context) {
 	pipe := l.client.Pipeline()
 	pipe.Expire(ctx, l.keys.grant, historyTTL)
-	pipe.ExpireGT(ctx, l.keys.fence, historyTTL) // Manager.Raise may have given it a longer life
+	pipe.ExpireGT(ctx, l.keys.fence, historyTTL) // Manager.Raise may have set a longer TTL
 	_, _ = pipe.Exec(ctx)                        // the lease is valid even if this fails
 }

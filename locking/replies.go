@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// replies counts the answers to one request.
+// replies counts the replies to one request.
 type replies struct {
 	masters     int
 	confirmed   int
@@ -22,7 +22,7 @@ func (r *replies) majority() int { return majorityOf(r.masters) }
 
 func (r *replies) answered() int { return r.confirmed + r.refused }
 
-// decided reports whether further answers would change nothing. A master in quarantine decides nothing, because
+// decided reports whether more replies would change nothing. A master in quarantine decides nothing, because
 // another one may leave its quarantine sooner.
 func (r *replies) decided() bool {
 	return r.confirmed >= r.majority() || r.refused-r.quarantined >= r.majority()
@@ -49,14 +49,14 @@ func (r *replies) add(err error) {
 	}
 }
 
-// addMissing counts masters that have not answered.
+// addMissing counts masters that have not responded.
 func (r *replies) addMissing(masters int, why error) {
 	for range masters {
-		r.add(wrap("locking: ask the masters", why))
+		r.add(wrap("locking: query the masters", why))
 	}
 }
 
-// err returns nil if a majority has confirmed the request, and else why not.
+// err returns nil if a majority has confirmed the request, and otherwise the reason.
 func (r *replies) err() error {
 	switch {
 	case r.confirmed >= r.majority():
@@ -69,7 +69,7 @@ func (r *replies) err() error {
 	return fmt.Errorf("locking: %d of %d masters failed: %w", r.failed, r.masters, r.worst)
 }
 
-// refusal combines the refusals of the masters. A majority must have answered.
+// refusal combines the refusals of the masters. A majority must have responded.
 func (r *replies) refusal() *refusal {
 	combined := &refusal{split: r.confirmed > 0}
 	combined.grantsIn = r.untilMajorityMayVote()
@@ -100,10 +100,10 @@ func (r *replies) untilMajorityMayVote() time.Duration {
 	return quarantines[missing-1]
 }
 
-// freePlaces returns the places that enough masters have named as free. One master is not enough, because a
-// minority may lack a place that is held.
+// freePlaces returns the permits that enough masters have reported as free. One master is not enough, because a
+// minority may be missing a permit that is held.
 func (r *replies) freePlaces() []int {
-	timesNamed := make(map[int]int) // by place
+	timesNamed := make(map[int]int) // by permit
 	for _, one := range r.refusals {
 		if one.grantsIn > 0 {
 			continue
@@ -113,7 +113,7 @@ func (r *replies) freePlaces() []int {
 		}
 	}
 
-	searchers := len(r.refusals) - r.quarantined // masters that granted the request name no places
+	searchers := len(r.refusals) - r.quarantined // masters that granted the request report no permits
 	needed := min(r.majority(), searchers)
 	var free []int
 	for place, times := range timesNamed {

@@ -12,52 +12,51 @@ import (
 	"github.com/compozy/temporal-redis/internal/keys"
 )
 
-// forEver bounds waits and leases. Longer values mean "no limit", and would overflow the times in
-// Redis and Go.
+// forEver caps waits and leases. Longer values mean "no limit", and would overflow the times in Redis and Go.
 const forEver = 10 * 365 * 24 * time.Hour
 
 // Option configures one Acquire.
 type Option func(*request)
 
-// WithPlaces makes the resource the name of a limit with n places, n >= 1. Acquire then takes any
-// free place, so that at most n leases of the limit are valid at a time. Each place is a lock with
-// fences of its own; see Lease.Place. A limit and a lock of the same name have nothing in common.
+// WithPlaces makes the resource the name of a limit with n permits, n >= 1. Acquire then takes any free permit, so
+// that at most n leases of the limit are valid at a time. Each permit is a lock with its own fencing tokens; see
+// Lease.Place. A limit and a lock with the same name are unrelated.
 //
-// Callers need not agree on n: one that gives 10 where others give 20 takes only places 1 to 10.
-// Defaults to a lock.
+// Callers need not agree on n: one that passes 10 while others pass 20 takes only permits 1 to 10. Defaults to a
+// lock.
 func WithPlaces(n int) Option {
 	return func(r *request) {
 		if n < 1 {
-			r.err = fmt.Errorf("%w: WithPlaces(%d); a limit needs at least 1 place", ErrInvalidOptions, n)
+			r.err = fmt.Errorf("%w: WithPlaces(%d); a limit needs at least 1 permit", ErrInvalidOptions, n)
 		}
-		r.places = min(n, math.MaxInt32) // Lua counts further only with rounding
+		r.places = min(n, math.MaxInt32) // higher numbers would be rounded in Lua
 	}
 }
 
-// WithHighestPlace is for a limit whose number of places changes while leases are held. Other holders may have
-// places up to highest, and Acquire counts them: it grants a place only while fewer than the n of WithPlaces are
-// taken. If highest is above n, each request reads that many keys, and 10,000 at most. Defaults to counting nothing.
+// WithHighestPlace is for a limit whose number of permits changes while leases are held. Others may hold permits
+// numbered up to highest, and Acquire counts them: it grants a permit only while fewer than the n of WithPlaces are
+// taken. If highest is above n, each request reads that many keys, up to 10,000. Defaults to not counting.
 func WithHighestPlace(highest int) Option {
 	return func(r *request) {
 		if highest < 1 {
-			r.err = fmt.Errorf("%w: WithHighestPlace(%d); places count from 1", ErrInvalidOptions, highest)
+			r.err = fmt.Errorf("%w: WithHighestPlace(%d); permits are numbered from 1", ErrInvalidOptions, highest)
 		}
 		r.highest = min(highest, maxCountedPlaces)
 	}
 }
 
-// maxCountedPlaces bounds the time for which a request with WithHighestPlace blocks Redis.
+// maxCountedPlaces limits how long a request with WithHighestPlace blocks Redis.
 const maxCountedPlaces = 10_000
 
-// ForTaskQueue makes the resource the name of a task queue, whose limit has nothing in common with a lock or
-// limit of the same name. It needs WithPlaces. The worker's plugin uses it for queue limits. Waiting is their
-// normal state, so these leases are left out of the metrics and spans of locks.
+// ForTaskQueue makes the resource the name of a task queue, whose limit is unrelated to a lock or limit of the same
+// name. It requires WithPlaces. The worker's plugin uses it for queue limits. Waiting is their normal state, so
+// these leases are left out of the metrics and spans of locks.
 func ForTaskQueue() Option {
 	return func(r *request) { r.taskQueue = true }
 }
 
-// Again asks for exactly the lock or the place of a lost lease, and for the same owner. Pass
-// lost.Resource() to Acquire. Lease.Follows then tells whether another holder had it in between.
+// Again requests the same lock or permit as a lost lease, for the same owner. Pass lost.Resource() to Acquire.
+// Lease.Follows then reports whether nobody else held it in between.
 func Again(lost *Lease) Option {
 	return func(r *request) {
 		if lost == nil || lost.resource != r.resource {
@@ -84,11 +83,10 @@ type Waiting struct {
 	Remaining time.Duration // until Acquire gives up
 
 	Resource string // the name of the lock or the limit
-	Places   int    // of the limit (see WithPlaces); 0 for a lock
+	Places   int    // the limit's number of permits (see WithPlaces); 0 for a lock
 
-	// Owner is for whom the holder has the lock (see WithOwner), and Since is when it got the lock, by its
-	// own clock. For a limit, they describe the holder that has had its place for longest. Each is zero
-	// if it is unknown.
+	// Owner is on whose behalf the lock is held (see WithOwner), and Since is when the holder acquired it, by its
+	// own clock. For a limit, they describe whoever has held a permit longest. Each is zero if unknown.
 	Owner Owner
 	Since time.Time
 
@@ -97,9 +95,8 @@ type Waiting struct {
 	GrantsIn time.Duration
 }
 
-// WithWaitCallback calls fn when the wait for a held resource begins, and then about once a
-// second. fn runs on the goroutine of Acquire and delays it, so it must be short, such as sending
-// a heartbeat. Defaults to no callback.
+// WithWaitCallback calls fn when the wait for a held resource starts, and then about once a second. fn runs on the
+// goroutine of Acquire and delays it, so it must be short, such as sending a heartbeat. Defaults to no callback.
 func WithWaitCallback(fn func(Waiting)) Option {
 	return func(r *request) { r.onWait = fn }
 }
@@ -121,23 +118,23 @@ type request struct {
 	err      error     // of an option that got a bad argument
 }
 
-// noPlace stands for the place of a lock. The places of a limit count from 1.
+// noPlace is the permit number of a plain lock. The permits of a limit are numbered from 1.
 const noPlace = 0
 
-// target is what an Acquire asks for: a lock, any place of a limit, or one place of a limit.
+// target is what an Acquire asks for: a lock, any permit of a limit, or one specific permit of a limit.
 type target struct {
 	resource  string
 	places    int  // of the limit; 0 for a lock
-	onlyPlace int  // see Again; noPlace if any place will do, and for a lock
+	onlyPlace int  // see Again; noPlace if any permit will do, and for a lock
 	highest   int  // see WithHighestPlace; 0 without it
 	taskQueue bool // see ForTaskQueue
 }
 
-// anyPlace reports whether the target is any place of a limit.
+// anyPlace reports whether the target is any permit of a limit.
 func (t target) anyPlace() bool { return t.places > 0 && t.onlyPlace == noPlace }
 
-// guessPlace returns the place to request when none is known to be free, or noPlace for a lock. It is random, so
-// that processes seldom request the same one.
+// guessPlace returns the permit to request when none is known to be free, or noPlace for a lock. It is random, so
+// that processes rarely request the same one.
 func (t target) guessPlace() int {
 	if t.anyPlace() {
 		return 1 + rand.N(t.places)
@@ -165,11 +162,11 @@ func (r request) check(quarantine time.Duration) error {
 	case r.ttl < MinTTL:
 		return fmt.Errorf("%w: WithTTL(%s); use at least %s", ErrInvalidOptions, r.ttl, MinTTL)
 	case r.wait < 0:
-		return fmt.Errorf("%w: WithWait(%s); use 0 to try once, or a positive time", ErrInvalidOptions, r.wait)
+		return fmt.Errorf("%w: WithWait(%s); use 0 to try once, or a positive duration", ErrInvalidOptions, r.wait)
 	case !r.deadline.IsZero() && !time.Now().Before(r.deadline):
 		return fmt.Errorf("%w: the time given by WithDeadline has passed", ErrNotAcquired)
 	case quarantine > 0 && r.ttl > quarantine:
-		return fmt.Errorf("%w: WithTTL(%s) is longer than the quarantine of a master that was started (%s); "+
+		return fmt.Errorf("%w: WithTTL(%s) is longer than the quarantine of a restarted master (%s); "+
 			"raise Options.Quarantine in all processes", ErrInvalidOptions, r.ttl, quarantine)
 	}
 	return nil

@@ -8,13 +8,13 @@ import (
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
 )
 
-// scripter is the client that redislock gets for one request. It sends further commands behind redislock's
-// script in the same round trip, and notes whether the master replies.
+// scripter is the client that redislock gets for one request. It pipelines extra commands after redislock's script,
+// and records whether the master replies.
 type scripter struct {
 	redis.Scripter
 	master  *master
-	behind  func(redis.Pipeliner) // adds the further commands to the pipeline; may be nil
-	noRetry bool                  // go-redis must not repeat the request
+	behind  func(redis.Pipeliner) // adds the extra commands to the pipeline; may be nil
+	noRetry bool                  // go-redis must not retry the request
 }
 
 // nothingBehind makes a scripter send the script alone, without a pipeline.
@@ -69,7 +69,7 @@ func (s *scripter) send(ctx context.Context, cmd *redis.Cmd) *redis.Cmd {
 	return cmd
 }
 
-// once is a command that go-redis does not repeat, nor a pipeline that has it.
+// once is a command that go-redis does not retry, alone or as part of a pipeline.
 type once struct{ *redis.Cmd }
 
 // NoRetry implements redis.Cmder.

@@ -8,11 +8,10 @@ import (
 	"time"
 )
 
-// AcquireAll acquires the leases of several resources, in the order of their names, so that
-// callers with common resources cannot deadlock. It returns them in the order of resources; a
-// resource that is named twice is acquired once. WithWait, or Options.Wait, bounds the wait for
-// all of them together. After an error none is held. Errors are those of Acquire; ErrNotAcquired
-// is also returned if a lease was lost during the wait for others.
+// AcquireAll acquires the leases on several resources, in the order of their names, so that callers with
+// overlapping resources cannot deadlock. It returns them in the order of resources; a resource that is named twice
+// is acquired once. WithWait, or Options.Wait, limits the total wait. After an error none is held. Errors are those
+// of Acquire; ErrNotAcquired is also returned if a lease was lost during the wait for others.
 func AcquireAll(ctx context.Context, m LockManager, resources []string, opts ...Option) ([]*Lease, error) {
 	opts = append(slices.Clone(opts), withWaitCountedFrom(time.Now()))
 	names := slices.Compact(slices.Sorted(slices.Values(resources)))
@@ -43,14 +42,14 @@ func AcquireAll(ctx context.Context, m LockManager, resources []string, opts ...
 // withWaitCountedFrom shortens the wait by the time that has passed since began.
 func withWaitCountedFrom(began time.Time) Option {
 	return func(r *request) {
-		if r.wait > 0 { // a negative wait stays, so that Acquire refuses it
+		if r.wait > 0 { // a negative wait stays, so that Acquire rejects it
 			r.wait = max(r.wait-time.Since(began), 0)
 		}
 	}
 }
 
-// releaseAll releases all leases at the same time, because each release may have to wait for Redis. What Redis
-// does not confirm is released in the background.
+// releaseAll releases all leases concurrently, because each release may have to wait for Redis. Unconfirmed
+// releases are retried in the background.
 func releaseAll(ctx context.Context, taken map[string]*Lease) {
 	var all sync.WaitGroup
 	for _, lease := range taken {

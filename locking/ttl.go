@@ -2,9 +2,9 @@ package locking
 
 import "time"
 
-// A lock lives in Redis for its TTL, counted from the grant or from the last renewal. The holder renews it
-// after each third of the TTL. LockTTL of worker.Options sets the TTL for the plugin, Options.TTL for a Manager,
-// and WithTTL for one lease. With several masters, Options.Quarantine must be at least the longest TTL in use.
+// A lock expires in Redis after its TTL, counted from the grant or the last renewal. The holder renews it every
+// third of the TTL. LockTTL of worker.Options sets the TTL for the plugin, Options.TTL for a Manager, and WithTTL
+// for one lease. With several masters, Options.Quarantine must be at least the longest TTL in use.
 const (
 	// DefaultTTL is the default of Options.TTL, and of the plugin's LockTTL.
 	DefaultTTL = 30 * time.Second
@@ -16,8 +16,8 @@ const (
 	renewalsPerTTL = 3
 )
 
-// historyTTL is how long a master remembers a lock's last fence and last holder, from the grant or the last renewal.
-// So Lease.Follows can tell after an outage of this length whether anybody else had the lock.
+// historyTTL is how long a master remembers a lock's last fencing token and last holder, from the grant or the last
+// renewal. So Lease.Follows can tell after an outage of this length whether anybody else held the lock.
 const historyTTL = time.Hour
 
 // WithTTL sets the lease's TTL, in whole milliseconds and at least 1 s. A TTL other than
@@ -35,8 +35,8 @@ func (o Options) renewalInterval(ttl time.Duration) time.Duration {
 	return min(o.RenewEvery, ttl/renewalsPerTTL)
 }
 
-// validFor returns how long a lease is valid after a request for the given TTL. It ends a little before its
-// lock, so that the holder knows before Redis gives the lock to another.
+// validFor returns how long a lease is valid after a request for the given TTL. It ends a little before its lock,
+// so that the holder knows before Redis grants the lock to someone else.
 func validFor(ttl time.Duration) time.Duration { return ttl - drift(ttl) }
 
 // drift is the part of a TTL that a holder does not use: Redis' clock may run faster than this

@@ -5,8 +5,8 @@ import (
 	"sync"
 )
 
-// turns has a queue of acquisitions for each target. Only the first of each queue sends requests to Redis. So
-// this process serves its callers in their order, and a thousand of them cost Redis no more than one.
+// turns has a queue of acquisitions for each target. Only the first of each queue sends requests to Redis. So this
+// process serves its callers in order of arrival, and a thousand of them cost Redis no more than one.
 type turns struct {
 	mu     sync.Mutex // also guards the fields of the queues
 	queues map[target]*queue
@@ -15,7 +15,7 @@ type turns struct {
 // queue has the acquisitions of one target, and what the first one has learned from Redis.
 type queue struct {
 	waiters   []chan struct{} // each is closed when it is the first
-	refused   *refusal        // the last refusal, which nobody changes any more; nil if the target may be free
+	refused   *refusal        // the last refusal, read-only; nil if the target may be free
 	onRefusal chan struct{}   // closed when refused is set; nil while nobody waits for that
 }
 
@@ -27,7 +27,7 @@ type turn struct {
 	first  chan struct{} // closed when it is the first
 }
 
-// join returns the last position in the queue of a target. The caller must call its method leave.
+// join returns the last position in the queue of a target. The caller must call leave on it.
 func (t *turns) join(want target) turn {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -22,8 +22,8 @@ const (
 	waitLongest = 800 * time.Millisecond
 	// pollEvery is the average interval of requests while Redis cannot wake a waiter.
 	pollEvery = 100 * time.Millisecond
-	// waitersAtOnce bounds the waiters of one process that block on a master, since each takes a
-	// connection. The others poll.
+	// waitersAtOnce limits the waiters of one process that block on a master, since each takes a connection. The
+	// others poll.
 	waitersAtOnce = 64
 	// wakeTTL is how long Redis stores a wake-up for a waiter that is about to block.
 	wakeTTL = 2 * time.Second
@@ -32,9 +32,8 @@ const (
 // errCannotBlock means that a waiter has to poll.
 var errCannotBlock = errors.New("cannot block in Redis")
 
-// wait blocks until a release wakes the waiter, or the given time has passed (and 0.2 s more, if Redis is
-// late). It returns the released place, or noPlace for a lock. If it cannot block in Redis, it returns after a
-// short pause.
+// wait blocks until a release wakes the waiter, or the given time has passed (and 0.2 s more, if Redis is late). It
+// returns the released permit, or noPlace for a lock. If it cannot block in Redis, it returns after a short delay.
 //
 // Waiters block in BZPOPMIN on the resource's home master. A release adds a member to the resource's queue,
 // and Redis gives it to the client that has waited longest.
@@ -45,7 +44,7 @@ func (q *quorum) wait(ctx context.Context, w waiter, atMost time.Duration) (plac
 	}
 	home := q.home(w.keys)
 	popped := make(chan wakeUp)
-	q.spawn(func() { // go-redis does not end a read when its context is canceled
+	q.spawn(func() { // go-redis does not interrupt a read when its context is canceled
 		place, err := home.pop(ctx, w, atMost)
 		select {
 		case popped <- wakeUp{place, err}:
@@ -87,9 +86,9 @@ func (q *quorum) home(k lockKeys) *master {
 	return q.masters[selected]
 }
 
-// pop waits for a wake-up, and returns its place. It returns redis.Nil if none came in time.
+// pop waits for a wake-up, and returns its permit. It returns redis.Nil if none came in time.
 func (m *master) pop(ctx context.Context, w waiter, atMost time.Duration) (place int, err error) {
-	if m.waiting == nil || w.onlyPlace != noPlace { // the wake-ups of a limit are for those who take any place
+	if m.waiting == nil || w.onlyPlace != noPlace { // the wake-ups of a limit are for waiters that take any permit
 		return 0, errCannotBlock
 	}
 	ctx, cancel := context.WithTimeout(ctx, atMost+2*pollEvery)
@@ -110,14 +109,14 @@ func (m *master) pop(ctx context.Context, w waiter, atMost time.Duration) (place
 	}
 
 	place = int(pop.Val().Score)
-	if place > max(w.places, w.highest) { // others give the limit more places
+	if place > max(w.places, w.highest) { // other processes use a higher limit
 		m.sendWakeUp(w.keys.queue, place)
 		return 0, errCannotBlock // it would get the same wake-up again
 	}
 	return place, nil
 }
 
-// sendWakeUp wakes the next waiter. If that fails, the waiter asks again within a second.
+// sendWakeUp wakes the next waiter. If that fails, the waiter retries within a second.
 func (m *master) sendWakeUp(queue string, place int) {
 	ctx, cancel := context.WithTimeout(context.Background(), waitLongest)
 	defer cancel()
@@ -126,8 +125,8 @@ func (m *master) sendWakeUp(queue string, place int) {
 	_, _ = pipe.Exec(ctx)
 }
 
-// addWakeUp adds a released place to a queue, with its number as the score. The queue of a lock has one
-// member, "1", with the score 0.
+// addWakeUp adds a released permit to a queue, with its number as the score. The queue of a lock has one member,
+// "1", with the score 0.
 func addWakeUp(ctx context.Context, pipe redis.Pipeliner, queue string, place int) {
 	pipe.ZAdd(ctx, queue, redis.Z{Score: float64(place), Member: max(place, 1)})
 	pipe.PExpire(ctx, queue, wakeTTL)
@@ -145,7 +144,7 @@ func waitingClient(client redis.UniversalClient) redis.UniversalClient {
 	})
 }
 
-// waiterPrefix begins the names of waiting connections.
+// waiterPrefix is the prefix of the names of waiting connections.
 const waiterPrefix = "lock-waiter-"
 
 // waiterName is the name of connections that wait on one queue.
