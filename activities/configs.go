@@ -9,9 +9,9 @@ import (
 	"github.com/compozy/temporal-redis/redisstate"
 )
 
-// Config returns the config of the running activity, decoded into T. Activities share the decoded
-// value, so do not change it. It does no I/O. Errors: ErrNoConfig, ErrNoPlugin, and one that
-// wraps redisstate.ErrCorrupt if the content does not fit T.
+// Config returns the config of the running activity, decoded into T. Activities share the decoded value, so do not
+// modify it. It does no I/O. Errors: ErrNoConfig, ErrNoPlugin, and one that wraps redisstate.ErrCorrupt if the
+// content does not fit T.
 func Config[T any](ctx context.Context) (*T, error) {
 	config, err := configOf(ctx, "config")
 	if err != nil {

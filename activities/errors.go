@@ -10,23 +10,22 @@ import (
 	"github.com/compozy/temporal-redis/redisstate"
 )
 
-// Errors of this package, for errors.Is. They are mistakes in the program, and are wrapped in
-// non-retryable ApplicationErrors of type PluginMisuse.
+// Errors of this package, for errors.Is. They indicate programming errors, and are wrapped in non-retryable
+// ApplicationErrors of type PluginMisuse.
 var (
-	// ErrNoPlugin says that the context is not that of an activity on a worker with the plugin.
+	// ErrNoPlugin means that the context does not belong to an activity on a worker with the plugin.
 	ErrNoPlugin = errors.New("no Redis plugin in this context; " +
-		"call it with an activity's context, and put worker.NewPlugin on the worker or its client")
-	// ErrNoConfig says that the activity was scheduled without a config.
+		"call it with an activity's context, and add worker.NewPlugin to the worker or its client")
+	// ErrNoConfig means that the activity was scheduled without a config.
 	ErrNoConfig = errors.New("the activity was scheduled without a config; " +
-		"use interceptors.WithConfig in the workflow, and give the plugin to the worker that runs the workflow")
-	// ErrNoLease says that the activity holds no lease.
+		"use interceptors.WithConfig in the workflow, and add the plugin to the worker that runs the workflow")
+	// ErrNoLease means that the activity holds no lease.
 	ErrNoLease = errors.New("the activity holds no lease; schedule it with interceptors.WithLock, or with the policy interceptors.Critical")
-	// ErrNoLimit says that the activity does not run under a limit to which Spend or Backoff could apply.
+	// ErrNoLimit means that the activity does not run under a limit to which Spend or Backoff could apply.
 	ErrNoLimit = errors.New("the activity runs under no limit")
 )
 
-// PluginMisuse is the type of ApplicationErrors about mistakes in the program. They are not
-// retryable.
+// PluginMisuse is the type of ApplicationErrors that indicate programming errors. They are not retryable.
 const PluginMisuse = "PluginMisuse"
 
 // misuse returns a non-retryable error, which activities may return unchanged.

@@ -39,7 +39,7 @@ func Charge(ctx context.Context) (string, error) {
 	if err := activities.Progress(ctx, map[string]int{"charged": config.Amount}); err != nil {
 		return "", err
 	}
-	return fmt.Sprintf("charged %d under a fence: %t", config.Amount, fence > 0), nil
+	return fmt.Sprintf("charged %d with a fencing token: %t", config.Amount, fence > 0), nil
 }
 
 func Example() {
@@ -71,7 +71,7 @@ func Example() {
 	var text string
 	check(result.Get(&text))
 	fmt.Println(text)
-	// Output: charged 42 under a fence: true
+	// Output: charged 42 with a fencing token: true
 }
 
 // Outside of an activity, helpers return an error that names the remedy.

@@ -14,25 +14,25 @@ import (
 // DefaultKeepEvery is the interval of KeepConfigs if none is given.
 const DefaultKeepEvery = 6 * time.Hour
 
-// KeepConfigs keeps all configs of a workflow in Redis while the workflow runs, for days if
-// necessary. Now and in each interval (0 means DefaultKeepEvery) an activity extends their time to live
-// to at least twice the interval, including overwritten content to which refs may exist. Call it
-// from workflow code, with a context without interceptors.WithConfig:
+// KeepConfigs keeps all configs of a workflow in Redis while the workflow runs, for days if necessary. Immediately
+// and then once per interval (0 means DefaultKeepEvery), an activity extends their TTL to at least twice the
+// interval, including overwritten content that refs may still point to. Call it from workflow code, with a context
+// without interceptors.WithConfig:
 //
 //	stop := activities.KeepConfigs(ctx, 6*time.Hour)
 //	defer stop()
 //
-// It keeps the configs that were saved with this workflow's id in redisstate.Entry.Workflow.
-// SaveConfigs sets that by itself; set it yourself for configs that you save before the workflow
-// starts. If there are none, the activity logs a warning.
+// It keeps the configs that were saved with this workflow's id in redisstate.Entry.Workflow. SaveConfigs sets that
+// automatically; set it yourself for configs that you save before the workflow starts. If there are none, the
+// activity logs a warning.
 //
-// Each interval adds a timer and an activity to history, so wrap a new call in
-// workflow.GetVersion if workflows already run. Workflows that read their configs at least once
-// per three quarters of redisstate.Options.TTL do not need it, since reads extend the time to live, too.
+// Each interval adds a timer and an activity to history, so wrap a new call in workflow.GetVersion if workflows are
+// already running. Workflows that read their configs at least once per three quarters of redisstate.Options.TTL do
+// not need it, since reads extend the TTL, too.
 //
-// It ends with stop, with ctx and with the run; a run that continues as new has to call it again.
-// During an outage the activity waits for Redis. If it fails, that is logged, and the next
-// interval tries again. Use an interval below half of the shortest time to live.
+// It stops when stop is called, ctx is canceled or the run ends; after continue-as-new, call it again. During an
+// outage the activity waits for Redis. If it fails, the error is logged, and the next interval tries again. Use an
+// interval below half of the shortest TTL.
 func KeepConfigs(ctx workflow.Context, every time.Duration) (stop func()) {
 	if every <= 0 {
 		every = DefaultKeepEvery
@@ -49,7 +49,7 @@ func KeepConfigs(ctx workflow.Context, every time.Duration) (stop func()) {
 	return cancel
 }
 
-// extendOnce runs the activity that extends the configs, and logs if that has extended none.
+// extendOnce runs the activity that extends the configs, and logs a warning if none was extended.
 func extendOnce(ctx workflow.Context, ttl time.Duration) {
 	var extended int
 	err := workflow.ExecuteActivity(withTimeout(ctx), ExtendConfigsName, ttl).Get(ctx, &extended)

@@ -8,11 +8,11 @@ import (
 	"github.com/compozy/temporal-redis/internal/limits"
 )
 
-// Spend charges tokens to the budget of the activity's task queue (worker.Limit.TokensPerMinute). While the
-// budget is in debt, no activity of that queue starts on any worker. The running ones continue.
+// Spend charges tokens to the budget of the activity's task queue (worker.Limit.TokensPerMinute). While the budget
+// is in debt, no activity of that queue starts on any worker. Running activities continue.
 //
-// Call it with what a call has used. Or call it before with an estimate, and afterwards with the difference,
-// which may be negative. The debt is capped at an hour.
+// Call it with the tokens that a model call used. Or call it with an estimate beforehand, and with the difference
+// afterward, which may be negative. The debt is capped at one hour's budget.
 //
 // Spend does not wait for Redis: in an outage the worker keeps the sum and sends it later. It fails only if the
 // task queue has no limit. Errors: ErrNoLimit, ErrNoPlugin.
@@ -25,11 +25,12 @@ func Spend[N ~int | ~int32 | ~int64](ctx context.Context, tokens N) error {
 	return nil
 }
 
-// Backoff lets nothing start under the activity's limits for d, on all workers. Call it with the Retry-After of a
-// provider's 429, and then return an error, so that Temporal retries the activity. It applies to the limit of the
-// task queue and to those of interceptors.WithLimit. It never shortens a backoff, and d is capped at an hour.
+// Backoff stops all workers from starting activities under this activity's limits for d. Call it with the
+// Retry-After of a provider's 429, and then return an error, so that Temporal retries the activity. It applies to
+// the limit of the task queue and to those of interceptors.WithLimit. It never shortens a backoff, and d is capped
+// at one hour.
 //
-// Backoff does not wait, neither for d nor for Redis. It fails only outside a limit. Errors: ErrNoLimit, ErrNoPlugin.
+// Backoff waits neither for d nor for Redis. It fails only outside a limit. Errors: ErrNoLimit, ErrNoPlugin.
 func Backoff(ctx context.Context, d time.Duration) error {
 	backoff := limits.FromContext(ctx).Backoff
 	if backoff == nil {

@@ -15,10 +15,10 @@ import (
 // Done is the progress of an activity, to pass to Progress. `temporal-redis watch` and the page in
 // the browser show it.
 type Done struct {
-	// Done of Total units of work are done; Total is 0 if it is unknown.
+	// Done is the number of finished units of work, out of Total. Total is 0 if unknown.
 	Done  int64 `json:"done"`
 	Total int64 `json:"total,omitempty"`
-	// Message is a line of text for people.
+	// Message is a human-readable line of text.
 	Message string `json:"message,omitempty"`
 }
 
@@ -38,7 +38,7 @@ func Progress(ctx context.Context, data any) error {
 	call, _ := notifier.CallFromContext(ctx)
 	info := activity.GetInfo(ctx)
 	var try int32
-	if info.Attempt != call.Attempt { // attempts were given back
+	if info.Attempt != call.Attempt { // some attempts were requeued
 		try = info.Attempt
 	}
 	carrier := propagation.MapCarrier{}

@@ -35,18 +35,17 @@ func options(name string) activity.RegisterOptions {
 	return activity.RegisterOptions{Name: name, DisableAlreadyRegisteredCheck: true}
 }
 
-// PinConfigs returns refs to the current content of config ids, in their order. Call it from
-// workflow code. The refs enter history, so every later read returns the same content. It is
-// retried until all configs exist, or until the activity options of ctx end it; the
-// start-to-close time-out defaults to one minute.
+// PinConfigs returns refs to the current content of config ids, in the same order. Call it from workflow code. The
+// refs enter history, so every later read returns the same content. It is retried until all configs exist, or until
+// the activity options of ctx stop the retries; the start-to-close timeout defaults to one minute.
 func PinConfigs(ctx workflow.Context, ids ...string) ([]redisstate.Ref, error) {
 	var refs []redisstate.Ref
 	err := workflow.ExecuteActivity(withTimeout(ctx), PinConfigsName, ids).Get(ctx, &refs)
 	return refs, err
 }
 
-// DeleteConfigs deletes the configs with the given ids and returns how many existed. Call it from
-// workflow code. Configs expire by themselves, so this is only for those that must go earlier.
+// DeleteConfigs deletes the configs with the given ids and returns how many existed. Call it from workflow code.
+// Configs expire on their own, so this is only for those that must be removed sooner.
 func DeleteConfigs(ctx workflow.Context, ids ...string) (int, error) {
 	var n int
 	err := workflow.ExecuteActivity(withTimeout(ctx), DeleteConfigsName, ids).Get(ctx, &n)

@@ -79,7 +79,7 @@ func TestLock_needs_no_more_permissions_than_the_docs_say(t *testing.T) {
 				refused, err := server.ControlClient(t).ACLLog(t.Context(), 10).Result()
 				must(t, err)
 				for _, entry := range refused {
-					t.Errorf("Redis refused %s; want the rules to allow it", entry.Object)
+					t.Errorf("Redis denied %s; want the rules to allow it", entry.Object)
 				}
 			}
 		})

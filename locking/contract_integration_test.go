@@ -31,7 +31,7 @@ func TestContract_on_a_server(t *testing.T) {
 	})
 }
 
-// A Cluster refuses commands whose keys do not share a slot.
+// A Cluster rejects commands whose keys do not share a slot.
 func TestContract_on_a_Cluster(t *testing.T) {
 	t.Parallel()
 	addr := redistest.SharedCluster(t).Nodes()[0].Addr()

@@ -51,11 +51,11 @@ func ExampleManager_Acquire() {
 	err = lease.Release(ctx)
 	fmt.Println("released:", err == nil)
 	next, err := manager.Acquire(ctx, "default/order-17", locking.WithWait(time.Second))
-	fmt.Println("granted:", err == nil, "with a higher fence:", next.Fence() > lease.Fence())
+	fmt.Println("granted:", err == nil, "with a higher fencing token:", next.Fence() > lease.Fence())
 	// Output:
 	// held by another: true
 	// released: true
-	// granted: true with a higher fence: true
+	// granted: true with a higher fencing token: true
 }
 
 func ExampleLease_Bind() {
@@ -99,10 +99,10 @@ func ExampleWithPlaces() {
 	defer end()
 	for range 3 {
 		_, err := manager.Acquire(context.Background(), "model", locking.WithPlaces(2), locking.WithWait(0))
-		fmt.Println("has a place:", err == nil)
+		fmt.Println("holds a permit:", err == nil)
 	}
 	// Output:
-	// has a place: true
-	// has a place: true
-	// has a place: false
+	// holds a permit: true
+	// holds a permit: true
+	// holds a permit: false
 }

@@ -83,7 +83,7 @@ func TestLimit_holds_while_a_holder_is_killed_and_Redis_is_away(t *testing.T) {
 			}
 
 			afterOutage := len(st.events())
-			eventually(t, "all places are in use again", func() bool { return mostAtOnce(st.events()[afterOutage:]) >= places })
+			eventually(t, "all permits are in use again", func() bool { return mostAtOnce(st.events()[afterOutage:]) >= places })
 			st.awaitLeases(minLeases / 2)
 			st.finish(atMost(places))
 		})

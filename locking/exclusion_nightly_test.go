@@ -21,8 +21,8 @@ func TestLock_has_one_holder_while_masters_have_faults(t *testing.T) {
 	}
 }
 
-// Holders are suspended for longer than a lease lives, and then continue. A store that checks fences refuses
-// their writes, and the other processes are not affected.
+// Holders are suspended for longer than the TTL, and then resume. A store that checks fencing tokens rejects their
+// writes, and the other processes are not affected.
 func TestLock_has_one_holder_while_processes_are_suspended(t *testing.T) {
 	t.Parallel()
 	for _, masters := range []int{1, 3} {

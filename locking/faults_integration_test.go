@@ -108,7 +108,7 @@ var masterFaults = map[string]masterFault{
 		},
 		duration: stressTTL,
 	},
-	"refuses writes": {
+	"rejects writes": {
 		begin: func(st *stressTest, random *rand.Rand, master int) func() {
 			faults := writeFaults(st.t)
 			fault := faults[random.IntN(len(faults))]
@@ -119,7 +119,7 @@ var masterFaults = map[string]masterFault{
 	},
 }
 
-// writeFault is a pair of commands: a master refuses writes from the first to the second.
+// writeFault is a pair of commands: a master rejects writes from the first to the second.
 type writeFault struct{ begin, end []any }
 
 func writeFaults(t *testing.T) []writeFault {

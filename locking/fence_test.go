@@ -24,7 +24,7 @@ func TestLock_gets_the_highest_fence_in_one_round_trip(t *testing.T) {
 	e.release(second)
 	wantHigherFence(t, second.fence, first.fence)
 	if raised.Load() {
-		t.Error("got a second round trip; want masters that agree at once")
+		t.Error("got a second round trip; want masters that agree in the first")
 	}
 
 	const farAhead = 1 << 51
@@ -54,7 +54,7 @@ func (e *embeddedQuorum) watchRaises() *atomic.Bool {
 func wantHigherFence(t *testing.T, fence, earlier uint64) {
 	t.Helper()
 	if fence <= earlier {
-		t.Errorf("got fence %d after %d; want a higher one", fence, earlier)
+		t.Errorf("got fencing token %d after %d; want a higher one", fence, earlier)
 	}
 }
 
@@ -74,7 +74,7 @@ func TestLock_is_not_granted_without_a_fence(t *testing.T) {
 		},
 		"the clock is wrong": {
 			prepare: func(s *miniredis.Miniredis, _ lockKeys) { s.SetTime(time.Date(2256, 1, 1, 0, 0, 0, 0, time.UTC)) },
-			text:    "set the server's clock",
+			text:    "correct the server's clock",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -13,8 +13,8 @@ import (
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest/faultproxy"
 )
 
-// After a loss of data two processes may hold the lock, but a store that checks fences refuses the writes of
-// the first one.
+// After a loss of data two processes may hold the lock, but a store that checks fencing tokens rejects the writes
+// of the first one.
 //
 // Promise: Fences rise, even if Redis loses all data
 func TestFences_rise(t *testing.T) {
@@ -33,7 +33,7 @@ func TestFences_rise(t *testing.T) {
 		"when a replica of one of three takes over": {
 			masters: 3, times: 3, loseData: failOver{replaced: []int{1}, unreachable: []int{0}}.run,
 		},
-		// no remaining master knows the last fences
+		// no remaining master knows the last fencing tokens
 		"when replicas of two of three take over": {
 			masters: 3, times: 3, loseData: failOver{replaced: []int{0, 2}, unreachable: []int{1}}.run,
 		},
@@ -84,7 +84,7 @@ func (f failOver) run(st *stressTest) {
 	for _, s := range standbys {
 		s.stopReplication()
 	}
-	st.awaitLeases(2 * minLeases) // more than the requests during the fail-over, which raise the counter, too
+	st.awaitLeases(2 * minLeases) // more than the requests during the failover, which raise the counter, too
 
 	for _, master := range f.unreachable {
 		st.proxies[master].BlackHole(faultproxy.Both)

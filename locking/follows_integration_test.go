@@ -56,16 +56,16 @@ func TestAgain_takes_the_same_place(t *testing.T) {
 	s := startMasters(t, 1)
 	m, other := s.open(t, longLeases), s.open(t, longLeases)
 	owner := Owner{Task: "charge"}
-	for name, kind := range map[string]Option{"lock": aLock, "place": WithPlaces(1000)} {
+	for name, kind := range map[string]Option{"lock": aLock, "permit": WithPlaces(1000)} {
 		lost := acquire(t, m, "r", kind, WithOwner(owner))
 		s.deleteLock(t, lost)
 		wantErr(t, lost.Renew(t.Context()), ErrNotHeld)
 		next := acquire(t, m, "r", Again(lost))
 		if next.Place() != lost.Place() || !next.Follows(lost) {
-			t.Errorf("%s: got place %d after %d, and Follows %t; want the same place, and true", name, next.Place(), lost.Place(), next.Follows(lost))
+			t.Errorf("%s: got permit %d after %d, and Follows %t; want the same permit, and true", name, next.Place(), lost.Place(), next.Follows(lost))
 		}
 
-		told := firstWaiting(t, other, Again(lost)) // it waits although other places are free
+		told := firstWaiting(t, other, Again(lost)) // it waits although other permits are free
 		if told.Owner != owner {
 			t.Errorf("%s: got a wait for %+v; want %+v", name, told.Owner, owner)
 		}

@@ -20,15 +20,15 @@ func TestFollows_is_false_if_masters_may_have_forgotten_a_grant(t *testing.T) {
 		between bool // B gets the lock
 		want    bool
 	}{
-		"nothing":                               {event: nothing, want: true},
-		"nothing, B gets the lock":              {event: nothing, between: true},
-		"connections break":                     {event: disconnect, want: true},
-		"connections break, B gets the lock":    {event: disconnect, between: true},
-		"a restart with an older snapshot":      {event: restart, between: true},
-		"a restart with a full snapshot":        {event: restart},       // clients cannot know that it is full
-		"a replica for a while":                 {event: demoteBriefly}, // connections stay, but it may have lost data
-		"a fail-over that loses the lease of B": {event: failOverToReplica, between: true},
-		"a fail-over without lost data":         {event: failOverToReplica},
+		"nothing":                              {event: nothing, want: true},
+		"nothing, B gets the lock":             {event: nothing, between: true},
+		"connections break":                    {event: disconnect, want: true},
+		"connections break, B gets the lock":   {event: disconnect, between: true},
+		"a restart with an older snapshot":     {event: restart, between: true},
+		"a restart with a full snapshot":       {event: restart},       // clients cannot know that it is full
+		"a replica for a while":                {event: demoteBriefly}, // connections stay, but it may have lost data
+		"a failover that loses the lease of B": {event: failOverToReplica, between: true},
+		"a failover without lost data":         {event: failOverToReplica},
 	} {
 		for _, masters := range []int{1, 3} {
 			t.Run(fmt.Sprintf("%d masters/%s", masters, name), func(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 	"slices"
 )
 
-// oneHolder returns an error if two leases were held at the same time, or a fence did not rise.
+// oneHolder returns an error if two leases were held at the same time, or a fencing token did not increase.
 func oneHolder(history []event) error {
 	sure := surelyHeldUntil(history)
 	grants := only(kindGranted, history)
@@ -34,7 +34,7 @@ func surelyHeldUntil(history []event) map[string]int64 {
 	return sure
 }
 
-// atMost returns the check of a limit: no more leases at a time than it has places, and oneHolder for each place.
+// atMost returns the check of a limit: no more leases at a time than it has permits, and oneHolder for each permit.
 func atMost(places int) func([]event) error {
 	return func(history []event) error {
 		if n := mostAtOnce(history); n > places {
@@ -43,7 +43,7 @@ func atMost(places int) func([]event) error {
 		for place := 1; place <= places; place++ {
 			ofPlace := slices.DeleteFunc(slices.Clone(history), func(e event) bool { return e.Place != place })
 			if err := oneHolder(ofPlace); err != nil {
-				return fmt.Errorf("place %d: %w", place, err)
+				return fmt.Errorf("permit %d: %w", place, err)
 			}
 		}
 		return nil
@@ -66,21 +66,21 @@ func mostAtOnce(history []event) (most int) {
 	return most
 }
 
-// fencesRise returns an error unless each lease has a higher fence than all that were granted before its
+// fencesRise returns an error unless each lease has a higher fencing token than all that were granted before its
 // request.
 func fencesRise(history []event) error {
 	grants := only(kindGranted, history)
 	for _, earlier := range grants {
 		for _, later := range grants {
 			if earlier.Return < later.Call && later.Fence <= earlier.Fence {
-				return fmt.Errorf("fence %d was granted after %d", later.Fence, earlier.Fence)
+				return fmt.Errorf("fencing token %d was granted after %d", later.Fence, earlier.Fence)
 			}
 		}
 	}
 	return nil
 }
 
-// staleWrites returns the number of writes that a store refuses because it has seen a higher fence.
+// staleWrites returns the number of writes that a store rejects because it has seen a higher fencing token.
 func staleWrites(history []event) (number int) {
 	writes := only(kindWritten, history)
 	slices.SortFunc(writes, func(a, b event) int { return cmp.Compare(a.Return, b.Return) })

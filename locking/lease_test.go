@@ -68,7 +68,7 @@ func TestLease_is_lost_after_a_long_suspension_of_the_machine(t *testing.T) {
 		polled, watched := acquire(t, m, "polled"), acquire(t, m, "watched")
 		pause(3 * time.Second)
 		fake.clock.setWallAhead(time.Minute) // the monotonic clock stood still
-		wantErr(t, polled.Err(), ErrLost)    // Err notices it at once
+		wantErr(t, polled.Err(), ErrLost)    // Err notices it immediately
 
 		awaitEnd(t, watched.Context()) // its Context ends soon after
 		if noticed := time.Since(fake.started) - 3*time.Second; noticed > watchEvery {
@@ -129,7 +129,7 @@ func TestDeadline_moves_forward_after_a_suspension_and_is_past_after_a_release(t
 		fake.clock.setWallAhead(0)
 		pause(time.Second)
 		release(t, lease)
-		if deadline := lease.Deadline(); deadline.After(time.Now()) { // callers may use it as a time-out
+		if deadline := lease.Deadline(); deadline.After(time.Now()) { // callers may use it as a timeout
 			t.Errorf("got a deadline in %s after the release; want a past one", time.Until(deadline))
 		}
 	})

@@ -14,14 +14,14 @@ import (
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 )
 
-// takeAll takes all places of the limit "r" without a wait, and returns the leases by place.
+// takeAll takes all permits of the limit "r" without a wait, and returns the leases by permit.
 func takeAll(t *testing.T, m *Manager, places int) map[int]*Lease {
 	t.Helper()
 	leases := make(map[int]*Lease)
 	for range places {
 		lease := acquire(t, m, "r", WithPlaces(places), noWait)
 		if place := lease.Place(); place < 1 || place > places || leases[place] != nil {
-			t.Fatalf("got place %d; want a free one of %d", place, places)
+			t.Fatalf("got permit %d; want a free one of %d", place, places)
 		}
 		leases[lease.Place()] = lease
 	}
@@ -38,7 +38,7 @@ func TestLimit_grants_each_place_once_and_a_released_one_to_a_waiter(t *testing.
 
 		lock := acquire(t, other, "r", noWait) // a lock of the same name
 		if lock.Place() != 0 {
-			t.Errorf("got place %d for a lock; want 0", lock.Place())
+			t.Errorf("got permit %d for a lock; want 0", lock.Place())
 		}
 		granted := startWaiter(t, other, "r", WithPlaces(places))
 		release(t, leases[7])
@@ -46,7 +46,7 @@ func TestLimit_grants_each_place_once_and_a_released_one_to_a_waiter(t *testing.
 
 		next := acquire(t, other, "r", WithPlaces(places))
 		if next.Place() != 7 || next.Fence() <= leases[7].Fence() {
-			t.Errorf("got place %d with fence %d; want 7 with more than %d", next.Place(), next.Fence(), leases[7].Fence())
+			t.Errorf("got permit %d with fencing token %d; want 7 with more than %d", next.Place(), next.Fence(), leases[7].Fence())
 		}
 	})
 }
@@ -62,7 +62,7 @@ func TestLimit_of_a_caller_with_fewer_places_has_only_the_first_ones(t *testing.
 		wantErr(t, err, ErrNotAcquired)
 		select {
 		case err := <-few:
-			t.Fatalf("got %v while places 1 and 2 were taken", err)
+			t.Fatalf("got %v while permits 1 and 2 were taken", err)
 		default:
 		}
 		release(t, leases[2])
@@ -81,14 +81,14 @@ func TestLimit_finds_a_free_place_in_two_round_trips(t *testing.T) {
 	trips.Store(0)
 	acquire(t, m, "no limit", WithPlaces(math.MaxInt))
 	if n := trips.Load(); n != 1 {
-		t.Errorf("got %d round trips while all places were free; want 1", n)
+		t.Errorf("got %d round trips while all permits were free; want 1", n)
 	}
 	const places = 1000
 	for taken := range places {
 		trips.Store(0)
 		acquire(t, m, "r", WithPlaces(places))
 		if n := trips.Load(); n > 2 {
-			t.Fatalf("got %d round trips while %d places were taken; want at most 2", n, taken)
+			t.Fatalf("got %d round trips while %d permits were taken; want at most 2", n, taken)
 		}
 	}
 }
@@ -118,14 +118,14 @@ func TestLimit_makes_nobody_wait_while_places_are_free(t *testing.T) {
 	})
 }
 
-// One process takes each place again as soon as it has released it, long before the request of a waiter who is
-// far from Redis arrives.
+// One process takes each permit again as soon as it has released it, long before the request of a waiter who is far
+// from Redis arrives.
 //
 // Promise: No process starves while it waits for a place of a limit
 func TestLimit_serves_a_slow_waiter_beside_a_greedy_process(t *testing.T) {
 	t.Parallel()
 	for _, test := range []struct{ masters, places int }{{masters: 1, places: 1}, {masters: 1, places: 4}, {masters: 3, places: 4}} {
-		t.Run(fmt.Sprintf("%d masters, %d places", test.masters, test.places), func(t *testing.T) {
+		t.Run(fmt.Sprintf("%d masters, %d permits", test.masters, test.places), func(t *testing.T) {
 			t.Parallel()
 			s := startMasters(t, test.masters)
 			clients, proxies := s.behindProxies(t)
@@ -149,8 +149,8 @@ func TestLimit_serves_a_slow_waiter_beside_a_greedy_process(t *testing.T) {
 
 const greedyHold = 50 * time.Millisecond
 
-// keepTakingAll takes all places of the limit "r", and requests one again after each release, until the test
-// ends. It counts the leases.
+// keepTakingAll takes all permits of the limit "r", and requests one again after each release, until the test ends.
+// It counts the leases.
 func keepTakingAll(t *testing.T, m *Manager, places int) *atomic.Int64 {
 	t.Helper()
 	ctx := t.Context()
@@ -231,5 +231,5 @@ func TestAcquire_keeps_locks_and_limits_of_its_context_apart(t *testing.T) {
 	release(t, lock)
 	withPlace := NewContext(t.Context(), acquire(t, m, "r", WithPlaces(2)))
 	must(t, <-acquireAsync(withPlace, m, "r"))
-	wantErr(t, <-acquireAsync(withPlace, m, "r", WithPlaces(2)), ErrReentrant) // all holders could wait for a second place
+	wantErr(t, <-acquireAsync(withPlace, m, "r", WithPlaces(2)), ErrReentrant) // all holders could wait for a second permit
 }

@@ -54,6 +54,6 @@ func TestList_shows_the_figures_of_the_holder(t *testing.T) {
 	age := time.Since(granted)
 	got := list()
 	if got.Fence != lease.Fence() || got.Age < age || got.Owner != owner {
-		t.Errorf("got %+v; want the fence %d, and an age of at least %v", got, lease.Fence(), age)
+		t.Errorf("got %+v; want the fencing token %d, and an age of at least %v", got, lease.Fence(), age)
 	}
 }

@@ -12,7 +12,7 @@ func TestLimit_that_was_lowered_grants_nothing_until_fewer_than_its_new_number_a
 		holder, other := open(), open()
 		leases := takeAll(t, holder, 6)
 		lowered := []Option{WithPlaces(2), WithHighestPlace(6)}
-		for place := 1; place <= 4; place++ { // the places of the new limit are free, but 5 and 6 fill it
+		for place := 1; place <= 4; place++ { // the permits of the new limit are free, but 5 and 6 fill it
 			release(t, leases[place])
 			_, err := other.Acquire(t.Context(), "r", append(lowered, noWait)...)
 			wantErr(t, err, ErrNotAcquired)
@@ -22,7 +22,7 @@ func TestLimit_that_was_lowered_grants_nothing_until_fewer_than_its_new_number_a
 		release(t, leases[6])
 		must(t, <-granted)
 		if next := acquire(t, other, "r", lowered...); next.Place() > 2 {
-			t.Errorf("got place %d; want 1 or 2", next.Place())
+			t.Errorf("got permit %d; want 1 or 2", next.Place())
 		}
 		_, err := other.Acquire(t.Context(), "r", append(lowered, noWait)...)
 		wantErr(t, err, ErrNotAcquired)
@@ -33,7 +33,7 @@ func TestLimit_that_was_lowered_counts_places_that_one_master_lacks(t *testing.T
 	t.Parallel()
 	s := startMasters(t, 3)
 	m := s.open(t, longLeases)
-	for i := range s { // each master has two of the places 4 to 6
+	for i := range s { // each master has two of the permits 4 to 6
 		for _, place := range []int{4 + i, 4 + (i+1)%3} {
 			runCommand(t, s[i], "set", m.space.Place("r", place), "another holder")
 		}
@@ -78,7 +78,7 @@ func TestForceRelease_gives_the_lock_to_the_next_holder_and_ends_the_old_lease(t
 
 		next := acquire(t, other, "r")
 		if next.Fence() <= stuck.Fence() {
-			t.Errorf("got fence %d; want more than %d", next.Fence(), stuck.Fence())
+			t.Errorf("got fencing token %d; want more than %d", next.Fence(), stuck.Fence())
 		}
 		wantErr(t, stuck.Renew(t.Context()), ErrNotHeld)
 		wantErr(t, context.Cause(stuck.Context()), ErrLost)

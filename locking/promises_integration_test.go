@@ -37,8 +37,8 @@ func TestPromise_a_lease_ends_before_another_has_it(t *testing.T) {
 	}
 }
 
-// The counter of master 0 is far ahead. Masters 0 and 1 grant the second lease, with a fence from it. Masters
-// 1 and 2 grant the third lease, which needs a higher fence.
+// The counter of master 0 is far ahead. Masters 0 and 1 grant the second lease, with a fencing token from it.
+// Masters 1 and 2 grant the third lease, which needs a higher one.
 func TestPromise_a_majority_stores_each_fence(t *testing.T) {
 	t.Parallel()
 	s := startMasters(t, 3)

@@ -144,7 +144,7 @@ func TestRelease_returns_whether_the_lease_was_held_until_then(t *testing.T) {
 	}
 }
 
-// The host's client may retry commands, and a Cluster client always does. The second try of a release would
+// The application's client may retry commands, and a Cluster client always does. The second try of a release would
 // find no lock and report a lost lease.
 func TestClient_does_not_retry_a_release(t *testing.T) {
 	t.Parallel()
@@ -213,7 +213,7 @@ func TestLock_asks_for_the_uptime_after_each_new_connection(t *testing.T) {
 	}
 }
 
-// fakeInfo answers INFO, which miniredis refuses.
+// fakeInfo answers INFO, which miniredis rejects.
 type fakeInfo struct {
 	uptimeSeconds string
 	asked         int

@@ -22,7 +22,7 @@ func TestAcquire_releases_what_it_may_have_got_without_a_reply(t *testing.T) {
 		want                  error
 	}{
 		"the only master": {masters: 1, withoutReply: 1, want: ErrUnavailable},
-		"a place":         {masters: 1, withoutReply: 1, want: ErrUnavailable, kind: WithPlaces(3)},
+		"a permit":        {masters: 1, withoutReply: 1, want: ErrUnavailable, kind: WithPlaces(3)},
 		"two of three":    {masters: 3, withoutReply: 2, want: ErrUnavailable},
 		"one of three":    {masters: 3, withoutReply: 1}, // the lease is granted and released without it
 	} {

@@ -18,9 +18,9 @@ func TestRefusal_combines_the_answers_of_three_masters(t *testing.T) {
 	}{
 		"all restarted, and the second one decides": {answers: []error{restarted(20), restarted(5), restarted(12)}, grantsIn: 12 * time.Second},
 		"two restarted, and the first one decides":  {answers: []error{restarted(20), granted, restarted(12)}, grantsIn: 12 * time.Second},
-		"one restarted, and one is away":            {answers: []error{restarted(20), granted, errOutage}, grantsIn: 20 * time.Second},
+		"one restarted, and one is down":            {answers: []error{restarted(20), granted, errOutage}, grantsIn: 20 * time.Second},
 		"one restarted, and the lock is held":       {answers: []error{restarted(20), held(), held()}},
-		"a place is missing on one master only":     {answers: []error{held(2, 3), held(3), held(4, 3)}, free: []int{3}},
+		"a permit is missing on one master only":    {answers: []error{held(2, 3), held(3), held(4, 3)}, free: []int{3}},
 		"only one master has looked":                {answers: []error{held(2), granted, errOutage}, free: []int{2}},
 	} {
 		r := replies{masters: 3}
@@ -29,7 +29,7 @@ func TestRefusal_combines_the_answers_of_three_masters(t *testing.T) {
 		}
 		got := r.refusal()
 		if got.grantsIn != test.grantsIn || !slices.Equal(got.free, test.free) {
-			t.Errorf("%s: got a grant in %v and free places %v; want %v and %v", name, got.grantsIn, got.free, test.grantsIn, test.free)
+			t.Errorf("%s: got a grant in %v and free permits %v; want %v and %v", name, got.grantsIn, got.free, test.grantsIn, test.free)
 		}
 	}
 }

@@ -39,7 +39,7 @@ func TestAcquire_refuses_bad_input_before_any_call(t *testing.T) {
 			resource: "r", opts: []Option{WithDeadline(time.Now().Add(-time.Second))},
 			want: ErrNotAcquired, text: "WithDeadline has passed",
 		},
-		"a limit without places": {
+		"a limit without permits": {
 			resource: "r", opts: []Option{nil, WithPlaces(0)},
 			want: ErrInvalidOptions, text: "WithPlaces(0); a limit needs",
 		},

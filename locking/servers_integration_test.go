@@ -62,7 +62,7 @@ func openOn(t *testing.T, opts Options, clients ...redis.UniversalClient) *Manag
 	return m
 }
 
-// clientAs returns a client that connects as another user. Its commands fail if the server refuses that user.
+// clientAs returns a client that connects as another user. Its commands fail if the server rejects that user.
 func clientAs(t *testing.T, server *redistest.Server, user, password string) *redis.Client {
 	t.Helper()
 	options := server.Options()
@@ -199,7 +199,7 @@ func countRoundTrips(client redis.UniversalClient) *atomic.Int64 {
 	return trips
 }
 
-// locksOn returns the keys of all locks and places on a server.
+// locksOn returns the keys of all locks and permits on a server.
 func locksOn(t *testing.T, server *redis.Client) (found []string) {
 	t.Helper()
 	for _, pattern := range []string{"*:lock:*", "*:limit:*"} {
@@ -210,7 +210,7 @@ func locksOn(t *testing.T, server *redis.Client) (found []string) {
 	return found
 }
 
-// awaitNoLocks returns when a server has no locks and no places.
+// awaitNoLocks returns when a server has no locks and no permits.
 func awaitNoLocks(t *testing.T, server *redistest.Server) {
 	t.Helper()
 	control := server.ControlClient(t)

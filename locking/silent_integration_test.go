@@ -38,7 +38,7 @@ func TestLock_does_not_wait_for_a_silent_master(t *testing.T) {
 	}
 }
 
-// timeSplitVote returns how long it takes to request "r" and to undo that, while one master refuses it.
+// timeSplitVote returns how long it takes to request "r" and to undo that, while one master rejects it.
 func timeSplitVote(t *testing.T, m *Manager, refusingMaster *redis.Client) time.Duration {
 	t.Helper()
 	k := keysOf(m.space, "r", noPlace)

@@ -60,13 +60,13 @@ func startReleased(t *testing.T, program string, s masterServers) *oldProcess {
 
 func (p *oldProcess) send(command string) { _, _ = fmt.Fprintln(p.in, command) }
 
-// reply returns the fence, or 0 after an error.
+// reply returns the fencing token, or 0 after an error.
 func (p *oldProcess) reply() (fence uint64) {
 	p.t.Helper()
 	line, err := p.out.ReadString('\n')
 	must(p.t, err)
 	if _, err := fmt.Sscan(line, &fence); err != nil {
-		p.t.Fatalf("got the reply %q; want a fence", line)
+		p.t.Fatalf("got the reply %q; want a fencing token", line)
 	}
 	return fence
 }
@@ -116,7 +116,7 @@ func (u *upgrade) checkHandOvers() {
 		fastestToCurrent = min(fastestToCurrent, took)
 
 		if fence := u.old.do("list"); fence < lease.Fence() {
-			t.Fatalf("the released version lists the fence %d; want at least %d", fence, lease.Fence())
+			t.Fatalf("the released version lists the fencing token %d; want at least %d", fence, lease.Fence())
 		}
 		fastestToOld = min(fastestToOld, u.handOverToOld(lease))
 		u.old.do("release")
@@ -185,7 +185,7 @@ func (u *upgrade) loseAndAcquireAgain(between func()) (follows bool) {
 	return next.Follows(lost)
 }
 
-// granted fails the test unless the fence of a new lease is higher than the last one.
+// granted fails the test unless the fencing token of a new lease is higher than the last one.
 func (u *upgrade) granted(fence uint64) {
 	u.t.Helper()
 	wantHigherFence(u.t, fence, u.lastFence)

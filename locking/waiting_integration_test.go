@@ -46,7 +46,7 @@ func TestWaiter_is_woken_by_a_release(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {
 		masters       int
-		homeLacksLock bool // as when a late release of the last holder made it refuse this one
+		homeLacksLock bool // as when a late release of the last holder made it reject this one
 	}{
 		"1 master":  {masters: 1},
 		"3 masters": {masters: 3},
@@ -186,7 +186,7 @@ func TestWaiting_names_the_holder(t *testing.T) {
 				namesTarget := w.Resource == "r" && w.Places == places
 				namesHolder := w.Owner == owner && !w.Since.Before(before) && !w.Since.After(after)
 				if !namesTarget || !namesHolder || w.GrantsIn != 0 {
-					t.Errorf("got %+v; want %d places, and %+v since %v", w, places, owner, before)
+					t.Errorf("got %+v; want %d permits, and %+v since %v", w, places, owner, before)
 				}
 			}
 		}
@@ -202,7 +202,7 @@ func TestWaiters_of_a_process_cost_Redis_no_more_than_one(t *testing.T) {
 		tripsPerWaiter int64
 	}{
 		"a lock":  {places: 1, tripsPerWaiter: 3},                          // a refusal, the grant and the release
-		"a limit": {places: 100, kind: WithPlaces(100), tripsPerWaiter: 3}, // one or two to find a place, and the release
+		"a limit": {places: 100, kind: WithPlaces(100), tripsPerWaiter: 3}, // one or two to find a permit, and the release
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

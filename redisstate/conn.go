@@ -18,8 +18,8 @@ import (
 	"github.com/compozy/temporal-redis/internal/connection/sentinel"
 )
 
-// Conn is a connection to Redis: a client that Connect made, or the application's own. It
-// is safe for concurrent use.
+// Conn is a connection to Redis: a client that Connect created, or the application's own. It is safe for concurrent
+// use.
 type Conn struct {
 	client   redis.UniversalClient
 	endpoint string
@@ -28,26 +28,26 @@ type Conn struct {
 	health   Health
 	close    func() error
 
-	// Only for a client that Connect made:
+	// Only for a client that Connect created:
 	dialer         *redisdial.Dialer
-	addrs          []string         // those that the URL names
-	quotedPassword bool             // a password begins or ends with a quote or white space
+	addrs          []string         // from the URL
+	quotedPassword bool             // a password starts or ends with a quote or white space
 	master         *sentinel.Master // nil without sentinels
 	embedded       *embeddedServer  // nil for a real Redis
 }
 
-// Format prints the endpoint, whatever the verb, so that passwords do not get into logs.
+// Format prints the endpoint, for every verb, to keep passwords out of logs.
 func (c Conn) Format(f fmt.State, _ rune) { _, _ = fmt.Fprintf(f, "redisstate.Conn{%s}", c.endpoint) }
 
 // defaultName is the default of Options.Name.
 const defaultName = "redis"
 
-// hostsClient stands in messages for the address of Options.Client.
-const hostsClient = "the host's client"
+// hostsClient replaces the address of Options.Client in messages.
+const hostsClient = "the application's client"
 
-// Connect makes the client that o describes. It does no network I/O, except that it starts
-// an embedded Redis: the first command opens a connection, and Check tests it. Errors wrap
-// ErrInvalidOptions, also if a certificate file cannot be read.
+// Connect creates the client that o describes. It does no network I/O, except that it starts an embedded Redis: the
+// first command opens a connection, and Check tests it. Errors wrap ErrInvalidOptions, including when a certificate
+// file cannot be read.
 func Connect(_ context.Context, o Options) (*Conn, error) {
 	o, target, err := o.resolveConnection()
 	if err != nil {
@@ -97,8 +97,8 @@ func (c *Conn) Client() redis.UniversalClient { return c.client }
 // Endpoint returns the address of Redis without credentials, for messages.
 func (c *Conn) Endpoint() string { return c.endpoint }
 
-// Close ends Health and closes the client, unless the application passed it in. It also
-// ends an embedded Redis if no other Conn uses it. Closing twice is safe.
+// Close stops Health and closes the client, unless the application passed it in. It also stops an embedded Redis if
+// no other Conn uses it. It is safe to call Close more than once.
 func (c *Conn) Close() error {
 	if err := c.close(); err != nil && !errors.Is(err, redis.ErrClosed) {
 		return rediserr.Wrap(context.Background(), "redisstate: close", "connection", err)
@@ -106,14 +106,14 @@ func (c *Conn) Close() error {
 	return nil
 }
 
-// adopt uses the client of the application.
+// adopt uses the application's client.
 func (c *Conn) adopt(client redis.UniversalClient) {
 	c.client = client
 	c.endpoint = hostsClient
 	c.kind = kindOf(client)
 }
 
-// open makes a client of our own.
+// open creates a client that the Conn owns.
 func (c *Conn) open(o Options, t redisurl.Target) error {
 	tlsConfig, err := o.TLS.config(t, c.log)
 	if err != nil {
@@ -153,10 +153,10 @@ func (c *Conn) open(o Options, t redisurl.Target) error {
 
 func isQuoted(password string) bool { return strings.Trim(password, "\"' \t\r\n") != password }
 
-// ownsClient reports whether Connect made the client.
+// ownsClient reports whether Connect created the client.
 func (c *Conn) ownsClient() bool { return c.dialer != nil }
 
-// closeOwnClient ends what open made.
+// closeOwnClient closes what open created.
 func (c *Conn) closeOwnClient() error {
 	if !c.ownsClient() {
 		return nil

@@ -10,8 +10,8 @@ import (
 	"github.com/compozy/temporal-redis/internal/environ"
 )
 
-// certificateFiles makes the TLS settings of each new connection from what the files of TLSOptions
-// contain at that time. So renewed certificates and new authorities need no restart.
+// certificateFiles builds the TLS settings of each new connection from the current content of the files in
+// TLSOptions, so renewed certificates and new CAs need no restart.
 type certificateFiles struct {
 	options TLSOptions
 	log     *slog.Logger
@@ -19,7 +19,7 @@ type certificateFiles struct {
 	mu     sync.Mutex
 	config *tls.Config // from the files when they were last usable
 	bundle []byte      // the text of config.RootCAs; parsing it again may take milliseconds
-	warned bool        // the files are unusable now, and the log has said so
+	warned bool        // the files are unusable now, and that has been logged
 }
 
 // current returns the settings for a new connection. While the files are unusable, as when a renewal has
@@ -29,7 +29,7 @@ func (f *certificateFiles) current() *tls.Config {
 	defer f.mu.Unlock()
 	err := f.read()
 	if err != nil && !f.warned {
-		f.log.Warn("The files for TLS are unusable; new connections use what they contained before", "op", "tls", "error", err)
+		f.log.Warn("The TLS files are unusable; new connections use their last valid content", "op", "tls", "error", err)
 	}
 	f.warned = err != nil
 	return f.config
@@ -44,7 +44,7 @@ func (f *certificateFiles) read() error {
 		var err error
 		bundle, err = environ.ReadPEM(o.CAFile)
 		if err != nil {
-			return invalid("TLS.CAFile (REDIS_TLS_CA): the file: %w", err)
+			return invalid("TLS.CAFile (REDIS_TLS_CA): read the file: %w", err)
 		}
 		config.RootCAs = f.authorities(bundle)
 		if config.RootCAs == nil {
@@ -54,7 +54,7 @@ func (f *certificateFiles) read() error {
 	if o.CertFile != "" || o.KeyFile != "" {
 		pair, err := environ.ReadKeyPair(o.CertFile, o.KeyFile)
 		if err != nil {
-			return invalid("TLS.CertFile and TLS.KeyFile (REDIS_TLS_CERT, REDIS_TLS_KEY), which name files: %w", err)
+			return invalid("TLS.CertFile and TLS.KeyFile (REDIS_TLS_CERT, REDIS_TLS_KEY) must be paths of PEM files: %w", err)
 		}
 		config.Certificates = []tls.Certificate{pair}
 	}

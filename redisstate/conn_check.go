@@ -16,15 +16,15 @@ import (
 	"github.com/compozy/temporal-redis/internal/connection/sentinel"
 )
 
-// checkTimeout bounds Check and Inspect, whose contexts may have no deadline.
+// checkTimeout is the timeout of Check and Inspect, whose contexts may have no deadline.
 const checkTimeout = 5 * time.Second
 
-// Check sends a PING and waits for the answer until ctx ends, but at most 5 seconds.
-// Errors: ErrUnavailable if Redis cannot be reached or is not ready, which passes; ErrDenied
-// if user, password, ACL or TLS are wrong, which needs an operator. Their texts name the remedy.
+// Check sends a PING and waits for the reply until ctx is done, for at most 5 seconds. Errors: ErrUnavailable if
+// Redis is unreachable or not ready, which is transient; ErrDenied if the user, password, ACL or TLS settings are
+// wrong, which needs an operator. Both messages include the remedy.
 //
-// Use Inspect to examine the server when a process starts, and Health to know at any time
-// whether Redis takes writes.
+// Use Inspect to examine the server when a process starts, and Health to know at any time whether Redis accepts
+// writes.
 func (c *Conn) Check(ctx context.Context) error {
 	op := "redisstate: check of Redis at " + c.endpoint + c.security()
 	ping := func(ctx context.Context) error { return c.client.Ping(ctx).Err() }
@@ -41,8 +41,8 @@ func (c *Conn) check(ctx context.Context, op string, request func(context.Contex
 		return err
 	}
 
-	// Wrap must not see that ctx has ended: here a deadline that passes means that Redis did not
-	// answer in time, not that the caller gave up.
+	// Wrap must not see that ctx is done: here an expired deadline means that Redis did not respond in time, not
+	// that the caller gave up.
 	err = rediserr.Wrap(context.WithoutCancel(ctx), op, "connection", err)
 	if remedy := c.remedy(err, began); remedy != "" {
 		return fmt.Errorf("%w; %s", err, remedy)
@@ -50,7 +50,7 @@ func (c *Conn) check(ctx context.Context, op string, request func(context.Contex
 	return err
 }
 
-// security says in errors whether the connection is encrypted, if that is known.
+// security returns the phrase that tells the reader of an error whether TLS is in use, if that is known.
 func (c *Conn) security() string {
 	switch {
 	case !c.ownsClient():
@@ -69,7 +69,7 @@ func (c *Conn) remedy(err error, began time.Time) string {
 	case wrongName:
 		return "set REDIS_TLS_SERVER_NAME or Options.TLS.ServerName to a host of the certificate"
 	case reason == rediserr.ReasonDenied && c.quotedPassword:
-		return "the password begins or ends with a quote or white space: " +
+		return "the password starts or ends with a quote or white space: " +
 			"if that is not part of it, remove it from REDIS_PASSWORD or REDIS_SENTINEL_PASSWORD, or wherever the password is set"
 	case reason != rediserr.ReasonConnection && reason != rediserr.ReasonTimeout:
 		return ""
@@ -81,7 +81,7 @@ func (c *Conn) remedy(err error, began time.Time) string {
 			return remedy
 		}
 	}
-	// The check may have waited for a question to the sentinels that began before it.
+	// The check may have waited for a query to the sentinels that started before it.
 	unreached := c.dialer.Unreached(began.Add(-sentinel.AskTimeout))
 	if c.kind == redisurl.Cluster {
 		if remedy := c.remedyOfCluster(unreached); remedy != "" {
@@ -91,8 +91,8 @@ func (c *Conn) remedy(err error, began time.Time) string {
 	return c.remedyOfNetwork(err, unreached)
 }
 
-// remedyOfSentinels tells from the sentinels' last answers why their master does not respond.
-// It is empty if they do not answer either.
+// remedyOfSentinels uses the sentinels' last replies to explain why their master does not respond. It returns "" if
+// they do not respond either.
 func (c *Conn) remedyOfSentinels() string {
 	const (
 		failover = "a failover is in progress or about to start: " +
@@ -104,18 +104,18 @@ func (c *Conn) remedyOfSentinels() string {
 	case sentinel.Failing:
 		return "the sentinels cannot reach the master " + addr + " either, or are replacing it; " + failover
 	case sentinel.Reachable:
-		return "the sentinels name the master " + addr + " and reach it; " + announce
+		return "the sentinels report the master " + addr + " and can reach it; " + announce
 	case sentinel.Withheld:
-		return "the sentinels name the master " + addr + "; if it is down, " + failover + "; otherwise " + announce
+		return "the sentinels report the master " + addr + "; if it is down, " + failover + "; otherwise " + announce
 	}
 	return ""
 }
 
-// remedyOfCluster names a node that does not respond while others do. It is empty if there is none.
+// remedyOfCluster identifies a node that does not respond while others do. It returns "" if there is none.
 func (c *Conn) remedyOfCluster(unreached []redisdial.Attempt) string {
 	for _, node := range unreached {
 		if inURL := slices.Contains(c.addrs, node.Addr); !inURL {
-			return "the Cluster names its node " + node.Addr + ", which does not respond; if that node is down, wait for the failover; " +
+			return "the Cluster announces the node " + node.Addr + ", which does not respond; if that node is down, wait for the failover; " +
 				"otherwise allow connections from this machine to it, or have the nodes announce reachable addresses (cluster-announce-ip)"
 		}
 	}
@@ -127,16 +127,16 @@ func (c *Conn) remedyOfCluster(unreached []redisdial.Attempt) string {
 	return ""
 }
 
-// remedyOfNetwork tells from how far the dials got why Redis does not respond.
+// remedyOfNetwork uses the stage at which the dials failed to explain why Redis does not respond.
 func (c *Conn) remedyOfNetwork(err error, unreached []redisdial.Attempt) string {
 	if c.dialer.TLS == nil && errors.Is(err, io.EOF) { // a TLS server closes the connection when it reads a plain command
-		return "does this port want TLS? then use rediss://"
+		return "if this port requires TLS, use rediss://"
 	}
 
 	timedOut := rediserr.ReasonOf(err) == rediserr.ReasonTimeout
 	if len(unreached) == 0 { // all dials have succeeded
 		if timedOut {
-			return "the server accepted the connection and does not respond; check that it is Redis, and that it is not stopped or overloaded"
+			return "the server accepted the connection but does not respond; check that it is Redis, and that it is not stopped or overloaded"
 		}
 		return ""
 	}
@@ -144,9 +144,9 @@ func (c *Conn) remedyOfNetwork(err error, unreached []redisdial.Attempt) string 
 	dial := unreached[0]
 	_, unknownHost := errors.AsType[*net.DNSError](err)
 	switch {
-	case dial.Accepted && timedOut: // a Redis without TLS waits for more of what it takes for a command
-		return "the server accepted the connection and does not respond the TLS handshake; it may be stopped or overloaded; " +
-			"or does this port speak TLS? else use redis://"
+	case dial.Accepted && timedOut: // a Redis without TLS mistakes the handshake for an incomplete command
+		return "the server accepted the connection but does not respond to the TLS handshake; it may be stopped or overloaded; " +
+			"if this port does not use TLS, use redis://"
 	case dial.Accepted:
 		return "the server aborted the TLS handshake; see its log"
 	case unknownHost:

@@ -37,7 +37,7 @@ func firewalled(t *testing.T) string {
 	}
 }
 
-// inspectBriefly returns the error of an inspection that its own time-out ends.
+// inspectBriefly returns the error of an inspection that runs into its own timeout.
 func inspectBriefly(t *testing.T, o redisstate.Options) error {
 	t.Helper()
 	conn, _ := newConn(t, o)
@@ -70,7 +70,7 @@ func TestCheck_tells_a_stopped_server_from_an_unreachable_one(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
 	must(t, server.Pause())
-	wantRemedy(t, inspectBriefly(t, redisstate.Options{URL: server.URL()}), redisstate.ErrUnavailable, "accepted the connection and does not respond")
+	wantRemedy(t, inspectBriefly(t, redisstate.Options{URL: server.URL()}), redisstate.ErrUnavailable, "accepted the connection but does not respond")
 }
 
 func TestCheck_names_an_unreachable_address_that_a_Cluster_announces(t *testing.T) {
@@ -86,7 +86,7 @@ func TestCheck_names_an_unreachable_address_that_a_Cluster_announces(t *testing.
 	must(t, node.ControlClient(t).Do(t.Context(), "cluster", "addslotsrange", 0, 16383).Err())
 
 	err = inspectBriefly(t, redisstate.Options{URL: "redis+cluster://" + node.Addr()})
-	wantRemedy(t, err, redisstate.ErrUnavailable, "the Cluster names its node "+announced)
+	wantRemedy(t, err, redisstate.ErrUnavailable, "the Cluster announces the node "+announced)
 }
 
 func TestCheck_with_sentinels(t *testing.T) {

@@ -18,7 +18,7 @@ type dialFunc = func(ctx context.Context, network, addr string) (net.Conn, error
 // behindSentinels is the address of a client that has no fixed one, as redis.NewFailoverClient sets it.
 const behindSentinels = "FailoverClient"
 
-// newClient makes the client for t without connecting.
+// newClient creates the client for t without connecting.
 func (o Options) newClient(t redisurl.Target, dial dialFunc, tlsConfig func() *tls.Config) redis.UniversalClient {
 	universal := o.clientOptions(t, dial)
 	if tlsConfig != nil {
@@ -26,7 +26,7 @@ func (o Options) newClient(t redisurl.Target, dial dialFunc, tlsConfig func() *t
 	}
 	if t.Kind == redisurl.Cluster {
 		cluster := universal.Cluster()
-		// A redirection reloads the slots at once, but a dead master redirects nobody.
+		// A redirect reloads the slots immediately, but a dead master sends no redirects.
 		cluster.ClusterStateReloadInterval = 5 * time.Second
 		cluster.NewClient = redisdial.NewClient
 		return redis.NewClusterClient(cluster)
@@ -55,7 +55,7 @@ func (o Options) clientOptions(t redisurl.Target, dial dialFunc) *redis.Universa
 		MaxRetries:      max(o.MaxRetries, -1), // go-redis takes only -1 for none
 		MinRetryBackoff: 8 * time.Millisecond,
 		MaxRetryBackoff: 128 * time.Millisecond,
-		// One dial per attempt; MaxRetries says how many attempts there are.
+		// One dial per attempt; MaxRetries sets the number of attempts.
 		DialerRetries:         1,
 		DialTimeout:           o.DialTimeout,
 		ReadTimeout:           o.ReadTimeout,
@@ -70,7 +70,7 @@ func (o Options) clientOptions(t redisurl.Target, dial dialFunc) *redis.Universa
 		ConnMaxIdleTime:       o.IdleTimeout,
 		FailingTimeoutSeconds: 5,
 
-		// On Cluster, how often an attempt follows MOVED and ASK or waits after TRYAGAIN.
+		// On Cluster, how many times an attempt follows MOVED and ASK or waits after TRYAGAIN.
 		MaxRedirects: 5,
 		// Reads go to the masters: a replica lags, so it may lack a config that was just
 		// saved.
@@ -82,7 +82,7 @@ func (o Options) clientOptions(t redisurl.Target, dial dialFunc) *redis.Universa
 	}
 }
 
-// kindOf returns the kind of deployment that a client of the application is made for.
+// kindOf returns the kind of deployment that the application's client is configured for.
 func kindOf(client redis.UniversalClient) redisurl.Kind {
 	switch client := client.(type) {
 	case *redis.ClusterClient:
@@ -98,7 +98,7 @@ func kindOf(client redis.UniversalClient) redisurl.Kind {
 	return redisurl.Standalone
 }
 
-// refuseRing returns an error for a redis.Ring. The name of the constructor appears in it.
+// refuseRing returns an error for a redis.Ring. The error names the constructor.
 func refuseRing(constructor string, client redis.UniversalClient) error {
 	if _, isRing := client.(*redis.Ring); !isRing {
 		return nil
@@ -112,8 +112,8 @@ func refuseReplicaReads(constructor string, client redis.UniversalClient) error 
 	if !readsReplicas(client) {
 		return nil
 	}
-	return invalid("the client given to %s reads from replicas, which are behind their masters; "+
-		"give one without ReadOnly, RouteByLatency and RouteRandomly", constructor)
+	return invalid("the client given to %s reads from replicas, which lag behind their masters; "+
+		"pass one without ReadOnly, RouteByLatency and RouteRandomly", constructor)
 }
 
 func readsReplicas(client redis.UniversalClient) bool {
@@ -125,7 +125,7 @@ func readsReplicas(client redis.UniversalClient) bool {
 	return o.ReadOnly || o.RouteByLatency || o.RouteRandomly
 }
 
-// eachMaster calls do for each server that takes writes, concurrently.
+// eachMaster calls do for each server that accepts writes, concurrently.
 func eachMaster(ctx context.Context, client redis.UniversalClient, do func(context.Context, redis.UniversalClient) error) error {
 	cluster, ok := client.(*redis.ClusterClient)
 	if !ok {

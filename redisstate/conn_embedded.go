@@ -9,8 +9,8 @@ import (
 	"github.com/alicebob/miniredis/v2"
 )
 
-// embeddedServers are the running embedded servers by name. Connections with the same name
-// share a server; closing the last of them ends it and discards its data.
+// embeddedServers are the running embedded servers by name. Connections with the same name share a server; closing
+// the last of them stops it and discards its data.
 var embeddedServers = struct {
 	sync.Mutex
 	byName map[string]*embeddedServer
@@ -25,7 +25,7 @@ type embeddedServer struct {
 	users    int // number of Conns; guarded by embeddedServers
 }
 
-// acquireEmbedded returns the server with this name and starts it if it does not run.
+// acquireEmbedded returns the server with this name and starts it if it is not running.
 func acquireEmbedded(name string) (*embeddedServer, error) {
 	embeddedServers.Lock()
 	defer embeddedServers.Unlock()

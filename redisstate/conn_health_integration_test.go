@@ -87,7 +87,7 @@ func TestHealth_reports_an_outage_and_its_end(t *testing.T) {
 		begin     func(*redistest.Server, *faultproxy.Proxy) error
 		end       func(*testing.T, *redistest.Server, *faultproxy.Proxy) error
 		reason    string
-		lostProbe time.Duration // time-out of a probe whose reply is lost
+		lostProbe time.Duration // timeout of a probe whose reply is lost
 	}{
 		"kill -9 and restart": {
 			begin: func(s *redistest.Server, _ *faultproxy.Proxy) error {
@@ -127,7 +127,7 @@ func TestHealth_reports_an_outage_and_its_end(t *testing.T) {
 				must(t, test.end(t, server, proxy))
 				untilUp := await(t, conn, redisstate.HealthUp, anyReason, recovery+test.lostProbe)
 				began := time.Now()
-				for time.Since(began) < recovery { // commands succeed at once
+				for time.Since(began) < recovery { // commands succeed immediately
 					if err := conn.Client().Get(t.Context(), "temporal-redis:k").Err(); errors.Is(err, redis.Nil) {
 						break
 					}

@@ -22,7 +22,7 @@ func TestHealth_of_a_Cluster_survives_a_promotion_but_is_down_without_a_slot(t *
 	t.Logf("available %v after the promotion", took)
 	took = await(t, conn, redisstate.HealthUp, anyReason, discovery)
 	t.Logf("up after another %v", took)
-	if text := log.String(); strings.Contains(text, "Redis is away") && !strings.Contains(text, "clusterdown") {
+	if text := log.String(); strings.Contains(text, "Redis is unavailable") && !strings.Contains(text, "clusterdown") {
 		t.Errorf("got the log %s; want no outage except clusterdown", text)
 	}
 	promoted.Kill() // its slots have no master now
@@ -34,7 +34,7 @@ func TestHealth_of_a_Cluster_survives_a_promotion_but_is_down_without_a_slot(t *
 
 func TestHealth_of_a_Cluster_is_only_degraded_by_a_silent_master(t *testing.T) {
 	t.Parallel()
-	// With a shorter time-out the replica can be promoted between two probes, and nobody notices.
+	// With a shorter timeout the replica can be promoted between two probes, and nobody notices.
 	deployment := redistest.StartCluster(t, redistest.WithConfig("cluster-node-timeout", "4000"))
 	conn, log := watch(t, redisstate.Options{URL: deployment.URL()})
 	master, _, err := deployment.Owner(t.Context(), 1)
@@ -44,7 +44,7 @@ func TestHealth_of_a_Cluster_is_only_degraded_by_a_silent_master(t *testing.T) {
 	took := await(t, conn, redisstate.HealthUp, anyReason, 3*discovery)
 	t.Logf("up after %v, since the replica was promoted", took)
 	must(t, master.Resume())
-	if text := log.String(); strings.Contains(text, "Redis is away") && !strings.Contains(text, "clusterdown") {
+	if text := log.String(); strings.Contains(text, "Redis is unavailable") && !strings.Contains(text, "clusterdown") {
 		t.Errorf("got the log %s; want no outage except clusterdown", text)
 	}
 }
@@ -59,7 +59,7 @@ func TestHealth_follows_a_fail_over_with_Sentinel(t *testing.T) {
 		t.Fatal(err)
 	}
 	await(t, conn, redisstate.HealthUp, anyReason, discovery)
-	t.Logf("planned fail-over: %s", log)
+	t.Logf("planned failover: %s", log)
 	if _, _, err := deployment.KillPrimary(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -67,7 +67,7 @@ func TestHealth_follows_a_fail_over_with_Sentinel(t *testing.T) {
 	took := await(t, conn, redisstate.HealthUp, anyReason, discovery)
 	t.Logf("up %v after the promotion: %s", took, log)
 	awaitLog(log, "Redis is back")
-	if text := log.String(); !strings.Contains(text, "Redis is away") || !strings.Contains(text, "Redis is back") {
+	if text := log.String(); !strings.Contains(text, "Redis is unavailable") || !strings.Contains(text, "Redis is back") {
 		t.Errorf("got the log %s; want the outage and its end", text)
 	}
 }

@@ -13,16 +13,15 @@ import (
 	"github.com/compozy/temporal-redis/internal/connection/redisurl"
 )
 
-// ErrUnsuitable means that Redis answers but cannot be used as it is: it is too old, a
-// read-only replica, or another kind of deployment than the URL says. An operator has to
-// act.
+// ErrUnsuitable means that Redis responds but cannot be used as it is: it is too old, a read-only replica, or a
+// different kind of deployment than the URL specifies. An operator has to act.
 var ErrUnsuitable = errors.New("this Redis cannot be used")
 
 // Report is the result of Conn.Inspect. Fields are empty if the server does not report them.
 type Report struct {
 	// Deployment is standalone, unix, sentinel, cluster or embedded.
 	Deployment string
-	// Nodes are the servers that take writes: one, or the masters of a Cluster.
+	// Nodes are the servers that accept writes: one, or the masters of a Cluster.
 	Nodes []NodeReport
 	// Findings are risks and gaps that an operator should know, worst first for each node.
 	Findings []Finding
@@ -30,10 +29,10 @@ type Report struct {
 
 // NodeReport describes one server.
 type NodeReport struct {
-	// Address is the server's host:port on a Cluster, else Conn.Endpoint.
+	// Address is the server's host:port on a Cluster, and otherwise Conn.Endpoint.
 	Address string
-	// Version is the version of Redis, like 7.0.15. Other products name the one that they
-	// are compatible with.
+	// Version is the version of Redis, like 7.0.15. Other products report the version that they are compatible
+	// with.
 	Version string
 	// Mode is standalone, cluster or sentinel; Role is master or slave.
 	Mode, Role string
@@ -41,11 +40,11 @@ type NodeReport struct {
 	// none. MaxMemoryPolicy is what Redis does at the limit, like noeviction.
 	UsedMemory, MaxMemory int64
 	MaxMemoryPolicy       string
-	// AppendOnly is yes if there is an append-only file, else no.
+	// AppendOnly is yes if there is an append-only file, and otherwise no.
 	AppendOnly string
 	// RunID identifies the server process; it changes with a restart.
 	RunID string
-	// ClusterState is ok or fail, and empty if this is no Cluster.
+	// ClusterState is ok or fail, and empty outside a Cluster.
 	ClusterState string
 }
 
@@ -59,7 +58,7 @@ const (
 	TopicSlots       Topic = "slots"        // a Cluster does not serve all slots
 	TopicReplicaRead Topic = "replica_read" // the application's client reads from replicas
 	TopicCommands    Topic = "commands"     // Redis lacks commands that this module needs
-	TopicUnknown     Topic = "unknown"      // Redis did not answer a question; this is no risk
+	TopicUnknown     Topic = "unknown"      // Redis did not report something; this is not a risk
 )
 
 // Finding is one fact about a server that an operator should know.
@@ -67,20 +66,19 @@ type Finding struct {
 	Topic Topic
 	// Node is the address of the server.
 	Node string
-	// Text says what was found, why it matters, and the remedy. It contains no secrets.
+	// Text describes what was found, why it matters, and the remedy. It contains no secrets.
 	Text string
 }
 
 // Warning reports whether the finding is a risk and not only information.
 func (f Finding) Warning() bool { return f.Topic != TopicUnknown }
 
-// Inspect examines Redis when a process starts. It asks each server that takes writes (the only
-// one, the current master behind sentinels, or every master of a Cluster) for its version, role,
-// memory policy, persistence and cluster state. It ends with ctx, and after 5 seconds at the
-// latest.
+// Inspect examines Redis when a process starts. It queries each server that accepts writes (the only one, the
+// current master behind sentinels, or every master of a Cluster) for its version, role, memory policy, persistence
+// and cluster state. It returns when ctx is done, and after at most 5 seconds.
 //
-// Inspect logs the findings with Options.Logger. It is no error if Redis does not respond INFO,
-// which some managed services deny.
+// Inspect logs the findings with Options.Logger. It is not an error if Redis denies INFO, as some managed services
+// do.
 //
 // Errors: those of Check, and ErrUnsuitable, whose text names the remedy. Redis 7.0 or
 // newer is required.
@@ -96,8 +94,8 @@ func (c *Conn) Inspect(ctx context.Context) (Report, error) {
 	}
 
 	if readsReplicas(c.client) {
-		report.add(TopicReplicaRead, c.endpoint, "the client reads from replicas, which are behind their masters: "+
-			"a config that was just saved may not be found; give a client without ReadOnly, RouteByLatency and RouteRandomly")
+		report.add(TopicReplicaRead, c.endpoint, "the client reads from replicas, which lag behind their masters: "+
+			"a config that was just saved may not be found; pass a client without ReadOnly, RouteByLatency and RouteRandomly")
 	}
 	err := c.check(bounded, opInspect+c.endpoint, func(ctx context.Context) error { return c.inspectMasters(ctx, &report) })
 	if err != nil {
@@ -138,7 +136,7 @@ func (c *Conn) inspectMasters(ctx context.Context, report *Report) error {
 	})
 }
 
-// opInspect begins the errors of Inspect. An address follows it.
+// opInspect is the prefix of Inspect's errors. An address follows it.
 const opInspect = "redisstate: inspection of Redis at "
 
 func (r *Report) add(topic Topic, node, text string) {
@@ -154,9 +152,9 @@ func (c *Conn) explainWrongDeployment(err error) error {
 	}
 	switch c.kind {
 	case redisurl.Cluster:
-		return fmt.Errorf("%w; %w: it is no Redis Cluster: use redis:// for a single server", err, ErrUnsuitable)
+		return fmt.Errorf("%w; %w: it is not a Redis Cluster: use redis:// for a single server", err, ErrUnsuitable)
 	case redisurl.Sentinel:
-		return fmt.Errorf("%w; %w: the hosts in the URL are no sentinels: name those (port 26379), or use redis:// for a single server",
+		return fmt.Errorf("%w; %w: the hosts in the URL are not sentinels: list the sentinels (port 26379), or use redis:// for a single server",
 			err, ErrUnsuitable)
 	}
 	return err

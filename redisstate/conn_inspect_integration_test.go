@@ -113,7 +113,7 @@ func TestInspect_refuses_unsuitable_servers_with_a_remedy(t *testing.T) {
 		"a sentinel":                        {group.Sentinels()[0].URL(), redisstate.ErrUnsuitable, "redis+sentinel://host:port/master"},
 		"a node of a cluster":               {shards.Nodes()[0].URL(), redisstate.ErrUnsuitable, "redis+cluster://"},
 		"a cluster URL of a single server":  {"redis+cluster://" + plain.Addr(), redisstate.ErrUnsuitable, "redis://"},
-		"a sentinel URL of a single server": {"redis+sentinel://" + plain.Addr() + "/redistest", redisstate.ErrUnsuitable, "no sentinels"},
+		"a sentinel URL of a single server": {"redis+sentinel://" + plain.Addr() + "/redistest", redisstate.ErrUnsuitable, "not sentinels"},
 		"a master unknown to the sentinels": {otherMaster(group.URL()), redisstate.ErrUnavailable, "REDIS_SENTINEL_MASTER"},
 	} {
 		conn, _ := newConn(t, redisstate.Options{URL: test.url})

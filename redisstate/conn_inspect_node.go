@@ -30,17 +30,17 @@ func (c *Conn) addressOf(master redis.UniversalClient) string {
 	return c.endpoint
 }
 
-// nodeFacts is what a server says of itself, as far as the user may ask.
+// nodeFacts is what a server reports about itself, as far as the user's permissions allow.
 type nodeFacts struct {
 	fields          map[string]string // of INFO and CLUSTER INFO
 	infoDenied      bool
 	missingCommands []string // of neededCommands
 }
 
-// askNode gets the facts of a server in one round trip.
+// askNode queries a server in one round trip.
 func (c *Conn) askNode(ctx context.Context, client redis.UniversalClient) (nodeFacts, error) {
 	pipe := client.Pipeline()
-	info := pipe.Info(ctx)          // without a list of sections, which Redis 6 would refuse instead of naming its version
+	info := pipe.Info(ctx)          // no list of sections: Redis 6 would reject it instead of reporting its version
 	cluster := new(redis.StringCmd) // stays empty without a Cluster
 	if c.kind == redisurl.Cluster {
 		cluster = pipe.ClusterInfo(ctx)
@@ -94,7 +94,7 @@ func (f nodeFacts) report(address string) NodeReport {
 }
 
 // checkUsable returns an error if the server cannot be used: ErrUnsuitable if an operator has to act, and
-// ErrUnavailable if that passes.
+// ErrUnavailable if the problem is transient.
 func (c *Conn) checkUsable(n NodeReport) error {
 	op := opInspect + n.Address
 	unsuitable := func(text string) error { return fmt.Errorf("%s: %w: %s", op, ErrUnsuitable, text) }
@@ -109,24 +109,24 @@ func (c *Conn) checkUsable(n NodeReport) error {
 	case n.Mode == "cluster" && c.kind != redisurl.Cluster:
 		return unsuitable("it is a node of a Redis Cluster; use redis+cluster://host:port, or a redis.ClusterClient")
 	case n.Role == "slave" && c.kind == redisurl.Sentinel:
-		return unavailable("the server that the sentinels name is still a replica; a failover is in progress")
+		return unavailable("the server that the sentinels report as master is still a replica; a failover is in progress")
 	case n.Role == "slave":
 		return unsuitable("it is a replica and rejects writes (READONLY); " +
-			"name the primary in REDIS_URL, or the sentinels by redis+sentinel://host:port/master so that it is found")
+			"set REDIS_URL to the primary, or to redis+sentinel://host:port/master so that the sentinels find it")
 	case n.ClusterState == "fail":
 		return unavailable("the cluster's state is fail: a slot has no master, or this node is cut off; see CLUSTER INFO there")
 	}
 	return nil
 }
 
-// isTooOld reports false for a version that is no number.
+// isTooOld reports false for a version that is not a number.
 func isTooOld(version string) bool {
 	digits, _, _ := strings.Cut(version, ".")
 	major, err := strconv.Atoi(digits)
 	return err == nil && major < oldestMajor
 }
 
-// addFindings adds what an operator should know of a usable server.
+// addFindings adds what an operator should know about a usable server.
 func (r *Report) addFindings(n NodeReport, facts nodeFacts) {
 	if facts.infoDenied {
 		r.add(TopicUnknown, n.Address, "the user may not call INFO, so version, memory policy and persistence were not checked; "+

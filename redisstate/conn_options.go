@@ -13,7 +13,7 @@ import (
 	"github.com/compozy/temporal-redis/internal/connection/redisurl"
 )
 
-// Upper bounds, so that a typing error does not exhaust the server.
+// Upper bounds, so that a typo does not exhaust the server.
 const (
 	maxPoolSize   = 10_000
 	maxMaxRetries = 10
@@ -24,8 +24,8 @@ var (
 	validClientName = regexp.MustCompile(`^[!-~]*$`)           // what CLIENT SETNAME accepts
 )
 
-// resolveConnection fills the unset fields of the connection from the URL, and reports everything that is
-// wrong with them. With a Client, the target is empty. No I/O.
+// resolveConnection fills the unset fields of the connection from the URL, and reports everything that is wrong
+// with them. With a Client, the target is empty. It does no I/O.
 func (o Options) resolveConnection() (Options, redisurl.Target, error) {
 	var target redisurl.Target
 	var errs []error
@@ -90,13 +90,13 @@ func (o *Options) fillFromParams(params url.Values) error {
 	fromEnv(&e, &o.MaxRetries, "max_retries", aNumber, strconv.Atoi)
 
 	var unknown error
-	if len(params) > 0 { // nothing has taken these
-		unknown = invalid("URL has an unknown parameter; the documentation of package redisstate lists them. TLS has options of its own")
+	if len(params) > 0 { // left over after all known ones were taken
+		unknown = invalid("URL has an unknown parameter; the documentation of package redisstate lists them. TLS has separate options")
 	}
 	return errors.Join(unknown, errors.Join(e.errs...))
 }
 
-// validatePool checks time-outs, the sizes of the pool and retries.
+// validatePool checks timeouts, pool sizes and retries.
 func (o Options) validatePool() error {
 	var errs []error
 	if min(o.DialTimeout, o.ReadTimeout, o.WriteTimeout, o.PoolTimeout, o.IdleTimeout) < 0 {
@@ -113,7 +113,7 @@ func (o Options) validatePool() error {
 	return errors.Join(errs...)
 }
 
-// validateLogin checks what a new connection tells the server or the sentinels.
+// validateLogin checks the credentials and names that a new connection sends to the server or the sentinels.
 func (o Options) validateLogin(target redisurl.Target) error {
 	var errs []error
 	if target.Kind == redisurl.Sentinel && target.Name == "" {
@@ -121,7 +121,7 @@ func (o Options) validateLogin(target redisurl.Target) error {
 	}
 	// Redis' user "default" needs no password if none is configured.
 	if o.Username != "" && o.Username != "default" && o.Password == "" {
-		errs = append(errs, invalid("a user without a password is given; set REDIS_PASSWORD or Options.Password too"))
+		errs = append(errs, invalid("a user is set without a password; set REDIS_PASSWORD or Options.Password too"))
 	}
 	if !validClientName.MatchString(o.ClientName) {
 		errs = append(errs, invalid("ClientName (REDIS_CLIENT_NAME) has a space or a special character; use letters, digits and - . _ ~ :"))

@@ -64,7 +64,7 @@ func TestStore_honors_the_callers_deadline_on_a_silent_server(t *testing.T) {
 	start := time.Now()
 	_, err := store.Get(ctx, ID("a"))
 	if err == nil || errors.Is(err, ErrNotFound) {
-		t.Errorf("got %v; want a time-out", err)
+		t.Errorf("got %v; want a timeout", err)
 	}
 	if took := time.Since(start); took > 2*time.Second {
 		t.Errorf("took %v; want about 100ms", took)

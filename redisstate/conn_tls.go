@@ -8,13 +8,13 @@ import (
 	"github.com/compozy/temporal-redis/internal/connection/redisurl"
 )
 
-// TLSMode says whether connections are encrypted.
+// TLSMode controls whether connections are encrypted.
 type TLSMode int
 
 const (
 	// TLSByURL encrypts if the URL's scheme is rediss or rediss+...
 	TLSByURL TLSMode = iota
-	// TLSOn encrypts, whatever the URL says.
+	// TLSOn encrypts, regardless of the URL.
 	TLSOn
 	// TLSOff does not encrypt; with a rediss URL it is an error.
 	TLSOff
@@ -46,7 +46,7 @@ func (o TLSOptions) redacted() string {
 	return fmt.Sprintf("redisstate.TLSOptions{Mode %d, ServerName %q, certificates and keys left out}", o.Mode, o.ServerName)
 }
 
-// Format prints the mode and the server's name, whatever the verb, so that keys do not get into logs.
+// Format prints the mode and the server's name, for every verb, to keep private keys out of logs.
 func (o TLSOptions) Format(f fmt.State, _ rune) { _, _ = fmt.Fprint(f, o.redacted()) }
 
 // LogValue returns what Format prints.
@@ -57,11 +57,11 @@ func (o TLSOptions) validate(t redisurl.Target) error {
 	hasSettings := o != TLSOptions{Mode: o.Mode}
 	switch {
 	case o.Mode == TLSOff && t.TLS:
-		return invalid("TLS is off (REDIS_TLS=false or TLS.Mode) and the URL's scheme asks for it; use redis:// or leave TLS alone")
+		return invalid("TLS is off (REDIS_TLS=false or TLS.Mode) but the URL's scheme requires it; use redis:// or remove that setting")
 	case hasSettings && !o.enabled(t) && t.Kind != redisurl.UnixSocket:
-		return invalid("TLS settings are given and TLS is off; use rediss:// or REDIS_TLS=true, or remove them")
+		return invalid("TLS settings are given but TLS is off; use rediss:// or REDIS_TLS=true, or remove them")
 	case o.Config != nil && o.Config.InsecureSkipVerify && o.Config.VerifyConnection == nil:
-		return invalid("TLS.Config has InsecureSkipVerify; name your CA instead, or give it a VerifyConnection")
+		return invalid("TLS.Config has InsecureSkipVerify; configure your CA instead, or add a VerifyConnection")
 	}
 	return nil
 }

@@ -35,10 +35,10 @@ func TestCheck_names_the_cause_of_TLS_errors(t *testing.T) {
 		// A server without TLS waits for the rest of what it reads as a command.
 		"TLS to a plain server": {
 			redisstate.Options{URL: "rediss://" + plain.Addr(), DialTimeout: time.Second}, redisstate.ErrUnavailable,
-			"does this port speak TLS? else use redis://",
+			"if this port does not use TLS, use redis://",
 		},
 		"plain to a TLS server": {
-			redisstate.Options{URL: "redis://" + encrypted.Addr()}, redisstate.ErrUnavailable, "does this port want TLS? then use rediss://",
+			redisstate.Options{URL: "redis://" + encrypted.Addr()}, redisstate.ErrUnavailable, "if this port requires TLS, use rediss://",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -75,7 +75,7 @@ func TestConnections_use_replaced_certificates(t *testing.T) {
 	for range 3 {
 		must(t, conn.Check(t.Context()))
 	}
-	if got := strings.Count(log.String(), "files for TLS are unusable"); got != 1 {
+	if got := strings.Count(log.String(), "TLS files are unusable"); got != 1 {
 		t.Errorf("got %d warnings of the unusable key; want 1", got)
 	}
 

@@ -35,7 +35,7 @@ func TestValidate_errors_name_the_option(t *testing.T) {
 		"negative timeout":    {Options{URL: "redis://h", ReadTimeout: -1}, "ReadTimeout"},
 		"timeout in the URL":  {Options{URL: "redis://h?dial_timeout=3"}, "dial_timeout is malformed; use a duration with a unit"},
 		"pool in the URL":     {Options{URL: "redis://h?pool_size=99999"}, "PoolSize"},
-		"other parameters":    {Options{URL: "rediss://h?skip_verify=true"}, "TLS has options of its own"},
+		"other parameters":    {Options{URL: "rediss://h?skip_verify=true"}, "TLS has separate options"},
 		"negative pool":       {Options{URL: "redis://h", PoolSize: -1}, "PoolSize"},
 		"huge pool":           {Options{URL: "redis://h", PoolSize: 1 << 20}, "PoolSize"},
 		"negative idle":       {Options{URL: "redis://h", MinIdleConns: -1}, "MinIdleConns"},

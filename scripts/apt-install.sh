@@ -1,5 +1,5 @@
 #!/bin/sh
-# Installs Debian packages as root, asking nothing and starting no service.
+# Installs Debian packages as root, without prompts and without starting services.
 # usage: scripts/apt-install.sh PACKAGE...
 set -eu
 export DEBIAN_FRONTEND=noninteractive LC_ALL=C NEEDRESTART_SUSPEND=1
@@ -11,7 +11,7 @@ mark="# put here by temporal-redis' scripts/apt-install.sh while it installs"
 
 ours() { [ -f "$policy" ] && grep -qF "$mark" "$policy"; }
 
-# Puts the machine's own policy back. It also mends what a killed run has left.
+# Restores the machine's own policy, also after a run that was killed.
 restore() {
 	if ours; then rm -f "$policy"; fi
 	if [ -e "$kept" ] || [ -L "$kept" ]; then mv -f "$kept" "$policy"; fi
@@ -24,11 +24,11 @@ forbid_services() {
 	mv -f "$policy.new" "$policy"
 }
 
-# Two runs at once would restore each other's policy.
+# Two concurrent runs would restore each other's policy.
 if command -v flock >/dev/null 2>&1; then
 	exec 9>/var/lock/temporal-redis-apt
 	flock -w 900 9 || {
-		echo "another installation holds /var/lock/temporal-redis-apt for 15 minutes: see what it does" >&2
+		echo "another installation has held /var/lock/temporal-redis-apt for 15 minutes: check what it is doing" >&2
 		exit 1
 	}
 fi
@@ -56,7 +56,7 @@ errors=$(mktemp)
 trap 'restore; rm -f "$errors"' EXIT
 if ! update; then
 	cat "$errors" >&2
-	echo "apt-get update failed (above); trying with the lists that are there" >&2
+	echo "apt-get update failed (above); trying with the existing lists" >&2
 fi
 
 apt-get -q -y --no-install-recommends \

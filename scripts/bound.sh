@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
-# Runs a command that ends when make ends, with all that it started.
+# Runs a command that stops when make does, together with everything that it started.
 # usage: scripts/bound.sh COMMAND [ARG...]
 #
 # `go test` and `go run` leave their children behind when they are killed. So the
-# command gets a process group of its own. This script ends that group when it gets
-# a signal (Ctrl-C, kill). A watcher ends it when this script or make is killed
-# (kill -9). The servers of the tests then end too, see internal/testinfra/procs.
+# command gets its own process group. This script stops that group when it gets
+# a signal (Ctrl-C, kill). A watcher stops it when this script or make is killed
+# (kill -9). The servers of the tests then stop too, see internal/testinfra/procs.
 set -u
 set -m # background jobs get process groups
 

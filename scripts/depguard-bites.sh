@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Shows that each rule of depguard in .golangci.yml works. It adds packages with forbidden
-# imports to a copy of the tree, and the linter has to refuse each by the name of its rule.
+# Shows that each rule of depguard in .golangci.yml works. It adds packages with forbidden imports to a copy of the
+# tree, and the linter has to reject each by the name of its rule.
 # usage: scripts/depguard-bites.sh   (after make deps-lint)
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -60,7 +60,7 @@ said=$("$root/bin/golangci-lint" run --config .golangci.yml --enable-only depgua
 failed=0
 for line in "${wanted[@]}"; do
 	if [[ $said != *"$line"* ]]; then
-		echo "does not bite: $line" >&2
+		echo "not rejected: $line" >&2
 		failed=1
 	fi
 done

@@ -12,7 +12,7 @@ fail() {
 
 # install_with_apt PACKAGE...: if it fails, $refusal says why.
 install_with_apt() {
-	echo "installing by apt: $*"
+	echo "installing with apt: $*"
 	if [ "$(id -u)" -eq 0 ]; then
 		refusal="apt failed (above)"
 		sh scripts/apt-install.sh "$@"
@@ -66,8 +66,8 @@ for name; do has "$name" || missing="$missing $name"; done
 [ -n "$missing" ] || exit 0
 echo "missing:$missing"
 command -v apt-get >/dev/null 2>&1 ||
-	fail "no apt-get: install what is missing (redis-server 7 or newer, a PostgreSQL server, a C compiler, Prometheus, Chromium) with this system's package manager, then make again"
+	fail "no apt-get: install what is missing (redis-server 7 or newer, a PostgreSQL server, a C compiler, Prometheus, Chromium) with this system's package manager, then run make again"
 install_with_apt $(debian_packages) || fail "$refusal"
 for name in $missing; do
-	has "$name" || fail "the installed $name is missing or too old (redis-server: 7 or newer): install a newer one, then make again"
+	has "$name" || fail "the installed $name is missing or too old (redis-server: 7 or newer): install a newer one, then run make again"
 done

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Tries the set-up in bare Debian roots. For each suite it runs three cases: as root, as a user
+# Tests the setup in bare Debian roots. For each suite it runs three cases: as root, as a user
 # with passwordless sudo, and as a user without sudo, whom make has to tell what is missing.
 # The very first case starts with empty Go caches and runs `make test`; the others reuse the
 # caches and only install. The script needs root and uses chroot, so run it on a machine that

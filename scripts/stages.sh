@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Runs make targets one after the other and says at the end how long each took. It ends at
-# the first that fails; with -k it goes on, and fails at the end.
+# Runs make targets in order, and prints at the end how long each took. It stops at the
+# first failure; with -k it continues, and fails at the end.
 # usage: scripts/stages.sh [-k] TARGET...   (from make)
 set -uo pipefail
 
@@ -18,7 +18,7 @@ for target in "$@"; do
 	times+=$(printf '%5d s  %s' $((SECONDS - start)) "$target")$'\n'
 	if [ -n "$failed" ] && [ -z "$keep_going" ]; then break; fi
 done
-printf '\n%s%5d s  in all\n' "$times" $((SECONDS - begun))
+printf '\n%s%5d s  total\n' "$times" $((SECONDS - begun))
 if [ -n "$failed" ]; then
 	echo "failed:$failed"
 	exit 1

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs `go test` with the given flags in each module, and says what failed.
+# Runs `go test` with the given flags in each module, and reports what failed.
 # usage: scripts/tests.sh [GO TEST FLAG...]   (inside testservers, see the Makefile)
 set -uo pipefail
 cd "$(dirname "$0")/.."

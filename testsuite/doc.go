@@ -1,7 +1,6 @@
 // Package testsuite has test environments for users of the plugin.
 //
-// One call returns a test environment of Temporal with the plugin and an embedded Redis. It needs
-// no container:
+// One call returns a Temporal test environment with the plugin and an embedded Redis. It needs no container:
 //
 //	env := testsuite.NewWorkflowEnvironment(t, testsuite.Options{})
 //	env.RegisterActivity(charge)
@@ -14,8 +13,8 @@
 // Promises: each environment has its own Redis and ignores the REDIS_* variables of the process,
 // and everything stops at the end of the test.
 //
-// Not for tests of locks, fail-over or latency. The embedded Redis runs in the test's process; use
-// a real redis-server for those.
+// Not for tests of locks, failover or latency. The embedded Redis runs in the test's process; use a real
+// redis-server for those.
 //
 // Note that Temporal's test environments skip all activity interceptors, and so the plugin, for an
 // activity that is mocked with OnActivity(...).Return(value). They run them for one that is mocked

@@ -13,14 +13,13 @@ import (
 
 // Options are the settings of a test environment. The zero value works.
 type Options struct {
-	// Plugin are the plugin's options. Fields that are not set default to a new embedded Redis, a
-	// new registry, no environment variables, a logger that writes warnings to the test's output,
-	// and Pause.Hold Off: Temporal's test environments skip time only between attempts, so an
-	// attempt would wait for Redis in real time.
+	// Plugin holds the plugin's options. Fields that are not set default to a new embedded Redis, a new registry,
+	// no environment variables, a logger that writes warnings to the test's output, and Pause.Hold Off: Temporal's
+	// test environments skip time only between attempts, so an attempt would wait for Redis in real time.
 	Plugin worker.Options
-	// Worker are the options of Temporal's worker, to which the environment adds the plugin. Its
-	// DeadlockDetectionTimeout defaults to 10 s instead of 1 s, since an overloaded test machine
-	// would look like a deadlock.
+	// Worker holds the options of Temporal's worker, to which the environment adds the plugin. Its
+	// DeadlockDetectionTimeout defaults to 10 s instead of 1 s, since an overloaded test machine would look like a
+	// deadlock.
 	Worker sdkworker.Options
 }
 

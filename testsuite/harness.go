@@ -24,7 +24,7 @@ const environmentNamespace = "default-test-namespace"
 // without yielding.
 const deadlockTimeout = 10 * time.Second
 
-// closeTimeout limits the closing of an environment whose options have no FlushTimeout.
+// closeTimeout is the timeout for closing an environment whose options have no FlushTimeout.
 const closeTimeout = 10 * time.Second
 
 // harness has the fields and methods that both environments share.
@@ -43,7 +43,7 @@ func newHarness(t testing.TB, o Options) *harness {
 	t.Helper()
 	h := &harness{t: t}
 	if o.Plugin.Redis.URL == "" && o.Plugin.Redis.Client == nil {
-		const noRetries = -1 // their pauses would take real time
+		const noRetries = -1 // their backoff would take real time
 		h.ownRedis = startRedis(t)
 		o.Plugin.Redis.URL = h.ownRedis.url()
 		o.Plugin.Redis.MaxRetries = cmp.Or(o.Plugin.Redis.MaxRetries, noRetries)
@@ -131,9 +131,9 @@ func (h *harness) SaveConfigs(entries ...redisstate.Entry) []redisstate.Ref {
 	return refs
 }
 
-// Events returns the events of a workflow, from the start of its log to the first one for which
-// last returns true. It fails the test if ctx ends before that. The default id of workflows in
-// Temporal's test environment is "default-test-workflow-id".
+// Events returns the events of a workflow, from the start of its log to the first one for which last returns true.
+// It fails the test if ctx is done before that. The default id of workflows in Temporal's test environment is
+// "default-test-workflow-id".
 func (h *harness) Events(ctx context.Context, workflowID string, last func(notifier.Event) bool) []notifier.Event {
 	h.t.Helper()
 	hub, err := h.plugin.Subscriber(ctx)

@@ -67,13 +67,13 @@ func TestEnvironments_have_separate_Redis_servers(t *testing.T) {
 	}
 }
 
-// The activity ignores the end of its context. The plugin must report the time-out without the client of
+// The activity ignores the cancellation of its context. The plugin must report the timeout without the client of
 // Temporal's test environment, which would end the whole process.
 func TestActivity_that_ignores_its_time_out_does_not_end_the_test_process(t *testing.T) {
 	t.Parallel()
 	env := testsuite.NewWorkflowEnvironment(t, testsuite.Options{})
 	env.RegisterActivityWithOptions(func(context.Context) error {
-		<-time.After(700 * time.Millisecond) // longer than the time-out and the grace period
+		<-time.After(700 * time.Millisecond) // longer than the timeout and the grace period
 		return nil
 	}, activity.RegisterOptions{Name: "late"})
 	env.ExecuteWorkflow(func(ctx workflow.Context) error {
@@ -83,7 +83,7 @@ func TestActivity_that_ignores_its_time_out_does_not_end_the_test_process(t *tes
 		return workflow.ExecuteActivity(interceptors.WithPolicy(ctx, interceptors.Critical), "late").Get(ctx, nil)
 	})
 	if _, ok := errors.AsType[*temporal.TimeoutError](env.GetWorkflowError()); !ok {
-		t.Errorf("got %v; want a time-out", env.GetWorkflowError())
+		t.Errorf("got %v; want a timeout", env.GetWorkflowError())
 	}
 }
 

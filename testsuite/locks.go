@@ -7,28 +7,28 @@ import (
 	"github.com/compozy/temporal-redis/locking"
 )
 
-// HoldLock takes the lock that interceptors.WithLock names, until release is called or the test ends.
+// HoldLock holds the lock with the given name (see interceptors.WithLock) until release is called or the test ends.
 // Activities that need it wait in virtual time, as in an outage:
 //
 //	release := env.HoldLock("customer/acme")
 //	env.RegisterDelayedCallback(release, 10*time.Minute)
 //
-// It fails the test if the lock stays taken for 10 s.
+// It fails the test if it cannot acquire the lock within 10 s.
 func (h *harness) HoldLock(name string) (release func()) {
 	h.t.Helper()
 	return h.hold(name, leasesOfALock)
 }
 
-// HoldLimit takes all n places of the limit that interceptors.WithLimit names. See HoldLock.
+// HoldLimit holds all n permits of the limit with the given name (see interceptors.WithLimit). See HoldLock.
 func (h *harness) HoldLimit(name string, n int) (release func()) {
 	h.t.Helper()
-	leases := max(n, 1) // if n is invalid, Acquire says so
+	leases := max(n, 1) // if n is invalid, Acquire reports it
 	return h.hold(name, leases, locking.WithPlaces(n))
 }
 
 const leasesOfALock = 1
 
-// hold acquires a number of leases of a resource.
+// hold acquires a number of leases on a resource.
 func (h *harness) hold(name string, leases int, options ...locking.Option) (release func()) {
 	h.t.Helper()
 	locks, err := h.plugin.Locks(h.t.Context())
@@ -41,7 +41,7 @@ func (h *harness) hold(name string, leases int, options ...locking.Option) (rele
 	}
 	h.t.Cleanup(release)
 
-	// The owner has no workflow. That tells the interceptors that a test has the lock.
+	// The owner has no workflow. That tells the interceptors that a test holds the lock.
 	options = append(options, locking.WithOwner(locking.Owner{Task: "the test"}), locking.WithWait(10*time.Second))
 	for range leases {
 		lease, err := locks.Acquire(h.t.Context(), name, options...)

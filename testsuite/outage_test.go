@@ -39,8 +39,8 @@ func chargeEachMinute(ctx workflow.Context, ref redisstate.Ref) (int, error) {
 	return total, nil
 }
 
-// chargeThroughAnOutage runs chargeEachMinute while Redis is away for ten minutes. It returns the environment, how
-// often the code of the activity began, and the virtual time of the workflow.
+// chargeThroughAnOutage runs chargeEachMinute while Redis is unavailable for ten minutes. It returns the
+// environment, how often the code of the activity began, and the virtual time of the workflow.
 func chargeThroughAnOutage(t *testing.T, options worker.Options) (env *testsuite.WorkflowEnvironment, started int, took time.Duration) {
 	t.Helper()
 	options.Redis.NearCacheBytes = -1
@@ -106,7 +106,7 @@ func TestPinConfigs_loses_no_attempt_in_an_outage(t *testing.T) {
 	}
 }
 
-// The author's code calls a store while Redis is away. The call waits instead of using an attempt.
+// The user's code calls a store while Redis is unavailable. The call waits instead of using an attempt.
 func TestStore_calls_in_an_activity_wait_for_Redis(t *testing.T) {
 	t.Parallel()
 	for name, call := range map[string]func(context.Context, *testsuite.ActivityEnvironment) error{

@@ -9,10 +9,9 @@ import (
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest/faultproxy"
 )
 
-// FlushRedis deletes all data in the environment's Redis, like FLUSHALL. Call it from an activity
-// to test whether Options.Source regenerates the configs. The process still has configs in memory
-// that it has read by reference, unless Plugin.Redis.NearCacheBytes is -1. FlushRedis fails the
-// test if Plugin.Redis selects another Redis.
+// FlushRedis deletes all data in the environment's Redis, like FLUSHALL. Call it from an activity to test whether
+// Options.Source regenerates the configs. Configs that the process has read by reference stay in its memory, unless
+// Plugin.Redis.NearCacheBytes is -1. FlushRedis fails the test if Plugin.Redis selects another Redis.
 func (h *harness) FlushRedis() {
 	h.t.Helper()
 	h.requireOwnRedis("FlushRedis").server.FlushAll()
@@ -25,14 +24,14 @@ func (h *harness) FlushRedis() {
 //	env.RegisterDelayedCallback(env.StopRedis, time.Minute)
 //	env.RegisterDelayedCallback(env.StartRedis, 11*time.Minute)
 //
-// Activities wait for Redis in virtual time, and resume at most a tenth of their wait after it is
-// back. StopRedis fails the test if Plugin.Redis selects another Redis.
+// Activities wait for Redis in virtual time, and resume after it is back, with a delay of at most a tenth of the
+// time they waited. StopRedis fails the test if Plugin.Redis selects another Redis.
 func (h *harness) StopRedis() {
 	h.t.Helper()
 	h.requireOwnRedis("StopRedis").stop()
 }
 
-// StartRedis ends the outage that StopRedis began.
+// StartRedis ends the outage that StopRedis started.
 func (h *harness) StartRedis() {
 	h.t.Helper()
 	h.requireOwnRedis("StartRedis").start()

@@ -71,10 +71,10 @@ func TestNewPlugin_rejects_invalid_LockURLs(t *testing.T) {
 		urls []string
 		want string // in the error
 	}{
-		"an even number":            {urls: []string{"redis://a", "redis://b"}, want: "2 masters"},
-		"an unknown scheme":         {urls: []string{"redis://a", "redis://b", "postgres://:" + canary + "@c"}, want: "master 3"},
-		"a user without a password": {urls: []string{"redis://a", "redis://u@b", "redis://c"}, want: "master 2"},
-		"an empty URL":              {urls: []string{""}, want: "master 1"},
+		"an even number":                   {urls: []string{"redis://a", "redis://b"}, want: "2 masters"},
+		"an unknown scheme":                {urls: []string{"redis://a", "redis://b", "postgres://:" + canary + "@c"}, want: "master 3"},
+		"a user is set without a password": {urls: []string{"redis://a", "redis://u@b", "redis://c"}, want: "master 2"},
+		"an empty URL":                     {urls: []string{""}, want: "master 1"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -26,12 +26,12 @@ func config(s streams, env lookup) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "config ID | --workflow ID",
 		Short: "Print a stored config, or list those of a workflow",
-		Long:  "Print the current content of the id. ID@sha256:... prints the content of a reference in history.",
+		Long:  "Print the current content of a config. ID@sha256:... prints the content that a reference in history points to.",
 		Args: func(_ *cobra.Command, ids []string) error {
 			oneConfig := c.workflow == "" && len(ids) == 1
 			oneWorkflow := c.workflow != "" && len(ids) == 0
 			if !oneConfig && !oneWorkflow {
-				return errors.New("it takes one id of a config, or --workflow and an id")
+				return errors.New("expected one config id, or --workflow with a workflow id")
 			}
 			return nil
 		},
@@ -40,13 +40,13 @@ func config(s streams, env lookup) *cobra.Command {
 	f := cmd.Flags()
 	c.flags(f)
 	f.StringVar(&c.workflow, "workflow", "", "list the configs that were saved for this workflow")
-	f.BoolVar(&c.asJSON, "json", false, "one JSON array instead of a table, with --workflow; a config is always printed as JSON")
+	f.BoolVar(&c.asJSON, "json", false, "with --workflow, print a JSON array instead of a table; a config is always printed as JSON")
 	return cmd
 }
 
 func (c *configCommand) run(ctx context.Context, s streams, env lookup, ids []string) error {
 	return c.withPlugin(ctx, s, env, func(ctx context.Context, plugin *worker.Plugin) error {
-		if err := plugin.Check(ctx); err != nil { // its error says why Redis does not answer
+		if err := plugin.Check(ctx); err != nil { // its error explains why Redis does not respond
 			return err
 		}
 		store, err := plugin.Store(ctx)

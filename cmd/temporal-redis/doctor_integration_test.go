@@ -44,7 +44,7 @@ func TestDoctor_finds_problems_of_a_server(t *testing.T) {
 		},
 		"another password": {
 			env:   map[string]string{"REDIS_URL": sound.URL(), "REDIS_PASSWORD": "C4n4ry2"},
-			check: "configs server", how: statusFail, text: "redis refused access; check username, password",
+			check: "configs server", how: statusFail, text: "redis denied access; check username, password",
 		},
 		"missing commands": {
 			env:   map[string]string{"REDIS_URL": limited.URLFor("worker", "C4n4ry")},

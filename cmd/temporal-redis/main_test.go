@@ -34,8 +34,8 @@ func TestRun_explains_wrong_usage(t *testing.T) {
 		"a negative --after":   {args: []string{"watch", "a", "--after", "-1"}, code: exitUsage, err: "--after is -1"},
 		"a queue, no server":   {args: []string{"doctor", "--task-queue", "q"}, code: exitUsage, err: "need --temporal"},
 		"the version":          {args: []string{"version"}, out: "temporal-redis " + worker.Version + " "},
-		"no config":            {args: []string{"config"}, code: exitUsage, err: "one id of a config"},
-		"an id and --workflow": {args: []string{"config", "a", "--workflow", "b"}, code: exitUsage, err: "one id of a config"},
+		"no config":            {args: []string{"config"}, code: exitUsage, err: "one config id"},
+		"an id and --workflow": {args: []string{"config", "a", "--workflow", "b"}, code: exitUsage, err: "one config id"},
 		"completion":           {args: []string{"completion", "bash"}, out: "complete -o default"},
 		"no Redis": {
 			args: []string{"locks"}, code: exitFailed,

@@ -9,8 +9,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// migrator is the program that copies a Badger store. It is a module of its own, so that this program
-// and its users do without Badger.
+// migrator is the program that copies a Badger store. It is a separate module, so that this program and its users
+// do not depend on Badger.
 const migrator = "badger2redis"
 
 var errNoMigrator = errors.New(migrator + " is not in your PATH; in a clone of https://github.com/compozy/temporal-redis, " +
@@ -33,7 +33,7 @@ func migrate(s streams) *cobra.Command {
 			cmd.Stdin = os.Stdin
 			cmd.Stdout = s.out
 			cmd.Stderr = s.err
-			cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) } // it then says how to continue
+			cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) } // it then prints how to resume
 			return cmd.Run()
 		},
 	}

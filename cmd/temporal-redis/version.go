@@ -22,7 +22,7 @@ func version(s streams) *cobra.Command {
 	}
 }
 
-// programVersion returns the release and what the program was built with, and from which commit if it was built in a clone.
+// programVersion returns the release, the Go version and the platform, and the commit if it was built in a clone.
 func programVersion() string {
 	text := fmt.Sprintf("temporal-redis %s %s %s/%s", worker.Version, runtime.Version(), runtime.GOOS, runtime.GOARCH)
 	info, ok := debug.ReadBuildInfo()

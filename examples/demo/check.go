@@ -18,7 +18,7 @@ const charges = 3 // of the order
 
 // check compares what happened with what the plugin promises, and prints both.
 func (d *demo) check(ctx context.Context, s *seen, out io.Writer) error {
-	log, err := os.ReadFile(d.log) //nolint:gosec // made by this process
+	log, err := os.ReadFile(d.log) //nolint:gosec // created by this process
 	if err != nil {
 		return err
 	}
@@ -43,10 +43,10 @@ func (d *demo) check(ctx context.Context, s *seen, out io.Writer) error {
 	report(work.started == charges, "the code ran %d times for %d charges", work.started, charges)
 	if d.killable != nil {
 		waited := s.outage > 0 && len(s.paused) > 0
-		report(waited, "Redis was away for %.1f s: %d charge waited for it, and none failed", s.outage.Seconds(), len(s.paused))
+		report(waited, "Redis was unavailable for %.1f s: %d charge waited for it, and none failed", s.outage.Seconds(), len(s.paused))
 	}
-	report(work.atOnce == 1, "at most %d charge at once, by the log of both workers", work.atOnce)
-	report(work.rising, "each charge had a higher fence than the one before")
+	report(work.atOnce == 1, "at most %d charge ran at a time, according to the workers' log", work.atOnce)
+	report(work.rising, "each charge had a higher fencing token than the one before")
 	report(history < configs, "%d kB of configs stayed out of Temporal's history, which has %d kB", configs/1000, history/1000)
 	report(delay < time.Second, "a status was on the screen after %s (median)", delay.Round(100*time.Microsecond))
 	if failed {
@@ -58,7 +58,7 @@ func (d *demo) check(ctx context.Context, s *seen, out io.Writer) error {
 // work is what the workers logged.
 type work struct {
 	started, atOnce int
-	rising          bool // each fence was higher than the one before
+	rising          bool // each fencing token was higher than the one before
 }
 
 var logged = regexp.MustCompile(`(?m) (?:charging \d+ under fence (\d+)|charged \d+)$`)

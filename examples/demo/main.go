@@ -1,9 +1,9 @@
-// Command demo shows an outage of Redis in the middle of an order: the program of
-// docs/getting-started.md, run by two workers on a real Temporal server and a real Redis.
+// Command demo shows a Redis outage in the middle of an order: the program of docs/getting-started.md, run by two
+// workers on a real Temporal server and a real Redis.
 //
-// Three charges of one order need the same lock. During the second one, Redis is killed for some
-// seconds. The demo shows the tasks in the terminal and on a page, and at the end it checks what it
-// promised: the exit code is 1 if a check fails.
+// Three charges of one order need the same lock. During the second one, Redis is killed for a few seconds. The demo
+// shows the tasks in the terminal and on a page, and at the end it checks the plugin's promises: the exit code is 1
+// if a check fails.
 //
 //	make demo                                           # with servers of its own
 //	make demo ARGS="--redis URL --temporal HOST:PORT"   # with yours, and without an outage of Redis
@@ -34,7 +34,7 @@ const (
 func main() {
 	logging.Disable() // go-redis would write into the table
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	context.AfterFunc(ctx, stop) // a second Ctrl-C ends the process at once
+	context.AfterFunc(ctx, stop) // a second Ctrl-C exits immediately
 	os.Exit(run(ctx, os.Args[1:], os.Stdout, os.Stderr))
 }
 
@@ -46,8 +46,8 @@ type settings struct {
 
 const usage = `usage: demo [flags]
 
-  --redis URL           a Redis to use, like redis://localhost:6379; it is not killed (default: an own one)
-  --temporal HOST:PORT  a Temporal server to use (default: an own one)
+  --redis URL           a Redis to use, like redis://localhost:6379; it is not killed (default: start one)
+  --temporal HOST:PORT  a Temporal server to use (default: start one)
   --chaos=false         do not kill the demo's own Redis
 `
 
@@ -70,9 +70,9 @@ func parse(args []string) (s settings, err error) {
 	f.Visit(func(one *flag.Flag) { given[one.Name] = true })
 	switch {
 	case f.NArg() > 0 || given["tree"] || given["out"]:
-		return s, errors.New("it runs one program, that of docs/getting-started.md; begin your own from there")
+		return s, errors.New("the demo runs only the program of docs/getting-started.md; start your own from there")
 	case given["observe"]:
-		return s, errors.New("--observe is gone; deploy/compose.yaml starts Prometheus and Grafana with the alerts and the dashboard")
+		return s, errors.New("--observe was removed; deploy/compose.yaml starts Prometheus and Grafana with the alerts and the dashboard")
 	case given["chaos"] && s.chaos && s.redis != "":
 		return s, errors.New("--chaos kills only a Redis that the demo itself starts; leave out --redis, or --chaos")
 	}

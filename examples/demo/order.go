@@ -17,11 +17,11 @@ const (
 	outageAfter = time.Second
 	// outageTime is longer than the rest of that charge, so the third one has to wait for Redis.
 	outageTime = 6 * time.Second
-	// refreshEvery is how often clocks are drawn.
+	// refreshEvery is how often the elapsed times are redrawn.
 	refreshEvery = 250 * time.Millisecond
 )
 
-// plan says what will happen to Redis.
+// plan describes what will happen to Redis.
 func (d *demo) plan() string {
 	if d.killable == nil {
 		return "Redis stays up."
@@ -29,12 +29,12 @@ func (d *demo) plan() string {
 	return fmt.Sprintf("During the second charge, Redis is killed for %d s.", int(outageTime.Seconds()))
 }
 
-// seen is what the events told.
+// seen is what the demo learned from the events.
 type seen struct {
 	began, paused map[string]bool // tasks whose code ran, and those that waited for Redis
 	delays        []time.Duration // from an event to the screen, before the outage
 	outage        time.Duration   // how long this process could not reach Redis either
-	outageIsDue   bool            // killRedis has begun
+	outageIsDue   bool            // killRedis has started
 }
 
 // follow starts the order and shows its events until it has ended.
@@ -80,7 +80,7 @@ func (d *demo) follow(ctx context.Context, out io.Writer) (*seen, error) {
 	return nil, err
 }
 
-// note adds an event that is on the screen.
+// note records an event that is on the screen.
 func (s *seen) note(ev notifier.Event) {
 	if !s.outageIsDue {
 		s.delays = append(s.delays, time.Since(ev.Time))
@@ -93,7 +93,7 @@ func (s *seen) note(ev notifier.Event) {
 	}
 }
 
-// errorOf returns an error unless the final event of the order says that it succeeded.
+// errorOf returns an error unless the final event of the order reports that it succeeded.
 func errorOf(final notifier.Event) error {
 	if final.Status != notifier.StatusSuccess {
 		return fmt.Errorf("the order ended as %s: %s", final.Status, final.Reason)
@@ -107,12 +107,12 @@ func (d *demo) killRedis(ctx context.Context) error {
 	d.killable.Kill()
 	wait(ctx, outageTime)
 	if err := d.killable.Restart(ctx); err != nil {
-		return fmt.Errorf("start Redis again: %w", err)
+		return fmt.Errorf("restart Redis: %w", err)
 	}
 	return nil
 }
 
-// wait waits for some time, or until ctx ends.
+// wait waits for d, or until ctx is done.
 func wait(ctx context.Context, d time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, d)
 	defer cancel()

@@ -27,7 +27,7 @@ import (
 
 const workers = 2
 
-// Time-outs of the start and the end.
+// Timeouts for startup and shutdown.
 const (
 	connectTimeout = 10 * time.Second
 	stopTimeout    = 2 * time.Second
@@ -47,7 +47,7 @@ type demo struct {
 	plugin   *worker.Plugin
 	hub      *notifier.Hub
 
-	stops []func() // in the order of the starts
+	stops []func() // in start order
 }
 
 // begin starts Redis, Temporal, two workers and the page. If one fails, it stops all.
@@ -105,7 +105,7 @@ func (d *demo) startRedis(ctx context.Context, dir string, s settings) error {
 func (d *demo) startTemporal(ctx context.Context) error {
 	server, err := devserver.Start(ctx, nil)
 	if err != nil {
-		return fmt.Errorf("%w; or name a server by --temporal", err)
+		return fmt.Errorf("%w; or pass a server with --temporal", err)
 	}
 	d.onStop(server.Stop)
 	d.temporalAddress = server.Addr()
@@ -129,7 +129,7 @@ func (d *demo) connect(ctx context.Context) (err error) {
 	d.onStop(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), stopTimeout)
 		defer cancel()
-		_ = d.plugin.Close(ctx) // the process ends
+		_ = d.plugin.Close(ctx) // the process is exiting
 	})
 	if _, err := d.plugin.Inspect(ctx); err != nil {
 		return fmt.Errorf("--redis: %w", err)
@@ -159,11 +159,11 @@ func (d *demo) startProgram(args ...string) error {
 		"TASK_QUEUE="+d.order, // so that your other workers do not get the order
 	)
 
-	log, err := os.OpenFile(d.log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600) //nolint:gosec // made by this process
+	log, err := os.OpenFile(d.log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600) //nolint:gosec // created by this process
 	if err != nil {
 		return err
 	}
-	defer func() { _ = log.Close() }() // the process has its own
+	defer func() { _ = log.Close() }() // the child process has its own descriptor
 	process, err := procs.Start(procs.Command{Path: program, Args: args, Env: env, Output: log})
 	if err != nil {
 		return fmt.Errorf("%w; make demo builds it", err)
@@ -191,13 +191,13 @@ func (d *demo) serve(ctx context.Context) error {
 
 func (d *demo) onStop(stop func()) { d.stops = append(d.stops, stop) }
 
-// stop stops everything in the reverse order. An order that still runs on the user's Temporal server
-// is terminated, since its workers end.
+// stop stops everything in the reverse order. An order that still runs on the user's Temporal server is terminated,
+// since its workers stop.
 func (d *demo) stop() {
 	if d.temporal != nil {
 		ctx, cancel := context.WithTimeout(context.Background(), stopTimeout)
 		defer cancel()
-		_ = d.temporal.TerminateWorkflow(ctx, d.order, "", "the demo has ended") // an error if it has ended
+		_ = d.temporal.TerminateWorkflow(ctx, d.order, "", "the demo has ended") // fails if the order has already ended
 	}
 	for _, stop := range slices.Backward(d.stops) {
 		stop()

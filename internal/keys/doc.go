@@ -1,4 +1,4 @@
-// Package keys makes all names in Redis: keys, hash tags and channels.
+// Package keys builds all names in Redis: keys, hash tags and channels.
 //
 // Different ids never get the same name: they are percent-encoded, so an id cannot contain
 // separators or the braces of a hash tag. Keys that change in one transaction have the same
@@ -9,8 +9,8 @@
 //
 // # Names of version 1
 //
-// Every later version has to open them. <ns> is the namespace; ids are percent-encoded. Values are
-// strings unless another type stands first.
+// Every later version has to open them. <ns> is the namespace; ids are percent-encoded. Values are strings unless
+// another type is given first.
 //
 //	<ns>:config:<id>                  a config
 //	<ns>:config:<id>@<digest>         overwritten content that older references still name;
@@ -22,23 +22,23 @@
 //	                                  the same scores
 //	<ns>:state:<kind>:{<id>}          a cached state; its <kind> ends in ".parts" if it has parts.
 //	                                  Without that ending, earlier releases have a hash of parts
-//	<ns>:guard:<kind>:{<id>}          the word under which the cached state is valid
-//	<ns>:changes:<kind>:{<id>}        sorted set: its changes under way
+//	<ns>:guard:<kind>:{<id>}          the guard value under which the cached state is valid
+//	<ns>:changes:<kind>:{<id>}        sorted set: its changes in flight
 //	<ns>:metadata:<name>              metadata
 //	<ns>:session:<workflow id/run id> hash: values that a run's activities share
 //	<ns>:@counters, <ns>:@gauges      hashes: numbers that all processes share
 //	<ns>:lock:{<resource>}            a token of 22 characters, then JSON with the process ("by"), the
 //	                                  time in µs ("at") and, if known, "task", "workflow" and "fence"
-//	<ns>:fence:{<resource>}           sorted set: the fence, as the score of "m"
+//	<ns>:fence:{<resource>}           sorted set: the fencing token, as the score of "m"
 //	<ns>:lockgrant:{<resource>}       copy of the last lock
 //	<ns>:lockq:{<resource>}           sorted set: wakes one waiter
-//	<ns>:limit:{<name>}:<place>       a place of a limit, from 1: as a lock, with the size of the limit ("of")
-//	<ns>:limitfence:{<name>}:<place>  as for a lock
-//	<ns>:limitgrant:{<name>}:<place>  as for a lock
-//	<ns>:limitq:{<name>}              sorted set: released places, each of which wakes one waiter
-//	<ns>:limitwait:{<name>}           "<n> <waiter>": places 1 to n go only to those who wait
+//	<ns>:limit:{<name>}:<n>           permit <n> of a limit, from 1: as a lock, with the size of the limit ("of")
+//	<ns>:limitfence:{<name>}:<n>      as for a lock
+//	<ns>:limitgrant:{<name>}:<n>      as for a lock
+//	<ns>:limitq:{<name>}              sorted set: released permits, each of which wakes one waiter
+//	<ns>:limitwait:{<name>}           "<n> <waiter>": permits 1 to n go only to waiters
 //	<ns>:@queue:limit...              the five families above, for the limit of the task queue <name>.
-//	                                  A place of either kind may name the highest counted one ("highest")
+//	                                  A permit of either kind may name the highest counted one ("highest")
 //	<ns>:@limits:{0}:overrides        a version of 16 characters, then JSON: what operators have set,
 //	                                  by "<kind>:<name>"; <kind> is queue or limit; times in ms
 //	...:backoffs                      a version, then JSON: the end of each backoff in ms, by the same ids

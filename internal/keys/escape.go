@@ -9,8 +9,8 @@ import (
 	"github.com/compozy/temporal-redis/internal/excerpt"
 )
 
-// MaxIDBytes is the greatest length of an id, in bytes before escaping. Temporal's default
-// limit for workflow ids is 1000 bytes.
+// MaxIDBytes is the maximum length of an id, in bytes before escaping. Temporal's default limit for workflow ids is
+// 1000 bytes.
 const MaxIDBytes = 1024
 
 // Check returns an error if id cannot become part of a key's name. field names the id in

@@ -17,7 +17,7 @@ func (s Space) LockResource(key string) (string, bool) {
 	return idIn(key, s.prefix+"lock:{", "}")
 }
 
-// Fence is the key of a resource's fencing counter.
+// Fence is the key of a resource's fencing token counter.
 func (s Space) Fence(resource string) string { return s.tagged("fence", resource) }
 
 // LockGrant is the key of a copy of the last lease.
@@ -26,7 +26,8 @@ func (s Space) LockGrant(resource string) string { return s.tagged("lockgrant", 
 // LockQueue is the key of a resource's queue of waiters.
 func (s Space) LockQueue(resource string) string { return s.tagged("lockq", resource) }
 
-// Place is the key of the lease of one place of a limit. All keys of a limit share a slot.
+// Place is the key of the lease of one permit of a limit ("Place" means permit, as in package locking). All keys of
+// a limit share a slot.
 func (s Space) Place(limit string, place int) string {
 	return s.PlacePrefix(limit) + strconv.Itoa(place)
 }
@@ -48,12 +49,12 @@ func (s Space) PlaceOf(key string) (limit string, place int, ok bool) {
 	return limit, place, ok
 }
 
-// PlaceFence is the key of a place's fencing counter.
+// PlaceFence is the key of a permit's fencing token counter.
 func (s Space) PlaceFence(limit string, place int) string {
 	return s.tagged("limitfence", limit) + ":" + strconv.Itoa(place)
 }
 
-// PlaceGrant is the key of a copy of a place's last lease.
+// PlaceGrant is the key of a copy of a permit's last lease.
 func (s Space) PlaceGrant(limit string, place int) string {
 	return s.tagged("limitgrant", limit) + ":" + strconv.Itoa(place)
 }
@@ -61,5 +62,5 @@ func (s Space) PlaceGrant(limit string, place int) string {
 // LimitQueue is the key of a limit's queue of waiters.
 func (s Space) LimitQueue(limit string) string { return s.tagged("limitq", limit) }
 
-// LimitReserved is the key that reserves the places of a limit for its waiters.
+// LimitReserved is the key that reserves the permits of a limit for its waiters.
 func (s Space) LimitReserved(limit string) string { return s.tagged("limitwait", limit) }

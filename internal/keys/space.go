@@ -9,11 +9,11 @@ import (
 // DefaultNamespace is the default prefix of keys.
 const DefaultNamespace = "temporal-redis"
 
-// MaxNamespaceBytes is the greatest length of a namespace in bytes.
+// MaxNamespaceBytes is the maximum length of a namespace in bytes.
 const MaxNamespaceBytes = 256
 
-// Space makes the names of one namespace. NewSpace makes one; the zero value is not usable.
-// A Space is immutable and safe for concurrent use.
+// Space builds the names of one namespace. NewSpace creates one; the zero value is not usable. A Space is immutable
+// and safe for concurrent use.
 type Space struct {
 	prefix  string // "<namespace>:"
 	channel string // "" or "<channel prefix>:"
@@ -25,9 +25,8 @@ func NamespaceFor(temporalNamespace string) string {
 	return DefaultNamespace + ":" + Escape(temporalNamespace)
 }
 
-// NewSpace makes a Space. namespace is the prefix of keys; "" means DefaultNamespace.
-// channelPrefix is the prefix of the workflows' channels; "" means none. Both may contain
-// the unreserved characters of RFC 3986, '%' and ':'.
+// NewSpace creates a Space. namespace is the prefix of keys; "" means DefaultNamespace. channelPrefix is the prefix
+// of the workflows' channels; "" means none. Both may contain the unreserved characters of RFC 3986, '%' and ':'.
 func NewSpace(namespace, channelPrefix string) (Space, error) {
 	if namespace == "" {
 		namespace = DefaultNamespace

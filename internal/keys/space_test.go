@@ -106,7 +106,7 @@ func TestPlaceOf_accepts_only_names_from_Place(t *testing.T) {
 	}
 	for _, foreign := range []string{"", "7", s.Lock("a"), s.PlaceFence("a", 1), s.PlacePrefix("a"), s.Place("a", 0), s.PlacePrefix("a") + "+1"} {
 		if limit, place, ok := s.PlaceOf(foreign); ok {
-			t.Errorf("%q: got place %d of %q; want none", foreign, place, limit)
+			t.Errorf("%q: got permit %d of %q; want none", foreign, place, limit)
 		}
 	}
 }

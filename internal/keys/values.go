@@ -32,7 +32,7 @@ func (s Space) Metadata(name string) string { return s.prefix + "metadata:" + Es
 // StateGuard and StateChanges.
 func (s Space) State(kind, id string) string { return s.tagged("state:"+kind, id) }
 
-// StateGuard is the key of the guard, which says whether a cached state is valid.
+// StateGuard is the key of the guard, which determines whether a cached state is valid.
 func (s Space) StateGuard(kind, id string) string { return s.tagged("guard:"+kind, id) }
 
 // StateChanges is the key of the sorted set of pending changes of a cached state.
@@ -41,8 +41,8 @@ func (s Space) StateChanges(kind, id string) string { return s.tagged("changes:"
 // Session is the key of the hash with the values of one execution.
 func (s Space) Session(executionID string) string { return s.prefix + "session:" + Escape(executionID) }
 
-// Counters is the key of the hash with all counters. No escaped id contains '@', so no
-// other namespace can make the same name.
+// Counters is the key of the hash with all counters. No escaped id contains '@', so no other namespace can produce
+// the same name.
 func (s Space) Counters() string { return s.prefix + "@counters" }
 
 // Gauges is the key of the hash with all gauges.

@@ -8,6 +8,6 @@
 //	testservers           the program that runs tests beside servers that they share
 //	procs                 child processes that end with their parent
 //	loopback              free ports
-//	leak                  goroutines of libraries that are no leak
+//	leak                  goroutines of libraries that are not leaks
 //	seed                  the seed of random tests, from SEED
 package testinfra

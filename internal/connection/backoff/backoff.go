@@ -1,4 +1,4 @@
-// Package backoff computes the waits between attempts to reach Redis.
+// Package backoff computes the delays between attempts to reach Redis.
 //
 // Not for commands that a caller waits for: go-redis retries those.
 package backoff
@@ -11,26 +11,26 @@ import (
 
 const (
 	first = 25 * time.Millisecond
-	// Longest is the longest wait, before it is varied. With it, work continues at most 1 s after
-	// Redis answers again.
+	// Longest is the longest delay, before jitter. With it, work resumes at most 1 s after Redis is available
+	// again.
 	Longest = 800 * time.Millisecond
 )
 
-// Backoff computes the waits after failures in a row. The zero value is ready to use. It is not safe
-// for concurrent use.
+// Backoff computes the delays after consecutive failures. The zero value is ready to use. It is not safe for
+// concurrent use.
 type Backoff struct {
 	Failures int // set it to 0 after a success
 }
 
-// Next counts a failure and returns how long to wait. The waits begin with 25 ms and double up to
-// Longest, with Jitter.
+// Next counts a failure and returns how long to wait. The delays start at 25 ms and double up to Longest, with
+// Jitter.
 func (b *Backoff) Next() time.Duration {
-	doublings := min(b.Failures, 16) // more would overflow one day
+	doublings := min(b.Failures, 16) // more would eventually overflow
 	b.Failures++
 	return Jitter(min(first<<doublings, Longest))
 }
 
-// Wait counts a failure and waits. It returns ctx's error if ctx ends first.
+// Wait counts a failure and waits. It returns ctx's error if ctx is done first.
 func (b *Backoff) Wait(ctx context.Context) error {
 	timer := time.NewTimer(b.Next())
 	defer timer.Stop()
@@ -42,5 +42,5 @@ func (b *Backoff) Wait(ctx context.Context) error {
 	}
 }
 
-// Jitter varies a wait by up to 25%, so that many processes do not try at the same moment.
+// Jitter varies a delay by up to 25% either way, so that processes do not all retry at the same moment.
 func Jitter(wait time.Duration) time.Duration { return wait*3/4 + rand.N(wait/2) }

@@ -23,14 +23,14 @@ type Options struct {
 	Family     string        // key family in errors and logs
 	Log        *slog.Logger
 	Patterns   bool // the names are patterns, as in PSUBSCRIBE
-	Sharded    bool // there is one name, of a sharded channel; it needs a Cluster's client
+	Sharded    bool // there is one name, of a sharded channel; it needs a Cluster client
 }
 
-// Listener has the callbacks of a name. They run on the goroutine that receives and must not block.
+// Listener has the callbacks of a name. They run on the receiving goroutine and must not block.
 type Listener struct {
-	// State is called with nil each time Redis confirms the subscription: messages that were published
-	// before may have been lost. It is called with an error each time the connection fails, and each time
-	// Redis refuses the subscription.
+	// State is called with nil each time Redis confirms the subscription: messages that were published before may
+	// have been lost. It is called with an error each time the connection fails, and each time Redis rejects the
+	// subscription.
 	State func(error)
 	// Message is called for each message.
 	Message func(*redis.Message)
@@ -42,15 +42,15 @@ type Bus struct {
 	options Options
 	changed chan struct{} // tells keepSending that unsent has names
 
-	ctx     context.Context // ends with Close
+	ctx     context.Context // canceled by Close
 	stop    context.CancelFunc
 	start   sync.Once
 	running sync.WaitGroup // the goroutine of run
 
 	mu          sync.Mutex             // guards the fields below
 	listeners   map[string][]*Listener // by name; the slices are replaced, never changed, so callbacks run without mu
-	unsent      []string               // names whose listeners have changed, which Redis was not told
-	unconfirmed map[string]bool        // names that Redis was asked for on this connection, without an answer yet
+	unsent      []string               // names whose listeners have changed since Redis was last updated
+	unconfirmed map[string]bool        // names requested on this connection that Redis has not confirmed yet
 	lostSince   time.Time              // first connection error since Redis confirmed a subscription; zero without one
 }
 
@@ -69,13 +69,13 @@ func New(client redis.UniversalClient, options Options) *Bus {
 	}
 }
 
-// Subscribe adds a listener of a name, until unsubscribe is called; some messages may still come after
-// that. It does no I/O: Listener.State tells when the subscription is in force.
+// Subscribe adds a listener of a name, until unsubscribe is called; some messages may still arrive after that. It
+// does no I/O: Listener.State reports when the subscription is active.
 func (b *Bus) Subscribe(name string, l Listener) (unsubscribe func()) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.listeners[name] = append(slices.Clip(b.listeners[name]), &l)
-	b.tellRedis(name) // also if the name has other listeners, so that this one gets a confirmation
+	b.tellRedis(name) // even if the name has other listeners, so that this one gets a confirmation
 	b.start.Do(func() { b.running.Go(b.run) })
 	return func() { b.remove(name, &l) }
 }
@@ -157,13 +157,13 @@ func (b *Bus) deliver(m *redis.Message) {
 	}
 }
 
-// confirmed tells the listeners of a name that its subscription is in force.
+// confirmed tells the listeners of a name that its subscription is active.
 func (b *Bus) confirmed(name string) {
 	b.mu.Lock()
 	delete(b.unconfirmed, name)
 	if !b.lostSince.IsZero() {
 		b.lostSince = time.Time{}
-		b.options.Log.Info("pub/sub connection is back", "op", b.options.Op, "family", b.options.Family)
+		b.options.Log.Info("pub/sub connection restored", "op", b.options.Op, "family", b.options.Family)
 	}
 	listeners := b.listeners[name]
 	b.mu.Unlock()
@@ -172,8 +172,8 @@ func (b *Bus) confirmed(name string) {
 	}
 }
 
-// refused tells the listeners that wait for a confirmation why there is none. The others keep the
-// connection, and lose no messages. The next probe asks again.
+// refused tells the listeners that wait for a confirmation why there is none. The others keep the connection, and
+// lose no messages. The next probe retries the subscription.
 func (b *Bus) refused(err error) {
 	var listeners []*Listener
 	b.mu.Lock()

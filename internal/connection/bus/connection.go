@@ -19,7 +19,7 @@ const silentAfter = 3
 // errMoved means that the slot of a sharded channel has moved to another master.
 var errMoved = errors.New("the channel has moved to another master")
 
-// run is the goroutine of the Bus. It connects, and again after each failure, until Close.
+// run is the goroutine of the Bus. It connects, and reconnects after each failure, until Close.
 func (b *Bus) run() {
 	var retry backoff.Backoff
 	for {
@@ -54,7 +54,7 @@ func (b *Bus) serveConnection() error {
 	group, ctx := errgroup.WithContext(b.ctx)
 	group.Go(func() error { return b.receive(pubsub) })
 	group.Go(func() error {
-		defer pubsub.Close() // ends receive
+		defer pubsub.Close() // interrupts receive
 		return b.keepSending(ctx, pubsub)
 	})
 	return group.Wait()
@@ -77,7 +77,7 @@ func (b *Bus) keepSending(ctx context.Context, pubsub *redis.PubSub) error {
 	}
 }
 
-// send tells Redis which subscriptions have begun and ended, and sends a PING.
+// send sends the pending subscribes and unsubscribes, and a PING.
 func (b *Bus) send(ctx context.Context, pubsub *redis.PubSub) error {
 	ctx, cancel := context.WithTimeout(ctx, b.options.Timeout)
 	defer cancel()
@@ -90,7 +90,7 @@ func (b *Bus) send(ctx context.Context, pubsub *redis.PubSub) error {
 	}
 
 	begun, ended := b.takeUnsent()
-	if len(ended) > 0 { // without names, it would end all
+	if len(ended) > 0 { // without names, it would unsubscribe from everything
 		if err := unsubscribe(ctx, ended...); err != nil {
 			return err
 		}
@@ -103,10 +103,10 @@ func (b *Bus) send(ctx context.Context, pubsub *redis.PubSub) error {
 	return pubsub.Ping(ctx)
 }
 
-// receive hands out messages and confirmations until the connection fails.
+// receive dispatches messages and confirmations until the connection fails.
 func (b *Bus) receive(pubsub *redis.PubSub) error {
-	// After an error go-redis would reconnect with this context, but it would keep a silent connection.
-	// The bus replaces the connection in both cases, so it passes a context that has ended.
+	// After an error go-redis would reconnect with this context, but it would keep a silent connection. The bus
+	// replaces the connection in both cases, so it passes a canceled context.
 	noReconnect, cancel := context.WithCancel(b.ctx)
 	cancel()
 

@@ -18,31 +18,30 @@ import (
 type Options struct {
 	Name    string             // names the client in logs and metric labels
 	Space   keys.Space         // has the probe's key
-	Log     *slog.Logger       // receives the beginning and the end of outages
+	Log     *slog.Logger       // receives the start and the end of outages
 	Metrics *telemetry.Metrics // receives the state, outages and pool connections
-	// Host says that the client was made by the program that uses this module, and may have hooks
-	// that dial in another way than its options say. Probes then go through this client.
+	// Host means that the application created the client, which may have hooks that dial differently than its
+	// options say. Probes then go through this client.
 	Host bool
 }
 
-// confirmations is how many failures in a row lead to Down, and how many successful probes from
-// there to Up.
+// confirmations is how many consecutive failures lead to Down, and how many successful probes from there to Up.
 const confirmations = 2
 
-// Monitor monitors one client. It is safe for concurrent use. Use New to make one.
+// Monitor monitors one client. It is safe for concurrent use. Use New to create one.
 type Monitor struct {
 	report      reporter
 	probe       func(context.Context) result
 	closeProber func() error // closes the probe's connections, once
 
-	answered    atomic.Bool   // Observe sets it when Redis answers traffic; run clears it in each round
+	answered    atomic.Bool   // Observe sets it when Redis responds to traffic; run clears it in each round
 	probeWanted chan struct{} // Observe sends, run receives
 
 	mu        sync.Mutex // guards these four
 	status    Status
 	changed   chan struct{} // closed and replaced when the state changes
-	failures  int           // in a row
-	successes int           // successful probes in a row
+	failures  int           // consecutive
+	successes int           // consecutive successful probes
 
 	ctx     context.Context // ends with Close
 	stop    context.CancelFunc
@@ -88,15 +87,15 @@ func (m *Monitor) Close() error {
 	return m.closeProber()
 }
 
-// Status returns the present status.
+// Status returns the current status.
 func (m *Monitor) Status() Status {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.status
 }
 
-// Changed returns a channel that is closed at the next change of the state. Call it before
-// Status, so that you miss no change.
+// Changed returns a channel that is closed at the next change of the state. Call it before Status, so that you do
+// not miss a change.
 func (m *Monitor) Changed() <-chan struct{} {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -106,7 +105,7 @@ func (m *Monitor) Changed() <-chan struct{} {
 // Available reports whether the state is not Down.
 func (m *Monitor) Available() bool { return m.Status().State != Down }
 
-// AwaitAvailable waits until the state is not Down. It returns ctx's error if ctx ends first.
+// AwaitAvailable waits until the state is not Down. It returns ctx's error if ctx is done first.
 func (m *Monitor) AwaitAvailable(ctx context.Context) error {
 	for {
 		changed := m.Changed()
@@ -156,7 +155,7 @@ func concernsAllCommands(err error, class rediserr.Class) bool {
 	return class == rediserr.Unavailable
 }
 
-// recordFailedTraffic leads from Up to Degraded. Only a probe can lead further.
+// recordFailedTraffic changes the state from Up to Degraded. Only a probe can change it further.
 func (m *Monitor) recordFailedTraffic(class rediserr.Class, reason rediserr.Reason) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -187,8 +186,8 @@ func (m *Monitor) recordProbe(r result) (before, now Status) {
 	return before, m.status
 }
 
-// recordGoodProbe records that Redis is usable. The class is not OK if some masters of a Cluster
-// are away. The caller holds mu.
+// recordGoodProbe records that Redis is usable. The class is not OK if some masters of a Cluster are unavailable.
+// The caller holds mu.
 func (m *Monitor) recordGoodProbe(class rediserr.Class, reason rediserr.Reason) {
 	m.failures = 0
 	m.successes++
@@ -206,7 +205,7 @@ func (m *Monitor) recordGoodProbe(class rediserr.Class, reason rediserr.Reason) 
 func (m *Monitor) recordFailedProbe(class rediserr.Class, reason rediserr.Reason) {
 	wasDown := m.status.State == Down
 	m.successes = 0
-	// While Redis answers the traffic, a probe whose own connection fails is no sign of an outage.
+	// While Redis responds to traffic, a failure of the probe's own connection does not indicate an outage.
 	onlyTheProbeFails := !wasDown && reason.AboutConnection() && m.answered.Load()
 	if !onlyTheProbeFails {
 		m.failures++

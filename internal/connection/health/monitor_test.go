@@ -28,11 +28,11 @@ func TestMonitor_is_down_after_a_failed_command_and_a_failed_probe(t *testing.T)
 		"the probe succeeds":                 {probe: succeeds, want: Up},
 		"the probe fails too":                {probe: noConnection, want: Down, reason: rediserr.ReasonConnection},
 		"Redis accepts and never answers":    {probe: timesOut, want: Down, reason: rediserr.ReasonTimeout},
-		"Redis refuses writes":               {probe: outOfMemory, want: Down, reason: rediserr.ReasonOOM},
-		"Redis refuses the user":             {probe: denied, want: Down, reason: rediserr.ReasonDenied},
-		"a part of a Cluster is away":        {probe: partialOutage, want: Degraded, reason: rediserr.ReasonConnection},
+		"Redis rejects writes":               {probe: outOfMemory, want: Down, reason: rediserr.ReasonOOM},
+		"Redis denies the user":              {probe: denied, want: Down, reason: rediserr.ReasonDenied},
+		"a part of a Cluster is down":        {probe: partialOutage, want: Degraded, reason: rediserr.ReasonConnection},
 		"only the probe is not answered":     {probe: timesOut, trafficSucceeds: true, want: Degraded, reason: rediserr.ReasonTimeout},
-		"Redis answers, but refuses writes":  {probe: outOfMemory, trafficSucceeds: true, want: Down, reason: rediserr.ReasonOOM},
+		"Redis responds, but rejects writes": {probe: outOfMemory, trafficSucceeds: true, want: Down, reason: rediserr.ReasonOOM},
 		"only some commands are not allowed": {probe: succeeds, trafficSucceeds: true, want: Up},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -106,7 +106,7 @@ func TestMonitor_limits_its_probes(t *testing.T) {
 		"some commands time out": {traffic: (*testMonitor).commandFails, least: 50, most: 100},
 		"no connection":          {outage: &noConnection, traffic: (*testMonitor).commandFails, least: 80, most: 135},
 		"denied":                 {outage: &denied, traffic: (*testMonitor).commandFails, least: 16, most: 28},
-		"a part is away":         {outage: &partialOutage, traffic: (*testMonitor).commandFails, least: 16, most: 28},
+		"a part is down":         {outage: &partialOutage, traffic: (*testMonitor).commandFails, least: 16, most: 28},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -178,9 +178,9 @@ func TestMonitor_logs_an_outage_once(t *testing.T) {
 
 		log := m.log.String()
 		want := []string{
-			"WARN", "INFO", // away, back
+			"WARN", "INFO", // unavailable, back
 			"ERROR", "INFO", // denied, back
-			"WARN", "ERROR", "INFO", // away, denied, back
+			"WARN", "ERROR", "INFO", // unavailable, denied, back
 		}
 		if got := levels(log); !slices.Equal(got, want) {
 			t.Errorf("got the levels %v; want %v in the log:\n%s", got, want, log)

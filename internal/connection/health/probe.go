@@ -11,7 +11,7 @@ import (
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
 )
 
-// result is the result of a probe. A Cluster may be usable with an error: some masters are away.
+// result is the result of a probe. A Cluster may be usable with an error: some masters are unavailable.
 type result struct {
 	usable bool
 	err    error
@@ -20,7 +20,7 @@ type result struct {
 const (
 	// probeTimeout limits one probe, including its dial.
 	probeTimeout = time.Second
-	// probeTTL is the time to live of the probe's key.
+	// probeTTL is the TTL of the probe's key.
 	probeTTL = 10 * time.Second
 	// probePool is the size of the pool for probes, which use one connection at a time.
 	probePool = 2
@@ -28,13 +28,13 @@ const (
 	probeIdle = 3 * time.Second
 )
 
-// prober makes probes. Only the goroutine of the Monitor uses it.
+// prober runs probes. Only the goroutine of the Monitor uses it.
 type prober struct {
 	monitored   redis.UniversalClient
 	madeByHost  bool                  // see Options.Host
-	own         redis.UniversalClient // for probes alone; nil until the next probe makes it
+	own         redis.UniversalClient // only for probes; nil until the next probe creates it
 	key         string
-	lastFailed  bool // the last probe of a Cluster found a fault
+	lastFailed  bool // the last probe of a Cluster failed
 	everWritten bool // a write of the key has succeeded
 }
 
@@ -42,7 +42,7 @@ func newProber(client redis.UniversalClient, o Options) *prober {
 	return &prober{monitored: client, madeByHost: o.Host, key: o.Space.Health(0)}
 }
 
-// probe makes one probe. ctx has a deadline.
+// probe runs one probe. ctx has a deadline.
 func (p *prober) probe(ctx context.Context) result {
 	ctx, client := p.chooseClient(ctx)
 	var r result
@@ -62,8 +62,8 @@ func (p *prober) probe(ctx context.Context) result {
 	return r
 }
 
-// chooseClient returns the prober's own client. If the monitored one cannot be copied, because the
-// program made it or its type is unknown, it returns that one, and marks ctx for IsProbe.
+// chooseClient returns the prober's own client. If the monitored one cannot be copied, because the application
+// created it or its type is unknown, it returns that one, and marks ctx for IsProbe.
 func (p *prober) chooseClient(ctx context.Context) (context.Context, redis.UniversalClient) {
 	if p.own == nil && !p.madeByHost {
 		p.own = redisdial.Separate(p.monitored, setProbeOptions)
@@ -79,8 +79,8 @@ func (p *prober) chooseClient(ctx context.Context) (context.Context, redis.Unive
 	return ctx, p.monitored
 }
 
-// probeCluster writes the key and sends PING to every master. The Cluster is usable while a master
-// answers, unless it refuses the write.
+// probeCluster writes the key and sends PING to every master. The Cluster is usable while a master responds, unless
+// it rejects the write.
 func (p *prober) probeCluster(ctx context.Context, client *redis.ClusterClient) result {
 	writeCtx, cancel := context.WithTimeout(ctx, probeTimeout/2) // leaves time for the PINGs
 	defer cancel()
@@ -102,9 +102,9 @@ func (p *prober) probeCluster(ctx context.Context, client *redis.ClusterClient) 
 	return result{usable: onlyTheKeysMasterIsAway, err: writeErr}
 }
 
-// reloadSlotsAfterFault lets both clients of a Cluster look for new masters, if this probe or the last
-// one found a fault. They would not notice a fail-over by themselves while commands wait for the end of the
-// outage. A new client is no remedy: it could ask the silent master for the slots, and take that for an outage.
+// reloadSlotsAfterFault makes both Cluster clients look for new masters if this probe or the previous one failed.
+// They would not notice a failover on their own while commands wait for the outage to end. A new client would not
+// help: it could query the silent master for the slots, and mistake that for an outage.
 func (p *prober) reloadSlotsAfterFault(ctx context.Context, client *redis.ClusterClient, r result) {
 	failed := r.err != nil
 	monitored, ok := p.monitored.(*redis.ClusterClient)
@@ -152,7 +152,7 @@ type probeKey struct{}
 // well: it would count as two failures, and so lead to Down.
 func IsProbe(ctx context.Context) bool { return ctx.Value(probeKey{}) != nil }
 
-// setProbeOptions sets short time-outs and a small pool.
+// setProbeOptions sets short timeouts and a small pool.
 func setProbeOptions(o *redis.Options) {
 	o.DialTimeout = probeTimeout
 	o.ReadTimeout = probeTimeout

@@ -79,7 +79,7 @@ func TestProbe_writes_a_key_and_returns_why_that_was_refused(t *testing.T) {
 	p.wantSuccess()
 }
 
-// patientClient has one connection, and time-outs of an hour.
+// patientClient has one connection, and timeouts of an hour.
 func patientClient(t *testing.T, addr string) *redis.Client {
 	return newClient(t, redis.Options{
 		Addr: addr, PoolSize: 1, MaxRetries: 10,

@@ -24,7 +24,7 @@ type reporter struct {
 	// Only the goroutine of the Monitor uses these.
 	countedPool  redis.PoolStats // as last added to the metrics
 	firstReason  rediserr.Reason // with which the current outage began
-	deniedLogged bool            // the log has said in the current outage that Redis denies access
+	deniedLogged bool            // the denial of access has been logged in the current outage
 }
 
 // begin adds the monitor to the metrics. All series start at 0, so that Prometheus sees the first
@@ -68,8 +68,8 @@ func usedConnections(s redis.PoolStats) float64 {
 	return max(float64(s.TotalConns)-float64(s.IdleConns), 0)
 }
 
-// countChange adds a change of the status to the metrics. The duration of an outage is added bit by bit
-// while it lasts. The caller holds Monitor.mu.
+// countChange adds a change of the status to the metrics. The duration of an outage is added incrementally while it
+// lasts. The caller holds Monitor.mu.
 func (r *reporter) countChange(before, now Status) {
 	r.metrics.HealthState.WithLabelValues(r.name, before.State.String()).Dec()
 	r.metrics.HealthState.WithLabelValues(r.name, now.State.String()).Inc()
@@ -82,7 +82,7 @@ func (r *reporter) countChange(before, now Status) {
 	r.countedUntil = time.Now()
 }
 
-// log logs the beginning and the end of an outage, and once in each outage that access is denied.
+// log logs the start and the end of an outage, and once in each outage that access is denied.
 func (r *reporter) log(ctx context.Context, before, now Status, cause error) {
 	began := now.State == Down && before.State != Down
 	if began {
@@ -94,10 +94,10 @@ func (r *reporter) log(ctx context.Context, before, now Status, cause error) {
 	case now.State == Down && now.Class == rediserr.Denied && !r.deniedLogged:
 		r.deniedLogged = true
 		const usual = "check user, password, ACL rules and TLS settings of this client (REDIS_USERNAME, REDIS_PASSWORD, REDIS_TLS_CA)"
-		log.ErrorContext(ctx, "Redis refuses access; waiting activities continue as soon as it accepts the client",
+		log.ErrorContext(ctx, "Redis denied access; waiting activities resume as soon as it accepts the client",
 			"reason", string(now.Reason), "remedy", cmp.Or(rediserr.RemedyOf(cause), usual))
 	case began:
-		log.WarnContext(ctx, "Redis is away; waiting activities continue as soon as it is back", "reason", string(now.Reason))
+		log.WarnContext(ctx, "Redis is unavailable; waiting activities resume as soon as it is back", "reason", string(now.Reason))
 	case before.State == Down && now.State != Down:
 		log.InfoContext(ctx, "Redis is back", "reason", string(r.firstReason), "duration", now.Since.Sub(before.Since))
 	}

@@ -33,7 +33,7 @@ func (m *Monitor) run() {
 			return
 		case <-m.probeWanted:
 			trafficFailed = true
-			wait = retryEvery - time.Since(lastProbeAt) // however fast traffic fails, keep the time between probes
+			wait = retryEvery - time.Since(lastProbeAt) // keep the interval between probes, no matter how fast traffic fails
 			continue
 		case <-time.After(wait):
 		}
@@ -41,7 +41,7 @@ func (m *Monitor) run() {
 		trafficAnswered := m.answered.Swap(false)
 		up := m.Status().State == Up
 		if up {
-			m.report.countConnections() // only while Redis is up: PoolStats of a Cluster's client may ask it for the slots
+			m.report.countConnections() // only while Redis is up: PoolStats of a Cluster client may query the slots
 		}
 		if up && trafficAnswered && !trafficFailed { // the traffic shows that Redis works
 			wait = idleEvery
@@ -62,12 +62,12 @@ func (m *Monitor) probeNow() {
 	}
 }
 
-// probeOnce makes a probe, updates the state, and returns the time until the next one.
+// probeOnce runs a probe, updates the state, and returns the time until the next one.
 func (m *Monitor) probeOnce() time.Duration {
 	ctx, cancel := context.WithTimeout(m.ctx, probeTimeout)
 	defer cancel()
 	r := m.probe(ctx)
-	if m.ctx.Err() != nil { // Close has cut it short
+	if m.ctx.Err() != nil { // interrupted by Close
 		return idleEvery
 	}
 	before, now := m.recordProbe(r)

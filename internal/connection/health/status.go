@@ -9,10 +9,10 @@ import (
 // State says whether Redis is usable.
 type State int
 
-// The states. The documentation of the package says what leads to each.
+// The states. The documentation of the package explains what leads to each.
 const (
-	Unknown  State = iota // the first probe has not ended
-	Up                    // Redis answers and accepts writes
+	Unknown  State = iota // the first probe has not finished
+	Up                    // Redis responds and accepts writes
 	Degraded              // a failure is not confirmed as an outage, or some masters are unusable
 	Down                  // Redis is unusable
 )
@@ -22,10 +22,10 @@ func (s State) String() string {
 	return [...]string{"unknown", "up", "degraded", "down"}[s]
 }
 
-// Status is a State with its beginning and its cause.
+// Status is a State with its start time and its cause.
 type Status struct {
 	State State
-	// Since is when the state began; the zero time while it is Unknown.
+	// Since is when the state started; the zero time while it is Unknown.
 	Since time.Time
 	// Class is the class of the last failure; OK while the state is Up.
 	Class rediserr.Class

@@ -9,15 +9,15 @@ type (
 	watchKey struct{}
 )
 
-// NewContext returns a context whose calls wait. A call that has failed passes its error to wait.
-// wait blocks during an outage, and returns true if the call is to be repeated. It returns false
-// if the error is no outage, and at the latest when its context ends.
+// NewContext returns a context whose calls wait. A call that has failed passes its error to wait. wait blocks
+// during an outage, and returns true if the call is to be retried. It returns false if the error is not an outage,
+// and at the latest when its context is done.
 func NewContext(ctx context.Context, wait func(ctx context.Context, err error) bool) context.Context {
 	return context.WithValue(ctx, waitKey{}, wait)
 }
 
-// Wait waits for the end of the outage that err shows, if ctx is from NewContext. It reports whether
-// to repeat the call.
+// Wait waits for the end of the outage that err shows, if ctx is from NewContext. It reports whether to retry the
+// call.
 func Wait(ctx context.Context, err error) bool {
 	wait, ok := ctx.Value(waitKey{}).(func(context.Context, error) bool)
 	if !ok {
@@ -26,13 +26,13 @@ func Wait(ctx context.Context, err error) bool {
 	return wait(ctx, err)
 }
 
-// WithWatch returns a context whose calls report when they begin and end, waits and repetitions
-// included. So the caller can notice a Redis that hangs, seconds before the call fails.
+// WithWatch returns a context whose calls report when they start and finish, including waits and retries. So the
+// caller can notice a Redis that hangs, seconds before the call fails.
 func WithWatch(ctx context.Context, begin func() (end func())) context.Context {
 	return context.WithValue(ctx, watchKey{}, begin)
 }
 
-// Begin says that a call begins. Call end when it returns.
+// Begin reports the start of a call. Call end when it returns.
 func Begin(ctx context.Context) (end func()) {
 	if begin, ok := ctx.Value(watchKey{}).(func() func()); ok {
 		return begin()

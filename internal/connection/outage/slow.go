@@ -2,9 +2,9 @@ package outage
 
 import "time"
 
-// IfSlow is for a call that may meet a Redis that hangs, which shows only in that the call is slow. Unless end
-// is called within the given time, IfSlow calls slow on a goroutine of its own. end then closes the channel, and
-// waits until slow has returned. A call that ends in time costs a timer and no more.
+// IfSlow detects a Redis that hangs, whose only symptom is a slow call. Unless end is called within the given time,
+// IfSlow calls slow in a new goroutine. end then closes the channel, and waits until slow has returned. A call that
+// finishes in time costs only a timer.
 func IfSlow(after time.Duration, slow func(ended <-chan struct{})) (end func()) {
 	ended := make(chan struct{})
 	returned := make(chan struct{})

@@ -93,8 +93,8 @@ func Socket(conn net.Conn) (syscall.RawConn, error) {
 	return hiddenSocket{}, nil
 }
 
-// hiddenSocket stands for the socket under TLS, and passes every check. With the real one, the pool
-// would take encrypted bytes for an unread reply.
+// hiddenSocket stands for the socket under TLS, and passes every check. With the real one, the pool would mistake
+// encrypted bytes for an unread reply.
 type hiddenSocket struct{}
 
 func (hiddenSocket) Control(func(uintptr)) error    { return nil }

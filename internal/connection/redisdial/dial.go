@@ -1,11 +1,10 @@
 // Package redisdial opens connections to Redis (Dialer), and corrects how go-redis reports those that fail.
 //
-// With NewClient, a failed dial only fails the command that needed the connection, with the same error.
-// go-redis v9 does two more things. It prints a line on standard error for each failed dial,
-// through a logger that the whole process shares. And once as many dials have failed as the pool
-// has connections, even with successful ones between them, it fails every command at once and
-// dials only once a second, so that commands still fail for up to a second after Redis has
-// returned.
+// With NewClient, a failed dial only fails the command that needed the connection, with the same error. go-redis v9
+// does two more things. It prints a line on standard error for each failed dial, through a logger that the whole
+// process shares. And once as many dials have failed as the pool has connections, even with successful ones between
+// them, it fails every command immediately and dials only once a second, so that commands still fail for up to a
+// second after Redis has returned.
 //
 // A client of NewClient also replaces all its connections when its server has become a replica.
 //
@@ -21,7 +20,7 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// NewClient is redis.NewClient with the dials of this package. It suits the field NewClient of
+// NewClient is redis.NewClient with the dials of this package. It can be used as the NewClient field of
 // redis.ClusterOptions.
 func NewClient(o *redis.Options) *redis.Client {
 	own := *o

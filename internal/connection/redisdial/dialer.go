@@ -11,8 +11,8 @@ import (
 	"time"
 )
 
-// Dialer opens connections, with TLS or without. It remembers how far it got with the addresses that it
-// has not reached, since a caller whose time is over sees only its own deadline. It is safe for concurrent use.
+// Dialer opens connections, with or without TLS. It remembers how far it got with addresses that it has not
+// reached, because a caller that times out sees only its own deadline. It is safe for concurrent use.
 type Dialer struct {
 	// Timeout limits a dial, including the TLS handshake.
 	Timeout time.Duration
@@ -23,17 +23,17 @@ type Dialer struct {
 	unreached map[string]Attempt // by address
 }
 
-// Attempt is a dial that has failed, or is under way.
+// Attempt is a dial that has failed, or is in flight.
 type Attempt struct {
 	Addr     string
 	Accepted bool      // the server accepted the connection, and the TLS handshake followed
-	ended    time.Time // zero while the dial is under way
+	ended    time.Time // zero while the dial is in flight
 }
 
 // As in go-redis, the kernel finds a dead peer of an idle connection after 45 s.
 var keepAlive = net.KeepAliveConfig{Enable: true, Idle: 30 * time.Second, Interval: 5 * time.Second, Count: 3}
 
-// Dial suits the field Dialer of redis.Options.
+// Dial can be used as the Dialer field of redis.Options.
 func (d *Dialer) Dial(ctx context.Context, network, addr string) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, d.Timeout)
 	defer cancel()
@@ -57,7 +57,7 @@ func (d *Dialer) Dial(ctx context.Context, network, addr string) (net.Conn, erro
 	return conn, nil
 }
 
-// Unreached returns the last attempts, by address, that are under way or have failed since a time.
+// Unreached returns the last attempts, by address, that are in flight or have failed since the given time.
 func (d *Dialer) Unreached(since time.Time) []Attempt {
 	d.mu.Lock()
 	defer d.mu.Unlock()

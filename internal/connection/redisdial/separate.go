@@ -9,9 +9,9 @@ import (
 	"github.com/compozy/temporal-redis/internal/connection/redislog"
 )
 
-// Separate returns a client for the same servers with connections of its own, which does not repeat commands
-// and logs nothing. change adjusts the options for each server. Separate returns nil if client is neither a
-// *redis.Client nor a *redis.ClusterClient.
+// Separate returns a client for the same servers with its own connections, which does not retry commands and logs
+// nothing. change adjusts the options for each server. Separate returns nil if client is neither a *redis.Client
+// nor a *redis.ClusterClient.
 func Separate(client redis.UniversalClient, change func(*redis.Options)) redis.UniversalClient {
 	switch client := client.(type) {
 	case *redis.Client:
@@ -32,7 +32,7 @@ func Separate(client redis.UniversalClient, change func(*redis.Options)) redis.U
 	return nil
 }
 
-// none switches off an option of go-redis, for which 0 means the default.
+// none disables a go-redis option, for which 0 means the default.
 const none = -1
 
 func separateOptions(o redis.Options) *redis.Options {
@@ -52,7 +52,7 @@ func separateOptions(o redis.Options) *redis.Options {
 	return &o
 }
 
-// quiet keeps go-redis from logging the faults of a client. Its commands return them.
+// quiet keeps go-redis from logging a client's errors. Its commands return them.
 func quiet[C interface{ AddHook(redis.Hook) }](client C) C {
 	client.AddHook(quietHook{})
 	return client

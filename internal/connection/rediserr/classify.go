@@ -15,17 +15,17 @@ import (
 type Class int
 
 const (
-	// OK is no error.
+	// OK means that there is no error.
 	OK Class = iota
 	// NotFound is redis.Nil: the key does not exist.
 	NotFound
-	// Unavailable is an outage that passes: no connection, time-out, loading, fail-over, out
-	// of memory, too many clients. Whether Redis executed the operation is unknown.
+	// Unavailable is a transient outage: no connection, timeout, loading, failover, out of memory, too many
+	// clients. Whether Redis executed the operation is unknown.
 	Unavailable
 	// Denied is a wrong password, a missing ACL permission, a command that Redis does not have
 	// (or has under another name), or a failed TLS handshake. An operator has to act.
 	Denied
-	// Canceled means that the caller's context ended.
+	// Canceled means that the caller's context is done.
 	Canceled
 	// Closed means that the client was closed.
 	Closed
@@ -45,8 +45,8 @@ type meaning struct {
 	reason Reason
 }
 
-// Classify returns the class of err. ctx is the context of the operation: if its deadline
-// has passed the class is Canceled, while a time-out inside the client is Unavailable.
+// Classify returns the class of err. ctx is the context of the operation: if its deadline has passed the class is
+// Canceled, while a timeout inside the client is Unavailable.
 func Classify(ctx context.Context, err error) Class {
 	if ctx.Err() != nil && isTimeout(err) {
 		return Canceled
@@ -108,7 +108,8 @@ func meaningOfClientError(err error) meaning {
 func isConnection(err error) bool {
 	_, ofNetwork := errors.AsType[net.Error](err)
 	ended := errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, io.ErrClosedPipe) || errors.Is(err, net.ErrClosed)
-	// All errors that go-redis makes itself are about the connection, except the one about arguments of unknown types.
+	// All errors that go-redis creates itself are about the connection, except the one about arguments of unknown
+	// types.
 	ofClient := strings.HasPrefix(err.Error(), "redis: ") && !strings.HasPrefix(err.Error(), "redis: can't marshal")
 	return ofNetwork || ended || ofClient
 }
@@ -129,7 +130,7 @@ func isTimeout(err error) bool {
 	return errors.Is(err, context.DeadlineExceeded)
 }
 
-// isTLS reports whether a TLS handshake failed because of a certificate, which does not pass by itself.
+// isTLS reports whether a TLS handshake failed because of a certificate, which is not transient.
 func isTLS(err error) bool {
 	_, badCertificate := errors.AsType[*tls.CertificateVerificationError](err)
 	_, peerSpeaksNoTLS := errors.AsType[tls.RecordHeaderError](err)

@@ -14,7 +14,7 @@ var (
 	// ErrUnavailable is the error of the class Unavailable.
 	ErrUnavailable = errors.New("redis is unavailable")
 	// ErrDenied is the error of the class Denied.
-	ErrDenied = errors.New("redis refused access")
+	ErrDenied = errors.New("redis denied access")
 	// ErrClosed means that something was used after its Close.
 	ErrClosed = errors.New("closed")
 )
@@ -32,11 +32,11 @@ func (e *Error) Error() string {
 	return fmt.Sprintf("%s (%s): %s: %s", e.Op, e.Family, e.explanation(), Text(e.Err))
 }
 
-// explanation says what the error means, and the remedy if there is one.
+// explanation describes what the error means, and the remedy if there is one.
 func (e *Error) explanation() string {
 	switch e.Class {
 	case Unavailable:
-		if Code(e.Err) == "MOVED" { // a Cluster's client follows it
+		if Code(e.Err) == "MOVED" { // a Cluster client follows it
 			return ErrUnavailable.Error() + "; it is a node of a Redis Cluster: use redis+cluster://host:port, or a redis.ClusterClient"
 		}
 		return ErrUnavailable.Error()
@@ -50,12 +50,12 @@ func (e *Error) explanation() string {
 	case Canceled:
 		return "the caller gave up"
 	default:
-		return "redis refused the command"
+		return "redis rejected the command"
 	}
 }
 
-// Text returns the text of an error from Redis or its client on one line. Some errors repeat
-// arguments or replies, which may be secret; Text cuts those off.
+// Text returns the text of an error from Redis or its client on one line. Some errors repeat arguments or replies,
+// which may be secret; Text removes them.
 func Text(err error) string {
 	text, _, _ := strings.Cut(err.Error(), ", with args beginning with")
 	for _, unreadable := range []string{"redis: can't parse", "redis: can't read", "redis: can't marshal", "redis: invalid reply"} {
@@ -108,7 +108,7 @@ type remedyError struct {
 
 func (e *remedyError) Unwrap() error { return e.error }
 
-// WithRemedy gives an error of the class Denied another remedy than the usual one.
+// WithRemedy replaces the default remedy of an error of the class Denied.
 func WithRemedy(err error, remedy string) error { return &remedyError{err, remedy} }
 
 // RemedyOf returns the remedy that WithRemedy gave to err, or "".

@@ -1,23 +1,23 @@
 package rediserr
 
-// outages lists the error replies that count as an outage: activities wait for its end, and use no attempt.
-// The texts are from server.c (shared.*err) and cluster.c of Redis 7.0.
+// outages lists the error replies that count as an outage: activities wait for its end, without using up an
+// attempt. The texts are from server.c (shared.*err) and cluster.c of Redis 7.0.
 //
 // To make another reply count as an outage:
 //
-//  1. Add a row here: how the reply begins, without "ERR ", and the reason for logs and metrics. End a code
-//     with a space, so that "BUSY " does not match BUSYGROUP.
+//  1. Add a row here: how the reply starts, without "ERR ", and the reason for logs and metrics. End a code with a
+//     space, so that "BUSY " does not match BUSYGROUP.
 //  2. Add the whole reply to the table in classify_test.go.
 //  3. Only if no Reason fits: add one to reason.go, and to the table "Reasons" of docs/monitoring.md.
 //
-// Errors of the network and of go-redis are no replies; meaningOfClientError in classify.go classifies them.
+// Errors of the network and of go-redis are not replies; meaningOfClientError in classify.go classifies them.
 var outages = []knownReply{
 	{"LOADING ", ReasonLoading},
 	{"BUSY ", ReasonBusy},
 	{"Script killed by user", ReasonBusy}, // by an operator, as the text of BUSY advises
 	{"READONLY ", ReasonReadOnly},
 	{"NOREPLICAS ", ReasonNoReplicas},
-	{"OOM ", ReasonOOM}, // passes when keys expire
+	{"OOM ", ReasonOOM}, // clears when keys expire
 	{"MISCONF ", ReasonMisconf},
 	{"CLUSTERDOWN ", ReasonClusterDown},
 	{"MASTERDOWN ", ReasonMasterDown},

@@ -8,7 +8,7 @@ type Reason string
 const (
 	ReasonNone        Reason = ""            // no error
 	ReasonConnection  Reason = "connection"  // no connection, or it broke
-	ReasonTimeout     Reason = "timeout"     // connected, but no answer in time
+	ReasonTimeout     Reason = "timeout"     // connected, but no reply in time
 	ReasonPool        Reason = "pool"        // the pool of this process has no free connection
 	ReasonClients     Reason = "clients"     // Redis accepts no more connections
 	ReasonLoading     Reason = "loading"     // Redis is loading its data after a start
@@ -22,12 +22,12 @@ const (
 	ReasonFailover    Reason = "failover"    // another server becomes the master, or slots move
 	ReasonDenied      Reason = "denied"      // user, password, ACL rules, or a command that is missing
 	ReasonTLS         Reason = "tls"         // the TLS handshake failed
-	ReasonConflict    Reason = "conflict"    // a watched key changed; this is no fault of Redis
+	ReasonConflict    Reason = "conflict"    // a watched key changed; this is not a Redis failure
 	ReasonRefused     Reason = "refused"     // any other error reply
 	ReasonOther       Reason = "other"       // any other error
 )
 
-// Reasons returns all reasons but ReasonNone, for making a metric for each.
+// Reasons returns all reasons but ReasonNone, for creating a metric for each.
 func Reasons() []Reason {
 	return []Reason{
 		ReasonConnection, ReasonTimeout, ReasonPool, ReasonClients, ReasonLoading, ReasonBusy, ReasonReadOnly, ReasonNoReplicas, ReasonOOM,

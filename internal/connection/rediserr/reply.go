@@ -15,8 +15,7 @@ func IsReply(err error) bool {
 	return ok
 }
 
-// Code returns the code that an error reply begins with, like WRONGTYPE. It is empty for
-// other errors.
+// Code returns the code that an error reply starts with, like WRONGTYPE. It is empty for other errors.
 func Code(err error) string {
 	reply, ok := errors.AsType[redis.Error](err)
 	if !ok {
@@ -46,15 +45,14 @@ func IsUnknownCommand(err error) bool {
 	return strings.HasPrefix(text, "unknown ") || strings.HasPrefix(text, "Unknown Redis command")
 }
 
-// IsKeyDenied reports whether the user may not access a key, whatever the command.
+// IsKeyDenied reports whether the user may not access a key, with any command.
 func IsKeyDenied(err error) bool {
 	text, _ := replyText(err)
 	return Code(err) == "NOPERM" && strings.Contains(text, " to access ")
 }
 
-// MayHaveRun reports whether Redis may have executed commands that ended in err, because
-// they may have been sent and no answer came. It is false for an error reply, and if there
-// was no connection. In doubt it is true.
+// MayHaveRun reports whether Redis may have executed commands that ended in err, because they may have been sent
+// and no reply came. It is false for an error reply, and if there was no connection. When in doubt, it is true.
 func MayHaveRun(err error) bool {
 	if err == nil || IsReply(err) {
 		return false
@@ -65,10 +63,9 @@ func MayHaveRun(err error) bool {
 	return !errors.Is(err, redis.ErrPoolTimeout) && !errors.Is(err, redis.ErrPoolExhausted) && !errors.Is(err, redis.ErrClosed)
 }
 
-// Settle sets err on all commands of a pipeline if none of them has an error, and returns
-// its arguments. go-redis sets no errors on commands that it could not send because the
-// server rejected a new connection. Callers would then take their empty results for
-// answers: that a value is empty, a lock granted, or a lease gone.
+// Settle sets err on all commands of a pipeline if none of them has an error, and returns its arguments. go-redis
+// sets no errors on commands that it could not send because the server rejected a new connection. Callers would
+// then mistake their empty results for replies: that a value is empty, a lock granted, or a lease gone.
 func Settle(cmds []redis.Cmder, err error) ([]redis.Cmder, error) {
 	if err == nil {
 		return cmds, nil

@@ -41,9 +41,9 @@ type hook struct {
 // are weak pointers, so that it keeps no client alive.
 var hooks sync.Map
 
-// Add adds a hook to client, unless it has one, and an observer until remove is called. Operations that
-// take slow or longer are logged as warnings, one a minute; a negative value means none. On a Cluster an operation
-// counts once, with its redirections. Add does nothing if client is neither a *redis.Client nor a
+// Add adds a hook to client, unless it has one, and an observer until remove is called. Operations that take slow
+// or longer are logged as warnings, at most one a minute; a negative value means none. On a Cluster an operation
+// counts once, with its redirects. Add does nothing if client is neither a *redis.Client nor a
 // *redis.ClusterClient.
 func Add(client redis.UniversalClient, tel *telemetry.Telemetry, slow time.Duration, observe Observer) (remove func()) {
 	h := &hook{

@@ -264,7 +264,7 @@ func TestHook_warns_once_about_many_slow_operations_and_never_about_refused_ones
 	server.SetError("NOPERM no permissions")
 	_ = client.Get(t.Context(), "k").Err()
 	if out.String() != "" {
-		t.Errorf("got the log %s for a refused command; want none", out.String())
+		t.Errorf("got the log %s for a rejected command; want none", out.String())
 	}
 	server.SetError("")
 	for range 10 {

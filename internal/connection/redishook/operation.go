@@ -17,7 +17,7 @@ import (
 	"github.com/compozy/temporal-redis/internal/connection/redislog"
 )
 
-// operation is a command or a batch of commands that is under way.
+// operation is a command or a batch of commands that is in flight.
 type operation struct {
 	name  string // in metrics and logs: that of the command, "pipeline" or "multi"
 	began time.Time
@@ -26,7 +26,7 @@ type operation struct {
 
 var clientSpan = trace.WithSpanKind(trace.SpanKindClient)
 
-// begin begins an operation, and returns the context for its commands.
+// begin starts an operation, and returns the context for its commands.
 func (h *hook) begin(ctx context.Context, name string, cmds ...redis.Cmder) (context.Context, operation) {
 	title := spanName(name, cmds)
 	began := time.Now()
@@ -58,7 +58,7 @@ func (h *hook) end(ctx context.Context, op operation, err error) {
 	h.durations.WithLabelValues(op.name, outcome).Observe(took.Seconds())
 	op.span.End()
 
-	// What Redis did not serve is an outage, which the health monitor logs once.
+	// An operation that Redis did not serve is part of an outage, which the health monitor logs once.
 	served := class == rediserr.OK || class == rediserr.NotFound || class == rediserr.Permanent
 	if served {
 		h.slowLog.warnIfSlow(ctx, op.name, took)
@@ -73,8 +73,8 @@ func (h *hook) notifyObservers(err error, class rediserr.Class) {
 	}
 }
 
-// outcomeOf returns the label "outcome" of the metric. A missing key is no failure, nor is an
-// optimistic transaction that lost a race.
+// outcomeOf returns the label "outcome" of the metric. A missing key is not a failure, nor is an optimistic
+// transaction that lost a race.
 func outcomeOf(err error, class rediserr.Class) (outcome string, failed bool) {
 	switch {
 	case class == rediserr.OK, class == rediserr.NotFound:

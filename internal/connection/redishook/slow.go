@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// warnEvery limits the warnings of a client. When Redis stalls, all operations under way are slow.
+// warnEvery limits the warnings of a client. When Redis stalls, all operations in flight are slow.
 const warnEvery = time.Minute
 
 // blocking matches commands that wait on the server, like BLPOP and BZPOPMIN. They never count as slow.

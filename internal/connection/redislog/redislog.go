@@ -1,10 +1,9 @@
-// Package redislog takes the lines that go-redis writes about our commands from standard error into our
-// own log, once for each outage.
+// Package redislog redirects the lines that go-redis writes about our commands from standard error into our own
+// log, once for each outage.
 //
-// go-redis has one logger for the whole process, and gives it the command's context. This package sets
-// that logger before main begins, so a redis.SetLogger in or after main replaces it. One in the init
-// function of another package may run first, and is then replaced. Lines about the
-// program's other clients still go to standard error.
+// go-redis has one logger for the whole process, and gives it the command's context. This package sets that logger
+// before main starts, so a redis.SetLogger in or after main replaces it. One in the init function of another
+// package may run first, and is then replaced. Lines about the program's other clients still go to standard error.
 package redislog
 
 import (
@@ -53,7 +52,7 @@ func (s *Sink) write(ctx context.Context, format string, args ...any) {
 	s.lastAt = time.Now()
 	s.mu.Unlock()
 	if first {
-		s.Log.InfoContext(ctx, "go-redis reports a fault", "op", "client", "text", rediserr.Text(fmt.Errorf(format, args...)))
+		s.Log.InfoContext(ctx, "go-redis reported an error", "op", "client", "text", rediserr.Text(fmt.Errorf(format, args...)))
 	}
 }
 

@@ -51,7 +51,7 @@ var schemes = map[string]scheme{
 	"embedded":        {kind: Embedded},
 }
 
-// Errors of Parse. They never quote the URL, since any part of a mistyped one may be of the password.
+// Errors of Parse. They never quote the URL, since any part of a mistyped one may be part of the password.
 var (
 	errScheme = errors.New("URL has no known scheme; use redis, rediss, unix, redis+sentinel, rediss+sentinel, redis+cluster, rediss+cluster " +
 		"or embedded, as in redis://localhost:6379")

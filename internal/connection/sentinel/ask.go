@@ -17,29 +17,29 @@ import (
 )
 
 const (
-	// retryEvery is the time between two questions to a sentinel that fails.
+	// retryEvery is the time between two queries to a failing sentinel.
 	retryEvery = 500 * time.Millisecond
-	// discoverEvery is how often a sentinel is asked for the other sentinels.
+	// discoverEvery is how often a sentinel is queried for the other sentinels.
 	discoverEvery = 10 * time.Second
 )
 
-// errNoMaster begins with "redis: " like the errors of go-redis, so that package rediserr
-// classifies it as an outage.
-var errNoMaster = errors.New("redis: the sentinels know no master of that name; check it in REDIS_URL or REDIS_SENTINEL_MASTER")
+// errNoMaster starts with "redis: " like the errors of go-redis, so that package rediserr classifies it as an
+// outage.
+var errNoMaster = errors.New("redis: the sentinels do not know a master with that name; check it in REDIS_URL or REDIS_SENTINEL_MASTER")
 
-// sentinel is one sentinel and its last answer.
+// sentinel is one sentinel and its last reply.
 type sentinel struct {
 	addr       string
-	configured bool // the URL names it; otherwise another sentinel did
+	configured bool // it is in the URL; otherwise another sentinel reported it
 	client     *redis.Client
 	stop       context.CancelFunc
 
-	refusesDetails bool // it has refused SENTINEL MASTER; only its goroutine uses this
+	refusesDetails bool // it has denied SENTINEL MASTER; only its goroutine uses this
 
 	// Master.mu guards these:
-	view              // its last answer
-	askedAt time.Time // when the question for it was sent; zero before the first answer or failure
-	err     error     // why the last question failed
+	view              // its last reply
+	askedAt time.Time // when the query for that reply was sent; zero before the first reply or failure
+	err     error     // why the last query failed
 }
 
 func (m *Master) askConfigured() {
@@ -50,7 +50,7 @@ func (m *Master) askConfigured() {
 	}
 }
 
-// add begins to ask a sentinel, unless it is asked already. The caller holds mu.
+// add starts querying a sentinel, unless it is already known. The caller holds mu.
 func (m *Master) add(addr string) {
 	known := slices.ContainsFunc(m.sentinels, func(s *sentinel) bool { return s.addr == addr })
 	if known || m.ctx.Err() != nil {
@@ -58,12 +58,12 @@ func (m *Master) add(addr string) {
 	}
 	ctx, stop := context.WithCancel(m.ctx)
 	s := &sentinel{addr: addr, configured: slices.Contains(m.options.Addrs, addr), client: m.newClient(addr), stop: stop}
-	context.AfterFunc(ctx, func() { _ = s.client.Close() }) // also ends a question that is under way
+	context.AfterFunc(ctx, func() { _ = s.client.Close() }) // also interrupts a query in flight
 	m.sentinels = append(m.sentinels, s)
 	m.asking.Go(func() { m.keepAsking(ctx, s) })
 }
 
-// newClient returns a small client that asks once, and sends nothing but the questions.
+// newClient returns a small client that does not retry, and sends nothing but the queries.
 func (m *Master) newClient(addr string) *redis.Client {
 	return redisdial.NewClient(&redis.Options{
 		Addr:     addr,
@@ -115,7 +115,7 @@ func (m *Master) keepAsking(ctx context.Context, s *sentinel) {
 	}
 }
 
-// ask returns what one sentinel knows of the master.
+// ask returns what one sentinel knows about the master.
 func (m *Master) ask(ctx context.Context, s *sentinel) (view, error) {
 	ctx, cancel := context.WithTimeout(ctx, AskTimeout)
 	defer cancel()
@@ -141,7 +141,7 @@ func (m *Master) ask(ctx context.Context, s *sentinel) (view, error) {
 	return view{master: net.JoinHostPort(hostAndPort[0], hostAndPort[1]), details: details.Val()}, nil
 }
 
-// explain turns the error of a question into one for the operator.
+// explain turns the error of a query into one for the operator.
 func (s *sentinel) explain(err error) error {
 	if errors.Is(err, redis.Nil) {
 		return errNoMaster
@@ -149,7 +149,7 @@ func (s *sentinel) explain(err error) error {
 	err = fmt.Errorf("sentinel %s: %w", s.addr, err)
 	if rediserr.ReasonOf(err) == rediserr.ReasonDenied && !rediserr.IsUnknownCommand(err) {
 		return rediserr.WithRemedy(err,
-			"the sentinels have a user and a password of their own: check REDIS_SENTINEL_PASSWORD, REDIS_SENTINEL_USERNAME and that user's ACL rules")
+			"the sentinels have their own user and password: check REDIS_SENTINEL_PASSWORD, REDIS_SENTINEL_USERNAME and that user's ACL rules")
 	}
 	return err
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/compozy/temporal-redis/internal/connection/redisdial"
 )
 
-// conn is a connection to a master. It passes on replies only while the sentinels name that master.
+// conn is a connection to a master. It passes on replies only while the sentinels report that server as the master.
 type conn struct {
 	net.Conn
 	master       *Master
@@ -56,7 +56,7 @@ func (c *conn) explain(err error) error {
 	return err
 }
 
-// abort ends the connection at once, and wakes the goroutines that wait on it.
+// abort closes the connection immediately, and wakes the goroutines that wait on it.
 func (c *conn) abort(why error) {
 	c.aborted.Store(&why)
 	socket := c.Conn
@@ -76,7 +76,7 @@ func (c *conn) Close() error {
 	return err
 }
 
-// NetConn returns the connection that the dialer made.
+// NetConn returns the connection that the dialer created.
 func (c *conn) NetConn() net.Conn { return c.Conn }
 
 // SyscallConn lets the pool of go-redis check an idle connection. The pool removes it after an error, so

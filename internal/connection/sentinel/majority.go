@@ -8,9 +8,9 @@ import (
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
 )
 
-var errDisagree = errors.New("redis: the sentinels name different masters; a fail-over is under way, or they do not reach each other")
+var errDisagree = errors.New("redis: the sentinels report different masters; a failover is in progress, or they cannot reach each other")
 
-// record notes what a sentinel answered to a question that was sent at askedAt, and follows the majority.
+// record stores a sentinel's reply to a query that was sent at askedAt, and follows the majority.
 func (m *Master) record(s *sentinel, askedAt time.Time, answer view, err error) {
 	m.mu.Lock()
 	oldAddr, noneAnsweredBefore := m.addr, m.noneAnswers
@@ -24,15 +24,15 @@ func (m *Master) record(s *sentinel, askedAt time.Time, answer view, err error) 
 	m.mu.Unlock()
 
 	switch {
-	case oldAddr == "": // no master was known, and the errors of commands tell why
+	case oldAddr == "": // no master was known, and the errors of commands explain why
 	case newAddr != oldAddr:
 		m.options.Log.Info("The sentinels have replaced the master of Redis", "op", "sentinel", "old", oldAddr, "new", newAddr)
 	case noneAnswers && !noneAnsweredBefore:
-		m.options.Log.Warn("No sentinel answers; the client stays with the last master, and would miss a fail-over", "op", "sentinel", "master", newAddr)
+		m.options.Log.Warn("No sentinel responds; the client stays with the last master, and would miss a failover", "op", "sentinel", "master", newAddr)
 	}
 }
 
-// countVotes draws the conclusions from the last answers of all sentinels. The caller holds mu.
+// countVotes updates the state from the last replies of all sentinels. The caller holds mu.
 func (m *Master) countVotes() {
 	m.noneAnswers = !slices.ContainsFunc(m.sentinels, (*sentinel).votes)
 	if addr, namedAt, found := majority(m.sentinels); found {
@@ -44,22 +44,22 @@ func (m *Master) countVotes() {
 	switch {
 	case !failingOver:
 		m.failOverWaitEnd = time.Time{}
-	case m.failOverWaitEnd.IsZero(): // it has just begun
+	case m.failOverWaitEnd.IsZero(): // it has just started
 		m.failOverWaitEnd = time.Now().Add(longestFailOver)
 	}
 }
 
-// votes reports whether the sentinel counts towards the majority. Those of the URL do so before their
-// first answer too, or the quickest would decide alone.
+// votes reports whether the sentinel counts toward the majority. Those in the URL count even before their first
+// reply, or the quickest would decide alone.
 func (s *sentinel) votes() bool {
 	return s.master != "" || (s.configured && s.err == nil)
 }
 
-// majority returns the master that more than half of the voting sentinels name, and a time since which
-// that many have named it.
+// majority returns the master that more than half of the voting sentinels report, and a time since which that many
+// have reported it.
 func majority(sentinels []*sentinel) (addr string, namedAt time.Time, found bool) {
 	voters := 0
-	votes := make(map[string][]time.Time) // by master: when each of its sentinels was asked
+	votes := make(map[string][]time.Time) // by master: when each of its sentinels was queried
 	for _, s := range sentinels {
 		if s.votes() {
 			voters++
@@ -80,7 +80,7 @@ func majority(sentinels []*sentinel) (addr string, namedAt time.Time, found bool
 	return "", time.Time{}, false
 }
 
-// follow makes addr the master, and ends the connections to the one before. The caller holds mu.
+// follow makes addr the master, and closes the connections to the previous one. The caller holds mu.
 func (m *Master) follow(addr string) {
 	if addr == m.addr {
 		return
@@ -94,8 +94,8 @@ func (m *Master) follow(addr string) {
 	}
 }
 
-// whyUnknown returns an error if no master is known, although all sentinels of the URL have answered or
-// failed. The caller holds mu.
+// whyUnknown returns an error if no master is known, although all sentinels in the URL have responded or failed.
+// The caller holds mu.
 func (m *Master) whyUnknown() error {
 	firstAnswerPending := func(s *sentinel) bool { return s.configured && s.askedAt.IsZero() }
 	if m.addr != "" || slices.ContainsFunc(m.sentinels, firstAnswerPending) {
@@ -107,7 +107,7 @@ func (m *Master) whyUnknown() error {
 
 	var why error
 	for _, s := range m.sentinels {
-		refuses := rediserr.IsReply(s.err) || errors.Is(s.err, errNoMaster) // that says more than a failed connection
+		refuses := rediserr.IsReply(s.err) || errors.Is(s.err, errNoMaster) // more informative than a failed connection
 		if why == nil || refuses {
 			why = s.err
 		}

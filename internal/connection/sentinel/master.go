@@ -14,17 +14,19 @@ import (
 )
 
 const (
-	// trustFor is how long an answer of the sentinels is valid, and so how long a new master stays unused.
+	// trustFor is how long a reply from the sentinels is valid, and so how long a new master stays unused.
 	trustFor = 300 * time.Millisecond
-	// askEvery is the time between two questions to a sentinel. It is short enough that replies do not wait for the next one.
+	// askEvery is the time between two queries to a sentinel. It is short enough that replies do not wait for the
+	// next one.
 	askEvery = trustFor / 3
-	// longestFailOver limits how long replies wait for a fail-over. One takes about a second, unless the chosen replica dies.
+	// longestFailOver limits how long replies wait for a failover. One takes about a second, unless the chosen
+	// replica dies.
 	longestFailOver = 3 * time.Second
-	// AskTimeout limits one question, including its dial.
+	// AskTimeout limits one query, including its dial.
 	AskTimeout = time.Second
 )
 
-// errReplaced looks like the end of a connection, so that go-redis repeats the command on a new one.
+// errReplaced looks like the end of a connection, so that go-redis retries the command on a new one.
 var errReplaced = fmt.Errorf("redis: the sentinels have replaced this master: %w", io.ErrUnexpectedEOF)
 
 // Options are the settings of a Master.
@@ -41,37 +43,37 @@ type Options struct {
 type Master struct {
 	options Options
 	start   sync.Once
-	ctx     context.Context // ends with Close
+	ctx     context.Context // canceled by Close
 	stop    context.CancelFunc
 	asking  sync.WaitGroup // one goroutine for each sentinel
 
 	mu              sync.Mutex // guards the fields below
 	sentinels       []*sentinel
-	answered        chan struct{} // closed and replaced after each answer or failure of a sentinel
+	answered        chan struct{} // closed and replaced after each reply or failure of a sentinel
 	noneAnswers     bool          // all sentinels fail
-	addr            string        // of the master; empty until a majority has named one
-	namedAt         time.Time     // a majority named addr at this time or later
+	addr            string        // of the master; empty until a majority has reported one
+	namedAt         time.Time     // a majority reported addr at this time or later
 	usableFrom      time.Time     // when other clients no longer trust the previous master
 	failOverWaitEnd time.Time     // until when replies wait; zero unless a sentinel is replacing the master
 	conns           map[*conn]bool
 }
 
-// New returns a Master. It asks the sentinels from the first Dial until Close.
+// New returns a Master. It queries the sentinels from the first Dial until Close.
 func New(o Options) *Master {
 	m := &Master{options: o, answered: make(chan struct{}), conns: make(map[*conn]bool)}
 	m.ctx, m.stop = context.WithCancel(context.Background())
 	return m
 }
 
-// Close stops asking the sentinels.
+// Close stops querying the sentinels.
 func (m *Master) Close() {
-	m.mu.Lock() // so that no goroutine starts after the wait has begun
+	m.mu.Lock() // so that no goroutine starts after the wait has started
 	m.stop()
 	m.mu.Unlock()
 	m.asking.Wait()
 }
 
-// Dial connects to the master. It suits the field Dialer of redis.Options, whose address it ignores.
+// Dial connects to the master. It can be used as the Dialer field of redis.Options, whose address it ignores.
 func (m *Master) Dial(ctx context.Context, network, _ string) (net.Conn, error) {
 	m.start.Do(m.askConfigured)
 	addr, err := m.awaitUsable(ctx)
@@ -124,17 +126,17 @@ func (m *Master) awaitUsable(ctx context.Context) (string, error) {
 		case <-m.ctx.Done():
 			return "", redis.ErrClosed
 		case <-ctx.Done():
-			return "", &net.OpError{Op: "dial", Net: "tcp", Err: fmt.Errorf("waiting for the sentinels to name the master: %w", ctx.Err())}
+			return "", &net.OpError{Op: "dial", Net: "tcp", Err: fmt.Errorf("waiting for the sentinels to report the master: %w", ctx.Err())}
 		}
 	}
 }
 
-// awaitTrust returns nil if addr, whose reply has just arrived, is still the master. Usually it knows
-// that at once. During a fail-over, and after a stall of this process or of the sentinels, it waits for
-// their next answers, up to the deadline unless that is zero.
+// awaitTrust returns nil if addr, whose reply has just arrived, is still the master. Usually it knows that
+// immediately. During a failover, and after a stall of this process or of the sentinels, it waits for their next
+// replies, up to the deadline unless that is zero.
 func (m *Master) awaitTrust(addr string, deadline time.Time) error {
 	arrived := time.Now()
-	var timedOut <-chan time.Time // made at the first wait, so that most replies need no timer
+	var timedOut <-chan time.Time // created at the first wait, so that most replies need no timer
 	for {
 		m.mu.Lock()
 		replaced := m.addr != addr

@@ -26,7 +26,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m, leak.DeadDial()) }
 type fakeSentinel struct {
 	*miniredis.Miniredis
 	master atomic.Pointer[miniredis.Miniredis]
-	leads  atomic.Bool // a fail-over of the master that it names
+	leads  atomic.Bool // a failover of the master that it reports
 	asked  atomic.Int64
 	known  [][]string // the reply to SENTINEL SENTINELS
 }

@@ -7,13 +7,13 @@ type Opinion int
 
 // The opinions.
 const (
-	NoSentinel Opinion = iota // none answers
-	Withheld                  // they answer, but this user may not ask for details
-	Reachable                 // the master answers them
-	Failing                   // it does not answer them either, or they are replacing it
+	NoSentinel Opinion = iota // none responds
+	Withheld                  // they respond, but this user may not query details
+	Reachable                 // the master responds to them
+	Failing                   // it does not respond to them either, or they are replacing it
 )
 
-// Opinion returns what the sentinels last said of the master, and its address. It explains a failed check.
+// Opinion returns what the sentinels last reported about the master, and its address. It explains a failed check.
 func (m *Master) Opinion() (opinion Opinion, addr string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -8,11 +8,11 @@ import (
 	"time"
 )
 
-// view is a sentinel's answer.
+// view is a sentinel's reply.
 type view struct {
-	master string // host:port; empty before the first answer, and after an error
-	// details is the reply to SENTINEL MASTER, if the user may ask for it. During a fail-over, that
-	// of the leading sentinel describes the old master until the end.
+	master string // host:port; empty before the first reply, and after an error
+	// details is the reply to SENTINEL MASTER, if the user may query it. During a failover, the leading sentinel's
+	// reply describes the old master until the end.
 	details map[string]string
 }
 
@@ -20,7 +20,7 @@ func (v view) hasFlag(flag string) bool {
 	return slices.Contains(strings.Split(v.details["flags"], ","), flag)
 }
 
-// replaces reports whether the sentinel leads a fail-over of the master at addr.
+// replaces reports whether the sentinel leads a failover of the master at addr.
 func (v view) replaces(addr string) bool {
 	described := net.JoinHostPort(v.details["ip"], v.details["port"])
 	awaitsElection := v.details["failover-state"] == "wait_start" && !v.hasFlag("force_failover")

@@ -15,7 +15,7 @@ import (
 
 const (
 	cliPackage = "github.com/temporalio/cli/cmd/temporal"
-	// reportEvery is how often a build says how far it is.
+	// reportEvery is how often a build reports its progress.
 	reportEvery = 10 * time.Second
 )
 
@@ -45,8 +45,8 @@ func build(ctx context.Context, dir, program string, progress io.Writer) error {
 	return nil
 }
 
-// report reads the output of `go build -v` to its end. It counts the packages that this names, says every so often how
-// many of total they are, and passes on all other lines.
+// report reads the output of `go build -v` to its end. It counts the packages listed there, periodically prints how
+// many of total are done, and passes all other lines through.
 func report(output io.Reader, total int, every time.Duration, progress io.Writer) {
 	lines := make(chan string)
 	go func() {
@@ -66,7 +66,7 @@ func report(output io.Reader, total int, every time.Duration, progress io.Writer
 			switch {
 			case !more:
 				return
-			case strings.ContainsAny(line, " \t:"): // no name of a package
+			case strings.ContainsAny(line, " \t:"): // not a package name
 				_, _ = fmt.Fprintln(progress, line)
 			default:
 				built++

@@ -51,7 +51,7 @@ const ProgramEnv = "TEMPORAL_REDIS_TEST_TEMPORAL_CLI"
 func Locate(ctx context.Context, root string) (string, error) {
 	if chosen := os.Getenv(ProgramEnv); chosen != "" {
 		if !isUsable(ctx, chosen) {
-			return "", fmt.Errorf("devserver: %s is no Temporal CLI with a server of version 1.29 or newer: correct or unset %s", chosen, ProgramEnv)
+			return "", fmt.Errorf("devserver: %s is not a Temporal CLI with a server of version 1.29 or newer: correct or unset %s", chosen, ProgramEnv)
 		}
 		return filepath.Abs(chosen)
 	}
@@ -80,11 +80,11 @@ func environ() []string {
 	return append(procs.Environ("TEMPORAL_", "HOME=", "XDG_CONFIG_HOME="), "HOME="+os.TempDir(), "XDG_CONFIG_HOME="+os.TempDir())
 }
 
-// downloadTimeout is short, since networks without that host may never answer.
+// downloadTimeout is short, since networks without that host may never respond.
 const downloadTimeout = 20 * time.Second
 
-// Provide puts a Temporal CLI into root/bin unless Locate finds one: by the download of the
-// Temporal SDK, else by a build, which takes minutes.
+// Provide puts a Temporal CLI into root/bin unless Locate finds one: with the Temporal SDK's downloader, or else by
+// building it, which takes minutes.
 func Provide(ctx context.Context, root string, progress io.Writer) error {
 	if _, err := Locate(ctx, root); err == nil {
 		return nil

@@ -98,7 +98,7 @@ func settingsFlags(settings map[string]string) (flags []string) {
 	return flags
 }
 
-// awaitNamespace waits until all services know the namespace "default". The frontend answers before that.
+// awaitNamespace waits until all services know the namespace "default". The frontend responds before that.
 func (s *Server) awaitNamespace(ctx context.Context) error {
 	request := &workflowservice.ListOpenWorkflowExecutionsRequest{Namespace: "default"}
 	for {
@@ -117,7 +117,7 @@ func (s *Server) awaitNamespace(ctx context.Context) error {
 // Addr returns the host:port of the frontend, for client.Options.HostPort.
 func (s *Server) Addr() string { return s.server.FrontendHostPort() }
 
-// Stop stops the server and waits for its end. Further calls do nothing.
+// Stop stops the server and waits for it to exit. Further calls do nothing.
 func (s *Server) Stop() {
 	s.stop.Do(func() {
 		s.server.Client().Close()
@@ -128,8 +128,8 @@ func (s *Server) Stop() {
 // AddrEnv is the variable with the address of the server that all packages of a test run share.
 const AddrEnv = "TEMPORAL_REDIS_TEST_TEMPORAL"
 
-// Shared returns the address of the server that all tests of a run share. If AddrEnv is not set,
-// it starts a server for this process, which stop ends.
+// Shared returns the address of the server that all tests of a run share. If AddrEnv is not set, it starts a server
+// for this process, which runs until stop is called.
 func Shared(ctx context.Context) (addr string, stop func(), err error) {
 	if addr := os.Getenv(AddrEnv); addr != "" {
 		return addr, func() {}, nil
@@ -141,17 +141,16 @@ func Shared(ctx context.Context) (addr string, stop func(), err error) {
 	return server.Addr(), server.Stop, nil
 }
 
-// StickyCacheSize returns the size of the sticky cache in tests, in workflows, from
-// TEMPORAL_REDIS_TEST_STICKY; 0 switches the cache off. Pass it to worker.SetStickyWorkflowCacheSize
-// before the first worker starts. ok is false if the variable is not set; then keep the SDK's
-// default.
+// StickyCacheSize returns the size of the sticky cache in tests, in workflows, from TEMPORAL_REDIS_TEST_STICKY; 0
+// disables the cache. Pass it to worker.SetStickyWorkflowCacheSize before the first worker starts. ok is false if
+// the variable is not set; then keep the SDK's default.
 func StickyCacheSize() (size int, ok bool) {
 	size, err := strconv.Atoi(os.Getenv("TEMPORAL_REDIS_TEST_STICKY"))
 	return size, err == nil && size >= 0
 }
 
-// Connection returns the connection options for a server of this package. They switch off the
-// compression that the SDK uses by default, which only costs time on one machine.
+// Connection returns the connection options for a server of this package. They disable the compression that the SDK
+// uses by default, which only costs time on one machine.
 func Connection() client.ConnectionOptions {
 	return client.ConnectionOptions{GrpcCompression: &client.GrpcCompressionNone{}}
 }

@@ -5,9 +5,8 @@ package leak
 
 import "go.uber.org/goleak"
 
-// DeadDial ignores go-redis' attempts to reach a server that is down. They end up to a second
-// after the client's Close, since pool.tryDial sleeps that long between two attempts, and goleak
-// does not wait so long.
+// DeadDial ignores go-redis' attempts to reach a server that is down. They stop up to a second after the client's
+// Close, since pool.tryDial sleeps that long between two attempts, and goleak does not wait that long.
 func DeadDial() goleak.Option {
 	return goleak.IgnoreAnyFunction("github.com/redis/go-redis/v9/internal/pool.(*ConnPool).tryDial")
 }

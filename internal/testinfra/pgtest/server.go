@@ -45,9 +45,8 @@ func Start(tb testing.TB, settings ...string) *Server {
 	return server
 }
 
-// Run creates a database cluster and starts its server. settings are "name=value" lines of
-// postgresql.conf. ctx limits only the start. The server ends by Close, which removes its
-// directory, or with this process.
+// Run creates a database cluster and starts its server. settings are "name=value" lines of postgresql.conf. ctx
+// limits only the start. The server runs until Close, which removes its directory, or until this process exits.
 func Run(ctx context.Context, settings ...string) (*Server, error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
@@ -57,7 +56,7 @@ func Run(ctx context.Context, settings ...string) (*Server, error) {
 	}
 	dir, err := os.MkdirTemp("", "pgtest-")
 	if err != nil {
-		return nil, fmt.Errorf("pgtest: make directory: %w", err)
+		return nil, fmt.Errorf("pgtest: create directory: %w", err)
 	}
 
 	s := &Server{bin: bin, dir: dir}

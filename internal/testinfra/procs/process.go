@@ -1,7 +1,7 @@
 //go:build unix
 
-// Package procs starts the servers and workers of tests and of the demo. They end with this
-// process, on Linux even if it is killed.
+// Package procs starts the servers and workers of tests and of the demo. They exit with this process, on Linux even
+// if it is killed.
 //
 // Not for services that must outlive this program, nor for short commands: use os/exec for these.
 package procs
@@ -19,7 +19,7 @@ import (
 	"time"
 )
 
-// Command says what to run.
+// Command describes what to run.
 type Command struct {
 	Path string
 	Args []string
@@ -63,7 +63,8 @@ func Start(c Command) (*Process, error) {
 	return p, nil
 }
 
-// run starts the child and waits for it, on one thread: Linux ends the child with the thread that started it.
+// run starts the child and waits for it, on one thread: Linux kills the child when the thread that started it
+// exits.
 func (p *Process) run(started chan<- error) {
 	runtime.LockOSThread()
 	err := p.cmd.Start()
@@ -74,7 +75,7 @@ func (p *Process) run(started chan<- error) {
 
 	p.err = p.cmd.Wait()
 	group := -p.cmd.Process.Pid
-	_ = syscall.Kill(group, syscall.SIGKILL) // ends what the child has started
+	_ = syscall.Kill(group, syscall.SIGKILL) // kills whatever the child has started
 	close(p.done)
 }
 
@@ -103,7 +104,7 @@ func StartServer(ctx context.Context, c Command, logFile string, ready func(ctx 
 			if strings.Contains(strings.ToLower(log), "address already in use") {
 				return nil, syscall.EADDRINUSE
 			}
-			return nil, fmt.Errorf("procs: %s ended at once: %w\n%s", c.Path, p.err, log)
+			return nil, fmt.Errorf("procs: %s exited during startup: %w\n%s", c.Path, p.err, log)
 		case <-ctx.Done():
 			p.Kill()
 			return nil, fmt.Errorf("procs: %s is not ready: %w: %w\n%s", c.Path, ctx.Err(), err, Tail(logFile))
@@ -133,10 +134,10 @@ func (p *Process) Err() error {
 	}
 }
 
-// Signal sends a signal to the child. It returns os.ErrProcessDone if that has ended.
+// Signal sends a signal to the child. It returns os.ErrProcessDone if the child has exited.
 func (p *Process) Signal(signal syscall.Signal) error { return p.cmd.Process.Signal(signal) }
 
-// Kill kills the child and waits for its end.
+// Kill kills the child and waits for it to exit.
 func (p *Process) Kill() {
 	_ = p.Signal(syscall.SIGKILL)
 	<-p.done

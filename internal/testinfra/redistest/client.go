@@ -33,8 +33,8 @@ func newClient(tb testing.TB, options *redis.Options) *redis.Client {
 	return client
 }
 
-// Options are the options of Client, for callers that change some: a pool of 32 connections, no
-// retries, time-outs of 5 s, and the deadlines of contexts.
+// Options are the options of Client, for callers that change some: a pool of 32 connections, no retries, timeouts
+// of 5 s, and the deadlines of contexts.
 func (s *Server) Options() *redis.Options {
 	options := &redis.Options{
 		Addr: s.Addr(), Password: s.settings.password,

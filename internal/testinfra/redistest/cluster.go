@@ -21,8 +21,8 @@ const (
 
 // Cluster is a Redis Cluster of three masters with a replica each.
 //
-// Replication is asynchronous: a fail-over loses the writes that the new master has not
-// received. Call Settle first to prevent that.
+// Replication is asynchronous: a failover loses the writes that the new master has not received. Call Settle first
+// to prevent that.
 type Cluster struct {
 	settings settings
 	nodes    []*Server
@@ -39,8 +39,8 @@ func StartCluster(tb testing.TB, opts ...Option) *Cluster {
 	return c
 }
 
-// RunCluster is StartCluster for programs. The servers keep their files below dir. They end by
-// Close, or with this process.
+// RunCluster is StartCluster for programs. The servers keep their files below dir. They run until Close, or until
+// this process exits.
 func RunCluster(ctx context.Context, dir string, opts ...Option) (*Cluster, error) {
 	shared, err := configure(dir, opts)
 	if err != nil {
@@ -61,8 +61,8 @@ func RunCluster(ctx context.Context, dir string, opts ...Option) (*Cluster, erro
 	return c, nil
 }
 
-// form joins the nodes to a cluster: the first three become masters, and each of the others a
-// replica of one of them.
+// form joins the nodes into a cluster: the first three become masters, and each of the others a replica of one of
+// them.
 func (c *Cluster) form(ctx context.Context) error {
 	masters, replicas := c.nodes[:masterCount], c.nodes[masterCount:]
 
@@ -142,13 +142,13 @@ func checkClusterState(ctx context.Context, node *redis.Client) error {
 	return nil
 }
 
-// Nodes returns all six servers. After a fail-over, their order has no meaning.
+// Nodes returns all six servers. After a failover, their order has no meaning.
 func (c *Cluster) Nodes() []*Server { return c.nodes }
 
 // Certificates returns the certificates of WithTLS and WithMutualTLS, or nil.
 func (c *Cluster) Certificates() *Certificates { return c.settings.certificates }
 
-// Close ends all servers.
+// Close stops all servers.
 func (c *Cluster) Close() { closeAll(c.nodes) }
 
 // URL returns a redis+cluster:// or rediss+cluster:// URL for the default user, with its
@@ -170,8 +170,7 @@ func (c *Cluster) Slot(ctx context.Context, key string) (slot int, err error) {
 	return slot, err
 }
 
-// Owner returns the master of the slot and a replica of it (nil: none), as the first node that
-// answers sees them.
+// Owner returns the master of the slot and a replica of it (nil: none), as the first node that responds sees them.
 func (c *Cluster) Owner(ctx context.Context, slot int) (master, replica *Server, err error) {
 	for _, node := range c.nodes {
 		if node.killed() {

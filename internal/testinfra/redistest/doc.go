@@ -1,6 +1,6 @@
-// Package redistest runs real redis-servers for tests, benchmarks and the demo: single ones
-// (Start), a Cluster (StartCluster), and a primary with replicas and sentinels (StartSentinel).
-// They listen on free ports of 127.0.0.1 and end with the test or the program.
+// Package redistest runs real redis-servers for tests, benchmarks and the demo: single ones (Start), a Cluster
+// (StartCluster), and a primary with replicas and sentinels (StartSentinel). They listen on free ports of 127.0.0.1
+// and stop with the test or the program.
 //
 // Tests that neither stop nor configure their server use that of the whole test run (Shared,
 // SharedCluster), under a namespace of their own.

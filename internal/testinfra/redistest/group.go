@@ -15,7 +15,7 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// replicationDirectives returns the directives with which replicas sync at once, and without files.
+// replicationDirectives returns the directives with which replicas sync immediately, and without files.
 func replicationDirectives(s settings) []string {
 	lines := []string{"repl-diskless-sync yes", "repl-diskless-sync-delay 0", "repl-diskless-load swapdb", "repl-ping-replica-period 1"}
 	if s.tls != tlsOff {

@@ -8,8 +8,8 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// Migration moves a slot from one master to another. Until Finish, the old master answers ASK
-// for keys that have moved; afterwards it answers MOVED.
+// Migration moves a slot from one master to another. Until Finish, the old master replies with ASK for keys that
+// have moved; afterwards it replies with MOVED.
 type Migration struct {
 	slot     int
 	from, to *Server

@@ -85,7 +85,7 @@ func configure(dir string, opts []Option) (s settings, err error) {
 	if s.tls != tlsOff {
 		s.certificates, err = newCertificates(dir)
 		if err != nil {
-			return s, fmt.Errorf("redistest: make certificates: %w", err)
+			return s, fmt.Errorf("redistest: create certificates: %w", err)
 		}
 	}
 	return s, nil

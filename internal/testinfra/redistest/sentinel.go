@@ -25,8 +25,8 @@ const (
 
 // Sentinel is a primary with two replicas and three sentinels.
 //
-// Replication is asynchronous: a fail-over loses the writes that the new primary has not
-// received. Call Settle first to prevent that.
+// Replication is asynchronous: a failover loses the writes that the new primary has not received. Call Settle first
+// to prevent that.
 type Sentinel struct {
 	settings  settings
 	nodes     []*Server // the primary and the replicas
@@ -102,11 +102,10 @@ func (s *Sentinel) sentinelSettings(port string) settings {
 // shortenIntervals makes the sentinel work faster than for real networks, where it publishes
 // every 2 s and reads INFO every 10 s. The values have limits:
 //
-// During a fail-over the leader reads INFO every second, whatever the setting. The other
-// sentinels undo the promotion after four publish periods, so these must not be shorter. A
-// sentinel does not promote a replica whose last INFO is older than five pings, so five pings
-// must take longer than that second (sentinelSelectSlave of Redis 7; with pings of 40 ms, no
-// fail-over succeeded within 30 s).
+// During a failover the leader reads INFO every second, whatever the setting. The other sentinels undo the
+// promotion after four publish periods, so these must not be shorter. A sentinel does not promote a replica whose
+// last INFO is older than five pings, so five pings must take longer than that second (sentinelSelectSlave of Redis
+// 7; with pings of 40 ms, no failover succeeded within 30 s).
 //
 // Servers without this command are only slower.
 func shortenIntervals(ctx context.Context, sentinel *redis.Client) error {
@@ -136,7 +135,7 @@ func (s *Sentinel) URLFor(user, password string) string {
 	return s.settings.url(user, password, url.URL{Scheme: "+sentinel", Host: addresses(s.sentinels), Path: "/" + SentinelMaster + "/0"})
 }
 
-// Primary returns the server that the first sentinel names.
+// Primary returns the server that the first sentinel reports.
 func (s *Sentinel) Primary(ctx context.Context) (primary *Server, err error) {
 	err = s.sentinels[0].control(func(client *redis.Client) error {
 		hostAndPort, err := client.Do(ctx, "sentinel", "get-master-addr-by-name", SentinelMaster).StringSlice()
@@ -237,7 +236,7 @@ func (s *Sentinel) KillPrimary(ctx context.Context) (killed, promoted *Server, e
 	return killed, promoted, err
 }
 
-// awaitOther waits until the first sentinel names another primary than old, and that one has the role.
+// awaitOther waits until the first sentinel reports a primary other than old, and that one has the role.
 func (s *Sentinel) awaitOther(ctx context.Context, old *Server) (primary *Server, err error) {
 	err = until(ctx, "another primary than "+old.Addr(), func() error {
 		primary, err = s.Primary(ctx)

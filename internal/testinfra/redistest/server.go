@@ -49,7 +49,7 @@ func scratch(tb testing.TB) string {
 	tb.Helper()
 	dir, err := os.MkdirTemp("", "redistest-") //nolint:usetesting // a long test name makes a path too long for a socket
 	if err != nil {
-		tb.Fatalf("redistest: make directory: %v", err)
+		tb.Fatalf("redistest: create directory: %v", err)
 	}
 	tb.Cleanup(func() { _ = os.RemoveAll(dir) })
 	return dir
@@ -77,8 +77,8 @@ func closeAll(servers []*Server) {
 	all.Wait()
 }
 
-// Run is Start for programs. The server keeps its files in dir, which must exist. ctx limits only
-// the start. The server ends by Close, or with this process.
+// Run is Start for programs. The server keeps its files in dir, which must exist. ctx limits only the start. The
+// server runs until Close, or until this process exits.
 func Run(ctx context.Context, dir string, opts ...Option) (*Server, error) {
 	configured, err := configure(dir, opts)
 	if err != nil {
@@ -102,7 +102,7 @@ func run(ctx context.Context, dir string, configured settings) (*Server, error) 
 	return s, nil
 }
 
-// launch starts the process and waits until it answers.
+// launch starts the process and waits until it responds.
 func (s *Server) launch(ctx context.Context) error {
 	program, err := exec.LookPath("redis-server")
 	if err != nil {
@@ -154,8 +154,8 @@ func (s *Server) killed() bool {
 	return s.process == nil && !s.closed
 }
 
-// Restart starts the server again on its port and directory, and waits until it answers. It
-// kills the server first if that runs. ctx limits the wait.
+// Restart starts the server again on its port and directory, and waits until it responds. It kills the server first
+// if it is running. ctx limits the wait.
 func (s *Server) Restart(ctx context.Context) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -174,7 +174,7 @@ func (s *Server) MustRestart(tb testing.TB) {
 	}
 }
 
-// Pause stops the process with SIGSTOP: it keeps its connections and answers nothing.
+// Pause stops the process with SIGSTOP: it keeps its connections and does not respond.
 func (s *Server) Pause() error { return s.signal(syscall.SIGSTOP) }
 
 // Resume continues a paused server.

@@ -66,14 +66,14 @@ func run(ctx context.Context, command []string) error {
 	return cmd.Run()
 }
 
-// servers are the shared servers. Each is nil until it runs.
+// servers are the shared servers. Each is nil until it has started.
 type servers struct {
 	redis    *redistest.Server
 	cluster  *redistest.Cluster
 	temporal *devserver.Server
 }
 
-// start starts all servers. Call stop also after an error.
+// start starts all servers. Call stop even after an error.
 func (s *servers) start(ctx context.Context, dir string) error {
 	if err := preferPortsOfThisCheckout(); err != nil {
 		return err

@@ -34,8 +34,8 @@ func (p *Proxy) serve(client net.Conn) {
 	p.change(func() { delete(p.links, l) })
 }
 
-// connect connects a link to the target. It refuses the link if Redirect has replaced the target
-// meanwhile, since Redirect could not reset it.
+// connect connects a link to the target. It rejects the link if Redirect has replaced the target meanwhile, since
+// Redirect could not reset it.
 func (p *Proxy) connect(l *link) (ok bool) {
 	p.mu.Lock()
 	target := p.target

@@ -28,24 +28,24 @@ const (
 	ToServer Direction = 1 << iota
 	// ToClient is the direction of replies.
 	ToClient
-	// Both are both directions.
+	// Both means both directions.
 	Both = ToServer | ToClient
 )
 
 // Counts is what a proxy has done so far.
 type Counts struct {
-	Refused     int // connections that it could not make
+	Refused     int // connections that it could not open
 	RepliesLost int // replies that LoseReplies lost with their connection
 	Swallowed   int // pieces of data that BlackHole dropped
 }
 
-// Proxy is a listener on a loopback port. Its methods are safe for concurrent use and take
-// effect at once, but data in transit may still arrive.
+// Proxy is a listener on a loopback port. Its methods are safe for concurrent use and take effect immediately, but
+// data in transit may still arrive.
 type Proxy struct {
 	port     int
 	listener net.Listener
 	running  sync.WaitGroup
-	ctx      context.Context // ends with the proxy
+	ctx      context.Context // canceled when the proxy stops
 	end      context.CancelFunc
 
 	mu     sync.Mutex // guards the fields below
@@ -116,8 +116,7 @@ func (p *Proxy) ResetCommands() { p.change(func() { p.faults.resetCommands = tru
 // Reset resets all open connections.
 func (p *Proxy) Reset() { p.each((*link).abort) }
 
-// Redirect connects new clients to another target, like a DNS name after a fail-over, and
-// resets open connections.
+// Redirect connects new clients to another target, like a DNS name after a failover, and resets open connections.
 func (p *Proxy) Redirect(target string) {
 	p.change(func() { p.target = target })
 	p.Reset()

@@ -4,7 +4,7 @@
 // Then the server cannot start again. The servers of this package have ports that the tests of
 // all processes reserve.
 //
-// For locks, expiry and fail-over use package redistest: miniredis proves nothing about them.
+// For locks, expiry and failover use package redistest: miniredis proves nothing about them.
 package mini
 
 import (
