@@ -23,13 +23,13 @@ const (
 	// quickTries limits the number of quick retries, both while Redis is unavailable and while the lock may be
 	// free.
 	quickTries = 3
-	// firstPause is the average delay before the first quick retry. Each later delay is twice as long.
-	firstPause = 10 * time.Millisecond
-	// placeTries limits the requests for permits that the masters reported as free, but that another process took
+	// firstDelay is the average delay before the first quick retry. Each later delay is twice as long.
+	firstDelay = 10 * time.Millisecond
+	// permitTries limits the requests for permits that the masters reported as free, but that another process took
 	// first.
-	placeTries = 8
+	permitTries = 8
 	// callbackEvery is the interval of the wait callback. Acquire calls it between two waits.
-	callbackEvery = waitLongest
+	callbackEvery = maxBlock
 )
 
 // Acquire returns a lease on resource, a name of 1 to 1024 bytes. If someone else holds it, Acquire waits (see
@@ -74,10 +74,10 @@ type acquisition struct {
 	waitEnd  time.Time // see WithWait
 	turn     turn      // its position among the calls of this process that want the same target
 
-	nextPlace int    // the permit that the next request asks for; noPlace for a lock
-	justWoken bool   // a release has ended the last wait
-	everWoken bool   // a release has ended one of the waits
-	reserveAs string // see search; set once another process has won the race after a wake-up
+	nextPermit int    // the permit that the next request asks for; noPermit for a lock
+	justWoken  bool   // a release has ended the last wait
+	everWoken  bool   // a release has ended one of the waits
+	reserveAs  string // see search; set once another process has won the race after a wake-up
 
 	contended    bool // someone else held the lock at some point
 	nextCallback time.Time
@@ -85,17 +85,17 @@ type acquisition struct {
 
 func newAcquisition(m *Manager, req request) *acquisition {
 	now := m.now()
-	lifetime := forEver
+	lifetime := forever
 	if !req.deadline.IsZero() {
-		lifetime = min(req.deadline.Sub(now.mono), forEver)
+		lifetime = min(req.deadline.Sub(now.mono), forever)
 	}
 	return &acquisition{
-		manager:   m,
-		req:       req,
-		started:   now,
-		leaseEnd:  now.add(lifetime),
-		waitEnd:   now.mono.Add(min(req.wait, lifetime)),
-		nextPlace: req.guessPlace(),
+		manager:    m,
+		req:        req,
+		started:    now,
+		leaseEnd:   now.add(lifetime),
+		waitEnd:    now.mono.Add(min(req.wait, lifetime)),
+		nextPermit: req.guessPermit(),
 	}
 }
 
@@ -142,7 +142,7 @@ func (a *acquisition) awaitTurn(ctx context.Context) error {
 		case <-onRefusal:
 		case <-time.After(pause):
 		case <-ctx.Done():
-			return gaveUp(ctx)
+			return canceledError(ctx)
 		}
 	}
 	return nil
@@ -153,10 +153,10 @@ func (a *acquisition) contend(ctx context.Context) (*Lease, error) {
 	// Redis reads every permit of a full limit before it rejects a request. So a waiter for a limit resumes the
 	// wait of its predecessor instead of sending another request.
 	inherited, _ := a.turn.lastRefusal()
-	if inherited != nil && a.req.anyPlace() {
+	if inherited != nil && a.req.anyPermit() {
 		a.countContention(inherited)
 		a.callWaitCallback(inherited)
-		a.awaitRelease(ctx, waitLongest-time.Since(inherited.at))
+		a.awaitRelease(ctx, maxBlock-time.Since(inherited.at))
 	}
 
 	for {
@@ -172,14 +172,14 @@ func (a *acquisition) contend(ctx context.Context) (*Lease, error) {
 		if a.waitLeft() <= 0 {
 			return nil, a.notAcquired(refused)
 		}
-		a.awaitRelease(ctx, waitLongest)
+		a.awaitRelease(ctx, maxBlock)
 	}
 }
 
 // awaitRelease blocks until a holder releases the lock or the given time has passed. It chooses the permit that the
 // next request asks for: the released one, or else a random one.
 func (a *acquisition) awaitRelease(ctx context.Context, atMost time.Duration) {
-	a.nextPlace = a.req.guessPlace()
+	a.nextPermit = a.req.guessPermit()
 	a.justWoken = false
 	atMost = min(atMost, a.waitLeft())
 	if atMost <= 0 {
@@ -189,8 +189,8 @@ func (a *acquisition) awaitRelease(ctx context.Context, atMost time.Duration) {
 	w := waiter{target: a.req.target, keys: a.nextKeys(), inProcess: a.turn.waiters()}
 	released, woken := a.manager.masters.wait(ctx, w, atMost)
 	if woken {
-		if released <= a.req.places { // a higher one only lowers the count of taken permits
-			a.nextPlace = released
+		if released <= a.req.permits { // a higher one only lowers the count of taken permits
+			a.nextPermit = released
 		}
 		a.justWoken = true
 		a.everWoken = true
@@ -205,8 +205,8 @@ func (a *acquisition) requestWhileFree(ctx context.Context) (*Lease, error) {
 		if !isRefusal {
 			return lease, err
 		}
-		if len(refused.free) > 0 && tries < placeTries {
-			a.nextPlace = refused.anyFree()
+		if len(refused.free) > 0 && tries < permitTries {
+			a.nextPermit = refused.anyFree()
 			continue
 		}
 
@@ -220,7 +220,7 @@ func (a *acquisition) requestWhileFree(ctx context.Context) (*Lease, error) {
 		if !mayBeFree || tries > quickTries {
 			return nil, refused
 		}
-		sleep(ctx, quickPause(tries)) // the next attempt checks ctx
+		sleep(ctx, quickDelay(tries)) // the next attempt checks ctx
 	}
 }
 
@@ -240,22 +240,22 @@ func (a *acquisition) requestWithNewToken(ctx context.Context) (*Lease, error) {
 		}
 		// If Redis granted the lock and the reply was lost, the next attempt finds its own token and is
 		// granted too.
-		sleep(ctx, quickPause(tries))
+		sleep(ctx, quickDelay(tries))
 	}
 }
 
 // attempt requests the lock once, and starts the lease if the masters grant it.
 func (a *acquisition) attempt(ctx context.Context, l lock) (*Lease, error) {
 	if ctx.Err() != nil {
-		return nil, gaveUp(ctx)
+		return nil, canceledError(ctx)
 	}
 
 	sent := a.manager.now()
 	ttl := ttlToRequest(a.req.ttl, sent.until(a.leaseEnd))
 	// The request ignores the cancellation of ctx. Otherwise it could reach Redis after the release that undoes it.
-	uncancelled, cancel := context.WithTimeout(context.WithoutCancel(ctx), min(opTimeout, ttl/2))
+	detached, cancel := context.WithTimeout(context.WithoutCancel(ctx), min(opTimeout, ttl/2))
 	defer cancel()
-	fence, err := l.obtain(uncancelled, ttl)
+	fence, err := l.obtain(detached, ttl)
 	a.manager.unavailable.Store(errors.Is(err, ErrUnavailable))
 	if err != nil {
 		return nil, err
@@ -266,7 +266,7 @@ func (a *acquisition) attempt(ctx context.Context, l lock) (*Lease, error) {
 		return nil, wrap("locking: acquire", errGrantedTooLate)
 	}
 	if ctx.Err() != nil {
-		return nil, gaveUp(ctx)
+		return nil, canceledError(ctx)
 	}
 	if !a.justWoken {
 		a.turn.forgetRefusal() // more permits may be free
@@ -280,8 +280,8 @@ func (a *acquisition) newLease(l lock, fence uint64, sent instant, ttl time.Dura
 	lease := &Lease{
 		manager:    a.manager,
 		resource:   a.req.resource,
-		place:      a.nextPlace,
-		places:     a.req.places,
+		permit:     a.nextPermit,
+		permits:    a.req.permits,
 		highest:    a.req.highest,
 		taskQueue:  a.req.taskQueue,
 		owner:      a.req.owner,
@@ -307,18 +307,18 @@ func (a *acquisition) nextClaim() claim {
 			At:       time.Now().UnixMicro(),
 			Task:     a.req.owner.Task,
 			Workflow: a.req.owner.WorkflowID,
-			Places:   a.req.places,
+			Places:   a.req.permits,
 			Highest:  a.req.highest,
 		},
 	}
-	if a.req.anyPlace() {
-		c.search = search{places: a.req.places, highest: a.req.highest, woken: a.everWoken, reserveAs: a.reserveAs}
+	if a.req.anyPermit() {
+		c.search = search{permits: a.req.permits, highest: a.req.highest, woken: a.everWoken, reserveAs: a.reserveAs}
 	}
 	return c
 }
 
 func (a *acquisition) nextKeys() lockKeys {
-	return keysOf(spaceOf(a.manager.space, a.req.taskQueue), a.req.resource, a.nextPlace)
+	return keysOf(spaceOf(a.manager.space, a.req.taskQueue), a.req.resource, a.nextPermit)
 }
 
 func (a *acquisition) waitLeft() time.Duration { return time.Until(a.waitEnd) }
@@ -333,15 +333,15 @@ func (a *acquisition) callWaitCallback(why *refusal) {
 		Elapsed:   time.Since(a.started.mono),
 		Remaining: max(a.waitLeft(), 0),
 		Resource:  a.req.resource,
-		Places:    a.req.places,
+		Places:    a.req.permits,
 		Owner:     why.holder.owner(),
 		Since:     why.holder.since(),
 		GrantsIn:  why.grantsIn,
 	})
 }
 
-// quickPause returns the delay before the next quick retry.
-func quickPause(tries int) time.Duration { return jitter(firstPause << (tries - 1)) }
+// quickDelay returns the delay before the next quick retry.
+func quickDelay(tries int) time.Duration { return jitter(firstDelay << (tries - 1)) }
 
 // Errors of an acquisition that count as an outage.
 var (
@@ -358,14 +358,14 @@ func (a *acquisition) notAcquired(last *refusal) error {
 		return fmt.Errorf("locking: acquire: %w after %s: masters have restarted and will grant locks again in %s, "+
 			"because they may have lost a lease (Options.Quarantine); try again then",
 			ErrNotAcquired, waited, last.grantsIn.Round(100*time.Millisecond))
-	case a.req.anyPlace():
-		return fmt.Errorf("locking: acquire: %w: none of %d permits is free after %s; %s", ErrNotAcquired, a.req.places, waited, remedy)
+	case a.req.anyPermit():
+		return fmt.Errorf("locking: acquire: %w: none of %d permits is free after %s; %s", ErrNotAcquired, a.req.permits, waited, remedy)
 	}
 	return fmt.Errorf("locking: acquire: %w: still held after %s; %s", ErrNotAcquired, waited, remedy)
 }
 
-// gaveUp returns the error of an acquisition whose context is done.
-func gaveUp(ctx context.Context) error {
+// canceledError returns the error of an acquisition whose context is done.
+func canceledError(ctx context.Context) error {
 	cause := context.Cause(ctx)
 	switch {
 	case errors.Is(cause, ErrClosed):

@@ -70,9 +70,9 @@ func TestLock_needs_no_more_permissions_than_the_docs_say(t *testing.T) {
 			wantHigherFence(t, last.Fence(), first.Fence()+1)
 			release(t, last)
 
-			place := acquire(t, first.manager, "r", WithPlaces(1))
+			permit := acquire(t, first.manager, "r", WithPlaces(1))
 			next = startWaiter(t, open(), "r", WithPlaces(1))
-			release(t, place)
+			release(t, permit)
 			must(t, <-next)
 
 			for _, server := range s {

@@ -64,7 +64,7 @@ func TestAcquire_releases_a_lock_that_was_granted_after_its_context_ended(t *tes
 	})
 }
 
-func TestAcquire_refuses_a_grant_that_is_about_to_expire(t *testing.T) {
+func TestAcquire_rejects_a_grant_that_is_about_to_expire(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, fake *fakeMasters, m *Manager) {
 		fake.latency["obtain"] = time.Second - drift(time.Second)
 		_, err := m.Acquire(t.Context(), "r", WithTTL(time.Second))

@@ -28,7 +28,7 @@ func newEmbeddedQuorum(t *testing.T, masters int) *embeddedQuorum {
 	t.Helper()
 	space, err := keys.NewSpace("test", "")
 	must(t, err)
-	e := &embeddedQuorum{t: t, keys: keysOf(space, "r", noPlace), quorum: &quorum{background: newBackground(noIdleGoroutines)}}
+	e := &embeddedQuorum{t: t, keys: keysOf(space, "r", noPermit), quorum: &quorum{background: newBackground(noIdleGoroutines)}}
 	for range masters {
 		server := miniredis.RunT(t)
 		client := dial(t, server.Addr())

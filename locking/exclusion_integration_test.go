@@ -63,13 +63,13 @@ func TestLock_has_one_holder_while_processes_are_killed(t *testing.T) {
 }
 
 // Promise: A limit of n has at most n valid leases at a time
-func TestLimit_holds_while_a_holder_is_killed_and_Redis_is_away(t *testing.T) {
+func TestLimit_holds_while_a_holder_is_killed_and_Redis_is_unavailable(t *testing.T) {
 	t.Parallel()
-	const places = 2
+	const permits = 2
 	for _, masters := range []int{1, 3} {
 		t.Run(fmt.Sprint(masters, " masters"), func(t *testing.T) {
 			t.Parallel()
-			st := newStressTest(t, masters, processConfig{Quarantine: noQuarantine, Hold: 30 * time.Millisecond, Places: places})
+			st := newStressTest(t, masters, processConfig{Quarantine: noQuarantine, Hold: 30 * time.Millisecond, Places: permits})
 			st.start()
 			st.awaitLeases(minLeases / 2)
 
@@ -83,9 +83,9 @@ func TestLimit_holds_while_a_holder_is_killed_and_Redis_is_away(t *testing.T) {
 			}
 
 			afterOutage := len(st.events())
-			eventually(t, "all permits are in use again", func() bool { return mostAtOnce(st.events()[afterOutage:]) >= places })
+			eventually(t, "all permits are in use again", func() bool { return maxConcurrent(st.events()[afterOutage:]) >= permits })
 			st.awaitLeases(minLeases / 2)
-			st.finish(atMost(places))
+			st.finish(atMost(permits))
 		})
 	}
 }

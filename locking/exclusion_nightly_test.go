@@ -51,17 +51,17 @@ func TestLock_has_one_holder_while_processes_are_suspended(t *testing.T) {
 
 func TestLimit_holds_while_masters_have_faults(t *testing.T) {
 	t.Parallel()
-	const places = 2
+	const permits = 2
 	for _, masters := range []int{1, 3} {
 		for name, fault := range masterFaults {
 			t.Run(fmt.Sprintf("1 of %d %s", masters, name), func(t *testing.T) {
 				t.Parallel()
-				st := newStressTest(t, masters, processConfig{Quarantine: stressTTL, Hold: 20 * time.Millisecond, Places: places})
+				st := newStressTest(t, masters, processConfig{Quarantine: stressTTL, Hold: 20 * time.Millisecond, Places: permits})
 				st.start()
 				st.injectFaults(fault, 1)
 				st.awaitRecovery()
 				st.awaitLeases(minLeases)
-				st.finish(atMost(places))
+				st.finish(atMost(permits))
 			})
 		}
 	}

@@ -185,7 +185,7 @@ func (l *fakeLock) owns() bool { return l.state.held() && l.state.holder == l.to
 func (s *fakeState) held() bool { return time.Now().Before(s.expires) }
 
 // wait returns a wake-up only if the test sends one.
-func (f *fakeMasters) wait(ctx context.Context, _ waiter, atMost time.Duration) (place int, woken bool) {
+func (f *fakeMasters) wait(ctx context.Context, _ waiter, atMost time.Duration) (permit int, woken bool) {
 	select {
 	case <-f.wakeUps:
 		return 0, true
@@ -207,7 +207,7 @@ func (*fakeMasters) grantsIn(context.Context) ([]time.Duration, error) { return 
 func (f *fakeMasters) remainingTTL(m *Manager, resource string) time.Duration {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	state := f.locks[keysOf(m.space, resource, noPlace).lock]
+	state := f.locks[keysOf(m.space, resource, noPermit).lock]
 	return max(time.Until(state.expires), 0)
 }
 
@@ -224,7 +224,7 @@ func (f *fakeMasters) flush() {
 func (f *fakeMasters) deleteLock(m *Manager, resource string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.locks[keysOf(m.space, resource, noPlace).lock].expires = time.Time{}
+	f.locks[keysOf(m.space, resource, noPermit).lock].expires = time.Time{}
 }
 
 func (f *fakeMasters) count(operation string) int {

@@ -93,5 +93,5 @@ func (m *Manager) Raise(ctx context.Context, resource string, fence uint64) erro
 	defer m.tasks.Done()
 	ctx, cancel := context.WithTimeout(ctx, opTimeout)
 	defer cancel()
-	return m.masters.raise(ctx, keysOf(m.space, resource, noPlace), fence)
+	return m.masters.raise(ctx, keysOf(m.space, resource, noPermit), fence)
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-func TestLock_gets_the_highest_fence_in_one_round_trip(t *testing.T) {
+func TestLock_gets_the_highest_fencing_token_in_one_round_trip(t *testing.T) {
 	t.Parallel()
 	e := newEmbeddedQuorum(t, 3)
 	for i, server := range e.servers { // their clocks differ a little
@@ -58,7 +58,7 @@ func wantHigherFence(t *testing.T, fence, earlier uint64) {
 	}
 }
 
-func TestLock_is_not_granted_without_a_fence(t *testing.T) {
+func TestLock_is_not_granted_without_a_fencing_token(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {
 		prepare func(*miniredis.Miniredis, lockKeys)
@@ -101,7 +101,7 @@ func TestFence_that_was_raised_ahead_of_the_clock_does_not_expire_before_it(t *t
 	}
 }
 
-func TestRaise_makes_later_fences_higher(t *testing.T) {
+func TestRaise_makes_later_fencing_tokens_higher(t *testing.T) {
 	t.Parallel()
 	e := newEmbeddedQuorum(t, 3)
 	m, err := newManager(e.quorum, systemClock, quiet(Options{Namespace: "test"}))

@@ -13,7 +13,7 @@ func TestLock_leaves_its_history_for_an_hour(t *testing.T) {
 	s := startMasters(t, 1)
 	m, other := s.open(t, longLeases), s.open(t, longLeases)
 	control := s[0].ControlClient(t)
-	k := keysOf(m.space, "r", noPlace)
+	k := keysOf(m.space, "r", noPermit)
 	wantAnHour := func(after string) {
 		t.Helper()
 		for _, key := range []string{k.grant, k.fence} {
@@ -51,7 +51,7 @@ func TestFollows_is_true_after_an_outage_that_is_longer_than_the_TTL(t *testing.
 	}
 }
 
-func TestAgain_takes_the_same_place(t *testing.T) {
+func TestAgain_takes_the_same_permit(t *testing.T) {
 	t.Parallel()
 	s := startMasters(t, 1)
 	m, other := s.open(t, longLeases), s.open(t, longLeases)

@@ -27,7 +27,7 @@ func (m *Manager) ForceRelease(ctx context.Context, held Held) error {
 	ctx, cancel := context.WithTimeout(ctx, opTimeout)
 	defer cancel()
 
-	name := lockName{resource: held.Resource, place: held.Place, taskQueue: held.TaskQueue}
+	name := lockName{resource: held.Resource, permit: held.Place, taskQueue: held.TaskQueue}
 	err := m.masters.forceRelease(ctx, name.keys(m.space), held.token)
 	if errors.Is(err, errGone) {
 		return fmt.Errorf("locking: force release: %w: it has ended since it was listed", ErrNotHeld)
@@ -58,6 +58,6 @@ func (q *quorum) forceRelease(ctx context.Context, k lockKeys, token string) err
 	if !deleted.Load() {
 		return errGone
 	}
-	q.home(k).sendWakeUp(k.queue, k.place)
+	q.home(k).sendWakeUp(k.queue, k.permit)
 	return nil
 }

@@ -21,7 +21,7 @@ var grantScript = redis.NewScript(grantSource)
 
 // reservationTTL is how long the permits of a limit stay reserved after the waiter's request. It covers the time
 // until its next request.
-const reservationTTL = waitLongest + 400*time.Millisecond
+const reservationTTL = maxBlock + 400*time.Millisecond
 
 // grantRequest is a request for a lock on one master.
 type grantRequest struct {
@@ -64,7 +64,7 @@ func (l *masterLock) obtain(ctx context.Context, req grantRequest) error {
 		}
 	}
 
-	by, err := l.whoAnswered(ctx, l.keys.lock)
+	by, err := l.respondingProcess(ctx, l.keys.lock)
 	if err != nil {
 		return wrap("locking: read the uptime", err)
 	}
@@ -86,10 +86,10 @@ func (l *masterLock) sendRequest(ctx context.Context, req grantRequest) ([]strin
 	k := l.keys
 	keys := []string{k.lock, k.fence, k.grant}
 	args := []any{l.token + req.text, req.fence, int(historyTTL.Seconds())}
-	if req.search.places > 0 {
+	if req.search.permits > 0 {
 		s := req.search
 		keys = append(keys, k.queue, k.reserved)
-		args = append(args, k.placePrefix, k.place, s.places, s.woken, s.reserveAs, reservationTTL.Milliseconds(), s.highest)
+		args = append(args, k.permitPrefix, k.permit, s.permits, s.woken, s.reserveAs, reservationTTL.Milliseconds(), s.highest)
 	}
 
 	var reply *redis.Cmd
@@ -129,11 +129,11 @@ func parseGrant(reply []string) (*vote, *refusal, error) {
 		refused := new(refusal)
 		_, refused.holder = parseLock(reply[1])
 		for _, text := range reply[2:] {
-			place, err := strconv.Atoi(text)
+			permit, err := strconv.Atoi(text)
 			if err != nil {
 				return nil, nil, err
 			}
-			refused.free = append(refused.free, place)
+			refused.free = append(refused.free, permit)
 		}
 		return nil, refused, nil
 	}

@@ -35,23 +35,23 @@ func surelyHeldUntil(history []event) map[string]int64 {
 }
 
 // atMost returns the check of a limit: no more leases at a time than it has permits, and oneHolder for each permit.
-func atMost(places int) func([]event) error {
+func atMost(permits int) func([]event) error {
 	return func(history []event) error {
-		if n := mostAtOnce(history); n > places {
+		if n := maxConcurrent(history); n > permits {
 			return fmt.Errorf("%d leases were held at the same time", n)
 		}
-		for place := 1; place <= places; place++ {
-			ofPlace := slices.DeleteFunc(slices.Clone(history), func(e event) bool { return e.Place != place })
+		for permit := 1; permit <= permits; permit++ {
+			ofPlace := slices.DeleteFunc(slices.Clone(history), func(e event) bool { return e.Place != permit })
 			if err := oneHolder(ofPlace); err != nil {
-				return fmt.Errorf("permit %d: %w", place, err)
+				return fmt.Errorf("permit %d: %w", permit, err)
 			}
 		}
 		return nil
 	}
 }
 
-// mostAtOnce returns the highest number of leases that were surely held at the same time.
-func mostAtOnce(history []event) (most int) {
+// maxConcurrent returns the highest number of leases that were surely held at the same time.
+func maxConcurrent(history []event) (most int) {
 	sure := surelyHeldUntil(history)
 	grants := only(kindGranted, history)
 	for _, grant := range grants {

@@ -7,12 +7,12 @@ type lockKeys struct {
 	lock  string // string: a token and a holder; expires after the TTL
 	fence string // sorted set: the counter
 	grant string // string: copy of the last lock
-	queue string // sorted set: wake-ups that no waiter has taken yet; one for all places of a limit
+	queue string // sorted set: wake-ups that no waiter has taken yet; one for all permits of a limit
 
 	// Only permits have these.
-	place       int
-	placePrefix string // the key of a permit is this prefix followed by its number
-	reserved    string // string: the highest permit number that a waiter has reserved, and the waiter's name
+	permit       int
+	permitPrefix string // the key of a permit is this prefix followed by its number
+	reserved     string // string: the highest permit number that a waiter has reserved, and the waiter's name
 }
 
 // spaceOf returns the key space of task queue limits if taskQueue is set, and otherwise that of locks and named
@@ -24,9 +24,9 @@ func spaceOf(space keys.Space, taskQueue bool) keys.Space {
 	return space
 }
 
-// keysOf returns the keys of a permit of a limit, or of a lock for noPlace.
-func keysOf(space keys.Space, resource string, place int) lockKeys {
-	if place == noPlace {
+// keysOf returns the keys of a permit of a limit, or of a lock for noPermit.
+func keysOf(space keys.Space, resource string, permit int) lockKeys {
+	if permit == noPermit {
 		return lockKeys{
 			lock:  space.Lock(resource),
 			fence: space.Fence(resource),
@@ -35,12 +35,12 @@ func keysOf(space keys.Space, resource string, place int) lockKeys {
 		}
 	}
 	return lockKeys{
-		lock:        space.Place(resource, place),
-		fence:       space.PlaceFence(resource, place),
-		grant:       space.PlaceGrant(resource, place),
-		queue:       space.LimitQueue(resource),
-		place:       place,
-		placePrefix: space.PlacePrefix(resource),
-		reserved:    space.LimitReserved(resource),
+		lock:         space.Place(resource, permit),
+		fence:        space.PlaceFence(resource, permit),
+		grant:        space.PlaceGrant(resource, permit),
+		queue:        space.LimitQueue(resource),
+		permit:       permit,
+		permitPrefix: space.PlacePrefix(resource),
+		reserved:     space.LimitReserved(resource),
 	}
 }

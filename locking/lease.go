@@ -12,8 +12,8 @@ import (
 type Lease struct {
 	manager    *Manager
 	resource   string
-	place      int  // noPlace for a lock
-	places     int  // of the limit
+	permit     int  // noPermit for a lock
+	permits    int  // of the limit
 	highest    int  // see WithHighestPlace
 	taskQueue  bool // see ForTaskQueue
 	owner      Owner
@@ -31,7 +31,7 @@ type Lease struct {
 	mu                sync.Mutex  // guards this block, and the call of cancel
 	validUntil        instant     // when the lease ends unless it is renewed
 	renewErr          error       // the result of the last renewal
-	keeper            *time.Timer // starts the goroutine of keep
+	renewTimer        *time.Timer // starts the goroutine of renewLoop
 	stopWatchingClose func() bool
 
 	release    sync.Once
@@ -46,7 +46,7 @@ func (l *Lease) Resource() string { return l.resource }
 
 // Place returns the number of the permit that the lease holds, starting at 1 (see WithPlaces). It returns 0 for a
 // lock.
-func (l *Lease) Place() int { return l.place }
+func (l *Lease) Place() int { return l.permit }
 
 // Fence returns the fencing token of this lease. Of two leases on a resource, the later one has the higher token.
 // Pass it with each write, and have the store reject tokens lower than the highest it has seen. Tokens have gaps
@@ -115,12 +115,12 @@ func (l *Lease) finish(cause error) bool {
 	if l.ctx.Err() != nil {
 		return false
 	}
-	l.manager.tasks.Add(1) // before the task of keep can end, or Close could return in between
+	l.manager.tasks.Add(1) // before the task of renewLoop can end, or Close could return in between
 	l.cancel(cause)
 	l.stopWatchingClose()
-	keepNeverRan := l.keeper.Stop()
-	if keepNeverRan {
-		l.manager.tasks.Done() // the task of keep
+	renewLoopNeverRan := l.renewTimer.Stop()
+	if renewLoopNeverRan {
+		l.manager.tasks.Done() // the task of renewLoop
 	}
 	return true
 }

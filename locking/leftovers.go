@@ -38,7 +38,7 @@ func (o *leftovers) add(l *masterLock) {
 
 // releaseAll is the goroutine that releases the leftovers.
 func (o *leftovers) releaseAll(first *masterLock) {
-	pause := firstPause
+	pause := firstDelay
 	l := first
 	for l != nil && o.closing.Err() == nil {
 		sent := time.Now()

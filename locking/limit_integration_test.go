@@ -15,43 +15,43 @@ import (
 )
 
 // takeAll takes all permits of the limit "r" without a wait, and returns the leases by permit.
-func takeAll(t *testing.T, m *Manager, places int) map[int]*Lease {
+func takeAll(t *testing.T, m *Manager, permits int) map[int]*Lease {
 	t.Helper()
 	leases := make(map[int]*Lease)
-	for range places {
-		lease := acquire(t, m, "r", WithPlaces(places), noWait)
-		if place := lease.Place(); place < 1 || place > places || leases[place] != nil {
-			t.Fatalf("got permit %d; want a free one of %d", place, places)
+	for range permits {
+		lease := acquire(t, m, "r", WithPlaces(permits), noWait)
+		if permit := lease.Place(); permit < 1 || permit > permits || leases[permit] != nil {
+			t.Fatalf("got permit %d; want a free one of %d", permit, permits)
 		}
 		leases[lease.Place()] = lease
 	}
 	return leases
 }
 
-func TestLimit_grants_each_place_once_and_a_released_one_to_a_waiter(t *testing.T) {
+func TestLimit_grants_each_permit_once_and_a_released_one_to_a_waiter(t *testing.T) {
 	onEachDeployment(t, func(t *testing.T, open func() *Manager) {
-		const places = 20
+		const permits = 20
 		holder, other := open(), open()
-		leases := takeAll(t, holder, places)
-		_, err := other.Acquire(t.Context(), "r", WithPlaces(places), noWait)
+		leases := takeAll(t, holder, permits)
+		_, err := other.Acquire(t.Context(), "r", WithPlaces(permits), noWait)
 		wantErr(t, err, ErrNotAcquired)
 
 		lock := acquire(t, other, "r", noWait) // a lock of the same name
 		if lock.Place() != 0 {
 			t.Errorf("got permit %d for a lock; want 0", lock.Place())
 		}
-		granted := startWaiter(t, other, "r", WithPlaces(places))
+		granted := startWaiter(t, other, "r", WithPlaces(permits))
 		release(t, leases[7])
 		must(t, <-granted)
 
-		next := acquire(t, other, "r", WithPlaces(places))
+		next := acquire(t, other, "r", WithPlaces(permits))
 		if next.Place() != 7 || next.Fence() <= leases[7].Fence() {
 			t.Errorf("got permit %d with fencing token %d; want 7 with more than %d", next.Place(), next.Fence(), leases[7].Fence())
 		}
 	})
 }
 
-func TestLimit_of_a_caller_with_fewer_places_has_only_the_first_ones(t *testing.T) {
+func TestLimit_of_a_caller_with_fewer_permits_has_only_the_first_ones(t *testing.T) {
 	onEachDeployment(t, func(t *testing.T, open func() *Manager) {
 		leases := takeAll(t, open(), 4)
 		few := startWaiter(t, open(), "r", WithPlaces(2))
@@ -70,7 +70,7 @@ func TestLimit_of_a_caller_with_fewer_places_has_only_the_first_ones(t *testing.
 	})
 }
 
-func TestLimit_finds_a_free_place_in_two_round_trips(t *testing.T) {
+func TestLimit_finds_a_free_permit_in_two_round_trips(t *testing.T) {
 	t.Parallel()
 	client := redistest.Start(t).Client(t)
 	trips := countRoundTrips(client)
@@ -83,10 +83,10 @@ func TestLimit_finds_a_free_place_in_two_round_trips(t *testing.T) {
 	if n := trips.Load(); n != 1 {
 		t.Errorf("got %d round trips while all permits were free; want 1", n)
 	}
-	const places = 1000
-	for taken := range places {
+	const permits = 1000
+	for taken := range permits {
 		trips.Store(0)
-		acquire(t, m, "r", WithPlaces(places))
+		acquire(t, m, "r", WithPlaces(permits))
 		if n := trips.Load(); n > 2 {
 			t.Fatalf("got %d round trips while %d permits were taken; want at most 2", n, taken)
 		}
@@ -94,19 +94,19 @@ func TestLimit_finds_a_free_place_in_two_round_trips(t *testing.T) {
 }
 
 // The callers queue in their process, but that is no wait for a holder.
-func TestLimit_makes_nobody_wait_while_places_are_free(t *testing.T) {
+func TestLimit_makes_nobody_wait_while_permits_are_free(t *testing.T) {
 	onEachDeployment(t, func(t *testing.T, open func() *Manager) {
-		const places = 30
+		const permits = 30
 		m := open()
 		waited := WithWaitCallback(func(w Waiting) { t.Errorf("got a wait: %+v", w) })
 		var callers sync.WaitGroup
-		for i := range places {
+		for i := range permits {
 			wait := noWait
 			if i%2 == 1 {
 				wait = WithWait(time.Minute)
 			}
 			callers.Go(func() {
-				if _, err := m.Acquire(t.Context(), "r", WithPlaces(places), wait, waited); err != nil {
+				if _, err := m.Acquire(t.Context(), "r", WithPlaces(permits), wait, waited); err != nil {
 					t.Error(err)
 				}
 			})
@@ -124,8 +124,8 @@ func TestLimit_makes_nobody_wait_while_places_are_free(t *testing.T) {
 // Promise: No process starves while it waits for a place of a limit
 func TestLimit_serves_a_slow_waiter_beside_a_greedy_process(t *testing.T) {
 	t.Parallel()
-	for _, test := range []struct{ masters, places int }{{masters: 1, places: 1}, {masters: 1, places: 4}, {masters: 3, places: 4}} {
-		t.Run(fmt.Sprintf("%d masters, %d permits", test.masters, test.places), func(t *testing.T) {
+	for _, test := range []struct{ masters, permits int }{{masters: 1, permits: 1}, {masters: 1, permits: 4}, {masters: 3, permits: 4}} {
+		t.Run(fmt.Sprintf("%d masters, %d permits", test.masters, test.permits), func(t *testing.T) {
 			t.Parallel()
 			s := startMasters(t, test.masters)
 			clients, proxies := s.behindProxies(t)
@@ -133,12 +133,12 @@ func TestLimit_serves_a_slow_waiter_beside_a_greedy_process(t *testing.T) {
 				proxy.Delay(10 * time.Millisecond)
 			}
 			slow := openOn(t, longLeases, clients...)
-			greedyLeases := keepTakingAll(t, s.open(t, longLeases), test.places)
+			greedyLeases := keepTakingAll(t, s.open(t, longLeases), test.permits)
 
-			allowed := int64(3*time.Second/greedyHold) * int64(test.places)
+			allowed := int64(3*time.Second/greedyHold) * int64(test.permits)
 			for range 3 {
 				before := greedyLeases.Load()
-				must(t, <-acquireAsync(t.Context(), slow, "r", WithPlaces(test.places)))
+				must(t, <-acquireAsync(t.Context(), slow, "r", WithPlaces(test.permits)))
 				if meanwhile := greedyLeases.Load() - before; meanwhile > allowed {
 					t.Fatalf("the other process got %d leases meanwhile; want at most %d", meanwhile, allowed)
 				}
@@ -151,19 +151,19 @@ const greedyHold = 50 * time.Millisecond
 
 // keepTakingAll takes all permits of the limit "r", and requests one again after each release, until the test ends.
 // It counts the leases.
-func keepTakingAll(t *testing.T, m *Manager, places int) *atomic.Int64 {
+func keepTakingAll(t *testing.T, m *Manager, permits int) *atomic.Int64 {
 	t.Helper()
 	ctx := t.Context()
 	leases := new(atomic.Int64)
 	var loops sync.WaitGroup
 	t.Cleanup(loops.Wait)
-	for _, lease := range takeAll(t, m, places) {
+	for _, lease := range takeAll(t, m, permits) {
 		loops.Go(func() {
 			for lease != nil {
 				leases.Add(1)
 				sleep(ctx, greedyHold)
 				_ = lease.Release(ctx)
-				lease, _ = m.Acquire(ctx, "r", WithPlaces(places)) // fails at the end of the test
+				lease, _ = m.Acquire(ctx, "r", WithPlaces(permits)) // fails at the end of the test
 			}
 		})
 	}
@@ -172,9 +172,9 @@ func keepTakingAll(t *testing.T, m *Manager, places int) *atomic.Int64 {
 
 func TestLimit_serves_processes_alike(t *testing.T) {
 	t.Parallel()
-	const places, processes, callersOfEach, leases = 3, 3, 5, 300
+	const permits, processes, callersOfEach, leases = 3, 3, 5, 300
 	s := startMasters(t, 1)
-	blockers := takeAll(t, s.open(t, longLeases), places)
+	blockers := takeAll(t, s.open(t, longLeases), permits)
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
 
@@ -193,7 +193,7 @@ func TestLimit_serves_processes_alike(t *testing.T) {
 			allWait.Add(1)
 			waits := sync.OnceFunc(allWait.Done)
 			onWait := WithWaitCallback(func(Waiting) { waits() })
-			loops.Go(func() { useRepeatedly(ctx, m, count, WithPlaces(places), onWait) })
+			loops.Go(func() { useRepeatedly(ctx, m, count, WithPlaces(permits), onWait) })
 		}
 	}
 	allWait.Wait()
@@ -229,7 +229,7 @@ func TestAcquire_keeps_locks_and_limits_of_its_context_apart(t *testing.T) {
 	lock := acquire(t, m, "r")
 	must(t, <-acquireAsync(NewContext(t.Context(), lock), m, "r", WithPlaces(2)))
 	release(t, lock)
-	withPlace := NewContext(t.Context(), acquire(t, m, "r", WithPlaces(2)))
-	must(t, <-acquireAsync(withPlace, m, "r"))
-	wantErr(t, <-acquireAsync(withPlace, m, "r", WithPlaces(2)), ErrReentrant) // all holders could wait for a second permit
+	withPermit := NewContext(t.Context(), acquire(t, m, "r", WithPlaces(2)))
+	must(t, <-acquireAsync(withPermit, m, "r"))
+	wantErr(t, <-acquireAsync(withPermit, m, "r", WithPlaces(2)), ErrReentrant) // all holders could wait for a second permit
 }

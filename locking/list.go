@@ -112,12 +112,12 @@ type listing struct {
 // lockName identifies a lock, or a permit of a limit if its number is above 0.
 type lockName struct {
 	resource  string
-	place     int
+	permit    int
 	taskQueue bool
 }
 
 func (n lockName) keys(space keys.Space) lockKeys {
-	return keysOf(spaceOf(space, n.taskQueue), n.resource, n.place)
+	return keysOf(spaceOf(space, n.taskQueue), n.resource, n.permit)
 }
 
 // storedLock is what one master stores for a lock.
@@ -165,11 +165,11 @@ func (l *listing) nameOf(key string) (lockName, bool) {
 	if resource, ok := l.space.LockResource(key); ok {
 		return lockName{resource: resource}, true
 	}
-	if queue, place, ok := l.space.TaskQueues().PlaceOf(key); ok {
-		return lockName{resource: queue, place: place, taskQueue: true}, true
+	if queue, permit, ok := l.space.TaskQueues().PlaceOf(key); ok {
+		return lockName{resource: queue, permit: permit, taskQueue: true}, true
 	}
-	resource, place, ok := l.space.PlaceOf(key)
-	return lockName{resource: resource, place: place}, ok
+	resource, permit, ok := l.space.PlaceOf(key)
+	return lockName{resource: resource, permit: permit}, ok
 }
 
 func (l *listing) addLock(ctx context.Context, server redis.UniversalClient, name lockName) error {
@@ -199,8 +199,8 @@ func (l *listing) addWaiters(ctx context.Context, server redis.UniversalClient) 
 	clients, err := server.ClientList(ctx).Result()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	masterIsAway := errors.Is(wrap("locking: list", err), ErrUnavailable) // then no waiter blocks on it
-	if err != nil && !masterIsAway {
+	masterIsDown := errors.Is(wrap("locking: list", err), ErrUnavailable) // then no waiter blocks on it
+	if err != nil && !masterIsDown {
 		l.waitersUnknown = true
 	}
 	for _, match := range blockedWaiter.FindAllStringSubmatch(clients, -1) {
@@ -213,7 +213,7 @@ func (l *listing) addWaiters(ctx context.Context, server redis.UniversalClient) 
 // describe returns what most masters report about a lock.
 func (l *listing) describe(name lockName) Held {
 	copies := withCommonestToken(l.locks[name])
-	held := Held{Resource: name.resource, Place: name.place, Masters: len(copies), Fence: fenceOf(copies), Waiters: l.waitersFor(name)}
+	held := Held{Resource: name.resource, Place: name.permit, Masters: len(copies), Fence: fenceOf(copies), Waiters: l.waitersFor(name)}
 
 	var by holder
 	for _, stored := range copies {

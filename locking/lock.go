@@ -17,8 +17,8 @@ type masters interface {
 	// lock returns the lock of a new token, without I/O.
 	lock(c claim) lock
 	// wait blocks until a release wakes the waiter, or the given time has passed. It returns the released permit,
-	// or noPlace for a lock.
-	wait(ctx context.Context, w waiter, atMost time.Duration) (place int, woken bool)
+	// or noPermit for a lock.
+	wait(ctx context.Context, w waiter, atMost time.Duration) (permit int, woken bool)
 	// raise makes the next fencing tokens higher than the given one.
 	raise(ctx context.Context, k lockKeys, fence uint64) error
 	// list is Manager.List.
@@ -57,7 +57,7 @@ type claim struct {
 
 // search asks a master to return free permits if the requested one is taken. The zero value does not.
 type search struct {
-	places    int    // of the limit
+	permits   int    // of the limit
 	highest   int    // see WithHighestPlace
 	woken     bool   // the caller was woken by a release, so it may take reserved permits
 	reserveAs string // if not empty, reserve the permits under this name until one is granted; see grant.lua

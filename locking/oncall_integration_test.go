@@ -12,8 +12,8 @@ func TestLimit_that_was_lowered_grants_nothing_until_fewer_than_its_new_number_a
 		holder, other := open(), open()
 		leases := takeAll(t, holder, 6)
 		lowered := []Option{WithPlaces(2), WithHighestPlace(6)}
-		for place := 1; place <= 4; place++ { // the permits of the new limit are free, but 5 and 6 fill it
-			release(t, leases[place])
+		for permit := 1; permit <= 4; permit++ { // the permits of the new limit are free, but 5 and 6 fill it
+			release(t, leases[permit])
 			_, err := other.Acquire(t.Context(), "r", append(lowered, noWait)...)
 			wantErr(t, err, ErrNotAcquired)
 		}
@@ -29,13 +29,13 @@ func TestLimit_that_was_lowered_grants_nothing_until_fewer_than_its_new_number_a
 	})
 }
 
-func TestLimit_that_was_lowered_counts_places_that_one_master_lacks(t *testing.T) {
+func TestLimit_that_was_lowered_counts_permits_that_one_master_lacks(t *testing.T) {
 	t.Parallel()
 	s := startMasters(t, 3)
 	m := s.open(t, longLeases)
 	for i := range s { // each master has two of the permits 4 to 6
-		for _, place := range []int{4 + i, 4 + (i+1)%3} {
-			runCommand(t, s[i], "set", m.space.Place("r", place), "another holder")
+		for _, permit := range []int{4 + i, 4 + (i+1)%3} {
+			runCommand(t, s[i], "set", m.space.Place("r", permit), "another holder")
 		}
 	}
 	_, err := m.Acquire(t.Context(), "r", WithPlaces(3), WithHighestPlace(6), noWait)
@@ -43,7 +43,7 @@ func TestLimit_that_was_lowered_counts_places_that_one_master_lacks(t *testing.T
 	acquire(t, m, "r", WithPlaces(4), WithHighestPlace(6))
 }
 
-func TestLimit_of_a_task_queue_shares_no_place_and_is_listed_apart(t *testing.T) {
+func TestLimit_of_a_task_queue_shares_no_permit_and_is_listed_apart(t *testing.T) {
 	onEachDeployment(t, func(t *testing.T, open func() *Manager) {
 		m := open()
 		acquire(t, m, "r", WithPlaces(1), WithHighestPlace(1), ForTaskQueue(), noWait)

@@ -27,10 +27,10 @@ type process struct {
 // infoEvery is how long a reply to INFO is cached, because clocks drift and get adjusted.
 const infoEvery = 10 * time.Second
 
-// whoAnswered returns the process that has just answered a request for a key. A restart breaks all connections,
-// so whoAnswered sends INFO after each new connection, not after each request. With a Cluster it sends INFO each
+// respondingProcess returns the process that has just answered a request for a key. A restart breaks all connections,
+// so respondingProcess sends INFO after each new connection, not after each request. With a Cluster it sends INFO each
 // time, because that client may reach another server without a new connection.
-func (m *master) whoAnswered(ctx context.Context, key string) (*process, error) {
+func (m *master) respondingProcess(ctx context.Context, key string) (*process, error) {
 	changes := m.changes.Load()
 	last := m.process.Load()
 	unchanged := m.oneServer && last != nil && last.changes == changes
@@ -41,7 +41,7 @@ func (m *master) whoAnswered(ctx context.Context, key string) (*process, error) 
 	if err != nil {
 		return nil, err
 	}
-	p, err := askProcess(ctx, server)
+	p, err := queryProcess(ctx, server)
 	if err != nil {
 		return nil, err
 	}
@@ -51,8 +51,8 @@ func (m *master) whoAnswered(ctx context.Context, key string) (*process, error) 
 	return p, nil
 }
 
-// askProcess queries a server for its process and its clock.
-func askProcess(ctx context.Context, server redis.UniversalClient) (*process, error) {
+// queryProcess queries a server for its process and its clock.
+func queryProcess(ctx context.Context, server redis.UniversalClient) (*process, error) {
 	pipe := server.Pipeline()
 	info := pipe.InfoMap(ctx, "server", "replication")
 	now := pipe.Time(ctx)

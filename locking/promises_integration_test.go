@@ -19,7 +19,7 @@ import (
 // A gets no more replies of its masters. When its lock has expired there, B gets it.
 //
 // Promise: A lease ends before Redis gives the lock to another
-func TestPromise_a_lease_ends_before_another_has_it(t *testing.T) {
+func TestPromise_a_lease_ends_before_another_holds_it(t *testing.T) {
 	t.Parallel()
 	for _, masters := range []int{1, 3} {
 		t.Run(fmt.Sprint(masters, " masters"), func(t *testing.T) {
@@ -39,7 +39,7 @@ func TestPromise_a_lease_ends_before_another_has_it(t *testing.T) {
 
 // The counter of master 0 is far ahead. Masters 0 and 1 grant the second lease, with a fencing token from it.
 // Masters 1 and 2 grant the third lease, which needs a higher one.
-func TestPromise_a_majority_stores_each_fence(t *testing.T) {
+func TestPromise_a_majority_stores_each_fencing_token(t *testing.T) {
 	t.Parallel()
 	s := startMasters(t, 3)
 	first := acquire(t, s.open(t, longLeases), "r")
@@ -62,7 +62,7 @@ func TestPromise_a_majority_stores_each_fence(t *testing.T) {
 
 // B reads the clocks of the masters over a slow connection, so they seem to be behind. Then A gets a lease, the
 // masters lose their counters, and B gets the next lease.
-func TestPromise_fences_rise_after_a_flush_although_a_process_read_the_clocks_late(t *testing.T) {
+func TestPromise_fencing_tokens_rise_after_a_flush_although_a_process_read_the_clocks_late(t *testing.T) {
 	t.Parallel()
 	const replyDelay = time.Second
 	for name, test := range map[string]struct {
@@ -93,7 +93,7 @@ func TestPromise_fences_rise_after_a_flush_although_a_process_read_the_clocks_la
 	}
 }
 
-// delayClockReplies delays the replies to the pipeline of askProcess.
+// delayClockReplies delays the replies to the pipeline of queryProcess.
 func delayClockReplies(delay time.Duration) commandHook {
 	return func(ctx context.Context, cmds []redis.Cmder, send redis.ProcessPipelineHook) error {
 		err := send(ctx, cmds)

@@ -55,7 +55,7 @@ func (q *quorum) grantsIn(ctx context.Context) ([]time.Duration, error) {
 	var mu sync.Mutex // the servers of a Cluster respond concurrently
 	left := make([]time.Duration, len(q.masters))
 	err := q.visitServers(ctx, "locking: read the uptime", func(ctx context.Context, i int, server redis.UniversalClient) error {
-		p, err := askProcess(ctx, server)
+		p, err := queryProcess(ctx, server)
 		if err != nil {
 			return err
 		}

@@ -16,7 +16,7 @@ import (
 	"github.com/compozy/temporal-redis/internal/telemetry"
 )
 
-func TestQuarantine_is_told_to_waiters_the_log_and_operators(t *testing.T) {
+func TestQuarantine_is_reported_to_waiters_the_log_and_operators(t *testing.T) {
 	t.Parallel()
 	s := startMasters(t, 3)
 	var log bytes.Buffer

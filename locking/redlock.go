@@ -32,7 +32,7 @@ func (l *quorumLock) obtain(ctx context.Context, ttl time.Duration) (fence uint6
 	req := grantRequest{text: l.text, ttl: ttl, fence: l.proposeFence(), search: l.search}
 	r := l.ask(ctx, func(ctx context.Context, i int) error { return l.onMaster[i].obtain(ctx, req) })
 	switch {
-	case r.confirmed >= l.majority() && l.othersFillTheLimit():
+	case r.confirmed >= l.majority() && l.limitExhausted():
 		return 0, new(refusal)
 	case r.confirmed >= l.majority():
 		l.fence, err = l.agreeOnFence(ctx)
@@ -43,22 +43,22 @@ func (l *quorumLock) obtain(ctx context.Context, ttl time.Duration) (fence uint6
 	return 0, r.err()
 }
 
-// othersFillTheLimit reports whether other holders exhaust a lowered limit. It counts the permits that are taken on
+// limitExhausted reports whether other holders exhaust a lowered limit. It counts the permits that are taken on
 // any granting master: each master may be missing a different one, but every lease is on at least one master of any
 // majority.
-func (l *quorumLock) othersFillTheLimit() bool {
-	if l.search.highest <= l.search.places {
+func (l *quorumLock) limitExhausted() bool {
+	if l.search.highest <= l.search.permits {
 		return false
 	}
 	taken := make(map[string]bool)
 	for i := range l.onMaster {
 		if vote := l.onMaster[i].vote.Load(); vote != nil {
-			for _, place := range vote.taken {
-				taken[place] = true
+			for _, permit := range vote.taken {
+				taken[permit] = true
 			}
 		}
 	}
-	return len(taken) >= l.search.places
+	return len(taken) >= l.search.permits
 }
 
 // undoWait is how long undo waits for masters, so that they do not reject the next request of this process.
@@ -136,7 +136,7 @@ func (l *quorumLock) releaseAtHome(ctx context.Context, home *masterLock) error 
 	grantedElsewhere := len(l.masters) > 1 && !home.isGranted()
 	err := home.releaseNowOrLater(ctx, withWakeUp)
 	if grantedElsewhere && errors.Is(err, errGone) {
-		home.sendWakeUp(l.keys.queue, l.keys.place)
+		home.sendWakeUp(l.keys.queue, l.keys.permit)
 	}
 	return err
 }

@@ -58,7 +58,7 @@ func (l *Lease) free(ctx context.Context) error {
 		if !mayPass(err) || time.Now().After(end) {
 			return err
 		}
-		sleep(ctx, min(quickPause(tries), releaseRetries/2)) // ctx is never canceled
+		sleep(ctx, min(quickDelay(tries), releaseRetries/2)) // ctx is never canceled
 	}
 }
 
@@ -104,7 +104,7 @@ func (l *masterLock) release(ctx context.Context, wake bool) error {
 	l.scripts = l.newScripter(nothingBehind)
 	l.scripts.noRetry = true // a retry after a lost reply would find no lock, as if the lease had been lost
 	if wake {
-		l.scripts.behind = func(pipe redis.Pipeliner) { addWakeUp(ctx, pipe, l.keys.queue, l.keys.place) }
+		l.scripts.behind = func(pipe redis.Pipeliner) { addWakeUp(ctx, pipe, l.keys.queue, l.keys.permit) }
 	}
 	err := l.granted.Release(ctx)
 	switch {

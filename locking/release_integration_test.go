@@ -53,7 +53,7 @@ func TestAcquire_releases_what_it_may_have_got_without_a_reply(t *testing.T) {
 }
 
 // A stopped server executes the requests that it has received when it continues.
-func TestLock_is_free_when_a_stopped_master_goes_on(t *testing.T) {
+func TestLock_is_free_when_a_stopped_master_resumes(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
 	options := server.Options()
@@ -108,7 +108,7 @@ func TestRelease_continues_in_the_background(t *testing.T) {
 	}
 }
 
-func TestRelease_sends_a_master_that_is_away_one_request_at_a_time(t *testing.T) {
+func TestRelease_sends_a_master_that_is_unavailable_one_request_at_a_time(t *testing.T) {
 	t.Parallel()
 	const leases = 100
 	s := startMasters(t, 3)
@@ -128,7 +128,7 @@ func TestRelease_sends_a_master_that_is_away_one_request_at_a_time(t *testing.T)
 	for _, lease := range held {
 		release(t, lease)
 	}
-	<-time.After(20 * firstPause) // each lease would try four more times meanwhile
+	<-time.After(20 * firstDelay) // each lease would try four more times meanwhile
 	if n := requests.Load(); n > 2*leases {
 		t.Errorf("got %d requests for %d releases; want at most twice as many", n, leases)
 	}

@@ -43,27 +43,27 @@ func (l *Lease) Renew(ctx context.Context) error {
 	return err
 }
 
-// start arranges for keep to run when the first check is due; most leases are released before that. It also
+// start arranges for renewLoop to run when the first check is due; most leases are released before that. It also
 // arranges for the lease to end as soon as the Manager closes.
 func (l *Lease) start() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.manager.tasks.Add(1) // for keep
+	l.manager.tasks.Add(1) // for renewLoop
 	firstCheck := min(l.remaining(l.manager.now()), l.renewEvery, watchEvery)
-	l.keeper = time.AfterFunc(firstCheck, l.keep)
+	l.renewTimer = time.AfterFunc(firstCheck, l.renewLoop)
 	l.stopWatchingClose = context.AfterFunc(l.manager.closing, func() { l.lose(telemetry.LostClosed, ErrClosed) })
 }
 
-// keep renews the lease until it ends, and ends it when it is no longer valid. Each renewal has its own
+// renewLoop renews the lease until it ends, and ends it when it is no longer valid. Each renewal has its own
 // goroutine, so that a silent Redis cannot delay the end.
-func (l *Lease) keep() {
+func (l *Lease) renewLoop() {
 	defer l.manager.tasks.Done()
 	renewAt := l.acquired.add(l.renewEvery)
 	renewed := make(chan instant, 1) // receives the time of the next renewal
 	for l.Err() == nil {
 		now := l.manager.now()
 		if now.until(renewAt) <= 0 {
-			renewAt = now.add(forEver) // until this renewal has finished
+			renewAt = now.add(forever) // until this renewal has finished
 			l.manager.tasks.Go(func() { renewed <- l.renewInTime() })
 		}
 		nextCheck := min(time.Until(l.Deadline()), now.until(renewAt), watchEvery)

@@ -79,7 +79,7 @@ func (r *replies) refusal() *refusal {
 	for _, one := range r.refusals {
 		combined.holder = older(combined.holder, one.holder)
 	}
-	combined.free = r.freePlaces()
+	combined.free = r.freePermits()
 	return combined
 }
 
@@ -100,25 +100,25 @@ func (r *replies) untilMajorityMayVote() time.Duration {
 	return quarantines[missing-1]
 }
 
-// freePlaces returns the permits that enough masters have reported as free. One master is not enough, because a
+// freePermits returns the permits that enough masters have reported as free. One master is not enough, because a
 // minority may be missing a permit that is held.
-func (r *replies) freePlaces() []int {
-	timesNamed := make(map[int]int) // by permit
+func (r *replies) freePermits() []int {
+	timesReported := make(map[int]int) // by permit
 	for _, one := range r.refusals {
 		if one.grantsIn > 0 {
 			continue
 		}
-		for _, place := range one.free {
-			timesNamed[place]++
+		for _, permit := range one.free {
+			timesReported[permit]++
 		}
 	}
 
 	searchers := len(r.refusals) - r.quarantined // masters that granted the request report no permits
 	needed := min(r.majority(), searchers)
 	var free []int
-	for place, times := range timesNamed {
+	for permit, times := range timesReported {
 		if times >= needed {
-			free = append(free, place)
+			free = append(free, permit)
 		}
 	}
 	return free

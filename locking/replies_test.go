@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-func TestRefusal_combines_the_answers_of_three_masters(t *testing.T) {
+func TestRefusal_combines_the_replies_of_three_masters(t *testing.T) {
 	t.Parallel()
 	var granted error
 	held := func(free ...int) error { return &refusal{free: free} }

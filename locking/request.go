@@ -12,8 +12,8 @@ import (
 	"github.com/compozy/temporal-redis/internal/keys"
 )
 
-// forEver caps waits and leases. Longer values mean "no limit", and would overflow the times in Redis and Go.
-const forEver = 10 * 365 * 24 * time.Hour
+// forever caps waits and leases. Longer values mean "no limit", and would overflow the times in Redis and Go.
+const forever = 10 * 365 * 24 * time.Hour
 
 // Option configures one Acquire.
 type Option func(*request)
@@ -29,7 +29,7 @@ func WithPlaces(n int) Option {
 		if n < 1 {
 			r.err = fmt.Errorf("%w: WithPlaces(%d); a limit needs at least 1 permit", ErrInvalidOptions, n)
 		}
-		r.places = min(n, math.MaxInt32) // higher numbers would be rounded in Lua
+		r.permits = min(n, math.MaxInt32) // higher numbers would be rounded in Lua
 	}
 }
 
@@ -41,12 +41,12 @@ func WithHighestPlace(highest int) Option {
 		if highest < 1 {
 			r.err = fmt.Errorf("%w: WithHighestPlace(%d); permits are numbered from 1", ErrInvalidOptions, highest)
 		}
-		r.highest = min(highest, maxCountedPlaces)
+		r.highest = min(highest, maxCountedPermits)
 	}
 }
 
-// maxCountedPlaces limits how long a request with WithHighestPlace blocks Redis.
-const maxCountedPlaces = 10_000
+// maxCountedPermits limits how long a request with WithHighestPlace blocks Redis.
+const maxCountedPermits = 10_000
 
 // ForTaskQueue makes the resource the name of a task queue, whose limit is unrelated to a lock or limit of the same
 // name. It requires WithPlaces. The worker's plugin uses it for queue limits. Waiting is their normal state, so
@@ -63,10 +63,10 @@ func Again(lost *Lease) Option {
 			r.err = fmt.Errorf("%w: Again needs a lease of the same resource; pass its Resource() to Acquire", ErrInvalidOptions)
 			return
 		}
-		r.places = lost.places
+		r.permits = lost.permits
 		r.highest = lost.highest
 		r.taskQueue = lost.taskQueue
-		r.onlyPlace = lost.place
+		r.onlyPermit = lost.permit
 		r.owner = lost.owner
 	}
 }
@@ -74,7 +74,7 @@ func Again(lost *Lease) Option {
 // WithWait sets how long Acquire waits for a held resource; 0 means one attempt. Defaults to
 // Options.Wait.
 func WithWait(wait time.Duration) Option {
-	return func(r *request) { r.wait = min(wait, forEver) }
+	return func(r *request) { r.wait = min(wait, forever) }
 }
 
 // Waiting describes an Acquire that waits.
@@ -118,33 +118,33 @@ type request struct {
 	err      error     // of an option that got a bad argument
 }
 
-// noPlace is the permit number of a plain lock. The permits of a limit are numbered from 1.
-const noPlace = 0
+// noPermit is the permit number of a plain lock. The permits of a limit are numbered from 1.
+const noPermit = 0
 
 // target is what an Acquire asks for: a lock, any permit of a limit, or one specific permit of a limit.
 type target struct {
-	resource  string
-	places    int  // of the limit; 0 for a lock
-	onlyPlace int  // see Again; noPlace if any permit will do, and for a lock
-	highest   int  // see WithHighestPlace; 0 without it
-	taskQueue bool // see ForTaskQueue
+	resource   string
+	permits    int  // of the limit; 0 for a lock
+	onlyPermit int  // see Again; noPermit if any permit will do, and for a lock
+	highest    int  // see WithHighestPlace; 0 without it
+	taskQueue  bool // see ForTaskQueue
 }
 
-// anyPlace reports whether the target is any permit of a limit.
-func (t target) anyPlace() bool { return t.places > 0 && t.onlyPlace == noPlace }
+// anyPermit reports whether the target is any permit of a limit.
+func (t target) anyPermit() bool { return t.permits > 0 && t.onlyPermit == noPermit }
 
-// guessPlace returns the permit to request when none is known to be free, or noPlace for a lock. It is random, so
+// guessPermit returns the permit to request when none is known to be free, or noPermit for a lock. It is random, so
 // that processes rarely request the same one.
-func (t target) guessPlace() int {
-	if t.anyPlace() {
-		return 1 + rand.N(t.places)
+func (t target) guessPermit() int {
+	if t.anyPermit() {
+		return 1 + rand.N(t.permits)
 	}
-	return t.onlyPlace
+	return t.onlyPermit
 }
 
 // newRequest applies the options to the defaults, and checks the result.
 func (m *Manager) newRequest(resource string, opts []Option) (request, error) {
-	r := request{target: target{resource: resource}, ttl: m.opts.TTL, wait: min(m.opts.Wait, forEver)}
+	r := request{target: target{resource: resource}, ttl: m.opts.TTL, wait: min(m.opts.Wait, forever)}
 	for _, opt := range opts {
 		if opt != nil {
 			opt(&r)
@@ -157,7 +157,7 @@ func (r request) check(quarantine time.Duration) error {
 	switch {
 	case r.err != nil:
 		return r.err
-	case r.places == 0 && (r.taskQueue || r.highest > 0):
+	case r.permits == 0 && (r.taskQueue || r.highest > 0):
 		return fmt.Errorf("%w: ForTaskQueue and WithHighestPlace are for limits; add WithPlaces", ErrInvalidOptions)
 	case r.ttl < MinTTL:
 		return fmt.Errorf("%w: WithTTL(%s); use at least %s", ErrInvalidOptions, r.ttl, MinTTL)
@@ -188,9 +188,9 @@ func (m *Manager) wouldWaitForItself(ctx context.Context, want target) bool {
 		if !sameName || l.Err() != nil {
 			return false
 		}
-		if want.anyPlace() {
-			return l.place != noPlace
+		if want.anyPermit() {
+			return l.permit != noPermit
 		}
-		return l.place == want.onlyPlace
+		return l.permit == want.onlyPermit
 	})
 }

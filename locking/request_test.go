@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-func TestAcquire_refuses_bad_input_before_any_call(t *testing.T) {
+func TestAcquire_rejects_bad_input_before_any_call(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {
 		resource string
@@ -86,13 +86,13 @@ func TestAcquire_accepts_the_longest_wait_and_the_latest_deadline(t *testing.T) 
 			t.Errorf("after a minute: got %v; want a valid lease", err)
 		}
 		r, err := m.newRequest("r", []Option{WithWait(math.MaxInt64)})
-		if err != nil || r.wait != forEver {
-			t.Errorf("got a wait of %s, %v; want %s", r.wait, err, forEver)
+		if err != nil || r.wait != forever {
+			t.Errorf("got a wait of %s, %v; want %s", r.wait, err, forever)
 		}
 	})
 }
 
-func TestAcquire_refuses_a_resource_whose_lease_its_context_carries(t *testing.T) {
+func TestAcquire_rejects_a_resource_whose_lease_its_context_carries(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, fake *fakeMasters, m *Manager) {
 		one, two := acquire(t, m, "one"), acquire(t, m, "two")
 		ctx := NewContext(t.Context(), one, two)

@@ -112,7 +112,7 @@ func runCommand(t *testing.T, server *redistest.Server, command ...any) {
 func (s masterServers) deleteLock(t *testing.T, lease *Lease) {
 	t.Helper()
 	for _, master := range s {
-		runCommand(t, master, "del", keysOf(lease.manager.space, lease.resource, lease.place).lock)
+		runCommand(t, master, "del", keysOf(lease.manager.space, lease.resource, lease.permit).lock)
 	}
 }
 

@@ -11,7 +11,7 @@ import (
 )
 
 // Each round is a split vote, then a wait for a release. A wait for the silent master's reply would take at
-// least undoWait in each round, and one for its wake-up waitLongest.
+// least undoWait in each round, and one for its wake-up maxBlock.
 func TestLock_does_not_wait_for_a_silent_master(t *testing.T) {
 	t.Parallel()
 	for silent := range 3 { // one of them is the home of the resource
@@ -31,8 +31,8 @@ func TestLock_does_not_wait_for_a_silent_master(t *testing.T) {
 			if fastestSplit >= undoWait {
 				t.Errorf("the fastest refusal took %v; want less than %v", fastestSplit, undoWait)
 			}
-			if fastestHandOver >= waitLongest/2 {
-				t.Errorf("the fastest hand-over took %v; want less than %v", fastestHandOver, waitLongest/2)
+			if fastestHandOver >= maxBlock/2 {
+				t.Errorf("the fastest hand-over took %v; want less than %v", fastestHandOver, maxBlock/2)
 			}
 		})
 	}
@@ -41,7 +41,7 @@ func TestLock_does_not_wait_for_a_silent_master(t *testing.T) {
 // timeSplitVote returns how long it takes to request "r" and to undo that, while one master rejects it.
 func timeSplitVote(t *testing.T, m *Manager, refusingMaster *redis.Client) time.Duration {
 	t.Helper()
-	k := keysOf(m.space, "r", noPlace)
+	k := keysOf(m.space, "r", noPermit)
 	must(t, refusingMaster.Set(t.Context(), k.lock, newToken(), 0).Err())
 
 	l := m.masters.lock(claim{keys: k})

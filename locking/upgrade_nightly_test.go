@@ -121,8 +121,8 @@ func (u *upgrade) checkHandOvers() {
 		fastestToOld = min(fastestToOld, u.handOverToOld(lease))
 		u.old.do("release")
 	}
-	if max(fastestToCurrent, fastestToOld) > waitLongest/4 {
-		t.Errorf("the fastest hand-overs took %v and %v; want at most %v", fastestToCurrent, fastestToOld, waitLongest/4)
+	if max(fastestToCurrent, fastestToOld) > maxBlock/4 {
+		t.Errorf("the fastest hand-overs took %v and %v; want at most %v", fastestToCurrent, fastestToOld, maxBlock/4)
 	}
 }
 

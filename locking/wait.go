@@ -16,15 +16,15 @@ import (
 )
 
 const (
-	// waitLongest is how long a waiter blocks before it requests the lock again, because the holder
+	// maxBlock is how long a waiter blocks before it requests the lock again, because the holder
 	// or the waiter that was woken last may have died. It is less than a second, so that a waiter
 	// gets the lock of a dead holder about a second after its TTL at the latest.
-	waitLongest = 800 * time.Millisecond
+	maxBlock = 800 * time.Millisecond
 	// pollEvery is the average interval of requests while Redis cannot wake a waiter.
 	pollEvery = 100 * time.Millisecond
-	// waitersAtOnce limits the waiters of one process that block on a master, since each takes a connection. The
+	// maxBlockedWaiters limits the waiters of one process that block on a master, since each takes a connection. The
 	// others poll.
-	waitersAtOnce = 64
+	maxBlockedWaiters = 64
 	// wakeTTL is how long Redis stores a wake-up for a waiter that is about to block.
 	wakeTTL = 2 * time.Second
 )
@@ -33,24 +33,24 @@ const (
 var errCannotBlock = errors.New("cannot block in Redis")
 
 // wait blocks until a release wakes the waiter, or the given time has passed (and 0.2 s more, if Redis is late). It
-// returns the released permit, or noPlace for a lock. If it cannot block in Redis, it returns after a short delay.
+// returns the released permit, or noPermit for a lock. If it cannot block in Redis, it returns after a short delay.
 //
 // Waiters block in BZPOPMIN on the resource's home master. A release adds a member to the resource's queue,
 // and Redis gives it to the client that has waited longest.
-func (q *quorum) wait(ctx context.Context, w waiter, atMost time.Duration) (place int, woken bool) {
+func (q *quorum) wait(ctx context.Context, w waiter, atMost time.Duration) (permit int, woken bool) {
 	type wakeUp struct {
-		place int
-		err   error
+		permit int
+		err    error
 	}
 	home := q.home(w.keys)
 	popped := make(chan wakeUp)
 	q.spawn(func() { // go-redis does not interrupt a read when its context is canceled
-		place, err := home.pop(ctx, w, atMost)
+		permit, err := home.pop(ctx, w, atMost)
 		select {
-		case popped <- wakeUp{place, err}:
+		case popped <- wakeUp{permit, err}:
 		case <-ctx.Done():
 			if err == nil { // the wake-up belongs to the next waiter
-				home.sendWakeUp(w.keys.queue, place)
+				home.sendWakeUp(w.keys.queue, permit)
 			}
 		}
 	})
@@ -63,7 +63,7 @@ func (q *quorum) wait(ctx context.Context, w waiter, atMost time.Duration) (plac
 		if !couldBlock {
 			sleep(ctx, min(jitter(pollEvery), atMost))
 		}
-		return got.place, got.err == nil
+		return got.permit, got.err == nil
 	}
 }
 
@@ -71,8 +71,8 @@ func (q *quorum) wait(ctx context.Context, w waiter, atMost time.Duration) (plac
 // one that is not silent. Processes agree on it if they have the masters in the same order.
 func (q *quorum) home(k lockKeys) *master {
 	name := k.lock
-	if k.place != noPlace {
-		name = k.placePrefix
+	if k.permit != noPermit {
+		name = k.permitPrefix
 	}
 	hash := fnv.New32a()
 	_, _ = hash.Write([]byte(name))
@@ -87,8 +87,8 @@ func (q *quorum) home(k lockKeys) *master {
 }
 
 // pop waits for a wake-up, and returns its permit. It returns redis.Nil if none came in time.
-func (m *master) pop(ctx context.Context, w waiter, atMost time.Duration) (place int, err error) {
-	if m.waiting == nil || w.onlyPlace != noPlace { // the wake-ups of a limit are for waiters that take any permit
+func (m *master) pop(ctx context.Context, w waiter, atMost time.Duration) (permit int, err error) {
+	if m.waiting == nil || w.onlyPermit != noPermit { // the wake-ups of a limit are for waiters that take any permit
 		return 0, errCannotBlock
 	}
 	ctx, cancel := context.WithTimeout(ctx, atMost+2*pollEvery)
@@ -108,27 +108,27 @@ func (m *master) pop(ctx context.Context, w waiter, atMost time.Duration) (place
 		return 0, pop.Err()
 	}
 
-	place = int(pop.Val().Score)
-	if place > max(w.places, w.highest) { // other processes use a higher limit
-		m.sendWakeUp(w.keys.queue, place)
+	permit = int(pop.Val().Score)
+	if permit > max(w.permits, w.highest) { // other processes use a higher limit
+		m.sendWakeUp(w.keys.queue, permit)
 		return 0, errCannotBlock // it would get the same wake-up again
 	}
-	return place, nil
+	return permit, nil
 }
 
 // sendWakeUp wakes the next waiter. If that fails, the waiter retries within a second.
-func (m *master) sendWakeUp(queue string, place int) {
-	ctx, cancel := context.WithTimeout(context.Background(), waitLongest)
+func (m *master) sendWakeUp(queue string, permit int) {
+	ctx, cancel := context.WithTimeout(context.Background(), maxBlock)
 	defer cancel()
 	pipe := m.client.Pipeline()
-	addWakeUp(ctx, pipe, queue, place)
+	addWakeUp(ctx, pipe, queue, permit)
 	_, _ = pipe.Exec(ctx)
 }
 
 // addWakeUp adds a released permit to a queue, with its number as the score. The queue of a lock has one member,
 // "1", with the score 0.
-func addWakeUp(ctx context.Context, pipe redis.Pipeliner, queue string, place int) {
-	pipe.ZAdd(ctx, queue, redis.Z{Score: float64(place), Member: max(place, 1)})
+func addWakeUp(ctx context.Context, pipe redis.Pipeliner, queue string, permit int) {
+	pipe.ZAdd(ctx, queue, redis.Z{Score: float64(permit), Member: max(permit, 1)})
 	pipe.PExpire(ctx, queue, wakeTTL)
 }
 
@@ -136,11 +136,11 @@ func addWakeUp(ctx context.Context, pipe redis.Pipeliner, queue string, place in
 // commands. It returns nil if it cannot create one.
 func waitingClient(client redis.UniversalClient) redis.UniversalClient {
 	return redisdial.Separate(client, func(o *redis.Options) {
-		o.PoolSize = waitersAtOnce
+		o.PoolSize = maxBlockedWaiters
 		o.PoolTimeout = pollEvery
 		o.MaxIdleConns = 4
 		o.ConnMaxLifetime = time.Minute // the client would keep connections to a master that became a replica
-		o.ReadTimeout = waitLongest + time.Second
+		o.ReadTimeout = maxBlock + time.Second
 	})
 }
 

@@ -25,10 +25,10 @@ func watchWaits(m *Manager) *watchedWaits {
 	return watched
 }
 
-func (w *watchedWaits) wait(ctx context.Context, who waiter, atMost time.Duration) (place int, woken bool) {
-	place, woken = w.masters.wait(ctx, who, atMost)
+func (w *watchedWaits) wait(ctx context.Context, who waiter, atMost time.Duration) (permit int, woken bool) {
+	permit, woken = w.masters.wait(ctx, who, atMost)
 	w.lastWasWoken.Store(woken)
-	return place, woken
+	return permit, woken
 }
 
 // awaitBlockedWaiter returns when a waiter for the resource blocks in Redis.
@@ -81,7 +81,7 @@ func TestWaiter_is_woken_by_a_release(t *testing.T) {
 // takeOnHome gives the lock to somebody else on the master on which its waiters block.
 func takeOnHome(t *testing.T, m *Manager, resource string) {
 	t.Helper()
-	k := keysOf(m.space, resource, noPlace)
+	k := keysOf(m.space, resource, noPermit)
 	home := m.masters.(*quorum).home(k)
 	must(t, home.client.Set(t.Context(), k.lock, newToken(), 0).Err())
 }
@@ -102,7 +102,7 @@ func TestWaiters_may_outnumber_connections(t *testing.T) {
 	holder, waiter := s.open(t, longLeases), s.open(t, longLeases)
 	var leases []*Lease
 	var granted []<-chan error
-	for i := range waitersAtOnce + 16 {
+	for i := range maxBlockedWaiters + 16 {
 		leases = append(leases, acquire(t, holder, fmt.Sprint(i)))
 		granted = append(granted, startWaiter(t, waiter, fmt.Sprint(i)))
 	}
@@ -142,7 +142,7 @@ func TestWaiter_waits_while_a_minority_of_the_masters_is_down(t *testing.T) {
 }
 
 // Redis still gives the next wake-up to the connection of the canceled waiter, which passes it on.
-func TestWaiter_that_is_canceled_returns_at_once_and_keeps_no_wake_up(t *testing.T) {
+func TestWaiter_that_is_canceled_returns_immediately_and_keeps_no_wake_up(t *testing.T) {
 	t.Parallel()
 	s := startMasters(t, 1)
 	holder, waiter := s.open(t, longLeases), s.open(t, longLeases)
@@ -152,19 +152,19 @@ func TestWaiter_that_is_canceled_returns_at_once_and_keeps_no_wake_up(t *testing
 		resource := fmt.Sprint(round)
 		lease := acquire(t, holder, resource)
 		ctx, cancel := context.WithCancel(t.Context())
-		gaveUp := acquireAsync(ctx, waiter, resource)
+		canceledError := acquireAsync(ctx, waiter, resource)
 		awaitBlockedWaiter(t, holder, resource)
 		began := time.Now()
 		cancel()
-		wantErr(t, <-gaveUp, context.Canceled)
+		wantErr(t, <-canceledError, context.Canceled)
 		fastest = min(fastest, time.Since(began))
 		release(t, lease)
 		eventually(t, "the wake-up is there for the next waiter", func() bool {
 			return control.ZCard(t.Context(), holder.space.LockQueue(resource)).Val() == 1
 		})
 	}
-	if fastest > waitLongest/8 {
-		t.Errorf("the fastest of five waiters returned after %v; want at most %v", fastest, waitLongest/8)
+	if fastest > maxBlock/8 {
+		t.Errorf("the fastest of five waiters returned after %v; want at most %v", fastest, maxBlock/8)
 	}
 }
 
@@ -172,21 +172,21 @@ func TestWaiting_names_the_holder(t *testing.T) {
 	onEachDeployment(t, func(t *testing.T, open func() *Manager) {
 		holder, waiter := open(), open()
 		owner := Owner{Task: `charge "at":1`, WorkflowID: "order-9"}
-		for places, kind := range map[int]Option{0: aLock, 3: WithPlaces(3)} {
+		for permits, kind := range map[int]Option{0: aLock, 3: WithPlaces(3)} {
 			before := time.Now().Truncate(time.Microsecond)
 			acquire(t, holder, "r", kind, WithOwner(owner))
 			after := time.Now()
-			for range places - 1 {
+			for range permits - 1 {
 				acquire(t, holder, "r", kind, WithOwner(Owner{Task: "a later one"}))
 			}
 			first := firstWaiting(t, waiter, kind)
 			startWaiter(t, waiter, "r", kind)
 			behindAnother := firstWaiting(t, waiter, kind)
 			for _, w := range []Waiting{first, behindAnother} {
-				namesTarget := w.Resource == "r" && w.Places == places
+				namesTarget := w.Resource == "r" && w.Places == permits
 				namesHolder := w.Owner == owner && !w.Since.Before(before) && !w.Since.After(after)
 				if !namesTarget || !namesHolder || w.GrantsIn != 0 {
-					t.Errorf("got %+v; want %d permits, and %+v since %v", w, places, owner, before)
+					t.Errorf("got %+v; want %d permits, and %+v since %v", w, permits, owner, before)
 				}
 			}
 		}
@@ -197,19 +197,19 @@ func TestWaiters_of_a_process_cost_Redis_no_more_than_one(t *testing.T) {
 	t.Parallel()
 	const waiters = 1000
 	for name, test := range map[string]struct {
-		places         int
+		permits        int
 		kind           Option
 		tripsPerWaiter int64
 	}{
-		"a lock":  {places: 1, tripsPerWaiter: 3},                          // a refusal, the grant and the release
-		"a limit": {places: 100, kind: WithPlaces(100), tripsPerWaiter: 3}, // one or two to find a permit, and the release
+		"a lock":  {permits: 1, tripsPerWaiter: 3},                          // a refusal, the grant and the release
+		"a limit": {permits: 100, kind: WithPlaces(100), tripsPerWaiter: 3}, // one or two to find a permit, and the release
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s := startMasters(t, 1)
 			holder := s.open(t, longLeases)
 			var leases []*Lease
-			for range test.places {
+			for range test.permits {
 				leases = append(leases, acquire(t, holder, "r", test.kind))
 			}
 			client := dial(t, s[0].Addr())
@@ -225,7 +225,7 @@ func TestWaiters_of_a_process_cost_Redis_no_more_than_one(t *testing.T) {
 				return err == nil && held[0].Waiters == waiters
 			})
 			duringWait := trips.Swap(0)
-			if want := int64(5 + time.Since(began)/waitLongest); duringWait > want {
+			if want := int64(5 + time.Since(began)/maxBlock); duringWait > want {
 				t.Errorf("got %d round trips during the wait; want at most %d", duringWait, want)
 			}
 

@@ -82,7 +82,7 @@ var cacheKind = regexp.MustCompile(`^[a-z0-9_-]{1,40}$`)
 // Set ContextTimeoutEnabled in the client's options, as Conn.Client does. Otherwise calls wait for
 // the client's timeouts if Redis does not respond.
 func NewCache[T any](client redis.UniversalClient, c CacheOptions[T], o Options) (*Cache[T], error) {
-	if err := errors.Join(refuseRing("NewCache", client), refuseReplicaReads("NewCache", client), c.validate()); err != nil {
+	if err := errors.Join(rejectRing("NewCache", client), rejectReplicaReads("NewCache", client), c.validate()); err != nil {
 		return nil, err
 	}
 	b, err := newBackend("NewCache", client, o)

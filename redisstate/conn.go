@@ -42,8 +42,8 @@ func (c Conn) Format(f fmt.State, _ rune) { _, _ = fmt.Fprintf(f, "redisstate.Co
 // defaultName is the default of Options.Name.
 const defaultName = "redis"
 
-// hostsClient replaces the address of Options.Client in messages.
-const hostsClient = "the application's client"
+// applicationClient replaces the address of Options.Client in messages.
+const applicationClient = "the application's client"
 
 // Connect creates the client that o describes. It does no network I/O, except that it starts an embedded Redis: the
 // first command opens a connection, and Check tests it. Errors wrap ErrInvalidOptions, including when a certificate
@@ -109,7 +109,7 @@ func (c *Conn) Close() error {
 // adopt uses the application's client.
 func (c *Conn) adopt(client redis.UniversalClient) {
 	c.client = client
-	c.endpoint = hostsClient
+	c.endpoint = applicationClient
 	c.kind = kindOf(client)
 }
 

@@ -98,8 +98,8 @@ func kindOf(client redis.UniversalClient) redisurl.Kind {
 	return redisurl.Standalone
 }
 
-// refuseRing returns an error for a redis.Ring. The error names the constructor.
-func refuseRing(constructor string, client redis.UniversalClient) error {
+// rejectRing returns an error for a redis.Ring. The error names the constructor.
+func rejectRing(constructor string, client redis.UniversalClient) error {
 	if _, isRing := client.(*redis.Ring); !isRing {
 		return nil
 	}
@@ -107,8 +107,8 @@ func refuseRing(constructor string, client redis.UniversalClient) error {
 		"use a Client or a ClusterClient", constructor)
 }
 
-// refuseReplicaReads does the same for a client that may read from a replica.
-func refuseReplicaReads(constructor string, client redis.UniversalClient) error {
+// rejectReplicaReads does the same for a client that may read from a replica.
+func rejectReplicaReads(constructor string, client redis.UniversalClient) error {
 	if !readsReplicas(client) {
 		return nil
 	}

@@ -143,7 +143,7 @@ func TestHealth_reports_an_outage_and_its_end(t *testing.T) {
 	}
 }
 
-func TestHealth_is_down_while_Redis_refuses_writes(t *testing.T) {
+func TestHealth_is_down_while_Redis_rejects_writes(t *testing.T) {
 	t.Parallel()
 	set := func(name, value string) func(context.Context, *redis.Client) error {
 		return func(ctx context.Context, c *redis.Client) error { return c.ConfigSet(ctx, name, value).Err() }

@@ -49,7 +49,7 @@ func TestHealth_of_a_Cluster_is_only_degraded_by_a_silent_master(t *testing.T) {
 	}
 }
 
-func TestHealth_follows_a_fail_over_with_Sentinel(t *testing.T) {
+func TestHealth_follows_a_failover_with_Sentinel(t *testing.T) {
 	t.Parallel()
 	deployment := redistest.StartSentinel(t)
 	conn, log := watch(t, redisstate.Options{URL: deployment.URL()})

@@ -12,7 +12,7 @@ import (
 
 func awaitHealth(t *testing.T, h *Health, want HealthState) HealthStatus {
 	t.Helper()
-	late := time.After(patience)
+	late := time.After(testTimeout)
 	for {
 		changed := h.Changed()
 		if s := h.Status(); s.State == want {

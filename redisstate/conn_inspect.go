@@ -119,7 +119,7 @@ func (c *Conn) logFindings(ctx context.Context, findings []Finding) {
 func (c *Conn) inspectMasters(ctx context.Context, report *Report) error {
 	var mu sync.Mutex // eachMaster calls the function concurrently
 	return eachMaster(ctx, c.client, func(ctx context.Context, master redis.UniversalClient) error {
-		facts, err := c.askNode(ctx, master)
+		facts, err := c.queryNode(ctx, master)
 		if err != nil {
 			return err
 		}

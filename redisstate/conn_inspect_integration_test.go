@@ -91,7 +91,7 @@ func wantMasterOfKnownVersion(t *testing.T, node redisstate.NodeReport) {
 	}
 }
 
-func TestInspect_refuses_unsuitable_servers_with_a_remedy(t *testing.T) {
+func TestInspect_rejects_unsuitable_servers_with_a_remedy(t *testing.T) {
 	t.Parallel()
 	plain := redistest.Start(t)
 	group := redistest.StartSentinel(t, redistest.WithPassword("C4n4ry"))

@@ -37,8 +37,8 @@ type nodeFacts struct {
 	missingCommands []string // of neededCommands
 }
 
-// askNode queries a server in one round trip.
-func (c *Conn) askNode(ctx context.Context, client redis.UniversalClient) (nodeFacts, error) {
+// queryNode queries a server in one round trip.
+func (c *Conn) queryNode(ctx context.Context, client redis.UniversalClient) (nodeFacts, error) {
 	pipe := client.Pipeline()
 	info := pipe.Info(ctx)          // no list of sections: Redis 6 would reject it instead of reporting its version
 	cluster := new(redis.StringCmd) // stays empty without a Cluster

@@ -35,7 +35,7 @@ func inspect(t *testing.T, info string) (Report, error) {
 	return connect(t, Options{URL: "redis://" + address, Logger: slog.New(slog.DiscardHandler)}).Inspect(t.Context())
 }
 
-func TestInspect_refuses_a_Redis_that_is_too_old(t *testing.T) {
+func TestInspect_rejects_a_Redis_that_is_too_old(t *testing.T) {
 	t.Parallel()
 	inspectVersion := func(version string) (Report, error) {
 		return inspect(t, "# Server\r\nredis_version:"+version+"\r\nrole:master\r\n")
@@ -61,7 +61,7 @@ func TestInspect_finds_nothing_on_an_embedded_Redis(t *testing.T) {
 	}
 }
 
-func TestInspect_refuses_a_replica(t *testing.T) {
+func TestInspect_rejects_a_replica(t *testing.T) {
 	t.Parallel()
 	for k, want := range map[redisurl.Kind]error{
 		redisurl.Standalone: ErrUnsuitable, redisurl.UnixSocket: ErrUnsuitable, redisurl.Sentinel: rediserr.ErrUnavailable,
@@ -76,7 +76,7 @@ func TestInspect_refuses_a_replica(t *testing.T) {
 // valkeyInfo is the beginning of INFO on Valkey 8.0 without its compatibility mode.
 const valkeyInfo = "# Server\r\nredis_version:7.2.4\r\nserver_name:valkey\r\nvalkey_version:8.0.1\r\nserver_mode:MODE\r\nrole:master\r\n"
 
-func TestInspect_refuses_a_Cluster_node_and_a_Sentinel_of_Valkey(t *testing.T) {
+func TestInspect_rejects_a_Cluster_node_and_a_Sentinel_of_Valkey(t *testing.T) {
 	t.Parallel()
 	inspectMode := func(mode string) (Report, error) { return inspect(t, strings.Replace(valkeyInfo, "MODE", mode, 1)) }
 	wantError(t, "cluster", errorOf(inspectMode("cluster")), ErrUnsuitable, "redis+cluster://")

@@ -25,8 +25,8 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m, leak.DeadDial())
 }
 
-// patience bounds how long tests wait.
-const patience = 30 * time.Second
+// testTimeout limits how long tests wait.
+const testTimeout = 30 * time.Second
 
 // noNearCache is the Options.NearCacheBytes with which every read goes to Redis.
 const noNearCache = -1

@@ -307,7 +307,7 @@ const (
 func (o Options) redacted() string {
 	endpoint := "no usable URL"
 	if o.Client != nil {
-		endpoint = hostsClient
+		endpoint = applicationClient
 	} else if t, err := redisurl.Parse(o.URL); err == nil {
 		endpoint = t.Endpoint()
 	}

@@ -38,7 +38,7 @@ var (
 // For a client that is neither a *redis.Client nor a *redis.ClusterClient, Scan expects a single
 // server. NewStore does no I/O. Errors wrap ErrInvalidOptions.
 func NewStore(client redis.UniversalClient, o Options) (*Store, error) {
-	if err := refuseRing("NewStore", client); err != nil {
+	if err := rejectRing("NewStore", client); err != nil {
 		return nil, err
 	}
 	b, err := newBackend("NewStore", client, o)

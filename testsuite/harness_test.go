@@ -69,7 +69,7 @@ func TestEnvironments_have_separate_Redis_servers(t *testing.T) {
 
 // The activity ignores the cancellation of its context. The plugin must report the timeout without the client of
 // Temporal's test environment, which would end the whole process.
-func TestActivity_that_ignores_its_time_out_does_not_end_the_test_process(t *testing.T) {
+func TestActivity_that_ignores_its_timeout_does_not_end_the_test_process(t *testing.T) {
 	t.Parallel()
 	env := testsuite.NewWorkflowEnvironment(t, testsuite.Options{})
 	env.RegisterActivityWithOptions(func(context.Context) error {

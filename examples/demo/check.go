@@ -45,7 +45,7 @@ func (d *demo) check(ctx context.Context, s *seen, out io.Writer) error {
 		waited := s.outage > 0 && len(s.paused) > 0
 		report(waited, "Redis was unavailable for %.1f s: %d charge waited for it, and none failed", s.outage.Seconds(), len(s.paused))
 	}
-	report(work.atOnce == 1, "at most %d charge ran at a time, according to the workers' log", work.atOnce)
+	report(work.maxConcurrent == 1, "at most %d charge ran at a time, according to the workers' log", work.maxConcurrent)
 	report(work.rising, "each charge had a higher fencing token than the one before")
 	report(history < configs, "%d kB of configs stayed out of Temporal's history, which has %d kB", configs/1000, history/1000)
 	report(delay < time.Second, "a status was on the screen after %s (median)", delay.Round(100*time.Microsecond))
@@ -57,8 +57,8 @@ func (d *demo) check(ctx context.Context, s *seen, out io.Writer) error {
 
 // work is what the workers logged.
 type work struct {
-	started, atOnce int
-	rising          bool // each fencing token was higher than the one before
+	started, maxConcurrent int
+	rising                 bool // each fencing token was higher than the one before
 }
 
 var logged = regexp.MustCompile(`(?m) (?:charging \d+ under fence (\d+)|charged \d+)$`)
@@ -76,7 +76,7 @@ func readLog(log string) work {
 		}
 		running++
 		w.started++
-		w.atOnce = max(w.atOnce, running)
+		w.maxConcurrent = max(w.maxConcurrent, running)
 		fence, err := strconv.ParseUint(fenceText, 10, 64)
 		if err != nil || fence <= lastFence {
 			w.rising = false

@@ -32,9 +32,9 @@ func TestReadLog_finds_broken_promises(t *testing.T) {
 		log  string
 		want work
 	}{
-		"one after the other": {first + "INFO Started Worker\n" + end + second + end, work{started: 2, atOnce: 1, rising: true}},
-		"two at once":         {first + second + end + end, work{started: 2, atOnce: 2, rising: true}},
-		"a lower fence":       {second + end + first + end, work{started: 2, atOnce: 1}},
+		"one after the other": {first + "INFO Started Worker\n" + end + second + end, work{started: 2, maxConcurrent: 1, rising: true}},
+		"two at once":         {first + second + end + end, work{started: 2, maxConcurrent: 2, rising: true}},
+		"a lower fence":       {second + end + first + end, work{started: 2, maxConcurrent: 1}},
 	} {
 		if got := readLog(test.log); got != test.want {
 			t.Errorf("%s: got %+v; want %+v", name, got, test.want)

@@ -75,7 +75,7 @@ func (b *Bus) Subscribe(name string, l Listener) (unsubscribe func()) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.listeners[name] = append(slices.Clip(b.listeners[name]), &l)
-	b.tellRedis(name) // even if the name has other listeners, so that this one gets a confirmation
+	b.markUnsent(name) // even if the name has other listeners, so that this one gets a confirmation
 	b.start.Do(func() { b.running.Go(b.run) })
 	return func() { b.remove(name, &l) }
 }
@@ -110,12 +110,12 @@ func (b *Bus) remove(name string, l *Listener) {
 		return
 	}
 	delete(b.listeners, name)
-	b.tellRedis(name)
+	b.markUnsent(name)
 }
 
-// tellRedis makes the connection subscribe to a name if that has listeners, and unsubscribe otherwise. The
+// markUnsent makes the connection subscribe to a name if that has listeners, and unsubscribe otherwise. The
 // caller holds mu.
-func (b *Bus) tellRedis(name string) {
+func (b *Bus) markUnsent(name string) {
 	b.unsent = append(b.unsent, name)
 	select {
 	case b.changed <- struct{}{}:
@@ -132,19 +132,19 @@ func (b *Bus) resubscribeAll() {
 }
 
 // takeUnsent returns the names to subscribe to and to unsubscribe from. The former are unconfirmed from now on.
-func (b *Bus) takeUnsent() (begun, ended []string) {
+func (b *Bus) takeUnsent() (added, ended []string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, name := range b.unsent {
 		if len(b.listeners[name]) > 0 {
-			begun = append(begun, name)
+			added = append(added, name)
 			b.unconfirmed[name] = true
 		} else {
 			ended = append(ended, name)
 		}
 	}
 	b.unsent = nil
-	return begun, ended
+	return added, ended
 }
 
 // deliver passes a message to the listeners of its pattern or channel.

@@ -12,7 +12,7 @@ import (
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 )
 
-func TestBus_keeps_its_connection_when_Redis_refuses_one_more_channel(t *testing.T) {
+func TestBus_keeps_its_connection_when_Redis_rejects_one_more_channel(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t, redistest.WithUser("app", "on", ">secret", "resetchannels", "&allowed", "+@all"))
 	control, options := server.ControlClient(t), server.Options()

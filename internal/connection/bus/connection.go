@@ -89,14 +89,14 @@ func (b *Bus) send(ctx context.Context, pubsub *redis.PubSub) error {
 		subscribe, unsubscribe = pubsub.SSubscribe, pubsub.SUnsubscribe
 	}
 
-	begun, ended := b.takeUnsent()
+	added, ended := b.takeUnsent()
 	if len(ended) > 0 { // without names, it would unsubscribe from everything
 		if err := unsubscribe(ctx, ended...); err != nil {
 			return err
 		}
 	}
-	if len(begun) > 0 {
-		if err := subscribe(ctx, begun...); err != nil {
+	if len(added) > 0 {
+		if err := subscribe(ctx, added...); err != nil {
 			return err
 		}
 	}

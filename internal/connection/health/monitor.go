@@ -127,7 +127,7 @@ func (m *Monitor) AwaitAvailable(ctx context.Context) error {
 // If there are only such results, probes decide.
 func (m *Monitor) Observe(err error, class rediserr.Class) {
 	switch {
-	case showsThatRedisWorks(err, class):
+	case provesHealthy(err, class):
 		if !m.answered.Load() { // nearly always set already; the load avoids contention for its cache line
 			m.answered.Store(true)
 		}
@@ -138,7 +138,7 @@ func (m *Monitor) Observe(err error, class rediserr.Class) {
 	}
 }
 
-func showsThatRedisWorks(err error, class rediserr.Class) bool {
+func provesHealthy(err error, class rediserr.Class) bool {
 	switch class {
 	case rediserr.OK, rediserr.NotFound:
 		return true

@@ -71,7 +71,7 @@ func TestMonitor_detects_an_outage_without_traffic(t *testing.T) {
 	})
 }
 
-func TestMonitor_asks_at_once_whether_a_refused_command_is_the_only_one(t *testing.T) {
+func TestMonitor_checks_immediately_whether_a_rejected_command_is_the_only_one(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		m := start(t)

@@ -31,7 +31,7 @@ const (
 // prober runs probes. Only the goroutine of the Monitor uses it.
 type prober struct {
 	monitored   redis.UniversalClient
-	madeByHost  bool                  // see Options.Host
+	external    bool                  // see Options.Host
 	own         redis.UniversalClient // only for probes; nil until the next probe creates it
 	key         string
 	lastFailed  bool // the last probe of a Cluster failed
@@ -39,7 +39,7 @@ type prober struct {
 }
 
 func newProber(client redis.UniversalClient, o Options) *prober {
-	return &prober{monitored: client, madeByHost: o.Host, key: o.Space.Health(0)}
+	return &prober{monitored: client, external: o.Host, key: o.Space.Health(0)}
 }
 
 // probe runs one probe. ctx has a deadline.
@@ -48,7 +48,7 @@ func (p *prober) probe(ctx context.Context) result {
 	var r result
 	if cluster, ok := client.(*redis.ClusterClient); ok {
 		r = p.probeCluster(ctx, cluster)
-		p.reloadSlotsAfterFault(ctx, cluster, r)
+		p.reloadSlotsAfterFailure(ctx, cluster, r)
 	} else {
 		err := p.write(ctx, client)
 		r = result{usable: err == nil, err: err}
@@ -65,7 +65,7 @@ func (p *prober) probe(ctx context.Context) result {
 // chooseClient returns the prober's own client. If the monitored one cannot be copied, because the application
 // created it or its type is unknown, it returns that one, and marks ctx for IsProbe.
 func (p *prober) chooseClient(ctx context.Context) (context.Context, redis.UniversalClient) {
-	if p.own == nil && !p.madeByHost {
+	if p.own == nil && !p.external {
 		p.own = redisdial.Separate(p.monitored, setProbeOptions)
 	}
 	if p.own != nil {
@@ -86,11 +86,11 @@ func (p *prober) probeCluster(ctx context.Context, client *redis.ClusterClient) 
 	defer cancel()
 	writeErr := p.write(writeCtx, client)
 
-	var someMasterAnswers atomic.Bool
+	var someMasterResponds atomic.Bool
 	pingErr := client.ForEachMaster(ctx, func(ctx context.Context, master *redis.Client) error {
 		err := master.Ping(ctx).Err()
 		if err == nil {
-			someMasterAnswers.Store(true)
+			someMasterResponds.Store(true)
 		}
 		return err
 	})
@@ -98,14 +98,14 @@ func (p *prober) probeCluster(ctx context.Context, client *redis.ClusterClient) 
 	if writeErr == nil {
 		return result{usable: true, err: pingErr}
 	}
-	onlyTheKeysMasterIsAway := someMasterAnswers.Load() && rediserr.ReasonOf(writeErr).AboutConnection()
-	return result{usable: onlyTheKeysMasterIsAway, err: writeErr}
+	onlyKeysMasterIsDown := someMasterResponds.Load() && rediserr.ReasonOf(writeErr).AboutConnection()
+	return result{usable: onlyKeysMasterIsDown, err: writeErr}
 }
 
-// reloadSlotsAfterFault makes both Cluster clients look for new masters if this probe or the previous one failed.
+// reloadSlotsAfterFailure makes both Cluster clients look for new masters if this probe or the previous one failed.
 // They would not notice a failover on their own while commands wait for the outage to end. A new client would not
 // help: it could query the silent master for the slots, and mistake that for an outage.
-func (p *prober) reloadSlotsAfterFault(ctx context.Context, client *redis.ClusterClient, r result) {
+func (p *prober) reloadSlotsAfterFailure(ctx context.Context, client *redis.ClusterClient, r result) {
 	failed := r.err != nil
 	monitored, ok := p.monitored.(*redis.ClusterClient)
 	if ok && (failed || p.lastFailed) {

@@ -49,7 +49,7 @@ func (p testProber) wantSuccess() {
 	p.wantReason(rediserr.ReasonNone)
 }
 
-func TestProbe_writes_a_key_and_returns_why_that_was_refused(t *testing.T) {
+func TestProbe_writes_a_key_and_returns_why_that_was_rejected(t *testing.T) {
 	t.Parallel()
 	server := mini.Start(t)
 	p := newTestProber(t, newClient(t, redis.Options{Addr: server.Addr()}), testOptions(t))
@@ -87,7 +87,7 @@ func patientClient(t *testing.T, addr string) *redis.Client {
 	})
 }
 
-func TestProbe_is_not_delayed_by_the_time_outs_of_the_client(t *testing.T) {
+func TestProbe_is_not_delayed_by_the_timeouts_of_the_client(t *testing.T) {
 	t.Parallel()
 	p := newTestProber(t, patientClient(t, silentServer(t)), testOptions(t))
 	began := time.Now()

@@ -77,11 +77,11 @@ func (m *Monitor) probeOnce() time.Duration {
 
 func untilNextProbe(now Status, last result) time.Duration {
 	denied := now.Class == rediserr.Denied && !last.usable
-	someMastersAway := now.State == Degraded && last.usable
+	someMastersDown := now.State == Degraded && last.usable
 	switch {
 	case now.State == Up:
 		return idleEvery
-	case denied, someMastersAway:
+	case denied, someMastersDown:
 		return backoff.Jitter(slowEvery)
 	default:
 		return backoff.Jitter(retryEvery)

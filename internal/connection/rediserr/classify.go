@@ -78,12 +78,12 @@ func meaningOf(err error) meaning {
 
 func meaningOfReply(text string) meaning {
 	for _, known := range outages {
-		if strings.HasPrefix(text, known.begins) {
+		if strings.HasPrefix(text, known.prefix) {
 			return meaning{Unavailable, known.reason}
 		}
 	}
 	for _, known := range denials {
-		if strings.HasPrefix(text, known.begins) {
+		if strings.HasPrefix(text, known.prefix) {
 			return meaning{Denied, known.reason}
 		}
 	}

@@ -46,6 +46,6 @@ var denials = []knownReply{
 }
 
 type knownReply struct {
-	begins string
+	prefix string
 	reason Reason
 }

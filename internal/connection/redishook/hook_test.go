@@ -75,7 +75,7 @@ func wantAttributes(t *testing.T, span sdktrace.ReadOnlySpan, want map[attribute
 	}
 }
 
-func TestHook_makes_a_span_per_operation(t *testing.T) {
+func TestHook_creates_a_span_per_operation(t *testing.T) {
 	t.Parallel()
 	server := mini.Start(t)
 	spans, provider := telemetrytest.Spans(t)
@@ -253,7 +253,7 @@ func TestHook_warns_about_slow_operations_only(t *testing.T) {
 	}
 }
 
-func TestHook_warns_once_about_many_slow_operations_and_never_about_refused_ones(t *testing.T) {
+func TestHook_warns_once_about_many_slow_operations_and_never_about_rejected_ones(t *testing.T) {
 	t.Parallel()
 	var out telemetrytest.Log
 	server := mini.Start(t)

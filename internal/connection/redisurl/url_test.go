@@ -42,7 +42,7 @@ func TestParse_reads_every_kind_of_URL(t *testing.T) {
 	}
 }
 
-func TestParse_refuses_invalid_URLs_with_a_remedy_and_without_secrets(t *testing.T) {
+func TestParse_rejects_invalid_URLs_with_a_remedy_and_without_secrets(t *testing.T) {
 	t.Parallel()
 	for raw, remedy := range map[string]error{
 		"":                              errScheme,

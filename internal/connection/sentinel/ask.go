@@ -34,7 +34,7 @@ type sentinel struct {
 	client     *redis.Client
 	stop       context.CancelFunc
 
-	refusesDetails bool // it has denied SENTINEL MASTER; only its goroutine uses this
+	deniesDetails bool // it has denied SENTINEL MASTER; only its goroutine uses this
 
 	// Master.mu guards these:
 	view              // its last reply
@@ -42,7 +42,7 @@ type sentinel struct {
 	err     error     // why the last query failed
 }
 
-func (m *Master) askConfigured() {
+func (m *Master) pollConfigured() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, addr := range m.options.Addrs {
@@ -60,7 +60,7 @@ func (m *Master) add(addr string) {
 	s := &sentinel{addr: addr, configured: slices.Contains(m.options.Addrs, addr), client: m.newClient(addr), stop: stop}
 	context.AfterFunc(ctx, func() { _ = s.client.Close() }) // also interrupts a query in flight
 	m.sentinels = append(m.sentinels, s)
-	m.asking.Go(func() { m.keepAsking(ctx, s) })
+	m.polling.Go(func() { m.poll(ctx, s) })
 }
 
 // newClient returns a small client that does not retry, and sends nothing but the queries.
@@ -89,8 +89,8 @@ func (m *Master) newClient(addr string) *redis.Client {
 	})
 }
 
-// keepAsking is the goroutine of one sentinel.
-func (m *Master) keepAsking(ctx context.Context, s *sentinel) {
+// poll is the goroutine of one sentinel.
+func (m *Master) poll(ctx context.Context, s *sentinel) {
 	var discoveredAt time.Time
 	for {
 		askedAt := time.Now()
@@ -100,7 +100,7 @@ func (m *Master) keepAsking(ctx context.Context, s *sentinel) {
 		}
 		m.record(s, askedAt, answer, err)
 
-		pause := askEvery
+		pause := pollEvery
 		if err != nil {
 			pause = retryEvery
 		} else if time.Since(discoveredAt) > discoverEvery {
@@ -123,7 +123,7 @@ func (m *Master) ask(ctx context.Context, s *sentinel) (view, error) {
 	details := redis.NewMapStringStringCmd(ctx, "sentinel", "master", m.options.Name)
 	pipe := s.client.Pipeline()
 	_ = pipe.Process(ctx, address)
-	if !s.refusesDetails {
+	if !s.deniesDetails {
 		_ = pipe.Process(ctx, details)
 	}
 	_, _ = rediserr.Settle(pipe.Exec(ctx)) // each command has its error
@@ -136,7 +136,7 @@ func (m *Master) ask(ctx context.Context, s *sentinel) (view, error) {
 		return view{}, errNoMaster
 	}
 	if rediserr.ReasonOf(details.Err()) == rediserr.ReasonDenied {
-		s.refusesDetails = true // the ACL rule of earlier releases lacks the command
+		s.deniesDetails = true // the ACL rule of earlier releases lacks the command
 	}
 	return view{master: net.JoinHostPort(hostAndPort[0], hostAndPort[1]), details: details.Val()}, nil
 }

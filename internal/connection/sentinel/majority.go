@@ -13,12 +13,12 @@ var errDisagree = errors.New("redis: the sentinels report different masters; a f
 // record stores a sentinel's reply to a query that was sent at askedAt, and follows the majority.
 func (m *Master) record(s *sentinel, askedAt time.Time, answer view, err error) {
 	m.mu.Lock()
-	oldAddr, noneAnsweredBefore := m.addr, m.noneAnswers
+	oldAddr, noneRespondedBefore := m.addr, m.noneResponds
 	s.askedAt = askedAt
 	s.view = answer
 	s.err = err
 	m.countVotes()
-	newAddr, noneAnswers := m.addr, m.noneAnswers
+	newAddr, noneResponds := m.addr, m.noneResponds
 	close(m.answered)
 	m.answered = make(chan struct{})
 	m.mu.Unlock()
@@ -27,25 +27,25 @@ func (m *Master) record(s *sentinel, askedAt time.Time, answer view, err error) 
 	case oldAddr == "": // no master was known, and the errors of commands explain why
 	case newAddr != oldAddr:
 		m.options.Log.Info("The sentinels have replaced the master of Redis", "op", "sentinel", "old", oldAddr, "new", newAddr)
-	case noneAnswers && !noneAnsweredBefore:
+	case noneResponds && !noneRespondedBefore:
 		m.options.Log.Warn("No sentinel responds; the client stays with the last master, and would miss a failover", "op", "sentinel", "master", newAddr)
 	}
 }
 
 // countVotes updates the state from the last replies of all sentinels. The caller holds mu.
 func (m *Master) countVotes() {
-	m.noneAnswers = !slices.ContainsFunc(m.sentinels, (*sentinel).votes)
-	if addr, namedAt, found := majority(m.sentinels); found {
+	m.noneResponds = !slices.ContainsFunc(m.sentinels, (*sentinel).votes)
+	if addr, reportedAt, found := majority(m.sentinels); found {
 		m.follow(addr)
-		m.namedAt = namedAt
+		m.reportedAt = reportedAt
 	}
 
 	failingOver := slices.ContainsFunc(m.sentinels, func(s *sentinel) bool { return s.replaces(m.addr) })
 	switch {
 	case !failingOver:
-		m.failOverWaitEnd = time.Time{}
-	case m.failOverWaitEnd.IsZero(): // it has just started
-		m.failOverWaitEnd = time.Now().Add(longestFailOver)
+		m.failoverWaitEnd = time.Time{}
+	case m.failoverWaitEnd.IsZero(): // it has just started
+		m.failoverWaitEnd = time.Now().Add(maxFailoverWait)
 	}
 }
 
@@ -57,7 +57,7 @@ func (s *sentinel) votes() bool {
 
 // majority returns the master that more than half of the voting sentinels report, and a time since which that many
 // have reported it.
-func majority(sentinels []*sentinel) (addr string, namedAt time.Time, found bool) {
+func majority(sentinels []*sentinel) (addr string, reportedAt time.Time, found bool) {
 	voters := 0
 	votes := make(map[string][]time.Time) // by master: when each of its sentinels was queried
 	for _, s := range sentinels {
@@ -101,7 +101,7 @@ func (m *Master) whyUnknown() error {
 	if m.addr != "" || slices.ContainsFunc(m.sentinels, firstAnswerPending) {
 		return nil
 	}
-	if !m.noneAnswers {
+	if !m.noneResponds {
 		return errDisagree
 	}
 

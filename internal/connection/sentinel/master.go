@@ -16,12 +16,12 @@ import (
 const (
 	// trustFor is how long a reply from the sentinels is valid, and so how long a new master stays unused.
 	trustFor = 300 * time.Millisecond
-	// askEvery is the time between two queries to a sentinel. It is short enough that replies do not wait for the
+	// pollEvery is the time between two queries to a sentinel. It is short enough that replies do not wait for the
 	// next one.
-	askEvery = trustFor / 3
-	// longestFailOver limits how long replies wait for a failover. One takes about a second, unless the chosen
+	pollEvery = trustFor / 3
+	// maxFailoverWait limits how long replies wait for a failover. One takes about a second, unless the chosen
 	// replica dies.
-	longestFailOver = 3 * time.Second
+	maxFailoverWait = 3 * time.Second
 	// AskTimeout limits one query, including its dial.
 	AskTimeout = time.Second
 )
@@ -45,16 +45,16 @@ type Master struct {
 	start   sync.Once
 	ctx     context.Context // canceled by Close
 	stop    context.CancelFunc
-	asking  sync.WaitGroup // one goroutine for each sentinel
+	polling sync.WaitGroup // one goroutine for each sentinel
 
 	mu              sync.Mutex // guards the fields below
 	sentinels       []*sentinel
 	answered        chan struct{} // closed and replaced after each reply or failure of a sentinel
-	noneAnswers     bool          // all sentinels fail
+	noneResponds    bool          // all sentinels fail
 	addr            string        // of the master; empty until a majority has reported one
-	namedAt         time.Time     // a majority reported addr at this time or later
+	reportedAt      time.Time     // a majority reported addr at this time or later
 	usableFrom      time.Time     // when other clients no longer trust the previous master
-	failOverWaitEnd time.Time     // until when replies wait; zero unless a sentinel is replacing the master
+	failoverWaitEnd time.Time     // until when replies wait; zero unless a sentinel is replacing the master
 	conns           map[*conn]bool
 }
 
@@ -70,12 +70,12 @@ func (m *Master) Close() {
 	m.mu.Lock() // so that no goroutine starts after the wait has started
 	m.stop()
 	m.mu.Unlock()
-	m.asking.Wait()
+	m.polling.Wait()
 }
 
 // Dial connects to the master. It can be used as the Dialer field of redis.Options, whose address it ignores.
 func (m *Master) Dial(ctx context.Context, network, _ string) (net.Conn, error) {
-	m.start.Do(m.askConfigured)
+	m.start.Do(m.pollConfigured)
 	addr, err := m.awaitUsable(ctx)
 	if err != nil {
 		return nil, err
@@ -140,9 +140,9 @@ func (m *Master) awaitTrust(addr string, deadline time.Time) error {
 	for {
 		m.mu.Lock()
 		replaced := m.addr != addr
-		namedRecently := arrived.Sub(m.namedAt) < trustFor
-		failingOver := time.Now().Before(m.failOverWaitEnd)
-		trusted := (namedRecently || m.noneAnswers) && !failingOver
+		reportedRecently := arrived.Sub(m.reportedAt) < trustFor
+		failingOver := time.Now().Before(m.failoverWaitEnd)
+		trusted := (reportedRecently || m.noneResponds) && !failingOver
 		answered := m.answered
 		m.mu.Unlock()
 

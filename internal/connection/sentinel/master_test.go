@@ -128,7 +128,7 @@ func TestClients_never_use_two_masters_at_once(t *testing.T) {
 	early, late := d.sentinels[0], d.sentinels[2]
 	writer := d.clientOf(early)
 	d.who(writer)
-	<-time.After(askEvery / 2) // the two clients ask at different moments
+	<-time.After(pollEvery / 2) // the two clients ask at different moments
 	reader := d.clientOf(late)
 	d.who(reader)
 	d.awaitQuestions(d.sentinels[1])
@@ -174,7 +174,7 @@ func TestCommand_that_waits_on_the_old_master_moves_to_the_new_one(t *testing.T)
 	}
 }
 
-func TestWrite_during_a_fail_over_is_acknowledged_only_by_the_new_master(t *testing.T) {
+func TestWrite_during_a_failover_is_acknowledged_only_by_the_new_master(t *testing.T) {
 	t.Parallel()
 	d := newDeployment(t)
 	client := d.clientOf(d.sentinels[:]...)

@@ -18,7 +18,7 @@ func (m *Master) Opinion() (opinion Opinion, addr string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	switch {
-	case m.addr == "" || m.noneAnswers:
+	case m.addr == "" || m.noneResponds:
 		return NoSentinel, m.addr
 	case slices.ContainsFunc(m.sentinels, func(s *sentinel) bool { return s.failing() }):
 		return Failing, m.addr
