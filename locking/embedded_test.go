@@ -21,14 +21,11 @@ type embeddedQuorum struct {
 	links   []*link // by master
 }
 
-// noIdleGoroutines makes each goroutine end after its request, so that tasks.Wait returns.
-const noIdleGoroutines = 0
-
 func newEmbeddedQuorum(t *testing.T, masters int) *embeddedQuorum {
 	t.Helper()
 	space, err := keys.NewSpace("test", "")
 	must(t, err)
-	e := &embeddedQuorum{t: t, keys: keysOf(space, "r", noPermit), quorum: &quorum{background: newBackground(noIdleGoroutines)}}
+	e := &embeddedQuorum{t: t, keys: keysOf(space, "r", noPermit), quorum: &quorum{background: newBackground()}}
 	for range masters {
 		server := miniredis.RunT(t)
 		client := dial(t, server.Addr())
@@ -42,7 +39,7 @@ func newEmbeddedQuorum(t *testing.T, masters int) *embeddedQuorum {
 
 // newMaster returns a master that repeats no release by itself, so that tests decide on each request.
 func (e *embeddedQuorum) newMaster(client redis.UniversalClient, opts Options) *master {
-	closed := newBackground(noIdleGoroutines)
+	closed := newBackground()
 	closed.cancel()
 	return newMaster(client, opts.Quarantine, noLog, closed)
 }

@@ -107,7 +107,7 @@ func newManager(masters masters, now clock, opts Options) (*Manager, error) {
 		masters:    masters,
 		turns:      turns{queues: make(map[target]*queue)},
 		now:        now,
-		background: newBackground(idleGoroutines),
+		background: newBackground(),
 	}, nil
 }
 

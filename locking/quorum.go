@@ -72,7 +72,7 @@ func untilSilent(masters []*master) (longest time.Duration) {
 // each sends a request to each master in the background. Canceling ctx does not cancel the requests.
 func (q *quorum) each(ctx context.Context, request func(ctx context.Context, i int)) {
 	for i := range q.masters {
-		q.spawn(func() {
+		q.tasks.Go(func() {
 			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), opTimeout)
 			defer cancel()
 			request(ctx, i)

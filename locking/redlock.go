@@ -66,7 +66,7 @@ const undoWait = 100 * time.Millisecond
 
 func (l *quorumLock) undo() {
 	done := make(chan struct{})
-	l.spawn(func() {
+	l.tasks.Go(func() {
 		defer close(done)
 		ctx, cancel := context.WithTimeout(context.Background(), opTimeout)
 		defer cancel()

@@ -44,7 +44,7 @@ func (q *quorum) wait(ctx context.Context, w waiter, atMost time.Duration) (perm
 	}
 	home := q.home(w.keys)
 	popped := make(chan wakeUp)
-	q.spawn(func() { // go-redis does not interrupt a read when its context is canceled
+	q.tasks.Go(func() { // go-redis does not interrupt a read when its context is canceled
 		permit, err := home.pop(ctx, w, atMost)
 		select {
 		case popped <- wakeUp{permit, err}:
