@@ -1,5 +1,15 @@
 package locking
 
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/compozy/temporal-redis/internal/connection/backoff"
+	"github.com/compozy/temporal-redis/internal/telemetry"
+)
+
 // This file has the steps of Acquire from top to bottom. Each step calls the next one:
 //
 //	run                  waits until the call is first in this process (turns.go)
@@ -9,15 +19,6 @@ package locking
 //	attempt              sends one request to the masters (lock.go), and starts the lease
 //
 // request.go has the options of a call.
-
-import (
-	"context"
-	"errors"
-	"fmt"
-	"time"
-
-	"github.com/compozy/temporal-redis/internal/telemetry"
-)
 
 const (
 	// quickTries limits the number of quick retries, both while Redis is unavailable and while the lock may be
@@ -341,7 +342,7 @@ func (a *acquisition) callWaitCallback(why *refusal) {
 }
 
 // quickDelay returns the delay before the next quick retry.
-func quickDelay(tries int) time.Duration { return jitter(firstDelay << (tries - 1)) }
+func quickDelay(tries int) time.Duration { return backoff.Jitter(firstDelay << (tries - 1)) }
 
 // Errors of an acquisition that count as an outage.
 var (

@@ -2,7 +2,6 @@ package locking
 
 import (
 	"context"
-	"math/rand/v2"
 	"time"
 )
 
@@ -38,10 +37,4 @@ func sleep(ctx context.Context, d time.Duration) {
 	case <-time.After(d):
 	case <-ctx.Done():
 	}
-}
-
-// jitter returns a random duration between half of d and one and a half times d, so that callers
-// that were woken together do not collide again.
-func jitter(d time.Duration) time.Duration {
-	return d/2 + rand.N(d+1)
 }

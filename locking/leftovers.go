@@ -4,6 +4,8 @@ import (
 	"context"
 	"sync"
 	"time"
+
+	"github.com/compozy/temporal-redis/internal/connection/backoff"
 )
 
 // maxLeftovers limits the leftovers of a master. Any more locks are left to expire. The first ones matter most:
@@ -46,7 +48,7 @@ func (o *leftovers) releaseAll(first *masterLock) {
 		if mayPass(err) {
 			// Retry immediately after a timeout, so that a request is already pending when a stopped master
 			// resumes.
-			sleep(o.closing, jitter(pause)-time.Since(sent))
+			sleep(o.closing, backoff.Jitter(pause)-time.Since(sent))
 			pause = min(2*pause, retryEvery)
 			l = o.postponeFirst()
 		} else {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/bsm/redislock"
 
+	"github.com/compozy/temporal-redis/internal/connection/backoff"
 	"github.com/compozy/temporal-redis/internal/telemetry"
 )
 
@@ -82,7 +83,7 @@ func (l *Lease) renewInTime() (next instant) {
 	ctx, cancel := context.WithTimeout(context.Background(), min(timeout, opTimeout))
 	defer cancel()
 	if err := l.renew(ctx); err != nil {
-		pause := jitter(min(retryEvery, l.renewEvery/4))
+		pause := backoff.Jitter(min(retryEvery, l.renewEvery/4))
 		return l.manager.now().add(pause)
 	}
 	return sent.add(l.renewEvery)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/compozy/temporal-redis/internal/connection/backoff"
 	"github.com/compozy/temporal-redis/internal/connection/redisdial"
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
 )
@@ -61,7 +62,7 @@ func (q *quorum) wait(ctx context.Context, w waiter, atMost time.Duration) (perm
 	case got := <-popped:
 		couldBlock := got.err == nil || errors.Is(got.err, redis.Nil)
 		if !couldBlock {
-			sleep(ctx, min(jitter(pollEvery), atMost))
+			sleep(ctx, min(backoff.Jitter(pollEvery), atMost))
 		}
 		return got.permit, got.err == nil
 	}

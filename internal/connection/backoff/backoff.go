@@ -43,4 +43,4 @@ func (b *Backoff) Wait(ctx context.Context) error {
 }
 
 // Jitter varies a delay by up to 25% either way, so that processes do not all retry at the same moment.
-func Jitter(wait time.Duration) time.Duration { return wait*3/4 + rand.N(wait/2) }
+func Jitter(wait time.Duration) time.Duration { return wait*3/4 + rand.N(max(wait/2, 1)) }

@@ -37,3 +37,12 @@ func TestWait_ends_with_its_context(t *testing.T) {
 		}
 	})
 }
+
+func TestJitter_accepts_a_delay_that_is_too_short_to_vary(t *testing.T) {
+	t.Parallel()
+	for _, delay := range []time.Duration{0, 1} {
+		if got := Jitter(delay); got < 0 || got > delay {
+			t.Errorf("Jitter(%v) is %v; want at most that", delay, got)
+		}
+	}
+}
