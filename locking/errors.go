@@ -38,7 +38,3 @@ var (
 func wrap(op string, err error) error {
 	return rediserr.Wrap(context.Background(), op, "lock", err)
 }
-
-// mayPass reports whether a request that failed with err may succeed later: Redis was unavailable, or it denied
-// access, perhaps because an operator is changing the user.
-func mayPass(err error) bool { return errors.Is(err, ErrUnavailable) || errors.Is(err, ErrDenied) }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/compozy/temporal-redis/internal/connection/backoff"
+	"github.com/compozy/temporal-redis/internal/connection/rediserr"
 )
 
 // maxLeftovers limits the leftovers of a master. Any more locks are left to expire. The first ones matter most:
@@ -45,7 +46,7 @@ func (o *leftovers) releaseAll(first *masterLock) {
 	for l != nil && o.closing.Err() == nil {
 		sent := time.Now()
 		err := releaseLeftover(l)
-		if mayPass(err) {
+		if rediserr.IsTransient(err) {
 			// Retry immediately after a timeout, so that a request is already pending when a stopped master
 			// resumes.
 			sleep(o.closing, backoff.Jitter(pause)-time.Since(sent))

@@ -55,7 +55,7 @@ func (l *Lease) free(ctx context.Context) error {
 	end := time.Now().Add(releaseRetries)
 	for tries := 1; ; tries++ {
 		err := l.requestRelease(ctx)
-		if !mayPass(err) || time.Now().After(end) {
+		if !rediserr.IsTransient(err) || time.Now().After(end) {
 			return err
 		}
 		sleep(ctx, min(quickDelay(tries), releaseRetries/2)) // ctx is never canceled
@@ -78,7 +78,7 @@ const (
 // background.
 func (l *masterLock) releaseNowOrLater(ctx context.Context, wake bool) error {
 	err := l.release(ctx, wake)
-	if mayPass(err) {
+	if rediserr.IsTransient(err) {
 		l.leftovers.add(l)
 	}
 	return err

@@ -19,6 +19,11 @@ var (
 	ErrClosed = errors.New("closed")
 )
 
+// IsTransient reports whether an operation that failed with err may succeed if it is retried later: Redis is
+// unavailable, or it denies access, which an operator can correct while the program runs. err must have passed
+// through Wrap.
+func IsTransient(err error) bool { return errors.Is(err, ErrUnavailable) || errors.Is(err, ErrDenied) }
+
 // Error is an error of Redis or its client, with the operation and the key family.
 type Error struct {
 	Op     string // operation, for example "redisstate: get"
