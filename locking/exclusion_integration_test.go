@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest/faultproxy"
 )
 
@@ -83,7 +84,7 @@ func TestLimit_holds_while_a_holder_is_killed_and_Redis_is_unavailable(t *testin
 			}
 
 			afterOutage := len(st.events())
-			eventually(t, "all permits are in use again", func() bool { return maxConcurrent(st.events()[afterOutage:]) >= permits })
+			testinfra.Eventually(t, "all permits are in use again", func() bool { return maxConcurrent(st.events()[afterOutage:]) >= permits })
 			st.awaitLeases(minLeases / 2)
 			st.finish(atMost(permits))
 		})

@@ -7,6 +7,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/compozy/temporal-redis/internal/testinfra"
 )
 
 func TestLock_has_one_holder_while_masters_have_faults(t *testing.T) {
@@ -41,7 +43,7 @@ func TestLock_has_one_holder_while_processes_are_suspended(t *testing.T) {
 				st.awaitLeases(4) // of other processes
 				before := st.count(kindWritten, kindEnded)
 				st.check(st.processes[number].Process.Signal(syscall.SIGCONT))
-				eventually(t, "the process continues", func() bool { return st.count(kindWritten, kindEnded) > before })
+				testinfra.Eventually(t, "the process continues", func() bool { return st.count(kindWritten, kindEnded) > before })
 			}
 			st.awaitRecovery()
 			st.finish(oneHolder)

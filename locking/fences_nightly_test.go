@@ -9,6 +9,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest/faultproxy"
 )
@@ -126,7 +127,7 @@ func startReplica(t *testing.T, master *redistest.Server) *standby {
 	// Check twice: the master may take the end of the first copy for an acknowledgement, and sends later writes
 	// only after a moment.
 	for range 2 {
-		eventually(t, "the replica has all data of its master", func() bool {
+		testinfra.Eventually(t, "the replica has all data of its master", func() bool {
 			var replicas *redis.Cmd // number of replicas that have all earlier writes
 			_, err := control.Pipelined(t.Context(), func(p redis.Pipeliner) error {
 				p.Set(t.Context(), "marker", "", 0)

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/compozy/temporal-redis/internal/testinfra"
 )
 
 func TestList_needs_only_a_majority_of_the_masters(t *testing.T) {
@@ -40,14 +42,14 @@ func TestList_shows_the_figures_of_the_holder(t *testing.T) {
 		}
 		return held[0]
 	}
-	eventually(t, "all masters have the lock", func() bool { return list().Masters == 3 })
+	testinfra.Eventually(t, "all masters have the lock", func() bool { return list().Masters == 3 })
 	for range 2 {
 		startWaiter(t, other, "r")
 	}
-	eventually(t, "both waiters of the other process are counted", func() bool { return list().Waiters == 2 })
+	testinfra.Eventually(t, "both waiters of the other process are counted", func() bool { return list().Waiters == 2 })
 	for _, master := range s[:2] { // each gets the lock again with a renewal
 		runCommand(t, master, "del", holder.space.Lock("r"))
-		eventually(t, "the lock is restored", func() bool { return lease.Renew(t.Context()) == nil && list().Masters == 3 })
+		testinfra.Eventually(t, "the lock is restored", func() bool { return lease.Renew(t.Context()) == nil && list().Masters == 3 })
 	}
 
 	owner.WorkflowID = strings.Repeat("€", 341) // what fits into 1024 bytes

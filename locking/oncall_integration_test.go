@@ -5,6 +5,8 @@ package locking
 import (
 	"context"
 	"testing"
+
+	"github.com/compozy/temporal-redis/internal/testinfra"
 )
 
 func TestLimit_that_was_lowered_grants_nothing_until_fewer_than_its_new_number_are_held(t *testing.T) {
@@ -95,7 +97,7 @@ func TestForceRelease_gives_the_lock_to_the_next_holder_and_ends_the_old_lease(t
 // awaitAllMasters returns the locks once there are that many, and each is on all masters.
 func awaitAllMasters(t *testing.T, m *Manager, locks int) (held []Held) {
 	t.Helper()
-	eventually(t, "all masters have the locks", func() bool {
+	testinfra.Eventually(t, "all masters have the locks", func() bool {
 		var err error
 		held, err = m.List(t.Context())
 		must(t, err)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest/faultproxy"
 )
@@ -42,7 +43,7 @@ func TestAcquire_releases_what_it_may_have_got_without_a_reply(t *testing.T) {
 			}
 			wantErr(t, <-acquireAsync(t.Context(), m, "r", test.kind), test.want)
 			first := s[0].ControlClient(t)
-			eventually(t, "the request is executed", func() bool { return len(first.Keys(t.Context(), "*grant:{r}*").Val()) == 1 })
+			testinfra.Eventually(t, "the request is executed", func() bool { return len(first.Keys(t.Context(), "*grant:{r}*").Val()) == 1 })
 
 			for i, master := range s {
 				links[i].set(healthy)
@@ -68,7 +69,7 @@ func TestLock_is_free_when_a_stopped_master_resumes(t *testing.T) {
 	must(t, server.Resume())
 	wantErr(t, err, ErrUnavailable)
 	control := server.ControlClient(t)
-	eventually(t, "the request is executed", func() bool { return control.Exists(t.Context(), m.space.LockGrant("r")).Val() == 1 })
+	testinfra.Eventually(t, "the request is executed", func() bool { return control.Exists(t.Context(), m.space.LockGrant("r")).Val() == 1 })
 	release(t, acquire(t, masterServers{server}.open(t, longLeases), "r", WithWait(longLeases.TTL/10)))
 }
 
@@ -121,7 +122,7 @@ func TestRelease_sends_a_master_that_is_unavailable_one_request_at_a_time(t *tes
 		held = append(held, acquire(t, m, fmt.Sprint(i)))
 	}
 	control := s[0].ControlClient(t)
-	eventually(t, "the first master has all locks", func() bool { return len(locksOn(t, control)) == leases })
+	testinfra.Eventually(t, "the first master has all locks", func() bool { return len(locksOn(t, control)) == leases })
 
 	toFirst.set(unreachable)
 	requests.Store(0)

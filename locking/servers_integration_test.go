@@ -13,6 +13,7 @@ import (
 	"github.com/alicebob/miniredis/v2"
 	"github.com/redis/go-redis/v9"
 
+	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/loopback"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest/faultproxy"
@@ -130,21 +131,6 @@ func startWaiter(t *testing.T, m *Manager, resource string, opts ...Option) (res
 	return result
 }
 
-// eventually waits for a condition that a test can only poll.
-func eventually(tb testing.TB, what string, condition func() bool) {
-	tb.Helper()
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	timeout := time.After(testTimeout)
-	for !condition() {
-		select {
-		case <-tick.C:
-		case <-timeout:
-			tb.Fatalf("did not happen: %s", what)
-		}
-	}
-}
-
 // onEachDeployment runs a parallel test for each kind of masters. open returns the Manager of a new process.
 func onEachDeployment(t *testing.T, test func(t *testing.T, open func() *Manager)) {
 	t.Helper()
@@ -214,5 +200,5 @@ func locksOn(t *testing.T, server *redis.Client) (found []string) {
 func awaitNoLocks(t *testing.T, server *redistest.Server) {
 	t.Helper()
 	control := server.ControlClient(t)
-	eventually(t, "the master has no lock", func() bool { return len(locksOn(t, control)) == 0 })
+	testinfra.Eventually(t, "the master has no lock", func() bool { return len(locksOn(t, control)) == 0 })
 }

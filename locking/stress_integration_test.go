@@ -20,6 +20,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest/faultproxy"
 	seeds "github.com/compozy/temporal-redis/internal/testinfra/seed"
 )
@@ -144,7 +145,7 @@ func (st *stressTest) awaitLeases(more int) {
 	granted := st.count(kindGranted)
 	wanted := granted + more
 	for granted < wanted {
-		eventually(st.t, "one more lease is granted", func() bool { return st.count(kindGranted) > granted })
+		testinfra.Eventually(st.t, "one more lease is granted", func() bool { return st.count(kindGranted) > granted })
 		granted = st.count(kindGranted)
 	}
 }
@@ -152,7 +153,7 @@ func (st *stressTest) awaitLeases(more int) {
 // awaitHolder waits until a process holds a lease, according to its last event.
 func (st *stressTest) awaitHolder(number int) {
 	st.t.Helper()
-	eventually(st.t, "the process holds a lease", func() bool {
+	testinfra.Eventually(st.t, "the process holds a lease", func() bool {
 		for _, e := range slices.Backward(st.events()) {
 			if e.By == number {
 				return e.Kind == kindGranted || e.Kind == kindHeld
@@ -174,7 +175,7 @@ func (st *stressTest) killHolder(number int) {
 func (st *stressTest) awaitRecovery() {
 	st.t.Helper()
 	before := len(st.events())
-	eventually(st.t, "each process gets the lock again", func() bool {
+	testinfra.Eventually(st.t, "each process gets the lock again", func() bool {
 		return len(grantsByProcess(st.events()[before:])) == len(st.processes)
 	})
 }

@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"testing"
 	"time"
+
+	"github.com/compozy/temporal-redis/internal/testinfra"
 )
 
 // releasedCommits are the commits of all released versions.
@@ -195,7 +197,7 @@ func (u *upgrade) granted(fence uint64) {
 // awaitWaiter returns when List shows a holder and one waiter.
 func (u *upgrade) awaitWaiter() {
 	u.t.Helper()
-	eventually(u.t, "the other process blocks in Redis", func() bool {
+	testinfra.Eventually(u.t, "the other process blocks in Redis", func() bool {
 		held, err := u.current.List(u.t.Context())
 		return err == nil && len(held) == 1 && held[0].Waiters == 1 && held[0].Holder != ""
 	})

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 )
 
@@ -34,7 +35,7 @@ func (w *watchedWaits) wait(ctx context.Context, who waiter, atMost time.Duratio
 // awaitBlockedWaiter returns when a waiter for the resource blocks in Redis.
 func awaitBlockedWaiter(t *testing.T, m *Manager, resource string) {
 	t.Helper()
-	eventually(t, "the waiter blocks in Redis", func() bool {
+	testinfra.Eventually(t, "the waiter blocks in Redis", func() bool {
 		all, _ := m.List(t.Context()) // empty after an error
 		return slices.ContainsFunc(all, func(held Held) bool { return held.Resource == resource && held.Waiters == 1 })
 	})
@@ -159,7 +160,7 @@ func TestWaiter_that_is_canceled_returns_immediately_and_keeps_no_wake_up(t *tes
 		wantErr(t, <-canceledError, context.Canceled)
 		fastest = min(fastest, time.Since(began))
 		release(t, lease)
-		eventually(t, "the wake-up is there for the next waiter", func() bool {
+		testinfra.Eventually(t, "the wake-up is there for the next waiter", func() bool {
 			return control.ZCard(t.Context(), holder.space.LockQueue(resource)).Val() == 1
 		})
 	}
@@ -220,7 +221,7 @@ func TestWaiters_of_a_process_cost_Redis_no_more_than_one(t *testing.T) {
 			for range waiters {
 				granted = append(granted, startWaiter(t, m, "r", test.kind, WithWait(10*testTimeout))) // the last one waits for all others
 			}
-			eventually(t, "List counts all waiters", func() bool {
+			testinfra.Eventually(t, "List counts all waiters", func() bool {
 				held, err := holder.List(t.Context())
 				return err == nil && held[0].Waiters == waiters
 			})

@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
 	"github.com/compozy/temporal-redis/internal/telemetry"
+	"github.com/compozy/temporal-redis/internal/testinfra"
 )
 
 // extensions returns how many TTL extensions the store with this registry counted, by outcome.
@@ -50,7 +51,7 @@ func TestReads_extend_the_TTL_without_a_write_per_read(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		until(t, "the extension is sent", func() bool {
+		testinfra.Eventually(t, "the extension is sent", func() bool {
 			sent, _ := extensions(t, o.Registerer)
 			return sent > 0
 		})
@@ -85,7 +86,7 @@ func TestReads_extend_many_configs_together(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	until(t, "all are extended", func() bool {
+	testinfra.Eventually(t, "all are extended", func() bool {
 		sent, _ := extensions(t, o.Registerer)
 		return sent == len(refs)
 	})
@@ -131,7 +132,7 @@ func TestReads_extend_a_config_immediately_if_another_process_gave_it_a_shorter_
 	if _, err := store.Get(t.Context(), ID("a")); err != nil {
 		t.Fatal(err)
 	}
-	until(t, "the TTL is extended", func() bool { return server.TTL(store.space.Config("a")) == time.Hour })
+	testinfra.Eventually(t, "the TTL is extended", func() bool { return server.TTL(store.space.Config("a")) == time.Hour })
 }
 
 func TestReads_succeed_if_the_extension_fails(t *testing.T) {
@@ -143,7 +144,7 @@ func TestReads_succeed_if_the_extension_fails(t *testing.T) {
 	client := newClient(t, server)
 	client.AddHook(failCommand("pexpire", net.ErrClosed))
 	store := newStore(t, client, o)
-	until(t, "the extension fails", func() bool {
+	testinfra.Eventually(t, "the extension fails", func() bool {
 		if _, err := store.Get(t.Context(), ID("a")); err != nil {
 			t.Fatal(err)
 		}

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"strings"
 	"testing"
-	"time"
 )
 
 // must ends the test at an error.
@@ -52,19 +51,4 @@ func wantCount(t testing.TB, want int) func(n int, err error) {
 func wantListed(t *testing.T, s *Store, workflow string, want int) {
 	t.Helper()
 	wantCount(t, want)(s.Count(t.Context(), Scope{Workflow: workflow}))
-}
-
-// until waits until done returns true.
-func until(t *testing.T, what string, done func() bool) {
-	t.Helper()
-	tick := time.NewTicker(time.Millisecond)
-	defer tick.Stop()
-	limit := time.After(20 * time.Second)
-	for !done() {
-		select {
-		case <-tick.C:
-		case <-limit:
-			t.Fatalf("timed out: %s", what)
-		}
-	}
 }

@@ -1,4 +1,5 @@
-// Package testinfra has no code. Its folders have the servers and helpers of tests, benchmarks and the demo:
+// Package testinfra has Eventually. Its folders have the servers and other helpers of tests, benchmarks and
+// the demo:
 //
 //	redistest             real redis-servers: single ones, Sentinel and Cluster
 //	redistest/mini        an embedded Redis for unit tests
