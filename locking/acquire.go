@@ -6,11 +6,14 @@ import (
 	"fmt"
 	"time"
 
+	"go.opentelemetry.io/otel/codes"
+	"go.opentelemetry.io/otel/trace"
+
 	"github.com/compozy/temporal-redis/internal/connection/backoff"
 	"github.com/compozy/temporal-redis/internal/telemetry"
 )
 
-// This file has the steps of Acquire from top to bottom. Each step calls the next one:
+// This file has the steps of Manager.Acquire from top to bottom. Each step calls the next one:
 //
 //	run                  waits until the call is first in this process (turns.go)
 //	contend              requests the lock, and waits for its release while someone else holds it
@@ -32,39 +35,6 @@ const (
 	// callbackEvery is the interval of the wait callback. Acquire calls it between two waits.
 	callbackEvery = maxBlock
 )
-
-// Acquire returns a lease on resource, a name of 1 to 1024 bytes. If someone else holds it, Acquire waits (see
-// WithWait). The waiters of one Manager are served in order of arrival. With WithPlaces, Acquire takes one permit
-// of the limit with that name.
-//
-// ctx applies only to the acquisition; canceling it does not end the lease. If ctx is done first, Acquire returns
-// its error: immediately during a wait, and within 3 s if Redis does not respond to a request. A lock that Redis
-// may have granted is released in the background. Call Close before the process exits, or such a lock remains until
-// its TTL expires.
-//
-// Errors: ErrNotAcquired (held for the whole wait; try again later), ErrReentrant (ctx carries a
-// lease of resource), ErrUnavailable (an outage), ErrDenied, ErrInvalidResource, ErrInvalidOptions,
-// ErrClosed, or the error of ctx.
-func (m *Manager) Acquire(ctx context.Context, resource string, opts ...Option) (*Lease, error) {
-	req, err := m.newRequest(resource, opts)
-	if err != nil {
-		return nil, fmt.Errorf("locking: acquire: %w", err)
-	}
-	if m.wouldWaitForItself(ctx, req.target) {
-		return nil, fmt.Errorf("locking: acquire: %w: work under the lease in the context, or acquire another resource", ErrReentrant)
-	}
-	if !m.beginTask() {
-		return nil, fmt.Errorf("locking: acquire: the manager is %w", ErrClosed)
-	}
-	defer m.tasks.Done()
-
-	a := newAcquisition(m, req)
-	ctx, span := m.telemetryOf(req.taskQueue).Tracer.Start(ctx, telemetry.SpanLockAcquire)
-	defer span.End()
-	lease, err := a.run(ctx)
-	a.recordOutcome(span, err)
-	return lease, err
-}
 
 // acquisition is one call of Acquire. Only the goroutine of that call uses it.
 type acquisition struct {
@@ -375,4 +345,42 @@ func canceledError(ctx context.Context) error {
 		return fmt.Errorf("locking: acquire: %w", cause)
 	}
 	return fmt.Errorf("locking: acquire: %w: %w", ctx.Err(), cause)
+}
+
+// recordOutcome counts how an acquisition ended, and records that in its span.
+func (a *acquisition) recordOutcome(span trace.Span, err error) {
+	metrics := a.manager.telemetryOf(a.req.taskQueue).Metrics
+	outcome := a.outcomeOf(err)
+	metrics.LockAcquire.WithLabelValues(outcome).Inc()
+	if err == nil {
+		metrics.LockWait.Observe(time.Since(a.started.mono).Seconds())
+	} else {
+		span.SetStatus(codes.Error, outcome)
+	}
+	span.SetAttributes(telemetry.AttrLockOutcome.String(outcome), telemetry.AttrLockContended.Bool(a.contended))
+}
+
+func (a *acquisition) outcomeOf(err error) string {
+	switch {
+	case err == nil:
+		return telemetry.LockAcquired
+	case errors.Is(err, ErrNotAcquired) && a.contended:
+		return telemetry.LockContended
+	case errors.Is(err, ErrNotAcquired): // masters are in quarantine
+		return telemetry.LockUnavailable
+	case errors.Is(err, ErrUnavailable):
+		return telemetry.LockUnavailable
+	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
+		return telemetry.LockCanceled
+	}
+	return telemetry.LockFailed
+}
+
+// countContention counts the acquisition as contended, once, if the refusal is due to another holder.
+func (a *acquisition) countContention(r *refusal) {
+	if r.grantsIn > 0 || a.contended {
+		return
+	}
+	a.contended = true
+	a.manager.telemetryOf(a.req.taskQueue).Metrics.LockContention.Inc()
 }

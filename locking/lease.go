@@ -2,9 +2,15 @@ package locking
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"log/slog"
 	"sync"
 	"time"
+
+	"github.com/compozy/temporal-redis/internal/connection/backoff"
+	"github.com/compozy/temporal-redis/internal/connection/rediserr"
+	"github.com/compozy/temporal-redis/internal/telemetry"
 )
 
 // Lease is the exclusive right to a resource, renewed in the background until Release. It is safe
@@ -105,6 +111,216 @@ func (l *Lease) Err() error {
 // remaining returns how long the lease is still valid without another renewal. The caller holds the mutex.
 func (l *Lease) remaining(now instant) time.Duration {
 	return min(now.until(l.validUntil), now.until(l.end))
+}
+
+const (
+	// watchEvery is the interval at which a holder compares the clocks: timers stop while a
+	// machine is suspended.
+	watchEvery = time.Second
+	// retryEvery is the longest average delay after a failed renewal or release in the background.
+	retryEvery = time.Second
+)
+
+// Renew renews the lease now, in addition to the background renewals, which confirms with Redis that it is still
+// held. It takes at most 3 s. Errors: ErrNotHeld if the lease has ended; ErrClosed if the Manager is closed;
+// ErrUnavailable if Redis did not confirm in time, ErrDenied if it denied the request, and the error of ctx if it
+// was canceled. After the last three, the lease may still be held (see Err).
+func (l *Lease) Renew(ctx context.Context) error {
+	if !l.manager.beginTask() {
+		return fmt.Errorf("locking: renew: the manager is %w", ErrClosed)
+	}
+	defer l.manager.tasks.Done()
+	if err := l.Err(); err != nil {
+		return fmt.Errorf("locking: renew: %w: %s", ErrNotHeld, err.Error())
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, opTimeout)
+	defer cancel()
+	err := l.renew(ctx)
+	answered := err == nil || errors.Is(err, errGone)
+	ended := l.Err()
+	if answered && ended != nil { // a confirmation may have come too late
+		return fmt.Errorf("locking: renew: %w: %s", ErrNotHeld, ended.Error())
+	}
+	return err
+}
+
+// start arranges for renewLoop to run when the first check is due; most leases are released before that. It also
+// arranges for the lease to end as soon as the Manager closes.
+func (l *Lease) start() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.manager.tasks.Add(1) // for renewLoop
+	firstCheck := min(l.remaining(l.manager.now()), l.renewEvery, watchEvery)
+	l.renewTimer = time.AfterFunc(firstCheck, l.renewLoop)
+	l.stopWatchingClose = context.AfterFunc(l.manager.closing, func() { l.lose(telemetry.LostClosed, ErrClosed) })
+}
+
+// renewLoop renews the lease until it ends, and ends it when it is no longer valid. Each renewal has its own
+// goroutine, so that a silent Redis cannot delay the end.
+func (l *Lease) renewLoop() {
+	defer l.manager.tasks.Done()
+	renewAt := l.acquired.add(l.renewEvery)
+	renewed := make(chan instant, 1) // receives the time of the next renewal
+	for l.Err() == nil {
+		now := l.manager.now()
+		if now.until(renewAt) <= 0 {
+			renewAt = now.add(forever) // until this renewal has finished
+			l.manager.tasks.Go(func() { renewed <- l.renewInTime() })
+		}
+		nextCheck := min(time.Until(l.Deadline()), now.until(renewAt), watchEvery)
+		select {
+		case <-time.After(nextCheck):
+		case renewAt = <-renewed:
+		case <-l.ctx.Done():
+		}
+	}
+}
+
+// renewInTime tries one renewal, and returns when to renew again.
+func (l *Lease) renewInTime() (next instant) {
+	sent := l.manager.now()
+	timeout := max(time.Until(l.Deadline())/3, 100*time.Millisecond) // leaves time for retries
+	ctx, cancel := context.WithTimeout(context.Background(), min(timeout, opTimeout))
+	defer cancel()
+	if err := l.renew(ctx); err != nil {
+		pause := backoff.Jitter(min(retryEvery, l.renewEvery/4))
+		return l.manager.now().add(pause)
+	}
+	return sent.add(l.renewEvery)
+}
+
+// renew extends the lease on the masters. If they no longer have it, it is lost.
+func (l *Lease) renew(ctx context.Context) error {
+	sent := l.manager.now()
+	ttl := ttlToRequest(l.ttl, sent.until(l.end))
+	err := l.lock.renew(ctx, ttl)
+	if errors.Is(err, errGone) {
+		l.lose(telemetry.LostGone, err)
+	}
+
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.renewErr = err
+	until := sent.add(validFor(ttl))
+	if err == nil && until.mono.After(l.validUntil.mono) { // a later renewal may have finished first
+		l.validUntil = until
+	}
+	return err
+}
+
+// Release frees the resource and wakes the next waiter. It cancels the lease's context first. Release works even if
+// ctx is done, and takes at most 5 s (longer with your own client if it lacks ContextTimeoutEnabled).
+//
+// Errors: ErrNotHeld if the lease was already lost; ErrUnavailable if Redis did not confirm and ErrDenied if it
+// denied the request, in which cases the resource is freed in the background, or when its TTL expires. Nil means
+// that the lease was held until the release, as far as the replies of Redis show: if the reply to a release was
+// lost and the next one finds no lock, Release assumes that the first one succeeded. A second Release returns the
+// result of the first.
+func (l *Lease) Release(ctx context.Context) error {
+	l.release.Do(func() { l.releaseErr = l.releaseOnce(context.WithoutCancel(ctx)) })
+	return l.releaseErr
+}
+
+func (l *Lease) releaseOnce(ctx context.Context) error {
+	l.loseIfExpired()
+	wasHeld := l.finish(errReleased)
+	if !wasHeld {
+		// Only the text of the cause: the error must not match ErrLost.
+		return fmt.Errorf("locking: release: %w: %s", ErrNotHeld, context.Cause(l.ctx).Error())
+	}
+	defer l.manager.tasks.Done() // the task that finish started
+
+	tel := l.manager.telemetryOf(l.taskQueue)
+	ctx, span := tel.Tracer.Start(ctx, telemetry.SpanLockRelease)
+	defer span.End()
+	tel.Metrics.LockHold.Observe(time.Since(l.acquired.mono).Seconds())
+	err := l.free(ctx)
+	if errors.Is(err, errGone) {
+		tel.Metrics.LockLost.WithLabelValues(telemetry.LostGone).Inc()
+		return fmt.Errorf("locking: release: %w: %w", ErrNotHeld, err)
+	}
+	return err
+}
+
+// releaseRetries is how long Release retries, in order to learn whether the lease was held until then.
+const releaseRetries = time.Second
+
+// free releases the lock, and retries briefly while the error is transient.
+func (l *Lease) free(ctx context.Context) error {
+	end := time.Now().Add(releaseRetries)
+	for tries := 1; ; tries++ {
+		err := l.requestRelease(ctx)
+		if !rediserr.IsTransient(err) || time.Now().After(end) {
+			return err
+		}
+		sleep(ctx, min(quickDelay(tries), releaseRetries/2)) // ctx is never canceled
+	}
+}
+
+func (l *Lease) requestRelease(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, opTimeout)
+	defer cancel()
+	return l.lock.release(ctx)
+}
+
+// lossText explains the reasons for the loss of a lease.
+var lossText = map[string]string{
+	telemetry.LostExpired:   "no renewal succeeded in time",
+	telemetry.LostGone:      "redis no longer has the lock (flushed, restarted, deleted, or expired early)",
+	telemetry.LostDeadline:  "the time of WithDeadline has passed",
+	telemetry.LostSuspended: "the machine was suspended, or its clock was set, past the end of the lease",
+	telemetry.LostClosed:    "the manager was closed",
+}
+
+// loseIfExpired ends the lease if it has expired.
+func (l *Lease) loseIfExpired() {
+	now := l.manager.now()
+	l.mu.Lock()
+	remaining, validUntil, renewErr := l.remaining(now), l.validUntil, l.renewErr
+	l.mu.Unlock()
+	if remaining > 0 {
+		return
+	}
+
+	switch {
+	case now.until(l.end) <= 0:
+		l.lose(telemetry.LostDeadline, renewErr)
+	case now.mono.Before(validUntil.mono): // only the wall clock is past the end
+		l.lose(telemetry.LostSuspended, renewErr)
+	default:
+		l.lose(telemetry.LostExpired, renewErr)
+	}
+}
+
+// lose ends the lease before its release. why may be nil.
+func (l *Lease) lose(reason string, why error) {
+	cause := fmt.Errorf("locking: %w: %s", ErrLost, lossText[reason])
+	if why != nil {
+		cause = fmt.Errorf("%w: %w", cause, why)
+	}
+	wasHeld := l.finish(cause)
+	if !wasHeld {
+		return
+	}
+	l.recordLoss(reason, cause)
+	go func() {
+		defer l.manager.tasks.Done()               // the task that finish started
+		_ = l.requestRelease(context.Background()) // a master may still have the lock
+	}()
+}
+
+// recordLoss counts and logs the loss of the lease.
+func (l *Lease) recordLoss(reason string, cause error) {
+	tel := l.manager.telemetryOf(l.taskQueue)
+	held := time.Since(l.acquired.mono)
+	tel.Metrics.LockLost.WithLabelValues(reason).Inc()
+	tel.Metrics.LockHold.Observe(held.Seconds())
+	level := slog.LevelWarn
+	if reason == telemetry.LostDeadline || reason == telemetry.LostClosed {
+		level = slog.LevelInfo
+	}
+	l.manager.telemetry.Log.Log(context.Background(), level, "lease lost", "reason", reason, "held", held, "error", cause)
 }
 
 // finish ends the lease, and reports whether it was held until then. If so, it starts a task of the Manager: the

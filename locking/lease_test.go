@@ -2,6 +2,7 @@ package locking
 
 import (
 	"context"
+	"errors"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -134,3 +135,140 @@ func TestDeadline_moves_forward_after_a_suspension_and_is_past_after_a_release(t
 		}
 	})
 }
+
+func TestLease_is_renewed_every_ten_seconds_until_its_release(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T, fake *fakeMasters, m *Manager) {
+		lease := acquire(t, m, "r")
+		pause(time.Hour + time.Second)
+		synctest.Wait()
+		must(t, lease.Err())
+		for i, at := range fake.calls["renew"] {
+			if want := time.Duration(i+1) * 10 * time.Second; at != want {
+				t.Fatalf("renewal %d was at %s; want %s", i+1, at, want)
+			}
+		}
+		if n := fake.count("renew"); n != 360 {
+			t.Fatalf("%d renewals in an hour; want 360", n)
+		}
+		release(t, lease)
+		pause(time.Hour)
+		if n := fake.count("renew"); n != 360 {
+			t.Fatalf("renewed %d times after the release", n-360)
+		}
+	})
+}
+
+func TestLease_survives_renewals_that_fail_for_less_than_its_validity(t *testing.T) {
+	t.Parallel()
+	for name, broken := range map[string]fault{"calls lost": lostCall, "replies lost": lostReply, "calls hang": hangs} {
+		t.Run(name, func(t *testing.T) {
+			inVirtualTime(t, func(t *testing.T, fake *fakeMasters, m *Manager) {
+				lease := acquire(t, m, "r")
+				fake.inject("renew", func(int) fault {
+					if time.Since(fake.started) < 25*time.Second {
+						return broken
+					}
+					return none
+				})
+				pause(2 * time.Minute)
+				must(t, lease.Err())
+			})
+		})
+	}
+}
+
+func TestLease_ends_when_a_renewal_finds_no_lock(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T, fake *fakeMasters, m *Manager) {
+		lease := acquire(t, m, "r")
+		bound, cancel := lease.Bind(t.Context())
+		defer cancel()
+		fake.flush()
+		awaitEnd(t, bound)
+		wantErr(t, context.Cause(bound), ErrLost)
+		wantErr(t, lease.Err(), errGone)
+		if at := time.Since(fake.started); at != 10*time.Second {
+			t.Fatalf("noticed after %s; want the first renewal, 10 s", at)
+		}
+	})
+}
+
+func TestRenew_returns_whether_Redis_has_the_lock(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T, fake *fakeMasters, m *Manager) {
+		lease := acquire(t, m, "r")
+		pause(5 * time.Second)
+		before := lease.Deadline()
+		must(t, lease.Renew(t.Context()))
+		if moved := lease.Deadline().Sub(before); moved != 5*time.Second {
+			t.Errorf("the deadline moved by %v; want 5s", moved)
+		}
+
+		fake.inject("renew", always(lostCall))
+		wantErr(t, lease.Renew(t.Context()), ErrUnavailable)
+		if err := lease.Err(); err != nil {
+			t.Errorf("after an outage: got %v; want a valid lease", err)
+		}
+
+		fake.inject("renew", always(none))
+		fake.flush()
+		wantErr(t, lease.Renew(t.Context()), ErrNotHeld)
+		wantErr(t, lease.Err(), ErrLost)
+		wantErr(t, lease.Renew(t.Context()), ErrNotHeld)
+	})
+}
+
+func TestRelease(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct {
+		faults   func(call int) fault
+		canceled bool // the context of Release has ended
+		want     error
+	}{
+		"deletes the lock":               {faults: always(none)},
+		"works with an ended context":    {faults: always(none), canceled: true},
+		"is retried when a call is lost": {faults: firstCalls(2, lostCall), canceled: true},
+
+		"gives up after a second of an outage": {faults: firstCalls(10, lostCall), want: ErrUnavailable},
+		"gives up after a hang":                {faults: firstCalls(2, hangs), want: ErrUnavailable},
+		"gives up after a second of refusals":  {faults: firstCalls(10, denied), want: ErrDenied},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inVirtualTime(t, func(t *testing.T, fake *fakeMasters, m *Manager) {
+				lease := acquire(t, m, "r")
+				fake.inject("release", func(call int) fault {
+					if lease.Context().Err() == nil {
+						t.Error("the lock was released before the context of the lease ended")
+					}
+					return test.faults(call)
+				})
+				ctx, cancel := context.WithCancel(t.Context())
+				defer cancel()
+				if test.canceled {
+					cancel()
+				}
+
+				start := time.Now()
+				err := lease.Release(ctx)
+				wantErr(t, err, test.want)
+				if took := time.Since(start); took > releaseTimeout {
+					t.Fatalf("took %s; want at most %s", took, releaseTimeout)
+				}
+				again := lease.Release(ctx)
+				if !errors.Is(again, err) {
+					t.Fatalf("the second Release returned %v; want the first one's %v", again, err)
+				}
+
+				cause := context.Cause(lease.Context())
+				wantErr(t, cause, context.Canceled)
+				if errors.Is(cause, ErrLost) {
+					t.Fatal("a released lease counts as lost")
+				}
+				if err == nil && fake.remainingTTL(m, "r") != 0 { // for the rest, see TestRelease_continues_in_the_background
+					t.Fatal("the lock is still held")
+				}
+			})
+		})
+	}
+}
+
+// releaseTimeout is the longest time that a release takes, according to its documentation.
+const releaseTimeout = 5 * time.Second

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"regexp"
 	"slices"
 	"strconv"
@@ -51,45 +50,8 @@ type Held struct {
 	token string // for ForceRelease
 }
 
-// listTimeout is the timeout of List.
-const listTimeout = 10 * time.Second
-
 // scanCount is the COUNT of SCAN: about how many keys Redis examines per reply.
 const scanCount = 1000
-
-// List returns all locks and held permits of the namespace, sorted by name and permit number, with those of task
-// queues last. It uses SCAN on every master, so use it for diagnostics only. Errors: ErrUnavailable if fewer than a
-// majority of the masters responded, ErrDenied, ErrClosed.
-func (m *Manager) List(ctx context.Context) ([]Held, error) {
-	if !m.beginTask() {
-		return nil, fmt.Errorf("locking: list: the manager is %w", ErrClosed)
-	}
-	defer m.tasks.Done()
-	ctx, cancel := context.WithTimeout(ctx, listTimeout)
-	defer cancel()
-	return m.masters.list(ctx, m.space)
-}
-
-func (q *quorum) list(ctx context.Context, space keys.Space) ([]Held, error) {
-	found := &listing{space: space, locks: make(map[lockName][]storedLock), waiters: make(map[string]int)}
-	err := q.visitServers(ctx, "locking: list", func(ctx context.Context, _ int, server redis.UniversalClient) error {
-		found.addWaiters(ctx, server)
-		return found.addLocks(ctx, server)
-	})
-	if err != nil {
-		return nil, err
-	}
-	var all []Held
-	for name := range found.locks {
-		held := found.describe(name)
-		held.Of = len(q.masters)
-		all = append(all, held)
-	}
-	slices.SortFunc(all, func(a, b Held) int {
-		return cmp.Or(cmp.Compare(a.rank(), b.rank()), cmp.Compare(a.Resource, b.Resource), cmp.Compare(a.Place, b.Place))
-	})
-	return all, nil
-}
 
 // rank sorts the permits of task queues after the rest.
 func (h Held) rank() int {

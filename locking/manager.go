@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -111,6 +112,143 @@ func newManager(masters masters, now clock, opts Options) (*Manager, error) {
 	}, nil
 }
 
+// Acquire returns a lease on resource, a name of 1 to 1024 bytes. If someone else holds it, Acquire waits (see
+// WithWait). The waiters of one Manager are served in order of arrival. With WithPlaces, Acquire takes one permit
+// of the limit with that name.
+//
+// ctx applies only to the acquisition; canceling it does not end the lease. If ctx is done first, Acquire returns
+// its error: immediately during a wait, and within 3 s if Redis does not respond to a request. A lock that Redis
+// may have granted is released in the background. Call Close before the process exits, or such a lock remains until
+// its TTL expires.
+//
+// Errors: ErrNotAcquired (held for the whole wait; try again later), ErrReentrant (ctx carries a
+// lease of resource), ErrUnavailable (an outage), ErrDenied, ErrInvalidResource, ErrInvalidOptions,
+// ErrClosed, or the error of ctx.
+func (m *Manager) Acquire(ctx context.Context, resource string, opts ...Option) (*Lease, error) {
+	req, err := m.newRequest(resource, opts)
+	if err != nil {
+		return nil, fmt.Errorf("locking: acquire: %w", err)
+	}
+	if m.wouldWaitForItself(ctx, req.target) {
+		return nil, fmt.Errorf("locking: acquire: %w: work under the lease in the context, or acquire another resource", ErrReentrant)
+	}
+	if !m.beginTask() {
+		return nil, fmt.Errorf("locking: acquire: the manager is %w", ErrClosed)
+	}
+	defer m.tasks.Done()
+
+	a := newAcquisition(m, req)
+	ctx, span := m.telemetryOf(req.taskQueue).Tracer.Start(ctx, telemetry.SpanLockAcquire)
+	defer span.End()
+	lease, err := a.run(ctx)
+	a.recordOutcome(span, err)
+	return lease, err
+}
+
+// newRequest applies the options to the defaults, and checks the result.
+func (m *Manager) newRequest(resource string, opts []Option) (request, error) {
+	r := request{target: target{resource: resource}, ttl: m.opts.TTL, wait: min(m.opts.Wait, forever)}
+	for _, opt := range opts {
+		if opt != nil {
+			opt(&r)
+		}
+	}
+	return r, errors.Join(r.check(m.quarantine), checkResource(resource))
+}
+
+// wouldWaitForItself reports whether ctx carries a lease that is still held, and for which an Acquire of want
+// could wait.
+func (m *Manager) wouldWaitForItself(ctx context.Context, want target) bool {
+	return slices.ContainsFunc(AllFromContext(ctx), func(l *Lease) bool {
+		sameName := l != nil && l.resource == want.resource && l.taskQueue == want.taskQueue &&
+			l.manager.opts.Namespace == m.opts.Namespace
+		if !sameName || l.Err() != nil {
+			return false
+		}
+		if want.anyPermit() {
+			return l.permit != noPermit
+		}
+		return l.permit == want.onlyPermit
+	})
+}
+
+// ForceRelease frees a lock or a permit that List has returned, whoever holds it. It is for an operator who knows
+// that the holder is stuck. The next holder may start immediately and gets a higher fencing token. The old holder
+// loses its lease at its next renewal (Options.RenewEvery), so until then only the fencing token protects the
+// resource from it.
+//
+// Errors: ErrNotHeld if that lease has ended since List, in which case a later holder keeps the lock;
+// ErrUnavailable unless a majority of the masters responded; ErrDenied; ErrInvalidOptions; ErrClosed.
+func (m *Manager) ForceRelease(ctx context.Context, held Held) error {
+	if held.token == "" {
+		return fmt.Errorf("locking: force release: %w: pass an element of the result of List", ErrInvalidOptions)
+	}
+	if !m.beginTask() {
+		return fmt.Errorf("locking: force release: the manager is %w", ErrClosed)
+	}
+	defer m.tasks.Done()
+	ctx, cancel := context.WithTimeout(ctx, opTimeout)
+	defer cancel()
+
+	name := lockName{resource: held.Resource, permit: held.Place, taskQueue: held.TaskQueue}
+	err := m.masters.forceRelease(ctx, name.keys(m.space), held.token)
+	if errors.Is(err, errGone) {
+		return fmt.Errorf("locking: force release: %w: it has ended since it was listed", ErrNotHeld)
+	}
+	return err
+}
+
+// Raise makes future fencing tokens of a lock higher than fence. Use it if a store rejects new leases because it
+// has seen a higher token, which happens if Redis lost its counter and its clock was set back. A value below the
+// current counter has no effect. Errors: ErrInvalidResource; ErrInvalidOptions for a value of 2^52 or more, which
+// no lease has ever had; ErrUnavailable unless a majority of the masters stored it; ErrDenied; ErrClosed.
+func (m *Manager) Raise(ctx context.Context, resource string, fence uint64) error {
+	err := checkResource(resource)
+	if fence >= maxFence/2 { // the counter needs room to grow
+		err = errors.Join(err, fmt.Errorf("%w: no lease has the fencing token %d; all are below 2^52", ErrInvalidOptions, fence))
+	}
+	if err != nil {
+		return fmt.Errorf("locking: raise: %w", err)
+	}
+	if !m.beginTask() {
+		return fmt.Errorf("locking: raise: the manager is %w", ErrClosed)
+	}
+	defer m.tasks.Done()
+	ctx, cancel := context.WithTimeout(ctx, opTimeout)
+	defer cancel()
+	return m.masters.raise(ctx, keysOf(m.space, resource, noPermit), fence)
+}
+
+// listTimeout is the timeout of List.
+const listTimeout = 10 * time.Second
+
+// List returns all locks and held permits of the namespace, sorted by name and permit number, with those of task
+// queues last. It uses SCAN on every master, so use it for diagnostics only. Errors: ErrUnavailable if fewer than a
+// majority of the masters responded, ErrDenied, ErrClosed.
+func (m *Manager) List(ctx context.Context) ([]Held, error) {
+	if !m.beginTask() {
+		return nil, fmt.Errorf("locking: list: the manager is %w", ErrClosed)
+	}
+	defer m.tasks.Done()
+	ctx, cancel := context.WithTimeout(ctx, listTimeout)
+	defer cancel()
+	return m.masters.list(ctx, m.space)
+}
+
+// GrantsIn returns, for each master in the order of the clients, the time until it grants locks again after a
+// restart (see Options.Quarantine). That is 0 for a master that grants locks, and for one that does not respond or
+// denies INFO. GrantsIn takes at most 3 s. Errors: ErrUnavailable if fewer than a majority of the masters
+// responded, ErrDenied, ErrClosed.
+func (m *Manager) GrantsIn(ctx context.Context) ([]time.Duration, error) {
+	if !m.beginTask() {
+		return nil, fmt.Errorf("locking: read the uptime: the manager is %w", ErrClosed)
+	}
+	defer m.tasks.Done()
+	ctx, cancel := context.WithTimeout(ctx, opTimeout)
+	defer cancel()
+	return m.masters.grantsIn(ctx)
+}
+
 // Close shuts the Manager down: waiting acquisitions return ErrClosed, and leases that are still held end with
 // cause ErrLost and are released. Close waits for that. If ctx is done first, Close returns its error, and the
 // shutdown finishes in the background within seconds. Close may be called more than once.
@@ -121,4 +259,62 @@ func (m *Manager) Close(ctx context.Context) error {
 	case <-ctx.Done():
 		return fmt.Errorf("locking: close: leases or waits are still ending: %w", context.Cause(ctx))
 	}
+}
+
+// telemetryOf returns where the metrics and spans of a lease go. Those of a task queue's limit are discarded.
+func (m *Manager) telemetryOf(taskQueue bool) *telemetry.Telemetry {
+	if taskQueue {
+		return telemetry.Discard()
+	}
+	return m.telemetry
+}
+
+// AcquireAll acquires the leases on several resources, in the order of their names, so that callers with
+// overlapping resources cannot deadlock. It returns them in the order of resources; a resource that is named twice
+// is acquired once. WithWait, or Options.Wait, limits the total wait. After an error none is held. Errors are those
+// of Acquire; ErrNotAcquired is also returned if a lease was lost during the wait for others.
+func AcquireAll(ctx context.Context, m LockManager, resources []string, opts ...Option) ([]*Lease, error) {
+	opts = append(slices.Clone(opts), withWaitCountedFrom(time.Now()))
+	names := slices.Compact(slices.Sorted(slices.Values(resources)))
+	taken := make(map[string]*Lease, len(resources))
+	for _, resource := range names {
+		lease, err := m.Acquire(ctx, resource, opts...)
+		if err != nil {
+			releaseAll(ctx, taken)
+			return nil, err
+		}
+		taken[resource] = lease
+	}
+
+	for _, lease := range taken {
+		if lost := lease.Err(); lost != nil {
+			releaseAll(ctx, taken)
+			return nil, fmt.Errorf("locking: acquire: %w: a lease was lost during the wait for the others: %s", ErrNotAcquired, lost.Error())
+		}
+	}
+
+	leases := make([]*Lease, len(resources))
+	for i, resource := range resources {
+		leases[i] = taken[resource]
+	}
+	return leases, nil
+}
+
+// withWaitCountedFrom shortens the wait by the time that has passed since began.
+func withWaitCountedFrom(began time.Time) Option {
+	return func(r *request) {
+		if r.wait > 0 { // a negative wait stays, so that Acquire rejects it
+			r.wait = max(r.wait-time.Since(began), 0)
+		}
+	}
+}
+
+// releaseAll releases all leases concurrently, because each release may have to wait for Redis. Unconfirmed
+// releases are retried in the background.
+func releaseAll(ctx context.Context, taken map[string]*Lease) {
+	var all sync.WaitGroup
+	for _, lease := range taken {
+		all.Go(func() { _ = lease.Release(ctx) })
+	}
+	all.Wait()
 }

@@ -3,12 +3,14 @@ package locking
 import (
 	"context"
 	"log/slog"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/bsm/redislock"
 	"github.com/redis/go-redis/v9"
+
+	"github.com/compozy/temporal-redis/internal/connection/rediserr"
 )
 
 // silentAfter is how long a master may leave requests without any reply before it counts as silent. Then nobody
@@ -68,31 +70,92 @@ func (m *master) silence() time.Duration {
 	return time.Since(*askedAt)
 }
 
-// masterLock is the lock of one token on one master.
-type masterLock struct {
-	*master
-	keys  *lockKeys
-	token string
-	vote  atomic.Pointer[vote] // nil: the master has not granted it
+// infoEvery is how long a reply to INFO is cached, because clocks drift and get adjusted.
+const infoEvery = 10 * time.Second
 
-	mu         sync.Mutex // held during a request, so that a release follows the grant
-	scripts    scripter
-	granted    *redislock.Lock // uses scripts; nil: the master does not have the lock, as far as its replies show
-	unanswered bool            // the last request for the lock got no reply, so the master may have it
-	ended      bool            // a release has started, so no request for the lock may follow
-	freed      bool            // a release has succeeded, or got no reply
-
-	isLeftover atomic.Bool // it has been added to the master's leftovers
+// respondingProcess returns the process that has just answered a request for a key. A restart breaks all connections,
+// so respondingProcess sends INFO after each new connection, not after each request. With a Cluster it sends INFO each
+// time, because that client may reach another server without a new connection.
+func (m *master) respondingProcess(ctx context.Context, key string) (*process, error) {
+	changes := m.changes.Load()
+	last := m.process.Load()
+	unchanged := m.oneServer && last != nil && last.changes == changes
+	if unchanged && systemClock().since(last.at) < infoEvery {
+		return last, nil
+	}
+	server, err := serverOf(ctx, m.client, key)
+	if err != nil {
+		return nil, err
+	}
+	p, err := queryProcess(ctx, server)
+	if err != nil {
+		return nil, err
+	}
+	p.changes = changes
+	m.process.Store(p)
+	m.logRestart(p)
+	return p, nil
 }
 
-func (l *masterLock) isGranted() bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.granted != nil
+// grantsIn returns how long after the given time a process of this master is still in quarantine, or 0.
+func (m *master) grantsIn(p *process, at time.Time) time.Duration {
+	if m.quarantine == 0 || p.started.IsZero() {
+		return 0
+	}
+	return max(m.quarantine-at.Sub(p.started), 0)
 }
 
-// noteLoss records that the master no longer has the lock.
-func (l *masterLock) noteLoss() {
-	l.granted = nil
-	l.changes.Add(1) // it may have been a replica for a while
+// logRestart logs a process of this master that is in quarantine, once.
+func (m *master) logRestart(p *process) {
+	left := m.grantsIn(p, time.Now())
+	if left == 0 {
+		return
+	}
+	_, logged := m.restarts.LoadOrStore(p.id, true)
+	if !logged {
+		m.log.Warn("lock master restarted; it grants locks again after its quarantine", "grants_in", left.Round(time.Second))
+	}
+}
+
+// pop waits for a wake-up, and returns its permit. It returns redis.Nil if none came in time.
+func (m *master) pop(ctx context.Context, w waiter, atMost time.Duration) (permit int, err error) {
+	if m.waiting == nil || w.onlyPermit != noPermit { // the wake-ups of a limit are for waiters that take any permit
+		return 0, errCannotBlock
+	}
+	ctx, cancel := context.WithTimeout(ctx, atMost+2*pollEvery)
+	defer cancel()
+	server, err := serverOf(ctx, m.waiting, w.keys.queue)
+	if err != nil {
+		return 0, err
+	}
+
+	seconds := max(atMost, time.Millisecond).Seconds()
+	pipe := server.Pipeline()
+	pipe.ClientSetName(ctx, w.connectionName()) // for List; it may fail
+	pop := redis.NewZWithKeyCmd(ctx, "bzpopmin", w.keys.queue, strconv.FormatFloat(seconds, 'f', 3, 64))
+	_ = pipe.Process(ctx, pop)
+	_, _ = rediserr.Settle(pipe.Exec(ctx)) // each command has its own error
+	if pop.Err() != nil {
+		return 0, pop.Err()
+	}
+
+	permit = int(pop.Val().Score)
+	if permit > max(w.permits, w.highest) { // other processes use a higher limit
+		m.sendWakeUp(w.keys.queue, permit)
+		return 0, errCannotBlock // it would get the same wake-up again
+	}
+	return permit, nil
+}
+
+// sendWakeUp wakes the next waiter. If that fails, the waiter retries within a second.
+func (m *master) sendWakeUp(queue string, permit int) {
+	ctx, cancel := context.WithTimeout(context.Background(), maxBlock)
+	defer cancel()
+	pipe := m.client.Pipeline()
+	addWakeUp(ctx, pipe, queue, permit)
+	_, _ = pipe.Exec(ctx)
+}
+
+func (m *master) newScripter(behind func(redis.Pipeliner)) scripter {
+	return scripter{Scripter: m.client, master: m, behind: behind}
 }

@@ -91,3 +91,19 @@ func (o Options) validate() error {
 	}
 	return errors.Join(errs...)
 }
+
+// quarantine returns the quarantine for a number of masters; 0: none.
+func (o Options) quarantine(masters int) time.Duration {
+	if o.Quarantine == 0 && masters > 1 {
+		return o.TTL
+	}
+	return max(o.Quarantine, 0)
+}
+
+// renewalInterval returns the interval of renewals of a lease with the given TTL.
+func (o Options) renewalInterval(ttl time.Duration) time.Duration {
+	if ttl == o.TTL {
+		return o.RenewEvery
+	}
+	return min(o.RenewEvery, ttl/renewalsPerTTL)
+}

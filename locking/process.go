@@ -24,33 +24,6 @@ type process struct {
 	changes int64     // master.changes before the query
 }
 
-// infoEvery is how long a reply to INFO is cached, because clocks drift and get adjusted.
-const infoEvery = 10 * time.Second
-
-// respondingProcess returns the process that has just answered a request for a key. A restart breaks all connections,
-// so respondingProcess sends INFO after each new connection, not after each request. With a Cluster it sends INFO each
-// time, because that client may reach another server without a new connection.
-func (m *master) respondingProcess(ctx context.Context, key string) (*process, error) {
-	changes := m.changes.Load()
-	last := m.process.Load()
-	unchanged := m.oneServer && last != nil && last.changes == changes
-	if unchanged && systemClock().since(last.at) < infoEvery {
-		return last, nil
-	}
-	server, err := serverOf(ctx, m.client, key)
-	if err != nil {
-		return nil, err
-	}
-	p, err := queryProcess(ctx, server)
-	if err != nil {
-		return nil, err
-	}
-	p.changes = changes
-	m.process.Store(p)
-	m.logRestart(p)
-	return p, nil
-}
-
 // queryProcess queries a server for its process and its clock.
 func queryProcess(ctx context.Context, server redis.UniversalClient) (*process, error) {
 	pipe := server.Pipeline()
@@ -81,18 +54,6 @@ func serverOf(ctx context.Context, client redis.UniversalClient, key string) (re
 		return members.MasterForKey(ctx, key)
 	}
 	return client, nil
-}
-
-// latestClock returns the latest of the masters' clocks in microseconds, or 0 if no master has been queried yet. It
-// lags by the latency of the reply.
-func (q *quorum) latestClock() (latest uint64) {
-	now := systemClock()
-	for _, m := range q.masters {
-		if p := m.process.Load(); p != nil {
-			latest = max(latest, p.clock+uint64(now.since(p.at).Microseconds()))
-		}
-	}
-	return latest
 }
 
 // dialHook counts new connections before their first use.

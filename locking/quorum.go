@@ -1,12 +1,19 @@
 package locking
 
 import (
+	"cmp"
 	"context"
+	"errors"
+	"hash/fnv"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/compozy/temporal-redis/internal/connection/backoff"
+	"github.com/compozy/temporal-redis/internal/keys"
 )
 
 // quorum sends requests to all masters, of which a majority decides. There is one master, or several
@@ -112,4 +119,171 @@ func (q *quorum) visitMaster(ctx context.Context, i int, visit visitor) error {
 		return visit(ctx, i, client)
 	}
 	return cluster.ForEachMaster(ctx, func(ctx context.Context, server *redis.Client) error { return visit(ctx, i, server) })
+}
+
+func (q *quorum) lock(c claim) lock {
+	l := &quorumLock{quorum: q, claim: c, token: newToken(), text: c.holder.text()}
+	l.onMaster = make([]masterLock, len(q.masters))
+	for i, m := range q.masters {
+		l.onMaster[i] = masterLock{master: m, keys: &l.keys, token: l.token}
+	}
+	return l
+}
+
+// wait blocks until a release wakes the waiter, or the given time has passed (and 0.2 s more, if Redis is late). It
+// returns the released permit, or noPermit for a lock. If it cannot block in Redis, it returns after a short delay.
+//
+// Waiters block in BZPOPMIN on the resource's home master. A release adds a member to the resource's queue,
+// and Redis gives it to the client that has waited longest.
+func (q *quorum) wait(ctx context.Context, w waiter, atMost time.Duration) (permit int, woken bool) {
+	type wakeUp struct {
+		permit int
+		err    error
+	}
+	home := q.home(w.keys)
+	popped := make(chan wakeUp)
+	q.tasks.Go(func() { // go-redis does not interrupt a read when its context is canceled
+		permit, err := home.pop(ctx, w, atMost)
+		select {
+		case popped <- wakeUp{permit, err}:
+		case <-ctx.Done():
+			if err == nil { // the wake-up belongs to the next waiter
+				home.sendWakeUp(w.keys.queue, permit)
+			}
+		}
+	})
+
+	select {
+	case <-ctx.Done():
+		return 0, false
+	case got := <-popped:
+		couldBlock := got.err == nil || errors.Is(got.err, redis.Nil)
+		if !couldBlock {
+			sleep(ctx, min(backoff.Jitter(pollEvery), atMost))
+		}
+		return got.permit, got.err == nil
+	}
+}
+
+// home returns the master on which the waiters of a resource block: the one that its name selects, or the next
+// one that is not silent. Processes agree on it if they have the masters in the same order.
+func (q *quorum) home(k lockKeys) *master {
+	name := k.lock
+	if k.permit != noPermit {
+		name = k.permitPrefix
+	}
+	hash := fnv.New32a()
+	_, _ = hash.Write([]byte(name))
+	selected := int(hash.Sum32() % uint32(len(q.masters)))
+	for step := range q.masters {
+		m := q.masters[(selected+step)%len(q.masters)]
+		if m.silence() < silentAfter {
+			return m
+		}
+	}
+	return q.masters[selected]
+}
+
+// proposeFence returns the fencing token to propose to the masters: an estimate of their clocks. If each used its
+// own clock, they would need a second round trip to agree. A single master needs no proposal; it gets 0.
+func (q *quorum) proposeFence() uint64 {
+	if len(q.masters) == 1 {
+		return 0
+	}
+	return q.latestClock()
+}
+
+// raise makes the next fencing tokens of a resource higher than the given one.
+func (q *quorum) raise(ctx context.Context, k lockKeys, fence uint64) error {
+	// The TTL of a counter that is ahead of the clock is longer by that difference, because a new counter would
+	// start lower.
+	ahead := max(time.Until(time.UnixMicro(int64(fence))), 0)
+	ttl := historyTTL + ahead
+	r := q.ask(ctx, func(ctx context.Context, i int) error {
+		pipe := q.masters[i].client.Pipeline()
+		pipe.ZAddGT(ctx, k.fence, redis.Z{Score: float64(fence), Member: fenceMember})
+		pipe.Expire(ctx, k.fence, ttl)
+		_, err := pipe.Exec(ctx)
+		return wrap("locking: raise the fencing token", err)
+	})
+	return r.err()
+}
+
+// latestClock returns the latest of the masters' clocks in microseconds, or 0 if no master has been queried yet. It
+// lags by the latency of the reply.
+func (q *quorum) latestClock() (latest uint64) {
+	now := systemClock()
+	for _, m := range q.masters {
+		if p := m.process.Load(); p != nil {
+			latest = max(latest, p.clock+uint64(now.since(p.at).Microseconds()))
+		}
+	}
+	return latest
+}
+
+// deleteByToken keeps the counter and the copy of the lock, so fencing tokens keep increasing and Lease.Follows
+// sees the next grant.
+var deleteByToken = redis.NewScript(`
+if redis.call('GETRANGE', KEYS[1], 0, #ARGV[1] - 1) == ARGV[1] then
+	return redis.call('DEL', KEYS[1])
+end
+return 0`)
+
+func (q *quorum) forceRelease(ctx context.Context, k lockKeys, token string) error {
+	var deleted atomic.Bool
+	err := q.visitMasters("locking: force release", func(i int) error {
+		n, err := deleteByToken.Run(ctx, q.masters[i].client, []string{k.lock}, token).Int()
+		if n > 0 {
+			deleted.Store(true)
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	if !deleted.Load() {
+		return errGone
+	}
+	q.home(k).sendWakeUp(k.queue, k.permit)
+	return nil
+}
+
+func (q *quorum) grantsIn(ctx context.Context) ([]time.Duration, error) {
+	var mu sync.Mutex // the servers of a Cluster respond concurrently
+	left := make([]time.Duration, len(q.masters))
+	err := q.visitServers(ctx, "locking: read the uptime", func(ctx context.Context, i int, server redis.UniversalClient) error {
+		p, err := queryProcess(ctx, server)
+		if err != nil {
+			return err
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		left[i] = max(left[i], q.masters[i].grantsIn(p, time.Now()))
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	return left, nil
+}
+
+func (q *quorum) list(ctx context.Context, space keys.Space) ([]Held, error) {
+	found := &listing{space: space, locks: make(map[lockName][]storedLock), waiters: make(map[string]int)}
+	err := q.visitServers(ctx, "locking: list", func(ctx context.Context, _ int, server redis.UniversalClient) error {
+		found.addWaiters(ctx, server)
+		return found.addLocks(ctx, server)
+	})
+	if err != nil {
+		return nil, err
+	}
+	var all []Held
+	for name := range found.locks {
+		held := found.describe(name)
+		held.Of = len(q.masters)
+		all = append(all, held)
+	}
+	slices.SortFunc(all, func(a, b Held) int {
+		return cmp.Or(cmp.Compare(a.rank(), b.rank()), cmp.Compare(a.Resource, b.Resource), cmp.Compare(a.Place, b.Place))
+	})
+	return all, nil
 }

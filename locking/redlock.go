@@ -19,15 +19,6 @@ type quorumLock struct {
 	fence    uint64
 }
 
-func (q *quorum) lock(c claim) lock {
-	l := &quorumLock{quorum: q, claim: c, token: newToken(), text: c.holder.text()}
-	l.onMaster = make([]masterLock, len(q.masters))
-	for i, m := range q.masters {
-		l.onMaster[i] = masterLock{master: m, keys: &l.keys, token: l.token}
-	}
-	return l
-}
-
 func (l *quorumLock) obtain(ctx context.Context, ttl time.Duration) (fence uint64, err error) {
 	req := grantRequest{text: l.text, ttl: ttl, fence: l.proposeFence(), search: l.search}
 	r := l.ask(ctx, func(ctx context.Context, i int) error { return l.onMaster[i].obtain(ctx, req) })
@@ -159,4 +150,45 @@ func (l *quorumLock) follows(earlier lock) bool {
 		}
 	}
 	return unchanged >= l.majority()
+}
+
+// fenceMember is the only member of a fencing token counter. The counter is a sorted set, because ZADD can raise it
+// to a given value.
+const fenceMember = "m"
+
+// maxFence is the largest number that a score (a float64) holds exactly. The clock gets there in 2255.
+const maxFence = 1 << 53
+
+var errFenceRange = errors.New("the fencing token counter is out of range; correct the server's clock and delete the fence key of this resource")
+
+// agreeOnFence returns the fencing token of a grant: the highest that a master counted. A majority has to store it
+// first, so that the next grant gets a higher one.
+func (l *quorumLock) agreeOnFence(ctx context.Context) (uint64, error) {
+	fence, storedBy := l.highestFence()
+	if fence >= maxFence {
+		return 0, errFenceRange
+	}
+	// After Manager.Raise, the counter may need a longer TTL than the grant has just set.
+	farAhead := fence >= l.latestClock()+uint64(historyTTL.Microseconds())
+	if storedBy < l.majority() || farAhead {
+		return fence, l.raise(ctx, l.keys, fence)
+	}
+	return fence, nil
+}
+
+// highestFence returns the highest fencing token among the votes, and how many masters have counted it.
+func (l *quorumLock) highestFence() (fence uint64, masters int) {
+	for i := range l.onMaster {
+		vote := l.onMaster[i].vote.Load()
+		if vote == nil {
+			continue
+		}
+		if vote.fence > fence {
+			fence, masters = vote.fence, 0
+		}
+		if vote.fence == fence {
+			masters++
+		}
+	}
+	return fence, masters
 }

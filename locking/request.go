@@ -1,12 +1,9 @@
 package locking
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"math"
 	"math/rand/v2"
-	"slices"
 	"time"
 
 	"github.com/compozy/temporal-redis/internal/keys"
@@ -142,17 +139,6 @@ func (t target) guessPermit() int {
 	return t.onlyPermit
 }
 
-// newRequest applies the options to the defaults, and checks the result.
-func (m *Manager) newRequest(resource string, opts []Option) (request, error) {
-	r := request{target: target{resource: resource}, ttl: m.opts.TTL, wait: min(m.opts.Wait, forever)}
-	for _, opt := range opts {
-		if opt != nil {
-			opt(&r)
-		}
-	}
-	return r, errors.Join(r.check(m.quarantine), checkResource(resource))
-}
-
 func (r request) check(quarantine time.Duration) error {
 	switch {
 	case r.err != nil:
@@ -177,20 +163,4 @@ func checkResource(name string) error {
 		return fmt.Errorf("%w: %w", ErrInvalidResource, err)
 	}
 	return nil
-}
-
-// wouldWaitForItself reports whether ctx carries a lease that is still held, and for which an Acquire of want
-// could wait.
-func (m *Manager) wouldWaitForItself(ctx context.Context, want target) bool {
-	return slices.ContainsFunc(AllFromContext(ctx), func(l *Lease) bool {
-		sameName := l != nil && l.resource == want.resource && l.taskQueue == want.taskQueue &&
-			l.manager.opts.Namespace == m.opts.Namespace
-		if !sameName || l.Err() != nil {
-			return false
-		}
-		if want.anyPermit() {
-			return l.permit != noPermit
-		}
-		return l.permit == want.onlyPermit
-	})
 }

@@ -20,10 +20,6 @@ type scripter struct {
 // nothingBehind makes a scripter send the script alone, without a pipeline.
 var nothingBehind func(redis.Pipeliner)
 
-func (m *master) newScripter(behind func(redis.Pipeliner)) scripter {
-	return scripter{Scripter: m.client, master: m, behind: behind}
-}
-
 // EvalSha implements redis.Scripter.
 func (s *scripter) EvalSha(ctx context.Context, sha string, keys []string, args ...any) *redis.Cmd {
 	return s.send(ctx, scriptCommand(ctx, "evalsha", sha, keys, args))

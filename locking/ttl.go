@@ -27,14 +27,6 @@ func WithTTL(ttl time.Duration) Option {
 	return func(r *request) { r.ttl = ttl.Truncate(time.Millisecond) }
 }
 
-// renewalInterval returns the interval of renewals of a lease with the given TTL.
-func (o Options) renewalInterval(ttl time.Duration) time.Duration {
-	if ttl == o.TTL {
-		return o.RenewEvery
-	}
-	return min(o.RenewEvery, ttl/renewalsPerTTL)
-}
-
 // validFor returns how long a lease is valid after a request for the given TTL. It ends a little before its lock,
 // so that the holder knows before Redis grants the lock to someone else.
 func validFor(ttl time.Duration) time.Duration { return ttl - drift(ttl) }

@@ -170,3 +170,6 @@ func (c *Conn) closeOwnClient() error {
 	}
 	return err
 }
+
+// Health returns the health of this connection. Call its Start first.
+func (c *Conn) Health() *Health { return &c.health }

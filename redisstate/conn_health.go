@@ -67,6 +67,3 @@ func (h *Health) Available() bool { return h.monitor.Available() }
 
 // AwaitAvailable waits until the state is not HealthDown. It returns the error of ctx if ctx is done first.
 func (h *Health) AwaitAvailable(ctx context.Context) error { return h.monitor.AwaitAvailable(ctx) }
-
-// Health returns the health of this connection. Call its Start first.
-func (c *Conn) Health() *Health { return &c.health }

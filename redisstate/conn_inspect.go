@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"strings"
 	"sync"
 
 	"github.com/redis/go-redis/v9"
@@ -139,10 +140,6 @@ func (c *Conn) inspectMasters(ctx context.Context, report *Report) error {
 // opInspect is the prefix of Inspect's errors. An address follows it.
 const opInspect = "redisstate: inspection of Redis at "
 
-func (r *Report) add(topic Topic, node, text string) {
-	r.Findings = append(r.Findings, Finding{Topic: topic, Node: node, Text: text})
-}
-
 // explainWrongDeployment adds the likely reason to err if the server does not know the commands of
 // Cluster or Sentinel.
 func (c *Conn) explainWrongDeployment(err error) error {
@@ -158,4 +155,76 @@ func (c *Conn) explainWrongDeployment(err error) error {
 			err, ErrUnsuitable)
 	}
 	return err
+}
+
+// addressOf returns the NodeReport.Address of a master.
+func (c *Conn) addressOf(master redis.UniversalClient) string {
+	node, ok := master.(*redis.Client)
+	if ok && c.kind == redisurl.Cluster {
+		return node.Options().Addr
+	}
+	return c.endpoint
+}
+
+// queryNode queries a server in one round trip.
+func (c *Conn) queryNode(ctx context.Context, client redis.UniversalClient) (nodeFacts, error) {
+	pipe := client.Pipeline()
+	info := pipe.Info(ctx)          // no list of sections: Redis 6 would reject it instead of reporting its version
+	cluster := new(redis.StringCmd) // stays empty without a Cluster
+	if c.kind == redisurl.Cluster {
+		cluster = pipe.ClusterInfo(ctx)
+	}
+	ask := []any{"command", "info"}
+	for _, name := range neededCommands {
+		ask = append(ask, name)
+	}
+	commands := pipe.Do(ctx, ask...)
+
+	cmds, err := rediserr.Settle(pipe.Exec(ctx))
+	for _, cmd := range cmds {
+		class := rediserr.Classify(ctx, cmd.Err())
+		refused := class == rediserr.Denied || class == rediserr.Permanent // the user may lack a permission
+		if cmd.Err() != nil && !refused {
+			return nodeFacts{}, err
+		}
+	}
+
+	facts := nodeFacts{fields: make(map[string]string), infoDenied: info.Err() != nil}
+	for line := range strings.Lines(info.Val() + "\n" + cluster.Val()) {
+		name, value, _ := strings.Cut(strings.TrimRight(line, "\r\n"), ":")
+		facts.fields[name] = value
+	}
+	known, _ := commands.Slice() // none if the user may not call COMMAND
+	for i, command := range known {
+		if command == nil {
+			facts.missingCommands = append(facts.missingCommands, neededCommands[i])
+		}
+	}
+	return facts, nil
+}
+
+// checkUsable returns an error if the server cannot be used: ErrUnsuitable if an operator has to act, and
+// ErrUnavailable if the problem is transient.
+func (c *Conn) checkUsable(n NodeReport) error {
+	op := opInspect + n.Address
+	unsuitable := func(text string) error { return fmt.Errorf("%s: %w: %s", op, ErrUnsuitable, text) }
+	unavailable := func(text string) error {
+		return &Error{Op: op, Family: configFamily, Class: rediserr.Unavailable, Err: errors.New(text)}
+	}
+	switch {
+	case isTooOld(n.Version):
+		return unsuitable(fmt.Sprintf("it is Redis %s; use %d.0 or newer", n.Version, oldestMajor))
+	case n.Mode == "sentinel":
+		return unsuitable("it is a sentinel, which stores no data; use redis+sentinel://host:port/master")
+	case n.Mode == "cluster" && c.kind != redisurl.Cluster:
+		return unsuitable("it is a node of a Redis Cluster; use redis+cluster://host:port, or a redis.ClusterClient")
+	case n.Role == "slave" && c.kind == redisurl.Sentinel:
+		return unavailable("the server that the sentinels report as master is still a replica; a failover is in progress")
+	case n.Role == "slave":
+		return unsuitable("it is a replica and rejects writes (READONLY); " +
+			"set REDIS_URL to the primary, or to redis+sentinel://host:port/master so that the sentinels find it")
+	case n.ClusterState == "fail":
+		return unavailable("the cluster's state is fail: a slot has no master, or this node is cut off; see CLUSTER INFO there")
+	}
+	return nil
 }

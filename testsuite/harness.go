@@ -12,6 +12,7 @@ import (
 	sdkworker "go.temporal.io/sdk/worker"
 
 	"github.com/compozy/temporal-redis/interceptors"
+	"github.com/compozy/temporal-redis/locking"
 	"github.com/compozy/temporal-redis/notifier"
 	"github.com/compozy/temporal-redis/redisstate"
 	"github.com/compozy/temporal-redis/worker"
@@ -156,6 +157,86 @@ func (h *harness) Events(ctx context.Context, workflowID string, last func(notif
 			h.t.Fatalf("testsuite: %v while waiting for an event; got %v", context.Cause(ctx), events)
 		}
 	}
+}
+
+// HoldLock holds the lock with the given name (see interceptors.WithLock) until release is called or the test ends.
+// Activities that need it wait in virtual time, as in an outage:
+//
+//	release := env.HoldLock("customer/acme")
+//	env.RegisterDelayedCallback(release, 10*time.Minute)
+//
+// It fails the test if it cannot acquire the lock within 10 s.
+func (h *harness) HoldLock(name string) (release func()) {
+	h.t.Helper()
+	return h.hold(name, leasesOfALock)
+}
+
+// HoldLimit holds all n permits of the limit with the given name (see interceptors.WithLimit). See HoldLock.
+func (h *harness) HoldLimit(name string, n int) (release func()) {
+	h.t.Helper()
+	leases := max(n, 1) // if n is invalid, Acquire reports it
+	return h.hold(name, leases, locking.WithPlaces(n))
+}
+
+const leasesOfALock = 1
+
+// hold acquires a number of leases on a resource.
+func (h *harness) hold(name string, leases int, options ...locking.Option) (release func()) {
+	h.t.Helper()
+	locks, err := h.plugin.Locks(h.t.Context())
+	check(h.t, err)
+	var held []*locking.Lease
+	release = func() {
+		for _, lease := range held {
+			_ = lease.Release(context.Background()) // the test may have stopped or flushed Redis
+		}
+	}
+	h.t.Cleanup(release)
+
+	// The owner has no workflow. That tells the interceptors that a test holds the lock.
+	options = append(options, locking.WithOwner(locking.Owner{Task: "the test"}), locking.WithWait(10*time.Second))
+	for range leases {
+		lease, err := locks.Acquire(h.t.Context(), name, options...)
+		check(h.t, err)
+		held = append(held, lease)
+	}
+	return release
+}
+
+// FlushRedis deletes all data in the environment's Redis, like FLUSHALL. Call it from an activity to test whether
+// Options.Source regenerates the configs. Configs that the process has read by reference stay in its memory, unless
+// Plugin.Redis.NearCacheBytes is -1. FlushRedis fails the test if Plugin.Redis selects another Redis.
+func (h *harness) FlushRedis() {
+	h.t.Helper()
+	h.requireOwnRedis("FlushRedis").server.FlushAll()
+}
+
+// StopRedis simulates an outage of the environment's Redis until StartRedis: it resets connections
+// at their next command, and keeps the data. Call it from the test, from an activity, or at a
+// point of a workflow's virtual time:
+//
+//	env.RegisterDelayedCallback(env.StopRedis, time.Minute)
+//	env.RegisterDelayedCallback(env.StartRedis, 11*time.Minute)
+//
+// Activities wait for Redis in virtual time, and resume after it is back, with a delay of at most a tenth of the
+// time they waited. StopRedis fails the test if Plugin.Redis selects another Redis.
+func (h *harness) StopRedis() {
+	h.t.Helper()
+	h.requireOwnRedis("StopRedis").stop()
+}
+
+// StartRedis ends the outage that StopRedis started.
+func (h *harness) StartRedis() {
+	h.t.Helper()
+	h.requireOwnRedis("StartRedis").start()
+}
+
+func (h *harness) requireOwnRedis(op string) *ownRedis {
+	h.t.Helper()
+	if h.ownRedis == nil {
+		h.t.Fatalf("testsuite: %s is for the environment's own Redis; leave Plugin.Redis.URL and Client unset", op)
+	}
+	return h.ownRedis
 }
 
 // check fails the test if there is an error.

@@ -54,6 +54,184 @@ func (s Space) Probe(name string) string { return s.prefix + "probe:" + Escape(n
 // Cluster has one.
 func (s Space) Health(n int) string { return s.tagged("@health", strconv.Itoa(n)) }
 
+// Config is the key of a config's current content.
+func (s Space) Config(id string) string { return s.prefix + "config:" + Escape(id) }
+
+// ConfigAt is the key of overwritten content, which older refs still name by its digest.
+func (s Space) ConfigAt(id, digest string) string { return s.Config(id) + "@" + digest }
+
+// ConfigID is the inverse of Config. It returns false for all other keys, those of ConfigAt
+// included.
+func (s Space) ConfigID(key string) (string, bool) { return idIn(key, s.prefix+"config:", "") }
+
+// WorkflowIndex is the key of the sorted set with the ids of a workflow's configs.
+func (s Space) WorkflowIndex(workflowID string) string {
+	return s.prefix + "index:" + Escape(workflowID)
+}
+
+// WorkflowPreviousIndex is the key of the sorted set that lists overwritten contents of a
+// workflow's configs.
+func (s Space) WorkflowPreviousIndex(workflowID string) string {
+	return s.WorkflowIndex(workflowID) + "@aside"
+}
+
+// Invalidation is the channel on which writers publish that a config was overwritten or
+// deleted.
+func (s Space) Invalidation() string { return s.prefix + "invalidate" }
+
+// Metadata is the key of metadata.
+func (s Space) Metadata(name string) string { return s.prefix + "metadata:" + Escape(name) }
+
+// State is the key of a cached state. kind is a fixed word. It shares its slot with
+// StateGuard and StateChanges.
+func (s Space) State(kind, id string) string { return s.tagged("state:"+kind, id) }
+
+// StateGuard is the key of the guard, which determines whether a cached state is valid.
+func (s Space) StateGuard(kind, id string) string { return s.tagged("guard:"+kind, id) }
+
+// StateChanges is the key of the sorted set of pending changes of a cached state.
+func (s Space) StateChanges(kind, id string) string { return s.tagged("changes:"+kind, id) }
+
+// Session is the key of the hash with the values of one execution.
+func (s Space) Session(executionID string) string { return s.prefix + "session:" + Escape(executionID) }
+
+// Counters is the key of the hash with all counters. No escaped id contains '@', so no other namespace can produce
+// the same name.
+func (s Space) Counters() string { return s.prefix + "@counters" }
+
+// Gauges is the key of the hash with all gauges.
+func (s Space) Gauges() string { return s.prefix + "@gauges" }
+
+// Lock is the key of a resource's lease. It shares its slot with Fence, LockGrant and
+// LockQueue.
+func (s Space) Lock(resource string) string { return s.tagged("lock", resource) }
+
+// LockPattern matches all keys of Lock, for SCAN.
+func (s Space) LockPattern() string { return s.prefix + "lock:{*}" }
+
+// LockResource is the inverse of Lock. It returns false for other keys.
+func (s Space) LockResource(key string) (string, bool) {
+	return idIn(key, s.prefix+"lock:{", "}")
+}
+
+// Fence is the key of a resource's fencing token counter.
+func (s Space) Fence(resource string) string { return s.tagged("fence", resource) }
+
+// LockGrant is the key of a copy of the last lease.
+func (s Space) LockGrant(resource string) string { return s.tagged("lockgrant", resource) }
+
+// LockQueue is the key of a resource's queue of waiters.
+func (s Space) LockQueue(resource string) string { return s.tagged("lockq", resource) }
+
+// Place is the key of the lease of one permit of a limit ("Place" means permit, as in package locking). All keys of
+// a limit share a slot.
+func (s Space) Place(limit string, place int) string {
+	return s.PlacePrefix(limit) + strconv.Itoa(place)
+}
+
+// PlacePrefix is Place without the number at its end.
+func (s Space) PlacePrefix(limit string) string { return s.tagged("limit", limit) + ":" }
+
+// PlacePattern matches all keys of Place, for SCAN.
+func (s Space) PlacePattern() string { return s.prefix + "limit:{*}:*" }
+
+// PlaceOf is the inverse of Place. It returns false for other keys.
+func (s Space) PlaceOf(key string) (limit string, place int, ok bool) {
+	number := key[strings.LastIndexByte(key, ':')+1:]
+	place, err := strconv.Atoi(number)
+	if err != nil || place < 1 {
+		return "", 0, false
+	}
+	limit, ok = idIn(key, s.prefix+"limit:{", "}:"+strconv.Itoa(place))
+	return limit, place, ok
+}
+
+// PlaceFence is the key of a permit's fencing token counter.
+func (s Space) PlaceFence(limit string, place int) string {
+	return s.tagged("limitfence", limit) + ":" + strconv.Itoa(place)
+}
+
+// PlaceGrant is the key of a copy of a permit's last lease.
+func (s Space) PlaceGrant(limit string, place int) string {
+	return s.tagged("limitgrant", limit) + ":" + strconv.Itoa(place)
+}
+
+// LimitQueue is the key of a limit's queue of waiters.
+func (s Space) LimitQueue(limit string) string { return s.tagged("limitq", limit) }
+
+// LimitReserved is the key that reserves the permits of a limit for its waiters.
+func (s Space) LimitReserved(limit string) string { return s.tagged("limitwait", limit) }
+
+// TaskQueues returns the Space for the permits of queue limits. No namespace contains '@', so they share no
+// key with a limit of any name.
+func (s Space) TaskQueues() Space {
+	s.prefix += "@queue:"
+	return s
+}
+
+// LimitOverrides is the key of what operators have set for all limits. It shares its slot with the keys below.
+func (s Space) LimitOverrides() string { return s.limits("overrides") }
+
+// LimitBackoffs is the key of the backoffs of all limits.
+func (s Space) LimitBackoffs() string { return s.limits("backoffs") }
+
+// LimitBudget is the key of a task queue's token budget.
+func (s Space) LimitBudget(queue string) string { return s.limits("budget:" + Escape(queue)) }
+
+// LimitSent is the key that keeps the tokens of a process from being charged twice.
+func (s Space) LimitSent(process string) string { return s.limits("sent:" + Escape(process)) }
+
+// LimitReport is the key of a process's report on its limits and waiters.
+func (s Space) LimitReport(process string) string { return s.limits("report:" + Escape(process)) }
+
+// LimitReports is the key that lists the processes with a report.
+func (s Space) LimitReports() string { return s.limits("reports") }
+
+func (s Space) limits(part string) string { return s.tagged("@limits", "0") + ":" + part }
+
+// Active is the key of the sorted set of workflows that publish events.
+func (s Space) Active() string { return s.prefix + "active" }
+
+// Ended is the key of the sorted set of workflows that ended recently.
+func (s Space) Ended() string { return s.prefix + "ended" }
+
+// Failed is the key of the sorted set of workflows that failed or timed out.
+func (s Space) Failed() string { return s.prefix + "failed" }
+
+// Channel is the pub/sub channel of a workflow's events.
+func (s Space) Channel(workflowID string) string { return s.channel + "workflow:" + Escape(workflowID) }
+
+// ChannelPattern matches the channels of all workflows, for PSUBSCRIBE.
+func (s Space) ChannelPattern() string { return s.channel + "workflow:*" }
+
+// ChannelWorkflow is the inverse of Channel. It returns false for other channels.
+func (s Space) ChannelWorkflow(channel string) (workflowID string, ok bool) {
+	return idIn(channel, s.channel+"workflow:", "")
+}
+
+// Events returns the names of a workflow's event log. They share one slot.
+func (s Space) Events(workflowID string) Events {
+	base := s.prefix + "events:{" + s.Channel(workflowID) + "}:"
+	return Events{
+		Channel:  s.Channel(workflowID),
+		Seq:      base + "seq",
+		Log:      base + "log",
+		Snapshot: base + "snapshot",
+		Details:  base + "details",
+		Epoch:    base + "epoch",
+	}
+}
+
+// Events are the names of one workflow's event log.
+type Events struct {
+	Channel  string // pub/sub channel of new events
+	Seq      string // id of the last event
+	Log      string // list of encoded events
+	Snapshot string // sorted set: task -> (attempt, status rank)
+	Details  string // hash: task -> encoded last event
+	Epoch    string // random id of this log; it changes if the log is lost
+}
+
 // tagged returns a name whose hash tag is the id.
 func (s Space) tagged(family, id string) string { return s.prefix + family + ":{" + Escape(id) + "}" }
 

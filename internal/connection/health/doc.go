@@ -23,7 +23,7 @@
 //   - The log has one line at the start of an outage and one at its end, and one error per outage if Redis denies
 //     access. Logs, metrics and Status never contain the text of an error.
 //
-// monitor.go changes the state, schedule.go decides when to probe, and probe.go how. Which errors are
+// monitor.go changes the state and decides when to probe, and probe.go sends a probe. Which errors are
 // failures is in the table of rediserr/outages.go.
 //
 // Not for the check at startup, which explains problems to an operator (redisstate.Conn.Inspect), nor for deciding

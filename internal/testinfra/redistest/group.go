@@ -69,35 +69,6 @@ func until(ctx context.Context, what string, reached func() error) error {
 	}
 }
 
-// awaitReplicas waits until the server is a master, and n replicas have the writes that it has then.
-func (s *Server) awaitReplicas(ctx context.Context, n int) error {
-	const unknown = -1
-	var wantOffset int64 = unknown
-	return until(ctx, "replicas in step", func() error {
-		info, err := s.info(ctx, "replication")
-		if err != nil {
-			return err
-		}
-		if info["role"] != "master" {
-			return fmt.Errorf("%s is a %s", s.Addr(), info["role"])
-		}
-		if wantOffset == unknown {
-			wantOffset, err = strconv.ParseInt(info["master_repl_offset"], 10, 64)
-			if err != nil {
-				return err
-			}
-		}
-
-		for i := range n {
-			replica := info["slave"+strconv.Itoa(i)]
-			if !hasReached(replica, wantOffset) {
-				return fmt.Errorf("%s has the replica %q; want it online at offset %d", s.Addr(), replica, wantOffset)
-			}
-		}
-		return nil
-	})
-}
-
 // hasReached reads a replica's line of INFO, like "ip=127.0.0.1,port=6380,state=online,offset=14,lag=0".
 func hasReached(replica string, want int64) bool {
 	_, rest, _ := strings.Cut(replica, "offset=")

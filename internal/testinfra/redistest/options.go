@@ -4,6 +4,7 @@ package redistest
 
 import (
 	"fmt"
+	"net/url"
 	"strings"
 )
 
@@ -95,4 +96,17 @@ func configure(dir string, opts []Option) (s settings, err error) {
 func (s settings) with(lines ...string) settings {
 	s.lines = append(lines, s.lines...)
 	return s
+}
+
+// url completes u, whose Scheme is "", "+sentinel" or "+cluster".
+func (s settings) url(user, password string, u url.URL) string {
+	if s.tls == tlsOff {
+		u.Scheme = "redis" + u.Scheme
+	} else {
+		u.Scheme = "rediss" + u.Scheme
+	}
+	if user != "" || password != "" {
+		u.User = url.UserPassword(user, password)
+	}
+	return u.String()
 }

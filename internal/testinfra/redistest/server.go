@@ -223,19 +223,6 @@ func (s *Server) UnixURL() string {
 	return u.String()
 }
 
-// url completes u, whose Scheme is "", "+sentinel" or "+cluster".
-func (s settings) url(user, password string, u url.URL) string {
-	if s.tls == tlsOff {
-		u.Scheme = "redis" + u.Scheme
-	} else {
-		u.Scheme = "rediss" + u.Scheme
-	}
-	if user != "" || password != "" {
-		u.User = url.UserPassword(user, password)
-	}
-	return u.String()
-}
-
 func (s *Server) socket() string { return filepath.Join(s.dir, "redis.sock") }
 
 func (s *Server) logFile() string { return filepath.Join(s.dir, "redis.log") }

@@ -5,6 +5,7 @@ package redistest
 import (
 	"context"
 	"fmt"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -93,4 +94,33 @@ func (s *Server) info(ctx context.Context, section string) (map[string]string, e
 		return err
 	})
 	return fields, err
+}
+
+// awaitReplicas waits until the server is a master, and n replicas have the writes that it has then.
+func (s *Server) awaitReplicas(ctx context.Context, n int) error {
+	const unknown = -1
+	var wantOffset int64 = unknown
+	return until(ctx, "replicas in step", func() error {
+		info, err := s.info(ctx, "replication")
+		if err != nil {
+			return err
+		}
+		if info["role"] != "master" {
+			return fmt.Errorf("%s is a %s", s.Addr(), info["role"])
+		}
+		if wantOffset == unknown {
+			wantOffset, err = strconv.ParseInt(info["master_repl_offset"], 10, 64)
+			if err != nil {
+				return err
+			}
+		}
+
+		for i := range n {
+			replica := info["slave"+strconv.Itoa(i)]
+			if !hasReached(replica, wantOffset) {
+				return fmt.Errorf("%s has the replica %q; want it online at offset %d", s.Addr(), replica, wantOffset)
+			}
+		}
+		return nil
+	})
 }

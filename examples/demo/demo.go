@@ -2,7 +2,9 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"net"
 	"net/http"
@@ -16,6 +18,7 @@ import (
 	"go.temporal.io/sdk/client"
 	sdklog "go.temporal.io/sdk/log"
 
+	"github.com/compozy/temporal-redis/internal/screen"
 	"github.com/compozy/temporal-redis/internal/testinfra/devserver"
 	"github.com/compozy/temporal-redis/internal/testinfra/procs"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
@@ -202,4 +205,143 @@ func (d *demo) stop() {
 	for _, stop := range slices.Backward(d.stops) {
 		stop()
 	}
+}
+
+const (
+	// outageAfter is how long the second charge has run when Redis is killed.
+	outageAfter = time.Second
+	// outageTime is longer than the rest of that charge, so the third one has to wait for Redis.
+	outageTime = 6 * time.Second
+	// refreshEvery is how often the elapsed times are redrawn.
+	refreshEvery = 250 * time.Millisecond
+)
+
+// plan describes what will happen to Redis.
+func (d *demo) plan() string {
+	if d.killable == nil {
+		return "Redis stays up."
+	}
+	return fmt.Sprintf("During the second charge, Redis is killed for %d s.", int(outageTime.Seconds()))
+}
+
+// follow starts the order and shows its events until it has ended.
+func (d *demo) follow(ctx context.Context, out io.Writer) (*seen, error) {
+	sub, err := d.hub.Subscribe(ctx, d.order, notifier.WithStatusSource(worker.NewStatusSource(d.temporal, nil)))
+	if err != nil {
+		return nil, err
+	}
+	defer sub.Close()
+	if err := d.startProgram(d.order); err != nil {
+		return nil, err
+	}
+
+	s := &seen{began: make(map[string]bool), paused: make(map[string]bool)}
+	view := screen.New(out, screen.Options{})
+	refresh := time.NewTicker(refreshEvery)
+	defer refresh.Stop()
+	restarted := make(chan error, 1)
+	for err == nil {
+		select {
+		case ev := <-sub.Events():
+			err = view.Draw(ev)
+			s.note(ev)
+			if ev.EndsWorkflow() {
+				return s, errors.Join(err, errorOf(ev))
+			}
+			secondChargeRuns := len(s.began) == 2
+			if secondChargeRuns && d.killable != nil && !s.outageIsDue {
+				s.outageIsDue = true
+				go func() { restarted <- d.killRedis(ctx) }()
+			}
+		case <-refresh.C:
+			outage := d.hub.Outage()
+			if outage.Away {
+				s.outage += refreshEvery
+			}
+			err = view.Refresh(outage, nil)
+		case err = <-restarted:
+		case <-ctx.Done():
+			err = ctx.Err()
+		}
+	}
+	return nil, err
+}
+
+// killRedis kills the demo's Redis, and starts it again later. Its data is on disk.
+func (d *demo) killRedis(ctx context.Context) error {
+	wait(ctx, outageAfter)
+	d.killable.Kill()
+	wait(ctx, outageTime)
+	if err := d.killable.Restart(ctx); err != nil {
+		return fmt.Errorf("restart Redis: %w", err)
+	}
+	return nil
+}
+
+// wait waits for d, or until ctx is done.
+func wait(ctx context.Context, d time.Duration) {
+	ctx, cancel := context.WithTimeout(ctx, d)
+	defer cancel()
+	<-ctx.Done()
+}
+
+const charges = 3 // of the order
+
+// check compares what happened with what the plugin promises, and prints both.
+func (d *demo) check(ctx context.Context, s *seen, out io.Writer) error {
+	log, err := os.ReadFile(d.log) //nolint:gosec // created by this process
+	if err != nil {
+		return err
+	}
+	configs, history, err := d.sizes(ctx)
+	if err != nil {
+		return err
+	}
+	work := readLog(string(log))
+	slices.Sort(s.delays)
+	delay := s.delays[len(s.delays)/2]
+
+	failed := false
+	report := func(ok bool, format string, args ...any) {
+		word := "ok  "
+		if !ok {
+			word = "FAIL"
+			failed = true
+		}
+		_, _ = fmt.Fprintf(out, word+"  "+format+"\n", args...)
+	}
+	_, _ = fmt.Fprintln(out)
+	report(work.started == charges, "the code ran %d times for %d charges", work.started, charges)
+	if d.killable != nil {
+		waited := s.outage > 0 && len(s.paused) > 0
+		report(waited, "Redis was unavailable for %.1f s: %d charge waited for it, and none failed", s.outage.Seconds(), len(s.paused))
+	}
+	report(work.maxConcurrent == 1, "at most %d charge ran at a time, according to the workers' log", work.maxConcurrent)
+	report(work.rising, "each charge had a higher fencing token than the one before")
+	report(history < configs, "%d kB of configs stayed out of Temporal's history, which has %d kB", configs/1000, history/1000)
+	report(delay < time.Second, "a status was on the screen after %s (median)", delay.Round(100*time.Microsecond))
+	if failed {
+		return errors.New("a check failed")
+	}
+	return nil
+}
+
+// sizes returns the bytes of the order's configs and of its history.
+func (d *demo) sizes(ctx context.Context) (configs, history int, err error) {
+	store, err := d.plugin.Store(ctx)
+	if err != nil {
+		return 0, 0, err
+	}
+	for key, err := range store.Scan(ctx, redisstate.Scope{Workflow: d.order}) {
+		if err != nil {
+			return 0, 0, err
+		}
+		config, err := store.Get(ctx, key)
+		if err != nil {
+			return 0, 0, err
+		}
+		configs += len(config.JSON())
+	}
+	run, err := d.temporal.DescribeWorkflowExecution(ctx, d.order, "")
+	return configs, int(run.GetWorkflowExecutionInfo().GetHistorySizeBytes()), err
 }

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/bsm/redislock"
@@ -13,6 +15,35 @@ import (
 
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
 )
+
+// masterLock is the lock of one token on one master.
+type masterLock struct {
+	*master
+	keys  *lockKeys
+	token string
+	vote  atomic.Pointer[vote] // nil: the master has not granted it
+
+	mu         sync.Mutex // held during a request, so that a release follows the grant
+	scripts    scripter
+	granted    *redislock.Lock // uses scripts; nil: the master does not have the lock, as far as its replies show
+	unanswered bool            // the last request for the lock got no reply, so the master may have it
+	ended      bool            // a release has started, so no request for the lock may follow
+	freed      bool            // a release has succeeded, or got no reply
+
+	isLeftover atomic.Bool // it has been added to the master's leftovers
+}
+
+func (l *masterLock) isGranted() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.granted != nil
+}
+
+// noteLoss records that the master no longer has the lock.
+func (l *masterLock) noteLoss() {
+	l.granted = nil
+	l.changes.Add(1) // it may have been a replica for a while
+}
 
 //go:embed grant.lua
 var grantSource string
@@ -138,4 +169,83 @@ func parseGrant(reply []string) (*vote, *refusal, error) {
 		return nil, refused, nil
 	}
 	return nil, nil, fmt.Errorf("unexpected reply with %d elements", len(reply))
+}
+
+// renew sets a new TTL. It returns errGone if the master does not have the lock.
+func (l *masterLock) renew(ctx context.Context, ttl time.Duration) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.granted == nil {
+		return errGone
+	}
+	l.scripts = l.newScripter(nothingBehind) // a Cluster client finds a new master sooner without a pipeline
+	err := l.granted.Refresh(ctx, ttl, nil)
+	if errors.Is(err, redislock.ErrNotObtained) {
+		l.noteLoss()
+		return errGone
+	}
+	if err != nil {
+		return wrap("locking: renew", err)
+	}
+	l.extendHistory(ctx)
+	return nil
+}
+
+// extendHistory resets the TTLs of the fencing token counter and of the copy of the lock.
+func (l *masterLock) extendHistory(ctx context.Context) {
+	pipe := l.client.Pipeline()
+	pipe.Expire(ctx, l.keys.grant, historyTTL)
+	pipe.ExpireGT(ctx, l.keys.fence, historyTTL) // Manager.Raise may have set a longer TTL
+	_, _ = pipe.Exec(ctx)                        // the lease is valid even if this fails
+}
+
+// A release on one master either wakes a waiter or does not.
+const (
+	withWakeUp    = true
+	withoutWakeUp = false
+)
+
+// releaseNowOrLater releases the lock. If the master does not confirm that, it retries the release in the
+// background.
+func (l *masterLock) releaseNowOrLater(ctx context.Context, wake bool) error {
+	err := l.release(ctx, wake)
+	if rediserr.IsTransient(err) {
+		l.leftovers.add(l)
+	}
+	return err
+}
+
+// release deletes the lock, and wakes a waiter in the same round trip if wake is true. It returns
+// errGone if the master did not have the lock.
+func (l *masterLock) release(ctx context.Context, wake bool) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.ended = true
+	if l.granted == nil && l.unanswered {
+		// The master may have executed the request, even long after it timed out. redislock releases only
+		// what it has seen granted, and it grants again to the same token.
+		if err := l.take(ctx, grantRequest{ttl: MinTTL}, nothingBehind); err != nil {
+			return wrap("locking: release", err)
+		}
+	}
+	if l.granted == nil {
+		return errGone
+	}
+
+	l.scripts = l.newScripter(nothingBehind)
+	l.scripts.noRetry = true // a retry after a lost reply would find no lock, as if the lease had been lost
+	if wake {
+		l.scripts.behind = func(pipe redis.Pipeliner) { addWakeUp(ctx, pipe, l.keys.queue, l.keys.permit) }
+	}
+	err := l.granted.Release(ctx)
+	switch {
+	case errors.Is(err, redislock.ErrLockNotHeld) && l.freed: // an earlier release has deleted it
+		return nil
+	case errors.Is(err, redislock.ErrLockNotHeld):
+		l.noteLoss()
+		return errGone
+	case err == nil, rediserr.MayHaveRun(err):
+		l.freed = true
+	}
+	return wrap("locking: release", err)
 }

@@ -3,7 +3,6 @@ package sentinel
 import (
 	"context"
 	"errors"
-	"fmt"
 	"net"
 	"slices"
 	"strings"
@@ -22,25 +21,6 @@ const (
 	// discoverEvery is how often a sentinel is queried for the other sentinels.
 	discoverEvery = 10 * time.Second
 )
-
-// errNoMaster starts with "redis: " like the errors of go-redis, so that package rediserr classifies it as an
-// outage.
-var errNoMaster = errors.New("redis: the sentinels do not know a master with that name; check it in REDIS_URL or REDIS_SENTINEL_MASTER")
-
-// sentinel is one sentinel and its last reply.
-type sentinel struct {
-	addr       string
-	configured bool // it is in the URL; otherwise another sentinel reported it
-	client     *redis.Client
-	stop       context.CancelFunc
-
-	deniesDetails bool // it has denied SENTINEL MASTER; only its goroutine uses this
-
-	// Master.mu guards these:
-	view              // its last reply
-	askedAt time.Time // when the query for that reply was sent; zero before the first reply or failure
-	err     error     // why the last query failed
-}
 
 func (m *Master) pollConfigured() {
 	m.mu.Lock()
@@ -141,19 +121,6 @@ func (m *Master) ask(ctx context.Context, s *sentinel) (view, error) {
 	return view{master: net.JoinHostPort(hostAndPort[0], hostAndPort[1]), details: details.Val()}, nil
 }
 
-// explain turns the error of a query into one for the operator.
-func (s *sentinel) explain(err error) error {
-	if errors.Is(err, redis.Nil) {
-		return errNoMaster
-	}
-	err = fmt.Errorf("sentinel %s: %w", s.addr, err)
-	if rediserr.ReasonOf(err) == rediserr.ReasonDenied && !rediserr.IsUnknownCommand(err) {
-		return rediserr.WithRemedy(err,
-			"the sentinels have their own user and password: check REDIS_SENTINEL_PASSWORD, REDIS_SENTINEL_USERNAME and that user's ACL rules")
-	}
-	return err
-}
-
 // discover adds the sentinels that s reaches, and removes those that neither s nor this client reaches.
 func (m *Master) discover(ctx context.Context, s *sentinel) {
 	others := redis.NewMapStringStringSliceCmd(ctx, "sentinel", "sentinels", m.options.Name)
@@ -180,4 +147,80 @@ func (m *Master) discover(ctx context.Context, s *sentinel) {
 		}
 	}
 	m.sentinels = kept
+}
+
+var errDisagree = errors.New("redis: the sentinels report different masters; a failover is in progress, or they cannot reach each other")
+
+// record stores a sentinel's reply to a query that was sent at askedAt, and follows the majority.
+func (m *Master) record(s *sentinel, askedAt time.Time, answer view, err error) {
+	m.mu.Lock()
+	oldAddr, noneRespondedBefore := m.addr, m.noneResponds
+	s.askedAt = askedAt
+	s.view = answer
+	s.err = err
+	m.countVotes()
+	newAddr, noneResponds := m.addr, m.noneResponds
+	close(m.answered)
+	m.answered = make(chan struct{})
+	m.mu.Unlock()
+
+	switch {
+	case oldAddr == "": // no master was known, and the errors of commands explain why
+	case newAddr != oldAddr:
+		m.options.Log.Info("The sentinels have replaced the master of Redis", "op", "sentinel", "old", oldAddr, "new", newAddr)
+	case noneResponds && !noneRespondedBefore:
+		m.options.Log.Warn("No sentinel responds; the client stays with the last master, and would miss a failover", "op", "sentinel", "master", newAddr)
+	}
+}
+
+// countVotes updates the state from the last replies of all sentinels. The caller holds mu.
+func (m *Master) countVotes() {
+	m.noneResponds = !slices.ContainsFunc(m.sentinels, (*sentinel).votes)
+	if addr, reportedAt, found := majority(m.sentinels); found {
+		m.follow(addr)
+		m.reportedAt = reportedAt
+	}
+
+	failingOver := slices.ContainsFunc(m.sentinels, func(s *sentinel) bool { return s.replaces(m.addr) })
+	switch {
+	case !failingOver:
+		m.failoverWaitEnd = time.Time{}
+	case m.failoverWaitEnd.IsZero(): // it has just started
+		m.failoverWaitEnd = time.Now().Add(maxFailoverWait)
+	}
+}
+
+// follow makes addr the master, and closes the connections to the previous one. The caller holds mu.
+func (m *Master) follow(addr string) {
+	if addr == m.addr {
+		return
+	}
+	if m.addr != "" {
+		m.usableFrom = time.Now().Add(trustFor)
+	}
+	m.addr = addr
+	for c := range m.conns {
+		c.abort(errReplaced)
+	}
+}
+
+// whyUnknown returns an error if no master is known, although all sentinels in the URL have responded or failed.
+// The caller holds mu.
+func (m *Master) whyUnknown() error {
+	firstAnswerPending := func(s *sentinel) bool { return s.configured && s.askedAt.IsZero() }
+	if m.addr != "" || slices.ContainsFunc(m.sentinels, firstAnswerPending) {
+		return nil
+	}
+	if !m.noneResponds {
+		return errDisagree
+	}
+
+	var why error
+	for _, s := range m.sentinels {
+		refuses := rediserr.IsReply(s.err) || errors.Is(s.err, errNoMaster) // more informative than a failed connection
+		if why == nil || refuses {
+			why = s.err
+		}
+	}
+	return why
 }

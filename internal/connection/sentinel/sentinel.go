@@ -1,0 +1,109 @@
+package sentinel
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/compozy/temporal-redis/internal/connection/rediserr"
+)
+
+// errNoMaster starts with "redis: " like the errors of go-redis, so that package rediserr classifies it as an
+// outage.
+var errNoMaster = errors.New("redis: the sentinels do not know a master with that name; check it in REDIS_URL or REDIS_SENTINEL_MASTER")
+
+// sentinel is one sentinel and its last reply.
+type sentinel struct {
+	addr       string
+	configured bool // it is in the URL; otherwise another sentinel reported it
+	client     *redis.Client
+	stop       context.CancelFunc
+
+	deniesDetails bool // it has denied SENTINEL MASTER; only its goroutine uses this
+
+	// Master.mu guards these:
+	view              // its last reply
+	askedAt time.Time // when the query for that reply was sent; zero before the first reply or failure
+	err     error     // why the last query failed
+}
+
+// explain turns the error of a query into one for the operator.
+func (s *sentinel) explain(err error) error {
+	if errors.Is(err, redis.Nil) {
+		return errNoMaster
+	}
+	err = fmt.Errorf("sentinel %s: %w", s.addr, err)
+	if rediserr.ReasonOf(err) == rediserr.ReasonDenied && !rediserr.IsUnknownCommand(err) {
+		return rediserr.WithRemedy(err,
+			"the sentinels have their own user and password: check REDIS_SENTINEL_PASSWORD, REDIS_SENTINEL_USERNAME and that user's ACL rules")
+	}
+	return err
+}
+
+// votes reports whether the sentinel counts toward the majority. Those in the URL count even before their first
+// reply, or the quickest would decide alone.
+func (s *sentinel) votes() bool {
+	return s.master != "" || (s.configured && s.err == nil)
+}
+
+// majority returns the master that more than half of the voting sentinels report, and a time since which that many
+// have reported it.
+func majority(sentinels []*sentinel) (addr string, reportedAt time.Time, found bool) {
+	voters := 0
+	votes := make(map[string][]time.Time) // by master: when each of its sentinels was queried
+	for _, s := range sentinels {
+		if s.votes() {
+			voters++
+		}
+		if s.master != "" {
+			votes[s.master] = append(votes[s.master], s.askedAt)
+		}
+	}
+
+	needed := voters/2 + 1
+	for addr, times := range votes {
+		if len(times) >= needed {
+			slices.SortFunc(times, time.Time.Compare)
+			newestMajority := times[len(times)-needed:]
+			return addr, newestMajority[0], true
+		}
+	}
+	return "", time.Time{}, false
+}
+
+// view is a sentinel's reply.
+type view struct {
+	master string // host:port; empty before the first reply, and after an error
+	// details is the reply to SENTINEL MASTER, if the user may query it. During a failover, the leading sentinel's
+	// reply describes the old master until the end.
+	details map[string]string
+}
+
+func (v view) hasFlag(flag string) bool {
+	return slices.Contains(strings.Split(v.details["flags"], ","), flag)
+}
+
+// replaces reports whether the sentinel leads a failover of the master at addr.
+func (v view) replaces(addr string) bool {
+	described := net.JoinHostPort(v.details["ip"], v.details["port"])
+	awaitsElection := v.details["failover-state"] == "wait_start" && !v.hasFlag("force_failover")
+	return described == addr && v.hasFlag("failover_in_progress") && !awaitsElection
+}
+
+// longestSilence is how long a healthy master may take between two replies to a sentinel's PING.
+// Sentinels send one a second.
+const longestSilence = 1500 * time.Millisecond
+
+// failing reports whether the sentinel does not reach its master, or is replacing it.
+func (v view) failing() bool {
+	msSinceReply, _ := strconv.ParseInt(v.details["last-ok-ping-reply"], 10, 64)
+	silent := msSinceReply > longestSilence.Milliseconds()
+	return silent || v.hasFlag("disconnected") || v.hasFlag("s_down") || v.hasFlag("failover_in_progress")
+}
