@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"github.com/mattn/go-runewidth"
-	"github.com/spf13/cobra"
 )
 
 // none is a cell without a value.
@@ -74,13 +73,4 @@ func someOf(names []string) string {
 		return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
 	}
 	return strings.Join(names, ", ")
-}
-
-// addSubcommands adds subcommands, and shortens the line of the help text about them, which would not fit helpWidth.
-func addSubcommands(parent *cobra.Command, subcommands ...*cobra.Command) {
-	parent.AddCommand(subcommands...)
-	parent.SetUsageFunc(func(c *cobra.Command) error {
-		c.SetUsageTemplate(strings.Replace(c.Root().UsageTemplate(), "for more information about a command", "for details", 1))
-		return c.Root().UsageFunc()(c)
-	})
 }

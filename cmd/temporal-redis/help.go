@@ -29,6 +29,10 @@ var examples = map[string]string{
 	"locks": `  temporal-redis locks
   REDIS_LOCK_URLS=redis://a:6379,redis://b:6379,redis://c:6379 \
     temporal-redis locks --json`,
+	"limits": `  temporal-redis limits --temporal localhost:7233
+  temporal-redis limits set anthropic 5 --for 30m
+  temporal-redis limits pause anthropic
+  temporal-redis limits reset anthropic`,
 	"doctor": `  temporal-redis doctor
   temporal-redis doctor --temporal localhost:7233 --task-queue orders --speed`,
 }
@@ -41,6 +45,7 @@ func completeHelp(root *cobra.Command) {
 	}
 	root.SetUsageTemplate(strings.NewReplacer(
 		".FlagUsages ", ".FlagUsagesWrapped "+strconv.Itoa(helpWidth)+" ",
+		"for more information about a command", "for details",
 		"{{.Short}}", "{{hanging .Short .NamePadding}}",
 	).Replace(root.UsageTemplate()))
 }

@@ -40,7 +40,7 @@ func listLimits(s streams, env lookup) *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error { return c.run(cmd.Context(), s, env) },
 	}
 	c.addFlags(cmd)
-	addSubcommands(cmd, setLimit(s, env), pauseLimit(s, env), resetLimit(s, env))
+	cmd.AddCommand(setLimit(s, env), pauseLimit(s, env), resetLimit(s, env))
 	return cmd
 }
 

@@ -45,12 +45,16 @@ func limitTable(views []limitView, width int, now time.Time) string {
 		return ""
 	}
 	rows := [][]string{{"NAME", "KIND", "IN USE", "LIMIT", "OVERRIDE", "WAITING", "TOKENS", "PAUSED UNTIL"}}
+	kinds := make(map[string]int)
+	for _, v := range views {
+		kinds[v.Name]++
+	}
 	var notes []string
 	lacksBacklog := false
 	for _, v := range views {
 		rows = append(rows, v.row(now))
 		name := quoted(v.Name)
-		if slices.ContainsFunc(views, func(other limitView) bool { return other.Name == v.Name && other.Kind != v.Kind }) {
+		if kinds[v.Name] > 1 {
 			name += " (" + string(v.Kind) + ")"
 		}
 		for _, note := range v.notes(now) {
@@ -62,14 +66,15 @@ func limitTable(views []limitView, width int, now time.Time) string {
 		notes = append(notes, "+ and the backlog in Temporal, which --temporal counts")
 	}
 
-	text := fitted(rows, width)
+	var text strings.Builder
+	text.WriteString(fitted(rows, width))
 	if len(notes) > 0 {
-		text += "\n"
+		text.WriteString("\n")
 	}
 	for _, note := range notes {
-		text += wrapped(strings.Split(note, " "), "  ", width)
+		text.WriteString(wrapped(strings.Split(note, " "), "  ", width))
 	}
-	return text
+	return text.String()
 }
 
 func (v *limitView) row(now time.Time) []string {
@@ -102,7 +107,7 @@ func (v *limitView) notes(now time.Time) (notes []string) {
 		notes = append(notes, fmt.Sprintf("set to %d %s", o.Value, origin(o)))
 	}
 	if o := v.TokensPerMinute; o != nil {
-		notes = append(notes, fmt.Sprintf("set to %d tokens per minute %s", o.Value, origin(o)))
+		notes = append(notes, fmt.Sprintf("set to %d tokens/min %s", o.Value, origin(o)))
 	}
 	if v.Pause != nil {
 		notes = append(notes, "paused "+origin(v.Pause))

@@ -41,7 +41,7 @@ func locks(s streams, env lookup) *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error { return c.run(cmd.Context(), s, env) },
 	}
 	c.addFlags(cmd)
-	addSubcommands(cmd, releaseLock(s, env))
+	cmd.AddCommand(releaseLock(s, env))
 	return cmd
 }
 

@@ -99,7 +99,7 @@ func (c *releaseCommand) find(all []locking.Held, name string, dialog io.Writer,
 	if named[len(named)-1].Place == 0 {
 		return locking.Held{}, fmt.Errorf("%s is a lock; leave out --permit", quoted(name))
 	}
-	return locking.Held{}, fmt.Errorf("%s is a limit; choose one of these with --permit", quoted(name))
+	return locking.Held{}, fmt.Errorf("%s is a limit; add --permit N", quoted(name))
 }
 
 // holderTable returns a row for each lease.

@@ -7,6 +7,9 @@
 //	temporal-redis config ID                          a stored config, as JSON
 //	temporal-redis config --workflow ID               the configs of a workflow
 //	temporal-redis locks [--json]                     held locks: holder, age, TTL, fence, waiters
+//	temporal-redis locks release NAME [--yes]         take a lock from a holder that is stuck
+//	temporal-redis limits [--json]                    limits: in use, overrides, waiters, tokens
+//	temporal-redis limits set|pause|reset NAME        change a limit on all workers
 //	temporal-redis doctor [--json]                    whether Redis and Temporal are as the workers need them
 //	temporal-redis migrate DIRECTORY                  copy the configs of a Badger store into Redis
 //	temporal-redis version
