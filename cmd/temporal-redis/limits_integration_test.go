@@ -398,7 +398,7 @@ func TestViewer_can_watch_everything_and_change_nothing(t *testing.T) {
 			t.Errorf("%v: got exit code %d, errors %q; want a denial", args, code, errs)
 		}
 	}
-	if got := f.limitLines(""); !slices.ContainsFunc(got, func(l limitLine) bool { return l.Override.Value == 3 && l.Pause == nil }) {
+	if got := f.limitLines(""); !slices.ContainsFunc(got, func(l limitLine) bool { return l.Override != nil && l.Override.Value == 3 && l.Pause == nil }) {
 		t.Errorf("got %+v; want the override of on-call", got)
 	}
 	f.wantSteady(g, 1, 1)
