@@ -124,7 +124,7 @@ func (a *attempt) runCode(ctx context.Context, code func(context.Context) (any, 
 	return code(withWaitingStores(ctx, w))
 }
 
-var errPendingLock = errors.New("activity.ErrResultPending under a lock: the work would go on after the lease; " +
+var errPendingLock = errors.New("activity.ErrResultPending under a lock: the work would continue after the lock is released; " +
 	"finish the work before returning, or set Policy.Lock to Off")
 
 // unlock releases everything after the user's code, and returns that code's error. It returns another one if some
@@ -149,12 +149,12 @@ func (a *attempt) unlock(ctx context.Context, codeErr error) error {
 		return a.policyError(errPendingLock)
 	case loss == nil:
 		return codeErr
-	case temporal.IsCanceledError(interruption): // no retry is wanted
+	case temporal.IsCanceledError(interruption): // a canceled activity must not be retried
 		return interruption
 	case codeErr != nil:
 		// Only its text: the loss of the lock canceled the code's context, and the error must not be
 		// taken for a cancellation of the activity.
-		return fmt.Errorf("%w: %w; the activity said: %s", errLeaseLost, loss, history.ReasonOf(codeErr))
+		return fmt.Errorf("%w: %w; the activity returned: %s", errLeaseLost, loss, history.ReasonOf(codeErr))
 	}
 	return fmt.Errorf("%w: %w", errLeaseLost, loss)
 }
@@ -164,7 +164,7 @@ func (a *attempt) finish(ctx context.Context, err error) error {
 	defer a.leave() // last, since the rest still uses Redis
 	a.waiter.slot.Leave()
 	a.status.flushProgress() // progress must not follow the final status
-	a.waiter.release(ctx)    // what a panic has left
+	a.waiter.release(ctx)    // releases what is still held after a panic
 
 	status, reason, f := a.outcome(ctx, err)
 	if f != nil {
@@ -183,7 +183,7 @@ func (a *attempt) finish(ctx context.Context, err error) error {
 func (a *attempt) outcome(ctx context.Context, err error) (status notifier.Status, reason string, f *fault) {
 	cause := context.Cause(ctx) // nil: ctx is not done
 	switch {
-	case errors.Is(cause, context.DeadlineExceeded): // whatever the code returned: nobody gets it
+	case errors.Is(cause, context.DeadlineExceeded): // whatever the code returned, the SDK drops it
 		return notifier.StatusTimedOut, history.ReasonOf(cause), nil
 	case err == nil:
 		return notifier.StatusSuccess, "", nil

@@ -43,7 +43,7 @@ func wantFinal(t *testing.T, err error, errType string) {
 	}
 }
 
-// wantRetryable fails the test unless err is an ApplicationError of this type, after which the author's retry policy applies.
+// wantRetryable fails the test unless err is an ApplicationError of this type, after which the configured retry policy applies.
 func wantRetryable(t *testing.T, err error, errType string) {
 	t.Helper()
 	if app := applicationError(t, err); app.Type() != errType || app.NonRetryable() || app.NextRetryDelay() != 0 {
@@ -80,7 +80,7 @@ func TestActivity(t *testing.T) {
 		}
 	})
 
-	t.Run("fails for good if its policy requires a config and the call has none", func(t *testing.T) {
+	t.Run("fails permanently if its policy requires a config and the call has none", func(t *testing.T) {
 		t.Parallel()
 		env := testsuite.NewActivityEnvironment(t, testsuite.Options{})
 		env.RegisterActivity(charge)

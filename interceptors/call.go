@@ -19,8 +19,8 @@ import (
 	"github.com/compozy/temporal-redis/redisstate"
 )
 
-// call is what the parts of an attempt know about it: what it needs, by its policy and its header, and whether it can
-// have that now. Its methods do no I/O. Its fields do not change once the attempt waits or its code runs, so any
+// call holds what the parts of an attempt share: what its policy and its header require, and whether that is
+// available now. Its methods do no I/O. Its fields do not change once the attempt waits or its code runs, so any
 // goroutine may read them.
 type call struct {
 	worker *workerInterceptor
@@ -77,7 +77,7 @@ func (c *call) waitsInWorker() bool {
 	return c.pausesInOutages() && c.worker.options.Pause.Hold == On && !c.info.IsLocalActivity
 }
 
-// redisIsUnavailable reports whether the health monitors have found a Redis unavailable that the attempt needs.
+// redisIsUnavailable reports whether the health monitors have found an outage of a Redis that the attempt needs.
 func (c *call) redisIsUnavailable() bool {
 	health := c.res.Health
 	if c.needsAllOfRedis() {
@@ -138,12 +138,12 @@ func (c *call) checkNamespace() error {
 	if ofKeys == "" || ofActivity == "" || ofKeys == ofActivity {
 		return nil
 	}
-	return fmt.Errorf("%w: the plugin's keys are those of Temporal namespace %q and the activity is of %q; "+
+	return fmt.Errorf("%w: the plugin's keys belong to Temporal namespace %q, but the activity is in %q; "+
 		"put the plugin on the worker's client, or set worker.Options.TemporalNamespace", errPolicy, ofKeys, ofActivity)
 }
 
-// checkAttemptsLeft fails if the server has started more attempts than the retry policy allows. Version 0.1 gave it
-// no bound.
+// checkAttemptsLeft fails if the server has started more attempts than the retry policy allows. Version 0.1
+// scheduled activities without a maximum.
 func (c *call) checkAttemptsLeft() error {
 	configured := c.env.Limits
 	if configured == nil || configured.Attempts == 0 {
@@ -155,7 +155,7 @@ func (c *call) checkAttemptsLeft() error {
 	return temporal.NewNonRetryableApplicationError("the activity has used all attempts that its retry policy allows", "", nil)
 }
 
-// policyError returns the error of an activity that cannot have what its policy asks for.
+// policyError returns the error of an activity to which its policy cannot be applied.
 func (c *call) policyError(why error) error {
 	return fmt.Errorf("%w: activity type %q: %w", errPolicy, c.info.ActivityType.Name, why)
 }
@@ -164,7 +164,7 @@ var (
 	errLocalLock = errors.New("a local activity cannot hold a lock: waiting for it would block the workflow task; " +
 		"run it as a regular activity, or set Policy.Lock to Off")
 	errNoKey = errors.New("this worker's Options.LockKeys have no such function; " +
-		"give it one, as the worker that scheduled the activity has")
+		"add the one that the workflow's worker has")
 	errNoWorkflow = errors.New("the activity has no workflow to lock; set Options.LockKey, or Policy.Lock to Off")
 )
 
@@ -183,7 +183,7 @@ func (c *call) wantedLocks() (locks []string, limits []limit, err error) {
 	return locks, limits, err
 }
 
-// locksOfPolicy returns the names that the policy's key function gives.
+// locksOfPolicy returns the names from the policy's key function.
 func (c *call) locksOfPolicy() ([]string, error) {
 	function := c.policy.LockKey
 	if function == "" {
@@ -203,7 +203,7 @@ func (c *call) locksOfPolicy() ([]string, error) {
 		return nil, c.policyError(err)
 	}
 	if len(names) == 0 {
-		return nil, c.policyError(fmt.Errorf("the key function %q names nothing to lock; name a resource, or set Policy.Lock to Off", function))
+		return nil, c.policyError(fmt.Errorf("the key function %q returned nothing to lock; return a resource, or set Policy.Lock to Off", function))
 	}
 	return names, nil
 }

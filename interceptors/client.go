@@ -96,8 +96,8 @@ func (o *clientOutbound) TerminateWorkflow(ctx context.Context, in *interceptor.
 	return nil
 }
 
-// describeRun returns an event about the run that a call refers to. Without a run id it asks the server, which also tells
-// the run's type and start. Call it before that call: afterwards, another run may have started.
+// describeRun returns an event about the run that a call refers to. Without a run id it queries the server, which
+// also reports the run's type and start time. Call it before that call: afterwards, another run may have started.
 func (o *clientOutbound) describeRun(ctx context.Context, workflowID, runID string) notifier.Event {
 	if runID != "" {
 		return notifier.Event{RunID: runID}

@@ -11,23 +11,22 @@ import (
 	"go.temporal.io/sdk/workflow"
 )
 
-// This file has what workers of released versions need, and what is needed for the activities that they have
-// scheduled: in a rolling upgrade, old and new workers run each other's activities.
+// This file keeps the header compatible with released versions: in a rolling upgrade, old and new workers run each
+// other's activities.
 
-// original is the author's activity options, in the header of activities that may wait for Redis.
-// Versions before 0.4 scheduled these with longer time-outs, and their workers wait only if the header has
-// this.
+// original is the configured activity options, in the header of activities that may wait for Redis. Versions before
+// 0.4 scheduled these with longer timeouts, and their workers wait only if the header has this field.
 type original struct {
-	// Attempts is the retry policy's MaximumAttempts; 0 has no bound.
+	// Attempts is the retry policy's MaximumAttempts; 0 means unlimited.
 	Attempts int32 `json:"attempts,omitempty"`
-	// Bound is the MaximumAttempts that the server got; 0 has no bound.
+	// Bound is the MaximumAttempts that the server got; 0 means unlimited.
 	Bound int32 `json:"bound,omitempty"`
-	// StartToClose and ScheduleToClose are the time-outs; 0: not set.
+	// StartToClose and ScheduleToClose are the timeouts; 0: not set.
 	StartToClose    time.Duration `json:"start_to_close,omitempty"`
 	ScheduleToClose time.Duration `json:"schedule_to_close,omitempty"`
-	// TimeoutEnds says that the retry policy excludes StartToClose time-outs.
+	// TimeoutEnds is true if the retry policy makes start-to-close timeouts non-retryable.
 	TimeoutEnds bool `json:"timeout_ends,omitempty"`
-	// Locked says that the activity runs under a lock.
+	// Locked is true if the activity runs under a lock.
 	Locked bool `json:"locked,omitempty"`
 	// Initial, Coefficient and Maximum are the retry policy's intervals; 0: not set.
 	Initial     time.Duration `json:"initial,omitempty"`
@@ -58,7 +57,7 @@ func retryPolicyOf(given workflow.ActivityOptions) temporal.RetryPolicy {
 	return *given.RetryPolicy
 }
 
-// widened returns the author's options if a version before 0.4 has scheduled the activity, else nil.
+// widened returns the configured options if a version before 0.4 has scheduled the activity, else nil.
 func (e *envelope) widened() *original {
 	if e.Attempts != nil {
 		return nil
@@ -66,7 +65,7 @@ func (e *envelope) widened() *original {
 	return e.Original
 }
 
-// restoreInfo puts the author's options into the info of an activity that was scheduled with wider ones.
+// restoreInfo puts the configured options into the info of an activity that was scheduled with longer timeouts.
 func (o *original) restoreInfo(info *activity.Info) {
 	info.StartToCloseTimeout = cmp.Or(o.StartToClose, o.ScheduleToClose) // as the server does
 	info.ScheduleToCloseTimeout = o.ScheduleToClose
@@ -81,9 +80,9 @@ func (o *original) hasNegativeOptions() bool {
 	return o.Attempts < 0 || o.Bound < 0 || o.StartToClose < 0 || o.ScheduleToClose < 0
 }
 
-// reservedLockKey is the Policy.LockKey in the header of a call that names locks or limits. Workers before
-// version 0.4 know nothing of these. They have no such key function either, and so refuse the activity with
-// a retryable error instead of running it unlocked. They quote the key in it.
+// reservedLockKey is the Policy.LockKey in the header of a call that names locks or limits. Workers before version
+// 0.4 ignore those names. They have no key function of this name, so they reject the activity with a retryable
+// error that quotes it, instead of running the activity without its locks.
 const reservedLockKey = "WithLock and WithLimit need temporal-redis 0.4 or newer"
 
 // forOlderWorkers returns the envelope as it is sent.

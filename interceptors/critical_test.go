@@ -112,7 +112,7 @@ func TestCriticalActivity_has_a_lease_with_a_fence(t *testing.T) {
 		}
 		fence, err := activities.Fence(ctx)
 		if fence == 0 || fence != lease.Fence() {
-			t.Errorf("got the fence %d; want that of the lease, %d", fence, lease.Fence())
+			t.Errorf("got the fencing token %d; want that of the lease, %d", fence, lease.Fence())
 		}
 		return err
 	})
@@ -160,7 +160,7 @@ func wantText(t *testing.T, err error, part string) {
 
 func TestCriticalActivity_fails_for_good_if_its_key_function_names_nothing(t *testing.T) {
 	t.Parallel()
-	for says, accounts := range map[string][]string{"names nothing": nil, "is empty": {""}} {
+	for says, accounts := range map[string][]string{"returned nothing": nil, "is empty": {""}} {
 		err := newCriticalEnv(t, accounts...).run(locksAccounts, doNothing)
 		wantFinal(t, err, interceptors.PolicyInvalid)
 		wantText(t, err, says)

@@ -22,7 +22,7 @@ import (
 	"github.com/compozy/temporal-redis/notifier"
 )
 
-// refusingLocks return the error of a user without rights, until these are granted.
+// refusingLocks return the error of a user without permissions, until these are granted.
 type refusingLocks struct {
 	locking.LockManager
 	granted bool
@@ -61,8 +61,8 @@ func runActivity(inbound interceptor.WorkerInterceptor) error {
 	return err
 }
 
-// The health probe can succeed with fewer rights than activities need. Then the activity itself
-// must log the refusal: once, however many attempts find it.
+// The health probe can succeed with fewer permissions than activities need. Then the activity itself
+// must log the denial: once, however many attempts find it.
 func TestActivityLogsARefusalThatTheProbeMisses(t *testing.T) {
 	t.Parallel()
 	registry := prometheus.NewRegistry()

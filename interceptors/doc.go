@@ -1,47 +1,57 @@
-// Package interceptors contains the steps that surround every workflow and activity of a
-// worker with the plugin. Package worker installs them. Workflow code says what an activity needs:
+// Package interceptors contains the steps that surround every workflow and activity of a worker with the plugin.
+// Package worker installs them. Workflow code declares what an activity needs:
 //
 //	ctx = interceptors.WithConfig(ctx, ref)             // only the ref enters history
 //	ctx = interceptors.WithLock(ctx, "customer/acme")   // one at a time with this name
-//	ctx = interceptors.WithLimit(ctx, "anthropic", 20)  // at most 20 at once with this name
+//	ctx = interceptors.WithLimit(ctx, "anthropic", 20)  // at most 20 at a time with this name
 //	ctx = interceptors.WithTask(ctx, "charge-card")     // the name in status events
 //	err := workflow.ExecuteActivity(ctx, "Charge").Get(ctx, nil)
 //
+// A Policy for each activity type selects the steps, and WithPolicy overrides it for a call. An activity is
+// rejected if its Temporal namespace is not the one in the worker's keys.
+//
 // # How an activity runs
 //
-// ExecuteActivity in activity.go runs an attempt from top to bottom. "The author's code" is the
-// activity that a user registered:
+// ExecuteActivity in attempt.go runs an attempt from top to bottom. "The user's code" is the registered activity.
 //
-//	read the policy from the header                                   header.go
-//	wait while Redis is away           PAUSED                         wait.go
-//	read the config
-//	take a slot                        WAITING, if none is free       wait.go
-//	take the locks, then the places    WAITING, if others have them   lock.go
-//	run the author's code              RUNNING; its context ends if a lock is lost
-//	release the locks                                                 leases.go
-//	classify the outcome                                              outcome.go
+//	read the policy from the header                                       header.go
+//	wait while Redis is unavailable      PAUSED                           waiter.go
+//	load the config                                                       waiter.go
+//	claim the task queue's permit        WAITING, if none is free         queuepermit.go
+//	take a slot                          WAITING, if none is free         waiter.go
+//	acquire the locks, then the permits  WAITING, if others hold them     locker.go, turnwait.go
+//	after a wait, check that the activity was not canceled                waiter.go
+//	run the user's code                  RUNNING                          attempt.go
+//	cancel it if a lease is lost, or Temporal has given up on it          holder.go
+//	release the locks and permits                                         locker.go
+//	classify the outcome                                                  attempt.go, faults.go
+//	requeue the attempt if it could not start                             requeuer.go
 //
 // In the workflow, schedule.go writes the header, and ending.go publishes how the run ended.
 //
-// A Policy per activity type decides which steps apply, and WithPolicy overrides it for a call.
-// Activities of another Temporal namespace than the one in the worker's keys are refused.
+// # Where work waits
 //
-// # Temporal keeps the time
+// Behind a queue limit (worker.Options.QueueLimits), work waits in Temporal's task queue, because the worker gets
+// a permit before it polls. For WithLock and WithLimit, the next few attempts wait in the worker, by priority and
+// age, and the rest are requeued until shortly before their turn. For Redis itself, attempts wait in the worker.
 //
-// Activities are scheduled with their author's options, and the server enforces them. An attempt
-// that waits takes no slot and asks the server for more time. After a minute the worker gives it
-// back, and has the server allow one attempt more. That needs the plugin of package worker on the
-// client; docs/outages.md has the details.
+// Activities are scheduled with the configured options, and the server enforces them. An attempt that waits in the
+// worker frees its slot and asks the server for more time. After a minute by default, it is requeued, which does
+// not count against MaximumAttempts. This needs the plugin on the client; docs/outages.md has the details.
 //
 // # Promises
 //
-//   - While Redis answers, an activity behaves as on a worker without the plugin.
-//   - An outage of Redis uses none of the author's attempts and time-outs.
-//   - Workflow code does no I/O and adds no command and no event to history, only a header.
-//     A history recorded without the plugin replays with it, and vice versa.
+//   - While Redis is available, an activity behaves as on a worker without the plugin. One exception: the holder
+//     of a lock or permit is canceled once Temporal has given up on it.
+//   - An outage fails no workflow and uses no attempt, unless the workflow's own timeouts expire first, or an
+//     attempt fails after an outage that was longer than its schedule-to-close timeout.
+//   - No activity runs more often than its retry policy allows, in any mix of workers.
+//   - The code of an activity that was canceled or terminated during a wait of a second or more does not start.
+//   - Workflow code does no I/O and adds no command, marker or event to history, only a header. A history recorded
+//     without the plugin replays with it, and vice versa.
 //   - Publishing never blocks or fails a workflow or an activity.
-//   - The final status of a workflow is what the server has recorded. If the worker's client
-//     lacks the plugin, it is what the code returned.
+//   - The final status of a workflow is what Temporal's history records. If the worker's client lacks the plugin,
+//     it is what the code returned.
 //
 // # Not for
 //

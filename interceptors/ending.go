@@ -15,7 +15,7 @@ import (
 	"github.com/compozy/temporal-redis/notifier"
 )
 
-// codeEnd says how the code of a run has ended. The run itself may end in another way, which only the server knows.
+// codeEnd is how the code of a run has ended. The run itself may end in another way, which only the server knows.
 type codeEnd struct {
 	how   codeEnding
 	event notifier.Event // if the code returned: see endOfCode
@@ -26,13 +26,14 @@ type codeEnding int
 const (
 	codeReturned codeEnding = iota
 	panicked
-	// interrupted: another coroutine of the run has panicked, or the run is only evicted from the cache and goes on.
+	// interrupted: another coroutine of the run has panicked, or the run was evicted from the cache and continues
+	// later.
 	interrupted
 )
 
-// endOfCode returns the end of a run whose code returned err, or an empty event if the run
-// continues as new. A time-out inside the workflow that the code returns is a failure; a time-out
-// of the run itself is known only to the server, as is whether a retry follows.
+// endOfCode returns the end of a run whose code returned err, or an empty event if the run continues as new. A
+// timeout that the code returns is a failure. Only the server knows whether the run itself has timed out, and
+// whether a retry follows.
 func endOfCode(info *workflow.Info, err error) notifier.Event {
 	switch {
 	case err == nil:
@@ -76,7 +77,7 @@ func publishEnd(w *workerInterceptor, info *workflow.Info, code codeEnd) {
 	}()
 }
 
-// findEndTimeout limits the question how a run ended, with its retries.
+// findEndTimeout bounds the query for how a run ended, including retries.
 const findEndTimeout = 20 * time.Second
 
 // findEnd returns the end of a run as its history has it, and the id of its successor. Without a
@@ -93,7 +94,7 @@ func findEnd(
 	isAboutToEnd := code.how != interrupted
 	last, err := history.CloseEvent(ctx, server, run, isAboutToEnd)
 	if err != nil {
-		logger.Warn("it is not known how a workflow ended, and not published", "op", "publish", "family", "events", "error", err)
+		logger.Warn("final status not published: could not read how the workflow ended", "op", "publish", "family", "events", "error", err)
 		return notifier.Event{}, ""
 	}
 	if code.how != codeReturned && last.GetEventType() != enumspb.EVENT_TYPE_WORKFLOW_EXECUTION_FAILED {
@@ -107,7 +108,7 @@ func findEnd(
 	return end, nextRunID
 }
 
-// EndOf returns how a run ended, by the event that closed its history, and the id of its
-// successor. Without a successor ("") the end is final. For a run that continued as new it
-// returns the successor only. The returned event has Status, Reason and Final.
+// EndOf returns how a run ended, according to the event that closed its history, and the id of the next run. If
+// there is none (""), the end is final. For a run that continued as new, it returns only the next run's id. The
+// returned event has Status, Reason and Final.
 func EndOf(ev *historypb.HistoryEvent) (end notifier.Event, next string) { return history.EndOf(ev) }

@@ -3,48 +3,44 @@ package interceptors
 // Types of the ApplicationErrors that this package returns to Temporal. They
 // are part of the public contract: retry policies may name them.
 const (
-	// RedisUnavailable: Redis could not serve the attempt for a reason that
-	// passes. Retryable, benign, with a next-retry delay.
+	// RedisUnavailable: Redis could not serve the attempt because of a transient error. Retryable, benign, with a
+	// next-retry delay.
 	RedisUnavailable = "RedisUnavailable"
-	// RedisDenied: wrong password, missing ACL permission or TLS trust, after a
-	// good start of the worker. Retryable, since an operator is changing
-	// something.
+	// RedisDenied: Redis denied access after the worker had started: a wrong password, a missing ACL permission or
+	// an untrusted certificate. Retryable, since an operator is probably changing these.
 	RedisDenied = "RedisDenied"
-	// LockContended: another activity held the lock until the wait timed out, the attempt was
-	// paused or reset, or its worker stopped. Retryable, benign, with a next-retry delay.
+	// LockContended: the attempt was requeued while it waited for a lock or permit, because its turn was far off,
+	// the wait timed out, it was paused or reset, or its worker stopped. Retryable, benign, with a next-retry
+	// delay.
 	LockContended = "LockContended"
-	// LeaseLost: the lease ended while the activity ran; its result is not
-	// used. Retryable.
+	// LeaseLost: a lock or permit was lost while the activity ran, so its result is discarded. Retryable.
 	LeaseLost = "LeaseLost"
 	// ConfigNotFound: the config that the ref names is not in Redis, and this
-	// worker's redisstate.Options.Source did not bring it back. Retryable, with a
+	// worker's redisstate.Options.Source did not restore it. Retryable, with a
 	// next-retry delay, since another worker or the program may save it.
 	ConfigNotFound = "ConfigNotFound"
 	// ConfigTooNew: the config was written by a newer release of this module,
 	// as happens in a rolling upgrade. Retryable, since an upgraded worker can
 	// read it.
 	ConfigTooNew = "ConfigTooNew"
-	// ConfigKeyUnknown: the config is encrypted under a key that this worker does
-	// not have, as happens in a rotation of keys. Retryable, since another worker
-	// may have it.
+	// ConfigKeyUnknown: the config is encrypted with a key that this worker does not have, as happens during key
+	// rotation. Retryable, since another worker may have it.
 	ConfigKeyUnknown = "ConfigKeyUnknown"
 	// LockKeyUnknown: the policy names a function that this worker's Options.LockKeys
 	// do not have, as happens in a rolling upgrade of the program. Retryable, since
 	// another worker may have it.
 	LockKeyUnknown = "LockKeyUnknown"
-	// ConfigUnusable: the config, its ref or the header cannot be used as it
-	// is. Not retryable.
+	// ConfigUnusable: the config, its ref or the header is invalid. Not retryable.
 	ConfigUnusable = "ConfigUnusable"
-	// PolicyInvalid: the policy asks for something that this kind of activity
-	// cannot have. Not retryable.
+	// PolicyInvalid: the policy cannot be applied to this activity, or a lock or limit is invalid. Not retryable.
 	PolicyInvalid = "PolicyInvalid"
-	// TimedOut: workers before version 0.4 report a time-out so. It wraps the temporal.TimeoutError.
-	// Now the server reports all time-outs, as without the plugin.
+	// TimedOut: a timeout, as workers before version 0.4 report it. It wraps the temporal.TimeoutError. Since 0.4
+	// the server reports all timeouts, as without the plugin.
 	TimedOut = "TimedOut"
-	// WorkerNotRunning: an activity began before the worker had started or after it had stopped.
+	// WorkerNotRunning: an activity started before the worker had started or after it had stopped.
 	// Retryable.
 	WorkerNotRunning = "WorkerNotRunning"
-	// WorkerBusy: the worker has taken the attempt while others waited, and then had no slot for it.
+	// WorkerBusy: the worker accepted the attempt while others waited, and then had no free slot for it.
 	// Retryable, benign, with a next-retry delay.
 	WorkerBusy = "WorkerBusy"
 )

@@ -24,11 +24,11 @@ const (
 // Errors that the steps of an attempt wrap.
 var (
 	errConfig     = errors.New("the activity's config")
-	errPolicy     = errors.New("the policy does not fit the activity")
-	errLeaseLost  = errors.New("the lease was lost while the activity ran; its result is not used")
+	errPolicy     = errors.New("the policy does not apply to the activity")
+	errLeaseLost  = errors.New("the lease was lost while the activity ran; its result is discarded")
 	errNotRunning = errors.New("the worker's Redis plugin is not running")
-	errNoSlot     = errors.New("all activity slots of the worker are taken")
-	errStopping   = errors.New("the worker stops")
+	errNoSlot     = errors.New("all activity slots of the worker are in use")
+	errStopping   = errors.New("the worker is stopping")
 	errPanic      = errors.New("panic")
 )
 
@@ -38,10 +38,10 @@ type reaction int
 const (
 	fails    reaction = iota // the activity fails
 	retries                  // Temporal retries it, if it has attempts left
-	requeues                 // the same, but the attempt does not count if the author's code had not begun
+	requeues                 // like retries, but the attempt does not count if the user's code has not started
 )
 
-// fault says what is reported to Temporal and to subscribers for an error.
+// fault describes what is reported to Temporal and to subscribers for an error.
 type fault struct {
 	is         error
 	errType    string
@@ -49,10 +49,10 @@ type fault struct {
 	status     notifier.Status // "": FAILED, with the error's text as its reason
 	reason     string
 	waitsFor   activitytask.Wait // if the reaction is requeues; the zero value is Redis
-	beforeCode bool              // from the author's code, such an error is the author's own
+	beforeCode bool              // applies only before the user's code; afterwards such an error is the user's own
 }
 
-// faults lists the errors that are not simply failures of the author's code. The first match
+// faults lists the errors that are not simply failures of the user's code. The first match
 // applies: errConfig and errPolicy also wrap more specific errors.
 var faults = []fault{
 	{is: redisstate.ErrCorrupt, errType: ConfigUnusable},
@@ -78,10 +78,10 @@ var faults = []fault{
 	{is: errConfig, errType: ConfigUnusable}, // only this value is affected
 }
 
-// faultOf returns the fault of an error, or nil if the error is the author's own.
+// faultOf returns the fault of an error, or nil if the error is the user's own.
 func faultOf(c *call, err error) *fault {
 	_, isApplicationError := errors.AsType[*temporal.ApplicationError](err)
-	if isApplicationError && c.codeStarted { // the author has chosen what happens
+	if isApplicationError && c.codeStarted { // the user has chosen what happens
 		return nil
 	}
 	i := slices.IndexFunc(faults, func(f fault) bool {

@@ -36,7 +36,7 @@ func attemptOf(t *testing.T, o Options) *attempt {
 // ending is how an attempt ends.
 type ending struct {
 	err    error
-	inCode bool  // the author's code returned err; otherwise the steps before it did
+	inCode bool  // the user's code returned err; otherwise the steps before it did
 	cause  error // why the context ended; nil: it has not
 	policy Policy
 }
@@ -72,13 +72,13 @@ func wantVerdict(t *testing.T, end ending, want verdict) {
 		got.reason = reason
 	}
 	if f != nil {
-		a.env.Again = true // so that giving back needs no server
+		a.env.Again = true // so that a requeue needs no server
 		got.givenBack = a.waiter.requeuer.requeue(ctx, f, err)
 		a.env.Again = false
 		reported, _ := a.errorOf(f, err).(*temporal.ApplicationError) //nolint:errorlint // Temporal examines the outermost error only
 		got.errType, got.nonRetryable = reported.Type(), reported.NonRetryable()
 		if hasDelay := reported.NextRetryDelay() > 0; hasDelay != got.givenBack {
-			t.Errorf("got the delay %v; want the author's back-off for attempts that count, and only for these", reported.NextRetryDelay())
+			t.Errorf("got the delay %v; want the configured backoff for attempts that count, and only for these", reported.NextRetryDelay())
 		}
 	}
 	if got != want {
@@ -138,7 +138,7 @@ func TestOutcome_of_the_authors_code(t *testing.T) {
 			ending{inCode: true, err: context.Canceled, cause: errors.New("shutdown")},
 			verdict{status: notifier.StatusFailed, reason: "context canceled"},
 		},
-		"the server's time-out": {
+		"the server's timeout": {
 			ending{inCode: true, err: context.DeadlineExceeded, cause: context.DeadlineExceeded},
 			verdict{status: notifier.StatusTimedOut, reason: "context deadline exceeded"},
 		},
@@ -166,7 +166,7 @@ func TestOutcome_of_a_wait(t *testing.T) {
 	paused := verdict{status: notifier.StatusPaused, reason: "redis", errType: RedisUnavailable, givenBack: true}
 	contended := verdict{status: notifier.StatusWaiting, reason: "lock", errType: LockContended, givenBack: true}
 	outcomeCases{
-		"Redis is away":         {ending{err: errOutage}, paused},
+		"Redis is unavailable":  {ending{err: errOutage}, paused},
 		"an operator pauses it": {ending{err: errOutage, cause: activity.ErrActivityPaused}, paused},
 		"the lock is held":      {ending{err: locking.ErrNotAcquired, policy: Critical}, contended},
 		"the worker stops":      {ending{err: context.Canceled, cause: errors.New("shutdown"), policy: Critical}, contended},
@@ -174,7 +174,7 @@ func TestOutcome_of_a_wait(t *testing.T) {
 			ending{err: errOutage, cause: temporal.NewCanceledError()},
 			verdict{status: notifier.StatusCanceled, reason: "canceled"},
 		},
-		"Redis refuses": {
+		"Redis denies access": {
 			ending{err: ofConfig(redisstate.ErrDenied)},
 			verdict{status: notifier.StatusPaused, reason: "redis", errType: RedisDenied, givenBack: true},
 		},

@@ -25,19 +25,19 @@ type envelope struct {
 	Task   string          `json:"task,omitempty"`
 	Call   int64           `json:"call,omitempty"` // number of the call within its run, from 1
 	Policy Policy          `json:"policy,omitzero"`
-	// Hidden says that the policy on the workflow's worker has Status off. Status sources read it.
+	// Hidden is true if the policy on the workflow's worker has Status off. Status sources read it.
 	Hidden bool `json:"hidden,omitempty"`
 	// Named is nil if the call names no lock and no limit.
 	Named *named `json:"named,omitempty"`
 	// Priority is the priority key of a call that takes locks, or that of its workflow; 0: none. The server leaves
 	// it out of eager tasks.
 	Priority int `json:"priority,omitempty"`
-	// Attempts is the MaximumAttempts with which the activity is scheduled; 0 has no bound. Versions before
+	// Attempts is the MaximumAttempts with which the activity is scheduled; 0 means unlimited. Versions before
 	// 0.4 did not send it.
 	Attempts *int32 `json:"attempts,omitempty"`
 	// Original is nil if the activity does not wait for Redis.
 	Original *original `json:"original,omitempty"`
-	// Again says that the workflow schedules the activity again after an attempt that does not
+	// Again is true if the workflow schedules the activity again after an attempt that does not
 	// count (testenv.go).
 	Again bool `json:"again,omitempty"`
 	// Limits is what version 0.1 sent instead of Original.
@@ -49,11 +49,11 @@ func (e *envelope) readsConfig(p Policy) bool {
 	return p.Config == On || (p.Config == Default && e.Ref != nil)
 }
 
-// takesLocks reports whether the call takes locks or places under a policy.
+// takesLocks reports whether the call takes locks or permits under a policy.
 func (e *envelope) takesLocks(p Policy) bool { return p.Lock == On || e.Named != nil }
 
-// pausesInOutages reports whether the call waits for Redis instead of failing. Those that use Redis do,
-// unless their policy says otherwise.
+// pausesInOutages reports whether the call waits for Redis instead of failing. Calls that use Redis do, unless
+// their policy has Pause off.
 func (e *envelope) pausesInOutages(p Policy, activityType string) bool {
 	if p.Pause != Default {
 		return p.Pause == On
@@ -93,7 +93,7 @@ func decodeHeader(ctx context.Context) (e envelope, err error) {
 		return envelope{}, nil
 	}
 	if err := converter.GetDefaultDataConverter().FromPayload(payload, &e); err != nil {
-		return envelope{}, fmt.Errorf("interceptors: the header %q is not readable: %w", headerKey, err)
+		return envelope{}, fmt.Errorf("interceptors: cannot decode the header %q: %w", headerKey, err)
 	}
 	if e.Ref != nil && e.Ref.Digest == "" {
 		return envelope{}, fmt.Errorf("interceptors: %w", errNotPinned)
@@ -125,8 +125,8 @@ func TaskOf(header *commonpb.Header, activityType string) (task string, call int
 	return task, max(e.Call, 0), published
 }
 
-// NeedsRedis reports whether an activity with this header surely waits while Redis is away. An
-// activity with only a config may have it in memory.
+// NeedsRedis reports whether an activity with this header is certain to wait while Redis is unavailable. An
+// activity that needs only a config may have it in memory.
 func NeedsRedis(header *commonpb.Header) bool {
 	e, ok := envelopeIn(header)
 	return ok && e.Original != nil && (e.Original.Locked || e.Ref == nil)

@@ -16,8 +16,8 @@ type holder struct {
 	watcher *activitytask.Watcher // nil: there is no server
 }
 
-// overrunGrace is how long code keeps its locks and permits after Temporal has given up on it. It keeps out the next
-// attempt for that long, and code that hangs does not keep them forever.
+// overrunGrace is how long code keeps its locks and permits after Temporal has given up on it. The next attempt is
+// blocked for that long, but code that hangs does not hold them forever.
 const overrunGrace = time.Minute
 
 // watch returns the context of the code, which has the leases. It is canceled when one of them is lost, or when
@@ -53,7 +53,7 @@ func (h holder) watch(ctx context.Context) (_ context.Context, end func()) {
 	}
 }
 
-// releaseAfter releases everything after a time, unless running is done before.
+// releaseAfter releases everything after d, unless running is done first.
 func (h holder) releaseAfter(running context.Context, d time.Duration) {
 	if !sleep(running, d) {
 		return

@@ -38,15 +38,17 @@ type Resources struct {
 	Sessions  Sessions // nil: activities get no session
 	Locks     locking.LockManager
 	Publisher notifier.Publisher
-	// TemporalNamespace is the one in the names of the keys; "" if the program has set the names itself.
+	// TemporalNamespace is the namespace in the key names; "" if the program has set the names itself.
 	TemporalNamespace string
-	// Health reports whether the Redis of the configs is available, LockHealth whether a majority
-	// of the lock masters is, too. nil: unknown; each attempt finds out for itself.
+	// Health reports whether the Redis of the configs is available. LockHealth also requires a majority of the lock
+	// masters. If they are nil, each attempt finds out for itself.
 	Health, LockHealth Availability
-	// Deprecated: GatedFor is not used.
+	// GatedFor returned how long a task queue was not polled because of an outage.
+	//
+	// Deprecated: It is not used.
 	GatedFor func(taskQueue string, since time.Time) time.Duration
-	// Temporal is asked how workflows ended. nil: there is no server, or the plugin is not on the
-	// client; then the final status is what the worker's code returned.
+	// Temporal is queried for how workflows ended. It is nil if there is no server, or the plugin is not on the
+	// client; the final status is then what the workflow's code returned.
 	Temporal workflowservice.WorkflowServiceClient
 }
 
@@ -58,15 +60,17 @@ type Sessions interface {
 // Availability reports whether activities can use Redis. Package worker implements it. It must be
 // safe for concurrent use.
 type Availability interface {
-	// Available is false while Redis is known to be away.
+	// Available is false while Redis is known to be unavailable.
 	Available() bool
-	// Deprecated: Changed is not called any more. It may return nil.
+	// Changed signaled a change of Available.
+	//
+	// Deprecated: It is no longer called, and may return nil.
 	Changed() <-chan struct{}
 }
 
 func needsHost(host Host) error {
 	if host == nil {
-		return fmt.Errorf("interceptors: %w: a Host is needed; package worker has one", ErrInvalidOptions)
+		return fmt.Errorf("interceptors: %w: a Host is required; package worker provides one", ErrInvalidOptions)
 	}
 	return nil
 }

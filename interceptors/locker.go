@@ -17,7 +17,7 @@ import (
 // ExecuteActivity.
 type locker struct {
 	manager locking.LockManager
-	view    *limits.View // nil: the host has none, and limits are as the code gives them
+	view    *limits.View // nil if the host has none: the limits in the code then apply unchanged
 	lines   *waitlist.Lines
 	waiter  waitlist.Waiter
 	owner   locking.Owner // what others see of the attempt while it holds a lock
@@ -31,7 +31,7 @@ type locker struct {
 	held   []grant
 }
 
-// newLocker returns the locker of an attempt, which does not know yet what it has to take.
+// newLocker returns the locker of an attempt. Its locks and limits are set later.
 func newLocker(c *call) *locker {
 	const defaultPriority = 3 // Temporal's
 	run := c.info.WorkflowExecution
@@ -109,7 +109,7 @@ func (l *locker) acquirePermits(ctx context.Context, giveUp time.Time) error {
 var errFull = errors.New("no permit is free")
 
 // tieBreak is how long the holder of a permit waits for one of a limit with a later name. Two attempts that each
-// hold what the other needs would otherwise both let go, again and again.
+// hold what the other needs would otherwise both release it and retry forever.
 const tieBreak = 100 * time.Millisecond
 
 // takeOtherPermits returns errFull with the first limit that has no free permit.
@@ -163,7 +163,7 @@ func (l *locker) await(ctx context.Context, name waitlist.Name, giveUp time.Time
 				continue
 			}
 			ticket.Block(blocker{id: idOf(name), state: state}, state.Concurrency)
-		} else if l.redisIsUnavailable() { // or each waiter would find that out for itself, one after the other
+		} else if l.redisIsUnavailable() { // otherwise the waiters would find that out one after the other
 			return errUnavailable
 		}
 
@@ -198,11 +198,11 @@ func awaitSync(ctx context.Context, state limits.State) bool {
 	return false
 }
 
-// errStartOver ends a request that another waiter or other values have to replace.
+// errStartOver cancels a request after another waiter has become the first, or the limit has changed.
 var errStartOver = errors.New("the line or the limit has changed")
 
-// request asks Redis for the first waiter of a line, and waits for a release. It returns false and no error if the
-// caller has to start over.
+// request sends the request of a line's first waiter to Redis, and waits for a release. It returns false and no
+// error if the caller has to start over.
 func (l *locker) request(
 	ctx context.Context, ticket *waitlist.Ticket, name waitlist.Name, state limits.State, giveUp time.Time,
 	onWait func(*waitlist.Ticket, waitlist.Turn) error,
@@ -264,7 +264,7 @@ func awaitChange(ctx context.Context, ticket *waitlist.Ticket, state limits.Stat
 	return errStartOver
 }
 
-// stateOf returns what applies to a limit now. That of a lock is always open.
+// stateOf returns the current state of a limit. A lock is never paused.
 func (l *locker) stateOf(name waitlist.Name) limits.State {
 	base := limits.Values{Concurrency: name.Permits}
 	if name.Permits == 0 || l.view == nil {
@@ -301,7 +301,7 @@ func (l *locker) leases() (leases []*locking.Lease) {
 	return leases
 }
 
-// backoff lets nothing start under the attempt's limits for d. Any goroutine may call it.
+// backoff blocks new starts under the attempt's limits for d. Any goroutine may call it.
 func (l *locker) backoff(d time.Duration) {
 	if l.view == nil {
 		return

@@ -57,7 +57,7 @@ func (a *attempt) run(ctx context.Context, code func(context.Context) error) err
 	return err
 }
 
-// If an activity lost its lease but no other owner had the lock since, its result counts. That
+// If an activity lost its lease but no other owner held the lock since, its result counts. That
 // also holds if a key function returns a resource twice.
 func TestResultCountsIfNoOtherOwnerHadTheLock(t *testing.T) {
 	t.Parallel()
@@ -132,7 +132,7 @@ func TestCancellationPrevailsOverALostLease(t *testing.T) {
 		"the code returns the cause":              {endsAfterLoss: canceled, code: context.Cause},
 		"the code returns an error":               {endsAfterLoss: canceled, code: returns(errNoMoney)},
 		"the code returns CanceledError":          {endsAfterLoss: canceled, code: returns(canceled)},
-		"the code fails for good":                 {endsAfterLoss: canceled, code: returns(temporal.NewNonRetryableApplicationError("no", "No", nil))},
+		"the code fails permanently":              {endsAfterLoss: canceled, code: returns(temporal.NewNonRetryableApplicationError("no", "No", nil))},
 		"the release finds the loss":              {endsAfterLoss: canceled, unnoticed: true, code: context.Context.Err},
 		"the same, and the code returns an error": {endsAfterLoss: canceled, unnoticed: true, code: returns(errNoMoney)},
 		"canceled before the loss":                {endsBeforeLoss: canceled, code: context.Context.Err},
@@ -164,7 +164,7 @@ func TestLostLeasePrevailsOverWhatTheCodeReturns(t *testing.T) {
 	}
 }
 
-// Code that has outlived its time-out keeps out the next attempt, but not for ever.
+// Code that has exceeded its timeout blocks the next attempt, but not forever.
 func TestCodeThatOverrunsLosesItsLock(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {

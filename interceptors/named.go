@@ -20,9 +20,9 @@ const MaxNameBytes = 256
 //
 //	ctx = interceptors.WithLock(ctx, "customer/"+order.Customer)
 //
-// Each call adds a lock. Child workflows do not inherit it. An activity that waits for a lock takes no slot and
-// none of its start-to-close time. The waiters of a worker get it by Temporal's priority, and then by age.
-// If it loses a lock, for example in a long outage of Redis, its context ends and Temporal tries it again.
+// Each call adds a lock. Child workflows do not inherit it. An activity that waits for a lock uses no slot and none
+// of its start-to-close timeout. The waiters of a worker get the lock by Temporal's priority, and then by age. If
+// an activity loses a lock, for example in a long Redis outage, its context is canceled and Temporal retries it.
 //
 // The name has 1 to MaxNameBytes bytes of UTF-8; otherwise the activity's future has an error of the type
 // PolicyInvalid. Names are visible in history and in Redis, whatever the data converter.
@@ -33,7 +33,7 @@ func WithLock(ctx workflow.Context, name string) workflow.Context {
 	return workflow.WithValue(ctx, namedKey, n)
 }
 
-// WithLimit lets at most n of the activities that name this limit run at once, over all workflows and workers:
+// WithLimit lets at most n of the activities that name this limit run concurrently, across all workflows and workers:
 //
 //	ctx = interceptors.WithLimit(ctx, "anthropic", 20)
 //
@@ -41,10 +41,10 @@ func WithLock(ctx workflow.Context, name string) workflow.Context {
 // and holds no permit while it waits for a lock or another limit. Each call adds a limit, or replaces the one with
 // the same name.
 //
-// An activity that gives 10 where others give 20 uses only the permits 1 to 10, so up to 20 run until the last
-// of those others has finished. `temporal-redis limits set` changes a limit for all of them.
+// If some calls pass 10 and others pass 20, the former use only permits 1 to 10. So up to 20 activities run until
+// the last call with 20 has finished. `temporal-redis limits set` changes a limit for all calls.
 //
-// A limit with a fixed name, such as that of a model provider, is better given a task queue of its own with
+// For a limit with a fixed name, such as that of a model provider, prefer a task queue of its own with
 // worker.Options.QueueLimits: waiting then costs no requests to Temporal.
 //
 // If the name is invalid or n is less than 1, the activity's future has an error of the type PolicyInvalid.
@@ -60,7 +60,7 @@ func WithLimit(ctx workflow.Context, name string, n int) workflow.Context {
 type named struct {
 	Locks  []string `json:"locks,omitempty"`
 	Limits []limit  `json:"limits,omitempty"`
-	// Lock and LockKey are those of the call's policy, whose own are taken in the header (see reservedLockKey).
+	// Lock and LockKey are saved from the call's policy, where the header overwrites them (see reservedLockKey).
 	Lock    Mode   `json:"lock,omitempty"`
 	LockKey string `json:"lock_key,omitempty"`
 }

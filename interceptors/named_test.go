@@ -62,16 +62,16 @@ func TestActivityHasWhatItsCallNames(t *testing.T) {
 			names: []naming{withLock("customer/acme")}, leases: []string{"customer/acme"}, hasFence: true,
 		},
 		"a limit": {
-			names: []naming{withLimit("anthropic", 1)}, leases: []string{"anthropic, place 1"},
+			names: []naming{withLimit("anthropic", 1)}, leases: []string{"anthropic, permit 1"},
 		},
-		"locks before places": {
-			names: []naming{withLimit("b", 1), withLimit("a", 1), withLock("z")}, leases: []string{"z", "a, place 1", "b, place 1"}, hasFence: true,
+		"locks before permits": {
+			names: []naming{withLimit("b", 1), withLimit("a", 1), withLock("z")}, leases: []string{"z", "a, permit 1", "b, permit 1"}, hasFence: true,
 		},
 		"the same limit twice": {
-			names: []naming{withLimit("a", 9), withLimit("a", 1)}, leases: []string{"a, place 1"},
+			names: []naming{withLimit("a", 9), withLimit("a", 1)}, leases: []string{"a, permit 1"},
 		},
 		"a lock and a limit": {
-			names: []naming{withLock("a"), withLimit("a", 1)}, leases: []string{"a", "a, place 1"}, hasFence: true,
+			names: []naming{withLock("a"), withLimit("a", 1)}, leases: []string{"a", "a, permit 1"}, hasFence: true,
 		},
 		"a lock and Critical": {
 			names: []naming{withLock("a"), withCritical}, leases: []string{ofWorkflow, "a"}, hasFence: true,
@@ -95,7 +95,7 @@ func TestActivityHasWhatItsCallNames(t *testing.T) {
 				t.Errorf("got the leases %q, %v; want %q", got, err, test.leases)
 			}
 			if hasFence := fenceErr == nil; hasFence != test.hasFence {
-				t.Errorf("got %v from Fence; want a fence: %v", fenceErr, test.hasFence)
+				t.Errorf("got %v from Fence; want a fencing token: %v", fenceErr, test.hasFence)
 			}
 		})
 	}
@@ -105,7 +105,7 @@ func nameOf(lease *locking.Lease) string {
 	if lease.Place() == 0 {
 		return lease.Resource()
 	}
-	return fmt.Sprint(lease.Resource(), ", place ", lease.Place())
+	return fmt.Sprint(lease.Resource(), ", permit ", lease.Place())
 }
 
 var longestName = strings.Repeat("ü", interceptors.MaxNameBytes/2)

@@ -23,30 +23,31 @@ type Options struct {
 	DefaultPolicy Policy
 	// Policies are the policies by activity type. Defaults to none.
 	Policies map[string]Policy
-	// LockWait is how long an attempt waits for its locks before the worker gives it back with the
-	// retryable error LockContended, which does not count. A negative value means that it does not wait.
-	// Defaults to 1 min.
+	// LockWait is how long an attempt waits in the worker for its locks and permits. Then it is requeued with the
+	// retryable error LockContended, which does not count against MaximumAttempts. An attempt whose turn is far off
+	// is requeued immediately. With a negative value, attempts do not wait in the worker. Defaults to 1 min.
 	LockWait time.Duration
 	// LockKey names the resource that a critical activity locks. Defaults to the Temporal
 	// namespace and the workflow id, without the run id: after a reset, activities of both runs
 	// must share the lock. Standalone activities have no workflow and need a function.
 	LockKey func(activity.Info) (string, error)
-	// LockKeys are further functions, by the names that policies use (Policy.LockKey). Each
-	// returns one or more resources, which are all locked, in the order of their names. Defaults
-	// to none.
+	// LockKeys are more key functions, by the names that policies use (Policy.LockKey). Each returns one or more
+	// resources, which are all locked, in the order of their names. Defaults to none.
 	LockKeys map[string]func(activity.Info) ([]string, error)
 	// WorkflowID maps Temporal's workflow id to the id under which events are
 	// published. Defaults to the workflow id itself. It must be deterministic.
 	WorkflowID func(temporalWorkflowID string) string
-	// RetryDelay is the mean of the random delay (half to one and a half times) after an attempt that is
-	// given back without having waited for that long. It grows with the attempts to 5 times this
-	// value. Defaults to 1 s; at least 10 ms.
+	// RetryDelay is the mean delay before a requeued attempt is retried, unless it has already waited that long in
+	// the worker, or is requeued until its turn. The delay varies randomly by 50% either way, and grows with the
+	// attempts to 5 times this value. At least 10 ms. Defaults to 1 s.
 	RetryDelay time.Duration
-	// Pause controls how activities wait while Redis is away. Defaults to all steps on.
+	// Pause controls how activities wait while Redis is unavailable. Defaults to all steps on.
 	Pause Pause
-	// Deprecated: GatedTaskQueues has no effect. Attempts that wait take no slot.
+	// GatedTaskQueues named the task queues that were not polled during an outage.
+	//
+	// Deprecated: It has no effect. Attempts that wait use no slot.
 	GatedTaskQueues []string
-	// PanicsFail says that the worker fails workflows that panic (WorkflowPanicPolicy:
+	// PanicsFail must be true if the worker fails workflows that panic (WorkflowPanicPolicy:
 	// FailWorkflow). Defaults to false.
 	PanicsFail bool
 	// Logger receives errors that cannot be returned. Defaults to slog.Default().

@@ -7,25 +7,30 @@ import (
 	"time"
 )
 
-// Pause controls how activities wait while Redis is away. The zero value has all steps on.
+// Pause controls how activities wait while Redis is unavailable. The zero value has all steps on.
 type Pause struct {
-	// Hold lets an attempt wait in the worker until Redis answers. With Off, it is given back at once.
+	// Hold lets an attempt wait in the worker until Redis is available. With Off, it is requeued immediately.
 	// Defaults to on.
 	Hold Mode
-	// HoldFor is how long an attempt waits for Redis or a slot before its code. Then the worker gives it
-	// back, because another worker may have these. At least 10 ms. Defaults to 1 min.
+	// HoldFor is how long an attempt waits for Redis or for a slot before its code starts. Then it is requeued,
+	// because another worker may be able to run it. At least 10 ms. Defaults to 1 min.
 	HoldFor time.Duration
-	// HoldSlots is how many attempts of a worker may wait for Redis at once. Further ones are given back
-	// at once. While this many wait for anything, and at least 1,000, the worker takes no more tasks.
-	// At least 1. Defaults to 1,000, and to half of the slots of a worker that has a Tuner of its own.
+	// HoldSlots is how many attempts of a worker may wait for Redis concurrently. Any more are requeued
+	// immediately. Attempts free their slots while they wait, also with your own Tuner. The worker stops polling
+	// while this many attempts, and at least 1,000, wait for anything. At least 1. Defaults to 1,000.
+	//
+	// If the client lacks the plugin, or Attempts is Off, attempts keep their slots while they wait. With your own
+	// Tuner, the default is then half of its activity slots.
 	HoldSlots int
-	// Retry ends an attempt that has waited for Redis in vain with a retryable, benign ApplicationError.
-	// With Off, it ends with an ordinary error, and counts. Defaults to on.
+	// Retry requeues an attempt whose wait for Redis has timed out, with a retryable, benign ApplicationError. With
+	// Off, the attempt fails with an ordinary error, and counts against MaximumAttempts. Defaults to on.
 	Retry Mode
-	// Attempts lets attempts ask the server for more time, and for another attempt when they are given
-	// back. With Off, waits use the activity's time and slot, and all attempts count. Defaults to on.
+	// Attempts lets attempts ask the server for more time, and for another attempt when they are requeued. With
+	// Off, waits use the activity's time and slot, and all attempts count. Defaults to on.
 	Attempts Mode
-	// Deprecated: OutageBudget has no effect. An outage of any length is added to the time-outs.
+	// OutageBudget was the longest outage that activities could wait for.
+	//
+	// Deprecated: It has no effect. An outage of any length is added to the timeouts.
 	OutageBudget time.Duration
 }
 

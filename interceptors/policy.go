@@ -16,7 +16,7 @@ const (
 	Default Mode = iota
 	// On applies the step.
 	On
-	// Off leaves the step out.
+	// Off skips the step.
 	Off
 )
 
@@ -33,7 +33,7 @@ func (m Mode) String() string {
 	return fmt.Sprintf("Mode(%d)", uint8(m))
 }
 
-// Policy says what the plugin does around an activity. The zero value means the built-in
+// Policy selects what the plugin does around an activity. The zero value means the built-in
 // defaults.
 type Policy struct {
 	// Config reads the config named by interceptors.WithConfig before the
@@ -47,10 +47,9 @@ type Policy struct {
 	LockKey string `json:"lock_key,omitempty"`
 	// Status publishes the activity's status changes. Defaults to on.
 	Status Mode `json:"status,omitempty"`
-	// Pause makes the activity wait while Redis is away instead of failing (see Options.Pause).
-	// Defaults to on for activities with a config or a lock. Set it On for an activity whose own
-	// code uses Redis: the code then begins only while Redis answers. With Off, an outage is an
-	// error like any other.
+	// Pause makes the activity wait instead of failing while Redis is unavailable (see Options.Pause). Defaults to
+	// on for activities with a config, a lock or a limit. Set it to On for an activity whose own code uses Redis:
+	// the code then starts only while Redis is available. With Off, an outage is an error like any other.
 	Pause Mode `json:"pause,omitempty"`
 }
 

@@ -80,7 +80,7 @@ func (r *reporter) assumePublished(ev notifier.Event) {
 	}
 }
 
-// addsNothing reports whether an event has no more to report than the last one.
+// addsNothing reports whether an event contains nothing that the last one did not.
 func addsNothing(ev, last notifier.Event) bool {
 	if ev.Status != last.Status || ev.Reason != last.Reason {
 		return false

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// requeuer hands an attempt back to Temporal, where it continues its wait or reaches another worker. The attempt
-// fails with a retryable error, and the server allows one attempt more, so it does not count.
+// requeuer requeues an attempt, so that it continues its wait in Temporal or reaches another worker. The attempt
+// fails with a retryable error, and the server allows one more attempt, so it does not count.
 type requeuer struct {
 	*call
 	arrived time.Time
@@ -72,8 +72,9 @@ func (r *requeuer) workerStops(ctx context.Context) bool {
 	}
 }
 
-// After a requeue, the same worker gets the next attempt as likely as any other. So that the activity soon finds a
-// worker that can reach Redis, its next waits are short. Each costs requests, so there are limits.
+// After a requeue, the same worker is as likely to get the next attempt as any other. The next waits are short, so
+// that the activity soon finds a worker that can reach Redis. Each requeue costs requests, so short waits are
+// limited.
 const (
 	shortWaits              = 5   // of one activity
 	maxConcurrentShortWaits = 100 // while more attempts of the worker wait for Redis, no wait is short

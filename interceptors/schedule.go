@@ -37,7 +37,7 @@ func (o *workflowOutbound) ExecuteActivity(ctx workflow.Context, activityType st
 }
 
 // ExecuteLocalActivity is ExecuteActivity without PENDING: a local activity
-// starts at once, in the worker that runs the workflow.
+// starts immediately, in the worker that runs the workflow.
 func (o *workflowOutbound) ExecuteLocalActivity(ctx workflow.Context, activityType string, args ...any) workflow.Future {
 	env, policy := o.nextCall(ctx, activityType)
 	future := schedule(ctx, &env, func(ctx workflow.Context) workflow.Future {
@@ -70,7 +70,7 @@ func (o *workflowOutbound) nextCall(ctx workflow.Context, activityType string) (
 	return env, policy
 }
 
-// noteOptions notes what attempts have to know of the activity's options. It changes none.
+// noteOptions copies into the envelope what attempts need from the activity's options. It changes no option.
 func (e *envelope) noteOptions(ctx workflow.Context, activityType string, policy Policy) {
 	given := workflow.GetActivityOptions(ctx)
 	attempts := retryPolicyOf(given).MaximumAttempts
@@ -84,8 +84,8 @@ func (e *envelope) noteOptions(ctx workflow.Context, activityType string, policy
 // scheduler passes a call on to the SDK.
 type scheduler func(workflow.Context) workflow.Future
 
-// schedule schedules an activity with its envelope in the header. If the call names a lock or limit that cannot
-// be, it adds nothing to history, and returns a future that has failed.
+// schedule schedules an activity with its envelope in the header. If the call names an invalid lock or limit, it
+// adds nothing to history, and returns a failed future.
 func schedule(ctx workflow.Context, env *envelope, next scheduler) workflow.Future {
 	if env.Named != nil {
 		if err := env.Named.validate(); err != nil {
@@ -138,11 +138,11 @@ func observedStatus(err error) (status notifier.Status, reason string) {
 }
 
 // serversTimeout is, like TimedOut, the type of an ApplicationError with which workers before version 0.4
-// report a time-out.
+// report a timeout.
 const serversTimeout = "TimeoutError"
 
-// timeoutOf returns the time-out that has ended an activity, or nil. Only the direct cause of the ActivityError
-// counts: a failure may wrap a time-out of something else, and a time-out wraps the last failure before it.
+// timeoutOf returns the timeout that ended an activity, or nil. Only the direct cause of the ActivityError counts:
+// a failure may wrap a timeout of something else, and a timeout wraps the last failure before it.
 //
 //nolint:errorlint // see above
 func timeoutOf(activityErr error) *temporal.TimeoutError {

@@ -74,8 +74,8 @@ func (s storeWaiter) cancelAfterWorkerStops(ctx context.Context, workerStops <-c
 	}
 }
 
-// failedByOutage reports whether a call that failed with err has met an outage. If Redis has denied it, the
-// health monitors find out within a second whether Redis denies the user, or only this call.
+// failedByOutage reports whether an outage caused a call to fail with err. If Redis has denied it, the health
+// monitors find out within a second whether Redis denies the user, or only this call.
 func (s storeWaiter) failedByOutage(ctx context.Context, err error) bool {
 	if !errors.Is(err, redisstate.ErrDenied) {
 		return errors.Is(err, redisstate.ErrUnavailable)

@@ -10,16 +10,16 @@ import (
 	"go.temporal.io/sdk/workflow"
 )
 
-// Test environments cannot allow an activity one more attempt. So there, an attempt that does not
-// count ends the activity, and the workflow schedules it again.
+// A test environment cannot allow an activity one more attempt. There, a requeued attempt fails the activity, and
+// the workflow schedules it again.
 
 // isOfTestEnvironment reports whether a run is one of a test environment: only servers use UUIDs as run ids.
 func isOfTestEnvironment(runID string) bool {
 	return runID == "default-test-run-id" || strings.HasSuffix(runID, "_RunID")
 }
 
-// untilCounted schedules an activity until it ends by an attempt that counts. Each attempt takes real
-// time, so the pauses grow with the wait: to a tenth of it.
+// untilCounted schedules an activity again until one of its attempts is not requeued. Each attempt takes real time,
+// so the delays grow to a tenth of the time waited so far.
 func untilCounted(ctx workflow.Context, schedule scheduler) workflow.Future {
 	future, result := workflow.NewFuture(ctx)
 	workflow.Go(ctx, func(ctx workflow.Context) {
@@ -41,7 +41,7 @@ func untilCounted(ctx workflow.Context, schedule scheduler) workflow.Future {
 	return future
 }
 
-// delayIfRequeued returns the delay before the next attempt if err says that this one does not count.
+// delayIfRequeued returns the delay before the next attempt if err is a requeue.
 func delayIfRequeued(err error) (delay time.Duration, isRequeued bool) {
 	app, isApp := errors.AsType[*temporal.ApplicationError](err)
 	if !isApp || !app.NonRetryable() || app.NextRetryDelay() == 0 {

@@ -43,7 +43,7 @@ func (t *turnWait) inLine(ctx context.Context, ticket *waitlist.Ticket, turn wai
 	switch {
 	case requeuesEarly:
 		return &waitError{why: why, delay: min(turn.Delay, maxDelay), ticket: ticket}
-	case heldByTest: // it releases the lock in virtual time, which stands still while an attempt runs
+	case heldByTest: // the test releases the lock in virtual time, which stands still while an attempt runs
 		return &waitError{why: why}
 	case !time.Now().Before(t.giveUp):
 		return &waitError{why: why}
@@ -132,7 +132,7 @@ type blocker struct {
 // event returns the event WAITING.
 func (b blocker) event(withHolder bool) notifier.Event {
 	wait := &notifier.Wait{Lock: b.id.Name, Places: b.state.Concurrency}
-	if withHolder && wait.Places <= 1 { // of many holders, one says nothing
+	if withHolder && wait.Places <= 1 { // naming one of many holders would not help
 		wait.Task, wait.WorkflowID, wait.Since = b.refusal.Owner.Task, b.refusal.Owner.WorkflowID, b.refusal.Since
 	}
 	if b.refusal.GrantsIn > 0 {
@@ -141,7 +141,7 @@ func (b blocker) event(withHolder bool) notifier.Event {
 	return notifier.Event{Status: notifier.StatusWaiting, Reason: reasonLock, Wait: wait}
 }
 
-// waitError ends an attempt that continues its wait in Temporal. It is a locking.ErrNotAcquired.
+// waitError requeues an attempt that continues its wait in Temporal. It wraps locking.ErrNotAcquired.
 type waitError struct {
 	why    blocker
 	delay  time.Duration    // until shortly before its turn; 0 if that is near, or not known

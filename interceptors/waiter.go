@@ -63,8 +63,8 @@ func newWaiter(ctx context.Context, c *call, status *reporter) *waiter {
 	return w
 }
 
-// waitUntilPrepared calls prepare until that succeeds, fails for a reason that waiting does not help, or the
-// attempt is requeued.
+// waitUntilPrepared calls prepare until it succeeds, fails with an error that waiting does not fix, or the attempt
+// is requeued.
 func (w *waiter) waitUntilPrepared(ctx context.Context) error {
 	if !w.needsRedis() && w.clock.Waited() < longWait && w.slot.TryTake() {
 		return nil
@@ -122,8 +122,8 @@ func (w *waiter) prepareThroughOutages(ctx context.Context) error {
 	return err
 }
 
-// checkEvery is the mean time between two checks of a waiting attempt whether Redis is available.
-// It is random, so that not all resume at the same moment.
+// checkEvery is the mean interval at which a waiting attempt checks whether Redis is available. The interval is
+// random, so that attempts do not all resume at the same moment.
 const checkEvery = 200 * time.Millisecond
 
 // waitForRedis waits until Redis is not known to be unavailable. It returns false if ctx is done before that. Any
@@ -177,7 +177,7 @@ func (w *waiter) prepare(ctx context.Context) (err error) {
 	return ctx.Err()
 }
 
-var errNoRef = errors.New("the policy asks for a config but the call carries no ref; " +
+var errNoRef = errors.New("the policy requires a config, but the call has no ref; " +
 	"schedule it with interceptors.WithConfig, or set Policy.Config to Default")
 
 // loadConfig reads the config of the call's ref, unless it has done so before an outage.
@@ -347,7 +347,7 @@ func (w *waiter) errorOfWait(ctx context.Context, err error) error {
 	return fmt.Errorf("%w: %w", redisstate.ErrUnavailable, err)
 }
 
-// mayWaitAfter reports whether the options let an attempt wait for what it lacks according to err.
+// mayWaitAfter reports whether the options let an attempt wait after this error.
 func (w *waiter) mayWaitAfter(err error) bool {
 	switch {
 	case isOutage(err):
@@ -363,7 +363,7 @@ func isOutage(err error) bool {
 	return errors.Is(err, redisstate.ErrUnavailable) || errors.Is(err, redisstate.ErrDenied) || errors.Is(err, redisstate.ErrClosed)
 }
 
-// shortestWait keeps the halves of waitLimit from getting ever smaller.
+// shortestWait is the minimum of waitLimit, which would otherwise keep halving.
 const shortestWait = 10 * time.Millisecond
 
 // waitLimit shortens the limit of a wait, so that the code keeps half of the attempt's remaining time. That

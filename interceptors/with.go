@@ -7,7 +7,7 @@ import (
 	"github.com/compozy/temporal-redis/redisstate"
 )
 
-// What workflow code says about the activities that it schedules. WithLock and WithLimit are in named.go.
+// The options that workflow code sets for the activities that it schedules. WithLock and WithLimit are in named.go.
 
 type workflowKey int
 
@@ -29,9 +29,8 @@ func WithConfig(ctx workflow.Context, ref redisstate.Ref) workflow.Context {
 // MaxTaskBytes is the longest task name that events carry.
 const MaxTaskBytes = 256
 
-// WithTask sets the task name in the status events of the activities that are scheduled with the
-// returned context. Names are cut to MaxTaskBytes, without invalid UTF-8. Defaults to the
-// activity type.
+// WithTask sets the task name in the status events of the activities that are scheduled with the returned context.
+// Names are truncated to MaxTaskBytes, without invalid UTF-8. Defaults to the activity type.
 func WithTask(ctx workflow.Context, taskID string) workflow.Context {
 	return workflow.WithValue(ctx, taskKey, excerpt.Of(taskID, MaxTaskBytes))
 }
@@ -45,15 +44,15 @@ func WithPolicy(ctx workflow.Context, p Policy) workflow.Context {
 	return workflow.WithValue(ctx, policyKey, p)
 }
 
-// warnWithoutPlugin logs an effect if the workflow's worker has no plugin, which would add the
-// header.
+// warnWithoutPlugin logs a warning if the workflow's worker has no plugin to add the header. effect is the
+// consequence for the user.
 func warnWithoutPlugin(ctx workflow.Context, effect string) {
 	if ctx.Value(pluginKey) == nil {
 		workflow.GetLogger(ctx).Warn(effect+": this worker has no temporal-redis plugin", "remedy", "give the plugin to the worker's client")
 	}
 }
 
-// envelopeOf returns what the workflow's code has said about a call.
+// envelopeOf returns the options that the workflow's code has set for a call.
 func envelopeOf(ctx workflow.Context, activityType string) envelope {
 	var e envelope
 	if ref, ok := ctx.Value(refKey).(redisstate.Ref); ok {

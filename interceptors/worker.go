@@ -42,7 +42,7 @@ func NewWorker(host Host, options Options) (interceptor.WorkerInterceptor, error
 	if err != nil {
 		return nil, fmt.Errorf("interceptors: %w: %w", ErrInvalidOptions, err)
 	}
-	// A series that begins at 0 shows its first increase.
+	// Initialize the series to 0, so that Prometheus sees their first increase.
 	for _, errType := range []string{RedisUnavailable, RedisDenied, LockContended, WorkerNotRunning, WorkerBusy} {
 		instruments.Metrics.ActivityRetries.WithLabelValues(errType)
 	}
@@ -75,7 +75,7 @@ func (w *workerInterceptor) InterceptWorkflow(
 	return in
 }
 
-// hasRoomToWait reports whether one attempt more may wait for Redis.
+// hasRoomToWait reports whether one more attempt may wait for Redis.
 func (w *workerInterceptor) hasRoomToWait() bool {
 	return w.waitingForRedis.Load() < int64(w.options.Pause.HoldSlots)
 }
@@ -115,7 +115,7 @@ func (w *workerInterceptor) logRejectionByTemporal(err error) {
 // logDenialByRedis logs once that Redis denies what an activity needs.
 func (w *workerInterceptor) logDenialByRedis(ctx context.Context, activityType string, err error) {
 	w.warnedOfRedis.Do(func() {
-		w.options.Logger.WarnContext(ctx, "Redis refuses a command or key that an activity needs; grant the permission (docs/acl.md)",
+		w.options.Logger.WarnContext(ctx, "Redis denies a command or key that an activity needs; grant the permission (docs/acl.md)",
 			"op", "activity", "activity_type", activityType, "error", err)
 	})
 }

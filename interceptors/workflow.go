@@ -28,7 +28,7 @@ func (i *workflowInbound) Init(outbound interceptor.WorkflowOutboundInterceptor)
 	return i.Next.Init(out)
 }
 
-// ExecuteWorkflow publishes RUNNING before the workflow's code begins, and the final status when
+// ExecuteWorkflow publishes RUNNING before the workflow's code starts, and the final status when
 // the server has recorded it.
 func (i *workflowInbound) ExecuteWorkflow(ctx workflow.Context, in *interceptor.ExecuteWorkflowInput) (any, error) {
 	ctx = workflow.WithValue(ctx, pluginKey, true)

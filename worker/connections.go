@@ -35,7 +35,7 @@ type connection struct {
 	evicting prometheus.Gauge                  // number of servers whose memory policy may evict locks and configs
 }
 
-// connect makes the connections without any I/O.
+// connect creates the connections without any I/O.
 func connect(ctx context.Context, o Options) (*connections, error) {
 	tel, err := telemetry.New(telemetry.Config{Logger: o.Logger, Registerer: o.Redis.Registerer})
 	if err != nil {
@@ -67,9 +67,8 @@ func connectionOptions(o Options) []redisstate.Options {
 	configs.Name = cmp.Or(configs.Name, "configs")
 	all := []redisstate.Options{configs}
 
-	// The client for locks repeats no command. A repeated release whose first reply was lost would
-	// find the lock gone, as if the lease had been lost. Package locking repeats commands itself
-	// where that is safe.
+	// The client for locks retries no command. A retried release whose first reply was lost would find the lock
+	// gone, as if the lease had been lost. Package locking retries commands itself where that is safe.
 	const noRetries = -1
 	locks := o.Redis
 	locks.MaxRetries = noRetries
@@ -99,7 +98,7 @@ func (c *connections) Available() bool {
 	return c.configs.Health().Available() && away <= len(c.forLocks)/2
 }
 
-// Changed completes interceptors.Availability. Nothing calls it any more.
+// Changed implements interceptors.Availability. It is no longer called.
 func (*connections) Changed() <-chan struct{} { return nil }
 
 func (c *connections) lockClients() []redis.UniversalClient {
@@ -124,8 +123,8 @@ func (c *connections) close() error {
 	return errors.Join(errs...)
 }
 
-// check checks the Redis of the configs and the lock masters, all at once. A minority of the masters
-// may be away. An outage ends by itself, so check prefers to report an error that needs an operator.
+// check checks the Redis of the configs and the lock masters concurrently. A minority of the masters may be
+// unavailable. An outage is transient, so check prefers to report an error that needs an operator.
 func (c *connections) check(ctx context.Context) error {
 	var configsErr error
 	masterErrs := make([]error, len(c.lockMasters))
@@ -149,7 +148,7 @@ func (c *connections) check(ctx context.Context) error {
 		}
 	}
 	if configsErr == nil && len(away) > len(c.lockMasters)/2 {
-		return fmt.Errorf("%d of %d lock masters do not answer: %w", len(away), len(c.lockMasters), errors.Join(away...))
+		return fmt.Errorf("%d of %d lock masters are unavailable: %w", len(away), len(c.lockMasters), errors.Join(away...))
 	}
 	if err := c.checkMastersDiffer(); err != nil {
 		return err
@@ -166,15 +165,15 @@ func (c *connections) checkMastersDiffer() error {
 	masterByRunID := make(map[string]int)
 	for i, master := range c.lockMasters {
 		report := master.report.Load()
-		if report == nil { // it is away
+		if report == nil { // it is unavailable
 			continue
 		}
 		for _, node := range report.Nodes {
-			if node.RunID == "" { // the server does not say who it is
+			if node.RunID == "" { // the server reports no run id
 				continue
 			}
 			if other, seen := masterByRunID[node.RunID]; seen {
-				return fmt.Errorf("%w: lock masters %d and %d are the same server, which would have two votes; name independent ones in LockURLs (%s)",
+				return fmt.Errorf("%w: lock masters %d and %d are the same server, which would have two votes; list independent servers in LockURLs (%s)",
 					redisstate.ErrUnsuitable, other+1, i+1, lockURLsVariable)
 			}
 			masterByRunID[node.RunID] = i
@@ -191,8 +190,8 @@ func (c *connections) allInspected() bool {
 
 func (c *connection) inspected() bool { return c.report.Load() != nil }
 
-// check inspects the server (version, role, memory policy, persistence) until that has passed once,
-// so a Redis that was away at the start is inspected later. From then on it only asks whether Redis answers.
+// check inspects the server (version, role, memory policy, persistence) until that has passed once, so a Redis that
+// was unavailable at the start is inspected later. From then on it only checks that Redis responds.
 func (c *connection) check(ctx context.Context) error {
 	if c.inspected() {
 		return c.Check(ctx)

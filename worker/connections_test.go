@@ -122,7 +122,7 @@ func TestStart_is_not_ready_without_a_majority_of_lock_masters(t *testing.T) {
 	startWorker(t, plugin)
 
 	wantStatus(t, plugin, "/readyz", http.StatusServiceUnavailable)
-	if want := "2 of 3 lock masters do not answer"; !strings.Contains(log.String(), want) {
+	if want := "2 of 3 lock masters are unavailable"; !strings.Contains(log.String(), want) {
 		t.Errorf("want %q in the log:\n%s", want, log)
 	}
 }
@@ -130,8 +130,8 @@ func TestStart_is_not_ready_without_a_majority_of_lock_masters(t *testing.T) {
 func TestStart_fails_if_two_lock_masters_are_one_server(t *testing.T) {
 	t.Parallel()
 	for name, configsURL := range map[string]string{
-		"while the Redis of the configs answers": testOptions().Redis.URL,
-		"while it is away":                       "redis://" + closedAddress(t),
+		"while the Redis of the configs is available": testOptions().Redis.URL,
+		"while it is unavailable":                     "redis://" + closedAddress(t),
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

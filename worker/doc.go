@@ -1,27 +1,38 @@
-// Package worker is the Temporal plugin that puts Redis under a worker. Most
-// users import nothing else:
+// Package worker is the Temporal plugin that connects workers to Redis. Most programs import the root package,
+// temporalredis, instead. This package has all options:
 //
 //	plugin, err := worker.NewPlugin(worker.Options{})
 //	c, err := client.Dial(client.Options{Plugins: []client.Plugin{plugin}})
 //	w := sdkworker.New(c, "compozy", sdkworker.Options{})
 //
-// States of a plugin:
+// # Queue limits
 //
-//	new      -> NewPlugin checked the options; nothing is connected
-//	running  -> a worker started (which connects and checks Redis), or the program
-//	            called a method like Store (which connects without a check)
-//	draining -> the worker stops: it no longer polls, and its activities finish
-//	closed   -> Close; final
+// Options.QueueLimits limits how many activities of a task queue run across all workers:
 //
-// Promises:
-//   - One plugin serves any number of clients and workers of one Temporal namespace. It may be
-//     on a client, on its workers, or on both, and acts once.
+//	worker.Options{QueueLimits: map[string]worker.Limit{"anthropic": {Concurrency: 20}}}
+//
+// A worker takes a permit before it polls, so the backlog stays in Temporal, with its order and priorities.
+//
+// # States of a plugin
+//
+//	new        NewPlugin has validated the options; nothing is connected
+//	running    a worker has started (which connects and checks Redis), or the program
+//	           has called a method like Store (which connects without a check)
+//	draining   the worker is stopping: it no longer polls, and its activities finish
+//	closed     after Close; final
+//
+// # Promises
+//
+//   - One plugin serves any number of clients and workers of one Temporal namespace. It may be on a client, on
+//     its workers, or on both, and takes effect once.
 //   - Redis stays open while an activity runs.
-//   - A worker does not start if Redis refuses its password, its permissions or TLS. If Redis
-//     is away, the worker starts, logs a warning, and is not ready until Redis answers.
-//   - /readyz answers 503 while the Redis of the configs, or a majority of the lock masters, is
-//     away or refuses the user.
+//   - A worker does not start if Redis denies access because of its password, its permissions or TLS. If Redis is
+//     unavailable, the worker starts, logs a warning, and is not ready until Redis is available.
+//   - /readyz responds with 503 while the Redis of the configs, or a majority of the lock masters, is unavailable
+//     or denies access.
 //
-// Not for: two Temporal namespaces at once (make a plugin for each), or keys that other programs
-// write, too (give those another prefix).
+// # Not for
+//
+//   - Two Temporal namespaces. Create a plugin for each.
+//   - Keys that other programs also write. Give those another prefix.
 package worker

@@ -6,10 +6,10 @@ import (
 	"go.temporal.io/sdk/interceptor"
 )
 
-// errTwoPlugins says that a client or worker has two instances of the plugin. That happens if a
+// errTwoPlugins reports that a client or worker has two instances of the plugin. That happens if a
 // client and its worker are given one each.
-var errTwoPlugins = errors.New("two instances of the plugin " + Name + " are on one client or worker, and only the first acts; " +
-	"a worker has the plugins of its client: make one instance, and give it to the client")
+var errTwoPlugins = errors.New("two instances of the plugin " + Name + " are on one client or worker, and only the first is used; " +
+	"a worker inherits the plugins of its client: create one instance, and give it to the client")
 
 // ownedClientInterceptor and ownedWorkerInterceptor are the plugin's interceptors. They know their
 // plugin, so that a second instance finds the first one.

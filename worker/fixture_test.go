@@ -32,7 +32,7 @@ const (
 	canary = "C4n4ry-s3cret-of-32-bytes-length"
 	// encryptionKeys is a value of REDIS_ENCRYPTION_KEYS: one key of 32 zeros.
 	encryptionKeys = "k1:AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA="
-	// noQuarantine is the LockQuarantine with which new lock masters vote at once.
+	// noQuarantine is the LockQuarantine with which new lock masters vote immediately.
 	noQuarantine = -1
 )
 
@@ -142,7 +142,7 @@ func closedAddress(t *testing.T) string {
 	return loopback.Address(port)
 }
 
-// serveInfo returns the address of a server that answers INFO with this text.
+// serveInfo returns the address of a server that responds to INFO with this text.
 func serveInfo(t *testing.T, info string) string {
 	t.Helper()
 	return mini.Says(t, "127.0.0.1:0", info)
@@ -179,7 +179,7 @@ func wantErrorWith(t *testing.T, err error, parts ...string) {
 	}
 }
 
-// wantNoCanary checks that the text of an error does not give away the password.
+// wantNoCanary checks that the text of an error does not reveal the password.
 func wantNoCanary(t *testing.T, err error) {
 	t.Helper()
 	if err != nil && strings.Contains(err.Error(), canary) {

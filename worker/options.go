@@ -28,21 +28,22 @@ var ErrInvalidOptions = errors.New("invalid options")
 
 // Options are the settings of the plugin. The zero value works if REDIS_URL is set in the environment.
 //
-// Five settings matter to most programs: Redis.URL, Redis.Keys, Redis.Source, ExternalPayloads and
-// LockURLs. They come first. The other fields are grouped by subject: environment and namespace,
-// policies, locks, outages, status events, start and stop, telemetry.
+// Six settings matter to most programs: Redis.URL, Redis.Keys, Redis.Source, ExternalPayloads, LockURLs and
+// QueueLimits. They come first. The other fields are grouped by subject: environment and namespace, policies,
+// locks, outages, status events, start and stop, telemetry.
 type Options struct {
-	// === The five settings that matter most ===
+	// === The six settings that matter most ===
 	//
-	//	Redis.URL         says where Redis is (REDIS_URL)
+	//	Redis.URL         is the address of Redis (REDIS_URL)
 	//	Redis.Keys        encrypts what Redis stores (REDIS_ENCRYPTION_KEYS)
 	//	Redis.Source      restores configs that Redis has lost
 	//	ExternalPayloads  keeps large arguments and results out of history
-	//	LockURLs          names three or five masters for locks (REDIS_LOCK_URLS)
+	//	LockURLs          lists three or five masters for locks (REDIS_LOCK_URLS)
+	//	QueueLimits       limits the activities of a task queue across all workers
 	//
-	// Redis says where Redis is and how configs are stored. Fields that are not set come from the
-	// REDIS_* environment, see redisstate.OptionsFromEnv. Logger, Registerer and TracerProvider
-	// default to those of these options, Namespace to one made from TemporalNamespace.
+	// Redis configures the connection and how configs are stored. Fields that are not set come from the REDIS_*
+	// environment variables, see redisstate.OptionsFromEnv. Logger, Registerer and TracerProvider default to those
+	// of these options. Namespace is derived from TemporalNamespace by default.
 	Redis redisstate.Options
 	// ExternalPayloads keeps large payloads in Redis instead of Temporal's history. Defaults to
 	// none.
@@ -50,17 +51,13 @@ type Options struct {
 	// LockURLs are 3 or 5 independent Redis masters for locks, in the same order in all
 	// processes. A lease needs a majority of them (see package locking). Their connections use
 	// the settings of Redis, including its Username and Password where a URL has none, but the
-	// client repeats no command. Defaults to REDIS_LOCK_URLS, separated by commas, else to the
+	// client retries no command. Defaults to REDIS_LOCK_URLS, separated by commas, else to the
 	// Redis of the configs.
 	LockURLs []string
-
-	// === Limits of task queues ===
-	//
-	// QueueLimits limits the activities of task queues over all workers, by the queue's name. A worker
-	// takes a permit before it polls, so the backlog stays in Temporal, with its order and priorities.
-	// Give every worker of such a queue the same limit, and leave schedule-to-start and schedule-to-close
-	// timeouts unset, since they run while a task waits. Local activities and sessions are not limited.
-	// Defaults to none.
+	// QueueLimits limits the activities of task queues across all workers, by the queue's name. A worker takes a
+	// permit before it polls, so the backlog stays in Temporal, with its order and priorities. Give every worker of
+	// such a queue the same limit, and leave schedule-to-start and schedule-to-close timeouts unset, since they run
+	// while a task waits. Local activities and sessions are not limited. Defaults to none.
 	QueueLimits map[string]Limit
 
 	// === Environment and namespace ===
@@ -68,8 +65,8 @@ type Options struct {
 	// Environment looks up an environment variable. Set a function that finds nothing to ignore
 	// the process's environment. Defaults to os.LookupEnv.
 	Environment func(name string) (value string, found bool)
-	// TemporalNamespace names the keys of this plugin where Redis.Namespace is not set. Defaults to
-	// the namespace of the client that the plugin is on, else "default".
+	// TemporalNamespace determines the plugin's key names if Redis.Namespace is not set. Defaults to the namespace
+	// of the client that the plugin is on, else "default".
 	TemporalNamespace string
 
 	// === Policies: which steps surround an activity ===
@@ -88,9 +85,9 @@ type Options struct {
 	// LockRenewEvery is the interval of renewals; at least 10 ms and at most half of LockTTL.
 	// Defaults to 10 s, or a third of a LockTTL that is set.
 	LockRenewEvery time.Duration
-	// LockWait is how long an attempt waits in the worker for its locks and permits. Then the worker
-	// requeues it, which uses no attempt. One whose turn is far off is requeued immediately. With a
-	// negative value attempts do not wait. Defaults to 1 min.
+	// LockWait is how long an attempt waits in the worker for its locks and permits. Then it is requeued, which
+	// does not count against MaximumAttempts. An attempt whose turn is far off is requeued immediately. With a
+	// negative value, attempts do not wait in the worker. Defaults to 1 min.
 	LockWait time.Duration
 	// LockQuarantine is how long a restarted lock master grants no locks, since it may have lost
 	// some; at least LockTTL, or negative for none. Defaults to LockTTL, and to none with a
@@ -99,19 +96,21 @@ type Options struct {
 	// LockKey names the resource of a critical activity. Defaults to the workflow (Temporal
 	// namespace and workflow id).
 	LockKey func(activity.Info) (string, error)
-	// LockKeys are other functions, by the names that policies use (interceptors.Policy.LockKey),
-	// each for one resource or several. Defaults to none.
+	// LockKeys are more key functions, by the names that policies use (interceptors.Policy.LockKey). Each returns
+	// one or more resources to lock. Defaults to none.
 	LockKeys map[string]func(activity.Info) ([]string, error)
 
 	// === Outages ===
 	//
-	// Pause controls how activities wait while Redis is away. Defaults to waits that take no slot
-	// and none of an activity's time and attempts.
+	// Pause controls how activities wait while Redis is unavailable. By default, a wait uses no slot, no attempt,
+	// and none of the activity's timeouts.
 	Pause interceptors.Pause
-	// RetryDelay is the mean delay before the next attempt, when the worker gives back an attempt
-	// that has not waited for that long. Defaults to 1 s.
+	// RetryDelay is the mean delay before a requeued attempt is retried, unless it has already waited that long in
+	// the worker, or is requeued until its turn. At least 10 ms. Defaults to 1 s.
 	RetryDelay time.Duration
-	// Deprecated: GatedTaskQueues has no effect. Attempts that wait take no slot.
+	// GatedTaskQueues named the task queues that were not polled during an outage.
+	//
+	// Deprecated: It has no effect. Attempts that wait use no slot.
 	GatedTaskQueues []string
 
 	// === Status events ===
@@ -132,17 +131,17 @@ type Options struct {
 
 	// === Start and stop ===
 	//
-	// FailFast makes the start of a worker fail while Redis is away. Defaults to false: the
-	// worker starts and is not ready until Redis answers.
+	// FailFast makes a worker fail to start while Redis is unavailable. Defaults to false: the worker starts, and
+	// is not ready until Redis is available.
 	FailFast bool
 	// StartTimeout bounds the check of Redis when a worker starts. Defaults to 5 s.
 	StartTimeout time.Duration
 	// DrainTimeout is how long a stopping worker lets its activities finish and deliver their
-	// results before it ends their contexts. The plugin sets it as the worker's WorkerStopTimeout
+	// results before it cancels their contexts. The plugin sets it as the worker's WorkerStopTimeout
 	// if that is not set. Close waits as long for activities that still run. Defaults to 30 s.
 	DrainTimeout time.Duration
 	// FlushTimeout is how long the stop of the last worker waits for buffered events to reach
-	// Redis, the ends of the last workflows included. Defaults to 5 s.
+	// Redis, including the final statuses of the last workflows. Defaults to 5 s.
 	FlushTimeout time.Duration
 	// KeepPollers leaves the worker's poller settings alone. Defaults to false: pollers that the
 	// worker's options do not set are scaled by Temporal, with at least 8 for activities and 16
@@ -194,7 +193,7 @@ func (o Options) withDefaults() Options {
 	o.QueueLimits = maps.Clone(o.QueueLimits)
 	o.LockTTL = cmp.Or(o.LockTTL, locking.DefaultTTL)
 	o.LockRenewEvery = cmp.Or(o.LockRenewEvery, o.LockTTL/3)
-	if o.Events.Linger == 0 { // one that is set also holds while the worker is busy
+	if o.Events.Linger == 0 { // a configured Linger also applies while the worker is busy
 		o.Events.Linger = defaultLinger
 		o.Events.BusyLinger = cmp.Or(o.Events.BusyLinger, defaultBusyLinger)
 	}
@@ -214,7 +213,7 @@ func (o Options) withDefaults() Options {
 }
 
 // withEnvironment fills the fields that have an environment variable and are not set. It returns
-// the options even with an error, so that NewPlugin can report all mistakes at once.
+// the options even with an error, so that NewPlugin can report all mistakes together.
 func (o Options) withEnvironment() (Options, error) {
 	if o.LockURLs == nil {
 		text, _ := o.Environment(lockURLsVariable)
@@ -339,9 +338,9 @@ func splitURLs(text string) []string {
 type ExternalPayloads struct {
 	// MinBytes is the size from which a payload is stored in Redis. Defaults to 0: none is.
 	MinBytes int
-	// TTL is the payloads' time to live, extended by reading. A history cannot be read without
-	// its payloads, so make it longer than the longest workflow, the retention of its Temporal
-	// namespace and the longest pause of a schedule. Defaults to 90 days.
+	// TTL is how long payloads stay in Redis. Reading extends it. A history cannot be read without its payloads, so
+	// make it longer than the longest workflow, the retention of its Temporal namespace and the longest pause of a
+	// schedule. Defaults to 90 days.
 	TTL time.Duration
 }
 

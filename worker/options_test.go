@@ -51,7 +51,7 @@ func TestNewPlugin_rejects_invalid_options(t *testing.T) {
 			change: func(o *worker.Options) { o.Policies = map[string]interceptors.Policy{"x": {Lock: 9}} },
 			want:   []string{`"x"`, "Lock"},
 		},
-		"several mistakes at once": {
+		"several mistakes together": {
 			change: func(o *worker.Options) {
 				o.DrainTimeout = -time.Nanosecond
 				o.FlushTimeout = -time.Nanosecond

@@ -32,7 +32,7 @@ type (
 	workerBase struct{ sdkworker.PluginBase }
 )
 
-// Plugin implements client.Plugin and worker.Plugin of the SDK. NewPlugin makes
+// Plugin implements client.Plugin and worker.Plugin of the SDK. NewPlugin creates
 // one. It is safe for concurrent use.
 type Plugin struct {
 	clientBase
@@ -55,7 +55,7 @@ type Plugin struct {
 	temporal        workflowservice.WorkflowServiceClient // nil before the first poll of a worker
 	workers         map[string]*workerState               // by the SDK's instance key, until they stop
 	starts          int                                   // the sum of workerState.starts; 0 if no worker runs
-	users           int                                   // running activities, and queries how workflows ended
+	users           int                                   // running activities, and queries for how workflows ended
 	lastFlushFailed bool                                  // the last stop could not send all events, and has logged that
 }
 
@@ -99,11 +99,11 @@ func (p *Plugin) Name() string { return Name }
 
 // Errors of starting and closing the plugin.
 var (
-	// ErrClosed says that the plugin was closed.
-	ErrClosed = errors.New("the Redis plugin is closed; make a new one")
-	// ErrNotRunning says that no worker of the plugin runs.
+	// ErrClosed is returned after Close.
+	ErrClosed = errors.New("the Redis plugin is closed; create a new one")
+	// ErrNotRunning means that no worker of the plugin is running.
 	ErrNotRunning = errors.New("the Redis plugin is not running")
-	// ErrWorkersRunning says that Close came before the workers' Stop.
+	// ErrWorkersRunning is returned by Close if workers have not stopped yet.
 	ErrWorkersRunning = errors.New("workers of the Redis plugin are still running; stop them before Close")
 )
 
@@ -168,8 +168,8 @@ func (p *Plugin) StopWorker(
 	p.forgetIfStopped(o.WorkerInstanceKey)
 }
 
-// Flush waits until the events published so far have reached Redis, or ctx
-// ends. A process that has only a client calls it before it exits.
+// Flush waits until the events published so far have reached Redis, or ctx is done. Call it before a process exits
+// that has only a client.
 func (p *Plugin) Flush(ctx context.Context) error {
 	if rt := p.current(); rt != nil {
 		return rt.publisher.Flush(ctx)
@@ -177,7 +177,7 @@ func (p *Plugin) Flush(ctx context.Context) error {
 	return nil
 }
 
-// Close flushes buffered events within the time that ctx allows, and closes Redis for good. Call
+// Close flushes buffered events within the time that ctx allows, and closes Redis permanently. Call
 // it after all workers have stopped; otherwise it returns ErrWorkersRunning and closes nothing. A
 // second call does nothing.
 func (p *Plugin) Close(ctx context.Context) error {
@@ -196,7 +196,7 @@ func (p *Plugin) Close(ctx context.Context) error {
 
 	var errs []error
 	if users := p.awaitNoUsers(ctx, p.options.DrainTimeout); users > 0 {
-		errs = append(errs, fmt.Errorf("worker: close: %d activities still run, without Redis from now on", users))
+		errs = append(errs, fmt.Errorf("worker: close: %d activities are still running, and can no longer use Redis", users))
 	}
 	if flushFailed && !rt.conns.Available() {
 		// A worker that has stopped in an outage has not failed, and need not wait for its events twice.
@@ -223,13 +223,13 @@ func (p *Plugin) countStart(ctx context.Context, state *workerState) (rt *runtim
 	return rt, state.starts == 1, nil
 }
 
-// checkAtStart returns an error if Redis refuses access. If Redis is away, it does so only with FailFast.
+// checkAtStart returns an error if Redis denies access. If Redis is unavailable, it does so only with FailFast.
 func (p *Plugin) checkAtStart(ctx context.Context, rt *runtime) error {
 	ctx, cancel := context.WithTimeout(ctx, p.options.StartTimeout)
 	defer cancel()
 	err := rt.conns.check(ctx)
 	if errors.Is(err, redisstate.ErrUnavailable) && !p.options.FailFast {
-		p.options.Logger.Warn("the worker starts without Redis and is not ready until it answers", "op", "start", "error", err)
+		p.options.Logger.Warn("the worker starts without Redis and is not ready until Redis is available", "op", "start", "error", err)
 		return nil
 	}
 	return err
@@ -258,8 +258,8 @@ func (p *Plugin) flushAtStop(ctx context.Context, rt *runtime) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), p.options.FlushTimeout)
 	defer cancel()
 
-	// The interceptors may still be asking Temporal how the last workflows ended. They have to
-	// finish now, because programs close the client next.
+	// The interceptors may still be querying Temporal for how the last workflows ended. They have to finish now,
+	// because programs close the client next.
 	p.awaitNoUsers(ctx, p.options.FlushTimeout/2)
 	err := rt.publisher.Flush(ctx)
 	if err != nil {

@@ -28,7 +28,7 @@ import (
 
 // ConfigureClient adds the client interceptor, and Temporal's tracing
 // interceptor when the plugin has a TracerProvider. Requests to the server are
-// not compressed unless the client's options say so. It fails when the plugin
+// not compressed unless the client's options enable it. It fails when the plugin
 // already serves another Temporal namespace.
 func (p *Plugin) ConfigureClient(_ context.Context, o client.PluginConfigureClientOptions) error {
 	options := o.ClientOptions
@@ -84,7 +84,7 @@ func (p *Plugin) bindNamespace(namespace string) error {
 			"call client.Dial before methods like Plugin.Store, or set Options.TemporalNamespace", namespace, p.namespace)
 	}
 	return fmt.Errorf("worker: the plugin serves Temporal namespace %q and the client has %q; "+
-		"make one plugin per namespace, or set Options.Redis.Namespace to share keys", p.namespace, namespace)
+		"create one plugin per namespace, or set Options.Redis.Namespace to share keys", p.namespace, namespace)
 }
 
 // warnOfPlainText warns once if the client has a data converter of its own, which probably encrypts,
@@ -137,9 +137,9 @@ func (p *Plugin) addGRPCInterceptors(o *client.ConnectionOptions) {
 	o.DialOptions = append(slices.Clone(o.DialOptions), grpc.WithChainUnaryInterceptor(chain...))
 }
 
-// interceptRequest adds the plugin's version to heartbeats, and takes the connection to Temporal from
-// polls, because the SDK gives plugins no client. Other requests will not do: they may come from a
-// client without a worker, which the program may close at any time.
+// interceptRequest adds the plugin's version to heartbeats, and takes the connection to Temporal from polls,
+// because the SDK gives plugins no client. Other requests are unsuitable: they may come from a client without a
+// worker, which the program may close at any time.
 func (p *Plugin) interceptRequest(
 	ctx context.Context, method string, request, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, options ...grpc.CallOption,
 ) error {
@@ -179,7 +179,7 @@ func (p *Plugin) attemptsAskForTime() bool { return p.options.Pause.Attempts != 
 
 // ConfigureWorker adds the interceptors, and sets WorkerStopTimeout and the pollers if the worker's options
 // leave them unset. It wraps the Tuner, or sets one with the numbers of slots that the options name.
-// ConfigureWorker acts once per worker, however often the plugin is on it.
+// It does so once per worker, even if the plugin is on both the client and the worker.
 func (p *Plugin) ConfigureWorker(_ context.Context, o sdkworker.PluginConfigureWorkerOptions) error {
 	options := o.WorkerOptions
 	state, isNew := p.stateOf(o.WorkerInstanceKey)
@@ -241,7 +241,7 @@ func (p *Plugin) addWorkerInterceptor(o *sdkworker.Options, state *workerState) 
 	return nil
 }
 
-// activitySlotsOf returns how many activities a tuner runs at once, or 0 if that is unknown.
+// activitySlotsOf returns how many activities a tuner runs concurrently, or 0 if that is unknown.
 func activitySlotsOf(tuner sdkworker.WorkerTuner) int {
 	if tuner == nil || tuner.GetActivityTaskSlotSupplier() == nil {
 		return 0
@@ -249,7 +249,7 @@ func activitySlotsOf(tuner sdkworker.WorkerTuner) int {
 	return tuner.GetActivityTaskSlotSupplier().MaxSlots()
 }
 
-// mostWaitingWithoutSlot returns how many attempts of a worker may give up their slots while they
+// mostWaitingWithoutSlot returns how many attempts of a worker may free their slots while they
 // wait. None may without the gRPC interceptor that ConfigureClient adds.
 func (p *Plugin) mostWaitingWithoutSlot() int {
 	if !p.onClient.Load() || !p.attemptsAskForTime() {
@@ -324,5 +324,5 @@ func (p *Plugin) newPayloadDriver() *payloads.Driver {
 }
 
 func (p *Plugin) warnOfDuplicate() {
-	p.options.Logger.Warn("this instance of the plugin does nothing here", "error", errTwoPlugins)
+	p.options.Logger.Warn("this instance of the plugin is ignored", "error", errTwoPlugins)
 }

@@ -18,7 +18,7 @@ import (
 
 // Store returns the plugin's config store for use outside of activities, for example to save the
 // configs of a workflow before its start. It opens Redis if no worker has, without a check.
-// Dial the client first, because its Temporal namespace names the keys. Errors: ErrClosed, and
+// Dial the client first, because its Temporal namespace determines the key names. Errors: ErrClosed, and
 // those of redisstate.Connect.
 func (p *Plugin) Store(ctx context.Context) (*redisstate.Store, error) {
 	return fromRuntime(ctx, p, func(rt *runtime) *redisstate.Store { return rt.store })
@@ -30,7 +30,7 @@ func (p *Plugin) Store(ctx context.Context) (*redisstate.Store, error) {
 //	client, options, err := plugin.Redis(ctx)
 //	states, err := redisstate.NewCache(client, redisstate.CacheOptions[State]{Kind: "workflow", Load: load}, options)
 //
-// The plugin closes the client. Close what you made with it before you close the plugin. See
+// The plugin closes the client. Close what you created with it before you close the plugin. See
 // Store.
 func (p *Plugin) Redis(ctx context.Context) (redis.UniversalClient, redisstate.Options, error) {
 	rt, err := p.open(ctx)
@@ -91,7 +91,7 @@ func (p *Plugin) Conns(ctx context.Context) (configs *redisstate.Conn, lockMaste
 	return rt.conns.configs.Conn, lockMasters, nil
 }
 
-// Check returns nil if Redis answers. See Store. Errors wrap redisstate.ErrUnavailable or
+// Check returns nil if Redis responds. See Store. Errors wrap redisstate.ErrUnavailable or
 // redisstate.ErrDenied.
 func (p *Plugin) Check(ctx context.Context) error {
 	rt, err := p.open(ctx)
@@ -114,7 +114,7 @@ func fromRuntime[T any](ctx context.Context, p *Plugin, get func(*runtime) T) (r
 const readyTimeout = 2 * time.Second
 
 // Handler serves /healthz (the process runs), /readyz (a worker runs and Redis is available) and
-// /metrics. /readyz answers 503 from the moment that the health monitors find an outage until its
+// /metrics. /readyz responds with 503 from the moment that the health monitors find an outage until its
 // end. Its replies contain no address and no error text; those are in the log. Mount the handler
 // where only operators can reach it.
 func (p *Plugin) Handler() http.Handler {
@@ -141,8 +141,8 @@ func (p *Plugin) serveReadyz(w http.ResponseWriter, r *http.Request) {
 	_, _ = fmt.Fprintln(w, "ready")
 }
 
-// redisIsReady relies on the health monitors. It asks Redis itself only while a server that was away
-// at the start has not passed its inspection.
+// redisIsReady relies on the health monitors. It queries Redis itself only while a server that was unavailable at
+// the start has not passed its inspection.
 func (p *Plugin) redisIsReady(ctx context.Context, rt *runtime) bool {
 	if !rt.conns.Available() {
 		return false // the health monitors have logged why

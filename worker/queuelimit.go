@@ -14,12 +14,12 @@ import (
 	"github.com/compozy/temporal-redis/internal/temporalapi/queuelimit"
 )
 
-// Limit bounds the activities of a task queue over all workers. See Options.QueueLimits.
+// Limit limits the activities of a task queue across all workers. See Options.QueueLimits.
 type Limit struct {
 	// Concurrency is how many activities may run at the same time, from 1 to 10,000.
 	Concurrency int
-	// TokensPerMinute is the budget that activities.Spend charges. It refills continuously, and saves up
-	// 10 s of tokens. No activity starts while it is in debt. Defaults to no budget.
+	// TokensPerMinute is the budget that activities.Spend charges. It refills continuously, with a burst of 10 s of
+	// tokens. No activity starts while the budget is overdrawn. Defaults to no budget.
 	TokensPerMinute int
 }
 

@@ -53,7 +53,7 @@ func newRuntime(ctx context.Context, o Options, temporalNamespace string) (*runt
 	return rt, nil
 }
 
-// createResources creates what uses the connections. That fails only for wrong options.
+// createResources creates what uses the connections. That fails only for invalid options.
 func (rt *runtime) createResources(o Options) (err error) {
 	configs := rt.conns.configs.Client()
 	if rt.store, err = redisstate.NewStore(configs, o.Redis); err != nil {

@@ -26,7 +26,7 @@ func TestAttemptLimitHoldsIfOnlySomeWorkersHaveThePlugin(t *testing.T) {
 	const limit = 2
 	oneSlot := sdkworker.Options{DisableWorkflowWorker: true, MaxConcurrentActivityExecutionSize: 1}
 	// In the outage, a worker with the plugin takes the first attempts.
-	for name, outage := range map[string]bool{"while Redis answers": false, "during an outage": true} {
+	for name, outage := range map[string]bool{"while Redis is available": false, "during an outage": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			ctx := testContext(t)
@@ -57,7 +57,7 @@ func TestAttemptLimitHoldsIfOnlySomeWorkersHaveThePlugin(t *testing.T) {
 	}
 }
 
-// firstRelease schedules activities as workers of the first release do: the author's limits are
+// firstRelease schedules activities as workers of the first release do: the configured limits are
 // in the header.
 type firstRelease struct{ workflow.ContextPropagator }
 
@@ -113,7 +113,7 @@ func TestResetTakesBackTheAttemptsThatWorkersAdded(t *testing.T) {
 
 	s.cut(ctx, t)
 	run := s.start(ctx, t, callActivities, calls{Options: attempts(limit), Policy: needsRedis})
-	s.untilPending(ctx, t, run, "two attempts were given back", pastAttempt(2))
+	s.untilPending(ctx, t, run, "two attempts were requeued", pastAttempt(2))
 
 	s.proxy.Heal()
 	s.untilPending(ctx, t, run, "the code has failed once", awaitsTheReset)
@@ -139,7 +139,7 @@ func TestResetKeepsTheAttemptsThatAnOperatorAdded(t *testing.T) {
 	code.wantRuns(ctx, t, run, 1+operatorsLimit) // once before the reset
 }
 
-// No worker serves the task queue, for example because its host is gone. The author's time-outs
+// No worker serves the task queue, for example because its host is gone. The configured timeouts
 // end the activity, as without the plugin.
 func TestMissingWorkerEndsAnActivityInTheAuthorsTime(t *testing.T) {
 	t.Parallel()
@@ -157,7 +157,7 @@ func TestMissingWorkerEndsAnActivityInTheAuthorsTime(t *testing.T) {
 			began := time.Now()
 			err := s.run(ctx, t, callActivities, calls{Options: options, Config: ref})
 			if !errors.As(err, new(*temporal.TimeoutError)) || time.Since(began) > 20*time.Second {
-				t.Errorf("got %v after %v; want a time-out after a second", err, time.Since(began))
+				t.Errorf("got %v after %v; want a timeout after a second", err, time.Since(began))
 			}
 		})
 	}

@@ -23,18 +23,18 @@ import (
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest/faultproxy"
 )
 
-// scenario is an activity, with the behavior of the author's code in each attempt.
+// scenario is an activity, with the behavior of the user's code in each attempt.
 type scenario struct {
 	behavior        []string // by attempt; the last one repeats. See (*recording).behave
 	attempts        int32
 	nonRetryable    []string      // NonRetryableErrorTypes
-	startToClose    time.Duration // start-to-close time-out
-	scheduleToClose time.Duration // schedule-to-close time-out
-	heartbeat       time.Duration // heartbeat time-out
+	startToClose    time.Duration // start-to-close timeout
+	scheduleToClose time.Duration // schedule-to-close timeout
+	heartbeat       time.Duration // heartbeat timeout
 	outagesAfter    []int         // after which attempts Redis goes down; 0 is before the first
 }
 
-// In the scenarios, time-outs that must not expire are long. Those that must expire still leave time for
+// In the scenarios, timeouts that must not expire are long. Those that must expire still leave time for
 // the rest of an attempt on a busy machine.
 var scenarios = map[string]scenario{
 	"Compozy's own options": {
@@ -52,7 +52,7 @@ var scenarios = map[string]scenario{
 		startToClose: 30 * time.Second,
 		outagesAfter: []int{0, 3},
 	},
-	"a delay that the author chose": {
+	"a delay that the user chose": {
 		behavior: []string{"delayed", "delayed", "ok"},
 		attempts: 3, startToClose: 30 * time.Second,
 		outagesAfter: []int{1},
@@ -67,17 +67,17 @@ var scenarios = map[string]scenario{
 		attempts: 3, startToClose: 30 * time.Second,
 		outagesAfter: []int{0, 1},
 	},
-	"a time-out, then success": {
+	"a timeout, then success": {
 		behavior: []string{"late", "ok"},
 		attempts: 2, startToClose: 5 * time.Second,
 		outagesAfter: []int{0, 1},
 	},
-	"ignored time-outs": {
+	"ignored timeouts": {
 		behavior: []string{"stuck"},
 		attempts: 2, startToClose: 5 * time.Second,
 		outagesAfter: []int{0},
 	},
-	"a non-retryable time-out": {
+	"a non-retryable timeout": {
 		behavior:     []string{"late"},
 		nonRetryable: []string{"TemporalTimeout:StartToClose"}, startToClose: 5 * time.Second,
 		outagesAfter: []int{0},
@@ -108,13 +108,13 @@ var scenarios = map[string]scenario{
 const attemptsPerOutage = 3
 
 // Each scenario runs on plain Temporal, and with the plugin during outages. Both runs must give
-// the same result, run the author's code equally often, and show it the same activity info: an
-// outage uses none of the author's attempts and time-outs.
+// the same result, run the user's code equally often, and show it the same activity info: an
+// outage uses none of the configured attempts and timeouts.
 func TestOutagesUseNoneOfTheAuthorsLimits(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
 	plain := newPlainSetup(t)
-	// The scenarios mostly wait, but not all can run at once: the dev server would lose replies
+	// The scenarios mostly wait, but not all can run concurrently: the dev server would lose replies
 	// to polls, also on plain Temporal, and each lost reply is an attempt that times out.
 	const parallelScenarios = 8
 	slots := make(chan struct{}, parallelScenarios)
@@ -140,10 +140,10 @@ func (r *recording) wantLike(t *testing.T, plain *recording) {
 		t.Errorf("the workflow got %q; want %q, as on plain Temporal", r.result, plain.result)
 	}
 	if !reflect.DeepEqual(r.entries, plain.entries) {
-		t.Errorf("the author's code got\n%+v\nwant, as on plain Temporal\n%+v", r.entries, plain.entries)
+		t.Errorf("the user's code got\n%+v\nwant, as on plain Temporal\n%+v", r.entries, plain.entries)
 	}
 	if r.begun > len(r.entries)+r.paused {
-		t.Errorf("got %d attempts; want %d of the author's and %d that found Redis down", r.begun, len(r.entries), r.paused)
+		t.Errorf("got %d attempts; want %d that ran the code and %d that found Redis down", r.begun, len(r.entries), r.paused)
 	}
 	outageAfterTheEnd := r.attempts != unlimited && slices.Max(r.outagesAfter) >= int(r.attempts)
 	if least := attemptsPerOutage * len(r.outagesAfter); r.paused < least && !outageAfterTheEnd {
@@ -151,10 +151,10 @@ func (r *recording) wantLike(t *testing.T, plain *recording) {
 	}
 }
 
-// attemptInfo is what one attempt of the author's code sees of itself.
+// attemptInfo is what one attempt of the user's code sees of itself.
 type attemptInfo struct {
 	Attempt         int32
-	Bounded         bool // its context ends within the author's time-out
+	Bounded         bool // its context is done within the configured timeout
 	StartToClose    time.Duration
 	ScheduleToClose time.Duration
 	Details         string
@@ -172,7 +172,7 @@ type recording struct {
 	begun, paused int // all attempts, and those that found Redis down
 }
 
-// act is the author's code.
+// act is the user's code.
 func (r *recording) act(ctx context.Context) (string, error) {
 	seen := attemptInfoOf(ctx)
 	r.mu.Lock()
@@ -263,7 +263,7 @@ func returnOutcome(ctx workflow.Context, c calls) (string, error) {
 	var result string
 	ctx = interceptors.WithConfig(workflow.WithActivityOptions(ctx, c.Options), c.Config)
 	err := workflow.ExecuteActivity(ctx, "act").Get(ctx, &result)
-	// Temporal gives a time-out the last failure as its cause, also that of an attempt that was given back.
+	// The cause of a timeout is the last failure, even that of a requeued attempt.
 	outcome, _, _ := strings.Cut(describeError(err), ` | "interceptors: wait`)
 	return result + outcome, nil
 }

@@ -17,13 +17,13 @@ import (
 	"github.com/compozy/temporal-redis/worker"
 )
 
-// tight is a time-out that the waits of these tests outlast.
+// tight is a timeout that the waits of these tests outlast.
 const tight = 4 * time.Second
 
-// beyondTight is how long an outage lasts that outlasts the time-outs of tightAttempt.
+// beyondTight is the length of an outage that exceeds the timeouts of tightAttempt.
 const beyondTight = tight + 2*time.Second
 
-// tightAttempt returns options for one attempt with tight time-outs.
+// tightAttempt returns options for one attempt with tight timeouts.
 func tightAttempt() workflow.ActivityOptions {
 	return workflow.ActivityOptions{
 		StartToCloseTimeout:    tight,
@@ -32,7 +32,7 @@ func tightAttempt() workflow.ActivityOptions {
 	}
 }
 
-// cuttable is a setup whose way to Redis the test can cut.
+// cuttable is a setup whose connection to Redis the test can cut.
 type cuttable struct {
 	*setup
 	proxy     *faultproxy.Proxy
@@ -59,7 +59,7 @@ func newCuttable(t *testing.T, options ...option) *cuttable {
 	return c
 }
 
-// cut begins an outage, and waits until the worker has noticed it.
+// cut starts an outage, and waits until the worker has noticed it.
 func (c *cuttable) cut(ctx context.Context, t *testing.T) {
 	t.Helper()
 	c.proxy.ResetCommands()

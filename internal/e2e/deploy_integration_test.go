@@ -28,10 +28,10 @@ func TestPipelineRunsOnTheConfigurationInDeploy(t *testing.T) {
 	}
 	denied, err := server.ControlClient(t).Do(ctx, "acl", "log").Slice()
 	if err != nil || len(denied) > 0 {
-		t.Errorf("got the refused commands %v, %v; want none", denied, err)
+		t.Errorf("got the denied commands %v, %v; want none", denied, err)
 	}
 	if err := server.Client(t).Ping(ctx).Err(); err == nil {
-		t.Error("Redis answers without a password")
+		t.Error("Redis responds without a password")
 	}
 	page, err := os.ReadFile("../../docs/acl.md")
 	must(t, err)

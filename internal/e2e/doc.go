@@ -5,8 +5,8 @@
 //
 //	fixture   a client with the plugin (setup), its workers and workflows
 //	calls     a workflow that only calls activities, and code for those
-//	cuttable  a setup whose way to Redis a test can cut
-//	operator  what the server says of a pending activity, and what an operator can do to it
+//	cuttable  a setup whose connection to Redis a test can cut
+//	operator  what the server reports about a pending activity, and what an operator can do to it
 //	process   workers in processes of their own, and a monitor of their critical sections
 //
 // Not for: behavior that a unit test can check.

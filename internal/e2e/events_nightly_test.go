@@ -37,7 +37,7 @@ func startCluster(t *testing.T) (url string, _ failOver) {
 	}
 }
 
-// Events continue after a fail-over. A gap event reports those that it lost, and the last
+// Events continue after a failover. A gap event reports those that it lost, and the last
 // status arrives.
 func TestEventsContinueAfterAFailover(t *testing.T) {
 	t.Parallel()
@@ -74,7 +74,7 @@ func TestEventsContinueAfterAFailover(t *testing.T) {
 	}
 }
 
-// publishThrough publishes numbered events before, during and after a fail-over, and then the end of
+// publishThrough publishes numbered events before, during and after a failover, and then the end of
 // the workflow. It returns the last number.
 func publishThrough(ctx context.Context, publisher notifier.Publisher, replaceMaster failOver) (last int32, err error) {
 	const before, after = 100, 500 // events

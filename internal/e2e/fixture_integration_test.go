@@ -83,10 +83,10 @@ type option func(*worker.Options)
 // withoutNearCache lets every read of a config go to Redis.
 func withoutNearCache(o *worker.Options) { o.Redis.NearCacheBytes = -1 }
 
-// withoutRedisRetries keeps go-redis from repeating commands, so that an outage shows at once.
+// withoutRedisRetries keeps go-redis from retrying commands, so that an outage shows immediately.
 func withoutRedisRetries(o *worker.Options) { o.Redis.MaxRetries = -1 }
 
-// givingBackAfter lets attempts wait for Redis for this long, and the next one follow as soon.
+// givingBackAfter sets both how long attempts wait for Redis and the delay before the next one.
 func givingBackAfter(wait time.Duration) option {
 	return func(o *worker.Options) {
 		o.Pause.HoldFor = wait

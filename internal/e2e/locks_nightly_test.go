@@ -54,7 +54,7 @@ func TestLeaseOfAKilledWorkerExpires(t *testing.T) {
 	url := redistest.Start(t).URL()
 	monitor := newMonitor(t)
 	s := newSetup(t, url, func(o *worker.Options) {
-		// Long waits would lengthen the time-out by which Temporal notices the dead worker.
+		// Long waits would lengthen the timeout by which Temporal notices the dead worker.
 		o.LockWait = 2 * ttl
 		o.Pause.HoldFor = time.Second
 	})
@@ -226,7 +226,7 @@ func TestOperatorPauseDuringALockWaitUsesNoAttempt(t *testing.T) {
 }
 
 // Workers learn of a cancellation from replies to heartbeats. This activity has no heartbeat
-// time-out and sends none, so the plugin asks the server while it waits.
+// timeout and sends none, so the plugin asks the server while it waits.
 func TestCancellationEndsALockWait(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
@@ -251,7 +251,7 @@ func (s *setup) wantCancelEndsActivity(ctx context.Context, t *testing.T, run cl
 }
 
 // The plugin sends heartbeats while an attempt waits for its lock, and the server keeps only
-// the last heartbeat's details. They must be those of the author's last attempt.
+// the last heartbeat's details. They must be those of the last attempt that ran the code.
 func TestLongLockWaitsUseNoAttemptAndKeepHeartbeatDetails(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
@@ -280,7 +280,7 @@ func TestLongLockWaitsUseNoAttemptAndKeepHeartbeatDetails(t *testing.T) {
 	lease := s.lock(ctx, t, run.GetID())
 	s.untilPending(ctx, t, run, "three more attempts have waited without success", pastAttempt(4))
 	if n := entered.Load(); n != 1 {
-		t.Errorf("the author's code ran %d times without the lock; want 0", n-1)
+		t.Errorf("the user's code ran %d times without the lock; want 0", n-1)
 	}
 	must(t, lease.Release(ctx))
 	must(t, run.Get(ctx, nil))

@@ -56,10 +56,10 @@ func servePayments(t *testing.T, redisURL string, workers int, charge func(conte
 	return all[0]
 }
 
-// overlaps counts the payments that run at once. Each waits until enough have run at once.
+// overlaps counts the payments that run concurrently. Each waits until enough have overlapped.
 type overlaps struct {
 	enough  int
-	reached chan struct{} // closed when enough run at once
+	reached chan struct{} // closed when enough run concurrently
 
 	mu         sync.Mutex
 	all        gauge
@@ -96,7 +96,7 @@ func (o *overlaps) charge(ctx context.Context, p payment) error {
 		<-time.After(20 * time.Millisecond) // so that an overlap would show
 		return nil
 	case <-ctx.Done():
-		return fmt.Errorf("fewer than %d activities run at once", o.enough)
+		return fmt.Errorf("fewer than %d activities run concurrently", o.enough)
 	}
 }
 
@@ -120,7 +120,7 @@ func TestNamedLocksKeepCustomersApartAndNoOthers(t *testing.T) {
 	s.payAll(ctx, t, payments, func(i int) payment { return payment{Customer: fmt.Sprint(i % customers)} })
 	for customer, running := range seen.byCustomer {
 		if running.most != 1 {
-			t.Errorf("%d payments of customer %s ran at once; want 1", running.most, customer)
+			t.Errorf("%d payments of customer %s ran concurrently; want 1", running.most, customer)
 		}
 	}
 }
@@ -133,11 +133,11 @@ func TestNamedLimitIsReachedAndNeverExceeded(t *testing.T) {
 	s := servePayments(t, redistest.Start(t).URL(), workers, seen.charge)
 	s.payAll(ctx, t, payments, func(int) payment { return payment{Limit: limit} })
 	if seen.all.most != limit {
-		t.Errorf("%d activities ran at once; want %d", seen.all.most, limit)
+		t.Errorf("%d activities ran concurrently; want %d", seen.all.most, limit)
 	}
 }
 
-// The second payment of a customer waits for the first. Its event names the holder. It takes no place of
+// The second payment of a customer waits for the first. Its event names the holder. It holds no permit of
 // the limit meanwhile, so the payment of another customer gets the last one.
 func TestNamedLockIsAwaitedWithoutAPlace(t *testing.T) {
 	t.Parallel()

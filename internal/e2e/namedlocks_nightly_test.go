@@ -152,7 +152,7 @@ func TestLimitStaysFullAndHoldsThroughAKilledWorkerAndAnOutage(t *testing.T) {
 	wantFull("the start")
 
 	held := seen.killAHolder(t, workers)
-	t.Logf("killed a worker with %d places", held)
+	t.Logf("killed a worker with %d permits", held)
 	wantFull("the kill")
 
 	must(t, server.Pause())
@@ -163,6 +163,6 @@ func TestLimitStaysFullAndHoldsThroughAKilledWorkerAndAnOutage(t *testing.T) {
 
 	must(t, run.Get(ctx, nil))
 	if _, most := seen.count(); most != places {
-		t.Errorf("%d activities ran at once; want %d", most, places)
+		t.Errorf("%d activities ran concurrently; want %d", most, places)
 	}
 }

@@ -28,7 +28,7 @@ import (
 type outage struct {
 	begin, end func(*testing.T, *redistest.Server)
 	lasts      []time.Duration
-	refusal    bool // an operator caused it: Redis answers, but refuses the worker's commands
+	refusal    bool // an operator caused it: Redis responds, but denies the worker's commands
 }
 
 // outages are the kinds that `make test` tests; `make nightly` adds others.
@@ -80,7 +80,7 @@ func throughOutage(ctx workflow.Context, ref redisstate.Ref) error {
 }
 
 // An outage of Redis pauses a workflow with Compozy's activity options, and nothing fails: the
-// author's code runs as often as without the outage.
+// user's code runs as often as without the outage.
 //
 // Promise: An outage fails no activity whose code has not begun
 func TestOutagePausesAWorkflow(t *testing.T) {
@@ -154,7 +154,7 @@ func (away outage) pausesAWorkflow(t *testing.T, long time.Duration) {
 	// Before the outage.
 	run := s.start(ctx, t, throughOutage, s.saveAnyConfig(ctx, t))
 	eventually(ctx, t, "activities run", func() bool { return code.entered.of("before") == perGroup })
-	eventually(ctx, t, "one activity has the lock, and the others wait for it", func() bool {
+	eventually(ctx, t, "one activity holds the lock, and the others wait for it", func() bool {
 		return code.entered.of("before, locked") == 1 && code.begun.of("before, locked") == perGroup
 	})
 
@@ -210,7 +210,7 @@ func (away outage) checkReports(t *testing.T, s *setup, log *telemetrytest.Log) 
 			t.Errorf("got the outages %q of the client %s; want one", counted, name)
 		}
 		if lines := logLines(log, "level=ERROR.*op=health.*client="+name); away.refusal != (len(lines) == 1) {
-			t.Errorf("got the error lines %q of the client %s; want one only if Redis refuses the worker", lines, name)
+			t.Errorf("got the error lines %q of the client %s; want one only if Redis denies the worker", lines, name)
 		}
 	}
 	publisher := len(logLines(log, "level=ERROR.*op=publish")) // one more line may say that it buffers the events

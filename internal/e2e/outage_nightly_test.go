@@ -106,7 +106,7 @@ func TestPauseOptions(t *testing.T) {
 					s.untilWaiting(ctx, t, 1)
 				}
 				if code.runs.Load() > 0 {
-					t.Error("the author's code ran without Redis")
+					t.Error("the user's code ran without Redis")
 				}
 				server.MustRestart(t)
 			}
@@ -114,7 +114,7 @@ func TestPauseOptions(t *testing.T) {
 			if !test.wantFailure {
 				code.wantRuns(ctx, t, run, 1)
 			} else if err := run.Get(ctx, nil); err == nil || code.runs.Load() > 0 {
-				t.Errorf("got %v after %d runs of the author's code; want an error and no run", err, code.runs.Load())
+				t.Errorf("got %v after %d runs of the user's code; want an error and no run", err, code.runs.Load())
 			}
 			if got := int(seen.begun.Load()); test.wantAttempts > 0 && got != test.wantAttempts {
 				t.Errorf("got %d attempts; want %d", got, test.wantAttempts)
@@ -171,7 +171,7 @@ func countSignals(ctx workflow.Context, c calls) error {
 	return callActivities(ctx, c)
 }
 
-// query returns the workflow's answer to a query, or the zero value if there is none yet.
+// query returns the workflow's response to a query, or the zero value if there is none yet.
 func query[T any](ctx context.Context, s *setup, run client.WorkflowRun, name string) (result T) {
 	answer, err := s.client.QueryWorkflow(ctx, run.GetID(), run.GetRunID(), name)
 	if err == nil {
@@ -181,7 +181,7 @@ func query[T any](ctx context.Context, s *setup, run client.WorkflowRun, name st
 }
 
 // While an activity waits for Redis, signals, queries, cancellation and termination of its
-// workflow work. The last two also end the wait at once.
+// workflow work. The last two also end the wait immediately.
 //
 // Promise: Signals, queries, cancellation and termination work while an activity waits
 func TestWorkflowRespondsWhileItsActivityWaitsForRedis(t *testing.T) {
@@ -298,7 +298,7 @@ func TestManyWaitingActivitiesOverloadNeitherTemporalNorRedis(t *testing.T) {
 	}
 	const wantRuns = (2*roundsPerMeasure + 1) * n
 	if got := code.runs.Load(); got != wantRuns {
-		t.Errorf("the author's code ran %d times; want %d", got, wantRuns)
+		t.Errorf("the user's code ran %d times; want %d", got, wantRuns)
 	}
 }
 
@@ -347,7 +347,7 @@ func commands(ctx context.Context, t *testing.T, control *redis.Client) int {
 	return n
 }
 
-// Activities would wait in the task queue for longer than their time-outs allow, if those that wait for Redis
+// Activities would wait in the task queue for longer than their timeouts allow, if those that wait for Redis
 // kept their slots. The test is not parallel: the server has to hand out 60 activities a second, and beside other
 // tests under the race detector it managed 35.
 func TestFullTaskQueueOutlastsAnOutage(t *testing.T) {

@@ -35,7 +35,7 @@ const (
 
 func init() {
 	// The release of commit 8e94dba recorded the last one. It scheduled activities with the
-	// author's options unchanged; -record cannot record this history again.
+	// configured options unchanged; -record cannot record this history again.
 	names := []string{withoutPlugin, beforePause, whileWaiting, betweenRetries, afterPause, "race/last-release"}
 	for _, name := range names {
 		goldens[name] = race

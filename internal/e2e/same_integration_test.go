@@ -40,7 +40,7 @@ var behaviors = []string{
 	"returns too late", "is held up by an interceptor", "changes its details",
 }
 
-// randomSample returns an activity whose end does not depend on the speed of the machine: time-outs that
+// randomSample returns an activity whose end does not depend on the speed of the machine: timeouts that
 // must end it are short, and all others long.
 func randomSample(r *rand.Rand, does string) sample {
 	const short, long = 2 * time.Second, time.Minute

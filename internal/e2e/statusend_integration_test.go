@@ -71,7 +71,7 @@ func TestTheLastStatusIsThatOfTheHistory(t *testing.T) {
 			start:    client.StartWorkflowOptions{RetryPolicy: &temporal.RetryPolicy{NonRetryableErrorTypes: []string{"refusal"}}},
 			want:     notifier.StatusFailed, reason: "not today",
 		},
-		"a retry that would pass the execution time-out": {
+		"a retry that would pass the execution timeout": {
 			workflow: func(workflow.Context) error { return errors.New("not today") },
 			start: client.StartWorkflowOptions{
 				WorkflowExecutionTimeout: time.Minute, RetryPolicy: &temporal.RetryPolicy{InitialInterval: time.Hour},
@@ -115,7 +115,7 @@ func TestTheLastStatusIsThatOfTheHistory(t *testing.T) {
 	}
 }
 
-// If a new run follows a retry or continue-as-new, subscribers get its PENDING at once. They
+// If a new run follows a retry or continue-as-new, subscribers get its PENDING immediately. They
 // get an end of the first run only if it failed.
 func TestSubscribersGetTheNextRun(t *testing.T) {
 	t.Parallel()

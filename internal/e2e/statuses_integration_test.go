@@ -138,7 +138,7 @@ func TestStatusesComeInOrder(t *testing.T) {
 			t.Errorf("%q: got %v; want %v", task, got[task], want)
 		}
 	}
-	// The time-outs of the server and the worker come in either order.
+	// The timeouts of the server and the worker come in either order.
 	for _, task := range []string{"slow", "hanging", "silent"} {
 		went := got[task]
 		began := len(went) > 2 && went[0] == "PENDING" && went[1] == "RUNNING"

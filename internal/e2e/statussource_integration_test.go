@@ -108,7 +108,7 @@ func TestStatusSourceReportsEndsThatNoWorkerPublishes(t *testing.T) {
 	events = subscribeWithSource(ctx, t, url, run.GetID())
 	ev = events.await(ctx, t, theWorkflow, notifier.StatusTimedOut)
 	if !ev.EndsWorkflow() {
-		t.Errorf("got %+v for a time-out; want the end of the workflow", ev)
+		t.Errorf("got %+v for a timeout; want the end of the workflow", ev)
 	}
 
 	source := worker.NewStatusSource(plain.client, nil)

@@ -208,7 +208,7 @@ func TestWaitEndsWithAnAttemptThatDoesNotCount(t *testing.T) {
 
 			s.cut(ctx, t)
 			run := s.start(ctx, t, callActivities, calls{Options: attempts(bound), Policy: needsRedis})
-			s.untilPending(ctx, t, run, "three attempts were given back", pastAttempt(3))
+			s.untilPending(ctx, t, run, "three attempts were requeued", pastAttempt(3))
 
 			s.proxy.Heal()
 			must(t, run.Get(ctx, nil))
@@ -222,7 +222,7 @@ func TestWaitEndsWithAnAttemptThatDoesNotCount(t *testing.T) {
 	}
 }
 
-// Attempts that an operator adds are not taken for ones that were given back.
+// Attempts that an operator adds are not mistaken for requeues.
 func TestWaitDoesNotHideAnOperatorsAttempts(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)

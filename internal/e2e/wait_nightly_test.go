@@ -56,11 +56,11 @@ func TestWaitInTheCodeGetsMoreTime(t *testing.T) {
 	}
 }
 
-// The first attempt waits, and then runs into its time-out. The second has the options that the activity had
-// before: the author's, or those that an operator has set during the wait.
+// The first attempt waits, and then runs into its timeout. The second has the options that the activity had
+// before: the configured ones, or those that an operator has set during the wait.
 func TestWaitLeavesTheNextAttemptItsOptions(t *testing.T) {
 	t.Parallel()
-	for name, want := range map[string]time.Duration{"the author's": tight, "an operator's": tight + time.Second} {
+	for name, want := range map[string]time.Duration{"the configured": tight, "an operator's": tight + time.Second} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			ctx := testContext(t)
@@ -96,7 +96,7 @@ func TestWaitLeavesTheNextAttemptItsOptions(t *testing.T) {
 				t.Errorf("the first attempt timed out %v after its wait; want %v", took, want)
 			}
 			if got := <-atServer; got != want {
-				t.Errorf("the second attempt has a start-to-close time-out of %v; want %v", got, want)
+				t.Errorf("the second attempt has a start-to-close timeout of %v; want %v", got, want)
 			}
 		})
 	}
@@ -122,14 +122,14 @@ func TestWaitForALockCountsAgainstScheduleToCloseOnly(t *testing.T) {
 	err := bounded.Get(ctx, nil)
 	timeout, timedOut := errors.AsType[*temporal.TimeoutError](err)
 	if !timedOut || timeout.TimeoutType() != enums.TIMEOUT_TYPE_SCHEDULE_TO_CLOSE {
-		t.Errorf("got %v; want a schedule-to-close time-out", err)
+		t.Errorf("got %v; want a schedule-to-close timeout", err)
 	}
 
 	must(t, lease.Release(ctx))
 	must(t, patient.Get(ctx, nil))
 }
 
-// The outage is longer than schedule-to-close, after which the server repeats no attempt that fails.
+// The outage is longer than schedule-to-close, after which the server retries no attempt that fails.
 //
 // Promise: A worker that stops, or that alone has no Redis, hands its waiting activities to others
 func TestWaitGoesOnAtAnotherWorker(t *testing.T) {
@@ -181,7 +181,7 @@ func TestWaitCountsAsOwnTimeIfTheServerRefuses(t *testing.T) {
 	enough := s.start(ctx, t, callActivities, calls{Options: attempts(1), Policy: needsRedis})
 	err := s.run(ctx, t, callActivities, calls{Options: tightAttempt(), Policy: needsRedis})
 	if !errors.As(err, new(*temporal.TimeoutError)) {
-		t.Errorf("got %v for an activity with less time than the outage; want a time-out", err)
+		t.Errorf("got %v for an activity with less time than the outage; want a timeout", err)
 	}
 
 	s.proxy.Heal()
@@ -191,7 +191,7 @@ func TestWaitCountsAsOwnTimeIfTheServerRefuses(t *testing.T) {
 	}
 }
 
-// Without the plugin on its client, a worker cannot move the SDK's deadline. So it gives attempts back before that.
+// Without the plugin on its client, a worker cannot move the SDK's deadline. So it requeues attempts before that.
 func TestWaitOnAWorkerWhoseClientLacksThePlugin(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
@@ -225,7 +225,7 @@ func TestWaitForAReleaseLosesNoResult(t *testing.T) {
 	must(t, s.run(ctx, t, callActivities, calls{Options: tightAttempt(), Policy: interceptors.Critical}))
 }
 
-// After schedule-to-close, the failure that gives an attempt back has to reach the server during the pause.
+// After schedule-to-close, the failure that requeues an attempt has to reach the server during the pause.
 func TestWaitOutlastsAReportThatFails(t *testing.T) {
 	t.Parallel()
 	var reports atomic.Int32
@@ -298,7 +298,7 @@ func TestWaitOutlastsALostConnectionToTemporal(t *testing.T) {
 	s.untilPending(ctx, t, run, "the activity waits", hasWaited(2*time.Second))
 	isCut.Store(true)
 	must(t, lease.Release(ctx))
-	eventually(ctx, t, "the attempt has asked in vain for longer than it keeps a lock", func() bool { return lost.Load() > 10 })
+	eventually(ctx, t, "the attempt has had no response for longer than it keeps a lock", func() bool { return lost.Load() > 10 })
 	if code.runs.Load() > 0 {
 		t.Error("the code has started without knowing whether it is still wanted")
 	}
@@ -306,7 +306,7 @@ func TestWaitOutlastsALostConnectionToTemporal(t *testing.T) {
 	code.wantRuns(ctx, t, run, 1)
 }
 
-// A reset during a wait gives the activity its author's attempts, not those that workers have added.
+// A reset during a wait gives the activity its configured attempts, not those that workers have added.
 func TestWaitThatIsResetKeepsTheAttemptLimit(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
@@ -331,7 +331,7 @@ func TestWaitThatIsResetKeepsTheAttemptLimit(t *testing.T) {
 // TestWaitOfAThousand logs what docs/outages.md says of the cost of waits. Run it alone for that.
 func TestWaitOfAThousand(t *testing.T) {
 	const n = 1000
-	const measured = 80 * time.Second // with one round of giving back
+	const measured = 80 * time.Second // with one round of requeues
 	ctx := testContext(t)
 	s := newCuttable(t)
 	requests := countRequests[any](t, s.setup)

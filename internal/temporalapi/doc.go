@@ -1,7 +1,9 @@
-// Package temporalapi has no code. Its folders have what talks to the Temporal server or plugs into
-// the SDK below the interceptors:
+// Package temporalapi has no code. Its packages call the Temporal server, or plug into the SDK below the
+// interceptors:
 //
-//	activitytask   more time for attempts that wait, and the slots of a worker
+//	activitytask   more time and attempts for activities that wait, and the slots of a worker
+//	history        how a run ended, from the event that closed its history
 //	payloads       large payloads in Redis instead of history
-//	statussource   how workflows ended, from their histories
+//	queuelimit     limits of task queues: a worker takes a permit before it polls
+//	statussource   the status of a run and its tasks, from Temporal instead of Redis
 package temporalapi

@@ -2,10 +2,10 @@
 // them stay in the worker. It does no I/O.
 //
 // Each name has a line, ordered by Temporal's priority and then by the time at which the activity was scheduled.
-// Both survive a requeue, so an activity returns to its position. Only the first waiter in the worker asks Redis.
+// Both survive a requeue, so an activity returns to its position. Only the first waiter in the worker sends requests to Redis.
 //
 //	          Join                    Leave
-//	arrives --------> in the worker --------> has the lock, or has failed
+//	arrives --------> in the worker --------> holds the lock, or has failed
 //	   ^                    |
 //	   |                    | Requeue: its turn is far off, or it has waited for long enough
 //	   +---- in Temporal <--+
@@ -15,9 +15,9 @@
 //
 // # The estimate
 //
-// A line moves at permits ÷ mean hold time. That is too high if other workers share the permits, and is meant to
-// be: an activity that returns early is requeued again, but one that returns late leaves permits idle. Observed
-// throughput would not do, because idle permits lower it, which lengthens the delays, which idles more permits.
+// A line moves at permits ÷ mean hold time. That is deliberately too high if other workers share the permits: an
+// activity that returns early is requeued again, but one that returns late leaves permits idle. Observed throughput
+// is unsuitable, because idle permits lower it, which lengthens the delays, which idles more permits.
 //
 // The estimate is too low when a stuck lock is released or a limit is raised. Requeued waiters then reach the
 // front long before they are due, and the line wakes them. It is also too low when waiters that it counts have been

@@ -13,8 +13,8 @@ const (
 	minDelay = time.Second
 	// maxNear bounds the waiters of one line that stay in the worker.
 	maxNear = 200
-	// lateness is how much later than planned a waiter may return and still be known, and how late it has to be due
-	// to be worth waking.
+	// lateness is how long an overdue waiter keeps its position. It is also the least time that waking a waiter has
+	// to save.
 	lateness = 5 * time.Second
 )
 
@@ -78,8 +78,9 @@ func (l *line) near(o Options, now time.Time) int {
 	return min(max(int(o.Horizon/l.turnTime(now)), o.MinNear), maxNear)
 }
 
-// delay returns after how long a waiter with so many ahead of it should return: when it is halfway through the near
-// ones, less a tenth. One at the front returns after a quarter of a hold time.
+// delay returns the requeue delay of a waiter with this many ahead of it. It should return when it is halfway
+// through the waiters that stay in the worker, and 10% early. One at the front returns after a quarter of a hold
+// time.
 func (l *line) delay(ahead int, o Options, now time.Time) time.Duration {
 	const maxAtFront = 15 * time.Second
 	turns := float64(ahead - l.near(o, now)/2)
@@ -113,7 +114,7 @@ func (l *line) probe(now time.Time) {
 	}
 }
 
-// notifyFirst tells the first two waiters that the order may have changed.
+// notifyFirst notifies the first two waiters that the order may have changed.
 func (l *line) notifyFirst() {
 	for _, t := range l.present[:min(len(l.present), 2)] {
 		t.notify()

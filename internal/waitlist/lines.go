@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// Options say how many waiters stay in the worker.
+// Options determine how many waiters stay in the worker.
 type Options struct {
 	// Horizon is the time within which the turn of a waiter has to be expected.
 	Horizon time.Duration
@@ -105,8 +105,8 @@ func (ls *Lines) review() {
 	}
 }
 
-// forgetRun removes the requeued waiters of a run, one of which is gone. They usually go together, and any others
-// return when they are due.
+// forgetRun removes all requeued waiters of a run after one of them is found to be gone. They are usually canceled
+// together, and any others return when they are due.
 func (ls *Lines) forgetRun(name Name, run string) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
@@ -129,7 +129,7 @@ func (ls *Lines) wakeLate(l *line) {
 	}
 }
 
-// keepOrForget forgets a line that is empty, and has one reviewed that has requeued waiters.
+// keepOrForget deletes a line that is empty, and schedules a review of one that has requeued waiters.
 func (ls *Lines) keepOrForget(name Name, l *line) {
 	switch {
 	case len(l.present)+len(l.requeued) == 0:

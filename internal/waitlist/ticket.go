@@ -7,7 +7,8 @@ import (
 
 // Ticket is the position of one attempt in a line.
 type Ticket struct {
-	// Memo is the caller's. Join takes it over from the activity's last attempt, if that was requeued from this line.
+	// Memo belongs to the caller. Join copies it from the activity's last attempt, if that was requeued from this
+	// line.
 	Memo string
 
 	lines   *Lines
@@ -21,8 +22,8 @@ type Ticket struct {
 	wake WakeFunc
 }
 
-// WakeFunc has a requeued waiter return before it is due. It must not block, and returns when the waiter is due
-// afterwards. It calls onGone, on another goroutine, if the activity was canceled or its workflow has closed.
+// WakeFunc makes a requeued waiter return early. It must not block, and returns the waiter's new due time. It calls
+// onGone, on another goroutine, if the activity was canceled or its workflow has closed.
 type WakeFunc func(due time.Time, onGone func()) time.Time
 
 // Turn is the state of a ticket at one moment.
@@ -66,7 +67,7 @@ func (t *Ticket) notify() {
 	}
 }
 
-// Block tells all waiters why the first one has to wait, and how many permits the name has now.
+// Block reports to all waiters why the first one has to wait, and how many permits the name has now.
 func (t *Ticket) Block(blocker any, permits int) {
 	t.lines.mu.Lock()
 	defer t.lines.mu.Unlock()

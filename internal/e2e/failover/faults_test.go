@@ -14,7 +14,7 @@ import (
 	"github.com/compozy/temporal-redis/redisstate"
 )
 
-// startSentinelLoad gives the workers the sentinel that leads planned fail-overs, and the client another.
+// startSentinelLoad gives the workers the sentinel that leads planned failovers, and the client another.
 func startSentinelLoad(t *testing.T) (*redistest.Sentinel, *load) {
 	t.Helper()
 	group := redistest.StartSentinel(t, redistest.WithConfig("min-replicas-to-write", "1"))
@@ -24,7 +24,7 @@ func startSentinelLoad(t *testing.T) (*redistest.Sentinel, *load) {
 	return group, startLoad(t, through(group.Sentinels()[1]), through(group.Sentinels()[0]))
 }
 
-// commandsOfTheManual returns the shell commands of a planned fail-over.
+// commandsOfTheManual returns the shell commands of a planned failover.
 func commandsOfTheManual(t *testing.T) string {
 	t.Helper()
 	page, err := os.ReadFile("../../../docs/deploying.md")

@@ -53,7 +53,7 @@ type load struct {
 	longestPause time.Duration // between two saves
 }
 
-// order charges twice at once under the workflow's lock. No activity has a second attempt.
+// order charges twice concurrently under the workflow's lock. No activity has a second attempt.
 func order(ctx workflow.Context, ref redisstate.Ref) error {
 	ctx = workflow.WithActivityOptions(ctx, workflow.ActivityOptions{
 		StartToCloseTimeout: time.Minute, RetryPolicy: &temporal.RetryPolicy{MaximumAttempts: 1},
@@ -74,7 +74,7 @@ func (l *load) charge(ctx context.Context) error {
 		l.Errorf("%s got the config of %s", id, *config)
 	}
 	if _, overlaps := l.charging.LoadOrStore(id, true); overlaps {
-		l.Errorf("two critical activities of %s ran at once", id)
+		l.Errorf("two critical activities of %s ran concurrently", id)
 	}
 	defer l.charging.Delete(id)
 	<-time.After(10 * time.Millisecond)
@@ -189,7 +189,7 @@ func (l *load) await(what string, reached func() bool) {
 		select {
 		case <-time.After(10 * time.Millisecond):
 		case <-limit:
-			l.Fatalf("waited in vain for %s; the logs: %v", what, l.logs)
+			l.Fatalf("timed out waiting for %s; the logs: %v", what, l.logs)
 		}
 	}
 }

@@ -11,12 +11,12 @@ import (
 
 // Clock keeps the time of one attempt. It is safe for concurrent use.
 type Clock struct {
-	server     *server       // nil: there is nobody to ask
+	server     *server       // nil: there is no server
 	reported   chan struct{} // closed when the server has the report
 	heartbeats *heartbeats   // nil unless the task came through a Connection
 
-	// updating is held during requests. They name no attempt, so one that is still under way when this
-	// attempt is reported would change the next. Lock it before mu.
+	// updating is held during requests. They name no attempt, so one that is still in flight when this attempt is
+	// reported would change the next. Lock it before mu.
 	updating sync.Mutex
 
 	mu sync.Mutex // guards the rest
@@ -25,7 +25,7 @@ type Clock struct {
 	readAt      time.Time   // when the clock last read the options
 	onRejection func(error) // nil before Begin
 
-	// The course of the attempt.
+	// The progress of the attempt.
 	phase      phase
 	timer      *time.Timer      // calls tick
 	expired    bool             // the attempt's time is over
@@ -33,7 +33,7 @@ type Clock struct {
 	cancelsSDK bool             // that context is the SDK's own; see Propagator
 
 	// For clock_requeue.go and payloads.go.
-	unpauseWithin  *time.Duration // not nil: the activity is paused until the report, and then goes on within this time
+	unpauseWithin  *time.Duration // not nil: the activity is paused until the report, and then resumes within this time
 	slot           Slot           // while a payload waits; between Begin and End the interceptors have their own
 	payloadUnread  bool           // a payload, perhaps of this task, could not be read in an outage
 	endPayloadWait func()         // not nil: the clock is paused because a payload waits for Redis
@@ -46,7 +46,7 @@ const (
 	arriving phase = iota
 	running
 	reporting
-	reported // or given back: the clock has no more to do
+	reported // or requeued: the clock has nothing left to do
 )
 
 func newClock(t task, s *server) *Clock {
@@ -62,8 +62,8 @@ func newClock(t task, s *server) *Clock {
 	return c
 }
 
-// Begin returns the clock of the attempt that has this info from the SDK, and a context that ends with
-// the attempt's time. Call End when the attempt returns.
+// Begin returns the clock of the attempt that has this info from the SDK, and a context that is done when the
+// attempt's time is over. Call End when the attempt returns.
 func Begin(ctx context.Context, info activity.Info, call Call) (*Clock, context.Context) {
 	c := clockOf(info.TaskToken)
 	if c == nil {
@@ -102,12 +102,12 @@ func Restore(info *activity.Info, c *Clock) {
 	info.Attempt -= c.requeued
 	if c.requeued > 0 && info.RetryPolicy != nil {
 		policy := *info.RetryPolicy
-		policy.MaximumAttempts = (policy.MaximumAttempts - c.requeued) % unbounded // unbounded is 0 to the author
+		policy.MaximumAttempts = (policy.MaximumAttempts - c.requeued) % unbounded // the user sees unbounded as 0
 		info.RetryPolicy = &policy
 	}
 }
 
-// End says that the interceptors are done with the attempt, which returns err.
+// End reports that the interceptors are done with the attempt, which returns err.
 func (c *Clock) End(err error) {
 	if c.server == nil {
 		return
@@ -225,7 +225,7 @@ func (c *Clock) ForWait(ctx context.Context) context.Context {
 }
 
 // withDeadline returns a context that is done when the attempt's time is over. If the attempt has such a
-// context already, parent descends from it, and is returned. ofSDK says that the SDK gets the context.
+// context already, parent descends from it, and is returned. ofSDK is true if the SDK gets the context.
 func (c *Clock) withDeadline(parent context.Context, ofSDK bool) context.Context {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -254,7 +254,7 @@ func (c *Clock) countPause(why Wait, change int) {
 // isOver reports whether the timer has no more to do.
 func (c *Clock) isOver() bool { return c.expired || c.phase == reported }
 
-// setTimer has tick called when there may be something to do.
+// setTimer schedules the next call of tick.
 func (c *Clock) setTimer(now time.Time) {
 	if c.isOver() {
 		return
@@ -265,13 +265,13 @@ func (c *Clock) setTimer(now time.Time) {
 	switch {
 	case now.Before(askAt):
 		next = askAt
-	case c.flexible() && c.paused(), c.serverEndsAtWrongTime(now): // it looks again and again, until it has asked
+	case c.flexible() && c.paused(), c.serverEndsAtWrongTime(now): // poll until the request is sent
 		next = earlier(expiry, now.Add(unit/2))
 	}
 	c.timer.Reset(next.Sub(now))
 }
 
-// tick ends the attempt's time, or asks for more. It runs on the timer's goroutine.
+// tick expires the attempt, or asks for more time. It runs on the timer's goroutine.
 func (c *Clock) tick() {
 	c.mu.Lock()
 	mustAsk := c.advance(time.Now())
@@ -279,15 +279,15 @@ func (c *Clock) tick() {
 	if !mustAsk {
 		return
 	}
-	if !c.updating.TryLock() { // a request is under way, and the next tick looks again
+	if !c.updating.TryLock() { // a request is in flight; the next tick checks again
 		return
 	}
 	defer c.updating.Unlock()
 	c.ask()
 }
 
-// advance ends the attempt's time or sets the next tick, and reports whether to ask the server now. The next tick
-// does not wait for that request, which may outlast the time.
+// advance expires the attempt or schedules the next tick, and reports whether to ask the server now. The next tick
+// does not wait for that request, which may outlast the attempt's time.
 func (c *Clock) advance(now time.Time) (mustAsk bool) {
 	if c.isOver() {
 		return false
@@ -345,13 +345,13 @@ func (c *Clock) mustAskAtEnd(now time.Time, err error) bool {
 	if err != nil && c.wanted(now).scheduleToClose > c.granted.scheduleToClose {
 		return true // the next attempt needs the outage's time
 	}
-	if isPending(err) || c.expired { // the server's time-out ends the attempt, and has to come at the right time
+	if isPending(err) || c.expired { // the server's timeout ends the attempt, and has to come at the right time
 		return c.serverEndsAtWrongTime(now)
 	}
 	return false
 }
 
-// forget ends the clock, after the request that it may be making. It reports whether the clock was still known.
+// forget stops and unregisters the clock, after any request in flight. It reports whether the clock was registered.
 func (c *Clock) forget() bool {
 	c.updating.Lock()
 	defer c.updating.Unlock()

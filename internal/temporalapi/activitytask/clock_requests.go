@@ -9,7 +9,7 @@ import (
 
 // This file has the requests with which a Clock reads and changes the options of its activity.
 
-// ask gives the server the options that it should have. The caller holds updating.
+// ask sends the server the options that it should have. The caller holds updating.
 func (c *Clock) ask() {
 	c.mu.Lock()
 	end := c.endBy(c.granted) // afterwards a request would reach the next attempt
@@ -22,11 +22,11 @@ func (c *Clock) ask() {
 	_ = c.write(ctx, c.wanted) // the same
 }
 
-// restoreTimeout bounds the delay of an attempt by a server that does not answer.
+// restoreTimeout bounds the delay of an attempt by a server that does not respond.
 const restoreTimeout = 5 * time.Second
 
-// The options of an activity outlast an attempt, so each retry first takes back the time that earlier attempts have
-// asked for. restore sets the author's options again, or an operator's, and finds out how many attempts were given back.
+// restore resets the options to the configured ones, or an operator's, and finds out how many attempts were
+// requeued. Options outlast an attempt, so each retry first removes the time that earlier attempts have asked for.
 func (c *Clock) restore(ctx context.Context, call Call) {
 	ctx, cancel := context.WithTimeout(ctx, restoreTimeout)
 	defer cancel()
@@ -112,7 +112,7 @@ func (c *Clock) failed(err error) error {
 		return err
 	}
 	c.rejected = true
-	if c.grantedAt.Equal(c.task.started) { // nobody has changed anything, whatever newClock has assumed
+	if c.grantedAt.Equal(c.task.started) { // nothing has changed the options, whatever newClock assumed
 		c.own, c.granted = c.task.options, c.task.options
 	}
 	c.setTimer(time.Now())

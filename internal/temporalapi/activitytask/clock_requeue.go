@@ -13,19 +13,19 @@ import (
 // reportMargin is the time that the report of a failure may need to reach the server.
 const reportMargin = 5 * time.Second
 
-// recently is the age up to which what the server has said is not asked again. Most attempts behind a backlog are
-// requeued as soon as they arrive, and then need three requests instead of five.
+// recently is how long a response of the server is reused. Most attempts behind a backlog are requeued as soon as
+// they arrive, and then need three requests instead of five.
 const recently = time.Second
 
-// requeueing bounds the attempts of a process that are being given back. Those of an outage all want to
-// at the same moment, and must not keep the server from those that ask for time.
+// requeueing limits the concurrent requeues of a process. In an outage they all happen at the same moment, and must
+// not starve the requests for more time.
 var requeueing = make(chan struct{}, 16)
 
-// Requeue has the server allow one attempt more, so that the failure which ends this one does not count.
-// why is what the attempt has waited for, and delay the failure's NextRetryDelay. Requeue reports whether
-// the attempt has to end now. If not, a failure would count, or be final.
+// Requeue makes the server allow one more attempt, so that the failure of this one does not count against
+// MaximumAttempts. why is what the attempt has waited for, and delay the failure's NextRetryDelay. Requeue reports
+// whether the attempt has to return now. If not, a failure would count, or be final.
 //
-// ctx is the attempt's, and may have ended.
+// ctx is the attempt's, and may be done.
 func (c *Clock) Requeue(ctx context.Context, why Wait, delay time.Duration) bool {
 	if c.server == nil {
 		return false
@@ -69,8 +69,8 @@ func (c *Clock) Requeue(ctx context.Context, why Wait, delay time.Duration) bool
 		c.resumeActivity()
 		return false
 	}
-	// A request without a reply may have been executed. If the attempt went on, the code could then run
-	// once more than its author allowed.
+	// A request without a response may have been executed. If the attempt continued, the code could then run once
+	// more than its retry policy allows.
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.enter(reported)
@@ -93,8 +93,8 @@ func (c *Clock) MaxRequeueDelay() time.Duration {
 	return half
 }
 
-// askForState sends a heartbeat, whose reply tells of a cancellation and of an operator's pause. The SDK holds
-// heartbeats back, and may not know of these yet. The state is nil if the clock does not have the task's token.
+// askForState sends a heartbeat, whose response reports a cancellation or an operator's pause. The SDK throttles
+// heartbeats, and may not know of these yet. The state is nil if the clock does not have the task's token.
 func (c *Clock) askForState(ctx context.Context) (state *workflowservice.RecordActivityTaskHeartbeatResponse, err error) {
 	if !c.task.shifted {
 		return nil, nil
@@ -106,9 +106,9 @@ func (c *Clock) askForState(ctx context.Context) (state *workflowservice.RecordA
 	return state, err
 }
 
-// ensureRetry reports whether the server will start another attempt after this delay. It ends retries at the
-// schedule-to-close time-out that the activity was scheduled with, whatever it has granted since. Only an activity
-// that is paused gets another attempt after that, so ensureRetry pauses it if need be.
+// ensureRetry reports whether the server will start another attempt after this delay. The server stops retrying at
+// the schedule-to-close timeout that the activity was scheduled with, even if that was extended since. Only a
+// paused activity gets another attempt after that, so ensureRetry pauses it if necessary.
 func (c *Clock) ensureRetry(ctx context.Context, delay time.Duration) bool {
 	if c.task.options.scheduleToClose == 0 {
 		return true
@@ -120,11 +120,11 @@ func (c *Clock) ensureRetry(ctx context.Context, delay time.Duration) bool {
 	if paused := c.pauseUntilReported(ctx, delay); paused {
 		return true
 	}
-	return time.Until(lastRetry) >= delay // with luck
+	return time.Until(lastRetry) >= delay // best effort
 }
 
-// undoIfReset takes back the attempts that workers have added, if an operator has reset the activity during this
-// attempt. The server then counts from 1 again, and ends this attempt by its time-out, which must not count.
+// undoIfReset removes the attempts that workers have added, if an operator has reset the activity during this
+// attempt. The server then counts from 1 again, and lets this attempt time out, which must not count.
 func (c *Clock) undoIfReset(ctx context.Context) {
 	pending, _ := c.server.describe(ctx)
 	present := pending.GetAttempt()
@@ -143,7 +143,7 @@ func (c *Clock) undoIfReset(ctx context.Context) {
 }
 
 // pauseUntilReported pauses the activity, and reports whether that worked. Only a Connection sees the
-// report, after which the activity has to go on.
+// report, after which the activity has to resume.
 func (c *Clock) pauseUntilReported(ctx context.Context, delay time.Duration) bool {
 	if !c.task.shifted {
 		return false
@@ -172,7 +172,7 @@ func (c *Clock) resumeActivity() {
 	defer cancel()
 	err := c.server.unpause(ctx, *jitter)
 	if err != nil && !isGone(err) {
-		c.task.logger.Error("an activity stays paused; continue it with `temporal activity unpause`",
+		c.task.logger.Error("an activity stays paused; resume it with `temporal activity unpause`",
 			"op", "activity", "workflow_id", c.server.execution.GetWorkflowId(), "activity_id", c.server.activityID, "error", err)
 	}
 }

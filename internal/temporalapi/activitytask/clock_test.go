@@ -43,7 +43,7 @@ func (f *fakeServer) UpdateActivityOptions(
 		return nil, f.refusal
 	}
 	if f.timedOut() {
-		f.t.Errorf("a request came after the time-outs %+v", f.options)
+		f.t.Errorf("a request came after the timeouts %+v", f.options)
 	}
 	o, fields := &f.options, r.GetUpdateMask().GetPaths()
 	if slices.Contains(fields, "start_to_close_timeout") {
@@ -185,7 +185,7 @@ func TestClock_asks_for_little_at_a_time(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c, _, server := begin(t, options{startToClose: 10 * time.Second})
-		c.Pause(ForRedis) // for good
+		c.Pause(ForRedis) // never resumed
 		for range 100 {
 			<-time.After(7 * time.Second)
 			server.mu.Lock()
@@ -212,7 +212,7 @@ func TestClock_keeps_to_the_authors_time_if_the_server_refuses(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c, ctx, server := begin(t, options{startToClose: time.Minute})
 				server.refusal = test.refusal
-				c.Pause(ForRedis) // for good
+				c.Pause(ForRedis) // never resumed
 				<-ctx.Done()
 				synctest.Wait()
 				if took := time.Since(server.began); took != time.Minute || server.requests > test.mostRequests {
@@ -246,7 +246,7 @@ func TestWithoutUnits_undoes_lengthen_and_nothing_else(t *testing.T) {
 		}
 	}
 	if got := withoutUnits(time.Second / 3); got != time.Second/3 {
-		t.Errorf("got %v for an author's third of a second", got)
+		t.Errorf("got %v for a configured third of a second", got)
 	}
 }
 
@@ -259,12 +259,12 @@ func TestClock_leaves_the_next_attempt_the_time_of_an_outage(t *testing.T) {
 		resume()
 		c.End(errors.New("the code fails"))
 		if got := server.options.scheduleToClose; got != 75*time.Second {
-			t.Errorf("got a schedule-to-close time-out of %v; want 1m15s", got)
+			t.Errorf("got a schedule-to-close timeout of %v; want 1m15s", got)
 		}
 	})
 }
 
-// Server 1.28 does not count an attempt that was given back while its activity was paused.
+// Server 1.28 does not count an attempt that was requeued while its activity was paused.
 func TestClock_finds_the_time_that_a_first_attempt_has_from_an_earlier_one(t *testing.T) {
 	t.Parallel()
 	scheduledWith := options{startToClose: time.Minute, scheduleToClose: time.Minute}

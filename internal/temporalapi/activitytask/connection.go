@@ -13,8 +13,8 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 )
 
-// clocks has the Clock of each task that came through a Connection and is not reported yet, by its token.
-// It is one for the process, because clients with different plugins can share a connection.
+// clocks has the Clock of each task that came through a Connection and is not reported yet, by its token. It is
+// global, because clients with different plugins can share a connection.
 var clocks sync.Map
 
 func clockOf(token []byte) *Clock {
@@ -137,7 +137,7 @@ func (n Connection) taskOf(arrived *workflowservice.PollActivityTaskQueueRespons
 }
 
 // report sends the result of an attempt, unless its time is over. The SDK drops such a result, too, so
-// that the server's time-out counts.
+// that the server's timeout counts.
 func report(ctx context.Context, token []byte, send func(context.Context) error) error {
 	c := clockOf(token)
 	if c == nil {
@@ -154,7 +154,7 @@ func report(ctx context.Context, token []byte, send func(context.Context) error)
 	switch {
 	case late:
 		return nil
-	case paused: // the SDK would repeat a report that fails only after the pause has ended
+	case paused: // the SDK would retry a failed report only after the pause has ended
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), requestTimeout)
 		defer cancel()
 		return retry(ctx, func() error { return send(ctx) })

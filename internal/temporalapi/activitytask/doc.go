@@ -40,11 +40,12 @@
 //	DescribeWorkflowExecution         is an attempt whose heartbeat is overdue still alive? was it reset?
 //
 // Requests about options name an activity, not an attempt. One that arrived late would change the next attempt, so
-// the report waits for it. If the server no longer has a request, its announced successor is used (server.go).
+// the report waits for it. If the server no longer implements a request, its announced successor is used
+// (server.go).
 //
 // # The odd numbers
 //
-// An operator may change the same options, and the server stores nothing that tells who did. So the values tell it:
+// An operator may change the same options, and the server does not record who did. So the values encode it:
 //
 //   - Workers lengthen start-to-close in units of 100 ms + 1 ns. People type whole milliseconds, so the nanoseconds
 //     of a timeout are the number of units to take back. 1m0.300000003s is one minute and three units.

@@ -8,18 +8,18 @@ import (
 type options struct {
 	startToClose    time.Duration
 	scheduleToClose time.Duration // 0: none
-	attempts        int32         // 0: no bound, or not known
+	attempts        int32         // 0: unlimited, or not known
 }
 
-// unit is the step in which workers lengthen start-to-close. The next attempt has to tell their time from
-// an operator's, and the server has no place for a note. People type whole milliseconds, so the
-// nanoseconds of a time-out say how many units it has.
+// unit is the step in which workers lengthen start-to-close. The next attempt has to distinguish their time from an
+// operator's, and the server stores no metadata for that. People type whole milliseconds, so the nanoseconds of a
+// timeout are its number of units.
 const unit = 100*time.Millisecond + time.Nanosecond
 
 // unitsIn returns how many units cover a duration.
 func unitsIn(d time.Duration) int64 { return int64((d + unit - 1) / unit) }
 
-// withoutUnits returns a start-to-close time-out as it was before workers lengthened it.
+// withoutUnits returns a start-to-close timeout as it was before workers lengthened it.
 func withoutUnits(timeout time.Duration) time.Duration {
 	units := int64(timeout % time.Millisecond)
 	if added := time.Duration(units) * unit; added < timeout {
@@ -28,8 +28,8 @@ func withoutUnits(timeout time.Duration) time.Duration {
 	return timeout
 }
 
-// lengthen returns options with longer time-outs, and never with shorter ones: the server would cut the
-// heartbeat time-out to them for good.
+// lengthen returns options with longer timeouts, and never with shorter ones: the server would permanently cap the
+// heartbeat timeout at them.
 func (o options) lengthen(moreStartToClose, moreScheduleToClose time.Duration) options {
 	rounded := o.startToClose.Truncate(time.Millisecond)
 	var units int64
@@ -44,7 +44,7 @@ func (o options) lengthen(moreStartToClose, moreScheduleToClose time.Duration) o
 		return o
 	}
 	o.startToClose = rounded + time.Duration(units)*unit
-	if o.scheduleToClose > 0 { // the server would cut start-to-close to it, and so to no multiple of unit
+	if o.scheduleToClose > 0 { // the server would cap start-to-close at it, which is not a multiple of unit
 		o.scheduleToClose = max(o.scheduleToClose, o.startToClose)
 	}
 	return o

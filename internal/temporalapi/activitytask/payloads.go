@@ -10,9 +10,9 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 )
 
-// The SDK reads large arguments before the interceptors have a task, and stores large results after them,
-// and it does not tell the storage driver which task these belong to. So while any payload waits for
-// Redis, the clocks of all tasks that arrive or report are paused. For the others that lasts microseconds.
+// The SDK reads large arguments before the interceptors get a task, and stores large results after them. It does
+// not report to the storage driver which task these belong to. So while any payload waits for Redis, the clocks of
+// all tasks that arrive or report are paused. For unaffected tasks, that lasts microseconds.
 
 // waitingPayloads is the number of payloads that wait for Redis. It changes under payloadsMu.
 var (
@@ -20,18 +20,18 @@ var (
 	payloadsMu      sync.Mutex
 )
 
-// PayloadWaits says that a payload waits for Redis until done is called, once.
+// PayloadWaits reports that a payload waits for Redis until done is called, once.
 func PayloadWaits() (done func()) {
 	countPayloads(+1)
 	return func() { countPayloads(-1) }
 }
 
-// PayloadUnread says that a payload has waited for Redis in vain, so that its task is about to fail.
+// PayloadUnread reports that a read has given up waiting for Redis, so that its task is about to fail.
 func PayloadUnread() {
 	eachClock(func(c *Clock) { c.payloadUnread = c.phase == arriving })
 }
 
-// countPayloads counts a payload that begins or ends to wait. The first and the last one concern all clocks.
+// countPayloads counts a payload that starts or stops waiting. The first and the last one affect all clocks.
 func countPayloads(change int64) {
 	payloadsMu.Lock()
 	defer payloadsMu.Unlock()
@@ -52,11 +52,11 @@ func eachClock(f func(*Clock)) {
 	}
 }
 
-// unreadDelay is the delay before the next attempt of one that requeueIfUnread gave back. The worker may be
+// unreadDelay is the delay before the next attempt of one that requeueIfUnread requeued. The worker may be
 // stopping, and its polls must have ended by then.
 const unreadDelay = time.Second
 
-// requeueIfUnread gives back an attempt that fails because its arguments have waited for Redis in vain.
+// requeueIfUnread requeues an attempt that fails because an outage kept its arguments from being read.
 func requeueIfUnread(ctx context.Context, report *workflowservice.RespondActivityTaskFailedRequest) {
 	c := clockOf(report.GetTaskToken())
 	if c == nil {

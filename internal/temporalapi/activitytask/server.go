@@ -168,9 +168,9 @@ func (s *server) describeStandalone(ctx context.Context, runID string) (*activit
 	return response.GetInfo(), err
 }
 
-// pause pauses the activity. An attempt that runs continues.
+// pause pauses the activity. A running attempt continues.
 func (s *server) pause(ctx context.Context) error {
-	const reason = "temporal-redis hands the activity to another worker; unpause it if this lasts"
+	const reason = "temporal-redis is requeueing the activity; unpause it if it stays paused"
 	return orSuccessor(ctx, func() error {
 		_, err := s.service.PauseActivity(ctx, &workflowservice.PauseActivityRequest{
 			Namespace: s.namespace, Execution: s.execution, Activity: &workflowservice.PauseActivityRequest_Id{Id: s.activityID}, Reason: reason,
@@ -202,8 +202,8 @@ func (s *server) unpause(ctx context.Context, jitter time.Duration) error {
 	})
 }
 
-// orSuccessor is retry for a request that Temporal's API has announced to replace. If the server no longer has
-// it, orSuccessor makes the new one.
+// orSuccessor is retry for a request whose replacement Temporal's API has announced. If the server no longer
+// implements it, orSuccessor sends the new one.
 func orSuccessor(ctx context.Context, request, successor func() error) error {
 	err := retry(ctx, request)
 	if codeOf(err) == codes.Unimplemented {
@@ -240,7 +240,7 @@ func codeOf(err error) codes.Code { return serviceerror.ToStatus(err).Code() }
 // isFinal reports whether the server would fail the same request in the same way.
 func isFinal(err error) bool { return isRejection(err) || isGone(err) }
 
-// isRejection reports whether the server does not have the request, or does not allow it.
+// isRejection reports whether the server does not implement the request, or does not allow it.
 func isRejection(err error) bool {
 	code := codeOf(err)
 	return code == codes.Unimplemented || code == codes.PermissionDenied || code == codes.InvalidArgument

@@ -8,41 +8,41 @@ import (
 	"go.temporal.io/sdk/activity"
 )
 
-// task is what the server said of an attempt when it handed it out.
+// task is what the server reported about an attempt when it dispatched it.
 type task struct {
-	// shifted says that a Connection has moved the SDK's deadline. Without that, more time is of no use.
+	// shifted is true if a Connection has moved the SDK's deadline. Without that, more time is of no use.
 	shifted bool
 	token   string // "" unless shifted
 	attempt int32
-	// options has the time-outs with which the activity was scheduled, whatever has changed since, and the
-	// present bound of attempts.
+	// options has the timeouts with which the activity was scheduled, whatever has changed since, and the current
+	// maximum of attempts.
 	options            options
 	started, scheduled time.Time // by this machine's clock
 
-	heartbeat time.Duration // the time-out; 0: none
+	heartbeat time.Duration // the timeout; 0: none
 	logger    *slog.Logger
 }
 
 // age returns how long before this attempt the activity was scheduled.
 func (t task) age() time.Duration { return t.started.Sub(t.scheduled) }
 
-// mayFollowAnother reports whether the activity may have had an attempt before this one. The number alone does not
-// tell: server 1.28 hands out the same one again if the activity was paused in between, as by Clock.ensureRetry.
+// mayFollowAnother reports whether the activity may have had an attempt before this one. The attempt's number is
+// not enough: server 1.28 reuses it if the activity was paused in between, as by Clock.ensureRetry.
 func (t task) mayFollowAnother() bool {
 	isOverdue := t.options.scheduleToClose > 0 && t.age() >= t.options.scheduleToClose
 	return t.attempt > 1 || isOverdue
 }
 
-// Call is what the workflow has said about an activity.
+// Call is what the workflow has sent about an activity.
 type Call struct {
-	// Attempts is the MaximumAttempts with which it was scheduled; 0: no bound. If Known is false, nobody
-	// can tell which attempts were given back.
+	// Attempts is the MaximumAttempts with which it was scheduled; 0: unlimited. If Known is false, requeued
+	// attempts cannot be distinguished from others.
 	Attempts int32
 	Known    bool
-	// StartToClose and ScheduleToClose are the author's time-outs if a version before 0.4 has scheduled the
+	// StartToClose and ScheduleToClose are the configured timeouts if a version before 0.4 has scheduled the
 	// activity with longer ones. Otherwise both are 0.
 	StartToClose, ScheduleToClose time.Duration
-	// Unlimited says that version 0.1 has scheduled the activity, which kept Attempts from the server.
+	// Unlimited is true if version 0.1 has scheduled the activity, which did not send Attempts to the server.
 	Unlimited bool
 
 	// Service reaches the server if the task did not come through a Connection. nil: no request is made.

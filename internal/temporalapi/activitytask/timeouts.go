@@ -10,15 +10,15 @@ import (
 type Wait int
 
 const (
-	// ForRedis is a wait in an outage. It counts against no time-out.
+	// ForRedis is a wait in an outage. It counts against no timeout.
 	ForRedis Wait = iota
 	// ForTurn is a wait for a lock or a slot. It counts against schedule-to-close.
 	ForTurn
 )
 
 const (
-	// askFor is the time that a waiting attempt asks for, again and again. The server notices a dead
-	// worker after at most this long, or after the author's time-out if that is longer.
+	// askFor is the time that a waiting attempt asks for, repeatedly. The server notices a dead worker after at
+	// most this long, or after the configured timeout if that is longer.
 	askFor = 30 * time.Second
 	// askBefore is how long before the end of its time an attempt asks at the earliest.
 	askBefore = 10 * time.Second
@@ -56,7 +56,7 @@ func (t *timeouts) flexible() bool { return t.task.shifted && !t.rejected }
 
 func (t *timeouts) paused() bool { return t.pauses[ForRedis]+t.pauses[ForTurn] > 0 }
 
-// account adds the time since its last call to the waits that are under way.
+// account adds the time since its last call to the waits that are in progress.
 func (t *timeouts) account(now time.Time) {
 	passed := now.Sub(t.accountedAt)
 	if t.paused() {
@@ -86,7 +86,7 @@ func (t *timeouts) endBy(o options) time.Time {
 	return earlier(end, t.task.scheduled.Add(o.scheduleToClose))
 }
 
-// deadline returns when the author's time ends if the attempt waits no more from now on.
+// deadline returns when the configured time is over if the attempt waits no more from now on.
 func (t *timeouts) deadline(now time.Time) time.Time {
 	if !t.flexible() {
 		return earlier(t.endBy(t.own), t.endBy(t.granted))
@@ -101,7 +101,7 @@ func (t *timeouts) deadline(now time.Time) time.Time {
 }
 
 // wanted returns the options that the server should have now. During a wait they last for askFor from now on.
-// After it they are longer than the author's by exactly the waits.
+// After it they are longer than the configured ones by exactly the waits.
 func (t *timeouts) wanted(now time.Time) options {
 	t.account(now)
 	askUntil := now.Add(askFor)
@@ -132,7 +132,7 @@ func (t *timeouts) expiry(now time.Time) time.Time {
 	return granted
 }
 
-// askAt returns from when on the clock compares the server's time with its own.
+// askAt returns the time from which the clock compares the server's deadline with its own.
 func (t *timeouts) askAt(expiry time.Time) time.Time {
 	return expiry.Add(-min(askBefore, expiry.Sub(t.grantedAt)/2))
 }
@@ -142,7 +142,7 @@ func (t *timeouts) serverEndsAtWrongTime(now time.Time) bool {
 	return t.flexible() && !t.endBy(t.wanted(now)).Equal(t.endBy(t.granted))
 }
 
-// forNextAttempt returns the options with which the attempt is given back.
+// forNextAttempt returns the options with which the attempt is requeued.
 func (t *timeouts) forNextAttempt(now time.Time, why Wait, delay time.Duration) options {
 	t.account(now)
 	moreScheduleToClose := t.redisWaits
@@ -155,21 +155,21 @@ func (t *timeouts) forNextAttempt(now time.Time, why Wait, delay time.Duration) 
 	return longer.withAttempts(cmp.Or(t.granted.attempts, unbounded) + 1)
 }
 
-// unbounded is a MaximumAttempts that no activity reaches. It stands for "no bound" once an attempt was
-// given back, so that the server's number tells how many were.
+// unbounded is a MaximumAttempts that no activity reaches. It stands for "unlimited" once an attempt was requeued,
+// so that the server's maximum counts the requeues.
 const unbounded = 1 << 30
 
-// mayHaveOtherOptions reports whether the activity's options may differ from the author's. Only earlier attempts
-// change them, but after a reset the attempt is the first again.
+// mayHaveOtherOptions reports whether the activity's options may differ from the configured ones. Only earlier
+// attempts change them, but after a reset the attempt is the first again.
 func (t *timeouts) mayHaveOtherOptions(call Call) bool {
 	hasAddedAttempts := t.task.options.attempts > cmp.Or(call.Attempts, unbounded)
 	return t.task.mayFollowAnother() || hasAddedAttempts || call.widened()
 }
 
-// restored returns the options with which the attempt begins, once read has learned the server's.
+// restored returns the options with which the attempt starts, once read has learned the server's.
 //
-// The attempts that were given back are those that the server allows beyond the author's, unless an operator has
-// added them. To tell that, an activity keeps one unit of start-to-close once it was given back.
+// The attempts that the server allows beyond the configured ones are requeues, unless an operator has added them.
+// To distinguish the two, an activity keeps one unit of start-to-close once it was requeued.
 func (t *timeouts) restored(now time.Time, call Call) options {
 	scheduled := t.task.options
 	if t.own.startToClose == scheduled.startToClose.Truncate(time.Millisecond) { // lengthen has cut off the rest
@@ -188,7 +188,7 @@ func (t *timeouts) restored(now time.Time, call Call) options {
 	return restored
 }
 
-// countAttempts returns how many attempts the server should allow, and how many were given back.
+// countAttempts returns how many attempts the server should allow, and how many were requeued.
 func (t *timeouts) countAttempts(call Call) (allowed, requeued int32) {
 	allowed = t.granted.attempts
 	if call.Unlimited && (allowed == 0 || allowed == math.MaxInt32) { // as version 0.1 has left it
@@ -202,7 +202,7 @@ func (t *timeouts) countAttempts(call Call) (allowed, requeued int32) {
 	switch {
 	case added <= 0:
 		return allowed, 0
-	case t.task.attempt == 1: // a reset: the author's attempts begin again, and no others
+	case t.task.attempt == 1: // a reset: the configured attempts start over, without the added ones
 		return call.Attempts, 0
 	case added >= t.task.attempt: // more than there were: an operator has added them
 		return allowed, 0
@@ -210,8 +210,8 @@ func (t *timeouts) countAttempts(call Call) (allowed, requeued int32) {
 	return allowed, added
 }
 
-// narrow replaces the longer time-outs of a version before 0.4 by the author's. How long its workers have
-// waited for Redis is not known, so schedule-to-close begins now.
+// narrow replaces the longer timeouts of a version before 0.4 by the configured ones. How long its workers have
+// waited for Redis is not known, so schedule-to-close starts now.
 func (t *timeouts) narrow(call Call, now time.Time) {
 	t.own.startToClose = min(t.own.startToClose, cmp.Or(call.StartToClose, call.ScheduleToClose))
 	if call.ScheduleToClose > 0 {

@@ -40,7 +40,7 @@ func (w *Watcher) NoteHeartbeat() {
 func (w *Watcher) IsWanted(ctx context.Context) (bool, error) {
 	state, err := w.state(ctx)
 	if isRejection(err) {
-		return true, nil // the worker may not ask
+		return true, nil // the worker is not allowed to query it
 	}
 	return state == enumspb.PENDING_ACTIVITY_STATE_STARTED, err
 }

@@ -4,8 +4,8 @@
 // A payload is stored as a config under the hash of its content. So equal payloads are stored once, and a
 // process reads and decodes each once.
 //
-// While Redis is away, new payloads go into history as far as they fit (history.go). The others wait for
-// Redis, and so does reading. The activities that they belong to get more time meanwhile (wait.go).
+// While Redis is unavailable, new payloads go into history as long as they fit (history.go). Other writes, and
+// reads, wait for Redis. The activities that they belong to get more time meanwhile (wait.go).
 package payloads
 
 import (
@@ -35,14 +35,14 @@ const (
 	claimID        = "id"
 	claimDigest    = "digest"
 	claimNamespace = "namespace"
-	claimPayload   = "payload" // instead of the others, if Redis did not take it
+	claimPayload   = "payload" // instead of the others, if Redis could not store the payload
 )
 
 // Options are the settings of a Driver.
 type Options struct {
 	// Name is the driver's name in histories.
 	Name string
-	// TTL is the time to live of payloads.
+	// TTL is how long payloads stay in Redis.
 	TTL time.Duration
 	// Connect returns the connection to Redis, always the same, and the options of the configs.
 	Connect func(context.Context) (*redisstate.Conn, redisstate.Options, error)
@@ -57,7 +57,7 @@ type Driver struct {
 
 	mu     sync.Mutex
 	stores map[string]*redisstate.Store // by namespace
-	stored map[string]redisstate.Digest // by id: what this process has stored lately
+	stored map[string]redisstate.Digest // by id: what this process has stored recently
 }
 
 // New returns a driver that has not connected yet.
@@ -84,7 +84,7 @@ func (d *Driver) SelectDriver(ctx converter.StorageDriverSelectContext, payload 
 	return d, nil
 }
 
-// connect returns the connection. A process without a worker has nobody else who starts its health monitor.
+// connect returns the connection, and starts its health monitor: in a process without a worker, nothing else does.
 func (d *Driver) connect(ctx context.Context) (*redisstate.Conn, redisstate.Options, error) {
 	conn, options, err := d.options.Connect(ctx)
 	if err == nil {

@@ -7,9 +7,9 @@ import (
 	"go.temporal.io/sdk/converter"
 )
 
-// roomInHistory is how many bytes of one workflow's payloads may go into history in one outage. A server
-// refuses more than 2 MiB for one result or one list of arguments, and 4 MiB for one request, and that ends
-// the workflow. The SDK does not say which payloads go together, so all of a workflow count.
+// roomInHistory is how many bytes of one workflow's payloads may go into history in one outage. A server rejects
+// more than 2 MiB for one result or one list of arguments, and 4 MiB for one request, and that ends the workflow.
+// The SDK does not report which payloads are sent together, so all payloads of a workflow count.
 const roomInHistory = 2_000_000
 
 type heartbeatKey struct{}
@@ -19,13 +19,13 @@ func OfHeartbeat(ctx context.Context) context.Context {
 	return context.WithValue(ctx, heartbeatKey{}, true)
 }
 
-// historyBudget counts the payloads that went into history since Redis last took one.
+// historyBudget counts the payloads that went into history since Redis last stored one.
 type historyBudget struct {
 	mu   sync.Mutex
 	used map[converter.StorageDriverTargetInfo]int
 }
 
-// take reports whether so many bytes more fit into the history of the target, and counts them if so.
+// take reports whether this many more bytes fit into the history of the target, and counts them if so.
 func (b *historyBudget) take(ctx context.Context, target converter.StorageDriverTargetInfo, bytes int) bool {
 	if target == nil || ctx.Value(heartbeatKey{}) != nil {
 		return bytes <= roomInHistory

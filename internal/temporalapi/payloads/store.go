@@ -33,7 +33,7 @@ func (d *Driver) Store(ctx converter.StorageDriverStoreContext, all []*commonpb.
 }
 
 // store writes a payload and returns the data of its claim. An error would lose the result of an activity.
-// So if Redis goes away at this moment, the claim holds the payload itself, or the write waits.
+// So if Redis becomes unavailable at this moment, the claim holds the payload itself, or the write waits.
 func (d *Driver) store(ctx context.Context, target converter.StorageDriverTargetInfo, payload *commonpb.Payload) (map[string]string, error) {
 	raw, err := proto.MarshalOptions{Deterministic: true}.Marshal(payload)
 	if err != nil {
@@ -52,12 +52,12 @@ func (d *Driver) store(ctx context.Context, target converter.StorageDriverTarget
 		return claim, nil
 	}
 	if d.history.take(ctx, target, base64.StdEncoding.EncodedLen(len(raw))) {
-		d.options.Logger.WarnContext(ctx, "a large payload goes into history, as it cannot be stored in Redis", "op", "payload", "error", err)
+		d.options.Logger.WarnContext(ctx, "a large payload goes into history, because Redis cannot store it", "op", "payload", "error", err)
 		return map[string]string{claimPayload: base64.StdEncoding.EncodeToString(raw)}, nil
 	}
 	claim, err = d.write(throughOutages(ctx, conn, neverGiveUp), namespace, raw)
 	if err != nil {
-		return nil, fmt.Errorf("worker: store a payload of %d bytes, for which history has no room, in Redis: %w", len(raw), err)
+		return nil, fmt.Errorf("worker: a payload of %d bytes is too large for history, and Redis cannot store it: %w", len(raw), err)
 	}
 	return claim, nil
 }
@@ -92,7 +92,7 @@ func claimOf(namespace string, key redisstate.Key) map[string]string {
 	return map[string]string{claimID: key.ID, claimDigest: string(key.Digest), claimNamespace: namespace}
 }
 
-// isFresh reports whether Redis has a payload with nearly all of its time to live. Only Redis knows: it may
+// isFresh reports whether Redis has a payload with nearly all of its TTL left. Only Redis knows: it may
 // have lost its data.
 func (d *Driver) isFresh(ctx context.Context, store *redisstate.Store, key redisstate.Key) bool {
 	left, err := store.TTL(ctx, key)

@@ -11,8 +11,8 @@ import (
 	"github.com/compozy/temporal-redis/redisstate"
 )
 
-// waitLimit bounds most waits for Redis. After it Temporal repeats a workflow task, and an activity whose
-// arguments are not read yet is given back.
+// waitLimit bounds most waits for Redis. After it, Temporal retries a workflow task, and an activity whose
+// arguments have not been read is requeued.
 const waitLimit = time.Minute
 
 type startKey struct{}
@@ -21,7 +21,7 @@ type startKey struct{}
 func OfStart(ctx context.Context) context.Context { return context.WithValue(ctx, startKey{}, true) }
 
 // waitToStore returns the context in which payloads are stored. The result of an activity and the arguments
-// of a start exist nowhere else, so they wait until their own context ends.
+// of a start exist nowhere else, so they wait until their own context is done.
 func waitToStore(ctx context.Context) (_ context.Context, done func()) {
 	ofActivity := activitytask.WorkerOf(ctx) != nil
 	ofStart := ctx.Value(startKey{}) != nil
@@ -31,7 +31,7 @@ func waitToStore(ctx context.Context) (_ context.Context, done func()) {
 	return context.WithTimeout(ctx, waitLimit)
 }
 
-// waitToRetrieve returns the context in which payloads are read. The SDK does not say for whom.
+// waitToRetrieve returns the context in which payloads are read. The SDK does not report for which task.
 func waitToRetrieve(ctx context.Context) (_ context.Context, done func()) {
 	ctx, cancel := context.WithTimeout(ctx, waitLimit)
 	goOn := holdUpActivities()
@@ -53,8 +53,8 @@ func holdUpActivities() (done func()) {
 	})
 }
 
-// WorkerStops ends the reads that wait for Redis, until stopped is called. The worker has to give back their
-// activities before it is gone.
+// WorkerStops cancels the reads that wait for Redis, until stopped is called. The worker has to requeue their
+// activities before it exits.
 func (d *Driver) WorkerStops() (stopped func()) {
 	d.stopping.Add(1)
 	return func() { d.stopping.Add(-1) }
@@ -63,9 +63,9 @@ func (d *Driver) WorkerStops() (stopped func()) {
 // writeTimeout bounds the first try to write a payload.
 const writeTimeout = 3 * time.Second
 
-// whileAvailable returns a context for one try, which ends as soon as Redis is known to be away.
+// whileAvailable returns a context for one try, which is canceled as soon as Redis is known to be unavailable.
 func whileAvailable(ctx context.Context, conn *redisstate.Conn) (_ context.Context, done func()) {
-	ctx = outage.NewContext(ctx, func(context.Context, error) (repeat bool) { return false }) // even if the caller's calls wait
+	ctx = outage.NewContext(ctx, func(context.Context, error) (retry bool) { return false }) // even if the caller's calls wait
 	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
 	end := outage.IfSlow(slow, func(ended <-chan struct{}) {
 		for {
@@ -86,7 +86,7 @@ func whileAvailable(ctx context.Context, conn *redisstate.Conn) (_ context.Conte
 	}
 }
 
-// throughOutages returns a context in which calls of a store wait for Redis. It asks giveUp about once a second.
+// throughOutages returns a context in which calls of a store wait for Redis. It calls giveUp about once a second.
 func throughOutages(ctx context.Context, conn *redisstate.Conn, giveUp func() bool) context.Context {
 	var retry backoff.Backoff
 	began := time.Now()
