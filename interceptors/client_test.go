@@ -33,16 +33,16 @@ type fakeServer struct {
 	interceptor.ClientOutboundInterceptorBase
 	calls         []string
 	run           string
-	refusal       error
+	rejection     error
 	describeFails bool
 }
 
 func (s *fakeServer) end(call string) error {
 	s.calls = append(s.calls, call)
-	if s.refusal == nil {
+	if s.rejection == nil {
 		s.run = "the next run"
 	}
-	return s.refusal
+	return s.rejection
 }
 
 func (s *fakeServer) TerminateWorkflow(context.Context, *interceptor.ClientTerminateWorkflowInput) error {
@@ -66,7 +66,7 @@ func (s *fakeServer) DescribeWorkflow(
 func (s *fakeServer) UpdateWithStartWorkflow(
 	context.Context, *interceptor.ClientUpdateWithStartWorkflowInput,
 ) (client.WorkflowUpdateHandle, error) {
-	return update{}, s.refusal
+	return update{}, s.rejection
 }
 
 type update struct{ client.WorkflowUpdateHandle }
@@ -89,7 +89,7 @@ func TestClientPublishesEventsOfTheRunThatItChanged(t *testing.T) {
 		return []notifier.Event{{Kind: notifier.KindStatus, WorkflowID: "wf", RunID: run, Status: notifier.StatusFailed, Reason: "terminated", Final: true}}
 	}
 	pending := []notifier.Event{{Kind: notifier.KindStatus, WorkflowID: "wf", RunID: "the run", Status: notifier.StatusPending}}
-	refused := errors.New("refused")
+	rejected := errors.New("rejected")
 	for name, c := range map[string]struct {
 		server fakeServer
 		call   func(context.Context, interceptor.ClientOutboundInterceptor) error
@@ -109,13 +109,13 @@ func TestClientPublishesEventsOfTheRunThatItChanged(t *testing.T) {
 			want: terminated(""),
 		},
 		"a failed termination publishes nothing": {
-			server: fakeServer{refusal: refused}, call: terminate(""), calls: []string{"describe", "terminate"},
+			server: fakeServer{rejection: rejected}, call: terminate(""), calls: []string{"describe", "terminate"},
 		},
 		"an update with start publishes PENDING": {
 			call: start, want: pending,
 		},
 		"a failed update with start publishes nothing": {
-			server: fakeServer{refusal: refused}, call: start,
+			server: fakeServer{rejection: rejected}, call: start,
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -127,8 +127,8 @@ func TestClientPublishesEventsOfTheRunThatItChanged(t *testing.T) {
 			}
 			temporal := c.server
 			temporal.run = "the run"
-			if err := c.call(t.Context(), in.InterceptClient(&temporal)); !errors.Is(err, temporal.refusal) {
-				t.Errorf("got the error %v; want the server's %v", err, temporal.refusal)
+			if err := c.call(t.Context(), in.InterceptClient(&temporal)); !errors.Is(err, temporal.rejection) {
+				t.Errorf("got the error %v; want the server's %v", err, temporal.rejection)
 			}
 			if !slices.Equal(temporal.calls, c.calls) {
 				t.Errorf("got the calls %v; want %v", temporal.calls, c.calls)

@@ -103,7 +103,7 @@ func (e criticalEnv) deleteLocks(ctx context.Context) error {
 
 func doNothing(context.Context) error { return nil }
 
-func TestCriticalActivity_has_a_lease_with_a_fence(t *testing.T) {
+func TestCriticalActivity_has_a_lease_with_a_fencing_token(t *testing.T) {
 	t.Parallel()
 	err := newCriticalEnv(t).run(interceptors.Critical, func(ctx context.Context) error {
 		lease, ok := locking.FromContext(ctx)
@@ -158,7 +158,7 @@ func wantText(t *testing.T, err error, part string) {
 	}
 }
 
-func TestCriticalActivity_fails_for_good_if_its_key_function_names_nothing(t *testing.T) {
+func TestCriticalActivity_is_not_retried_if_its_key_function_returns_nothing(t *testing.T) {
 	t.Parallel()
 	for says, accounts := range map[string][]string{"returned nothing": nil, "is empty": {""}} {
 		err := newCriticalEnv(t, accounts...).run(locksAccounts, doNothing)
@@ -175,7 +175,7 @@ func TestCriticalActivity_is_retried_if_its_key_function_is_unknown(t *testing.T
 	wantText(t, err, "no such function")
 }
 
-func TestCriticalActivity_keeps_its_result_if_nobody_had_the_lost_lock(t *testing.T) {
+func TestCriticalActivity_keeps_its_result_if_nobody_held_the_lost_lock(t *testing.T) {
 	t.Parallel()
 	env := newCriticalEnv(t)
 	err := env.run(interceptors.Critical, func(ctx context.Context) error {
@@ -187,7 +187,7 @@ func TestCriticalActivity_keeps_its_result_if_nobody_had_the_lost_lock(t *testin
 	}
 }
 
-func TestCriticalActivity_loses_its_result_if_another_owner_had_the_lock(t *testing.T) {
+func TestCriticalActivity_loses_its_result_if_another_owner_held_the_lock(t *testing.T) {
 	t.Parallel()
 	env := newCriticalEnv(t)
 	err := env.run(interceptors.Critical, func(ctx context.Context) error {

@@ -22,13 +22,13 @@ import (
 	"github.com/compozy/temporal-redis/notifier"
 )
 
-// refusingLocks return the error of a user without permissions, until these are granted.
-type refusingLocks struct {
+// denyingLocks return the error of a user without permissions, until these are granted.
+type denyingLocks struct {
 	locking.LockManager
 	granted bool
 }
 
-func (l *refusingLocks) Acquire(ctx context.Context, resource string, opts ...locking.Option) (*locking.Lease, error) {
+func (l *denyingLocks) Acquire(ctx context.Context, resource string, opts ...locking.Option) (*locking.Lease, error) {
 	if l.granted {
 		return l.LockManager.Acquire(ctx, resource, opts...)
 	}
@@ -63,7 +63,7 @@ func runActivity(inbound interceptor.WorkerInterceptor) error {
 
 // The health probe can succeed with fewer permissions than activities need. Then the activity itself
 // must log the denial: once, however many attempts find it.
-func TestActivityLogsARefusalThatTheProbeMisses(t *testing.T) {
+func TestActivityLogsADenialThatTheProbeMisses(t *testing.T) {
 	t.Parallel()
 	registry := prometheus.NewRegistry()
 	client := redis.NewClient(&redis.Options{Addr: miniredis.RunT(t).Addr()})
@@ -71,7 +71,7 @@ func TestActivityLogsARefusalThatTheProbeMisses(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	locks := &refusingLocks{LockManager: manager}
+	locks := &denyingLocks{LockManager: manager}
 	var log bytes.Buffer // read after the activity has ended
 	inbound, err := interceptors.NewWorker(lockHost{locks}, interceptors.Options{
 		DefaultPolicy: interceptors.Critical, Registerer: registry, Pause: interceptors.Pause{Hold: interceptors.Off},

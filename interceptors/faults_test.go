@@ -47,7 +47,7 @@ type verdict struct {
 	reason       string // "" in a wanted verdict: any
 	errType      string // "": Temporal gets no ApplicationError of the plugin's
 	nonRetryable bool
-	givenBack    bool
+	requeued     bool
 }
 
 // wantVerdict ends an attempt, and compares what is reported.
@@ -73,11 +73,11 @@ func wantVerdict(t *testing.T, end ending, want verdict) {
 	}
 	if f != nil {
 		a.env.Again = true // so that a requeue needs no server
-		got.givenBack = a.waiter.requeuer.requeue(ctx, f, err)
+		got.requeued = a.waiter.requeuer.requeue(ctx, f, err)
 		a.env.Again = false
 		reported, _ := a.errorOf(f, err).(*temporal.ApplicationError) //nolint:errorlint // Temporal examines the outermost error only
 		got.errType, got.nonRetryable = reported.Type(), reported.NonRetryable()
-		if hasDelay := reported.NextRetryDelay() > 0; hasDelay != got.givenBack {
+		if hasDelay := reported.NextRetryDelay() > 0; hasDelay != got.requeued {
 			t.Errorf("got the delay %v; want the configured backoff for attempts that count, and only for these", reported.NextRetryDelay())
 		}
 	}
@@ -107,7 +107,7 @@ var (
 
 func ofConfig(err error) error { return fmt.Errorf("%w: %w", errConfig, err) }
 
-func TestOutcome_of_the_authors_code(t *testing.T) {
+func TestOutcome_of_the_users_code(t *testing.T) {
 	t.Parallel()
 	outcomeCases{
 		"success": {
@@ -163,8 +163,8 @@ func TestOutcome_of_the_authors_code(t *testing.T) {
 
 func TestOutcome_of_a_wait(t *testing.T) {
 	t.Parallel()
-	paused := verdict{status: notifier.StatusPaused, reason: "redis", errType: RedisUnavailable, givenBack: true}
-	contended := verdict{status: notifier.StatusWaiting, reason: "lock", errType: LockContended, givenBack: true}
+	paused := verdict{status: notifier.StatusPaused, reason: "redis", errType: RedisUnavailable, requeued: true}
+	contended := verdict{status: notifier.StatusWaiting, reason: "lock", errType: LockContended, requeued: true}
 	outcomeCases{
 		"Redis is unavailable":  {ending{err: errOutage}, paused},
 		"an operator pauses it": {ending{err: errOutage, cause: activity.ErrActivityPaused}, paused},
@@ -176,7 +176,7 @@ func TestOutcome_of_a_wait(t *testing.T) {
 		},
 		"Redis denies access": {
 			ending{err: ofConfig(redisstate.ErrDenied)},
-			verdict{status: notifier.StatusPaused, reason: "redis", errType: RedisDenied, givenBack: true},
+			verdict{status: notifier.StatusPaused, reason: "redis", errType: RedisDenied, requeued: true},
 		},
 		"an outage with Pause Off": {
 			ending{err: errOutage, policy: Policy{Pause: Off}},
@@ -188,7 +188,7 @@ func TestOutcome_of_a_wait(t *testing.T) {
 		},
 		"no slot": {
 			ending{err: errNoSlot},
-			verdict{status: notifier.StatusWaiting, reason: "slot", errType: WorkerBusy, givenBack: true},
+			verdict{status: notifier.StatusWaiting, reason: "slot", errType: WorkerBusy, requeued: true},
 		},
 	}.run(t)
 }

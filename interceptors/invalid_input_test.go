@@ -101,7 +101,7 @@ func TestPanicOfAKeyFunctionIsPublishedAsAFailure(t *testing.T) {
 	}
 }
 
-func TestInvalidCallsFailForGood(t *testing.T) {
+func TestInvalidCallsAreNotRetried(t *testing.T) {
 	t.Parallel()
 	cases := map[string]struct {
 		ref    func(redisstate.Ref) redisstate.Ref
@@ -143,7 +143,7 @@ func TestPermanentErrorsAreNonRetryable(t *testing.T) {
 	}
 }
 
-func TestPinConfigsFailsForGoodOnAKeyOfAnotherType(t *testing.T) {
+func TestPinConfigsIsNotRetriedOnAKeyOfAnotherType(t *testing.T) {
 	t.Parallel()
 	server, o := onServer(t)
 	env := testsuite.NewActivityEnvironment(t, o)

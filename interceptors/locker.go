@@ -216,8 +216,8 @@ func (l *locker) request(
 	options := []locking.Option{
 		locking.WithOwner(l.owner),
 		locking.WithWait(max(time.Until(giveUp), time.Millisecond)), // without any wait there would be no callback
-		locking.WithWaitCallback(func(refusal locking.Waiting) {
-			ticket.Block(blocker{id: idOf(name), state: state, refusal: refusal}, state.Concurrency)
+		locking.WithWaitCallback(func(waiting locking.Waiting) {
+			ticket.Block(blocker{id: idOf(name), state: state, waiting: waiting}, state.Concurrency)
 			if err := onWait(ticket, ticket.Turn()); err != nil {
 				interrupt(err)
 			}

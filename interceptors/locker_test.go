@@ -59,7 +59,7 @@ func (a *attempt) run(ctx context.Context, code func(context.Context) error) err
 
 // If an activity lost its lease but no other owner held the lock since, its result counts. That
 // also holds if a key function returns a resource twice.
-func TestResultCountsIfNoOtherOwnerHadTheLock(t *testing.T) {
+func TestResultCountsIfNoOtherOwnerHeldTheLock(t *testing.T) {
 	t.Parallel()
 	server := miniredis.RunT(t)
 	a := critical(t, locksOn(t, server), Options{LockKeys: map[string]func(activity.Info) ([]string, error){

@@ -52,7 +52,7 @@ func WithLimit(ctx workflow.Context, name string, n int) workflow.Context {
 	warnWithoutPlugin(ctx, "activities run without their limits")
 	all := namedOf(ctx)
 	limits := slices.DeleteFunc(slices.Clone(all.Limits), func(l limit) bool { return l.Name == name })
-	all.Limits = append(limits, limit{Name: name, Places: n})
+	all.Limits = append(limits, limit{Name: name, Permits: n})
 	return workflow.WithValue(ctx, namedKey, all)
 }
 
@@ -66,11 +66,11 @@ type named struct {
 }
 
 type limit struct {
-	Name   string `json:"name"`
-	Places int    `json:"places"`
+	Name    string `json:"name"`
+	Permits int    `json:"places"`
 }
 
-func (l limit) line() waitlist.Name { return waitlist.Name{Name: l.Name, Permits: l.Places} }
+func (l limit) line() waitlist.Name { return waitlist.Name{Name: l.Name, Permits: l.Permits} }
 
 func namedOf(ctx workflow.Context) named {
 	n, _ := ctx.Value(namedKey).(named)
@@ -86,8 +86,8 @@ func (n *named) validate() error {
 	}
 	for _, l := range n.Limits {
 		errs = append(errs, validateName("WithLimit", l.Name))
-		if l.Places < 1 {
-			errs = append(errs, fmt.Errorf("interceptors.WithLimit: the limit %q is %d; use 1 or more", excerpt.Of(l.Name, 40), l.Places))
+		if l.Permits < 1 {
+			errs = append(errs, fmt.Errorf("interceptors.WithLimit: the limit %q is %d; use 1 or more", excerpt.Of(l.Name, 40), l.Permits))
 		}
 	}
 	return errors.Join(errs...)

@@ -50,7 +50,7 @@ func runNamed(env *testsuite.WorkflowEnvironment, code func(context.Context) err
 	return env.GetWorkflowError()
 }
 
-func TestActivityHasWhatItsCallNames(t *testing.T) {
+func TestActivityHoldsTheLocksAndPermitsOfItsCall(t *testing.T) {
 	t.Parallel()
 	const ofWorkflow = "default-test-namespace/default-test-workflow-id"
 	for name, test := range map[string]struct {

@@ -34,7 +34,7 @@ func (t *turnWait) inLine(ctx context.Context, ticket *waitlist.Ticket, turn wai
 	if err := t.note(why); err != nil {
 		return err
 	}
-	heldByTest := t.env.Again && why.refusal.Owner.Task != "" && why.refusal.Owner.WorkflowID == ""
+	heldByTest := t.env.Again && why.waiting.Owner.Task != "" && why.waiting.Owner.WorkflowID == ""
 	keepsPermitTooLong := t.queue.holdsPermit() && time.Since(t.started) >= maxWaitWithPermit-recheckEvery
 	maxDelay := t.requeuer.maxEarlyDelay()
 	requeuesEarly := maxDelay > 0 && (turn.IsFar || keepsPermitTooLong)
@@ -115,7 +115,7 @@ func (t *turnWait) publishInLine(ctx context.Context, ticket *waitlist.Ticket, t
 
 	// The last attempt may have been on another worker. If none has run and Redis was available, it has waited too.
 	isPassingThrough := requeuesEarly && requeued > 0 && try == 1
-	if (memo == ticket.Memo || isPassingThrough) && !t.worker.hadOutageLately() {
+	if (memo == ticket.Memo || isPassingThrough) && !t.worker.hadRecentOutage() {
 		t.status.assumePublished(event)
 	}
 	t.status.publishEvent(ctx, event)
@@ -126,17 +126,17 @@ func (t *turnWait) publishInLine(ctx context.Context, ticket *waitlist.Ticket, t
 type blocker struct {
 	id      limits.ID
 	state   limits.State    // of a limit
-	refusal locking.Waiting // zero if the attempt has not asked Redis for a lock or permit
+	waiting locking.Waiting // zero if the attempt has not asked Redis for a lock or permit
 }
 
 // event returns the event WAITING.
 func (b blocker) event(withHolder bool) notifier.Event {
 	wait := &notifier.Wait{Lock: b.id.Name, Places: b.state.Concurrency}
 	if withHolder && wait.Places <= 1 { // naming one of many holders would not help
-		wait.Task, wait.WorkflowID, wait.Since = b.refusal.Owner.Task, b.refusal.Owner.WorkflowID, b.refusal.Since
+		wait.Task, wait.WorkflowID, wait.Since = b.waiting.Owner.Task, b.waiting.Owner.WorkflowID, b.waiting.Since
 	}
-	if b.refusal.GrantsIn > 0 {
-		wait.GrantsAt = time.Now().Add(b.refusal.GrantsIn).Round(time.Second)
+	if b.waiting.GrantsIn > 0 {
+		wait.GrantsAt = time.Now().Add(b.waiting.GrantsIn).Round(time.Second)
 	}
 	return notifier.Event{Status: notifier.StatusWaiting, Reason: reasonLock, Wait: wait}
 }
@@ -152,14 +152,14 @@ func (*waitError) Unwrap() error { return locking.ErrNotAcquired }
 
 // Error is what Temporal's UI shows as the last failure.
 func (e *waitError) Error() string {
-	id, holder := e.why.id, e.why.refusal.Owner
+	id, holder := e.why.id, e.why.waiting.Owner
 	kind := "limit"
 	if id.Kind == limits.Lock {
 		kind = "lock"
 	}
 	text := fmt.Sprintf("waiting for %s %s", kind, id.Name)
 	switch {
-	case e.why.refusal.GrantsIn > 0:
+	case e.why.waiting.GrantsIn > 0:
 		return text + " (lock masters have restarted)"
 	case id.Kind != limits.Lock:
 		return text + " (" + e.why.state.Why() + ")"

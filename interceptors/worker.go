@@ -87,8 +87,8 @@ func (w *workerInterceptor) retryDelay(attempt int32) time.Duration {
 	return mean/2 + rand.N(mean)
 }
 
-// hadOutageLately reports whether an activity that returns from a requeue now may have PAUSED as its last status.
-func (w *workerInterceptor) hadOutageLately() bool {
+// hadRecentOutage reports whether an activity that returns from a requeue now may have PAUSED as its last status.
+func (w *workerInterceptor) hadRecentOutage() bool {
 	return time.Since(time.Unix(w.lastOutageWait.Load(), 0)) < time.Minute
 }
 

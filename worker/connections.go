@@ -89,13 +89,13 @@ func connectionOptions(o Options) []redisstate.Options {
 // Available reports whether activities can use Redis: the one with the configs and a majority of the
 // lock masters.
 func (c *connections) Available() bool {
-	away := 0
+	unavailable := 0
 	for _, conn := range c.forLocks {
 		if !conn.Health().Available() {
-			away++
+			unavailable++
 		}
 	}
-	return c.configs.Health().Available() && away <= len(c.forLocks)/2
+	return c.configs.Health().Available() && unavailable <= len(c.forLocks)/2
 }
 
 // Changed implements interceptors.Availability. It is no longer called.
@@ -138,17 +138,17 @@ func (c *connections) check(ctx context.Context) error {
 	if needsOperator(configsErr) {
 		return configsErr
 	}
-	var away []error
+	var unavailable []error
 	for i, err := range masterErrs {
 		if needsOperator(err) {
 			return fmt.Errorf("lock master %d: %w", i+1, err)
 		}
 		if err != nil {
-			away = append(away, err)
+			unavailable = append(unavailable, err)
 		}
 	}
-	if configsErr == nil && len(away) > len(c.lockMasters)/2 {
-		return fmt.Errorf("%d of %d lock masters are unavailable: %w", len(away), len(c.lockMasters), errors.Join(away...))
+	if configsErr == nil && len(unavailable) > len(c.lockMasters)/2 {
+		return fmt.Errorf("%d of %d lock masters are unavailable: %w", len(unavailable), len(c.lockMasters), errors.Join(unavailable...))
 	}
 	if err := c.checkMastersDiffer(); err != nil {
 		return err

@@ -85,7 +85,7 @@ func TestStart_warns_of_eviction_once_for_two_workers(t *testing.T) {
 	wantLoggedOnce(t, log, "noeviction")
 }
 
-func TestStart_in_an_outage_warns_of_eviction_as_soon_as_Redis_answers(t *testing.T) {
+func TestStart_in_an_outage_warns_of_eviction_as_soon_as_Redis_is_available(t *testing.T) {
 	t.Parallel()
 	address := closedAddress(t)
 	o := optionsFor(address)

@@ -199,7 +199,7 @@ func (p *Plugin) ConfigureWorker(_ context.Context, o sdkworker.PluginConfigureW
 		setPollers(options)
 	}
 
-	tasks, err := activitytask.Configure(options, o.TaskQueue, p.mostWaitingWithoutSlot())
+	tasks, err := activitytask.Configure(options, o.TaskQueue, p.maxWaitingWithoutSlot())
 	if err != nil {
 		return err
 	}
@@ -227,7 +227,7 @@ func (p *Plugin) ConfigureWorkflowReplayer(_ context.Context, o sdkworker.Plugin
 func (p *Plugin) addWorkerInterceptor(o *sdkworker.Options, state *workerState) error {
 	settings := p.options.forInterceptors()
 	settings.PanicsFail = o.WorkflowPanicPolicy == sdkworker.FailWorkflow
-	if slots := activitySlotsOf(o.Tuner); slots > 0 && p.mostWaitingWithoutSlot() == 0 {
+	if slots := activitySlotsOf(o.Tuner); slots > 0 && p.maxWaitingWithoutSlot() == 0 {
 		// Attempts keep their slots while they wait. Leave half to the others.
 		half := (slots + 1) / 2
 		settings.Pause.HoldSlots = cmp.Or(settings.Pause.HoldSlots, half)
@@ -249,9 +249,9 @@ func activitySlotsOf(tuner sdkworker.WorkerTuner) int {
 	return tuner.GetActivityTaskSlotSupplier().MaxSlots()
 }
 
-// mostWaitingWithoutSlot returns how many attempts of a worker may free their slots while they
+// maxWaitingWithoutSlot returns how many attempts of a worker may free their slots while they
 // wait. None may without the gRPC interceptor that ConfigureClient adds.
-func (p *Plugin) mostWaitingWithoutSlot() int {
+func (p *Plugin) maxWaitingWithoutSlot() int {
 	if !p.onClient.Load() || !p.attemptsAskForTime() {
 		return 0
 	}

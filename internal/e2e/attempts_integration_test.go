@@ -31,7 +31,7 @@ func TestAttemptLimitHoldsIfOnlySomeWorkersHaveThePlugin(t *testing.T) {
 			t.Parallel()
 			ctx := testContext(t)
 			server := redistest.Start(t)
-			s := newSetup(t, server.URL(), withoutNearCache, withoutRedisRetries, givingBackAfter(10*time.Millisecond))
+			s := newSetup(t, server.URL(), withoutNearCache, withoutRedisRetries, requeueingAfter(10*time.Millisecond))
 			s.serveWorkflows(t)
 			call := calls{Options: attempts(limit), Config: s.saveAnyConfig(ctx, t)}
 			var code failing
@@ -107,7 +107,7 @@ func TestResetTakesBackTheAttemptsThatWorkersAdded(t *testing.T) {
 	t.Parallel()
 	const limit = 2
 	ctx := testContext(t)
-	s := newCuttable(t, givingBackAfter(brief))
+	s := newCuttable(t, requeueingAfter(brief))
 	var code failing
 	s.serve(t, sdkworker.Options{}, code.actUntilTheReset)
 
@@ -124,13 +124,13 @@ func TestResetTakesBackTheAttemptsThatWorkersAdded(t *testing.T) {
 
 func TestResetKeepsTheAttemptsThatAnOperatorAdded(t *testing.T) {
 	t.Parallel()
-	const authorsLimit, operatorsLimit = 2, 4
+	const configuredLimit, operatorsLimit = 2, 4
 	ctx := testContext(t)
-	s := newCuttable(t, givingBackAfter(brief))
+	s := newCuttable(t, requeueingAfter(brief))
 	var code failing
 	s.serve(t, sdkworker.Options{}, code.actUntilTheReset)
 
-	run := s.start(ctx, t, callActivities, calls{Options: attempts(authorsLimit), Policy: needsRedis})
+	run := s.start(ctx, t, callActivities, calls{Options: attempts(configuredLimit), Policy: needsRedis})
 	s.untilPending(ctx, t, run, "the code has failed once", awaitsTheReset)
 	s.pauseActivity(ctx, t, run) // or the update would start the next attempt
 	s.setMaximumAttempts(ctx, t, run, operatorsLimit)
@@ -141,7 +141,7 @@ func TestResetKeepsTheAttemptsThatAnOperatorAdded(t *testing.T) {
 
 // No worker serves the task queue, for example because its host is gone. The configured timeouts
 // end the activity, as without the plugin.
-func TestMissingWorkerEndsAnActivityInTheAuthorsTime(t *testing.T) {
+func TestActivityWithoutAWorkerTimesOutAsConfigured(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
 	s := newSetup(t, redistest.Shared(t).URL())

@@ -110,7 +110,7 @@ const attemptsPerOutage = 3
 // Each scenario runs on plain Temporal, and with the plugin during outages. Both runs must give
 // the same result, run the user's code equally often, and show it the same activity info: an
 // outage uses none of the configured attempts and timeouts.
-func TestOutagesUseNoneOfTheAuthorsLimits(t *testing.T) {
+func TestOutagesUseNoAttemptsAndNoTimeouts(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
 	plain := newPlainSetup(t)
@@ -277,7 +277,7 @@ func (s scenario) runPlain(t *testing.T, plain *setup) *recording {
 func (s scenario) runWithOutages(t *testing.T, server *redistest.Server) *recording {
 	t.Helper()
 	proxy := faultproxy.Start(t, server.Addr())
-	st := newSetup(t, "redis://"+proxy.Addr(), withoutNearCache, withoutRedisRetries, givingBackAfter(20*time.Millisecond))
+	st := newSetup(t, "redis://"+proxy.Addr(), withoutNearCache, withoutRedisRetries, requeueingAfter(20*time.Millisecond))
 	defer proxy.Heal()
 	return s.run(t, st, proxy)
 }

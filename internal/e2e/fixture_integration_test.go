@@ -86,8 +86,8 @@ func withoutNearCache(o *worker.Options) { o.Redis.NearCacheBytes = -1 }
 // withoutRedisRetries keeps go-redis from retrying commands, so that an outage shows immediately.
 func withoutRedisRetries(o *worker.Options) { o.Redis.MaxRetries = -1 }
 
-// givingBackAfter sets both how long attempts wait for Redis and the delay before the next one.
-func givingBackAfter(wait time.Duration) option {
+// requeueingAfter sets both how long attempts wait for Redis and the delay before the next one.
+func requeueingAfter(wait time.Duration) option {
 	return func(o *worker.Options) {
 		o.Pause.HoldFor = wait
 		o.RetryDelay = wait

@@ -178,7 +178,7 @@ func TestWaitersWhoseTurnIsFarOffWaitInTemporal(t *testing.T) {
 func TestWaiterPublishesOnceHoweverOftenItIsRequeued(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
-	s := newSetup(t, redistest.Shared(t).URL(), waitingForLocks(brief), givingBackAfter(brief))
+	s := newSetup(t, redistest.Shared(t).URL(), waitingForLocks(brief), requeueingAfter(brief))
 	var order starts
 	s.serveJobs(t, sdkworker.Options{}, order.note)
 
@@ -238,7 +238,7 @@ func TestWaitersForTwoFullLimitsAllRun(t *testing.T) {
 func TestWaitDoesNotLengthenTheBackoff(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
-	s := newSetup(t, redistest.Shared(t).URL(), waitingForLocks(brief), givingBackAfter(brief))
+	s := newSetup(t, redistest.Shared(t).URL(), waitingForLocks(brief), requeueingAfter(brief))
 	s.serveJobs(t, sdkworker.Options{}, func(ctx context.Context, _ string) error {
 		if activity.GetInfo(ctx).Attempt == 1 {
 			return errors.New("the provider is overloaded")

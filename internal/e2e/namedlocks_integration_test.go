@@ -139,7 +139,7 @@ func TestNamedLimitIsReachedAndNeverExceeded(t *testing.T) {
 
 // The second payment of a customer waits for the first. Its event names the holder. It holds no permit of
 // the limit meanwhile, so the payment of another customer gets the last one.
-func TestNamedLockIsAwaitedWithoutAPlace(t *testing.T) {
+func TestNamedLockIsAwaitedWithoutAPermit(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
 	entered := make(chan struct{}, 2)

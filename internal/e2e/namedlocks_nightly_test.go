@@ -19,8 +19,8 @@ import (
 )
 
 // callWithLimit is callActivities under a limit.
-func callWithLimit(ctx workflow.Context, places int, c calls) error {
-	return callActivities(interceptors.WithLimit(ctx, "provider", places), c)
+func callWithLimit(ctx workflow.Context, permits int, c calls) error {
+	return callActivities(interceptors.WithLimit(ctx, "provider", permits), c)
 }
 
 // occupancy counts the sections that run in all processes, and ends each after 4 to 8 s.
@@ -116,7 +116,7 @@ func (o *occupancy) average() float64 {
 func TestLimitStaysFullAndHoldsThroughAKilledWorkerAndAnOutage(t *testing.T) {
 	t.Parallel()
 	const (
-		places     = 20
+		permits    = 20
 		activities = 200
 		outage     = 30 * time.Second
 		fullWithin = 35 * time.Second
@@ -130,7 +130,7 @@ func TestLimitStaysFullAndHoldsThroughAKilledWorkerAndAnOutage(t *testing.T) {
 	s.startWorker(t, sdkworker.Options{LocalActivityWorkerOnly: true}, func(r sdkworker.Registry) { r.RegisterWorkflow(callWithLimit) })
 	workers := make(map[int]*os.Process)
 	for range 3 {
-		process := workerProcess{RedisURL: server.URL(), Queue: s.queue, Monitor: monitor.addr, Slots: places}.start(t)
+		process := workerProcess{RedisURL: server.URL(), Queue: s.queue, Monitor: monitor.addr, Slots: permits}.start(t)
 		workers[process.Pid] = process
 	}
 	wantFull := func(after string) {
@@ -138,17 +138,17 @@ func TestLimitStaysFullAndHoldsThroughAKilledWorkerAndAnOutage(t *testing.T) {
 		began := time.Now()
 		eventually(ctx, t, "the limit is full after "+after, func() bool {
 			now, _ := seen.count()
-			return now >= places
+			return now >= permits
 		})
 		took := time.Since(began).Round(100 * time.Millisecond)
 		average := seen.average()
 		t.Logf("after %s: full in %v, then %.2f on average", after, took, average)
-		if took > fullWithin || average < places-1 {
-			t.Errorf("want it full within %v, and at least %d on average", fullWithin, places-1)
+		if took > fullWithin || average < permits-1 {
+			t.Errorf("want it full within %v, and at least %d on average", fullWithin, permits-1)
 		}
 	}
 
-	run := s.start(ctx, t, callWithLimit, places, calls{N: activities, Options: workflow.ActivityOptions{StartToCloseTimeout: 20 * time.Second}})
+	run := s.start(ctx, t, callWithLimit, permits, calls{N: activities, Options: workflow.ActivityOptions{StartToCloseTimeout: 20 * time.Second}})
 	wantFull("the start")
 
 	held := seen.killAHolder(t, workers)
@@ -162,7 +162,7 @@ func TestLimitStaysFullAndHoldsThroughAKilledWorkerAndAnOutage(t *testing.T) {
 	wantFull("the outage")
 
 	must(t, run.Get(ctx, nil))
-	if _, most := seen.count(); most != places {
-		t.Errorf("%d activities ran concurrently; want %d", most, places)
+	if _, most := seen.count(); most != permits {
+		t.Errorf("%d activities ran concurrently; want %d", most, permits)
 	}
 }

@@ -28,7 +28,7 @@ import (
 type outage struct {
 	begin, end func(*testing.T, *redistest.Server)
 	lasts      []time.Duration
-	refusal    bool // an operator caused it: Redis responds, but denies the worker's commands
+	isDenial   bool // an operator caused it: Redis responds, but denies the worker's commands
 }
 
 // outages are the kinds that `make test` tests; `make nightly` adds others.
@@ -86,10 +86,10 @@ func throughOutage(ctx workflow.Context, ref redisstate.Ref) error {
 func TestOutagePausesAWorkflow(t *testing.T) {
 	t.Parallel()
 	var all sync.WaitGroup // in parallel, since each one mostly waits
-	for name, away := range outages {
-		for _, long := range away.lasts {
+	for name, fault := range outages {
+		for _, long := range fault.lasts {
 			all.Go(func() {
-				t.Run(fmt.Sprint(name, " for ", long), func(t *testing.T) { away.pausesAWorkflow(t, long) })
+				t.Run(fmt.Sprint(name, " for ", long), func(t *testing.T) { fault.pausesAWorkflow(t, long) })
 			})
 		}
 	}
@@ -138,7 +138,7 @@ func (c *steps) wantOneRunEach(t *testing.T) {
 	}
 }
 
-func (away outage) pausesAWorkflow(t *testing.T, long time.Duration) {
+func (fault outage) pausesAWorkflow(t *testing.T, long time.Duration) {
 	ctx, cancel := context.WithTimeout(t.Context(), long+testTimeout)
 	defer cancel()
 	server := redistest.Start(t, redistest.WithPersistence(), redistest.WithUser(userName, "on", ">"+userSecret, userMay))
@@ -159,7 +159,7 @@ func (away outage) pausesAWorkflow(t *testing.T, long time.Duration) {
 	})
 
 	// During it.
-	away.begin(t, server)
+	fault.begin(t, server)
 	endsAt := time.Now().Add(long)
 	must(t, s.client.SignalWorkflow(ctx, run.GetID(), run.GetRunID(), "Redis is down", nil))
 	eventually(ctx, t, "attempts begin during the outage", func() bool {
@@ -180,24 +180,24 @@ func (away outage) pausesAWorkflow(t *testing.T, long time.Duration) {
 	}
 
 	// After it.
-	away.end(t, server)
+	fault.end(t, server)
 	back := time.Now()
 	if err := run.Get(ctx, nil); err != nil {
 		t.Fatalf("got %v; want no error; attempts by group: %v; runs of the code by group: %v", err, code.begun.all(), code.entered.all())
 	}
-	if took := time.Since(back); away.refusal && took > 10*time.Second { // a third of a lease
+	if took := time.Since(back); fault.isDenial && took > 10*time.Second { // a third of a lease
 		t.Errorf("the workflow ended %v after Redis accepted the worker again; want at most 10 s", took)
 	}
 	code.wantOneRunEach(t)
 	s.untilReady(ctx, t)
 	if long >= 10*time.Second { // every connection has noticed the outage by then
-		away.checkReports(t, s, log)
+		fault.checkReports(t, s, log)
 	}
 }
 
 // checkReports checks what operators see: one outage for each connection, and one log line at
 // level ERROR if they have to act.
-func (away outage) checkReports(t *testing.T, s *setup, log *telemetrytest.Log) {
+func (fault outage) checkReports(t *testing.T, s *setup, log *telemetrytest.Log) {
 	t.Helper()
 	if !s.hasMetric(t, "redis_activities_holding 0") {
 		t.Error("activities still wait for Redis")
@@ -209,12 +209,12 @@ func (away outage) checkReports(t *testing.T, s *setup, log *telemetrytest.Log) 
 		if len(counted) != 1 || !strings.HasSuffix(counted[0], " 1") {
 			t.Errorf("got the outages %q of the client %s; want one", counted, name)
 		}
-		if lines := logLines(log, "level=ERROR.*op=health.*client="+name); away.refusal != (len(lines) == 1) {
+		if lines := logLines(log, "level=ERROR.*op=health.*client="+name); fault.isDenial != (len(lines) == 1) {
 			t.Errorf("got the error lines %q of the client %s; want one only if Redis denies the worker", lines, name)
 		}
 	}
 	publisher := len(logLines(log, "level=ERROR.*op=publish")) // one more line may say that it buffers the events
-	if away.refusal && (publisher > 1 || len(errorLines) != 2+publisher) {
+	if fault.isDenial && (publisher > 1 || len(errorLines) != 2+publisher) {
 		t.Errorf("got other error lines: %q", errorLines)
 	}
 	if lines := logLines(log, userSecret); len(lines) > 0 {

@@ -38,7 +38,7 @@ func init() {
 
 // byOperator is an outage that an operator causes, by changing the rules of the worker's user
 // and closing its connections.
-func byOperator(away, back string) outage {
+func byOperator(deny, allow string) outage {
 	set := func(rules string) func(*testing.T, *redistest.Server) {
 		return func(t *testing.T, server *redistest.Server) {
 			t.Helper()
@@ -51,7 +51,7 @@ func byOperator(away, back string) outage {
 			must(t, control.Do(t.Context(), "client", "kill", "user", userName).Err())
 		}
 	}
-	return outage{begin: set(away), end: set(back), lasts: []time.Duration{10 * time.Second}, refusal: true}
+	return outage{begin: set(deny), end: set(allow), lasts: []time.Duration{10 * time.Second}, isDenial: true}
 }
 
 // Each case switches off one step that docs/outages.md describes, and the test sees the

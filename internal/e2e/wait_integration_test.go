@@ -76,7 +76,7 @@ func TestWaitTakesNeitherTimeNorSlot(t *testing.T) {
 }
 
 // Promise: Activities that wait take no slot
-func TestWaitLeavesSlotsOfAHostsTuner(t *testing.T) {
+func TestWaitFreesSlotsOfAProgramsTuner(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
 	s := newCuttable(t)
@@ -202,7 +202,7 @@ func TestWaitEndsWithAnAttemptThatDoesNotCount(t *testing.T) {
 		t.Run(fmt.Sprint("MaximumAttempts ", bound), func(t *testing.T) {
 			t.Parallel()
 			ctx := testContext(t)
-			s := newCuttable(t, givingBackAfter(brief))
+			s := newCuttable(t, requeueingAfter(brief))
 			var code tries
 			s.serve(t, sdkworker.Options{}, code.failOnce)
 

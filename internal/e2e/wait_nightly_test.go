@@ -132,7 +132,7 @@ func TestWaitForALockCountsAgainstScheduleToCloseOnly(t *testing.T) {
 // The outage is longer than schedule-to-close, after which the server retries no attempt that fails.
 //
 // Promise: A worker that stops, or that alone has no Redis, hands its waiting activities to others
-func TestWaitGoesOnAtAnotherWorker(t *testing.T) {
+func TestWaitResumesOnAnotherWorker(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {
 		holdFor time.Duration
@@ -165,7 +165,7 @@ func TestWaitGoesOnAtAnotherWorker(t *testing.T) {
 }
 
 // Without the permission, an attempt waits for as long as its own time allows.
-func TestWaitCountsAsOwnTimeIfTheServerRefuses(t *testing.T) {
+func TestWaitCountsAsOwnTimeIfTheServerDeniesUpdates(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
 	s := newCuttable(t, func(o *worker.Options) { o.Pause.HoldFor = time.Second })

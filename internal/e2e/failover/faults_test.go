@@ -36,7 +36,7 @@ func commandsOfTheManual(t *testing.T) string {
 }
 
 // Promise: The commands of a planned fail-over lose no config and fail no workflow
-func TestPlanned_fail_over_of_the_manual(t *testing.T) {
+func TestPlanned_failover_of_the_manual(t *testing.T) {
 	group, l := startSentinelLoad(t)
 	for range 2 {
 		old, err := group.Primary(t.Context())
@@ -70,7 +70,7 @@ func TestSentinel_with_a_killed_and_a_stopped_master(t *testing.T) {
 	l.finish()
 }
 
-func TestCluster_with_a_fail_over_a_moved_slot_and_a_killed_master(t *testing.T) {
+func TestCluster_with_a_failover_a_moved_slot_and_a_killed_master(t *testing.T) {
 	cluster := redistest.StartCluster(t)
 	o := redisstate.Options{URL: cluster.URL()}
 	l := startLoad(t, o, o)

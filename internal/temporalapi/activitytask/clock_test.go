@@ -27,10 +27,10 @@ type fakeServer struct {
 	t     *testing.T
 	began time.Time
 
-	mu       sync.Mutex
-	options  options
-	requests int
-	refusal  error
+	mu        sync.Mutex
+	options   options
+	requests  int
+	rejection error
 }
 
 func (f *fakeServer) UpdateActivityOptions(
@@ -39,8 +39,8 @@ func (f *fakeServer) UpdateActivityOptions(
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.requests++
-	if f.refusal != nil {
-		return nil, f.refusal
+	if f.rejection != nil {
+		return nil, f.rejection
 	}
 	if f.timedOut() {
 		f.t.Errorf("a request came after the timeouts %+v", f.options)
@@ -65,7 +65,7 @@ func (f *fakeServer) UpdateActivityOptions(
 func (f *fakeServer) DescribeWorkflowExecution(
 	context.Context, *workflowservice.DescribeWorkflowExecutionRequest, ...grpc.CallOption,
 ) (*workflowservice.DescribeWorkflowExecutionResponse, error) {
-	return nil, f.refusal
+	return nil, f.rejection
 }
 
 // successorServer has only the requests that replace UpdateActivityOptions. As on server 1.32, an update needs a field.
@@ -197,10 +197,10 @@ func TestClock_asks_for_little_at_a_time(t *testing.T) {
 	})
 }
 
-func TestClock_keeps_to_the_authors_time_if_the_server_refuses(t *testing.T) {
+func TestClock_keeps_the_configured_timeout_if_the_server_rejects_updates(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {
-		refusal      error
+		rejection    error
 		mostRequests int
 	}{
 		"no permission": {serviceerror.NewPermissionDenied("no", ""), 1},
@@ -211,7 +211,7 @@ func TestClock_keeps_to_the_authors_time_if_the_server_refuses(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
 				c, ctx, server := begin(t, options{startToClose: time.Minute})
-				server.refusal = test.refusal
+				server.rejection = test.rejection
 				c.Pause(ForRedis) // never resumed
 				<-ctx.Done()
 				synctest.Wait()

@@ -63,11 +63,11 @@
 //	documentation says: to the next)                       TestWaitInTheCodeGetsMoreTime
 //	an update of no field returns the options              TestWaitLeavesTheNextAttemptItsOptions
 //	the server keeps the nanoseconds of a timeout          TestWaitEndsWithAnAttemptThatDoesNotCount
-//	a paused activity is retried after schedule-to-close   TestWaitGoesOnAtAnotherWorker
+//	a paused activity is retried after schedule-to-close   TestWaitResumesOnAnotherWorker
 //	an update replaces the delay of a pending retry        TestWaitersWhoseTurnIsFarOffWaitInTemporal
 //	the SDK takes its deadline from the poll's response,   TestActivitiesBehaveAsWithoutThePlugin
 //	and derives its context from a propagator's
-//	the SDK reserves a slot before it polls                TestWaitLeavesSlotsOfAHostsTuner
+//	the SDK reserves a slot before it polls                TestWaitFreesSlotsOfAProgramsTuner
 //
 // # Files
 //

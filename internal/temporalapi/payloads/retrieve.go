@@ -29,7 +29,7 @@ func (d *Driver) Retrieve(ctx converter.StorageDriverRetrieveContext, claims []c
 			return proto.Unmarshal(raw, all[i])
 		})
 		if err != nil {
-			if waitedInVain := isAway(err) || within.Err() != nil; waitedInVain {
+			if gaveUpWaiting := isAway(err) || within.Err() != nil; gaveUpWaiting {
 				activitytask.PayloadUnread()
 			}
 			return nil, err

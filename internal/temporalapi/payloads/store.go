@@ -105,13 +105,13 @@ func (d *Driver) storedDigest(id string) redisstate.Digest {
 	return d.stored[id]
 }
 
-// mostRemembered bounds Driver.stored, to about a megabyte.
-const mostRemembered = 4096
+// maxRemembered bounds Driver.stored, to about a megabyte.
+const maxRemembered = 4096
 
 func (d *Driver) remember(key redisstate.Key) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if len(d.stored) >= mostRemembered {
+	if len(d.stored) >= maxRemembered {
 		clear(d.stored)
 	}
 	d.stored[key.ID] = key.Digest

@@ -26,7 +26,7 @@ func waitToStore(ctx context.Context) (_ context.Context, done func()) {
 	ofActivity := activitytask.WorkerOf(ctx) != nil
 	ofStart := ctx.Value(startKey{}) != nil
 	if ofActivity || ofStart {
-		return ctx, holdUpActivities()
+		return ctx, pauseClocksIfSlow()
 	}
 	return context.WithTimeout(ctx, waitLimit)
 }
@@ -34,9 +34,9 @@ func waitToStore(ctx context.Context) (_ context.Context, done func()) {
 // waitToRetrieve returns the context in which payloads are read. The SDK does not report for which task.
 func waitToRetrieve(ctx context.Context) (_ context.Context, done func()) {
 	ctx, cancel := context.WithTimeout(ctx, waitLimit)
-	goOn := holdUpActivities()
+	resume := pauseClocksIfSlow()
 	return ctx, func() {
-		goOn()
+		resume()
 		cancel()
 	}
 }
@@ -44,8 +44,8 @@ func waitToRetrieve(ctx context.Context) (_ context.Context, done func()) {
 // slow is the time after which a payload counts as waiting for Redis.
 const slow = 100 * time.Millisecond
 
-// holdUpActivities gives the activity that a payload may belong to more time, unless done is called soon.
-func holdUpActivities() (done func()) {
+// pauseClocksIfSlow gives the activity that a payload may belong to more time, unless done is called soon.
+func pauseClocksIfSlow() (done func()) {
 	return outage.IfSlow(slow, func(ended <-chan struct{}) {
 		done := activitytask.PayloadWaits()
 		defer done()
