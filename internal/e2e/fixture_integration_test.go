@@ -281,7 +281,7 @@ func (s *setup) saveAnyConfig(ctx context.Context, t *testing.T) redisstate.Ref 
 	return s.save(ctx, t, redisstate.Entry{ID: "any", Value: stepConfig{"any"}})[0]
 }
 
-// save saves configs as a host does.
+// save saves configs as a program does.
 func (s *setup) save(ctx context.Context, t *testing.T, entries ...redisstate.Entry) []redisstate.Ref {
 	t.Helper()
 	store, err := s.plugin.Store(ctx)

@@ -46,7 +46,7 @@ func TestStopWaitsForRunningActivities(t *testing.T) {
 			return errors.New("Stop returned while the activity ran")
 		default:
 		}
-		// ctx may have ended by now, so the activity finishes its work with another context.
+		// ctx may be done by now, so the activity finishes its work with another context.
 		_, err := activities.SaveConfigs(context.WithoutCancel(ctx), redisstate.Entry{ID: "late", Value: stepConfig{"saved"}})
 		return errors.Join(err, context.Cause(lease.Context()))
 	}
@@ -109,7 +109,7 @@ func TestCloseOfAPluginWithoutWorkersFlushesEvents(t *testing.T) {
 	}
 }
 
-// A host can give one instance of the plugin to the client and another to the worker.
+// A program can give one instance of the plugin to the client and another to the worker.
 func TestTwoInstancesOfThePluginActAsOne(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)

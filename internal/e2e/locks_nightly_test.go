@@ -45,7 +45,7 @@ func (s *setup) untilContended(ctx context.Context, t *testing.T) {
 	eventually(ctx, t, "an activity waits for a lock", func() bool { return !s.hasMetric(t, "redis_lock_contention_total 0") })
 }
 
-// If a worker is killed while it holds the lock, the lease ends after the rest of its TTL. Then
+// If a worker is killed while it holds the lock, the lease expires after the rest of its TTL. Then
 // another worker gets the lock, and Temporal retries the lost activity.
 func TestLeaseOfAKilledWorkerExpires(t *testing.T) {
 	t.Parallel()

@@ -17,7 +17,7 @@ import (
 	"google.golang.org/protobuf/types/known/fieldmaskpb"
 )
 
-// pendingActivity is what the server says of an activity that has not ended.
+// pendingActivity is what the server reports about an activity that has not ended.
 type pendingActivity = workflowpb.PendingActivityInfo
 
 // untilPending waits until a pending activity of the run meets the condition.

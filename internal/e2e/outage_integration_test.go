@@ -24,7 +24,7 @@ import (
 	"github.com/compozy/temporal-redis/worker"
 )
 
-// outage is a kind of outage, with the functions that begin and end it.
+// outage is a kind of outage, with the functions that start and end it.
 type outage struct {
 	begin, end func(*testing.T, *redistest.Server)
 	lasts      []time.Duration
@@ -45,7 +45,7 @@ var outages = map[string]outage{
 	},
 }
 
-// The worker's user, with the rights that docs/acl.md grants.
+// The worker's user, with the permissions that docs/acl.md grants.
 const (
 	userName   = "worker"
 	userSecret = "C4n4ry"
@@ -55,7 +55,7 @@ const (
 // perGroup is the number of activities in each group.
 const perGroup = 3
 
-// throughOutage runs two groups of activities. When the outage begins, those of the first run
+// throughOutage runs two groups of activities. When the outage starts, those of the first run
 // or wait for a lock. Those of the second are scheduled while Redis is down.
 func throughOutage(ctx workflow.Context, ref redisstate.Ref) error {
 	ctx = workflow.WithActivityOptions(ctx, compozyOptions)

@@ -164,8 +164,8 @@ func (r raceRun) finish(ctx context.Context, t *testing.T) *history.History {
 	return r.history(ctx, t, r.run)
 }
 
-// A pause changes no event of a history, since Temporal's server waits for the same activities.
-// Histories read at any time of the pause replay with and without the plugin.
+// An outage changes no event of a history, since Temporal's server waits for the same activities.
+// Histories read at any time of the outage replay with and without the plugin.
 func TestPauseDoesNotChangeHistory(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)

@@ -24,7 +24,7 @@ import (
 	"github.com/compozy/temporal-redis/worker"
 )
 
-// The tests here need the server to give a running attempt more time, which its manual does not promise.
+// The tests here need the server to give a running attempt more time, which its documentation does not promise.
 // CONTRIBUTING.md says how to run them on another version.
 
 // timeLeft returns how long ctx lasts.

@@ -199,7 +199,7 @@ func (l *load) stop() {
 	l.running.Wait()
 }
 
-// finish ends the load, and checks that no config is lost and that the logs tell of each outage once.
+// finish ends the load, and checks that no config is lost and that the logs report each outage once.
 func (l *load) finish() {
 	l.Helper()
 	l.awaitWork()
@@ -232,7 +232,7 @@ var (
 	pairedOutages = regexp.MustCompile(`^((is away;|refuses;|is away;refuses;)is back;)*$`)
 )
 
-// outagesIn returns what a log says of one connection's outages, like "is away;is back;".
+// outagesIn returns what a log reports about one connection's outages, like "is away;is back;".
 func outagesIn(log *telemetrytest.Log, connection string) string {
 	var said strings.Builder
 	for _, line := range outageLine.FindAllStringSubmatch(log.String(), -1) {
