@@ -87,7 +87,7 @@ func TestActivityLogsADenialThatTheProbeMisses(t *testing.T) {
 			t.Errorf("got %v with the rights", err)
 		}
 		if !granted {
-			wantText(t, err, "refused")
+			wantText(t, err, "denied")
 		}
 		if n := strings.Count(log.String(), "op=activity"); n != 1 {
 			t.Errorf("got %d log lines of the activities; want 1: %s", n, log.String())

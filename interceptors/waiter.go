@@ -9,6 +9,7 @@ import (
 
 	"go.temporal.io/sdk/temporal"
 
+	"github.com/compozy/temporal-redis/internal/connection/rediserr"
 	"github.com/compozy/temporal-redis/internal/telemetry"
 	"github.com/compozy/temporal-redis/internal/temporalapi/activitytask"
 	"github.com/compozy/temporal-redis/internal/waitlist"
@@ -358,9 +359,9 @@ func (w *waiter) mayWaitAfter(err error) bool {
 	return true
 }
 
-// isOutage reports whether err means that Redis is unavailable, or that this worker has closed its connection.
+// isOutage reports whether err is a transient error of Redis, or means that this worker has closed its connection.
 func isOutage(err error) bool {
-	return errors.Is(err, redisstate.ErrUnavailable) || errors.Is(err, redisstate.ErrDenied) || errors.Is(err, redisstate.ErrClosed)
+	return rediserr.IsTransient(err) || errors.Is(err, redisstate.ErrClosed)
 }
 
 // shortestWait is the minimum of waitLimit, which would otherwise keep halving.

@@ -9,6 +9,7 @@ import (
 	"github.com/alicebob/miniredis/v2"
 
 	"github.com/compozy/temporal-redis/internal/telemetry/telemetrytest"
+	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest/mini"
 	"github.com/compozy/temporal-redis/redisstate"
 )
@@ -96,7 +97,7 @@ func TestStart_in_an_outage_warns_of_eviction_as_soon_as_Redis_is_available(t *t
 
 	mini.Says(t, address, evictingInfo)
 	for range 2 { // the second reply must not repeat the warning
-		eventually(t, "the worker is ready", func() bool {
+		testinfra.Eventually(t, "the worker is ready", func() bool {
 			status, _ := get(t, plugin, "/readyz")
 			return status == http.StatusOK
 		})

@@ -7,7 +7,6 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/google/uuid"
 	"github.com/prometheus/client_golang/prometheus"
@@ -184,18 +183,5 @@ func wantNoCanary(t *testing.T, err error) {
 	t.Helper()
 	if err != nil && strings.Contains(err.Error(), canary) {
 		t.Errorf("got the password in the error %v", err)
-	}
-}
-
-// eventually waits until the condition holds.
-func eventually(t *testing.T, what string, holds func() bool) {
-	t.Helper()
-	late := time.After(30 * time.Second)
-	for !holds() {
-		select {
-		case <-time.After(time.Millisecond):
-		case <-late:
-			t.Fatalf("timed out waiting until %s", what)
-		}
 	}
 }

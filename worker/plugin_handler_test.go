@@ -8,6 +8,7 @@ import (
 
 	"github.com/alicebob/miniredis/v2"
 
+	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest/mini"
 	"github.com/compozy/temporal-redis/redisstate"
 	"github.com/compozy/temporal-redis/worker"
@@ -16,18 +17,18 @@ import (
 func awaitHealth(t *testing.T, want redisstate.HealthState, monitors ...*redisstate.Health) {
 	t.Helper()
 	for _, monitor := range monitors {
-		eventually(t, "Redis is "+want.String(), func() bool { return monitor.Status().State == want })
+		testinfra.Eventually(t, "Redis is "+want.String(), func() bool { return monitor.Status().State == want })
 	}
 }
 
 func awaitOutage(t *testing.T, plugin *worker.Plugin) {
 	t.Helper()
-	eventually(t, "the plugin finds the outage", func() bool { return !plugin.Available() })
+	testinfra.Eventually(t, "the plugin finds the outage", func() bool { return !plugin.Available() })
 }
 
 func awaitRecovery(t *testing.T, plugin *worker.Plugin) {
 	t.Helper()
-	eventually(t, "the plugin finds that the outage is over", plugin.Available)
+	testinfra.Eventually(t, "the plugin finds that the outage is over", plugin.Available)
 }
 
 func TestHandler_is_ready_and_has_metrics_once_a_worker_runs(t *testing.T) {

@@ -228,11 +228,11 @@ func (l *load) finish() {
 const mostLogLines = 40
 
 var (
-	outageLine    = regexp.MustCompile(`msg="Redis (is away|refuses|is back).* client=(\w+)`)
-	pairedOutages = regexp.MustCompile(`^((is away;|refuses;|is away;refuses;)is back;)*$`)
+	outageLine    = regexp.MustCompile(`msg="Redis (is unavailable|denied access|is back).* client=(\w+)`)
+	pairedOutages = regexp.MustCompile(`^((is unavailable;|denied access;|is unavailable;denied access;)is back;)*$`)
 )
 
-// outagesIn returns what a log reports about one connection's outages, like "is away;is back;".
+// outagesIn returns what a log reports about one connection's outages, like "is unavailable;is back;".
 func outagesIn(log *telemetrytest.Log, connection string) string {
 	var said strings.Builder
 	for _, line := range outageLine.FindAllStringSubmatch(log.String(), -1) {

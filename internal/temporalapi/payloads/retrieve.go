@@ -10,6 +10,7 @@ import (
 	"go.temporal.io/sdk/converter"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/compozy/temporal-redis/internal/connection/rediserr"
 	"github.com/compozy/temporal-redis/internal/temporalapi/activitytask"
 	"github.com/compozy/temporal-redis/redisstate"
 )
@@ -29,7 +30,7 @@ func (d *Driver) Retrieve(ctx converter.StorageDriverRetrieveContext, claims []c
 			return proto.Unmarshal(raw, all[i])
 		})
 		if err != nil {
-			if gaveUpWaiting := isAway(err) || within.Err() != nil; gaveUpWaiting {
+			if gaveUpWaiting := rediserr.IsTransient(err) || within.Err() != nil; gaveUpWaiting {
 				activitytask.PayloadUnread()
 			}
 			return nil, err

@@ -2,11 +2,11 @@ package payloads
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"github.com/compozy/temporal-redis/internal/connection/backoff"
 	"github.com/compozy/temporal-redis/internal/connection/outage"
+	"github.com/compozy/temporal-redis/internal/connection/rediserr"
 	"github.com/compozy/temporal-redis/internal/temporalapi/activitytask"
 	"github.com/compozy/temporal-redis/redisstate"
 )
@@ -91,7 +91,7 @@ func throughOutages(ctx context.Context, conn *redisstate.Conn, giveUp func() bo
 	var retry backoff.Backoff
 	began := time.Now()
 	return outage.NewContext(ctx, func(ctx context.Context, err error) bool {
-		if !isAway(err) {
+		if !rediserr.IsTransient(err) {
 			return false
 		}
 		if time.Since(began) > time.Second && giveUp() {
@@ -108,8 +108,3 @@ func throughOutages(ctx context.Context, conn *redisstate.Conn, giveUp func() bo
 }
 
 func neverGiveUp() bool { return false }
-
-// isAway reports whether err means that Redis is away, and may come back.
-func isAway(err error) bool {
-	return errors.Is(err, redisstate.ErrUnavailable) || errors.Is(err, redisstate.ErrDenied)
-}
