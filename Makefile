@@ -186,7 +186,7 @@ setup-matrix: prerequisites ## make test and the set-up in bare Debian roots (as
 
 .PHONY: picture
 picture: deps-test deps-browser ## take docs/page.png anew, of a real run in Chromium
-	@$(SERVERS) sh -c 'cd browser && PICTURE=$(CURDIR)/docs/page.png go test -count=1 -tags nightly -run TestPage_shows_each_status_of_a_run .'
+	@$(SERVERS) sh -c 'cd browser && PICTURE=$(CURDIR)/docs/page.png go test -count=1 -tags nightly -run TestPage_with_500_workflows .'
 
 ##@ Benchmarks
 

@@ -63,6 +63,7 @@ func (r *reporter) publishEvent(ctx context.Context, ev notifier.Event) {
 	ev.Call = r.env.Call
 	ev.ActivityID = r.info.ActivityID
 	ev.ActivityType = r.info.ActivityType.Name
+	ev.TaskQueue = r.queueLimit.name
 	ev.Attempt = r.info.Attempt
 	if requeued := r.clock.Requeued(); requeued > 0 {
 		ev.Try = ev.Attempt - requeued

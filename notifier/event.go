@@ -7,11 +7,11 @@ import (
 
 // To add a field:
 //
-//  1. Declare it in Event, with omitempty. Set it in package interceptors: its event.go builds the events of
+//  1. Declare it in Event, with omitempty. Set it in package interceptors: its reporter.go builds the events of
 //     attempts, and names the other places. It then reaches subscribers, the JSON of watch and serve, and State.Event.
 //  2. A text or a time needs a line in checkFields (event_validate.go). A pointer or a slice needs a copy in normalize
 //     (event_json.go).
-//  3. If it can change while the status stays, compare it in sameState below and in repeats (interceptors/event.go).
+//  3. If it can change while the status stays, compare it in sameState below and in addsNothing (interceptors/reporter.go).
 //     Both drop events that seem to be repeats.
 //  4. Add it to the table of fields in docs/events.md.
 
@@ -50,6 +50,8 @@ type Event struct {
 	ActivityID string `json:"activity_id,omitempty"`
 	// ActivityType is Temporal's activity type, "" if unknown.
 	ActivityType string `json:"activity_type,omitempty"`
+	// TaskQueue is the task queue of the attempt if that queue has a limit, and otherwise "".
+	TaskQueue string `json:"task_queue,omitempty"`
 	// Attempt is the attempt of the activity, counted from 1. It is 0 for the workflow itself and
 	// for events that workflow code publishes about a task.
 	Attempt int32 `json:"attempt,omitempty"`

@@ -48,6 +48,7 @@ func (e *Event) checkFields() error {
 		checkText("task_id", e.TaskID),
 		checkText("activity_id", e.ActivityID),
 		checkText("activity_type", e.ActivityType),
+		checkText("task_queue", e.TaskQueue),
 		checkText("reason", e.Reason),
 		checkText("traceparent", e.Traceparent),
 		checkText("wait.lock", wait.Lock),

@@ -9,6 +9,7 @@ import (
 
 	"github.com/compozy/temporal-redis/internal/excerpt"
 	"github.com/compozy/temporal-redis/internal/reason"
+	"github.com/compozy/temporal-redis/notifier/internal/usage"
 )
 
 // Summary is a workflow in one row of a list. It is immutable.
@@ -26,7 +27,11 @@ type Summary struct {
 	failures int    // in a row, of Task; 0 if they are fewer than maxFailures
 	waiters  int    // tasks that wait for the same lock or limit as Task, itself included
 	searched string // in lower case
+	uses
 }
+
+// uses gives the embedded field an unexported name.
+type uses = usage.List
 
 // maxFailures is the number of failures in a row from which a task needs attention.
 const maxFailures = 3
@@ -38,6 +43,7 @@ func (w *Workflow) Summary() *Summary {
 		Tasks:     len(w.Tasks) + len(w.forgotten),
 		TasksDone: len(w.forgotten),
 		searched:  w.searchedText(),
+		uses:      w.listUses(),
 	}
 	for _, task := range w.Tasks {
 		if task.Done() {
@@ -59,6 +65,30 @@ func (w *Workflow) Summary() *Summary {
 		s.failures = failures
 	}
 	return s
+}
+
+// listUses returns the tasks that run on a task queue with a limit, and those that wait for a lock or limit.
+func (w *Workflow) listUses() usage.List {
+	if w.Ended() {
+		return usage.List{}
+	}
+	var all []usage.Use
+	for _, task := range w.Tasks {
+		use := usage.Use{Task: task.Name, Since: task.Since}
+		switch wait := task.Wait; {
+		case task.waitsForLock() && wait != nil:
+			use.Name, use.Waits = wait.Lock, true
+			if wait.Places == 0 {
+				use.Lock = &usage.Lock{WorkflowID: wait.WorkflowID, Task: wait.Task, Since: wait.Since}
+			}
+		case task.Status == StatusRunning && !task.isUnknown() && task.published != nil:
+			use.Name = task.published.TaskQueue // a status source does not know it
+		}
+		if use.Name != "" {
+			all = append(all, use)
+		}
+	}
+	return usage.NewList(all)
 }
 
 // countWaiters returns the number of tasks that wait for the lock or limit of a wait, which may be nil.

@@ -33,7 +33,7 @@ func serve(s streams, env lookup) *cobra.Command {
 	var v serveCommand
 	cmd := &cobra.Command{
 		Use:   "serve",
-		Short: "Show workflows in a browser",
+		Short: "Show workflows and limits in a browser",
 		Long: "Serve a page with the workflows, the data behind it, and /healthz, /readyz and /metrics.\n" +
 			"If " + tokenVariable + " is set, a browser asks for it as the password,\nand scripts send it as a bearer token.",
 		Args: func(cmd *cobra.Command, args []string) error {
@@ -76,7 +76,19 @@ func (v *serveCommand) run(ctx context.Context, s streams, env lookup) error {
 	}
 	defer func() { _ = plugin.Close(context.WithoutCancel(ctx)) }()
 
-	handler, err := v.handler(ctx, plugin, source)
+	// The permits of limits may be on lock masters. Those get a plugin of their own, so that the workflows and /readyz do
+	// not depend on them.
+	withLocks := plugin
+	if masters, _ := env(lockURLsVariable); masters != "" && v.url == "" {
+		c := v.connection
+		c.readsLocks = true
+		if withLocks, err = c.newPlugin(env, s.warnings()); err != nil {
+			return err
+		}
+		defer func() { _ = withLocks.Close(context.WithoutCancel(ctx)) }()
+	}
+
+	handler, err := v.handler(ctx, plugin, withLocks, source)
 	if err != nil {
 		return err
 	}
@@ -101,13 +113,14 @@ func reportOn(source *view.TrackedSource, s streams) {
 }
 
 // handler serves the page with its data, /healthz, /readyz and /metrics.
-func (v *serveCommand) handler(ctx context.Context, plugin *worker.Plugin, source *view.TrackedSource) (http.Handler, error) {
+func (v *serveCommand) handler(ctx context.Context, plugin, withLocks *worker.Plugin, source *view.TrackedSource) (http.Handler, error) {
 	hub, err := plugin.Subscriber(ctx)
 	if err != nil {
 		return nil, err
 	}
 	pages, err := web.NewHandler(hub, web.Options{
 		StatusSource:        source.OrNone(),
+		Limits:              withLocks.Limits,
 		Namespace:           v.temporalNamespace,
 		TemporalUI:          v.temporalUI,
 		MaxStreamsPerClient: v.streamsPerClient,

@@ -2,7 +2,9 @@
 // JSON and event streams for programs. `temporal-redis serve` uses it too.
 //
 //	hub, err := plugin.Subscriber(ctx)
-//	handler, err := web.NewHandler(hub, web.Options{StatusSource: worker.NewStatusSource(c, nil)})
+//	handler, err := web.NewHandler(hub, web.Options{
+//		StatusSource: worker.NewStatusSource(c, nil), Namespace: "default", Limits: plugin.Limits,
+//	})
 //	mux.Handle("/live/", http.StripPrefix("/live", handler))
 //
 //	GET /                   the page
@@ -16,7 +18,7 @@
 // after its last one. If the log does not hold them all any more, it gets an event of kind gap and the
 // current states first.
 //
-// /rows takes the parameters of the page: workflow, search, status, limit and unfold. Its messages, named list
+// /rows takes the parameters of the page: workflow, search, status, limit, unfold and view. Its messages, named list
 // and workflow, have the parts that have changed, and null for those that are gone. Its format follows
 // the page and may change with it; the other formats only gain fields.
 //
@@ -31,4 +33,5 @@
 package web
 
 // handler.go has the routes, and each route has a file of its name: page.go, workflows.go, events.go and rows*.go.
-// stream.go writes Server-Sent Events for the last two. The folder page has what runs in the browser; start at page.js.
+// stream.go writes Server-Sent Events for the last two, and limits.go reads the limits for all visitors.
+// The folder page has what runs in the browser; start at page.js.

@@ -20,6 +20,7 @@ type handler struct {
 	index    []byte              // the page
 	temporal *view.TrackedSource // options.StatusSource if that queries Temporal, or nil
 	streams  streams
+	limits   *limitReader
 	overview func() *notifier.Overview // the first call starts the overview, which runs until the hub is closed
 }
 
@@ -43,6 +44,7 @@ func NewHandler(hub *notifier.Hub, options Options) (http.Handler, error) {
 		h.temporal = &view.TrackedSource{TemporalSource: source}
 		h.options.StatusSource = h.temporal
 	}
+	h.limits = &limitReader{list: options.Limits, temporal: h.temporal, namespace: options.Namespace}
 	h.overview = sync.OnceValue(func() *notifier.Overview {
 		return hub.Overview(context.Background(), notifier.OverviewOptions{StatusSource: h.options.StatusSource})
 	})

@@ -14,8 +14,8 @@ import (
 	"github.com/compozy/temporal-redis/notifier"
 )
 
-// This file serves /rows, the stream of the page. rows_list.go and rows_workflow.go build what it sends, and
-// rows_follow.go brings the events of the selected workflow.
+// This file serves /rows, the stream of the page. rows_list.go, rows_workflow.go and rows_limits.go build what it
+// sends, and rows_follow.go brings the events of the selected workflow.
 
 const (
 	// listEvery is how often the list is rebuilt.
@@ -62,10 +62,11 @@ type visitor struct {
 	stream  *stream
 	query   query
 
-	mayRead  map[string]bool     // answers of Options.Authorize by workflow id
-	listed   []*notifier.Summary // the workflows that it may read, when the list was last built
-	outage   notifier.Outage     // at that time
-	sentList sentParts
+	mayRead   map[string]bool     // results of Options.Authorize by workflow id
+	couldRead map[string]bool     // mayRead of the list before
+	listed    []*notifier.Summary // the workflows that it may read, when the list was last built
+	outage    notifier.Outage     // at that time
+	sentList  sentParts
 
 	selected     notifier.Workflow
 	problem      string // why the selected workflow has no events
@@ -155,6 +156,7 @@ func (v *visitor) sendList() (next time.Duration, err error) {
 	v.reconcile()
 	rows := listParts(v.listed, v.query, began)
 	rows["state"] = v.state(loaded)
+	v.addLimitParts(rows)
 
 	pause := listEvery
 	if !loaded && !v.outage.Away {
@@ -218,19 +220,40 @@ func (v *visitor) readable(all []*notifier.Summary) (allowed []*notifier.Summary
 	if v.options.Authorize == nil {
 		return all
 	}
-	answers := make(map[string]bool, len(all))
+	v.couldRead, v.mayRead = v.mayRead, make(map[string]bool, len(all))
 	for _, w := range all {
-		may, asked := v.mayRead[w.ID]
-		if !asked {
-			may = v.allowed(v.request, w.ID)
-		}
-		answers[w.ID] = may
-		if may {
-			allowed = append(allowed, w)
+		if v.mayReadWorkflow(w.ID) {
+			allowed = append(allowed, v.withoutForeignHolder(w))
 		}
 	}
-	v.mayRead = answers
 	return allowed
+}
+
+// withoutForeignHolder returns a summary whose note names no holder of a lock that the visitor may not read.
+func (v *visitor) withoutForeignHolder(w *notifier.Summary) *notifier.Summary {
+	wait := w.TaskState.Wait
+	if wait == nil || wait.WorkflowID == "" || v.mayReadWorkflow(wait.WorkflowID) {
+		return w
+	}
+	hidden := *w
+	hidden.TaskState.Wait = &notifier.Wait{Lock: wait.Lock, Places: wait.Places, GrantsAt: wait.GrantsAt}
+	return &hidden
+}
+
+// mayReadWorkflow calls Authorize, unless this list or the one before has its result.
+func (v *visitor) mayReadWorkflow(id string) bool {
+	if v.options.Authorize == nil {
+		return true
+	}
+	may, known := v.mayRead[id]
+	if !known {
+		may, known = v.couldRead[id]
+	}
+	if !known {
+		may = v.allowed(v.request, id)
+	}
+	v.mayRead[id] = may
+	return may
 }
 
 // send sends parts that have changed, with the server's time.

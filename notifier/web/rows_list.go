@@ -32,6 +32,8 @@ type query struct {
 	status   notifier.Status // "" for all
 	limit    int
 	unfold   string // the workflowRow.Fold whose workflows get a row each, or ""
+
+	showsLimits bool // the view of limits and locks is open
 }
 
 func queryOf(r *http.Request) (query, error) {
@@ -42,6 +44,8 @@ func queryOf(r *http.Request) (query, error) {
 		status:   notifier.Status(strings.ToUpper(values.Get("status"))),
 		limit:    defaultLimit,
 		unfold:   values.Get("unfold"),
+
+		showsLimits: values.Get("view") == "limits",
 	}
 	if text := values.Get("limit"); text != "" {
 		limit, err := strconv.Atoi(text)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"sync/atomic"
+	"time"
 
 	"github.com/compozy/temporal-redis/notifier"
 )
@@ -13,6 +14,7 @@ type TemporalSource interface {
 	notifier.StatusSource
 	notifier.WorkerSource
 	Run(ctx context.Context, workflowID string) (notifier.Event, error)
+	Backlog(ctx context.Context, namespace, taskQueue string) (count int, age time.Duration, err error)
 }
 
 // TrackedSource is a source that remembers whether its last query failed. A screen has to report that, or broken

@@ -35,7 +35,7 @@ export function show(parts) {
   });
   showFilters(parts.get('counts') ?? {});
   const id = parameters().get('search')?.trim();
-  update($('open'), id && element('a', { href: address({ workflow: id }) }, `Open the workflow with the id ${id}`));
+  update($('open'), id && element('a', { href: address({ workflow: id, view: '' }) }, `Open the workflow with the id ${id}`));
   update($('none'), sections.length ? [] : whyEmpty(parts.get('state')).map(line => element('p', {}, line)));
 }
 
@@ -55,7 +55,7 @@ function row(workflow, selected, tabStop) {
     ? [element('span', { class: isFailure(status) || ended ? status : 'WAITING' }, sentence(trouble, { link: false }))]
     : [started && moment(started), type && element('span', {}, type)];
   return element('li', { 'data-key': id, style: depth ? { '--depth': depth } : null },
-    element('a', { href: address({ workflow: id }), title: id, 'aria-current': selected && 'true', tabindex: tabStop ? '0' : '-1' },
+    element('a', { href: address({ workflow: id, view: '' }), title: id, 'aria-current': selected && 'true', tabindex: tabStop ? '0' : '-1' },
       element('b', {}, element('bdi', {}, id)),
       badge(status),
       element('small', { class: trouble && 'trouble' }, facts),

@@ -2,6 +2,7 @@
 import * as detail from './detail.js';
 import { $, element, update } from './dom.js';
 import * as error from './error.js';
+import * as limits from './limits.js';
 import * as list from './list.js';
 import { address, moment, parameters, setClock } from './words.js';
 
@@ -12,6 +13,8 @@ const known = { list: new Map(), workflow: new Map() };
 let selected = ''; // the workflow id of known.workflow
 let stream = null;
 let lost = '';     // why there is no stream
+
+const showsLimits = () => parameters().get('view') === 'limits'; // in place of a workflow
 
 // ---- Drawing
 
@@ -32,13 +35,17 @@ function drawChanges() {
     drawing = false;
     const state = known.list.get('state');
     document.title = selected ? `${selected} – Workflows` : 'Workflows';
-    if (selected) document.body.className = 'one';
+    if (selected || showsLimits()) document.body.className = 'one';
     else document.body.className = state?.workflows ? '' : 'none';
     update($('banner'), banners(state).map(content => element('p', {}, content)));
+    update($('limit-banners'), !lost && !showsLimits() && limits.banners(known.list).map(content => element('p', {}, content)));
     $('list').classList.toggle('old', Boolean(lost));
     if (!listIsDrawn) list.show(known.list);
     listIsDrawn = true;
-    $('back').href = address({ workflow: '' });
+    $('back').href = $('limits-back').href = address({ workflow: '', view: '' });
+    $('to-limits').href = address({ workflow: '', view: 'limits' });
+    $('limits').hidden = !showsLimits();
+    if (showsLimits()) limits.show(known.list);
     $('detail').hidden = !selected;
     if (selected) detail.show(selected, known.workflow);
   });
@@ -109,14 +116,14 @@ async function refusal(request) {
 /** Selects the workflow that needs attention most, unless one is selected or there is no room for it. */
 function selectFirst() {
   const id = list.first(known.list);
-  if (!selected && id && known.list.get('state').loaded && !narrow.matches) replace({ workflow: id });
+  if (!selected && !showsLimits() && id && known.list.get('state').loaded && !narrow.matches) replace({ workflow: id });
 }
 
 // ---- What the user does
 
 /** Shows what the address says. */
 function go() {
-  const id = parameters().get('workflow') ?? '';
+  const id = showsLimits() ? '' : parameters().get('workflow') ?? '';
   if (id !== selected) known.workflow.clear();
   selected = id;
   if (document.activeElement !== $('search')) $('search').value = parameters().get('search') ?? '';
@@ -136,7 +143,8 @@ function navigate() {
   go();
   if (!narrow.matches) return;
   const rowOf = id => [...$('list').querySelectorAll('a')].find(link => link.title === id);
-  requestAnimationFrame(() => (selected ? $('name') : rowOf(from))?.focus());
+  const heading = showsLimits() ? $('limits-name') : selected && $('name');
+  requestAnimationFrame(() => (heading || rowOf(from))?.focus());
 }
 
 /** Takes over the address of an earlier version, which had the id after #. */
