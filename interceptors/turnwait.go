@@ -17,6 +17,7 @@ import (
 // attempt is requeued.
 type turnWait struct {
 	*waiter
+	asked  time.Time // when the attempt first asked for them
 	giveUp time.Time // see Options.LockWait
 
 	started     time.Time                       // zero until the attempt has to wait
@@ -97,6 +98,19 @@ func (t *turnWait) end(err error) {
 	}
 	t.stopCounted(requeuedFor)
 	t.stopCounted = nil
+}
+
+// observe records how long the activity has waited for the locks and permits of WithLimit that it holds now. The time
+// at which it was scheduled covers its requeues, but would also cover earlier attempts that have run.
+func (t *turnWait) observe() {
+	if len(t.locks.held) == 0 {
+		return
+	}
+	since := t.asked
+	if requeued := t.clock.Requeued(); requeued > 0 && t.info.Attempt-requeued == 1 {
+		since = t.info.ScheduledTime
+	}
+	t.worker.metrics.ActivityLockWait.Observe(max(time.Since(since), 0).Seconds())
 }
 
 // Every waiter that names the holder of a lock publishes an event whenever that changes. So in a long line only

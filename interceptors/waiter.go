@@ -4,11 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"time"
 
 	"go.temporal.io/sdk/temporal"
 
+	"github.com/compozy/temporal-redis/internal/connection/backoff"
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
 	"github.com/compozy/temporal-redis/internal/telemetry"
 	"github.com/compozy/temporal-redis/internal/temporalapi/activitytask"
@@ -142,7 +142,7 @@ func (w *waiter) waitForRedis(ctx context.Context) bool {
 		worker.metrics.ActivityPause.WithLabelValues(telemetry.PauseHold).Add(time.Since(started).Seconds())
 	}()
 
-	for sleep(ctx, checkEvery/2+rand.N(checkEvery)) {
+	for sleep(ctx, backoff.Jitter(checkEvery)) {
 		if !w.redisIsUnavailable() {
 			return true
 		}
@@ -159,13 +159,14 @@ func (w *waiter) prepare(ctx context.Context) (err error) {
 	if w.locks.locks, w.locks.limits, err = w.wantedLocks(); err != nil {
 		return err
 	}
-	turn := &turnWait{waiter: w, giveUp: time.Now().Add(waitLimit(ctx, w.worker.options.LockWait))}
+	turn := &turnWait{waiter: w, asked: time.Now(), giveUp: time.Now().Add(waitLimit(ctx, w.worker.options.LockWait))}
 	defer func() { turn.end(err) }()
 	w.locks.onWait = func(ticket *waitlist.Ticket, state waitlist.Turn) error { return turn.inLine(ctx, ticket, state) }
 
 	for ctx.Err() == nil {
 		mayStart, err := w.takeTurn(ctx, turn)
 		if mayStart {
+			turn.observe()
 			return nil
 		}
 		w.release(ctx)

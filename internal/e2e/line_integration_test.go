@@ -190,6 +190,9 @@ func TestWaiterPublishesOnceHoweverOftenItIsRequeued(t *testing.T) {
 	if len(waits) != 1 {
 		t.Errorf("got the events %+v; want one", waits)
 	}
+	if !s.hasMetric(t, "redis_activity_lock_wait_seconds_count 1") {
+		t.Error("the wait is not observed once, over all its requeues")
+	}
 }
 
 // Promise: An activity holds no permit while it waits for another limit

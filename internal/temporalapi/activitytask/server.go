@@ -2,7 +2,6 @@ package activitytask
 
 import (
 	"context"
-	"math/rand/v2"
 	"sync/atomic"
 	"time"
 
@@ -15,6 +14,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/fieldmaskpb"
+
+	"github.com/compozy/temporal-redis/internal/connection/backoff"
 )
 
 // requestTimeout bounds a request, with its retries.
@@ -218,7 +219,7 @@ func retry(ctx context.Context, request func() error) error {
 	delay := 50 * time.Millisecond
 	for {
 		err := request()
-		if err == nil || isFinal(err) || !sleep(ctx, delay/2+rand.N(delay)) {
+		if err == nil || isFinal(err) || !sleep(ctx, backoff.Jitter(delay)) {
 			return err
 		}
 		delay *= 2
