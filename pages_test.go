@@ -19,9 +19,8 @@ var programs = map[string][]string{
 
 func TestPagesShowProgramsAsTheyAre(t *testing.T) {
 	t.Parallel()
-	sample := regexp.MustCompile("(?s)```go\n(.*?)```")
 	for page, files := range programs {
-		shown := captured(sample, read(t, page))
+		shown := captured(goSample, read(t, page))
 		if len(shown) != len(files) {
 			t.Errorf("%s has %d Go samples; want %d", page, len(shown), len(files))
 			continue
@@ -34,52 +33,46 @@ func TestPagesShowProgramsAsTheyAre(t *testing.T) {
 	}
 }
 
-// Each bullet under "Promises" in docs/ names a test, as the text of a t.Run or in a line
-// "// Promise: <text>" in the comment of the test function.
-func TestEveryPromiseOfThePagesHasATest(t *testing.T) {
+// The Go samples of these pages are excerpts of recipes_test.go.
+func TestRecipesAreCompiled(t *testing.T) {
 	t.Parallel()
-	tested := testedPromises(t)
-	count := 0
-	for _, page := range docPages(t) {
-		for _, promise := range promisesOf(read(t, page)) {
-			count++
-			if !tested[promise] {
-				t.Errorf("%s promises %q, which no test shows", page, promise)
+	compiled := "\n" + strings.Join(codeLines(read(t, "recipes_test.go")), "\n") + "\n"
+	for _, page := range []string{"docs/recipes.md", "docs/configs.md"} {
+		for _, sample := range captured(goSample, read(t, page)) {
+			if !strings.Contains(compiled, "\n"+strings.Join(codeLines(sample), "\n")+"\n") {
+				t.Errorf("%s has a sample that recipes_test.go does not have:\n%s", page, sample)
 			}
 		}
 	}
-	if count == 0 {
-		t.Error("docs/ has no promises")
+}
+
+// The README picks single lines of the recipes.
+func TestCodeOfTheReadmeIsCompiled(t *testing.T) {
+	t.Parallel()
+	compiled := codeLines(read(t, "recipes_test.go"))
+	for _, sample := range captured(goSample, read(t, "README.md")) {
+		for _, line := range codeLines(sample) {
+			if !slices.Contains(compiled, strings.TrimPrefix(line, "import ")) {
+				t.Errorf("README.md has a line that recipes_test.go does not have: %s", line)
+			}
+		}
 	}
 }
 
-// testedPromises returns the names of all subtests, and the promises above test functions.
-func testedPromises(t *testing.T) map[string]bool {
-	subtest := regexp.MustCompile(`t\.Run\("(.+?)",`)
-	comment := regexp.MustCompile(`(?m)^// Promise: (.+)\n(?:// .*\n)*func Test`)
-	tested := make(map[string]bool)
-	for _, file := range filesBelow(t, ".") {
-		if !strings.HasSuffix(file, "_test.go") {
-			continue
-		}
-		source := read(t, file)
-		for _, text := range slices.Concat(captured(subtest, source), captured(comment, source)) {
-			tested[text] = true
+// codeLines returns the lines of Go code, without comments, indentation and empty lines.
+func codeLines(source string) (lines []string) {
+	for line := range strings.Lines(source) {
+		line, _, _ = strings.Cut(line, "// ")
+		if line = strings.TrimSpace(line); line != "" {
+			lines = append(lines, line)
 		}
 	}
-	return tested
-}
-
-// promisesOf returns the bullets under "Promises", without their markup.
-func promisesOf(page string) []string {
-	_, section, _ := strings.Cut(page, "\n## Promises\n")
-	section, _, _ = strings.Cut(section, "\n## ")
-	plain := strings.NewReplacer("`", "", "*", "").Replace(section)
-	return captured(regexp.MustCompile(`(?m)^- (.+?)\.?$`), plain)
+	return lines
 }
 
 // Parts of Markdown.
 var (
+	goSample    = regexp.MustCompile("(?s)```go\n(.*?)```")
 	code        = regexp.MustCompile("(?s)```.*?```|`[^`\n]+`")
 	localLink   = regexp.MustCompile(`\]\(([^):]*)\)`) // a URL would have a colon
 	heading     = regexp.MustCompile(`(?m)^#+ (.+)$`)

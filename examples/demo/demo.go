@@ -18,6 +18,7 @@ import (
 	"go.temporal.io/sdk/client"
 	sdklog "go.temporal.io/sdk/log"
 
+	temporalredis "github.com/compozy/temporal-redis"
 	"github.com/compozy/temporal-redis/internal/screen"
 	"github.com/compozy/temporal-redis/internal/testinfra/devserver"
 	"github.com/compozy/temporal-redis/internal/testinfra/procs"
@@ -25,7 +26,6 @@ import (
 	"github.com/compozy/temporal-redis/notifier"
 	"github.com/compozy/temporal-redis/notifier/web"
 	"github.com/compozy/temporal-redis/redisstate"
-	"github.com/compozy/temporal-redis/worker"
 )
 
 const workers = 2
@@ -47,7 +47,7 @@ type demo struct {
 
 	// These belong to this process, which only watches.
 	temporal client.Client
-	plugin   *worker.Plugin
+	plugin   *temporalredis.Plugin
 	hub      *notifier.Hub
 
 	stops []func() // in start order
@@ -120,8 +120,8 @@ func (d *demo) connect(ctx context.Context) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 	quiet := slog.New(slog.DiscardHandler) // a log would disturb the table
-	d.plugin, err = worker.NewPlugin(worker.Options{
-		Redis:       redisstate.Options{URL: d.redisURL},
+	d.plugin, err = temporalredis.NewPlugin(temporalredis.Options{
+		Redis:       temporalredis.RedisOptions{URL: d.redisURL},
 		Environment: func(string) (string, bool) { return "", false },
 		Logger:      quiet,
 		Registerer:  prometheus.NewRegistry(),
@@ -177,7 +177,7 @@ func (d *demo) startProgram(args ...string) error {
 
 // serve shows the order in a browser until the demo ends.
 func (d *demo) serve(ctx context.Context) error {
-	handler, err := web.NewHandler(d.hub, web.Options{StatusSource: worker.NewStatusSource(d.temporal, nil), Preload: true})
+	handler, err := web.NewHandler(d.hub, web.Options{StatusSource: temporalredis.NewStatusSource(d.temporal, nil), Preload: true})
 	if err != nil {
 		return err
 	}
@@ -226,7 +226,7 @@ func (d *demo) plan() string {
 
 // follow starts the order and shows its events until it has ended.
 func (d *demo) follow(ctx context.Context, out io.Writer) (*seen, error) {
-	sub, err := d.hub.Subscribe(ctx, d.order, notifier.WithStatusSource(worker.NewStatusSource(d.temporal, nil)))
+	sub, err := d.hub.Subscribe(ctx, d.order, notifier.WithStatusSource(temporalredis.NewStatusSource(d.temporal, nil)))
 	if err != nil {
 		return nil, err
 	}

@@ -26,7 +26,7 @@ func TestDemo_explains_what_it_does_not_take(t *testing.T) {
 
 func TestReadLog_finds_broken_promises(t *testing.T) {
 	t.Parallel()
-	const first, second = "2026/12/21 09:00:00 charging 42 under fence 7\n", "2026/12/21 09:00:03 charging 7 under fence 9\n"
+	const first, second = "2026/12/21 09:00:00 charging 42 with fencing token 7\n", "2026/12/21 09:00:03 charging 7 with fencing token 9\n"
 	const end = "2026/12/21 09:00:03 charged 42\n"
 	for name, test := range map[string]struct {
 		log  string

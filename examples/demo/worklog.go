@@ -11,7 +11,7 @@ type work struct {
 	rising                 bool // each fencing token was higher than the one before
 }
 
-var logged = regexp.MustCompile(`(?m) (?:charging \d+ under fence (\d+)|charged \d+)$`)
+var logged = regexp.MustCompile(`(?m) (?:charging \d+ with fencing token (\d+)|charged \d+)$`)
 
 // readLog reads the lines that chargeCard logs at its start and its end.
 func readLog(log string) work {

@@ -13,13 +13,10 @@ import (
 	"time"
 
 	"go.temporal.io/sdk/client"
-	sdkworker "go.temporal.io/sdk/worker"
+	"go.temporal.io/sdk/worker"
 	"go.temporal.io/sdk/workflow"
 
-	"github.com/compozy/temporal-redis/activities"
-	"github.com/compozy/temporal-redis/interceptors"
-	"github.com/compozy/temporal-redis/redisstate"
-	"github.com/compozy/temporal-redis/worker"
+	temporalredis "github.com/compozy/temporal-redis"
 )
 
 var queue = cmp.Or(os.Getenv("TASK_QUEUE"), "orders")
@@ -30,13 +27,13 @@ type charge struct {
 	Terms   string `json:"terms"`
 }
 
-func checkout(ctx workflow.Context, refs []redisstate.Ref) error {
+func checkout(ctx workflow.Context, refs []temporalredis.Ref) error {
 	ctx = workflow.WithActivityOptions(ctx, workflow.ActivityOptions{StartToCloseTimeout: time.Minute})
-	ctx = interceptors.WithPolicy(ctx, interceptors.Critical) // one at a time
+	ctx = temporalredis.WithLock(ctx, "order/"+workflow.GetInfo(ctx).WorkflowExecution.ID) // one at a time
 	var results []workflow.Future
 	for i, ref := range refs {
-		task := interceptors.WithTask(ctx, fmt.Sprintf("charge-%d", i+1))
-		results = append(results, workflow.ExecuteActivity(interceptors.WithConfig(task, ref), chargeCard))
+		task := temporalredis.WithTask(ctx, fmt.Sprintf("charge-%d", i+1))
+		results = append(results, workflow.ExecuteActivity(temporalredis.WithConfig(task, ref), chargeCard))
 	}
 	for _, result := range results {
 		if err := result.Get(ctx, nil); err != nil {
@@ -47,15 +44,15 @@ func checkout(ctx workflow.Context, refs []redisstate.Ref) error {
 }
 
 func chargeCard(ctx context.Context) error {
-	config, err := activities.Config[charge](ctx)
+	config, err := temporalredis.Config[charge](ctx)
 	if err != nil {
 		return err
 	}
-	fence, err := activities.Fence(ctx)
+	token, err := temporalredis.Fence(ctx)
 	if err != nil {
 		return err
 	}
-	log.Printf("charging %d under fence %d", config.Amount, fence)
+	log.Printf("charging %d with fencing token %d", config.Amount, token)
 	select {
 	case <-time.After(time.Duration(config.Seconds) * time.Second): // the work
 	case <-ctx.Done(): // canceled, or the lock was lost
@@ -67,7 +64,7 @@ func chargeCard(ctx context.Context) error {
 
 func main() {
 	ctx := context.Background()
-	plugin, err := worker.NewPlugin(worker.Options{}) // uses the Redis at REDIS_URL
+	plugin, err := temporalredis.NewPlugin(temporalredis.Options{}) // uses the Redis at REDIS_URL
 	check(err)
 	c, err := client.Dial(client.Options{
 		HostPort: os.Getenv("TEMPORAL_ADDRESS"), // localhost:7233 if unset
@@ -83,23 +80,23 @@ func main() {
 	check(plugin.Close(ctx)) // sends the events that this process still has
 }
 
-func work(c client.Client, plugin *worker.Plugin) {
+func work(c client.Client, plugin *temporalredis.Plugin) {
 	if address := os.Getenv("HEALTH_ADDRESS"); address != "" { // serves /readyz and /metrics
 		health := &http.Server{Addr: address, Handler: plugin.Handler(), ReadHeaderTimeout: time.Second}
 		go func() { check(health.ListenAndServe()) }()
 	}
-	w := sdkworker.New(c, queue, sdkworker.Options{})
+	w := worker.New(c, queue, worker.Options{})
 	w.RegisterWorkflow(checkout)
 	w.RegisterActivity(chargeCard)
-	check(w.Run(sdkworker.InterruptCh()))
+	check(w.Run(worker.InterruptCh()))
 }
 
-func start(ctx context.Context, c client.Client, plugin *worker.Plugin, order string) {
+func start(ctx context.Context, c client.Client, plugin *temporalredis.Plugin, order string) {
 	store, err := plugin.Store(ctx)
 	check(err)
-	var configs []redisstate.Entry
+	var configs []temporalredis.Entry
 	for i, amount := range []int{42, 7, 19} {
-		configs = append(configs, redisstate.Entry{
+		configs = append(configs, temporalredis.Entry{
 			ID: fmt.Sprintf("%s/charge-%d", order, i+1), Workflow: order,
 			Value: charge{Amount: amount, Seconds: 3, Terms: strings.Repeat("The buyer pays. ", 1000)},
 		})

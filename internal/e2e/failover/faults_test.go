@@ -29,7 +29,7 @@ func commandsOfTheManual(t *testing.T) string {
 	t.Helper()
 	page, err := os.ReadFile("../../../docs/deploying.md")
 	must(t, err)
-	_, section, _ := strings.Cut(string(page), "### A planned fail-over")
+	_, section, _ := strings.Cut(string(page), "### A planned failover")
 	_, commands, _ := strings.Cut(section, "```sh\n")
 	commands, _, _ = strings.Cut(commands, "```")
 	return commands

@@ -1,0 +1,111 @@
+package temporalredis_test
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// promise ties a bullet under "Promises" in docs/ to its test.
+type promise struct {
+	page string // words that only this bullet has
+	test string // the start of the line "// Promise: ..." above the test
+}
+
+var promises = []promise{
+	// configs.md
+	{"exactly the content", "A read by reference returns exactly"},
+	{"overwrite a config", "Overwritten content stays readable"},
+	{"in memory", "Workers serve referenced content"},
+
+	// deploying.md
+	{"planned failover", "The commands of a planned"},
+	{"the new master", "No client reads from the old master"},
+
+	// events.md
+	{"in the order", "Subscribers get the events of a workflow in the order"},
+	{"each event once", "Subscribers get each event once"},
+	{"gap event", "Subscribers that miss events"},
+	{"Publishing", "Publishing does not block"},
+	{"final event", "The final event of a run"},
+	{"newest run", "The newest run"},
+	{"Failed workflows", "Failed workflows stay"},
+
+	// locks.md
+	{"one holder", "Two leases of a resource"},
+	{"at most n", "A limit of n"},
+	{"expired lock", "A lease ends before"},
+	{"higher fencing token", "Fences rise"},
+	{"by priority", "The waiters of a worker"},
+	{"eventually gets", "No process starves"},
+	{"holds no permit", "An activity holds no permit"},
+	{"within about 30 s", "The holder of a lock or permit is canceled"},
+	{"backlog", "The backlog of a queue limit"},
+	{"in debt", "Nothing starts under a limit"},
+
+	// outages.md
+	{"without the plugin", "While Redis"},
+	{"instead of failing", "An outage fails no activity"},
+	{"attempts or timeouts", "An outage uses none"},
+	{"slots", "Activities that wait take no slot"},
+	{"the plugin's stores", "Calls of the plugin's stores"},
+	{"too large for history", "A payload"},
+	{"take over", "A worker that stops"},
+	{"within a second", "Workers notice within a second"},
+	{"Signals", "Signals, queries"},
+	{"retry policy", "No worker runs your code more often"},
+	{"canceled or terminated", "The code of an activity that was canceled"},
+
+	// security.md
+	{"certificate", "New connections use the certificate"},
+}
+
+func TestEveryPromiseOfThePagesHasATest(t *testing.T) {
+	t.Parallel()
+	bullets, tested := promisesOfPages(t), promisesOfTests(t)
+	for _, p := range promises {
+		if !slices.ContainsFunc(tested, p.isShownBy) {
+			t.Errorf("no test has a line \"// Promise: %s\"", p.test)
+		}
+		if others := slices.DeleteFunc(slices.Clone(bullets), p.isMadeBy); len(bullets)-len(others) != 1 {
+			t.Errorf("%d promises in docs/ have the words %q; want 1", len(bullets)-len(others), p.page)
+		}
+	}
+	for _, bullet := range bullets {
+		if !slices.ContainsFunc(promises, func(p promise) bool { return p.isMadeBy(bullet) }) {
+			t.Errorf("docs/ promises %q; add it to the table, with its test", bullet)
+		}
+	}
+	for _, line := range tested {
+		if !slices.ContainsFunc(promises, func(p promise) bool { return p.isShownBy(line) }) {
+			t.Errorf("a test shows the promise %q; add it to the table and to docs/", line)
+		}
+	}
+}
+
+func (p promise) isMadeBy(bullet string) bool { return strings.Contains(bullet, p.page) }
+
+func (p promise) isShownBy(line string) bool { return strings.HasPrefix(line, p.test) }
+
+// promisesOfPages returns the bullets under "Promises".
+func promisesOfPages(t *testing.T) (bullets []string) {
+	bullet := regexp.MustCompile(`(?m)^- (.+)$`)
+	for _, page := range docPages(t) {
+		_, section, _ := strings.Cut(read(t, page), "\n## Promises\n")
+		section, _, _ = strings.Cut(section, "\n## ")
+		bullets = append(bullets, captured(bullet, section)...)
+	}
+	return bullets
+}
+
+// promisesOfTests returns the promises in the comments of test functions.
+func promisesOfTests(t *testing.T) (lines []string) {
+	comment := regexp.MustCompile(`(?m)^// Promise: (.+)\n(?:// .*\n)*func Test`)
+	for _, file := range filesBelow(t, ".") {
+		if strings.HasSuffix(file, "_test.go") {
+			lines = append(lines, captured(comment, read(t, file))...)
+		}
+	}
+	return lines
+}
