@@ -29,7 +29,8 @@ import (
 
 // rows returns all rows in the order of the table.
 func rows() []harness.Row {
-	return slices.Concat(engineRows(), activityRows(), crowdRows(), configRows(), cacheRows(), lockRows(), eventRows(), migrateRows())
+	return slices.Concat(engineRows(), activityRows(), crowdRows(), backlogRows(), tokenRows(),
+		configRows(), cacheRows(), lockRows(), eventRows(), migrateRows())
 }
 
 func main() {

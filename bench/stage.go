@@ -55,12 +55,15 @@ func newPlugin(ctx context.Context, env *harness.Env) (*worker.Plugin, error) {
 }
 
 func pluginOn(ctx context.Context, env *harness.Env, redisURL string) (*worker.Plugin, error) {
-	plugin, err := worker.NewPlugin(worker.Options{
-		Redis:       redisstate.Options{URL: redisURL},
-		Logger:      slog.New(slog.DiscardHandler),
-		Registerer:  prometheus.NewRegistry(),
-		Environment: func(string) (string, bool) { return "", false },
-	})
+	return pluginWith(ctx, env, worker.Options{Redis: redisstate.Options{URL: redisURL}})
+}
+
+// pluginWith returns a plugin that logs nothing and ignores the environment.
+func pluginWith(ctx context.Context, env *harness.Env, options worker.Options) (*worker.Plugin, error) {
+	options.Logger = slog.New(slog.DiscardHandler)
+	options.Registerer = prometheus.NewRegistry()
+	options.Environment = func(string) (string, bool) { return "", false }
+	plugin, err := worker.NewPlugin(options)
 	if err != nil {
 		return nil, err
 	}

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/fnv"
+	"io"
 	"math/rand/v2"
 	"os"
 	"slices"
@@ -22,6 +23,7 @@ type Env struct {
 	key      string
 	rounds   int
 	quick    bool
+	log      io.Writer // nil: none
 	cleanups []func() error
 }
 
@@ -41,6 +43,13 @@ func (e *Env) Rand() *rand.Rand {
 	h := fnv.New64a()
 	_, _ = h.Write([]byte(e.key))
 	return rand.New(rand.NewPCG(1, h.Sum64()))
+}
+
+// Logf prints a detail for which the table has no room.
+func (e *Env) Logf(format string, args ...any) {
+	if e.log != nil {
+		_, _ = fmt.Fprintf(e.log, format+"\n", args...)
+	}
 }
 
 // Cleanup registers f to be called when the environment closes, the last one first.
@@ -85,7 +94,7 @@ func (e *Env) Redis(ctx context.Context, poolSize int, opts ...redistest.Option)
 
 // Scope runs f in an environment that closes when f returns.
 func (e *Env) Scope(f func(*Env) error) (err error) {
-	inner := &Env{key: e.key, rounds: e.rounds, quick: e.quick}
+	inner := &Env{key: e.key, rounds: e.rounds, quick: e.quick, log: e.log}
 	defer func() { err = errors.Join(err, inner.close()) }()
 	return f(inner)
 }

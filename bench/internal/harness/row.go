@@ -65,6 +65,7 @@ const (
 	PerSecond    = "op/s"
 	Bytes        = "bytes"
 	Part         = "part" // a fraction of 1
+	Count        = "count"
 )
 
 // format returns a figure of a side with three digits.
@@ -72,6 +73,8 @@ func format(v float64, unit string) string {
 	switch {
 	case unit == Part:
 		return fmt.Sprintf("%.0f %%", 100*v)
+	case unit == Count:
+		return fmt.Sprintf("%.3g", v)
 	case unit == Microseconds && v >= 999_500:
 		return fmt.Sprintf("%.3g s", v/1e6)
 	case unit == Microseconds && v >= 1000:

@@ -84,7 +84,7 @@ func line(row Row, o Outcome) string {
 }
 
 func runRow(ctx context.Context, row Row, o Options) (outcome Outcome, err error) {
-	env := &Env{key: row.Key, rounds: o.Rounds, quick: o.Quick}
+	env := &Env{key: row.Key, rounds: o.Rounds, quick: o.Quick, log: o.Log}
 	defer func() { err = errors.Join(err, env.close()) }()
 	return row.Run(ctx, env)
 }
