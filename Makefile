@@ -54,6 +54,14 @@ demo: deps-demo ## an order that goes through an outage of Redis, live in the te
 test: ## what tells a change good or bad, in minutes; CI runs it
 	@$(STAGES) deps-test lint tests
 
+##@ Another example
+
+.PHONY: batch
+batch: deps-demo ## model calls behind a queue limit: a token budget, an urgent chat, a 429, a limit lowered by on-call
+	@echo "building the example"
+	@mkdir -p .build && go build -o .build/ ./examples/batch ./cmd/temporal-redis
+	@$(BOUND) .build/batch
+
 ##@ Set-up
 
 .PHONY: prerequisites
@@ -195,7 +203,7 @@ BENCH ?=
 bench: prerequisites ## this module and its alternatives side by side, minutes (BENCH=config or a row's key, ARGS="-quick"); docs/benchmarks.md
 	@scripts/deps.sh redis-server
 	@mkdir -p .build && cd bench && go build -o ../.build/bench .
-	@cd bench && $(BOUND) ../.build/bench -run '$(BENCH)' $(ARGS)
+	@cd bench && $(if $(NEWEST_TEMPORAL),TEMPORAL_REDIS_TEST_TEMPORAL_CLI=$(abspath $(NEWEST_TEMPORAL))) $(BOUND) ../.build/bench -run '$(BENCH)' $(ARGS)
 
 ##@ Upgrading from Badger
 

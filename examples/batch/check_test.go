@@ -1,0 +1,45 @@
+package main
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/compozy/temporal-redis/internal/testinfra/mockprovider"
+)
+
+// goodRecord has a call each second, the chat as call 15, a 429 as call 20, and the lower limit from call 30 on.
+func goodRecord() (r record) {
+	at := time.Unix(0, 0)
+	for range batchSize + 2 {
+		r.calls = append(r.calls, mockprovider.Call{At: at, Tokens: smallestCall, InFlight: lowerLimit})
+		at = at.Add(time.Second)
+	}
+	r.calls[15].Prompt = chatPrompt
+	r.calls[20].RetryAfter = time.Second
+	r.chatSent, r.lowered = r.calls[14].At, r.calls[30].At
+	return r
+}
+
+func TestCheck_fails_each_claim_that_the_record_contradicts(t *testing.T) {
+	t.Parallel()
+	var out strings.Builder
+	if err := goodRecord().check(&out); err != nil {
+		t.Fatalf("%v\n%s", err, &out)
+	}
+	for claim, contradict := range map[string]func(mockprovider.Calls){
+		"the provider served":  func(calls mockprovider.Calls) { calls[21].RetryAfter = time.Second },
+		"at most 7 calls":      func(calls mockprovider.Calls) { calls[5].InFlight = limit.Concurrency + 1 },
+		"the workers were":     func(calls mockprovider.Calls) { calls[5].Tokens = limit.TokensPerMinute },
+		"the chat overtook":    func(calls mockprovider.Calls) { calls[15].Prompt, calls[batchSize].Prompt = "", chatPrompt },
+		"a 429 paused":         func(calls mockprovider.Calls) { calls[20].RetryAfter = 5 * time.Second },
+		"after `limits set`, ": func(calls mockprovider.Calls) { calls[40].InFlight = lowerLimit + 1 },
+	} {
+		r := goodRecord()
+		contradict(r.calls)
+		out.Reset()
+		if err := r.check(&out); err == nil || !strings.Contains(out.String(), "FAIL  "+claim) {
+			t.Errorf("got %v; want %q to fail:\n%s", err, claim, &out)
+		}
+	}
+}
