@@ -3,6 +3,7 @@
 package e2e
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -31,7 +32,11 @@ var releases = map[string]string{
 	"0.1.0": "68c4c95c7711753b48480f989f65be7377cf827d",
 	"0.2.0": "523d3a8",
 	"0.3.0": "d4b898e",
+	"0.4.0": "c446c7c",
 }
+
+// hasNamedLocks reports whether a release has WithLock and WithLimit.
+func hasNamedLocks(version string) bool { return version >= "0.4.0" }
 
 // releaseTree checks out the source of a release.
 func releaseTree(t *testing.T, commit string) string {
@@ -52,12 +57,15 @@ func releaseTree(t *testing.T, commit string) string {
 }
 
 // buildUpgrade builds testdata/upgrade in the module of a directory.
-func buildUpgrade(t *testing.T, module string) (program string) {
+func buildUpgrade(t *testing.T, module string, withNamedLocks bool) (program string) {
 	t.Helper()
-	source, err := filepath.Abs("testdata/upgrade/main.go")
+	source, err := filepath.Abs("testdata/upgrade")
 	must(t, err)
 	program = filepath.Join(t.TempDir(), "upgrade")
-	build := exec.CommandContext(t.Context(), "go", "build", "-trimpath", "-ldflags=-s -w", "-o", program, source)
+	build := exec.CommandContext(t.Context(), "go", "build", "-trimpath", "-ldflags=-s -w", "-o", program, filepath.Join(source, "main.go"))
+	if withNamedLocks {
+		build.Args = append(build.Args, filepath.Join(source, "named.go"))
+	}
 	build.Dir = module
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
@@ -76,11 +84,11 @@ func upgradeCommand(t *testing.T, redisURL, program string, args ...string) *exe
 // In a rolling upgrade, workers of a release and of this version run the same workflows.
 func TestReleasesAndThisVersionWorkTogether(t *testing.T) {
 	t.Parallel()
-	now := buildUpgrade(t, ".")
+	now := buildUpgrade(t, ".", true)
 	for version, commit := range releases {
 		t.Run(version, func(t *testing.T) {
 			t.Parallel()
-			before := buildUpgrade(t, releaseTree(t, commit))
+			before := buildUpgrade(t, releaseTree(t, commit), hasNamedLocks(version))
 			redisURL := redistest.Start(t).URL()
 			parallel := func(name string, test func(*testing.T)) {
 				t.Run(name, func(t *testing.T) {
@@ -90,7 +98,14 @@ func TestReleasesAndThisVersionWorkTogether(t *testing.T) {
 			}
 
 			parallel("a workflow moves from one to the other", func(t *testing.T) { moveAWorkflow(t, redisURL, before, now) })
-			parallel("its workers refuse an activity with a named lock", func(t *testing.T) { refuseNamedLock(t, before, now) })
+			if hasNamedLocks(version) {
+				parallel("they share a named lock", func(t *testing.T) { shareNamed(t, redisURL, before, now, job{Lock: "acme"}, 1) })
+				parallel("they share a named limit", func(t *testing.T) {
+					shareNamed(t, redisURL, before, now, job{Limits: map[string]int{"provider": 3}}, 3)
+				})
+			} else {
+				parallel("its workers refuse an activity with a named lock", func(t *testing.T) { refuseNamedLock(t, before, now) })
+			}
 			for name, c := range map[string]change{"upgrade": {from: before, to: now}, "downgrade": {from: now, to: before}} {
 				mustSucceed := version != "0.1.0"
 				parallel("in an outage/"+name, func(t *testing.T) { changeWorkersInAnOutage(t, c, mustSucceed) })
@@ -165,6 +180,58 @@ func refuseNamedLock(t *testing.T, before, now string) {
 	}
 	startReady(t, upgradeCommand(t, redisURL, now, "work", queue))
 	must(t, run.Get(ctx, nil))
+}
+
+// shareNamed has a worker of each program serve one task queue, whose activities need the lock or limit of a job.
+// Exactly the allowed number must run. It continues until the workers have competed in several rounds.
+func shareNamed(t *testing.T, redisURL, before, now string, needs job, allowed int) {
+	const sections, contestedRounds = 12, 4
+	ctx := testContext(t)
+	s := newPlainSetup(t)
+	monitor := newMonitor(t)
+	startReady(t, upgradeCommand(t, redisURL, before, "work", s.queue))
+	startReady(t, upgradeCommand(t, redisURL, now, "work", s.queue))
+
+	for contested := 0; contested < contestedRounds; {
+		run := s.start(ctx, t, "Named", monitor.addr, needs, sections)
+		var processes map[int]int
+		if needs.Lock != "" {
+			processes = monitor.releaseOneByOne(ctx, t, sections)
+		} else {
+			processes = monitor.releaseAtLimit(ctx, t, sections, allowed)
+		}
+		must(t, run.Get(ctx, nil))
+		if len(processes) == 2 {
+			contested++
+		}
+	}
+}
+
+// releaseAtLimit releases n sections, each when the limit is full, and fails if it is exceeded. It returns the
+// number of sections by process.
+func (m *sectionMonitor) releaseAtLimit(ctx context.Context, t *testing.T, n, limit int) (processes map[int]int) {
+	t.Helper()
+	processes = make(map[int]int)
+	var running []entry
+	for left := n; left > 0; left-- {
+		for len(running) < min(limit, left) {
+			select {
+			case e := <-m.entered:
+				running = append(running, e)
+			case <-ctx.Done():
+				t.Fatalf("%d sections run, and no other begins; want %d", len(running), limit)
+			}
+		}
+		select {
+		case other := <-m.entered:
+			t.Fatalf("process %d begins a section while %d run; want %d at most", other.pid, len(running), limit)
+		case <-time.After(50 * time.Millisecond):
+		}
+		processes[running[0].pid]++
+		running[0].release(t)
+		running = running[1:]
+	}
+	return processes
 }
 
 // moveAWorkflow runs rounds of critical sections: on the release, on both, and on this version.

@@ -1,5 +1,5 @@
 // Command upgrade runs a worker, prints events, or writes and reads data in Redis. The tests build
-// it with each release and with this version, so it uses only the API of the first release.
+// it with each release and with this version, so this file uses only the API of the first release.
 package main
 
 import (
@@ -44,6 +44,9 @@ func main() {
 	check(plugin.Close(ctx))
 }
 
+// laterWorkflows are those of the files that only later releases are built with.
+var laterWorkflows []any
+
 // work serves a task queue until standard input ends.
 func work(plugin *worker.Plugin, queue string) {
 	c := must(client.Dial(client.Options{
@@ -58,6 +61,10 @@ func work(plugin *worker.Plugin, queue string) {
 	w.RegisterActivity(Section)
 	w.RegisterWorkflow(Tries)
 	w.RegisterActivity(Try)
+	w.RegisterActivity(Visit)
+	for _, later := range laterWorkflows {
+		w.RegisterWorkflow(later)
+	}
 	check(w.Start())
 	fmt.Println("ready")
 	must(io.Copy(io.Discard, os.Stdin))
@@ -95,11 +102,13 @@ func Section(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	fence, err := activities.Fence(ctx)
-	if err != nil {
-		return err
-	}
-	conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", *monitor)
+	return Visit(ctx, *monitor)
+}
+
+// Visit is a section that gets the monitor's address as its argument.
+func Visit(ctx context.Context, monitor string) error {
+	fence, _ := activities.Fence(ctx) // 0 without a lock, which the monitor rejects where it expects one
+	conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", monitor)
 	if err != nil {
 		return err
 	}
