@@ -73,23 +73,25 @@ package notifier
 
 // The files, from the event to the screen:
 //
-//	event*.go, status.go  Event and its parts. To add a field, start at event.go
-//	publisher*.go         queues events and sends them to Redis; writes the index, which lists the workflow ids
-//	log*.go               the log and the snapshot in Redis: appending, reading, pruning
-//	hub*.go               Hub: owns the connections and the readers, and answers single queries
-//	reader*.go            one for each workflow id: follows its log, and fills the queues of its subscriptions
-//	subscription*.go      one for each consumer: a queue, and the goroutine that empties it
-//	workflow*.go          Workflow and Summary: the state that results from events. They do no I/O
+//	event*.go         Event, its order and its stored form. To add a field, start at event.go
+//	publisher*.go     queues events and sends them to Redis; writes the index, which lists the workflow ids
+//	log.go            the log, the snapshot and the index in Redis: appending, reading, pruning
+//	hub*.go           Hub: owns the connections and the readers, runs single queries, and finds gaps (hub_resume.go)
+//	reader.go         one for each workflow id: follows its log, and fills the queues of its subscriptions
+//	subscription.go   one for each consumer: a queue, and the goroutine that empties it
+//	workflow*.go      Workflow, Task, State and Summary: the state that results from events. They do no I/O
 //
 // A hub can follow all workflows in two ways:
 //
-//	subscribe_all.go      All: a subscription for each workflow id in the index, merged into one channel
-//	overview*.go          Overview: one goroutine keeps a Summary of each workflow, without readers or subscriptions
+//	subscribe_all.go  All: a subscription for each workflow id in the index, merged into one channel
+//	overview*.go      Overview: one goroutine keeps a Summary of each workflow, without readers or subscriptions
 //
 // These serve several of the above:
 //
-//	follower.go           the loop of a reader and of All: waits for messages, retries, polls
-//	resume.go             computes the events from a place in a log to its end, and finds gaps
-//	tracker.go            remembers the last state of each task, to make snapshots and to leave out repeats
-//	status_source.go      asks Temporal for what nobody publishes
-//	outage.go             says in words why Redis cannot be read
+//	follower.go       the loop of a reader and of All: waits for messages, retries, polls
+//	tracker.go        remembers the last state of each task, to create snapshots and to skip duplicates
+//	status_source.go  queries Temporal for what nobody publishes
+//	outage.go         explains why Redis cannot be read
+//
+// The log, the queue and the overview all hold Events. They are not packages of their own, because Event would have to
+// move below them, and its documentation would leave this package.

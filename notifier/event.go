@@ -1,15 +1,23 @@
 package notifier
 
 import (
+	"cmp"
 	"encoding/json"
+	"fmt"
+	"strconv"
+	"strings"
 	"time"
+	"unicode/utf8"
+
+	"github.com/compozy/temporal-redis/internal/keys"
+	"github.com/compozy/temporal-redis/internal/reason"
 )
 
 // To add a field:
 //
 //  1. Declare it in Event, with omitempty. Set it in package interceptors: its reporter.go builds the events of
 //     attempts, and names the other places. It then reaches subscribers, the JSON of watch and serve, and State.Event.
-//  2. A text or a time needs a line in checkFields (event_validate.go). A pointer or a slice needs a copy in normalize
+//  2. A text or a time needs a line in checkFields. A pointer or a slice needs a copy in normalize
 //     (event_json.go).
 //  3. If it can change while the status stays, compare it in sameState below and in addsNothing (interceptors/reporter.go).
 //     Both drop events that seem to be repeats.
@@ -100,4 +108,214 @@ func sameState(a, b *Event) bool {
 		a.ActivityID == b.ActivityID &&
 		a.NextAttempt.Equal(b.NextAttempt) &&
 		a.Wait.equal(b.Wait)
+}
+
+// Kind is what an event is about.
+type Kind string
+
+const (
+	// KindStatus is a transition of a task or of the workflow itself.
+	KindStatus Kind = "status"
+	// KindProgress carries data about a running task.
+	KindProgress Kind = "progress"
+	// KindGap means that events are missing here. Event.Reason is one of the Gap constants. A gap
+	// that the subscriber detects has no ID, and a snapshot follows it. A gap that a publisher
+	// reports is an entry of the log.
+	KindGap Kind = "gap"
+)
+
+// Reasons of gaps.
+const (
+	// GapTrimmed means that the log does not hold the next events any more. A snapshot follows.
+	GapTrimmed = "log trimmed"
+	// GapRestarted means that the log was replaced by a new one, or lost its last events:
+	// Redis was flushed, the log expired, or a failover lost it. A snapshot follows.
+	GapRestarted = "log restarted"
+	// GapDropped means that a publisher dropped events, because its buffer was full or because
+	// Redis rejected them permanently. Data holds their number as {"dropped":n}. A full buffer drops
+	// other events before the last status of a task.
+	GapDropped = "publisher dropped events"
+)
+
+// What follows defines what an event is about, and which of two events is the newer state.
+
+// TaskKey identifies the subject of the event: one activity call of a run, or the run itself. It
+// uses Call before ActivityID, because workflow code does not know Temporal's activity id and
+// must produce the same key as the worker.
+func (e Event) TaskKey() string {
+	switch {
+	case e.Call > 0:
+		return e.RunID + "/#" + strconv.FormatInt(e.Call, 10)
+	case e.ActivityID != "":
+		return e.RunID + "/" + e.ActivityID
+	}
+	return e.RunID + "/" + e.TaskID
+}
+
+// RowKey identifies the row in which a table of tasks, such as Workflow.Tasks, shows the event.
+// Activity calls that the user has given the same name (see interceptors.WithTask) are one task and
+// share a row; others have the row of their TaskKey.
+func (e Event) RowKey() string {
+	if e.TaskID != "" && e.TaskID != e.ActivityType {
+		return e.RunID + "/" + e.TaskID
+	}
+	return e.TaskKey()
+}
+
+// ReplacesRow reports whether e, which arrived after prev, is the current state of the row that shows
+// prev: that of the last activity call which shares the row. So a task that has a final status resumes
+// when its next call begins.
+func (e Event) ReplacesRow(prev Event) bool {
+	switch {
+	case e.RowKey() != prev.RowKey():
+		return false
+	case e.Call != prev.Call:
+		return e.Call > prev.Call
+	}
+	return scoreOf(&e) >= scoreOf(&prev)
+}
+
+// OfWorkflow reports whether the event is about the workflow itself rather than
+// one of its tasks.
+func (e Event) OfWorkflow() bool {
+	return e.TaskID == "" && e.ActivityID == "" && e.Call == 0
+}
+
+// EndsWorkflow reports whether the event is the final status of its run. The subscription continues
+// after it, since another run may use the same id (retry, continue-as-new, reset). Close the
+// subscription if you do not need more.
+func (e Event) EndsWorkflow() bool {
+	return e.Kind == KindStatus && e.OfWorkflow() && e.Final && e.Status.Terminal()
+}
+
+// Supersedes reports whether e, which arrived after prev, is a newer state of the same task. It is
+// false for another task and for an event that arrives late: PENDING after RUNNING, the end of an
+// attempt that Temporal has given up, or any event after the final one. Use it to keep the
+// current state by TaskKey.
+func (e Event) Supersedes(prev Event) bool {
+	return e.TaskKey() == prev.TaskKey() && scoreOf(&e) >= scoreOf(&prev)
+}
+
+// waitsForTurn reports whether the task waits for a lock, a permit or a slot. Workers requeue such a task, so its wait
+// can span many of Temporal's attempts.
+func (e Event) waitsForTurn() bool {
+	return e.Status == StatusWaiting && (e.Reason == reasonLock || e.Reason == reasonSlot)
+}
+
+// reportsUnknown reports whether a status source has lost track of the worker of an attempt.
+func (e Event) reportsUnknown() bool {
+	return e.Origin != "" && e.Status == StatusRunning && strings.HasPrefix(e.Reason, reason.Unknown)
+}
+
+// reportsFailingCode reports whether a status source has found that the workflow's code keeps failing.
+func (e Event) reportsFailingCode() bool {
+	return e.Origin != "" && e.Status == StatusRunning && strings.HasPrefix(e.Reason, reason.WorkflowTaskFailed)
+}
+
+// The score of a state orders the states of a task: a final state is above all attempts, a later
+// attempt above an earlier one, and within an attempt the rank of the status decides. The snapshot
+// in Redis uses it as the score of a sorted set. These are float64, which are exact up to 2^53;
+// the largest score is below 2^41.
+const (
+	scoreRanks = 4       // ranks are 0 to 3
+	scoreFinal = 1 << 40 // more than 2^31 attempts times 4 ranks
+)
+
+func scoreOf(e *Event) int64 {
+	s := int64(e.Attempt)*scoreRanks + int64(e.Status.Rank())
+	if e.Final {
+		s += scoreFinal
+	}
+	return s
+}
+
+// maxFieldBytes is the largest size of each text field of an event except the workflow id.
+const maxFieldBytes = 1024
+
+// check validates an event before it is published. maxData is the largest size of Data in bytes.
+// The error names the field and wraps ErrInvalidEvent.
+func (e *Event) check(maxData int) error {
+	if err := keys.Check("workflow_id", e.WorkflowID); err != nil {
+		return fmt.Errorf("notifier: publish: %w: %w", ErrInvalidEvent, err)
+	}
+	if err := e.checkFields(); err != nil {
+		return err
+	}
+	if err := e.checkState(); err != nil {
+		return err
+	}
+	if len(e.Data) > maxData {
+		return invalidEvent("data is %d bytes long, more than the %d of MaxDataBytes; "+
+			"raise that (in worker.Options.Events, or in PublisherOptions), or publish a reference to it", len(e.Data), maxData)
+	}
+	if e.Data != nil && !json.Valid(e.Data) {
+		return invalidEvent("data is not valid JSON; encode it with encoding/json")
+	}
+	return nil
+}
+
+// checkFields validates the texts and the times.
+func (e *Event) checkFields() error {
+	var wait Wait
+	if e.Wait != nil {
+		wait = *e.Wait
+	}
+	return cmp.Or(
+		checkText("run_id", e.RunID),
+		checkText("workflow_type", e.WorkflowType),
+		checkText("parent_id", e.ParentID),
+		checkText("task_id", e.TaskID),
+		checkText("activity_id", e.ActivityID),
+		checkText("activity_type", e.ActivityType),
+		checkText("task_queue", e.TaskQueue),
+		checkText("reason", e.Reason),
+		checkText("traceparent", e.Traceparent),
+		checkText("wait.lock", wait.Lock),
+		checkText("wait.task_id", wait.Task),
+		checkText("wait.workflow_id", wait.WorkflowID),
+		checkTime("time", e.Time),
+		checkTime("started", e.Started),
+		checkTime("next_attempt", e.NextAttempt),
+		checkTime("wait.since", wait.Since),
+		checkTime("wait.grants_at", wait.GrantsAt),
+	)
+}
+
+func checkText(name, text string) error {
+	if len(text) > maxFieldBytes {
+		return invalidEvent("%s is %d bytes long; use at most %d", name, len(text), maxFieldBytes)
+	}
+	if !utf8.ValidString(text) {
+		return invalidEvent("%s is not valid UTF-8", name)
+	}
+	return nil
+}
+
+// checkTime rejects what JSON cannot hold.
+func checkTime(name string, at time.Time) error {
+	if year := at.Year(); year < 0 || year > 9999 {
+		return invalidEvent("%s has the year %d; use 0 to 9999", name, year)
+	}
+	return nil
+}
+
+func (e *Event) checkState() error {
+	isStatus := e.Kind == KindStatus || e.Kind == ""
+	switch {
+	case !isStatus && e.Kind != KindProgress && e.Kind != KindGap:
+		return invalidEvent("kind is %.32q; use %q, %q or %q", string(e.Kind), KindStatus, KindProgress, KindGap)
+	case isStatus && e.Status == "":
+		return invalidEvent("status is empty; an event of kind %q needs one", KindStatus)
+	case e.Status != "" && !e.Status.Valid():
+		return invalidEvent("status is %.32q; use one of the Status constants", string(e.Status))
+	case e.Attempt < 0:
+		return invalidEvent("attempt is %d; use 0 (unknown) or more", e.Attempt)
+	case e.Call < 0:
+		return invalidEvent("call is %d; use 0 (unknown) or more", e.Call)
+	}
+	return nil
+}
+
+func invalidEvent(format string, args ...any) error {
+	return fmt.Errorf("notifier: publish: %w: "+format, append([]any{ErrInvalidEvent}, args...)...)
 }

@@ -102,9 +102,74 @@ func (h *Hub) Subscribe(ctx context.Context, workflowID string, opts ...Subscrib
 	return s, nil
 }
 
+// SubscribeAll subscribes to all workflow ids. For workflows that have published events before, it
+// delivers a snapshot and then new events; for workflows that begin later, all events. An event
+// is new if its Event.Time is after the call, so if a publisher's clock is slow, the first status
+// of a new workflow may arrive as part of a snapshot.
+//
+// A slow consumer gets all events, or a gap. Once the events of 1,000 workflow ids wait for it, those of further
+// ids wait in Redis, within PublisherOptions.Retention. Each of these ids then starts with its whole log instead of a
+// snapshot. Beyond 100,000 such ids, workflows are skipped, and a gap without a WorkflowID reports that.
+//
+// Redis lists an ended workflow for 15 minutes only, so a subscription that is cut off from Redis for longer
+// misses, without a gap, workflows that begin and end meanwhile.
+//
+// Each workflow id costs one more read of its log in Redis, so use SubscribeAll for hundreds of
+// workflows, and Hub.Overview for thousands. opts are those of Subscribe except After. The errors
+// are those of Subscribe.
+func (h *Hub) SubscribeAll(ctx context.Context, opts ...SubscribeOption) (*All, error) {
+	settings := settingsOf(opts)
+	if settings.begin.at == atPosition {
+		return nil, fmt.Errorf("notifier: subscribe to all: %w: After is about one workflow id", ErrInvalidOptions)
+	}
+	a := newAll(ctx, h, settings, time.Now())
+	h.start(a.run)
+	if err := h.awaitBeginning(ctx, &a.stream, a.ids, a.begun); err != nil {
+		return nil, err
+	}
+	return a, nil
+}
+
+// Overview starts an overview, which runs until ctx ends or the hub is closed. It does not wait for Redis; see Overview.Wait.
+func (h *Hub) Overview(ctx context.Context, options OverviewOptions) *Overview {
+	ctx, _ = h.endingWithHub(ctx) // an overview has no Close
+	o := &Overview{
+		hub:         h,
+		options:     options,
+		ctx:         ctx,
+		began:       time.Now(),
+		loaded:      make(chan struct{}),
+		messages:    make(chan *redis.Message, maxWaitingMessages),
+		lostChanged: make(chan struct{}, 1),
+		unread:      make(map[string]struct{}),
+		workflows:   make(map[string]*listedWorkflow),
+	}
+	h.start(o.run)
+	if options.StatusSource != nil {
+		h.start(o.pollSource)
+	}
+	return o
+}
+
 // Connected reports whether the pub/sub connection works and the last read of each log succeeded.
 // It is true while there are no subscriptions.
 func (h *Hub) Connected() bool { return h.bus.Connected() && h.failing.Load() == 0 }
+
+// Outage returns since when and why the subscriptions of the hub cannot read Redis. It is the zero Outage while the hub
+// is Connected.
+func (h *Hub) Outage() Outage {
+	if h.Connected() {
+		return Outage{}
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, r := range h.readers {
+		if _, failure := r.state(); failure != nil {
+			return outageOf(failure, r.bus.LostSince())
+		}
+	}
+	return Outage{Away: true, Since: h.bus.LostSince(), Because: becauseLost}
+}
 
 // Close ends all subscriptions with ErrClosed and closes the pub/sub connection. It waits for all
 // goroutines, which takes up to Timeout if Redis does not respond. It returns nil and may be called
@@ -223,4 +288,18 @@ func (h *Hub) followerRecovered(follower context.Context) {
 	if failing == 0 && follower.Err() == nil {
 		h.tel.Log.Info("event log is read again", "op", "read", "family", family)
 	}
+}
+
+// newStream returns a stream that ends with ctx, or with the hub.
+func (h *Hub) newStream(ctx context.Context) stream {
+	ctx, cancel := h.endingWithHub(ctx)
+	return stream{ctx: ctx, cancel: cancel, out: make(chan Event, streamBuffer)}
+}
+
+// endingWithHub returns a context that also ends when the hub is closed.
+func (h *Hub) endingWithHub(parent context.Context) (context.Context, context.CancelCauseFunc) {
+	ctx, cancel := context.WithCancelCause(parent)
+	release := context.AfterFunc(h.ctx, func() { cancel(context.Cause(h.ctx)) })
+	context.AfterFunc(ctx, func() { release() })
+	return ctx, cancel
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
+	"github.com/compozy/temporal-redis/internal/excerpt"
 	"github.com/compozy/temporal-redis/internal/keys"
 )
 
@@ -140,4 +141,27 @@ func (h *Hub) query(ctx context.Context, what string, do func(context.Context) e
 	defer cancel()
 	err := do(bounded)
 	return rediserr.Wrap(ctx, "notifier: "+what, family, err)
+}
+
+// askForStates queries a source once, and returns its valid states as events for subscribers.
+func (h *Hub) askForStates(ctx context.Context, source StatusSource, workflowID string) ([]Event, error) {
+	said, err := callSource(ctx, source.States, workflowID)
+	if err != nil {
+		h.tel.Log.Debug("the status source did not respond, retrying", "op", "subscribe", "family", family, "error", err)
+		return nil, err
+	}
+	var states []Event
+	for _, ev := range said {
+		if !ev.Status.Valid() {
+			continue
+		}
+		clearOnArrival(&ev)
+		ev.Kind = KindStatus
+		ev.WorkflowID = workflowID
+		ev.Origin = OriginSource
+		ev.Previous = ""
+		ev.Reason = excerpt.Line(ev.Reason, maxFieldBytes)
+		states = append(states, ev)
+	}
+	return states, nil
 }

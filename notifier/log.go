@@ -1,13 +1,21 @@
 package notifier
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strconv"
+	"strings"
 	"sync/atomic"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/compozy/temporal-redis/internal/connection/rediserr"
 	"github.com/compozy/temporal-redis/internal/keys"
 )
 
@@ -59,4 +67,463 @@ func (l *eventLog) reload(ctx context.Context, err error) error {
 		cluster.ReloadState(ctx) // does not block; go-redis reloads at most five times a second
 	}
 	return err
+}
+
+// appendScript appends events to the log, updates the snapshot, and publishes the events, each with its id. It
+// returns the last id, the number of tasks in the snapshot, and 1 if a run begins or the time to live was
+// extended. In that case it also returns the number of fields in the details, otherwise 0.
+//
+// It stores progress only for tasks in the snapshot. No reader would see other progress, since the first status
+// of a task deletes it.
+//
+// Redis does not undo a script that ends with an error. So the script can check first whether the user may run
+// its commands, and it publishes last: Redis allows PUBLISH also while it refuses writes. Commands that older
+// versions did not need go through pcall for the same reason. Only a definite denial stops the append: if the
+// check itself fails, the real commands decide. Redis 8.8 requires the right number of arguments in that check.
+// It extends the time to live of a key when less than the retention is left, so also when the key is new.
+//
+//	KEYS: counter of ids, epoch, log, snapshot, details
+//	ARGV: publish or spublish, channel, time in µs and epoch for a new log, length of the log,
+//	      retention and time to live in ms, whether to check permissions, and for each event: its body, run id,
+//	      score ("p" for progress, "" to leave the snapshot as it is) and task key
+const appendScript = `
+local call = redis.call
+local function id(n)
+	return string.format('%.0f', n)
+end
+
+if ARGV[8] == '1' and redis.acl_check_cmd then
+	local needed = {
+		{'incrby', KEYS[1], '1'}, {'pexpire', KEYS[1], '1'}, {'setnx', KEYS[2], ''},
+		{'rpush', KEYS[3], ''}, {'ltrim', KEYS[3], '0', '-1'}, {'zadd', KEYS[4], '1', ''}, {'zcard', KEYS[4]},
+		{'hset', KEYS[5], '', ''}, {'hdel', KEYS[5], ''}, {ARGV[1], ARGV[2], ''}}
+	for _, command in ipairs(needed) do
+		local answered, allowed = pcall(redis.acl_check_cmd, unpack(command))
+		if answered and not allowed then
+			return redis.error_reply('NOPERM this user may not run ' .. command[1] .. ' on the keys or channels of events')
+		end
+	end
+end
+
+local count, known = (#ARGV - 8) / 4, call('GET', KEYS[1])
+local before = tonumber(known or ARGV[3])
+call('INCRBY', KEYS[1], known and count or id(before + count))
+call('SETNX', KEYS[2], ARGV[4])
+local begun, bodies, last = false, {}, nil
+for i = 1, count do
+	local body, run, score, task = unpack(ARGV, 4 * i + 5, 4 * i + 8)
+	bodies[i] = body
+	if run ~= last then
+		begun, last = redis.pcall('HSETNX', KEYS[5], 'r:' .. run, id(before + i)) ~= 0 or begun, run
+	end
+	if score == 'p' then
+		if redis.pcall('ZMSCORE', KEYS[4], task)[1] ~= false then
+			call('HSET', KEYS[5], 'p:' .. task, body)
+		end
+	elseif score ~= '' then
+		local old = tonumber(redis.pcall('ZMSCORE', KEYS[4], task)[1] or 0)
+		if old < tonumber(score) then
+			call('ZADD', KEYS[4], 'GT', score, task)
+			call('HDEL', KEYS[5], id(old) .. ':' .. task, 'p:' .. task)
+		end
+		if old <= tonumber(score) then
+			call('HSET', KEYS[5], score .. ':' .. task, body)
+		end
+	end
+end
+if call('RPUSH', KEYS[3], unpack(bodies)) > tonumber(ARGV[5]) then
+	call('LTRIM', KEYS[3], '-' .. ARGV[5], -1)
+end
+for _, key in ipairs(KEYS) do
+	local left = redis.pcall('PTTL', key)
+	if type(left) ~= 'number' or left < tonumber(ARGV[6]) and left ~= -2 then
+		call('PEXPIRE', key, ARGV[7])
+		begun = true
+	end
+end
+local tasks = call('ZCARD', KEYS[4])
+local fields = begun and redis.pcall('HLEN', KEYS[5])
+for i = 1, count do
+	call(ARGV[1], ARGV[2], '{"id":' .. id(before + i) .. ',' .. string.sub(bodies[i], 2))
+end
+return {before + count, tasks, begun and 1 or 0, type(fields) == 'number' and fields or 0}`
+
+var appendDigest = redis.NewScript(appendScript).Hash()
+
+// noRetry is a command that go-redis does not repeat by itself: if the first reply was lost, the second one would
+// not say that a run begins.
+type noRetry struct{ *redis.Cmd }
+
+// NoRetry implements redis.Cmder.
+func (noRetry) NoRetry() bool { return true }
+
+// appended is what became of a batch.
+type appended struct {
+	lastID int64
+	begun  bool  // the index needs an entry: a run begins, or the last one is old
+	err    error // after one that means an outage, it is unknown whether Redis executed the append
+}
+
+// append runs appendScript for each batch, all in one round trip.
+func (l *eventLog) append(ctx context.Context, batches []*batch) []appended {
+	cmds := make([]*redis.Cmd, len(batches))
+	for i, b := range batches {
+		cmds[i] = l.appendCommand(ctx, "evalsha", appendDigest, b)
+	}
+	l.process(ctx, cmds)
+	var again []*redis.Cmd // with the script's text, for a server that does not know it
+	for i, b := range batches {
+		if redis.HasErrorPrefix(cmds[i].Err(), "NOSCRIPT") {
+			cmds[i] = l.appendCommand(ctx, "eval", appendScript, b)
+			again = append(again, cmds[i])
+		}
+	}
+	l.process(ctx, again)
+
+	results := make([]appended, len(batches))
+	allSucceeded := true
+	for i, cmd := range cmds {
+		reply, err := cmd.Int64Slice()
+		if err != nil {
+			results[i].err = l.reload(ctx, err)
+			allSucceeded = false
+			continue
+		}
+		lastID, tasks, begun, fields := reply[0], reply[1], reply[2], reply[3]
+		results[i] = appended{lastID: lastID, begun: begun == 1}
+		if l.needsPruning(tasks, fields) {
+			_ = l.prune(ctx, batches[i].workflowID) // the next append tries again
+		}
+	}
+	l.permitted.Store(allSucceeded)
+	return results
+}
+
+// process sends commands in one round trip, and never repeats them. Each has its own reply or error afterwards.
+func (l *eventLog) process(ctx context.Context, cmds []*redis.Cmd) {
+	var err error
+	if len(cmds) == 1 {
+		err = l.client.Process(ctx, noRetry{cmds[0]})
+	} else {
+		pipe := l.client.Pipeline()
+		for _, cmd := range cmds {
+			_ = pipe.Process(ctx, noRetry{cmd}) // only queues it
+		}
+		_, err = pipe.Exec(ctx)
+	}
+	for _, cmd := range cmds {
+		if cmd.Val() == nil && cmd.Err() == nil { // a hook of the client has ended the pipeline
+			cmd.SetErr(err)
+		}
+	}
+}
+
+// appendCommand returns the call of appendScript for a batch: eval with the script, or evalsha with its digest.
+func (l *eventLog) appendCommand(ctx context.Context, command, script string, b *batch) *redis.Cmd {
+	k := l.space.Events(b.workflowID)
+	// The ids of a new log begin at the current time in µs. So they are higher than those of a log
+	// that was lost, and still exact as numbers in JavaScript.
+	seed := time.Now().UnixMicro()
+	publish := "publish"
+	if l.sharded {
+		publish = "spublish"
+	}
+	// The time to live is longer than the retention, so that few appends have to extend it.
+	timeToLive := l.retention + min(time.Hour, l.retention/8)
+	checkPermissions := !l.permitted.Load()
+	args := []any{
+		command, script, 5, k.Seq, k.Epoch, k.Log, k.Snapshot, k.Details,
+		publish, k.Channel, seed, newEpoch(seed), l.length, l.retention.Milliseconds(), timeToLive.Milliseconds(), checkPermissions,
+	}
+	scores := scoreArguments(b.entries)
+	for i, e := range b.entries {
+		args = append(args, e.encode(), e.RunID, scores[i], e.TaskKey())
+	}
+	cmd := redis.NewCmd(ctx, args...)
+	cmd.SetFirstKeyPos(3)
+	return cmd
+}
+
+// scoreArguments tells appendScript how each entry changes the snapshot. A status does not change it if a
+// newer one of its task follows. That saves Redis four commands, for most events of a short activity.
+func scoreArguments(entries []*entry) []string {
+	arguments := make([]string, len(entries))
+	highest := make(map[string]int64) // by task key: the score of the statuses that follow
+	for i, e := range slices.Backward(entries) {
+		task, score := e.TaskKey(), scoreOf(&e.Event)
+		switch {
+		case e.Kind == KindProgress:
+			arguments[i] = "p"
+		case e.Kind == KindStatus && score >= highest[task]:
+			arguments[i] = strconv.FormatInt(score, 10)
+			highest[task] = score
+		}
+	}
+	return arguments
+}
+
+// newEpoch returns the epoch of a new log. It begins with the seed, the number before the first id,
+// so that readers can see whether the first entries have been trimmed.
+func newEpoch(seed int64) string {
+	return strconv.FormatInt(seed, 10) + "-" + strconv.FormatUint(rand.Uint64(), 36)
+}
+
+// firstID returns the first id of an epoch. It reports false if the epoch has another format.
+func firstID(epoch string) (int64, bool) {
+	seed, _, ok := strings.Cut(epoch, "-")
+	if !ok {
+		return 0, false
+	}
+	n, err := strconv.ParseInt(seed, 10, 64)
+	return n + 1, err == nil
+}
+
+// progressField is the prefix of the fields in the details hash that hold the last progress of a task.
+const progressField = "p:"
+
+// view is the content of a log at one moment.
+type view struct {
+	epoch   string            // "" when there is no log
+	seq     int64             // id of the newest entry
+	bodies  []string          // the newest entries, in the order of the log
+	states  []*entry          // the states in the snapshot that are older than these, in the order of their times
+	details map[string]string // bodies of the snapshot by field
+}
+
+// position is the place after an entry of a log. The zero value is the place before the first entry of a log that
+// does not exist yet.
+type position struct {
+	epoch string
+	id    int64
+	body  string // of the entry, if known. If the log has another body under this id, it has lost its end
+}
+
+// first returns the id of the oldest entry in the view. The ids of a log have no holes, so the k-th
+// entry from its end has the id seq-k+1.
+func (v *view) first() int64 { return v.seq - int64(len(v.bodies)) + 1 }
+
+// end returns the position after the newest entry.
+func (v *view) end() position {
+	at := position{epoch: v.epoch, id: v.seq}
+	if len(v.bodies) > 0 {
+		at.body = v.bodies[len(v.bodies)-1]
+	}
+	return at
+}
+
+// extent says how much of a log to read.
+type extent struct {
+	newest   int // number of entries; 0 for all
+	snapshot bool
+}
+
+var (
+	wholeLog  = extent{snapshot: true}
+	lastEntry = extent{newest: 1}
+)
+
+// read reads a log in one transaction.
+func (l *eventLog) read(ctx context.Context, workflowID string, part extent) (*view, error) {
+	k := l.space.Events(workflowID)
+	pipe := l.client.TxPipeline()
+	epoch := pipe.Get(ctx, k.Epoch)
+	seq := pipe.Get(ctx, k.Seq)
+	bodies := pipe.LRange(ctx, k.Log, int64(-part.newest), -1)
+	var scores *redis.ZSliceCmd
+	var details *redis.MapStringStringCmd
+	if part.snapshot {
+		scores = pipe.ZRangeWithScores(ctx, k.Snapshot, 0, -1)
+		details = pipe.HGetAll(ctx, k.Details)
+	}
+	cmds, err := pipe.Exec(ctx)
+	err = rediserr.PipelineError(err, cmds)
+	if err != nil {
+		return nil, l.reload(ctx, err)
+	}
+
+	v := &view{epoch: epoch.Val(), bodies: bodies.Val()}
+	v.seq, _ = strconv.ParseInt(seq.Val(), 10, 64) // absent: 0
+	// If Redis has evicted one of the two, the next append begins another log.
+	if v.seq == 0 || v.epoch == "" {
+		v.epoch = ""
+		v.bodies = nil
+	}
+	if part.snapshot {
+		v.details = details.Val()
+		v.addStates(scores.Val())
+	}
+	return v, nil
+}
+
+// addStates decodes the last status and progress of each task in the snapshot, unless the entry is among the bodies.
+func (v *view) addStates(scores []redis.Z) {
+	inLog := make(map[string]bool, len(v.bodies))
+	for _, body := range v.bodies {
+		inLog[body] = true
+	}
+	for _, z := range scores {
+		task := fmt.Sprint(z.Member)
+		statusField := strconv.FormatInt(int64(z.Score), 10) + ":" + task
+		for _, field := range []string{statusField, progressField + task} {
+			body, found := v.details[field]
+			if !found || inLog[body] {
+				continue
+			}
+			if e, err := decode(body); err == nil {
+				v.states = append(v.states, e)
+			}
+		}
+	}
+	slices.SortStableFunc(v.states, func(a, b *entry) int { return a.Time.Compare(b.Time) })
+}
+
+// needsPruning reports whether a snapshot with so many tasks, and so many fields in its details, is too large. Each
+// task accounts for at most three fields: its status, its progress and its run. Further fields belong to runs without
+// statuses, or are progress of tasks without statuses, which earlier releases store.
+func (l *eventLog) needsPruning(tasks, fields int64) bool {
+	const fieldsPerTask = 3
+	return tasks > int64(l.tasks) || fields > fieldsPerTask*int64(l.tasks)
+}
+
+// prune removes tasks from the snapshot until it has three quarters of its largest size: first
+// finished tasks, then others, each the oldest first. A task that changes at the same moment may be
+// missing from the snapshot until its next event. Its entries stay in the log. It also removes the oldest runs, and
+// progress without a status.
+func (l *eventLog) prune(ctx context.Context, workflowID string) error {
+	v, err := l.read(ctx, workflowID, extent{newest: 1, snapshot: true})
+	if err != nil {
+		return err
+	}
+
+	keep := l.tasks * 3 / 4
+	gone := make(map[string]bool) // by task key
+	var members []any
+	for _, task := range surplusTasks(v, keep) {
+		gone[task] = true
+		members = append(members, task)
+	}
+	fields := orphanedProgress(v)
+	for _, run := range surplusRuns(v, keep) {
+		fields = append(fields, runField+run)
+	}
+	for field := range v.details {
+		_, task, _ := strings.Cut(field, ":")
+		if gone[task] {
+			fields = append(fields, field)
+		}
+	}
+
+	k := l.space.Events(workflowID)
+	_, err = l.client.TxPipelined(ctx, func(pipe redis.Pipeliner) error {
+		if len(members) > 0 {
+			pipe.ZRem(ctx, k.Snapshot, members...)
+		}
+		if len(fields) > 0 {
+			pipe.HDel(ctx, k.Details, fields...)
+		}
+		return nil
+	})
+	return err
+}
+
+// surplusTasks returns the keys of the tasks to remove so that keep tasks remain.
+func surplusTasks(v *view, keep int) []string {
+	var finished, unfinished []string
+	for _, e := range v.states { // the oldest first
+		if e.Kind != KindStatus {
+			continue
+		}
+		if e.Status.Terminal() {
+			finished = append(finished, e.TaskKey())
+		} else {
+			unfinished = append(unfinished, e.TaskKey())
+		}
+	}
+	tasks := slices.Concat(finished, unfinished)
+	return tasks[:max(len(tasks)-keep, 0)]
+}
+
+// orphanedProgress returns the fields with the progress of tasks that have no status.
+func orphanedProgress(v *view) (fields []string) {
+	hasStatus := make(map[string]bool) // by task key
+	for field := range v.details {
+		if !strings.HasPrefix(field, progressField) && !strings.HasPrefix(field, runField) {
+			_, task, _ := strings.Cut(field, ":")
+			hasStatus[task] = true
+		}
+	}
+	for field := range v.details {
+		if task, isProgress := strings.CutPrefix(field, progressField); isProgress && !hasStatus[task] {
+			fields = append(fields, field)
+		}
+	}
+	return fields
+}
+
+// surplusRuns returns the ids of all runs but the keep newest.
+func surplusRuns(v *view, keep int) []string {
+	began := newTracker(v).began
+	oldestFirst := slices.SortedFunc(maps.Keys(began), func(a, b string) int { return cmp.Compare(began[a], began[b]) })
+	return oldestFirst[:max(len(oldestFirst)-keep, 0)]
+}
+
+// writeIndex writes listings, by workflow id. The sets can be on different masters of a Cluster. So an end
+// is in the set of ended workflows before it leaves the active ones, and whoever adds a workflow to those
+// because of a task looks for its end after that.
+func (l *eventLog) writeIndex(ctx context.Context, listings map[string]listing) error {
+	var failed, ended, active []redis.Z
+	var over []any        // ids that leave the active ones
+	var doubtful []string // ids that are active only by the event of a task
+	for id, news := range listings {
+		if !news.failed.IsZero() {
+			failed = append(failed, listedAt(news.failed, id))
+		}
+		if !news.ended.IsZero() {
+			ended = append(ended, listedAt(news.ended, id))
+		}
+		if news.active {
+			active = append(active, listedAt(time.Now(), id))
+		} else {
+			over = append(over, id)
+		}
+		if !news.taskAt.IsZero() {
+			doubtful = append(doubtful, id)
+		}
+	}
+	pipe := l.client.Pipeline()
+	addToSet(ctx, pipe, l.space.Failed(), failed, l.retention)
+	addToSet(ctx, pipe, l.space.Ended(), ended, endedFor)
+	addToSet(ctx, pipe, l.space.Active(), active, l.retention)
+	if _, err := pipe.Exec(ctx); err != nil {
+		return l.reload(ctx, err)
+	}
+	if len(doubtful) > 0 {
+		ends, err := l.client.ZMScore(ctx, l.space.Ended(), doubtful...).Result()
+		if err != nil {
+			return l.reload(ctx, err)
+		}
+		for i, id := range doubtful {
+			if int64(ends[i]) > listings[id].taskAt.UnixMilli() {
+				over = append(over, id)
+			}
+		}
+	}
+	if len(over) == 0 {
+		return nil
+	}
+	return l.reload(ctx, l.client.ZRem(ctx, l.space.Active(), over...).Err())
+}
+
+func listedAt(at time.Time, workflowID string) redis.Z {
+	return redis.Z{Score: float64(at.UnixMilli()), Member: workflowID}
+}
+
+// addToSet adds members to a set of the index, and removes those that are older than age.
+func addToSet(ctx context.Context, pipe redis.Pipeliner, set string, members []redis.Z, age time.Duration) {
+	if len(members) == 0 {
+		return
+	}
+	pipe.ZAdd(ctx, set, members...)
+	pipe.ZRemRangeByScore(ctx, set, "-inf", strconv.FormatInt(time.Now().Add(-age).UnixMilli(), 10))
+	pipe.PExpire(ctx, set, age)
 }

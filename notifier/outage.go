@@ -20,22 +20,6 @@ type Outage struct {
 	Because string
 }
 
-// Outage returns since when and why the subscriptions of the hub cannot read Redis. It is the zero Outage while the hub
-// is Connected.
-func (h *Hub) Outage() Outage {
-	if h.Connected() {
-		return Outage{}
-	}
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	for _, r := range h.readers {
-		if _, failure := r.state(); failure != nil {
-			return outageOf(failure, r.bus.LostSince())
-		}
-	}
-	return Outage{Away: true, Since: h.bus.LostSince(), Because: becauseLost}
-}
-
 // Explain returns the words that follow "Redis unavailable since 23:00:09", given the number of tasks known to wait:
 // "because it refuses connections; 12 tasks are waiting and will resume automatically".
 func (o Outage) Explain(waiting int) string {

@@ -3,6 +3,7 @@ package notifier
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -60,27 +61,6 @@ type Overview struct {
 	workflows    map[string]*listedWorkflow // by workflow id
 	failure      error                      // why Redis cannot be read; nil if it can
 	failingSince time.Time
-}
-
-// Overview starts an overview, which runs until ctx ends or the hub is closed. It does not wait for Redis; see Overview.Wait.
-func (h *Hub) Overview(ctx context.Context, options OverviewOptions) *Overview {
-	ctx, _ = h.endingWithHub(ctx) // an overview has no Close
-	o := &Overview{
-		hub:         h,
-		options:     options,
-		ctx:         ctx,
-		began:       time.Now(),
-		loaded:      make(chan struct{}),
-		messages:    make(chan *redis.Message, maxWaitingMessages),
-		lostChanged: make(chan struct{}, 1),
-		unread:      make(map[string]struct{}),
-		workflows:   make(map[string]*listedWorkflow),
-	}
-	h.start(o.run)
-	if options.StatusSource != nil {
-		h.start(o.pollSource)
-	}
-	return o
 }
 
 // Wait waits until the overview has read all workflows once. It returns Err if that is not nil. Errors: ErrUnavailable,
@@ -292,4 +272,112 @@ func (o *Overview) change(do func() (news []Event)) {
 	for _, ev := range news {
 		o.options.OnEvent(ev)
 	}
+}
+
+// Nobody publishes that a workflow was terminated, that it timed out without a worker, or anything while Redis is unavailable.
+// So an Overview queries its status source for workflows that have been quiet.
+
+const (
+	// quietAfter is how long after its last event a workflow is quiet.
+	quietAfter = 5 * time.Second
+	// askAgainAfter is how long a response is used while Redis is available.
+	askAgainAfter = 30 * time.Second
+	// queriesPerRound is the number of workflows that one round queries concurrently.
+	queriesPerRound = 5
+	// roundEvery is the time between two rounds.
+	roundEvery = 250 * time.Millisecond
+	// lookedAtFor is how long the source is queried after a call of Summaries.
+	lookedAtFor = time.Minute
+)
+
+// pollSource queries the status source until the overview ends. It runs on a goroutine of its own, since the source may be slow.
+func (o *Overview) pollSource() {
+	rounds := time.NewTicker(roundEvery)
+	defer rounds.Stop()
+	for {
+		select {
+		case <-o.ctx.Done():
+			return
+		case <-rounds.C:
+		}
+		lookedAt := time.Unix(o.lookedAt.Load(), 0)
+		if o.options.OnEvent == nil && time.Since(lookedAt) > lookedAtFor {
+			continue
+		}
+		outage := o.Outage()
+		var round sync.WaitGroup
+		for _, w := range o.due(outage) {
+			round.Go(func() { o.ask(w, outage) })
+		}
+		round.Wait()
+	}
+}
+
+// due returns the workflows to query in this round: those whose last query or event is longest ago.
+func (o *Overview) due(outage Outage) []*listedWorkflow {
+	now := time.Now()
+
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	var due []*listedWorkflow // sorted by lastNews
+	for _, w := range o.workflows {
+		if w.ID == "" || w.Ended() || !w.isDue(now, outage) {
+			continue
+		}
+		at, _ := slices.BinarySearchFunc(due, w, func(a, b *listedWorkflow) int { return a.lastNews().Compare(b.lastNews()) })
+		if at < queriesPerRound {
+			due = slices.Insert(due, at, w)
+			due = due[:min(len(due), queriesPerRound)]
+		}
+	}
+	return due
+}
+
+// ask queries the source for a workflow, and applies the response unless an event has come meanwhile.
+func (o *Overview) ask(w *listedWorkflow, outage Outage) {
+	o.mu.Lock()
+	id := w.ID
+	w.asked = time.Now()
+	w.askedAt = w.at.id
+	needsTasks := w.hasDoubtfulTask(w.asked)
+	o.mu.Unlock()
+
+	ctx := o.ctx
+	source := o.options.StatusSource
+	if outage.Away { // no task can publish, so the source has to report the tasks, too
+		ctx = context.WithValue(ctx, awayKey{}, outage.Since)
+	} else if runs, ok := source.(runSource); ok && !needsTasks {
+		source = onlyRun{runs}
+	}
+	states, err := o.hub.askForStates(ctx, source, id)
+	if err != nil {
+		return
+	}
+	queue, _ := askForWorkers(ctx, o.options.StatusSource, id) // "" if it fails
+
+	o.change(func() []Event {
+		outdated := o.workflows[id] != w || w.askedAt != w.at.id
+		if outdated {
+			return nil
+		}
+		news := w.takeAnswer(answer{states: states, away: outage.Away})
+		if !w.Ended() && w.QueueWithoutWorker != queue {
+			w.QueueWithoutWorker = queue
+			w.summary = nil
+		}
+		return news
+	})
+}
+
+// runSource is a status source that can report the state of a run without reading its history, as that of Temporal can.
+type runSource interface {
+	Run(ctx context.Context, workflowID string) (Event, error)
+}
+
+// onlyRun is a StatusSource that leaves out the tasks.
+type onlyRun struct{ runSource }
+
+func (s onlyRun) States(ctx context.Context, workflowID string) ([]Event, error) {
+	run, err := s.Run(ctx, workflowID)
+	return []Event{run}, err
 }

@@ -220,3 +220,19 @@ func (o *Overview) replace(workflowID string, v *view) {
 		return o.hub.resume(workflowID, begin, v).events
 	})
 }
+
+// workflowOf returns the workflow that a log describes.
+func (o *Overview) workflowOf(v *view) *listedWorkflow {
+	t := newTracker(v)
+	events := t.snapshot(v.epoch) // what is older than the entries
+	events = append(events, o.hub.readEntries(v, t, nil)...)
+	t.markEarlierRuns(events)
+
+	w := &listedWorkflow{at: position{epoch: v.epoch, id: v.seq}, numbers: t.numbers}
+	w.numbers.add(v.states)
+	for _, ev := range events {
+		w.Apply(ev)
+	}
+	w.forgetPast()
+	return w
+}

@@ -1,6 +1,7 @@
 package notifier
 
 import (
+	"slices"
 	"time"
 )
 
@@ -14,22 +15,6 @@ type listedWorkflow struct {
 	summary *Summary  // nil after a change, until Summaries needs it
 	asked   time.Time // when the status source was queried last
 	askedAt int64     // the id in at, at that time
-}
-
-// workflowOf returns the workflow that a log describes.
-func (o *Overview) workflowOf(v *view) *listedWorkflow {
-	t := newTracker(v)
-	events := t.snapshot(v.epoch) // what is older than the entries
-	events = append(events, o.hub.readEntries(v, t, nil)...)
-	t.markEarlierRuns(events)
-
-	w := &listedWorkflow{at: position{epoch: v.epoch, id: v.seq}, numbers: t.numbers}
-	w.numbers.add(v.states)
-	for _, ev := range events {
-		w.Apply(ev)
-	}
-	w.forgetPast()
-	return w
 }
 
 // takeEntry applies the next entry of the log, which has the given id. It returns what take returns.
@@ -62,4 +47,53 @@ func (w *listedWorkflow) take(ev Event) []Event {
 	}
 	w.summary = nil
 	return []Event{ev}
+}
+
+// isDue reports whether the source should be queried about a workflow that has not ended.
+func (w *listedWorkflow) isDue(now time.Time, outage Outage) bool {
+	hasNews := w.askedAt != w.at.id
+	quiet := now.Sub(w.Updated) >= quietAfter
+	switch {
+	case outage.Away:
+		return hasNews || now.Sub(w.asked) >= outageSourceEvery
+	case quiet && hasNews:
+		return true
+	case now.Sub(w.asked) < askAgainAfter:
+		return false
+	}
+	return quiet || w.hasFailingCode() || w.hasDoubtfulTask(now)
+}
+
+// hasDoubtfulTask reports whether Temporal may know more of a task than its events: the time of its next attempt, or
+// that no worker has it.
+func (w *listedWorkflow) hasDoubtfulTask(now time.Time) bool {
+	return slices.ContainsFunc(w.Tasks, func(task *Task) bool {
+		isOld := !task.Status.Terminal() && now.Sub(task.Since) >= longWait
+		return !task.Done() && (isOld || task.Status.Failure())
+	})
+}
+
+func (w *listedWorkflow) lastNews() time.Time {
+	if w.Updated.After(w.asked) {
+		return w.Updated
+	}
+	return w.asked
+}
+
+// takeAnswer applies the states of an answer that are news, and returns them.
+func (w *listedWorkflow) takeAnswer(a answer) (news []Event) {
+	for _, ev := range a.states {
+		if w.hasForgotten(&ev) {
+			continue
+		}
+		state := w.stateOf(&ev)
+		if state.published != nil {
+			ev = reconcile(ev, *state.published, a.away)
+		}
+		known := state.Event()
+		if known.Status == "" || isNewer(&ev, &known, a.away) {
+			news = append(news, w.take(ev)...)
+		}
+	}
+	return news
 }

@@ -20,7 +20,7 @@ import (
 )
 
 // This file follows an event from Publish to Redis. publisher_queue.go keeps it meanwhile,
-// log_append.go writes it, and publisher_index.go lists its workflow.
+// log.go writes it, and publisher_index.go lists its workflow.
 
 // Publisher accepts events. NewPublisher returns one that sends them to Redis; Pace returns one that
 // limits the rate of progress events.

@@ -3,11 +3,8 @@ package notifier
 import (
 	"cmp"
 	"context"
-	"strconv"
 	"sync"
 	"time"
-
-	"github.com/redis/go-redis/v9"
 
 	"github.com/compozy/temporal-redis/internal/connection/backoff"
 )
@@ -180,65 +177,4 @@ func (w *indexWriter) putBack(listings map[string]listing) {
 	w.unwritten = listings
 	w.failing = true
 	w.start()
-}
-
-// writeIndex writes listings, by workflow id. The sets can be on different masters of a Cluster. So an end
-// is in the set of ended workflows before it leaves the active ones, and whoever adds a workflow to those
-// because of a task looks for its end after that.
-func (l *eventLog) writeIndex(ctx context.Context, listings map[string]listing) error {
-	var failed, ended, active []redis.Z
-	var over []any        // ids that leave the active ones
-	var doubtful []string // ids that are active only by the event of a task
-	for id, news := range listings {
-		if !news.failed.IsZero() {
-			failed = append(failed, listedAt(news.failed, id))
-		}
-		if !news.ended.IsZero() {
-			ended = append(ended, listedAt(news.ended, id))
-		}
-		if news.active {
-			active = append(active, listedAt(time.Now(), id))
-		} else {
-			over = append(over, id)
-		}
-		if !news.taskAt.IsZero() {
-			doubtful = append(doubtful, id)
-		}
-	}
-	pipe := l.client.Pipeline()
-	addToSet(ctx, pipe, l.space.Failed(), failed, l.retention)
-	addToSet(ctx, pipe, l.space.Ended(), ended, endedFor)
-	addToSet(ctx, pipe, l.space.Active(), active, l.retention)
-	if _, err := pipe.Exec(ctx); err != nil {
-		return l.reload(ctx, err)
-	}
-	if len(doubtful) > 0 {
-		ends, err := l.client.ZMScore(ctx, l.space.Ended(), doubtful...).Result()
-		if err != nil {
-			return l.reload(ctx, err)
-		}
-		for i, id := range doubtful {
-			if int64(ends[i]) > listings[id].taskAt.UnixMilli() {
-				over = append(over, id)
-			}
-		}
-	}
-	if len(over) == 0 {
-		return nil
-	}
-	return l.reload(ctx, l.client.ZRem(ctx, l.space.Active(), over...).Err())
-}
-
-func listedAt(at time.Time, workflowID string) redis.Z {
-	return redis.Z{Score: float64(at.UnixMilli()), Member: workflowID}
-}
-
-// addToSet adds members to a set of the index, and removes those that are older than age.
-func addToSet(ctx context.Context, pipe redis.Pipeliner, set string, members []redis.Z, age time.Duration) {
-	if len(members) == 0 {
-		return
-	}
-	pipe.ZAdd(ctx, set, members...)
-	pipe.ZRemRangeByScore(ctx, set, "-inf", strconv.FormatInt(time.Now().Add(-age).UnixMilli(), 10))
-	pipe.PExpire(ctx, set, age)
 }

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -246,6 +248,210 @@ func TestFlush_does_not_wait_for_later_events(t *testing.T) {
 		s.set(func() { delete(s.hangs, "v") })
 		if err := p.Close(t.Context()); err != nil {
 			t.Fatal(err)
+		}
+	})
+}
+
+func TestPublisher_sends_the_events_of_a_short_task_in_one_batch(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const linger = 10 * time.Millisecond
+		s, start := newTestSink(), time.Now()
+		p := testPublisher(t, s, PublisherOptions{Linger: linger})
+		mustPublish(t, p, status("w", "a", 1, StatusRunning))
+		<-time.After(linger / 2)
+		mustPublish(t, p, status("w", "a", 1, StatusSuccess))
+		<-time.After(linger)
+		mustPublish(t, p, status("w", "b", 1, StatusRunning))
+		mustFlush(t, p) // does not linger
+		expect(t, s.appended(t, "w"), []string{"a RUNNING", "a SUCCESS", "b RUNNING"})
+		if len(s.appends) != 2 || s.appends[0].Sub(start) != linger || s.appends[1].Sub(start) != linger*3/2 {
+			t.Errorf("got batches at %v; want them %v and %v after %v", s.appends, linger, linger*3/2, start)
+		}
+		if err := p.Close(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+	})
+}
+
+func TestPublisher_waits_longer_only_while_many_workflows_publish(t *testing.T) {
+	t.Parallel()
+	const linger, busyLinger = 10 * time.Millisecond, 50 * time.Millisecond
+	for name, test := range map[string]struct {
+		options   PublisherOptions
+		workflows int
+		wait      time.Duration // after their round trip
+	}{
+		"few workflows":        {PublisherOptions{Linger: linger, BusyLinger: busyLinger}, 3, linger},
+		"many workflows":       {PublisherOptions{Linger: linger, BusyLinger: busyLinger}, 4, busyLinger},
+		"without a BusyLinger": {PublisherOptions{Linger: linger}, 4, linger},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				s, start := newTestSink(), time.Now()
+				p := testPublisher(t, s, test.options)
+				for w := range test.workflows {
+					mustPublish(t, p, status(strconv.Itoa(w), "a", 1, StatusRunning))
+				}
+				for _, wait := range []time.Duration{linger, test.wait} { // two round trips of one workflow follow
+					<-time.After(wait)
+					synctest.Wait()
+					mustPublish(t, p, progress("0", "a"))
+				}
+				<-time.After(time.Second)
+				if err := p.Close(t.Context()); err != nil {
+					t.Fatal(err)
+				}
+
+				var got []time.Duration
+				for _, at := range slices.Compact(s.appends) {
+					got = append(got, at.Sub(start))
+				}
+				if want := []time.Duration{linger, linger + test.wait, linger + test.wait + linger}; !slices.Equal(got, want) {
+					t.Errorf("got round trips after %v; want %v", got, want)
+				}
+			})
+		})
+	}
+}
+
+func TestPublisher_does_not_linger_until_a_small_buffer_is_full(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const events = 100
+		s := newTestSink()
+		p := testPublisher(t, s, PublisherOptions{Buffer: 16, Linger: time.Second})
+		for range events {
+			mustPublish(t, p, progress("w", "a"))
+			<-time.After(time.Millisecond)
+		}
+		if err := p.Close(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		expect(t, s.appended(t, "w"), slices.Repeat([]string{"a progress"}, events))
+	})
+}
+
+// Many workflows are on the master that hangs, which also has the index, and their events overflow the buffer.
+func TestPublisher_neither_delays_nor_drops_events_for_a_master_because_another_is_away(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const linger, rounds = 10 * time.Millisecond, 1000
+		s := newTestSink()
+		s.hangs = map[string]bool{"away": true, "index": true}
+		p := testPublisher(t, s, PublisherOptions{Buffer: 1000, Linger: linger})
+		for round := range rounds {
+			id := fmt.Sprint("up/", round)
+			mustPublish(t, p, progress(id, "a"), progress(id, "a"))
+			mustPublish(t, p, status(fmt.Sprint("away/", round%100), fmt.Sprint(round), 1, StatusRunning), progress("away/0", "a"))
+			<-time.After(2 * linger)
+			expect(t, s.appended(t, id), []string{"a progress", "a progress"})
+		}
+
+		s.set(func() { s.hangs = nil })
+		mustFlush(t, p)
+		if got := s.appended(t, "away/99"); !slices.Contains(got, "999 RUNNING") {
+			t.Errorf("got %q after the master's return; want the newest status among them", got)
+		}
+		<-time.After(time.Minute)
+		s.set(func() {
+			if !s.active["up/0"] {
+				t.Error("the index lacks a workflow that began while it was away")
+			}
+		})
+		if err := p.Close(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+	})
+}
+
+// Redis answers, but refuses each append.
+func TestPublisher_keeps_the_newest_statuses_while_memory_is_full(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const workflows, rounds = 300, 50
+		s := newTestSink()
+		p := testPublisher(t, s, PublisherOptions{Buffer: 700})
+		s.set(func() {
+			for w := range workflows {
+				s.refuse[fmt.Sprint(w)] = replyError("OOM command not allowed when used memory > 'maxmemory'.")
+			}
+		})
+		for attempt := range int32(rounds) {
+			for w := range workflows {
+				mustPublish(t, p, status(fmt.Sprint(w), "a", attempt, StatusRunning), progress(fmt.Sprint(w), "a"))
+			}
+			<-time.After(time.Second)
+		}
+		for w := range workflows {
+			mustPublish(t, p, final(fmt.Sprint(w), "a", StatusSuccess))
+		}
+		s.set(func() { clear(s.refuse) })
+		if err := p.Close(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		for w := range workflows {
+			if got := s.appended(t, fmt.Sprint(w)); got[len(got)-1] != "a SUCCESS" {
+				t.Fatalf("got %q for workflow %d; want its last status at the end", got, w)
+			}
+		}
+	})
+}
+
+func TestPublisher_sends_the_events_of_many_workflows_in_one_round_trip(t *testing.T) {
+	t.Parallel()
+	_, client := embedded(t)
+	p := openPublisher(t, client, PublisherOptions{Linger: time.Second})
+	publishToAll := func() {
+		for w := range 20 {
+			mustPublish(t, p, progress(fmt.Sprint(w), "a"))
+		}
+		mustFlush(t, p)
+	}
+	publishToAll() // loads the script, and writes the index
+	roundTrips := new(commands)
+	client.AddHook(roundTrips)
+	publishToAll()
+	if n := roundTrips.Load(); n != 1 {
+		t.Errorf("got %d round trips; want 1", n)
+	}
+}
+
+func TestIndex_lists_a_failure_for_as_long_as_its_log(t *testing.T) {
+	t.Parallel()
+	server, client := embedded(t)
+	p, h := openPublisher(t, client, PublisherOptions{}), openHub(t, client, SubscriberOptions{})
+	for _, end := range []Status{StatusSuccess, StatusFailed, StatusTimedOut, StatusCanceled} {
+		mustPublish(t, p, final(string(end), "", end))
+	}
+	mustFlush(t, p)
+	server.FastForward(23 * time.Hour)
+	failed, _ := server.ZMembers(h.log.space.Failed())
+	slices.Sort(failed)
+	expect(t, failed, []string{"FAILED", "TIMED_OUT"})
+}
+
+func TestPublisher_publishes_other_workflows_when_one_is_refused(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s := newTestSink()
+		p := testPublisher(t, s, PublisherOptions{})
+		s.once = replyError("ERR no")
+		mustPublish(t, p, status("w", "a", 1, StatusRunning))
+		mustFlush(t, p)
+		expect(t, s.appended(t, "w"), []string{"gap 1"})
+		s.refuse["bad"] = replyError("WRONGTYPE Operation against a key holding the wrong kind of value")
+		mustPublish(t, p, status("bad", "a", 1, StatusRunning), status("good", "a", 1, StatusRunning))
+		if err := p.Close(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		expect(t, s.appended(t, "good"), []string{"a RUNNING"})
+		if got := testutil.ToFloat64(p.tel.Metrics.PublishErrors.WithLabelValues("permanent")); got != 3 { // the gap is refused too
+			t.Errorf("got %v permanent errors counted; want 3", got)
+		}
+		if got := testutil.ToFloat64(p.tel.Metrics.PublishDrops); got != 2 {
+			t.Errorf("got %v drops counted; want 2", got)
 		}
 	})
 }

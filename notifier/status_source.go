@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/compozy/temporal-redis/internal/excerpt"
 	"github.com/compozy/temporal-redis/internal/reason"
 )
 
@@ -93,29 +92,6 @@ const (
 	// sourceTimeout limits one call of a source.
 	sourceTimeout = 5 * time.Second
 )
-
-// askForStates queries a source once, and returns its valid states as events for subscribers.
-func (h *Hub) askForStates(ctx context.Context, source StatusSource, workflowID string) ([]Event, error) {
-	said, err := callSource(ctx, source.States, workflowID)
-	if err != nil {
-		h.tel.Log.Debug("the status source did not respond, retrying", "op", "subscribe", "family", family, "error", err)
-		return nil, err
-	}
-	var states []Event
-	for _, ev := range said {
-		if !ev.Status.Valid() {
-			continue
-		}
-		clearOnArrival(&ev)
-		ev.Kind = KindStatus
-		ev.WorkflowID = workflowID
-		ev.Origin = OriginSource
-		ev.Previous = ""
-		ev.Reason = excerpt.Line(ev.Reason, maxFieldBytes)
-		states = append(states, ev)
-	}
-	return states, nil
-}
 
 // askForWorkers queries a source once for a task queue without a worker. It returns "" if the source is not a WorkerSource.
 func askForWorkers(ctx context.Context, source StatusSource, workflowID string) (queue string, err error) {

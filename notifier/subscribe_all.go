@@ -2,7 +2,6 @@ package notifier
 
 import (
 	"context"
-	"fmt"
 	"maps"
 	"sync"
 	"sync/atomic"
@@ -57,34 +56,6 @@ type followed struct {
 }
 
 func (w *followed) isOpen() bool { return w.subscription.ctx.Err() == nil }
-
-// SubscribeAll subscribes to all workflow ids. For workflows that have published events before, it
-// delivers a snapshot and then new events; for workflows that begin later, all events. An event
-// is new if its Event.Time is after the call, so if a publisher's clock is slow, the first status
-// of a new workflow may arrive as part of a snapshot.
-//
-// A slow consumer gets all events, or a gap. Once the events of 1,000 workflow ids wait for it, those of further
-// ids wait in Redis, within PublisherOptions.Retention. Each of these ids then starts with its whole log instead of a
-// snapshot. Beyond 100,000 such ids, workflows are skipped, and a gap without a WorkflowID reports that.
-//
-// Redis lists an ended workflow for 15 minutes only, so a subscription that is cut off from Redis for longer
-// misses, without a gap, workflows that begin and end meanwhile.
-//
-// Each workflow id costs one more read of its log in Redis, so use SubscribeAll for hundreds of
-// workflows, and Hub.Overview for thousands. opts are those of Subscribe except After. The errors
-// are those of Subscribe.
-func (h *Hub) SubscribeAll(ctx context.Context, opts ...SubscribeOption) (*All, error) {
-	settings := settingsOf(opts)
-	if settings.begin.at == atPosition {
-		return nil, fmt.Errorf("notifier: subscribe to all: %w: After is about one workflow id", ErrInvalidOptions)
-	}
-	a := newAll(ctx, h, settings, time.Now())
-	h.start(a.run)
-	if err := h.awaitBeginning(ctx, &a.stream, a.ids, a.begun); err != nil {
-		return nil, err
-	}
-	return a, nil
-}
 
 func newAll(ctx context.Context, h *Hub, settings subscribeSettings, began time.Time) *All {
 	settings.begin.since = began

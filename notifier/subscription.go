@@ -1,8 +1,11 @@
 package notifier
 
 import (
+	"context"
+	"errors"
 	"maps"
 	"sync"
+	"time"
 )
 
 // Subscription delivers the events of a workflow id to one consumer. A slow consumer delays neither
@@ -147,4 +150,129 @@ func (s *Subscription) isIdle() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return !s.behind && !s.sending && len(s.queue) == 0
+}
+
+// tell queues the states of an answer that are news for the subscription. logged holds the last status of each task in
+// the log. askSoon means that there was news, or that the subscription needs another answer.
+func (s *Subscription) tell(a answer, logged map[string]Event) (askSoon bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.behind && !a.away {
+		return true // the events from the log must come first
+	}
+	if !s.started {
+		logged = nil // it has got none of them
+	}
+
+	var news []Event
+	for _, ev := range a.states {
+		key := ev.TaskKey()
+		known, isKnown := logged[key]
+		loggedAt := known.Time
+		ev = reconcile(ev, known, a.away)
+		earlier, wasTold := s.told[key]
+		if wasTold && earlier.loggedAt.Equal(loggedAt) {
+			known = earlier.event
+			isKnown = true
+		}
+		if isKnown && !isNewer(&ev, &known, a.away) {
+			continue
+		}
+		ev.Previous = known.Status
+		s.told[key] = told{event: ev, loggedAt: loggedAt}
+		news = append(news, ev)
+	}
+
+	if len(news) > 0 || !s.started { // during an outage, even an empty answer lets Subscribe return
+		s.add(news)
+	}
+	return len(news) > 0
+}
+
+// SubscribeOption is an option of Subscribe and SubscribeAll: After, FromStart or WithStatusSource.
+type SubscribeOption func(*subscribeSettings)
+
+// After makes the subscription begin with the events after a known one, so that a consumer can
+// resume. Pass Epoch and ID of the last event that it got with an ID above 0. If the log does not
+// hold all events after it any more, the subscription begins with a gap and a snapshot. An empty
+// epoch means that of the present log.
+func After(epoch string, id int64) SubscribeOption {
+	return func(s *subscribeSettings) {
+		s.begin = beginning{at: atPosition, from: position{epoch: epoch, id: id}}
+	}
+}
+
+// FromStart makes the subscription begin with the oldest event in the log, without a snapshot.
+func FromStart() SubscribeOption {
+	return func(s *subscribeSettings) {
+		s.begin = beginning{at: atStart}
+	}
+}
+
+type subscribeSettings struct {
+	begin  beginning
+	source StatusSource // may be nil
+}
+
+func settingsOf(opts []SubscribeOption) (settings subscribeSettings) {
+	for _, opt := range opts {
+		opt(&settings)
+	}
+	return settings
+}
+
+// beginning says where a subscription begins.
+type beginning struct {
+	at    place
+	from  position  // for atPosition
+	seen  numbers   // for atPosition, if known: the entries that the subscription got before
+	since time.Time // for atSnapshot: if set, it begins with the state at that time, and the events since
+}
+
+type place int
+
+const (
+	atSnapshot place = iota // the current state
+	atPosition              // after a known event
+	atStart                 // the oldest entry of the log
+)
+
+// stream is the consumer's end of a Subscription, and of an All.
+type stream struct {
+	ctx    context.Context
+	cancel context.CancelCauseFunc
+	out    chan Event
+}
+
+// errEnded is the cause of a subscription's end by Close.
+var errEnded = errors.New("subscription closed")
+
+// streamBuffer is the capacity of a consumer's channel.
+const streamBuffer = 16
+
+// Events returns the channel of the events, which come in order for each workflow id. It is closed when
+// the subscription ends; see Err.
+func (s *stream) Events() <-chan Event { return s.out }
+
+// Err returns why the subscription ended: the cause of its context, or an error that wraps
+// ErrClosed if the Hub was closed. It returns nil while the subscription is open and after Close.
+func (s *stream) Err() error {
+	if cause := context.Cause(s.ctx); !errors.Is(cause, errEnded) {
+		return cause
+	}
+	return nil
+}
+
+// Close ends the subscription. It does not wait for the channel of Events to be closed. It may be
+// called again.
+func (s *stream) Close() { s.cancel(errEnded) }
+
+// send passes an event to the consumer. It fails if the subscription has ended.
+func (s *stream) send(ev Event) error {
+	select {
+	case s.out <- ev:
+		return nil
+	case <-s.ctx.Done():
+		return s.ctx.Err()
+	}
 }

@@ -3,7 +3,11 @@ package notifier
 import (
 	"cmp"
 	"slices"
+	"strings"
 	"time"
+
+	"github.com/compozy/temporal-redis/internal/excerpt"
+	"github.com/compozy/temporal-redis/notifier/internal/usage"
 )
 
 // Workflow is what events report about the newest run of a workflow id: its status, its tasks and their attempts. The
@@ -215,4 +219,122 @@ func (w *Workflow) forgetPast() {
 		delete(w.byKey, key)
 	}
 	w.Tasks = slices.DeleteFunc(w.Tasks, succeeded)
+}
+
+// Summary returns the summary of the workflow as it is now.
+func (w *Workflow) Summary() *Summary {
+	s := &Summary{
+		Run:       w.Run,
+		Tasks:     len(w.Tasks) + len(w.forgotten),
+		TasksDone: len(w.forgotten),
+		searched:  w.searchedText(),
+		uses:      w.listUses(),
+	}
+	for _, task := range w.Tasks {
+		if task.Done() {
+			s.TasksDone++
+		}
+		if task.Blocked() && !w.Ended() {
+			s.TasksBlocked++
+		}
+	}
+	if task := w.explainingTask(); task != nil {
+		s.Task = task.Name
+		s.TaskState = task.State
+		s.waiters = w.countWaiters(task.Wait)
+	}
+	if task, failures, last := w.failingTask(); task != nil {
+		s.Task = task.Name
+		s.TaskState = task.State
+		s.TaskState.Status, s.TaskState.Reason, s.TaskState.Wait = last.Status, last.Reason, nil
+		s.failures = failures
+	}
+	return s
+}
+
+// listUses returns the tasks that run on a task queue with a limit, and those that wait for a lock or limit.
+func (w *Workflow) listUses() usage.List {
+	if w.Ended() {
+		return usage.List{}
+	}
+	var all []usage.Use
+	for _, task := range w.Tasks {
+		use := usage.Use{Task: task.Name, Since: task.Since}
+		switch wait := task.Wait; {
+		case task.waitsForLock() && wait != nil:
+			use.Name, use.Waits = wait.Lock, true
+			if wait.Places == 0 {
+				use.Lock = &usage.Lock{WorkflowID: wait.WorkflowID, Task: wait.Task, Since: wait.Since}
+			}
+		case task.Status == StatusRunning && !task.isUnknown() && task.published != nil:
+			use.Name = task.published.TaskQueue // a status source does not know it
+		}
+		if use.Name != "" {
+			all = append(all, use)
+		}
+	}
+	return usage.NewList(all)
+}
+
+// countWaiters returns the number of tasks that wait for the lock or limit of a wait, which may be nil.
+func (w *Workflow) countWaiters(wait *Wait) (n int) {
+	for _, task := range w.Tasks {
+		if wait != nil && task.Wait != nil && task.Wait.Lock == wait.Lock {
+			n++
+		}
+	}
+	return n
+}
+
+// failingTask returns the task with the most failures in a row and its last failure, or nil if no task has maxFailures.
+func (w *Workflow) failingTask() (worst *Task, failures int, last Attempt) {
+	if w.Ended() {
+		return nil, 0, Attempt{}
+	}
+	for _, task := range w.Tasks {
+		if task.Try < maxFailures {
+			continue
+		}
+		if n, attempt := task.failuresInARow(); n >= maxFailures && n > failures {
+			worst, failures, last = task, n, attempt
+		}
+	}
+	return worst, failures, last
+}
+
+// explainingTask returns the task for Summary.Task, or nil.
+func (w *Workflow) explainingTask() (best *Task) {
+	if w.Ended() {
+		for _, task := range slices.Backward(w.Tasks) {
+			if w.hasEndedBy(task) {
+				return task
+			}
+		}
+		return nil
+	}
+	for _, task := range w.Tasks {
+		if !task.Done() && (best == nil || explainsBetter(task, best)) {
+			best = task
+		}
+	}
+	return best
+}
+
+// hasEndedBy reports whether the workflow's error is that of a task. The workflow may have wrapped it, and the two
+// texts may be cut at different places, so only the beginning of the task's error counts.
+func (w *Workflow) hasEndedBy(task *Task) bool {
+	const compared = 100 // bytes
+	return task.Status.Failure() && task.Reason != "" && strings.Contains(w.Reason, excerpt.Of(task.Reason, compared))
+}
+
+func (w *Workflow) searchedText() string {
+	texts := []string{w.ID, w.Type, w.Reason, w.QueueWithoutWorker}
+	for _, task := range w.Tasks {
+		texts = append(texts, task.searchedText())
+	}
+	for _, task := range w.forgotten {
+		texts = append(texts, task.searched)
+	}
+	slices.Sort(texts)
+	return strings.ToLower(strings.Join(slices.Compact(texts), "\n"))
 }

@@ -1,8 +1,6 @@
 package notifier
 
-import (
-	"testing"
-)
+import "testing"
 
 func TestProgress_is_text(t *testing.T) {
 	t.Parallel()
