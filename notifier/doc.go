@@ -19,20 +19,20 @@
 // the order of the log.
 //
 //	publisher   queue -> script {seq, log, snapshot, PUBLISH} -> done
-//	              ^                  | no answer: wait, send again
-//	              +------------------+ (readers leave out what is in the log twice)
+//	              ^                  | no reply: wait, send again
+//	              +------------------+ (readers skip duplicates in the log)
 //
 //	hub         message with the next id --------------------> reader -> queue of each subscription
 //	            any other message, timer, reconnection -> read the log ---^
 //
 // A Hub has one reader for each workflow id, with one position in the log. The reader starts each
 // subscription with a snapshot, the events after a known one (After), or the whole log (FromStart), and
-// then queues each new event for it. A subscription whose queue was full continues from the log, after its last
+// then queues each new event for it. A subscription whose queue was full resumes from the log, after its last
 // event. If the log was trimmed, flushed or lost its end, subscriptions get a gap, the states that are older
-// than the log, and all events in the log. After GapTrimmed a subscription leaves out the states that it has
+// than the log, and all events in the log. After GapTrimmed a subscription skips the states that it has
 // delivered, so a consumer keeps what it knows.
 //
-// The publisher has one sender for each master. It sends the events of all workflow ids that wait in one
+// The publisher has one sender for each master. It sends the queued events of all workflow ids in one
 // round trip, with one call of the script for each id.
 //
 // # Guarantees
@@ -46,24 +46,24 @@
 //     recovers by itself when connections are lost, refused or hang, and when Redis returns with
 //     older data or none.
 //   - Late events never replace a newer state, in the snapshot and for Event.Supersedes: no
-//     PENDING after RUNNING, no end of an attempt that Temporal has given up, and no event
+//     PENDING after RUNNING, no result of an attempt that has timed out, and no event
 //     after the final one.
-//   - Event.EarlierRun tells which run of a workflow id is the newest, by the order of the log. The
+//   - Event.EarlierRun reports which run of a workflow id is the newest, by the order of the log. The
 //     clocks of publishers do not matter.
 //   - A slow consumer delays neither publishers nor other subscriptions. The subscriptions of a
 //     hub share one pub/sub connection, and those to all workflows another. A sharded channel has its own.
 //   - A subscription continues after the end of its workflow, since the id may be used
 //     again. See Event.EndsWorkflow.
 //
-// A subscription cannot detect one kind of loss: a fail-over loses the last events of a log, and a consumer
-// that was not subscribed at that time resumes with After. Hub.SubscribeAll names another for its subscriptions.
+// A subscription cannot detect one kind of loss: a failover loses the last events of a log, and a consumer
+// that was not subscribed at that time resumes with After. See Hub.SubscribeAll for a second kind.
 //
 // # Other programs
 //
 // A message is the event as JSON (see Event), without the epoch, so
-// `redis-cli SUBSCRIBE workflow:order-1` shows events. Ids of workflows are percent-encoded in channel
-// names: "a b" is workflow:a%20b. Such a subscriber may get events twice if a publisher did not get the
-// reply of Redis; both messages have the same source and number.
+// `redis-cli SUBSCRIBE workflow:order-1` shows events. Workflow ids are percent-encoded in channel
+// names: "a b" is workflow:a%20b. Such a subscriber may get events twice if a publisher did not get
+// Redis' reply; both messages have the same source and number.
 //
 // # Not for
 //

@@ -7,15 +7,15 @@ import (
 )
 
 var (
-	// ErrInvalidEvent is wrapped by errors of Publish and Append about the event.
+	// ErrInvalidEvent is wrapped by the errors of Publish and Append for an invalid event.
 	ErrInvalidEvent = errors.New("invalid event")
-	// ErrInvalidOptions is wrapped by errors about options and other arguments.
+	// ErrInvalidOptions is wrapped by errors for invalid options and other arguments.
 	ErrInvalidOptions = errors.New("invalid options")
-	// ErrUnavailable is wrapped by errors that an outage of Redis causes.
+	// ErrUnavailable is wrapped by errors while Redis is unavailable.
 	ErrUnavailable = rediserr.ErrUnavailable
-	// ErrDenied is wrapped by errors about a wrong password or a missing ACL permission.
+	// ErrDenied is wrapped by errors for a wrong password or a missing ACL permission.
 	ErrDenied = rediserr.ErrDenied
-	// ErrClosed is wrapped by errors about the use of a publisher or subscriber after Close.
+	// ErrClosed is wrapped by the errors of a publisher or subscriber after Close.
 	ErrClosed = rediserr.ErrClosed
 )
 

@@ -126,7 +126,8 @@ const (
 
 // Reasons of gaps.
 const (
-	// GapTrimmed means that the log does not hold the next events any more. A snapshot follows.
+	// GapTrimmed means that the log does not hold the next events any more. A snapshot follows. Without a
+	// WorkflowID, it means that SubscribeAll skipped workflows because its consumer was too slow.
 	GapTrimmed = "log trimmed"
 	// GapRestarted means that the log was replaced by a new one, or lost its last events:
 	// Redis was flushed, the log expired, or a failover lost it. A snapshot follows.

@@ -103,7 +103,7 @@ func (h *Hub) Subscribe(ctx context.Context, workflowID string, opts ...Subscrib
 }
 
 // SubscribeAll subscribes to all workflow ids. For workflows that have published events before, it
-// delivers a snapshot and then new events; for workflows that begin later, all events. An event
+// delivers a snapshot and then new events; for workflows that start later, all events. An event
 // is new if its Event.Time is after the call, so if a publisher's clock is slow, the first status
 // of a new workflow may arrive as part of a snapshot.
 //
@@ -112,7 +112,7 @@ func (h *Hub) Subscribe(ctx context.Context, workflowID string, opts ...Subscrib
 // snapshot. Beyond 100,000 such ids, workflows are skipped, and a gap without a WorkflowID reports that.
 //
 // Redis lists an ended workflow for 15 minutes only, so a subscription that is cut off from Redis for longer
-// misses, without a gap, workflows that begin and end meanwhile.
+// misses, without a gap, workflows that start and end meanwhile.
 //
 // Each workflow id costs one more read of its log in Redis, so use SubscribeAll for hundreds of
 // workflows, and Hub.Overview for thousands. opts are those of Subscribe except After. The errors

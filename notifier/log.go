@@ -32,17 +32,17 @@ type eventLog struct {
 	permitted atomic.Bool   // the last append succeeded, so the next one need not check the permissions
 }
 
-// master returns the address of the master that has the log of a workflow id, as far as the client of a
-// Cluster knows it, and "" otherwise. It does not block.
+// master returns the address of the master that has the log of a workflow id, if a Cluster client
+// knows it, and "" otherwise. It does not block.
 func (l *eventLog) master(workflowID string) string {
 	cluster, isCluster := l.client.(*redis.ClusterClient)
 	if !isCluster {
 		return ""
 	}
-	// A client that does not know the slots yet would ask for them. An ended context prevents that.
-	ended, end := context.WithCancel(context.Background())
-	end()
-	node, err := cluster.MasterForKey(ended, l.space.Events(workflowID).Log)
+	// A client that does not know the slots yet would query them. A canceled context prevents that.
+	canceled, cancel := context.WithCancel(context.Background())
+	cancel()
+	node, err := cluster.MasterForKey(canceled, l.space.Events(workflowID).Log)
 	if err != nil {
 		return ""
 	}
@@ -58,33 +58,33 @@ func (l *eventLog) ping(ctx context.Context, workflowID string) error {
 	return l.reload(ctx, err)
 }
 
-// reload makes a Cluster's client reload the slots after an error without an answer, and returns the error.
+// reload makes a Cluster client reload the slots after an error without a reply, and returns the error.
 // go-redis does that by itself only when a node redirects it, which a dead node never does, and once a minute.
 func (l *eventLog) reload(ctx context.Context, err error) error {
 	cluster, isCluster := l.client.(*redis.ClusterClient)
-	_, answered := errors.AsType[redis.Error](err)
-	if isCluster && err != nil && !answered && !errors.Is(err, context.Canceled) {
+	_, isReply := errors.AsType[redis.Error](err)
+	if isCluster && err != nil && !isReply && !errors.Is(err, context.Canceled) {
 		cluster.ReloadState(ctx) // does not block; go-redis reloads at most five times a second
 	}
 	return err
 }
 
 // appendScript appends events to the log, updates the snapshot, and publishes the events, each with its id. It
-// returns the last id, the number of tasks in the snapshot, and 1 if a run begins or the time to live was
+// returns the last id, the number of tasks in the snapshot, and 1 if a run starts or the TTL was
 // extended. In that case it also returns the number of fields in the details, otherwise 0.
 //
 // It stores progress only for tasks in the snapshot. No reader would see other progress, since the first status
 // of a task deletes it.
 //
-// Redis does not undo a script that ends with an error. So the script can check first whether the user may run
-// its commands, and it publishes last: Redis allows PUBLISH also while it refuses writes. Commands that older
+// Redis does not undo a script that fails. So the script can check first whether the user may run
+// its commands, and it publishes last: Redis allows PUBLISH also while it rejects writes. Commands that older
 // versions did not need go through pcall for the same reason. Only a definite denial stops the append: if the
 // check itself fails, the real commands decide. Redis 8.8 requires the right number of arguments in that check.
-// It extends the time to live of a key when less than the retention is left, so also when the key is new.
+// It extends the TTL of a key when less than the retention is left, so also when the key is new.
 //
 //	KEYS: counter of ids, epoch, log, snapshot, details
 //	ARGV: publish or spublish, channel, time in µs and epoch for a new log, length of the log,
-//	      retention and time to live in ms, whether to check permissions, and for each event: its body, run id,
+//	      retention and TTL in ms, whether to check permissions, and for each event: its body, run id,
 //	      score ("p" for progress, "" to leave the snapshot as it is) and task key
 const appendScript = `
 local call = redis.call
@@ -150,18 +150,18 @@ return {before + count, tasks, begun and 1 or 0, type(fields) == 'number' and fi
 
 var appendDigest = redis.NewScript(appendScript).Hash()
 
-// noRetry is a command that go-redis does not repeat by itself: if the first reply was lost, the second one would
-// not say that a run begins.
+// noRetry is a command that go-redis does not retry by itself: if the first reply was lost, the second one would
+// not report that a run starts.
 type noRetry struct{ *redis.Cmd }
 
 // NoRetry implements redis.Cmder.
 func (noRetry) NoRetry() bool { return true }
 
-// appended is what became of a batch.
+// appended is the result of appending a batch.
 type appended struct {
 	lastID int64
-	begun  bool  // the index needs an entry: a run begins, or the last one is old
-	err    error // after one that means an outage, it is unknown whether Redis executed the append
+	begun  bool  // the index needs an entry: a run starts, or its last entry is old
+	err    error // if Redis is unavailable, it is unknown whether Redis executed the append
 }
 
 // append runs appendScript for each batch, all in one round trip.
@@ -192,14 +192,14 @@ func (l *eventLog) append(ctx context.Context, batches []*batch) []appended {
 		lastID, tasks, begun, fields := reply[0], reply[1], reply[2], reply[3]
 		results[i] = appended{lastID: lastID, begun: begun == 1}
 		if l.needsPruning(tasks, fields) {
-			_ = l.prune(ctx, batches[i].workflowID) // the next append tries again
+			_ = l.prune(ctx, batches[i].workflowID) // the next append retries
 		}
 	}
 	l.permitted.Store(allSucceeded)
 	return results
 }
 
-// process sends commands in one round trip, and never repeats them. Each has its own reply or error afterwards.
+// process sends commands in one round trip, and never retries them. Each has its own reply or error afterwards.
 func (l *eventLog) process(ctx context.Context, cmds []*redis.Cmd) {
 	var err error
 	if len(cmds) == 1 {
@@ -212,7 +212,7 @@ func (l *eventLog) process(ctx context.Context, cmds []*redis.Cmd) {
 		_, err = pipe.Exec(ctx)
 	}
 	for _, cmd := range cmds {
-		if cmd.Val() == nil && cmd.Err() == nil { // a hook of the client has ended the pipeline
+		if cmd.Val() == nil && cmd.Err() == nil { // a hook of the client has aborted the pipeline
 			cmd.SetErr(err)
 		}
 	}
@@ -221,19 +221,19 @@ func (l *eventLog) process(ctx context.Context, cmds []*redis.Cmd) {
 // appendCommand returns the call of appendScript for a batch: eval with the script, or evalsha with its digest.
 func (l *eventLog) appendCommand(ctx context.Context, command, script string, b *batch) *redis.Cmd {
 	k := l.space.Events(b.workflowID)
-	// The ids of a new log begin at the current time in µs. So they are higher than those of a log
+	// The ids of a new log start at the current time in µs. So they are higher than those of a log
 	// that was lost, and still exact as numbers in JavaScript.
 	seed := time.Now().UnixMicro()
 	publish := "publish"
 	if l.sharded {
 		publish = "spublish"
 	}
-	// The time to live is longer than the retention, so that few appends have to extend it.
-	timeToLive := l.retention + min(time.Hour, l.retention/8)
+	// The TTL is longer than the retention, so that few appends have to extend it.
+	ttl := l.retention + min(time.Hour, l.retention/8)
 	checkPermissions := !l.permitted.Load()
 	args := []any{
 		command, script, 5, k.Seq, k.Epoch, k.Log, k.Snapshot, k.Details,
-		publish, k.Channel, seed, newEpoch(seed), l.length, l.retention.Milliseconds(), timeToLive.Milliseconds(), checkPermissions,
+		publish, k.Channel, seed, newEpoch(seed), l.length, l.retention.Milliseconds(), ttl.Milliseconds(), checkPermissions,
 	}
 	scores := scoreArguments(b.entries)
 	for i, e := range b.entries {
@@ -262,7 +262,7 @@ func scoreArguments(entries []*entry) []string {
 	return arguments
 }
 
-// newEpoch returns the epoch of a new log. It begins with the seed, the number before the first id,
+// newEpoch returns the epoch of a new log. It starts with the seed, the number before the first id,
 // so that readers can see whether the first entries have been trimmed.
 func newEpoch(seed int64) string {
 	return strconv.FormatInt(seed, 10) + "-" + strconv.FormatUint(rand.Uint64(), 36)
@@ -290,7 +290,7 @@ type view struct {
 	details map[string]string // bodies of the snapshot by field
 }
 
-// position is the place after an entry of a log. The zero value is the place before the first entry of a log that
+// position is the point after an entry of a log. The zero value is the point before the first entry of a log that
 // does not exist yet.
 type position struct {
 	epoch string
@@ -311,7 +311,7 @@ func (v *view) end() position {
 	return at
 }
 
-// extent says how much of a log to read.
+// extent is how much of a log to read.
 type extent struct {
 	newest   int // number of entries; 0 for all
 	snapshot bool
@@ -343,7 +343,7 @@ func (l *eventLog) read(ctx context.Context, workflowID string, part extent) (*v
 
 	v := &view{epoch: epoch.Val(), bodies: bodies.Val()}
 	v.seq, _ = strconv.ParseInt(seq.Val(), 10, 64) // absent: 0
-	// If Redis has evicted one of the two, the next append begins another log.
+	// If Redis has evicted one of the two, the next append starts a new log.
 	if v.seq == 0 || v.epoch == "" {
 		v.epoch = ""
 		v.bodies = nil
@@ -377,7 +377,7 @@ func (v *view) addStates(scores []redis.Z) {
 	slices.SortStableFunc(v.states, func(a, b *entry) int { return a.Time.Compare(b.Time) })
 }
 
-// needsPruning reports whether a snapshot with so many tasks, and so many fields in its details, is too large. Each
+// needsPruning reports whether a snapshot with this many tasks, and this many fields in its details, is too large. Each
 // task accounts for at most three fields: its status, its progress and its run. Further fields belong to runs without
 // statuses, or are progress of tasks without statuses, which earlier releases store.
 func (l *eventLog) needsPruning(tasks, fields int64) bool {
@@ -467,13 +467,13 @@ func surplusRuns(v *view, keep int) []string {
 	return oldestFirst[:max(len(oldestFirst)-keep, 0)]
 }
 
-// writeIndex writes listings, by workflow id. The sets can be on different masters of a Cluster. So an end
-// is in the set of ended workflows before it leaves the active ones, and whoever adds a workflow to those
-// because of a task looks for its end after that.
+// writeIndex writes listings, by workflow id. The sets can be on different masters of a Cluster. So a workflow
+// is added to the ended set before it is removed from the active set. A publisher that adds one to the active set
+// only because of a task's event checks afterwards whether it has ended.
 func (l *eventLog) writeIndex(ctx context.Context, listings map[string]listing) error {
 	var failed, ended, active []redis.Z
 	var over []any        // ids that leave the active ones
-	var doubtful []string // ids that are active only by the event of a task
+	var doubtful []string // ids that are active only because of a task's event
 	for id, news := range listings {
 		if !news.failed.IsZero() {
 			failed = append(failed, listedAt(news.failed, id))

@@ -44,6 +44,8 @@ type PublisherOptions struct {
 	MaxDataBytes int
 	// Concurrency has no effect: the publisher sends all events that wait for a master in one round
 	// trip. It must be 0 to 256.
+	//
+	// Deprecated: Leave it unset.
 	Concurrency int
 	// Linger delays events so that those that follow soon share their round trip, at most 1 s. Defaults
 	// to 0.
@@ -51,12 +53,12 @@ type PublisherOptions struct {
 	// BusyLinger replaces Linger as long as each round trip has events of 4 or more workflow ids, at most
 	// 1 s. A longer wait then saves Redis the most work. Defaults to Linger.
 	BusyLinger time.Duration
-	// Timeout limits one round trip, at least 1 ms. Defaults to 3 s.
+	// Timeout bounds one round trip, at least 1 ms. Defaults to 3 s.
 	Timeout time.Duration
-	// DrainTimeout limits Flush and Close if their context has no deadline, at least 1 ms.
+	// DrainTimeout bounds Flush and Close if their context has no deadline, at least 1 ms.
 	// Defaults to 5 s.
 	DrainTimeout time.Duration
-	// Logger receives the beginning and the end of outages, and dropped events. Defaults to
+	// Logger receives the start and the end of outages, and dropped events. Defaults to
 	// slog.Default().
 	Logger *slog.Logger
 	// Registerer registers the metrics. Defaults to prometheus.DefaultRegisterer.
@@ -80,23 +82,24 @@ type SubscriberOptions struct {
 	// 1 to 100,000. A subscription that needs older events reads the log in Redis. Defaults to
 	// 1024.
 	Buffer int
-	// CheckEvery is how often a log is read if no message comes, in case one was lost; at
+	// CheckEvery is how often a log is read if no message arrives, in case one was lost; at
 	// least 10 ms. Defaults to 2 s.
 	CheckEvery time.Duration
 	// ProbeEvery is how often a PING is sent on the pub/sub connection, at least 50 ms. If nothing
 	// arrives for three times as long, the connection is replaced. Defaults to 1 s.
 	ProbeEvery time.Duration
 	// StatusEvery is the time without new events after which a status source is called (see
-	// WithStatusSource), at least 10 ms. Defaults to 5 s. While the source has no news, the time
+	// WithStatusSource), at least 10 ms. Defaults to 5 s. While the source reports no change, the time
 	// between two calls doubles, up to 12 times StatusEvery. While the source fails or Redis is
-	// unavailable, it is 2 s, or StatusEvery if that is shorter.
+	// unavailable, it is 2 s, or StatusEvery if that is shorter. While events arrive, the source is
+	// called every 6 times StatusEvery.
 	StatusEvery time.Duration
-	// ConnectTimeout limits how long Subscribe waits for Redis, at least 1 ms. Its context may end
+	// ConnectTimeout bounds how long Subscribe waits for Redis, at least 1 ms. Its context may expire
 	// earlier. Defaults to 5 s.
 	ConnectTimeout time.Duration
-	// Timeout limits one round trip, at least 1 ms. Defaults to 3 s.
+	// Timeout bounds one round trip, at least 1 ms. Defaults to 3 s.
 	Timeout time.Duration
-	// Logger receives the beginning and the end of outages, and gaps. Defaults to slog.Default().
+	// Logger receives the start and the end of outages, and gaps. Defaults to slog.Default().
 	Logger *slog.Logger
 	// Registerer registers the metrics. Defaults to prometheus.DefaultRegisterer.
 	Registerer prometheus.Registerer
@@ -167,7 +170,7 @@ func checkClient(caller string, client redis.UniversalClient, sharded bool) erro
 		return fmt.Errorf("notifier: %w: %s needs a client", ErrInvalidOptions, caller)
 	}
 	if _, ok := client.(*redis.ClusterClient); sharded && !ok {
-		return fmt.Errorf("notifier: %w: Sharded needs a Cluster's client, not a %T; leave it false", ErrInvalidOptions, client)
+		return fmt.Errorf("notifier: %w: Sharded needs a *redis.ClusterClient, not a %T; leave it false", ErrInvalidOptions, client)
 	}
 	return nil
 }
@@ -178,7 +181,7 @@ func checkPrefixes(namespace, channelPrefix string) error {
 	return errors.Join(errNamespace, errChannel)
 }
 
-// maxDuration is the largest accepted duration. Redis accepts it as a time to live.
+// maxDuration is the largest accepted duration. Redis accepts it as a TTL.
 const maxDuration = 10 * 365 * 24 * time.Hour
 
 func within[T int | time.Duration](field string, value, low, high T) error {

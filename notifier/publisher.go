@@ -19,7 +19,7 @@ import (
 	"github.com/compozy/temporal-redis/internal/telemetry"
 )
 
-// This file follows an event from Publish to Redis. publisher_queue.go keeps it meanwhile,
+// This file follows an event from Publish to Redis. publisher_queue.go buffers it,
 // log.go writes it, and publisher_index.go lists its workflow.
 
 // Publisher accepts events. NewPublisher returns one that sends them to Redis; Pace returns one that
@@ -34,8 +34,8 @@ type Publisher interface {
 // BackgroundPublisher is a Publisher that queues events and sends them in the background. Events
 // of the same workflow id reach the log in the order of the calls of Publish, and those that wait
 // for the same master share a round trip. During an outage it keeps up to PublisherOptions.Buffer
-// events, and waits at most 1 s between two attempts to send. It is safe for concurrent use. Use
-// NewPublisher to make one.
+// events, and waits at most 1 s between two retries. It is safe for concurrent use. Use
+// NewPublisher to create one.
 type BackgroundPublisher struct {
 	options PublisherOptions
 	sink    sink
@@ -43,7 +43,7 @@ type BackgroundPublisher struct {
 	queue   *queue
 	index   *indexWriter
 
-	ctx      context.Context // ends the senders
+	ctx      context.Context // canceling it stops the senders
 	stop     context.CancelFunc
 	closing  sync.Once
 	closeErr error
@@ -106,7 +106,7 @@ func (p *BackgroundPublisher) Publish(ev Event) error {
 func (p *BackgroundPublisher) checkEvent(ev *Event) error { return ev.check(p.options.MaxDataBytes) }
 
 // send sends the events that wait for one master, until there are none. The queue runs it on a goroutine
-// for each master, so that one which is away delays no other.
+// for each master, so that an unavailable one delays no other.
 func (p *BackgroundPublisher) send(l *line) {
 	var retry backoff.Backoff
 	busy := false
@@ -146,7 +146,7 @@ func (p *BackgroundPublisher) linger(l *line, busy bool) {
 	}
 }
 
-// deliver appends batches in one round trip, and tells the queue what became of each. If the queue keeps
+// deliver appends batches in one round trip, and reports the result of each to the queue. If the queue keeps
 // any because of an outage, deliver returns the workflow id and the error of one.
 func (p *BackgroundPublisher) deliver(batches []*batch) (kept string, outage error) {
 	for i, result := range p.append(withTrace(p.ctx, batches), batches) {
@@ -158,9 +158,9 @@ func (p *BackgroundPublisher) deliver(batches []*batch) (kept string, outage err
 		if p.ctx.Err() != nil {
 			break // Close counts what is left
 		}
-		passes, err := p.noteFailure(result.err)
-		if passes {
-			// Redis may have executed the append. Readers leave out what is in the log twice.
+		retryable, err := p.noteFailure(result.err)
+		if retryable {
+			// Redis may have executed the append. Readers skip duplicates in the log.
 			p.queue.keep(b)
 			kept, outage = b.workflowID, err
 			continue
@@ -168,12 +168,12 @@ func (p *BackgroundPublisher) deliver(batches []*batch) (kept string, outage err
 		// These events must not block later ones. This also happens if the host closes the client before
 		// the publisher.
 		p.tel.Log.Error("events dropped: they cannot be published", "op", "publish", "family", family, "events", len(b.entries), "error", err)
-		p.queue.refused(b)
+		p.queue.rejected(b)
 	}
 	return kept, outage
 }
 
-// append appends batches to their logs, and notes for the index which workflows have begun or ended.
+// append appends batches to their logs, and notes for the index which workflows have started or ended.
 func (p *BackgroundPublisher) append(ctx context.Context, batches []*batch) []appended {
 	events := 0
 	for _, b := range batches {
@@ -193,7 +193,7 @@ func (p *BackgroundPublisher) append(ctx context.Context, batches []*batch) []ap
 		}
 		b := batches[i]
 		p.tel.Metrics.PubSubMsgs.WithLabelValues(telemetry.Published).Add(float64(len(b.entries)))
-		p.index.note(b, result.begun || b.repeated) // only the first reply would have said that a run begins
+		p.index.note(b, result.begun || b.repeated) // only the first reply would have reported that a run starts
 	}
 	return results
 }
@@ -211,7 +211,7 @@ func withTrace(ctx context.Context, batches []*batch) context.Context {
 	return ctx
 }
 
-// awaitMaster waits until the master of a workflow id answers. It sends no append meanwhile, since a
+// awaitMaster waits until the master of a workflow id responds. It sends no append meanwhile, since a
 // server that hangs would execute all of them later.
 func (p *BackgroundPublisher) awaitMaster(l *line, workflowID string, retry *backoff.Backoff) {
 	for retry.Wait(p.ctx) == nil {
@@ -221,21 +221,21 @@ func (p *BackgroundPublisher) awaitMaster(l *line, workflowID string, retry *bac
 		if err == nil || p.ctx.Err() != nil {
 			return
 		}
-		passes, err := p.noteFailure(err)
-		if !passes {
+		retryable, err := p.noteFailure(err)
+		if !retryable {
 			return // the append fails in the same way, and drops the events
 		}
 		p.queue.setOutage(l, err)
 	}
 }
 
-// noteFailure counts an error of Redis and adds the operation to it. passes says that a later attempt
+// noteFailure counts an error of Redis and adds the operation to it. retryable means that a retry
 // may succeed, by itself or after an operator has acted.
-func (p *BackgroundPublisher) noteFailure(err error) (passes bool, wrapped error) {
+func (p *BackgroundPublisher) noteFailure(err error) (retryable bool, wrapped error) {
 	class := rediserr.Classify(p.ctx, err)
 	p.tel.Metrics.PublishErrors.WithLabelValues(class.String()).Inc()
-	passes = class == rediserr.Unavailable || class == rediserr.Denied || class == rediserr.Canceled
-	return passes, rediserr.Wrap(p.ctx, "notifier: publish", family, err)
+	retryable = class == rediserr.Unavailable || class == rediserr.Denied || class == rediserr.Canceled
+	return retryable, rediserr.Wrap(p.ctx, "notifier: publish", family, err)
 }
 
 // Append appends an event to the log and returns its ID. Unlike Publish it waits for Redis, and the
@@ -254,7 +254,7 @@ func (p *BackgroundPublisher) Append(ctx context.Context, ev Event) (id int64, e
 	result := p.append(ctx, []*batch{b})[0]
 	err = rediserr.Wrap(ctx, "notifier: append", family, result.err)
 	if errors.Is(err, ErrUnavailable) {
-		p.index.note(b, true) // a run may have begun, which no later reply would say
+		p.index.note(b, true) // a run may have started, which no later reply would report
 	}
 	return result.lastID, err
 }
@@ -266,8 +266,8 @@ func (p *BackgroundPublisher) Channel(workflowID string) string {
 }
 
 // Flush waits until all events that were published before the call are in Redis or were dropped.
-// It stops waiting when ctx ends or, if ctx has no deadline, after DrainTimeout at the latest.
-// The error then says how many events remain, and wraps ctx's error and that of the outage. Those
+// It stops waiting when ctx is done or, if ctx has no deadline, after DrainTimeout at the latest.
+// The error then reports how many events remain, and wraps ctx's error and that of the outage. Those
 // events are still sent later.
 func (p *BackgroundPublisher) Flush(ctx context.Context) error {
 	if _, ok := ctx.Deadline(); !ok {
@@ -293,8 +293,8 @@ func (p *BackgroundPublisher) Flush(ctx context.Context) error {
 }
 
 // Close makes Publish return ErrClosed, waits like Flush, and stops the publisher. Events that
-// remain after that wait are lost: the error says how many, and they are counted as dropped. A
-// command under way may then run for up to Timeout longer. Further calls wait for the first one
+// remain after that wait are lost: the error reports how many, and they are counted as dropped. A
+// command in flight may then run for up to Timeout longer. Further calls wait for the first one
 // and return its result.
 func (p *BackgroundPublisher) Close(ctx context.Context) error {
 	p.closing.Do(func() {

@@ -16,16 +16,16 @@ import (
 // endedFor is how long the index lists a workflow after its end. It lists a failure for as long as its log.
 const endedFor = 15 * time.Minute
 
-// listing is what the index has to learn about a workflow id.
+// listing is a change of the index for one workflow id.
 type listing struct {
 	ended, failed time.Time // zero: no run has ended, or failed
-	active        bool      // a run goes on, after that end
-	// taskAt is set if only the event of a task, at this time, says that a run goes on. Such an event may
+	active        bool      // a run is in progress, after that end
+	// taskAt is set if only the event of a task, at this time, shows that a run is in progress. Such an event may
 	// arrive after the end of its run.
 	taskAt time.Time
 }
 
-// listingOf returns what the index has to learn from a batch. begun says that a run may have begun with it.
+// listingOf returns the change of the index for a batch. begun means that a run may have started with it.
 func listingOf(b *batch, begun bool) listing {
 	var own *entry // last status of the workflow itself
 	for _, e := range b.entries {
@@ -74,7 +74,7 @@ func newIndexWriter(p *BackgroundPublisher) *indexWriter {
 	return &indexWriter{publisher: p, turn: make(chan struct{}, 1), unwritten: make(map[string]listing)}
 }
 
-// note queues what the index has to learn from a batch.
+// note queues the change of the index for a batch.
 func (w *indexWriter) note(b *batch, begun bool) {
 	next := listingOf(b, begun)
 	if next == (listing{}) {
@@ -89,7 +89,7 @@ func (w *indexWriter) note(b *batch, begun bool) {
 	w.start()
 }
 
-// start starts run, unless it runs. The caller holds mu.
+// start starts run, unless it is running. The caller holds mu.
 func (w *indexWriter) start() {
 	if !w.running {
 		w.running = true
@@ -120,17 +120,17 @@ func (w *indexWriter) stopIfIdle() (stopped bool) {
 	return !w.running
 }
 
-// flush writes the listings now, unless the index is known to be away.
+// flush writes the listings now, unless the index is known to be unavailable.
 func (w *indexWriter) flush(ctx context.Context) {
 	w.mu.Lock()
 	failing := w.failing
 	w.mu.Unlock()
 	if !failing {
-		_ = w.write(ctx) // run tries again
+		_ = w.write(ctx) // run retries
 	}
 }
 
-// write writes all listings. It returns an error if it keeps them for another attempt.
+// write writes all listings. It returns an error if it keeps them for a retry.
 func (w *indexWriter) write(ctx context.Context) error {
 	select {
 	case w.turn <- struct{}{}:
@@ -145,7 +145,7 @@ func (w *indexWriter) write(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, w.publisher.options.Timeout)
 	defer cancel()
 	if err := w.publisher.sink.writeIndex(ctx, listings); err != nil {
-		if passes, _ := w.publisher.noteFailure(err); passes {
+		if retryable, _ := w.publisher.noteFailure(err); retryable {
 			w.putBack(listings)
 			return err
 		}
@@ -164,7 +164,7 @@ func (w *indexWriter) take() map[string]listing {
 	return taken
 }
 
-// putBack puts listings that were not written before those that have come since.
+// putBack puts listings that were not written before those that were queued since.
 func (w *indexWriter) putBack(listings map[string]listing) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

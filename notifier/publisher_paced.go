@@ -7,9 +7,9 @@ import (
 )
 
 // PacedPublisher limits the rate of progress events. It passes the first progress event of a task to
-// another publisher at once, and after that at most one per interval: the last one, when the interval
-// ends. It passes other events at once, after the progress event of the same task that waits. It is safe
-// for concurrent use. Use Pace to make one.
+// another publisher immediately, and after that at most one per interval: the last one, when the interval
+// ends. It passes other events immediately, after the task's pending progress event. It is safe
+// for concurrent use. Use Pace to create one.
 type PacedPublisher struct {
 	next  Publisher
 	every time.Duration
@@ -53,7 +53,7 @@ func (p *PacedPublisher) Publish(ev Event) error {
 	return nil
 }
 
-// beginInterval begins an interval of a task. The caller holds mu.
+// beginInterval starts an interval of a task. The caller holds mu.
 func (p *PacedPublisher) beginInterval(key string) {
 	p.pending[key] = nil
 	time.AfterFunc(p.every, func() {

@@ -11,9 +11,9 @@ import (
 	"github.com/compozy/temporal-redis/internal/telemetry"
 )
 
-// queue holds the events that are not in the log, up to a capacity. Each workflow id has a backlog. That
-// either stands in the line of its master, or the sender of one line has taken it; so its events stay in
-// order, also when a fail-over moves it to another line. The queue is safe for concurrent use.
+// queue holds the events that are not in the log, up to a capacity. Each workflow id has a backlog. A backlog
+// is either in the line of its master, or with the sender of one line. So its events stay in
+// order, even if a failover moves it to another line. The queue is safe for concurrent use.
 type queue struct {
 	capacity int
 	source   string // see entry.Source
@@ -21,20 +21,20 @@ type queue struct {
 	masterOf func(workflowID string) string // does not block
 	send     func(*line)                    // must run until take returns nothing
 
-	mu       sync.Mutex
-	backlogs map[string]*backlog // by workflow id
-	lines    map[string]*line    // by master; each has a sender
-	depth    int                 // events in all backlogs
-	untold   int                 // backlogs with dropped events that no gap tells yet
-	number   int64               // of the newest event
-	closed   bool
-	changed  chan struct{} // closed and replaced to wake Flush
+	mu         sync.Mutex
+	backlogs   map[string]*backlog // by workflow id
+	lines      map[string]*line    // by master; each has a sender
+	depth      int                 // events in all backlogs
+	unreported int                 // backlogs with dropped events that no gap reports yet
+	number     int64               // of the newest event
+	closed     bool
+	changed    chan struct{} // closed and replaced to wake Flush
 }
 
 // backlog is what a workflow id has to send.
 type backlog struct {
 	workflowID string
-	line       *line    // in which it stands, or from which it was taken
+	line       *line    // in which it waits, or from which it was taken
 	sending    *batch   // nil, or what a sender took. It never changes, since Redis may have it already.
 	dropped    int      // events that were dropped after those
 	waiting    []*entry // the oldest first
@@ -96,7 +96,7 @@ func (q *queue) put(ev Event) error {
 	return nil
 }
 
-// repeatsPause reports whether an event says PAUSED of a task whose last status in the backlog does, too.
+// repeatsPause reports whether an event is PAUSED, and the last status of its task in the backlog is PAUSED too.
 // A task may have many attempts during an outage, and the log shows one pause.
 func (b *backlog) repeatsPause(ev *Event) bool {
 	if ev.Kind != KindStatus || ev.Status != StatusPaused {
@@ -132,8 +132,8 @@ func (q *queue) lineUp(b *backlog) {
 	b.line.backlogs = append(b.line.backlogs, b)
 }
 
-// take returns batches from the front of a line. The sender passes each one to sent, keep or refused. If
-// there are none, the line is gone and its sender must end.
+// take returns batches from the front of a line. The sender passes each one to sent, keep or rejected. If
+// there are none, the line is gone and its sender must return.
 func (q *queue) take(l *line) []*batch {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -170,14 +170,14 @@ func (r *room) use(entries ...*entry) {
 	}
 }
 
-// cutBatch removes the oldest events from those that wait in a backlog, and returns them behind a gap for
-// those that were dropped. The caller holds mu.
+// cutBatch removes the oldest events from those that wait in a backlog, and returns them, preceded by a gap if
+// events were dropped. The caller holds mu.
 func (q *queue) cutBatch(b *backlog, room room) *batch {
 	cut := &batch{workflowID: b.workflowID}
 	if b.dropped > 0 {
 		cut.entries = append(cut.entries, newGap(b.workflowID, b.dropped))
 		b.dropped = 0
-		q.untold--
+		q.unreported--
 		q.addToDepth(1)
 	}
 	n := 0
@@ -206,7 +206,7 @@ func (q *queue) sent(taken *batch) {
 	}
 }
 
-// keep returns a batch for another attempt. It goes to the front of the line: otherwise an outage would
+// keep returns a batch for a retry. It goes to the front of the line: otherwise an outage would
 // turn all events into batches, which makeRoom cannot drop.
 func (q *queue) keep(taken *batch) {
 	q.mu.Lock()
@@ -217,8 +217,8 @@ func (q *queue) keep(taken *batch) {
 	}
 }
 
-// refused replaces a batch that Redis will never accept by a gap.
-func (q *queue) refused(taken *batch) {
+// rejected replaces a batch that Redis will never accept with a gap.
+func (q *queue) rejected(taken *batch) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	b := q.backlogs[taken.workflowID]
@@ -230,7 +230,7 @@ func (q *queue) refused(taken *batch) {
 		case e.dropped == 0:
 			q.tel.Metrics.PublishDrops.Inc()
 			q.addToGap(b, 1)
-		case len(taken.entries) > 1: // a gap that was refused alone is not told again
+		case len(taken.entries) > 1: // a gap that was rejected alone is not sent again
 			q.addToGap(b, e.dropped)
 		}
 	}
@@ -269,16 +269,16 @@ func (q *queue) setOutage(l *line, outage error) {
 	q.wakeFlush()
 }
 
-// recordOutage logs when the first master fails and when the last one is back. The caller holds mu.
+// recordOutage logs when the first master fails and when the last one recovers. The caller holds mu.
 func (q *queue) recordOutage(l *line, outage error) {
 	before := q.anyOutage()
 	l.outage = outage
 	after := q.anyOutage()
 	switch {
 	case before == nil && after != nil:
-		q.tel.Log.Warn("publishing paused; events are kept", "op", "publish", "family", family, "error", after)
+		q.tel.Log.Warn("cannot publish; buffering events", "op", "publish", "family", family, "error", after)
 	case before != nil && after == nil:
-		q.tel.Log.Info("publishing again", "op", "publish", "family", family)
+		q.tel.Log.Info("publishing resumed", "op", "publish", "family", family)
 	}
 }
 
@@ -319,7 +319,7 @@ func (q *queue) hurry() (newest int64) {
 func (q *queue) pending(upTo int64) (n int, changed <-chan struct{}, outage error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	n = q.untold
+	n = q.unreported
 	for _, b := range q.backlogs {
 		for _, e := range b.entries() {
 			if e.Number <= upTo {
@@ -330,7 +330,7 @@ func (q *queue) pending(upTo int64) (n int, changed <-chan struct{}, outage erro
 	return n, q.changed, q.anyOutage()
 }
 
-// close makes put refuse events.
+// close makes put reject events.
 func (q *queue) close() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -346,15 +346,15 @@ func (q *queue) clear() (lost int) {
 	for _, l := range q.lines {
 		l.backlogs = nil
 	}
-	q.untold = 0
+	q.unreported = 0
 	q.addToDepth(-lost)
 	q.wakeFlush()
 	return lost
 }
 
-// makeRoom drops events until at most seven eighths of the capacity are used: dropping many at once makes
-// the cost per event small. It begins with the events for masters that are away, so that these cost the
-// workflows on other masters nothing. The caller holds mu.
+// makeRoom drops events until at most seven eighths of the capacity are used: dropping many together keeps
+// the cost per event small. It starts with the events for unavailable masters, so that the workflows on
+// other masters lose none. The caller holds mu.
 func (q *queue) makeRoom() {
 	all := slices.Collect(maps.Values(q.backlogs))
 	stuck := slices.DeleteFunc(slices.Clone(all), func(b *backlog) bool { return b.line.outage == nil })
@@ -405,7 +405,7 @@ func (q *queue) dropOldest(backlogs []*backlog) {
 	}
 }
 
-// drop drops the marked ones of the events that wait in a backlog.
+// drop drops those waiting events of a backlog that are marked.
 func (q *queue) drop(b *backlog, marked func(*entry) bool) {
 	before := len(b.waiting)
 	b.waiting = slices.DeleteFunc(b.waiting, marked)
@@ -413,15 +413,15 @@ func (q *queue) drop(b *backlog, marked func(*entry) bool) {
 	q.addToDepth(-dropped)
 	q.tel.Metrics.PublishDrops.Add(float64(dropped))
 	// Gaps take memory too, so there are no more of them than the capacity.
-	if dropped > 0 && (b.dropped > 0 || q.untold < q.capacity) {
+	if dropped > 0 && (b.dropped > 0 || q.unreported < q.capacity) {
 		q.addToGap(b, dropped)
 	}
 }
 
-// addToGap makes the next gap of a backlog tell of more events.
+// addToGap adds dropped events to the next gap of a backlog.
 func (q *queue) addToGap(b *backlog, events int) {
 	if b.dropped == 0 {
-		q.untold++
+		q.unreported++
 	}
 	b.dropped += events
 }

@@ -10,7 +10,7 @@ import (
 
 const (
 	// listEvery is how often All and Overview read the index. They then find the workflows whose messages were
-	// lost, and drop those that the index has not had for as long.
+	// lost, and drop those that have been missing from the index for that long.
 	listEvery = 30 * time.Second
 	// endedLookback is by how much a listing of ended workflows overlaps the one before. Clocks differ, and
 	// publishers write the index late.
@@ -19,7 +19,7 @@ const (
 	// those without an open subscription are forgotten, and their last events may be
 	// delivered again if their ids are used again.
 	maxWorkflows = 10_000
-	// maxBusy limits the memory that a stalled consumer costs. While so many workflow ids have events in memory for
+	// maxBusy limits the memory that a stalled consumer costs. While this many workflow ids have events in memory for
 	// the consumer, further ids are postponed: their events wait in Redis.
 	maxBusy = 1000
 	// maxPostponed limits the number of postponed workflow ids. Further ones are skipped, and reported as a gap.
@@ -27,7 +27,7 @@ const (
 )
 
 // All is a subscription to all workflow ids. It is safe for concurrent use. Use Hub.SubscribeAll to
-// make one.
+// create one.
 type All struct {
 	stream
 
@@ -87,18 +87,18 @@ func (a *All) run() {
 	a.ids.run(listEvery, a.update)
 }
 
-// update acts on the mail. It returns why the index cannot be followed.
+// update handles messages and timers. It returns why the index cannot be followed.
 func (a *All) update(m mail) error {
 	a.followPostponed()
 
 	err := m.lost
-	// The follower's timer does not fire while messages come.
+	// The follower's timer does not fire while messages arrive.
 	overdue := len(m.messages) > 0 && time.Since(a.listed) > a.hub.listEvery
 	if m.subscribed && (m.mustRead || overdue) {
 		err = a.list()
 	}
 
-	// The messages come after the listing, which could close the subscription to an id that has just been used again.
+	// Handle the messages after the listing, which could close the subscription to an id that has just been used again.
 	for _, message := range m.messages {
 		if id, ok := a.hub.log.space.ChannelWorkflow(message.Channel); ok {
 			a.follow(id)
@@ -108,7 +108,7 @@ func (a *All) update(m mail) error {
 }
 
 // list follows the workflow ids that are active, and those that have ended since the last listing, however long ago
-// that was. It ends the subscriptions to others that have nothing left to deliver, unless they are new: publishers
+// that was. It closes the subscriptions to others that have nothing left to deliver, unless they are new: publishers
 // write the index after the log.
 func (a *All) list() error {
 	began := time.Now()
@@ -170,7 +170,7 @@ func (a *All) followPostponed() {
 	}
 }
 
-// leaveBusy ends a count in busy, and wakes run if postponed workflow ids can be followed again.
+// leaveBusy decrements busy, and wakes run if postponed workflow ids can be followed again.
 func (a *All) leaveBusy() {
 	if a.busy.Add(-1) == a.maxBusy-1 {
 		signal(a.ids.wake)
