@@ -154,7 +154,7 @@ func (f *follower) state() (changed <-chan struct{}, failure error) {
 func (f *follower) await(ctx context.Context, begun <-chan struct{}) error {
 	for {
 		changed, failure := f.state()
-		if failure != nil && !isTransient(failure) {
+		if failure != nil && !canResubscribe(failure) {
 			return failure
 		}
 		select {

@@ -95,21 +95,6 @@ func receive(t *testing.T, s *Subscription, n int) []string {
 	return got
 }
 
-// eventually waits until the condition holds.
-func eventually(t *testing.T, what string, condition func() bool) {
-	t.Helper()
-	tick := time.NewTicker(2 * time.Millisecond)
-	defer tick.Stop()
-	deadline := time.After(testTimeout)
-	for !condition() {
-		select {
-		case <-tick.C:
-		case <-deadline:
-			t.Fatalf("did not happen: %s", what)
-		}
-	}
-}
-
 func eventKeys(t *testing.T, workflow string) keys.Events {
 	t.Helper()
 	space, err := keys.NewSpace("", "")

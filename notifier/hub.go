@@ -229,9 +229,9 @@ func (h *Hub) awaitBeginning(ctx context.Context, s *stream, f *follower, begun 
 	return rediserr.Wrap(ctx, "notifier: subscribe", family, err)
 }
 
-// isTransient reports whether a subscription that fails with err may succeed soon. A full memory, with which newer
+// canResubscribe reports whether a subscription that fails with err may succeed soon. A full memory, with which newer
 // servers reject SUBSCRIBE, does not count.
-func isTransient(err error) bool {
+func canResubscribe(err error) bool {
 	return errors.Is(err, ErrUnavailable) && rediserr.ReasonOf(err) != rediserr.ReasonOOM
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/redis/go-redis/v9"
 
+	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest/faultproxy"
 )
 
@@ -45,20 +46,20 @@ func TestActive_lists_running_workflows(t *testing.T) {
 	}
 	mustPublish(t, p, status("a", "", 0, StatusRunning), status("b", "task", 1, StatusRunning), status("c", "", 0, StatusPending))
 	mustFlush(t, p)
-	eventually(t, "all are active", func() bool { return slices.Equal(active(t, h, 1), []string{"a", "b", "c"}) })
+	testinfra.Eventually(t, "all are active", func() bool { return slices.Equal(active(t, h, 1), []string{"a", "b", "c"}) })
 	mustPublish(t, p, final("a", "", StatusSuccess), final("b", "task", StatusSuccess))
 	mustFlush(t, p)
-	eventually(t, "one has ended", func() bool { return slices.Equal(active(t, h, 10), []string{"b", "c"}) })
+	testinfra.Eventually(t, "one has ended", func() bool { return slices.Equal(active(t, h, 10), []string{"b", "c"}) })
 	mustPublish(t, p, status("a", "late", 1, StatusSuccess)) // from a slow worker
 	mustFlush(t, p)
 	mustPublish(t, p, status("d", "", 0, StatusRunning))
 	mustFlush(t, p)
-	eventually(t, "another has begun", func() bool { return slices.Equal(active(t, h, 10), []string{"b", "c", "d"}) })
+	testinfra.Eventually(t, "another has begun", func() bool { return slices.Equal(active(t, h, 10), []string{"b", "c", "d"}) })
 	again := status("a", "", 0, StatusRunning)
 	again.RunID = "another"
 	mustPublish(t, p, again)
 	mustFlush(t, p)
-	eventually(t, "the id is used again", func() bool { return slices.Contains(active(t, h, 10), "a") })
+	testinfra.Eventually(t, "the id is used again", func() bool { return slices.Contains(active(t, h, 10), "a") })
 }
 
 // The processes of a workflow and of its activities publish independently.

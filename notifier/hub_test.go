@@ -13,6 +13,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/compozy/temporal-redis/internal/telemetry"
+	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest/faultproxy"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest/mini"
 )
@@ -57,15 +58,15 @@ func TestHub_Connected_follows_outages(t *testing.T) {
 	s, other := mustSubscribe(t, h, "w"), mustSubscribe(t, h, "other")
 	for range 2 {
 		server.Close()
-		eventually(t, "the logs are not read", func() bool { return h.failing.Load() == 2 && !h.Connected() })
+		testinfra.Eventually(t, "the logs are not read", func() bool { return h.failing.Load() == 2 && !h.Connected() })
 		mini.Restart(t, server)
-		eventually(t, "the hub is connected again", h.Connected)
+		testinfra.Eventually(t, "the hub is connected again", h.Connected)
 	}
 	server.Close()
-	eventually(t, "the logs are not read", func() bool { return h.failing.Load() == 2 })
+	testinfra.Eventually(t, "the logs are not read", func() bool { return h.failing.Load() == 2 })
 	s.Close()
 	other.Close()
-	eventually(t, "it is connected without subscriptions", h.Connected)
+	testinfra.Eventually(t, "it is connected without subscriptions", h.Connected)
 }
 
 func TestHub_delivers_messages_without_reading_the_log(t *testing.T) {
@@ -164,12 +165,12 @@ func TestHub_ends_a_reader_with_its_last_subscription(t *testing.T) {
 	h := openHub(t, client, SubscriberOptions{})
 	one, two := mustSubscribe(t, h, "one"), mustSubscribe(t, h, "two")
 	one.Close()
-	eventually(t, "the channel is unsubscribed", func() bool { return server.PubSubNumSub("workflow:one")["workflow:one"] == 0 })
+	testinfra.Eventually(t, "the channel is unsubscribed", func() bool { return server.PubSubNumSub("workflow:one")["workflow:one"] == 0 })
 	if n := server.PubSubNumSub("workflow:two")["workflow:two"]; n != 1 {
 		t.Errorf("got %d connections for the other workflow; want 1", n)
 	}
 	two.Close()
-	eventually(t, "the connection is closed", func() bool { return len(server.PubSubChannels("*")) == 0 })
+	testinfra.Eventually(t, "the connection is closed", func() bool { return len(server.PubSubChannels("*")) == 0 })
 	again := mustSubscribe(t, h, "one")
 	mustPublish(t, openPublisher(t, client, PublisherOptions{}), status("one", "a", 1, StatusRunning))
 	expect(t, receive(t, again, 1), []string{"a RUNNING"})
@@ -188,7 +189,7 @@ func TestHub_reports_each_event_once_in_metrics(t *testing.T) {
 		receive(t, s, 20)
 	}
 	// The count follows the delivery.
-	eventually(t, "20 events are counted", func() bool {
+	testinfra.Eventually(t, "20 events are counted", func() bool {
 		return testutil.ToFloat64(h.tel.Metrics.PubSubMsgs.WithLabelValues(telemetry.Received)) == 20
 	})
 	if n := testutil.CollectAndCount(h.tel.Metrics.PubSubLatency); n != 1 {

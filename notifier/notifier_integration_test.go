@@ -11,6 +11,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 )
 
@@ -52,7 +53,7 @@ func TestNotifier_publishes_when_permission_is_granted(t *testing.T) {
 	}
 	p := openPublisher(t, client, PublisherOptions{})
 	want := publishRunning(t, p, 0, 10)
-	eventually(t, "Flush returns ErrDenied", func() bool { // only after an attempt to publish
+	testinfra.Eventually(t, "Flush returns ErrDenied", func() bool { // only after an attempt to publish
 		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 		defer cancel()
 		return errors.Is(p.Flush(ctx), ErrDenied)

@@ -183,7 +183,7 @@ func (o *Overview) noteSubscription() (compareEvery time.Duration) {
 	if lost == nil {
 		return o.hub.listEvery
 	}
-	if isTransient(lost) {
+	if canResubscribe(lost) {
 		o.setFailure(lost)
 	}
 	return o.hub.options.CheckEvery

@@ -14,6 +14,7 @@ import (
 	"github.com/alicebob/miniredis/v2"
 	"github.com/alicebob/miniredis/v2/server"
 
+	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest/mini"
 )
 
@@ -61,7 +62,7 @@ func (f *overviewTest) waitFor(o *Overview, want map[string]string) {
 			f.t.Logf("got %q", got)
 		}
 	}()
-	eventually(f.t, fmt.Sprintf("the workflows are %q", want), func() bool {
+	testinfra.Eventually(f.t, fmt.Sprintf("the workflows are %q", want), func() bool {
 		got = make(map[string]string)
 		for _, s := range o.Summaries() {
 			got[s.ID] = string(s.Shown()) + " " + s.Note().Text
@@ -100,7 +101,7 @@ func TestOverview_keeps_failures_and_their_children_while_Redis_has_them(t *test
 	f.publish("succeeded", begins, succeeds)
 	f.publish("failed", begins, ownAt(0, StatusFailed, "declined"))
 	f.publish("child", changed(succeeds, func(ev *Event) { ev.ParentID = "failed" }))
-	eventually(t, "the ends are in the index", func() bool {
+	testinfra.Eventually(t, "the ends are in the index", func() bool {
 		ended, _ := f.redis.ZMembers(f.hub.log.space.Ended())
 		return len(ended) == 3
 	})
@@ -124,7 +125,7 @@ func TestOverview_tells_of_an_outage_and_catches_up_after_it(t *testing.T) {
 	before := time.Now()
 	f.redis.Close()
 	for whose, outage := range map[string]func() Outage{"overview": o.Outage, "hub": f.hub.Outage} {
-		eventually(t, "the "+whose+" knows the cause", func() bool { return outage().Because == "it refuses connections" })
+		testinfra.Eventually(t, "the "+whose+" knows the cause", func() bool { return outage().Because == "it refuses connections" })
 		if since := outage().Since; since.Before(before) {
 			t.Errorf("%s: got an outage since %v; want one after %v", whose, since, before)
 		}
@@ -136,7 +137,7 @@ func TestOverview_tells_of_an_outage_and_catches_up_after_it(t *testing.T) {
 	mini.Restart(t, f.redis)
 	f.publish("waits", succeeds)
 	f.waitFor(o, map[string]string{"waits": "SUCCESS "})
-	eventually(t, "the outage is over", func() bool { return o.Outage() == Outage{} })
+	testinfra.Eventually(t, "the outage is over", func() bool { return o.Outage() == Outage{} })
 }
 
 func TestOverview_polls_if_it_may_not_subscribe_to_patterns(t *testing.T) {
@@ -235,7 +236,7 @@ func TestOverview_needs_no_goroutine_for_a_workflow(t *testing.T) {
 	f.hub.listEvery = 20 * time.Millisecond // the index is written after the logs
 	before := runtime.NumGoroutine()
 	o := f.open(OverviewOptions{})
-	eventually(t, "all are listed", func() bool { return len(o.Summaries()) == workflows })
+	testinfra.Eventually(t, "all are listed", func() bool { return len(o.Summaries()) == workflows })
 	if more := runtime.NumGoroutine() - before; more > workflows/4 {
 		t.Errorf("got %d more goroutines for %d workflows; want at most a quarter", more, workflows)
 	}

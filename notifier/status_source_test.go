@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest/mini"
 )
 
@@ -47,7 +48,7 @@ func (f *fakeSource) count() int {
 func (f *fakeSource) awaitPolls(t *testing.T) {
 	t.Helper()
 	before := f.count()
-	eventually(t, "the hub polls the source", func() bool { return f.count() > before+1 })
+	testinfra.Eventually(t, "the hub polls the source", func() bool { return f.count() > before+1 })
 }
 
 func TestStatusSource_reports_changes_that_were_not_published(t *testing.T) {
@@ -159,7 +160,7 @@ func TestSubscribe_begins_with_all_states_of_the_source_while_another_subscripti
 	first := mustSubscribe(t, h, "w", WithStatusSource(source))
 	nextOf(t, first)
 	server.Close()
-	eventually(t, "the hub notices the outage", func() bool { return !h.Connected() })
+	testinfra.Eventually(t, "the hub notices the outage", func() bool { return !h.Connected() })
 	late := mustSubscribe(t, h, "w", WithStatusSource(source))
 	select {
 	case ev := <-late.Events():

@@ -8,6 +8,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest/faultproxy"
 )
 
@@ -18,7 +19,7 @@ func TestSubscribeAll_delivers_events_of_all_workflows(t *testing.T) {
 	h := openHub(t, client, SubscriberOptions{})
 	mustPublish(t, p, status("old", "", 0, StatusRunning))
 	mustFlush(t, p)
-	eventually(t, "it is active", func() bool { return len(active(t, h, 10)) == 1 })
+	testinfra.Eventually(t, "it is active", func() bool { return len(active(t, h, 10)) == 1 })
 	all, err := h.SubscribeAll(t.Context())
 	if err != nil {
 		t.Fatal(err)
@@ -89,7 +90,7 @@ func TestSubscribeAll_delivers_old_events_as_a_snapshot(t *testing.T) {
 	h := openHub(t, client, SubscriberOptions{})
 	mustPublish(t, p, status("w", "", 0, StatusRunning), final("w", "", StatusSuccess))
 	mustFlush(t, p)
-	eventually(t, "it has ended", func() bool { return len(active(t, h, 10)) == 0 })
+	testinfra.Eventually(t, "it has ended", func() bool { return len(active(t, h, 10)) == 0 })
 	all, err := h.SubscribeAll(t.Context())
 	if err != nil {
 		t.Fatal(err)
@@ -160,7 +161,7 @@ func TestSubscribeAll_keeps_the_events_of_an_ended_workflow_for_a_slow_consumer(
 			awaitListing := func(id string) {
 				t.Helper()
 				client.ZAdd(t.Context(), h.log.space.Active(), listedAt(time.Now(), id))
-				eventually(t, "the ids are listed", func() bool {
+				testinfra.Eventually(t, "the ids are listed", func() bool {
 					all.ids.requestRead()
 					return server.PubSubNumSub("workflow:" + id)["workflow:"+id] == 1
 				})
@@ -171,7 +172,7 @@ func TestSubscribeAll_keeps_the_events_of_an_ended_workflow_for_a_slow_consumer(
 			awaitListing("third")
 
 			expect(t, receiveAll(t, all, len(want)), want)
-			eventually(t, "the subscription is closed after its last event", func() bool {
+			testinfra.Eventually(t, "the subscription is closed after its last event", func() bool {
 				all.ids.requestRead()
 				return server.PubSubNumSub("workflow:w")["workflow:w"] == 0
 			})
@@ -288,7 +289,7 @@ func followOne(t *testing.T, opts ...SubscribeOption) (p *BackgroundPublisher, a
 		mustFlush(t, p)
 		server.Del(h.log.space.Active())
 		server.Del(h.log.space.Ended())
-		eventually(t, "the subscription is closed", func() bool {
+		testinfra.Eventually(t, "the subscription is closed", func() bool {
 			list() // again, since a late message opens it again
 			return server.PubSubNumSub("workflow:w")["workflow:w"] == 0
 		})

@@ -15,6 +15,7 @@ import (
 
 	"github.com/tmaxmax/go-sse"
 
+	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest/mini"
 	"github.com/compozy/temporal-redis/notifier"
 )
@@ -103,7 +104,7 @@ func TestStream_refuses_more_than_the_maximum(t *testing.T) {
 	f.follow(streamRequest{workflow: "w", query: "&as=b"})
 	refused("c", http.StatusServiceUnavailable)
 	disconnect()
-	eventually(t, "a stream is free after a disconnection", func() bool { return f.statusOf("/workflows/w/events?as=d") == http.StatusOK })
+	testinfra.Eventually(t, "a stream is free after a disconnection", func() bool { return f.statusOf("/workflows/w/events?as=d") == http.StatusOK })
 }
 
 // slowClient lets another client ask while it reads its response.
@@ -157,7 +158,7 @@ func TestStream_disconnects_a_client_that_does_not_read(t *testing.T) {
 		t.Fatalf("got %q, %v; want status 200", line, err)
 	}
 	large, _ := json.Marshal(strings.Repeat("x", 15_000))
-	eventually(t, "the server has closed the only stream", func() bool {
+	testinfra.Eventually(t, "the server has closed the only stream", func() bool {
 		for range 20 {
 			f.publish("w", notifier.Event{Kind: notifier.KindProgress, TaskID: "a", Attempt: 1, Data: large})
 		}

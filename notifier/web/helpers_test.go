@@ -98,21 +98,6 @@ func (f *fixture) statusOf(path string) int {
 	return response.StatusCode
 }
 
-// eventually waits until the condition holds.
-func eventually(t *testing.T, what string, condition func() bool) {
-	t.Helper()
-	tick := time.NewTicker(2 * time.Millisecond)
-	defer tick.Stop()
-	deadline := time.After(time.Minute)
-	for !condition() {
-		select {
-		case <-tick.C:
-		case <-deadline:
-			t.Fatalf("did not happen: %s", what)
-		}
-	}
-}
-
 func task(id string, status notifier.Status) notifier.Event {
 	return notifier.Event{TaskID: id, Attempt: 1, Status: status}
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/compozy/temporal-redis/internal/limits"
+	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/notifier"
 )
 
@@ -85,7 +86,7 @@ func TestRows_visitors_share_one_read_of_the_limits_and_get_no_error_text(t *tes
 		p = f.openPage("view=limits")
 		p.waitFor("limits", `"loaded":false`)
 	}
-	eventually(t, "a read", func() bool { return reads.Load() > 0 })
+	testinfra.Eventually(t, "a read", func() bool { return reads.Load() > 0 })
 	if got := reads.Load(); got != 1 {
 		t.Errorf("got %d reads; want 1", got)
 	}

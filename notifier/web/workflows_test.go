@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/notifier"
 )
 
@@ -18,7 +19,7 @@ func TestWorkflows_shows_running_workflows_and_why_they_wait(t *testing.T) {
 	f.publish("ended", running, task("mail", notifier.StatusSuccess), success)
 	f.publish("waiting", running, task("mail", notifier.StatusSuccess), task("ship", notifier.StatusRunning), waiting)
 	var answer struct{ Workflows []summary }
-	eventually(t, "both workflows are listed", func() bool { // the index is written after the log
+	testinfra.Eventually(t, "both workflows are listed", func() bool { // the index is written after the log
 		f.get("/workflows", &answer)
 		return len(answer.Workflows) >= 2
 	})
