@@ -25,7 +25,7 @@ import (
 	"github.com/compozy/temporal-redis/worker"
 )
 
-// calls are concurrent activities that run until they are canceled.
+// calls are concurrent activities that run until their worker stops.
 type calls struct {
 	Count              int
 	Task               string
@@ -78,8 +78,8 @@ func startCallWorkers(t *testing.T, plugin *worker.Plugin, address string) (star
 		w := sdkworker.New(c, queue, sdkworker.Options{})
 		w.RegisterWorkflow(runCalls)
 		w.RegisterActivityWithOptions(func(ctx context.Context) error {
-			<-ctx.Done()
-			return ctx.Err()
+			<-activity.GetWorkerStopChannel(ctx)
+			return nil
 		}, activity.RegisterOptions{Name: "call"})
 		noError(t, w.Start())
 		t.Cleanup(w.Stop)
