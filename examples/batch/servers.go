@@ -10,13 +10,12 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.temporal.io/sdk/client"
 	sdklog "go.temporal.io/sdk/log"
-	sdkworker "go.temporal.io/sdk/worker"
+	"go.temporal.io/sdk/worker"
 
+	temporalredis "github.com/compozy/temporal-redis"
 	"github.com/compozy/temporal-redis/internal/testinfra/devserver"
 	"github.com/compozy/temporal-redis/internal/testinfra/mockprovider"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
-	"github.com/compozy/temporal-redis/redisstate"
-	"github.com/compozy/temporal-redis/worker"
 )
 
 const (
@@ -73,9 +72,9 @@ func (s *servers) start(ctx context.Context) error {
 // startWorker starts a worker with its own plugin and connections, as a process would have.
 func (s *servers) startWorker(ctx context.Context, temporalAddress string) error {
 	quiet := slog.New(slog.DiscardHandler)
-	plugin, err := worker.NewPlugin(worker.Options{
-		QueueLimits:  map[string]worker.Limit{queue: limit},
-		Redis:        redisstate.Options{URL: s.redisURL},
+	plugin, err := temporalredis.NewPlugin(temporalredis.Options{
+		QueueLimits:  map[string]temporalredis.Limit{queue: limit},
+		Redis:        temporalredis.RedisOptions{URL: s.redisURL},
 		Environment:  func(string) (string, bool) { return "", false },
 		DrainTimeout: stopTimeout,
 		Logger:       quiet,
@@ -93,7 +92,7 @@ func (s *servers) startWorker(ctx context.Context, temporalAddress string) error
 	}
 	s.onStop(s.temporal.Close)
 
-	w := sdkworker.New(s.temporal, queue, sdkworker.Options{})
+	w := worker.New(s.temporal, queue, worker.Options{})
 	register(w, s.provider.Client())
 	if err := w.Start(); err != nil {
 		return err

@@ -6,12 +6,11 @@ import (
 	"time"
 
 	"go.temporal.io/sdk/temporal"
-	sdkworker "go.temporal.io/sdk/worker"
+	"go.temporal.io/sdk/worker"
 	"go.temporal.io/sdk/workflow"
 
-	"github.com/compozy/temporal-redis/activities"
+	temporalredis "github.com/compozy/temporal-redis"
 	provider "github.com/compozy/temporal-redis/internal/testinfra/mockprovider"
-	"github.com/compozy/temporal-redis/worker"
 )
 
 // This file is what a program of yours needs. The others start servers, play the story and check it.
@@ -19,8 +18,8 @@ import (
 // queue is the task queue of the model calls, and so the name of their limit.
 const queue = "anthropic"
 
-// limit applies to all workers together. Each has it in worker.Options.QueueLimits.
-var limit = worker.Limit{Concurrency: 6, TokensPerMinute: 240_000}
+// limit applies to all workers together. Each has it in temporalredis.Options.QueueLimits.
+var limit = temporalredis.Limit{Concurrency: 6, TokensPerMinute: 240_000}
 
 // Priorities of Temporal: 1 comes first.
 const (
@@ -28,7 +27,7 @@ const (
 	batchPriority = 5
 )
 
-func register(r sdkworker.Registry, client provider.Client) {
+func register(r worker.Registry, client provider.Client) {
 	r.RegisterWorkflow(Prompts)
 	r.RegisterActivity(&Model{client: client})
 }
@@ -61,10 +60,10 @@ type Model struct{ client provider.Client }
 func (m *Model) Generate(ctx context.Context, request provider.Request) error {
 	tokens, err := m.client.Generate(ctx, request)
 	if limited, ok := errors.AsType[*provider.RateLimitError](err); ok {
-		return errors.Join(err, activities.Backoff(ctx, limited.RetryAfter)) // all workers wait, and Temporal retries
+		return errors.Join(err, temporalredis.Backoff(ctx, limited.RetryAfter)) // all workers wait, and Temporal retries
 	}
 	if err != nil {
 		return err
 	}
-	return activities.Spend(ctx, tokens)
+	return temporalredis.Spend(ctx, tokens)
 }
