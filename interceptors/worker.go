@@ -97,19 +97,22 @@ func (w *workerInterceptor) hadRecentOutage() bool {
 //workflowcheck:ignore
 func (w *workerInterceptor) logChildWithoutLocks(workflowType string) {
 	w.warnedOfChild.Do(func() {
-		w.options.Logger.Warn("a child workflow does not inherit WithLock and WithLimit; call them in the child", "op", "workflow", "workflow_type", workflowType)
+		w.options.Logger.Warn("a child workflow does not inherit WithLock and WithLimit; call them in the child",
+			"op", "workflow", "workflow_type", workflowType)
 	})
 }
 
 // logRejectionByTemporal logs once that the server does not change the options of an activity.
 func (w *workerInterceptor) logRejectionByTemporal(err error) {
-	message := "the Temporal server denies UpdateActivityOptions, so waits for Redis and locks count as an activity's own time; " +
-		"give the worker that permission, on server 1.28.1 or newer"
-	if _, isInvalid := errors.AsType[*serviceerror.InvalidArgument](err); isInvalid {
-		message = "the Temporal server rejects an update of an activity's options, so the activity cannot be requeued or given more time; " +
-			"correct the option that the error names"
-	}
-	w.warnedOfTemporal.Do(func() { w.options.Logger.Warn(message, "op", "activity", "error", err) })
+	w.warnedOfTemporal.Do(func() {
+		if _, isInvalid := errors.AsType[*serviceerror.InvalidArgument](err); isInvalid {
+			w.options.Logger.Warn("the Temporal server rejects an update of an activity's options, so the activity cannot be requeued or given more time; "+
+				"correct the option that the error names", "op", "activity", "error", err)
+			return
+		}
+		w.options.Logger.Warn("the Temporal server denies UpdateActivityOptions, so waits for Redis and locks count as an activity's own time; "+
+			"give the worker that permission, on server 1.28.1 or newer", "op", "activity", "error", err)
+	})
 }
 
 // logDenialByRedis logs once that Redis denies what an activity needs.

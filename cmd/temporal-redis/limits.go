@@ -3,15 +3,11 @@ package main
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"io"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
-	"go.temporal.io/api/enums/v1"
-	"go.temporal.io/api/taskqueue/v1"
-	"go.temporal.io/api/workflowservice/v1"
 	"go.temporal.io/sdk/client"
 
 	"github.com/compozy/temporal-redis/internal/keys"
@@ -127,19 +123,11 @@ func (c *limitsCommand) addBacklogs(ctx context.Context, views []limitView) erro
 		if c.temporal == nil || view.Kind != worker.QueueLimit {
 			continue
 		}
-		queue, err := c.temporal.WorkflowService().DescribeTaskQueue(ctx, &workflowservice.DescribeTaskQueueRequest{
-			Namespace:     c.temporalNamespace,
-			TaskQueue:     &taskqueue.TaskQueue{Name: view.Name, Kind: enums.TASK_QUEUE_KIND_NORMAL},
-			TaskQueueType: enums.TASK_QUEUE_TYPE_ACTIVITY,
-			ReportStats:   true,
-		})
+		count, age, err := worker.NewStatusSource(c.temporal, nil).Backlog(ctx, c.temporalNamespace, view.Name)
 		if err != nil {
 			return err
 		}
-		if queue.GetStats() == nil {
-			return fmt.Errorf("the server reports no statistics for the task queue %q; upgrade it", view.Name)
-		}
-		views[i].addBacklog(queue.GetStats())
+		views[i].addBacklog(count, age)
 	}
 	return nil
 }

@@ -7,8 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"go.temporal.io/api/taskqueue/v1"
-
 	"github.com/compozy/temporal-redis/internal/limits"
 	"github.com/compozy/temporal-redis/worker"
 )
@@ -19,11 +17,10 @@ type limitView struct {
 	backlog *int // in Temporal; nil if unknown. Waiters and OldestWait include it.
 }
 
-func (v *limitView) addBacklog(stats *taskqueue.TaskQueueStats) {
-	backlog := int(stats.GetApproximateBacklogCount())
+func (v *limitView) addBacklog(backlog int, age time.Duration) {
 	v.backlog = &backlog
 	v.Waiters += backlog
-	v.OldestWait = max(v.OldestWait, stats.GetApproximateBacklogAge().AsDuration())
+	v.OldestWait = max(v.OldestWait, age)
 }
 
 func (v *limitView) lacksBacklog() bool { return v.Kind == worker.QueueLimit && v.backlog == nil }

@@ -257,7 +257,7 @@ func (s *setup) logHistory(t *testing.T, run client.WorkflowRun) {
 	for _, event := range s.history(ctx, t, run).GetEvents() {
 		t.Logf("%s %s %3d %v", run.GetID(), event.GetEventTime().AsTime().Format("15:04:05.000"), event.GetEventId(), event.GetEventType())
 	}
-	now, err := s.client.DescribeWorkflowExecution(ctx, run.GetID(), run.GetRunID())
+	now, err := s.describe(ctx, run.GetID(), run.GetRunID())
 	t.Logf("%s pending: %v %v %v", run.GetID(), now.GetPendingActivities(), now.GetPendingWorkflowTask(), err)
 }
 

@@ -100,7 +100,7 @@ func (s *starts) all() []string {
 // pending returns the pending activities of a run that meet a condition.
 func (s *setup) pending(ctx context.Context, t *testing.T, run client.WorkflowRun, holds func(*pendingActivity) bool) []*pendingActivity {
 	t.Helper()
-	described, err := s.client.DescribeWorkflowExecution(ctx, run.GetID(), run.GetRunID())
+	described, err := s.describe(ctx, run.GetID(), run.GetRunID())
 	must(t, err)
 	return slices.DeleteFunc(described.GetPendingActivities(), func(a *pendingActivity) bool { return !holds(a) })
 }

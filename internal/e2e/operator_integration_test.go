@@ -20,11 +20,18 @@ import (
 // pendingActivity is what the server reports about an activity that has not ended.
 type pendingActivity = workflowpb.PendingActivityInfo
 
+// describe returns what the server reports about a run.
+func (s *setup) describe(ctx context.Context, workflowID, runID string) (*workflowservice.DescribeWorkflowExecutionResponse, error) {
+	return s.client.WorkflowService().DescribeWorkflowExecution(ctx, &workflowservice.DescribeWorkflowExecutionRequest{
+		Namespace: "default", Execution: &commonpb.WorkflowExecution{WorkflowId: workflowID, RunId: runID},
+	})
+}
+
 // untilPending waits until a pending activity of the run meets the condition.
 func (s *setup) untilPending(ctx context.Context, t *testing.T, run client.WorkflowRun, what string, holds func(*pendingActivity) bool) {
 	t.Helper()
 	eventually(ctx, t, what, func() bool {
-		described, err := s.client.DescribeWorkflowExecution(ctx, run.GetID(), run.GetRunID())
+		described, err := s.describe(ctx, run.GetID(), run.GetRunID())
 		return err == nil && slices.ContainsFunc(described.GetPendingActivities(), holds)
 	})
 }

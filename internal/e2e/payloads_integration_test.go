@@ -46,7 +46,7 @@ func TestLargePayloadsStayOutOfHistory(t *testing.T) {
 	if err := run.Get(ctx, &got); err != nil || got != project {
 		t.Fatalf("got %d bytes, %v; want %d", len(got), err, len(project))
 	}
-	described, err := s.client.DescribeWorkflowExecution(ctx, run.GetID(), run.GetRunID())
+	described, err := s.describe(ctx, run.GetID(), run.GetRunID())
 	must(t, err)
 	if size := described.GetWorkflowExecutionInfo().GetHistorySizeBytes(); size > 10_000 {
 		t.Errorf("got %d bytes of history; want at most 10,000", size)

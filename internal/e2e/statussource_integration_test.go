@@ -200,7 +200,7 @@ func TestStatusSourceReportsATaskWhoseFirstAttemptWaitsForRedis(t *testing.T) {
 	if ev.Reason != "redis" || ev.Attempt != 1 {
 		t.Errorf("got %+v; want attempt 1 with the reason redis", ev)
 	}
-	described, err := s.client.DescribeWorkflowExecution(ctx, run.GetID(), "")
+	described, err := s.describe(ctx, run.GetID(), "")
 	must(t, err)
 	if pending := described.GetPendingActivities(); len(pending) != 1 || pending[0].GetLastFailure() != nil {
 		t.Errorf("got the pending activities %v; want one that has not failed", pending)

@@ -252,7 +252,7 @@ func moveAWorkflow(t *testing.T, redisURL, before, now string) {
 			t.Errorf("got sections in %d processes; want 2: %v", len(processes), processes)
 		}
 		eventually(ctx, t, "the round is over", func() bool {
-			described, err := s.client.DescribeWorkflowExecution(ctx, id, "")
+			described, err := s.describe(ctx, id, "")
 			return err == nil && described.GetPendingActivities() == nil && described.GetPendingWorkflowTask() == nil
 		})
 	}

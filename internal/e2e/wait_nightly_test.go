@@ -71,7 +71,7 @@ func TestWaitLeavesTheNextAttemptItsOptions(t *testing.T) {
 					<-ctx.Done()
 					return nil // too late
 				}
-				described, err := s.client.DescribeWorkflowExecution(ctx, activity.GetInfo(ctx).WorkflowExecution.ID, "")
+				described, err := s.describe(ctx, activity.GetInfo(ctx).WorkflowExecution.ID, "")
 				if err != nil {
 					return err
 				}
@@ -270,8 +270,8 @@ func TestWaitEndsAtTheWorkersRate(t *testing.T) {
 	healed := time.Now()
 	s.proxy.Heal()
 	must(t, run.Get(ctx, nil))
-	for i := range time.Duration(n) {
-		if after, earliest := (<-starts).Sub(healed), i*time.Second/perSecond; after < earliest {
+	for i := range n {
+		if after, earliest := (<-starts).Sub(healed), time.Duration(i)*time.Second/perSecond; after < earliest {
 			t.Errorf("activity %d started %v after the outage; want at least %v", i+1, after, earliest)
 		}
 	}

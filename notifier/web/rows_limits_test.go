@@ -54,7 +54,7 @@ func TestRows_limits_show_a_visitor_only_its_own_workflows(t *testing.T) {
 	}
 
 	everything := fmt.Sprint(open(nil).parts)
-	for _, secret := range strings.Fields("1 2 unlisted tenant lock a b c d e f g") {
+	for secret := range strings.FieldsSeq("1 2 unlisted tenant lock a b c d e f g") {
 		if !strings.Contains(everything, `"secret-`+secret+`"`) {
 			t.Errorf("without Authorize, secret-%s is missing in %s", secret, everything)
 		}
