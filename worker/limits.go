@@ -1,10 +1,8 @@
 package worker
 
 import (
-	"context"
 	"errors"
 
-	"github.com/compozy/temporal-redis/internal/keys"
 	"github.com/compozy/temporal-redis/internal/limits"
 	"github.com/compozy/temporal-redis/locking"
 )
@@ -40,74 +38,6 @@ type LimitChange = limits.Change
 //
 // A holder with IgnoresOverrides is a worker of version 0.4.0, or a program that acquires permits itself.
 type LimitStatus = limits.Status
-
-// Limits returns the limits that are in use or have an override, a pause or a backoff, sorted by name. It scans the
-// keys of the lock masters, so call it for people and not for each activity. Errors wrap redisstate.ErrUnavailable
-// or redisstate.ErrDenied, or are those of locking.Manager.List. See Store.
-func (p *Plugin) Limits(ctx context.Context) ([]LimitStatus, error) {
-	admin, err := p.limitAdmin(ctx)
-	if err != nil {
-		return nil, err
-	}
-	locks, err := p.Locks(ctx)
-	if err != nil {
-		return nil, err
-	}
-	listed, err := admin.List(ctx)
-	if err != nil {
-		return nil, err
-	}
-	held, err := locks.List(ctx)
-	if err != nil {
-		return nil, err
-	}
-	return limits.WithHolders(listed, permitsOf(held)), nil
-}
-
-// SetLimit overrides those values of a limit that are not 0 in to. All workers obey within a second: running
-// activities finish, and nothing starts until fewer than the new number run. The override survives deploys. If Redis
-// loses it, the code's value applies. No worker has to use the name yet. Only a QueueLimit has TokensPerMinute.
-// Errors wrap ErrInvalidOptions, redisstate.ErrUnavailable or redisstate.ErrDenied. See Store.
-func (p *Plugin) SetLimit(ctx context.Context, id LimitID, to Limit, change LimitChange) error {
-	admin, err := p.limitAdmin(ctx)
-	if err != nil {
-		return err
-	}
-	return limitError(admin.Set(ctx, id, limits.Values(to), change))
-}
-
-// PauseLimit lets no activity start under a limit. Running activities finish. The schedule-to-start and
-// schedule-to-close timeouts of waiting ones keep running. See SetLimit.
-func (p *Plugin) PauseLimit(ctx context.Context, id LimitID, change LimitChange) error {
-	admin, err := p.limitAdmin(ctx)
-	if err != nil {
-		return err
-	}
-	return limitError(admin.Pause(ctx, id, change))
-}
-
-// ResetLimit removes the overrides and the pause of a limit, and reports whether it had any. A backoff and the debt
-// of the token budget stay. See SetLimit.
-func (p *Plugin) ResetLimit(ctx context.Context, id LimitID) (bool, error) {
-	admin, err := p.limitAdmin(ctx)
-	if err != nil {
-		return false, err
-	}
-	had, err := admin.Reset(ctx, id)
-	return had, limitError(err)
-}
-
-func (p *Plugin) limitAdmin(ctx context.Context) (*limits.Admin, error) {
-	client, options, err := p.Redis(ctx)
-	if err != nil {
-		return nil, err
-	}
-	space, err := keys.NewSpace(options.Namespace, "")
-	if err != nil {
-		return nil, err
-	}
-	return limits.NewAdmin(client, space), nil
-}
 
 // limitError makes an error about arguments one that callers can match.
 func limitError(err error) error {

@@ -2,6 +2,7 @@ package worker
 
 import (
 	"context"
+	"time"
 
 	"go.temporal.io/sdk/client"
 
@@ -66,4 +67,11 @@ func (s *StatusSource) Run(ctx context.Context, workflowID string) (notifier.Eve
 // each task queue that the run waits for.
 func (s *StatusSource) QueueWithoutWorker(ctx context.Context, workflowID string) (string, error) {
 	return s.source.QueueWithoutWorker(ctx, s.temporalID(workflowID))
+}
+
+// Backlog returns about how many activities wait in a task queue, and for how long the oldest has waited. namespace is
+// Temporal's, which a client does not reveal. It makes one call to the server. Package notifier/web uses it for the
+// limits of task queues.
+func (s *StatusSource) Backlog(ctx context.Context, namespace, taskQueue string) (count int, age time.Duration, err error) {
+	return s.source.Backlog(ctx, namespace, taskQueue)
 }

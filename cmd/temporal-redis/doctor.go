@@ -70,11 +70,11 @@ func doctor(s streams, env lookup) *cobra.Command {
 // run checks everything and prints the findings.
 func (d *doctorCommand) run(ctx context.Context, s streams, env lookup) error {
 	options, err := d.temporalOptions(env) // first, because a profile's namespace names the keys in Redis
-	d.checkRedis(ctx, env)
+	checkRedis(ctx, d, env)
 	if err != nil {
 		d.add(statusFail, "temporal", "server", "%v", err)
 	} else if d.checksTemporal() {
-		d.checkTemporal(ctx, options)
+		checkTemporal(ctx, d, options)
 	}
 
 	slices.SortStableFunc(d.findings, func(x, y finding) int { return strings.Compare(x.Server, y.Server) })

@@ -61,7 +61,7 @@ var writeRemedies = map[rediserr.Reason]string{
 }
 
 // checkCommands checks which commands the user may call, and whether Redis accepts writes.
-func (d *doctorCommand) checkCommands(ctx context.Context, name string, client *redis.Client, space keys.Space, calls []call) {
+func checkCommands(ctx context.Context, d *doctorCommand, name string, client *redis.Client, space keys.Space, calls []call) {
 	key := space.Health(1<<20 + rand.N(1<<30)) // of the family that workers write, but none of their keys
 	writeErr := client.Set(ctx, key, "", time.Second).Err()
 	readErr := client.Get(ctx, key).Err()
@@ -72,14 +72,14 @@ func (d *doctorCommand) checkCommands(ctx context.Context, name string, client *
 
 	missing, err := missingCommands(ctx, client, key, calls)
 	if err != nil {
-		d.addFailedRequest(name, "commands", err)
+		addFailedRequest(d, name, "commands", err)
 		return
 	}
 	var missingForUpgrade []string
 	if len(missing) == 0 {
 		missingForUpgrade, _ = missingCommands(ctx, client, key, newRedislockCalls) // only for a hint
 	}
-	d.addCommands(name, missing, missingForUpgrade)
+	addCommands(d, name, missing, missingForUpgrade)
 
 	if remedy := writeRemedies[rediserr.ReasonOf(writeErr)]; remedy != "" {
 		d.add(statusFail, name, "writes", "%s; %s", rediserr.Text(writeErr), remedy)
@@ -117,7 +117,7 @@ func isDeniedExec(err error) bool {
 }
 
 // addCommands adds the finding about missing commands. Workers can do without those of CLIENT.
-func (d *doctorCommand) addCommands(name string, missing, missingForUpgrade []string) {
+func addCommands(d *doctorCommand, name string, missing, missingForUpgrade []string) {
 	const complete = "the user may call all commands that the plugin uses"
 	lacksRequired := slices.ContainsFunc(missing, func(command string) bool { return !strings.HasPrefix(command, "client|") })
 	grant := func(commands []string) string { return "grant +" + strings.Join(commands, " +") + " (docs/acl.md)" }

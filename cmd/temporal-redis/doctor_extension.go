@@ -41,7 +41,7 @@ type extensionResult struct {
 
 // checkAttempts checks whether the server lets workers change the options of an activity. The request names an activity
 // that does not exist, so a server that allows it responds "not found".
-func (d *doctorCommand) checkAttempts(ctx context.Context, c client.Client, version string) {
+func checkAttempts(ctx context.Context, d *doctorCommand, c client.Client, version string) {
 	err := extendTimeouts(ctx, c, d.temporalNamespace, doctorName, "1")
 	_, notFound := errors.AsType[*serviceerror.NotFound](err)
 	_, off := errors.AsType[*serviceerror.Unimplemented](err)
@@ -62,7 +62,7 @@ func (d *doctorCommand) checkAttempts(ctx context.Context, c client.Client, vers
 }
 
 // checkExtension checks that a running attempt really gets more time from the server.
-func (d *doctorCommand) checkExtension(ctx context.Context, c client.Client) {
+func checkExtension(ctx context.Context, d *doctorCommand, c client.Client) {
 	timeout := d.timeout + shortTimeout + timerMargin
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()

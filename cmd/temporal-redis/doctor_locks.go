@@ -13,11 +13,11 @@ import (
 func lockMasterName(i int) string { return fmt.Sprintf("lock-%d", i+1) }
 
 // checkLockMasters checks the servers of REDIS_LOCK_URLS.
-func (d *doctorCommand) checkLockMasters(ctx context.Context, masters []*redisstate.Conn, space keys.Space) {
+func checkLockMasters(ctx context.Context, d *doctorCommand, masters []*redisstate.Conn, space keys.Space) {
 	byRunID := make(map[string]string) // the first lock master that is this server
 	for i, conn := range masters {
 		name := lockMasterName(i)
-		report, _ := d.checkDeployment(ctx, name, conn, space, lockCalls)
+		report, _ := checkDeployment(ctx, d, name, conn, space, lockCalls)
 		for _, node := range report.Nodes {
 			if node.RunID == "" { // unknown
 				continue
@@ -35,7 +35,7 @@ func (d *doctorCommand) checkLockMasters(ctx context.Context, masters []*redisst
 
 // checkQuarantine warns of lock masters that are in quarantine after a restart. It reports whether a majority
 // grants locks.
-func (d *doctorCommand) checkQuarantine(ctx context.Context, plugin *worker.Plugin) (grantsLocks bool) {
+func checkQuarantine(ctx context.Context, d *doctorCommand, plugin *worker.Plugin) (grantsLocks bool) {
 	locks, err := plugin.Locks(ctx)
 	if err != nil {
 		return false // checkRedis has reported it

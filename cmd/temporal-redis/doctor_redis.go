@@ -26,7 +26,7 @@ const (
 )
 
 // checkRedis checks every Redis server that a worker with this environment uses.
-func (d *doctorCommand) checkRedis(ctx context.Context, env lookup) {
+func checkRedis(ctx context.Context, d *doctorCommand, env lookup) {
 	plugin, err := d.newPlugin(env, slog.New(slog.DiscardHandler), func(o *worker.Options) {
 		if d.url == "" {
 			o.Environment = env // with the lock masters
@@ -44,33 +44,33 @@ func (d *doctorCommand) checkRedis(ctx context.Context, env lookup) {
 		return
 	}
 
-	_, usable := d.checkDeployment(ctx, "configs", configs, space, slices.Concat(lockCalls, otherCalls))
+	_, usable := checkDeployment(ctx, d, "configs", configs, space, slices.Concat(lockCalls, otherCalls))
 	if usable {
-		d.checkPubSub(ctx, configs.Client(), space)
+		checkPubSub(ctx, d, configs.Client(), space)
 	}
 	configsPassed := d.failures() == 0
-	d.checkLockMasters(ctx, masters, space)
+	checkLockMasters(ctx, d, masters, space)
 	lockServer, grantsLocks := "configs", true
 	if len(masters) > 0 {
-		lockServer, grantsLocks = "locks", d.checkQuarantine(ctx, plugin)
+		lockServer, grantsLocks = "locks", checkQuarantine(ctx, d, plugin)
 	}
 	allPassed := d.failures() == 0
 
 	// After a failed check, a trial would only repeat its finding.
-	trial := d.newTrial(plugin, configs, masters, space)
+	trial := newTrial(d, plugin, configs, masters, space)
 	if configsPassed {
-		d.try(ctx, "configs", "config", trial.config, "saved a config, read it back and deleted it")
-		d.try(ctx, "configs", "event", trial.event, "published an event, received it and deleted it")
+		try(ctx, d, "configs", "config", trial.config, "saved a config, read it back and deleted it")
+		try(ctx, d, "configs", "event", trial.event, "published an event, received it and deleted it")
 	}
 	if allPassed && grantsLocks {
-		d.try(ctx, lockServer, "lock", trial.lock, "acquired a lock, renewed it and released it")
+		try(ctx, d, lockServer, "lock", trial.lock, "acquired a lock, renewed it and released it")
 	}
 }
 
 // checkDeployment checks the servers behind a connection. calls are those of the commands that the user needs.
 // usable reports whether the servers respond.
-func (d *doctorCommand) checkDeployment(
-	ctx context.Context, name string, conn *redisstate.Conn, space keys.Space, calls []call,
+func checkDeployment(
+	ctx context.Context, d *doctorCommand, name string, conn *redisstate.Conn, space keys.Space, calls []call,
 ) (report redisstate.Report, usable bool) {
 	ctx, cancel := context.WithTimeout(ctx, d.timeout)
 	defer cancel()
@@ -79,19 +79,19 @@ func (d *doctorCommand) checkDeployment(
 		d.add(statusFail, name, "server", "%v", err)
 		return report, false
 	}
-	d.addReport(name, report)
+	addReport(d, name, report)
 
 	if report.Deployment == "cluster" {
 		calls = slices.Concat(clusterCalls, calls)
 	}
 	err = eachMaster(ctx, conn.Client(), func(ctx context.Context, master *redis.Client) {
 		server := serverName(name, report, master.Options().Addr)
-		d.checkTLS(ctx, server, master)
-		d.checkTime(ctx, server, master)
-		d.checkCommands(ctx, server, master, space, calls)
+		checkTLS(ctx, d, server, master)
+		checkTime(ctx, d, server, master)
+		checkCommands(ctx, d, server, master, space, calls)
 	})
 	if err != nil {
-		d.addFailedRequest(name, "server", err)
+		addFailedRequest(d, name, "server", err)
 	}
 	return report, err == nil
 }
@@ -122,11 +122,11 @@ func eachMaster(ctx context.Context, client redis.UniversalClient, check func(co
 }
 
 // addReport adds what the servers of a deployment report about themselves.
-func (d *doctorCommand) addReport(name string, report redisstate.Report) {
+func addReport(d *doctorCommand, name string, report redisstate.Report) {
 	for _, node := range report.Nodes {
 		server := serverName(name, report, node.Address)
-		d.addSettings(server, report, node)
-		d.addMemory(server, node)
+		addSettings(d, server, report, node)
+		addMemory(d, server, node)
 	}
 	for _, found := range report.Findings {
 		if found.Topic == redisstate.TopicCommands {
@@ -137,7 +137,7 @@ func (d *doctorCommand) addReport(name string, report redisstate.Report) {
 }
 
 // addFailedRequest adds the error of a request to a server that has responded before.
-func (d *doctorCommand) addFailedRequest(name, check string, err error) {
+func addFailedRequest(d *doctorCommand, name, check string, err error) {
 	if rediserr.ReasonOf(err) == rediserr.ReasonTimeout {
 		d.add(statusFail, name, check, "%s; the server or the network has stalled; retry with a longer --timeout", rediserr.Text(err))
 		return
@@ -147,7 +147,7 @@ func (d *doctorCommand) addFailedRequest(name, check string, err error) {
 
 // addSettings adds findings about the server and its correct settings. Report.Findings
 // has the incorrect ones.
-func (d *doctorCommand) addSettings(name string, report redisstate.Report, node redisstate.NodeReport) {
+func addSettings(d *doctorCommand, name string, report redisstate.Report, node redisstate.NodeReport) {
 	state := node.Role
 	if node.ClusterState != "" {
 		state += ", cluster state " + node.ClusterState
@@ -162,7 +162,7 @@ func (d *doctorCommand) addSettings(name string, report redisstate.Report, node 
 	}
 }
 
-func (d *doctorCommand) addMemory(name string, node redisstate.NodeReport) {
+func addMemory(d *doctorCommand, name string, node redisstate.NodeReport) {
 	const mb = 1 << 20
 	used := node.UsedMemory
 	most := node.MaxMemory
@@ -178,7 +178,7 @@ func (d *doctorCommand) addMemory(name string, node redisstate.NodeReport) {
 }
 
 // checkTime measures round trips, and compares the server's clock with this machine's.
-func (d *doctorCommand) checkTime(ctx context.Context, name string, client *redis.Client) {
+func checkTime(ctx context.Context, d *doctorCommand, name string, client *redis.Client) {
 	const roundTrips = 21
 	took := make([]time.Duration, roundTrips)
 	var difference time.Duration
@@ -186,7 +186,7 @@ func (d *doctorCommand) checkTime(ctx context.Context, name string, client *redi
 		start := time.Now()
 		serverTime, err := client.Time(ctx).Result()
 		if err != nil {
-			d.addFailedRequest(name, "latency", err)
+			addFailedRequest(d, name, "latency", err)
 			return
 		}
 		took[i] = time.Since(start)
@@ -212,7 +212,7 @@ func (d *doctorCommand) checkTime(ctx context.Context, name string, client *redi
 
 // checkPubSub publishes a message and waits for it, and checks that the user may subscribe to
 // an event channel.
-func (d *doctorCommand) checkPubSub(ctx context.Context, client redis.UniversalClient, space keys.Space) {
+func checkPubSub(ctx context.Context, d *doctorCommand, client redis.UniversalClient, space keys.Space) {
 	ctx, cancel := context.WithTimeout(ctx, d.timeout)
 	defer cancel()
 	took, err := echo(ctx, client, space)
@@ -225,7 +225,7 @@ func (d *doctorCommand) checkPubSub(ctx context.Context, client redis.UniversalC
 		d.add(statusFail, "configs", "pubsub", "%s; the user needs +publish +subscribe +unsubscribe, and the channels %s and %s:*",
 			rediserr.Text(err), space.ChannelPattern(), space.Namespace())
 	default:
-		d.addFailedRequest("configs", "pubsub", err)
+		addFailedRequest(d, "configs", "pubsub", err)
 	}
 }
 

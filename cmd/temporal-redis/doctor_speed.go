@@ -56,16 +56,16 @@ func offPace(took time.Duration) time.Duration {
 }
 
 // checkSpeed measures how long a workflow step takes.
-func (d *doctorCommand) checkSpeed(ctx context.Context, c client.Client) error {
-	measured, err := d.measureSpeed(ctx, c)
+func checkSpeed(ctx context.Context, d *doctorCommand, c client.Client) error {
+	measured, err := measureSpeed(ctx, d, c)
 	if err != nil {
 		return err
 	}
-	d.addSpeed(measured)
+	addSpeed(d, measured)
 	return nil
 }
 
-func (d *doctorCommand) addSpeed(s speed) {
+func addSpeed(d *doctorCommand, s speed) {
 	switch {
 	case s.fast():
 		d.add(statusOK, "temporal", "speed", "a workflow step takes %s, a request %s", s.median(), s.request.Round(100*time.Microsecond))
@@ -79,14 +79,14 @@ func (d *doctorCommand) addSpeed(s speed) {
 }
 
 // measureSpeed measures one request, and the second half of the steps of a workflow.
-func (d *doctorCommand) measureSpeed(ctx context.Context, c client.Client) (speed, error) {
+func measureSpeed(ctx context.Context, d *doctorCommand, c client.Client) (speed, error) {
 	sent := time.Now()
 	if _, err := c.WorkflowService().GetSystemInfo(ctx, &workflowservice.GetSystemInfoRequest{}); err != nil {
 		return speed{}, err
 	}
 	measured := speed{request: time.Since(sent)}
 
-	starts, err := d.runSteps(ctx, c) // last, since stopping its worker may use up ctx
+	starts, err := runSteps(ctx, d, c) // last, since stopping its worker may use up ctx
 	if err != nil {
 		return speed{}, err
 	}
@@ -97,7 +97,7 @@ func (d *doctorCommand) measureSpeed(ctx context.Context, c client.Client) (spee
 }
 
 // runSteps runs a workflow of empty activities on a task queue of its own, and returns when each of them started.
-func (d *doctorCommand) runSteps(ctx context.Context, c client.Client) ([]time.Time, error) {
+func runSteps(ctx context.Context, d *doctorCommand, c client.Client) ([]time.Time, error) {
 	var starts []time.Time
 	step := func() (last bool, err error) { //nolint:unparam // Temporal wants an error
 		starts = append(starts, time.Now())

@@ -13,7 +13,7 @@ import (
 )
 
 // checkTemporal checks the Temporal server.
-func (d *doctorCommand) checkTemporal(ctx context.Context, options client.Options) {
+func checkTemporal(ctx context.Context, d *doctorCommand, options client.Options) {
 	ctx, disconnect := context.WithCancel(ctx)
 	defer disconnect()
 	c, err := newTemporalClient(ctx, options)
@@ -33,20 +33,20 @@ func (d *doctorCommand) checkTemporal(ctx context.Context, options client.Option
 	}
 
 	d.add(statusOK, "temporal", "server", "Temporal %s at %s", info.GetServerVersion(), address)
-	d.checkAttempts(bounded, c, info.GetServerVersion())
+	checkAttempts(bounded, d, c, info.GetServerVersion())
 	if d.queue != "" {
-		if err := d.checkWorkers(bounded, c); err != nil {
+		if err := checkWorkers(bounded, d, c); err != nil {
 			d.add(statusFail, "temporal", "workers", "%v", err)
 		}
 	}
 	if !d.speed {
 		return
 	}
-	if err := d.checkSpeed(bounded, c); err != nil {
+	if err := checkSpeed(bounded, d, c); err != nil {
 		d.add(statusFail, "temporal", "speed", "the test workflow did not complete: %v; on a slow server, raise --timeout", err)
 		return
 	}
-	d.checkExtension(ctx, c)
+	checkExtension(ctx, d, c)
 }
 
 // runWorkflow runs a workflow and its activity on a worker and a task queue of their own. result may be nil.

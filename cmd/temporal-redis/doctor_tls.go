@@ -15,7 +15,7 @@ import (
 const certificateWarning = 14 * 24 * time.Hour
 
 // checkTLS dials like the client, and checks the encryption of that connection.
-func (d *doctorCommand) checkTLS(ctx context.Context, name string, client *redis.Client) {
+func checkTLS(ctx context.Context, d *doctorCommand, name string, client *redis.Client) {
 	o := client.Options()
 	conn, err := o.Dialer(ctx, o.Network, o.Addr)
 	if err == nil {
@@ -23,7 +23,7 @@ func (d *doctorCommand) checkTLS(ctx context.Context, name string, client *redis
 		_, err = conn.Write(nil) // returns the error of the dial, see package redisdial
 	}
 	if err != nil {
-		d.addFailedRequest(name, "tls", err)
+		addFailedRequest(d, name, "tls", err)
 		return
 	}
 	encrypted := tlsOf(conn)
@@ -31,9 +31,9 @@ func (d *doctorCommand) checkTLS(ctx context.Context, name string, client *redis
 	switch {
 	case encrypted != nil:
 		state := encrypted.ConnectionState()
-		d.addCertificate(name, "tls", tls.VersionName(state.Version)+"; the server certificate", state.PeerCertificates[0])
+		addCertificate(d, name, "tls", tls.VersionName(state.Version)+"; the server certificate", state.PeerCertificates[0])
 		for _, own := range o.TLSConfig.Certificates {
-			d.addCertificate(name, "certificate", "the client certificate (REDIS_TLS_CERT)", own.Leaf)
+			addCertificate(d, name, "certificate", "the client certificate (REDIS_TLS_CERT)", own.Leaf)
 		}
 	case isTCP && !remote.IP.IsLoopback():
 		d.add(statusWarn, name, "tls", "off: passwords and configs cross the network unencrypted; use rediss://")
@@ -54,7 +54,7 @@ func tlsOf(conn net.Conn) *tls.Conn {
 }
 
 // addCertificate adds a finding about the expiration of a certificate.
-func (d *doctorCommand) addCertificate(name, check, whose string, certificate *x509.Certificate) {
+func addCertificate(d *doctorCommand, name, check, whose string, certificate *x509.Certificate) {
 	text := fmt.Sprintf("%s expires at %s", whose, certificate.NotAfter.UTC().Format(time.RFC3339))
 	if time.Until(certificate.NotAfter) < certificateWarning {
 		d.add(statusWarn, name, check, "%s; renew it", text)

@@ -31,7 +31,7 @@ type trial struct {
 	name          string // of the config, the lock and the workflow
 }
 
-func (d *doctorCommand) newTrial(plugin *worker.Plugin, configs *redisstate.Conn, lockMasters []*redisstate.Conn, space keys.Space) *trial {
+func newTrial(d *doctorCommand, plugin *worker.Plugin, configs *redisstate.Conn, lockMasters []*redisstate.Conn, space keys.Space) *trial {
 	t := &trial{plugin: plugin, configs: configs.Client(), space: space, channelPrefix: d.channelPrefix, name: doctorName + "-" + rand.Text()}
 	if len(lockMasters) == 0 {
 		lockMasters = []*redisstate.Conn{configs}
@@ -43,7 +43,7 @@ func (d *doctorCommand) newTrial(plugin *worker.Plugin, configs *redisstate.Conn
 }
 
 // try runs one part of a trial, and adds its finding. success is the text if it passes.
-func (d *doctorCommand) try(ctx context.Context, server, check string, part func(context.Context) error, success string) {
+func try(ctx context.Context, d *doctorCommand, server, check string, part func(context.Context) error, success string) {
 	ctx, cancel := context.WithTimeout(ctx, d.timeout)
 	defer cancel()
 	if err := part(ctx); err != nil {

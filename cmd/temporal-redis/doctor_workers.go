@@ -20,7 +20,7 @@ import (
 
 // checkWorkers checks which workers of the task queue lack the plugin, or have an old one. The server lists pollers
 // of the last five minutes. It knows the plugins of a worker only from its heartbeats.
-func (d *doctorCommand) checkWorkers(ctx context.Context, c client.Client) error {
+func checkWorkers(ctx context.Context, d *doctorCommand, c client.Client) error {
 	polling, err := pollersOf(ctx, c, d.temporalNamespace, d.queue)
 	if err != nil {
 		return err
@@ -39,7 +39,7 @@ func (d *doctorCommand) checkWorkers(ctx context.Context, c client.Client) error
 	if err != nil {
 		return err
 	}
-	d.addWorkers(polling, plugins)
+	addWorkers(d, polling, plugins)
 	return nil
 }
 
@@ -54,7 +54,7 @@ const (
 )
 
 // addWorkers adds the finding about the workers that poll.
-func (d *doctorCommand) addWorkers(polling map[string]bool, plugins map[string]pluginState) {
+func addWorkers(d *doctorCommand, polling map[string]bool, plugins map[string]pluginState) {
 	identities := make(map[pluginState][]string)
 	for _, identity := range slices.Sorted(maps.Keys(polling)) {
 		state := plugins[identity]

@@ -168,3 +168,15 @@ func (w *watchCommand) completions(ctx context.Context, env lookup) (ids []strin
 	})
 	return slices.DeleteFunc(ids, func(id string) bool { return !plainID.MatchString(id) })
 }
+
+// display shows events and the state of the connections; see screen.Screen. The columns are in internal/screen/columns.go.
+type display interface {
+	IsTable() bool
+	Past(events ...notifier.Event)
+	Draw(events ...notifier.Event) error
+	SetWorkflows(all []*notifier.Summary)
+	Absent(workflowID, hint string) error
+	NoWorker(workflowID, queue string) error
+	Refresh(outage notifier.Outage, temporalErr error) error
+	Finish() error
+}

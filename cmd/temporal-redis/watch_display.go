@@ -12,18 +12,6 @@ import (
 	"github.com/compozy/temporal-redis/notifier"
 )
 
-// display shows events and the state of the connections; see screen.Screen. The columns are in internal/screen/columns.go.
-type display interface {
-	IsTable() bool
-	Past(events ...notifier.Event)
-	Draw(events ...notifier.Event) error
-	SetWorkflows(all []*notifier.Summary)
-	Absent(workflowID, hint string) error
-	NoWorker(workflowID, queue string) error
-	Refresh(outage notifier.Outage, temporalErr error) error
-	Finish() error
-}
-
 func (w *watchCommand) display(s streams) display {
 	options := screen.Options{Many: w.all || len(w.ids) > 1, All: w.all, Only: w.only}
 	if w.asJSON {

@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/term"
 
+	"github.com/compozy/temporal-redis/internal/excerpt"
 	"github.com/compozy/temporal-redis/internal/screen/view"
 	"github.com/compozy/temporal-redis/notifier"
 )
@@ -176,4 +177,125 @@ func (s *Screen) print(text string) error {
 // shows reports whether the filter lets a status through.
 func (s *Screen) shows(status notifier.Status) bool {
 	return len(s.options.Only) == 0 || slices.Contains(s.options.Only, status)
+}
+
+// lineFor returns the line that reports an event, or "" if the event is no news. r is the row to which the event was
+// applied, and changed is the result of that.
+func (s *Screen) lineFor(ev *notifier.Event, r taskRow, changed bool) string {
+	switch {
+	case ev.Kind == notifier.KindGap:
+		return s.line("GAP", "some events were lost", "", ev.Time)
+	case ev.Snapshot && ev.Kind == notifier.KindStatus && !ev.EarlierRun:
+		// The row's first line. It is no change if Past has brought the state before.
+		return s.rowLine(r, s.noteWithPastOf(r, ev.Time), ev.Time)
+	case changed:
+		return s.rowLine(r, s.noteOf(r, ev.Time), ev.Time)
+	}
+	return ""
+}
+
+// workflowLine returns the line for the present state of a workflow itself.
+func (s *Screen) workflowLine(w *notifier.Workflow) string {
+	r := taskRow{workflow: w}
+	now := time.Now()
+	return s.rowLine(r, s.noteOf(r, now), now)
+}
+
+// rowLine returns the line for the state of a row at a time, or "" if the filter hides it.
+func (s *Screen) rowLine(r taskRow, note string, at time.Time) string {
+	state := s.stateOf(r)
+	if !s.shows(state.Status) {
+		return ""
+	}
+	status := view.TaskStatus(state)
+	name := s.nameOf(r)
+	if r.task == nil {
+		name = "workflow " + name
+	}
+	return s.line(string(status), name, note, at)
+}
+
+// noticeLine returns a line that is about no workflow.
+func (s *Screen) noticeLine(text string) string { return s.line("--", text, "", time.Now()) }
+
+// line formats a line. Events of several processes arrive out of order, and their clocks differ, so line corrects a
+// time that is in the future, or before that of the line above.
+func (s *Screen) line(status, name, note string, at time.Time) string {
+	if now := time.Now(); at.After(now) {
+		at = now
+	}
+	if at.Before(s.printed) {
+		at = s.printed
+	}
+	s.printed = at
+	text := fmt.Sprintf("%s %-9s %s  %s", at.Local().Format("15:04:05.000"), status, name, note)
+	return printable(text) + "\n"
+}
+
+// A table shows notices below its rows for as long as they hold. Lines report when an outage begins and when it is over,
+// but not when its cause changes.
+
+// maxError is how many bytes of Temporal's error are shown.
+const maxError = 200
+
+// noteRedis records the state of Redis. It returns a line if an outage has begun or ended, and else "".
+func (s *Screen) noteRedis(outage notifier.Outage) string {
+	wasAway := s.outage.Away
+	switch {
+	case outage.Away && wasAway:
+		outage.Since = s.outage.Since
+	case outage.Away && outage.Since.IsZero():
+		outage.Since = time.Now()
+	}
+	s.outage = outage
+
+	switch {
+	case outage.Away == wasAway:
+		return ""
+	case outage.Away:
+		return s.noticeLine(s.redisNotice())
+	}
+	return s.noticeLine("Redis is back")
+}
+
+// noteTemporal records the error of the last query to Temporal. It returns a line if queries have begun or ceased to
+// fail, and else "".
+func (s *Screen) noteTemporal(err error) string {
+	wasAway := s.temporalNotice != ""
+	away := err != nil
+	s.temporalNotice = ""
+	if away {
+		s.temporalNotice = "Temporal unavailable; retrying (" + excerpt.Line(err.Error(), maxError) + ")"
+	}
+
+	switch {
+	case away == wasAway:
+		return ""
+	case away:
+		return s.noticeLine(s.temporalNotice)
+	}
+	return s.noticeLine("Temporal is available again")
+}
+
+// redisNotice describes an outage of Redis, or is "".
+func (s *Screen) redisNotice() string {
+	if !s.outage.Away {
+		return ""
+	}
+	since := s.outage.Since.Local().Format("15:04:05 MST")
+	return "Redis unavailable since " + since + " " + s.outage.Explain(s.blockedTasks())
+}
+
+// blockedTasks returns the number of tasks that are known to wait for Redis or for a lock.
+func (s *Screen) blockedTasks() (n int) {
+	for _, w := range s.all {
+		n += w.TasksBlocked
+	}
+	if s.options.All { // the board has some of the same workflows
+		return n
+	}
+	for _, w := range s.board.workflows {
+		n += w.Summary().TasksBlocked
+	}
+	return n
 }

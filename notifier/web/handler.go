@@ -1,6 +1,7 @@
 package web
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -8,6 +9,7 @@ import (
 	"fmt"
 	"net/http"
 	"sync"
+	"time"
 
 	"github.com/compozy/temporal-redis/internal/screen/view"
 	"github.com/compozy/temporal-redis/notifier"
@@ -127,4 +129,80 @@ func sendJSON(w http.ResponseWriter, status int, answer any) {
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 	w.WriteHeader(status)
 	_ = json.NewEncoder(w).Encode(answer) // the client may have gone
+}
+
+// page serves the page and its files.
+func (h *handler) page(w http.ResponseWriter, r *http.Request) {
+	if !h.authorize(w, r, "") {
+		return
+	}
+	w.Header().Set("Content-Security-Policy", policy)
+	w.Header().Set("Referrer-Policy", "no-referrer") // the URL of the page contains a workflow id
+	w.Header().Set("X-Content-Type-Options", "nosniff")
+	w.Header().Set("Cache-Control", "no-cache")
+	if name := r.PathValue("file"); name != "" {
+		http.ServeFileFS(w, r, files, "page/"+name) //nolint:gosec // it has only embedded files
+		return
+	}
+	http.ServeContent(w, r, "index.html", time.Time{}, bytes.NewReader(h.index))
+}
+
+// openStream returns the stream of a request, which the caller must close. If there are too many streams, it sends an
+// error and reports false.
+func (h *handler) openStream(w http.ResponseWriter, r *http.Request) (s *stream, ok bool) {
+	client := h.options.Client(r)
+	status, err := h.streams.add(client, &h.options)
+	if err != nil {
+		sendError(w, status, err.Error())
+		return nil, false
+	}
+	return &stream{all: &h.streams, client: client, w: w, response: http.NewResponseController(w), timeout: h.options.writeTimeout}, true
+}
+
+// rows serves the list and the selected workflow, and then what changes, until the client disconnects.
+func (h *handler) rows(w http.ResponseWriter, r *http.Request) {
+	q, err := queryOf(r)
+	if err != nil {
+		sendError(w, http.StatusBadRequest, err.Error())
+		return
+	}
+	if !h.authorize(w, r, "") {
+		return
+	}
+
+	s, ok := h.openStream(w, r)
+	if !ok {
+		return
+	}
+	defer s.close()
+	if acceptsGzip(r) {
+		s.compress()
+	}
+
+	v := &visitor{handler: h, request: r, stream: s, query: q, sentList: make(sentParts), sentWorkflow: make(sentParts)}
+	_ = v.serve(r.Context()) // the client has gone, or the hub is closed
+}
+
+// follow sends the events of a workflow, or why there are none, until ctx ends.
+func (h *handler) follow(ctx context.Context, id string, news workflowNews) {
+	reportOutage := func() error {
+		send(ctx, news.problems, "Its events are in Redis, which is unavailable.")
+		return ctx.Err()
+	}
+	sub, err := h.subscribe(ctx, id, wholeLog(), reportOutage)
+	if err != nil {
+		_, text := explain(err)
+		send(ctx, news.problems, text)
+		return
+	}
+
+	go func() { // a subscription does not report that there is nothing to begin with
+		states, err := h.hub.States(ctx, id)
+		if err == nil && len(states) == 0 {
+			send(ctx, news.problems, noEvents)
+		}
+	}()
+	for ev := range sub.Events() {
+		send(ctx, news.events, ev)
+	}
 }

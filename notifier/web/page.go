@@ -5,8 +5,6 @@ import (
 	"embed"
 	"fmt"
 	"html/template"
-	"net/http"
-	"time"
 )
 
 //go:embed page
@@ -27,19 +25,3 @@ func indexPage(o *Options) ([]byte, error) {
 // policy is the Content-Security-Policy of the page. It only allows requests to its own server.
 const policy = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src data:; " +
 	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
-
-// page serves the page and its files.
-func (h *handler) page(w http.ResponseWriter, r *http.Request) {
-	if !h.authorize(w, r, "") {
-		return
-	}
-	w.Header().Set("Content-Security-Policy", policy)
-	w.Header().Set("Referrer-Policy", "no-referrer") // the URL of the page contains a workflow id
-	w.Header().Set("X-Content-Type-Options", "nosniff")
-	w.Header().Set("Cache-Control", "no-cache")
-	if name := r.PathValue("file"); name != "" {
-		http.ServeFileFS(w, r, files, "page/"+name) //nolint:gosec // it has only embedded files
-		return
-	}
-	http.ServeContent(w, r, "index.html", time.Time{}, bytes.NewReader(h.index))
-}

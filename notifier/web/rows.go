@@ -4,18 +4,13 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"errors"
-	"fmt"
-	"net/http"
-	"slices"
 	"time"
 
-	"github.com/compozy/temporal-redis/internal/screen/view"
 	"github.com/compozy/temporal-redis/notifier"
 )
 
-// This file serves /rows, the stream of the page. rows_list.go, rows_workflow.go and rows_limits.go build what it
-// sends, and rows_follow.go brings the events of the selected workflow.
+// This file has the messages of /rows, the stream of the page. A visitor sends them, and rows_list.go,
+// rows_workflow.go and visitor_limits.go build them.
 
 const (
 	// listEvery is how often the list is rebuilt.
@@ -55,142 +50,6 @@ func (sent sentParts) update(now parts) (changed sentParts) {
 	return changed
 }
 
-// visitor is one open page. Only the goroutine of its request uses it.
-type visitor struct {
-	*handler
-	request *http.Request
-	stream  *stream
-	query   query
-
-	mayRead   map[string]bool     // results of Options.Authorize by workflow id
-	couldRead map[string]bool     // mayRead of the list before
-	listed    []*notifier.Summary // the workflows that it may read, when the list was last built
-	outage    notifier.Outage     // at that time
-	sentList  sentParts
-
-	selected     notifier.Workflow
-	problem      string // why the selected workflow has no events
-	sentWorkflow sentParts
-}
-
-// rows serves the list and the selected workflow, and then what changes, until the client disconnects.
-func (h *handler) rows(w http.ResponseWriter, r *http.Request) {
-	q, err := queryOf(r)
-	if err != nil {
-		sendError(w, http.StatusBadRequest, err.Error())
-		return
-	}
-	if !h.authorize(w, r, "") {
-		return
-	}
-
-	s, ok := h.openStream(w, r)
-	if !ok {
-		return
-	}
-	defer s.close()
-	if acceptsGzip(r) {
-		s.compress()
-	}
-
-	v := &visitor{handler: h, request: r, stream: s, query: q, sentList: make(sentParts), sentWorkflow: make(sentParts)}
-	_ = v.serve(r.Context()) // the client has gone, or the hub is closed
-}
-
-// serve sends changes until ctx ends, the client has gone, or the hub is closed.
-func (v *visitor) serve(ctx context.Context) (err error) {
-	ctx, stop := context.WithCancel(ctx)
-	defer stop()
-	news := v.followSelected(ctx)
-	listDue := time.NewTimer(0)
-	defer listDue.Stop()
-	alive := time.NewTicker(keepAliveEvery)
-	defer alive.Stop()
-
-	gather := gatherFor
-	var workflowDue <-chan time.Time // nil while the client has all of the selected workflow
-	workflowChanged := func() {
-		if workflowDue == nil && v.query.selected != "" {
-			workflowDue = time.After(gather)
-		}
-	}
-	for err == nil {
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-alive.C:
-			err = v.stream.comment("alive")
-		case <-workflowDue:
-			workflowDue = nil
-			gather, err = v.sendWorkflow()
-		case <-listDue.C:
-			var next time.Duration
-			next, err = v.sendList()
-			listDue.Reset(next)
-			workflowChanged() // its children and the outage come from the list
-		case ev := <-news.events:
-			v.selected.Apply(ev)
-			workflowChanged()
-		case problem := <-news.problems:
-			v.problem = problem
-			workflowChanged()
-		case queue := <-news.queues:
-			v.selected.QueueWithoutWorker = queue
-			workflowChanged()
-		}
-	}
-	return err
-}
-
-// sendList sends what has changed in the list. It returns when to call it again.
-func (v *visitor) sendList() (next time.Duration, err error) {
-	overview := v.overview()
-	if err := overview.Err(); errors.Is(err, notifier.ErrClosed) {
-		return 0, err
-	}
-
-	began := time.Now()
-	loaded := overview.Loaded()
-	v.outage = overview.Outage()
-	v.listed = v.readable(overview.Summaries())
-	v.reconcile()
-	rows := listParts(v.listed, v.query, began)
-	rows["state"] = v.state(loaded)
-	v.addLimitParts(rows)
-
-	pause := listEvery
-	if !loaded && !v.outage.Away {
-		pause = loadingEvery
-	}
-	next = max(pause, pauseFactor*time.Since(began))
-	return next, v.send("list", v.sentList.update(rows))
-}
-
-// sendWorkflow sends what has changed in the selected workflow. It returns how long to gather changes the next time.
-func (v *visitor) sendWorkflow() (gather time.Duration, err error) {
-	began := time.Now()
-	v.reconcile()
-	rows := v.workflowParts()
-	gather = max(gatherFor, pauseFactor*time.Since(began))
-	return gather, v.send("workflow", v.sentWorkflow.update(rows))
-}
-
-// reconcile makes the list and the selected workflow agree on bad news. Each learns it from its own queries to Temporal.
-func (v *visitor) reconcile() {
-	at := slices.IndexFunc(v.listed, func(w *notifier.Summary) bool { return w.ID == v.selected.ID && w.RunID == v.selected.RunID })
-	if at < 0 {
-		return
-	}
-	if listed := v.listed[at]; listed.Ended() && !v.selected.Ended() {
-		v.selected.Apply(listed.Event())
-		return
-	}
-	selected := v.selected.Summary()
-	if status := view.WorkflowStatus(selected); selected.Ended() || status == view.Failing || status == view.Unknown {
-		v.listed[at] = selected
-	}
-}
-
 // listState reports how far the page can be trusted.
 type listState struct {
 	Loaded    bool `json:"loaded"`
@@ -202,68 +61,17 @@ type listState struct {
 	TemporalFails bool `json:"temporal_fails,omitempty"`
 }
 
-func (v *visitor) state(loaded bool) listState {
-	state := listState{Loaded: loaded, Workflows: len(v.listed), TemporalFails: v.temporal.Failure() != nil}
-	if v.outage.Away {
-		waiting := 0
-		for _, w := range v.listed {
-			waiting += w.TasksBlocked
-		}
-		state.AwaySince = v.outage.Since.UTC()
-		state.Away = v.outage.Explain(waiting)
-	}
-	return state
+// workflowNews brings what is known of the selected workflow to the visitor's goroutine. The zero value brings nothing.
+type workflowNews struct {
+	events   chan notifier.Event
+	problems chan string   // why there are no events
+	queues   <-chan string // the answers of notifier.WatchWorkers
 }
 
-// readable returns the workflows that the visitor may read. It calls Authorize once for each.
-func (v *visitor) readable(all []*notifier.Summary) (allowed []*notifier.Summary) {
-	if v.options.Authorize == nil {
-		return all
+// send sends a value, unless ctx ends first.
+func send[T any](ctx context.Context, to chan<- T, value T) {
+	select {
+	case to <- value:
+	case <-ctx.Done():
 	}
-	v.couldRead, v.mayRead = v.mayRead, make(map[string]bool, len(all))
-	for _, w := range all {
-		if v.mayReadWorkflow(w.ID) {
-			allowed = append(allowed, v.withoutForeignHolder(w))
-		}
-	}
-	return allowed
-}
-
-// withoutForeignHolder returns a summary whose note names no holder of a lock that the visitor may not read.
-func (v *visitor) withoutForeignHolder(w *notifier.Summary) *notifier.Summary {
-	wait := w.TaskState.Wait
-	if wait == nil || wait.WorkflowID == "" || v.mayReadWorkflow(wait.WorkflowID) {
-		return w
-	}
-	hidden := *w
-	hidden.TaskState.Wait = &notifier.Wait{Lock: wait.Lock, Places: wait.Places, GrantsAt: wait.GrantsAt}
-	return &hidden
-}
-
-// mayReadWorkflow calls Authorize, unless this list or the one before has its result.
-func (v *visitor) mayReadWorkflow(id string) bool {
-	if v.options.Authorize == nil {
-		return true
-	}
-	may, known := v.mayRead[id]
-	if !known {
-		may, known = v.couldRead[id]
-	}
-	if !known {
-		may = v.allowed(v.request, id)
-	}
-	v.mayRead[id] = may
-	return may
-}
-
-// send sends parts that have changed, with the server's time.
-func (v *visitor) send(event string, changed sentParts) error {
-	if len(changed) == 0 {
-		return nil
-	}
-	text, err := json.Marshal(map[string]any{"time": time.Now().UTC(), "parts": changed})
-	if err != nil {
-		return err
-	}
-	return v.stream.write(fmt.Sprintf("event: %s\ndata: %s\n\n", event, text))
 }

@@ -2,7 +2,6 @@ package web
 
 import (
 	"cmp"
-	"strconv"
 	"time"
 
 	"github.com/compozy/temporal-redis/internal/screen/view"
@@ -85,36 +84,6 @@ type spanRow struct {
 	Outcome notifier.Status `json:"outcome,omitempty"` // of the attempt, in a RUNNING span
 	From    time.Time       `json:"from"`
 	To      time.Time       `json:"to,omitzero"` // zero: it continues
-}
-
-// workflowParts returns the selected workflow: "head", "batch" if it is one, "task N" from 0, and "child ID". It returns none
-// until something is known.
-func (v *visitor) workflowParts() parts {
-	w := &v.selected
-	if w.ID == "" && v.problem == "" {
-		return nil
-	}
-	if w.ID == "" {
-		return parts{"head": headRow{ID: v.query.selected, Problem: v.problem}}
-	}
-
-	head := headRowOf(w, v.outage)
-	rows := make(parts)
-	for i, task := range w.Tasks {
-		rows["task "+strconv.Itoa(i)] = taskRowOf(w, task, v.outage)
-	}
-	now := time.Now()
-	if batch := view.BatchOf(w, v.outage); batch != nil {
-		rows["batch"] = batchRowOf(w, batch, now)
-	}
-	children := childrenOf(w, v.listed, now)
-	shown := min(len(children), maxChildren)
-	for _, child := range children[:shown] {
-		rows["child "+child.ID] = rowOf(child, now)
-	}
-	head.MoreChildren = len(children) - shown
-	rows["head"] = head
-	return rows
 }
 
 func headRowOf(w *notifier.Workflow, outage notifier.Outage) headRow {

@@ -32,18 +32,6 @@ type stream struct {
 	zipped   *gzip.Writer  // nil if the stream is not compressed
 }
 
-// openStream returns the stream of a request, which the caller must close. If there are too many streams, it sends an
-// error and reports false.
-func (h *handler) openStream(w http.ResponseWriter, r *http.Request) (s *stream, ok bool) {
-	client := h.options.Client(r)
-	status, err := h.streams.add(client, &h.options)
-	if err != nil {
-		sendError(w, status, err.Error())
-		return nil, false
-	}
-	return &stream{all: &h.streams, client: client, w: w, response: http.NewResponseController(w), timeout: h.options.writeTimeout}, true
-}
-
 // close removes the stream from the open ones.
 func (s *stream) close() {
 	if s.zipped != nil {

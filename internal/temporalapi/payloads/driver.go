@@ -130,3 +130,10 @@ func (d *Driver) Close() error {
 	}
 	return errors.Join(errs...)
 }
+
+// WorkerStops cancels the reads that wait for Redis, until stopped is called. The worker has to requeue their
+// activities before it exits.
+func (d *Driver) WorkerStops() (stopped func()) {
+	d.stopping.Add(1)
+	return func() { d.stopping.Add(-1) }
+}

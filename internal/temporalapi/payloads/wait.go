@@ -53,13 +53,6 @@ func pauseClocksIfSlow() (done func()) {
 	})
 }
 
-// WorkerStops cancels the reads that wait for Redis, until stopped is called. The worker has to requeue their
-// activities before it exits.
-func (d *Driver) WorkerStops() (stopped func()) {
-	d.stopping.Add(1)
-	return func() { d.stopping.Add(-1) }
-}
-
 // writeTimeout bounds the first try to write a payload.
 const writeTimeout = 3 * time.Second
 
