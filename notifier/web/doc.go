@@ -32,6 +32,6 @@
 // need access.
 package web
 
-// handler.go has the routes, and each route has a file of its name: page.go, workflows.go, events.go and rows*.go.
+// handler.go has the routes, and visitor.go the stream of one page.
 // stream.go writes Server-Sent Events for the last two, and limits.go reads the limits for all visitors.
 // The folder page has what runs in the browser; start at page.js.
