@@ -3,6 +3,7 @@ package interceptors
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.temporal.io/sdk/activity"
@@ -21,6 +22,7 @@ type heartbeater struct {
 	clock   *activitytask.Clock
 	timeout time.Duration // 0: none
 	isLocal bool
+	sentAt  atomic.Pointer[time.Time] // by sendDirectly; nil before that
 
 	mu       sync.Mutex // is held during sendThroughSDK
 	recorded recorded
@@ -73,7 +75,7 @@ func (h *heartbeater) sendUntil(ctx context.Context, done <-chan struct{}, onWor
 	stop()
 	sender.Wait()
 
-	if h.timeout > 0 { // the code has its whole heartbeat timeout after the wait
+	if h.timeout > 0 && !h.hasJustSent() { // the code gets its whole heartbeat timeout after the wait
 		last, cancel := context.WithTimeout(h.clock.ForWait(ctx), min(h.timeout/2, time.Second))
 		defer cancel()
 		h.send(ctx, last)
@@ -98,10 +100,25 @@ func (h *heartbeater) send(ctx, request context.Context) {
 	switch {
 	case ctx.Err() != nil:
 	case h.clock.SendsHeartbeats():
-		_, _ = h.clock.Heartbeat(request) // the next one tries again
+		_, _ = h.sendDirectly(request) // the next one tries again
 	default:
 		h.sendThroughSDK(ctx)
 	}
+}
+
+// sendDirectly is activitytask.Clock.Heartbeat.
+func (h *heartbeater) sendDirectly(ctx context.Context) (isWanted bool, err error) {
+	isWanted, err = h.clock.Heartbeat(ctx)
+	if err == nil {
+		now := time.Now()
+		h.sentAt.Store(&now)
+	}
+	return isWanted, err
+}
+
+func (h *heartbeater) hasJustSent() bool {
+	sentAt := h.sentAt.Load()
+	return sentAt != nil && time.Since(*sentAt) < min(h.timeout/10, time.Second)
 }
 
 // noteHeartbeat is called before each heartbeat of the user's code.

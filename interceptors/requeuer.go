@@ -23,7 +23,7 @@ func (r *requeuer) requeue(ctx context.Context, f *fault, err error) bool {
 	if f.reaction != requeues || r.usersCodeStarted() {
 		return false
 	}
-	if r.delay > 0 {
+	if r.delay > 0 { // the wait has done it already
 		return true
 	}
 	delay := r.usualDelay(ctx)

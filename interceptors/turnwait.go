@@ -28,9 +28,9 @@ type turnWait struct {
 // maxWaitWithPermit is how long an attempt keeps the permit of its task queue while it waits for a lock or limit.
 const maxWaitWithPermit = 2 * time.Second
 
-// inLine is called about once a second while the attempt waits in a line. It returns an error if the attempt has
+// checkLine is called about once a second while the attempt waits in a line. It returns an error if the attempt has
 // to wait in another way: for Redis, or in Temporal.
-func (t *turnWait) inLine(ctx context.Context, ticket *waitlist.Ticket, turn waitlist.Turn) error {
+func (t *turnWait) checkLine(ctx context.Context, ticket *waitlist.Ticket, turn waitlist.Turn) error {
 	why, _ := turn.Blocker.(blocker)
 	if err := t.note(why); err != nil {
 		return err
@@ -54,8 +54,8 @@ func (t *turnWait) inLine(ctx context.Context, ticket *waitlist.Ticket, turn wai
 	return nil
 }
 
-// forQueue is inLine for an attempt that has arrived without a permit of its task queue.
-func (t *turnWait) forQueue(ctx context.Context, why blocker) error {
+// checkQueue is checkLine for an attempt that has arrived without a permit of its task queue.
+func (t *turnWait) checkQueue(ctx context.Context, why blocker) error {
 	if err := t.note(why); err != nil {
 		return err
 	}
@@ -127,7 +127,8 @@ func (t *turnWait) publishInLine(ctx context.Context, ticket *waitlist.Ticket, t
 	try := t.info.Attempt - requeued
 	memo := fmt.Sprint(try, *event.Wait)
 
-	// The last attempt may have been on another worker. If none has run and Redis was available, it has waited too.
+	// The last attempt may have published WAITING on another worker, where this one has no memo of it. It has, unless
+	// the code has run since, or there was an outage.
 	isPassingThrough := requeuesEarly && requeued > 0 && try == 1
 	if (memo == ticket.Memo || isPassingThrough) && !t.worker.hadRecentOutage() {
 		t.status.assumePublished(event)

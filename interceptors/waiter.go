@@ -44,8 +44,9 @@ type waiter struct {
 	slot   activitytask.Slot
 	locks  *locker
 
-	endPause func()        // ends the pause of the clock; nil: there is none
-	pacedAt  time.Duration // how long the attempt had waited when it was last paced
+	endPause    func()        // ends the pause of the clock; nil: there is none
+	confirmedAt time.Duration // how long the attempt had waited when the server last confirmed it
+	pacedAt     time.Duration // how long the attempt had waited when it was last paced
 }
 
 func newWaiter(ctx context.Context, c *call, status *reporter) *waiter {
@@ -72,10 +73,10 @@ func (w *waiter) waitUntilPrepared(ctx context.Context) error {
 	}
 	waiting, interrupt := context.WithCancelCause(w.clock.ForWait(ctx))
 	defer interrupt(nil)
-	stopHeartbeats := w.heartbeats.startIfSlow(ctx, func() { interrupt(errStopping) })
-	defer stopHeartbeats()
 	w.pauseClock(activitytask.ForRedis) // from the start, since it takes seconds to find out that Redis hangs
 	defer w.resumeClock()
+	stopHeartbeats := w.heartbeats.startIfSlow(ctx, func() { interrupt(errStopping) })
+	defer stopHeartbeats()
 
 	for {
 		err := w.prepareThroughOutages(waiting)
@@ -161,7 +162,7 @@ func (w *waiter) prepare(ctx context.Context) (err error) {
 	}
 	turn := &turnWait{waiter: w, asked: time.Now(), giveUp: time.Now().Add(waitLimit(ctx, w.worker.options.LockWait))}
 	defer func() { turn.end(err) }()
-	w.locks.onWait = func(ticket *waitlist.Ticket, state waitlist.Turn) error { return turn.inLine(ctx, ticket, state) }
+	w.locks.onWait = func(ticket *waitlist.Ticket, state waitlist.Turn) error { return turn.checkLine(ctx, ticket, state) }
 
 	for ctx.Err() == nil {
 		mayStart, err := w.takeTurn(ctx, turn)
@@ -209,7 +210,10 @@ func (w *waiter) takeTurn(ctx context.Context, turn *turnWait) (mayStart bool, _
 	if err := w.pace(ctx, activitytask.ForRedis); err != nil {
 		return false, err
 	}
-	if err := w.queue.claim(ctx, func(why blocker) error { return turn.forQueue(ctx, why) }); err != nil {
+	if isConfirmed, err := w.confirm(ctx); !isConfirmed { // after an outage, so that no slot or lock is idle meanwhile
+		return false, err
+	}
+	if err := w.queue.claim(ctx, func(why blocker) error { return turn.checkQueue(ctx, why) }); err != nil {
 		return false, err
 	}
 	if err := w.takeSlot(ctx); err != nil {
@@ -221,11 +225,8 @@ func (w *waiter) takeTurn(ctx context.Context, turn *turnWait) (mayStart bool, _
 	if !w.isReadySoon(ctx) {
 		return false, nil // others may be able to use the locks
 	}
-	isWanted, err := w.isStillWanted(ctx)
-	if err == nil && !isWanted {
-		return false, errNotWanted
-	}
-	return isWanted && w.locks.mayStart() && w.queue.mayStart(), nil
+	isConfirmed, err := w.confirm(ctx)
+	return isConfirmed && w.locks.mayStart() && w.queue.mayStart(), err
 }
 
 // release releases the attempt's locks and permits.
@@ -288,18 +289,25 @@ func (w *waiter) mustBePaced(ctx context.Context) bool {
 // confirmWithin bounds how long an attempt keeps its locks while Temporal does not respond.
 const confirmWithin = 10 * time.Second
 
-// isStillWanted asks the server, after a long wait, whether the activity was canceled or its workflow has closed
-// meanwhile. An error means that the server did not respond.
-func (w *waiter) isStillWanted(ctx context.Context) (bool, error) {
-	if w.watcher == nil || w.clock.Waited() < longWait {
+// confirm asks the server, after each long wait, whether it still wants the attempt. It returns errNotWanted if the
+// activity was canceled or its workflow has closed, and false without an error if the server did not respond.
+func (w *waiter) confirm(ctx context.Context) (isConfirmed bool, _ error) {
+	if w.watcher == nil || w.clock.Waited()-w.confirmedAt < longWait {
 		return true, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, confirmWithin)
 	defer cancel()
+	ask := w.watcher.IsWanted
 	if w.clock.SendsHeartbeats() {
-		return w.clock.Heartbeat(ctx)
+		ask = w.heartbeats.sendDirectly
 	}
-	return w.watcher.IsWanted(ctx)
+	isWanted, err := ask(ctx)
+	if isWanted {
+		w.confirmedAt = w.clock.Waited()
+	} else if err == nil {
+		return false, errNotWanted
+	}
+	return isWanted, nil
 }
 
 // awaitCancellation waits until the SDK has learned that the attempt is not wanted. It reports an attempt as

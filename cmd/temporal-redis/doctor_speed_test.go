@@ -24,7 +24,7 @@ func TestDoctor_advises_the_setting_only_if_steps_keep_the_pace_of_the_queues(t 
 			measured.steps = append(measured.steps, time.Duration(ms)*time.Millisecond)
 		}
 		var run doctorCommand
-		run.addSpeed(measured)
+		addSpeed(&run, measured)
 		if got := run.findings[0].Text; !strings.Contains(got, test.want) {
 			t.Errorf("%s: got %q; want %q", name, got, test.want)
 		}
