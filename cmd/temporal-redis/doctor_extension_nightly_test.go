@@ -52,7 +52,7 @@ func TestDoctor_checks_that_a_running_attempt_gets_more_time(t *testing.T) {
 			}
 			defer c.Close()
 			d := doctorCommand{connection: connection{timeout: time.Minute}}
-			checkExtension(d, t.Context(), c)
+			checkExtension(t.Context(), &d, c)
 			if got := d.findings[0]; got.Status != test.how || !strings.Contains(got.Text, test.text) {
 				t.Errorf("got %+v; want %s with %q", got, test.how, test.text)
 			}
