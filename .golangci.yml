@@ -196,7 +196,7 @@ linters:
         - name: errorf
         - name: exported
         - name: file-length-limit
-          arguments: [{ max: 400, skipComments: true }]
+          arguments: [{ max: 600 }]
         - name: increment-decrement
         - name: indent-error-flow
         - name: package-comments
