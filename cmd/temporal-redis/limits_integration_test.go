@@ -83,7 +83,7 @@ func (f *fleet) startWorker() (stop func()) {
 	noError(f.t, err)
 	c, err := client.Dial(client.Options{HostPort: f.temporal, Logger: sdklog.NewStructuredLogger(o.Logger), Plugins: []client.Plugin{plugin}})
 	noError(f.t, err)
-	w := sdkworker.New(c, f.name, sdkworker.Options{DeadlockDetectionTimeout: time.Minute, WorkerStopTimeout: time.Second})
+	w := sdkworker.New(c, f.name, sdkworker.Options{DeadlockDetectionTimeout: time.Minute, WorkerStopTimeout: time.Minute})
 	w.RegisterWorkflow(runBatch)
 	w.RegisterActivityWithOptions(f.code, activity.RegisterOptions{Name: "call"})
 	noError(f.t, w.Start())
@@ -205,6 +205,8 @@ func (g *gate) run(ctx context.Context) error {
 	select {
 	case <-g.finish:
 		return nil
+	case <-activity.GetWorkerStopChannel(ctx):
+		return errors.New("the worker stops")
 	case <-ctx.Done():
 		g.canceled.Add(1)
 		return ctx.Err()
@@ -266,9 +268,12 @@ func TestLimits_overrides_and_pauses_apply_to_all_workers_and_survive_them(t *te
 			g.finish <- struct{}{}
 			f.wantSteady(g, 5, 0)
 
+			// Together, because the SDK loses a task that one worker requeues just as another cancels its polls.
+			var stopping sync.WaitGroup
 			for _, stop := range stops {
-				stop()
+				stopping.Go(stop)
 			}
+			stopping.Wait()
 			f.startWorker()
 			f.untilWorkersUse(1, 3)
 			f.wantSteady(g, 5, 0)
@@ -276,7 +281,9 @@ func TestLimits_overrides_and_pauses_apply_to_all_workers_and_survive_them(t *te
 			f.as("oncall", "limits reset NAME")
 			f.wantSteady(g, 7, 2)
 			close(g.finish)
-			noError(t, f.client.GetWorkflow(t.Context(), workflowID, "").Get(t.Context(), nil))
+			soon, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			noError(t, f.client.GetWorkflow(soon, workflowID, "").Get(soon, nil))
 			f.wantNothingDenied()
 		})
 	}
@@ -329,8 +336,11 @@ func TestLocksRelease_cancels_the_holder_and_the_next_has_a_higher_fencing_token
 	f.code = func(ctx context.Context) error {
 		fence, err := activities.Fence(ctx)
 		fences <- fence
-		<-ctx.Done()
-		causes <- context.Cause(ctx)
+		select {
+		case <-ctx.Done():
+			causes <- context.Cause(ctx)
+		case <-activity.GetWorkerStopChannel(ctx):
+		}
 		return err
 	}
 	f.startWorker()
