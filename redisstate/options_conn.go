@@ -142,7 +142,7 @@ func (o Options) newClient(t redisurl.Target, dial dialFunc, tlsConfig func() *t
 		cluster := universal.Cluster()
 		// A redirect reloads the slots immediately, but a dead master sends no redirects.
 		cluster.ClusterStateReloadInterval = 5 * time.Second
-		cluster.NewClient = redisdial.NewClient
+		cluster.NewClient = newClusterNode
 		return redis.NewClusterClient(cluster)
 	}
 	simple := universal.Simple()

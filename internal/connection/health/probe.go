@@ -87,7 +87,10 @@ func (p *prober) probeCluster(ctx context.Context, client *redis.ClusterClient) 
 	writeErr := p.write(writeCtx, client)
 
 	var someMasterResponds atomic.Bool
-	pingErr := client.ForEachMaster(ctx, func(ctx context.Context, master *redis.Client) error {
+	// ForEachMaster reloads the slots first, perhaps from a silent master. It uses the known ones if that takes too long.
+	reloadCtx, cancel := context.WithTimeout(ctx, probeTimeout/4)
+	defer cancel()
+	pingErr := client.ForEachMaster(reloadCtx, func(_ context.Context, master *redis.Client) error {
 		err := master.Ping(ctx).Err()
 		if err == nil {
 			someMasterResponds.Store(true)

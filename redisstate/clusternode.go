@@ -1,0 +1,39 @@
+package redisstate
+
+import (
+	"context"
+	"errors"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/compozy/temporal-redis/internal/connection/redisdial"
+)
+
+// newClusterNode creates the client for one node of a Cluster.
+func newClusterNode(o *redis.Options) *redis.Client {
+	node := redisdial.NewClient(o)
+	node.AddHook(slotsOnly{})
+	return node
+}
+
+// slotsOnly makes go-redis discover a Cluster with CLUSTER SLOTS, to which it falls back if CLUSTER SHARDS fails.
+// With the latter, a master that has failed and has no slots any more can stay in the list of ForEachMaster. Health
+// checks and scans would then fail after a failover, until that master returns.
+type slotsOnly struct{}
+
+var errNoShards = errors.New("redisstate: CLUSTER SHARDS is not used")
+
+func (slotsOnly) DialHook(next redis.DialHook) redis.DialHook { return next }
+
+func (slotsOnly) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
+	return func(ctx context.Context, cmd redis.Cmder) error {
+		if _, isShards := cmd.(*redis.ClusterShardsCmd); isShards {
+			return errNoShards
+		}
+		return next(ctx, cmd)
+	}
+}
+
+func (slotsOnly) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+	return next
+}
