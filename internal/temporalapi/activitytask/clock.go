@@ -234,6 +234,7 @@ func (c *Clock) withDeadline(parent context.Context, ofSDK bool) context.Context
 		c.ctx = newDeadlineContext(parent, c.Deadline)
 		ctx = c.ctx
 		c.cancelsSDK = ofSDK
+		c.followPayloads()
 	}
 	now := time.Now()
 	if c.expired || !now.Before(c.expiry(now)) { // the timer may be late, and the code must not start meanwhile
@@ -381,7 +382,8 @@ func (c *Clock) forgetSoon() {
 
 // followPayloads pauses the clock and frees the slot for as long as a payload may hold up the task. The caller holds mu.
 func (c *Clock) followPayloads() {
-	isWithSDK := c.phase == arriving || c.phase == reporting
+	readsArguments := c.phase == arriving && c.ctx == nil // the SDK creates the context afterwards
+	isWithSDK := readsArguments || c.phase == reporting
 	heldUp := isWithSDK && !c.expired && waitingPayloads.Load() > 0
 	switch {
 	case heldUp && c.endPayloadWait == nil:
