@@ -27,10 +27,14 @@ func (slotsOnly) DialHook(next redis.DialHook) redis.DialHook { return next }
 
 func (slotsOnly) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
 	return func(ctx context.Context, cmd redis.Cmder) error {
-		if _, isShards := cmd.(*redis.ClusterShardsCmd); isShards {
-			return errNoShards
+		if _, isShards := cmd.(*redis.ClusterShardsCmd); !isShards {
+			return next(ctx, cmd)
 		}
-		return next(ctx, cmd)
+		// If the fallback fails too, go-redis reports this command's error. So it has to be the real one.
+		if err := next(ctx, redis.NewClusterSlotsCmd(ctx, "cluster", "slots")); err != nil {
+			return err
+		}
+		return errNoShards
 	}
 }
 
