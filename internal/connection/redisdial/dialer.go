@@ -3,12 +3,17 @@ package redisdial
 import (
 	"context"
 	"crypto/tls"
+	"errors"
 	"maps"
 	"net"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
+	"syscall"
 	"time"
+
+	"github.com/compozy/temporal-redis/internal/connection/rediserr"
 )
 
 // Dialer opens connections, with or without TLS. It remembers how far it got with addresses that it has not
@@ -76,7 +81,40 @@ func handshake(ctx context.Context, conn net.Conn, addr string, config *tls.Conf
 		_ = conn.Close()
 		return nil, err
 	}
-	return encrypted, nil
+	return &tlsConn{Conn: encrypted}, nil
+}
+
+// tlsConn reports why a server has rejected the client's certificate. In TLS 1.3 the client's handshake is complete
+// by then. If the server's reset arrives before the first write, that write fails, and nobody would read the alert.
+type tlsConn struct {
+	net.Conn
+	hasWritten atomic.Bool
+}
+
+// Write implements net.Conn.
+func (c *tlsConn) Write(data []byte) (int, error) {
+	isFirst := !c.hasWritten.Swap(true)
+	n, err := c.Conn.Write(data)
+	wasReset := errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
+	if !isFirst || !wasReset {
+		return n, err
+	}
+	_, unread := c.Read(make([]byte, 1)) // does not block after a reset
+	if rediserr.ReasonOf(unread) == rediserr.ReasonTLS {
+		return n, unread
+	}
+	return n, err
+}
+
+// NetConn returns the *tls.Conn.
+func (c *tlsConn) NetConn() net.Conn { return c.Conn }
+
+// Transport returns the connection under all wrappers, including TLS.
+func Transport(conn net.Conn) net.Conn {
+	if wrapper, ok := conn.(interface{ NetConn() net.Conn }); ok {
+		return Transport(wrapper.NetConn())
+	}
+	return conn
 }
 
 // rememberFor is how long a failed dial explains errors. The addresses of a Cluster come and go.

@@ -1,7 +1,6 @@
 package sentinel
 
 import (
-	"crypto/tls"
 	"net"
 	"sync/atomic"
 	"syscall"
@@ -59,11 +58,7 @@ func (c *conn) explain(err error) error {
 // abort closes the connection immediately, and wakes the goroutines that wait on it.
 func (c *conn) abort(why error) {
 	c.aborted.Store(&why)
-	socket := c.Conn
-	if encrypted, ok := socket.(*tls.Conn); ok {
-		socket = encrypted.NetConn() // closing TLS would write to the server, and might wait for it
-	}
-	_ = socket.Close()
+	_ = redisdial.Transport(c.Conn).Close() // closing TLS would write to the server, and might wait for it
 }
 
 // Close implements net.Conn.
