@@ -123,6 +123,8 @@ func newActivityCall(future workflow.Future, env *envelope, activityType string)
 	return &activityCall{future: future, event: event}
 }
 
+func (c *activityCall) isReady() bool { return c.future.IsReady() }
+
 // observedStatus returns the status of a task whose activity returned err.
 func observedStatus(err error) (status notifier.Status, reason string) {
 	if err == nil {

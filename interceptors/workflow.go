@@ -2,7 +2,6 @@ package interceptors
 
 import (
 	"context"
-	"fmt"
 	"slices"
 
 	"go.temporal.io/sdk/interceptor"
@@ -15,7 +14,8 @@ import (
 // time, so the fields need no mutex.
 type workflowInbound struct {
 	interceptor.WorkflowInboundInterceptorBase
-	worker *workerInterceptor
+	worker   *workerInterceptor
+	outbound interceptor.WorkflowOutboundInterceptor // the next one
 
 	calls      int64           // activities scheduled so far, replayed ones included
 	unobserved []*activityCall // in their order: calls whose result the run has not seen yet
@@ -23,6 +23,7 @@ type workflowInbound struct {
 
 // Init adds the outbound interceptor, which serves the calls of the workflow's code.
 func (i *workflowInbound) Init(outbound interceptor.WorkflowOutboundInterceptor) error {
+	i.outbound = outbound
 	out := &workflowOutbound{in: i}
 	out.Next = outbound
 	return i.Next.Init(out)
@@ -52,7 +53,7 @@ func (i *workflowInbound) ExecuteWorkflow(ctx workflow.Context, in *interceptor.
 
 	result, err := i.Next.ExecuteWorkflow(ctx, in)
 	returned = true
-	i.observeReady(ctx)
+	i.observeReady(ctx) // no coroutine runs after the workflow's code
 	if !workflow.IsReplaying(ctx) {
 		publishEnd(i.worker, info, codeEnd{how: codeReturned, event: endOfCode(info, err)})
 	}
@@ -86,37 +87,38 @@ func (i *workflowInbound) publishPending(ctx workflow.Context, call *activityCal
 	i.publish(ctx, ev)
 }
 
-// observeWhenReady publishes the result of a call when it arrives. The coroutine adds no command to history, so
-// replays do not notice it.
+// observeWhenReady publishes the result of a call when it arrives. One coroutine serves all pending calls of the run,
+// so that they do not fill its stack trace. It adds no command to history, so replays do not notice it.
 func (i *workflowInbound) observeWhenReady(ctx workflow.Context, call *activityCall) {
 	i.unobserved = append(i.unobserved, call)
-	workflow.GoNamed(ctx, fmt.Sprintf("temporal-redis-observe-%d", call.event.Call), func(ctx workflow.Context) {
-		_ = call.future.Get(ctx, nil) // observe reads the result
-		i.observe(ctx, call)
+	if len(i.unobserved) > 1 {
+		return // the coroutine is running
+	}
+	workflow.GoNamed(ctx, "temporal-redis-observe", func(ctx workflow.Context) {
+		ctx, _ = workflow.NewDisconnectedContext(ctx) // canceled activities have results too
+		for len(i.unobserved) > 0 {
+			// Not a Selector, which panics on the futures of other interceptors. Not workflow.Await, which the outer
+			// interceptors would take for a call of the workflow's code.
+			_ = i.outbound.Await(ctx, func() bool { return slices.ContainsFunc(i.unobserved, (*activityCall).isReady) })
+			i.observeReady(ctx)
+		}
 	})
 }
 
-// observeReady publishes the results that arrived together with the end of the workflow's code,
-// in the order of the calls. Their coroutines will not run any more.
+// observeReady publishes the results that have arrived, in the order of the calls.
 func (i *workflowInbound) observeReady(ctx workflow.Context) {
-	for _, call := range slices.Clone(i.unobserved) {
-		if call.future.IsReady() {
-			i.observe(ctx, call)
+	for {
+		at := slices.IndexFunc(i.unobserved, (*activityCall).isReady)
+		if at < 0 {
+			return
 		}
+		call := i.unobserved[at]
+		i.unobserved = slices.Delete(i.unobserved, at, at+1)
+		ev := call.event
+		ev.Final = true
+		ev.Status, ev.Reason = observedStatus(call.future.Get(ctx, nil))
+		i.publish(ctx, ev)
 	}
-}
-
-// observe publishes the result of a call, once.
-func (i *workflowInbound) observe(ctx workflow.Context, call *activityCall) {
-	at := slices.Index(i.unobserved, call)
-	if at < 0 {
-		return
-	}
-	i.unobserved = slices.Delete(i.unobserved, at, at+1)
-	ev := call.event
-	ev.Final = true
-	ev.Status, ev.Reason = observedStatus(call.future.Get(ctx, nil))
-	i.publish(ctx, ev)
 }
 
 // parentOf returns the id under which the events of a workflow's parent are published, or "".

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -196,4 +197,22 @@ func TestTasksOfChildrenSignalsAndUpdatesHaveEvents(t *testing.T) {
 	if got := statuses(t, child()); !reflect.DeepEqual(got, want) {
 		t.Errorf("child: got %v; want %v", got, want)
 	}
+}
+
+func TestPendingActivitiesDoNotFillTheStackTrace(t *testing.T) {
+	t.Parallel()
+	ctx := testContext(t)
+	s := newSetup(t, redistest.Start(t).URL())
+	s.serveWorkflows(t)
+	run := s.start(ctx, t, callActivities, calls{N: 1000, Options: attempts(1)})
+	defer func() { must(t, s.client.TerminateWorkflow(ctx, run.GetID(), "", "")) }()
+
+	response, err := s.client.QueryWorkflow(ctx, run.GetID(), "", client.QueryTypeStackTrace)
+	must(t, err)
+	var trace string
+	must(t, response.Get(&trace))
+	if got := strings.Count(trace, "coroutine temporal-redis"); got != 1 {
+		t.Errorf("got %d coroutines of the plugin in %d bytes; want 1", got, len(trace))
+	}
+	t.Logf("the stack trace has %d bytes", len(trace))
 }
