@@ -5,5 +5,6 @@
 //	history        how a run ended, from the event that closed its history
 //	payloads       large payloads in Redis instead of history
 //	queuelimit     limits of task queues: a worker takes a permit before it polls
+//	slotinfo       the arguments with which our slot suppliers call the ones that they wrap
 //	statussource   the status of a run and its tasks, from Temporal instead of Redis
 package temporalapi

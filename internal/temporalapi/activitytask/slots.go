@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"go.temporal.io/sdk/worker"
+
+	"github.com/compozy/temporal-redis/internal/temporalapi/slotinfo"
 )
 
 // Slots wraps a worker's slot supplier, so that attempts that wait do not count against it.
@@ -80,13 +82,13 @@ func (s *Slots) MarkSlotUsed(info worker.SlotMarkUsedInfo) {
 	defer s.mu.Unlock() // the slot must not be released before the supplier knows that it is used
 	if slot := pop(&s.unused); slot != nil {
 		s.used = append(s.used, slot)
-		s.supplier.MarkSlotUsed(infoOf(info, slot, taskProcessed))
+		s.supplier.MarkSlotUsed(slotinfo.New(info, slot, slotinfo.TaskProcessed))
 	}
 }
 
 // ReleaseSlot implements worker.SlotSupplier.
 func (s *Slots) ReleaseSlot(info worker.SlotReleaseInfo) {
-	s.update(releaseReason(info.Reason()), func() { s.issued-- })
+	s.update(slotinfo.Reason(info.Reason()), func() { s.issued-- })
 }
 
 // MaxSlots implements worker.SlotSupplier. The SDK subtracts all attempts from it for its gauge of available
@@ -118,7 +120,7 @@ func (s *Slots) roomToWait(info worker.SlotReservationInfo) <-chan struct{} {
 // issue adds a slot to the pool, and reports whether the SDK gets it. It does not if attempts that have
 // waited need it.
 func (s *Slots) issue(slot *worker.SlotPermit) (issued bool) {
-	s.update(slotUnused, func() {
+	s.update(slotinfo.Unused, func() {
 		s.unused = append(s.unused, slot)
 		s.serveQueue()
 		issued = s.size() > s.issued-s.waiting
@@ -131,7 +133,7 @@ func (s *Slots) issue(slot *worker.SlotPermit) (issued bool) {
 
 // update calls change under the mutex, and acts on the new state. If the pool then has too many slots, it
 // prefers to release those that match the reason.
-func (s *Slots) update(reason releaseReason, change func()) {
+func (s *Slots) update(reason slotinfo.Reason, change func()) {
 	s.mu.Lock()
 	waitedBefore := s.waiting
 	change()
@@ -181,13 +183,13 @@ func (s *Slots) growForQueue() {
 }
 
 // takeSurplus removes the slots that no poll and no attempt needs from the pool.
-func (s *Slots) takeSurplus(reason releaseReason) (surplus []worker.SlotReleaseInfo) {
+func (s *Slots) takeSurplus(reason slotinfo.Reason) (surplus []worker.SlotReleaseInfo) {
 	for s.size() > max(s.issued-s.waiting, s.running) {
-		wantsUsed := reason == taskProcessed && len(s.used) > 0
+		wantsUsed := reason == slotinfo.TaskProcessed && len(s.used) > 0
 		if wantsUsed || len(s.unused) == 0 {
-			surplus = append(surplus, infoOf(s.info, pop(&s.used), taskProcessed))
+			surplus = append(surplus, slotinfo.New(s.info, pop(&s.used), slotinfo.TaskProcessed))
 		} else {
-			surplus = append(surplus, infoOf(s.info, pop(&s.unused), slotUnused))
+			surplus = append(surplus, slotinfo.New(s.info, pop(&s.unused), slotinfo.Unused))
 		}
 	}
 	return surplus
@@ -201,7 +203,7 @@ func (s *Slots) grow(ctx context.Context, info reservation) {
 			sleep(ctx, time.Second) // as the SDK does
 			continue
 		}
-		s.update(slotUnused, func() { s.unused = append(s.unused, slot) })
+		s.update(slotinfo.Unused, func() { s.unused = append(s.unused, slot) })
 	}
 }
 
@@ -214,7 +216,7 @@ func (s *Slots) tryRun(from slotState) (mayRun bool) {
 		}
 	}
 	var info worker.SlotReservationInfo
-	s.update(slotUnused, func() {
+	s.update(slotinfo.Unused, func() {
 		info = s.info
 		run()
 	})
@@ -222,7 +224,7 @@ func (s *Slots) tryRun(from slotState) (mayRun bool) {
 		return true
 	}
 	if slot := s.supplier.TryReserveSlot(reservation{info, s}); slot != nil {
-		s.update(slotUnused, func() {
+		s.update(slotinfo.Unused, func() {
 			s.unused = append(s.unused, slot)
 			run()
 		})
@@ -233,13 +235,13 @@ func (s *Slots) tryRun(from slotState) (mayRun bool) {
 // awaitRun blocks until an attempt that waits may run, and reports whether that happened before ctx was done.
 func (s *Slots) awaitRun(ctx context.Context) (mayRun bool) {
 	turn := make(chan struct{})
-	s.update(slotUnused, func() { s.queue = append(s.queue, turn) })
+	s.update(slotinfo.Unused, func() { s.queue = append(s.queue, turn) })
 	select {
 	case <-turn:
 		return true
 	case <-ctx.Done():
 	}
-	s.update(slotUnused, func() {
+	s.update(slotinfo.Unused, func() {
 		position := slices.Index(s.queue, turn)
 		mayRun = position < 0
 		if !mayRun {
@@ -332,6 +334,14 @@ func (s *Slot) enter(next slotState) {
 	if s.slots == nil || next == s.state {
 		return
 	}
-	s.slots.update(taskProcessed, func() { s.slots.count(s.state, next) })
+	s.slots.update(slotinfo.TaskProcessed, func() { s.slots.count(s.state, next) })
 	s.state = next
 }
+
+// reservation is the SDK's request for a slot, with the number of slots that the supplier has issued.
+type reservation struct {
+	worker.SlotReservationInfo
+	slots *Slots
+}
+
+func (r reservation) NumIssuedSlots() int { return int(r.slots.poolSize.Load()) }

@@ -8,6 +8,8 @@ import (
 
 	"go.temporal.io/sdk/client"
 	"go.temporal.io/sdk/worker"
+
+	"github.com/compozy/temporal-redis/internal/temporalapi/slotinfo"
 )
 
 // sdk is the SDK's side of a slot supplier.
@@ -19,7 +21,7 @@ type sdk struct {
 func (s sdk) MetricsHandler() client.MetricsHandler { return s.metrics }
 
 // processed is what the SDK passes for a slot that a task has used.
-var processed = infoOf(sdk{}, nil, taskProcessed)
+var processed = slotinfo.New(sdk{}, nil, slotinfo.TaskProcessed)
 
 // strictSupplier is a program's own supplier, which wants each of its slots back once.
 type strictSupplier struct {

@@ -7,6 +7,7 @@ import (
 
 	"go.temporal.io/sdk/worker"
 
+	"github.com/compozy/temporal-redis/internal/temporalapi/slotinfo"
 	"github.com/compozy/temporal-redis/locking"
 )
 
@@ -49,7 +50,7 @@ func (p *Pool) ReserveSlot(ctx context.Context, info worker.SlotReservationInfo)
 		p.endSlot(<-granted)
 	}
 	p.mu.Unlock()
-	p.inner.ReleaseSlot(newUnusedSlot(worker.SlotReleaseInfo.Reason, info, inner))
+	p.inner.ReleaseSlot(slotinfo.New(info, inner, slotinfo.Unused))
 	return nil, ctx.Err()
 }
 
@@ -67,7 +68,7 @@ func (p *Pool) MarkSlotUsed(info worker.SlotMarkUsedInfo) {
 		p.endSlot(s)
 	}
 	p.mu.Unlock()
-	p.inner.MarkSlotUsed(usedSlot{SlotMarkUsedInfo: info, permit: s.inner})
+	p.inner.MarkSlotUsed(slotinfo.New(info, s.inner, slotinfo.TaskProcessed))
 }
 
 // ReleaseSlot implements worker.SlotSupplier.
@@ -76,7 +77,7 @@ func (p *Pool) ReleaseSlot(info worker.SlotReleaseInfo) {
 	p.mu.Lock()
 	p.endSlot(s)
 	p.mu.Unlock()
-	p.inner.ReleaseSlot(releasedSlot{SlotReleaseInfo: info, permit: s.inner})
+	p.inner.ReleaseSlot(slotinfo.New(info, s.inner, slotinfo.Reason(info.Reason())))
 }
 
 // MaxSlots implements worker.SlotSupplier.
@@ -137,38 +138,4 @@ func (p *Pool) endSlot(s *slot) {
 func (p *Pool) mayPoll() bool {
 	pollWithoutPermit := slices.ContainsFunc(p.slots, func(s *slot) bool { return s.lease == nil })
 	return len(p.pollers) > 0 && !pollWithoutPermit && !p.stopping
-}
-
-// The types below show the inner supplier its own permits.
-
-type usedSlot struct {
-	worker.SlotMarkUsedInfo
-	permit *worker.SlotPermit
-}
-
-func (s usedSlot) Permit() *worker.SlotPermit { return s.permit }
-
-type releasedSlot struct {
-	worker.SlotReleaseInfo
-	permit *worker.SlotPermit
-}
-
-func (s releasedSlot) Permit() *worker.SlotPermit { return s.permit }
-
-// unusedSlot describes a slot that never reached the SDK. The SDK exports neither the type of the reason nor its
-// values, so newUnusedSlot infers R from the method that returns one.
-type unusedSlot[R ~int] struct {
-	worker.SlotReservationInfo
-	permit *worker.SlotPermit
-}
-
-func newUnusedSlot[R ~int](_ func(worker.SlotReleaseInfo) R, info worker.SlotReservationInfo, permit *worker.SlotPermit) unusedSlot[R] {
-	return unusedSlot[R]{SlotReservationInfo: info, permit: permit}
-}
-
-func (s unusedSlot[R]) Permit() *worker.SlotPermit { return s.permit }
-
-func (unusedSlot[R]) Reason() R {
-	const unused = 1 // the SDK's SlotReleaseReasonUnused
-	return unused
 }
