@@ -9,6 +9,7 @@ import (
 	commonpb "go.temporal.io/api/common/v1"
 	"go.temporal.io/sdk/converter"
 	"go.temporal.io/sdk/interceptor"
+	"go.temporal.io/sdk/workflow"
 
 	"github.com/compozy/temporal-redis/internal/excerpt"
 	"github.com/compozy/temporal-redis/internal/temporalapi/activitytask"
@@ -154,4 +155,15 @@ func Header(ref redisstate.Ref, taskID string, p Policy) (*commonpb.Header, erro
 		return nil, err
 	}
 	return &commonpb.Header{Fields: map[string]*commonpb.Payload{headerKey: payload}}, nil
+}
+
+// noteOptions copies into the envelope what attempts need from the activity's options. It changes no option.
+func (e *envelope) noteOptions(ctx workflow.Context, activityType string, policy Policy) {
+	given := workflow.GetActivityOptions(ctx)
+	attempts := retryPolicyOf(given).MaximumAttempts
+	e.Attempts = &attempts
+	if e.pausesInOutages(policy, activityType) {
+		e.Original = originalOf(given, e.takesLocks(policy))
+		e.Again = isOfTestEnvironment(workflow.GetInfo(ctx).WorkflowExecution.RunID)
+	}
 }

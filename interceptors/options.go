@@ -104,3 +104,17 @@ func (o Options) validate() error {
 
 // Validate checks the options without any I/O.
 func (o Options) Validate() error { return o.withDefaults().validate() }
+
+// policy merges the policies of a call: its own first, then that of its type, the default, and the
+// built-in one. The default policy does not apply to the plugin's own activities, which have no
+// config and no lock.
+func (o *Options) policy(activityType string, call Policy) Policy {
+	if isOfSession(activityType) {
+		return Policy{Config: Off, Lock: Off, Status: Off, Pause: Off}
+	}
+	fallback := o.DefaultPolicy
+	if isOwn(activityType) {
+		fallback.Config, fallback.Lock, fallback.LockKey = Off, Off, ""
+	}
+	return call.over(o.Policies[activityType]).over(fallback).over(builtin)
+}

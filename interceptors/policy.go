@@ -90,17 +90,3 @@ func isOwn(activityType string) bool { return strings.HasPrefix(activityType, ow
 const sessionPrefix = "internalSession"
 
 func isOfSession(activityType string) bool { return strings.HasPrefix(activityType, sessionPrefix) }
-
-// policy merges the policies of a call: its own first, then that of its type, the default, and the
-// built-in one. The default policy does not apply to the plugin's own activities, which have no
-// config and no lock.
-func (o *Options) policy(activityType string, call Policy) Policy {
-	if isOfSession(activityType) {
-		return Policy{Config: Off, Lock: Off, Status: Off, Pause: Off}
-	}
-	fallback := o.DefaultPolicy
-	if isOwn(activityType) {
-		fallback.Config, fallback.Lock, fallback.LockKey = Off, Off, ""
-	}
-	return call.over(o.Policies[activityType]).over(fallback).over(builtin)
-}

@@ -70,17 +70,6 @@ func (o *workflowOutbound) nextCall(ctx workflow.Context, activityType string) (
 	return env, policy
 }
 
-// noteOptions copies into the envelope what attempts need from the activity's options. It changes no option.
-func (e *envelope) noteOptions(ctx workflow.Context, activityType string, policy Policy) {
-	given := workflow.GetActivityOptions(ctx)
-	attempts := retryPolicyOf(given).MaximumAttempts
-	e.Attempts = &attempts
-	if e.pausesInOutages(policy, activityType) {
-		e.Original = originalOf(given, e.takesLocks(policy))
-		e.Again = isOfTestEnvironment(workflow.GetInfo(ctx).WorkflowExecution.RunID)
-	}
-}
-
 // scheduler passes a call on to the SDK.
 type scheduler func(workflow.Context) workflow.Future
 

@@ -147,3 +147,9 @@ func (c *connection) newPlugin(env lookup, log *slog.Logger, changes ...func(*wo
 	}
 	return worker.NewPlugin(o)
 }
+
+// mainURL returns the URL of the Redis that has everything but locks, or "".
+func (c *connection) mainURL(env lookup) string {
+	url, _ := env("REDIS_URL")
+	return cmp.Or(c.url, strings.TrimSpace(url))
+}

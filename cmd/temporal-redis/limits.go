@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"io"
 	"strings"
@@ -84,12 +83,6 @@ func (c *limitsCommand) connect(ctx context.Context, s streams, env lookup, do f
 		}
 	}
 	return c.withPlugin(ctx, s, env, do)
-}
-
-// mainURL returns the URL of the Redis that has everything but locks, or "".
-func (c *connection) mainURL(env lookup) string {
-	url, _ := env("REDIS_URL")
-	return cmp.Or(c.url, strings.TrimSpace(url))
 }
 
 // show prints limits, and warns of holders that ignore their overrides.

@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
+	"github.com/compozy/temporal-redis/internal/screen"
 	"github.com/compozy/temporal-redis/internal/screen/view"
 	"github.com/compozy/temporal-redis/notifier"
 	"github.com/compozy/temporal-redis/worker"
@@ -169,14 +170,13 @@ func (w *watchCommand) completions(ctx context.Context, env lookup) (ids []strin
 	return slices.DeleteFunc(ids, func(id string) bool { return !plainID.MatchString(id) })
 }
 
-// display shows events and the state of the connections; see screen.Screen. The columns are in internal/screen/columns.go.
-type display interface {
-	IsTable() bool
-	Past(events ...notifier.Event)
-	Draw(events ...notifier.Event) error
-	SetWorkflows(all []*notifier.Summary)
-	Absent(workflowID, hint string) error
-	NoWorker(workflowID, queue string) error
-	Refresh(outage notifier.Outage, temporalErr error) error
-	Finish() error
+func (w *watchCommand) display(s streams) display {
+	options := screen.Options{Many: w.all || len(w.ids) > 1, All: w.all, Only: w.only}
+	if w.asJSON {
+		return newJSONLines(s, options)
+	}
+	if w.source == nil {
+		options.Footer = withoutTemporal
+	}
+	return screen.New(s.out, options)
 }

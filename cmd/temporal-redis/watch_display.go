@@ -12,15 +12,16 @@ import (
 	"github.com/compozy/temporal-redis/notifier"
 )
 
-func (w *watchCommand) display(s streams) display {
-	options := screen.Options{Many: w.all || len(w.ids) > 1, All: w.all, Only: w.only}
-	if w.asJSON {
-		return newJSONLines(s, options)
-	}
-	if w.source == nil {
-		options.Footer = withoutTemporal
-	}
-	return screen.New(s.out, options)
+// display shows events and the state of the connections; see screen.Screen. The columns are in internal/screen/columns.go.
+type display interface {
+	IsTable() bool
+	Past(events ...notifier.Event)
+	Draw(events ...notifier.Event) error
+	SetWorkflows(all []*notifier.Summary)
+	Absent(workflowID, hint string) error
+	NoWorker(workflowID, queue string) error
+	Refresh(outage notifier.Outage, temporalErr error) error
+	Finish() error
 }
 
 // jsonLines is a display that prints one event per line. It writes notices, such as that of an outage, to

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
-	"sync"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -28,46 +27,6 @@ const (
 	// deniedPause is the interval of syncs while Redis denies them.
 	deniedPause = 5 * time.Second
 )
-
-// run does the work of a View until Close. Each of the three loops has its own goroutine, so that neither a silent
-// Redis nor a large report delays the others.
-func (v *View) run(ctx context.Context) {
-	defer close(v.stopped)
-	s := &syncer{View: v}
-	for {
-		select {
-		case <-v.syncNow: // a name is used
-		case <-ctx.Done():
-			s.flush()
-			return
-		}
-
-		inUse, idle := context.WithCancel(ctx)
-		var loops sync.WaitGroup
-		loops.Go(func() { s.syncUntil(inUse) })
-		loops.Go(func() { v.reportUntil(inUse) })
-		v.reviewWhileInUse(ctx)
-		idle()
-		loops.Wait()
-		v.refreshIfInUse() // the ending loop may have taken the signal of a new name
-	}
-}
-
-func (v *View) refreshIfInUse() {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	if len(v.entries) > 0 && !v.closed {
-		v.Refresh()
-	}
-}
-
-func (v *View) reviewWhileInUse(ctx context.Context) {
-	for inUse := true; inUse && sleep(ctx, reviewEvery); {
-		v.mu.Lock()
-		inUse = v.review(time.Now())
-		v.mu.Unlock()
-	}
-}
 
 // sleep returns false if ctx ends first.
 func sleep(ctx context.Context, d time.Duration) bool {
@@ -260,13 +219,6 @@ func (s *syncer) continueAlone(err error) {
 		e.unsent, e.backoffUnsent = 0, false
 	}
 	s.notifyAll(time.Now())
-}
-
-// notifyAll is notify for all names. The caller holds the mutex.
-func (v *View) notifyAll(now time.Time) {
-	for id, e := range v.entries {
-		v.notify(id, e, now)
-	}
 }
 
 // parseMicros returns a time long ago for a text that is no number.

@@ -280,3 +280,50 @@ func (v *View) review(now time.Time) (inUse bool) {
 	}
 	return len(v.entries) > 0
 }
+
+// run does the work of a View until Close. Each of the three loops has its own goroutine, so that neither a silent
+// Redis nor a large report delays the others.
+func (v *View) run(ctx context.Context) {
+	defer close(v.stopped)
+	s := &syncer{View: v}
+	for {
+		select {
+		case <-v.syncNow: // a name is used
+		case <-ctx.Done():
+			s.flush()
+			return
+		}
+
+		inUse, idle := context.WithCancel(ctx)
+		var loops sync.WaitGroup
+		loops.Go(func() { s.syncUntil(inUse) })
+		loops.Go(func() { v.reportUntil(inUse) })
+		v.reviewWhileInUse(ctx)
+		idle()
+		loops.Wait()
+		v.refreshIfInUse() // the ending loop may have taken the signal of a new name
+	}
+}
+
+func (v *View) refreshIfInUse() {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if len(v.entries) > 0 && !v.closed {
+		v.Refresh()
+	}
+}
+
+func (v *View) reviewWhileInUse(ctx context.Context) {
+	for inUse := true; inUse && sleep(ctx, reviewEvery); {
+		v.mu.Lock()
+		inUse = v.review(time.Now())
+		v.mu.Unlock()
+	}
+}
+
+// notifyAll is notify for all names. The caller holds the mutex.
+func (v *View) notifyAll(now time.Time) {
+	for id, e := range v.entries {
+		v.notify(id, e, now)
+	}
+}
