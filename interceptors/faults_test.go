@@ -72,9 +72,9 @@ func wantVerdict(t *testing.T, end ending, want verdict) {
 		got.reason = reason
 	}
 	if f != nil {
-		a.env.Again = true // so that a requeue needs no server
+		a.env.InTestEnv = true // so that a requeue needs no server
 		got.requeued = a.waiter.requeuer.requeue(ctx, f, err)
-		a.env.Again = false
+		a.env.InTestEnv = false
 		reported, _ := a.errorOf(f, err).(*temporal.ApplicationError) //nolint:errorlint // Temporal examines the outermost error only
 		got.errType, got.nonRetryable = reported.Type(), reported.NonRetryable()
 		if hasDelay := reported.NextRetryDelay() > 0; hasDelay != got.requeued {

@@ -38,9 +38,9 @@ type envelope struct {
 	Attempts *int32 `json:"attempts,omitempty"`
 	// Original is nil if the activity does not wait for Redis.
 	Original *original `json:"original,omitempty"`
-	// Again is true if the workflow schedules the activity again after an attempt that does not
-	// count (testenv.go).
-	Again bool `json:"again,omitempty"`
+	// InTestEnv is true in the SDK's test environment, which cannot requeue an attempt. The workflow schedules the
+	// activity again instead (testenv.go).
+	InTestEnv bool `json:"again,omitempty"`
 	// Limits is what version 0.1 sent instead of Original.
 	Limits *original `json:"limits,omitempty"`
 }
@@ -164,6 +164,6 @@ func (e *envelope) noteOptions(ctx workflow.Context, activityType string, policy
 	e.Attempts = &attempts
 	if e.pausesInOutages(policy, activityType) {
 		e.Original = originalOf(given, e.takesLocks(policy))
-		e.Again = isOfTestEnvironment(workflow.GetInfo(ctx).WorkflowExecution.RunID)
+		e.InTestEnv = isOfTestEnvironment(workflow.GetInfo(ctx).WorkflowExecution.RunID)
 	}
 }

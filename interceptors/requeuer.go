@@ -33,7 +33,7 @@ func (r *requeuer) requeue(ctx context.Context, f *fault, err error) bool {
 		delay = wait.delay
 	}
 	// In a test environment there is no server: the workflow schedules the activity again.
-	if !r.env.Again && !r.clock.Requeue(ctx, f.waitsFor, delay) {
+	if !r.env.InTestEnv && !r.clock.Requeue(ctx, f.waitsFor, delay) {
 		r.hasFailed = true
 		return false
 	}
@@ -57,7 +57,7 @@ func (r *requeuer) maxEarlyDelay() time.Duration {
 // worker's last polls must not get the next attempt.
 func (r *requeuer) usualDelay(ctx context.Context) time.Duration {
 	hasWaited := time.Since(r.arrived) >= r.worker.options.RetryDelay
-	if hasWaited && !r.env.Again && !r.workerStops(ctx) {
+	if hasWaited && !r.env.InTestEnv && !r.workerStops(ctx) {
 		return shortestWait
 	}
 	return r.worker.retryDelay(r.info.Attempt)

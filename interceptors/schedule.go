@@ -84,7 +84,7 @@ func schedule(ctx workflow.Context, env *envelope, next scheduler) workflow.Futu
 		}
 	}
 	writeHeader(ctx, env)
-	if env.Again {
+	if env.InTestEnv {
 		return untilCounted(ctx, next)
 	}
 	return next(ctx)

@@ -35,7 +35,7 @@ func (t *turnWait) checkLine(ctx context.Context, ticket *waitlist.Ticket, turn 
 	if err := t.note(why); err != nil {
 		return err
 	}
-	heldByTest := t.env.Again && why.waiting.Owner.Task != "" && why.waiting.Owner.WorkflowID == ""
+	heldByTest := t.env.InTestEnv && why.waiting.Owner.Task != "" && why.waiting.Owner.WorkflowID == ""
 	keepsPermitTooLong := t.queue.holdsPermit() && time.Since(t.started) >= maxWaitWithPermit-recheckEvery
 	maxDelay := t.requeuer.maxEarlyDelay()
 	requeuesEarly := maxDelay > 0 && (turn.IsFar || keepsPermitTooLong)

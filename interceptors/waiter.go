@@ -321,7 +321,7 @@ func (w *waiter) awaitCancellation(ctx context.Context) {
 func (w *waiter) startWait(why activitytask.Wait) {
 	w.pauseClock(why)
 	w.slot.Yield()
-	if w.asksServer() && !w.clock.Shifted() {
+	if w.asksServer() && !w.clock.HasConnection() {
 		w.worker.logNotOnClient()
 	}
 }

@@ -52,8 +52,8 @@ func (w *watchCommand) follow(ctx context.Context, hub *notifier.Hub, show displ
 			ends.note(burst)
 			lastEvent = time.Now()
 			err = show.Draw(burst...)
-		case told := <-next.workers:
-			err = show.NoWorker(told.workflowID, told.queue)
+		case report := <-next.workers:
+			err = show.NoWorker(report.workflowID, report.queue)
 		case <-absent:
 			err = w.showAbsent(show, ends)
 		case <-refresh.C:
@@ -193,8 +193,8 @@ func (w *watchCommand) followAll(ctx context.Context, hub *notifier.Hub, show di
 // end of an outage until the deadline, and without limit once the overview has loaded.
 func failureToLoad(overview *notifier.Overview, deadline time.Time) error {
 	failure := overview.Err()
-	mayPass := errors.Is(failure, notifier.ErrUnavailable) && time.Now().Before(deadline)
-	if mayPass || overview.Loaded() {
+	keepsWaiting := errors.Is(failure, notifier.ErrUnavailable) && time.Now().Before(deadline)
+	if keepsWaiting || overview.Loaded() {
 		return nil
 	}
 	return failure

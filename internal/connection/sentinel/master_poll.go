@@ -217,8 +217,8 @@ func (m *Master) whyUnknown() error {
 
 	var why error
 	for _, s := range m.sentinels {
-		refuses := rediserr.IsReply(s.err) || errors.Is(s.err, errNoMaster) // more informative than a failed connection
-		if why == nil || refuses {
+		hasResponded := rediserr.IsReply(s.err) || errors.Is(s.err, errNoMaster) // more informative than a failed connection
+		if why == nil || hasResponded {
 			why = s.err
 		}
 	}

@@ -75,7 +75,7 @@ func Begin(ctx context.Context, info activity.Info, call Call) (*Clock, context.
 	c.mu.Lock()
 	c.enter(running)
 	c.onRejection = call.OnRejection
-	if c.task.shifted {
+	if c.task.hasConnection {
 		c.slot = WorkerOf(ctx).Slot(info.TaskQueue)
 	}
 	c.mu.Unlock()
@@ -127,7 +127,7 @@ func (c *Clock) End(err error) {
 		c.ask()
 		c.updating.Unlock()
 	}
-	seesReport := c.task.shifted && !isPending(err)
+	seesReport := c.task.hasConnection && !isPending(err)
 	if !seesReport {
 		c.forget()
 	}
@@ -136,14 +136,14 @@ func (c *Clock) End(err error) {
 // isPending reports whether the code leaves the activity to be completed later, so that no report follows.
 func isPending(err error) bool { return errors.Is(err, activity.ErrResultPending) }
 
-// Shifted reports whether the task came through a Connection.
-func (c *Clock) Shifted() bool { return c.task.shifted }
+// HasConnection reports whether the task came through a Connection.
+func (c *Clock) HasConnection() bool { return c.task.hasConnection }
 
-// Flexible reports whether the attempt gets more time for its waits. If not, they count as its own time.
-func (c *Clock) Flexible() bool {
+// IsExtendable reports whether the attempt gets more time for its waits. If not, they count as its own time.
+func (c *Clock) IsExtendable() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.flexible()
+	return c.isExtendable()
 }
 
 // Deadline returns when the attempt's time is over if it waits no more from now on.
@@ -218,7 +218,7 @@ func (c *Clock) AfterHeartbeat() {
 // ForWait returns a context for the steps of a wait, which is done with ctx. If the attempt's deadline moves, it
 // reports none: context.WithTimeout sets no timer if its parent seems to expire earlier.
 func (c *Clock) ForWait(ctx context.Context) context.Context {
-	if !c.Flexible() {
+	if !c.IsExtendable() {
 		return ctx
 	}
 	return withoutDeadline{ctx}
@@ -266,7 +266,7 @@ func (c *Clock) setTimer(now time.Time) {
 	switch {
 	case now.Before(askAt):
 		next = askAt
-	case c.flexible() && c.paused(), c.serverEndsAtWrongTime(now): // poll until the request is sent
+	case c.isExtendable() && c.paused(), c.serverEndsAtWrongTime(now): // poll until the request is sent
 		next = earlier(expiry, now.Add(unit/2))
 	}
 	c.timer.Reset(next.Sub(now))
@@ -340,7 +340,7 @@ func (c *Clock) leave(now time.Time) {
 // err. The caller holds mu.
 func (c *Clock) mustAskAtEnd(now time.Time, err error) bool {
 	serverHasEndedIt := !now.Before(c.endBy(c.granted))
-	if c.phase == reported || !c.flexible() || serverHasEndedIt {
+	if c.phase == reported || !c.isExtendable() || serverHasEndedIt {
 		return false
 	}
 	if err != nil && c.wanted(now).scheduleToClose > c.granted.scheduleToClose {

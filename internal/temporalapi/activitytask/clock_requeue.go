@@ -80,11 +80,11 @@ func (c *Clock) Requeue(ctx context.Context, why Wait, delay time.Duration) bool
 // MaxRequeueDelay returns the longest delay with which the attempt can be requeued now, or 0 if it cannot be without
 // a risk. The delay leaves half of what remains of schedule-to-close.
 func (c *Clock) MaxRequeueDelay() time.Duration {
-	if !c.Flexible() {
+	if !c.IsExtendable() {
 		return 0
 	}
 	if c.task.options.scheduleToClose == 0 {
-		return shift
+		return farAhead // no limit
 	}
 	half := time.Until(c.task.scheduled.Add(c.task.options.scheduleToClose)) / 2
 	if half < 2*reportMargin {
@@ -96,7 +96,7 @@ func (c *Clock) MaxRequeueDelay() time.Duration {
 // askForState sends a heartbeat, whose response reports a cancellation or an operator's pause. The SDK throttles
 // heartbeats, and may not know of these yet. The state is nil if the clock does not have the task's token.
 func (c *Clock) askForState(ctx context.Context) (state *workflowservice.RecordActivityTaskHeartbeatResponse, err error) {
-	if !c.task.shifted {
+	if !c.task.hasConnection {
 		return nil, nil
 	}
 	state, err = c.heartbeats.send(ctx)
@@ -145,7 +145,7 @@ func (c *Clock) undoIfReset(ctx context.Context) {
 // pauseUntilReported pauses the activity, and reports whether that worked. Only a Connection sees the
 // report, after which the activity has to resume.
 func (c *Clock) pauseUntilReported(ctx context.Context, delay time.Duration) bool {
-	if !c.task.shifted {
+	if !c.task.hasConnection {
 		return false
 	}
 	err := c.server.pause(ctx)

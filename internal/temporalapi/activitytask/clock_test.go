@@ -109,7 +109,7 @@ func (f *fakeServer) end() time.Duration {
 // begin begins a first attempt.
 func begin(t *testing.T, o options) (*Clock, context.Context, *fakeServer) {
 	f := &fakeServer{t: t, began: time.Now(), options: o}
-	first := task{shifted: true, token: rand.Text(), attempt: 1, options: o, started: f.began, scheduled: f.began}
+	first := task{hasConnection: true, token: rand.Text(), attempt: 1, options: o, started: f.began, scheduled: f.began}
 	c := newClock(first, &server{service: f})
 	clocks.Store(c.task.token, c)
 	_, ctx := Begin(t.Context(), activity.Info{TaskToken: []byte(c.task.token)}, Call{})
@@ -277,7 +277,7 @@ func TestClock_finds_the_time_that_a_first_attempt_has_from_an_earlier_one(t *te
 			synctest.Test(t, func(t *testing.T) {
 				now := time.Now()
 				fake := &fakeServer{t: t, began: now, options: options{startToClose: time.Minute, scheduleToClose: test.granted}}
-				late := task{shifted: true, token: rand.Text(), attempt: 1, options: scheduledWith, started: now, scheduled: now.Add(-70 * time.Second)}
+				late := task{hasConnection: true, token: rand.Text(), attempt: 1, options: scheduledWith, started: now, scheduled: now.Add(-70 * time.Second)}
 				c := newClock(late, &server{service: fake})
 				clocks.Store(late.token, c)
 				defer c.forget()

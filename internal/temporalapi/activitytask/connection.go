@@ -80,8 +80,8 @@ func (n Connection) Intercept(
 	return nil
 }
 
-// shift is how far the SDK's deadline is moved: further than any wait.
-const shift = 10 * 365 * 24 * time.Hour
+// farAhead is longer than any wait. The SDK's deadline is moved that far.
+const farAhead = 10 * 365 * 24 * time.Hour
 
 // taskRequest is a request to which the server responds with activity tasks.
 type taskRequest interface {
@@ -110,7 +110,7 @@ func (n Connection) arrive(request taskRequest, arrived *workflowservice.PollAct
 	c := newClock(n.taskOf(arrived), s)
 	c.heartbeats = newHeartbeats(s, arrived.GetTaskToken(), arrived.GetHeartbeatDetails())
 	clocks.Store(c.task.token, c)
-	arrived.StartToCloseTimeout = durationpb.New(shift)
+	arrived.StartToCloseTimeout = durationpb.New(farAhead)
 	arrived.ScheduleToCloseTimeout = nil
 
 	c.mu.Lock()
@@ -125,14 +125,14 @@ func (n Connection) taskOf(arrived *workflowservice.PollActivityTaskQueueRespons
 	// The SDK reads the server's time by this machine's clock. If that is behind, the clock would ask too late.
 	age := max(now.Sub(scheduledAt), arrived.GetStartedTime().AsTime().Sub(scheduledAt), 0)
 	return task{
-		shifted:   true,
-		token:     string(arrived.GetTaskToken()),
-		attempt:   arrived.GetAttempt(),
-		options:   optionsOf(arrived),
-		started:   now,
-		scheduled: now.Add(-age),
-		heartbeat: arrived.GetHeartbeatTimeout().AsDuration(),
-		logger:    n.Logger,
+		hasConnection: true,
+		token:         string(arrived.GetTaskToken()),
+		attempt:       arrived.GetAttempt(),
+		options:       optionsOf(arrived),
+		started:       now,
+		scheduled:     now.Add(-age),
+		heartbeat:     arrived.GetHeartbeatTimeout().AsDuration(),
+		logger:        n.Logger,
 	}
 }
 

@@ -49,7 +49,9 @@ type interceptedKey struct{}
 
 // intercept is called by Connection for each heartbeat of the attempt. It adds the details to ours, and notes
 // those of the others.
-func (h *heartbeats) intercept(ctx context.Context, request *workflowservice.RecordActivityTaskHeartbeatRequest, send func(context.Context) error) error {
+func (h *heartbeats) intercept(
+	ctx context.Context, request *workflowservice.RecordActivityTaskHeartbeatRequest, send func(context.Context) error,
+) error {
 	if ctx.Value(interceptedKey{}) != nil {
 		return send(ctx)
 	}

@@ -10,10 +10,10 @@ import (
 
 // task is what the server reported about an attempt when it dispatched it.
 type task struct {
-	// shifted is true if a Connection has moved the SDK's deadline. Without that, more time is of no use.
-	shifted bool
-	token   string // "" unless shifted
-	attempt int32
+	// hasConnection is true if a Connection has moved the SDK's deadline. Without that, more time is of no use.
+	hasConnection bool
+	token         string // "" unless hasConnection
+	attempt       int32
 	// options has the timeouts with which the activity was scheduled, whatever has changed since, and the current
 	// maximum of attempts.
 	options            options

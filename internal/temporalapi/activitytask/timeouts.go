@@ -52,7 +52,7 @@ func newTimeouts(t task) timeouts {
 	return timeouts{task: t, own: assumed, granted: assumed, grantedAt: t.started}
 }
 
-func (t *timeouts) flexible() bool { return t.task.shifted && !t.rejected }
+func (t *timeouts) isExtendable() bool { return t.task.hasConnection && !t.rejected }
 
 func (t *timeouts) paused() bool { return t.pauses[ForRedis]+t.pauses[ForTurn] > 0 }
 
@@ -88,7 +88,7 @@ func (t *timeouts) endBy(o options) time.Time {
 
 // deadline returns when the configured time is over if the attempt waits no more from now on.
 func (t *timeouts) deadline(now time.Time) time.Time {
-	if !t.flexible() {
+	if !t.isExtendable() {
 		return earlier(t.endBy(t.own), t.endBy(t.granted))
 	}
 	t.account(now)
@@ -124,7 +124,7 @@ func (t *timeouts) wanted(now time.Time) options {
 func (t *timeouts) expiry(now time.Time) time.Time {
 	granted := t.endBy(t.granted)
 	switch {
-	case !t.paused() || !t.flexible():
+	case !t.paused() || !t.isExtendable():
 		return earlier(granted, t.deadline(now))
 	case t.pauses[ForRedis] == 0 && t.own.scheduleToClose > 0: // a wait for its turn does not stop schedule-to-close
 		return earlier(granted, t.task.scheduled.Add(t.own.scheduleToClose+credit(t.redisWaits)))
@@ -139,7 +139,7 @@ func (t *timeouts) askAt(expiry time.Time) time.Time {
 
 // serverEndsAtWrongTime reports whether the server needs other options, and would take them.
 func (t *timeouts) serverEndsAtWrongTime(now time.Time) bool {
-	return t.flexible() && !t.endBy(t.wanted(now)).Equal(t.endBy(t.granted))
+	return t.isExtendable() && !t.endBy(t.wanted(now)).Equal(t.endBy(t.granted))
 }
 
 // forNextAttempt returns the options with which the attempt is requeued.

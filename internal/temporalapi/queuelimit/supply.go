@@ -121,7 +121,8 @@ func (s *supplier) beginRequest(state limits.State) {
 	go func() {
 		defer close(r.done)
 		defer cancel()
-		if r.err = renewAll(ctx, toCheck); r.err == nil {
+		r.err = renewAll(ctx, toCheck)
+		if r.err == nil {
 			r.lease, r.err = s.res.Locks.Acquire(ctx, s.id.Name, locking.ForTaskQueue(),
 				locking.WithPlaces(r.concurrency), locking.WithHighestPlace(r.highest), locking.WithWait(acquireWait))
 		}
