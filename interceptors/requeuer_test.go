@@ -63,8 +63,8 @@ func TestRetryDelayGrowsToFiveTimesTheOption(t *testing.T) {
 	w := &workerInterceptor{options: Options{RetryDelay: time.Second}}
 	for attempt, mean := range map[int32]time.Duration{1: time.Second, 3: 3 * time.Second, 100: 5 * time.Second} {
 		for range 100 {
-			if got := w.retryDelay(attempt); got < mean/2 || got >= mean*3/2 {
-				t.Errorf("attempt %d: got %v; want half to one and a half times %v", attempt, got, mean)
+			if got := w.retryDelay(attempt); got < mean*3/4 || got >= mean*5/4 {
+				t.Errorf("attempt %d: got %v; want within a quarter of %v", attempt, got, mean)
 			}
 		}
 	}

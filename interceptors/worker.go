@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -13,6 +12,7 @@ import (
 	"go.temporal.io/sdk/interceptor"
 	"go.temporal.io/sdk/workflow"
 
+	"github.com/compozy/temporal-redis/internal/connection/backoff"
 	"github.com/compozy/temporal-redis/internal/telemetry"
 	"github.com/compozy/temporal-redis/internal/waitlist"
 )
@@ -84,7 +84,7 @@ func (w *workerInterceptor) hasRoomToWait() bool {
 // that the activities of an outage do not all return at the same moment.
 func (w *workerInterceptor) retryDelay(attempt int32) time.Duration {
 	mean := w.options.RetryDelay * time.Duration(min(max(attempt, 1), 5))
-	return mean/2 + rand.N(mean)
+	return backoff.Jitter(mean)
 }
 
 // hadRecentOutage reports whether an activity that returns from a requeue now may have PAUSED as its last status.

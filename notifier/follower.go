@@ -2,7 +2,6 @@ package notifier
 
 import (
 	"context"
-	"math/rand/v2"
 	"sync"
 	"time"
 
@@ -117,13 +116,10 @@ func (f *follower) run(every time.Duration, update func(mail) error) {
 		retry.Failures = 0
 		heardFromRedis := m.mustRead || len(m.messages) > 0
 		if heardFromRedis {
-			timer.Reset(withJitter(every))
+			timer.Reset(backoff.Jitter(every)) // so that idle followers do not all read at the same moment
 		}
 	}
 }
-
-// withJitter changes a duration by up to a tenth, so that idle followers do not all read at the same moment.
-func withJitter(d time.Duration) time.Duration { return d*9/10 + rand.N(d/5) }
 
 // setFailure records why the follower does not keep up or, with nil, that it does.
 func (f *follower) setFailure(err error) {
