@@ -12,6 +12,7 @@ import (
 	"go.temporal.io/sdk/workflow"
 
 	"github.com/compozy/temporal-redis/internal/telemetry/telemetrytest"
+	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest/faultproxy"
 	"github.com/compozy/temporal-redis/worker"
@@ -54,7 +55,7 @@ func newCuttable(t *testing.T, options ...option) *cuttable {
 		c.proxy.Heal()
 		ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 		defer cancel()
-		eventually(ctx, t, "the events are sent", func() bool { return c.plugin.Flush(ctx) == nil })
+		testinfra.EventuallyContext(ctx, t, "the events are sent", func() bool { return c.plugin.Flush(ctx) == nil })
 	})
 	return c
 }

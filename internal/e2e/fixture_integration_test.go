@@ -26,6 +26,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/compozy/temporal-redis/internal/telemetry/telemetrytest"
+	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/devserver"
 	"github.com/compozy/temporal-redis/locking"
 	"github.com/compozy/temporal-redis/notifier"
@@ -41,20 +42,6 @@ func testContext(t *testing.T) context.Context {
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	t.Cleanup(cancel)
 	return ctx
-}
-
-// eventually polls until a condition holds. It is for conditions that send no notification.
-func eventually(ctx context.Context, t *testing.T, what string, holds func() bool) {
-	t.Helper()
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	for !holds() {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			t.Fatalf("waiting until %s: %v", what, ctx.Err())
-		}
-	}
 }
 
 // must ends the test if there is an error.
@@ -353,19 +340,19 @@ func (s *setup) ready(t *testing.T) bool {
 
 func (s *setup) untilReady(ctx context.Context, t *testing.T) {
 	t.Helper()
-	eventually(ctx, t, "the worker is ready", func() bool { return s.ready(t) })
+	testinfra.EventuallyContext(ctx, t, "the worker is ready", func() bool { return s.ready(t) })
 }
 
 func (s *setup) untilNotReady(ctx context.Context, t *testing.T) {
 	t.Helper()
-	eventually(ctx, t, "the worker notices the outage", func() bool { return !s.ready(t) })
+	testinfra.EventuallyContext(ctx, t, "the worker notices the outage", func() bool { return !s.ready(t) })
 }
 
 // untilWaiting waits until exactly n attempts wait for Redis.
 func (s *setup) untilWaiting(ctx context.Context, t *testing.T, n int) {
 	t.Helper()
 	metric := fmt.Sprint("redis_activities_holding ", n)
-	eventually(ctx, t, fmt.Sprint(n, " attempts wait for Redis"), func() bool { return s.hasMetric(t, metric) })
+	testinfra.EventuallyContext(ctx, t, fmt.Sprint(n, " attempts wait for Redis"), func() bool { return s.hasMetric(t, metric) })
 }
 
 // hasMetric reports whether /metrics has this line.

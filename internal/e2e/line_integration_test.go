@@ -19,6 +19,7 @@ import (
 	"go.temporal.io/sdk/workflow"
 
 	"github.com/compozy/temporal-redis/interceptors"
+	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/notifier"
 )
@@ -108,7 +109,7 @@ func (s *setup) pending(ctx context.Context, t *testing.T, run client.WorkflowRu
 // untilAll waits until n pending activities of the run meet the condition.
 func (s *setup) untilAll(ctx context.Context, t *testing.T, run client.WorkflowRun, n int, holds func(*pendingActivity) bool) {
 	t.Helper()
-	eventually(ctx, t, fmt.Sprint(n, " activities are in the wanted state"), func() bool {
+	testinfra.EventuallyContext(ctx, t, fmt.Sprint(n, " activities are in the wanted state"), func() bool {
 		<-time.After(50 * time.Millisecond) // the response is large
 		return len(s.pending(ctx, t, run, holds)) >= n
 	})

@@ -9,6 +9,7 @@ import (
 	"go.temporal.io/sdk/client"
 
 	"github.com/compozy/temporal-redis/interceptors"
+	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 )
 
@@ -44,7 +45,7 @@ func TestActivitiesWithoutTheLockOverlapInTwoProcesses(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
 	monitor, run := startSections(ctx, t, interceptors.Policy{})
-	eventually(ctx, t, "two sections run", func() bool { return len(monitor.entered) >= 2 })
+	testinfra.EventuallyContext(ctx, t, "two sections run", func() bool { return len(monitor.entered) >= 2 })
 	for range sectionCount {
 		running := <-monitor.entered
 		running.release(t)

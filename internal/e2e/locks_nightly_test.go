@@ -22,6 +22,7 @@ import (
 	"go.temporal.io/sdk/workflow"
 
 	"github.com/compozy/temporal-redis/interceptors"
+	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/locking"
 	"github.com/compozy/temporal-redis/notifier"
@@ -42,7 +43,7 @@ func (s *setup) lock(ctx context.Context, t *testing.T, workflowID string) *lock
 // untilContended waits until an activity has found its lock taken.
 func (s *setup) untilContended(ctx context.Context, t *testing.T) {
 	t.Helper()
-	eventually(ctx, t, "an activity waits for a lock", func() bool { return !s.hasMetric(t, "redis_lock_contention_total 0") })
+	testinfra.EventuallyContext(ctx, t, "an activity waits for a lock", func() bool { return !s.hasMetric(t, "redis_lock_contention_total 0") })
 }
 
 // If a worker is killed while it holds the lock, the lease expires after the rest of its TTL. Then

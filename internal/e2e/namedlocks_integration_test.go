@@ -17,6 +17,7 @@ import (
 	"go.temporal.io/sdk/workflow"
 
 	"github.com/compozy/temporal-redis/interceptors"
+	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/notifier"
 )
@@ -157,7 +158,7 @@ func TestNamedLockIsAwaitedWithoutAPermit(t *testing.T) {
 	hub, err := s.plugin.Subscriber(ctx)
 	must(t, err)
 	var wait *notifier.Wait
-	eventually(ctx, t, "the second payment waits", func() bool {
+	testinfra.EventuallyContext(ctx, t, "the second payment waits", func() bool {
 		const fromStart, noLimit = 0, 0
 		events, _ := hub.Read(ctx, second.GetID(), fromStart, noLimit)
 		for _, ev := range events {

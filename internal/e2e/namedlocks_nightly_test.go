@@ -14,6 +14,7 @@ import (
 	"go.temporal.io/sdk/workflow"
 
 	"github.com/compozy/temporal-redis/interceptors"
+	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/internal/testinfra/seed"
 )
@@ -136,7 +137,7 @@ func TestLimitStaysFullAndHoldsThroughAKilledWorkerAndAnOutage(t *testing.T) {
 	wantFull := func(after string) {
 		t.Helper()
 		began := time.Now()
-		eventually(ctx, t, "the limit is full after "+after, func() bool {
+		testinfra.EventuallyContext(ctx, t, "the limit is full after "+after, func() bool {
 			now, _ := seen.count()
 			return now >= permits
 		})

@@ -15,6 +15,8 @@ import (
 	"go.temporal.io/api/workflowservice/v1"
 	"go.temporal.io/sdk/client"
 	"google.golang.org/protobuf/types/known/fieldmaskpb"
+
+	"github.com/compozy/temporal-redis/internal/testinfra"
 )
 
 // pendingActivity is what the server reports about an activity that has not ended.
@@ -30,7 +32,7 @@ func (s *setup) describe(ctx context.Context, workflowID, runID string) (*workfl
 // untilPending waits until a pending activity of the run meets the condition.
 func (s *setup) untilPending(ctx context.Context, t *testing.T, run client.WorkflowRun, what string, holds func(*pendingActivity) bool) {
 	t.Helper()
-	eventually(ctx, t, what, func() bool {
+	testinfra.EventuallyContext(ctx, t, what, func() bool {
 		described, err := s.describe(ctx, run.GetID(), run.GetRunID())
 		return err == nil && slices.ContainsFunc(described.GetPendingActivities(), holds)
 	})

@@ -19,6 +19,7 @@ import (
 	"github.com/compozy/temporal-redis/activities"
 	"github.com/compozy/temporal-redis/interceptors"
 	"github.com/compozy/temporal-redis/internal/telemetry/telemetrytest"
+	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/redisstate"
 	"github.com/compozy/temporal-redis/worker"
@@ -153,8 +154,8 @@ func (fault outage) pausesAWorkflow(t *testing.T, long time.Duration) {
 
 	// Before the outage.
 	run := s.start(ctx, t, throughOutage, s.saveAnyConfig(ctx, t))
-	eventually(ctx, t, "activities run", func() bool { return code.entered.of("before") == perGroup })
-	eventually(ctx, t, "one activity holds the lock, and the others wait for it", func() bool {
+	testinfra.EventuallyContext(ctx, t, "activities run", func() bool { return code.entered.of("before") == perGroup })
+	testinfra.EventuallyContext(ctx, t, "one activity holds the lock, and the others wait for it", func() bool {
 		return code.entered.of("before, locked") == 1 && code.begun.of("before, locked") == perGroup
 	})
 
@@ -162,13 +163,13 @@ func (fault outage) pausesAWorkflow(t *testing.T, long time.Duration) {
 	fault.begin(t, server)
 	endsAt := time.Now().Add(long)
 	must(t, s.client.SignalWorkflow(ctx, run.GetID(), run.GetRunID(), "Redis is down", nil))
-	eventually(ctx, t, "attempts begin during the outage", func() bool {
+	testinfra.EventuallyContext(ctx, t, "attempts begin during the outage", func() bool {
 		return code.begun.of("during") > 0 && code.begun.of("during, locked") > 0
 	})
 	close(code.proceed)
 	noticed := long > time.Second // an outage of a second is over before the worker notices it
 	if noticed {
-		eventually(ctx, t, "activities wait for Redis", func() bool { return !s.hasMetric(t, "redis_activities_holding 0") })
+		testinfra.EventuallyContext(ctx, t, "activities wait for Redis", func() bool { return !s.hasMetric(t, "redis_activities_holding 0") })
 		s.untilNotReady(ctx, t)
 	}
 	<-time.After(time.Until(endsAt))

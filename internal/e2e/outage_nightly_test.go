@@ -22,6 +22,7 @@ import (
 	"go.temporal.io/sdk/workflow"
 
 	"github.com/compozy/temporal-redis/interceptors"
+	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/devserver"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/worker"
@@ -101,7 +102,7 @@ func TestPauseOptions(t *testing.T) {
 			s.untilNotReady(ctx, t)
 			run := s.start(ctx, t, callActivities, calls{Options: compozyOptions, Config: config})
 			if test.backAfter > 0 {
-				eventually(ctx, t, "attempts have begun during the outage", func() bool { return int(seen.begun.Load()) == test.backAfter })
+				testinfra.EventuallyContext(ctx, t, "attempts have begun during the outage", func() bool { return int(seen.begun.Load()) == test.backAfter })
 				if !test.wantReported {
 					s.untilWaiting(ctx, t, 1)
 				}
@@ -217,7 +218,7 @@ func TestWorkflowRespondsWhileItsActivityWaitsForRedis(t *testing.T) {
 		"signals and queries": func(t *testing.T) {
 			run := begin(t, call)
 			must(t, s.client.SignalWorkflow(ctx, run.GetID(), run.GetRunID(), "signal", "x"))
-			eventually(ctx, t, "the signal is counted", func() bool {
+			testinfra.EventuallyContext(ctx, t, "the signal is counted", func() bool {
 				return query[int](ctx, s, run, "received") == 1
 			})
 			s.untilPending(ctx, t, run, "the activity still waits", func(a *pendingActivity) bool {
@@ -281,7 +282,7 @@ func TestManyWaitingActivitiesOverloadNeitherTemporalNorRedis(t *testing.T) {
 	must(t, server.Pause())
 	paused := time.Now()
 	run := s.start(ctx, t, callActivities, work)
-	eventually(ctx, t, "all activities wait", func() bool { return seen.begun.Load() >= (roundsPerMeasure+1)*n })
+	testinfra.EventuallyContext(ctx, t, "all activities wait", func() bool { return seen.begun.Load() >= (roundsPerMeasure+1)*n })
 	<-time.After(time.Until(paused.Add(long)))
 	most := n * int32(time.Since(paused)/(10*time.Second))
 	if sent := heartbeats.Load(); sent > most {

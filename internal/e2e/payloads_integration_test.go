@@ -15,6 +15,7 @@ import (
 	sdkworker "go.temporal.io/sdk/worker"
 	"go.temporal.io/sdk/workflow"
 
+	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/worker"
 )
@@ -116,7 +117,7 @@ func TestLargeStartsOfAClientWithoutRedis(t *testing.T) {
 	must(t, start(ctx, 100_000))
 	configs, _, err := s.plugin.Conns(ctx)
 	must(t, err)
-	eventually(ctx, t, "the client notices the outage", func() bool { return !configs.Health().Available() })
+	testinfra.EventuallyContext(ctx, t, "the client notices the outage", func() bool { return !configs.Health().Available() })
 	if err := start(ctx, fitsIntoHistory); err != nil {
 		t.Errorf("an argument that fits into history: %v", err)
 	}

@@ -13,6 +13,7 @@ import (
 	sdkworker "go.temporal.io/sdk/worker"
 	"go.temporal.io/sdk/workflow"
 
+	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/worker"
 )
 
@@ -30,16 +31,16 @@ func TestQueueLimitIsNotKeptByAnIdlePinnedBuild(t *testing.T) {
 	var besideIdle, byItself pace
 	runs := []client.WorkflowRun{byItself.start(ctx, t, alone, n), besideIdle.start(ctx, t, busy, n)}
 	isFull := func() bool { return besideIdle.running.Load() == limit }
-	eventually(ctx, t, "the busy build has all permits", isFull)
+	testinfra.EventuallyContext(ctx, t, "the busy build has all permits", isFull)
 
 	polls := countRequests[*workflowservice.PollActivityTaskQueueRequest](t, idle)
 	idle.serveJobs(t, pinnedTo(idle, "idle"), func(context.Context, string) error {
 		t.Error("the idle build got an activity")
 		return nil
 	})
-	eventually(ctx, t, "the idle build has taken a permit for a poll", func() bool { return polls.Load() > 0 })
+	testinfra.EventuallyContext(ctx, t, "the idle build has taken a permit for a poll", func() bool { return polls.Load() > 0 })
 	idleSince := time.Now()
-	eventually(ctx, t, "the busy build has all permits again", isFull)
+	testinfra.EventuallyContext(ctx, t, "the busy build has all permits again", isFull)
 	if took := time.Since(idleSince); took > 45*time.Second {
 		t.Errorf("the busy build had all permits again after %v; want them long before the idle poll ends", took)
 	}
@@ -78,7 +79,7 @@ func (p *pace) start(ctx context.Context, t *testing.T, s *setup, n int) client.
 	})
 	version := options.DeploymentOptions.Version
 	deployment := s.client.WorkerDeploymentClient().GetHandle(version.DeploymentName)
-	eventually(ctx, t, "Temporal knows both task queues of the build", func() bool {
+	testinfra.EventuallyContext(ctx, t, "Temporal knows both task queues of the build", func() bool {
 		<-time.After(500 * time.Millisecond) // the server limits the rate of these requests
 		described, err := deployment.DescribeVersion(ctx, client.WorkerDeploymentDescribeVersionOptions{BuildID: version.BuildID})
 		return err == nil && len(described.Info.TaskQueuesInfos) >= 2

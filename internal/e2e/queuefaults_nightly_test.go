@@ -21,6 +21,7 @@ import (
 	sdkworker "go.temporal.io/sdk/worker"
 	"go.temporal.io/sdk/workflow"
 
+	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/devserver"
 	"github.com/compozy/temporal-redis/internal/testinfra/procs"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
@@ -55,7 +56,7 @@ func TestQueueLimitSurvivesLostWorkersAndAnOutage(t *testing.T) {
 	}
 	wantFullAgain := func(after string, since time.Time) {
 		t.Helper()
-		eventually(ctx, t, "the limit is full after "+after, func() bool { return calls.count(anyGeneration) >= fleetLimit })
+		testinfra.EventuallyContext(ctx, t, "the limit is full after "+after, func() bool { return calls.count(anyGeneration) >= fleetLimit })
 		took := time.Since(since)
 		t.Logf("the limit was full %v after %s", took.Round(time.Millisecond), after)
 		if took > fullAgainAfter {
@@ -66,11 +67,11 @@ func TestQueueLimitSurvivesLostWorkersAndAnOutage(t *testing.T) {
 	calls.keepOf(ctx, t, killed.Pid)
 	must(t, killed.Kill())
 	killedAt := time.Now()
-	eventually(ctx, t, "the calls of the killed worker end", func() bool { return calls.count(generationOf(killed.Pid)) == 0 })
+	testinfra.EventuallyContext(ctx, t, "the calls of the killed worker end", func() bool { return calls.count(generationOf(killed.Pid)) == 0 })
 	process.start(t)
 	wantFullAgain("the kill", killedAt)
 
-	eventually(ctx, t, "the worker to stop has calls", func() bool { return calls.count(generationOf(stopped.Pid)) > 0 })
+	testinfra.EventuallyContext(ctx, t, "the worker to stop has calls", func() bool { return calls.count(generationOf(stopped.Pid)) > 0 })
 	stoppedAt := time.Now()
 	stop()
 	wantFullAgain("the stop", stoppedAt)
@@ -223,7 +224,7 @@ func (p *generations) endUnlessKept(g *generation) (kept chan struct{}) {
 // keepOf waits until the limit is full and a process has calls. These do not complete.
 func (p *generations) keepOf(ctx context.Context, t *testing.T, pid int) {
 	t.Helper()
-	eventually(ctx, t, "the limit is full, and the process has calls", func() bool {
+	testinfra.EventuallyContext(ctx, t, "the limit is full, and the process has calls", func() bool {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		calls := p.matching(generationOf(pid))
@@ -241,7 +242,7 @@ func (p *generations) keepOf(ctx context.Context, t *testing.T, pid int) {
 func (p *generations) keepHalf(ctx context.Context, t *testing.T) (finish func()) {
 	t.Helper()
 	kept := make(chan struct{})
-	eventually(ctx, t, "the limit is full", func() bool {
+	testinfra.EventuallyContext(ctx, t, "the limit is full", func() bool {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		if len(p.running) < fleetLimit {
@@ -258,7 +259,7 @@ func (p *generations) keepHalf(ctx context.Context, t *testing.T) (finish func()
 			t.Errorf("%d calls from before the outage still run; want %d", n, fleetLimit/2)
 		}
 		close(kept)
-		eventually(ctx, t, "the long calls end", func() bool { return p.count(spansOutage) == 0 })
+		testinfra.EventuallyContext(ctx, t, "the long calls end", func() bool { return p.count(spansOutage) == 0 })
 	}
 }
 

@@ -15,6 +15,7 @@ import (
 	sdkworker "go.temporal.io/sdk/worker"
 
 	"github.com/compozy/temporal-redis/activities"
+	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/worker"
 )
@@ -98,7 +99,7 @@ func TestQueueLimitIsReleasedWhenAResultIsPending(t *testing.T) {
 		return activity.ErrResultPending
 	})
 	run := s.start(ctx, t, runJobs, jobsLike(job{Name: "async"}, 2))
-	eventually(ctx, t, "both have run", func() bool { return len(tokens) == 2 })
+	testinfra.EventuallyContext(ctx, t, "both have run", func() bool { return len(tokens) == 2 })
 	must(t, errors.Join(s.client.CompleteActivity(ctx, <-tokens, nil, nil), s.client.CompleteActivity(ctx, <-tokens, nil, nil)))
 	must(t, run.Get(ctx, nil))
 }

@@ -19,6 +19,7 @@ import (
 	"go.temporal.io/sdk/workflow"
 
 	"github.com/compozy/temporal-redis/interceptors"
+	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/redisstate"
 	"github.com/compozy/temporal-redis/worker"
@@ -137,7 +138,7 @@ func (r raceRun) send(ctx context.Context, t *testing.T, word string, others ...
 	must(t, err)
 	must(t, r.client.SignalWorkflow(ctx, r.run.GetID(), r.run.GetRunID(), "word", word))
 	for _, what := range append(others, word, word+"-noted") {
-		eventually(ctx, t, "the run saw "+what, func() bool {
+		testinfra.EventuallyContext(ctx, t, "the run saw "+what, func() bool {
 			order := query[[]string](ctx, r.setup, r.run, "order")
 			return slices.Contains(order, what)
 		})

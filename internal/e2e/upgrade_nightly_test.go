@@ -21,6 +21,7 @@ import (
 	"go.temporal.io/sdk/workflow"
 
 	"github.com/compozy/temporal-redis/interceptors"
+	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/procs"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/notifier"
@@ -251,7 +252,7 @@ func moveAWorkflow(t *testing.T, redisURL, before, now string) {
 		if n > 1 && len(processes) != 2 {
 			t.Errorf("got sections in %d processes; want 2: %v", len(processes), processes)
 		}
-		eventually(ctx, t, "the round is over", func() bool {
+		testinfra.EventuallyContext(ctx, t, "the round is over", func() bool {
 			described, err := s.describe(ctx, id, "")
 			return err == nil && described.GetPendingActivities() == nil && described.GetPendingWorkflowTask() == nil
 		})

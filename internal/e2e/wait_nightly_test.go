@@ -25,6 +25,7 @@ import (
 
 	"github.com/compozy/temporal-redis/activities"
 	"github.com/compozy/temporal-redis/interceptors"
+	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest/faultproxy"
 	"github.com/compozy/temporal-redis/locking"
@@ -245,7 +246,7 @@ func TestWaitOutlastsAReportThatFails(t *testing.T) {
 
 	s.cut(ctx, t)
 	run := s.start(ctx, t, callActivities, calls{Options: tightAttempt(), Policy: needsRedis})
-	eventually(ctx, t, "the report is repeated", func() bool { return reports.Load() > 1 })
+	testinfra.EventuallyContext(ctx, t, "the report is repeated", func() bool { return reports.Load() > 1 })
 
 	s.proxy.Heal()
 	must(t, run.Get(ctx, nil))
@@ -298,7 +299,7 @@ func TestWaitOutlastsALostConnectionToTemporal(t *testing.T) {
 	s.untilPending(ctx, t, run, "the activity waits", hasWaited(2*time.Second))
 	isCut.Store(true)
 	must(t, lease.Release(ctx))
-	eventually(ctx, t, "the attempt has had no response for longer than it keeps a lock", func() bool { return lost.Load() > 10 })
+	testinfra.EventuallyContext(ctx, t, "the attempt has had no response for longer than it keeps a lock", func() bool { return lost.Load() > 10 })
 	if code.runs.Load() > 0 {
 		t.Error("the code has started without knowing whether it is still wanted")
 	}

@@ -1,6 +1,7 @@
 package testinfra
 
 import (
+	"context"
 	"testing"
 	"time"
 )
@@ -14,13 +15,20 @@ const (
 // state, as in "the lock is free". Use it only where there is no event to wait for.
 func Eventually(tb testing.TB, what string, condition func() bool) {
 	tb.Helper()
+	ctx, cancel := context.WithTimeout(context.Background(), pollTimeout) // not tb.Context: cleanups call it too
+	defer cancel()
+	EventuallyContext(ctx, tb, what, condition)
+}
+
+// EventuallyContext is Eventually for longer waits. It fails the test when ctx is done.
+func EventuallyContext(ctx context.Context, tb testing.TB, what string, condition func() bool) {
+	tb.Helper()
 	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
-	timeout := time.After(pollTimeout)
 	for !condition() {
 		select {
 		case <-tick.C:
-		case <-timeout:
+		case <-ctx.Done():
 			tb.Fatalf("timed out waiting until %s", what)
 		}
 	}

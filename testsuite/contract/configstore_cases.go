@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/redisstate"
 )
 
@@ -264,7 +265,7 @@ func extendsByUse(tb testing.TB, b ConfigStoreBackend) {
 	s.save("saved", v1)
 	reader := b.openWith(tb, redisstate.Options{TTL: 8 * shortTTL})
 	reader.wantConfig(read, v1)
-	eventually(tb, "a read to extend the TTL", func() bool {
+	testinfra.Eventually(tb, "a read extends the TTL", func() bool {
 		left, err := s.TTL(tb.Context(), read)
 		return err == nil && left > shortTTL/2
 	})

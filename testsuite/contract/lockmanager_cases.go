@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/locking"
 )
 
@@ -101,7 +102,7 @@ func renewsUntilRelease(tb testing.TB, b LockManagerBackend) {
 	defer unbind()
 
 	last := first.Deadline()
-	eventually(tb, "the lease to be renewed", func() bool { return first.Deadline().After(last) })
+	testinfra.Eventually(tb, "the lease is renewed", func() bool { return first.Deadline().After(last) })
 	other.wantNotAcquired()
 	must(tb, errors.Join(first.Err(), bound.Err()))
 

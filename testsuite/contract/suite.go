@@ -66,18 +66,3 @@ func must(tb testing.TB, err error) {
 
 // errOf returns the error of a call, without its result.
 func errOf[T any](_ T, err error) error { return err }
-
-// eventually polls done until it returns true. Use it for background work that does not signal completion.
-func eventually(tb testing.TB, what string, done func() bool) {
-	tb.Helper()
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	timeout := time.After(testTimeout)
-	for !done() {
-		select {
-		case <-tick.C:
-		case <-timeout:
-			tb.Fatalf("timed out waiting for %s", what)
-		}
-	}
-}

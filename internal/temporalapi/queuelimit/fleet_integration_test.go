@@ -26,6 +26,7 @@ import (
 	"github.com/compozy/temporal-redis/internal/limits"
 	"github.com/compozy/temporal-redis/internal/telemetry"
 	"github.com/compozy/temporal-redis/internal/temporalapi/queuelimit"
+	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/devserver"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/locking"
@@ -267,28 +268,28 @@ func (f *fleet) permitsHeld() (n int) {
 	return n
 }
 
-func (f *fleet) eventually(what string, condition func() bool) {
+// await waits for a condition, and logs the state of the fleet if that fails.
+func (f *fleet) await(what string, condition func() bool) {
 	f.Helper()
-	tick := time.NewTicker(10 * time.Millisecond)
-	defer tick.Stop()
-	for timeout := time.After(testTimeout); !condition(); {
-		select {
-		case <-tick.C:
-		case <-timeout:
-			f.Fatalf("timeout waiting until %s; %d started, %d run, %d wait", what, f.started.Load(), f.running.Load(), f.waiting.Load())
+	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
+	defer cancel()
+	defer func() {
+		if ctx.Err() != nil {
+			f.Logf("%d started, %d run, %d wait", f.started.Load(), f.running.Load(), f.waiting.Load())
 		}
-	}
+	}()
+	testinfra.EventuallyContext(ctx, f.TB, what, condition)
 }
 
 func (f *fleet) awaitRunning(n int64) {
 	f.Helper()
-	f.eventually(fmt.Sprint(n, " activities run"), func() bool { return f.running.Load() == n })
+	f.await(fmt.Sprint(n, " activities run"), func() bool { return f.running.Load() == n })
 }
 
 func (f *fleet) awaitState(workers []member, reason limits.Reason, concurrency int) {
 	f.Helper()
 	for _, w := range workers {
-		f.eventually(fmt.Sprintf("the limit is %d and %q", concurrency, reason), func() bool {
+		f.await(fmt.Sprintf("the limit is %d and %q", concurrency, reason), func() bool {
 			state := w.State()
 			return state.Reason == reason && state.Concurrency == concurrency
 		})

@@ -70,7 +70,7 @@ func TestOverride_starts_nothing_until_fewer_than_the_new_number_run(t *testing.
 		}
 		f.wantStarted(6)
 		f.finish <- struct{}{}
-		f.eventually("the next activity starts", func() bool { return f.started.Load() == 7 })
+		f.await("the next activity starts", func() bool { return f.started.Load() == 7 })
 
 		f.must(f.admin.Set(f.Context(), f.id, limits.Values{Concurrency: 8}, alex))
 		f.awaitRunning(8)
@@ -96,10 +96,10 @@ func TestPause_backoff_and_budget_stop_all_workers(t *testing.T) {
 			f.awaitState(workers, reason, 2)
 			f.finish <- struct{}{}
 			f.finish <- struct{}{}
-			f.eventually("no permit is held", func() bool { return f.permitsHeld() == 0 })
+			f.await("no permit is held", func() bool { return f.permitsHeld() == 0 })
 			f.wantStarted(2)
 			paused := workers[1].metrics.QueuePaused.WithLabelValues(f.id.Name, string(reason))
-			f.eventually("the metric counts the pause", func() bool { return testutil.ToFloat64(paused) > 0 })
+			f.await("the metric counts the pause", func() bool { return testutil.ToFloat64(paused) > 0 })
 
 			if reason != limits.Backoff { // nothing shortens that
 				workers[1].Spend(-6000)
@@ -115,9 +115,9 @@ func TestIdle_worker_releases_its_permits_and_keeps_its_polls(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, 2, redistest.Shared(t))
 	f.startWorker(f.id.Name+"-idle", worker.Options{})
-	f.eventually("the idle worker has all permits", func() bool { return f.permitsHeld() == 2 })
+	f.await("the idle worker has all permits", func() bool { return f.permitsHeld() == 2 })
 	f.startWorkers(1)
-	f.eventually("all polls are idle", func() bool { return f.permitsHeld() == 0 })
+	f.await("all polls are idle", func() bool { return f.permitsHeld() == 0 })
 	complete := f.schedule(10)
 	f.awaitRunning(2)
 	complete()
@@ -164,7 +164,7 @@ func TestPoll_without_a_permit_keeps_its_worker_from_opening_another(t *testing.
 	f := newFleet(t, 5, redistest.Shared(t))
 	m := f.newPool(2)
 	idle := f.reserve(m)
-	f.eventually("the poll has released its permit", func() bool { return f.permitsHeld() == 0 })
+	f.await("the poll has released its permit", func() bool { return f.permitsHeld() == 0 })
 	f.wantNoPoll(m)
 	if m.TryClaim() != nil || m.TryReserveSlot(nil) != nil {
 		t.Error("got a permit or an eager slot; want none")

@@ -27,7 +27,7 @@ func TestOutage_cancels_nothing_and_running_activities_get_permits_before_their_
 	f.wantStarted(4)
 
 	server.MustRestart(t) // without the permits
-	f.eventually("the next activity starts", func() bool { return f.started.Load() >= 5 })
+	f.await("the next activity starts", func() bool { return f.started.Load() >= 5 })
 	f.wantStarted(5)
 	if held := f.permitsHeld(); held != 4 {
 		t.Errorf("got %d permits; want 4", held)
