@@ -7,19 +7,19 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "Redis ({{ $labels.client }}) is away for {{ $value }} processes of {{ $labels.job }}; their activities wait"
-          description: "Look for the reason in redis_outages_total or the workers' log and remove it. Work continues by itself."
+          summary: "Redis ({{ $labels.client }}) is unavailable for {{ $value }} processes of {{ $labels.job }}; their activities wait"
+          description: "Find the reason in redis_outages_total or in the workers' log. Work resumes automatically when Redis is back."
           runbook_url: https://github.com/compozy/temporal-redis/blob/main/docs/monitoring.md#temporalredisaway
 
       - alert: TemporalRedisUnstable
         expr: max by (job, client) (sum without (reason) (increase(redis_outages_total[1h]))) > 3.5 # not 3: increase() extrapolates
         labels: { severity: warning }
         annotations:
-          summary: "Redis ({{ $labels.client }}) went away {{ $value | printf \"%.0f\" }} times within an hour for a process of {{ $labels.job }}"
-          description: "Check the network, the server's restarts and its fail-overs."
+          summary: "Redis ({{ $labels.client }}) was unavailable {{ $value | printf \"%.0f\" }} times within an hour for a process of {{ $labels.job }}"
+          description: "Check the network, the server's restarts and its failovers."
           runbook_url: https://github.com/compozy/temporal-redis/blob/main/docs/monitoring.md#temporalredisunstable
 
-      # Misses of the near cache do not count: such a read asks Redis, and counts there.
+      # Misses of the near cache do not count: such a read goes to Redis, and counts there.
       # Fewer than 100 misses raise no alert, whatever their share.
       - alert: TemporalRedisCacheMisses
         expr: |
@@ -30,8 +30,8 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "The caches of {{ $labels.job }} answer only {{ $value | humanizePercentage }} of its reads"
-          description: "Save configs before their workflows start, raise the time to live, and see whether cached states are bypassed."
+          summary: "The caches of {{ $labels.job }} serve only {{ $value | humanizePercentage }} of its reads"
+          description: "Save configs before their workflows start, raise their TTL, and check whether cached states are bypassed."
           runbook_url: https://github.com/compozy/temporal-redis/blob/main/docs/monitoring.md#temporalrediscachemisses
 
       - alert: TemporalRedisLockContention
@@ -42,7 +42,7 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $value | humanizePercentage }} of the lock attempts of {{ $labels.job }} wait in vain"
+          summary: "{{ $value | humanizePercentage }} of the lock attempts of {{ $labels.job }} time out"
           description: "Shorten critical activities, or give them narrower locks."
           runbook_url: https://github.com/compozy/temporal-redis/blob/main/docs/monitoring.md#temporalredislockcontention
 
@@ -69,7 +69,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "One status event in a hundred takes {{ $value | humanizeDuration }} or longer to reach {{ $labels.job }}"
+          summary: "Status events take {{ $value | humanizeDuration }} (p99) to reach {{ $labels.job }}"
           description: "Check the load of Redis, the clocks of the workers, and events that wait in their buffers."
           runbook_url: https://github.com/compozy/temporal-redis/blob/main/docs/monitoring.md#temporalredisstatuslatency
 
@@ -78,7 +78,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.job }} lost status events"
-          description: "If Redis was away, raise Events.Buffer. Else the workers' log says why Redis refuses them."
+          description: "After an outage, raise Events.Buffer. Otherwise the workers' log shows why Redis rejected them."
           runbook_url: https://github.com/compozy/temporal-redis/blob/main/docs/monitoring.md#temporalrediseventsdropped
 
       - alert: TemporalRedisPoolExhausted
@@ -97,7 +97,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "One {{ $labels.op }} in a hundred of {{ $labels.job }} takes {{ $value | humanizeDuration }} or longer"
+          summary: "{{ $labels.op }} takes {{ $value | humanizeDuration }} (p99) for {{ $labels.job }}"
           description: "Look at SLOWLOG, the CPU and the disk of Redis, and at the network to it."
           runbook_url: https://github.com/compozy/temporal-redis/blob/main/docs/monitoring.md#temporalredisslow
 
@@ -105,6 +105,6 @@ groups:
         expr: max by (job, client) (redis_evicting_servers) > 0
         labels: { severity: critical }
         annotations:
-          summary: "Redis ({{ $labels.client }}) removes locks and configs of {{ $labels.job }} when its memory is full"
+          summary: "Redis ({{ $labels.client }}) evicts locks and configs of {{ $labels.job }} when its memory is full"
           description: "Set maxmemory-policy to noeviction, then restart the workers."
           runbook_url: https://github.com/compozy/temporal-redis/blob/main/docs/monitoring.md#temporalredisevicts

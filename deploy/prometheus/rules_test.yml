@@ -6,7 +6,7 @@ evaluation_interval: 1m
 tests:
   - interval: 1m
     input_series:
-      # Away for longer than a minute, and for less.
+      # Unavailable for longer than a minute, and for less.
       - { series: 'redis_health_state{job="ill",client="configs",state="down"}', values: "0x25 1x5" }
       - { series: 'redis_health_state{job="well",client="configs",state="down"}', values: "0x29 1" }
       # Outages that a process saw: six, and three and two in two processes.

@@ -7,7 +7,7 @@
 history.transferProcessorMaxPollRPS:
   - value: 2000
 
-# A worker gets the activities that its workflows schedule at once, without a poll.
+# A worker gets the activities that its workflows schedule immediately, without a poll.
 # This is the default from server 1.32 on.
 system.enableActivityEagerExecution:
   - value: true
