@@ -1,4 +1,4 @@
-# temporal-redis. `make` alone tells what there is.
+# temporal-redis. `make` alone lists the targets.
 
 # Nothing of the user's Temporal or Redis reaches a test or the demo by the
 # environment; flags do (make demo ARGS="--redis URL"). A migration is for the user's.
@@ -51,7 +51,7 @@ demo: deps-demo ## an order that goes through an outage of Redis, live in the te
 	@$(BOUND) .build/demo $(ARGS)
 
 .PHONY: test
-test: ## what tells a change good or bad, in minutes; CI runs it
+test: ## the linter and the tests, in minutes; CI runs it
 	@$(STAGES) deps-test lint tests
 
 ##@ Another example
@@ -123,8 +123,8 @@ tidy-check: prerequisites ## go.mod and go.sum say what the code needs
 
 ##@ Tests
 
-# Go repeats only tests whose code has changed. Most of them wait for servers: more of them
-# than there are processors run at once. On a busy machine, workflow code then takes over a
+# Go reruns only tests whose code has changed. Most of them wait for servers: more of them
+# than there are processors run concurrently. On a busy machine, workflow code then takes over a
 # second, which the SDK takes for a deadlock without TEMPORAL_DEBUG.
 .PHONY: tests
 tests: export TEMPORAL_DEBUG := 1
@@ -165,13 +165,13 @@ versions: prerequisites ## the tests on the newest Redis, Valkey and Temporal, f
 REPEAT ?= 1
 .PHONY: failover
 failover: export TEMPORAL_DEBUG := 1
-failover: deps-test ## workflows under load through fail-overs of Sentinel and Cluster and new certificates, two minutes (REPEAT=5)
+failover: deps-test ## workflows under load through failovers of Sentinel and Cluster and new certificates, two minutes (REPEAT=5)
 	@$(SERVERS) go test -v -count=$(REPEAT) -timeout 30m -tags integration,failover ./internal/e2e/failover
 
-# By number: at the end of a time Go fails now and then by its own deadline.
+# A count, not a duration: Go's fuzzer sometimes fails on its own deadline.
 FUZZ ?= 200000x
 .PHONY: fuzz
-fuzz: prerequisites ## what decoders and parsers make of nonsense, each so often (FUZZ=2000000x)
+fuzz: prerequisites ## fuzz each decoder and parser this many times (FUZZ=2000000x)
 	$(call in-modules,$(BOUND) $(CURDIR)/scripts/fuzz.sh $(FUZZ))
 
 .PHONY: alerts
@@ -179,7 +179,7 @@ alerts: deps-alerts ## the alert rules do what their tests say
 	cd deploy/prometheus && promtool check rules rules.yml && promtool test rules rules_test.yml
 
 .PHONY: imports
-imports: deps-lint ## the linter refuses each import that goes up
+imports: deps-lint ## the linter rejects each import that goes up
 	@scripts/depguard-bites.sh
 
 .PHONY: server-settings

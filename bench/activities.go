@@ -25,7 +25,7 @@ func activityRows() []harness.Row {
 	return []harness.Row{
 		{
 			Key: "load", Target: harness.AtLeast(0.95),
-			How: "activities a second, 20 workflows at once: 12 KB of config by reference, and events; no plugin and no config",
+			How: "activities a second, 20 concurrent workflows: 12 KB of config by reference, and events; no plugin and no config",
 			Run: stepping{ours: byReference, theirs: bare}.throughput,
 		},
 		{

@@ -19,7 +19,7 @@ import (
 	"github.com/compozy/temporal-redis/worker"
 )
 
-// crowdRows measure a worker that runs 1,000 activities at once, each of a workflow of its own.
+// crowdRows measure a worker that runs 1,000 activities concurrently, each in its own workflow.
 func crowdRows() []harness.Row {
 	both := new(crowds)
 	return []harness.Row{
@@ -82,7 +82,7 @@ type crowd struct {
 }
 
 // measureCrowd starts servers, a worker and its activities, and measures this process. It does not wait for the
-// workflows: the development server needs over a minute for a thousand that end at once.
+// workflows: the development server needs over a minute for a thousand that end together.
 func measureCrowd(ctx context.Context, env *harness.Env, inputOf func(*stage) steps) (usage, error) {
 	stage, err := newStage(ctx, env)
 	if err != nil {

@@ -83,7 +83,7 @@ func runEventDelayAtLoad(ctx context.Context, env *harness.Env) (harness.Outcome
 	return outcome, nil
 }
 
-// eventDelays runs workflows at once, and returns the age of each of their events when it arrived.
+// eventDelays runs workflows concurrently, and returns the age of each of their events when it arrived.
 func (s side) eventDelays(ctx context.Context, name string, workflows int, input steps) ([]time.Duration, error) {
 	delays := make([][]time.Duration, workflows)
 	var all errgroup.Group

@@ -41,7 +41,7 @@ func eventRows() []harness.Row {
 		},
 		{
 			Key: "event_delay_load", Target: harness.AtMost(200),
-			How: "p99 in ms from a status to its subscriber, for the workflows of `load`: 20 at once; one alone",
+			How: "p99 in ms from a status to its subscriber, for the workflows of `load`: 20 concurrently; one alone",
 			Run: runEventDelayAtLoad,
 		},
 	}

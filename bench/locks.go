@@ -42,7 +42,7 @@ func lockRows() []harness.Row {
 		},
 		{
 			Key: "limit_vs_lock", Target: harness.AtMost(1.5),
-			How: "a place of a limit of 20 that nobody else uses; a lock",
+			How: "a permit of a limit of 20 that nobody else uses; a lock",
 			Run: limitVsLock,
 		},
 	}
@@ -84,7 +84,7 @@ func (l locks) run(ctx context.Context, env *harness.Env) (harness.Outcome, erro
 }
 
 func limitVsLock(ctx context.Context, env *harness.Env) (harness.Outcome, error) {
-	const places = 20
+	const permits = 20
 	_, client, err := env.Redis(ctx, redisstate.DefaultPoolSize)
 	if err != nil {
 		return harness.Outcome{}, err
@@ -93,9 +93,9 @@ func limitVsLock(ctx context.Context, env *harness.Env) (harness.Outcome, error)
 	if err != nil {
 		return harness.Outcome{}, err
 	}
-	place, lock := withManager(manager, locking.WithPlaces(places)), withManager(manager)
+	permit, lock := withManager(manager, locking.WithPlaces(permits)), withManager(manager)
 	rounds, err := lockPlan.Compare(ctx, env,
-		func(ctx context.Context, _ int) error { return place(ctx, "limit") },
+		func(ctx context.Context, _ int) error { return permit(ctx, "limit") },
 		func(ctx context.Context, _ int) error { return lock(ctx, "lock") })
 	if err != nil {
 		return harness.Outcome{}, err

@@ -35,7 +35,7 @@ func rows() []harness.Row {
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	context.AfterFunc(ctx, stop) // a second Ctrl-C ends the process at once
+	context.AfterFunc(ctx, stop) // a second Ctrl-C ends the process immediately
 	logging.Disable()
 	err := run(ctx, os.Args[1:], os.Stdout, os.Stderr)
 	stop()

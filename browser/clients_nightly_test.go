@@ -73,7 +73,7 @@ func skipTo(lines *bufio.Scanner, text string) bool {
 	return false
 }
 
-// waitForAll waits for a group, and fails the test after the time-out.
+// waitForAll waits for a group, and fails the test after the timeout.
 func waitForAll(t *testing.T, all *sync.WaitGroup) {
 	t.Helper()
 	done := make(chan struct{})

@@ -12,7 +12,7 @@ import (
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 )
 
-// The master that is away also has the index. No replica takes its place during the test.
+// The master that fails also has the index. No replica takes its place during the test.
 func TestNotifier_serves_the_other_masters_of_a_cluster_while_one_is_away(t *testing.T) {
 	t.Parallel()
 	for name, fault := range map[string]func(*redistest.Server) error{
@@ -34,20 +34,20 @@ func TestNotifier_serves_the_other_masters_of_a_cluster_while_one_is_away(t *tes
 			t.Cleanup(func() { _ = client.Close() })
 			p := openPublisher(t, client, PublisherOptions{DrainTimeout: time.Millisecond})
 			h := openHub(t, client, SubscriberOptions{})
-			away := masterOfKey(t, cluster, h.log.space.Active())
+			failing := masterOfKey(t, cluster, h.log.space.Active())
 			var stuck []string
 			served := make(map[string]*Subscription)
 			for i := range 60 {
 				id := fmt.Sprint("w", i)
 				s := mustSubscribe(t, h, id)
-				if masterOfKey(t, cluster, eventKeys(t, id).Log) == away {
+				if masterOfKey(t, cluster, eventKeys(t, id).Log) == failing {
 					stuck = append(stuck, id)
 				} else {
 					served[id] = s
 				}
 			}
 
-			if err := fault(away); err != nil {
+			if err := fault(failing); err != nil {
 				t.Fatal(err)
 			}
 			for round := range 3 {
@@ -62,7 +62,7 @@ func TestNotifier_serves_the_other_masters_of_a_cluster_while_one_is_away(t *tes
 					expect(t, receive(t, s, 1), []string{task + " RUNNING"})
 				}
 			}
-			away.Kill() // so that nothing waits for it at the end
+			failing.Kill() // so that nothing waits for it at the end
 		})
 	}
 }

@@ -78,7 +78,7 @@ func TestActive_leaves_out_a_workflow_whose_end_was_published_before_its_task(t 
 	if ids := active(t, h, 10); len(ids) > 0 {
 		t.Errorf("got %q; want no active workflow", ids)
 	}
-	mustPublish(t, ofWorkflow, next) // the id is used again at once
+	mustPublish(t, ofWorkflow, next) // the id is reused immediately
 	mustFlush(t, ofWorkflow)
 	if ids := active(t, h, 10); !slices.Equal(ids, []string{"w"}) {
 		t.Errorf("got %q; want the new run", ids)
@@ -120,7 +120,7 @@ func TestActive_leaves_out_a_workflow_that_ends_while_its_task_is_listed(t *test
 	}
 }
 
-// concurrentReads records how many transactions of a client were under way at the same time.
+// concurrentReads records how many transactions of a client were in flight at the same time.
 type concurrentReads struct {
 	commands
 	mu   sync.Mutex

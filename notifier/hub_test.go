@@ -145,7 +145,7 @@ func TestHub_detects_a_log_that_lost_its_end(t *testing.T) {
 	s := mustSubscribe(t, h, "w")
 	mustPublish(t, p, status("w", "a", 1, StatusRunning), status("w", "b", 1, StatusRunning))
 	expect(t, receive(t, s, 2), []string{"a RUNNING", "b RUNNING"})
-	// A fail-over lost b, and c got its id, so epoch and ids look valid.
+	// A failover lost b, and c got its id, so epoch and ids look valid.
 	k := eventKeys(t, "w")
 	if _, err := server.Pop(k.Log); err != nil {
 		t.Fatal(err)

@@ -13,7 +13,7 @@ import (
 // Each attempt to append fails, and there are many.
 func TestLog_neither_publishes_nor_writes_what_Redis_refuses(t *testing.T) {
 	t.Parallel()
-	for name, test := range map[string]struct{ refuse, allow []any }{ // commands for Redis
+	for name, test := range map[string]struct{ reject, allow []any }{ // commands for Redis
 		"out of memory": {[]any{"config", "set", "maxmemory", "1"}, []any{"config", "set", "maxmemory", "0"}},
 		"no replicas":   {[]any{"config", "set", "min-replicas-to-write", "1"}, []any{"config", "set", "min-replicas-to-write", "0"}},
 		"no ZADD":       {[]any{"acl", "setuser", "app", "-zadd"}, []any{"acl", "setuser", "app", "+zadd"}},
@@ -32,7 +32,7 @@ func TestLog_neither_publishes_nor_writes_what_Redis_refuses(t *testing.T) {
 			if _, err := plain.Receive(t.Context()); err != nil {
 				t.Fatal(err)
 			}
-			if err := control.Do(t.Context(), test.refuse...).Err(); err != nil {
+			if err := control.Do(t.Context(), test.reject...).Err(); err != nil {
 				t.Fatal(err)
 			}
 			p := openPublisher(t, client, PublisherOptions{})

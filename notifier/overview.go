@@ -113,7 +113,7 @@ func (o *Overview) Summaries() []*Summary {
 	o.lookedAt.Store(time.Now().Unix())
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	away := outageOf(o.failure, o.failingSince).Away
+	inOutage := outageOf(o.failure, o.failingSince).Away
 	list := make([]*Summary, 0, len(o.workflows))
 	for _, w := range o.workflows {
 		if w.ID == "" { // its log has only gaps
@@ -122,7 +122,7 @@ func (o *Overview) Summaries() []*Summary {
 		if w.summary == nil {
 			w.summary = w.Summary()
 		}
-		if away {
+		if inOutage {
 			list = append(list, w.summary.DuringOutage())
 		} else {
 			list = append(list, w.summary)
@@ -360,7 +360,7 @@ func (o *Overview) ask(w *listedWorkflow, outage Outage) {
 		if outdated {
 			return nil
 		}
-		news := w.takeAnswer(answer{states: states, away: outage.Away})
+		news := w.takeAnswer(answer{states: states, inOutage: outage.Away})
 		if !w.Ended() && w.QueueWithoutWorker != queue {
 			w.QueueWithoutWorker = queue
 			w.summary = nil

@@ -88,10 +88,10 @@ func (w *listedWorkflow) takeAnswer(a answer) (news []Event) {
 		}
 		state := w.stateOf(&ev)
 		if state.published != nil {
-			ev = reconcile(ev, *state.published, a.away)
+			ev = reconcile(ev, *state.published, a.inOutage)
 		}
 		known := state.Event()
-		if known.Status == "" || isNewer(&ev, &known, a.away) {
+		if known.Status == "" || isNewer(&ev, &known, a.inOutage) {
 			news = append(news, w.take(ev)...)
 		}
 	}

@@ -60,7 +60,7 @@ func TestPace_limits_progress_and_passes_the_last_event_on(t *testing.T) {
 			publish(progress("a", n))
 		}
 		publish(progress("b", 7))
-		want("the first event of each task at once", "a 0", "b 7")
+		want("the first event of each task immediately", "a 0", "b 7")
 		<-time.After(time.Second)
 		want("the last event after the interval", "a 4")
 		<-time.After(time.Hour)

@@ -59,7 +59,7 @@ func TestPublisher_publishes_at_once(t *testing.T) {
 		synctest.Wait() // no time passes
 		e, err := decode(s.log["w"][0])
 		if err != nil || string(e.Data) != `{"n":1}` || !e.Time.Equal(start) || !time.Now().Equal(start) {
-			t.Errorf("got %+v, %v; want the event at once, with its first data", e, err)
+			t.Errorf("got %+v, %v; want the event immediately, with its first data", e, err)
 		}
 		if got := testutil.ToFloat64(p.tel.Metrics.PubSubMsgs.WithLabelValues(telemetry.Published)); got != 1 {
 			t.Errorf("got %v events counted; want 1", got)
@@ -105,7 +105,7 @@ func TestPublisher_does_not_block_and_loses_nothing_in_an_outage_that_fits_its_b
 					t.Fatal(err)
 				}
 				if took := time.Since(restored); took > p.options.Timeout+time.Second {
-					t.Errorf("noticed after %v that Redis answers; want one time-out and a second at most", took)
+					t.Errorf("noticed after %v that Redis responds; want one timeout and a second at most", took)
 				}
 				for w := range want {
 					expect(t, s.appended(t, w), want[w])
@@ -204,7 +204,7 @@ func TestFlush_and_Close_end_with_their_contexts(t *testing.T) {
 		defer cancel()
 		err := p.Flush(ctx)
 		if !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "2 events") {
-			t.Errorf("got %v from Flush; want a time-out with 2 events", err)
+			t.Errorf("got %v from Flush; want a timeout with 2 events", err)
 		}
 		if took := time.Since(start); took != time.Second {
 			t.Errorf("flush took %v; want 1s", took)
@@ -357,7 +357,7 @@ func TestPublisher_neither_delays_nor_drops_events_for_a_master_because_another_
 		<-time.After(time.Minute)
 		s.set(func() {
 			if !s.active["up/0"] {
-				t.Error("the index lacks a workflow that began while it was away")
+				t.Error("the index lacks a workflow that started while it was unavailable")
 			}
 		})
 		if err := p.Close(t.Context()); err != nil {
@@ -366,7 +366,7 @@ func TestPublisher_neither_delays_nor_drops_events_for_a_master_because_another_
 	})
 }
 
-// Redis answers, but refuses each append.
+// Redis responds, but rejects each append.
 func TestPublisher_keeps_the_newest_statuses_while_memory_is_full(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -375,7 +375,7 @@ func TestPublisher_keeps_the_newest_statuses_while_memory_is_full(t *testing.T) 
 		p := testPublisher(t, s, PublisherOptions{Buffer: 700})
 		s.set(func() {
 			for w := range workflows {
-				s.refuse[fmt.Sprint(w)] = replyError("OOM command not allowed when used memory > 'maxmemory'.")
+				s.reject[fmt.Sprint(w)] = replyError("OOM command not allowed when used memory > 'maxmemory'.")
 			}
 		})
 		for attempt := range int32(rounds) {
@@ -387,7 +387,7 @@ func TestPublisher_keeps_the_newest_statuses_while_memory_is_full(t *testing.T) 
 		for w := range workflows {
 			mustPublish(t, p, final(fmt.Sprint(w), "a", StatusSuccess))
 		}
-		s.set(func() { clear(s.refuse) })
+		s.set(func() { clear(s.reject) })
 		if err := p.Close(t.Context()); err != nil {
 			t.Fatal(err)
 		}
@@ -441,7 +441,7 @@ func TestPublisher_publishes_other_workflows_when_one_is_refused(t *testing.T) {
 		mustPublish(t, p, status("w", "a", 1, StatusRunning))
 		mustFlush(t, p)
 		expect(t, s.appended(t, "w"), []string{"gap 1"})
-		s.refuse["bad"] = replyError("WRONGTYPE Operation against a key holding the wrong kind of value")
+		s.reject["bad"] = replyError("WRONGTYPE Operation against a key holding the wrong kind of value")
 		mustPublish(t, p, status("bad", "a", 1, StatusRunning), status("good", "a", 1, StatusRunning))
 		if err := p.Close(t.Context()); err != nil {
 			t.Fatal(err)

@@ -85,7 +85,7 @@ func (r *reader) add(s *Subscription, source StatusSource) {
 func (r *reader) update(m mail) error {
 	err := r.followLog(m)
 	if m.answered {
-		r.deliverAnswer(answer{states: m.answer, away: err != nil})
+		r.deliverAnswer(answer{states: m.answer, inOutage: err != nil})
 	}
 	return err
 }
@@ -247,18 +247,18 @@ func (r *reader) pollSource() {
 	due := time.After(pause)
 	busy := time.NewTicker(busySourceFactor * every)
 	defer busy.Stop()
-	wasAway := false
+	wasInOutage := false
 	for {
 		changed, failure := r.state()
-		away := failure != nil
+		inOutage := failure != nil
 		switch {
-		case away && !wasAway:
+		case inOutage && !wasInOutage:
 			due = time.After(0)
-		case !away && wasAway:
+		case !inOutage && wasInOutage:
 			pause = every
 			due = time.After(pause)
 		}
-		wasAway = away
+		wasInOutage = inOutage
 
 		select {
 		case <-r.ctx.Done():
@@ -267,7 +267,7 @@ func (r *reader) pollSource() {
 		case <-r.stale:
 			due = time.After(0)
 		case <-r.news:
-			if away {
+			if inOutage {
 				continue
 			}
 			pause = every
@@ -280,7 +280,7 @@ func (r *reader) pollSource() {
 		case <-due:
 			err := r.postAnswer()
 			busy.Reset(busySourceFactor * every)
-			if away || err != nil {
+			if inOutage || err != nil {
 				pause = min(every, outageSourceEvery)
 			} else {
 				pause = min(2*pause, maxSourceFactor*every)
@@ -328,8 +328,8 @@ func (r *reader) postAnswer() error {
 
 // answer is what a status source has reported for a workflow id.
 type answer struct {
-	states []Event
-	away   bool // the reader cannot read the log
+	states   []Event
+	inOutage bool // the reader cannot read the log
 }
 
 // deliverAnswer hands an answer to the subscriptions.

@@ -18,7 +18,7 @@ type testSink struct {
 	active  map[string]bool     // the index
 	appends []time.Time         // of round trips
 	down    error               // returned by all methods
-	refuse  map[string]error    // by workflow id: returned by append
+	reject  map[string]error    // by workflow id: returned by append
 	once    error               // returned by the next append only
 	hang    bool                // no method answers until its context ends
 
@@ -30,7 +30,7 @@ type testSink struct {
 
 func newTestSink() *testSink {
 	return &testSink{
-		log: make(map[string][]string), refuse: make(map[string]error),
+		log: make(map[string][]string), reject: make(map[string]error),
 		loseReply: make(map[string]func()), active: make(map[string]bool),
 	}
 }
@@ -61,7 +61,7 @@ func (s *testSink) appendOne(ctx context.Context, b *batch) error {
 	if err := s.fault(ctx); err != nil {
 		return err
 	}
-	if err := s.refuse[b.workflowID]; err != nil {
+	if err := s.reject[b.workflowID]; err != nil {
 		return err
 	}
 	if err := s.once; err != nil {

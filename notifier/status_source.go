@@ -115,10 +115,10 @@ func callSource[T any](ctx context.Context, method func(context.Context, string)
 }
 
 // reconcile corrects the state of a task from the source by the last one that was published, where Temporal knows less
-// than the worker. away means that the log cannot be read.
-func reconcile(ev, published Event, away bool) Event {
+// than the worker. inOutage means that the log cannot be read.
+func reconcile(ev, published Event, inOutage bool) Event {
 	isUnreported := ev.Status == StatusRunning && published.Status.Valid() && ev.Attempt > published.Attempt && !published.Final
-	outageIsOver := ev.Status == StatusPaused && ev.Reason == reasonRedis && !away
+	outageIsOver := ev.Status == StatusPaused && ev.Reason == reasonRedis && !inOutage
 	mayBeRequeued := ev.Status == StatusPending || ev.Status == StatusRunning || ev.waitsForTurn() || outageIsOver
 	switch {
 	case ev.reportsUnknown() && published.Reason == reasonResult: // the result does not come from the worker
@@ -126,9 +126,9 @@ func reconcile(ev, published Event, away bool) Event {
 	case ev.reportsUnknown():
 	case published.waitsForTurn() && mayBeRequeued: // the worker publishes RUNNING when the wait is over
 		ev.Status, ev.Reason, ev.Wait, ev.Time = published.Status, published.Reason, published.Wait, published.Time
-	case isUnreported && !away && time.Since(ev.Time) < reportedWithin:
+	case isUnreported && !inOutage && time.Since(ev.Time) < reportedWithin:
 		ev.Attempt, ev.Status, ev.Reason = published.Attempt, published.Status, published.Reason
-	case isUnreported && !away: // Temporal may have handed it to a poll whose reply was lost
+	case isUnreported && !inOutage: // Temporal may have handed it to a poll whose reply was lost
 		ev.Reason = reason.Unknown + "Temporal has started an attempt that no worker has reported"
 	case published.Status.Failure() && scoreOf(&ev) == scoreOf(&published) && !ev.Final: // the history's text may be encrypted
 		ev.Status, ev.Reason, ev.Time = published.Status, published.Reason, published.Time
@@ -137,8 +137,8 @@ func reconcile(ev, published Event, away bool) Event {
 }
 
 // isNewer reports whether the state of a task from the source should be delivered, given the last
-// delivered one. away means that the log cannot be read.
-func isNewer(ev, known *Event, away bool) bool {
+// delivered one. inOutage means that the log cannot be read.
+func isNewer(ev, known *Event, inOutage bool) bool {
 	score, knownScore := scoreOf(ev), scoreOf(known)
 	switch {
 	case ev.EndsWorkflow() && known.EndsWorkflow():
@@ -156,5 +156,5 @@ func isNewer(ev, known *Event, away bool) bool {
 	}
 	// The attempt has changed between RUNNING, WAITING and PAUSED, which the log knows better while it can be read.
 	// The source also returns RUNNING for a task that waits for a lock.
-	return away && ev.Status != known.Status && ev.Status != StatusRunning
+	return inOutage && ev.Status != known.Status && ev.Status != StatusRunning
 }

@@ -197,21 +197,21 @@ func TestIsNewer_compares_a_state_of_the_source_with_the_known_one(t *testing.T)
 	}
 	for name, test := range map[string]struct {
 		reported, known Event
-		away            bool // the log cannot be read
+		inOutage        bool // the log cannot be read
 		newer           bool
 	}{
 		"an end":                                {reported: source(StatusFailed), known: log(StatusRunning), newer: true},
-		"an earlier state":                      {reported: source(StatusPending), known: log(StatusRunning), away: true},
-		"the same state":                        {reported: source(StatusRunning), known: log(StatusRunning), away: true},
+		"an earlier state":                      {reported: source(StatusPending), known: log(StatusRunning), inOutage: true},
+		"the same state":                        {reported: source(StatusRunning), known: log(StatusRunning), inOutage: true},
 		"a pause that the log would show":       {reported: source(StatusPaused), known: log(StatusRunning)},
-		"a pause, while the log cannot be read": {reported: source(StatusPaused), known: log(StatusRunning), away: true, newer: true},
-		"running, while it waits for a lock":    {reported: source(StatusRunning), known: log(StatusWaiting), away: true},
+		"a pause, while the log cannot be read": {reported: source(StatusPaused), known: log(StatusRunning), inOutage: true, newer: true},
+		"running, while it waits for a lock":    {reported: source(StatusRunning), known: log(StatusWaiting), inOutage: true},
 		"a change between states of the source": {reported: source(StatusRunning), known: source(StatusPaused), newer: true},
 		"another end of the workflow":           {reported: final("w", "", StatusFailed), known: final("w", "", StatusSuccess), newer: true},
 		"the same end of the workflow":          {reported: final("w", "", StatusFailed), known: final("w", "", StatusFailed)},
-		"another end of a task":                 {reported: final("w", "a", StatusFailed), known: final("w", "a", StatusSuccess), away: true},
+		"another end of a task":                 {reported: final("w", "a", StatusFailed), known: final("w", "a", StatusSuccess), inOutage: true},
 	} {
-		if got := isNewer(&test.reported, &test.known, test.away); got != test.newer {
+		if got := isNewer(&test.reported, &test.known, test.inOutage); got != test.newer {
 			t.Errorf("%s: got %v; want %v", name, got, test.newer)
 		}
 	}

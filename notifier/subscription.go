@@ -157,7 +157,7 @@ func (s *Subscription) isIdle() bool {
 func (s *Subscription) tell(a answer, logged map[string]Event) (askSoon bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.behind && !a.away {
+	if s.behind && !a.inOutage {
 		return true // the events from the log must come first
 	}
 	if !s.started {
@@ -169,13 +169,13 @@ func (s *Subscription) tell(a answer, logged map[string]Event) (askSoon bool) {
 		key := ev.TaskKey()
 		known, isKnown := logged[key]
 		loggedAt := known.Time
-		ev = reconcile(ev, known, a.away)
+		ev = reconcile(ev, known, a.inOutage)
 		earlier, wasTold := s.told[key]
 		if wasTold && earlier.loggedAt.Equal(loggedAt) {
 			known = earlier.event
 			isKnown = true
 		}
-		if isKnown && !isNewer(&ev, &known, a.away) {
+		if isKnown && !isNewer(&ev, &known, a.inOutage) {
 			continue
 		}
 		ev.Previous = known.Status

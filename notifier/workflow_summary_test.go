@@ -69,18 +69,18 @@ func TestSummary_keeps_a_wait_through_requeues(t *testing.T) {
 func TestReconcile_does_not_take_an_attempt_for_running_that_no_worker_has_reported(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {
-		age     time.Duration
-		away    bool
-		status  Status
-		unknown bool
+		age      time.Duration
+		inOutage bool
+		status   Status
+		unknown  bool
 	}{
 		"its event may be on the way": {age: time.Second, status: StatusPending},
 		"its event is overdue":        {age: time.Minute, status: StatusRunning, unknown: true},
-		"no worker can publish":       {age: time.Minute, away: true, status: StatusRunning},
+		"no worker can publish":       {age: time.Minute, inOutage: true, status: StatusRunning},
 	} {
 		started := fromTemporal(charges)
 		started.Time = time.Now().Add(-test.age)
-		got := reconcile(started, chargeAt(0, 0, StatusPending, ""), test.away)
+		got := reconcile(started, chargeAt(0, 0, StatusPending, ""), test.inOutage)
 		if got.Status != test.status || got.reportsUnknown() != test.unknown {
 			t.Errorf("%s: got %s %q; want %+v", name, got.Status, got.Reason, test)
 		}

@@ -129,11 +129,11 @@ func TestLocks_shows_a_limit_in_one_row(t *testing.T) {
 	}
 	_, out, _ := runCLI(t, masters.env, "locks")
 	if !regexp.MustCompile(`^RESOURCE .*\nmodel +17 of 20 +ask-0 +chat .*\n$`).MatchString(out) {
-		t.Errorf("got output\n%swant one row with 17 of 20 places and the oldest holder", out)
+		t.Errorf("got output\n%swant one row with 17 of 20 permits and the oldest holder", out)
 	}
 	lines := masters.awaitLockLines(t, func([]lockLine) bool { return true })
 	if len(lines) != 17 || lines[16].Place < 17 || lines[16].Places != 20 {
-		t.Errorf("got %+v; want 17 places of 20, in their order", lines)
+		t.Errorf("got %+v; want 17 of 20 permits, in their order", lines)
 	}
 }
 

@@ -151,7 +151,7 @@ func TestWatch_ends_if_a_task_outlives_its_run(t *testing.T) {
 	}
 }
 
-// Newer versions of Redis refuse SUBSCRIBE when their memory is full.
+// Newer versions of Redis reject SUBSCRIBE when their memory is full.
 func TestWatch_reports_that_Redis_is_out_of_memory(t *testing.T) {
 	t.Parallel()
 	redis := mini.Start(t)

@@ -33,7 +33,7 @@ func TestReadLog_finds_broken_promises(t *testing.T) {
 		want work
 	}{
 		"one after the other": {first + "INFO Started Worker\n" + end + second + end, work{started: 2, maxConcurrent: 1, rising: true}},
-		"two at once":         {first + second + end + end, work{started: 2, maxConcurrent: 2, rising: true}},
+		"two concurrently":    {first + second + end + end, work{started: 2, maxConcurrent: 2, rising: true}},
 		"a lower fence":       {second + end + first + end, work{started: 2, maxConcurrent: 1}},
 	} {
 		if got := readLog(test.log); got != test.want {

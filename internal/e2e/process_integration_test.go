@@ -102,7 +102,7 @@ func (m *sectionMonitor) next(ctx context.Context, t *testing.T) entry {
 	}
 }
 
-// releaseOneByOne releases n sections, and fails if two run at once. It returns the number of
+// releaseOneByOne releases n sections, and fails if two run concurrently. It returns the number of
 // sections by process.
 func (m *sectionMonitor) releaseOneByOne(ctx context.Context, t *testing.T, n int) (processes map[int]int) {
 	t.Helper()

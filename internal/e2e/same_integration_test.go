@@ -108,7 +108,7 @@ func describeError(err error) (text string) {
 		case *temporal.TimeoutError:
 			var details string
 			_ = err.LastHeartbeatDetails(&details) // there may be none
-			text += fmt.Sprintf(" | time-out %v after %q", err.TimeoutType(), details)
+			text += fmt.Sprintf(" | timeout %v after %q", err.TimeoutType(), details)
 		case *temporal.ApplicationError:
 			var a string
 			var b int

@@ -105,7 +105,7 @@ func TestReleasesAndThisVersionWorkTogether(t *testing.T) {
 					shareNamed(t, redisURL, before, now, job{Limits: map[string]int{"provider": 3}}, 3)
 				})
 			} else {
-				parallel("its workers refuse an activity with a named lock", func(t *testing.T) { refuseNamedLock(t, before, now) })
+				parallel("its workers reject an activity with a named lock", func(t *testing.T) { rejectNamedLock(t, before, now) })
 			}
 			for name, c := range map[string]change{"upgrade": {from: before, to: now}, "downgrade": {from: now, to: before}} {
 				mustSucceed := version != "0.1.0"
@@ -164,7 +164,7 @@ func tryUnderLock(ctx workflow.Context, queue, file string) error {
 	return workflow.ExecuteActivity(ctx, "Try", file, succeeds).Get(ctx, nil)
 }
 
-func refuseNamedLock(t *testing.T, before, now string) {
+func rejectNamedLock(t *testing.T, before, now string) {
 	ctx := testContext(t)
 	redisURL := redistest.Start(t).URL()
 	queue := newID()

@@ -262,16 +262,16 @@ func (s *Screen) noteRedis(outage notifier.Outage) string {
 // fail, and else "".
 func (s *Screen) noteTemporal(err error) string {
 	wasAway := s.temporalNotice != ""
-	away := err != nil
+	isUnavailable := err != nil
 	s.temporalNotice = ""
-	if away {
+	if isUnavailable {
 		s.temporalNotice = "Temporal unavailable; retrying (" + excerpt.Line(err.Error(), maxError) + ")"
 	}
 
 	switch {
-	case away == wasAway:
+	case isUnavailable == wasAway:
 		return ""
-	case away:
+	case isUnavailable:
 		return s.noticeLine(s.temporalNotice)
 	}
 	return s.noticeLine("Temporal is available again")

@@ -176,7 +176,7 @@ func TestScreen_tells_when_a_server_goes_away_and_comes_back(t *testing.T) {
 	t.Parallel()
 	var out bytes.Buffer
 	lines, table := New(&out, Options{}), onTerminal(200, 24, Options{})
-	away := "Redis unavailable since " + epoch.Local().Format("15:04:05 MST") + " " + refused.Explain(0)
+	unavailable := "Redis unavailable since " + epoch.Local().Format("15:04:05 MST") + " " + refused.Explain(0)
 	const silent = "Temporal unavailable; retrying (connection refused ?[2J)"
 	for _, state := range []struct {
 		redis    notifier.Outage
@@ -184,8 +184,8 @@ func TestScreen_tells_when_a_server_goes_away_and_comes_back(t *testing.T) {
 		footer   []string
 	}{
 		{},
-		{redis: refused, footer: []string{away}},
-		{redis: refused, temporal: errors.New("connection\nrefused \x1b[2J"), footer: []string{away, silent}},
+		{redis: refused, footer: []string{unavailable}},
+		{redis: refused, temporal: errors.New("connection\nrefused \x1b[2J"), footer: []string{unavailable, silent}},
 		{temporal: errors.New("it took too long"), footer: []string{"Temporal unavailable; retrying (it took too long)"}},
 		{},
 	} {
@@ -200,7 +200,7 @@ func TestScreen_tells_when_a_server_goes_away_and_comes_back(t *testing.T) {
 	for line := range strings.Lines(out.String()) {
 		got = append(got, strings.TrimSpace(line[len("12:00:00.000 --"):]))
 	}
-	if want := []string{away, silent, "Redis is back", "Temporal is available again"}; !slices.Equal(got, want) {
+	if want := []string{unavailable, silent, "Redis is back", "Temporal is available again"}; !slices.Equal(got, want) {
 		t.Errorf("got the lines %q; want %q", got, want)
 	}
 }

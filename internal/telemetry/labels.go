@@ -61,7 +61,7 @@ const (
 const (
 	LockAcquired    = "acquired"
 	LockContended   = "contended"   // another owner held the lock until the wait timed out
-	LockUnavailable = "unavailable" // Redis is away, or restarted masters do not vote yet
+	LockUnavailable = "unavailable" // Redis is unavailable, or restarted masters do not vote yet
 	LockCanceled    = "canceled"    // the caller's context ended
 	LockFailed      = "failed"      // access denied, manager closed, or another permanent error
 )

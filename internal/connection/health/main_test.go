@@ -113,7 +113,7 @@ func (m *testMonitor) probeCount() int {
 	return m.probes
 }
 
-// step is how far the helpers advance the time at once.
+// step is how far the helpers advance the time in one step.
 const step = 10 * time.Millisecond
 
 // probesIn returns how many probes there are in a time, with traffic in each step.

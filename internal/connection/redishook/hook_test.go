@@ -222,14 +222,14 @@ func TestHook_warns_about_slow_operations_only(t *testing.T) {
 	for name, test := range map[string]struct {
 		threshold time.Duration
 		command   []any
-		away      bool
+		inOutage  bool
 		warns     bool
 	}{
 		"slow":      {threshold: allAreSlow, command: []any{"get", "C4n4ry"}, warns: true},
 		"fast":      {threshold: noneIsSlow, command: []any{"get", "C4n4ry"}},
 		"never":     {threshold: -1, command: []any{"get", "C4n4ry"}},
 		"blocking":  {threshold: allAreSlow, command: []any{"blpop", "C4n4ry", "0.01"}},
-		"an outage": {threshold: allAreSlow, command: []any{"get", "C4n4ry"}, away: true},
+		"an outage": {threshold: allAreSlow, command: []any{"get", "C4n4ry"}, inOutage: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -238,7 +238,7 @@ func TestHook_warns_about_slow_operations_only(t *testing.T) {
 			client := newClient(t, server)
 			_ = client.Ping(t.Context()).Err() // connects, so that the handshake is not the first slow operation
 			instrument(t, client, telemetry.Config{Logger: slog.New(slog.NewTextHandler(&out, nil))}, test.threshold)
-			if test.away {
+			if test.inOutage {
 				server.Close()
 			}
 			_ = client.Do(t.Context(), test.command...).Err()

@@ -35,7 +35,7 @@ func commandsOfTheManual(t *testing.T) string {
 	return commands
 }
 
-// Promise: The commands of a planned fail-over lose no config and fail no workflow
+// Promise: The commands of a planned failover lose no config and fail no workflow
 func TestPlanned_failover_of_the_manual(t *testing.T) {
 	group, l := startSentinelLoad(t)
 	for range 2 {

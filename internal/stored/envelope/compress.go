@@ -67,7 +67,7 @@ func must[T any](v T, err error) T {
 }
 
 // compress returns the body for plain, and its flags. A value over the limit stays uncompressed, since
-// readers would refuse to decompress it.
+// readers would reject it.
 func compress(how string, plain []byte, limit int) (body []byte, flags byte) {
 	if len(plain) > limit {
 		return plain, 0

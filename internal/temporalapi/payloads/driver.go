@@ -74,8 +74,8 @@ func (*Driver) Type() string { return "redis" }
 // SelectDriver implements converter.StorageDriverSelector. No driver means history.
 func (d *Driver) SelectDriver(ctx converter.StorageDriverSelectContext, payload *commonpb.Payload) (converter.StorageDriver, error) {
 	conn, _, err := d.connect(ctx.Context)
-	away := err != nil || !conn.Health().Available()
-	if !away {
+	isUnavailable := err != nil || !conn.Health().Available()
+	if !isUnavailable {
 		return d, nil
 	}
 	if fits := d.history.take(ctx.Context, ctx.Target, proto.Size(payload)); fits {

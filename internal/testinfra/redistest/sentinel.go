@@ -203,7 +203,7 @@ func (s *Sentinel) Failover(ctx context.Context) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	err = until(ctx, "a sentinel that starts the fail-over", func() error {
+	err = until(ctx, "a sentinel that starts the failover", func() error {
 		return s.sentinels[0].do(ctx, "sentinel", "failover", SentinelMaster)
 	})
 	if err != nil {
