@@ -2,14 +2,10 @@ package interceptors
 
 import (
 	"cmp"
-	"errors"
 
 	"go.temporal.io/sdk/interceptor"
 	"go.temporal.io/sdk/temporal"
 	"go.temporal.io/sdk/workflow"
-
-	"github.com/compozy/temporal-redis/internal/temporalapi/history"
-	"github.com/compozy/temporal-redis/notifier"
 )
 
 // workflowOutbound sees the activities that a run schedules.
@@ -31,7 +27,7 @@ func (o *workflowOutbound) ExecuteActivity(ctx workflow.Context, activityType st
 	if policy.Status == On {
 		call := newActivityCall(future, &env, activityType)
 		o.in.publishPending(ctx, call)
-		o.in.observeWhenReady(ctx, call)
+		o.in.results.observe(ctx, call)
 	}
 	return future
 }
@@ -44,7 +40,7 @@ func (o *workflowOutbound) ExecuteLocalActivity(ctx workflow.Context, activityTy
 		return o.Next.ExecuteLocalActivity(ctx, activityType, args...)
 	})
 	if policy.Status == On {
-		o.in.observeWhenReady(ctx, newActivityCall(future, &env, activityType))
+		o.in.results.observe(ctx, newActivityCall(future, &env, activityType))
 	}
 	return future
 }
@@ -99,49 +95,4 @@ func writeHeader(ctx workflow.Context, env *envelope) {
 	if header := interceptor.WorkflowHeader(ctx); header != nil {
 		header[headerKey] = payload
 	}
-}
-
-// activityCall is a scheduled activity whose result is published when the run sees it.
-type activityCall struct {
-	future workflow.Future
-	event  notifier.Event // without a status
-}
-
-func newActivityCall(future workflow.Future, env *envelope, activityType string) *activityCall {
-	event := notifier.Event{TaskID: cmp.Or(env.Task, activityType), Call: env.Call, ActivityType: activityType}
-	return &activityCall{future: future, event: event}
-}
-
-func (c *activityCall) isReady() bool { return c.future.IsReady() }
-
-// observedStatus returns the status of a task whose activity returned err.
-func observedStatus(err error) (status notifier.Status, reason string) {
-	if err == nil {
-		return notifier.StatusSuccess, ""
-	}
-	if temporal.IsCanceledError(err) {
-		return notifier.StatusCanceled, history.ReasonOf(err)
-	}
-	if timeout := timeoutOf(err); timeout != nil {
-		return notifier.StatusTimedOut, timeout.Message()
-	}
-	return notifier.StatusFailed, history.ReasonOf(err)
-}
-
-// serversTimeout is, like TimedOut, the type of an ApplicationError with which workers before version 0.4
-// report a timeout.
-const serversTimeout = "TimeoutError"
-
-// timeoutOf returns the timeout that ended an activity, or nil. Only the direct cause of the ActivityError counts:
-// a failure may wrap a timeout of something else, and a timeout wraps the last failure before it.
-//
-//nolint:errorlint // see above
-func timeoutOf(activityErr error) *temporal.TimeoutError {
-	cause := errors.Unwrap(activityErr)
-	app, isApp := cause.(*temporal.ApplicationError)
-	if isApp && (app.Type() == TimedOut || app.Type() == serversTimeout) {
-		cause = app.Unwrap()
-	}
-	timeout, _ := cause.(*temporal.TimeoutError)
-	return timeout
 }

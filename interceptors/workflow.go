@@ -2,7 +2,6 @@ package interceptors
 
 import (
 	"context"
-	"slices"
 
 	"go.temporal.io/sdk/interceptor"
 	"go.temporal.io/sdk/workflow"
@@ -14,16 +13,15 @@ import (
 // time, so the fields need no mutex.
 type workflowInbound struct {
 	interceptor.WorkflowInboundInterceptorBase
-	worker   *workerInterceptor
-	outbound interceptor.WorkflowOutboundInterceptor // the next one
+	worker *workerInterceptor
 
-	calls      int64           // activities scheduled so far, replayed ones included
-	unobserved []*activityCall // in their order: calls whose result the run has not seen yet
+	calls   int64 // activities scheduled so far, replayed ones included
+	results resultObserver
 }
 
 // Init adds the outbound interceptor, which serves the calls of the workflow's code.
 func (i *workflowInbound) Init(outbound interceptor.WorkflowOutboundInterceptor) error {
-	i.outbound = outbound
+	i.results.publish = i.publish
 	out := &workflowOutbound{in: i}
 	out.Next = outbound
 	return i.Next.Init(out)
@@ -53,7 +51,7 @@ func (i *workflowInbound) ExecuteWorkflow(ctx workflow.Context, in *interceptor.
 
 	result, err := i.Next.ExecuteWorkflow(ctx, in)
 	returned = true
-	i.observeReady(ctx) // no coroutine runs after the workflow's code
+	i.results.publishReady(ctx) // before the end of the run
 	if !workflow.IsReplaying(ctx) {
 		publishEnd(i.worker, info, codeEnd{how: codeReturned, event: endOfCode(info, err)})
 	}
@@ -85,40 +83,6 @@ func (i *workflowInbound) publishPending(ctx workflow.Context, call *activityCal
 	ev := call.event
 	ev.Status = notifier.StatusPending
 	i.publish(ctx, ev)
-}
-
-// observeWhenReady publishes the result of a call when it arrives. One coroutine serves all pending calls of the run,
-// so that they do not fill its stack trace. It adds no command to history, so replays do not notice it.
-func (i *workflowInbound) observeWhenReady(ctx workflow.Context, call *activityCall) {
-	i.unobserved = append(i.unobserved, call)
-	if len(i.unobserved) > 1 {
-		return // the coroutine is running
-	}
-	workflow.GoNamed(ctx, "temporal-redis-observe", func(ctx workflow.Context) {
-		ctx, _ = workflow.NewDisconnectedContext(ctx) // canceled activities have results too
-		for len(i.unobserved) > 0 {
-			// Not a Selector, which panics on the futures of other interceptors. Not workflow.Await, which the outer
-			// interceptors would take for a call of the workflow's code.
-			_ = i.outbound.Await(ctx, func() bool { return slices.ContainsFunc(i.unobserved, (*activityCall).isReady) })
-			i.observeReady(ctx)
-		}
-	})
-}
-
-// observeReady publishes the results that have arrived, in the order of the calls.
-func (i *workflowInbound) observeReady(ctx workflow.Context) {
-	for {
-		at := slices.IndexFunc(i.unobserved, (*activityCall).isReady)
-		if at < 0 {
-			return
-		}
-		call := i.unobserved[at]
-		i.unobserved = slices.Delete(i.unobserved, at, at+1)
-		ev := call.event
-		ev.Final = true
-		ev.Status, ev.Reason = observedStatus(call.future.Get(ctx, nil))
-		i.publish(ctx, ev)
-	}
 }
 
 // parentOf returns the id under which the events of a workflow's parent are published, or "".
