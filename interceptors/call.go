@@ -48,8 +48,8 @@ func (c *call) isFromServer() bool {
 	return runID != "" && !c.info.IsLocalActivity && !isOfTestEnvironment(runID)
 }
 
-// asksServer reports whether the attempt asks the Temporal server for more time and more attempts.
-func (c *call) asksServer() bool {
+// mayAskForTime reports whether the attempt asks the Temporal server for more time and more attempts.
+func (c *call) mayAskForTime() bool {
 	return c.isFromServer() && c.info.IsWorkflowActivity() && c.worker.options.Pause.Attempts == On
 }
 
@@ -86,8 +86,8 @@ func (c *call) redisIsUnavailable() bool {
 	return health != nil && !health.Available()
 }
 
-// memoryIsEnough reports whether the attempt needs only a config that this process has in memory.
-func (c *call) memoryIsEnough() bool {
+// needsOnlyCachedConfig reports whether the attempt needs only a config that this process has in memory.
+func (c *call) needsOnlyCachedConfig() bool {
 	if c.needsAllOfRedis() || c.env.Ref == nil {
 		return false
 	}
@@ -114,7 +114,7 @@ func (c *call) findQueueLimit() queueLimit {
 // forClock returns what the attempt's clock has to know.
 func (c *call) forClock(ctx context.Context) activitytask.Call {
 	known := activitytask.Call{OnRejection: c.worker.logRejectionByTemporal}
-	if c.asksServer() {
+	if c.mayAskForTime() {
 		known.Service = func() workflowservice.WorkflowServiceClient { return c.sdk.GetClient(ctx).WorkflowService() }
 	}
 	if c.env.Attempts != nil {

@@ -27,17 +27,29 @@
 //	classify the outcome                                                  attempt.go, faults.go
 //	requeue the attempt if it could not start                             requeuer.go
 //
-// In the workflow, schedule.go writes the header, and ending.go publishes how the run ended.
+// In the workflow, schedule.go writes the header, results.go publishes the results of activities, and ending.go how
+// the run ended.
 //
 // # Where work waits
 //
 // Behind a queue limit (worker.Options.QueueLimits), work waits in Temporal's task queue, because the worker gets
 // a permit before it polls. For WithLock and WithLimit, the next few attempts wait in the worker, by priority and
-// age, and the rest are requeued until shortly before their turn. For Redis itself, attempts wait in the worker.
+// age. Only the first of such a line queries Redis, and the rest of a long one is requeued until shortly before its
+// turn. For Redis itself, attempts wait in the worker.
 //
-// Activities are scheduled with the configured options, and the server enforces them. An attempt that waits in the
-// worker frees its slot and asks the server for more time. After a minute by default, it is requeued, which does
-// not count against MaximumAttempts. This needs the plugin on the client; docs/outages.md has the details.
+// # How an attempt waits
+//
+// Activities are scheduled with the configured options, and the server enforces them. So that a wait costs the
+// activity nothing, the attempt does this, with the plugin on the worker's client:
+//
+//   - It frees its slot, so the worker polls for other tasks. It takes one again before its code starts.
+//   - It sends heartbeats, and shortly before a timeout asks the server for more time (UpdateActivityOptions).
+//     Start-to-close grows by every wait. Schedule-to-close grows only by waits for Redis, not by those for locks.
+//   - After a minute by default, or if its turn is far off, it is requeued: it raises MaximumAttempts by one, and
+//     fails with a retryable error. The next attempt starts from the top, on any worker.
+//
+// To follow a wait, read attempt.go, waiter.go, and for locks turnwait.go. Package activitytask makes the requests.
+// docs/outages.md lists the exceptions to the promises below.
 //
 // # Promises
 //

@@ -73,7 +73,7 @@ func wantVerdict(t *testing.T, end ending, want verdict) {
 	}
 	if f != nil {
 		a.env.InTestEnv = true // so that a requeue needs no server
-		got.requeued = a.waiter.requeuer.requeue(ctx, f, err)
+		got.requeued = a.waiter.requeuer.ensureRequeued(ctx, f, err)
 		a.env.InTestEnv = false
 		reported, _ := a.errorOf(f, err).(*temporal.ApplicationError) //nolint:errorlint // Temporal examines the outermost error only
 		got.errType, got.nonRetryable = reported.Type(), reported.NonRetryable()

@@ -19,8 +19,8 @@ type locker struct {
 	manager locking.LockManager
 	view    *limits.View // nil if the host has none: the limits in the code then apply unchanged
 	lines   *waitlist.Lines
-	waiter  waitlist.Waiter
-	owner   locking.Owner // what others see of the attempt while it holds a lock
+	rank    waitlist.Waiter // decides its position in a line
+	owner   locking.Owner   // what others see of the attempt while it holds a lock
 
 	redisIsUnavailable func() bool
 	// onWait is called about once a second while the attempt waits. An error ends the wait.
@@ -40,7 +40,7 @@ func newLocker(c *call) *locker {
 		lines:              c.worker.lines,
 		owner:              locking.Owner{Task: c.task()},
 		redisIsUnavailable: c.redisIsUnavailable,
-		waiter: waitlist.Waiter{
+		rank: waitlist.Waiter{
 			Priority:  cmp.Or(c.info.Priority.PriorityKey, c.env.Priority, defaultPriority),
 			Scheduled: c.info.ScheduledTime,
 			Call:      c.env.Call,
@@ -140,7 +140,7 @@ const recheckEvery = 800 * time.Millisecond
 
 // await waits in the line of a name until the attempt holds it, or onWait fails. onWait is also called at giveUp.
 func (l *locker) await(ctx context.Context, name waitlist.Name, giveUp time.Time, onWait func(*waitlist.Ticket, waitlist.Turn) error) (err error) {
-	ticket := l.lines.Join(name, l.waiter)
+	ticket := l.lines.Join(name, l.rank)
 	defer func() {
 		if wait, ok := errors.AsType[*waitError](err); ok {
 			ticket.Requeue(wait.delay)

@@ -16,14 +16,14 @@ type requeuer struct {
 	hasFailed bool          // the server did not allow a requeue
 }
 
-// requeue makes sure that an attempt that returns err does not count against MaximumAttempts, and reports whether
+// ensureRequeued makes sure that an attempt that returns err does not count against MaximumAttempts, and reports whether
 // that worked. It does so only if the fault is transient and the user's code has not started. It makes requests to
 // the Temporal server.
-func (r *requeuer) requeue(ctx context.Context, f *fault, err error) bool {
+func (r *requeuer) ensureRequeued(ctx context.Context, f *fault, err error) bool {
 	if f.reaction != requeues || r.usersCodeStarted() {
 		return false
 	}
-	if r.delay > 0 { // the wait has done it already
+	if isRequeued := r.delay > 0; isRequeued {
 		return true
 	}
 	delay := r.usualDelay(ctx)

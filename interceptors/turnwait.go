@@ -32,7 +32,7 @@ const maxWaitWithPermit = 2 * time.Second
 // to wait in another way: for Redis, or in Temporal.
 func (t *turnWait) checkLine(ctx context.Context, ticket *waitlist.Ticket, turn waitlist.Turn) error {
 	why, _ := turn.Blocker.(blocker)
-	if err := t.note(why); err != nil {
+	if err := t.startOrContinue(why); err != nil {
 		return err
 	}
 	heldByTest := t.env.InTestEnv && why.waiting.Owner.Task != "" && why.waiting.Owner.WorkflowID == ""
@@ -56,7 +56,7 @@ func (t *turnWait) checkLine(ctx context.Context, ticket *waitlist.Ticket, turn 
 
 // checkQueue is checkLine for an attempt that has arrived without a permit of its task queue.
 func (t *turnWait) checkQueue(ctx context.Context, why blocker) error {
-	if err := t.note(why); err != nil {
+	if err := t.startOrContinue(why); err != nil {
 		return err
 	}
 	t.status.publishEvent(ctx, why.event(false))
@@ -66,8 +66,8 @@ func (t *turnWait) checkQueue(ctx context.Context, why blocker) error {
 	return nil
 }
 
-// note starts or continues the wait. It fails if the real reason for it is an outage.
-func (t *turnWait) note(why blocker) error {
+// startOrContinue starts or continues the wait. It fails if the real reason for it is an outage.
+func (t *turnWait) startOrContinue(why blocker) error {
 	if t.redisIsUnavailable() && (t.waitsInWorker() || why.state.Reason == limits.Unavailable) {
 		return errUnavailable
 	}
@@ -81,7 +81,7 @@ func (t *turnWait) note(why blocker) error {
 	}
 	if view := t.locks.view; view != nil && (t.stopCounted == nil || why.id != t.waitsFor.id) {
 		t.end(nil)
-		t.stopCounted = view.CountWaiter(why.id, t.locks.waiter.Run+"/"+t.locks.waiter.ID, t.info.ScheduledTime)
+		t.stopCounted = view.CountWaiter(why.id, t.locks.rank.Run+"/"+t.locks.rank.ID, t.info.ScheduledTime)
 	}
 	t.waitsFor = why
 	return nil

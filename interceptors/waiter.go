@@ -85,11 +85,14 @@ func (w *waiter) waitUntilPrepared(ctx context.Context) error {
 		}
 		err = w.errorOfWait(waiting, err)
 		f := faultOf(w.call, err)
-		if f == nil || f.reaction != requeues || w.requeuer.requeue(ctx, f, err) {
+		if f == nil || f.reaction != requeues {
+			return err
+		}
+		if isRequeued := w.requeuer.ensureRequeued(ctx, f, err); isRequeued {
 			return err
 		}
 		// The server did not allow the requeue. To return now would use an attempt, so it keeps waiting if it may.
-		if !w.asksServer() || !w.mayWaitAfter(err) {
+		if !w.mayAskForTime() || !w.mayWaitAfter(err) {
 			return err
 		}
 		if !sleep(waiting, min(w.worker.options.RetryDelay, checkEvery)) {
@@ -108,7 +111,7 @@ func (w *waiter) prepareThroughOutages(ctx context.Context) error {
 	}
 	giveUp := time.Now().Add(waitLimit(ctx, w.requeuer.maxWaitForRedis()))
 	err := errUnavailable
-	if !w.redisIsUnavailable() || w.memoryIsEnough() {
+	if !w.redisIsUnavailable() || w.needsOnlyCachedConfig() {
 		err = w.prepare(ctx)
 	}
 	for isOutage(err) && w.worker.hasRoomToWait() {
@@ -204,8 +207,9 @@ const readyGrace = time.Second
 
 var errNotWanted = errors.New("the server no longer wants the attempt")
 
-// takeTurn takes the permit of the task queue, a slot, and then the locks, so that no lock is idle while its holder
-// waits. It returns false and no error if the attempt has to release everything and start over.
+// takeTurn takes the permit of the task queue and a slot, and only then the locks, so that it holds no lock while it
+// waits for those. If it has to wait for a lock, it frees the slot, and takes one again afterwards. It returns false
+// and no error if the attempt has to release everything and start over.
 func (w *waiter) takeTurn(ctx context.Context, turn *turnWait) (mayStart bool, _ error) {
 	if err := w.pace(ctx, activitytask.ForRedis); err != nil {
 		return false, err
@@ -222,7 +226,7 @@ func (w *waiter) takeTurn(ctx context.Context, turn *turnWait) (mayStart bool, _
 	if err := w.locks.acquire(ctx, turn.giveUp); err != nil {
 		return false, err
 	}
-	if !w.isReadySoon(ctx) {
+	if !w.tryToResume(ctx) {
 		return false, nil // others may be able to use the locks
 	}
 	isConfirmed, err := w.confirm(ctx)
@@ -251,9 +255,9 @@ func (w *waiter) takeSlot(ctx context.Context) error {
 	return nil
 }
 
-// isReadySoon is for an attempt that may have waited for its locks. It paces it, and takes the slot and the permit of
+// tryToResume is for an attempt that may have waited for its locks. It paces it, and takes the slot and the permit of
 // the task queue again. It reports whether that worked within readyGrace.
-func (w *waiter) isReadySoon(ctx context.Context) bool {
+func (w *waiter) tryToResume(ctx context.Context) bool {
 	if !w.mustBePaced(ctx) && w.queue.tryClaim() && w.slot.TryTake() {
 		return true
 	}
@@ -313,7 +317,7 @@ func (w *waiter) confirm(ctx context.Context) (isConfirmed bool, _ error) {
 // awaitCancellation waits until the SDK has learned that the attempt is not wanted. It reports an attempt as
 // canceled only then, and throttles the heartbeats from which it learns that.
 func (w *waiter) awaitCancellation(ctx context.Context) {
-	w.heartbeats.send(ctx, ctx)
+	w.heartbeats.send(ctx, ctx) // the request may take as long as the attempt lasts
 	sleep(ctx, heartbeatEvery)
 }
 
@@ -321,7 +325,7 @@ func (w *waiter) awaitCancellation(ctx context.Context) {
 func (w *waiter) startWait(why activitytask.Wait) {
 	w.pauseClock(why)
 	w.slot.Yield()
-	if w.asksServer() && !w.clock.HasConnection() {
+	if w.mayAskForTime() && !w.clock.HasConnection() {
 		w.worker.logNotOnClient()
 	}
 }

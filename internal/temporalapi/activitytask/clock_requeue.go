@@ -23,7 +23,7 @@ var requeueing = make(chan struct{}, 16)
 
 // Requeue makes the server allow one more attempt, so that the failure of this one does not count against
 // MaximumAttempts. why is what the attempt has waited for, and delay the failure's NextRetryDelay. Requeue reports
-// whether the attempt has to return now. If not, a failure would count, or be final.
+// whether that worked, or may have: the attempt must then return. Otherwise a failure would count, or be final.
 //
 // ctx is the attempt's, and may be done.
 func (c *Clock) Requeue(ctx context.Context, why Wait, delay time.Duration) bool {
