@@ -20,7 +20,6 @@ import (
 	"go.temporal.io/sdk/client"
 	"google.golang.org/grpc/metadata"
 
-	"go.temporal.io/api/enums/v1"
 	"go.temporal.io/api/taskqueue/v1"
 
 	"github.com/compozy/temporal-redis/internal/reason"
@@ -190,8 +189,8 @@ func (s *Source) readHistory(
 func (s *Source) Backlog(ctx context.Context, namespace, queue string) (count int, age time.Duration, err error) {
 	described, err := s.client.WorkflowService().DescribeTaskQueue(ctx, &workflowservice.DescribeTaskQueueRequest{
 		Namespace:     namespace,
-		TaskQueue:     &taskqueue.TaskQueue{Name: queue, Kind: enums.TASK_QUEUE_KIND_NORMAL},
-		TaskQueueType: enums.TASK_QUEUE_TYPE_ACTIVITY,
+		TaskQueue:     &taskqueue.TaskQueue{Name: queue, Kind: enumspb.TASK_QUEUE_KIND_NORMAL},
+		TaskQueueType: enumspb.TASK_QUEUE_TYPE_ACTIVITY,
 		ReportStats:   true,
 	})
 	if err != nil {
