@@ -14,6 +14,7 @@ import (
 
 	"github.com/compozy/temporal-redis/internal/limits"
 	"github.com/compozy/temporal-redis/internal/temporalapi/queuelimit"
+	"github.com/compozy/temporal-redis/internal/temporalapi/slotinfo"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 )
 
@@ -152,12 +153,10 @@ func (f *fleet) claim(m member) *queuelimit.Permit {
 	return permit
 }
 
-type slotInfo struct {
-	worker.SlotReleaseInfo
-	slot *worker.SlotPermit
+// infoOf returns what the SDK passes for a slot that a task uses.
+func infoOf(slot *worker.SlotPermit) worker.SlotReleaseInfo {
+	return slotinfo.New(nil, slot, slotinfo.TaskProcessed)
 }
-
-func (i slotInfo) Permit() *worker.SlotPermit { return i.slot }
 
 func TestPoll_without_a_permit_keeps_its_worker_from_opening_another(t *testing.T) {
 	t.Parallel()
@@ -169,7 +168,7 @@ func TestPoll_without_a_permit_keeps_its_worker_from_opening_another(t *testing.
 	if m.TryClaim() != nil || m.TryReserveSlot(nil) != nil {
 		t.Error("got a permit or an eager slot; want none")
 	}
-	m.MarkSlotUsed(slotInfo{slot: idle})
+	m.MarkSlotUsed(infoOf(idle))
 	f.claim(m)
 	f.reserve(m) // the canceled reservation has returned the second inner slot
 }
@@ -179,7 +178,7 @@ func TestPermit_of_a_hung_activity_is_released_once_and_its_slot_stays_in_use(t 
 	f := newFleet(t, 1, redistest.Shared(t))
 	hung, other := f.newPool(1), f.newPool(1)
 	slot := f.reserve(hung)
-	hung.MarkSlotUsed(slotInfo{slot: slot})
+	hung.MarkSlotUsed(infoOf(slot))
 	permit := f.claim(hung)
 	f.wantNoPoll(other)
 
@@ -191,7 +190,7 @@ func TestPermit_of_a_hung_activity_is_released_once_and_its_slot_stays_in_use(t 
 	}
 	next.Release()
 	f.wantNoPoll(hung)
-	hung.ReleaseSlot(slotInfo{slot: slot})
+	hung.ReleaseSlot(infoOf(slot))
 	f.reserve(hung)
 }
 
