@@ -78,12 +78,13 @@ var (
 
 // refusal explains why one master, or the quorum, did not grant a lock. It matches errHeld.
 type refusal struct {
+	token    string        // of the holder, in the refusal of one master
 	holder   holder        // who holds the lock; for a limit, who has held a permit longest; zero if unknown
 	free     []int         // other permits of the limit that are free
 	grantsIn time.Duration // the rest of the quarantine, if that is the reason; else 0
 
 	// Only refusals of the quorum have these.
-	split bool      // a minority of the masters granted the lock
+	split bool      // no holder was seen on a majority of the masters
 	at    time.Time // when an acquisition started to wait because of it
 }
 

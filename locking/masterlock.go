@@ -158,7 +158,7 @@ func parseGrant(reply []string) (*vote, *refusal, error) {
 		return &vote{fence: uint64(min(fence, maxFence)), previous: reply[2], taken: reply[3:]}, nil, err
 	case len(reply) >= 2 && reply[0] == "refused":
 		refused := new(refusal)
-		_, refused.holder = parseLock(reply[1])
+		refused.token, refused.holder = parseLock(reply[1])
 		for _, text := range reply[2:] {
 			permit, err := strconv.Atoi(text)
 			if err != nil {

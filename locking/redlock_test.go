@@ -64,6 +64,32 @@ func TestLock_is_granted_by_a_majority(t *testing.T) {
 	}
 }
 
+// Acquire retries after a split vote, even with a wait of 0.
+func TestLock_is_split_unless_a_majority_has_the_same_holder(t *testing.T) {
+	t.Parallel()
+	one, other := newToken(), newToken()
+	for name, test := range map[string]struct {
+		tokens    []string
+		wantSplit bool
+	}{
+		"one holder":  {tokens: []string{one, one}},
+		"two holders": {tokens: []string{one, other}, wantSplit: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			e := newEmbeddedQuorum(t, 3)
+			e.setFault(unreachable, 2)
+			for i, token := range test.tokens {
+				must(t, e.servers[i].Set(e.keys.lock, token))
+			}
+			_, err := e.obtain()
+			if refused, isRefusal := errors.AsType[*refusal](err); !isRefusal || refused.split != test.wantSplit {
+				t.Errorf("got %#v; want a refusal with split %t", err, test.wantSplit)
+			}
+		})
+	}
+}
+
 func TestRenew_needs_a_majority_that_had_the_lock_without_interruption(t *testing.T) {
 	t.Parallel()
 	type renewal struct {

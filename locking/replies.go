@@ -76,11 +76,25 @@ func (r *replies) refusal() *refusal {
 	if combined.grantsIn > 0 {
 		return combined // without a holder, who may be just another waiter
 	}
+	combined.split = !r.hasMajorityHolder()
 	for _, one := range r.refusals {
 		combined.holder = older(combined.holder, one.holder)
 	}
 	combined.free = r.freePermits()
 	return combined
+}
+
+// hasMajorityHolder reports whether a majority of the masters has named the same holder. If not, the lock may be
+// free in a moment: one master may still have a released lock, and another one a request that is being undone.
+func (r *replies) hasMajorityHolder() bool {
+	masters := make(map[string]int) // by token
+	for _, one := range r.refusals {
+		masters[one.token]++
+		if masters[one.token] >= r.majority() {
+			return true
+		}
+	}
+	return false
 }
 
 // untilMajorityMayVote returns the time until a majority of the masters has left the quarantine, or 0.
