@@ -214,7 +214,7 @@ func (a *attempt) errorOf(f *fault, err error) error {
 	if delay := a.waiter.requeuer.delay; delay > 0 {
 		message += "; not an error, and not counted as an attempt"
 		options.NextRetryDelay = delay
-		options.NonRetryable = a.env.InTestEnv // see testenv.go
+		options.NonRetryable = a.env.InTestEnv // there the workflow schedules it again; see testenv.go
 		metrics.ActivityPause.WithLabelValues(telemetry.PauseRetry).Add(delay.Seconds())
 	}
 	return temporal.NewApplicationErrorWithOptions(message, f.errType, options) // a cause would repeat the text

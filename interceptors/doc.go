@@ -33,30 +33,32 @@
 // # Where work waits
 //
 // Behind a queue limit (worker.Options.QueueLimits), work waits in Temporal's task queue, because the worker gets
-// a permit before it polls. For WithLock and WithLimit, the next few attempts wait in the worker, by priority and
-// age. Only the first of such a line queries Redis, and the rest of a long one is requeued until shortly before its
-// turn. For Redis itself, attempts wait in the worker.
+// a permit before it polls. For WithLock and WithLimit, the first ten attempts wait in the worker's line, by priority
+// and age, and only the first queries Redis. Each other attempt is requeued if its turn is over 20 s away, and
+// returns shortly before that. For Redis itself, attempts wait in the worker.
 //
 // # How an attempt waits
 //
-// Activities are scheduled with the configured options, and the server enforces them. So that a wait costs the
-// activity nothing, the attempt does this, with the plugin on the worker's client:
+// Activities are scheduled with the configured options, and the server enforces them. With the plugin on the
+// worker's client, an attempt that waits does this:
 //
-//   - It frees its slot, so the worker polls for other tasks. It takes one again before its code starts.
-//   - It sends heartbeats, and shortly before a timeout asks the server for more time (UpdateActivityOptions).
-//     Start-to-close grows by every wait. Schedule-to-close grows only by waits for Redis, not by those for locks.
-//   - After a minute by default, or if its turn is far off, it is requeued: it raises MaximumAttempts by one, and
+//   - It frees its slot: the plugin wraps the worker's slot supplier, and does not count it. So the worker polls
+//     for other tasks. The attempt takes a slot again before its code starts.
+//   - It pauses its clock, which replaces the SDK's deadline. It sends heartbeats, and shortly before a timeout asks
+//     the server for 30 s more (UpdateActivityOptions). Start-to-close grows by every wait. Schedule-to-close grows
+//     only by waits for Redis, not by those for locks. Local and standalone activities get no more time.
+//   - After a minute by default (Pause.HoldFor, LockWait), it is requeued: it raises MaximumAttempts by one, and
 //     fails with a retryable error. The next attempt starts from the top, on any worker.
 //
-// To follow a wait, read attempt.go, waiter.go, and for locks turnwait.go. Package activitytask makes the requests.
-// docs/outages.md lists the exceptions to the promises below.
+// To follow a wait, read attempt.go, waiter.go, turnwait.go and requeuer.go. docs/outages.md lists the exceptions to
+// the promises below.
 //
 // # Promises
 //
 //   - While Redis is available, an activity behaves as on a worker without the plugin. One exception: the holder
 //     of a lock or permit is canceled once Temporal has given up on it.
-//   - An outage fails no workflow and uses no attempt, unless the workflow's own timeouts expire first, or an
-//     attempt fails after an outage that was longer than its schedule-to-close timeout.
+//   - An outage fails no workflow and uses no attempt, unless the workflow's own timeouts expire first. After an
+//     outage that outlasts schedule-to-close, the code still runs, but the server does not retry it if it fails.
 //   - No activity runs more often than its retry policy allows, in any mix of workers.
 //   - The code of an activity that was canceled or terminated during a wait of a second or more does not start.
 //   - Workflow code does no I/O and adds no command, marker or event to history, only a header. A history recorded

@@ -17,8 +17,8 @@ type requeuer struct {
 }
 
 // ensureRequeued makes sure that an attempt that returns err does not count against MaximumAttempts, and reports whether
-// that worked. It does so only if the fault is transient and the user's code has not started. It makes requests to
-// the Temporal server.
+// that worked. The attempt then has to return err. Only transient faults before the user's code are requeued.
+// It makes requests to the Temporal server.
 func (r *requeuer) ensureRequeued(ctx context.Context, f *fault, err error) bool {
 	if f.reaction != requeues || r.usersCodeStarted() {
 		return false
@@ -53,8 +53,8 @@ func (r *requeuer) maxEarlyDelay() time.Duration {
 	return r.clock.MaxRequeueDelay()
 }
 
-// usualDelay returns the delay before the next attempt. One that has waited needs none, unless its worker stops: the
-// worker's last polls must not get the next attempt.
+// usualDelay returns the delay before the next attempt. It is minimal if this attempt has already waited, unless the
+// worker stops: its last polls must not get the next attempt.
 func (r *requeuer) usualDelay(ctx context.Context) time.Duration {
 	hasWaited := time.Since(r.arrived) >= r.worker.options.RetryDelay
 	if hasWaited && !r.env.InTestEnv && !r.workerStops(ctx) {

@@ -36,7 +36,8 @@ func (t *turnWait) checkLine(ctx context.Context, ticket *waitlist.Ticket, turn 
 		return err
 	}
 	heldByTest := t.env.InTestEnv && why.waiting.Owner.Task != "" && why.waiting.Owner.WorkflowID == ""
-	keepsPermitTooLong := t.queue.holdsPermit() && time.Since(t.started) >= maxWaitWithPermit-recheckEvery
+	waitedByNextCheck := time.Since(t.started) + recheckEvery
+	keepsPermitTooLong := t.queue.holdsPermit() && waitedByNextCheck >= maxWaitWithPermit
 	maxDelay := t.requeuer.maxEarlyDelay()
 	requeuesEarly := maxDelay > 0 && (turn.IsFar || keepsPermitTooLong)
 	t.publishInLine(ctx, ticket, turn, requeuesEarly)
@@ -127,8 +128,8 @@ func (t *turnWait) publishInLine(ctx context.Context, ticket *waitlist.Ticket, t
 	try := t.info.Attempt - requeued
 	memo := fmt.Sprint(try, *event.Wait)
 
-	// The last attempt may have published WAITING on another worker, where this one has no memo of it. It has, unless
-	// the code has run since, or there was an outage.
+	// After a requeue by another worker there is no memo. The last status is still WAITING, unless the code has run
+	// since, or there was an outage.
 	isPassingThrough := requeuesEarly && requeued > 0 && try == 1
 	if (memo == ticket.Memo || isPassingThrough) && !t.worker.hadRecentOutage() {
 		t.status.assumePublished(event)

@@ -92,7 +92,8 @@ func (w *waiter) waitUntilPrepared(ctx context.Context) error {
 			return err
 		}
 		// The server did not allow the requeue. To return now would use an attempt, so it keeps waiting if it may.
-		if !w.mayAskForTime() || !w.mayWaitAfter(err) {
+		keepsWaiting := w.mayAskForTime() && w.mayWaitAfter(err)
+		if !keepsWaiting {
 			return err
 		}
 		if !sleep(waiting, min(w.worker.options.RetryDelay, checkEvery)) {
@@ -163,14 +164,14 @@ func (w *waiter) prepare(ctx context.Context) (err error) {
 	if w.locks.locks, w.locks.limits, err = w.wantedLocks(); err != nil {
 		return err
 	}
-	turn := &turnWait{waiter: w, asked: time.Now(), giveUp: time.Now().Add(waitLimit(ctx, w.worker.options.LockWait))}
-	defer func() { turn.end(err) }()
-	w.locks.onWait = func(ticket *waitlist.Ticket, state waitlist.Turn) error { return turn.checkLine(ctx, ticket, state) }
+	wait := &turnWait{waiter: w, asked: time.Now(), giveUp: time.Now().Add(waitLimit(ctx, w.worker.options.LockWait))}
+	defer func() { wait.end(err) }()
+	w.locks.onWait = func(ticket *waitlist.Ticket, turn waitlist.Turn) error { return wait.checkLine(ctx, ticket, turn) }
 
 	for ctx.Err() == nil {
-		mayStart, err := w.takeTurn(ctx, turn)
+		mayStart, err := w.takeTurn(ctx, wait)
 		if mayStart {
-			turn.observe()
+			wait.observe()
 			return nil
 		}
 		w.release(ctx)
@@ -210,20 +211,20 @@ var errNotWanted = errors.New("the server no longer wants the attempt")
 // takeTurn takes the permit of the task queue and a slot, and only then the locks, so that it holds no lock while it
 // waits for those. If it has to wait for a lock, it frees the slot, and takes one again afterwards. It returns false
 // and no error if the attempt has to release everything and start over.
-func (w *waiter) takeTurn(ctx context.Context, turn *turnWait) (mayStart bool, _ error) {
+func (w *waiter) takeTurn(ctx context.Context, wait *turnWait) (mayStart bool, _ error) {
 	if err := w.pace(ctx, activitytask.ForRedis); err != nil {
 		return false, err
 	}
 	if isConfirmed, err := w.confirm(ctx); !isConfirmed { // after an outage, so that no slot or lock is idle meanwhile
 		return false, err
 	}
-	if err := w.queue.claim(ctx, func(why blocker) error { return turn.checkQueue(ctx, why) }); err != nil {
+	if err := w.queue.claim(ctx, func(why blocker) error { return wait.checkQueue(ctx, why) }); err != nil {
 		return false, err
 	}
 	if err := w.takeSlot(ctx); err != nil {
 		return false, err
 	}
-	if err := w.locks.acquire(ctx, turn.giveUp); err != nil {
+	if err := w.locks.acquire(ctx, wait.giveUp); err != nil {
 		return false, err
 	}
 	if !w.tryToResume(ctx) {

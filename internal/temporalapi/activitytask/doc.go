@@ -49,8 +49,8 @@
 //
 //   - Workers lengthen start-to-close in units of 100 ms + 1 ns. People type whole milliseconds, so the nanoseconds
 //     of a timeout are the number of units to take back. 1m0.300000003s is one minute and three units.
-//   - An activity that was requeued keeps one unit. The attempts that the server allows beyond the configured ones
-//     are then requeues, and otherwise an operator's.
+//   - An activity that was requeued keeps one unit. With that mark, attempts that the server allows beyond the
+//     configured ones are requeues. Without it, an operator has added them.
 //   - 1073741824 (2^30) stands for "no maximum" once an attempt was requeued, because 0 cannot count. A maximum of
 //     1073741827 attempts in Temporal's UI is no maximum, and three requeues.
 //
