@@ -37,7 +37,7 @@ func TestPagesShowProgramsAsTheyAre(t *testing.T) {
 func TestRecipesAreCompiled(t *testing.T) {
 	t.Parallel()
 	compiled := "\n" + strings.Join(codeLines(read(t, "recipes_test.go")), "\n") + "\n"
-	for _, page := range []string{"docs/recipes.md", "docs/configs.md"} {
+	for _, page := range []string{"docs/recipes.md", "docs/configs.md", "docs/events.md"} {
 		for _, sample := range captured(goSample, read(t, page)) {
 			if !strings.Contains(compiled, "\n"+strings.Join(codeLines(sample), "\n")+"\n") {
 				t.Errorf("%s has a sample that recipes_test.go does not have:\n%s", page, sample)

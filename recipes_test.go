@@ -16,11 +16,12 @@ import (
 	"go.temporal.io/sdk/workflow"
 
 	temporalredis "github.com/compozy/temporal-redis"
+	"github.com/compozy/temporal-redis/notifier"
 	"github.com/compozy/temporal-redis/notifier/web"
 	"github.com/compozy/temporal-redis/testsuite"
 )
 
-// This file has the code of docs/recipes.md and README.md; pages_test.go compares them.
+// This file has the code of the recipes, the README and some other pages; pages_test.go compares them.
 
 // Protect a model provider.
 
@@ -169,6 +170,28 @@ func mountStatus(ctx context.Context, mux *http.ServeMux, plugin *temporalredis.
 	return nil
 }
 
+// Watch from Go.
+
+func awaitEnd(ctx context.Context, plugin *temporalredis.Plugin, c client.Client) (notifier.Status, error) {
+	hub, err := plugin.Subscriber(ctx)
+	if err != nil {
+		return "", err
+	}
+	sub, err := hub.Subscribe(ctx, "order-17", notifier.WithStatusSource(temporalredis.NewStatusSource(c, nil)))
+	if err != nil {
+		return "", err
+	}
+	defer sub.Close()
+	var state notifier.Workflow // what the terminal and the page show
+	for event := range sub.Events() {
+		state.Apply(event)
+		if state.Ended() {
+			return state.Status, nil
+		}
+	}
+	return "", sub.Err()
+}
+
 // What the recipes leave to the reader.
 
 type (
@@ -196,7 +219,7 @@ func loadPrompt(context.Context, string) (Prompt, error) {
 func mayWatch(*http.Request, string) error { return errors.New("not logged in") }
 
 // These need a Temporal server, so the tests only compile them.
-var _ = []any{runWorkers, startChat, startBatch}
+var _ = []any{runWorkers, startChat, startBatch, awaitEnd}
 
 func TestRecipe_of_the_batch_returns_the_replies_in_order(t *testing.T) {
 	t.Parallel()
