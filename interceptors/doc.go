@@ -33,8 +33,8 @@
 // # Where work waits
 //
 // Behind a queue limit (worker.Options.QueueLimits), work waits in Temporal's task queue, because the worker gets
-// a permit before it polls. For WithLock and WithLimit, the first ten attempts wait in the worker's line, by priority
-// and age, and only the first queries Redis. Each other attempt is requeued if its turn is over 20 s away, and
+// a permit before it polls. For WithLock and WithLimit, activities form a line in the worker, by priority and age,
+// and only its head queries Redis. Beyond the tenth, an activity is requeued if its turn is over 20 s away, and
 // returns shortly before that. For Redis itself, attempts wait in the worker.
 //
 // # How an attempt waits
@@ -42,7 +42,7 @@
 // Activities are scheduled with the configured options, and the server enforces them. With the plugin on the
 // worker's client, an attempt that waits does this:
 //
-//   - It frees its slot: the plugin wraps the worker's slot supplier, and does not count it. So the worker polls
+//   - It frees its slot: the plugin's slot supplier does not count attempts that wait. So the worker polls
 //     for other tasks. The attempt takes a slot again before its code starts.
 //   - It pauses its clock, which replaces the SDK's deadline. It sends heartbeats, and shortly before a timeout asks
 //     the server for 30 s more (UpdateActivityOptions). Start-to-close grows by every wait. Schedule-to-close grows
@@ -50,8 +50,8 @@
 //   - After a minute by default (Pause.HoldFor, LockWait), it is requeued: it raises MaximumAttempts by one, and
 //     fails with a retryable error. The next attempt starts from the top, on any worker.
 //
-// To follow a wait, read attempt.go, waiter.go, turnwait.go and requeuer.go. docs/outages.md lists the exceptions to
-// the promises below.
+// To follow a wait, read attempt.go, waiter.go, turnwait.go and requeuer.go. The clock and the slots are in
+// internal/temporalapi/activitytask. docs/outages.md lists the exceptions to the promises below.
 //
 // # Promises
 //

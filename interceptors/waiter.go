@@ -22,7 +22,7 @@ import (
 //
 //	status   reason  cause                               function                for at most
 //	PAUSED   redis   Redis is unavailable                waitForRedis            Pause.HoldFor
-//	WAITING  slot    the worker's rate, after a wait     pace
+//	WAITING  slot    too many start after a wait         pace
 //	WAITING  lock    its task queue has no free permit   queuePermit.claim       LockWait
 //	WAITING  slot    the worker has no free slot         takeSlot                Pause.HoldFor
 //	WAITING  lock    others hold its lock or permit      locker.acquire          LockWait
