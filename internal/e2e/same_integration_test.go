@@ -160,10 +160,7 @@ func (g *gate) ExecuteActivity(ctx context.Context, in *interceptor.ExecuteActiv
 	if in.Args[0].(sample).Does != "is held up by an interceptor" {
 		return g.Next.ExecuteActivity(ctx, in)
 	}
-	select {
-	case <-ctx.Done():
-	case <-g.seen.ended:
-	}
+	<-ctx.Done()
 	return nil, ctx.Err()
 }
 
@@ -272,7 +269,10 @@ func (o *observed) behave(ctx context.Context, does string, info activity.Info) 
 		<-time.After(400 * time.Millisecond)
 		endCall()
 		return errors.New("not ready")
-	case "ignores its deadline", "sends no heartbeats":
+	case "ignores its deadline":
+		<-o.ended
+		<-ctx.Done() // the worker's deadline is later than the server's, by the time that the task took to arrive
+	case "sends no heartbeats":
 		<-o.ended
 	case "is canceled":
 		if err := activity.GetClient(ctx).SignalWorkflow(ctx, info.WorkflowExecution.ID, "", "runs", nil); err != nil {
