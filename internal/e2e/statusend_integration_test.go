@@ -64,6 +64,7 @@ func TestTheLastStatusIsThatOfTheHistory(t *testing.T) {
 		},
 		"a result over the size limit": {
 			workflow: func(workflow.Context) (string, error) { return strings.Repeat("x", 3<<20), nil },
+			worker:   sdkworker.Options{DisablePayloadErrorLimit: true}, // with server 1.31, the SDK would retry the task forever
 			want:     notifier.StatusFailed, reason: "size limit",
 		},
 		"an error type that the retry policy leaves out": {
