@@ -68,7 +68,7 @@ func TestResultsArePublishedWhileAnEarlierActivityIsPending(t *testing.T) {
 	env.ExecuteWorkflow(func(ctx workflow.Context) error {
 		ctx = workflow.WithActivityOptions(ctx, workflow.ActivityOptions{StartToCloseTimeout: time.Minute})
 		slow := workflow.ExecuteActivity(ctx, "slow")
-		for _, name := range []string{"first", "second", "wrapped", "first", "last"} {
+		for _, name := range []string{"first", "wrapped", "second", "first", "last"} {
 			if err := workflow.ExecuteActivity(ctx, name).Get(ctx, nil); err != nil {
 				return err
 			}
