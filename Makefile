@@ -200,8 +200,7 @@ picture: deps-test deps-browser ## take docs/page.png anew, of a real run in Chr
 
 BENCH ?=
 .PHONY: bench
-bench: prerequisites ## this module and its alternatives side by side, minutes (BENCH=config or a row's key, ARGS="-quick"); docs/benchmarks.md
-	@scripts/deps.sh redis-server
+bench: deps-test ## this module and its alternatives side by side, minutes (BENCH=config or a row's key, ARGS="-quick"); docs/benchmarks.md
 	@mkdir -p .build && cd bench && go build -o ../.build/bench .
 	@cd bench && $(if $(NEWEST_TEMPORAL),TEMPORAL_REDIS_TEST_TEMPORAL_CLI=$(abspath $(NEWEST_TEMPORAL))) $(BOUND) ../.build/bench -run '$(BENCH)' $(ARGS)
 
