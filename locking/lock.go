@@ -84,7 +84,7 @@ type refusal struct {
 	grantsIn time.Duration // the rest of the quarantine, if that is the reason; else 0
 
 	// Only refusals of the quorum have these.
-	split bool      // no holder was seen on a majority of the masters
+	split bool      // a minority of the masters granted the lock, or no majority named one holder
 	at    time.Time // when an acquisition started to wait because of it
 }
 

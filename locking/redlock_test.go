@@ -90,6 +90,19 @@ func TestLock_is_split_unless_a_majority_has_the_same_holder(t *testing.T) {
 	}
 }
 
+// For a limit, masters name the holder of the oldest permit, which need not be the requested one.
+func TestPermit_is_split_if_a_minority_has_granted_it(t *testing.T) {
+	t.Parallel()
+	r := replies{masters: 3}
+	oldest := &refusal{token: newToken()}
+	for _, reply := range []error{nil, oldest, oldest} {
+		r.add(reply)
+	}
+	if !r.refusal().split {
+		t.Error("got a refusal that is not split; want Acquire to retry")
+	}
+}
+
 func TestRenew_needs_a_majority_that_had_the_lock_without_interruption(t *testing.T) {
 	t.Parallel()
 	type renewal struct {

@@ -76,7 +76,7 @@ func (r *replies) refusal() *refusal {
 	if combined.grantsIn > 0 {
 		return combined // without a holder, who may be just another waiter
 	}
-	combined.split = !r.hasMajorityHolder()
+	combined.split = combined.split || !r.hasMajorityHolder()
 	for _, one := range r.refusals {
 		combined.holder = older(combined.holder, one.holder)
 	}
