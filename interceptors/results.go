@@ -20,46 +20,41 @@ import (
 type resultObserver struct {
 	publish func(workflow.Context, notifier.Event)
 
-	pending   []*activityCall   // in the order of the calls
-	isRunning bool              // the coroutine exists
-	wake      workflow.Settable // makes the coroutine look at pending again; nil unless it is blocked
+	pending []*activityCall   // in the order of the calls
+	wake    workflow.Settable // makes run look at pending again; nil unless run is active
+	woken   workflow.Future   // the future of wake
 }
 
-// observe publishes the result of a call when it arrives.
+// observe publishes the result of a call when it arrives. It starts a coroutine for every call, although most end
+// immediately: a new one makes the SDK run all others once more, which the histories of released versions rely on.
 func (o *resultObserver) observe(ctx workflow.Context, call *activityCall) {
 	o.pending = append(o.pending, call)
-	switch {
-	case !call.isSelectable():
-		workflow.GoNamed(ctx, coroutineName, func(ctx workflow.Context) {
+	workflow.GoNamed(ctx, "temporal-redis-observe", func(ctx workflow.Context) {
+		switch {
+		case !call.isSelectable():
 			_ = call.future.Get(ctx, nil) // publishResult reads the result
 			o.publishResult(ctx, call)
-		})
-	case !o.isRunning:
-		o.isRunning = true
-		workflow.GoNamed(ctx, coroutineName, o.run)
-	case o.wake != nil:
-		o.wake.SetValue(nil)
-		o.wake = nil
-	}
+		case o.wake == nil:
+			o.run(ctx)
+		case !o.woken.IsReady():
+			o.wake.SetValue(nil)
+		}
+	})
 }
-
-const coroutineName = "temporal-redis-observe"
 
 // run publishes the results of the selectable calls, until none is pending.
 func (o *resultObserver) run(ctx workflow.Context) {
 	for slices.ContainsFunc(o.pending, (*activityCall).isSelectable) {
-		woken, wake := workflow.NewFuture(ctx)
-		selector := workflow.NewSelector(ctx).AddFuture(woken, func(workflow.Future) {})
+		o.woken, o.wake = workflow.NewFuture(ctx)
+		selector := workflow.NewSelector(ctx).AddFuture(o.woken, func(workflow.Future) {})
 		for _, call := range o.pending {
 			if call.isSelectable() {
 				selector.AddFuture(call.future, func(workflow.Future) { o.publishResult(ctx, call) })
 			}
 		}
-		o.wake = wake
 		selector.Select(ctx)
-		o.wake = nil
 	}
-	o.isRunning = false
+	o.wake = nil
 }
 
 // publishReady publishes the results that have arrived, in the order of the calls.

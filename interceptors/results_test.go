@@ -2,6 +2,7 @@ package interceptors_test
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"testing"
 	"time"
@@ -85,5 +86,32 @@ func TestResultsArePublishedWhileAnEarlierActivityIsPending(t *testing.T) {
 	}
 	if own.awaits > 0 {
 		t.Errorf("the program's interceptor saw %d calls of Await; want none", own.awaits)
+	}
+}
+
+// A callback that blocks does not count as progress for the SDK, so only a new coroutine makes it check the condition
+// again in the same workflow task. Released versions started one for each call, and their histories have to replay.
+func TestEachCallLetsOtherCoroutinesRunAgain(t *testing.T) {
+	t.Parallel()
+	env := testsuite.NewWorkflowEnvironment(t, testsuite.Options{})
+	env.RegisterActivityWithOptions(func() error { return nil }, activity.RegisterOptions{Name: "slow"})
+	env.OnActivity("slow").After(time.Hour).Return(nil)
+	var waited time.Duration
+	env.ExecuteWorkflow(func(ctx workflow.Context) error {
+		ctx = workflow.WithActivityOptions(ctx, workflow.ActivityOptions{StartToCloseTimeout: 2 * time.Hour})
+		started, hasFired := workflow.Now(ctx), false
+		workflow.ExecuteActivity(ctx, "slow")
+		workflow.Go(ctx, func(ctx workflow.Context) {
+			workflow.NewSelector(ctx).AddFuture(workflow.NewTimer(ctx, time.Minute), func(workflow.Future) {
+				hasFired = true
+				_ = workflow.ExecuteActivity(ctx, "slow").Get(ctx, nil)
+			}).Select(ctx)
+		})
+		err := workflow.Await(ctx, func() bool { return hasFired })
+		waited = workflow.Now(ctx).Sub(started)
+		return errors.Join(err, workflow.Sleep(ctx, 2*time.Hour)) // until the activities have ended
+	})
+	if err := env.GetWorkflowError(); err != nil || waited != time.Minute {
+		t.Errorf("got %v after %v; want the workflow to resume with the timer", err, waited)
 	}
 }
