@@ -12,6 +12,7 @@ import (
 
 	"go.temporal.io/api/workflowservice/v1"
 	"go.temporal.io/sdk/activity"
+	"go.temporal.io/sdk/client"
 	sdkworker "go.temporal.io/sdk/worker"
 
 	"github.com/compozy/temporal-redis/activities"
@@ -42,9 +43,18 @@ func TestQueueLimitLeavesTheBacklogInTemporal(t *testing.T) {
 	all := limitedWorkers(t, 2, worker.Limit{Concurrency: limit})
 	seen := newOverlaps(limit)
 	open := make(chan struct{})
+	// The server can lose a task that it hands directly to an open poll, if recording that takes a second. So the
+	// polls wait until the tasks are in the backlog.
+	inBacklog := make(chan struct{})
 	var extra atomic.Int32
 	for _, s := range all {
-		s.beforeRequests(t, func(_ context.Context, r any) error {
+		s.beforeRequests(t, func(ctx context.Context, r any) error {
+			if is[*workflowservice.PollActivityTaskQueueRequest](r) {
+				select {
+				case <-inBacklog:
+				case <-ctx.Done():
+				}
+			}
 			if is[*workflowservice.UpdateActivityOptionsRequest](r) || is[*workflowservice.RespondActivityTaskFailedRequest](r) {
 				extra.Add(1)
 			}
@@ -59,6 +69,13 @@ func TestQueueLimitLeavesTheBacklogInTemporal(t *testing.T) {
 	options := attempts(1)
 	options.StartToCloseTimeout = 10 * time.Minute
 	run := all[0].start(ctx, t, runJobs, jobsLike(job{Name: "call", Options: &options}, n))
+	source := worker.NewStatusSource(all[0].client, nil)
+	testinfra.EventuallyContext(ctx, t, "all tasks are in the backlog", func() bool {
+		<-time.After(100 * time.Millisecond) // the server limits these queries
+		count, _, err := source.Backlog(ctx, client.DefaultNamespace, all[0].queue)
+		return err == nil && count >= n
+	})
+	close(inBacklog)
 	all[0].untilAll(ctx, t, run, limit, hasWaited(time.Second))
 	// Polls that were idle for a second have no permit, and may have got a task.
 	if taken := len(all[0].pending(ctx, t, run, isStarted)); taken > limit*(1+len(all)) {

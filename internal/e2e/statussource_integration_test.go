@@ -120,7 +120,6 @@ func TestStatusSourceReportsEndsThatNoWorkerPublishes(t *testing.T) {
 // The subscriber gets no events of the worker, which publishes to another Redis.
 func TestStatusSourceReportsTasksWhoseEventsAreLost(t *testing.T) {
 	t.Parallel()
-	ctx := testContext(t)
 	url := redistest.Shared(t).URL()
 	elsewhere := newSetup(t, redistest.Start(t).URL())
 	elsewhere.startWorker(t, sdkworker.Options{}, registerTwoTasks)
@@ -134,6 +133,7 @@ func TestStatusSourceReportsTasksWhoseEventsAreLost(t *testing.T) {
 	} {
 		t.Run("error type "+errType, func(t *testing.T) {
 			t.Parallel()
+			ctx := testContext(t)
 			run := elsewhere.start(ctx, t, twoTasks, errType)
 			if want.Final {
 				must(t, run.Get(ctx, nil)) // so that the source's first report has the end
