@@ -114,8 +114,8 @@ func (o *occupancy) average() float64 {
 	return float64(sum) / samples
 }
 
+// It is not parallel, because it measures how full the limit is: other tests would slow the Temporal server.
 func TestLimitStaysFullAndHoldsThroughAKilledWorkerAndAnOutage(t *testing.T) {
-	t.Parallel()
 	const (
 		permits    = 20
 		activities = 200
