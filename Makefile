@@ -142,10 +142,11 @@ nightly: ## everything else, an hour: races, all set-ups of Redis, long outages,
 	@echo "SEED=$(SEED)"
 	@$(STAGES) -k deps-test deps-race deps-alerts deps-browser race cold versions failover fuzz imports alerts server-settings setup-matrix
 
+# One package at a time: some tests need the throughput of the whole machine.
 .PHONY: race
 race: export TEMPORAL_DEBUG := 1
 race: prerequisites ## all tests under the race detector, also on other deployments of Redis
-	@$(SERVERS) scripts/tests.sh -count=1 -tags integration,nightly -race -parallel 4 -timeout 30m
+	@$(SERVERS) scripts/tests.sh -count=1 -tags integration,nightly -race -p 1 -parallel 4 -timeout 30m
 
 # Each workflow task replays the history from its start: what is not deterministic shows.
 .PHONY: cold
