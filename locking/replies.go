@@ -71,16 +71,14 @@ func (r *replies) err() error {
 
 // refusal combines the refusals of the masters. A majority must have responded.
 func (r *replies) refusal() *refusal {
-	combined := &refusal{split: r.confirmed > 0}
-	combined.grantsIn = r.untilMajorityMayVote()
-	if combined.grantsIn > 0 {
-		return combined // without a holder, who may be just another waiter
+	someGranted := r.confirmed > 0
+	if grantsIn := r.untilMajorityMayVote(); grantsIn > 0 {
+		return &refusal{split: someGranted, grantsIn: grantsIn} // without a holder, who may be just another waiter
 	}
-	combined.split = combined.split || !r.hasMajorityHolder()
+	combined := &refusal{split: someGranted || !r.hasMajorityHolder(), free: r.freePermits()}
 	for _, one := range r.refusals {
 		combined.holder = older(combined.holder, one.holder)
 	}
-	combined.free = r.freePermits()
 	return combined
 }
 
