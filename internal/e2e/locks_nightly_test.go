@@ -212,6 +212,36 @@ func TestStopDuringALockWaitUsesNoAttempt(t *testing.T) {
 	b.wantBothAttempts(ctx, t)
 }
 
+// An overloaded server may let a request time out without executing it.
+func TestRequeueThatTimesOutUsesNoAttempt(t *testing.T) {
+	t.Parallel()
+	ctx := testContext(t)
+	s := newSetup(t, redistest.Shared(t).URL(), waitingForLocks(brief))
+	var hasStalled atomic.Bool
+	timedOut := make(chan struct{})
+	s.beforeRequests(t, func(ctx context.Context, message any) error {
+		update, _ := message.(*workflowservice.UpdateActivityOptionsRequest)
+		isRequeue := slices.Contains(update.GetUpdateMask().GetPaths(), "retry_policy.maximum_attempts")
+		if isRequeue && !hasStalled.Swap(true) {
+			<-ctx.Done()
+			close(timedOut)
+		}
+		return ctx.Err()
+	})
+	var code failing
+	s.serve(t, sdkworker.Options{}, code.act)
+
+	lease := s.hold(ctx, t, s.queue)
+	run := s.start(ctx, t, callActivities, calls{Options: attempts(1), Lock: s.queue})
+	select {
+	case <-timedOut:
+	case <-ctx.Done():
+		t.Fatal("the worker does not ask for one more attempt")
+	}
+	must(t, lease.Release(ctx))
+	code.wantRuns(ctx, t, run, 1)
+}
+
 // An operator's pause ends the wait for the lock, and that attempt does not count.
 func TestOperatorPauseDuringALockWaitUsesNoAttempt(t *testing.T) {
 	t.Parallel()

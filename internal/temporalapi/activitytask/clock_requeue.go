@@ -64,17 +64,46 @@ func (c *Clock) Requeue(ctx context.Context, why Wait, delay time.Duration) bool
 		}
 	}
 
-	err = c.write(ctx, func(now time.Time) options { return c.forNextAttempt(now, why, delay) })
+	next := func(now time.Time) options { return c.forNextAttempt(now, why, delay) }
+	err = c.write(ctx, next)
 	if isFinal(err) {
 		c.resumeActivity()
 		return false
 	}
-	// A request without a response may have been executed. If the attempt continued, the code could then run once
-	// more than its retry policy allows.
+	// A request without a response may have been executed, or may still be. If the attempt continued, the code could
+	// then run once more than its retry policy allows.
+	if err != nil {
+		c.repeatRequeue(next)
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.enter(reported)
 	return true
+}
+
+// repeatRequeue writes the options of a requeue again, because the attempt counts if the server never gets them. It
+// does so once, and leaves time for the report, for which a stopping worker waits. The caller holds updating.
+func (c *Clock) repeatRequeue(next func(time.Time) options) {
+	c.mu.Lock()
+	before := c.granted.attempts
+	giveUp := earlier(c.endBy(c.granted).Add(-reportMargin), time.Now().Add(requestTimeout))
+	c.mu.Unlock()
+	ctx, cancel := context.WithDeadline(context.Background(), giveUp)
+	defer cancel()
+
+	if err := c.read(ctx); err != nil {
+		return
+	}
+	c.mu.Lock()
+	wasExecuted := c.granted.attempts != before
+	c.mu.Unlock()
+	if wasExecuted {
+		return
+	}
+	if _, err := c.askForState(ctx); err != nil { // the next attempt may have started, and must keep its options
+		return
+	}
+	_ = c.write(ctx, next) // the attempt returns in any case
 }
 
 // MaxRequeueDelay returns the longest delay with which the attempt can be requeued now, or 0 if it cannot be without

@@ -52,6 +52,9 @@ func (f *fakeServer) UpdateActivityOptions(
 	if slices.Contains(fields, "schedule_to_close_timeout") {
 		o.scheduleToClose = r.GetActivityOptions().GetScheduleToCloseTimeout().AsDuration()
 	}
+	if slices.Contains(fields, "retry_policy.maximum_attempts") {
+		o.attempts = r.GetActivityOptions().GetRetryPolicy().GetMaximumAttempts()
+	}
 	if o.scheduleToClose > 0 {
 		o.startToClose = min(o.startToClose, o.scheduleToClose)
 	}
@@ -94,6 +97,40 @@ func (s successorServer) DescribeWorkflowExecution(
 	present, err := s.fakeServer.UpdateActivityOptions(ctx, nil)
 	pending := []*workflowpb.PendingActivityInfo{{ActivityOptions: present.GetActivityOptions()}}
 	return &workflowservice.DescribeWorkflowExecutionResponse{PendingActivities: pending}, err
+}
+
+// stalledServer does not respond for a while, from the first request that changes the maximum of attempts.
+type stalledServer struct {
+	*fakeServer
+	stall    time.Duration
+	executes bool // it executes that request
+	timesOut bool // the attempt times out meanwhile
+	until    time.Time
+}
+
+func (s *stalledServer) UpdateActivityOptions(
+	ctx context.Context, r *workflowservice.UpdateActivityOptionsRequest, _ ...grpc.CallOption,
+) (*workflowservice.UpdateActivityOptionsResponse, error) {
+	if s.until.IsZero() && slices.Contains(r.GetUpdateMask().GetPaths(), "retry_policy.maximum_attempts") {
+		s.until = time.Now().Add(s.stall)
+		if s.executes {
+			_, _ = s.fakeServer.UpdateActivityOptions(ctx, r)
+		}
+	}
+	if time.Now().Before(s.until) {
+		<-ctx.Done()
+		return nil, ctx.Err()
+	}
+	return s.fakeServer.UpdateActivityOptions(ctx, r)
+}
+
+func (s *stalledServer) RecordActivityTaskHeartbeat(
+	context.Context, *workflowservice.RecordActivityTaskHeartbeatRequest, ...grpc.CallOption,
+) (*workflowservice.RecordActivityTaskHeartbeatResponse, error) {
+	if s.timesOut {
+		return nil, serviceerror.NewNotFound("the attempt has timed out")
+	}
+	return &workflowservice.RecordActivityTaskHeartbeatResponse{}, nil
 }
 
 func (f *fakeServer) timedOut() bool { return time.Since(f.began) > f.end() }
@@ -286,6 +323,38 @@ func TestClock_finds_the_time_that_a_first_attempt_has_from_an_earlier_one(t *te
 				<-ctx.Done()
 				if took := time.Since(now); took != test.want {
 					t.Errorf("the context ended after %v; want %v", took, test.want)
+				}
+			})
+		})
+	}
+}
+
+func TestClock_repeats_a_requeue_that_got_no_response(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct {
+		startToClose time.Duration
+		server       stalledServer
+		wantAttempts int32
+		wantTime     time.Duration
+	}{
+		"if it was lost":               {time.Hour, stalledServer{stall: time.Second}, 2, 15 * time.Second},
+		"not if it was executed":       {time.Hour, stalledServer{stall: time.Second, executes: true}, 2, 15 * time.Second},
+		"not if the attempt has ended": {time.Hour, stalledServer{stall: time.Second, timesOut: true}, 1, 15 * time.Second},
+		"once":                         {time.Hour, stalledServer{stall: time.Hour}, 1, 30 * time.Second},
+		"with time for the report":     {25 * time.Second, stalledServer{stall: time.Hour}, 1, 20 * time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				c, ctx, server := begin(t, options{startToClose: test.startToClose, attempts: 1})
+				test.server.fakeServer = server
+				c.server.service = &test.server
+				c.heartbeats = newHeartbeats(c.server, nil, nil)
+				if !c.Requeue(ctx, ForTurn, time.Second) {
+					t.Error("the attempt may continue, although the server may allow another")
+				}
+				if got, took := server.options.attempts, time.Since(server.began); got != test.wantAttempts || took != test.wantTime {
+					t.Errorf("the server allows %d attempts after %v; want %d after %v", got, took, test.wantAttempts, test.wantTime)
 				}
 			})
 		})
