@@ -3,12 +3,11 @@ package web
 import (
 	"cmp"
 	"maps"
-	"regexp"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/compozy/temporal-redis/internal/limits"
+	"github.com/compozy/temporal-redis/internal/screen/view"
 	"github.com/compozy/temporal-redis/notifier/internal/usage"
 )
 
@@ -167,7 +166,7 @@ func (v *visitor) limitRows(reading limitsReading, uses usesByName) (rows []*lim
 		limit := &reading.limits[i]
 		row := limitRowOf(limit, reading.at)
 		isAmbiguous := kinds[limit.Name] > 1
-		row.Command = commandFor(row, isAmbiguous, v.options.Namespace)
+		row.Command = commandFor(row, isAmbiguous || len(limit.Workers) == 0, v.options.Namespace) // a name not in use means both kinds
 		if limit.Kind == limits.Queue {
 			row.Holders = usersOf(uses.running[limit.Name], row.InUse)
 		} else {
@@ -288,36 +287,22 @@ func usersOf(uses []workflowUse, total int) users {
 
 // commandFor returns the command that changes the state of a limit, with N for the number that the operator chooses. No
 // command ends a backoff.
-func commandFor(row *limitRow, isAmbiguous bool, namespace string) string {
-	verb, arguments := "set", []string{shellWord(row.Name), "N"}
-	flags := []string{"--for 30m"}
+func commandFor(row *limitRow, needsKind bool, namespace string) string {
+	verb, arguments := "set", []string{row.Name, "N"}
+	flags := []string{"--for", "30m"}
 	switch limits.Reason(row.State) {
 	case limits.Backoff:
 		return ""
 	case limits.Paused:
 		verb, arguments, flags = "reset", arguments[:1], nil
 	case limits.Budget:
-		arguments, flags = arguments[:1], []string{"--tokens-per-minute N", "--for 30m"}
+		arguments, flags = arguments[:1], []string{"--tokens-per-minute", "N", "--for", "30m"}
 	}
-	if isAmbiguous {
-		flags = append(flags, "--kind "+string(row.Kind))
+	if needsKind {
+		flags = append(flags, "--kind", string(row.Kind))
 	}
 	if namespace != "" && namespace != "default" {
-		flags = append(flags, "--temporal-namespace "+shellWord(namespace))
+		flags = append(flags, "--temporal-namespace", namespace)
 	}
-	words := slices.Concat(arguments, flags)
-	if strings.HasPrefix(row.Name, "-") { // it would be read as a flag
-		words = slices.Concat(flags, []string{"--"}, arguments)
-	}
-	return "temporal-redis limits " + verb + " " + strings.Join(words, " ")
-}
-
-var plainWord = regexp.MustCompile(`^[\w@+:,./-]+$`)
-
-// shellWord quotes a text for a POSIX shell.
-func shellWord(text string) string {
-	if plainWord.MatchString(text) {
-		return text
-	}
-	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
+	return view.Command("limits "+verb, arguments, flags...)
 }
