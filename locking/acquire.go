@@ -264,6 +264,7 @@ func (a *acquisition) newLease(l lock, fence uint64, sent instant, ttl time.Dura
 		acquired:   sent,
 		end:        a.leaseEnd,
 		validUntil: sent.add(validFor(ttl)),
+		telemetry:  a.manager.telemetryOf(a.req.taskQueue),
 	}
 	lease.ctx, lease.cancel = context.WithCancelCause(context.Background())
 	return lease

@@ -86,6 +86,8 @@
 // After a limit is lowered, its higher-numbered permits may still be held. With WithHighestPlace, the script counts
 // them too, and revokes a grant that would exceed the new limit.
 //
+// A workflow can keep a lock beyond the lease and its process, as a hold (RunLocked). hold.go describes that.
+//
 // acquire.go has these steps from top to bottom. lock.go defines what they need from the masters, redlock.go how a
 // majority decides, and masterlock.go the requests to one master. ttl.go defines when a lock expires.
 //

@@ -178,7 +178,7 @@ func (l *fakeLock) delete() error {
 	return nil
 }
 
-func (*fakeLock) follows(lock) bool { return false }
+func (*fakeLock) follows(heldLock) bool { return false }
 
 func (l *fakeLock) owns() bool { return l.state.held() && l.state.holder == l.token }
 

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/compozy/temporal-redis/internal/hold"
 	"github.com/compozy/temporal-redis/internal/keys"
 )
 
@@ -37,7 +38,9 @@ type holder struct {
 	Workflow string `json:"workflow,omitempty"`
 	Places   int    `json:"of,omitempty"`      // WithPlaces
 	Highest  int    `json:"highest,omitempty"` // WithHighestPlace
-	Fence    uint64 `json:"fence,omitempty"`   // only on a master that got the lock after a renewal
+	Fence    uint64 `json:"fence,omitempty"`   // only in a hold, and on a master that got the lock after a renewal
+	// Hold is nil for a lease. hold.lua expects it right after Fence.
+	Hold *hold.Run `json:"hold,omitempty"`
 }
 
 // text returns the stored form.

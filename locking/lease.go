@@ -23,13 +23,14 @@ type Lease struct {
 	highest    int  // see WithHighestPlace
 	taskQueue  bool // see ForTaskQueue
 	owner      Owner
-	lock       lock
+	lock       heldLock
 	fence      uint64
 	id         string
 	ttl        time.Duration
 	renewEvery time.Duration
 	acquired   instant // when the request was sent
 	end        instant // see WithDeadline
+	telemetry  *telemetry.Telemetry
 
 	ctx    context.Context //nolint:containedctx // returned by Context
 	cancel context.CancelCauseFunc
@@ -231,7 +232,7 @@ func (l *Lease) releaseOnce(ctx context.Context) error {
 	}
 	defer l.manager.tasks.Done() // the task that finish started
 
-	tel := l.manager.telemetryOf(l.taskQueue)
+	tel := l.telemetry
 	ctx, span := tel.Tracer.Start(ctx, telemetry.SpanLockRelease)
 	defer span.End()
 	tel.Metrics.LockHold.Observe(time.Since(l.acquired.mono).Seconds())
@@ -312,7 +313,7 @@ func (l *Lease) lose(reason string, why error) {
 
 // recordLoss counts and logs the loss of the lease.
 func (l *Lease) recordLoss(reason string, cause error) {
-	tel := l.manager.telemetryOf(l.taskQueue)
+	tel := l.telemetry
 	held := time.Since(l.acquired.mono)
 	tel.Metrics.LockLost.WithLabelValues(reason).Inc()
 	tel.Metrics.LockHold.Observe(held.Seconds())

@@ -19,7 +19,8 @@ import (
 type Held struct {
 	// Resource is its name.
 	Resource string
-	// Holder is Options.Holder of the process that holds it; empty for locks of other programs.
+	// Holder is Options.Holder of the process that holds it; empty for locks of other programs. It is "workflow" if
+	// RunID is set.
 	Holder string
 	// Age is the time since it was granted: the clock of this machine minus that of the holder.
 	Age time.Duration
@@ -38,6 +39,8 @@ type Held struct {
 	Of      int
 	// Owner is what the holder passed to WithOwner.
 	Owner Owner
+	// RunID is the run of the workflow that holds it through RunLocked or RunLimited; empty for a lease.
+	RunID string
 	// Place is the number of the permit, and Places is what its holder passed to WithPlaces. Both are 0 for a lock.
 	Place  int
 	Places int
@@ -184,6 +187,9 @@ func (l *listing) describe(name lockName) Held {
 	}
 	held.Holder = by.By
 	held.Owner = by.owner()
+	if by.Hold != nil {
+		held.RunID = by.Hold.RunID
+	}
 	held.Places = by.Places
 	held.HighestPlace = by.Highest
 	held.TaskQueue = name.taskQueue

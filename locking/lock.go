@@ -39,13 +39,18 @@ type lock interface {
 	// undo releases whatever a failed obtain got or may have got. It waits only briefly, and finishes in the
 	// background.
 	undo()
+	heldLock
+}
+
+// heldLock is what a Lease needs from its lock. holdlock.go implements it too.
+type heldLock interface {
 	// renew returns errGone if the masters no longer have the lock.
 	renew(ctx context.Context, ttl time.Duration) error
 	// release also wakes a waiter. It returns errGone if the masters no longer had the lock. An unconfirmed release
 	// is retried in the background.
 	release(ctx context.Context) error
 	// follows reports whether the masters granted the lock to nobody else after earlier.
-	follows(earlier lock) bool
+	follows(earlier heldLock) bool
 }
 
 // claim is what a request asks of the masters.

@@ -39,6 +39,13 @@ func (l *masterLock) isGranted() bool {
 	return l.granted != nil
 }
 
+// stopRequests waits for a request for the lock that is in flight, and prevents any more.
+func (l *masterLock) stopRequests() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.ended = true
+}
+
 // noteLoss records that the master no longer has the lock.
 func (l *masterLock) noteLoss() {
 	l.granted = nil

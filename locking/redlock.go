@@ -133,7 +133,7 @@ func (l *quorumLock) releaseAtHome(ctx context.Context, home *masterLock) error 
 }
 
 // follows compares the votes for both locks. A grant to another holder in between would have changed a majority.
-func (l *quorumLock) follows(earlier lock) bool {
+func (l *quorumLock) follows(earlier heldLock) bool {
 	before, ok := earlier.(*quorumLock)
 	if !ok || len(before.masters) != len(l.masters) {
 		return false

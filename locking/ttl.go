@@ -20,6 +20,10 @@ const (
 // renewal. So Lease.Follows can tell after an outage of this length whether anybody else held the lock.
 const historyTTL = time.Hour
 
+// holdTTL is how long a master keeps a hold after its grant or its last check. It only removes holds that nobody
+// wants any more: a waiter frees that of a closed workflow much sooner.
+const holdTTL = 90 * 24 * time.Hour
+
 // WithTTL sets the lease's TTL, in whole milliseconds and at least 1 s. A TTL other than
 // Options.TTL is renewed every RenewEvery, or every third of the TTL if that is shorter. Defaults
 // to Options.TTL.

@@ -28,7 +28,8 @@
 //	<ns>:session:<workflow id/run id> hash: values that a run's activities share
 //	<ns>:@counters, <ns>:@gauges      hashes: numbers that all processes share
 //	<ns>:lock:{<resource>}            a token of 22 characters, then JSON with the process ("by"), the
-//	                                  time in µs ("at") and, if known, "task", "workflow" and "fence"
+//	                                  time in µs ("at") and, if known, "task", "workflow" and "fence".
+//	                                  A workflow's hold has "hold": "namespace", "namespace_id", "workflow", "run"
 //	<ns>:fence:{<resource>}           sorted set: the fencing token, as the score of "m"
 //	<ns>:lockgrant:{<resource>}       copy of the last lock
 //	<ns>:lockq:{<resource>}           sorted set: wakes one waiter
@@ -37,7 +38,9 @@
 //	<ns>:limitgrant:{<name>}:<n>      as for a lock
 //	<ns>:limitq:{<name>}              sorted set: released permits, each of which wakes one waiter
 //	<ns>:limitwait:{<name>}           "<n> <waiter>": permits 1 to n go only to waiters
-//	<ns>:@queue:limit...              the five families above, for the limit of the task queue <name>.
+//	<ns>:hold:{<name>}:<id>           the token of a hold, then the key of its lock or permit. After the release
+//	                                  "ended:", followed by the same if it was held until then
+//	<ns>:@queue:limit...              the five families of a limit, for the limit of the task queue <name>.
 //	                                  A permit of either kind may name the highest counted one ("highest")
 //	<ns>:@limits:{0}:overrides        a version of 16 characters, then JSON: what operators have set,
 //	                                  by "<kind>:<name>"; <kind> is queue or limit; times in ms

@@ -123,6 +123,9 @@ func (s Space) LockGrant(resource string) string { return s.tagged("lockgrant", 
 // LockQueue is the key of a resource's queue of waiters.
 func (s Space) LockQueue(resource string) string { return s.tagged("lockq", resource) }
 
+// Hold is the key of the record of a workflow's hold on a lock or a limit. It shares its slot with both.
+func (s Space) Hold(name, id string) string { return s.tagged("hold", name) + ":" + Escape(id) }
+
 // Place is the key of the lease of one permit of a limit ("Place" means permit, as in package locking). All keys of
 // a limit share a slot.
 func (s Space) Place(limit string, place int) string {

@@ -40,6 +40,7 @@ func TestSpace_returns_the_documented_names(t *testing.T) {
 		s.Lock("r{}"):                      "temporal-redis:lock:{r%7B%7D}",
 		s.Fence("r"):                       "temporal-redis:fence:{r}",
 		s.LockQueue("r"):                   "temporal-redis:lockq:{r}",
+		s.Hold("l:1", "a"):                 "temporal-redis:hold:{l%3A1}:a",
 		s.Place("l:1", 2):                  "temporal-redis:limit:{l%3A1}:2",
 		s.PlaceFence("l", 2):               "temporal-redis:limitfence:{l}:2",
 		s.PlaceGrant("l", 2):               "temporal-redis:limitgrant:{l}:2",
@@ -209,6 +210,7 @@ func TestSpace_keys_of_a_transaction_share_a_slot(t *testing.T) {
 			{e.Channel, e.Seq, e.Log, e.Snapshot, e.Details, e.Epoch},
 			{s.Lock(id), s.Fence(id), s.LockQueue(id), s.LockGrant(id)},
 			{s.Place(id, 1), s.Place(id, 20), s.PlaceFence(id, 3), s.PlaceGrant(id, 3), s.LimitQueue(id), s.LimitReserved(id)},
+			{s.Hold(id, "a"), s.Lock(id), s.Place(id, 1)},
 		} {
 			for _, name := range group[1:] {
 				if slot(name) != slot(group[0]) {

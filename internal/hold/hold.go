@@ -1,0 +1,84 @@
+// Package hold has the types through which the interceptors use the holds of package locking.
+//
+// A hold is a lock or a permit that belongs to a run of a workflow (RunLocked, RunLimited). A lease ends with its
+// process, but a hold stays in Redis, and any process can check or release it.
+//
+//	Acquire --> lease -- Keep --> HELD --+-- Release ------------------------------> ENDED
+//	                              ^  |   +-- Free, Manager.ForceRelease, data loss,
+//	                              +--+       90 days without a check --------------> LOST
+//	                           Check, Find
+//
+// locking/hold.go describes how the masters store it, and interceptors/runlocked.go how a workflow uses it.
+package hold
+
+import (
+	"context"
+	"errors"
+	"time"
+)
+
+// The types of the two activities of a hold. They are in the histories of running workflows and never change.
+const (
+	AcquireActivity = "temporal-redis.AcquireHold"
+	ReleaseActivity = "temporal-redis.ReleaseHold"
+)
+
+// Claim identifies a hold, even before it is granted.
+type Claim struct {
+	Name string // of the lock or limit
+	ID   string // unique to one call of RunLocked or RunLimited in one run
+}
+
+// Grant is what a claim has got. It is the result of AcquireActivity, so its JSON never changes.
+type Grant struct {
+	Permit int    `json:"permit,omitempty"` // 0 for a lock
+	Token  string `json:"token"`
+	Fence  uint64 `json:"fence"`
+	At     int64  `json:"at"` // in microseconds, on the clock of the worker that got it
+}
+
+// Age returns the time since the grant.
+func (g Grant) Age() time.Duration { return time.Since(time.UnixMicro(g.At)) }
+
+// Run is the run of a workflow that a hold belongs to. Redis stores its JSON.
+type Run struct {
+	Namespace string `json:"namespace"`
+	// NamespaceID tells namespaces of the same name in different clusters apart. It is empty if unknown.
+	NamespaceID string `json:"namespace_id,omitempty"`
+	WorkflowID  string `json:"workflow"`
+	RunID       string `json:"run"`
+}
+
+// Holder is a hold that at least one master has.
+type Holder struct {
+	Grant
+	Run Run
+	// IsStray is true if a majority of the masters does not have it: it is what a master kept that has missed the
+	// release. A hold that is being granted looks the same.
+	IsStray bool
+}
+
+// Errors of a Store. It also returns those of an outage, as package locking does.
+var (
+	ErrNotHeld = errors.New("the hold is gone")
+	ErrEnded   = errors.New("the workflow has released the hold")
+)
+
+// Store keeps holds on the lock masters. Lease is *locking.Lease. After an outage, each call may be repeated.
+type Store[Lease any] interface {
+	// Keep turns a lease into the hold of a claim. The lease ends in any case. It returns ErrNotHeld if the lease was
+	// lost or the claim has ended. After an outage the hold may exist; see Find.
+	Keep(ctx context.Context, lease Lease, c Claim, by Run) (Grant, error)
+	// Find returns what an earlier Keep has got, and renews it. Errors: ErrNotHeld, ErrEnded.
+	Find(ctx context.Context, c Claim) (Grant, error)
+	// Check renews a hold, or returns ErrNotHeld. The lease has the hold's fencing token, and is lost when a later
+	// check finds the hold gone, but never by an outage. Its Release only stops those checks.
+	Check(ctx context.Context, c Claim, g Grant) (Lease, error)
+	// Release ends a claim: it frees whatever the claim has got, and no Keep succeeds afterwards. It returns
+	// ErrNotHeld if that was not g, unless g is zero.
+	Release(ctx context.Context, c Claim, g Grant) error
+	// Holders returns the holds on a lock, or on the first permits of a limit.
+	Holders(ctx context.Context, name string, permits int) ([]Holder, error)
+	// Free takes a hold away from its workflow. It returns ErrNotHeld if no master has it.
+	Free(ctx context.Context, name string, g Grant) error
+}

@@ -1,0 +1,271 @@
+package locking
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/compozy/temporal-redis/internal/connection/rediserr"
+	"github.com/compozy/temporal-redis/internal/hold"
+	"github.com/compozy/temporal-redis/internal/telemetry"
+)
+
+// A hold is a lock that outlives its process (see package internal/hold). It starts as a lease. Keep replaces the
+// lease on the masters, under the same key, so that every version of this package waits for it. It gets a new token,
+// which no late request of the lease can renew or release.
+//
+// Beside the lock, each master stores a record under the id of the claim. It leads to the lock, so an activity whose
+// last attempt died finds what that attempt got. For an hour after the release it says that the claim has ended, and
+// whether it was held until then. So a late Keep takes nothing, and a repeated Release has the same result.
+//
+// A hold is valid while a majority has it. The quarantine does not protect it, because it lasts longer. So masters
+// need persistence, and each check gives the hold to those that lack it.
+
+// Holds returns the locks that workflows hold across their steps. It is for the worker's plugin. Programs call
+// RunLocked and RunLimited, and see those locks in List.
+func (m *Manager) Holds() hold.Store[*Lease] {
+	q, _ := m.masters.(*quorum) // only tests have other masters
+	return holds{manager: m, quorum: q}
+}
+
+// holds implements hold.Store.
+type holds struct {
+	manager *Manager
+	quorum  *quorum
+}
+
+// holdHolder stands for the process in the holder of a hold.
+const holdHolder = "workflow"
+
+// errKept is the cause of a lease's context after Keep.
+var errKept = fmt.Errorf("locking: the lease has become a hold: %w", context.Canceled)
+
+func (h holds) Keep(ctx context.Context, lease *Lease, c hold.Claim, by hold.Run) (hold.Grant, error) {
+	lease.loseIfExpired()
+	if wasHeld := lease.finish(errKept); !wasHeld {
+		return hold.Grant{}, fmt.Errorf("locking: keep: %w", hold.ErrNotHeld)
+	}
+	defer h.manager.tasks.Done() // the task that finish started
+	ctx = context.WithoutCancel(ctx)
+
+	leased, _ := lease.lock.(*quorumLock)
+	stored := leased.holder
+	stored.By, stored.Fence, stored.Hold = holdHolder, lease.fence, &by
+	g := hold.Grant{Permit: lease.permit, Token: newToken(), Fence: lease.fence, At: stored.At}
+	if err := h.lockOf(c, g).keep(ctx, leased, stored); err != nil {
+		_ = lease.requestRelease(ctx) // the masters may still have the lease
+		return hold.Grant{}, holdError("keep", err)
+	}
+	return g, nil
+}
+
+func (h holds) Find(ctx context.Context, c hold.Claim) (g hold.Grant, _ error) {
+	err := h.request(ctx, "find", func(ctx context.Context) error {
+		records, err := h.readRecords(ctx, c)
+		if err != nil {
+			return err
+		}
+		for _, r := range records {
+			if r.hasEnded {
+				return hold.ErrEnded
+			}
+		}
+		for _, r := range records {
+			g = hold.Grant{Permit: r.permit(h.manager.space), Token: r.token}
+			stored, err := h.lockOf(c, g).check(ctx)
+			if !errors.Is(err, errGone) {
+				g.Fence, g.At = stored.Fence, stored.At
+				return err
+			}
+		}
+		return errGone
+	})
+	return g, err
+}
+
+// readRecords returns the records of a claim that a majority of the masters has reported. Any valid hold is among
+// them.
+func (h holds) readRecords(ctx context.Context, c hold.Claim) ([]record, error) {
+	var found recordList
+	r := h.quorum.ask(ctx, func(ctx context.Context, i int) error {
+		text, err := h.quorum.masters[i].client.Get(ctx, h.manager.space.Hold(c.Name, c.ID)).Result()
+		if errors.Is(err, redis.Nil) {
+			return nil
+		}
+		if err == nil {
+			found.add(parseRecord(text))
+		}
+		return wrap("locking: find a hold", err)
+	})
+	return found.all(), r.err()
+}
+
+func (h holds) Check(ctx context.Context, c hold.Claim, g hold.Grant) (lease *Lease, _ error) {
+	err := h.request(ctx, "check", func(ctx context.Context) error {
+		l := h.lockOf(c, g)
+		sent := h.manager.now()
+		stored, err := l.check(ctx)
+		if err != nil {
+			return err
+		}
+		lease = &Lease{
+			manager:    h.manager,
+			resource:   c.Name,
+			permit:     g.Permit,
+			permits:    stored.Places,
+			owner:      stored.owner(),
+			lock:       l,
+			fence:      g.Fence,
+			id:         g.Token,
+			ttl:        holdTTL,
+			renewEvery: h.manager.opts.RenewEvery,
+			acquired:   sent,
+			end:        sent.add(forever),
+			validUntil: sent.add(validFor(holdTTL)),
+			telemetry:  telemetry.Discard(), // Release counts the hold, once
+		}
+		lease.ctx, lease.cancel = context.WithCancelCause(context.Background())
+		lease.start()
+		return nil
+	})
+	return lease, err
+}
+
+func (h holds) Release(ctx context.Context, c hold.Claim, g hold.Grant) error {
+	keys := h.lockOf(c, g).keys // a Cluster that moves their slot runs the script only where it has both
+	if g.Token == "" {
+		keys = keys[:1] // only the record knows the other
+	}
+	err := h.request(ctx, "release", func(ctx context.Context) error {
+		var freed recordList
+		r := h.quorum.ask(ctx, func(ctx context.Context, i int) error {
+			text, err := runHoldScript(ctx, h.quorum.masters[i], keys, "release", historyTTL)
+			if err != nil {
+				return err
+			}
+			ended := parseRecord(text)
+			freed.add(ended)
+			if g.Token != "" && ended.token != g.Token {
+				return errGone
+			}
+			return nil
+		})
+		h.wakeWaiters(c.Name, freed.all())
+		return r.err()
+	})
+	h.recordRelease(g, err)
+	return err
+}
+
+// wakeWaiters wakes a waiter for each lock that a release has freed.
+func (h holds) wakeWaiters(name string, freed []record) {
+	for _, r := range freed {
+		if r.token != "" {
+			k := keysOf(h.manager.space, name, r.permit(h.manager.space))
+			h.quorum.home(k).sendWakeUp(k.queue, k.permit)
+		}
+	}
+}
+
+// recordRelease counts a hold like a lease that has ended.
+func (h holds) recordRelease(g hold.Grant, err error) {
+	metrics := h.manager.telemetry.Metrics
+	wasLost := errors.Is(err, hold.ErrNotHeld)
+	if wasLost {
+		metrics.LockLost.WithLabelValues(telemetry.LostGone).Inc()
+	}
+	if g.Token != "" && (err == nil || wasLost) {
+		metrics.LockHold.Observe(max(g.Age(), 0).Seconds())
+	}
+}
+
+func (h holds) Free(ctx context.Context, name string, g hold.Grant) error {
+	return h.request(ctx, "free", func(ctx context.Context) error {
+		return h.quorum.forceRelease(ctx, keysOf(h.manager.space, name, g.Permit), g.Token)
+	})
+}
+
+func (h holds) Holders(ctx context.Context, name string, permits int) (all []hold.Holder, _ error) {
+	err := h.request(ctx, "list", func(ctx context.Context) error {
+		var mu sync.Mutex // the masters respond concurrently
+		var responded int
+		copies := make(map[hold.Holder]int)
+		err := h.quorum.visitMasters("locking: list holds", func(i int) error {
+			found, err := h.holdersOn(ctx, h.quorum.masters[i], name, permits)
+			if err != nil {
+				return err
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			responded++
+			for _, one := range found {
+				copies[one]++
+			}
+			return nil
+		})
+		for one, n := range copies {
+			one.IsStray = responded-n >= h.quorum.majority()
+			all = append(all, one)
+		}
+		return err
+	})
+	return all, err
+}
+
+// holdersOn returns the holds of a name on one master. A limit may be huge, so it reads the permits in batches, until
+// a whole batch is free.
+func (h holds) holdersOn(ctx context.Context, m *master, name string, permits int) (found []hold.Holder, _ error) {
+	for first := min(permits, 1); first <= permits; first += maxCountedPermits {
+		values := make([]*redis.StringCmd, min(permits-first+1, maxCountedPermits))
+		pipe := m.client.Pipeline()
+		for i := range values {
+			values[i] = pipe.Get(ctx, keysOf(h.manager.space, name, first+i).lock)
+		}
+		_, _ = rediserr.Settle(pipe.Exec(ctx)) // each command has its own error
+
+		isFree := true
+		for i, value := range values {
+			if errors.Is(value.Err(), redis.Nil) {
+				continue
+			}
+			if value.Err() != nil {
+				return nil, value.Err()
+			}
+			isFree = false
+			if token, stored := parseLock(value.Val()); stored.Hold != nil {
+				g := hold.Grant{Permit: first + i, Token: token, Fence: stored.Fence, At: stored.At}
+				found = append(found, hold.Holder{Grant: g, Run: *stored.Hold})
+			}
+		}
+		if isFree {
+			break
+		}
+	}
+	return found, nil
+}
+
+// request makes requests to the masters as a task of the Manager.
+func (h holds) request(ctx context.Context, op string, do func(context.Context) error) error {
+	if !h.manager.beginTask() {
+		return fmt.Errorf("locking: %s a hold: the manager is %w", op, ErrClosed)
+	}
+	defer h.manager.tasks.Done()
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), opTimeout) // see wrap
+	defer cancel()
+	return holdError(op, do(ctx))
+}
+
+func holdError(op string, err error) error {
+	if errors.Is(err, errGone) {
+		return fmt.Errorf("locking: %s: %w", op, hold.ErrNotHeld)
+	}
+	return err
+}
+
+func (h holds) lockOf(c hold.Claim, g hold.Grant) *holdLock {
+	space := h.manager.space
+	return &holdLock{quorum: h.quorum, keys: []string{space.Hold(c.Name, c.ID), keysOf(space, c.Name, g.Permit).lock}, token: g.Token}
+}

@@ -1,0 +1,56 @@
+-- The steps of a hold on one master; see hold.go. Each may be repeated.
+--
+-- A claim's record is the hold's token followed by the key of its lock. A release puts 'ended:' in front, and leaves
+-- out the rest if it found no hold.
+local step, recordKey, ttl = ARGV[1], KEYS[1], ARGV[2]
+local tokenLen, ended = 22, 'ended:'
+
+local function startsWith(value, prefix)
+	return value and string.sub(value, 1, #prefix) == prefix
+end
+
+local record = redis.call('GET', recordKey)
+
+-- Deletes the lock that the record names, and reports whether it still had the record's token.
+local function deleteRecorded()
+	if not record then
+		return false
+	end
+	local token, key = string.sub(record, 1, tokenLen), string.sub(record, tokenLen + 1)
+	return startsWith(redis.call('GET', key), token) and redis.call('DEL', key) == 1
+end
+
+if step == 'release' then -- returns the record
+	if not startsWith(record, ended) then
+		record = deleteRecorded() and ended .. record or ended
+		redis.call('SET', recordKey, record, 'PX', ttl)
+	end
+	return record
+end
+
+-- The other steps return the stored hold, or '' if the master does not have it.
+local lockKey, token = KEYS[2], ARGV[3]
+local found = redis.call('GET', lockKey)
+if record == token .. lockKey and startsWith(found, token) then
+	redis.call('PEXPIRE', lockKey, ttl)
+	redis.call('PEXPIRE', recordKey, ttl)
+	return found
+end
+if step == 'check' or startsWith(record, ended) then
+	return ''
+end
+
+local value, mayReplace = ARGV[4], false
+if step == 'keep' then -- in place of the lease with this token
+	mayReplace = startsWith(found, ARGV[5])
+else -- 'restore', also in place of a hold with a lower fencing token, whose release this master has missed
+	local fence = found and string.match(found, '"fence":(%d+),"hold":')
+	mayReplace = not found or (fence and tonumber(fence) < tonumber(ARGV[5]))
+end
+if not mayReplace then
+	return ''
+end
+deleteRecorded() -- two attempts of one claim may each have got a permit
+redis.call('SET', lockKey, value, 'PX', ttl)
+redis.call('SET', recordKey, token .. lockKey, 'PX', ttl)
+return value

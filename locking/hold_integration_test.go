@@ -1,0 +1,250 @@
+//go:build integration
+
+package locking
+
+import (
+	"context"
+	"os"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/compozy/temporal-redis/internal/hold"
+	"github.com/compozy/temporal-redis/internal/testinfra"
+	"github.com/compozy/temporal-redis/internal/testinfra/loopback"
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
+)
+
+var (
+	aClaim = hold.Claim{Name: "r", ID: "first"}
+	aRun   = hold.Run{Namespace: "default", NamespaceID: "id", WorkflowID: "order-17", RunID: "run"}
+)
+
+// keep acquires the lock or a permit of a claim, and turns it into a hold.
+func keep(t *testing.T, m *Manager, c hold.Claim, opts ...Option) hold.Grant {
+	t.Helper()
+	g, err := m.Holds().Keep(t.Context(), acquire(t, m, c.Name, opts...), c, aRun)
+	must(t, err)
+	return g
+}
+
+// checkHold checks a hold once.
+func checkHold(ctx context.Context, m *Manager, c hold.Claim, g hold.Grant) error {
+	lease, err := m.Holds().Check(ctx, c, g)
+	if err != nil {
+		return err
+	}
+	return lease.Release(ctx)
+}
+
+// awaitCopies returns when this many masters have the hold.
+func awaitCopies(t *testing.T, m *Manager, g hold.Grant, masters int) {
+	t.Helper()
+	testinfra.Eventually(t, "the masters have the hold", func() bool {
+		all, err := m.List(t.Context())
+		return err == nil && len(all) == 1 && all[0].token == g.Token && all[0].Masters == masters
+	})
+}
+
+func TestHoldOutlivesItsProcess(t *testing.T) {
+	onEachDeployment(t, func(t *testing.T, open func() *Manager) {
+		for name, kind := range map[string]Option{"lock": aLock, "limit": WithPlaces(1)} {
+			c := hold.Claim{Name: name, ID: "first"}
+			first, other := open(), open()
+			g := keep(t, first, c, kind)
+			must(t, first.Close(t.Context()))
+
+			_, err := other.Acquire(t.Context(), c.Name, kind, noWait)
+			wantErr(t, err, ErrNotAcquired)
+			if found, err := other.Holds().Find(t.Context(), c); err != nil || found != g {
+				t.Fatalf("found %+v, %v; want %+v", found, err, g)
+			}
+			lease, err := other.Holds().Check(t.Context(), c, g)
+			must(t, err)
+			if lease.Fence() != g.Fence || lease.ID() != g.Token || lease.Resource() != c.Name {
+				t.Errorf("got a lease with the fencing token %d and the id %s; want those of %+v", lease.Fence(), lease.ID(), g)
+			}
+			release(t, lease)
+			must(t, checkHold(t.Context(), other, c, g))
+
+			waiter := startWaiter(t, open(), c.Name, kind)
+			must(t, other.Holds().Release(t.Context(), c, g))
+			must(t, <-waiter)
+			must(t, other.Holds().Release(t.Context(), c, g)) // as after a lost report
+			wantErr(t, checkHold(t.Context(), other, c, g), hold.ErrNotHeld)
+			if next := acquire(t, other, c.Name, kind); next.Fence() <= g.Fence {
+				t.Errorf("got the fencing token %d after %d; want a higher one", next.Fence(), g.Fence)
+			}
+		}
+	})
+}
+
+func TestHoldOfAnEndedClaimTakesNothing(t *testing.T) {
+	onEachDeployment(t, func(t *testing.T, open func() *Manager) {
+		m := open()
+		for name, kind := range map[string]Option{"lock": aLock, "limit": WithPlaces(1)} {
+			late := hold.Claim{Name: name, ID: "granted after the release"}
+			must(t, m.Holds().Release(t.Context(), late, hold.Grant{}))
+			_, err := m.Holds().Keep(t.Context(), acquire(t, m, name, kind), late, aRun)
+			wantErr(t, err, hold.ErrNotHeld)
+			_, err = m.Holds().Find(t.Context(), late)
+			wantErr(t, err, hold.ErrEnded)
+
+			unreported := hold.Claim{Name: name, ID: "granted, but not reported"}
+			keep(t, m, unreported, kind)
+			must(t, m.Holds().Release(t.Context(), unreported, hold.Grant{}))
+			acquire(t, m, name, kind)
+		}
+	})
+}
+
+func TestHoldOfTwoAttemptsIsOnePermit(t *testing.T) {
+	onEachDeployment(t, func(t *testing.T, open func() *Manager) {
+		m := open()
+		keep(t, m, aClaim, WithPlaces(2))
+		keep(t, m, aClaim, WithPlaces(2))
+		acquire(t, m, "r", WithPlaces(2))
+	})
+}
+
+func TestHoldThatWasLostLeavesTheNextHolderAlone(t *testing.T) {
+	onEachDeployment(t, func(t *testing.T, open func() *Manager) {
+		m := open()
+		lost := keep(t, m, aClaim)
+		running, err := m.Holds().Check(t.Context(), aClaim, lost)
+		must(t, err)
+		all, err := m.List(t.Context())
+		must(t, err)
+		awaitCopies(t, m, lost, all[0].Of)
+		all, err = m.List(t.Context())
+		must(t, err)
+		if held := all[0]; held.RunID != aRun.RunID || held.Holder != "workflow" || held.Fence != lost.Fence || held.TTL < holdTTL-time.Hour {
+			t.Errorf("got %+v; want the workflow's hold", held)
+		}
+		must(t, m.ForceRelease(t.Context(), all[0]))
+
+		next := hold.Claim{Name: "r", ID: "next"}
+		g := keep(t, m, next)
+		wantErr(t, running.Renew(t.Context()), ErrNotHeld)
+		wantErr(t, running.Err(), ErrLost)
+		_, err = m.Holds().Find(t.Context(), aClaim)
+		wantErr(t, err, hold.ErrNotHeld)
+		wantErr(t, checkHold(t.Context(), m, aClaim, lost), hold.ErrNotHeld)
+		for range 2 {
+			wantErr(t, m.Holds().Release(t.Context(), aClaim, lost), hold.ErrNotHeld)
+		}
+		must(t, checkHold(t.Context(), m, next, g))
+		if m.lostLeases("gone") != 2 {
+			t.Errorf("counted %d losses; want one for each release", m.lostLeases("gone"))
+		}
+	})
+}
+
+func TestHoldersAreAllHoldsOfALimit(t *testing.T) {
+	onEachDeployment(t, func(t *testing.T, open func() *Manager) {
+		m := open()
+		grants := map[hold.Grant]bool{}
+		for _, id := range []string{"a", "b", "c"} {
+			grants[keep(t, m, hold.Claim{Name: "r", ID: id}, WithPlaces(4))] = true
+		}
+		acquire(t, m, "r", WithPlaces(4))
+		holders, err := m.Holds().Holders(t.Context(), "r", 1<<30)
+		must(t, err)
+		if len(holders) != len(grants) {
+			t.Fatalf("got %+v; want %v", holders, grants)
+		}
+		for _, h := range holders {
+			if !grants[h.Grant] || h.Run != aRun || h.IsStray {
+				t.Errorf("got %+v; want one of %v", h, grants)
+			}
+		}
+		must(t, m.Holds().Free(t.Context(), "r", holders[0].Grant))
+		acquire(t, m, "r", WithPlaces(4))
+	})
+}
+
+func TestHoldCheckRenewsItAndRestoresCopies(t *testing.T) {
+	t.Parallel()
+	s := startMasters(t, 3)
+	m := s.open(t, longLeases)
+	g := keep(t, m, aClaim)
+	awaitCopies(t, m, g, 3)
+	for _, master := range s { // in the end, no master has its first copy
+		runCommand(t, master, "flushall")
+		must(t, checkHold(t.Context(), m, aClaim, g))
+		awaitCopies(t, m, g, 3)
+	}
+
+	keys := []string{m.space.Lock("r"), m.space.Hold("r", aClaim.ID)}
+	for _, key := range keys {
+		runCommand(t, s[0], "expire", key, 3600)
+	}
+	must(t, checkHold(t.Context(), m, aClaim, g))
+	control := s[0].ControlClient(t)
+	for _, key := range keys {
+		testinfra.Eventually(t, key+" is renewed", func() bool { return control.TTL(t.Context(), key).Val() > holdTTL-time.Hour })
+	}
+
+	runCommand(t, s[0], "flushall")
+	runCommand(t, s[1], "flushall")
+	wantErr(t, checkHold(t.Context(), m, aClaim, g), hold.ErrNotHeld)
+}
+
+func TestHoldOnAMasterThatMissedTheReleaseIsStray(t *testing.T) {
+	t.Parallel()
+	s := startMasters(t, 3)
+	m := s.open(t, longLeases)
+	stray := keep(t, m, aClaim)
+	awaitCopies(t, m, stray, 3)
+	clients := s.clients(t)
+	clients[0] = dial(t, loopback.Address(deadPort(t)))
+	must(t, openOn(t, longLeases, clients...).Holds().Release(t.Context(), aClaim, stray))
+
+	holders, err := m.Holds().Holders(t.Context(), "r", 0)
+	must(t, err)
+	if len(holders) != 1 || !holders[0].IsStray {
+		t.Errorf("got %+v; want one stray hold", holders)
+	}
+	next := keep(t, m, hold.Claim{Name: "r", ID: "next"})
+	awaitCopies(t, m, next, 3)
+}
+
+func TestHoldLeaseSurvivesAnOutage(t *testing.T) {
+	t.Parallel()
+	server := redistest.Start(t, redistest.WithPersistence())
+	m := masterServers{server}.open(t, shortLeases)
+	g := keep(t, m, aClaim)
+	running, err := m.Holds().Check(t.Context(), aClaim, g)
+	must(t, err)
+	ordinary := acquire(t, m, "other")
+
+	server.Kill()
+	<-ordinary.Context().Done()
+	must(t, running.Err())
+	wantErr(t, checkHold(t.Context(), m, aClaim, g), ErrUnavailable)
+	server.MustRestart(t)
+	testinfra.Eventually(t, "the hold is back", func() bool { return running.Renew(t.Context()) == nil })
+
+	runCommand(t, server, "flushall")
+	<-running.Context().Done()
+	wantErr(t, running.Err(), ErrLost)
+}
+
+func TestHoldNeedsOnlyTheRuleOfLockMasters(t *testing.T) {
+	t.Parallel()
+	page, err := os.ReadFile("../docs/acl.md")
+	must(t, err)
+	rule := regexp.MustCompile(`user locks on >SECRET (.*)`).FindSubmatch(page)[1]
+	server := redistest.Start(t, redistest.WithUser("locks", strings.Fields("on >secret "+string(rule))...))
+	m := openOn(t, longLeases, clientAs(t, server, "locks", "secret"))
+
+	g := keep(t, m, aClaim, WithPlaces(2))
+	_, err = m.Holds().Find(t.Context(), aClaim)
+	must(t, err)
+	_, err = m.Holds().Holders(t.Context(), "r", 2)
+	must(t, err)
+	must(t, m.Holds().Release(t.Context(), aClaim, g))
+	other := keep(t, m, hold.Claim{Name: "r", ID: "other"})
+	must(t, m.Holds().Free(t.Context(), "r", other))
+}

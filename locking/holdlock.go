@@ -1,0 +1,144 @@
+package locking
+
+import (
+	"context"
+	_ "embed"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/compozy/temporal-redis/internal/keys"
+)
+
+// holdLock is one hold on all masters. It keeps no state, so any process can create it.
+type holdLock struct {
+	*quorum
+	keys  []string // of the record, and of the lock or permit
+	token string
+}
+
+// keep puts the hold in the place of a lease.
+func (l *holdLock) keep(ctx context.Context, leased *quorumLock, stored holder) error {
+	ctx, cancel := context.WithTimeout(ctx, opTimeout)
+	defer cancel()
+	value := l.token + stored.text()
+	_, err := l.confirm(ctx, func(ctx context.Context, i int) (string, error) {
+		leased.onMaster[i].stopRequests()
+		return l.run(ctx, i, "keep", value, leased.token)
+	})
+	return err
+}
+
+// check renews the hold, and returns its holder. It returns errGone if the masters no longer have it.
+func (l *holdLock) check(ctx context.Context) (holder, error) {
+	return l.confirm(ctx, func(ctx context.Context, i int) (string, error) { return l.run(ctx, i, "check") })
+}
+
+// confirm sends a step to all masters. If a majority has the hold afterwards, the others get it in the background.
+func (l *holdLock) confirm(ctx context.Context, step func(ctx context.Context, i int) (value string, _ error)) (holder, error) {
+	var confirmed atomic.Pointer[string]
+	isMissing := make([]chan bool, len(l.masters))
+	for i := range isMissing {
+		isMissing[i] = make(chan bool, 1)
+	}
+	r := l.ask(ctx, func(ctx context.Context, i int) error {
+		value, err := step(ctx, i)
+		isMissing[i] <- err == nil && value == ""
+		switch {
+		case err != nil:
+			return err
+		case value == "":
+			return errGone
+		}
+		confirmed.Store(&value)
+		return nil
+	})
+	if err := r.err(); err != nil {
+		return holder{}, err
+	}
+
+	value := *confirmed.Load()
+	_, stored := parseLock(value)
+	if len(l.masters) > 1 {
+		l.each(ctx, func(ctx context.Context, i int) {
+			if <-isMissing[i] {
+				_, _ = l.run(ctx, i, "restore", value, stored.Fence) // the next check tries again
+			}
+		})
+	}
+	return stored, nil
+}
+
+func (l *holdLock) run(ctx context.Context, i int, step string, args ...any) (string, error) {
+	return runHoldScript(ctx, l.masters[i], l.keys, step, holdTTL, append([]any{l.token}, args...)...)
+}
+
+// The methods of heldLock, for the lease that Check returns.
+
+func (l *holdLock) renew(ctx context.Context, _ time.Duration) error {
+	_, err := l.check(ctx)
+	return err
+}
+
+func (*holdLock) release(context.Context) error { return nil } // the hold stays with its workflow
+
+func (*holdLock) follows(heldLock) bool { return false }
+
+//go:embed hold.lua
+var holdSource string
+
+var holdScript = redis.NewScript(holdSource)
+
+// runHoldScript runs a step of hold.lua on one master.
+func runHoldScript(ctx context.Context, m *master, keys []string, step string, ttl time.Duration, args ...any) (string, error) {
+	scripts := m.newScripter(nothingBehind)
+	reply, err := holdScript.Run(ctx, &scripts, keys, append([]any{step, ttl.Milliseconds()}, args...)...).Text()
+	return reply, wrap("locking: "+step+" a hold", err)
+}
+
+// record is what a master stores about a claim; see hold.lua.
+type record struct {
+	hasEnded bool
+	token    string // empty if the claim has ended without a hold
+	lockKey  string
+}
+
+func parseRecord(text string) (r record) {
+	text, r.hasEnded = strings.CutPrefix(text, "ended:")
+	if len(text) > tokenLen {
+		r.token, r.lockKey = text[:tokenLen], text[tokenLen:]
+	}
+	return r
+}
+
+// permit returns the number of the permit, or noPermit for a lock.
+func (r record) permit(space keys.Space) int {
+	if _, permit, isPermit := space.PlaceOf(r.lockKey); isPermit {
+		return permit
+	}
+	return noPermit
+}
+
+// recordList collects the different records that masters report concurrently.
+type recordList struct {
+	mu      sync.Mutex
+	records []record
+}
+
+func (l *recordList) add(r record) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !slices.Contains(l.records, r) {
+		l.records = append(l.records, r)
+	}
+}
+
+func (l *recordList) all() []record {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return slices.Clone(l.records)
+}
