@@ -73,8 +73,8 @@ type Event struct {
 	// Reason is one line of text for people: why a task waits, or what failed. A text that was too long ends
 	// with "… [cut]"; Temporal's history has all of it.
 	Reason string `json:"reason,omitempty"`
-	// Wait names the lock that the task waits for and its holder, in WAITING events whose Reason is "lock". Such an event
-	// comes again when the holder changes. Subscribers share it and must not change it.
+	// Wait names what the task waits for, in WAITING events whose Reason is "lock" or "provider". Such an event comes
+	// again when the holder or the cause changes. Subscribers share it and must not change it.
 	Wait *Wait `json:"wait,omitempty"`
 	// NextAttempt is when Temporal retries a task that has failed. Only a StatusSource knows it.
 	NextAttempt time.Time `json:"next_attempt,omitzero"`
@@ -274,11 +274,14 @@ func (e *Event) checkFields() error {
 		checkText("wait.lock", wait.Lock),
 		checkText("wait.task_id", wait.Task),
 		checkText("wait.workflow_id", wait.WorkflowID),
+		checkText("wait.account", wait.Account),
+		checkText("wait.cause", wait.Cause),
 		checkTime("time", e.Time),
 		checkTime("started", e.Started),
 		checkTime("next_attempt", e.NextAttempt),
 		checkTime("wait.since", wait.Since),
 		checkTime("wait.grants_at", wait.GrantsAt),
+		checkTime("wait.until", wait.Until),
 	)
 }
 

@@ -5,7 +5,8 @@ import (
 	"time"
 )
 
-// Wait names the lock or limit that a task waits for, and its holder. It is part of WAITING events whose Reason is "lock".
+// Wait names what a task waits for. In WAITING events whose Reason is "lock", that is a lock or limit and its holder.
+// If the Reason is "provider", it is an account of a model provider.
 type Wait struct {
 	// Lock is the name of the lock or limit.
 	Lock string `json:"lock,omitempty"`
@@ -18,6 +19,13 @@ type Wait struct {
 	Since      time.Time `json:"since,omitzero"`
 	// GrantsAt is set if the task waits because lock masters have restarted: they grant nothing until then.
 	GrantsAt time.Time `json:"grants_at,omitzero"`
+
+	// Account is the provider's account: its host, its model and a few characters of a hash.
+	Account string `json:"account,omitempty"`
+	// Cause is why a request to that account waits, for people, such as "output tokens" or "paused after a 429".
+	Cause string `json:"cause,omitempty"`
+	// Until is when the request is expected to be sent. It is an estimate.
+	Until time.Time `json:"until,omitzero"`
 }
 
 // Describe returns the wait in words, such as "waiting for lock customer/acme, held by order-9 (charge-1042) for 12s".
@@ -26,6 +34,8 @@ func (w *Wait) Describe(now time.Time) string { return w.note().Describe(now) }
 
 func (w *Wait) note() Note {
 	switch {
+	case w != nil && w.Account != "":
+		return Note{Text: "waiting for " + w.Account + ": " + w.Cause + ", turn expected", Until: w.Until}
 	case w == nil || w.Lock == "":
 		return Note{Text: "waiting for a lock"}
 	case !w.GrantsAt.IsZero():
@@ -58,5 +68,6 @@ func (w *Wait) inUTC() *Wait {
 	c := *w
 	c.Since = c.Since.UTC()
 	c.GrantsAt = c.GrantsAt.UTC()
+	c.Until = c.Until.UTC()
 	return &c
 }

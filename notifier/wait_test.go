@@ -22,6 +22,9 @@ func TestWait_Describe(t *testing.T) {
 		"waiting for lock a, held by order-9 for 0s":                   {Lock: "a", WorkflowID: "order-9", Since: after},
 		"waiting for lock a, held by order-9 for 1h1m":                 {Lock: "a", WorkflowID: "order-9", Since: now.Add(-61 * time.Minute)},
 		"waiting for a: Redis restarted and grants locks again in 12s": {Lock: "a", Places: 20, GrantsAt: after},
+		"waiting for api.example.com large 3fa9c1: output tokens, turn expected in 12s": {
+			Account: "api.example.com large 3fa9c1", Cause: "output tokens", Until: after,
+		},
 	} {
 		if got := wait.Describe(now); got != want {
 			t.Errorf("got %q; want %q", got, want)
@@ -36,6 +39,7 @@ func TestEvent_check_covers_wait_and_parent(t *testing.T) {
 		"wait.lock":        {Wait: &Wait{Lock: strings.Repeat("x", 2000)}},
 		"wait.task_id":     {Wait: &Wait{Task: "\xff"}},
 		"wait.workflow_id": {Wait: &Wait{WorkflowID: "\xff"}},
+		"wait.account":     {Wait: &Wait{Account: "\xff"}},
 		"wait.since":       {Wait: &Wait{Since: time.Date(10000, 1, 1, 0, 0, 0, 0, time.UTC)}},
 		"wait.grants_at":   {Wait: &Wait{GrantsAt: time.Date(-1, 1, 1, 0, 0, 0, 0, time.UTC)}},
 	} {

@@ -26,6 +26,7 @@ const (
 	reasonLock     = "lock"
 	reasonRedis    = "redis"
 	reasonOperator = "operator"
+	reasonProvider = "provider"
 	reasonResult   = "result pending"
 	reasonSlot     = "slot"
 )
@@ -50,6 +51,10 @@ func (s State) waitsForRedis() bool { return s.Status == StatusPaused && s.Reaso
 
 func (s State) waitsForLock() bool { return s.Status == StatusWaiting && s.Reason == reasonLock }
 
+func (s State) waitsForAccount() bool {
+	return s.Status == StatusWaiting && s.Reason == reasonProvider && s.Wait != nil
+}
+
 // DuringOutage returns the state to show while Redis is unavailable. A task that waited for a lock is paused then, but the
 // event about that comes when Redis is back.
 func (s State) DuringOutage() State {
@@ -64,7 +69,7 @@ func (s State) DuringOutage() State {
 // Note explains why a task waits, what failed, or how far it is. Its Text is "" if there is nothing to report.
 func (s State) Note() Note {
 	switch {
-	case s.waitsForLock():
+	case s.waitsForLock(), s.waitsForAccount():
 		return s.Wait.note()
 	case s.Status.waits():
 		return Note{Text: "waiting for " + WaitCause(s.Reason)}
@@ -91,6 +96,8 @@ func WaitCause(reason string) string {
 		return "Redis"
 	case reasonOperator:
 		return "an operator"
+	case reasonProvider:
+		return "a model provider"
 	case reasonResult:
 		return "its result"
 	case reasonSlot:

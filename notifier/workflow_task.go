@@ -145,7 +145,7 @@ func (s step) isRepeatedBy(next step) bool {
 func (t *Task) searchedText() string {
 	texts := []string{t.Name, t.ActivityType}
 	if t.Wait != nil {
-		texts = append(texts, t.Wait.Lock)
+		texts = append(texts, t.Wait.Lock, t.Wait.Account)
 	}
 	for _, s := range t.steps {
 		if s.status.Failure() {

@@ -100,7 +100,7 @@ func groupOf(state notifier.State) Group {
 	case waiting, paused:
 		g.WaitsFor = WaitsFor(state)
 		g.Note = "waiting for " + g.WaitsFor
-		if state.Wait != nil {
+		if state.Wait != nil && state.Wait.Account == "" {
 			g.Note = (&notifier.Wait{Lock: state.Wait.Lock, Places: state.Wait.Places}).Describe(time.Time{}) // without the holder
 		}
 		detail = g.WaitsFor
@@ -131,14 +131,16 @@ func phaseOf(state notifier.State) phase {
 	return done
 }
 
-// WaitsFor returns the name of the lock or limit for which a task waits, or else the cause of its wait. It returns "" unless
-// the task is WAITING or PAUSED.
+// WaitsFor returns the name of the lock, limit or account for which a task waits, or else the cause of its wait. It
+// returns "" unless the task is WAITING or PAUSED.
 func WaitsFor(state notifier.State) string {
 	switch {
 	case state.Status != notifier.StatusWaiting && state.Status != notifier.StatusPaused:
 		return ""
 	case state.Wait != nil && state.Wait.Lock != "":
 		return state.Wait.Lock
+	case state.Wait != nil && state.Wait.Account != "":
+		return state.Wait.Account
 	}
 	return notifier.WaitCause(state.Reason)
 }
