@@ -121,6 +121,7 @@ func (a *attempt) runCode(ctx context.Context, code func(context.Context) (any, 
 	if scope := w.queue.scope(w.locks); scope.Backoff != nil {
 		ctx = limits.NewContext(ctx, scope)
 	}
+	w.locks.countStart()
 	return code(withWaitingStores(ctx, w))
 }
 

@@ -301,6 +301,16 @@ func (l *locker) leases() (leases []*locking.Lease) {
 	return leases
 }
 
+// countStart counts the attempt in the rates of its limits.
+func (l *locker) countStart() {
+	if l.view == nil {
+		return
+	}
+	for _, limit := range l.limits {
+		l.view.CountStart(idOf(limit.line()))
+	}
+}
+
 // backoff blocks new starts under the attempt's limits for d. Any goroutine may call it.
 func (l *locker) backoff(d time.Duration) {
 	if l.view == nil {

@@ -58,7 +58,8 @@ type Event struct {
 	ActivityID string `json:"activity_id,omitempty"`
 	// ActivityType is Temporal's activity type, "" if unknown.
 	ActivityType string `json:"activity_type,omitempty"`
-	// TaskQueue is the task queue of the attempt if that queue has a limit, and otherwise "".
+	// TaskQueue is the task queue of the attempt if that queue has a limit, and otherwise "". The PENDING event of a
+	// task, which precedes its attempts, has the task queue in which it waits, with or without a limit.
 	TaskQueue string `json:"task_queue,omitempty"`
 	// Attempt is the attempt of the activity, counted from 1. It is 0 for the workflow itself and
 	// for events that workflow code publishes about a task.

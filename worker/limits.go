@@ -31,10 +31,12 @@ type LimitChange = limits.Change
 //	Concurrency, TokensPerMinute, Pause  what operators have set, or nil: Value, By, At, Until (zero: until a reset)
 //	Holders                              the permits in use: Process, WorkflowID, Task, Age, IgnoresOverrides
 //	Waiters, OldestWait                  activities that wait in workers or were requeued, without Temporal's backlog
+//	StartsPerMinute                      activities that have started lately
 //	TokensLeft                           of the budget; negative in debt
 //	Reason, NotBefore                    why nothing starts ("operator", "backoff", "budget" or ""), and until when
 //	BackoffUntil, DebtUntil              the ends of a backoff and of the budget's debt, or zero
 //	Workers                              the processes that used it in the last minute: Process, Base, Uses
+//	LastSeen                             when a queue limit lost its last worker, or zero; it is listed for a day
 //
 // A holder with IgnoresOverrides is a worker of version 0.4.0, or a program that acquires permits itself.
 type LimitStatus = limits.Status

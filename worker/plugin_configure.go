@@ -146,8 +146,22 @@ func (p *Plugin) interceptRequest(
 	if poll, isPoll := request.(*workflowservice.PollWorkflowTaskQueueRequest); isPoll {
 		p.useTemporal(poll.GetWorkerInstanceKey(), workflowservice.NewWorkflowServiceClient(conn))
 	}
+	if poll, isPoll := request.(*workflowservice.PollActivityTaskQueueRequest); isPoll {
+		p.notePoller(poll)
+	}
 	addVersion(request)
 	return invoke(withValidResourceID(ctx), method, request, reply, conn, options...)
+}
+
+// notePoller reports the identity of a worker that has a queue limit, so that screens can point out those without it.
+func (p *Plugin) notePoller(poll *workflowservice.PollActivityTaskQueueRequest) {
+	queue := poll.GetTaskQueue().GetName()
+	if _, isLimited := p.options.QueueLimits[queue]; !isLimited {
+		return
+	}
+	if rt := p.current(); rt != nil {
+		rt.limits.NotePoller(queue, poll.GetIdentity())
+	}
 }
 
 // withValidResourceID escapes the routing header into which SDK 1.53 copies a workflow id. gRPC rejects a header

@@ -47,8 +47,10 @@
 //	...:backoffs                      a version, then JSON: the end of each backoff in ms, by the same ids
 //	...:budget:<task queue>           the time in µs at which its token budget is out of debt
 //	...:sent:<process id>             number of the last batch of spent tokens that a process has sent
-//	...:report:<process id>           JSON: the limits that a process uses, and its waiters
+//	...:report:<process id>           JSON: the limits that a process uses, its waiters and its starts
 //	...:reports                       sorted set: ids of those processes, scored by expiry in ms
+//	...:known                         sorted set: JSON of each "queue" with its limit ("base"), or with the
+//	                                  "identity" of a poller that has the limit; scored by expiry in ms
 //	<ns>:events:{<channel>}:seq       id of the channel's last event
 //	...:log                           list: its events, as JSON
 //	...:snapshot                      sorted set: its tasks, scored by attempt and status

@@ -190,6 +190,9 @@ func (s Space) LimitReport(process string) string { return s.limits("report:" + 
 // LimitReports is the key that lists the processes with a report.
 func (s Space) LimitReports() string { return s.limits("reports") }
 
+// LimitsKnown is the key that lists the queue limits and their pollers for longer than the reports do.
+func (s Space) LimitsKnown() string { return s.limits("known") }
+
 func (s Space) limits(part string) string { return s.tagged("@limits", "0") + ":" + part }
 
 // Active is the key of the sorted set of workflows that publish events.

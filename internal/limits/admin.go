@@ -173,8 +173,8 @@ func valueOf(get *redis.StringCmd) (string, error) {
 	return value, err
 }
 
-// List returns the limits that a worker uses or that have an override, a pause or a backoff, and the locks that
-// have waiters, by name and kind. It knows no holders: see WithHolders.
+// List returns the limits that a worker uses or that have an override, a pause or a backoff, the queue limits of the
+// last day, and the locks that have waiters, by name and kind. It knows no holders: see WithHolders.
 func (a *Admin) List(ctx context.Context) ([]Status, error) {
 	ctx, cancel := context.WithTimeout(ctx, adminTimeout)
 	defer cancel()
@@ -191,15 +191,18 @@ func (a *Admin) list(ctx context.Context) ([]Status, error) {
 	if err != nil {
 		return nil, err
 	}
+	known, err := a.client.ZRangeByScoreWithScores(ctx, a.space.LimitsKnown(), &redis.ZRangeBy{Min: "-inf", Max: "+inf"}).Result()
+	if err != nil {
+		return nil, err
+	}
 	now, err := a.readClock(ctx)
 	if err != nil {
 		return nil, err
 	}
 
 	l := listing{now: millisOf(now), byID: make(map[string]*Status)}
-	for _, r := range reports {
-		l.addReport(r)
-	}
+	l.addReports(reports)
+	l.addKnown(known)
 	l.addBackoffs(parseTable[millis](tables[1]).entries)
 	l.addOverrides(parseTable[override](tables[0]).entries)
 
@@ -288,58 +291,4 @@ func (a *Admin) readAll(ctx context.Context, keys []string) ([]string, error) {
 		}
 	}
 	return values, nil
-}
-
-// listing combines what Redis has about each name.
-type listing struct {
-	now  millis
-	byID map[string]*Status
-}
-
-func (l listing) status(id string) *Status {
-	if l.byID[id] == nil {
-		l.byID[id] = &Status{ID: parseID(id)}
-	}
-	return l.byID[id]
-}
-
-func (l listing) addReport(r report) {
-	for id, u := range r.Limits {
-		s := l.status(id)
-		s.Workers = append(s.Workers, Worker{Process: r.Process, Base: u.Base, Uses: u.Uses})
-		s.Base.Concurrency = max(s.Base.Concurrency, u.Base.Concurrency)
-		s.Base.TokensPerMinute = max(s.Base.TokensPerMinute, u.Base.TokensPerMinute)
-		s.Effective = s.Base
-		s.Waiters += u.Waiters
-		if u.Waiters > 0 {
-			s.OldestWait = max(s.OldestWait, time.Duration(l.now-u.Oldest)*time.Millisecond)
-		}
-	}
-}
-
-func (l listing) addBackoffs(ends map[string]millis) {
-	for id, end := range ends {
-		if end > l.now {
-			l.status(id).BackoffUntil = end.time()
-		}
-	}
-}
-
-// addOverrides needs the base values, so it follows addReport.
-func (l listing) addOverrides(overrides map[string]override) {
-	for id, o := range overrides {
-		if !o.inForce(l.now) {
-			continue
-		}
-		s := l.status(id)
-		s.Effective, _ = o.apply(s.Base, l.now)
-		s.Concurrency, s.TokensPerMinute, s.Pause = l.describe(o.Concurrency), l.describe(o.Tokens), l.describe(o.Pause)
-	}
-}
-
-func (l listing) describe(s setting) *Override {
-	if !s.appliesAt(l.now) {
-		return nil
-	}
-	return &Override{Value: s.Value, By: s.By, At: s.At.time(), Until: s.Until.time()}
 }

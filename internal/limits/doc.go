@@ -34,6 +34,7 @@
 // and the budget and backoffs of its own process.
 //
 // About once a second, a View also stores a report of its limits and waiters, from which Admin.List is made.
+// The report expires with its process. That a task queue has a limit is remembered for a day (known.go).
 //
 // All keys share one slot of a Cluster. A View needs no channel, and only commands that configs and locks need.
 //

@@ -13,6 +13,9 @@ type Status struct {
 	// Workers are the processes that use the name, or did in the last minute. Their reports are about a second old.
 	// Workers of version 0.4.0 do not report.
 	Workers []Worker
+	// LastSeen is when the last worker of a queue limit reported, if there are no Workers any more. Such a limit is
+	// listed for a day, with its last Base.
+	LastSeen time.Time
 	// Holders has an element for each permit in use, the oldest first.
 	Holders []Holder
 	// Base has the highest values in the workers' code, and Effective is Base after overrides.
@@ -31,6 +34,13 @@ type Status struct {
 	// backlog. OldestWait is for how long the first of them has waited.
 	Waiters    int
 	OldestWait time.Duration
+	// StartsPerMinute is how many activities have started lately: in the last 30 s, or up to 5 minutes if those
+	// were few. It is 0 for the first seconds. Workers of version 0.5.0 do not count.
+	StartsPerMinute float64
+
+	// For PollersWithoutLimit.
+	pollersSeen        map[string]time.Time // the last report, by identity
+	hasAnonymousWorker bool
 }
 
 // Worker is one process that uses a limit.

@@ -60,6 +60,9 @@ type entry struct {
 	changed  chan struct{} // nil while nobody listens
 	reported summary       // what the listeners know
 	waiters  map[string]*waiter
+
+	starts     starts
+	identities []string // under which this process polls the task queue
 }
 
 // summary has what closes State.Changed. It does not depend on the caller's base values.

@@ -71,9 +71,12 @@ type usage struct {
 	Uses    Values `json:"uses,omitzero"`
 	Waiters int    `json:"waiters,omitempty"`
 	Oldest  millis `json:"oldest,omitempty"` // when the oldest waiter began to wait
+
+	Starts     starts   `json:"starts,omitempty"`
+	Identities []string `json:"identities,omitempty"` // of the process's pollers
 }
 
-// storeReport has a report expire by Redis' clock.
+// storeReport has a report, and what outlives it, expire by Redis' clock.
 var storeReport = redis.NewScript(`
 local now = redis.call('TIME')[1] * 1000
 local process, report, ttl = ARGV[1], ARGV[2], ARGV[3]
@@ -81,19 +84,27 @@ redis.call('SET', KEYS[1], report, 'PX', ttl)
 redis.call('ZREMRANGEBYSCORE', KEYS[2], '-inf', string.format('%.0f', now))
 redis.call('ZADD', KEYS[2], string.format('%.0f', now + ttl), process)
 redis.call('PEXPIRE', KEYS[2], 3600000)
+for i = 4, #ARGV, 2 do
+	redis.call('ZADD', KEYS[3], string.format('%.0f', now + ARGV[i + 1]), ARGV[i])
+end
+if #ARGV > 3 then
+	redis.call('ZREMRANGEBYSCORE', KEYS[3], '-inf', string.format('%.0f', now))
+	redis.call('PEXPIRE', KEYS[3], 86400000)
+end
 return 1`)
 
 // reportUntil stores reports until ctx ends, and then removes the last one. It ignores errors: the sync logs a
 // missing permission, and the health monitor an outage.
 func (v *View) reportUntil(ctx context.Context) {
-	keys := []string{v.space.LimitReport(v.id), v.space.LimitReports()}
+	keys := []string{v.space.LimitReport(v.id), v.space.LimitReports(), v.space.LimitsKnown()}
 	stored := false
 	for pause := syncEvery; sleep(ctx, pause); {
 		r := v.newReport()
 		pause = reportEvery * time.Duration(1+len(r.Limits)/namesPerReport)
 		text, _ := json.Marshal(r) // strings and numbers can always be encoded
+		args := append([]any{v.id, text, (pause + reportGrace).Milliseconds()}, r.known()...)
 		request, cancel := context.WithTimeout(context.Background(), opTimeout)
-		stored = storeReport.Run(request, v.client, keys, v.id, text, (pause+reportGrace).Milliseconds()).Err() == nil
+		stored = storeReport.Run(request, v.client, keys, args...).Err() == nil
 		cancel()
 	}
 	if stored {
@@ -114,6 +125,7 @@ func (v *View) newReport() report {
 			continue
 		}
 		u := usage{Base: e.base, Uses: v.stateOf(id, e, e.base, now).Values, Waiters: len(e.waiters)}
+		u.Starts, u.Identities = e.starts.recent(v.redisTime(now)), e.identities
 		for _, w := range e.waiters {
 			if since := v.redisTime(w.since); u.Oldest == 0 || since < u.Oldest {
 				u.Oldest = since
