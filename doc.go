@@ -27,8 +27,8 @@
 //
 // The activity reports what a call has used with [Spend], and a 429 with [Backoff].
 //
-//	err = temporalredis.Spend(ctx, usage.InputTokens+usage.OutputTokens)
-//	err = temporalredis.Backoff(ctx, retryAfter) // all workers wait
+//	_ = temporalredis.Spend(ctx, usage.InputTokens+usage.OutputTokens)
+//	_ = temporalredis.Backoff(ctx, retryAfter) // all workers wait
 //
 // # Take turns
 //

@@ -130,12 +130,11 @@ func ExampleWithLimit() {
 func ExampleSpend() {
 	generate := func(ctx context.Context) error {
 		const estimate = 2000
-		if err := temporalredis.Spend(ctx, estimate); err != nil {
-			return err
-		}
+		_ = temporalredis.Spend(ctx, estimate)
 		used := 1200 // from the provider's response
 		fmt.Println("refunding", estimate-used)
-		return temporalredis.Spend(ctx, used-estimate)
+		_ = temporalredis.Spend(ctx, used-estimate)
+		return nil
 	}
 	runWorkflow(generate, func(ctx workflow.Context) error {
 		ctx = workflow.WithStartToCloseTimeout(ctx, time.Minute)
@@ -150,7 +149,8 @@ func ExampleBackoff() {
 		if activity.GetInfo(ctx).Attempt == 1 { // the provider responds with a 429
 			retryAfter := 10 * time.Millisecond
 			fmt.Println("all workers wait for", retryAfter)
-			return errors.Join(errors.New("rate limited"), temporalredis.Backoff(ctx, retryAfter))
+			_ = temporalredis.Backoff(ctx, retryAfter)
+			return errors.New("rate limited")
 		}
 		fmt.Println("the retry succeeds")
 		return nil

@@ -53,13 +53,14 @@ func runWorkers() error {
 
 func Generate(ctx context.Context, prompt string) (string, error) {
 	reply, err := callProvider(ctx, prompt)
-	if limited, ok := errors.AsType[*RateLimitError](err); ok { // a 429: all workers wait
-		return "", errors.Join(err, temporalredis.Backoff(ctx, limited.RetryAfter))
+	if limited, ok := errors.AsType[*RateLimitError](err); ok {
+		_ = temporalredis.Backoff(ctx, limited.RetryAfter) // a 429: all workers wait
 	}
 	if err != nil {
 		return "", err
 	}
-	return reply.Text, temporalredis.Spend(ctx, reply.Tokens)
+	_ = temporalredis.Spend(ctx, reply.Tokens)
+	return reply.Text, nil
 }
 
 func Batch(ctx workflow.Context, prompts []string) ([]string, error) {

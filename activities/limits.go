@@ -15,13 +15,13 @@ import (
 // afterward, which may be negative. The debt is capped at one hour's budget.
 //
 // Spend does not wait for Redis: in an outage the worker keeps the sum and sends it later. It fails only if the
-// task queue has no limit. Errors: ErrNoLimit, ErrNoPlugin.
+// task queue has no limit, which the worker logs once. Do not return that error from the activity: it is not
+// retryable, and would discard a reply that you have paid for. Errors: ErrNoLimit, ErrNoPlugin.
 func Spend[N ~int | ~int32 | ~int64](ctx context.Context, tokens N) error {
-	spend := limits.FromContext(ctx).Spend
-	if spend == nil {
+	scope := limits.FromContext(ctx)
+	if scope == nil || !scope.Spend(int(tokens)) {
 		return missing(ctx, "spend", fmt.Errorf("%w with a token budget; add its task queue to worker.Options.QueueLimits", ErrNoLimit))
 	}
-	spend(int(tokens))
 	return nil
 }
 
@@ -30,12 +30,12 @@ func Spend[N ~int | ~int32 | ~int64](ctx context.Context, tokens N) error {
 // the limit of the task queue and to those of interceptors.WithLimit. It never shortens a backoff, and d is capped
 // at one hour.
 //
-// Backoff waits neither for d nor for Redis. It fails only outside a limit. Errors: ErrNoLimit, ErrNoPlugin.
+// Backoff waits neither for d nor for Redis. It fails only outside a limit, which the worker logs once. Return the
+// provider's error alone: joining the two would hide its type from Temporal. Errors: ErrNoLimit, ErrNoPlugin.
 func Backoff(ctx context.Context, d time.Duration) error {
-	backoff := limits.FromContext(ctx).Backoff
-	if backoff == nil {
+	scope := limits.FromContext(ctx)
+	if scope == nil || !scope.Backoff(d) {
 		return missing(ctx, "backoff", fmt.Errorf("%w; add its task queue to worker.Options.QueueLimits, or schedule it with WithLimit", ErrNoLimit))
 	}
-	backoff(d)
 	return nil
 }

@@ -118,8 +118,8 @@ func (a *attempt) runCode(ctx context.Context, code func(context.Context) (any, 
 		ctx, end = holder{leases: w.locks.leases(), permit: w.queue.permit, watcher: w.watcher}.watch(ctx)
 		defer end()
 	}
-	if scope := w.queue.scope(w.locks); scope.Backoff != nil {
-		ctx = limits.NewContext(ctx, scope)
+	if limits.FromContext(ctx) == nil { // package testsuite brings its own
+		ctx = limits.NewContext(ctx, limitScope{call: &a.call, named: w.locks})
 	}
 	w.locks.countStart()
 	return code(withWaitingStores(ctx, w))

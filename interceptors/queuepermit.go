@@ -80,23 +80,31 @@ func (q *queuePermit) release() {
 	q.permit = nil
 }
 
-// scope returns what the attempt's code may do to the limit, and to those of its locker.
-func (q *queuePermit) scope(named *locker) (s limits.Scope) {
-	pool := q.pool
-	if q.name != "" {
-		s.Spend = func(tokens int) {
-			if pool != nil {
-				pool.Spend(tokens)
-			}
-		}
+// limitScope implements limits.Scope for the code of an attempt. Any goroutine may use it.
+type limitScope struct {
+	*call
+	named *locker
+}
+
+func (s limitScope) Spend(tokens int) bool {
+	if s.queueLimit.name == "" {
+		s.worker.logMissingLimit(s.info.TaskQueue)
+		return false
 	}
-	if q.name != "" || len(named.limits) > 0 {
-		s.Backoff = func(d time.Duration) {
-			if pool != nil {
-				pool.Backoff(d)
-			}
-			named.backoff(d)
-		}
+	if s.queueLimit.isEnforced() {
+		s.queueLimit.pool.Spend(tokens)
 	}
-	return s
+	return true
+}
+
+func (s limitScope) Backoff(d time.Duration) bool {
+	if s.queueLimit.name == "" && len(s.named.limits) == 0 {
+		s.worker.logMissingLimit(s.info.TaskQueue)
+		return false
+	}
+	if s.queueLimit.isEnforced() {
+		s.queueLimit.pool.Backoff(d)
+	}
+	s.named.backoff(d)
+	return true
 }

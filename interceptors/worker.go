@@ -28,6 +28,8 @@ type workerInterceptor struct {
 	lines, linesOfLimitedQueue *waitlist.Lines
 
 	warnedOfTemporal, warnedOfClient, warnedOfRedis, warnedOfChild sync.Once
+
+	warnedOfQueues sync.Map // has the task queues for which logMissingLimit has logged
 }
 
 // NewWorker returns the interceptor for the activities and workflows of a worker or replayer.
@@ -129,4 +131,14 @@ func (w *workerInterceptor) logNotOnClient() {
 		w.options.Logger.Warn("waits for Redis and locks count as an activity's own time; "+
 			"give the plugin to the client that dials Temporal, not only to the worker or to NewClientFromExisting", "op", "activity")
 	})
+}
+
+// logMissingLimit logs once for each task queue that Spend or Backoff had no limit to apply to.
+func (w *workerInterceptor) logMissingLimit(queue string) {
+	if _, logged := w.warnedOfQueues.LoadOrStore(queue, true); logged {
+		return
+	}
+	w.options.Logger.Warn("Spend or Backoff has no effect, because the activity runs under no queue limit; "+
+		"add its task queue to Options.QueueLimits, and do not run it as a local activity or in a session",
+		"op", "activity", "task_queue", queue)
 }

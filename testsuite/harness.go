@@ -12,6 +12,7 @@ import (
 	sdkworker "go.temporal.io/sdk/worker"
 
 	"github.com/compozy/temporal-redis/interceptors"
+	"github.com/compozy/temporal-redis/internal/limits"
 	"github.com/compozy/temporal-redis/locking"
 	"github.com/compozy/temporal-redis/notifier"
 	"github.com/compozy/temporal-redis/redisstate"
@@ -38,6 +39,8 @@ type harness struct {
 
 	sessions *redisstate.Sessions
 	counters *redisstate.Counters
+
+	limitCalls limitCalls
 }
 
 func newHarness(t testing.TB, o Options) *harness {
@@ -62,6 +65,8 @@ func newHarness(t testing.TB, o Options) *harness {
 	h.worker = o.Worker
 	h.worker.DeadlockDetectionTimeout = cmp.Or(o.Worker.DeadlockDetectionTimeout, deadlockTimeout)
 	h.worker.Plugins = append([]sdkworker.Plugin{h.plugin}, o.Worker.Plugins...)
+	background := cmp.Or(o.Worker.BackgroundActivityContext, context.Background())
+	h.worker.BackgroundActivityContext = limits.NewContext(background, &h.limitCalls)
 	return h
 }
 
@@ -122,6 +127,19 @@ func (h *harness) Session(workflowID, runID string) *redisstate.Session {
 
 // Counters returns the environment's counters and gauges.
 func (h *harness) Counters() *redisstate.Counters { return h.counters }
+
+// Spent returns the sum of the tokens that activities have passed to Spend. In a test environment, Spend and Backoff
+// always succeed and delay nothing.
+func (h *harness) Spent() int {
+	spent, _ := h.limitCalls.recorded()
+	return spent
+}
+
+// Backoffs returns the durations that activities have passed to Backoff, in the order of the calls. See Spent.
+func (h *harness) Backoffs() []time.Duration {
+	_, backoffs := h.limitCalls.recorded()
+	return backoffs
+}
 
 // SaveConfigs saves configs, as a program does before it starts a workflow. It fails the test if
 // that fails.

@@ -60,10 +60,11 @@ type Model struct{ client provider.Client }
 func (m *Model) Generate(ctx context.Context, request provider.Request) error {
 	tokens, err := m.client.Generate(ctx, request)
 	if limited, ok := errors.AsType[*provider.RateLimitError](err); ok {
-		return errors.Join(err, temporalredis.Backoff(ctx, limited.RetryAfter)) // all workers wait, and Temporal retries
+		_ = temporalredis.Backoff(ctx, limited.RetryAfter) // all workers wait, and Temporal retries
 	}
 	if err != nil {
 		return err
 	}
-	return temporalredis.Spend(ctx, tokens)
+	_ = temporalredis.Spend(ctx, tokens)
+	return nil
 }

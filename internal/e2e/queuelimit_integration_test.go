@@ -5,6 +5,7 @@ package e2e
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"slices"
 	"sync/atomic"
 	"testing"
@@ -16,6 +17,7 @@ import (
 	sdkworker "go.temporal.io/sdk/worker"
 
 	"github.com/compozy/temporal-redis/activities"
+	"github.com/compozy/temporal-redis/internal/telemetry/telemetrytest"
 	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/worker"
@@ -163,10 +165,11 @@ func TestSpendAndBackoffDelayAllWorkers(t *testing.T) {
 	}
 }
 
-func TestSpendAndBackoffFailOutsideALimit(t *testing.T) {
+func TestSpendAndBackoffFailOutsideALimitAndAreLoggedOnce(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
-	s := newSetup(t, redistest.Shared(t).URL())
+	var log telemetrytest.Log
+	s := newSetup(t, redistest.Shared(t).URL(), func(o *worker.Options) { o.Logger = slog.New(slog.NewTextHandler(&log, nil)) })
 	s.serveJobs(t, sdkworker.Options{}, func(ctx context.Context, name string) error {
 		if err := activities.Spend(ctx, 1); !errors.Is(err, activities.ErrNoLimit) {
 			t.Errorf("%s: got %v from Spend; want ErrNoLimit", name, err)
@@ -177,6 +180,9 @@ func TestSpendAndBackoffFailOutsideALimit(t *testing.T) {
 		return nil
 	})
 	must(t, s.run(ctx, t, runJobs, []job{{Name: "lock", Lock: s.queue}, {Name: "limit", Limits: map[string]int{s.queue: 1}}}))
+	if lines := logLines(&log, "no queue limit.*"+s.queue); len(lines) != 1 {
+		t.Errorf("got the log lines %q; want one that names the task queue", lines)
+	}
 }
 
 func TestQueueLimitWorksWithTemporalsRate(t *testing.T) {

@@ -5,10 +5,11 @@ import (
 	"time"
 )
 
-// Scope is what a running activity may do to the limits that it runs under. Neither function blocks.
-type Scope struct {
-	Spend   func(tokens int)    // nil unless its task queue has a limit
-	Backoff func(time.Duration) // nil unless it runs under a limit of either kind
+// Scope is what a running activity may do to the limits that it runs under. Neither method blocks. Each reports
+// whether the activity has a limit to which it applies.
+type Scope interface {
+	Spend(tokens int) bool
+	Backoff(d time.Duration) bool
 }
 
 type scopeKey struct{}
@@ -18,7 +19,7 @@ func NewContext(ctx context.Context, s Scope) context.Context {
 	return context.WithValue(ctx, scopeKey{}, s)
 }
 
-// FromContext returns the scope of a context, which is empty outside a limit.
+// FromContext returns the scope of a context, which is nil outside an activity.
 func FromContext(ctx context.Context) Scope {
 	s, _ := ctx.Value(scopeKey{}).(Scope)
 	return s
