@@ -53,14 +53,20 @@ func (o *resultObserver) run(ctx workflow.Context) {
 			}
 		}
 		selector.Select(ctx)
+		// All results may arrive together, as after a cancellation. A Selector for each would take quadratic time.
+		o.publishIf(ctx, func(call *activityCall) bool { return call.isSelectable() && call.future.IsReady() })
 	}
 	o.wake = nil
 }
 
 // publishReady publishes the results that have arrived, in the order of the calls.
 func (o *resultObserver) publishReady(ctx workflow.Context) {
+	o.publishIf(ctx, func(call *activityCall) bool { return call.future.IsReady() })
+}
+
+func (o *resultObserver) publishIf(ctx workflow.Context, hasResult func(*activityCall) bool) {
 	for _, call := range slices.Clone(o.pending) {
-		if call.future.IsReady() {
+		if hasResult(call) {
 			o.publishResult(ctx, call)
 		}
 	}
