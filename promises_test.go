@@ -40,7 +40,7 @@ var promises = []promise{
 	{"by priority", "The waiters of a worker"},
 	{"eventually gets", "No process starves"},
 	{"holds no permit", "An activity holds no permit"},
-	{"within about 30 s", "The holder of a lock or permit is canceled"},
+	{"within about 30 s", "The holder of a lock or of a permit by name is canceled"},
 	{"backlog", "The backlog of a queue limit"},
 	{"in debt", "Nothing starts under a limit"},
 

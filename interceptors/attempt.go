@@ -115,7 +115,7 @@ func (a *attempt) runCode(ctx context.Context, code func(context.Context) (any, 
 	}
 	if len(w.locks.held) > 0 || w.queue.holdsPermit() {
 		var end func()
-		ctx, end = holder{leases: w.locks.leases(), permit: w.queue.permit, watcher: w.watcher}.watch(ctx)
+		ctx, end = holder{leases: w.locks.leases(), permit: w.queue.permit, watcher: w.watcher, runs: &a.worker.runs}.watch(ctx)
 		defer end()
 	}
 	if limits.FromContext(ctx) == nil { // package testsuite brings its own

@@ -14,6 +14,7 @@ type holder struct {
 	leases  []*locking.Lease
 	permit  *queuelimit.Permit    // nil: none
 	watcher *activitytask.Watcher // nil: there is no server
+	runs    *activitytask.Runs
 }
 
 // overrunGrace is how long code keeps its locks and permits after Temporal has given up on it. The next attempt is
@@ -21,7 +22,8 @@ type holder struct {
 const overrunGrace = time.Minute
 
 // watch returns the context of the code, which has the leases. It is canceled when one of them is lost, or when
-// Temporal has given up on the attempt. Call end when the code returns.
+// Temporal has given up on their holder. Code that holds only the permit of its task queue has asked for nothing,
+// so it is never canceled here: a workflow may have abandoned it on purpose. Call end when the code returns.
 func (h holder) watch(ctx context.Context) (_ context.Context, end func()) {
 	code, cancel := context.WithCancelCause(locking.NewContext(ctx, h.leases...))
 	running, returned := context.WithCancel(context.WithoutCancel(ctx))
@@ -31,15 +33,12 @@ func (h holder) watch(ctx context.Context) (_ context.Context, end func()) {
 			h.releaseAfter(running, time.Until(deadline)+overrunGrace)
 		}
 	})}
-	if h.watcher != nil {
-		h.watcher.NoteHeartbeat()
-		go func() {
-			if cause := h.watcher.AwaitEnd(running); cause != nil {
-				cancel(cause)
-				h.releaseAfter(running, overrunGrace)
-			}
-		}()
-	}
+	stopAsking := h.afterGivenUp(func() {
+		if len(h.leases) > 0 {
+			cancel(activitytask.ErrGivenUp)
+		}
+		h.releaseAfter(running, overrunGrace)
+	})
 	for _, lease := range h.leases {
 		watchLease := context.AfterFunc(lease.Context(), func() { cancel(context.Cause(lease.Context())) })
 		stops = append(stops, watchLease)
@@ -48,8 +47,25 @@ func (h holder) watch(ctx context.Context) (_ context.Context, end func()) {
 		for _, stop := range stops {
 			stop()
 		}
+		stopAsking()
 		returned()
 		cancel(nil)
+	}
+}
+
+// afterGivenUp calls f after a heartbeat timeout, and when the workflow of a holder of leases has closed.
+func (h holder) afterGivenUp(f func()) (stop func()) {
+	if h.watcher == nil {
+		return func() {}
+	}
+	stopHeartbeats := h.watcher.AfterHeartbeatTimeout(f)
+	if len(h.leases) == 0 {
+		return stopHeartbeats
+	}
+	stopRun := h.watcher.AfterClose(h.runs, f)
+	return func() {
+		stopHeartbeats()
+		stopRun()
 	}
 }
 

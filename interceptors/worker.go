@@ -14,6 +14,7 @@ import (
 
 	"github.com/compozy/temporal-redis/internal/connection/backoff"
 	"github.com/compozy/temporal-redis/internal/telemetry"
+	"github.com/compozy/temporal-redis/internal/temporalapi/activitytask"
 	"github.com/compozy/temporal-redis/internal/waitlist"
 )
 
@@ -26,6 +27,7 @@ type workerInterceptor struct {
 	waitingForRedis            atomic.Int64 // attempts
 	lastOutageWait             atomic.Int64 // when an attempt last waited for Redis, in Unix seconds
 	lines, linesOfLimitedQueue *waitlist.Lines
+	runs                       activitytask.Runs // of the attempts that hold leases
 
 	warnedOfTemporal, warnedOfClient, warnedOfRedis, warnedOfChild sync.Once
 

@@ -5,8 +5,10 @@ import (
 	"sync/atomic"
 	"time"
 
+	activitypb "go.temporal.io/api/activity/v1"
 	enumspb "go.temporal.io/api/enums/v1"
 	"go.temporal.io/api/serviceerror"
+	workflowpb "go.temporal.io/api/workflow/v1"
 	"go.temporal.io/api/workflowservice/v1"
 	"go.temporal.io/sdk/activity"
 
@@ -38,57 +40,57 @@ func (w *Watcher) NoteHeartbeat() {
 
 // IsWanted reports whether the server still has the attempt, and has no request to cancel or pause it.
 func (w *Watcher) IsWanted(ctx context.Context) (bool, error) {
-	state, err := w.state(ctx)
+	var state enumspb.PendingActivityState
+	err := retry(ctx, func() (err error) {
+		state, err = w.state(ctx)
+		return err
+	})
 	if isRejection(err) {
 		return true, nil // the worker is not allowed to query it
 	}
 	return state == enumspb.PENDING_ACTIVITY_STATE_STARTED, err
 }
 
-// watchEvery is the longest time between two queries of AwaitEnd.
-const watchEvery = 25 * time.Second
+// ErrGivenUp is the cause with which to cancel an attempt that the server has given up on. It has the type of the
+// SDK's cause after a rejected heartbeat.
+var ErrGivenUp = serviceerror.NewNotFound("Temporal has given up on this attempt: it timed out, or its workflow has closed")
 
-// errGivenUp has the type of the cause with which the SDK cancels an attempt whose heartbeat the server rejects.
-var errGivenUp = serviceerror.NewNotFound("Temporal has given up on this attempt: it timed out, or its workflow has closed")
-
-// AwaitEnd blocks until the server has given up on the attempt, and returns the cause with which to cancel it.
-// It returns nil if ctx is done first.
-func (w *Watcher) AwaitEnd(ctx context.Context) error {
-	for sleep(ctx, w.nextQueryIn()) {
-		if w.hasEnded(ctx) {
-			return errGivenUp
-		}
+// AfterClose calls f on its own goroutine when the attempt's workflow has closed, or the standalone activity. Call
+// stop once.
+func (w *Watcher) AfterClose(runs *Runs, f func()) (stop func()) {
+	if w.isStandalone() {
+		return poll(everyRound, w.hasEnded, f)
 	}
-	return nil
+	run := history.Run{Namespace: w.server.namespace, WorkflowID: w.server.execution.GetWorkflowId(), RunID: w.server.execution.GetRunId()}
+	return runs.afterClose(w.server.service, run, f)
+}
+
+// AfterHeartbeatTimeout calls f on its own goroutine when the server has ended the attempt for lack of heartbeats.
+// That timeout starts now. It makes requests only while a heartbeat is overdue.
+func (w *Watcher) AfterHeartbeatTimeout(f func()) (stop func()) {
+	if w.heartbeatTimeout == 0 {
+		return func() {}
+	}
+	w.NoteHeartbeat()
+	hasTimedOut := func(ctx context.Context) bool { return w.silence() > w.heartbeatTimeout && w.hasEnded(ctx) }
+	return poll(w.nextQueryIn, hasTimedOut, f)
 }
 
 func (w *Watcher) nextQueryIn() time.Duration {
-	if w.heartbeatTimeout == 0 {
-		return watchEvery
-	}
 	const serverDelay = 2 * time.Second // its timers are late
 	left := w.heartbeatTimeout - w.silence()
 	if left < 0 { // the last query found the attempt alive: the SDK has sent a heartbeat late, or another process sends them
 		left = w.heartbeatTimeout
 	}
-	return min(left+serverDelay, watchEvery)
+	return min(left+serverDelay, round)
 }
 
 func (w *Watcher) silence() time.Duration { return time.Since(*w.lastHeartbeat.Load()) }
 
-// hasEnded reports whether the server is known to have given up on the attempt. Until a heartbeat is overdue, only
-// the end of the workflow can cause that, and the query for it is much cheaper.
+// hasEnded reports whether the server is known to have given up on the attempt.
 func (w *Watcher) hasEnded(ctx context.Context) bool {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
-	defer cancel()
-	isOverdue := w.heartbeatTimeout > 0 && w.silence() > w.heartbeatTimeout
-	if isOverdue || w.isStandalone() {
-		state, err := w.state(ctx)
-		return err == nil && state == ended
-	}
-	run := history.Run{Namespace: w.server.namespace, WorkflowID: w.server.execution.GetWorkflowId(), RunID: w.server.execution.GetRunId()}
-	closed, err := history.CloseEvent(ctx, w.server.service, run, false)
-	return closed != nil || isGone(err)
+	state, err := w.state(ctx)
+	return err == nil && state == ended
 }
 
 func (w *Watcher) isStandalone() bool { return w.server.execution.GetWorkflowId() == "" }
@@ -96,19 +98,18 @@ func (w *Watcher) isStandalone() bool { return w.server.execution.GetWorkflowId(
 // ended is the state of an attempt that the server no longer has.
 const ended = enumspb.PENDING_ACTIVITY_STATE_UNSPECIFIED
 
-// state returns the state of the attempt at the server.
+// state returns the state of the attempt at the server. It makes one request.
 func (w *Watcher) state(ctx context.Context) (state enumspb.PendingActivityState, err error) {
 	var attempt int32
-	err = retry(ctx, func() error {
-		if w.isStandalone() {
-			info, err := w.server.describeStandalone(ctx, w.runID)
-			state, attempt = info.GetRunState(), info.GetAttempt()
-			return err
-		}
-		info, err := w.server.describe(ctx)
+	if w.isStandalone() {
+		var info *activitypb.ActivityExecutionInfo
+		info, err = w.server.describeStandalone(ctx, w.runID)
+		state, attempt = info.GetRunState(), info.GetAttempt()
+	} else {
+		var info *workflowpb.PendingActivityInfo
+		info, err = w.server.describe(ctx)
 		state, attempt = info.GetState(), info.GetAttempt()
-		return err
-	})
+	}
 	switch {
 	case isGone(err):
 		return ended, nil

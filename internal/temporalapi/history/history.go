@@ -14,8 +14,10 @@ import (
 	commonpb "go.temporal.io/api/common/v1"
 	enumspb "go.temporal.io/api/enums/v1"
 	historypb "go.temporal.io/api/history/v1"
+	"go.temporal.io/api/serviceerror"
 	"go.temporal.io/api/temporalproto"
 	"go.temporal.io/api/workflowservice/v1"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 )
 
@@ -31,6 +33,33 @@ const firstPause = 50 * time.Millisecond
 // CloseEvent returns the event that closed the history of a run. If the run is open, it waits for its
 // end or, without wait, returns nil. It repeats requests that fail until ctx ends.
 func CloseEvent(ctx context.Context, server workflowservice.WorkflowServiceClient, run Run, wait bool) (*historypb.HistoryEvent, error) {
+	pause := firstPause
+	for {
+		closing, err := requestCloseEvent(ctx, server, run, wait)
+		if err == nil && (closing != nil || !wait) {
+			return closing, nil
+		}
+		select {
+		case <-time.After(pause):
+		case <-ctx.Done():
+			return nil, cmp.Or(err, ctx.Err())
+		}
+		pause *= 2
+	}
+}
+
+// HasClosed reports whether a run has closed or was deleted. A paused run is open. It makes one request, and does
+// not repeat it.
+func HasClosed(ctx context.Context, server workflowservice.WorkflowServiceClient, run Run) (bool, error) {
+	closing, err := requestCloseEvent(ctx, server, run, false)
+	if serviceerror.ToStatus(err).Code() == codes.NotFound {
+		return true, nil
+	}
+	return closing != nil, err
+}
+
+// requestCloseEvent returns the event that closed a run, or nil if the run is open.
+func requestCloseEvent(ctx context.Context, server workflowservice.WorkflowServiceClient, run Run, wait bool) (*historypb.HistoryEvent, error) {
 	// Without this, the server reports a retried run as continued as new, for old clients.
 	ctx = metadata.AppendToOutgoingContext(ctx, "supported-features", "follows-next-run-id")
 	request := &workflowservice.GetWorkflowExecutionHistoryRequest{
@@ -40,19 +69,11 @@ func CloseEvent(ctx context.Context, server workflowservice.WorkflowServiceClien
 		WaitNewEvent:           wait,
 		SkipArchival:           true,
 	}
-	pause := firstPause
-	for {
-		last, err := lastEvent(ctx, server, request)
-		if err == nil && (last != nil || !wait) {
-			return last, nil
-		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
-			return nil, cmp.Or(err, ctx.Err())
-		}
-		pause *= 2
+	last, err := lastEvent(ctx, server, request)
+	if end, next := EndOf(last); end.Status == "" && next == "" { // for a paused run, the server sends its last event
+		return nil, err
 	}
+	return last, nil
 }
 
 // lastEvent returns the last event in the server's reply, or nil if it has none.
