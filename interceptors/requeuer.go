@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"time"
+
+	"github.com/compozy/temporal-redis/internal/waitlist"
 )
 
 // requeuer requeues an attempt, so that it continues its wait in Temporal or reaches another worker. The attempt
@@ -39,7 +41,9 @@ func (r *requeuer) ensureRequeued(ctx context.Context, f *fault, err error) bool
 	}
 	r.delay = delay
 	if isEarly {
-		wait.ticket.OnWake(r.clock.Waker())
+		var wake waitlist.WakeFunc
+		r.delay, wake = r.clock.Waker(delay)
+		wait.ticket.OnWake(r.delay, wake)
 	}
 	return true
 }

@@ -103,7 +103,7 @@ func TestLines_wake_waiters_only_if_their_turn_comes_sooner_than_expected(t *tes
 		near, far := fill(lines, 100, 10*time.Minute)
 		woken := make(chan string, len(far))
 		for _, ticket := range far {
-			ticket.OnWake(func(time.Time, func()) time.Time {
+			ticket.OnWake(time.Until(ticket.due), func(time.Time, func()) time.Time {
 				woken <- ticket.waiter.ID
 				return time.Now()
 			})
@@ -128,13 +128,13 @@ func TestLines_wake_a_waiter_behind_a_batch_that_was_terminated(t *testing.T) {
 	inBubble(t, func(t *testing.T, lines *Lines) {
 		near, far := fill(lines, 1501, time.Second)
 		for _, ticket := range far {
-			ticket.OnWake(func(_ time.Time, onGone func()) time.Time {
+			ticket.OnWake(time.Until(ticket.due), func(_ time.Time, onGone func()) time.Time {
 				go onGone()
 				return time.Now()
 			})
 		}
 		woken := make(chan struct{})
-		far[len(far)-1].OnWake(func(time.Time, func()) time.Time {
+		far[len(far)-1].OnWake(time.Until(far[len(far)-1].due), func(time.Time, func()) time.Time {
 			close(woken)
 			return time.Now()
 		})

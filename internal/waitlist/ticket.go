@@ -109,10 +109,11 @@ func (t *Ticket) Requeue(delay time.Duration) {
 	t.lines.keepOrForget(t.name, t.line)
 }
 
-// OnWake sets the function that wakes a requeued waiter.
-func (t *Ticket) OnWake(wake WakeFunc) {
+// OnWake sets the function that wakes a requeued waiter, and the delay that Temporal has got for it.
+func (t *Ticket) OnWake(delay time.Duration, wake WakeFunc) {
 	t.lines.mu.Lock()
 	defer t.lines.mu.Unlock()
+	t.due = time.Now().Add(delay)
 	t.wake = wake
 }
 

@@ -1,6 +1,7 @@
 package activitytask
 
 import (
+	"cmp"
 	"context"
 	"math"
 	"time"
@@ -206,19 +207,28 @@ func (c *Clock) resumeActivity() {
 	}
 }
 
-// Waker returns a function that ends the delay of an attempt that has just been requeued. It gets the time at which
-// the activity is due, returns the new one, and does not block. It calls onGone later if the activity has closed.
+// minWakeableDelay keeps a short schedule-to-start timeout from causing a requeue every moment.
+const minWakeableDelay = 10 * time.Second
+
+// Waker is for an attempt that has just been requeued with a delay. It returns the delay to report, and a function
+// that ends it. That function gets the time at which the activity is due, returns the new one, and does not block. It
+// calls onGone later if the activity has closed.
 //
-// Any update of an activity's options makes the server replace that delay by the backoff of the retry policy.
-func (c *Clock) Waker() func(due time.Time, onGone func()) time.Time {
+// Any update of an activity's options makes the server replace that delay by the backoff of the retry policy, and
+// count schedule-to-start from the end of that backoff, even if that is past. That timeout is never retried. So an
+// activity is woken only while half of it is left, and its delay is no longer than that.
+func (c *Clock) Waker(delay time.Duration) (_ time.Duration, wake func(due time.Time, onGone func()) time.Time) {
 	s, reported := c.server, c.reported // not the whole clock: thousands of activities may be requeued
-	earliest := time.Now().Add(backoffAfter(s.policy.Load(), c.task.attempt+1))
-	return func(due time.Time, onGone func()) time.Time {
-		if !earliest.Before(due) {
+	wakeableFor := cmp.Or(s.scheduleToStart()/2, farAhead)
+	latest := time.Now().Add(wakeableFor)
+	earliest := time.Now().Add(backoffAfter(s.policy(), c.task.attempt+1))
+
+	return min(delay, max(wakeableFor, minWakeableDelay)), func(due time.Time, onGone func()) time.Time {
+		if !earliest.Before(due) || time.Now().After(latest) {
 			return due
 		}
 		go func() {
-			ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
+			ctx, cancel := context.WithDeadline(context.Background(), earlier(latest, time.Now().Add(requestTimeout)))
 			defer cancel()
 			select {
 			case <-reported:
@@ -252,6 +262,6 @@ func correctBackoff(report *workflowservice.RespondActivityTaskFailedRequest) {
 		return
 	}
 	if requeued := c.Requeued(); requeued > 0 {
-		failure.NextRetryDelay = durationpb.New(backoffAfter(c.server.policy.Load(), c.task.attempt-requeued))
+		failure.NextRetryDelay = durationpb.New(backoffAfter(c.server.policy(), c.task.attempt-requeued))
 	}
 }

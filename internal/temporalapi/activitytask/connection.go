@@ -45,13 +45,14 @@ func (n Connection) Intercept(
 	send := func(ctx context.Context) error { return invoke(ctx, method, request, reply, conn, opts...) }
 	switch request := request.(type) {
 	case *workflowservice.RespondActivityTaskCompletedRequest:
-		return report(ctx, request.GetTaskToken(), send)
+		return report(ctx, request.GetTaskToken(), time.Now(), send)
 	case *workflowservice.RespondActivityTaskCanceledRequest:
-		return report(ctx, request.GetTaskToken(), send)
+		return report(ctx, request.GetTaskToken(), time.Now(), send)
 	case *workflowservice.RespondActivityTaskFailedRequest:
+		intercepted := time.Now()
 		requeueIfUnread(ctx, request)
 		correctBackoff(request)
-		return report(ctx, request.GetTaskToken(), send)
+		return report(ctx, request.GetTaskToken(), intercepted, send)
 	case *workflowservice.RecordActivityTaskHeartbeatRequest:
 		if c := clockOf(request.GetTaskToken()); c != nil {
 			return c.heartbeats.intercept(ctx, request, send)
@@ -138,7 +139,10 @@ func (n Connection) taskOf(arrived *workflowservice.PollActivityTaskQueueRespons
 
 // report sends the result of an attempt, unless its time is over. The SDK drops such a result, too, so
 // that the server's timeout counts.
-func report(ctx context.Context, token []byte, send func(context.Context) error) error {
+//
+// The SDK gives a report 10 s. The clock's own requests may have used those up since it was intercepted, and the
+// report then gets new time.
+func report(ctx context.Context, token []byte, intercepted time.Time, send func(context.Context) error) error {
 	c := clockOf(token)
 	if c == nil {
 		return send(ctx)
@@ -151,10 +155,11 @@ func report(ctx context.Context, token []byte, send func(context.Context) error)
 	late := c.expired
 	paused := c.unpauseWithin != nil
 	c.mu.Unlock()
+	wasHeldUp := time.Since(intercepted) >= time.Second
 	switch {
 	case late:
 		return nil
-	case paused: // the SDK would retry a failed report only after the pause has ended
+	case wasHeldUp, paused: // the SDK would retry a failed report only after the pause has ended
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), requestTimeout)
 		defer cancel()
 		return retry(ctx, func() error { return send(ctx) })

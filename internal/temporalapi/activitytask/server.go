@@ -29,7 +29,14 @@ type server struct {
 	activityID string
 	identity   string // of the worker; may be empty
 
-	policy atomic.Pointer[commonpb.RetryPolicy] // as the server last reported it; nil before that
+	options atomic.Pointer[activitypb.ActivityOptions] // as the server last reported them; nil before that
+}
+
+func (s *server) policy() *commonpb.RetryPolicy { return s.options.Load().GetRetryPolicy() }
+
+// scheduleToStart returns that timeout of the activity, or 0 if it has none.
+func (s *server) scheduleToStart() time.Duration {
+	return s.options.Load().GetScheduleToStartTimeout().AsDuration()
 }
 
 func newServer(service workflowservice.WorkflowServiceClient, info activity.Info) *server {
@@ -52,7 +59,7 @@ func (s *server) getOptions(ctx context.Context) (options, error) {
 
 // setOptions sets the fields in which to differs from from, and returns all options.
 func (s *server) setOptions(ctx context.Context, from, to options) (options, error) {
-	update, mask := updateOf(from, to, s.policy.Load())
+	update, mask := updateOf(from, to, s.policy())
 	var present *activitypb.ActivityOptions
 	err := orSuccessor(ctx, func() error {
 		response, err := s.service.UpdateActivityOptions(ctx, &workflowservice.UpdateActivityOptionsRequest{
@@ -75,7 +82,7 @@ func (s *server) setOptions(ctx context.Context, from, to options) (options, err
 		return err
 	})
 	if err == nil {
-		s.policy.Store(present.GetRetryPolicy())
+		s.options.Store(present)
 	}
 	return optionsOf(present), err
 }
@@ -215,13 +222,21 @@ func orSuccessor(ctx context.Context, request, successor func() error) error {
 
 // retry makes a request until the server has given a final response, or ctx is done. The server may be busy
 // or limit the namespace's rate, so the delays double.
+//
+// A rejection means that the server has changed nothing. That is not known if an earlier try got no response, so
+// retry then returns the error of that try.
 func retry(ctx context.Context, request func() error) error {
 	delay := 50 * time.Millisecond
+	var unanswered error
 	for {
 		err := request()
+		if isRejection(err) && unanswered != nil {
+			return unanswered
+		}
 		if err == nil || isFinal(err) || !sleep(ctx, backoff.Jitter(delay)) {
 			return err
 		}
+		unanswered = err
 		delay *= 2
 	}
 }

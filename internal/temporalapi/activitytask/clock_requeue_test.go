@@ -1,0 +1,103 @@
+package activitytask
+
+import (
+	"context"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	activitypb "go.temporal.io/api/activity/v1"
+	failurepb "go.temporal.io/api/failure/v1"
+	"go.temporal.io/api/serviceerror"
+	"go.temporal.io/api/workflowservice/v1"
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/types/known/durationpb"
+)
+
+// unreliableServer executes the first update of the maximum of attempts and loses its response. It rejects the others.
+type unreliableServer struct {
+	*fakeServer
+	hasExecuted bool
+}
+
+func (s *unreliableServer) UpdateActivityOptions(
+	ctx context.Context, r *workflowservice.UpdateActivityOptionsRequest, _ ...grpc.CallOption,
+) (*workflowservice.UpdateActivityOptionsResponse, error) {
+	if s.hasExecuted {
+		return nil, serviceerror.NewPermissionDenied("the authorizer is down", "")
+	}
+	response, err := s.fakeServer.UpdateActivityOptions(ctx, r)
+	if slices.Contains(r.GetUpdateMask().GetPaths(), "retry_policy.maximum_attempts") {
+		s.hasExecuted = true
+		return nil, serviceerror.NewUnavailable("connection reset by peer")
+	}
+	return response, err
+}
+
+func TestClock_ends_the_attempt_if_a_rejection_follows_a_lost_response(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c, ctx, server := begin(t, options{startToClose: time.Hour, attempts: 1})
+		c.server.service = &unreliableServer{fakeServer: server}
+		if !c.Requeue(ctx, ForTurn, time.Second) {
+			t.Errorf("the attempt may continue, although the server allows %d", server.options.attempts)
+		}
+	})
+}
+
+func TestReport_is_sent_after_a_requeue_that_used_up_its_time(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c, _, server := begin(t, options{startToClose: time.Hour, attempts: 1})
+		c.server.service = &stalledServer{fakeServer: server, stall: time.Second}
+		c.heartbeats = newHeartbeats(c.server, nil, nil)
+		c.mu.Lock()
+		c.phase, c.payloadUnread = arriving, true
+		c.mu.Unlock()
+
+		ofSDK, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+		defer cancel()
+		failure := &failurepb.Failure_ApplicationFailureInfo{ApplicationFailureInfo: new(failurepb.ApplicationFailureInfo)}
+		request := &workflowservice.RespondActivityTaskFailedRequest{TaskToken: []byte(c.task.token), Failure: &failurepb.Failure{FailureInfo: failure}}
+		send := func(ctx context.Context, _ string, _, _ any, _ *grpc.ClientConn, _ ...grpc.CallOption) error {
+			return ctx.Err()
+		}
+		err := Connection{}.Intercept(ofSDK, "", request, nil, nil, send)
+		if err != nil || ofSDK.Err() == nil || server.options.attempts != 2 {
+			t.Errorf("got %v after %v, with %d attempts; want a report after over 10 s, and 2", err, time.Since(server.began), server.options.attempts)
+		}
+	})
+}
+
+func TestWaker_leaves_half_of_schedule_to_start(t *testing.T) {
+	t.Parallel()
+	const sec, minute = time.Second, time.Minute
+	for name, test := range map[string]struct {
+		scheduleToStart, wakeAfter time.Duration
+		wantDelay                  time.Duration
+		wantRequests               int
+	}{
+		"no such timeout": {wakeAfter: 4 * minute, wantDelay: 5 * minute, wantRequests: 1},
+		"a long one":      {scheduleToStart: time.Hour, wakeAfter: 4 * minute, wantDelay: 5 * minute, wantRequests: 1},
+		"a minute":        {scheduleToStart: minute, wakeAfter: 20 * sec, wantDelay: 30 * sec, wantRequests: 1},
+		"a short one":     {scheduleToStart: 2 * sec, wakeAfter: 3 * sec, wantDelay: 10 * sec},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				c, _, server := begin(t, options{startToClose: time.Hour})
+				c.server.options.Store(&activitypb.ActivityOptions{ScheduleToStartTimeout: durationpb.New(test.scheduleToStart)})
+				close(c.reported)
+				delay, wake := c.Waker(5 * minute)
+				due := time.Now().Add(delay)
+				<-time.After(test.wakeAfter)
+				isWoken := wake(due, nil).Before(due)
+				synctest.Wait()
+				if delay != test.wantDelay || server.requests != test.wantRequests || isWoken != (test.wantRequests > 0) {
+					t.Errorf("got a delay of %v and %d requests; want %v and %d", delay, server.requests, test.wantDelay, test.wantRequests)
+				}
+			})
+		})
+	}
+}
