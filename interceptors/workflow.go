@@ -83,9 +83,7 @@ func (i *workflowInbound) publish(ctx workflow.Context, ev notifier.Event) {
 func (i *workflowInbound) publishPending(ctx workflow.Context, call *activityCall) {
 	ev := call.event
 	ev.Status = notifier.StatusPending
-	if workflow.GetSessionInfo(ctx) == nil { // a session has a task queue of its own
-		ev.TaskQueue = cmp.Or(workflow.GetActivityOptions(ctx).TaskQueue, workflow.GetInfo(ctx).TaskQueueName)
-	}
+	ev.TaskQueue = cmp.Or(workflow.GetActivityOptions(ctx).TaskQueue, workflow.GetInfo(ctx).TaskQueueName)
 	i.publish(ctx, ev)
 }
 

@@ -59,7 +59,7 @@ type Event struct {
 	// ActivityType is Temporal's activity type, "" if unknown.
 	ActivityType string `json:"activity_type,omitempty"`
 	// TaskQueue is the task queue of the attempt if that queue has a limit, and otherwise "". The PENDING event of a
-	// task, which precedes its attempts, has the task queue in which it waits, with or without a limit.
+	// task, which precedes its attempts, has the task queue of its options, with or without a limit.
 	TaskQueue string `json:"task_queue,omitempty"`
 	// Attempt is the attempt of the activity, counted from 1. It is 0 for the workflow itself and
 	// for events that workflow code publishes about a task.
