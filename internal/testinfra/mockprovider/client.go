@@ -1,24 +1,40 @@
 package mockprovider
 
 import (
+	"bytes"
 	"context"
+	"encoding/json"
 	"fmt"
+	"io"
 	"net/http"
-	"net/url"
 	"strconv"
+	"strings"
 	"time"
 )
 
-// Client calls a Provider, as a provider's SDK would.
+// Client calls a Provider, as a provider's SDK would with its retries turned off.
 type Client struct {
-	url  string
-	http *http.Client
+	URL  string
+	Key  string
+	HTTP *http.Client
 }
 
-// Request is a model call.
+// Request is a model call, by its sizes in tokens.
 type Request struct {
-	Prompt string
-	Tokens int // that it will use; the caller of a real provider learns this from the response
+	Prompt    string // a label
+	Tokens    int    // of input; the caller of a real provider learns this from the response
+	Cached    int    // further input, which the provider has in its cache
+	Output    int
+	MaxOutput int
+	IsStream  bool // the response's headers come first
+}
+
+// requestBody is as long as a real one, and has the model at its end, as those of Anthropic's SDK do.
+type requestBody struct {
+	Mock      Request `json:"mock"`
+	MaxTokens int     `json:"max_tokens"`
+	Text      string  `json:"text"`
+	Model     string  `json:"model"`
 }
 
 // RateLimitError is a 429.
@@ -28,28 +44,32 @@ func (e *RateLimitError) Error() string {
 	return fmt.Sprintf("429 Too Many Requests: retry after %v", e.RetryAfter)
 }
 
-// Generate returns the tokens that the call has used. The error of a 429 is a *RateLimitError.
+// Generate returns the call's Tokens. The error of a 429 is a *RateLimitError.
 func (c Client) Generate(ctx context.Context, r Request) (tokens int, err error) {
-	query := url.Values{"prompt": {r.Prompt}, "tokens": {strconv.Itoa(r.Tokens)}}
-	request, err := http.NewRequestWithContext(ctx, http.MethodPost, c.url+"?"+query.Encode(), nil)
+	body, err := json.Marshal(requestBody{Mock: r, MaxTokens: r.MaxOutput, Text: strings.Repeat("the ", r.Tokens+r.Cached), Model: "mock"})
 	if err != nil {
 		return 0, err
 	}
-	response, err := c.http.Do(request)
+	request, err := http.NewRequestWithContext(ctx, http.MethodPost, c.URL+"/v1/messages", bytes.NewReader(body))
+	if err != nil {
+		return 0, err
+	}
+	request.Header.Set("X-Api-Key", c.Key)
+	response, err := c.HTTP.Do(request)
 	if err != nil {
 		return 0, err
 	}
 	defer response.Body.Close()
+	if _, err := io.Copy(io.Discard, response.Body); err != nil {
+		return 0, err
+	}
 
 	switch response.StatusCode {
 	case http.StatusOK:
 		return r.Tokens, nil
 	case http.StatusTooManyRequests:
-		seconds, err := strconv.Atoi(response.Header.Get("Retry-After"))
-		if err != nil {
-			return 0, fmt.Errorf("mockprovider: read Retry-After: %w", err)
-		}
+		seconds, _ := strconv.Atoi(response.Header.Get("Retry-After")) // 0 if it names no time
 		return 0, &RateLimitError{RetryAfter: time.Duration(seconds) * time.Second}
 	}
-	return 0, fmt.Errorf("mockprovider: %s", response.Status)
+	return 0, fmt.Errorf("mockprovider: status %d", response.StatusCode)
 }

@@ -1,8 +1,12 @@
-// Package mockprovider is a model provider on loopback, for the benchmarks and examples. It has a token bucket
-// that holds one minute's budget, responds with 429 and Retry-After when a call does not fit, and records all calls.
+// Package mockprovider is one account at a model provider, for tests, benchmarks and examples. It limits calls as the
+// documentation of Anthropic, OpenAI or Azure OpenAI describes, and records them.
+//
+// Where that is silent, it guesses: a bucket holds a whole minute, Anthropic's output may fall below zero, and OpenAI
+// refunds nothing. It has no ramp limits, daily caps or errors within a stream.
 package mockprovider
 
 import (
+	"cmp"
 	"math"
 	"net/http"
 	"net/http/httptest"
@@ -12,52 +16,101 @@ import (
 	"time"
 )
 
+// Rules are a provider's way of counting.
+type Rules int
+
+const (
+	// Plain counts Request.Tokens, and reports no limits. Its Retry-After is at least 5 s.
+	Plain Rules = iota
+	// Anthropic counts input without cache reads when a call arrives, and output while it is produced.
+	Anthropic
+	// OpenAI counts the larger of the prompt and max_tokens. A rejected call counts as a request.
+	OpenAI
+	// Azure counts the prompt plus max_tokens, and its counters start again after each window.
+	Azure
+)
+
 // minRetryAfter is long enough to tell the calls that ignore it from those that were in flight.
 const minRetryAfter = 5 * time.Second
 
-// Provider is a running provider. It is safe for concurrent use.
+// Account is what a provider allows.
+type Account struct {
+	Rules Rules
+	// The limits for a minute; 0 is none. Under Anthropic's rules Tokens are input, and only they have Output.
+	Requests, Tokens, Output int
+	// RequestWindow is the period over which Requests is enforced. Defaults to a minute.
+	RequestWindow time.Duration
+	// PerToken is how long a call takes for each token of its Output, or under Plain of its Tokens.
+	PerToken time.Duration
+	// IsSilent leaves out the rate-limit headers and Retry-After.
+	IsSilent bool
+	// IsEarly makes the headers show the moment of the request instead of that of the response.
+	IsEarly bool
+}
+
+// Provider is an http.RoundTripper, and may also be a server. It is safe for concurrent use.
 type Provider struct {
-	server   *httptest.Server
-	capacity float64 // in tokens, and the refill of a minute
-	perToken time.Duration
+	account Account
+	server  *httptest.Server // nil after New
 
-	mu         sync.Mutex
-	level      float64
-	refilledAt time.Time
-	offered    float64 // all refills since the first call
-	spilled    float64 // the part of them that a full bucket lost
-	inFlight   int
-	rejectNext bool
-	calls      []Call
+	mu                       sync.Mutex
+	requests, tokens, output bucket
+	inFlight                 int
+	rejectNext               bool
+	troubleStatus            int
+	troubleEnds              time.Time
+	calls                    []Call
 }
 
-// Call is a request as the provider saw it.
-type Call struct {
-	At         time.Time
-	Prompt     string
-	Tokens     int
-	InFlight   int           // accepted calls without a response at that time, including this one
-	RetryAfter time.Duration // 0 if it was accepted
+// New returns a provider with full buckets. It uses no network, so it works in a bubble of testing/synctest.
+func New(a Account) *Provider {
+	isFixed := a.Rules == Azure
+	return &Provider{
+		account:  a,
+		requests: newBucket(a.Requests, cmp.Or(a.RequestWindow, time.Minute), isFixed),
+		tokens:   newBucket(a.Tokens, time.Minute, isFixed),
+		output:   newBucket(a.Output, time.Minute, false),
+	}
 }
 
-// Start starts a provider with a full bucket. An accepted call takes perToken for each of its tokens.
-func Start(tokensPerMinute int, perToken time.Duration) *Provider {
-	p := &Provider{capacity: float64(tokensPerMinute), level: float64(tokensPerMinute), perToken: perToken}
-	p.server = httptest.NewServer(http.HandlerFunc(p.serve))
+// Serve is New with a server on loopback. Close it after use.
+func Serve(a Account) *Provider {
+	p := New(a)
+	p.server = httptest.NewServer(endpoint{p})
 	return p
 }
 
-// Client returns a client of the provider.
-func (p *Provider) Client() Client { return Client{url: p.server.URL, http: p.server.Client()} }
+// Start serves a Plain account.
+func Start(tokensPerMinute int, perToken time.Duration) *Provider {
+	return Serve(Account{Tokens: tokensPerMinute, PerToken: perToken})
+}
 
-// Close waits for the calls in flight, and stops the provider.
+// Close waits for the calls in flight, and stops the server.
 func (p *Provider) Close() { p.server.Close() }
 
-// RejectNext makes the next call get a 429, as if another program had used the budget.
+// RoundTrip responds without a network.
+func (p *Provider) RoundTrip(r *http.Request) (*http.Response, error) { return endpoint{p}.respond(r) }
+
+// Client returns a client of the provider.
+func (p *Provider) Client() Client {
+	if p.server == nil {
+		return Client{URL: "https://provider.test", HTTP: &http.Client{Transport: p}}
+	}
+	return Client{URL: p.server.URL, HTTP: p.server.Client()}
+}
+
+// RejectNext makes the next call get a 429 for 5 s or more, as if another program had used the budget.
 func (p *Provider) RejectNext() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.rejectNext = true
+}
+
+// RejectAll makes all calls get a status without Retry-After for some time, as in an overload or at a spend cap.
+func (p *Provider) RejectAll(status int, d time.Duration) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.troubleStatus, p.troubleEnds = status, time.Now().Add(d)
 }
 
 // Calls returns the calls so far, in order.
@@ -67,89 +120,97 @@ func (p *Provider) Calls() Calls {
 	return slices.Clone(p.calls)
 }
 
-// BudgetUse returns the share of the budget since the first call that was not lost to a full bucket. The tokens
-// with which the bucket starts do not count, so it is 1 at most.
+// BudgetUse returns the share of the scarcest limit since the first call that was not lost to a full bucket. What the
+// bucket starts with does not count, so it is 1 at most.
 func (p *Provider) BudgetUse() float64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.refill(time.Now())
-	if p.offered == 0 {
+	if len(p.calls) == 0 {
 		return 0
 	}
-	return 1 - p.spilled/p.offered
+	return max(p.requests.use(), p.tokens.use(), p.output.use())
 }
 
-func (p *Provider) serve(w http.ResponseWriter, r *http.Request) {
-	tokens, err := strconv.Atoi(r.URL.Query().Get("tokens"))
-	if err != nil || tokens < 1 || float64(tokens) > p.capacity {
-		http.Error(w, "tokens must be a number from 1 to the budget of a minute", http.StatusBadRequest)
-		return
+// cost returns the tokens that a call is charged when it arrives.
+func (p *Provider) cost(r Request) float64 {
+	switch p.account.Rules {
+	case OpenAI:
+		return float64(max(r.Tokens+r.Cached, r.MaxOutput))
+	case Azure:
+		return float64(r.Tokens + r.Cached + r.MaxOutput)
+	default:
+		return float64(r.Tokens)
 	}
-	if retryAfter := p.admit(r.URL.Query().Get("prompt"), tokens); retryAfter > 0 {
-		w.Header().Set("Retry-After", strconv.Itoa(int(retryAfter.Seconds())))
-		w.WriteHeader(http.StatusTooManyRequests)
-		return
+}
+
+// admit records a call, and charges it if the status is 200. A retryAfter of 0 is not sent.
+func (p *Provider) admit(r Request) (status int, retryAfter time.Duration) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	wait := max(p.requests.until(1), p.tokens.until(p.cost(r)), p.output.until(1))
+	if p.rejectNext || (wait > 0 && p.account.Rules == Plain) {
+		wait = max((wait + time.Second - 1).Truncate(time.Second), minRetryAfter)
+		p.rejectNext = false
 	}
-	select {
-	case <-time.After(time.Duration(tokens) * p.perToken):
-	case <-r.Context().Done():
+
+	switch trouble := time.Until(p.troubleEnds); {
+	case trouble > 0:
+		status, wait = p.troubleStatus, trouble
+	case wait > 0:
+		status, retryAfter = http.StatusTooManyRequests, wait
+		if p.account.Rules == OpenAI && p.requests.level >= 1 {
+			p.requests.level--
+		}
+	default:
+		status = http.StatusOK
+		p.requests.level--
+		p.tokens.level -= p.cost(r)
+		p.inFlight++
 	}
+	p.calls = append(p.calls, Call{At: time.Now(), Prompt: r.Prompt, Tokens: r.Tokens, InFlight: p.inFlight, RetryAfter: wait})
+	return status, retryAfter
+}
+
+// produce charges output. A call that has started is never cut off.
+func (p *Provider) produce(tokens int) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.output.refill()
+	p.output.level -= float64(tokens)
+}
+
+// finish ends an accepted call.
+func (p *Provider) finish() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.inFlight--
 }
 
-// admit records a call, and charges it unless it returns a Retry-After.
-func (p *Provider) admit(prompt string, tokens int) time.Duration {
+// limitHeaders returns the rate-limit headers of this moment.
+func (p *Provider) limitHeaders() http.Header {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	call := Call{At: time.Now(), Prompt: prompt, Tokens: tokens}
-	p.refill(call.At)
-	if missing := float64(tokens) - p.level; missing > 0 || p.rejectNext {
-		untilItFits := time.Duration(math.Ceil(60*missing/p.capacity)) * time.Second
-		call.RetryAfter = max(untilItFits, minRetryAfter)
-		p.rejectNext = false
-	} else {
-		p.level -= float64(tokens)
-		p.inFlight++
-	}
-	call.InFlight = p.inFlight
-	p.calls = append(p.calls, call)
-	return call.RetryAfter
-}
-
-func (p *Provider) refill(now time.Time) {
-	if len(p.calls) > 0 {
-		tokens := p.capacity * now.Sub(p.refilledAt).Minutes()
-		p.offered += tokens
-		p.spilled += max(p.level+tokens-p.capacity, 0)
-		p.level = min(p.level+tokens, p.capacity)
-	}
-	p.refilledAt = now
-}
-
-// Calls are calls in the order of their arrival.
-type Calls []Call
-
-// Rejected returns the number of calls that got a 429.
-func (calls Calls) Rejected() (n int) {
-	for _, call := range calls {
-		if call.RetryAfter > 0 {
-			n++
+	h := http.Header{}
+	whole := func(n float64) string { return strconv.Itoa(int(max(n, 0))) }
+	switch {
+	case p.account.IsSilent, p.account.Rules == Plain:
+	case p.account.Rules == Anthropic:
+		for name, b := range map[string]*bucket{"requests": &p.requests, "input-tokens": &p.tokens, "output-tokens": &p.output} {
+			full := time.Now().Add(b.until(b.size))
+			remaining := b.level
+			if name != "requests" {
+				remaining = 1000 * math.Round(remaining/1000)
+			}
+			h.Set("anthropic-ratelimit-"+name+"-limit", whole(b.perMinute))
+			h.Set("anthropic-ratelimit-"+name+"-remaining", whole(remaining))
+			h.Set("anthropic-ratelimit-"+name+"-reset", full.UTC().Format(time.RFC3339))
+		}
+	default:
+		for name, b := range map[string]*bucket{"requests": &p.requests, "tokens": &p.tokens} {
+			h.Set("x-ratelimit-reset-"+name, b.until(b.size).Round(time.Millisecond).String())
+			h.Set("x-ratelimit-limit-"+name, whole(b.perMinute))
+			h.Set("x-ratelimit-remaining-"+name, whole(b.level))
 		}
 	}
-	return n
-}
-
-// DuringRetryAfter returns how many calls arrived while an earlier call's Retry-After lasted, and the longest time
-// from a 429 to such a call.
-func (calls Calls) DuringRetryAfter() (n int, latest time.Duration) {
-	for i, call := range calls {
-		first := slices.IndexFunc(calls[:i], func(earlier Call) bool { return call.At.Sub(earlier.At) < earlier.RetryAfter })
-		if first >= 0 {
-			n++
-			latest = max(latest, call.At.Sub(calls[first].At))
-		}
-	}
-	return n, latest
+	return h
 }

@@ -3,6 +3,7 @@ package mockprovider
 import (
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -25,11 +26,32 @@ func TestProvider_rejects_what_does_not_fit_into_its_bucket(t *testing.T) {
 
 func TestBudgetUse_counts_what_a_full_bucket_loses(t *testing.T) {
 	t.Parallel()
-	p := &Provider{capacity: 100, level: 100}
-	p.admit("", 50)
-	p.refilledAt = p.refilledAt.Add(-time.Hour)
+	p := New(Account{Tokens: 100})
+	p.admit(Request{Tokens: 50})
+	p.tokens.refilledAt = p.tokens.refilledAt.Add(-time.Hour)
 	if got, want := p.BudgetUse(), 50.0/(60*100); got > want || got < want/2 {
 		t.Errorf("got %v; want %v", got, want)
+	}
+}
+
+func TestProvider_counts_by_its_rules(t *testing.T) {
+	t.Parallel()
+	call := Request{Tokens: 1000, Cached: 5000, MaxOutput: 4000}
+	for _, c := range []struct {
+		rules        Rules
+		header, want string
+	}{
+		{Anthropic, "anthropic-ratelimit-input-tokens-remaining", "59000"},
+		{OpenAI, "x-ratelimit-remaining-tokens", "54000"},
+		{Azure, "x-ratelimit-remaining-tokens", "50000"},
+	} {
+		synctest.Test(t, func(t *testing.T) { // time stands still, so nothing refills
+			p := New(Account{Rules: c.rules, Requests: 60, Tokens: 60_000, Output: 60_000})
+			p.admit(call)
+			if got := p.limitHeaders().Get(c.header); got != c.want {
+				t.Errorf("rules %d: %s is %q; want %q", c.rules, c.header, got, c.want)
+			}
+		})
 	}
 }
 
