@@ -130,7 +130,7 @@ linters:
           files: ["**/internal/temporalapi/**", "!$test"]
           deny: *above-middle
         internal-without-temporal:
-          files: ["**/internal/keys/**", "**/internal/limits/**", "**/internal/connection/**", "**/internal/stored/**", "**/internal/telemetry/**"]
+          files: ["**/internal/keys/**", "**/internal/limits/**", "**/internal/accounts/**", "**/internal/connection/**", "**/internal/stored/**", "**/internal/telemetry/**"]
           deny: *temporal
         tests-stay-in-tests:
           files: ["!$test", "**/redisstate/**", "**/locking/**", "**/notifier/**", "**/interceptors/**", "**/activities/**", "**/worker/**"]

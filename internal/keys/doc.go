@@ -51,6 +51,9 @@
 //	...:reports                       sorted set: ids of those processes, scored by expiry in ms
 //	...:known                         sorted set: JSON of each "queue" with its limit ("base"), or with the
 //	                                  "identity" of a poller that has the limit; scored by expiry in ms
+//	<ns>:@accounts:{0}                sorted set: ids of accounts at model providers, scored by expiry in ms
+//	...:<id>                          a time in µs, a space, then JSON: the account's limits at that time.
+//	                                  <id> is a hash of its host, credential and model
 //	<ns>:events:{<channel>}:seq       id of the channel's last event
 //	...:log                           list: its events, as JSON
 //	...:snapshot                      sorted set: its tasks, scored by attempt and status

@@ -195,6 +195,12 @@ func (s Space) LimitsKnown() string { return s.limits("known") }
 
 func (s Space) limits(part string) string { return s.tagged("@limits", "0") + ":" + part }
 
+// Account is the key of what is known about an account at a model provider. It shares its slot with Accounts.
+func (s Space) Account(id string) string { return s.Accounts() + ":" + Escape(id) }
+
+// Accounts is the key that lists the accounts.
+func (s Space) Accounts() string { return s.tagged("@accounts", "0") }
+
 // Active is the key of the sorted set of workflows that publish events.
 func (s Space) Active() string { return s.prefix + "active" }
 

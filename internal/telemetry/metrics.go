@@ -29,6 +29,8 @@ type Metrics struct {
 	QueuePermits, QueueLimit               *prometheus.GaugeVec
 	QueueTokens, QueueRefunds, QueuePaused *prometheus.CounterVec
 
+	ProviderRequests, ProviderRejections, ProviderWait *prometheus.CounterVec
+
 	PubSubMsgs, PublishErrors *prometheus.CounterVec
 	PubSubLatency             prometheus.Histogram
 	PublishBuffer             prometheus.Gauge
@@ -123,6 +125,7 @@ func newMetrics(reg prometheus.Registerer) (*Metrics, error) {
 			"Servers of the client that evict keys when their memory is full, as found at the start.", "client"),
 	}
 	m.registerQueueLimits(r)
+	m.registerProviders(r)
 	// Dashboards of earlier releases ask for these series.
 	r.gauge("redis_paused_polls", "Always 0.")
 	r.counters("redis_near_cache_total", "Always 0.", "event", "filled", "overtaken", "bell", "flushed")
@@ -141,4 +144,14 @@ func (m *Metrics) registerQueueLimits(r *registrar) {
 		"Tokens that activities of this process have refunded by spending a negative number.", "task_queue")
 	m.QueuePaused = r.counterVec("redis_queue_limit_paused_seconds_total",
 		"Time during which the limit let nothing start, by reason: budget, backoff or operator.", "task_queue", "reason")
+}
+
+// registerProviders registers the metrics of the Transport. Package accounts bounds their label host.
+func (m *Metrics) registerProviders(r *registrar) {
+	m.ProviderRequests = r.counterVec("redis_provider_requests_total",
+		"Requests that the Transport has sent to a model provider, including those that it has sent again.", "host")
+	m.ProviderRejections = r.counterVec("redis_provider_rejections_total",
+		"Requests that a model provider has rejected, by HTTP status.", "host", "status")
+	m.ProviderWait = r.counterVec("redis_provider_wait_seconds_total",
+		"Time that requests have waited in the Transport.", "host")
 }

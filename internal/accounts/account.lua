@@ -1,0 +1,146 @@
+-- Takes a request's cost from the state of an account, or replaces that state. state.go explains the state, and has
+-- the same arithmetic for outages.
+--
+-- KEYS: the account, and the index of all accounts.
+-- ARGV: the account's id, its TTL in ms, and one of
+--         'take', the state if there is none, the id of the process, the head of its line
+--         'swap', the stored value that the process knows, the state to replace it with
+-- Reply: '1' if it did that and else '0', the stored value, and the clock in µs.
+--
+-- A stored value is the time of its state in µs, a space, and the state as JSON.
+local key, index = KEYS[1], KEYS[2]
+local id, ttl, operation = ARGV[1], ARGV[2], ARGV[3]
+local reserveShare, lowestUrgent, stagger = 0.1, 2, 0.2
+local requests, units = 1, 4
+
+local time = redis.call('TIME')
+local now = time[1] * 1e6 + time[2]
+local nowText = string.format('%.0f', now) -- Lua itself prints only 14 digits
+
+-- A key of another type counts as empty, and the next write replaces it. Other errors end the script.
+local stored = redis.pcall('GET', key)
+if type(stored) == 'table' and not string.find(stored.err, 'WRONGTYPE') then
+	redis.call('GET', key)
+end
+stored = type(stored) == 'string' and stored or ''
+
+-- A user that may not write the index only misses the listing.
+local function save(json)
+	stored = nowText .. ' ' .. json
+	redis.call('SET', key, stored, 'PX', ttl)
+	local nowMs = math.floor(now / 1000)
+	if redis.pcall('ZADD', index, string.format('%.0f', nowMs + ttl), id) == 1 then
+		redis.pcall('ZREMRANGEBYSCORE', index, '-inf', string.format('%.0f', nowMs))
+	end
+	redis.pcall('PEXPIRE', index, ttl)
+end
+
+if operation == 'swap' then
+	if stored ~= ARGV[4] then
+		return {'0', stored, nowText}
+	end
+	save(ARGV[5])
+	return {'1', stored, nowText}
+end
+
+local function advance(s, passed)
+	s.pause = math.max(s.pause - passed, 0)
+	s.next = math.max(s.next - passed, 0)
+	for _, b in pairs(s.buckets) do
+		b.left = math.min(b.left + b.rate * passed, b.size)
+		b.valid = math.max(b.valid - passed, 0)
+	end
+	local lines = {}
+	for process, h in pairs(s.lines) do
+		h.age = h.age + passed
+		h.ttl = h.ttl - passed
+		if h.ttl > 0 then
+			lines[process] = h
+		end
+	end
+	s.lines = lines
+end
+
+local function plausible(s, estimate)
+	local cost = {unpack(estimate)}
+	for _, b in pairs(s.buckets) do
+		if estimate[b.unit + 1] > b.size then
+			cost[b.unit + 1] = math.min(cost[b.unit + 1], reserveShare * b.size)
+		end
+	end
+	return cost
+end
+
+local function add(sum, cost)
+	for u = 1, units do
+		sum[u] = sum[u] + cost[u]
+	end
+end
+
+local function aheadOf(s, process, h)
+	local sum = {0, 0, 0, 0}
+	for other, first in pairs(s.lines) do
+		local precedes = first.priority < h.priority or (first.priority == h.priority and first.age > h.age)
+		if other ~= process and precedes then
+			add(sum, plausible(s, first.cost))
+		end
+	end
+	return sum
+end
+
+local function missing(b, priority, own, ahead)
+	local reserve = reserveShare * math.min(b.size, 60 * b.rate)
+	if priority <= lowestUrgent then
+		reserve = reserve / 2
+	end
+	return math.min(own[b.unit + 1] + reserve, b.size) + ahead[b.unit + 1] - b.left
+end
+
+local function mustWait(s, h, own, ahead)
+	for _, b in pairs(s.buckets) do
+		if b.valid > 0 and missing(b, h.priority, own, ahead) > 0 then
+			return true
+		end
+	end
+	return math.max(s.pause, s.next) + ahead[requests] * s.gap > 0
+end
+
+local function take(s, process, h)
+	local own = plausible(s, h.cost)
+	if mustWait(s, h, own, aheadOf(s, process, h)) then
+		s.lines[process] = h
+		return false
+	end
+	s.lines[process] = nil
+	add(s.taken, own)
+	s.next = s.gap
+	for _, b in pairs(s.buckets) do
+		if missing(b, h.priority, own, {0, 0, 0, 0}) > 0 then
+			s.next = math.max(s.next, stagger)
+		end
+		b.left = math.max(b.left - own[b.unit + 1], 0)
+	end
+	return true
+end
+
+local function takeFrom(json, at)
+	local s = cjson.decode(json)
+	s.buckets, s.lines = s.buckets or {}, s.lines or {}
+	advance(s, math.max(now - at, 0) / 1e6)
+	local isGranted = take(s, ARGV[5], cjson.decode(ARGV[6]))
+	-- An empty table could be encoded as an array.
+	s.buckets = next(s.buckets) and s.buckets or nil
+	s.lines = next(s.lines) and s.lines or nil
+	return {isGranted = isGranted, json = cjson.encode(s)}
+end
+
+local space = string.find(stored, ' ', 1, true)
+local isReadable, result
+if space then
+	isReadable, result = pcall(takeFrom, string.sub(stored, space + 1), tonumber(string.sub(stored, 1, space - 1)))
+end
+if not isReadable then
+	result = takeFrom(ARGV[4], now)
+end
+save(result.json)
+return {result.isGranted and '1' or '0', stored, nowText}

@@ -1,0 +1,138 @@
+package accounts
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/compozy/temporal-redis/internal/keys"
+)
+
+// Admin shows accounts to operators, and resumes them. It is safe for concurrent use.
+type Admin struct {
+	client redis.UniversalClient
+	space  keys.Space
+}
+
+// NewAdmin returns the Admin of a namespace. It does no I/O.
+func NewAdmin(client redis.UniversalClient, space keys.Space) *Admin {
+	return &Admin{client: client, space: space}
+}
+
+// Status describes an account. Its times are on Redis' clock.
+type Status struct {
+	// ID is a hash. Name has the host, the model and the beginning of that hash, as in WAITING events.
+	ID    string `json:"id"`
+	Name  string `json:"name"`
+	Host  string `json:"host"`
+	Model string `json:"model,omitempty"`
+	// Buckets are sorted by name. There are none if the provider reports no limits.
+	Buckets []Bucket `json:"buckets,omitempty"`
+	// PausedUntil is the end of the pause after a rejection, or zero. Rejection is the HTTP status that caused it.
+	PausedUntil time.Time `json:"paused_until,omitzero"`
+	Rejection   int       `json:"rejection,omitempty"`
+	// Pace is how many requests a minute may start while they start one by one, and otherwise 0.
+	Pace float64 `json:"pace_per_minute,omitempty"`
+	// Waiters is the number of requests that wait, in all processes. The other fields are zero without any. Cause is
+	// as in Forecast, and DrainsAt estimates when the last of them is sent.
+	Waiters  int       `json:"waiters"`
+	Cause    string    `json:"cause,omitempty"`
+	DrainsAt time.Time `json:"drains_at,omitzero"`
+}
+
+// Bucket is one of an account's limits.
+type Bucket struct {
+	Name      string  `json:"name"` // "requests", "tokens", "input tokens" or "output tokens"
+	Left      int64   `json:"left"`
+	Size      int64   `json:"size"`
+	PerMinute float64 `json:"per_minute"` // its refill
+}
+
+// List returns the accounts that were used last, at most that many, sorted by name. It only reads. Errors wrap
+// rediserr.ErrUnavailable or rediserr.ErrDenied.
+func (a *Admin) List(ctx context.Context, most int) ([]Status, error) {
+	now, err := a.client.Time(ctx).Result()
+	if err != nil {
+		return nil, wrap("list", err)
+	}
+	unexpired := &redis.ZRangeBy{Min: strconv.FormatInt(now.UnixMilli(), 10), Max: "+inf", Count: int64(most)}
+	ids, err := a.client.ZRevRangeByScore(ctx, a.space.Accounts(), unexpired).Result()
+	if err != nil {
+		return nil, wrap("list", err)
+	}
+
+	var all []Status
+	for some := range slices.Chunk(ids, 500) {
+		names := make([]string, len(some))
+		for i, id := range some {
+			names[i] = a.space.Account(id)
+		}
+		values, err := a.client.MGet(ctx, names...).Result()
+		if err != nil {
+			return nil, wrap("list", err)
+		}
+		for i, value := range values {
+			text, _ := value.(string)
+			if s, isReadable := decode(text, now); isReadable {
+				all = append(all, statusOf(some[i], &s, now))
+			}
+		}
+	}
+	slices.SortFunc(all, func(x, y Status) int { return cmp.Compare(x.Name, y.Name) })
+	return all, nil
+}
+
+// Find returns the accounts that an operator may mean by a name: each of its words is the account's host, its model,
+// or at least six characters from the beginning of its id.
+func (a *Admin) Find(ctx context.Context, name string) ([]Status, error) {
+	const all = -1
+	words := strings.Fields(name)
+	if len(words) == 0 {
+		return nil, nil
+	}
+	listed, err := a.List(ctx, all)
+	return slices.DeleteFunc(listed, func(s Status) bool {
+		return slices.ContainsFunc(words, func(word string) bool { return !s.isCalled(word) })
+	}), err
+}
+
+func (s Status) isCalled(word string) bool {
+	return word == s.Host || word == s.Model || (len(word) >= shownOfID && strings.HasPrefix(s.ID, word))
+}
+
+// Resume ends the pause of an account and forgets its limits. All workers notice within a second, and start one by one
+// until the provider has responded. It reports whether there was such an account.
+func (a *Admin) Resume(ctx context.Context, id string) (found bool, _ error) {
+	deleted, err := a.client.Del(ctx, a.space.Account(id)).Result()
+	return deleted > 0, wrap("resume", err)
+}
+
+func statusOf(id string, s *state, now time.Time) Status {
+	k := key{id: id, host: printable(s.Host), model: printable(s.Model)}
+	status := Status{ID: id, Name: k.String(), Host: k.host, Model: k.model, Waiters: s.waiting()}
+	for _, name := range slices.Sorted(maps.Keys(s.Buckets)) {
+		b := s.Buckets[name]
+		status.Buckets = append(status.Buckets, Bucket{Name: name, Left: int64(b.Left), Size: int64(b.Size), PerMinute: 60 * b.Rate})
+	}
+	if s.Pause > 0 {
+		status.PausedUntil, status.Rejection = now.Add(durationOf(s.Pause)), s.Status
+	}
+	if s.Gap > 0 {
+		status.Pace = 60 / s.Gap
+	}
+	if status.Waiters > 0 {
+		var all cost // as if each request cost as much as the first of its line
+		for _, h := range s.Lines {
+			all = all.plus(s.plausible(h.Cost), float64(h.Length))
+		}
+		seconds, cause := s.delay(head{Priority: lowestUrgent + 1}, all)
+		status.Cause, status.DrainsAt = cause, now.Add(durationOf(seconds))
+	}
+	return status
+}

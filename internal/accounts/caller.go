@@ -1,0 +1,30 @@
+package accounts
+
+import "context"
+
+// Caller is the attempt of an activity that sends requests. It must be safe for concurrent use.
+type Caller interface {
+	// Accounts returns those of the attempt's process.
+	Accounts() *Registry
+	// Priority returns Temporal's priority key: 1 is first.
+	Priority() int
+	// BeginWait is called when a request has to wait.
+	BeginWait() Wait
+}
+
+// Wait is one wait of a Caller.
+type Wait interface {
+	// Report shows why the wait lasts.
+	Report(Forecast)
+	// Stopped returns a channel that is closed when the wait has to end because the worker stops.
+	Stopped() <-chan struct{}
+	// End is called once, last.
+	End()
+}
+
+type callerKey struct{}
+
+// NewContext returns a context whose requests a Transport limits.
+func NewContext(ctx context.Context, c Caller) context.Context {
+	return context.WithValue(ctx, callerKey{}, c)
+}

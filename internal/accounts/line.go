@@ -1,0 +1,81 @@
+package accounts
+
+import (
+	"slices"
+	"sync"
+	"time"
+)
+
+// ticket is a request's position in the line of its account. A request that is sent again keeps it.
+type ticket struct {
+	priority int
+	arrived  time.Time
+	cost     cost
+	wake     chan struct{} // has one element if the request should look again
+}
+
+func (t *ticket) compare(other *ticket) int {
+	if t.priority != other.priority {
+		return t.priority - other.priority
+	}
+	return t.arrived.Compare(other.arrived)
+}
+
+// line has the requests of this process that wait for one account, by priority and then by age. Only the first asks
+// for room. It is safe for concurrent use.
+type line struct {
+	mu      sync.Mutex
+	tickets []*ticket
+}
+
+func (l *line) enter(t *ticket) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.tickets = slices.Insert(l.tickets, l.position(t), t)
+}
+
+func (l *line) leave(t *ticket) {
+	l.mu.Lock()
+	l.tickets = slices.DeleteFunc(l.tickets, func(other *ticket) bool { return other == t })
+	l.mu.Unlock()
+	l.wakeFirst()
+}
+
+func (l *line) wakeFirst() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if len(l.tickets) == 0 {
+		return
+	}
+	select {
+	case l.tickets[0].wake <- struct{}{}:
+	default:
+	}
+}
+
+// head describes a request for the state, and reports whether it is the first, or would be if it entered.
+func (l *line) head(t *ticket) (_ head, isFirst bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	h := head{Priority: t.priority, Age: time.Since(t.arrived).Seconds(), Cost: t.cost, Length: max(len(l.tickets), 1), TTL: lineTTL}
+	return h, l.position(t) == 0
+}
+
+// ahead returns what the requests before this one cost.
+func (l *line) ahead(t *ticket, s *state) (sum cost) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, other := range l.tickets[:l.position(t)] {
+		sum = sum.plus(s.plausible(other.cost), 1)
+	}
+	return sum
+}
+
+// position returns where a ticket is, or would be. The caller holds the mutex.
+func (l *line) position(t *ticket) int {
+	position, _ := slices.BinarySearchFunc(l.tickets, t, (*ticket).compare)
+	for position < len(l.tickets) && l.tickets[position] != t && l.tickets[position].compare(t) == 0 {
+		position++
+	}
+	return position
+}

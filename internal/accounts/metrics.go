@@ -1,0 +1,47 @@
+package accounts
+
+import (
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/compozy/temporal-redis/internal/telemetry"
+)
+
+// maxHosts bounds the series of a program whose customers choose the hosts. Further hosts count as "other".
+const maxHosts = 100
+
+// metrics counts by host. It is safe for concurrent use.
+type metrics struct {
+	all *telemetry.Metrics
+
+	mu    sync.Mutex
+	hosts map[string]bool
+}
+
+func (m *metrics) sent(host string) { m.all.ProviderRequests.WithLabelValues(m.label(host)).Inc() }
+
+func (m *metrics) rejected(host string, status int) {
+	m.all.ProviderRejections.WithLabelValues(m.label(host), strconv.Itoa(status)).Inc()
+}
+
+func (m *metrics) waited(host string, d time.Duration) {
+	m.all.ProviderWait.WithLabelValues(m.label(host)).Add(d.Seconds())
+}
+
+// label returns the label of a host. Its series start at 0, so that Prometheus sees their first increase.
+func (m *metrics) label(host string) string {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if !m.hosts[host] && len(m.hosts) >= maxHosts {
+		host = "other"
+	}
+	if !m.hosts[host] {
+		m.hosts[host] = true
+		m.all.ProviderWait.WithLabelValues(host)
+		for _, status := range rejections {
+			m.all.ProviderRejections.WithLabelValues(host, strconv.Itoa(status))
+		}
+	}
+	return host
+}

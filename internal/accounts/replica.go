@@ -1,0 +1,202 @@
+package accounts
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+)
+
+const (
+	// patience is how long a request waits for Redis before its process decides alone.
+	patience = 200 * time.Millisecond
+	// opTimeout bounds a request to Redis.
+	opTimeout = 2 * time.Second
+	// writeEvery is the shortest interval at which a process writes corrections to one account.
+	writeEvery = 20 * time.Millisecond
+	// retryEvery is that interval while Redis fails.
+	retryEvery = time.Second
+)
+
+// replica is a process's view of the state of one account. Redis decides while it can. Otherwise the replica decides
+// with its own copy, and merges that into Redis later. It is safe for concurrent use.
+type replica struct {
+	registry *Registry
+	key      key
+
+	mu        sync.Mutex
+	own       snapshot     // the last that Redis has returned, with all that the process has learned since
+	shared    snapshot     // the last that Redis has returned
+	unwritten []correction // own has them, and Redis does not
+	isAlone   bool         // own has changes that only a merge brings into Redis
+	isWriting bool
+}
+
+func newReplica(r *Registry, k key) *replica {
+	initial := snapshot{state: newState(k), at: time.Now()}
+	return &replica{registry: r, key: k, own: initial, shared: initial}
+}
+
+// current returns the state, as far as this process knows it.
+func (r *replica) current() state {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.own.current()
+}
+
+// take is state.take, and also returns the state after it.
+func (r *replica) take(h head) (isGranted bool, after state) {
+	if r.asksRedis() {
+		if isGranted, reply, ok := r.takeInRedis(h); ok {
+			r.mu.Lock()
+			defer r.mu.Unlock()
+			r.adopt(reply)
+			return isGranted, reply.state
+		}
+	}
+
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.change(func(s *state) { isGranted = s.take(r.registry.process, h) })
+	if isGranted || r.registry.isFailing.Load() {
+		r.isAlone = true
+		r.startWriting()
+	}
+	return isGranted, r.own.state
+}
+
+// asksRedis reports whether Redis responds, and knows all that would hold a request back.
+func (r *replica) asksRedis() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return !r.registry.isFailing.Load() && !r.isAlone && !slices.ContainsFunc(r.unwritten, correction.isRejection)
+}
+
+// takeInRedis gives up after patience. The request to Redis continues, because canceling it would close its
+// connection, and not every client honors a context.
+func (r *replica) takeInRedis(h head) (isGranted bool, _ snapshot, ok bool) {
+	type result struct {
+		isGranted bool
+		reply     snapshot
+		err       error
+	}
+	done := make(chan result, 1)
+	isStarted := r.registry.start(func() {
+		ctx, cancel := context.WithTimeout(context.Background(), opTimeout)
+		defer cancel()
+		isGranted, reply, err := r.registry.store.take(ctx, r.key, r.registry.process, h)
+		done <- result{isGranted, reply, err}
+	})
+	if !isStarted {
+		return false, snapshot{}, false
+	}
+	select {
+	case res := <-done:
+		r.registry.note(res.err)
+		return res.isGranted, res.reply, res.err == nil
+	case <-time.After(patience):
+		r.registry.isFailing.Store(true)
+		return false, snapshot{}, false
+	}
+}
+
+// correct applies a correction here, and in the background in Redis.
+func (r *replica) correct(c correction) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.change(c.apply)
+	r.unwritten = append(r.unwritten, c)
+	r.startWriting()
+}
+
+// write writes until Redis has everything, or fails. After a failure, the next use of the account starts it again.
+func (r *replica) write() {
+	for {
+		err := r.writeOnce()
+		r.registry.note(err)
+		interval := writeEvery
+		if err != nil {
+			interval = retryEvery
+		}
+		select {
+		case <-time.After(interval):
+		case <-r.registry.closing:
+		}
+
+		r.mu.Lock()
+		r.isWriting = err == nil && (r.isAlone || len(r.unwritten) > 0)
+		isDone := !r.isWriting
+		r.mu.Unlock()
+		if isDone {
+			return
+		}
+	}
+}
+
+// writeOnce repeats a swap until no other request has come in between.
+func (r *replica) writeOnce() error {
+	ctx, cancel := context.WithTimeout(context.Background(), opTimeout)
+	defer cancel()
+	for {
+		r.mu.Lock()
+		known, next := r.shared.value, r.shared.current()
+		merges, count := r.isAlone, len(r.unwritten)
+		if merges {
+			next.merge(r.own.current())
+		} else {
+			applyAll(r.unwritten, &next)
+		}
+		r.mu.Unlock()
+
+		isSwapped, reply, err := r.registry.store.swap(ctx, r.key, known, next)
+
+		r.mu.Lock()
+		switch {
+		case err != nil:
+			r.isAlone, r.unwritten = true, nil
+		case isSwapped:
+			r.isAlone = r.isAlone && !merges
+			r.unwritten = slices.Delete(r.unwritten, 0, count)
+			r.adopt(reply)
+		default:
+			r.adopt(reply)
+		}
+		r.mu.Unlock()
+		if err != nil || isSwapped {
+			return err
+		}
+	}
+}
+
+func applyAll(corrections []correction, s *state) {
+	for _, c := range corrections {
+		c.apply(s)
+	}
+}
+
+// The callers of the methods below hold the mutex.
+
+// change changes the own copy. States that were returned earlier stay as they are.
+func (r *replica) change(change func(*state)) {
+	next := r.own.current()
+	change(&next)
+	r.own = snapshot{state: next, at: time.Now()}
+}
+
+// adopt takes over a reply of Redis.
+func (r *replica) adopt(reply snapshot) {
+	r.shared = reply
+	if r.isAlone {
+		return
+	}
+	r.own = reply
+	if len(r.unwritten) > 0 {
+		r.change(func(s *state) { applyAll(r.unwritten, s) })
+	}
+}
+
+func (r *replica) startWriting() {
+	if !r.isWriting {
+		r.isWriting = r.registry.start(r.write)
+	}
+}

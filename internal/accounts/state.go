@@ -1,0 +1,237 @@
+package accounts
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+)
+
+// All times in a state are seconds, and count from the moment that it describes. So no clock is compared with
+// another, and a clock that is set back prolongs nothing. account.lua repeats advance, delay and take.
+
+const (
+	// reserveShare of each bucket stays free for errors of the estimates, and for other programs that use the key.
+	// Urgent requests may use half of it.
+	reserveShare = 0.1
+	// lowestUrgent is the last priority that counts as urgent.
+	lowestUrgent = 2
+	// stagger is the time between requests while nothing is known, and after a rejection.
+	stagger = 0.2
+	// lineTTL is how long the line of a process counts after it has last asked.
+	lineTTL = 1.0
+)
+
+// unit is something that providers count.
+type unit int
+
+const (
+	requests       unit = iota
+	input               // tokens
+	output              // tokens; never estimated, since max_tokens is usually far too high
+	inputAndOutput      // tokens, with the most output that the request allows
+	units
+)
+
+// cost is an amount of each unit.
+type cost [units]float64
+
+func (c cost) plus(other cost, times float64) cost {
+	for u := range c {
+		c[u] += other[u] * times
+	}
+	return c
+}
+
+// state is the copy of one account's limits. It is stored as JSON.
+type state struct {
+	Host  string `json:"host"`
+	Model string `json:"model"`
+
+	Buckets map[string]bucket `json:"buckets,omitempty"` // by a name for people, such as "input tokens"
+	Taken   cost              `json:"taken"`             // by all requests so far
+
+	Pause  float64 `json:"pause"`    // after a rejection: the time until it ends
+	Status int     `json:"status"`   // of the last rejection
+	Pauses int     `json:"pauses"`   // so far
+	InARow int     `json:"in_a_row"` // pauses since the provider last accepted a request
+
+	Gap  float64 `json:"gap"`  // the least time between two requests
+	Next float64 `json:"next"` // what is left of the present gap
+
+	Lines map[string]head `json:"lines,omitempty"` // by the id of a process whose requests wait
+}
+
+// bucket is the copy of one of the provider's token buckets.
+type bucket struct {
+	Unit  unit    `json:"unit"`
+	Limit float64 `json:"limit"` // as the provider reports it, usually for a minute
+	Size  float64 `json:"size"`  // less than Limit if that is enforced over seconds
+	Rate  float64 `json:"rate"`  // of the refill, a second
+	Left  float64 `json:"left"`
+	Valid float64 `json:"valid"` // how much longer it may hold requests back, unless a response confirms it
+}
+
+// reserve is bounded by the refill, so that a limit for a day is used up.
+func (b bucket) reserve() float64 { return reserveShare * min(b.Size, 60*b.Rate) }
+
+// head is the first request in the line of a process.
+type head struct {
+	Priority int     `json:"priority"` // 1 is first
+	Age      float64 `json:"age"`
+	Cost     cost    `json:"cost"`
+	Length   int     `json:"length"` // of the line
+	TTL      float64 `json:"ttl"`
+}
+
+func (h head) precedes(other head) bool {
+	if h.Priority != other.Priority {
+		return h.Priority < other.Priority
+	}
+	return h.Age > other.Age
+}
+
+func newState(key key) state { return state{Host: key.host, Model: key.model, Gap: stagger} }
+
+// clone returns a state that shares nothing with s.
+func (s *state) clone() state {
+	c := *s
+	c.Buckets, c.Lines = maps.Clone(s.Buckets), maps.Clone(s.Lines)
+	return c
+}
+
+// advance lets time pass.
+func (s *state) advance(d time.Duration) {
+	passed := max(d.Seconds(), 0)
+	s.Pause = max(s.Pause-passed, 0)
+	s.Next = max(s.Next-passed, 0)
+	for name, b := range s.Buckets {
+		b.Left = min(b.Left+b.Rate*passed, b.Size)
+		b.Valid = max(b.Valid-passed, 0)
+		s.Buckets[name] = b
+	}
+	for process, h := range s.Lines {
+		h.Age += passed
+		h.TTL -= passed
+		s.Lines[process] = h
+		if h.TTL <= 0 {
+			delete(s.Lines, process)
+		}
+	}
+}
+
+// plausible returns the cost to charge for an estimate. One that exceeds a whole bucket is wrong, as for a cached
+// prompt, or else the provider will say so. Waiting helps in neither case.
+func (s *state) plausible(estimate cost) cost {
+	charged := estimate
+	for _, b := range s.Buckets {
+		if estimate[b.Unit] > b.Size {
+			charged[b.Unit] = min(charged[b.Unit], reserveShare*b.Size)
+		}
+	}
+	return charged
+}
+
+// ahead returns what a request has to leave for the first requests of other processes. That is why small requests
+// cannot starve a large one.
+func (s *state) ahead(process string, h head) (sum cost) {
+	for other, first := range s.Lines {
+		if other != process && first.precedes(h) {
+			sum = sum.plus(s.plausible(first.Cost), 1)
+		}
+	}
+	return sum
+}
+
+// missing returns how much a bucket lacks for a request with this priority and cost.
+func (b bucket) missing(priority int, own, ahead cost) float64 {
+	reserve := b.reserve()
+	if priority <= lowestUrgent {
+		reserve /= 2
+	}
+	return min(own[b.Unit]+reserve, b.Size) + ahead[b.Unit] - b.Left
+}
+
+// delay returns how long a request has to wait if others with the cost ahead go first, and the cause for people.
+func (s *state) delay(h head, ahead cost) (seconds float64, cause string) {
+	seconds = max(s.Pause, s.Next) + ahead[requests]*s.Gap
+	cause = "requests start one by one"
+	own := s.plausible(h.Cost)
+	for _, name := range slices.Sorted(maps.Keys(s.Buckets)) {
+		b := s.Buckets[name]
+		if refill := min(b.missing(h.Priority, own, ahead)/b.Rate, b.Valid); refill > seconds {
+			seconds, cause = refill, name
+		}
+	}
+	if s.Pause > 0 {
+		cause = fmt.Sprint("paused after a ", s.Status)
+	}
+	return seconds, cause
+}
+
+// take charges a request if it may be sent now. Otherwise it notes the line of its process.
+func (s *state) take(process string, h head) (isGranted bool) {
+	if seconds, _ := s.delay(h, s.ahead(process, h)); seconds > 0 {
+		if s.Lines == nil {
+			s.Lines = make(map[string]head)
+		}
+		s.Lines[process] = h
+		return false
+	}
+	delete(s.Lines, process)
+	own := s.plausible(h.Cost)
+	s.Taken = s.Taken.plus(own, 1)
+	s.Next = s.Gap
+	for name, b := range s.Buckets {
+		if b.missing(h.Priority, own, cost{}) > 0 { // it is no longer valid, but may still be right
+			s.Next = max(s.Next, stagger)
+		}
+		b.Left = max(b.Left-own[b.Unit], 0)
+		s.Buckets[name] = b
+	}
+	return true
+}
+
+// merge adds what a process has learned without Redis. The more careful value holds.
+func (s *state) merge(own state) {
+	for name, b := range own.Buckets {
+		if shared, found := s.Buckets[name]; !found || b.Left < shared.Left {
+			s.setBucket(name, b)
+		}
+	}
+	if own.Pause > s.Pause {
+		s.Pause, s.Status, s.InARow, s.Gap = own.Pause, own.Status, own.InARow, own.Gap
+		s.Pauses++
+	}
+}
+
+func (s *state) setBucket(name string, b bucket) {
+	if s.Buckets == nil {
+		s.Buckets = make(map[string]bucket)
+	}
+	s.Buckets[name] = b
+}
+
+// waiting returns the number of requests that wait in all processes.
+func (s *state) waiting() (n int) {
+	for _, h := range s.Lines {
+		n += h.Length
+	}
+	return n
+}
+
+// isUsable reports whether a state from Redis can be computed with.
+func (s *state) isUsable() bool {
+	for _, b := range s.Buckets {
+		if b.Unit < 0 || b.Unit >= units || b.Rate <= 0 {
+			return false
+		}
+	}
+	return true
+}
+
+// durationOf converts seconds. It is bounded, so that no number overflows.
+func durationOf(seconds float64) time.Duration {
+	const year = 365 * 24 * 3600
+	return time.Duration(min(seconds, year) * float64(time.Second))
+}

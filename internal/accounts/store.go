@@ -1,0 +1,102 @@
+package accounts
+
+import (
+	"context"
+	_ "embed"
+	"encoding/json"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/compozy/temporal-redis/internal/connection/rediserr"
+	"github.com/compozy/temporal-redis/internal/keys"
+)
+
+//go:embed account.lua
+var accountSource string
+
+var accountScript = redis.NewScript(accountSource)
+
+// idleTTL is how long Redis and each process keep an account that nobody uses.
+const idleTTL = 10 * time.Minute
+
+// store keeps the states that all processes share. Each operation is one round trip, and returns the state after it.
+type store interface {
+	// take is state.take.
+	take(ctx context.Context, k key, process string, h head) (isGranted bool, _ snapshot, _ error)
+	// swap replaces the state, unless it has changed since the snapshot with the value known.
+	swap(ctx context.Context, k key, known string, s state) (isSwapped bool, _ snapshot, _ error)
+}
+
+// snapshot is a state at one moment.
+type snapshot struct {
+	state state
+	at    time.Time // on this machine's clock
+	value string    // as Redis had it; "" if it had none
+}
+
+// current returns the state as it is now, if only time has passed.
+func (s snapshot) current() state {
+	current := s.state.clone()
+	current.advance(time.Since(s.at))
+	return current
+}
+
+// redisStore is the store in Redis.
+type redisStore struct {
+	client redis.UniversalClient
+	space  keys.Space
+}
+
+func (r redisStore) take(ctx context.Context, k key, process string, h head) (bool, snapshot, error) {
+	return r.run(ctx, k, "take", encode(newState(k)), process, encode(h))
+}
+
+func (r redisStore) swap(ctx context.Context, k key, known string, s state) (bool, snapshot, error) {
+	return r.run(ctx, k, "swap", known, encode(s))
+}
+
+func (r redisStore) run(ctx context.Context, k key, operation string, args ...any) (isDone bool, _ snapshot, _ error) {
+	args = append([]any{k.id, idleTTL.Milliseconds(), operation}, args...)
+	reply, err := accountScript.Run(ctx, r.client, []string{r.space.Account(k.id), r.space.Accounts()}, args...).StringSlice()
+	if err == nil && len(reply) != 3 {
+		err = fmt.Errorf("an unknown reply of %d elements", len(reply))
+	}
+	if err != nil {
+		return false, snapshot{}, wrap(operation, err)
+	}
+	s, isReadable := decode(reply[1], parseMicros(reply[2]))
+	if !isReadable {
+		s = newState(k)
+	}
+	return reply[0] == "1", snapshot{state: s, at: time.Now(), value: reply[1]}, nil
+}
+
+func encode(v any) []byte {
+	text, _ := json.Marshal(v) // strings and finite numbers can always be encoded
+	return text
+}
+
+// decode returns the state of a stored value at a time on Redis' clock.
+func decode(value string, now time.Time) (s state, isReadable bool) {
+	at, text, _ := strings.Cut(value, " ")
+	if err := json.Unmarshal([]byte(text), &s); err != nil || !s.isUsable() {
+		return state{}, false
+	}
+	s.advance(now.Sub(parseMicros(at)))
+	return s, true
+}
+
+// parseMicros returns a time long ago for a text that is no number.
+func parseMicros(text string) time.Time {
+	micros, _ := strconv.ParseInt(text, 10, 64)
+	return time.UnixMicro(micros)
+}
+
+// wrap classifies an error of Redis. A request that has timed out counts as an outage.
+func wrap(operation string, err error) error {
+	return rediserr.Wrap(context.Background(), "accounts: "+operation, "accounts", err)
+}
