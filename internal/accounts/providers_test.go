@@ -39,7 +39,6 @@ func with(a mock.Account, change func(*mock.Account)) mock.Account {
 	return a
 }
 
-// Promise: no call fails because of a provider's limits.
 func TestTransport_keeps_to_the_rules_of_each_provider(t *testing.T) {
 	t.Parallel()
 	for name, b := range map[string]batch{
