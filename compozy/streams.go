@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/compozy/temporal-redis/internal/streamlog"
 	"github.com/compozy/temporal-redis/notifier"
 )
 
@@ -32,9 +33,9 @@ type StreamOptions[ID ~string, E, V any] struct {
 // application's core.ID, Event and Envelope. It writes events to the execution's log, interleaved
 // with those of the worker plugin, with increasing ids. It is safe for concurrent use.
 type StreamPublisher[ID ~string, E, V any] struct {
-	publisher *notifier.BackgroundPublisher
-	hub       *notifier.Hub
-	options   StreamOptions[ID, E, V]
+	log     streamlog.Log
+	hub     *notifier.Hub
+	options StreamOptions[ID, E, V]
 }
 
 // NewStreamPublisher creates a StreamPublisher. It never closes publisher or hub, and panics if
@@ -45,7 +46,7 @@ func NewStreamPublisher[ID ~string, E, V any](
 	if publisher == nil || hub == nil || o.Event == nil || o.Envelope == nil {
 		panic("compozy: NewStreamPublisher needs a publisher, a hub and both functions; see worker.Plugin.Publisher and Subscriber")
 	}
-	return &StreamPublisher[ID, E, V]{publisher: publisher, hub: hub, options: o}
+	return &StreamPublisher[ID, E, V]{log: streamlog.Of(publisher), hub: hub, options: o}
 }
 
 // streamed is the data of an event that the adapter published.
@@ -54,7 +55,15 @@ type streamed struct {
 	Data json.RawMessage `json:"data"`
 }
 
-// Publish appends an event to the execution's log and notifies subscribers. Errors:
+// liveEnvelope is the JSON of Compozy's streaming.Envelope, without the id that the log adds.
+type liveEnvelope struct {
+	ExecID    string          `json:"exec_id"`
+	Type      string          `json:"type"`
+	Timestamp time.Time       `json:"ts"`
+	Data      json.RawMessage `json:"data"`
+}
+
+// Publish appends an event to the execution's log, and publishes it on Channel and on workflow:<id>. Errors:
 // Compozy's for a missing id or type, and those of notifier.BackgroundPublisher.Append.
 func (p *StreamPublisher[ID, E, V]) Publish(ctx context.Context, execID ID, event E) (V, error) {
 	var none V
@@ -76,7 +85,11 @@ func (p *StreamPublisher[ID, E, V]) Publish(ctx context.Context, execID ID, even
 	}
 
 	now := time.Now().UTC()
-	id, err := p.publisher.Append(ctx, notifier.Event{Kind: notifier.KindProgress, WorkflowID: string(execID), Time: now, Data: body})
+	live, err := json.Marshal(liveEnvelope{ExecID: string(execID), Type: kind, Timestamp: now, Data: payload})
+	if err != nil {
+		return none, fmt.Errorf("streaming: marshal payload: %w", err)
+	}
+	id, err := p.log.Append(ctx, string(execID), now, body, live)
 	if err != nil {
 		return none, fmt.Errorf("streaming: publish event: %w", err)
 	}
@@ -110,7 +123,8 @@ func envelopeOf[ID ~string](execID ID, ev notifier.Event) Envelope[ID] {
 	return e
 }
 
-// Channel returns the channel of an execution's events.
+// Channel returns the channel on which Publish sends an execution's events, as the JSON of Compozy's
+// streaming.Envelope and in the order of their ids. The worker plugin's own events are only in Replay.
 func (p *StreamPublisher[ID, E, V]) Channel(execID ID) string {
-	return p.publisher.Channel(string(execID))
+	return p.log.Channel(string(execID))
 }

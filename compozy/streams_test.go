@@ -4,7 +4,9 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"reflect"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -20,11 +22,11 @@ type (
 		Data any
 	}
 	hostEnvelope struct {
-		ID        int64
-		ExecID    hostID
-		Type      string
-		Timestamp time.Time
-		Data      json.RawMessage
+		ID        int64           `json:"id"`
+		ExecID    hostID          `json:"exec_id"`
+		Type      string          `json:"type"`
+		Timestamp time.Time       `json:"ts"`
+		Data      json.RawMessage `json:"data"`
 	}
 	hostPublisher interface {
 		Publish(ctx context.Context, execID hostID, event hostEvent) (hostEnvelope, error)
@@ -79,11 +81,67 @@ func TestStreamPublisher_replays_published_events(t *testing.T) {
 	}
 }
 
-func TestStreamPublisher_names_the_channel_of_the_plugin(t *testing.T) {
+// Compozy's routers subscribe to Channel, decode each message as an envelope, and drop those whose id is not higher
+// than the last.
+func TestStreamPublisher_sends_live_events_as_Replay_returns_them(t *testing.T) {
 	t.Parallel()
-	got := newHarness(t).streams().Channel("exec 1")
-	if want := "workflow:exec%201"; got != want {
-		t.Errorf("got the channel %q; want %q", got, want)
+	ctx := t.Context()
+	h := newHarness(t)
+	streams := h.streams()
+	live := h.subscribe(t, streams.Channel("exec 1"))
+	const events = 20
+	var publishers sync.WaitGroup
+	for n := range events {
+		publishers.Go(func() {
+			if _, err := streams.Publish(ctx, "exec 1", hostEvent{Type: "llm_chunk", Data: map[string]int{"n": n}}); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	publishers.Wait()
+
+	replayed, err := streams.Replay(ctx, "exec 1", fromStart, noLimit)
+	if err != nil || len(replayed) != events {
+		t.Fatalf("got %d events, %v; want %d", len(replayed), err, events)
+	}
+	for _, want := range replayed {
+		var got hostEnvelope
+		must(t, json.Unmarshal(live(), &got))
+		if !reflect.DeepEqual(got, want) {
+			t.Fatalf("got %+v; want %+v", got, want)
+		}
+	}
+}
+
+func TestStreamPublisher_also_sends_progress_to_the_channel_of_the_workflow(t *testing.T) {
+	t.Parallel()
+	h := newHarness(t)
+	live := h.subscribe(t, "workflow:exec%201")
+	published, err := h.streams().Publish(t.Context(), "exec 1", hostEvent{Type: "llm_chunk", Data: "Hi"})
+	must(t, err)
+	var got notifier.Event
+	must(t, json.Unmarshal(live(), &got))
+	if got.ID != published.ID || got.Kind != notifier.KindProgress || string(got.Data) != `{"stream_type":"llm_chunk","data":"Hi"}` {
+		t.Errorf("got %+v; want the chunk as progress", got)
+	}
+	if channel := h.streams().Channel("exec 1"); channel != "temporal-redis:stream:exec%201" {
+		t.Errorf("got the channel %q; want one that the ACL rules allow, and that workflow:* does not match", channel)
+	}
+}
+
+// subscribe returns a function that waits for the next message on a channel.
+func (h harness) subscribe(t *testing.T, channel string) (next func() []byte) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	t.Cleanup(cancel)
+	subscription := h.client.Subscribe(ctx, channel)
+	t.Cleanup(func() { _ = subscription.Close() })
+	_, err := subscription.Receive(ctx) // the confirmation
+	must(t, err)
+	return func() []byte {
+		m, err := subscription.ReceiveMessage(ctx)
+		must(t, err)
+		return []byte(m.Payload)
 	}
 }
 

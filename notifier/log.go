@@ -85,7 +85,8 @@ func (l *eventLog) reload(ctx context.Context, err error) error {
 //	KEYS: counter of ids, epoch, log, snapshot, details
 //	ARGV: publish or spublish, channel, time in µs and epoch for a new log, length of the log,
 //	      retention and TTL in ms, whether to check permissions, and for each event: its body, run id,
-//	      score ("p" for progress, "" to leave the snapshot as it is) and task key
+//	      score ("p" for progress, "" to leave the snapshot as it is) and task key; optionally the channel of
+//	      the stream, and a message for it
 const appendScript = `
 local call = redis.call
 local function id(n)
@@ -105,7 +106,7 @@ if ARGV[8] == '1' and redis.acl_check_cmd then
 	end
 end
 
-local count, known = (#ARGV - 8) / 4, call('GET', KEYS[1])
+local count, known = math.floor((#ARGV - 8) / 4), call('GET', KEYS[1])
 local before = tonumber(known or ARGV[3])
 call('INCRBY', KEYS[1], known and count or id(before + count))
 call('SETNX', KEYS[2], ARGV[4])
@@ -145,6 +146,9 @@ local tasks = call('ZCARD', KEYS[4])
 local fields = begun and redis.pcall('HLEN', KEYS[5])
 for i = 1, count do
 	call(ARGV[1], ARGV[2], '{"id":' .. id(before + i) .. ',' .. string.sub(bodies[i], 2))
+end
+if ARGV[4 * count + 9] then
+	call('PUBLISH', ARGV[4 * count + 9], '{"id":' .. id(before + count) .. ',' .. string.sub(ARGV[4 * count + 10], 2))
 end
 return {before + count, tasks, begun and 1 or 0, type(fields) == 'number' and fields or 0}`
 
@@ -238,6 +242,9 @@ func (l *eventLog) appendCommand(ctx context.Context, command, script string, b 
 	scores := scoreArguments(b.entries)
 	for i, e := range b.entries {
 		args = append(args, e.encode(), e.RunID, scores[i], e.TaskKey())
+	}
+	if b.streamMessage != nil {
+		args = append(args, l.space.Stream(b.workflowID), b.streamMessage)
 	}
 	cmd := redis.NewCmd(ctx, args...)
 	cmd.SetFirstKeyPos(3)

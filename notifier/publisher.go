@@ -243,6 +243,11 @@ func (p *BackgroundPublisher) noteFailure(err error) (retryable bool, wrapped er
 // ErrInvalidEvent, ErrUnavailable, ErrDenied, ErrClosed, or ctx's. After ErrUnavailable the event
 // may be in the log nevertheless.
 func (p *BackgroundPublisher) Append(ctx context.Context, ev Event) (id int64, err error) {
+	return p.appendNow(ctx, ev, nil)
+}
+
+// appendNow is Append with a batch.streamMessage.
+func (p *BackgroundPublisher) appendNow(ctx context.Context, ev Event, streamMessage []byte) (id int64, err error) {
 	if err := p.checkEvent(&ev); err != nil {
 		return 0, err
 	}
@@ -250,7 +255,7 @@ func (p *BackgroundPublisher) Append(ctx context.Context, ev Event) (id int64, e
 		return 0, fmt.Errorf("notifier: append: %w", ErrClosed)
 	}
 	e := &entry{Event: normalize(ev), Source: newSource(), Number: 1} // a source of its own, since it overtakes others
-	b := &batch{workflowID: ev.WorkflowID, entries: []*entry{e}}
+	b := &batch{workflowID: ev.WorkflowID, entries: []*entry{e}, streamMessage: streamMessage}
 	result := p.append(ctx, []*batch{b})[0]
 	err = rediserr.Wrap(ctx, "notifier: append", family, result.err)
 	if errors.Is(err, ErrUnavailable) {

@@ -45,6 +45,8 @@ type batch struct {
 	workflowID string
 	entries    []*entry
 	repeated   bool // an earlier attempt to append it failed
+
+	streamMessage []byte // not nil: it is published on the stream's channel, with the id of the last entry
 }
 
 // line has the backlogs that wait for one master. queue.mu guards it.

@@ -66,6 +66,8 @@
 //	<ns>:@health:{0}                  written by the health monitors
 //	<ns>:invalidate                   channel: a config was overwritten or deleted
 //	<ns>:probe:<name>                 channel on which temporal-redis doctor tests pub/sub
+//	<ns>:stream:<id>                  channel: Compozy's stream events, with the channel prefix before
+//	                                  the id if there is one
 //	workflow:<id>                     channel: a workflow's events, under the channel prefix if there
 //	                                  is one
 package keys

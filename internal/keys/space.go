@@ -213,6 +213,12 @@ func (s Space) Failed() string { return s.prefix + "failed" }
 // Channel is the pub/sub channel of a workflow's events.
 func (s Space) Channel(workflowID string) string { return s.channel + "workflow:" + Escape(workflowID) }
 
+// Stream is the pub/sub channel on which package compozy publishes the events of an execution in Compozy's format.
+// It is in the namespace, so that ChannelPattern does not match it.
+func (s Space) Stream(workflowID string) string {
+	return s.prefix + "stream:" + s.channel + Escape(workflowID)
+}
+
 // ChannelPattern matches the channels of all workflows, for PSUBSCRIBE.
 func (s Space) ChannelPattern() string { return s.channel + "workflow:*" }
 
