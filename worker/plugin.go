@@ -155,6 +155,9 @@ func (p *Plugin) StopWorker(
 	defer stopped()
 
 	state, _ := p.stateOf(o.WorkerInstanceKey)
+	if state.polls != nil {
+		state.polls.Drain()
+	}
 	if state.pool != nil {
 		state.pool.StopPolling()
 	}
@@ -327,7 +330,8 @@ type workerState struct {
 	// ConfigureWorker sets these.
 	servedBy *Plugin // another instance of the plugin that came first, or nil
 	queue    string
-	pool     *queuelimit.Pool // nil if the task queue has no limit
+	pool     *queuelimit.Pool    // nil if the task queue has no limit
+	polls    *activitytask.Polls // nil if the plugin leaves the worker's tuner as it is
 
 	// Plugin.mu guards these.
 	starts   int                                   // without a stop yet; 2 if the plugin is on both the client and the worker

@@ -72,7 +72,8 @@
 // # Files
 //
 // clock.go has the states and the timer, clock_requests.go and clock_requeue.go the requests, and timeouts.go the
-// arithmetic. slots.go wraps the worker's slot supplier, so that attempts that wait do not count against it.
+// arithmetic. slots.go wraps the worker's slot supplier, so that attempts that wait do not count against it. polls.go
+// wraps it again, so that a stop loses no task.
 //
 // # Not for
 //
