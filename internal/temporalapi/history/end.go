@@ -2,6 +2,7 @@ package history
 
 import (
 	"errors"
+	"regexp"
 
 	enumspb "go.temporal.io/api/enums/v1"
 	historypb "go.temporal.io/api/history/v1"
@@ -54,5 +55,8 @@ func ReasonOf(err error) string {
 	if app, ok := errors.AsType[*temporal.ApplicationError](err); ok {
 		text = app.Message()
 	}
-	return excerpt.Line(text, maxReasonBytes)
+	return excerpt.Line(query.ReplaceAllString(text, "$1?…"), maxReasonBytes)
 }
+
+// query matches the query string of a URL. It may have an API key, and net/http puts the whole URL into its errors.
+var query = regexp.MustCompile(`(https?://[^\s"?]+)\?[^\s"]+`)
