@@ -42,6 +42,12 @@
 // canceled, and Temporal retries it. [Fence] returns a fencing token, with which your database
 // can reject its late writes.
 //
+// [RunLocked] and [RunLimited] hold a lock or a permit across several steps of a workflow.
+//
+//	err := temporalredis.RunLocked(ctx, "customer/"+order.Customer, func(ctx workflow.Context) error {
+//		... // activities, timers, child workflows
+//	})
+//
 // # Keep large inputs out of history
 //
 // A config is a value that you save once and pass by reference. Save it before you start the

@@ -26,11 +26,30 @@ func WithLock(ctx workflow.Context, name string) workflow.Context {
 	return interceptors.WithLock(ctx, name)
 }
 
+// RunLocked runs fn while the workflow holds the lock with this name. fn may run activities, timers
+// and child workflows, for seconds or for weeks. It is the same lock as that of [WithLock].
+//
+// The lock is released when fn has returned and its activities have closed. If the workflow is
+// terminated, a waiter frees it within 90 s. If it is lost, the next activity inside and RunLocked
+// fail with the error type "LeaseLost".
+//
+// Each call adds two activities to history, so use workflow.GetVersion to add one to running
+// workflows. [interceptors.RunLocked] has the details.
+func RunLocked(ctx workflow.Context, name string, fn func(workflow.Context) error) error {
+	return interceptors.RunLocked(ctx, name, fn)
+}
+
+// RunLimited runs fn while the workflow holds one of the n permits of a limit, which it shares with
+// [WithLimit]. It works like [RunLocked], except that a lost permit fails nothing.
+func RunLimited(ctx workflow.Context, name string, n int, fn func(workflow.Context) error) error {
+	return interceptors.RunLimited(ctx, name, n, fn)
+}
+
 // Fence returns the fencing token of the running activity's first lock. The token rises with each
 // holder of that lock. Store it with every write to your database, and reject writes with a lower
 // one. It needs 64 bits (BIGINT).
 //
-// Fence fails if the activity holds no lock.
+// All activities inside one [RunLocked] get its token. Fence fails if the activity holds no lock.
 func Fence(ctx context.Context) (uint64, error) {
 	return activities.Fence(ctx)
 }

@@ -32,6 +32,15 @@ var promises = []promise{
 	{"newest run", "The newest run"},
 	{"Failed workflows", "Failed workflows stay"},
 
+	// holds.md
+	{"exclude each other", "RunLocked and WithLock"},
+	{"death of all workers", "A hold survives"},
+	{"activities inside have closed", "A hold is released"},
+	{"within 90 s", "The hold of a workflow that has closed"},
+	{"never silent", "A lost lock of RunLocked"},
+	{"the same token", "All activities of one hold"},
+	{"adds no events", "Waiting for a hold"},
+
 	// locks.md
 	{"one holder", "Two leases of a resource"},
 	{"at most n", "A limit of n"},

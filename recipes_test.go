@@ -116,6 +116,30 @@ func Charge(ctx context.Context, payment Payment) error {
 	return debit(ctx, payment, token) // must reject a lower token, and ignore a payment.ID that it has seen
 }
 
+// Hold a lock across several steps, and at most five workflows of a tenant at a time.
+
+func Withdraw(ctx workflow.Context, payment Payment) error {
+	ctx = workflow.WithStartToCloseTimeout(ctx, time.Minute)
+	return temporalredis.RunLocked(ctx, "customer/"+payment.Customer, func(ctx workflow.Context) error {
+		var isCovered bool
+		if err := workflow.ExecuteActivity(ctx, CheckBalance, payment).Get(ctx, &isCovered); err != nil {
+			return err
+		}
+		if !isCovered {
+			return errors.New("the balance is too low")
+		}
+		return workflow.ExecuteActivity(ctx, Charge, payment).Get(ctx, nil)
+	})
+}
+
+func CheckBalance(context.Context, Payment) (bool, error) { return true, nil }
+
+func Import(ctx workflow.Context, tenant string, prompts []string) error {
+	return temporalredis.RunLimited(ctx, "imports/"+tenant, 5, func(ctx workflow.Context) error {
+		return workflow.ExecuteChildWorkflow(ctx, Batch, prompts).Get(ctx, nil)
+	})
+}
+
 // Keep big prompts out of history.
 
 func savePrompt(ctx context.Context, plugin *temporalredis.Plugin, prompt Prompt) ([]temporalredis.Ref, error) {
@@ -246,6 +270,35 @@ func TestRecipe_of_the_payment_waits_for_the_customers_lock(t *testing.T) {
 
 	if err, waited := env.GetWorkflowError(), env.Now().Sub(start); err != nil || waited < 10*time.Minute {
 		t.Errorf("got %v after %v; want success after the lock's release", err, waited)
+	}
+}
+
+func TestRecipes_of_holds_wait_for_their_name(t *testing.T) {
+	t.Parallel()
+	for name, execute := range map[string]func(*testsuite.WorkflowEnvironment){
+		"Withdraw": func(env *testsuite.WorkflowEnvironment) {
+			env.RegisterDelayedCallback(env.HoldLock("customer/acme"), 10*time.Minute)
+			env.ExecuteWorkflow(Withdraw, Payment{ID: "payment-1", Customer: "acme"})
+		},
+		"Import": func(env *testsuite.WorkflowEnvironment) {
+			env.RegisterDelayedCallback(env.HoldLimit("imports/acme", 5), 10*time.Minute)
+			env.ExecuteWorkflow(Import, "acme", []string{"a"})
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			env := testsuite.NewWorkflowEnvironment(t, testsuite.Options{})
+			env.RegisterWorkflow(Batch)
+			env.RegisterActivity(Generate)
+			env.RegisterActivity(CheckBalance)
+			env.RegisterActivity(Charge)
+			start := env.Now()
+			execute(env)
+
+			if err, waited := env.GetWorkflowError(), env.Now().Sub(start); err != nil || waited < 10*time.Minute {
+				t.Errorf("got %v after %v; want success after the release", err, waited)
+			}
+		})
 	}
 }
 

@@ -20,7 +20,8 @@ var (
 	ErrNoConfig = errors.New("the activity was scheduled without a config; " +
 		"use interceptors.WithConfig in the workflow, and add the plugin to the worker that runs the workflow")
 	// ErrNoLease means that the activity holds no lease.
-	ErrNoLease = errors.New("the activity holds no lease; schedule it with interceptors.WithLock, or with the policy interceptors.Critical")
+	ErrNoLease = errors.New("the activity holds no lease; " +
+		"schedule it with interceptors.WithLock, inside RunLocked, or with the policy interceptors.Critical")
 	// ErrNoLimit means that the activity does not run under a limit to which Spend or Backoff could apply.
 	ErrNoLimit = errors.New("the activity runs under no limit")
 )

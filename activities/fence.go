@@ -6,10 +6,11 @@ import (
 	"github.com/compozy/temporal-redis/locking"
 )
 
-// Fence returns the fencing token of the running activity's first lock: that of its policy, or else that of its
-// first interceptors.WithLock. Permits of limits do not count. Store the token with every write to a database, and
-// reject writes whose token is lower than the stored one. It increases, with gaps, each time the resource is
-// locked, and needs 64 bits (BIGINT). Errors: ErrNoLease, ErrNoPlugin.
+// Fence returns the fencing token of the running activity's first lock: that of the outermost
+// interceptors.RunLocked around it, else that of its policy, else that of its first interceptors.WithLock. Permits of
+// limits do not count. Store the token with every write to a database, and reject writes whose token is lower than
+// the stored one. It increases, with gaps, each time the resource is locked, and needs 64 bits (BIGINT).
+// Errors: ErrNoLease, ErrNoPlugin.
 func Fence(ctx context.Context) (uint64, error) {
 	if lease, ok := locking.FromContext(ctx); ok && lease.Place() == 0 {
 		return lease.Fence(), nil

@@ -2,11 +2,13 @@ package activities
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"go.temporal.io/sdk/activity"
 	"go.temporal.io/sdk/workflow"
 
+	"github.com/compozy/temporal-redis/internal/hold"
 	"github.com/compozy/temporal-redis/redisstate"
 )
 
@@ -29,6 +31,14 @@ func Register(r Registry) {
 	r.RegisterActivityWithOptions(pinConfigs, options(PinConfigsName))
 	r.RegisterActivityWithOptions(deleteConfigs, options(DeleteConfigsName))
 	r.RegisterActivityWithOptions(extendConfigs, options(ExtendConfigsName))
+	r.RegisterActivityWithOptions(holdStep, options(hold.AcquireActivity))
+	r.RegisterActivityWithOptions(holdStep, options(hold.ReleaseActivity))
+}
+
+// holdStep is registered for the two activities of RunLocked and RunLimited. The plugin's interceptor does their
+// work, and never calls it. Its error is retryable, since another worker may have the plugin.
+func holdStep(context.Context) error {
+	return fmt.Errorf("activities: RunLocked or RunLimited: %w", ErrNoPlugin)
 }
 
 func options(name string) activity.RegisterOptions {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync/atomic"
 
 	"go.temporal.io/sdk/activity"
@@ -47,9 +48,13 @@ func (a *attempt) ExecuteActivity(ctx context.Context, in *interceptor.ExecuteAc
 	}
 
 	a.status.publish(ctx, notifier.StatusRunning, "")
-	result, codeErr := a.runCode(ctx, func(ctx context.Context) (any, error) { return a.Next.ExecuteActivity(ctx, in) })
+	code := func(ctx context.Context) (any, error) { return a.Next.ExecuteActivity(ctx, in) }
+	if a.waiter.holds.isOwnStep() {
+		code = a.waiter.holds.result
+	}
+	result, codeErr := a.runCode(ctx, code)
 
-	if err := a.unlock(ctx, codeErr); err != nil {
+	if err := a.unlock(ctx, a.waiter.holds.explain(ctx, codeErr)); err != nil {
 		return nil, err
 	}
 	return result, nil
@@ -113,9 +118,11 @@ func (a *attempt) runCode(ctx context.Context, code func(context.Context) (any, 
 	if w.config != nil {
 		ctx = redisstate.WithConfig(ctx, *w.config)
 	}
-	if len(w.locks.held) > 0 || w.queue.holdsPermit() {
+	hasName := len(w.locks.held) > 0 || w.holds.isInside()
+	if hasName || w.queue.holdsPermit() {
+		leases := slices.Concat(w.holds.leases, w.locks.leases())
 		var end func()
-		ctx, end = holder{leases: w.locks.leases(), permit: w.queue.permit, watcher: w.watcher, runs: &a.worker.runs}.watch(ctx)
+		ctx, end = holder{hasName: hasName, leases: leases, permit: w.queue.permit, watcher: w.watcher, runs: &a.worker.runs}.watch(ctx)
 		defer end()
 	}
 	if limits.FromContext(ctx) == nil { // package testsuite brings its own

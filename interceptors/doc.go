@@ -30,6 +30,10 @@
 // In the workflow, schedule.go writes the header, results.go publishes the results of activities, and ending.go how
 // the run ended.
 //
+// RunLocked and RunLimited hold a lock or a permit across a workflow's steps. runlocked.go schedules an activity that
+// waits as above and leaves its lease in Redis as a hold, and another one that releases it. holdkeeper.go has their
+// steps, and the check before the code of each activity in between.
+//
 // # Where work waits
 //
 // Behind a queue limit (worker.Options.QueueLimits), work waits in Temporal's task queue, because the worker gets
@@ -62,13 +66,12 @@
 //   - No activity runs more often than its retry policy allows, in any mix of workers.
 //   - The code of an activity that was canceled or terminated during a wait of a second or more does not start.
 //   - Workflow code does no I/O and adds no command, marker or event to history, only a header. A history recorded
-//     without the plugin replays with it, and vice versa.
+//     without the plugin replays with it, and vice versa. Only RunLocked and RunLimited schedule activities.
 //   - Publishing never blocks or fails a workflow or an activity.
 //   - The final status of a workflow is what Temporal's history records. If the worker's client lacks the plugin,
 //     it is what the code returned.
 //
 // # Not for
 //
-//   - Business retries.
-//   - Locks that last longer than one activity. Use one workflow for the resource.
+// Business retries.
 package interceptors

@@ -13,7 +13,8 @@ const (
 	// the wait timed out, it was paused or reset, or its worker stopped. Retryable, benign, with a next-retry
 	// delay.
 	LockContended = "LockContended"
-	// LeaseLost: a lock or permit was lost while the activity ran, so its result is discarded. Retryable.
+	// LeaseLost: a lock or permit was lost while the activity ran, so its result is discarded. Retryable,
+	// except for the lock of RunLocked, which no retry gets back.
 	LeaseLost = "LeaseLost"
 	// ConfigNotFound: the config that the ref names is not in Redis, and this
 	// worker's redisstate.Options.Source did not restore it. Retryable, with a

@@ -26,6 +26,7 @@ var (
 	errConfig     = errors.New("the activity's config")
 	errPolicy     = errors.New("the policy does not apply to the activity")
 	errLeaseLost  = errors.New("the lease was lost while the activity ran; its result is discarded")
+	errHoldLost   = errors.New("the workflow no longer holds the lock")
 	errNotRunning = errors.New("the worker's Redis plugin is not running")
 	errNoSlot     = errors.New("all activity slots of the worker are in use")
 	errStopping   = errors.New("the worker is stopping")
@@ -65,6 +66,7 @@ var faults = []fault{
 		status: notifier.StatusWaiting, reason: reasonSlot},
 	{is: errNotRunning, errType: WorkerNotRunning, reaction: requeues},
 	{is: errLeaseLost, errType: LeaseLost, reaction: retries},
+	{is: errHoldLost, errType: LeaseLost},
 	{is: errNoKey, errType: LockKeyUnknown, reaction: retries},
 	{is: errPolicy, errType: PolicyInvalid},
 	{is: locking.ErrInvalidResource, errType: PolicyInvalid, beforeCode: true}, // from the key function

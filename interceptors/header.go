@@ -30,6 +30,10 @@ type envelope struct {
 	Hidden bool `json:"hidden,omitempty"`
 	// Named is nil if the call names no lock and no limit.
 	Named *named `json:"named,omitempty"`
+	// Holds is nil outside RunLocked and RunLimited.
+	Holds *holds `json:"holds,omitempty"`
+	// Hold is the hold that the call acquires or releases; nil for all other activities.
+	Hold *holdRef `json:"hold,omitempty"`
 	// Priority is the priority key of a call that takes locks, or that of its workflow; 0: none. The server leaves
 	// it out of eager tasks.
 	Priority int `json:"priority,omitempty"`
@@ -50,8 +54,10 @@ func (e *envelope) readsConfig(p Policy) bool {
 	return p.Config == On || (p.Config == Default && e.Ref != nil)
 }
 
-// takesLocks reports whether the call takes locks or permits under a policy.
-func (e *envelope) takesLocks(p Policy) bool { return p.Lock == On || e.Named != nil }
+// takesLocks reports whether the call takes, checks or releases locks or permits under a policy.
+func (e *envelope) takesLocks(p Policy) bool {
+	return p.Lock == On || e.Named != nil || e.Holds != nil || e.Hold != nil
+}
 
 // pausesInOutages reports whether the call waits for Redis instead of failing. Calls that use Redis do, unless
 // their policy has Pause off.

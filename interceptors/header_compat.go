@@ -85,8 +85,18 @@ func (o *original) hasNegativeOptions() bool {
 // error that quotes it, instead of running the activity without its locks.
 const reservedLockKey = "WithLock and WithLimit need temporal-redis 0.4 or newer"
 
+// reservedHoldKey does the same for a call inside RunLocked or RunLimited, and workers before version 0.6. These find
+// it in the policy, or where named has saved the policy.
+const reservedHoldKey = "RunLocked and RunLimited need temporal-redis 0.6 or newer"
+
 // forOlderWorkers returns the envelope as it is sent.
 func (e envelope) forOlderWorkers() envelope {
+	if e.Holds != nil {
+		holds := *e.Holds
+		holds.Lock, holds.LockKey = e.Policy.Lock, e.Policy.LockKey
+		e.Holds = &holds
+		e.Policy.Lock, e.Policy.LockKey = On, reservedHoldKey
+	}
 	if e.Named == nil {
 		return e
 	}
@@ -101,6 +111,9 @@ func (e envelope) forOlderWorkers() envelope {
 func (e envelope) asWritten() envelope {
 	if e.Named != nil {
 		e.Policy.Lock, e.Policy.LockKey = e.Named.Lock, e.Named.LockKey
+	}
+	if e.Holds != nil {
+		e.Policy.Lock, e.Policy.LockKey = e.Holds.Lock, e.Holds.LockKey
 	}
 	return e
 }

@@ -11,6 +11,7 @@ import (
 
 // holder watches code that runs under locks or permits.
 type holder struct {
+	hasName bool // it holds a lock or permit by name, or its workflow does
 	leases  []*locking.Lease
 	permit  *queuelimit.Permit    // nil: none
 	watcher *activitytask.Watcher // nil: there is no server
@@ -34,7 +35,7 @@ func (h holder) watch(ctx context.Context) (_ context.Context, end func()) {
 		}
 	})}
 	stopAsking := h.afterGivenUp(func() {
-		if len(h.leases) > 0 {
+		if h.hasName {
 			cancel(activitytask.ErrGivenUp)
 		}
 		h.releaseAfter(running, overrunGrace)
@@ -59,7 +60,7 @@ func (h holder) afterGivenUp(f func()) (stop func()) {
 		return func() {}
 	}
 	stopHeartbeats := h.watcher.AfterHeartbeatTimeout(f)
-	if len(h.leases) == 0 {
+	if !h.hasName {
 		return stopHeartbeats
 	}
 	stopRun := h.watcher.AfterClose(h.runs, f)

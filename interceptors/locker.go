@@ -51,6 +51,9 @@ func newLocker(c *call) *locker {
 	if run.ID != "" {
 		l.owner.WorkflowID = c.worker.options.WorkflowID(run.ID)
 	}
+	if c.env.Hold != nil { // the workflow is the holder, not this activity
+		l.owner.Task = ""
+	}
 	if host, ok := c.worker.host.(limitHost); ok {
 		l.view = host.Limits()
 	}

@@ -85,12 +85,17 @@ func (n *named) validate() error {
 		errs = append(errs, validateName("WithLock", name))
 	}
 	for _, l := range n.Limits {
-		errs = append(errs, validateName("WithLimit", l.Name))
-		if l.Permits < 1 {
-			errs = append(errs, fmt.Errorf("interceptors.WithLimit: the limit %q is %d; use 1 or more", excerpt.Of(l.Name, 40), l.Permits))
-		}
+		errs = append(errs, validateLimit("WithLimit", l))
 	}
 	return errors.Join(errs...)
+}
+
+func validateLimit(function string, l limit) error {
+	err := validateName(function, l.Name)
+	if l.Permits < 1 {
+		return errors.Join(err, fmt.Errorf("interceptors.%s: the limit %q is %d; use 1 or more", function, excerpt.Of(l.Name, 40), l.Permits))
+	}
+	return err
 }
 
 func validateName(function, name string) error {

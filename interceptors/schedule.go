@@ -17,13 +17,18 @@ type workflowOutbound struct {
 // ExecuteActivity adds the call's config ref, task name, number and policy to the header and
 // publishes PENDING. The result is published when the run sees it.
 func (o *workflowOutbound) ExecuteActivity(ctx workflow.Context, activityType string, args ...any) workflow.Future {
-	env, policy := o.nextCall(ctx, activityType)
+	inside := scopeAround(ctx, activityType)
+	if inside != nil {
+		ctx = workflow.WithWaitForCancellation(ctx, true) // a canceled activity may still be writing
+	}
+	env, policy := o.nextCall(ctx, activityType, inside.holds())
 	if o.in.worker.options.Pause.Attempts == On {
 		env.noteOptions(ctx, activityType, policy)
 	}
 	future := schedule(ctx, &env, func(ctx workflow.Context) workflow.Future {
 		return o.Next.ExecuteActivity(ctx, activityType, args...)
 	})
+	inside.track(future)
 	if policy.Status == On {
 		call := newActivityCall(future, &env, activityType)
 		o.in.publishPending(ctx, call)
@@ -35,10 +40,11 @@ func (o *workflowOutbound) ExecuteActivity(ctx workflow.Context, activityType st
 // ExecuteLocalActivity is ExecuteActivity without PENDING: a local activity
 // starts immediately, in the worker that runs the workflow.
 func (o *workflowOutbound) ExecuteLocalActivity(ctx workflow.Context, activityType string, args ...any) workflow.Future {
-	env, policy := o.nextCall(ctx, activityType)
+	env, policy := o.nextCall(ctx, activityType, nil) // it cannot wait for Redis, and so checks no hold
 	future := schedule(ctx, &env, func(ctx workflow.Context) workflow.Future {
 		return o.Next.ExecuteLocalActivity(ctx, activityType, args...)
 	})
+	scopeOf(ctx).track(future)
 	if policy.Status == On {
 		o.in.results.observe(ctx, newActivityCall(future, &env, activityType))
 	}
@@ -54,11 +60,12 @@ func (o *workflowOutbound) ExecuteChildWorkflow(ctx workflow.Context, workflowTy
 }
 
 // nextCall counts a call, and returns its envelope and its policy on this worker.
-func (o *workflowOutbound) nextCall(ctx workflow.Context, activityType string) (envelope, Policy) {
+func (o *workflowOutbound) nextCall(ctx workflow.Context, activityType string, inside *holds) (envelope, Policy) {
 	o.in.calls++
 	env := envelopeOf(ctx, activityType)
 	policy := o.in.worker.options.policy(activityType, env.Policy)
 	env.Call = o.in.calls
+	env.Holds = inside
 	env.Hidden = policy.Status != On
 	if env.takesLocks(policy) {
 		env.Priority = cmp.Or(workflow.GetActivityOptions(ctx).Priority.PriorityKey, workflow.GetInfo(ctx).Priority.PriorityKey)
@@ -72,18 +79,31 @@ type scheduler func(workflow.Context) workflow.Future
 // schedule schedules an activity with its envelope in the header. If the call names an invalid lock or limit, it
 // adds nothing to history, and returns a failed future.
 func schedule(ctx workflow.Context, env *envelope, next scheduler) workflow.Future {
-	if env.Named != nil {
-		if err := env.Named.validate(); err != nil {
-			future, result := workflow.NewFuture(ctx)
-			result.SetError(temporal.NewNonRetryableApplicationError(err.Error(), PolicyInvalid, nil))
-			return future
-		}
+	if err := validateCall(ctx, env); err != nil {
+		future, result := workflow.NewFuture(ctx)
+		result.SetError(invalidCall(err))
+		return future
 	}
 	writeHeader(ctx, env)
 	if env.InTestEnv {
 		return untilCounted(ctx, next)
 	}
 	return next(ctx)
+}
+
+func validateCall(ctx workflow.Context, env *envelope) (err error) {
+	if env.Named != nil {
+		err = env.Named.validate()
+	}
+	if env.Holds != nil && err == nil {
+		return scopeOf(ctx).admit(env.Named)
+	}
+	return err
+}
+
+// invalidCall returns the error of a call that is rejected in the workflow.
+func invalidCall(why error) error {
+	return temporal.NewNonRetryableApplicationError(why.Error(), PolicyInvalid, nil)
 }
 
 func writeHeader(ctx workflow.Context, env *envelope) {

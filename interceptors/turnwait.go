@@ -35,7 +35,9 @@ func (t *turnWait) checkLine(ctx context.Context, ticket *waitlist.Ticket, turn 
 	if err := t.startOrContinue(why); err != nil {
 		return err
 	}
-	heldByTest := t.env.InTestEnv && why.waiting.Owner.Task != "" && why.waiting.Owner.WorkflowID == ""
+	t.holds.sweep(ctx, why)
+	holder := why.waiting.Owner // the test has only a task, and a workflow's hold only a workflow
+	heldInVirtualTime := t.env.InTestEnv && (holder.Task == "") != (holder.WorkflowID == "")
 	waitedByNextCheck := time.Since(t.started) + recheckEvery
 	keepsPermitTooLong := t.queue.holdsPermit() && waitedByNextCheck >= maxWaitWithPermit
 	maxDelay := t.requeuer.maxEarlyDelay()
@@ -45,7 +47,7 @@ func (t *turnWait) checkLine(ctx context.Context, ticket *waitlist.Ticket, turn 
 	switch {
 	case requeuesEarly:
 		return &waitError{why: why, delay: min(turn.Delay, maxDelay), ticket: ticket}
-	case heldByTest: // the test releases the lock in virtual time, which stands still while an attempt runs
+	case heldInVirtualTime: // which stands still while an attempt runs
 		return &waitError{why: why}
 	case !time.Now().Before(t.giveUp):
 		return &waitError{why: why}
@@ -179,6 +181,8 @@ func (e *waitError) Error() string {
 		return text + " (lock masters have restarted)"
 	case id.Kind != limits.Lock:
 		return text + " (" + e.why.state.Why() + ")"
+	case holder.WorkflowID != "" && holder.Task == "":
+		return fmt.Sprintf("%s, held by %s", text, holder.WorkflowID)
 	case holder.WorkflowID != "":
 		return fmt.Sprintf("%s, held by %s (%s)", text, holder.WorkflowID, holder.Task)
 	}

@@ -43,6 +43,7 @@ type waiter struct {
 	queue  queuePermit
 	slot   activitytask.Slot
 	locks  *locker
+	holds  holdKeeper
 
 	endPause    func()        // ends the pause of the clock; nil: there is none
 	confirmedAt time.Duration // how long the attempt had waited when the server last confirmed it
@@ -57,6 +58,7 @@ func newWaiter(ctx context.Context, c *call, status *reporter) *waiter {
 		requeuer:   &requeuer{call: c, arrived: time.Now()},
 		queue:      queuePermit{queueLimit: c.queueLimit},
 		locks:      newLocker(c),
+		holds:      holdKeeper{call: c},
 	}
 	if c.isFromServer() {
 		w.watcher = activitytask.NewWatcher(c.sdk.GetClient(ctx).WorkflowService(), c.info)
@@ -164,14 +166,16 @@ func (w *waiter) prepare(ctx context.Context) (err error) {
 	if w.locks.locks, w.locks.limits, err = w.wantedLocks(); err != nil {
 		return err
 	}
+	if err := w.holds.validate(w.locks.locks, w.locks.limits); err != nil {
+		return err
+	}
 	wait := &turnWait{waiter: w, asked: time.Now(), giveUp: time.Now().Add(waitLimit(ctx, w.worker.options.LockWait))}
 	defer func() { wait.end(err) }()
 	w.locks.onWait = func(ticket *waitlist.Ticket, turn waitlist.Turn) error { return wait.checkLine(ctx, ticket, turn) }
 
 	for ctx.Err() == nil {
-		mayStart, err := w.takeTurn(ctx, wait)
+		mayStart, err := w.prepareOnce(ctx, wait)
 		if mayStart {
-			wait.observe()
 			return nil
 		}
 		w.release(ctx)
@@ -182,6 +186,18 @@ func (w *waiter) prepare(ctx context.Context) (err error) {
 		}
 	}
 	return ctx.Err()
+}
+
+// prepareOnce is takeTurn, with the steps of the activities that acquire and release a workflow's hold around it.
+func (w *waiter) prepareOnce(ctx context.Context, wait *turnWait) (mayStart bool, _ error) {
+	if isDone, err := w.holds.finishWithoutTurn(ctx); isDone || err != nil {
+		return isDone, err
+	}
+	if hasTurn, err := w.takeTurn(ctx, wait); !hasTurn {
+		return false, err
+	}
+	wait.observe()
+	return w.holds.keep(ctx, w.locks)
 }
 
 var errNoRef = errors.New("the policy requires a config, but the call has no ref; " +
@@ -230,6 +246,9 @@ func (w *waiter) takeTurn(ctx context.Context, wait *turnWait) (mayStart bool, _
 	if !w.tryToResume(ctx) {
 		return false, nil // others may be able to use the locks
 	}
+	if err := w.holds.check(ctx); err != nil {
+		return false, err
+	}
 	isConfirmed, err := w.confirm(ctx)
 	return isConfirmed && w.locks.mayStart() && w.queue.mayStart(), err
 }
@@ -238,6 +257,7 @@ func (w *waiter) takeTurn(ctx context.Context, wait *turnWait) (mayStart bool, _
 func (w *waiter) release(ctx context.Context) {
 	w.queue.release()
 	w.locks.release(ctx)
+	w.holds.stopChecks(ctx)
 }
 
 // takeSlot takes a slot for the user's code. None may be free, because the worker has taken other tasks while

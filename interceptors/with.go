@@ -16,7 +16,9 @@ const (
 	taskKey
 	policyKey
 	namedKey
-	pluginKey // in the workflow's context if its worker has the plugin
+	scopeKey   // inside RunLocked and RunLimited
+	ownHoldKey // in the context of their two activities
+	pluginKey  // the run's *workflowInbound, if its worker has the plugin
 )
 
 // WithConfig gives the config of ref to the activities that are scheduled with the returned
@@ -62,6 +64,9 @@ func envelopeOf(ctx workflow.Context, activityType string) envelope {
 	e.Policy, _ = ctx.Value(policyKey).(Policy)
 	if n, ok := ctx.Value(namedKey).(named); ok && !isOfSession(activityType) {
 		e.Named = &n
+	}
+	if ref, ok := ctx.Value(ownHoldKey).(holdRef); ok {
+		e.Hold = &ref
 	}
 	return e
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/compozy/temporal-redis/internal/connection/backoff"
 	"github.com/compozy/temporal-redis/internal/telemetry"
 	"github.com/compozy/temporal-redis/internal/temporalapi/activitytask"
+	"github.com/compozy/temporal-redis/internal/temporalapi/holdsweep"
 	"github.com/compozy/temporal-redis/internal/waitlist"
 )
 
@@ -28,8 +29,9 @@ type workerInterceptor struct {
 	lastOutageWait             atomic.Int64 // when an attempt last waited for Redis, in Unix seconds
 	lines, linesOfLimitedQueue *waitlist.Lines
 	runs                       activitytask.Runs // of the attempts that hold leases
+	sweeper                    *holdsweep.Sweeper
 
-	warnedOfTemporal, warnedOfClient, warnedOfRedis, warnedOfChild sync.Once
+	warnedOfTemporal, warnedOfClient, warnedOfRedis, warnedOfChild, warnedOfNoActivities sync.Once
 
 	warnedOfQueues sync.Map // has the task queues for which logMissingLimit has logged
 }
@@ -51,7 +53,7 @@ func NewWorker(host Host, options Options) (interceptor.WorkerInterceptor, error
 		instruments.Metrics.ActivityRetries.WithLabelValues(errType)
 	}
 	return &workerInterceptor{
-		host: host, options: options, metrics: instruments.Metrics,
+		host: host, options: options, metrics: instruments.Metrics, sweeper: holdsweep.New(options.Logger),
 		lines:               waitlist.New(waitlist.Options{Horizon: 20 * time.Second, MinNear: 10, MaxPresent: maxWaitingForTurn}),
 		linesOfLimitedQueue: waitlist.New(waitlist.Options{Horizon: maxWaitWithPermit, MinNear: 1, MaxPresent: maxWaitingForTurn}),
 	}, nil
@@ -103,6 +105,20 @@ func (w *workerInterceptor) logChildWithoutLocks(workflowType string) {
 	w.warnedOfChild.Do(func() {
 		w.options.Logger.Warn("a child workflow does not inherit WithLock and WithLimit; call them in the child",
 			"op", "workflow", "workflow_type", workflowType)
+	})
+}
+
+// logIfNoActivities logs once that this worker cannot run the activities of RunLocked and RunLimited. That is no
+// reason to fail the call: another worker of the task queue may run them.
+//
+//workflowcheck:ignore
+func (w *workerInterceptor) logIfNoActivities(queue string) {
+	if host, ok := w.host.(interface{ PollsActivities() bool }); !ok || host.PollsActivities() {
+		return
+	}
+	w.warnedOfNoActivities.Do(func() {
+		w.options.Logger.Warn("RunLocked and RunLimited wait until a worker with the plugin runs activities on the workflow's task queue; "+
+			"start one, or unset this worker's LocalActivityWorkerOnly", "op", "workflow", "task_queue", queue)
 	})
 }
 

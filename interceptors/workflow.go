@@ -17,6 +17,7 @@ type workflowInbound struct {
 	worker *workerInterceptor
 
 	calls   int64 // activities scheduled so far, replayed ones included
+	holds   int   // calls of RunLocked and RunLimited so far
 	results resultObserver
 }
 
@@ -31,7 +32,7 @@ func (i *workflowInbound) Init(outbound interceptor.WorkflowOutboundInterceptor)
 // ExecuteWorkflow publishes RUNNING before the workflow's code starts, and the final status when
 // the server has recorded it.
 func (i *workflowInbound) ExecuteWorkflow(ctx workflow.Context, in *interceptor.ExecuteWorkflowInput) (any, error) {
-	ctx = workflow.WithValue(ctx, pluginKey, true)
+	ctx = workflow.WithValue(ctx, pluginKey, i)
 	i.publish(ctx, notifier.Event{Status: notifier.StatusRunning})
 	info := workflow.GetInfo(ctx)
 	returned := false
@@ -61,7 +62,7 @@ func (i *workflowInbound) ExecuteWorkflow(ctx workflow.Context, in *interceptor.
 
 // ExecuteUpdate marks the handler's context as one with the plugin.
 func (i *workflowInbound) ExecuteUpdate(ctx workflow.Context, in *interceptor.UpdateInput) (any, error) {
-	return i.Next.ExecuteUpdate(workflow.WithValue(ctx, pluginKey, true), in)
+	return i.Next.ExecuteUpdate(workflow.WithValue(ctx, pluginKey, i), in)
 }
 
 // publish publishes an event of the run, unless this is a replay.

@@ -178,7 +178,7 @@ func (h *harness) Events(ctx context.Context, workflowID string, last func(notif
 }
 
 // HoldLock holds the lock with the given name (see interceptors.WithLock) until release is called or the test ends.
-// Activities that need it wait in virtual time, as in an outage:
+// Activities and calls of RunLocked that need it wait in virtual time, as in an outage:
 //
 //	release := env.HoldLock("customer/acme")
 //	env.RegisterDelayedCallback(release, 10*time.Minute)

@@ -73,6 +73,9 @@ func (h workerHost) QueueLimit(queue string) (_ *queuelimit.Pool, isLimited bool
 	return nil, isLimited
 }
 
+// PollsActivities reports whether the worker runs the activities of its task queue.
+func (h workerHost) PollsActivities() bool { return h.worker == nil || !h.worker.onlyWorkflows }
+
 // clientHost gives the client's interceptors access to the runtime. It opens Redis if no worker
 // has done so.
 type clientHost struct{ workerHost }

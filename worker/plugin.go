@@ -333,6 +333,8 @@ type workerState struct {
 	pool     *queuelimit.Pool    // nil if the task queue has no limit
 	polls    *activitytask.Polls // nil if the plugin leaves the worker's tuner as it is
 
+	onlyWorkflows bool // LocalActivityWorkerOnly
+
 	// Plugin.mu guards these.
 	starts   int                                   // without a stop yet; 2 if the plugin is on both the client and the worker
 	tasks    *activitytask.Worker                  // nil if another instance serves the worker

@@ -218,6 +218,7 @@ func (p *Plugin) ConfigureWorker(_ context.Context, o sdkworker.PluginConfigureW
 		return err
 	}
 	state.queue = o.TaskQueue
+	state.onlyWorkflows = options.LocalActivityWorkerOnly
 	state.pool, err = limitQueue(options, o.TaskQueue, p.options.QueueLimits)
 	if err != nil {
 		return err

@@ -34,7 +34,8 @@ func locks(s streams, env lookup) *cobra.Command {
 		Long: "List the locks that activities hold: which task of which workflow holds each, in which process and for " +
 			"how long, when it would expire without renewal (TTL), its fencing token, how many wait for it, and how many lock " +
 			"masters have it. A limit of WithLimit has one row, with its permits in use and its oldest holder; --json lists each permit. " +
-			"It also names lock masters that have restarted and grant no locks yet.\n\n" +
+			"A lock of RunLocked or RunLimited has the holder \"workflow\", and no task or TTL. " +
+			"The list also names lock masters that have restarted and grant no locks yet.\n\n" +
 			"Workers report their waiters to the main Redis, so with REDIS_LOCK_URLS also set REDIS_URL. " +
 			"For the limits of task queues, see temporal-redis limits.",
 		Args: cobra.ExactArgs(0),
@@ -137,8 +138,9 @@ type lockLine struct {
 	Of         int    `json:"of"`
 	Task       string `json:"task"`
 	WorkflowID string `json:"workflow_id"`
-	Place      int    `json:"place"`  // 0 for a lock
-	Places     int    `json:"places"` // 0 for a lock
+	RunID      string `json:"run_id,omitempty"` // of a workflow's hold
+	Place      int    `json:"place"`            // 0 for a lock
+	Places     int    `json:"places"`           // 0 for a lock
 }
 
 func lockLines(held []locking.Held) []lockLine {
@@ -154,6 +156,7 @@ func lockLines(held []locking.Held) []lockLine {
 			Of:         h.Of,
 			Task:       h.Owner.Task,
 			WorkflowID: h.Owner.WorkflowID,
+			RunID:      h.RunID,
 			Place:      h.Place,
 			Places:     h.Places,
 		}
@@ -207,6 +210,10 @@ func lockRow(h locking.Held, permits string) []string {
 	if h.Waiters >= 0 {
 		waiters = strconv.Itoa(h.Waiters)
 	}
+	ttl := h.TTL.Round(100 * time.Millisecond).String()
+	if h.RunID != "" { // it lasts as long as the workflow's function
+		ttl = none
+	}
 	return []string{
 		quoted(h.Resource),
 		permits,
@@ -214,7 +221,7 @@ func lockRow(h locking.Held, permits string) []string {
 		quoted(cmp.Or(h.Owner.WorkflowID, none)),
 		quoted(cmp.Or(h.Holder, "?")),
 		h.Age.Round(100 * time.Millisecond).String(),
-		h.TTL.Round(100 * time.Millisecond).String(),
+		ttl,
 		strconv.FormatUint(h.Fence, 10),
 		waiters,
 		fmt.Sprintf("%d of %d", h.Masters, h.Of),

@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/redis/go-redis/v9"
 
+	"github.com/compozy/temporal-redis/internal/hold"
 	"github.com/compozy/temporal-redis/internal/keys"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/locking"
@@ -134,6 +135,29 @@ func TestLocks_shows_a_limit_in_one_row(t *testing.T) {
 	lines := masters.awaitLockLines(t, func([]lockLine) bool { return true })
 	if len(lines) != 17 || lines[16].Place < 17 || lines[16].Places != 20 {
 		t.Errorf("got %+v; want 17 of 20 permits, in their order", lines)
+	}
+}
+
+func TestLocks_shows_and_releases_the_hold_of_a_workflow(t *testing.T) {
+	t.Parallel()
+	masters := startLockMasters(t, 1)
+	manager := masters.open(t)
+	lease, err := manager.Acquire(t.Context(), "acme", locking.WithOwner(locking.Owner{WorkflowID: "order-17"}))
+	if err == nil {
+		_, err = manager.Holds().Keep(t.Context(), lease, hold.Claim{Name: "acme", ID: "1"}, hold.Run{RunID: "the run"})
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	if lines := masters.awaitLockLines(t, func([]lockLine) bool { return true }); len(lines) != 1 || lines[0].RunID != "the run" {
+		t.Errorf("got %+v; want the workflow's run", lines)
+	}
+	_, out, _ := runCLI(t, masters.env, "locks", "release", "acme", "--yes")
+	if want := regexp.MustCompile(`(?s)\nacme +- +- +order-17 +workflow +\S+ +- .*LeaseLost.*\nreleased acme\n$`); !want.MatchString(out) {
+		t.Errorf("got output\n%swant %s", out, want)
+	}
+	if _, out, _ := runCLI(t, masters.env, "locks"); out != noLocks {
+		t.Errorf("got output\n%swant no locks", out)
 	}
 }
 

@@ -28,6 +28,18 @@ type releaseCommand struct {
 const releaseWarning = "The next holder starts immediately, with a higher fencing token. This holder's context is canceled " +
 	"at its next renewal, within 10s by default. Until then both run."
 
+// warningFor returns what the release of a lock or permit does to its holder.
+func warningFor(held locking.Held) string {
+	switch {
+	case held.RunID == "":
+		return releaseWarning
+	case held.Place > 0:
+		return "The next holder starts immediately. This workflow continues without its permit, so the limit is exceeded until its RunLimited returns."
+	}
+	return "The next holder starts immediately, with a higher fencing token. This workflow's RunLocked fails with LeaseLost, and so do the " +
+		"activities inside. One that runs now is canceled within 10s by default. Until then both run."
+}
+
 func releaseLock(s streams, env lookup) *cobra.Command {
 	var c releaseCommand
 	cmd := &cobra.Command{
@@ -42,7 +54,7 @@ func releaseLock(s streams, env lookup) *cobra.Command {
 	}
 	c.addFlags(cmd)
 	cmd.Flags().BoolVar(&c.confirmed, "yes", false, "do not ask")
-	cmd.Flags().IntVar(&c.permit, "permit", 0, "release this permit of a limit of WithLimit instead of a lock")
+	cmd.Flags().IntVar(&c.permit, "permit", 0, "release this permit of a limit of WithLimit or RunLimited instead of a lock")
 	return cmd
 }
 
@@ -61,7 +73,7 @@ func (c *releaseCommand) run(ctx context.Context, s streams, in io.Reader, env l
 		return err
 	}
 	_, _ = io.WriteString(dialog, holderTable([]locking.Held{held}, findingsWidth(dialog)))
-	_ = writeText(dialog, releaseWarning)
+	_ = writeText(dialog, warningFor(held))
 	if !c.confirmed {
 		if err := confirm(ctx, in, dialog, "Release it?"); err != nil {
 			return err

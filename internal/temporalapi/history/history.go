@@ -58,6 +58,16 @@ func HasClosed(ctx context.Context, server workflowservice.WorkflowServiceClient
 	return closing != nil, err
 }
 
+// CloseTime returns when a run has closed, by the server's clock, or the zero time if it is open. It makes one
+// request, and returns the server's NotFound for an unknown run.
+func CloseTime(ctx context.Context, server workflowservice.WorkflowServiceClient, run Run) (time.Time, error) {
+	closing, err := requestCloseEvent(ctx, server, run, false)
+	if closing == nil {
+		return time.Time{}, err
+	}
+	return closing.GetEventTime().AsTime(), nil
+}
+
 // requestCloseEvent returns the event that closed a run, or nil if the run is open.
 func requestCloseEvent(ctx context.Context, server workflowservice.WorkflowServiceClient, run Run, wait bool) (*historypb.HistoryEvent, error) {
 	// Without this, the server reports a retried run as continued as new, for old clients.

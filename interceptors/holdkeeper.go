@@ -1,0 +1,230 @@
+package interceptors
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/base64"
+	"errors"
+	"fmt"
+
+	"go.temporal.io/sdk/temporal"
+
+	"github.com/compozy/temporal-redis/internal/hold"
+	"github.com/compozy/temporal-redis/internal/temporalapi/history"
+	"github.com/compozy/temporal-redis/internal/temporalapi/holdsweep"
+	"github.com/compozy/temporal-redis/internal/waitlist"
+	"github.com/compozy/temporal-redis/locking"
+)
+
+// holdKeeper is an attempt's part in the holds of RunLocked and RunLimited. The two activities of a hold have no
+// code. They do their work where others prepare, and so wait like those:
+//
+//	the activity that acquires   find, waits for a lease like WithLock, keep
+//	an activity inside           check, and the same at each renewal interval while its code runs
+//	the activity that releases   end
+//
+// It belongs to the goroutine of ExecuteActivity.
+type holdKeeper struct {
+	*call
+	grant  hold.Grant       // the result of the activity that acquires
+	leases []*locking.Lease // of the locks that the activity is inside, the outermost first
+}
+
+// holdManager is a LockManager that has holds.
+type holdManager interface {
+	Holds() hold.Store[*locking.Lease]
+}
+
+var (
+	errNoHolds = errors.New("RunLocked and RunLimited need a *locking.Manager as the host's Resources.Locks")
+	errNoClaim = errors.New("only RunLocked and RunLimited can schedule this activity, on a worker with the plugin")
+)
+
+// isOwnStep reports whether the activity is one of the two.
+func (k *holdKeeper) isOwnStep() bool { return k.acquires() || k.releases() }
+
+func (k *holdKeeper) acquires() bool { return k.info.ActivityType.Name == hold.AcquireActivity }
+
+func (k *holdKeeper) releases() bool { return k.info.ActivityType.Name == hold.ReleaseActivity }
+
+func (k *holdKeeper) isInside() bool { return k.env.Holds != nil }
+
+// store may be called after validate.
+func (k *holdKeeper) store() hold.Store[*locking.Lease] {
+	manager, _ := k.res.Locks.(holdManager)
+	return manager.Holds()
+}
+
+// validate returns an error if the attempt cannot do its part. locks and limits are what it takes itself.
+func (k *holdKeeper) validate(locks []string, limits []limit) error {
+	_, hasHolds := k.res.Locks.(holdManager)
+	switch {
+	case !k.isOwnStep() && !k.isInside():
+		return nil
+	case !hasHolds:
+		return k.policyError(errNoHolds)
+	case k.isOwnStep() && k.env.Hold == nil:
+		return k.policyError(errNoClaim)
+	case k.acquires() && k.queueLimit.name != "":
+		return k.policyError(fmt.Errorf("%s cannot wait on the task queue %q, which has a queue limit; run the workflow on another task queue",
+			k.env.Hold.call(), k.queueLimit.name))
+	case k.isOwnStep():
+		return nil
+	}
+	for _, ref := range k.env.Holds.Inside {
+		if ref.isAmong(locks, limits) { // by the key function of its policy
+			return k.policyError(ref.heldAlready())
+		}
+	}
+	return nil
+}
+
+// claimOf returns the claim of a hold. It depends on the activity's run, so after a reset it names no hold.
+func (k *holdKeeper) claimOf(ref holdRef) hold.Claim {
+	run := k.info.WorkflowExecution
+	sum := sha256.Sum256(fmt.Appendf(nil, "%q %q %q %q", k.info.Namespace, run.ID, run.RunID, ref.Number))
+	return hold.Claim{Name: ref.Name, ID: base64.RawURLEncoding.EncodeToString(sum[:16])}
+}
+
+// finishWithoutTurn does what the two activities can do without waiting for a lease, and reports whether that was all.
+func (k *holdKeeper) finishWithoutTurn(ctx context.Context) (isDone bool, err error) {
+	switch {
+	case k.acquires():
+		return k.find(ctx)
+	case k.releases():
+		err = k.end(ctx)
+		return err == nil, err
+	}
+	return false, nil
+}
+
+// find looks for the hold of an earlier attempt that could not report it. Otherwise the activity would wait for it.
+func (k *holdKeeper) find(ctx context.Context) (isFound bool, err error) {
+	k.grant, err = k.store().Find(ctx, k.claimOf(*k.env.Hold))
+	switch {
+	case errors.Is(err, hold.ErrNotHeld):
+		return false, nil
+	case errors.Is(err, hold.ErrEnded): // the workflow was canceled, and the SDK does not know that yet
+		return false, errNotWanted
+	}
+	return err == nil, err
+}
+
+// keep turns the lease of the activity that acquires into the hold. It returns false and no error if the attempt has to
+// start over.
+func (k *holdKeeper) keep(ctx context.Context, locks *locker) (isDone bool, err error) {
+	if !k.acquires() {
+		return true, nil
+	}
+	leases := locks.leases()
+	if len(leases) != 1 {
+		return false, k.policyError(errors.New("it takes no lock but that of its call; remove its entry from Options.Policies"))
+	}
+	locks.held = nil
+	run := hold.Run{Namespace: k.info.Namespace, WorkflowID: k.info.WorkflowExecution.ID, RunID: k.info.WorkflowExecution.RunID}
+	if k.isFromServer() {
+		run.NamespaceID = k.worker.sweeper.NamespaceID(ctx, k.sdk.GetClient(ctx).WorkflowService(), run.Namespace)
+	}
+	k.grant, err = k.store().Keep(ctx, leases[0], k.claimOf(*k.env.Hold), run)
+	if errors.Is(err, hold.ErrNotHeld) {
+		return false, nil
+	}
+	return err == nil, err
+}
+
+// check renews the holds that the activity is inside, and fails if a lock is gone.
+func (k *holdKeeper) check(ctx context.Context) error {
+	if !k.isInside() {
+		return nil
+	}
+	for _, ref := range k.env.Holds.Inside {
+		lease, err := k.store().Check(ctx, k.claimOf(ref), ref.Grant)
+		switch {
+		case errors.Is(err, hold.ErrNotHeld) && ref.isLock():
+			return holdLost(ref.Name)
+		case errors.Is(err, hold.ErrNotHeld): // a lost permit fails nothing
+		case err != nil:
+			return err
+		case ref.isLock():
+			k.leases = append(k.leases, lease)
+		default:
+			_ = lease.Release(ctx) // ends its checks, without I/O
+		}
+	}
+	return nil
+}
+
+// explain returns the error of code that has returned err. A result stays valid, because the next activity or the
+// release reports the loss.
+func (k *holdKeeper) explain(ctx context.Context, err error) error {
+	if err == nil || temporal.IsCanceledError(context.Cause(ctx)) {
+		return err
+	}
+	for _, lease := range k.leases {
+		cause := lease.Err()
+		if errors.Is(cause, locking.ErrLost) && !errors.Is(cause, locking.ErrClosed) { // a worker that stops takes no hold with it
+			return fmt.Errorf("%w; the activity returned: %s", holdLost(lease.Resource()), history.ReasonOf(err))
+		}
+	}
+	return err
+}
+
+// stopChecks ends the leases of check. The holds stay.
+func (k *holdKeeper) stopChecks(ctx context.Context) {
+	for _, lease := range k.leases {
+		_ = lease.Release(ctx)
+	}
+	k.leases = nil
+}
+
+// end releases the hold, and fails if its lock was gone.
+func (k *holdKeeper) end(ctx context.Context) error {
+	ref := *k.env.Hold
+	err := k.store().Release(ctx, k.claimOf(ref), ref.Grant)
+	switch {
+	case errors.Is(err, hold.ErrNotHeld) && ref.isLock():
+		return holdLost(ref.Name)
+	case errors.Is(err, hold.ErrNotHeld):
+		return nil
+	case err == nil && ref.Grant.Token != "":
+		k.worker.lines.Released(waitlist.Name{Name: ref.Name, Permits: ref.Permits}, max(ref.Grant.Age(), 0))
+	}
+	return err
+}
+
+// result stands for the code of the two activities.
+func (k *holdKeeper) result(context.Context) (result any, _ error) {
+	if k.acquires() {
+		result = k.grant
+	}
+	return result, nil
+}
+
+func holdLost(name string) error {
+	return fmt.Errorf("%w %q: Redis has lost it, an operator has released it, or the workflow was reset", errHoldLost, name)
+}
+
+// sweep frees the holds of closed workflows on the name that an attempt waits for, in the background.
+func (k *holdKeeper) sweep(ctx context.Context, why blocker) {
+	manager, hasHolds := k.res.Locks.(holdManager)
+	isHeld := why.waiting.Resource != "" && why.waiting.GrantsIn == 0
+	if !hasHolds || !isHeld || !k.isFromServer() {
+		return
+	}
+	target := holdsweep.Target{Name: why.id.Name, Permits: max(why.state.Concurrency, why.state.Highest)}
+	if why.state.Highest <= why.state.Concurrency { // otherwise the waiter knows only the holders of the lower permits
+		target.Oldest = why.waiting.Since
+	}
+	if !k.worker.sweeper.IsDue(target) {
+		return
+	}
+	_, leave, err := k.worker.host.Enter()
+	if err != nil {
+		return
+	}
+	from := holdsweep.Waiter{Temporal: k.sdk.GetClient(ctx).WorkflowService(), Namespace: k.info.Namespace, Stop: k.sdk.GetWorkerStopChannel(ctx)}
+	go func() { // the attempt may return long before a limit's holders are checked
+		defer leave()
+		k.worker.sweeper.Sweep(context.WithoutCancel(ctx), manager.Holds(), from, target)
+	}()
+}

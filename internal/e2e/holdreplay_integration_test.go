@@ -1,0 +1,82 @@
+//go:build integration
+
+package e2e
+
+import (
+	"errors"
+	"testing"
+	"time"
+
+	"go.temporal.io/sdk/temporal"
+	sdkworker "go.temporal.io/sdk/worker"
+	"go.temporal.io/sdk/workflow"
+
+	"github.com/compozy/temporal-redis/interceptors"
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
+)
+
+// holdEveryWay is the workflow of the golden history "holds". Running workflows depend on these commands and their
+// order, so a change that needs a new recording breaks them.
+func holdEveryWay(ctx workflow.Context) error {
+	ctx = workflow.WithActivityOptions(ctx, attempts(1))
+	act := func(ctx workflow.Context) error { return workflow.ExecuteActivity(ctx, "act").Get(ctx, nil) }
+	outside := ctx
+
+	// Nested holds, with a rejected call, a canceled activity and one that the function does not wait for.
+	err := interceptors.RunLimited(ctx, "tenant", 2, func(ctx workflow.Context) error {
+		return interceptors.RunLocked(ctx, "customer", func(ctx workflow.Context) error {
+			_ = interceptors.RunLocked(ctx, "customer", act)
+			unserved, cancel := workflow.WithCancel(workflow.WithTaskQueue(ctx, "no worker"))
+			workflow.ExecuteActivity(unserved, "act")
+			err := act(ctx)
+			cancel()
+			workflow.ExecuteActivity(ctx, "act")
+			return err
+		})
+	})
+	if err != nil {
+		return err
+	}
+
+	// Two more coroutines wait for one lock. One is canceled, and the other gets it.
+	waiters := workflow.NewWaitGroup(ctx)
+	var canceled, next error
+	err = interceptors.RunLocked(ctx, "customer", func(ctx workflow.Context) error {
+		impatient, cancel := workflow.WithCancel(outside)
+		waiters.Go(impatient, func(ctx workflow.Context) { canceled = interceptors.RunLocked(ctx, "customer", act) })
+		waiters.Go(outside, func(ctx workflow.Context) { next = interceptors.RunLocked(ctx, "customer", act) })
+		err := workflow.Sleep(ctx, 10*time.Millisecond)
+		cancel()
+		return errors.Join(err, act(ctx))
+	})
+	waiters.Wait(ctx)
+	if !temporal.IsCanceledError(canceled) {
+		return errors.New("the canceled waiter got the lock")
+	}
+	return errors.Join(err, next)
+}
+
+func TestHoldHistoriesReplay(t *testing.T) {
+	t.Parallel()
+	ctx := testContext(t)
+	s := newSetup(t, redistest.Start(t).URL())
+	s.serveHolds(t, sdkworker.Options{}, succeed, holdEveryWay)
+	run := s.start(ctx, t, holdEveryWay)
+	must(t, run.Get(ctx, nil))
+	plain := s.start(ctx, t, holdSteps, holding{Name: "customer"})
+	must(t, plain.Get(ctx, nil))
+	if *record {
+		writeGolden(t, "holds", s.history(ctx, t, run))
+	}
+
+	const withPlugin = true
+	r := newReplayer(t, withPlugin)
+	r.RegisterWorkflow(holdEveryWay)
+	must(t, r.ReplayWorkflowHistoryFromJSONFile(quiet, goldenFile("holds")))
+	must(t, r.ReplayWorkflowHistory(quiet, s.history(ctx, t, run)))
+
+	// Only the plugin waits for the activities that a function leaves behind. Other histories replay without it.
+	r = newReplayer(t, !withPlugin)
+	r.RegisterWorkflow(holdSteps)
+	must(t, r.ReplayWorkflowHistory(quiet, s.history(ctx, t, plain)))
+}

@@ -1,0 +1,311 @@
+//go:build integration && nightly
+
+package e2e
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"go.temporal.io/api/workflowservice/v1"
+	"go.temporal.io/sdk/activity"
+	"go.temporal.io/sdk/client"
+	"go.temporal.io/sdk/temporal"
+	sdkworker "go.temporal.io/sdk/worker"
+	"go.temporal.io/sdk/workflow"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/compozy/temporal-redis/interceptors"
+	"github.com/compozy/temporal-redis/internal/testinfra"
+	"github.com/compozy/temporal-redis/internal/testinfra/devserver"
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
+	"github.com/compozy/temporal-redis/worker"
+)
+
+// Promise: The hold of a workflow that has closed without a release is free within 90 s
+func TestHoldOfAClosedWorkflowIsFreed(t *testing.T) {
+	t.Parallel()
+	terminate := func(ctx context.Context, s *setup, run client.WorkflowRun) error {
+		return s.client.TerminateWorkflow(ctx, run.GetID(), "", "")
+	}
+	for name, test := range map[string]struct {
+		permits int
+		close   func(context.Context, *setup, client.WorkflowRun) error
+	}{
+		"a lock":                         {close: terminate},
+		"the youngest permit of a limit": {permits: 3, close: terminate},
+		"the lock of a deleted workflow": {close: func(ctx context.Context, s *setup, run client.WorkflowRun) error {
+			request := &workflowservice.DeleteWorkflowExecutionRequest{Namespace: "default", WorkflowExecution: executionOf(run)}
+			_, err := s.client.WorkflowService().DeleteWorkflowExecution(ctx, request)
+			return err
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			ctx := testContext(t)
+			s := newSetup(t, redistest.Shared(t).URL())
+			h := holding{Name: s.queue, Permits: test.permits}
+			id := newID()
+			runs := make(chan struct{})
+			var isRunning atomic.Bool
+			s.serveHolds(t, sdkworker.Options{}, func(ctx context.Context) error {
+				if activity.GetInfo(ctx).WorkflowExecution.ID != id {
+					if isRunning.Load() {
+						t.Error("the next holder has started before the activity of the closed workflow was canceled")
+					}
+					return nil
+				}
+				isRunning.Store(true)
+				defer isRunning.Store(false)
+				close(runs)
+				<-ctx.Done()
+				return ctx.Err()
+			})
+			for range test.permits - 1 {
+				s.startHolder(ctx, t, h)
+			}
+			holder := s.startWith(ctx, t, client.StartWorkflowOptions{ID: id}, holdSteps, h)
+			<-runs
+			must(t, test.close(ctx, s, holder))
+			closed := time.Now()
+
+			must(t, s.run(ctx, t, holdSteps, h))
+			took := time.Since(closed)
+			t.Logf("the next holder finished %v after the close", took.Round(time.Second))
+			if left := len(s.heldAs(ctx, t, h.Name)); took > 90*time.Second || left != max(test.permits-1, 0) {
+				t.Errorf("got %d holders after %v; want only the open workflows, within 90 s", left, took)
+			}
+		})
+	}
+}
+
+func TestHoldOfAPausedWorkflowOrAnotherClusterStays(t *testing.T) {
+	t.Parallel()
+	ctx := testContext(t)
+	server, err := devserver.Start(ctx, map[string]string{"frontend.WorkflowPauseEnabled": "true"})
+	must(t, err)
+	t.Cleanup(server.Stop)
+	redisURL := redistest.Start(t).URL()
+	here := newSetup(t, redisURL)
+	plugin := newPlugin(t, redisURL)
+	there := dialSetup(t, client.Options{HostPort: server.Addr(), Plugins: []client.Plugin{plugin}})
+	there.plugin = plugin
+	here.serveHolds(t, sdkworker.Options{}, succeed)
+	there.serveHolds(t, sdkworker.Options{}, succeed)
+
+	paused := there.startHolder(ctx, t, holding{Name: "paused"})
+	_, err = there.client.WorkflowService().PauseWorkflowExecution(ctx, &workflowservice.PauseWorkflowExecutionRequest{
+		Namespace: "default", WorkflowId: paused.GetID(), RequestId: newID(),
+	})
+	t.Log("pause:", err) // server 1.29 cannot, and the workflow is simply open
+	foreign := here.startHolder(ctx, t, holding{Name: "foreign"})
+	for _, name := range []string{"paused", "foreign"} {
+		there.start(ctx, t, holdSteps, holding{Name: name})
+	}
+
+	<-time.After(95 * time.Second)
+	for name, holder := range map[string]client.WorkflowRun{"paused": paused, "foreign": foreign} {
+		if held := here.heldAs(ctx, t, name); len(held) != 1 || held[0].RunID != holder.GetRunID() {
+			t.Errorf("%s: got the locks %+v; want that of the first workflow", name, held)
+		}
+	}
+}
+
+// Promise: A hold survives its workers and an outage of Redis
+func TestHoldSurvivesItsWorkersAndAnOutage(t *testing.T) {
+	t.Parallel()
+	const lockTTL = 2 * time.Second
+	ctx := testContext(t)
+	redis := redistest.Start(t, redistest.WithPersistence())
+	shortLeases := func(o *worker.Options) { o.LockTTL = lockTTL }
+	first := newSetup(t, redis.URL(), shortLeases)
+	firstWorker := first.serveHolds(t, sdkworker.Options{}, succeed)
+	holder := first.startHolder(ctx, t, holding{Name: "acme"})
+	events := len(first.history(ctx, t, holder).GetEvents())
+	firstWorker.Stop()
+	must(t, first.plugin.Close(ctx))
+	<-time.After(2 * lockTTL)
+
+	s := newSetup(t, redis.URL(), shortLeases)
+	s.queue = first.queue
+	runs, isBack := make(chan struct{}), make(chan struct{})
+	s.serveHolds(t, sdkworker.Options{}, func(ctx context.Context) error {
+		if activity.GetInfo(ctx).WorkflowExecution.ID == holder.GetID() {
+			close(runs)
+			<-isBack
+		}
+		return ctx.Err()
+	})
+	waiter := s.start(ctx, t, holdSteps, holding{Name: "acme"})
+	if wait := s.untilWaitsFor(ctx, t, waiter); wait.WorkflowID != holder.GetID() || len(s.history(ctx, t, holder).GetEvents()) != events {
+		t.Errorf("got the wait %+v; want the first workflow as the holder, with no more events", wait)
+	}
+	s.resume(ctx, t, holder)
+	<-runs
+	redis.Kill()
+	<-time.After(2 * lockTTL)
+	redis.MustRestart(t)
+	close(isBack)
+	must(t, holder.Get(ctx, nil))
+	must(t, waiter.Get(ctx, nil))
+}
+
+// rejectHold has a worker of a release before 0.6 get an activity inside a hold, and one that needs the same lock.
+func rejectHold(t *testing.T, before, now string, hasNamedLocks bool) {
+	ctx := testContext(t)
+	redisURL := redistest.Start(t).URL()
+	queue := newID()
+	file := filepath.Join(t.TempDir(), "runs")
+	s := newSetup(t, redisURL)
+	s.serveHolds(t, sdkworker.Options{}, succeed, tryInsideHold, tryUnderLock)
+	startReady(t, upgradeCommand(t, redisURL, before, "work", queue))
+
+	var runs []client.WorkflowRun
+	for i, name := range []string{"customer/acme", "customer/other"} { // the second also names a lock of its own
+		run := s.start(ctx, t, tryInsideHold, name, queue, fmt.Sprint(file, i), i == 1)
+		s.untilPending(ctx, t, run, "the release has rejected two attempts", func(a *pendingActivity) bool {
+			return a.GetAttempt() > 2 && strings.Contains(a.GetLastFailure().GetMessage(), " or newer")
+		})
+		runs = append(runs, run)
+	}
+	if hasNamedLocks {
+		waiter := s.start(ctx, t, tryUnderLock, queue, file)
+		if wait := s.untilWaitsFor(ctx, t, waiter); wait.WorkflowID != runs[0].GetID() {
+			t.Errorf("got the wait %+v; want the workflow as its holder", wait)
+		}
+		runs = append(runs, waiter)
+	}
+	if ran, _ := filepath.Glob(file + "*"); len(ran) > 0 {
+		t.Errorf("the release ran code that it had to reject or delay: %q", ran)
+	}
+	startReady(t, upgradeCommand(t, redisURL, now, "work", queue))
+	for _, run := range runs {
+		must(t, run.Get(ctx, nil))
+	}
+}
+
+// tryInsideHold is tryUnderLock with RunLocked.
+func tryInsideHold(ctx workflow.Context, name, queue, file string, hasOwnLock bool) error {
+	options := attempts(unlimited)
+	options.TaskQueue = queue
+	options.RetryPolicy.InitialInterval = 200 * time.Millisecond
+	ctx = workflow.WithActivityOptions(ctx, options)
+	if hasOwnLock {
+		ctx = interceptors.WithLock(ctx, "own")
+	}
+	return interceptors.RunLocked(ctx, name, func(ctx workflow.Context) error {
+		const succeeds = true
+		return workflow.ExecuteActivity(ctx, "Try", file, succeeds).Get(ctx, nil)
+	})
+}
+
+// visitTenant takes a second between the activities "enter" and "leave".
+func visitTenant(ctx workflow.Context, permits int) error {
+	return interceptors.RunLimited(ctx, "tenant", permits, func(ctx workflow.Context) error {
+		ctx = workflow.WithActivityOptions(ctx, workflow.ActivityOptions{StartToCloseTimeout: time.Minute})
+		return errors.Join(
+			workflow.ExecuteActivity(ctx, "enter").Get(ctx, nil), workflow.Sleep(ctx, time.Second), workflow.ExecuteActivity(ctx, "leave").Get(ctx, nil))
+	})
+}
+
+// visitors are the workflows between "enter" and "leave".
+type visitors struct {
+	mu         sync.Mutex
+	inside     map[string]bool
+	most, left int
+}
+
+func (v *visitors) enter(ctx context.Context) error {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.inside[activity.GetInfo(ctx).WorkflowExecution.ID] = true
+	v.most = max(v.most, len(v.inside))
+	return nil
+}
+
+func (v *visitors) leave(ctx context.Context) error {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	delete(v.inside, activity.GetInfo(ctx).WorkflowExecution.ID)
+	v.left++
+	return nil
+}
+
+func (v *visitors) count() (most, left int) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return v.most, v.left
+}
+
+// It is not parallel, because it keeps the server busy.
+func TestThreeThousandWorkflowsBehindRunLimited(t *testing.T) {
+	const workflows, permits, workers = 3000, 20, 3
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Minute)
+	defer cancel()
+	redisURL, queue := redistest.Start(t).URL(), newID()
+	v := &visitors{inside: make(map[string]bool)}
+	var requests counts
+	for range workers {
+		s := newSetup(t, redisURL)
+		s.queue = queue
+		s.beforeRequests(t, func(_ context.Context, request any) error {
+			requests.add(strings.TrimSuffix(strings.TrimPrefix(fmt.Sprintf("%T", request), "*workflowservice."), "Request"))
+			return nil
+		})
+		s.startWorker(t, sdkworker.Options{}, func(r sdkworker.Registry) {
+			r.RegisterWorkflow(visitTenant)
+			register(r, "enter", v.enter)
+			register(r, "leave", v.leave)
+		})
+	}
+	starter := newPlainSetup(t).client
+	start := func(priority int) (client.WorkflowRun, error) {
+		o := client.StartWorkflowOptions{ID: newID(), TaskQueue: queue, Priority: temporal.Priority{PriorityKey: priority}}
+		return starter.ExecuteWorkflow(ctx, o, visitTenant, permits)
+	}
+
+	began := time.Now()
+	runs := make([]client.WorkflowRun, workflows)
+	var starts errgroup.Group
+	starts.SetLimit(8)
+	for i := range runs {
+		starts.Go(func() (err error) {
+			runs[i], err = start(0)
+			return err
+		})
+	}
+	must(t, starts.Wait())
+	testinfra.EventuallyContext(ctx, t, "a third has finished", func() bool { _, left := v.count(); return left >= workflows/3 })
+
+	_, before := v.count()
+	urgentSince := time.Now()
+	urgent, err := start(1)
+	must(t, err)
+	must(t, urgent.Get(ctx, nil))
+	_, after := v.count()
+	t.Logf("priority 1: %v, while %d of %d others finished", time.Since(urgentSince).Round(time.Millisecond), after-before-1, workflows-before)
+	if after-before > 10*permits {
+		t.Errorf("%d workflows finished before the one with priority 1; want it to overtake the line", after-before)
+	}
+
+	for _, run := range runs {
+		must(t, run.Get(ctx, nil))
+	}
+	if most, _ := v.count(); most != permits {
+		t.Errorf("got %d workflows concurrently; want %d", most, permits)
+	}
+	t.Logf("%d workflows in %v; the workers' requests for each:", workflows, time.Since(began).Round(time.Second))
+	requests.mu.Lock()
+	defer requests.mu.Unlock()
+	for _, kind := range slices.Sorted(maps.Keys(requests.n)) {
+		t.Logf("%6.2f %s", float64(requests.n[kind])/workflows, kind)
+	}
+}

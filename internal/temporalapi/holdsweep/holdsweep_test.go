@@ -1,0 +1,138 @@
+package holdsweep
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	enumspb "go.temporal.io/api/enums/v1"
+	historypb "go.temporal.io/api/history/v1"
+	namespacepb "go.temporal.io/api/namespace/v1"
+	"go.temporal.io/api/serviceerror"
+	"go.temporal.io/api/workflowservice/v1"
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/compozy/temporal-redis/internal/hold"
+)
+
+// world is Redis and Temporal. The runs are open until an event or an error is set for them.
+type world struct {
+	workflowservice.WorkflowServiceClient
+	holders  []hold.Holder
+	events   map[string]*historypb.HistoryEvent // by run id
+	errs     map[string]error
+	requests int
+}
+
+func (w *world) Holders(context.Context, string, int) ([]hold.Holder, error) {
+	return slices.Clone(w.holders), nil
+}
+
+func (w *world) Free(_ context.Context, _ string, g hold.Grant) error {
+	w.holders = slices.DeleteFunc(w.holders, func(h hold.Holder) bool { return h.Grant == g })
+	return nil
+}
+
+func (w *world) GetWorkflowExecutionHistory(
+	_ context.Context, r *workflowservice.GetWorkflowExecutionHistoryRequest, _ ...grpc.CallOption,
+) (*workflowservice.GetWorkflowExecutionHistoryResponse, error) {
+	w.requests++
+	history := new(historypb.History)
+	if event := w.events[r.GetExecution().GetRunId()]; event != nil {
+		history.Events = append(history.Events, event)
+	}
+	return &workflowservice.GetWorkflowExecutionHistoryResponse{History: history}, w.errs[r.GetExecution().GetRunId()]
+}
+
+func (*world) DescribeNamespace(
+	context.Context, *workflowservice.DescribeNamespaceRequest, ...grpc.CallOption,
+) (*workflowservice.DescribeNamespaceResponse, error) {
+	return &workflowservice.DescribeNamespaceResponse{NamespaceInfo: &namespacepb.NamespaceInfo{Id: "own"}}, nil
+}
+
+func TestSweeper(t *testing.T) {
+	t.Parallel()
+	const never, holders = 10 * time.Minute, 3
+	notFound := serviceerror.NewNotFound("workflow execution not found")
+	terminated := enumspb.EVENT_TYPE_WORKFLOW_EXECUTION_TERMINATED
+	for name, test := range map[string]struct {
+		namespaceID string
+		event       enumspb.EventType
+		serverAhead time.Duration
+		err         error
+		isStray     bool
+		isFreed     bool
+		warns       bool
+	}{
+		"frees a terminated run":               {event: terminated, isFreed: true},
+		"frees a run that continued as new":    {event: enumspb.EVENT_TYPE_WORKFLOW_EXECUTION_CONTINUED_AS_NEW, isFreed: true},
+		"frees a run of another namespace":     {namespaceID: "other", event: terminated, isFreed: true},
+		"frees a run whose server is ahead":    {event: terminated, serverAhead: time.Hour, isFreed: true},
+		"frees a deleted run":                  {namespaceID: "own", err: notFound, isFreed: true},
+		"frees a stray copy":                   {isStray: true, isFreed: true},
+		"keeps an open run":                    {namespaceID: "own"},
+		"keeps a paused run":                   {namespaceID: "own", event: enumspb.EVENT_TYPE_WORKFLOW_EXECUTION_PAUSED},
+		"keeps a run of another cluster":       {namespaceID: "other", err: notFound, warns: true},
+		"keeps a run of an unknown cluster":    {err: notFound, warns: true},
+		"keeps a run that it may not look up":  {namespaceID: "other", err: serviceerror.NewPermissionDenied("no", ""), warns: true},
+		"keeps a run while Temporal is silent": {namespaceID: "own", err: serviceerror.NewUnavailable("down")},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			for closesAfter := 30 * time.Second; closesAfter < 30*time.Second+2*askEvery; closesAfter += time.Second {
+				synctest.Test(t, func(t *testing.T) {
+					var log strings.Builder
+					s := New(slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn})))
+					w := &world{events: map[string]*historypb.HistoryEvent{}, errs: map[string]error{}}
+					began := time.Now()
+					for i := range holders {
+						g := hold.Grant{Permit: i + 1, Token: fmt.Sprint(i), At: began.UnixMicro()}
+						w.holders = append(w.holders, hold.Holder{Grant: g, Run: hold.Run{NamespaceID: test.namespaceID, RunID: g.Token}})
+					}
+					// wait sweeps like a waiter, and returns how long it took until a permit was free.
+					wait := func(atMost time.Duration) time.Duration {
+						from := time.Now()
+						for len(w.holders) == holders && time.Since(from) < atMost {
+							<-time.After(800 * time.Millisecond)
+							if target := (Target{Name: "tenant", Permits: holders, Oldest: began}); s.IsDue(target) {
+								s.Sweep(t.Context(), w, Waiter{Temporal: w}, target)
+							}
+						}
+						return time.Since(from)
+					}
+
+					wait(closesAfter)
+					youngest := &w.holders[holders-1]
+					youngest.IsStray = test.isStray
+					w.errs[youngest.Token] = test.err
+					if test.event != 0 {
+						at := timestamppb.New(time.Now().Add(test.serverAhead))
+						next := &historypb.WorkflowExecutionContinuedAsNewEventAttributes{NewExecutionRunId: "next"}
+						w.events[youngest.Token] = &historypb.HistoryEvent{
+							EventType: test.event, EventTime: at,
+							Attributes: &historypb.HistoryEvent_WorkflowExecutionContinuedAsNewEventAttributes{WorkflowExecutionContinuedAsNewEventAttributes: next},
+						}
+					}
+					took := wait(never)
+
+					isTooEarly := !test.isStray && took < grace
+					if isFreed := len(w.holders) == holders-1; isFreed != test.isFreed || isTooEarly || (isFreed && took > 90*time.Second) {
+						t.Errorf("%d holders are left after %v", len(w.holders), took)
+					}
+					if most := holders * int(time.Since(began)/askEvery); w.requests > most {
+						t.Errorf("got %d requests; want at most %d", w.requests, most)
+					}
+					if warnings := strings.Count(log.String(), "locks release"); warnings > 1 || (warnings == 1) != test.warns {
+						t.Errorf("got the log %q; want a warning: %v", log.String(), test.warns)
+					}
+				})
+			}
+		})
+	}
+}
