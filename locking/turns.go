@@ -3,6 +3,7 @@ package locking
 import (
 	"slices"
 	"sync"
+	"time"
 )
 
 // turns has a queue of acquisitions for each target. Only the first of each queue sends requests to Redis. So this
@@ -36,6 +37,8 @@ func (t *turns) join(want target) turn {
 	if q == nil {
 		q = new(queue)
 		t.queues[want] = q
+	}
+	if len(q.waiters) == 0 {
 		close(first)
 	}
 	q.waiters = append(q.waiters, first)
@@ -50,10 +53,24 @@ func (t turn) leave() {
 	position := slices.Index(q.waiters, t.first)
 	q.waiters = slices.Delete(q.waiters, position, position+1)
 	switch {
+	case len(q.waiters) == 0 && q.refused != nil && t.target.permits > largeLimit:
+		time.AfterFunc(maxBlock, t.forgetIfEmpty)
 	case len(q.waiters) == 0:
 		delete(t.turns.queues, t.target)
 	case position == 0:
 		close(q.waiters[0])
+	}
+}
+
+// largeLimit is the number of permits above which a refusal is worth keeping after its queue has emptied. Redis reads
+// every permit of a full limit, and a worker starts its next acquisition only when the last one has ended.
+const largeLimit = 50
+
+func (t turn) forgetIfEmpty() {
+	t.turns.mu.Lock()
+	defer t.turns.mu.Unlock()
+	if q := t.turns.queues[t.target]; q != nil && len(q.waiters) == 0 {
+		delete(t.turns.queues, t.target)
 	}
 }
 
