@@ -126,7 +126,7 @@ func (a *attempt) runCode(ctx context.Context, code func(context.Context) (any, 
 		defer end()
 	}
 	if limits.FromContext(ctx) == nil { // package testsuite brings its own
-		ctx = limits.NewContext(ctx, limitScope{call: &a.call, named: w.locks})
+		ctx = limits.NewContext(ctx, limitScope{call: &a.call, permit: w.queue.permit, named: w.locks})
 	}
 	w.locks.countStart()
 	return code(withWaitingStores(ctx, w))

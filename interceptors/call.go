@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"go.temporal.io/api/workflowservice/v1"
 	"go.temporal.io/sdk/activity"
@@ -16,6 +17,7 @@ import (
 
 	"github.com/compozy/temporal-redis/internal/keys"
 	"github.com/compozy/temporal-redis/internal/temporalapi/activitytask"
+	"github.com/compozy/temporal-redis/internal/temporalapi/queuelimit"
 	"github.com/compozy/temporal-redis/redisstate"
 )
 
@@ -38,6 +40,12 @@ type call struct {
 
 // task is the name given by WithTask, else the activity type.
 func (c *call) task() string { return cmp.Or(c.env.Task, c.info.ActivityType.Name) }
+
+// priority is Temporal's: lower comes first.
+func (c *call) priority() int {
+	const defaultPriority = 3
+	return cmp.Or(c.info.Priority.PriorityKey, c.env.Priority, defaultPriority)
+}
 
 // usersCodeStarted is false for the plugin's own activities, since these may run any number of times.
 func (c *call) usersCodeStarted() bool { return c.codeStarted && !isOwn(c.info.ActivityType.Name) }
@@ -108,7 +116,9 @@ func (c *call) findQueueLimit() queueLimit {
 	case !c.isFromServer():
 		return queueLimit{name: c.info.TaskQueue}
 	}
-	return queueLimit{name: c.info.TaskQueue, pool: pool}
+	inTemporal := c.info.StartedTime.Sub(c.info.ScheduledTime) // by the server's clock alone
+	task := queuelimit.Task{Priority: c.priority(), Scheduled: time.Now().Add(-inTemporal)}
+	return queueLimit{name: c.info.TaskQueue, pool: pool, task: task}
 }
 
 // forClock returns what the attempt's clock has to know.

@@ -33,7 +33,6 @@ type locker struct {
 
 // newLocker returns the locker of an attempt. Its locks and limits are set later.
 func newLocker(c *call) *locker {
-	const defaultPriority = 3 // Temporal's
 	run := c.info.WorkflowExecution
 	l := &locker{
 		manager:            c.res.Locks,
@@ -41,7 +40,7 @@ func newLocker(c *call) *locker {
 		owner:              locking.Owner{Task: c.task()},
 		redisIsUnavailable: c.redisIsUnavailable,
 		rank: waitlist.Waiter{
-			Priority:  cmp.Or(c.info.Priority.PriorityKey, c.env.Priority, defaultPriority),
+			Priority:  c.priority(),
 			Scheduled: c.info.ScheduledTime,
 			Call:      c.env.Call,
 			Run:       cmp.Or(run.RunID, c.info.ActivityRunID),
@@ -234,6 +233,10 @@ func (l *locker) request(
 		options = append(options, locking.WithPlaces(state.Concurrency), locking.WithHighestPlace(state.Highest))
 	}
 	lease, err := l.manager.Acquire(requesting, name.Name, options...)
+	if err == nil && l.hasSharedState(name) {
+		l.view.NoteGrant(state, lease.HighestTaken())
+		l.view.Sync(ctx)
+	}
 
 	switch cause := context.Cause(requesting); {
 	case err == nil && l.stateOf(name).Concurrency < state.Concurrency: // an operator has lowered the limit meanwhile
@@ -270,11 +273,13 @@ func awaitChange(ctx context.Context, ticket *waitlist.Ticket, state limits.Stat
 // stateOf returns the current state of a limit. A lock is never paused.
 func (l *locker) stateOf(name waitlist.Name) limits.State {
 	base := limits.Values{Concurrency: name.Permits}
-	if name.Permits == 0 || l.view == nil {
+	if !l.hasSharedState(name) {
 		return limits.State{Values: base, Highest: name.Permits}
 	}
 	return l.view.State(idOf(name), base)
 }
+
+func (l *locker) hasSharedState(name waitlist.Name) bool { return name.Permits > 0 && l.view != nil }
 
 func idOf(name waitlist.Name) limits.ID {
 	if name.Permits == 0 {
@@ -337,6 +342,9 @@ func (l *locker) releaseAfterCode(ctx context.Context, mayRegain bool) (loss err
 	l.held = nil
 	return endAll(held, func(g grant) error {
 		l.lines.Released(g.name, time.Since(g.since))
+		if l.hasSharedState(g.name) {
+			l.view.Flush(context.WithoutCancel(ctx), idOf(g.name))
+		}
 		harmless := mayRegain && g.lease.Err() != nil && l.nobodyHeldSince(ctx, g.lease)
 		if loss := releaseLease(ctx, g.lease); !harmless {
 			return loss

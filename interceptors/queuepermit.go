@@ -15,6 +15,7 @@ import (
 type queueLimit struct {
 	name string           // of the task queue
 	pool *queuelimit.Pool // nil in a test environment, where the limit has no effect
+	task queuelimit.Task
 }
 
 func (l *queueLimit) isEnforced() bool { return l.pool != nil }
@@ -30,7 +31,7 @@ func (q *queuePermit) holdsPermit() bool { return q.permit != nil }
 // tryClaim reports whether the attempt has a permit or needs none. The worker has usually taken it before it polled.
 func (q *queuePermit) tryClaim() bool {
 	if q.isEnforced() && !q.holdsPermit() {
-		q.permit = q.pool.TryClaim()
+		q.permit = q.pool.TryClaim(q.task)
 	}
 	return !q.isEnforced() || q.holdsPermit()
 }
@@ -44,7 +45,7 @@ func (q *queuePermit) claim(ctx context.Context, onWait func(blocker) error) (er
 	claiming, interrupt := context.WithCancelCause(ctx)
 	defer interrupt(nil)
 	stopWatching := outage.IfSlow(slowPreparation, func(claimed <-chan struct{}) { interrupt(q.watch(claimed, onWait)) })
-	q.permit, err = q.pool.Claim(claiming)
+	q.permit, err = q.pool.Claim(claiming, q.task)
 	stopWatching()
 
 	switch {
@@ -83,7 +84,8 @@ func (q *queuePermit) release() {
 // limitScope implements limits.Scope for the code of an attempt. Any goroutine may use it.
 type limitScope struct {
 	*call
-	named *locker
+	permit *queuelimit.Permit // nil unless the queue limit is enforced
+	named  *locker
 }
 
 func (s limitScope) Spend(tokens int) bool {
@@ -91,9 +93,7 @@ func (s limitScope) Spend(tokens int) bool {
 		s.worker.logMissingLimit(s.info.TaskQueue)
 		return false
 	}
-	if s.queueLimit.isEnforced() {
-		s.queueLimit.pool.Spend(tokens)
-	}
+	s.permit.Spend(tokens)
 	return true
 }
 

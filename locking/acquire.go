@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"go.opentelemetry.io/otel/codes"
@@ -265,6 +266,9 @@ func (a *acquisition) newLease(l lock, fence uint64, sent instant, ttl time.Dura
 		end:        a.leaseEnd,
 		validUntil: sent.add(validFor(ttl)),
 		telemetry:  a.manager.telemetryOf(a.req.taskQueue),
+	}
+	if taken := l.takenPermits(); len(taken) > 0 {
+		lease.takenUpTo = slices.Max(taken)
 	}
 	lease.ctx, lease.cancel = context.WithCancelCause(context.Background())
 	return lease

@@ -150,6 +150,8 @@ func (l *fakeLock) obtain(ctx context.Context, ttl time.Duration) (fence uint64,
 	return fence, err
 }
 
+func (*fakeLock) takenPermits() []int { return nil }
+
 func (l *fakeLock) undo() {
 	go func() {
 		ctx, cancel := context.WithTimeout(context.Background(), opTimeout)

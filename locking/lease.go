@@ -25,6 +25,7 @@ type Lease struct {
 	owner      Owner
 	lock       heldLock
 	fence      uint64
+	takenUpTo  int // see HighestTaken
 	id         string
 	ttl        time.Duration
 	renewEvery time.Duration
@@ -54,6 +55,11 @@ func (l *Lease) Resource() string { return l.resource }
 // Place returns the number of the permit that the lease holds, starting at 1 (see WithPlaces). It returns 0 for a
 // lock.
 func (l *Lease) Place() int { return l.permit }
+
+// HighestTaken returns the highest permit that another holder had when this one was granted. Only a request with a
+// WithHighestPlace above its WithPlaces finds that out, and the result is 0 otherwise. Use it to lower
+// WithHighestPlace once nobody takes the higher permits any more.
+func (l *Lease) HighestTaken() int { return l.takenUpTo }
 
 // Fence returns the fencing token of this lease. Of two leases on a resource, the later one has the higher token.
 // Pass it with each write, and have the store reject tokens lower than the highest it has seen. Tokens have gaps

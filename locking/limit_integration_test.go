@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -255,6 +256,43 @@ func TestLimit_that_was_lowered_grants_nothing_until_fewer_than_its_new_number_a
 		_, err := other.Acquire(t.Context(), "r", append(lowered, noWait)...)
 		wantErr(t, err, ErrNotAcquired)
 	})
+}
+
+func TestLimit_that_was_lowered_reports_the_highest_permit_that_is_still_taken(t *testing.T) {
+	onEachDeployment(t, func(t *testing.T, open func() *Manager) {
+		for permit, lease := range takeAll(t, open(), 6) {
+			if permit != 4 {
+				release(t, lease)
+			}
+		}
+		if got := acquire(t, open(), "r", WithPlaces(2), WithHighestPlace(6)).HighestTaken(); got < 4 {
+			t.Errorf("got the highest permit %d; want 4", got)
+		}
+	})
+}
+
+func TestLimit_that_is_large_and_full_is_not_read_again_by_the_next_acquisition(t *testing.T) {
+	t.Parallel()
+	const permits, handovers = 2 * largeLimit, 40
+	server := redistest.Start(t)
+	held := takeAll(t, openOn(t, Options{}, server.Client(t)), permits)
+	client := server.Client(t)
+	m := openOn(t, Options{}, client)
+	reads := func() (n int) {
+		_, stats, _ := strings.Cut(client.Info(t.Context(), "commandstats").Val(), "cmdstat_get:calls=")
+		_, _ = fmt.Sscanf(stats, "%d", &n)
+		return n
+	}
+
+	before, began := reads(), time.Now()
+	for permit := 1; permit <= handovers; permit++ {
+		_, err := m.Acquire(t.Context(), "r", WithPlaces(permits), WithWaitCallback(func(Waiting) { release(t, held[permit]) }))
+		must(t, err)
+	}
+	searches := 2 + int(2*time.Since(began)/maxBlock)
+	if got, want := reads()-before, searches*permits+10*handovers; got > want {
+		t.Errorf("got %d reads for %d permits; want at most %d", got, handovers, want)
+	}
 }
 
 func TestLimit_that_was_lowered_counts_permits_that_one_master_lacks(t *testing.T) {

@@ -39,6 +39,8 @@ type lock interface {
 	// undo releases whatever a failed obtain got or may have got. It waits only briefly, and finishes in the
 	// background.
 	undo()
+	// takenPermits returns the other permits that the last obtain found taken, in ascending order, if it counted them.
+	takenPermits() []int
 	heldLock
 }
 

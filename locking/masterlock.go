@@ -73,7 +73,7 @@ type grantRequest struct {
 type vote struct {
 	fence    uint64
 	previous string   // the lock that was granted before, "" if unknown
-	taken    []string // the other permits that are taken, if the request counted them
+	taken    []int    // the other permits that are taken, if the request counted them
 	process  *process // that granted it
 }
 
@@ -161,21 +161,27 @@ func (l *masterLock) take(ctx context.Context, req grantRequest, behind func(red
 func parseGrant(reply []string) (*vote, *refusal, error) {
 	switch {
 	case len(reply) >= 3 && reply[0] == "granted":
-		fence, err := strconv.ParseFloat(reply[1], 64)
-		return &vote{fence: uint64(min(fence, maxFence)), previous: reply[2], taken: reply[3:]}, nil, err
+		fence, errFence := strconv.ParseFloat(reply[1], 64)
+		taken, errTaken := parsePermits(reply[3:])
+		return &vote{fence: uint64(min(fence, maxFence)), previous: reply[2], taken: taken}, nil, errors.Join(errFence, errTaken)
 	case len(reply) >= 2 && reply[0] == "refused":
-		refused := new(refusal)
+		free, err := parsePermits(reply[2:])
+		refused := &refusal{free: free}
 		refused.token, refused.holder = parseLock(reply[1])
-		for _, text := range reply[2:] {
-			permit, err := strconv.Atoi(text)
-			if err != nil {
-				return nil, nil, err
-			}
-			refused.free = append(refused.free, permit)
-		}
-		return nil, refused, nil
+		return nil, refused, err
 	}
 	return nil, nil, fmt.Errorf("unexpected reply with %d elements", len(reply))
+}
+
+func parsePermits(texts []string) (permits []int, _ error) {
+	for _, text := range texts {
+		permit, err := strconv.Atoi(text)
+		if err != nil {
+			return nil, err
+		}
+		permits = append(permits, permit)
+	}
+	return permits, nil
 }
 
 // renew sets a new TTL. It returns errGone if the master does not have the lock.

@@ -3,6 +3,7 @@ package locking
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 )
@@ -34,22 +35,21 @@ func (l *quorumLock) obtain(ctx context.Context, ttl time.Duration) (fence uint6
 	return 0, r.err()
 }
 
-// limitExhausted reports whether other holders exhaust a lowered limit. It counts the permits that are taken on
-// any granting master: each master may be missing a different one, but every lease is on at least one master of any
-// majority.
+// limitExhausted reports whether other holders exhaust a lowered limit.
 func (l *quorumLock) limitExhausted() bool {
-	if l.search.highest <= l.search.permits {
-		return false
-	}
-	taken := make(map[string]bool)
+	return l.search.highest > l.search.permits && len(l.takenPermits()) >= l.search.permits
+}
+
+// takenPermits returns, in ascending order, the permits that are taken on any granting master. Each master may be
+// missing a different one, but every lease is on at least one master of any majority.
+func (l *quorumLock) takenPermits() (taken []int) {
 	for i := range l.onMaster {
 		if vote := l.onMaster[i].vote.Load(); vote != nil {
-			for _, permit := range vote.taken {
-				taken[permit] = true
-			}
+			taken = append(taken, vote.taken...)
 		}
 	}
-	return len(taken) >= l.search.permits
+	slices.Sort(taken)
+	return slices.Compact(taken)
 }
 
 // undoWait is how long undo waits for masters, so that they do not reject the next request of this process.

@@ -21,6 +21,7 @@ import (
 	"github.com/compozy/temporal-redis/interceptors"
 	"github.com/compozy/temporal-redis/internal/temporalapi/activitytask"
 	"github.com/compozy/temporal-redis/internal/temporalapi/payloads"
+	"github.com/compozy/temporal-redis/internal/temporalapi/queuelimit"
 	"github.com/compozy/temporal-redis/redisstate"
 )
 
@@ -154,6 +155,7 @@ func (p *Plugin) interceptRequest(
 }
 
 // notePoller reports the identity of a worker that has a queue limit, so that screens can point out those without it.
+// It also tells the worker's pool if the server has poller groups.
 func (p *Plugin) notePoller(poll *workflowservice.PollActivityTaskQueueRequest) {
 	queue := poll.GetTaskQueue().GetName()
 	if _, isLimited := p.options.QueueLimits[queue]; !isLimited {
@@ -162,6 +164,22 @@ func (p *Plugin) notePoller(poll *workflowservice.PollActivityTaskQueueRequest) 
 	if rt := p.current(); rt != nil {
 		rt.limits.NotePoller(queue, poll.GetIdentity())
 	}
+	if poll.GetPollerGroupId() == "" {
+		return
+	}
+	if pool := p.poolOf(poll.GetWorkerInstanceKey()); pool != nil {
+		pool.NotePollerGroups()
+	}
+}
+
+// poolOf returns the permits of the worker with this instance key, or nil.
+func (p *Plugin) poolOf(workerKey string) *queuelimit.Pool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if state := p.workers[workerKey]; state != nil {
+		return state.pool
+	}
+	return nil
 }
 
 // withValidResourceID escapes the routing header into which SDK 1.53 copies a workflow id. gRPC rejects a header
@@ -219,7 +237,7 @@ func (p *Plugin) ConfigureWorker(_ context.Context, o sdkworker.PluginConfigureW
 	}
 	state.queue = o.TaskQueue
 	state.onlyWorkflows = options.LocalActivityWorkerOnly
-	state.pool, err = limitQueue(options, o.TaskQueue, p.options.QueueLimits)
+	pool, err := limitQueue(options, o.TaskQueue, p.options.QueueLimits)
 	if err != nil {
 		return err
 	}
@@ -228,7 +246,7 @@ func (p *Plugin) ConfigureWorker(_ context.Context, o sdkworker.PluginConfigureW
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	state.tasks = tasks
+	state.tasks, state.pool = tasks, pool
 	return nil
 }
 

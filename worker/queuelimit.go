@@ -53,6 +53,9 @@ func limitQueue(worker *sdkworker.Options, queue string, all map[string]Limit) (
 		return nil, err
 	}
 	pool := queuelimit.New(queue, limits.Values(limit), worker.Tuner.GetActivityTaskSlotSupplier())
+	if worker.DeploymentOptions.UseVersioning {
+		pool.PollToRegister()
+	}
 	worker.Tuner = limitedTuner{WorkerTuner: worker.Tuner, pool: pool}
 	return pool, nil
 }

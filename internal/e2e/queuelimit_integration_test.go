@@ -139,19 +139,21 @@ func TestSpendAndBackoffDelayAllWorkers(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			ctx := testContext(t)
-			all := limitedWorkers(t, 2, worker.Limit{Concurrency: 1, TokensPerMinute: 60 * tokensPerSecond})
+			all := limitedWorkers(t, 3, worker.Limit{Concurrency: 1, TokensPerMinute: 60 * tokensPerSecond})
 			next := job{Name: "next"}
 			if test.isNamed {
 				next.Limits = map[string]int{all[0].queue: 1}
-				all[0].queue += "-shared"
-				all[1].queue = all[0].queue
+				for _, s := range all {
+					s.queue += "-shared"
+				}
 			}
 			var calledAt atomic.Pointer[time.Time]
 			for _, s := range all {
 				s.serveJobs(t, sdkworker.Options{}, func(ctx context.Context, _ string) error {
 					now := time.Now()
 					if calledAt.CompareAndSwap(nil, &now) {
-						defer func() { <-time.After(time.Second) }() // the time within which other workers know
+						<-time.After(300 * time.Millisecond) // for the other workers to wait for the permit
+						calledAt.Store(new(time.Now()))
 						return test.call(ctx)
 					}
 					if after := now.Sub(*calledAt.Load()); after < delay-10*time.Millisecond {
@@ -160,7 +162,7 @@ func TestSpendAndBackoffDelayAllWorkers(t *testing.T) {
 					return nil
 				})
 			}
-			must(t, all[0].run(ctx, t, runJobs, jobsLike(next, 5)))
+			must(t, all[0].run(ctx, t, runJobs, jobsLike(next, 12)))
 		})
 	}
 }

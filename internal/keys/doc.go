@@ -43,9 +43,12 @@
 //	<ns>:@queue:limit...              the five families of a limit, for the limit of the task queue <name>.
 //	                                  A permit of either kind may name the highest counted one ("highest")
 //	<ns>:@limits:{0}:overrides        a version of 16 characters, then JSON: what operators have set,
-//	                                  by "<kind>:<name>"; <kind> is queue or limit; times in ms
+//	                                  by "<kind>:<name>"; <kind> is queue or limit; times in ms.
+//	                                  A temporary setting may have the one that follows it ("then")
 //	...:backoffs                      a version, then JSON: the end of each backoff in ms, by the same ids
 //	...:budget:<task queue>           the time in µs at which its token budget is out of debt
+//	...:rate:<task queue>             "<tokens per minute> <time in µs>": the rate at which that time holds, and when
+//	                                  the budget admits the next task
 //	...:sent:<process id>             number of the last batch of spent tokens that a process has sent
 //	...:report:<process id>           JSON: the limits that a process uses, its waiters and its starts
 //	...:reports                       sorted set: ids of those processes, scored by expiry in ms

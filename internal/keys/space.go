@@ -181,6 +181,9 @@ func (s Space) LimitBackoffs() string { return s.limits("backoffs") }
 // LimitBudget is the key of a task queue's token budget.
 func (s Space) LimitBudget(queue string) string { return s.limits("budget:" + Escape(queue)) }
 
+// LimitRate is the key of the rate at which a task queue's token budget is stored.
+func (s Space) LimitRate(queue string) string { return s.limits("rate:" + Escape(queue)) }
+
 // LimitSent is the key that keeps the tokens of a process from being charged twice.
 func (s Space) LimitSent(process string) string { return s.limits("sent:" + Escape(process)) }
 

@@ -21,7 +21,7 @@ import (
 const adminTimeout = 10 * time.Second
 
 // Admin lists and changes limits for on-call. List needs only TIME, GET and ZRANGEBYSCORE. A change also needs
-// WATCH, UNWATCH, MULTI, EXEC and SET, so Redis denies it to a user that may only read. Errors wrap ErrInvalid, or
+// WATCH, UNWATCH, MULTI, EXEC, SET and DEL, so Redis denies it to a user that may only read. Errors wrap ErrInvalid, or
 // are those of package rediserr. It is safe for concurrent use.
 type Admin struct {
 	client redis.UniversalClient
@@ -58,7 +58,8 @@ func (c Change) setting(value int, now millis) setting {
 }
 
 // Set overrides those values of a limit that are not 0 in to. An earlier override of the other value stays, and so
-// does a pause. No worker has to use the name yet.
+// does a pause. When a temporary change ends, what is left of an earlier one applies again. No worker has to use the
+// name yet.
 func (a *Admin) Set(ctx context.Context, id ID, to Values, c Change) error {
 	if err := errors.Join(checkID(id), checkOverride(id, to), c.check()); err != nil {
 		return fmt.Errorf("limits: set: %w", err)
@@ -79,17 +80,57 @@ func (a *Admin) Set(ctx context.Context, id ID, to Values, c Change) error {
 			o.setConcurrency(c.setting(to.Concurrency, now), highestBase)
 		}
 		if to.TokensPerMinute > 0 {
-			o.Tokens = c.setting(to.TokensPerMinute, now)
+			o.Tokens = c.setting(to.TokensPerMinute, now).over(o.Tokens)
 		}
 	})
 }
 
-// Pause lets nothing start under a limit. It replaces an earlier pause.
+// Pause lets nothing start under a limit. It never shortens an earlier pause.
 func (a *Admin) Pause(ctx context.Context, id ID, c Change) error {
 	if err := errors.Join(checkID(id), c.check()); err != nil {
 		return fmt.Errorf("limits: pause: %w", err)
 	}
-	return a.update(ctx, "pause", id, func(o *override, now millis) { o.Pause = c.setting(0, now) })
+	return a.update(ctx, "pause", id, func(o *override, now millis) { o.pause(c.setting(0, now)) })
+}
+
+// Resume ends the pause of a limit, and reports whether it had one. Its overrides stay.
+func (a *Admin) Resume(ctx context.Context, id ID) (had bool, err error) {
+	if err := checkID(id); err != nil {
+		return false, fmt.Errorf("limits: resume: %w", err)
+	}
+	err = a.update(ctx, "resume", id, func(o *override, now millis) {
+		had = o.Pause.appliesAt(now)
+		o.Pause = setting{}
+	})
+	return had && err == nil, err
+}
+
+// Clear ends the backoff of a limit and the debt of its budget, and reports whether it had either.
+func (a *Admin) Clear(ctx context.Context, id ID) (had bool, err error) {
+	if err := checkID(id); err != nil {
+		return false, fmt.Errorf("limits: clear: %w", err)
+	}
+	ctx, cancel := context.WithTimeout(ctx, adminTimeout)
+	defer cancel()
+	key, budgetKey := a.space.LimitBackoffs(), a.space.LimitBudget(id.Name)
+	var paidAt string
+	if id.Kind == Queue {
+		if paidAt, err = valueOf(a.client.Get(ctx, budgetKey)); err != nil {
+			return false, wrap("clear", err)
+		}
+	}
+
+	err = a.transact(ctx, key, func(pipe redis.Pipeliner, stored string, now millis) {
+		backoffs := parseTable[millis](stored)
+		inDebt := parseMicros(paidAt).After(now.time())
+		had = inDebt || backoffs.entries[id.String()] > now
+		delete(backoffs.entries, id.String())
+		pipe.Set(ctx, key, backoffs.text(), MaxDelay)
+		if inDebt {
+			pipe.Del(ctx, budgetKey, a.space.LimitRate(id.Name))
+		}
+	})
+	return had && err == nil, wrap("clear", err)
 }
 
 // Reset removes the overrides and the pause of a limit, and reports whether it had any. A backoff and the debt of
@@ -134,6 +175,24 @@ func (a *Admin) update(ctx context.Context, op string, id ID, change func(o *ove
 	ctx, cancel := context.WithTimeout(ctx, adminTimeout)
 	defer cancel()
 	key := a.space.LimitOverrides()
+	return wrap(op, a.transact(ctx, key, func(pipe redis.Pipeliner, stored string, now millis) {
+		all := parseTable[override](stored)
+		changed := all.entries[id.String()]
+		change(&changed, now)
+		all.entries[id.String()] = changed
+		for name, o := range all.entries {
+			o.dropEnded(now)
+			all.entries[name] = o
+			if !o.inForce(now) && !o.Peak.appliesAt(now) {
+				delete(all.entries, name)
+			}
+		}
+		pipe.Set(ctx, key, all.text(), 0)
+	}))
+}
+
+// transact reads a key, and runs the commands that write adds. It starts over if the key has changed meanwhile.
+func (a *Admin) transact(ctx context.Context, key string, write func(pipe redis.Pipeliner, stored string, now millis)) error {
 	transaction := func(tx *redis.Tx) error {
 		clock, err := tx.Time(ctx).Result()
 		if err != nil {
@@ -143,24 +202,18 @@ func (a *Admin) update(ctx context.Context, op string, id ID, change func(o *ove
 		if err != nil {
 			return err
 		}
-
-		now, all := millisOf(clock), parseTable[override](stored).entries
-		o := all[id.String()]
-		change(&o, now)
-		all[id.String()] = o
-		maps.DeleteFunc(all, func(_ string, o override) bool { return !o.inForce(now) && !o.Peak.appliesAt(now) })
-		text, _ := json.Marshal(all) // strings and numbers can always be encoded
 		cmds, err := tx.TxPipelined(ctx, func(pipe redis.Pipeliner) error {
-			return pipe.Set(ctx, key, newVersion()+string(text), 0).Err()
+			write(pipe, stored, millisOf(clock))
+			return nil
 		})
 		return rediserr.PipelineError(err, cmds)
 	}
 	for {
 		err := a.client.Watch(ctx, transaction, key)
 		if !errors.Is(err, redis.TxFailedErr) {
-			return wrap(op, err)
+			return err
 		}
-		sleep(ctx, rand.N(10*time.Millisecond)) // another operator was quicker; Watch notices the end of ctx
+		sleep(ctx, rand.N(10*time.Millisecond)) // another change was quicker; Watch notices the end of ctx
 	}
 }
 
@@ -218,19 +271,22 @@ func (a *Admin) list(ctx context.Context) ([]Status, error) {
 	return all, nil
 }
 
+// addBudget reads the budget as the workers will: at the effective rate, and no deeper in debt than its cap.
 func (a *Admin) addBudget(ctx context.Context, s *Status, now time.Time) error {
-	if s.Kind != Queue {
+	if s.Kind != Queue || s.Effective.TokensPerMinute == 0 {
 		return nil
 	}
-	stored, err := valueOf(a.client.Get(ctx, a.space.LimitBudget(s.Name)))
+	stored, err := a.readAll(ctx, []string{a.space.LimitBudget(s.Name), a.space.LimitRate(s.Name)})
 	if err != nil {
 		return err
 	}
-	budget := parseMicros(stored)
-	if budget.After(now) {
-		s.DebtUntil = budget
+	b := budget{rate: s.Effective.TokensPerMinute, paidAt: now.Add(min(parseMicros(stored[0]).Sub(now), MaxDelay))}
+	_, _ = fmt.Sscan(stored[1], &b.rate) // version 0.5.0 stores no rate
+	b.setRate(s.Effective.TokensPerMinute, now)
+	if b.paidAt.After(now) {
+		s.DebtUntil = b.paidAt
 	}
-	s.TokensLeft = int(min(now.Sub(budget), Burst).Minutes() * float64(s.Effective.TokensPerMinute))
+	s.TokensLeft = int(-b.debt(now))
 	return nil
 }
 

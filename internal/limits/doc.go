@@ -13,11 +13,15 @@
 // Each is stored apart, by Redis' clock, and the latest wins.
 //
 //	budget    View.Spend moves it by tokens ÷ rate. It is never more than Burst behind the clock, so an unused
-//	          budget allows that many seconds of tokens at once. Only queue limits have one.
+//	          budget allows that many seconds of tokens at once. Only queue limits have one. Its rate is stored
+//	          beside it, and the first View that has another rate converts a debt to that.
 //	backoff   View.Backoff only ever moves it forward.
-//	pause     Admin.Pause sets it, and Admin.Reset removes it.
+//	pause     Admin.Pause only ever moves it forward. Admin.Resume and Admin.Reset remove it.
 //
-// Budget and backoff are never more than MaxDelay ahead of the clock.
+// Budget and backoff are never more than MaxDelay ahead of the clock, and Admin.Clear removes them.
+//
+// A fourth time stops no start. It spaces the polls of all workers by the tokens that a task is expected to spend
+// (View.Expect), so that they do not all pull tasks when a debt ends.
 //
 // # How it works
 //
@@ -28,10 +32,12 @@
 //
 // Spend and Backoff take effect in the View immediately, and start the next sync, which carries them. Spent
 // tokens travel in numbered batches. A batch is sent again until Redis confirms it, and Redis charges it once.
+// A permit must not travel faster than that news. So its holder calls Flush before the release, and the next one
+// calls Sync after the grant.
 //
 // A View that has had no reply for a second reports Unavailable for every limit, because it could be missing a
 // pause. If Redis denies the script, the View logs that and continues with what it knows: the code's values,
-// and the budget and backoffs of its own process.
+// and the budget and backoffs of its own process. It sends those when Redis allows it again.
 //
 // About once a second, a View also stores a report of its limits and waiters, from which Admin.List is made.
 // The report expires with its process. That a task queue has a limit is remembered for a day (known.go).

@@ -75,8 +75,14 @@ type State struct {
 	// NotBefore is that time, on this machine's clock. It is zero if the limit is Open, and if the end is unknown:
 	// Unavailable, or Paused until a reset. A refund or a reset can end the wait sooner.
 	NotBefore time.Time
-	// Changed is closed when Concurrency, Highest or Reason may have changed, also by the passing of time.
+	// Debt is the number of tokens by which the budget is overdrawn, or 0.
+	Debt int
+	// Paced is true while the budget is needed for the tasks that workers have pulled already. See View.Expect.
+	Paced bool
+	// Changed is closed when Concurrency, Highest, Reason or Paced may have changed, also by the passing of time.
 	Changed <-chan struct{}
+
+	census *census // nil unless a request with this state can contribute to it
 }
 
 // Why describes for people why an activity waits for the limit, as in "waiting for limit anthropic (5 of 5 in use)".

@@ -46,6 +46,9 @@ func (l listing) addReport(r report) {
 		s.Base.TokensPerMinute = max(s.Base.TokensPerMinute, u.Base.TokensPerMinute)
 		s.Effective = s.Base
 		s.hasAnonymousWorker = s.hasAnonymousWorker || len(u.Identities) == 0
+		if r.Revision < revision {
+			s.olderWorkers = append(s.olderWorkers, r.Process)
+		}
 		s.Waiters += u.Waiters
 		if u.Waiters > 0 {
 			s.OldestWait = max(s.OldestWait, time.Duration(l.now-u.Oldest)*time.Millisecond)
@@ -79,7 +82,7 @@ func (l listing) addKnown(members []redis.Z) {
 func (l listing) addBackoffs(ends map[string]millis) {
 	for id, end := range ends {
 		if end > l.now {
-			l.status(id).BackoffUntil = end.time()
+			l.status(id).BackoffUntil = min(end, l.now+millis(MaxDelay.Milliseconds())).time()
 		}
 	}
 }
@@ -100,5 +103,10 @@ func (l listing) describe(s setting) *Override {
 	if !s.appliesAt(l.now) {
 		return nil
 	}
-	return &Override{Value: s.Value, By: s.By, At: s.At.time(), Until: s.Until.time()}
+	s = s.at(l.now)
+	described := &Override{Value: s.Value, By: s.By, At: s.At.time(), Until: s.Until.time()}
+	if s.Then != nil {
+		described.Then = l.describe(*s.Then)
+	}
+	return described
 }

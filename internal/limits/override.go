@@ -28,9 +28,38 @@ type setting struct {
 	By    string `json:"by,omitempty"`
 	At    millis `json:"at"`
 	Until millis `json:"until,omitempty"` // 0: until a reset
+	// Then is an earlier setting that applies again after Until. Version 0.5.0 ignores it.
+	Then *setting `json:"then,omitempty"`
 }
 
-func (s setting) appliesAt(now millis) bool { return s.At != 0 && (s.Until == 0 || now < s.Until) }
+// at returns the setting that applies at a time: s, one that follows it, or the zero value.
+func (s setting) at(now millis) setting {
+	switch {
+	case s.Until == 0 || now < s.Until:
+		return s
+	case s.Then != nil:
+		return s.Then.at(now)
+	}
+	return setting{}
+}
+
+func (s setting) appliesAt(now millis) bool { return s.at(now).At != 0 }
+
+// over returns s, followed by what is left of an earlier setting when s ends.
+func (s setting) over(earlier setting) setting {
+	if s.Until != 0 && earlier.appliesAt(s.Until) {
+		s.Then = new(earlier.at(s.Until))
+	}
+	return s
+}
+
+// end returns when s and all that follow it have ended, or 0 for never.
+func (s setting) end() millis {
+	if s.Then != nil {
+		return s.Then.end()
+	}
+	return s.Until
+}
 
 // override is what operators have set for one limit.
 type override struct {
@@ -43,20 +72,22 @@ type override struct {
 	Peak        setting `json:"peak,omitzero"`  // the highest recent override of the concurrency
 }
 
-// apply returns the values that replace base, and State.Highest.
+// apply returns the values that replace base, and the highest permit that a worker may still take.
 func (o override) apply(base Values, now millis) (values Values, highest int) {
 	values, highest = base, base.Concurrency
 	if o.Concurrency.appliesAt(now) {
-		values.Concurrency = o.Concurrency.Value
+		values.Concurrency = o.Concurrency.at(now).Value
 		highest = max(highest, o.HighestBase)
 	}
-	if o.Peak.appliesAt(now) {
-		highest = max(highest, o.Peak.Value)
-	}
 	if o.Tokens.appliesAt(now) {
-		values.TokensPerMinute = o.Tokens.Value
+		values.TokensPerMinute = o.Tokens.at(now).Value
 	}
 	return values, max(highest, values.Concurrency)
+}
+
+// dropEnded puts the settings that apply first, where version 0.5.0 finds them.
+func (o *override) dropEnded(now millis) {
+	o.Concurrency, o.Tokens, o.Pause = o.Concurrency.at(now), o.Tokens.at(now), o.Pause.at(now)
 }
 
 // inForce reports whether anything that an operator has set still applies.
@@ -68,11 +99,18 @@ func (o *override) setConcurrency(to setting, highestBase int) {
 	if !o.Peak.appliesAt(to.At) {
 		o.Peak, o.HighestBase = setting{}, 0
 	}
-	o.Concurrency = to
+	o.Concurrency = to.over(o.Concurrency)
 	o.HighestBase = max(o.HighestBase, highestBase)
 	o.Peak = setting{Value: max(o.Peak.Value, to.Value), At: to.At}
-	if to.Until != 0 {
-		o.Peak.Until = to.Until + millis(peakMemory.Milliseconds())
+	if end := o.Concurrency.end(); end != 0 {
+		o.Peak.Until = end + millis(peakMemory.Milliseconds())
+	}
+}
+
+// pause never shortens a pause.
+func (o *override) pause(to setting) {
+	if to.Until == 0 || !o.Pause.appliesAt(to.Until) {
+		o.Pause = to
 	}
 }
 
@@ -94,6 +132,12 @@ type table[T any] struct {
 const versionLen = 16
 
 func newVersion() string { return rand.Text()[:versionLen] }
+
+// text returns the stored form, with a new version.
+func (t table[T]) text() string {
+	text, _ := json.Marshal(t.entries) // strings and numbers can always be encoded
+	return newVersion() + string(text)
+}
 
 // parseTable takes a value that it cannot read for an empty table. The next change replaces it.
 func parseTable[T any](stored string) table[T] {

@@ -41,7 +41,13 @@ type Status struct {
 	// For PollersWithoutLimit.
 	pollersSeen        map[string]time.Time // the last report, by identity
 	hasAnonymousWorker bool
+
+	olderWorkers []string
 }
+
+// OlderWorkers returns the processes of version 0.5.0 that use a limit. They ignore Override.Then, keep their own
+// backoffs after Admin.Clear, and do not apply a new rate to a debt.
+func OlderWorkers(s Status) []string { return s.olderWorkers }
 
 // Worker is one process that uses a limit.
 type Worker struct {
@@ -67,6 +73,7 @@ type Override struct {
 	By    string
 	At    time.Time
 	Until time.Time // zero: until a reset
+	Then  *Override // an earlier one that applies again after Until, or nil
 }
 
 func (s *Status) setReason() {

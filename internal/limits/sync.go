@@ -41,8 +41,8 @@ func sleep(ctx context.Context, d time.Duration) bool {
 // syncer runs sync.lua for a View, one request at a time.
 type syncer struct {
 	*View
-	batch  map[ID]time.Duration // spent, and not confirmed by Redis; it does not change until then
-	number int                  // of that batch
+	number      int  // of the last batch of charges
+	unconfirmed bool // Redis has not confirmed that batch; it does not change until then
 }
 
 // request is what one sync sends.
@@ -51,6 +51,7 @@ type request struct {
 	args     []any
 	queues   []ID
 	backoffs map[ID]time.Time
+	done     chan struct{} // see View.nextSync
 }
 
 func (s *syncer) syncUntil(ctx context.Context) {
@@ -89,17 +90,20 @@ func (s *syncer) hasUnsent() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, e := range s.entries {
-		if e.unsent != 0 || e.backoffUnsent {
+		if e.hasNews(time.Now()) {
 			return true
 		}
 	}
-	return len(s.batch) > 0
+	return false
 }
 
 func (s *syncer) sync() error {
 	ctx, cancel := context.WithTimeout(context.Background(), opTimeout)
 	defer cancel()
 	req := s.newRequest()
+	if req.done != nil {
+		defer close(req.done)
+	}
 	reply, err := syncScript.Run(ctx, s.client, req.keys, req.args...).StringSlice()
 	if err == nil {
 		err = s.accept(req, reply)
@@ -121,56 +125,69 @@ func (s *syncer) newRequest() request {
 		keys:     []string{s.space.LimitOverrides(), s.space.LimitBackoffs(), s.space.LimitSent(s.id)},
 		backoffs: make(map[ID]time.Time),
 	}
-	if len(s.batch) == 0 {
+	req.done, s.nextSync = s.nextSync, nil
+	if !s.unconfirmed {
 		s.beginBatch()
 	}
 
-	var costs []any
+	now := time.Now()
+	var budgets []any
 	backoffMillis := make(map[string]int64)
 	for id, e := range s.entries {
-		if e.backoffUnsent {
+		if e.backoff.After(now) {
 			req.backoffs[id] = e.backoff
-			backoffMillis[id.String()] = max(time.Until(e.backoff).Milliseconds(), 0)
+			backoffMillis[id.String()] = e.backoff.Sub(now).Milliseconds()
 		}
 		if id.Kind == Queue {
+			b := s.budgetOf(id, e, now)
 			req.queues = append(req.queues, id)
-			req.keys = append(req.keys, s.space.LimitBudget(id.Name))
-			costs = append(costs, s.batch[id].Microseconds())
+			req.keys = append(req.keys, s.space.LimitBudget(id.Name), s.space.LimitRate(id.Name))
+			budgets = append(budgets, b.rate, b.sent.spent, b.sent.expected)
 		}
 	}
 
 	var backoffs []byte
 	var version string
-	if len(backoffMillis) > 0 {
+	if len(backoffMillis) > 0 || s.knowsBackoffBeyondCap(now) {
 		backoffs, _ = json.Marshal(backoffMillis) // strings and numbers can always be encoded
 		version = newVersion()
 	}
 	number := 0
-	if len(s.batch) > 0 {
+	if s.unconfirmed {
 		number = s.number
 	}
 	req.args = []any{s.overrides.version, s.backoffs.version, version, backoffs, number, Burst.Microseconds(), MaxDelay.Microseconds()}
-	req.args = append(req.args, costs...)
+	req.args = append(req.args, budgets...)
 	return req
+}
+
+// knowsBackoffBeyondCap reports whether Redis' clock was set back during a backoff. Any write of the backoffs caps
+// them again. The caller holds the mutex.
+func (s *syncer) knowsBackoffBeyondCap(now time.Time) bool {
+	latest := s.redisTime(now.Add(MaxDelay + staleAfter))
+	for _, end := range s.backoffs.entries {
+		if end > latest {
+			return true
+		}
+	}
+	return false
 }
 
 // beginBatch moves what is unsent into a new batch. The caller holds the mutex.
 func (s *syncer) beginBatch() {
-	s.batch = make(map[ID]time.Duration)
 	s.number++
-	for id, e := range s.entries {
-		if e.unsent != 0 {
-			s.batch[id] = e.unsent
-			e.unsent = 0
-		}
+	for _, e := range s.entries {
+		b := &e.budget
+		b.sent, b.unsent = b.unsent, charges{}
+		s.unconfirmed = s.unconfirmed || b.sent != charges{}
 	}
 }
 
 // accept takes over a reply of sync.lua.
 func (s *syncer) accept(req request, reply []string) error {
-	const firstBudget, unchanged = 3, "="
+	const firstBudget, perBudget, unchanged = 3, 3, "="
 	now := time.Now()
-	if len(reply) != firstBudget+len(req.queues) {
+	if len(reply) != firstBudget+perBudget*len(req.queues) {
 		return fmt.Errorf("an unknown reply of %d elements", len(reply))
 	}
 	redisNow := parseMicros(reply[0])
@@ -187,18 +204,23 @@ func (s *syncer) accept(req request, reply []string) error {
 	s.overrides, s.backoffs = overrides, backoffs
 	s.skew = redisNow.Sub(now)
 	resumed := !s.isFresh(now)
-	s.syncedAt, s.denied, s.batch = now, false, nil
+	s.syncedAt, s.denied, s.unconfirmed = now, false, false
 	for id, sent := range req.backoffs {
 		if e := s.entries[id]; e != nil && e.backoff.Equal(sent) {
-			e.backoffUnsent = false
+			e.backoff = time.Time{} // the table has it now, where an operator can clear it
 		}
 	}
+	local := func(micros string) time.Time { return now.Add(parseMicros(micros).Sub(redisNow)) }
 	for i, id := range req.queues {
-		if e := s.entries[id]; e != nil {
-			stored := now.Add(parseMicros(reply[firstBudget+i]).Sub(redisNow))
-			e.budget, e.budgetKnown = charge(stored, e.unsent, now), true
-			s.notify(id, e, now)
+		e := s.entries[id]
+		if e == nil {
+			continue
 		}
+		stored := reply[firstBudget+perBudget*i:]
+		rate, _ := strconv.Atoi(stored[0])
+		e.budget = budget{known: true, rate: rate, paidAt: local(stored[1]), pullAt: local(stored[2]), unsent: e.budget.unsent}
+		s.budgetOf(id, e, now).charge(e.budget.unsent, now)
+		s.notify(id, e, now)
 	}
 	if resumed { // callers of Read are waiting
 		s.notifyAll(now)
@@ -206,7 +228,8 @@ func (s *syncer) accept(req request, reply []string) error {
 	return nil
 }
 
-// continueAlone lets limits work with what this process knows, after an error that no retry will change.
+// continueAlone lets limits work with what this process knows, while Redis denies the sync. What is unsent is
+// kept for when it allows it again.
 func (s *syncer) continueAlone(err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -214,11 +237,12 @@ func (s *syncer) continueAlone(err error) {
 		s.log.Warn("this worker ignores overrides of limits, and shares no token budget or backoff; "+
 			"allow its Redis user EVAL, EVALSHA, TIME, GET, GETRANGE and SET", "error", err)
 	}
-	s.denied, s.batch = true, nil
+	s.denied = true
+	now := time.Now()
 	for _, e := range s.entries {
-		e.unsent, e.backoffUnsent = 0, false
+		e.budget.forgetRepaid(now)
 	}
-	s.notifyAll(time.Now())
+	s.notifyAll(now)
 }
 
 // parseMicros returns a time long ago for a text that is no number.

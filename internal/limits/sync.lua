@@ -1,8 +1,8 @@
 -- Stores the backoffs and spent tokens of one process, and returns what it has to know.
 --
--- KEYS: overrides, backoffs, the number of the process's last batch, and the budgets of its queues.
--- ARGV: see below, and then for each budget by how many µs the batch moves it.
--- Reply: the clock in µs, the overrides, the backoffs, and the time of each budget in µs.
+-- KEYS: overrides, backoffs, the number of the process's last batch, and for each of its queues the budget and the rate.
+-- ARGV: see below, and for each queue the tokens per minute, and the tokens that the batch has spent and expects.
+-- Reply: the clock, the overrides, the backoffs, and for each queue the reply of syncBudget. Times are in µs.
 local overridesKey, backoffsKey, sentKey = KEYS[1], KEYS[2], KEYS[3]
 local knownOverrides, knownBackoffs, newVersion = ARGV[1], ARGV[2], ARGV[3]
 local newBackoffs, batch = ARGV[4], tonumber(ARGV[5])
@@ -32,7 +32,7 @@ local function lengthenBackoffs()
 	local ends = {}
 	for id, at in pairs(readable and type(stored) == 'table' and stored or {}) do
 		if type(at) == 'number' and at > nowMs then
-			ends[id] = at
+			ends[id] = math.min(at, nowMs + maxDelay / 1000)
 		end
 	end
 	for id, ms in pairs(cjson.decode(newBackoffs)) do
@@ -49,6 +49,39 @@ local function unlessKnown(key, version)
 	return read('GET', key)
 end
 
+local function within(lowest, time, highest)
+	return math.min(math.max(time, lowest), highest)
+end
+
+-- Returns the rate of a budget, when it is out of debt at that rate, and when it admits the next task.
+local function syncBudget(budgetKey, rateKey, rate, spent, expected, knowsOverrides)
+	local storedPaidAt = tonumber(read('GET', budgetKey)) or 0
+	local storedRate, storedPullAt = string.match(read('GET', rateKey), '^([1-9]%d*) (%d+)$')
+	storedRate, storedPullAt = tonumber(storedRate), tonumber(storedPullAt) or 0
+	local paidAt, pullAt = within(now - burst, storedPaidAt, now + maxDelay), math.min(storedPullAt, now + burst)
+	if not knowsOverrides then -- the process's rate may be outdated
+		rate = storedRate or rate
+	end
+	if rate == 0 then
+		return rate, paidAt, pullAt
+	end
+
+	local clockWasSetBack = paidAt < storedPaidAt or pullAt < storedPullAt
+	local hasNewRate = rate ~= storedRate and (storedRate or paidAt > now)
+	if hasNewRate and storedRate and paidAt > now then -- a debt stays the same number of tokens
+		paidAt = math.min(now + (paidAt - now) * storedRate / rate, now + maxDelay)
+	end
+	if expected > 0 then
+		pullAt = math.min(math.max(pullAt, paidAt) + expected / rate * 60e6, now + burst)
+	end
+	paidAt = within(now - burst, paidAt + spent / rate * 60e6, now + maxDelay)
+	if spent ~= 0 or expected > 0 or hasNewRate or clockWasSetBack then
+		redis.call('SET', budgetKey, text(paidAt), 'PX', text((paidAt - now + burst) / 1000 + 1000))
+		redis.call('SET', rateKey, text(rate) .. ' ' .. text(pullAt), 'PX', text((maxDelay + burst) / 1000))
+	end
+	return rate, paidAt, pullAt
+end
+
 if newBackoffs ~= '' then
 	lengthenBackoffs()
 end
@@ -59,13 +92,12 @@ local isNew = batch > 0 and batch > (tonumber(read('GET', sentKey)) or 0)
 if isNew then
 	redis.call('SET', sentKey, ARGV[5], 'PX', text(maxDelay / 1000))
 end
-for i = 0, #KEYS - firstBudgetKey do
-	local key, cost = KEYS[firstBudgetKey + i], tonumber(ARGV[firstBudgetArg + i])
-	local at = math.max(tonumber(read('GET', key)) or 0, now - burst)
-	if isNew and cost ~= 0 then
-		at = math.min(math.max(at + cost, now - burst), now + maxDelay)
-		redis.call('SET', key, text(at), 'PX', text((at - now + burst) / 1000 + 1000))
-	end
-	table.insert(reply, text(at))
+for i = 0, (#KEYS - firstBudgetKey + 1) / 2 - 1 do
+	local key, arg = firstBudgetKey + 2 * i, firstBudgetArg + 3 * i
+	local spent, expected = isNew and tonumber(ARGV[arg + 1]) or 0, isNew and tonumber(ARGV[arg + 2]) or 0
+	local rate, paidAt, pullAt = syncBudget(KEYS[key], KEYS[key + 1], tonumber(ARGV[arg]), spent, expected, reply[2] == '=')
+	table.insert(reply, text(rate))
+	table.insert(reply, text(paidAt))
+	table.insert(reply, text(pullAt))
 end
 return reply

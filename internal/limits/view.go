@@ -41,7 +41,8 @@ type View struct {
 	backoffs  table[millis]
 	skew      time.Duration // Redis' clock minus this machine's
 	syncedAt  time.Time
-	denied    bool // Redis has rejected the last sync, and no retry will change that
+	nextSync  chan struct{} // is closed when the sync that begins next has ended; nil while nobody waits for that
+	denied    bool          // Redis has rejected the last sync, and no retry will change that
 	closed    bool
 }
 
@@ -51,11 +52,9 @@ type entry struct {
 	baseAt time.Time
 	usedAt time.Time
 
-	backoff       time.Time // the latest that this process has asked for
-	backoffUnsent bool
-	budget        time.Time     // Redis' time of the budget, with what this process has spent since
-	budgetKnown   bool          // Redis has been asked for it
-	unsent        time.Duration // spent, and in no batch yet
+	backoff time.Time // the end of a backoff of this process, until Redis has confirmed it
+	budget  budget    // only of a queue; see budgetOf
+	census  *census   // nil unless the limit has had an override lately
 
 	changed  chan struct{} // nil while nobody listens
 	reported summary       // what the listeners know
@@ -69,6 +68,7 @@ type entry struct {
 type summary struct {
 	concurrency, highest int
 	reason               Reason
+	paced                bool
 }
 
 // NewView returns a View, which sends nothing until a name is used. process names this process in Admin.List.
@@ -97,9 +97,7 @@ func (v *View) State(id ID, base Values) State {
 	defer v.mu.Unlock()
 	now := time.Now()
 	e := v.use(id, now)
-	if base.Concurrency >= e.base.Concurrency || now.Sub(e.baseAt) > forgetAfter {
-		e.base, e.baseAt = base, now
-	}
+	e.noteBase(base, now)
 
 	v.notify(id, e, now)
 	if e.changed == nil {
@@ -132,32 +130,26 @@ func (v *View) Read(ctx context.Context, id ID, base Values) (State, error) {
 // Spend charges tokens to the budget of a task queue, or refunds a negative number. It does nothing if neither
 // base nor an override has a budget.
 func (v *View) Spend(queue string, base Values, tokens int) {
+	v.charge(queue, base, charges{spent: float64(tokens)})
+}
+
+// Expect reports that a worker pulls a task that will probably spend this many tokens. The limit is then Paced on all
+// workers until the budget has earned them, for at most Burst. The budget itself is not charged.
+func (v *View) Expect(queue string, base Values, tokens float64) {
+	v.charge(queue, base, charges{expected: tokens})
+}
+
+func (v *View) charge(queue string, base Values, c charges) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	id, now := ID{Kind: Queue, Name: queue}, time.Now()
-	values, _ := v.overrides.entries[id.String()].apply(base, v.redisTime(now))
-	if values.TokensPerMinute <= 0 || tokens == 0 {
-		return
-	}
-
 	e := v.use(id, now)
-	cost := capCost(float64(tokens) / float64(values.TokensPerMinute) * float64(time.Minute))
-	e.unsent = capCost(float64(e.unsent + cost))
-	e.budget = charge(e.budget, cost, now)
-	v.notify(id, e, now)
-	v.Refresh()
-}
-
-// capCost bounds a number of nanoseconds by the distance between a full budget and the deepest debt.
-func capCost(cost float64) time.Duration {
-	const most = float64(MaxDelay + Burst)
-	return time.Duration(min(max(cost, -most), most))
-}
-
-// charge moves the time of a budget, as sync.lua does.
-func charge(budget time.Time, cost time.Duration, now time.Time) time.Time {
-	debt := max(budget.Sub(now), -Burst) + cost
-	return now.Add(min(max(debt, -Burst), MaxDelay))
+	e.noteBase(base, now)
+	if b := v.budgetOf(id, e, now); b.rate > 0 && c != (charges{}) {
+		b.add(c, now)
+		v.notify(id, e, now)
+		v.refresh()
+	}
 }
 
 // Backoff lets nothing start under a limit for d, or MaxDelay if that is shorter. It never shortens a backoff.
@@ -170,14 +162,49 @@ func (v *View) Backoff(id ID, d time.Duration) {
 	now := time.Now()
 	e := v.use(id, now)
 	if end := now.Add(min(d, MaxDelay)); end.After(e.backoff) {
-		e.backoff, e.backoffUnsent = end, true
+		e.backoff = end
 		v.notify(id, e, now)
-		v.Refresh()
+		v.refresh()
 	}
 }
 
-// Refresh starts the next sync now. Calls during a sync cause one more.
-func (v *View) Refresh() {
+// Flush waits until Redis has what this process has spent and backed off under a limit. Call it before releasing a
+// permit, so that the next holder's Sync finds that. It gives up as Sync does.
+func (v *View) Flush(ctx context.Context, id ID) {
+	v.mu.Lock()
+	e := v.entries[id]
+	hasNews := e != nil && e.hasNews(time.Now())
+	v.mu.Unlock()
+	if hasNews {
+		v.Sync(ctx)
+	}
+}
+
+// Sync waits until the View knows all that Redis had at the time of the call. Call it after acquiring a permit, whose
+// last holder may have met a 429 or used up the budget. It gives up if Redis does not serve the View.
+func (v *View) Sync(ctx context.Context) {
+	v.mu.Lock()
+	if v.denied || !v.isFresh(time.Now()) {
+		v.mu.Unlock()
+		return
+	}
+	if v.nextSync == nil {
+		v.nextSync = make(chan struct{})
+	}
+	done := v.nextSync
+	v.mu.Unlock()
+
+	v.refresh()
+	select {
+	case <-done:
+	case <-time.After(opTimeout):
+	case <-v.stopped:
+	case <-ctx.Done():
+	}
+}
+
+// refresh starts the next sync now. Calls during a sync cause one more.
+func (v *View) refresh() {
 	select {
 	case v.syncNow <- struct{}{}:
 	default:
@@ -206,13 +233,31 @@ func (v *View) use(id ID, now time.Time) *entry {
 	e := v.entries[id]
 	if e == nil {
 		if len(v.entries) == 0 || !v.isFresh(now) || id.Kind == Queue {
-			v.Refresh()
+			v.refresh()
 		}
 		e = new(entry)
 		v.entries[id] = e
 	}
 	e.usedAt = now
 	return e
+}
+
+func (e *entry) noteBase(base Values, now time.Time) {
+	if base.Concurrency >= e.base.Concurrency || now.Sub(e.baseAt) > forgetAfter {
+		e.base, e.baseAt = base, now
+	}
+}
+
+// hasNews reports whether this process has spent or backed off something that Redis may not have.
+func (e *entry) hasNews(now time.Time) bool {
+	return e.budget.hasUnconfirmedSpending() || e.backoff.After(now)
+}
+
+// budgetOf returns the budget of a queue, at the rate that applies now.
+func (v *View) budgetOf(id ID, e *entry, now time.Time) *budget {
+	values, _ := v.overrides.entries[id.String()].apply(e.base, v.redisTime(now))
+	e.budget.setRate(values.TokensPerMinute, now)
+	return &e.budget
 }
 
 func (v *View) redisTime(now time.Time) millis { return millisOf(now.Add(v.skew)) }
@@ -224,8 +269,20 @@ func (v *View) stateOf(id ID, e *entry, base Values, now time.Time) State {
 	set := v.overrides.entries[stored]
 	var s State
 	s.Values, s.Highest = set.apply(base, redisNow)
+	if set.Peak.appliesAt(redisNow) {
+		c := v.censusOf(e, set, now)
+		s.Highest = max(s.Highest, min(set.Peak.Value, c.highest))
+		if s.Highest > s.Concurrency && now.Sub(c.since) > censusDelay {
+			s.census = c
+		}
+	}
+	var paidAt time.Time
+	if id.Kind == Queue && v.budgetOf(id, e, now).rate > 0 {
+		paidAt, s.Paced = e.budget.paidAt, e.budget.pullAt.After(now)
+		s.Debt = max(int(e.budget.debt(now)), 0)
+	}
 
-	known := v.isFresh(now) && (id.Kind != Queue || e.budgetKnown)
+	known := v.isFresh(now) && (id.Kind != Queue || e.budget.known)
 	if v.closed || (!known && !v.denied) {
 		s.Reason = Unavailable
 		return s
@@ -242,7 +299,7 @@ func (v *View) stateOf(id ID, e *entry, base Values, now time.Time) State {
 		}
 	}
 	local := func(at millis) time.Time { return now.Add(time.Duration(at-redisNow) * time.Millisecond) }
-	waitFor(Budget, e.budget)
+	waitFor(Budget, paidAt)
 	waitFor(Backoff, e.backoff)
 	waitFor(Backoff, local(v.backoffs.entries[stored]))
 	if paused {
@@ -253,7 +310,7 @@ func (v *View) stateOf(id ID, e *entry, base Values, now time.Time) State {
 
 func (v *View) summarize(id ID, e *entry, now time.Time) summary {
 	s := v.stateOf(id, e, Values{}, now)
-	return summary{concurrency: s.Concurrency, highest: s.Highest, reason: s.Reason}
+	return summary{concurrency: s.Concurrency, highest: s.Highest, reason: s.Reason, paced: s.Paced}
 }
 
 // notify closes the entry's channel if its listeners know something else than what applies now.
@@ -273,7 +330,7 @@ func (e *entry) wake() {
 // review notifies all listeners and forgets unused names. It reports whether names are left.
 func (v *View) review(now time.Time) (inUse bool) {
 	for id, e := range v.entries {
-		busy := len(e.waiters) > 0 || e.unsent != 0 || e.backoff.After(now)
+		busy := len(e.waiters) > 0 || e.hasNews(now)
 		if busy || now.Sub(e.usedAt) < forgetAfter {
 			v.notify(id, e, now)
 			continue
@@ -312,7 +369,7 @@ func (v *View) refreshIfInUse() {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if len(v.entries) > 0 && !v.closed {
-		v.Refresh()
+		v.refresh()
 	}
 }
 

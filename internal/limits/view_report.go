@@ -59,10 +59,14 @@ func (e *entry) forgetReturnedWaiters(now time.Time) {
 	}
 }
 
+// revision tells the reports of this version from those of 0.5.0, which have none.
+const revision = 1
+
 // report is what a process stores about itself.
 type report struct {
-	Process string           `json:"process"`
-	Limits  map[string]usage `json:"limits"` // by ID.String
+	Revision int              `json:"revision,omitempty"`
+	Process  string           `json:"process"`
+	Limits   map[string]usage `json:"limits"` // by ID.String
 }
 
 // usage is what a process reports about one name.
@@ -117,7 +121,7 @@ func (v *View) reportUntil(ctx context.Context) {
 func (v *View) newReport() report {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	r := report{Process: v.process, Limits: make(map[string]usage, len(v.entries))}
+	r := report{Revision: revision, Process: v.process, Limits: make(map[string]usage, len(v.entries))}
 	now := time.Now()
 	for id, e := range v.entries {
 		e.forgetReturnedWaiters(now)

@@ -27,6 +27,7 @@ type Metrics struct {
 	LockWait, LockHold    prometheus.Histogram
 
 	QueuePermits, QueueLimit               *prometheus.GaugeVec
+	QueueBudget, QueueDebt                 *prometheus.GaugeVec
 	QueueTokens, QueueRefunds, QueuePaused *prometheus.CounterVec
 
 	ProviderRequests, ProviderRejections, ProviderWait *prometheus.CounterVec
@@ -138,6 +139,10 @@ func (m *Metrics) registerQueueLimits(r *registrar) {
 		"Activities of this process that run under the limit of the task queue.", "task_queue")
 	m.QueueLimit = r.gaugeVec("redis_queue_limit_permits",
 		"Concurrency of the task queue over all workers, after an operator's override.", "task_queue")
+	m.QueueBudget = r.gaugeVec("redis_queue_limit_tokens_per_minute",
+		"Token budget of the task queue over all workers, after an operator's override; 0 without one.", "task_queue")
+	m.QueueDebt = r.gaugeVec("redis_queue_limit_debt_tokens",
+		"Tokens by which all workers have overdrawn the budget of the task queue.", "task_queue")
 	m.QueueTokens = r.counterVec("redis_queue_limit_tokens_spent_total",
 		"Tokens that activities of this process have spent, without refunds.", "task_queue")
 	m.QueueRefunds = r.counterVec("redis_queue_limit_tokens_refunded_total",

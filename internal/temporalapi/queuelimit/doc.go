@@ -6,7 +6,7 @@
 //
 //	pool := queuelimit.New(queue, base, innerSlots) // when the worker is configured; put it into the Tuner
 //	pool.Start(resources)                           // when Redis is open
-//	permit, err := pool.Claim(ctx)                  // in each attempt; TryClaim does not wait
+//	permit, err := pool.Claim(ctx, task)            // in each attempt; TryClaim does not wait
 //	defer permit.Release()
 //	pool.StopPolling()                              // when the worker begins to stop
 //	pool.Close(ctx)                                 // when it has stopped
@@ -22,15 +22,25 @@
 // permit always returns to Redis, which hands it to the worker that has waited longest. That happens while the SDK
 // still reports the result, so it costs no time.
 //
-// A poll that has had no task for a second releases its permit, or an idle worker would starve a busy one. It stays
-// open, because canceling a poll loses tasks. While a poll is open without a permit, the worker opens no other. So
-// few tasks arrive without a permit, and those wait in Claim.
+// # With and without a backlog
+//
+// That is the way while the worker expects a backlog, as it does at its start. A poll that has had no task for a second
+// ends that expectation, and releases its permit, or an idle worker would starve a busy one. It stays open, because
+// canceling a poll loses tasks.
+//
+// Without a backlog, a permit would only be kept from the worker that gets the next task. So a worker then keeps one
+// poll open without a permit, and its task waits in Claim. A task that is older than its poll shows that there is a
+// backlog again. So few tasks wait in the worker, and those are served by priority.
+//
+// Under a token budget, free permits would all pull tasks when a debt ends, and an urgent task would have to wait for
+// the debt of all those. So each poll with a permit announces the tokens that activities usually spend (usage.go), and
+// the next one, on any worker, waits until the budget has earned them.
 //
 // One goroutine (supply.go) acquires one permit at a time, for the first of these that needs one:
 //
 //  1. a running activity whose permit was lost in an outage; it is not canceled
 //  2. an attempt that waits in Claim
-//  3. a poller that waits in ReserveSlot
+//  3. a poller that waits in ReserveSlot, if a backlog is expected
 //
 // The last two get nothing while the limit is paused (package limits) or Redis is unavailable, and polls release
 // their permits then. So they do when an override lowers the concurrency. After an outage, the permits of running

@@ -132,6 +132,7 @@ func (alwaysUp) Changed() <-chan struct{} { return nil }
 // member is the limit's part of one worker.
 type member struct {
 	*queuelimit.Pool
+	view    *limits.View
 	metrics *telemetry.Metrics
 }
 
@@ -145,7 +146,7 @@ func (f *fleet) newPool(slots int) member {
 	pool := queuelimit.New(f.id.Name, f.base, inner)
 	pool.Start(queuelimit.Resources{Locks: f.newLocks(), View: view, Health: alwaysUp{}, Telemetry: tel})
 	f.Cleanup(func() { f.must(pool.Close(context.Background())) })
-	return member{Pool: pool, metrics: tel.Metrics}
+	return member{Pool: pool, view: view, metrics: tel.Metrics}
 }
 
 func (f *fleet) startWorkers(n int) (all []member) {
@@ -198,7 +199,8 @@ func (c *claimer) InterceptActivity(_ context.Context, next interceptor.Activity
 
 func (c *claimer) ExecuteActivity(ctx context.Context, in *interceptor.ExecuteActivityInput) (any, error) {
 	c.fleet.waiting.Add(1)
-	permit, err := c.pool.Claim(ctx)
+	info := activity.GetInfo(ctx)
+	permit, err := c.pool.Claim(ctx, queuelimit.Task{Scheduled: time.Now().Add(info.ScheduledTime.Sub(info.StartedTime))})
 	c.fleet.waiting.Add(-1)
 	if err != nil {
 		return nil, err

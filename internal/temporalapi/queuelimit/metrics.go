@@ -12,6 +12,7 @@ import (
 // metrics are the series of one task queue. The pool's mutex guards them.
 type metrics struct {
 	inUse, limit    prometheus.Gauge
+	budget, debt    prometheus.Gauge
 	spent, refunded prometheus.Counter
 	paused          map[limits.Reason]prometheus.Counter
 
@@ -23,6 +24,8 @@ func newMetrics(all *telemetry.Metrics, queue string) metrics {
 	m := metrics{
 		inUse:    all.QueuePermits.WithLabelValues(queue),
 		limit:    all.QueueLimit.WithLabelValues(queue),
+		budget:   all.QueueBudget.WithLabelValues(queue),
+		debt:     all.QueueDebt.WithLabelValues(queue),
 		spent:    all.QueueTokens.WithLabelValues(queue),
 		refunded: all.QueueRefunds.WithLabelValues(queue),
 		paused:   make(map[limits.Reason]prometheus.Counter),
@@ -41,6 +44,8 @@ func (m *metrics) observe(state limits.State) {
 	}
 	m.reason, m.since = state.Reason, now
 	m.limit.Set(float64(state.Concurrency))
+	m.budget.Set(float64(state.TokensPerMinute))
+	m.debt.Set(float64(state.Debt))
 }
 
 func (m *metrics) countTokens(tokens int) {

@@ -1,6 +1,7 @@
 package queuelimit
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -38,32 +39,72 @@ type Pool struct {
 	base  limits.Values
 	inner worker.SlotSupplier
 
-	review  chan struct{} // has one element if the supplier has to look at the pool again
-	closing chan struct{}
-	tasks   sync.WaitGroup // the supplier, and releases in Redis
+	review   chan struct{} // has one element if the supplier has to look at the pool again
+	stopping chan struct{} // is closed when the worker may not poll any more
+	closing  chan struct{}
+	tasks    sync.WaitGroup // the supplier, and releases in Redis
 
-	mu       sync.Mutex
-	res      *Resources // nil before Start
-	metrics  metrics
-	slots    []*slot              // that the SDK has for a poll, or for a task whose permit is unclaimed; oldest first
-	pollers  []chan *slot         // wait in ReserveSlot
-	claims   []chan *Permit       // wait in Claim
-	running  map[*Permit]struct{} // claimed and not released
-	stopping bool
-	closed   bool
+	mu         sync.Mutex
+	res        *Resources // nil before Start
+	metrics    metrics
+	slots      []*slot              // that the SDK has for a poll, or for a task whose permit is unclaimed; oldest first
+	pollers    []chan *slot         // wait in ReserveSlot
+	claims     []*claim             // wait in Claim, in their order
+	running    map[*Permit]struct{} // claimed and not released
+	usual      usage
+	isStopping bool
+	closed     bool
+
+	expectsBacklog bool // polls get a permit first
+	mustRegister   bool // see PollToRegister
+	hasGroups      bool // see NotePollerGroups
+}
+
+// Task is what a Pool has to know about an attempt.
+type Task struct {
+	Priority  int       // lower comes first
+	Scheduled time.Time // on this machine's clock
+}
+
+// claim is an attempt that waits for a permit.
+type claim struct {
+	Task
+	granted chan *Permit
+}
+
+func (c *claim) compare(other *claim) int {
+	return cmp.Or(cmp.Compare(c.Priority, other.Priority), c.Scheduled.Compare(other.Scheduled))
 }
 
 // New returns the Pool of a task queue whose limit in the code is base, with a Concurrency of at least 1. inner
 // supplies the worker's own slots. The worker does not poll before Start.
 func New(queue string, base limits.Values, inner worker.SlotSupplier) *Pool {
 	return &Pool{
-		id:      limits.ID{Kind: limits.Queue, Name: queue},
-		base:    base,
-		inner:   inner,
-		review:  make(chan struct{}, 1),
-		closing: make(chan struct{}),
-		running: make(map[*Permit]struct{}),
+		id:       limits.ID{Kind: limits.Queue, Name: queue},
+		base:     base,
+		inner:    inner,
+		review:   make(chan struct{}, 1),
+		stopping: make(chan struct{}),
+		closing:  make(chan struct{}),
+		running:  make(map[*Permit]struct{}),
+
+		expectsBacklog: true,
 	}
+}
+
+// PollToRegister lets the worker keep a poll open until it gets its first task, even if the limit is full or paused.
+// Temporal accepts a build as the current version only after it has polled. Call it before Start.
+func (p *Pool) PollToRegister() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.mustRegister = true
+}
+
+// NotePollerGroups reports that the server has poller groups. A poll then sees only the tasks of its group.
+func (p *Pool) NotePollerGroups() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.hasGroups = true
 }
 
 // Start lets the Pool acquire permits. It does not wait for Redis. A second Start, and one after Close, does nothing.
@@ -79,27 +120,30 @@ func (p *Pool) Start(res Resources) {
 }
 
 // TryClaim returns a permit, without I/O, or nil if the Pool has none or the limit lets nothing start.
-func (p *Pool) TryClaim() *Permit {
+func (p *Pool) TryClaim(task Task) *Permit {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.tryClaim()
+	return p.tryClaim(task)
 }
 
-// Claim returns a permit, and waits for one behind earlier calls. It returns the error of ctx, or ErrClosed.
-func (p *Pool) Claim(ctx context.Context) (*Permit, error) {
-	granted := make(chan *Permit, 1)
+// Claim returns a permit, and waits for one behind tasks with a higher priority, and older ones. It returns the error
+// of ctx, or ErrClosed.
+func (p *Pool) Claim(ctx context.Context, task Task) (*Permit, error) {
+	c := &claim{Task: task, granted: make(chan *Permit, 1)}
 	p.mu.Lock()
-	if permit := p.tryClaim(); permit != nil {
+	if permit := p.tryClaim(task); permit != nil {
 		p.mu.Unlock()
 		return permit, nil
 	}
-	p.claims = append(p.claims, granted)
+	p.noteArrival(task)
+	at, _ := slices.BinarySearchFunc(p.claims, c, (*claim).compare)
+	p.claims = slices.Insert(p.claims, at, c)
 	p.mu.Unlock()
 	p.wakeSupplier()
 
 	var err error
 	select {
-	case permit := <-granted:
+	case permit := <-c.granted:
 		return permit, nil
 	case <-ctx.Done():
 		err = ctx.Err()
@@ -108,10 +152,11 @@ func (p *Pool) Claim(ctx context.Context) (*Permit, error) {
 	}
 
 	p.mu.Lock()
-	wasWaiting := remove(&p.claims, granted)
+	wasWaiting := remove(&p.claims, c)
 	p.mu.Unlock()
+	p.wakeSupplier()
 	if !wasWaiting {
-		(<-granted).Release()
+		(<-c.granted).Release()
 	}
 	return nil, err
 }
@@ -121,17 +166,6 @@ func (p *Pool) State() limits.State {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.state()
-}
-
-// Spend charges tokens to the queue's budget, or refunds a negative number. It does not wait. Before Start it does
-// nothing.
-func (p *Pool) Spend(tokens int) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.res != nil {
-		p.metrics.countTokens(tokens)
-		p.res.View.Spend(p.id.Name, p.base, tokens)
-	}
 }
 
 // Backoff lets nothing of the queue start on any worker for d. It does not wait. Before Start it does nothing.
@@ -147,7 +181,7 @@ func (p *Pool) Backoff(d time.Duration) {
 func (p *Pool) StopPolling() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.stopping = true
+	p.stopPolling()
 	p.releaseUnclaimed(func(s *slot) bool { return !s.hasTask })
 }
 
@@ -158,7 +192,8 @@ func (p *Pool) Close(ctx context.Context) error {
 	p.mu.Lock()
 	if !p.closed {
 		p.releaseUnclaimed(func(*slot) bool { return true })
-		p.stopping, p.closed = true, true
+		p.stopPolling()
+		p.closed = true
 		close(p.closing)
 	}
 	p.mu.Unlock()
@@ -180,6 +215,21 @@ func (p *Pool) Close(ctx context.Context) error {
 type Permit struct {
 	pool  *Pool
 	lease *locking.Lease // the supplier replaces one that was lost; guarded by the pool's mutex
+	spent float64        // tokens; guarded likewise
+}
+
+// Spend charges tokens to the queue's budget, or refunds a negative number, also after Release. It does not wait. A
+// nil Permit does nothing.
+func (permit *Permit) Spend(tokens int) {
+	if permit == nil {
+		return
+	}
+	p := permit.pool
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	permit.spent += float64(tokens)
+	p.metrics.countTokens(tokens)
+	p.res.View.Spend(p.id.Name, p.base, tokens)
 }
 
 // Release returns the permit, without waiting for Redis. Any goroutine may call it, more than once, and while the
@@ -194,6 +244,7 @@ func (permit *Permit) Release() {
 	if _, runs := p.running[permit]; runs {
 		delete(p.running, permit)
 		p.metrics.inUse.Dec()
+		p.usual.add(permit.spent, p.state().TokensPerMinute)
 		p.release(permit.lease)
 	}
 }
@@ -207,6 +258,13 @@ func (p *Pool) wakeSupplier() {
 
 // The callers of the methods below hold the mutex.
 
+func (p *Pool) stopPolling() {
+	if !p.isStopping {
+		p.isStopping = true
+		close(p.stopping)
+	}
+}
+
 func (p *Pool) state() limits.State {
 	if p.res == nil {
 		return limits.State{Values: p.base, Highest: p.base.Concurrency, Reason: limits.Unavailable}
@@ -218,7 +276,7 @@ func (p *Pool) state() limits.State {
 	return state
 }
 
-func (p *Pool) tryClaim() *Permit {
+func (p *Pool) tryClaim(task Task) *Permit {
 	state := p.state()
 	if state.Reason != limits.Open {
 		return nil
@@ -231,7 +289,9 @@ func (p *Pool) tryClaim() *Permit {
 	if i < 0 {
 		return nil
 	}
-	return p.newPermit(p.takeLease(p.slots[i]))
+	lease := p.slots[i].takeLease()
+	p.noteArrival(task)
+	return p.newPermit(lease)
 }
 
 func (p *Pool) newPermit(lease *locking.Lease) *Permit {
@@ -242,9 +302,13 @@ func (p *Pool) newPermit(lease *locking.Lease) *Permit {
 	return permit
 }
 
-// release releases a lease in the background. Package locking retries what Redis does not confirm.
+// release releases a lease in the background, after the tokens and backoffs that its next holder has to know. Package
+// locking retries what Redis does not confirm.
 func (p *Pool) release(lease *locking.Lease) {
-	release := func() { _ = lease.Release(context.Background()) }
+	release := func() {
+		p.res.View.Flush(context.Background(), p.id)
+		_ = lease.Release(context.Background())
+	}
 	if p.closed { // Close may be waiting for the tasks already
 		go release()
 		return

@@ -5,6 +5,7 @@ package queuelimit_test
 import (
 	"context"
 	"errors"
+	"slices"
 	"testing"
 	"time"
 
@@ -84,7 +85,7 @@ func TestPause_backoff_and_budget_stop_all_workers(t *testing.T) {
 	for reason, stop := range map[limits.Reason]func(*fleet, member){
 		limits.Paused:  func(f *fleet, _ member) { f.must(f.admin.Pause(f.Context(), f.id, alex)) },
 		limits.Backoff: func(_ *fleet, w member) { w.Backoff(time.Hour) },
-		limits.Budget:  func(_ *fleet, w member) { w.Spend(6000) },
+		limits.Budget:  func(f *fleet, w member) { w.view.Spend(f.id.Name, f.base, 6000) },
 	} {
 		t.Run(string(reason), func(t *testing.T) {
 			t.Parallel()
@@ -101,9 +102,13 @@ func TestPause_backoff_and_budget_stop_all_workers(t *testing.T) {
 			f.wantStarted(2)
 			paused := workers[1].metrics.QueuePaused.WithLabelValues(f.id.Name, string(reason))
 			f.await("the metric counts the pause", func() bool { return testutil.ToFloat64(paused) > 0 })
+			budget, debt := testutil.ToFloat64(workers[1].metrics.QueueBudget), testutil.ToFloat64(workers[1].metrics.QueueDebt)
+			if budget != 100 || (debt > 5000) != (reason == limits.Budget) {
+				t.Errorf("got a budget of %v and a debt of %v in the metrics; want 100, and a debt only after Spend", budget, debt)
+			}
 
 			if reason != limits.Backoff { // nothing shortens that
-				workers[1].Spend(-6000)
+				workers[1].view.Spend(f.id.Name, f.base, -6000)
 				_, err := f.admin.Reset(f.Context(), f.id)
 				f.must(err)
 				complete()
@@ -148,7 +153,7 @@ func (f *fleet) claim(m member) *queuelimit.Permit {
 	f.Helper()
 	ctx, cancel := context.WithTimeout(f.Context(), testTimeout)
 	defer cancel()
-	permit, err := m.Claim(ctx)
+	permit, err := m.Claim(ctx, queuelimit.Task{Scheduled: time.Now()})
 	f.must(err)
 	return permit
 }
@@ -165,7 +170,7 @@ func TestPoll_without_a_permit_keeps_its_worker_from_opening_another(t *testing.
 	idle := f.reserve(m)
 	f.await("the poll has released its permit", func() bool { return f.permitsHeld() == 0 })
 	f.wantNoPoll(m)
-	if m.TryClaim() != nil || m.TryReserveSlot(nil) != nil {
+	if m.TryClaim(queuelimit.Task{}) != nil || m.TryReserveSlot(nil) != nil {
 		t.Error("got a permit or an eager slot; want none")
 	}
 	m.MarkSlotUsed(infoOf(idle))
@@ -201,7 +206,7 @@ func TestStopping_worker_keeps_only_the_permits_of_its_activities(t *testing.T) 
 	f.claim(m)
 	f.reserve(m)
 	m.StopPolling()
-	if m.TryClaim() != nil {
+	if m.TryClaim(queuelimit.Task{}) != nil {
 		t.Error("got the permit of the open poll; want it released")
 	}
 	f.wantNoPoll(m)
@@ -210,7 +215,107 @@ func TestStopping_worker_keeps_only_the_permits_of_its_activities(t *testing.T) 
 	if held := f.permitsHeld(); held != 1 {
 		t.Errorf("got %d permits; want that of the running activity", held)
 	}
-	if _, err := m.Claim(t.Context()); !errors.Is(err, queuelimit.ErrClosed) {
+	if _, err := m.Claim(t.Context(), queuelimit.Task{}); !errors.Is(err, queuelimit.ErrClosed) {
 		t.Errorf("got %v; want ErrClosed", err)
 	}
+}
+
+// deliver gives a poll a task, and returns when its attempt has a permit.
+func (f *fleet) deliver(m member, poll *worker.SlotPermit, scheduled time.Time) *queuelimit.Permit {
+	f.Helper()
+	ctx, cancel := context.WithTimeout(f.Context(), testTimeout)
+	defer cancel()
+	m.MarkSlotUsed(infoOf(poll))
+	permit, err := m.Claim(ctx, queuelimit.Task{Scheduled: scheduled})
+	f.must(err)
+	return permit
+}
+
+// idlePoll returns a worker's first poll once it has released its permit.
+func (f *fleet) idlePoll(m member) *worker.SlotPermit {
+	f.Helper()
+	poll := f.reserve(m)
+	f.await("the poll has released its permit", func() bool { return f.permitsHeld() == 0 })
+	return poll
+}
+
+func TestPoll_takes_a_permit_only_after_a_task_from_the_backlog(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, 1, redistest.Shared(t))
+	m := f.newPool(10)
+	running := f.deliver(m, f.idlePoll(m), time.Now())
+	poll := f.reserve(m) // although the limit is full
+	f.wantNoPoll(m)
+	running.Release()
+
+	running = f.deliver(m, poll, time.Now().Add(-time.Minute))
+	f.wantNoPoll(m)
+	running.Release()
+	f.reserve(m)
+}
+
+func TestIdle_poll_does_not_keep_its_worker_from_a_backlog(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, 5, redistest.Shared(t))
+	m := f.newPool(10)
+	m.NotePollerGroups()
+	f.idlePoll(m)
+	ofAnotherGroup := f.reserve(m)
+	f.deliver(m, ofAnotherGroup, time.Now().Add(-time.Minute))
+	f.reserve(m)
+}
+
+func TestNew_build_polls_during_a_pause_until_it_has_a_task(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, 5, redistest.Shared(t))
+	f.must(f.admin.Pause(f.Context(), f.id, alex))
+	plain, build := f.newPool(10), f.newPool(10)
+	build.PollToRegister()
+	build.ReleaseSlot(infoOf(f.reserve(build))) // an empty poll
+	poll := f.reserve(build)
+	build.MarkSlotUsed(infoOf(poll))
+	if build.TryClaim(queuelimit.Task{}) != nil {
+		t.Error("got a permit during the pause")
+	}
+	build.ReleaseSlot(infoOf(poll))
+	f.wantNoPoll(build)
+	f.wantNoPoll(plain)
+}
+
+func TestClaims_are_served_by_priority_and_then_by_age(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, 1, redistest.Shared(t))
+	m := f.newPool(10)
+	running := f.claim(m)
+	now := time.Now()
+	want := []queuelimit.Task{{Priority: 1, Scheduled: now}, {Priority: 3, Scheduled: now.Add(-time.Minute)}, {Priority: 3, Scheduled: now}}
+	served := make(chan queuelimit.Task, len(want))
+	for i, task := range slices.Backward(want) {
+		go func() {
+			permit, _ := m.Claim(t.Context(), task)
+			served <- task
+			permit.Release()
+		}()
+		f.await("the task waits", func() bool { return m.Claims() == len(want)-i })
+	}
+	running.Release()
+	if got := []queuelimit.Task{<-served, <-served, <-served}; !slices.Equal(got, want) {
+		t.Errorf("got the order %v; want %v", got, want)
+	}
+}
+
+func TestPolls_of_all_workers_wait_for_the_tokens_that_a_pulled_task_will_spend(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, 10, redistest.Shared(t))
+	f.base.TokensPerMinute = 60
+	m, other := f.newPool(10), f.newPool(10)
+	first := f.deliver(m, f.reserve(m), time.Time{})
+	first.Spend(10) // all that was saved up
+	first.Release()
+
+	f.deliver(m, f.reserve(m), time.Time{})
+	f.await("the other worker knows", func() bool { return other.State().Paced })
+	f.wantNoPoll(m)
+	f.wantNoPoll(other)
+	f.claim(other) // a task that has arrived needs only a permit
 }

@@ -7,20 +7,29 @@ import (
 
 	"go.temporal.io/sdk/worker"
 
+	"github.com/compozy/temporal-redis/internal/limits"
 	"github.com/compozy/temporal-redis/internal/temporalapi/slotinfo"
 	"github.com/compozy/temporal-redis/locking"
 )
 
-// idleAfter is how long a poll keeps its permit without a task, and a task without an attempt that claims it.
+// idleAfter is how long a poll keeps its permit without a task, and a task its slot without an attempt that claims it.
 const idleAfter = time.Second
 
 // slot is a slot that the SDK has reserved. The pool's mutex guards it.
 type slot struct {
 	inner     *worker.SlotPermit
-	lease     *locking.Lease // nil once it was claimed or released
+	lease     *locking.Lease // nil if it never had one, and once it was claimed or released
 	grantedOf int            // the concurrency under which Redis granted the lease
+	opened    time.Time
 	hasTask   bool
+	isIdle    bool // its poll has had no task for idleAfter
 	idle      *time.Timer
+}
+
+func (s *slot) takeLease() *locking.Lease {
+	lease := s.lease
+	s.lease = nil
+	return lease
 }
 
 var _ worker.SlotSupplier = (*Pool)(nil)
@@ -42,6 +51,7 @@ func (p *Pool) ReserveSlot(ctx context.Context, info worker.SlotReservationInfo)
 	case s := <-granted:
 		s.inner = inner
 		return &worker.SlotPermit{UserData: s}, nil
+	case <-p.stopping: // a stopping worker waits for the slots of its polls, and this is none
 	case <-ctx.Done():
 	}
 
@@ -51,6 +61,7 @@ func (p *Pool) ReserveSlot(ctx context.Context, info worker.SlotReservationInfo)
 	}
 	p.mu.Unlock()
 	p.inner.ReleaseSlot(slotinfo.New(info, inner, slotinfo.Unused))
+	<-ctx.Done()
 	return nil, ctx.Err()
 }
 
@@ -62,11 +73,8 @@ func (p *Pool) MarkSlotUsed(info worker.SlotMarkUsedInfo) {
 	s := slotOf(info.Permit())
 	p.mu.Lock()
 	s.hasTask = true
-	if s.lease != nil {
-		s.idle.Reset(idleAfter)
-	} else {
-		p.endSlot(s)
-	}
+	s.idle.Reset(idleAfter)
+	p.mustRegister = false
 	p.mu.Unlock()
 	p.inner.MarkSlotUsed(slotinfo.New(info, s.inner, slotinfo.TaskProcessed))
 }
@@ -90,30 +98,44 @@ func slotOf(permit *worker.SlotPermit) *slot {
 // The callers of the methods below hold the mutex.
 
 func (p *Pool) newSlot(lease *locking.Lease, grantedOf int) *slot {
-	s := &slot{lease: lease, grantedOf: grantedOf}
+	s := &slot{lease: lease, grantedOf: grantedOf, opened: time.Now()}
 	s.idle = time.AfterFunc(idleAfter, func() {
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		p.releaseLeaseOf(s)
+		p.noteIdle(s)
 	})
 	p.slots = append(p.slots, s)
 	return s
 }
 
-// takeLease takes the lease from a slot. A poll stays in the list, because it keeps the worker from opening others.
-func (p *Pool) takeLease(s *slot) *locking.Lease {
-	lease := s.lease
-	s.lease = nil
-	s.idle.Stop()
+// noteIdle gives up on the attempt of a task, or on the task of a poll. The poll stays open, and in the list.
+func (p *Pool) noteIdle(s *slot) {
 	if s.hasTask {
-		remove(&p.slots, s)
+		p.endSlot(s)
+		return
 	}
-	return lease
+	s.isIdle = true
+	p.expectsBacklog = false
+	p.releaseLeaseOf(s)
+	p.wakeSupplier()
+}
+
+// noteArrival ends the slot of a task whose attempt has a permit now, or waits for one. The SDK does not say which
+// slot that is, so any will do that has no lease. A task that was there before its poll comes from a backlog.
+func (p *Pool) noteArrival(task Task) {
+	i := slices.IndexFunc(p.slots, func(s *slot) bool { return s.hasTask && s.lease == nil })
+	if i < 0 {
+		return
+	}
+	if task.Scheduled.Before(p.slots[i].opened) {
+		p.expectsBacklog = true
+	}
+	p.endSlot(p.slots[i])
 }
 
 func (p *Pool) releaseLeaseOf(s *slot) {
 	if s.lease != nil {
-		p.release(p.takeLease(s))
+		p.release(s.takeLease())
 	}
 }
 
@@ -126,16 +148,29 @@ func (p *Pool) releaseUnclaimed(match func(*slot) bool) {
 	}
 }
 
-// endSlot forgets a slot that is neither an open poll nor a task with a permit any more.
+// endSlot forgets a slot that is neither an open poll nor a task without an attempt any more.
 func (p *Pool) endSlot(s *slot) {
+	s.idle.Stop()
 	p.releaseLeaseOf(s)
 	if remove(&p.slots, s) {
 		p.wakeSupplier()
 	}
 }
 
-// mayPoll reports whether a poller waits, and may open a poll once it has a permit.
-func (p *Pool) mayPoll() bool {
-	pollWithoutPermit := slices.ContainsFunc(p.slots, func(s *slot) bool { return s.lease == nil })
-	return len(p.pollers) > 0 && !pollWithoutPermit && !p.stopping
+// mayPollWithPermit reports whether a poller waits, and may pull a task from the backlog once it has a permit.
+func (p *Pool) mayPollWithPermit(state limits.State) bool {
+	return len(p.pollers) > 0 && !p.isStopping && p.expectsBacklog && state.Reason == limits.Open && !state.Paced
+}
+
+// mayPollWithoutPermit reports whether a poller waits, and may look out for the next task. One poll is enough for that.
+// With poller groups each group needs one, and they open one after the other while all are idle.
+func (p *Pool) mayPollWithoutPermit(state limits.State) bool {
+	isCovered := slices.ContainsFunc(p.slots, func(s *slot) bool { return s.hasTask || !s.isIdle || !p.hasGroups })
+	if len(p.pollers) == 0 || p.isStopping || isCovered || len(p.claims) > 0 {
+		return false
+	}
+	if p.mustRegister {
+		return state.Reason != limits.Unavailable
+	}
+	return !p.expectsBacklog && state.Reason == limits.Open
 }

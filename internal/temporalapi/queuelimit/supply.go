@@ -29,9 +29,9 @@ type supplier struct {
 
 // request is an attempt to get one permit.
 type request struct {
-	concurrency, highest int
-	cancel               context.CancelFunc
-	canceled             bool
+	limit    limits.State // when it began
+	cancel   context.CancelFunc
+	canceled bool
 
 	done  chan struct{}
 	lease *locking.Lease
@@ -70,6 +70,9 @@ func (s *supplier) adjust() limits.State {
 	state := s.state()
 	s.metrics.observe(state)
 	s.releaseUnclaimed(func(slot *slot) bool { return state.Reason != limits.Open || slot.grantedOf > state.Concurrency })
+	if s.mayPollWithoutPermit(state) {
+		takeFirst(&s.pollers) <- s.newSlot(nil, 0)
+	}
 
 	outage := state.Reason == limits.Unavailable
 	s.unsure = s.unsure || outage
@@ -78,7 +81,7 @@ func (s *supplier) adjust() limits.State {
 		if !outage && s.needsPermit(state) {
 			s.beginRequest(state)
 		}
-	case outage || r.concurrency != state.Concurrency || r.highest != state.Highest:
+	case outage || r.limit.Concurrency != state.Concurrency || r.limit.Highest != state.Highest:
 		// A request that is only not needed any more goes on. Canceling it could lose the wake-up of a release, and
 		// the permit would be idle until another worker asks again.
 		r.canceled = true
@@ -89,7 +92,7 @@ func (s *supplier) adjust() limits.State {
 
 // needsPermit reports whether anybody would get a permit now. The caller holds the mutex.
 func (s *supplier) needsPermit(state limits.State) bool {
-	if state.Reason == limits.Open && (len(s.claims) > 0 || s.mayPoll()) {
+	if (state.Reason == limits.Open && len(s.claims) > 0) || s.mayPollWithPermit(state) {
 		return true
 	}
 	return s.runningWithoutLease() != nil || (s.unsure && len(s.running) > 0)
@@ -116,7 +119,7 @@ func (s *supplier) beginRequest(state limits.State) {
 	}
 
 	ctx, cancel := context.WithCancel(context.Background())
-	r := &request{concurrency: state.Concurrency, highest: state.Highest, cancel: cancel, done: make(chan struct{})}
+	r := &request{limit: state, cancel: cancel, done: make(chan struct{})}
 	s.pending = r
 	go func() {
 		defer close(r.done)
@@ -124,13 +127,16 @@ func (s *supplier) beginRequest(state limits.State) {
 		r.err = renewAll(ctx, toCheck)
 		if r.err == nil {
 			r.lease, r.err = s.res.Locks.Acquire(ctx, s.id.Name, locking.ForTaskQueue(),
-				locking.WithPlaces(r.concurrency), locking.WithHighestPlace(r.highest), locking.WithWait(acquireWait))
+				locking.WithPlaces(state.Concurrency), locking.WithHighestPlace(state.Highest), locking.WithWait(acquireWait))
 		}
-		if r.err != nil {
-			select {
-			case <-time.After(retryAfter):
-			case <-ctx.Done():
-			}
+		if r.err == nil {
+			s.res.View.NoteGrant(state, r.lease.HighestTaken())
+			s.res.View.Sync(context.Background())
+			return
+		}
+		select {
+		case <-time.After(retryAfter):
+		case <-ctx.Done():
 		}
 	}()
 }
@@ -168,16 +174,15 @@ func (s *supplier) finishRequest() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	state := s.state()
-	mayStart := state.Reason == limits.Open && r.concurrency <= state.Concurrency && !s.unsure && !s.closed
+	mayStart := state.Reason == limits.Open && r.limit.Concurrency <= state.Concurrency && !s.unsure && !s.closed
 	switch uncovered := s.runningWithoutLease(); {
 	case uncovered != nil:
 		uncovered.lease = r.lease
 	case mayStart && len(s.claims) > 0:
-		takeFirst(&s.claims) <- s.newPermit(r.lease)
-	case mayStart && s.mayPoll():
-		takeFirst(&s.pollers) <- s.newSlot(r.lease, r.concurrency)
-		// The permit's last holder may just have met a 429 or used up the budget. Redis responds before Temporal does.
-		s.res.View.Refresh()
+		takeFirst(&s.claims).granted <- s.newPermit(r.lease)
+	case mayStart && s.mayPollWithPermit(state):
+		takeFirst(&s.pollers) <- s.newSlot(r.lease, r.limit.Concurrency)
+		s.res.View.Expect(s.id.Name, s.base, s.usual.expected())
 	default:
 		s.release(r.lease)
 	}

@@ -1,0 +1,70 @@
+package limits
+
+import "time"
+
+// budget is a View's copy of the token budget of a task queue. Its methods change it as sync.lua changes the original.
+type budget struct {
+	known  bool      // Redis has been asked for it
+	rate   int       // the tokens per minute at which paidAt holds; 0: there is no budget
+	paidAt time.Time // when it is out of debt
+	pullAt time.Time // when it admits the next task; see View.Expect
+
+	unsent charges // in no batch yet
+	sent   charges // in the batch that Redis has not confirmed
+}
+
+// charges are numbers of tokens. As floats, their sums cannot overflow.
+type charges struct{ spent, expected float64 }
+
+// setRate converts the time of a debt, so that it stays the same number of tokens.
+func (b *budget) setRate(rate int, now time.Time) {
+	if rate == b.rate {
+		return
+	}
+	debt := b.debt(now)
+	b.rate = rate
+	if debt > 0 {
+		b.paidAt = now.Add(min(b.timeFor(debt), MaxDelay))
+	}
+}
+
+// debt is in tokens. It is negative for those that are saved up.
+func (b *budget) debt(now time.Time) float64 { return b.tokensIn(max(b.paidAt.Sub(now), -Burst)) }
+
+func (b *budget) tokensIn(d time.Duration) float64 { return d.Minutes() * float64(b.rate) }
+
+// timeFor is bounded by the distance between a full budget and the deepest debt.
+func (b *budget) timeFor(tokens float64) time.Duration {
+	const most = float64(MaxDelay + Burst)
+	if b.rate == 0 {
+		return 0
+	}
+	return time.Duration(min(max(tokens/float64(b.rate)*float64(time.Minute), -most), most))
+}
+
+// charge applies charges that Redis does not have yet.
+func (b *budget) charge(c charges, now time.Time) {
+	debt := max(b.paidAt.Sub(now), -Burst)
+	if c.expected > 0 {
+		ahead := max(b.pullAt.Sub(now), debt) + b.timeFor(c.expected)
+		b.pullAt = now.Add(min(ahead, Burst))
+	}
+	debt += b.timeFor(c.spent)
+	b.paidAt = now.Add(min(max(debt, -Burst), MaxDelay))
+}
+
+// add charges the copy now, and the original with the next batch.
+func (b *budget) add(c charges, now time.Time) {
+	b.charge(c, now)
+	const most = 1e15 // every Lua can parse that
+	b.unsent.spent = min(max(b.unsent.spent+c.spent, -most), most)
+	b.unsent.expected += c.expected
+}
+
+// forgetRepaid drops the unsent tokens that the copy has earned back since. A process that cannot send for hours would
+// otherwise charge them all at the end.
+func (b *budget) forgetRepaid(now time.Time) {
+	b.unsent = charges{spent: min(b.unsent.spent, b.debt(now)+b.tokensIn(Burst))}
+}
+
+func (b *budget) hasUnconfirmedSpending() bool { return b.unsent.spent != 0 || b.sent.spent != 0 }

@@ -1,0 +1,36 @@
+package limits
+
+import "time"
+
+// censusDelay is how long after a change every worker has stopped to take the permits from before it. A worker that
+// has had no news for staleAfter starts nothing.
+const censusDelay = 3 * staleAfter
+
+// census finds out how many of the permits of a past override are still held. Counting up to its peak costs Redis a
+// read for each permit, in each request. But no worker takes those permits any more, so the highest one that a request
+// has found is as far as later requests have to count. A census holds until the overrides change.
+type census struct {
+	version string // of the overrides
+	setAt   millis // of the concurrency that applies; 0 for the code's
+	since   time.Time
+	highest int // that may still be held
+}
+
+// censusOf returns the census of a limit, which starts over if its overrides have changed. The caller holds the mutex.
+func (v *View) censusOf(e *entry, set override, now time.Time) *census {
+	setAt := set.Concurrency.at(v.redisTime(now)).At
+	if c := e.census; c == nil || c.version != v.overrides.version || c.setAt != setAt {
+		e.census = &census{version: v.overrides.version, setAt: setAt, since: now, highest: MaxConcurrency}
+	}
+	return e.census
+}
+
+// NoteGrant reports that a request for a permit, made with this state, was granted. highestTaken is the result of
+// locking.Lease.HighestTaken.
+func (v *View) NoteGrant(requested State, highestTaken int) {
+	if c := requested.census; c != nil {
+		v.mu.Lock()
+		defer v.mu.Unlock()
+		c.highest = min(c.highest, highestTaken)
+	}
+}

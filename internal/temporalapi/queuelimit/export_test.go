@@ -1,0 +1,10 @@
+//go:build integration
+
+package queuelimit
+
+// Claims returns the number of attempts that wait in Claim.
+func (p *Pool) Claims() int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return len(p.claims)
+}
