@@ -24,11 +24,18 @@ const (
 //	worker.LimitChange{By: "alex", For: 30 * time.Minute}
 type LimitChange = limits.Change
 
+// ResumeOptions are the options of Plugin.ResumeLimit. The zero value ends only an operator's pause.
+type ResumeOptions struct {
+	// Clear also ends a backoff and the debt of the token budget, on all workers. A worker of version 0.5.0 keeps a
+	// backoff that it has asked for itself. Defaults to false.
+	Clear bool
+}
+
 // LimitStatus describes a limit. Its times are on Redis' clock. It has these fields:
 //
 //	Kind, Name                           its LimitID
 //	Base, Effective                      Concurrency and TokensPerMinute in the code, and after overrides
-//	Concurrency, TokensPerMinute, Pause  what operators have set, or nil: Value, By, At, Until (zero: until a reset)
+//	Concurrency, TokensPerMinute, Pause  what operators have set, or nil: Value, By, At, Until (zero: until a reset), Then
 //	Holders                              the permits in use: Process, WorkflowID, Task, Age, IgnoresOverrides
 //	Waiters, OldestWait                  activities that wait in workers or were requeued, without Temporal's backlog
 //	StartsPerMinute                      activities that have started lately

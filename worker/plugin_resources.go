@@ -188,6 +188,7 @@ func (p *Plugin) Limits(ctx context.Context) ([]LimitStatus, error) {
 // SetLimit overrides those values of a limit that are not 0 in to. All workers obey within a second: running
 // activities finish, and nothing starts until fewer than the new number run. The override survives deploys. If Redis
 // loses it, the code's value applies. No worker has to use the name yet. Only a QueueLimit has TokensPerMinute.
+// When a change with For ends, what is left of an earlier one applies again.
 // Errors wrap ErrInvalidOptions, redisstate.ErrUnavailable or redisstate.ErrDenied. See Store.
 func (p *Plugin) SetLimit(ctx context.Context, id LimitID, to Limit, change LimitChange) error {
 	admin, err := p.limitAdmin(ctx)
@@ -198,7 +199,7 @@ func (p *Plugin) SetLimit(ctx context.Context, id LimitID, to Limit, change Limi
 }
 
 // PauseLimit lets no activity start under a limit. Running activities finish. The schedule-to-start and
-// schedule-to-close timeouts of waiting ones keep running. See SetLimit.
+// schedule-to-close timeouts of waiting ones keep running. It never shortens an earlier pause. See SetLimit.
 func (p *Plugin) PauseLimit(ctx context.Context, id LimitID, change LimitChange) error {
 	admin, err := p.limitAdmin(ctx)
 	if err != nil {
@@ -207,8 +208,25 @@ func (p *Plugin) PauseLimit(ctx context.Context, id LimitID, change LimitChange)
 	return limitError(admin.Pause(ctx, id, change))
 }
 
+// ResumeLimit ends the pause of a limit and keeps its overrides. It reports whether there was anything to end.
+// See SetLimit.
+func (p *Plugin) ResumeLimit(ctx context.Context, id LimitID, o ResumeOptions) (bool, error) {
+	admin, err := p.limitAdmin(ctx)
+	if err != nil {
+		return false, err
+	}
+	cleared := false
+	if o.Clear {
+		if cleared, err = admin.Clear(ctx, id); err != nil {
+			return false, limitError(err)
+		}
+	}
+	wasPaused, err := admin.Resume(ctx, id)
+	return cleared || wasPaused, limitError(err)
+}
+
 // ResetLimit removes the overrides and the pause of a limit, and reports whether it had any. A backoff and the debt
-// of the token budget stay. See SetLimit.
+// of the token budget stay. See SetLimit and ResumeLimit.
 func (p *Plugin) ResetLimit(ctx context.Context, id LimitID) (bool, error) {
 	admin, err := p.limitAdmin(ctx)
 	if err != nil {

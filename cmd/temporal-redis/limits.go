@@ -35,7 +35,7 @@ func listLimits(s streams, env lookup) *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error { return c.run(cmd.Context(), s, env) },
 	}
 	c.addFlags(cmd)
-	cmd.AddCommand(setLimit(s, env), pauseLimit(s, env), resetLimit(s, env))
+	cmd.AddCommand(setLimit(s, env), pauseLimit(s, env), resumeLimit(s, env), resetLimit(s, env))
 	return cmd
 }
 
@@ -82,6 +82,7 @@ func (c *limitsCommand) connect(ctx context.Context, s streams, env lookup, do f
 			return err
 		}
 	}
+	c.warnOfUnusedNamespace(s, env)
 	return c.withPlugin(ctx, s, env, do)
 }
 

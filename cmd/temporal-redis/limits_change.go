@@ -9,6 +9,7 @@ import (
 	"os/user"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -18,18 +19,22 @@ import (
 	"github.com/compozy/temporal-redis/worker"
 )
 
-// changeCommand holds the arguments and flags of limits set, pause and reset.
+// changeCommand holds the arguments and flags of limits set, pause, resume and reset.
 type changeCommand struct {
 	limitsCommand
 	name     string
 	kind     string // "" unless --kind is given
 	duration time.Duration
 	to       worker.Limit
-	isReset  bool
-}
 
-// applyFunc changes one limit, and returns a line that reports it, or "" if there was nothing to change.
-type applyFunc func(context.Context, *worker.Plugin, worker.LimitID) (string, error)
+	// apply changes one limit, and returns the verb that reports it, or "" if there was nothing to change.
+	apply func(context.Context, *worker.Plugin, worker.LimitID) (string, error)
+	// nothingToUndo is set for resume and reset, which change whichever kinds have the name. It describes a limit that
+	// they leave as it is.
+	nothingToUndo string
+	// advise, if set, adds remarks on a limit after its change.
+	advise func(streams, limits.Status)
+}
 
 func setLimit(s streams, env lookup) *cobra.Command {
 	var c changeCommand
@@ -37,18 +42,26 @@ func setLimit(s streams, env lookup) *cobra.Command {
 		Use:   "set NAME [CONCURRENCY]",
 		Short: "Override the concurrency or the token budget of a limit",
 		Long: reflow("Override a limit on all workers, within a second. Running activities finish, and nothing starts until "+
-			"fewer than the new number run. The override survives deploys. If Redis loses it, the code's value applies.", helpWidth),
-		Example: "  temporal-redis limits set anthropic 5 --for 30m\n  temporal-redis limits set anthropic --tokens-per-minute 200000",
+			"fewer than the new number run. A new budget also applies to the debt of the old one. The override survives deploys. "+
+			"If Redis loses it, the code's value applies.", helpWidth),
+		Example: "  temporal-redis limits set anthropic 5 --for 30m\n  temporal-redis limits set anthropic --tokens-per-minute 200k",
 		Args:    cobra.MatchAll(cobra.RangeArgs(1, 2), c.parseTarget, c.parseValues),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return c.run(cmd.Context(), s, env, func(ctx context.Context, plugin *worker.Plugin, id worker.LimitID) (string, error) {
-				return "overrode " + describeLimit(id), plugin.SetLimit(ctx, id, c.to, c.change())
-			})
-		},
+		RunE:    func(cmd *cobra.Command, _ []string) error { return c.run(cmd.Context(), s, env) },
 	}
 	c.addFlags(cmd)
-	cmd.Flags().DurationVar(&c.duration, "for", 0, "how long the override lasts, such as 30m (default: until limits reset)")
-	cmd.Flags().IntVar(&c.to.TokensPerMinute, "tokens-per-minute", 0, "the token budget of a task queue's limit")
+	cmd.Flags().Var((*durationFlag)(&c.duration), "for",
+		"how long the override lasts, such as 30m or 1d; then an earlier one applies again (default: until limits reset)")
+	cmd.Flags().Var((*countFlag)(&c.to.TokensPerMinute), "tokens-per-minute", "the token budget of a task queue's limit, such as 400k or 1.5M")
+
+	c.apply = func(ctx context.Context, plugin *worker.Plugin, id worker.LimitID) (string, error) {
+		return "overrode", plugin.SetLimit(ctx, id, c.to, c.change())
+	}
+	c.advise = func(s streams, l limits.Status) {
+		if lines := followUps(l); len(lines) > 0 {
+			_ = writeText(s.err, strings.Join(lines, " "))
+			warnOfOlderWorkers(s, l, "return to the code's value instead, so set it again then")
+		}
+	}
 	return cmd
 }
 
@@ -63,41 +76,85 @@ func pauseLimit(s streams, env lookup) *cobra.Command {
 		Example: "  temporal-redis limits pause anthropic --for 10m",
 		Args:    cobra.MatchAll(cobra.ExactArgs(1), c.parseTarget),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			err := c.run(cmd.Context(), s, env, func(ctx context.Context, plugin *worker.Plugin, id worker.LimitID) (string, error) {
-				return "paused " + describeLimit(id), plugin.PauseLimit(ctx, id, c.change())
-			})
-			if err != nil {
+			if err := c.run(cmd.Context(), s, env); err != nil {
 				return err
 			}
 			return writeText(s.err, pauseReminder)
 		},
 	}
 	c.addFlags(cmd)
-	cmd.Flags().DurationVar(&c.duration, "for", 0, "how long the pause lasts, such as 10m (default: until limits reset)")
+	cmd.Flags().Var((*durationFlag)(&c.duration), "for", "how long the pause lasts at least, such as 10m or 1d (default: until limits resume)")
+
+	c.apply = func(ctx context.Context, plugin *worker.Plugin, id worker.LimitID) (string, error) {
+		return "paused", plugin.PauseLimit(ctx, id, c.change())
+	}
+	c.advise = func(s streams, l limits.Status) {
+		if hasLongerPause(l, c.duration) {
+			warn(s, "the longer pause by %s stays. To shorten it, use limits resume first.", quoted(l.Pause.By))
+		}
+	}
+	return cmd
+}
+
+func resumeLimit(s streams, env lookup) *cobra.Command {
+	c := changeCommand{nothingToUndo: "has no pause"}
+	var options worker.ResumeOptions
+	cmd := &cobra.Command{
+		Use:   "resume NAME",
+		Short: "End the pause of a limit, and keep its overrides",
+		Long: reflow("End the pause of a limit, and keep its overrides. With --clear, also end a backoff after a 429 and "+
+			"the debt of the token budget, on all workers.", helpWidth),
+		Example: "  temporal-redis limits resume anthropic\n  temporal-redis limits resume anthropic --clear",
+		Args:    cobra.MatchAll(cobra.ExactArgs(1), c.parseTarget),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if options.Clear {
+				c.nothingToUndo = "has no pause, backoff or debt"
+			}
+			return c.run(cmd.Context(), s, env)
+		},
+	}
+	c.addFlags(cmd)
+	cmd.Flags().BoolVar(&options.Clear, "clear", false, "also end a backoff and the debt of the token budget")
+
+	c.apply = func(ctx context.Context, plugin *worker.Plugin, id worker.LimitID) (string, error) {
+		changed, err := plugin.ResumeLimit(ctx, id, options)
+		return verbIf(changed, "resumed"), err
+	}
+	c.advise = func(s streams, l limits.Status) {
+		if options.Clear {
+			warnOfOlderWorkers(s, l, "keep a backoff that they have asked for themselves, until it ends or they restart")
+		} else if l.Reason != limits.Open {
+			warn(s, "a backoff or debt still lets nothing start. To end that too, add --clear.")
+		}
+	}
 	return cmd
 }
 
 func resetLimit(s streams, env lookup) *cobra.Command {
-	c := changeCommand{isReset: true}
+	c := changeCommand{nothingToUndo: "has no override and no pause"}
 	cmd := &cobra.Command{
 		Use:   "reset NAME",
 		Short: "Remove the overrides and the pause of a limit",
 		Long: reflow("Remove the overrides and the pause of a limit, so that the code's values apply. "+
-			"A backoff after a 429 and the debt of the token budget stay.", helpWidth),
+			"A backoff after a 429 and the debt of the token budget stay; limits resume --clear ends those.", helpWidth),
 		Example: "  temporal-redis limits reset anthropic",
 		Args:    cobra.MatchAll(cobra.ExactArgs(1), c.parseTarget),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return c.run(cmd.Context(), s, env, func(ctx context.Context, plugin *worker.Plugin, id worker.LimitID) (string, error) {
-				had, err := plugin.ResetLimit(ctx, id)
-				if !had {
-					return "", err
-				}
-				return "reset " + describeLimit(id), nil
-			})
-		},
+		RunE:    func(cmd *cobra.Command, _ []string) error { return c.run(cmd.Context(), s, env) },
 	}
 	c.addFlags(cmd)
+
+	c.apply = func(ctx context.Context, plugin *worker.Plugin, id worker.LimitID) (string, error) {
+		changed, err := plugin.ResetLimit(ctx, id)
+		return verbIf(changed, "reset"), err
+	}
 	return cmd
+}
+
+func verbIf(changed bool, verb string) string {
+	if changed {
+		return verb
+	}
+	return ""
 }
 
 func (c *changeCommand) addFlags(cmd *cobra.Command) {
@@ -129,11 +186,11 @@ func (c *changeCommand) parseValues(cmd *cobra.Command, args []string) error {
 	case len(args) == 1:
 		return errors.New("give the new concurrency after the name, or --tokens-per-minute")
 	}
-	n, err := strconv.Atoi(args[1])
-	if err != nil || n < 1 || n > limits.MaxConcurrency {
+	var n countFlag
+	if err := n.Set(args[1]); err != nil || n < 1 || n > limits.MaxConcurrency {
 		return fmt.Errorf("the concurrency is %q; use a number from 1 to %d; %s", args[1], limits.MaxConcurrency, orPause)
 	}
-	c.to.Concurrency = n
+	c.to.Concurrency = int(n)
 	return nil
 }
 
@@ -148,45 +205,53 @@ func (c *changeCommand) change() worker.LimitChange {
 }
 
 // run changes the limit and shows it. The change needs only the main Redis, so it works while lock masters are down.
-func (c *changeCommand) run(ctx context.Context, s streams, env lookup, apply applyFunc) error {
+// Warnings of a likely mistake come first.
+func (c *changeCommand) run(ctx context.Context, s streams, env lookup) error {
 	return c.connect(ctx, s, env, func(ctx context.Context, plugin *worker.Plugin) error {
-		known, err := readLimitReports(ctx, plugin)
+		before, err := readLimitReports(ctx, plugin)
 		if err != nil {
 			return err
 		}
-		known = slices.DeleteFunc(known, func(l limits.Status) bool { return l.Kind == limits.Lock || len(l.Workers) == 0 })
-		targets, err := c.targets(known)
+		before = slices.DeleteFunc(before, func(l limits.Status) bool { return l.Kind == limits.Lock })
+		targets, err := c.targets(before)
 		if err != nil {
 			return err
 		}
-		if err := c.applyAll(ctx, s, plugin, targets, apply); err != nil {
+		changes, err := c.applyAll(ctx, plugin, targets)
+		if err != nil {
+			c.report(s, changes, c.keyNamespace(env))
 			return err
 		}
 
-		isTarget := func(l limits.Status) bool { return slices.Contains(targets, l.ID) }
 		after, listErr := plugin.Limits(ctx)
-		after = slices.DeleteFunc(after, func(l limits.Status) bool { return !isTarget(l) })
-		isHeld := slices.ContainsFunc(after, func(l limits.Status) bool { return len(l.Holders) > 0 })
-		if !slices.ContainsFunc(known, isTarget) && !isHeld {
-			c.warnOfUnknownName(s, known, c.keyNamespace(env))
+		after = slices.DeleteFunc(after, func(l limits.Status) bool { return !slices.Contains(targets, l.ID) })
+		c.warnOfMistakes(s, targets, before, after, c.keyNamespace(env))
+		if len(changes) == 0 {
+			changes = []string{quoted(c.name) + " " + c.nothingToUndo}
 		}
+		c.report(s, changes, c.keyNamespace(env))
 		if listErr != nil {
 			warn(s, "the change is stored, but the limit cannot be shown: %s", quoted(listErr.Error()))
 			return nil
+		}
+		for _, l := range after {
+			if c.advise != nil {
+				c.advise(s, l)
+			}
 		}
 		return c.show(ctx, s, after)
 	})
 }
 
-// targets returns the limits that the name stands for, given those that workers use. A name that is not in use stands
+// targets returns the limits that the name stands for, given those of the namespace. A name that is not in use stands
 // for both kinds, so that the change applies to whichever a worker starts to use.
-func (c *changeCommand) targets(known []limits.Status) ([]worker.LimitID, error) {
+func (c *changeCommand) targets(listed []limits.Status) ([]worker.LimitID, error) {
 	if c.kind != "" {
 		return []worker.LimitID{{Kind: limits.Kind(c.kind), Name: c.name}}, nil
 	}
 	var used []worker.LimitID
-	for _, l := range known {
-		if l.Name == c.name {
+	for _, l := range listed {
+		if l.Name == c.name && len(l.Workers) > 0 {
 			used = append(used, l.ID)
 		}
 	}
@@ -194,7 +259,7 @@ func (c *changeCommand) targets(known []limits.Status) ([]worker.LimitID, error)
 	queue := worker.LimitID{Kind: worker.QueueLimit, Name: c.name}
 	both := []worker.LimitID{queue, {Kind: worker.NamedLimit, Name: c.name}}
 	switch {
-	case c.isReset:
+	case c.nothingToUndo != "":
 		return both, nil
 	case len(used) == 1:
 		return used, nil
@@ -206,43 +271,41 @@ func (c *changeCommand) targets(known []limits.Status) ([]worker.LimitID, error)
 	return nil, fmt.Errorf("%s is both a task queue and a limit of WithLimit; add --kind queue or --kind limit", quoted(c.name))
 }
 
-func (c *changeCommand) applyAll(ctx context.Context, s streams, plugin *worker.Plugin, targets []worker.LimitID, apply applyFunc) error {
+// applyAll returns a phrase for each change that it has made, also with an error.
+func (c *changeCommand) applyAll(ctx context.Context, plugin *worker.Plugin, targets []worker.LimitID) (changes []string, _ error) {
+	for _, id := range targets {
+		verb, err := c.apply(ctx, plugin, id)
+		if err != nil {
+			return changes, err
+		}
+		if verb != "" {
+			changes = append(changes, verb+" "+describeLimit(id))
+		}
+	}
+	return changes, nil
+}
+
+func (c *changeCommand) report(s streams, changes []string, namespace string) {
 	out := s.out
 	if c.asJSON {
 		out = s.err // the output stays one array
 	}
-	changed := false
-	for _, id := range targets {
-		report, err := apply(ctx, plugin, id)
-		if err != nil {
-			return err
-		}
-		if report != "" {
-			changed = true
-			_ = writeText(out, report) // the change is stored all the same
-		}
+	for _, change := range changes {
+		_ = writeText(out, change+" in the namespace "+quoted(namespace)) // the change is stored all the same
 	}
-	if !changed {
-		return writeText(out, quoted(c.name)+" has no override and no pause")
-	}
-	return nil
 }
 
-func (c *changeCommand) warnOfUnknownName(s streams, known []limits.Status, namespace string) {
-	var names []string
-	for _, l := range known {
-		names = append(names, fmt.Sprintf("%s (%s)", quoted(l.Name), l.Kind))
+// warnOfMistakes gets all limits from before the change, and the targets from after it.
+func (c *changeCommand) warnOfMistakes(s streams, targets []worker.LimitID, before, after []limits.Status, namespace string) {
+	isInUse := func(l limits.Status) bool { return slices.Contains(targets, l.ID) && len(l.Workers)+len(l.Holders) > 0 }
+	if !slices.ContainsFunc(before, isInUse) && !slices.ContainsFunc(after, isInUse) {
+		warn(s, "%s", unknownLimit(c.name, targets, before, namespace))
 	}
-	text := fmt.Sprintf("no worker uses %s now.", quoted(c.name))
-	if len(names) == 0 {
-		text += fmt.Sprintf(" No limits are in use in the namespace %s; check --temporal-namespace and --namespace.", namespace)
-	} else {
-		text += fmt.Sprintf(" In use: %s.", someOf(names))
+	for _, l := range before {
+		if slices.Contains(targets, l.ID) {
+			warnOfDeepCuts(s, l.Effective, c.to)
+		}
 	}
-	if !c.isReset {
-		text += " The change applies when a worker starts to use the name; limits reset removes it."
-	}
-	warn(s, "%s", text)
 }
 
 func describeLimit(id worker.LimitID) string {

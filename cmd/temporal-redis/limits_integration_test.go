@@ -278,8 +278,12 @@ func TestLimits_overrides_and_pauses_apply_to_all_workers_and_survive_them(t *te
 			f.untilWorkersUse(1, 3)
 			f.wantSteady(g, 5, 0)
 
+			f.as("oncall", "limits resume NAME --clear")
+			f.wantSteady(g, 8, 3)
 			f.as("oncall", "limits reset NAME")
-			f.wantSteady(g, 7, 2)
+			f.untilWorkersUse(1, 2)
+			g.finish <- struct{}{}
+			f.wantSteady(g, 8, 2)
 			close(g.finish)
 			soon, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
@@ -301,8 +305,8 @@ func TestLimits_warns_of_unknown_names_and_old_workers_and_asks_for_the_kind(t *
 	if code, _, errs := runCLI(t, f.env("oncall"), "limits", "pause", f.name); code != exitFailed || !strings.Contains(errs, "--kind") {
 		t.Errorf("got exit code %d, errors %q; want to be asked for the kind", code, errs)
 	}
-	if _, errs := f.as("oncall", "limits set typo 5"); !strings.Contains(errs, "no worker uses typo now. In use: "+f.name) {
-		t.Errorf("got %q; want a warning with the known names", errs)
+	if _, errs := f.as("oncall", "limits set typo 5"); !strings.Contains(errs, f.name) {
+		t.Errorf("got %q; want a warning with the nearest name", errs)
 	}
 	f.as("oncall", "limits reset typo")
 	if out, _ := f.as("viewer", "locks"); strings.Count(out, f.name) != 1 {

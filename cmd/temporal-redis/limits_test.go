@@ -16,18 +16,20 @@ import (
 func TestLimits_explains_wrong_usage(t *testing.T) {
 	t.Parallel()
 	for args, want := range map[string]string{
-		"limits sett a 5":                     `unknown command "sett"`,
-		"limits set a":                        "give the new concurrency",
-		"limits set a 0":                      "use limits pause",
-		"limits set a five":                   `"five"; use a number from 1 to 10000`,
-		"limits set a 10001":                  "from 1 to 10000",
-		"limits set a --tokens-per-minute 0":  "use at least 1",
-		"limits set a 5 --for 0":              "use at least 1s",
-		"limits pause a --for -1m":            "use at least 1s",
-		"limits pause a --kind lock":          "use queue or limit",
-		"limits pause":                        "accepts 1 arg",
-		"limits reset a --tokens-per-minute5": "unknown flag",
-		"locks release":                       "accepts 1 arg",
+		"limits sett a 5":                       `unknown command "sett"`,
+		"limits set a":                          "give the new concurrency",
+		"limits set a 0":                        "use limits pause",
+		"limits set a five":                     `"five"; use a number from 1 to 10000`,
+		"limits set a 10001":                    "from 1 to 10000",
+		"limits set a --tokens-per-minute 0":    "use at least 1",
+		"limits set a 5 --for 0":                "use at least 1s",
+		"limits set a --tokens-per-minute 1,5M": "such as 400000",
+		"limits pause a --for 30":               "such as 90s",
+		"limits pause a --for -1m":              "use at least 1s",
+		"limits pause a --kind lock":            "use queue or limit",
+		"limits pause":                          "accepts 1 arg",
+		"limits reset a --tokens-per-minute5":   "unknown flag",
+		"locks release":                         "accepts 1 arg",
 	} {
 		if code, _, errs := runCLI(t, nil, strings.Fields(args)...); code != exitUsage || !strings.Contains(errs, want) {
 			t.Errorf("%s: got exit code %d, errors %q; want %q", args, code, errs, want)
@@ -45,7 +47,7 @@ func TestLimits_needs_the_main_Redis_besides_lock_masters(t *testing.T) {
 
 func TestLimits_help_fits_the_terminal(t *testing.T) {
 	t.Parallel()
-	for _, command := range []string{"limits", "limits set", "limits pause", "limits reset", "locks release"} {
+	for _, command := range []string{"limits", "limits set", "limits pause", "limits resume", "limits reset", "locks release"} {
 		_, out, _ := runCLI(t, nil, strings.Fields(command+" --help")...)
 		wantFit(t, out, "temporal-redis "+command)
 	}

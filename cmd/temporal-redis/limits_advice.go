@@ -1,0 +1,108 @@
+package main
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/compozy/temporal-redis/internal/limits"
+	"github.com/compozy/temporal-redis/worker"
+)
+
+// This file has what limits set, pause, resume and reset say about a change that may not do what the operator meant.
+
+// unknownLimit describes a name that no worker uses, with the most likely mistake. listed are the namespace's limits.
+func unknownLimit(name string, targets []worker.LimitID, listed []limits.Status, namespace string) string {
+	others := slices.DeleteFunc(slices.Clone(listed), func(l limits.Status) bool {
+		isOnlyOverridden := len(l.Workers) == 0 && l.LastSeen.IsZero()
+		return isOnlyOverridden || slices.Contains(targets, l.ID)
+	})
+	text := fmt.Sprintf("no worker uses %s in the namespace %s.", quoted(name), quoted(namespace))
+	switch {
+	case slices.ContainsFunc(listed, func(l limits.Status) bool { return !l.LastSeen.IsZero() && slices.Contains(targets, l.ID) }):
+		return text + " Its workers have stopped."
+	case len(others) == 0:
+		return text + " Check --temporal-namespace and --namespace."
+	}
+
+	nearest := slices.MinFunc(others, func(a, b limits.Status) int { return editDistance(name, a.Name) - editDistance(name, b.Name) })
+	if nearest.Name == name {
+		return fmt.Sprintf("%s has --kind %s in the namespace %s, and no worker uses it with --kind %s.",
+			quoted(name), nearest.Kind, quoted(namespace), targets[0].Kind)
+	}
+	return text + " The nearest name is " + quoted(nearest.Name) + "."
+}
+
+// editDistance is the number of characters to add, remove or replace to get from one name to the other, in any case.
+func editDistance(from, to string) int {
+	a, b := []rune(strings.ToLower(from)), []rune(strings.ToLower(to))
+	above := make([]int, len(b)+1)
+	for j := range above {
+		above[j] = j
+	}
+	for i := range a {
+		row := []int{i + 1}
+		for j := range b {
+			replace := above[j]
+			if a[i] != b[j] {
+				replace++
+			}
+			row = append(row, min(replace, above[j+1]+1, row[j]+1))
+		}
+		above = row
+	}
+	return above[len(b)]
+}
+
+// warnOfDeepCuts warns of each value that falls to under a tenth, as it does when a "k" is missing.
+func warnOfDeepCuts(s streams, from limits.Values, to worker.Limit) {
+	check := func(what string, from, to int) {
+		if to > 0 && float64(to) < float64(from)/10 {
+			warn(s, "this cuts %s from %d to %d, under a tenth. If that is a typo, set it again.", what, from, to)
+		}
+	}
+	check("the concurrency", from.Concurrency, to.Concurrency)
+	check("the tokens per minute", from.TokensPerMinute, to.TokensPerMinute)
+}
+
+// followUps describes what outlasts the temporary overrides of a limit.
+func followUps(l limits.Status) (lines []string) {
+	describe := func(what string, o *limits.Override) {
+		if o != nil && o.Then != nil {
+			lines = append(lines, fmt.Sprintf("After %s, the earlier override of %s applies again: %d, by %s.",
+				o.Until.Sub(o.At), what, o.Then.Value, quoted(o.Then.By)))
+		}
+	}
+	describe("the concurrency", l.Concurrency)
+	describe("the tokens per minute", l.TokensPerMinute)
+	return lines
+}
+
+// hasLongerPause reports whether a pause of this length had no effect. 0 stands for one without an end.
+func hasLongerPause(l limits.Status, asked time.Duration) bool {
+	return asked > 0 && l.Pause != nil && l.Pause.Until.Sub(l.Pause.At) != asked.Truncate(time.Millisecond)
+}
+
+// warnOfOlderWorkers warns if workers of version 0.5.0 use a limit. consequence says what they do.
+func warnOfOlderWorkers(s streams, l limits.Status, consequence string) {
+	var processes []string
+	for _, process := range limits.OlderWorkers(l) {
+		processes = append(processes, quoted(process))
+	}
+	if len(processes) > 0 {
+		warn(s, "workers of version 0.5.0 use %s: %s. They %s.", quoted(l.Name), someOf(processes), consequence)
+	}
+}
+
+// warnOfUnusedNamespace warns if TEMPORAL_NAMESPACE names another namespace than the command uses, and no flag or
+// variable of the command does.
+func (c *connection) warnOfUnusedNamespace(s streams, env lookup) {
+	named, _ := env("TEMPORAL_NAMESPACE")
+	ofKeys, _ := env("REDIS_NAMESPACE")
+	isChosen := c.flagSet.Changed("temporal-namespace") || c.namespace != "" || ofKeys != ""
+	if named != "" && named != c.temporalNamespace && !isChosen {
+		warn(s, "TEMPORAL_NAMESPACE is %s, but this command uses %s. Add --temporal-namespace or --temporal env.",
+			quoted(named), quoted(c.temporalNamespace))
+	}
+}

@@ -1,0 +1,137 @@
+package main
+
+import (
+	"context"
+	"log/slog"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/alicebob/miniredis/v2"
+	"github.com/redis/go-redis/v9"
+
+	"github.com/compozy/temporal-redis/internal/keys"
+	"github.com/compozy/temporal-redis/internal/limits"
+	"github.com/compozy/temporal-redis/internal/testinfra"
+)
+
+// onCall is an operator of a namespace in which a worker has the queue limits anthropic and openai.
+type onCall struct {
+	t      *testing.T
+	env    map[string]string
+	redis  *miniredis.Miniredis
+	space  keys.Space
+	worker *limits.View
+}
+
+var (
+	anthropicQueue = limits.ID{Kind: limits.Queue, Name: "anthropic"}
+	anthropicCode  = limits.Values{Concurrency: 20, TokensPerMinute: 400_000}
+)
+
+func newOnCall(t *testing.T) onCall {
+	t.Helper()
+	server := miniredis.RunT(t)
+	client := redis.NewClient(&redis.Options{Addr: server.Addr()})
+	space, _ := keys.NewSpace(keys.NamespaceFor("default"), "")
+	o := onCall{t: t, env: map[string]string{"REDIS_URL": "redis://" + server.Addr()}, redis: server, space: space}
+	o.worker = limits.NewView(client, space, "new", slog.New(slog.DiscardHandler))
+	t.Cleanup(func() {
+		_ = o.worker.Close(context.Background())
+		_ = client.Close()
+	})
+	o.worker.State(anthropicQueue, anthropicCode)
+	o.worker.State(limits.ID{Kind: limits.Queue, Name: "openai"}, anthropicCode)
+	testinfra.Eventually(t, "the worker has reported", func() bool {
+		listed, _ := limits.NewAdmin(client, space).List(t.Context())
+		return len(listed) == 2
+	})
+	return o
+}
+
+// run returns both outputs in their order, with single spaces between words.
+func (o onCall) run(command string) string {
+	o.t.Helper()
+	var out strings.Builder
+	root := rootCommand(streams{&out, &out}, lookupIn(o.env))
+	root.SetArgs(strings.Fields(command))
+	if err := root.ExecuteContext(o.t.Context()); err != nil {
+		o.t.Fatalf("%s: %v", command, err)
+	}
+	return strings.Join(strings.Fields(out.String()), " ")
+}
+
+func (o onCall) want(command, part string) {
+	o.t.Helper()
+	if out := o.run(command); !strings.Contains(out, part) {
+		o.t.Errorf("%s: got %q; want %q in it", command, out, part)
+	}
+}
+
+func (o onCall) untilWorkerHas(reason limits.Reason, concurrency int) {
+	o.t.Helper()
+	testinfra.Eventually(o.t, "the worker knows the change", func() bool {
+		state := o.worker.State(anthropicQueue, anthropicCode)
+		return state.Reason == reason && state.Concurrency == concurrency
+	})
+}
+
+func TestLimits_leads_with_the_warning_of_a_likely_mistake(t *testing.T) {
+	t.Parallel()
+	for command, want := range map[string]string{
+		"pause antropic": "warning: no worker uses antropic in the namespace temporal-redis:default. The nearest name is anthropic.",
+		"pause anthropic --temporal-namespace other": "warning: no worker uses anthropic in the namespace temporal-redis:other. Check --temporal-namespace",
+		"pause anthropic --kind limit":               "warning: anthropic has --kind queue",
+		"set anthropic --tokens-per-minute 400":      "warning: this cuts the tokens per minute from 400000 to 400,",
+		"set anthropic 1":                            "warning: this cuts the concurrency from 20 to 1,",
+		"set anthropic 2 --tokens-per-minute 40k":    "overrode the limit of task queue anthropic in the namespace temporal-redis:default",
+	} {
+		t.Run(command, func(t *testing.T) {
+			t.Parallel()
+			if out := newOnCall(t).run("limits " + command); !strings.HasPrefix(out, want) {
+				t.Errorf("got %q; want it to begin with %q", out, want)
+			}
+		})
+	}
+}
+
+func TestLimits_warns_of_a_TEMPORAL_NAMESPACE_that_it_does_not_use(t *testing.T) {
+	t.Parallel()
+	o := newOnCall(t)
+	o.env["TEMPORAL_NAMESPACE"] = "production"
+	o.want("limits pause anthropic", "warning: TEMPORAL_NAMESPACE is production, but this command uses default.")
+	if out := o.run("limits pause anthropic --temporal-namespace default"); strings.Contains(out, "warning") {
+		t.Errorf("got %q; want no warning with the flag", out)
+	}
+}
+
+func TestLimitsResume_keeps_the_override_and_clears_only_with_the_flag(t *testing.T) {
+	t.Parallel()
+	o := newOnCall(t)
+	o.run("limits set anthropic 3")
+	o.run("limits pause anthropic")
+	o.want("limits pause anthropic --for 1d", "warning: the longer pause by")
+	o.untilWorkerHas(limits.Paused, 3)
+	o.worker.Backoff(anthropicQueue, time.Hour)
+	o.worker.Spend(anthropicQueue.Name, anthropicCode, 10_000_000)
+	o.worker.Flush(t.Context(), anthropicQueue)
+
+	o.want("limits resume anthropic", "add --clear")
+	o.untilWorkerHas(limits.Backoff, 3)
+	o.want("limits resume anthropic --clear", "resumed the limit of task queue anthropic")
+	o.untilWorkerHas(limits.Open, 3)
+	o.want("limits resume anthropic --clear", "anthropic has no pause, backoff or debt")
+}
+
+func TestLimits_warns_of_what_workers_of_0_5_0_do_not_obey(t *testing.T) {
+	t.Parallel()
+	o := newOnCall(t)
+	_ = o.redis.Set(o.space.LimitReport("old"), `{"process":"old","limits":{"queue:anthropic":{"base":{"concurrency":20}}}}`)
+	_, _ = o.redis.ZAdd(o.space.LimitReports(), float64(time.Now().Add(time.Hour).UnixMilli()), "old")
+
+	if out := o.run("limits set anthropic 3"); strings.Contains(out, "warning") {
+		t.Errorf("got %q; want no warning of a standing override", out)
+	}
+	o.want("limits set anthropic 1 --for 1h", "use anthropic: old. They return to the code's value")
+	o.want("limits resume anthropic --clear", "use anthropic: old. They keep a backoff")
+}
