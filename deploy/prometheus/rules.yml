@@ -61,8 +61,46 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "An operator's pause has stopped the task queue {{ $labels.task_queue }} of {{ $labels.job }} for an hour"
-          description: "temporal-redis limits shows who paused it, and temporal-redis limits reset ends the pause."
+          description: "temporal-redis limits shows who paused it, and temporal-redis limits resume ends the pause."
           runbook_url: https://github.com/compozy/temporal-redis/blob/main/docs/monitoring.md#temporalredislimitpaused
+
+      # A batch that uses its whole budget is often in debt, but only for seconds. The value is in minutes.
+      - alert: TemporalRedisLimitInDebt
+        expr: max by (job, task_queue) (redis_queue_limit_debt_tokens / redis_queue_limit_tokens_per_minute) > 5
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "The token budget stops the task queue {{ $labels.task_queue }} of {{ $labels.job }} for another {{ $value | printf \"%.0f\" }} minutes"
+          description: "Correct the budget with temporal-redis limits set, or drop the debt with temporal-redis limits resume --clear."
+          runbook_url: https://github.com/compozy/temporal-redis/blob/main/docs/monitoring.md#temporalredislimitindebt
+
+      # A new worker has counted only a part of the window, so the window is short.
+      - alert: TemporalRedisLimitBacksOff
+        expr: avg_over_time(max by (job, task_queue) (rate(redis_queue_limit_paused_seconds_total{reason="backoff"}[2m]))[10m:1m]) > 0.8
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Backoffs have stopped the task queue {{ $labels.task_queue }} of {{ $labels.job }} for most of the last 10 minutes"
+          description: "Look at the provider's 429s. temporal-redis limits resume --clear ends a backoff."
+          runbook_url: https://github.com/compozy/temporal-redis/blob/main/docs/monitoring.md#temporalredislimitbacksoff
+
+      # This needs the metrics of the Temporal server. A full or paused limit stops polls too, so it looks for the
+      # workers' metrics instead of polls. Temporal's label has "_" for each character that is no letter or digit: the
+      # inner label_replace does that for up to five, and the outer one removes the "_" that it has left over.
+      - alert: TemporalRedisBacklogWithoutWorkers
+        expr: |
+          sum by (taskqueue) (approximate_backlog_count{task_type="Activity"}) > 0
+          and on (taskqueue)
+          label_replace(label_replace(
+            max by (task_queue) (last_over_time(redis_queue_limit_permits[1d])) unless max by (task_queue) (redis_queue_limit_permits),
+            "taskqueue", "${1}_${2}_${3}_${4}_${5}_${6}", "task_queue", `(\w*)\W?(\w*)\W?(\w*)\W?(\w*)\W?(\w*)\W?(\w*)`),
+            "taskqueue", "$1", "taskqueue", "(.*?)_*")
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $value }} activities wait in the task queue {{ $labels.taskqueue }}, and all its workers are gone"
+          description: "Start the workers of this queue limit. temporal-redis limits shows when the last one was seen."
+          runbook_url: https://github.com/compozy/temporal-redis/blob/main/docs/monitoring.md#temporalredisbacklogwithoutworkers
 
       - alert: TemporalRedisStatusLatency
         expr: histogram_quantile(0.99, sum by (job, le) (rate(redis_pubsub_latency_seconds_bucket[5m]))) > 0.2

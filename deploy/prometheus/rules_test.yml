@@ -85,3 +85,33 @@ tests:
         expr: count by (alertname, job, task_queue) (ALERTS{alertstate="firing"})
         exp_samples:
           - { labels: '{alertname="TemporalRedisLimitPaused", job="ill", task_queue="q"}', value: 1 }
+
+  - interval: 1m
+    input_series:
+      # A debt of an hour, one of 20 s that is always there, and a queue without a budget.
+      - { series: 'redis_queue_limit_debt_tokens{job="ill",task_queue="q"}', values: "24000-400x20" }
+      - { series: 'redis_queue_limit_tokens_per_minute{job="ill",task_queue="q"}', values: "400x20" }
+      - { series: 'redis_queue_limit_debt_tokens{job="well",task_queue="q"}', values: "130000x20" }
+      - { series: 'redis_queue_limit_tokens_per_minute{job="well",task_queue="q"}', values: "400000x20" }
+      - { series: 'redis_queue_limit_debt_tokens{job="well",task_queue="free"}', values: "0x20" }
+      - { series: 'redis_queue_limit_tokens_per_minute{job="well",task_queue="free"}', values: "0x20" }
+      # A backoff that outlasts the deploy of a new worker, and backoffs for half of the time.
+      - { series: 'redis_queue_limit_paused_seconds_total{job="ill",task_queue="q",reason="backoff",instance="a"}', values: "0+60x14 stale" }
+      - { series: 'redis_queue_limit_paused_seconds_total{job="ill",task_queue="q",reason="backoff",instance="b"}', values: "_x14 0+60x6" }
+      - { series: 'redis_queue_limit_paused_seconds_total{job="well",task_queue="q",reason="backoff"}', values: "0+30x20" }
+      # Workers that are gone with a backlog, and without one; a backlog with a new worker; one of a queue without a limit.
+      - { series: 'redis_queue_limit_permits{job="ill",task_queue="llm-calls.eu"}', values: "20x10 stale" }
+      - { series: 'approximate_backlog_count{taskqueue="llm_calls_eu",task_type="Activity",partition="0"}', values: "0x10 50x10" }
+      - { series: 'redis_queue_limit_permits{job="well",task_queue="retired"}', values: "20x10 stale" }
+      - { series: 'approximate_backlog_count{taskqueue="retired",task_type="Activity",partition="0"}', values: "0x20" }
+      - { series: 'redis_queue_limit_permits{job="well",task_queue="busy",instance="a"}', values: "20x10 stale" }
+      - { series: 'redis_queue_limit_permits{job="well",task_queue="busy",instance="b"}', values: "_x11 20x10" }
+      - { series: 'approximate_backlog_count{taskqueue="busy",task_type="Activity",partition="0"}', values: "50x20" }
+      - { series: 'approximate_backlog_count{taskqueue="main",task_type="Activity",partition="0"}', values: "50x20" }
+    promql_expr_test:
+      - eval_time: 20m
+        expr: count by (alertname, job, taskqueue) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - { labels: '{alertname="TemporalRedisLimitInDebt", job="ill"}', value: 1 }
+          - { labels: '{alertname="TemporalRedisLimitBacksOff", job="ill"}', value: 1 }
+          - { labels: '{alertname="TemporalRedisBacklogWithoutWorkers", taskqueue="llm_calls_eu"}', value: 1 }
