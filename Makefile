@@ -22,6 +22,9 @@ TEMPORAL := mkdir -p .build && go build -o .build/install ./internal/testinfra/d
 SERVERS := mkdir -p .build && go build -o .build/testservers ./internal/testinfra/testservers && $(BOUND) .build/testservers
 LINT := $(CURDIR)/bin/golangci-lint
 WORKFLOWCHECK := $(CURDIR)/bin/workflowcheck
+APIDIFF := $(CURDIR)/bin/apidiff
+# The commit of the last release. `make lint` compares the exported API with it.
+RELEASE := 0cae431
 STAGES := MAKE="$(MAKE)" scripts/stages.sh
 
 # in-modules COMMAND: runs it in each module, up to the first failure.
@@ -91,14 +94,17 @@ deps-browser: prerequisites ## find or install what the tests of the page need: 
 	@scripts/deps.sh chromium
 
 .PHONY: deps-lint
-deps-lint: prerequisites $(LINT) $(WORKFLOWCHECK) ## build the pinned linters into bin/
+deps-lint: prerequisites $(LINT) $(WORKFLOWCHECK) $(APIDIFF) ## build the pinned linters into bin/
 
 $(LINT): TOOL := github.com/golangci/golangci-lint/v2/cmd/golangci-lint
 $(WORKFLOWCHECK): TOOL := go.temporal.io/sdk/contrib/tools/workflowcheck
+$(APIDIFF): TOOL := golang.org/x/exp/cmd/apidiff
 $(LINT) $(WORKFLOWCHECK): tools/lint/go.mod tools/lint/go.sum
+$(APIDIFF): tools/apidiff/go.mod tools/apidiff/go.sum
+$(LINT) $(WORKFLOWCHECK) $(APIDIFF):
 	@mkdir -p bin
-	@echo "building $(@F) from tools/lint (a minute or two)"
-	@cd tools/lint && go build -mod=readonly -trimpath -ldflags='-s -w' -o "$@.tmp" $(TOOL)
+	@echo "building $(@F) from $(<D) (up to two minutes)"
+	@cd $(<D) && go build -mod=readonly -trimpath -ldflags='-s -w' -o "$@.tmp" $(TOOL)
 	@mv -f "$@.tmp" "$@"
 
 ##@ Checks
@@ -108,10 +114,19 @@ $(LINT) $(WORKFLOWCHECK): tools/lint/go.mod tools/lint/go.sum
 	@mkdir -p .build && rm -f $@ && cd .build && GOWORK= go work init $(MODULES:%=../%)
 
 .PHONY: lint
-lint: deps-lint .build/go.work ## golangci-lint (imports' direction by depguard), Temporal's workflowcheck, tidy go.mod
+lint: deps-lint .build/go.work ## golangci-lint (imports' direction by depguard), Temporal's workflowcheck, tidy go.mod, API, file sizes
 	GOWORK=$(CURDIR)/.build/go.work $(LINT) run --allow-parallel-runners $(MODULES:%=./%/...)
 	GOWORK=$(CURDIR)/.build/go.work $(WORKFLOWCHECK) $(MODULES:%=./%/...)
-	@$(MAKE) --no-print-directory tidy-check
+	@$(MAKE) --no-print-directory tidy-check api-check
+	@scripts/sizes.sh
+
+.PHONY: api-check
+api-check: prerequisites $(APIDIFF) ## the exported API is compatible with that of the last release
+	@scripts/api.sh $(APIDIFF) $(RELEASE)
+
+.PHONY: govulncheck
+govulncheck: prerequisites ## known vulnerabilities that the code can reach; it downloads Go's database of them
+	$(call in-modules,go run golang.org/x/vuln/cmd/govulncheck@v1.11.0 ./...)
 
 .PHONY: fmt
 fmt: deps-lint ## format all Go code
@@ -154,12 +169,12 @@ cold: export TEMPORAL_REDIS_TEST_STICKY := 0
 cold: prerequisites ## tests with workflows again, without Temporal's sticky cache
 	@$(SERVERS) go test -count=1 -tags integration,nightly -parallel 4 ./internal/e2e ./worker
 
-# NEWEST_REDIS, NEWEST_VALKEY and NEWEST_TEMPORAL are paths of programs to use instead of conda-forge's.
+# NEWEST_REDIS, NEWEST_VALKEY, NEWEST_TEMPORAL and OLDEST_TEMPORAL are paths of programs to use instead.
 PACKAGES ?=
 .PHONY: versions
 versions: export TEMPORAL_DEBUG := 1
-versions: prerequisites ## the tests on the newest Redis, Valkey and Temporal, from conda-forge by micromamba (PACKAGES=./locking)
-	@scripts/deps.sh postgresql
+versions: prerequisites ## the tests on the oldest Temporal, and on the newest Temporal, Redis and Valkey from conda-forge (PACKAGES=./locking)
+	@scripts/deps.sh redis-server postgresql
 	@mkdir -p .build && go build -o .build/testservers ./internal/testinfra/testservers
 	@$(BOUND) scripts/versions.sh $(PACKAGES)
 

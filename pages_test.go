@@ -81,7 +81,7 @@ var (
 
 func TestLinksBetweenPagesLeadSomewhere(t *testing.T) {
 	t.Parallel()
-	for _, page := range append(docPages(t), "README.md", "CHANGELOG.md", "CONTRIBUTING.md") {
+	for _, page := range append(docPages(t), "README.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md") {
 		prose := code.ReplaceAllString(read(t, page), "")
 		for _, link := range captured(localLink, prose) {
 			wantTarget(t, page, link)

@@ -7,6 +7,7 @@ import (
 	"go.temporal.io/sdk/client"
 	"go.temporal.io/sdk/interceptor"
 
+	"github.com/compozy/temporal-redis/internal/temporalapi/history"
 	"github.com/compozy/temporal-redis/internal/temporalapi/payloads"
 	"github.com/compozy/temporal-redis/notifier"
 )
@@ -90,7 +91,7 @@ func (o *clientOutbound) TerminateWorkflow(ctx context.Context, in *interceptor.
 		return err
 	}
 	end.Status = notifier.StatusFailed
-	end.Reason = "terminated"
+	end.Reason = history.ReasonOfTermination(in.Reason)
 	end.Final = true
 	o.publish(ctx, in.WorkflowID, end)
 	return nil

@@ -78,7 +78,7 @@ func TestClientPublishesEventsOfTheRunThatItChanged(t *testing.T) {
 	t.Parallel()
 	terminate := func(run string) func(context.Context, interceptor.ClientOutboundInterceptor) error {
 		return func(ctx context.Context, out interceptor.ClientOutboundInterceptor) error {
-			return out.TerminateWorkflow(ctx, &interceptor.ClientTerminateWorkflowInput{WorkflowID: "wf", RunID: run})
+			return out.TerminateWorkflow(ctx, &interceptor.ClientTerminateWorkflowInput{WorkflowID: "wf", RunID: run, Reason: "wrong input"})
 		}
 	}
 	start := func(ctx context.Context, out interceptor.ClientOutboundInterceptor) error {
@@ -86,7 +86,8 @@ func TestClientPublishesEventsOfTheRunThatItChanged(t *testing.T) {
 		return err
 	}
 	terminated := func(run string) []notifier.Event {
-		return []notifier.Event{{Kind: notifier.KindStatus, WorkflowID: "wf", RunID: run, Status: notifier.StatusFailed, Reason: "terminated", Final: true}}
+		const reason = "terminated: wrong input"
+		return []notifier.Event{{Kind: notifier.KindStatus, WorkflowID: "wf", RunID: run, Status: notifier.StatusFailed, Reason: reason, Final: true}}
 	}
 	pending := []notifier.Event{{Kind: notifier.KindStatus, WorkflowID: "wf", RunID: "the run", Status: notifier.StatusPending}}
 	rejected := errors.New("rejected")

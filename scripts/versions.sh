@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
-# Runs the tests twice on the newest Temporal: with the newest Redis, and with the newest Valkey.
+# Runs the tests three times: on the oldest Temporal with this machine's Redis, and on the newest
+# Temporal with the newest Redis and with the newest Valkey.
 # micromamba installs from conda-forge each program whose path is not in NEWEST_REDIS, NEWEST_VALKEY
-# or NEWEST_TEMPORAL.
+# or NEWEST_TEMPORAL. The oldest Temporal is built from tools/temporal, unless OLDEST_TEMPORAL has its path.
 # usage: scripts/versions.sh [PACKAGE...]   (from make; without packages, all modules)
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -12,13 +13,18 @@ fail() {
 	exit 2
 }
 
-# locate VARIABLE PACKAGE PROGRAM: prints the absolute path of the program.
-locate() {
+# given VARIABLE PROGRAM: prints the absolute path of the program that the variable names.
+given() {
+	local path=${!1}
+	[ -f "$path" ] && [ -x "$path" ] || fail "$1=$path is not a program; give the path of $2"
+	echo "$(cd "$(dirname "$path")" && pwd)/$(basename "$path")"
+}
+
+# newest VARIABLE PACKAGE PROGRAM: prints the absolute path of the program.
+newest() {
 	local variable=$1 package=$2 program=$3
-	local given=${!variable-}
-	if [ -n "$given" ]; then
-		[ -f "$given" ] && [ -x "$given" ] || fail "$variable=$given is not a program; give the path of $program"
-		echo "$(cd "$(dirname "$given")" && pwd)/$(basename "$given")"
+	if [ -n "${!variable-}" ]; then
+		given "$variable" "$program"
 		return
 	fi
 	command -v micromamba >/dev/null || fail "install micromamba, or give the path of $program in $variable"
@@ -30,9 +36,23 @@ locate() {
 	echo "$dir/$package/bin/$program"
 }
 
-redis=$(locate NEWEST_REDIS redis-server redis-server)
-valkey=$(locate NEWEST_VALKEY valkey-server valkey-server)
-temporal=$(locate NEWEST_TEMPORAL temporalio-cli temporal)
+# oldest_temporal: prints the absolute path of the program.
+oldest_temporal() {
+	if [ -n "${OLDEST_TEMPORAL-}" ]; then
+		given OLDEST_TEMPORAL temporal
+		return
+	fi
+	echo "building the oldest Temporal from tools/temporal (3 to 7 minutes the first time)" >&2
+	go -C tools/temporal build -mod=readonly -trimpath -ldflags='-s -w' -o "$dir/temporal-oldest" github.com/temporalio/cli/cmd/temporal ||
+		fail "could not build it; give the path of temporal in OLDEST_TEMPORAL"
+	echo "$dir/temporal-oldest"
+}
+
+own_redis=$(command -v redis-server) || fail "there is no redis-server on PATH; run make deps-test"
+redis=$(newest NEWEST_REDIS redis-server redis-server)
+valkey=$(newest NEWEST_VALKEY valkey-server valkey-server)
+temporal=$(newest NEWEST_TEMPORAL temporalio-cli temporal)
+old_temporal=$(oldest_temporal)
 
 flags=(-count=1 -tags integration -parallel 8)
 tests=(scripts/tests.sh "${flags[@]}")
@@ -42,19 +62,26 @@ fi
 
 # The tests start the redis-server that is first on PATH.
 mkdir -p "$dir/path"
-export PATH=$dir/path:$PATH TEMPORAL_REDIS_TEST_TEMPORAL_CLI=$temporal
+export PATH=$dir/path:$PATH
 code=0
 summary=""
-for server in "$redis" "$valkey"; do
-	ln -sf "$server" "$dir/path/redis-server"
-	versions="$(redis-server --version | cut -d ' ' -f 1-3), $("$temporal" --version)"
+
+# test_on REDIS TEMPORAL: runs the tests, and adds a line to the summary.
+test_on() {
+	ln -sf "$1" "$dir/path/redis-server"
+	local versions
+	versions="$("$dir/path/redis-server" --version | cut -d ' ' -f 1-3), $("$2" --version)"
 	echo "== $versions"
-	if .build/testservers "${tests[@]}"; then
+	if TEMPORAL_REDIS_TEST_TEMPORAL_CLI=$2 .build/testservers "${tests[@]}"; then
 		summary+="ok      $versions"$'\n'
 	else
 		summary+="FAILED  $versions"$'\n'
 		code=1
 	fi
-done
+}
+
+test_on "$own_redis" "$old_temporal"
+test_on "$redis" "$temporal"
+test_on "$valkey" "$temporal"
 printf '\n%s' "$summary"
 exit $code

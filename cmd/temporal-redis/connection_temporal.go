@@ -47,7 +47,7 @@ func (c *connection) statusSource(ctx context.Context, env lookup) (*view.Tracke
 // that no key from the shell goes to an address for which it was not meant. Flags override them. The namespace that
 // they name becomes that of the connection, since the names of the keys in Redis derive from it.
 func (c *connection) temporalOptions(env lookup) (client.Options, error) {
-	if c.temporalAddress != fromEnvironment && c.temporalProfile == "" {
+	if !c.usesTemporalProfile() {
 		return client.Options{HostPort: c.temporalAddress, Namespace: c.temporalNamespace}, nil
 	}
 
@@ -76,6 +76,11 @@ func (c *connection) temporalOptions(env lookup) (client.Options, error) {
 	options.Namespace = c.temporalNamespace
 	options.ConnectionOptions.DialOptions = []grpc.DialOption{grpc.WithChainUnaryInterceptor(secrets.redactErrors)}
 	return options, nil
+}
+
+// usesTemporalProfile reports whether the flags ask for the TEMPORAL_* variables and a profile.
+func (c *connection) usesTemporalProfile() bool {
+	return c.temporalAddress == fromEnvironment || c.temporalProfile != ""
 }
 
 // dialTemporal returns a client for an address, without TLS or credentials.

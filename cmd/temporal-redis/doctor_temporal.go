@@ -4,12 +4,15 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"strings"
 	"time"
 
+	"go.temporal.io/api/serviceerror"
 	"go.temporal.io/api/workflowservice/v1"
 	"go.temporal.io/sdk/client"
 	sdkworker "go.temporal.io/sdk/worker"
 	"go.temporal.io/sdk/workflow"
+	"google.golang.org/grpc/codes"
 )
 
 // checkTemporal checks the Temporal server.
@@ -26,9 +29,11 @@ func checkTemporal(ctx context.Context, d *doctorCommand, options client.Options
 	defer cancel()
 	info, err := c.WorkflowService().GetSystemInfo(bounded, &workflowservice.GetSystemInfoRequest{})
 	if err != nil {
-		d.add(statusFail, "temporal", "server", "%s does not respond: %v; use the address of the frontend (usually port 7233), "+
-			"and check that firewalls allow connections from this machine; for TLS and API keys, use --temporal env or --temporal-profile",
-			address, err)
+		problem, remedy := diagnoseTemporal(err)
+		if !d.usesTemporalProfile() {
+			remedy += "; for TLS and API keys, use --temporal env or --temporal-profile"
+		}
+		d.add(statusFail, "temporal", "server", "%s %s: %v; %s", address, problem, err, remedy)
 		return
 	}
 
@@ -47,6 +52,26 @@ func checkTemporal(ctx context.Context, d *doctorCommand, options client.Options
 		return
 	}
 	checkExtension(ctx, d, c)
+}
+
+// diagnoseTemporal explains why the first request to a server has failed. gRPC keeps only the text of a TLS error.
+func diagnoseTemporal(err error) (problem, remedy string) {
+	const clientCertificate = "TEMPORAL_TLS_CLIENT_CERT_PATH and TEMPORAL_TLS_CLIENT_KEY_PATH"
+	code := serviceerror.ToStatus(err).Code()
+	mentions := func(text string) bool { return strings.Contains(err.Error(), text) }
+	switch {
+	case code == codes.Unauthenticated, code == codes.PermissionDenied:
+		return "rejects the credentials", "set TEMPORAL_API_KEY to a key that is valid for the namespace, or " + clientCertificate
+	case mentions("remote error: tls:"):
+		return "wants a client certificate that it trusts", "set " + clientCertificate
+	case mentions("x509:"):
+		return "has a certificate that this machine does not accept", "set TEMPORAL_TLS_SERVER_CA_CERT_PATH or TEMPORAL_TLS_SERVER_NAME"
+	case mentions("does not look like a TLS handshake"):
+		return "does not use TLS", "set TEMPORAL_TLS=false, or use the address of its TLS port"
+	case mentions("server preface"), mentions("broken pipe"), mentions("connection reset"):
+		return "accepts the connection, and then closes it", "if it is Temporal's frontend, set TEMPORAL_TLS=true, and for mTLS " + clientCertificate
+	}
+	return "does not respond", "use the address of the frontend (usually port 7233), and check that firewalls allow connections from this machine"
 }
 
 // runWorkflow runs a workflow and its activity on a worker and a task queue of their own. result may be nil.

@@ -20,6 +20,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/alicebob/miniredis/v2"
 	"go.temporal.io/sdk/client"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
@@ -148,6 +149,48 @@ func TestWatch_connects_to_Temporal_with_a_certificate_or_an_API_key(t *testing.
 				if strings.Contains(line, "C4n4ry") {
 					t.Errorf("got %q; want no key", line)
 				}
+			}
+		})
+	}
+}
+
+func TestDoctor_names_what_Temporal_has_rejected(t *testing.T) {
+	t.Parallel()
+	address, stop, err := devserver.Shared(t.Context())
+	noError(t, err)
+	t.Cleanup(stop)
+	cert, key := selfSigned(t)
+	proxy := startTLSProxy(t, address, cert, key, "right")
+
+	mutual := httptest.NewUnstartedServer(http.NotFoundHandler())
+	pair, err := tls.X509KeyPair(cert, key)
+	noError(t, err)
+	mutual.EnableHTTP2 = true
+	mutual.TLS = &tls.Config{Certificates: []tls.Certificate{pair}, ClientAuth: tls.RequireAnyClientCert}
+	mutual.StartTLS()
+	t.Cleanup(mutual.Close)
+
+	const authority = "TEMPORAL_TLS_SERVER_CA_CERT_DATA"
+	for name, test := range map[string]struct {
+		address string
+		env     map[string]string
+		want    string
+	}{
+		"a wrong key":           {proxy, map[string]string{authority: string(cert), "TEMPORAL_API_KEY": "wrong"}, "rejects the credentials"},
+		"no client certificate": {mutual.Listener.Addr().String(), map[string]string{authority: string(cert)}, "TEMPORAL_TLS_CLIENT_CERT_PATH"},
+		"an unknown authority":  {proxy, map[string]string{"TEMPORAL_TLS": "true"}, "TEMPORAL_TLS_SERVER_CA_CERT_PATH"},
+		"no TLS":                {proxy, map[string]string{}, "TEMPORAL_TLS=true"},
+		"TLS to a plain port":   {address, map[string]string{"TEMPORAL_TLS": "true"}, "TEMPORAL_TLS=false"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			env := map[string]string{"REDIS_URL": "redis://" + miniredis.RunT(t).Addr()}
+			env["TEMPORAL_ADDRESS"], env["TEMPORAL_CONFIG_FILE"] = test.address, configFile(t, "")
+			maps.Copy(env, test.env)
+			_, found := runDoctor(t, env, "--temporal", "env")
+			wantFinding(t, found, "temporal server", statusFail, test.want)
+			if text := fmt.Sprint(found); strings.Contains(text, "firewalls") {
+				t.Errorf("got %s; want no advice about firewalls", text)
 			}
 		})
 	}

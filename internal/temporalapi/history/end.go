@@ -31,10 +31,8 @@ func EndOf(ev *historypb.HistoryEvent) (end notifier.Event, next string) {
 	case enumspb.EVENT_TYPE_WORKFLOW_EXECUTION_CANCELED:
 		end.Status, end.Reason = notifier.StatusCanceled, "canceled"
 	case enumspb.EVENT_TYPE_WORKFLOW_EXECUTION_TERMINATED:
-		end.Status, end.Reason = notifier.StatusFailed, "terminated"
-		if why := ev.GetWorkflowExecutionTerminatedEventAttributes().GetReason(); why != "" {
-			end.Reason = excerpt.Line("terminated: "+why, maxReasonBytes)
-		}
+		end.Status = notifier.StatusFailed
+		end.Reason = ReasonOfTermination(ev.GetWorkflowExecutionTerminatedEventAttributes().GetReason())
 	case enumspb.EVENT_TYPE_WORKFLOW_EXECUTION_CONTINUED_AS_NEW:
 		next = ev.GetWorkflowExecutionContinuedAsNewEventAttributes().GetNewExecutionRunId()
 	}
@@ -44,6 +42,14 @@ func EndOf(ev *historypb.HistoryEvent) (end notifier.Event, next string) {
 
 // maxReasonBytes bounds the reason in an event; the whole error is in Temporal's history.
 const maxReasonBytes = 1024
+
+// ReasonOfTermination returns Event.Reason for a run that someone has terminated with this explanation, which may be "".
+func ReasonOfTermination(why string) string {
+	if why == "" {
+		return "terminated"
+	}
+	return excerpt.Line("terminated: "+why, maxReasonBytes)
+}
 
 // ReasonOf returns the beginning of an error's text, on one line, for Event.Reason. Temporal's errors
 // repeat the text that they wrap, so it uses the message of the outermost ApplicationError.

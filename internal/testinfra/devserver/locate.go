@@ -3,6 +3,7 @@
 package devserver
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -83,8 +84,8 @@ func environ() []string {
 // downloadTimeout is short, since networks without that host may never respond.
 const downloadTimeout = 20 * time.Second
 
-// Provide puts a Temporal CLI into root/bin unless Locate finds one: with the Temporal SDK's downloader, or else by
-// building it, which takes minutes.
+// Provide puts a Temporal CLI into root/bin unless Locate finds one: with the Temporal SDK's downloader, else from
+// conda-forge, or else by building it, which takes minutes.
 func Provide(ctx context.Context, root string, progress io.Writer) error {
 	if _, err := Locate(ctx, root); err == nil {
 		return nil
@@ -101,7 +102,11 @@ func Provide(ctx context.Context, root string, progress io.Writer) error {
 	_, _ = fmt.Fprintln(progress, "Temporal development server: downloading")
 	program, err := download(ctx, dir)
 	if err != nil {
-		_, _ = fmt.Fprintf(progress, "Temporal development server: building it, which takes 3 to 6 minutes, since the download failed: %v\n", err)
+		_, _ = fmt.Fprintf(progress, "Temporal development server: installing it from conda-forge, since the download failed: %v\n", err)
+		program, err = installFromCondaForge(ctx, dir)
+	}
+	if err != nil {
+		_, _ = fmt.Fprintf(progress, "Temporal development server: building it, which takes 3 to 7 minutes, since that failed too: %v\n", err)
 		program = filepath.Join(dir, "temporal")
 		if err := build(ctx, filepath.Join(root, toolsDir), program, progress); err != nil {
 			return err
@@ -126,4 +131,24 @@ func download(ctx context.Context, dir string) (string, error) {
 		return found[0], nil // even if the server did not start in time
 	}
 	return "", err
+}
+
+// installTimeout bounds micromamba, which retries for long if it cannot reach conda-forge.
+const installTimeout = 3 * time.Minute
+
+// installFromCondaForge returns the path of the CLI that micromamba installs below dir. It needs no other file there.
+func installFromCondaForge(ctx context.Context, dir string) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, installTimeout)
+	defer cancel()
+	prefix := filepath.Join(dir, "conda")
+	install := exec.CommandContext(ctx, "micromamba", "create", "--quiet", "--yes", "--prefix", prefix,
+		"--override-channels", "--channel", "conda-forge", "--no-deps", "temporalio-cli")
+	if output, err := install.CombinedOutput(); err != nil {
+		return "", fmt.Errorf("micromamba: %w %s", err, bytes.TrimSpace(output))
+	}
+	program := filepath.Join(prefix, "bin", "temporal")
+	if !isUsable(ctx, program) {
+		return "", errors.New("conda-forge's temporalio-cli does not run here, or its server is older than 1.29")
+	}
+	return program, nil
 }
