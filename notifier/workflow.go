@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/compozy/temporal-redis/internal/excerpt"
-	"github.com/compozy/temporal-redis/notifier/internal/usage"
+	"github.com/compozy/temporal-redis/internal/limits/usage"
 )
 
 // Workflow is what events report about the newest run of a workflow id: its status, its tasks and their attempts. The
@@ -252,25 +252,30 @@ func (w *Workflow) Summary() *Summary {
 	return s
 }
 
-// listUses returns the tasks that run on a task queue with a limit, and those that wait for a lock or limit.
+// listUses returns what the tasks hold and wait for.
 func (w *Workflow) listUses() usage.List {
 	if w.Ended() {
 		return usage.List{}
 	}
 	var all []usage.Use
 	for _, task := range w.Tasks {
-		use := usage.Use{Task: task.Name, Since: task.Since}
-		switch wait := task.Wait; {
-		case task.waitsForLock() && wait != nil:
-			use.Name, use.Waits = wait.Lock, true
-			if wait.Places == 0 {
-				use.Lock = &usage.Lock{WorkflowID: wait.WorkflowID, Task: wait.Task, Since: wait.Since}
+		add := func(role usage.Role, name string, lock *usage.Lock) {
+			if name != "" {
+				all = append(all, usage.Use{Key: usage.Key{Role: role, Name: name}, Task: task.Name, Since: task.Since, Lock: lock})
 			}
-		case task.Status == StatusRunning && !task.isUnknown() && task.published != nil:
-			use.Name = task.published.TaskQueue // a status source does not know it
 		}
-		if use.Name != "" {
-			all = append(all, use)
+		switch wait := task.Wait; {
+		case task.Status == StatusPending:
+			add(usage.Queued, task.Event().TaskQueue, nil)
+		case task.waitsForLock() && wait != nil && wait.Places > 0:
+			add(usage.WaitsForLimit, wait.Lock, nil)
+		case task.waitsForLock() && wait != nil:
+			add(usage.WaitsForLock, wait.Lock, &usage.Lock{WorkflowID: wait.WorkflowID, Task: wait.Task, Since: wait.Since})
+		case task.waitsForAccount():
+			add(usage.WaitsForAccount, wait.Account, nil)
+			add(usage.Runs, task.Event().TaskQueue, nil)
+		case task.Status == StatusRunning && !task.isUnknown() && task.published != nil:
+			add(usage.Runs, task.published.TaskQueue, nil) // a status source does not know it
 		}
 	}
 	return usage.NewList(all)

@@ -157,6 +157,9 @@ func (s *State) applyStatus(ev *Event) {
 	if keepsWaiting && ev.Wait == nil && ev.Reason == s.Reason { // a requeue does not name the lock
 		current.Wait = s.Wait
 	}
+	if ev.Origin != "" && ev.Status == StatusPending && s.published != nil { // a status source does not name the task queue
+		current.TaskQueue = s.published.TaskQueue
+	}
 	s.event = &current
 	if ev.Origin == "" {
 		s.published = &current

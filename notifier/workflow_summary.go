@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/compozy/temporal-redis/internal/excerpt"
+	"github.com/compozy/temporal-redis/internal/limits/usage"
 	"github.com/compozy/temporal-redis/internal/reason"
-	"github.com/compozy/temporal-redis/notifier/internal/usage"
 )
 
 // Summary is a workflow in one row of a list. It is immutable.
@@ -157,7 +157,8 @@ func (s *Summary) Group(now time.Time) Group {
 	if s.Task == "" {
 		state = s.State
 	}
-	waits := state.waitsForLock() || state.isUnknown() || state.Status == StatusPending || state.Status.Failure()
+	waitsForLimit := state.Status == StatusWaiting && strings.HasPrefix(state.Reason, reason.Limit)
+	waits := state.waitsForLock() || waitsForLimit || state.isUnknown() || state.Status == StatusPending || state.Status.Failure()
 	switch {
 	case s.Failed() && !reason.IsTermination(s.Reason):
 		return GroupFailed

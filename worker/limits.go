@@ -45,6 +45,10 @@ type ResumeOptions struct {
 //	Workers                              the processes that used it in the last minute: Process, Base, Uses
 //	LastSeen                             when a queue limit lost its last worker, or zero; it is listed for a day
 //
+// The accounts that a Transport has used follow the limits, with the Kind "account". They have only a Name, Waiters,
+// a backoff after a rejection, and Account: its Buckets (Name, Left, Size, PerMinute), and the Cause and end (DrainsAt)
+// of the wait.
+//
 // A holder with IgnoresOverrides is a worker of version 0.4.0, or a program that acquires permits itself.
 type LimitStatus = limits.Status
 

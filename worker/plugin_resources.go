@@ -182,7 +182,11 @@ func (p *Plugin) Limits(ctx context.Context) ([]LimitStatus, error) {
 	if err != nil {
 		return nil, err
 	}
-	return limits.WithHolders(listed, permitsOf(held)), nil
+	providers, err := p.listAccounts(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return append(limits.WithHolders(listed, permitsOf(held)), providers...), nil
 }
 
 // SetLimit overrides those values of a limit that are not 0 in to. All workers obey within a second: running

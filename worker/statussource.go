@@ -7,6 +7,7 @@ import (
 	"go.temporal.io/sdk/client"
 
 	"github.com/compozy/temporal-redis/interceptors"
+	"github.com/compozy/temporal-redis/internal/limits"
 	"github.com/compozy/temporal-redis/internal/temporalapi/statussource"
 	"github.com/compozy/temporal-redis/notifier"
 )
@@ -70,8 +71,14 @@ func (s *StatusSource) QueueWithoutWorker(ctx context.Context, workflowID string
 }
 
 // Backlog returns about how many activities wait in a task queue, and for how long the oldest has waited. namespace is
-// Temporal's, which a client does not reveal. It makes one call to the server. Package notifier/web uses it for the
-// limits of task queues.
+// Temporal's, which a client does not reveal. It makes one call to the server.
 func (s *StatusSource) Backlog(ctx context.Context, namespace, taskQueue string) (count int, age time.Duration, err error) {
+	backlog, err := s.source.Backlog(ctx, namespace, taskQueue)
+	return backlog.Count, backlog.Age, err
+}
+
+// DescribeBacklog is Backlog with the rates and the pollers of the task queue. The result has the fields Count, Age,
+// ArrivalsPerMinute, StartsPerMinute and LastPolls (by identity). Package notifier/web uses it for queue limits.
+func (s *StatusSource) DescribeBacklog(ctx context.Context, namespace, taskQueue string) (limits.Backlog, error) {
 	return s.source.Backlog(ctx, namespace, taskQueue)
 }

@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+
+	"github.com/compozy/temporal-redis/internal/screen/view"
 )
 
 // doctorName starts the names of what doctor creates in Redis and in Temporal.
@@ -21,6 +23,8 @@ type doctorCommand struct {
 	speed    bool   // run a workflow
 	asJSON   bool
 	findings []finding
+
+	limit *view.Limit // of the task queue; nil if no worker has one, or Redis cannot be read
 }
 
 // finding is the result of one check.
@@ -74,6 +78,7 @@ func (d *doctorCommand) run(ctx context.Context, s streams, env lookup) error {
 	if err != nil {
 		d.add(statusFail, "temporal", "server", "%v", err)
 	} else if d.checksTemporal() {
+		checkQueueLimit(ctx, d, env)
 		checkTemporal(ctx, d, options)
 	}
 

@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"go.temporal.io/api/enums/v1"
 	"go.temporal.io/api/serviceerror"
@@ -15,8 +17,38 @@ import (
 	"go.temporal.io/api/workflowservice/v1"
 	"go.temporal.io/sdk/client"
 
+	"github.com/compozy/temporal-redis/internal/screen/view"
 	"github.com/compozy/temporal-redis/worker"
 )
+
+// checkQueueLimit reports the limit of the task queue, if its workers have one. checkRedis has reported errors of Redis.
+func checkQueueLimit(ctx context.Context, d *doctorCommand, env lookup) {
+	if d.queue == "" {
+		return
+	}
+	c := d.connection
+	c.readsLocks = true
+	_ = c.withPlugin(ctx, streams{io.Discard, io.Discard}, env, func(ctx context.Context, plugin *worker.Plugin) error {
+		all, err := plugin.Limits(ctx)
+		for _, status := range all {
+			if status.Kind == worker.QueueLimit && status.Name == d.queue && len(status.Workers) > 0 {
+				d.limit = &view.Limit{Status: status}
+			}
+		}
+		return err
+	})
+	if d.limit == nil {
+		return
+	}
+	if now := time.Now(); d.limit.IsStopped(now) {
+		d.add(statusWarn, "temporal", "limit", "nothing starts on the task queue: %s; see temporal-redis limits", quoted(d.limit.Why(now)))
+	} else {
+		d.add(statusOK, "temporal", "limit", "%s", d.limit.Why(now))
+	}
+	for _, warning := range d.limit.Warnings() {
+		d.add(statusWarn, "temporal", "limit", "%s", quoted(warning))
+	}
+}
 
 // checkWorkers checks which workers of the task queue lack the plugin, or have an old one. The server lists pollers
 // of the last five minutes. It knows the plugins of a worker only from its heartbeats.
@@ -24,6 +56,11 @@ func checkWorkers(ctx context.Context, d *doctorCommand, c client.Client) error 
 	polling, err := pollersOf(ctx, c, d.temporalNamespace, d.queue)
 	if err != nil {
 		return err
+	}
+	if len(polling) == 0 && d.limit != nil && d.limit.Cause() != "" {
+		d.add(statusOK, "temporal", "workers", "the task queue has %s; a worker does not poll while its limit lets nothing start",
+			view.Count(len(d.limit.Workers), "worker"))
+		return nil
 	}
 	if len(polling) == 0 {
 		d.add(statusWarn, "temporal", "workers", "no worker polls the task queue %q in the namespace %s; start its workers, or correct the name",

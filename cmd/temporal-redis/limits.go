@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"io"
+	"log/slog"
 	"strings"
 	"time"
 
@@ -11,6 +12,7 @@ import (
 
 	"github.com/compozy/temporal-redis/internal/keys"
 	"github.com/compozy/temporal-redis/internal/limits"
+	"github.com/compozy/temporal-redis/internal/screen/view"
 	"github.com/compozy/temporal-redis/worker"
 )
 
@@ -27,9 +29,10 @@ func listLimits(s streams, env lookup) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "limits",
 		Short: "List limits, and override or pause them without a deploy",
-		Long: "List the limits of task queues (KIND queue) and of WithLimit (KIND limit): the permits in use, the limit in " +
-			"the code, an operator's override, the waiting activities, the tokens left, and until when nothing starts.\n\n" +
-			"The backlog of a task queue is in Temporal, so WAITING includes it only with --temporal. " +
+		Long: "List the limits of task queues (KIND queue) and of WithLimit (KIND limit): why activities wait, the permits " +
+			"in use, the tokens left, how many activities wait, how many start in a minute, and in what time the backlog will drain. " +
+			"The accounts of model providers follow, with what they have left.\n\n" +
+			"The backlog of a task queue is in Temporal, so WAITING and DRAIN need --temporal for it. " +
 			"If the workers have lock masters, set both REDIS_URL and REDIS_LOCK_URLS as they do.",
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return c.run(cmd.Context(), s, env) },
@@ -86,45 +89,49 @@ func (c *limitsCommand) connect(ctx context.Context, s streams, env lookup, do f
 	return c.withPlugin(ctx, s, env, do)
 }
 
-// show prints limits, and warns of holders that ignore their overrides.
-func (c *limitsCommand) show(ctx context.Context, s streams, all []worker.LimitStatus) error {
-	views := make([]limitView, len(all))
-	for i, status := range all {
-		views[i].LimitStatus = status
+// show prints limits, and warns of workers that do not obey them.
+func (c *limitsCommand) show(ctx context.Context, s streams, listed []worker.LimitStatus) error {
+	var source *view.TrackedSource
+	if c.temporal != nil {
+		source = &view.TrackedSource{TemporalSource: worker.NewStatusSource(c.temporal, nil)}
 	}
-	if err := c.addBacklogs(ctx, views); err != nil {
+	all, err := view.WithBacklogs(ctx, listed, source, c.temporalNamespace)
+	if err != nil {
 		warn(s, "WAITING lacks Temporal's backlog: %s", quoted(err.Error()))
 	}
 
-	var err error
 	if c.asJSON {
-		err = printJSON(s.out, limitLines(views))
+		err = printJSON(s.out, limitLines(all, time.Now()))
 	} else {
-		_, err = io.WriteString(s.out, limitTable(views, findingsWidth(s.out), time.Now()))
+		_, err = io.WriteString(s.out, limitTable(all, findingsWidth(s.out), time.Now()))
 	}
-	for _, view := range views {
-		if processes := view.ignoringProcesses(); len(processes) > 0 && (view.Concurrency != nil || view.Pause != nil) {
+	for _, l := range all {
+		if processes := ignoringProcesses(&l); len(processes) > 0 && (l.Concurrency != nil || l.Pause != nil) {
 			warn(s, "permits of %s are held by %s. Workers of version 0.4.0 and programs that acquire permits themselves "+
-				"ignore overrides and pauses; upgrade or stop them.", quoted(view.Name), someOf(processes))
+				"ignore overrides and pauses; upgrade or stop them.", quoted(l.Name), someOf(processes))
+		}
+		for _, warning := range l.Warnings() {
+			warn(s, "%s: %s", quoted(l.Name), quoted(warning))
 		}
 	}
 	return err
 }
 
-// addBacklogs queries Temporal for the backlog of each task queue. It stops at the first error.
-func (c *limitsCommand) addBacklogs(ctx context.Context, views []limitView) error {
-	for i, view := range views {
-		if c.temporal == nil || view.Kind != worker.QueueLimit {
-			continue
-		}
-		count, age, err := worker.NewStatusSource(c.temporal, nil).Backlog(ctx, c.temporalNamespace, view.Name)
-		if err != nil {
-			return err
-		}
-		views[i].addBacklog(count, age)
+// limitsOf returns a function that lists the limits for a command that runs for long, and one that ends its use. The
+// permits may be on lock masters. Those get a plugin of their own, so that the workflows do not depend on them.
+func (c connection) limitsOf(ctx context.Context, plugin *worker.Plugin, env lookup, log *slog.Logger) (listFunc, func(), error) {
+	if masters, _ := env(lockURLsVariable); masters == "" || c.url != "" {
+		return plugin.Limits, func() {}, nil
 	}
-	return nil
+	c.readsLocks = true
+	withLocks, err := c.newPlugin(env, log)
+	if err != nil {
+		return nil, nil, err
+	}
+	return withLocks.Limits, func() { _ = withLocks.Close(context.WithoutCancel(ctx)) }, nil
 }
+
+type listFunc = func(context.Context) ([]worker.LimitStatus, error)
 
 // readLimitReports returns what the main Redis has about limits and about the waiters of locks. Unlike
 // Plugin.Limits, it needs no lock master.

@@ -126,7 +126,7 @@ func TestLimitsResume_keeps_the_override_and_clears_only_with_the_flag(t *testin
 func TestLimits_warns_of_what_workers_of_0_5_0_do_not_obey(t *testing.T) {
 	t.Parallel()
 	o := newOnCall(t)
-	_ = o.redis.Set(o.space.LimitReport("old"), `{"process":"old","limits":{"queue:anthropic":{"base":{"concurrency":20}}}}`)
+	_ = o.redis.Set(o.space.LimitReport("old"), `{"process":"old","limits":{"queue:anthropic":{"base":{"concurrency":20,"tokens":400000}}}}`)
 	_, _ = o.redis.ZAdd(o.space.LimitReports(), float64(time.Now().Add(time.Hour).UnixMilli()), "old")
 
 	if out := o.run("limits set anthropic 3"); strings.Contains(out, "warning") {

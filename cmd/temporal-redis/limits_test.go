@@ -10,6 +10,7 @@ import (
 	"github.com/mattn/go-runewidth"
 
 	"github.com/compozy/temporal-redis/internal/limits"
+	"github.com/compozy/temporal-redis/internal/screen/view"
 	"github.com/compozy/temporal-redis/locking"
 )
 
@@ -59,7 +60,7 @@ func TestTables_fit_80_columns_and_escape_names(t *testing.T) {
 	now := time.Now()
 	override := &limits.Override{Value: 5, By: "alex\r@" + strings.Repeat("host", 8), At: now}
 	status := limits.Status{ID: limits.ID{Kind: limits.Queue, Name: name}, Concurrency: override, Pause: override, Reason: limits.Paused}
-	wantFit(t, limitTable([]limitView{{LimitStatus: status}}, helpWidth, now), quoted(name), quoted(override.By), "override 5", "paused until reset")
+	wantFit(t, limitTable([]view.Limit{{Status: status}}, helpWidth, now), quoted(name), quoted(override.By), "set to 5", "state paused")
 
 	held := locking.Held{Resource: name, Holder: "worker\a/1", Owner: locking.Owner{WorkflowID: name}, Fence: 1795891200123456}
 	wantFit(t, lockTable([]locking.Held{held}, "", helpWidth), "workflow "+quoted(name), "fence 1795891200123456")

@@ -1,33 +1,21 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/compozy/temporal-redis/internal/limits"
-	"github.com/compozy/temporal-redis/worker"
+	"github.com/compozy/temporal-redis/internal/screen/view"
 )
 
-// limitView is a limit as the command shows it.
-type limitView struct {
-	worker.LimitStatus
-	backlog *int // in Temporal; nil if unknown. Waiters and OldestWait include it.
-}
-
-func (v *limitView) addBacklog(backlog int, age time.Duration) {
-	v.backlog = &backlog
-	v.Waiters += backlog
-	v.OldestWait = max(v.OldestWait, age)
-}
-
-func (v *limitView) lacksBacklog() bool { return v.Kind == worker.QueueLimit && v.backlog == nil }
-
 // ignoringProcesses returns the quoted names of the processes that hold a permit and ignore overrides.
-func (v *limitView) ignoringProcesses() (names []string) {
-	for _, holder := range v.Holders {
+func ignoringProcesses(l *view.Limit) (names []string) {
+	for _, holder := range l.Holders {
 		if holder.IgnoresOverrides {
 			names = append(names, quoted(holder.Process))
 		}
@@ -36,90 +24,169 @@ func (v *limitView) ignoringProcesses() (names []string) {
 	return slices.Compact(names)
 }
 
-// limitTable returns a row for each limit, and below them who has changed what. See fitted for width.
-func limitTable(views []limitView, width int, now time.Time) string {
-	if len(views) == 0 {
-		return ""
-	}
-	rows := [][]string{{"NAME", "KIND", "IN USE", "LIMIT", "OVERRIDE", "WAITING", "TOKENS", "PAUSED UNTIL"}}
+// limitTable returns a row for each limit and account, and below them what the rows have no room for. See fitted for width.
+func limitTable(all []view.Limit, width int, now time.Time) string {
+	limitRows := [][]string{{"NAME", "KIND", "STATE", "IN USE", "TOKENS", "WAITING", "RATE", "DRAIN"}}
+	accountRows := [][]string{{"ACCOUNT", "STATE", "WAITING", "DRAIN"}}
 	kinds := make(map[string]int)
-	for _, v := range views {
-		kinds[v.Name]++
+	for _, l := range all {
+		kinds[l.Name]++
 	}
-	var notes []string
+	var notes, accountNotes []string
 	lacksBacklog := false
-	for _, v := range views {
-		rows = append(rows, v.row(now))
-		name := quoted(v.Name)
-		if kinds[v.Name] > 1 {
-			name += " (" + string(v.Kind) + ")"
+	for _, l := range all {
+		name := quoted(l.Name)
+		if l.Account != nil {
+			accountRows = append(accountRows, []string{name, stateCell(&l), strconv.Itoa(l.Waiters), drainCell(&l, now)})
+			accountNotes = appendNamed(accountNotes, name, notesOfAccount(&l, now))
+			continue
 		}
-		for _, note := range v.notes(now) {
-			notes = append(notes, name+": "+note)
+		limitRows = append(limitRows, limitCells(&l, now))
+		if kinds[l.Name] > 1 {
+			name += " (" + string(l.Kind) + ")"
 		}
-		lacksBacklog = lacksBacklog || v.lacksBacklog()
+		notes = appendNamed(notes, name, notesOfLimit(&l, now))
+		lacksBacklog = lacksBacklog || l.LacksBacklog()
 	}
 	if lacksBacklog {
 		notes = append(notes, "+ and the backlog in Temporal, which --temporal counts")
 	}
-
-	var text strings.Builder
-	text.WriteString(fitted(rows, width))
-	if len(notes) > 0 {
-		text.WriteString("\n")
-	}
-	for _, note := range notes {
-		text.WriteString(wrapped(strings.Split(note, " "), "  ", width))
-	}
-	return text.String()
+	return strings.Join(slices.Concat(paragraphs(limitRows, notes, width), paragraphs(accountRows, accountNotes, width)), "\n")
 }
 
-func (v *limitView) row(now time.Time) []string {
-	base, override, tokens, pausedUntil := "?", none, none, none
-	if v.Base.Concurrency > 0 {
-		base = strconv.Itoa(v.Base.Concurrency)
+func appendNamed(lines []string, name string, notes []string) []string {
+	if len(notes) == 0 {
+		return lines
 	}
-	if v.Concurrency != nil {
-		override = strconv.Itoa(v.Concurrency.Value)
+	return append(lines, name+": "+strings.Join(notes, "; "))
+}
+
+// paragraphs returns a table, unless it has only headings, and its notes.
+func paragraphs(rows [][]string, notes []string, width int) (texts []string) {
+	if len(rows) > 1 {
+		texts = append(texts, fitted(rows, width))
 	}
-	if v.Effective.TokensPerMinute > 0 {
-		tokens = strconv.Itoa(v.TokensLeft)
+	var lines strings.Builder
+	for _, note := range notes {
+		lines.WriteString(wrapped(strings.Split(note, " "), "  ", width))
 	}
-	if v.Reason != limits.Open {
-		pausedUntil = clockTime(v.NotBefore, now)
+	if len(notes) > 0 {
+		texts = append(texts, lines.String())
 	}
-	waiting := strconv.Itoa(v.Waiters)
-	if v.lacksBacklog() {
+	return texts
+}
+
+func limitCells(l *view.Limit, now time.Time) []string {
+	permits, tokens, rate := "?", none, none
+	if l.Effective.Concurrency > 0 {
+		permits = strconv.Itoa(l.Effective.Concurrency)
+	}
+	if l.Effective.TokensPerMinute > 0 {
+		tokens = compact(float64(l.TokensLeft))
+	}
+	if perMinute := view.Rounded(l.StartsPerMinute); perMinute > 0 {
+		rate = strconv.FormatFloat(perMinute, 'f', -1, 64) + "/min"
+	}
+	waiting := strconv.Itoa(l.Waiters)
+	if l.LacksBacklog() {
 		waiting += "+"
 	}
-	return []string{quoted(v.Name), string(v.Kind), strconv.Itoa(len(v.Holders)), base, override, waiting, tokens, pausedUntil}
+	inUse := fmt.Sprintf("%d/%s", len(l.Holders), permits)
+	return []string{quoted(l.Name), string(l.Kind), stateCell(l), inUse, tokens, waiting, rate, drainCell(l, now)}
 }
 
-// notes returns what the row has no room for.
-func (v *limitView) notes(now time.Time) (notes []string) {
-	origin := func(o *limits.Override) string {
-		return fmt.Sprintf("by %s at %s, until %s", quoted(o.By), clockTime(o.At, now), clockTime(o.Until, now))
+var stateWords = map[view.Cause]string{
+	view.NoWorkers: "no workers", view.Paused: "paused", view.Backoff: "backoff", view.Budget: "no tokens",
+	view.Provider: "used up", view.Full: "full", view.Queued: "queued",
+}
+
+func stateCell(l *view.Limit) string { return cmp.Or(stateWords[l.Cause()], none) }
+
+func drainCell(l *view.Limit, now time.Time) string {
+	switch drain := l.Drain(now); {
+	case drain.In == 0:
+		return none
+	case drain.Grows:
+		return ">" + view.Roughly(drain.In)
+	default:
+		return view.Roughly(drain.In)
 	}
-	if o := v.Concurrency; o != nil {
-		notes = append(notes, fmt.Sprintf("set to %d %s", o.Value, origin(o)))
+}
+
+// compact returns a number in at most four characters besides its sign: "950", "9.5k", "400k" or "1.5M".
+func compact(n float64) string {
+	unit := ""
+	for _, next := range []string{"k", "M", "G"} {
+		if math.Abs(n) >= 999.5 {
+			n, unit = n/1000, next
+		}
 	}
-	if o := v.TokensPerMinute; o != nil {
-		notes = append(notes, fmt.Sprintf("set to %d tokens/min %s", o.Value, origin(o)))
+	if math.Abs(n) < 10 && unit != "" {
+		return strings.TrimSuffix(fmt.Sprintf("%.1f", n), ".0") + unit
 	}
-	if v.Pause != nil {
-		notes = append(notes, "paused "+origin(v.Pause))
-	}
-	if !v.BackoffUntil.IsZero() {
-		notes = append(notes, "backing off until "+clockTime(v.BackoffUntil, now))
-	}
-	if !v.DebtUntil.IsZero() {
-		notes = append(notes, "token budget used up until "+clockTime(v.DebtUntil, now))
-	}
-	if v.Waiters > 0 && v.OldestWait >= time.Second {
-		notes = append(notes, "the oldest waiter has waited for "+v.OldestWait.Round(time.Second).String())
-	}
-	if len(v.Workers) == 0 && len(v.Holders) == 0 {
+	return fmt.Sprintf("%.0f", n) + unit
+}
+
+func notesOfLimit(l *view.Limit, now time.Time) (notes []string) {
+	switch {
+	case !l.LastSeen.IsZero():
+		notes = append(notes, "its last worker was seen at "+clockTime(l.LastSeen, now))
+	case len(l.Workers) == 0 && len(l.Holders) == 0:
 		notes = append(notes, "no worker uses it now")
+	}
+	origin := func(o *limits.Override) string {
+		text := fmt.Sprintf("by %s at %s, until %s", quoted(o.By), clockTime(o.At, now), clockTime(o.Until, now))
+		switch {
+		case o.Then == nil:
+			return text
+		case o.Then.Value == 0:
+			return text + ", then paused again"
+		}
+		return fmt.Sprintf("%s, then %d again", text, o.Then.Value)
+	}
+	inCode := func(base int) string {
+		if base == 0 {
+			return ""
+		}
+		return fmt.Sprintf(" (%d in the code)", base)
+	}
+	if o := l.Concurrency; o != nil {
+		notes = append(notes, fmt.Sprintf("set to %d%s %s", o.Value, inCode(l.Base.Concurrency), origin(o)))
+	}
+	if o := l.TokensPerMinute; o != nil {
+		notes = append(notes, fmt.Sprintf("set to %d tokens/min%s %s", o.Value, inCode(l.Base.TokensPerMinute), origin(o)))
+	}
+	if l.Pause != nil {
+		notes = append(notes, "paused "+origin(l.Pause))
+	}
+	if !l.BackoffUntil.IsZero() {
+		notes = append(notes, "backing off until "+clockTime(l.BackoffUntil, now))
+	}
+	if !l.DebtUntil.IsZero() {
+		notes = append(notes, "token budget used up until "+clockTime(l.DebtUntil, now))
+	}
+	if l.Drain(now).Grows {
+		notes = append(notes, fmt.Sprintf("the backlog grows, %v/min arrive", view.Rounded(l.Backlog.ArrivalsPerMinute)))
+	}
+	if l.Waiters > 0 && l.OldestWait >= time.Second {
+		notes = append(notes, "the oldest waiter has waited for "+l.OldestWait.Round(time.Second).String())
+	}
+	return notes
+}
+
+func notesOfAccount(l *view.Limit, now time.Time) (notes []string) {
+	switch {
+	case !l.BackoffUntil.IsZero():
+		notes = append(notes, "paused after a rejection until "+clockTime(l.BackoffUntil, now))
+	case l.Account.Cause != "":
+		notes = append(notes, "requests wait: "+quoted(l.Account.Cause))
+	}
+	var left []string
+	for _, b := range l.Account.Buckets {
+		left = append(left, fmt.Sprintf("%s of %s %s", compact(float64(max(b.Left, 0))), compact(float64(b.Size)), quoted(b.Name)))
+	}
+	if len(left) > 0 {
+		notes = append(notes, strings.Join(left, ", ")+" left")
 	}
 	return notes
 }
@@ -133,80 +200,4 @@ func clockTime(t, now time.Time) string {
 		return t.Format(time.TimeOnly)
 	}
 	return t.Format("2006-01-02T15:04")
-}
-
-// limitLine is a limit in JSON.
-type limitLine struct {
-	Name             string        `json:"name"`
-	Kind             string        `json:"kind"`
-	InUse            int           `json:"in_use"`
-	Limit            int           `json:"limit"` // in the code; 0 if no worker uses it
-	Override         *overrideLine `json:"override"`
-	TokensPerMinute  int           `json:"tokens_per_minute"` // in the code
-	TokensOverride   *overrideLine `json:"tokens_override"`
-	TokensLeft       *int          `json:"tokens_left"` // null without a budget
-	Pause            *overrideLine `json:"pause"`
-	PausedReason     string        `json:"paused_reason"` // operator, backoff, budget or ""
-	PausedUntil      *time.Time    `json:"paused_until"`  // null also for a pause that lasts until a reset
-	Waiting          int           `json:"waiting"`       // with the backlog, if that is known
-	Backlog          *int          `json:"backlog"`
-	OldestWait       int64         `json:"oldest_wait_ms"`
-	Workers          []string      `json:"workers"`
-	IgnoringOverride int           `json:"permits_ignoring_overrides"`
-}
-
-type overrideLine struct {
-	Value int        `json:"value,omitempty"` // a pause has none
-	By    string     `json:"by"`
-	At    time.Time  `json:"at"`
-	Until *time.Time `json:"until"` // null: until a reset
-}
-
-func limitLines(views []limitView) []limitLine {
-	lines := make([]limitLine, 0, len(views))
-	for _, v := range views {
-		line := limitLine{
-			Name:            v.Name,
-			Kind:            string(v.Kind),
-			InUse:           len(v.Holders),
-			Limit:           v.Base.Concurrency,
-			Override:        overrideLineOf(v.Concurrency),
-			TokensPerMinute: v.Base.TokensPerMinute,
-			TokensOverride:  overrideLineOf(v.TokensPerMinute),
-			Pause:           overrideLineOf(v.Pause),
-			PausedReason:    string(v.Reason),
-			PausedUntil:     timeOrNil(v.NotBefore),
-			Waiting:         v.Waiters,
-			Backlog:         v.backlog,
-			OldestWait:      v.OldestWait.Milliseconds(),
-			Workers:         []string{},
-		}
-		if v.Effective.TokensPerMinute > 0 {
-			line.TokensLeft = &v.TokensLeft
-		}
-		for _, w := range v.Workers {
-			line.Workers = append(line.Workers, w.Process)
-		}
-		for _, holder := range v.Holders {
-			if holder.IgnoresOverrides {
-				line.IgnoringOverride++
-			}
-		}
-		lines = append(lines, line)
-	}
-	return lines
-}
-
-func overrideLineOf(o *limits.Override) *overrideLine {
-	if o == nil {
-		return nil
-	}
-	return &overrideLine{Value: o.Value, By: o.By, At: o.At, Until: timeOrNil(o.Until)}
-}
-
-func timeOrNil(t time.Time) *time.Time {
-	if t.IsZero() {
-		return nil
-	}
-	return &t
 }

@@ -76,19 +76,13 @@ func (v *serveCommand) run(ctx context.Context, s streams, env lookup) error {
 	}
 	defer func() { _ = plugin.Close(context.WithoutCancel(ctx)) }()
 
-	// The permits of limits may be on lock masters. Those get a plugin of their own, so that the workflows and /readyz do
-	// not depend on them.
-	withLocks := plugin
-	if masters, _ := env(lockURLsVariable); masters != "" && v.url == "" {
-		c := v.connection
-		c.readsLocks = true
-		if withLocks, err = c.newPlugin(env, s.warnings()); err != nil {
-			return err
-		}
-		defer func() { _ = withLocks.Close(context.WithoutCancel(ctx)) }()
+	listLimits, closeLimits, err := v.limitsOf(ctx, plugin, env, s.warnings())
+	if err != nil {
+		return err
 	}
+	defer closeLimits()
 
-	handler, err := v.handler(ctx, plugin, withLocks, source)
+	handler, err := v.handler(ctx, plugin, listLimits, source)
 	if err != nil {
 		return err
 	}
@@ -113,14 +107,14 @@ func reportOn(source *view.TrackedSource, s streams) {
 }
 
 // handler serves the page with its data, /healthz, /readyz and /metrics.
-func (v *serveCommand) handler(ctx context.Context, plugin, withLocks *worker.Plugin, source *view.TrackedSource) (http.Handler, error) {
+func (v *serveCommand) handler(ctx context.Context, plugin *worker.Plugin, list listFunc, source *view.TrackedSource) (http.Handler, error) {
 	hub, err := plugin.Subscriber(ctx)
 	if err != nil {
 		return nil, err
 	}
 	pages, err := web.NewHandler(hub, web.Options{
 		StatusSource:        source.OrNone(),
-		Limits:              withLocks.Limits,
+		Limits:              list,
 		Namespace:           v.temporalNamespace,
 		TemporalUI:          v.temporalUI,
 		MaxStreamsPerClient: v.streamsPerClient,

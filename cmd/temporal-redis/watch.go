@@ -30,6 +30,7 @@ type watchCommand struct {
 	asJSON bool
 	only   []notifier.Status   // empty for all
 	source *view.TrackedSource // nil without --temporal
+	limits view.LimitReader
 }
 
 // watch returns the command. Package screen has its tables; to add a column, start at internal/screen/columns.go.
@@ -104,6 +105,12 @@ func (w *watchCommand) run(ctx context.Context, s streams, env lookup) (err erro
 	}
 	defer func() { _ = hub.Close() }()
 
+	// Limits only explain why tasks wait, so watch continues without them if the lock masters' URLs are wrong.
+	if list, closeLimits, err := w.limitsOf(ctx, plugin, env, slog.New(slog.DiscardHandler)); err == nil {
+		defer closeLimits()
+		w.limits.List, w.limits.Temporal, w.limits.Namespace = list, w.source, w.temporalNamespace
+	}
+
 	show := w.display(s)
 	if w.source == nil && !show.IsTable() && isTerminal(s.err) { // a table has it as its footer, and a script does not expect it
 		_, _ = fmt.Fprintln(s.err, withoutTemporal)
@@ -171,7 +178,7 @@ func (w *watchCommand) completions(ctx context.Context, env lookup) (ids []strin
 }
 
 func (w *watchCommand) display(s streams) display {
-	options := screen.Options{Many: w.all || len(w.ids) > 1, All: w.all, Only: w.only}
+	options := screen.Options{Many: w.all || len(w.ids) > 1, All: w.all, Only: w.only, Limits: w.limits.Latest}
 	if w.asJSON {
 		return newJSONLines(s, options)
 	}

@@ -34,7 +34,7 @@ type jsonLines struct {
 
 func newJSONLines(s streams, o screen.Options) *jsonLines {
 	noTerminal := struct{ io.Writer }{s.err} // so that the screen draws no table
-	notices := screen.New(noTerminal, screen.Options{All: o.All})
+	notices := screen.New(noTerminal, screen.Options{All: o.All, Limits: o.Limits})
 	return &jsonLines{Screen: notices, out: s.out, only: o.Only}
 }
 

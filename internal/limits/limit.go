@@ -30,6 +30,8 @@ const (
 	Queue Kind = "queue" // the limit of a task queue
 	Named Kind = "limit" // a limit of WithLimit
 	Lock  Kind = "lock"  // no limit: only the waiters of a lock are counted
+
+	Account Kind = "account" // a provider's account, which is listed with the limits; package accounts keeps it
 )
 
 // ID names a limit.

@@ -38,6 +38,9 @@ type Status struct {
 	// were few. It is 0 for the first seconds. Workers of version 0.5.0 do not count.
 	StartsPerMinute float64
 
+	// Account is nil unless the Kind is "account". An account has only a name, Waiters, and a backoff after a rejection.
+	Account *AccountStatus
+
 	// For PollersWithoutLimit.
 	pollersSeen        map[string]time.Time // the last report, by identity
 	hasAnonymousWorker bool
@@ -48,6 +51,22 @@ type Status struct {
 // OlderWorkers returns the processes of version 0.5.0 that use a limit. They ignore Override.Then, keep their own
 // backoffs after Admin.Clear, and do not apply a new rate to a debt.
 func OlderWorkers(s Status) []string { return s.olderWorkers }
+
+// AccountStatus is what a model provider has reported about one of its accounts.
+type AccountStatus struct {
+	// Buckets are its limits, by name. There are none if the provider reports none.
+	Buckets []Bucket
+	// Cause is why requests wait, for people. DrainsAt estimates when the last of them is sent. Both are zero without waiters.
+	Cause    string
+	DrainsAt time.Time
+}
+
+// Bucket is one limit of an account.
+type Bucket struct {
+	Name       string // "requests", "tokens", "input tokens" or "output tokens"
+	Left, Size int64
+	PerMinute  float64 // its refill
+}
 
 // Worker is one process that uses a limit.
 type Worker struct {
@@ -65,6 +84,16 @@ type Holder struct {
 	Age              time.Duration
 	// IgnoresOverrides is true for a worker of version 0.4.0, and for a program that acquires permits itself.
 	IgnoresOverrides bool
+}
+
+// Backlog is what Temporal knows of the activities in a task queue. Its numbers are approximate.
+type Backlog struct {
+	Count int
+	Age   time.Duration // of the oldest
+	// ArrivalsPerMinute and StartsPerMinute cover the last 30 s.
+	ArrivalsPerMinute, StartsPerMinute float64
+	// LastPolls has the time of the last poll of each worker that polls now, by its identity.
+	LastPolls map[string]time.Time
 }
 
 // Override is one thing that an operator has set.

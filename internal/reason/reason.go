@@ -17,6 +17,9 @@ const (
 	Unknown = "state unknown: "
 )
 
+// Limit is the prefix of the reason that screens give a task which waits for a limit. The limit's name follows.
+const Limit = "limit "
+
 // IsTermination reports whether the reason of a FAILED workflow is that someone terminated it.
 func IsTermination(text string) bool {
 	return text == "terminated" || strings.HasPrefix(text, "terminated: ")

@@ -37,6 +37,8 @@ type taskRow struct {
 	workflow *notifier.Workflow
 	task     *notifier.Task // nil unless the row is one task; task.Event() has all fields of its last status
 	group    *view.Group    // nil unless the row is a group
+	// behindLimit is true if its tasks wait for a limit. Their time in the task queue then counts as waiting.
+	behindLimit bool
 }
 
 func tryCell(r taskRow, _ time.Time) string {
@@ -59,6 +61,9 @@ func waitedCell(r taskRow, now time.Time) string {
 	atLeast := false
 	for _, task := range tasks {
 		_, waited := task.Times(r.workflow.Until(now))
+		if r.behindLimit && task.Status == notifier.StatusPending {
+			waited += now.Sub(task.Since)
+		}
 		longest = max(longest, waited)
 		atLeast = atLeast || view.LacksBeginning(r.workflow, task)
 	}

@@ -31,6 +31,8 @@ type Options struct {
 	Only []notifier.Status
 	// Footer is a line that stays below the table. Defaults to none.
 	Footer string
+	// Limits returns the limits, which explain why tasks wait. Defaults to none.
+	Limits func() view.Reading
 }
 
 // Screen shows events. It is not safe for concurrent use.
@@ -52,6 +54,8 @@ type Screen struct {
 	drawnWidth int          // of the terminal at that time
 	shown      []*view.Fold // the workflows of all that have a row in it
 	printed    time.Time    // the time in the last line
+	// holdups has, by workflow id, the result of holdupOf that the last line about it reported.
+	holdups map[string]string
 }
 
 // New returns a Screen that writes to out. It draws a table if out is a terminal that can move its
@@ -97,7 +101,16 @@ func (s *Screen) Draw(events ...notifier.Event) error {
 }
 
 // SetWorkflows sets the workflows of a screen with Options.All. The next Refresh shows them.
-func (s *Screen) SetWorkflows(all []*notifier.Summary) { s.all = all }
+func (s *Screen) SetWorkflows(all []*notifier.Summary) {
+	s.all = make([]*notifier.Summary, len(all))
+	for i, w := range all {
+		s.all[i] = s.conditions().Workflow(w)
+	}
+}
+
+func (s *Screen) conditions() view.Conditions {
+	return view.Conditions{Outage: s.outage, Limits: s.options.Limits}
+}
 
 // Absent shows that a workflow has not started yet.
 func (s *Screen) Absent(workflowID, hint string) error {
@@ -113,10 +126,41 @@ func (s *Screen) NoWorker(workflowID, queue string) error {
 		return nil
 	}
 	w.QueueWithoutWorker = queue
-	if queue == "" {
-		return s.write("") // the table changes, but that is worth no line
+	return s.write(s.noteHoldups())
+}
+
+// noteHoldups returns a line for each workflow that something else holds up than at the last call. No event reports that.
+func (s *Screen) noteHoldups() (lines string) {
+	if s.IsTable() || s.options.All {
+		return ""
 	}
-	return s.write(s.workflowLine(w))
+	now := time.Now()
+	before := s.holdups
+	s.holdups = make(map[string]string)
+	for _, w := range s.board.workflows {
+		holdup := s.holdupOf(w, now)
+		s.holdups[w.ID] = holdup
+		if holdup == "" || holdup == before[w.ID] {
+			continue
+		}
+		if status, note := s.shownOf(w, now); s.shows(status) || s.shows(w.Status) {
+			lines += s.line(string(status), "workflow "+w.ID, note, now)
+		}
+	}
+	return lines
+}
+
+// holdupOf identifies the limit or the missing worker for which a workflow waits, or is "". It does not change while a
+// backlog moves.
+func (s *Screen) holdupOf(w *notifier.Workflow, now time.Time) string {
+	limit := s.conditions().Blocker(w.Summary()).Limit
+	switch {
+	case limit == nil:
+		return w.QueueWithoutWorker
+	case limit.IsStopped(now):
+		return limit.ID.String() + " " + string(limit.Cause())
+	}
+	return limit.ID.String()
 }
 
 // Refresh shows the time that has passed, an outage of Redis, and the error of the last query to Temporal, which is nil
@@ -124,6 +168,7 @@ func (s *Screen) NoWorker(workflowID, queue string) error {
 func (s *Screen) Refresh(outage notifier.Outage, temporalErr error) error {
 	lines := s.noteRedis(outage)
 	lines += s.noteTemporal(temporalErr)
+	lines += s.noteHoldups()
 	return s.write(lines)
 }
 

@@ -19,6 +19,7 @@ func (s *Screen) taskTable(limit int, now time.Time) table {
 	t := table{rows: []row{titlesOf("TASK", taskColumns)}, hidden: len(all) - len(shown)}
 	var above *notifier.Workflow // of the last row of a workflow
 	for _, r := range shown {
+		r.behindLimit = view.IsBehindLimit(s.stateOf(r))
 		next := row{name: r.name(), cells: cellsOf(r, taskColumns, now)}
 		switch {
 		case r.group != nil:
@@ -47,22 +48,19 @@ func (s *Screen) shownOf(w *notifier.Workflow, now time.Time) (notifier.Status, 
 	if w.Status == "" {
 		return "-", s.absent
 	}
-	summary := w.Summary()
-	if s.outage.Away {
-		summary = summary.DuringOutage()
-	}
+	summary := s.conditions().Workflow(w.Summary())
 	status := view.WorkflowStatus(summary)
-	if status == view.Failing || status.Failure() {
+	if status == view.Failing || status.Failure() || view.IsBehindLimit(summary.TaskState) {
 		return status, summary.Note().Describe(now)
 	}
-	return status, w.Note().Describe(now)
+	return status, summary.Run.Note().Describe(now)
 }
 
 // batchLines returns the counts, the progress bar and the rate of each batch on the board.
 func (s *Screen) batchLines(width int, now time.Time) (lines []string) {
 	const barWidth = 30
 	for _, w := range s.board.workflows {
-		batch := view.BatchOf(w, s.outage)
+		batch := view.BatchOf(w, s.conditions())
 		if batch == nil {
 			continue
 		}
@@ -85,7 +83,7 @@ func (s *Screen) batchLines(width int, now time.Time) (lines []string) {
 func (s *Screen) taskRows() (rows []taskRow) {
 	for _, w := range s.board.workflows {
 		rows = append(rows, taskRow{workflow: w})
-		batch := view.BatchOf(w, s.outage)
+		batch := view.BatchOf(w, s.conditions())
 		if batch == nil {
 			rows = appendTasks(rows, w, w.Tasks)
 			continue
@@ -169,10 +167,7 @@ func (s *Screen) stateOf(r taskRow) notifier.State {
 	if state.Status == "" { // no event has come
 		state.Status = "-"
 	}
-	if s.outage.Away {
-		return state.DuringOutage()
-	}
-	return state
+	return s.conditions().Task(state)
 }
 
 // nameOf returns the name of a row, with that of its workflow if there are several.

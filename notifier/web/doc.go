@@ -33,5 +33,5 @@
 package web
 
 // handler.go has the routes, and visitor.go the stream of one page.
-// stream.go writes Server-Sent Events for the last two, and limits.go reads the limits for all visitors.
+// stream.go writes Server-Sent Events, and holders.go hides the holders of locks that a client may not read.
 // The folder page has what runs in the browser; start at page.js.

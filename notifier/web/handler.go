@@ -22,7 +22,7 @@ type handler struct {
 	index    []byte              // the page
 	temporal *view.TrackedSource // options.StatusSource if that queries Temporal, or nil
 	streams  streams
-	limits   *limitReader
+	limits   *view.LimitReader         // for all visitors
 	overview func() *notifier.Overview // the first call starts the overview, which runs until the hub is closed
 }
 
@@ -46,7 +46,7 @@ func NewHandler(hub *notifier.Hub, options Options) (http.Handler, error) {
 		h.temporal = &view.TrackedSource{TemporalSource: source}
 		h.options.StatusSource = h.temporal
 	}
-	h.limits = &limitReader{list: options.Limits, temporal: h.temporal, namespace: options.Namespace}
+	h.limits = &view.LimitReader{List: options.Limits, Temporal: h.temporal, Namespace: options.Namespace}
 	h.overview = sync.OnceValue(func() *notifier.Overview {
 		return hub.Overview(context.Background(), notifier.OverviewOptions{StatusSource: h.options.StatusSource})
 	})
@@ -179,7 +179,10 @@ func (h *handler) rows(w http.ResponseWriter, r *http.Request) {
 		s.compress()
 	}
 
-	v := &visitor{handler: h, request: r, stream: s, query: q, sentList: make(sentParts), sentWorkflow: make(sentParts)}
+	v := &visitor{
+		handler: h, request: r, stream: s, query: q,
+		mayRead: make(map[string]bool), sentList: make(sentParts), sentWorkflow: make(sentParts),
+	}
 	_ = v.serve(r.Context()) // the client has gone, or the hub is closed
 }
 

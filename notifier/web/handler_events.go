@@ -46,11 +46,11 @@ func (h *handler) events(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer sub.Close()
-	forward(sub, s)
+	forward(sub, s, h.readerOf(r))
 }
 
 // forward writes events to a stream until the subscription ends or the client has gone.
-func forward(sub *notifier.Subscription, s *stream) {
+func forward(sub *notifier.Subscription, s *stream, mayRead func(workflowID string) bool) {
 	alive := time.NewTicker(keepAliveEvery)
 	defer alive.Stop()
 	err := s.comment("connected")
@@ -60,6 +60,7 @@ func forward(sub *notifier.Subscription, s *stream) {
 			if !open {
 				return
 			}
+			ev.Wait = waitForPrograms(ev.Wait, mayRead)
 			err = s.write(messageOf(ev))
 		case <-alive.C:
 			err = s.comment("alive")

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/compozy/temporal-redis/internal/screen/view"
 	"github.com/compozy/temporal-redis/notifier"
 )
 
@@ -34,6 +35,8 @@ type summary struct {
 	Ended      bool            `json:"ended"`
 	Tasks      int             `json:"tasks"`
 	TasksEnded int             `json:"tasks_ended"`
+	// Note is what the page and the terminal say about it, for people: what it does, what it waits for, or why it has failed.
+	Note string `json:"note,omitempty"`
 	// Current is the status of the unfinished task that best explains why the workflow takes long.
 	Current *notifier.Event `json:"current,omitempty"`
 }
@@ -44,7 +47,7 @@ type workflowState struct {
 	Events []notifier.Event `json:"events"` // last status and progress of each task
 }
 
-func summaryOf(s *notifier.Summary) summary {
+func summaryOf(s *notifier.Summary, c view.Conditions, mayRead func(workflowID string) bool) summary {
 	sum := summary{
 		WorkflowID: s.ID,
 		RunID:      s.RunID,
@@ -57,9 +60,11 @@ func summaryOf(s *notifier.Summary) summary {
 		Ended:      s.Ended(),
 		Tasks:      s.Tasks,
 		TasksEnded: s.TasksDone,
+		Note:       c.Workflow(summaryForPage(s, mayRead)).Note().Describe(time.Now()),
 	}
 	if s.Task != "" && !s.Ended() {
 		current := s.TaskState.Event()
+		current.Wait = waitForPrograms(current.Wait, mayRead)
 		sum.Current = &current
 	}
 	return sum
@@ -86,6 +91,7 @@ func (h *handler) workflows(w http.ResponseWriter, r *http.Request) {
 	slices.SortFunc(all, func(a, b *notifier.Summary) int { return cmp.Or(b.Since.Compare(a.Since), cmp.Compare(a.ID, b.ID)) })
 	running := []summary{} // not nil, which would be null in JSON
 	var ended []summary
+	conditions, mayRead := view.Conditions{Limits: h.limits.Latest}, h.readerOf(r)
 	for _, s := range all {
 		part := &running
 		if s.Ended() {
@@ -95,7 +101,7 @@ func (h *handler) workflows(w http.ResponseWriter, r *http.Request) {
 			continue
 		}
 		if h.allowed(r, s.ID) {
-			*part = append(*part, summaryOf(s))
+			*part = append(*part, summaryOf(s, conditions, mayRead))
 		}
 	}
 	sendJSON(w, http.StatusOK, map[string]any{"workflows": append(running, ended...), "time": time.Now()})
@@ -115,9 +121,11 @@ func (h *handler) workflow(w http.ResponseWriter, r *http.Request) {
 
 	var workflow notifier.Workflow
 	var tasks []notifier.Event
+	mayRead := h.readerOf(r)
 	for _, ev := range states {
 		workflow.Apply(ev)
 		if !ev.EarlierRun && !ev.OfWorkflow() {
+			ev.Wait = waitForPrograms(ev.Wait, mayRead)
 			tasks = append(tasks, ev)
 		}
 	}
@@ -125,5 +133,6 @@ func (h *handler) workflow(w http.ResponseWriter, r *http.Request) {
 		sendError(w, http.StatusNotFound, noEvents)
 		return
 	}
-	sendJSON(w, http.StatusOK, workflowState{summary: summaryOf(workflow.Summary()), Events: tasks})
+	sum := summaryOf(workflow.Summary(), view.Conditions{Limits: h.limits.Latest}, mayRead)
+	sendJSON(w, http.StatusOK, workflowState{summary: sum, Events: tasks})
 }

@@ -22,9 +22,9 @@ type Options struct {
 	// StatusSource supplies the status of workflows without new events, and during an outage of
 	// Redis; see notifier.WithStatusSource. Defaults to none.
 	StatusSource notifier.StatusSource
-	// Limits lists the limits for the page: pass the method Limits of a worker.Plugin. It is called at most every 2 s,
-	// and only while a page is open. With Namespace and a worker.StatusSource, the page adds Temporal's backlog to the
-	// limit of a task queue. Defaults to a page without limits.
+	// Limits lists the limits, which also explain why pending tasks wait: pass the method Limits of a worker.Plugin. It
+	// is called at most every 2 s, and only while there are clients. With Namespace and a worker.StatusSource, the page
+	// adds Temporal's backlog to the limit of a task queue. Defaults to a page without limits.
 	Limits func(context.Context) ([]limits.Status, error)
 	// Namespace is the Temporal namespace that the page names. Defaults to none.
 	Namespace string
@@ -34,8 +34,9 @@ type Options struct {
 	// Authorize is called for each request. If it returns an error, the response has status 403,
 	// without the text of the error. workflowID is "" for the page and for the list. Authorize
 	// is also called for each workflow in a list, which omits those with an error; the stream of the
-	// page calls it once for each. The view of limits omits those workflows too, and the locks and limits of WithLimit
-	// that only they use. Defaults to allowing all requests.
+	// page calls it once for each. The view of limits omits those workflows too, and the locks, accounts and limits of
+	// WithLimit that only they use. If one of them holds a lock, the page says "another workflow", and events name no holder.
+	// Defaults to allowing all requests.
 	Authorize func(r *http.Request, workflowID string) error
 	// MaxStreams is the largest number of open event streams. Further requests get status 503.
 	// Defaults to 10,000.

@@ -79,7 +79,7 @@ type workflowRow struct {
 func rowOf(w *notifier.Summary, now time.Time) workflowRow {
 	row := workflowRow{ID: w.ID, Type: w.Type, Status: view.WorkflowStatus(w), Started: w.Started, Ended: endOf(&w.Run)}
 	if w.Group(now).NeedsAttention() || row.Status != w.Status || w.TaskState.Status.Failure() {
-		row.Trouble = w.Note()
+		row.Trouble = noteForPage(w.Note())
 		row.Trouble.Text = excerpt.Line(row.Trouble.Text, maxNote)
 	}
 	return row

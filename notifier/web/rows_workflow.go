@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"time"
 
+	"github.com/compozy/temporal-redis/internal/limits"
 	"github.com/compozy/temporal-redis/internal/screen/view"
 	"github.com/compozy/temporal-redis/notifier"
 )
@@ -33,6 +34,8 @@ type headRow struct {
 	Tasks        int           `json:"tasks"`
 	MoreChildren int           `json:"more_children,omitempty"`
 	Incomplete   bool          `json:"incomplete,omitempty"`
+	// Limit is the key of the row of the limit or account that Note names.
+	Limit string `json:"limit,omitempty"`
 	// Problem explains why there are no events.
 	Problem string `json:"problem,omitempty"`
 }
@@ -86,11 +89,8 @@ type spanRow struct {
 	To      time.Time       `json:"to,omitzero"` // zero: it continues
 }
 
-func headRowOf(w *notifier.Workflow, outage notifier.Outage) headRow {
-	summary := w.Summary()
-	if outage.Away {
-		summary = summary.DuringOutage()
-	}
+func headRowOf(w *notifier.Workflow, c view.Conditions) headRow {
+	summary := c.Workflow(w.Summary())
 	head := headRow{
 		ID:         w.ID,
 		RunID:      w.RunID,
@@ -99,15 +99,29 @@ func headRowOf(w *notifier.Workflow, outage notifier.Outage) headRow {
 		Status:     view.WorkflowStatus(summary),
 		Started:    w.Started,
 		Ended:      endOf(&w.Run),
-		Note:       w.Note(),
+		Note:       summary.Run.Note(),
 		Tasks:      len(w.Tasks),
 		Incomplete: w.Incomplete,
 	}
 	head.FailedTask, head.Error = view.ErrorOf(summary)
 	if head.Error != "" || head.Status == view.Unknown {
 		head.Note = summary.Note()
+	} else if id := limitOf(summary, c); id.Name != "" {
+		head.Note, head.Limit = summary.Note(), id.String()
 	}
 	return head
+}
+
+// limitOf returns the limit or account that the note of a summary names, or the zero ID.
+func limitOf(shown *notifier.Summary, c view.Conditions) limits.ID {
+	account := view.AccountOf(shown.TaskState)
+	switch limit := c.Blocker(shown).Limit; {
+	case limit != nil && (view.IsBehindLimit(shown.TaskState) || limit.Name == shown.QueueWithoutWorker):
+		return limit.ID
+	case account != "" && shown.QueueWithoutWorker == "":
+		return limits.ID{Kind: limits.Account, Name: account}
+	}
+	return limits.ID{}
 }
 
 func batchRowOf(w *notifier.Workflow, batch *view.Batch, now time.Time) batchRow {
@@ -143,17 +157,14 @@ func childrenOf(parent *notifier.Workflow, all []*notifier.Summary, now time.Tim
 	return children
 }
 
-func taskRowOf(w *notifier.Workflow, task *notifier.Task, outage notifier.Outage) taskRow {
-	state := task.State
-	if outage.Away {
-		state = state.DuringOutage()
-	}
+func taskRowOf(w *notifier.Workflow, task *notifier.Task, c view.Conditions) taskRow {
+	state := c.Task(task.State)
 	row := taskRow{
 		Name:         task.Name,
 		ActivityType: task.ActivityType,
 		Status:       view.TaskStatus(state),
 		Try:          task.Try,
-		Note:         state.Note(),
+		Note:         noteForPage(state.Note()),
 		Next:         view.NextAttempt(task),
 		Partial:      view.LacksBeginning(w, task),
 	}
@@ -172,6 +183,9 @@ func taskRowOf(w *notifier.Workflow, task *notifier.Task, outage notifier.Outage
 	for _, attempt := range task.Attempts() {
 		for _, span := range attempt.Spans {
 			span.To = cmp.Or(span.To, knownUntil)
+			if span.To.IsZero() && view.IsBehindLimit(state) {
+				span.Status, span.Reason = notifier.StatusWaiting, "lock"
+			}
 			row.addSpan(span, attempt)
 		}
 	}

@@ -25,6 +25,7 @@ type visitor struct {
 	couldRead map[string]bool     // mayRead of the list before
 	listed    []*notifier.Summary // the workflows that it may read, when the list was last built
 	outage    notifier.Outage     // at that time
+	reading   view.Reading        // of the limits, at that time
 	sentList  sentParts
 
 	selected     notifier.Workflow
@@ -64,6 +65,7 @@ func (v *visitor) serve(ctx context.Context) (err error) {
 			listDue.Reset(next)
 			workflowChanged() // its children and the outage come from the list
 		case ev := <-news.events:
+			ev.Wait = waitForPage(ev.Wait, v.mayReadWorkflow)
 			v.selected.Apply(ev)
 			workflowChanged()
 		case problem := <-news.problems:
@@ -84,11 +86,16 @@ func (v *visitor) sendList() (next time.Duration, err error) {
 		return 0, err
 	}
 
+	v.reading = v.limits.Latest()
 	began := time.Now()
 	loaded := overview.Loaded()
 	v.outage = overview.Outage()
 	v.listed = v.readable(overview.Summaries())
 	v.reconcile()
+	conditions := v.conditions()
+	for i, w := range v.listed {
+		v.listed[i] = conditions.Workflow(w)
+	}
 	rows := listParts(v.listed, v.query, began)
 	rows["state"] = v.state(loaded)
 	v.addLimitParts(rows)
@@ -99,6 +106,10 @@ func (v *visitor) sendList() (next time.Duration, err error) {
 	}
 	next = max(pause, pauseFactor*time.Since(began))
 	return next, v.send("list", v.sentList.update(rows))
+}
+
+func (v *visitor) conditions() view.Conditions {
+	return view.Conditions{Outage: v.outage, Limits: func() view.Reading { return v.reading }}
 }
 
 // sendWorkflow sends what has changed in the selected workflow. It returns how long to gather changes the next time.
@@ -147,21 +158,10 @@ func (v *visitor) readable(all []*notifier.Summary) (allowed []*notifier.Summary
 	v.couldRead, v.mayRead = v.mayRead, make(map[string]bool, len(all))
 	for _, w := range all {
 		if v.mayReadWorkflow(w.ID) {
-			allowed = append(allowed, v.withoutForeignHolder(w))
+			allowed = append(allowed, summaryForPage(w, v.mayReadWorkflow))
 		}
 	}
 	return allowed
-}
-
-// withoutForeignHolder returns a summary whose note names no holder of a lock that the visitor may not read.
-func (v *visitor) withoutForeignHolder(w *notifier.Summary) *notifier.Summary {
-	wait := w.TaskState.Wait
-	if wait == nil || wait.WorkflowID == "" || v.mayReadWorkflow(wait.WorkflowID) {
-		return w
-	}
-	hidden := *w
-	hidden.TaskState.Wait = &notifier.Wait{Lock: wait.Lock, Places: wait.Places, GrantsAt: wait.GrantsAt}
-	return &hidden
 }
 
 // mayReadWorkflow calls Authorize, unless this list or the one before has its result.
@@ -222,13 +222,14 @@ func (v *visitor) workflowParts() parts {
 		return parts{"head": headRow{ID: v.query.selected, Problem: v.problem}}
 	}
 
-	head := headRowOf(w, v.outage)
+	conditions := v.conditions()
+	head := headRowOf(w, conditions)
 	rows := make(parts)
 	for i, task := range w.Tasks {
-		rows["task "+strconv.Itoa(i)] = taskRowOf(w, task, v.outage)
+		rows["task "+strconv.Itoa(i)] = taskRowOf(w, task, conditions)
 	}
 	now := time.Now()
-	if batch := view.BatchOf(w, v.outage); batch != nil {
+	if batch := view.BatchOf(w, conditions); batch != nil {
 		rows["batch"] = batchRowOf(w, batch, now)
 	}
 	children := childrenOf(w, v.listed, now)

@@ -3,12 +3,13 @@ package web
 import (
 	"cmp"
 	"maps"
+	"math/bits"
 	"slices"
 	"time"
 
 	"github.com/compozy/temporal-redis/internal/limits"
+	"github.com/compozy/temporal-redis/internal/limits/usage"
 	"github.com/compozy/temporal-redis/internal/screen/view"
-	"github.com/compozy/temporal-redis/notifier/internal/usage"
 )
 
 const (
@@ -22,30 +23,48 @@ const (
 	maxUserTasks = 5
 )
 
-// limitRow is a limit, or a lock that tasks wait for.
+// limitRow is a limit, a provider's account, or a lock that tasks wait for.
 type limitRow struct {
 	Kind limits.Kind `json:"kind"`
 	Name string      `json:"name"`
-	// State is that of limitStatus.state. Until is when a pause, a backoff or the budget's debt ends, if it does.
-	State   string    `json:"state,omitempty"`
-	Until   time.Time `json:"until,omitzero"`
-	InUse   int       `json:"in_use"`
-	Permits int       `json:"permits"`
+	// State is why activities wait. Stopped means that none starts for a while: until Until, if that is known.
+	State    view.Cause `json:"state,omitempty"`
+	Stopped  bool       `json:"stopped,omitempty"`
+	Until    time.Time  `json:"until,omitzero"`
+	LastSeen time.Time  `json:"last_seen,omitzero"` // of the last worker, if all have gone
+	Cause    string     `json:"cause,omitempty"`    // of an account
+
+	InUse   int `json:"in_use"`
+	Permits int `json:"permits"`
+	// Buckets are those of an account, or the token budget.
+	Buckets []bucketRow `json:"buckets,omitempty"`
+
 	// Waiting counts activities, of which the first waits since WaitsSince. LacksBacklog means that more may wait in Temporal.
 	Waiting      int       `json:"waiting"`
 	WaitsSince   time.Time `json:"waits_since,omitzero"`
 	LacksBacklog bool      `json:"lacks_backlog,omitempty"`
-
-	TokensLeft      int `json:"tokens_left,omitempty"`
-	TokensPerMinute int `json:"tokens_per_minute,omitempty"`
+	// Starts and Arrivals are per minute. Drain and Grows are those of a view.Drain.
+	Starts   float64 `json:"starts,omitempty"`
+	Arrivals float64 `json:"arrivals,omitempty"`
+	Drain    string  `json:"drain,omitempty"`
+	Grows    bool    `json:"grows,omitempty"`
 
 	Pause           *overrideRow `json:"pause,omitempty"`
 	PermitsOverride *overrideRow `json:"permits_override,omitempty"`
 	TokensOverride  *overrideRow `json:"tokens_override,omitempty"`
+	Warnings        []string     `json:"warnings,omitempty"`
 	Command         string       `json:"command,omitempty"` // that changes the state
 
 	Holders users `json:"holders,omitzero"`
 	Waiters users `json:"waiters,omitzero"`
+}
+
+// bucketRow is a limits.Bucket. Left is negative in debt.
+type bucketRow struct {
+	Name      string  `json:"name"`
+	Left      int64   `json:"left"`
+	Size      int64   `json:"size"`
+	PerMinute float64 `json:"per_minute"`
 }
 
 // overrideRow is a limits.Override.
@@ -55,6 +74,8 @@ type overrideRow struct {
 	By    string    `json:"by"`
 	At    time.Time `json:"at"`
 	Until time.Time `json:"until,omitzero"`
+	// Then is an earlier override that applies again after Until.
+	Then *overrideRow `json:"then,omitempty"`
 }
 
 // users are the workflows that hold a limit or wait for it, those with the most tasks first.
@@ -78,18 +99,21 @@ type workflowUse struct {
 	workflowID string
 }
 
-// usesByName has what the status events of a visitor's workflows report, by the name of the task queue, limit or lock.
-type usesByName struct{ running, limitWaits, lockWaits map[string][]workflowUse }
+// uses has what the status events of a visitor's workflows report.
+type uses map[usage.Key][]workflowUse
+
+func (u uses) of(role usage.Role, name string) []workflowUse {
+	return u[usage.Key{Role: role, Name: name}]
+}
 
 // addLimitParts adds "banners" to the parts of the list. For the view of limits it also adds "limits", which names the
 // rows in their order, and "limit KIND:NAME" for each.
 func (v *visitor) addLimitParts(to parts) {
-	reading := v.limits.latest()
-	if len(reading.limits) == 0 && !v.query.showsLimits {
+	if len(v.reading.Limits) == 0 && !v.query.showsLimits {
 		return
 	}
 	uses := v.uses()
-	rows := v.limitRows(reading, uses)
+	rows := v.limitRows(uses)
 	if banners := bannersOf(rows); len(banners.Limits) > 0 {
 		to["banners"] = banners
 	}
@@ -107,7 +131,7 @@ func (v *visitor) addLimitParts(to parts) {
 		return s
 	}
 	to["limits"] = limitsState{
-		Loaded: !reading.at.IsZero(), Failed: reading.failed, Limits: addSection(rows), Locks: addSection(v.lockRows(uses)),
+		Loaded: !v.reading.At.IsZero(), Failed: v.reading.Failed, Limits: addSection(rows), Locks: addSection(v.lockRows(uses)),
 	}
 }
 
@@ -128,7 +152,7 @@ type limitBanners struct {
 func bannersOf(sorted []*limitRow) (banners limitBanners) {
 	for _, row := range sorted {
 		switch {
-		case row.State == "":
+		case !row.holdsBack():
 		case len(banners.Limits) == maxBanners:
 			banners.More++
 		default:
@@ -140,63 +164,82 @@ func bannersOf(sorted []*limitRow) (banners limitBanners) {
 	return banners
 }
 
-func (v *visitor) uses() usesByName {
-	uses := usesByName{make(map[string][]workflowUse), make(map[string][]workflowUse), make(map[string][]workflowUse)}
+func (v *visitor) uses() uses {
+	all := make(uses)
 	for _, w := range v.listed {
 		for _, use := range usage.Of(w) {
-			byName := uses.running
-			if use.Lock != nil {
-				byName = uses.lockWaits
-			} else if use.Waits {
-				byName = uses.limitWaits
-			}
-			byName[use.Name] = append(byName[use.Name], workflowUse{use, w.ID})
+			all[use.Key] = append(all[use.Key], workflowUse{use, w.ID})
 		}
 	}
-	return uses
+	return all
 }
 
 // limitRows returns the limits that the visitor may see, the bottleneck first.
-func (v *visitor) limitRows(reading limitsReading, uses usesByName) (rows []*limitRow) {
+func (v *visitor) limitRows(uses uses) (rows []*limitRow) {
 	kinds := make(map[string]int) // by name
-	for i := range reading.limits {
-		kinds[reading.limits[i].Name]++
+	for i := range v.reading.Limits {
+		kinds[v.reading.Limits[i].Name]++
 	}
-	for i := range reading.limits {
-		limit := &reading.limits[i]
-		row := limitRowOf(limit, reading.at)
+	for i := range v.reading.Limits {
+		limit := &v.reading.Limits[i]
 		isAmbiguous := kinds[limit.Name] > 1
+		holders, waiters := v.readableHolders(limit.Holders), uses.of(usage.WaitsForLimit, limit.Name)
+		switch limit.Kind {
+		case limits.Account:
+			waiters = uses.of(usage.WaitsForAccount, limit.Name)
+		case limits.Queue:
+			if isAmbiguous { // events do not name the kind
+				waiters = nil
+			}
+			queued := uses.of(usage.Queued, limit.Name)
+			holders, waiters = uses.of(usage.Runs, limit.Name), slices.Concat(waiters, queued)
+			if len(queued) > 0 {
+				limit = limit.WithQueued(len(queued), v.reading.At.Sub(firstOf(queued).Since))
+			}
+		}
+		// The name of a limit of WithLimit comes from a workflow, and an account may be a customer's.
+		if v.options.Authorize != nil && limit.Kind != limits.Queue && len(holders)+len(waiters) == 0 {
+			continue
+		}
+		row := limitRowOf(limit, v.reading.At)
+		row.Holders, row.Waiters = usersOf(holders, row.InUse), usersOf(waiters, row.Waiting)
 		row.Command = commandFor(row, isAmbiguous || len(limit.Workers) == 0, v.options.Namespace) // a name not in use means both kinds
-		if limit.Kind == limits.Queue {
-			row.Holders = usersOf(uses.running[limit.Name], row.InUse)
-		} else {
-			row.Holders = usersOf(v.readableHolders(limit.Holders, reading.at), row.InUse)
-		}
-		if limit.Kind == limits.Named || !isAmbiguous { // events do not name the kind
-			row.Waiters = usersOf(uses.limitWaits[limit.Name], row.Waiting)
-		}
-		// The name of a limit of WithLimit comes from a workflow, and may be a customer's.
-		isForeign := limit.Kind == limits.Named && len(row.Holders.Workflows)+len(row.Waiters.Workflows) == 0
-		if v.options.Authorize == nil || !isForeign {
-			rows = append(rows, row)
-		}
+		rows = append(rows, row)
 	}
 	sortLimitRows(rows)
 	return rows
 }
 
-func limitRowOf(s *limitStatus, at time.Time) *limitRow {
+func firstOf(uses []workflowUse) workflowUse {
+	return slices.MinFunc(uses, func(a, b workflowUse) int { return a.Since.Compare(b.Since) })
+}
+
+func limitRowOf(l *view.Limit, at time.Time) *limitRow {
+	drain := l.Drain(at)
 	row := &limitRow{
-		Kind: s.Kind, Name: s.Name, State: s.state(), Until: s.NotBefore,
-		InUse: len(s.Holders), Permits: s.Effective.Concurrency,
-		Waiting: s.Waiters, LacksBacklog: s.Kind == limits.Queue && !s.hasBacklog,
-		TokensLeft: s.TokensLeft, TokensPerMinute: s.Effective.TokensPerMinute,
-		Pause:           overrideRowOf(s.Pause, 0),
-		PermitsOverride: overrideRowOf(s.Concurrency, s.Base.Concurrency),
-		TokensOverride:  overrideRowOf(s.TokensPerMinute, s.Base.TokensPerMinute),
+		Kind: l.Kind, Name: l.Name, State: l.Cause(), Stopped: l.IsStopped(at), LastSeen: l.LastSeen,
+		InUse: len(l.Holders), Permits: l.Effective.Concurrency,
+		Waiting: l.Waiters, LacksBacklog: l.LacksBacklog(),
+		Starts: view.Rounded(l.StartsPerMinute), Drain: drain.String(), Grows: drain.Grows,
+		Pause:           overrideRowOf(l.Pause, 0),
+		PermitsOverride: overrideRowOf(l.Concurrency, l.Base.Concurrency),
+		TokensOverride:  overrideRowOf(l.TokensPerMinute, l.Base.TokensPerMinute),
+		Warnings:        l.Warnings(),
 	}
-	if s.Waiters > 0 {
-		row.WaitsSince = timeBefore(at, s.OldestWait)
+	if row.Stopped && row.State != view.NoWorkers {
+		row.Until = l.NotBefore
+	}
+	if l.Waiters > 0 && l.OldestWait > 0 {
+		row.WaitsSince = timeBefore(at, l.OldestWait)
+	}
+	if l.Backlog != nil {
+		row.Arrivals = view.Rounded(l.Backlog.ArrivalsPerMinute)
+	}
+	if l.Account != nil {
+		row.Cause = l.Account.Cause
+	}
+	for _, bucket := range l.Buckets() {
+		row.Buckets = append(row.Buckets, bucketRow(bucket))
 	}
 	return row
 }
@@ -210,23 +253,25 @@ func overrideRowOf(o *limits.Override, base int) *overrideRow {
 	if o == nil {
 		return nil
 	}
-	return &overrideRow{Value: o.Value, Base: base, By: o.By, At: o.At, Until: o.Until}
+	return &overrideRow{Value: o.Value, Base: base, By: o.By, At: o.At, Until: o.Until, Then: overrideRowOf(o.Then, base)}
 }
 
 // readableHolders returns the holders whose workflows the visitor may read.
-func (v *visitor) readableHolders(holders []limits.Holder, at time.Time) (readable []workflowUse) {
+func (v *visitor) readableHolders(holders []limits.Holder) (readable []workflowUse) {
 	for _, h := range holders {
 		if h.WorkflowID != "" && v.mayReadWorkflow(h.WorkflowID) {
-			readable = append(readable, workflowUse{usage.Use{Task: h.Task, Since: timeBefore(at, h.Age)}, h.WorkflowID})
+			readable = append(readable, workflowUse{usage.Use{Task: h.Task, Since: timeBefore(v.reading.At, h.Age)}, h.WorkflowID})
 		}
 	}
 	return readable
 }
 
 // lockRows returns the locks that the visitor's workflows wait for, the longest queue first.
-func (v *visitor) lockRows(uses usesByName) (rows []*limitRow) {
-	for name, waits := range uses.lockWaits {
-		first := slices.MinFunc(waits, func(a, b workflowUse) int { return a.Since.Compare(b.Since) })
+func (v *visitor) lockRows(uses uses) (rows []*limitRow) {
+	for key, waits := range uses {
+		if key.Role != usage.WaitsForLock {
+			continue
+		}
 		// A requeued waiter may still name an earlier holder.
 		holder := slices.MaxFunc(waits, func(a, b workflowUse) int { return a.Lock.Since.Compare(b.Lock.Since) }).Lock
 		var holders []workflowUse
@@ -234,7 +279,7 @@ func (v *visitor) lockRows(uses usesByName) (rows []*limitRow) {
 			holders = append(holders, workflowUse{usage.Use{Task: holder.Task, Since: holder.Since}, holder.WorkflowID})
 		}
 		rows = append(rows, &limitRow{
-			Kind: limits.Lock, Name: name, Waiting: len(waits), WaitsSince: first.Since,
+			Kind: limits.Lock, Name: key.Name, Waiting: len(waits), WaitsSince: firstOf(waits).Since,
 			Holders: usersOf(holders, 1), Waiters: usersOf(waits, len(waits)),
 		})
 	}
@@ -242,19 +287,31 @@ func (v *visitor) lockRows(uses usesByName) (rows []*limitRow) {
 	return rows
 }
 
-// sortLimitRows puts paused limits first, then the others that make activities wait, and in each part the longest queue.
-func sortLimitRows(rows []*limitRow) {
-	rank := func(row *limitRow) int {
-		switch row.State {
-		case string(limits.Paused):
-			return 0
-		case "":
-			return 2
-		}
+// holdsBack reports whether the limit makes activities wait. A queue without workers may just be out of use.
+func (row *limitRow) holdsBack() bool {
+	return row.State != "" && (row.State != view.NoWorkers || row.Waiting > 0)
+}
+
+// rank is lowest for limits that need an operator. An account comes before the limits that are full because of it.
+func (row *limitRow) rank() int {
+	switch {
+	case !row.holdsBack() && len(row.Warnings) == 0:
+		return 4
+	case row.State == view.NoWorkers || row.State == view.Paused:
+		return 0
+	case row.Stopped:
 		return 1
+	case row.State == view.Provider:
+		return 2
 	}
+	return 3
+}
+
+// sortLimitRows sorts by rank, and then by the magnitude of the queue, so that rows seldom move under the pointer.
+func sortLimitRows(rows []*limitRow) {
+	magnitude := func(row *limitRow) int { return bits.Len(uint(row.Waiting)) }
 	slices.SortFunc(rows, func(a, b *limitRow) int {
-		return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(b.Waiting, a.Waiting), cmp.Compare(a.Name, b.Name), cmp.Compare(a.Kind, b.Kind))
+		return cmp.Or(cmp.Compare(a.rank(), b.rank()), cmp.Compare(magnitude(b), magnitude(a)), cmp.Compare(a.Name, b.Name), cmp.Compare(a.Kind, b.Kind))
 	})
 }
 
@@ -285,20 +342,21 @@ func usersOf(uses []workflowUse, total int) users {
 	return users{Workflows: shown, Others: max(total, 0)}
 }
 
-// commandFor returns the command that changes the state of a limit, with N for the number that the operator chooses. No
-// command ends a backoff.
+// commandFor returns the command that changes the state of a limit, with N for the number that the operator chooses.
 func commandFor(row *limitRow, needsKind bool, namespace string) string {
 	verb, arguments := "set", []string{row.Name, "N"}
 	flags := []string{"--for", "30m"}
-	switch limits.Reason(row.State) {
-	case limits.Backoff:
+	switch {
+	case row.State == view.NoWorkers, row.Kind == limits.Account && row.State != view.Backoff:
 		return ""
-	case limits.Paused:
-		verb, arguments, flags = "reset", arguments[:1], nil
-	case limits.Budget:
+	case row.State == view.Paused:
+		verb, arguments, flags = "resume", arguments[:1], nil
+	case row.Stopped: // by a backoff or a long debt
+		verb, arguments, flags = "resume", arguments[:1], []string{"--clear"}
+	case row.State == view.Budget:
 		arguments, flags = arguments[:1], []string{"--tokens-per-minute", "N", "--for", "30m"}
 	}
-	if needsKind {
+	if needsKind && row.Kind != limits.Account {
 		flags = append(flags, "--kind", string(row.Kind))
 	}
 	if namespace != "" && namespace != "default" {

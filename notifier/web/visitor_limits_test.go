@@ -1,7 +1,9 @@
 package web
 
 import (
+	"bufio"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -72,6 +74,66 @@ func TestRows_limits_show_a_visitor_only_its_own_workflows(t *testing.T) {
 	p.waitFor("limit queue:models", `"others":1`)
 }
 
+func TestHandler_names_no_holder_that_the_client_may_not_read(t *testing.T) {
+	t.Parallel()
+	f := start(t, Options{Authorize: func(_ *http.Request, id string) error {
+		if id == "secret" {
+			return errors.New("not yours")
+		}
+		return nil
+	}})
+	since := time.Now().Add(-time.Hour)
+	pay := waitingFor("pay", notifier.Wait{Lock: "till", WorkflowID: "secret", Task: "secret-task", Since: since})
+	pay.Time = since
+	f.publish("mine", running, pay, waitingFor("ship", notifier.Wait{Lock: "dock", WorkflowID: "ours", Task: "load"}))
+
+	p := f.openPage("workflow=mine")
+	p.waitFor("row mine", "waiting for lock till, held by another workflow")
+	p.waitFor("task 0", "waiting for lock till, held by another workflow")
+	p.waitFor("task 1", "waiting for lock dock, held by ours (load)")
+	responses := map[string]string{"/rows": fmt.Sprint(p.parts)}
+	if strings.Contains(responses["/rows"], `"workflow_id":"another workflow"`) {
+		t.Errorf("got %s; want no link to the holder", responses["/rows"])
+	}
+	for _, path := range []string{"/workflows", "/workflow?id=mine"} {
+		var response json.RawMessage
+		f.get(path, &response)
+		responses[path] = string(response)
+	}
+	events, err := f.client.Get(f.url + "/events?id=mine&from=start")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer events.Body.Close()
+	for lines := bufio.NewScanner(events.Body); !strings.Contains(responses["/events"], "dock") && lines.Scan(); {
+		responses["/events"] += lines.Text()
+	}
+	for path, text := range responses {
+		if strings.Contains(text, "secret") || !strings.Contains(text, "till") {
+			t.Errorf("%s: got %s; want the lock without its holder", path, text)
+		}
+	}
+}
+
+func TestHandler_page_and_JSON_name_the_limit_of_a_pending_task(t *testing.T) {
+	t.Parallel()
+	paused := fullLimit(limits.Queue, "models")
+	paused.Workers, paused.Reason, paused.Pause = make([]limits.Worker, 1), limits.Paused, &limits.Override{By: "kim"}
+	f := start(t, Options{Limits: func(context.Context) ([]limits.Status, error) { return []limits.Status{paused}, nil }})
+	f.publish("w", running, notifier.Event{TaskID: "ask", Status: notifier.StatusPending, TaskQueue: "models", Time: time.Now().Add(-time.Minute)})
+
+	const note = "waiting for limit models (paused by kim)"
+	p := f.openPage("workflow=w&view=limits")
+	for _, part := range []string{"row w", "head", "task 0"} {
+		p.waitFor(part, note)
+	}
+	p.waitFor("limit queue:models", `"waiters":{"workflows":[{"workflow_id":"w","count":1`)
+	var state workflowState
+	if f.get("/workflow?id=w", &state); state.Note != "ask "+note || state.Current.Status != notifier.StatusPending {
+		t.Errorf("got the note %q and the status %s; want %q, and the event as it was published", state.Note, state.Current.Status, note)
+	}
+}
+
 func TestRows_visitors_share_one_read_of_the_limits_and_get_no_error_text(t *testing.T) {
 	t.Parallel()
 	var reads atomic.Int32
@@ -97,22 +159,12 @@ func TestRows_visitors_share_one_read_of_the_limits_and_get_no_error_text(t *tes
 	}
 }
 
-func TestLimitStatus_an_idle_poll_does_not_fill_a_limit(t *testing.T) {
-	t.Parallel()
-	for age, want := range map[time.Duration]string{time.Second: "", time.Minute: stateFull} {
-		s := limitStatus{Status: fullLimit(limits.Queue, "models", limits.Holder{Age: age})}
-		s.Waiters = 0
-		if got := s.state(); got != want {
-			t.Errorf("a permit of %s: got the state %q; want %q", age, got, want)
-		}
-	}
-}
-
 func TestCommandFor_keeps_a_name_one_word(t *testing.T) {
 	t.Parallel()
 	for want, row := range map[string]limitRow{
 		`set 'it'\''s $HOME' N --for 30m --kind limit --temporal-namespace shop`:       {Name: "it's $HOME", Kind: limits.Named},
-		`reset --kind queue --temporal-namespace shop -- -x`:                           {Name: "-x", Kind: limits.Queue, State: "operator"},
+		`resume --kind queue --temporal-namespace shop -- -x`:                          {Name: "-x", Kind: limits.Queue, State: "operator"},
+		`resume 'host model 3fa9c1' --clear --temporal-namespace shop`:                 {Name: "host model 3fa9c1", Kind: limits.Account, State: "backoff", Stopped: true},
 		`set a --tokens-per-minute N --for 30m --kind queue --temporal-namespace shop`: {Name: "a", Kind: limits.Queue, State: "budget"},
 	} {
 		if got := commandFor(&row, true, "shop"); got != "temporal-redis limits "+want {

@@ -62,17 +62,14 @@ type Group struct {
 }
 
 // BatchOf groups the tasks of a workflow. It returns nil if they are few enough for a row each.
-func BatchOf(w *notifier.Workflow, outage notifier.Outage) *Batch {
+func BatchOf(w *notifier.Workflow, c Conditions) *Batch {
 	if len(w.Tasks) <= maxTimeline {
 		return nil
 	}
 	b := &Batch{workflow: w}
 	byKey := make(map[string]*Group)
 	for _, task := range w.Tasks {
-		state := task.State
-		if outage.Away {
-			state = state.DuringOutage()
-		}
+		state := c.Task(task.State)
 		own := groupOf(state)
 		group := byKey[own.Key]
 		if group == nil {
@@ -100,10 +97,14 @@ func groupOf(state notifier.State) Group {
 	case waiting, paused:
 		g.WaitsFor = WaitsFor(state)
 		g.Note = "waiting for " + g.WaitsFor
-		if state.Wait != nil && state.Wait.Account == "" {
+		if IsBehindLimit(state) {
+			g.Note = state.Note().Text
+		} else if state.Wait != nil && state.Wait.Account == "" {
 			g.Note = (&notifier.Wait{Lock: state.Wait.Lock, Places: state.Wait.Places}).Describe(time.Time{}) // without the holder
 		}
 		detail = g.WaitsFor
+	case pending:
+		g.Note, detail = state.Reason, state.Reason
 	}
 	g.Key = fmt.Sprint(phaseNames[g.phase], " ", g.Status, " ", detail)
 	return g

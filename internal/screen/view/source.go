@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/compozy/temporal-redis/internal/limits"
 	"github.com/compozy/temporal-redis/notifier"
 )
 
@@ -39,6 +40,18 @@ func (t *TrackedSource) Run(ctx context.Context, workflowID string) (notifier.Ev
 	run, err := t.TemporalSource.Run(ctx, workflowID)
 	t.remember(ctx, err)
 	return run, err
+}
+
+// DescribeBacklog describes a task queue. A program's own source may know only Backlog.
+func (t *TrackedSource) DescribeBacklog(ctx context.Context, namespace, taskQueue string) (limits.Backlog, error) {
+	type describer interface {
+		DescribeBacklog(ctx context.Context, namespace, taskQueue string) (limits.Backlog, error)
+	}
+	if source, ok := t.TemporalSource.(describer); ok {
+		return source.DescribeBacklog(ctx, namespace, taskQueue)
+	}
+	count, age, err := t.Backlog(ctx, namespace, taskQueue)
+	return limits.Backlog{Count: count, Age: age}, err
 }
 
 func (t *TrackedSource) remember(ctx context.Context, err error) {

@@ -1,6 +1,7 @@
 // Package view has what the terminal and the page show in the same way: the statuses that they distinguish, and how
-// they fold many tasks, attempts and workflows into few rows. It derives all of it from notifier.Workflow and
-// notifier.Summary.
+// they fold many tasks, attempts and workflows into few rows. It derives that from notifier.Workflow and
+// notifier.Summary. It also has why a limit holds work back and for how long (limit.go), and joins waiting tasks to
+// their limits (conditions.go).
 package view
 
 import (

@@ -22,6 +22,7 @@ import (
 
 	"go.temporal.io/api/taskqueue/v1"
 
+	"github.com/compozy/temporal-redis/internal/limits"
 	"github.com/compozy/temporal-redis/internal/reason"
 	"github.com/compozy/temporal-redis/notifier"
 )
@@ -185,20 +186,32 @@ func (s *Source) readHistory(
 	return nil
 }
 
-// Backlog returns about how many activities wait in a task queue, and for how long the oldest has waited.
-func (s *Source) Backlog(ctx context.Context, namespace, queue string) (count int, age time.Duration, err error) {
-	described, err := s.client.WorkflowService().DescribeTaskQueue(ctx, &workflowservice.DescribeTaskQueueRequest{
+// Backlog describes the activities that wait in a task queue.
+func (s *Source) Backlog(ctx context.Context, namespace, queue string) (limits.Backlog, error) {
+	described, err := s.client.WorkflowService().DescribeTaskQueue(withResourceID(ctx, queue), &workflowservice.DescribeTaskQueueRequest{
 		Namespace:     namespace,
 		TaskQueue:     &taskqueue.TaskQueue{Name: queue, Kind: enumspb.TASK_QUEUE_KIND_NORMAL},
 		TaskQueueType: enumspb.TASK_QUEUE_TYPE_ACTIVITY,
 		ReportStats:   true,
 	})
 	if err != nil {
-		return 0, 0, err
+		return limits.Backlog{}, err
 	}
 	stats := described.GetStats()
 	if stats == nil {
-		return 0, 0, fmt.Errorf("the server reports no statistics for the task queue %q; upgrade it", queue)
+		return limits.Backlog{}, fmt.Errorf("the server reports no statistics for the task queue %q; upgrade it", queue)
 	}
-	return int(stats.GetApproximateBacklogCount()), stats.GetApproximateBacklogAge().AsDuration(), nil
+	polled := lastPolls{}
+	for _, poller := range described.GetPollers() {
+		if polls(poller) {
+			polled.add(poller.GetIdentity(), poller.GetLastAccessTime().AsTime())
+		}
+	}
+	return limits.Backlog{
+		Count:             int(stats.GetApproximateBacklogCount()),
+		Age:               stats.GetApproximateBacklogAge().AsDuration(),
+		ArrivalsPerMinute: 60 * float64(stats.GetTasksAddRate()),
+		StartsPerMinute:   60 * float64(stats.GetTasksDispatchRate()),
+		LastPolls:         polled,
+	}, nil
 }

@@ -1,7 +1,7 @@
 // One workflow: its facts, its failure, and its tasks and children on a time axis.
 import { $, element, update, updateRows } from './dom.js';
 import { errorText, hideNeedlessButtons, state as errorState } from './error.js';
-import { address, badge, duration, elapsed, isFailure, moment, now, sentence, statuses } from './words.js';
+import { address, addressOfLimit, badge, duration, elapsed, isFailure, moment, now, sentence, statuses } from './words.js';
 
 const { namespace, temporalUi } = document.documentElement.dataset;
 
@@ -50,9 +50,11 @@ function pageOf(id, run) {
 }
 
 /** Why the workflow has failed, or is stuck. The note has the cause, and the whole error follows if it has more. */
-function reason({ status, note, error, failed_task: task }) {
+function reason({ status, note, error, failed_task: task, limit }) {
   if (!note) return [];
-  if (!isFailure(status)) return element('p', { class: 'notice' }, sentence(note));
+  const link = limit && 'limits' in document.documentElement.dataset &&
+    element('a', { href: addressOfLimit(limit) }, limit.startsWith('account:') ? 'Show the account' : 'Show the limit');
+  if (!isFailure(status)) return element('p', { class: 'notice' }, sentence(note), link);
   const verb = { FAILED: 'failed', TIMED_OUT: 'timed out', FAILING: 'keeps failing' }[status];
   const cause = task ? note.text.replace(`${task}: `, '') : note.text;
   const at = error?.indexOf(cause);
@@ -91,7 +93,7 @@ function tickText(at, axis) {
 const lengthOf = (span, axis) => Math.max((span.to ? Date.parse(span.to) : axis.end) - Date.parse(span.from), 0);
 
 const patterns = {
-  PENDING: 'waiting for a worker', lock: 'waiting for a lock or limit', redis: 'waiting for Redis', held: 'waiting',
+  PENDING: 'in the task queue', lock: 'waiting for a lock or limit', redis: 'waiting for Redis', held: 'waiting',
   RETRY: 'waiting for the next attempt', UNKNOWN: 'unknown',
 };
 

@@ -4,7 +4,7 @@ import { $, element, update } from './dom.js';
 import * as error from './error.js';
 import * as limits from './limits.js';
 import * as list from './list.js';
-import { address, moment, parameters, setClock } from './words.js';
+import { address, addressOfLimit, moment, parameters, setClock } from './words.js';
 
 const narrow = matchMedia('(max-width: 60rem)'); // list and workflow take turns
 
@@ -14,7 +14,7 @@ let selected = ''; // the workflow id of known.workflow
 let stream = null;
 let lost = '';     // why there is no stream
 
-const showsLimits = () => parameters().get('view') === 'limits'; // in place of a workflow
+const showsLimits = () => parameters().get('view') === 'limits'; // in place of the workflows
 
 // ---- Drawing
 
@@ -34,16 +34,18 @@ function drawChanges() {
   requestAnimationFrame(() => {
     drawing = false;
     const state = known.list.get('state');
-    document.title = selected ? `${selected} – Workflows` : 'Workflows';
-    if (selected || showsLimits()) document.body.className = 'one';
+    document.title = selected || showsLimits() ? `${selected || 'Limits'} – Workflows` : 'Workflows';
+    if (showsLimits()) document.body.className = 'limits';
+    else if (selected) document.body.className = 'one';
     else document.body.className = state?.workflows ? '' : 'none';
     update($('banner'), banners(state).map(content => element('p', {}, content)));
     update($('limit-banners'), !lost && !showsLimits() && limits.banners(known.list).map(content => element('p', {}, content)));
     $('list').classList.toggle('old', Boolean(lost));
     if (!listIsDrawn) list.show(known.list);
     listIsDrawn = true;
-    $('back').href = $('limits-back').href = address({ workflow: '', view: '' });
-    $('to-limits').href = address({ workflow: '', view: 'limits' });
+    $('back').href = address({ workflow: '', view: '' });
+    $('to-workflows').href = address({ workflow: '', view: '', open: '' });
+    $('to-limits').href = addressOfLimit('');
     $('limits').hidden = !showsLimits();
     if (showsLimits()) limits.show(known.list);
     $('detail').hidden = !selected;
@@ -161,6 +163,11 @@ addEventListener('click', event => {
   if (event.target.matches('button.same')) replace(list.toggleFold(event.target));
   if (event.target.matches('button.group')) {
     detail.toggleGroup(event.target);
+    drawChanges();
+  }
+  if (event.target.matches('button.copy')) limits.copy(event.target).then(drawChanges);
+  if (event.target.closest('.summary')) {
+    history.replaceState(null, '', limits.toggled(event.target));
     drawChanges();
   }
   const link = event.target.closest('a');

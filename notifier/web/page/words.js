@@ -22,6 +22,9 @@ export function address(change) {
   return '?' + next;
 }
 
+/** The address of the view of limits, with the row of this key open. */
+export const addressOfLimit = key => address({ workflow: '', view: 'limits', open: key });
+
 let ahead = 0; // of this computer's clock to the server's, in ms
 
 export function setClock(serverTime) { ahead = Date.now() - Date.parse(serverTime); }

@@ -1,18 +1,34 @@
-// Package usage carries the limits and locks that a workflow uses from package notifier to the page, without making
+// Package usage carries the limits and locks that a workflow uses from package notifier to the screens, without making
 // them part of the API of notifier.Summary.
 package usage
 
 import "time"
 
-// Use is a task that runs on a task queue with a limit, or that waits for a lock or limit.
+// Use is what a task does with a task queue, a limit, a lock or a provider's account.
 type Use struct {
+	Key
 	Task  string
-	Name  string    // of the task queue, lock or limit
 	Since time.Time // when the task started to run or to wait
-	Waits bool
-	// Lock is set if the task waits for a lock, and not for a limit.
-	Lock *Lock
+	Lock  *Lock     // set for WaitsForLock
 }
+
+// Key is what the tasks that do the same have in common.
+type Key struct {
+	Role Role
+	Name string // of the task queue, limit, lock or account
+}
+
+// Role is the kind of a Use.
+type Role int
+
+// The roles.
+const (
+	Runs          Role = iota + 1 // with a permit of its task queue
+	Queued                        // pending in a task queue, which may have no limit
+	WaitsForLimit                 // of either kind: events do not name it
+	WaitsForLock
+	WaitsForAccount
+)
 
 // Lock is the holder of a lock, as a waiter last saw it. The fields are empty if it is unknown.
 type Lock struct {

@@ -1,0 +1,154 @@
+package view
+
+import (
+	"cmp"
+	"strings"
+	"time"
+
+	"github.com/compozy/temporal-redis/internal/limits"
+	"github.com/compozy/temporal-redis/internal/limits/usage"
+	"github.com/compozy/temporal-redis/internal/reason"
+	"github.com/compozy/temporal-redis/notifier"
+)
+
+// queuedAfter is how long a task is pending before its limit explains that.
+const queuedAfter = time.Second
+
+// Conditions are what screens know besides the events, and explain why a task waits: an outage of Redis, and the
+// limits. No worker has seen a task that is still in its task queue, so no event can name its limit. The zero value
+// knows nothing.
+type Conditions struct {
+	Outage notifier.Outage
+	// Limits returns the limits. It is called only for tasks that wait. It may be nil.
+	Limits func() Reading
+}
+
+// Task returns the state to show for a task.
+func (c Conditions) Task(state notifier.State) notifier.State {
+	if c.Outage.Away {
+		return state.DuringOutage()
+	}
+	use := usage.Use{Since: state.Since}
+	switch {
+	case state.Status == notifier.StatusPending:
+		use.Key = usage.Key{Role: usage.Queued, Name: state.Event().TaskQueue}
+	case state.Status == notifier.StatusWaiting && state.Wait != nil && state.Wait.Places > 0:
+		use.Key = usage.Key{Role: usage.WaitsForLimit, Name: state.Wait.Lock}
+	}
+	if limit := c.limitOf(use); limit != nil {
+		return behind(limit, state)
+	}
+	return state
+}
+
+// Workflow returns the summary to show for a workflow.
+func (c Conditions) Workflow(w *notifier.Summary) *notifier.Summary {
+	if c.Outage.Away {
+		return w.DuringOutage()
+	}
+	blocker := c.Blocker(w)
+	if blocker.Limit == nil {
+		return w
+	}
+	shown := *w
+	if blocker.Limit.Cause() == NoWorkers {
+		shown.QueueWithoutWorker = blocker.Limit.Name
+		return &shown
+	}
+	if w.QueueWithoutWorker == blocker.Limit.Name { // its workers do not poll because they must not
+		shown.QueueWithoutWorker = ""
+	}
+	if status := WorkflowStatus(&shown); status == Failing || status == Unknown || status == notifier.StatusPaused {
+		return &shown
+	}
+	if AccountOf(w.TaskState) != "" && !blocker.Limit.IsStopped(time.Now()) { // the limit is full because the provider is slow
+		return &shown
+	}
+	shown.Task = blocker.first.Task
+	if blocker.tasks > 1 {
+		shown.Task = Count(blocker.tasks, "task")
+	}
+	shown.TaskState = behind(blocker.Limit, notifier.State{Since: blocker.first.Since})
+	return &shown
+}
+
+// Blocker is the limit for which most tasks of a workflow wait. The zero value is none.
+type Blocker struct {
+	Limit *Limit
+	tasks int
+	first usage.Use
+}
+
+// Blocker returns the limit that explains the wait of a workflow.
+func (c Conditions) Blocker(w *notifier.Summary) (most Blocker) {
+	uses := usage.Of(w)
+	if len(uses) == 0 && w.QueueWithoutWorker != "" && w.Task != "" { // the events of version 0.5.0 name no task queue
+		uses = []usage.Use{{Key: usage.Key{Role: usage.Queued, Name: w.QueueWithoutWorker}, Task: w.Task, Since: w.TaskState.Since}}
+	}
+	var byID map[limits.ID]Blocker
+	for _, use := range uses {
+		limit := c.limitOf(use)
+		if limit == nil {
+			continue
+		}
+		if byID == nil {
+			byID = make(map[limits.ID]Blocker)
+		}
+		b := byID[limit.ID]
+		if b.tasks++; b.Limit == nil || use.Since.Before(b.first.Since) {
+			b.Limit, b.first = limit, use
+		}
+		byID[limit.ID] = b
+		if b.tasks > most.tasks {
+			most = b
+		}
+	}
+	return most
+}
+
+// limitOf returns the limit that explains a task's wait better than its event does, or nil.
+func (c Conditions) limitOf(use usage.Use) *Limit {
+	waits := use.Role == usage.WaitsForLimit || (use.Role == usage.Queued && time.Since(use.Since) >= queuedAfter)
+	if !waits || use.Name == "" || c.Limits == nil || c.Outage.Away {
+		return nil
+	}
+	byID := c.Limits().byID
+	queue := byID[limits.ID{Kind: limits.Queue, Name: use.Name}]
+	if use.Role == usage.Queued {
+		if queue == nil || len(queue.Workers) == 0 && queue.Cause() != NoWorkers { // no worker obeys the limit
+			return nil
+		}
+		return queue.WithQueued(1, 0)
+	}
+	limit := cmp.Or(byID[limits.ID{Kind: limits.Named, Name: use.Name}], queue) // events do not name the kind
+	if limit == nil || limit.Kind == limits.Named && limit.Reason == limits.Open {
+		return nil
+	}
+	return limit
+}
+
+// AccountOf returns the provider's account for which a task waits, or "".
+func AccountOf(state notifier.State) string {
+	if state.Status != notifier.StatusWaiting || state.Wait == nil {
+		return ""
+	}
+	return state.Wait.Account
+}
+
+// IsBehindLimit reports whether Conditions have joined a state to its limit.
+func IsBehindLimit(state notifier.State) bool {
+	return state.Status == notifier.StatusWaiting && state.Wait != nil && strings.HasPrefix(state.Reason, reason.Limit)
+}
+
+// behind returns the state of a task that waits for a limit.
+func behind(limit *Limit, state notifier.State) notifier.State {
+	if limit.Cause() == NoWorkers {
+		state.Status, state.Wait = notifier.StatusPending, nil
+		state.Reason = (&notifier.Run{QueueWithoutWorker: limit.Name}).Note().Text
+		return state
+	}
+	state.Status = notifier.StatusWaiting
+	state.Reason = reason.Limit + limit.Name + " (" + limit.Why(time.Now()) + ")"
+	state.Wait = &notifier.Wait{Lock: limit.Name}
+	return state
+}

@@ -1,0 +1,233 @@
+package view
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/compozy/temporal-redis/internal/limits"
+)
+
+// Limit is a limit as screens show it. Its Waiters and OldestWait include the Backlog.
+type Limit struct {
+	limits.Status
+	// Backlog is that of a task queue. It is nil if Temporal was not queried, or did not respond.
+	Backlog *limits.Backlog
+	// Unlimited has the identities of the task queue's pollers that do not have the limit.
+	Unlimited []string
+}
+
+func (l *Limit) addBacklog(backlog limits.Backlog) {
+	l.Backlog = &backlog
+	l.Waiters += backlog.Count
+	l.OldestWait = max(l.OldestWait, backlog.Age)
+	l.StartsPerMinute = cmp.Or(l.StartsPerMinute, backlog.StartsPerMinute) // Temporal's rate lags, but needs no report
+	l.Unlimited = limits.PollersWithoutLimit(l.Status, backlog.LastPolls)
+}
+
+// LacksBacklog reports whether more activities may wait in Temporal than Waiters counts.
+func (l *Limit) LacksBacklog() bool { return l.Kind == limits.Queue && l.Backlog == nil }
+
+// WithQueued returns the limit with the tasks that events show in its task queue, unless Temporal has counted them.
+func (l *Limit) WithQueued(tasks int, oldest time.Duration) *Limit {
+	if !l.LacksBacklog() {
+		return l
+	}
+	known := *l
+	known.Waiters += tasks
+	known.OldestWait = max(l.OldestWait, oldest)
+	return &known
+}
+
+// Buckets returns those of an account, or the token budget as one.
+func (l *Limit) Buckets() []limits.Bucket {
+	if l.Account != nil {
+		return l.Account.Buckets
+	}
+	perMinute := float64(l.Effective.TokensPerMinute)
+	if perMinute == 0 {
+		return nil
+	}
+	return []limits.Bucket{{Name: "tokens", Left: int64(l.TokensLeft), Size: int64(perMinute * limits.Burst.Minutes()), PerMinute: perMinute}}
+}
+
+// Cause is why activities wait for a limit. Its values appear in JSON, and limits.js has their words.
+type Cause string
+
+// The causes. The zero value means that the limit holds nothing back.
+const (
+	NoWorkers Cause = "no_workers" // all workers of the task queue have gone
+	Paused          = Cause(limits.Paused)
+	Backoff         = Cause(limits.Backoff)
+	Budget          = Cause(limits.Budget)
+	Provider  Cause = "provider" // an account has no room for the next request
+	Full      Cause = "full"
+	Queued    Cause = "queued" // activities wait although permits are free
+)
+
+const (
+	// idlePermitAge is the age below which the permit of a task queue may be that of an idle worker's poll.
+	idlePermitAge = 2 * time.Second
+	// longQueue is the wait from which a limit with free permits is reported all the same. Short activities leave
+	// permits free for moments, and the workers may lack slots.
+	longQueue = 10 * time.Second
+	// longDebt is the debt from which its end is news. A budget that is used in full is in debt again and again.
+	longDebt = 10 * time.Second
+)
+
+// Cause returns why activities wait for the limit, or would.
+func (l *Limit) Cause() Cause {
+	isYoung := func(h limits.Holder) bool { return h.Age < idlePermitAge }
+	mayBeIdle := l.Kind == limits.Queue && l.Waiters == 0 && slices.ContainsFunc(l.Holders, isYoung)
+	betweenDebts := l.TokensLeft < l.Effective.TokensPerMinute/60 && l.Effective.TokensPerMinute > 0
+	switch {
+	case !l.LastSeen.IsZero() && len(l.Unlimited) == 0:
+		return NoWorkers
+	case l.Reason != limits.Open:
+		return Cause(l.Reason)
+	case l.Account != nil && l.Waiters > 0:
+		return Provider
+	case len(l.Holders) >= max(l.Effective.Concurrency, 1) && !mayBeIdle:
+		return Full
+	case l.Waiters > 0 && betweenDebts:
+		return Budget
+	case l.Waiters > 0 && l.OldestWait >= longQueue:
+		return Queued
+	}
+	return ""
+}
+
+// IsStopped reports whether nothing starts for a while, as opposed to a backlog that moves.
+func (l *Limit) IsStopped(now time.Time) bool {
+	switch l.Cause() {
+	case NoWorkers, Paused, Backoff:
+		return true
+	case Budget:
+		return l.NotBefore.Sub(now) >= longDebt
+	}
+	return false
+}
+
+// Drain is an estimate of when no activity will wait for a limit any more. The zero value is unknown.
+type Drain struct {
+	In time.Duration
+	// Grows means that activities arrive as fast as they start, or faster. In then covers only those that wait now.
+	Grows bool
+}
+
+// Drain returns the estimate at the present rates. There is none while the limit is stopped, or its backlog is unknown.
+func (l *Limit) Drain(now time.Time) (d Drain) {
+	if l.Account != nil && l.Waiters > 0 {
+		return Drain{In: max(l.Account.DrainsAt.Sub(now), time.Second)}
+	}
+	if l.Waiters == 0 || l.StartsPerMinute == 0 || l.LacksBacklog() || l.IsStopped(now) {
+		return Drain{}
+	}
+	rate := l.StartsPerMinute
+	if l.Backlog != nil {
+		d.Grows = l.Backlog.ArrivalsPerMinute >= rate
+		if !d.Grows {
+			rate -= l.Backlog.ArrivalsPerMinute
+		}
+	}
+	const longest = 1000 * 24 * 60 // minutes; a Duration could overflow
+	d.In = time.Duration(min(float64(l.Waiters)/rate, longest) * float64(time.Minute))
+	return d
+}
+
+// String returns "about 3m", "over 3m" for a backlog that grows, or "".
+func (d Drain) String() string {
+	switch {
+	case d.In == 0:
+		return ""
+	case d.Grows:
+		return "over " + Roughly(d.In)
+	}
+	return "about " + Roughly(d.In)
+}
+
+// Why tells a waiting task the cause and its end, such as "5 of 5 in use, drains in about 3m". Its times are rough, so
+// that the text seldom changes.
+func (l *Limit) Why(now time.Time) string {
+	why := fmt.Sprintf("%d of %d in use", len(l.Holders), l.Effective.Concurrency)
+	switch l.Cause() {
+	case Paused:
+		why = "paused by " + l.Pause.By
+	case Backoff:
+		why = "backing off"
+	case Budget:
+		why = "out of tokens"
+	}
+	if l.IsStopped(now) && !l.NotBefore.IsZero() {
+		return why + ", resumes in " + Roughly(l.NotBefore.Sub(now))
+	}
+	if drain := l.Drain(now); drain.In > 0 {
+		return why + ", drains in " + drain.String()
+	}
+	return why
+}
+
+// Warnings returns sentences about workers that undermine the limit of a task queue. They contain names from workers.
+func (l *Limit) Warnings() (warnings []string) {
+	processes := make(map[limits.Values][]string)
+	for _, w := range l.Workers {
+		if l.Kind == limits.Queue && w.Base.Concurrency > 0 {
+			processes[w.Base] = append(processes[w.Base], w.Process)
+		}
+	}
+	if len(processes) > 1 {
+		var versions []string
+		for _, base := range slices.SortedFunc(maps.Keys(processes), compareValues) {
+			versions = append(versions, describeValues(base)+" on "+firstFew(processes[base]))
+		}
+		warnings = append(warnings, "Workers disagree about the limit: "+strings.Join(versions, "; ")+". Each obeys its own.")
+	}
+	if len(l.Unlimited) > 0 {
+		warnings = append(warnings, "Polled without the limit by "+firstFew(l.Unlimited)+". Give every worker of the task queue the same QueueLimits.")
+	}
+	return warnings
+}
+
+func compareValues(a, b limits.Values) int {
+	return cmp.Or(cmp.Compare(a.Concurrency, b.Concurrency), cmp.Compare(a.TokensPerMinute, b.TokensPerMinute))
+}
+
+func describeValues(v limits.Values) string {
+	if v.TokensPerMinute == 0 {
+		return Count(v.Concurrency, "permit")
+	}
+	return fmt.Sprintf("%s and %d tokens/min", Count(v.Concurrency, "permit"), v.TokensPerMinute)
+}
+
+func firstFew(names []string) string {
+	const most = 3
+	if len(names) > most {
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
+	}
+	return strings.Join(names, ", ")
+}
+
+// Roughly rounds a duration: "15s", "4m", "1h20m" or "3d".
+func Roughly(d time.Duration) string {
+	const step, day = 5 * time.Second, 24 * time.Hour
+	switch minutes := int(d.Round(time.Minute).Minutes()); {
+	case d <= 90*time.Second:
+		return fmt.Sprintf("%.0fs", max(d+step-1, step).Truncate(step).Seconds())
+	case minutes < 60:
+		return fmt.Sprintf("%dm", minutes)
+	case d < 2*day:
+		return strings.Replace(fmt.Sprintf("%dh%dm", minutes/60, minutes%60/10*10), "h0m", "h", 1)
+	}
+	return fmt.Sprintf("%dd", d.Round(day)/day)
+}
+
+// Rounded returns a rate with the precision that it has: 0.4, 12 or 1300.
+func Rounded(rate float64) float64 {
+	twoDigits, _ := strconv.ParseFloat(strconv.FormatFloat(rate, 'g', 2, 64), 64)
+	return math.Round(twoDigits*10) / 10
+}

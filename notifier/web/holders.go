@@ -1,0 +1,63 @@
+package web
+
+import (
+	"net/http"
+
+	"github.com/compozy/temporal-redis/notifier"
+)
+
+// A WAITING event names the holder of the lock, whose workflow the client may not be allowed to read.
+
+// anotherWorkflow stands for such a holder in sentences.
+const anotherWorkflow = "another workflow"
+
+// readerOf returns a function that reports whether a request may read a workflow. It remembers the last result, since
+// the waiters of a lock all name the same holder.
+func (h *handler) readerOf(r *http.Request) (mayRead func(workflowID string) bool) {
+	var last string
+	var may bool
+	return func(id string) bool {
+		if id != last {
+			last, may = id, h.allowed(r, id)
+		}
+		return may
+	}
+}
+
+// waitForPrograms returns a wait, which may be nil, without a holder that the client may not read.
+func waitForPrograms(wait *notifier.Wait, mayRead func(workflowID string) bool) *notifier.Wait {
+	if wait == nil || wait.WorkflowID == "" || mayRead(wait.WorkflowID) {
+		return wait
+	}
+	hidden := *wait
+	hidden.WorkflowID, hidden.Task = "", ""
+	return &hidden
+}
+
+// waitForPage is waitForPrograms with anotherWorkflow as that holder.
+func waitForPage(wait *notifier.Wait, mayRead func(workflowID string) bool) *notifier.Wait {
+	shown := waitForPrograms(wait, mayRead)
+	if shown != wait {
+		shown.WorkflowID = anotherWorkflow
+	}
+	return shown
+}
+
+// summaryForPage applies waitForPage to the task that a summary's note is about.
+func summaryForPage(w *notifier.Summary, mayRead func(workflowID string) bool) *notifier.Summary {
+	wait := waitForPage(w.TaskState.Wait, mayRead)
+	if wait == w.TaskState.Wait {
+		return w
+	}
+	shown := *w
+	shown.TaskState.Wait = wait
+	return &shown
+}
+
+// noteForPage returns a note without a link to anotherWorkflow.
+func noteForPage(note notifier.Note) notifier.Note {
+	if note.WorkflowID == anotherWorkflow {
+		note.WorkflowID = ""
+	}
+	return note
+}

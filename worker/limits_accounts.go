@@ -1,0 +1,50 @@
+package worker
+
+import (
+	"context"
+	"errors"
+
+	"github.com/compozy/temporal-redis/internal/accounts"
+	"github.com/compozy/temporal-redis/internal/keys"
+	"github.com/compozy/temporal-redis/internal/limits"
+	"github.com/compozy/temporal-redis/redisstate"
+)
+
+// maxListedAccounts is the number of accounts in Plugin.Limits, those that were used last.
+const maxListedAccounts = 200
+
+// listAccounts returns the accounts of model providers as limits. A user whose ACL allows only limits gets none.
+func (p *Plugin) listAccounts(ctx context.Context) ([]LimitStatus, error) {
+	client, options, err := p.Redis(ctx)
+	if err != nil {
+		return nil, err
+	}
+	space, err := keys.NewSpace(options.Namespace, "")
+	if err != nil {
+		return nil, err
+	}
+	listed, err := accounts.NewAdmin(client, space).List(ctx, maxListedAccounts)
+	if errors.Is(err, redisstate.ErrDenied) {
+		return nil, nil
+	}
+	all := make([]LimitStatus, len(listed))
+	for i, account := range listed {
+		all[i] = limitOfAccount(account)
+	}
+	return all, err
+}
+
+func limitOfAccount(a accounts.Status) LimitStatus {
+	s := LimitStatus{
+		ID:      LimitID{Kind: limits.Account, Name: a.Name},
+		Waiters: a.Waiters,
+		Account: &limits.AccountStatus{Cause: a.Cause, DrainsAt: a.DrainsAt},
+	}
+	if !a.PausedUntil.IsZero() {
+		s.Reason, s.NotBefore, s.BackoffUntil = limits.Backoff, a.PausedUntil, a.PausedUntil
+	}
+	for _, bucket := range a.Buckets {
+		s.Account.Buckets = append(s.Account.Buckets, limits.Bucket(bucket))
+	}
+	return s
+}
