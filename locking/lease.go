@@ -274,7 +274,7 @@ func (l *Lease) requestRelease(ctx context.Context) error {
 // lossText explains the reasons for the loss of a lease.
 var lossText = map[string]string{
 	telemetry.LostExpired:   "no renewal succeeded in time",
-	telemetry.LostGone:      "redis no longer has the lock (flushed, restarted, deleted, or expired early)",
+	telemetry.LostGone:      "an operator has taken the lock away (temporal-redis locks release), or Redis has lost it",
 	telemetry.LostDeadline:  "the time of WithDeadline has passed",
 	telemetry.LostSuspended: "the machine was suspended, or its clock was set, past the end of the lease",
 	telemetry.LostClosed:    "the manager was closed",

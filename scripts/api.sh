@@ -14,22 +14,16 @@ old=$(mktemp -d)
 trap 'rm -rf "$old"' EXIT
 git archive "$release" | tar -x -C "$old"
 
-# incompatible MODULE: prints the incompatible changes of the module in that directory.
-incompatible() {
-	local path
-	path=$(go -C "$1" list -m)
-	(cd "$old/$1" && "$apidiff" -m -w "$old/api" "$path")
-	(cd "$1" && "$apidiff" -m -incompatible "$old/api" "$path" 2>"$old/log") || { cat "$old/log" >&2 && return 1; }
-}
+module=$(go list -m)
+(cd "$old" && "$apidiff" -m -w api "$module")
+if ! "$apidiff" -m -incompatible "$old/api" "$module" >"$old/changes" 2>"$old/log"; then
+	cat "$old/log" >&2 # otherwise it only names the internal packages
+	exit 1
+fi
 
 # Nobody imports programs, and each release changes the version.
-allowed='^- (package .*/|\./)(cmd|examples|badger2redis)[/.:]|^- \./worker\.Version: value changed'
-code=0
-for module in . migrate; do
-	incompatible "$module" >"$old/changes"
-	if grep -Ev "$allowed" "$old/changes" >&2; then
-		echo "[$module] these changes break programs that were written for the release $release; keep the old names and types" >&2
-		code=1
-	fi
-done
-exit $code
+allowed='^- (package .*/|\./)(cmd|examples)[/.:]|^- \./worker\.Version: value changed'
+if grep -Ev "$allowed" "$old/changes" >&2; then
+	echo "these changes break programs that were written for the release $release; keep the old names and types" >&2
+	exit 1
+fi

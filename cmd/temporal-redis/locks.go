@@ -48,8 +48,12 @@ func locks(s streams, env lookup) *cobra.Command {
 
 func (c *locksCommand) addFlags(cmd *cobra.Command) {
 	c.readsLocks = true
-	c.flags(cmd.Flags())
-	cmd.Flags().BoolVar(&c.asJSON, "json", false, "print one JSON array instead of a table")
+	f := cmd.Flags()
+	c.flags(f)
+	f.BoolVar(&c.asJSON, "json", false, "print one JSON array instead of a table")
+	f.StringVar(&c.temporalAddress, "temporal", "",
+		"env, to take the Temporal namespace from the TEMPORAL_* variables and the default profile; locks never connects to Temporal")
+	f.StringVar(&c.temporalProfile, "temporal-profile", "", "take the Temporal namespace from this profile of the temporal CLI")
 }
 
 func (c *locksCommand) run(ctx context.Context, s streams, env lookup) error {
@@ -76,6 +80,9 @@ const reportsTimeout = 3 * time.Second
 // read returns the locks and permits, and for each master the rest of its quarantine. It sends its requests
 // concurrently, because each waits for a server that is unavailable.
 func (c *locksCommand) read(ctx context.Context, s streams, env lookup) (held []locking.Held, grantsIn []time.Duration, err error) {
+	if _, err := c.temporalOptions(env); err != nil { // for the namespace, which names the keys
+		return nil, nil, err
+	}
 	err = c.withPlugin(ctx, s, env, func(ctx context.Context, plugin *worker.Plugin) error {
 		manager, err := plugin.Locks(ctx)
 		if err != nil {
