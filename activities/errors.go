@@ -15,13 +15,13 @@ import (
 var (
 	// ErrNoPlugin means that the context does not belong to an activity on a worker with the plugin.
 	ErrNoPlugin = errors.New("no Redis plugin in this context; " +
-		"call it with an activity's context, and add worker.NewPlugin to the worker or its client")
+		"call it with an activity's context, and add the plugin of temporalredis.NewPlugin to the worker's client")
 	// ErrNoConfig means that the activity was scheduled without a config.
 	ErrNoConfig = errors.New("the activity was scheduled without a config; " +
-		"use interceptors.WithConfig in the workflow, and add the plugin to the worker that runs the workflow")
+		"use temporalredis.WithConfig in the workflow, and add the plugin to the worker that runs the workflow")
 	// ErrNoLease means that the activity holds no lease.
 	ErrNoLease = errors.New("the activity holds no lease; " +
-		"schedule it with interceptors.WithLock, inside RunLocked, or with the policy interceptors.Critical")
+		"schedule it with temporalredis.WithLock, inside RunLocked, or with the policy interceptors.Critical")
 	// ErrNoLimit means that the activity does not run under a limit to which Spend or Backoff could apply.
 	ErrNoLimit = errors.New("the activity runs under no limit")
 )

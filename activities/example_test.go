@@ -81,7 +81,7 @@ func ExampleStore() {
 	fmt.Println(activities.ErrNoPlugin)
 	// Output:
 	// true
-	// no Redis plugin in this context; call it with an activity's context, and add worker.NewPlugin to the worker or its client
+	// no Redis plugin in this context; call it with an activity's context, and add the plugin of temporalredis.NewPlugin to the worker's client
 }
 
 func check(err error) {

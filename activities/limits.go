@@ -20,7 +20,7 @@ import (
 func Spend[N ~int | ~int32 | ~int64](ctx context.Context, tokens N) error {
 	scope := limits.FromContext(ctx)
 	if scope == nil || !scope.Spend(int(tokens)) {
-		return missing(ctx, "spend", fmt.Errorf("%w with a token budget; add its task queue to worker.Options.QueueLimits", ErrNoLimit))
+		return missing(ctx, "spend", fmt.Errorf("%w with a token budget; add its task queue to the plugin's Options.QueueLimits", ErrNoLimit))
 	}
 	return nil
 }
@@ -35,7 +35,7 @@ func Spend[N ~int | ~int32 | ~int64](ctx context.Context, tokens N) error {
 func Backoff(ctx context.Context, d time.Duration) error {
 	scope := limits.FromContext(ctx)
 	if scope == nil || !scope.Backoff(d) {
-		return missing(ctx, "backoff", fmt.Errorf("%w; add its task queue to worker.Options.QueueLimits, or schedule it with WithLimit", ErrNoLimit))
+		return missing(ctx, "backoff", fmt.Errorf("%w; add its task queue to the plugin's Options.QueueLimits, or schedule it with WithLimit", ErrNoLimit))
 	}
 	return nil
 }

@@ -75,7 +75,7 @@ func TestActivity(t *testing.T) {
 		env := testsuite.NewActivityEnvironment(t, testsuite.Options{})
 		env.RegisterActivity(charge)
 		_, err := env.ExecuteActivity(charge)
-		if err == nil || !strings.Contains(err.Error(), "interceptors.WithConfig") {
+		if err == nil || !strings.Contains(err.Error(), "temporalredis.WithConfig") {
 			t.Errorf("got %v; want the remedy", err)
 		}
 	})

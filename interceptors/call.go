@@ -149,7 +149,7 @@ func (c *call) checkNamespace() error {
 		return nil
 	}
 	return fmt.Errorf("%w: the plugin's keys belong to Temporal namespace %q, but the activity is in %q; "+
-		"put the plugin on the worker's client, or set worker.Options.TemporalNamespace", errPolicy, ofKeys, ofActivity)
+		"put the plugin on the worker's client, or set its Options.TemporalNamespace", errPolicy, ofKeys, ofActivity)
 }
 
 // checkAttemptsLeft fails if the server has started more attempts than the retry policy allows. Version 0.1

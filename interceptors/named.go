@@ -93,7 +93,7 @@ func (n *named) validate() error {
 func validateLimit(function string, l limit) error {
 	err := validateName(function, l.Name)
 	if l.Permits < 1 {
-		return errors.Join(err, fmt.Errorf("interceptors.%s: the limit %q is %d; use 1 or more", function, excerpt.Of(l.Name, 40), l.Permits))
+		return errors.Join(err, fmt.Errorf("%s: the limit %q is %d; use 1 or more", function, excerpt.Of(l.Name, 40), l.Permits))
 	}
 	return err
 }
@@ -101,12 +101,12 @@ func validateLimit(function string, l limit) error {
 func validateName(function, name string) error {
 	switch {
 	case name == "":
-		return fmt.Errorf("interceptors.%s: the name is empty; name what the activity needs, such as \"customer/acme\"", function)
+		return fmt.Errorf("%s: the name is empty; name what the activity needs, such as \"customer/acme\"", function)
 	case len(name) > MaxNameBytes:
-		return fmt.Errorf("interceptors.%s: the name %q… has %d bytes; use at most %d, for example a hash",
+		return fmt.Errorf("%s: the name %q… has %d bytes; use at most %d, for example a hash",
 			function, excerpt.Of(name, 40), len(name), MaxNameBytes)
 	case !utf8.ValidString(name):
-		return fmt.Errorf("interceptors.%s: the name %q is not UTF-8; encode binary ids, for example in hex", function, name)
+		return fmt.Errorf("%s: the name %q is not UTF-8; encode binary ids, for example in hex", function, name)
 	}
 	return nil
 }

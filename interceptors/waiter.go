@@ -201,7 +201,7 @@ func (w *waiter) prepareOnce(ctx context.Context, wait *turnWait) (mayStart bool
 }
 
 var errNoRef = errors.New("the policy requires a config, but the call has no ref; " +
-	"schedule it with interceptors.WithConfig, or set Policy.Config to Default")
+	"schedule it with temporalredis.WithConfig, or set Policy.Config to Default")
 
 // loadConfig reads the config of the call's ref, unless it has done so before an outage.
 func (w *waiter) loadConfig(ctx context.Context) error {

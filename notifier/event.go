@@ -248,7 +248,7 @@ func (e *Event) check(maxData int) error {
 	}
 	if len(e.Data) > maxData {
 		return invalidEvent("data is %d bytes long, more than the %d of MaxDataBytes; "+
-			"raise that (in worker.Options.Events, or in PublisherOptions), or publish a reference to it", len(e.Data), maxData)
+			"raise that (in the plugin's Options.Events, or in PublisherOptions), or publish a reference to it", len(e.Data), maxData)
 	}
 	if e.Data != nil && !json.Valid(e.Data) {
 		return invalidEvent("data is not valid JSON; encode it with encoding/json")

@@ -24,7 +24,7 @@ func TestPublisher_names_the_option_that_allows_a_large_event(t *testing.T) {
 	}
 
 	err := publishWith(notifier.PublisherOptions{})
-	wantErrorWith(t, err, "MaxDataBytes", "worker.Options.Events")
+	wantErrorWith(t, err, "MaxDataBytes", "Options.Events")
 	if err := publishWith(notifier.PublisherOptions{MaxDataBytes: 32 << 10}); err != nil {
 		t.Errorf("got %v with a higher limit; want no error", err)
 	}

@@ -371,8 +371,12 @@ func TestLocksRelease_cancels_the_holder_and_the_next_has_a_higher_fencing_token
 	_, err := answer("y\n")
 	noError(t, err)
 	f.until("the next holder runs, and the first is canceled", func() bool { return len(fences) == 1 && len(causes) == 1 })
-	if next, cause := <-fences, <-causes; next <= first || !errors.Is(cause, locking.ErrLost) {
+	next, cause := <-fences, <-causes
+	if next <= first || !errors.Is(cause, locking.ErrLost) {
 		t.Errorf("got the fencing token %d after %d, and the cause %v; want a higher one, and ErrLost", next, first, cause)
+	}
+	if !strings.Contains(cause.Error(), "an operator") {
+		t.Errorf("got the cause %q; want it to name the operator", cause)
 	}
 	f.as("oncall", "locks release NAME --yes")
 	f.until("the third holder runs", func() bool { return len(fences) == 1 })

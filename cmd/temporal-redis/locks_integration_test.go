@@ -174,3 +174,27 @@ func TestLocks_names_masters_in_quarantine(t *testing.T) {
 		t.Errorf("with --json: got output %q, errors %q; want an empty array, and the lines as errors", out, errs)
 	}
 }
+
+func TestLocks_takes_the_namespace_from_the_variables_of_Temporal(t *testing.T) {
+	t.Parallel()
+	env := startLockMasters(t, 1).env
+	env["TEMPORAL_NAMESPACE"], env["TEMPORAL_CONFIG_FILE"] = "shop", configFile(t, "")
+	for _, command := range []string{"locks", "locks release acme"} {
+		_, out, errs := runCLI(t, env, strings.Fields(command+" --temporal env")...)
+		if !strings.Contains(out+errs, "in the namespace temporal-redis:shop") {
+			t.Errorf("%s: got output %q, errors %q; want the namespace of shop", command, out, errs)
+		}
+	}
+}
+
+func TestLocksRelease_explains_the_permits_of_a_task_queue(t *testing.T) {
+	t.Parallel()
+	masters := startLockMasters(t, 1)
+	lease, err := masters.open(t).Acquire(t.Context(), "anthropic", locking.WithPlaces(1), locking.ForTaskQueue())
+	noError(t, err)
+	code, _, errs := runCLI(t, masters.env, "locks", "release", "anthropic", "--permit", "1", "--yes")
+	if code != 1 || !strings.Contains(errs, "anthropic is a task queue") {
+		t.Errorf("got exit code %d, errors %q; want to read that it is a task queue", code, errs)
+	}
+	noError(t, lease.Renew(t.Context()))
+}

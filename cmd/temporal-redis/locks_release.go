@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
 
+	"github.com/compozy/temporal-redis/internal/screen/view"
 	"github.com/compozy/temporal-redis/locking"
 	"github.com/compozy/temporal-redis/worker"
 )
@@ -103,6 +104,11 @@ func (c *releaseCommand) find(all []locking.Held, name string, dialog io.Writer,
 	named := slices.DeleteFunc(slices.Clone(all), func(h locking.Held) bool { return h.Resource != name || h.TaskQueue })
 	if i := slices.IndexFunc(named, func(h locking.Held) bool { return h.Place == c.permit }); i >= 0 {
 		return named[i], nil
+	}
+	isQueue := slices.ContainsFunc(all, func(h locking.Held) bool { return h.Resource == name && h.TaskQueue })
+	if len(named) == 0 && isQueue {
+		return locking.Held{}, fmt.Errorf("%s is a task queue, whose workers would take a released permit again; "+
+			"to free one, stop the activity or its worker, or allow more: %s", quoted(name), view.Command("limits set", []string{name, "N"}))
 	}
 	if len(named) == 0 {
 		return locking.Held{}, fmt.Errorf("nobody holds a lock %s in the namespace %s; temporal-redis locks lists the locks", quoted(name), namespace)
