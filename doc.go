@@ -1,6 +1,6 @@
-// Package temporalredis is a plugin for Temporal workers. With Redis, it adds limits and token
-// budgets over all workers, locks with fencing tokens, configs outside workflow history, and live
-// status. While Redis is unavailable, the activities that need it wait.
+// Package temporalredis is a plugin for Temporal workers. With Redis, it keeps all workers within
+// a model provider's rate limits, and adds limits and locks with fencing tokens, configs outside
+// workflow history, and live status. While Redis is unavailable, the activities that need it wait.
 //
 // # Add the plugin
 //
@@ -22,13 +22,17 @@
 // takes a permit before it polls, so the backlog stays in Temporal, with its priorities.
 //
 //	plugin, err := temporalredis.NewPlugin(temporalredis.Options{
-//		QueueLimits: map[string]temporalredis.Limit{"anthropic": {Concurrency: 20, TokensPerMinute: 400_000}},
+//		QueueLimits: map[string]temporalredis.Limit{"anthropic": {Concurrency: 20}},
 //	})
 //
-// The activity reports what a call has used with [Spend], and a 429 with [Backoff].
+// Give the provider's SDK a [Transport]. It learns the provider's limits from the responses, holds
+// requests back until they fit, and sends them again after a 429.
 //
-//	_ = temporalredis.Spend(ctx, usage.InputTokens+usage.OutputTokens)
-//	_ = temporalredis.Backoff(ctx, retryAfter) // all workers wait
+//	httpClient := &http.Client{Transport: &temporalredis.Transport{}}
+//	api := anthropic.NewClient(option.WithHTTPClient(httpClient), option.WithMaxRetries(0))
+//
+// To use less than a provider allows, give the limit a TokensPerMinute. The activity then reports
+// what a call has used with [Spend]. Without a Transport, it reports a 429 with [Backoff].
 //
 // # Take turns
 //

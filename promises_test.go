@@ -66,6 +66,15 @@ var promises = []promise{
 	{"retry policy", "No worker runs your code more often"},
 	{"canceled or terminated", "The code of an activity that was canceled"},
 
+	// providers.md
+	{"pauses its account", "A rejection pauses its account"},
+	{"A wait for a provider", "A wait for a provider"},
+	{"requests of an account", "A worker sends the requests"},
+	{"not starved", "A large request"},
+	{"One response", "One response stops"},
+	{"Redis fails no request", "Redis fails no request"},
+	{"No credential", "No credential"},
+
 	// security.md
 	{"certificate", "New connections use the certificate"},
 }

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -16,6 +17,8 @@ import (
 	"go.temporal.io/sdk/workflow"
 
 	temporalredis "github.com/compozy/temporal-redis"
+	"github.com/compozy/temporal-redis/internal/testinfra/standin/anthropic"
+	"github.com/compozy/temporal-redis/internal/testinfra/standin/option"
 	"github.com/compozy/temporal-redis/notifier"
 	"github.com/compozy/temporal-redis/notifier/web"
 	"github.com/compozy/temporal-redis/testsuite"
@@ -27,7 +30,7 @@ import (
 
 func runWorkers() error {
 	plugin, err := temporalredis.NewPlugin(temporalredis.Options{
-		QueueLimits: map[string]temporalredis.Limit{"anthropic": {Concurrency: 20, TokensPerMinute: 400_000}},
+		QueueLimits: map[string]temporalredis.Limit{"anthropic": {Concurrency: 20}},
 	})
 	if err != nil {
 		return err
@@ -51,16 +54,25 @@ func runWorkers() error {
 	return w.Run(worker.InterruptCh())
 }
 
+var api = anthropic.NewClient(
+	option.WithHTTPClient(&http.Client{Transport: &temporalredis.Transport{}}),
+	option.WithMaxRetries(0), // the transport retries rejections, and Temporal all other errors
+)
+
 func Generate(ctx context.Context, prompt string) (string, error) {
-	reply, err := callProvider(ctx, prompt)
-	if limited, ok := errors.AsType[*RateLimitError](err); ok {
-		_ = temporalredis.Backoff(ctx, limited.RetryAfter) // a 429: all workers wait
-	}
+	reply, err := api.Messages.New(ctx, anthropic.MessageNewParams{
+		Model:     anthropic.ModelClaudeSonnet5,
+		MaxTokens: 4096,
+		Messages:  []anthropic.MessageParam{anthropic.NewUserMessage(anthropic.NewTextBlock(prompt))},
+	})
 	if err != nil {
 		return "", err
 	}
-	_ = temporalredis.Spend(ctx, reply.Tokens)
-	return reply.Text, nil
+	var text strings.Builder
+	for _, block := range reply.Content {
+		text.WriteString(block.Text)
+	}
+	return text.String(), nil
 }
 
 func Batch(ctx workflow.Context, prompts []string) ([]string, error) {
@@ -80,6 +92,22 @@ func Batch(ctx workflow.Context, prompts []string) ([]string, error) {
 		}
 	}
 	return replies, nil
+}
+
+// Keep to a token budget.
+
+var budgets = map[string]temporalredis.Limit{"gemini": {Concurrency: 20, TokensPerMinute: 400_000}} // for QueueLimits
+
+func Summarize(ctx context.Context, prompt string) (string, error) {
+	reply, err := callProvider(ctx, prompt)
+	if limited, ok := errors.AsType[*RateLimitError](err); ok {
+		_ = temporalredis.Backoff(ctx, limited.RetryAfter) // a 429: all workers wait
+	}
+	if err != nil {
+		return "", err
+	}
+	_ = temporalredis.Spend(ctx, reply.Tokens)
+	return reply.Text, nil
 }
 
 // Let chats overtake a batch, and be fair between tenants.
@@ -249,7 +277,7 @@ var _ = []any{runWorkers, startChat, startBatch, awaitEnd}
 func TestRecipe_of_the_batch_returns_the_replies_in_order(t *testing.T) {
 	t.Parallel()
 	env := testsuite.NewWorkflowEnvironment(t, testsuite.Options{Plugin: temporalredis.Options{
-		QueueLimits: map[string]temporalredis.Limit{"anthropic": {Concurrency: 20, TokensPerMinute: 400_000}},
+		QueueLimits: map[string]temporalredis.Limit{"anthropic": {Concurrency: 20}},
 	}})
 	env.RegisterActivity(Generate)
 	env.ExecuteWorkflow(Batch, []string{"a", "b"})
@@ -257,6 +285,15 @@ func TestRecipe_of_the_batch_returns_the_replies_in_order(t *testing.T) {
 	var replies []string
 	if err := env.GetWorkflowResult(&replies); err != nil || !slices.Equal(replies, []string{"re: a", "re: b"}) {
 		t.Errorf("got %q, %v; want both replies", replies, err)
+	}
+}
+
+func TestRecipe_of_the_budget_spends_the_tokens_of_its_reply(t *testing.T) {
+	t.Parallel()
+	env := testsuite.NewActivityEnvironment(t, testsuite.Options{Plugin: temporalredis.Options{QueueLimits: budgets}})
+	env.RegisterActivity(Summarize)
+	if _, err := env.ExecuteActivity(Summarize, "four"); err != nil || env.Spent() != 4 {
+		t.Errorf("got %v, and %v spent; want 4 tokens", err, env.Spent())
 	}
 }
 

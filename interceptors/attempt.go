@@ -111,7 +111,7 @@ func (a *attempt) withResources(ctx context.Context) context.Context {
 }
 
 // runCode runs the user's code. Its context has the config, is canceled if a lease is lost, and makes calls of
-// stores wait for Redis.
+// stores wait for Redis, and requests of a Transport for their provider.
 func (a *attempt) runCode(ctx context.Context, code func(context.Context) (any, error)) (any, error) {
 	a.codeStarted = true
 	w := a.waiter
@@ -129,6 +129,8 @@ func (a *attempt) runCode(ctx context.Context, code func(context.Context) (any, 
 		ctx = limits.NewContext(ctx, limitScope{call: &a.call, permit: w.queue.permit, named: w.locks})
 	}
 	w.locks.countStart()
+	ctx, returned := withAccounts(ctx, w)
+	defer returned()
 	return code(withWaitingStores(ctx, w))
 }
 

@@ -14,11 +14,12 @@ import (
 
 // Fixed reasons in status events. Other reasons are the texts of errors.
 const (
-	reasonLock    = "lock"
-	reasonPending = "result pending"
-	reasonPanic   = "panic"
-	reasonRedis   = "redis"
-	reasonSlot    = "slot"
+	reasonLock     = "lock"
+	reasonPending  = "result pending"
+	reasonPanic    = "panic"
+	reasonProvider = "provider"
+	reasonRedis    = "redis"
+	reasonSlot     = "slot"
 )
 
 // Errors that the steps of an attempt wrap.

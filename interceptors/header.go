@@ -34,7 +34,7 @@ type envelope struct {
 	Holds *holds `json:"holds,omitempty"`
 	// Hold is the hold that the call acquires or releases; nil for all other activities.
 	Hold *holdRef `json:"hold,omitempty"`
-	// Priority is the priority key of a call that takes locks, or that of its workflow; 0: none. The server leaves
+	// Priority is the priority key of the call, or that of its workflow; 0: none. The server leaves
 	// it out of eager tasks.
 	Priority int `json:"priority,omitempty"`
 	// Attempts is the MaximumAttempts with which the activity is scheduled; 0 means unlimited. Versions before

@@ -67,9 +67,7 @@ func (o *workflowOutbound) nextCall(ctx workflow.Context, activityType string, i
 	env.Call = o.in.calls
 	env.Holds = inside
 	env.Hidden = policy.Status != On
-	if env.takesLocks(policy) {
-		env.Priority = cmp.Or(workflow.GetActivityOptions(ctx).Priority.PriorityKey, workflow.GetInfo(ctx).Priority.PriorityKey)
-	}
+	env.Priority = cmp.Or(workflow.GetActivityOptions(ctx).Priority.PriorityKey, workflow.GetInfo(ctx).Priority.PriorityKey)
 	return env, policy
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/compozy/temporal-redis/interceptors"
+	"github.com/compozy/temporal-redis/internal/accounts"
 	"github.com/compozy/temporal-redis/internal/limits"
 	"github.com/compozy/temporal-redis/internal/temporalapi/queuelimit"
 	"github.com/compozy/temporal-redis/notifier"
@@ -60,6 +61,14 @@ func (h workerHost) Publisher() notifier.Publisher {
 func (h workerHost) Limits() *limits.View {
 	if rt := h.plugin.current(); rt != nil {
 		return rt.limits
+	}
+	return nil
+}
+
+// Accounts returns the accounts at model providers, or nil while Redis is not open.
+func (h workerHost) Accounts() *accounts.Registry {
+	if rt := h.plugin.current(); rt != nil {
+		return rt.accounts
 	}
 	return nil
 }

@@ -155,6 +155,9 @@ func (p *Plugin) StopWorker(
 	defer stopped()
 
 	state, _ := p.stateOf(o.WorkerInstanceKey)
+	if tasks := p.tasksOf(o.WorkerInstanceKey); tasks != nil {
+		tasks.NoteStop()
+	}
 	if state.polls != nil {
 		state.polls.Drain()
 	}

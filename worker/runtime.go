@@ -8,6 +8,7 @@ import (
 	"os"
 	"strings"
 
+	"github.com/compozy/temporal-redis/internal/accounts"
 	"github.com/compozy/temporal-redis/internal/keys"
 	"github.com/compozy/temporal-redis/internal/limits"
 	"github.com/compozy/temporal-redis/internal/telemetry"
@@ -30,6 +31,7 @@ type runtime struct {
 	counters  *redisstate.Counters
 	locks     *locking.Manager
 	limits    *limits.View
+	accounts  *accounts.Registry
 	publisher *notifier.BackgroundPublisher
 	hub       *notifier.Hub
 }
@@ -82,6 +84,7 @@ func (rt *runtime) createResources(o Options) (err error) {
 		return err
 	}
 	rt.limits = limits.NewView(configs, space, processName(), o.Logger)
+	rt.accounts = accounts.NewRegistry(configs, space, rt.telemetry)
 	return nil
 }
 
@@ -105,6 +108,7 @@ func (rt *runtime) abandonPublisher(ctx context.Context) {
 // close closes all resources but the publisher, which the caller has closed. Call it once.
 func (rt *runtime) close(ctx context.Context) error {
 	return errors.Join(
+		rt.accounts.Close(ctx),
 		rt.limits.Close(ctx),
 		rt.locks.Close(ctx),
 		rt.hub.Close(),

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"time"
 )
 
@@ -32,17 +33,17 @@ var (
 	errWorkerStops = errors.New("the worker is stopping")
 )
 
-// admit returns when a request may be sent. It fails when ctx is done, when the worker stops, or at giveUp.
-func (a *account) admit(ctx context.Context, t *ticket, caller Caller, giveUp time.Time) (grant, error) {
+// admit returns when a request may be sent. It fails when the request is canceled, when the worker stops, or at giveUp.
+func (a *account) admit(request *http.Request, t *ticket, caller Caller, giveUp time.Time) (grant, error) {
 	g, askIn := a.ask(t)
 	if askIn == 0 {
 		return g, nil
 	}
 
+	wait := caller.BeginWait()
+	defer wait.End() // after it has left the line, since this may send a heartbeat
 	a.line.enter(t)
 	defer a.line.leave(t)
-	wait := caller.BeginWait()
-	defer wait.End()
 	var reported Forecast
 	countedAt := time.Now()
 	count := func() {
@@ -69,8 +70,10 @@ func (a *account) admit(ctx context.Context, t *ticket, caller Caller, giveUp ti
 			return grant{}, a.notSent(t, errMaxWait)
 		case <-wait.Stopped():
 			return grant{}, a.notSent(t, errWorkerStops)
-		case <-ctx.Done():
-			return grant{}, a.notSent(t, ctx.Err())
+		case <-request.Context().Done():
+			return grant{}, a.notSent(t, request.Context().Err())
+		case <-request.Cancel: //nolint:staticcheck // http.Client.Timeout uses only this if the activity's deadline seems earlier
+			return grant{}, a.notSent(t, context.DeadlineExceeded)
 		}
 		if g, askIn = a.ask(t); askIn == 0 {
 			return g, nil

@@ -2,20 +2,24 @@
 -- the same arithmetic for outages.
 --
 -- KEYS: the account, and the index of all accounts.
--- ARGV: the account's id, its TTL in ms, and one of
---         'take', the state if there is none, the id of the process, the head of its line
---         'swap', the stored value that the process knows, the state to replace it with
--- Reply: '1' if it did that and else '0', the stored value, and the clock in µs.
+-- ARGV: the account's id, its TTL in ms, its state if there is none, and one of
+--         'take', the id of the process, the head of its line
+--         'swap', the new state
+-- Reply: '1' if it did that and else '0', and the state afterwards.
 --
 -- A stored value is the time of its state in µs, a space, and the state as JSON.
 local key, index = KEYS[1], KEYS[2]
-local id, ttl, operation = ARGV[1], ARGV[2], ARGV[3]
+local id, ttl, initial, operation = ARGV[1], ARGV[2], ARGV[3], ARGV[4]
 local reserveShare, lowestUrgent, stagger = 0.1, 2, 0.2
 local requests, units = 1, 4
 
 local time = redis.call('TIME')
 local now = time[1] * 1e6 + time[2]
-local nowText = string.format('%.0f', now) -- Lua itself prints only 14 digits
+
+-- Lua itself prints only 14 digits.
+local function text(number)
+	return string.format('%.0f', number)
+end
 
 -- A key of another type counts as empty, and the next write replaces it. Other errors end the script.
 local stored = redis.pcall('GET', key)
@@ -23,25 +27,6 @@ if type(stored) == 'table' and not string.find(stored.err, 'WRONGTYPE') then
 	redis.call('GET', key)
 end
 stored = type(stored) == 'string' and stored or ''
-
--- A user that may not write the index only misses the listing.
-local function save(json)
-	stored = nowText .. ' ' .. json
-	redis.call('SET', key, stored, 'PX', ttl)
-	local nowMs = math.floor(now / 1000)
-	if redis.pcall('ZADD', index, string.format('%.0f', nowMs + ttl), id) == 1 then
-		redis.pcall('ZREMRANGEBYSCORE', index, '-inf', string.format('%.0f', nowMs))
-	end
-	redis.pcall('PEXPIRE', index, ttl)
-end
-
-if operation == 'swap' then
-	if stored ~= ARGV[4] then
-		return {'0', stored, nowText}
-	end
-	save(ARGV[5])
-	return {'1', stored, nowText}
-end
 
 local function advance(s, passed)
 	s.pause = math.max(s.pause - passed, 0)
@@ -123,24 +108,60 @@ local function take(s, process, h)
 	return true
 end
 
-local function takeFrom(json, at)
+-- Takes do not make a swap fail, or a busy account could never be corrected. They are carried over instead.
+local function swap(s, new)
+	if new.version ~= s.version then
+		return false
+	end
+	for _, b in pairs(new.buckets) do
+		local takenSince = math.max(s.taken[b.unit + 1] - new.taken[b.unit + 1], 0)
+		b.left = math.max(b.left - takenSince, 0)
+	end
+	new.version, new.taken, new.lines, new.next = s.version + 1, s.taken, s.lines, math.min(s.next, new.gap)
+	return true
+end
+
+local function decode(json)
 	local s = cjson.decode(json)
 	s.buckets, s.lines = s.buckets or {}, s.lines or {}
-	advance(s, math.max(now - at, 0) / 1e6)
-	local isGranted = take(s, ARGV[5], cjson.decode(ARGV[6]))
-	-- An empty table could be encoded as an array.
+	return s
+end
+
+-- It leaves out empty tables, which could be encoded as arrays.
+local function encode(s)
 	s.buckets = next(s.buckets) and s.buckets or nil
 	s.lines = next(s.lines) and s.lines or nil
-	return {isGranted = isGranted, json = cjson.encode(s)}
+	return cjson.encode(s)
+end
+
+-- Returns the reply for a state that was stored at a time.
+local function operate(json, at)
+	local s = decode(json)
+	advance(s, math.max(now - at, 0) / 1e6)
+	if operation == 'take' then
+		local isGranted = take(s, ARGV[5], cjson.decode(ARGV[6]))
+		return {isGranted and '1' or '0', encode(s)}
+	end
+	local new = decode(ARGV[5])
+	if swap(s, new) then
+		return {'1', encode(new)}
+	end
+	return {'0', encode(s)}
 end
 
 local space = string.find(stored, ' ', 1, true)
-local isReadable, result
+local isReadable, reply
 if space then
-	isReadable, result = pcall(takeFrom, string.sub(stored, space + 1), tonumber(string.sub(stored, 1, space - 1)))
+	isReadable, reply = pcall(operate, string.sub(stored, space + 1), tonumber(string.sub(stored, 1, space - 1)))
 end
 if not isReadable then
-	result = takeFrom(ARGV[4], now)
+	reply = operate(initial, now)
 end
-save(result.json)
-return {result.isGranted and '1' or '0', stored, nowText}
+redis.call('SET', key, text(now) .. ' ' .. reply[2], 'PX', ttl)
+
+-- A user that may not write the index only misses the listing.
+if redis.pcall('ZADD', index, text(now / 1000 + ttl), id) == 1 then
+	redis.pcall('ZREMRANGEBYSCORE', index, '-inf', text(now / 1000))
+end
+redis.pcall('PEXPIRE', index, ttl)
+return reply

@@ -79,7 +79,7 @@ func (a *Admin) List(ctx context.Context, most int) ([]Status, error) {
 		}
 		for i, value := range values {
 			text, _ := value.(string)
-			if s, isReadable := decode(text, now); isReadable {
+			if s, isReadable := decodeStored(text, now); isReadable {
 				all = append(all, statusOf(some[i], &s, now))
 			}
 		}

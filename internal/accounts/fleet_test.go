@@ -27,19 +27,29 @@ type memoryStore struct {
 }
 
 func (m *memoryStore) take(ctx context.Context, k key, process string, h head) (bool, snapshot, error) {
-	return m.run(ctx, k, func(_ string, s *state) (bool, bool) { return s.take(process, h), true })
+	return m.run(ctx, k, func(s *state) bool { return s.take(process, h) })
 }
 
-func (m *memoryStore) swap(ctx context.Context, k key, known string, next state) (bool, snapshot, error) {
-	return m.run(ctx, k, func(value string, s *state) (bool, bool) {
-		if value == known {
-			*s = next.clone()
-		}
-		return value == known, value == known
-	})
+func (m *memoryStore) swap(ctx context.Context, k key, next state) (bool, snapshot, error) {
+	return m.run(ctx, k, func(s *state) bool { return swap(s, next) })
 }
 
-func (m *memoryStore) run(ctx context.Context, k key, op func(value string, s *state) (isDone, saves bool)) (bool, snapshot, error) {
+// swap is that of account.lua.
+func swap(s *state, next state) bool {
+	if next.Version != s.Version {
+		return false
+	}
+	next = next.clone()
+	for name, b := range next.Buckets {
+		b.Left = max(b.Left-max(s.Taken[b.Unit]-next.Taken[b.Unit], 0), 0)
+		next.Buckets[name] = b
+	}
+	next.Version, next.Taken, next.Lines, next.Next = s.Version+1, s.Taken, s.Lines, min(s.Next, next.Gap)
+	*s = next
+	return true
+}
+
+func (m *memoryStore) run(ctx context.Context, k key, op func(*state) bool) (bool, snapshot, error) {
 	pass(time.Millisecond)
 	m.mu.Lock()
 	m.requests++
@@ -55,12 +65,9 @@ func (m *memoryStore) run(ctx context.Context, k key, op func(value string, s *s
 	if !found {
 		stored = snapshot{state: newState(k), at: time.Now()}
 	}
-	reply := snapshot{state: stored.current(), at: time.Now(), value: stored.value}
-	isDone, saves := op(stored.value, &reply.state)
-	if saves {
-		reply.value = time.Now().String() + string(encode(reply.state))
-		m.values[k.id] = reply
-	}
+	reply := snapshot{state: stored.current(), at: time.Now()}
+	isDone := op(&reply.state)
+	m.values[k.id] = reply
 	return isDone, reply, nil
 }
 

@@ -26,7 +26,8 @@ type Registry struct {
 	log     *slog.Logger
 	metrics *metrics
 
-	isFailing atomic.Bool // the last request to Redis failed or was slow, so only the background tries it
+	isFailing atomic.Bool   // the last request to Redis failed or was slow, so only the background tries it
+	retrying  chan struct{} // has one element during the interval before a retry
 	warned    sync.Once
 	closing   chan struct{}
 	running   sync.WaitGroup
@@ -48,6 +49,7 @@ func newRegistry(s store, t *telemetry.Telemetry) *Registry {
 		process:  rand.Text()[:12],
 		log:      t.Log,
 		metrics:  &metrics{all: t.Metrics, hosts: make(map[string]bool)},
+		retrying: make(chan struct{}, 1),
 		closing:  make(chan struct{}),
 		accounts: make(map[string]*account),
 	}
@@ -119,6 +121,24 @@ func (r *Registry) start(work func()) bool {
 		r.running.Go(work)
 	}
 	return !r.isClosed
+}
+
+// sleep returns false if the Registry is closed before the time has passed.
+func (r *Registry) sleep(d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-r.closing:
+		return false
+	}
+}
+
+// awaitRetry returns when a write that has failed may be tried again, and false after Close. While Redis fails, that is
+// one write a second, however many accounts there are.
+func (r *Registry) awaitRetry() bool {
+	r.retrying <- struct{}{}
+	defer func() { <-r.retrying }()
+	return !r.isFailing.Load() || r.sleep(time.Second)
 }
 
 // note records the outcome of a request to Redis. The health monitor logs outages.

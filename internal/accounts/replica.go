@@ -14,8 +14,6 @@ const (
 	opTimeout = 2 * time.Second
 	// writeEvery is the shortest interval at which a process writes corrections to one account.
 	writeEvery = 20 * time.Millisecond
-	// retryEvery is that interval while Redis fails.
-	retryEvery = time.Second
 )
 
 // replica is a process's view of the state of one account. Redis decides while it can. Otherwise the replica decides
@@ -109,37 +107,33 @@ func (r *replica) correct(c correction) {
 	r.startWriting()
 }
 
-// write writes until Redis has everything, or fails. After a failure, the next use of the account starts it again.
+// write writes until Redis has everything. It gives up on an account that has expired meanwhile.
 func (r *replica) write() {
-	for {
+	for isWriting := true; isWriting; {
 		err := r.writeOnce()
 		r.registry.note(err)
-		interval := writeEvery
-		if err != nil {
-			interval = retryEvery
-		}
-		select {
-		case <-time.After(interval):
-		case <-r.registry.closing:
+		mayContinue := true
+		if err == nil {
+			r.registry.sleep(writeEvery)
+		} else {
+			mayContinue = r.registry.awaitRetry()
 		}
 
 		r.mu.Lock()
-		r.isWriting = err == nil && (r.isAlone || len(r.unwritten) > 0)
-		isDone := !r.isWriting
+		hasMore := r.isAlone || len(r.unwritten) > 0
+		isWriting = mayContinue && hasMore && time.Since(r.own.at) < idleTTL
+		r.isWriting = isWriting
 		r.mu.Unlock()
-		if isDone {
-			return
-		}
 	}
 }
 
-// writeOnce repeats a swap until no other request has come in between.
+// writeOnce repeats a swap until no other swap has come in between.
 func (r *replica) writeOnce() error {
 	ctx, cancel := context.WithTimeout(context.Background(), opTimeout)
 	defer cancel()
 	for {
 		r.mu.Lock()
-		known, next := r.shared.value, r.shared.current()
+		next := r.shared.current()
 		merges, count := r.isAlone, len(r.unwritten)
 		if merges {
 			next.merge(r.own.current())
@@ -148,14 +142,19 @@ func (r *replica) writeOnce() error {
 		}
 		r.mu.Unlock()
 
-		isSwapped, reply, err := r.registry.store.swap(ctx, r.key, known, next)
+		isSwapped, reply, err := r.registry.store.swap(ctx, r.key, next)
 
 		r.mu.Lock()
 		switch {
 		case err != nil:
 			r.isAlone, r.unwritten = true, nil
+		case isSwapped && merges:
+			own := r.own.current() // it may have granted more meanwhile
+			r.isAlone = false
+			r.unwritten = slices.Delete(r.unwritten, 0, count)
+			r.adopt(reply)
+			r.change(func(s *state) { s.merge(own) })
 		case isSwapped:
-			r.isAlone = r.isAlone && !merges
 			r.unwritten = slices.Delete(r.unwritten, 0, count)
 			r.adopt(reply)
 		default:

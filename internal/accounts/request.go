@@ -6,6 +6,7 @@ import (
 	"encoding/hex"
 	"fmt"
 	"net/http"
+	"net/url"
 	"strings"
 	"unicode"
 
@@ -30,7 +31,7 @@ func (k key) String() string {
 func describe(r *http.Request, owner string) (key, cost) {
 	b := bodyOf(r)
 	host := strings.ToLower(r.URL.Host)
-	model := cmp.Or(modelIn(r.URL.Path), b.model)
+	model := cmp.Or(modelIn(r.URL.EscapedPath()), b.model)
 	if owner == "" {
 		owner = credentialOf(r)
 	}
@@ -63,7 +64,7 @@ func bodyOf(r *http.Request) body {
 	return b
 }
 
-// modelIn returns the model that a path names, as those of Azure, Gemini and Bedrock do, or "".
+// modelIn returns the model that an escaped path names, as those of Azure, Gemini and Bedrock do, or "".
 func modelIn(path string) string {
 	for _, marker := range []string{"/deployments/", "/models/", "/model/"} {
 		_, rest, found := strings.Cut(path, marker)
@@ -74,6 +75,7 @@ func modelIn(path string) string {
 		if marker == "/models/" { // a method follows, as in "gemini-x:generateContent"
 			model, _, _ = strings.Cut(model, ":")
 		}
+		model, _ = url.PathUnescape(model) // Bedrock's may have slashes; EscapedPath is always valid
 		return model
 	}
 	return ""

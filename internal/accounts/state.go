@@ -45,8 +45,9 @@ func (c cost) plus(other cost, times float64) cost {
 
 // state is the copy of one account's limits. It is stored as JSON.
 type state struct {
-	Host  string `json:"host"`
-	Model string `json:"model"`
+	Host    string `json:"host"`
+	Model   string `json:"model"`
+	Version int    `json:"version"` // the number of swaps in Redis
 
 	Buckets map[string]bucket `json:"buckets,omitempty"` // by a name for people, such as "input tokens"
 	Taken   cost              `json:"taken"`             // by all requests so far

@@ -4,6 +4,7 @@ import (
 	"context"
 	_ "embed"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -27,15 +28,14 @@ const idleTTL = 10 * time.Minute
 type store interface {
 	// take is state.take.
 	take(ctx context.Context, k key, process string, h head) (isGranted bool, _ snapshot, _ error)
-	// swap replaces the state, unless it has changed since the snapshot with the value known.
-	swap(ctx context.Context, k key, known string, s state) (isSwapped bool, _ snapshot, _ error)
+	// swap replaces the state, unless its Version has changed. What requests have taken meanwhile stays taken.
+	swap(ctx context.Context, k key, s state) (isSwapped bool, _ snapshot, _ error)
 }
 
 // snapshot is a state at one moment.
 type snapshot struct {
 	state state
 	at    time.Time // on this machine's clock
-	value string    // as Redis had it; "" if it had none
 }
 
 // current returns the state as it is now, if only time has passed.
@@ -52,27 +52,27 @@ type redisStore struct {
 }
 
 func (r redisStore) take(ctx context.Context, k key, process string, h head) (bool, snapshot, error) {
-	return r.run(ctx, k, "take", encode(newState(k)), process, encode(h))
+	return r.run(ctx, k, "take", process, encode(h))
 }
 
-func (r redisStore) swap(ctx context.Context, k key, known string, s state) (bool, snapshot, error) {
-	return r.run(ctx, k, "swap", known, encode(s))
+func (r redisStore) swap(ctx context.Context, k key, s state) (bool, snapshot, error) {
+	return r.run(ctx, k, "swap", encode(s))
 }
 
 func (r redisStore) run(ctx context.Context, k key, operation string, args ...any) (isDone bool, _ snapshot, _ error) {
-	args = append([]any{k.id, idleTTL.Milliseconds(), operation}, args...)
+	args = append([]any{k.id, idleTTL.Milliseconds(), encode(newState(k)), operation}, args...)
 	reply, err := accountScript.Run(ctx, r.client, []string{r.space.Account(k.id), r.space.Accounts()}, args...).StringSlice()
-	if err == nil && len(reply) != 3 {
+	if err == nil && len(reply) != 2 {
 		err = fmt.Errorf("an unknown reply of %d elements", len(reply))
 	}
 	if err != nil {
 		return false, snapshot{}, wrap(operation, err)
 	}
-	s, isReadable := decode(reply[1], parseMicros(reply[2]))
+	s, isReadable := decode(reply[1])
 	if !isReadable {
-		s = newState(k)
+		return false, snapshot{}, wrap(operation, errors.New("the stored state is damaged; delete its key"))
 	}
-	return reply[0] == "1", snapshot{state: s, at: time.Now(), value: reply[1]}, nil
+	return reply[0] == "1", snapshot{state: s, at: time.Now()}, nil
 }
 
 func encode(v any) []byte {
@@ -80,20 +80,18 @@ func encode(v any) []byte {
 	return text
 }
 
-// decode returns the state of a stored value at a time on Redis' clock.
-func decode(value string, now time.Time) (s state, isReadable bool) {
-	at, text, _ := strings.Cut(value, " ")
-	if err := json.Unmarshal([]byte(text), &s); err != nil || !s.isUsable() {
-		return state{}, false
-	}
-	s.advance(now.Sub(parseMicros(at)))
-	return s, true
+func decode(text string) (s state, isReadable bool) {
+	err := json.Unmarshal([]byte(text), &s)
+	return s, err == nil && s.isUsable()
 }
 
-// parseMicros returns a time long ago for a text that is no number.
-func parseMicros(text string) time.Time {
-	micros, _ := strconv.ParseInt(text, 10, 64)
-	return time.UnixMicro(micros)
+// decodeStored returns the state of a stored value at a time on Redis' clock.
+func decodeStored(value string, now time.Time) (s state, isReadable bool) {
+	at, text, _ := strings.Cut(value, " ")
+	micros, _ := strconv.ParseInt(at, 10, 64) // long ago if it is no number
+	s, isReadable = decode(text)
+	s.advance(now.Sub(time.UnixMicro(micros)))
+	return s, isReadable
 }
 
 // wrap classifies an error of Redis. A request that has timed out counts as an outage.

@@ -50,16 +50,20 @@ func (t Transport) sendUntilAccepted(request *http.Request, caller Caller) (*htt
 
 	var rejection *http.Response // the last
 	for {
-		grant, err := account.admit(request.Context(), turn, caller, giveUp)
-		if err != nil {
-			closeBody(request)
-			if rejection != nil {
-				return rejection, nil
+		grant, err := account.admit(request, turn, caller, giveUp)
+		switch {
+		case rejection != nil:
+			err = cmp.Or(err, request.Context().Err()) // the last heartbeat of the wait may have canceled it
+			if err == nil {
+				request, err = rewind(request) // only now, since Base may still have been reading the same reader
 			}
-			return nil, err
-		}
-		if rejection != nil {
+			if err != nil {
+				return rejection, nil //nolint:nilerr // the provider's own words help more
+			}
 			_ = rejection.Body.Close()
+		case err != nil:
+			closeBody(request)
+			return nil, err
 		}
 
 		registry.metrics.sent(key.host)
@@ -74,10 +78,8 @@ func (t Transport) sendUntilAccepted(request *http.Request, caller Caller) (*htt
 		}
 
 		registry.metrics.rejected(key.host, response.StatusCode)
-		if correction.pause >= time.Until(giveUp) {
-			return response, nil
-		}
-		if request = rewind(request); request == nil {
+		canRewind := !hasBody(request) || request.GetBody != nil
+		if !canRewind || correction.pause >= time.Until(giveUp) {
 			return response, nil
 		}
 		rejection = keep(response)
@@ -90,39 +92,35 @@ func closeBody(request *http.Request) {
 	}
 }
 
-// rewind returns a request that was sent, ready to be sent again, or nil if its body cannot be read again.
-func rewind(request *http.Request) *http.Request {
-	if !hasBody(request) {
-		return request
+// rewind returns a request that was sent, ready to be sent again.
+func rewind(request *http.Request) (again *http.Request, err error) {
+	again = request.Clone(request.Context())
+	if hasBody(request) {
+		again.Body, err = request.GetBody()
 	}
-	if request.GetBody == nil {
-		return nil
-	}
-	body, err := request.GetBody()
-	if err != nil {
-		return nil
-	}
-	again := request.Clone(request.Context())
-	again.Body = body
-	return again
+	return again, err
 }
 
 // keep reads the body of a rejection into memory. That frees its connection during the wait, and lets the caller read it
-// after the request's context has ended. The rest of a long body stays unread.
+// after the request's context has ended. The rest of a long body stays unread, and one that stalls is cut off.
 func keep(response *http.Response) *http.Response {
-	const longest = 64 << 10
+	const longest, slowest = 64 << 10, 5 * time.Second
 	if response.Body == nil { // test doubles leave it out
 		response.Body = http.NoBody
 	}
+	body := response.Body
+	cutOff := time.AfterFunc(slowest, func() { _ = body.Close() })
 	var kept bytes.Buffer
-	if _, err := io.CopyN(&kept, response.Body, longest); err == io.EOF { //nolint:errorlint // readers return it unwrapped
-		_ = response.Body.Close()
+	_, err := io.CopyN(&kept, body, longest)
+	cutOff.Stop()
+	if err == io.EOF { //nolint:errorlint // readers return it unwrapped
+		_ = body.Close()
 		response.Body = io.NopCloser(&kept)
 		return response
 	}
 	response.Body = struct {
 		io.Reader
 		io.Closer
-	}{io.MultiReader(&kept, response.Body), response.Body}
+	}{io.MultiReader(&kept, body), body}
 	return response
 }

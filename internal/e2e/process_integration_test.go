@@ -121,9 +121,10 @@ func (m *sectionMonitor) releaseOneByOne(ctx context.Context, t *testing.T, n in
 	return processes
 }
 
-// workerProcess is a worker in its own process. Its activities are critical sections.
+// workerProcess is a worker in its own process. Its activities are critical sections, or calls of a Provider.
 type workerProcess struct {
 	RedisURL, Queue, Monitor string
+	Provider                 string // a URL
 	Slots                    int
 	LockTTL                  time.Duration
 }
@@ -152,7 +153,11 @@ func TestWorkerProcess(t *testing.T) {
 	s := newSetup(t, p.RedisURL, func(o *worker.Options) { o.LockTTL = p.LockTTL })
 	s.queue = p.Queue
 	o := sdkworker.Options{DisableWorkflowWorker: true, MaxConcurrentActivityExecutionSize: p.Slots}
-	s.serve(t, o, func(ctx context.Context) error { return section(ctx, p.Monitor) })
+	act := func(ctx context.Context) error { return section(ctx, p.Monitor) }
+	if p.Provider != "" {
+		act = generateAt(p.Provider)
+	}
+	s.serve(t, o, act)
 	fmt.Println("ready")
 	_, _ = io.Copy(io.Discard, os.Stdin) // until the test ends
 }

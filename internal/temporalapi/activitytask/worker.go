@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"strings"
+	"sync/atomic"
+	"time"
 
 	"go.temporal.io/sdk/worker"
 	"golang.org/x/time/rate"
@@ -15,6 +17,7 @@ type Worker struct {
 	queue               string
 	slots, sessionSlots *Slots        // nil: attempts keep their slots while they wait
 	starts              *rate.Limiter // nil: the worker's options have no rate
+	stoppedAt           atomic.Pointer[time.Time]
 }
 
 type workerKey struct{}
@@ -134,4 +137,19 @@ func (w *Worker) Starts() *rate.Limiter {
 		return nil
 	}
 	return w.starts
+}
+
+// NoteStop reports that the worker starts to stop.
+func (w *Worker) NoteStop() {
+	now := time.Now()
+	w.stoppedAt.CompareAndSwap(nil, &now)
+}
+
+// AfterStop returns a channel that fires d after the worker has started to stop. Call it when the SDK has reported the
+// stop. If w is nil, d counts from now.
+func (w *Worker) AfterStop(d time.Duration) <-chan time.Time {
+	if w != nil && w.stoppedAt.Load() != nil {
+		d -= time.Since(*w.stoppedAt.Load())
+	}
+	return time.After(d)
 }

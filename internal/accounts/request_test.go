@@ -1,0 +1,121 @@
+package accounts
+
+import (
+	"bytes"
+	"encoding/json"
+	"io"
+	"net/http"
+	"runtime"
+	"strings"
+	"testing"
+	"testing/iotest"
+
+	"pgregory.net/rapid"
+)
+
+func describePost(url, body string, headers ...string) (key, cost) {
+	r, _ := http.NewRequest(http.MethodPost, url, strings.NewReader(body))
+	for _, line := range headers {
+		name, value, _ := strings.Cut(line, ": ")
+		r.Header.Set(name, value)
+	}
+	return describe(r, "")
+}
+
+func TestAccount_is_a_host_a_credential_and_a_model(t *testing.T) {
+	t.Parallel()
+	const url, body = "https://a.example.com/v1", `{"model":"m"}`
+	ids := map[string]bool{}
+	for _, r := range [][]string{
+		{url, body}, {"https://b.example.com/v1", body}, {url, `{"model":"other"}`}, {url + "?key=SECRET", body},
+		{url, body, "Authorization: Bearer SECRET"}, {url, body, "X-Api-Key: SECRET"}, {url, body, "Api-Key: SECRET"},
+		{url, body, "X-Goog-Api-Key: SECRET"}, {url, body, "OpenAI-Project: SECRET"},
+	} {
+		k, _ := describePost(r[0], r[1], r[2:]...)
+		if ids[k.id] || strings.Contains(k.String()+k.id, "SECRET") {
+			t.Errorf("%v: got %+v; want an account of its own, without the secret", r, k)
+		}
+		ids[k.id] = true
+	}
+
+	const signed = "Authorization: AWS4-HMAC-SHA256 Credential=AKID/"
+	first, _ := describePost(url+"/a?x=1", `{"text":"a","model":"m"}`, signed+"20261201/eu, Signature=1")
+	second, _ := describePost(url+"/b?x=2", `{"text":"b","model":"m"}`, signed+"20261202/eu, Signature=2")
+	if first != second {
+		t.Errorf("got %+v and %+v; want one account", first, second)
+	}
+}
+
+func TestModel_is_in_the_path_or_in_the_body(t *testing.T) {
+	t.Parallel()
+	for path, want := range map[string]string{
+		"/v1/messages": "of_the_body_",
+		"/openai/deployments/chat/chat/completions": "chat",
+		"/model/arn%3Aprofile%2Fx/invoke":           "arn:profile/x",
+		"/v1beta/models/gemini-x:generateContent":   "gemini-x",
+		"/model/anthropic.claude-x-v1:0/invoke":     "anthropic.claude-x-v1:0",
+	} {
+		if k, _ := describePost("https://example.com"+path, "{\"model\":\"of the body\x1b\"}"); k.model != want {
+			t.Errorf("%s: got %q; want %q", path, k.model, want)
+		}
+	}
+}
+
+func TestEstimate_counts_text_but_not_base64(t *testing.T) {
+	t.Parallel()
+	text, base64 := strings.Repeat("the ", 100_000), strings.Repeat("QUJD", 100_000)
+	for body, want := range map[string]float64{
+		`{"messages":[{"text":"` + text + `"}]}`:                       100_000,
+		`{"source":{"type":"text","data":"` + text + `"}}`:             100_000,
+		`{"source":{"type":"base64","data":"` + base64 + `"}}`:         1600,
+		`{"image_url":{"url":"data:image/png;base64,` + base64 + `"}}`: 1600,
+		"--boundary\r\n" + base64:                                      0,
+		`{"text":"never closed ` + text:                                100_000,
+	} {
+		if _, estimate := describePost("https://example.com", body); estimate[input] < want || estimate[input] > want+20 {
+			t.Errorf("%.40s: got %v tokens; want %v", body, estimate[input], want)
+		}
+	}
+}
+
+func TestScan_finds_what_a_JSON_decoder_finds(t *testing.T) {
+	t.Parallel()
+	rapid.Check(t, func(t *rapid.T) {
+		tricky := rapid.Custom(func(t *rapid.T) string {
+			padding := rapid.SampledFrom([]int{0, 16<<10 - 40}).Draw(t, "padding") + rapid.IntRange(0, 40).Draw(t, "more")
+			return strings.Repeat(" ", padding) + rapid.StringMatching(`("|\\|model|:|\{|\]|é|7){0,12}`).Draw(t, "text")
+		})
+		want := body{
+			model:     rapid.StringMatching(`[a-z0-9.:/-]{1,40}`).Draw(t, "model"),
+			maxOutput: float64(rapid.IntRange(0, 200_000).Draw(t, "max")),
+		}
+		nested := map[string]any{"model": "nested", "max_tokens": 1, "text": tricky.Draw(t, "nested")}
+		object := map[string]any{
+			"a": tricky.Draw(t, "before"), "messages": []any{"model", nested, 5, true}, "model": want.model, "z": nested,
+			rapid.SampledFrom([]string{"max_tokens", "max_completion_tokens", "max_output_tokens"}).Draw(t, "key"): want.maxOutput,
+		}
+		indented, _ := json.MarshalIndent(object, "", "\t")
+		got := scanBody(iotest.HalfReader(bytes.NewReader(indented)))
+		want.textBytes = int64(len(encode(object)))
+		if got != want {
+			t.Fatalf("got %+v; want %+v", got, want)
+		}
+	})
+}
+
+// spaces is an endless text.
+type spaces struct{}
+
+func (spaces) Read(p []byte) (int, error) { return copy(p, strings.Repeat(" ", 128)), nil }
+
+// It is not parallel, since it counts the allocations of the process.
+func TestScan_holds_no_large_body_in_memory(t *testing.T) {
+	const size = 64 << 20
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	got := scanBody(io.MultiReader(strings.NewReader(`{"text":"`), io.LimitReader(spaces{}, size), strings.NewReader(`","model":"last"}`)))
+	runtime.ReadMemStats(&after)
+	if allocated := after.TotalAlloc - before.TotalAlloc; got.model != "last" || got.textBytes < size || allocated > 1<<20 {
+		t.Errorf("got %+v with %d bytes allocated; want the model, and less than 1 MiB", got, allocated)
+	}
+}

@@ -1,0 +1,253 @@
+//go:build integration
+
+package accounts
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+	"math"
+	"net/http"
+	"os"
+	"regexp"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/alicebob/miniredis/v2"
+	"github.com/redis/go-redis/v9"
+	"pgregory.net/rapid"
+
+	"github.com/compozy/temporal-redis/internal/keys"
+	"github.com/compozy/temporal-redis/internal/testinfra"
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
+)
+
+var anyKey = key{id: "3fa9c1d2", host: "api.example.com", model: "large"}
+
+func newRedisStore(client redis.UniversalClient) redisStore {
+	space, _ := keys.NewSpace("temporal-redis:"+rand.Text(), "")
+	return redisStore{client: client, space: space}
+}
+
+func onEachDeployment(t *testing.T, test func(*testing.T, redisStore)) {
+	t.Parallel()
+	for name, connect := range map[string]func(*testing.T) redis.UniversalClient{
+		"server": func(t *testing.T) redis.UniversalClient { return redis.NewClient(redistest.Shared(t).Options()) },
+		"cluster": func(t *testing.T) redis.UniversalClient {
+			return redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{redistest.SharedCluster(t).Nodes()[0].Addr()}})
+		},
+		"embedded": func(t *testing.T) redis.UniversalClient {
+			return redis.NewClient(&redis.Options{Addr: miniredis.RunT(t).Addr()})
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			client := connect(t)
+			t.Cleanup(func() { _ = client.Close() })
+			test(t, newRedisStore(client))
+		})
+	}
+}
+
+func must(t interface{ Fatal(...any) }, err error) {
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func drawHead(t *rapid.T) head {
+	tokens := float64(rapid.IntRange(0, 1500).Draw(t, "tokens"))
+	return head{
+		Priority: rapid.IntRange(1, 4).Draw(t, "priority"), Age: float64(rapid.IntRange(0, 3).Draw(t, "age")) * 100,
+		Cost: cost{requests: 1, input: tokens, inputAndOutput: tokens + 100}, Length: 1, TTL: rapid.SampledFrom([]float64{1, 100}).Draw(t, "ttl"),
+	}
+}
+
+func drawState(t *rapid.T) state {
+	seconds := rapid.SampledFrom([]float64{0, 0, 0, 0.1, 50})
+	s := newState(anyKey)
+	s.Version, s.Taken = rapid.IntRange(0, 1).Draw(t, "version"), drawHead(t).Cost
+	s.Pause, s.Gap, s.Next = seconds.Draw(t, "pause"), seconds.Draw(t, "gap"), seconds.Draw(t, "next")
+	for i := range rapid.IntRange(0, 3).Draw(t, "buckets") {
+		size := rapid.SampledFrom([]float64{2, 1000, 5000}).Draw(t, "size")
+		s.setBucket(fmt.Sprint("bucket ", i), bucket{
+			Unit: unit(rapid.IntRange(0, 3).Draw(t, "unit")), Limit: size, Size: size, Rate: rapid.SampledFrom([]float64{0.01, 20}).Draw(t, "rate"),
+			Left: size * float64(rapid.IntRange(0, 20).Draw(t, "left")) / 20, Valid: rapid.SampledFrom([]float64{0, 300}).Draw(t, "valid"),
+		})
+	}
+	s.Lines = rapid.MapOfN(rapid.SampledFrom([]string{"own", "a", "b"}), rapid.Custom(drawHead), 0, 3).Draw(t, "lines")
+	return s
+}
+
+// rounded returns a state as JSON, with three decimals.
+func rounded(s state) string {
+	return regexp.MustCompile(`\d+(\.\d+)?(e-?\d+)?`).ReplaceAllStringFunc(string(encode(s)), func(text string) string {
+		n, _ := number(text)
+		return fmt.Sprint(math.Round(n*1000+0.1234567) / 1000) // the odd offset keeps whole microseconds off the boundaries
+	})
+}
+
+func TestScript_does_what_the_state_does(t *testing.T) {
+	onEachDeployment(t, func(t *testing.T, store redisStore) {
+		ctx := t.Context()
+		rapid.Check(t, func(t *rapid.T) {
+			want, h := drawState(t), drawHead(t)
+			now, err := store.client.Time(ctx).Result()
+			must(t, err)
+			// A time in the future is that of a clock that was set back.
+			storedAt := now.Add(rapid.SampledFrom([]time.Duration{time.Hour, -5 * time.Second}).Draw(t, "age"))
+			must(t, store.client.Set(ctx, store.space.Account(anyKey.id), fmt.Sprintf("%d %s", storedAt.UnixMicro(), encode(want)), 0).Err())
+
+			operation := func() (bool, snapshot, error) { return store.take(ctx, anyKey, "own", h) }
+			model := func() bool { return want.take("own", h) }
+			if rapid.Bool().Draw(t, "swaps") {
+				next := drawState(t)
+				operation = func() (bool, snapshot, error) { return store.swap(ctx, anyKey, next) }
+				model = func() bool { return swap(&want, next) }
+			}
+			isDone, got, err := operation()
+			must(t, err)
+			at, _, _ := strings.Cut(store.client.Get(ctx, store.space.Account(anyKey.id)).Val(), " ")
+			micros, err := strconv.ParseInt(at, 10, 64)
+			must(t, err)
+			want.advance(time.UnixMicro(micros).Sub(storedAt))
+			if wantDone := model(); isDone != wantDone || rounded(got.state) != rounded(want) {
+				t.Fatalf("got  %v %s\nwant %v %s", isDone, rounded(got.state), wantDone, rounded(want))
+			}
+		})
+	})
+}
+
+func TestKeys_expire(t *testing.T) {
+	onEachDeployment(t, func(t *testing.T, store redisStore) {
+		_, _, err := store.take(t.Context(), anyKey, "own", head{})
+		must(t, err)
+		for _, name := range []string{store.space.Account(anyKey.id), store.space.Accounts()} {
+			if ttl := store.client.PTTL(t.Context(), name).Val(); ttl <= 0 || ttl > idleTTL {
+				t.Errorf("%s has a TTL of %v; want at most %v", name, ttl, idleTTL)
+			}
+		}
+	})
+}
+
+func TestDamagedValue_counts_as_a_new_account(t *testing.T) {
+	onEachDeployment(t, func(t *testing.T, store redisStore) {
+		ctx, name := t.Context(), store.space.Account(anyKey.id)
+		for _, damage := range [][]any{
+			{"set", name, "nonsense"}, {"set", name, "1 {"}, {"set", name, `1 {"pause":"long"}`}, {"set", name, "x {}"}, {"rpush", name, "a list"},
+		} {
+			must(t, store.client.Del(ctx, name).Err())
+			must(t, store.client.Do(ctx, damage...).Err())
+			if isGranted, got, err := store.take(ctx, anyKey, "own", head{Cost: cost{requests: 1}}); !isGranted || got.state.Taken[requests] != 1 {
+				t.Errorf("after %v: got %v, %+v, %v; want a grant", damage, isGranted, got.state, err)
+			}
+		}
+	})
+}
+
+// rejectOnce sends requests through a process until ctx is done. The provider rejects the first for four minutes.
+func rejectOnce(ctx context.Context, p *process) (done <-chan struct{}) {
+	replies := make(chan reply, 1)
+	replies <- status(429, "Retry-After: 240", "x-ratelimit-limit-tokens: 60", "x-ratelimit-remaining-tokens: 0")
+	transport := Transport{Base: roundTripper(func(*http.Request) (*http.Response, error) {
+		select {
+		case r := <-replies:
+			return r.response(), nil
+		default:
+			return status(200).response(), nil
+		}
+	})}
+	r := request(p.activity(ctx, normal), "SECRET prompt", 1)
+	r.Header.Set("X-Api-Key", "SECRET key")
+	r.URL.RawQuery = "key=SECRET"
+	ended := make(chan struct{})
+	go func() {
+		defer close(ended)
+		if response, err := transport.RoundTrip(r); err == nil {
+			_ = response.Body.Close()
+		}
+	}()
+	return ended
+}
+
+func awaitWaiter(t *testing.T, admin *Admin) (listed Status) {
+	t.Helper()
+	testinfra.Eventually(t, "a request waits", func() bool {
+		all, err := admin.List(t.Context(), 10)
+		must(t, err)
+		if len(all) == 1 {
+			listed = all[0]
+		}
+		return listed.Waiters == 1 && listed.Rejection != 0
+	})
+	return listed
+}
+
+// Promise: No credential, prompt or query string reaches Redis
+func TestAdmin_lists_finds_and_resumes_a_paused_account(t *testing.T) {
+	onEachDeployment(t, func(t *testing.T, store redisStore) {
+		admin := NewAdmin(store.client, store.space)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		done := rejectOnce(ctx, newProcess(t, store))
+
+		got := awaitWaiter(t, admin)
+		hasBucket := len(got.Buckets) == 1 && got.Buckets[0].Name == "tokens" && got.Buckets[0].Size == 60 && got.Buckets[0].PerMinute == 60
+		if got.Name != "api.example.com large "+got.ID[:6] || got.Cause != "paused after a 429" || !hasBucket ||
+			time.Until(got.PausedUntil) < 3*time.Minute || got.DrainsAt.Before(got.PausedUntil) {
+			t.Errorf("got %+v", got)
+		}
+		if value := store.client.Get(ctx, store.space.Account(got.ID)).Val(); value == "" || strings.Contains(value, "SECRET") {
+			t.Errorf("Redis has %q; want a value without secrets", value)
+		}
+		for name, want := range map[string]int{got.Name: 1, "large": 1, got.ID[:6]: 1, got.ID[:2]: 0, "api.example.com small": 0, "": 0} {
+			if found, err := admin.Find(ctx, name); len(found) != want {
+				t.Errorf("%q: got %v, %v; want %d", name, found, err, want)
+			}
+		}
+
+		if found, err := admin.Resume(ctx, got.ID); !found {
+			t.Errorf("got %v, %v; want the account", found, err)
+		}
+		<-done
+		if ctx.Err() != nil {
+			t.Error("the request still waited a minute later")
+		}
+	})
+}
+
+func TestUsersOfTheManual_may_share_list_and_resume(t *testing.T) {
+	t.Parallel()
+	page, err := os.ReadFile("../../docs/acl.md")
+	must(t, err)
+	rulesOf := func(user string) []string {
+		return strings.Fields(regexp.MustCompile(`user ` + user + ` on >SECRET (.*)`).FindStringSubmatch(string(page))[1])
+	}
+	var users []redistest.Option
+	for user, rules := range map[string][]string{
+		"worker": rulesOf("worker"), "viewer": rulesOf("viewer"), "oncall": rulesOf("oncall"),
+		"least": strings.Fields("~temporal-redis:* +eval +evalsha +time +get +set"),
+	} {
+		users = append(users, redistest.WithUser(user, append([]string{"on", ">secret"}, rules...)...))
+	}
+	server := redistest.Start(t, users...)
+	store := newRedisStore(nil)
+	as := func(user string) redisStore {
+		options := server.Options()
+		options.Username, options.Password = user, "secret"
+		client := redis.NewClient(options)
+		t.Cleanup(func() { _ = client.Close() })
+		return redisStore{client: client, space: store.space}
+	}
+
+	done := rejectOnce(t.Context(), newProcess(t, as("worker")))
+	listed := awaitWaiter(t, NewAdmin(as("viewer").client, store.space))
+	if isGranted, got, err := as("least").take(t.Context(), key{id: listed.ID}, "other", head{}); isGranted || got.state.Pause == 0 {
+		t.Errorf("got %v, %+v, %v; want the pause", isGranted, got.state, err)
+	}
+	_, err = NewAdmin(as("oncall").client, store.space).Resume(t.Context(), listed.ID)
+	must(t, err)
+	<-done
+}

@@ -1,0 +1,648 @@
+package accounts
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus/testutil"
+
+	"github.com/compozy/temporal-redis/internal/connection/rediserr"
+)
+
+// scene has two workers, and a provider whose responses the test writes.
+type scene struct {
+	*testing.T
+	redis     *memoryStore
+	a, b      *process
+	transport Transport
+	start     time.Time
+
+	mu      sync.Mutex
+	respond func(n int) *http.Response // to the request with this number, from 0
+	sent    []arrival
+}
+
+// arrival is a request at the provider.
+type arrival struct {
+	at   time.Duration
+	body string
+}
+
+func inScene(t *testing.T, test func(s *scene)) {
+	t.Helper()
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s := &scene{T: t, redis: newMemoryStore(), start: time.Now()}
+		s.a, s.b = newProcess(t, s.redis), newProcess(t, s.redis)
+		s.transport.Base = roundTripper(s.receive)
+		s.script()
+		test(s)
+	})
+}
+
+func (s *scene) receive(r *http.Request) (*http.Response, error) {
+	defer r.Body.Close()
+	body, err := io.ReadAll(r.Body)
+	s.mu.Lock()
+	n, respond := len(s.sent), s.respond
+	s.sent = append(s.sent, arrival{at: time.Since(s.start), body: string(body)})
+	s.mu.Unlock()
+	return respond(n), err
+}
+
+// reply is a status with headers, as "name: value".
+type reply struct {
+	status  int
+	headers []string
+}
+
+func status(code int, headers ...string) reply { return reply{code, headers} }
+
+// tokens returns a success that reports a bucket of 60,000 tokens a minute.
+func tokens(remaining int) reply {
+	return status(200, "x-ratelimit-limit-tokens: 60000", fmt.Sprint("x-ratelimit-remaining-tokens: ", remaining))
+}
+
+func (r reply) response() *http.Response {
+	h := http.Header{}
+	for _, line := range r.headers {
+		name, value, _ := strings.Cut(line, ": ")
+		h.Set(name, value)
+	}
+	return &http.Response{StatusCode: r.status, Header: h, Body: io.NopCloser(strings.NewReader(fmt.Sprint("body of ", r.status)))}
+}
+
+// script sets the first responses. All later ones are a 200 without headers.
+func (s *scene) script(first ...reply) {
+	s.respond = func(n int) *http.Response {
+		if n < len(first) {
+			return first[n].response()
+		}
+		return status(200).response()
+	}
+}
+
+// request returns one of about this many tokens, whose body begins with a label.
+func request(ctx context.Context, label string, tokens int) *http.Request {
+	body := fmt.Sprintf(`{"label":%q,"text":%q,"model":"large"}`, label, strings.Repeat("the ", tokens))
+	r, _ := http.NewRequestWithContext(ctx, http.MethodPost, "https://api.example.com/v1/messages", strings.NewReader(body))
+	r.Header.Set("X-Api-Key", "key")
+	return r
+}
+
+// outcome returns the status and the body of the response, or the error.
+func (s *scene) outcome(r *http.Request) (string, error) {
+	response, err := s.transport.RoundTrip(r)
+	if err != nil {
+		return "", err
+	}
+	defer response.Body.Close()
+	body, err := io.ReadAll(response.Body)
+	return string(body), err
+}
+
+func (s *scene) want(r *http.Request, status int) {
+	s.Helper()
+	if got, err := s.outcome(r); got != fmt.Sprint("body of ", status) {
+		s.Errorf("got %q, %v; want the body of a %d", got, err, status)
+	}
+}
+
+// call sends a request of normal priority that has to succeed.
+func (s *scene) call(p *process, label string, tokens int) {
+	s.Helper()
+	s.want(request(p.activity(s.Context(), normal), label, tokens), 200)
+}
+
+// settle lets the processes write to Redis.
+func (s *scene) settle() { pass(50 * time.Millisecond) }
+
+func (s *scene) arrivals() []arrival {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Clone(s.sent)
+}
+
+// sentAt returns when the request with a label last arrived at the provider.
+func (s *scene) sentAt(label string) time.Duration {
+	s.Helper()
+	for _, a := range slices.Backward(s.arrivals()) {
+		if strings.HasPrefix(a.body, fmt.Sprintf(`{"label":%q`, label)) {
+			return a.at
+		}
+	}
+	s.Fatalf("%s was not sent", label)
+	return 0
+}
+
+func (s *scene) wantAbout(what string, got, want time.Duration) {
+	s.Helper()
+	if (got - want).Abs() > 400*time.Millisecond {
+		s.Errorf("%s after %v; want about %v", what, got, want)
+	}
+}
+
+func TestRequest_waits_for_the_room_that_another_worker_has_learned_of(t *testing.T) {
+	inScene(t, func(s *scene) {
+		s.script(tokens(0))
+		s.call(s.a, "first", 10)
+		s.settle()
+		s.call(s.b, "second", 4000)
+		s.wantAbout("it was sent", s.sentAt("second"), 10*time.Second) // its cost and the reserve of 6,000
+
+		reports := s.b.reported()
+		if len(reports) != 1 || reports[0].Cause != "tokens" || !strings.HasPrefix(reports[0].Account, "api.example.com large ") {
+			t.Fatalf("got %+v; want one report of the account and its tokens", reports)
+		}
+		s.wantAbout("it was expected", reports[0].Until.Sub(s.start), 10*time.Second)
+		waited := testutil.ToFloat64(s.b.registry.metrics.all.ProviderWait.WithLabelValues("api.example.com"))
+		s.wantAbout("the metric ends", durationOf(waited), 10*time.Second)
+	})
+}
+
+func TestRequest_with_room_costs_one_round_trip_before_it_is_sent(t *testing.T) {
+	inScene(t, func(s *scene) {
+		s.script(tokens(60_000), tokens(60_000))
+		s.call(s.a, "first", 10)
+		s.settle()
+		asked := time.Since(s.start)
+		var all sync.WaitGroup
+		for range 10 { // on a worker that does not know the account
+			all.Go(func() { s.call(s.b, "next", 10) })
+		}
+		all.Wait()
+		if took := time.Since(s.start) - asked; took != time.Millisecond || len(s.b.reported()) > 0 {
+			t.Errorf("10 concurrent requests took %v; want the millisecond of one round trip", took)
+		}
+	})
+}
+
+// Promise: A worker sends the requests of an account by priority
+func TestWorker_sends_by_priority_and_then_by_age(t *testing.T) {
+	inScene(t, func(s *scene) {
+		s.script(tokens(0))
+		s.call(s.a, "first", 10)
+		var all sync.WaitGroup
+		for _, c := range []struct {
+			label    string
+			priority int
+		}{{"last", 5}, {"older", 3}, {"younger", 3}, {"urgent", 1}} {
+			all.Go(func() { s.want(request(s.a.activity(s.Context(), c.priority), c.label, 1000), 200) })
+			s.settle()
+		}
+		all.Wait()
+		if order := []time.Duration{s.sentAt("urgent"), s.sentAt("older"), s.sentAt("younger"), s.sentAt("last")}; !slices.IsSorted(order) {
+			t.Errorf("got %v; want them in this order", order)
+		}
+	})
+}
+
+func TestUrgentRequest_may_use_half_of_the_reserve(t *testing.T) {
+	for priority, want := range map[int]time.Duration{1: 0, 2: 0, 3: 2 * time.Second} {
+		t.Run(fmt.Sprint("priority ", priority), func(t *testing.T) {
+			inScene(t, func(s *scene) {
+				s.script(tokens(5000))
+				s.call(s.a, "first", 10)
+				s.want(request(s.a.activity(s.Context(), priority), "second", 1000), 200)
+				s.wantAbout("it was sent", s.sentAt("second"), want)
+			})
+		})
+	}
+}
+
+// Promise: A large request is not starved
+func TestLargeRequest_is_not_starved_by_the_small_ones_of_another_worker(t *testing.T) {
+	inScene(t, func(s *scene) {
+		s.script(tokens(0))
+		s.call(s.a, "first", 10)
+		var small sync.WaitGroup
+		for range 3 {
+			small.Go(func() {
+				for time.Since(s.start) < 2*time.Minute {
+					s.call(s.a, "small", 500)
+				}
+			})
+		}
+		s.settle()
+		s.call(s.b, "large", 58_000)
+		if at := s.sentAt("large"); at > 65*time.Second {
+			t.Errorf("it was sent after %v; want the minute in which the bucket fills", at)
+		}
+		small.Wait()
+	})
+}
+
+func TestRejection_pauses_all_workers_and_requests_restart_one_by_one(t *testing.T) {
+	for _, code := range []int{429, 503, 529} {
+		t.Run(fmt.Sprint(code), func(t *testing.T) {
+			inScene(t, func(s *scene) {
+				first := []reply{tokens(60_000), status(code, "Retry-After: 30")}
+				s.respond = func(n int) *http.Response {
+					if n < len(first) {
+						return first[n].response()
+					}
+					pass(5 * time.Second)
+					return tokens(60_000).response()
+				}
+				s.call(s.a, "first", 10)
+				var all sync.WaitGroup
+				all.Go(func() { s.call(s.a, "rejected", 10) })
+				s.settle()
+				for range 3 {
+					all.Go(func() { s.call(s.b, "other", 10) })
+				}
+				all.Wait()
+
+				sent := s.arrivals()
+				if len(sent) != 6 || sent[2].body != sent[1].body {
+					t.Fatalf("got %v; want the rejected request again, and then three others", sent)
+				}
+				s.wantAbout("it was sent again", sent[2].at, 30*time.Second)
+				for i := 3; i < len(sent); i++ {
+					if gap := sent[i].at - sent[i-1].at; gap < 190*time.Millisecond {
+						t.Errorf("request %d followed after %v; want 200ms", i, gap)
+					}
+				}
+				if got, want := s.b.reported()[0].Cause, fmt.Sprint("paused after a ", code); got != want {
+					t.Errorf("got the cause %q; want %q", got, want)
+				}
+				metrics := s.a.registry.metrics.all
+				requests := testutil.ToFloat64(metrics.ProviderRequests.WithLabelValues("api.example.com"))
+				rejected := testutil.ToFloat64(metrics.ProviderRejections.WithLabelValues("api.example.com", fmt.Sprint(code)))
+				if requests != 3 || rejected != 1 {
+					t.Errorf("the metrics have %v requests and %v rejections; want 3 and 1", requests, rejected)
+				}
+			})
+		})
+	}
+}
+
+func TestRejection_leaves_other_accounts_alone(t *testing.T) {
+	inScene(t, func(s *scene) {
+		s.script(status(429, "Retry-After: 30"))
+		var all sync.WaitGroup
+		all.Go(func() { s.call(s.a, "rejected", 10) })
+		s.settle()
+		other := request(s.a.activity(s.Context(), normal), "other", 10)
+		other.Header.Set("X-Api-Key", "another")
+		s.want(other, 200)
+		s.wantAbout("it was sent", s.sentAt("other"), 0)
+		all.Wait()
+	})
+}
+
+func TestAccount_replaces_the_credential(t *testing.T) {
+	inScene(t, func(s *scene) {
+		s.transport.Account = func(*http.Request) string { return "ours" }
+		s.script(tokens(0))
+		s.call(s.a, "first", 10)
+		rotated := request(s.a.activity(s.Context(), normal), "rotated", 10)
+		rotated.Header.Set("X-Api-Key", "another")
+		s.want(rotated, 200)
+		s.wantAbout("it was sent", s.sentAt("rotated"), 6*time.Second)
+	})
+}
+
+func TestRejections_without_a_time_back_off(t *testing.T) {
+	inScene(t, func(s *scene) {
+		s.script(slices.Repeat([]reply{status(529)}, 7)...)
+		s.call(s.a, "call", 10)
+		sent := s.arrivals()
+		for i, seconds := range []time.Duration{1, 2, 4, 8, 10, 10, 10} {
+			want := seconds * time.Second
+			if got := sent[i+1].at - sent[i].at; got < want*3/4 || got > want*13/10 {
+				t.Errorf("pause %d took %v; want about %v", i+1, got, want)
+			}
+		}
+	})
+}
+
+func TestOtherFailures_are_not_sent_again(t *testing.T) {
+	inScene(t, func(s *scene) {
+		codes := []int{400, 401, 408, 500, 502, 504}
+		s.respond = func(n int) *http.Response { return status(codes[n], "Retry-After: 30").response() }
+		for _, code := range codes {
+			s.want(request(s.a.activity(s.Context(), normal), "call", 10), code)
+		}
+		broken, tries := errors.New("connection reset"), 0
+		s.transport.Base = roundTripper(func(*http.Request) (*http.Response, error) { tries++; return nil, broken })
+		if _, err := s.outcome(request(s.a.activity(s.Context(), normal), "call", 10)); !errors.Is(err, broken) || tries != 1 {
+			t.Errorf("got %v after %d tries; want the error of the first", err, tries)
+		}
+		s.wantAbout("all were sent", time.Since(s.start), 0)
+	})
+}
+
+func TestRequest_without_GetBody_is_sent_once(t *testing.T) {
+	inScene(t, func(s *scene) {
+		s.script(status(429, "Retry-After: 1"))
+		r := request(s.a.activity(s.Context(), normal), "once", 10)
+		r.GetBody = nil
+		s.want(r, 429)
+		s.wantAbout("it arrived whole", s.sentAt("once"), 0)
+	})
+}
+
+func TestRequest_whose_GetBody_returns_its_own_reader_arrives_whole(t *testing.T) {
+	inScene(t, func(s *scene) {
+		s.script(status(429))
+		r := request(s.a.activity(s.Context(), normal), "shared", 10)
+		whole, _ := io.ReadAll(r.Body)
+		reader := bytes.NewReader(whole)
+		r.GetBody = func() (io.ReadCloser, error) {
+			_, err := reader.Seek(0, io.SeekStart)
+			return io.NopCloser(reader), err
+		}
+		r.Body, _ = r.GetBody()
+		s.want(r, 200)
+		if sent := s.arrivals(); sent[0].body != string(whole) || sent[1].body != string(whole) {
+			t.Errorf("got %v; want the whole body twice", sent)
+		}
+	})
+}
+
+// closer notes its Close, and can no longer be read when its context is done, as the body of a response.
+type closer struct {
+	io.Reader
+	err      func() error
+	isClosed bool
+}
+
+func (c *closer) Read(p []byte) (int, error) {
+	if err := c.err(); err != nil {
+		return 0, err
+	}
+	return c.Reader.Read(p)
+}
+
+func (c *closer) Close() error {
+	c.isClosed = true
+	return nil
+}
+
+func TestWait_that_ends_returns_the_last_rejection_or_says_why(t *testing.T) {
+	for why, end := range map[string]func(*scene) context.Context{
+		"Transport.MaxWait": func(s *scene) context.Context {
+			s.transport.MaxWait = 20 * time.Second
+			return s.Context()
+		},
+		"context deadline exceeded": func(s *scene) context.Context {
+			ctx, cancel := context.WithTimeout(s.Context(), 20*time.Second)
+			s.Cleanup(cancel)
+			return ctx
+		},
+		"the worker is stopping": func(s *scene) context.Context {
+			time.AfterFunc(20*time.Second, func() { close(s.a.stopped) })
+			return s.Context()
+		},
+	} {
+		t.Run(why, func(t *testing.T) {
+			inScene(t, func(s *scene) {
+				ctx := s.a.activity(end(s), normal)
+				s.respond = func(n int) *http.Response {
+					response := status(529, fmt.Sprint("Request-Id: ", n)).response()
+					response.Body = &closer{Reader: response.Body, err: ctx.Err}
+					return response
+				}
+				var all sync.WaitGroup
+				defer all.Wait()
+				all.Go(func() {
+					pass(time.Millisecond)
+					behind := request(ctx, "behind", 10)
+					body := &closer{Reader: behind.Body, err: ctx.Err}
+					behind.Body = body
+					_, err := s.outcome(behind)
+					text := fmt.Sprint(err)
+					if !strings.Contains(text, why) || !strings.Contains(text, "api.example.com large") || !strings.Contains(text, "paused after a 529") {
+						t.Errorf("got %q; want the account, its pause and %q", text, why)
+					}
+					if !errors.Is(err, ctx.Err()) && ctx.Err() != nil || !body.isClosed {
+						t.Errorf("got %v, closed: %v; want the context's error and a closed body", err, body.isClosed)
+					}
+				})
+
+				response, err := s.transport.RoundTrip(request(ctx, "rejected", 10))
+				if err != nil {
+					t.Fatal(err)
+				}
+				defer response.Body.Close()
+				body, err := io.ReadAll(response.Body)
+				if string(body) != "body of 529" || response.Header.Get("Request-Id") != fmt.Sprint(len(s.arrivals())-1) {
+					t.Errorf("got %q, %v, %v; want the last response", body, response.Header, err)
+				}
+				s.wantAbout("it ended", time.Since(s.start), 20*time.Second)
+			})
+		})
+	}
+}
+
+func TestWait_ends_with_the_timeout_of_a_client_although_the_deadline_of_its_activity_moves(t *testing.T) {
+	inScene(t, func(s *scene) {
+		s.script(tokens(0))
+		s.call(s.a, "first", 10)
+		client := http.Client{Transport: s.transport, Timeout: 3 * time.Second}
+		response, err := client.Do(request(movingDeadline{s.a.activity(s.Context(), normal)}, "second", 10))
+		if err == nil {
+			_ = response.Body.Close()
+		}
+		if len(s.arrivals()) != 1 {
+			t.Errorf("got %v; want a timeout before it is sent", err)
+		}
+	})
+}
+
+type movingDeadline struct{ context.Context }
+
+func (movingDeadline) Deadline() (time.Time, bool) { return time.Now().Add(time.Second), true }
+
+func TestRejection_whose_body_stalls_is_sent_again(t *testing.T) {
+	inScene(t, func(s *scene) {
+		stalled, _ := io.Pipe()
+		s.respond = func(n int) *http.Response {
+			if n == 0 {
+				return &http.Response{StatusCode: http.StatusServiceUnavailable, Body: stalled}
+			}
+			return status(200).response()
+		}
+		s.call(s.a, "call", 10)
+	})
+}
+
+func TestRetryAfter_beyond_MaxWait_is_returned_immediately_and_stops_nobody(t *testing.T) {
+	inScene(t, func(s *scene) {
+		s.script(status(429, "Retry-After: 86400"))
+		s.want(request(s.a.activity(s.Context(), normal), "rejected", 10), 429)
+		s.wantAbout("it returned", time.Since(s.start), 0)
+		s.call(s.a, "next", 10)
+		s.wantAbout("the next was sent", s.sentAt("next"), time.Second)
+	})
+}
+
+func TestResponse_streams_through(t *testing.T) {
+	inScene(t, func(s *scene) {
+		stream, provider := io.Pipe()
+		defer provider.Close()
+		s.respond = func(int) *http.Response { return &http.Response{StatusCode: http.StatusOK, Body: stream} }
+		response, err := s.transport.RoundTrip(request(s.a.activity(s.Context(), normal), "stream", 10))
+		if err != nil || response.Body != stream {
+			t.Fatalf("got %v, %v; want the provider's own body", response, err)
+		}
+		_ = response.Body.Close()
+	})
+}
+
+// Promise: One response stops an account for MaxWait at most
+func TestOneBadResponse_stops_no_account_for_longer_than_MaxWait(t *testing.T) {
+	const never, probed = 2 * time.Second, defaultMaxWait
+	for name, c := range map[string]struct {
+		limit, remaining, reset, retryAfter string
+		within                              time.Duration
+	}{
+		"minus one":         {"-1", "-1", "-1", "-1", never},
+		"zero":              {"0", "0", "0", "0", never},
+		"nonsense":          {"many", "NaN", "soon", "later", never},
+		"infinite":          {"Inf", "1e999", "1e999", "1e999", never},
+		"only a remainder":  {"", "0", "", "", never},
+		"more than all":     {"10", "1000000", "", "", never},
+		"a day":             {"1000", "0", "24h0m0s", "", 93 * time.Second},
+		"a century":         {"1", "0", "2100-01-01T00:00:00Z", "2100-01-01T00:00:00Z", probed},
+		"Retry-After fits":  {"", "", "", "299", probed},
+		"a tiny limit":      {"1", "0", "99999999", "", probed},
+		"a fraction of one": {"0.0001", "0.00001", "5", "", never},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inScene(t, func(s *scene) {
+				s.script(status(429, "x-ratelimit-limit-requests: "+c.limit, "x-ratelimit-remaining-requests: "+c.remaining,
+					"x-ratelimit-reset-requests: "+c.reset, "Retry-After: "+c.retryAfter))
+				bad := request(s.a.activity(s.Context(), normal), "bad", 10)
+				bad.Body = struct{ io.ReadCloser }{bad.Body}
+				bad.GetBody = nil
+				bad.URL.Path = "/models/large"
+				s.want(bad, 429)
+				s.settle()
+				s.call(s.b, "next", 10)
+				if at := s.sentAt("next"); at > c.within+time.Second {
+					t.Errorf("the next request was sent after %v; want at most %v", at, c.within)
+				}
+			})
+		})
+	}
+}
+
+func TestEstimate_above_the_bucket_blocks_neither_the_call_nor_the_account(t *testing.T) {
+	inScene(t, func(s *scene) {
+		s.script(tokens(30_000))
+		s.call(s.a, "first", 10)
+		s.call(s.a, "huge", 500_000)
+		s.call(s.a, "next", 1000)
+		s.wantAbout("all were sent", time.Since(s.start), 0)
+	})
+}
+
+func TestOutage_holds_no_request_and_each_process_keeps_to_its_own_copy(t *testing.T) {
+	for name, fault := range map[string]func(context.Context) error{"hangs": hangs, "refuses": refuses} {
+		t.Run(name, func(t *testing.T) {
+			inScene(t, func(s *scene) {
+				s.script(tokens(16_000), status(200), status(200), status(429, "Retry-After: 60"))
+				s.call(s.a, "before", 10)
+				s.settle()
+				s.redis.setFault(fault)
+				s.call(s.a, "fits", 9000)
+				s.wantAbout("the one that fits was sent", s.sentAt("fits"), 0)
+				s.call(s.a, "waits", 9000)
+				s.wantAbout("the next was sent", s.sentAt("waits"), 8*time.Second)
+
+				var all sync.WaitGroup
+				all.Go(func() { s.call(s.a, "rejected", 10) })
+				pass(10 * time.Second)
+				s.redis.setFault(nil)
+				pass(5 * time.Second)
+				s.call(s.b, "after", 10)
+				s.wantAbout("the other worker kept the pause, which ended", s.sentAt("after")-200*time.Millisecond, 68*time.Second)
+				all.Wait()
+				if log := s.a.log.String(); log != "" {
+					t.Errorf("the log has %q; an outage is for the health monitor", log)
+				}
+			})
+		})
+	}
+}
+
+func TestWorker_that_was_idle_when_Redis_returned_obeys_the_next_pause(t *testing.T) {
+	inScene(t, func(s *scene) {
+		s.script(status(200), status(429, "Retry-After: 60"))
+		s.redis.setFault(refuses)
+		s.call(s.a, "in the outage", 10)
+		pass(10 * time.Second)
+		s.redis.setFault(nil)
+		pass(10 * time.Second)
+
+		var all sync.WaitGroup
+		all.Go(func() { s.call(s.b, "rejected", 10) })
+		s.settle()
+		s.call(s.a, "after", 10)
+		s.wantAbout("it was sent", s.sentAt("after"), 80*time.Second)
+		all.Wait()
+	})
+}
+
+func TestDenial_is_logged_once_and_fails_no_request(t *testing.T) {
+	inScene(t, func(s *scene) {
+		s.redis.setFault(func(context.Context) error { return rediserr.ErrDenied })
+		for range 5 {
+			s.call(s.a, "call", 10)
+			pass(time.Second)
+		}
+		if n := strings.Count(s.a.log.String(), "EVALSHA"); n != 1 {
+			t.Errorf("got the log %q; want one warning with the remedy", s.a.log)
+		}
+	})
+}
+
+func TestIdleAccounts_cost_nothing_and_are_forgotten(t *testing.T) {
+	inScene(t, func(s *scene) {
+		for i := range 10_000 {
+			r := request(s.a.activity(s.Context(), normal), "call", 1)
+			r.Header.Set("X-Api-Key", fmt.Sprint(i))
+			r.URL.Host = fmt.Sprintf("host%d.example.com", i%200)
+			s.want(r, 200)
+		}
+		s.settle()
+		busy := s.redis.requestCount()
+		pass(2 * idleTTL)
+		s.a.registry.mu.Lock()
+		defer s.a.registry.mu.Unlock()
+		if more, left := s.redis.requestCount()-busy, len(s.a.registry.accounts); more > 0 || left > 0 || s.a.registry.sweeper != nil {
+			t.Errorf("got %d more requests to Redis and %d accounts; want none", more, left)
+		}
+		if series := testutil.CollectAndCount(s.a.registry.metrics.all.ProviderRequests); series != maxHosts+1 {
+			t.Errorf("got %d series; want those of %d hosts and of all others", series, maxHosts)
+		}
+	})
+}
+
+func TestRequest_outside_an_activity_passes_through(t *testing.T) {
+	inScene(t, func(s *scene) {
+		s.script(status(429, "Retry-After: 1"))
+		s.want(request(s.Context(), "outside", 10), 429)
+	})
+}
+
+func TestNegativeMaxWait_is_an_error_with_the_remedy(t *testing.T) {
+	inScene(t, func(s *scene) {
+		s.transport.MaxWait = -time.Second
+		if _, err := s.outcome(request(s.Context(), "call", 10)); !strings.Contains(fmt.Sprint(err), "MaxWait is -1s; use a positive") {
+			t.Errorf("got %v", err)
+		}
+	})
+}
