@@ -10,11 +10,8 @@ import (
 	"github.com/compozy/temporal-redis/internal/testinfra/mockprovider"
 )
 
-// What the manual promises.
-const (
-	reachesAllWorkers = time.Second      // a backoff or an override
-	burst             = 10 * time.Second // of tokens, which an unused budget saves up
-)
+// reachesAllWorkers is what the manual promises for a pause and for an override.
+const reachesAllWorkers = time.Second
 
 // record is what the provider saw, and when the story intervened.
 type record struct {
@@ -36,10 +33,10 @@ func (r record) check(out io.Writer) (err error) {
 
 	accepted := len(r.calls) - r.calls.Rejected()
 	report(accepted == batchSize+1, "the provider served %d calls for %d documents and one chat", accepted, batchSize)
-	most := r.mostInFlight(time.Time{})
+	most := mostInFlight(r.calls)
 	report(most <= limit.Concurrency, "at most %d calls were in flight, of %d workers together", most, workers)
-	ahead, allowed := r.aheadOfBudget(), tokensIn(burst)+limit.Concurrency*largestCall
-	report(ahead <= allowed, "the workers were at most %d tokens ahead of the budget; its burst and the calls in flight allow %d", ahead, allowed)
+	report(r.calls.Rejected() <= 1, "the calls had %d input tokens, and the provider's bucket holds %d; it rejected %d besides the story's 429",
+		r.tokens(), account.Tokens, r.calls.Rejected()-1)
 
 	chat := slices.IndexFunc(r.calls, isChat)
 	overtaken := len(r.calls) - chat - 1 - r.calls[chat:].Rejected()
@@ -49,31 +46,36 @@ func (r record) check(out io.Writer) (err error) {
 	during, latest := r.calls.DuringRetryAfter()
 	report(r.calls.Rejected() > 0 && latest <= reachesAllWorkers,
 		"a 429 paused all workers: %d calls were already on their way, the last for %v", during, latest.Round(time.Millisecond))
-	most = r.mostInFlight(r.lowered.Add(reachesAllWorkers))
+	most = mostInFlight(r.underLowerLimit())
 	report(most > 0 && most <= lowerLimit, "after `limits set`, at most %d calls were in flight", most)
 	return err
 }
 
-// mostInFlight returns the most calls in flight when one was accepted after a time.
-func (r record) mostInFlight(after time.Time) (most int) {
-	for _, call := range r.calls {
-		if call.At.After(after) && call.RetryAfter == 0 {
+// underLowerLimit returns the calls after the override, without those whose activities may have started before it.
+func (r record) underLowerLimit() mockprovider.Calls {
+	first := slices.IndexFunc(r.calls, func(call mockprovider.Call) bool { return call.At.Sub(r.lowered) > reachesAllWorkers })
+	if first < 0 {
+		return nil
+	}
+	return r.calls[min(first+limit.Concurrency, len(r.calls)):]
+}
+
+// mostInFlight returns the most calls in flight when one was accepted.
+func mostInFlight(calls mockprovider.Calls) (most int) {
+	for _, call := range calls {
+		if call.RetryAfter == 0 {
 			most = max(most, call.InFlight)
 		}
 	}
 	return most
 }
 
-// aheadOfBudget returns the most by which the tokens used since the first call exceeded the refill.
-func (r record) aheadOfBudget() (most int) {
-	used := 0
+// tokens returns the input of all accepted calls.
+func (r record) tokens() (sum int) {
 	for _, call := range r.calls {
 		if call.RetryAfter == 0 {
-			used += call.Tokens
-			most = max(most, used-tokensIn(call.At.Sub(r.calls[0].At)))
+			sum += call.Tokens
 		}
 	}
-	return most
+	return sum
 }
-
-func tokensIn(d time.Duration) int { return int(d.Minutes() * float64(limit.TokensPerMinute)) }

@@ -30,7 +30,7 @@ func TestCheck_fails_each_claim_that_the_record_contradicts(t *testing.T) {
 	for claim, contradict := range map[string]func(mockprovider.Calls){
 		"the provider served":  func(calls mockprovider.Calls) { calls[21].RetryAfter = time.Second },
 		"at most 7 calls":      func(calls mockprovider.Calls) { calls[5].InFlight = limit.Concurrency + 1 },
-		"the workers were":     func(calls mockprovider.Calls) { calls[5].Tokens = limit.TokensPerMinute },
+		"the calls had":        func(calls mockprovider.Calls) { calls[5].RetryAfter = time.Second },
 		"the chat overtook":    func(calls mockprovider.Calls) { calls[15].Prompt, calls[batchSize].Prompt = "", chatPrompt },
 		"a 429 paused":         func(calls mockprovider.Calls) { calls[20].RetryAfter = 5 * time.Second },
 		"after `limits set`, ": func(calls mockprovider.Calls) { calls[40].InFlight = lowerLimit + 1 },

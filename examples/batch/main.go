@@ -1,6 +1,6 @@
-// Command batch runs a batch of model calls against a mock provider, on three workers behind a queue limit with a
-// token budget. A chat overtakes the batch, a 429 pauses all workers, and on-call lowers the limit. At the end it
-// checks each claim against the provider's record: the exit code is 1 if a check fails.
+// Command batch runs a batch of model calls against a mock provider, on three workers behind a queue limit. The
+// transport learns what the provider allows, a chat overtakes the batch, a 429 pauses all workers, and on-call lowers
+// the limit. At the end it checks each claim against the provider's record: the exit code is 1 if a check fails.
 //
 //	make batch
 //

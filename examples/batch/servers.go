@@ -19,10 +19,12 @@ import (
 )
 
 const (
-	workers      = 3
-	timePerToken = 300 * time.Microsecond
-	stopTimeout  = 2 * time.Second
+	workers     = 3
+	stopTimeout = 2 * time.Second
 )
+
+// account is what the provider allows. The workers learn it from the responses.
+var account = mockprovider.Account{Rules: mockprovider.Anthropic, Requests: 1000, Tokens: 120_000, Output: 40_000, PerToken: 3 * time.Millisecond}
 
 // serverSettings make Temporal keep a strict order by priority.
 var serverSettings = map[string]string{
@@ -58,7 +60,7 @@ func (s *servers) start(ctx context.Context) error {
 		return err
 	}
 	s.onStop(temporal.Stop)
-	s.provider = mockprovider.Start(limit.TokensPerMinute, timePerToken)
+	s.provider = mockprovider.Serve(account)
 	s.onStop(s.provider.Close)
 
 	for range workers {
@@ -93,7 +95,7 @@ func (s *servers) startWorker(ctx context.Context, temporalAddress string) error
 	s.onStop(s.temporal.Close)
 
 	w := worker.New(s.temporal, queue, worker.Options{})
-	register(w, s.provider.Client())
+	register(w, s.provider.Client().URL)
 	if err := w.Start(); err != nil {
 		return err
 	}

@@ -18,8 +18,8 @@ import (
 
 const (
 	batchSize    = 60
-	smallestCall = 500 // tokens
-	largestCall  = 10 * smallestCall
+	smallestCall = 500 // tokens of input
+	output       = 200 // tokens of each call
 	chatPrompt   = "chat"
 	lowerLimit   = 2
 	storyTimeout = 4 * time.Minute // it takes 40 s
@@ -52,8 +52,8 @@ type story struct {
 
 func (s *story) play(ctx context.Context) (seen record, err error) {
 	s.began = time.Now()
-	s.say("%d workers share a limit of %d calls and %d tokens a minute. A batch of %d calls starts.",
-		workers, limit.Concurrency, limit.TokensPerMinute, batchSize)
+	s.say("%d workers share a limit of %d calls. Nobody has told them that the provider allows %d input tokens a minute.\n"+
+		"A batch of %d calls starts.", workers, limit.Concurrency, account.Tokens, batchSize)
 	batch, err := s.startPrompts(ctx, batchRequests(), batchPriority)
 	if err != nil {
 		return seen, err
@@ -64,7 +64,7 @@ func (s *story) play(ctx context.Context) (seen record, err error) {
 
 	s.say("A user sends a chat message, with priority %d.", chatPriority)
 	seen.chatSent = time.Now()
-	chat, err := s.startPrompts(ctx, []mockprovider.Request{{Prompt: chatPrompt, Tokens: smallestCall}}, chatPriority)
+	chat, err := s.startPrompts(ctx, []mockprovider.Request{{Prompt: chatPrompt, Tokens: smallestCall, Output: output}}, chatPriority)
 	if err != nil {
 		return seen, err
 	}
@@ -101,7 +101,7 @@ func (s *story) play(ctx context.Context) (seen record, err error) {
 // batchRequests returns calls whose sizes vary tenfold.
 func batchRequests() (all []mockprovider.Request) {
 	for i := range batchSize {
-		all = append(all, mockprovider.Request{Prompt: fmt.Sprint("document ", i+1), Tokens: smallestCall * (1 + i*7%10)})
+		all = append(all, mockprovider.Request{Prompt: fmt.Sprint("document ", i+1), Tokens: smallestCall * (1 + i*7%10), Output: output})
 	}
 	return all
 }

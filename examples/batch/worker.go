@@ -2,7 +2,7 @@ package main
 
 import (
 	"context"
-	"errors"
+	"net/http"
 	"time"
 
 	"go.temporal.io/sdk/temporal"
@@ -19,7 +19,7 @@ import (
 const queue = "anthropic"
 
 // limit applies to all workers together. Each has it in temporalredis.Options.QueueLimits.
-var limit = temporalredis.Limit{Concurrency: 6, TokensPerMinute: 240_000}
+var limit = temporalredis.Limit{Concurrency: 6}
 
 // Priorities of Temporal: 1 comes first.
 const (
@@ -27,9 +27,10 @@ const (
 	batchPriority = 5
 )
 
-func register(r worker.Registry, client provider.Client) {
+func register(r worker.Registry, providerURL string) {
+	httpClient := &http.Client{Transport: &temporalredis.Transport{}} // it learns the provider's limits
 	r.RegisterWorkflow(Prompts)
-	r.RegisterActivity(&Model{client: client})
+	r.RegisterActivity(&Model{client: provider.Client{URL: providerURL, Key: "dummy", HTTP: httpClient}})
 }
 
 // Prompts schedules all its calls together. They wait in Temporal, by priority.
@@ -38,6 +39,7 @@ func Prompts(ctx workflow.Context, requests []provider.Request, priority int) er
 		TaskQueue:           queue,
 		Priority:            temporal.Priority{PriorityKey: priority},
 		StartToCloseTimeout: time.Minute,
+		RetryPolicy:         &temporal.RetryPolicy{MaximumAttempts: 1}, // to show that a 429 uses no attempt
 		// No schedule-to-start or schedule-to-close timeout: they run in the backlog, and Temporal never retries them.
 	})
 	var model *Model
@@ -56,15 +58,8 @@ func Prompts(ctx workflow.Context, requests []provider.Request, priority int) er
 // Model has the activity.
 type Model struct{ client provider.Client }
 
-// Generate calls the provider.
+// Generate calls the provider. It passes ctx on, so that the transport knows the activity.
 func (m *Model) Generate(ctx context.Context, request provider.Request) error {
-	tokens, err := m.client.Generate(ctx, request)
-	if limited, ok := errors.AsType[*provider.RateLimitError](err); ok {
-		_ = temporalredis.Backoff(ctx, limited.RetryAfter) // all workers wait, and Temporal retries
-	}
-	if err != nil {
-		return err
-	}
-	_ = temporalredis.Spend(ctx, tokens)
-	return nil
+	_, err := m.client.Generate(ctx, request)
+	return err
 }
