@@ -81,8 +81,8 @@ func (w *watchCommand) checkArgs(ids []string) error {
 func (w *watchCommand) addStatuses(list string) error {
 	for name := range strings.SplitSeq(strings.ToUpper(list), ",") {
 		status := notifier.Status(strings.TrimSpace(name))
-		if !status.Valid() {
-			return errors.New("use PENDING, RUNNING, WAITING, PAUSED, SUCCESS, FAILED, TIMED_OUT or CANCELED")
+		if !status.Valid() && !slices.Contains([]notifier.Status{view.Failing, view.Terminated, view.Unknown}, status) {
+			return errors.New("use PENDING, RUNNING, WAITING, PAUSED, FAILING, UNKNOWN, SUCCESS, FAILED, TIMED_OUT, CANCELED or TERMINATED")
 		}
 		w.only = append(w.only, status)
 	}

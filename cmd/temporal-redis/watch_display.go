@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"io"
 	"os"
-	"slices"
 
 	"golang.org/x/term"
 
@@ -28,22 +27,20 @@ type display interface {
 // standard error.
 type jsonLines struct {
 	*screen.Screen
-	out  io.Writer
-	only []notifier.Status
+	out io.Writer
 }
 
 func newJSONLines(s streams, o screen.Options) *jsonLines {
 	noTerminal := struct{ io.Writer }{s.err} // so that the screen draws no table
-	notices := screen.New(noTerminal, screen.Options{All: o.All, Limits: o.Limits})
-	return &jsonLines{Screen: notices, out: s.out, only: o.Only}
+	notices := screen.New(noTerminal, screen.Options{All: o.All, Only: o.Only, Limits: o.Limits})
+	return &jsonLines{Screen: notices, out: s.out}
 }
 
 // Draw implements display.
 func (j *jsonLines) Draw(events ...notifier.Event) error {
 	encoder := json.NewEncoder(plainJSON{j.out})
-	j.Past(events...) // for the number of tasks that wait in an outage, and for workflows without a worker
 	for _, ev := range events {
-		if len(j.only) > 0 && !slices.Contains(j.only, ev.Status) {
+		if !j.Passes(ev) {
 			continue
 		}
 		if err := encoder.Encode(ev); err != nil {

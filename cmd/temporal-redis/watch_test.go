@@ -103,6 +103,21 @@ func TestWatch_filters_by_status(t *testing.T) {
 	}
 }
 
+func TestWatch_filters_by_the_statuses_that_only_its_table_shows(t *testing.T) {
+	t.Parallel()
+	p := newEventPublisher(t)
+	terminated := ends(notifier.StatusFailed)
+	terminated.Reason = "terminated: wrong input"
+	p.publish("stopped", "r", runs, taskRan, terminated)
+	p.publish("failed", "r", runs, taskRan, ends(notifier.StatusFailed))
+	for _, flags := range [][]string{{"--json"}, nil} {
+		_, out, _ := runCLI(t, p.env(), append([]string{"watch", "stopped", "failed", "--status", "terminated,failing,unknown"}, flags...)...)
+		if strings.Count(out, "\n") != 1 || !strings.Contains(out, "terminated: wrong input") {
+			t.Errorf("%v: got %q; want only the termination, with its reason", flags, out)
+		}
+	}
+}
+
 func TestWatch_waits_for_the_newest_run(t *testing.T) {
 	t.Parallel()
 	at := func(second int, ev notifier.Event) notifier.Event {

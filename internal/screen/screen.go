@@ -143,7 +143,7 @@ func (s *Screen) noteHoldups() (lines string) {
 		if holdup == "" || holdup == before[w.ID] {
 			continue
 		}
-		if status, note := s.shownOf(w, now); s.shows(status) || s.shows(w.Status) {
+		if status, note := s.shownOf(w, now); s.shows(status, w.Status) {
 			lines += s.line(string(status), "workflow "+w.ID, note, now)
 		}
 	}
@@ -219,9 +219,39 @@ func (s *Screen) print(text string) error {
 	return nil
 }
 
-// shows reports whether the filter lets a status through.
-func (s *Screen) shows(status notifier.Status) bool {
-	return len(s.options.Only) == 0 || slices.Contains(s.options.Only, status)
+// shows reports whether the filter lets one of these statuses through.
+func (s *Screen) shows(statuses ...notifier.Status) bool {
+	isChosen := func(status notifier.Status) bool { return slices.Contains(s.options.Only, status) }
+	return len(s.options.Only) == 0 || slices.ContainsFunc(statuses, isChosen)
+}
+
+// showsRow reports whether the filter lets a row through.
+func (s *Screen) showsRow(r taskRow) bool {
+	return s.shows(s.stateOf(r).Status) || s.shows(s.derivedStatus(r))
+}
+
+// derivedStatus returns the status that only screens have for a row, such as view.Terminated, or "". The failed tasks
+// of a failing workflow count as view.Failing, because they tell why.
+func (s *Screen) derivedStatus(r taskRow) notifier.Status {
+	state := s.stateOf(r)
+	if view.TaskStatus(state) == view.Unknown {
+		return view.Unknown
+	}
+	if !r.isWorkflow() && !state.Status.Failure() {
+		return ""
+	}
+	status := view.WorkflowStatus(r.workflow.Summary())
+	if status == view.Failing || r.isWorkflow() && !status.Valid() {
+		return status
+	}
+	return ""
+}
+
+// Passes is Past for one event. It reports whether the filter lets the event through.
+func (s *Screen) Passes(ev notifier.Event) bool {
+	w := s.board.workflow(ev.WorkflowID)
+	task, _ := w.Apply(ev)
+	return s.shows(ev.Status) || ev.Kind == notifier.KindStatus && s.shows(s.derivedStatus(taskRow{workflow: w, task: task}))
 }
 
 // lineFor returns the line that reports an event, or "" if the event is no news. r is the row to which the event was
@@ -248,11 +278,10 @@ func (s *Screen) workflowLine(w *notifier.Workflow) string {
 
 // rowLine returns the line for the state of a row at a time, or "" if the filter hides it.
 func (s *Screen) rowLine(r taskRow, note string, at time.Time) string {
-	state := s.stateOf(r)
-	if !s.shows(state.Status) {
+	if !s.showsRow(r) {
 		return ""
 	}
-	status := view.TaskStatus(state)
+	status := view.TaskStatus(s.stateOf(r))
 	name := s.nameOf(r)
 	if r.task == nil {
 		name = "workflow " + name

@@ -96,7 +96,7 @@ func (s *Screen) taskRows() (rows []taskRow) {
 			}
 		}
 	}
-	return slices.DeleteFunc(rows, func(r taskRow) bool { return !s.shows(s.stateOf(r).Status) })
+	return slices.DeleteFunc(rows, func(r taskRow) bool { return !s.showsRow(r) })
 }
 
 func appendTasks(rows []taskRow, w *notifier.Workflow, tasks []*notifier.Task) []taskRow {
@@ -259,7 +259,7 @@ func andOthers(name string, others int) string {
 // workflowTable returns one row for each workflow, trouble first, in at most limit rows besides the titles. Workflows with
 // the same error share a row.
 func (s *Screen) workflowTable(limit int, now time.Time) table {
-	filteredOut := func(w *notifier.Summary) bool { return !s.shows(w.Shown()) && !s.shows(w.Status) }
+	filteredOut := func(w *notifier.Summary) bool { return !s.shows(w.Status, w.Shown(), view.WorkflowStatus(w)) }
 	all := slices.DeleteFunc(slices.Clone(s.all), filteredOut)
 	notifier.SortSummaries(all, now)
 	s.shown = workflowsThatFit(view.FoldErrors(all), limit, now)
