@@ -63,7 +63,13 @@ func newHarness(t *testing.T) harness {
 
 func newHarnessOn(t *testing.T, server *miniredis.Miniredis) harness {
 	t.Helper()
-	client := redis.NewClient(&redis.Options{Addr: server.Addr(), ContextTimeoutEnabled: true, MaxRetries: -1})
+	return newHarnessWith(t, &redis.Options{Addr: server.Addr()})
+}
+
+func newHarnessWith(t *testing.T, o *redis.Options) harness {
+	t.Helper()
+	o.ContextTimeoutEnabled, o.MaxRetries = true, -1
+	client := redis.NewClient(o)
 	t.Cleanup(func() { _ = client.Close() })
 	log := slog.New(slog.DiscardHandler)
 	publisher, err := notifier.NewPublisher(client, notifier.PublisherOptions{Logger: log, Registerer: prometheus.NewRegistry()})

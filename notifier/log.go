@@ -93,11 +93,13 @@ local function id(n)
 	return string.format('%.0f', n)
 end
 
+local count = math.floor((#ARGV - 8) / 4)
+local stream, message = ARGV[4 * count + 9], ARGV[4 * count + 10]
 if ARGV[8] == '1' and redis.acl_check_cmd then
 	local needed = {
 		{'incrby', KEYS[1], '1'}, {'pexpire', KEYS[1], '1'}, {'setnx', KEYS[2], ''},
 		{'rpush', KEYS[3], ''}, {'ltrim', KEYS[3], '0', '-1'}, {'zadd', KEYS[4], '1', ''}, {'zcard', KEYS[4]},
-		{'hset', KEYS[5], '', ''}, {'hdel', KEYS[5], ''}, {ARGV[1], ARGV[2], ''}}
+		{'hset', KEYS[5], '', ''}, {'hdel', KEYS[5], ''}, {ARGV[1], ARGV[2], ''}, stream and {'publish', stream, ''}}
 	for _, command in ipairs(needed) do
 		local answered, allowed = pcall(redis.acl_check_cmd, unpack(command))
 		if answered and not allowed then
@@ -106,7 +108,7 @@ if ARGV[8] == '1' and redis.acl_check_cmd then
 	end
 end
 
-local count, known = math.floor((#ARGV - 8) / 4), call('GET', KEYS[1])
+local known = call('GET', KEYS[1])
 local before = tonumber(known or ARGV[3])
 call('INCRBY', KEYS[1], known and count or id(before + count))
 call('SETNX', KEYS[2], ARGV[4])
@@ -147,8 +149,8 @@ local fields = begun and redis.pcall('HLEN', KEYS[5])
 for i = 1, count do
 	call(ARGV[1], ARGV[2], '{"id":' .. id(before + i) .. ',' .. string.sub(bodies[i], 2))
 end
-if ARGV[4 * count + 9] then
-	call('PUBLISH', ARGV[4 * count + 9], '{"id":' .. id(before + count) .. ',' .. string.sub(ARGV[4 * count + 10], 2))
+if stream then
+	call('PUBLISH', stream, '{"id":' .. id(before + count) .. ',' .. string.sub(message, 2))
 end
 return {before + count, tasks, begun and 1 or 0, type(fields) == 'number' and fields or 0}`
 
@@ -234,7 +236,7 @@ func (l *eventLog) appendCommand(ctx context.Context, command, script string, b 
 	}
 	// The TTL is longer than the retention, so that few appends have to extend it.
 	ttl := l.retention + min(time.Hour, l.retention/8)
-	checkPermissions := !l.permitted.Load()
+	checkPermissions := !l.permitted.Load() || b.streamMessage != nil // other appends prove nothing about that channel
 	args := []any{
 		command, script, 5, k.Seq, k.Epoch, k.Log, k.Snapshot, k.Details,
 		publish, k.Channel, seed, newEpoch(seed), l.length, l.retention.Milliseconds(), ttl.Milliseconds(), checkPermissions,

@@ -46,6 +46,19 @@ func TestClock_ends_the_attempt_if_a_rejection_follows_a_lost_response(t *testin
 	})
 }
 
+func TestRetry_returns_a_rejection_that_follows_a_throttled_try(t *testing.T) {
+	t.Parallel()
+	responses := []error{errThrottled, serviceerror.NewPermissionDenied("no", "")}
+	err := retry(t.Context(), func() error {
+		next := responses[0]
+		responses = responses[1:]
+		return next
+	})
+	if !isRejection(err) {
+		t.Errorf("got %v; want the rejection, after which an attempt may keep waiting", err)
+	}
+}
+
 func TestReport_is_sent_after_a_requeue_that_used_up_its_time(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

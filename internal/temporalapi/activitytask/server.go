@@ -2,11 +2,13 @@ package activitytask
 
 import (
 	"context"
+	"errors"
 	"sync/atomic"
 	"time"
 
 	activitypb "go.temporal.io/api/activity/v1"
 	commonpb "go.temporal.io/api/common/v1"
+	enumspb "go.temporal.io/api/enums/v1"
 	"go.temporal.io/api/serviceerror"
 	workflowpb "go.temporal.io/api/workflow/v1"
 	"go.temporal.io/api/workflowservice/v1"
@@ -236,7 +238,9 @@ func retry(ctx context.Context, request func() error) error {
 		if err == nil || isFinal(err) || !sleep(ctx, backoff.Jitter(delay)) {
 			return err
 		}
-		unanswered = err
+		if !isThrottled(err) {
+			unanswered = err
+		}
 		delay *= 2
 	}
 }
@@ -260,6 +264,12 @@ func isFinal(err error) bool { return isRejection(err) || isGone(err) }
 func isRejection(err error) bool {
 	code := codeOf(err)
 	return code == codes.Unimplemented || code == codes.PermissionDenied || code == codes.InvalidArgument
+}
+
+// isThrottled reports whether the server's rate limit has turned the request away, before anything was executed.
+func isThrottled(err error) bool {
+	exhausted, _ := errors.AsType[*serviceerror.ResourceExhausted](serviceerror.FromStatus(serviceerror.ToStatus(err)))
+	return exhausted != nil && exhausted.Cause == enumspb.RESOURCE_EXHAUSTED_CAUSE_RPS_LIMIT
 }
 
 // isGone reports whether the activity or its workflow has closed.
