@@ -24,7 +24,6 @@ services:
     command: >
       server start-dev --ip 0.0.0.0 --dynamic-config-value history.transferProcessorMaxPollRPS=2000
       --dynamic-config-value system.enableActivityEagerExecution=true
-      --dynamic-config-value frontend.enableCancelWorkerPollsOnShutdown=true
     ports: ["127.0.0.1:7233:7233", "127.0.0.1:8233:8233"]
 
   prometheus:

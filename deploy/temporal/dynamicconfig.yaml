@@ -11,8 +11,3 @@ history.transferProcessorMaxPollRPS:
 # This is the default from server 1.32 on.
 system.enableActivityEagerExecution:
   - value: true
-
-# The server ends the polls of a worker that stops. Otherwise the worker cancels them, and a task that
-# is just on its way uses an attempt and waits for its timeout. Server 1.29 ignores this setting.
-frontend.enableCancelWorkerPollsOnShutdown:
-  - value: true

@@ -4,7 +4,6 @@ package temporal
 import (
 	"errors"
 	"os"
-	"slices"
 	"testing"
 
 	"go.temporal.io/server/common/dynamicconfig"
@@ -18,10 +17,7 @@ func TestServerAcceptsItsDynamicConfiguration(t *testing.T) {
 		t.Fatal(err)
 	}
 	result := dynamicconfig.ValidateFile(text)
-	warnings := slices.DeleteFunc(result.Warnings, func(warning error) bool { // the setting is newer than this server
-		return warning.Error() == `unregistered key "frontend.enableCancelWorkerPollsOnShutdown"`
-	})
-	if err := errors.Join(append(result.Errors, warnings...)...); err != nil {
+	if err := errors.Join(append(result.Errors, result.Warnings...)...); err != nil {
 		t.Error(err)
 	}
 }
