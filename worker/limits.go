@@ -1,8 +1,10 @@
 package worker
 
 import (
+	"context"
 	"errors"
 
+	"github.com/compozy/temporal-redis/internal/accounts"
 	"github.com/compozy/temporal-redis/internal/limits"
 	"github.com/compozy/temporal-redis/locking"
 )
@@ -16,6 +18,8 @@ type LimitID = limits.ID
 const (
 	QueueLimit = limits.Queue // of Options.QueueLimits
 	NamedLimit = limits.Named // of WithLimit
+	// ProviderAccount is an account that a Transport has used. Of all changes, only Plugin.ResumeLimit applies to it.
+	ProviderAccount = limits.Account
 )
 
 // LimitChange says who changes a limit, and for how long. By is required, and Plugin.Limits shows it. Without For,
@@ -27,7 +31,8 @@ type LimitChange = limits.Change
 // ResumeOptions are the options of Plugin.ResumeLimit. The zero value ends only an operator's pause.
 type ResumeOptions struct {
 	// Clear also ends a backoff and the debt of the token budget, on all workers. A worker of version 0.5.0 keeps a
-	// backoff that it has asked for itself. Defaults to false.
+	// backoff that it has asked for itself. For a ProviderAccount, it ends the pause after a rejection, and forgets
+	// the limits that the provider has reported. Defaults to false.
 	Clear bool
 }
 
@@ -51,6 +56,21 @@ type ResumeOptions struct {
 //
 // A holder with IgnoresOverrides is a worker of version 0.4.0, or a program that acquires permits itself.
 type LimitStatus = limits.Status
+
+// resumeAccounts resumes the accounts that have a name, and reports whether there were any.
+func resumeAccounts(ctx context.Context, admin *accounts.Admin, name string) (resumed bool, _ error) {
+	found, err := admin.Find(ctx, name)
+	if err != nil {
+		return false, err
+	}
+	for _, account := range found {
+		if _, err := admin.Resume(ctx, account.ID); err != nil {
+			return resumed, err
+		}
+		resumed = true
+	}
+	return resumed, nil
+}
 
 // limitError makes an error about arguments one that callers can match.
 func limitError(err error) error {

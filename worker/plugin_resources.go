@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"github.com/redis/go-redis/v9"
 
+	"github.com/compozy/temporal-redis/internal/accounts"
 	"github.com/compozy/temporal-redis/internal/keys"
 	"github.com/compozy/temporal-redis/internal/limits"
 	"github.com/compozy/temporal-redis/locking"
@@ -213,12 +214,20 @@ func (p *Plugin) PauseLimit(ctx context.Context, id LimitID, change LimitChange)
 }
 
 // ResumeLimit ends the pause of a limit and keeps its overrides. It reports whether there was anything to end.
+// The Name of a ProviderAccount is the one that Limits returns, or only its host or its model, for all that have it.
 // See SetLimit.
 func (p *Plugin) ResumeLimit(ctx context.Context, id LimitID, o ResumeOptions) (bool, error) {
-	admin, err := p.limitAdmin(ctx)
-	if err != nil {
+	client, space, err := p.redisAndKeys(ctx)
+	switch {
+	case err != nil:
 		return false, err
+	case id.Kind == ProviderAccount && o.Clear:
+		return resumeAccounts(ctx, accounts.NewAdmin(client, space), id.Name)
+	case id.Kind == ProviderAccount: // operators cannot pause it
+		return false, nil
 	}
+
+	admin := limits.NewAdmin(client, space)
 	cleared := false
 	if o.Clear {
 		if cleared, err = admin.Clear(ctx, id); err != nil {
@@ -241,13 +250,18 @@ func (p *Plugin) ResetLimit(ctx context.Context, id LimitID) (bool, error) {
 }
 
 func (p *Plugin) limitAdmin(ctx context.Context) (*limits.Admin, error) {
-	client, options, err := p.Redis(ctx)
-	if err != nil {
-		return nil, err
-	}
-	space, err := keys.NewSpace(options.Namespace, "")
+	client, space, err := p.redisAndKeys(ctx)
 	if err != nil {
 		return nil, err
 	}
 	return limits.NewAdmin(client, space), nil
+}
+
+func (p *Plugin) redisAndKeys(ctx context.Context) (redis.UniversalClient, keys.Space, error) {
+	client, options, err := p.Redis(ctx)
+	if err != nil {
+		return nil, keys.Space{}, err
+	}
+	space, err := keys.NewSpace(options.Namespace, "")
+	return client, space, err
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/redis/go-redis/v9"
 	"github.com/spf13/cobra"
 	"go.temporal.io/sdk/client"
 
@@ -136,13 +137,18 @@ type listFunc = func(context.Context) ([]worker.LimitStatus, error)
 // readLimitReports returns what the main Redis has about limits and about the waiters of locks. Unlike
 // Plugin.Limits, it needs no lock master.
 func readLimitReports(ctx context.Context, plugin *worker.Plugin) ([]limits.Status, error) {
-	redisClient, options, err := plugin.Redis(ctx)
-	if err != nil {
-		return nil, err
-	}
-	space, err := keys.NewSpace(options.Namespace, "")
+	redisClient, space, err := redisAndKeys(ctx, plugin)
 	if err != nil {
 		return nil, err
 	}
 	return limits.NewAdmin(redisClient, space).List(ctx)
+}
+
+func redisAndKeys(ctx context.Context, plugin *worker.Plugin) (redis.UniversalClient, keys.Space, error) {
+	redisClient, options, err := plugin.Redis(ctx)
+	if err != nil {
+		return nil, keys.Space{}, err
+	}
+	space, err := keys.NewSpace(options.Namespace, "")
+	return redisClient, space, err
 }

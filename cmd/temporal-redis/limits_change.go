@@ -14,8 +14,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/compozy/temporal-redis/internal/accounts"
 	"github.com/compozy/temporal-redis/internal/keys"
 	"github.com/compozy/temporal-redis/internal/limits"
+	"github.com/compozy/temporal-redis/redisstate"
 	"github.com/compozy/temporal-redis/worker"
 )
 
@@ -32,6 +34,8 @@ type changeCommand struct {
 	// nothingToUndo is set for resume and reset, which change whichever kinds have the name. It describes a limit that
 	// they leave as it is.
 	nothingToUndo string
+	// findsAccounts is set for resume, for which the name may also be that of a provider's account.
+	findsAccounts bool
 	// advise, if set, adds remarks on a limit after its change.
 	advise func(streams, limits.Status)
 }
@@ -97,14 +101,16 @@ func pauseLimit(s streams, env lookup) *cobra.Command {
 }
 
 func resumeLimit(s streams, env lookup) *cobra.Command {
-	c := changeCommand{nothingToUndo: "has no pause"}
+	c := changeCommand{nothingToUndo: "has no operator's pause", findsAccounts: true}
 	var options worker.ResumeOptions
 	cmd := &cobra.Command{
 		Use:   "resume NAME",
 		Short: "End the pause of a limit, and keep its overrides",
 		Long: reflow("End the pause of a limit, and keep its overrides. With --clear, also end a backoff after a 429 and "+
-			"the debt of the token budget, on all workers.", helpWidth),
-		Example: "  temporal-redis limits resume anthropic\n  temporal-redis limits resume anthropic --clear",
+			"the debt of the token budget, on all workers.\n\n"+
+			"With --clear, NAME may also be a provider's account as limits lists it, or only its host or its model. "+
+			"That ends the account's pause after a rejection, and forgets the limits that the provider has reported.", helpWidth),
+		Example: "  temporal-redis limits resume anthropic\n  temporal-redis limits resume api.anthropic.com --clear",
 		Args:    cobra.MatchAll(cobra.ExactArgs(1), c.parseTarget),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if options.Clear {
@@ -165,7 +171,11 @@ func (c *changeCommand) addFlags(cmd *cobra.Command) {
 // parseTarget reads the name, and checks --kind and --for.
 func (c *changeCommand) parseTarget(cmd *cobra.Command, args []string) error {
 	c.name = args[0]
-	if kind := limits.Kind(c.kind); kind != "" && kind != worker.QueueLimit && kind != worker.NamedLimit {
+	kinds := []limits.Kind{"", worker.QueueLimit, worker.NamedLimit}
+	if c.findsAccounts {
+		kinds = append(kinds, worker.ProviderAccount)
+	}
+	if kind := limits.Kind(c.kind); !slices.Contains(kinds, kind) {
 		return fmt.Errorf("--kind is %q; use queue or limit", c.kind)
 	}
 	if cmd.Flags().Changed("for") && c.duration < time.Second {
@@ -208,11 +218,10 @@ func (c *changeCommand) change() worker.LimitChange {
 // Warnings of a likely mistake come first.
 func (c *changeCommand) run(ctx context.Context, s streams, env lookup) error {
 	return c.connect(ctx, s, env, func(ctx context.Context, plugin *worker.Plugin) error {
-		before, err := readLimitReports(ctx, plugin)
+		before, err := c.readCandidates(ctx, plugin)
 		if err != nil {
 			return err
 		}
-		before = slices.DeleteFunc(before, func(l limits.Status) bool { return l.Kind == limits.Lock })
 		targets, err := c.targets(before)
 		if err != nil {
 			return err
@@ -243,15 +252,35 @@ func (c *changeCommand) run(ctx context.Context, s streams, env lookup) error {
 	})
 }
 
-// targets returns the limits that the name stands for, given those of the namespace. A name that is not in use stands
-// for both kinds, so that the change applies to whichever a worker starts to use.
-func (c *changeCommand) targets(listed []limits.Status) ([]worker.LimitID, error) {
-	if c.kind != "" {
-		return []worker.LimitID{{Kind: limits.Kind(c.kind), Name: c.name}}, nil
+// readCandidates returns the limits of the namespace, and those accounts that the name stands for.
+func (c *changeCommand) readCandidates(ctx context.Context, plugin *worker.Plugin) ([]limits.Status, error) {
+	listed, err := readLimitReports(ctx, plugin)
+	listed = slices.DeleteFunc(listed, func(l limits.Status) bool { return l.Kind == limits.Lock })
+	if err != nil || !c.findsAccounts {
+		return listed, err
 	}
-	var used []worker.LimitID
-	for _, l := range listed {
-		if l.Name == c.name && len(l.Workers) > 0 {
+	redisClient, space, err := redisAndKeys(ctx, plugin)
+	if err != nil {
+		return nil, err
+	}
+	found, err := accounts.NewAdmin(redisClient, space).Find(ctx, c.name)
+	if errors.Is(err, redisstate.ErrDenied) { // a user with a short ACL rule can still resume limits
+		return listed, nil
+	}
+	for _, account := range found {
+		listed = append(listed, limits.Status{ID: worker.LimitID{Kind: worker.ProviderAccount, Name: account.Name}})
+	}
+	return listed, err
+}
+
+// targets returns the limits that the name stands for, among the candidates. A name that is not in use stands for both
+// kinds, so that the change applies to whichever a worker starts to use.
+func (c *changeCommand) targets(candidates []limits.Status) ([]worker.LimitID, error) {
+	var used, ofProviders []worker.LimitID
+	for _, l := range candidates {
+		if l.Kind == worker.ProviderAccount {
+			ofProviders = append(ofProviders, l.ID)
+		} else if l.Name == c.name && len(l.Workers) > 0 {
 			used = append(used, l.ID)
 		}
 	}
@@ -259,8 +288,12 @@ func (c *changeCommand) targets(listed []limits.Status) ([]worker.LimitID, error
 	queue := worker.LimitID{Kind: worker.QueueLimit, Name: c.name}
 	both := []worker.LimitID{queue, {Kind: worker.NamedLimit, Name: c.name}}
 	switch {
+	case limits.Kind(c.kind) == worker.ProviderAccount && len(ofProviders) > 0:
+		return ofProviders, nil
+	case c.kind != "":
+		return []worker.LimitID{{Kind: limits.Kind(c.kind), Name: c.name}}, nil
 	case c.nothingToUndo != "":
-		return both, nil
+		return append(both, ofProviders...), nil
 	case len(used) == 1:
 		return used, nil
 	case c.to.TokensPerMinute > 0:
@@ -297,7 +330,9 @@ func (c *changeCommand) report(s streams, changes []string, namespace string) {
 
 // warnOfMistakes gets all limits from before the change, and the targets from after it.
 func (c *changeCommand) warnOfMistakes(s streams, targets []worker.LimitID, before, after []limits.Status, namespace string) {
-	isInUse := func(l limits.Status) bool { return slices.Contains(targets, l.ID) && len(l.Workers)+len(l.Holders) > 0 }
+	isInUse := func(l limits.Status) bool {
+		return slices.Contains(targets, l.ID) && (len(l.Workers)+len(l.Holders) > 0 || l.Kind == worker.ProviderAccount)
+	}
 	if !slices.ContainsFunc(before, isInUse) && !slices.ContainsFunc(after, isInUse) {
 		warn(s, "%s", unknownLimit(c.name, targets, before, namespace))
 	}
@@ -309,8 +344,12 @@ func (c *changeCommand) warnOfMistakes(s streams, targets []worker.LimitID, befo
 }
 
 func describeLimit(id worker.LimitID) string {
-	if id.Kind == worker.QueueLimit {
+	switch id.Kind {
+	case worker.QueueLimit:
 		return "the limit of task queue " + quoted(id.Name)
+	case worker.ProviderAccount:
+		return "the account " + quoted(id.Name)
+	default:
+		return "limit " + quoted(id.Name)
 	}
-	return "limit " + quoted(id.Name)
 }

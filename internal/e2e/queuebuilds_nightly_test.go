@@ -38,7 +38,7 @@ func TestQueueLimitIsNotKeptByAnIdlePinnedBuild(t *testing.T) {
 		t.Error("the idle build got an activity")
 		return nil
 	})
-	testinfra.EventuallyContext(ctx, t, "the idle build has taken a permit for a poll", func() bool { return polls.Load() > 0 })
+	testinfra.EventuallyContext(ctx, t, "the idle build polls", func() bool { return polls.Load() > 0 })
 	idleSince := time.Now()
 	testinfra.EventuallyContext(ctx, t, "the busy build has all permits again", isFull)
 	if took := time.Since(idleSince); took > 45*time.Second {
@@ -78,12 +78,7 @@ func (p *pace) start(ctx context.Context, t *testing.T, s *setup, n int) client.
 		return nil
 	})
 	version := options.DeploymentOptions.Version
-	deployment := s.client.WorkerDeploymentClient().GetHandle(version.DeploymentName)
-	testinfra.EventuallyContext(ctx, t, "Temporal knows both task queues of the build", func() bool {
-		<-time.After(500 * time.Millisecond) // the server limits the rate of these requests
-		described, err := deployment.DescribeVersion(ctx, client.WorkerDeploymentDescribeVersionOptions{BuildID: version.BuildID})
-		return err == nil && len(described.Info.TaskQueuesInfos) >= 2
-	})
+	s.untilRegistered(ctx, t, version)
 	pinned := client.StartWorkflowOptions{ID: newID(), VersioningOverride: &client.PinnedVersioningOverride{Version: version}}
 	once := attempts(1)
 	once.StartToCloseTimeout = testTimeout
@@ -92,4 +87,26 @@ func (p *pace) start(ctx context.Context, t *testing.T, s *setup, n int) client.
 
 func (p *pace) took() time.Duration {
 	return p.last.Load().Sub(*p.first.Load()).Round(time.Millisecond)
+}
+
+func TestNewBuildIsRegisteredDuringAPause(t *testing.T) {
+	t.Parallel()
+	ctx := testContext(t)
+	s := limitedWorkers(t, 1, worker.Limit{Concurrency: 1})[0]
+	must(t, s.plugin.PauseLimit(ctx, worker.LimitID{Kind: worker.QueueLimit, Name: s.queue}, worker.LimitChange{By: "alex"}))
+	options := pinnedTo(s, "fix")
+	s.serveJobs(t, options, func(context.Context, string) error { return nil })
+	s.untilRegistered(ctx, t, options.DeploymentOptions.Version)
+}
+
+// untilRegistered waits until Temporal knows the workflow and the activity task queue of a build. It accepts no
+// build as the current version that lacks one of the last version's.
+func (s *setup) untilRegistered(ctx context.Context, t *testing.T, version sdkworker.WorkerDeploymentVersion) {
+	t.Helper()
+	deployment := s.client.WorkerDeploymentClient().GetHandle(version.DeploymentName)
+	testinfra.EventuallyContext(ctx, t, "Temporal knows both task queues of the build", func() bool {
+		<-time.After(500 * time.Millisecond) // the server limits the rate of these requests
+		described, err := deployment.DescribeVersion(ctx, client.WorkerDeploymentDescribeVersionOptions{BuildID: version.BuildID})
+		return err == nil && len(described.Info.TaskQueuesInfos) >= 2
+	})
 }
