@@ -241,7 +241,7 @@ func (p *Plugin) ConfigureWorker(_ context.Context, o sdkworker.PluginConfigureW
 	if err != nil {
 		return err
 	}
-	if state.pool != nil || p.maxWaitingWithoutSlot() > 0 {
+	if pool != nil || p.maxWaitingWithoutSlot() > 0 {
 		state.polls = activitytask.WatchPolls(options)
 	}
 	p.mu.Lock()

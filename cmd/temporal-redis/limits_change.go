@@ -337,8 +337,15 @@ func (c *changeCommand) warnOfMistakes(s streams, targets []worker.LimitID, befo
 		warn(s, "%s", unknownLimit(c.name, targets, before, namespace))
 	}
 	for _, l := range before {
-		if slices.Contains(targets, l.ID) {
-			warnOfDeepCuts(s, l.Effective, c.to)
+		if !slices.Contains(targets, l.ID) {
+			continue
+		}
+		warnOfDeepCuts(s, l.Effective, c.to)
+		hasOtherRate := func(now limits.Status) bool {
+			return now.ID == l.ID && now.Effective.TokensPerMinute != l.Effective.TokensPerMinute
+		}
+		if !l.DebtUntil.IsZero() && slices.ContainsFunc(after, hasOtherRate) {
+			warnOfOlderWorkers(s, l, "may keep repaying the debt at its old rate; limits resume --clear ends it")
 		}
 	}
 }

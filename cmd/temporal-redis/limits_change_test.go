@@ -133,5 +133,8 @@ func TestLimits_warns_of_what_workers_of_0_5_0_do_not_obey(t *testing.T) {
 		t.Errorf("got %q; want no warning of a standing override", out)
 	}
 	o.want("limits set anthropic 1 --for 1h", "use anthropic: old. They return to the code's value")
+	o.worker.Spend(anthropicQueue.Name, anthropicCode, 10_000_000)
+	o.worker.Flush(t.Context(), anthropicQueue)
+	o.want("limits set anthropic --tokens-per-minute 1M", "use anthropic: old. They may keep repaying the debt")
 	o.want("limits resume anthropic --clear", "use anthropic: old. They keep a backoff")
 }

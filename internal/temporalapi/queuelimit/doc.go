@@ -28,19 +28,20 @@
 // ends that expectation, and releases its permit, or an idle worker would starve a busy one. It stays open, because
 // canceling a poll loses tasks.
 //
-// Without a backlog, a permit would only be kept from the worker that gets the next task. So a worker then keeps one
-// poll open without a permit, and its task waits in Claim. A task that is older than its poll shows that there is a
-// backlog again. So few tasks wait in the worker, and those are served by priority.
+// Without a backlog, a permit would only be kept from the worker that gets the next task. So a worker then has one
+// open poll. It still waits for a permit to open that, so that a full limit pulls no tasks, but releases the permit
+// immediately. The task gets another in Claim. A task that is older than its poll shows that there is a backlog again.
+// So few tasks wait in the worker, and those are served by priority.
 //
 // Under a token budget, free permits would all pull tasks when a debt ends, and an urgent task would have to wait for
-// the debt of all those. So each poll with a permit announces the tokens that activities usually spend (usage.go), and
-// the next one, on any worker, waits until the budget has earned them.
+// the debt of all those. So a worker announces the tokens that activities usually spend (usage.go) for each task that it
+// pulls. The next poll, on any worker, waits until the budget has earned them.
 //
 // One goroutine (supply.go) acquires one permit at a time, for the first of these that needs one:
 //
 //  1. a running activity whose permit was lost in an outage; it is not canceled
 //  2. an attempt that waits in Claim
-//  3. a poller that waits in ReserveSlot, if a backlog is expected
+//  3. a poller that waits in ReserveSlot
 //
 // The last two get nothing while the limit is paused (package limits) or Redis is unavailable, and polls release
 // their permits then. So they do when an override lowers the concurrency. After an outage, the permits of running

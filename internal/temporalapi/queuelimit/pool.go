@@ -55,7 +55,7 @@ type Pool struct {
 	isStopping bool
 	closed     bool
 
-	expectsBacklog bool // polls get a permit first
+	expectsBacklog bool // polls keep their permits
 	mustRegister   bool // see PollToRegister
 	hasGroups      bool // see NotePollerGroups
 }

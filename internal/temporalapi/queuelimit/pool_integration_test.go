@@ -221,12 +221,12 @@ func TestStopping_worker_keeps_only_the_permits_of_its_activities(t *testing.T) 
 }
 
 // deliver gives a poll a task, and returns when its attempt has a permit.
-func (f *fleet) deliver(m member, poll *worker.SlotPermit, scheduled time.Time) *queuelimit.Permit {
+func (f *fleet) deliver(m member, poll *worker.SlotPermit, age time.Duration) *queuelimit.Permit {
 	f.Helper()
 	ctx, cancel := context.WithTimeout(f.Context(), testTimeout)
 	defer cancel()
 	m.MarkSlotUsed(infoOf(poll))
-	permit, err := m.Claim(ctx, queuelimit.Task{Scheduled: scheduled})
+	permit, err := m.Claim(ctx, queuelimit.Task{Scheduled: time.Now().Add(-age)})
 	f.must(err)
 	return permit
 }
@@ -239,19 +239,24 @@ func (f *fleet) idlePoll(m member) *worker.SlotPermit {
 	return poll
 }
 
-func TestPoll_takes_a_permit_only_after_a_task_from_the_backlog(t *testing.T) {
+func TestPoll_waits_for_a_permit_but_keeps_it_only_after_a_task_from_the_backlog(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, 1, redistest.Shared(t))
 	m := f.newPool(10)
-	running := f.deliver(m, f.idlePoll(m), time.Now())
-	poll := f.reserve(m) // although the limit is full
+	running := f.deliver(m, f.idlePoll(m), 0)
 	f.wantNoPoll(m)
 	running.Release()
+	poll := f.reserve(m)
+	if m.TryClaim(queuelimit.Task{}) != nil {
+		t.Fatal("the poll has kept its permit without a backlog")
+	}
 
-	running = f.deliver(m, poll, time.Now().Add(-time.Minute))
-	f.wantNoPoll(m)
-	running.Release()
-	f.reserve(m)
+	f.deliver(m, poll, time.Minute).Release()
+	f.await("a poll has kept its permit", func() bool {
+		poll := f.reserve(m)
+		defer m.ReleaseSlot(infoOf(poll))
+		return m.TryClaim(queuelimit.Task{}) != nil
+	})
 }
 
 func TestIdle_poll_does_not_keep_its_worker_from_a_backlog(t *testing.T) {
@@ -261,7 +266,7 @@ func TestIdle_poll_does_not_keep_its_worker_from_a_backlog(t *testing.T) {
 	m.NotePollerGroups()
 	f.idlePoll(m)
 	ofAnotherGroup := f.reserve(m)
-	f.deliver(m, ofAnotherGroup, time.Now().Add(-time.Minute))
+	f.deliver(m, ofAnotherGroup, time.Minute)
 	f.reserve(m)
 }
 
@@ -306,16 +311,21 @@ func TestClaims_are_served_by_priority_and_then_by_age(t *testing.T) {
 
 func TestPolls_of_all_workers_wait_for_the_tokens_that_a_pulled_task_will_spend(t *testing.T) {
 	t.Parallel()
-	f := newFleet(t, 10, redistest.Shared(t))
-	f.base.TokensPerMinute = 60
-	m, other := f.newPool(10), f.newPool(10)
-	first := f.deliver(m, f.reserve(m), time.Time{})
-	first.Spend(10) // all that was saved up
-	first.Release()
+	for name, age := range map[string]time.Duration{"from a backlog": time.Minute, "without a backlog": 0} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			f := newFleet(t, 10, redistest.Shared(t))
+			f.base.TokensPerMinute = 60
+			m, other := f.newPool(10), f.newPool(10)
+			first := f.deliver(m, f.idlePoll(m), age)
+			first.Spend(10) // all that was saved up
+			first.Release()
 
-	f.deliver(m, f.reserve(m), time.Time{})
-	f.await("the other worker knows", func() bool { return other.State().Paced })
-	f.wantNoPoll(m)
-	f.wantNoPoll(other)
-	f.claim(other) // a task that has arrived needs only a permit
+			f.deliver(m, f.reserve(m), age)
+			f.await("the other worker knows", func() bool { return other.State().Paced })
+			f.wantNoPoll(m)
+			f.wantNoPoll(other)
+			f.claim(other) // a task that has arrived needs only a permit
+		})
+	}
 }

@@ -19,7 +19,7 @@ const idleAfter = time.Second
 type slot struct {
 	inner     *worker.SlotPermit
 	lease     *locking.Lease // nil if it never had one, and once it was claimed or released
-	grantedOf int            // the concurrency under which Redis granted the lease
+	grantedOf int            // the concurrency under which Redis granted the lease; 0 if it never had one
 	opened    time.Time
 	hasTask   bool
 	isIdle    bool // its poll has had no task for idleAfter
@@ -130,8 +130,13 @@ func (p *Pool) noteArrival(task Task) {
 	if task.Scheduled.Before(p.slots[i].opened) {
 		p.expectsBacklog = true
 	}
+	if p.slots[i].grantedOf == 0 { // its poll has not announced it
+		p.expectTask()
+	}
 	p.endSlot(p.slots[i])
 }
+
+func (p *Pool) expectTask() { p.res.View.Expect(p.id.Name, p.base, p.usual.expected()) }
 
 func (p *Pool) releaseLeaseOf(s *slot) {
 	if s.lease != nil {
@@ -157,20 +162,21 @@ func (p *Pool) endSlot(s *slot) {
 	}
 }
 
-// mayPollWithPermit reports whether a poller waits, and may pull a task from the backlog once it has a permit.
-func (p *Pool) mayPollWithPermit(state limits.State) bool {
-	return len(p.pollers) > 0 && !p.isStopping && p.expectsBacklog && state.Reason == limits.Open && !state.Paced
+// mayPoll reports whether a poller waits, and may open a poll once the limit has a free permit.
+func (p *Pool) mayPoll(state limits.State) bool {
+	isWanted := p.expectsBacklog || p.lacksPoll()
+	return isWanted && p.hasPoller() && state.Reason == limits.Open && !state.Paced
 }
 
-// mayPollWithoutPermit reports whether a poller waits, and may look out for the next task. One poll is enough for that.
-// With poller groups each group needs one, and they open one after the other while all are idle.
-func (p *Pool) mayPollWithoutPermit(state limits.State) bool {
-	isCovered := slices.ContainsFunc(p.slots, func(s *slot) bool { return s.hasTask || !s.isIdle || !p.hasGroups })
-	if len(p.pollers) == 0 || p.isStopping || isCovered || len(p.claims) > 0 {
-		return false
-	}
-	if p.mustRegister {
-		return state.Reason != limits.Unavailable
-	}
-	return !p.expectsBacklog && state.Reason == limits.Open
+// mayPollToRegister reports whether a poller waits, and may open a poll whatever the limit allows.
+func (p *Pool) mayPollToRegister(state limits.State) bool {
+	return p.mustRegister && p.lacksPoll() && p.hasPoller() && state.Reason != limits.Unavailable
+}
+
+func (p *Pool) hasPoller() bool { return len(p.pollers) > 0 && !p.isStopping }
+
+// lacksPoll reports whether the worker needs a poll to get the next task, without a backlog. One is enough. With poller
+// groups each group needs one, and they open one after the other while all are idle.
+func (p *Pool) lacksPoll() bool {
+	return !slices.ContainsFunc(p.slots, func(s *slot) bool { return s.hasTask || !s.isIdle || !p.hasGroups })
 }

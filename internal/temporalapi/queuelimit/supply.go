@@ -70,7 +70,7 @@ func (s *supplier) adjust() limits.State {
 	state := s.state()
 	s.metrics.observe(state)
 	s.releaseUnclaimed(func(slot *slot) bool { return state.Reason != limits.Open || slot.grantedOf > state.Concurrency })
-	if s.mayPollWithoutPermit(state) {
+	if s.mayPollToRegister(state) {
 		takeFirst(&s.pollers) <- s.newSlot(nil, 0)
 	}
 
@@ -92,7 +92,7 @@ func (s *supplier) adjust() limits.State {
 
 // needsPermit reports whether anybody would get a permit now. The caller holds the mutex.
 func (s *supplier) needsPermit(state limits.State) bool {
-	if (state.Reason == limits.Open && len(s.claims) > 0) || s.mayPollWithPermit(state) {
+	if (state.Reason == limits.Open && len(s.claims) > 0) || s.mayPoll(state) {
 		return true
 	}
 	return s.runningWithoutLease() != nil || (s.unsure && len(s.running) > 0)
@@ -180,9 +180,12 @@ func (s *supplier) finishRequest() {
 		uncovered.lease = r.lease
 	case mayStart && len(s.claims) > 0:
 		takeFirst(&s.claims).granted <- s.newPermit(r.lease)
-	case mayStart && s.mayPollWithPermit(state):
+	case mayStart && s.mayPoll(state) && s.expectsBacklog:
 		takeFirst(&s.pollers) <- s.newSlot(r.lease, r.limit.Concurrency)
-		s.res.View.Expect(s.id.Name, s.base, s.usual.expected())
+		s.expectTask()
+	case mayStart && s.mayPoll(state): // the next task may go to any worker
+		takeFirst(&s.pollers) <- s.newSlot(nil, 0)
+		s.release(r.lease)
 	default:
 		s.release(r.lease)
 	}
