@@ -9,7 +9,7 @@ import (
 )
 
 func init() {
-	streamlog.Of = func(publisher any) streamlog.Log { //nolint:reassign // that is its purpose
+	streamlog.Of = func(publisher any) streamlog.Log {
 		p, _ := publisher.(*BackgroundPublisher)
 		space, _ := keys.NewSpace(p.options.Namespace, p.options.ChannelPrefix) // NewPublisher has checked both
 		return streamLog{publisher: p, space: space}

@@ -13,6 +13,7 @@ import (
 	sdkworker "go.temporal.io/sdk/worker"
 	"google.golang.org/grpc"
 
+	"github.com/compozy/temporal-redis/interceptors"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/worker"
 )
@@ -20,14 +21,22 @@ import (
 // The server has started the task, and the response to the poll arrives a moment after the worker has begun to stop.
 func TestStopLosesNoTaskThatIsOnItsWay(t *testing.T) {
 	t.Parallel()
-	for name, limit := range map[string]int{"without a limit": 0, "behind a queue limit": 2} {
+	for name, test := range map[string]struct {
+		limit    int
+		attempts interceptors.Mode
+	}{
+		"without a limit":                 {},
+		"behind a queue limit":            {limit: 2},
+		"the same, with Attempts set off": {limit: 2, attempts: interceptors.Off},
+	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			ctx := testContext(t)
 			queue := newID()
 			plugin := newPlugin(t, redistest.Shared(t).URL(), func(o *worker.Options) {
-				if limit > 0 {
-					o.QueueLimits = map[string]worker.Limit{queue: {Concurrency: limit}}
+				o.Pause.Attempts = test.attempts
+				if test.limit > 0 {
+					o.QueueLimits = map[string]worker.Limit{queue: {Concurrency: test.limit}}
 				}
 			})
 			dispatched := make(chan struct{})
