@@ -289,7 +289,7 @@ func TestInvalidHoldsFailWithTheirCause(t *testing.T) {
 	const again = "holds this name already"
 	leaked := func(ctx workflow.Context) error {
 		var inside workflow.Context
-		_ = underLock("acme")(ctx, func(ctx workflow.Context) error { inside = ctx; return nil }) //nolint:fatcontext // the mistake under test
+		_ = underLock("acme")(ctx, func(ctx workflow.Context) error { inside = ctx; return nil })
 		return act(inside)
 	}
 	with := func(name naming, fn steps) steps { return func(ctx workflow.Context) error { return fn(name(ctx)) } }

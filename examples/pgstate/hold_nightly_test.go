@@ -39,7 +39,9 @@ import (
 const (
 	depositors = 200
 	accountSQL = `CREATE TABLE account (balance int); INSERT INTO account VALUES (0);
-		CREATE TABLE deposits (workflow text PRIMARY KEY, balance int);`
+		CREATE TABLE deposits (workflow text PRIMARY KEY, balance int, at timestamptz DEFAULT now());`
+	stallsSQL = `SELECT coalesce(string_agg(format('%ss before %s', round(gap), balance), ', ' ORDER BY balance), 'none')
+		FROM (SELECT balance, extract(epoch FROM at - lag(at) OVER (ORDER BY at)) AS gap FROM deposits) AS gaps WHERE gap > 5`
 )
 
 // deposit reads the balance, sleeps, and writes it back with 1 added. With losesLock, Redis is flushed just before the
@@ -323,6 +325,9 @@ func TestRunLocked_loses_no_update(t *testing.T) {
 			must(t, r.start(ctx, false).Get(ctx, nil)) // the lock is free for the next caller
 			balance, deposits := r.count(ctx, "SELECT balance FROM account"), r.count(ctx, "SELECT count(*) FROM deposits")
 			t.Logf("%v after %v: %d deposits, and a balance of %d", outcomes, time.Since(began).Round(time.Second), deposits, balance)
+			var stalls string
+			must(t, r.pool.QueryRow(ctx, stallsSQL).Scan(&stalls))
+			t.Log("times without a deposit:", stalls)
 			if balance != deposits || r.count(ctx, "SELECT count(DISTINCT balance) FROM deposits") != deposits {
 				t.Errorf("got a balance of %d after %d deposits; want no lost update", balance, deposits)
 			}
