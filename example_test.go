@@ -113,6 +113,39 @@ func ExampleFence() {
 	// the token has risen: true
 }
 
+func ExampleRunLocked() {
+	step := func(_ context.Context, name string) error {
+		fmt.Println(name, "while nobody else holds customer/acme")
+		return nil
+	}
+	runWorkflow(step, func(ctx workflow.Context) error {
+		ctx = workflow.WithStartToCloseTimeout(ctx, time.Minute)
+		return temporalredis.RunLocked(ctx, "customer/acme", func(ctx workflow.Context) error {
+			if err := workflow.ExecuteActivity(ctx, step, "read").Get(ctx, nil); err != nil {
+				return err
+			}
+			return workflow.ExecuteActivity(ctx, step, "write").Get(ctx, nil)
+		})
+	})
+	// Output:
+	// read while nobody else holds customer/acme
+	// write while nobody else holds customer/acme
+}
+
+func ExampleRunLimited() {
+	export := func(context.Context) error {
+		fmt.Println("at most 4 other workflows of acme are this far")
+		return nil
+	}
+	runWorkflow(export, func(ctx workflow.Context) error {
+		ctx = workflow.WithStartToCloseTimeout(ctx, time.Minute)
+		return temporalredis.RunLimited(ctx, "tenant/acme", 5, func(ctx workflow.Context) error {
+			return workflow.ExecuteActivity(ctx, export).Get(ctx, nil)
+		})
+	})
+	// Output: at most 4 other workflows of acme are this far
+}
+
 func ExampleWithLimit() {
 	export := func(context.Context) error {
 		fmt.Println("one of at most 3 exports of acme")
@@ -137,7 +170,7 @@ func ExampleSpend() {
 		return nil
 	}
 	runWorkflow(generate, func(ctx workflow.Context) error {
-		ctx = workflow.WithStartToCloseTimeout(ctx, time.Minute)
+		ctx = workflow.WithActivityOptions(ctx, workflow.ActivityOptions{TaskQueue: "anthropic", StartToCloseTimeout: time.Minute})
 		return workflow.ExecuteActivity(ctx, generate).Get(ctx, nil)
 	})
 	// Output: refunding 800
@@ -156,7 +189,7 @@ func ExampleBackoff() {
 		return nil
 	}
 	runWorkflow(generate, func(ctx workflow.Context) error {
-		ctx = workflow.WithStartToCloseTimeout(ctx, time.Minute)
+		ctx = workflow.WithActivityOptions(ctx, workflow.ActivityOptions{TaskQueue: "anthropic", StartToCloseTimeout: time.Minute})
 		return workflow.ExecuteActivity(ctx, generate).Get(ctx, nil)
 	})
 	// Output:
@@ -254,7 +287,7 @@ func runWorkflow(activityFunc, workflowFunc any, configs ...temporalredis.Entry)
 	quiet := slog.New(slog.DiscardHandler)
 	plugin, err := temporalredis.NewPlugin(temporalredis.Options{
 		Redis:             temporalredis.RedisOptions{URL: "embedded://"},
-		QueueLimits:       map[string]temporalredis.Limit{"default-test-taskqueue": {Concurrency: 20, TokensPerMinute: 400_000}},
+		QueueLimits:       map[string]temporalredis.Limit{"anthropic": {Concurrency: 20, TokensPerMinute: 400_000}},
 		TemporalNamespace: "default-test-namespace",
 		Environment:       func(string) (string, bool) { return "", false },
 		Registerer:        prometheus.NewRegistry(),

@@ -215,7 +215,7 @@ func (a *attempt) outcome(ctx context.Context, err error) (status notifier.Statu
 // category. Only an attempt that is requeued gets a delay, since the configured backoff is for attempts that count.
 func (a *attempt) errorOf(f *fault, err error) error {
 	metrics := a.worker.metrics
-	options := temporal.ApplicationErrorOptions{NonRetryable: f.reaction == fails}
+	options := temporal.ApplicationErrorOptions{NonRetryable: f.reaction == fails && !a.waiter.holds.mustRetry(f)}
 	if f.reaction == requeues {
 		options.Category = temporal.ApplicationErrorCategoryBenign
 		metrics.ActivityRetries.WithLabelValues(f.errType).Inc()

@@ -85,12 +85,15 @@ func (o *original) hasNegativeOptions() bool {
 // error that quotes it, instead of running the activity without its locks.
 const reservedLockKey = "WithLock and WithLimit need temporal-redis 0.4 or newer"
 
-// reservedHoldKey does the same for a call inside RunLocked or RunLimited, and workers before version 0.6. These find
-// it in the policy, or where named has saved the policy.
+// reservedHoldKey does the same for the calls in and around RunLocked and RunLimited, and workers before version 0.6.
+// These find it in the policy, or where named has saved the policy.
 const reservedHoldKey = "RunLocked and RunLimited need temporal-redis 0.6 or newer"
 
 // forOlderWorkers returns the envelope as it is sent.
 func (e envelope) forOlderWorkers() envelope {
+	if e.Hold != nil { // an older worker may have a dynamic activity. The call has no policy to save.
+		e.Policy.Lock, e.Policy.LockKey = On, reservedHoldKey
+	}
 	if e.Holds != nil {
 		holds := *e.Holds
 		holds.Lock, holds.LockKey = e.Policy.Lock, e.Policy.LockKey
@@ -114,6 +117,9 @@ func (e envelope) asWritten() envelope {
 	}
 	if e.Holds != nil {
 		e.Policy.Lock, e.Policy.LockKey = e.Holds.Lock, e.Holds.LockKey
+	}
+	if e.Hold != nil {
+		e.Policy.Lock, e.Policy.LockKey = Default, ""
 	}
 	return e
 }

@@ -54,7 +54,7 @@ func (h holder) watch(ctx context.Context) (_ context.Context, end func()) {
 	}
 }
 
-// afterGivenUp calls f after a heartbeat timeout, and when the workflow of a holder of leases has closed.
+// afterGivenUp calls f after a heartbeat timeout, and when the workflow of a holder with a name has closed.
 func (h holder) afterGivenUp(f func()) (stop func()) {
 	if h.watcher == nil {
 		return func() {}

@@ -192,10 +192,18 @@ func (k *holdKeeper) end(ctx context.Context) error {
 	return err
 }
 
+// mustRetry reports whether a fault that fails other activities has to be retried. One worker that is set up wrongly
+// must not leave a hold behind.
+func (k *holdKeeper) mustRetry(f *fault) bool {
+	return k.releases() && k.env.Hold != nil && f.errType != LeaseLost
+}
+
 // result stands for the code of the two activities.
 func (k *holdKeeper) result(context.Context) (result any, _ error) {
 	if k.acquires() {
-		result = k.grant
+		granted := *k.env.Hold
+		granted.Grant = k.grant
+		result = granted
 	}
 	return result, nil
 }

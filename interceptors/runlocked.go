@@ -77,12 +77,8 @@ func runHolding(ctx workflow.Context, ref holdRef, fn func(workflow.Context) err
 //workflowcheck:ignore
 func nextHoldNumber(ctx workflow.Context) string {
 	in, hasPlugin := ctx.Value(pluginKey).(*workflowInbound)
-	if !hasPlugin {
-		if workflow.IsReplaying(ctx) { // only a header needs the number
-			return ""
-		}
-		// After an error the workflow would continue, with a history that a worker with the plugin cannot replay.
-		panic("RunLocked and RunLimited need the temporal-redis plugin; give it to the worker's client, or use package testsuite in a test")
+	if !hasPlugin { // see requirePlugin
+		return ""
 	}
 	in.worker.logIfNoActivities(workflow.GetInfo(ctx).TaskQueueName)
 	if isOfTestEnvironment(workflow.GetInfo(ctx).WorkflowExecution.RunID) { // all its runs have the same id, and none is replayed
@@ -90,6 +86,14 @@ func nextHoldNumber(ctx workflow.Context) string {
 	}
 	in.holds++
 	return strconv.Itoa(in.holds)
+}
+
+// requirePlugin fails the workflow task on a worker without the plugin, unless it only replays. After an error the
+// workflow would continue, with a history that a worker with the plugin cannot replay.
+func requirePlugin(ctx workflow.Context) {
+	if ctx.Value(pluginKey) == nil && !workflow.IsReplaying(ctx) {
+		panic("RunLocked and RunLimited need the temporal-redis plugin; give it to the worker's client, or use package testsuite in a test")
+	}
 }
 
 // errorAfterRelease returns the result of RunLocked. The loss of the lock matters more than the function's error.
@@ -145,8 +149,12 @@ func (s *scope) acquire(ctx workflow.Context) error {
 		cancel()
 	})
 
-	err := workflow.ExecuteActivity(own, hold.AcquireActivity).Get(own, &s.ref.Grant)
+	var granted holdRef
+	err := workflow.ExecuteActivity(own, hold.AcquireActivity).Get(own, &granted)
 	stopWaiting()
+	if err == nil {
+		s.ref = granted // with the name in history, which a deploy may have changed in the code
+	}
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
@@ -156,6 +164,7 @@ func (s *scope) acquire(ctx workflow.Context) error {
 // run runs the function. If it panics and the workflow recovers, another coroutine releases the hold. Otherwise
 // the workflow task fails before that one starts.
 func (s *scope) run(ctx workflow.Context, fn func(workflow.Context) error) error {
+	requirePlugin(ctx)
 	defer func() {
 		if cause := recover(); cause != nil { // nil at an eviction
 			workflow.GoNamed(ctx, "temporal-redis-release", func(ctx workflow.Context) { _ = s.release(ctx) })
@@ -187,6 +196,7 @@ const ownTimeout = 30 * time.Second
 
 // ownContext returns the context of one of the two activities. Canceling ctx does not cancel it.
 func (s *scope) ownContext(ctx workflow.Context, priority temporal.Priority) (workflow.Context, workflow.CancelFunc) {
+	requirePlugin(ctx)
 	own, cancel := workflow.NewDisconnectedContext(withoutSettings{ctx})
 	own = workflow.WithValue(own, ownHoldKey, s.ref)
 	return workflow.WithActivityOptions(own, workflow.ActivityOptions{
@@ -252,7 +262,8 @@ type holds struct {
 	LockKey string `json:"lock_key,omitempty"`
 }
 
-// holdRef names a hold of the activity's run in a header.
+// holdRef names a hold of the activity's run. Headers and the result of the activity that acquires have its JSON, so
+// that never changes.
 type holdRef struct {
 	Name    string     `json:"name"`
 	Permits int        `json:"places,omitempty"` // 0 for a lock

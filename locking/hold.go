@@ -18,7 +18,7 @@ import (
 // which no late request of the lease can renew or release.
 //
 // Beside the lock, each master stores a record under the id of the claim. It leads to the lock, so an activity whose
-// last attempt died finds what that attempt got. For an hour after the release it says that the claim has ended, and
+// last attempt died finds what that attempt got. For a day after the release it says that the claim has ended, and
 // whether it was held until then. So a late Keep takes nothing, and a repeated Release has the same result.
 //
 // A hold is valid while a majority has it. The quarantine does not protect it, because it lasts longer. So masters
@@ -142,7 +142,7 @@ func (h holds) Release(ctx context.Context, c hold.Claim, g hold.Grant) error {
 	err := h.request(ctx, "release", func(ctx context.Context) error {
 		var freed recordList
 		r := h.quorum.ask(ctx, func(ctx context.Context, i int) error {
-			text, err := runHoldScript(ctx, h.quorum.masters[i], keys, "release", historyTTL)
+			text, err := h.releaseNowOrLater(ctx, h.quorum.masters[i], keys)
 			if err != nil {
 				return err
 			}
@@ -158,6 +158,19 @@ func (h holds) Release(ctx context.Context, c hold.Claim, g hold.Grant) error {
 	})
 	h.recordRelease(g, err)
 	return err
+}
+
+// releaseNowOrLater releases a hold on one master, and returns its record. If one of several masters does not confirm
+// that, it retries in the background: the caller is content with a majority.
+func (h holds) releaseNowOrLater(ctx context.Context, m *master, keys []string) (string, error) {
+	text, err := runHoldScript(ctx, m, keys, "release", endedClaimTTL)
+	if rediserr.IsTransient(err) && len(h.quorum.masters) > 1 {
+		m.leftovers.add(func(ctx context.Context) error {
+			_, err := runHoldScript(ctx, m, keys, "release", endedClaimTTL)
+			return err
+		})
+	}
+	return text, err
 }
 
 // wakeWaiters wakes a waiter for each lock that a release has freed.

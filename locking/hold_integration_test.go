@@ -210,6 +210,25 @@ func TestHoldOnAMasterThatMissedTheReleaseIsStray(t *testing.T) {
 	awaitCopies(t, m, next, 3)
 }
 
+func TestHoldIsReleasedLaterOnAMasterThatWasDown(t *testing.T) {
+	t.Parallel()
+	s := startMasters(t, 3)
+	clients, proxies := s.behindProxies(t)
+	m := openOn(t, longLeases, clients...)
+	g := keep(t, m, aClaim)
+	awaitCopies(t, m, g, 3)
+	proxies[0].ResetCommands()
+	must(t, m.Holds().Release(t.Context(), aClaim, g))
+	down := &m.masters.(*quorum).masters[0].leftovers
+	testinfra.Eventually(t, "the request to the master has failed", func() bool {
+		down.mu.Lock()
+		defer down.mu.Unlock()
+		return len(down.locks) > 0
+	})
+	proxies[0].Heal()
+	awaitNoLocks(t, s[0])
+}
+
 func TestHoldLeaseSurvivesAnOutage(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t, redistest.WithPersistence())

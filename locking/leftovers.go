@@ -19,15 +19,13 @@ const maxLeftovers = 10_000
 type leftovers struct {
 	*background
 	mu    sync.Mutex
-	locks []*masterLock // the goroutine runs while there are any, and releases the first
+	locks []leftover // the goroutine runs while there are any, and releases the first
 }
 
-func (o *leftovers) add(l *masterLock) {
-	addedBefore := l.isLeftover.Swap(true)
-	if addedBefore {
-		return
-	}
+// leftover releases one lock or hold on the master.
+type leftover func(context.Context) error
 
+func (o *leftovers) add(l leftover) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if len(o.locks) == maxLeftovers {
@@ -40,7 +38,7 @@ func (o *leftovers) add(l *masterLock) {
 }
 
 // releaseAll is the goroutine that releases the leftovers.
-func (o *leftovers) releaseAll(first *masterLock) {
+func (o *leftovers) releaseAll(first leftover) {
 	pause := firstDelay
 	l := first
 	for l != nil && o.closing.Err() == nil {
@@ -58,15 +56,15 @@ func (o *leftovers) releaseAll(first *masterLock) {
 	}
 }
 
-func releaseLeftover(l *masterLock) error {
+func releaseLeftover(l leftover) error {
 	ctx, cancel := context.WithTimeout(context.Background(), opTimeout)
 	defer cancel()
-	return l.release(ctx, withWakeUp)
+	return l(ctx)
 }
 
 // postponeFirst moves the first lock to the end, because other servers of a Cluster may be available. It returns
 // the new first one.
-func (o *leftovers) postponeFirst() *masterLock {
+func (o *leftovers) postponeFirst() leftover {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.locks = append(o.locks[1:], o.locks[0])
@@ -74,7 +72,7 @@ func (o *leftovers) postponeFirst() *masterLock {
 }
 
 // removeFirst removes the first lock. It returns the new first one, or nil.
-func (o *leftovers) removeFirst() *masterLock {
+func (o *leftovers) removeFirst() leftover {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.locks = o.locks[1:]

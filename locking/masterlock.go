@@ -222,8 +222,8 @@ const (
 // background.
 func (l *masterLock) releaseNowOrLater(ctx context.Context, wake bool) error {
 	err := l.release(ctx, wake)
-	if rediserr.IsTransient(err) {
-		l.leftovers.add(l)
+	if rediserr.IsTransient(err) && l.isLeftover.CompareAndSwap(false, true) {
+		l.leftovers.add(func(ctx context.Context) error { return l.release(ctx, withWakeUp) })
 	}
 	return err
 }

@@ -24,6 +24,9 @@ const historyTTL = time.Hour
 // wants any more: a waiter frees that of a closed workflow much sooner.
 const holdTTL = 90 * 24 * time.Hour
 
+// endedClaimTTL is how long a master remembers the release of a hold. One that is repeated later reports a loss.
+const endedClaimTTL = 24 * time.Hour
+
 // WithTTL sets the lease's TTL, in whole milliseconds and at least 1 s. A TTL other than
 // Options.TTL is renewed every RenewEvery, or every third of the TTL if that is shorter. Defaults
 // to Options.TTL.

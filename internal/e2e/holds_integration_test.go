@@ -319,6 +319,27 @@ func TestHoldIsLostByAResetOrAnOperator(t *testing.T) {
 	}
 }
 
+func TestHoldKeepsItsNameThroughADeploy(t *testing.T) {
+	t.Parallel()
+	ctx := testContext(t)
+	s := newSetup(t, redistest.Shared(t).URL())
+	before := s.serveHolds(t, sdkworker.Options{}, succeed)
+	run := s.startHolder(ctx, t, holding{Name: s.queue})
+	before.Stop()
+	s.startWorker(t, sdkworker.Options{}, func(r sdkworker.Registry) {
+		r.RegisterWorkflowWithOptions(func(ctx workflow.Context, h holding) error {
+			h.Name += "/renamed"
+			return holdSteps(ctx, h)
+		}, workflow.RegisterOptions{Name: "holdSteps"})
+		register(r, "act", succeed)
+	})
+	s.resume(ctx, t, run)
+	must(t, run.Get(ctx, nil))
+	if held := s.heldAs(ctx, t, s.queue); len(held) > 0 {
+		t.Errorf("got the locks %+v; want none", held)
+	}
+}
+
 // holdWithSettings calls RunLocked with a context in which activities have all kinds of settings.
 func holdWithSettings(ctx workflow.Context, name string) error {
 	options := attempts(1)

@@ -29,7 +29,7 @@ type Claim struct {
 	ID   string // unique to one call of RunLocked or RunLimited in one run
 }
 
-// Grant is what a claim has got. It is the result of AcquireActivity, so its JSON never changes.
+// Grant is what a claim has got. It is part of the result of AcquireActivity, so its JSON never changes.
 type Grant struct {
 	Permit int    `json:"permit,omitempty"` // 0 for a lock
 	Token  string `json:"token"`

@@ -6,8 +6,9 @@ import (
 	"time"
 )
 
-// peakMemory is for how long after an override its higher permits are still counted.
-const peakMemory = 24 * time.Hour
+// peakMemory is for how long after an override its higher permits are still counted. A workflow may hold one
+// for weeks (RunLimited).
+const peakMemory = 90 * 24 * time.Hour
 
 // millis is a time on Redis' clock, in milliseconds since 1970.
 type millis int64

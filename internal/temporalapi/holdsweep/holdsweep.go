@@ -75,8 +75,24 @@ type Sweeper struct {
 type holder struct {
 	askedAt time.Time
 	freeAt  time.Time // zero while the run is open, as far as is known
+	failed  bool      // the last request
 	warned  bool
 }
+
+// note notes a response of Temporal. closedAt is zero unless the run has closed.
+func (h *holder) note(closedAt time.Time, err error) {
+	switch {
+	case closedAt.IsZero():
+		h.freeAt = time.Time{}
+	case h.failed && time.Since(closedAt) > grace-askEvery: // the workers of its activities may not have reached Temporal either
+		h.freeAt = time.Now().Add(askEvery + requestTimeout)
+	case h.freeAt.IsZero():
+		h.freeAt = closedAt.Add(grace)
+	}
+	h.failed = err != nil
+}
+
+func (h *holder) isDue() bool { return !h.freeAt.IsZero() && !time.Now().Before(h.freeAt) }
 
 // New returns a Sweeper, which needs no Close.
 func New(log *slog.Logger) *Sweeper {
@@ -132,22 +148,25 @@ func (s *Sweeper) Sweep(ctx context.Context, store Store, w Waiter, t Target) {
 	}
 }
 
-// isOver reports whether the run of a hold has closed, and its activities were canceled.
+// isOver reports whether the run of a hold has closed, and its activities were canceled. Only a response that it has
+// just got can say so: a cluster that lags behind may not know a run at first.
 func (s *Sweeper) isOver(ctx context.Context, w Waiter, h hold.Holder) bool {
 	known, mustAsk := s.claimRequest(h.Token)
-	if mustAsk {
-		closedAt, err := s.closeTime(ctx, w, h.Run)
-		if !closedAt.IsZero() {
-			known.freeAt = closedAt.Add(grace)
-		}
-		if code := codeOf(err); !known.warned && (code == codes.NotFound || code == codes.PermissionDenied) {
-			known.warned = true
-			s.log.WarnContext(ctx, "activities wait for a workflow that this worker cannot look up; "+
-				"if it has closed, free its hold with `temporal-redis locks release`", append(attributesOf(h), "error", err)...)
-		}
-		s.remember(h.Token, known)
+	if !mustAsk {
+		return false
 	}
-	return !known.freeAt.IsZero() && !time.Now().Before(known.freeAt)
+	closedAt, err := s.closeTime(ctx, w, h.Run)
+	known.note(closedAt, err)
+	if code := codeOf(err); !known.warned && (code == codes.NotFound || code == codes.PermissionDenied) {
+		known.warned = true
+		s.log.WarnContext(ctx, "activities wait for a workflow that this worker cannot look up; "+
+			"if it has closed, free its hold with `temporal-redis locks release`", append(attributesOf(h), "error", err)...)
+	}
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.holders[h.Token] = known
+	return known.isDue()
 }
 
 // claimRequest returns what is known of a holder, and whether the caller has to ask Temporal. Sweeps may overlap.
@@ -155,18 +174,12 @@ func (s *Sweeper) claimRequest(token string) (known holder, mustAsk bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	known = s.holders[token]
-	if !known.freeAt.IsZero() || time.Since(known.askedAt) < askEvery {
-		return known, false
+	mustAsk = known.isDue() || (known.freeAt.IsZero() && time.Since(known.askedAt) >= askEvery)
+	if mustAsk {
+		known.askedAt = time.Now()
+		s.holders[token] = known
 	}
-	known.askedAt = time.Now()
-	s.holders[token] = known
-	return known, true
-}
-
-func (s *Sweeper) remember(token string, known holder) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.holders[token] = known
+	return known, mustAsk
 }
 
 // closeTime returns a time by which a run had closed, or zero.

@@ -125,7 +125,7 @@ func TestSweeper(t *testing.T) {
 					if isFreed := len(w.holders) == holders-1; isFreed != test.isFreed || isTooEarly || (isFreed && took > 90*time.Second) {
 						t.Errorf("%d holders are left after %v", len(w.holders), took)
 					}
-					if most := holders * int(time.Since(began)/askEvery); w.requests > most {
+					if most := holders*int(time.Since(began)/askEvery) + 1; w.requests > most {
 						t.Errorf("got %d requests; want at most %d", w.requests, most)
 					}
 					if warnings := strings.Count(log.String(), "locks release"); warnings > 1 || (warnings == 1) != test.warns {
@@ -133,6 +133,42 @@ func TestSweeper(t *testing.T) {
 					}
 				})
 			}
+		})
+	}
+}
+
+func TestSweeper_trusts_no_single_response(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct {
+		first   error
+		closes  bool
+		isFreed bool
+	}{
+		"a run that a lagging cluster did not know stays": {first: serviceerror.NewNotFound("not replicated yet")},
+		"activities get their time after an outage":       {first: serviceerror.NewUnavailable("down"), closes: true, isFreed: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				longAgo := time.Now().Add(-time.Hour)
+				w := &world{events: map[string]*historypb.HistoryEvent{}, errs: map[string]error{"run": test.first}}
+				w.holders = []hold.Holder{{Grant: hold.Grant{Token: "a", At: longAgo.UnixMicro()}, Run: hold.Run{NamespaceID: "own", RunID: "run"}}}
+				s := New(slog.New(slog.DiscardHandler))
+				s.Sweep(t.Context(), w, Waiter{Temporal: w}, Target{})
+
+				clear(w.errs)
+				if test.closes {
+					w.events["run"] = &historypb.HistoryEvent{EventType: enumspb.EVENT_TYPE_WORKFLOW_EXECUTION_TERMINATED, EventTime: timestamppb.New(longAgo)}
+				}
+				began := time.Now()
+				for len(w.holders) > 0 && time.Since(began) < 10*time.Minute {
+					<-time.After(sweepEvery)
+					s.Sweep(t.Context(), w, Waiter{Temporal: w}, Target{})
+				}
+				if took := time.Since(began); (len(w.holders) == 0) != test.isFreed || took < 2*askEvery {
+					t.Errorf("%d holders are left after %v", len(w.holders), took)
+				}
+			})
 		})
 	}
 }
