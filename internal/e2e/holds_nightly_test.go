@@ -5,6 +5,7 @@ package e2e
 import (
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"maps"
 	"path/filepath"
@@ -245,14 +246,35 @@ func (v *visitors) count() (most, left int) {
 	return v.most, v.left
 }
 
+var limitedWorkflows = flag.Int("limited", 3000, "the number of workflows behind RunLimited")
+
 // It is not parallel, because it keeps the server busy.
 func TestThreeThousandWorkflowsBehindRunLimited(t *testing.T) {
-	const workflows, permits, workers = 3000, 20, 3
+	const permits, workers = 20, 3
+	workflows := *limitedWorkflows
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Minute)
 	defer cancel()
 	redisURL, queue := redistest.Start(t).URL(), newID()
 	v := &visitors{inside: make(map[string]bool)}
 	var requests counts
+	starter := newPlainSetup(t).client
+	start := func(priority int) (client.WorkflowRun, error) {
+		o := client.StartWorkflowOptions{ID: newID(), TaskQueue: queue, Priority: temporal.Priority{PriorityKey: priority}}
+		return starter.ExecuteWorkflow(ctx, o, visitTenant, permits)
+	}
+
+	runs := make([]client.WorkflowRun, workflows)
+	var starts errgroup.Group
+	starts.SetLimit(8)
+	for i := range runs {
+		starts.Go(func() (err error) {
+			runs[i], err = start(0)
+			return err
+		})
+	}
+	must(t, starts.Wait())
+
+	began := time.Now()
 	for range workers {
 		s := newSetup(t, redisURL)
 		s.queue = queue
@@ -266,23 +288,20 @@ func TestThreeThousandWorkflowsBehindRunLimited(t *testing.T) {
 			register(r, "leave", v.leave)
 		})
 	}
-	starter := newPlainSetup(t).client
-	start := func(priority int) (client.WorkflowRun, error) {
-		o := client.StartWorkflowOptions{ID: newID(), TaskQueue: queue, Priority: temporal.Priority{PriorityKey: priority}}
-		return starter.ExecuteWorkflow(ctx, o, visitTenant, permits)
-	}
-
-	began := time.Now()
-	runs := make([]client.WorkflowRun, workflows)
-	var starts errgroup.Group
-	starts.SetLimit(8)
-	for i := range runs {
-		starts.Go(func() (err error) {
-			runs[i], err = start(0)
-			return err
-		})
-	}
-	must(t, starts.Wait())
+	var progress sync.WaitGroup
+	defer progress.Wait()
+	defer cancel()
+	progress.Go(func() {
+		for {
+			select {
+			case <-time.After(time.Minute):
+				_, left := v.count()
+				t.Logf("%d have finished, and %d attempts were requeued", left, requests.of("RespondActivityTaskFailed"))
+			case <-ctx.Done():
+				return
+			}
+		}
+	})
 	testinfra.EventuallyContext(ctx, t, "a third has finished", func() bool { _, left := v.count(); return left >= workflows/3 })
 
 	_, before := v.count()
@@ -306,6 +325,6 @@ func TestThreeThousandWorkflowsBehindRunLimited(t *testing.T) {
 	requests.mu.Lock()
 	defer requests.mu.Unlock()
 	for _, kind := range slices.Sorted(maps.Keys(requests.n)) {
-		t.Logf("%6.2f %s", float64(requests.n[kind])/workflows, kind)
+		t.Logf("%6.2f %s", float64(requests.n[kind])/float64(workflows), kind)
 	}
 }
