@@ -1,0 +1,48 @@
+//go:build integration
+
+package main
+
+import (
+	"context"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	temporalredis "github.com/compozy/temporal-redis"
+	"github.com/compozy/temporal-redis/internal/testinfra/mockprovider"
+)
+
+func TestLimitsResume_ends_the_pause_of_an_account(t *testing.T) {
+	t.Parallel()
+	var hasRejected atomic.Bool
+	provider := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		if !hasRejected.Swap(true) {
+			w.Header().Set("Retry-After", "240")
+			w.WriteHeader(http.StatusTooManyRequests)
+		}
+	}))
+	t.Cleanup(provider.Close)
+	models := mockprovider.Client{URL: provider.URL, HTTP: &http.Client{Transport: &temporalredis.Transport{}}}
+	f := newFleet(t)
+	f.code = func(ctx context.Context) error {
+		_, err := models.Generate(ctx, mockprovider.Request{Tokens: 10})
+		return err
+	}
+	f.startWorker()
+	workflowID := f.start(batch{Size: 1})
+	f.until("the account is paused", func() bool {
+		_, advice := f.as("oncall", "limits resume mock")
+		return strings.Contains(advice, "add --clear")
+	})
+
+	if out, warnings := f.as("oncall", "limits resume mock --clear"); !strings.HasPrefix(out, "resumed the account") || warnings != "" {
+		t.Errorf("got %q and %q; want the account resumed, and no warning", out, warnings)
+	}
+	soon, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	noError(t, f.client.GetWorkflow(soon, workflowID, "").Get(soon, nil))
+	f.wantNothingDenied()
+}
