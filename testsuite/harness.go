@@ -62,12 +62,17 @@ func newHarness(t testing.TB, o Options) *harness {
 	h.counters, err = h.plugin.Counters(t.Context())
 	check(t, err)
 
-	h.worker = o.Worker
-	h.worker.DeadlockDetectionTimeout = cmp.Or(o.Worker.DeadlockDetectionTimeout, deadlockTimeout)
-	h.worker.Plugins = append([]sdkworker.Plugin{h.plugin}, o.Worker.Plugins...)
-	background := cmp.Or(o.Worker.BackgroundActivityContext, context.Background())
-	h.worker.BackgroundActivityContext = limits.NewContext(background, &h.limitCalls)
+	h.worker = h.forWorker(o.Worker)
 	return h
+}
+
+// forWorker adds the plugin and the recording of Spend and Backoff to the options of a worker.
+func (h *harness) forWorker(o sdkworker.Options) sdkworker.Options {
+	o.DeadlockDetectionTimeout = cmp.Or(o.DeadlockDetectionTimeout, deadlockTimeout)
+	o.Plugins = append([]sdkworker.Plugin{h.plugin}, o.Plugins...)
+	background := cmp.Or(o.BackgroundActivityContext, context.Background())
+	o.BackgroundActivityContext = limits.NewContext(background, &h.limitCalls)
+	return o
 }
 
 // withTestDefaults sets the defaults that Options.Plugin describes.

@@ -1,10 +1,8 @@
 package worker
 
 import (
-	"context"
 	"errors"
 
-	"github.com/compozy/temporal-redis/internal/accounts"
 	"github.com/compozy/temporal-redis/internal/limits"
 	"github.com/compozy/temporal-redis/locking"
 )
@@ -56,21 +54,6 @@ type ResumeOptions struct {
 //
 // A holder with IgnoresOverrides is a worker of version 0.4.0, or a program that acquires permits itself.
 type LimitStatus = limits.Status
-
-// resumeAccounts resumes the accounts that have a name, and reports whether there were any.
-func resumeAccounts(ctx context.Context, admin *accounts.Admin, name string) (resumed bool, _ error) {
-	found, err := admin.Find(ctx, name)
-	if err != nil {
-		return false, err
-	}
-	for _, account := range found {
-		if _, err := admin.Resume(ctx, account.ID); err != nil {
-			return resumed, err
-		}
-		resumed = true
-	}
-	return resumed, nil
-}
 
 // limitError makes an error about arguments one that callers can match.
 func limitError(err error) error {

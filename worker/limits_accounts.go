@@ -5,7 +5,6 @@ import (
 	"errors"
 
 	"github.com/compozy/temporal-redis/internal/accounts"
-	"github.com/compozy/temporal-redis/internal/keys"
 	"github.com/compozy/temporal-redis/internal/limits"
 	"github.com/compozy/temporal-redis/redisstate"
 )
@@ -15,11 +14,7 @@ const maxListedAccounts = 200
 
 // listAccounts returns the accounts of model providers as limits. A user whose ACL allows only limits gets none.
 func (p *Plugin) listAccounts(ctx context.Context) ([]LimitStatus, error) {
-	client, options, err := p.Redis(ctx)
-	if err != nil {
-		return nil, err
-	}
-	space, err := keys.NewSpace(options.Namespace, "")
+	client, space, err := p.redisAndKeys(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -47,4 +42,19 @@ func limitOfAccount(a accounts.Status) LimitStatus {
 		s.Account.Buckets = append(s.Account.Buckets, limits.Bucket(bucket))
 	}
 	return s
+}
+
+// resumeAccounts resumes the accounts that have a name, and reports whether there were any.
+func resumeAccounts(ctx context.Context, admin *accounts.Admin, name string) (resumed bool, _ error) {
+	found, err := admin.Find(ctx, name)
+	if err != nil {
+		return false, err
+	}
+	for _, account := range found {
+		if _, err := admin.Resume(ctx, account.ID); err != nil {
+			return resumed, err
+		}
+		resumed = true
+	}
+	return resumed, nil
 }

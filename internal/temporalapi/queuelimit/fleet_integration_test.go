@@ -252,8 +252,7 @@ func (f *fleet) schedule(n int) (complete func()) {
 			case f.finish <- struct{}{}:
 			case err := <-done:
 				if err != nil {
-					described, _ := f.temporal.DescribeWorkflowExecution(f.Context(), run.GetID(), "")
-					f.Logf("%d of %d have started, %d wait; pending: %v", f.started.Load(), n, f.waiting.Load(), described.GetPendingActivities())
+					f.Logf("%d of %d have started, %d wait", f.started.Load(), n, f.waiting.Load())
 				}
 				f.must(err)
 				return
