@@ -209,8 +209,9 @@ setup-matrix: prerequisites ## make test and the set-up in bare Debian roots (as
 ##@ The page
 
 .PHONY: picture
-picture: deps-test deps-browser ## take docs/page.png anew, of a real run in Chromium
+picture: deps-test deps-browser ## take docs/page.png and docs/limits.png anew, of real runs in Chromium
 	@$(SERVERS) sh -c 'cd browser && PICTURE=$(CURDIR)/docs/page.png go test -count=1 -tags nightly -run TestPage_with_500_workflows .'
+	@$(SERVERS) sh -c 'cd browser && PICTURE=$(CURDIR)/docs/limits.png go test -count=1 -tags nightly -run TestPage_names_each_cause .'
 
 ##@ Benchmarks
 

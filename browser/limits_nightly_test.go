@@ -3,9 +3,12 @@
 package browser
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
+	"net/http"
+	"sync"
 	"testing"
 	"time"
 
@@ -16,20 +19,54 @@ import (
 	sdkworker "go.temporal.io/sdk/worker"
 	"go.temporal.io/sdk/workflow"
 
+	temporalredis "github.com/compozy/temporal-redis"
+	"github.com/compozy/temporal-redis/activities"
 	"github.com/compozy/temporal-redis/interceptors"
 	"github.com/compozy/temporal-redis/internal/keys"
 	"github.com/compozy/temporal-redis/internal/limits"
 	"github.com/compozy/temporal-redis/internal/testinfra/devserver"
+	"github.com/compozy/temporal-redis/internal/testinfra/mockprovider"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/locking"
 	"github.com/compozy/temporal-redis/worker"
 )
 
-// calls are concurrent activities that run until their worker stops.
+// calls are concurrent activities.
 type calls struct {
 	Count              int
 	Task               string
 	Queue, Limit, Lock string
+
+	Lasts    time.Duration // 0: until their worker stops
+	Tokens   int           // that each spends at its start
+	Backoff  time.Duration // that each asks for at its start
+	Provider string        // the URL that each calls instead, through a Transport
+}
+
+// providers are mocks by the URL that they stand for. They use no network.
+var providers = map[string]*mockprovider.Provider{
+	"https://api.example.com": mockprovider.New(mockprovider.Account{Rules: mockprovider.Anthropic, Requests: 1000, Tokens: 80_000, Output: 16_000}),
+}
+
+func call(ctx context.Context, c calls) error {
+	if c.Provider != "" {
+		transport := &temporalredis.Transport{Base: providers[c.Provider]}
+		api := providers[c.Provider].Client()
+		api.URL, api.HTTP = c.Provider, &http.Client{Transport: transport}
+		_, err := api.Generate(ctx, mockprovider.Request{Tokens: 2000, Output: 1500, MaxOutput: 1500})
+		return err
+	}
+	if c.Tokens > 0 {
+		_ = activities.Spend(ctx, c.Tokens)
+	}
+	if c.Backoff > 0 {
+		_ = activities.Backoff(ctx, c.Backoff)
+	}
+	select {
+	case <-time.After(cmp.Or(c.Lasts, time.Hour)):
+	case <-activity.GetWorkerStopChannel(ctx):
+	}
+	return nil
 }
 
 func runCalls(ctx workflow.Context, c calls) error {
@@ -42,7 +79,7 @@ func runCalls(ctx workflow.Context, c calls) error {
 	}
 	var last workflow.Future
 	for i := range c.Count {
-		last = workflow.ExecuteActivity(interceptors.WithTask(ctx, fmt.Sprint(c.Task, "-", i)), "call")
+		last = workflow.ExecuteActivity(interceptors.WithTask(ctx, fmt.Sprint(c.Task, "-", i)), "call", c)
 	}
 	return last.Get(ctx, nil)
 }
@@ -65,8 +102,8 @@ func noError(t *testing.T, err error) {
 	}
 }
 
-// startCallWorkers starts workers for runCalls on the task queues "calls" and "anthropic".
-func startCallWorkers(t *testing.T, plugin *worker.Plugin, address string) (start func(id string, c calls)) {
+// startCallWorkers starts workers for runCalls on task queues. Workflows start on the first.
+func startCallWorkers(t *testing.T, plugin *worker.Plugin, address string, queues ...string) (start func(id string, c calls), stop func()) {
 	t.Helper()
 	c, err := client.Dial(client.Options{
 		HostPort: address, Plugins: []client.Plugin{plugin}, ConnectionOptions: devserver.Connection(),
@@ -74,20 +111,28 @@ func startCallWorkers(t *testing.T, plugin *worker.Plugin, address string) (star
 	})
 	noError(t, err)
 	t.Cleanup(c.Close)
-	for _, queue := range []string{"calls", "anthropic"} {
-		w := sdkworker.New(c, queue, sdkworker.Options{})
-		w.RegisterWorkflow(runCalls)
-		w.RegisterActivityWithOptions(func(ctx context.Context) error {
-			<-activity.GetWorkerStopChannel(ctx)
-			return nil
-		}, activity.RegisterOptions{Name: "call"})
+	var workers []sdkworker.Worker
+	stop = sync.OnceFunc(func() {
+		var stopping sync.WaitGroup
+		for _, w := range workers {
+			stopping.Go(w.Stop)
+		}
+		stopping.Wait()
+	})
+	t.Cleanup(stop)
+	for i, queue := range queues {
+		w := sdkworker.New(c, queue, sdkworker.Options{DisableWorkflowWorker: i > 0, DeadlockDetectionTimeout: timeout})
+		if i == 0 {
+			w.RegisterWorkflow(runCalls)
+		}
+		w.RegisterActivity(call)
 		noError(t, w.Start())
-		t.Cleanup(w.Stop)
+		workers = append(workers, w)
 	}
 	return func(id string, input calls) {
-		_, err := c.ExecuteWorkflow(t.Context(), client.StartWorkflowOptions{ID: id, TaskQueue: "calls"}, runCalls, input)
+		_, err := c.ExecuteWorkflow(t.Context(), client.StartWorkflowOptions{ID: id, TaskQueue: queues[0]}, runCalls, input)
 		noError(t, err)
-	}
+	}, stop
 }
 
 func TestPage_shows_the_bottleneck_its_queue_and_its_users(t *testing.T) {
@@ -100,44 +145,51 @@ func TestPage_shows_the_bottleneck_its_queue_and_its_users(t *testing.T) {
 	}
 	server := startServe(t, "--temporal", address)
 	plugin := newPlugin(t, env, map[string]worker.Limit{"anthropic": {Concurrency: 5, TokensPerMinute: 60_000}})
-	start := startCallWorkers(t, plugin, address)
+	start, _ := startCallWorkers(t, plugin, address, "calls", "anthropic")
 	start("reindex", calls{Count: embeddings, Task: "embed", Queue: "anthropic"})
 	start("<b>mailing</b>", calls{Count: 3, Task: "send", Limit: "smtp"})
 	start("order-9", calls{Count: 1, Task: "charge", Lock: "customer/acme"})
 
 	page := openPage(t, server.url)
-	page.waitForText("#limit-banners p", "Limit anthropic is full: 5 of 5 in use, ")
-	page.waitForBacklog("#limit-banners p", `(\d+) waiting, the oldest for `, 35)
-	page.waitForText("#limit-banners p", "temporal-redis limits set anthropic N --for 30m")
+	page.waitForText("#limit-banners p", "Limit anthropic is full (5 of 5 in use): ")
+	page.waitForBacklog("#limit-banners p", `(\d+) waiting`, 35)
 	start("order-17", calls{Count: 2, Task: "charge", Lock: "customer/acme"})
-	page.waitForText("#limit-banners", "Limit smtp is full: 2 of 2 in use, 1 waiting")
+	page.waitForText("#limit-banners", "Limit smtp is full (2 of 2 in use): 1 waiting")
 	page.checkLayouts("banner")
 
 	page.click("#limit-banners a")
-	page.waitForText("#limits article", "In use\n5 of 5")
-	page.waitForBacklog("#limits article", `Waiting\s+(\d+)\s+Oldest wait`, 35)
-	page.waitForText("#limits article", "Tokens left\n10,000")
-	page.waitForText("#limits article", "Held by\nreindex × 5 embed-")
-	page.waitForText(`[data-key="limit:smtp"]`, "Held by\n<b>mailing</b> × 2 send-")
-	page.waitForText(`[data-key="lock:customer/acme"]`, "Held by\norder-9 charge-0 for ")
-	page.waitForText(`[data-key="lock:customer/acme"]`, "Waiting\norder-17 × 2 charge-")
+	page.waitForText(".open .permits", "5 / 5")
+	page.waitForBacklog(".open .count", `(\d+)`, 35)
+	page.waitForText(".open .tokens", "10k")
+	page.waitForText(`.open [data-key="Held by"]`, "reindex\n5\n")
+	page.waitForText(`.open [data-key="Waiting"]`, "reindex\n35\n")
+	page.click(".copy")
+	page.waitForText(".copy", "Copied")
+	page.waitUntil(`String(getSelection()) === 'temporal-redis limits set anthropic N --for 30m'`)
+	page.click(`[data-key="limit:smtp"] .summary`)
+	page.waitForText(`.open [data-key="Held by"]`, "<b>mailing</b>\n2\n")
+	page.click(`[data-key="lock:customer/acme"] .summary`)
+	page.waitForText(`.open [data-key="Held by"]`, "order-9\n1\n")
+	page.waitForText(`.open [data-key="Waiting"]`, "order-17\n2\n")
 
+	page.click(`[data-key="queue:anthropic"] .summary`)
 	queue, named := worker.LimitID{Kind: worker.QueueLimit, Name: "anthropic"}, worker.LimitID{Kind: worker.NamedLimit, Name: "smtp"}
 	noError(t, plugin.SetLimit(t.Context(), queue, worker.Limit{Concurrency: 7}, worker.LimitChange{By: "alex", For: time.Hour}))
 	noError(t, plugin.PauseLimit(t.Context(), named, worker.LimitChange{By: "kim"}))
-	page.waitForText("#limits article", "Paused by kim at ")
-	page.waitForText("#limits", "Concurrency set to 7 (5 in the code) by alex at ")
-	page.waitForText("#limits", "7 of 7")
-	page.waitForBacklog(`[data-key="queue:anthropic"]`, `Waiting\s+(\d+)`, 33)
+	page.waitForText("#limits article", "Paused")
+	page.waitForText(".open", "Concurrency set to 7 (5 in the code) by alex at ")
+	page.waitForText(".open .permits", "7 / 7")
+	page.waitForBacklog(".open .count", `(\d+)`, 33)
 	page.checkLayouts("limits")
 
-	page.click(`[data-key="queue:anthropic"] a`)
+	page.click(".open a")
 	page.waitForText("#name", "reindex")
-	page.waitForText("#limit-banners p", "Limit smtp is paused by kim until a reset")
-	page.waitForText("#limit-banners p", "temporal-redis limits reset smtp")
+	page.waitForText("#limit-banners p", "Limit smtp is paused by kim")
+	page.waitForText("#list", "waiting for limit smtp (paused by kim)")
 
-	page = openPage(t, startServe(t).url+"/?view=limits")
-	page.waitForText(`[data-key="queue:anthropic"]`, "without Temporal's backlog")
+	page = openPage(t, startServe(t).url+"/?view=limits&open=queue:anthropic")
+	page.waitForText(".open .count", "33+")
+	page.waitForText(".open", "Without Temporal's backlog")
 }
 
 // embeddings is the number of activities on the task queue with a limit.

@@ -71,7 +71,7 @@ func TestPage_with_500_workflows(t *testing.T) {
 		if file := os.Getenv("PICTURE"); file != "" {
 			page.run(`document.getElementById('partial').remove()`) // the manual's command has --temporal
 			s.fillLimit(t, "anthropic", 5, 81)
-			page.waitForText("#limit-banners", "5 of 5 in use, 81 waiting")
+			page.waitForText("#limit-banners", "(5 of 5 in use): 81 waiting")
 			page.setViewport(desktop, 600, "light")
 			page.saveScreenshot(file)
 		}

@@ -26,8 +26,10 @@ func (l *Limit) addBacklog(backlog limits.Backlog) {
 	l.Backlog = &backlog
 	l.Waiters += backlog.Count
 	l.OldestWait = max(l.OldestWait, backlog.Age)
-	l.StartsPerMinute = cmp.Or(l.StartsPerMinute, backlog.StartsPerMinute) // Temporal's rate lags, but needs no report
 	l.Unlimited = limits.PollersWithoutLimit(l.Status, backlog.LastPolls)
+	if !l.IsStopped(time.Now()) { // else Temporal counts tasks that then wait in a worker
+		l.StartsPerMinute = cmp.Or(l.StartsPerMinute, backlog.StartsPerMinute) // its rate lags, but needs no report
+	}
 }
 
 // LacksBacklog reports whether more activities may wait in Temporal than Waiters counts.

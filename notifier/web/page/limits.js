@@ -33,6 +33,7 @@ function circumstances({ state, until, pause, cause, last_seen: lastSeen, in_use
   if (state === 'no_workers') return `, the last was seen ${since(lastSeen)} ago`;
   if (state === 'operator') return ` by ${pause.by}` + (until ? ` ${end(until)}` : '');
   if (state === 'provider') return ` (${cause})`;
+  if (state === 'backoff' && cause) return ` ${end(until)} (${cause})`;
   if (state === 'full' || state === 'queued') return ` (${number(inUse)} of ${number(permits)} in use)`;
   return until ? ` ${end(until)}` : '';
 }
@@ -76,8 +77,9 @@ function headline(limits) {
   if (!limits.length) return '';
   const holding = limits.filter(holdsBack).length;
   const total = { waiting: limits.reduce((sum, limit) => sum + limit.waiting, 0), lacks_backlog: limits.some(limit => limit.lacks_backlog) };
-  if (!holding) return 'No limit holds work back.';
-  return `${holding} of ${limits.length} ${holding === 1 ? 'holds' : 'hold'} work back` + (total.waiting ? `, ${waiting(total)} waiting.` : '.');
+  if (!holding) return 'No limit holds work back';
+  const counted = `${holding} of ${limits.length} ${limits.length === 1 ? 'limit' : 'limits'} ${holding === 1 ? 'holds' : 'hold'} work back`;
+  return total.waiting ? `${counted}: ${waiting(total)} waiting` : counted;
 }
 
 function whyNoLimits({ loaded, failed }) {
@@ -139,7 +141,7 @@ function gauge({ share, steps, label, tone = '' }, ...text) {
 
 function permitGauge({ kind, in_use: inUse, permits, buckets = [] }) {
   const requests = buckets.find(bucket => bucket.name === 'requests');
-  if (kind === 'account') return requests && element('small', {}, `${compact(Math.max(requests.left, 0))} of ${compact(requests.size)} requests left`);
+  if (kind === 'account') return requests && element('small', {}, `${compact(Math.max(requests.left, 0))} requests left`);
   if (!permits) return inUse > 0 && number(inUse);
   const label = `${inUse} of ${permits} permits in use`;
   return gauge({ share: inUse / permits, steps: permits, label }, number(inUse), element('small', {}, ` / ${number(permits)}`));
@@ -167,6 +169,7 @@ function outlook({ state, stopped, until, drain, grows, waiting: count }) {
 
 function details(limit) {
   const { kind, buckets = [], warnings = [], command } = limit;
+  const wasCopied = command === copied.command && now() < copied.until;
   const sentences = [cause(limit), forecast(limit)].filter(Boolean).join(' ');
   return element('div', { class: 'details' },
     sentences && element('p', { class: 'story' }, sentences),
@@ -179,7 +182,7 @@ function details(limit) {
       users('Held by', limit.holders, kind === 'queue' ? 'by polls, or by workflows that are not shown' : 'by another workflow or program'),
       buckets.length > 0 && element('div', { 'data-key': 'buckets' }, element('h3', {}, 'Left'), buckets.map(bucketLine))),
     command && element('div', { 'data-key': 'command', class: 'command' }, element('code', {}, command),
-      element('button', { type: 'button', class: 'copy', 'aria-live': 'polite' }, command === copied.command && now() < copied.until ? copied.word : 'Copy')));
+      element('button', { type: 'button', class: 'copy', 'aria-live': 'polite' }, wasCopied ? copied.word : 'Copy')));
 }
 
 function cause(limit) {
@@ -191,7 +194,7 @@ function forecast({ state, stopped, until, waiting: count, lacks_backlog: lacksB
   if (stopped) return until ? 'Nothing starts until then.' : 'Nothing starts until an operator resumes it.';
   if (lacksBacklog) return 'Without Temporal\'s backlog, only the tasks with events are counted.';
   if (!drain) return count > 0 && state && 'Too few activities have started lately to tell when the backlog will drain.';
-  if (grows) return `The backlog grows: ${number(arrivals)} a minute arrive, and ${number(starts)} start. Those that wait now need ${drain.replace('over', 'about')}.`;
+  if (grows) return `The backlog grows: ${number(arrivals)} arrive in a minute, and ${number(starts)} start. It needs ${drain} to drain.`;
   const rates = starts ? `At ${number(starts)} starts${arrivals ? ` and ${number(arrivals)} arrivals` : ''} a minute, the` : 'The';
   return `${rates} backlog drains in ${drain}.`;
 }
