@@ -84,7 +84,8 @@ func TestPage_names_each_cause_of_a_wait_and_one_click_shows_who_waits_and_how_l
 		})
 	}
 	if file := os.Getenv("PICTURE"); file != "" {
-		browser.setViewport(desktop, 640, "light")
+		browser.click("#limits-headline") // no row is under the pointer
+		browser.setViewport(desktop, 580, "light")
 		browser.saveScreenshot(file)
 	}
 

@@ -77,11 +77,16 @@ func runCalls(ctx workflow.Context, c calls) error {
 	if c.Lock != "" {
 		ctx = interceptors.WithLock(ctx, c.Lock)
 	}
-	var last workflow.Future
+	var all []workflow.Future
 	for i := range c.Count {
-		last = workflow.ExecuteActivity(interceptors.WithTask(ctx, fmt.Sprint(c.Task, "-", i)), "call", c)
+		all = append(all, workflow.ExecuteActivity(interceptors.WithTask(ctx, fmt.Sprint(c.Task, "-", i)), "call", c))
 	}
-	return last.Get(ctx, nil)
+	for _, result := range all {
+		if err := result.Get(ctx, nil); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func newPlugin(t *testing.T, env map[string]string, queueLimits map[string]worker.Limit) *worker.Plugin {

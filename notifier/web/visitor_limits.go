@@ -203,6 +203,9 @@ func (v *visitor) limitRows(uses uses) (rows []*limitRow) {
 		}
 		row := limitRowOf(limit, v.reading.At)
 		row.Holders, row.Waiters = usersOf(holders, row.InUse), usersOf(waiters, row.Waiting)
+		if limit.Backlog != nil && len(waiters) > 0 && row.Waiters.Others <= row.Permits+row.Waiting/10 {
+			row.Waiters.Others = 0 // Temporal's count is approximate, and older than the events
+		}
 		row.Command = commandFor(row, isAmbiguous || len(limit.Workers) == 0, v.options.Namespace) // a name not in use means both kinds
 		rows = append(rows, row)
 	}

@@ -98,6 +98,8 @@ func (l *Limit) Cause() Cause {
 		return Full
 	case l.Waiters > 0 && betweenDebts:
 		return Budget
+	case l.Waiters > 0 && 4*len(l.Holders) >= 3*max(l.Effective.Concurrency, 1): // the others are being handed over
+		return Full
 	case l.Waiters > 0 && l.OldestWait >= longQueue:
 		return Queued
 	}

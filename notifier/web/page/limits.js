@@ -21,6 +21,7 @@ const since = time => duration(now() - Date.parse(time), true);
 const left = until => duration(Date.parse(until) - now(), true);
 const end = until => `for another ${left(until)}`;
 const keyOf = ({ kind, name }) => `${kind}:${name}`;
+const noun = ({ kind }) => kind === 'account' ? 'Account' : 'Limit';
 const holdsBack = ({ state, waiting }) => Boolean(state) && (state !== 'no_workers' || waiting > 0);
 
 function waiting({ waiting: count, lacks_backlog: lacksBacklog }) {
@@ -43,7 +44,7 @@ export function banners(parts) {
   const { limits = [], more } = parts.get('banners') ?? {};
   return limits.map((limit, i) => [
     element('a', { href: addressOfLimit(keyOf(limit)) },
-      limit.kind === 'account' ? 'Account ' : 'Limit ', element('b', {}, element('bdi', {}, limit.name)), ' ', states[limit.state][1]),
+      noun(limit), ' ', element('b', {}, element('bdi', {}, limit.name)), ' ', states[limit.state][1]),
     circumstances(limit),
     limit.waiting > 0 && `: ${waiting(limit)} waiting`,
     limit.drain && `, drains in ${limit.drain}`,
@@ -186,7 +187,7 @@ function details(limit) {
 }
 
 function cause(limit) {
-  return limit.state && `This ${limit.kind === 'account' ? 'account' : 'limit'} ${states[limit.state][1]}${circumstances(limit)}.`;
+  return limit.state && `${noun(limit)} ${limit.name} ${states[limit.state][1]}${circumstances(limit)}.`;
 }
 
 function forecast({ state, stopped, until, waiting: count, lacks_backlog: lacksBacklog, starts, arrivals, drain, grows }) {
