@@ -58,7 +58,7 @@ func (t Transport) sendUntilAccepted(request *http.Request, caller Caller) (*htt
 				request, err = rewind(request) // only now, since Base may still have been reading the same reader
 			}
 			if err != nil {
-				return rejection, nil //nolint:nilerr // the provider's own words help more
+				return rejection, nil // the provider's own words help more
 			}
 			_ = rejection.Body.Close()
 		case err != nil:

@@ -318,8 +318,8 @@ func TestRejections_without_a_time_back_off(t *testing.T) {
 		s.script(slices.Repeat([]reply{status(529)}, 7)...)
 		s.call(s.a, "call", 10)
 		sent := s.arrivals()
-		for i, seconds := range []time.Duration{1, 2, 4, 8, 10, 10, 10} {
-			want := seconds * time.Second
+		for i, seconds := range []float64{1, 2, 4, 8, 10, 10, 10} {
+			want := durationOf(seconds)
 			if got := sent[i+1].at - sent[i].at; got < want*3/4 || got > want*13/10 {
 				t.Errorf("pause %d took %v; want about %v", i+1, got, want)
 			}

@@ -158,9 +158,9 @@ func (s *Screen) holdupOf(w *notifier.Workflow, now time.Time) string {
 	case limit == nil:
 		return w.QueueWithoutWorker
 	case limit.IsStopped(now):
-		return limit.ID.String() + " " + string(limit.Cause())
+		return limit.String() + " " + string(limit.Cause())
 	}
-	return limit.ID.String()
+	return limit.String()
 }
 
 // Refresh shows the time that has passed, an outage of Redis, and the error of the last query to Temporal, which is nil

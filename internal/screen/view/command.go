@@ -17,14 +17,14 @@ func Command(subcommand string, arguments []string, flags ...string) string {
 	if slices.ContainsFunc(arguments, func(a string) bool { return strings.HasPrefix(a, "-") }) { // it would be read as a flag
 		words = slices.Concat(flags, []string{"--"}, arguments)
 	}
-	line := "temporal-redis " + subcommand
+	line := []string{"temporal-redis", subcommand}
 	for _, word := range words {
 		if strings.Contains(word, "\x00") {
 			return ""
 		}
-		line += " " + shellWord(word)
+		line = append(line, shellWord(word))
 	}
-	return line
+	return strings.Join(line, " ")
 }
 
 var plainWord = regexp.MustCompile(`^[\w@+:,./-]+$`)

@@ -140,7 +140,7 @@ func TestLimit_warns_of_workers_that_disagree(t *testing.T) {
 func TestRoughly(t *testing.T) {
 	t.Parallel()
 	var got []string
-	for _, text := range strings.Fields("-1s 11s 90s 91s 59m40s 83m 47h 100h") {
+	for text := range strings.FieldsSeq("-1s 11s 90s 91s 59m40s 83m 47h 100h") {
 		d, _ := time.ParseDuration(text)
 		got = append(got, Roughly(d))
 	}

@@ -31,7 +31,7 @@ func (e endpoint) respond(r *http.Request) (*http.Response, error) {
 	defer r.Body.Close()
 	var body requestBody
 	if err := json.NewDecoder(r.Body).Decode(&body); err != nil || e.cost(body.Mock) > float64(e.account.Tokens) {
-		return newResponse(http.StatusBadRequest, http.Header{}, "the body is no Request, or exceeds the tokens of a minute"), nil //nolint:nilerr // it is the client's
+		return newResponse(http.StatusBadRequest, http.Header{}, "the body is no Request, or exceeds the tokens of a minute"), nil
 	}
 	call := body.Mock
 	status, retryAfter := e.admit(call)
