@@ -183,7 +183,7 @@ function details(limit) {
       users('Held by', limit.holders, kind === 'queue' ? 'by polls, or by workflows that are not shown' : 'by another workflow or program'),
       buckets.length > 0 && element('div', { 'data-key': 'buckets' }, element('h3', {}, 'Left'), buckets.map(bucketLine))),
     command && element('div', { 'data-key': 'command', class: 'command' }, element('code', {}, command),
-      element('button', { type: 'button', class: 'copy', 'aria-live': 'polite' }, wasCopied ? copied.word : 'Copy')));
+      element('button', { type: 'button', 'aria-live': 'polite' }, wasCopied ? copied.word : 'Copy')));
 }
 
 function cause(limit) {

@@ -165,7 +165,7 @@ addEventListener('click', event => {
     detail.toggleGroup(event.target);
     drawChanges();
   }
-  if (event.target.matches('button.copy')) limits.copy(event.target).then(drawChanges);
+  if (event.target.matches('.command button')) limits.copy(event.target).then(drawChanges);
   if (event.target.closest('.summary')) {
     history.replaceState(null, '', limits.toggled(event.target));
     drawChanges();
