@@ -128,10 +128,15 @@ func statusOf(id string, s *state, now time.Time) Status {
 	}
 	if status.Waiters > 0 {
 		var all cost // as if each request cost as much as the first of its line
+		var longestWait float64
 		for _, h := range s.Lines {
 			all = all.plus(s.plausible(h.Cost), float64(h.Length))
+			longestWait = max(longestWait, h.Age)
 		}
 		seconds, cause := s.delay(head{Priority: lowestUrgent + 1}, all)
+		if s.Buckets[cause].Unit == output { // it has no estimates, so the last request is assumed to wait as long as the first
+			seconds = max(seconds, longestWait)
+		}
 		status.Cause, status.DrainsAt = cause, now.Add(durationOf(seconds))
 	}
 	return status
