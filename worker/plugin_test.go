@@ -11,6 +11,7 @@ import (
 	sdkworker "go.temporal.io/sdk/worker"
 
 	"github.com/compozy/temporal-redis/activities"
+	"github.com/compozy/temporal-redis/internal/hold"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest/mini"
 	"github.com/compozy/temporal-redis/notifier"
 	"github.com/compozy/temporal-redis/redisstate"
@@ -33,7 +34,7 @@ func TestPlugin_on_both_client_and_worker_acts_once(t *testing.T) {
 	if err := w.startAround(w.start); err != nil {
 		t.Fatal(err)
 	}
-	want := []string{activities.PinConfigsName, activities.DeleteConfigsName, activities.ExtendConfigsName}
+	want := []string{activities.PinConfigsName, activities.DeleteConfigsName, activities.ExtendConfigsName, hold.AcquireActivity, hold.ReleaseActivity}
 	if !slices.Equal(w.activities, want) {
 		t.Errorf("got the activities %v; want %v", w.activities, want)
 	}

@@ -17,6 +17,7 @@ import (
 	"go.temporal.io/api/workflowservice/v1"
 	"go.temporal.io/sdk/client"
 
+	"github.com/compozy/temporal-redis/internal/limits"
 	"github.com/compozy/temporal-redis/internal/screen/view"
 	"github.com/compozy/temporal-redis/worker"
 )
@@ -29,11 +30,14 @@ func checkQueueLimit(ctx context.Context, d *doctorCommand, env lookup) {
 	c := d.connection
 	c.readsLocks = true
 	_ = c.withPlugin(ctx, streams{io.Discard, io.Discard}, env, func(ctx context.Context, plugin *worker.Plugin) error {
+		isOfQueue := func(l limits.Status) bool { return l.Kind == worker.QueueLimit && l.Name == d.queue && len(l.Workers) > 0 }
+		reported, err := readLimitReports(ctx, plugin)
+		if !slices.ContainsFunc(reported, isOfQueue) { // then the lock masters need not be scanned
+			return err
+		}
 		all, err := plugin.Limits(ctx)
-		for _, status := range all {
-			if status.Kind == worker.QueueLimit && status.Name == d.queue && len(status.Workers) > 0 {
-				d.limit = &view.Limit{Status: status}
-			}
+		if i := slices.IndexFunc(all, isOfQueue); i >= 0 {
+			d.limit = &view.Limit{Status: all[i]}
 		}
 		return err
 	})

@@ -6,6 +6,7 @@ import (
 	"context"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -21,6 +22,8 @@ func TestLimitsResume_ends_the_pause_of_an_account(t *testing.T) {
 	provider := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		if !hasRejected.Swap(true) {
 			w.Header().Set("Retry-After", "240")
+			w.Header().Set("X-Ratelimit-Limit-Tokens", "90000")
+			w.Header().Set("X-Ratelimit-Remaining-Tokens", "90000")
 			w.WriteHeader(http.StatusTooManyRequests)
 		}
 	}))
@@ -37,6 +40,21 @@ func TestLimitsResume_ends_the_pause_of_an_account(t *testing.T) {
 		_, advice := f.as("oncall", "limits resume mock")
 		return strings.Contains(advice, "add --clear")
 	})
+
+	var account limitLine
+	f.until("the account is listed with its pause and its waiter", func() bool {
+		lines := f.limitLines("")
+		account = lines[len(lines)-1]
+		return account.Kind == "account" && account.Waiting == 1 && account.PausedUntil != nil
+	})
+	if want := []bucketLine{{Name: "tokens", Left: 90_000, Size: 90_000, PerMinute: 90_000}}; !slices.Equal(account.Buckets, want) {
+		t.Errorf("got %+v; want %+v", account.Buckets, want)
+	}
+	table, _ := f.as("viewer", "limits")
+	t.Log("\n" + table)
+	if !strings.Contains(table, account.Name) || !strings.Contains(table, "90k") {
+		t.Errorf("got\n%swant the account, with its tokens", table)
+	}
 
 	if out, warnings := f.as("oncall", "limits resume mock --clear"); !strings.HasPrefix(out, "resumed the account") || warnings != "" {
 		t.Errorf("got %q and %q; want the account resumed, and no warning", out, warnings)
