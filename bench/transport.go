@@ -164,9 +164,12 @@ func (p instantProvider) RoundTrip(*http.Request) (*http.Response, error) {
 	return &http.Response{StatusCode: http.StatusOK, Header: http.Header(p), Body: http.NoBody}, nil
 }
 
-// caller stands for an activity. Its requests have room, so they never wait.
+// caller stands for an activity, and for the waits of its first requests.
 type caller struct{ registry *accounts.Registry }
 
 func (c caller) Accounts() *accounts.Registry { return c.registry }
 func (caller) Priority() int                  { return 3 }
-func (caller) BeginWait() accounts.Wait       { panic("a request has no room") }
+func (c caller) BeginWait() accounts.Wait     { return c }
+func (caller) Report(accounts.Forecast)       {}
+func (caller) Stopped() <-chan struct{}       { return nil }
+func (caller) End()                           {}
