@@ -22,6 +22,23 @@ const recently = time.Second
 // not starve the requests for more time.
 var requeueing = make(chan struct{}, 16)
 
+func requeuesAreBehind() bool { return len(requeueing) == cap(requeueing) }
+
+// awaitRequeues returns when the requeues that wait now have started. A worker calls it before it polls. A requeue takes
+// more requests than a poll, so the attempts of a long line would otherwise pile up here until they time out.
+func awaitRequeues(ctx context.Context) error {
+	if !requeuesAreBehind() {
+		return nil
+	}
+	select {
+	case requeueing <- struct{}{}: // senders are served in order
+		<-requeueing
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
 // Requeue makes the server allow one more attempt, so that the failure of this one does not count against
 // MaximumAttempts. why is what the attempt has waited for, and delay the failure's NextRetryDelay. Requeue reports
 // whether that worked, or may have: the attempt must then return. Otherwise a failure would count, or be final.

@@ -45,6 +45,9 @@ func NewSlots(supplier worker.SlotSupplier, maxWaiting int) *Slots {
 
 // ReserveSlot implements worker.SlotSupplier.
 func (s *Slots) ReserveSlot(ctx context.Context, info worker.SlotReservationInfo) (*worker.SlotPermit, error) {
+	if err := awaitRequeues(ctx); err != nil {
+		return nil, err
+	}
 	for {
 		if hasRoom := s.roomToWait(info); hasRoom != nil {
 			select {
@@ -66,7 +69,7 @@ func (s *Slots) ReserveSlot(ctx context.Context, info worker.SlotReservationInfo
 
 // TryReserveSlot implements worker.SlotSupplier.
 func (s *Slots) TryReserveSlot(info worker.SlotReservationInfo) *worker.SlotPermit {
-	if s.roomToWait(info) != nil {
+	if s.roomToWait(info) != nil || requeuesAreBehind() {
 		return nil
 	}
 	slot := s.supplier.TryReserveSlot(reservation{info, s})

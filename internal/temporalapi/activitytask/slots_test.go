@@ -5,6 +5,7 @@ import (
 	"sync"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"go.temporal.io/sdk/client"
 	"go.temporal.io/sdk/worker"
@@ -213,5 +214,25 @@ func TestSlots_leave_waiting_attempts_out_of_the_gauge_of_used_slots(t *testing.
 	attempt.TryTake()
 	if gauge.value != 3 {
 		t.Errorf("got %v used slots after the wait; want 3", gauge.value)
+	}
+}
+
+// It is not parallel, since all workers of a process share their requeues.
+func TestWorkerTakesNoTaskWhileRequeuesAreBehind(t *testing.T) {
+	slots, _ := newSlots(t, 10, 10)
+	for range cap(requeueing) {
+		requeueing <- struct{}{}
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+	defer cancel()
+	if slot, err := slots.ReserveSlot(ctx, sdk{}); err == nil || slots.TryReserveSlot(sdk{}) != nil {
+		t.Errorf("got %v, %v; want no slot for a poll or an eager task", slot, err)
+	}
+
+	for range cap(requeueing) {
+		<-requeueing
+	}
+	if slot, err := slots.ReserveSlot(t.Context(), sdk{}); slot == nil {
+		t.Errorf("got %v; want a slot after the requeues", err)
 	}
 }
