@@ -60,7 +60,7 @@ test: ## the linter and the tests, in minutes; CI runs it
 ##@ Another example
 
 .PHONY: batch
-batch: deps-demo ## model calls behind a queue limit: a token budget, an urgent chat, a 429, a limit lowered by on-call
+batch: deps-demo ## model calls behind a queue limit: the provider's limits, an urgent chat, a 429, a limit lowered by on-call
 	@echo "building the example"
 	@mkdir -p .build && go build -o .build/ ./examples/batch ./cmd/temporal-redis
 	@$(BOUND) .build/batch

@@ -126,7 +126,8 @@ func transportOverhead(ctx context.Context, env *harness.Env) (harness.Outcome, 
 	env.Cleanup(func() error { return registry.Close(context.WithoutCancel(ctx)) })
 
 	body := fmt.Appendf(nil, `{"max_tokens":4096,"messages":[{"role":"user","content":%q}],"model":"mock"}`, strings.Repeat("the ", 2000))
-	request, err := http.NewRequestWithContext(accounts.NewContext(ctx, caller{registry}), http.MethodPost, "https://provider.test", bytes.NewReader(body))
+	inActivity := accounts.NewContext(ctx, caller{registry})
+	request, err := http.NewRequestWithContext(inActivity, http.MethodPost, "https://provider.test", bytes.NewReader(body))
 	if err != nil {
 		return harness.Outcome{}, err
 	}
