@@ -30,7 +30,9 @@ func checkQueueLimit(ctx context.Context, d *doctorCommand, env lookup) {
 	c := d.connection
 	c.readsLocks = true
 	_ = c.withPlugin(ctx, streams{io.Discard, io.Discard}, env, func(ctx context.Context, plugin *worker.Plugin) error {
-		isOfQueue := func(l limits.Status) bool { return l.Kind == worker.QueueLimit && l.Name == d.queue && len(l.Workers) > 0 }
+		isOfQueue := func(l limits.Status) bool {
+			return l.Kind == worker.QueueLimit && l.Name == d.queue && len(l.Workers) > 0
+		}
 		reported, err := readLimitReports(ctx, plugin)
 		if !slices.ContainsFunc(reported, isOfQueue) { // then the lock masters need not be scanned
 			return err
