@@ -39,7 +39,8 @@ type Lease struct {
 	mu                sync.Mutex  // guards this block, and the call of cancel
 	validUntil        instant     // when the lease ends unless it is renewed
 	renewErr          error       // the result of the last renewal
-	renewTimer        *time.Timer // starts the goroutine of renewLoop
+	renewAt           instant     // when the next renewal is due; never while one is running
+	checkTimer        *time.Timer // calls check, so that a lease needs no goroutine in between
 	stopWatchingClose func() bool
 
 	release    sync.Once
@@ -152,35 +153,46 @@ func (l *Lease) Renew(ctx context.Context) error {
 	return err
 }
 
-// start arranges for renewLoop to run when the first check is due; most leases are released before that. It also
-// arranges for the lease to end as soon as the Manager closes.
+// start starts the lease's task of the Manager and its checks. It also arranges for the lease to end as soon as the
+// Manager closes.
 func (l *Lease) start() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.manager.tasks.Add(1) // for renewLoop
-	firstCheck := min(l.remaining(l.manager.now()), l.renewEvery, watchEvery)
-	l.renewTimer = time.AfterFunc(firstCheck, l.renewLoop)
+	l.manager.tasks.Add(1) // see finish
+	l.renewAt = l.acquired.add(l.renewEvery)
+	l.checkTimer = time.AfterFunc(l.nextCheckIn(), l.check)
 	l.stopWatchingClose = context.AfterFunc(l.manager.closing, func() { l.lose(telemetry.LostClosed, ErrClosed) })
 }
 
-// renewLoop renews the lease until it ends, and ends it when it is no longer valid. Each renewal has its own
-// goroutine, so that a silent Redis cannot delay the end.
-func (l *Lease) renewLoop() {
-	defer l.manager.tasks.Done()
-	renewAt := l.acquired.add(l.renewEvery)
-	renewed := make(chan instant, 1) // receives the time of the next renewal
-	for l.Err() == nil {
-		now := l.manager.now()
-		if now.until(renewAt) <= 0 {
-			renewAt = now.add(forever) // until this renewal has finished
-			l.manager.tasks.Go(func() { renewed <- l.renewInTime() })
-		}
-		nextCheck := min(time.Until(l.Deadline()), now.until(renewAt), watchEvery)
-		select {
-		case <-time.After(nextCheck):
-		case renewAt = <-renewed:
-		case <-l.ctx.Done():
-		}
+// nextCheckIn returns when check has to run again. The caller holds the mutex.
+func (l *Lease) nextCheckIn() time.Duration {
+	now := l.manager.now()
+	return min(l.remaining(now), now.until(l.renewAt), watchEvery)
+}
+
+// check ends the lease if it is no longer valid. Otherwise it starts a renewal if one is due, and schedules the next
+// check. Each renewal has its own goroutine, so that a silent Redis cannot delay the end.
+func (l *Lease) check() {
+	l.loseIfExpired()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.ctx.Err() != nil {
+		return
+	}
+	if now := l.manager.now(); now.until(l.renewAt) <= 0 {
+		l.renewAt = now.add(forever)
+		l.manager.tasks.Go(func() { l.scheduleRenewal(l.renewInTime()) })
+	}
+	l.checkTimer.Reset(l.nextCheckIn())
+}
+
+// scheduleRenewal sets the time of the next renewal.
+func (l *Lease) scheduleRenewal(at instant) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.renewAt = at
+	if l.ctx.Err() == nil {
+		l.checkTimer.Reset(l.nextCheckIn())
 	}
 }
 
@@ -236,7 +248,7 @@ func (l *Lease) releaseOnce(ctx context.Context) error {
 		// Only the text of the cause: the error must not match ErrLost.
 		return fmt.Errorf("locking: release: %w: %s", ErrNotHeld, context.Cause(l.ctx).Error())
 	}
-	defer l.manager.tasks.Done() // the task that finish started
+	defer l.manager.tasks.Done() // see finish
 
 	tel := l.telemetry
 	ctx, span := tel.Tracer.Start(ctx, telemetry.SpanLockRelease)
@@ -312,7 +324,7 @@ func (l *Lease) lose(reason string, why error) {
 	}
 	l.recordLoss(reason, cause)
 	go func() {
-		defer l.manager.tasks.Done()               // the task that finish started
+		defer l.manager.tasks.Done()               // see finish
 		_ = l.requestRelease(context.Background()) // a master may still have the lock
 	}()
 }
@@ -330,20 +342,16 @@ func (l *Lease) recordLoss(reason string, cause error) {
 	l.manager.telemetry.Log.Log(context.Background(), level, "lease lost", "reason", reason, "held", held, "error", cause)
 }
 
-// finish ends the lease, and reports whether it was held until then. If so, it starts a task of the Manager: the
-// caller must release the lock, and then call tasks.Done.
+// finish ends the lease, and reports whether it was held until then. If so, the caller takes over the lease's task of
+// the Manager: it must release the lock, and then call tasks.Done.
 func (l *Lease) finish(cause error) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.ctx.Err() != nil {
 		return false
 	}
-	l.manager.tasks.Add(1) // before the task of renewLoop can end, or Close could return in between
 	l.cancel(cause)
 	l.stopWatchingClose()
-	renewLoopNeverRan := l.renewTimer.Stop()
-	if renewLoopNeverRan {
-		l.manager.tasks.Done() // the task of renewLoop
-	}
+	l.checkTimer.Stop()
 	return true
 }

@@ -232,7 +232,7 @@ func (c *Clock) withDeadline(parent context.Context, ofSDK bool) context.Context
 	ctx := parent
 	if c.ctx == nil {
 		c.ctx = newDeadlineContext(parent, c.Deadline)
-		ctx = c.ctx
+		ctx = c.ctx.standard()
 		c.cancelsSDK = ofSDK
 		c.followPayloads()
 	}

@@ -63,6 +63,13 @@ func newDeadlineContext(parent context.Context, deadline func() time.Time) *dead
 	return d
 }
 
+// standard returns an equivalent context of package context. A context that is derived from d only indirectly, through
+// WithValue, would need a goroutine to watch it.
+func (d *deadlineContext) standard() context.Context {
+	ctx, _ := context.WithCancel(d) //nolint:govet,gosec // it ends with d, and only d refers to it
+	return ctx
+}
+
 // cancel cancels the context. Derived contexts are done when it returns.
 func (d *deadlineContext) cancel(cause error) {
 	d.cancelEmbedded(cause)

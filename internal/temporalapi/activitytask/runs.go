@@ -2,6 +2,7 @@ package activitytask
 
 import (
 	"context"
+	"math"
 	"sync"
 	"time"
 
@@ -65,8 +66,8 @@ const round = 25 * time.Second
 
 func everyRound() time.Duration { return round }
 
-// poll calls holds after each interval, and f once that is true, unless stop is called first. It starts no goroutine
-// before the first interval is over: most activities have returned by then.
+// poll calls holds after each interval, and f once that is true, unless stop is called first. It needs no goroutine
+// during the intervals.
 func poll(interval func() time.Duration, holds func(context.Context) bool, f func()) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	holdsNow := func() bool {
@@ -74,16 +75,19 @@ func poll(interval func() time.Duration, holds func(context.Context) bool, f fun
 		defer cancel()
 		return holds(ctx)
 	}
-	first := time.AfterFunc(interval(), func() {
-		for !holdsNow() {
-			if !sleep(ctx, interval()) {
-				return
-			}
+	var timer *time.Timer
+	timer = time.AfterFunc(math.MaxInt64, func() { // it must not fire before it is assigned
+		switch {
+		case ctx.Err() != nil:
+		case holdsNow():
+			f()
+		default:
+			timer.Reset(interval())
 		}
-		f()
 	})
+	timer.Reset(interval())
 	return func() {
-		first.Stop()
+		timer.Stop()
 		cancel()
 	}
 }
