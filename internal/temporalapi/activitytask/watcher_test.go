@@ -8,38 +8,29 @@ import (
 	"time"
 
 	enumspb "go.temporal.io/api/enums/v1"
-	historypb "go.temporal.io/api/history/v1"
 	"go.temporal.io/api/serviceerror"
+	workflowpb "go.temporal.io/api/workflow/v1"
 	"go.temporal.io/api/workflowservice/v1"
 	"go.temporal.io/sdk/activity"
 	"go.temporal.io/sdk/workflow"
 	"google.golang.org/grpc"
+	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
 // runServer gives the same response to each request about a run.
 type runServer struct {
 	workflowservice.WorkflowServiceClient
-	last     *historypb.HistoryEvent // nil: none
+	closedAt *timestamppb.Timestamp // nil: the run is open
 	err      error
 	requests atomic.Int32
-}
-
-func (s *runServer) GetWorkflowExecutionHistory(
-	context.Context, *workflowservice.GetWorkflowExecutionHistoryRequest, ...grpc.CallOption,
-) (*workflowservice.GetWorkflowExecutionHistoryResponse, error) {
-	s.requests.Add(1)
-	events := new(historypb.History)
-	if s.last != nil {
-		events.Events = append(events.Events, s.last)
-	}
-	return &workflowservice.GetWorkflowExecutionHistoryResponse{History: events}, s.err
 }
 
 func (s *runServer) DescribeWorkflowExecution(
 	context.Context, *workflowservice.DescribeWorkflowExecutionRequest, ...grpc.CallOption,
 ) (*workflowservice.DescribeWorkflowExecutionResponse, error) {
 	s.requests.Add(1)
-	return nil, s.err
+	info := &workflowpb.WorkflowExecutionInfo{CloseTime: s.closedAt}
+	return &workflowservice.DescribeWorkflowExecutionResponse{WorkflowExecutionInfo: info}, s.err
 }
 
 func watcherOn(server *runServer, heartbeatTimeout time.Duration) *Watcher {
@@ -51,22 +42,14 @@ var errThrottled = serviceerror.NewResourceExhausted(enumspb.RESOURCE_EXHAUSTED_
 func TestWatchers_of_a_run_share_one_request_in_each_round(t *testing.T) {
 	t.Parallel()
 	const watchers, rounds = 100, 3
-	continued := &historypb.HistoryEvent{
-		EventType: enumspb.EVENT_TYPE_WORKFLOW_EXECUTION_CONTINUED_AS_NEW,
-		Attributes: &historypb.HistoryEvent_WorkflowExecutionContinuedAsNewEventAttributes{
-			WorkflowExecutionContinuedAsNewEventAttributes: &historypb.WorkflowExecutionContinuedAsNewEventAttributes{NewExecutionRunId: "2"},
-		},
-	}
 	for name, test := range map[string]struct {
 		server   *runServer
 		isClosed bool
 	}{
-		"open":             {server: &runServer{}},
-		"paused":           {server: &runServer{last: &historypb.HistoryEvent{EventType: enumspb.EVENT_TYPE_WORKFLOW_EXECUTION_PAUSED}}},
-		"throttled":        {server: &runServer{err: errThrottled}},
-		"terminated":       {server: &runServer{last: &historypb.HistoryEvent{EventType: enumspb.EVENT_TYPE_WORKFLOW_EXECUTION_TERMINATED}}, isClosed: true},
-		"continued as new": {server: &runServer{last: continued}, isClosed: true},
-		"deleted":          {server: &runServer{err: serviceerror.NewNotFound("no such run")}, isClosed: true},
+		"open":      {server: &runServer{}},
+		"throttled": {server: &runServer{err: errThrottled}},
+		"closed":    {server: &runServer{closedAt: timestamppb.Now()}, isClosed: true},
+		"deleted":   {server: &runServer{err: serviceerror.NewNotFound("no such run")}, isClosed: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -51,24 +51,29 @@ func CloseEvent(ctx context.Context, server workflowservice.WorkflowServiceClien
 // HasClosed reports whether a run has closed or was deleted. A paused run is open. It makes one request, and does
 // not repeat it.
 func HasClosed(ctx context.Context, server workflowservice.WorkflowServiceClient, run Run) (bool, error) {
-	closing, err := requestCloseEvent(ctx, server, run, false)
+	closedAt, err := CloseTime(ctx, server, run)
 	if serviceerror.ToStatus(err).Code() == codes.NotFound {
 		return true, nil
 	}
-	return closing != nil, err
+	return !closedAt.IsZero(), err
 }
 
 // CloseTime returns when a run has closed, by the server's clock, or the zero time if it is open. It makes one
 // request, and returns the server's NotFound for an unknown run.
 func CloseTime(ctx context.Context, server workflowservice.WorkflowServiceClient, run Run) (time.Time, error) {
-	closing, err := requestCloseEvent(ctx, server, run, false)
-	if closing == nil {
+	described, err := server.DescribeWorkflowExecution(ctx, &workflowservice.DescribeWorkflowExecutionRequest{
+		Namespace: run.Namespace,
+		Execution: &commonpb.WorkflowExecution{WorkflowId: run.WorkflowID, RunId: run.RunID},
+	})
+	closedAt := described.GetWorkflowExecutionInfo().GetCloseTime()
+	if closedAt == nil {
 		return time.Time{}, err
 	}
-	return closing.GetEventTime().AsTime(), nil
+	return closedAt.AsTime(), nil
 }
 
-// requestCloseEvent returns the event that closed a run, or nil if the run is open.
+// requestCloseEvent returns the event that closed a run, or nil if the run is open. Even without wait, the server holds
+// the request for up to 20 s while the run is open.
 func requestCloseEvent(ctx context.Context, server workflowservice.WorkflowServiceClient, run Run, wait bool) (*historypb.HistoryEvent, error) {
 	// Without this, the server reports a retried run as continued as new, for old clients.
 	ctx = metadata.AppendToOutgoingContext(ctx, "supported-features", "follows-next-run-id")

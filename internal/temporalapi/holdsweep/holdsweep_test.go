@@ -10,10 +10,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	enumspb "go.temporal.io/api/enums/v1"
-	historypb "go.temporal.io/api/history/v1"
 	namespacepb "go.temporal.io/api/namespace/v1"
 	"go.temporal.io/api/serviceerror"
+	workflowpb "go.temporal.io/api/workflow/v1"
 	"go.temporal.io/api/workflowservice/v1"
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -21,11 +20,11 @@ import (
 	"github.com/compozy/temporal-redis/internal/hold"
 )
 
-// world is Redis and Temporal. The runs are open until an event or an error is set for them.
+// world is Redis and Temporal. The runs are open until a time or an error is set for them.
 type world struct {
 	workflowservice.WorkflowServiceClient
 	holders  []hold.Holder
-	events   map[string]*historypb.HistoryEvent // by run id
+	closedAt map[string]*timestamppb.Timestamp // by run id
 	errs     map[string]error
 	requests int
 }
@@ -39,15 +38,13 @@ func (w *world) Free(_ context.Context, _ string, g hold.Grant) error {
 	return nil
 }
 
-func (w *world) GetWorkflowExecutionHistory(
-	_ context.Context, r *workflowservice.GetWorkflowExecutionHistoryRequest, _ ...grpc.CallOption,
-) (*workflowservice.GetWorkflowExecutionHistoryResponse, error) {
+func (w *world) DescribeWorkflowExecution(
+	_ context.Context, r *workflowservice.DescribeWorkflowExecutionRequest, _ ...grpc.CallOption,
+) (*workflowservice.DescribeWorkflowExecutionResponse, error) {
 	w.requests++
-	history := new(historypb.History)
-	if event := w.events[r.GetExecution().GetRunId()]; event != nil {
-		history.Events = append(history.Events, event)
-	}
-	return &workflowservice.GetWorkflowExecutionHistoryResponse{History: history}, w.errs[r.GetExecution().GetRunId()]
+	run := r.GetExecution().GetRunId()
+	info := &workflowpb.WorkflowExecutionInfo{CloseTime: w.closedAt[run]}
+	return &workflowservice.DescribeWorkflowExecutionResponse{WorkflowExecutionInfo: info}, w.errs[run]
 }
 
 func (*world) DescribeNamespace(
@@ -60,24 +57,21 @@ func TestSweeper(t *testing.T) {
 	t.Parallel()
 	const never, holders = 10 * time.Minute, 3
 	notFound := serviceerror.NewNotFound("workflow execution not found")
-	terminated := enumspb.EVENT_TYPE_WORKFLOW_EXECUTION_TERMINATED
 	for name, test := range map[string]struct {
 		namespaceID string
-		event       enumspb.EventType
+		closes      bool
 		serverAhead time.Duration
 		err         error
 		isStray     bool
 		isFreed     bool
 		warns       bool
 	}{
-		"frees a terminated run":               {event: terminated, isFreed: true},
-		"frees a run that continued as new":    {event: enumspb.EVENT_TYPE_WORKFLOW_EXECUTION_CONTINUED_AS_NEW, isFreed: true},
-		"frees a run of another namespace":     {namespaceID: "other", event: terminated, isFreed: true},
-		"frees a run whose server is ahead":    {event: terminated, serverAhead: time.Hour, isFreed: true},
+		"frees a closed run":                   {closes: true, isFreed: true},
+		"frees a run of another namespace":     {namespaceID: "other", closes: true, isFreed: true},
+		"frees a run whose server is ahead":    {closes: true, serverAhead: time.Hour, isFreed: true},
 		"frees a deleted run":                  {namespaceID: "own", err: notFound, isFreed: true},
 		"frees a stray copy":                   {isStray: true, isFreed: true},
 		"keeps an open run":                    {namespaceID: "own"},
-		"keeps a paused run":                   {namespaceID: "own", event: enumspb.EVENT_TYPE_WORKFLOW_EXECUTION_PAUSED},
 		"keeps a run of another cluster":       {namespaceID: "other", err: notFound, warns: true},
 		"keeps a run of an unknown cluster":    {err: notFound, warns: true},
 		"keeps a run that it may not look up":  {namespaceID: "other", err: serviceerror.NewPermissionDenied("no", ""), warns: true},
@@ -89,7 +83,7 @@ func TestSweeper(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					var log strings.Builder
 					s := New(slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn})))
-					w := &world{events: map[string]*historypb.HistoryEvent{}, errs: map[string]error{}}
+					w := &world{closedAt: map[string]*timestamppb.Timestamp{}, errs: map[string]error{}}
 					began := time.Now()
 					for i := range holders {
 						g := hold.Grant{Permit: i + 1, Token: fmt.Sprint(i), At: began.UnixMicro()}
@@ -111,13 +105,8 @@ func TestSweeper(t *testing.T) {
 					youngest := &w.holders[holders-1]
 					youngest.IsStray = test.isStray
 					w.errs[youngest.Token] = test.err
-					if test.event != 0 {
-						at := timestamppb.New(time.Now().Add(test.serverAhead))
-						next := &historypb.WorkflowExecutionContinuedAsNewEventAttributes{NewExecutionRunId: "next"}
-						w.events[youngest.Token] = &historypb.HistoryEvent{
-							EventType: test.event, EventTime: at,
-							Attributes: &historypb.HistoryEvent_WorkflowExecutionContinuedAsNewEventAttributes{WorkflowExecutionContinuedAsNewEventAttributes: next},
-						}
+					if test.closes {
+						w.closedAt[youngest.Token] = timestamppb.New(time.Now().Add(test.serverAhead))
 					}
 					took := wait(never)
 
@@ -151,14 +140,14 @@ func TestSweeper_trusts_no_single_response(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
 				longAgo := time.Now().Add(-time.Hour)
-				w := &world{events: map[string]*historypb.HistoryEvent{}, errs: map[string]error{"run": test.first}}
+				w := &world{closedAt: map[string]*timestamppb.Timestamp{}, errs: map[string]error{"run": test.first}}
 				w.holders = []hold.Holder{{Grant: hold.Grant{Token: "a", At: longAgo.UnixMicro()}, Run: hold.Run{NamespaceID: "own", RunID: "run"}}}
 				s := New(slog.New(slog.DiscardHandler))
 				s.Sweep(t.Context(), w, Waiter{Temporal: w}, Target{})
 
 				clear(w.errs)
 				if test.closes {
-					w.events["run"] = &historypb.HistoryEvent{EventType: enumspb.EVENT_TYPE_WORKFLOW_EXECUTION_TERMINATED, EventTime: timestamppb.New(longAgo)}
+					w.closedAt["run"] = timestamppb.New(longAgo)
 				}
 				began := time.Now()
 				for len(w.holders) > 0 && time.Since(began) < 10*time.Minute {
