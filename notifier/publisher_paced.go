@@ -1,6 +1,7 @@
 package notifier
 
 import (
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -14,16 +15,25 @@ type PacedPublisher struct {
 	next  Publisher
 	every time.Duration
 
-	mu      sync.Mutex
-	pending map[string]*Event // by task key: the event that waits for the end of a task's interval, or nil
+	mu        sync.Mutex
+	intervals map[string]interval // by task key
+	prunedAt  time.Time
 }
+
+// interval is the time after a progress event of a task. It has a timer only while another event waits for its end.
+type interval struct {
+	end     time.Time
+	pending *Event // nil: none
+}
+
+func (i interval) isOver(now time.Time) bool { return i.pending == nil && !now.Before(i.end) }
 
 var _ Publisher = (*PacedPublisher)(nil)
 
 // Pace returns a publisher that passes events on to next, but at most one progress event of a
 // task in each interval of length every. Call Flush after the last event.
 func Pace(next Publisher, every time.Duration) *PacedPublisher {
-	return &PacedPublisher{next: next, every: every, pending: make(map[string]*Event)}
+	return &PacedPublisher{next: next, every: every, intervals: make(map[string]interval)}
 }
 
 // Publish implements Publisher.
@@ -35,8 +45,9 @@ func (p *PacedPublisher) Publish(ev Event) error {
 		p.passPending(key)
 		return p.next.Publish(ev)
 	}
-	if _, inInterval := p.pending[key]; !inInterval {
-		p.beginInterval(key)
+	now, current := time.Now(), p.intervals[key]
+	if current.isOver(now) {
+		p.beginInterval(key, now)
 		return p.next.Publish(ev)
 	}
 	// next sees the event too late to return an error to the caller.
@@ -46,33 +57,40 @@ func (p *PacedPublisher) Publish(ev Event) error {
 		}
 	}
 	if ev.Time.IsZero() {
-		ev.Time = time.Now()
+		ev.Time = now
 	}
 	ev.Data = slices.Clone(ev.Data)
-	p.pending[key] = &ev
+	p.intervals[key] = interval{end: current.end, pending: &ev}
+	if current.pending == nil {
+		time.AfterFunc(current.end.Sub(now), func() { p.endInterval(key, current.end) })
+	}
 	return nil
 }
 
-// beginInterval starts an interval of a task. The caller holds mu.
-func (p *PacedPublisher) beginInterval(key string) {
-	p.pending[key] = nil
-	time.AfterFunc(p.every, func() {
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		if p.pending[key] == nil {
-			delete(p.pending, key)
-			return
-		}
+// beginInterval starts an interval of a task, and forgets those that are over. The caller holds mu.
+func (p *PacedPublisher) beginInterval(key string, now time.Time) {
+	p.intervals[key] = interval{end: now.Add(p.every)}
+	if now.Sub(p.prunedAt) > p.every {
+		p.prunedAt = now
+		maps.DeleteFunc(p.intervals, func(_ string, i interval) bool { return i.isOver(now) })
+	}
+}
+
+// endInterval passes on the event that has waited for the interval with this end, if it still waits.
+func (p *PacedPublisher) endInterval(key string, end time.Time) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if current := p.intervals[key]; current.pending != nil && current.end.Equal(end) {
 		p.passPending(key)
-		p.beginInterval(key)
-	})
+		p.beginInterval(key, time.Now())
+	}
 }
 
 // passPending passes the pending event of a task on. The caller holds mu.
 func (p *PacedPublisher) passPending(key string) {
-	if ev := p.pending[key]; ev != nil {
-		_ = p.next.Publish(*ev) // the event is valid; if next is closed, the event is lost like any other
-		p.pending[key] = nil
+	if current := p.intervals[key]; current.pending != nil {
+		_ = p.next.Publish(*current.pending) // the event is valid; if next is closed, the event is lost like any other
+		p.intervals[key] = interval{end: current.end}
 	}
 }
 
@@ -81,7 +99,7 @@ func (p *PacedPublisher) passPending(key string) {
 func (p *PacedPublisher) Flush() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for key := range p.pending {
+	for key := range p.intervals {
 		p.passPending(key)
 	}
 }
