@@ -22,14 +22,8 @@ const recently = time.Second
 // not starve the requests for more time.
 var requeueing = make(chan struct{}, 16)
 
-func requeuesAreBehind() bool { return len(requeueing) == cap(requeueing) }
-
-// awaitRequeues returns when the requeues that wait now have started. A worker calls it before it polls. A requeue takes
-// more requests than a poll, so the attempts of a long line would otherwise pile up here until they time out.
+// awaitRequeues returns when the requeues that wait now have started.
 func awaitRequeues(ctx context.Context) error {
-	if !requeuesAreBehind() {
-		return nil
-	}
 	select {
 	case requeueing <- struct{}{}: // senders are served in order
 		<-requeueing
@@ -49,6 +43,10 @@ func (c *Clock) Requeue(ctx context.Context, why Wait, delay time.Duration) bool
 		return false
 	}
 	isCanceled := ctx.Err() != nil
+	c.mu.Lock()
+	slots := c.slot.slots
+	c.mu.Unlock()
+	defer slots.countRequeue()()
 	requeueing <- struct{}{}
 	defer func() { <-requeueing }()
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), requestTimeout)

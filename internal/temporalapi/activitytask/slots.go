@@ -22,6 +22,7 @@ type Slots struct {
 	supplier   worker.SlotSupplier
 	maxWaiting int
 	poolSize   atomic.Int64 // a copy of size, which the supplier may read under a mutex of its own
+	requeues   atomic.Int64 // of this worker's attempts, that run or wait to
 
 	mu      sync.Mutex
 	info    worker.SlotReservationInfo // of the SDK's last reservation; nil before the first
@@ -45,8 +46,10 @@ func NewSlots(supplier worker.SlotSupplier, maxWaiting int) *Slots {
 
 // ReserveSlot implements worker.SlotSupplier.
 func (s *Slots) ReserveSlot(ctx context.Context, info worker.SlotReservationInfo) (*worker.SlotPermit, error) {
-	if err := awaitRequeues(ctx); err != nil {
-		return nil, err
+	if s.requeuesAreBehind() {
+		if err := awaitRequeues(ctx); err != nil {
+			return nil, err
+		}
 	}
 	for {
 		if hasRoom := s.roomToWait(info); hasRoom != nil {
@@ -69,7 +72,7 @@ func (s *Slots) ReserveSlot(ctx context.Context, info worker.SlotReservationInfo
 
 // TryReserveSlot implements worker.SlotSupplier.
 func (s *Slots) TryReserveSlot(info worker.SlotReservationInfo) *worker.SlotPermit {
-	if s.roomToWait(info) != nil || requeuesAreBehind() {
+	if s.roomToWait(info) != nil || s.requeuesAreBehind() {
 		return nil
 	}
 	slot := s.supplier.TryReserveSlot(reservation{info, s})
@@ -118,6 +121,21 @@ func (s *Slots) roomToWait(info worker.SlotReservationInfo) <-chan struct{} {
 		s.hasRoom = make(chan struct{})
 	}
 	return s.hasRoom
+}
+
+// countRequeue counts a requeue until done is called. s may be nil.
+func (s *Slots) countRequeue() (done func()) {
+	if s == nil {
+		return func() {}
+	}
+	s.requeues.Add(1)
+	return func() { s.requeues.Add(-1) }
+}
+
+// requeuesAreBehind reports whether the worker should take no task for now. A requeue takes more requests than a poll,
+// so the attempts of a long line would otherwise pile up until they time out.
+func (s *Slots) requeuesAreBehind() bool {
+	return s.requeues.Load() > 0 && len(requeueing) == cap(requeueing)
 }
 
 // issue adds a slot to the pool, and reports whether the SDK gets it. It does not if attempts that have

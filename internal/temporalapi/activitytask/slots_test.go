@@ -220,6 +220,7 @@ func TestSlots_leave_waiting_attempts_out_of_the_gauge_of_used_slots(t *testing.
 // It is not parallel, since all workers of a process share their requeues.
 func TestWorkerTakesNoTaskWhileRequeuesAreBehind(t *testing.T) {
 	slots, _ := newSlots(t, 10, 10)
+	defer slots.countRequeue()()
 	for range cap(requeueing) {
 		requeueing <- struct{}{}
 	}
@@ -227,6 +228,9 @@ func TestWorkerTakesNoTaskWhileRequeuesAreBehind(t *testing.T) {
 	defer cancel()
 	if slot, err := slots.ReserveSlot(ctx, sdk{}); err == nil || slots.TryReserveSlot(sdk{}) != nil {
 		t.Errorf("got %v, %v; want no slot for a poll or an eager task", slot, err)
+	}
+	if other, _ := newSlots(t, 10, 10); other.TryReserveSlot(sdk{}) == nil {
+		t.Error("got no slot; want one for a worker that has no requeues")
 	}
 
 	for range cap(requeueing) {
