@@ -61,8 +61,11 @@ func ReasonOf(err error) string {
 	if app, ok := errors.AsType[*temporal.ApplicationError](err); ok {
 		text = app.Message()
 	}
-	return excerpt.Line(query.ReplaceAllString(text, "$1?…"), maxReasonBytes)
+	return excerpt.Line(WithoutQueries(text), maxReasonBytes)
 }
+
+// WithoutQueries removes the query strings from the URLs in an error's text.
+func WithoutQueries(text string) string { return query.ReplaceAllString(text, "$1?…") }
 
 // query matches the query string of a URL. It may have an API key, and net/http puts the whole URL into its errors.
 var query = regexp.MustCompile(`(https?://[^\s"?]+)\?[^\s"]+`)

@@ -59,7 +59,7 @@ func taskFailureOf(failed *historypb.WorkflowTaskFailedEventAttributes) string {
 		enumspb.WORKFLOW_TASK_FAILED_CAUSE_RESET_STICKY_TASK_QUEUE:
 		return ""
 	}
-	return cmp.Or(failed.GetFailure().GetMessage(), failed.GetCause().String())
+	return cmp.Or(messageOf(failed.GetFailure()), failed.GetCause().String())
 }
 
 // state returns the state of the run.

@@ -10,6 +10,7 @@ import (
 	workflowpb "go.temporal.io/api/workflow/v1"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/compozy/temporal-redis/internal/temporalapi/history"
 	"github.com/compozy/temporal-redis/notifier"
 )
 
@@ -49,7 +50,7 @@ func (ts *tasks) addEvent(ev *historypb.HistoryEvent) {
 		end(failed.GetScheduledEventId(), status, reason)
 	case enumspb.EVENT_TYPE_ACTIVITY_TASK_TIMED_OUT:
 		timedOut := ev.GetActivityTaskTimedOutEventAttributes()
-		end(timedOut.GetScheduledEventId(), notifier.StatusTimedOut, timedOut.GetFailure().GetMessage())
+		end(timedOut.GetScheduledEventId(), notifier.StatusTimedOut, messageOf(timedOut.GetFailure()))
 	case enumspb.EVENT_TYPE_ACTIVITY_TASK_CANCELED:
 		end(ev.GetActivityTaskCanceledEventAttributes().GetScheduledEventId(), notifier.StatusCanceled, "")
 	}
@@ -162,9 +163,13 @@ func (ts *tasks) failedWith(failure *failurepb.Failure) (notifier.Status, string
 		failure = failure.GetCause()
 	}
 	if failure.GetTimeoutFailureInfo() != nil {
-		return notifier.StatusTimedOut, failure.GetMessage()
+		return notifier.StatusTimedOut, messageOf(failure)
 	}
-	return notifier.StatusFailed, failure.GetMessage()
+	return notifier.StatusFailed, messageOf(failure)
+}
+
+func messageOf(failure *failurepb.Failure) string {
+	return history.WithoutQueries(failure.GetMessage())
 }
 
 // statesIn returns the states of the tasks, given that of their run. No task outlives its run.
