@@ -30,11 +30,6 @@ type holdKeeper struct {
 	leases []*locking.Lease // of the locks that the activity is inside, the outermost first
 }
 
-// holdManager is a LockManager that has holds.
-type holdManager interface {
-	Holds() hold.Store[*locking.Lease]
-}
-
 var (
 	errNoHolds = errors.New("RunLocked and RunLimited need a *locking.Manager as the host's Resources.Locks")
 	errNoClaim = errors.New("only RunLocked and RunLimited can schedule this activity, on a worker with the plugin")
@@ -49,19 +44,18 @@ func (k *holdKeeper) releases() bool { return k.info.ActivityType.Name == hold.R
 
 func (k *holdKeeper) isInside() bool { return k.env.Holds != nil }
 
-// store may be called after validate.
+// store returns nil if the host's lock manager has no holds. validate rejects such an attempt.
 func (k *holdKeeper) store() hold.Store[*locking.Lease] {
-	manager, _ := k.res.Locks.(holdManager)
-	return manager.Holds()
+	store, _ := hold.StoreOf(k.res.Locks).(hold.Store[*locking.Lease])
+	return store
 }
 
 // validate returns an error if the attempt cannot do its part. locks and limits are what it takes itself.
 func (k *holdKeeper) validate(locks []string, limits []limit) error {
-	_, hasHolds := k.res.Locks.(holdManager)
 	switch {
 	case !k.isOwnStep() && !k.isInside():
 		return nil
-	case !hasHolds:
+	case k.store() == nil:
 		return k.policyError(errNoHolds)
 	case k.isOwnStep() && k.env.Hold == nil:
 		return k.policyError(errNoClaim)
@@ -193,9 +187,10 @@ func (k *holdKeeper) end(ctx context.Context) error {
 }
 
 // mustRetry reports whether a fault that fails other activities has to be retried. One worker that is set up wrongly
-// must not leave a hold behind.
+// must not leave a hold behind. Without a grant, the same fault has probably failed the activity that acquires, and the
+// workflow has to get that error.
 func (k *holdKeeper) mustRetry(f *fault) bool {
-	return k.releases() && k.env.Hold != nil && f.errType != LeaseLost
+	return k.releases() && k.env.Hold != nil && k.env.Hold.Grant.Token != "" && f.errType != LeaseLost
 }
 
 // result stands for the code of the two activities.
@@ -209,14 +204,15 @@ func (k *holdKeeper) result(context.Context) (result any, _ error) {
 }
 
 func holdLost(name string) error {
-	return fmt.Errorf("%w %q: Redis has lost it, an operator has released it, or the workflow was reset", errHoldLost, name)
+	return fmt.Errorf("%w %q: Redis has lost it, an operator has released it, the workflow was reset, "+
+		"or this worker uses another Redis or database than the others", errHoldLost, name)
 }
 
 // sweep frees the holds of closed workflows on the name that an attempt waits for, in the background.
 func (k *holdKeeper) sweep(ctx context.Context, why blocker) {
-	manager, hasHolds := k.res.Locks.(holdManager)
+	store := k.store()
 	isHeld := why.waiting.Resource != "" && why.waiting.GrantsIn == 0
-	if !hasHolds || !isHeld || !k.isFromServer() {
+	if store == nil || !isHeld || !k.isFromServer() {
 		return
 	}
 	target := holdsweep.Target{Name: why.id.Name, Permits: max(why.state.Concurrency, why.state.Highest)}
@@ -233,6 +229,6 @@ func (k *holdKeeper) sweep(ctx context.Context, why blocker) {
 	from := holdsweep.Waiter{Temporal: k.sdk.GetClient(ctx).WorkflowService(), Namespace: k.info.Namespace, Stop: k.sdk.GetWorkerStopChannel(ctx)}
 	go func() { // the attempt may return long before a limit's holders are checked
 		defer leave()
-		k.worker.sweeper.Sweep(context.WithoutCancel(ctx), manager.Holds(), from, target)
+		k.worker.sweeper.Sweep(context.WithoutCancel(ctx), store, from, target)
 	}()
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -325,6 +326,18 @@ func TestHoldRejectsATaskQueueWithALimit(t *testing.T) {
 	err := runSteps(env, doNothing, underLock("acme").around(act))
 	wantFinal(t, err, interceptors.PolicyInvalid)
 	wantText(t, err, "has a queue limit; run the workflow on another task queue")
+}
+
+func TestHoldFailsIfAllWorkersAreSetUpWrongly(t *testing.T) {
+	t.Parallel()
+	env := testsuite.NewWorkflowEnvironment(t, testsuite.Options{Plugin: worker.Options{TemporalNamespace: "another"}})
+	var attempts atomic.Int32
+	env.SetOnActivityStartedListener(func(*activity.Info, context.Context, converter.EncodedValues) { attempts.Add(1) })
+	err := runSteps(env, doNothing, underLock("acme").around(act))
+	wantFinal(t, err, interceptors.PolicyInvalid)
+	if got := attempts.Load(); got != 2 {
+		t.Errorf("got %d attempts; want one to acquire, and one to release", got)
+	}
 }
 
 func TestHoldNeedsThePlugin(t *testing.T) {

@@ -24,9 +24,17 @@ import (
 // A hold is valid while a majority has it. The quarantine does not protect it, because it lasts longer. So masters
 // need persistence, and each check gives the hold to those that lack it.
 
-// Holds returns the locks that workflows hold across their steps. It is for the worker's plugin. Programs call
-// RunLocked and RunLimited, and see those locks in List.
-func (m *Manager) Holds() hold.Store[*Lease] {
+func init() {
+	hold.StoreOf = func(manager any) any {
+		if m, ok := manager.(interface{ holds() hold.Store[*Lease] }); ok { // also a type that embeds *Manager
+			return m.holds()
+		}
+		return nil
+	}
+}
+
+// holds returns the locks that workflows hold across their steps.
+func (m *Manager) holds() hold.Store[*Lease] {
 	q, _ := m.masters.(*quorum) // only tests have other masters
 	return holds{manager: m, quorum: q}
 }
@@ -48,7 +56,7 @@ func (h holds) Keep(ctx context.Context, lease *Lease, c hold.Claim, by hold.Run
 	if wasHeld := lease.finish(errKept); !wasHeld {
 		return hold.Grant{}, fmt.Errorf("locking: keep: %w", hold.ErrNotHeld)
 	}
-	defer h.manager.tasks.Done() // the task that finish started
+	defer h.manager.tasks.Done() // see finish
 	ctx = context.WithoutCancel(ctx)
 
 	leased, _ := lease.lock.(*quorumLock)
@@ -165,7 +173,7 @@ func (h holds) Release(ctx context.Context, c hold.Claim, g hold.Grant) error {
 func (h holds) releaseNowOrLater(ctx context.Context, m *master, keys []string) (string, error) {
 	text, err := runHoldScript(ctx, m, keys, "release", endedClaimTTL)
 	if rediserr.IsTransient(err) && len(h.quorum.masters) > 1 {
-		m.leftovers.add(func(ctx context.Context) error {
+		m.leftovers.add(keys[0], func(ctx context.Context) error {
 			_, err := runHoldScript(ctx, m, keys, "release", endedClaimTTL)
 			return err
 		})

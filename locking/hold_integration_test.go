@@ -24,14 +24,14 @@ var (
 // keep acquires the lock or a permit of a claim, and turns it into a hold.
 func keep(t *testing.T, m *Manager, c hold.Claim, opts ...Option) hold.Grant {
 	t.Helper()
-	g, err := m.Holds().Keep(t.Context(), acquire(t, m, c.Name, opts...), c, aRun)
+	g, err := m.holds().Keep(t.Context(), acquire(t, m, c.Name, opts...), c, aRun)
 	must(t, err)
 	return g
 }
 
 // checkHold checks a hold once.
 func checkHold(ctx context.Context, m *Manager, c hold.Claim, g hold.Grant) error {
-	lease, err := m.Holds().Check(ctx, c, g)
+	lease, err := m.holds().Check(ctx, c, g)
 	if err != nil {
 		return err
 	}
@@ -57,10 +57,10 @@ func TestHoldOutlivesItsProcess(t *testing.T) {
 
 			_, err := other.Acquire(t.Context(), c.Name, kind, noWait)
 			wantErr(t, err, ErrNotAcquired)
-			if found, err := other.Holds().Find(t.Context(), c); err != nil || found != g {
+			if found, err := other.holds().Find(t.Context(), c); err != nil || found != g {
 				t.Fatalf("found %+v, %v; want %+v", found, err, g)
 			}
-			lease, err := other.Holds().Check(t.Context(), c, g)
+			lease, err := other.holds().Check(t.Context(), c, g)
 			must(t, err)
 			if lease.Fence() != g.Fence || lease.ID() != g.Token || lease.Resource() != c.Name {
 				t.Errorf("got a lease with the fencing token %d and the id %s; want those of %+v", lease.Fence(), lease.ID(), g)
@@ -69,9 +69,9 @@ func TestHoldOutlivesItsProcess(t *testing.T) {
 			must(t, checkHold(t.Context(), other, c, g))
 
 			waiter := startWaiter(t, open(), c.Name, kind)
-			must(t, other.Holds().Release(t.Context(), c, g))
+			must(t, other.holds().Release(t.Context(), c, g))
 			must(t, <-waiter)
-			must(t, other.Holds().Release(t.Context(), c, g)) // as after a lost report
+			must(t, other.holds().Release(t.Context(), c, g)) // as after a lost report
 			wantErr(t, checkHold(t.Context(), other, c, g), hold.ErrNotHeld)
 			if next := acquire(t, other, c.Name, kind); next.Fence() <= g.Fence {
 				t.Errorf("got the fencing token %d after %d; want a higher one", next.Fence(), g.Fence)
@@ -85,15 +85,15 @@ func TestHoldOfAnEndedClaimTakesNothing(t *testing.T) {
 		m := open()
 		for name, kind := range map[string]Option{"lock": aLock, "limit": WithPlaces(1)} {
 			late := hold.Claim{Name: name, ID: "granted after the release"}
-			must(t, m.Holds().Release(t.Context(), late, hold.Grant{}))
-			_, err := m.Holds().Keep(t.Context(), acquire(t, m, name, kind), late, aRun)
+			must(t, m.holds().Release(t.Context(), late, hold.Grant{}))
+			_, err := m.holds().Keep(t.Context(), acquire(t, m, name, kind), late, aRun)
 			wantErr(t, err, hold.ErrNotHeld)
-			_, err = m.Holds().Find(t.Context(), late)
+			_, err = m.holds().Find(t.Context(), late)
 			wantErr(t, err, hold.ErrEnded)
 
 			unreported := hold.Claim{Name: name, ID: "granted, but not reported"}
 			keep(t, m, unreported, kind)
-			must(t, m.Holds().Release(t.Context(), unreported, hold.Grant{}))
+			must(t, m.holds().Release(t.Context(), unreported, hold.Grant{}))
 			acquire(t, m, name, kind)
 		}
 	})
@@ -112,7 +112,7 @@ func TestHoldThatWasLostLeavesTheNextHolderAlone(t *testing.T) {
 	onEachDeployment(t, func(t *testing.T, open func() *Manager) {
 		m := open()
 		lost := keep(t, m, aClaim)
-		running, err := m.Holds().Check(t.Context(), aClaim, lost)
+		running, err := m.holds().Check(t.Context(), aClaim, lost)
 		must(t, err)
 		all, err := m.List(t.Context())
 		must(t, err)
@@ -128,11 +128,11 @@ func TestHoldThatWasLostLeavesTheNextHolderAlone(t *testing.T) {
 		g := keep(t, m, next)
 		wantErr(t, running.Renew(t.Context()), ErrNotHeld)
 		wantErr(t, running.Err(), ErrLost)
-		_, err = m.Holds().Find(t.Context(), aClaim)
+		_, err = m.holds().Find(t.Context(), aClaim)
 		wantErr(t, err, hold.ErrNotHeld)
 		wantErr(t, checkHold(t.Context(), m, aClaim, lost), hold.ErrNotHeld)
 		for range 2 {
-			wantErr(t, m.Holds().Release(t.Context(), aClaim, lost), hold.ErrNotHeld)
+			wantErr(t, m.holds().Release(t.Context(), aClaim, lost), hold.ErrNotHeld)
 		}
 		must(t, checkHold(t.Context(), m, next, g))
 		if m.lostLeases("gone") != 2 {
@@ -149,7 +149,7 @@ func TestHoldersAreAllHoldsOfALimit(t *testing.T) {
 			grants[keep(t, m, hold.Claim{Name: "r", ID: id}, WithPlaces(4))] = true
 		}
 		acquire(t, m, "r", WithPlaces(4))
-		holders, err := m.Holds().Holders(t.Context(), "r", 1<<30)
+		holders, err := m.holds().Holders(t.Context(), "r", 1<<30)
 		must(t, err)
 		if len(holders) != len(grants) {
 			t.Fatalf("got %+v; want %v", holders, grants)
@@ -159,7 +159,7 @@ func TestHoldersAreAllHoldsOfALimit(t *testing.T) {
 				t.Errorf("got %+v; want one of %v", h, grants)
 			}
 		}
-		must(t, m.Holds().Free(t.Context(), "r", holders[0].Grant))
+		must(t, m.holds().Free(t.Context(), "r", holders[0].Grant))
 		acquire(t, m, "r", WithPlaces(4))
 	})
 }
@@ -199,9 +199,9 @@ func TestHoldOnAMasterThatMissedTheReleaseIsStray(t *testing.T) {
 	awaitCopies(t, m, stray, 3)
 	clients := s.clients(t)
 	clients[0] = dial(t, loopback.Address(deadPort(t)))
-	must(t, openOn(t, longLeases, clients...).Holds().Release(t.Context(), aClaim, stray))
+	must(t, openOn(t, longLeases, clients...).holds().Release(t.Context(), aClaim, stray))
 
-	holders, err := m.Holds().Holders(t.Context(), "r", 0)
+	holders, err := m.holds().Holders(t.Context(), "r", 0)
 	must(t, err)
 	if len(holders) != 1 || !holders[0].IsStray {
 		t.Errorf("got %+v; want one stray hold", holders)
@@ -218,13 +218,20 @@ func TestHoldIsReleasedLaterOnAMasterThatWasDown(t *testing.T) {
 	g := keep(t, m, aClaim)
 	awaitCopies(t, m, g, 3)
 	proxies[0].ResetCommands()
-	must(t, m.Holds().Release(t.Context(), aClaim, g))
-	down := &m.masters.(*quorum).masters[0].leftovers
+	must(t, m.holds().Release(t.Context(), aClaim, g))
+	q := m.masters.(*quorum)
+	down := &q.masters[0].leftovers
 	testinfra.Eventually(t, "the request to the master has failed", func() bool {
 		down.mu.Lock()
 		defer down.mu.Unlock()
 		return len(down.locks) > 0
 	})
+	_, _ = holds{quorum: q}.releaseNowOrLater(t.Context(), q.masters[0], []string{m.space.Hold(aClaim.Name, aClaim.ID)})
+	down.mu.Lock()
+	if len(down.locks) != 1 {
+		t.Errorf("got %d leftovers after a repeated release; want 1", len(down.locks))
+	}
+	down.mu.Unlock()
 	proxies[0].Heal()
 	awaitNoLocks(t, s[0])
 }
@@ -234,7 +241,7 @@ func TestHoldLeaseSurvivesAnOutage(t *testing.T) {
 	server := redistest.Start(t, redistest.WithPersistence())
 	m := masterServers{server}.open(t, shortLeases)
 	g := keep(t, m, aClaim)
-	running, err := m.Holds().Check(t.Context(), aClaim, g)
+	running, err := m.holds().Check(t.Context(), aClaim, g)
 	must(t, err)
 	ordinary := acquire(t, m, "other")
 
@@ -259,11 +266,11 @@ func TestHoldNeedsOnlyTheRuleOfLockMasters(t *testing.T) {
 	m := openOn(t, longLeases, clientAs(t, server, "locks", "secret"))
 
 	g := keep(t, m, aClaim, WithPlaces(2))
-	_, err = m.Holds().Find(t.Context(), aClaim)
+	_, err = m.holds().Find(t.Context(), aClaim)
 	must(t, err)
-	_, err = m.Holds().Holders(t.Context(), "r", 2)
+	_, err = m.holds().Holders(t.Context(), "r", 2)
 	must(t, err)
-	must(t, m.Holds().Release(t.Context(), aClaim, g))
+	must(t, m.holds().Release(t.Context(), aClaim, g))
 	other := keep(t, m, hold.Claim{Name: "r", ID: "other"})
-	must(t, m.Holds().Free(t.Context(), "r", other))
+	must(t, m.holds().Free(t.Context(), "r", other))
 }

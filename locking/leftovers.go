@@ -19,18 +19,25 @@ const maxLeftovers = 10_000
 type leftovers struct {
 	*background
 	mu    sync.Mutex
-	locks []leftover // the goroutine runs while there are any, and releases the first
+	locks []*leftover  // the goroutine runs while there are any, and releases the first
+	ids   map[any]bool // of those locks
 }
 
-// leftover releases one lock or hold on the master.
-type leftover func(context.Context) error
+// leftover is one lock or hold on the master.
+type leftover struct {
+	id      any
+	release func(context.Context) error
+}
 
-func (o *leftovers) add(l leftover) {
+// add adds a lock, unless one with that id is there already.
+func (o *leftovers) add(id any, release func(context.Context) error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if len(o.locks) == maxLeftovers {
+	if len(o.locks) == maxLeftovers || o.ids[id] {
 		return
 	}
+	l := &leftover{id: id, release: release}
+	o.ids[id] = true
 	o.locks = append(o.locks, l)
 	if len(o.locks) == 1 {
 		o.tasks.Go(func() { o.releaseAll(l) })
@@ -38,7 +45,7 @@ func (o *leftovers) add(l leftover) {
 }
 
 // releaseAll is the goroutine that releases the leftovers.
-func (o *leftovers) releaseAll(first leftover) {
+func (o *leftovers) releaseAll(first *leftover) {
 	pause := firstDelay
 	l := first
 	for l != nil && o.closing.Err() == nil {
@@ -56,15 +63,15 @@ func (o *leftovers) releaseAll(first leftover) {
 	}
 }
 
-func releaseLeftover(l leftover) error {
+func releaseLeftover(l *leftover) error {
 	ctx, cancel := context.WithTimeout(context.Background(), opTimeout)
 	defer cancel()
-	return l(ctx)
+	return l.release(ctx)
 }
 
 // postponeFirst moves the first lock to the end, because other servers of a Cluster may be available. It returns
 // the new first one.
-func (o *leftovers) postponeFirst() leftover {
+func (o *leftovers) postponeFirst() *leftover {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.locks = append(o.locks[1:], o.locks[0])
@@ -72,9 +79,10 @@ func (o *leftovers) postponeFirst() leftover {
 }
 
 // removeFirst removes the first lock. It returns the new first one, or nil.
-func (o *leftovers) removeFirst() leftover {
+func (o *leftovers) removeFirst() *leftover {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+	delete(o.ids, o.locks[0].id)
 	o.locks = o.locks[1:]
 	if len(o.locks) == 0 {
 		o.locks = nil

@@ -39,7 +39,7 @@ func newMaster(client redis.UniversalClient, quarantine time.Duration, log *slog
 		waiting:    waitingClient(client),
 		quarantine: quarantine,
 		log:        log,
-		leftovers:  leftovers{background: b},
+		leftovers:  leftovers{background: b, ids: make(map[any]bool)},
 		changes:    new(atomic.Int64),
 	}
 	if one, ok := client.(*redis.Client); ok {

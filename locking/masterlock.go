@@ -29,8 +29,6 @@ type masterLock struct {
 	unanswered bool            // the last request for the lock got no reply, so the master may have it
 	ended      bool            // a release has started, so no request for the lock may follow
 	freed      bool            // a release has succeeded, or got no reply
-
-	isLeftover atomic.Bool // it has been added to the master's leftovers
 }
 
 func (l *masterLock) isGranted() bool {
@@ -222,8 +220,8 @@ const (
 // background.
 func (l *masterLock) releaseNowOrLater(ctx context.Context, wake bool) error {
 	err := l.release(ctx, wake)
-	if rediserr.IsTransient(err) && l.isLeftover.CompareAndSwap(false, true) {
-		l.leftovers.add(func(ctx context.Context) error { return l.release(ctx, withWakeUp) })
+	if rediserr.IsTransient(err) {
+		l.leftovers.add(l, func(ctx context.Context) error { return l.release(ctx, withWakeUp) })
 	}
 	return err
 }

@@ -77,8 +77,11 @@ func (s *StatusSource) Backlog(ctx context.Context, namespace, taskQueue string)
 	return backlog.Count, backlog.Age, err
 }
 
-// DescribeBacklog is Backlog with the rates and the pollers of the task queue. The result has the fields Count, Age,
-// ArrivalsPerMinute, StartsPerMinute and LastPolls (by identity). Package notifier/web uses it for queue limits.
-func (s *StatusSource) DescribeBacklog(ctx context.Context, namespace, taskQueue string) (limits.Backlog, error) {
-	return s.source.Backlog(ctx, namespace, taskQueue)
+func init() {
+	limits.DescriberOf = func(source any) limits.Describer {
+		if s, ok := source.(*StatusSource); ok {
+			return s.source.Backlog
+		}
+		return nil
+	}
 }

@@ -144,7 +144,8 @@ func TestLocks_shows_and_releases_the_hold_of_a_workflow(t *testing.T) {
 	manager := masters.open(t)
 	lease, err := manager.Acquire(t.Context(), "acme", locking.WithOwner(locking.Owner{WorkflowID: "order-17"}))
 	if err == nil {
-		_, err = manager.Holds().Keep(t.Context(), lease, hold.Claim{Name: "acme", ID: "1"}, hold.Run{RunID: "the run"})
+		holds, _ := hold.StoreOf(manager).(hold.Store[*locking.Lease])
+		_, err = holds.Keep(t.Context(), lease, hold.Claim{Name: "acme", ID: "1"}, hold.Run{RunID: "the run"})
 	}
 	if err != nil {
 		t.Fatal(err)

@@ -82,3 +82,7 @@ type Store[Lease any] interface {
 	// Free takes a hold away from its workflow. It returns ErrNotHeld if no master has it.
 	Free(ctx context.Context, name string, g Grant) error
 }
+
+// StoreOf returns the Store of a *locking.Manager, and nil for anything else. Package locking sets it, so that it does
+// not have to export what no program needs.
+var StoreOf func(manager any) any

@@ -2,6 +2,7 @@ package limits
 
 import (
 	"cmp"
+	"context"
 	"slices"
 	"time"
 )
@@ -95,6 +96,13 @@ type Backlog struct {
 	// LastPolls has the time of the last poll of each worker that polls now, by its identity.
 	LastPolls map[string]time.Time
 }
+
+// Describer returns the backlog of a task queue.
+type Describer func(ctx context.Context, namespace, taskQueue string) (Backlog, error)
+
+// DescriberOf returns the Describer of a *worker.StatusSource, and nil for anything else. Package worker sets it, so
+// that it does not have to export what no program needs.
+var DescriberOf = func(any) Describer { return nil }
 
 // Override is one thing that an operator has set.
 type Override struct {

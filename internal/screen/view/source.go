@@ -44,11 +44,8 @@ func (t *TrackedSource) Run(ctx context.Context, workflowID string) (notifier.Ev
 
 // DescribeBacklog describes a task queue. A program's own source may know only Backlog.
 func (t *TrackedSource) DescribeBacklog(ctx context.Context, namespace, taskQueue string) (limits.Backlog, error) {
-	type describer interface {
-		DescribeBacklog(ctx context.Context, namespace, taskQueue string) (limits.Backlog, error)
-	}
-	if source, ok := t.TemporalSource.(describer); ok {
-		return source.DescribeBacklog(ctx, namespace, taskQueue)
+	if describe := limits.DescriberOf(t.TemporalSource); describe != nil {
+		return describe(ctx, namespace, taskQueue)
 	}
 	count, age, err := t.Backlog(ctx, namespace, taskQueue)
 	return limits.Backlog{Count: count, Age: age}, err
