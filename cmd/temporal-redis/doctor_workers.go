@@ -117,7 +117,8 @@ func addWorkers(d *doctorCommand, polling map[string]bool, plugins map[string]pl
 		text += "; upgrade " + strings.Join(old, ", ") + " before workflows call WithLock or WithLimit: releases before 0.4.0 reject such activities"
 	}
 	if unknown := identities[noHeartbeat]; len(unknown) > 0 {
-		text += "; the server has no heartbeat from " + strings.Join(unknown, ", ")
+		text += "; the server has no heartbeat from " + strings.Join(unknown, ", ") +
+			", which is normal for a minute after a worker starts, and for some minutes after it stops"
 	}
 	d.add(statusWarn, "temporal", "workers", "%s", text)
 }

@@ -49,7 +49,7 @@ func limitTable(all []view.Limit, width int, now time.Time) string {
 		lacksBacklog = lacksBacklog || l.LacksBacklog()
 	}
 	if lacksBacklog {
-		notes = append(notes, "+ and the backlog in Temporal, which --temporal counts")
+		notes = append(notes, "+ more may wait in Temporal; --temporal counts them too")
 	}
 	return strings.Join(slices.Concat(paragraphs(limitRows, notes, width), paragraphs(accountRows, accountNotes, width)), "\n")
 }
