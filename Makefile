@@ -155,19 +155,26 @@ race cold: export CGO_ENABLED := 1
 .PHONY: nightly
 nightly: ## everything else, an hour: races, all set-ups of Redis, long outages, fuzzing (SEED=n repeats one)
 	@echo "SEED=$(SEED)"
-	@$(STAGES) -k deps-test deps-race deps-alerts deps-browser race cold versions failover fuzz imports alerts server-settings setup-matrix
+	@$(STAGES) -k deps-test deps-race deps-alerts deps-browser race cold scale versions failover fuzz imports alerts server-settings setup-matrix
 
 # One package at a time: some tests need the throughput of the whole machine.
 .PHONY: race
 race: export TEMPORAL_DEBUG := 1
 race: prerequisites ## all tests under the race detector, also on other deployments of Redis
-	@$(SERVERS) scripts/tests.sh -count=1 -tags integration,nightly -race -p 1 -parallel 4 -timeout 30m
+	@$(SERVERS) scripts/tests.sh -count=1 -tags integration,nightly -race -p 1 -parallel 4 -timeout 30m -skip $(SCALE)
 
 # Each workflow task replays the history from its start: what is not deterministic shows.
 .PHONY: cold
 cold: export TEMPORAL_REDIS_TEST_STICKY := 0
 cold: prerequisites ## tests with workflows again, without Temporal's sticky cache
-	@$(SERVERS) go test -count=1 -tags integration,nightly -parallel 4 ./internal/e2e ./worker
+	@$(SERVERS) go test -count=1 -tags integration,nightly -parallel 4 -timeout 30m -skip $(SCALE) ./internal/e2e ./worker
+
+# It needs the whole machine for five minutes, even without the race detector.
+SCALE := TestThreeThousandWorkflows
+.PHONY: scale
+scale: export TEMPORAL_DEBUG := 1
+scale: prerequisites ## 3,000 workflows behind one RunLimited
+	@$(SERVERS) go test -v -count=1 -tags integration,nightly -timeout 30m -run $(SCALE) ./internal/e2e
 
 # NEWEST_REDIS, NEWEST_VALKEY, NEWEST_TEMPORAL and OLDEST_TEMPORAL are paths of programs to use instead.
 PACKAGES ?=

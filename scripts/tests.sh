@@ -4,8 +4,10 @@
 set -uo pipefail
 cd "$(dirname "$0")/.."
 
+# Go compiles some packages while it tests others. The compiler has to yield, because a Temporal
+# server that stalls for a second loses the tasks that it is handing out.
 code=0
 for module in . bench examples/pgstate migrate browser; do
-	(cd "$module" && go test "$@" ./... | { grep -v 'no test files' || true; }) || code=1
+	(cd "$module" && go test -toolexec nice "$@" ./... | { grep -v 'no test files' || true; }) || code=1
 done
 exit $code

@@ -39,7 +39,8 @@ import (
 const (
 	depositors = 200
 	accountSQL = `CREATE TABLE account (balance int); INSERT INTO account VALUES (0);
-		CREATE TABLE deposits (workflow text PRIMARY KEY, balance int, at timestamptz DEFAULT now());`
+		CREATE TABLE deposits (workflow text PRIMARY KEY, balance int, at timestamptz DEFAULT now());
+		CREATE TABLE rejections ();`
 	stallsSQL = `SELECT coalesce(string_agg(format('%ss before %s', round(gap), balance), ', ' ORDER BY balance), 'none')
 		FROM (SELECT balance, extract(epoch FROM at - lag(at) OVER (ORDER BY at)) AS gap FROM deposits) AS gaps WHERE gap > 5`
 )
@@ -94,7 +95,7 @@ func (a *teller) Write(ctx context.Context, balance int, losesLock bool) error {
 	})
 }
 
-// loseLock flushes Redis, and gives the next holder time to read.
+// loseLock flushes Redis, and waits until the next holder has read.
 func (a *teller) loseLock(ctx context.Context) error {
 	options, err := redis.ParseURL(a.bank.Redis)
 	if err != nil {
@@ -102,9 +103,17 @@ func (a *teller) loseLock(ctx context.Context) error {
 	}
 	server := redis.NewClient(options)
 	defer server.Close()
-	err = server.FlushAll(ctx).Err()
-	<-time.After(3 * time.Second)
-	return err
+	if err := server.FlushAll(ctx).Err(); err != nil {
+		return err
+	}
+	lease, _ := locking.FromContext(ctx)
+	for range time.Tick(50 * time.Millisecond) { // the test kills the process in the end
+		var stored uint64
+		if err := a.pool.QueryRow(ctx, selectFence, lease.Resource()).Scan(&stored); err != nil || stored > lease.Fence() {
+			return err
+		}
+	}
+	return nil
 }
 
 const staleWrite = "StaleWrite"
@@ -118,10 +127,12 @@ func (a *teller) transact(ctx context.Context, do func(pgx.Tx) error) error {
 		}
 		return do(tx)
 	})
-	if errors.Is(err, ErrStaleFence) {
-		return temporal.NewNonRetryableApplicationError(err.Error(), staleWrite, nil)
+	if !errors.Is(err, ErrStaleFence) {
+		return err
 	}
-	return err
+	// The workflow may see only the loss of its lock, so the test learns of the write here.
+	_, errOfNote := a.pool.Exec(ctx, "INSERT INTO rejections DEFAULT VALUES")
+	return temporal.NewNonRetryableApplicationError(err.Error(), staleWrite, errOfNote)
 }
 
 // connect returns a client with the plugin, and the database.
@@ -331,7 +342,7 @@ func TestRunLocked_loses_no_update(t *testing.T) {
 			if balance != deposits || r.count(ctx, "SELECT count(DISTINCT balance) FROM deposits") != deposits {
 				t.Errorf("got a balance of %d after %d deposits; want no lost update", balance, deposits)
 			}
-			if test.flushes && outcomes[staleWrite] == 0 {
+			if test.flushes && r.count(ctx, "SELECT count(*) FROM rejections") == 0 {
 				t.Error("no stale write was tried")
 			}
 		})

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	commonpb "go.temporal.io/api/common/v1"
+	"go.temporal.io/api/enums/v1"
 	"go.temporal.io/sdk/client"
 	"go.temporal.io/sdk/temporal"
 	sdkworker "go.temporal.io/sdk/worker"
@@ -43,7 +44,10 @@ func TestAttemptLimitHoldsIfOnlySomeWorkersHaveThePlugin(t *testing.T) {
 			if outage {
 				withPlugin := s.serve(t, oneSlot, code.act)
 				s.untilPending(ctx, t, run, "more attempts than the limit found Redis down", pastAttempt(limit+1))
+				s.pauseActivity(ctx, t, run) // or the next attempt comes just as the worker cancels its polls, and is lost
+				s.untilPending(ctx, t, run, "no attempt runs", inState(enums.PENDING_ACTIVITY_STATE_PAUSED))
 				withPlugin.Stop()
+				s.unpauseActivity(ctx, t, run)
 			}
 
 			plain := newPlainSetup(t)

@@ -249,10 +249,7 @@ func TestOperatorPauseDuringALockWaitUsesNoAttempt(t *testing.T) {
 	b := startBlocked(ctx, t, newSetup(t, redistest.Start(t).URL(), waitingForLocks(10*time.Minute)))
 	b.pauseActivity(ctx, t, b.run)
 	b.untilPending(ctx, t, b.run, "the wait ends", inState(enums.PENDING_ACTIVITY_STATE_PAUSED))
-	_, err := b.client.WorkflowService().UnpauseActivity(ctx, &workflowservice.UnpauseActivityRequest{
-		Namespace: "default", Execution: executionOf(b.run), Activity: &workflowservice.UnpauseActivityRequest_Type{Type: "act"},
-	})
-	must(t, err)
+	b.unpauseActivity(ctx, t, b.run)
 	b.wantBothAttempts(ctx, t)
 }
 

@@ -92,6 +92,14 @@ func (s *setup) pauseActivity(ctx context.Context, t *testing.T, run client.Work
 	must(t, err)
 }
 
+func (s *setup) unpauseActivity(ctx context.Context, t *testing.T, run client.WorkflowRun) {
+	t.Helper()
+	_, err := s.client.WorkflowService().UnpauseActivity(ctx, &workflowservice.UnpauseActivityRequest{
+		Namespace: "default", Execution: executionOf(run), Activity: &workflowservice.UnpauseActivityRequest_Type{Type: "act"},
+	})
+	must(t, err)
+}
+
 func (s *setup) resetActivity(ctx context.Context, t *testing.T, run client.WorkflowRun) {
 	t.Helper()
 	_, err := s.client.WorkflowService().ResetActivity(ctx, &workflowservice.ResetActivityRequest{
