@@ -103,6 +103,7 @@ func (h *heartbeater) send(ctx, request context.Context) {
 		_, _ = h.sendDirectly(request) // the next one tries again
 	default:
 		h.sendThroughSDK(ctx)
+		h.clock.AfterHeartbeat()
 	}
 }
 

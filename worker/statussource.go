@@ -79,9 +79,11 @@ func (s *StatusSource) Backlog(ctx context.Context, namespace, taskQueue string)
 
 func init() {
 	limits.DescriberOf = func(source any) limits.Describer {
-		if s, ok := source.(*StatusSource); ok {
-			return s.source.Backlog
+		if s, ok := source.(interface{ describer() limits.Describer }); ok { // also a type that embeds *StatusSource
+			return s.describer()
 		}
 		return nil
 	}
 }
+
+func (s *StatusSource) describer() limits.Describer { return s.source.Backlog }

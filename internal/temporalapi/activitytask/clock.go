@@ -35,6 +35,7 @@ type Clock struct {
 	// For clock_requeue.go and payloads.go.
 	unpauseWithin  *time.Duration // not nil: the activity is paused until the report, and then resumes within this time
 	slot           Slot           // while a payload waits; between Begin and End the interceptors have their own
+	slots          *Slots         // of the attempt's worker; nil before Begin, or if it has none
 	payloadUnread  bool           // a payload, perhaps of this task, could not be read in an outage
 	endPayloadWait func()         // not nil: the clock is paused because a payload waits for Redis
 }
@@ -75,8 +76,10 @@ func Begin(ctx context.Context, info activity.Info, call Call) (*Clock, context.
 	c.mu.Lock()
 	c.enter(running)
 	c.onRejection = call.OnRejection
+	slot := WorkerOf(ctx).Slot(info.TaskQueue)
+	c.slots = slot.slots
 	if c.task.hasConnection {
-		c.slot = WorkerOf(ctx).Slot(info.TaskQueue)
+		c.slot = slot
 	}
 	c.mu.Unlock()
 

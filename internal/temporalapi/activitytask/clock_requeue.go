@@ -44,7 +44,7 @@ func (c *Clock) Requeue(ctx context.Context, why Wait, delay time.Duration) bool
 	}
 	isCanceled := ctx.Err() != nil
 	c.mu.Lock()
-	slots := c.slot.slots
+	slots := cmp.Or(c.slots, c.slot.slots)
 	c.mu.Unlock()
 	defer slots.countRequeue()()
 	requeueing <- struct{}{}

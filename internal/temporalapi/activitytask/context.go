@@ -66,6 +66,7 @@ func newDeadlineContext(parent context.Context, deadline func() time.Time) *dead
 // standard returns an equivalent context of package context. A context that is derived from d only indirectly, through
 // WithValue, would need a goroutine to watch it.
 func (d *deadlineContext) standard() context.Context {
+	d.propagate()                   // its parent may be canceled already
 	ctx, _ := context.WithCancel(d) //nolint:govet,gosec // it ends with d, and only d refers to it
 	return ctx
 }
