@@ -147,16 +147,16 @@ func TestResetKeepsTheAttemptsThatAnOperatorAdded(t *testing.T) {
 // end the activity, as without the plugin.
 func TestActivityWithoutAWorkerTimesOutAsConfigured(t *testing.T) {
 	t.Parallel()
-	ctx := testContext(t)
 	s := newSetup(t, redistest.Shared(t).URL())
 	s.serveWorkflows(t)
-	ref := s.saveAnyConfig(ctx, t)
+	ref := s.saveAnyConfig(testContext(t), t)
 	for name, options := range map[string]workflow.ActivityOptions{
 		"schedule-to-start": {ScheduleToStartTimeout: time.Second, StartToCloseTimeout: time.Minute},
 		"schedule-to-close": {ScheduleToCloseTimeout: time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+			ctx := testContext(t)
 			options.TaskQueue = "a host that is gone"
 			began := time.Now()
 			err := s.run(ctx, t, callActivities, calls{Options: options, Config: ref})
