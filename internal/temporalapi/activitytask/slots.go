@@ -22,7 +22,7 @@ type Slots struct {
 	supplier   worker.SlotSupplier
 	maxWaiting int
 	poolSize   atomic.Int64 // a copy of size, which the supplier may read under a mutex of its own
-	requeues   atomic.Int64 // of this worker's attempts, that run or wait to
+	requeues   atomic.Int64 // of this worker's attempts, in progress or waiting to start
 
 	mu      sync.Mutex
 	info    worker.SlotReservationInfo // of the SDK's last reservation; nil before the first

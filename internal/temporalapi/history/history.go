@@ -31,7 +31,7 @@ type Run struct {
 const firstPause = 50 * time.Millisecond
 
 // CloseEvent returns the event that closed the history of a run. If the run is open, it waits for its
-// end or, without wait, returns nil. It repeats requests that fail until ctx ends.
+// end or, without wait, returns nil after up to 20 s. It repeats requests that fail until ctx ends.
 func CloseEvent(ctx context.Context, server workflowservice.WorkflowServiceClient, run Run, wait bool) (*historypb.HistoryEvent, error) {
 	pause := firstPause
 	for {
