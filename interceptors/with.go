@@ -38,7 +38,8 @@ func WithTask(ctx workflow.Context, taskID string) workflow.Context {
 }
 
 // WithPolicy overrides the policy of the activities scheduled with the returned
-// context. Fields left at Default keep the worker's policy.
+// context. Fields left at Default keep the worker's policy. A later call
+// replaces p as a whole.
 func WithPolicy(ctx workflow.Context, p Policy) workflow.Context {
 	if p.Lock == On {
 		warnWithoutPlugin(ctx, "critical activities run without a lock")
