@@ -24,7 +24,7 @@ LINT := $(CURDIR)/bin/golangci-lint
 WORKFLOWCHECK := $(CURDIR)/bin/workflowcheck
 APIDIFF := $(CURDIR)/bin/apidiff
 # The commit of the last release. `make lint` compares the exported API with it.
-RELEASE := 0cae431
+RELEASE := d658cb84
 STAGES := MAKE="$(MAKE)" scripts/stages.sh
 
 # in-modules COMMAND: runs it in each module, up to the first failure.

@@ -35,10 +35,14 @@ var releases = map[string]string{
 	"0.3.0": "d4b898e",
 	"0.4.0": "c446c7c",
 	"0.5.0": "0cae431",
+	"0.6.0": "d658cb84",
 }
 
 // hasNamedLocks reports whether a release has WithLock and WithLimit.
 func hasNamedLocks(version string) bool { return version >= "0.4.0" }
+
+// hasHolds reports whether a release has RunLocked and RunLimited.
+func hasHolds(version string) bool { return version >= "0.6.0" }
 
 // releaseTree checks out the source of a release.
 func releaseTree(t *testing.T, commit string) string {
@@ -108,7 +112,9 @@ func TestReleasesAndThisVersionWorkTogether(t *testing.T) {
 			} else {
 				parallel("its workers reject an activity with a named lock", func(t *testing.T) { rejectNamedLock(t, before, now) })
 			}
-			parallel("its workers respect a hold, and run nothing inside", func(t *testing.T) { rejectHold(t, before, now, hasNamedLocks(version)) })
+			if !hasHolds(version) {
+				parallel("its workers respect a hold, and run nothing inside", func(t *testing.T) { rejectHold(t, before, now, hasNamedLocks(version)) })
+			}
 			for name, c := range map[string]change{"upgrade": {from: before, to: now}, "downgrade": {from: now, to: before}} {
 				mustSucceed := version != "0.1.0"
 				parallel("in an outage/"+name, func(t *testing.T) { changeWorkersInAnOutage(t, c, mustSucceed) })
