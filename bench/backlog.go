@@ -124,11 +124,11 @@ func (p backlogPlan) fill(ctx context.Context, f *fleets, queue string) error {
 			return err
 		}
 		for scheduled := false; !scheduled; {
-			described, err := f.client.DescribeWorkflow(ctx, run.GetID(), "")
+			described, err := f.client.DescribeWorkflowExecution(ctx, run.GetID(), "")
 			if err != nil {
 				return err
 			}
-			scheduled = len(described.RawResponse.GetPendingActivities()) > 0
+			scheduled = len(described.GetPendingActivities()) > 0
 		}
 	}
 	return nil

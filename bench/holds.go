@@ -121,11 +121,11 @@ func (c *contest) run(ctx context.Context, lock string, n int) error {
 		}
 	}
 	for _, run := range runs {
-		described, err := c.side.client.DescribeWorkflow(ctx, run.GetID(), "")
+		described, err := c.side.client.DescribeWorkflowExecution(ctx, run.GetID(), "")
 		if err != nil {
 			return err
 		}
-		events += described.RawResponse.GetWorkflowExecutionInfo().GetHistoryLength()
+		events += described.GetWorkflowExecutionInfo().GetHistoryLength()
 	}
 	c.addedEvents = float64(events)/float64(n) - plainEvents
 	return c.side.flush(ctx)

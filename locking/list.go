@@ -113,8 +113,8 @@ func (l *listing) scanNames(ctx context.Context, server redis.UniversalClient) (
 	names := make(map[lockName]bool)
 	for _, pattern := range []string{l.space.LockPattern(), l.space.PlacePattern(), l.space.TaskQueues().PlacePattern()} {
 		scan := server.Scan(ctx, 0, pattern, scanCount).Iterator()
-		for key := range scan.Vals(ctx) {
-			if name, ok := l.nameOf(key); ok {
+		for scan.Next(ctx) {
+			if name, ok := l.nameOf(scan.Val()); ok {
 				names[name] = true
 			}
 		}

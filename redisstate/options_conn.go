@@ -132,6 +132,9 @@ func (o Options) validateLogin(target redisurl.Target) error {
 	return errors.Join(errs...)
 }
 
+// noPipelinePool keeps newer versions of go-redis from opening a second pool, in addition to PoolSize.
+const noPipelinePool = -1
+
 // newClient creates the client for t without connecting.
 func (o Options) newClient(t redisurl.Target, dial dialFunc, tlsConfig func() *tls.Config) redis.UniversalClient {
 	universal := o.clientOptions(t, dial)
@@ -143,9 +146,11 @@ func (o Options) newClient(t redisurl.Target, dial dialFunc, tlsConfig func() *t
 		// A redirect reloads the slots immediately, but a dead master sends no redirects.
 		cluster.ClusterStateReloadInterval = 5 * time.Second
 		cluster.NewClient = newClusterNode
+		cluster.PipelinePoolSize = noPipelinePool
 		return redis.NewClusterClient(cluster)
 	}
 	simple := universal.Simple()
+	simple.PipelinePoolSize = noPipelinePool
 	switch t.Kind {
 	case redisurl.UnixSocket:
 		simple.Network = "unix"
@@ -176,7 +181,6 @@ func (o Options) clientOptions(t redisurl.Target, dial dialFunc) *redis.Universa
 		WriteTimeout:          o.WriteTimeout,
 		ContextTimeoutEnabled: true,
 		PoolSize:              o.PoolSize,
-		PipelinePoolSize:      -1, // no second pool for pipelines in addition to PoolSize
 		ReadBufferSize:        32 << 10,
 		WriteBufferSize:       32 << 10,
 		PoolTimeout:           o.PoolTimeout,

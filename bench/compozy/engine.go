@@ -140,11 +140,11 @@ func (e *Engine) Run(ctx context.Context) (history int64, err error) {
 	if state.Status != "SUCCESS" {
 		return 0, fmt.Errorf("workflow %s ended as %q", started.Data.ID, state.Status)
 	}
-	d, err := e.temporal.DescribeWorkflow(ctx, started.Data.ID, "")
+	d, err := e.temporal.DescribeWorkflowExecution(ctx, started.Data.ID, "")
 	if err != nil {
 		return 0, err
 	}
-	return d.RawResponse.GetWorkflowExecutionInfo().GetHistorySizeBytes(), nil
+	return d.GetWorkflowExecutionInfo().GetHistorySizeBytes(), nil
 }
 
 func (e *Engine) call(ctx context.Context, method, path, body string, answer any) error {

@@ -342,9 +342,9 @@ func (d *demo) sizes(ctx context.Context) (configs, history int, err error) {
 		}
 		configs += len(config.JSON())
 	}
-	run, err := d.temporal.DescribeWorkflow(ctx, d.order, "")
+	run, err := d.temporal.DescribeWorkflowExecution(ctx, d.order, "")
 	if err != nil {
 		return configs, 0, err
 	}
-	return configs, int(run.RawResponse.GetWorkflowExecutionInfo().GetHistorySizeBytes()), nil
+	return configs, int(run.GetWorkflowExecutionInfo().GetHistorySizeBytes()), nil
 }

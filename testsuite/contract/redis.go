@@ -37,8 +37,8 @@ func (r redisKeys) forEachKey(tb testing.TB, do func(ctx context.Context, key st
 	const keysPerReply = 1000
 	scan := func(ctx context.Context, server redis.Cmdable) error {
 		keys := server.Scan(ctx, 0, r.namespace+":*", keysPerReply).Iterator()
-		for key := range keys.Vals(ctx) {
-			if err := do(ctx, key); err != nil {
+		for keys.Next(ctx) {
+			if err := do(ctx, keys.Val()); err != nil {
 				return err
 			}
 		}

@@ -147,7 +147,7 @@ func withResourceID(ctx context.Context, name string) context.Context {
 
 // describe returns the description of the newest run, or nil if the server knows none.
 func (s *Source) describe(ctx context.Context, workflowID string) (*description, error) {
-	described, err := s.client.DescribeWorkflowExecution(ctx, workflowID, "") //nolint:staticcheck // its successor decodes what is not needed here
+	described, err := s.client.DescribeWorkflowExecution(ctx, workflowID, "")
 	if _, unknown := errors.AsType[*serviceerror.NotFound](err); unknown {
 		return nil, nil
 	}
