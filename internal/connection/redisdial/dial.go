@@ -27,6 +27,7 @@ func NewClient(o *redis.Options) *redis.Client {
 	if own.Dialer == nil {
 		own.Dialer = redis.NewDialer(&own)
 	}
+	own.Dialer = closeIfLoginFails(own.Dialer)
 	demoted := new(demotions)
 	own.Dialer = deferError(demoted.track(own.Dialer)) // not by a hook: the pool dials idle connections before it has a hook
 	client := redis.NewClient(&own)
