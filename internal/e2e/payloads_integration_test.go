@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"go.temporal.io/sdk/activity"
 	"go.temporal.io/sdk/client"
 	sdklog "go.temporal.io/sdk/log"
 	sdkworker "go.temporal.io/sdk/worker"
@@ -128,4 +129,50 @@ func TestLargeStartsOfAClientWithoutRedis(t *testing.T) {
 	}
 	time.AfterFunc(300*time.Millisecond, s.proxy.Heal)
 	must(t, start(ctx, fitsOnlyIntoRedis))
+}
+
+// SDK 1.50 stores a result with a context that it cancels when the time of a stop is over.
+func TestLargeResultSurvivesAStop(t *testing.T) {
+	t.Parallel()
+	const fitsOnlyIntoRedis = 2_800_000
+	for name, isLate := range map[string]bool{"within the stop's timeout": false, "waiting for Redis after it": true} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			ctx := testContext(t)
+			s := newCuttable(t, withExternalPayloads)
+			other := newSetup(t, s.directURL, withExternalPayloads)
+			other.queue = s.queue
+			other.startWorker(t, sdkworker.Options{LocalActivityWorkerOnly: true}, func(r sdkworker.Registry) { r.RegisterWorkflow(echoOnce) })
+
+			options := sdkworker.Options{DisableWorkflowWorker: true}
+			if isLate {
+				options.WorkerStopTimeout = time.Second
+			}
+			started := make(chan struct{})
+			w := s.startWorker(t, options, func(r sdkworker.Registry) {
+				register(r, "echo", func(ctx context.Context, text string) (string, error) {
+					close(started)
+					<-activity.GetWorkerStopChannel(ctx)
+					return strings.Repeat(text, fitsOnlyIntoRedis), nil
+				})
+			})
+			run := other.start(ctx, t, echoOnce, "x")
+			<-started
+			if isLate {
+				s.cut(ctx, t)
+			}
+			w.Stop()
+			s.proxy.Heal()
+
+			var got string
+			if err := run.Get(ctx, &got); err != nil || len(got) != fitsOnlyIntoRedis {
+				t.Errorf("got %d bytes, %v; want %d", len(got), err, fitsOnlyIntoRedis)
+			}
+		})
+	}
+}
+
+func echoOnce(ctx workflow.Context, text string) (string, error) {
+	err := workflow.ExecuteActivity(workflow.WithActivityOptions(ctx, attempts(1)), "echo", text).Get(ctx, &text)
+	return text, err
 }

@@ -21,10 +21,13 @@ type startKey struct{}
 func OfStart(ctx context.Context) context.Context { return context.WithValue(ctx, startKey{}, true) }
 
 // waitToStore returns the context in which payloads are stored. The result of an activity and the arguments
-// of a start exist nowhere else, so they wait until their own context is done.
+// of a start exist nowhere else. A start waits until its own context is done, and a result until the plugin is closed.
 func waitToStore(ctx context.Context) (_ context.Context, done func()) {
 	ofActivity := activitytask.WorkerOf(ctx) != nil
 	ofStart := ctx.Value(startKey{}) != nil
+	if _, isHeartbeat := ctx.Deadline(); ofActivity && !isHeartbeat {
+		ctx = context.WithoutCancel(ctx) // SDKs before 1.53 cancel it when WorkerStopTimeout is over
+	}
 	if ofActivity || ofStart {
 		return ctx, pauseClocksIfSlow()
 	}
