@@ -178,12 +178,15 @@ scale: prerequisites ## 3,000 workflows behind one RunLimited
 
 # NEWEST_REDIS, NEWEST_VALKEY, NEWEST_TEMPORAL and OLDEST_TEMPORAL are paths of programs to use instead.
 PACKAGES ?=
+# go.mod has old versions of these on purpose, and most users have the newest.
+LIBRARIES := go.temporal.io/sdk go.temporal.io/api go.temporal.io/sdk/contrib/envconfig go.temporal.io/sdk/contrib/opentelemetry \
+	go.opentelemetry.io/otel go.opentelemetry.io/otel/sdk github.com/prometheus/client_golang github.com/redis/go-redis/v9 github.com/bsm/redislock
 .PHONY: versions
 versions: export TEMPORAL_DEBUG := 1
-versions: prerequisites ## the tests on the oldest Temporal, and on the newest Temporal, Redis and Valkey from conda-forge (PACKAGES=./locking)
+versions: prerequisites ## the tests on the oldest Temporal, and on the newest libraries, Temporal, Redis and Valkey (PACKAGES=./locking)
 	@scripts/deps.sh redis-server postgresql
 	@mkdir -p .build && go build -o .build/testservers ./internal/testinfra/testservers
-	@$(BOUND) scripts/versions.sh $(PACKAGES)
+	@MODULES="$(MODULES)" LIBRARIES="$(LIBRARIES)" $(BOUND) scripts/versions.sh $(PACKAGES)
 
 REPEAT ?= 1
 .PHONY: failover

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Runs the tests three times: on the oldest Temporal with this machine's Redis, and on the newest
-# Temporal with the newest Redis and with the newest Valkey.
+# Runs the tests three times. The first run has the oldest Temporal, this machine's Redis and the libraries of
+# go.mod. The others have the newest Temporal and the newest libraries, with the newest Redis and the newest Valkey.
 # micromamba installs from conda-forge each program whose path is not in NEWEST_REDIS, NEWEST_VALKEY
 # or NEWEST_TEMPORAL. The oldest Temporal is built from tools/temporal, unless OLDEST_TEMPORAL has its path.
 # usage: scripts/versions.sh [PACKAGE...]   (from make; without packages, all modules)
@@ -48,11 +48,24 @@ oldest_temporal() {
 	echo "$dir/temporal-oldest"
 }
 
+# newest_libraries: prints the path of a workspace of all modules, in which one more module raises the libraries.
+newest_libraries() {
+	rm -rf "${dir:?}/newest" && mkdir -p "$dir/newest"
+	(
+		cd "$dir/newest"
+		go mod init newest
+		go get $(printf '%s@latest ' $LIBRARIES)
+		GOWORK= go work init . $(printf '../../../%s ' $MODULES)
+	) >&2 || fail "could not get the newest libraries"
+	echo "$dir/newest/go.work"
+}
+
 own_redis=$(command -v redis-server) || fail "there is no redis-server on PATH; run make deps-test"
 redis=$(newest NEWEST_REDIS redis-server redis-server)
 valkey=$(newest NEWEST_VALKEY valkey-server valkey-server)
 temporal=$(newest NEWEST_TEMPORAL temporalio-cli temporal)
 old_temporal=$(oldest_temporal)
+workspace=$(newest_libraries)
 
 flags=(-count=1 -tags integration -parallel 8)
 tests=(scripts/tests.sh "${flags[@]}")
@@ -66,13 +79,14 @@ export PATH=$dir/path:$PATH
 code=0
 summary=""
 
-# test_on REDIS TEMPORAL: runs the tests, and adds a line to the summary.
+# test_on REDIS TEMPORAL GOWORK: runs the tests, and adds a line to the summary.
 test_on() {
 	ln -sf "$1" "$dir/path/redis-server"
 	local versions
 	versions="$("$dir/path/redis-server" --version | cut -d ' ' -f 1-3), $("$2" --version)"
+	versions+=$(GOWORK=$3 go list -m -f $'\t{{.Path}} {{.Version}}' $LIBRARIES | sed '1s/^/\n/')
 	echo "== $versions"
-	if TEMPORAL_REDIS_TEST_TEMPORAL_CLI=$2 .build/testservers "${tests[@]}"; then
+	if GOWORK=$3 TEMPORAL_REDIS_TEST_TEMPORAL_CLI=$2 .build/testservers "${tests[@]}"; then
 		summary+="ok      $versions"$'\n'
 	else
 		summary+="FAILED  $versions"$'\n'
@@ -80,8 +94,8 @@ test_on() {
 	fi
 }
 
-test_on "$own_redis" "$old_temporal"
-test_on "$redis" "$temporal"
-test_on "$valkey" "$temporal"
+test_on "$own_redis" "$old_temporal" off
+test_on "$redis" "$temporal" "$workspace"
+test_on "$valkey" "$temporal" "$workspace"
 printf '\n%s' "$summary"
 exit $code

@@ -182,7 +182,7 @@ func (p *Plugin) poolOf(workerKey string) *queuelimit.Pool {
 	return nil
 }
 
-// withValidResourceID escapes the routing header into which SDK 1.53 copies a workflow id. gRPC rejects a header
+// withValidResourceID escapes the routing header into which the SDK copies a workflow id. gRPC rejects a header
 // that is not printable ASCII, so no request about such a workflow would be sent.
 func withValidResourceID(ctx context.Context) context.Context {
 	const name = "temporal-resource-id"
