@@ -67,11 +67,13 @@ var promises = []promise{
 	{"canceled or terminated", "The code of an activity that was canceled"},
 
 	// providers.md
-	{"pauses its account", "A rejection pauses its account"},
+	{"Stray errors", "Stray errors"},
+	{"A real limit", "A real limit"},
+	{"After a 503", "After a 503"},
 	{"A wait for a provider", "A wait for a provider"},
-	{"requests of an account", "A worker sends the requests"},
+	{"that are in line", "A worker sends the requests"},
 	{"not starved", "A large request"},
-	{"One response", "One response stops"},
+	{"Whatever the headers say", "Whatever the headers say"},
 	{"Redis fails no request", "Redis fails no request"},
 	{"No credential", "No credential"},
 

@@ -7,33 +7,36 @@ import (
 	"github.com/compozy/temporal-redis/internal/accounts"
 )
 
-// Transport is an [http.RoundTripper] that keeps the requests of all workers within what a model
-// provider allows. It needs no numbers: it learns the limits of each account from the provider's
-// response headers, and shares them in Redis. An account is a host, a credential and a model.
+// Transport is an [http.RoundTripper] that keeps the requests of all workers within what an HTTP API
+// or a model provider allows. It needs no numbers: it learns the limits of each account from the
+// response headers, or else from rejections, and shares them in Redis. An account is a host, a
+// credential and, for model calls, a model.
 //
 //	httpClient := &http.Client{Transport: &temporalredis.Transport{}}
 //	api := anthropic.NewClient(option.WithHTTPClient(httpClient), option.WithMaxRetries(0))
 //
-// A request waits until its account has room. After a 429, 503 or 529, the account pauses on all
-// workers, and the request is sent again in the same attempt. A request whose body has no GetBody
-// is sent once. Waiting sends heartbeats, and uses none of the activity's start-to-close timeout.
-// It counts against schedule-to-close, and against [http.Client.Timeout].
+// A request waits until its account has room. A rejection is a 429, 503 or 529, or a 403 that reports
+// a rate limit. The rejected request waits, and is sent again in the same attempt. After a 503, that
+// happens only for idempotent requests and model calls. Other requests continue, unless there is
+// evidence of a limit or an outage: then the account slows down or pauses on all workers.
 //
-// A wait ends with the request's context, after MaxWait, or 10 s after the worker starts to stop.
-// A request that was rejected then gets the provider's last response, and one that was never sent
-// gets an error. Redis fails no request: in an outage, each process continues with what it knows.
+// Waiting sends heartbeats, and uses none of the activity's start-to-close timeout. It counts against
+// schedule-to-close, and against [http.Client.Timeout]. A wait ends with the request's context, after
+// MaxWait, or 10 s after the worker starts to stop. A request that was rejected then gets the last
+// response, and one that was never sent gets an error. Redis fails no request: in an outage, each
+// process continues with what it knows.
 //
 // Give each request the context of its activity. Other requests, and those in a test environment,
 // go straight to Base. The zero value is ready to use, and safe for concurrent use.
 type Transport struct {
 	// Base sends the requests. Defaults to [http.DefaultTransport].
 	Base http.RoundTripper
-	// MaxWait is how long after its arrival a request stops waiting. A rejection whose Retry-After
-	// is later is returned immediately. Defaults to 5 minutes.
+	// MaxWait is the longest that a request may wait in total. If the provider asks for a longer wait
+	// than is left, your code gets its response immediately. Defaults to 5 minutes.
 	MaxWait time.Duration
 	// Account returns a name that takes the place of the request's credential. Use it for
-	// credentials that rotate, or for several keys that share their limits. Hosts and models stay
-	// apart. It must not read the body. Defaults to the credential, as does a result of "".
+	// credentials that rotate, for several keys that share their limits, or to keep apart the limits
+	// of one key. Hosts and models stay apart. It must not read the body. Defaults to the credential, as does a result of "".
 	Account func(*http.Request) string
 }
 

@@ -1,8 +1,10 @@
 package interceptors
 
 import (
+	"cmp"
 	"context"
 	"sync"
+	"time"
 
 	"github.com/compozy/temporal-redis/internal/accounts"
 	"github.com/compozy/temporal-redis/internal/temporalapi/activitytask"
@@ -24,7 +26,11 @@ type accountWaiter struct {
 	code     context.Context //nolint:containedctx // the activity's, which a request's own context may outlive
 
 	mu          sync.Mutex
-	shown       int // waits that have published WAITING, and not ended
+	current     *sharedWait  // nil while no request waits
+	longWaits   int          // requests that have reported, and still wait
+	speaker     *accountWait // the request whose forecast is shown, or nil
+	shown       accounts.Forecast
+	isWaiting   bool // the last status that it has published
 	hasReturned bool
 }
 
@@ -36,7 +42,7 @@ func withAccounts(code context.Context, w *waiter) (_ context.Context, returned 
 		registry = host.Accounts()
 	}
 	if registry == nil {
-		return code, func() {}
+		return accounts.Unlimited(code), func() {}
 	}
 	a := &accountWaiter{waiter: w, registry: registry, code: code}
 	return accounts.NewContext(code, a), a.noteReturn
@@ -53,66 +59,104 @@ func (a *accountWaiter) Accounts() *accounts.Registry { return a.registry }
 
 func (a *accountWaiter) Priority() int { return a.waiter.priority() }
 
-func (a *accountWaiter) BeginWait() accounts.Wait {
-	w := &accountWait{of: a, stopped: make(chan struct{}), ended: make(chan struct{})}
-	w.resumeClock = a.waiter.clock.Pause(activitytask.ForTurn)
-	w.stopHeartbeats = a.waiter.heartbeats.startIfSlow(a.code, ignoreStop)
-	go w.watchWorker(a.waiter.sdk.GetWorkerStopChannel(a.code))
-	return w
-}
+func (a *accountWaiter) NoteReset(at time.Time) { a.waiter.clock.RetryAt(at) }
 
-// show publishes the status of the attempt after the number of shown waits has changed by change.
-func (a *accountWaiter) show(change int, wait *notifier.Wait) {
+func (a *accountWaiter) BeginWait() accounts.Wait {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.shown += change
-	switch {
-	case a.hasReturned:
-	case wait != nil:
-		a.waiter.status.publishEvent(a.code, notifier.Event{Status: notifier.StatusWaiting, Reason: reasonProvider, Wait: wait})
-	case a.shown == 0:
+	if a.current == nil {
+		a.current = beginSharedWait(a.code, a.waiter)
+	}
+	a.current.requests++
+	return &accountWait{of: a, shared: a.current}
+}
+
+// report shows the forecasts of one request, until that has ended its wait.
+func (a *accountWaiter) report(w *accountWait, f accounts.Forecast) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if !w.hasReported {
+		w.hasReported = true
+		a.longWaits++
+	}
+	a.speaker = cmp.Or(a.speaker, w)
+	if a.speaker != w || a.hasReturned || (a.isWaiting && !f.DiffersFrom(a.shown)) {
+		return
+	}
+	a.shown, a.isWaiting = f, true
+	wait := &notifier.Wait{Account: f.Account, Cause: f.Cause, Until: f.Until}
+	a.waiter.status.publishEvent(a.code, notifier.Event{Status: notifier.StatusWaiting, Reason: reasonProvider, Wait: wait})
+}
+
+// leave ends the wait of one request, and reports whether it was the last.
+func (a *accountWaiter) leave(w *accountWait) (wasLast bool) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.speaker == w {
+		a.speaker = nil
+	}
+	if w.hasReported {
+		a.longWaits--
+	}
+	if a.isWaiting && a.longWaits == 0 && !a.hasReturned {
+		a.isWaiting = false
 		a.waiter.status.publish(a.code, notifier.StatusRunning, "")
 	}
+	w.shared.requests--
+	if w.shared.requests > 0 {
+		return false
+	}
+	a.current = nil
+	return true
 }
 
 // accountWait is the wait of one request.
 type accountWait struct {
-	of                          *accountWaiter
+	of          *accountWaiter
+	shared      *sharedWait
+	hasReported bool // accountWaiter.mu guards it
+}
+
+func (w *accountWait) Stopped() <-chan struct{}   { return w.shared.stopped }
+func (w *accountWait) Report(f accounts.Forecast) { w.of.report(w, f) }
+
+func (w *accountWait) End() {
+	if wasLast := w.of.leave(w); wasLast {
+		w.shared.end() // without the mutex, since it may send a heartbeat
+	}
+}
+
+// sharedWait is the time in which at least one request of an attempt waits. All share its heartbeats.
+type sharedWait struct {
+	requests                    int // accountWaiter.mu guards it
 	resumeClock, stopHeartbeats func()
 	stopped, ended              chan struct{}
-	isShown                     bool
+}
+
+func beginSharedWait(code context.Context, w *waiter) *sharedWait {
+	s := &sharedWait{stopped: make(chan struct{}), ended: make(chan struct{})}
+	s.resumeClock = w.clock.Pause(activitytask.ForTurn)
+	s.stopHeartbeats = w.heartbeats.startIfSlow(code, ignoreStop)
+	go s.watchWorker(activitytask.WorkerOf(code), w.sdk.GetWorkerStopChannel(code))
+	return s
 }
 
 // watchWorker closes stopped once the worker has been stopping for stopGrace.
-func (w *accountWait) watchWorker(workerStops <-chan struct{}) {
+func (s *sharedWait) watchWorker(worker *activitytask.Worker, workerStops <-chan struct{}) {
 	select {
 	case <-workerStops:
-	case <-w.ended:
+	case <-s.ended:
 		return
 	}
 	select {
-	case <-activitytask.WorkerOf(w.of.code).AfterStop(stopGrace):
-		close(w.stopped)
-	case <-w.ended:
+	case <-worker.AfterStop(stopGrace):
+		close(s.stopped)
+	case <-s.ended:
 	}
 }
 
-func (w *accountWait) Stopped() <-chan struct{} { return w.stopped }
-
-func (w *accountWait) Report(f accounts.Forecast) {
-	change := 1
-	if w.isShown {
-		change = 0
-	}
-	w.isShown = true
-	w.of.show(change, &notifier.Wait{Account: f.Account, Cause: f.Cause, Until: f.Until})
-}
-
-func (w *accountWait) End() {
-	close(w.ended)
-	w.stopHeartbeats()
-	w.resumeClock()
-	if w.isShown {
-		w.of.show(-1, nil)
-	}
+func (s *sharedWait) end() {
+	close(s.ended)
+	s.stopHeartbeats()
+	s.resumeClock()
 }

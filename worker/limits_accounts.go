@@ -38,8 +38,9 @@ func limitOfAccount(a accounts.Status) LimitStatus {
 	if !a.PausedUntil.IsZero() {
 		s.Reason, s.NotBefore, s.BackoffUntil = limits.Backoff, a.PausedUntil, a.PausedUntil
 	}
-	for _, bucket := range a.Buckets {
-		s.Account.Buckets = append(s.Account.Buckets, limits.Bucket(bucket))
+	for _, b := range a.Buckets {
+		bucket := limits.Bucket{Name: b.Name, Left: b.Left, Size: b.Size, PerMinute: b.PerMinute}
+		s.Account.Buckets = append(s.Account.Buckets, limits.WithReset(bucket, b.ResetsAt))
 	}
 	return s
 }

@@ -34,13 +34,15 @@ type limitLine struct {
 	Warnings        []string     `json:"warnings,omitempty"`
 	Unlimited       []string     `json:"pollers_without_limit,omitempty"`
 	Buckets         []bucketLine `json:"buckets,omitempty"` // of an account
+	Cause           string       `json:"cause,omitempty"`   // of an account
 }
 
 type bucketLine struct {
-	Name      string  `json:"name"`
-	Left      int64   `json:"left"`
-	Size      int64   `json:"size"`
-	PerMinute float64 `json:"per_minute"`
+	Name      string    `json:"name"`
+	Left      int64     `json:"left"`
+	Size      int64     `json:"size"`
+	PerMinute float64   `json:"per_minute"`
+	ResetsAt  time.Time `json:"resets_at,omitzero"` // of a fixed window
 }
 
 type overrideLine struct {
@@ -82,8 +84,9 @@ func limitLines(views []view.Limit, now time.Time) []limitLine {
 			line.Drain, line.Grows = new(drain.In.Milliseconds()), drain.Grows
 		}
 		if v.Account != nil {
-			for _, bucket := range v.Account.Buckets {
-				line.Buckets = append(line.Buckets, bucketLine(bucket))
+			line.Cause = v.Account.Cause
+			for _, b := range v.Account.Buckets {
+				line.Buckets = append(line.Buckets, bucketLine{b.Name, b.Left, b.Size, b.PerMinute, limits.ResetOf(b)})
 			}
 		}
 		if v.Effective.TokensPerMinute > 0 {

@@ -175,15 +175,20 @@ func notesOfLimit(l *view.Limit, now time.Time) (notes []string) {
 }
 
 func notesOfAccount(l *view.Limit, now time.Time) (notes []string) {
-	switch {
-	case !l.BackoffUntil.IsZero():
-		notes = append(notes, "paused after a rejection until "+clockTime(l.BackoffUntil, now))
-	case l.Account.Cause != "":
+	if !l.BackoffUntil.IsZero() {
+		notes = append(notes, "paused until "+clockTime(l.BackoffUntil, now))
+	}
+	if l.Account.Cause != "" {
 		notes = append(notes, "requests wait: "+quoted(l.Account.Cause))
 	}
 	var left []string
 	for _, b := range l.Account.Buckets {
-		left = append(left, fmt.Sprintf("%s of %s %s", compact(float64(max(b.Left, 0))), compact(float64(b.Size)), quoted(b.Name)))
+		amount := fmt.Sprintf("%s of %s %s", compact(float64(max(b.Left, 0))), compact(float64(b.Size)), quoted(b.Name))
+		if reset := limits.ResetOf(b); !reset.IsZero() {
+			notes = append(notes, amount+" left, reset at "+clockTime(reset, now))
+		} else {
+			left = append(left, amount)
+		}
 	}
 	if len(left) > 0 {
 		notes = append(notes, strings.Join(left, ", ")+" left")

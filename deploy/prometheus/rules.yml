@@ -84,6 +84,16 @@ groups:
           description: "Look at the provider's 429s. temporal-redis limits resume --clear ends a backoff."
           runbook_url: https://github.com/compozy/temporal-redis/blob/main/docs/monitoring.md#temporalredislimitbacksoff
 
+      # The metric counts only once an account has had nothing but rejections for three minutes. An exhausted window is
+      # probed once in five minutes, so the range is longer than that.
+      - alert: TemporalRedisProviderAcceptsNothing
+        expr: sum by (job, host) (increase(redis_provider_stalled_rejections_total[10m])) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "An account of {{ $labels.job }} at {{ $labels.host }} has accepted no request for minutes"
+          description: "temporal-redis limits shows the account, and the provider's code if it is out of credit."
+          runbook_url: https://github.com/compozy/temporal-redis/blob/main/docs/monitoring.md#temporalredisprovideracceptsnothing
+
       # This needs the metrics of the Temporal server. A full or paused limit stops polls too, so it looks for the
       # workers' metrics instead of polls. Temporal's label has "_" for each character that is no letter or digit: the
       # inner label_replace does that for up to five, and the outer one removes the "_" that it has left over.

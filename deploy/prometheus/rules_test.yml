@@ -115,3 +115,17 @@ tests:
           - { labels: '{alertname="TemporalRedisLimitInDebt", job="ill"}', value: 1 }
           - { labels: '{alertname="TemporalRedisLimitBacksOff", job="ill"}', value: 1 }
           - { labels: '{alertname="TemporalRedisBacklogWithoutWorkers", taskqueue="llm_calls_eu"}', value: 1 }
+
+  - name: an account that accepts nothing
+    interval: 1m
+    input_series:
+      # A window that is probed once in five minutes; an outage that is over; rejections between successes.
+      - { series: 'redis_provider_stalled_rejections_total{job="ill",host="api"}', values: "0x5 1x4 2x4 3x4" }
+      - { series: 'redis_provider_stalled_rejections_total{job="well",host="over"}', values: "0 6 12x18" }
+      - { series: 'redis_provider_stalled_rejections_total{job="well",host="busy"}', values: "0x20" }
+      - { series: 'redis_provider_rejections_total{job="well",host="busy",status="429"}', values: "0+600x20" }
+    promql_expr_test:
+      - eval_time: 20m
+        expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - { labels: '{alertname="TemporalRedisProviderAcceptsNothing", job="ill"}', value: 1 }

@@ -2,15 +2,15 @@
 -- the same arithmetic for outages.
 --
 -- KEYS: the account, and the index of all accounts.
--- ARGV: the account's id, its TTL in ms, its state if there is none, and one of
+-- ARGV: the account's id, its least TTL in ms, its state if there is none, and one of
 --         'take', the id of the process, the head of its line
 --         'swap', the new state
 -- Reply: '1' if it did that and else '0', and the state afterwards.
 --
 -- A stored value is the time of its state in µs, a space, and the state as JSON.
 local key, index = KEYS[1], KEYS[2]
-local id, ttl, initial, operation = ARGV[1], ARGV[2], ARGV[3], ARGV[4]
-local reserveShare, lowestUrgent, stagger = 0.1, 2, 0.2
+local id, ttl, initial, operation = ARGV[1], tonumber(ARGV[2]), ARGV[3], ARGV[4]
+local reserveShare, lowestUrgent, stagger, leeway = 0.1, 2, 0.2, 0.02
 local requests, units = 1, 4
 
 local time = redis.call('TIME')
@@ -29,8 +29,9 @@ end
 stored = type(stored) == 'string' and stored or ''
 
 local function advance(s, passed)
+	s.clock = s.clock + passed
 	s.pause = math.max(s.pause - passed, 0)
-	s.next = math.max(s.next - passed, 0)
+	s.next = math.max(s.next - passed, -leeway)
 	for _, b in pairs(s.buckets) do
 		b.left = math.min(b.left + b.rate * passed, b.size)
 		b.valid = math.max(b.valid - passed, 0)
@@ -87,7 +88,7 @@ local function mustWait(s, h, own, ahead)
 			return true
 		end
 	end
-	return math.max(s.pause, s.next) + ahead[requests] * s.gap > 0
+	return s.pause > 0 or s.next + ahead[requests] * s.gap > 0
 end
 
 local function take(s, process, h)
@@ -98,7 +99,7 @@ local function take(s, process, h)
 	end
 	s.lines[process] = nil
 	add(s.taken, own)
-	s.next = s.gap
+	s.next = s.next + s.gap
 	for _, b in pairs(s.buckets) do
 		if missing(b, h.priority, own, {0, 0, 0, 0}) > 0 then
 			s.next = math.max(s.next, stagger)
@@ -113,6 +114,7 @@ local function swap(s, new)
 	if new.version ~= s.version then
 		return false
 	end
+	advance(new, math.max(s.clock - new.clock, 0))
 	for _, b in pairs(new.buckets) do
 		local takenSince = math.max(s.taken[b.unit + 1] - new.taken[b.unit + 1], 0)
 		b.left = math.max(b.left - takenSince, 0)
@@ -127,8 +129,13 @@ local function decode(json)
 	return s
 end
 
--- It leaves out empty tables, which could be encoded as arrays.
+-- It leaves out empty tables, which could be encoded as arrays. It also sets the TTL.
 local function encode(s)
+	for _, b in pairs(s.buckets) do
+		if b.rate == 0 then -- a window is kept until its reset
+			ttl = math.max(ttl, math.ceil(1000 * (b.reset_at - s.clock)))
+		end
+	end
 	s.buckets = next(s.buckets) and s.buckets or nil
 	s.lines = next(s.lines) and s.lines or nil
 	return cjson.encode(s)
@@ -157,11 +164,12 @@ end
 if not isReadable then
 	reply = operate(initial, now)
 end
-redis.call('SET', key, text(now) .. ' ' .. reply[2], 'PX', ttl)
+redis.call('SET', key, text(now) .. ' ' .. reply[2], 'PX', text(ttl))
 
 -- A user that may not write the index only misses the listing.
 if redis.pcall('ZADD', index, text(now / 1000 + ttl), id) == 1 then
 	redis.pcall('ZREMRANGEBYSCORE', index, '-inf', text(now / 1000))
 end
-redis.pcall('PEXPIRE', index, ttl)
+redis.pcall('PEXPIRE', index, text(ttl), 'NX')
+redis.pcall('PEXPIRE', index, text(ttl), 'GT')
 return reply

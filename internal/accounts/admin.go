@@ -32,15 +32,17 @@ type Status struct {
 	Name  string `json:"name"`
 	Host  string `json:"host"`
 	Model string `json:"model,omitempty"`
+	Limit string `json:"limit,omitempty"` // one of several that the credential has
 	// Buckets are sorted by name. There are none if the provider reports no limits.
 	Buckets []Bucket `json:"buckets,omitempty"`
-	// PausedUntil is the end of the pause after a rejection, or zero. Rejection is the HTTP status that caused it.
+	// PausedUntil is the end of the pause after a rejection, the reset of a window that is used up, or zero. Rejection
+	// is the HTTP status that caused the pause.
 	PausedUntil time.Time `json:"paused_until,omitzero"`
 	Rejection   int       `json:"rejection,omitempty"`
 	// Pace is how many requests a minute may start while they start one by one, and otherwise 0.
 	Pace float64 `json:"pace_per_minute,omitempty"`
-	// Waiters is the number of requests that wait, in all processes. The other fields are zero without any. Cause is
-	// as in Forecast, and DrainsAt estimates when the last of them is sent.
+	// Waiters is the number of requests that wait, in all processes. Cause is as in Forecast, and DrainsAt
+	// estimates when the last of them is sent. Both are zero without waiters, unless the account lacks credit.
 	Waiters  int       `json:"waiters"`
 	Cause    string    `json:"cause,omitempty"`
 	DrainsAt time.Time `json:"drains_at,omitzero"`
@@ -48,10 +50,11 @@ type Status struct {
 
 // Bucket is one of an account's limits.
 type Bucket struct {
-	Name      string  `json:"name"` // "requests", "tokens", "input tokens" or "output tokens"
-	Left      int64   `json:"left"`
-	Size      int64   `json:"size"`
-	PerMinute float64 `json:"per_minute"` // its refill
+	Name      string    `json:"name"` // such as "requests" or "input tokens"
+	Left      int64     `json:"left"`
+	Size      int64     `json:"size"`
+	PerMinute float64   `json:"per_minute"`         // its refill; 0 for a window
+	ResetsAt  time.Time `json:"resets_at,omitzero"` // of a window
 }
 
 // List returns the accounts that were used last, at most that many, sorted by name. It only reads. Errors wrap
@@ -89,7 +92,7 @@ func (a *Admin) List(ctx context.Context, most int) ([]Status, error) {
 }
 
 // Find returns the accounts that an operator may mean by a name: each of its words is the account's host, its model,
-// or at least six characters from the beginning of its id.
+// its limit, or at least six characters from the beginning of its id.
 func (a *Admin) Find(ctx context.Context, name string) ([]Status, error) {
 	const all = -1
 	words := strings.Fields(name)
@@ -103,7 +106,7 @@ func (a *Admin) Find(ctx context.Context, name string) ([]Status, error) {
 }
 
 func (s Status) isCalled(word string) bool {
-	return word == s.Host || word == s.Model || (len(word) >= shownOfID && strings.HasPrefix(s.ID, word))
+	return word == s.Host || word == s.Model || word == s.Limit || (len(word) >= shownOfID && strings.HasPrefix(s.ID, word))
 }
 
 // Resume ends the pause of an account and forgets its limits. All workers notice within a second, and start one by one
@@ -114,14 +117,25 @@ func (a *Admin) Resume(ctx context.Context, id string) (found bool, _ error) {
 }
 
 func statusOf(id string, s *state, now time.Time) Status {
-	k := key{id: id, host: printable(s.Host), model: printable(s.Model)}
-	status := Status{ID: id, Name: k.String(), Host: k.host, Model: k.model, Waiters: s.waiting()}
+	k := key{id: id, host: printable(s.Host), model: printable(s.Model), limit: printable(s.Limit)}
+	status := Status{ID: id, Name: k.String(), Host: k.host, Model: k.model, Limit: k.limit, Waiters: s.waiting(), Cause: s.lackOfCredit()}
 	for _, name := range slices.Sorted(maps.Keys(s.Buckets)) {
 		b := s.Buckets[name]
-		status.Buckets = append(status.Buckets, Bucket{Name: name, Left: int64(b.Left), Size: int64(b.Size), PerMinute: 60 * b.Rate})
+		shown := Bucket{Name: name, Left: int64(b.Left), Size: int64(b.Size), PerMinute: 60 * b.Rate}
+		switch {
+		case b.Kind != window:
+		case b.ResetAt > s.Clock:
+			shown.ResetsAt = now.Add(durationOf(b.ResetAt - s.Clock)).Round(time.Second)
+		default:
+			shown.Left = shown.Size
+		}
+		status.Buckets = append(status.Buckets, shown)
 	}
 	if s.Pause > 0 {
-		status.PausedUntil, status.Rejection = now.Add(durationOf(s.Pause)), s.Status
+		status.Rejection = s.Status
+	}
+	if stopped := max(s.Pause, s.usedUp(cost{requests: 1})); stopped > 0 {
+		status.PausedUntil = now.Add(durationOf(stopped))
 	}
 	if s.Gap > 0 {
 		status.Pace = 60 / s.Gap

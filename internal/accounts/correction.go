@@ -1,148 +1,127 @@
 package accounts
 
 import (
+	"maps"
 	"net/http"
 	"slices"
 	"time"
-
-	"github.com/compozy/temporal-redis/internal/connection/backoff"
 )
 
-const (
-	// A rejection that names no time pauses the account for firstPause, and each further one for twice as long.
-	firstPause   = time.Second
-	longestPause = 10 * time.Second
-
-	// Without buckets, the gap between requests grows with each rejection and shrinks with each other response. The
-	// two factors balance when one request in fifteen is rejected.
-	slowDown    = 2.0
-	speedUp     = 0.95
-	shortestGap = 0.01 // seconds; a shorter one is dropped
-	longestGap  = 15.0
-
-	// longestReset is the most seconds that a bucket for a minute needs to refill, with room for rounding.
-	longestReset = 65.0
-)
+// suspect is the number of rejections after which those of a request say nothing more about its account.
+const suspect = 3
 
 // grant is the permission to send a request.
 type grant struct {
 	after state     // the account, just after the request was charged
-	cost  cost      // its estimate
 	at    time.Time // on this machine's clock
 }
 
 // correction is what one response says about its account.
 type correction struct {
-	grant
-	status  int
-	gauges  []gauge
-	pause   time.Duration // of a rejection; 0 if it names no time that is worth waiting for
-	maxWait time.Duration // nothing in it holds requests back for longer
-	latency time.Duration // since the grant
+	answer
+	grant    *grant        // nil if the request was charged to another account
+	cost     cost          // the request's estimate
+	earlier  int           // rejections of the request
+	isDenial bool          // of its credential
+	maxWait  time.Duration // nothing in it holds requests back for longer
 }
 
-// newCorrection reads a response that has just arrived.
-func newCorrection(g grant, response *http.Response, maxWait time.Duration) correction {
-	h := readHeaders(response.Header, time.Now())
-	c := correction{grant: g, status: response.StatusCode, gauges: h.gauges(), maxWait: maxWait, latency: time.Since(g.at)}
-	if c.isRejection() {
-		c.pause = h.retryAfter()
-	}
-	return c
+// verdict is what a correction has found out about a rejection.
+type verdict struct {
+	isAccounts bool // the rejection itself shows that it is not the request's own
+	isTooLarge bool // the request seems larger than a whole bucket
 }
-
-// rejections are the statuses after which a request is sent again. 529 is Anthropic's "overloaded".
-var rejections = []int{http.StatusTooManyRequests, http.StatusServiceUnavailable, 529}
-
-func (c correction) isRejection() bool { return slices.Contains(rejections, c.status) }
 
 // apply corrects the copy of an account.
-func (c correction) apply(s *state) {
-	for name, b := range s.Buckets {
-		if b.Valid == 0 && !c.reports(name) {
-			delete(s.Buckets, name)
+func (c correction) apply(s *state) verdict {
+	granted := c.granted(s)
+	v := c.correctBuckets(s, &granted)
+	v.isAccounts = v.isAccounts || c.code != ""
+	s.IsDenied = c.isDenial
+
+	isSincePause := granted.Pace.Pauses == s.Pace.Pauses
+	if c.isRejection {
+		c.reject(s, &granted, v, isSincePause)
+	} else {
+		s.Pace.accept(isSincePause, sending{s.Taken[requests], s.Clock})
+		if isSincePause {
+			s.Code, s.StalledAt = "", 0
 		}
 	}
+	s.Gap = s.Pace.gap()
+	s.Next = min(s.Next, max(s.Gap, 0))
+	return v
+}
+
+// granted returns the state after the request's grant, or the present one if that grant was not from this state.
+func (c correction) granted(s *state) state {
+	if c.grant == nil || c.grant.after.Clock > s.Clock+1 { // the second: an operator has deleted the state meanwhile
+		return s.clone()
+	}
+	return c.grant.after
+}
+
+func (c correction) correctBuckets(s, granted *state) (v verdict) {
+	if c.status < http.StatusMultipleChoices { // errors often come from a proxy, which has no gauges
+		maps.DeleteFunc(s.Buckets, func(name string, b bucket) bool { return b.Valid == 0 && !c.reports(name) })
+	}
+	arrivedAt := max(s.Clock-time.Since(c.arrived).Seconds(), 0)
+	sentAt := arrivedAt
+	if c.grant != nil {
+		sentAt -= c.arrived.Sub(c.grant.at).Seconds()
+	}
 	for _, g := range c.gauges {
-		b := c.resize(s.Buckets[g.name], g)
-		b.Left = c.level(b, g, s.Taken)
-		b.Valid = c.maxWait.Seconds()
+		b, isKnown := s.Buckets[g.name]
+		if !isKnown && len(s.Buckets) >= maxBuckets {
+			continue
+		}
+		o := observation{
+			gauge: g, status: c.status, isRejected: c.isRejection, retryAfter: c.retryAfter.Seconds(), maxWait: c.maxWait.Seconds(),
+			cost: c.cost, granted: granted.Buckets[g.name], takenSince: s.Taken.since(granted.Taken), sentAt: sentAt, arrivedAt: arrivedAt,
+		}
+		b, isProof := o.correct(b)
 		s.setBucket(g.name, b)
+		o.unit = b.Unit
+		v.isAccounts, v.isTooLarge = v.isAccounts || isProof, v.isTooLarge || o.isTooLarge()
 	}
-	if c.isRejection() {
-		c.slowDown(s)
-	} else {
-		c.speedUp(s)
-	}
+	return v
 }
 
 func (c correction) reports(name string) bool {
 	return slices.ContainsFunc(c.gauges, func(g gauge) bool { return g.name == name })
 }
 
-// resize returns the bucket with the size and the rate that a gauge implies.
-func (c correction) resize(b bucket, g gauge) bucket {
-	limit := g.limit
-	if limit == 0 { // Azure may report only what remains
-		limit = max(b.Limit, g.remaining+c.cost[g.unit])
+// reject pauses the account if there is evidence. Requests that were in flight when a pause began start no other.
+func (c correction) reject(s, granted *state, v verdict, isSincePause bool) {
+	if s.StalledAt == 0 {
+		s.StalledAt = s.Clock
 	}
-	if limit != b.Limit {
-		b.Size = 0
+	if c.code != "" {
+		s.Code = c.code
 	}
-	b.Unit, b.Limit, b.Rate = g.unit, limit, limit/60
+	sent := sending{min(granted.Taken[requests], s.Taken[requests]), granted.Clock}
+	areAllRejected := s.Pace.reject(sent, c.mark(v), isSincePause)
+	if !v.isAccounts && !areAllRejected {
+		return
+	}
 
-	size := limit
-	switch {
-	case g.reset > longestReset && g.remaining < limit: // the limit is for longer than a minute, such as a day
-		b.Rate = min(b.Rate, (limit-g.remaining)/g.reset)
-	case g.hasReset: // the limit may be enforced over seconds
-		size = g.remaining + b.Rate*g.reset
+	var pause time.Duration
+	if isSincePause {
+		pause = s.Pace.beginPause(s.Taken[requests], s.Clock)
 	}
-	b.Size = min(max(b.Size, size, 1), limit) // both headers are rounded, so it keeps the largest
-	return b
-}
-
-// level returns what is left in a bucket now. A gauge may show the moment of the request or that of the response, and
-// the lower result holds.
-func (c correction) level(b bucket, g gauge, taken cost) float64 {
-	takenSince := max(taken[g.unit]-c.after.Taken[g.unit], 0)
-	if copied, found := c.after.Buckets[g.name]; found {
-		// If the provider has counted less than the copy had, the estimates are too high, as for cached prompts.
-		counted, estimated := max(b.Size-g.remaining, 0), max(b.Size-copied.Left, 0)
-		takenSince *= min((counted+b.reserve())/(estimated+b.reserve()), 1)
-	}
-	ifOfRequest := g.remaining + b.Rate*c.latency.Seconds() - takenSince
-	return max(min(ifOfRequest, g.remaining, b.Size), 0)
-}
-
-// slowDown pauses the account. Requests that were in flight when a pause began do not count as further rejections.
-func (c correction) slowDown(s *state) {
-	if isNews := c.after.Pauses == s.Pauses; isNews {
-		if len(s.Buckets) == 0 && s.InARow == 0 { // further ones in a row are no sign of a wrong pace
-			s.Gap = min(s.Gap*slowDown, longestGap)
-		}
-		s.Pauses++
-		s.InARow++
-	}
-	pause := c.pause
-	if pause == 0 || pause > c.maxWait {
-		doublings := min(max(s.InARow-1, 0), 8)
-		pause = backoff.Jitter(min(firstPause<<doublings, longestPause))
+	if c.retryAfter > 0 && c.retryAfter <= c.maxWait {
+		pause = c.retryAfter
 	}
 	s.Pause = max(s.Pause, min(pause, c.maxWait).Seconds())
-	s.Gap = max(s.Gap, stagger)
 	s.Status = c.status
 }
 
-// speedUp shortens the gap between requests, unless this one was sent before the last pause.
-func (c correction) speedUp(s *state) {
-	s.InARow = 0
-	if c.after.Pauses != s.Pauses {
-		return
+func (c correction) mark(v verdict) mark {
+	switch {
+	case v.isAccounts, v.isTooLarge, c.forbidsRetry, c.earlier >= suspect, c.grant == nil:
+		return excused
+	case c.earlier == 0 && c.retryAfter > time.Second:
+		return toldToWait
 	}
-	s.Gap *= speedUp
-	if len(s.Buckets) > 0 || s.Pauses == 0 || s.Gap < shortestGap {
-		s.Gap = 0
-	}
-	s.Next = min(s.Next, s.Gap)
+	return rejected
 }

@@ -40,6 +40,7 @@ func swap(s *state, next state) bool {
 		return false
 	}
 	next = next.clone()
+	next.advance(durationOf(s.Clock - next.Clock))
 	for name, b := range next.Buckets {
 		b.Left = max(b.Left-max(s.Taken[b.Unit]-next.Taken[b.Unit], 0), 0)
 		next.Buckets[name] = b
@@ -104,7 +105,8 @@ type process struct {
 
 	mu        sync.Mutex
 	forecasts []Forecast
-	waits     int // that have not ended
+	waits     int       // that have not ended
+	reset     time.Time // the last that was noted
 }
 
 func newProcess(t testing.TB, s store) *process {
@@ -159,7 +161,15 @@ func (a attempt) BeginWait() Wait {
 func (a attempt) Report(f Forecast) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.forecasts = append(a.forecasts, f)
+	if len(a.forecasts) == 0 || f.DiffersFrom(a.forecasts[len(a.forecasts)-1]) {
+		a.forecasts = append(a.forecasts, f)
+	}
+}
+
+func (a attempt) NoteReset(at time.Time) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.reset = at
 }
 
 func (a attempt) End() {

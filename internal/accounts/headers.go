@@ -3,53 +3,11 @@ package accounts
 import (
 	"math"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
 )
-
-// providers has a row for each way to name rate-limit headers. {bucket} is requests, tokens, input-tokens or
-// output-tokens, and {field} is limit, remaining or reset.
-var providers = []struct {
-	header string
-	tokens unit // what the bucket "tokens" counts when a request arrives
-}{
-	{"anthropic-ratelimit-{bucket}-{field}", input},
-	{"x-ratelimit-{field}-{bucket}", inputAndOutput}, // OpenAI, Azure OpenAI, Groq
-}
-
-// gaugeHeaders are the names of the headers about one bucket.
-type gaugeHeaders struct {
-	name                    string
-	unit                    unit
-	limit, remaining, reset string
-}
-
-// knownGauges is providers, spelled out.
-var knownGauges = func() (all []gaugeHeaders) {
-	for _, p := range providers {
-		for name, u := range map[string]unit{"requests": requests, "tokens": p.tokens, "input-tokens": input, "output-tokens": output} {
-			header := func(field string) string {
-				return http.CanonicalHeaderKey(strings.NewReplacer("{bucket}", name, "{field}", field).Replace(p.header))
-			}
-			all = append(all, gaugeHeaders{
-				name: strings.ReplaceAll(name, "-", " "), unit: u,
-				limit: header("limit"), remaining: header("remaining"), reset: header("reset"),
-			})
-		}
-	}
-	return all
-}()
-
-// gauge is what a response reports about one bucket.
-type gauge struct {
-	name      string
-	unit      unit
-	limit     float64 // 0: not reported
-	remaining float64
-	reset     float64 // seconds until the bucket is full
-	hasReset  bool
-}
 
 // headers are those of a response. A value that makes no sense counts as missing.
 type headers struct {
@@ -60,30 +18,11 @@ type headers struct {
 // readHeaders returns the headers of a response that has arrived at this time.
 func readHeaders(h http.Header, arrived time.Time) headers {
 	const precision = 2 * time.Second // Date has whole seconds, and takes time to arrive
-	if date, err := http.ParseTime(h.Get("Date")); err == nil && arrived.Sub(date).Abs() > precision {
+	date, found := parseDate(h.Get("Date"))
+	if found && arrived.Sub(date).Abs() > precision {
 		return headers{h, date}
 	}
 	return headers{h, arrived}
-}
-
-func (h headers) gauges() (all []gauge) {
-	for _, known := range knownGauges {
-		remaining, found := number(h.Get(known.remaining))
-		if !found {
-			continue
-		}
-		limit, _ := number(h.Get(known.limit))
-		if limit < 1 {
-			limit = 0
-		}
-		if limit == 0 && remaining < 1 { // that gives no rate
-			continue
-		}
-		g := gauge{name: known.name, unit: known.unit, limit: limit, remaining: remaining}
-		g.reset, g.hasReset = h.secondsUntil(h.Get(known.reset))
-		all = append(all, g)
-	}
-	return all
 }
 
 // retryAfter returns 0 if the response names no time.
@@ -91,34 +30,71 @@ func (h headers) retryAfter() time.Duration {
 	if ms, found := number(h.Get("Retry-After-Ms")); found && ms > 0 {
 		return durationOf(ms / 1000)
 	}
-	seconds, _ := h.secondsUntil(h.Get("Retry-After"))
-	return durationOf(seconds)
+	return durationOf(h.timeIn(h.Get("Retry-After")).seconds)
 }
 
-// secondsUntil reads a time in any format that providers use: seconds, "6m0s", RFC 3339, an HTTP date or a Unix time.
-func (h headers) secondsUntil(text string) (seconds float64, found bool) {
+// forbidsRetry reports whether a header such as X-Should-Retry is false.
+func (h headers) forbidsRetry() bool {
+	for name, values := range h.Header {
+		if strings.HasSuffix(name, "-Should-Retry") && slices.Contains(values, "false") {
+			return true
+		}
+	}
+	return false
+}
+
+// timeForm is how a header gives a time.
+type timeForm int
+
+const (
+	noTime     timeForm = iota
+	bareNumber          // probably seconds
+	duration            // with its unit
+	instant             // a date or a Unix time, which may be rounded down to a second
+)
+
+// countdown is a time in a header.
+type countdown struct {
+	seconds float64 // from now
+	form    timeForm
+}
+
+// dateLayouts include the dates that http.ParseTime rejects, but that servers send: in "UTC", or without seconds.
+var dateLayouts = []string{
+	time.RFC3339, "2006-01-02T15:04Z07:00",
+	http.TimeFormat, "Mon, 02 Jan 2006 15:04:05 UTC", time.RFC1123Z, "Monday, 02-Jan-06 15:04:05 GMT", time.ANSIC,
+}
+
+func parseDate(text string) (_ time.Time, found bool) {
+	for _, layout := range dateLayouts {
+		if t, err := time.Parse(layout, text); err == nil {
+			return t, true
+		}
+	}
+	return time.Time{}, false
+}
+
+// timeIn reads a time by its form: seconds, "6m0s", a date or a Unix time.
+func (h headers) timeIn(text string) countdown {
 	const unixSeconds, unixMillis = 1e9, 1e12 // the year 2001
-	until := func(t time.Time) (float64, bool) { return max(t.Sub(h.now).Seconds(), 0), true }
+	until := func(t time.Time) countdown { return countdown{max(t.Sub(h.now).Seconds(), 0), instant} }
 	switch n, isNumber := number(text); {
 	case text == "":
-		return 0, false
+		return countdown{}
 	case n >= unixMillis:
 		return until(time.UnixMilli(int64(n)))
 	case n >= unixSeconds:
 		return until(time.UnixMilli(int64(n * 1000)))
 	case isNumber:
-		return n, true
+		return countdown{n, bareNumber}
 	}
-	if d, err := time.ParseDuration(text); err == nil {
-		return max(d.Seconds(), 0), d >= 0
+	if d, err := time.ParseDuration(text); err == nil && d >= 0 {
+		return countdown{d.Seconds(), duration}
 	}
-	if t, err := time.Parse(time.RFC3339, text); err == nil {
+	if t, found := parseDate(text); found {
 		return until(t)
 	}
-	if t, err := http.ParseTime(text); err == nil {
-		return until(t)
-	}
-	return 0, false
+	return countdown{}
 }
 
 // number reads a number that is not negative, and small enough to compute with.

@@ -15,17 +15,18 @@ func TestTimes_are_read_in_each_format(t *testing.T) {
 	for text, want := range map[string]float64{
 		"12": 12, "0.5": 0.5, " 7 ": 7, "6m0s": 360, "20ms": 0.02, "2m59.56s": 179.56,
 		"2026-12-01T12:00:30Z": 30, "2026-12-01T13:00:30.5+01:00": 30.5, "2026-12-01T11:00:00Z": 0,
-		"Tue, 01 Dec 2026 12:01:00 GMT":    60,
+		"Tue, 01 Dec 2026 12:01:00 GMT": 60,
+		"Tue, 01 Dec 2026 12:01:00 UTC": 60, "2026-12-01T12:01Z": 60,
 		fmt.Sprint(noon.Unix() + 9):        9,
 		fmt.Sprint(noon.UnixMilli() + 250): 0.25,
 	} {
-		if got, found := readHeaders(nil, noon).secondsUntil(text); !found || math.Abs(got-want) > 1e-6 {
-			t.Errorf("%q: got %v, %v; want %v", text, got, found, want)
+		if got := readHeaders(nil, noon).timeIn(text); got.form == noTime || math.Abs(got.seconds-want) > 1e-6 {
+			t.Errorf("%q: got %v; want %v", text, got, want)
 		}
 	}
 	for _, text := range []string{"", "-1", "-5s", "soon", "NaN", "Inf", "1e99"} {
-		if got, found := readHeaders(nil, noon).secondsUntil(text); found || got != 0 {
-			t.Errorf("%q: got %v, %v; want nothing", text, got, found)
+		if got := readHeaders(nil, noon).timeIn(text); got != (countdown{}) {
+			t.Errorf("%q: got %v; want nothing", text, got)
 		}
 	}
 }
@@ -57,7 +58,7 @@ func TestHeaders_give_the_size_and_the_rate_of_a_bucket(t *testing.T) {
 		response := status(200, "x-ratelimit-limit-requests: "+c.limit, "x-ratelimit-remaining-requests: "+c.remaining,
 			"x-ratelimit-reset-requests: "+c.reset).response()
 		var s state
-		newCorrection(grant{cost: cost{requests: 1}, at: time.Now()}, response, time.Minute).apply(&s)
+		correction{answer: readAnswer(response), cost: cost{requests: 1}, maxWait: time.Minute}.apply(&s)
 		_ = response.Body.Close()
 		if b := s.Buckets["requests"]; math.Abs(b.Size-c.size)+math.Abs(b.Rate-c.perSecond) > 1e-6 {
 			t.Errorf("%s: got %+v; want a size of %v and a rate of %v", name, b, c.size, c.perSecond)

@@ -12,6 +12,10 @@ type ticket struct {
 	arrived  time.Time
 	cost     cost
 	wake     chan struct{} // has one element if the request should look again
+
+	// The line's mutex guards these.
+	isInLine bool
+	ahead    cost // what the requests before it cost, when they were last added up
 }
 
 func (t *ticket) compare(other *ticket) int {
@@ -26,17 +30,27 @@ func (t *ticket) compare(other *ticket) int {
 type line struct {
 	mu      sync.Mutex
 	tickets []*ticket
+	addedUp time.Time
 }
 
+// enter does nothing if the ticket is in line already.
 func (l *line) enter(t *ticket) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.tickets = slices.Insert(l.tickets, l.position(t), t)
+	if !t.isInLine {
+		t.isInLine = true
+		l.tickets = slices.Insert(l.tickets, l.position(t), t)
+	}
 }
 
+// leave does nothing if the ticket is not in line.
 func (l *line) leave(t *ticket) {
 	l.mu.Lock()
-	l.tickets = slices.DeleteFunc(l.tickets, func(other *ticket) bool { return other == t })
+	if t.isInLine {
+		t.isInLine = false
+		position := l.position(t)
+		l.tickets = slices.Delete(l.tickets, position, position+1)
+	}
 	l.mu.Unlock()
 	l.wakeFirst()
 }
@@ -61,14 +75,19 @@ func (l *line) head(t *ticket) (_ head, isFirst bool) {
 	return h, l.position(t) == 0
 }
 
-// ahead returns what the requests before this one cost.
-func (l *line) ahead(t *ticket, s *state) (sum cost) {
+// ahead returns about what the requests before this one cost. All requests ask for that, so one pass serves them all.
+func (l *line) ahead(t *ticket, s *state) cost {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for _, other := range l.tickets[:l.position(t)] {
-		sum = sum.plus(s.plausible(other.cost), 1)
+	if time.Since(l.addedUp) >= reportAfter/2 {
+		l.addedUp = time.Now()
+		var sum cost
+		for _, other := range l.tickets {
+			other.ahead = sum
+			sum = sum.plus(s.plausible(other.cost), 1)
+		}
 	}
-	return sum
+	return t.ahead
 }
 
 // position returns where a ticket is, or would be. The caller holds the mutex.

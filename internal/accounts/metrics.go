@@ -21,8 +21,15 @@ type metrics struct {
 
 func (m *metrics) sent(host string) { m.all.ProviderRequests.WithLabelValues(m.label(host)).Inc() }
 
-func (m *metrics) rejected(host string, status int) {
-	m.all.ProviderRejections.WithLabelValues(m.label(host), strconv.Itoa(status)).Inc()
+// stalledAfter is the time for which an account has had only rejections, from which an operator should know.
+const stalledAfter = 3 * time.Minute
+
+func (m *metrics) rejected(host string, status int, stalledFor time.Duration) {
+	label := m.label(host)
+	m.all.ProviderRejections.WithLabelValues(label, strconv.Itoa(status)).Inc()
+	if stalledFor >= stalledAfter {
+		m.all.ProviderStalls.WithLabelValues(label).Inc()
+	}
 }
 
 func (m *metrics) waited(host string, d time.Duration) {
@@ -39,6 +46,7 @@ func (m *metrics) label(host string) string {
 	if !m.hosts[host] {
 		m.hosts[host] = true
 		m.all.ProviderWait.WithLabelValues(host)
+		m.all.ProviderStalls.WithLabelValues(host)
 		for _, status := range rejections {
 			m.all.ProviderRejections.WithLabelValues(host, strconv.Itoa(status))
 		}

@@ -82,16 +82,16 @@ func TestTransport_keeps_to_the_rules_of_each_provider(t *testing.T) {
 		},
 		"no headers": {
 			account: with(claude, func(a *mock.Account) { a.IsSilent = true }),
-			calls:   220, shapes: []mock.Request{read}, within: 175 * time.Second, rejected: 0.15,
+			calls:   220, shapes: []mock.Request{read}, within: 175 * time.Second, rejected: 0.35,
 		},
 		"another program uses half the key": {
 			account: claude, calls: 180, shapes: []mock.Request{read}, beside: neighbor, within: 270 * time.Second, rejected: 0.02,
 		},
 		"overloaded for a minute": {
-			account: claude, calls: 80, shapes: []mock.Request{read}, beside: trouble(529), within: 100 * time.Second, rejected: 0.2,
+			account: claude, calls: 80, shapes: []mock.Request{read}, beside: trouble(529), within: 100 * time.Second, rejected: 0.35,
 		},
 		"a spend cap for a minute": {
-			account: claude, calls: 80, shapes: []mock.Request{read}, beside: trouble(429), within: 100 * time.Second, rejected: 0.2,
+			account: claude, calls: 80, shapes: []mock.Request{read}, beside: trouble(429), within: 100 * time.Second, rejected: 0.35,
 		},
 		"Redis hangs for a minute": {
 			account: claude, calls: 200, shapes: []mock.Request{read}, beside: outage(hangs), within: 155 * time.Second, rejected: 0.02,

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+	"go.opentelemetry.io/otel/trace"
 
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
 	"github.com/compozy/temporal-redis/internal/keys"
@@ -24,6 +25,7 @@ type Registry struct {
 	store   store
 	process string // unique
 	log     *slog.Logger
+	tracer  trace.Tracer
 	metrics *metrics
 
 	isFailing atomic.Bool   // the last request to Redis failed or was slow, so only the background tries it
@@ -40,7 +42,9 @@ type Registry struct {
 
 // NewRegistry returns a Registry without accounts. Close it after use.
 func NewRegistry(client redis.UniversalClient, space keys.Space, t *telemetry.Telemetry) *Registry {
-	return newRegistry(redisStore{client: client, space: space}, t)
+	r := newRegistry(redisStore{client: client, space: space}, t)
+	unlimited.register(r)
+	return r
 }
 
 func newRegistry(s store, t *telemetry.Telemetry) *Registry {
@@ -48,6 +52,7 @@ func newRegistry(s store, t *telemetry.Telemetry) *Registry {
 		store:    s,
 		process:  rand.Text()[:12],
 		log:      t.Log,
+		tracer:   t.Tracer,
 		metrics:  &metrics{all: t.Metrics, hosts: make(map[string]bool)},
 		retrying: make(chan struct{}, 1),
 		closing:  make(chan struct{}),
@@ -57,6 +62,7 @@ func newRegistry(s store, t *telemetry.Telemetry) *Registry {
 
 // Close waits until Redis has the last corrections, or has failed. Requests after it use this process's copy.
 func (r *Registry) Close(ctx context.Context) error {
+	unlimited.unregister(r)
 	r.mu.Lock()
 	if !r.isClosed {
 		r.isClosed = true
@@ -148,7 +154,7 @@ func (r *Registry) note(err error) {
 		return
 	}
 	r.warned.Do(func() {
-		r.log.Warn("this worker shares nothing about model providers with the others; "+
+		r.log.Warn("this worker shares nothing about the limits of HTTP APIs with the others; "+
 			"allow its Redis user EVAL, EVALSHA, TIME, GET and SET", "error", err)
 	})
 }

@@ -44,6 +44,9 @@ func (r *replica) current() state {
 
 // take is state.take, and also returns the state after it.
 func (r *replica) take(h head) (isGranted bool, after state) {
+	if s, isPaused := r.unwrittenPause(); isPaused {
+		return false, s
+	}
 	if r.asksRedis() {
 		if isGranted, reply, ok := r.takeInRedis(h); ok {
 			r.mu.Lock()
@@ -63,11 +66,22 @@ func (r *replica) take(h head) (isGranted bool, after state) {
 	return isGranted, r.own.state
 }
 
-// asksRedis reports whether Redis responds, and knows all that would hold a request back.
+// unwrittenPause returns the state if it has a pause that Redis may not know yet.
+func (r *replica) unwrittenPause() (_ state, isPaused bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !slices.ContainsFunc(r.unwritten, func(c correction) bool { return c.isRejection }) {
+		return state{}, false
+	}
+	s := r.own.current()
+	return s, s.Pause > 0
+}
+
+// asksRedis reports whether Redis responds, and has what the process has learned without it.
 func (r *replica) asksRedis() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return !r.registry.isFailing.Load() && !r.isAlone && !slices.ContainsFunc(r.unwritten, correction.isRejection)
+	return !r.registry.isFailing.Load() && !r.isAlone
 }
 
 // takeInRedis gives up after patience. The request to Redis continues, because canceling it would close its
@@ -99,12 +113,13 @@ func (r *replica) takeInRedis(h head) (isGranted bool, _ snapshot, ok bool) {
 }
 
 // correct applies a correction here, and in the background in Redis.
-func (r *replica) correct(c correction) {
+func (r *replica) correct(c correction) (v verdict, after state) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.change(c.apply)
+	r.change(func(s *state) { v = c.apply(s) })
 	r.unwritten = append(r.unwritten, c)
 	r.startWriting()
+	return v, r.own.state
 }
 
 // write writes until Redis has everything. It gives up on an account that has expired meanwhile.

@@ -1,12 +1,11 @@
 package accounts
 
 import (
-	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
 	"net/http"
-	"net/url"
+	"regexp"
 	"strings"
 	"unicode"
 
@@ -15,8 +14,10 @@ import (
 
 // key identifies an account.
 type key struct {
-	id          string // a hash of the host, the credential and the model
-	host, model string // for people
+	id string // a hash of the host, the credential, the model and the limit
+
+	// For people. The limit is "" unless the credential has several.
+	host, model, limit string
 }
 
 // shownOfID is how many characters of its id the name of an account has.
@@ -24,25 +25,60 @@ const shownOfID = 6
 
 // String returns the name that people see, such as "api.anthropic.com claude-x 3fa9c1".
 func (k key) String() string {
-	return strings.Join(strings.Fields(k.host+" "+k.model+" "+excerpt.Of(k.id, shownOfID)), " ")
+	return strings.Join(strings.Fields(k.host+" "+k.model+" "+k.limit+" "+excerpt.Of(k.id, shownOfID)), " ")
 }
 
-// describe returns the account of a request and an estimate of its cost. owner replaces the credential unless it is "".
-func describe(r *http.Request, owner string) (key, cost) {
+// of returns the key for one of several limits. For "", that is k.
+func (k key) of(limit string) key {
+	if limit == "" {
+		return k
+	}
+	return key{id: hash(k.id, limit), host: k.host, model: k.model, limit: shownName(limit)}
+}
+
+var plainName = regexp.MustCompile(`^[\w-]{1,40}$`)
+
+// shownName returns the name that a service has given to a limit, or a few characters of its hash if it could be a path.
+func shownName(name string) string {
+	if plainName.MatchString(name) {
+		return name
+	}
+	return hash(name)[:shownOfID]
+}
+
+// hash differs from that of version 0.6.0, whose workers could not read today's states, and so keep their own.
+func hash(parts ...string) string {
+	sum := sha256.Sum256(fmt.Appendf(nil, "%q", parts))
+	return hex.EncodeToString(sum[:16])
+}
+
+// description is what the transport needs to know of a request.
+type description struct {
+	key  key
+	cost cost // an estimate
+	// isRepeatable means that the request may be sent again even if it was executed.
+	isRepeatable bool
+}
+
+// describe reads a request. owner replaces the credential unless it is "".
+func describe(r *http.Request, owner string) description {
 	b := bodyOf(r)
+	use := modelUseOf(r, b.model)
 	host := strings.ToLower(r.URL.Host)
-	model := cmp.Or(modelIn(r.URL.EscapedPath()), b.model)
 	if owner == "" {
 		owner = credentialOf(r)
 	}
-	sum := sha256.Sum256(fmt.Appendf(nil, "%q %q %q", host, owner, model))
-
 	tokens := float64(b.textBytes) / bytesPerToken
-	estimate := cost{requests: 1, input: tokens, inputAndOutput: tokens + b.maxOutput}
-	return key{id: hex.EncodeToString(sum[:16]), host: printable(host), model: printable(model)}, estimate
+	d := description{
+		key:          key{id: hash(host, owner, use.model), host: printable(host), model: printable(use.model)},
+		cost:         cost{requests: 1, input: tokens, inputAndOutput: tokens + b.maxOutput},
+		isRepeatable: use.isCall || isIdempotent(r),
+	}
+	if use.countsTokens {
+		d.key, d.cost = d.key.of("count_tokens"), cost{requests: 1}
+	}
+	return d
 }
-
-func hasBody(r *http.Request) bool { return r.Body != nil && r.Body != http.NoBody }
 
 // bodyOf scans a copy of a request's body. Without one, only its length is known.
 func bodyOf(r *http.Request) body {
@@ -64,46 +100,54 @@ func bodyOf(r *http.Request) body {
 	return b
 }
 
-// modelIn returns the model that an escaped path names, as those of Azure, Gemini and Bedrock do, or "".
-func modelIn(path string) string {
-	for _, marker := range []string{"/deployments/", "/models/", "/model/"} {
-		_, rest, found := strings.Cut(path, marker)
-		if !found {
-			continue
-		}
-		model, _, _ := strings.Cut(rest, "/")
-		if marker == "/models/" { // a method follows, as in "gemini-x:generateContent"
-			model, _, _ = strings.Cut(model, ":")
-		}
-		model, _ = url.PathUnescape(model) // Bedrock's may have slashes; EscapedPath is always valid
-		return model
-	}
-	return ""
+// credentialHeaders select the account at some service. The list is fixed, because a header that changes with each
+// request, such as a signature, would give each request an account of its own.
+var credentialHeaders = []string{
+	"X-Api-Key", "Api-Key", "X-Goog-Api-Key", "Openai-Organization", "Openai-Project",
+	"Private-Token", "X-Auth-Token", "X-Auth-Key", "Ocp-Apim-Subscription-Key", "Stripe-Account", "X-Shopify-Access-Token",
 }
 
-// credentialHeaders select the account at some provider.
-var credentialHeaders = []string{"X-Api-Key", "Api-Key", "X-Goog-Api-Key", "Openai-Organization", "Openai-Project"}
-
-// credentialOf returns all that tells a provider whose request this is. It is secret.
+// credentialOf returns all that tells a service whose request this is. It is secret.
 func credentialOf(r *http.Request) string {
-	authorization := r.Header.Get("Authorization")
-	if _, scope, isSigned := strings.Cut(authorization, " Credential="); isSigned { // the rest of AWS's differs each time
-		authorization, _, _ = strings.Cut(scope, "/")
-	}
-	parts := []string{authorization, r.URL.Query().Get("key")}
+	parts := []string{signerOf(r.Header.Get("Authorization")), r.URL.Query().Get("key")}
 	for _, name := range credentialHeaders {
 		parts = append(parts, r.Header.Get(name))
 	}
 	return strings.Join(parts, "\n")
 }
 
+var (
+	oauth1Consumer = regexp.MustCompile(`oauth_consumer_key="[^"]*"`)
+	oauth1Token    = regexp.MustCompile(`oauth_token="[^"]*"`)
+)
+
+// signerOf returns the part of an Authorization header that stays the same from request to request.
+func signerOf(authorization string) string {
+	if _, scope, isOfAWS := strings.Cut(authorization, " Credential="); isOfAWS {
+		keyID, _, _ := strings.Cut(scope, "/")
+		return keyID
+	}
+	if strings.HasPrefix(authorization, "OAuth ") && oauth1Consumer.MatchString(authorization) {
+		return oauth1Consumer.FindString(authorization) + oauth1Token.FindString(authorization)
+	}
+	return authorization
+}
+
+// isDenial reports whether a status may mean that the token or the signature of a request has expired.
+func isDenial(r *http.Request, status int) bool {
+	isOfAWS := strings.HasPrefix(r.Header.Get("Authorization"), "AWS4-")
+	return status == http.StatusUnauthorized || (status == http.StatusForbidden && isOfAWS)
+}
+
+// longestName bounds the names that come from requests and responses.
+const longestName = 80
+
 // printable returns a name that is short, and safe on one line of a terminal.
 func printable(name string) string {
-	const longest = 80
 	return excerpt.Of(strings.Map(func(c rune) rune {
 		if c == ' ' || !unicode.IsPrint(c) {
 			return '_'
 		}
 		return c
-	}, name), longest)
+	}, name), longestName)
 }

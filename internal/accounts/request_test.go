@@ -19,7 +19,8 @@ func describePost(url, body string, headers ...string) (key, cost) {
 		name, value, _ := strings.Cut(line, ": ")
 		r.Header.Set(name, value)
 	}
-	return describe(r, "")
+	d := describe(r, "")
+	return d.key, d.cost
 }
 
 func TestAccount_is_a_host_a_credential_and_a_model(t *testing.T) {
@@ -30,6 +31,11 @@ func TestAccount_is_a_host_a_credential_and_a_model(t *testing.T) {
 		{url, body}, {"https://b.example.com/v1", body}, {url, `{"model":"other"}`}, {url + "?key=SECRET", body},
 		{url, body, "Authorization: Bearer SECRET"}, {url, body, "X-Api-Key: SECRET"}, {url, body, "Api-Key: SECRET"},
 		{url, body, "X-Goog-Api-Key: SECRET"}, {url, body, "OpenAI-Project: SECRET"},
+		{url, body, "PRIVATE-TOKEN: SECRET"}, {url, body, "X-Auth-Token: SECRET"}, {url, body, "X-Auth-Key: SECRET"},
+		{url, body, "Ocp-Apim-Subscription-Key: SECRET"}, {url, body, "Stripe-Account: SECRET"}, {url, body, "X-Shopify-Access-Token: SECRET"},
+		{url, body, `Authorization: OAuth oauth_consumer_key="app", oauth_token="SECRET"`},
+		{url, body, `Authorization: OAuth oauth_consumer_key="app", oauth_token="other"`},
+		{url + "/messages/count_tokens", body},
 	} {
 		k, _ := describePost(r[0], r[1], r[2:]...)
 		if ids[k.id] || strings.Contains(k.String()+k.id, "SECRET") {
@@ -44,16 +50,28 @@ func TestAccount_is_a_host_a_credential_and_a_model(t *testing.T) {
 	if first != second {
 		t.Errorf("got %+v and %+v; want one account", first, second)
 	}
+	const oauth1 = `Authorization: OAuth oauth_consumer_key="app", oauth_token="user", oauth_nonce=`
+	first, _ = describePost(url, "", oauth1+`"1"`, "Idempotency-Key: 1")
+	second, _ = describePost(url, "", oauth1+`"2"`, "Idempotency-Key: 2")
+	if first != second {
+		t.Errorf("OAuth 1: got %+v and %+v; want one account", first, second)
+	}
 }
 
 func TestModel_is_in_the_path_or_in_the_body(t *testing.T) {
 	t.Parallel()
 	for path, want := range map[string]string{
 		"/v1/messages": "of_the_body_",
-		"/openai/deployments/chat/chat/completions": "chat",
-		"/model/arn%3Aprofile%2Fx/invoke":           "arn:profile/x",
-		"/v1beta/models/gemini-x:generateContent":   "gemini-x",
-		"/model/anthropic.claude-x-v1:0/invoke":     "anthropic.claude-x-v1:0",
+		"/openai/deployments/chat/chat/completions":                                        "chat",
+		"/model/arn%3Aprofile%2Fx/invoke":                                                  "arn:profile/x",
+		"/v1beta/models/gemini-x:generateContent":                                          "gemini-x",
+		"/model/anthropic.claude-x-v1:0/invoke":                                            "anthropic.claude-x-v1:0",
+		"/v1/projects/p/locations/l/publishers/anthropic/models/claude-x:streamRawPredict": "claude-x",
+		"/models/chat/completions":                                                         "of_the_body_",
+		"/repos/o/r/deployments/42/statuses":                                               "of_the_body_",
+		"/repos/o/r/contents/app/models/user.rb":                                           "of_the_body_",
+		"/cars/model/beetle/parts":                                                         "of_the_body_",
+		"/v1/models/report:archive":                                                        "of_the_body_",
 	} {
 		if k, _ := describePost("https://example.com"+path, "{\"model\":\"of the body\x1b\"}"); k.model != want {
 			t.Errorf("%s: got %q; want %q", path, k.model, want)

@@ -45,6 +45,9 @@ func inScene(t *testing.T, test func(s *scene)) {
 }
 
 func (s *scene) receive(r *http.Request) (*http.Response, error) {
+	if r.Body == nil {
+		r.Body = http.NoBody
+	}
 	defer r.Body.Close()
 	body, err := io.ReadAll(r.Body)
 	s.mu.Lock()
@@ -65,6 +68,11 @@ func status(code int, headers ...string) reply { return reply{code, headers} }
 // tokens returns a success that reports a bucket of 60,000 tokens a minute.
 func tokens(remaining int) reply {
 	return status(200, "x-ratelimit-limit-tokens: 60000", fmt.Sprint("x-ratelimit-remaining-tokens: ", remaining))
+}
+
+// exhausted returns a rejection that its own headers explain. They name a Retry-After in seconds, unless that is 0.
+func exhausted(code, retryAfter int, headers ...string) reply {
+	return status(code, slices.Concat(tokens(0).headers, headers, []string{fmt.Sprint("Retry-After: ", retryAfter)})...)
 }
 
 func (r reply) response() *http.Response {
@@ -144,4 +152,19 @@ func (s *scene) wantAbout(what string, got, want time.Duration) {
 	if (got - want).Abs() > 400*time.Millisecond {
 		s.Errorf("%s after %v; want about %v", what, got, want)
 	}
+}
+
+// stored returns the state in Redis of the scene's only account.
+func (s *scene) stored() *state {
+	s.Helper()
+	s.redis.mu.Lock()
+	defer s.redis.mu.Unlock()
+	if len(s.redis.values) != 1 {
+		s.Fatalf("got %d accounts; want one", len(s.redis.values))
+	}
+	var only state
+	for _, value := range s.redis.values {
+		only = value.current()
+	}
+	return &only
 }

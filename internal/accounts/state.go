@@ -1,14 +1,15 @@
 package accounts
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
-	"slices"
 	"time"
 )
 
-// All times in a state are seconds, and count from the moment that it describes. So no clock is compared with
-// another, and a clock that is set back prolongs nothing. account.lua repeats advance, delay and take.
+// All times in a state are seconds. They count from the moment that it describes, or are readings of its Clock. So no
+// clock is compared with another, and a clock that is set back prolongs nothing. account.lua repeats advance, delay
+// and take.
 
 const (
 	// reserveShare of each bucket stays free for errors of the estimates, and for other programs that use the key.
@@ -16,8 +17,10 @@ const (
 	reserveShare = 0.1
 	// lowestUrgent is the last priority that counts as urgent.
 	lowestUrgent = 2
-	// stagger is the time between requests while nothing is known, and after a rejection.
+	// stagger is the time between requests while nothing is known, and after a pause.
 	stagger = 0.2
+	// leeway is how late a request may be without delaying the next. Timers are too coarse for a fast pace.
+	leeway = 0.02
 	// lineTTL is how long the line of a process counts after it has last asked.
 	lineTTL = 1.0
 )
@@ -43,38 +46,38 @@ func (c cost) plus(other cost, times float64) cost {
 	return c
 }
 
+// since returns how much a sum has grown.
+func (c cost) since(earlier cost) cost {
+	for u := range c {
+		c[u] = max(c[u]-earlier[u], 0)
+	}
+	return c
+}
+
 // state is the copy of one account's limits. It is stored as JSON.
 type state struct {
-	Host    string `json:"host"`
-	Model   string `json:"model"`
-	Version int    `json:"version"` // the number of swaps in Redis
+	Host    string  `json:"host"`
+	Model   string  `json:"model"`
+	Limit   string  `json:"limit"`
+	Version int     `json:"version"` // the number of swaps in Redis
+	Clock   float64 `json:"clock"`   // the age of the state
 
 	Buckets map[string]bucket `json:"buckets,omitempty"` // by a name for people, such as "input tokens"
 	Taken   cost              `json:"taken"`             // by all requests so far
 
-	Pause  float64 `json:"pause"`    // after a rejection: the time until it ends
-	Status int     `json:"status"`   // of the last rejection
-	Pauses int     `json:"pauses"`   // so far
-	InARow int     `json:"in_a_row"` // pauses since the provider last accepted a request
-
-	Gap  float64 `json:"gap"`  // the least time between two requests
-	Next float64 `json:"next"` // what is left of the present gap
+	Pause float64 `json:"pause"` // the time until it ends
+	Gap   float64 `json:"gap"`   // the least time between two requests
+	Next  float64 `json:"next"`  // what is left of the present gap; down to -leeway
 
 	Lines map[string]head `json:"lines,omitempty"` // by the id of a process whose requests wait
-}
 
-// bucket is the copy of one of the provider's token buckets.
-type bucket struct {
-	Unit  unit    `json:"unit"`
-	Limit float64 `json:"limit"` // as the provider reports it, usually for a minute
-	Size  float64 `json:"size"`  // less than Limit if that is enforced over seconds
-	Rate  float64 `json:"rate"`  // of the refill, a second
-	Left  float64 `json:"left"`
-	Valid float64 `json:"valid"` // how much longer it may hold requests back, unless a response confirms it
+	// The script leaves these alone.
+	Pace      pace    `json:"pace"`
+	Status    int     `json:"status"`               // of the rejection that caused the last pause
+	Code      string  `json:"code,omitempty"`       // the provider's for an account without credit, until it accepts a request
+	IsDenied  bool    `json:"is_denied,omitempty"`  // the last response has denied the credential
+	StalledAt float64 `json:"stalled_at,omitempty"` // when the first of the rejections came that no other response has followed
 }
-
-// reserve is bounded by the refill, so that a limit for a day is used up.
-func (b bucket) reserve() float64 { return reserveShare * min(b.Size, 60*b.Rate) }
 
 // head is the first request in the line of a process.
 type head struct {
@@ -92,7 +95,7 @@ func (h head) precedes(other head) bool {
 	return h.Age > other.Age
 }
 
-func newState(key key) state { return state{Host: key.host, Model: key.model, Gap: stagger} }
+func newState(k key) state { return state{Host: k.host, Model: k.model, Limit: k.limit, Gap: stagger} }
 
 // clone returns a state that shares nothing with s.
 func (s *state) clone() state {
@@ -104,8 +107,9 @@ func (s *state) clone() state {
 // advance lets time pass.
 func (s *state) advance(d time.Duration) {
 	passed := max(d.Seconds(), 0)
+	s.Clock += passed
 	s.Pause = max(s.Pause-passed, 0)
-	s.Next = max(s.Next-passed, 0)
+	s.Next = max(s.Next-passed, -leeway)
 	for name, b := range s.Buckets {
 		b.Left = min(b.Left+b.Rate*passed, b.Size)
 		b.Valid = max(b.Valid-passed, 0)
@@ -144,30 +148,43 @@ func (s *state) ahead(process string, h head) (sum cost) {
 	return sum
 }
 
-// missing returns how much a bucket lacks for a request with this priority and cost.
-func (b bucket) missing(priority int, own, ahead cost) float64 {
-	reserve := b.reserve()
-	if priority <= lowestUrgent {
-		reserve /= 2
-	}
-	return min(own[b.Unit]+reserve, b.Size) + ahead[b.Unit] - b.Left
-}
-
 // delay returns how long a request has to wait if others with the cost ahead go first, and the cause for people.
 func (s *state) delay(h head, ahead cost) (seconds float64, cause string) {
-	seconds = max(s.Pause, s.Next) + ahead[requests]*s.Gap
+	seconds = max(s.Next+ahead[requests]*s.Gap, 0)
 	cause = "requests start one by one"
+	if s.Pause > 0 {
+		seconds = max(seconds, s.Pause+ahead[requests]*s.Gap)
+	}
 	own := s.plausible(h.Cost)
-	for _, name := range slices.Sorted(maps.Keys(s.Buckets)) {
-		b := s.Buckets[name]
-		if refill := min(b.missing(h.Priority, own, ahead)/b.Rate, b.Valid); refill > seconds {
+	for name, b := range s.Buckets {
+		refill := b.delay(h.Priority, own, ahead)
+		if refill > seconds || (refill == seconds && refill > 0 && name < cause) {
 			seconds, cause = refill, name
 		}
 	}
 	if s.Pause > 0 {
 		cause = fmt.Sprint("paused after a ", s.Status)
 	}
-	return seconds, cause
+	return seconds, cmp.Or(s.lackOfCredit(), cause)
+}
+
+// lackOfCredit returns a cause with the provider's code, or "".
+func (s *state) lackOfCredit() string {
+	if s.Code == "" {
+		return ""
+	}
+	return "out of credit or quota: " + printable(s.Code)
+}
+
+// usedUp returns the seconds until the reset of the windows that have no room for a request, or 0.
+func (s *state) usedUp(estimate cost) (seconds float64) {
+	own := s.plausible(estimate)
+	for _, b := range s.Buckets {
+		if b.Kind == window && b.IsClosed && b.Valid > 0 && own[b.Unit] > b.Left {
+			seconds = max(seconds, b.ResetAt-s.Clock)
+		}
+	}
+	return seconds
 }
 
 // take charges a request if it may be sent now. Otherwise it notes the line of its process.
@@ -182,7 +199,7 @@ func (s *state) take(process string, h head) (isGranted bool) {
 	delete(s.Lines, process)
 	own := s.plausible(h.Cost)
 	s.Taken = s.Taken.plus(own, 1)
-	s.Next = s.Gap
+	s.Next += s.Gap
 	for name, b := range s.Buckets {
 		if b.missing(h.Priority, own, cost{}) > 0 { // it is no longer valid, but may still be right
 			s.Next = max(s.Next, stagger)
@@ -197,12 +214,15 @@ func (s *state) take(process string, h head) (isGranted bool) {
 func (s *state) merge(own state) {
 	for name, b := range own.Buckets {
 		if shared, found := s.Buckets[name]; !found || b.Left < shared.Left {
+			b.ResetAt += s.Clock - own.Clock
 			s.setBucket(name, b)
 		}
 	}
 	if own.Pause > s.Pause {
-		s.Pause, s.Status, s.InARow, s.Gap = own.Pause, own.Status, own.InARow, own.Gap
-		s.Pauses++
+		s.Pause, s.Status, s.Code = own.Pause, own.Status, own.Code
+		s.Pace.beginPause(s.Taken[requests], s.Clock)
+		s.Pace.InARow = own.Pace.InARow
+		s.Gap = s.Pace.gap()
 	}
 }
 
@@ -224,7 +244,7 @@ func (s *state) waiting() (n int) {
 // isUsable reports whether a state from Redis can be computed with.
 func (s *state) isUsable() bool {
 	for _, b := range s.Buckets {
-		if b.Unit < 0 || b.Unit >= units || b.Rate <= 0 {
+		if b.Unit < 0 || b.Unit >= units || b.Rate < 0 {
 			return false
 		}
 	}

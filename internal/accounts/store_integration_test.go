@@ -70,10 +70,11 @@ func drawState(t *rapid.T) state {
 	s := newState(anyKey)
 	s.Version, s.Taken = rapid.IntRange(0, 1).Draw(t, "version"), drawHead(t).Cost
 	s.Pause, s.Gap, s.Next = seconds.Draw(t, "pause"), seconds.Draw(t, "gap"), seconds.Draw(t, "next")
+	s.Clock, s.Pace.Marks = seconds.Draw(t, "clock"), "..x"
 	for i := range rapid.IntRange(0, 3).Draw(t, "buckets") {
 		size := rapid.SampledFrom([]float64{2, 1000, 5000}).Draw(t, "size")
 		s.setBucket(fmt.Sprint("bucket ", i), bucket{
-			Unit: unit(rapid.IntRange(0, 3).Draw(t, "unit")), Limit: size, Size: size, Rate: rapid.SampledFrom([]float64{0.01, 20}).Draw(t, "rate"),
+			Unit: unit(rapid.IntRange(0, 3).Draw(t, "unit")), Limit: size, Size: size, Rate: rapid.SampledFrom([]float64{0, 0.01, 20}).Draw(t, "rate"),
 			Left: size * float64(rapid.IntRange(0, 20).Draw(t, "left")) / 20, Valid: rapid.SampledFrom([]float64{0, 300}).Draw(t, "valid"),
 		})
 	}
@@ -128,6 +129,36 @@ func TestKeys_expire(t *testing.T) {
 			if ttl := store.client.PTTL(t.Context(), name).Val(); ttl <= 0 || ttl > idleTTL {
 				t.Errorf("%s has a TTL of %v; want at most %v", name, ttl, idleTTL)
 			}
+		}
+	})
+}
+
+func TestAccount_with_a_window_is_kept_until_its_reset(t *testing.T) {
+	onEachDeployment(t, func(t *testing.T, store redisStore) {
+		s := newState(anyKey)
+		s.setBucket("requests", bucket{Kind: window, Size: 60, ResetAt: hour})
+		_, _, err := store.swap(t.Context(), anyKey, s)
+		must(t, err)
+		_, _, err = store.take(t.Context(), key{id: "other"}, "own", head{})
+		must(t, err)
+		for _, name := range []string{store.space.Account(anyKey.id), store.space.Accounts()} {
+			if ttl := store.client.PTTL(t.Context(), name).Val(); ttl < 58*time.Minute || ttl > time.Hour {
+				t.Errorf("%s has a TTL of %v; want an hour", name, ttl)
+			}
+		}
+	})
+}
+
+func TestAdmin_lists_an_account_of_version_0_6(t *testing.T) {
+	onEachDeployment(t, func(t *testing.T, store redisStore) {
+		const stored = `{"host":"api.example.com","model":"large","version":3,"taken":[3,9,0,9],"pause":240,"status":429,"pauses":1,` +
+			`"in_a_row":1,"gap":0.2,"next":0,"buckets":{"tokens":{"unit":3,"limit":60,"size":60,"rate":1,"left":0,"valid":300}}}`
+		ctx, now := t.Context(), time.Now()
+		must(t, store.client.Set(ctx, store.space.Account("old"), fmt.Sprint(now.UnixMicro(), " ", stored), idleTTL).Err())
+		must(t, store.client.ZAdd(ctx, store.space.Accounts(), redis.Z{Score: float64(now.Add(idleTTL).UnixMilli()), Member: "old"}).Err())
+		all, err := NewAdmin(store.client, store.space).List(ctx, 10)
+		if len(all) != 1 || all[0].Rejection != 429 || all[0].Buckets[0].PerMinute != 60 {
+			t.Errorf("got %+v, %v; want the paused account", all, err)
 		}
 	})
 }

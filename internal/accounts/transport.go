@@ -1,10 +1,9 @@
 package accounts
 
 import (
-	"bytes"
 	"cmp"
+	"context"
 	"fmt"
-	"io"
 	"net/http"
 	"time"
 )
@@ -25,102 +24,55 @@ func (t Transport) RoundTrip(request *http.Request) (*http.Response, error) {
 		return nil, fmt.Errorf("temporalredis: Transport.MaxWait is %v; use a positive duration, or 0 for %v", t.MaxWait, defaultMaxWait)
 	}
 	t.MaxWait = cmp.Or(t.MaxWait, defaultMaxWait)
-	if t.Base == nil {
-		t.Base = http.DefaultTransport
+	ctx := request.Context()
+	isReentry := ctx.Value(defaultKey{}) != nil
+	switch {
+	case t.Base != nil:
+	case isReentry:
+		t.Base = initialDefault
+	default:
+		t.Base = defaultBase{}
 	}
-	caller, isInActivity := request.Context().Value(callerKey{}).(Caller)
-	if !isInActivity || request.URL == nil {
-		return t.Base.RoundTrip(request)
+
+	caller, isInActivity := ctx.Value(callerKey{}).(Caller)
+	switch {
+	case isReentry, request.URL == nil:
+	case isInActivity:
+		return t.send(request, caller)
+	case ctx.Value(unlimitedKey{}) == nil:
+		unlimited.warn(request.URL.Host)
 	}
-	return t.sendUntilAccepted(request, caller)
+	return t.Base.RoundTrip(request)
 }
 
-// sendUntilAccepted sends a request in its turn, and again after each rejection.
-func (t Transport) sendUntilAccepted(request *http.Request, caller Caller) (*http.Response, error) {
+func (t Transport) send(request *http.Request, caller Caller) (*http.Response, error) {
+	arrived := time.Now()
 	var owner string
 	if t.Account != nil {
 		owner = t.Account(request)
 	}
-	key, estimate := describe(request, owner)
-	registry := caller.Accounts()
-	account, done := registry.use(key)
-	defer done()
-	turn := &ticket{priority: caller.Priority(), arrived: time.Now(), cost: estimate, wake: make(chan struct{}, 1)}
-	giveUp := turn.arrived.Add(t.MaxWait)
-
-	var rejection *http.Response // the last
-	for {
-		grant, err := account.admit(request, turn, caller, giveUp)
-		switch {
-		case rejection != nil:
-			err = cmp.Or(err, request.Context().Err()) // the last heartbeat of the wait may have canceled it
-			if err == nil {
-				request, err = rewind(request) // only now, since Base may still have been reading the same reader
-			}
-			if err != nil {
-				return rejection, nil // the provider's own words help more
-			}
-			_ = rejection.Body.Close()
-		case err != nil:
-			closeBody(request)
-			return nil, err
-		}
-
-		registry.metrics.sent(key.host)
-		response, err := t.Base.RoundTrip(request)
-		if err != nil {
-			return nil, err
-		}
-		correction := newCorrection(grant, response, t.MaxWait)
-		account.correct(correction)
-		if !correction.isRejection() {
-			return response, nil
-		}
-
-		registry.metrics.rejected(key.host, response.StatusCode)
-		canRewind := !hasBody(request) || request.GetBody != nil
-		if !canRewind || correction.pause >= time.Until(giveUp) {
-			return response, nil
-		}
-		rejection = keep(response)
+	request, err := buffered(request)
+	if err != nil {
+		return nil, err
 	}
+	c := newCall(t, request, describe(request, owner), caller, arrived)
+	defer c.end()
+	return c.sendUntilAccepted()
 }
 
-func closeBody(request *http.Request) {
-	if request.Body != nil {
-		_ = request.Body.Close()
-	}
-}
+// initialDefault is http.DefaultTransport before the program can have put a Transport there.
+var initialDefault = http.DefaultTransport
 
-// rewind returns a request that was sent, ready to be sent again.
-func rewind(request *http.Request) (again *http.Request, err error) {
-	again = request.Clone(request.Context())
-	if hasBody(request) {
-		again.Body, err = request.GetBody()
-	}
-	return again, err
-}
+// defaultKey marks the context of a request that a Transport has passed to http.DefaultTransport.
+type defaultKey struct{}
 
-// keep reads the body of a rejection into memory. That frees its connection during the wait, and lets the caller read it
-// after the request's context has ended. The rest of a long body stays unread, and one that stalls is cut off.
-func keep(response *http.Response) *http.Response {
-	const longest, slowest = 64 << 10, 5 * time.Second
-	if response.Body == nil { // test doubles leave it out
-		response.Body = http.NoBody
+// defaultBase is http.DefaultTransport, which may itself be a Transport, or wrap one.
+type defaultBase struct{}
+
+func (defaultBase) RoundTrip(request *http.Request) (*http.Response, error) {
+	base := http.DefaultTransport
+	if _, isPlain := base.(*http.Transport); !isPlain {
+		request = request.WithContext(context.WithValue(request.Context(), defaultKey{}, true))
 	}
-	body := response.Body
-	cutOff := time.AfterFunc(slowest, func() { _ = body.Close() })
-	var kept bytes.Buffer
-	_, err := io.CopyN(&kept, body, longest)
-	cutOff.Stop()
-	if err == io.EOF { //nolint:errorlint // readers return it unwrapped
-		_ = body.Close()
-		response.Body = io.NopCloser(&kept)
-		return response
-	}
-	response.Body = struct {
-		io.Reader
-		io.Closer
-	}{io.MultiReader(&kept, body), body}
-	return response
+	return base.RoundTrip(request)
 }

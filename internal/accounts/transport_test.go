@@ -108,54 +108,9 @@ func TestLargeRequest_is_not_starved_by_the_small_ones_of_another_worker(t *test
 	})
 }
 
-func TestRejection_pauses_all_workers_and_requests_restart_one_by_one(t *testing.T) {
-	for _, code := range []int{429, 503, 529} {
-		t.Run(fmt.Sprint(code), func(t *testing.T) {
-			inScene(t, func(s *scene) {
-				first := []reply{tokens(60_000), status(code, "Retry-After: 30")}
-				s.respond = func(n int) *http.Response {
-					if n < len(first) {
-						return first[n].response()
-					}
-					pass(5 * time.Second)
-					return tokens(60_000).response()
-				}
-				s.call(s.a, "first", 10)
-				var all sync.WaitGroup
-				all.Go(func() { s.call(s.a, "rejected", 10) })
-				s.settle()
-				for range 3 {
-					all.Go(func() { s.call(s.b, "other", 10) })
-				}
-				all.Wait()
-
-				sent := s.arrivals()
-				if len(sent) != 6 || sent[2].body != sent[1].body {
-					t.Fatalf("got %v; want the rejected request again, and then three others", sent)
-				}
-				s.wantAbout("it was sent again", sent[2].at, 30*time.Second)
-				for i := 3; i < len(sent); i++ {
-					if gap := sent[i].at - sent[i-1].at; gap < 190*time.Millisecond {
-						t.Errorf("request %d followed after %v; want 200ms", i, gap)
-					}
-				}
-				if got, want := s.b.reported()[0].Cause, fmt.Sprint("paused after a ", code); got != want {
-					t.Errorf("got the cause %q; want %q", got, want)
-				}
-				metrics := s.a.registry.metrics.all
-				requests := testutil.ToFloat64(metrics.ProviderRequests.WithLabelValues("api.example.com"))
-				rejected := testutil.ToFloat64(metrics.ProviderRejections.WithLabelValues("api.example.com", fmt.Sprint(code)))
-				if requests != 3 || rejected != 1 {
-					t.Errorf("the metrics have %v requests and %v rejections; want 3 and 1", requests, rejected)
-				}
-			})
-		})
-	}
-}
-
 func TestRejection_leaves_other_accounts_alone(t *testing.T) {
 	inScene(t, func(s *scene) {
-		s.script(status(429, "Retry-After: 30"))
+		s.script(exhausted(429, 30))
 		var all sync.WaitGroup
 		all.Go(func() { s.call(s.a, "rejected", 10) })
 		s.settle()
@@ -179,20 +134,6 @@ func TestAccount_replaces_the_credential(t *testing.T) {
 	})
 }
 
-func TestRejections_without_a_time_back_off(t *testing.T) {
-	inScene(t, func(s *scene) {
-		s.script(slices.Repeat([]reply{status(529)}, 7)...)
-		s.call(s.a, "call", 10)
-		sent := s.arrivals()
-		for i, seconds := range []float64{1, 2, 4, 8, 10, 10, 10} {
-			want := durationOf(seconds)
-			if got := sent[i+1].at - sent[i].at; got < want*3/4 || got > want*13/10 {
-				t.Errorf("pause %d took %v; want about %v", i+1, got, want)
-			}
-		}
-	})
-}
-
 func TestOtherFailures_are_not_sent_again(t *testing.T) {
 	inScene(t, func(s *scene) {
 		codes := []int{400, 401, 408, 500, 502, 504}
@@ -206,16 +147,6 @@ func TestOtherFailures_are_not_sent_again(t *testing.T) {
 			t.Errorf("got %v after %d tries; want the error of the first", err, tries)
 		}
 		s.wantAbout("all were sent", time.Since(s.start), 0)
-	})
-}
-
-func TestRequest_without_GetBody_is_sent_once(t *testing.T) {
-	inScene(t, func(s *scene) {
-		s.script(status(429, "Retry-After: 1"))
-		r := request(s.a.activity(s.Context(), normal), "once", 10)
-		r.GetBody = nil
-		s.want(r, 429)
-		s.wantAbout("it arrived whole", s.sentAt("once"), 0)
 	})
 }
 
@@ -276,21 +207,22 @@ func TestWait_that_ends_returns_the_last_rejection_or_says_why(t *testing.T) {
 			inScene(t, func(s *scene) {
 				ctx := s.a.activity(end(s), normal)
 				s.respond = func(n int) *http.Response {
-					response := status(529, fmt.Sprint("Request-Id: ", n)).response()
+					response := exhausted(529, 0, fmt.Sprint("Request-Id: ", n)).response()
 					response.Body = &closer{Reader: response.Body, err: ctx.Err}
 					return response
 				}
 				var all sync.WaitGroup
 				defer all.Wait()
 				all.Go(func() {
-					pass(time.Millisecond)
-					behind := request(ctx, "behind", 10)
+					pass(5 * time.Millisecond)
+					behind := request(ctx, "behind", 50_000)
 					body := &closer{Reader: behind.Body, err: ctx.Err}
 					behind.Body = body
 					_, err := s.outcome(behind)
 					text := fmt.Sprint(err)
-					if !strings.Contains(text, why) || !strings.Contains(text, "api.example.com large") || !strings.Contains(text, "paused after a 529") {
-						t.Errorf("got %q; want the account, its pause and %q", text, why)
+					hasCause := strings.Contains(text, "(paused after a 529)") || strings.Contains(text, "(tokens)")
+					if !strings.Contains(text, why) || !strings.Contains(text, "api.example.com large") || !hasCause {
+						t.Errorf("got %q; want the account, its cause and %q", text, why)
 					}
 					if !errors.Is(err, ctx.Err()) && ctx.Err() != nil || !body.isClosed {
 						t.Errorf("got %v, closed: %v; want the context's error and a closed body", err, body.isClosed)
@@ -350,7 +282,7 @@ func TestRetryAfter_beyond_MaxWait_is_returned_immediately_and_stops_nobody(t *t
 		s.want(request(s.a.activity(s.Context(), normal), "rejected", 10), 429)
 		s.wantAbout("it returned", time.Since(s.start), 0)
 		s.call(s.a, "next", 10)
-		s.wantAbout("the next was sent", s.sentAt("next"), time.Second)
+		s.wantAbout("the next was sent", s.sentAt("next"), 0)
 	})
 }
 
@@ -367,44 +299,6 @@ func TestResponse_streams_through(t *testing.T) {
 	})
 }
 
-// Promise: One response stops an account for MaxWait at most
-func TestOneBadResponse_stops_no_account_for_longer_than_MaxWait(t *testing.T) {
-	const never, probed = 2 * time.Second, defaultMaxWait
-	for name, c := range map[string]struct {
-		limit, remaining, reset, retryAfter string
-		within                              time.Duration
-	}{
-		"minus one":         {"-1", "-1", "-1", "-1", never},
-		"zero":              {"0", "0", "0", "0", never},
-		"nonsense":          {"many", "NaN", "soon", "later", never},
-		"infinite":          {"Inf", "1e999", "1e999", "1e999", never},
-		"only a remainder":  {"", "0", "", "", never},
-		"more than all":     {"10", "1000000", "", "", never},
-		"a day":             {"1000", "0", "24h0m0s", "", 93 * time.Second},
-		"a century":         {"1", "0", "2100-01-01T00:00:00Z", "2100-01-01T00:00:00Z", probed},
-		"Retry-After fits":  {"", "", "", "299", probed},
-		"a tiny limit":      {"1", "0", "99999999", "", probed},
-		"a fraction of one": {"0.0001", "0.00001", "5", "", never},
-	} {
-		t.Run(name, func(t *testing.T) {
-			inScene(t, func(s *scene) {
-				s.script(status(429, "x-ratelimit-limit-requests: "+c.limit, "x-ratelimit-remaining-requests: "+c.remaining,
-					"x-ratelimit-reset-requests: "+c.reset, "Retry-After: "+c.retryAfter))
-				bad := request(s.a.activity(s.Context(), normal), "bad", 10)
-				bad.Body = struct{ io.ReadCloser }{bad.Body}
-				bad.GetBody = nil
-				bad.URL.Path = "/models/large"
-				s.want(bad, 429)
-				s.settle()
-				s.call(s.b, "next", 10)
-				if at := s.sentAt("next"); at > c.within+time.Second {
-					t.Errorf("the next request was sent after %v; want at most %v", at, c.within)
-				}
-			})
-		})
-	}
-}
-
 func TestEstimate_above_the_bucket_blocks_neither_the_call_nor_the_account(t *testing.T) {
 	inScene(t, func(s *scene) {
 		s.script(tokens(30_000))
@@ -419,7 +313,7 @@ func TestOutage_holds_no_request_and_each_process_keeps_to_its_own_copy(t *testi
 	for name, fault := range map[string]func(context.Context) error{"hangs": hangs, "refuses": refuses} {
 		t.Run(name, func(t *testing.T) {
 			inScene(t, func(s *scene) {
-				s.script(tokens(16_000), status(200), status(200), status(429, "Retry-After: 60"))
+				s.script(tokens(16_000), status(200), status(200), exhausted(429, 60))
 				s.call(s.a, "before", 10)
 				s.settle()
 				s.redis.setFault(fault)
@@ -446,7 +340,7 @@ func TestOutage_holds_no_request_and_each_process_keeps_to_its_own_copy(t *testi
 
 func TestWorker_that_was_idle_when_Redis_returned_obeys_the_next_pause(t *testing.T) {
 	inScene(t, func(s *scene) {
-		s.script(status(200), status(429, "Retry-After: 60"))
+		s.script(status(200), exhausted(429, 60))
 		s.redis.setFault(refuses)
 		s.call(s.a, "in the outage", 10)
 		pass(10 * time.Second)

@@ -54,9 +54,10 @@
 //	...:reports                       sorted set: ids of those processes, scored by expiry in ms
 //	...:known                         sorted set: JSON of each "queue" with its limit ("base"), or with the
 //	                                  "identity" of a poller that has the limit; scored by expiry in ms
-//	<ns>:@accounts:{0}                sorted set: ids of accounts at model providers, scored by expiry in ms
+//	<ns>:@accounts:{0}                sorted set: ids of accounts at providers, scored by expiry in ms
 //	...:<id>                          a time in µs, a space, then JSON: the account's limits at that time.
-//	                                  <id> is a hash of its host, credential and model
+//	                                  <id> is a hash of its host, credential, model and limit. Version 0.6.0 has
+//	                                  other ids, since it cannot compute with the later fields of the JSON
 //	<ns>:events:{<channel>}:seq       id of the channel's last event
 //	...:log                           list: its events, as JSON
 //	...:snapshot                      sorted set: its tasks, scored by attempt and status

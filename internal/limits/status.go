@@ -53,21 +53,33 @@ type Status struct {
 // backoffs after Admin.Clear, and do not apply a new rate to a debt.
 func OlderWorkers(s Status) []string { return s.olderWorkers }
 
-// AccountStatus is what a model provider has reported about one of its accounts.
+// AccountStatus is what a provider has reported about one of its accounts.
 type AccountStatus struct {
 	// Buckets are its limits, by name. There are none if the provider reports none.
 	Buckets []Bucket
-	// Cause is why requests wait, for people. DrainsAt estimates when the last of them is sent. Both are zero without waiters.
+	// Cause is why requests wait, for people. DrainsAt estimates when the last of them is sent. Both are zero
+	// without waiters, except that Cause names the provider's code for an account that is out of credit.
 	Cause    string
 	DrainsAt time.Time
 }
 
 // Bucket is one limit of an account.
 type Bucket struct {
-	Name       string // "requests", "tokens", "input tokens" or "output tokens"
+	Name       string // such as "requests", "tokens", "input tokens" or "requests per day"
 	Left, Size int64
-	PerMinute  float64 // its refill
+	PerMinute  float64 // its refill; 0 for a fixed window
+
+	resetsAt time.Time
 }
+
+// WithReset returns the bucket of a fixed window that ends at a time.
+func WithReset(b Bucket, at time.Time) Bucket {
+	b.resetsAt = at
+	return b
+}
+
+// ResetOf returns the end of a bucket's fixed window, or the zero time.
+func ResetOf(b Bucket) time.Time { return b.resetsAt }
 
 // Worker is one process that uses a limit.
 type Worker struct {

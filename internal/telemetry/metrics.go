@@ -30,7 +30,7 @@ type Metrics struct {
 	QueueBudget, QueueDebt                 *prometheus.GaugeVec
 	QueueTokens, QueueRefunds, QueuePaused *prometheus.CounterVec
 
-	ProviderRequests, ProviderRejections, ProviderWait *prometheus.CounterVec
+	ProviderRequests, ProviderRejections, ProviderStalls, ProviderWait *prometheus.CounterVec
 
 	PubSubMsgs, PublishErrors *prometheus.CounterVec
 	PubSubLatency             prometheus.Histogram
@@ -154,9 +154,11 @@ func (m *Metrics) registerQueueLimits(r *registrar) {
 // registerProviders registers the metrics of the Transport. Package accounts bounds their label host.
 func (m *Metrics) registerProviders(r *registrar) {
 	m.ProviderRequests = r.counterVec("redis_provider_requests_total",
-		"Requests that the Transport has sent to a model provider, including those that it has sent again.", "host")
+		"Requests that the Transport has sent, including those that it has sent again.", "host")
 	m.ProviderRejections = r.counterVec("redis_provider_rejections_total",
-		"Requests that a model provider has rejected, by HTTP status.", "host", "status")
+		"Requests that a provider has rejected, by HTTP status.", "host", "status")
+	m.ProviderStalls = r.counterVec("redis_provider_stalled_rejections_total",
+		"Rejections for accounts that have accepted no request for three minutes or more.", "host")
 	m.ProviderWait = r.counterVec("redis_provider_wait_seconds_total",
 		"Time that requests have waited in the Transport.", "host")
 }

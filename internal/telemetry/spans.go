@@ -22,3 +22,12 @@ const (
 
 // AttrEvents is how many events a round trip has sent.
 const AttrEvents = attribute.Key("messaging.batch.message_count")
+
+// SpanProviderWait is a wait of one request in the Transport.
+const SpanProviderWait = "provider.wait"
+
+// Attributes of that span.
+const (
+	AttrProviderAccount = attribute.Key("provider.account") // its name, which has no secret
+	AttrProviderCause   = attribute.Key("provider.cause")   // of a wait that lasts over a second
+)

@@ -61,10 +61,11 @@ type limitRow struct {
 
 // bucketRow is a limits.Bucket. Left is negative in debt.
 type bucketRow struct {
-	Name      string  `json:"name"`
-	Left      int64   `json:"left"`
-	Size      int64   `json:"size"`
-	PerMinute float64 `json:"per_minute"`
+	Name      string    `json:"name"`
+	Left      int64     `json:"left"`
+	Size      int64     `json:"size"`
+	PerMinute float64   `json:"per_minute"`
+	ResetsAt  time.Time `json:"resets_at,omitzero"` // of a fixed window
 }
 
 // overrideRow is a limits.Override.
@@ -241,8 +242,8 @@ func limitRowOf(l *view.Limit, at time.Time) *limitRow {
 	if l.Account != nil {
 		row.Cause = l.Account.Cause
 	}
-	for _, bucket := range l.Buckets() {
-		row.Buckets = append(row.Buckets, bucketRow(bucket))
+	for _, b := range l.Buckets() {
+		row.Buckets = append(row.Buckets, bucketRow{b.Name, b.Left, b.Size, b.PerMinute, limits.ResetOf(b)})
 	}
 	return row
 }

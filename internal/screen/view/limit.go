@@ -92,7 +92,7 @@ func (l *Limit) Cause() Cause {
 		return NoWorkers
 	case l.Reason != limits.Open:
 		return Cause(l.Reason)
-	case l.Account != nil && l.Waiters > 0:
+	case l.Account != nil && (l.Waiters > 0 || l.Account.Cause != ""):
 		return Provider
 	case len(l.Holders) >= max(l.Effective.Concurrency, 1) && !mayBeIdle:
 		return Full

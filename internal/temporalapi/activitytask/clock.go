@@ -33,6 +33,7 @@ type Clock struct {
 	cancelsSDK bool             // that context is the SDK's own; see Propagator
 
 	// For clock_requeue.go and payloads.go.
+	retryAt        time.Time      // before that time, a retry is of no use; zero if unknown
 	unpauseWithin  *time.Duration // not nil: the activity is paused until the report, and then resumes within this time
 	slot           Slot           // while a payload waits; between Begin and End the interceptors have their own
 	slots          *Slots         // of the attempt's worker; nil before Begin, or if it has none

@@ -268,6 +268,39 @@ func backoffAfter(policy *commonpb.RetryPolicy, attempt int32) time.Duration {
 	return time.Duration(min(delay, float64(maximum)))
 }
 
+// RetryAt notes the time before which a retry would fail in the same way. The zero time takes that back.
+func (c *Clock) RetryAt(t time.Time) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.retryAt = t
+}
+
+// longestRetryDelay bounds what a response can do to an activity.
+const longestRetryDelay = time.Hour
+
+// delayRetry gives a failure the delay of Clock.RetryAt, unless it has one. Changing the report instead of the error
+// keeps the error's type, also for the program's interceptors and failure converter.
+func delayRetry(report *workflowservice.RespondActivityTaskFailedRequest) {
+	c := clockOf(report.GetTaskToken())
+	failure := report.GetFailure().GetApplicationFailureInfo()
+	if c == nil || failure == nil || failure.GetNonRetryable() || failure.GetNextRetryDelay().AsDuration() > 0 {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.retryAt.IsZero() {
+		return
+	}
+	delay := min(time.Until(c.retryAt), longestRetryDelay)
+	if timeout := c.task.options.scheduleToClose; timeout > 0 { // the server fails an activity whose retry would come later
+		left := timeout - time.Since(c.task.scheduled)
+		delay = min(delay, left-max(left/10, time.Second))
+	}
+	if delay > 0 {
+		failure.NextRetryDelay = durationpb.New(delay)
+	}
+}
+
 // correctBackoff gives a failure the backoff that it would have without the attempts that were requeued. The server
 // counts those too.
 func correctBackoff(report *workflowservice.RespondActivityTaskFailedRequest) {

@@ -51,6 +51,7 @@ func (n Connection) Intercept(
 	case *workflowservice.RespondActivityTaskFailedRequest:
 		intercepted := time.Now()
 		requeueIfUnread(ctx, request)
+		delayRetry(request)
 		correctBackoff(request)
 		return report(ctx, request.GetTaskToken(), intercepted, send)
 	case *workflowservice.RecordActivityTaskHeartbeatRequest:

@@ -147,6 +147,10 @@ func (p *Provider) cost(r Request) float64 {
 func (p *Provider) admit(r Request) (status int, retryAfter time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	if p.rejectNext && p.account.Rules != Plain { // its headers show the cause
+		p.tokens.refill()
+		p.tokens.level = 0
+	}
 	wait := max(p.requests.until(1), p.tokens.until(p.cost(r)), p.output.until(1))
 	if p.rejectNext || (wait > 0 && p.account.Rules == Plain) {
 		wait = max((wait + time.Second - 1).Truncate(time.Second), minRetryAfter)

@@ -141,16 +141,23 @@ function gauge({ share, steps, label, tone = '' }, ...text) {
 }
 
 function permitGauge({ kind, in_use: inUse, permits, buckets = [] }) {
-  const requests = buckets.find(bucket => bucket.name === 'requests');
-  if (kind === 'account') return requests && element('small', {}, `${compact(Math.max(requests.left, 0))} requests left`);
+  if (kind === 'account') return requestsLeft(buckets);
   if (!permits) return inUse > 0 && number(inUse);
   const label = `${inUse} of ${permits} permits in use`;
   return gauge({ share: inUse / permits, steps: permits, label }, number(inUse), element('small', {}, ` / ${number(permits)}`));
 }
 
+const countsRequests = ({ name }) => name.includes('requests');
+
+/** Of an account's buckets of requests, the one with the fewest. */
+function requestsLeft(buckets) {
+  const [fewest] = buckets.filter(countsRequests).toSorted((a, b) => a.left - b.left);
+  return fewest && element('small', {}, `${compact(Math.max(fewest.left, 0))} requests left`, fewest.resets_at && `, reset in ${left(fewest.resets_at)}`);
+}
+
 /** Of an account's buckets of tokens, the emptiest. */
 function tokenGauge({ buckets = [] }) {
-  const [emptiest] = buckets.filter(bucket => bucket.name !== 'requests').toSorted((a, b) => a.left / a.size - b.left / b.size);
+  const [emptiest] = buckets.filter(bucket => !countsRequests(bucket)).toSorted((a, b) => a.left / a.size - b.left / b.size);
   return emptiest && bucketGauge(emptiest, compact(emptiest.left));
 }
 
@@ -209,8 +216,10 @@ function change(set, describe) {
 }
 
 function bucketLine(bucket) {
+  const refill = bucket.per_minute ? `, refills ${compact(bucket.per_minute)}/min` : '';
+  const returns = bucket.resets_at ? `, resets in ${left(bucket.resets_at)}` : refill;
   return element('p', { class: 'bucket' }, element('span', {}, bucket.name),
-    bucketGauge(bucket, compact(bucket.left), element('small', {}, ` / ${compact(bucket.size)}, refills ${compact(bucket.per_minute)}/min`)));
+    bucketGauge(bucket, compact(bucket.left), element('small', {}, ` / ${compact(bucket.size)}${returns}`)));
 }
 
 function users(title, { workflows = [], others = 0 } = {}, whose) {

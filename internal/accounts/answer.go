@@ -1,0 +1,120 @@
+package accounts
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+)
+
+// answer is what the transport reads from a response.
+type answer struct {
+	status  int
+	arrived time.Time // on this machine's clock
+	gauges  []gauge
+	limit   string // the name of the limit, if the service has several
+
+	// The rest is about rejections.
+	isRejection  bool
+	retryAfter   time.Duration // 0 if it names no time
+	forbidsRetry bool
+	code         string // for an account without credit
+}
+
+// statusOverloaded is Anthropic's.
+const statusOverloaded = 529
+
+// rejections are the statuses that a rejection can have.
+var rejections = []int{http.StatusForbidden, http.StatusTooManyRequests, http.StatusServiceUnavailable, statusOverloaded}
+
+// readAnswer reads a response that has just arrived. It keeps the body of a rejection, and leaves others alone.
+func readAnswer(response *http.Response) answer {
+	a := answer{status: response.StatusCode, arrived: time.Now()}
+	h := readHeaders(response.Header, a.arrived)
+	a.gauges, a.limit = h.gauges()
+	if !slices.Contains(rejections, a.status) {
+		return a
+	}
+	isEmpty := slices.ContainsFunc(a.gauges, func(g gauge) bool { return g.remaining < 1 })
+	if a.status == http.StatusForbidden && !isEmpty && h.Get("Retry-After") == "" { // a lack of rights
+		return a
+	}
+	p := readProblem(keep(response))
+	a.isRejection, a.forbidsRetry = true, h.forbidsRetry()
+	a.retryAfter, a.code = cmp.Or(h.retryAfter(), p.retryDelay()), p.lackOfCredit()
+	return a
+}
+
+// mayHaveBeenExecuted reports whether a rejection can come after the work, as a gateway's does.
+func (a answer) mayHaveBeenExecuted() bool { return a.status == http.StatusServiceUnavailable }
+
+// problem is the error in the body of a rejection, as OpenAI, Anthropic and Google write it. Nothing of it leaves the
+// package but one of the constants in creditCodes.
+type problem struct {
+	Type, Code any
+	Details    json.RawMessage
+}
+
+// detail is Anthropic's details, or an element of Google's.
+type detail struct {
+	ErrorCode  string `json:"error_code"`
+	RetryDelay string
+	Violations []struct{ QuotaID string }
+}
+
+// readProblem returns as much as the body has of that form. A stream has its error in an array.
+func readProblem(body []byte) problem {
+	var envelope struct{ Error problem }
+	_ = json.NewDecoder(bytes.NewReader(bytes.TrimLeft(body, "[ \r\n"))).Decode(&envelope)
+	return envelope.Error
+}
+
+func (p problem) details() (all []detail) {
+	var one detail
+	if json.Unmarshal(p.Details, &one) == nil {
+		return []detail{one}
+	}
+	_ = json.Unmarshal(p.Details, &all) // the same
+	return all
+}
+
+func (p problem) retryDelay() time.Duration {
+	for _, d := range p.details() {
+		if delay, err := time.ParseDuration(d.RetryDelay); err == nil && delay > 0 {
+			return durationOf(delay.Seconds())
+		}
+	}
+	return 0
+}
+
+// creditCodes mean that somebody has to pay. The last is Anthropic's, and the others are OpenAI's.
+var creditCodes = []string{
+	"credit_balance_exhausted", "organization_usage_limit_exceeded", "organization_spend_limit_exceeded",
+	"project_spend_limit_exceeded", "api_key_spend_limit_exceeded", "insufficient_quota",
+	"enforced_spend_limit_reached",
+}
+
+// dailyQuota is a part of the ids of Gemini's quotas for a day.
+const dailyQuota = "PerDay"
+
+// lackOfCredit returns the provider's code for it, or "".
+func (p problem) lackOfCredit() string {
+	codes := []any{p.Code, p.Type}
+	for _, d := range p.details() {
+		codes = append(codes, d.ErrorCode)
+		for _, violation := range d.Violations {
+			if strings.Contains(violation.QuotaID, dailyQuota) {
+				return dailyQuota
+			}
+		}
+	}
+	for _, code := range codes {
+		if text, _ := code.(string); slices.Contains(creditCodes, text) {
+			return text
+		}
+	}
+	return ""
+}

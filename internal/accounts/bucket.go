@@ -1,0 +1,64 @@
+package accounts
+
+// bucket is the copy of one of the provider's limits. Redis' script needs only its first fields.
+type bucket struct {
+	Unit    unit    `json:"unit"`
+	Size    float64 `json:"size"` // less than Limit if that is enforced over seconds
+	Rate    float64 `json:"rate"` // of the refill, a second; 0 for a window
+	Left    float64 `json:"left"`
+	Valid   float64 `json:"valid"`    // how much longer it may hold requests back, unless a response confirms it
+	ResetAt float64 `json:"reset_at"` // on the state's clock
+
+	Kind   kind    `json:"kind,omitempty"`
+	Limit  float64 `json:"limit"`            // as the provider reports it
+	Window float64 `json:"window,omitempty"` // the seconds for which Limit is, if they were stated or learned
+	// Seen is the remainder that was reported last, or the lowest one of a window. Peak is the highest of all, and
+	// LongestReset the longest time until a reset.
+	Seen         float64 `json:"seen"`
+	Peak         float64 `json:"peak"`
+	LongestReset float64 `json:"longest_reset,omitempty"`
+
+	IsClosed         bool `json:"is_closed,omitempty"`         // a window that has nothing more before its reset
+	IsEnforced       bool `json:"is_enforced,omitempty"`       // a request was rejected because it was empty
+	CountsMaxTokens  bool `json:"counts_max_tokens,omitempty"` // a rejection has shown that
+	HasResetInMillis bool `json:"has_reset_in_millis,omitempty"`
+}
+
+// kind is how a bucket gets back what was taken.
+type kind int
+
+const (
+	// refilling is assumed without a reset, and for the headers of model providers.
+	refilling kind = iota
+	// window gets everything back at its reset, and nothing before. To wait for that is also safe for the other kinds,
+	// so it is assumed for all other headers, until responses contradict it.
+	window
+	// sliding was taken for a window, but was far from full after its reset.
+	sliding
+	// receding was taken for a window, but its reset has moved later with its use. It refills.
+	receding
+)
+
+// reserve is bounded by the refill, so that a limit for a day is used up, and so is a window.
+func (b bucket) reserve() float64 { return reserveShare * min(b.Size, 60*b.Rate) }
+
+// missing returns how much a bucket lacks for a request with this priority and cost.
+func (b bucket) missing(priority int, own, ahead cost) float64 {
+	reserve := b.reserve()
+	if priority <= lowestUrgent {
+		reserve /= 2
+	}
+	return min(own[b.Unit]+reserve, b.Size) + ahead[b.Unit] - b.Left
+}
+
+// delay returns for how many seconds the bucket holds such a request back.
+func (b bucket) delay(priority int, own, ahead cost) float64 {
+	missing := b.missing(priority, own, ahead)
+	switch {
+	case missing <= 0:
+		return 0
+	case b.Rate == 0:
+		return b.Valid
+	}
+	return min(missing/b.Rate, b.Valid)
+}

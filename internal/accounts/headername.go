@@ -1,0 +1,166 @@
+package accounts
+
+import (
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// field is what a header says about a limit.
+type field int
+
+const (
+	limitField field = iota // also that of a name without a field, such as "X-Rate-Limit"
+	remainingField
+	resetField
+	windowField
+	usageField // "1/40": what is used, and the limit
+	nameField  // which of several limits the response is about
+)
+
+var fieldWords = map[string]field{
+	"limit": limitField, "max": limitField, "remaining": remainingField, "reset": resetField,
+	"period": windowField, "renewalperiod": windowField, "interval": windowField, "window": windowField,
+	"resource": nameField, "bucket": nameField, "name": nameField,
+}
+
+const (
+	minute = 60.0
+	hour   = 60 * minute
+	day    = 24 * hour
+)
+
+// timeWords have their lengths in seconds.
+var timeWords = map[string]float64{
+	"ms": 0.001, "millis": 0.001, "milliseconds": 0.001,
+	"s": 1, "sec": 1, "second": 1, "seconds": 1, "secondly": 1,
+	"m": minute, "min": minute, "minute": minute, "minutes": minute,
+	"h": hour, "hour": hour, "hours": hour, "hourly": hour,
+	"d": day, "day": day, "days": day, "daily": day,
+	"week": 7 * day, "weekly": 7 * day, "month": 30 * day, "monthly": 30 * day,
+}
+
+var (
+	// marker separates the words of the service from those about the limit.
+	marker = regexp.MustCompile(`rate-?limit|tokenlimit|call-limit$`)
+	word   = regexp.MustCompile(`[a-z]+|[0-9]+`)
+
+	requestWords = []string{"requests", "request", "req", "calls"}
+	tokenWords   = []string{"tokens", "token", "bysize"}
+	// scopeWords say whose limit it is, and leave its unit alone.
+	scopeWords = []string{"account", "app", "burst", "client", "global", "ip", "key", "org", "organization", "project", "user"}
+)
+
+// headerName is what the words of a header's name say.
+type headerName struct {
+	field    field
+	timeUnit float64 // of the value, in seconds; 0 if the name has none
+	subject  subject
+}
+
+// subject is the limit that a header is about. Headers with equal subjects belong together.
+type subject struct {
+	service string // the words before the marker, such as "anthropic"
+	words   string // those after it, without the field and the window, such as "input tokens"
+	window  float64
+}
+
+// readName reports false for a header that is not about a rate limit.
+func readName(name string) (n headerName, found bool) {
+	name = strings.ToLower(name)
+	if !strings.Contains(name, "limit") { // spares most headers the rest
+		return n, false
+	}
+	at := marker.FindStringIndex(name)
+	if at == nil {
+		return n, false
+	}
+	before, after := word.FindAllString(name[:at[0]], -1), word.FindAllString(name[at[1]:], -1)
+	switch name[at[0]:at[1]] {
+	case "tokenlimit":
+		after = append(after, "tokens")
+	case "call-limit":
+		n.field = usageField
+	}
+
+	isField := func(w string) bool { _, is := fieldWords[w]; return is }
+	if i := slices.IndexFunc(after, isField); i >= 0 {
+		n.field = fieldWords[after[i]]
+		after = slices.Delete(after, i, i+1)
+	}
+	n.subject.service, n.subject.words = n.withoutTimes(before), n.withoutTimes(after)
+	return n, true
+}
+
+// withoutTimes notes the time that some words name, and returns the other words.
+func (n *headerName) withoutTimes(words []string) string {
+	var others []string
+	for i := 0; i < len(words); i++ {
+		count := 1
+		number, err := strconv.Atoi(words[i])
+		hasCount := err == nil && i+1 < len(words) && timeWords[words[i+1]] > 0
+		if hasCount {
+			count = number
+			i++
+		}
+		w := words[i]
+		length := timeWords[w]
+		switch {
+		case w == "x", w == "per", w == "after", w == "at", w == "in":
+		case length == 0, len(w) == 1 && !hasCount:
+			others = append(others, w)
+		case n.field == windowField, n.field == resetField && !hasCount && (length < 1 || w == "seconds"):
+			n.timeUnit = length
+		default:
+			n.subject.window = float64(count) * length
+		}
+	}
+	return strings.Join(others, " ")
+}
+
+// unit returns what a limit counts. isSpelledOut means that the name says so, as those of model providers do.
+// It reports false for anything else, such as images, points or concurrent requests.
+func (s subject) unit() (u unit, isSpelledOut, isKnown bool) {
+	words := strings.Fields(s.words)
+	has := func(some ...string) bool {
+		return slices.ContainsFunc(words, func(w string) bool { return slices.Contains(some, w) })
+	}
+	switch {
+	case strings.Contains(s.service+s.words, "concurren"):
+		return 0, false, false
+	case has(tokenWords...) && has("output", "generated"):
+		return output, true, true
+	case has(tokenWords...) && has("input", "prompt"):
+		return input, true, true
+	case has(tokenWords...):
+		return inputAndOutput, true, true
+	case has(requestWords...):
+		return requests, true, true
+	}
+	hasOtherNoun := slices.ContainsFunc(words, func(w string) bool { return !slices.Contains(scopeWords, w) })
+	return requests, false, !hasOtherNoun
+}
+
+// String returns a name for people, such as "input tokens" or "requests per day".
+func (s subject) String() string {
+	name := s.words
+	if _, isSpelledOut, _ := s.unit(); !isSpelledOut {
+		name = strings.TrimSpace(name + " requests")
+	}
+	switch name {
+	case "req":
+		name = "requests"
+	case "bysize":
+		name = "tokens"
+	}
+	if s.window == 0 {
+		return name
+	}
+	for _, length := range []string{"second", "minute", "hour", "day", "week", "month"} {
+		if timeWords[length] == s.window {
+			return name + " per " + length
+		}
+	}
+	return name + " per " + strconv.FormatFloat(s.window, 'f', -1, 64) + " s"
+}

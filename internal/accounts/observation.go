@@ -1,0 +1,293 @@
+package accounts
+
+import (
+	"cmp"
+	"math"
+)
+
+const (
+	// longestMinute is the most seconds that a bucket for a minute needs to refill, with room for rounding.
+	longestMinute = 65.0
+	// longestWindow bounds resets, and so the TTL of an account.
+	longestWindow = 32 * day
+	// sameReset is how far two reports of one instant may differ: they are rounded, and clocks differ.
+	sameReset = 2.5
+)
+
+// observation is one gauge of a response, with all that is needed to correct its bucket. Its times are readings of
+// the state's clock, or seconds.
+type observation struct {
+	gauge
+	status     int
+	isRejected bool
+	retryAfter float64
+	maxWait    float64
+
+	cost       cost   // the request's estimate
+	granted    bucket // the copy just after the request was charged; zero if there was none
+	takenSince cost   // by later requests
+	sentAt     float64
+	arrivedAt  float64
+}
+
+func (o observation) latency() float64 { return max(o.arrivedAt-o.sentAt, 0) }
+func (o observation) resetAt() float64 { return o.arrivedAt + o.reset.seconds }
+func (o observation) hasReset() bool   { return o.reset.form != noTime }
+func (o observation) need() float64    { return max(o.cost[o.unit], 1) }
+
+// isProof reports whether the bucket explains a rejection: it has less than the cost, which it could hold.
+func (o observation) isProof() bool {
+	return o.isRejected && o.remaining < o.need() && (o.limit == 0 || o.need() <= o.limit)
+}
+
+// isTooLarge reports whether a request was rejected that the bucket cannot hold, although it was nearly full.
+func (o observation) isTooLarge() bool {
+	const nearlyFull = 0.8
+	return o.isRejected && o.limit > 0 && o.need() > o.limit && o.remaining >= nearlyFull*o.limit
+}
+
+// correct returns the bucket after the observation, and whether that is a proof. b is zero if it is new.
+func (o observation) correct(b bucket) (_ bucket, isProof bool) {
+	b = o.withLimit(b)
+	isNew := b.Size == 0
+	if o.fallsLikeMilliseconds(b) {
+		b.HasResetInMillis, b.ResetAt, b.LongestReset = true, 0, 0
+	}
+	if b.HasResetInMillis && o.reset.form == bareNumber {
+		o.reset.seconds /= 1000
+	}
+	o.reset.seconds = min(o.reset.seconds, longestWindow)
+	if o.isOfEarlierWindow(b) {
+		return b, false
+	}
+
+	b = o.withUnit(b, isNew)
+	o.unit = b.Unit
+	b.IsEnforced = b.IsEnforced || o.isProof()
+	b.LongestReset = max(b.LongestReset, o.reset.seconds)
+	b.Window = cmp.Or(o.window, b.Window)
+	kind := o.kindOf(b, isNew)
+	if kind == window {
+		b = o.asWindow(b)
+	} else {
+		b = o.asRefilling(b, kind)
+	}
+	b.Peak = max(b.Peak, o.remaining)
+	if o.contradicts(b) { // it holds nothing back, until a response reports a remainder or is a rejection
+		b.Left, b.Valid, b.IsClosed = b.Size, 0, false
+	}
+	return b, o.isProof()
+}
+
+// withLimit forgets the size of a bucket whose limit has changed.
+func (o observation) withLimit(b bucket) bucket {
+	if o.limit == 0 { // Azure may report only what remains
+		b.Limit = max(b.Limit, o.remaining+o.cost[o.unit])
+		return b
+	}
+	if o.limit != b.Limit {
+		b.Limit, b.Size, b.Peak, b.Kind = o.limit, 0, 0, refilling
+	}
+	return b
+}
+
+// fallsLikeMilliseconds reports whether the bare reset of a window has come far closer than time has passed.
+func (o observation) fallsLikeMilliseconds(b bucket) bool {
+	isSameWindow := b.Kind == window && o.granted.ResetAt == b.ResetAt && o.remaining < b.Seen
+	return isSameWindow && o.reset.form == bareNumber && !b.HasResetInMillis && b.ResetAt-o.resetAt() > 4*sameReset
+}
+
+// isOfEarlierWindow reports whether the response comes after one from the next window.
+func (o observation) isOfEarlierWindow(b bucket) bool {
+	wasSentBefore := o.granted.Kind == window && o.granted.ResetAt < b.ResetAt
+	return b.Kind == window && o.hasReset() && wasSentBefore && o.resetAt() < b.ResetAt-min(sameReset, b.LongestReset/2)
+}
+
+// withUnit learns whether max_tokens counts. At first it does.
+func (o observation) withUnit(b bucket, isNew bool) bucket {
+	switch {
+	case o.unit != inputAndOutput:
+		b.Unit = o.unit
+	case o.isProof() && o.remaining >= o.cost[input] && !isNew && b.Unit == input:
+		b.Unit, b.CountsMaxTokens = inputAndOutput, true
+	case !b.CountsMaxTokens && o.fellTooLittle(b):
+		b.Unit = input
+	case isNew:
+		b.Unit = inputAndOutput
+	}
+	return b
+}
+
+// fellTooLittle reports whether the remainder would be far lower if the provider had counted max_tokens. A large
+// fall proves nothing, since others may use the key.
+func (o observation) fellTooLittle(b bucket) bool {
+	const (
+		least = 50    // less is lost in rounding
+		most  = 16384 // Cerebras counts no more than that
+	)
+	mayHaveBeenReset := b.Kind == window && o.granted.ResetAt <= o.arrivedAt+sameReset
+	if o.status >= 300 || o.limit == 0 || mayHaveBeenReset {
+		return false
+	}
+	// The gauge shows the moment of the request, or that of the response.
+	own := min(o.cost[inputAndOutput]-o.cost[input], most)
+	later := o.takenSince[inputAndOutput] - o.takenSince[input]
+	refilled := o.latency() * max(b.Rate, o.limit/cmp.Or(o.window, minute))
+	leastFall := min(own, own+later-refilled)
+	return leastFall >= least && o.limit-o.remaining < leastFall/2
+}
+
+// kindOf returns the kind of a bucket after the observation.
+func (o observation) kindOf(b bucket, isNew bool) kind {
+	namesTimes := o.isProof() && o.retryAfter > 0 && o.reset.seconds > sameReset
+	needsWholeReset := namesTimes && o.retryAfter >= o.reset.seconds-sameReset && o.need() < b.Limit/2
+	switch {
+	case !o.hasReset() && b.Kind == window && b.ResetAt > o.arrivedAt:
+		return window
+	case !o.hasReset(), o.unit == output: // output is counted later, and can fall below zero
+		return refilling
+	case namesTimes && o.retryAfter < o.reset.seconds-sameReset && (isNew || b.Kind == window):
+		return receding
+	case isNew, b.Kind == refilling && !o.isSpelledOut:
+		return o.firstKind()
+	case b.Kind == sliding && o.isProof() && o.granted.Kind == sliding:
+		return window
+	case b.Kind == refilling && needsWholeReset && b.LongestReset > 4*sameReset:
+		return window
+	case b.Kind == window:
+		return o.kindOfWindow(b)
+	}
+	return b.Kind
+}
+
+// firstKind is the assumption for a gauge that has a reset.
+func (o observation) firstKind() kind {
+	if !o.isSpelledOut {
+		return window
+	}
+	if o.limit == 0 || o.reset.form == duration {
+		return refilling
+	}
+	untilFull := (o.limit - o.remaining) * cmp.Or(o.window, minute) / o.limit
+	if o.reset.seconds > untilFull+sameReset {
+		return window
+	}
+	return refilling
+}
+
+// kindOfWindow looks for what a fixed window would not do.
+func (o observation) kindOfWindow(b bucket) kind {
+	isPending := b.ResetAt > o.arrivedAt+sameReset
+	hasMoved := o.resetAt()-o.latency() > b.ResetAt+sameReset
+	if isPending && hasMoved && o.remaining <= b.Seen {
+		return receding
+	}
+	hasWaitedForReset := o.granted.Kind == window && o.granted.IsClosed && o.sentAt >= b.ResetAt && o.sentAt < b.ResetAt+2*sameReset
+	if hasWaitedForReset && o.remaining+o.need()+o.takenSince[o.unit] < b.Peak/2 {
+		return sliding
+	}
+	return window
+}
+
+// asWindow lets requests spend what remains. Then they wait for the reset, and one finds out what follows.
+func (o observation) asWindow(b bucket) bucket {
+	isSame := b.Kind == window && b.ResetAt > o.arrivedAt && (!o.hasReset() || math.Abs(o.resetAt()-b.ResetAt) <= sameReset)
+	if isSame && o.reset.form == instant && o.resetAt() > b.ResetAt+0.9 { // windows of a second or two
+		isSame = false
+	}
+	left := max(o.remaining-o.takenSince[o.unit], 0)
+	wasProbe := o.granted.Valid == 0 && o.granted.Left < o.need()
+	switch {
+	case !isSame:
+		b.ResetAt, b.Seen, b.Left, b.Valid, b.IsClosed = o.resetAt(), o.remaining, left, 0, false
+	case wasProbe: // the provider has counted less than the copy
+		b.Seen, b.Left, b.Valid, b.IsClosed = o.remaining, left, 0, false
+	default: // requests overtake each other, so a higher remainder means nothing
+		b.Seen, b.Left = min(b.Seen, o.remaining), min(b.Left, o.remaining)
+	}
+	b.Kind, b.Rate, b.Size = window, 0, max(b.Limit, o.remaining, 1)
+
+	untilReset := b.ResetAt - o.arrivedAt
+	if o.reset.form == instant {
+		untilReset += min(1.1, b.LongestReset/3)
+	}
+	// No request fails because of a reading alone: a window that outlasts MaxWait closes only after a rejection.
+	isBelieved := b.IsEnforced || (b.Peak >= 1 && untilReset < o.maxWait)
+	switch {
+	case b.Seen >= o.need(): // if the copy is empty all the same, requests are in flight, or it is wrong
+		b.Valid = max(b.Valid, min(max(1, 2*o.latency()), untilReset, o.maxWait))
+	case isBelieved:
+		b.Valid, b.IsClosed = min(untilReset, o.maxWait), true
+	default:
+		b.Valid = 0
+	}
+	return b
+}
+
+// asRefilling gives the bucket the size, the rate and the level that the gauge implies.
+func (o observation) asRefilling(b bucket, k kind) bucket {
+	if !o.hasReset() && o.window == 0 {
+		b.Window = o.learnedWindow(b)
+	}
+	rate := b.Limit / cmp.Or(b.Window, minute)
+	used := b.Limit - o.remaining
+	size := max(b.Limit, min(o.remaining, 2*b.Limit))
+	switch {
+	case !o.hasReset():
+	case k == sliding:
+		rate = b.Limit / cmp.Or(o.window, max(b.LongestReset, 1))
+	case o.window == 0 && (k == receding || o.reset.seconds > longestMinute): // such as a limit for a day
+		if used > 0 && o.reset.seconds > 0 {
+			rate = used / o.reset.seconds
+		}
+	case k == refilling: // the limit may be enforced over seconds
+		size = min(o.remaining+rate*o.reset.seconds, size)
+	}
+	b.Size = max(min(b.Size, 2*b.Limit), size, 1) // both headers are rounded, so it keeps the largest
+	if o.hasReset() && b.Window == 0 && b.LongestReset <= shortReset {
+		rate = max(rate, (b.Peak-o.remaining)/(o.reset.seconds+1)) // it is always full again soon
+	}
+	b.Kind, b.Rate, b.IsClosed = k, max(rate, 1/longestWindow), false
+	b.Left, b.Seen = o.level(b), o.remaining
+	b.Valid, b.ResetAt = o.maxWait, o.resetAt()
+	return b
+}
+
+// learnedWindow corrects the assumption that a limit is for a minute, if no header says anything about time.
+func (o observation) learnedWindow(b bucket) float64 {
+	const step = 4
+	assumed := cmp.Or(o.granted.Window, minute)
+	seemedEmpty := o.granted.Size > 0 && o.granted.Left+o.granted.Rate*o.latency() < b.Limit/4
+	switch {
+	case o.isProof() && b.Window > 0:
+		return min(assumed*step, minute)
+	case !o.isRejected && seemedEmpty && o.remaining > b.Limit*3/4:
+		return max(assumed/step, 1)
+	}
+	return b.Window
+}
+
+// level returns what is left in a bucket now. A gauge may show the moment of the request or that of the response, and
+// the lower result holds.
+func (o observation) level(b bucket) float64 {
+	takenSince := o.takenSince[b.Unit]
+	if o.granted.Size > 0 && o.granted.Unit == b.Unit {
+		// If the provider has counted less than the copy had, the estimates are too high, as for cached prompts.
+		counted, estimated := max(b.Size-o.remaining, 0), max(b.Size-o.granted.Left, 0)
+		takenSince *= min((counted+b.reserve())/(estimated+b.reserve()), 1)
+	}
+	ifOfRequest := o.remaining + b.Rate*o.latency() - takenSince
+	return max(min(ifOfRequest, o.remaining, b.Size), 0)
+}
+
+// contradicts reports whether a bucket stays empty, although the provider keeps accepting requests.
+func (o observation) contradicts(b bucket) bool {
+	staysEmpty := o.granted.Size > 0 && o.granted.Seen < 1 && o.remaining < 1
+	if b.IsEnforced || o.status >= 300 || b.Unit == output || !staysEmpty {
+		return false
+	}
+	if b.Kind == window {
+		return b.Peak < 1 || o.sentAt < o.granted.ResetAt
+	}
+	return b.Peak < 1 || b.reserve() >= 2*o.need() // the request has waited for that much
+}

@@ -1,0 +1,382 @@
+package accounts
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"net/http"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// simulation has callers that never run out of work, on two workers, and an API that may report nothing. It runs in
+// virtual time. The seed decides the API's errors and latencies, and the backoffs have jitter of their own.
+type simulation struct {
+	lasts             time.Duration
+	callers, hopeless int     // the requests of the second kind are always rejected
+	latency           float64 // seconds, of an accepted request
+	errors            float64 // the share of requests that are rejected at random
+	outage            time.Duration
+	retryAfter        float64        // seconds, named with each rejection that the limiter does not explain
+	limiter           func() limiter // nil: there is no limit
+
+	// allowance is the most requests that can succeed; without it, that is what retries without the transport achieve.
+	allowance      float64
+	used, rejected float64 // the lowest share of that, and the highest share of all requests
+}
+
+// limiter decides about a request at a time in seconds, and sets headers. It is called under a mutex.
+type limiter func(now, latency float64, h http.Header) (isAccepted bool)
+
+func tokenBucket(rate, burst float64, namesTime bool) func() limiter {
+	return func() limiter {
+		tokens, refilled := burst, 0.0
+		return func(now, _ float64, h http.Header) bool {
+			tokens, refilled = min(tokens+(now-refilled)*rate, burst), now
+			if tokens >= 1 {
+				tokens--
+				return true
+			}
+			if namesTime {
+				h.Set("Retry-After", fmt.Sprint(math.Ceil((1-tokens)/rate)))
+			}
+			return false
+		}
+	}
+}
+
+// report writes the headers of a limit that ends in so many seconds.
+type report func(h http.Header, limit, remaining int, reset float64, isAccepted bool)
+
+func nothing(http.Header, int, int, float64, bool) {}
+
+func onlyRetryAfter(h http.Header, _, _ int, reset float64, isAccepted bool) {
+	if !isAccepted {
+		h.Set("Retry-After", fmt.Sprint(math.Ceil(reset)))
+	}
+}
+
+// withReset reports the limit and the remainder, and the reset unless it is "".
+func withReset(format func(seconds float64) string) report {
+	return func(h http.Header, limit, remaining int, reset float64, _ bool) {
+		h.Set("X-Ratelimit-Limit", strconv.Itoa(limit))
+		h.Set("X-Ratelimit-Remaining", strconv.Itoa(remaining))
+		h.Set("X-Ratelimit-Reset", format(reset))
+	}
+}
+
+func unixTime(seconds float64) string {
+	return fmt.Sprint(time.Now().Add(durationOf(seconds + 1e-6)).Unix())
+}
+func wholeSeconds(seconds float64) string { return fmt.Sprint(math.Ceil(seconds)) }
+func milliseconds(seconds float64) string { return fmt.Sprint(int(1000 * seconds)) }
+func noReset(float64) string              { return "" }
+
+func fixedWindow(limit int, length float64, r report) func() limiter {
+	return func() limiter {
+		left, ends := 0, 0.0
+		return func(now, _ float64, h http.Header) bool {
+			if now >= ends {
+				left, ends = limit, (math.Floor(now/length)+1)*length
+			}
+			isAccepted := left > 0
+			left = max(left-1, 0)
+			r(h, limit, left, ends-now, isAccepted)
+			return isAccepted
+		}
+	}
+}
+
+// slidingWindow weighs the last window by how much of it is still in range. Its reset is the end of the present one.
+func slidingWindow(limit int, length float64) func() limiter {
+	const offset = 0.6 // the windows do not begin at whole seconds
+	return func() limiter {
+		counts := make(map[float64]float64)
+		return func(now, _ float64, h http.Header) bool {
+			number, passed := math.Modf((now + offset) / length)
+			left := limit - int(math.Round(counts[number-1]*(1-passed)+counts[number]))
+			withReset(unixTime)(h, limit, max(left-1, 0), (1-passed)*length, left > 0)
+			if left <= 0 {
+				h.Set("Retry-After", fmt.Sprint(length))
+				return false
+			}
+			counts[number]++
+			return true
+		}
+	}
+}
+
+// leakyBucket reports the time until it is empty again as its reset.
+func leakyBucket(size int, rate float64, r report) func() limiter {
+	return func() limiter {
+		used, at := 0.0, 0.0
+		return func(now, _ float64, h http.Header) bool {
+			used, at = max(used-(now-at)*rate, 0), now
+			isAccepted := used+1 <= float64(size)
+			if isAccepted {
+				used++
+			}
+			r(h, size, int(float64(size)-used), used/rate, isAccepted)
+			return isAccepted
+		}
+	}
+}
+
+// unenforced always reports that nothing remains.
+func unenforced(reset float64) func() limiter {
+	return func() limiter {
+		return func(_, _ float64, h http.Header) bool {
+			withReset(wholeSeconds)(h, 100, 0, reset, true)
+			return true
+		}
+	}
+}
+
+func concurrently(most int) func() limiter {
+	return func() limiter {
+		ends := make([]float64, most)
+		return func(now, latency float64, _ http.Header) bool {
+			for i, end := range ends {
+				if end <= now {
+					ends[i] = now + latency
+					return true
+				}
+			}
+			return false
+		}
+	}
+}
+
+const second, minutes = time.Second, time.Minute
+
+// Promise: Stray errors and requests that are always rejected do not slow down other requests
+func TestRejections_that_are_not_the_accounts_slow_nobody_else(t *testing.T) {
+	simulate(t, map[string]simulation{
+		"no errors":           {lasts: minutes, callers: 20, latency: 2, used: 0.95},
+		"10 % errors":         {lasts: 5 * minutes, callers: 20, latency: 2, errors: 0.1, used: 0.95, rejected: 0.15},
+		"30 % errors":         {lasts: 5 * minutes, callers: 20, latency: 2, errors: 0.3, used: 0.85, rejected: 0.35},
+		"50 % errors":         {lasts: 5 * minutes, callers: 20, latency: 2, errors: 0.5, used: 0.35, rejected: 0.55},
+		"80 % errors":         {lasts: 5 * minutes, callers: 20, latency: 2, errors: 0.8, used: 0.1, rejected: 0.85},
+		"a fast API":          {lasts: 20 * second, callers: 20, latency: 0.1, errors: 0.1, used: 0.9, rejected: 0.15},
+		"calls of 30 s":       {lasts: 15 * minutes, callers: 20, latency: 30, errors: 0.1, used: 0.93, rejected: 0.15},
+		"Retry-After 1":       {lasts: 5 * minutes, callers: 20, latency: 2, errors: 0.1, retryAfter: 1, used: 0.95, rejected: 0.15},
+		"Retry-After 5":       {lasts: 5 * minutes, callers: 20, latency: 2, errors: 0.1, retryAfter: 5, used: 0.9, rejected: 0.15},
+		"Retry-After 5, fast": {lasts: minutes, callers: 30, latency: 0.1, errors: 0.1, retryAfter: 5, used: 0.8, rejected: 0.15},
+		"1 hopeless call":     {lasts: 5 * minutes, callers: 20, latency: 2, hopeless: 1, used: 0.95, rejected: 0.05},
+		"5 hopeless calls":    {lasts: 5 * minutes, callers: 20, latency: 2, hopeless: 5, used: 0.95, rejected: 0.1},
+		"with Retry-After 5":  {lasts: 5 * minutes, callers: 20, latency: 2, hopeless: 5, retryAfter: 5, used: 0.95, rejected: 0.1},
+		"beside 2 sound ones": {lasts: 5 * minutes, callers: 2, latency: 2, hopeless: 5, used: 0.7, rejected: 0.55},
+	})
+}
+
+// Promise: A real limit or an outage slows all workers together
+func TestLimits_without_headers_are_found_by_rejections(t *testing.T) {
+	const long = 2 * minutes
+	simulate(t, map[string]simulation{
+		"an outage of a minute": {lasts: 5 * minutes, callers: 30, latency: 2, outage: minutes, used: 0.9, rejected: 0.03},
+		"1 a second": {
+			lasts: 10 * minutes, callers: 50, latency: 2, limiter: tokenBucket(1, 60, false), allowance: 660, used: 0.9, rejected: 0.35,
+		},
+		"10 a second, no burst": {
+			lasts: long, callers: 100, latency: 0.5, limiter: tokenBucket(10, 1, false), allowance: 1200, used: 0.6, rejected: 0.35,
+		},
+		"10 a second": {
+			lasts: long, callers: 100, latency: 0.5, limiter: tokenBucket(10, 10, false), allowance: 1210, used: 0.9, rejected: 0.35,
+		},
+		"10 a second, for 20 s": {
+			lasts: 20 * second, callers: 40, latency: 0.05, limiter: tokenBucket(10, 10, false), allowance: 210, used: 0.8, rejected: 0.35,
+		},
+		"10 a second, for 20 s, with errors": {
+			lasts: 20 * second, callers: 40, latency: 0.05, errors: 0.1, limiter: tokenBucket(10, 10, false), allowance: 189, used: 0.8, rejected: 0.42,
+		},
+		"10 a second, for 20 s, with Retry-After": {
+			lasts: 20 * second, callers: 40, latency: 0.05, limiter: tokenBucket(10, 10, true), allowance: 210, used: 0.8, rejected: 0.35,
+		},
+		"10 a second, with a hopeless call": {
+			lasts: long, callers: 100, latency: 0.5, hopeless: 1, limiter: tokenBucket(10, 10, false), allowance: 1210, used: 0.9, rejected: 0.35,
+		},
+		"300 a second": {
+			lasts: 20 * second, callers: 300, latency: 0.1, limiter: tokenBucket(300, 30, false), allowance: 6030, used: 0.8, rejected: 0.35,
+		},
+		"300 a second, with errors": {
+			lasts: 20 * second, callers: 40, latency: 0.05, errors: 0.1, limiter: tokenBucket(300, 300, false), allowance: 5670, used: 0.8, rejected: 0.35,
+		},
+		"120 in each minute": {
+			lasts: 5 * minutes, callers: 50, latency: 2, limiter: fixedWindow(120, 60, nothing), allowance: 600, used: 0.9, rejected: 0.4,
+		},
+		"120 in each minute, with Retry-After": {
+			lasts: 5 * minutes, callers: 50, latency: 2, limiter: fixedWindow(120, 60, onlyRetryAfter), allowance: 600, used: 0.95, rejected: 0.2,
+		},
+		"10 concurrently": {lasts: long, callers: 50, latency: 1, limiter: concurrently(10), allowance: 1200, used: 0.75, rejected: 0.35},
+		"8 concurrently, for 20 s": {
+			lasts: 20 * second, callers: 40, latency: 0.25, limiter: concurrently(8), allowance: 640, used: 0.7, rejected: 0.35,
+		},
+	})
+}
+
+func TestLimits_with_headers_are_used_up_with_few_rejections(t *testing.T) {
+	windows := func(n, limit int, length float64, r report, used, rejected float64) simulation {
+		return simulation{
+			lasts: durationOf(float64(n) * length), callers: 30, latency: 0.1, limiter: fixedWindow(limit, length, r),
+			allowance: float64(n * limit), used: used, rejected: rejected,
+		}
+	}
+	bucket := func(size int, rate float64, r report, used, rejected float64) simulation {
+		return simulation{
+			lasts: 2 * minutes, callers: 30, latency: 0.1, limiter: leakyBucket(size, rate, r),
+			allowance: float64(size) + 120*rate, used: used, rejected: rejected,
+		}
+	}
+	simulate(t, map[string]simulation{
+		"windows with a Unix time":           windows(4, 100, 60, withReset(unixTime), 0.99, 0.01),
+		"windows of 3 s with a Unix time":    windows(20, 50, 3, withReset(unixTime), 0.99, 0.01),
+		"windows of 1 s with a Unix time":    windows(60, 20, 1, withReset(unixTime), 0.9, 0.05),
+		"windows with seconds":               windows(10, 100, 10, withReset(wholeSeconds), 0.99, 0.01),
+		"windows of 1 s with seconds":        windows(60, 20, 1, withReset(wholeSeconds), 0.8, 0.05),
+		"windows with bare milliseconds":     windows(4, 100, 60, withReset(milliseconds), 0.99, 0.02),
+		"windows of a minute without resets": windows(4, 100, 60, withReset(noReset), 0.9, 0.15),
+		"windows of 1 s without resets":      windows(60, 50, 1, withReset(noReset), 0.7, 0.2),
+		"a bucket with a reset":              bucket(100, 10, withReset(wholeSeconds), 0.9, 0.02),
+		"a slow bucket with a Unix time":     bucket(100, 0.5, withReset(unixTime), 0.85, 0.02),
+		"a bucket without a reset":           bucket(40, 2, withReset(noReset), 0.9, 0.02),
+		"a sliding window": {
+			lasts: 20 * second, callers: 40, latency: 0.05, limiter: slidingWindow(100, 5), allowance: 400, used: 0.8, rejected: 0.1,
+		},
+		"a limit that is not enforced":          {lasts: minutes, callers: 10, latency: 0.5, limiter: unenforced(30), used: 0.9},
+		"one for an hour that is not enforced":  {lasts: minutes, callers: 10, latency: 0.5, limiter: unenforced(3600), used: 0.9},
+		"one for a moment that is not enforced": {lasts: minutes, callers: 10, latency: 0.5, limiter: unenforced(0), used: 0.9},
+	})
+}
+
+func simulate(t *testing.T, all map[string]simulation) {
+	t.Parallel()
+	for name, s := range all {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			allowance := s.allowance
+			if allowance == 0 {
+				synctest.Test(t, func(t *testing.T) { allowance = s.run(t, false).accepted })
+			}
+			var got tally
+			synctest.Test(t, func(t *testing.T) { got = s.run(t, true) })
+			used, rejected := got.accepted/allowance, got.rejected/(got.accepted+got.rejected)
+			t.Logf("%.0f %% used, %.0f %% rejected", 100*used, 100*rejected)
+			if used < s.used || rejected > s.rejected || got.failed > 0 {
+				t.Errorf("%v calls failed; want none, at least %.0f %% used, and at most %.0f %% rejected", got.failed, 100*s.used, 100*s.rejected)
+			}
+		})
+	}
+}
+
+type tally struct{ accepted, rejected, failed float64 }
+
+// simulatedAPI is the API of a simulation.
+type simulatedAPI struct {
+	simulation
+	start time.Time
+
+	mu     sync.Mutex
+	limits limiter
+	random *rand.Rand
+	count  tally
+}
+
+func (s simulation) run(t *testing.T, hasTransport bool) tally {
+	pass(20 * 365 * 24 * time.Hour) // a bubble begins in 2000, when a Unix time had too few digits
+	api := &simulatedAPI{simulation: s, start: time.Now(), random: rand.New(rand.NewPCG(1, 2))}
+	if s.limiter != nil {
+		api.limits = s.limiter()
+	}
+	var transport http.RoundTripper = sdkRetries{distant(api)}
+	if hasTransport {
+		transport = Transport{Base: distant(api)}
+	}
+	redis := newMemoryStore()
+	workers := []*process{newProcess(t, redis), newProcess(t, redis)}
+	ctx, cancel := context.WithTimeout(t.Context(), s.lasts)
+	defer cancel()
+
+	var callers sync.WaitGroup
+	for i := range s.callers + s.hopeless {
+		path := "/sound"
+		if i >= s.callers {
+			path = "/hopeless"
+		}
+		callers.Go(func() {
+			pass(time.Duration(i*37%100) * time.Millisecond)
+			for ctx.Err() == nil {
+				api.call(workers[i%2].activity(ctx, normal), transport, path)
+			}
+		})
+	}
+	callers.Wait()
+	return api.count
+}
+
+func (api *simulatedAPI) call(ctx context.Context, transport http.RoundTripper, path string) {
+	r, _ := http.NewRequestWithContext(ctx, http.MethodGet, "https://api.example.com"+path, nil)
+	response, err := transport.RoundTrip(r)
+	if err == nil {
+		_ = response.Body.Close()
+	}
+	if path == "/sound" && ctx.Err() == nil && (err != nil || response.StatusCode != http.StatusOK) {
+		api.mu.Lock()
+		api.count.failed++
+		api.mu.Unlock()
+		pass(time.Second) // as before Temporal's retry
+	}
+}
+
+func (api *simulatedAPI) RoundTrip(r *http.Request) (*http.Response, error) {
+	response := &http.Response{StatusCode: http.StatusTooManyRequests, Header: http.Header{}, Body: http.NoBody}
+	if latency, isAccepted := api.decide(r, response.Header); isAccepted {
+		response.StatusCode = http.StatusOK
+		pass(latency)
+	}
+	return response, nil
+}
+
+func (api *simulatedAPI) decide(r *http.Request, h http.Header) (_ time.Duration, isAccepted bool) {
+	api.mu.Lock()
+	defer api.mu.Unlock()
+	now := time.Since(api.start)
+	latency := api.latency * (0.5 + api.random.Float64())
+	isDown := now > api.lasts/3 && now < api.lasts/3+api.outage
+	switch {
+	case now >= api.lasts:
+		return 0, true
+	case api.limits != nil && !api.limits(now.Seconds(), latency, h):
+	case isDown, strings.HasSuffix(r.URL.Path, "hopeless"), api.random.Float64() < api.errors:
+		if api.retryAfter > 0 {
+			h.Set("Retry-After", fmt.Sprint(api.retryAfter))
+		}
+	default:
+		api.count.accepted++
+		return durationOf(latency), true
+	}
+	api.count.rejected++
+	return 0, false
+}
+
+// sdkRetries is the control. Each request retries by itself, as in the providers' SDKs, but without end.
+type sdkRetries struct{ base http.RoundTripper }
+
+func (s sdkRetries) RoundTrip(r *http.Request) (*http.Response, error) {
+	for backoff := 440 * time.Millisecond; ; backoff = min(2*backoff, 7*time.Second) {
+		response, err := s.base.RoundTrip(r)
+		if err != nil || response.StatusCode == http.StatusOK || r.Context().Err() != nil {
+			return response, err
+		}
+		_ = response.Body.Close()
+		if named := readHeaders(response.Header, time.Now()).retryAfter(); named > 0 {
+			pass(named)
+		} else {
+			pass(backoff)
+		}
+	}
+}

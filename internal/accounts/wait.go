@@ -1,0 +1,147 @@
+package accounts
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"time"
+
+	"go.opentelemetry.io/otel/trace"
+
+	"github.com/compozy/temporal-redis/internal/telemetry"
+)
+
+// reportAfter is the wait after which a request reports why it waits, and how often it does.
+const reportAfter = time.Second
+
+// wait is the waiting of one request, over all the times that it is sent.
+type wait struct {
+	ticket *ticket
+	caller Caller
+	giveUp time.Time
+
+	returnsAt time.Time // to the line, after a rejection of its own
+	status    int       // of that rejection
+
+	lasted      time.Duration
+	beganDenied bool // the account's last response before the first wait was a denial
+}
+
+var (
+	errMaxWait     = errors.New("that is Transport.MaxWait; raise it, or lower the Concurrency of the task queue so that fewer requests wait")
+	errWorkerStops = errors.New("the worker is stopping")
+)
+
+// usedUpError ends a wait that would outlast MaxWait.
+type usedUpError struct{ reset time.Time }
+
+func (e usedUpError) Error() string {
+	return "its limit is used up until " + e.reset.Round(time.Second).UTC().Format(time.RFC3339) + ", which is beyond Transport.MaxWait"
+}
+
+// stepAside keeps the request out of line for some time.
+func (w *wait) stepAside(d time.Duration, status int) {
+	w.returnsAt, w.status = time.Now().Add(d), status
+}
+
+// untilGranted returns when the request may be sent. It fails when the request is canceled, when the worker stops, or
+// if the request would still wait at giveUp.
+func (w *wait) untilGranted(request *http.Request, a *account) (grant, error) {
+	if !w.isAside() {
+		if g, askIn, err := w.ask(a); askIn == 0 {
+			return g, err
+		}
+	}
+	visible := w.begin(request.Context(), a)
+	defer visible.end() // after it has left the line, since this may send a heartbeat
+	defer a.line.leave(w.ticket)
+
+	ask := time.NewTimer(0) // those before it may have left meanwhile
+	report := time.Tick(reportAfter)
+	limit := time.After(time.Until(w.giveUp))
+	for {
+		select {
+		case <-ask.C:
+		case <-w.ticket.wake:
+		case <-report:
+			visible.report(w.forecast(a))
+			continue
+		case <-limit:
+			return grant{}, errMaxWait
+		case <-visible.Stopped():
+			return grant{}, errWorkerStops
+		case <-request.Context().Done():
+			return grant{}, request.Context().Err()
+		case <-request.Cancel: //nolint:staticcheck // http.Client.Timeout uses only this if the activity's deadline seems earlier
+			return grant{}, context.DeadlineExceeded
+		}
+		if aside := time.Until(w.returnsAt); aside > 0 {
+			ask.Reset(aside)
+			continue
+		}
+		a.line.enter(w.ticket)
+		g, askIn, err := w.ask(a)
+		if askIn == 0 {
+			return g, err
+		}
+		ask.Reset(askIn)
+	}
+}
+
+func (w *wait) isAside() bool { return time.Now().Before(w.returnsAt) }
+
+// ask returns a grant or an error, or else the time after which to ask again.
+func (w *wait) ask(a *account) (_ grant, askIn time.Duration, _ error) {
+	g, askIn := a.ask(w.ticket)
+	if askIn == 0 {
+		return g, 0, nil
+	}
+	if usedUp := a.usedUp(w.ticket); usedUp > max(time.Until(w.giveUp), 0) {
+		return grant{}, 0, usedUpError{time.Now().Add(usedUp)}
+	}
+	return grant{}, askIn, nil
+}
+
+func (w *wait) forecast(a *account) Forecast {
+	f := a.forecast(w.ticket)
+	if s := a.replica.current(); w.isAside() && s.Pause == 0 && s.Code == "" {
+		f.Cause, f.Until = fmt.Sprint("retrying after a ", w.status), w.returnsAt
+	}
+	return f
+}
+
+// begin makes one wait visible: to the activity, in its trace and in the metrics.
+func (w *wait) begin(ctx context.Context, a *account) *visibleWait {
+	if w.lasted == 0 {
+		w.beganDenied = a.replica.current().IsDenied
+	}
+	registry := a.replica.registry
+	_, span := registry.tracer.Start(ctx, telemetry.SpanProviderWait, trace.WithAttributes(telemetry.AttrProviderAccount.String(a.key.String())))
+	countedAt := time.Now()
+	count := func() {
+		passed := time.Since(countedAt)
+		countedAt = countedAt.Add(passed)
+		w.lasted += passed
+		registry.metrics.waited(a.key.host, passed)
+	}
+	return &visibleWait{Wait: w.caller.BeginWait(), span: span, count: count}
+}
+
+type visibleWait struct {
+	Wait
+	span  trace.Span
+	count func() // the time since its last call
+}
+
+func (v *visibleWait) report(f Forecast) {
+	v.count()
+	v.span.SetAttributes(telemetry.AttrProviderCause.String(f.Cause))
+	v.Report(f)
+}
+
+func (v *visibleWait) end() {
+	v.count()
+	v.span.End()
+	v.End()
+}

@@ -1,0 +1,139 @@
+package accounts
+
+import (
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+)
+
+// resources is an API that names its limits, as GitHub does. Each allows so many requests in the scene's first hour.
+func (s *scene) resources(left map[string]int) (rejections func() int) {
+	var mu sync.Mutex
+	rejected := 0
+	s.transport.Base = roundTripper(func(r *http.Request) (*http.Response, error) {
+		mu.Lock()
+		defer mu.Unlock()
+		resource, code, reset := "core", 200, s.start.Add(time.Hour)
+		if strings.Contains(r.URL.Path, "/search/") {
+			resource = "search"
+		}
+		switch {
+		case time.Now().After(reset):
+			left[resource], reset = 60, reset.Add(time.Hour)
+		case left[resource] == 0:
+			code = 403
+			rejected++
+		default:
+			left[resource]--
+		}
+		return status(code, "x-ratelimit-limit: 60", fmt.Sprint("x-ratelimit-remaining: ", left[resource]),
+			"x-ratelimit-reset: "+reset.UTC().Format(time.RFC3339), "x-ratelimit-resource: "+resource).response(), nil
+	})
+	return func() int { return rejected }
+}
+
+func (s *scene) get(p *process, path string) string {
+	r, _ := http.NewRequestWithContext(p.activity(s.Context(), normal), http.MethodGet, "https://api.example.com"+path, nil)
+	return strings.TrimSuffix(fmt.Sprint(s.outcome(r)), "<nil>")
+}
+
+func TestWindow_that_outlasts_MaxWait_fails_requests_quickly_and_is_probed_rarely(t *testing.T) {
+	inScene(t, func(s *scene) {
+		rejections := s.resources(map[string]int{"core": 3})
+		for range 3 {
+			s.get(s.a, "/user")
+		}
+		if got := s.get(s.a, "/user"); got != "body of 403" {
+			t.Errorf("got %q; want the rejection that confirms the reading", got)
+		}
+		s.settle()
+		reset := s.start.Add(time.Hour)
+		for time.Now().Before(reset.Add(-6 * time.Minute)) {
+			began := time.Now()
+			got := s.get(s.a, "/user")
+			if got != "body of 403" && !strings.Contains(got, "used up until "+reset.UTC().Format(time.RFC3339)) || time.Since(began) > time.Second {
+				t.Fatalf("got %q after %v; want the time of the reset, immediately", got, time.Since(began))
+			}
+			if s.a.reset.Sub(reset).Abs() > 2*time.Second {
+				t.Fatalf("the attempt has noted %v; want %v", s.a.reset, reset)
+			}
+			pass(10 * time.Second)
+		}
+		if n := rejections(); n < 10 || n > 12 {
+			t.Errorf("got %d rejections; want one for each MaxWait", n)
+		}
+
+		pass(3 * time.Minute)
+		if got := s.get(s.a, "/user"); got != "body of 200" || !s.a.reset.IsZero() {
+			t.Errorf("got %q, and the note %v; want a request that waits for a near reset, and takes the note back", got, s.a.reset)
+		}
+	})
+}
+
+func TestLimit_that_is_used_up_stops_no_other_of_its_credential(t *testing.T) {
+	for _, root := range []string{"", "/api/v3"} {
+		t.Run(root, func(t *testing.T) {
+			inScene(t, func(s *scene) {
+				rejections := s.resources(map[string]int{"core": 40, "search": 2})
+				for range 10 {
+					s.get(s.a, root+"/search/issues")
+				}
+				for i := range 60 {
+					got := s.get([]*process{s.a, s.b}[i%2], fmt.Sprintf("%s/repos/o/SECRET%d/contents/app/models/user.rb", root, i))
+					if isAccepted := got == "body of 200"; isAccepted != (i < 40) {
+						t.Errorf("request %d got %q; want the 40 that remain", i, got)
+					}
+					s.settle()
+				}
+				if n := rejections(); n != 2 {
+					t.Errorf("got %d rejections; want one for each limit", n)
+				}
+
+				var names []string
+				for id, stored := range s.redis.values {
+					listed := statusOf(id, &stored.state, stored.at)
+					names = append(names, listed.Limit)
+					if text := string(encode(stored.state)); strings.Contains(text, "SECRET") || strings.Contains(text, "user.rb") {
+						t.Errorf("Redis has a part of a path: %s", text)
+					}
+					if listed.Limit != "" && (!listed.Buckets[0].ResetsAt.Equal(s.start.Add(time.Hour)) || listed.PausedUntil.IsZero()) {
+						t.Errorf("got %+v; want an account that is stopped until its reset", listed)
+					}
+				}
+				if slices.Sort(names); !slices.Equal(names, []string{"", "core", "search"}) {
+					t.Errorf("got the limits %q", names)
+				}
+			})
+		})
+	}
+}
+
+func TestRoutes_take_bounded_memory(t *testing.T) {
+	t.Parallel()
+	var known routes
+	for i := range 10 * maxRoutes {
+		r, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, fmt.Sprint("https://example.com/", i, strings.Repeat("/a", 100)), nil)
+		known.learn(r, "core")
+		if got := known.limitOf(r); got != "core" || len(known.prefixes) > maxRoutes+deepestRoute {
+			t.Fatalf("got %q and %d prefixes", got, len(known.prefixes))
+		}
+	}
+}
+
+func TestWindow_whose_requests_were_not_counted_is_corrected_by_a_probe(t *testing.T) {
+	inScene(t, func(s *scene) {
+		s.respond = func(int) *http.Response { // as for conditional requests
+			return status(304, "x-ratelimit-limit: 60", "x-ratelimit-remaining: 20", "x-ratelimit-reset: "+s.start.Add(time.Hour).Format(time.RFC3339)).response()
+		}
+		for range 100 {
+			s.get(s.a, "/user")
+		}
+		if n, took := len(s.arrivals()), time.Since(s.start); n != 100 || took > 6*time.Second {
+			t.Errorf("%d requests took %v; want 100, with a second for each 20", n, took)
+		}
+	})
+}
