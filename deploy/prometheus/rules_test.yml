@@ -116,8 +116,7 @@ tests:
           - { labels: '{alertname="TemporalRedisLimitBacksOff", job="ill"}', value: 1 }
           - { labels: '{alertname="TemporalRedisBacklogWithoutWorkers", taskqueue="llm_calls_eu"}', value: 1 }
 
-  - name: an account that accepts nothing
-    interval: 1m
+  - interval: 1m
     input_series:
       # A window that is probed once in five minutes; an outage that is over; rejections between successes.
       - { series: 'redis_provider_stalled_rejections_total{job="ill",host="api"}', values: "0x5 1x4 2x4 3x4" }
