@@ -89,14 +89,13 @@ func (c *call) sendUntilAccepted() (*http.Response, error) {
 
 // awaitTurn returns when the request is charged to its account, and ready to be sent.
 func (c *call) awaitTurn() (g grant, err error) {
-	c.route(c.home.routes.limitOf(c.request))
-	for isRouted := false; !isRouted; {
-		if g, err = c.wait.untilGranted(c.request, c.account); err != nil {
-			return g, err
-		}
-		limit := c.home.routes.limitOf(c.request) // another response may have named it meanwhile
-		isRouted = limit == c.limit
-		c.route(limit)
+	limit := func() string { return c.home.routes.limitOf(c.request) }
+	for err = errRerouted; errors.Is(err, errRerouted); {
+		c.route(limit())
+		g, err = c.wait.untilGranted(c.request, c.account, func() bool { return limit() != c.limit })
+	}
+	if err != nil {
+		return g, err
 	}
 	if c.rejection == nil {
 		return g, nil
@@ -146,10 +145,10 @@ func (c *call) learn(a answer, g grant) (verdict, state) {
 	}
 	mayLackHeaders := a.limit == "" && len(a.gauges) == 0
 	if a.limit != c.limit && !mayLackHeaders {
-		if c.limit == "" { // it has to know that the service responds
-			c.account.correct(correction{answer: answer{status: a.status, arrived: a.arrived}, grant: &g})
-		}
 		c.home.routes.learn(c.request, a.limit)
+		if c.limit == "" {
+			c.home.correct(correction{answer: answer{status: a.status, arrived: a.arrived}, grant: &g, isOfOtherLimit: true})
+		}
 		c.route(a.limit)
 		news.grant = nil
 	}

@@ -24,6 +24,8 @@ type correction struct {
 	earlier  int           // rejections of the request
 	isDenial bool          // of its credential
 	maxWait  time.Duration // nothing in it holds requests back for longer
+	// isOfOtherLimit is for the account of requests whose limit is not known yet. It only learns that the service responds.
+	isOfOtherLimit bool
 }
 
 // verdict is what a correction has found out about a rejection.
@@ -47,6 +49,9 @@ func (c correction) apply(s *state) verdict {
 		if isSincePause {
 			s.Code, s.StalledAt = "", 0
 		}
+	}
+	if c.isOfOtherLimit {
+		s.Pace.scout()
 	}
 	s.Gap = s.Pace.gap()
 	s.Next = min(s.Next, max(s.Gap, 0))
@@ -77,7 +82,8 @@ func (c correction) correctBuckets(s, granted *state) (v verdict) {
 		}
 		o := observation{
 			gauge: g, status: c.status, isRejected: c.isRejection, retryAfter: c.retryAfter.Seconds(), maxWait: c.maxWait.Seconds(),
-			cost: c.cost, granted: granted.Buckets[g.name], takenSince: s.Taken.since(granted.Taken), sentAt: sentAt, arrivedAt: arrivedAt,
+			isUncharged: c.grant == nil, cost: c.cost, granted: granted.Buckets[g.name], takenSince: s.Taken.since(granted.Taken),
+			sentAt: sentAt, arrivedAt: arrivedAt,
 		}
 		b, isProof := o.correct(b)
 		s.setBucket(g.name, b)

@@ -61,8 +61,8 @@ type countdown struct {
 
 // dateLayouts include the dates that http.ParseTime rejects, but that servers send: in "UTC", or without seconds.
 var dateLayouts = []string{
-	time.RFC3339, "2006-01-02T15:04Z07:00",
-	http.TimeFormat, "Mon, 02 Jan 2006 15:04:05 UTC", time.RFC1123Z, "Monday, 02-Jan-06 15:04:05 GMT", time.ANSIC,
+	http.TimeFormat, time.RFC3339, "2006-01-02T15:04Z07:00",
+	"Mon, 02 Jan 2006 15:04:05 UTC", time.RFC1123Z, "Monday, 02-Jan-06 15:04:05 GMT", time.ANSIC,
 }
 
 func parseDate(text string) (_ time.Time, found bool) {

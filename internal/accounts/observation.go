@@ -23,11 +23,12 @@ type observation struct {
 	retryAfter float64
 	maxWait    float64
 
-	cost       cost   // the request's estimate
-	granted    bucket // the copy just after the request was charged; zero if there was none
-	takenSince cost   // by later requests
-	sentAt     float64
-	arrivedAt  float64
+	isUncharged bool   // it was charged to another account
+	cost        cost   // the request's estimate
+	granted     bucket // the copy just after the request was charged; zero if there was none
+	takenSince  cost   // by later requests
+	sentAt      float64
+	arrivedAt   float64
 }
 
 func (o observation) latency() float64 { return max(o.arrivedAt-o.sentAt, 0) }
@@ -200,6 +201,8 @@ func (o observation) asWindow(b bucket) bucket {
 	switch {
 	case !isSame:
 		b.ResetAt, b.Seen, b.Left, b.Valid, b.IsClosed = o.resetAt(), o.remaining, left, 0, false
+	case o.isUncharged:
+		b.Seen, b.Left = min(b.Seen, o.remaining), min(max(b.Left-o.cost[o.unit], 0), o.remaining)
 	case wasProbe: // the provider has counted less than the copy
 		b.Seen, b.Left, b.Valid, b.IsClosed = o.remaining, left, 0, false
 	default: // requests overtake each other, so a higher remainder means nothing

@@ -98,6 +98,14 @@ func (p *pace) accept(isSincePause bool, latest sending) {
 	p.endRound(latest)
 }
 
+// scout starts requests slowly that no copy of a limit counts, so that the first ones find their limits for the rest.
+func (p *pace) scout() {
+	const rate = 20
+	if p.Rate == 0 && p.Accepted < rate {
+		p.Rate, p.Calm = rate, 0
+	}
+}
+
 // reject notes a rejection, and reports whether the account has to pause.
 func (p *pace) reject(s sending, m mark, isSincePause bool) (mustPause bool) {
 	if !isSincePause {

@@ -30,6 +30,7 @@ type wait struct {
 
 var (
 	errMaxWait     = errors.New("that is Transport.MaxWait; raise it, or lower the Concurrency of the task queue so that fewer requests wait")
+	errRerouted    = errors.New("another response has shown that the request has another limit")
 	errWorkerStops = errors.New("the worker is stopping")
 )
 
@@ -46,8 +47,8 @@ func (w *wait) stepAside(d time.Duration, status int) {
 }
 
 // untilGranted returns when the request may be sent. It fails when the request is canceled, when the worker stops, or
-// if the request would still wait at giveUp.
-func (w *wait) untilGranted(request *http.Request, a *account) (grant, error) {
+// if the request would still wait at giveUp. It returns errRerouted when isRerouted does.
+func (w *wait) untilGranted(request *http.Request, a *account, isRerouted func() bool) (grant, error) {
 	if !w.isAside() {
 		if g, askIn, err := w.ask(a); askIn == 0 {
 			return g, err
@@ -79,6 +80,9 @@ func (w *wait) untilGranted(request *http.Request, a *account) (grant, error) {
 		if aside := time.Until(w.returnsAt); aside > 0 {
 			ask.Reset(aside)
 			continue
+		}
+		if isRerouted() {
+			return grant{}, errRerouted
 		}
 		a.line.enter(w.ticket)
 		g, askIn, err := w.ask(a)

@@ -112,6 +112,45 @@ func TestLimit_that_is_used_up_stops_no_other_of_its_credential(t *testing.T) {
 	}
 }
 
+func TestRequests_that_were_sent_before_their_limit_was_known_count_against_it(t *testing.T) {
+	inScene(t, func(s *scene) {
+		rejections := s.resources(map[string]int{"core": 60})
+		s.transport.Base = distant(s.transport.Base)
+		var callers sync.WaitGroup
+		for i := range 24 {
+			callers.Go(func() {
+				pass(time.Duration(i) * 5 * time.Millisecond)
+				for issue := range 5 {
+					s.get([]*process{s.a, s.b}[i%2], fmt.Sprintf("/repos/o/r%d/issues/%d", i, issue))
+				}
+			})
+		}
+		callers.Wait()
+		if n := rejections(); n > 3 {
+			t.Errorf("got %d rejections; want the probe, and hardly any more", n)
+		}
+	})
+}
+
+func TestPaths_whose_limit_cannot_be_foreseen_are_not_held_back_for_long(t *testing.T) {
+	inScene(t, func(s *scene) {
+		s.resources(map[string]int{"core": 1e6})
+		s.transport.Base = distant(s.transport.Base)
+		var callers sync.WaitGroup
+		for i := range 10 {
+			callers.Go(func() {
+				for n := range 200 {
+					s.get(s.a, fmt.Sprint("/", i, "-", n))
+				}
+			})
+		}
+		callers.Wait()
+		if took := time.Since(s.start); took > 10*time.Second {
+			t.Errorf("they took %v; want little more than the 6 s of a plain client", took)
+		}
+	})
+}
+
 func TestRoutes_take_bounded_memory(t *testing.T) {
 	t.Parallel()
 	var known routes
