@@ -13,7 +13,8 @@ export GOFLAGS := -trimpath $(GOFLAGS)
 # Where Go and brew often are, for shells that do not know.
 export PATH := $(PATH):/usr/local/go/bin:/opt/homebrew/bin
 
-MODULES := $(patsubst %/go.mod,%,$(filter-out tools/%,$(wildcard ./go.mod */go.mod */*/go.mod)))
+# examples/clients takes minutes to compile, so only `make clients` does.
+MODULES := $(patsubst %/go.mod,%,$(filter-out tools/% examples/clients/%,$(wildcard ./go.mod */go.mod */*/go.mod)))
 # $$PPID in a recipe is make itself.
 BOUND := BOUND_TO=$$PPID $(CURDIR)/scripts/bound.sh
 # Not `go run`: a kill would end that and leave the program.
@@ -155,7 +156,7 @@ race cold: export CGO_ENABLED := 1
 .PHONY: nightly
 nightly: ## everything else, two hours: races, all set-ups of Redis, long outages, fuzzing (SEED=n repeats one)
 	@echo "SEED=$(SEED)"
-	@$(STAGES) -k deps-test deps-race deps-alerts deps-browser race cold scale versions failover fuzz imports alerts server-settings setup-matrix
+	@$(STAGES) -k deps-test deps-race deps-alerts deps-browser race cold scale versions failover clients fuzz imports alerts server-settings setup-matrix
 
 # One package at a time: some tests need the throughput of the whole machine.
 .PHONY: race
@@ -193,6 +194,12 @@ REPEAT ?= 1
 failover: export TEMPORAL_DEBUG := 1
 failover: deps-test ## workflows under load through failovers of Sentinel and Cluster and new certificates, two minutes (REPEAT=5)
 	@$(SERVERS) go test -v -count=$(REPEAT) -timeout 30m -tags integration,failover ./internal/e2e/failover
+
+.PHONY: clients
+clients: export TEMPORAL_DEBUG := 1
+clients: deps-test deps-lint ## lint the recipes for GitHub's, Google's and Bedrock's clients, and run them against mocks
+	cd examples/clients && go mod tidy -diff && $(LINT) run --allow-parallel-runners ./...
+	@$(SERVERS) go -C examples/clients test -v -count=1 -tags integration,nightly .
 
 # A count, not a duration: Go's fuzzer sometimes fails on its own deadline.
 FUZZ ?= 200000x

@@ -46,6 +46,19 @@ func TestRecipesAreCompiled(t *testing.T) {
 	}
 }
 
+func TestRecipesOfClientsAreCompiled(t *testing.T) {
+	t.Parallel()
+	var compiled strings.Builder
+	for _, file := range filesBelow(t, "examples/clients") {
+		compiled.WriteString(read(t, file))
+	}
+	for _, sample := range captured(goSample, read(t, "docs/clients.md")) {
+		if !strings.Contains(compiled.String(), sample) {
+			t.Errorf("docs/clients.md has a sample that examples/clients does not have:\n%s", sample)
+		}
+	}
+}
+
 // The README picks single lines of the recipes.
 func TestCodeOfTheReadmeIsCompiled(t *testing.T) {
 	t.Parallel()
