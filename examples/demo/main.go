@@ -1,4 +1,4 @@
-// Command demo shows a Redis outage in the middle of an order: the program of docs/getting-started.md, run by two
+// Command demo shows a Redis outage in the middle of an order: the second program of docs/getting-started.md, run by two
 // workers on a real Temporal server and a real Redis.
 //
 // Three charges of one order need the same lock. During the second one, Redis is killed for a few seconds. The demo

@@ -1,5 +1,5 @@
-// Command order charges the cards of an order, one at a time. Without arguments it is a worker;
-// `order order-17` starts that order and waits for it.
+// Command order charges a customer's cards one at a time, whichever orders they belong to. Without
+// arguments it is a worker; `order order-17` starts that order and waits for it.
 package main
 
 import (
@@ -27,9 +27,9 @@ type charge struct {
 	Terms   string `json:"terms"`
 }
 
-func checkout(ctx workflow.Context, refs []temporalredis.Ref) error {
+func checkout(ctx workflow.Context, customer string, refs []temporalredis.Ref) error {
 	ctx = workflow.WithActivityOptions(ctx, workflow.ActivityOptions{StartToCloseTimeout: time.Minute})
-	ctx = temporalredis.WithLock(ctx, "order/"+workflow.GetInfo(ctx).WorkflowExecution.ID) // one at a time
+	ctx = temporalredis.WithLock(ctx, "customer/"+customer) // one at a time, over all orders
 	var results []workflow.Future
 	for i, ref := range refs {
 		task := temporalredis.WithTask(ctx, fmt.Sprintf("charge-%d", i+1))
@@ -103,7 +103,7 @@ func start(ctx context.Context, c client.Client, plugin *temporalredis.Plugin, o
 	}
 	refs, err := store.Set(ctx, configs...) // only these references enter Temporal's history
 	check(err)
-	run, err := c.ExecuteWorkflow(ctx, client.StartWorkflowOptions{ID: order, TaskQueue: queue}, checkout, refs)
+	run, err := c.ExecuteWorkflow(ctx, client.StartWorkflowOptions{ID: order, TaskQueue: queue}, checkout, "acme", refs)
 	check(err)
 	check(run.Get(ctx, nil))
 }

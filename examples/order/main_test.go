@@ -11,7 +11,7 @@ func TestCheckout(t *testing.T) {
 	env := testsuite.NewWorkflowEnvironment(t, testsuite.Options{})
 	env.RegisterActivity(chargeCard)
 	refs := env.SaveConfigs(temporalredis.Entry{ID: "charge-1", Value: charge{Amount: 42}})
-	env.ExecuteWorkflow(checkout, refs)
+	env.ExecuteWorkflow(checkout, "acme", refs)
 	if err := env.GetWorkflowError(); err != nil {
 		t.Fatal(err)
 	}
