@@ -1,6 +1,7 @@
 // Package temporalredis is a plugin for Temporal workers. With Redis, it keeps all workers within
-// a model provider's rate limits, and adds limits and locks with fencing tokens, configs outside
-// workflow history, and live status. While Redis is unavailable, the activities that need it wait.
+// the rate limits of HTTP APIs and model providers, and adds limits and locks with fencing tokens,
+// configs outside workflow history, and live status. While Redis is unavailable, the activities that
+// need it wait.
 //
 // # Add the plugin
 //
@@ -68,7 +69,7 @@
 //
 // # Beyond this package
 //
-// The types here are aliases, so you can mix them with the packages that have the rest:
+// The types here, except Transport, are aliases, so you can mix them with the packages that have the rest:
 //
 //   - [github.com/compozy/temporal-redis/testsuite] tests workflows without servers.
 //   - [github.com/compozy/temporal-redis/worker] documents each option and each method of [Plugin].

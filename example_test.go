@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"log"
 	"log/slog"
+	"net/http"
+	"net/http/httptest"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -71,6 +73,32 @@ func ExampleNewStatusSource() {
 			break
 		}
 	}
+}
+
+// A worker's activities share the API's limits with all other workers. Outside an activity, and in a test
+// environment as here, requests go straight through.
+func ExampleTransport() {
+	api := httptest.NewServer(http.NotFoundHandler())
+	defer api.Close()
+	httpClient := &http.Client{Transport: &temporalredis.Transport{}}
+
+	lookUp := func(ctx context.Context) error {
+		request, err := http.NewRequestWithContext(ctx, http.MethodGet, api.URL, nil) // the activity's context
+		if err != nil {
+			return err
+		}
+		response, err := httpClient.Do(request) // waits for room, and again after a 429
+		if err != nil {
+			return err
+		}
+		fmt.Println(response.Status)
+		return response.Body.Close()
+	}
+	runWorkflow(lookUp, func(ctx workflow.Context) error {
+		ctx = workflow.WithStartToCloseTimeout(ctx, time.Minute)
+		return workflow.ExecuteActivity(ctx, lookUp).Get(ctx, nil)
+	})
+	// Output: 404 Not Found
 }
 
 func ExampleWithLock() {

@@ -11,7 +11,8 @@ import (
 )
 
 // WithLimit lets at most n of the activities that name this limit run concurrently, over all
-// workflows and workers. In all other respects it works like [WithLock].
+// workflows and workers. Activities wait as for [WithLock], but get no fencing token. More than n can
+// run for a while: code that has lost its permit, as in an outage, runs until it returns.
 //
 // Use it for names that the workflow computes, such as a tenant's. For a fixed name, such as a
 // model provider's, prefer Options.QueueLimits: waiting there costs no requests to Temporal.

@@ -12,7 +12,8 @@ import (
 	"github.com/compozy/temporal-redis/worker"
 )
 
-// Event is a status event of a workflow or one of its tasks. [notifier.Event] describes each field.
+// Event is a status event of a workflow or one of its tasks. Its main fields are WorkflowID, TaskID,
+// Status, Reason, Attempt and Time, and Data for progress. [notifier.Event] describes all fields.
 type Event = notifier.Event
 
 // Done is a value for [Progress] that the terminal and the page can show: Done of Total units of
@@ -26,8 +27,8 @@ func WithTask(ctx workflow.Context, name string) workflow.Context {
 }
 
 // Progress publishes data, such as a [Done], as JSON in a progress event of the running activity.
-// Of several calls within 100 ms, only the last is published. Progress does not wait for Redis, and
-// does not fail in an outage.
+// Of several calls within 100 ms, the first is published immediately, and the last when that time is
+// over. Progress does not wait for Redis, and does not fail in an outage.
 func Progress(ctx context.Context, data any) error {
 	return activities.Progress(ctx, data)
 }

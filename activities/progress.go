@@ -23,8 +23,10 @@ type Done struct {
 }
 
 // Progress publishes data, for example a Done, as JSON in a progress event of the running
-// activity. Of several calls within 100 ms only the last is published. It does not wait for Redis
-// and does not fail during an outage. Errors: ErrNoPlugin, notifier.ErrInvalidEvent (for example
+// activity. Of several calls within 100 ms, the first is published immediately, and the last when that time is
+// over. It does not wait for Redis and does not fail during an outage.
+//
+// Errors: ErrNoPlugin, notifier.ErrInvalidEvent (for example
 // if data is too large), and those of encoding/json.
 func Progress(ctx context.Context, data any) error {
 	publisher, ok := notifier.FromContext(ctx)
