@@ -23,8 +23,7 @@ TEMPORAL := mkdir -p .build && go build -o .build/install ./internal/testinfra/d
 SERVERS := mkdir -p .build && go build -o .build/testservers ./internal/testinfra/testservers && $(BOUND) .build/testservers
 LINT := $(CURDIR)/bin/golangci-lint
 WORKFLOWCHECK := $(CURDIR)/bin/workflowcheck
-APIDIFF := $(CURDIR)/bin/apidiff
-# The commit of the last release. `make lint` compares the exported API with it.
+# The commit of the last release. `make api` lists its exported API, which `make lint` then protects.
 RELEASE := d658cb84
 STAGES := MAKE="$(MAKE)" scripts/stages.sh
 
@@ -95,14 +94,11 @@ deps-browser: prerequisites ## find or install what the tests of the page need: 
 	@scripts/deps.sh chromium
 
 .PHONY: deps-lint
-deps-lint: prerequisites $(LINT) $(WORKFLOWCHECK) $(APIDIFF) ## build the pinned linters into bin/
+deps-lint: prerequisites $(LINT) $(WORKFLOWCHECK) ## build the pinned linters into bin/
 
 $(LINT): TOOL := github.com/golangci/golangci-lint/v2/cmd/golangci-lint
 $(WORKFLOWCHECK): TOOL := go.temporal.io/sdk/contrib/tools/workflowcheck
-$(APIDIFF): TOOL := golang.org/x/exp/cmd/apidiff
 $(LINT) $(WORKFLOWCHECK): tools/lint/go.mod tools/lint/go.sum
-$(APIDIFF): tools/apidiff/go.mod tools/apidiff/go.sum
-$(LINT) $(WORKFLOWCHECK) $(APIDIFF):
 	@mkdir -p bin
 	@echo "building $(@F) from $(<D) (up to two minutes)"
 	@cd $(<D) && go build -mod=readonly -trimpath -ldflags='-s -w' -o "$@.tmp" $(TOOL)
@@ -122,8 +118,12 @@ lint: deps-lint .build/go.work ## golangci-lint (imports' direction by depguard)
 	@scripts/sizes.sh
 
 .PHONY: api-check
-api-check: prerequisites $(APIDIFF) ## the exported API is compatible with that of the last release
-	@scripts/api.sh $(APIDIFF) $(RELEASE)
+api-check: prerequisites ## the exported API is compatible with that of the last release
+	@scripts/api.sh
+
+.PHONY: api
+api: prerequisites ## write the exported API of RELEASE to scripts/api.txt
+	@scripts/api.sh $(RELEASE)
 
 .PHONY: govulncheck
 govulncheck: prerequisites ## known vulnerabilities that the code can reach; it downloads Go's database of them

@@ -19,7 +19,6 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
-          fetch-depth: 0 # the API is compared with the last release
           persist-credentials: false
       - uses: actions/setup-go@v6
         with:
