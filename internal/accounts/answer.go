@@ -35,10 +35,11 @@ func readAnswer(response *http.Response) answer {
 	a := answer{status: response.StatusCode, arrived: time.Now()}
 	h := readHeaders(response.Header, a.arrived)
 	a.gauges, a.limit = h.gauges()
+	isEmpty := slices.ContainsFunc(a.gauges, func(g gauge) bool { return g.remaining < 1 })
+	a.gauges = slices.DeleteFunc(a.gauges, gauge.givesNoRate)
 	if !slices.Contains(rejections, a.status) {
 		return a
 	}
-	isEmpty := slices.ContainsFunc(a.gauges, func(g gauge) bool { return g.remaining < 1 })
 	if a.status == http.StatusForbidden && !isEmpty && h.Get("Retry-After") == "" { // a lack of rights
 		return a
 	}

@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"errors"
 	"io"
+	"slices"
 	"strconv"
 	"sync"
 )
@@ -18,9 +19,12 @@ const (
 	keptBytes = 128
 )
 
+var promptFields = []string{"messages", "prompt", "input", "inputs", "contents", "documents", "texts"}
+
 // body is what the JSON body of a request says about its account and its cost.
 type body struct {
 	model     string
+	hasPrompt bool // it has a field that only a model call has beside "model"
 	textBytes int64
 	maxOutput float64 // tokens
 }
@@ -105,6 +109,7 @@ func (s *scanner) readString() {
 	switch {
 	case !s.isValue:
 		s.key = append(s.key[:0], s.token...)
+		s.hasPrompt = s.hasPrompt || (s.depth == 1 && slices.Contains(promptFields, string(s.key)))
 	case s.depth == 1 && string(s.key) == "model":
 		s.model = string(s.token)
 	case isMedia(s.key, s.token):

@@ -9,19 +9,21 @@ type bucket struct {
 	Valid   float64 `json:"valid"`    // how much longer it may hold requests back, unless a response confirms it
 	ResetAt float64 `json:"reset_at"` // on the state's clock
 
-	Kind   kind    `json:"kind,omitempty"`
-	Limit  float64 `json:"limit"`            // as the provider reports it
-	Window float64 `json:"window,omitempty"` // the seconds for which Limit is, if they were stated or learned
+	Kind      kind    `json:"kind,omitempty"`
+	Limit     float64 `json:"limit"`                // as the provider reports it
+	Window    float64 `json:"window,omitempty"`     // the seconds for which Limit is, if they were stated or learned
+	ResetUnit float64 `json:"reset_unit,omitempty"` // of a bare reset, in seconds; 0 until responses have shown it
 	// Seen is the remainder that was reported last, or the lowest one of a window. Peak is the highest of all, and
 	// LongestReset the longest time until a reset.
 	Seen         float64 `json:"seen"`
 	Peak         float64 `json:"peak"`
 	LongestReset float64 `json:"longest_reset,omitempty"`
 
-	IsClosed         bool `json:"is_closed,omitempty"`         // a window that has nothing more before its reset
-	IsEnforced       bool `json:"is_enforced,omitempty"`       // a request was rejected because it was empty
-	CountsMaxTokens  bool `json:"counts_max_tokens,omitempty"` // a rejection has shown that
-	HasResetInMillis bool `json:"has_reset_in_millis,omitempty"`
+	IsClosed        bool `json:"is_closed,omitempty"`         // a window that has nothing more before its reset
+	IsEnforced      bool `json:"is_enforced,omitempty"`       // a request was rejected because it was empty
+	CountsMaxTokens bool `json:"counts_max_tokens,omitempty"` // a rejection has shown that
+	IsUnitless      bool `json:"is_unitless,omitempty"`       // its headers do not say what they count, as those of ordinary APIs
+	Unreported      int  `json:"unreported,omitempty"`        // successes in a row whose headers lacked it
 }
 
 // kind is how a bucket gets back what was taken.

@@ -79,8 +79,9 @@ func (c *call) sendUntilAccepted() (*http.Response, error) {
 		discard(c.rejection)
 		c.rejection = response
 		c.rejections++
+		a.retryAfter = cmp.Or(a.retryAfter, v.reset)
 		if !c.maySendAgain(a, v) {
-			c.noteReset(durationOf(after.usedUp(c.cost)))
+			c.noteReset(max(durationOf(after.usedUp(c.cost)), v.reset))
 			return response, nil
 		}
 		c.wait.stepAside(c.ownDelay(a, v, &after), a.status)

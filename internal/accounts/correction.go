@@ -31,6 +31,8 @@ type correction struct {
 // verdict is what a correction has found out about a rejection.
 type verdict struct {
 	isAccounts bool // the rejection itself shows that it is not the request's own
+	// reset is the time until an empty bucket is full, if that is one of several limits which no copy follows.
+	reset      time.Duration
 	isTooLarge bool // the request seems larger than a whole bucket
 }
 
@@ -68,14 +70,21 @@ func (c correction) granted(s *state) state {
 
 func (c correction) correctBuckets(s, granted *state) (v verdict) {
 	if c.status < http.StatusMultipleChoices { // errors often come from a proxy, which has no gauges
-		maps.DeleteFunc(s.Buckets, func(name string, b bucket) bool { return b.Valid == 0 && !c.reports(name) })
+		maps.DeleteFunc(s.Buckets, func(name string, b bucket) bool { return b.Valid == 0 && !b.IsUnitless && !c.reports(name) })
 	}
+	c.noteMixedLimits(s)
 	arrivedAt := max(s.Clock-time.Since(c.arrived).Seconds(), 0)
 	sentAt := arrivedAt
 	if c.grant != nil {
 		sentAt -= c.arrived.Sub(c.grant.at).Seconds()
 	}
 	for _, g := range c.gauges {
+		if s.Clock < s.MixedUntil && !g.isSpelledOut {
+			if c.isRejection && g.remaining < 1 {
+				v.reset = max(v.reset, durationOf(g.reset.seconds))
+			}
+			continue
+		}
 		b, isKnown := s.Buckets[g.name]
 		if !isKnown && len(s.Buckets) >= maxBuckets {
 			continue
@@ -86,11 +95,34 @@ func (c correction) correctBuckets(s, granted *state) (v verdict) {
 			sentAt: sentAt, arrivedAt: arrivedAt,
 		}
 		b, isProof := o.correct(b)
+		b.IsUnitless, b.Unreported = !g.isSpelledOut, 0
 		s.setBucket(g.name, b)
 		o.unit = b.Unit
 		v.isAccounts, v.isTooLarge = v.isAccounts || isProof, v.isTooLarge || o.isTooLarge()
 	}
 	return v
+}
+
+// noteMixedLimits notices an API whose paths have different limits under the same headers, or where only some paths
+// have one. One copy would stop the wrong requests, so the account follows none for a while.
+func (c correction) noteMixedLimits(s *state) {
+	const unreported, ignoredFor = 3, hour
+	for name, b := range s.Buckets {
+		if !b.IsUnitless || c.isOfOtherLimit {
+			continue
+		}
+		if c.status < http.StatusMultipleChoices && !c.reports(name) {
+			b.Unreported++
+			s.Buckets[name] = b
+		}
+		hasOtherLimit := slices.ContainsFunc(c.gauges, func(g gauge) bool { return g.name == name && g.limit > 0 && g.limit != b.Limit })
+		if hasOtherLimit || b.Unreported >= unreported {
+			s.MixedUntil = s.Clock + ignoredFor
+		}
+	}
+	if s.Clock < s.MixedUntil {
+		maps.DeleteFunc(s.Buckets, func(_ string, b bucket) bool { return b.IsUnitless })
+	}
 }
 
 func (c correction) reports(name string) bool {

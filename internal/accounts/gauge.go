@@ -58,7 +58,7 @@ func (h headers) gauges() (all []gauge, limit string) {
 	}
 	policies := h.list("Ratelimit-Policy")
 	ofPolicies, policyNames := h.ietfGauges(policies)
-	all = slices.DeleteFunc(append(gaugesOf(readings), ofPolicies...), gauge.givesNoRate)
+	all = append(gaugesOf(readings), ofPolicies...)
 	all = all[:min(len(all), maxBuckets)]
 	for i, g := range all {
 		all[i].window = cmp.Or(g.window, windowOf(policies, g.limit))
@@ -112,7 +112,7 @@ func gaugesOf(readings map[subject]reading) (all []gauge) {
 	return all
 }
 
-func (g gauge) givesNoRate() bool { return g.limit < 1 && g.remaining < 1 }
+func (g gauge) givesNoRate() bool { return g.limit < 1 && g.remaining < 1 && g.reset.seconds == 0 }
 
 // disambiguated applies the rules that need several values, or several gauges.
 func disambiguated(all []gauge) (unique []gauge) {

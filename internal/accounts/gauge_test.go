@@ -137,6 +137,8 @@ func TestHeaders_of_services_are_read_by_general_rules(t *testing.T) {
 		"IETF, draft 12": {200, []string{"RateLimit: default;a=50;w=30", "RateLimit-Policy: default;q=100;w=60"}, "50 of 100 requests, reset in 30 s"},
 		"a server in Go": {429, []string{"Retry-After: Tue, 01 Dec 2026 12:30:00 UTC"}, "rejected for 30m0s"},
 
+		"no limit":              {403, []string{"x-ratelimit-{remaining,reset,used}: 0.0, 600, 100"}, "0 of 1 requests, reset in 600 s; rejected for 0s"},
+		"only a remainder of 0": {403, []string{"x-ratelimit-remaining: 0"}, "rejected for 0s"},
 		"a window in the name": {200, []string{"X-RateLimit-{Limit,Remaining}-Second: 5, 4", "X-RateLimit-15min-{Limit,Remaining}: 90, 9"},
 			"9 of 90 requests per 900 s, 0.1/s; 4 of 5 requests per second, 5/s"},
 		"a unit in the name": {200, []string{"X-Rate-Limit-{Limit,Remaining,Reset-Ms}: 5, 4, 9000"}, "4 of 5 requests, reset in 9 s"},

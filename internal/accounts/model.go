@@ -33,17 +33,21 @@ type modelUse struct {
 	countsTokens bool // that is free, and has a limit of its own
 }
 
-// modelUseOf takes the model from the path, or else the one that the body names.
-func modelUseOf(r *http.Request, ofBody string) modelUse {
+// modelUseOf takes the model from the path, or else from the body. Other APIs have a field "model" too, as for a car,
+// so that counts only beside a prompt, or with the path of a model call.
+func modelUseOf(r *http.Request, b body) modelUse {
 	path := r.URL.EscapedPath()
-	var ofPath string
+	var use modelUse
 	if r.Method == http.MethodPost {
-		ofPath = modelIn(path)
+		use.model = modelIn(path)
 	}
-	use := modelUse{model: cmp.Or(ofPath, ofBody)}
-	if use.model != "" {
-		use.countsTokens = countingPath.MatchString(path)
-		use.isCall = ofPath != "" || use.countsTokens || generationPath.MatchString(path)
+	if use.model == "" && b.model == "" {
+		return use
+	}
+	use.countsTokens = countingPath.MatchString(path)
+	use.isCall = use.model != "" || use.countsTokens || generationPath.MatchString(path)
+	if use.isCall || b.hasPrompt {
+		use.model = cmp.Or(use.model, b.model)
 	}
 	return use
 }

@@ -51,11 +51,9 @@ func (o observation) isTooLarge() bool {
 func (o observation) correct(b bucket) (_ bucket, isProof bool) {
 	b = o.withLimit(b)
 	isNew := b.Size == 0
-	if o.fallsLikeMilliseconds(b) {
-		b.HasResetInMillis, b.ResetAt, b.LongestReset = true, 0, 0
-	}
-	if b.HasResetInMillis && o.reset.form == bareNumber {
-		o.reset.seconds /= 1000
+	b = o.withResetUnit(b)
+	if b.ResetUnit > 0 && o.reset.form == bareNumber {
+		o.reset.seconds *= b.ResetUnit
 	}
 	o.reset.seconds = min(o.reset.seconds, longestWindow)
 	if o.isOfEarlierWindow(b) {
@@ -92,10 +90,19 @@ func (o observation) withLimit(b bucket) bucket {
 	return b
 }
 
-// fallsLikeMilliseconds reports whether the bare reset of a window has come far closer than time has passed.
-func (o observation) fallsLikeMilliseconds(b bucket) bool {
-	isSameWindow := b.Kind == window && o.granted.ResetAt == b.ResetAt && o.remaining < b.Seen
-	return isSameWindow && o.reset.form == bareNumber && !b.HasResetInMillis && b.ResetAt-o.resetAt() > 4*sameReset
+// withResetUnit learns that the bare reset of a window is in milliseconds, if it comes far closer than time has passed.
+// It takes that back for good if the window is still empty well after such a reset.
+func (o observation) withResetUnit(b bucket) bucket {
+	const millisecond, wellAfter = 0.001, 0.5
+	isSameWindow := o.granted.ResetAt == b.ResetAt && o.remaining < b.Seen
+	switch {
+	case b.Kind != window || o.reset.form != bareNumber:
+	case b.ResetUnit == 0 && isSameWindow && b.ResetAt-o.resetAt() > 4*sameReset:
+		b.ResetUnit, b.ResetAt, b.LongestReset = millisecond, 0, 0
+	case b.ResetUnit == millisecond && o.isProof() && o.sentAt > b.ResetAt+wellAfter:
+		b.ResetUnit = 1
+	}
+	return b
 }
 
 // isOfEarlierWindow reports whether the response comes after one from the next window.
@@ -142,6 +149,7 @@ func (o observation) fellTooLittle(b bucket) bool {
 func (o observation) kindOf(b bucket, isNew bool) kind {
 	namesTimes := o.isProof() && o.retryAfter > 0 && o.reset.seconds > sameReset
 	needsWholeReset := namesTimes && o.retryAfter >= o.reset.seconds-sameReset && o.need() < b.Limit/2
+	hasStayed := math.Abs(o.resetAt()-o.granted.ResetAt) <= sameReset
 	switch {
 	case !o.hasReset() && b.Kind == window && b.ResetAt > o.arrivedAt:
 		return window
@@ -152,6 +160,8 @@ func (o observation) kindOf(b bucket, isNew bool) kind {
 	case isNew, b.Kind == refilling && !o.isSpelledOut:
 		return o.firstKind()
 	case b.Kind == sliding && o.isProof() && o.granted.Kind == sliding:
+		return window
+	case b.Kind == receding && o.granted.Kind == receding && hasStayed && o.isProof() && (o.retryAfter == 0 || needsWholeReset):
 		return window
 	case b.Kind == refilling && needsWholeReset && b.LongestReset > 4*sameReset:
 		return window
@@ -240,7 +250,7 @@ func (o observation) asRefilling(b bucket, k kind) bucket {
 	case k == sliding:
 		rate = b.Limit / cmp.Or(o.window, max(b.LongestReset, 1))
 	case o.window == 0 && (k == receding || o.reset.seconds > longestMinute): // such as a limit for a day
-		if used > 0 && o.reset.seconds > 0 {
+		if used > 0 && o.reset.seconds >= 0.001 {
 			rate = used / o.reset.seconds
 		}
 	case k == refilling: // the limit may be enforced over seconds
@@ -264,7 +274,7 @@ func (o observation) learnedWindow(b bucket) float64 {
 	switch {
 	case o.isProof() && b.Window > 0:
 		return min(assumed*step, minute)
-	case !o.isRejected && seemedEmpty && o.remaining > b.Limit*3/4:
+	case !o.isRejected && seemedEmpty && o.remaining+o.need() > b.Limit*3/4:
 		return max(assumed/step, 1)
 	}
 	return b.Window

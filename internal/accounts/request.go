@@ -63,7 +63,7 @@ type description struct {
 // describe reads a request. owner replaces the credential unless it is "".
 func describe(r *http.Request, owner string) description {
 	b := bodyOf(r)
-	use := modelUseOf(r, b.model)
+	use := modelUseOf(r, b)
 	host := strings.ToLower(r.URL.Host)
 	if owner == "" {
 		owner = credentialOf(r)

@@ -25,10 +25,10 @@ func describePost(url, body string, headers ...string) (key, cost) {
 
 func TestAccount_is_a_host_a_credential_and_a_model(t *testing.T) {
 	t.Parallel()
-	const url, body = "https://a.example.com/v1", `{"model":"m"}`
+	const url, body = "https://a.example.com/v1", `{"model":"m","prompt":""}`
 	ids := map[string]bool{}
 	for _, r := range [][]string{
-		{url, body}, {"https://b.example.com/v1", body}, {url, `{"model":"other"}`}, {url + "?key=SECRET", body},
+		{url, body}, {"https://b.example.com/v1", body}, {url, `{"model":"other","prompt":""}`}, {url + "?key=SECRET", body},
 		{url, body, "Authorization: Bearer SECRET"}, {url, body, "X-Api-Key: SECRET"}, {url, body, "Api-Key: SECRET"},
 		{url, body, "X-Goog-Api-Key: SECRET"}, {url, body, "OpenAI-Project: SECRET"},
 		{url, body, "PRIVATE-TOKEN: SECRET"}, {url, body, "X-Auth-Token: SECRET"}, {url, body, "X-Auth-Key: SECRET"},
@@ -68,10 +68,10 @@ func TestModel_is_in_the_path_or_in_the_body(t *testing.T) {
 		"/model/anthropic.claude-x-v1:0/invoke":                                            "anthropic.claude-x-v1:0",
 		"/v1/projects/p/locations/l/publishers/anthropic/models/claude-x:streamRawPredict": "claude-x",
 		"/models/chat/completions":                                                         "of_the_body_",
-		"/repos/o/r/deployments/42/statuses":                                               "of_the_body_",
-		"/repos/o/r/contents/app/models/user.rb":                                           "of_the_body_",
-		"/cars/model/beetle/parts":                                                         "of_the_body_",
-		"/v1/models/report:archive":                                                        "of_the_body_",
+		"/repos/o/r/deployments/42/statuses":                                               "",
+		"/repos/o/r/contents/app/models/user.rb":                                           "",
+		"/cars/model/beetle/parts":                                                         "",
+		"/v1/models/report:archive":                                                        "",
 	} {
 		if k, _ := describePost("https://example.com"+path, "{\"model\":\"of the body\x1b\"}"); k.model != want {
 			t.Errorf("%s: got %q; want %q", path, k.model, want)
@@ -104,6 +104,7 @@ func TestScan_finds_what_a_JSON_decoder_finds(t *testing.T) {
 			return strings.Repeat(" ", padding) + rapid.StringMatching(`("|\\|model|:|\{|\]|é|7){0,12}`).Draw(t, "text")
 		})
 		want := body{
+			hasPrompt: true,
 			model:     rapid.StringMatching(`[a-z0-9.:/-]{1,40}`).Draw(t, "model"),
 			maxOutput: float64(rapid.IntRange(0, 200_000).Draw(t, "max")),
 		}

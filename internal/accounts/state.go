@@ -72,11 +72,12 @@ type state struct {
 	Lines map[string]head `json:"lines,omitempty"` // by the id of a process whose requests wait
 
 	// The script leaves these alone.
-	Pace      pace    `json:"pace"`
-	Status    int     `json:"status"`               // of the rejection that caused the last pause
-	Code      string  `json:"code,omitempty"`       // the provider's for an account without credit, until it accepts a request
-	IsDenied  bool    `json:"is_denied,omitempty"`  // the last response has denied the credential
-	StalledAt float64 `json:"stalled_at,omitempty"` // when the first of the rejections came that no other response has followed
+	Pace       pace    `json:"pace"`
+	Status     int     `json:"status"`                // of the rejection that caused the last pause
+	Code       string  `json:"code,omitempty"`        // the provider's for an account without credit, until it accepts a request
+	MixedUntil float64 `json:"mixed_until,omitempty"` // see correction.noteMixedLimits
+	IsDenied   bool    `json:"is_denied,omitempty"`   // the last response has denied the credential
+	StalledAt  float64 `json:"stalled_at,omitempty"`  // when the first of the rejections came that no other response has followed
 }
 
 // head is the first request in the line of a process.

@@ -38,7 +38,8 @@ var (
 type usedUpError struct{ reset time.Time }
 
 func (e usedUpError) Error() string {
-	return "its limit is used up until " + e.reset.Round(time.Second).UTC().Format(time.RFC3339) + ", which is beyond Transport.MaxWait"
+	return "its limit is used up until " + e.reset.Round(time.Second).UTC().Format(time.RFC3339) +
+		", which is beyond Transport.MaxWait; if the API has a limit for each path, keep them apart with Transport.Account"
 }
 
 // stepAside keeps the request out of line for some time.

@@ -176,3 +176,64 @@ func TestWindow_whose_requests_were_not_counted_is_corrected_by_a_probe(t *testi
 		}
 	})
 }
+
+// perPath is an API with a window of 15 minutes for each path in limits, and no limit for others. No response names them.
+func (s *scene) perPath(limits map[string]int, reset func(path string) time.Duration) (rejections func() int) {
+	used, rejected := make(map[string]int), 0
+	s.transport.Base = roundTripper(func(r *http.Request) (*http.Response, error) {
+		path, code := r.URL.Path, 200
+		if limits[path] == 0 {
+			return status(code).response(), nil
+		}
+		if used[path]++; used[path] > limits[path] {
+			code = 429
+			rejected++
+		}
+		return status(code, fmt.Sprint("x-rate-limit-limit: ", limits[path]), fmt.Sprint("x-rate-limit-remaining: ", max(limits[path]-used[path], 0)),
+			fmt.Sprint("x-rate-limit-reset: ", (reset(path)-time.Since(s.start)).Seconds())).response(), nil
+	})
+	return func() int { return rejected }
+}
+
+func TestPaths_with_different_unnamed_limits_do_not_stop_each_other(t *testing.T) {
+	for name, limits := range map[string]map[string]int{"another limit": {"/scarce": 5, "/other": 900}, "no limit": {"/scarce": 5}} {
+		t.Run(name, func(t *testing.T) {
+			inScene(t, func(s *scene) {
+				rejections := s.perPath(limits, func(string) time.Duration { return 15 * time.Minute })
+				for i := range 200 {
+					if i%20 == 0 {
+						s.get(s.a, "/scarce")
+					}
+					if got := s.get(s.a, "/other"); got != "body of 200" {
+						t.Fatalf("request %d got %q", i, got)
+					}
+				}
+				s.get(s.a, "/scarce")
+				if took, n := time.Since(s.start), rejections(); took > 5*time.Second || n != 6 || s.a.reset.IsZero() {
+					t.Errorf("they took %v, with %d rejections and the note %v; want no wait, one rejection a call, and its reset", took, n, s.a.reset)
+				}
+			})
+		})
+	}
+}
+
+func TestWindow_is_recognized_again_after_a_response_about_another_one(t *testing.T) {
+	for name, offset := range map[string]time.Duration{"a later reset": 20 * time.Second, "an earlier reset": -20 * time.Second} {
+		t.Run(name, func(t *testing.T) {
+			inScene(t, func(s *scene) {
+				rejections := s.perPath(map[string]int{"/main": 20, "/other": 20}, func(path string) time.Duration {
+					return 15*time.Minute + map[string]time.Duration{"/other": offset}[path]
+				})
+				for _, path := range []string{"/other", "/main", "/other", "/other", "/main"} {
+					s.get(s.a, path)
+				}
+				for range 30 {
+					s.get(s.a, "/main")
+				}
+				if took, n := time.Since(s.start), rejections(); took > 4*time.Minute || n > 5 {
+					t.Errorf("they took %v, with %d rejections; want a few, and then quick failures", took, n)
+				}
+			})
+		})
+	}
+}
