@@ -143,9 +143,8 @@ type Options struct {
 	// FlushTimeout is how long the stop of the last worker waits for buffered events to reach
 	// Redis, including the final statuses of the last workflows. Defaults to 5 s.
 	FlushTimeout time.Duration
-	// KeepPollers leaves the worker's poller settings alone. Defaults to false: pollers that the
-	// worker's options do not set are scaled by Temporal, with at least 8 for activities and 16
-	// for workflows. With fewer, a fan-out stalls for 2 s on Temporal servers before 1.31.
+	// KeepPollers leaves the worker's MaxEagerActivityReservationsPerWorkflowTask alone. Defaults to
+	// false: the plugin sets it to 8 if it is unset. The plugin never changes the pollers themselves.
 	KeepPollers bool
 
 	// === Telemetry ===
@@ -170,8 +169,9 @@ const (
 	DefaultDrainTimeout = 30 * time.Second
 	DefaultFlushTimeout = 5 * time.Second
 	// DefaultActivityPollers and DefaultWorkflowPollers are two for each of a task queue's 4
-	// partitions, per kind of poll. A fan-out of 20 took 118 ms with them and up to 2.1 s with
-	// the SDK's default of 2 pollers.
+	// partitions, per kind of poll. With fewer on a task queue, a fan-out can stall for 2 s on
+	// Temporal servers before 1.31. The plugin does not apply them: set them as the worker's
+	// MaxConcurrentActivityTaskPollers and MaxConcurrentWorkflowTaskPollers.
 	DefaultActivityPollers = 8
 	DefaultWorkflowPollers = 16
 )

@@ -209,8 +209,12 @@ func (p *Plugin) useTemporal(workerKey string, service workflowservice.WorkflowS
 // attemptsAskForTime reports whether attempts that wait ask Temporal for more time.
 func (p *Plugin) attemptsAskForTime() bool { return p.options.Pause.Attempts != interceptors.Off }
 
-// ConfigureWorker adds the interceptors, and sets WorkerStopTimeout and the pollers if the worker's options
-// leave them unset. It wraps the Tuner, or sets one with the numbers of slots that the options name.
+// eagerActivities is how many activities a workflow task may start without a poll. With the SDK's 3, most activities
+// of a fan-out wait for one.
+const eagerActivities = 8
+
+// ConfigureWorker adds the interceptors, and sets WorkerStopTimeout and the number of eager activities if the worker's
+// options leave them unset. It wraps the Tuner, or sets one with the numbers of slots that the options name.
 // It does so once per worker, even if the plugin is on both the client and the worker.
 func (p *Plugin) ConfigureWorker(_ context.Context, o sdkworker.PluginConfigureWorkerOptions) error {
 	options := o.WorkerOptions
@@ -228,7 +232,7 @@ func (p *Plugin) ConfigureWorker(_ context.Context, o sdkworker.PluginConfigureW
 	}
 	options.WorkerStopTimeout = cmp.Or(options.WorkerStopTimeout, p.options.DrainTimeout)
 	if !p.options.KeepPollers {
-		setPollers(options)
+		options.MaxEagerActivityReservationsPerWorkflowTask = cmp.Or(options.MaxEagerActivityReservationsPerWorkflowTask, new(eagerActivities))
 	}
 
 	tasks, err := activitytask.Configure(options, o.TaskQueue, p.maxWaitingWithoutSlot())
@@ -292,28 +296,6 @@ func (p *Plugin) maxWaitingWithoutSlot() int {
 		return 0
 	}
 	return max(p.options.Pause.HoldSlots, interceptors.DefaultHoldSlots)
-}
-
-// setPollers switches on Temporal's automatic scaling for the pollers that the worker's options
-// leave unset, with a higher minimum than the SDK's.
-func setPollers(o *sdkworker.Options) {
-	if o.MaxConcurrentActivityTaskPollers == 0 && o.ActivityTaskPollerBehavior == nil {
-		o.ActivityTaskPollerBehavior = pollersAtLeast(DefaultActivityPollers)
-	}
-	if o.MaxConcurrentWorkflowTaskPollers == 0 && o.WorkflowTaskPollerBehavior == nil {
-		o.WorkflowTaskPollerBehavior = pollersAtLeast(DefaultWorkflowPollers / 2) // the worker's sticky queue gets as many again
-	}
-	if o.MaxEagerActivityReservationsPerWorkflowTask == nil {
-		eager := DefaultActivityPollers // with the SDK's 3, most activities of a fan-out wait for a poll
-		o.MaxEagerActivityReservationsPerWorkflowTask = &eager
-	}
-}
-
-func pollersAtLeast(n int) sdkworker.PollerBehavior {
-	return sdkworker.NewPollerBehaviorAutoscaling(sdkworker.PollerBehaviorAutoscalingOptions{
-		InitialNumberOfPollers: n,
-		MinimumNumberOfPollers: n,
-	})
 }
 
 // errExternalStorage is returned if the client already has another external storage.

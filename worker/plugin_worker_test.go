@@ -7,32 +7,22 @@ import (
 	sdkworker "go.temporal.io/sdk/worker"
 )
 
-func TestConfigureWorker_sets_pollers(t *testing.T) {
+func TestConfigureWorker_sets_eager_activities_and_no_pollers(t *testing.T) {
 	t.Parallel()
-	atLeastEight := sdkworker.NewPollerBehaviorAutoscaling(sdkworker.PollerBehaviorAutoscalingOptions{
-		InitialNumberOfPollers: 8,
-		MinimumNumberOfPollers: 8,
-	})
 	atMostTwo := sdkworker.NewPollerBehaviorSimpleMaximum(sdkworker.PollerBehaviorSimpleMaximumOptions{MaximumNumberOfPollers: 2})
 	for name, test := range map[string]struct {
-		given                      sdkworker.Options
-		keepPollers                bool
-		wantActivity, wantWorkflow sdkworker.PollerBehavior
+		given       sdkworker.Options
+		keepPollers bool
+		wantEager   *int
 	}{
-		"that are unset": {
-			wantActivity: atLeastEight,
-			wantWorkflow: atLeastEight,
+		"with default options": {wantEager: new(8)},
+		"with the program's own": {
+			given: sdkworker.Options{
+				MaxConcurrentActivityTaskPollers: 3, WorkflowTaskPollerBehavior: atMostTwo, MaxEagerActivityReservationsPerWorkflowTask: new(5),
+			},
+			wantEager: new(5),
 		},
-		"but keeps numbers of pollers": {
-			given:        sdkworker.Options{MaxConcurrentActivityTaskPollers: 3},
-			wantWorkflow: atLeastEight,
-		},
-		"but keeps poller behaviors": {
-			given:        sdkworker.Options{WorkflowTaskPollerBehavior: atMostTwo},
-			wantActivity: atLeastEight,
-			wantWorkflow: atMostTwo,
-		},
-		"but not with KeepPollers": {keepPollers: true},
+		"with KeepPollers": {keepPollers: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -48,17 +38,14 @@ func TestConfigureWorker_sets_pollers(t *testing.T) {
 				}
 			}
 
-			if !reflect.DeepEqual(got.ActivityTaskPollerBehavior, test.wantActivity) {
-				t.Errorf("got the activity pollers %+v; want %+v", got.ActivityTaskPollerBehavior, test.wantActivity)
+			pollersOf := func(o sdkworker.Options) []any {
+				return []any{o.MaxConcurrentActivityTaskPollers, o.MaxConcurrentWorkflowTaskPollers, o.ActivityTaskPollerBehavior, o.WorkflowTaskPollerBehavior}
 			}
-			if !reflect.DeepEqual(got.WorkflowTaskPollerBehavior, test.wantWorkflow) {
-				t.Errorf("got the workflow pollers %+v; want %+v", got.WorkflowTaskPollerBehavior, test.wantWorkflow)
+			if !reflect.DeepEqual(pollersOf(got), pollersOf(test.given)) {
+				t.Errorf("got the pollers %+v; want %+v", pollersOf(got), pollersOf(test.given))
 			}
-			if got.MaxConcurrentActivityTaskPollers != test.given.MaxConcurrentActivityTaskPollers || got.MaxConcurrentWorkflowTaskPollers != 0 {
-				t.Error("the plugin sets numbers of pollers, which switch off Temporal's scaling")
-			}
-			if eager := got.MaxEagerActivityReservationsPerWorkflowTask; (eager == nil) != test.keepPollers {
-				t.Errorf("got %v eager activities of a workflow task; want a number unless KeepPollers is set", eager)
+			if eager := got.MaxEagerActivityReservationsPerWorkflowTask; !reflect.DeepEqual(eager, test.wantEager) {
+				t.Errorf("got %v eager activities of a workflow task; want %v", eager, test.wantEager)
 			}
 			if len(got.Interceptors) != 1 {
 				t.Errorf("got %d interceptors; want 1", len(got.Interceptors))

@@ -13,6 +13,8 @@ import (
 	sdkworker "go.temporal.io/sdk/worker"
 	"go.temporal.io/sdk/workflow"
 	"google.golang.org/grpc/codes"
+
+	"github.com/compozy/temporal-redis/worker"
 )
 
 // checkTemporal checks the Temporal server.
@@ -39,6 +41,7 @@ func checkTemporal(ctx context.Context, d *doctorCommand, options client.Options
 
 	d.add(statusOK, "temporal", "server", "Temporal %s at %s", info.GetServerVersion(), address)
 	checkAttempts(bounded, d, c, info.GetServerVersion())
+	checkPollers(d, info.GetServerVersion())
 	if d.queue != "" {
 		if err := checkWorkers(bounded, d, c); err != nil {
 			d.add(statusFail, "temporal", "workers", "%v", err)
@@ -52,6 +55,17 @@ func checkTemporal(ctx context.Context, d *doctorCommand, options client.Options
 		return
 	}
 	checkExtension(ctx, d, c)
+}
+
+// checkPollers warns of a server that needs more pollers than the SDK's two. No API reports its matcher.
+func checkPollers(d *doctorCommand, version string) {
+	const firstWithNewMatcher = 31
+	var minor int
+	if _, err := fmt.Sscanf(version, "1.%d", &minor); err == nil && minor < firstWithNewMatcher {
+		d.add(statusWarn, "temporal", "pollers", "before Temporal 1.31, a fan-out can stall for 2 s on a task queue with few pollers; "+
+			"unless the server has matching.useNewMatcher, set MaxConcurrentActivityTaskPollers to %d in the options of its worker "+
+			"(docs/deploying.md#pollers)", worker.DefaultActivityPollers)
+	}
 }
 
 // diagnoseTemporal explains why the first request to a server has failed. gRPC keeps only the text of a TLS error.
