@@ -158,8 +158,8 @@ func (p *Plugin) StopWorker(
 	if tasks := p.tasksOf(o.WorkerInstanceKey); tasks != nil {
 		tasks.NoteStop()
 	}
-	if state.polls != nil {
-		state.polls.Drain()
+	if state.polls != nil { // drainBeforeShutdown has done this, unless the client lacks the plugin
+		state.polls.Drain(ctx)
 	}
 	if state.pool != nil {
 		state.pool.StopPolling()

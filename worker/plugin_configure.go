@@ -140,7 +140,7 @@ func (p *Plugin) addGRPCInterceptors(o *client.ConnectionOptions) {
 
 // interceptRequest adds the plugin's version to heartbeats, and takes the connection to Temporal from polls,
 // because the SDK gives plugins no client. Other requests are unsuitable: they may come from a client without a
-// worker, which the program may close at any time.
+// worker, which the program may close at any time. It also delays the report of a worker's stop.
 func (p *Plugin) interceptRequest(
 	ctx context.Context, method string, request, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, options ...grpc.CallOption,
 ) error {
@@ -150,8 +150,42 @@ func (p *Plugin) interceptRequest(
 	if poll, isPoll := request.(*workflowservice.PollActivityTaskQueueRequest); isPoll {
 		p.notePoller(poll)
 	}
+	if shutdown, isShutdown := request.(*workflowservice.ShutdownWorkerRequest); isShutdown {
+		p.drainBeforeShutdown(ctx, shutdown, workflowservice.NewWorkflowServiceClient(conn))
+	}
 	addVersion(request)
 	return invoke(withValidResourceID(ctx), method, request, reply, conn, options...)
+}
+
+// drainBeforeShutdown waits for a worker's open polls before the SDK reports its stop, which it does before StopWorker.
+// With frontend.enableCancelWorkerPollsOnShutdown the server then cancels the polls, and loses the tasks on their way.
+func (p *Plugin) drainBeforeShutdown(
+	ctx context.Context, shutdown *workflowservice.ShutdownWorkerRequest, service workflowservice.WorkflowServiceClient,
+) {
+	polls := p.pollsOf(shutdown.GetWorkerInstanceKey())
+	if polls == nil {
+		return
+	}
+	p.tasksOf(shutdown.GetWorkerInstanceKey()).NoteStop()
+
+	// The sticky queue must not wait: nobody polls it any more, so its workflow tasks would time out after 5 s. A report
+	// that names no worker instance closes only that queue. If it fails, the SDK's own report follows.
+	if sticky := shutdown.GetStickyTaskQueue(); sticky != "" {
+		_, _ = service.ShutdownWorker(ctx, &workflowservice.ShutdownWorkerRequest{
+			Namespace: shutdown.GetNamespace(), StickyTaskQueue: sticky, Identity: shutdown.GetIdentity(), Reason: shutdown.GetReason(),
+		})
+	}
+	polls.Drain(ctx)
+}
+
+// pollsOf returns the activity polls of the worker with this instance key, or nil.
+func (p *Plugin) pollsOf(workerKey string) *activitytask.Polls {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if state := p.workers[workerKey]; state != nil {
+		return state.polls
+	}
+	return nil
 }
 
 // notePoller reports the identity of a worker that has a queue limit, so that screens can point out those without it.
@@ -245,12 +279,13 @@ func (p *Plugin) ConfigureWorker(_ context.Context, o sdkworker.PluginConfigureW
 	if err != nil {
 		return err
 	}
+	var polls *activitytask.Polls
 	if pool != nil || p.maxWaitingWithoutSlot() > 0 {
-		state.polls = activitytask.WatchPolls(options)
+		polls = activitytask.WatchPolls(options)
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	state.tasks, state.pool = tasks, pool
+	state.tasks, state.pool, state.polls = tasks, pool, polls
 	return nil
 }
 

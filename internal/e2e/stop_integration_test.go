@@ -4,16 +4,22 @@ package e2e
 
 import (
 	"context"
+	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"go.temporal.io/api/enums/v1"
+	"go.temporal.io/api/history/v1"
 	"go.temporal.io/api/workflowservice/v1"
 	"go.temporal.io/sdk/client"
 	sdkworker "go.temporal.io/sdk/worker"
+	"go.temporal.io/sdk/workflow"
 	"google.golang.org/grpc"
 
 	"github.com/compozy/temporal-redis/interceptors"
+	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/worker"
 )
@@ -58,15 +64,16 @@ func TestStopLosesNoTaskThatIsOnItsWay(t *testing.T) {
 	}
 }
 
+// delayTaskUntilStop delays the response with a task until a moment after the first report of a stop.
 func delayTaskUntilStop(dispatched chan<- struct{}) grpc.DialOption {
 	stopping := make(chan struct{})
 	onStop := sync.OnceFunc(func() { close(stopping) })
 	return grpc.WithChainUnaryInterceptor(
 		func(ctx context.Context, method string, in, out any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
-			err := invoke(ctx, method, in, out, conn, opts...)
 			if is[*workflowservice.ShutdownWorkerRequest](in) {
 				onStop()
 			}
+			err := invoke(ctx, method, in, out, conn, opts...)
 			if task, _ := out.(*workflowservice.PollActivityTaskQueueResponse); len(task.GetTaskToken()) > 0 {
 				close(dispatched)
 				<-stopping
@@ -74,4 +81,101 @@ func delayTaskUntilStop(dispatched chan<- struct{}) grpc.DialOption {
 			}
 			return err
 		})
+}
+
+// From 1.33 on, a server cancels a worker's polls when it learns of the stop, and loses the tasks that are on their way.
+func TestStopIsReportedAfterTheOpenPollsHaveReturned(t *testing.T) {
+	t.Parallel()
+	ctx := testContext(t)
+	var isOnItsWay, wasReportedEarly atomic.Bool
+	dispatched := make(chan struct{})
+	o := client.Options{Plugins: []client.Plugin{
+		newPlugin(t, redistest.Shared(t).URL()),
+		&dialing{option: requestHook(func(_ context.Context, request any) error { // sees what the server sees
+			if report, _ := request.(*workflowservice.ShutdownWorkerRequest); report.GetWorkerInstanceKey() != "" && isOnItsWay.Load() {
+				wasReportedEarly.Store(true)
+			}
+			return nil
+		}).dialOption()},
+	}}
+	o.ConnectionOptions.DialOptions = []grpc.DialOption{
+		grpc.WithChainUnaryInterceptor(
+			func(ctx context.Context, method string, in, out any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+				if is[*workflowservice.PollActivityTaskQueueRequest](in) {
+					isOnItsWay.Store(true)
+					defer isOnItsWay.Store(false)
+				}
+				return invoke(ctx, method, in, out, conn, opts...)
+			}),
+		delayTaskUntilStop(dispatched),
+	}
+	s, other := dialSetup(t, o), newPlainSetup(t)
+	other.queue = s.queue
+	stopping := s.serve(t, sdkworker.Options{DisableWorkflowWorker: true, MaxConcurrentActivityTaskPollers: 1}, succeed)
+	other.serveWorkflows(t)
+
+	run := other.start(ctx, t, callActivities, calls{Options: attempts(1)})
+	<-dispatched
+	stopping.Stop()
+	must(t, run.Get(ctx, nil))
+	if wasReportedEarly.Load() {
+		t.Error("the server learned of the stop while a task was on its way")
+	}
+}
+
+// A workflow task in the sticky queue of a worker that no longer polls would wait for its timeout.
+func TestStopSendsWorkflowTasksToOtherWorkersImmediately(t *testing.T) {
+	t.Parallel()
+	ctx := testContext(t)
+	stickyClosed, reportSent := make(chan struct{}), make(chan struct{})
+	onReport := sync.OnceFunc(func() { close(stickyClosed) })
+	s := dialSetup(t, client.Options{Plugins: []client.Plugin{
+		newPlugin(t, redistest.Shared(t).URL()),
+		&dialing{option: grpc.WithChainUnaryInterceptor(
+			func(ctx context.Context, method string, in, out any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+				report, isReport := in.(*workflowservice.ShutdownWorkerRequest)
+				if report.GetWorkerInstanceKey() != "" { // it is as late as after a long drain
+					onReport()
+					<-reportSent
+				}
+				err := invoke(ctx, method, in, out, conn, opts...)
+				if isReport {
+					onReport()
+				}
+				return err
+			})},
+	}})
+	other := newPlainSetup(t)
+	other.queue = s.queue
+	registerAll := func(r sdkworker.Registry) {
+		r.RegisterWorkflow(stepsAfterSignal)
+		register(r, "act", succeed)
+	}
+	stopping := s.startWorker(t, sdkworker.Options{}, registerAll)
+	run := other.start(ctx, t, stepsAfterSignal)
+	hasEvent := func(kind enums.EventType) bool {
+		return slices.ContainsFunc(other.history(ctx, t, run).GetEvents(), func(ev *history.HistoryEvent) bool { return ev.GetEventType() == kind })
+	}
+	testinfra.EventuallyContext(ctx, t, "the first worker has the workflow", func() bool { return hasEvent(enums.EVENT_TYPE_WORKFLOW_TASK_COMPLETED) })
+	other.startWorker(t, sdkworker.Options{}, registerAll)
+
+	defer close(reportSent)
+	go stopping.Stop()
+	<-stickyClosed
+	must(t, other.client.SignalWorkflow(ctx, run.GetID(), "", "start", nil))
+	must(t, run.Get(ctx, nil))
+	if hasEvent(enums.EVENT_TYPE_WORKFLOW_TASK_TIMED_OUT) {
+		t.Error("a workflow task timed out in the sticky queue of the worker that stops")
+	}
+}
+
+// stepsAfterSignal has more workflow tasks than a worker has open polls.
+func stepsAfterSignal(ctx workflow.Context) error {
+	workflow.GetSignalChannel(ctx, "start").Receive(ctx, nil)
+	for range 3 {
+		if err := callActivities(ctx, calls{Options: attempts(1)}); err != nil {
+			return err
+		}
+	}
+	return nil
 }

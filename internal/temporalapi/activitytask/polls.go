@@ -47,8 +47,9 @@ type pollsTuner struct {
 func (t pollsTuner) GetActivityTaskSlotSupplier() worker.SlotSupplier { return t.polls }
 
 // Drain gives the open polls a moment to return, and their tasks to start. Call it when the worker stops: the SDK
-// opens no more polls by then. A second call returns immediately.
-func (p *Polls) Drain() {
+// opens no more polls by then. It leaves ctx half of its time, for the request that reports the stop. A second call
+// returns immediately.
+func (p *Polls) Drain(ctx context.Context) {
 	drained := make(chan struct{})
 	p.mu.Lock()
 	mustWait := !p.draining && len(p.open) > 0
@@ -60,9 +61,14 @@ func (p *Polls) Drain() {
 	if !mustWait {
 		return
 	}
+
+	wait := p.drainFor
+	if deadline, isBounded := ctx.Deadline(); isBounded {
+		wait = min(wait, time.Until(deadline)/2)
+	}
 	select {
 	case <-drained:
-	case <-time.After(p.drainFor):
+	case <-time.After(wait):
 	}
 }
 
