@@ -6,7 +6,8 @@
 // them, it fails every command immediately and dials only once a second, so that commands still fail for up to a
 // second after Redis has returned.
 //
-// A client of NewClient also replaces all its connections when its server has become a replica.
+// A client of NewClient also replaces all its connections when its server has become a replica, and its idle ones
+// when a connection breaks.
 //
 // Not for retrying, nor for choosing the address.
 package redisdial
@@ -27,9 +28,9 @@ func NewClient(o *redis.Options) *redis.Client {
 	if own.Dialer == nil {
 		own.Dialer = redis.NewDialer(&own)
 	}
-	own.Dialer = closeIfLoginFails(own.Dialer)
-	demoted := new(demotions)
-	own.Dialer = deferError(demoted.track(own.Dialer)) // not by a hook: the pool dials idle connections before it has a hook
+	demoted, broken := new(demotions), new(breakages)
+	dial := demoted.track(broken.watch(closeIfLoginFails(own.Dialer)))
+	own.Dialer = deferError(dial) // not by a hook: the pool dials idle connections before it has a hook
 	client := redis.NewClient(&own)
 	client.AddHook(demoted)
 	return client
