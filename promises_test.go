@@ -45,6 +45,7 @@ var promises = []promise{
 	{"one holder", "Two leases of a resource"},
 	{"at most n", "A limit of n"},
 	{"expired lock", "A lease ends before"},
+	{"load balancer", "A lease is kept"},
 	{"higher fencing token", "Fences rise"},
 	{"by priority", "The waiters of a worker"},
 	{"eventually gets", "No process starves"},

@@ -37,6 +37,7 @@
 //     restart that loses leases is harmless. So a limit of n has at most n valid leases.
 //   - The holder knows first: a lease that cannot be renewed ends on its own, before Redis grants the resource to
 //     someone else.
+//   - A lease is kept for as long as a new connection reaches the masters, even if all open ones have died.
 //   - Fencing tokens increase: a lease requested after another was granted has the higher token, even if Redis is
 //     flushed, restarts empty or fails over. So a store can reject the writes of a stale holder: it remembers the
 //     highest token and rejects lower ones. This works once the new holder has sent its token, so send it before
@@ -44,7 +45,7 @@
 //
 // Manager.ForceRelease lets an operator suspend the first two promises for one lease.
 //
-// The third promise relies on the clocks of the masters. Fencing tokens can restart at a lower value if a counter
+// The last promise relies on the clocks of the masters. Fencing tokens can restart at a lower value if a counter
 // is lost and the clock is set back, or if several masters lose their counters within 0.1 s after a grant.
 // Manager.Raise repairs that.
 //
@@ -89,7 +90,8 @@
 // A workflow can keep a lock beyond the lease and its process, as a hold (RunLocked). hold.go describes that.
 //
 // acquire.go has these steps from top to bottom. lock.go defines what they need from the masters, redlock.go how a
-// majority decides, and masterlock.go the requests to one master. ttl.go defines when a lock expires.
+// majority decides, and masterlock.go the requests to one master. ttl.go defines when a lock expires, and renewer.go
+// which connection renews it.
 //
 // # Not for
 //

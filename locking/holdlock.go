@@ -3,6 +3,7 @@ package locking
 import (
 	"context"
 	_ "embed"
+	"errors"
 	"slices"
 	"strings"
 	"sync"
@@ -35,7 +36,22 @@ func (l *holdLock) keep(ctx context.Context, leased *quorumLock, stored holder) 
 
 // check renews the hold, and returns its holder. It returns errGone if the masters no longer have it.
 func (l *holdLock) check(ctx context.Context) (holder, error) {
-	return l.confirm(ctx, func(ctx context.Context, i int) (string, error) { return l.run(ctx, i, "check") })
+	deadline := deadlineOf(ctx)
+	return l.confirm(ctx, func(ctx context.Context, i int) (value string, err error) {
+		m := l.masters[i]
+		err = m.renewer.send(ctx, deadline, func(ctx context.Context, client redis.UniversalClient) (err error) {
+			scripts := scripter{UniversalClient: client, master: m}
+			value, err = holdScript.Run(ctx, &scripts, l.keys, "check", holdTTL.Milliseconds(), l.token).Text()
+			if err == nil && value == "" {
+				return errGone
+			}
+			return wrap("locking: check a hold", err)
+		})
+		if errors.Is(err, errGone) {
+			return "", nil
+		}
+		return value, err
+	})
 }
 
 // confirm sends a step to all masters. If a majority has the hold afterwards, the others get it in the background.

@@ -21,7 +21,8 @@ const silentAfter = 500 * time.Millisecond
 type master struct {
 	client     redis.UniversalClient
 	waiting    redis.UniversalClient // has separate connections for blocking waits; nil if waiters have to poll
-	quarantine time.Duration         // see Options.Quarantine; 0: none
+	renewer    *renewer
+	quarantine time.Duration // see Options.Quarantine; 0: none
 	log        *slog.Logger
 	leftovers  leftovers
 
@@ -37,6 +38,7 @@ func newMaster(client redis.UniversalClient, quarantine time.Duration, log *slog
 	m := &master{
 		client:     client,
 		waiting:    waitingClient(client),
+		renewer:    newRenewer(client),
 		quarantine: quarantine,
 		log:        log,
 		leftovers:  leftovers{background: b, ids: make(map[any]bool)},
@@ -46,8 +48,10 @@ func newMaster(client redis.UniversalClient, quarantine time.Duration, log *slog
 		one.AddHook(dialHook{m.changes})
 		m.oneServer = true
 	}
-	if m.waiting != nil {
-		context.AfterFunc(b.closing, func() { _ = m.waiting.Close() }) // interrupts all waits
+	for _, own := range []redis.UniversalClient{m.waiting, m.renewer.spare} {
+		if own != nil {
+			context.AfterFunc(b.closing, func() { _ = own.Close() }) // interrupts all waits
+		}
 	}
 	return m
 }
@@ -157,5 +161,5 @@ func (m *master) sendWakeUp(queue string, permit int) {
 }
 
 func (m *master) newScripter(behind func(redis.Pipeliner)) scripter {
-	return scripter{Scripter: m.client, master: m, behind: behind}
+	return scripter{UniversalClient: m.client, master: m, behind: behind}
 }

@@ -136,7 +136,8 @@ func (l *masterLock) sendRequest(ctx context.Context, req grantRequest) ([]strin
 	if redis.HasErrorPrefix(reply.Err(), "NOSCRIPT") {
 		reply = grantScript.Eval(ctx, l.client, keys, args...)
 	}
-	return reply.StringSlice()
+	texts, err := reply.StringSlice()
+	return texts, rediserr.NameCommand(err, grantSource)
 }
 
 // take asks redislock for the lock, and sets l.granted. A refusal is not an error.
@@ -183,28 +184,30 @@ func parsePermits(texts []string) (permits []int, _ error) {
 }
 
 // renew sets a new TTL. It returns errGone if the master does not have the lock.
-func (l *masterLock) renew(ctx context.Context, ttl time.Duration) error {
+func (l *masterLock) renew(ctx context.Context, deadline time.Time, ttl time.Duration) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.granted == nil {
 		return errGone
 	}
-	l.scripts = l.newScripter(nothingBehind) // a Cluster client finds a new master sooner without a pipeline
-	err := l.granted.Refresh(ctx, ttl, nil)
+	err := l.renewer.send(ctx, deadline, func(ctx context.Context, client redis.UniversalClient) error {
+		l.scripts = scripter{UniversalClient: client, master: l.master} // a Cluster client finds a new master sooner without a pipeline
+		err := l.granted.Refresh(ctx, ttl, nil)
+		if err == nil {
+			l.extendHistory(ctx, client)
+		}
+		return wrap("locking: renew", err)
+	})
 	if errors.Is(err, redislock.ErrNotObtained) {
 		l.noteLoss()
 		return errGone
 	}
-	if err != nil {
-		return wrap("locking: renew", err)
-	}
-	l.extendHistory(ctx)
-	return nil
+	return err
 }
 
 // extendHistory resets the TTLs of the fencing token counter and of the copy of the lock.
-func (l *masterLock) extendHistory(ctx context.Context) {
-	pipe := l.client.Pipeline()
+func (l *masterLock) extendHistory(ctx context.Context, client redis.UniversalClient) {
+	pipe := client.Pipeline()
 	pipe.Expire(ctx, l.keys.grant, historyTTL)
 	pipe.ExpireGT(ctx, l.keys.fence, historyTTL) // Manager.Raise may have set a longer TTL
 	_, _ = pipe.Exec(ctx)                        // the lease is valid even if this fails

@@ -76,9 +76,10 @@ func (l *quorumLock) renew(ctx context.Context, ttl time.Duration) error {
 	for i := range answered {
 		answered[i].Add(1)
 	}
+	deadline := deadlineOf(ctx)
 	r := l.ask(ctx, func(ctx context.Context, i int) error {
 		defer answered[i].Done()
-		return l.onMaster[i].renew(ctx, ttl)
+		return l.onMaster[i].renew(ctx, deadline, ttl)
 	})
 	if err := r.err(); err != nil {
 		return err

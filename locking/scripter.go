@@ -11,7 +11,7 @@ import (
 // scripter is the client that redislock gets for one request. It pipelines extra commands after redislock's script,
 // and records whether the master replies.
 type scripter struct {
-	redis.Scripter
+	redis.UniversalClient
 	master  *master
 	behind  func(redis.Pipeliner) // adds the extra commands to the pipeline; may be nil
 	noRetry bool                  // go-redis must not retry the request
@@ -52,9 +52,9 @@ func (s *scripter) send(ctx context.Context, cmd *redis.Cmd) *redis.Cmd {
 
 	s.master.noteRequest()
 	if s.behind == nil {
-		_ = s.master.client.Process(ctx, script) // cmd has the error
+		_ = s.Process(ctx, script) // cmd has the error
 	} else {
-		pipe := s.master.client.Pipeline()
+		pipe := s.Pipeline()
 		_ = pipe.Process(ctx, script)
 		s.behind(pipe)
 		_, _ = rediserr.Settle(pipe.Exec(ctx)) // each command has its own error

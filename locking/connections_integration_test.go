@@ -1,0 +1,94 @@
+//go:build integration
+
+package locking
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/compozy/temporal-redis/internal/testinfra"
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest/faultproxy"
+)
+
+// The clients are an application's own, whose pools hand out one dead connection after the other.
+//
+// Promise: A lease is kept for as long as a new connection reaches Redis
+func TestLease_outlives_the_connections_of_its_pool(t *testing.T) {
+	t.Parallel()
+	const poolSize, ttl = 64, 2 * time.Second
+	faults := map[string]func(*faultproxy.Proxy){
+		"closed": (*faultproxy.Proxy).Reset,
+		"silent": func(p *faultproxy.Proxy) { p.BlackHolePresent(faultproxy.Both) },
+	}
+	for name, kill := range faults {
+		for _, masters := range []int{1, 3} {
+			t.Run(fmt.Sprint(name, " on ", masters), func(t *testing.T) {
+				t.Parallel()
+				var clients []redis.UniversalClient
+				var balancers []*faultproxy.Proxy
+				for _, server := range startMasters(t, masters, redistest.WithTLS()) {
+					balancer := faultproxy.Start(t, server.Addr())
+					o := server.Options()
+					o.Addr, o.PoolSize, o.PipelinePoolSize, o.MaxRetries, o.ContextTimeoutEnabled = balancer.Addr(), poolSize, -1, -1, true
+					client := redis.NewClient(o)
+					t.Cleanup(func() { _ = client.Close() })
+					fillPool(t, client)
+					clients, balancers = append(clients, client), append(balancers, balancer)
+				}
+				m := openOn(t, Options{TTL: ttl, RenewEvery: ttl / 4, Quarantine: noQuarantine}, clients...)
+				insideHold, err := m.holds().Check(t.Context(), aClaim, keep(t, m, aClaim))
+				must(t, err)
+				leases := []*Lease{acquire(t, m, "lock"), acquire(t, m, "limit", WithPlaces(2)), insideHold}
+
+				for _, balancer := range balancers {
+					kill(balancer)
+					defer balancer.Reset() // so that the releases do not hang
+				}
+				outlived := time.Now().Add(ttl + ttl/4) // no renewal from before the fault reaches that far
+				for _, lease := range leases {
+					testinfra.Eventually(t, "the lease is renewed or lost", func() bool { return lease.Err() != nil || lease.Deadline().After(outlived) })
+					must(t, lease.Err())
+				}
+			})
+		}
+	}
+}
+
+// A hook may send commands elsewhere than the client's options say.
+func TestLease_is_not_lost_to_what_a_connection_without_the_hooks_finds(t *testing.T) {
+	t.Parallel()
+	servers := startMasters(t, 2)
+	client, routedTo := dial(t, servers[0].Addr()), dial(t, servers[1].Addr())
+	link := addLink(routedTo)
+	client.AddHook(commandHook(func(ctx context.Context, cmds []redis.Cmder, _ redis.ProcessPipelineHook) error {
+		pipe := routedTo.Pipeline()
+		for _, cmd := range cmds {
+			_ = pipe.Process(ctx, cmd)
+		}
+		_, err := pipe.Exec(ctx)
+		return err
+	}))
+	lease := acquire(t, openOn(t, longLeases, client), "lock")
+
+	link.set(unreachable)
+	if lease.Renew(t.Context()) == nil {
+		t.Fatal("got no error from an unreachable master")
+	}
+	link.set(healthy)
+	must(t, lease.Renew(t.Context()))
+}
+
+// fillPool opens as many connections as the pool holds, and leaves them idle.
+func fillPool(t *testing.T, client *redis.Client) {
+	t.Helper()
+	for range client.Options().PoolSize {
+		conn := client.Conn()
+		defer func() { _ = conn.Close() }()
+		must(t, conn.Ping(t.Context()).Err())
+	}
+}
