@@ -36,5 +36,6 @@ var (
 // wrap classifies a Redis error. It needs no context: this package's requests are canceled only by their own
 // timeouts, which mean that Redis did not respond.
 func wrap(op string, err error) error {
+	err = rediserr.NameCommands(err, "DEL", "GET", "GETRANGE", "PEXPIRE", "SET") // those of hold.lua, and of redislock before 0.10
 	return rediserr.Wrap(context.Background(), op, "lock", err)
 }

@@ -191,7 +191,7 @@ func (l *eventLog) append(ctx context.Context, batches []*batch) []appended {
 	for i, cmd := range cmds {
 		reply, err := cmd.Int64Slice()
 		if err != nil {
-			results[i].err = l.reload(ctx, err)
+			results[i].err = l.reload(ctx, rediserr.NameCommand(err, appendScript))
 			allSucceeded = false
 			continue
 		}

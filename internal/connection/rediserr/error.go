@@ -46,10 +46,11 @@ func (e *Error) explanation() string {
 		}
 		return ErrUnavailable.Error()
 	case Denied:
+		remedy := RemedyOf(e.Err)
 		if IsUnknownCommand(e.Err) {
-			return ErrDenied.Error() + "; it does not have the command, or has it under another name (rename-command)"
+			remedy = strings.TrimSuffix("it does not have the command, or has it under another name (rename-command); "+remedy, "; ")
 		}
-		return ErrDenied.Error() + "; " + cmp.Or(RemedyOf(e.Err), "check username, password, ACL rules and TLS settings")
+		return ErrDenied.Error() + "; " + cmp.Or(remedy, "check username, password, ACL rules and TLS settings")
 	case Closed:
 		return "the Redis client is closed"
 	case Canceled:
