@@ -49,6 +49,8 @@
 //	...:budget:<task queue>           the time in µs at which its token budget is out of debt
 //	...:rate:<task queue>             "<tokens per minute> <time in µs>": the rate at which that time holds, and when
 //	                                  the budget admits the next task
+//	...:clock                         the latest time in µs at which the overrides and backoffs were used
+//	...:clock:<task queue>            the same for its token budget
 //	...:sent:<process id>             number of the last batch of spent tokens that a process has sent
 //	...:report:<process id>           JSON: the limits that a process uses, its waiters and its starts
 //	...:reports                       sorted set: ids of those processes, scored by expiry in ms

@@ -184,6 +184,12 @@ func (s Space) LimitBudget(queue string) string { return s.limits("budget:" + Es
 // LimitRate is the key of the rate at which a task queue's token budget is stored.
 func (s Space) LimitRate(queue string) string { return s.limits("rate:" + Escape(queue)) }
 
+// LimitsClock is the key of the latest time of Redis' clock at which the overrides and backoffs were used.
+func (s Space) LimitsClock() string { return s.limits("clock") }
+
+// LimitClock is LimitsClock for a task queue's token budget.
+func (s Space) LimitClock(queue string) string { return s.limits("clock:" + Escape(queue)) }
+
 // LimitSent is the key that keeps the tokens of a process from being charged twice.
 func (s Space) LimitSent(process string) string { return s.limits("sent:" + Escape(process)) }
 

@@ -193,6 +193,11 @@ func (a *Admin) update(ctx context.Context, op string, id ID, change func(o *ove
 
 // transact reads a key, and runs the commands that write adds. It starts over if the key has changed meanwhile.
 func (a *Admin) transact(ctx context.Context, key string, write func(pipe redis.Pipeliner, stored string, now millis)) error {
+	// Times from before and after a step of the clock must not be mixed. A user without EVAL leaves that to the workers.
+	if err := clockScript.Run(ctx, a.client, clockKeys(a.space)).Err(); isOutage(wrap("read the clock", err)) {
+		return err
+	}
+
 	transaction := func(tx *redis.Tx) error {
 		clock, err := tx.Time(ctx).Result()
 		if err != nil {
@@ -217,7 +222,7 @@ func (a *Admin) transact(ctx context.Context, key string, write func(pipe redis.
 	}
 }
 
-// valueOf returns "" for a key that is missing or has another type, as sync.lua does.
+// valueOf returns "" for a key that is missing or has another type, as clock.lua does.
 func valueOf(get *redis.StringCmd) (string, error) {
 	value, err := get.Result()
 	if errors.Is(err, redis.Nil) || rediserr.IsWrongType(err) {

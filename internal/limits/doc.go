@@ -20,6 +20,9 @@
 //
 // Budget and backoff are never more than MaxDelay ahead of the clock, and Admin.Clear removes them.
 //
+// Views and Admins note Redis' clock in a key, once a second at most. The first to find the clock behind that time moves
+// the stored times back by as much (clock.lua), so every wait and override lasts for the time that it had left.
+//
 // A fourth time stops no start. It spaces the polls of all workers by the tokens that a task is expected to spend
 // (View.Expect), so that they do not all pull tasks when a debt ends.
 //

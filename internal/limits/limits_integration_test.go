@@ -326,7 +326,7 @@ func TestView_forgets_unused_names_and_then_starts_again(t *testing.T) {
 	for i := range 5000 {
 		f.read(v, ID{Kind: Named, Name: fmt.Sprint(i)})
 	}
-	if req := (&syncer{View: v}).newRequest(); len(req.keys) != 3 || len(req.args) != 7 {
+	if req := (&syncer{View: v}).newRequest(); len(req.keys) != 4 || len(req.args) != 7 {
 		t.Errorf("got %d keys and %d arguments; want a request that does not grow with the names", len(req.keys), len(req.args))
 	}
 

@@ -129,7 +129,7 @@ type table[T any] struct {
 	entries map[string]T // by ID.String
 }
 
-// versionLen is also in sync.lua.
+// versionLen is also in clock.lua.
 const versionLen = 16
 
 func newVersion() string { return rand.Text()[:versionLen] }

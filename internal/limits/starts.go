@@ -31,9 +31,12 @@ func (v *View) CountStart(id ID) {
 	e.starts[millisOf(now.Add(v.skew).Truncate(startsStep))]++
 }
 
-// recent forgets old counts, and returns a copy of the others.
+// recent forgets old counts and those from before the clock was set back, and returns a copy of the others.
 func (s starts) recent(now millis) starts {
-	maps.DeleteFunc(s, func(step millis, _ int) bool { return now.time().Sub(step.time()) > startsMemory })
+	maps.DeleteFunc(s, func(step millis, _ int) bool {
+		age := now.time().Sub(step.time())
+		return age > startsMemory || age < -startsStep
+	})
 	return maps.Clone(s)
 }
 

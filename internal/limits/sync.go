@@ -12,12 +12,22 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
+	"github.com/compozy/temporal-redis/internal/keys"
 )
 
-//go:embed sync.lua
-var syncSource string
+var (
+	//go:embed clock.lua
+	clockSource string
+	//go:embed sync.lua
+	syncSource string
 
-var syncScript = redis.NewScript(syncSource)
+	clockScript = redis.NewScript(clockSource)
+	syncScript  = redis.NewScript(clockSource + syncSource)
+)
+
+func clockKeys(space keys.Space) []string {
+	return []string{space.LimitOverrides(), space.LimitBackoffs(), space.LimitsClock()}
+}
 
 const (
 	// opTimeout bounds a request of a View.
@@ -122,7 +132,7 @@ func (s *syncer) newRequest() request {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	req := request{
-		keys:     []string{s.space.LimitOverrides(), s.space.LimitBackoffs(), s.space.LimitSent(s.id)},
+		keys:     append(clockKeys(s.space), s.space.LimitSent(s.id)),
 		backoffs: make(map[ID]time.Time),
 	}
 	req.done, s.nextSync = s.nextSync, nil
@@ -141,7 +151,7 @@ func (s *syncer) newRequest() request {
 		if id.Kind == Queue {
 			b := s.budgetOf(id, e, now)
 			req.queues = append(req.queues, id)
-			req.keys = append(req.keys, s.space.LimitBudget(id.Name), s.space.LimitRate(id.Name))
+			req.keys = append(req.keys, s.space.LimitBudget(id.Name), s.space.LimitRate(id.Name), s.space.LimitClock(id.Name))
 			budgets = append(budgets, b.rate, b.sent.spent, b.sent.expected)
 		}
 	}
@@ -161,8 +171,8 @@ func (s *syncer) newRequest() request {
 	return req
 }
 
-// knowsBackoffBeyondCap reports whether Redis' clock was set back during a backoff. Any write of the backoffs caps
-// them again. The caller holds the mutex.
+// knowsBackoffBeyondCap reports whether Redis' clock was set back before clock.lua could notice that. Any write of the
+// backoffs caps them again. The caller holds the mutex.
 func (s *syncer) knowsBackoffBeyondCap(now time.Time) bool {
 	latest := s.redisTime(now.Add(MaxDelay + staleAfter))
 	for _, end := range s.backoffs.entries {

@@ -1,30 +1,14 @@
 -- Stores the backoffs and spent tokens of one process, and returns what it has to know.
 --
--- KEYS: overrides, backoffs, the number of the process's last batch, and for each of its queues the budget and the rate.
+-- KEYS: those of clock.lua, the number of the process's last batch, and for each of its queues the budget, the rate and
+-- the latest time of the clock.
 -- ARGV: see below, and for each queue the tokens per minute, and the tokens that the batch has spent and expects.
 -- Reply: the clock, the overrides, the backoffs, and for each queue the reply of syncBudget. Times are in µs.
-local overridesKey, backoffsKey, sentKey = KEYS[1], KEYS[2], KEYS[3]
+local sentKey = KEYS[4]
 local knownOverrides, knownBackoffs, newVersion = ARGV[1], ARGV[2], ARGV[3]
 local newBackoffs, batch = ARGV[4], tonumber(ARGV[5])
 local burst, maxDelay = tonumber(ARGV[6]), tonumber(ARGV[7])
-local versionLen, firstBudgetKey, firstBudgetArg = 16, 4, 8
-
-local time = redis.call('TIME')
-local now = time[1] * 1e6 + time[2]
-
--- Lua itself prints only 14 digits.
-local function text(number)
-	return string.format('%.0f', number)
-end
-
--- A key of another type counts as empty, and the next write replaces it. Other errors end the script.
-local function read(...)
-	local value = redis.pcall(...)
-	if type(value) == 'table' and not string.find(value.err, 'WRONGTYPE') then
-		return redis.call(...)
-	end
-	return type(value) == 'string' and value or ''
-end
+local firstBudgetKey, firstBudgetArg = 5, 8
 
 local function lengthenBackoffs()
 	local nowMs = math.ceil(now / 1000)
@@ -54,14 +38,15 @@ local function within(lowest, time, highest)
 end
 
 -- Returns the rate of a budget, when it is out of debt at that rate, and when it admits the next task.
-local function syncBudget(budgetKey, rateKey, rate, spent, expected, knowsOverrides)
+local function syncBudget(budgetKey, rateKey, budgetClockKey, rate, spent, expected, knowsOverrides)
 	local storedPaidAt = tonumber(read('GET', budgetKey)) or 0
 	local storedRate, storedPullAt = string.match(read('GET', rateKey), '^([1-9]%d*) (%d+)$')
 	storedRate, storedPullAt = tonumber(storedRate), tonumber(storedPullAt) or 0
-	local paidAt, pullAt = within(now - burst, storedPaidAt, now + maxDelay), math.min(storedPullAt, now + burst)
 	if not knowsOverrides then -- the process's rate may be outdated
 		rate = storedRate or rate
 	end
+	local by = rate > 0 and setBackSince(budgetClockKey) or 0 -- each budget has its own, because a process knows only its queues
+	local paidAt, pullAt = within(now - burst, storedPaidAt - by, now + maxDelay), within(0, storedPullAt - by, now + burst)
 	if rate == 0 then
 		return rate, paidAt, pullAt
 	end
@@ -92,10 +77,10 @@ local isNew = batch > 0 and batch > (tonumber(read('GET', sentKey)) or 0)
 if isNew then
 	redis.call('SET', sentKey, ARGV[5], 'PX', text(maxDelay / 1000))
 end
-for i = 0, (#KEYS - firstBudgetKey + 1) / 2 - 1 do
-	local key, arg = firstBudgetKey + 2 * i, firstBudgetArg + 3 * i
+for i = 0, (#KEYS - firstBudgetKey + 1) / 3 - 1 do
+	local key, arg = firstBudgetKey + 3 * i, firstBudgetArg + 3 * i
 	local spent, expected = isNew and tonumber(ARGV[arg + 1]) or 0, isNew and tonumber(ARGV[arg + 2]) or 0
-	local rate, paidAt, pullAt = syncBudget(KEYS[key], KEYS[key + 1], tonumber(ARGV[arg]), spent, expected, reply[2] == '=')
+	local rate, paidAt, pullAt = syncBudget(KEYS[key], KEYS[key + 1], KEYS[key + 2], tonumber(ARGV[arg]), spent, expected, reply[2] == '=')
 	table.insert(reply, text(rate))
 	table.insert(reply, text(paidAt))
 	table.insert(reply, text(pullAt))
