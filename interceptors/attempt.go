@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync/atomic"
 
 	"go.temporal.io/sdk/activity"
@@ -220,9 +221,13 @@ func (a *attempt) errorOf(f *fault, err error) error {
 		options.Category = temporal.ApplicationErrorCategoryBenign
 		metrics.ActivityRetries.WithLabelValues(f.errType).Inc()
 	}
-	message := err.Error()
+	message, remark := err.Error(), "; not an error, and not counted as an attempt"
+	if addresses := a.neverReached(); f.errType == RedisUnavailable && len(addresses) > 0 {
+		message = "this worker has never reached Redis at " + strings.Join(addresses, " and ") + "; check the address, and that Redis runs there"
+		remark = "; not counted as an attempt"
+	}
 	if delay := a.waiter.requeuer.delay; delay > 0 {
-		message += "; not an error, and not counted as an attempt"
+		message += remark
 		options.NextRetryDelay = delay
 		options.NonRetryable = a.env.InTestEnv // there the workflow schedules it again; see testenv.go
 		metrics.ActivityPause.WithLabelValues(telemetry.PauseRetry).Add(delay.Seconds())

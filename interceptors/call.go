@@ -94,6 +94,15 @@ func (c *call) redisIsUnavailable() bool {
 	return health != nil && !health.Available()
 }
 
+// neverReached returns the addresses that this worker has never reached, if Redis is unavailable to the attempt.
+func (c *call) neverReached() []string {
+	host, ok := c.worker.host.(interface{ NeverReached() []string })
+	if !ok || !c.redisIsUnavailable() {
+		return nil
+	}
+	return host.NeverReached()
+}
+
 // needsOnlyCachedConfig reports whether the attempt needs only a config that this process has in memory.
 func (c *call) needsOnlyCachedConfig() bool {
 	if c.needsAllOfRedis() || c.env.Ref == nil {

@@ -71,6 +71,7 @@ func Connect(_ context.Context, o Options) (*Conn, error) {
 	}
 
 	monitor := health.New(c.client, health.Options{
+		Address: c.endpoint,
 		Name:    o.Name,
 		Space:   space,
 		Log:     tel.Log,

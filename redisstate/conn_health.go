@@ -48,6 +48,10 @@ type HealthStatus struct {
 // count. Health is safe for concurrent use.
 type Health struct{ monitor *health.Monitor }
 
+func init() {
+	health.MonitorOf = func(h any) *health.Monitor { return h.(*Health).monitor } //nolint:errcheck // only package worker calls it
+}
+
 // Start starts monitoring in the background and returns immediately. While Redis is up, Health writes at most once
 // per second. Conn.Close stops it. Calling Start again has no effect.
 func (h *Health) Start() { h.monitor.Start() }

@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/redis/go-redis/v9"
 
+	"github.com/compozy/temporal-redis/internal/connection/health"
 	"github.com/compozy/temporal-redis/internal/telemetry"
 	"github.com/compozy/temporal-redis/redisstate"
 )
@@ -96,6 +97,16 @@ func (c *connections) Available() bool {
 		}
 	}
 	return c.configs.Health().Available() && unavailable <= len(c.forLocks)/2
+}
+
+// neverReached returns the addresses of the unavailable servers that have never responded to this process.
+func (c *connections) neverReached() (addresses []string) {
+	for _, conn := range slices.Concat([]*connection{c.configs}, c.lockMasters) {
+		if health.MonitorOf(conn.Health()).NeverReached() {
+			addresses = append(addresses, conn.Endpoint())
+		}
+	}
+	return addresses
 }
 
 // Changed implements interceptors.Availability. It is no longer called.

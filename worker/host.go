@@ -65,6 +65,14 @@ func (h workerHost) Limits() *limits.View {
 	return nil
 }
 
+// NeverReached returns the addresses of the unavailable Redis servers that have never responded to this process.
+func (h workerHost) NeverReached() []string {
+	if rt := h.plugin.current(); rt != nil {
+		return rt.conns.neverReached()
+	}
+	return nil
+}
+
 // Accounts returns the accounts at model providers, or nil while Redis is not open.
 func (h workerHost) Accounts() *accounts.Registry {
 	if rt := h.plugin.current(); rt != nil {

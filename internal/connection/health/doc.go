@@ -11,7 +11,8 @@
 // Rules:
 //
 //   - The first failure of traffic leads to Degraded and to an immediate probe. Down takes two consecutive
-//     failures, one of them a probe's, so a burst of timeouts alone is not an outage.
+//     failures, one of them a probe's, so a burst of timeouts alone is not an outage. Nor is the end of the open
+//     connections: if the probe's connection fails, a new one has to fail too.
 //   - A probe writes a key, because a server may answer PING and reject writes: a replica, full memory, too few
 //     replicas, a disk error, a Cluster with unassigned slots. On a Cluster it also sends PING to every master;
 //     Down means that none responds, or that the write failed although the Cluster responds.
@@ -21,7 +22,8 @@
 //     probes a second, or 2 if Redis denies access.
 //   - While traffic succeeds there are no probes. An idle client causes one a second.
 //   - The log has one line at the start of an outage and one at its end, and one error per outage if Redis denies
-//     access. Logs, metrics and Status never contain the text of an error.
+//     access. If Redis has never responded, the first line is an error with its address. Logs, metrics and Status never
+//     contain the text of an error.
 //
 // monitor.go changes the state and decides when to probe, and probe.go sends a probe. Which errors are
 // failures is in the table of rediserr/outages.go.

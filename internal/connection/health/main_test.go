@@ -66,7 +66,7 @@ func testOptions(t *testing.T) Options {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return Options{Name: "configs", Space: space, Log: slog.New(slog.DiscardHandler), Metrics: tel.Metrics}
+	return Options{Address: "redsi:6379", Name: "configs", Space: space, Log: slog.New(slog.DiscardHandler), Metrics: tel.Metrics}
 }
 
 func closeNothing() error { return nil }
@@ -74,7 +74,15 @@ func closeNothing() error { return nil }
 // start returns a monitor that is up.
 func start(t *testing.T) *testMonitor {
 	t.Helper()
-	m := &testMonitor{result: succeeds}
+	m := startWith(t, succeeds)
+	m.want(t, Up, rediserr.ReasonNone)
+	return m
+}
+
+// startWith returns a monitor after its first probe.
+func startWith(t *testing.T, first result) *testMonitor {
+	t.Helper()
+	m := &testMonitor{result: first}
 	m.pool.Store(&redis.PoolStats{})
 	o := testOptions(t)
 	o.Log = slog.New(slog.NewTextHandler(&m.log, nil))
@@ -87,7 +95,6 @@ func start(t *testing.T) *testMonitor {
 		}
 	})
 	synctest.Wait() // for the first probe
-	m.want(t, Up, rediserr.ReasonNone)
 	return m
 }
 

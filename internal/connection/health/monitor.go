@@ -17,6 +17,7 @@ import (
 
 // Options are the settings of a Monitor. All fields but Host are required.
 type Options struct {
+	Address string             // of Redis, without credentials
 	Name    string             // names the client in logs and metric labels
 	Space   keys.Space         // has the probe's key
 	Log     *slog.Logger       // receives the start and the end of outages
@@ -36,6 +37,7 @@ type Monitor struct {
 	closeProber func() error // closes the probe's connections, once
 
 	answered    atomic.Bool   // Observe sets it when Redis responds to traffic; run clears it in each round
+	reached     atomic.Bool   // Redis has responded at least once
 	probeWanted chan struct{} // Observe sends, run receives
 
 	mu        sync.Mutex // guards these four
@@ -59,7 +61,7 @@ func New(client redis.UniversalClient, o Options) *Monitor {
 
 func newMonitor(probe func(context.Context) result, closeProber func() error, poolStats func() *redis.PoolStats, o Options) *Monitor {
 	m := &Monitor{
-		report:      reporter{name: o.Name, logger: o.Log, metrics: o.Metrics, poolStats: poolStats},
+		report:      reporter{name: o.Name, address: o.Address, logger: o.Log, metrics: o.Metrics, poolStats: poolStats},
 		probe:       probe,
 		closeProber: sync.OnceValue(closeProber),
 		probeWanted: make(chan struct{}, 1),
@@ -106,6 +108,14 @@ func (m *Monitor) Changed() <-chan struct{} {
 // Available reports whether the state is not Down.
 func (m *Monitor) Available() bool { return m.Status().State != Down }
 
+// NeverReached reports whether the state is Down although Redis has never responded, not even with an error. That is
+// more likely a wrong address than an outage.
+func (m *Monitor) NeverReached() bool { return !m.reached.Load() && !m.Available() }
+
+// MonitorOf returns the Monitor of a *redisstate.Health. Package redisstate sets it, so that it does not have to export
+// what no program needs.
+var MonitorOf func(any) *Monitor
+
 // AwaitAvailable waits until the state is not Down. It returns ctx's error if ctx is done first.
 func (m *Monitor) AwaitAvailable(ctx context.Context) error {
 	for {
@@ -131,6 +141,7 @@ func (m *Monitor) Observe(err error, class rediserr.Class) {
 	case provesHealthy(err, class):
 		if !m.answered.Load() { // nearly always set already; the load avoids contention for its cache line
 			m.answered.Store(true)
+			m.reached.Store(true)
 		}
 	case concernsAllCommands(err, class):
 		m.recordFailedTraffic(class, rediserr.ReasonOf(err))
@@ -175,6 +186,9 @@ func (m *Monitor) recordFailedTraffic(class rediserr.Class, reason rediserr.Reas
 func (m *Monitor) recordProbe(r result) (before, now Status) {
 	class := rediserr.Classify(context.Background(), r.err)
 	reason := rediserr.ReasonOf(r.err)
+	if r.usable || rediserr.IsReply(r.err) || class == rediserr.Denied {
+		m.reached.Store(true)
+	}
 
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -182,7 +196,7 @@ func (m *Monitor) recordProbe(r result) (before, now Status) {
 	if r.usable {
 		m.recordGoodProbe(class, reason)
 	} else {
-		m.recordFailedProbe(class, reason)
+		m.recordFailedProbe(class, reason, r.reused)
 	}
 	return before, m.status
 }
@@ -203,7 +217,7 @@ func (m *Monitor) recordGoodProbe(class rediserr.Class, reason rediserr.Reason) 
 }
 
 // recordFailedProbe records that a probe could not use Redis. The caller holds mu.
-func (m *Monitor) recordFailedProbe(class rediserr.Class, reason rediserr.Reason) {
+func (m *Monitor) recordFailedProbe(class rediserr.Class, reason rediserr.Reason, reused bool) {
 	wasDown := m.status.State == Down
 	m.successes = 0
 	// While Redis responds to traffic, a failure of the probe's own connection does not indicate an outage.
@@ -212,7 +226,9 @@ func (m *Monitor) recordFailedProbe(class rediserr.Class, reason rediserr.Reason
 		m.failures++
 	}
 
-	if wasDown || m.failures >= confirmations {
+	// A load balancer may have ended all open connections, and still accept new ones. The next probe opens one.
+	mayBeStale := reused && reason.AboutConnection()
+	if wasDown || (m.failures >= confirmations && !mayBeStale) {
 		m.set(Down, class, reason)
 	} else {
 		m.set(Degraded, class, reason)
@@ -294,7 +310,7 @@ func (m *Monitor) probeOnce() time.Duration {
 		return idleEvery
 	}
 	before, now := m.recordProbe(r)
-	m.report.log(m.ctx, before, now, r.err) // outside of the lock: commands never wait for the log
+	m.report.log(m.ctx, before, now, r.err, m.NeverReached()) // outside of the lock: commands never wait for the log
 	return untilNextProbe(now, r)
 }
 

@@ -34,6 +34,7 @@ func TestMonitor_is_down_after_a_failed_command_and_a_failed_probe(t *testing.T)
 		"only the probe is not answered":     {probe: timesOut, trafficSucceeds: true, want: Degraded, reason: rediserr.ReasonTimeout},
 		"Redis responds, but rejects writes": {probe: outOfMemory, trafficSucceeds: true, want: Down, reason: rediserr.ReasonOOM},
 		"only some commands are not allowed": {probe: succeeds, trafficSucceeds: true, want: Up},
+		"only open connections have failed":  {probe: result{err: timesOut.err, reused: true}, want: Degraded, reason: rediserr.ReasonTimeout},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -291,5 +292,37 @@ func TestObserve_of_a_success_allocates_nothing(t *testing.T) {
 	defer func() { _ = m.Close() }()
 	if got := testing.AllocsPerRun(1000, func() { m.Observe(nil, rediserr.OK) }); got != 0 {
 		t.Errorf("got %v allocations; want none", got)
+	}
+}
+
+func TestMonitor_logs_an_error_with_the_address_if_Redis_has_never_responded(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct {
+		first        result
+		neverReached bool
+	}{
+		"the connection is refused": {noConnection, true},
+		"nothing responds":          {timesOut, true},
+		"Redis is out of memory":    {outOfMemory, false},
+		"Redis denies the user":     {denied, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				m := startWith(t, test.first)
+				advance(5 * time.Second)
+				isLogged := slices.Equal(levels(m.log.String()), []string{"ERROR"}) && strings.Contains(m.log.String(), "redis=redsi:6379")
+				if m.NeverReached() != test.neverReached || isLogged != test.neverReached {
+					t.Errorf("got %t and the log %s; want %t", m.NeverReached(), m.log.String(), test.neverReached)
+				}
+
+				m.probesReturn(succeeds)
+				advance(5 * time.Second)
+				m.outage(t, noConnection)
+				if m.NeverReached() {
+					t.Error("an outage of a Redis that has responded counts as a wrong address")
+				}
+			})
+		})
 	}
 }

@@ -15,6 +15,7 @@ import (
 type result struct {
 	usable bool
 	err    error
+	reused bool // it may have used the connection of an earlier probe
 }
 
 const (
@@ -44,6 +45,7 @@ func newProber(client redis.UniversalClient, o Options) *prober {
 
 // probe runs one probe. ctx has a deadline.
 func (p *prober) probe(ctx context.Context) result {
+	reused := p.own != nil
 	ctx, client := p.chooseClient(ctx)
 	var r result
 	if cluster, ok := client.(*redis.ClusterClient); ok {
@@ -53,6 +55,7 @@ func (p *prober) probe(ctx context.Context) result {
 		err := p.write(ctx, client)
 		r = result{usable: err == nil, err: err}
 	}
+	r.reused = reused
 
 	if !r.usable && rediserr.ReasonOf(r.err) != rediserr.ReasonDenied {
 		// The next probe gets a new client: this one's connection may be half-open, and a Cluster's

@@ -15,6 +15,7 @@ import (
 // reporter writes metrics and the log of one monitor.
 type reporter struct {
 	name      string
+	address   string
 	logger    *slog.Logger
 	metrics   *telemetry.Metrics
 	poolStats func() *redis.PoolStats
@@ -83,7 +84,7 @@ func (r *reporter) countChange(before, now Status) {
 }
 
 // log logs the start and the end of an outage, and once in each outage that access is denied.
-func (r *reporter) log(ctx context.Context, before, now Status, cause error) {
+func (r *reporter) log(ctx context.Context, before, now Status, cause error, neverReached bool) {
 	began := now.State == Down && before.State != Down
 	if began {
 		r.deniedLogged = false
@@ -96,6 +97,9 @@ func (r *reporter) log(ctx context.Context, before, now Status, cause error) {
 		const usual = "check user, password, ACL rules and TLS settings of this client (REDIS_USERNAME, REDIS_PASSWORD, REDIS_TLS_CA)"
 		log.ErrorContext(ctx, "Redis denied access; waiting activities resume as soon as it accepts the client",
 			"reason", string(now.Reason), "remedy", cmp.Or(rediserr.RemedyOf(cause), usual))
+	case began && neverReached:
+		log.ErrorContext(ctx, "this process has never reached Redis; waiting activities resume as soon as it does",
+			"redis", r.address, "reason", string(now.Reason), "remedy", "check the address (REDIS_URL, REDIS_LOCK_URLS), and that Redis runs there")
 	case began:
 		log.WarnContext(ctx, "Redis is unavailable; waiting activities resume as soon as it is back", "reason", string(now.Reason))
 	case before.State == Down && now.State != Down:

@@ -1,0 +1,63 @@
+//go:build integration
+
+package e2e
+
+import (
+	"log/slog"
+	"strings"
+	"testing"
+	"time"
+
+	sdkworker "go.temporal.io/sdk/worker"
+
+	"github.com/compozy/temporal-redis/internal/telemetry/telemetrytest"
+	"github.com/compozy/temporal-redis/internal/testinfra"
+	"github.com/compozy/temporal-redis/internal/testinfra/loopback"
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
+	"github.com/compozy/temporal-redis/worker"
+)
+
+func TestWrongAddressShowsInTheLogAndInTemporal(t *testing.T) {
+	t.Parallel()
+	for name, mistype := range map[string]func(o *worker.Options, url string){
+		"of Redis":           func(o *worker.Options, url string) { o.Redis.URL = url },
+		"of the lock master": func(o *worker.Options, url string) { o.LockURLs = []string{url} },
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			ctx := testContext(t)
+			port, err := loopback.Port()
+			must(t, err)
+			t.Cleanup(func() { loopback.Release(port) })
+			wrong := loopback.Address(port)
+			var log telemetrytest.Log
+			s := newSetup(t, redistest.Shared(t).URL(), withoutRedisRetries, func(o *worker.Options) {
+				mistype(o, "redis://:C4n4ry@"+wrong)
+				o.Logger = slog.New(slog.NewTextHandler(&log, nil))
+				o.Pause.HoldFor, o.RetryDelay, o.FlushTimeout = time.Hour, brief, brief
+			})
+			mistaken := s.serve(t, sdkworker.Options{DisableWorkflowWorker: true}, succeed)
+			other := newSetup(t, redistest.Shared(t).URL())
+			other.queue = s.queue
+			other.serveWorkflows(t)
+
+			run := other.start(ctx, t, callActivities, calls{Lock: newID(), Options: attempts(1)})
+			var shown string
+			testinfra.EventuallyContext(ctx, t, "Temporal shows the address", func() bool {
+				described, err := other.describe(ctx, run.GetID(), "")
+				must(t, err)
+				for _, pending := range described.GetPendingActivities() {
+					shown = pending.GetLastFailure().GetMessage()
+				}
+				return strings.Contains(shown, "never reached Redis at "+wrong)
+			})
+			if len(logLines(&log, "ERROR.*never reached Redis.*"+wrong)) == 0 || strings.Contains(log.String()+shown, "C4n4ry") {
+				t.Errorf("got the failure %q and the log %s; want an error with the address, and no password", shown, log.String())
+			}
+
+			mistaken.Stop()
+			other.serve(t, sdkworker.Options{DisableWorkflowWorker: true}, succeed)
+			must(t, run.Get(ctx, nil)) // with its only attempt
+		})
+	}
+}
