@@ -80,3 +80,13 @@ func wantFit(t *testing.T, text string, parts ...string) {
 		}
 	}
 }
+
+func TestLimitTable_has_a_limit_that_nobody_uses_last(t *testing.T) {
+	t.Parallel()
+	typo := limits.Status{ID: limits.ID{Kind: limits.Queue, Name: "antropic"}, Reason: limits.Paused, Pause: &limits.Override{By: "kim"}}
+	used := limits.Status{ID: limits.ID{Kind: limits.Queue, Name: "email"}, Workers: make([]limits.Worker, 1)}
+	table := limitTable([]view.Limit{{Status: typo}, {Status: used}}, helpWidth, time.Now())
+	if strings.Index(table, "antropic") < strings.Index(table, "email") {
+		t.Errorf("got the table\n%s\nwant the limit that is in use first", table)
+	}
+}

@@ -34,7 +34,7 @@ func limitTable(all []view.Limit, width int, now time.Time) string {
 	}
 	var notes, accountNotes []string
 	lacksBacklog := false
-	for _, l := range all {
+	for _, l := range unusedLast(all) {
 		name := quoted(l.Name)
 		if l.Account != nil {
 			accountRows = append(accountRows, []string{name, stateCell(&l), strconv.Itoa(l.Waiters), drainCell(&l, now)})
@@ -52,6 +52,18 @@ func limitTable(all []view.Limit, width int, now time.Time) string {
 		notes = append(notes, "+ more may wait in Temporal; --temporal counts them too")
 	}
 	return strings.Join(slices.Concat(paragraphs(limitRows, notes, width), paragraphs(accountRows, accountNotes, width)), "\n")
+}
+
+func unusedLast(all []view.Limit) []view.Limit {
+	var used, unused []view.Limit
+	for _, l := range all {
+		if l.IsUnused() {
+			unused = append(unused, l)
+		} else {
+			used = append(used, l)
+		}
+	}
+	return append(used, unused...)
 }
 
 func appendNamed(lines []string, name string, notes []string) []string {

@@ -33,6 +33,7 @@ type limitRow struct {
 	Until    time.Time  `json:"until,omitzero"`
 	LastSeen time.Time  `json:"last_seen,omitzero"` // of the last worker, if all have gone
 	Cause    string     `json:"cause,omitempty"`    // of an account
+	Unused   bool       `json:"unused,omitempty"`   // nobody uses it or waits for it, so its state holds nothing back
 
 	InUse   int `json:"in_use"`
 	Permits int `json:"permits"`
@@ -203,6 +204,7 @@ func (v *visitor) limitRows(uses uses) (rows []*limitRow) {
 			continue
 		}
 		row := limitRowOf(limit, v.reading.At)
+		row.Unused = limit.IsUnused() && len(holders)+len(waiters) == 0
 		row.Holders, row.Waiters = usersOf(holders, row.InUse), usersOf(waiters, row.Waiting)
 		if limit.Backlog != nil && len(waiters) > 0 && row.Waiters.Others <= row.Permits+row.Waiting/10 {
 			row.Waiters.Others = 0 // Temporal's count is approximate, and older than the events
@@ -293,12 +295,14 @@ func (v *visitor) lockRows(uses uses) (rows []*limitRow) {
 
 // holdsBack reports whether the limit makes activities wait. A queue without workers may just be out of use.
 func (row *limitRow) holdsBack() bool {
-	return row.State != "" && (row.State != view.NoWorkers || row.Waiting > 0)
+	return row.State != "" && !row.Unused && (row.State != view.NoWorkers || row.Waiting > 0)
 }
 
 // rank is lowest for limits that need an operator. An account comes before the limits that are full because of it.
 func (row *limitRow) rank() int {
 	switch {
+	case row.Unused:
+		return 5
 	case !row.holdsBack() && len(row.Warnings) == 0:
 		return 4
 	case row.State == view.NoWorkers || row.State == view.Paused:

@@ -134,6 +134,27 @@ func TestHandler_page_and_JSON_name_the_limit_of_a_pending_task(t *testing.T) {
 	}
 }
 
+func TestRows_show_a_limit_that_nobody_uses_quietly_and_last(t *testing.T) {
+	t.Parallel()
+	paused := func(kind limits.Kind, name string) limits.Status {
+		return limits.Status{ID: limits.ID{Kind: kind, Name: name}, Reason: limits.Paused, Pause: &limits.Override{By: "kim"}}
+	}
+	used, awaited := paused(limits.Queue, "used"), paused(limits.Named, "awaited")
+	used.Workers = make([]limits.Worker, 1)
+	idle := limits.Status{ID: limits.ID{Kind: limits.Queue, Name: "zzz"}, Workers: used.Workers, Effective: limits.Values{Concurrency: 5}}
+	all := []limits.Status{paused(limits.Named, "a-typo"), paused(limits.Queue, "a-typo"), awaited, used, idle}
+	f := start(t, Options{Limits: func(context.Context) ([]limits.Status, error) { return all, nil }})
+	f.publish("w", running, waitingFor("send", notifier.Wait{Lock: "awaited", Places: 2}))
+
+	p := f.openPage("view=limits")
+	p.waitFor("limits", `["limit:awaited","queue:used","queue:zzz","limit:a-typo","queue:a-typo"]`)
+	p.waitFor("limit queue:a-typo", `"unused":true`)
+	p.waitFor("banners", `"name":"awaited"`)
+	if banners := fmt.Sprint(p.parts["banners"]); strings.Contains(banners, "a-typo") || strings.Contains(banners, `"more"`) {
+		t.Errorf("got the banners %s; want only the two limits that are in use", banners)
+	}
+}
+
 func TestRows_visitors_share_one_read_of_the_limits_and_get_no_error_text(t *testing.T) {
 	t.Parallel()
 	var reads atomic.Int32

@@ -46,6 +46,11 @@ func (l *Limit) WithQueued(tasks int, oldest time.Duration) *Limit {
 	return &known
 }
 
+// IsUnused reports whether nobody uses the limit or waits for it, as after a typo in the name of a pause.
+func (l *Limit) IsUnused() bool {
+	return l.Account == nil && len(l.Workers)+len(l.Holders)+len(l.Unlimited)+l.Waiters == 0
+}
+
 // Buckets returns those of an account, or the token budget as one.
 func (l *Limit) Buckets() []limits.Bucket {
 	if l.Account != nil {

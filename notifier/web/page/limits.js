@@ -22,7 +22,7 @@ const left = until => duration(Date.parse(until) - now(), true);
 const end = until => `for another ${left(until)}`;
 const keyOf = ({ kind, name }) => `${kind}:${name}`;
 const noun = ({ kind }) => kind === 'account' ? 'Account' : 'Limit';
-const holdsBack = ({ state, waiting }) => Boolean(state) && (state !== 'no_workers' || waiting > 0);
+const holdsBack = ({ state, waiting, unused }) => Boolean(state) && !unused && (state !== 'no_workers' || waiting > 0);
 
 function waiting({ waiting: count, lacks_backlog: lacksBacklog }) {
   if (!lacksBacklog) return number(count);
@@ -122,11 +122,12 @@ function row(limit) {
     open && details(limit));
 }
 
-function badges({ state, warnings, permits_override: permits, tokens_override: tokens }) {
+function badges({ state, unused, warnings, permits_override: permits, tokens_override: tokens }) {
   return [
     state && element('span', { class: 'pill' }, states[state][0]),
     warnings && element('span', { class: 'pill warning' }, 'Check workers'),
     !warnings && (permits || tokens) && element('small', {}, 'overridden'),
+    unused && state !== 'no_workers' && element('small', {}, 'not in use'),
   ];
 }
 
@@ -166,10 +167,10 @@ function bucketGauge({ name, left: rest, size }, ...text) {
 }
 
 /** When the backlog will be gone, or move again. */
-function outlook({ state, stopped, until, drain, grows, waiting: count }) {
+function outlook({ state, stopped, until, drain, grows, unused, waiting: count }) {
   const said = (words, time) => [element('small', {}, words, ' '), element('b', {}, time)];
   if (until) return said('resumes in', left(until));
-  if (stopped) return (count > 0 || state !== 'no_workers') && element('b', {}, 'stopped');
+  if (stopped) return !unused && (count > 0 || state !== 'no_workers') && element('b', {}, 'stopped');
   return drain && said(grows ? 'grows,' : 'drains in', drain);
 }
 
@@ -197,8 +198,9 @@ function cause(limit) {
   return limit.state && `${noun(limit)} ${limit.name} ${states[limit.state][1]}${circumstances(limit)}.`;
 }
 
-function forecast({ state, stopped, until, waiting: count, lacks_backlog: lacksBacklog, starts, arrivals, drain, grows }) {
+function forecast({ state, stopped, unused, until, waiting: count, lacks_backlog: lacksBacklog, starts, arrivals, drain, grows }) {
   if (state === 'no_workers') return 'Nothing starts until a worker of the task queue runs.';
+  if (unused) return 'No worker uses this name, and nothing waits for it. Check its spelling.';
   if (stopped) return until ? 'Nothing starts until then.' : 'Nothing starts until an operator resumes it.';
   if (lacksBacklog) return 'Without Temporal\'s backlog, only the tasks with events are counted.';
   if (!drain) return count > 0 && state && 'Too few activities have started lately to tell when the backlog will drain.';
