@@ -91,8 +91,10 @@ func findEnd(
 	ctx, cancel := context.WithTimeout(context.Background(), findEndTimeout)
 	defer cancel()
 	run := history.Run{Namespace: info.Namespace, WorkflowID: info.WorkflowExecution.ID, RunID: info.WorkflowExecution.RunID}
-	isAboutToEnd := code.how != interrupted
-	last, err := history.CloseEvent(ctx, server, run, isAboutToEnd)
+	if code.how == interrupted && !closesSoon(ctx, server, run) {
+		return notifier.Event{}, ""
+	}
+	last, err := history.CloseEvent(ctx, server, run)
 	if err != nil {
 		logger.Warn("final status not published: could not read how the workflow ended", "op", "publish", "family", "events", "error", err)
 		return notifier.Event{}, ""
@@ -106,6 +108,18 @@ func findEnd(
 		end.Reason = code.event.Reason // the text in history may be encrypted
 	}
 	return end, nextRunID
+}
+
+// closesSoon reports whether a run closes within seconds. Most interrupted runs were only evicted. A request for their
+// close event would stay open, and enough of those would hold all streams of the client's connection.
+func closesSoon(ctx context.Context, server workflowservice.WorkflowServiceClient, run history.Run) bool {
+	for _, pause := range []time.Duration{100 * time.Millisecond, time.Second, 10 * time.Second} {
+		sleep(ctx, pause)
+		if closedAt, _ := history.CloseTime(ctx, server, run); !closedAt.IsZero() { // after an error, the next round asks again
+			return true
+		}
+	}
+	return false
 }
 
 // EndOf returns how a run ended, according to the event that closed its history, and the id of the next run. If

@@ -31,12 +31,12 @@ type Run struct {
 const firstPause = 50 * time.Millisecond
 
 // CloseEvent returns the event that closed the history of a run. If the run is open, it waits for its
-// end or, without wait, returns nil after up to 20 s. It repeats requests that fail until ctx ends.
-func CloseEvent(ctx context.Context, server workflowservice.WorkflowServiceClient, run Run, wait bool) (*historypb.HistoryEvent, error) {
+// end. It repeats requests that fail until ctx ends.
+func CloseEvent(ctx context.Context, server workflowservice.WorkflowServiceClient, run Run) (*historypb.HistoryEvent, error) {
 	pause := firstPause
 	for {
-		closing, err := requestCloseEvent(ctx, server, run, wait)
-		if err == nil && (closing != nil || !wait) {
+		closing, err := requestCloseEvent(ctx, server, run)
+		if err == nil && closing != nil {
 			return closing, nil
 		}
 		select {
@@ -72,16 +72,16 @@ func CloseTime(ctx context.Context, server workflowservice.WorkflowServiceClient
 	return closedAt.AsTime(), nil
 }
 
-// requestCloseEvent returns the event that closed a run, or nil if the run is open. Even without wait, the server holds
-// the request for up to 20 s while the run is open.
-func requestCloseEvent(ctx context.Context, server workflowservice.WorkflowServiceClient, run Run, wait bool) (*historypb.HistoryEvent, error) {
+// requestCloseEvent returns the event that closed a run, or nil if the run is open. The server holds the request for up
+// to 20 s while the run is open.
+func requestCloseEvent(ctx context.Context, server workflowservice.WorkflowServiceClient, run Run) (*historypb.HistoryEvent, error) {
 	// Without this, the server reports a retried run as continued as new, for old clients.
 	ctx = metadata.AppendToOutgoingContext(ctx, "supported-features", "follows-next-run-id")
 	request := &workflowservice.GetWorkflowExecutionHistoryRequest{
 		Namespace:              run.Namespace,
 		Execution:              &commonpb.WorkflowExecution{WorkflowId: run.WorkflowID, RunId: run.RunID},
 		HistoryEventFilterType: enumspb.HISTORY_EVENT_FILTER_TYPE_CLOSE_EVENT,
-		WaitNewEvent:           wait,
+		WaitNewEvent:           true,
 		SkipArchival:           true,
 	}
 	last, err := lastEvent(ctx, server, request)

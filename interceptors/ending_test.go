@@ -1,0 +1,43 @@
+package interceptors
+
+import (
+	"context"
+	"log/slog"
+	"testing"
+	"testing/synctest"
+
+	"go.temporal.io/api/workflowservice/v1"
+	"go.temporal.io/sdk/workflow"
+	"google.golang.org/grpc"
+)
+
+// openRuns is a server whose runs are all open. It counts the requests that it has to hold.
+type openRuns struct {
+	workflowservice.WorkflowServiceClient
+	held int
+}
+
+func (*openRuns) DescribeWorkflowExecution(
+	context.Context, *workflowservice.DescribeWorkflowExecutionRequest, ...grpc.CallOption,
+) (*workflowservice.DescribeWorkflowExecutionResponse, error) {
+	return new(workflowservice.DescribeWorkflowExecutionResponse), nil
+}
+
+func (s *openRuns) GetWorkflowExecutionHistory(
+	ctx context.Context, _ *workflowservice.GetWorkflowExecutionHistoryRequest, _ ...grpc.CallOption,
+) (*workflowservice.GetWorkflowExecutionHistoryResponse, error) {
+	s.held++
+	<-ctx.Done()
+	return nil, ctx.Err()
+}
+
+func TestFindEnd_keeps_no_request_open_for_an_evicted_run(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		server := new(openRuns)
+		end, _ := findEnd(slog.New(slog.DiscardHandler), server, new(workflow.Info), codeEnd{how: interrupted})
+		if end.Status != "" || server.held > 0 {
+			t.Errorf("got the status %q after %d long polls; want neither", end.Status, server.held)
+		}
+	})
+}
