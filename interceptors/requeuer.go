@@ -89,8 +89,9 @@ func (r *requeuer) maxWaitForRedis() time.Duration {
 	options := &r.worker.options
 	requeued := r.clock.Requeued()
 	// A worker that has never reached Redis probably has a wrong address, and Temporal's UI shows that only after a requeue.
-	mayBeAlone := requeued > 0 || len(r.neverReached()) > 0
-	if mayBeAlone && requeued <= shortWaits && r.worker.waitingForRedis.Load() < maxConcurrentShortWaits {
+	usesNoAttempt := r.mayAskForTime() && options.Pause.Retry == On && !r.hasFailed
+	othersMayReachRedis := requeued > 0 || (usesNoAttempt && len(r.neverReached()) > 0)
+	if othersMayReachRedis && requeued <= shortWaits && r.worker.waitingForRedis.Load() < maxConcurrentShortWaits {
 		return min(options.Pause.HoldFor, options.RetryDelay)
 	}
 	return options.Pause.HoldFor

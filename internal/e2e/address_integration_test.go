@@ -10,6 +10,7 @@ import (
 
 	sdkworker "go.temporal.io/sdk/worker"
 
+	"github.com/compozy/temporal-redis/interceptors"
 	"github.com/compozy/temporal-redis/internal/telemetry/telemetrytest"
 	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/loopback"
@@ -36,12 +37,16 @@ func TestWrongAddressShowsInTheLogAndInTemporal(t *testing.T) {
 				o.Logger = slog.New(slog.NewTextHandler(&log, nil))
 				o.Pause.HoldFor, o.RetryDelay, o.FlushTimeout = time.Hour, brief, brief
 			})
-			mistaken := s.serve(t, sdkworker.Options{DisableWorkflowWorker: true}, succeed)
 			other := newSetup(t, redistest.Shared(t).URL())
 			other.queue = s.queue
 			other.serveWorkflows(t)
 
-			run := other.start(ctx, t, callActivities, calls{Lock: newID(), Options: attempts(1)})
+			run := other.start(ctx, t, callActivities, calls{Lock: newID(), Options: attempts(1)}) // it is pending only if no attempt counts
+			testinfra.EventuallyContext(ctx, t, "the task is waiting for a worker", func() bool {
+				described, err := other.describe(ctx, run.GetID(), "")
+				return err == nil && len(described.GetPendingActivities()) > 0
+			})
+			s.serve(t, sdkworker.Options{DisableWorkflowWorker: true}, succeed)
 			var shown string
 			testinfra.EventuallyContext(ctx, t, "Temporal shows the address", func() bool {
 				described, err := other.describe(ctx, run.GetID(), "")
@@ -54,10 +59,27 @@ func TestWrongAddressShowsInTheLogAndInTemporal(t *testing.T) {
 			if len(logLines(&log, "ERROR.*never reached Redis.*"+wrong)) == 0 || strings.Contains(log.String()+shown, "C4n4ry") {
 				t.Errorf("got the failure %q and the log %s; want an error with the address, and no password", shown, log.String())
 			}
+		})
+	}
+}
 
-			mistaken.Stop()
-			other.serve(t, sdkworker.Options{DisableWorkflowWorker: true}, succeed)
-			must(t, run.Get(ctx, nil)) // with its only attempt
+// Redis may just be starting later than the worker.
+func TestRedisThatWasNeverReachedCostsNoAttemptWithoutRequeues(t *testing.T) {
+	t.Parallel()
+	for name, pause := range map[string]interceptors.Pause{"Attempts": {Attempts: interceptors.Off}, "Retry": {Retry: interceptors.Off}} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			ctx := testContext(t)
+			server := redistest.Start(t)
+			server.Kill()
+			s := newSetup(t, server.URL(), withoutRedisRetries, func(o *worker.Options) { o.Pause, o.RetryDelay = pause, brief })
+			s.serve(t, sdkworker.Options{}, succeed)
+			run := s.start(ctx, t, callActivities, calls{Policy: needsRedis, Options: attempts(1)})
+			s.untilWaiting(ctx, t, 1)
+
+			<-time.After(10 * brief) // outlasts a short wait
+			server.MustRestart(t)
+			must(t, run.Get(ctx, nil))
 		})
 	}
 }
