@@ -37,15 +37,15 @@
 //     restart that loses leases is harmless. So a limit of n has at most n valid leases.
 //   - The holder knows first: a lease that cannot be renewed ends on its own, before Redis grants the resource to
 //     someone else.
-//   - A lease is kept for as long as a new connection reaches the masters, even if all open ones have died.
 //   - Fencing tokens increase: a lease requested after another was granted has the higher token, even if Redis is
 //     flushed, restarts empty or fails over. So a store can reject the writes of a stale holder: it remembers the
 //     highest token and rejects lower ones. This works once the new holder has sent its token, so send it before
 //     reading the data to change.
+//   - A lease is kept for as long as a new connection reaches the masters, even if all open ones have died.
 //
 // Manager.ForceRelease lets an operator suspend the first two promises for one lease.
 //
-// The last promise relies on the clocks of the masters. Fencing tokens can restart at a lower value if a counter
+// The third promise relies on the clocks of the masters. Fencing tokens can restart at a lower value if a counter
 // is lost and the clock is set back, or if several masters lose their counters within 0.1 s after a grant.
 // Manager.Raise repairs that.
 //
