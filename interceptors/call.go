@@ -94,13 +94,15 @@ func (c *call) redisIsUnavailable() bool {
 	return health != nil && !health.Available()
 }
 
-// neverReached returns the addresses that this worker has never reached, if Redis is unavailable to the attempt.
+// neverReached returns the addresses of the servers that the attempt needs, and that this worker has never reached.
 func (c *call) neverReached() []string {
-	host, ok := c.worker.host.(interface{ NeverReached() []string })
-	if !ok || !c.redisIsUnavailable() {
+	host, ok := c.worker.host.(interface {
+		NeverReached(needsLocks bool) []string
+	})
+	if !ok {
 		return nil
 	}
-	return host.NeverReached()
+	return host.NeverReached(c.needsAllOfRedis())
 }
 
 // needsOnlyCachedConfig reports whether the attempt needs only a config that this process has in memory.

@@ -112,15 +112,14 @@ func (w *waiter) prepareThroughOutages(ctx context.Context) error {
 	if !w.waitsInWorker() {
 		return w.prepare(ctx)
 	}
-	began, limit := time.Now(), waitLimit(ctx, w.requeuer.maxWaitForRedis())
+	giveUp := time.Now().Add(waitLimit(ctx, w.requeuer.maxWaitForRedis()))
 	err := errUnavailable
 	if !w.redisIsUnavailable() || w.needsOnlyCachedConfig() {
 		err = w.prepare(ctx)
 	}
 	for isOutage(err) && w.worker.hasRoomToWait() {
 		w.startWait(activitytask.ForRedis)
-		limit = min(limit, w.requeuer.maxWaitForRedis()) // a worker that has just started may know more by now
-		bounded, cancel := context.WithDeadline(ctx, began.Add(limit))
+		bounded, cancel := context.WithDeadline(ctx, giveUp)
 		isAvailable := w.waitForRedis(bounded)
 		cancel()
 		if !isAvailable {

@@ -99,12 +99,19 @@ func (c *connections) Available() bool {
 	return c.configs.Health().Available() && unavailable <= len(c.forLocks)/2
 }
 
-// neverReached returns the addresses of the unavailable servers that have never responded to this process.
-func (c *connections) neverReached() (addresses []string) {
-	for _, conn := range slices.Concat([]*connection{c.configs}, c.lockMasters) {
-		if health.MonitorOf(conn.Health()).NeverReached() {
-			addresses = append(addresses, conn.Endpoint())
+// neverReached returns the addresses of the servers that have never responded to this process, if it cannot do without
+// them: that of the configs, or those of a majority of the lock masters.
+func (c *connections) neverReached(needsLocks bool) (addresses []string) {
+	if c.configs.neverReached() {
+		return []string{c.configs.Endpoint()}
+	}
+	for _, master := range c.lockMasters {
+		if needsLocks && master.neverReached() {
+			addresses = append(addresses, master.Endpoint())
 		}
+	}
+	if len(addresses) <= len(c.lockMasters)/2 {
+		return nil
 	}
 	return addresses
 }
@@ -198,6 +205,8 @@ func (c *connections) allInspected() bool {
 	uninspected := func(conn *connection) bool { return !conn.inspected() }
 	return c.configs.inspected() && !slices.ContainsFunc(c.lockMasters, uninspected)
 }
+
+func (c *connection) neverReached() bool { return health.MonitorOf(c.Health()).NeverReached() }
 
 func (c *connection) inspected() bool { return c.report.Load() != nil }
 

@@ -65,10 +65,10 @@ func (h workerHost) Limits() *limits.View {
 	return nil
 }
 
-// NeverReached returns the addresses of the unavailable Redis servers that have never responded to this process.
-func (h workerHost) NeverReached() []string {
+// NeverReached returns the addresses of the Redis servers that an attempt needs, and that have never responded.
+func (h workerHost) NeverReached(needsLocks bool) []string {
 	if rt := h.plugin.current(); rt != nil {
-		return rt.conns.neverReached()
+		return rt.conns.neverReached(needsLocks)
 	}
 	return nil
 }

@@ -108,9 +108,9 @@ func (m *Monitor) Changed() <-chan struct{} {
 // Available reports whether the state is not Down.
 func (m *Monitor) Available() bool { return m.Status().State != Down }
 
-// NeverReached reports whether the state is Down although Redis has never responded, not even with an error. That is
-// more likely a wrong address than an outage.
-func (m *Monitor) NeverReached() bool { return !m.reached.Load() && !m.Available() }
+// NeverReached reports whether Redis has never responded, not even with an error. A failure is then more likely a wrong
+// address than an outage.
+func (m *Monitor) NeverReached() bool { return !m.reached.Load() }
 
 // MonitorOf returns the Monitor of a *redisstate.Health. Package redisstate sets it, so that it does not have to export
 // what no program needs.
