@@ -33,9 +33,10 @@ func Register(r Registry) {
 	r.RegisterActivityWithOptions(extendConfigs, options(ExtendConfigsName))
 	r.RegisterActivityWithOptions(holdStep, options(hold.AcquireActivity))
 	r.RegisterActivityWithOptions(holdStep, options(hold.ReleaseActivity))
+	r.RegisterActivityWithOptions(holdStep, options(hold.AwaitActivity))
 }
 
-// holdStep is registered for the two activities of RunLocked and RunLimited. The plugin's interceptor does their
+// holdStep is registered for the activities of RunLocked and RunLimited. The plugin's interceptor does their
 // work, and never calls it. Its error is retryable, since another worker may have the plugin.
 func holdStep(context.Context) error {
 	return fmt.Errorf("activities: RunLocked or RunLimited: %w", ErrNoPlugin)

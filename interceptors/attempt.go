@@ -13,6 +13,7 @@ import (
 	"go.temporal.io/sdk/interceptor"
 	"go.temporal.io/sdk/temporal"
 
+	"github.com/compozy/temporal-redis/internal/hold"
 	"github.com/compozy/temporal-redis/internal/limits"
 	"github.com/compozy/temporal-redis/internal/telemetry"
 	"github.com/compozy/temporal-redis/internal/temporalapi/activitytask"
@@ -52,6 +53,8 @@ func (a *attempt) ExecuteActivity(ctx context.Context, in *interceptor.ExecuteAc
 	code := func(ctx context.Context) (any, error) { return a.Next.ExecuteActivity(ctx, in) }
 	if a.waiter.holds.isOwnStep() {
 		code = a.waiter.holds.result
+	} else if a.info.ActivityType.Name == hold.AwaitActivity {
+		code = a.waiter.awaitCanceled
 	}
 	result, codeErr := a.runCode(ctx, code)
 
@@ -124,6 +127,11 @@ func (a *attempt) runCode(ctx context.Context, code func(context.Context) (any, 
 		leases := slices.Concat(w.holds.leases, w.locks.leases())
 		var end func()
 		ctx, end = holder{hasName: hasName, leases: leases, permit: w.queue.permit, watcher: w.watcher, runs: &a.worker.runs}.watch(ctx)
+		defer end()
+	}
+	if w.holds.isInside() && a.env.Holds.IsBounded {
+		var end func()
+		ctx, end = w.withCancelRequests(ctx)
 		defer end()
 	}
 	if limits.FromContext(ctx) == nil { // package testsuite brings its own

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	commonpb "go.temporal.io/api/common/v1"
 	"go.temporal.io/sdk/converter"
@@ -34,6 +35,8 @@ type envelope struct {
 	Holds *holds `json:"holds,omitempty"`
 	// Hold is the hold that the call acquires or releases; nil for all other activities.
 	Hold *holdRef `json:"hold,omitempty"`
+	// CanceledSince is for hold.AwaitActivity, which waits for the canceled activities that have started since then.
+	CanceledSince time.Time `json:"canceled_since,omitzero"`
 	// Priority is the priority key of the call, or that of its workflow; 0: none. The server leaves
 	// it out of eager tasks.
 	Priority int `json:"priority,omitempty"`
@@ -170,6 +173,6 @@ func (e *envelope) noteOptions(ctx workflow.Context, activityType string, policy
 	e.Attempts = &attempts
 	if e.pausesInOutages(policy, activityType) {
 		e.Original = originalOf(given, e.takesLocks(policy))
-		e.InTestEnv = isOfTestEnvironment(workflow.GetInfo(ctx).WorkflowExecution.RunID)
+		e.InTestEnv = inTestEnvironment(ctx)
 	}
 }

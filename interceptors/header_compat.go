@@ -89,8 +89,14 @@ const reservedLockKey = "WithLock and WithLimit need temporal-redis 0.4 or newer
 // These find it in the policy, or where named has saved the policy.
 const reservedHoldKey = "RunLocked and RunLimited need temporal-redis 0.6 or newer"
 
+// reservedAwaitKey does the same for hold.AwaitActivity, and workers before version 0.7.
+const reservedAwaitKey = "this step of RunLocked and RunLimited needs temporal-redis 0.7 or newer"
+
 // forOlderWorkers returns the envelope as it is sent.
 func (e envelope) forOlderWorkers() envelope {
+	if !e.CanceledSince.IsZero() {
+		e.Policy.Lock, e.Policy.LockKey = On, reservedAwaitKey
+	}
 	if e.Hold != nil { // an older worker may have a dynamic activity. The call has no policy to save.
 		e.Policy.Lock, e.Policy.LockKey = On, reservedHoldKey
 	}
@@ -118,7 +124,7 @@ func (e envelope) asWritten() envelope {
 	if e.Holds != nil {
 		e.Policy.Lock, e.Policy.LockKey = e.Holds.Lock, e.Holds.LockKey
 	}
-	if e.Hold != nil {
+	if e.Hold != nil || !e.CanceledSince.IsZero() {
 		e.Policy.Lock, e.Policy.LockKey = Default, ""
 	}
 	return e

@@ -11,12 +11,11 @@ import (
 	"go.temporal.io/sdk/temporal"
 	"go.temporal.io/sdk/workflow"
 
-	"github.com/compozy/temporal-redis/internal/excerpt"
 	"github.com/compozy/temporal-redis/internal/hold"
 )
 
-// This file is the workflow's side of a hold, and holdkeeper.go that of the activities. Histories depend on the order
-// of the commands here, and on which calls are rejected.
+// This file and holdinside.go are the workflow's side of a hold, and holdkeeper.go is that of the activities. Histories
+// depend on the order of the commands here, and on which calls are rejected.
 
 // RunLocked runs fn while the workflow holds the lock with this name, for seconds or for weeks:
 //
@@ -25,17 +24,23 @@ import (
 //	})
 //
 // It is the lock of WithLock, and the workflow waits for it in the same line. The lock survives deploys, dead workers
-// and outages of Redis. It is released when fn has returned, and the activities that were scheduled with its context
-// have closed. These get WaitForCancellation. If the workflow closes without a release, a waiter frees the lock
-// within 90 s.
+// and outages of Redis. If the workflow closes without a release, a waiter frees the lock within 90 s.
+//
+// fn sees what it would see without the lock. If it returns nil, the release waits for its open activities. If it
+// returns an error, its context is canceled, and the release waits for its activities and child workflows, except
+// for abandoned children. What was canceled gets a minute at most, and workers cancel its code even without
+// heartbeats. Set WaitForCancellation to wait without that bound.
+//
+// The release takes further workflow tasks, in which signals can arrive. So do not continue as new in fn: return,
+// then drain the signals, and then continue as new.
 //
 // RunLocked returns the error of fn, or a CanceledError if ctx is canceled during the wait. If the lock was lost,
 // the next activity inside fails with the error type LeaseLost and is not retried, and RunLocked returns that type.
 // Child workflows and local activities are not checked. An invalid name is an error of the type PolicyInvalid, and so
 // is one that ctx holds already.
 //
-// Each call adds two activities to history, on the workflow's task queue, which needs an activity worker and must
-// have no queue limit. So use workflow.GetVersion to add a call to running workflows. On a worker without the
+// Each call adds two or three activities to history, on the workflow's task queue, which needs an activity worker and
+// must have no queue limit. So use workflow.GetVersion to add a call to running workflows. On a worker without the
 // plugin it panics, which fails the workflow task until the plugin is deployed.
 func RunLocked(ctx workflow.Context, name string, fn func(workflow.Context) error) error {
 	if err := validateName("RunLocked", name); err != nil {
@@ -61,13 +66,14 @@ func runHolding(ctx workflow.Context, ref holdRef, fn func(workflow.Context) err
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	ref.Number = nextHoldNumber(ctx)
-	s := &scope{ref: ref, outer: outer}
+	run := runOf(ctx)
+	ref.Number = run.nextHoldNumber(ctx)
+	s := &scope{ref: ref, outer: outer, run: run}
 
 	// The release is not deferred: the SDK also runs deferred calls when it evicts a workflow from its cache.
 	err := s.acquire(ctx)
 	if err == nil {
-		err = s.run(ctx, fn)
+		err = s.runFunction(ctx, fn)
 	}
 	return errorAfterRelease(err, s.release(ctx))
 }
@@ -75,23 +81,45 @@ func runHolding(ctx workflow.Context, ref holdRef, fn func(workflow.Context) err
 // nextHoldNumber counts a hold of the run.
 //
 //workflowcheck:ignore
-func nextHoldNumber(ctx workflow.Context) string {
-	in, hasPlugin := ctx.Value(pluginKey).(*workflowInbound)
-	if !hasPlugin { // see requirePlugin
+func (i *workflowInbound) nextHoldNumber(ctx workflow.Context) string {
+	if i == nil { // see requirePlugin
 		return ""
 	}
-	in.worker.logIfNoActivities(workflow.GetInfo(ctx).TaskQueueName)
-	if isOfTestEnvironment(workflow.GetInfo(ctx).WorkflowExecution.RunID) { // all its runs have the same id, and none is replayed
+	i.worker.logIfNoActivities(workflow.GetInfo(ctx).TaskQueueName)
+	if inTestEnvironment(ctx) { // all its runs have the same id, and none is replayed
 		return rand.Text()
 	}
-	in.holds++
-	return strconv.Itoa(in.holds)
+	i.holds++
+	return strconv.Itoa(i.holds)
+}
+
+// rulesChange is the prefix of the change ids with which a run leaves the rules of version 0.6.
+const rulesChange = "temporal-redis-hold-"
+
+// chooseRules sets hasFirstRules if a worker of version 0.6 has started the hold. Any workflow task may have been such
+// a worker's, so each has its own change id, until one has recorded the present rules for the rest of the run.
+//
+// A worker of 0.6 ignores that marker. It would continue by its own rules, and write a history that no version can
+// replay. So the activity that acquires gets the id that is returned here, for which that worker fails the task.
+func (s *scope) chooseRules(ctx workflow.Context) (activityID string) {
+	if inTestEnvironment(ctx) || (s.run != nil && s.run.hasLeftFirstRules) {
+		return ""
+	}
+	change := rulesChange + strconv.Itoa(workflow.GetInfo(ctx).GetCurrentHistoryLength())
+	if workflow.GetVersion(ctx, change, workflow.DefaultVersion, 1) == workflow.DefaultVersion {
+		s.hasFirstRules = true
+		return ""
+	}
+	if s.run != nil {
+		s.run.hasLeftFirstRules = true
+	}
+	return change
 }
 
 // requirePlugin fails the workflow task on a worker without the plugin, unless it only replays. After an error the
 // workflow would continue, with a history that a worker with the plugin cannot replay.
-func requirePlugin(ctx workflow.Context) {
-	if ctx.Value(pluginKey) == nil && !workflow.IsReplaying(ctx) {
+func (s *scope) requirePlugin(ctx workflow.Context) {
+	if s.run == nil && !workflow.IsReplaying(ctx) {
 		panic("RunLocked and RunLimited need the temporal-redis plugin; give it to the worker's client, or use package testsuite in a test")
 	}
 }
@@ -118,14 +146,28 @@ func hasType(err error, errType string) bool {
 // scope is one call of RunLocked or RunLimited. The methods that the outbound interceptor calls accept nil, which
 // is the scope of a context outside all such calls.
 type scope struct {
-	ref      holdRef
-	outer    *scope
-	pending  []workflow.Future // of the activities inside, oldest first; some may be ready
-	hasEnded bool              // the release has been scheduled
+	ref   holdRef
+	outer *scope
+	run   *workflowInbound // nil on a worker without the plugin
+	// hasFirstRules is true for the rules of version 0.6: all activities inside get WaitForCancellation, and an error
+	// of the function cancels nothing.
+	hasFirstRules bool
+
+	inside       inside
+	hasEnded     bool                   // the release has been scheduled
+	afterRelease func(workflow.Context) // may be nil
 }
 
 func scopeOf(ctx workflow.Context) *scope {
 	s, _ := ctx.Value(scopeKey).(*scope)
+	return s
+}
+
+// outermost returns the scope that is released last.
+func (s *scope) outermost() *scope {
+	for s.outer != nil {
+		s = s.outer
+	}
 	return s
 }
 
@@ -141,7 +183,11 @@ func scopeAround(ctx workflow.Context, activityType string) *scope {
 // acquire waits for the hold. After a cancellation it returns immediately, since the release ends the claim whether
 // or not the activity has got something.
 func (s *scope) acquire(ctx workflow.Context) error {
-	own, cancel := s.ownContext(ctx, temporal.Priority{}) // that of the workflow
+	options := s.ownOptions(ctx)
+	options.ActivityID = s.chooseRules(ctx)
+	options.Priority = temporal.Priority{} // that of the workflow
+	own, cancel := s.ownContext(ctx, options)
+	own = workflow.WithValue(own, ownHoldKey, s.ref)
 	own = workflow.WithValue(own, namedKey, *s.ref.named())
 	waiting, stopWaiting := workflow.WithCancel(ctx)
 	workflow.GoNamed(waiting, "temporal-redis-acquire", func(waiting workflow.Context) {
@@ -161,51 +207,67 @@ func (s *scope) acquire(ctx workflow.Context) error {
 	return err
 }
 
-// run runs the function. If it panics and the workflow recovers, another coroutine releases the hold. Otherwise
+// runFunction runs the function. If it panics and the workflow recovers, another coroutine releases the hold. Otherwise
 // the workflow task fails before that one starts.
-func (s *scope) run(ctx workflow.Context, fn func(workflow.Context) error) error {
-	requirePlugin(ctx)
+func (s *scope) runFunction(ctx workflow.Context, fn func(workflow.Context) error) error {
+	s.requirePlugin(ctx)
+	inner, onError := ctx, func() {}
+	if !s.hasFirstRules {
+		inner, onError = s.inside.withCancel(ctx)
+	}
 	defer func() {
 		if cause := recover(); cause != nil { // nil at an eviction
-			workflow.GoNamed(ctx, "temporal-redis-release", func(ctx workflow.Context) { _ = s.release(ctx) })
+			workflow.GoNamed(ctx, "temporal-redis-release", func(ctx workflow.Context) {
+				onError()
+				_ = s.release(ctx)
+			})
 			panic(cause)
 		}
 	}()
-	return fn(workflow.WithValue(ctx, scopeKey, s))
+
+	err := fn(workflow.WithValue(inner, scopeKey, s))
+	switch {
+	case err == nil:
+	case !workflow.IsContinueAsNewError(err):
+		onError()
+	case s.run != nil && !workflow.IsReplaying(ctx):
+		s.run.worker.logContinueAsNewInHold(workflow.GetInfo(ctx).WorkflowType.Name)
+	}
+	return err
 }
 
-// release waits until the activities inside have closed, and then releases the hold.
+// release waits for what the function has left open, and then releases the hold.
 func (s *scope) release(ctx workflow.Context) error {
-	for s.forgetClosed(); len(s.pending) > 0; s.forgetClosed() { // other coroutines may add more
-		_ = s.pending[0].Get(ctx, nil) // also waits after a cancellation
-	}
+	s.awaitInside(ctx)
 	s.hasEnded = true
-	own, _ := s.ownContext(ctx, temporal.Priority{PriorityKey: 1}) // before the waiters on the same task queue
-	return workflow.ExecuteActivity(own, hold.ReleaseActivity).Get(own, nil)
-}
-
-func (s *scope) forgetClosed() {
-	for len(s.pending) > 0 && s.pending[0].IsReady() {
-		s.pending = s.pending[1:]
+	own, _ := s.ownContext(ctx, s.ownOptions(ctx))
+	err := workflow.ExecuteActivity(workflow.WithValue(own, ownHoldKey, s.ref), hold.ReleaseActivity).Get(own, nil)
+	if s.afterRelease != nil {
+		s.afterRelease(ctx)
 	}
+	return err
 }
 
-// ownTimeout is the start-to-close timeout of the two activities, and so how long a worker that dies with one delays
-// the next holder. Their waits do not count.
+// ownTimeout is the start-to-close timeout of the activities that acquire and release, and so how long a worker that
+// dies with one delays the next holder. Their waits do not count.
 const ownTimeout = 30 * time.Second
 
-// ownContext returns the context of one of the two activities. Canceling ctx does not cancel it.
-func (s *scope) ownContext(ctx workflow.Context, priority temporal.Priority) (workflow.Context, workflow.CancelFunc) {
-	requirePlugin(ctx)
-	own, cancel := workflow.NewDisconnectedContext(withoutSettings{ctx})
-	own = workflow.WithValue(own, ownHoldKey, s.ref)
-	return workflow.WithActivityOptions(own, workflow.ActivityOptions{
+// ownOptions returns the options of the hold's own activities.
+func (s *scope) ownOptions(ctx workflow.Context) workflow.ActivityOptions {
+	return workflow.ActivityOptions{
 		TaskQueue:           workflow.GetInfo(ctx).TaskQueueName,
 		StartToCloseTimeout: ownTimeout,
 		RetryPolicy:         &temporal.RetryPolicy{InitialInterval: time.Second, BackoffCoefficient: 1},
-		Priority:            priority,
+		Priority:            temporal.Priority{PriorityKey: 1}, // before the waiters on the same task queue
 		Summary:             s.ref.Name,
-	}), cancel
+	}
+}
+
+// ownContext returns the context of one of the hold's own activities. Canceling ctx does not cancel it.
+func (s *scope) ownContext(ctx workflow.Context, options workflow.ActivityOptions) (workflow.Context, workflow.CancelFunc) {
+	s.requirePlugin(ctx)
+	own, cancel := workflow.NewDisconnectedContext(withoutSettings{ctx})
+	return workflow.WithActivityOptions(own, options), cancel
 }
 
 // withoutSettings hides what a workflow has set for its own activities, with this package or by creating a session.
@@ -215,7 +277,7 @@ func (c withoutSettings) Value(key any) any {
 	value := c.Context.Value(key)
 	_, isSetting := key.(workflowKey)
 	_, isSession := value.(*workflow.SessionInfo)
-	if isSession || (isSetting && key != pluginKey) {
+	if isSession || isSetting {
 		return nil
 	}
 	return value
@@ -235,67 +297,16 @@ func (s *scope) admit(wanted *named) error {
 }
 
 // holds returns what an activity inside the scope has to check, or nil.
-func (s *scope) holds() *holds {
+func (s *scope) holds(ctx workflow.Context) *holds {
 	if s == nil {
 		return nil
 	}
-	var all holds
+	all := holds{
+		IsBounded:   !s.hasFirstRules && !workflow.GetActivityOptions(ctx).WaitForCancellation,
+		OriginalRun: workflow.GetInfo(ctx).OriginalRunID,
+	}
 	for ; s != nil; s = s.outer {
 		all.Inside = slices.Insert(all.Inside, 0, s.ref)
 	}
 	return &all
-}
-
-// track makes the releases of the scope and of those around it wait for an activity.
-func (s *scope) track(future workflow.Future) {
-	for ; s != nil; s = s.outer {
-		s.forgetClosed()
-		s.pending = append(s.pending, future)
-	}
-}
-
-// holds is the part of the header for an activity inside RunLocked or RunLimited.
-type holds struct {
-	Inside []holdRef `json:"inside"` // the outermost first
-	// Lock and LockKey are saved from the call's policy, where the header overwrites them (see reservedHoldKey).
-	Lock    Mode   `json:"lock,omitempty"`
-	LockKey string `json:"lock_key,omitempty"`
-}
-
-// holdRef names a hold of the activity's run. Headers and the result of the activity that acquires have its JSON, so
-// that never changes.
-type holdRef struct {
-	Name    string     `json:"name"`
-	Permits int        `json:"places,omitempty"` // 0 for a lock
-	Number  string     `json:"number"`           // unique in the run
-	Grant   hold.Grant `json:"grant,omitzero"`   // zero until the workflow has seen it
-}
-
-func (r holdRef) isLock() bool { return r.Permits == 0 }
-
-// named returns the lock or limit as WithLock or WithLimit would name it.
-func (r holdRef) named() *named {
-	if r.isLock() {
-		return &named{Locks: []string{r.Name}}
-	}
-	return &named{Limits: []limit{{Name: r.Name, Permits: r.Permits}}}
-}
-
-func (r holdRef) isAmong(locks []string, limits []limit) bool {
-	if r.isLock() {
-		return slices.Contains(locks, r.Name)
-	}
-	return slices.ContainsFunc(limits, func(l limit) bool { return l.Name == r.Name })
-}
-
-// call describes the call for errors.
-func (r holdRef) call() string {
-	if r.isLock() {
-		return fmt.Sprintf("RunLocked(%q)", excerpt.Of(r.Name, MaxNameBytes))
-	}
-	return fmt.Sprintf("RunLimited(%q)", excerpt.Of(r.Name, MaxNameBytes))
-}
-
-func (r holdRef) heldAlready() error {
-	return fmt.Errorf("interceptors: the workflow holds this name already, inside %s, and could wait for itself; do not ask for it again", r.call())
 }

@@ -14,21 +14,32 @@ type workflowOutbound struct {
 	in *workflowInbound
 }
 
+// HasLastCompletionResult also responds to runOf. Any call without a command would do, and this one is rare.
+func (o *workflowOutbound) HasLastCompletionResult(ctx workflow.Context) bool {
+	if run, isAsked := ctx.Value(runKey).(**workflowInbound); isAsked {
+		*run = o.in
+	}
+	return o.Next.HasLastCompletionResult(ctx)
+}
+
 // ExecuteActivity adds the call's config ref, task name, number and policy to the header and
 // publishes PENDING. The result is published when the run sees it.
 func (o *workflowOutbound) ExecuteActivity(ctx workflow.Context, activityType string, args ...any) workflow.Future {
-	inside := scopeAround(ctx, activityType)
-	if inside != nil {
-		ctx = workflow.WithWaitForCancellation(ctx, true) // a canceled activity may still be writing
+	around := scopeAround(ctx, activityType)
+	if around != nil && around.hasFirstRules {
+		ctx = workflow.WithWaitForCancellation(ctx, true)
 	}
-	env, policy := o.nextCall(ctx, activityType, inside.holds())
+	env, policy := o.nextCall(ctx, activityType, around.holds(ctx))
 	if o.in.worker.options.Pause.Attempts == On {
 		env.noteOptions(ctx, activityType, policy)
 	}
 	future := schedule(ctx, &env, func(ctx workflow.Context) workflow.Future {
 		return o.Next.ExecuteActivity(ctx, activityType, args...)
 	})
-	inside.track(future)
+	if around != nil {
+		// A test environment closes an activity when it is canceled.
+		around.track(ctx, &step{future: future, hidesEnd: env.Holds.IsBounded && !inTestEnvironment(ctx), scheduled: workflow.Now(ctx)})
+	}
 	if policy.Status == On {
 		call := newActivityCall(future, &env, activityType)
 		o.in.publishPending(ctx, call)
@@ -44,19 +55,22 @@ func (o *workflowOutbound) ExecuteLocalActivity(ctx workflow.Context, activityTy
 	future := schedule(ctx, &env, func(ctx workflow.Context) workflow.Future {
 		return o.Next.ExecuteLocalActivity(ctx, activityType, args...)
 	})
-	scopeOf(ctx).track(future)
+	scopeOf(ctx).track(ctx, &step{future: future})
 	if policy.Status == On {
 		o.in.results.observe(ctx, newActivityCall(future, &env, activityType))
 	}
 	return future
 }
 
-// ExecuteChildWorkflow warns if the context has locks or limits, which apply to activities only.
+// ExecuteChildWorkflow warns if the context has locks or limits, which apply to activities only, and notes the
+// children inside a hold.
 func (o *workflowOutbound) ExecuteChildWorkflow(ctx workflow.Context, workflowType string, args ...any) workflow.ChildWorkflowFuture {
 	if ctx.Value(namedKey) != nil && !workflow.IsReplaying(ctx) {
 		o.in.worker.logChildWithoutLocks(workflowType)
 	}
-	return o.Next.ExecuteChildWorkflow(ctx, workflowType, args...)
+	return scopeOf(ctx).startChild(ctx, func(ctx workflow.Context) workflow.ChildWorkflowFuture {
+		return o.Next.ExecuteChildWorkflow(ctx, workflowType, args...)
+	})
 }
 
 // nextCall counts a call, and returns its envelope and its policy on this worker.

@@ -18,6 +18,10 @@ func isOfTestEnvironment(runID string) bool {
 	return runID == "default-test-run-id" || strings.HasSuffix(runID, "_RunID")
 }
 
+func inTestEnvironment(ctx workflow.Context) bool {
+	return isOfTestEnvironment(workflow.GetInfo(ctx).WorkflowExecution.RunID)
+}
+
 // untilCounted schedules an activity again until one of its attempts is not requeued. Each attempt takes real time,
 // so the delays grow to a tenth of the time waited so far.
 func untilCounted(ctx workflow.Context, schedule scheduler) workflow.Future {

@@ -1,6 +1,8 @@
 package interceptors
 
 import (
+	"time"
+
 	"go.temporal.io/sdk/workflow"
 
 	"github.com/compozy/temporal-redis/internal/excerpt"
@@ -16,9 +18,10 @@ const (
 	taskKey
 	policyKey
 	namedKey
-	scopeKey   // inside RunLocked and RunLimited
-	ownHoldKey // in the context of their two activities
-	pluginKey  // the run's *workflowInbound, if its worker has the plugin
+	scopeKey    // inside RunLocked and RunLimited
+	ownHoldKey  // in the context of the activities that acquire and release their holds
+	canceledKey // in that of the activity that waits for canceled ones
+	runKey      // see runOf
 )
 
 // WithConfig gives the config of ref to the activities that are scheduled with the returned
@@ -50,7 +53,7 @@ func WithPolicy(ctx workflow.Context, p Policy) workflow.Context {
 // warnWithoutPlugin logs a warning if the workflow's worker has no plugin to add the header. effect is the
 // consequence for the user.
 func warnWithoutPlugin(ctx workflow.Context, effect string) {
-	if ctx.Value(pluginKey) == nil {
+	if runOf(ctx) == nil {
 		workflow.GetLogger(ctx).Warn(effect+": this worker has no temporal-redis plugin", "remedy", "give the plugin to the worker's client")
 	}
 }
@@ -69,5 +72,6 @@ func envelopeOf(ctx workflow.Context, activityType string) envelope {
 	if ref, ok := ctx.Value(ownHoldKey).(holdRef); ok {
 		e.Hold = &ref
 	}
+	e.CanceledSince, _ = ctx.Value(canceledKey).(time.Time)
 	return e
 }

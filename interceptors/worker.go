@@ -31,7 +31,7 @@ type workerInterceptor struct {
 	runs                       activitytask.Runs // of the attempts that hold leases
 	sweeper                    *holdsweep.Sweeper
 
-	warnedOfTemporal, warnedOfClient, warnedOfRedis, warnedOfChild, warnedOfNoActivities sync.Once
+	warnedOfTemporal, warnedOfClient, warnedOfRedis, warnedOfChild, warnedOfNoActivities, warnedOfContinueAsNew sync.Once
 
 	warnedOfQueues sync.Map // has the task queues for which logMissingLimit has logged
 }
@@ -119,6 +119,16 @@ func (w *workerInterceptor) logIfNoActivities(queue string) {
 	w.warnedOfNoActivities.Do(func() {
 		w.options.Logger.Warn("RunLocked and RunLimited wait until a worker with the plugin runs activities on the workflow's task queue; "+
 			"start one, or unset this worker's LocalActivityWorkerOnly", "op", "workflow", "task_queue", queue)
+	})
+}
+
+// logContinueAsNewInHold logs once that the function of a hold continues as new.
+//
+//workflowcheck:ignore
+func (w *workerInterceptor) logContinueAsNewInHold(workflowType string) {
+	w.warnedOfContinueAsNew.Do(func() {
+		w.options.Logger.Warn("a workflow continues as new inside RunLocked or RunLimited, and loses the signals that arrive during the release; "+
+			"return from the function, then drain the signals, then continue as new", "op", "workflow", "workflow_type", workflowType)
 	})
 }
 

@@ -19,6 +19,15 @@ type workflowInbound struct {
 	calls   int64 // activities scheduled so far, replayed ones included
 	holds   int   // calls of RunLocked and RunLimited so far
 	results resultObserver
+
+	hasLeftFirstRules bool // see scope.chooseRules
+}
+
+// runOf returns the interceptor of the run, or nil on a worker without the plugin. A value in the context would not
+// reach the program's own interceptors, which come first. But the calls of all contexts reach workflowOutbound.
+func runOf(ctx workflow.Context) (run *workflowInbound) {
+	workflow.HasLastCompletionResult(workflow.WithValue(ctx, runKey, &run))
+	return run
 }
 
 // Init adds the outbound interceptor, which serves the calls of the workflow's code.
@@ -32,7 +41,6 @@ func (i *workflowInbound) Init(outbound interceptor.WorkflowOutboundInterceptor)
 // ExecuteWorkflow publishes RUNNING before the workflow's code starts, and the final status when
 // the server has recorded it.
 func (i *workflowInbound) ExecuteWorkflow(ctx workflow.Context, in *interceptor.ExecuteWorkflowInput) (any, error) {
-	ctx = workflow.WithValue(ctx, pluginKey, i)
 	i.publish(ctx, notifier.Event{Status: notifier.StatusRunning})
 	info := workflow.GetInfo(ctx)
 	returned := false
@@ -54,15 +62,17 @@ func (i *workflowInbound) ExecuteWorkflow(ctx workflow.Context, in *interceptor.
 	result, err := i.Next.ExecuteWorkflow(ctx, in)
 	returned = true
 	i.results.publishReady(ctx) // before the end of the run
-	if !workflow.IsReplaying(ctx) {
-		publishEnd(i.worker, info, codeEnd{how: codeReturned, event: endOfCode(info, err)})
+	announce := func(ctx workflow.Context) {
+		if !workflow.IsReplaying(ctx) {
+			publishEnd(i.worker, info, codeEnd{how: codeReturned, event: endOfCode(info, err)})
+		}
+	}
+	if around := scopeOf(ctx); around != nil { // the hold of a program's interceptor, whose release may take long
+		around.outermost().afterRelease = announce
+	} else {
+		announce(ctx)
 	}
 	return result, err
-}
-
-// ExecuteUpdate marks the handler's context as one with the plugin.
-func (i *workflowInbound) ExecuteUpdate(ctx workflow.Context, in *interceptor.UpdateInput) (any, error) {
-	return i.Next.ExecuteUpdate(workflow.WithValue(ctx, pluginKey, i), in)
 }
 
 // publish publishes an event of the run, unless this is a replay.

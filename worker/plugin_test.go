@@ -34,7 +34,10 @@ func TestPlugin_on_both_client_and_worker_acts_once(t *testing.T) {
 	if err := w.startAround(w.start); err != nil {
 		t.Fatal(err)
 	}
-	want := []string{activities.PinConfigsName, activities.DeleteConfigsName, activities.ExtendConfigsName, hold.AcquireActivity, hold.ReleaseActivity}
+	want := []string{
+		activities.PinConfigsName, activities.DeleteConfigsName, activities.ExtendConfigsName,
+		hold.AcquireActivity, hold.ReleaseActivity, hold.AwaitActivity,
+	}
 	if !slices.Equal(w.activities, want) {
 		t.Errorf("got the activities %v; want %v", w.activities, want)
 	}

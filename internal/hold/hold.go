@@ -17,10 +17,12 @@ import (
 	"time"
 )
 
-// The types of the two activities of a hold. They are in the histories of running workflows and never change.
+// The types of the activities of a hold. They are in the histories of running workflows and never change.
 const (
 	AcquireActivity = "temporal-redis.AcquireHold"
 	ReleaseActivity = "temporal-redis.ReleaseHold"
+	// AwaitActivity comes before a release if activities inside were canceled, and waits until they have closed.
+	AwaitActivity = "temporal-redis.AwaitCanceled"
 )
 
 // Claim identifies a hold, even before it is granted.

@@ -6,27 +6,46 @@ import (
 	"sync"
 	"time"
 
+	enumspb "go.temporal.io/api/enums/v1"
+	workflowpb "go.temporal.io/api/workflow/v1"
 	"go.temporal.io/api/workflowservice/v1"
 
 	"github.com/compozy/temporal-redis/internal/temporalapi/history"
 )
 
-// Runs finds out when runs of workflows close. It makes one request for each run in a round, however many activities
-// the run has. The zero value is ready for use, and safe for concurrent use.
+// Runs finds out when runs of workflows close or cancel their activities. It makes one request for each run in a round,
+// however many activities the run has. The zero value is ready for use, and safe for concurrent use.
 type Runs struct {
 	mu      sync.Mutex
 	watched map[history.Run]*watchedRun
 }
 
+// watchedRun is guarded by Runs.mu.
 type watchedRun struct {
-	watchers int // Runs.mu guards it
-
-	closed context.Context // done when the run has closed
-	stop   func()          // stops the requests
+	state   runState // the last that the server has reported
+	watches map[*watch]bool
+	stop    func() // stops the requests
 }
 
-// afterClose calls f on its own goroutine when a run has closed, unless stop is called first. Call stop once.
-func (r *Runs) afterClose(service workflowservice.WorkflowServiceClient, run history.Run, f func()) (stop func()) {
+// watch is one call of Runs.watch.
+type watch struct {
+	awaits func(runState) bool
+	fire   func() // may be called again
+}
+
+// runState is what the server reports of a run.
+type runState struct {
+	isClosed bool
+	canceled []*workflowpb.PendingActivityInfo // the activities that it has canceled, and that are still open
+}
+
+func hasClosed(run runState) bool { return run.isClosed }
+
+// watch calls f on its own goroutine when the run of an activity has the awaited state, unless stop is called first.
+// Call stop once.
+func (r *Runs) watch(s *server, awaits func(runState) bool, f func()) (stop func()) {
+	run := history.Run{Namespace: s.namespace, WorkflowID: s.execution.GetWorkflowId(), RunID: s.execution.GetRunId()}
+	w := &watch{awaits: awaits, fire: sync.OnceFunc(func() { go f() })}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.watched == nil {
@@ -34,31 +53,57 @@ func (r *Runs) afterClose(service workflowservice.WorkflowServiceClient, run his
 	}
 	watched := r.watched[run]
 	if watched == nil {
-		watched = watchRun(service, run)
+		watched = &watchedRun{watches: make(map[*watch]bool)}
+		watched.stop = poll(everyRound, func(ctx context.Context) bool { return r.update(ctx, s, watched) }, func() {})
 		r.watched[run] = watched
 	}
-	watched.watchers++
-	stopWaiting := context.AfterFunc(watched.closed, f)
+	watched.watches[w] = true
+	if awaits(watched.state) {
+		w.fire()
+	}
 
 	return func() {
-		stopWaiting()
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		watched.watchers--
-		if watched.watchers == 0 {
+		delete(watched.watches, w)
+		if len(watched.watches) == 0 {
 			watched.stop()
 			delete(r.watched, run)
 		}
 	}
 }
 
-func watchRun(service workflowservice.WorkflowServiceClient, run history.Run) *watchedRun {
-	closed, onClose := context.WithCancel(context.Background())
-	hasClosed := func(ctx context.Context) bool {
-		hasClosed, _ := history.HasClosed(ctx, service, run) // after an error, the next round asks again
-		return hasClosed
+// update queries the state of a run for its watches, and reports whether it has closed.
+func (r *Runs) update(ctx context.Context, s *server, watched *watchedRun) (isClosed bool) {
+	state, err := s.describeRun(ctx)
+	if err != nil { // the next round asks again
+		return false
 	}
-	return &watchedRun{closed: closed, stop: poll(everyRound, hasClosed, onClose)}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	watched.state = state
+	for w := range watched.watches {
+		if w.awaits(state) {
+			w.fire()
+		}
+	}
+	return state.isClosed
+}
+
+// describeRun returns the state of the activity's run. A deleted run is closed, and a paused one is open.
+func (s *server) describeRun(ctx context.Context) (run runState, _ error) {
+	response, err := s.service.DescribeWorkflowExecution(ctx, &workflowservice.DescribeWorkflowExecutionRequest{
+		Namespace: s.namespace, Execution: s.execution,
+	})
+	if isGone(err) || response.GetWorkflowExecutionInfo().GetCloseTime() != nil {
+		return runState{isClosed: true}, nil
+	}
+	for _, pending := range response.GetPendingActivities() {
+		if pending.GetState() == enumspb.PENDING_ACTIVITY_STATE_CANCEL_REQUESTED {
+			run.canceled = append(run.canceled, pending)
+		}
+	}
+	return run, err
 }
 
 // round is the longest time between two queries about the same run or attempt.

@@ -14,10 +14,8 @@ import (
 	commonpb "go.temporal.io/api/common/v1"
 	enumspb "go.temporal.io/api/enums/v1"
 	historypb "go.temporal.io/api/history/v1"
-	"go.temporal.io/api/serviceerror"
 	"go.temporal.io/api/temporalproto"
 	"go.temporal.io/api/workflowservice/v1"
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 )
 
@@ -46,16 +44,6 @@ func CloseEvent(ctx context.Context, server workflowservice.WorkflowServiceClien
 		}
 		pause *= 2
 	}
-}
-
-// HasClosed reports whether a run has closed or was deleted. A paused run is open. It makes one request, and does
-// not repeat it.
-func HasClosed(ctx context.Context, server workflowservice.WorkflowServiceClient, run Run) (bool, error) {
-	closedAt, err := CloseTime(ctx, server, run)
-	if serviceerror.ToStatus(err).Code() == codes.NotFound {
-		return true, nil
-	}
-	return !closedAt.IsZero(), err
 }
 
 // CloseTime returns when a run has closed, by the server's clock, or the zero time if it is open. It makes one

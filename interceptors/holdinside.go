@@ -1,0 +1,185 @@
+package interceptors
+
+import (
+	"slices"
+	"time"
+
+	enumspb "go.temporal.io/api/enums/v1"
+	"go.temporal.io/sdk/temporal"
+	"go.temporal.io/sdk/workflow"
+
+	"github.com/compozy/temporal-redis/internal/hold"
+)
+
+// This file has what the function of a hold has started, and how the release waits for it.
+//
+// The function gets the SDK's own futures, with the user's options. No other future is ready at the same moment for a
+// Selector, or decodes with the activity's data converter. But without WaitForCancellation such a future is ready as soon
+// as its activity is canceled, and the SDK hides the real end. So hold.AwaitActivity queries the server for that
+// (holdcanceled.go).
+
+// cancelGrace is how long a release waits for what was canceled. Workers cancel the code of such activities within 25 s,
+// so it allows for one request that fails.
+const cancelGrace = time.Minute
+
+// inside is what the function of a hold has started, also in nested holds.
+type inside struct {
+	steps     []*step // oldest first; some may have closed
+	abandoned []*abandonedChild
+	hasFailed bool // the function has returned an error, and its context is canceled
+}
+
+// step is an activity or a child workflow. Nested scopes share it.
+type step struct {
+	future workflow.Future
+
+	hidesEnd  bool      // of an activity: after a cancellation, it may run on although the future is ready
+	scheduled time.Time // of such an activity
+
+	isChild   bool
+	isBounded bool // of a child: the user has not set WaitForCancellation
+
+	hadGrace bool // a release has waited cancelGrace for it, and no other does
+}
+
+// hasClosed reports whether nothing is left to wait for. It does not block.
+func (s *step) hasClosed(ctx workflow.Context) bool {
+	return s.hadGrace || (s.future.IsReady() && !s.isCanceledActivity(ctx))
+}
+
+func (s *step) isCanceledActivity(ctx workflow.Context) bool {
+	return s.hidesEnd && s.future.IsReady() && temporal.IsCanceledError(s.future.Get(ctx, nil))
+}
+
+// track makes the releases of the scope and of those around it wait for a step.
+func (s *scope) track(ctx workflow.Context, started *step) {
+	for ; s != nil; s = s.outer {
+		s.inside.forgetClosed(ctx)
+		s.inside.steps = append(s.inside.steps, started)
+	}
+}
+
+func (in *inside) forgetClosed(ctx workflow.Context) {
+	in.steps = slices.DeleteFunc(in.steps, func(s *step) bool { return s.hasClosed(ctx) })
+}
+
+// abandonedChild is a child workflow with the close policy abandon. It outlives the error of a workflow, and so that
+// of a function.
+type abandonedChild struct {
+	future  workflow.Future
+	follows workflow.Context // it is canceled with this context
+}
+
+// startChild starts a child workflow inside the scope.
+func (s *scope) startChild(ctx workflow.Context, start func(workflow.Context) workflow.ChildWorkflowFuture) workflow.ChildWorkflowFuture {
+	if s == nil || s.hasFirstRules || ctx.Err() != nil { // the SDK starts no child with a canceled context
+		return start(ctx)
+	}
+	options := workflow.GetChildWorkflowOptions(ctx)
+	if options.ParentClosePolicy != enumspb.PARENT_CLOSE_POLICY_ABANDON {
+		future := start(ctx)
+		s.track(ctx, &step{future: future, isChild: true, isBounded: !options.WaitForCancellation})
+		return future
+	}
+
+	spared, cancel := workflow.NewDisconnectedContext(ctx)
+	future := start(spared)
+	child := &abandonedChild{future: future, follows: ctx}
+	for ; s != nil; s = s.outer {
+		open := slices.DeleteFunc(s.inside.abandoned, func(c *abandonedChild) bool { return c.future.IsReady() })
+		s.inside.abandoned = append(open, child)
+	}
+	workflow.GoNamed(spared, "temporal-redis-abandoned", func(spared workflow.Context) {
+		_ = workflow.Await(spared, func() bool { return future.IsReady() || child.follows.Err() != nil })
+		cancel()
+	})
+	return future
+}
+
+// withCancel returns the context of the function, and what cancels it after an error. The abandoned children that this
+// would cancel follow the outer context from then on.
+func (in *inside) withCancel(outer workflow.Context) (_ workflow.Context, onError func()) {
+	inner, cancel := workflow.WithCancel(outer)
+	return inner, func() {
+		in.hasFailed = true
+		wanted := slices.DeleteFunc(in.abandoned, func(c *abandonedChild) bool { return c.follows.Err() != nil })
+		in.abandoned = nil
+		cancel()
+		for _, child := range wanted {
+			if child.follows.Err() != nil {
+				child.follows = outer
+			}
+		}
+	}
+}
+
+// awaitInside waits until the hold may be released. Other coroutines may add steps meanwhile.
+func (s *scope) awaitInside(ctx workflow.Context) {
+	for {
+		if s.inside.hasFailed {
+			yield(ctx) // they may compensate
+		}
+		bounded, unbounded := s.inside.awaited(ctx)
+		switch {
+		case len(bounded) > 0:
+			s.awaitWithinGrace(ctx, bounded)
+		case len(unbounded) > 0:
+			_ = unbounded[0].future.Get(ctx, nil) // also waits after a cancellation
+		default:
+			return
+		}
+	}
+}
+
+// awaited returns the steps for which the release waits cancelGrace at most, and those for which it waits until their
+// futures are ready.
+func (in *inside) awaited(ctx workflow.Context) (bounded, unbounded []*step) {
+	in.forgetClosed(ctx)
+	for _, s := range in.steps {
+		switch {
+		case s.isChild && !in.hasFailed:
+		case s.isBounded, s.isCanceledActivity(ctx):
+			bounded = append(bounded, s)
+		default:
+			unbounded = append(unbounded, s)
+		}
+	}
+	return bounded, unbounded
+}
+
+// awaitWithinGrace waits for canceled activities and for children, until they have closed or cancelGrace is over.
+func (s *scope) awaitWithinGrace(ctx workflow.Context, steps []*step) {
+	options := s.ownOptions(ctx)
+	options.StartToCloseTimeout, options.ScheduleToCloseTimeout = cancelGrace, cancelGrace
+	own, stopTimer := s.ownContext(ctx, options)
+	end := workflow.Now(own).Add(cancelGrace)
+
+	activitiesHaveClosed := true
+	if oldest := slices.IndexFunc(steps, func(s *step) bool { return !s.isChild }); oldest >= 0 {
+		query := workflow.WithValue(own, canceledKey, steps[oldest].scheduled)
+		query = workflow.WithValue(query, policyKey, Policy{Status: Off, Pause: Off}) // it needs no Redis
+		activitiesHaveClosed = workflow.ExecuteActivity(query, hold.AwaitActivity).Get(own, nil) == nil
+	}
+	allHaveClosed := func() bool {
+		return activitiesHaveClosed && !slices.ContainsFunc(steps, func(s *step) bool { return !s.future.IsReady() })
+	}
+	if left := end.Sub(workflow.Now(own)); left > 0 && !allHaveClosed() {
+		_, _ = workflow.AwaitWithTimeout(own, left, allHaveClosed)
+	}
+	stopTimer()
+
+	if !allHaveClosed() {
+		workflow.GetLogger(ctx).Warn("a hold no longer waits for a canceled activity or child workflow, which is still open after a minute; "+
+			"set WaitForCancellation to wait longer", "op", "workflow")
+	}
+	for _, s := range steps {
+		s.hadGrace = true
+	}
+}
+
+// yield lets the other coroutines of the run continue until they block.
+func yield(ctx workflow.Context) {
+	done, result := workflow.NewFuture(ctx)
+	workflow.GoNamed(ctx, "temporal-redis-yield", func(workflow.Context) { result.SetValue(nil) })
+	_ = done.Get(ctx, nil)
+}

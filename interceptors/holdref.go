@@ -1,0 +1,60 @@
+package interceptors
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/compozy/temporal-redis/internal/excerpt"
+	"github.com/compozy/temporal-redis/internal/hold"
+)
+
+// holds is the part of the header for an activity inside RunLocked or RunLimited.
+type holds struct {
+	Inside []holdRef `json:"inside"` // the outermost first
+	// IsBounded is true if the release waits only for a minute once the activity is canceled. Its worker then has to
+	// cancel the code, even without heartbeats.
+	IsBounded bool `json:"bounded,omitempty"`
+	// OriginalRun is the id with which the run has started. After a reset, the activity's run has another.
+	OriginalRun string `json:"run,omitempty"`
+	// Lock and LockKey are saved from the call's policy, where the header overwrites them (see reservedHoldKey).
+	Lock    Mode   `json:"lock,omitempty"`
+	LockKey string `json:"lock_key,omitempty"`
+}
+
+// holdRef names a hold of the activity's run. Headers and the result of the activity that acquires have its JSON, so
+// that never changes.
+type holdRef struct {
+	Name    string     `json:"name"`
+	Permits int        `json:"places,omitempty"` // 0 for a lock
+	Number  string     `json:"number"`           // unique in the run
+	Grant   hold.Grant `json:"grant,omitzero"`   // zero until the workflow has seen it
+}
+
+func (r holdRef) isLock() bool { return r.Permits == 0 }
+
+// named returns the lock or limit as WithLock or WithLimit would name it.
+func (r holdRef) named() *named {
+	if r.isLock() {
+		return &named{Locks: []string{r.Name}}
+	}
+	return &named{Limits: []limit{{Name: r.Name, Permits: r.Permits}}}
+}
+
+func (r holdRef) isAmong(locks []string, limits []limit) bool {
+	if r.isLock() {
+		return slices.Contains(locks, r.Name)
+	}
+	return slices.ContainsFunc(limits, func(l limit) bool { return l.Name == r.Name })
+}
+
+// call describes the call for errors.
+func (r holdRef) call() string {
+	if r.isLock() {
+		return fmt.Sprintf("RunLocked(%q)", excerpt.Of(r.Name, MaxNameBytes))
+	}
+	return fmt.Sprintf("RunLimited(%q)", excerpt.Of(r.Name, MaxNameBytes))
+}
+
+func (r holdRef) heldAlready() error {
+	return fmt.Errorf("interceptors: the workflow holds this name already, inside %s, and could wait for itself; do not ask for it again", r.call())
+}
