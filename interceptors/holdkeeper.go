@@ -115,15 +115,20 @@ func (k *holdKeeper) keep(ctx context.Context, locks *locker) (isDone bool, err 
 		return false, k.policyError(errors.New("it takes no lock but that of its call; remove its entry from Options.Policies"))
 	}
 	locks.held = nil
-	run := hold.Run{Namespace: k.info.Namespace, WorkflowID: k.info.WorkflowExecution.ID, RunID: k.info.WorkflowExecution.RunID}
-	if k.isFromServer() {
-		run.NamespaceID = k.worker.sweeper.NamespaceID(ctx, k.sdk.GetClient(ctx).WorkflowService(), run.Namespace)
-	}
-	k.grant, err = k.store().Keep(ctx, leases[0], k.claimOf(*k.env.Hold), run)
+	k.grant, err = k.keepAs(ctx, *k.env.Hold, leases[0])
 	if errors.Is(err, hold.ErrNotHeld) {
 		return false, nil
 	}
 	return err == nil, err
+}
+
+// keepAs turns a lease into a hold of the activity's run.
+func (k *holdKeeper) keepAs(ctx context.Context, ref holdRef, lease *locking.Lease) (hold.Grant, error) {
+	run := hold.Run{Namespace: k.info.Namespace, WorkflowID: k.info.WorkflowExecution.ID, RunID: k.info.WorkflowExecution.RunID}
+	if k.isFromServer() {
+		run.NamespaceID = k.worker.sweeper.NamespaceID(ctx, k.sdk.GetClient(ctx).WorkflowService(), run.Namespace)
+	}
+	return k.store().Keep(ctx, lease, k.claimOf(ref), run)
 }
 
 // check renews the holds that the activity is inside, and fails if a lock is gone.

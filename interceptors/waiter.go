@@ -240,6 +240,9 @@ func (w *waiter) takeTurn(ctx context.Context, wait *turnWait) (mayStart bool, _
 	if err := w.takeSlot(ctx); err != nil {
 		return false, err
 	}
+	if hasAll, err := w.regainPermits(ctx, wait); !hasAll {
+		return false, err
+	}
 	if err := w.locks.acquire(ctx, wait.giveUp); err != nil {
 		return false, err
 	}

@@ -1,0 +1,75 @@
+package interceptors
+
+import (
+	"context"
+	"errors"
+
+	"github.com/compozy/temporal-redis/internal/hold"
+	"github.com/compozy/temporal-redis/internal/waitlist"
+)
+
+// A run that was reset to a step inside RunLimited has the grant of the old run in its history, and no permit. Its
+// activities take one under the new run's claim. They share it, and the release frees whatever that claim has got.
+
+// regainPermits waits until a run that was reset has a permit for each RunLimited around the activity. It returns false
+// and no error if the attempt has to start over.
+func (w *waiter) regainPermits(ctx context.Context, wait *turnWait) (hasAll bool, _ error) {
+	if !w.holds.wasReset() {
+		return true, nil
+	}
+	for _, ref := range w.env.Holds.Inside {
+		if ref.isLock() { // another holder may have changed the data, so check fails the activity
+			continue
+		}
+		err := w.regainPermit(ctx, wait, ref)
+		if errors.Is(err, hold.ErrNotHeld) {
+			return false, nil
+		}
+		if err != nil && !errors.Is(err, errHasPermit) {
+			return false, err
+		}
+	}
+	return true, nil
+}
+
+func (k *holdKeeper) wasReset() bool {
+	if !k.isInside() || !k.isFromServer() {
+		return false
+	}
+	original := k.env.Holds.OriginalRun // version 0.6 did not send it
+	return original != "" && original != k.info.WorkflowExecution.RunID
+}
+
+// errHasPermit ends the wait for a permit that the run has got, or no longer needs.
+var errHasPermit = errors.New("the run needs no further permit")
+
+func (w *waiter) regainPermit(ctx context.Context, wait *turnWait, ref holdRef) error {
+	lacksPermit := func() error {
+		_, err := w.holds.store().Find(ctx, w.holds.claimOf(ref))
+		switch {
+		case errors.Is(err, hold.ErrNotHeld):
+			return nil
+		case err == nil, errors.Is(err, hold.ErrEnded):
+			return errHasPermit
+		}
+		return err
+	}
+	if err := lacksPermit(); err != nil {
+		return err
+	}
+
+	permits := newLocker(w.call)
+	permits.limits = ref.named().Limits
+	permits.owner.Task = "" // the workflow is the holder
+	permits.onWait = func(ticket *waitlist.Ticket, turn waitlist.Turn) error {
+		if err := lacksPermit(); err != nil { // another activity of the run may have got it
+			return err
+		}
+		return wait.checkLine(ctx, ticket, turn)
+	}
+	if err := permits.acquire(ctx, wait.giveUp); err != nil {
+		return err
+	}
+	_, err := w.holds.keepAs(ctx, ref, permits.leases()[0]) // frees a permit that another has got at the same moment
+	return err
+}
