@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/compozy/temporal-redis/internal/hold"
 	"github.com/compozy/temporal-redis/internal/limits"
 	"github.com/compozy/temporal-redis/internal/waitlist"
 	"github.com/compozy/temporal-redis/locking"
@@ -232,7 +233,7 @@ func (l *locker) request(
 	if name.Permits > 0 {
 		options = append(options, locking.WithPlaces(state.Concurrency), locking.WithHighestPlace(state.Highest))
 	}
-	lease, err := l.manager.Acquire(requesting, name.Name, options...)
+	lease, err := l.manager.Acquire(hold.WithOwnSweeps(requesting), name.Name, options...)
 	if err == nil && l.hasSharedState(name) {
 		l.view.NoteGrant(state, lease.HighestTaken())
 		l.view.Sync(ctx)

@@ -53,7 +53,8 @@ func NewWorker(host Host, options Options) (interceptor.WorkerInterceptor, error
 		instruments.Metrics.ActivityRetries.WithLabelValues(errType)
 	}
 	return &workerInterceptor{
-		host: host, options: options, metrics: instruments.Metrics, sweeper: holdsweep.New(options.Logger),
+		host: host, options: options, metrics: instruments.Metrics,
+		sweeper:             holdsweep.New(options.Logger, instruments.Metrics.AwaitedHoldAge.Observe),
 		lines:               waitlist.New(waitlist.Options{Horizon: 20 * time.Second, MinNear: 10, MaxPresent: maxWaitingForTurn}),
 		linesOfLimitedQueue: waitlist.New(waitlist.Options{Horizon: maxWaitWithPermit, MinNear: 1, MaxPresent: maxWaitingForTurn}),
 	}, nil
@@ -79,6 +80,15 @@ func (w *workerInterceptor) InterceptWorkflow(
 	in := &workflowInbound{worker: w}
 	in.Next = next
 	return in
+}
+
+// HandBack makes the waiters that this worker has requeued return to other workers. Package worker calls it when the
+// worker has stopped.
+func (w *workerInterceptor) HandBack(ctx context.Context) {
+	var both sync.WaitGroup
+	both.Go(func() { w.lines.HandBack(ctx) })
+	both.Go(func() { w.linesOfLimitedQueue.HandBack(ctx) })
+	both.Wait()
 }
 
 // hasRoomToWait reports whether one more attempt may wait for Redis.

@@ -140,6 +140,7 @@ func (a *acquisition) contend(ctx context.Context) (*Lease, error) {
 
 		refused.at = time.Now()
 		a.turn.shareRefusal(refused)
+		a.reportHolds(ctx, refused)
 		a.callWaitCallback(refused)
 		if a.waitLeft() <= 0 {
 			return nil, a.notAcquired(refused)

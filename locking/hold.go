@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 
@@ -207,6 +208,21 @@ func (h holds) Free(ctx context.Context, name string, g hold.Grant) error {
 	return h.request(ctx, "free", func(ctx context.Context) error {
 		return h.quorum.forceRelease(ctx, keysOf(h.manager.space, name, g.Permit), g.Token)
 	})
+}
+
+func (h holds) OnRefusal(f func(name string, permits int, oldest time.Time)) { h.manager.onRefusal = f }
+
+// reportHolds calls the function of OnRefusal if holds may have caused a refusal. That of a limit names only one holder.
+func (a *acquisition) reportHolds(ctx context.Context, r *refusal) {
+	mayBeHolds := r.grantsIn == 0 && !a.req.taskQueue && (r.holder.Hold != nil || a.req.anyPermit())
+	if !mayBeHolds || a.manager.onRefusal == nil || hold.HasOwnSweeps(ctx) {
+		return
+	}
+	var oldest time.Time
+	if a.req.highest <= a.req.permits { // otherwise the refusal knows only the holders of the lower permits
+		oldest = r.holder.since()
+	}
+	a.manager.onRefusal(a.req.resource, max(a.req.permits, a.req.highest), oldest)
 }
 
 func (h holds) Holders(ctx context.Context, name string, permits int) (all []hold.Holder, _ error) {

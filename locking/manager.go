@@ -33,6 +33,8 @@ type Manager struct {
 	now        clock
 	quarantine time.Duration // of the masters; it limits the TTL of leases; 0: none
 
+	onRefusal func(name string, permits int, oldest time.Time) // see hold.Store; may be nil
+
 	unavailable atomic.Bool // the last request failed because of an outage
 
 	*background

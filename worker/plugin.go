@@ -47,6 +47,7 @@ type Plugin struct {
 
 	onClient          atomic.Bool // a client has the plugin
 	warnedOfPlainText sync.Once
+	sweeps            sweeps
 
 	mu              sync.Mutex // guards the fields below
 	rt              *runtime   // nil before the first use, and after Close
@@ -170,6 +171,7 @@ func (p *Plugin) StopWorker(
 		defer cancel()
 		_ = state.pool.Close(releasing) // a permit that is not released expires
 	}
+	handBackWaiters(ctx, state)
 	p.stop(ctx, state)
 	p.forgetIfStopped(o.WorkerInstanceKey)
 }
@@ -324,6 +326,7 @@ func (p *Plugin) openLocked(ctx context.Context) (*runtime, error) {
 	if err != nil {
 		return nil, fmt.Errorf("worker: %w", err)
 	}
+	p.sweepForAcquire(rt, p.namespace)
 	p.rt = rt
 	return rt, nil
 }
@@ -336,7 +339,8 @@ type workerState struct {
 	pool     *queuelimit.Pool    // nil if the task queue has no limit
 	polls    *activitytask.Polls // nil if the plugin leaves the worker's tuner as it is
 
-	onlyWorkflows bool // LocalActivityWorkerOnly
+	onlyWorkflows bool            // LocalActivityWorkerOnly
+	waiters       requeuedWaiters // nil if another instance serves the worker
 
 	// Plugin.mu guards these.
 	starts   int                                   // without a stop yet; 2 if the plugin is on both the client and the worker

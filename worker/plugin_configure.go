@@ -153,6 +153,7 @@ func (p *Plugin) interceptRequest(
 	if shutdown, isShutdown := request.(*workflowservice.ShutdownWorkerRequest); isShutdown {
 		p.drainBeforeShutdown(ctx, shutdown, workflowservice.NewWorkflowServiceClient(conn))
 	}
+	p.sweeps.noteConnection(conn)
 	addVersion(request)
 	return invoke(withValidResourceID(ctx), method, request, reply, conn, options...)
 }
@@ -312,6 +313,7 @@ func (p *Plugin) addWorkerInterceptor(o *sdkworker.Options, state *workerState) 
 	if err != nil {
 		return err
 	}
+	state.waiters, _ = inbound.(requeuedWaiters)
 	o.Interceptors = append(slices.Clone(o.Interceptors), ownedWorkerInterceptor{inbound, p})
 	return nil
 }

@@ -55,7 +55,8 @@ func (p *Plugin) Counters(ctx context.Context) (*redisstate.Counters, error) {
 	return fromRuntime(ctx, p, func(rt *runtime) *redisstate.Counters { return rt.counters })
 }
 
-// Locks returns the plugin's lock manager. See Store.
+// Locks returns the plugin's lock manager. If a client of Temporal has the plugin, calls of Acquire free the holds of
+// closed workflows that are in their way. See Store.
 func (p *Plugin) Locks(ctx context.Context) (*locking.Manager, error) {
 	return fromRuntime(ctx, p, func(rt *runtime) *locking.Manager { return rt.locks })
 }

@@ -54,6 +54,14 @@ groups:
           description: "Check that Redis keeps its data and that workers are not starved or suspended."
           runbook_url: https://github.com/compozy/temporal-redis/blob/main/docs/monitoring.md#temporalredisleaseslost
 
+      - alert: TemporalRedisOldHold
+        expr: max by (job) (max_over_time(redis_awaited_hold_age_seconds[5m])) > 3600
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.job }} waits for a lock or permit that a workflow has held for {{ $value | humanizeDuration }}"
+          description: "temporal-redis locks shows the workflow. Look at what it waits for."
+          runbook_url: https://github.com/compozy/temporal-redis/blob/main/docs/monitoring.md#temporalredisoldhold
+
       # Any worker that counts the pause keeps the alert pending, so a deploy does not restart the hour.
       - alert: TemporalRedisLimitPaused
         expr: sum by (job, task_queue) (rate(redis_queue_limit_paused_seconds_total{reason="operator"}[5m])) > 0

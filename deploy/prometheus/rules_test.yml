@@ -88,6 +88,17 @@ tests:
 
   - interval: 1m
     input_series:
+      # Holds of over an hour and of under an hour. The waiter of the first has just moved to another worker.
+      - { series: 'redis_awaited_hold_age_seconds{job="ill",instance="a"}', values: "3400+60x8 0x2" }
+      - { series: 'redis_awaited_hold_age_seconds{job="well",instance="a"}', values: "2900+60x10" }
+    promql_expr_test:
+      - eval_time: 10m
+        expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - { labels: '{alertname="TemporalRedisOldHold", job="ill"}', value: 1 }
+
+  - interval: 1m
+    input_series:
       # A debt of an hour, one of 20 s that is always there, and a queue without a budget.
       - { series: 'redis_queue_limit_debt_tokens{job="ill",task_queue="q"}', values: "24000-400x20" }
       - { series: 'redis_queue_limit_tokens_per_minute{job="ill",task_queue="q"}', values: "400x20" }

@@ -83,7 +83,21 @@ type Store[Lease any] interface {
 	Holders(ctx context.Context, name string, permits int) ([]Holder, error)
 	// Free takes a hold away from its workflow. It returns ErrNotHeld if no master has it.
 	Free(ctx context.Context, name string, g Grant) error
+	// OnRefusal sets what Acquire calls when holds may be in its way, unless its context is from WithOwnSweeps. permits
+	// is as for Holders, and oldest is when the oldest holder got its grant, or zero. f must not block. Call OnRefusal
+	// before the first Acquire.
+	OnRefusal(f func(name string, permits int, oldest time.Time))
 }
+
+type ownSweepsKey struct{}
+
+// WithOwnSweeps returns the context for an Acquire whose caller frees the holds of closed workflows itself.
+func WithOwnSweeps(ctx context.Context) context.Context {
+	return context.WithValue(ctx, ownSweepsKey{}, true)
+}
+
+// HasOwnSweeps reports whether ctx is from WithOwnSweeps.
+func HasOwnSweeps(ctx context.Context) bool { return ctx.Value(ownSweepsKey{}) != nil }
 
 // StoreOf returns the Store of a *locking.Manager, and nil for anything else. Package locking sets it, so that it does
 // not have to export what no program needs.

@@ -25,6 +25,7 @@ type Metrics struct {
 	LockContention        prometheus.Counter
 	LockAcquire, LockLost *prometheus.CounterVec
 	LockWait, LockHold    prometheus.Histogram
+	AwaitedHoldAge        *RecentMax
 
 	QueuePermits, QueueLimit               *prometheus.GaugeVec
 	QueueBudget, QueueDebt                 *prometheus.GaugeVec
@@ -84,6 +85,8 @@ func newMetrics(reg prometheus.Registerer) (*Metrics, error) {
 			"Time from the grant of a lock to its release or loss.", slowBuckets),
 		LockLost: r.counters("redis_lock_lost_total",
 			"Leases that ended before their release, by reason.", "reason", LostExpired, LostGone, LostDeadline, LostSuspended, LostClosed),
+		AwaitedHoldAge: register(r, newRecentMax("redis_awaited_hold_age_seconds",
+			"Age of the oldest hold of RunLocked or RunLimited that this process waits for; 0 if none is older than 25 s.")),
 
 		// Events.
 		PubSubMsgs: r.counters("redis_pubsub_msgs_total",

@@ -22,6 +22,7 @@
 // The estimate is too low when a stuck lock is released or a limit is raised. Requeued waiters then reach the
 // front long before they are due, and the line wakes them. It is also too low when waiters that it counts have been
 // canceled. So a line that has no waiter in the worker wakes one every few seconds, and forgets those that are gone.
+// A worker that stops wakes all of them, so that they join the lines of other workers.
 //
 // # Not for
 //

@@ -1,9 +1,13 @@
 package waitlist
 
 import (
+	"cmp"
+	"context"
 	"slices"
 	"sync"
 	"time"
+
+	"golang.org/x/sync/semaphore"
 )
 
 // Options determine how many waiters stay in the worker.
@@ -87,6 +91,45 @@ func (ls *Lines) Released(name Name, held time.Duration) {
 	l.hold += (held - l.hold) / 16
 	l.movedAt = time.Now()
 	ls.wakeLate(l)
+}
+
+// concurrentWakes limits the requests of HandBack.
+const concurrentWakes = 16
+
+// HandBack wakes the requeued waiters, for a worker that has stopped: no other worker knows of them, and so none would
+// wake them when their turn comes. It starts at the front of the lines, and returns when it has finished or ctx is done.
+func (ls *Lines) HandBack(ctx context.Context) {
+	inFlight := semaphore.NewWeighted(concurrentWakes)
+	for _, w := range ls.takeWakes() {
+		if inFlight.Acquire(ctx, 1) != nil {
+			return
+		}
+		w.wake(w.due, func(bool) { inFlight.Release(1) })
+	}
+	_ = inFlight.Acquire(ctx, concurrentWakes) // the others return when they are due
+}
+
+// pendingWake is a requeued waiter that has not been woken.
+type pendingWake struct {
+	wake     WakeFunc
+	due      time.Time
+	position int
+}
+
+// takeWakes returns the waiters that are worth waking, by their position. The lines no longer wake them.
+func (ls *Lines) takeWakes() (wakes []pendingWake) {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	for _, l := range ls.byName {
+		for position, t := range l.requeued {
+			if t.wake != nil && time.Until(t.due) > lateness {
+				wakes = append(wakes, pendingWake{wake: t.wake, due: t.due, position: position})
+			}
+			t.wake = nil
+		}
+	}
+	slices.SortFunc(wakes, func(a, b pendingWake) int { return cmp.Compare(a.position, b.position) })
+	return wakes
 }
 
 // reviewEvery is the interval at which lines with requeued waiters are reviewed.

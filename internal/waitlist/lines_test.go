@@ -103,7 +103,7 @@ func TestLines_wake_waiters_only_if_their_turn_comes_sooner_than_expected(t *tes
 		near, far := fill(lines, 100, 10*time.Minute)
 		woken := make(chan string, len(far))
 		for _, ticket := range far {
-			ticket.OnWake(time.Until(ticket.due), func(time.Time, func()) time.Time {
+			ticket.OnWake(time.Until(ticket.due), func(time.Time, func(bool)) time.Time {
 				woken <- ticket.waiter.ID
 				return time.Now()
 			})
@@ -128,13 +128,13 @@ func TestLines_wake_a_waiter_behind_a_batch_that_was_terminated(t *testing.T) {
 	inBubble(t, func(t *testing.T, lines *Lines) {
 		near, far := fill(lines, 1501, time.Second)
 		for _, ticket := range far {
-			ticket.OnWake(time.Until(ticket.due), func(_ time.Time, onGone func()) time.Time {
-				go onGone()
+			ticket.OnWake(time.Until(ticket.due), func(_ time.Time, done func(isGone bool)) time.Time {
+				go done(true)
 				return time.Now()
 			})
 		}
 		woken := make(chan struct{})
-		far[len(far)-1].OnWake(time.Until(far[len(far)-1].due), func(time.Time, func()) time.Time {
+		far[len(far)-1].OnWake(time.Until(far[len(far)-1].due), func(time.Time, func(bool)) time.Time {
 			close(woken)
 			return time.Now()
 		})
@@ -145,6 +145,30 @@ func TestLines_wake_a_waiter_behind_a_batch_that_was_terminated(t *testing.T) {
 		case <-woken:
 		case <-time.After(10 * time.Second):
 			t.Error("the only live waiter is not woken")
+		}
+	})
+}
+
+func TestLines_hand_back_all_waiters_from_the_front(t *testing.T) {
+	t.Parallel()
+	inBubble(t, func(t *testing.T, lines *Lines) {
+		near, far := fill(lines, 100, 10*time.Minute)
+		var woken []*Ticket
+		for _, ticket := range far {
+			ticket.OnWake(time.Until(ticket.due), func(_ time.Time, done func(isGone bool)) time.Time {
+				woken = append(woken, ticket)
+				time.AfterFunc(time.Second, func() { done(false) })
+				return time.Now()
+			})
+		}
+		began := time.Now()
+		lines.HandBack(t.Context())
+		rounds := (len(far) + concurrentWakes - 1) / concurrentWakes
+		if took := time.Since(began); !slices.Equal(woken, far) || took != time.Duration(rounds)*time.Second {
+			t.Errorf("%d of %d waiters were woken in %v; want all, in their order and in %d s", len(woken), len(far), took, rounds)
+		}
+		for _, ticket := range near {
+			ticket.Leave()
 		}
 	})
 }

@@ -23,8 +23,8 @@ type Ticket struct {
 }
 
 // WakeFunc makes a requeued waiter return early. It must not block, and returns the waiter's new due time. It calls
-// onGone, on another goroutine, if the activity was canceled or its workflow has closed.
-type WakeFunc func(due time.Time, onGone func()) time.Time
+// done on another goroutine when it has finished, with isGone if the activity was canceled or its workflow has closed.
+type WakeFunc func(due time.Time, done func(isGone bool)) time.Time
 
 // Turn is the state of a ticket at one moment.
 type Turn struct {
@@ -120,7 +120,11 @@ func (t *Ticket) OnWake(delay time.Duration, wake WakeFunc) {
 // The caller holds Lines.mu for the methods below.
 
 func (t *Ticket) wakeUp() {
-	t.due = t.wake(t.due, func() { t.lines.forgetRun(t.name, t.waiter.Run) })
+	t.due = t.wake(t.due, func(isGone bool) {
+		if isGone {
+			t.lines.forgetRun(t.name, t.waiter.Run)
+		}
+	})
 	t.wake = nil
 }
 

@@ -227,19 +227,20 @@ const minWakeableDelay = 10 * time.Second
 
 // Waker is for an attempt that has just been requeued with a delay. It returns the delay to report, and a function
 // that ends it. That function gets the time at which the activity is due, returns the new one, and does not block. It
-// calls onGone later if the activity has closed.
+// calls done later, with isGone if the activity has closed.
 //
 // Any update of an activity's options makes the server replace that delay by the backoff of the retry policy, and
 // count schedule-to-start from the end of that backoff, even if that is past. That timeout is never retried. So an
 // activity is woken only while half of it is left, and its delay is no longer than that.
-func (c *Clock) Waker(delay time.Duration) (_ time.Duration, wake func(due time.Time, onGone func()) time.Time) {
+func (c *Clock) Waker(delay time.Duration) (_ time.Duration, wake func(due time.Time, done func(isGone bool)) time.Time) {
 	s, reported := c.server, c.reported // not the whole clock: thousands of activities may be requeued
 	wakeableFor := cmp.Or(s.scheduleToStart()/2, farAhead)
 	latest := time.Now().Add(wakeableFor)
 	earliest := time.Now().Add(backoffAfter(s.policy(), c.task.attempt+1))
 
-	return min(delay, max(wakeableFor, minWakeableDelay)), func(due time.Time, onGone func()) time.Time {
+	return min(delay, max(wakeableFor, minWakeableDelay)), func(due time.Time, done func(isGone bool)) time.Time {
 		if !earliest.Before(due) || time.Now().After(latest) {
+			go done(false)
 			return due
 		}
 		go func() {
@@ -247,10 +248,10 @@ func (c *Clock) Waker(delay time.Duration) (_ time.Duration, wake func(due time.
 			defer cancel()
 			select {
 			case <-reported:
-				if _, err := s.getOptions(ctx); isGone(err) { // after another error it returns when it is due
-					onGone()
-				}
+				_, err := s.getOptions(ctx) // after an error it returns when it is due
+				done(isGone(err))
 			case <-ctx.Done():
+				done(false)
 			}
 		}()
 		return later(earliest, time.Now())

@@ -105,8 +105,9 @@ func TestWaker_leaves_half_of_schedule_to_start(t *testing.T) {
 				delay, wake := c.Waker(5 * minute)
 				due := time.Now().Add(delay)
 				<-time.After(test.wakeAfter)
-				isWoken := wake(due, nil).Before(due)
-				synctest.Wait()
+				done := make(chan bool)
+				isWoken := wake(due, func(isGone bool) { done <- isGone }).Before(due)
+				<-done
 				if delay != test.wantDelay || server.requests != test.wantRequests || isWoken != (test.wantRequests > 0) {
 					t.Errorf("got a delay of %v and %d requests; want %v and %d", delay, server.requests, test.wantDelay, test.wantRequests)
 				}

@@ -22,9 +22,9 @@ type Runs struct {
 
 // watchedRun is guarded by Runs.mu.
 type watchedRun struct {
-	state   runState // the last that the server has reported
-	watches map[*watch]bool
-	stop    func() // stops the requests
+	isClosed bool
+	watches  map[*watch]bool
+	stop     func() // stops the requests
 }
 
 // watch is one call of Runs.watch.
@@ -58,7 +58,7 @@ func (r *Runs) watch(s *server, awaits func(runState) bool, f func()) (stop func
 		r.watched[run] = watched
 	}
 	watched.watches[w] = true
-	if awaits(watched.state) {
+	if awaits(runState{isClosed: watched.isClosed}) {
 		w.fire()
 	}
 
@@ -81,7 +81,7 @@ func (r *Runs) update(ctx context.Context, s *server, watched *watchedRun) (isCl
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	watched.state = state
+	watched.isClosed = state.isClosed
 	for w := range watched.watches {
 		if w.awaits(state) {
 			w.fire()

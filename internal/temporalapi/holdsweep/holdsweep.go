@@ -1,5 +1,5 @@
-// Package holdsweep frees the holds of workflows that have closed without a release, for the activities that wait
-// for them.
+// Package holdsweep frees the holds of workflows that have closed without a release, for the activities and the
+// calls of Acquire that wait for them.
 //
 // A hold follows the state of its workflow, not a timer. It is freed only
 //
@@ -63,6 +63,7 @@ type Waiter struct {
 // Sweeper has what one worker knows of the holders that its activities wait for. It is safe for concurrent use.
 type Sweeper struct {
 	log       *slog.Logger
+	observe   func(age time.Duration)
 	namespace namespace
 
 	mu       sync.Mutex
@@ -94,9 +95,9 @@ func (h *holder) note(closedAt time.Time, err error) {
 
 func (h *holder) isDue() bool { return !h.freeAt.IsZero() && !time.Now().Before(h.freeAt) }
 
-// New returns a Sweeper, which needs no Close.
-func New(log *slog.Logger) *Sweeper {
-	return &Sweeper{log: log, sweptAt: make(map[Target]time.Time), holders: make(map[string]holder)}
+// New returns a Sweeper, which needs no Close. Each sweep calls observe with the ages of the holds that it finds.
+func New(log *slog.Logger, observe func(age time.Duration)) *Sweeper {
+	return &Sweeper{log: log, observe: observe, sweptAt: make(map[Target]time.Time), holders: make(map[string]holder)}
 }
 
 // IsDue reports whether the caller has to call Sweep now. It does no I/O.
@@ -136,6 +137,9 @@ func (s *Sweeper) Sweep(ctx context.Context, store Store, w Waiter, t Target) {
 		return
 	}
 	for _, h := range holders {
+		if !h.IsStray {
+			s.observe(h.Age())
+		}
 		if ctx.Err() != nil || h.Age() < askEvery {
 			continue
 		}

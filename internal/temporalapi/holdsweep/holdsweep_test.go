@@ -82,7 +82,9 @@ func TestSweeper(t *testing.T) {
 			for closesAfter := 30 * time.Second; closesAfter < 30*time.Second+2*askEvery; closesAfter += time.Second {
 				synctest.Test(t, func(t *testing.T) {
 					var log strings.Builder
-					s := New(slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn})))
+					var oldest time.Duration
+					logger := slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}))
+					s := New(logger, func(age time.Duration) { oldest = max(oldest, age) })
 					w := &world{closedAt: map[string]*timestamppb.Timestamp{}, errs: map[string]error{}}
 					began := time.Now()
 					for i := range holders {
@@ -117,6 +119,9 @@ func TestSweeper(t *testing.T) {
 					if most := holders*int(time.Since(began)/askEvery) + 1; w.requests > most {
 						t.Errorf("got %d requests; want at most %d", w.requests, most)
 					}
+					if age := time.Since(began); oldest > age || oldest < age-2*sweepEvery {
+						t.Errorf("got the age %v; want about %v", oldest, age)
+					}
 					if warnings := strings.Count(log.String(), "locks release"); warnings > 1 || (warnings == 1) != test.warns {
 						t.Errorf("got the log %q; want a warning: %v", log.String(), test.warns)
 					}
@@ -142,7 +147,7 @@ func TestSweeper_trusts_no_single_response(t *testing.T) {
 				longAgo := time.Now().Add(-time.Hour)
 				w := &world{closedAt: map[string]*timestamppb.Timestamp{}, errs: map[string]error{"run": test.first}}
 				w.holders = []hold.Holder{{Grant: hold.Grant{Token: "a", At: longAgo.UnixMicro()}, Run: hold.Run{NamespaceID: "own", RunID: "run"}}}
-				s := New(slog.New(slog.DiscardHandler))
+				s := New(slog.New(slog.DiscardHandler), func(time.Duration) {})
 				s.Sweep(t.Context(), w, Waiter{Temporal: w}, Target{})
 
 				clear(w.errs)

@@ -1,0 +1,75 @@
+package worker
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"go.temporal.io/api/workflowservice/v1"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/connectivity"
+
+	"github.com/compozy/temporal-redis/internal/hold"
+	"github.com/compozy/temporal-redis/internal/temporalapi/holdsweep"
+	"github.com/compozy/temporal-redis/locking"
+)
+
+// This file has what the plugin does so that nobody waits for a lock or permit that could be free.
+
+// requeuedWaiters is the interceptor of a worker, which has requeued activities whose turn was far off.
+type requeuedWaiters interface {
+	HandBack(context.Context)
+}
+
+// handBackTimeout bounds the delay of a stop. The waiters at the front of the lines are handed back first.
+const handBackTimeout = 5 * time.Second
+
+// handBackWaiters lets the waiters of a worker that has stopped return to other workers.
+func handBackWaiters(ctx context.Context, state *workerState) {
+	if state.waiters == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), handBackTimeout)
+	defer cancel()
+	state.waiters.HandBack(ctx)
+}
+
+// sweeps has the connection to Temporal over which calls of Acquire find the holds of closed workflows. Any client's
+// will do. The zero value is ready for use.
+type sweeps struct {
+	current atomic.Pointer[sweepConnection]
+}
+
+// sweepConnection has a Sweeper of its own, because the clients of one plugin may have different servers.
+type sweepConnection struct {
+	conn    *grpc.ClientConn
+	sweeper atomic.Pointer[holdsweep.Sweeper] // nil before the first sweep
+}
+
+// noteConnection is called for each request to Temporal. The first connection stays until the program closes it.
+func (s *sweeps) noteConnection(conn *grpc.ClientConn) {
+	known := s.current.Load()
+	if known == nil || (known.conn != conn && known.conn.GetState() == connectivity.Shutdown) {
+		s.current.CompareAndSwap(known, &sweepConnection{conn: conn})
+	}
+}
+
+// sweepForAcquire makes the calls of Acquire on the plugin's lock manager free the holds of closed workflows, as waiting
+// activities do.
+func (p *Plugin) sweepForAcquire(rt *runtime, namespace string) {
+	store, _ := hold.StoreOf(rt.locks).(hold.Store[*locking.Lease])
+	store.OnRefusal(func(name string, permits int, oldest time.Time) {
+		c := p.sweeps.current.Load()
+		if c == nil {
+			return
+		}
+		if c.sweeper.Load() == nil {
+			c.sweeper.CompareAndSwap(nil, holdsweep.New(p.options.Logger, rt.telemetry.Metrics.AwaitedHoldAge.Observe))
+		}
+		sweeper, target := c.sweeper.Load(), holdsweep.Target{Name: name, Permits: permits, Oldest: oldest}
+		if sweeper.IsDue(target) {
+			from := holdsweep.Waiter{Temporal: workflowservice.NewWorkflowServiceClient(c.conn), Namespace: namespace}
+			go sweeper.Sweep(context.Background(), store, from, target) // its requests have timeouts, and fail after Close
+		}
+	})
+}
