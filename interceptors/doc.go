@@ -32,7 +32,8 @@
 //
 // RunLocked and RunLimited hold a lock or a permit across a workflow's steps. runlocked.go schedules an activity that
 // waits as above and leaves its lease in Redis as a hold, and another one that releases it. holdkeeper.go has their
-// steps, and the check before the code of each activity in between.
+// steps, and the check before the code of each activity in between. holdinside.go and holdcanceled.go make the release
+// wait for what the function has started.
 //
 // # Where work waits
 //

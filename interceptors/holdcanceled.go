@@ -2,6 +2,7 @@ package interceptors
 
 import (
 	"context"
+	"time"
 
 	"go.temporal.io/sdk/temporal"
 
@@ -20,7 +21,8 @@ func (w *waiter) withCancelRequests(ctx context.Context) (_ context.Context, end
 	code, cancel := context.WithCancelCause(ctx)
 	stop := w.watcher.AfterCancelRequest(&w.worker.runs, func() {
 		// After this heartbeat the SDK reports the attempt as canceled, and not as failed.
-		request, stopRequest := context.WithTimeout(code, readyGrace)
+		const heartbeatTimeout = 3 * time.Second
+		request, stopRequest := context.WithTimeout(code, heartbeatTimeout)
 		defer stopRequest()
 		w.heartbeats.send(code, request)
 		cancel(temporal.NewCanceledError())

@@ -50,7 +50,7 @@ func RunLocked(ctx workflow.Context, name string, fn func(workflow.Context) erro
 }
 
 // RunLimited runs fn while the workflow holds one of the n permits of a limit, which it shares with WithLimit. It
-// works like RunLocked, except that a lost permit fails nothing, and is not taken again.
+// works like RunLocked, except that a lost permit fails nothing. It is taken again only after a reset of the workflow.
 func RunLimited(ctx workflow.Context, name string, n int, fn func(workflow.Context) error) error {
 	if err := validateLimit("RunLimited", limit{Name: name, Permits: n}); err != nil {
 		return invalidCall(err)
@@ -165,7 +165,7 @@ func scopeOf(ctx workflow.Context) *scope {
 
 // outermost returns the scope that is released last.
 func (s *scope) outermost() *scope {
-	for s.outer != nil {
+	for s != nil && s.outer != nil {
 		s = s.outer
 	}
 	return s
@@ -242,6 +242,9 @@ func (s *scope) release(ctx workflow.Context) error {
 	s.hasEnded = true
 	own, _ := s.ownContext(ctx, s.ownOptions(ctx))
 	err := workflow.ExecuteActivity(workflow.WithValue(own, ownHoldKey, s.ref), hold.ReleaseActivity).Get(own, nil)
+	if s.run != nil && inTestEnvironment(ctx) {
+		s.run.worker.testLines.wakeFirst(&s.ref)
+	}
 	if s.afterRelease != nil {
 		s.afterRelease(ctx)
 	}

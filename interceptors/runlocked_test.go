@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -18,6 +19,7 @@ import (
 
 	"github.com/compozy/temporal-redis/activities"
 	"github.com/compozy/temporal-redis/interceptors"
+	"github.com/compozy/temporal-redis/internal/telemetry/telemetrytest"
 	"github.com/compozy/temporal-redis/locking"
 	"github.com/compozy/temporal-redis/testsuite"
 	"github.com/compozy/temporal-redis/worker"
@@ -196,6 +198,59 @@ func TestHoldsAndActivitiesOfOneNameExcludeEachOther(t *testing.T) {
 				t.Errorf("got %v after %v; want success after the holder's hour", err, waited)
 			}
 		})
+	}
+}
+
+func TestManyWorkflowsWaitForAHoldWithFewAttempts(t *testing.T) {
+	t.Parallel()
+	const workflows, permits = 30, 3
+	env := testsuite.NewWorkflowEnvironment(t, testsuite.Options{})
+	var attempts atomic.Int32
+	env.SetOnActivityStartedListener(func(*activity.Info, context.Context, converter.EncodedValues) { attempts.Add(1) })
+	takesAnHour := underLimit("acme", permits).around(func(ctx workflow.Context) error { return workflow.Sleep(ctx, time.Hour) })
+	env.RegisterWorkflowWithOptions(takesAnHour, workflow.RegisterOptions{Name: "import"})
+	began := env.Now()
+	err := runSteps(env, doNothing, func(ctx workflow.Context) (err error) {
+		var children []workflow.Future
+		for range workflows {
+			children = append(children, workflow.ExecuteChildWorkflow(ctx, "import"))
+		}
+		for _, child := range children {
+			err = errors.Join(err, child.Get(ctx, nil))
+		}
+		return err
+	})
+	const want = workflows / permits * time.Hour
+	if took := env.Now().Sub(began); err != nil || took < want || took > want+time.Hour || attempts.Load() > 10*workflows {
+		t.Errorf("got %v after %v and %d attempts; want success after %v and a few attempts for each workflow", err, took, attempts.Load(), want)
+	}
+}
+
+func TestWaiterForAHoldOutlivesTheWorkflowInFrontOfIt(t *testing.T) {
+	t.Parallel()
+	env := testsuite.NewWorkflowEnvironment(t, testsuite.Options{})
+	env.RegisterDelayedCallback(env.HoldLock("acme"), 10*time.Minute)
+	env.RegisterWorkflowWithOptions(func(ctx workflow.Context) error {
+		workflow.Go(ctx, func(ctx workflow.Context) { _ = underLock("acme")(ctx, noSteps) })
+		return workflow.Sleep(ctx, 5*time.Minute)
+	}, workflow.RegisterOptions{Name: "leaves"})
+	err := runSteps(env, doNothing, func(ctx workflow.Context) error {
+		workflow.ExecuteChildWorkflow(ctx, "leaves")
+		return errors.Join(workflow.Sleep(ctx, time.Minute), underLock("acme")(ctx, act))
+	})
+	if err != nil {
+		t.Errorf("got %v; want success", err)
+	}
+}
+
+func TestContinueAsNewInsideAHoldIsLoggedOnce(t *testing.T) {
+	t.Parallel()
+	var log telemetrytest.Log
+	env := testsuite.NewWorkflowEnvironment(t, testsuite.Options{Plugin: worker.Options{Logger: slog.New(slog.NewTextHandler(&log, nil))}})
+	continues := func(ctx workflow.Context) error { return workflow.NewContinueAsNewError(ctx, "next") }
+	err := runSteps(env, doNothing, underLock("acme").around(underLock("other").around(continues)))
+	if warnings := strings.Count(log.String(), "then drain the signals"); !workflow.IsContinueAsNewError(err) || warnings != 1 {
+		t.Errorf("got %v and %d warnings; want a continue-as-new, and one", err, warnings)
 	}
 }
 

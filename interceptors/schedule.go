@@ -6,6 +6,8 @@ import (
 	"go.temporal.io/sdk/interceptor"
 	"go.temporal.io/sdk/temporal"
 	"go.temporal.io/sdk/workflow"
+
+	"github.com/compozy/temporal-redis/internal/hold"
 )
 
 // workflowOutbound sees the activities that a run schedules.
@@ -33,7 +35,7 @@ func (o *workflowOutbound) ExecuteActivity(ctx workflow.Context, activityType st
 	if o.in.worker.options.Pause.Attempts == On {
 		env.noteOptions(ctx, activityType, policy)
 	}
-	future := schedule(ctx, &env, func(ctx workflow.Context) workflow.Future {
+	future := o.schedule(ctx, &env, activityType, func(ctx workflow.Context) workflow.Future {
 		return o.Next.ExecuteActivity(ctx, activityType, args...)
 	})
 	if around != nil {
@@ -52,7 +54,7 @@ func (o *workflowOutbound) ExecuteActivity(ctx workflow.Context, activityType st
 // starts immediately, in the worker that runs the workflow.
 func (o *workflowOutbound) ExecuteLocalActivity(ctx workflow.Context, activityType string, args ...any) workflow.Future {
 	env, policy := o.nextCall(ctx, activityType, nil) // it cannot wait for Redis, and so checks no hold
-	future := schedule(ctx, &env, func(ctx workflow.Context) workflow.Future {
+	future := o.schedule(ctx, &env, activityType, func(ctx workflow.Context) workflow.Future {
 		return o.Next.ExecuteLocalActivity(ctx, activityType, args...)
 	})
 	scopeOf(ctx).track(ctx, &step{future: future})
@@ -90,17 +92,21 @@ type scheduler func(workflow.Context) workflow.Future
 
 // schedule schedules an activity with its envelope in the header. If the call names an invalid lock or limit, it
 // adds nothing to history, and returns a failed future.
-func schedule(ctx workflow.Context, env *envelope, next scheduler) workflow.Future {
+func (o *workflowOutbound) schedule(ctx workflow.Context, env *envelope, activityType string, next scheduler) workflow.Future {
 	if err := validateCall(ctx, env); err != nil {
 		future, result := workflow.NewFuture(ctx)
 		result.SetError(invalidCall(err))
 		return future
 	}
 	writeHeader(ctx, env)
-	if env.InTestEnv {
-		return untilCounted(ctx, next)
+	if !env.InTestEnv {
+		return next(ctx)
 	}
-	return next(ctx)
+	var acquired *holdRef
+	if activityType == hold.AcquireActivity {
+		acquired = env.Hold
+	}
+	return untilCounted(ctx, &o.in.worker.testLines, acquired, next)
 }
 
 func validateCall(ctx workflow.Context, env *envelope) (err error) {

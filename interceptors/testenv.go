@@ -23,23 +23,30 @@ func inTestEnvironment(ctx workflow.Context) bool {
 }
 
 // untilCounted schedules an activity again until one of its attempts is not requeued. Each attempt takes real time,
-// so the delays grow to a tenth of the time waited so far.
-func untilCounted(ctx workflow.Context, schedule scheduler) workflow.Future {
+// so the delays grow to a tenth of the time waited so far, and of the waiters for a hold only the first tries.
+// acquired is the hold that the activity acquires, or nil.
+func untilCounted(ctx workflow.Context, lines *testLines, acquired *holdRef, schedule scheduler) workflow.Future {
 	future, result := workflow.NewFuture(ctx)
 	workflow.Go(ctx, func(ctx workflow.Context) {
 		began := workflow.Now(ctx)
+		waiter := &testWaiter{lines: lines, wants: acquired}
+		defer waiter.leave() // also when the workflow closes meanwhile
 		for {
+			wakeable := waiter.untilWoken(ctx) // a release during the attempt counts too
 			scheduled := schedule(ctx)
 			delay, isRequeued := delayIfRequeued(scheduled.Get(ctx, nil))
 			if !isRequeued {
 				result.Chain(scheduled)
-				return
+				break
 			}
-			waited := workflow.Now(ctx).Sub(began)
-			if err := workflow.Sleep(ctx, max(delay, waited/10)); err != nil {
+			waiter.join()
+			if err := waiter.sleep(ctx, wakeable, max(delay, workflow.Now(ctx).Sub(began)/10)); err != nil {
 				result.SetError(err)
-				return
+				break
 			}
+		}
+		if wasFirst := waiter.leave(); wasFirst {
+			lines.wakeFirst(acquired) // more permits may be free
 		}
 	})
 	return future

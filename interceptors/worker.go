@@ -30,6 +30,7 @@ type workerInterceptor struct {
 	lines, linesOfLimitedQueue *waitlist.Lines
 	runs                       activitytask.Runs // of the attempts that hold leases
 	sweeper                    *holdsweep.Sweeper
+	testLines                  testLines
 
 	warnedOfTemporal, warnedOfClient, warnedOfRedis, warnedOfChild, warnedOfNoActivities, warnedOfContinueAsNew sync.Once
 

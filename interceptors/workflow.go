@@ -67,8 +67,8 @@ func (i *workflowInbound) ExecuteWorkflow(ctx workflow.Context, in *interceptor.
 			publishEnd(i.worker, info, codeEnd{how: codeReturned, event: endOfCode(info, err)})
 		}
 	}
-	if around := scopeOf(ctx); around != nil { // the hold of a program's interceptor, whose release may take long
-		around.outermost().afterRelease = announce
+	if around := scopeOf(ctx).outermost(); around != nil && !around.hasEnded { // of a program's interceptor; its release may take long
+		around.afterRelease = announce
 	} else {
 		announce(ctx)
 	}

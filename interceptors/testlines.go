@@ -1,0 +1,97 @@
+package interceptors
+
+import (
+	"slices"
+	"sync"
+	"time"
+
+	"go.temporal.io/sdk/workflow"
+)
+
+// testLines has the workflows of a test environment that wait for holds, in their order. One goroutine at a time runs
+// all workflows of an environment, so one of them can wake another by canceling its timer.
+type testLines struct {
+	mu      sync.Mutex // the coroutines of a closed workflow end on other goroutines
+	waiters []*testWaiter
+}
+
+// testWaiter is an activity that is scheduled until it is not requeued.
+type testWaiter struct {
+	lines *testLines
+	wants *holdRef // nil: it joins no line
+	wake  workflow.CancelFunc
+}
+
+// untilWoken returns a context that is canceled with ctx, and when the waiter should try again.
+func (w *testWaiter) untilWoken(ctx workflow.Context) workflow.Context {
+	if w.wants != nil {
+		ctx, w.wake = workflow.WithCancel(ctx)
+	}
+	return ctx
+}
+
+// sleep waits until the next attempt: for the delay if the waiter is first, and else until it is. wakeable is from
+// untilWoken.
+func (w *testWaiter) sleep(ctx, wakeable workflow.Context, delay time.Duration) error {
+	// Timers take real time too. The long ones matter only if the workflow of the first waiter closes.
+	for long := max(delay, time.Hour); !w.isFirst() && ctx.Err() == nil; long *= 2 {
+		if workflow.Sleep(wakeable, long) != nil {
+			return ctx.Err()
+		}
+	}
+	_ = workflow.Sleep(wakeable, delay)
+	return ctx.Err()
+}
+
+//workflowcheck:ignore
+func (w *testWaiter) isFirst() bool {
+	first := w.lines.first(w.wants)
+	return first == nil || first == w
+}
+
+//workflowcheck:ignore
+func (w *testWaiter) join() {
+	w.lines.mu.Lock()
+	defer w.lines.mu.Unlock()
+	if w.wants != nil && !slices.Contains(w.lines.waiters, w) {
+		w.lines.waiters = append(w.lines.waiters, w)
+	}
+}
+
+//workflowcheck:ignore
+func (w *testWaiter) leave() (wasFirst bool) {
+	wasFirst = w.lines.first(w.wants) == w
+	w.lines.mu.Lock()
+	defer w.lines.mu.Unlock()
+	w.lines.waiters = slices.DeleteFunc(w.lines.waiters, func(other *testWaiter) bool { return other == w })
+	return wasFirst
+}
+
+// first returns the first waiter for the same lock or limit as that of a hold, or nil.
+func (l *testLines) first(like *holdRef) *testWaiter {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, w := range l.waiters {
+		if like != nil && w.wants.Name == like.Name && w.wants.Permits == like.Permits {
+			return w
+		}
+	}
+	return nil
+}
+
+// wakeFirst makes the first waiter for the same lock or limit as that of a hold try again.
+//
+//workflowcheck:ignore
+func (l *testLines) wakeFirst(like *holdRef) {
+	first := l.first(like)
+	if first == nil {
+		return
+	}
+	defer func() {
+		if recover() != nil { // its workflow has just closed
+			first.leave()
+			l.wakeFirst(like)
+		}
+	}()
+	first.wake()
+}
