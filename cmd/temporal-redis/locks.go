@@ -52,8 +52,8 @@ func (c *locksCommand) addFlags(cmd *cobra.Command) {
 	c.flags(f)
 	f.BoolVar(&c.asJSON, "json", false, "print one JSON array instead of a table")
 	f.StringVar(&c.temporalAddress, "temporal", "",
-		"env, to take the Temporal namespace from the TEMPORAL_* variables and the default profile; locks never connects to Temporal")
-	f.StringVar(&c.temporalProfile, "temporal-profile", "", "take the Temporal namespace from this profile of the temporal CLI")
+		"host:port of Temporal, or env for the TEMPORAL_* variables and the default profile; the list then marks the holds of closed workflows")
+	f.StringVar(&c.temporalProfile, "temporal-profile", "", "connect to Temporal with this profile of the temporal CLI")
 }
 
 func (c *locksCommand) run(ctx context.Context, s streams, env lookup) error {
@@ -62,11 +62,20 @@ func (c *locksCommand) run(ctx context.Context, s streams, env lookup) error {
 		return err
 	}
 	held := slices.DeleteFunc(slices.Clone(all), func(h locking.Held) bool { return h.TaskQueue })
+	closed, err := c.closedHolds(ctx, s, env, held)
+	if err != nil {
+		warn(s, "holds of closed workflows may lack their mark: %s", quoted(err.Error()))
+	}
 	notes := restartNotes(grantsIn)
 	if c.asJSON {
 		_, _ = io.WriteString(s.err, notes) // the output stays one array
-		return printJSON(s.out, lockLines(held))
+		lines := lockLines(held)
+		for i := range lines {
+			lines[i].Closed = closed[lines[i].RunID]
+		}
+		return printJSON(s.out, lines)
 	}
+	notes += markClosed(held, closed)
 	if len(held) < len(all) {
 		notes += "temporal-redis limits shows the permits of task queues\n"
 	}
@@ -146,6 +155,7 @@ type lockLine struct {
 	Task       string `json:"task"`
 	WorkflowID string `json:"workflow_id"`
 	RunID      string `json:"run_id,omitempty"` // of a workflow's hold
+	Closed     bool   `json:"closed,omitempty"` // that run has closed; only with --temporal
 	Place      int    `json:"place"`            // 0 for a lock
 	Places     int    `json:"places"`           // 0 for a lock
 }

@@ -5,6 +5,7 @@ package main
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"log/slog"
 	"regexp"
@@ -14,9 +15,11 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/redis/go-redis/v9"
+	"go.temporal.io/sdk/client"
 
 	"github.com/compozy/temporal-redis/internal/hold"
 	"github.com/compozy/temporal-redis/internal/keys"
+	"github.com/compozy/temporal-redis/internal/testinfra/devserver"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/locking"
 )
@@ -159,6 +162,58 @@ func TestLocks_shows_and_releases_the_hold_of_a_workflow(t *testing.T) {
 	}
 	if _, out, _ := runCLI(t, masters.env, "locks"); out != noLocks {
 		t.Errorf("got output\n%swant no locks", out)
+	}
+}
+
+func TestLocks_marks_the_holds_of_closed_workflows(t *testing.T) {
+	t.Parallel()
+	address, stop, err := devserver.Shared(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(stop)
+	temporal, err := dialTemporal(t.Context(), address, "default")
+	if err != nil {
+		t.Fatal(err)
+	}
+	masters := startLockMasters(t, 1)
+	manager := masters.open(t)
+	holds, _ := hold.StoreOf(manager).(hold.Store[*locking.Lease])
+	// holdAs gives a new workflow a hold. Its events have another id than Temporal.
+	holdAs := func(shownID, name string, isClosed bool, options ...locking.Option) {
+		t.Helper()
+		run, err := temporal.ExecuteWorkflow(t.Context(), client.StartWorkflowOptions{TaskQueue: t.Name()}, "order")
+		if err == nil && isClosed {
+			err = temporal.TerminateWorkflow(t.Context(), run.GetID(), "", "")
+		}
+		lease, errOfLease := manager.Acquire(t.Context(), name, append(options, locking.WithOwner(locking.Owner{WorkflowID: shownID}))...)
+		if err = errors.Join(err, errOfLease); err == nil {
+			by := hold.Run{Namespace: "default", WorkflowID: run.GetID(), RunID: run.GetRunID()}
+			_, err = holds.Keep(t.Context(), lease, hold.Claim{Name: name, ID: shownID}, by)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	holdAs("order-1", "acme", true)
+	holdAs("order-2", "other", false)
+	holdAs("import-1", "imports", false, locking.WithPlaces(2))
+	holdAs("import-2", "imports", true, locking.WithPlaces(2))
+
+	_, out, errs := runCLI(t, masters.env, "locks", "--temporal", address)
+	want := regexp.MustCompile(`\nacme .* closed-workflow .*\nother .* workflow .*\nimports .*\n` +
+		`order-1 has closed.*locks release acme\nimport-2 has closed.*locks release imports --permit [12]\n$`)
+	if !want.MatchString(out) || errs != "" {
+		t.Errorf("got output\n%sand errors %q; want %s", out, errs, want)
+	}
+	if _, out, _ := runCLI(t, masters.env, "locks", "--json", "--temporal", address); strings.Count(out, `"closed"`) != 2 {
+		t.Errorf("got %s; want two closed holders", out)
+	}
+
+	notTemporal := masters.servers[0].Addr()
+	if code, out, errs := runCLI(t, masters.env, "locks", "--temporal", notTemporal); code != 0 || !strings.Contains(out, "acme") ||
+		!strings.Contains(errs, "may lack their mark") {
+		t.Errorf("without Temporal: got exit code %d, output %q, errors %q; want the list, and a warning", code, out, errs)
 	}
 }
 

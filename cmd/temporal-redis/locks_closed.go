@@ -1,0 +1,124 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strconv"
+	"strings"
+	"sync"
+
+	"go.temporal.io/api/workflowservice/v1"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/compozy/temporal-redis/internal/hold"
+	"github.com/compozy/temporal-redis/internal/screen/view"
+	"github.com/compozy/temporal-redis/internal/temporalapi/history"
+	"github.com/compozy/temporal-redis/locking"
+	"github.com/compozy/temporal-redis/worker"
+)
+
+// closedHolds returns the ids of the runs that have closed and still have a hold, if the flags name a Temporal server.
+// With an error, it returns those that it has found.
+func (c *locksCommand) closedHolds(ctx context.Context, s streams, env lookup, held []locking.Held) (closed map[string]bool, _ error) {
+	highest := highestHolds(held)
+	if len(highest) == 0 || (c.temporalAddress == "" && c.temporalProfile == "") {
+		return nil, nil
+	}
+	ctx, disconnect := context.WithCancel(ctx)
+	defer disconnect()
+	options, err := c.temporalOptions(env)
+	if err != nil {
+		return nil, err
+	}
+	temporal, err := newTemporalClient(ctx, options)
+	if err != nil {
+		return nil, err
+	}
+
+	var failure error // of Temporal, which withPlugin would take for one of Redis
+	err = c.withPlugin(ctx, s, env, func(ctx context.Context, plugin *worker.Plugin) error {
+		runs, err := runsOf(ctx, plugin, highest)
+		closed, failure = closedAmong(ctx, temporal.WorkflowService(), runs)
+		return err
+	})
+	return closed, cmp.Or(err, failure)
+}
+
+// heldName is a lock or a limit.
+type heldName struct {
+	name    string
+	isLimit bool
+}
+
+// highestHolds returns the highest permit that a workflow holds of each limit, and 0 for each such lock.
+func highestHolds(held []locking.Held) map[heldName]int {
+	highest := make(map[heldName]int)
+	for _, h := range held {
+		if name := (heldName{name: h.Resource, isLimit: h.Place > 0}); h.RunID != "" {
+			highest[name] = max(highest[name], h.Place)
+		}
+	}
+	return highest
+}
+
+// runsOf returns the runs of holds by the names that Temporal has for them. A locking.Held has the id of the events.
+func runsOf(ctx context.Context, plugin *worker.Plugin, highest map[heldName]int) (runs []history.Run, _ error) {
+	manager, err := plugin.Locks(ctx)
+	if err != nil {
+		return nil, err
+	}
+	store, _ := hold.StoreOf(manager).(hold.Store[*locking.Lease])
+	for held, permits := range highest {
+		holders, err := store.Holders(ctx, held.name, permits)
+		if err != nil {
+			return runs, err
+		}
+		for _, h := range holders {
+			runs = append(runs, history.Run{Namespace: h.Run.Namespace, WorkflowID: h.Run.WorkflowID, RunID: h.Run.RunID})
+		}
+	}
+	return runs, nil
+}
+
+// closedAmong returns the ids of the runs that have closed, and the first error.
+func closedAmong(ctx context.Context, temporal workflowservice.WorkflowServiceClient, runs []history.Run) (map[string]bool, error) {
+	const concurrentRequests = 8
+	ctx, cancel := context.WithTimeout(ctx, reportsTimeout)
+	defer cancel()
+	var mu sync.Mutex
+	closed := make(map[string]bool)
+	var requests errgroup.Group
+	requests.SetLimit(concurrentRequests)
+	for _, run := range runs {
+		requests.Go(func() error {
+			closedAt, err := history.CloseTime(ctx, temporal, run)
+			if err != nil {
+				return fmt.Errorf("look up the workflow %s: %w", run.WorkflowID, err)
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			closed[run.RunID] = !closedAt.IsZero()
+			return nil
+		})
+	}
+	return closed, requests.Wait()
+}
+
+// markClosed marks the holders whose runs have closed, and returns a line for each, since a limit has only one row.
+func markClosed(held []locking.Held, closed map[string]bool) string {
+	var notes strings.Builder
+	for i, h := range held {
+		if !closed[h.RunID] {
+			continue
+		}
+		held[i].Holder = "closed-workflow"
+		var flags []string
+		if h.Place > 0 {
+			flags = []string{"--permit", strconv.Itoa(h.Place)}
+		}
+		release := view.Command("locks release", []string{h.Resource}, flags...)
+		fmt.Fprintf(&notes, "%s has closed; a waiter frees its hold, or: %s\n", quoted(h.Owner.WorkflowID), release)
+	}
+	return notes.String()
+}
