@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"reflect"
 
 	"github.com/jackc/pgx/v5"
 )
@@ -36,6 +37,8 @@ func (*StaleFenceError) Is(target error) bool { return target == ErrStaleFence }
 
 var errPermit = errors.New("pgstate: a permit cannot guard a write, because its limit has other holders; use a lock")
 
+var errNoLease = errors.New("pgstate: there is no lease to guard the write; schedule the activity with WithLock, or inside RunLocked")
+
 const (
 	storeFence = `INSERT INTO fences AS f (resource, fence, owner) VALUES ($1, $2, $3)
 		ON CONFLICT (resource) DO UPDATE SET fence = EXCLUDED.fence, owner = EXCLUDED.owner
@@ -46,12 +49,15 @@ const (
 
 // Guard returns a *StaleFenceError if a later lease of the resource has already written. Otherwise
 // it stores this lease's fencing token inside the transaction. It also rejects a token that another
-// lease has already stored.
+// lease has already stored, and a nil lease.
 //
 // Call it first in the transaction, before reading the rows to change. A holder that lost its lease
 // can write until the next holder has called Guard. Guard locks the token's row until the
 // transaction ends, so the transactions of two holders run one after the other.
 func Guard(ctx context.Context, tx pgx.Tx, lease Claimant) error {
+	if value := reflect.ValueOf(lease); !value.IsValid() || (value.Kind() == reflect.Pointer && value.IsNil()) {
+		return errNoLease // locking.FromContext returns a nil *Lease
+	}
 	permit, ok := lease.(interface{ Place() int })
 	if ok && permit.Place() > 0 {
 		return errPermit

@@ -40,7 +40,7 @@ const (
 	depositors = 200
 	accountSQL = `CREATE TABLE account (balance int); INSERT INTO account VALUES (0);
 		CREATE TABLE deposits (workflow text PRIMARY KEY, balance int, at timestamptz DEFAULT now());
-		CREATE TABLE rejections ();`
+		CREATE TABLE flushes (workflow text); CREATE TABLE rejections (workflow text);`
 	stallsSQL = `SELECT coalesce(string_agg(format('%ss before %s', round(gap), balance), ', ' ORDER BY balance), 'none')
 		FROM (SELECT balance, extract(epoch FROM at - lag(at) OVER (ORDER BY at)) AS gap FROM deposits) AS gaps WHERE gap > 5`
 )
@@ -106,6 +106,9 @@ func (a *teller) loseLock(ctx context.Context) error {
 	if err := server.FlushAll(ctx).Err(); err != nil {
 		return err
 	}
+	if _, err := a.pool.Exec(ctx, "INSERT INTO flushes VALUES ($1)", activity.GetInfo(ctx).WorkflowExecution.ID); err != nil {
+		return err
+	}
 	lease, _ := locking.FromContext(ctx)
 	for range time.Tick(50 * time.Millisecond) { // the test kills the process in the end
 		var stored uint64
@@ -131,7 +134,7 @@ func (a *teller) transact(ctx context.Context, do func(pgx.Tx) error) error {
 		return err
 	}
 	// The workflow may see only the loss of its lock, so the test learns of the write here.
-	_, errOfNote := a.pool.Exec(ctx, "INSERT INTO rejections DEFAULT VALUES")
+	_, errOfNote := a.pool.Exec(ctx, "INSERT INTO rejections VALUES ($1)", activity.GetInfo(ctx).WorkflowExecution.ID)
 	return temporal.NewNonRetryableApplicationError(err.Error(), staleWrite, errOfNote)
 }
 
@@ -300,6 +303,23 @@ func (r *rush) outcomes(ctx context.Context) map[string]int {
 	return counted
 }
 
+// rejectStaleWrite has one holder lose its lock, and write after the next one. In the rush, a fault may prevent each
+// such write.
+func (r *rush) rejectStaleWrite(ctx context.Context) {
+	stale := r.start(ctx, true)
+	isIn := func(table string) func() bool {
+		return func() bool {
+			return r.count(ctx, "SELECT count(*) FROM "+table+" WHERE workflow = $1", stale.GetID()) > 0
+		}
+	}
+	testinfra.EventuallyContext(ctx, r.t, "the holder has lost its lock", isIn("flushes"))
+	must(r.t, r.start(ctx, false).Get(ctx, nil))
+	testinfra.EventuallyContext(ctx, r.t, "the holder has tried to write", func() bool { return isIn("rejections")() || isIn("deposits")() })
+	if err := stale.Get(ctx, nil); !hasType(err, "LeaseLost") || isIn("deposits")() {
+		r.t.Errorf("got %v, and a deposit: %v; want the loss of the lock, and none", err, isIn("deposits")())
+	}
+}
+
 // hasType reports whether an error or one of its causes has the type.
 func hasType(err error, errType string) bool {
 	app, isApp := errors.AsType[*temporal.ApplicationError](err)
@@ -334,6 +354,9 @@ func TestRunLocked_loses_no_update(t *testing.T) {
 
 			outcomes := r.outcomes(ctx)
 			must(t, r.start(ctx, false).Get(ctx, nil)) // the lock is free for the next caller
+			if test.flushes {
+				r.rejectStaleWrite(ctx)
+			}
 			balance, deposits := r.count(ctx, "SELECT balance FROM account"), r.count(ctx, "SELECT count(*) FROM deposits")
 			t.Logf("%v after %v: %d deposits, and a balance of %d", outcomes, time.Since(began).Round(time.Second), deposits, balance)
 			var stalls string
@@ -341,9 +364,6 @@ func TestRunLocked_loses_no_update(t *testing.T) {
 			t.Log("times without a deposit:", stalls)
 			if balance != deposits || r.count(ctx, "SELECT count(DISTINCT balance) FROM deposits") != deposits {
 				t.Errorf("got a balance of %d after %d deposits; want no lost update", balance, deposits)
-			}
-			if test.flushes && r.count(ctx, "SELECT count(*) FROM rejections") == 0 {
-				t.Error("no stale write was tried")
 			}
 		})
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/compozy/temporal-redis/locking"
 	"github.com/compozy/temporal-redis/redisstate"
 )
 
@@ -46,6 +47,16 @@ func TestCommitError_distinguishes_a_rollback_from_an_unknown_outcome(t *testing
 type permitLease struct{ Claimant }
 
 func (permitLease) Place() int { return 3 }
+
+func TestGuard_rejects_a_nil_lease(t *testing.T) {
+	t.Parallel()
+	missing, _ := locking.FromContext(t.Context())
+	for _, lease := range []Claimant{nil, missing} {
+		if err := Guard(t.Context(), nil, lease); !errors.Is(err, errNoLease) {
+			t.Errorf("got %v for %#v; want %v", err, lease, errNoLease)
+		}
+	}
+}
 
 func TestGuard_rejects_a_permit(t *testing.T) {
 	t.Parallel()
