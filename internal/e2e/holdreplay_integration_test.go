@@ -12,6 +12,7 @@ import (
 	"go.temporal.io/sdk/workflow"
 
 	"github.com/compozy/temporal-redis/interceptors"
+	script "github.com/compozy/temporal-redis/internal/e2e/holdscript"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 )
 
@@ -65,18 +66,36 @@ func TestHoldHistoriesReplay(t *testing.T) {
 	must(t, run.Get(ctx, nil))
 	plain := s.start(ctx, t, holdSteps, holding{Name: "customer"})
 	must(t, plain.Get(ctx, nil))
-	if *record {
-		writeGolden(t, "holds", s.history(ctx, t, run))
+	if *record { // "holds" is of version 0.6.0
+		writeGolden(t, "holds-0.7.0/every-way", s.history(ctx, t, run))
 	}
 
 	const withPlugin = true
 	r := newReplayer(t, withPlugin)
 	r.RegisterWorkflow(holdEveryWay)
 	must(t, r.ReplayWorkflowHistoryFromJSONFile(quiet, goldenFile("holds")))
+	must(t, r.ReplayWorkflowHistoryFromJSONFile(quiet, goldenFile("holds-0.7.0/every-way")))
 	must(t, r.ReplayWorkflowHistory(quiet, s.history(ctx, t, run)))
 
 	// Only the plugin waits for the activities that a function leaves behind. Other histories replay without it.
 	r = newReplayer(t, !withPlugin)
 	r.RegisterWorkflow(holdSteps)
 	must(t, r.ReplayWorkflowHistory(quiet, s.history(ctx, t, plain)))
+}
+
+// Real workers of each version have recorded these histories of holdRows. Record only those of a version that is not
+// released yet.
+func TestRecordedHoldsReplay(t *testing.T) {
+	t.Parallel()
+	const withPlugin = true
+	r := newReplayer(t, withPlugin)
+	r.RegisterWorkflow(script.Run)
+	for _, version := range []string{"0.6.0", "0.7.0"} {
+		for name := range holdRows {
+			file := goldenFile("holds-" + version + "/" + name)
+			if err := r.ReplayWorkflowHistoryFromJSONFile(quiet, file); err != nil {
+				t.Errorf("%s: %v", file, err)
+			}
+		}
+	}
 }

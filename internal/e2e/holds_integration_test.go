@@ -14,13 +14,14 @@ import (
 	"github.com/google/uuid"
 	"go.temporal.io/api/enums/v1"
 	"go.temporal.io/api/history/v1"
-	"go.temporal.io/api/serviceerror"
 	"go.temporal.io/api/workflowservice/v1"
 	"go.temporal.io/sdk/activity"
 	"go.temporal.io/sdk/client"
 	"go.temporal.io/sdk/temporal"
 	sdkworker "go.temporal.io/sdk/worker"
 	"go.temporal.io/sdk/workflow"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/compozy/temporal-redis/interceptors"
 	"github.com/compozy/temporal-redis/internal/hold"
@@ -126,8 +127,9 @@ func wantLeaseLost(t *testing.T, err error) {
 	}
 }
 
-// eventsOfHoldSteps is the length of the history of holdSteps without a pause: 17 events, and 12 for the hold.
-const eventsOfHoldSteps = 17 + 12
+// eventsOfHoldSteps is the length of the history of holdSteps without a pause: 17 events, 12 for the hold, and 2
+// for the version of the run's rules.
+const eventsOfHoldSteps = 17 + 12 + 2
 
 // Promise: Waiting for a hold adds no events to history
 func TestHoldIsWaitedForWithoutEvents(t *testing.T) {
@@ -153,7 +155,6 @@ func TestHoldIsWaitedForWithoutEvents(t *testing.T) {
 	}
 }
 
-// Promise: A hold is released when the activities inside have closed
 func TestHoldOutlastsACanceledActivity(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
@@ -173,9 +174,11 @@ func TestHoldOutlastsACanceledActivity(t *testing.T) {
 	run := s.start(ctx, t, leaves, s.queue)
 	<-writes
 	s.withdraw(ctx, t, run, false)
-	// The task that requests the cancellation would also schedule the release.
-	if scheduled := eventsOfType(s.history(ctx, t, run).GetEvents(), enums.EVENT_TYPE_ACTIVITY_TASK_SCHEDULED); len(scheduled) != 2 {
-		t.Errorf("got %d activities while one still writes; want no release", len(scheduled))
+	s.untilPending(ctx, t, run, "the release waits", func(a *pendingActivity) bool {
+		return a.GetActivityType().GetName() == hold.AwaitActivity && hasWaited(lingers)(a)
+	})
+	if held := s.heldAs(ctx, t, s.queue); len(held) != 1 {
+		t.Errorf("got the locks %+v while an activity still writes; want no release", held)
 	}
 	close(finish)
 	if err := run.Get(ctx, nil); !temporal.IsCanceledError(err) {
@@ -275,7 +278,10 @@ func TestHoldSurvivesLostReports(t *testing.T) {
 					return nil
 				}
 				timeout := temporal.NewApplicationErrorWithOptions("timed out", "", temporal.ApplicationErrorOptions{NextRetryDelay: brief})
-				return errors.Join(elsewhere.CompleteActivity(context.WithoutCancel(ctx), report.GetTaskToken(), nil, timeout), serviceerror.NewNotFound("lost"))
+				if err := elsewhere.CompleteActivity(context.WithoutCancel(ctx), report.GetTaskToken(), nil, timeout); err != nil {
+					return err
+				}
+				return status.Error(codes.NotFound, "lost") // the SDK retries an error without a gRPC status
 			})
 			s.serveHolds(t, sdkworker.Options{}, succeed)
 			must(t, s.run(ctx, t, holdSteps, h))
