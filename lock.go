@@ -29,11 +29,14 @@ func WithLock(ctx workflow.Context, name string) workflow.Context {
 // RunLocked runs fn while the workflow holds the lock with this name. fn may run activities, timers
 // and child workflows, for seconds or for weeks. It is the same lock as that of [WithLock].
 //
-// The lock is released when fn has returned and its activities have closed. If the workflow is
-// terminated, a waiter frees it within 90 s. If it is lost, the next activity inside and RunLocked
-// fail with the error type "LeaseLost".
+// The lock is released when fn has returned and its activities have closed. After an error they are
+// canceled, and get a minute unless they have WaitForCancellation. If the workflow is terminated, a
+// waiter frees the lock within 90 s. If it is lost, the next activity inside and RunLocked fail with
+// the error type "LeaseLost".
 //
-// Each call adds two activities to history, so use workflow.GetVersion to add one to running
+// To continue as new, return from fn, then drain the signals, and then continue as new.
+//
+// Each call adds activities to history, so use workflow.GetVersion to add one to running
 // workflows. [interceptors.RunLocked] has the details.
 func RunLocked(ctx workflow.Context, name string, fn func(workflow.Context) error) error {
 	return interceptors.RunLocked(ctx, name, fn)

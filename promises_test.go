@@ -35,7 +35,9 @@ var promises = []promise{
 	// holds.md
 	{"exclude each other", "RunLocked and WithLock"},
 	{"death of all workers", "A hold survives"},
-	{"activities inside have closed", "A hold is released"},
+	{"same results and cancellations", "The function of a hold sees"},
+	{"activities inside have closed", "A release waits for the activities inside"},
+	{"a minute at most", "A release waits a minute at most"},
 	{"within 90 s", "The hold of a workflow that has closed"},
 	{"never silent", "A lost lock of RunLocked"},
 	{"the same token", "All activities of one hold"},

@@ -162,9 +162,55 @@ func Withdraw(ctx workflow.Context, payment Payment) error {
 
 func CheckBalance(context.Context, Payment) (bool, error) { return true, nil }
 
-func Import(ctx workflow.Context, tenant string, prompts []string) error {
+func Import(ctx workflow.Context, tenant, file string) error {
 	return temporalredis.RunLimited(ctx, "imports/"+tenant, 5, func(ctx workflow.Context) error {
-		return workflow.ExecuteChildWorkflow(ctx, Batch, prompts).Get(ctx, nil)
+		return workflow.ExecuteChildWorkflow(ctx, ImportFile, file).Get(ctx, nil)
+	})
+}
+
+func ImportFile(ctx workflow.Context, file string) error {
+	ctx = workflow.WithActivityOptions(ctx, workflow.ActivityOptions{
+		StartToCloseTimeout: time.Hour,
+		HeartbeatTimeout:    30 * time.Second,
+		WaitForCancellation: true,
+	})
+	return workflow.ExecuteActivity(ctx, CopyRows, file).Get(ctx, nil)
+}
+
+func CopyRows(context.Context, string) error { return nil }
+
+// Give up waiting for a lock, and hold several locks.
+
+var errBusy = errors.New("the lock is busy")
+
+func runLockedWithin(ctx workflow.Context, name string, wait time.Duration, fn func(workflow.Context) error) error {
+	waiting, giveUp := workflow.WithCancel(ctx)
+	timer, stopTimer := workflow.WithCancel(ctx)
+	isLate := false
+	workflow.Go(timer, func(timer workflow.Context) {
+		if workflow.Sleep(timer, wait) == nil && timer.Err() == nil {
+			isLate = true
+			giveUp()
+		}
+	})
+	err := temporalredis.RunLocked(waiting, name, func(ctx workflow.Context) error {
+		stopTimer()
+		return fn(ctx)
+	})
+	stopTimer()
+	if isLate {
+		return errBusy
+	}
+	return err
+}
+
+func runAllLocked(ctx workflow.Context, names []string, fn func(workflow.Context) error) error {
+	if len(names) == 0 {
+		return fn(ctx)
+	}
+	names = slices.Compact(slices.Sorted(slices.Values(names)))
+	return temporalredis.RunLocked(ctx, names[0], func(ctx workflow.Context) error {
+		return runAllLocked(ctx, names[1:], fn)
 	})
 }
 
@@ -319,14 +365,14 @@ func TestRecipes_of_holds_wait_for_their_name(t *testing.T) {
 		},
 		"Import": func(env *testsuite.WorkflowEnvironment) {
 			env.RegisterDelayedCallback(env.HoldLimit("imports/acme", 5), 10*time.Minute)
-			env.ExecuteWorkflow(Import, "acme", []string{"a"})
+			env.ExecuteWorkflow(Import, "acme", "customers.csv")
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			env := testsuite.NewWorkflowEnvironment(t, testsuite.Options{})
-			env.RegisterWorkflow(Batch)
-			env.RegisterActivity(Generate)
+			env.RegisterWorkflow(ImportFile)
+			env.RegisterActivity(CopyRows)
 			env.RegisterActivity(CheckBalance)
 			env.RegisterActivity(Charge)
 			start := env.Now()
@@ -369,5 +415,42 @@ func TestRecipe_of_the_frontend_denies_unknown_visitors(t *testing.T) {
 
 	if response.Code != http.StatusForbidden {
 		t.Errorf("got status %d; want 403", response.Code)
+	}
+}
+
+func TestRecipe_gives_up_only_the_wait_for_a_lock(t *testing.T) {
+	t.Parallel()
+	for heldFor, want := range map[time.Duration]error{10 * time.Second: nil, time.Hour: errBusy} {
+		env := testsuite.NewWorkflowEnvironment(t, testsuite.Options{})
+		env.RegisterDelayedCallback(env.HoldLock("acme"), heldFor)
+		var got error
+		env.ExecuteWorkflow(func(ctx workflow.Context) error {
+			got = runLockedWithin(ctx, "acme", time.Minute, func(ctx workflow.Context) error { return workflow.Sleep(ctx, time.Hour) })
+			return nil
+		})
+		if err := env.GetWorkflowError(); err != nil || !errors.Is(got, want) {
+			t.Errorf("held for %v: got %v, %v; want %v", heldFor, got, err, want)
+		}
+	}
+}
+
+func TestRecipe_holds_several_locks_without_a_deadlock(t *testing.T) {
+	t.Parallel()
+	env := testsuite.NewWorkflowEnvironment(t, testsuite.Options{})
+	began := env.Now()
+	env.SetWorkflowRunTimeout(3 * time.Hour)
+	env.ExecuteWorkflow(func(ctx workflow.Context) (err error) {
+		both := workflow.NewWaitGroup(ctx)
+		for _, names := range [][]string{{"a", "b"}, {"b", "a", "b"}} {
+			both.Go(ctx, func(ctx workflow.Context) {
+				failure := runAllLocked(ctx, names, func(ctx workflow.Context) error { return workflow.Sleep(ctx, time.Hour) })
+				err = errors.Join(err, failure)
+			})
+		}
+		both.Wait(ctx)
+		return err
+	})
+	if err, took := env.GetWorkflowError(), env.Now().Sub(began); err != nil || took < 2*time.Hour {
+		t.Errorf("got %v after %v; want one hour after the other", err, took)
 	}
 }
