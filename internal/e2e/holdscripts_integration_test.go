@@ -229,7 +229,8 @@ func (g scripts) failing() []script.Step {
 func (g scripts) canceled() []script.Step {
 	cancels := script.Job{CancelsRun: true, Blocks: true, Takes: 3 * g.moment(), Succeeds: g.chance(), Fails: g.chance()}
 	if g.chance() {
-		cancels.Waits = g.chance()
+		// With WaitForCancellation it needs a result of its own: the SDK also ends its context after a slow heartbeat.
+		cancels.Waits = g.chance() && (cancels.Succeeds || cancels.Fails)
 		return []script.Step{activityStep(cancels)}
 	}
 	// It is the last to start, so that no other start sees the cancellation. The others end at the same moment.

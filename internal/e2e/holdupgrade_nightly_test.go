@@ -164,7 +164,10 @@ func rejectNewHolds(ctx context.Context, u holdUpgrade) {
 			if len(eventsOfType(events, enums.EVENT_TYPE_WORKFLOW_TASK_COMPLETED)) > 2 {
 				u.t.Fatalf("%s: the release has continued the run by its own rules", name)
 			}
-			return len(eventsOfType(events, enums.EVENT_TYPE_WORKFLOW_TASK_FAILED)) > 0
+			// The SDK reports only a first attempt as failed, and that one may have gone to the worker that has stopped.
+			described, err := u.describe(ctx, run.GetID(), "")
+			must(u.t, err)
+			return len(eventsOfType(events, enums.EVENT_TYPE_WORKFLOW_TASK_FAILED)) > 0 || described.GetPendingWorkflowTask().GetAttempt() > 2
 		})
 	}
 	stop()
