@@ -156,7 +156,7 @@ race cold: export CGO_ENABLED := 1
 .PHONY: nightly
 nightly: ## everything else, two hours: races, all set-ups of Redis, long outages, fuzzing (SEED=n repeats one)
 	@echo "SEED=$(SEED)"
-	@$(STAGES) -k deps-test deps-race deps-alerts deps-browser race cold scale versions failover clients fuzz imports alerts server-settings setup-matrix
+	@$(STAGES) -k deps-test deps-race deps-alerts deps-browser race cold scale versions failover clients $(if $(wildcard $(COMPOZY)),compozy) fuzz imports alerts server-settings setup-matrix
 
 # One package at a time: some tests need the throughput of the whole machine.
 .PHONY: race
@@ -200,6 +200,13 @@ clients: export TEMPORAL_DEBUG := 1
 clients: deps-test deps-lint ## lint the recipes for GitHub's, Google's and Bedrock's clients, and run them against mocks
 	cd examples/clients && go mod tidy -diff && $(LINT) run --allow-parallel-runners ./...
 	@$(SERVERS) go -C examples/clients test -v -count=1 -tags integration,nightly .
+
+# A clone of Compozy. `make nightly` leaves out this target if there is none.
+COMPOZY ?= .build/compozy.git
+.PHONY: compozy
+compozy: export TEMPORAL_DEBUG := 1
+compozy: deps-test ## Compozy's newest commit with and without our patch, through 429s and an outage; needs its clone and bun
+	@cd bench && COMPOZY=$(abspath $(COMPOZY)) $(BOUND) go test -v -count=1 -timeout 90m -tags compozy ./compozy $(ARGS)
 
 # A count, not a duration: Go's fuzzer sometimes fails on its own deadline.
 FUZZ ?= 200000x

@@ -11,7 +11,6 @@ import (
 	"io"
 	"log/slog"
 	"os"
-	"os/exec"
 	"path/filepath"
 
 	"go.temporal.io/sdk/client"
@@ -22,7 +21,6 @@ import (
 	"github.com/compozy/temporal-redis/bench/compozy"
 	"github.com/compozy/temporal-redis/bench/internal/harness"
 	"github.com/compozy/temporal-redis/internal/testinfra/devserver"
-	"github.com/compozy/temporal-redis/internal/testinfra/pgtest"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 )
 
@@ -180,11 +178,12 @@ func (e engines) start(ctx context.Context, env *harness.Env) (ours, theirs *com
 	if err != nil {
 		return nil, nil, err
 	}
-	options := compozy.Options{Instructions: e.project}
-	options.Postgres, err = startPostgres(ctx, env, ourBuild.tables)
+	database, err := compozy.StartPostgres(ctx, ourBuild.tables)
 	if err != nil {
 		return nil, nil, err
 	}
+	env.OnClose(database.Close)
+	options := compozy.Options{Instructions: e.project, Postgres: database.URL()}
 	redis, _, err := env.Redis(ctx, 1, redistest.WithConfig("appendonly", "yes"))
 	if err != nil {
 		return nil, nil, err
@@ -258,21 +257,6 @@ func (b engineBuild) start(ctx context.Context, env *harness.Env, options compoz
 	}
 	env.OnClose(engine.Stop)
 	return engine, nil
-}
-
-// startPostgres starts a server with tables, and returns its URL.
-func startPostgres(ctx context.Context, env *harness.Env, tables string) (string, error) {
-	database, err := pgtest.Run(ctx, "fsync=on")
-	if err != nil {
-		return "", err
-	}
-	env.OnClose(database.Close)
-	psql := exec.CommandContext(ctx, "psql", "--no-psqlrc", "--quiet", "--set", "ON_ERROR_STOP=1", "--command", tables, database.URL())
-	output, err := psql.CombinedOutput()
-	if err != nil {
-		return "", fmt.Errorf("create Compozy's tables: %w: %s", err, output)
-	}
-	return database.URL(), nil
 }
 
 // startTemporal starts a development server, and returns its address.

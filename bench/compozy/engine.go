@@ -12,6 +12,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"text/template"
@@ -54,9 +55,18 @@ func Start(ctx context.Context, o Options) (*Engine, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := writeProject(o, port); err != nil {
+	if err := writeProject(o.Dir, project, map[string]any{
+		"name":         "bench-" + strconv.Itoa(port), // names the task queue
+		"agents":       []string{"guide", "critic", "writer"},
+		"instructions": instructions(o.Instructions),
+	}); err != nil {
 		return nil, err
 	}
+	return launch(ctx, o, port, []string{"dev", "--log-level", "error", "--db-conn-string", o.Postgres})
+}
+
+// launch starts an engine for the project in o.Dir, and waits until it serves its API.
+func launch(ctx context.Context, o Options, port int, args []string, env ...string) (*Engine, error) {
 	log, err := os.Create(filepath.Join(o.Dir, "log"))
 	if err != nil {
 		return nil, err
@@ -71,11 +81,11 @@ func Start(ctx context.Context, o Options) (*Engine, error) {
 	}
 	e.process, err = procs.Start(procs.Command{
 		Path: o.Program, Dir: o.Dir, Output: log,
-		Args: []string{
-			"dev", "--host", "127.0.0.1", "--port", strconv.Itoa(port), "--cwd", o.Dir, "--env-file", "", "--log-level", "error",
-			"--db-conn-string", o.Postgres, "--temporal-host", o.Temporal, "--temporal-namespace", "default",
-		},
-		Env: append(procs.Environ("REDIS_", "TEMPORAL_", "HOME=", "XDG_"), "HOME="+o.Dir, "REDIS_URL="+o.Redis),
+		Args: slices.Concat(args, []string{
+			"--host", "127.0.0.1", "--port", strconv.Itoa(port), "--cwd", o.Dir, "--env-file", "",
+			"--temporal-host", o.Temporal, "--temporal-namespace", "default",
+		}),
+		Env: slices.Concat(procs.Environ("REDIS_", "TEMPORAL", "HOME=", "XDG_"), env, []string{"HOME=" + o.Dir, "REDIS_URL=" + o.Redis}),
 	})
 	if err != nil {
 		e.temporal.Close()
@@ -102,21 +112,22 @@ func (e *Engine) awaitAnswer(ctx context.Context) error {
 	}
 }
 
-// writeProject writes the files project.yaml has, each after a line with its name.
-func writeProject(o Options, port int) error {
+// instructions returns those of one agent, if three agents have this many KB.
+func instructions(kb int) string {
 	text := "You plan a day in the city. Answer briefly, name your sources, and never invent a place. "
+	return strings.Repeat(text, 1+kb<<10/3/len(text))
+}
+
+// writeProject fills in a template such as project.yaml, and writes its files. Each follows a line with its name.
+func writeProject(dir, project string, values map[string]any) error {
 	var files strings.Builder
-	err := template.Must(template.New("").Delims("<<", ">>").Parse(project)).Execute(&files, map[string]any{
-		"name":         "bench-" + strconv.Itoa(port), // names the task queue
-		"agents":       []string{"guide", "critic", "writer"},
-		"instructions": strings.Repeat(text, 1+o.Instructions<<10/3/len(text)),
-	})
+	err := template.Must(template.New("").Delims("<<", ">>").Parse(project)).Execute(&files, values)
 	if err != nil {
 		return err
 	}
 	for file := range strings.SplitSeq(files.String(), "\n--- ") {
 		name, content, _ := strings.Cut(file, "\n")
-		if err := os.WriteFile(filepath.Join(o.Dir, name), []byte(content), 0o600); err != nil {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600); err != nil {
 			return err
 		}
 	}
@@ -125,26 +136,41 @@ func writeProject(o Options, port int) error {
 
 // Run runs a workflow and returns the size of its history in bytes.
 func (e *Engine) Run(ctx context.Context) (history int64, err error) {
+	id, err := e.execute(ctx, "plan")
+	if err != nil {
+		return 0, err
+	}
+	if err := e.await(ctx, id); err != nil {
+		return 0, err
+	}
+	d, err := e.temporal.DescribeWorkflowExecution(ctx, id, "")
+	if err != nil {
+		return 0, err
+	}
+	return d.GetWorkflowExecutionInfo().GetHistorySizeBytes(), nil
+}
+
+// execute starts a workflow of the project, and returns the engine's id of the execution.
+func (e *Engine) execute(ctx context.Context, workflow string) (string, error) {
 	var started struct {
 		Data struct {
 			ID string `json:"exec_id"`
 		}
 	}
-	if err := e.call(ctx, http.MethodPost, "workflows/plan/executions", `{"input":{"city":"Lisbon"}}`, &started); err != nil {
-		return 0, err
-	}
+	err := e.call(ctx, http.MethodPost, "workflows/"+workflow+"/executions", `{"input":{"city":"Lisbon"}}`, &started)
+	return started.Data.ID, err
+}
+
+// await waits for the workflow with this id in Temporal, and returns an error unless it succeeds.
+func (e *Engine) await(ctx context.Context, id string) error {
 	var state struct{ Status string }
-	if err := e.temporal.GetWorkflow(ctx, started.Data.ID, "").Get(ctx, &state); err != nil {
-		return 0, err
+	if err := e.temporal.GetWorkflow(ctx, id, "").Get(ctx, &state); err != nil {
+		return err
 	}
 	if state.Status != "SUCCESS" {
-		return 0, fmt.Errorf("workflow %s ended as %q", started.Data.ID, state.Status)
+		return fmt.Errorf("workflow %s ended as %q", id, state.Status)
 	}
-	d, err := e.temporal.DescribeWorkflowExecution(ctx, started.Data.ID, "")
-	if err != nil {
-		return 0, err
-	}
-	return d.GetWorkflowExecutionInfo().GetHistorySizeBytes(), nil
+	return nil
 }
 
 func (e *Engine) call(ctx context.Context, method, path, body string, answer any) error {
