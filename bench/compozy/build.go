@@ -70,7 +70,7 @@ var recipes = map[string]struct {
 // Build builds the engine from a clone of Compozy, in a directory below work, and returns the path
 // of the program. The plugin is that of the module in root. It takes minutes the first time.
 func Build(ctx context.Context, clone, work, root, build string) (program string, err error) {
-	if _, err := os.Stat(clone); err != nil {
+	if _, err := os.Stat(clone); err != nil { //nolint:gosec // the user names the clone
 		return "", fmt.Errorf("%w in %s: git clone --bare https://github.com/compozy/go-orchestrator %[2]s", ErrNoClone, clone)
 	}
 	tree, recipe := filepath.Join(work, build), recipes[build]
@@ -103,7 +103,7 @@ func checkOut(ctx context.Context, clone string, s source, tree string) error {
 }
 
 func runIn(ctx context.Context, tree, name string, args ...string) error {
-	cmd := exec.CommandContext(ctx, name, args...)
+	cmd := exec.CommandContext(ctx, name, args...) //nolint:gosec // only the path of the clone is the user's
 	cmd.Dir = tree
 	cmd.Env = append(os.Environ(), "GOWORK=off", "GOFLAGS=-mod=mod -trimpath -buildvcs=false")
 	output, err := cmd.CombinedOutput()
