@@ -42,10 +42,15 @@ func WithTask(ctx workflow.Context, taskID string) workflow.Context {
 
 // WithPolicy overrides the policy of the activities scheduled with the returned
 // context. Fields left at Default keep the worker's policy. A later call
-// replaces p as a whole.
+// replaces p as a whole. The worker logs once if that drops a lock by omission.
 func WithPolicy(ctx workflow.Context, p Policy) workflow.Context {
 	if p.Lock == On {
 		warnWithoutPlugin(ctx, "critical activities run without a lock")
+	}
+	if earlier, _ := ctx.Value(policyKey).(Policy); earlier.Lock == On && p.Lock == Default {
+		if run := runOf(ctx); run != nil {
+			run.worker.logDroppedLock(workflow.GetInfo(ctx).WorkflowType.Name)
+		}
 	}
 	return workflow.WithValue(ctx, policyKey, p)
 }

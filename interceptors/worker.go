@@ -34,6 +34,7 @@ type workerInterceptor struct {
 
 	warnedOfTemporal, warnedOfClient, warnedOfRedis, warnedOfChild, warnedOfNoActivities, warnedOfContinueAsNew sync.Once
 
+	warnedOfPolicy sync.Once
 	warnedOfQueues sync.Map // has the task queues for which logMissingLimit has logged
 }
 
@@ -169,6 +170,16 @@ func (w *workerInterceptor) logNotOnClient() {
 	w.warnedOfClient.Do(func() {
 		w.options.Logger.Warn("waits for Redis and locks count as an activity's own time; "+
 			"give the plugin to the client that dials Temporal, not only to the worker or to NewClientFromExisting", "op", "activity")
+	})
+}
+
+// logDroppedLock logs once that a second WithPolicy has removed the lock of the first.
+//
+//workflowcheck:ignore
+func (w *workerInterceptor) logDroppedLock(workflowType string) {
+	w.warnedOfPolicy.Do(func() {
+		w.options.Logger.Warn("WithPolicy has replaced a policy with a lock by one that does not mention it, so the lock no longer applies; "+
+			"set Lock in the second policy too, to On or Off", "op", "workflow", "workflow_type", workflowType)
 	})
 }
 
