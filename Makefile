@@ -147,6 +147,14 @@ tests: export TEMPORAL_DEBUG := 1
 tests: prerequisites ## unit tests, and tests on real servers: Redis, a Cluster, Temporal, PostgreSQL
 	@$(SERVERS) scripts/tests.sh -tags integration -parallel 8
 
+# The packages whose state changes concurrently: locks, limits, accounts, and the path of a wait.
+CONCURRENT := ./locking ./interceptors ./internal/accounts ./internal/limits ./internal/waitlist ./internal/temporalapi/...
+.PHONY: race-quick
+race-quick: export TEMPORAL_DEBUG := 1
+race-quick: export CGO_ENABLED := 1
+race-quick: deps-test deps-race ## the race detector on locks, limits, accounts and waits; CI runs it
+	@$(SERVERS) go test -vet=off -race -tags integration -parallel 4 $(CONCURRENT)
+
 ##@ Once a night
 
 SEED ?= $(shell date +%s)

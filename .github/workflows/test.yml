@@ -16,6 +16,10 @@ jobs:
   test:
     runs-on: ubuntu-24.04
     timeout-minutes: 45
+    strategy:
+      fail-fast: false
+      matrix:
+        target: [test, race-quick]
     steps:
       - uses: actions/checkout@v5
         with:
@@ -24,4 +28,4 @@ jobs:
         with:
           go-version: "1.26"
           cache-dependency-path: "**/go.sum"
-      - run: make test
+      - run: make ${{ matrix.target }}
