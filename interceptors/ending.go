@@ -113,7 +113,7 @@ func findEnd(
 // closesSoon reports whether a run closes within seconds. Most interrupted runs were only evicted. A request for their
 // close event would stay open, and enough of those would hold all streams of the client's connection.
 func closesSoon(ctx context.Context, server workflowservice.WorkflowServiceClient, run history.Run) bool {
-	for _, pause := range []time.Duration{100 * time.Millisecond, time.Second, 10 * time.Second} {
+	for _, pause := range []time.Duration{100 * time.Millisecond, time.Second, 2 * time.Second, 8 * time.Second} {
 		sleep(ctx, pause)
 		if closedAt, _ := history.CloseTime(ctx, server, run); !closedAt.IsZero() { // after an error, the next round asks again
 			return true

@@ -21,7 +21,8 @@ type original struct {
 	Attempts int32 `json:"attempts,omitempty"`
 	// Bound is the MaximumAttempts that the server got; 0 means unlimited.
 	Bound int32 `json:"bound,omitempty"`
-	// StartToClose and ScheduleToClose are the timeouts; 0: not set.
+	// These are the timeouts; 0: not set. Versions before 0.7 did not send ScheduleToStart.
+	ScheduleToStart time.Duration `json:"schedule_to_start,omitempty"`
 	StartToClose    time.Duration `json:"start_to_close,omitempty"`
 	ScheduleToClose time.Duration `json:"schedule_to_close,omitempty"`
 	// TimeoutEnds is true if the retry policy makes start-to-close timeouts non-retryable.
@@ -40,6 +41,7 @@ func originalOf(given workflow.ActivityOptions, locked bool) *original {
 	return &original{
 		Attempts:        retry.MaximumAttempts,
 		Bound:           retry.MaximumAttempts,
+		ScheduleToStart: given.ScheduleToStartTimeout,
 		StartToClose:    given.StartToCloseTimeout,
 		ScheduleToClose: given.ScheduleToCloseTimeout,
 		TimeoutEnds:     slices.Contains(retry.NonRetryableErrorTypes, "TemporalTimeout:"+enumspb.TIMEOUT_TYPE_START_TO_CLOSE.String()),

@@ -89,10 +89,17 @@ func (r *requeuer) maxWaitForRedis() time.Duration {
 	options := &r.worker.options
 	requeued := r.clock.Requeued()
 	// A worker that has never reached Redis probably has a wrong address, and Temporal's UI shows that only after a requeue.
-	usesNoAttempt := r.mayAskForTime() && options.Pause.Retry == On && !r.hasFailed
-	othersMayReachRedis := requeued > 0 || (usesNoAttempt && len(r.neverReached()) > 0)
+	othersMayReachRedis := requeued > 0 || (r.mayRequeueEarly() && len(r.neverReached()) > 0)
 	if othersMayReachRedis && requeued <= shortWaits && r.worker.waitingForRedis.Load() < maxConcurrentShortWaits {
 		return min(options.Pause.HoldFor, options.RetryDelay)
 	}
 	return options.Pause.HoldFor
+}
+
+// mayRequeueEarly reports whether a requeue that is not necessary is harmless: it uses no attempt, and the activity
+// cannot time out in the queue. The server's attempt number bounds them where requeues cannot be counted.
+func (r *requeuer) mayRequeueEarly() bool {
+	usesNoAttempt := r.mayAskForTime() && r.worker.options.Pause.Retry == On && !r.hasFailed
+	timesOutInQueue := r.env.Original != nil && r.env.Original.ScheduleToStart > 0
+	return usesNoAttempt && !timesOutInQueue && r.info.Attempt <= shortWaits+1
 }

@@ -207,6 +207,9 @@ func (l *masterLock) renew(ctx context.Context, deadline time.Time, ttl time.Dur
 
 // extendHistory resets the TTLs of the fencing token counter and of the copy of the lock.
 func (l *masterLock) extendHistory(ctx context.Context, client redis.UniversalClient) {
+	// Pipelines may have a pool of their own, whose dead connections must not use up the time of the renewal.
+	ctx, cancel := context.WithTimeout(ctx, time.Until(deadlineOf(ctx))/2)
+	defer cancel()
 	pipe := client.Pipeline()
 	pipe.Expire(ctx, l.keys.grant, historyTTL)
 	pipe.ExpireGT(ctx, l.keys.fence, historyTTL) // Manager.Raise may have set a longer TTL

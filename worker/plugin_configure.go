@@ -151,7 +151,10 @@ func (p *Plugin) interceptRequest(
 		p.notePoller(poll)
 	}
 	if shutdown, isShutdown := request.(*workflowservice.ShutdownWorkerRequest); isShutdown {
-		p.drainBeforeShutdown(ctx, shutdown, workflowservice.NewWorkflowServiceClient(conn))
+		// Through conn, the SDK's interceptors would add their headers a second time, which proxies reject.
+		p.drainBeforeShutdown(ctx, shutdown, func(other *workflowservice.ShutdownWorkerRequest) {
+			_ = invoke(ctx, method, other, new(workflowservice.ShutdownWorkerResponse), conn, options...)
+		})
 	}
 	p.sweeps.noteConnection(conn)
 	addVersion(request)
@@ -161,7 +164,7 @@ func (p *Plugin) interceptRequest(
 // drainBeforeShutdown waits for a worker's open polls before the SDK reports its stop, which it does before StopWorker.
 // With frontend.enableCancelWorkerPollsOnShutdown the server then cancels the polls, and loses the tasks on their way.
 func (p *Plugin) drainBeforeShutdown(
-	ctx context.Context, shutdown *workflowservice.ShutdownWorkerRequest, service workflowservice.WorkflowServiceClient,
+	ctx context.Context, shutdown *workflowservice.ShutdownWorkerRequest, send func(*workflowservice.ShutdownWorkerRequest),
 ) {
 	polls := p.pollsOf(shutdown.GetWorkerInstanceKey())
 	if polls == nil {
@@ -172,7 +175,7 @@ func (p *Plugin) drainBeforeShutdown(
 	// The sticky queue must not wait: nobody polls it any more, so its workflow tasks would time out after 5 s. A report
 	// that names no worker instance closes only that queue. If it fails, the SDK's own report follows.
 	if sticky := shutdown.GetStickyTaskQueue(); sticky != "" {
-		_, _ = service.ShutdownWorker(ctx, &workflowservice.ShutdownWorkerRequest{
+		send(&workflowservice.ShutdownWorkerRequest{
 			Namespace: shutdown.GetNamespace(), StickyTaskQueue: sticky, Identity: shutdown.GetIdentity(), Reason: shutdown.GetReason(),
 		})
 	}

@@ -63,6 +63,26 @@ func TestWrongAddressShowsInTheLogAndInTemporal(t *testing.T) {
 	}
 }
 
+// In the queue, that timeout could fail the activity, and Temporal never retries it.
+func TestRedisThatWasNeverReachedKeepsAnActivityWithScheduleToStart(t *testing.T) {
+	t.Parallel()
+	ctx := testContext(t)
+	server := redistest.Start(t)
+	server.Kill()
+	s := newSetup(t, server.URL(), withoutRedisRetries, func(o *worker.Options) { o.Pause.HoldFor, o.RetryDelay = time.Hour, brief })
+	s.serve(t, sdkworker.Options{}, succeed)
+	options := attempts(1)
+	options.ScheduleToStartTimeout = time.Minute
+	run := s.start(ctx, t, callActivities, calls{Policy: needsRedis, Options: options})
+
+	s.untilAll(ctx, t, run, 1, hasWaited(10*brief))
+	if first := s.pending(ctx, t, run, func(a *pendingActivity) bool { return a.GetAttempt() == 1 }); len(first) != 1 {
+		t.Error("the activity was requeued")
+	}
+	server.MustRestart(t)
+	must(t, run.Get(ctx, nil))
+}
+
 // Redis may just be starting later than the worker.
 func TestRedisThatWasNeverReachedCostsNoAttemptWithoutRequeues(t *testing.T) {
 	t.Parallel()
