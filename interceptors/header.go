@@ -35,6 +35,8 @@ type envelope struct {
 	Holds *holds `json:"holds,omitempty"`
 	// Hold is the hold that the call acquires or releases; nil for all other activities.
 	Hold *holdRef `json:"hold,omitempty"`
+	// Around is for the activity that acquires a nested hold. It checks none of them, but takes their permits after a reset.
+	Around *holds `json:"around,omitempty"`
 	// CanceledSince is for hold.AwaitActivity, which waits for the canceled activities that have started since then.
 	CanceledSince time.Time `json:"canceled_since,omitzero"`
 	// Priority is the priority key of the call, or that of its workflow; 0: none. The server leaves

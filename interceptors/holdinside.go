@@ -22,6 +22,10 @@ import (
 // so it allows for one request that fails.
 const cancelGrace = time.Minute
 
+// compensationRounds is how often the other coroutines may run after an error, before the release looks at what is open.
+// One that compensates may first have to hear from others, and each of those takes a round.
+const compensationRounds = 8
+
 // inside is what the function of a hold has started, also in nested holds.
 type inside struct {
 	steps     []*step // oldest first; some may have closed
@@ -33,11 +37,12 @@ type inside struct {
 type step struct {
 	future workflow.Future
 
-	hidesEnd  bool      // of an activity: after a cancellation, it may run on although the future is ready
-	scheduled time.Time // of such an activity
+	hidesEnd    bool      // of an activity: after a cancellation, it may run on although the future is ready
+	scheduled   time.Time // of such an activity
+	wasCanceled *bool     // of such an activity, once the future is ready
 
-	isChild   bool
-	isBounded bool // of a child: the user has not set WaitForCancellation
+	child     workflow.Context // that of a child; nil for an activity
+	isBounded bool             // of a child: the user has not set WaitForCancellation
 
 	hadGrace bool // a release has waited cancelGrace for it, and no other does
 }
@@ -48,8 +53,16 @@ func (s *step) hasClosed(ctx workflow.Context) bool {
 }
 
 func (s *step) isCanceledActivity(ctx workflow.Context) bool {
-	return s.hidesEnd && s.future.IsReady() && temporal.IsCanceledError(s.future.Get(ctx, nil))
+	if !s.hidesEnd || !s.future.IsReady() {
+		return false
+	}
+	if s.wasCanceled == nil {
+		s.wasCanceled = new(temporal.IsCanceledError(s.future.Get(ctx, nil)))
+	}
+	return *s.wasCanceled
 }
+
+func (s *step) isChild() bool { return s.child != nil }
 
 // track makes the releases of the scope and of those around it wait for a step.
 func (s *scope) track(ctx workflow.Context, started *step) {
@@ -78,7 +91,7 @@ func (s *scope) startChild(ctx workflow.Context, start func(workflow.Context) wo
 	options := workflow.GetChildWorkflowOptions(ctx)
 	if options.ParentClosePolicy != enumspb.PARENT_CLOSE_POLICY_ABANDON {
 		future := start(ctx)
-		s.track(ctx, &step{future: future, isChild: true, isBounded: !options.WaitForCancellation})
+		s.track(ctx, &step{future: future, child: ctx, isBounded: !options.WaitForCancellation})
 		return future
 	}
 
@@ -117,7 +130,9 @@ func (in *inside) withCancel(outer workflow.Context) (_ workflow.Context, onErro
 func (s *scope) awaitInside(ctx workflow.Context) {
 	for {
 		if s.inside.hasFailed {
-			yield(ctx) // they may compensate
+			for range compensationRounds {
+				yield(ctx)
+			}
 		}
 		bounded, unbounded := s.inside.awaited(ctx)
 		switch {
@@ -137,8 +152,8 @@ func (in *inside) awaited(ctx workflow.Context) (bounded, unbounded []*step) {
 	in.forgetClosed(ctx)
 	for _, s := range in.steps {
 		switch {
-		case s.isChild && !in.hasFailed:
-		case s.isBounded, s.isCanceledActivity(ctx):
+		case s.isChild() && !in.hasFailed:
+		case s.isBounded && s.child.Err() != nil, s.isCanceledActivity(ctx):
 			bounded = append(bounded, s)
 		default:
 			unbounded = append(unbounded, s)
@@ -155,7 +170,7 @@ func (s *scope) awaitWithinGrace(ctx workflow.Context, steps []*step) {
 	end := workflow.Now(own).Add(cancelGrace)
 
 	activitiesHaveClosed := true
-	if oldest := slices.IndexFunc(steps, func(s *step) bool { return !s.isChild }); oldest >= 0 {
+	if oldest := slices.IndexFunc(steps, func(s *step) bool { return !s.isChild() }); oldest >= 0 {
 		query := workflow.WithValue(own, canceledKey, steps[oldest].scheduled)
 		query = workflow.WithValue(query, policyKey, Policy{Status: Off, Pause: Off}) // it needs no Redis
 		activitiesHaveClosed = workflow.ExecuteActivity(query, hold.AwaitActivity).Get(own, nil) == nil

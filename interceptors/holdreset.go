@@ -1,6 +1,7 @@
 package interceptors
 
 import (
+	"cmp"
 	"context"
 	"errors"
 
@@ -14,10 +15,7 @@ import (
 // regainPermits waits until a run that was reset has a permit for each RunLimited around the activity. It returns false
 // and no error if the attempt has to start over.
 func (w *waiter) regainPermits(ctx context.Context, wait *turnWait) (hasAll bool, _ error) {
-	if !w.holds.wasReset() {
-		return true, nil
-	}
-	for _, ref := range w.env.Holds.Inside {
+	for _, ref := range w.holds.lostToReset() {
 		if ref.isLock() { // another holder may have changed the data, so check fails the activity
 			continue
 		}
@@ -32,12 +30,17 @@ func (w *waiter) regainPermits(ctx context.Context, wait *turnWait) (hasAll bool
 	return true, nil
 }
 
-func (k *holdKeeper) wasReset() bool {
-	if !k.isInside() || !k.isFromServer() {
-		return false
+// lostToReset returns the holds around the activity if its run was reset. The activity that acquires a nested hold has
+// them too: to take an outer permit after an inner hold would reverse the user's order, and could deadlock.
+func (k *holdKeeper) lostToReset() []holdRef {
+	around := cmp.Or(k.env.Holds, k.env.Around)
+	if around == nil || !k.isFromServer() {
+		return nil
 	}
-	original := k.env.Holds.OriginalRun // version 0.6 did not send it
-	return original != "" && original != k.info.WorkflowExecution.RunID
+	if original := around.OriginalRun; original == "" || original == k.info.WorkflowExecution.RunID { // version 0.6 did not send it
+		return nil
+	}
+	return around.Inside
 }
 
 // errHasPermit ends the wait for a permit that the run has got, or no longer needs.

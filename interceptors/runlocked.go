@@ -188,6 +188,7 @@ func (s *scope) acquire(ctx workflow.Context) error {
 	options.Priority = temporal.Priority{} // that of the workflow
 	own, cancel := s.ownContext(ctx, options)
 	own = workflow.WithValue(own, ownHoldKey, s.ref)
+	own = workflow.WithValue(own, aroundKey, s.outer.holds(ctx))
 	own = workflow.WithValue(own, namedKey, *s.ref.named())
 	waiting, stopWaiting := workflow.WithCancel(ctx)
 	workflow.GoNamed(waiting, "temporal-redis-acquire", func(waiting workflow.Context) {

@@ -20,6 +20,7 @@ const (
 	namedKey
 	scopeKey    // inside RunLocked and RunLimited
 	ownHoldKey  // in the context of the activities that acquire and release their holds
+	aroundKey   // in that of the activity that acquires a nested hold
 	canceledKey // in that of the activity that waits for canceled ones
 	runKey      // see runOf
 )
@@ -77,6 +78,7 @@ func envelopeOf(ctx workflow.Context, activityType string) envelope {
 	if ref, ok := ctx.Value(ownHoldKey).(holdRef); ok {
 		e.Hold = &ref
 	}
+	e.Around, _ = ctx.Value(aroundKey).(*holds)
 	e.CanceledSince, _ = ctx.Value(canceledKey).(time.Time)
 	return e
 }

@@ -228,13 +228,7 @@ func TestRunThatWasResetTakesAPermit(t *testing.T) {
 	isFixed.Store(true)
 	holder := s.startHolder(ctx, t, holding{Name: s.queue, Permits: 1})
 
-	scheduled := eventsOfType(s.history(ctx, t, failed).GetEvents(), enums.EVENT_TYPE_ACTIVITY_TASK_SCHEDULED)[1]
-	response, err := s.client.ResetWorkflowExecution(ctx, &workflowservice.ResetWorkflowExecutionRequest{
-		Namespace: "default", WorkflowExecution: executionOf(failed), RequestId: uuid.NewString(),
-		WorkflowTaskFinishEventId: scheduled.GetActivityTaskScheduledEventAttributes().GetWorkflowTaskCompletedEventId(),
-	})
-	must(t, err)
-	again := s.client.GetWorkflow(ctx, failed.GetID(), response.GetRunId())
+	again := s.resetToActivity(ctx, t, failed, 1)
 	s.untilAll(ctx, t, again, 2, hasWaited(lingers))
 	if len(started) > 0 {
 		t.Error("an activity runs while another workflow has the permit")
@@ -252,6 +246,47 @@ func TestRunThatWasResetTakesAPermit(t *testing.T) {
 	if held := s.heldAs(ctx, t, s.queue); len(held) > 0 {
 		t.Errorf("got the permits %+v; want none", held)
 	}
+}
+
+func lockInsideLimit(ctx workflow.Context, name string) error {
+	return interceptors.RunLimited(ctx, name, 1, func(ctx workflow.Context) error {
+		return holdSteps(ctx, holding{Name: name + "/inner"})
+	})
+}
+
+// With the inner lock first, it would deadlock with a workflow that has the permit and then asks for that lock.
+func TestRunThatWasResetTakesNestedHoldsInOrder(t *testing.T) {
+	t.Parallel()
+	ctx := testContext(t)
+	s := newSetup(t, redistest.Shared(t).URL())
+	s.startWorker(t, sdkworker.Options{}, func(r sdkworker.Registry) {
+		r.RegisterWorkflow(lockInsideLimit)
+		r.RegisterWorkflow(holdSteps)
+		register(r, "act", succeed)
+	})
+	first := s.start(ctx, t, lockInsideLimit, s.queue)
+	must(t, first.Get(ctx, nil))
+	holder := s.startHolder(ctx, t, holding{Name: s.queue, Permits: 1})
+
+	again := s.resetToActivity(ctx, t, first, 1)
+	s.untilAll(ctx, t, again, 1, hasWaited(lingers))
+	if held := s.heldAs(ctx, t, s.queue+"/inner"); len(held) > 0 {
+		t.Errorf("got the locks %+v; want none while the run has no permit", held)
+	}
+	s.resume(ctx, t, holder)
+	must(t, again.Get(ctx, nil))
+}
+
+// resetToActivity resets a run to the workflow task that has scheduled its activity with this index.
+func (s *setup) resetToActivity(ctx context.Context, t *testing.T, run client.WorkflowRun, index int) client.WorkflowRun {
+	t.Helper()
+	scheduled := eventsOfType(s.history(ctx, t, run).GetEvents(), enums.EVENT_TYPE_ACTIVITY_TASK_SCHEDULED)[index]
+	response, err := s.client.ResetWorkflowExecution(ctx, &workflowservice.ResetWorkflowExecutionRequest{
+		Namespace: "default", WorkflowExecution: executionOf(run), RequestId: uuid.NewString(),
+		WorkflowTaskFinishEventId: scheduled.GetActivityTaskScheduledEventAttributes().GetWorkflowTaskCompletedEventId(),
+	})
+	must(t, err)
+	return s.client.GetWorkflow(ctx, run.GetID(), response.GetRunId())
 }
 
 // Only the first hold of a run records the rules, and only a cancellation needs the third activity.
