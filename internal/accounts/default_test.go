@@ -11,13 +11,13 @@ import (
 func TestTransport_can_be_the_default_transport(t *testing.T) {
 	api := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	defer api.Close()
-	defer func() { http.DefaultTransport = initialDefault }() //nolint:reassign // as programs do
+	defer func() { http.DefaultTransport = initialDefault }()
 	for name, c := range map[string]struct{ asDefault, ofClient http.RoundTripper }{
 		"itself":            {asDefault: Transport{}},
 		"wrapped":           {asDefault: roundTripper(Transport{}.RoundTrip)},
 		"and in the client": {asDefault: Transport{}, ofClient: Transport{}},
 	} {
-		http.DefaultTransport = c.asDefault //nolint:reassign // the same
+		http.DefaultTransport = c.asDefault
 		p := newProcess(t, newMemoryStore())
 		for _, r := range []*http.Request{
 			httptest.NewRequestWithContext(t.Context(), http.MethodGet, api.URL, nil),
