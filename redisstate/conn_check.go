@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"slices"
+	"syscall"
 	"time"
 
 	"github.com/compozy/temporal-redis/internal/connection/redisdial"
@@ -129,7 +130,8 @@ func (c *Conn) remedyOfCluster(unreached []redisdial.Attempt) string {
 
 // remedyOfNetwork uses the stage at which the dials failed to explain why Redis does not respond.
 func (c *Conn) remedyOfNetwork(err error, unreached []redisdial.Attempt) string {
-	if c.dialer.TLS == nil && errors.Is(err, io.EOF) { // a TLS server closes the connection when it reads a plain command
+	isClosed := errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET)
+	if c.dialer.TLS == nil && isClosed { // a TLS server closes the connection when it reads a plain command
 		return "if this port requires TLS, use rediss://"
 	}
 

@@ -6,6 +6,7 @@ import (
 	"net"
 	"sync/atomic"
 	"syscall"
+	"time"
 )
 
 // closeIfLoginFails returns a dialer whose connections close themselves if Redis does not respond to the first command,
@@ -26,6 +27,25 @@ type loginConn struct {
 	net.Conn
 	hasSentAuth atomic.Bool
 	isAccepted  atomic.Bool // Redis has responded with something other than an error
+	// failure has closed the connection. go-redis uses it once more, and reports only the last error.
+	failure atomic.Pointer[error]
+}
+
+// explain replaces the error of a closed connection by the reason why it was closed.
+func (c *loginConn) explain(err error) error {
+	if failure := c.failure.Load(); err != nil && failure != nil {
+		return *failure
+	}
+	return err
+}
+
+func (c *loginConn) SetReadDeadline(t time.Time) error { return c.explain(c.Conn.SetReadDeadline(t)) }
+
+func (c *loginConn) SetWriteDeadline(t time.Time) error { return c.explain(c.Conn.SetWriteDeadline(t)) }
+
+func (c *loginConn) fail(err error) {
+	c.failure.CompareAndSwap(nil, &err)
+	_ = c.Close()
 }
 
 func (c *loginConn) Write(p []byte) (int, error) {
@@ -35,9 +55,9 @@ func (c *loginConn) Write(p []byte) (int, error) {
 	}
 	n, err := c.Conn.Write(p)
 	if err != nil && !c.isAccepted.Load() {
-		_ = c.Close()
+		c.fail(err)
 	}
-	return n, err
+	return n, c.explain(err)
 }
 
 func (c *loginConn) Read(p []byte) (int, error) {
@@ -47,10 +67,12 @@ func (c *loginConn) Read(p []byte) (int, error) {
 	case c.isAccepted.Load():
 	case n > 0 && p[0] != errorReply:
 		c.isAccepted.Store(true)
-	case err != nil, c.hasSentAuth.Load() && bytes.HasSuffix(p[:n], []byte("\r\n")):
+	case err != nil:
+		c.fail(err)
+	case c.hasSentAuth.Load() && bytes.HasSuffix(p[:n], []byte("\r\n")):
 		_ = c.Close()
 	}
-	return n, err
+	return n, c.explain(err)
 }
 
 // SyscallConn lets the pool check an idle connection.
