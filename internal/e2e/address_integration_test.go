@@ -73,7 +73,7 @@ func TestRedisThatWasNeverReachedKeepsAnActivityWithScheduleToStart(t *testing.T
 	s.serve(t, sdkworker.Options{}, succeed)
 	options := attempts(1)
 	options.ScheduleToStartTimeout = time.Minute
-	run := s.start(ctx, t, callActivities, calls{Policy: needsRedis, Options: options})
+	run := s.start(ctx, t, callActivities, calls{Lock: newID(), Options: options})
 
 	s.untilAll(ctx, t, run, 1, hasWaited(10*brief))
 	if first := s.pending(ctx, t, run, func(a *pendingActivity) bool { return a.GetAttempt() == 1 }); len(first) != 1 {
