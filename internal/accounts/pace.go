@@ -193,7 +193,7 @@ func (p *pace) endRound(last sending) {
 // mayBeBadLuck reports whether a round would slow the account down, but is still too short to be sure.
 func (p *pace) mayBeBadLuck(sent float64) bool {
 	share := p.Round.Rejected / sent
-	return sent < 2*roundSize && share > max(many, p.Stray+noise) && share <= mostStray
+	return sent < 2*roundSize && share > max(many, p.Stray+noise) && share <= mostStray+p.Stray/2
 }
 
 // Shares of rejections in a round.
@@ -209,7 +209,7 @@ func (p *pace) setRate(share, accepted float64) {
 	hasMany := share > max(many, p.Stray+noise)
 	// Slowing down has not helped if the known stray errors are still there, or if the accepted rate has fallen too.
 	areKnown := p.HasSlowed && p.Stray > many && share > many && share <= mostStray
-	areNew := p.HasSlowed && hasMany && accepted < 0.65*p.Proven
+	areNew := share > many && (p.HasSlowed || share <= mostStray) && accepted < 0.65*p.Proven
 	if p.HasSlowed && p.Proven == 0 { // earlier rounds may have drawn on a burst
 		p.Proven = accepted
 	}
