@@ -18,9 +18,10 @@ import (
 
 func TestLimitsResume_ends_the_pause_of_an_account(t *testing.T) {
 	t.Parallel()
-	var hasRejected atomic.Bool
+	const enoughForAPause = 3
+	var requests atomic.Int64
 	provider := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		if !hasRejected.Swap(true) {
+		if requests.Add(1) <= enoughForAPause {
 			w.Header().Set("Retry-After", "240")
 			w.Header().Set("X-Ratelimit-Limit-Tokens", "90000")
 			w.Header().Set("X-Ratelimit-Remaining-Tokens", "90000")
@@ -35,7 +36,7 @@ func TestLimitsResume_ends_the_pause_of_an_account(t *testing.T) {
 		return err
 	}
 	f.startWorker()
-	workflowID := f.start(batch{Size: 1})
+	workflowID := f.start(batch{Size: enoughForAPause + 1})
 	f.until("the account is paused", func() bool {
 		_, advice := f.as("oncall", "limits resume mock")
 		return strings.Contains(advice, "add --clear")

@@ -122,6 +122,18 @@ func (r *replica) correct(c correction) (v verdict, after state) {
 	return v, r.own.state
 }
 
+// isYoungerThan reports whether the state has begun after t, as it does when an operator resumes the account. Nothing
+// else tells a request that is out of line, so a copy that is not recent is refreshed in the background.
+func (r *replica) isYoungerThan(t time.Time) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if time.Since(r.shared.at) > reportAfter/2 {
+		r.startWriting()
+	}
+	began := r.shared.at.Add(-durationOf(r.shared.state.Clock))
+	return began.After(t)
+}
+
 // write writes until Redis has everything. It gives up on an account that has expired meanwhile.
 func (r *replica) write() {
 	for isWriting := true; isWriting; {

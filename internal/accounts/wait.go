@@ -15,6 +15,9 @@ import (
 // reportAfter is the wait after which a request reports why it waits, and how often it does.
 const reportAfter = time.Second
 
+// longAside is the time out of line from which a request watches for an operator who resumes its account.
+const longAside = 5 * time.Second
+
 // wait is the waiting of one request, over all the times that it is sent.
 type wait struct {
 	ticket *ticket
@@ -22,7 +25,8 @@ type wait struct {
 	giveUp time.Time
 
 	returnsAt time.Time // to the line, after a rejection of its own
-	status    int       // of that rejection
+	leftAt    time.Time // the time of that rejection
+	status    int       // and its status
 
 	lasted      time.Duration
 	beganDenied bool // the account's last response before the first wait was a denial
@@ -44,7 +48,8 @@ func (e usedUpError) Error() string {
 
 // stepAside keeps the request out of line for some time.
 func (w *wait) stepAside(d time.Duration, status int) {
-	w.returnsAt, w.status = time.Now().Add(d), status
+	w.leftAt, w.status = time.Now(), status
+	w.returnsAt = w.leftAt.Add(d)
 }
 
 // untilGranted returns when the request may be sent. It fails when the request is canceled, when the worker stops, or
@@ -68,7 +73,10 @@ func (w *wait) untilGranted(request *http.Request, a *account, isRerouted func()
 		case <-w.ticket.wake:
 		case <-report:
 			visible.report(w.forecast(a))
-			continue
+			if time.Until(w.returnsAt) < longAside || !a.replica.isYoungerThan(w.leftAt) {
+				continue
+			}
+			w.returnsAt = time.Now()
 		case <-limit:
 			return grant{}, errMaxWait
 		case <-visible.Stopped():
