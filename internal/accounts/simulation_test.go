@@ -21,6 +21,7 @@ type simulation struct {
 	callers, hopeless int     // the requests of the second kind are always rejected
 	latency           float64 // seconds, of an accepted request
 	errors            float64 // the share of requests that are rejected at random
+	runs              int     // whose mean counts, where chance decides much; 0 means one
 	outage            time.Duration
 	retryAfter        float64        // seconds, named with each rejection that the limiter does not explain
 	limiter           func() limiter // nil: there is no limit
@@ -160,8 +161,8 @@ func TestRejections_that_are_not_the_accounts_slow_nobody_else(t *testing.T) {
 		"no errors":           {lasts: minutes, callers: 20, latency: 2, used: 0.95},
 		"10 % errors":         {lasts: 5 * minutes, callers: 20, latency: 2, errors: 0.1, used: 0.95, rejected: 0.15},
 		"30 % errors":         {lasts: 5 * minutes, callers: 20, latency: 2, errors: 0.3, used: 0.85, rejected: 0.35},
-		"50 % errors":         {lasts: 5 * minutes, callers: 20, latency: 2, errors: 0.5, used: 0.35, rejected: 0.55},
-		"80 % errors":         {lasts: 5 * minutes, callers: 20, latency: 2, errors: 0.8, used: 0.1, rejected: 0.85},
+		"50 % errors":         {lasts: 5 * minutes, callers: 20, latency: 2, errors: 0.5, runs: 3, used: 0.35, rejected: 0.55},
+		"80 % errors":         {lasts: 5 * minutes, callers: 20, latency: 2, errors: 0.8, runs: 3, used: 0.1, rejected: 0.85},
 		"a fast API":          {lasts: 20 * second, callers: 20, latency: 0.1, errors: 0.1, used: 0.9, rejected: 0.15},
 		"calls of 30 s":       {lasts: 15 * minutes, callers: 20, latency: 30, errors: 0.1, used: 0.93, rejected: 0.15},
 		"Retry-After 1":       {lasts: 5 * minutes, callers: 20, latency: 2, errors: 0.1, retryAfter: 1, used: 0.95, rejected: 0.15},
@@ -264,8 +265,14 @@ func simulate(t *testing.T, all map[string]simulation) {
 				synctest.Test(t, func(t *testing.T) { allowance = s.run(t, false).accepted })
 			}
 			var got tally
-			synctest.Test(t, func(t *testing.T) { got = s.run(t, true) })
-			used, rejected := got.accepted/allowance, got.rejected/(got.accepted+got.rejected)
+			runs := max(s.runs, 1)
+			for range runs {
+				synctest.Test(t, func(t *testing.T) {
+					one := s.run(t, true)
+					got = tally{got.accepted + one.accepted, got.rejected + one.rejected, got.failed + one.failed}
+				})
+			}
+			used, rejected := got.accepted/allowance/float64(runs), got.rejected/(got.accepted+got.rejected)
 			t.Logf("%.0f %% used, %.0f %% rejected", 100*used, 100*rejected)
 			if used < s.used || rejected > s.rejected || got.failed > 0 {
 				t.Errorf("%v calls failed; want none, at least %.0f %% used, and at most %.0f %% rejected", got.failed, 100*s.used, 100*s.rejected)
