@@ -94,7 +94,7 @@ func TestRedisThatWasNeverReachedCostsNoAttemptWithoutRequeues(t *testing.T) {
 			server.Kill()
 			s := newSetup(t, server.URL(), withoutRedisRetries, func(o *worker.Options) { o.Pause, o.RetryDelay = pause, brief })
 			s.serve(t, sdkworker.Options{}, succeed)
-			run := s.start(ctx, t, callActivities, calls{Policy: needsRedis, Options: attempts(1)})
+			run := s.start(ctx, t, callActivities, calls{Lock: newID(), Options: attempts(1)})
 			s.untilWaiting(ctx, t, 1)
 
 			<-time.After(10 * brief) // outlasts a short wait
