@@ -123,7 +123,7 @@ func (c *Conn) open(o Options, t redisurl.Target) error {
 	c.endpoint = t.Endpoint()
 	c.kind = t.Kind
 	c.quotedPassword = isQuoted(o.Password) || isQuoted(o.SentinelPassword)
-	c.dialer = &redisdial.Dialer{Timeout: o.DialTimeout, TLS: tlsConfig}
+	c.dialer = redisdial.NewDialer(o.DialTimeout, tlsConfig)
 
 	dial := c.dialer.Dial
 	switch t.Kind {
@@ -163,6 +163,7 @@ func (c *Conn) closeOwnClient() error {
 		return nil
 	}
 	err := c.client.Close()
+	c.dialer.Close()
 	if c.master != nil {
 		c.master.Close()
 	}

@@ -56,7 +56,7 @@ func (c *Conn) security() string {
 	switch {
 	case !c.ownsClient():
 		return ""
-	case c.dialer.TLS != nil:
+	case c.dialer.UsesTLS():
 		return " with TLS"
 	}
 	return " without TLS"
@@ -131,7 +131,7 @@ func (c *Conn) remedyOfCluster(unreached []redisdial.Attempt) string {
 // remedyOfNetwork uses the stage at which the dials failed to explain why Redis does not respond.
 func (c *Conn) remedyOfNetwork(err error, unreached []redisdial.Attempt) string {
 	isClosed := errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET)
-	if c.dialer.TLS == nil && isClosed { // a TLS server closes the connection when it reads a plain command
+	if !c.dialer.UsesTLS() && isClosed { // a TLS server closes the connection when it reads a plain command
 		return "if this port requires TLS, use rediss://"
 	}
 

@@ -19,14 +19,29 @@ import (
 // Dialer opens connections, with or without TLS. It remembers how far it got with addresses that it has not
 // reached, because a caller that times out sees only its own deadline. It is safe for concurrent use.
 type Dialer struct {
-	// Timeout limits a dial, including the TLS handshake.
-	Timeout time.Duration
-	// TLS returns the settings for a new connection. Without it, connections are not encrypted.
-	TLS func() *tls.Config
+	timeout time.Duration
+	tls     func() *tls.Config
+	closed  context.Context // done after Close
+	close   context.CancelFunc
 
 	mu        sync.Mutex
 	unreached map[string]Attempt // by address
 }
+
+// NewDialer returns a Dialer. The timeout limits a dial, including the TLS handshake. tlsConfig returns the settings
+// for a new connection. If it is nil, connections are not encrypted.
+func NewDialer(timeout time.Duration, tlsConfig func() *tls.Config) *Dialer {
+	d := &Dialer{timeout: timeout, tls: tlsConfig, unreached: make(map[string]Attempt)}
+	d.closed, d.close = context.WithCancel(context.Background())
+	return d
+}
+
+// UsesTLS reports whether connections are encrypted.
+func (d *Dialer) UsesTLS() bool { return d.tls != nil }
+
+// Close cancels the dials that are in flight, and all later ones. A client of go-redis does not cancel its own when
+// it is closed.
+func (d *Dialer) Close() { d.close() }
 
 // Attempt is a dial that has failed, or is in flight.
 type Attempt struct {
@@ -40,16 +55,17 @@ var keepAlive = net.KeepAliveConfig{Enable: true, Idle: 30 * time.Second, Interv
 
 // Dial can be used as the Dialer field of redis.Options.
 func (d *Dialer) Dial(ctx context.Context, network, addr string) (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(ctx, d.Timeout)
+	ctx, cancel := context.WithTimeout(ctx, d.timeout)
 	defer cancel()
+	defer context.AfterFunc(d.closed, cancel)()
 
 	d.note(Attempt{Addr: addr})
 	plain := net.Dialer{KeepAliveConfig: keepAlive}
 	conn, err := plain.DialContext(ctx, network, addr)
 	accepted := err == nil
-	if accepted && d.TLS != nil {
+	if accepted && d.UsesTLS() {
 		d.note(Attempt{Addr: addr, Accepted: true})
-		conn, err = handshake(ctx, conn, addr, d.TLS())
+		conn, err = handshake(ctx, conn, addr, d.tls())
 	}
 	if err != nil {
 		d.note(Attempt{Addr: addr, Accepted: accepted, ended: time.Now()})
@@ -123,9 +139,6 @@ const rememberFor = time.Minute
 func (d *Dialer) note(a Attempt) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.unreached == nil {
-		d.unreached = make(map[string]Attempt)
-	}
 	oldestKept := time.Now().Add(-rememberFor)
 	maps.DeleteFunc(d.unreached, func(_ string, old Attempt) bool { return old.endedBefore(oldestKept) })
 	d.unreached[a.Addr] = a

@@ -1,8 +1,11 @@
 package redisdial_test
 
 import (
+	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
+	"io"
 	"net"
 	"net/http/httptest"
 	"testing"
@@ -35,7 +38,7 @@ func TestDialer_reports_a_rejected_certificate_if_the_reset_precedes_the_first_w
 		_ = conn.Close()
 	}()
 
-	dialer := redisdial.Dialer{Timeout: time.Minute, TLS: func() *tls.Config { return clientConfig }}
+	dialer := redisdial.NewDialer(time.Minute, func() *tls.Config { return clientConfig })
 	conn, err := dialer.Dial(t.Context(), "tcp", listener.Addr().String())
 	close(dialed)
 	if err != nil {
@@ -50,6 +53,29 @@ func TestDialer_reports_a_rejected_certificate_if_the_reset_precedes_the_first_w
 	}
 	if reason := rediserr.ReasonOf(err); reason != rediserr.ReasonTLS {
 		t.Errorf("got %v, with the reason %v; want the server's alert", err, reason)
+	}
+}
+
+func TestDialer_Close_ends_a_dial_in_flight(t *testing.T) {
+	t.Parallel()
+	listener, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = listener.Close() })
+	dialer := redisdial.NewDialer(30*time.Second, func() *tls.Config { return &tls.Config{MinVersion: tls.VersionTLS13} })
+	go func() {
+		conn, err := listener.Accept()
+		if err != nil {
+			return
+		}
+		dialer.Close()
+		_, _ = io.Copy(io.Discard, conn) // never answers the handshake
+		_ = conn.Close()
+	}()
+
+	if _, err := dialer.Dial(t.Context(), "tcp", listener.Addr().String()); !errors.Is(err, context.Canceled) {
+		t.Errorf("got %v; want %v", err, context.Canceled)
 	}
 }
 
