@@ -10,6 +10,7 @@ import (
 	"go.temporal.io/sdk/temporal"
 
 	"github.com/compozy/temporal-redis/internal/hold"
+	"github.com/compozy/temporal-redis/internal/private"
 	"github.com/compozy/temporal-redis/internal/temporalapi/history"
 	"github.com/compozy/temporal-redis/internal/temporalapi/holdsweep"
 	"github.com/compozy/temporal-redis/internal/waitlist"
@@ -46,8 +47,10 @@ func (k *holdKeeper) isInside() bool { return k.env.Holds != nil }
 
 // store returns nil if the host's lock manager has no holds. validate rejects such an attempt.
 func (k *holdKeeper) store() hold.Store[*locking.Lease] {
-	store, _ := hold.StoreOf(k.res.Locks).(hold.Store[*locking.Lease])
-	return store
+	if manager, ok := k.res.Locks.(private.Owner[hold.Store[*locking.Lease]]); ok { // a program may have its own
+		return private.Of(manager)
+	}
+	return nil
 }
 
 // validate returns an error if the attempt cannot do its part. locks and limits are what it takes itself.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
 	"github.com/compozy/temporal-redis/internal/hold"
+	"github.com/compozy/temporal-redis/internal/private"
 	"github.com/compozy/temporal-redis/internal/telemetry"
 )
 
@@ -25,14 +26,8 @@ import (
 // A hold is valid while a majority has it. The quarantine does not protect it, because it lasts longer. So masters
 // need persistence, and each check gives the hold to those that lack it.
 
-func init() {
-	hold.StoreOf = func(manager any) any {
-		if m, ok := manager.(interface{ holds() hold.Store[*Lease] }); ok { // also a type that embeds *Manager
-			return m.holds()
-		}
-		return nil
-	}
-}
+// holdsPart gives the other packages of this module the holds of a Manager.
+type holdsPart = private.Part[hold.Store[*Lease]]
 
 // holds returns the locks that workflows hold across their steps.
 func (m *Manager) holds() hold.Store[*Lease] {

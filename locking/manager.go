@@ -12,6 +12,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/compozy/temporal-redis/internal/keys"
+	"github.com/compozy/temporal-redis/internal/private"
 	"github.com/compozy/temporal-redis/internal/telemetry"
 )
 
@@ -38,6 +39,7 @@ type Manager struct {
 	unavailable atomic.Bool // the last request failed because of an outage
 
 	*background
+	holdsPart
 }
 
 // New returns a Manager on one master. See NewQuorum.
@@ -103,7 +105,7 @@ func newManager(masters masters, now clock, opts Options) (*Manager, error) {
 	if err != nil {
 		return nil, fmt.Errorf("locking: new: %w", err)
 	}
-	return &Manager{
+	m := &Manager{
 		opts:       opts,
 		space:      space,
 		telemetry:  tel,
@@ -111,7 +113,9 @@ func newManager(masters masters, now clock, opts Options) (*Manager, error) {
 		turns:      turns{queues: make(map[target]*queue)},
 		now:        now,
 		background: newBackground(),
-	}, nil
+	}
+	m.holdsPart = private.NewPart(m.holds())
+	return m, nil
 }
 
 // Acquire returns a lease on resource, a name of 1 to 1024 bytes. If someone else holds it, Acquire waits (see

@@ -47,6 +47,8 @@ type BackgroundPublisher struct {
 	stop     context.CancelFunc
 	closing  sync.Once
 	closeErr error
+
+	streamPart
 }
 
 var _ Publisher = (*BackgroundPublisher)(nil)
@@ -89,6 +91,7 @@ func newPublisher(s sink, options PublisherOptions) (*BackgroundPublisher, error
 	p.ctx, p.stop = context.WithCancel(context.Background())
 	p.queue = newQueue(options.Buffer, tel, s.master, p.send)
 	p.index = newIndexWriter(p)
+	p.streamPart = newStreamPart(p)
 	return p, nil
 }
 

@@ -5,15 +5,16 @@ import (
 	"time"
 
 	"github.com/compozy/temporal-redis/internal/keys"
+	"github.com/compozy/temporal-redis/internal/private"
 	"github.com/compozy/temporal-redis/internal/streamlog"
 )
 
-func init() {
-	streamlog.Of = func(publisher any) streamlog.Log {
-		p, _ := publisher.(*BackgroundPublisher)
-		space, _ := keys.NewSpace(p.options.Namespace, p.options.ChannelPrefix) // NewPublisher has checked both
-		return streamLog{publisher: p, space: space}
-	}
+// streamPart gives package compozy the log of a BackgroundPublisher.
+type streamPart = private.Part[streamlog.Log]
+
+func newStreamPart(p *BackgroundPublisher) streamPart {
+	space, _ := keys.NewSpace(p.options.Namespace, p.options.ChannelPrefix) // NewPublisher has checked both
+	return private.NewPart[streamlog.Log](streamLog{publisher: p, space: space})
 }
 
 // streamLog implements streamlog.Log.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/compozy/temporal-redis/interceptors"
 	"github.com/compozy/temporal-redis/internal/limits"
+	"github.com/compozy/temporal-redis/internal/private"
 	"github.com/compozy/temporal-redis/internal/temporalapi/statussource"
 	"github.com/compozy/temporal-redis/notifier"
 )
@@ -17,7 +18,12 @@ import (
 type StatusSource struct {
 	source     *statussource.Source
 	temporalID func(workflowID string) string
+
+	describerPart
 }
+
+// describerPart gives the screens all that Temporal knows of a task queue.
+type describerPart = private.Part[limits.Describer]
 
 var (
 	_ notifier.StatusSource = (*StatusSource)(nil)
@@ -47,7 +53,8 @@ func NewStatusSource(c client.Client, temporalID func(workflowID string) string)
 	if temporalID == nil {
 		temporalID = func(id string) string { return id }
 	}
-	return &StatusSource{source: statussource.New(c, interceptorConventions), temporalID: temporalID}
+	source := statussource.New(c, interceptorConventions)
+	return &StatusSource{source: source, temporalID: temporalID, describerPart: private.NewPart[limits.Describer](source.Backlog)}
 }
 
 // States implements notifier.StatusSource. Its errors are the client's.
@@ -76,14 +83,3 @@ func (s *StatusSource) Backlog(ctx context.Context, namespace, taskQueue string)
 	backlog, err := s.source.Backlog(ctx, namespace, taskQueue)
 	return backlog.Count, backlog.Age, err
 }
-
-func init() {
-	limits.DescriberOf = func(source any) limits.Describer {
-		if s, ok := source.(interface{ describer() limits.Describer }); ok { // also a type that embeds *StatusSource
-			return s.describer()
-		}
-		return nil
-	}
-}
-
-func (s *StatusSource) describer() limits.Describer { return s.source.Backlog }

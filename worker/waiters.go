@@ -9,9 +9,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/connectivity"
 
-	"github.com/compozy/temporal-redis/internal/hold"
+	"github.com/compozy/temporal-redis/internal/private"
 	"github.com/compozy/temporal-redis/internal/temporalapi/holdsweep"
-	"github.com/compozy/temporal-redis/locking"
 )
 
 // This file has what the plugin does so that nobody waits for a lock or permit that could be free.
@@ -57,7 +56,7 @@ func (s *sweeps) noteConnection(conn *grpc.ClientConn) {
 // sweepForAcquire makes the calls of Acquire on the plugin's lock manager free the holds of closed workflows, as waiting
 // activities do.
 func (p *Plugin) sweepForAcquire(rt *runtime, namespace string) {
-	store, _ := hold.StoreOf(rt.locks).(hold.Store[*locking.Lease])
+	store := private.Of(rt.locks)
 	store.OnRefusal(func(name string, permits int, oldest time.Time) {
 		c := p.sweeps.current.Load()
 		if c == nil {

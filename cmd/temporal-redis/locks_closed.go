@@ -11,7 +11,7 @@ import (
 	"go.temporal.io/api/workflowservice/v1"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/compozy/temporal-redis/internal/hold"
+	"github.com/compozy/temporal-redis/internal/private"
 	"github.com/compozy/temporal-redis/internal/screen/view"
 	"github.com/compozy/temporal-redis/internal/temporalapi/history"
 	"github.com/compozy/temporal-redis/locking"
@@ -68,7 +68,7 @@ func runsOf(ctx context.Context, plugin *worker.Plugin, highest map[heldName]int
 	if err != nil {
 		return nil, err
 	}
-	store, _ := hold.StoreOf(manager).(hold.Store[*locking.Lease])
+	store := private.Of(manager)
 	for held, permits := range highest {
 		holders, err := store.Holders(ctx, held.name, permits)
 		if err != nil {

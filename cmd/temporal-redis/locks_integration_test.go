@@ -19,6 +19,7 @@ import (
 
 	"github.com/compozy/temporal-redis/internal/hold"
 	"github.com/compozy/temporal-redis/internal/keys"
+	"github.com/compozy/temporal-redis/internal/private"
 	"github.com/compozy/temporal-redis/internal/testinfra/devserver"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/locking"
@@ -147,7 +148,7 @@ func TestLocks_shows_and_releases_the_hold_of_a_workflow(t *testing.T) {
 	manager := masters.open(t)
 	lease, err := manager.Acquire(t.Context(), "acme", locking.WithOwner(locking.Owner{WorkflowID: "order-17"}))
 	if err == nil {
-		holds, _ := hold.StoreOf(manager).(hold.Store[*locking.Lease])
+		holds := private.Of(manager)
 		_, err = holds.Keep(t.Context(), lease, hold.Claim{Name: "acme", ID: "1"}, hold.Run{RunID: "the run"})
 	}
 	if err != nil {
@@ -178,7 +179,7 @@ func TestLocks_marks_the_holds_of_closed_workflows(t *testing.T) {
 	}
 	masters := startLockMasters(t, 1)
 	manager := masters.open(t)
-	holds, _ := hold.StoreOf(manager).(hold.Store[*locking.Lease])
+	holds := private.Of(manager)
 	// holdAs gives a new workflow a hold. Its events have another id than Temporal.
 	holdAs := func(shownID, name string, isClosed bool, options ...locking.Option) {
 		t.Helper()

@@ -67,6 +67,7 @@ var (
 )
 
 // Store keeps holds on the lock masters. Lease is *locking.Lease. After an outage, each call may be repeated.
+// private.Of returns the Store of a *locking.Manager.
 type Store[Lease any] interface {
 	// Keep turns a lease into the hold of a claim. The lease ends in any case. It returns ErrNotHeld if the lease was
 	// lost or the claim has ended. After an outage the hold may exist; see Find.
@@ -98,7 +99,3 @@ func WithOwnSweeps(ctx context.Context) context.Context {
 
 // HasOwnSweeps reports whether ctx is from WithOwnSweeps.
 func HasOwnSweeps(ctx context.Context) bool { return ctx.Value(ownSweepsKey{}) != nil }
-
-// StoreOf returns the Store of a *locking.Manager, and nil for anything else. Package locking sets it, so that it does
-// not have to export what no program needs.
-var StoreOf func(manager any) any

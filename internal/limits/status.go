@@ -109,12 +109,8 @@ type Backlog struct {
 	LastPolls map[string]time.Time
 }
 
-// Describer returns the backlog of a task queue.
+// Describer returns the backlog of a task queue. private.Of returns that of a *worker.StatusSource.
 type Describer func(ctx context.Context, namespace, taskQueue string) (Backlog, error)
-
-// DescriberOf returns the Describer of a *worker.StatusSource, and nil for anything else. Package worker sets it, so
-// that it does not have to export what no program needs.
-var DescriberOf = func(any) Describer { return nil }
 
 // Override is one thing that an operator has set.
 type Override struct {

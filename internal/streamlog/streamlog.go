@@ -7,7 +7,8 @@ import (
 	"time"
 )
 
-// Log is the log of events, with a second channel for each workflow id.
+// Log is the log of events, with a second channel for each workflow id. private.Of returns the Log of a
+// *notifier.BackgroundPublisher.
 type Log interface {
 	// Append appends an event of the kind progress that has data, and returns its id. In the same step it publishes
 	// message on Channel, so messages arrive in the order of their ids. message is a JSON object with at least one
@@ -16,6 +17,3 @@ type Log interface {
 	// Channel returns the name of the second channel.
 	Channel(workflowID string) string
 }
-
-// Of returns the Log of a *notifier.BackgroundPublisher. Package notifier sets it.
-var Of func(publisher any) Log

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/compozy/temporal-redis/internal/limits"
+	"github.com/compozy/temporal-redis/internal/private"
 	"github.com/compozy/temporal-redis/notifier"
 )
 
@@ -44,8 +45,8 @@ func (t *TrackedSource) Run(ctx context.Context, workflowID string) (notifier.Ev
 
 // DescribeBacklog describes a task queue. A program's own source may know only Backlog.
 func (t *TrackedSource) DescribeBacklog(ctx context.Context, namespace, taskQueue string) (limits.Backlog, error) {
-	if describe := limits.DescriberOf(t.TemporalSource); describe != nil {
-		return describe(ctx, namespace, taskQueue)
+	if source, ok := t.TemporalSource.(private.Owner[limits.Describer]); ok {
+		return private.Of(source)(ctx, namespace, taskQueue)
 	}
 	count, age, err := t.Backlog(ctx, namespace, taskQueue)
 	return limits.Backlog{Count: count, Age: age}, err
