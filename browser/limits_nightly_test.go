@@ -224,6 +224,6 @@ func (s *scene) fillLimit(t *testing.T, name string, permits, waiters int) {
 	_, err = view.Read(t.Context(), id, limits.Values{Concurrency: permits})
 	noError(t, err)
 	for i := range waiters {
-		view.CountWaiter(id, fmt.Sprint(i), s.began.Add(-4*time.Minute))
+		view.Reporter().CountWaiter(id, fmt.Sprint(i), s.began.Add(-4*time.Minute))
 	}
 }

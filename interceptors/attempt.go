@@ -123,10 +123,10 @@ func (a *attempt) runCode(ctx context.Context, code func(context.Context) (any, 
 		ctx = redisstate.WithConfig(ctx, *w.config)
 	}
 	hasName := len(w.locks.held) > 0 || w.holds.isInside()
-	if hasName || w.queue.holdsPermit() {
+	if hasName || w.queue.hasPermit() {
 		leases := slices.Concat(w.holds.leases, w.locks.leases())
 		var end func()
-		ctx, end = holder{hasName: hasName, leases: leases, permit: w.queue.permit, watcher: w.watcher, runs: &a.worker.runs}.watch(ctx)
+		ctx, end = leaseWatch{hasName: hasName, leases: leases, permit: w.queue.permit, watcher: w.watcher, runs: &a.worker.runs}.watch(ctx)
 		defer end()
 	}
 	if w.holds.isInside() && a.env.Holds.IsBounded {

@@ -22,7 +22,7 @@
 //	acquire the locks, then the permits  WAITING, if others hold them     locker.go, turnwait.go
 //	after a wait, check that the activity was not canceled                waiter.go
 //	run the user's code                  RUNNING                          attempt.go
-//	cancel it if a lease is lost, or Temporal has given up on it          holder.go
+//	cancel it if a lease is lost, or Temporal has given up on it          leasewatch.go
 //	release the locks and permits                                         locker.go
 //	classify the outcome                                                  attempt.go, faults.go
 //	requeue the attempt if it could not start                             requeuer.go

@@ -316,7 +316,7 @@ func (l *locker) countStart() {
 		return
 	}
 	for _, limit := range l.limits {
-		l.view.CountStart(idOf(limit.line()))
+		l.view.Reporter().CountStart(idOf(limit.line()))
 	}
 }
 

@@ -183,7 +183,7 @@ func TestCodeThatOverrunsLosesItsLock(t *testing.T) {
 			}
 			over, cancel := context.WithDeadline(t.Context(), time.Now().Add(-test.late))
 			defer cancel()
-			_, end := holder{leases: []*locking.Lease{lease}}.watch(over)
+			_, end := leaseWatch{leases: []*locking.Lease{lease}}.watch(over)
 			defer end()
 			wait := 10 * time.Second
 			if test.held {

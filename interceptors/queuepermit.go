@@ -26,14 +26,14 @@ type queuePermit struct {
 	permit *queuelimit.Permit
 }
 
-func (q *queuePermit) holdsPermit() bool { return q.permit != nil }
+func (q *queuePermit) hasPermit() bool { return q.permit != nil }
 
 // tryClaim reports whether the attempt has a permit or needs none. The worker has usually taken it before it polled.
 func (q *queuePermit) tryClaim() bool {
-	if q.isEnforced() && !q.holdsPermit() {
+	if q.isEnforced() && !q.hasPermit() {
 		q.permit = q.pool.TryClaim(q.task)
 	}
-	return !q.isEnforced() || q.holdsPermit()
+	return !q.isEnforced() || q.hasPermit()
 }
 
 // claim waits for a permit. Unless it gets one soon, it calls onWait about once a second, on another goroutine. An

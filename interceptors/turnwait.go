@@ -39,7 +39,7 @@ func (t *turnWait) checkLine(ctx context.Context, ticket *waitlist.Ticket, turn 
 	holder := why.waiting.Owner // the test has only a task, and a workflow's hold only a workflow
 	heldInVirtualTime := t.env.InTestEnv && (holder.Task == "") != (holder.WorkflowID == "")
 	waitedByNextCheck := time.Since(t.started) + recheckEvery
-	keepsPermitTooLong := t.queue.holdsPermit() && waitedByNextCheck >= maxWaitWithPermit
+	keepsPermitTooLong := t.queue.hasPermit() && waitedByNextCheck >= maxWaitWithPermit
 	maxDelay := t.requeuer.maxEarlyDelay()
 	requeuesEarly := maxDelay > 0 && (turn.IsFar || keepsPermitTooLong)
 	t.publishInLine(ctx, ticket, turn, requeuesEarly)
@@ -84,7 +84,7 @@ func (t *turnWait) startOrContinue(why blocker) error {
 	}
 	if view := t.locks.view; view != nil && (t.stopCounted == nil || why.id != t.waitsFor.id) {
 		t.end(nil)
-		t.stopCounted = view.CountWaiter(why.id, t.locks.rank.Run+"/"+t.locks.rank.ID, t.info.ScheduledTime)
+		t.stopCounted = view.Reporter().CountWaiter(why.id, t.locks.rank.Run+"/"+t.locks.rank.ID, t.info.ScheduledTime)
 	}
 	t.waitsFor = why
 	return nil

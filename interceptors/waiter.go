@@ -67,6 +67,47 @@ func newWaiter(ctx context.Context, c *call, status *reporter) *waiter {
 	return w
 }
 
+// takeTurn has the waits of an attempt, in their order. It takes the permit of the task queue and a slot, and only then
+// the locks, so that it has no lock while it waits for those. If it has to wait for a lock, it frees the slot, and
+// takes one again afterwards. It returns false and no error if the attempt has to release everything and start over.
+//
+// Three loops repeat it, from the inside out: prepare after such a result, prepareThroughOutages after an outage, and
+// waitUntilPrepared if the server does not allow a requeue.
+func (w *waiter) takeTurn(ctx context.Context, wait *turnWait) (mayStart bool, _ error) {
+	if isDone, err := w.holds.finishWithoutTurn(ctx); isDone || err != nil { // a step of RunLocked may need no turn
+		return isDone, err
+	}
+	if err := w.pace(ctx, activitytask.ForRedis); err != nil {
+		return false, err
+	}
+	if isConfirmed, err := w.confirm(ctx); !isConfirmed { // after an outage, so that no slot or lock is idle meanwhile
+		return false, err
+	}
+	if err := w.queue.claim(ctx, func(why blocker) error { return wait.checkQueue(ctx, why) }); err != nil {
+		return false, err
+	}
+	if err := w.takeSlot(ctx); err != nil {
+		return false, err
+	}
+	if hasAll, err := w.regainPermits(ctx, wait); !hasAll {
+		return false, err
+	}
+	if err := w.locks.acquire(ctx, wait.giveUp); err != nil {
+		return false, err
+	}
+	if !w.tryToResume(ctx) {
+		return false, nil // others may be able to use the locks
+	}
+	if err := w.holds.check(ctx); err != nil {
+		return false, err
+	}
+	if isConfirmed, err := w.confirm(ctx); !isConfirmed || !w.locks.mayStart() || !w.queue.mayStart() {
+		return false, err
+	}
+	wait.observe()
+	return w.holds.keep(ctx, w.locks) // the acquiring step of RunLocked turns its lease into a hold
+}
+
 // waitUntilPrepared calls prepare until it succeeds, fails with an error that waiting does not fix, or the attempt
 // is requeued.
 func (w *waiter) waitUntilPrepared(ctx context.Context) error {
@@ -174,7 +215,7 @@ func (w *waiter) prepare(ctx context.Context) (err error) {
 	w.locks.onWait = func(ticket *waitlist.Ticket, turn waitlist.Turn) error { return wait.checkLine(ctx, ticket, turn) }
 
 	for ctx.Err() == nil {
-		mayStart, err := w.prepareOnce(ctx, wait)
+		mayStart, err := w.takeTurn(ctx, wait)
 		if mayStart {
 			return nil
 		}
@@ -186,18 +227,6 @@ func (w *waiter) prepare(ctx context.Context) (err error) {
 		}
 	}
 	return ctx.Err()
-}
-
-// prepareOnce is takeTurn, with the steps of the activities that acquire and release a workflow's hold around it.
-func (w *waiter) prepareOnce(ctx context.Context, wait *turnWait) (mayStart bool, _ error) {
-	if isDone, err := w.holds.finishWithoutTurn(ctx); isDone || err != nil {
-		return isDone, err
-	}
-	if hasTurn, err := w.takeTurn(ctx, wait); !hasTurn {
-		return false, err
-	}
-	wait.observe()
-	return w.holds.keep(ctx, w.locks)
 }
 
 var errNoRef = errors.New("the policy requires a config, but the call has no ref; " +
@@ -223,38 +252,6 @@ func (w *waiter) loadConfig(ctx context.Context) error {
 const readyGrace = time.Second
 
 var errNotWanted = errors.New("the server no longer wants the attempt")
-
-// takeTurn takes the permit of the task queue and a slot, and only then the locks, so that it holds no lock while it
-// waits for those. If it has to wait for a lock, it frees the slot, and takes one again afterwards. It returns false
-// and no error if the attempt has to release everything and start over.
-func (w *waiter) takeTurn(ctx context.Context, wait *turnWait) (mayStart bool, _ error) {
-	if err := w.pace(ctx, activitytask.ForRedis); err != nil {
-		return false, err
-	}
-	if isConfirmed, err := w.confirm(ctx); !isConfirmed { // after an outage, so that no slot or lock is idle meanwhile
-		return false, err
-	}
-	if err := w.queue.claim(ctx, func(why blocker) error { return wait.checkQueue(ctx, why) }); err != nil {
-		return false, err
-	}
-	if err := w.takeSlot(ctx); err != nil {
-		return false, err
-	}
-	if hasAll, err := w.regainPermits(ctx, wait); !hasAll {
-		return false, err
-	}
-	if err := w.locks.acquire(ctx, wait.giveUp); err != nil {
-		return false, err
-	}
-	if !w.tryToResume(ctx) {
-		return false, nil // others may be able to use the locks
-	}
-	if err := w.holds.check(ctx); err != nil {
-		return false, err
-	}
-	isConfirmed, err := w.confirm(ctx)
-	return isConfirmed && w.locks.mayStart() && w.queue.mayStart(), err
-}
 
 // release releases the attempt's locks and permits.
 func (w *waiter) release(ctx context.Context) {

@@ -191,20 +191,20 @@ func (h *harness) Events(ctx context.Context, workflowID string, last func(notif
 // It fails the test if it cannot acquire the lock within 10 s.
 func (h *harness) HoldLock(name string) (release func()) {
 	h.t.Helper()
-	return h.hold(name, leasesOfALock)
+	return h.occupy(name, leasesOfALock)
 }
 
 // HoldLimit holds all n permits of the limit with the given name (see interceptors.WithLimit). See HoldLock.
 func (h *harness) HoldLimit(name string, n int) (release func()) {
 	h.t.Helper()
 	leases := max(n, 1) // if n is invalid, Acquire reports it
-	return h.hold(name, leases, locking.WithPlaces(n))
+	return h.occupy(name, leases, locking.WithPlaces(n))
 }
 
 const leasesOfALock = 1
 
-// hold acquires a number of leases on a resource.
-func (h *harness) hold(name string, leases int, options ...locking.Option) (release func()) {
+// occupy acquires a number of leases on a resource.
+func (h *harness) occupy(name string, leases int, options ...locking.Option) (release func()) {
 	h.t.Helper()
 	locks, err := h.plugin.Locks(h.t.Context())
 	check(h.t, err)

@@ -200,7 +200,7 @@ func (p *Plugin) notePoller(poll *workflowservice.PollActivityTaskQueueRequest) 
 		return
 	}
 	if rt := p.current(); rt != nil {
-		rt.limits.NotePoller(queue, poll.GetIdentity())
+		rt.limits.Reporter().NotePoller(queue, poll.GetIdentity())
 	}
 	if poll.GetPollerGroupId() == "" {
 		return

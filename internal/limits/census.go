@@ -15,22 +15,3 @@ type census struct {
 	since   time.Time
 	highest int // that may still be held
 }
-
-// censusOf returns the census of a limit, which starts over if its overrides have changed. The caller holds the mutex.
-func (v *View) censusOf(e *entry, set override, now time.Time) *census {
-	setAt := set.Concurrency.at(v.redisTime(now)).At
-	if c := e.census; c == nil || c.version != v.overrides.version || c.setAt != setAt {
-		e.census = &census{version: v.overrides.version, setAt: setAt, since: now, highest: MaxConcurrency}
-	}
-	return e.census
-}
-
-// NoteGrant reports that a request for a permit, made with this state, was granted. highestTaken is the result of
-// locking.Lease.HighestTaken.
-func (v *View) NoteGrant(requested State, highestTaken int) {
-	if c := requested.census; c != nil {
-		v.mu.Lock()
-		defer v.mu.Unlock()
-		c.highest = min(c.highest, highestTaken)
-	}
-}

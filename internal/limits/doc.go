@@ -42,7 +42,7 @@
 // pause. If Redis denies the script, the View logs that and continues with what it knows: the code's values,
 // and the budget and backoffs of its own process. It sends those when Redis allows it again.
 //
-// About once a second, a View also stores a report of its limits and waiters, from which Admin.List is made.
+// About once a second, the Reporter of a View stores a report of its limits and waiters, from which Admin.List is made.
 // The report expires with its process. That a task queue has a limit is remembered for a day (known.go).
 //
 // All keys share one slot of a Cluster. A View needs no channel, and only commands that configs and locks need.

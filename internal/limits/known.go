@@ -51,17 +51,6 @@ func (r report) known() (args []any) {
 	return args
 }
 
-// NotePoller records the identity under which this process polls a task queue that has a limit.
-func (v *View) NotePoller(queue, identity string) {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	e := v.use(ID{Kind: Queue, Name: queue}, time.Now())
-	if identity != "" && !slices.Contains(e.identities, identity) {
-		kept := e.identities[max(len(e.identities)-maxIdentities+1, 0):]
-		e.identities = append(slices.Clone(kept), identity) // a report may have the old slice
-	}
-}
-
 // PollersWithoutLimit returns those pollers of a task queue that do not have its limit, sorted. lastPolls has the
 // time of each one's last poll, by identity. It returns none if a worker does not report its identity: one of version
 // 0.5.0, one whose client lacks the plugin, or one that has not polled yet.

@@ -18,7 +18,7 @@ func TestList_keeps_a_queue_limit_and_its_pollers_when_its_workers_have_gone(t *
 		if got := PollersWithoutLimit(s, polls); len(got) > 0 || !s.LastSeen.IsZero() {
 			f.Errorf("got the pollers %q of %+v; want none, since a worker's identity is unknown", got, s)
 		}
-		v.NotePoller(queue.Name, "limited")
+		v.Reporter().NotePoller(queue.Name, "limited")
 		f.awaitStatus(queue, func(s Status) bool { return slices.Equal(PollersWithoutLimit(s, polls), []string{"other"}) })
 
 		f.must(v.Close(f.Context()))

@@ -19,18 +19,6 @@ const (
 // starts counts the activities that have started under a limit, by the beginning of their step on Redis' clock.
 type starts map[millis]int
 
-// CountStart counts an activity that starts under a limit, for Status.StartsPerMinute.
-func (v *View) CountStart(id ID) {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	now := time.Now()
-	e := v.use(id, now)
-	if e.starts == nil {
-		e.starts = make(starts)
-	}
-	e.starts[millisOf(now.Add(v.skew).Truncate(startsStep))]++
-}
-
 // recent forgets old counts and those from before the clock was set back, and returns a copy of the others.
 func (s starts) recent(now millis) starts {
 	maps.DeleteFunc(s, func(step millis, _ int) bool {

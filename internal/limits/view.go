@@ -25,50 +25,19 @@ const (
 
 // View is what one process knows about limits. Only Read and Close ever wait. It is safe for concurrent use.
 type View struct {
-	client  redis.UniversalClient
-	space   keys.Space
-	log     *slog.Logger
-	process string // for people
-	id      string // unique
+	client   redis.UniversalClient
+	space    keys.Space
+	log      *slog.Logger
+	id       string // unique
+	reporter *Reporter
 
 	syncNow chan struct{} // has one element if a sync is due
 	stop    context.CancelFunc
 	stopped chan struct{}
 
-	mu        sync.Mutex
-	entries   map[ID]*entry
-	overrides table[override]
-	backoffs  table[millis]
-	skew      time.Duration // Redis' clock minus this machine's
-	syncedAt  time.Time
-	nextSync  chan struct{} // is closed when the sync that begins next has ended; nil while nobody waits for that
-	denied    bool          // Redis has rejected the last sync, and no retry will change that
-	closed    bool
-}
-
-// entry is what a View has of one name.
-type entry struct {
-	base   Values // the highest concurrency that a caller has given lately, with its rate
-	baseAt time.Time
-	usedAt time.Time
-
-	backoff time.Time // the end of a backoff of this process, until Redis has confirmed it
-	budget  budget    // only of a queue; see budgetOf
-	census  *census   // nil unless the limit has had an override lately
-
-	changed  chan struct{} // nil while nobody listens
-	reported summary       // what the listeners know
-	waiters  map[string]*waiter
-
-	starts     starts
-	identities []string // under which this process polls the task queue
-}
-
-// summary has what closes State.Changed. It does not depend on the caller's base values.
-type summary struct {
-	concurrency, highest int
-	reason               Reason
-	paced                bool
+	mu sync.Mutex // is locked before that of the Reporter
+	replica
+	nextSync chan struct{} // is closed when the sync that begins next has ended; nil while nobody waits for that
 }
 
 // NewView returns a View, which sends nothing until a name is used. process names this process in Admin.List.
@@ -79,16 +48,19 @@ func NewView(client redis.UniversalClient, space keys.Space, process string, log
 		client:  client,
 		space:   space,
 		log:     log,
-		process: process,
 		id:      rand.Text(),
 		syncNow: make(chan struct{}, 1),
 		stop:    stop,
 		stopped: make(chan struct{}),
-		entries: make(map[ID]*entry),
+		replica: replica{entries: make(map[ID]*entry)},
 	}
+	v.reporter = &Reporter{view: v, process: process, tallies: make(map[ID]*tally)}
 	go v.run(ctx)
 	return v
 }
+
+// Reporter returns what counts this process's use of limits for Admin.List.
+func (v *View) Reporter() *Reporter { return v.reporter }
 
 // State returns what applies to a limit whose values in the code are base. At the first use of a View or of a
 // queue, its Reason is Unavailable until Redis has responded.
@@ -168,6 +140,16 @@ func (v *View) Backoff(id ID, d time.Duration) {
 	}
 }
 
+// NoteGrant reports that a request for a permit, made with this state, was granted. highestTaken is the result of
+// locking.Lease.HighestTaken.
+func (v *View) NoteGrant(requested State, highestTaken int) {
+	if c := requested.census; c != nil {
+		v.mu.Lock()
+		defer v.mu.Unlock()
+		c.highest = min(c.highest, highestTaken)
+	}
+}
+
 // Flush waits until Redis has what this process has spent and backed off under a limit. Call it before releasing a
 // permit, so that the next holder's Sync finds that. It gives up as Sync does.
 func (v *View) Flush(ctx context.Context, id ID) {
@@ -226,9 +208,27 @@ func (v *View) Close(ctx context.Context) error {
 	}
 }
 
-// The callers of the methods below hold the mutex.
+// touch keeps a name from being forgotten, and returns the time on Redis' clock.
+func (v *View) touch(id ID) (redisNow time.Time) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	now := time.Now()
+	v.use(id, now)
+	return now.Add(v.skew)
+}
 
-// use returns the entry of a name, and keeps it from being forgotten.
+// usages returns the values of each name in use, and Redis' clock minus this machine's.
+func (v *View) usages() (_ map[ID]usage, skew time.Duration) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	usages, now := make(map[ID]usage, len(v.entries)), time.Now()
+	for id, e := range v.entries {
+		usages[id] = usage{Base: e.base, Uses: v.stateOf(id, e, e.base, now).Values}
+	}
+	return usages, v.skew
+}
+
+// use returns the entry of a name, and keeps it from being forgotten. The caller holds the mutex.
 func (v *View) use(id ID, now time.Time) *entry {
 	e := v.entries[id]
 	if e == nil {
@@ -242,101 +242,17 @@ func (v *View) use(id ID, now time.Time) *entry {
 	return e
 }
 
-func (e *entry) noteBase(base Values, now time.Time) {
-	if base.Concurrency >= e.base.Concurrency || now.Sub(e.baseAt) > forgetAfter {
-		e.base, e.baseAt = base, now
-	}
-}
-
-// hasNews reports whether this process has spent or backed off something that Redis may not have.
-func (e *entry) hasNews(now time.Time) bool {
-	return e.budget.hasUnconfirmedSpending() || e.backoff.After(now)
-}
-
-// budgetOf returns the budget of a queue, at the rate that applies now.
-func (v *View) budgetOf(id ID, e *entry, now time.Time) *budget {
-	values, _ := v.overrides.entries[id.String()].apply(e.base, v.redisTime(now))
-	e.budget.setRate(values.TokensPerMinute, now)
-	return &e.budget
-}
-
-func (v *View) redisTime(now time.Time) millis { return millisOf(now.Add(v.skew)) }
-
-func (v *View) isFresh(now time.Time) bool { return now.Sub(v.syncedAt) < staleAfter }
-
-func (v *View) stateOf(id ID, e *entry, base Values, now time.Time) State {
-	stored, redisNow := id.String(), v.redisTime(now)
-	set := v.overrides.entries[stored]
-	var s State
-	s.Values, s.Highest = set.apply(base, redisNow)
-	if set.Peak.appliesAt(redisNow) {
-		c := v.censusOf(e, set, now)
-		s.Highest = max(s.Highest, min(set.Peak.Value, c.highest))
-		if s.Highest > s.Concurrency && now.Sub(c.since) > censusDelay {
-			s.census = c
-		}
-	}
-	var paidAt time.Time
-	if id.Kind == Queue && v.budgetOf(id, e, now).rate > 0 {
-		paidAt, s.Paced = e.budget.paidAt, e.budget.pullAt.After(now)
-		s.Debt = max(int(e.budget.debt(now)), 0)
-	}
-
-	known := v.isFresh(now) && (id.Kind != Queue || e.budget.known)
-	if v.closed || (!known && !v.denied) {
-		s.Reason = Unavailable
-		return s
-	}
-	paused := set.Pause.appliesAt(redisNow)
-	if paused && set.Pause.Until == 0 {
-		s.Reason = Paused
-		return s
-	}
-
-	waitFor := func(reason Reason, end time.Time) {
-		if end.After(now) && end.After(s.NotBefore) {
-			s.Reason, s.NotBefore = reason, end
-		}
-	}
-	local := func(at millis) time.Time { return now.Add(time.Duration(at-redisNow) * time.Millisecond) }
-	waitFor(Budget, paidAt)
-	waitFor(Backoff, e.backoff)
-	waitFor(Backoff, local(v.backoffs.entries[stored]))
-	if paused {
-		waitFor(Paused, local(set.Pause.Until))
-	}
-	return s
-}
-
-func (v *View) summarize(id ID, e *entry, now time.Time) summary {
-	s := v.stateOf(id, e, Values{}, now)
-	return summary{concurrency: s.Concurrency, highest: s.Highest, reason: s.Reason, paced: s.Paced}
-}
-
-// notify closes the entry's channel if its listeners know something else than what applies now.
-func (v *View) notify(id ID, e *entry, now time.Time) {
-	if e.changed != nil && v.summarize(id, e, now) != e.reported {
-		e.wake()
-	}
-}
-
-func (e *entry) wake() {
-	if e.changed != nil {
-		close(e.changed)
-		e.changed = nil
-	}
-}
-
-// review notifies all listeners and forgets unused names. It reports whether names are left.
+// review notifies all listeners and forgets unused names. It reports whether names are left. The caller holds the mutex.
 func (v *View) review(now time.Time) (inUse bool) {
 	for id, e := range v.entries {
-		busy := len(e.waiters) > 0 || e.hasNews(now)
+		busy := v.reporter.hasWaiters(id) || e.hasNews(now)
 		if busy || now.Sub(e.usedAt) < forgetAfter {
 			v.notify(id, e, now)
 			continue
 		}
 		e.wake() // a listener uses the name again
 		delete(v.entries, id)
+		v.reporter.forget(id)
 	}
 	return len(v.entries) > 0
 }
@@ -357,7 +273,7 @@ func (v *View) run(ctx context.Context) {
 		inUse, idle := context.WithCancel(ctx)
 		var loops sync.WaitGroup
 		loops.Go(func() { s.syncUntil(inUse) })
-		loops.Go(func() { v.reportUntil(inUse) })
+		loops.Go(func() { v.reporter.reportUntil(inUse) })
 		v.reviewWhileInUse(ctx)
 		idle()
 		loops.Wait()
@@ -378,12 +294,5 @@ func (v *View) reviewWhileInUse(ctx context.Context) {
 		v.mu.Lock()
 		inUse = v.review(time.Now())
 		v.mu.Unlock()
-	}
-}
-
-// notifyAll is notify for all names. The caller holds the mutex.
-func (v *View) notifyAll(now time.Time) {
-	for id, e := range v.entries {
-		v.notify(id, e, now)
 	}
 }

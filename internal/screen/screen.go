@@ -54,8 +54,8 @@ type Screen struct {
 	drawnWidth int          // of the terminal at that time
 	shown      []*view.Fold // the workflows of all that have a row in it
 	printed    time.Time    // the time in the last line
-	// holdups has, by workflow id, the result of holdupOf that the last line about it reported.
-	holdups map[string]string
+	// obstacles has, by workflow id, the result of obstacleOf that the last line about it reported.
+	obstacles map[string]string
 }
 
 // New returns a Screen that writes to out. It draws a table if out is a terminal that can move its
@@ -126,21 +126,21 @@ func (s *Screen) NoWorker(workflowID, queue string) error {
 		return nil
 	}
 	w.QueueWithoutWorker = queue
-	return s.write(s.noteHoldups())
+	return s.write(s.noteObstacles())
 }
 
-// noteHoldups returns a line for each workflow that something else holds up than at the last call. No event reports that.
-func (s *Screen) noteHoldups() (lines string) {
+// noteObstacles returns a line for each workflow that something else holds up than at the last call. No event reports that.
+func (s *Screen) noteObstacles() (lines string) {
 	if s.IsTable() || s.options.All {
 		return ""
 	}
 	now := time.Now()
-	before := s.holdups
-	s.holdups = make(map[string]string)
+	before := s.obstacles
+	s.obstacles = make(map[string]string)
 	for _, w := range s.board.workflows {
-		holdup := s.holdupOf(w, now)
-		s.holdups[w.ID] = holdup
-		if holdup == "" || holdup == before[w.ID] {
+		obstacle := s.obstacleOf(w, now)
+		s.obstacles[w.ID] = obstacle
+		if obstacle == "" || obstacle == before[w.ID] {
 			continue
 		}
 		if status, note := s.shownOf(w, now); s.shows(status, w.Status) {
@@ -150,9 +150,9 @@ func (s *Screen) noteHoldups() (lines string) {
 	return lines
 }
 
-// holdupOf identifies the limit or the missing worker for which a workflow waits, or is "". It does not change while a
+// obstacleOf identifies the limit or the missing worker for which a workflow waits, or is "". It does not change while a
 // backlog moves.
-func (s *Screen) holdupOf(w *notifier.Workflow, now time.Time) string {
+func (s *Screen) obstacleOf(w *notifier.Workflow, now time.Time) string {
 	limit := s.conditions().Blocker(w.Summary()).Limit
 	switch {
 	case limit == nil:
@@ -168,7 +168,7 @@ func (s *Screen) holdupOf(w *notifier.Workflow, now time.Time) string {
 func (s *Screen) Refresh(outage notifier.Outage, temporalErr error) error {
 	lines := s.noteRedis(outage)
 	lines += s.noteTemporal(temporalErr)
-	lines += s.noteHoldups()
+	lines += s.noteObstacles()
 	return s.write(lines)
 }
 

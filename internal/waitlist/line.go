@@ -26,7 +26,7 @@ type line struct {
 	blocker    any       // see Ticket.Block; nil if the name may be free
 
 	permits int           // 1 for a lock
-	hold    time.Duration // moving mean of the hold times; 0 before the first release
+	meanUse time.Duration // moving mean of the times from grant to release; 0 before the first release
 	movedAt time.Time     // the last grant or release, or when the line was created
 }
 
@@ -63,14 +63,14 @@ func (l *line) ahead(t *Ticket) int {
 	return present + requeued
 }
 
-// holdTime is the mean hold time, or the time for which the line has not moved if that is longer.
-func (l *line) holdTime(now time.Time) time.Duration {
-	return max(l.hold, now.Sub(l.movedAt), time.Millisecond)
+// useTime is the mean time from grant to release, or the time for which the line has not moved if that is longer.
+func (l *line) useTime(now time.Time) time.Duration {
+	return max(l.meanUse, now.Sub(l.movedAt), time.Millisecond)
 }
 
 // turnTime returns the expected time between two grants.
 func (l *line) turnTime(now time.Time) time.Duration {
-	return max(l.holdTime(now)/time.Duration(l.permits), time.Microsecond)
+	return max(l.useTime(now)/time.Duration(l.permits), time.Microsecond)
 }
 
 // near returns how many waiters stay in the worker.
@@ -85,7 +85,7 @@ func (l *line) delay(ahead int, o Options, now time.Time) time.Duration {
 	const maxAtFront = 15 * time.Second
 	turns := float64(ahead - l.near(o, now)/2)
 	untilNear := time.Duration(min(0.9*turns*float64(l.turnTime(now)), float64(MaxDelay)))
-	return max(untilNear, min(l.holdTime(now)/4, maxAtFront), minDelay)
+	return max(untilNear, min(l.useTime(now)/4, maxAtFront), minDelay)
 }
 
 // wakeLate wakes the requeued waiters at the front that are due much later than they would be now.

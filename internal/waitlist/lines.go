@@ -85,10 +85,10 @@ func (ls *Lines) Released(name Name, held time.Duration) {
 	if l == nil {
 		return
 	}
-	if l.hold == 0 {
-		l.hold = held
+	if l.meanUse == 0 {
+		l.meanUse = held
 	}
-	l.hold += (held - l.hold) / 16
+	l.meanUse += (held - l.meanUse) / 16
 	l.movedAt = time.Now()
 	ls.wakeLate(l)
 }

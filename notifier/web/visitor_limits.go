@@ -154,7 +154,7 @@ type limitBanners struct {
 func bannersOf(sorted []*limitRow) (banners limitBanners) {
 	for _, row := range sorted {
 		switch {
-		case !row.holdsBack():
+		case !row.delaysWork():
 		case len(banners.Limits) == maxBanners:
 			banners.More++
 		default:
@@ -293,8 +293,8 @@ func (v *visitor) lockRows(uses uses) (rows []*limitRow) {
 	return rows
 }
 
-// holdsBack reports whether the limit makes activities wait. A queue without workers may just be out of use.
-func (row *limitRow) holdsBack() bool {
+// delaysWork reports whether the limit makes activities wait. A queue without workers may just be out of use.
+func (row *limitRow) delaysWork() bool {
 	return row.State != "" && !row.Unused && (row.State != view.NoWorkers || row.Waiting > 0)
 }
 
@@ -303,7 +303,7 @@ func (row *limitRow) rank() int {
 	switch {
 	case row.Unused:
 		return 5
-	case !row.holdsBack() && len(row.Warnings) == 0:
+	case !row.delaysWork() && len(row.Warnings) == 0:
 		return 4
 	case row.State == view.NoWorkers || row.State == view.Paused:
 		return 0

@@ -111,20 +111,20 @@ const round = 25 * time.Second
 
 func everyRound() time.Duration { return round }
 
-// poll calls holds after each interval, and f once that is true, unless stop is called first. It needs no goroutine
+// poll calls isTrue after each interval, and f once that is true, unless stop is called first. It needs no goroutine
 // during the intervals.
-func poll(interval func() time.Duration, holds func(context.Context) bool, f func()) (stop func()) {
+func poll(interval func() time.Duration, isTrue func(context.Context) bool, f func()) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
-	holdsNow := func() bool {
+	isTrueNow := func() bool {
 		ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 		defer cancel()
-		return holds(ctx)
+		return isTrue(ctx)
 	}
 	var timer *time.Timer
 	timer = time.AfterFunc(math.MaxInt64, func() { // it must not fire before it is assigned
 		switch {
 		case ctx.Err() != nil:
-		case holdsNow():
+		case isTrueNow():
 			f()
 		default:
 			timer.Reset(interval())

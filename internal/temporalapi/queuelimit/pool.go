@@ -298,7 +298,7 @@ func (p *Pool) newPermit(lease *locking.Lease) *Permit {
 	permit := &Permit{pool: p, lease: lease}
 	p.running[permit] = struct{}{}
 	p.metrics.inUse.Inc()
-	p.res.View.CountStart(p.id)
+	p.res.View.Reporter().CountStart(p.id)
 	return permit
 }
 

@@ -9,8 +9,8 @@ import (
 	"github.com/compozy/temporal-redis/locking"
 )
 
-// holder watches code that runs under locks or permits.
-type holder struct {
+// leaseWatch watches code that runs under locks or permits.
+type leaseWatch struct {
 	hasName bool // it holds a lock or permit by name, or its workflow does
 	leases  []*locking.Lease
 	permit  *queuelimit.Permit    // nil: none
@@ -25,22 +25,22 @@ const overrunGrace = time.Minute
 // watch returns the context of the code, which has the leases. It is canceled when one of them is lost, or when
 // Temporal has given up on their holder. Code that holds only the permit of its task queue has asked for nothing,
 // so it is never canceled here: a workflow may have abandoned it on purpose. Call end when the code returns.
-func (h holder) watch(ctx context.Context) (_ context.Context, end func()) {
-	code, cancel := context.WithCancelCause(locking.NewContext(ctx, h.leases...))
+func (l leaseWatch) watch(ctx context.Context) (_ context.Context, end func()) {
+	code, cancel := context.WithCancelCause(locking.NewContext(ctx, l.leases...))
 	running, returned := context.WithCancel(context.WithoutCancel(ctx))
 
 	stops := []func() bool{context.AfterFunc(ctx, func() {
 		if deadline, bounded := ctx.Deadline(); bounded {
-			h.releaseAfter(running, time.Until(deadline)+overrunGrace)
+			l.releaseAfter(running, time.Until(deadline)+overrunGrace)
 		}
 	})}
-	stopAsking := h.afterGivenUp(func() {
-		if h.hasName {
+	stopAsking := l.afterGivenUp(func() {
+		if l.hasName {
 			cancel(activitytask.ErrGivenUp)
 		}
-		h.releaseAfter(running, overrunGrace)
+		l.releaseAfter(running, overrunGrace)
 	})
-	for _, lease := range h.leases {
+	for _, lease := range l.leases {
 		watchLease := context.AfterFunc(lease.Context(), func() { cancel(context.Cause(lease.Context())) })
 		stops = append(stops, watchLease)
 	}
@@ -55,15 +55,15 @@ func (h holder) watch(ctx context.Context) (_ context.Context, end func()) {
 }
 
 // afterGivenUp calls f after a heartbeat timeout, and when the workflow of a holder with a name has closed.
-func (h holder) afterGivenUp(f func()) (stop func()) {
-	if h.watcher == nil {
+func (l leaseWatch) afterGivenUp(f func()) (stop func()) {
+	if l.watcher == nil {
 		return func() {}
 	}
-	stopHeartbeats := h.watcher.AfterHeartbeatTimeout(f)
-	if !h.hasName {
+	stopHeartbeats := l.watcher.AfterHeartbeatTimeout(f)
+	if !l.hasName {
 		return stopHeartbeats
 	}
-	stopRun := h.watcher.AfterClose(h.runs, f)
+	stopRun := l.watcher.AfterClose(l.runs, f)
 	return func() {
 		stopHeartbeats()
 		stopRun()
@@ -71,12 +71,12 @@ func (h holder) afterGivenUp(f func()) (stop func()) {
 }
 
 // releaseAfter releases everything after d, unless running is done first.
-func (h holder) releaseAfter(running context.Context, d time.Duration) {
+func (l leaseWatch) releaseAfter(running context.Context, d time.Duration) {
 	if !sleep(running, d) {
 		return
 	}
-	h.permit.Release()
-	for _, lease := range h.leases {
+	l.permit.Release()
+	for _, lease := range l.leases {
 		_ = lease.Release(running) // the result is late, and not used
 	}
 }
