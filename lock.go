@@ -30,9 +30,9 @@ func WithLock(ctx workflow.Context, name string) workflow.Context {
 // and child workflows, for seconds or for weeks. It is the same lock as that of [WithLock].
 //
 // The lock is released when fn has returned and its activities have closed. After an error they are
-// canceled, and get a minute unless they have WaitForCancellation. If the workflow is terminated, a
-// waiter frees the lock within 90 s. If it is lost, the next activity inside and RunLocked fail with
-// the error type "LeaseLost".
+// canceled, and get a minute unless they have WaitForCancellation. If the workflow is terminated, the
+// next in line gets the lock within 90 s. If the workflow loses the lock, fn's next activity fails
+// with the error type "LeaseLost", and RunLocked returns that error.
 //
 // To continue as new, return from fn, then drain the signals, and then continue as new.
 //

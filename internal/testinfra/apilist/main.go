@@ -32,7 +32,8 @@ var hidden = regexp.MustCompile(`/(internal|cmd|examples)(/|$)`)
 
 // load returns the path of the module, and its public packages.
 func load() (module string, public []*types.Package, _ error) {
-	list := exec.Command("go", "list", "-export", "-deps", "-f", "{{.ImportPath}}\t{{.Export}}\t{{if not .DepOnly}}{{.Module.Path}}{{end}}", "./...") //nolint:noctx // it ends with this process
+	const columns = "{{.ImportPath}}\t{{.Export}}\t{{if not .DepOnly}}{{.Module.Path}}{{end}}"
+	list := exec.Command("go", "list", "-export", "-deps", "-f", columns, "./...") //nolint:noctx // it ends with this process
 	list.Stderr = os.Stderr
 	out, err := list.Output()
 	if err != nil {
