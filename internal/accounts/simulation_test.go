@@ -12,6 +12,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/compozy/temporal-redis/internal/testinfra/seed"
 )
 
 // simulation has callers that never run out of work, on two workers, and an API that may report nothing. It runs in
@@ -21,7 +23,7 @@ type simulation struct {
 	callers, hopeless int     // the requests of the second kind are always rejected
 	latency           float64 // seconds, of an accepted request
 	errors            float64 // the share of requests that are rejected at random
-	runs              int     // whose mean counts, where chance decides much; 0 means one
+	runs              int     // each with other errors; their mean counts, where chance decides much; 0 means one
 	outage            time.Duration
 	retryAfter        float64        // seconds, named with each rejection that the limiter does not explain
 	limiter           func() limiter // nil: there is no limit
@@ -161,8 +163,8 @@ func TestRejections_that_are_not_the_accounts_slow_nobody_else(t *testing.T) {
 		"no errors":           {lasts: minutes, callers: 20, latency: 2, used: 0.95},
 		"10 % errors":         {lasts: 5 * minutes, callers: 20, latency: 2, errors: 0.1, used: 0.95, rejected: 0.15},
 		"30 % errors":         {lasts: 5 * minutes, callers: 20, latency: 2, errors: 0.3, used: 0.85, rejected: 0.35},
-		"50 % errors":         {lasts: 5 * minutes, callers: 20, latency: 2, errors: 0.5, runs: 3, used: 0.35, rejected: 0.55},
-		"80 % errors":         {lasts: 5 * minutes, callers: 20, latency: 2, errors: 0.8, runs: 3, used: 0.1, rejected: 0.85},
+		"50 % errors":         {lasts: 5 * minutes, callers: 20, latency: 2, errors: 0.5, runs: 6, used: 0.35, rejected: 0.55},
+		"80 % errors":         {lasts: 5 * minutes, callers: 20, latency: 2, errors: 0.8, runs: 6, used: 0.1, rejected: 0.85},
 		"a fast API":          {lasts: 20 * second, callers: 20, latency: 0.1, errors: 0.1, used: 0.9, rejected: 0.15},
 		"calls of 30 s":       {lasts: 15 * minutes, callers: 20, latency: 30, errors: 0.1, used: 0.93, rejected: 0.15},
 		"Retry-After 1":       {lasts: 5 * minutes, callers: 20, latency: 2, errors: 0.1, retryAfter: 1, used: 0.95, rejected: 0.15},
@@ -262,13 +264,13 @@ func simulate(t *testing.T, all map[string]simulation) {
 			t.Parallel()
 			allowance := s.allowance
 			if allowance == 0 {
-				synctest.Test(t, func(t *testing.T) { allowance = s.run(t, false).accepted })
+				synctest.Test(t, func(t *testing.T) { allowance = s.run(t, 0, false).accepted })
 			}
 			var got tally
 			runs := max(s.runs, 1)
-			for range runs {
+			for i := range runs {
 				synctest.Test(t, func(t *testing.T) {
-					one := s.run(t, true)
+					one := s.run(t, uint64(i), true)
 					got = tally{got.accepted + one.accepted, got.rejected + one.rejected, got.failed + one.failed}
 				})
 			}
@@ -294,9 +296,9 @@ type simulatedAPI struct {
 	count  tally
 }
 
-func (s simulation) run(t *testing.T, hasTransport bool) tally {
+func (s simulation) run(t *testing.T, number uint64, hasTransport bool) tally {
 	pass(20 * 365 * 24 * time.Hour) // a bubble begins in 2000, when a Unix time had too few digits
-	api := &simulatedAPI{simulation: s, start: time.Now(), random: rand.New(rand.NewPCG(1, 2))}
+	api := &simulatedAPI{simulation: s, start: time.Now(), random: rand.New(rand.NewPCG(seed.Get(), 2+number))}
 	if s.limiter != nil {
 		api.limits = s.limiter()
 	}
