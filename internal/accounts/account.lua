@@ -120,6 +120,7 @@ local function swap(s, new)
 		b.left = math.max(b.left - takenSince, 0)
 	end
 	new.version, new.taken, new.lines, new.next = s.version + 1, s.taken, s.lines, math.min(s.next, new.gap)
+	new.epoch = s.epoch
 	return true
 end
 

@@ -46,6 +46,7 @@ func swap(s *state, next state) bool {
 		next.Buckets[name] = b
 	}
 	next.Version, next.Taken, next.Lines, next.Next = s.Version+1, s.Taken, s.Lines, min(s.Next, next.Gap)
+	next.Epoch = s.Epoch
 	*s = next
 	return true
 }
@@ -64,7 +65,7 @@ func (m *memoryStore) run(ctx context.Context, k key, op func(*state) bool) (boo
 	defer m.mu.Unlock()
 	stored, found := m.values[k.id]
 	if !found {
-		stored = snapshot{state: newState(k), at: time.Now()}
+		stored = snapshot{state: newStoredState(k), at: time.Now()}
 	}
 	reply := snapshot{state: stored.current(), at: time.Now()}
 	isDone := op(&reply.state)

@@ -28,6 +28,7 @@ type replica struct {
 	unwritten []correction // own has them, and Redis does not
 	isAlone   bool         // own has changes that only a merge brings into Redis
 	isWriting bool
+	lostAt    time.Time // when it last found that Redis had begun a new state
 }
 
 func newReplica(r *Registry, k key) *replica {
@@ -122,16 +123,20 @@ func (r *replica) correct(c correction) (v verdict, after state) {
 	return v, r.own.state
 }
 
-// isYoungerThan reports whether the state has begun after t, as it does when an operator resumes the account. Nothing
-// else tells a request that is out of line, so a copy that is not recent is refreshed in the background.
-func (r *replica) isYoungerThan(t time.Time) bool {
+// wasLostSince reports whether Redis has begun a new state after t, as it does when an operator resumes the account.
+func (r *replica) wasLostSince(t time.Time) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.lostAt.After(t)
+}
+
+// refresh gets the state from Redis in the background, unless the copy is recent.
+func (r *replica) refresh() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if time.Since(r.shared.at) > reportAfter/2 {
 		r.startWriting()
 	}
-	began := r.shared.at.Add(-durationOf(r.shared.state.Clock))
-	return began.After(t)
 }
 
 // write writes until Redis has everything. It gives up on an account that has expired meanwhile.
@@ -211,6 +216,9 @@ func (r *replica) change(change func(*state)) {
 
 // adopt takes over a reply of Redis.
 func (r *replica) adopt(reply snapshot) {
+	if known := r.shared.state.Epoch; known != 0 && known != reply.state.Epoch {
+		r.lostAt = reply.at
+	}
 	r.shared = reply
 	if r.isAlone {
 		return

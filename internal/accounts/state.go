@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"math/rand/v2"
 	"time"
 )
 
@@ -59,6 +60,7 @@ type state struct {
 	Host    string  `json:"host"`
 	Model   string  `json:"model"`
 	Limit   string  `json:"limit"`
+	Epoch   uint32  `json:"epoch"`   // random, and new whenever Redis has no state; 0 if it is not from Redis
 	Version int     `json:"version"` // the number of swaps in Redis
 	Clock   float64 `json:"clock"`   // the age of the state
 
@@ -97,6 +99,13 @@ func (h head) precedes(other head) bool {
 }
 
 func newState(k key) state { return state{Host: k.host, Model: k.model, Limit: k.limit, Gap: stagger} }
+
+// newStoredState returns the state that a store begins with.
+func newStoredState(k key) state {
+	s := newState(k)
+	s.Epoch = rand.Uint32() | 1
+	return s
+}
 
 // clone returns a state that shares nothing with s.
 func (s *state) clone() state {

@@ -60,7 +60,7 @@ func (r redisStore) swap(ctx context.Context, k key, s state) (bool, snapshot, e
 }
 
 func (r redisStore) run(ctx context.Context, k key, operation string, args ...any) (isDone bool, _ snapshot, _ error) {
-	args = append([]any{k.id, idleTTL.Milliseconds(), encode(newState(k)), operation}, args...)
+	args = append([]any{k.id, idleTTL.Milliseconds(), encode(newStoredState(k)), operation}, args...)
 	reply, err := accountScript.Run(ctx, r.client, []string{r.space.Account(k.id), r.space.Accounts()}, args...).StringSlice()
 	if err == nil && len(reply) != 2 {
 		err = fmt.Errorf("an unknown reply of %d elements", len(reply))

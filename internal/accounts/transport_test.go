@@ -286,6 +286,15 @@ func TestRetryAfter_beyond_MaxWait_is_returned_immediately_and_stops_nobody(t *t
 	})
 }
 
+func TestRetryAfter_of_a_limits_first_response_is_not_cut_short(t *testing.T) {
+	inScene(t, func(s *scene) {
+		s.script(status(403, "Retry-After: 60", "X-Ratelimit-Resource: core",
+			"X-Ratelimit-Limit: 5000", "X-Ratelimit-Remaining: 4000", "X-Ratelimit-Reset: 3000"))
+		s.call(s.a, "rejected", 10)
+		s.wantAbout("it was sent again", time.Since(s.start), time.Minute)
+	})
+}
+
 func TestResponse_streams_through(t *testing.T) {
 	inScene(t, func(s *scene) {
 		stream, provider := io.Pipe()

@@ -52,6 +52,15 @@ func (w *wait) stepAside(d time.Duration, status int) {
 	w.returnsAt = w.leftAt.Add(d)
 }
 
+// isResumed reports whether an operator has ended a long wait out of line. Such a request does not ask Redis otherwise.
+func (w *wait) isResumed(a *account) bool {
+	if time.Until(w.returnsAt) < longAside {
+		return false
+	}
+	a.replica.refresh()
+	return a.replica.wasLostSince(w.leftAt)
+}
+
 // untilGranted returns when the request may be sent. It fails when the request is canceled, when the worker stops, or
 // if the request would still wait at giveUp. It returns errRerouted when isRerouted does.
 func (w *wait) untilGranted(request *http.Request, a *account, isRerouted func() bool) (grant, error) {
@@ -73,7 +82,7 @@ func (w *wait) untilGranted(request *http.Request, a *account, isRerouted func()
 		case <-w.ticket.wake:
 		case <-report:
 			visible.report(w.forecast(a))
-			if time.Until(w.returnsAt) < longAside || !a.replica.isYoungerThan(w.leftAt) {
+			if !w.isResumed(a) {
 				continue
 			}
 			w.returnsAt = time.Now()
