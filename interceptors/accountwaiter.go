@@ -3,8 +3,12 @@ package interceptors
 import (
 	"cmp"
 	"context"
+	"errors"
 	"sync"
 	"time"
+
+	"go.temporal.io/sdk/activity"
+	"go.temporal.io/sdk/temporal"
 
 	"github.com/compozy/temporal-redis/internal/accounts"
 	"github.com/compozy/temporal-redis/internal/temporalapi/activitytask"
@@ -32,27 +36,39 @@ type accountWaiter struct {
 	shown       accounts.Forecast
 	isWaiting   bool // the last status that it has published
 	hasReturned bool
+	wasCanceled bool // a request got its last rejection only because the activity was canceled
 }
 
-// withAccounts returns a context whose requests a Transport limits, except in a test environment. Call returned after
-// the code.
-func withAccounts(code context.Context, w *waiter) (_ context.Context, returned func()) {
+// withAccounts returns a context whose requests a Transport limits, except in a test environment. Pass the error of the
+// code through returned.
+func withAccounts(code context.Context, w *waiter) (_ context.Context, returned func(error) error) {
 	var registry *accounts.Registry
 	if host, ok := w.worker.host.(accountHost); ok && !isOfTestEnvironment(w.info.WorkflowExecution.RunID) {
 		registry = host.Accounts()
 	}
 	if registry == nil {
-		return accounts.Unlimited(code), func() {}
+		return accounts.Unlimited(code), func(err error) error { return err }
 	}
 	a := &accountWaiter{waiter: w, registry: registry, code: code}
 	return accounts.NewContext(code, a), a.noteReturn
 }
 
-// noteReturn keeps requests that outlive the code from publishing a status after the attempt's last.
-func (a *accountWaiter) noteReturn() {
+// noteReturn keeps requests that outlive the code from publishing a status after the attempt's last. It returns the
+// error of the attempt: code that took its cancellation for a rejection would fail a workflow that was canceled.
+func (a *accountWaiter) noteReturn(err error) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.hasReturned = true
+	if !a.wasCanceled || err == nil || temporal.IsCanceledError(err) || errors.Is(err, activity.ErrResultPending) {
+		return err
+	}
+	return context.Cause(a.code)
+}
+
+func (a *accountWaiter) NoteGivenUp() {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.wasCanceled = temporal.IsCanceledError(context.Cause(a.code))
 }
 
 func (a *accountWaiter) Accounts() *accounts.Registry { return a.registry }

@@ -116,7 +116,7 @@ func (a *attempt) withResources(ctx context.Context) context.Context {
 
 // runCode runs the user's code. Its context has the config, is canceled if a lease is lost, and makes calls of
 // stores wait for Redis, and requests of a Transport for their provider.
-func (a *attempt) runCode(ctx context.Context, code func(context.Context) (any, error)) (any, error) {
+func (a *attempt) runCode(ctx context.Context, code func(context.Context) (any, error)) (_ any, err error) {
 	a.codeStarted = true
 	w := a.waiter
 	if w.config != nil {
@@ -139,7 +139,7 @@ func (a *attempt) runCode(ctx context.Context, code func(context.Context) (any, 
 	}
 	w.locks.countStart()
 	ctx, returned := withAccounts(ctx, w)
-	defer returned()
+	defer func() { err = returned(err) }()
 	return code(withWaitingStores(ctx, w))
 }
 

@@ -125,6 +125,7 @@ func (c *call) giveUp(why error) (*http.Response, error) {
 		c.noteReset(time.Until(usedUp.reset))
 	}
 	if c.rejection != nil {
+		c.caller.NoteGivenUp()
 		return c.rejection, nil // the provider's own words help more
 	}
 	closeBody(c.request)

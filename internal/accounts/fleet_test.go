@@ -167,6 +167,8 @@ func (a attempt) Report(f Forecast) {
 	}
 }
 
+func (attempt) NoteGivenUp() {}
+
 func (a attempt) NoteReset(at time.Time) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -64,11 +64,14 @@ func TestTransportWaitEndsWithItsWorkflow(t *testing.T) {
 	ctx := testContext(t)
 	s, _, returned := overloaded(t)
 	options := attempts(1)
-	options.HeartbeatTimeout = tight
+	options.HeartbeatTimeout, options.WaitForCancellation = tight, true
 	run := s.start(ctx, t, callActivities, calls{Options: options})
 	s.untilWaitingForAccount(ctx, t, run)
 	must(t, s.client.CancelWorkflow(ctx, run.GetID(), ""))
 	wantLastRejection(ctx, t, returned)
+	if err := run.Get(ctx, nil); !temporal.IsCanceledError(err) {
+		t.Errorf("got %v; want a canceled workflow", err)
+	}
 }
 
 func TestTransportWaitEndsTenSecondsIntoAStop(t *testing.T) {
