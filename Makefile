@@ -108,7 +108,7 @@ $(LINT) $(WORKFLOWCHECK): tools/lint/go.mod tools/lint/go.sum
 
 # The linters see all modules as one: what these share is then analysed once.
 .build/go.work: $(MODULES:%=%/go.mod)
-	@mkdir -p .build && rm -f $@ && cd .build && GOWORK= go work init $(MODULES:%=../%)
+	@mkdir -p .build && rm -f $@ && cd .build && GOWORK=$(CURDIR)/$@ go work init $(MODULES:%=../%)
 
 .PHONY: lint
 lint: deps-lint .build/go.work ## golangci-lint (imports' direction by depguard), Temporal's workflowcheck, tidy go.mod, API, file sizes

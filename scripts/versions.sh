@@ -55,7 +55,7 @@ newest_libraries() {
 		cd "$dir/newest"
 		go mod init newest
 		go get $(printf '%s@latest ' $LIBRARIES)
-		GOWORK= go work init . $(printf '../../../%s ' $MODULES)
+		GOWORK=$PWD/go.work go work init . $(printf '../../../%s ' $MODULES)
 	) >&2 || fail "could not get the newest libraries"
 	echo "$dir/newest/go.work"
 }
