@@ -16,6 +16,7 @@ import (
 	"github.com/compozy/temporal-redis/internal/connection/redishook"
 	"github.com/compozy/temporal-redis/internal/connection/redisurl"
 	"github.com/compozy/temporal-redis/internal/connection/sentinel"
+	"github.com/compozy/temporal-redis/internal/private"
 )
 
 // Conn is a connection to Redis: a client that Connect created, or the application's own. It is safe for concurrent
@@ -78,7 +79,7 @@ func Connect(_ context.Context, o Options) (*Conn, error) {
 		Metrics: tel.Metrics,
 		Host:    o.Client != nil,
 	})
-	c.health = Health{monitor}
+	c.health = Health{monitor: monitor, monitorPart: private.NewPart(monitor)}
 	stopObserving := func() {}
 	if o.Client == nil || o.InstrumentClient {
 		stopObserving = redishook.Add(c.client, tel, o.SlowThreshold, monitor.Observe)

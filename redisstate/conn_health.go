@@ -6,6 +6,7 @@ import (
 
 	"github.com/compozy/temporal-redis/internal/connection/health"
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
+	"github.com/compozy/temporal-redis/internal/private"
 )
 
 // HealthState reports whether Redis can be used.
@@ -46,11 +47,14 @@ type HealthStatus struct {
 //
 // The application's own client is watched only with Options.InstrumentClient; otherwise only Health's own writes
 // count. Health is safe for concurrent use.
-type Health struct{ monitor *health.Monitor }
+type Health struct {
+	monitor *health.Monitor
 
-func init() {
-	health.MonitorOf = func(h any) *health.Monitor { return h.(*Health).monitor } //nolint:errcheck // only package worker calls it
+	monitorPart
 }
+
+// monitorPart gives package worker the monitor of a Health.
+type monitorPart = private.Part[*health.Monitor]
 
 // Start starts monitoring in the background and returns immediately. While Redis is up, Health writes at most once
 // per second. Conn.Close stops it. Calling Start again has no effect.

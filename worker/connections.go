@@ -12,7 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/redis/go-redis/v9"
 
-	"github.com/compozy/temporal-redis/internal/connection/health"
+	"github.com/compozy/temporal-redis/internal/private"
 	"github.com/compozy/temporal-redis/internal/telemetry"
 	"github.com/compozy/temporal-redis/redisstate"
 )
@@ -206,7 +206,7 @@ func (c *connections) allInspected() bool {
 	return c.configs.inspected() && !slices.ContainsFunc(c.lockMasters, uninspected)
 }
 
-func (c *connection) neverReached() bool { return health.MonitorOf(c.Health()).NeverReached() }
+func (c *connection) neverReached() bool { return private.Of(c.Health()).NeverReached() }
 
 func (c *connection) inspected() bool { return c.report.Load() != nil }
 

@@ -112,10 +112,6 @@ func (m *Monitor) Available() bool { return m.Status().State != Down }
 // address than an outage.
 func (m *Monitor) NeverReached() bool { return !m.reached.Load() }
 
-// MonitorOf returns the Monitor of a *redisstate.Health. Package redisstate sets it, so that it does not have to export
-// what no program needs.
-var MonitorOf func(any) *Monitor
-
 // AwaitAvailable waits until the state is not Down. It returns ctx's error if ctx is done first.
 func (m *Monitor) AwaitAvailable(ctx context.Context) error {
 	for {
