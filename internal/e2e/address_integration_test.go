@@ -56,8 +56,11 @@ func TestWrongAddressShowsInTheLogAndInTemporal(t *testing.T) {
 				}
 				return strings.Contains(shown, "never reached Redis at "+wrong)
 			})
-			if len(logLines(&log, "ERROR.*never reached Redis.*"+wrong)) == 0 || strings.Contains(log.String()+shown, "C4n4ry") {
-				t.Errorf("got the failure %q and the log %s; want an error with the address, and no password", shown, log.String())
+			testinfra.EventuallyContext(ctx, t, "the log has an error with the address", func() bool { // from the health monitor
+				return len(logLines(&log, "ERROR.*never reached Redis.*"+wrong)) > 0
+			})
+			if strings.Contains(log.String()+shown, "C4n4ry") {
+				t.Errorf("got the failure %q and the log %s; want no password", shown, log.String())
 			}
 		})
 	}
