@@ -5,6 +5,7 @@ package locking
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"testing"
 
@@ -45,10 +46,14 @@ var lockRules = []string{
 
 func TestLock_needs_no_more_permissions_than_the_docs_say(t *testing.T) {
 	t.Parallel()
+	rules := slices.Clone(lockRules)
+	for _, command := range multiKeyCommands() {
+		rules = append(rules, "+"+command)
+	}
 	for _, masters := range []int{1, 3} {
 		t.Run(fmt.Sprint(masters, " masters"), func(t *testing.T) {
 			t.Parallel()
-			s := startMasters(t, masters, redistest.WithUser("locks", lockRules...))
+			s := startMasters(t, masters, redistest.WithUser("locks", rules...))
 			open := func() *Manager {
 				var clients []redis.UniversalClient
 				for _, server := range s {

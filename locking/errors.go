@@ -3,6 +3,9 @@ package locking
 import (
 	"context"
 	"errors"
+	"time"
+
+	"github.com/bsm/redislock"
 
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
 )
@@ -33,9 +36,23 @@ var (
 	ErrClosed = rediserr.ErrClosed
 )
 
+// scriptCommands are the commands of hold.lua and of redislock's scripts.
+var scriptCommands = append([]string{"DEL", "GET", "GETRANGE", "PEXPIRE", "SET"}, multiKeyCommands()...)
+
+// multiKeyCommands returns what redislock also needs since version 0.10, which added ObtainMulti.
+func multiKeyCommands() []string {
+	type multiObtainer interface {
+		ObtainMulti(context.Context, []string, time.Duration, *redislock.Options) (*redislock.Lock, error)
+	}
+	if _, is := any((*redislock.Client)(nil)).(multiObtainer); is {
+		return []string{"MGET", "MSET", "MSETNX"}
+	}
+	return nil
+}
+
 // wrap classifies a Redis error. It needs no context: this package's requests are canceled only by their own
 // timeouts, which mean that Redis did not respond.
 func wrap(op string, err error) error {
-	err = rediserr.NameCommands(err, "DEL", "GET", "GETRANGE", "PEXPIRE", "SET") // those of hold.lua, and of redislock before 0.10
+	err = rediserr.NameCommands(err, scriptCommands...)
 	return rediserr.Wrap(context.Background(), op, "lock", err)
 }

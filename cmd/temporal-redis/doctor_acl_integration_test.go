@@ -6,6 +6,7 @@ import (
 	"context"
 	"log/slog"
 	"os"
+	"reflect"
 	"regexp"
 	"slices"
 	"strconv"
@@ -13,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/bsm/redislock"
 	"github.com/prometheus/client_golang/prometheus"
 	"go.temporal.io/sdk/client"
 	sdklog "go.temporal.io/sdk/log"
@@ -41,6 +43,12 @@ func documentedUser(t *testing.T, user string) redistest.Option {
 	return redistest.WithACLFile(string(line[1]))
 }
 
+// hasNewRedislock reports whether the test is built with bsm/redislock 0.10 or newer, as in `make versions`.
+func hasNewRedislock() bool {
+	_, has := reflect.TypeFor[*redislock.Client]().MethodByName("ObtainMulti")
+	return has
+}
+
 func TestDoctor_passes_lock_masters_with_the_documented_user_and_with_that_of_earlier_releases(t *testing.T) {
 	t.Parallel()
 	master := redistest.Start(t, documentedUser(t, "locks"))
@@ -55,7 +63,11 @@ func TestDoctor_passes_lock_masters_with_the_documented_user_and_with_that_of_ea
 		t.Fatal(err)
 	}
 	_, found = runDoctor(t, env)
-	wantFinding(t, found, "locks lock", statusOK, "")
+	if hasNewRedislock() {
+		wantFinding(t, found, "locks lock", statusFail, "MGET, MSET, MSETNX")
+	} else {
+		wantFinding(t, found, "locks lock", statusOK, "")
+	}
 	wantFinding(t, found, "lock-1 commands", statusOK, "to 0.10, grant +mget +mset +msetnx")
 	wantNoKeysOfDoctor(t, master)
 }
@@ -203,7 +215,11 @@ func wantOnlyCommandsThatDoctorChecks(t *testing.T, server *redistest.Server) {
 		t.Fatal(err)
 	}
 	var known []string
-	for _, c := range slices.Concat(lockCalls, otherCalls) {
+	calls := slices.Concat(lockCalls, otherCalls)
+	if hasNewRedislock() {
+		calls = append(calls, newRedislockCalls...)
+	}
+	for _, c := range calls {
 		known = append(known, c.command())
 	}
 	// The client sends these at the start, other checks try them, or the test itself uses them.
