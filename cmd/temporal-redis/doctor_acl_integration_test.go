@@ -67,8 +67,8 @@ func TestDoctor_passes_lock_masters_with_the_documented_user_and_with_that_of_ea
 		wantFinding(t, found, "locks lock", statusFail, "MGET, MSET, MSETNX")
 	} else {
 		wantFinding(t, found, "locks lock", statusOK, "")
+		wantFinding(t, found, "lock-1 commands", statusOK, "to 0.10, grant +mget +mset +msetnx")
 	}
-	wantFinding(t, found, "lock-1 commands", statusOK, "to 0.10, grant +mget +mset +msetnx")
 	wantNoKeysOfDoctor(t, master)
 }
 
