@@ -64,6 +64,7 @@ var replies = []struct {
 		"ERR The user executing the script can't access at least one of the keys mentioned in the command arguments script: aa96, on @u:1.",
 		rediserr.Denied, rediserr.ReasonDenied,
 	},
+	{"ERR Unknown command called from script script: on @user_script:62.", rediserr.Denied, rediserr.ReasonDenied},
 	{"ERR Unknown Redis command called from script script: b464db70, on @user_script:1.", rediserr.Denied, rediserr.ReasonDenied},
 }
 

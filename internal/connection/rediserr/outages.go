@@ -43,6 +43,7 @@ var denials = []knownReply{
 	{"unknown command", ReasonDenied},
 	{"unknown subcommand", ReasonDenied},
 	{"Unknown Redis command called from", ReasonDenied},
+	{"Unknown command called from", ReasonDenied}, // Valkey
 }
 
 type knownReply struct {

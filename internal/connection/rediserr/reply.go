@@ -42,7 +42,8 @@ func IsWrongType(err error) bool { return Code(err) == "WRONGTYPE" }
 // name.
 func IsUnknownCommand(err error) bool {
 	text, _ := replyText(err)
-	return strings.HasPrefix(text, "unknown ") || strings.HasPrefix(text, "Unknown Redis command")
+	return strings.HasPrefix(text, "unknown ") || strings.HasPrefix(text, "Unknown Redis command") ||
+		strings.HasPrefix(text, "Unknown command called from")
 }
 
 // IsKeyDenied reports whether the user may not access a key, with any command.
