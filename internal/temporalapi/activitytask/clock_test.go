@@ -17,6 +17,7 @@ import (
 	"go.temporal.io/api/workflowservice/v1"
 	"go.temporal.io/sdk/activity"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/protobuf/types/known/durationpb"
 )
 
@@ -214,6 +215,21 @@ func TestClock_ends_the_attempt_after_its_time_and_its_waits(t *testing.T) {
 				}
 			})
 		})
+	}
+}
+
+func TestRequestsForTimeEndWhenTheClientIsClosed(t *testing.T) {
+	t.Parallel()
+	conn, err := grpc.NewClient("passthrough:///unused", grpc.WithTransportCredentials(insecure.NewCredentials()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	_ = conn.Close()
+	ctx, cancel := context.WithTimeout(t.Context(), requestTimeout)
+	defer cancel()
+	s := &server{service: workflowservice.NewWorkflowServiceClient(conn), conn: conn}
+	if _, err := s.getOptions(ctx); !isFinal(err) || isRejection(err) {
+		t.Errorf("got %v; want an error that is neither retried nor logged", err)
 	}
 }
 

@@ -108,6 +108,7 @@ func (n Connection) arrive(request taskRequest, arrived *workflowservice.PollAct
 		execution:  arrived.GetWorkflowExecution(),
 		activityID: arrived.GetActivityId(),
 		identity:   request.GetIdentity(),
+		conn:       conn,
 	}
 	c := newClock(n.taskOf(arrived), s)
 	c.heartbeats = newHeartbeats(s, arrived.GetTaskToken(), arrived.GetHeartbeatDetails())

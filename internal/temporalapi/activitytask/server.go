@@ -13,7 +13,9 @@ import (
 	workflowpb "go.temporal.io/api/workflow/v1"
 	"go.temporal.io/api/workflowservice/v1"
 	"go.temporal.io/sdk/activity"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/connectivity"
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/fieldmaskpb"
 
@@ -29,7 +31,8 @@ type server struct {
 	namespace  string
 	execution  *commonpb.WorkflowExecution
 	activityID string
-	identity   string // of the worker; may be empty
+	identity   string           // of the worker; may be empty
+	conn       *grpc.ClientConn // that of service; nil if unknown
 
 	options atomic.Pointer[activitypb.ActivityOptions] // as the server last reported them; nil before that
 }
@@ -54,6 +57,9 @@ func newServer(service workflowservice.WorkflowServiceClient, info activity.Info
 // resourceID is what proxies in front of Temporal route a request by.
 func (s *server) resourceID() string { return "workflow:" + s.execution.GetWorkflowId() }
 
+// errClientClosed is final, so the clock of a task that a stopped worker has dropped asks for no more time.
+var errClientClosed = serviceerror.NewNotFound("the client is closed")
+
 // getOptions returns the activity's options. The cheapest request for that is an update of no field.
 func (s *server) getOptions(ctx context.Context) (options, error) {
 	return s.setOptions(ctx, options{}, options{})
@@ -64,6 +70,9 @@ func (s *server) setOptions(ctx context.Context, from, to options) (options, err
 	update, mask := updateOf(from, to, s.policy())
 	var present *activitypb.ActivityOptions
 	err := orSuccessor(ctx, func() error {
+		if s.conn != nil && s.conn.GetState() == connectivity.Shutdown {
+			return errClientClosed
+		}
 		response, err := s.service.UpdateActivityOptions(ctx, &workflowservice.UpdateActivityOptionsRequest{
 			Namespace: s.namespace, Execution: s.execution, Activity: &workflowservice.UpdateActivityOptionsRequest_Id{Id: s.activityID},
 			ActivityOptions: update, UpdateMask: mask,
