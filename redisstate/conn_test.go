@@ -11,6 +11,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/redis/go-redis/v9"
+	"github.com/redis/go-redis/v9/maintnotifications"
 
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest/mini"
 )
@@ -108,5 +109,14 @@ func TestConnect_does_not_close_the_client_of_the_application(t *testing.T) {
 	}
 	if err := client.Ping(t.Context()).Err(); err != nil {
 		t.Errorf("got %v from the client after Close; want nil", err)
+	}
+}
+
+// go-redis finds any other type of endpoint by a lookup.
+func TestConnect_does_not_look_up_the_host(t *testing.T) {
+	t.Parallel()
+	client, _ := connect(t, Options{URL: "redis://localhost:1"}).Client().(*redis.Client)
+	if got := client.Options().MaintNotificationsConfig.EndpointType; got != maintnotifications.EndpointTypeNone {
+		t.Errorf("got the type of endpoint %q; want none", got)
 	}
 }

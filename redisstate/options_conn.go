@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
-	"github.com/redis/go-redis/v9/maintnotifications"
 
 	"github.com/compozy/temporal-redis/internal/connection/redisdial"
 	"github.com/compozy/temporal-redis/internal/connection/redisurl"
@@ -194,8 +193,7 @@ func (o Options) clientOptions(t redisurl.Target, dial dialFunc) *redis.Universa
 		// saved.
 		ReadOnly: false, RouteByLatency: false, RouteRandomly: false,
 
-		DisableIdentity: true, // CLIENT SETINFO is newer than Redis 7.0
-		// Only Redis Enterprise has these notifications; others reject the command.
-		MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
+		DisableIdentity:          true, // CLIENT SETINFO is newer than Redis 7.0
+		MaintNotificationsConfig: redisdial.NoMaintenance(),
 	}
 }

@@ -19,6 +19,7 @@ import (
 	"syscall"
 
 	"github.com/redis/go-redis/v9"
+	"github.com/redis/go-redis/v9/maintnotifications"
 )
 
 // NewClient is redis.NewClient with the dials of this package. It can be used as the NewClient field of
@@ -34,6 +35,12 @@ func NewClient(o *redis.Options) *redis.Client {
 	client := redis.NewClient(&own)
 	client.AddHook(demoted)
 	return client
+}
+
+// NoMaintenance turns off maintenance notifications, which only Redis Enterprise has. Without a type of endpoint,
+// go-redis 9.22 would still look up the host whenever it creates a client, and block for up to 2 s.
+func NoMaintenance() *maintnotifications.Config {
+	return &maintnotifications.Config{Mode: maintnotifications.ModeDisabled, EndpointType: maintnotifications.EndpointTypeNone}
 }
 
 type dialFunc = func(ctx context.Context, network, addr string) (net.Conn, error)

@@ -4,7 +4,6 @@ import (
 	"context"
 
 	"github.com/redis/go-redis/v9"
-	"github.com/redis/go-redis/v9/maintnotifications"
 
 	"github.com/compozy/temporal-redis/internal/connection/redislog"
 )
@@ -48,7 +47,7 @@ func separateOptions(o redis.Options) *redis.Options {
 	o.PushNotificationProcessor = nil
 	o.ClientSideCache = nil
 	o.ClientSideCacheConfig = nil
-	o.MaintNotificationsConfig = &maintnotifications.Config{Mode: maintnotifications.ModeDisabled}
+	o.MaintNotificationsConfig = NoMaintenance()
 	return &o
 }
 
