@@ -30,6 +30,7 @@ type batch struct {
 	concurrency int            // defaults to 20
 	beside      func(ctx context.Context, p *mock.Provider, redis *memoryStore)
 
+	runs     int // their mean counts, where the jitter of backoffs decides much; 0 means one
 	within   time.Duration
 	rejected float64 // the highest share
 }
@@ -82,16 +83,16 @@ func TestTransport_keeps_to_the_rules_of_each_provider(t *testing.T) {
 		},
 		"no headers": {
 			account: with(claude, func(a *mock.Account) { a.IsSilent = true }),
-			calls:   220, shapes: []mock.Request{read}, within: 175 * time.Second, rejected: 0.35,
+			calls:   220, shapes: []mock.Request{read}, runs: 6, within: 175 * time.Second, rejected: 0.33,
 		},
 		"another program uses half the key": {
 			account: claude, calls: 180, shapes: []mock.Request{read}, beside: neighbor, within: 270 * time.Second, rejected: 0.02,
 		},
 		"overloaded for a minute": {
-			account: claude, calls: 80, shapes: []mock.Request{read}, beside: trouble(529), within: 100 * time.Second, rejected: 0.35,
+			account: claude, calls: 80, shapes: []mock.Request{read}, beside: trouble(529), runs: 8, within: 92 * time.Second, rejected: 0.33,
 		},
 		"a spend cap for a minute": {
-			account: claude, calls: 80, shapes: []mock.Request{read}, beside: trouble(429), within: 100 * time.Second, rejected: 0.35,
+			account: claude, calls: 80, shapes: []mock.Request{read}, beside: trouble(429), runs: 8, within: 92 * time.Second, rejected: 0.33,
 		},
 		"Redis hangs for a minute": {
 			account: claude, calls: 200, shapes: []mock.Request{read}, beside: outage(hangs), within: 155 * time.Second, rejected: 0.02,
@@ -102,12 +103,29 @@ func TestTransport_keeps_to_the_rules_of_each_provider(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			synctest.Test(t, b.run)
+			b.check(t)
 		})
 	}
 }
 
-func (b batch) run(t *testing.T) {
+func (b batch) check(t *testing.T) {
+	var took time.Duration
+	var rejected float64
+	runs := max(b.runs, 1)
+	for range runs {
+		synctest.Test(t, func(t *testing.T) {
+			d, share := b.run(t)
+			took, rejected = took+d/time.Duration(runs), rejected+share/float64(runs)
+		})
+	}
+	t.Logf("took %v, %.1f %% rejected", took.Round(time.Second), 100*rejected)
+	if took > b.within || rejected > b.rejected {
+		t.Errorf("want at most %v and %.0f %%", b.within, 100*b.rejected)
+	}
+}
+
+// run returns how long the calls took, and the share of requests that were rejected.
+func (b batch) run(t *testing.T) (took time.Duration, rejected float64) {
 	provider, redis := mock.New(b.account), newMemoryStore()
 	workers := []*process{newProcess(t, redis), newProcess(t, redis)}
 	client := provider.Client()
@@ -130,7 +148,7 @@ func (b batch) run(t *testing.T) {
 		})
 	}
 	permits.Wait()
-	took := time.Since(start)
+	took = time.Since(start)
 	stop()
 	beside.Wait()
 
@@ -140,11 +158,7 @@ func (b batch) run(t *testing.T) {
 			rejections++
 		}
 	}
-	rejected := float64(rejections) / float64(rejections+b.calls)
-	t.Logf("took %v, %.1f %% rejected", took.Round(time.Second), 100*rejected)
-	if took > b.within || rejected > b.rejected {
-		t.Errorf("want at most %v and %.0f %%", b.within, 100*b.rejected)
-	}
+	return took, float64(rejections) / float64(rejections+b.calls)
 }
 
 func (b batch) backlog() <-chan mock.Request {

@@ -173,7 +173,7 @@ func TestRejections_that_are_not_the_accounts_slow_nobody_else(t *testing.T) {
 		"1 hopeless call":     {lasts: 5 * minutes, callers: 20, latency: 2, hopeless: 1, used: 0.95, rejected: 0.05},
 		"5 hopeless calls":    {lasts: 5 * minutes, callers: 20, latency: 2, hopeless: 5, used: 0.95, rejected: 0.1},
 		"with Retry-After 5":  {lasts: 5 * minutes, callers: 20, latency: 2, hopeless: 5, retryAfter: 5, used: 0.95, rejected: 0.1},
-		"beside 2 sound ones": {lasts: 5 * minutes, callers: 2, latency: 2, hopeless: 5, used: 0.7, rejected: 0.55},
+		"beside 2 sound ones": {lasts: 5 * minutes, callers: 2, latency: 2, hopeless: 5, runs: 12, used: 0.7, rejected: 0.55},
 	})
 }
 
@@ -183,7 +183,7 @@ func TestLimits_without_headers_are_found_by_rejections(t *testing.T) {
 	simulate(t, map[string]simulation{
 		"an outage of a minute": {lasts: 5 * minutes, callers: 30, latency: 2, outage: minutes, used: 0.9, rejected: 0.03},
 		"1 a second": {
-			lasts: 10 * minutes, callers: 50, latency: 2, limiter: tokenBucket(1, 60, false), allowance: 660, used: 0.9, rejected: 0.35,
+			lasts: 10 * minutes, callers: 50, latency: 2, limiter: tokenBucket(1, 60, false), runs: 4, allowance: 660, used: 0.9, rejected: 0.35,
 		},
 		"10 a second, no burst": {
 			lasts: long, callers: 100, latency: 0.5, limiter: tokenBucket(10, 1, false), allowance: 1200, used: 0.6, rejected: 0.35,
@@ -192,13 +192,13 @@ func TestLimits_without_headers_are_found_by_rejections(t *testing.T) {
 			lasts: long, callers: 100, latency: 0.5, limiter: tokenBucket(10, 10, false), allowance: 1210, used: 0.9, rejected: 0.35,
 		},
 		"10 a second, for 20 s": {
-			lasts: 20 * second, callers: 40, latency: 0.05, limiter: tokenBucket(10, 10, false), allowance: 210, used: 0.8, rejected: 0.35,
+			lasts: 20 * second, callers: 40, latency: 0.05, limiter: tokenBucket(10, 10, false), runs: 4, allowance: 210, used: 0.8, rejected: 0.35,
 		},
 		"10 a second, for 20 s, with errors": {
-			lasts: 20 * second, callers: 40, latency: 0.05, errors: 0.1, limiter: tokenBucket(10, 10, false), allowance: 189, used: 0.8, rejected: 0.42,
+			lasts: 20 * second, callers: 40, latency: 0.05, errors: 0.1, limiter: tokenBucket(10, 10, false), runs: 4, allowance: 189, used: 0.8, rejected: 0.42,
 		},
 		"10 a second, for 20 s, with Retry-After": {
-			lasts: 20 * second, callers: 40, latency: 0.05, limiter: tokenBucket(10, 10, true), allowance: 210, used: 0.8, rejected: 0.35,
+			lasts: 20 * second, callers: 40, latency: 0.05, limiter: tokenBucket(10, 10, true), runs: 4, allowance: 210, used: 0.8, rejected: 0.35,
 		},
 		"10 a second, with a hopeless call": {
 			lasts: long, callers: 100, latency: 0.5, hopeless: 1, limiter: tokenBucket(10, 10, false), allowance: 1210, used: 0.9, rejected: 0.35,
@@ -217,7 +217,7 @@ func TestLimits_without_headers_are_found_by_rejections(t *testing.T) {
 		},
 		"10 concurrently": {lasts: long, callers: 50, latency: 1, limiter: concurrently(10), allowance: 1200, used: 0.75, rejected: 0.35},
 		"8 concurrently, for 20 s": {
-			lasts: 20 * second, callers: 40, latency: 0.25, limiter: concurrently(8), allowance: 640, used: 0.7, rejected: 0.35,
+			lasts: 20 * second, callers: 40, latency: 0.25, limiter: concurrently(8), runs: 4, allowance: 640, used: 0.7, rejected: 0.35,
 		},
 	})
 }
