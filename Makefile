@@ -27,6 +27,13 @@ WORKFLOWCHECK := $(CURDIR)/bin/workflowcheck
 RELEASE := d658cb84
 STAGES := MAKE="$(MAKE)" scripts/stages.sh
 
+# A first run spends most of its time in the compiler. Without debug information and inlining, and with
+# fewer garbage collections, that takes about half as long. What is measured or installed is built as usual.
+QUICK := deps-demo demo batch deps-test deps-lint lint api-check tests
+$(QUICK): export GOFLAGS := $(GOFLAGS) '-gcflags=all=-dwarf=false -l' -gcflags=std=-dwarf=false
+deps-demo deps-test deps-lint lint: export GOGC := 300
+deps-demo deps-test deps-lint lint: export GOMEMLIMIT := 3GiB
+
 # in-modules COMMAND: runs it in each module, up to the first failure.
 in-modules = @for module in $(MODULES); do \
 	echo "[$$module] $(strip $(1))"; \
@@ -106,7 +113,8 @@ $(LINT) $(WORKFLOWCHECK): tools/lint/go.mod tools/lint/go.sum
 
 ##@ Checks
 
-# The linters see all modules as one: what these share is then analysed once.
+# The linters see all modules as one: what these share is then analyzed once. The tests reuse what
+# was compiled for the linters, as long as no other module requires a newer version than go.mod does.
 .build/go.work: $(MODULES:%=%/go.mod)
 	@mkdir -p .build && rm -f $@ && cd .build && GOWORK=$(CURDIR)/$@ go work init $(MODULES:%=../%)
 

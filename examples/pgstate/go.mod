@@ -5,7 +5,7 @@ go 1.26.0
 replace github.com/compozy/temporal-redis => ../..
 
 require (
-	github.com/compozy/temporal-redis v0.0.0-00010101000000-000000000000
+	github.com/compozy/temporal-redis v0.0.0
 	github.com/jackc/pgx/v5 v5.13.0
 	github.com/prometheus/client_golang v1.23.2
 	github.com/redis/go-redis/v9 v9.22.0

@@ -29,7 +29,9 @@ func build(ctx context.Context, dir, program string, progress io.Writer) error {
 		return fmt.Errorf("devserver: go list in %s: %w", toolsDir, err)
 	}
 
-	cmd := exec.CommandContext(ctx, "go", "build", "-v", "-mod=readonly", "-trimpath", "-ldflags=-s -w", "-o", program, cliPackage)
+	// Benchmarks use this server, so it is optimized whatever GOFLAGS says.
+	cmd := exec.CommandContext(ctx, "go", "build", "-v", "-mod=readonly", "-trimpath", "-gcflags=all=-dwarf=false", "-ldflags=-s -w",
+		"-o", program, cliPackage)
 	cmd.Dir = dir
 	output, err := cmd.StderrPipe()
 	if err != nil {
