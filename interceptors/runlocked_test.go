@@ -201,19 +201,23 @@ func TestHoldsAndActivitiesOfOneNameExcludeEachOther(t *testing.T) {
 	}
 }
 
+// It has a name, since the SDK takes all closures that the compiler calls "func1" for the same workflow.
+func takeAPermitForAnHour(ctx workflow.Context, permits int) error {
+	return underLimit("acme", permits)(ctx, func(ctx workflow.Context) error { return workflow.Sleep(ctx, time.Hour) })
+}
+
 func TestManyWorkflowsWaitForAHoldWithFewAttempts(t *testing.T) {
 	t.Parallel()
 	const workflows, permits = 30, 3
 	env := testsuite.NewWorkflowEnvironment(t, testsuite.Options{})
 	var attempts atomic.Int32
 	env.SetOnActivityStartedListener(func(*activity.Info, context.Context, converter.EncodedValues) { attempts.Add(1) })
-	takesAnHour := underLimit("acme", permits).around(func(ctx workflow.Context) error { return workflow.Sleep(ctx, time.Hour) })
-	env.RegisterWorkflowWithOptions(takesAnHour, workflow.RegisterOptions{Name: "import"})
+	env.RegisterWorkflow(takeAPermitForAnHour)
 	began := env.Now()
 	err := runSteps(env, doNothing, func(ctx workflow.Context) (err error) {
 		var children []workflow.Future
 		for range workflows {
-			children = append(children, workflow.ExecuteChildWorkflow(ctx, "import"))
+			children = append(children, workflow.ExecuteChildWorkflow(ctx, takeAPermitForAnHour, permits))
 		}
 		for _, child := range children {
 			err = errors.Join(err, child.Get(ctx, nil))
