@@ -60,8 +60,10 @@ demo: deps-demo ## an order that goes through an outage of Redis, live in the te
 	@mkdir -p .build && go build -o .build/ ./examples/demo ./examples/order
 	@$(BOUND) .build/demo $(ARGS)
 
+# Later stages find their modules downloaded, or else report what is wrong.
 .PHONY: test
-test: ## the linter and the tests, in minutes; CI runs it
+test: prerequisites ## the linter and the tests, in minutes; CI runs it
+	@$(BOUND) sh -c 'for module in tools/lint $(MODULES); do go -C $$module mod download; done' >/dev/null 2>&1 &
 	@$(STAGES) deps-test lint tests
 
 ##@ Another example
@@ -150,9 +152,11 @@ tidy-check: prerequisites ## go.mod and go.sum say what the code needs
 # Go reruns only tests whose code has changed. Most of them wait for servers: more of them
 # than there are processors run concurrently. On a busy machine, workflow code then takes over a
 # second, which the SDK takes for a deadlock without TEMPORAL_DEBUG.
+# The other modules are compiled whenever the tests of this one leave a processor idle.
 .PHONY: tests
 tests: export TEMPORAL_DEBUG := 1
 tests: prerequisites ## unit tests, and tests on real servers: Redis, a Cluster, Temporal, PostgreSQL
+	@$(BOUND) nice -n 19 sh -c 'for module in $(filter-out .,$(MODULES)); do go -C $$module list -export -test -tags integration ./...; done' >/dev/null 2>&1 &
 	@$(SERVERS) scripts/tests.sh -tags integration -parallel 8
 
 # The packages whose state changes concurrently: locks, limits, accounts, and the path of a wait.

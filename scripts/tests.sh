@@ -8,6 +8,6 @@ cd "$(dirname "$0")/.."
 # server that stalls for a second loses the tasks that it is handing out. The linter runs vet.
 code=0
 for module in . bench examples/pgstate migrate browser; do
-	(cd "$module" && go test -vet=off -toolexec 'env GOGC=300 nice' "$@" ./... | { grep --line-buffered -v 'no test files' || true; }) || code=1
+	(cd "$module" && go test -vet=off -toolexec 'env GOGC=300 nice' "$@" ./... | { grep --text --line-buffered -v 'no test files' || true; }) || code=1
 done
 exit $code
