@@ -52,11 +52,13 @@ func noSteps(workflow.Context) error { return nil }
 // runSteps runs a workflow whose activity "act" has three attempts, and returns its error.
 func runSteps(env *testsuite.WorkflowEnvironment, code func(context.Context) error, fn steps) error {
 	env.RegisterActivityWithOptions(code, activity.RegisterOptions{Name: "act"})
-	env.ExecuteWorkflow(func(ctx workflow.Context) error {
+	// By name, since the SDK takes all closures that the compiler calls "func1" for the same workflow.
+	env.RegisterWorkflowWithOptions(func(ctx workflow.Context) error {
 		return fn(workflow.WithActivityOptions(ctx, workflow.ActivityOptions{
 			StartToCloseTimeout: time.Minute, RetryPolicy: &temporal.RetryPolicy{MaximumAttempts: 3},
 		}))
-	})
+	}, workflow.RegisterOptions{Name: "steps"})
+	env.ExecuteWorkflow("steps")
 	return env.GetWorkflowError()
 }
 
@@ -201,23 +203,19 @@ func TestHoldsAndActivitiesOfOneNameExcludeEachOther(t *testing.T) {
 	}
 }
 
-// It has a name, since the SDK takes all closures that the compiler calls "func1" for the same workflow.
-func takeAPermitForAnHour(ctx workflow.Context, permits int) error {
-	return underLimit("acme", permits)(ctx, func(ctx workflow.Context) error { return workflow.Sleep(ctx, time.Hour) })
-}
-
 func TestManyWorkflowsWaitForAHoldWithFewAttempts(t *testing.T) {
 	t.Parallel()
 	const workflows, permits = 30, 3
 	env := testsuite.NewWorkflowEnvironment(t, testsuite.Options{})
 	var attempts atomic.Int32
 	env.SetOnActivityStartedListener(func(*activity.Info, context.Context, converter.EncodedValues) { attempts.Add(1) })
-	env.RegisterWorkflow(takeAPermitForAnHour)
+	takesAnHour := underLimit("acme", permits).around(func(ctx workflow.Context) error { return workflow.Sleep(ctx, time.Hour) })
+	env.RegisterWorkflowWithOptions(takesAnHour, workflow.RegisterOptions{Name: "import"})
 	began := env.Now()
 	err := runSteps(env, doNothing, func(ctx workflow.Context) (err error) {
 		var children []workflow.Future
 		for range workflows {
-			children = append(children, workflow.ExecuteChildWorkflow(ctx, takeAPermitForAnHour, permits))
+			children = append(children, workflow.ExecuteChildWorkflow(ctx, "import"))
 		}
 		for _, child := range children {
 			err = errors.Join(err, child.Get(ctx, nil))
