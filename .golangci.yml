@@ -1,4 +1,4 @@
-# Run by `make lint`, which builds the pinned version from tools/lint.
+# Run by `make lint`, which installs the version that tools/lint pins.
 version: "2"
 
 run:

@@ -63,7 +63,7 @@ demo: deps-demo ## an order that goes through an outage of Redis, live in the te
 # Later stages find their modules downloaded, or else report what is wrong.
 .PHONY: test
 test: prerequisites ## the linter and the tests, in minutes; CI runs it
-	@$(BOUND) sh -c 'for module in tools/lint $(MODULES); do go -C $$module mod download; done' >/dev/null 2>&1 &
+	@$(BOUND) sh -c 'for module in $(MODULES); do go -C $$module mod download; done' >/dev/null 2>&1 &
 	@$(STAGES) deps-test lint tests
 
 ##@ Another example
@@ -103,15 +103,10 @@ deps-browser: prerequisites ## find or install what the tests of the page need: 
 	@scripts/deps.sh chromium
 
 .PHONY: deps-lint
-deps-lint: prerequisites $(LINT) $(WORKFLOWCHECK) ## build the pinned linters into bin/
+deps-lint: prerequisites $(LINT) $(WORKFLOWCHECK) ## install the pinned linters into bin/
 
-$(LINT): TOOL := github.com/golangci/golangci-lint/v2/cmd/golangci-lint
-$(WORKFLOWCHECK): TOOL := go.temporal.io/sdk/contrib/tools/workflowcheck
 $(LINT) $(WORKFLOWCHECK): tools/lint/go.mod tools/lint/go.sum
-	@mkdir -p bin
-	@echo "building $(@F) from $(<D) (up to two minutes)"
-	@cd $(<D) && go build -mod=readonly -trimpath -ldflags='-s -w' -o "$@.tmp" $(TOOL)
-	@mv -f "$@.tmp" "$@"
+	@scripts/linter.sh $(@F)
 
 ##@ Checks
 

@@ -292,6 +292,6 @@ func TestNotificationSystem_Close_cancels_subscriptions(t *testing.T) {
 }
 
 func awaitClose(messages <-chan hostMessage) {
-	for range messages {
+	for range messages { //nolint:revive // it drains the channel
 	}
 }

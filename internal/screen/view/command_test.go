@@ -30,7 +30,7 @@ func TestCommand_gives_a_shell_exactly_the_name_in_printable_characters(t *testi
 	pieces := []string{"a", "7", " ", "  ", "'", `"`, `\`, "$", "`", "!", "*", ";", "#", "~", "\n", "\r", "\t", "\x03", "\x1b[201~", "\x7f",
 		"\u0085", "\u00a0", "\u202e", "\u2028", "\xff", "注"}
 	random := rand.New(rand.NewPCG(1, 2))
-	script := `function temporal-redis { printf '%s\0' "$#" "$2"; }` + "\n"
+	script := []string{`function temporal-redis { printf '%s\0' "$#" "$2"; }`}
 	var want []string
 	for range 500 {
 		name := ""
@@ -41,13 +41,13 @@ func TestCommand_gives_a_shell_exactly_the_name_in_printable_characters(t *testi
 		if strings.Contains(line, "  ") || strings.ContainsFunc(line, func(r rune) bool { return !strconv.IsPrint(r) }) {
 			t.Fatalf("%q: got %q; want printable characters and single spaces", name, line)
 		}
-		script += line + "\n"
+		script = append(script, line)
 		want = append(want, "2", name)
 	}
 
 	shell := exec.CommandContext(t.Context(), "bash")
 	shell.Dir = t.TempDir()
-	shell.Stdin = strings.NewReader(script)
+	shell.Stdin = strings.NewReader(strings.Join(script, "\n"))
 	output, err := shell.CombinedOutput()
 	if got := strings.Split(strings.TrimSuffix(string(output), "\x00"), "\x00"); err != nil || !slices.Equal(got, want) {
 		t.Errorf("got the arguments %q, %v; want %q", got, err, want)
