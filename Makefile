@@ -176,7 +176,7 @@ nightly: ## everything else, two hours: races, all set-ups of Redis, long outage
 # One package at a time: some tests need the throughput of the whole machine.
 .PHONY: race
 race: export TEMPORAL_DEBUG := 1
-race: prerequisites ## all tests under the race detector, also on other deployments of Redis
+race: deps-test deps-race deps-alerts deps-browser ## all tests under the race detector, also on other deployments of Redis
 	@$(SERVERS) scripts/tests.sh -count=1 -tags integration,nightly -race -p 1 -parallel 4 -timeout 30m -skip $(SCALE)
 
 # Each workflow task replays the history from its start: what is not deterministic shows.
