@@ -159,13 +159,14 @@ CONCURRENT := ./locking ./interceptors ./internal/accounts ./internal/limits ./i
 .PHONY: race-quick
 race-quick: export TEMPORAL_DEBUG := 1
 race-quick: export CGO_ENABLED := 1
-race-quick: deps-test deps-race ## the race detector on locks, limits, accounts and waits; CI runs it
+race-quick: deps-race deps-test ## the race detector on locks, limits, accounts and waits; CI runs it
 	@$(SERVERS) go test -vet=off -race -tags integration -parallel 4 $(CONCURRENT)
 
 ##@ Once a night
 
 SEED ?= $(shell date +%s)
 nightly: export SEED := $(SEED)
+# So deps-race comes first: with this, even deps-test needs a C compiler.
 race cold: export CGO_ENABLED := 1
 
 .PHONY: nightly
@@ -176,13 +177,13 @@ nightly: ## everything else, two hours: races, all set-ups of Redis, long outage
 # One package at a time: some tests need the throughput of the whole machine.
 .PHONY: race
 race: export TEMPORAL_DEBUG := 1
-race: deps-test deps-race deps-alerts deps-browser ## all tests under the race detector, also on other deployments of Redis
+race: deps-race deps-test deps-browser ## all tests under the race detector, also on other deployments of Redis
 	@$(SERVERS) scripts/tests.sh -count=1 -tags integration,nightly -race -p 1 -parallel 4 -timeout 30m -skip $(SCALE)
 
 # Each workflow task replays the history from its start: what is not deterministic shows.
 .PHONY: cold
 cold: export TEMPORAL_REDIS_TEST_STICKY := 0
-cold: prerequisites ## tests with workflows again, without Temporal's sticky cache
+cold: deps-race deps-test ## tests with workflows again, without Temporal's sticky cache
 	@$(SERVERS) go test -count=1 -tags integration,nightly -parallel 4 -timeout 30m -skip $(SCALE) ./internal/e2e ./worker
 
 # It needs the whole machine for five minutes, even without the race detector.

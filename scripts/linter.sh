@@ -6,13 +6,14 @@ cd "$(dirname "$0")/.."
 mkdir -p bin
 dir=$(mktemp -d "$PWD/bin/.linter-XXXXXX")
 trap 'rm -rf "$dir"' EXIT
+trap 'exit 130' INT
 
 # conda-forge's build saves a minute and a half. It cannot read the standard library of a newer Go than its own.
 install_from_conda_forge() {
 	local version go
 	version=$(sed -n 's|.*/golangci-lint/v2 v\([0-9.]*\).*|\1|p' tools/lint/go.mod)
 	go=$(go env GOVERSION | cut -d . -f 1,2)
-	timeout 60 micromamba create --quiet --yes --prefix "$dir/conda" --override-channels --channel conda-forge --no-deps \
+	timeout --foreground 60 micromamba create --quiet --yes --prefix "$dir/conda" --override-channels --channel conda-forge --no-deps \
 		"golangci-lint==$version" >/dev/null 2>&1 &&
 		[[ $("$dir/conda/bin/golangci-lint" version) == *"built with $go"* ]]
 }
