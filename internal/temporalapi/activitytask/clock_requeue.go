@@ -3,6 +3,7 @@ package activitytask
 import (
 	"cmp"
 	"context"
+	"errors"
 	"math"
 	"time"
 
@@ -249,7 +250,7 @@ func (c *Clock) Waker(delay time.Duration) (_ time.Duration, wake func(due time.
 			select {
 			case <-reported:
 				_, err := s.getOptions(ctx) // after an error it returns when it is due
-				done(isGone(err))
+				done(isGone(err) && !errors.Is(err, errClientClosed))
 			case <-ctx.Done():
 				done(false)
 			}

@@ -83,6 +83,18 @@ func TestReport_is_sent_after_a_requeue_that_used_up_its_time(t *testing.T) {
 	})
 }
 
+func TestWaker_does_not_take_a_closed_client_for_a_closed_workflow(t *testing.T) {
+	t.Parallel()
+	c := &Clock{server: closedServer(t), reported: make(chan struct{})}
+	close(c.reported)
+	delay, wake := c.Waker(time.Hour)
+	done := make(chan bool)
+	wake(time.Now().Add(delay), func(isGone bool) { done <- isGone })
+	if <-done {
+		t.Error("the workflow counts as gone, so its other waiters would lose their places")
+	}
+}
+
 func TestWaker_leaves_half_of_schedule_to_start(t *testing.T) {
 	t.Parallel()
 	const sec, minute = time.Second, time.Minute

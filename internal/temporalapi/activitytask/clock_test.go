@@ -218,17 +218,22 @@ func TestClock_ends_the_attempt_after_its_time_and_its_waits(t *testing.T) {
 	}
 }
 
-func TestRequestsForTimeEndWhenTheClientIsClosed(t *testing.T) {
-	t.Parallel()
+// closedServer returns a server whose client is closed.
+func closedServer(t *testing.T) *server {
+	t.Helper()
 	conn, err := grpc.NewClient("passthrough:///unused", grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
 		t.Fatal(err)
 	}
 	_ = conn.Close()
+	return &server{service: workflowservice.NewWorkflowServiceClient(conn), conn: conn}
+}
+
+func TestRequestsForTimeEndWhenTheClientIsClosed(t *testing.T) {
+	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), requestTimeout)
 	defer cancel()
-	s := &server{service: workflowservice.NewWorkflowServiceClient(conn), conn: conn}
-	if _, err := s.getOptions(ctx); !isFinal(err) || isRejection(err) {
+	if _, err := closedServer(t).getOptions(ctx); !isFinal(err) || isRejection(err) {
 		t.Errorf("got %v; want an error that is neither retried nor logged", err)
 	}
 }
