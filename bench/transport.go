@@ -167,7 +167,7 @@ type caller struct{ registry *accounts.Registry }
 func (c caller) Accounts() *accounts.Registry { return c.registry }
 func (caller) Priority() int                  { return 3 }
 func (caller) NoteReset(time.Time)            {}
-func (caller) NoteGivenUp()                   {}
+func (caller) NoteCanceled()                  {}
 func (c caller) BeginWait() accounts.Wait     { return c }
 func (caller) Report(accounts.Forecast)       {}
 func (caller) Stopped() <-chan struct{}       { return nil }

@@ -65,7 +65,7 @@ func (a *accountWaiter) noteReturn(err error) error {
 	return context.Cause(a.code)
 }
 
-func (a *accountWaiter) NoteGivenUp() {
+func (a *accountWaiter) NoteCanceled() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.wasCanceled = temporal.IsCanceledError(context.Cause(a.code))

@@ -2,6 +2,7 @@ package accounts
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"net/http"
@@ -125,7 +126,9 @@ func (c *call) giveUp(why error) (*http.Response, error) {
 		c.noteReset(time.Until(usedUp.reset))
 	}
 	if c.rejection != nil {
-		c.caller.NoteGivenUp()
+		if errors.Is(why, context.Canceled) {
+			c.caller.NoteCanceled()
+		}
 		return c.rejection, nil // the provider's own words help more
 	}
 	closeBody(c.request)

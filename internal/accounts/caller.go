@@ -16,8 +16,8 @@ type Caller interface {
 	// NoteReset is called when a request fails because a limit is used up until that time, and with the zero time
 	// when a request succeeds.
 	NoteReset(time.Time)
-	// NoteGivenUp is called when a request stops waiting, and gets its last rejection instead of an error.
-	NoteGivenUp()
+	// NoteCanceled is called when a request is canceled while it waits, and gets its last rejection instead of an error.
+	NoteCanceled()
 }
 
 // Wait is one wait of a Caller.

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -103,6 +104,7 @@ type process struct {
 	log      *telemetrytest.Log
 	gatherer prometheus.Gatherer
 	stopped  chan struct{}
+	canceled atomic.Int32 // the requests that were noted as such
 
 	mu        sync.Mutex
 	forecasts []Forecast
@@ -167,7 +169,7 @@ func (a attempt) Report(f Forecast) {
 	}
 }
 
-func (attempt) NoteGivenUp() {}
+func (a attempt) NoteCanceled() { a.canceled.Add(1) }
 
 func (a attempt) NoteReset(at time.Time) {
 	a.mu.Lock()

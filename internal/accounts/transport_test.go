@@ -295,6 +295,24 @@ func TestRetryAfter_of_a_limits_first_response_is_not_cut_short(t *testing.T) {
 	})
 }
 
+// Cleanup after a cancellation has a context of its own, and its failure must not pass for that cancellation.
+func TestRejected_request_counts_as_canceled_only_if_that_ended_its_wait(t *testing.T) {
+	inScene(t, func(s *scene) {
+		s.script(status(429, "Retry-After: 60"), status(429, "Retry-After: 60"))
+		cleanup, stop := context.WithTimeout(s.Context(), 3*time.Second)
+		defer stop()
+		s.want(request(s.a.activity(cleanup, normal), "times out", 10), 429)
+
+		work, cancel := context.WithCancel(s.Context())
+		time.AfterFunc(3*time.Second, cancel)
+		s.want(request(s.b.activity(work, normal), "is canceled", 10), 429)
+
+		if a, b := s.a.canceled.Load(), s.b.canceled.Load(); a != 0 || b != 1 {
+			s.Errorf("got %d cancellations for the timeout and %d for the cancellation; want 0 and 1", a, b)
+		}
+	})
+}
+
 func TestResponse_streams_through(t *testing.T) {
 	inScene(t, func(s *scene) {
 		stream, provider := io.Pipe()
