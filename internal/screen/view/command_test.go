@@ -33,10 +33,11 @@ func TestCommand_gives_a_shell_exactly_the_name_in_printable_characters(t *testi
 	script := []string{`function temporal-redis { printf '%s\0' "$#" "$2"; }`}
 	var want []string
 	for range 500 {
-		name := ""
-		for range 1 + random.IntN(6) {
-			name += pieces[random.IntN(len(pieces))]
+		parts := make([]string, 1+random.IntN(6))
+		for i := range parts {
+			parts[i] = pieces[random.IntN(len(pieces))]
 		}
+		name := strings.Join(parts, "")
 		line := Command("locks", []string{name})
 		if strings.Contains(line, "  ") || strings.ContainsFunc(line, func(r rune) bool { return !strconv.IsPrint(r) }) {
 			t.Fatalf("%q: got %q; want printable characters and single spaces", name, line)
