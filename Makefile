@@ -23,6 +23,7 @@ TEMPORAL := mkdir -p .build && go build -o .build/install ./internal/testinfra/d
 SERVERS := mkdir -p .build && go build -o .build/testservers ./internal/testinfra/testservers && $(BOUND) .build/testservers
 LINT := $(CURDIR)/bin/golangci-lint
 WORKFLOWCHECK := $(CURDIR)/bin/workflowcheck
+WORKFLOWCHECK_PACKAGE := go.temporal.io/sdk/contrib/tools/workflowcheck
 # The commit of the last release. `make api` lists its exported API, which `make lint` then protects.
 RELEASE := d658cb84
 STAGES := MAKE="$(MAKE)" scripts/stages.sh
@@ -63,7 +64,8 @@ demo: deps-demo ## an order that goes through an outage of Redis, live in the te
 # Later stages find their modules downloaded, or else report what is wrong.
 .PHONY: test
 test: prerequisites ## the linter and the tests, in minutes; CI runs it
-	@$(BOUND) sh -c 'for module in $(MODULES); do go -C $$module mod download; done' >/dev/null 2>&1 &
+	@$(BOUND) sh -c 'go -C tools/lint list -deps $(WORKFLOWCHECK_PACKAGE); \
+		for module in $(MODULES); do go -C $$module mod download; done' >/dev/null 2>&1 &
 	@$(STAGES) deps-test lint tests
 
 ##@ Another example
@@ -105,8 +107,10 @@ deps-browser: prerequisites ## find or install what the tests of the page need: 
 .PHONY: deps-lint
 deps-lint: prerequisites $(LINT) $(WORKFLOWCHECK) ## install the pinned linters into bin/
 
-$(LINT) $(WORKFLOWCHECK): tools/lint/go.mod tools/lint/go.sum
-	@scripts/linter.sh $(@F)
+$(LINT): tools/lint/go.mod tools/lint/go.sum
+	@scripts/linter.sh github.com/golangci/golangci-lint/v2/cmd/golangci-lint
+$(WORKFLOWCHECK): tools/lint/go.mod tools/lint/go.sum
+	@scripts/linter.sh $(WORKFLOWCHECK_PACKAGE)
 
 ##@ Checks
 

@@ -1,8 +1,9 @@
 #!/usr/bin/env bash
 # Puts a linter into bin/, in the version that tools/lint/go.mod pins.
-# usage: scripts/linter.sh golangci-lint|workflowcheck   (from make)
+# usage: scripts/linter.sh PACKAGE   (from make)
 set -euo pipefail
 cd "$(dirname "$0")/.."
+name=${1##*/}
 mkdir -p bin
 dir=$(mktemp -d "$PWD/bin/.linter-XXXXXX")
 trap 'rm -rf "$dir"' EXIT
@@ -18,11 +19,11 @@ install_from_conda_forge() {
 		[[ $("$dir/conda/bin/golangci-lint" version) == *"built with $go"* ]]
 }
 
-if [ "$1" = golangci-lint ] && install_from_conda_forge; then
-	echo "installed $1 from conda-forge"
-	cp "$dir/conda/bin/$1" "$dir/$1"
+if [ "$name" = golangci-lint ] && install_from_conda_forge; then
+	echo "installed $name from conda-forge"
+	cp "$dir/conda/bin/$name" "$dir/$name"
 else
-	echo "building $1 from tools/lint (up to two minutes)"
-	go -C tools/lint build -mod=readonly -ldflags='-s -w' -o "$dir/$1" "$(go -C tools/lint list tool | grep "/$1$")"
+	echo "building $name from tools/lint (up to two minutes)"
+	go -C tools/lint build -mod=readonly -ldflags='-s -w' -o "$dir/$name" "$1"
 fi
-mv -f "$dir/$1" bin/
+mv -f "$dir/$name" bin/
