@@ -149,7 +149,7 @@ func TestHoldersAreAllHoldsOfALimit(t *testing.T) {
 			grants[keep(t, m, hold.Claim{Name: "r", ID: id}, WithPlaces(4))] = true
 		}
 		acquire(t, m, "r", WithPlaces(4))
-		holders, err := m.holds().Holders(t.Context(), "r", 1<<30)
+		holders, err := m.holds().Holders(t.Context(), "r", 4)
 		must(t, err)
 		if len(holders) != len(grants) {
 			t.Fatalf("got %+v; want %v", holders, grants)
@@ -162,6 +162,18 @@ func TestHoldersAreAllHoldsOfALimit(t *testing.T) {
 		must(t, m.holds().Free(t.Context(), "r", holders[0].Grant))
 		acquire(t, m, "r", WithPlaces(4))
 	})
+}
+
+// This reads 20,000 permits within the timeout of one request, so it has only one master.
+func TestHoldersDoesNotReadEachPermitOfAHugeLimit(t *testing.T) {
+	t.Parallel()
+	m := startMasters(t, 1).open(t, longLeases)
+	g := keep(t, m, aClaim, WithPlaces(4))
+	holders, err := m.holds().Holders(t.Context(), aClaim.Name, 1<<30)
+	must(t, err)
+	if len(holders) != 1 || holders[0].Grant != g {
+		t.Errorf("got %+v; want %v", holders, g)
+	}
 }
 
 func TestHoldCheckRenewsItAndRestoresCopies(t *testing.T) {

@@ -80,7 +80,8 @@ type Store[Lease any] interface {
 	// Release ends a claim: it frees whatever the claim has got, and no Keep succeeds afterwards. It returns
 	// ErrNotHeld if that was not g, unless g is zero.
 	Release(ctx context.Context, c Claim, g Grant) error
-	// Holders returns the holds on a lock, or on the first permits of a limit.
+	// Holders returns the holds on a lock, or on the first permits of a limit. It finds all of them if the limit is
+	// full or has at most 10,000 permits; otherwise it may stop at a long run of free ones.
 	Holders(ctx context.Context, name string, permits int) ([]Holder, error)
 	// Free takes a hold away from its workflow. It returns ErrNotHeld if no master has it.
 	Free(ctx context.Context, name string, g Grant) error
