@@ -25,7 +25,7 @@ LINT := $(CURDIR)/bin/golangci-lint
 WORKFLOWCHECK := $(CURDIR)/bin/workflowcheck
 WORKFLOWCHECK_PACKAGE := go.temporal.io/sdk/contrib/tools/workflowcheck
 # The commit of the last release. `make api` lists its exported API, which `make lint` then protects.
-RELEASE := d658cb84
+RELEASE := a540f4e2
 STAGES := MAKE="$(MAKE)" scripts/stages.sh
 
 # A first run spends most of its time in the compiler. Without debug information and inlining, and with

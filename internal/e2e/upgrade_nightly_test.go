@@ -36,6 +36,7 @@ var releases = map[string]string{
 	"0.4.0": "c446c7c",
 	"0.5.0": "0cae431",
 	"0.6.0": "d658cb84",
+	"0.7.0": "a540f4e2",
 }
 
 // hasNamedLocks reports whether a release has WithLock and WithLimit.
