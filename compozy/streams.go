@@ -47,7 +47,7 @@ func NewStreamPublisher[ID ~string, E, V any](
 	if publisher == nil || hub == nil || o.Event == nil || o.Envelope == nil {
 		panic("compozy: NewStreamPublisher needs a publisher, a hub and both functions; see worker.Plugin.Publisher and Subscriber")
 	}
-	return &StreamPublisher[ID, E, V]{log: private.Of(publisher), hub: hub, options: o}
+	return &StreamPublisher[ID, E, V]{log: private.Of(publisher).Stream, hub: hub, options: o}
 }
 
 // streamed is the data of an event that the adapter published.

@@ -41,6 +41,8 @@
 //     events meanwhile. When it is full, it drops other events before the last status of a task. Dropped
 //     events are counted and reported to subscribers as a gap. An outage of one master of a
 //     Cluster delays only the events on that master.
+//   - Events give way before other keys do. When Redis gets full, publishers pack the logs of ended workflows,
+//     which readers do not notice. Then they delete the oldest logs, and at last keep new events in the queue.
 //   - A subscription delivers events with increasing ids, none twice, and reports missing events
 //     as a gap. After GapRestarted ids may be lower than before, and events may be repeated. It
 //     recovers by itself when connections are lost, refused or hang, and when Redis returns with
@@ -76,6 +78,9 @@ package notifier
 //	event*.go         Event, its order and its stored form. To add a field, start at event.go
 //	publisher*.go     queues events and sends them to Redis; writes the index, which lists the workflow ids
 //	log.go            the log, the snapshot and the index in Redis: appending, reading, pruning
+//	log_view.go       what a read returns
+//	pack.go           the packed form of a log
+//	reclaim*.go       packs and deletes logs when Redis gets full
 //	hub*.go           Hub: owns the connections and the readers, runs single queries, and finds gaps (hub_resume.go)
 //	reader.go         one for each workflow id: follows its log, and fills the queues of its subscriptions
 //	subscription.go   one for each consumer: a queue, and the goroutine that empties it

@@ -128,13 +128,15 @@ const (
 // Reasons of gaps.
 const (
 	// GapTrimmed means that the log does not hold the next events any more. A snapshot follows. Without a
-	// WorkflowID, it means that SubscribeAll skipped workflows because its consumer was too slow.
+	// WorkflowID, it means that SubscribeAll skipped workflows because its consumer was too slow, or that logs were
+	// deleted while it was cut off from Redis.
 	GapTrimmed = "log trimmed"
 	// GapRestarted means that the log was replaced by a new one, or lost its last events:
-	// Redis was flushed, the log expired, or a failover lost it. A snapshot follows.
+	// Redis was flushed, the log expired or was deleted to free memory, or a failover lost it. A snapshot follows,
+	// unless the gap has no Epoch: then there is no log at present.
 	GapRestarted = "log restarted"
-	// GapDropped means that a publisher dropped events, because its buffer was full or because
-	// Redis rejected them permanently. Data holds their number as {"dropped":n}. A full buffer drops
+	// GapDropped means that a publisher dropped events, because its buffer was full, or because Redis was nearly
+	// full or rejected them permanently. Data holds their number as {"dropped":n}. A full buffer drops
 	// other events before the last status of a task.
 	GapDropped = "publisher dropped events"
 )

@@ -28,6 +28,7 @@ type follower struct {
 type mail struct {
 	messages []*redis.Message
 	mustRead bool    // messages may be missing, or a subscription needs the log
+	cutOff   bool    // the connection was lost, or a read has failed
 	answered bool    // the status source has responded
 	answer   []Event // its answer
 
@@ -61,6 +62,7 @@ func (f *follower) postState(lost error) {
 		m.mustRead = true
 		m.subscribed = lost == nil
 		m.lost = lost
+		m.cutOff = true
 	})
 }
 
@@ -81,6 +83,7 @@ func (f *follower) takeMail() mail {
 	taken := f.mail
 	if f.failure != nil {
 		taken.mustRead = true // the update that failed has lost its messages
+		taken.cutOff = true
 	}
 	f.mail = mail{subscribed: taken.subscribed, lost: taken.lost}
 	return taken

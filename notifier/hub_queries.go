@@ -2,6 +2,7 @@ package notifier
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -59,6 +60,19 @@ func (h *Hub) recent(ctx context.Context, since time.Time, limit int) ([]string,
 		return nil, err
 	}
 	return append(active.Val(), ended.Val()...), nil
+}
+
+// hasDeletedSince reports whether publishers have deleted a log that may have had events after a time.
+func (h *Hub) hasDeletedSince(ctx context.Context, since time.Time) (bool, error) {
+	var until int64
+	err := h.query(ctx, "list workflows", func(ctx context.Context) (err error) {
+		until, err = h.log.client.Get(ctx, h.log.space.DeletedUntil()).Int64()
+		return err
+	})
+	if errors.Is(err, redis.Nil) {
+		return false, nil
+	}
+	return until >= since.UnixMilli(), err
 }
 
 // Read returns the events in the log of a workflow id whose ID is greater than after, oldest first,

@@ -3,8 +3,8 @@ package notifier
 import (
 	"cmp"
 	"context"
+	_ "embed" // of the script
 	"errors"
-	"fmt"
 	"maps"
 	"math/rand/v2"
 	"slices"
@@ -69,90 +69,8 @@ func (l *eventLog) reload(ctx context.Context, err error) error {
 	return err
 }
 
-// appendScript appends events to the log, updates the snapshot, and publishes the events, each with its id. It
-// returns the last id, the number of tasks in the snapshot, and 1 if a run starts or the TTL was
-// extended. In that case it also returns the number of fields in the details, otherwise 0.
-//
-// It stores progress only for tasks in the snapshot. No reader would see other progress, since the first status
-// of a task deletes it.
-//
-// Redis does not undo a script that fails. So the script can check first whether the user may run
-// its commands, and it publishes last: Redis allows PUBLISH also while it rejects writes. Commands that older
-// versions did not need go through pcall for the same reason. Only a definite denial stops the append: if the
-// check itself fails, the real commands decide. Redis 8.8 requires the right number of arguments in that check.
-// It extends the TTL of a key when less than the retention is left, so also when the key is new.
-//
-//	KEYS: counter of ids, epoch, log, snapshot, details
-//	ARGV: publish or spublish, channel, time in µs and epoch for a new log, length of the log,
-//	      retention and TTL in ms, whether to check permissions, and for each event: its body, run id,
-//	      score ("p" for progress, "" to leave the snapshot as it is) and task key; optionally the channel of
-//	      the stream, and a message for it
-const appendScript = `
-local call = redis.call
-local function id(n)
-	return string.format('%.0f', n)
-end
-
-local count = math.floor((#ARGV - 8) / 4)
-local stream, message = ARGV[4 * count + 9], ARGV[4 * count + 10]
-if ARGV[8] == '1' and redis.acl_check_cmd then
-	local needed = {
-		{'incrby', KEYS[1], '1'}, {'pexpire', KEYS[1], '1'}, {'setnx', KEYS[2], ''},
-		{'rpush', KEYS[3], ''}, {'ltrim', KEYS[3], '0', '-1'}, {'zadd', KEYS[4], '1', ''}, {'zcard', KEYS[4]},
-		{'hset', KEYS[5], '', ''}, {'hdel', KEYS[5], ''}, {ARGV[1], ARGV[2], ''}, stream and {'publish', stream, ''}}
-	for _, command in ipairs(needed) do
-		local answered, allowed = pcall(redis.acl_check_cmd, unpack(command))
-		if answered and not allowed then
-			return redis.error_reply('NOPERM this user may not run ' .. command[1] .. ' on the keys or channels of events')
-		end
-	end
-end
-
-local known = call('GET', KEYS[1])
-local before = tonumber(known or ARGV[3])
-call('INCRBY', KEYS[1], known and count or id(before + count))
-call('SETNX', KEYS[2], ARGV[4])
-local begun, bodies, last = false, {}, nil
-for i = 1, count do
-	local body, run, score, task = unpack(ARGV, 4 * i + 5, 4 * i + 8)
-	bodies[i] = body
-	if run ~= last then
-		begun, last = redis.pcall('HSETNX', KEYS[5], 'r:' .. run, id(before + i)) ~= 0 or begun, run
-	end
-	if score == 'p' then
-		if redis.pcall('ZMSCORE', KEYS[4], task)[1] ~= false then
-			call('HSET', KEYS[5], 'p:' .. task, body)
-		end
-	elseif score ~= '' then
-		local old = tonumber(redis.pcall('ZMSCORE', KEYS[4], task)[1] or 0)
-		if old < tonumber(score) then
-			call('ZADD', KEYS[4], 'GT', score, task)
-			call('HDEL', KEYS[5], id(old) .. ':' .. task, 'p:' .. task)
-		end
-		if old <= tonumber(score) then
-			call('HSET', KEYS[5], score .. ':' .. task, body)
-		end
-	end
-end
-if call('RPUSH', KEYS[3], unpack(bodies)) > tonumber(ARGV[5]) then
-	call('LTRIM', KEYS[3], '-' .. ARGV[5], -1)
-end
-for _, key in ipairs(KEYS) do
-	local left = redis.pcall('PTTL', key)
-	if type(left) ~= 'number' or left < tonumber(ARGV[6]) and left ~= -2 then
-		call('PEXPIRE', key, ARGV[7])
-		begun = true
-	end
-end
-local tasks = call('ZCARD', KEYS[4])
-local fields = begun and redis.pcall('HLEN', KEYS[5])
-for i = 1, count do
-	call(ARGV[1], ARGV[2], '{"id":' .. id(before + i) .. ',' .. string.sub(bodies[i], 2))
-end
-if stream then
-	call('PUBLISH', stream, '{"id":' .. id(before + count) .. ',' .. string.sub(message, 2))
-end
-return {before + count, tasks, begun and 1 or 0, type(fields) == 'number' and fields or 0}`
+//go:embed append.lua
+var appendScript string
 
 var appendDigest = redis.NewScript(appendScript).Hash()
 
@@ -287,103 +205,19 @@ func firstID(epoch string) (int64, bool) {
 	return n + 1, err == nil
 }
 
-// progressField is the prefix of the fields in the details hash that hold the last progress of a task.
-const progressField = "p:"
-
-// view is the content of a log at one moment.
-type view struct {
-	epoch   string            // "" when there is no log
-	seq     int64             // id of the newest entry
-	bodies  []string          // the newest entries, in the order of the log
-	states  []*entry          // the states in the snapshot that are older than these, in the order of their times
-	details map[string]string // bodies of the snapshot by field
-}
-
-// position is the point after an entry of a log. The zero value is the point before the first entry of a log that
-// does not exist yet.
-type position struct {
-	epoch string
-	id    int64
-	body  string // of the entry, if known. If the log has another body under this id, it has lost its end
-}
-
-// first returns the id of the oldest entry in the view. The ids of a log have no holes, so the k-th
-// entry from its end has the id seq-k+1.
-func (v *view) first() int64 { return v.seq - int64(len(v.bodies)) + 1 }
-
-// end returns the position after the newest entry.
-func (v *view) end() position {
-	at := position{epoch: v.epoch, id: v.seq}
-	if len(v.bodies) > 0 {
-		at.body = v.bodies[len(v.bodies)-1]
-	}
-	return at
-}
-
-// extent is how much of a log to read.
-type extent struct {
-	newest   int // number of entries; 0 for all
-	snapshot bool
-}
-
-var (
-	wholeLog  = extent{snapshot: true}
-	lastEntry = extent{newest: 1}
-)
-
 // read reads a log in one transaction.
 func (l *eventLog) read(ctx context.Context, workflowID string, part extent) (*view, error) {
-	k := l.space.Events(workflowID)
 	pipe := l.client.TxPipeline()
-	epoch := pipe.Get(ctx, k.Epoch)
-	seq := pipe.Get(ctx, k.Seq)
-	bodies := pipe.LRange(ctx, k.Log, int64(-part.newest), -1)
-	var scores *redis.ZSliceCmd
-	var details *redis.MapStringStringCmd
-	if part.snapshot {
-		scores = pipe.ZRangeWithScores(ctx, k.Snapshot, 0, -1)
-		details = pipe.HGetAll(ctx, k.Details)
-	}
+	reply := queueRead(ctx, pipe, l.space.Events(workflowID), part)
 	cmds, err := pipe.Exec(ctx)
 	err = rediserr.PipelineError(err, cmds)
 	if err != nil {
 		return nil, l.reload(ctx, err)
 	}
-
-	v := &view{epoch: epoch.Val(), bodies: bodies.Val()}
-	v.seq, _ = strconv.ParseInt(seq.Val(), 10, 64) // absent: 0
-	// If Redis has evicted one of the two, the next append starts a new log.
-	if v.seq == 0 || v.epoch == "" {
-		v.epoch = ""
-		v.bodies = nil
-	}
-	if part.snapshot {
-		v.details = details.Val()
-		v.addStates(scores.Val())
-	}
-	return v, nil
-}
-
-// addStates decodes the last status and progress of each task in the snapshot, unless the entry is among the bodies.
-func (v *view) addStates(scores []redis.Z) {
-	inLog := make(map[string]bool, len(v.bodies))
-	for _, body := range v.bodies {
-		inLog[body] = true
-	}
-	for _, z := range scores {
-		task := fmt.Sprint(z.Member)
-		statusField := strconv.FormatInt(int64(z.Score), 10) + ":" + task
-		for _, field := range []string{statusField, progressField + task} {
-			body, found := v.details[field]
-			if !found || inLog[body] {
-				continue
-			}
-			if e, err := decode(body); err == nil {
-				v.states = append(v.states, e)
-			}
-		}
-	}
-	slices.SortStableFunc(v.states, func(a, b *entry) int { return a.Time.Compare(b.Time) })
+	stored := reply.stored()
+	stored.mergePacked()
+	stored.bodies = newest(stored.bodies, part.newest)
+	return stored.view(reply.epoch.Val()), nil
 }
 
 // needsPruning reports whether a snapshot with this many tasks, and this many fields in its details, is too large. Each

@@ -50,8 +50,10 @@ type Overview struct {
 
 	lookedAt atomic.Int64 // last call of Summaries, in Unix seconds
 
-	// Only run uses this.
-	unread map[string]struct{} // ids of workflows whose log is ahead of what is known
+	// Only run uses these.
+	compared time.Time           // when the last successful comparison began
+	cutOff   bool                // messages may have been lost since
+	unread   map[string]struct{} // ids of workflows whose log is ahead of what is known
 
 	// change holds changing until OnEvent has got the events, so that these stay in order. It takes changing before mu,
 	// and frees mu before it calls OnEvent: the consumer of the events may call Summaries.
@@ -151,6 +153,7 @@ func (o *Overview) run() {
 			return
 		case <-o.lostChanged:
 			every = o.noteSubscription()
+			o.cutOff = true
 			compareNow()
 		case <-comparison.C:
 			err := o.compare()
@@ -165,6 +168,7 @@ func (o *Overview) run() {
 		case message := <-o.messages:
 			o.receive(message)
 			if o.overflow.Swap(false) {
+				o.cutOff = true
 				compareNow()
 			}
 		case <-o.mayCatchUp():

@@ -35,9 +35,30 @@ const (
 // compare brings the overview up to date with the index and the logs. It reads logs even if the search for them has
 // failed, since the failure may be that of one master of a Cluster.
 func (o *Overview) compare() error {
+	began := time.Now()
 	findErr := o.findUnread()
 	readErr := o.catchUp()
-	return cmp.Or(findErr, readErr)
+	if err := cmp.Or(findErr, readErr); err != nil {
+		o.cutOff = true
+		return err
+	}
+	if err := o.reportDeleted(); err != nil {
+		return err
+	}
+	o.compared, o.cutOff = began, false
+	return nil
+}
+
+// reportDeleted passes a gap to OnEvent if logs were deleted whose messages the overview may have missed.
+func (o *Overview) reportDeleted() error {
+	if !o.cutOff || o.compared.IsZero() || o.options.OnEvent == nil {
+		return nil
+	}
+	missed, err := o.hub.hasDeletedSince(o.ctx, o.compared)
+	if missed {
+		o.change(func() []Event { return []Event{o.hub.gap("", new(view), GapTrimmed)} })
+	}
+	return err
 }
 
 // findUnread marks the workflows that are new in the index, and those whose log ends elsewhere than it is known to.
@@ -200,7 +221,7 @@ func isWrongType(err error) bool {
 func (o *Overview) replace(workflowID string, v *view) {
 	w := o.workflowOf(v)
 	o.change(func() []Event {
-		if v.epoch == "" { // the log has expired
+		if v.epoch == "" { // the log has expired, or was deleted
 			delete(o.workflows, workflowID)
 			return nil
 		}

@@ -36,19 +36,23 @@ type Publisher interface {
 // for the same master share a round trip. During an outage it keeps up to PublisherOptions.Buffer
 // events, and waits at most 1 s between two retries. It is safe for concurrent use. Use
 // NewPublisher to create one.
+//
+// From its first event on, it also keeps the events of its Namespace and ChannelPrefix from filling a Redis that has a
+// maxmemory: it compresses those of ended workflows, and then deletes the oldest. See docs/memory.md.
 type BackgroundPublisher struct {
 	options PublisherOptions
 	sink    sink
 	tel     *telemetry.Telemetry
 	queue   *queue
 	index   *indexWriter
+	guard   *memoryGuard
 
 	ctx      context.Context // canceling it stops the senders
 	stop     context.CancelFunc
 	closing  sync.Once
 	closeErr error
 
-	streamPart
+	publisherPart
 }
 
 var _ Publisher = (*BackgroundPublisher)(nil)
@@ -91,7 +95,8 @@ func newPublisher(s sink, options PublisherOptions) (*BackgroundPublisher, error
 	p.ctx, p.stop = context.WithCancel(context.Background())
 	p.queue = newQueue(options.Buffer, tel, s.master, p.send)
 	p.index = newIndexWriter(p)
-	p.streamPart = newStreamPart(p)
+	p.guard = newMemoryGuard(s, tel)
+	p.publisherPart = newPublisherPart(p)
 	return p, nil
 }
 
@@ -115,12 +120,16 @@ func (p *BackgroundPublisher) send(l *line) {
 	busy := false
 	for p.ctx.Err() == nil {
 		p.linger(l, busy)
+		if !p.awaitMemory(l) {
+			return
+		}
 		batches := p.queue.take(l)
 		if len(batches) == 0 {
 			return
 		}
 		busy = len(batches) >= busyWorkflows
 		kept, outage := p.deliver(batches)
+		p.guard.wrote(l.master, batches)
 		p.queue.setOutage(l, outage)
 		if outage == nil {
 			retry.Failures = 0
@@ -128,6 +137,24 @@ func (p *BackgroundPublisher) send(l *line) {
 		}
 		p.awaitMaster(l, kept, &retry)
 	}
+}
+
+// awaitMemory waits until the master of a line has memory for events. It reports false if the line has ended, or the
+// publisher is closed.
+func (p *BackgroundPublisher) awaitMemory(l *line) bool {
+	const patience = time.Second // a shorter wait is no outage
+	for p.ctx.Err() == nil && !p.queue.endIfEmpty(l) {
+		admitted := p.guard.admit(p.ctx, l.master, patience)
+		if admitted.dropProgress {
+			p.queue.dropProgress(l)
+		}
+		if !admitted.wait {
+			l.tripBytes = admitted.tripBytes
+			return true
+		}
+		p.queue.setOutage(l, errNearlyFull)
+	}
+	return false
 }
 
 // busyWorkflows is the number of workflow ids in a round trip from which the next one waits for BusyLinger.
@@ -244,7 +271,8 @@ func (p *BackgroundPublisher) noteFailure(err error) (retryable bool, wrapped er
 // Append appends an event to the log and returns its ID. Unlike Publish it waits for Redis, and the
 // event overtakes those that Publish has queued; use it only if you need the ID. Errors:
 // ErrInvalidEvent, ErrUnavailable, ErrDenied, ErrClosed, or ctx's. After ErrUnavailable the event
-// may be in the log nevertheless.
+// may be in the log nevertheless. If Redis is nearly full, Append waits for room for about Timeout, and then
+// returns ErrUnavailable.
 func (p *BackgroundPublisher) Append(ctx context.Context, ev Event) (id int64, err error) {
 	return p.appendNow(ctx, ev, nil)
 }
@@ -259,7 +287,12 @@ func (p *BackgroundPublisher) appendNow(ctx context.Context, ev Event, streamMes
 	}
 	e := &entry{Event: normalize(ev), Source: newSource(), Number: 1} // a source of its own, since it overtakes others
 	b := &batch{workflowID: ev.WorkflowID, entries: []*entry{e}, streamMessage: streamMessage}
+	master := p.sink.master(ev.WorkflowID)
+	if p.guard.admit(ctx, master, p.options.Timeout).wait {
+		return 0, cmp.Or[error](rediserr.Wrap(ctx, "notifier: append", family, ctx.Err()), errNearlyFull)
+	}
 	result := p.append(ctx, []*batch{b})[0]
+	p.guard.wrote(master, []*batch{b})
 	err = rediserr.Wrap(ctx, "notifier: append", family, result.err)
 	if errors.Is(err, ErrUnavailable) {
 		p.index.note(b, true) // a run may have started, which no later reply would report
@@ -309,6 +342,7 @@ func (p *BackgroundPublisher) Close(ctx context.Context) error {
 		p.queue.close()
 		p.closeErr = p.Flush(ctx)
 		p.stop()
+		p.guard.monitor.Stop()
 		lost := p.queue.clear()
 		if lost > 0 {
 			p.tel.Metrics.PublishDrops.Add(float64(lost))

@@ -19,7 +19,7 @@ type queue struct {
 	source   string // see entry.Source
 	tel      *telemetry.Telemetry
 	masterOf func(workflowID string) string // does not block
-	send     func(*line)                    // must run until take returns nothing
+	send     func(*line)                    // must run until the line is gone
 
 	mu         sync.Mutex
 	backlogs   map[string]*backlog // by workflow id
@@ -55,6 +55,8 @@ type line struct {
 	backlogs []*backlog
 	urgent   chan struct{} // signals that the sender must not linger
 	outage   error         // why the sender cannot reach the master; nil if it can
+
+	tripBytes int // see admission; only the sender uses it
 }
 
 // Limits of one round trip.
@@ -140,7 +142,7 @@ func (q *queue) take(l *line) []*batch {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	var batches []*batch
-	room := room{events: maxTaken, bytes: maxTakenBytes}
+	room := roomWithin(l.tripBytes)
 	for len(l.backlogs) > 0 && room.left() {
 		b := l.backlogs[0]
 		l.backlogs = l.backlogs[1:]
@@ -154,14 +156,38 @@ func (q *queue) take(l *line) []*batch {
 		signal(l.urgent) // more may be waiting
 	}
 	if len(batches) == 0 {
-		q.recordOutage(l, nil)
-		delete(q.lines, l.master)
+		q.end(l)
 	}
 	return batches
 }
 
+// endIfEmpty reports whether a line is empty. In that case the line is gone, and its sender must return.
+func (q *queue) endIfEmpty(l *line) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if len(l.backlogs) > 0 {
+		return false
+	}
+	q.end(l)
+	return true
+}
+
+// end removes an empty line. The caller holds mu.
+func (q *queue) end(l *line) {
+	q.recordOutage(l, nil)
+	delete(q.lines, l.master)
+}
+
 // room is what a round trip can still carry.
 type room struct{ events, bytes int }
+
+// roomWithin returns the room of a round trip that takes about this many bytes in Redis at most, or any number for 0.
+func roomWithin(bytes int) room {
+	if bytes == 0 {
+		return room{events: maxTaken, bytes: maxTakenBytes}
+	}
+	return room{events: min(maxTaken, 1+bytes/entryBytes), bytes: min(maxTakenBytes, bytes)}
+}
 
 func (r *room) left() bool { return r.events > 0 && r.bytes > 0 }
 
@@ -367,6 +393,17 @@ func (q *queue) makeRoom() {
 		if q.excess() > 0 {
 			q.dropOldest(backlogs)
 		}
+	}
+	q.forgetEmptyBacklogs()
+	q.wakeFlush()
+}
+
+// dropProgress drops the progress events that wait in a line.
+func (q *queue) dropProgress(l *line) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for _, b := range l.backlogs {
+		q.drop(b, func(e *entry) bool { return e.Kind == KindProgress })
 	}
 	q.forgetEmptyBacklogs()
 	q.wakeFlush()

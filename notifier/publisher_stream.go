@@ -5,16 +5,22 @@ import (
 	"time"
 
 	"github.com/compozy/temporal-redis/internal/keys"
+	"github.com/compozy/temporal-redis/internal/memory"
 	"github.com/compozy/temporal-redis/internal/private"
 	"github.com/compozy/temporal-redis/internal/streamlog"
 )
 
-// streamPart gives package compozy the log of a BackgroundPublisher.
-type streamPart = private.Part[streamlog.Log]
+// publisherInternals is what other packages of this module get from a BackgroundPublisher.
+type publisherInternals struct {
+	Stream streamlog.Log
+	Memory *memory.Monitor
+}
 
-func newStreamPart(p *BackgroundPublisher) streamPart {
+type publisherPart = private.Part[publisherInternals]
+
+func newPublisherPart(p *BackgroundPublisher) publisherPart {
 	space, _ := keys.NewSpace(p.options.Namespace, p.options.ChannelPrefix) // NewPublisher has checked both
-	return private.NewPart[streamlog.Log](streamLog{publisher: p, space: space})
+	return private.NewPart(publisherInternals{Stream: streamLog{publisher: p, space: space}, Memory: p.guard.monitor})
 }
 
 // streamLog implements streamlog.Log.

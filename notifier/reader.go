@@ -110,11 +110,27 @@ func (r *reader) followLog(m mail) error {
 		if err != nil {
 			return err
 		}
-		if last.epoch == "" || last.end() == r.at { // without a log, keep the position until there is one
+		if last.epoch == "" {
+			r.noteMissingLog(m)
+			return nil
+		}
+		if last.endsAt(r.at) {
 			return nil
 		}
 	}
-	return r.read(starting)
+	return r.read(starting, m)
+}
+
+// noteMissingLog reports a gap if there was a log. The gap cannot wait for the next log: a workflow that has ended
+// writes none. There is no gap if the reader has delivered the end of the workflow, and has missed nothing since.
+func (r *reader) noteMissingLog(m mail) {
+	hasAll := r.tracker.hasEnded() && !m.cutOff && len(m.messages) == 0
+	if r.at.epoch == "" || hasAll {
+		return
+	}
+	r.at = position{}
+	r.tracker = newTracker(new(view))
+	r.deliver([]Event{r.hub.gap(r.workflowID, new(view), GapRestarted)})
 }
 
 // entriesIn returns the entries after the position that messages carry. complete is false if the log has to be
@@ -162,12 +178,15 @@ func (r *reader) needingLog() (subscriptions []*Subscription) {
 
 // read reads the whole log and delivers what follows the position. It also brings the starting subscriptions up to
 // the new position.
-func (r *reader) read(starting []*Subscription) error {
+func (r *reader) read(starting []*Subscription, m mail) error {
 	v, err := r.hub.load(r.ctx, r.workflowID, wholeLog)
 	if err != nil {
 		return err
 	}
 
+	if v.epoch == "" {
+		r.noteMissingLog(m)
+	}
 	begin := beginning{at: atSnapshot}
 	if r.hasRead {
 		begin = beginning{at: atPosition, from: r.at, seen: r.tracker.numbers}
@@ -191,10 +210,10 @@ func (r *reader) read(starting []*Subscription) error {
 }
 
 // eventsSince returns the events that bring a subscription to the reader's position. If the log is gone, what lies
-// between the two is lost. The gap cannot wait for the next log: a workflow that has ended writes none.
+// between the two is lost.
 func (r *reader) eventsSince(begin beginning, v *view) []Event {
-	logIsGone := v.epoch == "" && begin.from.id > 0
-	if logIsGone && begin.from.id != r.at.id {
+	isBehind := begin.from.id > 0 && begin.from.id != r.at.id
+	if v.epoch == "" && (isBehind || begin.hadLog) {
 		return []Event{r.hub.gap(r.workflowID, v, GapRestarted)}
 	}
 	return r.hub.resume(r.workflowID, begin, v).events

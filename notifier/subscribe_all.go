@@ -95,7 +95,10 @@ func (a *All) update(m mail) error {
 	// The follower's timer does not fire while messages arrive.
 	overdue := len(m.messages) > 0 && time.Since(a.listed) > a.hub.listEvery
 	if m.subscribed && (m.mustRead || overdue) {
-		err = a.list()
+		err = a.reportDeleted(m)
+		if err == nil {
+			err = a.list()
+		}
 	}
 
 	// Handle the messages after the listing, which could close the subscription to an id that has just been used again.
@@ -103,6 +106,19 @@ func (a *All) update(m mail) error {
 		if id, ok := a.hub.log.space.ChannelWorkflow(message.Channel); ok {
 			a.follow(id)
 		}
+	}
+	return err
+}
+
+// reportDeleted sends a gap if logs were deleted whose messages the subscription may have missed.
+func (a *All) reportDeleted(m mail) error {
+	if !m.cutOff || a.listed.IsZero() {
+		return nil
+	}
+	missed, err := a.hub.hasDeletedSince(a.ctx, a.listed)
+	if missed {
+		a.postponed.skip()
+		a.followPostponed()
 	}
 	return err
 }
@@ -208,7 +224,7 @@ func (a *All) join(id string, w *followed) error {
 	s := w.subscription
 	// A postponed id may have outgrown its log meanwhile. Only a start at a position reports that as a gap.
 	if w.at != (position{}) || w.wasPostponed {
-		s.begin = beginning{at: atPosition, from: w.at}
+		s.begin = beginning{at: atPosition, from: w.at, hadLog: w.wasPostponed}
 	}
 	if err := a.hub.join(s, id, a.settings.source); err != nil {
 		return err
@@ -239,7 +255,7 @@ type postponedIDs struct {
 	has   map[string]bool
 }
 
-// skippedIDs stands in the queue for the workflow ids that did not fit. No workflow id is empty.
+// skippedIDs stands in the queue for the workflow ids that did not fit, or whose logs were deleted unseen. No workflow id is empty.
 const skippedIDs = ""
 
 func (p *postponedIDs) push(id string) {
@@ -248,7 +264,14 @@ func (p *postponedIDs) push(id string) {
 	case len(p.queue) < p.limit:
 		p.queue = append(p.queue, id)
 		p.has[id] = true
-	case p.queue[len(p.queue)-1] != skippedIDs:
+	default:
+		p.skip()
+	}
+}
+
+// skip notes that workflow ids are missing at the end of the queue.
+func (p *postponedIDs) skip() {
+	if len(p.queue) == 0 || p.queue[len(p.queue)-1] != skippedIDs {
 		p.queue = append(p.queue, skippedIDs)
 	}
 }

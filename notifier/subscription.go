@@ -223,10 +223,11 @@ func settingsOf(opts []SubscribeOption) (settings subscribeSettings) {
 
 // beginning says where a subscription begins.
 type beginning struct {
-	at    place
-	from  position  // for atPosition
-	seen  numbers   // for atPosition, if known: the entries that the subscription got before
-	since time.Time // for atSnapshot: if set, it begins with the state at that time, and the events since
+	at     place
+	from   position  // for atPosition
+	seen   numbers   // for atPosition, if known: the entries that the subscription got before
+	hadLog bool      // for atPosition: events were published after it, so a missing log is a gap
+	since  time.Time // for atSnapshot: if set, it begins with the state at that time, and the events since
 }
 
 type place int

@@ -61,6 +61,9 @@ func (t *tracker) begin(run string, id int64) {
 	}
 }
 
+// hasEnded reports whether the newest run has its final status.
+func (t *tracker) hasEnded() bool { return t.tasks[Event{RunID: t.newest}.TaskKey()].EndsWorkflow() }
+
 // markEarlierRuns sets Event.EarlierRun.
 func (t *tracker) markEarlierRuns(events []Event) {
 	for i := range events {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/compozy/temporal-redis/internal/excerpt"
 	"github.com/compozy/temporal-redis/internal/limits/usage"
+	"github.com/compozy/temporal-redis/internal/reason"
 )
 
 // Workflow is what events report about the newest run of a workflow id: its status, its tasks and their attempts. The
@@ -50,6 +51,10 @@ type Run struct {
 func (w *Workflow) Apply(ev Event) (task *Task, changed bool) {
 	if ev.Kind == KindGap {
 		w.Incomplete = true
+		if logIsGone := ev.Reason == GapRestarted && ev.Epoch == ""; logIsGone && !w.Ended() {
+			w.ID = ev.WorkflowID
+			w.loseTrack(ev.Time)
+		}
 		return nil, false
 	}
 	if ev.EarlierRun {
@@ -65,6 +70,9 @@ func (w *Workflow) Apply(ev Event) (task *Task, changed bool) {
 		w.Updated = ev.Time
 	}
 
+	if w.hasLostTrack() && ev.Kind == KindStatus && !ev.Status.Terminal() {
+		w.Reason = ""
+	}
 	if ev.OfWorkflow() {
 		changed = w.applyOwn(&ev)
 	} else {
@@ -76,6 +84,16 @@ func (w *Workflow) Apply(ev Event) (task *Task, changed bool) {
 	}
 	return task, changed
 }
+
+// reasonNoLog is the Reason of a run that may have ended, for all that is left of its events.
+const reasonNoLog = reason.Unknown + "its events are no longer in Redis"
+
+// loseTrack marks the state of the run as unknown, until an event shows that it continues or has ended.
+func (w *Workflow) loseTrack(at time.Time) {
+	w.State = State{Status: StatusRunning, Reason: reasonNoLog, Since: at}
+}
+
+func (r *Run) hasLostTrack() bool { return r.Reason == reasonNoLog }
 
 // isOtherRun reports whether an event is of another run. An event without a run id belongs to the present one.
 func (w *Workflow) isOtherRun(ev *Event) bool {
@@ -106,6 +124,10 @@ func (w *Workflow) applyToTask(ev *Event) (task *Task, changed bool) {
 	if w.Status == "" {
 		w.Status = StatusRunning
 		w.Since = ev.Time
+		// A log that starts in the middle of an attempt has replaced a deleted one, and an attempt can outlive its run.
+		if ev.ID > 0 && ev.Previous == "" && (ev.Kind == KindProgress || ev.Status.Terminal()) {
+			w.loseTrack(ev.Time)
+		}
 	}
 	if w.hasForgotten(ev) {
 		return nil, false
@@ -237,6 +259,9 @@ func (w *Workflow) Summary() *Summary {
 		if task.Blocked() && !w.Ended() {
 			s.TasksBlocked++
 		}
+	}
+	if w.hasLostTrack() {
+		return s // what its tasks did last explains nothing
 	}
 	if task := w.explainingTask(); task != nil {
 		s.Task = task.Name

@@ -128,6 +128,9 @@ type Options struct {
 	// MaxConfigBytes is the largest config accepted by Set, in bytes of
 	// canonical JSON. Defaults to 1 MiB.
 	MaxConfigBytes int
+	// MaxMemory is the memory limit of each master in bytes, for a Redis that reports no maxmemory. The worker plugin
+	// keeps status events and payloads within it; see docs/memory.md. Defaults to none.
+	MaxMemory int64
 	// NearCacheBytes limits the size of the near cache: an in-process cache of configs read by Ref.
 	// A config counts as three times its JSON, since the cache keeps the decoded value too.
 	// Negative means no cache. Defaults to 64 MiB.
@@ -145,7 +148,7 @@ type Options struct {
 	// lose precision.
 	Codec Codec
 	// Compression is the compression of new values: none, s2 or zstd. Reading needs no
-	// setting. Defaults to none.
+	// setting. Defaults to none, but to zstd for the plugin's large payloads if there are no Keys.
 	Compression Compression
 	// Keys are the encryption keys. The newest one encrypts new values (AES-256-GCM), and all of
 	// them decrypt; docs/security.md describes what that protects and how to rotate keys. Values
@@ -231,6 +234,10 @@ func (o Options) validateStore() error {
 		errs = append(errs, invalid("MaxConfigBytes is %d; use 1 to %d, or 0 for the default of %d",
 			o.MaxConfigBytes, maxValueBytes, DefaultMaxConfigBytes))
 	}
+	if o.MaxMemory != 0 && o.MaxMemory < minMemory {
+		errs = append(errs, invalid("MaxMemory (REDIS_MAX_MEMORY) is %d bytes, less than an empty Redis takes; "+
+			"use the size of your Redis, like 2 << 30 or 2gb", o.MaxMemory))
+	}
 	if !slices.Contains([]Compression{"", CompressionNone, CompressionS2, CompressionZstd}, o.Compression) {
 		errs = append(errs, invalid("Compression is %.32q; use none, s2 or zstd", string(o.Compression)))
 	}
@@ -242,6 +249,9 @@ func (o Options) validateStore() error {
 	}
 	return errors.Join(errs...)
 }
+
+// minMemory is the smallest MaxMemory. A smaller number probably lacks its unit, and would delete all events.
+const minMemory = 1 << 20
 
 // maxValueBytes is the longest string that Redis accepts by default (proto-max-bulk-len,
 // 512 MiB), less room for the header of stored values.

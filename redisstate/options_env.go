@@ -9,6 +9,7 @@ import (
 
 	"github.com/compozy/temporal-redis/internal/connection/redisurl"
 	"github.com/compozy/temporal-redis/internal/environ"
+	"github.com/compozy/temporal-redis/internal/memory"
 )
 
 // OptionsFromEnv returns base with its unset fields filled from the environment. Fields that are
@@ -29,6 +30,7 @@ import (
 //	REDIS_NAMESPACE          prefix of the keys
 //	REDIS_TTL                TTL of configs, like 24h
 //	REDIS_MAX_CONFIG_BYTES   largest config, in bytes
+//	REDIS_MAX_MEMORY         limit of a Redis that reports no maxmemory, like 2gb
 //	REDIS_NEAR_CACHE_BYTES   size of the in-process cache, in bytes; -1 is none
 //	REDIS_COMPRESSION        none, s2 or zstd
 //	REDIS_ENCRYPTION_KEYS    id:base64,id:base64; newest first
@@ -59,6 +61,7 @@ func OptionsFromEnv(base Options, lookup func(name string) (value string, found 
 	e.text(&o.Namespace, "REDIS_NAMESPACE")
 	fromEnv(&e, &o.TTL, "REDIS_TTL", aDuration, time.ParseDuration)
 	fromEnv(&e, &o.MaxConfigBytes, "REDIS_MAX_CONFIG_BYTES", aSize, strconv.Atoi)
+	fromEnv(&e, &o.MaxMemory, "REDIS_MAX_MEMORY", "a size as in redis.conf, like 512mb or 2gb", memory.ParseSize)
 	fromEnv(&e, &o.NearCacheBytes, "REDIS_NEAR_CACHE_BYTES", aSize, parseInt64)
 	e.text((*string)(&o.Compression), "REDIS_COMPRESSION")
 	e.keys(&o.Keys)

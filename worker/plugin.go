@@ -134,6 +134,7 @@ func (p *Plugin) StartWorker(
 			return fmt.Errorf("worker: start: %w", err)
 		}
 		rt.conns.startHealthMonitors()
+		rt.memory.Start()
 		activities.Register(o.WorkerRegistry)
 	}
 	if err := next(ctx, o); err != nil {

@@ -9,8 +9,11 @@ import (
 	"strings"
 
 	"github.com/compozy/temporal-redis/internal/accounts"
+	"github.com/compozy/temporal-redis/internal/connection/redisurl"
 	"github.com/compozy/temporal-redis/internal/keys"
 	"github.com/compozy/temporal-redis/internal/limits"
+	"github.com/compozy/temporal-redis/internal/memory"
+	"github.com/compozy/temporal-redis/internal/private"
 	"github.com/compozy/temporal-redis/internal/telemetry"
 	"github.com/compozy/temporal-redis/internal/temporalapi/queuelimit"
 	"github.com/compozy/temporal-redis/locking"
@@ -34,6 +37,7 @@ type runtime struct {
 	accounts  *accounts.Registry
 	publisher *notifier.BackgroundPublisher
 	hub       *notifier.Hub
+	memory    *memory.Monitor // the publisher's
 }
 
 func newRuntime(ctx context.Context, o Options, temporalNamespace string) (*runtime, error) {
@@ -83,6 +87,11 @@ func (rt *runtime) createResources(o Options) (err error) {
 	if rt.publisher, err = notifier.NewPublisher(configs, o.forPublisher()); err != nil {
 		return err
 	}
+	rt.memory = private.Of(rt.publisher).Memory
+	rt.memory.SetFallbackLimit(o.Redis.MaxMemory)
+	if target, _ := redisurl.Parse(o.Redis.URL); target.Kind == redisurl.Embedded && o.Redis.Client == nil {
+		rt.memory.Stop() // it has no limit, and needs no warning
+	}
 	rt.limits = limits.NewView(configs, space, processName(), o.Logger)
 	rt.accounts = accounts.NewRegistry(configs, space, rt.telemetry)
 	return nil
@@ -107,6 +116,7 @@ func (rt *runtime) abandonPublisher(ctx context.Context) {
 
 // close closes all resources but the publisher, which the caller has closed. Call it once.
 func (rt *runtime) close(ctx context.Context) error {
+	defer rt.memory.Wait()
 	return errors.Join(
 		rt.accounts.Close(ctx),
 		rt.limits.Close(ctx),

@@ -12,6 +12,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/compozy/temporal-redis/internal/keys"
+	"github.com/compozy/temporal-redis/internal/private"
 	"github.com/compozy/temporal-redis/notifier"
 	"github.com/compozy/temporal-redis/redisstate"
 	"github.com/compozy/temporal-redis/worker"
@@ -129,11 +130,12 @@ func (t *trial) event(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+	private.Of(publisher).Memory.Stop() // doctor deletes no events of others
 	defer cleanUp(ctx, &err, func(ctx context.Context) error {
 		closeErr := publisher.Close(ctx) // first, since it writes the index
 		log := space.Events(t.name)
 		return errors.Join(closeErr,
-			t.configs.Del(ctx, log.Seq, log.Epoch, log.Log, log.Snapshot, log.Details).Err(),
+			t.configs.Del(ctx, log.All()...).Err(),
 			t.configs.ZRem(ctx, space.Active(), t.name).Err())
 	})
 	return t.publishAndReceive(ctx, publisher, hub)

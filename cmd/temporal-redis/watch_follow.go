@@ -89,7 +89,7 @@ func (w *watchCommand) readPast(ctx context.Context, hub *notifier.Hub, show dis
 func (w *watchCommand) showAbsent(show display, ends endings) (err error) {
 	for _, id := range w.ids {
 		if ends.byID[id] == nil {
-			err = errors.Join(err, show.Absent(id, "not started yet, in namespace "+w.temporalNamespace))
+			err = errors.Join(err, show.Absent(id, "not started yet, in namespace "+w.temporalNamespace+", or its events are gone"))
 		}
 	}
 	return err

@@ -64,11 +64,16 @@
 //	...:log                           list: its events, as JSON
 //	...:snapshot                      sorted set: its tasks, scored by attempt and status
 //	...:details                       hash: each task's last status and progress, and for r:<run id>
-//	                                  the id of the run's first event
+//	                                  the id of the run's first event. The field "packed" has a packed log (below)
 //	...:epoch                         random id of this log; another one means that the log was lost
 //	<ns>:active, <ns>:ended           sorted sets: workflows that publish, and that ended in the last
 //	                                  15 minutes; scores in ms
 //	<ns>:failed                       sorted set: workflows that failed or timed out; scores in ms
+//	<ns>:@reclaim:{<master>}:turn     the process that is reclaiming memory. <master> is the channel prefix
+//	                                  with its colon, "@", and on a Cluster the master's address
+//	...:result                        JSON: what its last round has achieved
+//	<ns>:@reclaim:deleted             the time in ms up to which logs have been deleted, with the channel prefix
+//	                                  before "deleted" if there is one
 //	<ns>:@health:{0}                  written by the health monitors
 //	<ns>:invalidate                   channel: a config was overwritten or deleted
 //	<ns>:probe:<name>                 channel on which temporal-redis doctor tests pub/sub
@@ -76,4 +81,12 @@
 //	                                  the id if there is one
 //	workflow:<id>                     channel: a workflow's events, under the channel prefix if there
 //	                                  is one
+//
+// # A packed log
+//
+// It starts with the line "<id of its last event> <time of packing in ms> <final status> <time of its last event>". The
+// rest is a value of package envelope, with texts that each follow their length as a uvarint: the publisher's LogLength,
+// the number of events, the events, and for each task "<score>:<task>", its status and its progress or "".
+//
+// Later events are in the usual keys. The snapshot also keeps the scores of unfinished tasks, and the details keep the runs.
 package keys

@@ -237,10 +237,31 @@ func (s Space) ChannelWorkflow(channel string) (workflowID string, ok bool) {
 }
 
 // Events returns the names of a workflow's event log. They share one slot.
-func (s Space) Events(workflowID string) Events {
-	base := s.prefix + "events:{" + s.Channel(workflowID) + "}:"
+func (s Space) Events(workflowID string) Events { return s.events(s.Channel(workflowID)) }
+
+// EventsPattern matches the names of all event logs, for SCAN.
+func (s Space) EventsPattern() Events { return s.events(s.ChannelPattern()) }
+
+// EventsWorkflow is the inverse of Events for each of its keys. It returns false for other keys, including those of
+// other channel prefixes.
+func (s Space) EventsWorkflow(key string) (workflowID string, ok bool) {
+	withoutPart := key[:strings.LastIndexByte(key, ':')+1]
+	return idIn(withoutPart, s.prefix+"events:{"+s.channel+"workflow:", "}:")
+}
+
+// Reclaim returns the keys with which processes take turns at reclaiming the memory of a master's events. They share one slot.
+func (s Space) Reclaim(masterAddress string) (turn, result string) {
+	base := s.tagged("@reclaim", s.channel+"@"+masterAddress)
+	return base + ":turn", base + ":result"
+}
+
+// DeletedUntil is the key of the time up to which event logs have been deleted to free memory.
+func (s Space) DeletedUntil() string { return s.prefix + "@reclaim:" + s.channel + "deleted" }
+
+func (s Space) events(channel string) Events {
+	base := s.prefix + "events:{" + channel + "}:"
 	return Events{
-		Channel:  s.Channel(workflowID),
+		Channel:  channel,
 		Seq:      base + "seq",
 		Log:      base + "log",
 		Snapshot: base + "snapshot",
@@ -258,6 +279,9 @@ type Events struct {
 	Details  string // hash: task -> encoded last event
 	Epoch    string // random id of this log; it changes if the log is lost
 }
+
+// All returns the keys, in the order in which scripts get them.
+func (e Events) All() []string { return []string{e.Seq, e.Epoch, e.Log, e.Snapshot, e.Details} }
 
 // tagged returns a name whose hash tag is the id.
 func (s Space) tagged(family, id string) string { return s.prefix + family + ":{" + Escape(id) + "}" }

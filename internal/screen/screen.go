@@ -258,6 +258,8 @@ func (s *Screen) Passes(ev notifier.Event) bool {
 // applied, and changed is the result of that.
 func (s *Screen) lineFor(ev *notifier.Event, r taskRow, changed bool) string {
 	switch {
+	case ev.Kind == notifier.KindGap && view.TaskStatus(r.workflow.State) == view.Unknown:
+		return s.line("GAP", "some events were lost", "", ev.Time) + s.workflowLine(r.workflow)
 	case ev.Kind == notifier.KindGap:
 		return s.line("GAP", "some events were lost", "", ev.Time)
 	case ev.Snapshot && ev.Kind == notifier.KindStatus && !ev.EarlierRun:

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// Log is the log of events, with a second channel for each workflow id. private.Of returns the Log of a
+// Log is the log of events, with a second channel for each workflow id. private.Of leads to the Log of a
 // *notifier.BackgroundPublisher.
 type Log interface {
 	// Append appends an event of the kind progress that has data, and returns its id. In the same step it publishes

@@ -74,3 +74,10 @@ const (
 	LostSuspended = "suspended" // the machine was suspended until after the lease's end
 	LostClosed    = "closed"    // the manager was closed while the lock was held
 )
+
+// Label values of Metrics.LogsReclaimed.
+const (
+	LogPacked    = "packed" // nothing is lost
+	LogShortened = "shortened"
+	LogDeleted   = "deleted"
+)

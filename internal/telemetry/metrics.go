@@ -22,6 +22,9 @@ type Metrics struct {
 	PoolTimeouts           *prometheus.CounterVec
 	EvictingServers        *prometheus.GaugeVec
 
+	MemoryUsed    prometheus.Gauge
+	LogsReclaimed *prometheus.CounterVec
+
 	LockContention        prometheus.Counter
 	LockAcquire, LockLost *prometheus.CounterVec
 	LockWait, LockHold    prometheus.Histogram
@@ -96,7 +99,7 @@ func newMetrics(reg prometheus.Registerer) (*Metrics, error) {
 		PublishBuffer: r.gauge("redis_publish_buffer_events",
 			"Events waiting in the background publisher."),
 		PublishDrops: r.counter("redis_publish_dropped_total",
-			"Events dropped because the publisher's buffer was full."),
+			"Events dropped because the publisher's buffer was full, or Redis nearly so."),
 		PublishErrors: r.counters("redis_publish_errors_total",
 			"Failed attempts to publish, by class of error.", "class"),
 
@@ -130,6 +133,7 @@ func newMetrics(reg prometheus.Registerer) (*Metrics, error) {
 	}
 	m.registerQueueLimits(r)
 	m.registerProviders(r)
+	m.registerMemory(r)
 	// Dashboards of earlier releases ask for these series.
 	r.gauge("redis_paused_polls", "Always 0.")
 	r.counters("redis_near_cache_total", "Always 0.", "event", "filled", "overtaken", "bell", "flushed")
@@ -164,4 +168,13 @@ func (m *Metrics) registerProviders(r *registrar) {
 		"Rejections for accounts that have accepted no request for three minutes or more.", "host")
 	m.ProviderWait = r.counterVec("redis_provider_wait_seconds_total",
 		"Time that requests have waited in the Transport.", "host")
+}
+
+// registerMemory registers the metrics of Redis' memory.
+func (m *Metrics) registerMemory(r *registrar) {
+	m.MemoryUsed = r.gauge("redis_memory_used_ratio",
+		"Share of its memory limit that the fullest master uses; 0 if no limit is known.")
+	m.LogsReclaimed = r.counters("redis_event_logs_reclaimed_total",
+		"Event logs of workflows that this process has packed, shortened or deleted to free memory.",
+		"action", LogPacked, LogShortened, LogDeleted)
 }

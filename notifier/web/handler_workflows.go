@@ -19,7 +19,8 @@ const (
 	// listTimeout is how long /workflows waits until all workflows have been read.
 	listTimeout = 10 * time.Second
 	// noEvents is the response for a workflow id of which Redis has nothing.
-	noEvents = "There are no events of this workflow id in Redis: there is no such workflow, it publishes none, or they are over 24 hours old."
+	noEvents = "There are no events of this workflow id in Redis: there is no such workflow, it publishes none, " +
+		"they are over 24 hours old, or they were deleted to free memory."
 )
 
 // summary is the JSON form of a notifier.Summary.

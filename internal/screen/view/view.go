@@ -31,7 +31,7 @@ func WorkflowStatus(w *notifier.Summary) notifier.Status {
 		return Terminated
 	case status.Failure() && !w.Ended():
 		return Failing
-	case status == notifier.StatusRunning && TaskStatus(w.TaskState) == Unknown:
+	case status == notifier.StatusRunning && TaskStatus(w.TaskState) == Unknown, TaskStatus(w.State) == Unknown:
 		return Unknown
 	}
 	return status

@@ -1,0 +1,38 @@
+package keys
+
+import "strings"
+
+// Kind is a group of keys, as operators know it.
+type Kind string
+
+// The kinds of keys.
+const (
+	KindEvents   Kind = "events"
+	KindConfigs  Kind = "configs" // with cached states, metadata and sessions
+	KindPayloads Kind = "payloads"
+	KindLocks    Kind = "locks" // with limits, and the few keys that processes share
+	KindOthers   Kind = "others' keys"
+)
+
+// KindOf returns the kind of any key. Those of other namespaces are KindOthers.
+func (s Space) KindOf(key string) Kind {
+	name, ours := strings.CutPrefix(key, s.prefix)
+	if !ours {
+		return KindOthers
+	}
+	family, _, _ := strings.Cut(name, ":")
+	switch family {
+	case "events", "active", "ended", "failed", "@reclaim":
+		return KindEvents
+	case "config", "index", "state", "guard", "changes", "metadata", "session":
+		return KindConfigs
+	case "payloads":
+		return KindPayloads
+	case "lock", "fence", "lockgrant", "lockq", "hold", "limit", "limitfence", "limitgrant", "limitq", "limitwait":
+		return KindLocks
+	}
+	if strings.HasPrefix(family, "@") {
+		return KindLocks
+	}
+	return KindOthers
+}

@@ -1,0 +1,125 @@
+package memory
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/compozy/temporal-redis/internal/connection/rediserr"
+)
+
+// readTimeout limits one reading.
+const readTimeout = time.Second
+
+// The shares of the limit that a process may write between two readings. Other processes write meanwhile, too.
+const (
+	unseenShare          = 0.01
+	unseenShareNearLimit = 0.0025
+)
+
+// Master is the memory of one master. It is safe for concurrent use.
+type Master struct {
+	// Address is that of a Cluster's master, and "" without a Cluster.
+	Address string
+	// Client sends commands to this master only.
+	Client redis.UniversalClient
+
+	monitor  *Monitor
+	ctx      context.Context // canceled when it is no master any more, or the monitor has stopped
+	stop     context.CancelFunc
+	readings chan struct{}
+
+	mu            sync.Mutex
+	usage         Usage
+	hasNoLimit    bool  // a reading has found that, so writes need not cause further ones
+	written       int64 // bytes
+	writtenAtRead int64 // written, at the start of the last reading
+}
+
+// Last returns the last reading. It does not block.
+func (m *Master) Last() Usage {
+	if m.ctx.Err() != nil {
+		return Usage{}
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.usage
+}
+
+// Current is Last, but it reads the memory first if the process has written much since the last reading.
+func (m *Master) Current(ctx context.Context) Usage {
+	usage := m.Last()
+	allowed := usage.Bytes(unseenShare)
+	if usage.Share() >= PackFrom {
+		allowed = usage.Bytes(unseenShareNearLimit)
+	}
+	if usage.Limit == 0 || m.unseen() < allowed {
+		return usage
+	}
+	return m.Read(ctx)
+}
+
+// Read reads the memory now. During an outage it returns the last reading.
+func (m *Master) Read(ctx context.Context) Usage {
+	m.mu.Lock()
+	m.writtenAtRead = m.written
+	m.mu.Unlock()
+
+	ctx, cancel := context.WithTimeout(ctx, readTimeout)
+	defer cancel()
+	info, err := m.Client.Info(ctx, "memory").Result()
+	if err != nil && !IsUnsupported(ctx, err) {
+		return m.Last()
+	}
+
+	usage := parse(info, m.monitor.fallbackLimit.Load())
+	m.mu.Lock()
+	m.usage = usage
+	m.hasNoLimit = usage.Limit == 0
+	m.mu.Unlock()
+	m.monitor.report(usage)
+	signal(m.readings)
+	return m.Last()
+}
+
+// IsUnsupported reports whether Redis serves, but does not run a command for this user.
+func IsUnsupported(ctx context.Context, err error) bool {
+	class := rediserr.Classify(ctx, err)
+	return rediserr.IsReply(err) && !rediserr.IsShutOut(err) && (class == rediserr.Denied || class == rediserr.Permanent)
+}
+
+// Readings signals that there is a new reading. It is for one receiver.
+func (m *Master) Readings() <-chan struct{} { return m.readings }
+
+// Wrote counts bytes that the process writes to the master.
+func (m *Master) Wrote(bytes int) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.written += int64(bytes)
+	if !m.hasNoLimit {
+		signal(m.monitor.outdated)
+	}
+}
+
+// Written returns the sum of all calls of Wrote.
+func (m *Master) Written() int64 {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.written
+}
+
+func (m *Master) unseen() int64 {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.written - m.writtenAtRead
+}
+
+// signal sends to a channel with a buffer of one, unless it is full.
+func signal(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}

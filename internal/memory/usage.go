@@ -1,0 +1,62 @@
+// Package memory watches how full the masters of a Redis are.
+//
+// A Monitor reads INFO memory of each master: twice a minute while the process is idle, once a second while it writes,
+// and whenever it has written a small share of the limit. It decides nothing. Package notifier reclaims the memory of
+// events, and package payloads stops storing.
+//
+// Not for deciding whether Redis serves: package health does that.
+package memory
+
+import (
+	"cmp"
+	"math"
+	"strconv"
+	"strings"
+)
+
+// The shares of a master's limit from which the plugin acts. docs/memory.md describes them to users.
+const (
+	PackFrom    = 0.70 // the events of ended workflows are compressed
+	HistoryFrom = 0.80 // new payloads go into history
+	DeleteFrom  = 0.90 // old events are given up
+	HoldFrom    = 0.95 // new events wait
+)
+
+// Usage is the memory of one master. The zero value means that it is unknown.
+type Usage struct {
+	Used   int64 // bytes that count against the limit
+	Limit  int64 // bytes; 0 if there is none
+	Evicts bool  // at the limit, Redis evicts keys instead of rejecting writes
+}
+
+// Share returns the share of the limit that is in use, or 0 without a limit.
+func (u Usage) Share() float64 {
+	if u.Limit == 0 {
+		return 0
+	}
+	return float64(u.Used) / float64(u.Limit)
+}
+
+// Bytes returns a share of the limit in bytes, rounded up.
+func (u Usage) Bytes(share float64) int64 { return int64(math.Ceil(share * float64(u.Limit))) }
+
+// parse reads the reply to INFO memory. fallbackLimit stands in for a missing maxmemory.
+func parse(info string, fallbackLimit int64) Usage {
+	fields := make(map[string]string)
+	for line := range strings.Lines(info) {
+		name, value, _ := strings.Cut(strings.TrimSpace(line), ":")
+		fields[name] = value
+	}
+	number := func(name string) int64 {
+		n, _ := strconv.ParseInt(fields[name], 10, 64) // absent: 0
+		return n
+	}
+	if fields["used_memory"] == "" {
+		return Usage{}
+	}
+	return Usage{
+		Used:   number("used_memory") - number("mem_not_counted_for_evict"), // buffers of replicas and the append-only file
+		Limit:  cmp.Or(number("maxmemory"), fallbackLimit),
+		Evicts: cmp.Or(fields["maxmemory_policy"], "noeviction") != "noeviction",
+	}
+}

@@ -1,0 +1,122 @@
+package notifier
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/compozy/temporal-redis/internal/keys"
+)
+
+// progressField is the prefix of the fields in the details hash that hold the last progress of a task.
+const progressField = "p:"
+
+// view is the content of a log at one moment.
+type view struct {
+	epoch   string            // "" when there is no log
+	seq     int64             // id of the newest entry
+	bodies  []string          // the newest entries, in the order of the log
+	states  []*entry          // the states in the snapshot that are older than these, in the order of their times
+	details map[string]string // bodies of the snapshot by field
+}
+
+// position is the point after an entry of a log. The zero value is the point before the first entry of a log that
+// does not exist yet.
+type position struct {
+	epoch string
+	id    int64
+	body  string // of the entry, if known. If the log has another body under this id, it has lost its end
+}
+
+// first returns the id of the oldest entry in the view. The ids of a log have no holes, so the k-th
+// entry from its end has the id seq-k+1.
+func (v *view) first() int64 { return v.seq - int64(len(v.bodies)) + 1 }
+
+// end returns the position after the newest entry.
+func (v *view) end() position {
+	at := position{epoch: v.epoch, id: v.seq}
+	if len(v.bodies) > 0 {
+		at.body = v.bodies[len(v.bodies)-1]
+	}
+	return at
+}
+
+// endsAt reports whether a position is after the newest entry. A view of lastEntry has no body if the log is packed.
+func (v *view) endsAt(at position) bool {
+	if len(v.bodies) == 0 {
+		at.body = ""
+	}
+	return v.end() == at
+}
+
+// extent is how much of a log to read.
+type extent struct {
+	newest   int // number of entries; 0 for all
+	snapshot bool
+}
+
+var (
+	wholeLog  = extent{snapshot: true}
+	lastEntry = extent{newest: 1}
+)
+
+// addStates decodes the last status and progress of each task in the snapshot, unless the entry is among the bodies.
+func (v *view) addStates(scores map[string]int64) {
+	inLog := make(map[string]bool, len(v.bodies))
+	for _, body := range v.bodies {
+		inLog[body] = true
+	}
+	byScore := func(a, b string) int { return cmp.Or(cmp.Compare(scores[a], scores[b]), cmp.Compare(a, b)) }
+	for _, task := range slices.SortedFunc(maps.Keys(scores), byScore) {
+		for _, field := range []string{statusField(task, scores[task]), progressField + task} {
+			body, found := v.details[field]
+			if !found || inLog[body] {
+				continue
+			}
+			if e, err := decode(body); err == nil {
+				v.states = append(v.states, e)
+			}
+		}
+	}
+	slices.SortStableFunc(v.states, func(a, b *entry) int { return a.Time.Compare(b.Time) })
+}
+
+// logRead has the commands that read a log.
+type logRead struct {
+	epoch, seq *redis.StringCmd
+	bodies     *redis.StringSliceCmd
+	scores     *redis.ZSliceCmd
+	details    *redis.MapStringStringCmd
+}
+
+func queueRead(ctx context.Context, pipe redis.Pipeliner, k keys.Events, part extent) logRead {
+	r := logRead{
+		epoch:   pipe.Get(ctx, k.Epoch),
+		seq:     pipe.Get(ctx, k.Seq),
+		bodies:  pipe.LRange(ctx, k.Log, int64(-part.newest), -1),
+		scores:  new(redis.ZSliceCmd),
+		details: new(redis.MapStringStringCmd),
+	}
+	if part.snapshot {
+		r.scores = pipe.ZRangeWithScores(ctx, k.Snapshot, 0, -1)
+		r.details = pipe.HGetAll(ctx, k.Details)
+	}
+	return r
+}
+
+func (r logRead) failed() bool {
+	return cmp.Or(r.seq.Err(), r.bodies.Err(), r.scores.Err(), r.details.Err()) != nil
+}
+
+func (r logRead) stored() *storedLog {
+	s := &storedLog{bodies: r.bodies.Val(), scores: make(map[string]int64), details: r.details.Val()}
+	s.seq, _ = r.seq.Int64() // absent: 0
+	for _, z := range r.scores.Val() {
+		s.scores[fmt.Sprint(z.Member)] = int64(z.Score)
+	}
+	return s
+}

@@ -1,0 +1,25 @@
+-- Replaces a log and its snapshot with their packed form, unless the log has changed since it was read. Returns 1 if it
+-- has done so. It deletes first, because a full Redis then lets the script write.
+local seq, log, snapshot, details = KEYS[1], KEYS[3], KEYS[4], KEYS[5]
+local last_id, entries, packed = ARGV[1], tonumber(ARGV[2]), ARGV[3]
+-- The number of runs. Field and value of each run follow, and then score and key of each unfinished task.
+local runs = tonumber(ARGV[4])
+
+if redis.call('GET', seq) ~= last_id or redis.call('LLEN', log) ~= entries or entries == 0 then
+	return 0
+end
+local ttl = redis.call('PTTL', seq)
+redis.call('DEL', log, snapshot, details)
+redis.call('HSET', details, 'packed', packed)
+local first_task = 5 + 2 * runs
+for i = 5, first_task - 1, 2 do
+	redis.call('HSET', details, ARGV[i], ARGV[i + 1])
+end
+for i = first_task, #ARGV, 2 do
+	redis.call('ZADD', snapshot, ARGV[i], ARGV[i + 1])
+end
+if ttl >= 0 then
+	redis.call('PEXPIRE', details, ttl)
+	redis.call('PEXPIRE', snapshot, ttl)
+end
+return 1

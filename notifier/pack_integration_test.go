@@ -1,0 +1,202 @@
+//go:build integration
+
+package notifier
+
+import (
+	"crypto/rand"
+	_ "embed" // of the released script
+	"fmt"
+	mathrand "math/rand/v2"
+	"reflect"
+	"slices"
+	"strconv"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
+	"github.com/compozy/temporal-redis/internal/testinfra/seed"
+)
+
+//go:embed testdata/append-0.7.0.lua
+var releasedAppendScript string
+
+// packable is the log of the workflow "w" in a namespace of its own, which a test packs by hand.
+type packable struct {
+	t    *testing.T
+	logs masterLogs
+	hub  *Hub
+}
+
+func newPackable(t *testing.T, client *redis.Client, o PublisherOptions) packable {
+	o.Namespace = rand.Text()
+	log := openPublisher(t, client, o).guard.log
+	names := log.space.Events("w")
+	noError(t, client.MSet(t.Context(), names.Seq, 1000, names.Epoch, "1000-same").Err())
+	return packable{t, masterLogs{log: log, master: client}, openHub(t, client, SubscriberOptions{Namespace: o.Namespace})}
+}
+
+func (p packable) append(script string, events ...Event) {
+	b := &batch{workflowID: "w"}
+	for _, ev := range events {
+		b.entries = append(b.entries, &entry{Event: normalize(ev)})
+	}
+	noError(p.t, p.logs.master.Process(p.t.Context(), p.logs.log.appendCommand(p.t.Context(), "eval", script, b)))
+}
+
+func (p packable) inspect() logInfo {
+	logs, err := p.logs.inspect(p.t.Context(), []string{"w"})
+	noError(p.t, err)
+	return logs[0]
+}
+
+func (p packable) pack(info logInfo) (packed bool) {
+	done, err := p.logs.pack(p.t.Context(), []logInfo{info})
+	noError(p.t, err)
+	return len(done) == 1
+}
+
+// readings returns what readers get that begin in different ways.
+func (p packable) readings(after int64) [][]Event {
+	states, err := p.hub.States(p.t.Context(), "w")
+	noError(p.t, err)
+	whole, err := p.hub.load(p.t.Context(), "w", wholeLog)
+	noError(p.t, err)
+	all := [][]Event{states}
+	for _, begin := range []beginning{{at: atSnapshot}, {at: atStart}, {at: atPosition}, {at: atPosition, from: position{id: after}}} {
+		events := p.hub.resume("w", begin, whole).events
+		if len(events) > 0 && events[0].Kind == KindGap {
+			events[0].Time = time.Time{}
+		}
+		all = append(all, events)
+	}
+	return all
+}
+
+// randomEvent returns an event of the newest run, or sometimes a late one of an earlier run.
+func randomEvent(random *mathrand.Rand, newestRun int) Event {
+	statuses := []Status{StatusPending, StatusRunning, StatusWaiting, StatusSuccess, StatusFailed}
+	ev := status("w", []string{"", "a", "b:\n", "c"}[random.IntN(4)], random.Int32N(3), statuses[random.IntN(len(statuses))])
+	ev.RunID = strconv.Itoa(newestRun)
+	if random.IntN(4) == 0 {
+		ev.RunID = strconv.Itoa(random.IntN(newestRun + 1))
+	}
+	if ev.TaskID == "" {
+		ev.Attempt = 0
+	}
+	ev.Final = ev.Status.Terminal() && (ev.TaskID == "" || random.IntN(3) == 0)
+	if random.IntN(4) == 0 {
+		ev.Kind, ev.Final, ev.Data = KindProgress, false, fmt.Appendf(nil, `{"time":"%d"}`, random.Int())
+	}
+	return ev
+}
+
+// Promise: Packing changes nothing that readers get
+func TestPack_changes_nothing_that_readers_get(t *testing.T) {
+	t.Parallel()
+	client := redistest.Shared(t).Client(t)
+	packings := 0
+	for trial := range uint64(12) {
+		random := mathrand.New(mathrand.NewPCG(seed.Get(), trial))
+		options := PublisherOptions{LogLength: []int{16, 24, 500}[trial%3]}
+		packed, control := newPackable(t, client, options), newPackable(t, client, options)
+		run, clock := 0, time.Now()
+		for step := range 30 {
+			if random.IntN(8) == 0 {
+				run++
+			}
+			events := make([]Event, 1+random.IntN(4))
+			for i := range events {
+				clock = clock.Add(time.Millisecond)
+				events[i] = randomEvent(random, run)
+				events[i].Time = clock
+			}
+			script := []string{appendScript, releasedAppendScript}[random.IntN(2)]
+			packed.append(script, events...)
+			control.append(script, events...)
+
+			info := packed.inspect()
+			if want := control.inspect(); info.end != want.end || !info.lastEvent.Equal(clock) {
+				t.Fatalf("SEED=%d, trial %d, step %d: inspected as %+v; want the end and time of %+v", seed.Get(), trial, step, info, want)
+			}
+			if info.end.Terminal() && random.IntN(3) == 0 && packed.pack(info) {
+				packings++
+			}
+			after := 1000 + random.Int64N(int64(2*step+1))
+			if got, want := packed.readings(after), control.readings(after); !reflect.DeepEqual(got, want) {
+				t.Fatalf("SEED=%d, trial %d, step %d:\n got %+v\nwant %+v", seed.Get(), trial, step, got, want)
+			}
+		}
+	}
+	if packings < 10 {
+		t.Errorf("packed %d times; want at least 10", packings)
+	}
+}
+
+func TestPack_and_delete_leave_a_log_that_has_changed(t *testing.T) {
+	t.Parallel()
+	p := newPackable(t, redistest.Shared(t).Client(t), PublisherOptions{})
+	p.append(appendScript, final("w", "", StatusSuccess))
+	before := p.inspect()
+	p.append(appendScript, final("w", "late", StatusSuccess))
+	deleted, err := p.logs.delete(t.Context(), []logInfo{before})
+	if p.pack(before) || len(deleted) > 0 || err != nil || p.inspect().entries != 2 {
+		t.Errorf("got %+v, %v; want both entries as they were", p.inspect(), err)
+	}
+}
+
+func TestPack_keeps_the_TTL_which_a_released_worker_then_renews(t *testing.T) {
+	t.Parallel()
+	client := redistest.Shared(t).Client(t)
+	p := newPackable(t, client, PublisherOptions{})
+	names := p.logs.log.space.Events("w")
+	p.append(appendScript, status("w", "unfinished", 1, StatusRunning), final("w", "", StatusSuccess))
+	client.Expire(t.Context(), names.Seq, time.Hour)
+	p.pack(p.inspect())
+	for _, name := range []string{names.Details, names.Snapshot} {
+		if left := client.TTL(t.Context(), name).Val(); left < 50*time.Minute || left > time.Hour {
+			t.Errorf("%s has %v left; want the hour that its log had", name, left)
+		}
+	}
+	p.append(releasedAppendScript, final("w", "late", StatusSuccess))
+	if left := client.TTL(t.Context(), names.Details).Val(); left < 24*time.Hour {
+		t.Errorf("the packed log has %v left after a late event; want a day", left)
+	}
+}
+
+func TestPack_stays_bounded_for_an_id_that_is_used_again_and_again(t *testing.T) {
+	t.Parallel()
+	p := newPackable(t, redistest.Shared(t).Client(t), PublisherOptions{LogLength: 16, SnapshotTasks: 16})
+	for run := range 40 {
+		end := final("w", "", StatusSuccess)
+		end.RunID = strconv.Itoa(run)
+		p.append(appendScript, end)
+		p.pack(p.inspect())
+	}
+	if states := p.readings(0)[0]; len(states) != 16 || states[15].RunID != "39" {
+		t.Errorf("got %d states; want those of the last 16 runs", len(states))
+	}
+}
+
+func TestPack_that_is_damaged_reads_as_a_gap(t *testing.T) {
+	t.Parallel()
+	client := redistest.Shared(t).Client(t)
+	p := newPackable(t, client, PublisherOptions{})
+	p.append(appendScript, final("w", "", StatusSuccess))
+	p.pack(p.inspect())
+	details := p.logs.log.space.Events("w").Details
+	whole := client.HGet(t.Context(), details, packedField).Val()
+	for part := range slices.Chunk([]byte(whole), len(whole)*2/3) {
+		client.HSet(t.Context(), details, packedField, part)
+		sub := mustSubscribe(t, p.hub, "w", After("", 0))
+		expect(t, receive(t, sub, 1), []string{"gap " + GapTrimmed})
+	}
+}
+
+func noError(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}

@@ -1,0 +1,139 @@
+package notifier
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/compozy/temporal-redis/internal/connection/backoff"
+	"github.com/compozy/temporal-redis/internal/connection/rediserr"
+	"github.com/compozy/temporal-redis/internal/memory"
+	"github.com/compozy/temporal-redis/internal/telemetry"
+)
+
+// entryBytes is about what an event takes in Redis, without its Data and Reason.
+const entryBytes = 500
+
+// errNearlyFull is why new events wait.
+var errNearlyFull = &rediserr.Error{
+	Op: "notifier: publish", Family: family, Class: rediserr.Unavailable,
+	Err: errors.New("its memory is nearly full, and the rest is kept for locks and configs; temporal-redis doctor shows what takes it"),
+}
+
+// memoryGuard keeps a publisher's events from filling Redis. It owns the reclaimers, and tells the senders when to wait
+// for them. It is safe for concurrent use.
+type memoryGuard struct {
+	log     *eventLog
+	tel     *telemetry.Telemetry
+	monitor *memory.Monitor
+
+	// The constants of these names; tests lower them.
+	sampleSize  int
+	readingTime time.Duration
+
+	reclaimers    sync.Map // *reclaimer by *memory.Master
+	lossWarning   sync.Once
+	deniedWarning sync.Once
+}
+
+func newMemoryGuard(s sink, tel *telemetry.Telemetry) *memoryGuard {
+	log, isRedis := s.(*eventLog)
+	if !isRedis {
+		log = new(eventLog)
+	}
+	g := &memoryGuard{log: log, tel: tel, sampleSize: sampleSize, readingTime: readingTime}
+	g.monitor = memory.NewMonitor(log.client, tel, g.tend)
+	if !isRedis {
+		g.monitor.Stop()
+	}
+	return g
+}
+
+func (g *memoryGuard) tend(ctx context.Context, master *memory.Master) {
+	r := newReclaimer(g, master)
+	g.reclaimers.Store(master, r)
+	defer g.reclaimers.Delete(master)
+	r.run(ctx)
+}
+
+// admission is what a master accepts at present.
+type admission struct {
+	wait         bool // no event may be sent
+	dropProgress bool
+	tripBytes    int // limit of one round trip; 0 for none
+}
+
+// admit returns what the master with this address accepts. If it has no room, admit waits for that, up to patience.
+func (g *memoryGuard) admit(ctx context.Context, address string, patience time.Duration) admission {
+	master := g.monitor.Master(address)
+	if master == nil {
+		return admission{}
+	}
+	a := g.admissionAt(master, master.Current(ctx))
+	deadline := time.Now().Add(patience)
+	var retry backoff.Backoff
+	for a.wait && time.Now().Before(deadline) {
+		if a.dropProgress { // no round will help soon, so frequent readings would be wasted
+			retry.Failures = backoff.UntilLongest
+		}
+		if retry.Wait(ctx) != nil {
+			break
+		}
+		a = g.admissionAt(master, master.Read(ctx))
+	}
+	return a
+}
+
+func (g *memoryGuard) admissionAt(master *memory.Master, usage memory.Usage) admission {
+	a := admission{tripBytes: int(min(usage.Bytes(tripShare), maxTripBytes))}
+	if usage.Share() < memory.HoldFrom {
+		return a
+	}
+	last := g.lastRound(master)
+	isCache := usage.Evicts && last.IsCache
+	a.wait = !last.denied && !isCache
+	a.dropProgress = last.Stuck
+	return a
+}
+
+// lastRound returns the last known result for a master, or an empty one.
+func (g *memoryGuard) lastRound(master *memory.Master) *roundResult {
+	value, _ := g.reclaimers.Load(master)
+	if r, hasStarted := value.(*reclaimer); hasStarted {
+		return r.last.Load()
+	}
+	return new(roundResult)
+}
+
+// wrote counts batches that go to the master with this address.
+func (g *memoryGuard) wrote(address string, batches []*batch) {
+	bytes := 0
+	for _, b := range batches {
+		for _, e := range b.entries {
+			bytes += entryBytes + len(e.Data) + len(e.Reason)
+		}
+	}
+	if master := g.monitor.Master(address); master != nil {
+		master.Wrote(bytes)
+	}
+}
+
+// count reports what a round has done to one log.
+func (g *memoryGuard) count(action string) {
+	g.tel.Metrics.LogsReclaimed.WithLabelValues(action).Inc()
+	if action == telemetry.LogPacked {
+		return
+	}
+	g.lossWarning.Do(func() {
+		g.tel.Log.Warn("Redis is nearly full, so old status events are given up; temporal-redis doctor shows what takes the memory",
+			"op", "memory", "family", family)
+	})
+}
+
+func (g *memoryGuard) warnDenied(err error) {
+	g.deniedWarning.Do(func() {
+		g.tel.Log.Warn("status events cannot be packed or deleted, so they can fill Redis; see docs/acl.md",
+			"op", "memory", "family", family, "error", rediserr.Text(err))
+	})
+}

@@ -1,0 +1,152 @@
+package notifier
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"github.com/compozy/temporal-redis/internal/connection/backoff"
+	"github.com/compozy/temporal-redis/internal/memory"
+)
+
+// Status events give way before work does. Each publisher has a reclaimer for each master:
+//
+//	reading of the memory -> is a round due? -> take the turn -> round -> result, for all processes
+//	(package memory)         (this file)        (reclaim_turn)   (reclaim_round, with the commands of reclaim_logs)
+//
+// A round finds logs with SCAN. So appends keep no list for it, and it also finds what earlier releases have left.
+// Close to the limit, new events wait for it (publisher_guard.go).
+
+const (
+	// pauseFactor is how many times longer than its scanning the pause after a round is, unless the memory grows.
+	pauseFactor = 50
+	minPause    = time.Second
+	// minGrowth is more than the bytes by which the buffers of a connection vary.
+	minGrowth = 64 << 10
+	// maxPause is the time between two rounds while nothing is written.
+	maxPause = 10 * time.Minute
+)
+
+// roundResult is what a round has achieved. Processes share it as JSON.
+type roundResult struct {
+	Used      int64         `json:"used"`      // bytes, at its end
+	Threshold float64       `json:"threshold"` // the highest one for which it has done what it could
+	Pause     time.Duration `json:"pause"`
+	Since     time.Time     `json:"since,omitzero"` // when rounds began to give up events
+	Cursors   cursors       `json:"cursors"`
+	Pending   bool          `json:"pending"` // it has left logs for subscribers to read
+	Stuck     bool          `json:"stuck"`   // even deleting those will not be enough
+	IsCache   bool          `json:"cache"`   // others keep an evicting Redis full, so waiting for room is pointless
+
+	at     time.Time // when it ended
+	denied bool      // this process may not run the commands of a round
+}
+
+// thresholdOf returns the highest threshold for events that a master has reached, or 0.
+func thresholdOf(usage memory.Usage) float64 {
+	for _, threshold := range []float64{memory.HoldFrom, memory.DeleteFrom, memory.PackFrom} {
+		if usage.Share() >= threshold {
+			return threshold
+		}
+	}
+	return 0
+}
+
+// reclaimer decides when the memory of one master needs a round.
+type reclaimer struct {
+	guard  *memoryGuard
+	master *memory.Master
+	logs   masterLogs
+	last   atomic.Pointer[roundResult] // never nil
+
+	// Only run uses these.
+	turn    *turn
+	written int64 // Master.Written, at the start of this process's last round
+}
+
+func newReclaimer(g *memoryGuard, master *memory.Master) *reclaimer {
+	turnKey, resultKey := g.log.space.Reclaim(master.Address)
+	r := &reclaimer{
+		guard:  g,
+		master: master,
+		logs:   masterLogs{log: g.log, master: master.Client},
+		turn:   &turn{client: g.log.client, keys: []string{turnKey, resultKey}, process: newSource()},
+	}
+	r.last.Store(new(roundResult))
+	return r
+}
+
+// run runs rounds when they are due, until ctx is done.
+func (r *reclaimer) run(ctx context.Context) {
+	var retry backoff.Backoff
+	for ctx.Err() == nil {
+		if wait := r.untilDue(r.master.Last()); wait > 0 {
+			select {
+			case <-time.After(wait):
+			case <-r.master.Readings():
+			case <-ctx.Done():
+			}
+			continue
+		}
+		if err := r.tryRound(ctx); err != nil {
+			_ = retry.Wait(ctx) // the loop checks ctx
+			continue
+		}
+		retry.Failures = 0
+	}
+}
+
+// untilDue returns the time until the next round, if nothing changes.
+func (r *reclaimer) untilDue(usage memory.Usage) time.Duration {
+	last := r.last.Load()
+	written := r.master.Written() - r.written
+	grown := max(usage.Used-last.Used, written) // an evicting Redis that is full does not grow
+	isHolding := usage.Share() >= memory.HoldFrom && !last.IsCache
+
+	pause := maxPause
+	switch {
+	case usage.Share() < memory.PackFrom:
+		return maxPause
+	case last.denied:
+	case thresholdOf(usage) > last.Threshold, grown >= max(usage.Bytes(margin), minGrowth):
+		return 0
+	case last.Pending && isHolding:
+		pause = minPause
+	case last.Pending, isHolding, written > 0:
+		pause = min(last.Pause, maxPause)
+	}
+	return time.Until(last.at.Add(pause))
+}
+
+// tryRound runs a round, unless another process does so or has just done so.
+func (r *reclaimer) tryRound(ctx context.Context) error {
+	shared, err := r.turn.take(ctx)
+	if err != nil {
+		return err
+	}
+	written := r.master.Written()
+	if shared != nil {
+		r.last.Store(shared)
+	}
+	usage := r.master.Read(ctx)
+	if r.untilDue(usage) > 0 {
+		r.turn.end(ctx, nil)
+		return nil
+	}
+
+	next := &round{reclaimer: r, usage: usage, cursors: r.last.Load().Cursors, since: r.last.Load().Since}
+	result, err := next.run(ctx)
+	if memory.IsUnsupported(ctx, err) {
+		r.guard.warnDenied(err)
+		r.last.Store(&roundResult{denied: true, at: time.Now()})
+	}
+	if err != nil {
+		r.turn.end(ctx, nil)
+		return err
+	}
+	result.at = time.Now()
+	r.written = written
+	r.last.Store(&result)
+	r.turn.end(ctx, &result)
+	return nil
+}

@@ -1,0 +1,245 @@
+package notifier
+
+import (
+	"context"
+	_ "embed" // of the scripts
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/compozy/temporal-redis/internal/connection/rediserr"
+)
+
+// The first three scripts get the keys of keys.Events.All.
+var (
+	//go:embed reclaim_inspect.lua
+	inspectScript string
+	//go:embed pack.lua
+	packScript string
+	//go:embed reclaim_delete.lua
+	deleteScript string
+	//go:embed reclaim_mark.lua
+	markScript string
+)
+
+const (
+	// scanCount is how many keys one SCAN examines. That blocks Redis for under a millisecond.
+	scanCount = 1000
+	// logsPerTrip limits the logs of one round trip.
+	logsPerTrip = 128
+	// shortLog is the number of entries that a shortened log keeps.
+	shortLog = newestForStates
+	// sideTimeout limits the commands of a round that may go to another master. A round continues without them.
+	sideTimeout = time.Second
+)
+
+// logInfo describes a log.
+type logInfo struct {
+	workflowID string
+	seq        string
+	entries    int64 // that are not packed
+	entryBytes int64 // estimate for one of them
+	bytes      int64 // estimate for all keys
+	lastEvent  time.Time
+	end        Status // of the newest run; not Terminal while that has not ended
+	packedAt   time.Time
+}
+
+// lastChange returns a time by which Redis had the last event. An event can wait in a publisher for a long time, so the
+// time of packing tells more than its own.
+func (l logInfo) lastChange() time.Time {
+	if l.entries == 0 {
+		return l.packedAt
+	}
+	return l.lastEvent
+}
+
+// masterLogs finds, packs, shortens and deletes the logs on one master. All of that works in a full Redis, which rejects
+// transactions, and is safe while other processes do the same.
+type masterLogs struct {
+	log    *eventLog
+	master redis.UniversalClient
+}
+
+// scan describes the logs in one step of SCAN. With onlyUnpacked, it skips those that have no unpacked entries.
+func (m masterLogs) scan(ctx context.Context, cursor uint64, onlyUnpacked bool) (logs []logInfo, next uint64, err error) {
+	patterns := m.log.space.EventsPattern()
+	pattern := patterns.Seq
+	if onlyUnpacked {
+		pattern = patterns.Log
+	}
+	names, next, err := m.master.Scan(ctx, cursor, pattern, scanCount).Result()
+	if err != nil {
+		return nil, cursor, err
+	}
+	var ids []string
+	for _, name := range names {
+		if id, ours := m.log.space.EventsWorkflow(name); ours {
+			ids = append(ids, id)
+		}
+	}
+	logs, err = m.inspect(ctx, ids)
+	return logs, next, err
+}
+
+// inspect describes the logs of workflow ids. It leaves out those that it cannot read.
+func (m masterLogs) inspect(ctx context.Context, workflowIDs []string) (logs []logInfo, err error) {
+	for ids := range slices.Chunk(workflowIDs, logsPerTrip) {
+		calls := make([]scriptCall, len(ids))
+		for i, id := range ids {
+			calls[i] = scriptCall{logInfo{workflowID: id}, []any{int64(scoreFinal)}}
+		}
+		replies, err := m.run(ctx, inspectScript, calls)
+		if err != nil {
+			return nil, err
+		}
+		for i, reply := range replies {
+			if fields, err := reply.StringSlice(); err == nil {
+				logs = append(logs, parseLogInfo(ids[i], fields))
+			}
+		}
+	}
+	return logs, nil
+}
+
+// parseLogInfo parses the reply of inspectScript.
+func parseLogInfo(workflowID string, fields []string) logInfo {
+	number := func(text string) int64 {
+		n, _ := strconv.ParseInt(text, 10, 64)
+		return n
+	}
+	lastEvent, _ := time.Parse(time.RFC3339Nano, fields[4]) // a log without events counts as the oldest
+	return logInfo{
+		workflowID: workflowID,
+		seq:        fields[0],
+		entries:    number(fields[1]),
+		entryBytes: number(fields[2]),
+		bytes:      number(fields[3]),
+		lastEvent:  lastEvent,
+		end:        Status(fields[5]),
+		packedAt:   time.UnixMilli(number(fields[6])),
+	}
+}
+
+// pack packs the logs that have not changed since scan, and returns those.
+func (m masterLogs) pack(ctx context.Context, logs []logInfo) ([]logInfo, error) {
+	pipe := m.master.Pipeline()
+	reads := make([]logRead, len(logs))
+	for i, info := range logs {
+		reads[i] = queueRead(ctx, pipe, m.log.space.Events(info.workflowID), wholeLog)
+	}
+	if err := execForLogs(ctx, pipe); err != nil {
+		return nil, err
+	}
+
+	var calls []scriptCall
+	for i, info := range logs {
+		if reads[i].failed() {
+			continue
+		}
+		stored := reads[i].stored()
+		_, wasPacked := stored.details[packedField]
+		entries := len(stored.bodies)
+		stored.mergePacked()
+		if wasPacked && len(stored.scores) > m.log.tasks { // appends prune only the unpacked part
+			for _, task := range surplusTasks(stored.view(""), m.log.tasks) {
+				delete(stored.scores, task)
+			}
+		}
+		packed := stored.pack(m.log.length, info.end, info.lastEvent)
+		calls = append(calls, scriptCall{info, append([]any{info.seq, entries, packed}, stored.unpackedPart()...)})
+	}
+	return m.change(ctx, packScript, calls)
+}
+
+// shorten removes all but the newest entries of logs. Their snapshots stay.
+func (m masterLogs) shorten(ctx context.Context, logs []logInfo) ([]logInfo, error) {
+	pipe := m.master.Pipeline()
+	for _, info := range logs {
+		pipe.LTrim(ctx, m.log.space.Events(info.workflowID).Log, -shortLog, -1)
+	}
+	return logs, execForLogs(ctx, pipe)
+}
+
+// delete deletes the logs that have not changed since scan, and returns those.
+func (m masterLogs) delete(ctx context.Context, logs []logInfo) ([]logInfo, error) {
+	calls := make([]scriptCall, len(logs))
+	var until int64
+	for i, info := range logs {
+		calls[i] = scriptCall{info, []any{info.seq}}
+		until = max(until, min(info.lastChange().UnixMilli(), time.Now().UnixMilli()))
+	}
+	marking, cancel := context.WithTimeout(ctx, sideTimeout)
+	defer cancel()
+	_ = m.log.client.Eval(marking, markScript, []string{m.log.space.DeletedUntil()}, until, m.log.retention.Milliseconds()).Err()
+
+	deleted, err := m.change(ctx, deleteScript, calls)
+	if len(deleted) > 0 {
+		m.unlist(ctx, deleted)
+	}
+	return deleted, err
+}
+
+// unlist removes deleted logs from the index. If that fails, their entries expire later.
+func (m masterLogs) unlist(ctx context.Context, logs []logInfo) {
+	ctx, cancel := context.WithTimeout(ctx, sideTimeout)
+	defer cancel()
+	ids := make([]any, len(logs))
+	for i, info := range logs {
+		ids[i] = info.workflowID
+	}
+	pipe := m.log.client.Pipeline()
+	for _, set := range []string{m.log.space.Active(), m.log.space.Ended(), m.log.space.Failed()} {
+		pipe.ZRem(ctx, set, ids...)
+	}
+	_, _ = pipe.Exec(ctx)
+}
+
+// scriptCall has the arguments of a script for one log.
+type scriptCall struct {
+	log  logInfo
+	args []any
+}
+
+// change is run for a script that returns 1 if it has changed its log. It returns those logs.
+func (m masterLogs) change(ctx context.Context, script string, calls []scriptCall) (changed []logInfo, err error) {
+	replies, err := m.run(ctx, script, calls)
+	for i, reply := range replies {
+		if done, _ := reply.Bool(); done {
+			changed = append(changed, calls[i].log)
+		}
+	}
+	return changed, err
+}
+
+// run calls a script for each log, in one round trip. The first call sends its text, so Redis has it for the others.
+func (m masterLogs) run(ctx context.Context, script string, calls []scriptCall) ([]*redis.Cmd, error) {
+	digest := redis.NewScript(script).Hash()
+	pipe := m.master.Pipeline()
+	replies := make([]*redis.Cmd, len(calls))
+	for i, call := range calls {
+		names := m.log.space.Events(call.log.workflowID).All()
+		if i == 0 {
+			replies[i] = pipe.Eval(ctx, script, names, call.args...)
+		} else {
+			replies[i] = pipe.EvalSha(ctx, digest, names, call.args...)
+		}
+	}
+	return replies, rediserr.NameCommand(execForLogs(ctx, pipe), script)
+}
+
+// execForLogs runs a pipeline. It ignores errors that concern single logs, such as a wrong type or a slot that moves.
+func execForLogs(ctx context.Context, pipe redis.Pipeliner) error {
+	cmds, _ := rediserr.Settle(pipe.Exec(ctx))
+	for _, cmd := range cmds {
+		err := cmd.Err()
+		class := rediserr.Classify(ctx, err)
+		ofOneLog := class == rediserr.NotFound || rediserr.IsReply(err) && class == rediserr.Permanent
+		if err != nil && !ofOneLog && rediserr.ReasonOf(err) != rediserr.ReasonFailover {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,80 @@
+package notifier
+
+import (
+	"context"
+	_ "embed" // of the script
+	"encoding/json"
+	"errors"
+	"strconv"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+)
+
+//go:embed reclaim_turn.lua
+var turnSource string
+
+var turnScript = redis.NewScript(turnSource)
+
+// turnTTL is how long the others wait for a process that has died in its turn.
+const turnTTL = 3 * time.Second
+
+var errOthersTurn = errors.New("another process is reclaiming memory")
+
+// turn lets one process at a time reclaim the memory of a master, and hands the result to the next one. It only saves
+// work: a process that cannot reach its keys continues without it. It is not safe for concurrent use.
+type turn struct {
+	client  redis.UniversalClient
+	keys    []string
+	process string
+	renewed time.Time // zero while Redis does not know of the turn
+}
+
+// take returns the result of the last round, or nil if that is unknown. Its only error is errOthersTurn.
+func (t *turn) take(ctx context.Context) (*roundResult, error) {
+	reply, err := t.call(ctx, turnTTL)
+	if errors.Is(err, redis.Nil) {
+		return nil, errOthersTurn
+	}
+	if err == nil {
+		t.renewed = time.Now()
+	}
+	return parseResult(reply), nil
+}
+
+// renew keeps the turn. It sends a command only if that is due.
+func (t *turn) renew(ctx context.Context) error {
+	if t.renewed.IsZero() || time.Since(t.renewed) < turnTTL/4 {
+		return ctx.Err()
+	}
+	_, err := t.take(ctx)
+	return err
+}
+
+// end ends the turn, and stores the result unless it is nil. A turn that Redis does not end expires.
+func (t *turn) end(ctx context.Context, result *roundResult) {
+	var args []any
+	if result != nil {
+		text, _ := json.Marshal(result) // cannot fail
+		args = []any{text, maxPause.Milliseconds()}
+	}
+	_, _ = t.call(ctx, 0, args...)
+}
+
+func (t *turn) call(ctx context.Context, ttl time.Duration, args ...any) ([]string, error) {
+	ctx, cancel := context.WithTimeout(ctx, sideTimeout)
+	defer cancel()
+	t.renewed = time.Time{}
+	return turnScript.Run(ctx, t.client, t.keys, append([]any{t.process, ttl.Milliseconds()}, args...)...).StringSlice()
+}
+
+// parseResult parses the reply of turnScript. The result's age follows from its TTL, so clocks may differ.
+func parseResult(reply []string) *roundResult {
+	result := new(roundResult)
+	if len(reply) != 2 || json.Unmarshal([]byte(reply[0]), result) != nil {
+		return nil
+	}
+	left, _ := strconv.ParseInt(reply[1], 10, 64)
+	result.at = time.Now().Add(time.Duration(left)*time.Millisecond - maxPause)
+	return result
+}
