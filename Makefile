@@ -219,7 +219,7 @@ failover: deps-test ## workflows under load through failovers of Sentinel and Cl
 clients: export TEMPORAL_DEBUG := 1
 clients: deps-test deps-lint ## lint the recipes for GitHub's, Google's and Bedrock's clients, and run them against mocks
 	cd examples/clients && go mod tidy -diff && $(LINT) run --allow-parallel-runners ./...
-	@$(SERVERS) go -C examples/clients test -v -count=1 -tags integration,nightly .
+	@$(SERVERS) go -C examples/clients test -v -count=1 -tags integration,nightly ./...
 
 # A clone of Compozy. `make nightly` leaves out this target if there is none.
 COMPOZY ?= .build/compozy.git

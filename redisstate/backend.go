@@ -28,6 +28,7 @@ type backend struct {
 	log      *slog.Logger
 	metrics  *telemetry.Metrics
 	closed   atomic.Bool
+	minTTL   time.Duration // see storeInternals
 }
 
 // newBackend validates the arguments of a constructor. The constructor's name is used in errors.

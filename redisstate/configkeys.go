@@ -131,7 +131,7 @@ func (k *configKeys) configsOf(ctx context.Context, op operation, workflow strin
 
 // extend extends the TTLs of configs and their indexes. A ttl of 0 means the TTL stored with each config.
 func (k *configKeys) extend(ctx context.Context, ttl time.Duration, configs []header) error {
-	ttlOf := func(h header) time.Duration { return cmp.Or(ttl, h.ttl, k.settings.TTL) }
+	ttlOf := func(h header) time.Duration { return cmp.Or(ttl, max(h.ttl, k.minTTL), k.settings.TTL) }
 	for part := range slices.Chunk(configs, maxBatch) {
 		err := k.pipeline(ctx, opExtend, func(p redis.Pipeliner) {
 			for _, h := range part {

@@ -128,7 +128,11 @@ func (cr *configReader) fetch(ctx context.Context, batch []*configRead, from loc
 		}
 		r.err = err
 		if err == nil {
-			c := cr.near.add(configOf(r.key.ID, v, cr.settings.Codec), v.TTL, ttls[i].Val())
+			left := ttls[i].Val()
+			if left <= v.TTL && v.TTL < cr.minTTL {
+				left = 0 // no read has applied minTTL yet, so the extension is due
+			}
+			c := cr.near.add(configOf(r.key.ID, v, cr.settings.Codec), max(v.TTL, cr.minTTL), left)
 			cr.near.extender.extendIfDue(c)
 			r.config = c.Config
 		}

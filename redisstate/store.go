@@ -11,6 +11,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/compozy/temporal-redis/internal/nearcache"
+	"github.com/compozy/temporal-redis/internal/private"
 )
 
 // Store implements ConfigStore, MetadataStore and Lifetimes on Redis. Create one with NewStore. It
@@ -23,7 +24,17 @@ type Store struct {
 	loader    *sourceLoader
 	keys      *configKeys
 	announcer *announcer
+
+	storePart
 }
+
+// storeInternals is what other packages of this module get from a Store.
+type storeInternals struct {
+	// MinTTL is the TTL that reads give a config which was stored with a shorter one. Set it before the first use.
+	MinTTL *time.Duration
+}
+
+type storePart = private.Part[storeInternals]
 
 var (
 	_ ConfigStore   = (*Store)(nil)
@@ -51,7 +62,7 @@ func NewStore(client redis.UniversalClient, o Options) (*Store, error) {
 	}
 
 	index := &workflowIndex{backend: b, now: time.Now}
-	s := &Store{backend: b}
+	s := &Store{backend: b, storePart: private.NewPart(storeInternals{MinTTL: &b.minTTL})}
 	s.keys = &configKeys{backend: b, index: index}
 	s.announcer = &announcer{backend: b}
 	s.near = &nearConfigs{cache: cache, extender: newTTLExtender(b, s.keys)}

@@ -335,10 +335,14 @@ func splitURLs(text string) []string {
 
 // ExternalPayloads moves large payloads (arguments and results of workflows and activities,
 // signals and others) from Temporal's history to Redis. Workflow code does not change.
+//
+// Each different payload takes memory for the whole TTL, so this suits content that repeats, or a short TTL. See
+// docs/memory.md.
 type ExternalPayloads struct {
 	// MinBytes is the size from which a payload is stored in Redis. Defaults to 0: none is.
 	MinBytes int
-	// TTL is how long payloads stay in Redis. Reading extends it. A history cannot be read without its payloads, so
+	// TTL is how long payloads stay in Redis. Reading extends it, also to a TTL that was raised since.
+	// A history cannot be read without its payloads, so
 	// make it longer than the longest workflow, the retention of its Temporal namespace and the longest pause of a
 	// schedule. Defaults to 90 days.
 	TTL time.Duration

@@ -19,6 +19,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/compozy/temporal-redis/interceptors"
+	"github.com/compozy/temporal-redis/internal/memory"
 	"github.com/compozy/temporal-redis/internal/temporalapi/activitytask"
 	"github.com/compozy/temporal-redis/internal/temporalapi/payloads"
 	"github.com/compozy/temporal-redis/internal/temporalapi/queuelimit"
@@ -339,7 +340,8 @@ func (p *Plugin) maxWaitingWithoutSlot() int {
 }
 
 // errExternalStorage is returned if the client already has another external storage.
-var errExternalStorage = errors.New("Options.ExternalPayloads is set and the client has an ExternalStorage of its own; remove one")
+var errExternalStorage = errors.New("Options.ExternalPayloads is set and the client has an ExternalStorage of its own; remove one " +
+	"(docs/reference/memory.md shows how to keep old payloads readable)")
 
 // ExternalStorage is the storage that the plugin sets on clients and replayers for
 // ExternalPayloads. Tools that read histories without the plugin need it.
@@ -377,6 +379,12 @@ func (p *Plugin) newPayloadDriver() *payloads.Driver {
 				return nil, redisstate.Options{}, err
 			}
 			return rt.conns.configs.Conn, rt.options, nil
+		},
+		Memory: func() *memory.Master {
+			if rt := p.current(); rt != nil {
+				return rt.memory.Fullest()
+			}
+			return nil
 		},
 	})
 }

@@ -5,7 +5,8 @@
 // process reads and decodes each once.
 //
 // While Redis is unavailable, new payloads go into history as long as they fit (history.go). Other writes, and
-// reads, wait for Redis. The activities that they belong to get more time meanwhile (wait.go).
+// reads, wait for Redis. The activities that they belong to get more time meanwhile (wait.go). New payloads also go
+// into history while Redis is nearly full, so that they leave room for locks.
 package payloads
 
 import (
@@ -21,6 +22,8 @@ import (
 	"go.temporal.io/sdk/converter"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/compozy/temporal-redis/internal/memory"
+	"github.com/compozy/temporal-redis/internal/private"
 	"github.com/compozy/temporal-redis/redisstate"
 )
 
@@ -46,13 +49,16 @@ type Options struct {
 	TTL time.Duration
 	// Connect returns the connection to Redis, always the same, and the options of the configs.
 	Connect func(context.Context) (*redisstate.Conn, redisstate.Options, error)
-	Logger  *slog.Logger
+	// Memory returns the fullest master of that Redis, or nil if none is known. Defaults to none.
+	Memory func() *memory.Master
+	Logger *slog.Logger
 }
 
 // Driver implements the SDK's storage driver and selector. It is safe for concurrent use.
 type Driver struct {
 	options  Options
-	history  historyBudget
+	history  *historyBudget
+	warning  sync.Once    // that Redis is nearly full
 	stopping atomic.Int32 // workers that are stopping
 
 	mu     sync.Mutex
@@ -62,7 +68,15 @@ type Driver struct {
 
 // New returns a driver that has not connected yet.
 func New(o Options) *Driver {
-	return &Driver{options: o, stores: make(map[string]*redisstate.Store), stored: make(map[string]redisstate.Digest)}
+	if o.Memory == nil {
+		o.Memory = func() *memory.Master { return nil }
+	}
+	return &Driver{
+		options: o,
+		history: newHistoryBudget(),
+		stores:  make(map[string]*redisstate.Store),
+		stored:  make(map[string]redisstate.Digest),
+	}
 }
 
 // Name implements converter.StorageDriver.
@@ -73,15 +87,34 @@ func (*Driver) Type() string { return "redis" }
 
 // SelectDriver implements converter.StorageDriverSelector. No driver means history.
 func (d *Driver) SelectDriver(ctx converter.StorageDriverSelectContext, payload *commonpb.Payload) (converter.StorageDriver, error) {
-	conn, _, err := d.connect(ctx.Context)
-	isUnavailable := err != nil || !conn.Health().Available()
-	if !isUnavailable {
+	conn, options, err := d.connect(ctx.Context)
+	size := proto.Size(payload)
+	if isUnavailable := err != nil || !conn.Health().Available(); isUnavailable {
+		if fits := d.history.takeInOutage(ctx.Context, ctx.Target, size); fits {
+			return nil, nil
+		}
 		return d, nil
 	}
-	if fits := d.history.take(ctx.Context, ctx.Target, proto.Size(payload)); fits {
+
+	// Keys encrypt a payload only in Redis.
+	savesMemory := d.isNearlyFull(ctx.Context) && options.Keys == nil && !d.hasStored(payload)
+	if savesMemory && d.history.takeForMemory(ctx.Context, ctx.Target, size) {
+		d.warning.Do(func() {
+			d.options.Logger.Warn("Redis is nearly full, so large payloads go into history as far as they fit; see docs/memory.md", "op", "payload")
+		})
 		return nil, nil
 	}
 	return d, nil
+}
+
+// isNearlyFull reports whether further payloads could soon make Redis reject writes.
+func (d *Driver) isNearlyFull(ctx context.Context) bool {
+	master := d.options.Memory()
+	if master == nil {
+		return false
+	}
+	usage := master.Current(ctx)
+	return usage.Share() >= memory.HistoryFrom && !usage.Evicts
 }
 
 // connect returns the connection, and starts its health monitor: in a process without a worker, nothing else does.
@@ -112,10 +145,14 @@ func (d *Driver) storeOf(ctx context.Context, namespace string) (*redisstate.Sto
 	options.MaxConfigBytes = maxBytes
 	options.Source = nil
 	options.Codec = nil
+	if options.Compression == "" && options.Keys == nil { // the size of a compressed secret can reveal its content
+		options.Compression = redisstate.CompressionZstd
+	}
 	store, err := redisstate.NewStore(conn.Client(), options)
 	if err != nil {
 		return nil, fmt.Errorf("worker: %w", err)
 	}
+	*private.Of(store).MinTTL = d.options.TTL
 	d.stores[namespace] = store
 	return store, nil
 }

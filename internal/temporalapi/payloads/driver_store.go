@@ -35,7 +35,7 @@ func (d *Driver) Store(ctx converter.StorageDriverStoreContext, all []*commonpb.
 // store writes a payload and returns the data of its claim. An error would lose the result of an activity.
 // So if Redis becomes unavailable at this moment, the claim holds the payload itself, or the write waits.
 func (d *Driver) store(ctx context.Context, target converter.StorageDriverTargetInfo, payload *commonpb.Payload) (map[string]string, error) {
-	raw, err := proto.MarshalOptions{Deterministic: true}.Marshal(payload)
+	raw, err := encode(payload)
 	if err != nil {
 		return nil, err
 	}
@@ -48,10 +48,12 @@ func (d *Driver) store(ctx context.Context, target converter.StorageDriverTarget
 	claim, err := d.write(once, namespace, raw)
 	cancel()
 	if err == nil {
-		d.history.reset()
+		if !d.isNearlyFull(ctx) { // otherwise Redis may reject the next payload of the same request
+			d.history.endOutage()
+		}
 		return claim, nil
 	}
-	if d.history.take(ctx, target, base64.StdEncoding.EncodedLen(len(raw))) {
+	if d.history.takeInOutage(ctx, target, base64.StdEncoding.EncodedLen(len(raw))) {
 		d.options.Logger.WarnContext(ctx, "a large payload goes into history, because Redis cannot store it", "op", "payload", "error", err)
 		return map[string]string{claimPayload: base64.StdEncoding.EncodeToString(raw)}, nil
 	}
@@ -68,8 +70,7 @@ func (d *Driver) write(ctx context.Context, namespace string, raw []byte) (claim
 	if err != nil {
 		return nil, err
 	}
-	sum := sha256.Sum256(raw)
-	key := redisstate.Key{ID: hex.EncodeToString(sum[:])}
+	key := redisstate.Key{ID: idOf(raw)}
 	key.Digest = d.storedDigest(key.ID)
 	if key.Digest != "" {
 		if fresh := d.isFresh(ctx, store, key); fresh {
@@ -80,9 +81,27 @@ func (d *Driver) write(ctx context.Context, namespace string, raw []byte) (claim
 	if err != nil {
 		return nil, err
 	}
+	if master := d.options.Memory(); master != nil {
+		master.Wrote(len(raw))
+	}
 	key = refs[0].Key()
 	d.remember(key)
 	return claimOf(namespace, key), nil
+}
+
+func encode(payload *commonpb.Payload) ([]byte, error) {
+	return proto.MarshalOptions{Deterministic: true}.Marshal(payload)
+}
+
+func idOf(raw []byte) string {
+	sum := sha256.Sum256(raw)
+	return hex.EncodeToString(sum[:])
+}
+
+// hasStored reports whether this process has stored the payload recently. Storing it again takes no memory.
+func (d *Driver) hasStored(payload *commonpb.Payload) bool {
+	raw, err := encode(payload)
+	return err == nil && d.storedDigest(idOf(raw)) != ""
 }
 
 // binary is stored as a JSON string in base64. A store would treat a plain []byte as JSON text.

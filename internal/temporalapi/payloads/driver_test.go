@@ -110,7 +110,7 @@ func TestStore_sends_an_equal_payload_again_only_if_Redis_needs_it(t *testing.T)
 			client := redis.NewClient(&redis.Options{Addr: server.Addr()})
 			defer client.Close()
 			client.AddHook(sent)
-			d := newDriver(t, redisstate.Options{Client: client})
+			d := newDriver(t, redisstate.Options{Client: client, Compression: redisstate.CompressionNone})
 			storeAndReadBack(t, d, payloadOf(10_000))
 			first := sent.n
 			test.meanwhile(server)
