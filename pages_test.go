@@ -52,9 +52,9 @@ func TestRecipesOfClientsAreCompiled(t *testing.T) {
 	for _, file := range filesBelow(t, "examples/clients") {
 		compiled.WriteString(read(t, file))
 	}
-	for _, sample := range captured(goSample, read(t, "docs/clients.md")) {
+	for _, sample := range captured(goSample, read(t, "docs/clients.md")+read(t, "docs/reference/memory.md")) {
 		if !strings.Contains(compiled.String(), sample) {
-			t.Errorf("docs/clients.md has a sample that examples/clients does not have:\n%s", sample)
+			t.Errorf("the manual has a sample that examples/clients does not have:\n%s", sample)
 		}
 	}
 }
@@ -140,11 +140,7 @@ func captured(pattern *regexp.Regexp, text string) (all []string) {
 
 func docPages(t *testing.T) []string {
 	t.Helper()
-	pages, err := filepath.Glob("docs/*.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	return pages
+	return slices.DeleteFunc(filesBelow(t, "docs"), func(file string) bool { return filepath.Ext(file) != ".md" })
 }
 
 // filesBelow lists the files of a tree, without .build, where make puts the code of others.

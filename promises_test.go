@@ -56,6 +56,12 @@ var promises = []promise{
 	{"backlog", "The backlog of a queue limit"},
 	{"in debt", "Nothing starts under a limit"},
 
+	// memory.md
+	{"give way before work", "Status events give way before work does"},
+	{"Packing", "Packing changes nothing"},
+	{"order of the table", "Events are given up in order"},
+	{"never deletes", "Only the plugin's own events"},
+
 	// outages.md
 	{"without the plugin", "While Redis"},
 	{"instead of failing", "An outage fails no activity"},

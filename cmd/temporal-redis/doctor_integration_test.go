@@ -32,6 +32,18 @@ func TestDoctor_finds_problems_of_a_server(t *testing.T) {
 			env:   map[string]string{"REDIS_URL": sound.URL()},
 			check: "configs memory", how: statusOK, text: "of 100 MB",
 		},
+		"no memory limit": {
+			env:   map[string]string{"REDIS_URL": encrypted.URL(), "REDIS_TLS_CA": files.CAFile},
+			check: "configs memory", how: statusWarn, text: "REDIS_MAX_MEMORY",
+		},
+		"a stand-in for the memory limit": {
+			env:   map[string]string{"REDIS_URL": at(persistent), "REDIS_MAX_MEMORY": "2gb"},
+			check: "configs memory", how: statusOK, text: "of 2048 MB",
+		},
+		"a stand-in without its unit": {
+			env:   map[string]string{"REDIS_URL": sound.URL(), "REDIS_MAX_MEMORY": "512"},
+			check: "configs options", how: statusFail, text: "like 2 << 30 or 2gb",
+		},
 		"a server certificate that expires in a day": {
 			env:   map[string]string{"REDIS_URL": encrypted.URL(), "REDIS_TLS_CA": files.CAFile},
 			check: "configs tls", how: statusWarn, text: "certificate expires at",

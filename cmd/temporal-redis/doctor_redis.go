@@ -22,7 +22,6 @@ import (
 const (
 	slowPing           = 5 * time.Millisecond
 	maxClockDifference = time.Second
-	almostFull         = 90 // percent of maxmemory
 )
 
 // checkRedis checks every Redis server that a worker with this environment uses.
@@ -44,8 +43,10 @@ func checkRedis(ctx context.Context, d *doctorCommand, env lookup) {
 		return
 	}
 
-	_, usable := checkDeployment(ctx, d, "configs", configs, space, slices.Concat(lockCalls, otherCalls))
+	report, usable := checkDeployment(ctx, d, "configs", configs, space, slices.Concat(lockCalls, otherCalls))
 	if usable {
+		_, options, _ := plugin.Redis(ctx) // Conns has opened it
+		checkMemory(ctx, d, configs.Client(), report, space, options.MaxMemory)
 		checkPubSub(ctx, d, configs.Client(), space)
 	}
 	configsPassed := d.failures() == 0
@@ -126,7 +127,9 @@ func addReport(d *doctorCommand, name string, report redisstate.Report) {
 	for _, node := range report.Nodes {
 		server := serverName(name, report, node.Address)
 		addSettings(d, server, report, node)
-		addMemory(d, server, node)
+		if isLockMaster := name != "configs"; isLockMaster {
+			addMemory(d, server, node)
+		}
 	}
 	for _, found := range report.Findings {
 		if found.Topic == redisstate.TopicCommands {
@@ -159,21 +162,6 @@ func addSettings(d *doctorCommand, name string, report redisstate.Report, node r
 	}
 	if node.MaxMemoryPolicy == "noeviction" {
 		d.add(statusOK, name, string(redisstate.TopicEviction), "maxmemory-policy is noeviction")
-	}
-}
-
-func addMemory(d *doctorCommand, name string, node redisstate.NodeReport) {
-	const mb = 1 << 20
-	used := node.UsedMemory
-	most := node.MaxMemory
-	switch {
-	case used == 0: // unknown
-	case most == 0:
-		d.add(statusOK, name, "memory", "%d MB used; maxmemory is not set", used/mb)
-	case used*100 >= most*almostFull:
-		d.add(statusWarn, name, "memory", "%d of %d MB used; raise maxmemory before Redis rejects writes", used/mb, most/mb)
-	default:
-		d.add(statusOK, name, "memory", "%d of %d MB used", used/mb, most/mb)
 	}
 }
 

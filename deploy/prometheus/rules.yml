@@ -164,3 +164,13 @@ groups:
           summary: "Redis ({{ $labels.client }}) evicts locks and configs of {{ $labels.job }} when its memory is full"
           description: "Set maxmemory-policy to noeviction, then restart the workers."
           runbook_url: https://github.com/compozy/temporal-redis/blob/main/docs/monitoring.md#temporalredisevicts
+
+      # Status events alone stay at about 0.9.
+      - alert: TemporalRedisMemoryNearlyFull
+        expr: max by (job) (redis_memory_used_ratio) > 0.92
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "The Redis of {{ $labels.job }} uses {{ $value | humanizePercentage }} of its memory"
+          description: "Giving up status events is not enough. temporal-redis doctor shows what takes the memory, and which option helps."
+          runbook_url: https://github.com/compozy/temporal-redis/blob/main/docs/monitoring.md#temporalredismemorynearlyfull

@@ -139,3 +139,15 @@ tests:
         expr: count by (alertname, job) (ALERTS{alertstate="firing"})
         exp_samples:
           - { labels: '{alertname="TemporalRedisProviderAcceptsNothing", job="ill"}', value: 1 }
+
+  - interval: 1m
+    input_series:
+      # Keys that only grow; events that are deleted at 90 %, with a burst; a Redis without a limit.
+      - { series: 'redis_memory_used_ratio{job="ill"}', values: "0.85+0.01x10" }
+      - { series: 'redis_memory_used_ratio{job="well",instance="a"}', values: "0.88 0.9x8 0.95" }
+      - { series: 'redis_memory_used_ratio{job="well",instance="b"}', values: "0x10" }
+    promql_expr_test:
+      - eval_time: 10m
+        expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - { labels: '{alertname="TemporalRedisMemoryNearlyFull", job="ill"}', value: 1 }

@@ -59,7 +59,7 @@ func randomText(n int) string {
 	return text.String()[:n]
 }
 
-func TestDeploying_tells_how_much_memory_each_thing_takes(t *testing.T) {
+func TestManual_tells_how_much_memory_each_thing_takes(t *testing.T) {
 	m := newMeter(t)
 	for _, row := range []struct {
 		name     string
@@ -79,14 +79,14 @@ func TestDeploying_tells_how_much_memory_each_thing_takes(t *testing.T) {
 		got, want := m.kilobytes(row.families), documented(t, row.name)
 		t.Logf("%s: %.2f KB", row.name, got)
 		if math.Abs(got-want) > want/4 {
-			t.Errorf("%s: got %.2f KB; docs/deploying.md says %v", row.name, got, want)
+			t.Errorf("%s: got %.2f KB; docs/memory.md says %v", row.name, got, want)
 		}
 	}
 }
 
 // documented returns the kilobytes in a row of the table, or 0.
 func documented(t *testing.T, row string) float64 {
-	page, err := os.ReadFile("../../../docs/deploying.md")
+	page, err := os.ReadFile("../../../docs/memory.md")
 	must(t, err)
 	_, cell, _ := strings.Cut(string(page), "| "+row+" | ")
 	number, _, _ := strings.Cut(cell, " KB")
@@ -136,8 +136,8 @@ func (m *meter) saveConfig(size int) {
 }
 
 // runOrder returns when the workflow's last event is in Redis.
-func (m *meter) runOrder(o order) {
-	id := uuid.NewString()
+func (m *meter) runOrder(o order) (id string) {
+	id = uuid.NewString()
 	hub, err := m.plugin.Subscriber(m.Context())
 	must(m.T, err)
 	ctx, cancel := context.WithTimeout(m.Context(), 3*time.Minute)
@@ -149,10 +149,11 @@ func (m *meter) runOrder(o order) {
 	must(m.T, err)
 	for event := range events.Events() {
 		if event.EndsWorkflow() {
-			return
+			return id
 		}
 	}
 	m.Fatal("the workflow did not end")
+	return ""
 }
 
 // expiryBytes is what Redis needs to let a key expire, which MEMORY USAGE leaves out.
