@@ -28,7 +28,7 @@ type follower struct {
 type mail struct {
 	messages []*redis.Message
 	mustRead bool    // messages may be missing, or a subscription needs the log
-	cutOff   bool    // the connection was lost, or a read has failed
+	cutOff   bool    // messages may have been lost: the connection broke, too many came, or a read failed
 	answered bool    // the status source has responded
 	answer   []Event // its answer
 
@@ -72,6 +72,7 @@ func (f *follower) postMessage(message *redis.Message) {
 			m.messages = append(m.messages, message)
 		} else {
 			m.mustRead = true
+			m.cutOff = true
 		}
 	})
 }

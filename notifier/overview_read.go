@@ -223,6 +223,7 @@ func (o *Overview) replace(workflowID string, v *view) {
 	o.change(func() []Event {
 		if v.epoch == "" { // the log has expired, or was deleted
 			delete(o.workflows, workflowID)
+			o.cutOff = true
 			return nil
 		}
 		before := o.workflows[workflowID]

@@ -143,6 +143,7 @@ func (p *BackgroundPublisher) send(l *line) {
 // publisher is closed.
 func (p *BackgroundPublisher) awaitMemory(l *line) bool {
 	const patience = time.Second // a shorter wait is no outage
+	var retry backoff.Backoff
 	for p.ctx.Err() == nil && !p.queue.endIfEmpty(l) {
 		admitted := p.guard.admit(p.ctx, l.master, patience)
 		if admitted.dropProgress {
@@ -153,6 +154,7 @@ func (p *BackgroundPublisher) awaitMemory(l *line) bool {
 			return true
 		}
 		p.queue.setOutage(l, errNearlyFull)
+		_ = retry.Wait(p.ctx) // the loop checks ctx
 	}
 	return false
 }
@@ -271,7 +273,7 @@ func (p *BackgroundPublisher) noteFailure(err error) (retryable bool, wrapped er
 // Append appends an event to the log and returns its ID. Unlike Publish it waits for Redis, and the
 // event overtakes those that Publish has queued; use it only if you need the ID. Errors:
 // ErrInvalidEvent, ErrUnavailable, ErrDenied, ErrClosed, or ctx's. After ErrUnavailable the event
-// may be in the log nevertheless. If Redis is nearly full, Append waits for room for about Timeout, and then
+// may be in the log nevertheless. If Redis is nearly full, Append waits for room for about Timeout at most, and then
 // returns ErrUnavailable.
 func (p *BackgroundPublisher) Append(ctx context.Context, ev Event) (id int64, err error) {
 	return p.appendNow(ctx, ev, nil)

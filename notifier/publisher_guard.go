@@ -15,6 +15,15 @@ import (
 // entryBytes is about what an event takes in Redis, without its Data and Reason.
 const entryBytes = 500
 
+// Redis counts its buffers as memory in use. That limits the round trips to a small Redis.
+const (
+	// tripsInFreeMemory is how many round trips must fit into the free memory.
+	tripsInFreeMemory = 20
+	// copiesInCluster allows for the copy of each message that a master buffers for each other node, with a header
+	// of 2 KB. With six nodes of Redis 7.0, an event of 1 KB takes about 30 KB for a moment.
+	copiesInCluster = 30
+)
+
 // errNearlyFull is why new events wait.
 var errNearlyFull = &rediserr.Error{
 	Op: "notifier: publish", Family: family, Class: rediserr.Unavailable,
@@ -60,11 +69,12 @@ func (g *memoryGuard) tend(ctx context.Context, master *memory.Master) {
 // admission is what a master accepts at present.
 type admission struct {
 	wait         bool // no event may be sent
+	hopeless     bool // no round will make room
 	dropProgress bool
 	tripBytes    int // limit of one round trip; 0 for none
 }
 
-// admit returns what the master with this address accepts. If it has no room, admit waits for that, up to patience.
+// admit returns what the master with this address accepts. If a round may make room, admit waits for that, up to patience.
 func (g *memoryGuard) admit(ctx context.Context, address string, patience time.Duration) admission {
 	master := g.monitor.Master(address)
 	if master == nil {
@@ -73,27 +83,30 @@ func (g *memoryGuard) admit(ctx context.Context, address string, patience time.D
 	a := g.admissionAt(master, master.Current(ctx))
 	deadline := time.Now().Add(patience)
 	var retry backoff.Backoff
-	for a.wait && time.Now().Before(deadline) {
-		if a.dropProgress { // no round will help soon, so frequent readings would be wasted
-			retry.Failures = backoff.UntilLongest
-		}
-		if retry.Wait(ctx) != nil {
+	for a.wait {
+		a = g.admissionAt(master, master.Read(ctx))
+		if !a.wait || a.hopeless || time.Now().After(deadline) || retry.Wait(ctx) != nil {
 			break
 		}
-		a = g.admissionAt(master, master.Read(ctx))
 	}
 	return a
 }
 
 func (g *memoryGuard) admissionAt(master *memory.Master, usage memory.Usage) admission {
-	a := admission{tripBytes: int(min(usage.Bytes(tripShare), maxTripBytes))}
+	free := max(usage.Limit-usage.Used, usage.Bytes(1-memory.HoldFrom))
+	trips := int64(tripsInFreeMemory)
+	if isCluster := master.Address != ""; isCluster && !g.log.sharded {
+		trips *= copiesInCluster
+	}
+	a := admission{tripBytes: int(min(free/trips, maxTripBytes))}
 	if usage.Share() < memory.HoldFrom {
 		return a
 	}
 	last := g.lastRound(master)
-	isCache := usage.Evicts && last.IsCache
-	a.wait = !last.denied && !isCache
+	mayBeCache := usage.Evicts && (last.IsCache || last.at.IsZero())
+	a.wait = !last.denied && !mayBeCache
 	a.dropProgress = last.Stuck
+	a.hopeless = last.Stuck && !last.Pending
 	return a
 }
 

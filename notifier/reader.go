@@ -30,6 +30,7 @@ type reader struct {
 	// Only the reader's goroutine uses these.
 	hasRead    bool     // the log was read once
 	at         position // of the last entry that was delivered
+	endedAt    position // at, if the workflow had ended when its log went missing
 	tracker    *tracker
 	maxTracked int     // size of the tracker above which the next read replaces it
 	answer     []Event // the last answer of the status source, for new subscriptions; nil after news in the log
@@ -124,7 +125,10 @@ func (r *reader) followLog(m mail) error {
 // noteMissingLog reports a gap if there was a log. The gap cannot wait for the next log: a workflow that has ended
 // writes none. There is no gap if the reader has delivered the end of the workflow, and has missed nothing since.
 func (r *reader) noteMissingLog(m mail) {
-	hasAll := r.tracker.hasEnded() && !m.cutOff && len(m.messages) == 0
+	if r.tracker.hasEnded() {
+		r.endedAt = r.at
+	}
+	hasAll := r.at == r.endedAt && !m.cutOff && len(m.messages) == 0
 	if r.at.epoch == "" || hasAll {
 		return
 	}

@@ -29,12 +29,13 @@ const (
 
 // roundResult is what a round has achieved. Processes share it as JSON.
 type roundResult struct {
+	ID        string        `json:"id"`
 	Used      int64         `json:"used"`      // bytes, at its end
 	Threshold float64       `json:"threshold"` // the highest one for which it has done what it could
 	Pause     time.Duration `json:"pause"`
 	Since     time.Time     `json:"since,omitzero"` // when rounds began to give up events
 	Cursors   cursors       `json:"cursors"`
-	Pending   bool          `json:"pending"` // it has left logs for subscribers to read
+	Pending   bool          `json:"pending"` // it has left logs for a later round
 	Stuck     bool          `json:"stuck"`   // even deleting those will not be enough
 	IsCache   bool          `json:"cache"`   // others keep an evicting Redis full, so waiting for room is pointless
 
@@ -60,8 +61,9 @@ type reclaimer struct {
 	last   atomic.Pointer[roundResult] // never nil
 
 	// Only run uses these.
-	turn    *turn
-	written int64 // Master.Written, at the start of this process's last round
+	turn          *turn
+	writtenAtLast int64 // Master.Written when the last round started, or this process learned of it
+	writtenAtOwn  int64 // the same for the last round of this process
 }
 
 func newReclaimer(g *memoryGuard, master *memory.Master) *reclaimer {
@@ -99,8 +101,8 @@ func (r *reclaimer) run(ctx context.Context) {
 // untilDue returns the time until the next round, if nothing changes.
 func (r *reclaimer) untilDue(usage memory.Usage) time.Duration {
 	last := r.last.Load()
-	written := r.master.Written() - r.written
-	grown := max(usage.Used-last.Used, written) // an evicting Redis that is full does not grow
+	written := r.master.Written()
+	grown := max(usage.Used-last.Used, written-r.writtenAtLast) // an evicting Redis that is full does not grow
 	isHolding := usage.Share() >= memory.HoldFrom && !last.IsCache
 
 	pause := maxPause
@@ -111,8 +113,8 @@ func (r *reclaimer) untilDue(usage memory.Usage) time.Duration {
 	case thresholdOf(usage) > last.Threshold, grown >= max(usage.Bytes(margin), minGrowth):
 		return 0
 	case last.Pending && isHolding:
-		pause = minPause
-	case last.Pending, isHolding, written > 0:
+		pause = max(minPause, last.Pause/pauseFactor) // events wait for the next round
+	case last.Pending, isHolding, written > r.writtenAtOwn:
 		pause = min(last.Pause, maxPause)
 	}
 	return time.Until(last.at.Add(pause))
@@ -120,13 +122,14 @@ func (r *reclaimer) untilDue(usage memory.Usage) time.Duration {
 
 // tryRound runs a round, unless another process does so or has just done so.
 func (r *reclaimer) tryRound(ctx context.Context) error {
-	shared, err := r.turn.take(ctx)
-	if err != nil {
-		return err
-	}
+	shared, hasTurn := r.turn.take(ctx)
 	written := r.master.Written()
-	if shared != nil {
+	if shared != nil && shared.ID != r.last.Load().ID {
 		r.last.Store(shared)
+		r.writtenAtLast = written
+	}
+	if !hasTurn {
+		return errOthersTurn
 	}
 	usage := r.master.Read(ctx)
 	if r.untilDue(usage) > 0 {
@@ -144,8 +147,8 @@ func (r *reclaimer) tryRound(ctx context.Context) error {
 		r.turn.end(ctx, nil)
 		return err
 	}
-	result.at = time.Now()
-	r.written = written
+	result.ID, result.at = newSource(), time.Now()
+	r.writtenAtLast, r.writtenAtOwn = written, written
 	r.last.Store(&result)
 	r.turn.end(ctx, &result)
 	return nil

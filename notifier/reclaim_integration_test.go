@@ -254,13 +254,27 @@ func TestReclaim_spares_a_small_share_of_a_cache(t *testing.T) {
 	}
 }
 
+func TestReclaim_lets_a_larger_namespace_make_room_first(t *testing.T) {
+	t.Parallel()
+	c := newCrowded(t, "noeviction", 20)
+	running := c.leave(PublisherOptions{}, 3, StatusRunning)
+	c.fillTo(0.92)
+	p := c.publisher()
+	p.guard.readingTime = time.Minute
+	c.awaitRound(p)
+	c.wantFates(running, "whole")
+
+	c.fillTo(0.97)
+	p.guard.monitor.Master("").Read(t.Context())
+	c.await("the deletion", func() bool { return c.fate(running[2]) == "deleted" })
+}
+
 func TestPublisher_leaves_the_last_memory_to_others(t *testing.T) {
 	t.Parallel()
 	c := newCrowded(t, "noeviction", 20)
 	sub := mustSubscribe(t, c.hub, "w")
 	c.fillTo(0.97)
 	p := c.publisher()
-	p.options.Timeout = time.Second
 	c.awaitRound(p)
 	mustPublish(t, p, status("w", "a", 1, StatusPending), progress("w", "a"), final("w", "a", StatusSuccess))
 	if _, err := p.Append(t.Context(), progress("w", "b")); !errors.Is(err, ErrUnavailable) {

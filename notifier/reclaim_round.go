@@ -73,7 +73,7 @@ func (r *round) run(ctx context.Context) (result roundResult, err error) {
 	}
 	result.Used = r.usage.Used
 	result.Cursors = r.cursors
-	result.Pause = max(pauseFactor*r.scanning, minPause)
+	result.Pause = max(result.Pause, pauseFactor*r.scanning, minPause)
 	return result, err
 }
 
@@ -85,15 +85,20 @@ func (r *round) giveUp(ctx context.Context, result *roundResult) error {
 		return nil
 	}
 	r.since = cmp.Or(r.since, time.Now())
+	spared := r.usage.Bytes(sparedShare)
+	events, err := r.measure(ctx, spared+needed)
+	if err != nil {
+		return err
+	}
 	r.allowance = needed
-	if r.usage.Evicts {
-		spared := r.usage.Bytes(sparedShare)
-		events, err := r.measure(ctx, spared+needed)
-		if err != nil {
-			return err
-		}
+	switch isNews := r.last.Load().Threshold < memory.DeleteFrom; {
+	case r.usage.Evicts:
 		r.allowance = min(needed, events-spared)
 		result.IsCache = r.usage.Used-events+spared >= r.usage.Bytes(memory.HoldFrom-margin)
+	case events < spared && isNews && result.Threshold < memory.HoldFrom:
+		// The workers of a larger namespace may be about to make room. This one would give up all that it has.
+		result.Pending, result.Pause = true, r.guard.readingTime
+		return nil
 	}
 	mayReachGoal := r.allowance == needed
 

@@ -30,16 +30,15 @@ type turn struct {
 	renewed time.Time // zero while Redis does not know of the turn
 }
 
-// take returns the result of the last round, or nil if that is unknown. Its only error is errOthersTurn.
-func (t *turn) take(ctx context.Context) (*roundResult, error) {
+// take reports whether this process may run a round. last is the result of the last one, or nil if that is unknown.
+func (t *turn) take(ctx context.Context) (last *roundResult, ok bool) {
 	reply, err := t.call(ctx, turnTTL)
-	if errors.Is(err, redis.Nil) {
-		return nil, errOthersTurn
+	if err != nil {
+		return nil, true
 	}
-	if err == nil {
-		t.renewed = time.Now()
-	}
-	return parseResult(reply), nil
+	t.renewed = time.Now()
+	holder, result, ttl := reply[0], reply[1], reply[2]
+	return parseResult(result, ttl), holder == t.process
 }
 
 // renew keeps the turn. It sends a command only if that is due.
@@ -47,8 +46,10 @@ func (t *turn) renew(ctx context.Context) error {
 	if t.renewed.IsZero() || time.Since(t.renewed) < turnTTL/4 {
 		return ctx.Err()
 	}
-	_, err := t.take(ctx)
-	return err
+	if _, ok := t.take(ctx); !ok {
+		return errOthersTurn
+	}
+	return nil
 }
 
 // end ends the turn, and stores the result unless it is nil. A turn that Redis does not end expires.
@@ -68,13 +69,13 @@ func (t *turn) call(ctx context.Context, ttl time.Duration, args ...any) ([]stri
 	return turnScript.Run(ctx, t.client, t.keys, append([]any{t.process, ttl.Milliseconds()}, args...)...).StringSlice()
 }
 
-// parseResult parses the reply of turnScript. The result's age follows from its TTL, so clocks may differ.
-func parseResult(reply []string) *roundResult {
+// parseResult parses a stored result. Its age follows from its TTL, so clocks may differ.
+func parseResult(text, ttl string) *roundResult {
 	result := new(roundResult)
-	if len(reply) != 2 || json.Unmarshal([]byte(reply[0]), result) != nil {
+	if json.Unmarshal([]byte(text), result) != nil {
 		return nil
 	}
-	left, _ := strconv.ParseInt(reply[1], 10, 64)
+	left, _ := strconv.ParseInt(ttl, 10, 64)
 	result.at = time.Now().Add(time.Duration(left)*time.Millisecond - maxPause)
 	return result
 }

@@ -31,12 +31,10 @@ func TestEventsOfTenTimesTheMemoryStopNoWork(t *testing.T) {
 	for _, policy := range []string{"noeviction", "volatile-lru"} {
 		limit := []redistest.Option{redistest.WithConfig("maxmemory", strconv.Itoa(floodedMemory)), redistest.WithConfig("maxmemory-policy", policy)}
 		t.Run("one Redis with "+policy, func(t *testing.T) {
-			t.Parallel()
 			server := redistest.Start(t, limit...)
 			floodWithEvents(t, server.URL(), floodedMemory, server)
 		})
 		t.Run("a Cluster with "+policy, func(t *testing.T) {
-			t.Parallel()
 			cluster := redistest.StartCluster(t, limit...)
 			floodWithEvents(t, cluster.URL(), 3*floodedMemory, cluster.Nodes()...)
 		})

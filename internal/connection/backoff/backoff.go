@@ -14,8 +14,6 @@ const (
 	// Longest is the longest delay, before jitter. With it, work resumes at most 1 s after Redis is available
 	// again.
 	Longest = 800 * time.Millisecond
-	// UntilLongest is the number of failures after which the delay is Longest.
-	UntilLongest = 5
 )
 
 // Backoff computes the delays after consecutive failures. The zero value is ready to use. It is not safe for

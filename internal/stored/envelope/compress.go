@@ -48,7 +48,8 @@ var (
 			// Slower levels copy megabytes of tables for each small value, and save only one or
 			// two percent with a dictionary.
 			zstd.WithEncoderLevel(zstd.SpeedFastest),
-			zstd.WithEncoderCRC(false), // the digest or the AEAD tag already protects the data
+			zstd.WithAllLitEntropyCompression(true), // base64 shrinks by a quarter even if nothing repeats
+			zstd.WithEncoderCRC(false),              // the digest or the AEAD tag already protects the data
 			zstd.WithLowerEncoderMem(true), zstd.WithWindowSize(128<<10)))
 	})
 	zstdDecoder = sync.OnceValue(func() *zstd.Decoder {

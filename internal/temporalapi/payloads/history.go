@@ -49,21 +49,23 @@ func (b *historyBudget) takeInOutage(ctx context.Context, target converter.Stora
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if !b.fits(target, bytes) {
+	used := b.inOutage.get(target)
+	if workflow, _ := target.(converter.StorageDriverWorkflowInfo); workflow.RunID != "" { // otherwise forMemory spans many runs
+		used += b.forMemory.get(target)
+	}
+	if used+bytes > roomInHistory {
 		return false
 	}
 	b.inOutage.add(target, bytes)
 	return true
 }
 
-// takeForMemory is takeInOutage for a payload that Redis could still store.
+// takeForMemory is takeInOutage for a payload that Redis could still store. The details of heartbeats count here:
+// Temporal keeps those of all activities of a run together, and ends the run at 8 MB.
 func (b *historyBudget) takeForMemory(ctx context.Context, target converter.StorageDriverTargetInfo, bytes int) bool {
-	if ctx.Value(heartbeatKey{}) != nil {
-		return bytes <= roomInHistory
-	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if target == nil || !b.fits(target, bytes) {
+	if target == nil || b.inOutage.get(target)+b.forMemory.get(target)+bytes > roomInHistory {
 		return false
 	}
 	if mayShareRequest(ctx, target) && !b.forOthers.AllowN(time.Now(), bytes) {
@@ -71,10 +73,6 @@ func (b *historyBudget) takeForMemory(ctx context.Context, target converter.Stor
 	}
 	b.forMemory.add(target, bytes)
 	return true
-}
-
-func (b *historyBudget) fits(target converter.StorageDriverTargetInfo, bytes int) bool {
-	return b.inOutage.get(target)+b.forMemory.get(target)+bytes <= roomInHistory
 }
 
 func (b *historyBudget) endOutage() {
