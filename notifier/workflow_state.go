@@ -147,6 +147,9 @@ func (s *State) applyStatus(ev *Event) {
 	if ev.Status == s.Status && ev.Status.Terminal() && ev.Final {
 		reason = cmp.Or(reason, s.Reason) // it confirms the end of the last attempt
 	}
+	if before := s.Event(); ev.Status == StatusCanceled && before.Status == StatusCanceled && ev.Call == before.Call {
+		reason = s.Reason // the worker, the workflow and Temporal each have their own words for one cancellation
+	}
 	// Since stays when only the holder of the lock changes, and when the task is requeued.
 	keepsWaiting := ev.waitsForTurn() && s.Event().waitsForTurn() && ev.Call == s.event.Call
 	if !keepsWaiting && (ev.Status != s.Status || reason != s.Reason || ev.Final != s.Final) {

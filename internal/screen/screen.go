@@ -259,7 +259,7 @@ func (s *Screen) Passes(ev notifier.Event) bool {
 func (s *Screen) lineFor(ev *notifier.Event, r taskRow, changed bool) string {
 	switch {
 	case ev.Kind == notifier.KindGap && view.TaskStatus(r.workflow.State) == view.Unknown:
-		return s.line("GAP", "some events were lost", "", ev.Time) + s.workflowLine(r.workflow)
+		return s.line("GAP", "some events were lost", "", ev.Time) + s.rowLine(r, s.noteOf(r, ev.Time), ev.Time)
 	case ev.Kind == notifier.KindGap:
 		return s.line("GAP", "some events were lost", "", ev.Time)
 	case ev.Snapshot && ev.Kind == notifier.KindStatus && !ev.EarlierRun:

@@ -129,6 +129,24 @@ func TestLines_tell_each_change_once(t *testing.T) {
 	}
 }
 
+func TestLines_tell_a_cancellation_once(t *testing.T) {
+	t.Parallel()
+	canceled := at(1, "charge", notifier.StatusCanceled)
+	got := linesOf(t, Options{}, at(0, "charge", running), because("context canceled", canceled), because("canceled", final(canceled)))
+	if len(got) != 2 {
+		t.Errorf("got %q; want RUNNING and CANCELED", got)
+	}
+}
+
+func TestLines_do_not_take_a_deleted_log_for_a_running_workflow(t *testing.T) {
+	t.Parallel()
+	deleted := notifier.Event{Kind: notifier.KindGap, WorkflowID: "w", Reason: notifier.GapRestarted, Time: epoch}
+	got := linesOf(t, Options{}, at(0, "", running), waitsForOrder9, deleted)
+	if last := got[len(got)-1]; !strings.Contains(last, "UNKNOWN") || !strings.Contains(last, "no longer in Redis") {
+		t.Errorf("got %q; want the workflow as UNKNOWN at the end", got)
+	}
+}
+
 func TestScreen_redraws_in_place_what_has_changed(t *testing.T) {
 	t.Parallel()
 	s := onTerminal(80, 24, Options{})
