@@ -11,6 +11,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.temporal.io/sdk/client"
@@ -51,7 +52,8 @@ func main() {
 	if len(os.Args) > 1 && os.Args[1] == "plain" {
 		httpClient = http.DefaultClient
 	}
-	api := httptest.NewServer(rateLimitedAPI())
+	var rejected atomic.Int32
+	api := httptest.NewServer(rateLimitedAPI(&rejected))
 	defer api.Close()
 
 	ctx := context.Background()
@@ -79,7 +81,7 @@ func main() {
 			succeeded++
 		}
 	}
-	fmt.Printf("%d of %d workflows succeeded\n", succeeded, len(runs))
+	fmt.Printf("%d of %d workflows succeeded, and %d requests got a 429\n", succeeded, len(runs), rejected.Load())
 
 	w.Stop()
 	c.Close()
@@ -87,7 +89,7 @@ func main() {
 }
 
 // rateLimitedAPI stands for a partner's API or a model provider.
-func rateLimitedAPI() http.HandlerFunc {
+func rateLimitedAPI(rejected *atomic.Int32) http.HandlerFunc {
 	var mu sync.Mutex
 	var left int
 	var reset time.Time
@@ -102,6 +104,7 @@ func rateLimitedAPI() http.HandlerFunc {
 		w.Header().Set("X-RateLimit-Remaining", fmt.Sprint(max(left, 0)))
 		w.Header().Set("X-RateLimit-Reset", fmt.Sprint(time.Until(reset).Seconds()))
 		if left < 0 {
+			rejected.Add(1)
 			w.WriteHeader(http.StatusTooManyRequests)
 		}
 	}
