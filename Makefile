@@ -30,7 +30,7 @@ STAGES := MAKE="$(MAKE)" scripts/stages.sh
 
 # A first run spends most of its time in the compiler. Without debug information and inlining, and with
 # fewer garbage collections, that takes about half as long. What is measured or installed is built as usual.
-QUICK := deps-demo demo batch deps-test deps-lint lint api-check tests
+QUICK := deps-demo demo batch deps-test deps-lint lint api-check tests embedded
 $(QUICK): export GOFLAGS := $(GOFLAGS) '-gcflags=all=-dwarf=false -l' -gcflags=std=-dwarf=false
 deps-demo deps-test deps-lint lint: export GOGC := 300
 deps-demo deps-test deps-lint lint: export GOMEMLIMIT := 3GiB
@@ -176,7 +176,7 @@ race cold: export CGO_ENABLED := 1
 .PHONY: nightly
 nightly: ## everything else, two hours: races, all set-ups of Redis, long outages, fuzzing (SEED=n repeats one)
 	@echo "SEED=$(SEED)"
-	@$(STAGES) -k deps-test deps-race deps-alerts deps-browser race cold scale versions failover clients $(if $(wildcard $(COMPOZY)),compozy) fuzz imports alerts server-settings setup-matrix
+	@$(STAGES) -k deps-test deps-race deps-alerts deps-browser race cold scale versions failover clients fuzz imports alerts server-settings setup-matrix
 
 # One package at a time: some tests need the throughput of the whole machine.
 .PHONY: race
@@ -204,10 +204,17 @@ LIBRARIES := go.temporal.io/sdk go.temporal.io/api go.temporal.io/sdk/contrib/en
 	go.opentelemetry.io/otel go.opentelemetry.io/otel/sdk github.com/prometheus/client_golang github.com/redis/go-redis/v9 github.com/bsm/redislock
 .PHONY: versions
 versions: export TEMPORAL_DEBUG := 1
-versions: prerequisites ## the tests on the oldest Temporal, and on the newest libraries, Temporal, Redis and Valkey (PACKAGES=./locking)
+versions: prerequisites embedded ## the tests on the oldest Temporal, and on the newest libraries, Temporal, Redis and Valkey (PACKAGES=./locking)
 	@scripts/deps.sh redis-server postgresql
 	@mkdir -p .build && go build -o .build/testservers ./internal/testinfra/testservers
 	@MODULES="$(MODULES)" LIBRARIES="$(LIBRARIES)" $(BOUND) scripts/versions.sh $(PACKAGES)
+
+# Go may update a copy of that module's go.mod, as `go get` would for a user. So only the compiler can fail this check.
+.PHONY: embedded
+embedded: prerequisites ## a program with the plugin and Temporal's server compiles, minutes
+	@mkdir -p .build/embedded && cp tools/embedded/go.mod tools/embedded/go.sum .build/embedded
+	@$(BOUND) go -C tools/embedded build -mod=mod -modfile=$(CURDIR)/.build/embedded/go.mod -o /dev/null . || \
+		{ echo "make embedded: if go.temporal.io/server does not compile, lower go.temporal.io/sdk and go.temporal.io/api in go.mod" >&2; exit 1; }
 
 REPEAT ?= 1
 .PHONY: failover
@@ -220,13 +227,6 @@ clients: export TEMPORAL_DEBUG := 1
 clients: deps-test deps-lint ## lint the recipes for GitHub's, Google's and Bedrock's clients, and run them against mocks
 	cd examples/clients && go mod tidy -diff && $(LINT) run --allow-parallel-runners ./...
 	@$(SERVERS) go -C examples/clients test -v -count=1 -tags integration,nightly ./...
-
-# A clone of Compozy. `make nightly` leaves out this target if there is none.
-COMPOZY ?= .build/compozy.git
-.PHONY: compozy
-compozy: export TEMPORAL_DEBUG := 1
-compozy: deps-test ## Compozy's newest commit with and without our patch, through 429s and an outage; needs its clone and bun
-	@cd bench && COMPOZY=$(abspath $(COMPOZY)) $(BOUND) go test -v -count=1 -timeout 90m -tags compozy ./compozy $(ARGS)
 
 # A count, not a duration: Go's fuzzer sometimes fails on its own deadline.
 FUZZ ?= 200000x

@@ -46,6 +46,20 @@ func TestRecipesAreCompiled(t *testing.T) {
 	}
 }
 
+func TestExcerptsOfExamplesAreCompiled(t *testing.T) {
+	t.Parallel()
+	for page, file := range map[string]string{
+		"docs/compozy.md": "compozy/example_test.go",
+	} {
+		compiled := strings.Join(codeLines(read(t, file)), "\n")
+		for _, sample := range captured(goSample, read(t, page)) {
+			if !strings.Contains(compiled, strings.Join(codeLines(sample), "\n")) {
+				t.Errorf("%s has a sample that %s does not have:\n%s", page, file, sample)
+			}
+		}
+	}
+}
+
 func TestRecipesOfClientsAreCompiled(t *testing.T) {
 	t.Parallel()
 	var compiled strings.Builder

@@ -8,20 +8,17 @@ import (
 	"testing"
 )
 
-// TestEveryRowRuns runs every row with few operations. The rows of Compozy's engine need its clone,
-// and are left out without it.
+// TestEveryRowRuns runs every row with few operations.
 func TestEveryRowRuns(t *testing.T) {
 	t.Parallel()
 	for _, row := range rows() {
 		t.Run(row.Key, func(t *testing.T) {
-			if !strings.HasPrefix(row.Key, "engine_") { // these build in one directory
-				t.Parallel()
-			}
+			t.Parallel()
 			var out, log bytes.Buffer
 			if err := run(t.Context(), []string{"-quick", "-run", "^" + row.Key + "$"}, &out, &log); err != nil {
 				t.Fatalf("%v\n%s", err, log.String())
 			}
-			if !strings.Contains(out.String(), "`"+row.Key+"`") && !strings.Contains(log.String(), "not measured") {
+			if !strings.Contains(out.String(), "`"+row.Key+"`") {
 				t.Errorf("no line for the row:\n%s", out.String())
 			}
 		})

@@ -51,11 +51,7 @@ func newPlugin(ctx context.Context, env *harness.Env) (*worker.Plugin, error) {
 	if err != nil {
 		return nil, err
 	}
-	return pluginOn(ctx, env, server.URL())
-}
-
-func pluginOn(ctx context.Context, env *harness.Env, redisURL string) (*worker.Plugin, error) {
-	return pluginWith(ctx, env, worker.Options{Redis: redisstate.Options{URL: redisURL}})
+	return pluginWith(ctx, env, worker.Options{Redis: redisstate.Options{URL: server.URL()}})
 }
 
 // pluginWith returns a plugin that logs nothing and ignores the environment.

@@ -29,10 +29,10 @@ func TestRun(t *testing.T) {
 	failure := errors.New("no server")
 	err := Run(t.Context(), []Row{
 		row("good", AtMost(0.75), nil), row("bad", AtLeast(0.8), nil),
-		row("absent", Target{}, ErrMissing), row("broken", Target{}, failure), row("last", Target{}, nil),
+		row("broken", Target{}, failure), row("last", Target{}, nil),
 	}, Options{Out: &out, Log: io.Discard, Results: file})
-	if !errors.Is(err, failure) || errors.Is(err, ErrMissing) {
-		t.Errorf("got %v; want only the failure of one row", err)
+	if !errors.Is(err, failure) {
+		t.Errorf("got %v; want the failure of one row", err)
 	}
 	for _, line := range []string{
 		"| `good` | 0.75 (≤ 0.75) | 3 µs | 4 µs | 333 % | a; b |",

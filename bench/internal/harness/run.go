@@ -33,11 +33,8 @@ type Options struct {
 	Log io.Writer
 }
 
-// ErrMissing means that a row cannot run here because the machine lacks something.
-var ErrMissing = errors.New("not measured")
-
 // Run measures the selected rows one after the other and prints each as a line of a Markdown
-// table. It continues after a row that fails. It leaves out rows that need what the machine lacks.
+// table. It continues after a row that fails.
 func Run(ctx context.Context, rows []Row, o Options) error {
 	if o.Rounds <= 0 {
 		o.Rounds = 7
@@ -57,9 +54,6 @@ func Run(ctx context.Context, rows []Row, o Options) error {
 		switch {
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
-		case errors.Is(err, ErrMissing):
-			_, _ = fmt.Fprintf(o.Log, "%s: %v\n", row.Key, err)
-			continue
 		case err != nil:
 			errs = append(errs, fmt.Errorf("%s: %w", row.Key, err))
 			continue

@@ -30,9 +30,9 @@ type Server struct {
 }
 
 // Start runs a server until the test ends. If the test fails, it logs the end of the server's log.
-func Start(tb testing.TB, settings ...string) *Server {
+func Start(tb testing.TB) *Server {
 	tb.Helper()
-	server, err := Run(tb.Context(), settings...)
+	server, err := run(tb.Context())
 	if err != nil {
 		tb.Fatal(err)
 	}
@@ -45,9 +45,9 @@ func Start(tb testing.TB, settings ...string) *Server {
 	return server
 }
 
-// Run creates a database cluster and starts its server. settings are "name=value" lines of postgresql.conf. ctx
-// limits only the start. The server runs until Close, which removes its directory, or until this process exits.
-func Run(ctx context.Context, settings ...string) (*Server, error) {
+// run creates a database cluster and starts its server. ctx limits only the start.
+// The server runs until Close, which removes its directory, or until this process exits.
+func run(ctx context.Context) (*Server, error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	bin, err := programs()
@@ -60,14 +60,14 @@ func Run(ctx context.Context, settings ...string) (*Server, error) {
 	}
 
 	s := &Server{bin: bin, dir: dir}
-	if err := s.start(ctx, settings); err != nil {
+	if err := s.start(ctx); err != nil {
 		s.Close()
 		return nil, err
 	}
 	return s, nil
 }
 
-func (s *Server) start(ctx context.Context, settings []string) error {
+func (s *Server) start(ctx context.Context) error {
 	account, err := s.handOver()
 	if err != nil {
 		return err
@@ -84,7 +84,7 @@ func (s *Server) start(ctx context.Context, settings []string) error {
 
 	_, err = loopback.Listen(func(port int) error {
 		s.port = port
-		return s.launch(ctx, account, settings)
+		return s.launch(ctx, account)
 	})
 	return err
 }
@@ -120,11 +120,8 @@ func (s *Server) handOver() (*syscall.Credential, error) {
 	return &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}, nil
 }
 
-func (s *Server) launch(ctx context.Context, account *syscall.Credential, settings []string) (err error) {
+func (s *Server) launch(ctx context.Context, account *syscall.Credential) (err error) {
 	args := []string{"-D", s.file("data"), "-p", strconv.Itoa(s.port), "-k", s.dir, "-h", "127.0.0.1", "-c", "fsync=off"}
-	for _, setting := range settings {
-		args = append(args, "-c", setting)
-	}
 	command := procs.Command{
 		Path: filepath.Join(s.bin, "postgres"), Args: args, Dir: s.dir, Env: environ(), Credential: account,
 		StopSignal: syscall.SIGQUIT, // an immediate shutdown, which also frees the shared memory
