@@ -38,6 +38,7 @@ type Metrics struct {
 
 	PubSubMsgs, PublishErrors *prometheus.CounterVec
 	PubSubLatency             prometheus.Histogram
+	PublishLatency            prometheus.Histogram
 	PublishBuffer             prometheus.Gauge
 	PublishDrops              prometheus.Counter
 
@@ -96,6 +97,8 @@ func newMetrics(reg prometheus.Registerer) (*Metrics, error) {
 			"Events published to and received from Redis pub/sub.", "direction", Published, Received),
 		PubSubLatency: r.histogram("redis_pubsub_latency_seconds",
 			"Time from an event's creation to its reception by a subscriber.", fastBuckets),
+		PublishLatency: r.histogram("redis_publish_latency_seconds",
+			"Time from when the publisher gets an event until Redis has published it.", fastBuckets),
 		PublishBuffer: r.gauge("redis_publish_buffer_events",
 			"Events waiting in the background publisher."),
 		PublishDrops: r.counter("redis_publish_dropped_total",

@@ -14,6 +14,18 @@ const (
 	AttrLockContended = attribute.Key("lock.contended") // whether another owner held the lock
 )
 
+// Waits of an attempt. Their attributes never have the name of a lock or limit.
+const (
+	SpanLockWait    = "lock.wait"
+	SpanLimitWait   = "limit.wait"
+	SpanRedisWait   = "redis.wait"
+	SpanSlotWait    = "slot.wait"
+	SpanRequeueWait = "requeue.wait" // from the scheduling of an activity to the attempt after its last requeue
+)
+
+// AttrRequeues is how many requeues a SpanRequeueWait covers.
+const AttrRequeues = attribute.Key("requeue.count")
+
 // Spans of package notifier. Their attributes do not contain workflow ids.
 const (
 	SpanPublish   = "events.publish"   // a round trip of the publisher, in the trace of its first event

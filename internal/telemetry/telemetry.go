@@ -26,7 +26,7 @@ type Config struct {
 // use.
 type Telemetry struct {
 	Log     *slog.Logger
-	Tracer  trace.Tracer
+	Tracer  trace.Tracer // starts no trace, except after OfCall
 	Metrics *Metrics
 }
 
@@ -39,7 +39,7 @@ func New(c Config) (*Telemetry, error) {
 	}
 	return &Telemetry{
 		Log:     cmp.Or(c.Logger, slog.Default()),
-		Tracer:  cmp.Or(c.TracerProvider, otel.GetTracerProvider()).Tracer(Scope),
+		Tracer:  tracer{cmp.Or(c.TracerProvider, otel.GetTracerProvider()).Tracer(Scope)},
 		Metrics: metrics,
 	}, nil
 }

@@ -2,6 +2,8 @@
 // and the duration, logs a warning if it was slow, and passes the result to the observers
 // of the client.
 //
+// A command outside any trace gets no span, unless it belongs to a call of the program (telemetry.OfCall).
+//
 // None of these ever contains arguments or replies.
 package redishook
 
@@ -194,6 +196,9 @@ func markFailed(span trace.Span, err error, outcome string) {
 	code := rediserr.Code(err)
 	if code != "" {
 		span.SetAttributes(attribute.String("db.response.status_code", code))
+	}
+	if code == "NOSCRIPT" { // usual for the first call of a script, which is then sent whole
+		return
 	}
 	span.SetAttributes(attribute.String("error.type", cmp.Or(code, outcome)))
 	span.SetStatus(codes.Error, outcome)

@@ -129,6 +129,38 @@ func TestHook_creates_a_span_per_operation(t *testing.T) {
 	}
 }
 
+func TestHook_starts_a_trace_only_for_a_call_of_the_program(t *testing.T) {
+	t.Parallel()
+	spans, provider := telemetrytest.Spans(t)
+	client := newClient(t, mini.Start(t))
+	instrument(t, client, telemetry.Config{TracerProvider: provider}, noneIsSlow)
+	traced, activity := provider.Tracer("test").Start(t.Context(), "activity")
+	defer activity.End()
+
+	client.Ping(t.Context())
+	client.Ping(telemetry.OfCall(telemetry.OfPlugin(t.Context())))
+	client.Ping(telemetry.OfCall(telemetry.Untraced(traced)))
+	client.Get(telemetry.OfCall(t.Context()), "k")
+	if got := spans.Ended(); len(got) != 1 || got[0].Name() != "GET" {
+		t.Errorf("got %d spans; want only that of GET", len(got))
+	}
+}
+
+func TestHook_does_not_mark_the_first_call_of_a_script_as_failed(t *testing.T) {
+	t.Parallel()
+	spans, provider := telemetrytest.Spans(t)
+	client := newClient(t, mini.Start(t))
+	instrument(t, client, telemetry.Config{TracerProvider: provider}, noneIsSlow)
+
+	redis.NewScript("return 1").EvalSha(telemetry.OfCall(t.Context()), client, nil)
+	ended := spans.Ended()
+	span := ended[len(ended)-1]
+	wantAttributes(t, span, map[attribute.Key]string{"db.response.status_code": "NOSCRIPT", "error.type": ""})
+	if span.Status().Code == codes.Error {
+		t.Error("the span has the status Error")
+	}
+}
+
 // The names follow the semantic conventions of OpenTelemetry for Redis.
 func TestHook_names_a_pipeline_after_its_common_command(t *testing.T) {
 	t.Parallel()
@@ -148,7 +180,7 @@ func TestHook_names_a_pipeline_after_its_common_command(t *testing.T) {
 		{send: client.Pipelined, commands: []string{"incr", "get"}, name: "PIPELINE", batchSize: "2"},
 		{send: client.TxPipelined, commands: []string{"incr", "get"}, name: "MULTI", batchSize: "2"},
 	} {
-		_, err := test.send(t.Context(), func(p redis.Pipeliner) error {
+		_, err := test.send(telemetry.OfCall(t.Context()), func(p redis.Pipeliner) error {
 			for _, command := range test.commands {
 				p.Do(t.Context(), command, "k")
 			}
@@ -282,7 +314,7 @@ func TestAdd_adds_a_hook_once(t *testing.T) {
 	for range 3 {
 		instrument(t, client, telemetry.Config{TracerProvider: provider}, noneIsSlow)
 	}
-	_ = client.Get(t.Context(), "k").Err()
+	_ = client.Get(telemetry.OfCall(t.Context()), "k").Err()
 	n := 0
 	for _, span := range spans.Ended() {
 		if span.Name() == "GET" {

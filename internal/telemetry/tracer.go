@@ -1,0 +1,53 @@
+package telemetry
+
+import (
+	"context"
+
+	"go.opentelemetry.io/otel/trace"
+	"go.opentelemetry.io/otel/trace/noop"
+)
+
+// tracer starts a span only below another one, or for a call of the program. So background work starts no trace, and
+// needs no mark for that.
+type tracer struct{ trace.Tracer }
+
+func (t tracer) Start(ctx context.Context, name string, options ...trace.SpanStartOption) (context.Context, trace.Span) {
+	if !trace.SpanContextFromContext(ctx).IsValid() && ctx.Value(callerKey{}) != program {
+		return ctx, noop.Span{}
+	}
+	return t.Tracer.Start(ctx, name, options...)
+}
+
+type (
+	callerKey struct{}
+	caller    int
+)
+
+const (
+	program caller = iota + 1
+	plugin
+)
+
+// OfCall marks the context of an exported method, whose spans may then start a trace. It has no effect after OfPlugin.
+func OfCall(ctx context.Context) context.Context {
+	if ctx.Value(callerKey{}) != nil {
+		return ctx
+	}
+	return context.WithValue(ctx, callerKey{}, program)
+}
+
+// OfPlugin marks a context with which the plugin itself calls exported methods. They then start no trace.
+func OfPlugin(ctx context.Context) context.Context {
+	return context.WithValue(ctx, callerKey{}, plugin)
+}
+
+// Untraced returns a context that gets no spans. It is for what repeats for as long as a wait lasts.
+func Untraced(ctx context.Context) context.Context {
+	return trace.ContextWithSpan(OfPlugin(ctx), noop.Span{})
+}
+
+// StartCall starts the span of an exported method. Only this span may start a trace, as after OfCall.
+func (t *Telemetry) StartCall(ctx context.Context, name string) (context.Context, trace.Span) {
+	_, span := t.Tracer.Start(OfCall(ctx), name)
+	return trace.ContextWithSpan(ctx, span), span
+}
