@@ -122,17 +122,19 @@ func (a *acquisition) awaitTurn(ctx context.Context) error {
 
 // contend alternates between requesting the lock and waiting for its release, until it has a lease or times out.
 func (a *acquisition) contend(ctx context.Context) (*Lease, error) {
+	waiting := telemetry.Untraced(ctx) // only the first request gets a span
+
 	// Redis reads every permit of a full limit before it rejects a request. So a waiter for a limit resumes the
 	// wait of its predecessor instead of sending another request.
 	inherited, _ := a.turn.lastRefusal()
 	if inherited != nil && a.req.anyPermit() {
 		a.countContention(inherited)
 		a.callWaitCallback(inherited)
-		a.awaitRelease(ctx, maxBlock-time.Since(inherited.at))
+		a.awaitRelease(waiting, maxBlock-time.Since(inherited.at))
 	}
 
-	for {
-		lease, err := a.requestWhileFree(ctx)
+	for request := ctx; ; request = waiting {
+		lease, err := a.requestWhileFree(request)
 		refused, isRefusal := errors.AsType[*refusal](err)
 		if !isRefusal {
 			return lease, err
@@ -140,12 +142,12 @@ func (a *acquisition) contend(ctx context.Context) (*Lease, error) {
 
 		refused.at = time.Now()
 		a.turn.shareRefusal(refused)
-		a.reportHolds(ctx, refused)
+		a.reportHolds(waiting, refused)
 		a.callWaitCallback(refused)
 		if a.waitLeft() <= 0 {
 			return nil, a.notAcquired(refused)
 		}
-		a.awaitRelease(ctx, maxBlock)
+		a.awaitRelease(waiting, maxBlock)
 	}
 }
 
@@ -360,7 +362,7 @@ func (a *acquisition) recordOutcome(span trace.Span, err error) {
 	metrics.LockAcquire.WithLabelValues(outcome).Inc()
 	if err == nil {
 		metrics.LockWait.Observe(time.Since(a.started.mono).Seconds())
-	} else {
+	} else if outcome != telemetry.LockCanceled { // as whenever another activity becomes the first of a line
 		span.SetStatus(codes.Error, outcome)
 	}
 	span.SetAttributes(telemetry.AttrLockOutcome.String(outcome), telemetry.AttrLockContended.Bool(a.contended))

@@ -251,7 +251,7 @@ func (l *Lease) releaseOnce(ctx context.Context) error {
 	defer l.manager.tasks.Done() // see finish
 
 	tel := l.telemetry
-	ctx, span := tel.Tracer.Start(ctx, telemetry.SpanLockRelease)
+	ctx, span := tel.StartCall(ctx, telemetry.SpanLockRelease)
 	defer span.End()
 	tel.Metrics.LockHold.Observe(time.Since(l.acquired.mono).Seconds())
 	err := l.free(ctx)

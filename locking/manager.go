@@ -144,7 +144,7 @@ func (m *Manager) Acquire(ctx context.Context, resource string, opts ...Option) 
 	defer m.tasks.Done()
 
 	a := newAcquisition(m, req)
-	ctx, span := m.telemetryOf(req.taskQueue).Tracer.Start(ctx, telemetry.SpanLockAcquire)
+	ctx, span := m.telemetryOf(req.taskQueue).StartCall(ctx, telemetry.SpanLockAcquire)
 	defer span.End()
 	lease, err := a.run(ctx)
 	a.recordOutcome(span, err)

@@ -208,7 +208,7 @@ func (h *Hub) start(run func()) {
 func (h *Hub) awaitBeginning(ctx context.Context, s *stream, f *follower, begun <-chan struct{}) error {
 	bounded, cancel := context.WithTimeout(s.ctx, h.options.ConnectTimeout)
 	defer cancel()
-	bounded, span := h.tel.Tracer.Start(bounded, telemetry.SpanSubscribe)
+	bounded, span := h.tel.StartCall(bounded, telemetry.SpanSubscribe)
 	defer span.End()
 	err := f.await(bounded, begun)
 	if err == nil {

@@ -103,19 +103,19 @@ func (b *backend) check(op operation, field string, ids ...string) error {
 // pipeline sends the commands that queue adds in one round trip, or one per node on Cluster. They
 // must be idempotent. An error that affects only one key is left on its command: see batch.Send.
 func (b *backend) pipeline(ctx context.Context, op operation, queue func(p redis.Pipeliner)) error {
-	return b.retryInOutage(ctx, op, func() error {
+	return b.retryInOutage(ctx, op, func(ctx context.Context) error {
 		err := batch.Send(ctx, b.client.Pipelined, queue)
 		return op.wrap(ctx, err)
 	})
 }
 
 // retryInOutage runs an idempotent call. In an activity on a worker with the plugin, it waits for
-// an outage to end and then retries. Elsewhere it returns ErrUnavailable.
-func (b *backend) retryInOutage(ctx context.Context, op operation, call func() error) error {
+// an outage to end and then retries. Elsewhere it returns ErrUnavailable. Only the first try gets a span.
+func (b *backend) retryInOutage(ctx context.Context, op operation, call func(context.Context) error) error {
 	end := outage.Begin(ctx)
 	defer end()
-	for !b.closed.Load() {
-		err := call()
+	for try := telemetry.OfCall(ctx); !b.closed.Load(); try = telemetry.Untraced(ctx) {
+		err := call(try)
 		if err == nil || errors.Is(err, ErrOutcomeUnknown) {
 			return err
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/compozy/temporal-redis/internal/statecache"
+	"github.com/compozy/temporal-redis/internal/telemetry"
 )
 
 // Cache keeps frequently read rows of the application's database in Redis; each is called a state
@@ -144,7 +145,7 @@ func (c *Cache[T]) Close() error {
 // each caller runs its own. Callers that share a Load share its result: treat it as read-only.
 // Errors: ErrInvalidKey, ErrClosed, and those of Load.
 func (c *Cache[T]) Get(ctx context.Context, id string) (state T, err error) {
-	return c.engine.Get(ctx, id)
+	return c.engine.Get(telemetry.OfCall(ctx), id)
 }
 
 // GetMany returns the states of several ids. It queries Redis in one round trip, or one per node on
@@ -154,7 +155,7 @@ func (c *Cache[T]) GetMany(ctx context.Context, ids ...string) (map[string]T, er
 	if err := c.engine.Check(statecache.OpGet, ids...); err != nil {
 		return nil, err
 	}
-	states, errs := c.engine.GetMany(ctx, ids...)
+	states, errs := c.engine.GetMany(telemetry.OfCall(ctx), ids...)
 	errs = slices.DeleteFunc(errs, func(err error) bool { return errors.Is(err, ErrNotFound) })
 	return states, errors.Join(errs...)
 }

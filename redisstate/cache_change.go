@@ -6,6 +6,8 @@ import (
 	"maps"
 	"slices"
 	"sync"
+
+	"github.com/compozy/temporal-redis/internal/telemetry"
 )
 
 // Invalidate removes states from the cache. Call it after changing the database without Change.
@@ -15,7 +17,7 @@ import (
 // up to TTL, so retry. If Redis does not respond, Invalidate waits until ctx is done or the client
 // stops retrying (about 6 s by default).
 func (c *Cache[T]) Invalidate(ctx context.Context, ids ...string) error {
-	return c.engine.Invalidate(ctx, ids...)
+	return c.engine.Invalidate(telemetry.OfCall(ctx), ids...)
 }
 
 // Change wraps an application transaction that changes the states of ids. It marks the states as
@@ -38,7 +40,7 @@ func (c *Cache[T]) Invalidate(ctx context.Context, ids ...string) error {
 // ChangeTimeout has passed. The work after the commit takes up to 2 s plus 10 ms per id, even if
 // ctx is done.
 func (c *Cache[T]) Change(ctx context.Context, ids []string, commit func(ctx context.Context) (map[string]T, error)) error {
-	return c.engine.Change(ctx, ids, func(ctx context.Context) error {
+	return c.engine.Change(telemetry.OfCall(ctx), ids, func(ctx context.Context) error {
 		_, err := commit(ctx)
 		return err
 	})
@@ -85,7 +87,7 @@ func (ch *Changes[T]) Commit(ctx context.Context, commit func(ctx context.Contex
 	if len(ids) == 0 {
 		return commit(ctx)
 	}
-	err := ch.cache.engine.Change(ctx, ids, commit)
+	err := ch.cache.engine.Change(telemetry.OfCall(ctx), ids, commit)
 	if !errors.Is(err, ErrRolledBack) {
 		ch.mu.Lock()
 		clear(ch.ids)

@@ -13,6 +13,7 @@ import (
 	"github.com/compozy/temporal-redis/internal/connection/batch"
 	"github.com/compozy/temporal-redis/internal/keys"
 	"github.com/compozy/temporal-redis/internal/stored/envelope"
+	"github.com/compozy/temporal-redis/internal/telemetry"
 )
 
 // configKeys works on the Redis keys of configs by their names and headers alone. It never decodes a
@@ -187,7 +188,7 @@ func (k *configKeys) scanMasters(ctx context.Context, prefix string) ([]string, 
 
 	var mu sync.Mutex             // eachMaster calls the function concurrently
 	seen := make(map[string]bool) // SCAN may return a key twice
-	err := eachMaster(ctx, k.client, func(ctx context.Context, master redis.UniversalClient) error {
+	err := eachMaster(telemetry.OfCall(ctx), k.client, func(ctx context.Context, master redis.UniversalClient) error {
 		names := master.Scan(ctx, firstCursor, pattern, scanCount).Iterator()
 		for names.Next(ctx) {
 			if id, isCurrent := k.space.ConfigID(names.Val()); isCurrent {

@@ -123,7 +123,7 @@ func (c *Counters) update(ctx context.Context, op operation, key, name string, q
 	if err := checkNames(op, name); err != nil {
 		return err
 	}
-	return c.retryInOutage(ctx, op, func() error {
+	return c.retryInOutage(ctx, op, func(ctx context.Context) error {
 		if ctx.Err() != nil { // nothing was sent
 			return op.wrap(ctx, ctx.Err())
 		}

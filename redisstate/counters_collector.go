@@ -38,7 +38,7 @@ type countersCollector struct {
 func (c countersCollector) Collect(to chan<- prometheus.Metric) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
-	now, err := c.counters.Snapshot(ctx)
+	now, err := c.counters.Snapshot(telemetry.OfPlugin(ctx))
 	if err != nil && !errors.Is(err, ErrCorrupt) { // with ErrCorrupt, the snapshot has the other numbers
 		return
 	}

@@ -25,7 +25,7 @@ type ttlExtender struct {
 
 func newTTLExtender(b *backend, keys *configKeys) *ttlExtender {
 	e := &ttlExtender{backend: b, keys: keys, started: time.Now()}
-	e.ctx, e.stop = context.WithCancel(context.Background())
+	e.ctx, e.stop = context.WithCancel(telemetry.OfPlugin(context.Background()))
 	return e
 }
 

@@ -78,7 +78,7 @@ func (s *Session) Get(ctx context.Context, name string) (v SessionValue, err err
 		return SessionValue{}, err
 	}
 	var reply *redis.StringCmd
-	err = s.backend.retryInOutage(ctx, opSessionGet, func() error {
+	err = s.backend.retryInOutage(ctx, opSessionGet, func(ctx context.Context) error {
 		s.readAndExtend(ctx, func(p redis.Pipeliner) { reply = p.HGet(ctx, s.key, name) })
 		return opSessionGet.wrapRead(ctx, name, reply.Err())
 	})
@@ -97,7 +97,7 @@ func (s *Session) Get(ctx context.Context, name string) (v SessionValue, err err
 // others.
 func (s *Session) All(ctx context.Context) (map[string]SessionValue, error) {
 	var reply *redis.MapStringStringCmd
-	err := s.backend.retryInOutage(ctx, opSessionAll, func() error {
+	err := s.backend.retryInOutage(ctx, opSessionAll, func(ctx context.Context) error {
 		s.readAndExtend(ctx, func(p redis.Pipeliner) { reply = p.HGetAll(ctx, s.key) })
 		return opSessionAll.wrap(ctx, reply.Err())
 	})
@@ -149,7 +149,7 @@ func (s *Session) SetMany(ctx context.Context, values map[string]any) error {
 		return err
 	}
 
-	return s.backend.retryInOutage(ctx, opSessionSet, func() error {
+	return s.backend.retryInOutage(ctx, opSessionSet, func(ctx context.Context) error {
 		err := batch.Send(ctx, s.backend.client.TxPipelined, func(p redis.Pipeliner) {
 			p.HSet(ctx, s.key, fields)
 			batch.Lengthen(ctx, p, s.key, s.backend.settings.TTL)

@@ -7,6 +7,7 @@ import (
 	"github.com/compozy/temporal-redis/internal/connection/backoff"
 	"github.com/compozy/temporal-redis/internal/connection/outage"
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
+	"github.com/compozy/temporal-redis/internal/telemetry"
 	"github.com/compozy/temporal-redis/internal/temporalapi/activitytask"
 	"github.com/compozy/temporal-redis/redisstate"
 )
@@ -23,6 +24,7 @@ func OfStart(ctx context.Context) context.Context { return context.WithValue(ctx
 // waitToStore returns the context in which payloads are stored. The result of an activity and the arguments
 // of a start exist nowhere else. A start waits until its own context is done, and a result until the plugin is closed.
 func waitToStore(ctx context.Context) (_ context.Context, done func()) {
+	ctx = telemetry.OfPlugin(ctx)
 	ofActivity := activitytask.WorkerOf(ctx) != nil
 	ofStart := ctx.Value(startKey{}) != nil
 	if _, isHeartbeat := ctx.Deadline(); ofActivity && !isHeartbeat {
@@ -36,7 +38,7 @@ func waitToStore(ctx context.Context) (_ context.Context, done func()) {
 
 // waitToRetrieve returns the context in which payloads are read. The SDK does not report for which task.
 func waitToRetrieve(ctx context.Context) (_ context.Context, done func()) {
-	ctx, cancel := context.WithTimeout(ctx, waitLimit)
+	ctx, cancel := context.WithTimeout(telemetry.OfPlugin(ctx), waitLimit)
 	resume := pauseClocksIfSlow()
 	return ctx, func() {
 		resume()
