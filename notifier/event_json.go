@@ -19,7 +19,8 @@ type entry struct {
 	Source string `json:"source,omitempty"`
 	Number int64  `json:"number,omitempty"`
 
-	dropped int // number of events that a gap of the publisher reports
+	dropped  int       // number of events that a gap of the publisher reports
+	received time.Time // by the publisher; Event.Time is the caller's, and may be any time
 }
 
 // newSource returns a value for entry.Source.

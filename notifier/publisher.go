@@ -225,6 +225,9 @@ func (p *BackgroundPublisher) append(ctx context.Context, batches []*batch) []ap
 		}
 		b := batches[i]
 		p.tel.Metrics.PubSubMsgs.WithLabelValues(telemetry.Published).Add(float64(len(b.entries)))
+		for _, e := range b.entries {
+			p.tel.Metrics.PublishLatency.Observe(time.Since(e.received).Seconds())
+		}
 		p.index.note(b, result.begun || b.repeated) // only the first reply would have reported that a run starts
 	}
 	return results
@@ -287,13 +290,13 @@ func (p *BackgroundPublisher) appendNow(ctx context.Context, ev Event, streamMes
 	if p.ctx.Err() != nil {
 		return 0, fmt.Errorf("notifier: append: %w", ErrClosed)
 	}
-	e := &entry{Event: normalize(ev), Source: newSource(), Number: 1} // a source of its own, since it overtakes others
+	e := &entry{Event: normalize(ev), Source: newSource(), Number: 1, received: time.Now()} // a source of its own, since it overtakes others
 	b := &batch{workflowID: ev.WorkflowID, entries: []*entry{e}, streamMessage: streamMessage}
 	master := p.sink.master(ev.WorkflowID)
 	if p.guard.admit(ctx, master, p.options.Timeout).wait {
 		return 0, cmp.Or[error](rediserr.Wrap(ctx, "notifier: append", family, ctx.Err()), errNearlyFull)
 	}
-	result := p.append(ctx, []*batch{b})[0]
+	result := p.append(telemetry.OfCall(ctx), []*batch{b})[0]
 	p.guard.wrote(master, []*batch{b})
 	err = rediserr.Wrap(ctx, "notifier: append", family, result.err)
 	if errors.Is(err, ErrUnavailable) {

@@ -89,7 +89,7 @@ func (q *queue) put(ev Event) error {
 		return nil
 	}
 	q.number++
-	b.waiting = append(b.waiting, &entry{Event: ev, Source: q.source, Number: q.number})
+	b.waiting = append(b.waiting, &entry{Event: ev, Source: q.source, Number: q.number, received: time.Now()})
 	q.addToDepth(1)
 	if q.depth >= min(maxTaken, q.capacity/2) { // to wait longer would save no round trip, or drop events
 		signal(b.line.urgent)
@@ -222,7 +222,7 @@ func (q *queue) cutBatch(b *backlog, room room) *batch {
 func newGap(workflowID string, dropped int) *entry {
 	data := json.RawMessage(`{"dropped":` + strconv.Itoa(dropped) + `}`)
 	gap := Event{Kind: KindGap, WorkflowID: workflowID, Reason: GapDropped, Time: time.Now().UTC(), Data: data}
-	return &entry{Event: gap, Source: newSource(), Number: 1, dropped: dropped}
+	return &entry{Event: gap, Source: newSource(), Number: 1, dropped: dropped, received: time.Now()}
 }
 
 // sent removes a batch that is in the log.
