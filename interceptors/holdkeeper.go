@@ -11,6 +11,7 @@ import (
 
 	"github.com/compozy/temporal-redis/internal/hold"
 	"github.com/compozy/temporal-redis/internal/private"
+	"github.com/compozy/temporal-redis/internal/telemetry"
 	"github.com/compozy/temporal-redis/internal/temporalapi/history"
 	"github.com/compozy/temporal-redis/internal/temporalapi/holdsweep"
 	"github.com/compozy/temporal-redis/internal/waitlist"
@@ -237,6 +238,6 @@ func (k *holdKeeper) sweep(ctx context.Context, why blocker) {
 	from := holdsweep.Waiter{Temporal: k.sdk.GetClient(ctx).WorkflowService(), Namespace: k.info.Namespace, Stop: k.sdk.GetWorkerStopChannel(ctx)}
 	go func() { // the attempt may return long before a limit's holders are checked
 		defer leave()
-		k.worker.sweeper.Sweep(context.WithoutCancel(ctx), store, from, target)
+		k.worker.sweeper.Sweep(telemetry.Untraced(context.WithoutCancel(ctx)), store, from, target)
 	}()
 }

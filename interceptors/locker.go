@@ -10,6 +10,7 @@ import (
 
 	"github.com/compozy/temporal-redis/internal/hold"
 	"github.com/compozy/temporal-redis/internal/limits"
+	"github.com/compozy/temporal-redis/internal/telemetry"
 	"github.com/compozy/temporal-redis/internal/waitlist"
 	"github.com/compozy/temporal-redis/locking"
 )
@@ -359,6 +360,7 @@ const regainWait = 2 * time.Second
 
 // nobodyHeldSince takes a lost lock again, to find out whether anybody else has held it.
 func (l *locker) nobodyHeldSince(ctx context.Context, lost *locking.Lease) bool {
+	ctx = telemetry.OfPlugin(ctx)
 	next, err := l.manager.Acquire(ctx, lost.Resource(), locking.Again(lost), locking.WithWait(regainWait))
 	if err != nil {
 		return false
@@ -384,7 +386,7 @@ func endAll(grants []grant, end func(grant) error) error {
 // releaseLease releases a lock, even if ctx is done, and returns an error if it was lost. Only Redis knows that for
 // sure: it may have been flushed since the last renewal.
 func releaseLease(ctx context.Context, lease *locking.Lease) error {
-	err := lease.Release(ctx)
+	err := lease.Release(telemetry.OfPlugin(ctx))
 	if errors.Is(err, locking.ErrNotHeld) {
 		return err
 	}

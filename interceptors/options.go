@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"go.opentelemetry.io/otel/trace"
 	"go.temporal.io/sdk/activity"
 )
 
@@ -54,6 +55,8 @@ type Options struct {
 	Logger *slog.Logger
 	// Registerer registers the metrics. Defaults to prometheus.DefaultRegisterer.
 	Registerer prometheus.Registerer
+	// TracerProvider creates the spans of waits. Defaults to otel.GetTracerProvider().
+	TracerProvider trace.TracerProvider
 }
 
 // Defaults of Options.

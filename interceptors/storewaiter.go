@@ -5,7 +5,10 @@ import (
 	"errors"
 	"time"
 
+	"go.opentelemetry.io/otel/trace"
+
 	"github.com/compozy/temporal-redis/internal/connection/outage"
+	"github.com/compozy/temporal-redis/internal/telemetry"
 	"github.com/compozy/temporal-redis/internal/temporalapi/activitytask"
 	"github.com/compozy/temporal-redis/notifier"
 	"github.com/compozy/temporal-redis/redisstate"
@@ -36,6 +39,8 @@ const slowCall = 250 * time.Millisecond
 // watch pauses the clock and sends heartbeats from when a call turns out to be slow until end is called.
 func (s storeWaiter) watch() (end func()) {
 	return outage.IfSlow(slowCall, func(returned <-chan struct{}) {
+		_, span := s.worker.tracer.Start(s.code, telemetry.SpanRedisWait, trace.WithTimestamp(time.Now().Add(-slowCall)))
+		defer span.End()
 		resume := s.clock.Pause(activitytask.ForRedis)
 		defer resume()
 		s.heartbeats.sendUntil(s.code, returned, ignoreStop)

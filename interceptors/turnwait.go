@@ -32,7 +32,7 @@ const maxWaitWithPermit = 2 * time.Second
 // to wait in another way: for Redis, or in Temporal.
 func (t *turnWait) checkLine(ctx context.Context, ticket *waitlist.Ticket, turn waitlist.Turn) error {
 	why, _ := turn.Blocker.(blocker)
-	if err := t.startOrContinue(why); err != nil {
+	if err := t.startOrContinue(ctx, why); err != nil {
 		return err
 	}
 	t.holds.sweep(ctx, why)
@@ -59,7 +59,7 @@ func (t *turnWait) checkLine(ctx context.Context, ticket *waitlist.Ticket, turn 
 
 // checkQueue is checkLine for an attempt that has arrived without a permit of its task queue.
 func (t *turnWait) checkQueue(ctx context.Context, why blocker) error {
-	if err := t.startOrContinue(why); err != nil {
+	if err := t.startOrContinue(ctx, why); err != nil {
 		return err
 	}
 	t.status.publishEvent(ctx, why.event(false))
@@ -70,10 +70,11 @@ func (t *turnWait) checkQueue(ctx context.Context, why blocker) error {
 }
 
 // startOrContinue starts or continues the wait. It fails if the real reason for it is an outage.
-func (t *turnWait) startOrContinue(why blocker) error {
+func (t *turnWait) startOrContinue(ctx context.Context, why blocker) error {
 	if t.redisIsUnavailable() && (t.waitsInWorker() || why.state.Reason == limits.Unavailable) {
 		return errUnavailable
 	}
+	t.spans.note(ctx, subjectOf(why), t.asked)
 	if t.started.IsZero() {
 		t.started = time.Now()
 	}

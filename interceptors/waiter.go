@@ -38,6 +38,7 @@ type waiter struct {
 	heartbeats *heartbeater
 	watcher    *activitytask.Watcher // nil: there is no server to ask
 	requeuer   *requeuer
+	spans      waitSpans
 
 	config *redisstate.Config // nil: none
 	queue  queuePermit
@@ -56,6 +57,7 @@ func newWaiter(ctx context.Context, c *call, status *reporter) *waiter {
 		status:     status,
 		heartbeats: newHeartbeater(c.sdk, c.clock, c.info),
 		requeuer:   &requeuer{call: c, arrived: time.Now()},
+		spans:      waitSpans{call: c},
 		queue:      queuePermit{queueLimit: c.queueLimit},
 		locks:      newLocker(c),
 		holds:      holdKeeper{call: c},
@@ -111,10 +113,12 @@ func (w *waiter) takeTurn(ctx context.Context, wait *turnWait) (mayStart bool, _
 // waitUntilPrepared calls prepare until it succeeds, fails with an error that waiting does not fix, or the attempt
 // is requeued.
 func (w *waiter) waitUntilPrepared(ctx context.Context) error {
+	defer w.spans.addRequeues(ctx, w.requeuer)
 	if !w.needsRedis() && w.clock.Waited() < longWait && w.slot.TryTake() {
 		return nil
 	}
-	waiting, interrupt := context.WithCancelCause(w.clock.ForWait(ctx))
+	defer w.spans.end()
+	waiting, interrupt := context.WithCancelCause(telemetry.OfPlugin(w.clock.ForWait(ctx)))
 	defer interrupt(nil)
 	w.pauseClock(activitytask.ForRedis) // from the start, since it takes seconds to find out that Redis hangs
 	defer w.resumeClock()
@@ -160,6 +164,7 @@ func (w *waiter) prepareThroughOutages(ctx context.Context) error {
 	}
 	for isOutage(err) && w.worker.hasRoomToWait() {
 		w.startWait(activitytask.ForRedis)
+		w.spans.note(ctx, subjectRedis, w.requeuer.arrived)
 		bounded, cancel := context.WithDeadline(ctx, giveUp)
 		isAvailable := w.waitForRedis(bounded)
 		cancel()
@@ -267,6 +272,7 @@ func (w *waiter) takeSlot(ctx context.Context) error {
 		return nil
 	}
 	w.startWait(activitytask.ForTurn)
+	w.spans.note(ctx, subjectSlot, time.Now())
 	w.status.publish(ctx, notifier.StatusWaiting, reasonSlot)
 	ctx, cancel := context.WithTimeout(ctx, w.worker.options.Pause.HoldFor)
 	defer cancel()
@@ -298,6 +304,7 @@ func (w *waiter) pace(ctx context.Context, why activitytask.Wait) error {
 	}
 	if starts := activitytask.WorkerOf(ctx).Starts(); !starts.Allow() {
 		w.startWait(why)
+		w.spans.note(ctx, subjectSlot, time.Now())
 		w.status.publish(ctx, notifier.StatusWaiting, reasonSlot)
 		if err := starts.Wait(ctx); err != nil {
 			return errNoSlot

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"go.opentelemetry.io/otel/trace"
 	"go.temporal.io/api/serviceerror"
 	"go.temporal.io/sdk/interceptor"
 	"go.temporal.io/sdk/workflow"
@@ -24,6 +25,7 @@ type workerInterceptor struct {
 	host    Host
 	options Options
 	metrics *telemetry.Metrics
+	tracer  trace.Tracer
 
 	waitingForRedis            atomic.Int64 // attempts
 	lastOutageWait             atomic.Int64 // when an attempt last waited for Redis, in Unix seconds
@@ -46,7 +48,7 @@ func NewWorker(host Host, options Options) (interceptor.WorkerInterceptor, error
 	if err := errors.Join(needsHost(host), options.validate()); err != nil {
 		return nil, err
 	}
-	instruments, err := telemetry.New(telemetry.Config{Logger: options.Logger, Registerer: options.Registerer})
+	instruments, err := telemetry.New(telemetry.Config{Logger: options.Logger, Registerer: options.Registerer, TracerProvider: options.TracerProvider})
 	if err != nil {
 		return nil, fmt.Errorf("interceptors: %w: %w", ErrInvalidOptions, err)
 	}
@@ -55,7 +57,7 @@ func NewWorker(host Host, options Options) (interceptor.WorkerInterceptor, error
 		instruments.Metrics.ActivityRetries.WithLabelValues(errType)
 	}
 	return &workerInterceptor{
-		host: host, options: options, metrics: instruments.Metrics,
+		host: host, options: options, metrics: instruments.Metrics, tracer: instruments.Tracer,
 		sweeper:             holdsweep.New(options.Logger, instruments.Metrics.AwaitedHoldAge.Observe),
 		lines:               waitlist.New(waitlist.Options{Horizon: 20 * time.Second, MinNear: 10, MaxPresent: maxWaitingForTurn}),
 		linesOfLimitedQueue: waitlist.New(waitlist.Options{Horizon: maxWaitWithPermit, MinNear: 1, MaxPresent: maxWaitingForTurn}),

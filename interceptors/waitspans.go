@@ -1,0 +1,75 @@
+package interceptors
+
+import (
+	"context"
+	"time"
+
+	"go.opentelemetry.io/otel/trace"
+
+	"github.com/compozy/temporal-redis/internal/limits"
+	"github.com/compozy/temporal-redis/internal/telemetry"
+)
+
+// waitSpans gives each wait before an attempt's code one span. A span lasts until the attempt waits for something else,
+// or until its preparation ends. It is not safe for concurrent use.
+type waitSpans struct {
+	*call
+	open    trace.Span // nil before the first wait
+	subject waitSubject
+}
+
+// waitSubject is what an attempt waits for.
+type waitSubject struct {
+	span string
+	id   limits.ID // tells one lock or limit from the next; no span gets it
+}
+
+var (
+	subjectRedis = waitSubject{span: telemetry.SpanRedisWait}
+	subjectSlot  = waitSubject{span: telemetry.SpanSlotWait}
+)
+
+func subjectOf(why blocker) waitSubject {
+	switch {
+	case why.state.Reason == limits.Unavailable:
+		return subjectRedis
+	case why.id.Kind == limits.Lock:
+		return waitSubject{span: telemetry.SpanLockWait, id: why.id}
+	}
+	return waitSubject{span: telemetry.SpanLimitWait, id: why.id}
+}
+
+// note starts or continues a wait. It takes a while to notice one, so the first is dated back to since.
+func (s *waitSpans) note(ctx context.Context, subject waitSubject, since time.Time) {
+	if subject == s.subject {
+		return
+	}
+	if s.open != nil {
+		s.open.End()
+		since = time.Now()
+	}
+	s.subject = subject
+	_, s.open = s.worker.tracer.Start(ctx, subject.span, trace.WithTimestamp(since))
+}
+
+// end ends the last wait.
+func (s *waitSpans) end() {
+	if s.open != nil {
+		s.open.End()
+	}
+}
+
+// addRequeues adds the span of all requeues before the attempt, unless that is requeued too. No attempt knows when the
+// one before it ended, so the span starts when the activity was scheduled. After an attempt that has run, that would
+// be untrue, and there is no span.
+func (s *waitSpans) addRequeues(ctx context.Context, r *requeuer) {
+	requeued := s.clock.Requeued()
+	isFirstTry := s.info.Attempt-requeued == 1
+	if requeued == 0 || !isFirstTry || r.delay > 0 {
+		return
+	}
+	waited := s.info.StartedTime.Sub(s.info.ScheduledTime) // both are from the server's clock
+	_, span := s.worker.tracer.Start(ctx, telemetry.SpanRequeueWait,
+		trace.WithTimestamp(r.arrived.Add(-waited)), trace.WithAttributes(telemetry.AttrRequeues.Int(int(requeued))))
+	span.End(trace.WithTimestamp(r.arrived))
+}
