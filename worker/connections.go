@@ -13,7 +13,6 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/compozy/temporal-redis/internal/private"
-	"github.com/compozy/temporal-redis/internal/telemetry"
 	"github.com/compozy/temporal-redis/redisstate"
 )
 
@@ -38,7 +37,8 @@ type connection struct {
 
 // connect creates the connections without any I/O.
 func connect(ctx context.Context, o Options) (*connections, error) {
-	tel, err := telemetry.New(telemetry.Config{Logger: o.Logger, Registerer: o.Redis.Registerer})
+	o.Registerer = o.Redis.Registerer // which has the other metrics of the connections
+	tel, err := o.newTelemetry()
 	if err != nil {
 		return nil, err
 	}

@@ -157,8 +157,9 @@ type Options struct {
 	// Gatherer is what /metrics serves. Defaults to Registerer if that is a Gatherer, else to
 	// prometheus.DefaultGatherer.
 	Gatherer prometheus.Gatherer
-	// TracerProvider creates the OpenTelemetry spans. If it is set, the plugin also adds
-	// Temporal's tracing interceptor to the client, so that both kinds of spans share a trace.
+	// TracerProvider creates the OpenTelemetry spans. If it is set, the plugin also adds Temporal's tracing
+	// interceptor to the client, unless client.Options.Interceptors has it. If you add that interceptor in another way
+	// (to the worker, in a wrapper, or by a later plugin), leave this unset, or Temporal's spans appear twice.
 	// Defaults to otel.GetTracerProvider() for the plugin's own spans only.
 	TracerProvider trace.TracerProvider
 }
@@ -250,7 +251,7 @@ func (o Options) validate() error {
 }
 
 func (o Options) forInterceptors() interceptors.Options {
-	return interceptors.Options{
+	settings := interceptors.Options{
 		DefaultPolicy: o.DefaultPolicy,
 		Policies:      o.Policies,
 		LockWait:      o.LockWait,
@@ -259,21 +260,20 @@ func (o Options) forInterceptors() interceptors.Options {
 		WorkflowID:    o.WorkflowID,
 		RetryDelay:    o.RetryDelay,
 		Pause:         o.Pause,
-		Logger:        o.Logger,
-		Registerer:    o.Registerer,
 	}
+	settings.Logger, settings.Registerer, settings.TracerProvider = o.destinations()
+	return settings
 }
 
 func (o Options) forLocks() locking.Options {
-	return locking.Options{
-		Namespace:      o.Redis.Namespace,
-		TTL:            o.LockTTL,
-		RenewEvery:     o.LockRenewEvery,
-		Quarantine:     o.LockQuarantine,
-		Logger:         o.Logger,
-		Registerer:     o.Registerer,
-		TracerProvider: o.TracerProvider,
+	locks := locking.Options{
+		Namespace:  o.Redis.Namespace,
+		TTL:        o.LockTTL,
+		RenewEvery: o.LockRenewEvery,
+		Quarantine: o.LockQuarantine,
 	}
+	locks.Logger, locks.Registerer, locks.TracerProvider = o.destinations()
+	return locks
 }
 
 func (o Options) forPublisher() notifier.PublisherOptions {
@@ -282,21 +282,18 @@ func (o Options) forPublisher() notifier.PublisherOptions {
 	events.ChannelPrefix = o.ChannelPrefix
 	events.Sharded = o.ShardedEvents
 	events.DrainTimeout = o.FlushTimeout
-	events.Logger = o.Logger
-	events.Registerer = o.Registerer
-	events.TracerProvider = o.TracerProvider
+	events.Logger, events.Registerer, events.TracerProvider = o.destinations()
 	return events
 }
 
 func (o Options) forSubscriber() notifier.SubscriberOptions {
-	return notifier.SubscriberOptions{
-		Namespace:      o.Redis.Namespace,
-		ChannelPrefix:  o.ChannelPrefix,
-		Sharded:        o.ShardedEvents,
-		Logger:         o.Logger,
-		Registerer:     o.Registerer,
-		TracerProvider: o.TracerProvider,
+	events := notifier.SubscriberOptions{
+		Namespace:     o.Redis.Namespace,
+		ChannelPrefix: o.ChannelPrefix,
+		Sharded:       o.ShardedEvents,
 	}
+	events.Logger, events.Registerer, events.TracerProvider = o.destinations()
+	return events
 }
 
 // equivalent reports whether activities run the same way with both options.

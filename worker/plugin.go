@@ -11,7 +11,6 @@ import (
 
 	"go.temporal.io/api/workflowservice/v1"
 	"go.temporal.io/sdk/client"
-	"go.temporal.io/sdk/contrib/opentelemetry"
 	"go.temporal.io/sdk/interceptor"
 	sdkworker "go.temporal.io/sdk/worker"
 
@@ -86,10 +85,8 @@ func NewPlugin(options Options) (*Plugin, error) {
 		return nil, err
 	}
 	if options.TracerProvider != nil {
-		tracer := options.TracerProvider.Tracer("go.temporal.io/sdk/contrib/opentelemetry")
-		p.tracingInterceptor, err = opentelemetry.NewTracingInterceptor(opentelemetry.TracerOptions{Tracer: tracer})
-		if err != nil {
-			return nil, fmt.Errorf("worker: tracing interceptor: %w", err)
+		if p.tracingInterceptor, err = newTracingInterceptor(options.TracerProvider); err != nil {
+			return nil, err
 		}
 	}
 	return p, nil

@@ -12,7 +12,6 @@ import (
 	"go.temporal.io/api/workflowservice/v1"
 	"go.temporal.io/sdk/client"
 	"go.temporal.io/sdk/converter"
-	"go.temporal.io/sdk/interceptor"
 	sdkworker "go.temporal.io/sdk/worker"
 	"go.temporal.io/sdk/workflow"
 	"google.golang.org/grpc"
@@ -104,7 +103,7 @@ func (p *Plugin) warnOfPlainText(c converter.DataConverter) {
 // addClientInterceptors adds those of the plugin's interceptors that the client does not have yet.
 func (p *Plugin) addClientInterceptors(o *client.Options) {
 	all := slices.Clone(o.Interceptors)
-	if p.tracingInterceptor != nil && !slices.Contains(all, interceptor.ClientInterceptor(p.tracingInterceptor)) {
+	if p.tracingInterceptor != nil && !hasTracing(all, p.tracingInterceptor) {
 		all = append(all, p.tracingInterceptor)
 	}
 

@@ -77,7 +77,7 @@ func (rt *runtime) createResources(o Options) (err error) {
 	if rt.locks, err = locking.NewQuorum(rt.conns.lockClients(), o.forLocks()); err != nil {
 		return err
 	}
-	if rt.telemetry, err = telemetry.New(telemetry.Config{Logger: o.Logger, Registerer: o.Registerer}); err != nil {
+	if rt.telemetry, err = o.newTelemetry(); err != nil {
 		return err
 	}
 	space, err := keys.NewSpace(o.Redis.Namespace, "")
