@@ -34,15 +34,21 @@ groups:
           description: "Save configs before their workflows start, raise their TTL, and check whether cached states are bypassed."
           runbook_url: https://github.com/compozy/temporal-redis/blob/main/docs/monitoring.md#temporalrediscachemisses
 
+      # Only the first of a line asks Redis, so a long line shows in the waits of the activities. Attempts that time
+      # out show a lock that nobody gets. Prometheus 3 stores the bucket "30" as "30.0".
       - alert: TemporalRedisLockContention
         expr: |
+          1 - sum by (job) (rate(redis_activity_lock_wait_seconds_bucket{le=~"30|30[.]0"}[10m]))
+            / sum by (job) (rate(redis_activity_lock_wait_seconds_bucket{le="+Inf"}[10m]))
+            > 0.1
+          or
           sum by (job) (rate(redis_lock_acquire_total{outcome="contended"}[10m]))
             / sum by (job) (rate(redis_lock_acquire_total[10m]))
             > 0.1
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $value | humanizePercentage }} of the lock attempts of {{ $labels.job }} time out"
+          summary: "{{ $value | humanizePercentage }} of the waits of {{ $labels.job }} for locks and permits take over 30 s or time out"
           description: "Shorten critical activities, or give them narrower locks."
           runbook_url: https://github.com/compozy/temporal-redis/blob/main/docs/monitoring.md#temporalredislockcontention
 
@@ -120,12 +126,16 @@ groups:
           description: "Start the workers of this queue limit. temporal-redis limits shows when the last one was seen."
           runbook_url: https://github.com/compozy/temporal-redis/blob/main/docs/monitoring.md#temporalredisbacklogwithoutworkers
 
+      # Subscribers measure the whole way of an event, and workers its way to Redis.
       - alert: TemporalRedisStatusLatency
-        expr: histogram_quantile(0.99, sum by (job, le) (rate(redis_pubsub_latency_seconds_bucket[5m]))) > 0.2
+        expr: |
+          histogram_quantile(0.99, sum by (job, le) (rate(redis_pubsub_latency_seconds_bucket[5m]))) > 0.2
+          or
+          histogram_quantile(0.99, sum by (job, le) (rate(redis_publish_latency_seconds_bucket[5m]))) > 0.2
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "Status events take {{ $value | humanizeDuration }} (p99) to reach {{ $labels.job }}"
+          summary: "Status events from or to {{ $labels.job }} take {{ $value | humanizeDuration }} (p99)"
           description: "Check the load of Redis, the clocks of the workers, and events that wait in their buffers."
           runbook_url: https://github.com/compozy/temporal-redis/blob/main/docs/monitoring.md#temporalredisstatuslatency
 

@@ -71,6 +71,30 @@ tests:
 
   - interval: 1m
     input_series:
+      # 11 and 9 of 100 activities wait for over 30 s. "ill-3" has the label as Prometheus 3 stores it.
+      - { series: 'redis_activity_lock_wait_seconds_bucket{job="ill",le="30"}', values: "0+89x30" }
+      - { series: 'redis_activity_lock_wait_seconds_bucket{job="ill",le="+Inf"}', values: "0+100x30" }
+      - { series: 'redis_activity_lock_wait_seconds_bucket{job="ill-3",le="30.0"}', values: "0+89x30" }
+      - { series: 'redis_activity_lock_wait_seconds_bucket{job="ill-3",le="+Inf"}', values: "0+100x30" }
+      - { series: 'redis_activity_lock_wait_seconds_bucket{job="well",le="30"}', values: "0+91x30" }
+      - { series: 'redis_activity_lock_wait_seconds_bucket{job="well",le="+Inf"}', values: "0+100x30" }
+      # Workers without subscribers: 2 and 1 of 100 events later than 200 ms.
+      - { series: 'redis_publish_latency_seconds_bucket{job="ill",le="0.2"}', values: "0+98x30" }
+      - { series: 'redis_publish_latency_seconds_bucket{job="ill",le="0.5"}', values: "0+100x30" }
+      - { series: 'redis_publish_latency_seconds_bucket{job="ill",le="+Inf"}', values: "0+100x30" }
+      - { series: 'redis_publish_latency_seconds_bucket{job="well",le="0.2"}', values: "0+99x30" }
+      - { series: 'redis_publish_latency_seconds_bucket{job="well",le="0.5"}', values: "0+100x30" }
+      - { series: 'redis_publish_latency_seconds_bucket{job="well",le="+Inf"}', values: "0+100x30" }
+    promql_expr_test:
+      - eval_time: 30m
+        expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - { labels: '{alertname="TemporalRedisLockContention", job="ill"}', value: 1 }
+          - { labels: '{alertname="TemporalRedisLockContention", job="ill-3"}', value: 1 }
+          - { labels: '{alertname="TemporalRedisStatusLatency", job="ill"}', value: 1 }
+
+  - interval: 1m
+    input_series:
       # A pause that outlasts the deploy of a new worker.
       - { series: 'redis_queue_limit_paused_seconds_total{job="ill",task_queue="q",reason="operator",instance="a"}', values: "0+60x30 stale" }
       - { series: 'redis_queue_limit_paused_seconds_total{job="ill",task_queue="q",reason="operator",instance="b"}', values: "_x31 0+60x40" }

@@ -1,0 +1,156 @@
+//go:build integration && nightly
+
+package e2e
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	sdkworker "go.temporal.io/sdk/worker"
+
+	"github.com/compozy/temporal-redis/internal/testinfra"
+	"github.com/compozy/temporal-redis/internal/testinfra/loopback"
+	"github.com/compozy/temporal-redis/internal/testinfra/procs"
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest/faultproxy"
+)
+
+// A real Prometheus scrapes one worker, and evaluates the rules of deploy/. An alert is pending or firing while its
+// expression is true.
+//
+//nolint:paralleltest // beside other tests, the events of a healthy worker would be late
+func TestAlertsFollowARealWorker(t *testing.T) {
+	ctx := t.Context()
+	server := redistest.Start(t, redistest.WithConfig("maxmemory", "1gb"))
+	network := faultproxy.Start(t, server.Addr())
+	s := newSetup(t, "redis://"+network.Addr())
+	s.serve(t, sdkworker.Options{}, succeed)
+	p := startPrometheus(t, s.plugin.Handler())
+	work := calls{N: 10, Options: attempts(1), Config: s.saveAnyConfig(ctx, t), Lock: "customer"}
+
+	for range 5 {
+		must(t, s.run(ctx, t, callActivities, work))
+	}
+	p.until(t, `redis_activity_lock_wait_seconds_count offset 3s == 50`) // the rules have seen all of it
+	p.until(t, `rate(redis_publish_latency_seconds_count[5m]) > 0`)
+	if got := p.query(t, `ALERTS{alertname=~"TemporalRedis(Away|LockContention|StatusLatency|MemoryNearlyFull)"}`); len(got) > 0 {
+		t.Fatalf("a healthy worker has the alerts %v", got)
+	}
+
+	t.Log("late events")
+	network.Delay(300 * time.Millisecond)
+	must(t, s.run(ctx, t, callActivities, calls{N: 10, Options: attempts(1)}))
+	p.until(t, `ALERTS{alertname="TemporalRedisStatusLatency"}`)
+	network.Delay(0)
+
+	t.Log("a long line")
+	slow := &setup{client: s.client, plugin: s.plugin, queue: newID()}
+	slow.serve(t, sdkworker.Options{}, sleepingFor(1500*time.Millisecond))
+	work.N = 32
+	must(t, slow.run(testContext(t), t, callActivities, work))
+	p.until(t, `ALERTS{alertname="TemporalRedisLockContention"}`)
+
+	t.Log("a nearly full Redis")
+	fillNearly(t, server)
+	p.until(t, `ALERTS{alertname="TemporalRedisMemoryNearlyFull"}`)
+
+	t.Log("an outage")
+	server.Kill()
+	p.until(t, `ALERTS{alertname="TemporalRedisAway"}`)
+	server.MustRestart(t)
+	p.until(t, `absent(ALERTS{alertname="TemporalRedisAway"})`)
+}
+
+// fillNearly makes a Redis 96 % full, with a key that is not the plugin's.
+func fillNearly(t *testing.T, server *redistest.Server) {
+	t.Helper()
+	control := server.ControlClient(t)
+	must(t, control.SetRange(t.Context(), "of-another-program", 64<<20, "x").Err())
+	used, err := strconv.Atoi(control.InfoMap(t.Context(), "memory").Item("Memory", "used_memory"))
+	must(t, err)
+	must(t, control.ConfigSet(t.Context(), "maxmemory", strconv.Itoa(used*100/96)).Err())
+}
+
+// prometheusServer is the address of a running Prometheus.
+type prometheusServer string
+
+const prometheusConfig = `
+global: { scrape_interval: 1s, evaluation_interval: 1s }
+rule_files: [%q]
+scrape_configs: [{ job_name: workers, static_configs: [{ targets: [%q] }] }]
+`
+
+// startPrometheus returns after the first scrape, so that Prometheus sees each later increase.
+func startPrometheus(t *testing.T, metrics http.Handler) (p prometheusServer) {
+	t.Helper()
+	program, err := exec.LookPath("prometheus")
+	if err != nil {
+		t.Fatalf("%v; run `make deps-alerts`", err)
+	}
+	target := httptest.NewServer(metrics)
+	t.Cleanup(target.Close)
+	rules, err := filepath.Abs("../../deploy/prometheus/rules.yml")
+	must(t, err)
+	dir := t.TempDir()
+	config := fmt.Appendf(nil, prometheusConfig, rules, strings.TrimPrefix(target.URL, "http://"))
+	must(t, os.WriteFile(filepath.Join(dir, "config.yml"), config, 0o600))
+
+	_, err = loopback.Listen(func(port int) error {
+		p = prometheusServer(loopback.Address(port))
+		args := []string{"--config.file=config.yml", "--storage.tsdb.path=data", "--web.listen-address=" + string(p)}
+		ready := func(ctx context.Context) error {
+			_, err := p.evaluate(ctx, "up")
+			return err
+		}
+		process, err := procs.StartServer(testContext(t), procs.Command{Path: program, Args: args, Dir: dir}, filepath.Join(dir, "log"), ready)
+		if err == nil {
+			t.Cleanup(process.Kill)
+		}
+		return err
+	})
+	must(t, err)
+	p.until(t, "up == 1")
+	return p
+}
+
+// until waits until an expression has a result.
+func (p prometheusServer) until(t *testing.T, expression string) {
+	t.Helper()
+	testinfra.EventuallyContext(testContext(t), t, expression, func() bool { return len(p.query(t, expression)) > 0 })
+}
+
+func (p prometheusServer) query(t *testing.T, expression string) []any {
+	t.Helper()
+	series, err := p.evaluate(t.Context(), expression)
+	must(t, err)
+	return series
+}
+
+func (p prometheusServer) evaluate(ctx context.Context, expression string) (series []any, _ error) {
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+string(p)+"/api/v1/query?query="+url.QueryEscape(expression), http.NoBody)
+	if err != nil {
+		return nil, err
+	}
+	response, err := http.DefaultClient.Do(request)
+	if err != nil {
+		return nil, err
+	}
+	defer response.Body.Close()
+	if response.StatusCode != http.StatusOK {
+		return nil, fmt.Errorf("query %s: %s", expression, response.Status)
+	}
+	var body struct{ Data struct{ Result []any } }
+	err = json.NewDecoder(response.Body).Decode(&body)
+	return body.Data.Result, err
+}
