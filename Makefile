@@ -13,8 +13,8 @@ export GOFLAGS := -trimpath $(GOFLAGS)
 # Where Go and brew often are, for shells that do not know.
 export PATH := $(PATH):/usr/local/go/bin:/opt/homebrew/bin
 
-# examples/clients takes minutes to compile, so only `make clients` does.
-MODULES := $(patsubst %/go.mod,%,$(filter-out tools/% examples/clients/%,$(wildcard ./go.mod */go.mod */*/go.mod)))
+# examples/clients takes minutes to compile, so only `make clients` does. Likewise, only `make monitoring` compiles exporters.
+MODULES := $(patsubst %/go.mod,%,$(filter-out tools/% examples/clients/% examples/monitoring/%,$(wildcard ./go.mod */go.mod */*/go.mod)))
 # $$PPID in a recipe is make itself.
 BOUND := BOUND_TO=$$PPID $(CURDIR)/scripts/bound.sh
 # Not `go run`: a kill would end that and leave the program.
@@ -93,7 +93,7 @@ deps-test: prerequisites ## find or install what the tests need: dev server, red
 	@$(TEMPORAL)
 
 .PHONY: deps-alerts
-deps-alerts: prerequisites ## find or install what make alerts needs: promtool
+deps-alerts: prerequisites ## find or install what the tests of alerts need: Prometheus and promtool
 	@scripts/deps.sh prometheus
 
 .PHONY: deps-race
@@ -176,18 +176,18 @@ race cold: export CGO_ENABLED := 1
 .PHONY: nightly
 nightly: ## everything else, two hours: races, all set-ups of Redis, long outages, fuzzing (SEED=n repeats one)
 	@echo "SEED=$(SEED)"
-	@$(STAGES) -k deps-test deps-race deps-alerts deps-browser race cold scale versions failover clients fuzz imports alerts server-settings setup-matrix
+	@$(STAGES) -k deps-test deps-race deps-alerts deps-browser race cold scale versions failover clients monitoring fuzz imports alerts server-settings setup-matrix
 
 # One package at a time: some tests need the throughput of the whole machine.
 .PHONY: race
 race: export TEMPORAL_DEBUG := 1
-race: deps-race deps-test deps-browser ## all tests under the race detector, also on other deployments of Redis
+race: deps-race deps-test deps-alerts deps-browser ## all tests under the race detector, also on other deployments of Redis
 	@$(SERVERS) scripts/tests.sh -count=1 -tags integration,nightly -race -p 1 -parallel 4 -timeout 30m -skip $(SCALE)
 
 # Each workflow task replays the history from its start: what is not deterministic shows.
 .PHONY: cold
 cold: export TEMPORAL_REDIS_TEST_STICKY := 0
-cold: deps-race deps-test ## tests with workflows again, without Temporal's sticky cache
+cold: deps-race deps-test deps-alerts ## tests with workflows again, without Temporal's sticky cache
 	@$(SERVERS) go test -count=1 -tags integration,nightly -parallel 4 -timeout 30m -skip $(SCALE) ./internal/e2e ./worker
 
 # It needs the whole machine for five minutes, even without the race detector.
@@ -227,6 +227,12 @@ clients: export TEMPORAL_DEBUG := 1
 clients: deps-test deps-lint ## lint the recipes for GitHub's, Google's and Bedrock's clients, and run them against mocks
 	cd examples/clients && go mod tidy -diff && $(LINT) run --allow-parallel-runners ./...
 	@$(SERVERS) go -C examples/clients test -v -count=1 -tags integration,nightly ./...
+
+.PHONY: monitoring
+monitoring: export TEMPORAL_DEBUG := 1
+monitoring: deps-test deps-lint ## lint the manual's setup of metrics and traces, and run it
+	cd examples/monitoring && go mod tidy -diff && $(LINT) run --allow-parallel-runners ./...
+	@$(BOUND) go -C examples/monitoring test -count=1 -tags integration,nightly .
 
 # A count, not a duration: Go's fuzzer sometimes fails on its own deadline.
 FUZZ ?= 200000x

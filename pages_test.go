@@ -49,7 +49,8 @@ func TestRecipesAreCompiled(t *testing.T) {
 func TestExcerptsOfExamplesAreCompiled(t *testing.T) {
 	t.Parallel()
 	for page, file := range map[string]string{
-		"docs/compozy.md": "compozy/example_test.go",
+		"docs/compozy.md":    "compozy/example_test.go",
+		"docs/monitoring.md": "examples/monitoring/monitoring.go",
 	} {
 		compiled := strings.Join(codeLines(read(t, file)), "\n")
 		for _, sample := range captured(goSample, read(t, page)) {
