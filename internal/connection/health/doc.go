@@ -16,10 +16,12 @@
 //   - A probe writes a key, because a server may answer PING and reject writes: a replica, full memory, too few
 //     replicas, a disk error, a Cluster with unassigned slots. On a Cluster it also sends PING to every master;
 //     Down means that none responds, or that the write failed although the Cluster responds.
+//   - A probe that Redis rejects with an unknown text has failed, as when the quota of a managed service is used up. A
+//     command that gets such a reply sends a probe itself, to learn whether its error is an outage (unknown.go).
 //   - Probes use a separate connection, with the client's options and a timeout of 1 s, so retries and a full pool
 //     do not delay them. If the application created the client, they use that client.
 //   - From Down, two successful probes lead back to Up. While Redis is down there are about 10
-//     probes a second, or 2 if Redis denies access.
+//     probes a second, or 2 if Redis denies access or rejects them with an unknown text.
 //   - While traffic succeeds there are no probes. An idle client causes one a second.
 //   - The log has one line at the start of an outage and one at its end, and one error per outage if Redis denies
 //     access. If Redis has never responded, the first line is an error with its address. Logs, metrics and Status never

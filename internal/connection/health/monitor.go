@@ -250,7 +250,8 @@ const (
 	// not confirmed as an outage.
 	retryEvery = 100 * time.Millisecond
 	// slowEvery is the time between two probes while some masters are unusable, or while Redis
-	// denies access: each probe then adds an entry to the server's ACL LOG.
+	// denies access: each probe then adds an entry to the server's ACL LOG. It also applies while Redis rejects probes
+	// for an unknown reason, which may be that it gets too many commands.
 	slowEvery = 500 * time.Millisecond
 )
 
@@ -311,12 +312,12 @@ func (m *Monitor) probeOnce() time.Duration {
 }
 
 func untilNextProbe(now Status, last result) time.Duration {
-	denied := now.Class == rediserr.Denied && !last.usable
+	rejected := (now.Class == rediserr.Denied || now.Reason == rediserr.ReasonRefused) && !last.usable
 	someMastersDown := now.State == Degraded && last.usable
 	switch {
 	case now.State == Up:
 		return idleEvery
-	case denied, someMastersDown:
+	case rejected, someMastersDown:
 		return backoff.Jitter(slowEvery)
 	default:
 		return backoff.Jitter(retryEvery)

@@ -31,16 +31,15 @@ const (
 
 // prober runs probes. Only the goroutine of the Monitor uses it.
 type prober struct {
-	monitored   redis.UniversalClient
-	external    bool                  // see Options.Host
-	own         redis.UniversalClient // only for probes; nil until the next probe creates it
-	key         string
-	lastFailed  bool // the last probe of a Cluster failed
-	everWritten bool // a write of the key has succeeded
+	monitored  redis.UniversalClient
+	external   bool                  // see Options.Host
+	own        redis.UniversalClient // only for probes; nil until the next probe creates it
+	key        writtenKey
+	lastFailed bool // the last probe of a Cluster failed
 }
 
 func newProber(client redis.UniversalClient, o Options) *prober {
-	return &prober{monitored: client, external: o.Host, key: o.Space.Health(0)}
+	return &prober{monitored: client, external: o.Host, key: writtenKey{name: o.Space.Health(0)}}
 }
 
 // probe runs one probe. ctx has a deadline.
@@ -52,7 +51,7 @@ func (p *prober) probe(ctx context.Context) result {
 		r = p.probeCluster(ctx, cluster)
 		p.reloadSlotsAfterFailure(ctx, cluster, r)
 	} else {
-		err := p.write(ctx, client)
+		err := p.key.write(ctx, client)
 		r = result{usable: err == nil, err: err}
 	}
 	r.reused = reused
@@ -87,7 +86,7 @@ func (p *prober) chooseClient(ctx context.Context) (context.Context, redis.Unive
 func (p *prober) probeCluster(ctx context.Context, client *redis.ClusterClient) result {
 	writeCtx, cancel := context.WithTimeout(ctx, probeTimeout/2) // leaves time for the PINGs
 	defer cancel()
-	writeErr := p.write(writeCtx, client)
+	writeErr := p.key.write(writeCtx, client)
 
 	var someMasterResponds atomic.Bool
 	// ForEachMaster reloads the slots first, perhaps from a silent master. It uses the known ones if that takes too long.
@@ -102,7 +101,7 @@ func (p *prober) probeCluster(ctx context.Context, client *redis.ClusterClient) 
 	})
 
 	if writeErr == nil {
-		return result{usable: true, err: pingErr}
+		return result{usable: true, err: rediserr.AsOutage(pingErr)}
 	}
 	onlyKeysMasterIsDown := someMasterResponds.Load() && rediserr.ReasonOf(writeErr).AboutConnection()
 	return result{usable: onlyKeysMasterIsDown, err: writeErr}
@@ -121,26 +120,6 @@ func (p *prober) reloadSlotsAfterFailure(ctx context.Context, client *redis.Clus
 	p.lastFailed = failed
 }
 
-// write writes the key, and returns an error only if that concerns Redis as a whole.
-func (p *prober) write(ctx context.Context, client redis.UniversalClient) error {
-	err := client.Set(ctx, p.key, "", probeTTL).Err()
-	if err == nil {
-		p.everWritten = true
-		return nil
-	}
-	if !p.everWritten && rediserr.ReasonOf(err) == rediserr.ReasonDenied {
-		// The user's ACL rule may leave out this key, which says nothing about the others.
-		err = client.Ping(ctx).Err()
-	}
-
-	onlyThisCommand := rediserr.IsReply(err) && rediserr.Classify(context.Background(), err) == rediserr.Permanent
-	slotMoved := rediserr.ReasonOf(err) == rediserr.ReasonFailover
-	if onlyThisCommand || slotMoved {
-		return nil
-	}
-	return err
-}
-
 // close closes the prober's own client, if it has one.
 func (p *prober) close() error {
 	if p.own == nil {
@@ -148,6 +127,33 @@ func (p *prober) close() error {
 	}
 	err := p.own.Close()
 	p.own = nil
+	return err
+}
+
+// writtenKey is the key that probes write. It is safe for concurrent use.
+type writtenKey struct {
+	name        string
+	everWritten atomic.Bool
+}
+
+// write writes the key, and returns an error only if that concerns Redis as a whole.
+func (k *writtenKey) write(ctx context.Context, client redis.UniversalClient) error {
+	err := client.Set(ctx, k.name, "", probeTTL).Err()
+	if err == nil {
+		k.everWritten.Store(true)
+		return nil
+	}
+	if !k.everWritten.Load() && rediserr.ReasonOf(err) == rediserr.ReasonDenied {
+		// The user's ACL rule may leave out this key, which says nothing about the others.
+		err = client.Ping(ctx).Err()
+	}
+
+	err = rediserr.AsOutage(err)
+	onlyThisCommand := rediserr.IsReply(err) && rediserr.Classify(context.Background(), err) == rediserr.Permanent
+	slotMoved := rediserr.ReasonOf(err) == rediserr.ReasonFailover
+	if onlyThisCommand || slotMoved {
+		return nil
+	}
 	return err
 }
 

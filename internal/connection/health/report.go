@@ -94,7 +94,8 @@ func (r *reporter) log(ctx context.Context, before, now Status, cause error, nev
 	switch {
 	case now.State == Down && now.Class == rediserr.Denied && !r.deniedLogged:
 		r.deniedLogged = true
-		const usual = "check user, password, ACL rules and TLS settings of this client (REDIS_USERNAME, REDIS_PASSWORD, REDIS_TLS_CA)"
+		const usual = "check user, password, ACL rules and TLS settings of this client " +
+			"(REDIS_USERNAME, REDIS_PASSWORD or REDIS_PASSWORD_FILE, REDIS_TLS_CA)"
 		log.ErrorContext(ctx, "Redis denied access; waiting activities resume as soon as it accepts the client",
 			"reason", string(now.Reason), "remedy", cmp.Or(rediserr.RemedyOf(cause), usual))
 	case began && neverReached:

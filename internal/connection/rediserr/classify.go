@@ -69,6 +69,8 @@ func meaningOf(err error) meaning {
 		return meaning{Canceled, ReasonOther}
 	case errors.Is(err, redis.TxFailedErr):
 		return meaning{Unavailable, ReasonConflict}
+	case isMarkedAsOutage(err):
+		return meaning{Unavailable, ReasonRefused}
 	}
 	if text, ok := replyText(err); ok {
 		return meaningOfReply(text)
@@ -116,11 +118,8 @@ func isConnection(err error) bool {
 
 // replyText returns the text of an error reply, without the general code "ERR ".
 func replyText(err error) (text string, ok bool) {
-	reply, ok := errors.AsType[redis.Error](err)
-	if !ok {
-		return "", false
-	}
-	return strings.TrimPrefix(reply.Error(), "ERR "), true
+	text, ok = wholeReply(err)
+	return strings.TrimPrefix(text, "ERR "), ok
 }
 
 func isTimeout(err error) bool {

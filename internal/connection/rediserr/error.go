@@ -44,6 +44,9 @@ func (e *Error) explanation() string {
 		if Code(e.Err) == "MOVED" { // a Cluster client follows it
 			return ErrUnavailable.Error() + "; it is a node of a Redis Cluster: use redis+cluster://host:port, or a redis.ClusterClient"
 		}
+		if ReasonOf(e.Err) == ReasonClients {
+			return ErrUnavailable.Error() + "; it has too many clients: raise its maxclients, or lower pool_size (docs/managed-redis.md)"
+		}
 		return ErrUnavailable.Error()
 	case Denied:
 		remedy := RemedyOf(e.Err)

@@ -26,14 +26,16 @@ var outages = []knownReply{
 	{"ASK ", ReasonFailover},
 	{"UNBLOCKED ", ReasonFailover},
 	{"max number of clients", ReasonClients},
-	{"EXECABORT ", ReasonRefused}, // a command of the transaction has the reason, which is nearly always OOM
+	{"max concurrent connections", ReasonClients}, // Upstash
+	{"EXECABORT ", ReasonRefused},                 // a command of the transaction has the reason, which is nearly always OOM
 }
 
-// denials lists the error replies that need an operator. All other replies are Permanent.
+// denials lists the error replies that need an operator.
 var denials = []knownReply{
 	{"NOAUTH ", ReasonDenied},
 	{"WRONGPASS ", ReasonDenied},
 	{"AUTH <password> called without any password configured", ReasonDenied},
+	{"invalid password", ReasonDenied},
 	{"DENIED ", ReasonDenied},
 	{"NOPERM ", ReasonDenied},
 	// Redis 7.0 reports a denied command inside a script without the code NOPERM.
@@ -44,6 +46,18 @@ var denials = []knownReply{
 	{"unknown subcommand", ReasonDenied},
 	{"Unknown Redis command called from", ReasonDenied},
 	{"Unknown command called from", ReasonDenied}, // Valkey
+}
+
+// mistakes lists the error replies that are about one request or a wrong URL, and so never an outage. They are
+// Permanent. Replies that are in none of the tables are Permanent unless Redis rejects a probe too; see unknown.go.
+var mistakes = []string{
+	"WRONGTYPE ",
+	"NOSCRIPT ",
+	"CROSSSLOT ",
+	"wrong number of arguments",
+	"DB index is out of range",
+	"SELECT is not allowed",
+	"This instance has cluster support disabled",
 }
 
 type knownReply struct {

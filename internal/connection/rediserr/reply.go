@@ -9,6 +9,20 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
+// LastReplyError is an error reply that ends its connection. It is no redis.Error, after which go-redis would keep the
+// connection.
+type LastReplyError string
+
+func (e LastReplyError) Error() string { return string(e) }
+
+func wholeReply(err error) (text string, ok bool) {
+	if reply, ok := errors.AsType[redis.Error](err); ok {
+		return reply.Error(), true
+	}
+	last, ok := errors.AsType[LastReplyError](err)
+	return string(last), ok
+}
+
 // IsReply reports whether err is an error reply of Redis.
 func IsReply(err error) bool {
 	_, ok := replyText(err)
@@ -17,11 +31,8 @@ func IsReply(err error) bool {
 
 // Code returns the code that an error reply starts with, like WRONGTYPE. It is empty for other errors.
 func Code(err error) string {
-	reply, ok := errors.AsType[redis.Error](err)
-	if !ok {
-		return ""
-	}
-	code, _, _ := strings.Cut(reply.Error(), " ")
+	text, _ := wholeReply(err)
+	code, _, _ := strings.Cut(text, " ")
 	if strings.Trim(code, "ABCDEFGHIJKLMNOPQRSTUVWXYZ") != "" {
 		return ""
 	}
@@ -32,6 +43,11 @@ func Code(err error) string {
 // user may not call.
 func IsShutOut(err error) bool {
 	return slices.Contains([]string{"NOAUTH", "WRONGPASS", "DENIED"}, Code(err))
+}
+
+// IsCommandRejected reports whether Redis has rejected a command, and neither the login nor a known outage is the cause.
+func IsCommandRejected(err error) bool {
+	return IsUnknownReply(err) || (ReasonOf(err) == ReasonDenied && !IsShutOut(err))
 }
 
 // IsWrongType reports whether Redis rejected a command because the key has another type of

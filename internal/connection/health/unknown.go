@@ -1,0 +1,118 @@
+package health
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"sync/atomic"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/compozy/temporal-redis/internal/connection/rediserr"
+)
+
+// ClassifyUnknownReplies adds a hook to client, which decides what an error reply with an unknown text means before
+// the caller gets it. If Redis rejects a probe too, the error has the class Unavailable. That needs no Start of the
+// monitor. Add the hook after those that classify errors. After stop it does nothing.
+func ClassifyUnknownReplies(client redis.UniversalClient, monitor *Monitor, o Options) (stop func()) {
+	h := &unknownReplies{client: client, key: writtenKey{name: o.Space.Health(0)}}
+	if o.Host {
+		h.onlyPrefix = o.Space.Namespace() + ":"
+	}
+	h.monitor.Store(monitor)
+	client.AddHook(h)
+	return func() { h.monitor.Store(nil) }
+}
+
+// unknownReplies implements redis.Hook.
+type unknownReplies struct {
+	client     redis.UniversalClient
+	key        writtenKey
+	onlyPrefix string                  // of the keys whose errors it examines; the others are the application's
+	monitor    atomic.Pointer[Monitor] // nil after stop
+}
+
+func (*unknownReplies) DialHook(next redis.DialHook) redis.DialHook { return next }
+
+func (h *unknownReplies) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
+	if h.monitor.Load() == nil { // go-redis cannot remove a hook, but chains all again when one is added
+		return next
+	}
+	return func(ctx context.Context, cmd redis.Cmder) error {
+		err := next(ctx, cmd)
+		if rediserr.IsUnknownReply(err) && h.examines(cmd) && h.isOutage(ctx) {
+			return rediserr.AsOutage(err)
+		}
+		return err
+	}
+}
+
+func (h *unknownReplies) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+	if h.monitor.Load() == nil {
+		return next
+	}
+	return func(ctx context.Context, cmds []redis.Cmder) error {
+		err := next(ctx, cmds)
+		if err == nil {
+			return nil
+		}
+		isUnknown := rediserr.IsUnknownReply(err) || slices.ContainsFunc(cmds, hasUnknownReply)
+		if !isUnknown || !slices.ContainsFunc(cmds, h.examines) || !h.isOutage(ctx) {
+			return err
+		}
+		for _, cmd := range cmds {
+			cmd.SetErr(rediserr.AsOutage(cmd.Err()))
+		}
+		return rediserr.AsOutage(err)
+	}
+}
+
+func hasUnknownReply(cmd redis.Cmder) bool { return rediserr.IsUnknownReply(cmd.Err()) }
+
+// examines reports whether an unknown reply to a command is worth a probe.
+func (h *unknownReplies) examines(cmd redis.Cmder) bool {
+	switch cmd.Name() {
+	case "hello", "auth", "select", "client", "readonly":
+		return false // they set up a connection; if that fails, the command that needs it gets the error
+	case "ping":
+		return true
+	}
+	return slices.ContainsFunc(cmd.Args(), func(arg any) bool {
+		text, _ := arg.(string)
+		return strings.HasPrefix(text, h.onlyPrefix)
+	})
+}
+
+// isOutage reports whether Redis rejects more than the command that has just failed.
+func (h *unknownReplies) isOutage(ctx context.Context) bool {
+	monitor := h.monitor.Load()
+	if monitor == nil || IsProbe(ctx) {
+		return false
+	}
+	if status := monitor.Status(); status.State != Up && status.Reason == rediserr.ReasonRefused {
+		return true // a probe could come just after the end of this outage
+	}
+
+	err := h.probe(ctx)
+	if rediserr.ReasonOf(err) == rediserr.ReasonConnection { // Redis closes the connection of a request that is too large
+		err = h.probe(ctx)
+	}
+	return err != nil // also if the caller had no time left for the probe: its retry will tell
+}
+
+// probe uses the caller's client and goroutine, because the next probe of the Monitor may be 0.1 s away.
+func (h *unknownReplies) probe(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(context.WithValue(ctx, probeKey{}, true), probeTimeout)
+	defer cancel()
+	err := h.key.write(ctx, h.client)
+	cluster, isCluster := h.client.(*redis.ClusterClient)
+	if err != nil || !isCluster {
+		return err
+	}
+	return cluster.ForEachMaster(ctx, func(ctx context.Context, master *redis.Client) error {
+		if err := master.Ping(ctx).Err(); rediserr.IsUnknownReply(err) {
+			return err
+		}
+		return nil // a master that does not respond has not sent the reply
+	})
+}
