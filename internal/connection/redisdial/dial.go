@@ -30,7 +30,7 @@ func NewClient(o *redis.Options) *redis.Client {
 		own.Dialer = redis.NewDialer(&own)
 	}
 	demoted, broken := new(demotions), new(breakages)
-	dial := demoted.track(broken.watch(closeIfLoginFails(own.Dialer)))
+	dial := demoted.track(broken.watch(closeIfLoginFails(endAtRejection(own.Dialer))))
 	own.Dialer = deferError(dial) // not by a hook: the pool dials idle connections before it has a hook
 	client := redis.NewClient(&own)
 	client.AddHook(demoted)

@@ -22,6 +22,9 @@ func closeIfLoginFails(dial dialFunc) dialFunc {
 	}
 }
 
+// errorReply is the first byte of an error reply.
+const errorReply = '-'
+
 // loginConn watches the beginning of a connection. go-redis sends HELLO, and AUTH if that fails.
 type loginConn struct {
 	net.Conn
@@ -62,7 +65,6 @@ func (c *loginConn) Write(p []byte) (int, error) {
 
 func (c *loginConn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
-	const errorReply = '-'
 	switch {
 	case c.isAccepted.Load():
 	case n > 0 && p[0] != errorReply:
