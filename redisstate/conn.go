@@ -48,7 +48,7 @@ const applicationClient = "the application's client"
 
 // Connect creates the client that o describes. It does no network I/O, except that it starts an embedded Redis: the
 // first command opens a connection, and Check tests it. Errors wrap ErrInvalidOptions, including when a certificate
-// file cannot be read.
+// or password file cannot be read.
 func Connect(_ context.Context, o Options) (*Conn, error) {
 	o, target, err := o.resolveConnection()
 	if err != nil {
@@ -71,21 +71,24 @@ func Connect(_ context.Context, o Options) (*Conn, error) {
 		return nil, err
 	}
 
-	monitor := health.New(c.client, health.Options{
+	healthOptions := health.Options{
 		Address: c.endpoint,
 		Name:    o.Name,
 		Space:   space,
 		Log:     tel.Log,
 		Metrics: tel.Metrics,
 		Host:    o.Client != nil,
-	})
+	}
+	monitor := health.New(c.client, healthOptions)
 	c.health = Health{monitor: monitor, monitorPart: private.NewPart(monitor)}
 	stopObserving := func() {}
 	if o.Client == nil || o.InstrumentClient {
 		stopObserving = redishook.Add(c.client, tel, o.SlowThreshold, monitor.Observe)
 	}
+	stopClassifying := health.ClassifyUnknownReplies(c.client, monitor, healthOptions)
 
 	c.close = sync.OnceValue(func() error {
+		stopClassifying()
 		stopObserving()
 		monitorErr := monitor.Close() // first, since it uses the client
 		return errors.Join(monitorErr, c.closeOwnClient())
@@ -121,6 +124,14 @@ func (c *Conn) open(o Options, t redisurl.Target) error {
 	if err != nil {
 		return err
 	}
+	var credentials func() (username, password string)
+	if o.PasswordFile != "" && t.Kind != redisurl.Embedded {
+		file := &passwordFile{path: o.PasswordFile, username: o.Username, log: c.log.With("client", o.Name)}
+		if err := file.read(); err != nil {
+			return err
+		}
+		o.Password, credentials = file.password, file.credentials
+	}
 	c.endpoint = t.Endpoint()
 	c.kind = t.Kind
 	c.quotedPassword = isQuoted(o.Password) || isQuoted(o.SentinelPassword)
@@ -149,7 +160,7 @@ func (c *Conn) open(o Options, t redisurl.Target) error {
 	}
 
 	c.addrs = t.Addrs
-	c.client = o.newClient(t, dial, tlsConfig)
+	c.client = o.newClient(t, dial, tlsConfig, credentials)
 	return nil
 }
 

@@ -68,7 +68,7 @@ func (c *Conn) remedy(err error, began time.Time) string {
 	reason := rediserr.ReasonOf(err)
 	switch {
 	case wrongName:
-		return "set REDIS_TLS_SERVER_NAME or Options.TLS.ServerName to a host of the certificate"
+		return "set REDIS_TLS_SERVER_NAME or the option TLS.ServerName to a host of the certificate"
 	case reason == rediserr.ReasonDenied && c.quotedPassword:
 		return "the password starts or ends with a quote or white space: " +
 			"if that is not part of it, remove it from REDIS_PASSWORD or REDIS_SENTINEL_PASSWORD, or wherever the password is set"
@@ -150,7 +150,7 @@ func (c *Conn) remedyOfNetwork(err error, unreached []redisdial.Attempt) string 
 		return "the server accepted the connection but does not respond to the TLS handshake; it may be stopped or overloaded; " +
 			"if this port does not use TLS, use redis://"
 	case dial.Accepted:
-		return "the server aborted the TLS handshake; see its log"
+		return "the server aborted the TLS handshake; see its log, and whether it has too many clients (maxclients)"
 	case unknownHost:
 		return "correct the host in the URL, or the DNS of this machine"
 	case timedOut:

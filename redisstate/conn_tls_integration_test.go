@@ -27,7 +27,7 @@ func TestCheck_names_the_cause_of_TLS_errors(t *testing.T) {
 	}{
 		"unknown certificate authority": {redisstate.Options{URL: encrypted.URL()}, redisstate.ErrDenied, "certificate"},
 		"wrong server name": {
-			redisstate.Options{URL: encrypted.URL(), TLS: elsewhere}, redisstate.ErrDenied, "REDIS_TLS_SERVER_NAME or Options.TLS.ServerName",
+			redisstate.Options{URL: encrypted.URL(), TLS: elsewhere}, redisstate.ErrDenied, "REDIS_TLS_SERVER_NAME or the option TLS.ServerName",
 		},
 		"no client certificate": {
 			redisstate.Options{URL: mutual.URL(), TLS: redisstate.TLSOptions{CAFile: mutual.Certificates().CAFile}}, redisstate.ErrDenied, "certificate",

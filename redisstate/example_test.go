@@ -103,7 +103,7 @@ func ExampleOptionsFromEnv() {
 func ExampleOptions_Validate() {
 	fmt.Println(redisstate.Options{}.Validate())
 	// Output:
-	// redisstate: invalid options: no Redis given; set REDIS_URL or Options.URL, for example redis://localhost:6379, or embedded:// for a Redis inside this process
+	// redisstate: invalid options: no Redis given; set REDIS_URL or the plugin's Options.Redis.URL (URL in redisstate.Options), for example redis://localhost:6379, or embedded:// for a Redis inside this process
 }
 
 func ExampleStore_Set() {

@@ -61,6 +61,10 @@ type Options struct {
 	// Password is the user's password. It overrides the password in the URL. Defaults to
 	// that one, or else to none.
 	Password string
+	// PasswordFile is a file with the user's password, to use instead of Password. Each new connection reads it
+	// again, so a password or token can be replaced while the program runs. White space around the password is
+	// ignored. It overrides the password in the URL. Defaults to none.
+	PasswordFile string
 	// TLS are the settings of encrypted connections. Defaults to the URL's scheme: rediss and
 	// rediss+... use TLS.
 	TLS TLSOptions
@@ -101,7 +105,8 @@ type Options struct {
 	// IdleTimeout is how long a connection may stay unused before it is closed. Keep it below the
 	// timeout setting of Redis. Defaults to 5 min.
 	IdleTimeout time.Duration
-	// PoolSize is the number of connections per Redis node. Defaults to 32.
+	// PoolSize is the number of connections per Redis node in one pool. A worker has several pools, whose sizes all
+	// follow from it (docs/managed-redis.md#connections). Defaults to 32.
 	PoolSize int
 	// MinIdleConns is the number of idle connections to keep open. Defaults to 0.
 	MinIdleConns int
@@ -182,12 +187,12 @@ func (o Options) Validate() error {
 }
 
 // At returns the options for another server: o with this URL, without Client and SentinelMaster.
-// Username and Password are kept unless the URL has its own; credentials in o.URL do not carry
+// Username, Password and PasswordFile are kept unless the URL has its own; credentials in o.URL do not carry
 // over. Use it for locks on several independent masters.
 func (o Options) At(url string) Options {
 	target, _ := redisurl.Parse(url) // Validate reports a malformed URL
 	if target.Username != "" || target.Password != "" {
-		o.Username, o.Password = "", ""
+		o.Username, o.Password, o.PasswordFile = "", "", ""
 	}
 	o.URL = url
 	o.Client = nil
@@ -217,7 +222,7 @@ func (o Options) withDefaults() Options {
 // withoutCredentials returns a copy of o that is safe to keep in an unexported field. fmt prints
 // such fields without calling its Format method.
 func (o Options) withoutCredentials() Options {
-	o.URL, o.Username, o.Password = "", "", ""
+	o.URL, o.Username, o.Password, o.PasswordFile = "", "", "", ""
 	o.SentinelUsername, o.SentinelPassword = "", ""
 	o.TLS = TLSOptions{}
 	return o

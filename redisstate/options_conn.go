@@ -40,7 +40,7 @@ func (o Options) resolveConnection() (Options, redisurl.Target, error) {
 			errs = append(errs, invalid("Client is a redis.Ring; use a Client or a ClusterClient"))
 		}
 	case o.URL == "":
-		errs = append(errs, invalid("no Redis given; set REDIS_URL or Options.URL, "+
+		errs = append(errs, invalid("no Redis given; set REDIS_URL or the plugin's Options.Redis.URL (URL in redisstate.Options), "+
 			"for example redis://localhost:6379, or embedded:// for a Redis inside this process"))
 	default:
 		var err error
@@ -63,7 +63,9 @@ func (o *Options) fillFromURL() (redisurl.Target, error) {
 	}
 
 	o.Username = cmp.Or(o.Username, target.Username)
-	o.Password = cmp.Or(o.Password, target.Password)
+	if o.PasswordFile == "" {
+		o.Password = cmp.Or(o.Password, target.Password)
+	}
 	if target.Kind == redisurl.Sentinel {
 		target.Name = cmp.Or(o.SentinelMaster, target.Name)
 	}
@@ -122,8 +124,11 @@ func (o Options) validateLogin(target redisurl.Target) error {
 		errs = append(errs, invalid("no sentinel master given; use redis+sentinel://host:port/master or REDIS_SENTINEL_MASTER"))
 	}
 	// Redis' user "default" needs no password if none is configured.
-	if o.Username != "" && o.Username != "default" && o.Password == "" {
-		errs = append(errs, invalid("a user is set without a password; set REDIS_PASSWORD or Options.Password too"))
+	if o.Username != "" && o.Username != "default" && o.Password == "" && o.PasswordFile == "" {
+		errs = append(errs, invalid("a user is set without a password; set Password (REDIS_PASSWORD) or PasswordFile (REDIS_PASSWORD_FILE) too"))
+	}
+	if o.Password != "" && o.PasswordFile != "" {
+		errs = append(errs, invalid("Password (REDIS_PASSWORD) and PasswordFile (REDIS_PASSWORD_FILE) are both set; use one of them"))
 	}
 	if !validClientName.MatchString(o.ClientName) {
 		errs = append(errs, invalid("ClientName (REDIS_CLIENT_NAME) has a space or a special character; use letters, digits and - . _ ~ :"))
@@ -134,9 +139,10 @@ func (o Options) validateLogin(target redisurl.Target) error {
 // noPipelinePool keeps newer versions of go-redis from opening a second pool, in addition to PoolSize.
 const noPipelinePool = -1
 
-// newClient creates the client for t without connecting.
-func (o Options) newClient(t redisurl.Target, dial dialFunc, tlsConfig func() *tls.Config) redis.UniversalClient {
+// newClient creates the client for t without connecting. tlsConfig and credentials may be nil.
+func (o Options) newClient(t redisurl.Target, dial dialFunc, tlsConfig func() *tls.Config, credentials func() (string, string)) redis.UniversalClient {
 	universal := o.clientOptions(t, dial)
+	universal.CredentialsProvider = credentials
 	if tlsConfig != nil {
 		universal.TLSConfig = tlsConfig() // for programs that read the client's options; dial does not use it
 	}

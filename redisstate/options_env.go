@@ -18,6 +18,7 @@ import (
 //	REDIS_URL                address of Redis, see Options.URL
 //	REDIS_USERNAME           user; overrides the user in REDIS_URL
 //	REDIS_PASSWORD           password; overrides the password in REDIS_URL
+//	REDIS_PASSWORD_FILE      file of the password, read for each new connection
 //	REDIS_TLS                true or false
 //	REDIS_TLS_CA             file of trusted certificates
 //	REDIS_TLS_CERT           file of the client's certificate
@@ -40,7 +41,8 @@ import (
 //
 // User and password come from the first of these that has them: Options.Username and Password,
 // base.URL, REDIS_USERNAME and REDIS_PASSWORD, REDIS_URL. REDIS_USERNAME is not combined with a
-// password in base.URL. If base.Client is set, the connection variables are ignored.
+// password in base.URL. A password file ranks like a password from the same place.
+// If base.Client is set, the connection variables are ignored.
 //
 // An empty variable counts as unset. Quotes and white space around a value are removed. A password
 // may contain any character, so only a trailing line break is removed from it. The key file is read
@@ -110,8 +112,9 @@ func (e *environment) connection(o *Options) {
 	if inCode.Username == "" && inCode.Password == "" {
 		e.text(&o.Username, "REDIS_USERNAME")
 	}
-	if inCode.Password == "" {
+	if inCode.Password == "" && o.Password == "" && o.PasswordFile == "" {
 		e.text(&o.Password, "REDIS_PASSWORD")
+		e.text(&o.PasswordFile, "REDIS_PASSWORD_FILE")
 	}
 	fromEnv(e, &o.TLS.Mode, "REDIS_TLS", aBool, parseTLSMode)
 	if o.TLS.Config == nil {

@@ -80,3 +80,30 @@ func ReadKeyPair(certFile, keyFile string) (tls.Certificate, error) {
 	}
 	return tls.X509KeyPair(cert, key)
 }
+
+// maxPasswordFile is several times the size of the access tokens of cloud providers, in bytes.
+const maxPasswordFile = 64 << 10
+
+// ReadPassword is ReadText for a file with one line, which it returns without the white space around it.
+func ReadPassword(file string) (string, error) {
+	info, err := os.Stat(file)
+	switch {
+	case err != nil: // ReadText reports it
+	case !info.Mode().IsRegular(): // a pipe would block
+		return "", errors.New("it is not a regular file")
+	case info.Size() > maxPasswordFile:
+		return "", errors.New("it is larger than 64 KiB")
+	}
+
+	text, err := ReadText(file)
+	password := trim(text)
+	switch {
+	case err != nil:
+		return "", err
+	case password == "":
+		return "", errors.New("it is empty")
+	case strings.Contains(password, "\n"):
+		return "", errors.New("it has several lines")
+	}
+	return password, nil
+}
