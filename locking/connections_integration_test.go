@@ -5,6 +5,7 @@ package locking
 import (
 	"context"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -90,5 +91,28 @@ func fillPool(t *testing.T, client *redis.Client) {
 		conn := client.Conn()
 		defer func() { _ = conn.Close() }()
 		must(t, conn.Ping(t.Context()).Err())
+	}
+}
+
+func TestWaiters_take_at_most_twice_the_connections_of_the_pool(t *testing.T) {
+	t.Parallel()
+	const poolSize, locks = 2, 20
+	s := startMasters(t, 1, redistest.WithUser("small", "on", ">pw", "~*", "+@all"))
+	client := redis.NewClient(&redis.Options{Addr: s[0].Addr(), Username: "small", Password: "pw", PoolSize: poolSize, PipelinePoolSize: -1})
+	t.Cleanup(func() { _ = client.Close() })
+	holder, waiter := s.open(t, longLeases), openOn(t, longLeases, client)
+	granted := make(map[*Lease]<-chan error)
+	for i := range locks {
+		lease := acquire(t, holder, fmt.Sprint(i))
+		granted[lease] = startWaiter(t, waiter, fmt.Sprint(i))
+	}
+	if n := strings.Count(s[0].ControlClient(t).ClientList(t.Context()).Val(), "user=small"); n == 0 || n > 3*poolSize {
+		t.Errorf("got %d connections; want up to %d for requests, and twice as many for waits", n, poolSize)
+	}
+	for lease := range granted {
+		release(t, lease)
+	}
+	for _, ended := range granted {
+		must(t, <-ended)
 	}
 }

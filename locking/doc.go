@@ -78,7 +78,8 @@
 // Waiters of one Manager form a queue for each resource, and only the first requests the lock. If another process
 // holds it, the waiter blocks for up to a second in BZPOPMIN on one master, which the name of the resource selects.
 // A release wakes the process that has waited longest. A Manager waits for up to 64 resources at a time in this
-// way. For any more, and where an ACL forbids BZPOPMIN, it polls about every 0.1 s.
+// way, or twice the PoolSize of its client if that is less. For any more, and where an ACL forbids BZPOPMIN, it polls
+// every 0.1 to 0.2 s.
 //
 // A request for a limit tries a random permit. If that one is taken, the script returns free ones, and the next
 // request takes one of them. A wake-up carries the number of the released permit. A woken waiter that loses the

@@ -56,8 +56,8 @@ func New(client redis.UniversalClient, opts Options) (*Manager, error) {
 // ErrInvalidOptions.
 //
 // Set ContextTimeoutEnabled on the clients. Without it, a command to an unresponsive Redis ends only after the
-// client's ReadTimeout, and less time remains to renew a lease. Waiting for held resources uses up to 64 additional
-// connections per master, with the client's settings.
+// client's ReadTimeout, and less time remains to renew a lease. Waiting for held resources uses additional
+// connections to each master, with the client's settings: up to twice its PoolSize, and at most 64.
 func NewQuorum(clients []redis.UniversalClient, opts Options) (*Manager, error) {
 	if err := checkClients(clients); err != nil {
 		return nil, fmt.Errorf("locking: new: %w: %w", ErrInvalidOptions, err)

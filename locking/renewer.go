@@ -17,7 +17,8 @@ const (
 	spareFor = 3 * retryEvery
 	// spareIdle is how long the spare client trusts a connection after its last use.
 	spareIdle = 250 * time.Millisecond
-	// sparePool is the size of its pool. It is small, so that a slow Redis gets few more connections.
+	// sparePool is the largest size of its pool, which is a quarter of the client's. It is small, so that a slow Redis
+	// gets few more connections.
 	sparePool = 8
 )
 
@@ -32,7 +33,7 @@ type renewer struct {
 
 func newRenewer(client redis.UniversalClient) *renewer {
 	return &renewer{client: client, spare: redisdial.Separate(client, func(o *redis.Options) {
-		o.PoolSize = sparePool
+		o.PoolSize = min(max(o.PoolSize/4, 1), sparePool)
 		o.ConnMaxIdleTime = spareIdle
 	})}
 }

@@ -21,7 +21,7 @@ const (
 	// pollEvery is the average interval of requests while Redis cannot wake a waiter.
 	pollEvery = 100 * time.Millisecond
 	// maxBlockedWaiters limits the waiters of one process that block on a master, since each takes a connection. The
-	// others poll.
+	// others poll. With a small pool the limit is twice the pool's size, because its Redis may allow few connections.
 	maxBlockedWaiters = 64
 	// wakeTTL is how long Redis stores a wake-up for a waiter that is about to block.
 	wakeTTL = 2 * time.Second
@@ -41,7 +41,7 @@ func addWakeUp(ctx context.Context, pipe redis.Pipeliner, queue string, permit i
 // commands. It returns nil if it cannot create one.
 func waitingClient(client redis.UniversalClient) redis.UniversalClient {
 	return redisdial.Separate(client, func(o *redis.Options) {
-		o.PoolSize = maxBlockedWaiters
+		o.PoolSize = min(2*o.PoolSize, maxBlockedWaiters)
 		o.PoolTimeout = pollEvery
 		o.MaxIdleConns = 4
 		o.ConnMaxLifetime = time.Minute // the client would keep connections to a master that became a replica
