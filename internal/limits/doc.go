@@ -31,7 +31,8 @@
 // The overrides of all limits are one value in Redis, and so are their backoffs. Each begins with a version. Five
 // times a second a View runs one script (sync.lua), which returns those values if their versions have changed, and
 // the budgets of the View's queues. So a View knows every override, also of names that it has not used yet, and
-// the number of names costs Redis nothing. A View whose names have not been used for a minute sends nothing.
+// the number of names costs Redis nothing. While its process gets no permits, a View runs the script half as often.
+// A View whose names have not been used for a minute sends nothing.
 //
 // Spend and Backoff take effect in the View immediately, and start the next sync, which carries them. Spent
 // tokens travel in numbered batches. A batch is sent again until Redis confirms it, and Redis charges it once.
@@ -43,7 +44,8 @@
 // and the budget and backoffs of its own process. It sends those when Redis allows it again.
 //
 // About once a second, the Reporter of a View stores a report of its limits and waiters, from which Admin.List is made.
-// The report expires with its process. That a task queue has a limit is remembered for a day (known.go).
+// If nothing has changed, it does so every 3 s. The report expires with its process.
+// That a task queue has a limit is remembered for a day (known.go).
 //
 // All keys share one slot of a Cluster. A View needs no channel, and only commands that configs and locks need.
 //

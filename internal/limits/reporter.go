@@ -1,6 +1,7 @@
 package limits
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"slices"
@@ -15,6 +16,8 @@ const (
 	namesPerReport = 500
 	// reportGrace is for how long Redis keeps a report after the next one was due.
 	reportGrace = 5 * time.Second
+	// repeatAfter is for how long a report that has not changed is not stored again. It is well within reportGrace.
+	repeatAfter = 2500 * time.Millisecond
 	// returnGrace is for how long a requeued attempt still counts after its delay: Temporal's timers are that late.
 	returnGrace = time.Second
 )
@@ -112,10 +115,16 @@ func (r *Reporter) reportUntil(ctx context.Context) {
 	v := r.view
 	keys := []string{v.space.LimitReport(v.id), v.space.LimitReports(), v.space.LimitsKnown()}
 	stored := false
+	var sent []byte
+	var sentAt time.Time
 	for pause := syncEvery; sleep(ctx, pause); {
 		next := r.newReport()
 		pause = reportEvery * time.Duration(1+len(next.Limits)/namesPerReport)
 		text, _ := json.Marshal(next) // strings and numbers can always be encoded
+		if stored && bytes.Equal(text, sent) && time.Since(sentAt) < repeatAfter {
+			continue
+		}
+		sent, sentAt = text, time.Now()
 		args := append([]any{v.id, text, (pause + reportGrace).Milliseconds()}, next.known()...)
 		request, cancel := context.WithTimeout(context.Background(), opTimeout)
 		stored = storeReport.Run(request, v.client, keys, args...).Err() == nil

@@ -65,12 +65,18 @@ type request struct {
 }
 
 func (s *syncer) syncUntil(ctx context.Context) {
+	wantedAt := time.Now()
 	for ctx.Err() == nil {
+		pause := syncEvery
+		if time.Since(wantedAt) > idleAfter {
+			pause = idleSyncEvery
+		}
 		switch err := s.sync(); {
 		case err == nil:
 			select {
 			case <-s.syncNow:
-			case <-time.After(syncEvery):
+				wantedAt = time.Now()
+			case <-time.After(pause):
 			case <-ctx.Done():
 			}
 		case isOutage(err):

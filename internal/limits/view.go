@@ -17,6 +17,10 @@ import (
 const (
 	// syncEvery is the interval at which a View reads Redis while it has names.
 	syncEvery = 200 * time.Millisecond
+	// idleSyncEvery replaces syncEvery once the process has neither got a permit nor had news for idleAfter, because
+	// managed services bill commands. Nothing starts on that older knowledge: each grant is followed by a Sync.
+	idleSyncEvery = 400 * time.Millisecond
+	idleAfter     = 2 * time.Second
 	// staleAfter is for how long a View trusts a reply.
 	staleAfter = time.Second
 	// forgetAfter is for how long a View keeps a name that nobody uses.
