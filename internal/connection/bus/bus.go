@@ -18,7 +18,7 @@ import (
 	"github.com/compozy/temporal-redis/internal/connection/redislog"
 )
 
-// Options are the settings of a Bus. Patterns and Sharded are optional.
+// Options are the settings of a Bus. Patterns, Sharded and RetryRejected are optional.
 type Options struct {
 	ProbeEvery time.Duration // time between two PINGs, at least 50 ms
 	Timeout    time.Duration // limit for connecting, and for one command
@@ -27,6 +27,9 @@ type Options struct {
 	Log        *slog.Logger
 	Patterns   bool // the names are patterns, as in PSUBSCRIBE
 	Sharded    bool // there is one name, of a sharded channel; it needs a Cluster client
+	// RetryRejected is how long the bus stays without a connection after Redis has rejected its first subscription,
+	// unless the listeners change. It is for listeners that can do without messages.
+	RetryRejected time.Duration
 }
 
 // Listener has the callbacks of a name. They run on the receiving goroutine and must not block.
@@ -193,6 +196,9 @@ func (b *Bus) refused(err error) {
 
 // disconnected tells all listeners of a connection error, and logs the first one of an outage.
 func (b *Bus) disconnected(err error) {
+	if !b.options.Patterns { // services leave out PSUBSCRIBE, but one that rejects SUBSCRIBE or PING rejects everything
+		err = rediserr.AsOutage(err)
+	}
 	err = rediserr.Wrap(b.ctx, b.options.Op, b.options.Family, err)
 	b.mu.Lock()
 	if b.lostSince.IsZero() {
@@ -232,6 +238,13 @@ func (b *Bus) run() {
 
 		if time.Since(began) > backoff.Longest { // the connection has worked for a while
 			retry.Failures = 0
+		}
+		if b.options.RetryRejected > 0 && rediserr.IsCommandRejected(err) {
+			select {
+			case <-time.After(b.options.RetryRejected):
+			case <-b.changed:
+			case <-b.ctx.Done():
+			}
 		}
 		if err := retry.Wait(b.ctx); err != nil {
 			return
@@ -286,14 +299,15 @@ func (b *Bus) send(ctx context.Context, pubsub *redis.PubSub) error {
 		subscribe, unsubscribe = pubsub.SSubscribe, pubsub.SUnsubscribe
 	}
 
+	// Each name gets its own command. ElastiCache Serverless limits the number of arguments, and shards all channels.
 	added, ended := b.takeUnsent()
-	if len(ended) > 0 { // without names, it would unsubscribe from everything
-		if err := unsubscribe(ctx, ended...); err != nil {
+	for _, name := range ended {
+		if err := unsubscribe(ctx, name); err != nil {
 			return err
 		}
 	}
-	if len(added) > 0 {
-		if err := subscribe(ctx, added...); err != nil {
+	for _, name := range added {
+		if err := subscribe(ctx, name); err != nil {
 			return err
 		}
 	}
