@@ -114,6 +114,8 @@ func (h *Hub) Subscribe(ctx context.Context, workflowID string, opts ...Subscrib
 // Redis lists an ended workflow for 15 minutes only, so a subscription that is cut off from Redis for longer
 // misses, without a gap, workflows that start and end meanwhile.
 //
+// If Redis lacks or denies PSUBSCRIBE, SubscribeAll finds new workflows only every CheckEvery.
+//
 // Each workflow id costs one more read of its log in Redis, so use SubscribeAll for hundreds of
 // workflows, and Hub.Overview for thousands. opts are those of Subscribe except After. The errors
 // are those of Subscribe.
@@ -191,6 +193,9 @@ func (h *Hub) newBus(o bus.Options) *bus.Bus {
 	o.Op = "notifier: subscribe"
 	o.Family = family
 	o.Log = h.tel.Log
+	if o.Patterns { // All and Overview poll meanwhile
+		o.RetryRejected = listEvery
+	}
 	return bus.New(h.log.client, o)
 }
 

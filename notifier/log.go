@@ -258,11 +258,11 @@ func (l *eventLog) prune(ctx context.Context, workflowID string) error {
 
 	k := l.space.Events(workflowID)
 	_, err = l.client.TxPipelined(ctx, func(pipe redis.Pipeliner) error {
-		if len(members) > 0 {
-			pipe.ZRem(ctx, k.Snapshot, members...)
+		for some := range slices.Chunk(members, membersPerCommand) {
+			pipe.ZRem(ctx, k.Snapshot, some...)
 		}
-		if len(fields) > 0 {
-			pipe.HDel(ctx, k.Details, fields...)
+		for some := range slices.Chunk(fields, membersPerCommand) {
+			pipe.HDel(ctx, k.Details, some...)
 		}
 		return nil
 	})

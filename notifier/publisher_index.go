@@ -3,6 +3,8 @@ package notifier
 import (
 	"cmp"
 	"context"
+	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -144,7 +146,7 @@ func (w *indexWriter) write(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, w.publisher.options.Timeout)
 	defer cancel()
-	if err := w.publisher.sink.writeIndex(ctx, listings); err != nil {
+	if err := w.writeInParts(ctx, listings); err != nil {
 		if retryable, _ := w.publisher.noteFailure(err); retryable {
 			w.putBack(listings)
 			return err
@@ -153,6 +155,22 @@ func (w *indexWriter) write(ctx context.Context) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.failing = false
+	return nil
+}
+
+// membersPerCommand keeps commands below 4,000 arguments, which ElastiCache Serverless rejects.
+const membersPerCommand = 1500
+
+func (w *indexWriter) writeInParts(ctx context.Context, listings map[string]listing) error {
+	for ids := range slices.Chunk(slices.Collect(maps.Keys(listings)), membersPerCommand) {
+		part := make(map[string]listing, len(ids))
+		for _, id := range ids {
+			part[id] = listings[id]
+		}
+		if err := w.publisher.sink.writeIndex(ctx, part); err != nil {
+			return err
+		}
+	}
 	return nil
 }
 
