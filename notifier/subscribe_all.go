@@ -36,7 +36,7 @@ type All struct {
 	settings subscribeSettings
 	began    time.Time
 	begun    chan struct{}  // closed after the first listing
-	running  sync.WaitGroup // one goroutine for each open subscription to a workflow id
+	running  sync.WaitGroup // one goroutine for each open subscription to a workflow id, and the patternWatch
 	busy     atomic.Int64   // how many of these read their first events, or wait for the consumer
 	maxBusy  int64          // the constant of that name; tests lower it
 
@@ -82,8 +82,8 @@ func (a *All) run() {
 		a.ids.run(a.hub.options.CheckEvery, a.update)
 		return
 	}
-	unsubscribe := a.hub.patterns.Subscribe(a.hub.log.space.ChannelPattern(), a.ids.listener())
-	defer unsubscribe()
+	watch := &patternWatch{hub: a.hub, ids: a.ids, rejected: make(chan struct{})}
+	a.running.Go(watch.run)
 	a.ids.run(listEvery, a.update)
 }
 
