@@ -49,7 +49,7 @@ func doctor(s streams, env lookup) *cobra.Command {
 		Use:   "doctor",
 		Short: "Check that Redis and Temporal are set up as workers need",
 		Long: "Connect like a worker with the same environment, and print ok, warn or fail for each check.\n" +
-			"It writes, reads and deletes a config, a lock and an event with a name of its own.\n" +
+			"It writes, reads and deletes a config, a lock, a permit, a hold and an event with a name of its own.\n" +
 			"The exit code is 0 if no check failed, 1 if one did, 2 for a usage error.",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if (d.queue != "" || d.speed) && !d.checksTemporal() {

@@ -57,6 +57,7 @@ var writeRemedies = map[rediserr.Reason]string{
 	rediserr.ReasonOOM:        "Redis is out of memory: raise maxmemory, or shorten the TTL of configs",
 	rediserr.ReasonMisconf:    "Redis cannot write to disk: see its log",
 	rediserr.ReasonNoReplicas: "after a failover, wait for its replicas; otherwise start them, or lower min-replicas-to-write",
+	rediserr.ReasonRefused:    "workers treat this as an outage; on a managed service, check the quotas of your plan",
 	rediserr.ReasonReadOnly:   "the server is now a replica: put the sentinels in the URL",
 }
 
@@ -103,6 +104,7 @@ func missingCommands(ctx context.Context, client *redis.Client, key string, call
 		case err == nil:
 		case !rediserr.IsReply(err), rediserr.IsShutOut(err):
 			return nil, err
+		case slices.Contains(clusterCalls, calls[i]) && rediserr.IsUnknownCommand(err): // Redis Enterprise has no ASKING
 		case rediserr.ReasonOf(err) == rediserr.ReasonDenied, isDeniedExec(err):
 			missing = append(missing, calls[i].command())
 		}

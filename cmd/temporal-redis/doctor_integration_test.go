@@ -70,6 +70,10 @@ func TestDoctor_finds_problems_of_a_server(t *testing.T) {
 			env:   map[string]string{"REDIS_URL": at(persistent, redistest.WithConfig("rename-command", "EVAL", "ev-x1"))},
 			check: "configs commands", how: statusFail, text: "or Redis does not have them; grant +eval",
 		},
+		"no PSUBSCRIBE": {
+			env:   map[string]string{"REDIS_URL": at(persistent, redistest.WithConfig("rename-command", "PSUBSCRIBE", ""))},
+			check: "configs patterns", how: statusWarn, text: "poll every 2 s",
+		},
 		"allkeys-lru": {
 			env:   map[string]string{"REDIS_URL": at(persistent, redistest.WithConfig("maxmemory-policy", "allkeys-lru"))},
 			check: "configs eviction", how: statusWarn, text: "set noeviction",
@@ -111,11 +115,11 @@ func TestDoctor_finds_problems_of_a_server(t *testing.T) {
 	}
 }
 
-func TestDoctor_tries_a_config_a_lock_and_an_event_and_leaves_nothing(t *testing.T) {
+func TestDoctor_tries_each_feature_and_leaves_nothing(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t, documentedUser(t, "worker"))
 	_, found := runDoctor(t, map[string]string{"REDIS_URL": server.URLFor("worker", "SECRET")})
-	for _, check := range []string{"commands", "config", "lock", "event"} {
+	for _, check := range []string{"commands", "config", "lock", "permit", "hold", "event", "patterns"} {
 		wantFinding(t, found, "configs "+check, statusOK, "")
 	}
 	wantNoKeysOfDoctor(t, server)
@@ -124,7 +128,9 @@ func TestDoctor_tries_a_config_a_lock_and_an_event_and_leaves_nothing(t *testing
 // The user may call every command, but not on the keys of one family. Only real work shows that.
 func TestDoctor_finds_what_only_fails_for_real(t *testing.T) {
 	t.Parallel()
-	patterns := map[string][]string{"config": {"~*:config:*", "~*:index:*"}, "lock": {"~*:lock*", "~*:fence:*"}, "event": {"~*:events:*", "~*:active"}}
+	patterns := map[string][]string{
+		"config": {"~*:config:*", "~*:index:*"}, "lock": {"~*:lock*", "~*:fence:*", "~*:limit*", "~*:hold:*"}, "event": {"~*:events:*", "~*:active"},
+	}
 	for denied := range patterns {
 		t.Run(denied, func(t *testing.T) {
 			t.Parallel()

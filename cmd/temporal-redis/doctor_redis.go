@@ -64,7 +64,7 @@ func checkRedis(ctx context.Context, d *doctorCommand, env lookup) {
 		try(ctx, d, "configs", "event", trial.event, "published an event, received it and deleted it")
 	}
 	if allPassed && grantsLocks {
-		try(ctx, d, lockServer, "lock", trial.lock, "acquired a lock, renewed it and released it")
+		tryLocks(ctx, d, lockServer, trial)
 	}
 }
 
@@ -207,6 +207,7 @@ func checkPubSub(ctx context.Context, d *doctorCommand, client redis.UniversalCl
 	switch {
 	case err == nil:
 		d.add(statusOK, "configs", "pubsub", "a published message arrived after %s", took.Round(time.Microsecond))
+		checkPatterns(ctx, d, client, space)
 	case rediserr.ReasonOf(err) == rediserr.ReasonOOM: // Redis 8.8; the check of writes fails too
 		d.add(statusWarn, "configs", "pubsub", "Redis is out of memory, and rejects new subscriptions; raise maxmemory")
 	case rediserr.ReasonOf(err) == rediserr.ReasonDenied:
@@ -217,12 +218,31 @@ func checkPubSub(ctx context.Context, d *doctorCommand, client redis.UniversalCl
 	}
 }
 
+// checkPatterns checks that the user may subscribe to the channels of all workflows. Readers can do without that.
+func checkPatterns(ctx context.Context, d *doctorCommand, client redis.UniversalClient, space keys.Space) {
+	listener := client.PSubscribe(ctx, space.ChannelPattern())
+	defer func() { _ = listener.Close() }()
+	_, err := listener.Receive(ctx)
+	switch {
+	case err == nil:
+		d.add(statusOK, "configs", "patterns", "subscribed to %s", space.ChannelPattern())
+	case rediserr.IsCommandRejected(err):
+		d.add(statusWarn, "configs", "patterns", "%s; without PSUBSCRIBE, SubscribeAll, watch and serve poll every 2 s; "+
+			"if this Redis has the command, grant +psubscribe +punsubscribe &%s", rediserr.Text(err), space.ChannelPattern())
+	default:
+		addFailedRequest(d, "configs", "patterns", err)
+	}
+}
+
 // echo returns how long a published message takes to come back.
 func echo(ctx context.Context, client redis.UniversalClient, space keys.Space) (time.Duration, error) {
 	own := space.Probe(fmt.Sprint("doctor-", time.Now().UnixNano()))
-	listener := client.Subscribe(ctx, own, space.Channel("doctor"))
+	listener := client.Subscribe(ctx)
 	defer func() { _ = listener.Close() }()
-	for range 2 { // Redis confirms each channel
+	for _, channel := range []string{own, space.Channel("doctor")} { // one at a time, as workers do
+		if err := listener.Subscribe(ctx, channel); err != nil {
+			return 0, err
+		}
 		if _, err := listener.Receive(ctx); err != nil {
 			return 0, err
 		}

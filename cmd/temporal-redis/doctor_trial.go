@@ -11,8 +11,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/redis/go-redis/v9"
 
+	"github.com/compozy/temporal-redis/internal/hold"
 	"github.com/compozy/temporal-redis/internal/keys"
 	"github.com/compozy/temporal-redis/internal/private"
+	"github.com/compozy/temporal-redis/locking"
 	"github.com/compozy/temporal-redis/notifier"
 	"github.com/compozy/temporal-redis/redisstate"
 	"github.com/compozy/temporal-redis/worker"
@@ -21,11 +23,12 @@ import (
 // trialTTL is the TTL of the config and the event of a trial, in case doctor is killed before it deletes them.
 const trialTTL = time.Minute
 
-// trial writes, reads back and deletes a real config, lock and event with the code that workers use. It finds what
-// no check of settings and permissions can, such as a script that fails on this version of Redis.
+// trial writes, reads back and deletes a real config, lock, permit, hold and event with the code that workers use.
+// It finds what no check of settings and permissions can, such as a script that fails on this version of Redis.
 type trial struct {
 	plugin        *worker.Plugin
 	configs       redis.UniversalClient
+	locks         *locking.Manager // tryLocks sets it
 	lockMasters   []redis.UniversalClient
 	space         keys.Space
 	channelPrefix string
@@ -44,14 +47,15 @@ func newTrial(d *doctorCommand, plugin *worker.Plugin, configs *redisstate.Conn,
 }
 
 // try runs one part of a trial, and adds its finding. success is the text if it passes.
-func try(ctx context.Context, d *doctorCommand, server, check string, part func(context.Context) error, success string) {
+func try(ctx context.Context, d *doctorCommand, server, check string, part func(context.Context) error, success string) (passed bool) {
 	ctx, cancel := context.WithTimeout(ctx, d.timeout)
 	defer cancel()
 	if err := part(ctx); err != nil {
 		d.add(statusFail, server, check, "a test %s failed, and so would those of workers: %v", check, err)
-		return
+		return false
 	}
 	d.add(statusOK, server, check, "%s", success)
+	return true
 }
 
 // cleanUp adds the error of remove to *err, unless that has one. It runs remove even if ctx is done.
@@ -87,20 +91,25 @@ func (t *trial) config(ctx context.Context) (err error) {
 	return nil
 }
 
-func (t *trial) lock(ctx context.Context) (err error) {
+// tryLocks runs the parts of a trial that need the lock masters, up to the first that fails.
+func tryLocks(ctx context.Context, d *doctorCommand, server string, t *trial) {
 	locks, err := t.plugin.Locks(ctx)
 	if err != nil {
-		return err
+		d.add(statusFail, server, "lock", "%v", err)
+		return
 	}
-	defer cleanUp(ctx, &err, func(ctx context.Context) error {
-		errs := []error{locks.Close(ctx)} // waits for the masters that a release does not wait for
-		for _, master := range t.lockMasters {
-			errs = append(errs, master.Del(ctx, t.space.Lock(t.name), t.space.Fence(t.name), t.space.LockGrant(t.name), t.space.LockQueue(t.name)).Err())
-		}
-		return errors.Join(errs...)
-	})
+	t.locks = locks
+	passed := try(ctx, d, server, "lock", t.lock, "acquired a lock, renewed it and released it") &&
+		try(ctx, d, server, "permit", t.permit, "acquired a permit of a limit and released it") &&
+		try(ctx, d, server, "hold", t.hold, "held a lock as a workflow does, checked it and released it")
+	cleanUp(ctx, &err, t.deleteLocks)
+	if passed && err != nil {
+		d.add(statusFail, server, "cleanup", "a test lock is left to expire: %v", err)
+	}
+}
 
-	lease, err := locks.Acquire(ctx, t.name)
+func (t *trial) lock(ctx context.Context) error {
+	lease, err := t.locks.Acquire(ctx, t.name)
 	if err != nil {
 		return err
 	}
@@ -108,6 +117,46 @@ func (t *trial) lock(ctx context.Context) (err error) {
 		return err
 	}
 	return lease.Release(ctx)
+}
+
+// permit uses a limit that was lowered from 2 to 1. The script then reads the second permit, whose key it does not
+// declare, and counts it as taken if that fails.
+func (t *trial) permit(ctx context.Context) error {
+	lease, err := t.locks.Acquire(ctx, t.name, locking.WithPlaces(1), locking.WithHighestPlace(2), locking.WithWait(0))
+	if errors.Is(err, locking.ErrNotAcquired) {
+		return errors.New("a free permit was not granted; scripts must be allowed to read undeclared keys of their slot (docs/managed-redis.md)")
+	}
+	if err != nil {
+		return err
+	}
+	return lease.Release(ctx)
+}
+
+func (t *trial) hold(ctx context.Context) error {
+	lease, err := t.locks.Acquire(ctx, t.name)
+	if err != nil {
+		return err
+	}
+	holds, claim := private.Of(t.locks), hold.Claim{Name: t.name, ID: t.name}
+	if _, err := holds.Keep(ctx, lease, claim, hold.Run{WorkflowID: t.name}); err != nil {
+		return err
+	}
+	if _, err := holds.Find(ctx, claim); err != nil {
+		return err
+	}
+	return holds.Release(ctx, claim, hold.Grant{}) // without the grant, the script deletes a key that it does not declare
+}
+
+func (t *trial) deleteLocks(ctx context.Context) error {
+	s, name := t.space, t.name
+	errs := []error{t.locks.Close(ctx)} // waits for the masters that a release does not wait for
+	for _, master := range t.lockMasters {
+		errs = append(errs,
+			master.Del(ctx, s.Lock(name), s.Fence(name), s.LockGrant(name), s.LockQueue(name)).Err(),
+			master.Del(ctx, s.Hold(name, name)).Err(),
+			master.Del(ctx, s.Place(name, 1), s.PlaceFence(name, 1), s.PlaceGrant(name, 1), s.LimitQueue(name)).Err())
+	}
+	return errors.Join(errs...)
 }
 
 // event uses a namespace below that of the workers, so that their subscribers and lists of workflows do not show it.
