@@ -33,10 +33,10 @@ func TestPagesShowProgramsAsTheyAre(t *testing.T) {
 	}
 }
 
-// The Go samples of these pages are excerpts of recipes_test.go.
+// The Go samples of these pages are excerpts of recipes_test.go and recipes_redis_test.go.
 func TestRecipesAreCompiled(t *testing.T) {
 	t.Parallel()
-	compiled := "\n" + strings.Join(codeLines(read(t, "recipes_test.go")), "\n") + "\n"
+	compiled := "\n" + strings.Join(codeLines(read(t, "recipes_test.go")+read(t, "recipes_redis_test.go")), "\n") + "\n"
 	for _, page := range []string{"docs/recipes.md", "docs/configs.md", "docs/events.md"} {
 		for _, sample := range captured(goSample, read(t, page)) {
 			if !strings.Contains(compiled, "\n"+strings.Join(codeLines(sample), "\n")+"\n") {
