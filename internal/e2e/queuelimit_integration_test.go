@@ -26,9 +26,9 @@ import (
 // limitedWorkers returns the setups of workers that share a task queue with a limit. Each has a plugin of its own.
 func limitedWorkers(t *testing.T, workers int, limit worker.Limit) (all []*setup) {
 	t.Helper()
-	queue := newID()
+	queue, server := newID(), redistest.Shared(t)
 	for range workers {
-		s := newSetup(t, redistest.Shared(t).URL(), func(o *worker.Options) { o.QueueLimits = map[string]worker.Limit{queue: limit} })
+		s := newSetup(t, server.URL(), func(o *worker.Options) { o.QueueLimits = map[string]worker.Limit{queue: limit} })
 		s.queue = queue
 		all = append(all, s)
 	}
