@@ -98,6 +98,7 @@ func TestDoctor_prints_a_line_for_each_finding(t *testing.T) {
 	t.Parallel()
 	env := map[string]string{"REDIS_URL": "redis://" + miniredis.RunT(t).Addr()}
 	_, found := runDoctor(t, env)
+	env["REDIS_URL"] = "redis://" + miniredis.RunT(t).Addr() // the key of a probe would add a finding
 	code, out, errs := runCLI(t, env, "doctor")
 	if code != 0 || errs != "" || strings.Count(out, "\n") != len(found) || !strings.HasPrefix(out, "ok  ") {
 		t.Errorf("got exit code %d, output %q, errors %q; want a line for each of %v",
