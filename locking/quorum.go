@@ -3,6 +3,7 @@ package locking
 import (
 	"cmp"
 	"context"
+	_ "embed" // of the script
 	"errors"
 	"hash/fnv"
 	"slices"
@@ -221,13 +222,10 @@ func (q *quorum) latestClock() (latest uint64) {
 	return latest
 }
 
-// deleteByToken keeps the counter and the copy of the lock, so fencing tokens keep increasing and Lease.Follows
-// sees the next grant.
-var deleteByToken = redis.NewScript(`
-if redis.call('GETRANGE', KEYS[1], 0, #ARGV[1] - 1) == ARGV[1] then
-	return redis.call('DEL', KEYS[1])
-end
-return 0`)
+//go:embed delete.lua
+var deleteSource string
+
+var deleteByToken = redis.NewScript(deleteSource)
 
 func (q *quorum) forceRelease(ctx context.Context, k lockKeys, token string) error {
 	var deleted atomic.Bool
