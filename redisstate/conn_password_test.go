@@ -91,3 +91,13 @@ func TestPasswordFile_ranks_like_a_password(t *testing.T) {
 		}
 	}
 }
+
+// Such an environment worked before the file was read.
+func TestOptionsFromEnv_accepts_a_password_that_was_copied_from_its_file(t *testing.T) {
+	t.Parallel()
+	file := savePassword(t, "C4n4ry\n")
+	o, err := OptionsFromEnv(Options{URL: "redis://localhost"}, env(map[string]string{"REDIS_PASSWORD": "C4n4ry", "REDIS_PASSWORD_FILE": file}))
+	if err := errors.Join(err, o.Validate()); err != nil || o.PasswordFile != file {
+		t.Errorf("got the file %q, %v; want it to be used", o.PasswordFile, err)
+	}
+}

@@ -115,6 +115,9 @@ func (e *environment) connection(o *Options) {
 	if inCode.Password == "" && o.Password == "" && o.PasswordFile == "" {
 		e.text(&o.Password, "REDIS_PASSWORD")
 		e.text(&o.PasswordFile, "REDIS_PASSWORD_FILE")
+		if inFile, _ := environ.ReadPassword(o.PasswordFile); inFile == o.Password {
+			o.Password = "" // the entry point of a container has copied the file into the variable
+		}
 	}
 	fromEnv(e, &o.TLS.Mode, "REDIS_TLS", aBool, parseTLSMode)
 	if o.TLS.Config == nil {
