@@ -156,10 +156,10 @@ func TestReclaim_gives_up_events_in_order_even_in_a_full_Redis(t *testing.T) {
 		freeKB                     float64 // packing frees about 1,200
 		succeeded, failed, running []string
 	}{
-		"successes first": {1500, []string{"deleted", "packed"}, []string{"packed"}, []string{"whole"}},
-		"then failures":   {2050, []string{"deleted"}, []string{"deleted", "packed"}, []string{"whole"}},
-		"then long logs":  {2700, []string{"deleted"}, []string{"deleted"}, []string{"shortened", "whole"}},
-		"then silent":     {3300, []string{"deleted"}, []string{"deleted"}, []string{"deleted", "shortened"}},
+		"successes first": {1620, []string{"deleted", "packed"}, []string{"packed"}, []string{"whole"}},
+		"then failures":   {2250, []string{"deleted"}, []string{"deleted", "packed"}, []string{"whole"}},
+		"then long logs":  {2900, []string{"deleted"}, []string{"deleted"}, []string{"shortened", "whole"}},
+		"then silent":     {3520, []string{"deleted"}, []string{"deleted"}, []string{"deleted", "shortened"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
