@@ -3,6 +3,7 @@
 package e2e
 
 import (
+	"cmp"
 	"errors"
 	"testing"
 	"time"
@@ -96,6 +97,48 @@ func TestRecordedHoldsReplay(t *testing.T) {
 			if err := r.ReplayWorkflowHistoryFromJSONFile(quiet, file); err != nil {
 				t.Errorf("%s: %v", file, err)
 			}
+		}
+	}
+}
+
+var (
+	quickStep = activityStep(script.Job{})
+	failStep  = script.Step{Op: script.Fail}
+)
+
+// callbackStep wakes the script from a callback that then blocks in a step.
+func callbackStep(blocks script.Step) script.Step {
+	return script.Step{Op: script.Callback, Job: script.Job{Takes: time.Millisecond}, Steps: []script.Step{blocks}}
+}
+
+// programRows are scripts whose commands depend on the order of coroutines, on nested holds, or on what the program's
+// interceptor does.
+func programRows() map[string]script.Script {
+	nested := group(script.Go, group(script.Compensate, group(script.Nested, activityStep(lingering))))
+	rows := map[string]script.Script{
+		"nested-open-at-an-error": {Steps: []script.Step{nested, nested, quickStep, quickStep, failStep}},
+		"nested-open-at-success":  {Steps: []script.Step{nested, quickStep, quickStep}},
+		"nested-blocked":          {Steps: []script.Step{group(script.Go, group(script.Nested, script.Step{Op: script.Signal})), quickStep, quickStep, failStep}},
+	}
+	for _, habit := range script.Habits {
+		rows["callbacks-"+cmp.Or(string(habit), "plain")] = script.Script{Habit: habit, Steps: []script.Step{
+			callbackStep(quickStep), timerStep(time.Millisecond),
+			callbackStep(timerStep(time.Millisecond)),
+			group(script.Compensate, activityStep(script.Job{CancelsRun: true, Blocks: true})),
+		}}
+	}
+	return rows
+}
+
+// A real worker of 0.7.0 has recorded these histories, in TestHoldsOfRelease070AndThisVersion.
+func TestRecordedProgramsReplay(t *testing.T) {
+	t.Parallel()
+	const withPlugin = true
+	r := newReplayer(t, withPlugin, script.Interceptors...)
+	r.RegisterWorkflow(script.Run)
+	for name := range programRows() {
+		if err := r.ReplayWorkflowHistoryFromJSONFile(quiet, goldenFile("programs-0.7.0/"+name)); err != nil {
+			t.Errorf("%s: %v", name, err)
 		}
 	}
 }

@@ -91,6 +91,7 @@ func (m *jobMonitor) wantNoJobAfterRelease(run client.WorkflowRun, h *history.Hi
 func (s *setup) serveScripts(t *testing.T, o sdkworker.Options, m *jobMonitor) sdkworker.Worker {
 	t.Helper()
 	o.MaxHeartbeatThrottleInterval = script.HeartbeatEvery
+	o.Interceptors = script.Interceptors
 	return s.startWorker(t, o, func(r sdkworker.Registry) { script.Register(r, &script.Worker{Enter: m.enter}) })
 }
 

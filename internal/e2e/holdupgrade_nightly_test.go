@@ -25,11 +25,12 @@ import (
 	"github.com/compozy/temporal-redis/internal/testinfra/seed"
 )
 
-// buildHoldWorker builds testdata/holdworker with release 0.6.0.
-func buildHoldWorker(t *testing.T) (program string) {
+// buildHoldWorker builds testdata/holdworker with a release.
+func buildHoldWorker(t *testing.T, version string) (program string) {
 	t.Helper()
-	tree := releaseTree(t, releases["0.6.0"])
+	tree := releaseTree(t, releases[version])
 	for _, dir := range []string{"internal/e2e/holdscript", "internal/e2e/testdata/holdworker"} {
+		must(t, os.RemoveAll(filepath.Join(tree, dir)))
 		must(t, os.CopyFS(filepath.Join(tree, dir), os.DirFS(filepath.Join("../..", dir))))
 	}
 	program = filepath.Join(t.TempDir(), "holdworker")
@@ -41,7 +42,7 @@ func buildHoldWorker(t *testing.T) (program string) {
 	return program
 }
 
-// holdUpgrade is a task queue for workers of 0.6.0 and of this version.
+// holdUpgrade is a task queue for workers of a release and of this version.
 type holdUpgrade struct {
 	*setup
 	t                 *testing.T
@@ -83,7 +84,7 @@ func (u holdUpgrade) wantClosed(ctx context.Context, run client.WorkflowRun) (ou
 	outcome = script.Outcome(run.GetWithOptions(ctx, nil, client.WorkflowRunGetOptions{DisableFollowingRuns: true}))
 	must(u.t, ctx.Err())
 	const withPlugin = true
-	r := newReplayer(u.t, withPlugin)
+	r := newReplayer(u.t, withPlugin, script.Interceptors...)
 	r.RegisterWorkflow(script.Run)
 	original := sdkworker.ReplayWorkflowHistoryOptions{OriginalExecution: workflow.Execution{ID: run.GetID(), RunID: run.GetRunID()}}
 	must(u.t, r.ReplayWorkflowHistoryWithOptions(quiet, u.history(ctx, u.t, run), original))
@@ -104,7 +105,7 @@ func (u holdUpgrade) wantRules(ctx context.Context, runs map[string]client.Workf
 
 func TestHoldsOfRelease060AndThisVersion(t *testing.T) {
 	t.Parallel()
-	program := buildHoldWorker(t)
+	program := buildHoldWorker(t, "0.6.0")
 	for name, test := range map[string]func(context.Context, holdUpgrade){
 		"its histories replay":                         replayOldRows,
 		"its holds end by its rules":                   finishOldHolds,

@@ -13,6 +13,7 @@ import (
 	"github.com/google/uuid"
 	"go.temporal.io/api/history/v1"
 	"go.temporal.io/api/temporalproto"
+	"go.temporal.io/sdk/interceptor"
 	sdkworker "go.temporal.io/sdk/worker"
 	"go.temporal.io/sdk/workflow"
 
@@ -61,9 +62,9 @@ func TestReplayDetectsAnotherWorkflow(t *testing.T) {
 	}
 }
 
-func newReplayer(t *testing.T, withPlugin bool) sdkworker.WorkflowReplayer {
+func newReplayer(t *testing.T, withPlugin bool, own ...interceptor.WorkerInterceptor) sdkworker.WorkflowReplayer {
 	t.Helper()
-	var o sdkworker.WorkflowReplayerOptions
+	o := sdkworker.WorkflowReplayerOptions{Interceptors: own}
 	if withPlugin {
 		o.Plugins = []sdkworker.Plugin{newPlugin(t, "embedded://"+uuid.NewString())}
 	}

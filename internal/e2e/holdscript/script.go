@@ -22,6 +22,7 @@ type Script struct {
 	Steps []Step
 	// Patience is how long a job blocks at most; 0: until it is canceled.
 	Patience time.Duration
+	Habit    Habit `json:",omitempty"`
 }
 
 // Op is what a step does.
@@ -38,6 +39,9 @@ const (
 	RaceCancel Op = "raceCancel" // also cancels the others
 	Leave      Op = "leave"      // starts its steps, and does not wait
 	Nested     Op = "nested"     // runs its steps inside RunLimited
+	Go         Op = "go"         // runs its steps in a coroutine, and does not wait
+	Detach     Op = "detach"     // runs its steps on a disconnected context
+	Callback   Op = "callback"   // runs its steps in a Selector's callback, which first wakes the script
 	Ignore     Op = "ignore"     // runs its steps, and ignores their error
 	Compensate Op = "compensate" // runs its steps and, after an error, the Job on a disconnected context
 	Signal     Op = "signal"     // waits for the signal SignalName
@@ -68,6 +72,7 @@ func Register(r worker.Registry, w *Worker) {
 // Run is the workflow.
 func Run(ctx workflow.Context, s Script) error {
 	r := &runner{Script: s}
+	ctx = workflow.WithValue(ctx, scriptKey{}, s)
 	if err := workflow.SetQueryHandler(ctx, TraceQuery, func() ([]string, error) { return r.trace, nil }); err != nil {
 		return err
 	}
@@ -137,6 +142,13 @@ func (r *runner) run(ctx workflow.Context, s Step) error {
 		r.startAll(ctx, s.Steps)
 	case Nested:
 		return r.nest(ctx, s.Steps)
+	case Go:
+		workflow.Go(ctx, func(ctx workflow.Context) { _ = r.runAll(ctx, s.Steps) })
+	case Detach:
+		disconnected, _ := workflow.NewDisconnectedContext(ctx)
+		return r.runAll(disconnected, s.Steps)
+	case Callback:
+		return r.wakeFromCallback(ctx, s)
 	case Ignore:
 		_ = r.runAll(ctx, s.Steps)
 	case Compensate:
@@ -168,6 +180,19 @@ func (r *runner) race(ctx workflow.Context, steps []Step) (err error) {
 	}
 	selector.Select(ctx)
 	return err
+}
+
+// wakeFromCallback returns after Job.Takes. For the SDK, a callback that blocks has made no progress. So the
+// workflow task in which this returns depends on the plugin's coroutines.
+func (r *runner) wakeFromCallback(ctx workflow.Context, s Step) error {
+	woken, wake := workflow.NewFuture(ctx)
+	workflow.Go(ctx, func(ctx workflow.Context) {
+		workflow.NewSelector(ctx).AddFuture(r.start(ctx, Step{Op: Timer, Job: s.Job}), func(workflow.Future) {
+			wake.SetValue(nil)
+			_ = r.runAll(ctx, s.Steps)
+		}).Select(ctx)
+	})
+	return woken.Get(ctx, nil)
 }
 
 func (r *runner) nest(ctx workflow.Context, steps []Step) error {

@@ -1,5 +1,5 @@
-// Command holdworker runs the scripts of package holdscript until standard input ends. The tests build it with release
-// 0.6.0.
+// Command holdworker runs the scripts of package holdscript until standard input ends. The tests build it with the
+// releases from 0.6.0 on.
 package main
 
 import (
@@ -32,7 +32,7 @@ func main() {
 	sdkworker.SetStickyWorkflowCacheSize(0) // so that any worker may get the next task
 	w := sdkworker.New(c, os.Args[1], sdkworker.Options{
 		DeadlockDetectionTimeout: 10 * time.Second, MaxHeartbeatThrottleInterval: holdscript.HeartbeatEvery,
-		DisableWorkflowWorker: isForActivities,
+		DisableWorkflowWorker: isForActivities, Interceptors: holdscript.Interceptors,
 	})
 	if isForActivities {
 		w.RegisterActivity(new(holdscript.Worker))
