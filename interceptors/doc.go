@@ -27,12 +27,12 @@
 //	classify the outcome                                                  attempt.go, faults.go
 //	requeue the attempt if it could not start                             requeuer.go
 //
-// In the workflow, schedule.go writes the header, results.go publishes the results of activities, and ending.go how
+// In the workflow, workflow_schedule.go writes the header, workflow_results.go publishes the results of activities, and ending.go how
 // the run ended.
 //
-// RunLocked and RunLimited hold a lock or a permit across a workflow's steps. runlocked.go schedules an activity that
+// RunLocked and RunLimited hold a lock or a permit across a workflow's steps. workflow_runlocked.go schedules an activity that
 // waits as above and leaves its lease in Redis as a hold, and another one that releases it. holdkeeper.go has their
-// steps, and the check before the code of each activity in between. holdinside.go and holdcanceled.go make the release
+// steps, and the check before the code of each activity in between. workflow_holdinside.go and holdcanceled.go make the release
 // wait for what the function has started.
 //
 // # Where work waits

@@ -10,7 +10,7 @@ import (
 )
 
 // This file has what workers do about the canceled activities inside a hold, for which a release waits cancelGrace at
-// most (holdinside.go).
+// most (workflow_holdinside.go).
 
 // withCancelRequests returns a context that is canceled when the workflow has canceled the activity. The SDK learns of
 // that only from heartbeats. Call end when the code returns.

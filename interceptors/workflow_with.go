@@ -9,7 +9,7 @@ import (
 	"github.com/compozy/temporal-redis/redisstate"
 )
 
-// The options that workflow code sets for the activities that it schedules. WithLock and WithLimit are in named.go.
+// The options that workflow code sets for the activities that it schedules. WithLock and WithLimit are in workflow_named.go.
 
 type workflowKey int
 
