@@ -196,6 +196,7 @@ func (c *call) wantedLocks() (locks []string, limits []limit, err error) {
 	}
 	if c.policy.Lock == On {
 		locks, err = c.locksOfPolicy()
+		locks = slices.DeleteFunc(slices.Clone(locks), c.env.Holds.skips)
 	}
 	if named := c.env.Named; named != nil {
 		locks = slices.Concat(locks, named.Locks)

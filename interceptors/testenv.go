@@ -25,9 +25,10 @@ func inTestEnvironment(ctx workflow.Context) bool {
 // untilCounted schedules an activity again until one of its attempts is not requeued. Each attempt takes real time,
 // so the delays grow to a tenth of the time waited so far, and of the waiters for a hold only the first tries.
 // acquired is the hold that the activity acquires, or nil.
-func untilCounted(ctx workflow.Context, lines *testLines, acquired *holdRef, schedule scheduler) workflow.Future {
+func untilCounted(ctx workflow.Context, run *workflowInbound, acquired *holdRef, schedule scheduler) workflow.Future {
 	future, result := workflow.NewFuture(ctx)
-	workflow.Go(ctx, func(ctx workflow.Context) {
+	lines := &run.worker.testLines
+	run.sdk.Go(ctx, "temporal-redis-requeue", func(ctx workflow.Context) {
 		began := workflow.Now(ctx)
 		waiter := &testWaiter{lines: lines, wants: acquired}
 		defer waiter.leave() // also when the workflow closes meanwhile

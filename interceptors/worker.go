@@ -17,6 +17,7 @@ import (
 	"github.com/compozy/temporal-redis/internal/telemetry"
 	"github.com/compozy/temporal-redis/internal/temporalapi/activitytask"
 	"github.com/compozy/temporal-redis/internal/temporalapi/holdsweep"
+	"github.com/compozy/temporal-redis/internal/temporalapi/sdkside"
 	"github.com/compozy/temporal-redis/internal/waitlist"
 )
 
@@ -79,9 +80,9 @@ func (w *workerInterceptor) InterceptActivity(
 
 // InterceptWorkflow adds workflowInbound to every run.
 func (w *workerInterceptor) InterceptWorkflow(
-	_ workflow.Context, next interceptor.WorkflowInboundInterceptor,
+	ctx workflow.Context, next interceptor.WorkflowInboundInterceptor,
 ) interceptor.WorkflowInboundInterceptor {
-	in := &workflowInbound{worker: w}
+	in := &workflowInbound{worker: w, info: workflow.GetInfo(ctx), sdk: sdkside.Direct(ctx)}
 	in.Next = next
 	return in
 }

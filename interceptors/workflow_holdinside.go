@@ -35,7 +35,8 @@ type inside struct {
 
 // step is an activity or a child workflow. Nested scopes share it.
 type step struct {
-	future workflow.Future
+	future workflow.Future // as the function has got it
+	call   *activityCall   // nil for a child
 
 	hidesEnd    bool      // of an activity: after a cancellation, it may run on although the future is ready
 	scheduled   time.Time // of such an activity
@@ -57,9 +58,27 @@ func (s *step) isCanceledActivity(ctx workflow.Context) bool {
 		return false
 	}
 	if s.wasCanceled == nil {
-		s.wasCanceled = new(temporal.IsCanceledError(s.future.Get(ctx, nil)))
+		s.wasCanceled = new(s.readCancellation(ctx))
 	}
 	return *s.wasCanceled
+}
+
+// readCancellation reports whether the function gets a CanceledError from a future that is ready. Get of a program's
+// wrapper may have side effects, so it is called only for an activity that was canceled. That call has to stay: a wrapper
+// may replace the error, and the histories of version 0.7 then have no hold.AwaitActivity.
+func (s *step) readCancellation(ctx workflow.Context) bool {
+	if !s.call.isSelectable() && s.call.hasResultOfSDK() && !temporal.IsCanceledError(s.call.scheduled.Get(ctx, nil)) {
+		return false
+	}
+	return temporal.IsCanceledError(s.future.Get(ctx, nil))
+}
+
+// await waits until the future is ready, also after a cancellation.
+func (s *step) await(ctx workflow.Context, run *workflowInbound) {
+	run.await(ctx, func() bool { return s.future.IsReady() || (s.call != nil && s.call.waitsForGet()) })
+	if !s.future.IsReady() {
+		_ = s.future.Get(ctx, nil)
+	}
 }
 
 func (s *step) isChild() bool { return s.child != nil }
@@ -139,7 +158,7 @@ func (s *scope) awaitInside(ctx workflow.Context) {
 		case len(bounded) > 0:
 			s.awaitWithinGrace(ctx, bounded)
 		case len(unbounded) > 0:
-			_ = unbounded[0].future.Get(ctx, nil) // also waits after a cancellation
+			unbounded[0].await(ctx, s.run)
 		default:
 			return
 		}

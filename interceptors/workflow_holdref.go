@@ -14,11 +14,18 @@ type holds struct {
 	// IsBounded is true if the release waits only for a minute once the activity is canceled. Its worker then has to
 	// cancel the code, even without heartbeats.
 	IsBounded bool `json:"bounded,omitempty"`
+	// SkipsHeld is true if the lock of the policy is an interceptor's. It is then no error if a hold has that lock.
+	SkipsHeld bool `json:"skips_held,omitempty"`
 	// OriginalRun is the id with which the run has started. After a reset, the activity's run has another.
 	OriginalRun string `json:"run,omitempty"`
 	// Lock and LockKey are saved from the call's policy, where the header overwrites them (see reservedHoldKey).
 	Lock    Mode   `json:"lock,omitempty"`
 	LockKey string `json:"lock_key,omitempty"`
+}
+
+// skips reports whether an activity does without a lock of its policy. h may be nil.
+func (h *holds) skips(lock string) bool {
+	return h != nil && h.SkipsHeld && slices.ContainsFunc(h.Inside, func(r holdRef) bool { return r.isLock() && r.Name == lock })
 }
 
 // holdRef names a hold of the activity's run. Headers and the result of the activity that acquires have its JSON, so

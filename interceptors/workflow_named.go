@@ -30,7 +30,7 @@ func WithLock(ctx workflow.Context, name string) workflow.Context {
 	warnWithoutPlugin(ctx, "activities run without their locks")
 	n := namedOf(ctx)
 	n.Locks = append(slices.Clone(n.Locks), name)
-	return workflow.WithValue(ctx, namedKey, n)
+	return withSetting(ctx, namedKey, n)
 }
 
 // WithLimit lets at most n of the activities that name this limit run concurrently, across all workflows and workers:
@@ -53,7 +53,7 @@ func WithLimit(ctx workflow.Context, name string, n int) workflow.Context {
 	all := namedOf(ctx)
 	limits := slices.DeleteFunc(slices.Clone(all.Limits), func(l limit) bool { return l.Name == name })
 	all.Limits = append(limits, limit{Name: name, Permits: n})
-	return workflow.WithValue(ctx, namedKey, all)
+	return withSetting(ctx, namedKey, all)
 }
 
 // named are the locks and limits that a call names. Contexts share the slices, so nobody changes them.

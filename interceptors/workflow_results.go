@@ -1,7 +1,6 @@
 package interceptors
 
 import (
-	"cmp"
 	"errors"
 	"slices"
 
@@ -15,24 +14,33 @@ import (
 // resultObserver publishes the results of a run's activities when the run sees them. One coroutine waits for all of
 // them, so that they do not fill the run's stack trace.
 //
-// It must leave no trace in history. So it does not call workflow.Await, to which a program's interceptor may add a
-// timer, and selects on no channel, for which the SDK records a flag.
+// It must leave no trace in history. So it bypasses the program's interceptors, calls Get on none of their
+// wrappers, and selects on no channel, for which the SDK records a flag.
 type resultObserver struct {
-	publish func(workflow.Context, notifier.Event)
-
 	pending []*activityCall   // in the order of the calls
 	wake    workflow.Settable // makes run look at pending again; nil unless run is active
 	woken   workflow.Future   // the future of wake
+
+	// unwatched are the calls whose status only an interceptor has turned on. Versions up to 0.7 started no coroutine for
+	// them, so their results are published at the next call, or at the end of the run.
+	unwatched []*activityCall
 }
 
 // observe publishes the result of a call when it arrives. It starts a coroutine for every call, although most end
 // immediately: a new one makes the SDK run all others once more, which the histories of released versions rely on.
 func (o *resultObserver) observe(ctx workflow.Context, call *activityCall) {
+	o.publishUnwatched(ctx)
+	if call.given.Hidden {
+		if !call.isHidden || !call.isSent {
+			o.unwatched = append(o.unwatched, call)
+		}
+		return
+	}
 	o.pending = append(o.pending, call)
-	workflow.GoNamed(ctx, "temporal-redis-observe", func(ctx workflow.Context) {
+	call.run.sdk.Go(ctx, "temporal-redis-observe", func(ctx workflow.Context) {
 		switch {
 		case !call.isSelectable():
-			_ = call.future.Get(ctx, nil) // publishResult reads the result
+			call.run.await(ctx, call.hasEnded)
 			o.publishResult(ctx, call)
 		case o.wake == nil:
 			o.run(ctx)
@@ -61,7 +69,17 @@ func (o *resultObserver) run(ctx workflow.Context) {
 
 // publishReady publishes the results that have arrived, in the order of the calls.
 func (o *resultObserver) publishReady(ctx workflow.Context) {
-	o.publishIf(ctx, func(call *activityCall) bool { return call.future.IsReady() })
+	o.publishIf(ctx, (*activityCall).hasEnded)
+	o.publishUnwatched(ctx)
+}
+
+func (o *resultObserver) publishUnwatched(ctx workflow.Context) {
+	for _, call := range o.unwatched {
+		if call.hasEnded() {
+			call.publishResult(ctx)
+		}
+	}
+	o.unwatched = slices.DeleteFunc(o.unwatched, (*activityCall).hasEnded)
 }
 
 func (o *resultObserver) publishIf(ctx workflow.Context, hasResult func(*activityCall) bool) {
@@ -79,28 +97,7 @@ func (o *resultObserver) publishResult(ctx workflow.Context, call *activityCall)
 		return
 	}
 	o.pending = slices.Delete(o.pending, at, at+1)
-	ev := call.event
-	ev.Final = true
-	ev.Status, ev.Reason = observedStatus(call.future.Get(ctx, nil))
-	o.publish(ctx, ev)
-}
-
-// activityCall is a scheduled activity whose result is published when the run sees it.
-type activityCall struct {
-	future workflow.Future
-	event  notifier.Event // without a status
-}
-
-func newActivityCall(future workflow.Future, env *envelope, activityType string) *activityCall {
-	event := notifier.Event{TaskID: cmp.Or(env.Task, activityType), Call: env.Call, ActivityType: activityType}
-	return &activityCall{future: future, event: event}
-}
-
-// isSelectable reports whether the future is the SDK's. A Selector panics on one that a program's interceptor has
-// wrapped, so such a call needs its own coroutine.
-func (c *activityCall) isSelectable() bool {
-	_, isOfSDK := c.future.(interface{ GetValueAndError() (any, error) })
-	return isOfSDK
+	call.publishResult(ctx)
 }
 
 // observedStatus returns the status of a task whose activity returned err.

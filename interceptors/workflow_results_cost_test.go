@@ -9,8 +9,21 @@ import (
 	"go.temporal.io/sdk/worker"
 	"go.temporal.io/sdk/workflow"
 
+	"github.com/compozy/temporal-redis/internal/temporalapi/sdkside"
 	"github.com/compozy/temporal-redis/notifier"
 )
+
+type countingHost struct {
+	Host
+	published int
+}
+
+func (h *countingHost) Publisher() notifier.Publisher { return h }
+
+func (h *countingHost) Publish(notifier.Event) error {
+	h.published++
+	return nil
+}
 
 // The SDK reports a deadlock if a coroutine runs for a second. Allocations stand in for that time, because they do not
 // depend on the machine.
@@ -18,18 +31,19 @@ import (
 //nolint:paralleltest // it counts the allocations of the whole process
 func TestResultsThatArriveTogetherCostLinearTime(t *testing.T) {
 	const calls = 2000 // Temporal's maximum of pending activities
-	var published int
+	host := new(countingHost)
 	var before, after runtime.MemStats
-	observer := &resultObserver{publish: func(workflow.Context, notifier.Event) { published++ }}
+	run := &workflowInbound{worker: &workerInterceptor{host: host, options: Options{}.withDefaults()}}
 
 	env := new(sdktest.WorkflowTestSuite).NewTestWorkflowEnvironment()
 	env.SetWorkerOptions(worker.Options{DeadlockDetectionTimeout: time.Minute})
 	env.SetTestTimeout(time.Minute)
 	env.ExecuteWorkflow(func(ctx workflow.Context) error {
+		run.sdk, run.info = sdkside.Direct(ctx), workflow.GetInfo(ctx)
 		var results []workflow.Settable
 		for range calls {
 			future, result := workflow.NewFuture(ctx)
-			observer.observe(ctx, &activityCall{future: future})
+			run.results.observe(ctx, &activityCall{run: run, future: future})
 			results = append(results, result)
 		}
 		if err := workflow.Sleep(ctx, time.Second); err != nil {
@@ -43,8 +57,8 @@ func TestResultsThatArriveTogetherCostLinearTime(t *testing.T) {
 		return workflow.Sleep(ctx, time.Second)
 	})
 
-	if err := env.GetWorkflowError(); err != nil || published != calls {
-		t.Fatalf("got %v and %d events; want %d", err, published, calls)
+	if err := env.GetWorkflowError(); err != nil || host.published != calls {
+		t.Fatalf("got %v and %d events; want %d", err, host.published, calls)
 	}
 	if perCall := (after.Mallocs - before.Mallocs) / calls; perCall > 100 {
 		t.Errorf("got %d allocations for each result; want a few", perCall)

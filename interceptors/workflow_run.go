@@ -7,6 +7,7 @@ import (
 	"go.temporal.io/sdk/interceptor"
 	"go.temporal.io/sdk/workflow"
 
+	"github.com/compozy/temporal-redis/internal/temporalapi/sdkside"
 	"github.com/compozy/temporal-redis/notifier"
 )
 
@@ -15,6 +16,8 @@ import (
 type workflowInbound struct {
 	interceptor.WorkflowInboundInterceptorBase
 	worker *workerInterceptor
+	info   *workflow.Info
+	sdk    sdkside.Outbound // for calls that the program's interceptors must not see
 
 	calls   int64 // activities scheduled so far, replayed ones included
 	holds   int   // calls of RunLocked and RunLimited so far
@@ -30,11 +33,13 @@ func runOf(ctx workflow.Context) (run *workflowInbound) {
 	return run
 }
 
-// Init adds the outbound interceptor, which serves the calls of the workflow's code.
+// Init adds the outbound interceptors, one on each side of the program's own.
 func (i *workflowInbound) Init(outbound interceptor.WorkflowOutboundInterceptor) error {
-	i.results.publish = i.publish
 	out := &workflowOutbound{in: i}
-	out.Next = outbound
+	out.Next = sdkside.Insert(i.info, outbound, func(next sdkside.Outbound) sdkside.Outbound {
+		i.sdk = cmp.Or(i.sdk, next)
+		return &sender{interceptor.WorkflowOutboundInterceptorBase{Next: next}, i}
+	})
 	return i.Next.Init(out)
 }
 
@@ -42,7 +47,7 @@ func (i *workflowInbound) Init(outbound interceptor.WorkflowOutboundInterceptor)
 // the server has recorded it.
 func (i *workflowInbound) ExecuteWorkflow(ctx workflow.Context, in *interceptor.ExecuteWorkflowInput) (any, error) {
 	i.publish(ctx, notifier.Event{Status: notifier.StatusRunning})
-	info := workflow.GetInfo(ctx)
+	info := i.info
 	returned := false
 	if i.worker.options.PanicsFail {
 		defer func() {
@@ -91,11 +96,10 @@ func (i *workflowInbound) publish(ctx workflow.Context, ev notifier.Event) {
 	publish(context.Background(), &i.worker.options, i.worker.host.Publisher(), ev)
 }
 
-func (i *workflowInbound) publishPending(ctx workflow.Context, call *activityCall) {
-	ev := call.event
-	ev.Status = notifier.StatusPending
-	ev.TaskQueue = cmp.Or(workflow.GetActivityOptions(ctx).TaskQueue, workflow.GetInfo(ctx).TaskQueueName)
-	i.publish(ctx, ev)
+// await waits for a condition, also after a cancellation. The program's interceptors do not see it, and add no timer.
+func (i *workflowInbound) await(ctx workflow.Context, condition func() bool) {
+	ctx, _ = workflow.NewDisconnectedContext(ctx)
+	_ = i.sdk.Await(ctx, condition)
 }
 
 // parentOf returns the id under which the events of a workflow's parent are published, or "".

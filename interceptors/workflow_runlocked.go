@@ -300,6 +300,23 @@ func (s *scope) admit(wanted *named) error {
 	return nil
 }
 
+// withoutHeld returns the locks and limits that neither the scope nor those around it hold, or nil.
+func (s *scope) withoutHeld(wanted *named) *named {
+	if s == nil || wanted == nil {
+		return wanted
+	}
+	left := *wanted
+	if s.ref.isLock() {
+		left.Locks = slices.DeleteFunc(slices.Clone(left.Locks), func(name string) bool { return name == s.ref.Name })
+	} else {
+		left.Limits = slices.DeleteFunc(slices.Clone(left.Limits), func(l limit) bool { return l.Name == s.ref.Name })
+	}
+	if len(left.Locks)+len(left.Limits) == 0 {
+		return nil
+	}
+	return s.outer.withoutHeld(&left)
+}
+
 // holds returns what an activity inside the scope has to check, or nil.
 func (s *scope) holds(ctx workflow.Context) *holds {
 	if s == nil {

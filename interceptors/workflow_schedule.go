@@ -1,16 +1,13 @@
 package interceptors
 
 import (
-	"cmp"
-
 	"go.temporal.io/sdk/interceptor"
 	"go.temporal.io/sdk/temporal"
 	"go.temporal.io/sdk/workflow"
-
-	"github.com/compozy/temporal-redis/internal/hold"
 )
 
-// workflowOutbound sees the activities that a run schedules.
+// workflowOutbound sees the activities that a run schedules, before the program's interceptors. All that
+// decides about commands is here. The sender sees the same calls afterwards.
 type workflowOutbound struct {
 	interceptor.WorkflowOutboundInterceptorBase
 	in *workflowInbound
@@ -31,37 +28,32 @@ func (o *workflowOutbound) ExecuteActivity(ctx workflow.Context, activityType st
 	if around != nil && around.hasFirstRules {
 		ctx = workflow.WithWaitForCancellation(ctx, true)
 	}
-	env, policy := o.nextCall(ctx, activityType, around.holds(ctx))
-	if o.in.worker.options.Pause.Attempts == On {
-		env.noteOptions(ctx, activityType, policy)
-	}
-	future := o.schedule(ctx, &env, activityType, func(ctx workflow.Context) workflow.Future {
+	const isLocal = false
+	call := newCall(ctx, o.in, activityType, isLocal)
+	call.future = schedule(ctx, call, func(ctx workflow.Context) workflow.Future {
 		return o.Next.ExecuteActivity(ctx, activityType, args...)
 	})
 	if around != nil {
-		// A test environment closes an activity when it is canceled.
-		around.track(ctx, &step{future: future, hidesEnd: env.Holds.IsBounded && !inTestEnvironment(ctx), scheduled: workflow.Now(ctx)})
+		hidesEnd := call.given.Holds.IsBounded && !inTestEnvironment(ctx) // a test environment closes an activity when it is canceled
+		around.track(ctx, &step{future: call.future, call: call, hidesEnd: hidesEnd, scheduled: workflow.Now(ctx)})
 	}
-	if policy.Status == On {
-		call := newActivityCall(future, &env, activityType)
-		o.in.publishPending(ctx, call)
-		o.in.results.observe(ctx, call)
+	if call.isSent || (call.isSelectable() && call.future.IsReady()) { // otherwise an interceptor has delayed it
+		call.publishPending(ctx)
 	}
-	return future
+	o.in.results.observe(ctx, call)
+	return call.future
 }
 
-// ExecuteLocalActivity is ExecuteActivity without PENDING: a local activity
-// starts immediately, in the worker that runs the workflow.
+// ExecuteLocalActivity is ExecuteActivity without PENDING.
 func (o *workflowOutbound) ExecuteLocalActivity(ctx workflow.Context, activityType string, args ...any) workflow.Future {
-	env, policy := o.nextCall(ctx, activityType, nil) // it cannot wait for Redis, and so checks no hold
-	future := o.schedule(ctx, &env, activityType, func(ctx workflow.Context) workflow.Future {
+	const isLocal = true
+	call := newCall(ctx, o.in, activityType, isLocal)
+	call.future = schedule(ctx, call, func(ctx workflow.Context) workflow.Future {
 		return o.Next.ExecuteLocalActivity(ctx, activityType, args...)
 	})
-	scopeOf(ctx).track(ctx, &step{future: future})
-	if policy.Status == On {
-		o.in.results.observe(ctx, newActivityCall(future, &env, activityType))
-	}
-	return future
+	scopeOf(ctx).track(ctx, &step{future: call.future, call: call})
+	o.in.results.observe(ctx, call)
+	return call.future
 }
 
 // ExecuteChildWorkflow warns if the context has locks or limits, which apply to activities only, and notes the
@@ -75,38 +67,19 @@ func (o *workflowOutbound) ExecuteChildWorkflow(ctx workflow.Context, workflowTy
 	})
 }
 
-// nextCall counts a call, and returns its envelope and its policy on this worker.
-func (o *workflowOutbound) nextCall(ctx workflow.Context, activityType string, inside *holds) (envelope, Policy) {
-	o.in.calls++
-	env := envelopeOf(ctx, activityType)
-	policy := o.in.worker.options.policy(activityType, env.Policy)
-	env.Call = o.in.calls
-	env.Holds = inside
-	env.Hidden = policy.Status != On
-	env.Priority = cmp.Or(workflow.GetActivityOptions(ctx).Priority.PriorityKey, workflow.GetInfo(ctx).Priority.PriorityKey)
-	return env, policy
-}
-
-// scheduler passes a call on to the SDK.
+// scheduler passes a call on toward the SDK.
 type scheduler func(workflow.Context) workflow.Future
 
 // schedule schedules an activity with its envelope in the header. If the call names an invalid lock or limit, it
 // adds nothing to history, and returns a failed future.
-func (o *workflowOutbound) schedule(ctx workflow.Context, env *envelope, activityType string, next scheduler) workflow.Future {
-	if err := validateCall(ctx, env); err != nil {
+func schedule(ctx workflow.Context, call *activityCall, next scheduler) workflow.Future {
+	if err := validateCall(ctx, &call.given); err != nil {
 		future, result := workflow.NewFuture(ctx)
 		result.SetError(invalidCall(err))
 		return future
 	}
-	writeHeader(ctx, env)
-	if !env.InTestEnv {
-		return next(ctx)
-	}
-	var acquired *holdRef
-	if activityType == hold.AcquireActivity {
-		acquired = env.Hold
-	}
-	return untilCounted(ctx, &o.in.worker.testLines, acquired, next)
+	writeHeader(ctx, &call.given)
+	return next(workflow.WithValue(ctx, passageKey, passage{call: call}))
 }
 
 func validateCall(ctx workflow.Context, env *envelope) (err error) {

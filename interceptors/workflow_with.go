@@ -23,13 +23,14 @@ const (
 	aroundKey   // in that of the activity that acquires a nested hold
 	canceledKey // in that of the activity that waits for canceled ones
 	runKey      // see runOf
+	passageKey  // in that of a call that the program's interceptors get
 )
 
 // WithConfig gives the config of ref to the activities that are scheduled with the returned
 // context. They read it with activities.Config. Only the ref enters history.
 func WithConfig(ctx workflow.Context, ref redisstate.Ref) workflow.Context {
 	warnWithoutPlugin(ctx, "activities get no config")
-	return workflow.WithValue(ctx, refKey, ref)
+	return withSetting(ctx, refKey, ref)
 }
 
 // MaxTaskBytes is the longest task name that events carry.
@@ -38,22 +39,23 @@ const MaxTaskBytes = 256
 // WithTask sets the task name in the status events of the activities that are scheduled with the returned context.
 // Names are truncated to MaxTaskBytes, without invalid UTF-8. Defaults to the activity type.
 func WithTask(ctx workflow.Context, taskID string) workflow.Context {
-	return workflow.WithValue(ctx, taskKey, excerpt.Of(taskID, MaxTaskBytes))
+	return withSetting(ctx, taskKey, excerpt.Of(taskID, MaxTaskBytes))
 }
 
 // WithPolicy overrides the policy of the activities scheduled with the returned
 // context. Fields left at Default keep the worker's policy. A later call
 // replaces p as a whole. The worker logs once if that drops a lock by omission.
+// In ExecuteActivity of an interceptor, fields left at Default keep the call's policy.
 func WithPolicy(ctx workflow.Context, p Policy) workflow.Context {
 	if p.Lock == On {
 		warnWithoutPlugin(ctx, "critical activities run without a lock")
 	}
-	if earlier, _ := ctx.Value(policyKey).(Policy); earlier.Lock == On && p.Lock == Default {
+	if earlier, _ := ctx.Value(policyKey).(Policy); earlier.Lock == On && p.Lock == Default && passageOf(ctx).call == nil {
 		if run := runOf(ctx); run != nil {
 			run.worker.logDroppedLock(workflow.GetInfo(ctx).WorkflowType.Name)
 		}
 	}
-	return workflow.WithValue(ctx, policyKey, p)
+	return withSetting(ctx, policyKey, p)
 }
 
 // warnWithoutPlugin logs a warning if the workflow's worker has no plugin to add the header. effect is the

@@ -32,8 +32,8 @@ func TestConfigureClient_adds_its_interceptor_once(t *testing.T) {
 	for range 3 {
 		mustConfigureClient(t, plugin, &o)
 	}
-	if len(o.Interceptors) != 2 || o.Interceptors[0] != theirs || len(given) != 1 {
-		t.Errorf("got the interceptors %v; want the program's and one of the plugin", o.Interceptors)
+	if len(o.Interceptors) != 3 || o.Interceptors[1] != theirs || len(given) != 1 {
+		t.Errorf("got the interceptors %v; want the program's between two of the plugin", o.Interceptors)
 	}
 }
 

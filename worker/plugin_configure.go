@@ -12,6 +12,7 @@ import (
 	"go.temporal.io/api/workflowservice/v1"
 	"go.temporal.io/sdk/client"
 	"go.temporal.io/sdk/converter"
+	"go.temporal.io/sdk/interceptor"
 	sdkworker "go.temporal.io/sdk/worker"
 	"go.temporal.io/sdk/workflow"
 	"google.golang.org/grpc"
@@ -22,6 +23,7 @@ import (
 	"github.com/compozy/temporal-redis/internal/temporalapi/activitytask"
 	"github.com/compozy/temporal-redis/internal/temporalapi/payloads"
 	"github.com/compozy/temporal-redis/internal/temporalapi/queuelimit"
+	"github.com/compozy/temporal-redis/internal/temporalapi/sdkside"
 	"github.com/compozy/temporal-redis/redisstate"
 )
 
@@ -110,6 +112,7 @@ func (p *Plugin) addClientInterceptors(o *client.Options) {
 	present := pluginAmong(all)
 	switch {
 	case present == nil:
+		all = slices.Insert(all, 0, interceptor.ClientInterceptor(sdkside.First))
 		all = append(all, ownedClientInterceptor{p.clientInterceptor, p})
 	case present != p:
 		p.warnOfDuplicate()
@@ -298,7 +301,7 @@ func (p *Plugin) ConfigureWorker(_ context.Context, o sdkworker.PluginConfigureW
 func (p *Plugin) ConfigureWorkflowReplayer(_ context.Context, o sdkworker.PluginConfigureWorkflowReplayerOptions) error {
 	options := o.WorkflowReplayerOptions
 	if !slices.Contains(options.Interceptors, p.replayInterceptor) {
-		options.Interceptors = append(slices.Clone(options.Interceptors), p.replayInterceptor)
+		options.Interceptors = surround(options.Interceptors, p.replayInterceptor)
 	}
 	return p.storeExternally(&options.ExternalStorage)
 }
@@ -317,8 +320,13 @@ func (p *Plugin) addWorkerInterceptor(o *sdkworker.Options, state *workerState) 
 		return err
 	}
 	state.waiters, _ = inbound.(requeuedWaiters)
-	o.Interceptors = append(slices.Clone(o.Interceptors), ownedWorkerInterceptor{inbound, p})
+	o.Interceptors = surround(o.Interceptors, ownedWorkerInterceptor{inbound, p})
 	return nil
+}
+
+// surround returns the program's interceptors between those of the plugin.
+func surround(own []interceptor.WorkerInterceptor, last interceptor.WorkerInterceptor) []interceptor.WorkerInterceptor {
+	return slices.Concat([]interceptor.WorkerInterceptor{sdkside.First}, own, []interceptor.WorkerInterceptor{last})
 }
 
 // activitySlotsOf returns how many activities a tuner runs concurrently, or 0 if that is unknown.

@@ -47,8 +47,8 @@ func TestConfigureWorker_sets_eager_activities_and_no_pollers(t *testing.T) {
 			if eager := got.MaxEagerActivityReservationsPerWorkflowTask; !reflect.DeepEqual(eager, test.wantEager) {
 				t.Errorf("got %v eager activities of a workflow task; want %v", eager, test.wantEager)
 			}
-			if len(got.Interceptors) != 1 {
-				t.Errorf("got %d interceptors; want 1", len(got.Interceptors))
+			if len(got.Interceptors) != 2 {
+				t.Errorf("got %d interceptors; want the first and the last", len(got.Interceptors))
 			}
 		})
 	}

@@ -20,7 +20,7 @@ func TestTracerProvider_adds_its_interceptor_beside_that_of_another_tracing_syst
 	o.TracerProvider = noop.NewTracerProvider()
 	plugin := newPlugin(t, o)
 
-	for own, want := range map[interceptor.Tracer]int{tracer: 2, otherSystem{tracer}: 3} {
+	for own, want := range map[interceptor.Tracer]int{tracer: 3, otherSystem{tracer}: 4} {
 		options := client.Options{Namespace: o.TemporalNamespace, Interceptors: []interceptor.ClientInterceptor{interceptor.NewTracingInterceptor(own)}}
 		err := plugin.ConfigureClient(t.Context(), client.PluginConfigureClientOptions{ClientOptions: &options})
 		if got := len(options.Interceptors); err != nil || got != want {

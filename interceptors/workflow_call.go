@@ -1,0 +1,134 @@
+package interceptors
+
+import (
+	"cmp"
+
+	"go.temporal.io/sdk/workflow"
+
+	"github.com/compozy/temporal-redis/internal/temporalapi/sdkside"
+	"github.com/compozy/temporal-redis/notifier"
+)
+
+// activityCall is one call of ExecuteActivity or ExecuteLocalActivity. The program's interceptors may pass it on to the
+// SDK with another context, later, more than once, or never.
+type activityCall struct {
+	run     *workflowInbound
+	number  int64
+	isLocal bool
+
+	// What the workflow's code has asked for, and what it has got.
+	activityType string
+	given        envelope
+	future       workflow.Future // nil until the program's interceptors have returned
+
+	// What has reached the SDK.
+	isSent    bool
+	scheduled sdkside.Future // nil if it is not sent, or a wrapper hides it
+
+	event       notifier.Event // without a status
+	queue       string
+	isHidden    bool
+	isAnnounced bool
+}
+
+// newCall counts a call of the workflow's code.
+func newCall(ctx workflow.Context, run *workflowInbound, activityType string, isLocal bool) *activityCall {
+	run.calls++
+	c := &activityCall{run: run, number: run.calls, isLocal: isLocal, activityType: activityType}
+	c.given = c.complete(ctx, activityType, envelopeOf(ctx, activityType))
+	c.describe(ctx, activityType, &c.given)
+	return c
+}
+
+// complete adds to the settings of a context all else that the header has.
+func (c *activityCall) complete(ctx workflow.Context, activityType string, env envelope) envelope {
+	options := &c.run.worker.options
+	policy := options.policy(activityType, env.Policy)
+	env.Call = c.number
+	env.Hidden = policy.Status != On
+	env.Priority = cmp.Or(workflow.GetActivityOptions(ctx).Priority.PriorityKey, workflow.GetInfo(ctx).Priority.PriorityKey)
+	if c.isLocal { // it cannot wait for Redis, and so checks no hold
+		return env
+	}
+	env.Holds = scopeAround(ctx, activityType).holds(ctx)
+	if options.Pause.Attempts == On {
+		env.noteOptions(ctx, activityType, policy)
+	}
+	return env
+}
+
+// intercepted returns the envelope for a context that the program's interceptors have passed on. It rejects nothing,
+// because that would change the commands of running workflows. The activity's worker rejects what is invalid.
+func (c *activityCall) intercepted(ctx workflow.Context, activityType string) envelope {
+	env, given := envelopeOf(ctx, activityType), &c.given
+	if isOwn(activityType) {
+		env.Ref, env.Named = given.Ref, given.Named
+		env.Policy = given.Policy.over(Policy{Status: env.Policy.Status, Pause: env.Policy.Pause})
+		return c.complete(ctx, activityType, env)
+	}
+	env.Named = scopeOf(ctx).withoutHeld(env.Named)
+	env.Policy = env.Policy.over(given.Policy) // an interceptor cannot read the call's policy, and must not drop its lock
+	env = c.complete(ctx, activityType, env)
+	if env.Holds != nil {
+		env.Holds.SkipsHeld = env.Policy.Lock != given.Policy.Lock || env.Policy.LockKey != given.Policy.LockKey
+	}
+	return env
+}
+
+// isAbout reports whether the call's events are about an activity that is sent for it. An interceptor may replace the
+// call's activity by one of another type, or add such activities.
+func (c *activityCall) isAbout(activityType string) bool {
+	return activityType == c.activityType || !c.isSent || c.event.ActivityType != c.activityType
+}
+
+// describe sets what the call's events have.
+func (c *activityCall) describe(ctx workflow.Context, activityType string, env *envelope) {
+	c.event = notifier.Event{TaskID: cmp.Or(env.Task, activityType), Call: c.number, ActivityType: activityType}
+	c.queue = cmp.Or(workflow.GetActivityOptions(ctx).TaskQueue, workflow.GetInfo(ctx).TaskQueueName)
+	c.isHidden = env.Hidden
+}
+
+// publishPending publishes PENDING, once. A local activity has none: it starts immediately, in this worker.
+func (c *activityCall) publishPending(ctx workflow.Context) {
+	if c.isAnnounced || c.isHidden || c.isLocal {
+		return
+	}
+	c.isAnnounced = true
+	ev := c.event
+	ev.Status, ev.TaskQueue = notifier.StatusPending, c.queue
+	c.run.publish(ctx, ev)
+}
+
+// publishResult publishes the final status of a call that has ended, unless only a program's wrapper knows it.
+func (c *activityCall) publishResult(ctx workflow.Context) {
+	result := c.scheduled
+	if !c.hasResultOfSDK() {
+		result, _ = c.future.(sdkside.Future)
+	}
+	if c.isHidden || result == nil || workflow.IsReplaying(ctx) {
+		return
+	}
+	_, err := result.GetValueAndError()
+	ev := c.event
+	ev.Final = true
+	ev.Status, ev.Reason = observedStatus(err)
+	c.run.publish(ctx, ev)
+}
+
+// isSelectable reports whether the workflow's code has got a future of the SDK. A Selector panics on a wrapper.
+func (c *activityCall) isSelectable() bool {
+	_, isOfSDK := c.future.(sdkside.Future)
+	return isOfSDK
+}
+
+func (c *activityCall) hasResultOfSDK() bool { return c.scheduled != nil && c.scheduled.IsReady() }
+
+// waitsForGet reports whether a wrapper that is not ready may become so only in its Get, since no activity is in flight.
+func (c *activityCall) waitsForGet() bool {
+	return !c.isSelectable() && (c.scheduled == nil || c.scheduled.IsReady())
+}
+
+// hasEnded reports whether the call's status is final. A wrapper may be ready, and have scheduled the activity again.
+func (c *activityCall) hasEnded() bool {
+	return c.future.IsReady() && (c.isSelectable() || c.scheduled == nil || c.scheduled.IsReady())
+}

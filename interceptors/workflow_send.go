@@ -1,0 +1,100 @@
+package interceptors
+
+import (
+	"reflect"
+
+	"go.temporal.io/sdk/interceptor"
+	"go.temporal.io/sdk/workflow"
+
+	"github.com/compozy/temporal-redis/internal/hold"
+	"github.com/compozy/temporal-redis/internal/temporalapi/sdkside"
+)
+
+// sender sees the activities of a run after the program's interceptors. It corrects the header, and notes the SDK's
+// future. It must decide nothing about commands: versions up to 0.7 saw only the context of workflowOutbound.
+type sender struct {
+	interceptor.WorkflowOutboundInterceptorBase
+	run *workflowInbound
+}
+
+// passage is in the context of a call on its way through the program's interceptors.
+type passage struct {
+	call   *activityCall
+	sentAs string // the activity's type, once the call has passed the sender
+}
+
+func passageOf(ctx workflow.Context) passage {
+	p, _ := ctx.Value(passageKey).(passage)
+	return p
+}
+
+func (s *sender) ExecuteActivity(ctx workflow.Context, activityType string, args ...any) workflow.Future {
+	const isLocal = false
+	return s.send(ctx, activityType, isLocal, func(ctx workflow.Context) workflow.Future {
+		return s.Next.ExecuteActivity(ctx, activityType, args...)
+	})
+}
+
+func (s *sender) ExecuteLocalActivity(ctx workflow.Context, activityType string, args ...any) workflow.Future {
+	const isLocal = true
+	return s.send(ctx, activityType, isLocal, func(ctx workflow.Context) workflow.Future {
+		return s.Next.ExecuteLocalActivity(ctx, activityType, args...)
+	})
+}
+
+func (s *sender) send(ctx workflow.Context, activityType string, isLocal bool, next scheduler) workflow.Future {
+	call := passageOf(ctx).call
+	if call == nil { // an interceptor's own activity, which has no number
+		call = &activityCall{run: s.run}
+	}
+	call.isLocal = isLocal
+	env := call.intercepted(ctx, activityType)
+	if differ(&env, &call.given) {
+		ctx = sdkside.WithOwnHeader(ctx)
+		writeHeader(ctx, &env)
+	}
+	ctx = workflow.WithValue(ctx, passageKey, passage{call: call, sentAs: activityType})
+	if env.InTestEnv {
+		next = s.inTestEnvironment(&env, activityType, next)
+	}
+	if !call.isAbout(activityType) {
+		return next(ctx)
+	}
+
+	call.describe(ctx, activityType, &env)
+	future := next(ctx)
+	call.isSent, call.scheduled = true, sdkside.Unwrap(future)
+	if isDelayed := call.future != nil; isDelayed {
+		call.publishPending(ctx)
+	}
+	return future
+}
+
+//workflowcheck:ignore
+func differ(a, b *envelope) bool { return !reflect.DeepEqual(a, b) }
+
+// inTestEnvironment returns a scheduler that repeats the activity after each requeue.
+func (s *sender) inTestEnvironment(env *envelope, activityType string, next scheduler) scheduler {
+	var acquired *holdRef
+	if activityType == hold.AcquireActivity {
+		acquired = env.Hold
+	}
+	return func(ctx workflow.Context) workflow.Future { return untilCounted(ctx, s.run, acquired, next) }
+}
+
+// withSetting returns a context with a setting for the header. If only the worker has the plugin, the client's
+// interceptors come after the sender, so their settings have to correct the header themselves.
+func withSetting(ctx workflow.Context, key workflowKey, value any) workflow.Context {
+	ctx = workflow.WithValue(ctx, key, value)
+	p := passageOf(ctx)
+	if p.sentAs == "" {
+		return ctx
+	}
+	env := p.call.intercepted(ctx, p.sentAs)
+	if !p.call.isSent {
+		p.call.describe(ctx, p.sentAs, &env)
+	}
+	ctx = sdkside.WithOwnHeader(ctx)
+	writeHeader(ctx, &env)
+	return ctx
+}

@@ -1,0 +1,76 @@
+package sdkside
+
+import (
+	"maps"
+	"reflect"
+
+	"go.temporal.io/sdk/interceptor"
+	"go.temporal.io/sdk/workflow"
+)
+
+// lookup notes the key that the SDK looks up in a context.
+type lookup struct {
+	workflow.Context
+	key any
+}
+
+func (l *lookup) Value(key any) any {
+	l.key = key
+	return l.Context.Value(key)
+}
+
+// Direct returns the SDK's end of the chain, whose calls no interceptor sees, or nil if it is not found. ctx is that of
+// InterceptWorkflow.
+func Direct(ctx workflow.Context) Outbound {
+	seen := &lookup{Context: ctx}
+	workflow.GetInfo(seen)
+	sdk, _ := ctx.Value(seen.key).(Outbound)
+	return sdk
+}
+
+// WithOwnHeader returns a context with a copy of the header. A command keeps the header's map, so all activities that
+// an interceptor schedules for one call would otherwise get the header of the last.
+func WithOwnHeader(ctx workflow.Context) workflow.Context {
+	seen := &lookup{Context: ctx}
+	header := interceptor.WorkflowHeader(seen)
+	return workflow.WithValue(ctx, seen.key, maps.Clone(header))
+}
+
+// Future is a future of the SDK. Unlike a program's wrapper, it runs none of the program's code, and a Selector
+// accepts it.
+type Future interface {
+	workflow.Future
+	// GetValueAndError does not block, and does not count as progress of the coroutine.
+	GetValueAndError() (any, error)
+}
+
+// Unwrap returns f if it is the SDK's, else the SDK's future that it embeds, else nil.
+//
+//workflowcheck:ignore
+func Unwrap(f workflow.Future) Future {
+	for {
+		if ofSDK, ok := f.(Future); ok {
+			return ofSDK
+		}
+		embedded := field(reflect.ValueOf(f), "Future")
+		if !embedded.IsValid() || !embedded.CanInterface() {
+			return nil
+		}
+		f, _ = reflect.TypeAssert[workflow.Future](embedded)
+	}
+}
+
+// field returns a field of the struct that v is or points to, or the zero Value.
+func field(v reflect.Value, name string) reflect.Value {
+	for v.Kind() == reflect.Pointer || v.Kind() == reflect.Interface {
+		v = v.Elem()
+	}
+	if v.Kind() != reflect.Struct {
+		return reflect.Value{}
+	}
+	found, ok := v.Type().FieldByName(name)
+	if !ok || len(found.Index) > 1 {
+		return reflect.Value{}
+	}
+	return v.Field(found.Index[0])
+}

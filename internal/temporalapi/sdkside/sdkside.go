@@ -1,0 +1,63 @@
+// Package sdkside gets the plugin past a program's own interceptors, to the SDK.
+//
+// The plugin's interceptor comes last, so the calls of a workflow reach it first. First reserves a second position
+// for it, which they reach last:
+//
+//	workflow code -> the plugin -> the worker's interceptors -> the client's interceptors -> First -> the SDK
+//
+// If only the worker has the plugin, the client's interceptors are between First and the SDK.
+//
+// internals.go relies on details that the SDK does not document. The tests of a program's interceptors in
+// internal/e2e cover them, and `make versions` runs those on the newest SDK.
+package sdkside
+
+import (
+	"sync"
+
+	"go.temporal.io/sdk/interceptor"
+	"go.temporal.io/sdk/workflow"
+)
+
+// Outbound serves the calls of a workflow.
+type Outbound = interceptor.WorkflowOutboundInterceptor
+
+// First belongs at the front of the interceptors of a client, worker or replayer. It does nothing by itself, and of
+// several in one chain only the first counts.
+var First interceptor.Interceptor = new(first)
+
+type first struct{ interceptor.InterceptorBase }
+
+func (*first) InterceptWorkflow(ctx workflow.Context, next interceptor.WorkflowInboundInterceptor) interceptor.WorkflowInboundInterceptor {
+	return &inbound{interceptor.WorkflowInboundInterceptorBase{Next: next}, workflow.GetInfo(ctx)}
+}
+
+type inbound struct {
+	interceptor.WorkflowInboundInterceptorBase
+	run *workflow.Info
+}
+
+// positions has a position for each *workflow.Info whose interceptors are in Init, which has no context to carry it.
+var positions sync.Map
+
+type position = interceptor.WorkflowOutboundInterceptorBase
+
+func (i *inbound) Init(next Outbound) error {
+	reserved := &position{Next: next}
+	if _, hasOne := positions.LoadOrStore(i.run, reserved); hasOne {
+		return i.Next.Init(next)
+	}
+	defer positions.Delete(i.run)
+	return i.Next.Init(reserved)
+}
+
+// Insert puts the result of wrap into a chain, and returns that chain. Its position is the one that First has reserved,
+// or else the front. Call it from Init.
+func Insert(run *workflow.Info, chain Outbound, wrap func(next Outbound) Outbound) Outbound {
+	found, _ := positions.Load(run)
+	reserved, isReserved := found.(*position)
+	if !isReserved {
+		return wrap(chain)
+	}
+	reserved.Next = wrap(reserved.Next)
+	return chain
+}
