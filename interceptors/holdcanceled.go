@@ -2,11 +2,13 @@ package interceptors
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"go.temporal.io/sdk/temporal"
 
 	"github.com/compozy/temporal-redis/internal/hold"
+	"github.com/compozy/temporal-redis/internal/temporalapi/activitytask"
 )
 
 // This file has what workers do about the canceled activities inside a hold, for which a release waits cancelGrace at
@@ -51,8 +53,11 @@ func (w *waiter) awaitCanceled(ctx context.Context) (any, error) {
 		}
 	}()
 
-	mayBeInside := func(activityType string) bool {
-		return activityType != hold.AcquireActivity && !isOfSession(activityType)
-	}
-	return nil, w.watcher.AwaitCanceled(ctx, w.env.CanceledSince, mayBeInside)
+	isAwaited := func(a activitytask.Canceled) bool { return mayBeInside(a) && a.StartedSince(w.env.CanceledSince) }
+	haveClosed := func(open []activitytask.Canceled) bool { return !slices.ContainsFunc(open, isAwaited) }
+	return nil, w.worker.cancellations.Await(ctx, w.watcher, haveClosed)
+}
+
+func mayBeInside(a activitytask.Canceled) bool {
+	return a.Type != hold.AcquireActivity && !isOfSession(a.Type)
 }

@@ -32,6 +32,7 @@ type workerInterceptor struct {
 	lastOutageWait             atomic.Int64 // when an attempt last waited for Redis, in Unix seconds
 	lines, linesOfLimitedQueue *waitlist.Lines
 	runs                       activitytask.Runs // of the attempts that hold leases
+	cancellations              activitytask.Cancellations
 	sweeper                    *holdsweep.Sweeper
 	testLines                  testLines
 

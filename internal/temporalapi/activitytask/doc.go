@@ -38,6 +38,7 @@
 //	PauseActivity, UnpauseActivity    surround the failure that requeues an attempt after schedule-to-close
 //	GetWorkflowExecutionHistory       has the workflow of a lock holder closed? (Runs)
 //	DescribeWorkflowExecution         is an attempt whose heartbeat is overdue still alive? was it reset?
+//	                                  have the canceled activities of a run closed? (Cancellations)
 //
 // Requests about options name an activity, not an attempt. One that arrived late would change the next attempt, so
 // the report waits for it. If the server no longer implements a request, its announced successor is used

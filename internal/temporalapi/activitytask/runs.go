@@ -7,7 +7,6 @@ import (
 	"time"
 
 	enumspb "go.temporal.io/api/enums/v1"
-	workflowpb "go.temporal.io/api/workflow/v1"
 	"go.temporal.io/api/workflowservice/v1"
 
 	"github.com/compozy/temporal-redis/internal/temporalapi/history"
@@ -36,7 +35,7 @@ type watch struct {
 // runState is what the server reports of a run.
 type runState struct {
 	isClosed bool
-	canceled []*workflowpb.PendingActivityInfo // the activities that it has canceled, and that are still open
+	canceled []Canceled
 }
 
 func hasClosed(run runState) bool { return run.isClosed }
@@ -44,7 +43,7 @@ func hasClosed(run runState) bool { return run.isClosed }
 // watch calls f on its own goroutine when the run of an activity has the awaited state, unless stop is called first.
 // Call stop once.
 func (r *Runs) watch(s *server, awaits func(runState) bool, f func()) (stop func()) {
-	run := history.Run{Namespace: s.namespace, WorkflowID: s.execution.GetWorkflowId(), RunID: s.execution.GetRunId()}
+	run := s.run()
 	w := &watch{awaits: awaits, fire: sync.OnceFunc(func() { go f() })}
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -90,6 +89,10 @@ func (r *Runs) update(ctx context.Context, s *server, watched *watchedRun) (isCl
 	return state.isClosed
 }
 
+func (s *server) run() history.Run {
+	return history.Run{Namespace: s.namespace, WorkflowID: s.execution.GetWorkflowId(), RunID: s.execution.GetRunId()}
+}
+
 // describeRun returns the state of the activity's run. A deleted run is closed, and a paused one is open.
 func (s *server) describeRun(ctx context.Context) (run runState, _ error) {
 	response, err := s.service.DescribeWorkflowExecution(ctx, &workflowservice.DescribeWorkflowExecutionRequest{
@@ -100,7 +103,11 @@ func (s *server) describeRun(ctx context.Context) (run runState, _ error) {
 	}
 	for _, pending := range response.GetPendingActivities() {
 		if pending.GetState() == enumspb.PENDING_ACTIVITY_STATE_CANCEL_REQUESTED {
-			run.canceled = append(run.canceled, pending)
+			one := Canceled{ID: pending.GetActivityId(), Type: pending.GetActivityType().GetName()}
+			if started := pending.GetLastStartedTime(); started != nil {
+				one.started = started.AsTime()
+			}
+			run.canceled = append(run.canceled, one)
 		}
 	}
 	return run, err

@@ -1,7 +1,6 @@
 package activitytask
 
 import (
-	"cmp"
 	"context"
 	"slices"
 	"sync/atomic"
@@ -67,27 +66,8 @@ func (w *Watcher) AfterClose(runs *Runs, f func()) (stop func()) {
 // AfterCancelRequest calls f on its own goroutine when the attempt's workflow has canceled the activity. Call stop once.
 func (w *Watcher) AfterCancelRequest(runs *Runs, f func()) (stop func()) {
 	return runs.watch(w.server, func(run runState) bool {
-		return slices.ContainsFunc(run.canceled, func(a *workflowpb.PendingActivityInfo) bool { return a.GetActivityId() == w.server.activityID })
+		return slices.ContainsFunc(run.canceled, func(a Canceled) bool { return a.ID == w.server.activityID })
 	}, f)
-}
-
-// AwaitCanceled returns when no activity of the attempt's workflow is canceled but still open, or ctx is done. Only
-// activities count that have started since the given time of the server, and for whose type counts is true.
-func (w *Watcher) AwaitCanceled(ctx context.Context, since time.Time, counts func(activityType string) bool) error {
-	isAwaited := func(a *workflowpb.PendingActivityInfo) bool {
-		isOlder := a.GetLastStartedTime() != nil && a.GetLastStartedTime().AsTime().Before(since)
-		return !isOlder && counts(a.GetActivityType().GetName())
-	}
-	const shortestPause, longestPause = 50 * time.Millisecond, 2 * time.Second
-	for began := time.Now(); ; {
-		run, err := w.server.describeRun(ctx)
-		if err == nil && !slices.ContainsFunc(run.canceled, isAwaited) {
-			return nil
-		}
-		if !sleep(ctx, min(max(time.Since(began)/4, shortestPause), longestPause)) {
-			return cmp.Or(err, context.Cause(ctx))
-		}
-	}
 }
 
 // AfterHeartbeatTimeout calls f on its own goroutine when the server has ended the attempt for lack of heartbeats.

@@ -1,0 +1,105 @@
+package activitytask
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/compozy/temporal-redis/internal/temporalapi/history"
+)
+
+// Canceled is an activity that its workflow has canceled, and that is still open.
+type Canceled struct {
+	ID, Type string
+	started  time.Time // zero if unknown
+}
+
+// StartedSince reports whether its last attempt may have started at this time of the server, or later.
+func (c Canceled) StartedSince(t time.Time) bool { return c.started.IsZero() || !c.started.Before(t) }
+
+// Cancellations lets the attempts of a worker that wait for the canceled activities of a run share their requests. The
+// zero value is ready for use, and safe for concurrent use.
+type Cancellations struct {
+	mu      sync.Mutex
+	queries map[history.Run]*query
+}
+
+// Await calls isOver with each response about the run of an attempt, until that is true or ctx is done. A closed run
+// has no canceled activities. Responses to requests from before the call do not count: they may lack a cancellation.
+func (c *Cancellations) Await(ctx context.Context, w *Watcher, isOver func([]Canceled) bool) error {
+	q, leave := c.join(w.server.run())
+	defer leave()
+	for seen := q.requests.Load(); ; {
+		r := q.after(ctx, w.server, seen)
+		if r.err == nil && isOver(r.canceled) {
+			return nil
+		}
+		if !sleep(ctx, time.Until(r.repeatAt)) || ctx.Err() != nil {
+			return errors.Join(context.Cause(ctx), r.err)
+		}
+		seen = r.number
+	}
+}
+
+func (c *Cancellations) join(run history.Run) (_ *query, leave func()) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.queries == nil {
+		c.queries = make(map[history.Run]*query)
+	}
+	q := c.queries[run]
+	if q == nil {
+		q = &query{began: time.Now(), turn: make(chan struct{}, 1)}
+		c.queries[run] = q
+	}
+	q.waiters++
+	return q, func() {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		q.waiters--
+		if q.waiters == 0 {
+			delete(c.queries, run)
+		}
+	}
+}
+
+// query has the requests about one run. Its waiters take turns, so it needs no goroutine.
+type query struct {
+	began    time.Time
+	waiters  int          // guarded by Cancellations.mu
+	requests atomic.Int64 // that have started
+
+	turn chan struct{} // is held during a request, and guards last
+	last response
+}
+
+type response struct {
+	number   int64      // of its request
+	canceled []Canceled // shared by the waiters
+	err      error
+	repeatAt time.Time
+}
+
+// after returns the response to a later request than the one with the given number, and makes one if necessary.
+func (q *query) after(ctx context.Context, s *server, number int64) response {
+	select {
+	case q.turn <- struct{}{}:
+		defer func() { <-q.turn }()
+	case <-ctx.Done():
+		return response{err: ctx.Err()}
+	}
+	if q.last.number > number {
+		return q.last
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	number = q.requests.Add(1)
+	run, err := s.describeRun(ctx)
+	const shortestPause, longestPause = 50 * time.Millisecond, 2 * time.Second
+	pause := min(max(time.Since(q.began)/4, shortestPause), longestPause)
+	q.last = response{number: number, canceled: run.canceled, err: err, repeatAt: time.Now().Add(pause)}
+	return q.last
+}
