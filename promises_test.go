@@ -38,6 +38,7 @@ var promises = []promise{
 	{"same results and cancellations", "The function of a hold sees"},
 	{"activities inside have closed", "A release waits for the activities inside"},
 	{"a minute at most", "A release waits a minute at most"},
+	{"a new activity's code starts", "A new activity inside RunLocked"},
 	{"within 90 s", "The hold of a workflow that has closed"},
 	{"never silent", "A lost lock of RunLocked"},
 	{"the same token", "All activities of one hold"},

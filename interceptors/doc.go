@@ -17,6 +17,7 @@
 //	read the policy from the header                                       header.go
 //	wait while Redis is unavailable      PAUSED                           waiter.go
 //	load the config                                                       waiter.go
+//	wait for the canceled activities of its hold                          holdcanceled.go
 //	claim the task queue's permit        WAITING, if none is free         queuepermit.go
 //	take a slot                          WAITING, if none is free         waiter.go
 //	acquire the locks, then the permits  WAITING, if others hold them     locker.go, turnwait.go

@@ -2,6 +2,7 @@ package interceptors
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"time"
 
@@ -9,10 +10,11 @@ import (
 
 	"github.com/compozy/temporal-redis/internal/hold"
 	"github.com/compozy/temporal-redis/internal/temporalapi/activitytask"
+	"github.com/compozy/temporal-redis/locking"
 )
 
-// This file has what workers do about the canceled activities inside a hold, for which a release waits cancelGrace at
-// most (workflow_holdinside.go).
+// This file has what workers do about the canceled activities inside a hold, for which the release
+// (workflow_holdinside.go) and new activities (workflow_holdcancels.go) wait cancelGrace at most.
 
 // withCancelRequests returns a context that is canceled when the workflow has canceled the activity. The SDK learns of
 // that only from heartbeats. Call end when the code returns.
@@ -60,4 +62,50 @@ func (w *waiter) awaitCanceled(ctx context.Context) (any, error) {
 
 func mayBeInside(a activitytask.Canceled) bool {
 	return a.Type != hold.AcquireActivity && !isOfSession(a.Type)
+}
+
+var errBehindCanceled = fmt.Errorf("%w: a canceled activity of the same hold is still running", locking.ErrNotAcquired)
+
+// waitForCanceled waits until the canceled activities in the header have closed, or their time is over. The user's
+// timeouts were not chosen for this delay, so it counts against none, like a wait for Redis.
+func (w *waiter) waitForCanceled(ctx context.Context) error {
+	if !w.holds.isInside() || w.watcher == nil {
+		return nil
+	}
+	var left time.Duration
+	for _, c := range w.env.Holds.Canceled {
+		left = max(left, w.timeLeftFor(c))
+	}
+	if left == 0 {
+		return nil
+	}
+	w.startWait(activitytask.ForRedis)
+	limit := waitLimit(ctx, left)
+	bounded, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+
+	isCanceledItself := false
+	err := w.worker.cancellations.Await(bounded, w.watcher, func(open []activitytask.Canceled) bool {
+		isCanceledItself = slices.ContainsFunc(open, func(a activitytask.Canceled) bool { return a.ID == w.info.ActivityID })
+		return isCanceledItself || !slices.ContainsFunc(open, w.comesAfter)
+	})
+	for isCanceledItself && ctx.Err() == nil {
+		w.awaitCancellation(ctx)
+	}
+	if ctx.Err() != nil || (err != nil && limit < left) { // an attempt that gets no more time leaves the rest to the next
+		return errBehindCanceled
+	}
+	return nil
+}
+
+// comesAfter reports whether the attempt still has to wait for an activity.
+func (w *waiter) comesAfter(a activitytask.Canceled) bool {
+	return mayBeInside(a) && slices.ContainsFunc(w.env.Holds.Canceled, func(c cancellation) bool {
+		return c.hasType(a.Type) && a.StartedSince(c.Since) && w.timeLeftFor(c) > 0
+	})
+}
+
+// timeLeftFor does not compare the server's clock with the worker's.
+func (w *waiter) timeLeftFor(c cancellation) time.Duration {
+	return min(c.Until.Sub(w.info.StartedTime), cancelGrace) - time.Since(w.requeuer.arrived)
 }

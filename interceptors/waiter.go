@@ -22,6 +22,7 @@ import (
 //
 //	status   reason  cause                               function                for at most
 //	PAUSED   redis   Redis is unavailable                waitForRedis            Pause.HoldFor
+//	none             its hold has canceled activities    waitForCanceled         cancelGrace
 //	WAITING  slot    too many start after a wait         pace
 //	WAITING  lock    its task queue has no free permit   queuePermit.claim       LockWait
 //	WAITING  slot    the worker has no free slot         takeSlot                Pause.HoldFor
@@ -213,6 +214,9 @@ func (w *waiter) prepare(ctx context.Context) (err error) {
 		return err
 	}
 	if err := w.holds.validate(w.locks.locks, w.locks.limits); err != nil {
+		return err
+	}
+	if err := w.waitForCanceled(ctx); err != nil {
 		return err
 	}
 	wait := &turnWait{waiter: w, asked: time.Now(), giveUp: time.Now().Add(waitLimit(ctx, w.worker.options.LockWait))}

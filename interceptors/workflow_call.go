@@ -50,7 +50,10 @@ func (c *activityCall) complete(ctx workflow.Context, activityType string, env e
 	if c.isLocal { // it cannot wait for Redis, and so checks no hold
 		return env
 	}
-	env.Holds = scopeAround(ctx, activityType).holds(ctx)
+	if around := scopeAround(ctx, activityType); around != nil {
+		env.Holds = around.holds(ctx)
+		env.Holds.Canceled = c.run.cancels.before(ctx, around)
+	}
 	if options.Pause.Attempts == On {
 		env.noteOptions(ctx, activityType, policy)
 	}

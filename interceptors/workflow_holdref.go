@@ -14,6 +14,8 @@ type holds struct {
 	// IsBounded is true if the release waits only for a minute once the activity is canceled. Its worker then has to
 	// cancel the code, even without heartbeats.
 	IsBounded bool `json:"bounded,omitempty"`
+	// Canceled are the activities that have to close before the code of this one starts.
+	Canceled []cancellation `json:"canceled,omitempty"`
 	// SkipsHeld is true if the lock of the policy is an interceptor's. It is then no error if a hold has that lock.
 	SkipsHeld bool `json:"skips_held,omitempty"`
 	// OriginalRun is the id with which the run has started. After a reset, the activity's run has another.

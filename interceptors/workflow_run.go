@@ -22,6 +22,7 @@ type workflowInbound struct {
 	calls   int64 // activities scheduled so far, replayed ones included
 	holds   int   // calls of RunLocked and RunLimited so far
 	results resultObserver
+	cancels cancelLog
 
 	hasLeftFirstRules bool // see scope.chooseRules
 }

@@ -31,6 +31,9 @@ import (
 // for abandoned children. What was canceled gets a minute at most, and workers cancel its code even without
 // heartbeats. Set WaitForCancellation to wait without that bound.
 //
+// A new activity inside waits for the canceled ones before its code starts, until a minute after their cancellation at
+// most. So a compensation does not overtake the step that it undoes.
+//
 // The release takes further workflow tasks, in which signals can arrive. So do not continue as new in fn: return,
 // then drain the signals, and then continue as new.
 //
@@ -51,6 +54,7 @@ func RunLocked(ctx workflow.Context, name string, fn func(workflow.Context) erro
 
 // RunLimited runs fn while the workflow holds one of the n permits of a limit, which it shares with WithLimit. It
 // works like RunLocked, except that a lost permit fails nothing. It is taken again only after a reset of the workflow.
+// New activities wait for canceled ones only once the context of fn is canceled.
 func RunLimited(ctx workflow.Context, name string, n int, fn func(workflow.Context) error) error {
 	if err := validateLimit("RunLimited", limit{Name: name, Permits: n}); err != nil {
 		return invalidCall(err)
@@ -153,6 +157,7 @@ type scope struct {
 	// of the function cancels nothing.
 	hasFirstRules bool
 
+	function     workflow.Context // nil until the function starts
 	inside       inside
 	hasEnded     bool                   // the release has been scheduled
 	afterRelease func(workflow.Context) // may be nil
@@ -169,6 +174,21 @@ func (s *scope) outermost() *scope {
 		s = s.outer
 	}
 	return s
+}
+
+// outermostOrdered returns the outermost scope whose new activities wait for its canceled ones, or nil. A permit excludes
+// nobody, so under a limit only compensations wait: those that follow the cancellation of the whole function.
+func (s *scope) outermostOrdered() (ordered *scope) {
+	for ; s != nil; s = s.outer {
+		if s.ref.isLock() || s.function.Err() != nil {
+			ordered = s
+		}
+	}
+	return ordered
+}
+
+func (s *scope) isWithin(other *scope) bool {
+	return s != nil && (s == other || s.outer.isWithin(other))
 }
 
 // scopeAround returns the scope that an activity is inside. The SDK's own last as long as their session, which may be
@@ -195,6 +215,9 @@ func (s *scope) acquire(ctx workflow.Context) error {
 		waiting.Done().Receive(waiting, nil)
 		cancel()
 	})
+	if s.run != nil {
+		s.run.cancels.watch(ctx, s.run)
+	}
 
 	var granted holdRef
 	err := workflow.ExecuteActivity(own, hold.AcquireActivity).Get(own, &granted)
@@ -226,7 +249,8 @@ func (s *scope) runFunction(ctx workflow.Context, fn func(workflow.Context) erro
 		}
 	}()
 
-	err := fn(workflow.WithValue(inner, scopeKey, s))
+	s.function = workflow.WithValue(inner, scopeKey, s)
+	err := fn(s.function)
 	switch {
 	case err == nil:
 	case !workflow.IsContinueAsNewError(err):

@@ -31,7 +31,9 @@ func passageOf(ctx workflow.Context) passage {
 func (s *sender) ExecuteActivity(ctx workflow.Context, activityType string, args ...any) workflow.Future {
 	const isLocal = false
 	return s.send(ctx, activityType, isLocal, func(ctx workflow.Context) workflow.Future {
-		return s.Next.ExecuteActivity(ctx, activityType, args...)
+		future := s.Next.ExecuteActivity(ctx, activityType, args...)
+		s.run.cancels.add(ctx, activityType, future)
+		return future
 	})
 }
 

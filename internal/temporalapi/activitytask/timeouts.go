@@ -10,7 +10,7 @@ import (
 type Wait int
 
 const (
-	// ForRedis is a wait in an outage. It counts against no timeout.
+	// ForRedis is a wait in an outage, or for the canceled activities of a hold. It counts against no timeout.
 	ForRedis Wait = iota
 	// ForTurn is a wait for a lock or a slot. It counts against schedule-to-close.
 	ForTurn
