@@ -30,6 +30,7 @@ const compensationRounds = 8
 type inside struct {
 	steps     []*step // oldest first; some may have closed
 	abandoned []*abandonedChild
+	nested    nestedHolds
 	hasFailed bool // the function has returned an error, and its context is canceled
 }
 
@@ -88,6 +89,9 @@ func (s *scope) track(ctx workflow.Context, started *step) {
 	for ; s != nil; s = s.outer {
 		s.inside.forgetClosed(ctx)
 		s.inside.steps = append(s.inside.steps, started)
+		if s.outer != nil {
+			s.outer.inside.nested.hasSteps = true
+		}
 	}
 }
 
@@ -159,6 +163,8 @@ func (s *scope) awaitInside(ctx workflow.Context) {
 			s.awaitWithinGrace(ctx, bounded)
 		case len(unbounded) > 0:
 			unbounded[0].await(ctx, s.run)
+		case s.inside.hasFailed && s.inside.nested.areAwaited(ctx, s.run):
+			s.inside.nested.await(ctx, s.run)
 		default:
 			return
 		}

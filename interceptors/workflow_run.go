@@ -25,6 +25,7 @@ type workflowInbound struct {
 	cancels cancelLog
 
 	hasLeftFirstRules bool // see scope.chooseRules
+	awaitsNested      bool // see nestedHolds.areAwaited
 }
 
 // runOf returns the interceptor of the run, or nil on a worker without the plugin. A value in the context would not

@@ -29,7 +29,8 @@ import (
 // fn sees what it would see without the lock. If it returns nil, the release waits for its open activities. If it
 // returns an error, its context is canceled, and the release waits for its activities and child workflows, except
 // for abandoned children. What was canceled gets a minute at most, and workers cancel its code even without
-// heartbeats. Set WaitForCancellation to wait without that bound.
+// heartbeats. Set WaitForCancellation to wait without that bound. Nested holds in other coroutines get a minute
+// beyond their activities.
 //
 // A new activity inside waits for the canceled ones before its code starts, until a minute after their cancellation at
 // most. So a compensation does not overtake the step that it undoes.
@@ -73,6 +74,7 @@ func runHolding(ctx workflow.Context, ref holdRef, fn func(workflow.Context) err
 	run := runOf(ctx)
 	ref.Number = run.nextHoldNumber(ctx)
 	s := &scope{ref: ref, outer: outer, run: run}
+	s.joinOuter()
 
 	// The release is not deferred: the SDK also runs deferred calls when it evicts a workflow from its cache.
 	err := s.acquire(ctx)
@@ -166,6 +168,19 @@ type scope struct {
 func scopeOf(ctx workflow.Context) *scope {
 	s, _ := ctx.Value(scopeKey).(*scope)
 	return s
+}
+
+// joinOuter makes the scopes around this one wait for it after an error, until leaveOuter.
+func (s *scope) joinOuter() {
+	for outer := s.outer; outer != nil; outer = outer.outer {
+		outer.inside.nested.open = append(outer.inside.nested.open, s)
+	}
+}
+
+func (s *scope) leaveOuter() {
+	for outer := s.outer; outer != nil; outer = outer.outer {
+		outer.inside.nested.remove(s)
+	}
 }
 
 // outermost returns the scope that is released last.
@@ -270,6 +285,7 @@ func (s *scope) release(ctx workflow.Context) error {
 	if s.run != nil && inTestEnvironment(ctx) {
 		s.run.worker.testLines.wakeFirst(&s.ref)
 	}
+	s.leaveOuter()
 	if s.afterRelease != nil {
 		s.afterRelease(ctx)
 	}

@@ -41,6 +41,10 @@ func TestReleaseWaitsAMinuteUnlessTheUserAsksForMore(t *testing.T) {
 		change(&j)
 		return activityStep(j)
 	}
+	blocked := timerStep(time.Hour)
+	beside := func(nested ...script.Step) []script.Step {
+		return []script.Step{group(script.Go, group(script.Detach, group(script.Nested, nested...))), timerStep(time.Second), fail}
+	}
 	tests := map[string]struct {
 		steps []script.Step
 		waits span // from the return of the function to the release
@@ -58,6 +62,12 @@ func TestReleaseWaitsAMinuteUnlessTheUserAsksForMore(t *testing.T) {
 		"a child that is awaited": {
 			steps: failAfter(childStep(script.Job{Blocks: true, IsSilent: true, Waits: true})), waits: longer,
 		},
+		"a blocked nested hold":   {steps: beside(blocked), waits: minute},
+		"blocked below two holds": {steps: []script.Step{group(script.Nested, beside(blocked)...)}, waits: minute},
+		"blocked after an activity": {
+			steps: beside(timerStep(10*time.Second), activityStep(script.Job{Takes: 20 * time.Second}), blocked), waits: longer,
+		},
+		"a nested hold after a success":    {steps: beside(blocked)[:2], waits: span{0, 30 * time.Second}},
 		"an open activity after a success": {steps: []script.Step{group(script.Leave, activityStep(silent))}, waits: longer},
 	}
 	ctx := testContext(t)

@@ -15,6 +15,8 @@ import (
 	sdkworker "go.temporal.io/sdk/worker"
 	"go.temporal.io/sdk/workflow"
 
+	script "github.com/compozy/temporal-redis/internal/e2e/holdscript"
+	"github.com/compozy/temporal-redis/internal/hold"
 	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/notifier"
@@ -134,4 +136,47 @@ func TestRefundThatWaitsTakesNoSlotAndCanBeCanceled(t *testing.T) {
 	if err := run.Get(ctx, nil); err == nil || run.hasRefunded.Load() {
 		t.Errorf("got %v, and the refund has run: %t; want it canceled before its code", err, run.hasRefunded.Load())
 	}
+}
+
+// failBeside returns steps that fail at their signal, while a coroutine is inside a nested hold. That one then compensates.
+func failBeside(nested ...script.Step) []script.Step {
+	return []script.Step{group(script.Go, group(script.Compensate, group(script.Nested, nested...))), {Op: script.Signal}, failStep}
+}
+
+func (s *setup) activityTypes(ctx context.Context, t *testing.T, run client.WorkflowRun) (types []string) {
+	t.Helper()
+	for _, ev := range eventsOfType(s.history(ctx, t, run).GetEvents(), enums.EVENT_TYPE_ACTIVITY_TASK_SCHEDULED) {
+		types = append(types, ev.GetActivityTaskScheduledEventAttributes().GetActivityType().GetName())
+	}
+	return types
+}
+
+func (s *setup) wantCompensationBetweenReleases(ctx context.Context, t *testing.T, run client.WorkflowRun) {
+	t.Helper()
+	if got := script.Outcome(run.Get(ctx, nil)); got != "Scripted" {
+		t.Errorf("got %s; want the function's error", got)
+	}
+	want := []string{hold.ReleaseActivity, "Work", hold.ReleaseActivity}
+	if got := s.activityTypes(ctx, t, run); !slices.Equal(got[len(got)-len(want):], want) {
+		t.Errorf("got the activities %q; want %q at the end", got, want)
+	}
+}
+
+func TestHoldThatFailsWaitsForNestedHolds(t *testing.T) {
+	t.Parallel()
+	ctx := testContext(t)
+	s := newSetup(t, redistest.Shared(t).URL())
+	s.serveScripts(t, sdkworker.Options{}, &jobMonitor{t: t})
+	run := s.start(ctx, t, script.Run, script.Script{Lock: s.queue, Steps: failBeside(timerStep(time.Hour))})
+	s.untilEvents(ctx, t, run, 1, enums.EVENT_TYPE_TIMER_STARTED)
+	must(t, s.client.SignalWorkflow(ctx, run.GetID(), "", script.SignalName, nil))
+	s.wantCompensationBetweenReleases(ctx, t, run)
+	if *record {
+		writeGolden(t, "holds-awaiting-nested", s.history(ctx, t, run))
+	}
+
+	const withPlugin = true
+	r := newReplayer(t, withPlugin)
+	r.RegisterWorkflow(script.Run)
+	must(t, r.ReplayWorkflowHistoryFromJSONFile(quiet, goldenFile("holds-awaiting-nested")))
 }

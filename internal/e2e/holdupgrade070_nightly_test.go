@@ -6,12 +6,17 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"strings"
 	"testing"
 	"time"
 
+	"go.temporal.io/api/enums/v1"
 	"go.temporal.io/sdk/client"
+	sdkworker "go.temporal.io/sdk/worker"
+	"go.temporal.io/sdk/workflow"
 
 	script "github.com/compozy/temporal-redis/internal/e2e/holdscript"
+	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/internal/testinfra/seed"
 )
@@ -20,8 +25,11 @@ func TestHoldsOfRelease070AndThisVersion(t *testing.T) {
 	t.Parallel()
 	program := buildHoldWorker(t, "0.7.0")
 	for name, test := range map[string]func(context.Context, holdUpgrade){
-		"its histories replay":       replayOldPrograms,
-		"its random programs replay": replayRandomPrograms,
+		"its histories replay":                     replayOldPrograms,
+		"its random programs replay":               replayRandomPrograms,
+		"runs move between the two":                moveRunsBackAndForth,
+		"it continues no wait for a nested hold":   rejectWaitForNested,
+		"it continues the runs of a pinned worker": continuePinnedNested,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -76,4 +84,105 @@ func randomCoroutines(random *rand.Rand, depth int) (steps []script.Step) {
 		steps = append(steps, choices[random.IntN(len(choices))])
 	}
 	return steps
+}
+
+var signalStep = script.Step{Op: script.Signal}
+
+// pauseStep waits for a signal, and shows that in history.
+var pauseStep = group(script.Ignore, group(script.Leave, timerStep(time.Hour)), signalStep)
+
+// untilPause returns when each run has reached its nth pauseStep.
+func (u holdUpgrade) untilPause(ctx context.Context, runs map[string]client.WorkflowRun, n int) {
+	for name, run := range runs {
+		testinfra.EventuallyContext(ctx, u.t, name+" pauses", func() bool {
+			var pauses int
+			for _, ev := range u.history(ctx, u.t, run).GetEvents() {
+				if ev.GetTimerStartedEventAttributes().GetStartToFireTimeout().AsDuration() == time.Hour {
+					pauses++
+				}
+			}
+			return pauses >= n
+		})
+	}
+}
+
+// Each version runs the steps once, and replays what the other has done. No nested hold is open after an error.
+func moveRunsBackAndForth(ctx context.Context, u holdUpgrade) {
+	steps := group(script.Ignore,
+		callbackStep(quickStep), callbackStep(timerStep(time.Millisecond)),
+		group(script.Nested, group(script.Go, group(script.Nested, timerStep(24*time.Hour)))),
+		group(script.Compensate, group(script.Nested, group(script.Nested, group(script.Leave, activityStep(lingering)), quickStep, failStep))),
+	)
+	programs := make(map[string]script.Script)
+	for _, habit := range script.Habits {
+		programs["habit "+string(habit)] = script.Script{Habit: habit, Steps: []script.Step{steps, pauseStep, steps, pauseStep, quickStep}}
+	}
+	stop := u.startNew(sdkworker.Options{})
+	runs := u.startPrograms(ctx, programs)
+	u.untilPause(ctx, runs, 1)
+	stop()
+	stop = u.startOld()
+	u.resumeRows(ctx, runs)
+	u.untilPause(ctx, runs, 2)
+	stop()
+	u.startNew(sdkworker.Options{})
+	u.resumeRows(ctx, runs)
+	for name, run := range runs {
+		outcome := u.wantClosed(ctx, run)
+		if markers := eventsOfType(u.history(ctx, u.t, run).GetEvents(), enums.EVENT_TYPE_MARKER_RECORDED); outcome != "ok" || len(markers) != 1 {
+			u.t.Errorf("%s: got %s with %d markers; want a success with only the marker of the first hold", name, outcome, len(markers))
+		}
+	}
+}
+
+// The release starts both holds, and this version gets the error.
+func rejectWaitForNested(ctx context.Context, u holdUpgrade) {
+	stop := u.startOld()
+	runs := u.startPrograms(ctx, map[string]script.Script{"": {Steps: failBeside(pauseStep, failStep)}})
+	run := runs[""]
+	u.untilPause(ctx, runs, 1)
+	stop()
+	stop = u.startNew(sdkworker.Options{})
+	u.resumeRows(ctx, runs)
+	u.untilEvents(ctx, u.t, run, 2, enums.EVENT_TYPE_MARKER_RECORDED)
+	stop()
+
+	stop = u.startOld()
+	u.resumeRows(ctx, runs)
+	testinfra.EventuallyContext(ctx, u.t, "the release has rejected its task", func() bool {
+		described, err := u.describe(ctx, run.GetID(), "")
+		must(u.t, err)
+		failed := eventsOfType(u.history(ctx, u.t, run).GetEvents(), enums.EVENT_TYPE_WORKFLOW_TASK_FAILED)
+		return len(failed) > 0 || described.GetPendingWorkflowTask().GetAttempt() > 2
+	})
+	stop()
+	u.startNew(sdkworker.Options{})
+	u.wantCompensationBetweenReleases(ctx, u.t, run)
+	u.wantClosed(ctx, run)
+}
+
+// keepRulesOf070 is the provider that the changelog shows.
+func keepRulesOf070(in sdkworker.PreferredVersionProviderInput) *sdkworker.VersionPreference {
+	if strings.HasPrefix(in.ChangeID, "temporal-redis-nested-hold-") {
+		return &sdkworker.VersionPreference{Version: workflow.DefaultVersion}
+	}
+	return nil
+}
+
+func continuePinnedNested(ctx context.Context, u holdUpgrade) {
+	stop := u.startNew(sdkworker.Options{PreferredVersionProvider: keepRulesOf070})
+	failing := func(nested script.Step) script.Script {
+		fails := group(script.Nested, group(script.Go, group(script.Nested, nested)), quickStep, quickStep, failStep)
+		return script.Script{Steps: []script.Step{group(script.Ignore, fails), pauseStep, quickStep}}
+	}
+	runs := u.startPrograms(ctx, map[string]script.Script{"timer": failing(timerStep(24 * time.Hour)), "activity": failing(activityStep(lingering))})
+	u.untilPause(ctx, runs, 1)
+	stop()
+	u.startOld()
+	u.resumeRows(ctx, runs)
+	for name, run := range runs {
+		if got := u.wantClosed(ctx, run); got != "ok" {
+			u.t.Errorf("%s: got %s; want a success", name, got)
+		}
+	}
 }

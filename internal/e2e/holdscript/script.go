@@ -109,7 +109,7 @@ func Outcome(err error) string {
 type runner struct {
 	Script
 	trace []string
-	depth int // of Nested
+	holds int // of Nested, so far
 }
 
 func (r *runner) runAll(ctx workflow.Context, steps []Step) error {
@@ -199,10 +199,8 @@ func (r *runner) nest(ctx workflow.Context, steps []Step) error {
 	if r.Lock == "" {
 		return r.runAll(ctx, steps)
 	}
-	r.depth++
-	err := interceptors.RunLimited(ctx, fmt.Sprint(r.Lock, "/", r.depth), 1, func(ctx workflow.Context) error { return r.runAll(ctx, steps) })
-	r.depth--
-	return err
+	r.holds++
+	return interceptors.RunLimited(ctx, fmt.Sprint(r.Lock, "/", r.holds), 1, func(ctx workflow.Context) error { return r.runAll(ctx, steps) })
 }
 
 func (r *runner) startAll(ctx workflow.Context, steps []Step) (futures []workflow.Future) {

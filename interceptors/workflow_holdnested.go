@@ -1,0 +1,57 @@
+package interceptors
+
+import (
+	"slices"
+	"strconv"
+
+	"go.temporal.io/sdk/workflow"
+)
+
+// nestedHolds are the calls of RunLocked and RunLimited inside a hold, at any depth. Those in other coroutines may
+// still be open when the function fails. They have to release, and their callers may then compensate.
+type nestedHolds struct {
+	open     []*scope
+	hasSteps bool // one of them has started a step during await
+}
+
+// nestedChange is the prefix of the change ids with which a run starts to wait for nested holds.
+const nestedChange = "temporal-redis-nested-hold-"
+
+func (n *nestedHolds) remove(s *scope) {
+	n.open = slices.DeleteFunc(n.open, func(other *scope) bool { return other == s })
+}
+
+// areAwaited is called where version 0.7 would release the outer hold. It records a version only if that makes a
+// difference, so that all other runs can move between the two. As in scope.chooseRules, each workflow task has its own
+// change id, until one has recorded it.
+func (n *nestedHolds) areAwaited(ctx workflow.Context, run *workflowInbound) bool {
+	if len(n.open) == 0 || run == nil {
+		return false
+	}
+	if !run.awaitsNested {
+		change := nestedChange + strconv.Itoa(workflow.GetInfo(ctx).GetCurrentHistoryLength())
+		run.awaitsNested = inTestEnvironment(ctx) || workflow.GetVersion(ctx, change, workflow.DefaultVersion, 1) == 1
+	}
+	return run.awaitsNested
+}
+
+// await waits until the holds are released, or one starts a step, for which the caller has to wait. After cancelGrace
+// it gives up on those that are blocked. A worker of 0.7 ignores the version's marker, but rejects the timer.
+func (n *nestedHolds) await(ctx workflow.Context, run *workflowInbound) {
+	ctx, stopTimer := workflow.NewDisconnectedContext(ctx)
+	timer := workflow.NewTimer(ctx, cancelGrace)
+	n.hasSteps = false
+	run.await(ctx, func() bool {
+		isReleasing := slices.ContainsFunc(n.open, func(s *scope) bool { return s.hasEnded })
+		return len(n.open) == 0 || n.hasSteps || (timer.IsReady() && !isReleasing)
+	})
+	stopTimer()
+	if len(n.open) == 0 || n.hasSteps {
+		return
+	}
+	workflow.GetLogger(ctx).Warn("a hold no longer waits for a nested hold, which has been blocked for a minute; "+
+		"make its function return when its context is canceled", "op", "workflow")
+	for _, blocked := range slices.Clone(n.open) {
+		blocked.leaveOuter()
+	}
+}
