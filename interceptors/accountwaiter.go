@@ -43,7 +43,7 @@ type accountWaiter struct {
 // code through returned.
 func withAccounts(code context.Context, w *waiter) (_ context.Context, returned func(error) error) {
 	var registry *accounts.Registry
-	if host, ok := w.worker.host.(accountHost); ok && !isOfTestEnvironment(w.info.WorkflowExecution.RunID) {
+	if host, ok := w.worker.host.(accountHost); ok && w.wrongNamespace == nil && !isOfTestEnvironment(w.info.WorkflowExecution.RunID) {
 		registry = host.Accounts()
 	}
 	if registry == nil {

@@ -57,6 +57,9 @@ func (a *attempt) ExecuteActivity(ctx context.Context, in *interceptor.ExecuteAc
 		code = a.waiter.awaitCanceled
 	}
 	result, codeErr := a.runCode(ctx, code)
+	if a.wrongNamespace != nil && hasType(codeErr, pluginMisuse) { // another worker may have what the code needs
+		codeErr = a.wrongNamespace
+	}
 
 	if err := a.unlock(ctx, a.waiter.holds.explain(ctx, codeErr)); err != nil {
 		return nil, err
@@ -79,8 +82,11 @@ func (a *attempt) begin(ctx context.Context) (context.Context, error) {
 	a.waiter = newWaiter(ctx, &a.call, a.status)
 	a.hasBegun.Store(true)
 
-	if err := cmp.Or(errHeader, a.checkNamespace(), a.checkAttemptsLeft()); err != nil {
+	if err := cmp.Or(errHeader, a.checkAttemptsLeft()); err != nil {
 		return ctx, err
+	}
+	if a.wrongNamespace != nil && a.needsRedis() {
+		return ctx, a.wrongNamespace
 	}
 	if errClosed != nil && a.needsRedis() { // other activities run without events
 		return ctx, fmt.Errorf("%w: %w", errNotRunning, errClosed)
@@ -96,6 +102,9 @@ func (a *attempt) enterHost() error {
 		return err
 	}
 	a.res, a.leave = res, leave
+	if a.wrongNamespace = a.checkNamespace(); a.wrongNamespace != nil {
+		a.res = Resources{Publisher: noPublisher{}}
+	}
 	return nil
 }
 

@@ -34,6 +34,8 @@ type call struct {
 	queueLimit queueLimit
 	clock      *activitytask.Clock
 	res        Resources // empty if the plugin is closed
+	// wrongNamespace is the result of checkNamespace. Unless it is nil, res has nothing that uses Redis.
+	wrongNamespace error
 
 	codeStarted bool // set between the wait and the code
 }
@@ -152,15 +154,13 @@ func (c *call) forClock(ctx context.Context) activitytask.Call {
 	return known
 }
 
-// checkNamespace rejects an activity of another Temporal namespace than the one in the plugin's keys. The two
-// would share configs, locks and events.
+// checkNamespace returns the error of an activity that needs Redis, if the keys are those of another namespace.
 func (c *call) checkNamespace() error {
-	ofKeys, ofActivity := c.res.TemporalNamespace, c.info.Namespace
-	if ofKeys == "" || ofActivity == "" || ofKeys == ofActivity {
-		return nil
+	err := c.worker.checkNamespace(c.res.TemporalNamespace, c.info.Namespace)
+	if err != nil && isOfTestEnvironment(c.info.WorkflowExecution.RunID) { // no corrected worker will come
+		return fmt.Errorf("%w: %s", errPolicy, err.Error())
 	}
-	return fmt.Errorf("%w: the plugin's keys belong to Temporal namespace %q, but the activity is in %q; "+
-		"put the plugin on the worker's client, or set its Options.TemporalNamespace", errPolicy, ofKeys, ofActivity)
+	return err
 }
 
 // checkAttemptsLeft fails if the server has started more attempts than the retry policy allows. Version 0.1

@@ -7,8 +7,8 @@
 //	ctx = interceptors.WithTask(ctx, "charge-card")     // the name in status events
 //	err := workflow.ExecuteActivity(ctx, "Charge").Get(ctx, nil)
 //
-// A Policy for each activity type selects the steps, and WithPolicy overrides it for a call. An activity is
-// rejected if its Temporal namespace is not the one in the worker's keys.
+// A Policy for each activity type selects the steps, and WithPolicy overrides it for a call. An activity that
+// needs Redis is requeued if its Temporal namespace is not the one in the worker's keys.
 //
 // # How an activity runs
 //

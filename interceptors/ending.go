@@ -51,6 +51,9 @@ func endOfCode(info *workflow.Info, err error) notifier.Event {
 //
 //workflowcheck:ignore
 func publishEnd(w *workerInterceptor, info *workflow.Info, code codeEnd) {
+	if w.publisherFor(info.Namespace) == nil {
+		return
+	}
 	res, leave, err := w.host.Enter()
 	if err != nil { // the plugin is closed, or this is a replayer
 		return

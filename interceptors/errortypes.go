@@ -38,8 +38,8 @@ const (
 	// TimedOut: a timeout, as workers before version 0.4 report it. It wraps the temporal.TimeoutError. Since 0.4
 	// the server reports all timeouts, as without the plugin.
 	TimedOut = "TimedOut"
-	// WorkerNotRunning: an activity started before the worker had started or after it had stopped.
-	// Retryable.
+	// WorkerNotRunning: an activity started before the worker had started or after it had stopped, or the worker's
+	// keys are those of another Temporal namespace. Retryable.
 	WorkerNotRunning = "WorkerNotRunning"
 	// WorkerBusy: the worker accepted the attempt while others waited, and then had no free slot for it.
 	// Retryable, benign, with a next-retry delay.

@@ -66,6 +66,7 @@ var faults = []fault{
 	{is: errNoSlot, errType: WorkerBusy, reaction: requeues, waitsFor: activitytask.ForTurn,
 		status: notifier.StatusWaiting, reason: reasonSlot},
 	{is: errNotRunning, errType: WorkerNotRunning, reaction: requeues},
+	{is: errNamespace, errType: WorkerNotRunning, reaction: requeues},
 	{is: errLeaseLost, errType: LeaseLost, reaction: retries},
 	{is: errHoldLost, errType: LeaseLost},
 	{is: errNoKey, errType: LockKeyUnknown, reaction: retries},

@@ -19,6 +19,7 @@ import (
 	"github.com/compozy/temporal-redis/internal/temporalapi/holdsweep"
 	"github.com/compozy/temporal-redis/internal/temporalapi/sdkside"
 	"github.com/compozy/temporal-redis/internal/waitlist"
+	"github.com/compozy/temporal-redis/notifier"
 )
 
 type workerInterceptor struct {
@@ -38,8 +39,8 @@ type workerInterceptor struct {
 
 	warnedOfTemporal, warnedOfClient, warnedOfRedis, warnedOfChild, warnedOfNoActivities, warnedOfContinueAsNew sync.Once
 
-	warnedOfPolicy sync.Once
-	warnedOfQueues sync.Map // has the task queues for which logMissingLimit has logged
+	warnedOfPolicy, warnedOfNamespace sync.Once
+	warnedOfQueues                    sync.Map // has the task queues for which logMissingLimit has logged
 }
 
 // NewWorker returns the interceptor for the activities and workflows of a worker or replayer.
@@ -95,6 +96,26 @@ func (w *workerInterceptor) HandBack(ctx context.Context) {
 	both.Go(func() { w.lines.HandBack(ctx) })
 	both.Go(func() { w.linesOfLimitedQueue.HandBack(ctx) })
 	both.Wait()
+}
+
+// checkNamespace returns an error if a task is of another namespace than the keys, and logs that once.
+func (w *workerInterceptor) checkNamespace(ofKeys, ofTask string) error {
+	if ofKeys == "" || ofTask == "" || ofKeys == ofTask {
+		return nil
+	}
+	err := fmt.Errorf("the plugin's keys belong to Temporal namespace %q, but the worker is in %q; %w", ofKeys, ofTask, errNamespace)
+	w.warnedOfNamespace.Do(func() {
+		w.options.Logger.Error("this worker publishes no events, and leaves activities that need Redis to other workers", "op", "start", "error", err)
+	})
+	return err
+}
+
+// publisherFor returns the publisher for a workflow of a namespace, or nil.
+func (w *workerInterceptor) publisherFor(namespace string) notifier.Publisher {
+	if host, ok := w.host.(namespaceHost); ok && w.checkNamespace(host.TemporalNamespace(), namespace) != nil {
+		return nil
+	}
+	return w.host.Publisher()
 }
 
 // hasRoomToWait reports whether one more attempt may wait for Redis.

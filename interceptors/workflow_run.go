@@ -95,7 +95,7 @@ func (i *workflowInbound) publish(ctx workflow.Context, ev notifier.Event) {
 		ev.WorkflowType, ev.Started = info.WorkflowType.Name, info.WorkflowStartTime
 		ev.ParentID = parentOf(&i.worker.options, info)
 	}
-	publish(context.Background(), &i.worker.options, i.worker.host.Publisher(), ev)
+	publish(context.Background(), &i.worker.options, i.worker.publisherFor(info.Namespace), ev)
 }
 
 // await waits for a condition, also after a cancellation. The program's interceptors do not see it, and add no timer.

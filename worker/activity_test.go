@@ -28,10 +28,14 @@ func runActivity(o sdkworker.Options) (ran bool, err error) {
 	return ran, err
 }
 
-func TestActivity_of_another_Temporal_namespace_fails_with_the_remedy(t *testing.T) {
+func TestActivity_of_another_Temporal_namespace_fails_a_test_only_if_it_needs_Redis(t *testing.T) {
 	t.Parallel()
-	plugin := newPlugin(t, testOptions()) // without a client it serves "default", which is not the test environment's
-	_, err := runActivity(sdkworker.Options{Plugins: []sdkworker.Plugin{plugin}})
+	o := testOptions() // without a client the plugin serves "default", which is not the test environment's
+	if ran, err := runActivity(sdkworker.Options{Plugins: []sdkworker.Plugin{newPlugin(t, o)}}); !ran || err != nil {
+		t.Errorf("got %v from a plain activity, which has run: %t; want a success", err, ran)
+	}
+	o.DefaultPolicy = interceptors.Critical
+	_, err := runActivity(sdkworker.Options{Plugins: []sdkworker.Plugin{newPlugin(t, o)}})
 	wantErrorWith(t, err, interceptors.PolicyInvalid, "TemporalNamespace")
 }
 

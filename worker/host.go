@@ -57,6 +57,14 @@ func (h workerHost) Publisher() notifier.Publisher {
 	return nil
 }
 
+// TemporalNamespace returns the namespace in the key names, or "".
+func (h workerHost) TemporalNamespace() string {
+	if rt := h.plugin.current(); rt != nil {
+		return rt.temporalNamespace
+	}
+	return ""
+}
+
 // Limits returns the shared state of limits, or nil while Redis is not open.
 func (h workerHost) Limits() *limits.View {
 	if rt := h.plugin.current(); rt != nil {

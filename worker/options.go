@@ -66,7 +66,8 @@ type Options struct {
 	// the process's environment. Defaults to os.LookupEnv.
 	Environment func(name string) (value string, found bool)
 	// TemporalNamespace determines the plugin's key names if Redis.Namespace is not set. Defaults to the namespace
-	// of the client that the plugin is on, else "default".
+	// of the client that the plugin is on, else "default". A worker of another namespace publishes no events, and
+	// requeues the activities that need Redis.
 	TemporalNamespace string
 
 	// === Policies: which steps surround an activity ===
