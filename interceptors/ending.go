@@ -2,7 +2,6 @@ package interceptors
 
 import (
 	"context"
-	"log/slog"
 	"time"
 
 	enumspb "go.temporal.io/api/enums/v1"
@@ -51,7 +50,8 @@ func endOfCode(info *workflow.Info, err error) notifier.Event {
 //
 //workflowcheck:ignore
 func publishEnd(w *workerInterceptor, info *workflow.Info, code codeEnd) {
-	if w.publisherFor(info.Namespace) == nil {
+	isEvicted := code.how == interrupted && w.hasStopped() // no code has run that could panic
+	if isEvicted || w.publisherFor(info.Namespace) == nil {
 		return
 	}
 	res, leave, err := w.host.Enter()
@@ -65,9 +65,8 @@ func publishEnd(w *workerInterceptor, info *workflow.Info, code codeEnd) {
 		ev.ParentID = parentOf(&w.options, info)
 		publish(context.Background(), &w.options, res.Publisher, ev)
 	}
-	go func() {
-		defer leave()
-		end, nextRunID := findEnd(w.options.Logger, res.Temporal, info, code)
+	goEnding(w.host, leave, func(ctx context.Context) {
+		end, nextRunID := findEnd(ctx, w, res.Temporal, info, code)
 		if end.Status != "" {
 			end.RunID = info.WorkflowExecution.RunID
 			end.Started = info.WorkflowStartTime
@@ -77,7 +76,7 @@ func publishEnd(w *workerInterceptor, info *workflow.Info, code codeEnd) {
 		if nextRunID != "" {
 			announce(notifier.Event{Status: notifier.StatusPending, RunID: nextRunID})
 		}
-	}()
+	})
 }
 
 // findEndTimeout bounds the query for how a run ended, including retries.
@@ -86,20 +85,20 @@ const findEndTimeout = 20 * time.Second
 // findEnd returns the end of a run as its history has it, and the id of its successor. Without a
 // server, the end is what the code returned. The end is empty if there is nothing to publish.
 func findEnd(
-	logger *slog.Logger, server workflowservice.WorkflowServiceClient, info *workflow.Info, code codeEnd,
+	ctx context.Context, w *workerInterceptor, server workflowservice.WorkflowServiceClient, info *workflow.Info, code codeEnd,
 ) (end notifier.Event, nextRunID string) {
 	if server == nil {
 		return code.event, ""
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), findEndTimeout)
+	ctx, cancel := context.WithTimeout(ctx, findEndTimeout)
 	defer cancel()
 	run := history.Run{Namespace: info.Namespace, WorkflowID: info.WorkflowExecution.ID, RunID: info.WorkflowExecution.RunID}
-	if code.how == interrupted && !closesSoon(ctx, server, run) {
+	if code.how == interrupted && !closesSoon(ctx, w, server, run) {
 		return notifier.Event{}, ""
 	}
 	last, err := history.CloseEvent(ctx, server, run)
 	if err != nil {
-		logger.Warn("final status not published: could not read how the workflow ended", "op", "publish", "family", "events", "error", err)
+		w.options.Logger.Warn("final status not published: could not read how the workflow ended", "op", "publish", "family", "events", "error", err)
 		return notifier.Event{}, ""
 	}
 	if code.how != codeReturned && last.GetEventType() != enumspb.EVENT_TYPE_WORKFLOW_EXECUTION_FAILED {
@@ -114,12 +113,22 @@ func findEnd(
 }
 
 // closesSoon reports whether a run closes within seconds. Most interrupted runs were only evicted. A request for their
-// close event would stay open, and enough of those would hold all streams of the client's connection.
-func closesSoon(ctx context.Context, server workflowservice.WorkflowServiceClient, run history.Run) bool {
+// close event would stay open, and enough of those would hold all streams of the client's connection. A worker that has
+// stopped has reported all its workflow tasks, so one more request is enough then.
+func closesSoon(ctx context.Context, w *workerInterceptor, server workflowservice.WorkflowServiceClient, run history.Run) bool {
 	for _, pause := range []time.Duration{100 * time.Millisecond, time.Second, 2 * time.Second, 8 * time.Second} {
-		sleep(ctx, pause)
+		select {
+		case <-time.After(pause):
+		case <-w.stopped:
+		case <-ctx.Done():
+			return false
+		}
+		isLast := w.hasStopped()
 		if closedAt, _ := history.CloseTime(ctx, server, run); !closedAt.IsZero() { // after an error, the next round asks again
 			return true
+		}
+		if isLast {
+			break
 		}
 	}
 	return false

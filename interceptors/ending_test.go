@@ -2,9 +2,9 @@ package interceptors
 
 import (
 	"context"
-	"log/slog"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"go.temporal.io/api/workflowservice/v1"
 	"go.temporal.io/sdk/workflow"
@@ -35,9 +35,21 @@ func TestFindEnd_keeps_no_request_open_for_an_evicted_run(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		server := new(openRuns)
-		end, _ := findEnd(slog.New(slog.DiscardHandler), server, new(workflow.Info), codeEnd{how: interrupted})
+		end, _ := findEnd(t.Context(), new(workerInterceptor), server, new(workflow.Info), codeEnd{how: interrupted})
 		if end.Status != "" || server.held > 0 {
 			t.Errorf("got the status %q after %d long polls; want neither", end.Status, server.held)
+		}
+	})
+}
+
+func TestFindEnd_forgets_an_evicted_run_when_the_worker_stops(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		w, began := &workerInterceptor{stopped: make(chan struct{})}, time.Now()
+		time.AfterFunc(time.Second, func() { close(w.stopped) })
+		findEnd(t.Context(), w, new(openRuns), new(workflow.Info), codeEnd{how: interrupted})
+		if took := time.Since(began); took != time.Second {
+			t.Errorf("the query has ended after %v; want it to end with the worker, after 1 s", took)
 		}
 	})
 }

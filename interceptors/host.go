@@ -1,6 +1,7 @@
 package interceptors
 
 import (
+	"context"
 	"fmt"
 	"time"
 
@@ -29,6 +30,25 @@ type limitHost interface {
 	Limits() *limits.View
 	// QueueLimit reports whether a task queue has a limit, and returns the worker's permits if it polls that queue.
 	QueueLimit(queue string) (pool *queuelimit.Pool, isLimited bool)
+}
+
+// endingHost is a Host that can end the queries for how workflows ended.
+type endingHost interface {
+	// GoEnding runs a query in the background. The resources stay open until it returns.
+	GoEnding(query func(context.Context))
+}
+
+// goEnding runs a query in the background. leave is from Enter.
+func goEnding(host Host, leave func(), query func(context.Context)) {
+	if host, ok := host.(endingHost); ok {
+		host.GoEnding(query)
+		leave()
+		return
+	}
+	go func() {
+		defer leave()
+		query(context.Background())
+	}()
 }
 
 // Resources are what the interceptors work with. A Host provides them, and they can be used until

@@ -29,6 +29,9 @@ type workerInterceptor struct {
 	metrics *telemetry.Metrics
 	tracer  trace.Tracer
 
+	stopped  chan struct{} // closed when the worker has stopped
+	stopOnce sync.Once
+
 	waitingForRedis            atomic.Int64 // attempts
 	lastOutageWait             atomic.Int64 // when an attempt last waited for Redis, in Unix seconds
 	lines, linesOfLimitedQueue *waitlist.Lines
@@ -60,7 +63,7 @@ func NewWorker(host Host, options Options) (interceptor.WorkerInterceptor, error
 		instruments.Metrics.ActivityRetries.WithLabelValues(errType)
 	}
 	return &workerInterceptor{
-		host: host, options: options, metrics: instruments.Metrics, tracer: instruments.Tracer,
+		host: host, options: options, metrics: instruments.Metrics, tracer: instruments.Tracer, stopped: make(chan struct{}),
 		sweeper:             holdsweep.New(options.Logger, instruments.Metrics.AwaitedHoldAge.Observe),
 		lines:               waitlist.New(waitlist.Options{Horizon: 20 * time.Second, MinNear: 10, MaxPresent: maxWaitingForTurn}),
 		linesOfLimitedQueue: waitlist.New(waitlist.Options{Horizon: maxWaitWithPermit, MinNear: 1, MaxPresent: maxWaitingForTurn}),
@@ -90,12 +93,22 @@ func (w *workerInterceptor) InterceptWorkflow(
 }
 
 // HandBack makes the waiters that this worker has requeued return to other workers. Package worker calls it when the
-// worker has stopped.
+// worker has stopped, which it also notes.
 func (w *workerInterceptor) HandBack(ctx context.Context) {
+	w.stopOnce.Do(func() { close(w.stopped) })
 	var both sync.WaitGroup
 	both.Go(func() { w.lines.HandBack(ctx) })
 	both.Go(func() { w.linesOfLimitedQueue.HandBack(ctx) })
 	both.Wait()
+}
+
+func (w *workerInterceptor) hasStopped() bool {
+	select {
+	case <-w.stopped:
+		return true
+	default:
+		return false
+	}
 }
 
 // checkNamespace returns an error if a task is of another namespace than the keys, and logs that once.

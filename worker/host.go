@@ -49,6 +49,9 @@ func (h workerHost) leave() {
 	h.plugin.users--
 }
 
+// GoEnding runs a query for how a workflow ended. Close cancels it, and waits for it.
+func (h workerHost) GoEnding(query func(context.Context)) { h.plugin.endings.start(query) }
+
 // Publisher returns the publisher, or nil while Redis is not open.
 func (h workerHost) Publisher() notifier.Publisher {
 	if rt := h.plugin.current(); rt != nil {

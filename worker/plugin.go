@@ -43,6 +43,8 @@ type Plugin struct {
 	replayInterceptor  interceptor.WorkerInterceptor
 	tracingInterceptor interceptor.Interceptor // nil without Options.TracerProvider
 	payloads           *payloads.Driver
+	endings            *background // queries for how workflows ended
+	sweeping           *background // sweeps for calls of Acquire
 
 	onClient          atomic.Bool // a client has the plugin
 	warnedOfPlainText sync.Once
@@ -55,7 +57,7 @@ type Plugin struct {
 	temporal        workflowservice.WorkflowServiceClient // nil before the first poll of a worker
 	workers         map[string]*workerState               // by the SDK's instance key, until they stop
 	starts          int                                   // the sum of workerState.starts; 0 if no worker runs
-	users           int                                   // running activities, and queries for how workflows ended
+	users           int                                   // running activities, and their sweeps
 	lastFlushFailed bool                                  // the last stop could not send all events, and has logged that
 }
 
@@ -75,6 +77,7 @@ func NewPlugin(options Options) (*Plugin, error) {
 	}
 
 	p := &Plugin{options: &options, namespace: options.TemporalNamespace, workers: make(map[string]*workerState)}
+	p.endings, p.sweeping = newBackground(), newBackground()
 	p.payloads = p.newPayloadDriver()
 	p.clientInterceptor, err = interceptors.NewClient(clientHost{workerHost{plugin: p}}, options.forInterceptors())
 	if err != nil {
@@ -200,8 +203,13 @@ func (p *Plugin) Close(ctx context.Context) error {
 		return nil
 	}
 
+	p.sweeping.stop()
+	await(ctx, p.timeForEndings(ctx), p.endings.isIdle)
+	p.endings.stop()
+
 	var errs []error
-	if users := p.awaitNoUsers(ctx, p.options.DrainTimeout); users > 0 {
+	await(ctx, p.options.DrainTimeout, func() bool { return p.countUsers() == 0 })
+	if users := p.countUsers(); users > 0 {
 		errs = append(errs, fmt.Errorf("worker: close: %d activities are still running, and can no longer use Redis", users))
 	}
 	if flushFailed && !rt.conns.Available() {
@@ -266,7 +274,7 @@ func (p *Plugin) flushAtStop(ctx context.Context, rt *runtime) {
 
 	// The interceptors may still be querying Temporal for how the last workflows ended. They have to finish now,
 	// because programs close the client next.
-	p.awaitNoUsers(ctx, p.options.FlushTimeout/2)
+	await(ctx, p.options.FlushTimeout/2, func() bool { return p.countUsers() == 0 && p.endings.isIdle() })
 	err := rt.publisher.Flush(ctx)
 	if err != nil {
 		p.options.Logger.Warn("events not sent in time", "op", "stop", "error", err)
@@ -277,18 +285,27 @@ func (p *Plugin) flushAtStop(ctx context.Context, rt *runtime) {
 	p.lastFlushFailed = err != nil
 }
 
-// awaitNoUsers waits until nothing uses Redis, but not longer than limit. It returns how many users are left.
-func (p *Plugin) awaitNoUsers(ctx context.Context, limit time.Duration) int {
+// timeForEndings is how long Close still waits for a slow Temporal. It leaves half of its time for the events.
+func (p *Plugin) timeForEndings(ctx context.Context) time.Duration {
+	limit := p.options.FlushTimeout
+	if deadline, ok := ctx.Deadline(); ok {
+		limit = min(limit, time.Until(deadline))
+	}
+	return limit / 2
+}
+
+func (p *Plugin) countUsers() int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.users
+}
+
+// await waits until a condition holds, but not longer than limit.
+func await(ctx context.Context, limit time.Duration, holds func() bool) {
 	const pollInterval = 5 * time.Millisecond
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	for {
-		p.mu.Lock()
-		users := p.users
-		p.mu.Unlock()
-		if users == 0 || ctx.Err() != nil {
-			return users
-		}
+	for !holds() && ctx.Err() == nil {
 		select {
 		case <-time.After(pollInterval):
 		case <-ctx.Done():

@@ -68,7 +68,7 @@ func (p *Plugin) sweepForAcquire(rt *runtime, namespace string) {
 		sweeper, target := c.sweeper.Load(), holdsweep.Target{Name: name, Permits: permits, Oldest: oldest}
 		if sweeper.IsDue(target) {
 			from := holdsweep.Waiter{Temporal: workflowservice.NewWorkflowServiceClient(c.conn), Namespace: namespace}
-			go sweeper.Sweep(context.Background(), store, from, target) // its requests have timeouts, and fail after Close
+			p.sweeping.start(func(ctx context.Context) { sweeper.Sweep(ctx, store, from, target) })
 		}
 	})
 }
