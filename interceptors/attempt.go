@@ -220,13 +220,16 @@ func (a *attempt) outcome(ctx context.Context, err error) (status notifier.Statu
 	case errors.Is(err, activity.ErrResultPending):
 		return notifier.StatusWaiting, reasonPending, nil
 	case temporal.IsCanceledError(cause) && (errors.Is(err, context.Canceled) || temporal.IsCanceledError(err)):
-		return notifier.StatusCanceled, history.ReasonOf(err), nil
+		return notifier.StatusCanceled, a.reasonOf(ctx, err), nil
 	}
 	f = faultOf(&a.call, err)
 	if f != nil && f.status != "" {
 		return f.status, f.reason, f
 	}
-	return notifier.StatusFailed, history.ReasonOf(err), f
+	if f != nil {
+		err = temporal.NewApplicationError(history.ReasonOf(err), f.errType)
+	}
+	return notifier.StatusFailed, a.reasonOf(ctx, err), f
 }
 
 // errorOf returns the error for Temporal after a fault. It is not wrapped: Temporal would lose its type, delay and

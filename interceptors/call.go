@@ -18,6 +18,7 @@ import (
 	"github.com/compozy/temporal-redis/internal/keys"
 	"github.com/compozy/temporal-redis/internal/temporalapi/activitytask"
 	"github.com/compozy/temporal-redis/internal/temporalapi/queuelimit"
+	"github.com/compozy/temporal-redis/internal/temporalapi/sdkside"
 	"github.com/compozy/temporal-redis/redisstate"
 )
 
@@ -52,11 +53,14 @@ func (c *call) priority() int {
 // usersCodeStarted is false for the plugin's own activities, since these may run any number of times.
 func (c *call) usersCodeStarted() bool { return c.codeStarted && !isOwn(c.info.ActivityType.Name) }
 
-// isFromServer reports whether a Temporal server has dispatched the attempt.
-func (c *call) isFromServer() bool {
+// hasClient is false in a test environment.
+func (c *call) hasClient() bool {
 	runID := cmp.Or(c.info.WorkflowExecution.RunID, c.info.ActivityRunID)
-	return runID != "" && !c.info.IsLocalActivity && !isOfTestEnvironment(runID)
+	return runID != "" && !isOfTestEnvironment(runID)
 }
+
+// isFromServer reports whether a Temporal server has dispatched the attempt.
+func (c *call) isFromServer() bool { return c.hasClient() && !c.info.IsLocalActivity }
 
 // mayAskForTime reports whether the attempt asks the Temporal server for more time and more attempts.
 func (c *call) mayAskForTime() bool {
@@ -174,6 +178,12 @@ func (c *call) checkAttemptsLeft() error {
 		return nil
 	}
 	return temporal.NewNonRetryableApplicationError("the activity has used all attempts that its retry policy allows", "", nil)
+}
+
+// reasonOf returns Event.Reason for an error of the attempt.
+func (c *call) reasonOf(ctx context.Context, err error) string {
+	showsAll := !c.hasClient() || sdkside.ClientShowsErrors(c.sdk.GetClient(ctx))
+	return c.worker.reasonOf(err, showsAll)
 }
 
 // policyError returns the error of an activity to which its policy cannot be applied.

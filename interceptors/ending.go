@@ -33,17 +33,17 @@ const (
 // endOfCode returns the end of a run whose code returned err, or an empty event if the run continues as new. A
 // timeout that the code returns is a failure. Only the server knows whether the run itself has timed out, and
 // whether a retry follows.
-func endOfCode(info *workflow.Info, err error) notifier.Event {
+func endOfCode(info *workflow.Info, err error, reasonOf func(error) string) notifier.Event {
 	switch {
 	case err == nil:
 		return notifier.Event{Status: notifier.StatusSuccess, Final: info.CronSchedule == ""}
 	case temporal.IsCanceledError(err):
-		return notifier.Event{Status: notifier.StatusCanceled, Reason: history.ReasonOf(err), Final: true}
+		return notifier.Event{Status: notifier.StatusCanceled, Reason: reasonOf(err), Final: true}
 	case workflow.IsContinueAsNewError(err):
 		return notifier.Event{}
 	}
 	mayRunAgain := info.CronSchedule != "" || info.RetryPolicy != nil
-	return notifier.Event{Status: notifier.StatusFailed, Reason: history.ReasonOf(err), Final: !mayRunAgain}
+	return notifier.Event{Status: notifier.StatusFailed, Reason: reasonOf(err), Final: !mayRunAgain}
 }
 
 // publishEnd publishes in the background how a run ended, and that its successor has started.
@@ -106,8 +106,11 @@ func findEnd(
 	}
 
 	end, nextRunID = history.EndOf(last)
+	if failure := last.GetWorkflowExecutionFailedEventAttributes().GetFailure(); failure.GetEncodedAttributes() != nil {
+		end.Reason = history.TypeOf(temporal.GetDefaultFailureConverter().FailureToError(failure))
+	}
 	if end.Status == code.event.Status {
-		end.Reason = code.event.Reason // the text in history may be encrypted
+		end.Reason = code.event.Reason // the program's failure converter may have changed the text
 	}
 	return end, nextRunID
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/compozy/temporal-redis/internal/connection/backoff"
 	"github.com/compozy/temporal-redis/internal/telemetry"
 	"github.com/compozy/temporal-redis/internal/temporalapi/activitytask"
+	"github.com/compozy/temporal-redis/internal/temporalapi/history"
 	"github.com/compozy/temporal-redis/internal/temporalapi/holdsweep"
 	"github.com/compozy/temporal-redis/internal/temporalapi/sdkside"
 	"github.com/compozy/temporal-redis/internal/waitlist"
@@ -129,6 +130,16 @@ func (w *workerInterceptor) publisherFor(namespace string) notifier.Publisher {
 		return nil
 	}
 	return w.host.Publisher()
+}
+
+// reasonOf returns Event.Reason for an error: its text if history shows that too, else its type. showsAll is true if the
+// client has the SDK's failure converter, without encoding.
+func (w *workerInterceptor) reasonOf(err error, showsAll bool) string {
+	host, knowsConverters := w.host.(interface{ ShowsError(error) bool })
+	if showsAll || (knowsConverters && host.ShowsError(err)) {
+		return history.ReasonOf(err)
+	}
+	return history.TypeOf(err)
 }
 
 // hasRoomToWait reports whether one more attempt may wait for Redis.

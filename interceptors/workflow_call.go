@@ -114,7 +114,7 @@ func (c *activityCall) publishResult(ctx workflow.Context) {
 	_, err := result.GetValueAndError()
 	ev := c.event
 	ev.Final = true
-	ev.Status, ev.Reason = observedStatus(err)
+	ev.Status, ev.Reason = observedStatus(err, c.run.reasonOf)
 	c.run.publish(ctx, ev)
 }
 

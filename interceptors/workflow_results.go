@@ -7,7 +7,6 @@ import (
 	"go.temporal.io/sdk/temporal"
 	"go.temporal.io/sdk/workflow"
 
-	"github.com/compozy/temporal-redis/internal/temporalapi/history"
 	"github.com/compozy/temporal-redis/notifier"
 )
 
@@ -101,17 +100,17 @@ func (o *resultObserver) publishResult(ctx workflow.Context, call *activityCall)
 }
 
 // observedStatus returns the status of a task whose activity returned err.
-func observedStatus(err error) (status notifier.Status, reason string) {
+func observedStatus(err error, reasonOf func(error) string) (status notifier.Status, reason string) {
 	if err == nil {
 		return notifier.StatusSuccess, ""
 	}
 	if temporal.IsCanceledError(err) {
-		return notifier.StatusCanceled, history.ReasonOf(err)
+		return notifier.StatusCanceled, reasonOf(err)
 	}
 	if timeout := timeoutOf(err); timeout != nil {
 		return notifier.StatusTimedOut, timeout.Message()
 	}
-	return notifier.StatusFailed, history.ReasonOf(err)
+	return notifier.StatusFailed, reasonOf(err)
 }
 
 // serversTimeout is, like TimedOut, the type of an ApplicationError with which workers before version 0.4

@@ -71,7 +71,7 @@ func (i *workflowInbound) ExecuteWorkflow(ctx workflow.Context, in *interceptor.
 	i.results.publishReady(ctx) // before the end of the run
 	announce := func(ctx workflow.Context) {
 		if !workflow.IsReplaying(ctx) {
-			publishEnd(i.worker, info, codeEnd{how: codeReturned, event: endOfCode(info, err)})
+			publishEnd(i.worker, info, codeEnd{how: codeReturned, event: endOfCode(info, err, i.reasonOf)})
 		}
 	}
 	if around := scopeOf(ctx).outermost(); around != nil && !around.hasEnded { // of a program's interceptor; its release may take long
@@ -96,6 +96,14 @@ func (i *workflowInbound) publish(ctx workflow.Context, ev notifier.Event) {
 		ev.ParentID = parentOf(&i.worker.options, info)
 	}
 	publish(context.Background(), &i.worker.options, i.worker.publisherFor(info.Namespace), ev)
+}
+
+// reasonOf returns Event.Reason for an error that the run sees or returns.
+//
+//workflowcheck:ignore
+func (i *workflowInbound) reasonOf(err error) string {
+	showsAll := isOfTestEnvironment(i.info.WorkflowExecution.RunID) || sdkside.WorkflowShowsErrors(i.sdk)
+	return i.worker.reasonOf(err, showsAll)
 }
 
 // await waits for a condition, also after a cancellation. The program's interceptors do not see it, and add no timer.

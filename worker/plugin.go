@@ -17,6 +17,7 @@ import (
 	"github.com/compozy/temporal-redis/activities"
 	"github.com/compozy/temporal-redis/interceptors"
 	"github.com/compozy/temporal-redis/internal/temporalapi/activitytask"
+	"github.com/compozy/temporal-redis/internal/temporalapi/history"
 	"github.com/compozy/temporal-redis/internal/temporalapi/payloads"
 	"github.com/compozy/temporal-redis/internal/temporalapi/queuelimit"
 	"github.com/compozy/temporal-redis/redisstate"
@@ -49,6 +50,7 @@ type Plugin struct {
 	onClient          atomic.Bool // a client has the plugin
 	warnedOfPlainText sync.Once
 	sweeps            sweeps
+	failures          history.Converters
 
 	mu              sync.Mutex // guards the fields below
 	rt              *runtime   // nil before the first use, and after Close

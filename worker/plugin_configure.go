@@ -62,7 +62,8 @@ func (p *Plugin) ConfigureClient(_ context.Context, o client.PluginConfigureClie
 func (p *Plugin) NewClient(
 	ctx context.Context, o client.PluginNewClientOptions, next func(context.Context, client.PluginNewClientOptions) error,
 ) error {
-	if o.FromExisting != nil { // the new client shares a connection that may lack our gRPC interceptors
+	p.failures.Add(o.ClientOptions.FailureConverter) // only now, since a later plugin may have set it
+	if o.FromExisting != nil {                       // the new client shares a connection that may lack our gRPC interceptors
 		p.useTemporal("", o.FromExisting.WorkflowService())
 	}
 	return next(ctx, o)

@@ -57,11 +57,14 @@ func ReasonOf(err error) string {
 	if err == nil {
 		return ""
 	}
-	text := err.Error()
+	return excerpt.Line(WithoutQueries(textOf(err)), maxReasonBytes)
+}
+
+func textOf(err error) string {
 	if app, ok := errors.AsType[*temporal.ApplicationError](err); ok {
-		text = app.Message()
+		return app.Message()
 	}
-	return excerpt.Line(WithoutQueries(text), maxReasonBytes)
+	return err.Error()
 }
 
 // WithoutQueries removes the query strings from the URLs in an error's text.

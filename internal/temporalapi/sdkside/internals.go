@@ -69,8 +69,9 @@ func field(v reflect.Value, name string) reflect.Value {
 		return reflect.Value{}
 	}
 	found, ok := v.Type().FieldByName(name)
-	if !ok || len(found.Index) > 1 {
+	if !ok {
 		return reflect.Value{}
 	}
-	return v.Field(found.Index[0])
+	value, _ := v.FieldByIndexErr(found.Index) // zero behind a nil pointer
+	return value
 }

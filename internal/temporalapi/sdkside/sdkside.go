@@ -7,8 +7,8 @@
 //
 // If only the worker has the plugin, the client's interceptors are between First and the SDK.
 //
-// internals.go relies on details that the SDK does not document. The tests of a program's interceptors in
-// internal/e2e cover them, and `make versions` runs those on the newest SDK.
+// internals.go and failures.go rely on details that the SDK does not document. TestOwnInterceptor* and
+// TestEventsShowNoMoreOfAnErrorThanHistory in internal/e2e cover them, and `make versions` runs those on the newest SDK.
 package sdkside
 
 import (

@@ -1,0 +1,71 @@
+package history
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync/atomic"
+
+	"go.temporal.io/sdk/converter"
+	"go.temporal.io/sdk/temporal"
+
+	"github.com/compozy/temporal-redis/internal/excerpt"
+)
+
+// Converters knows a program's own failure converters that leave ordinary texts in history. The zero value is ready
+// for use, and safe for concurrent use.
+type Converters struct {
+	anyHides atomic.Bool
+	own      atomic.Pointer[converter.FailureConverter] // the last one
+}
+
+// Add notes the converter of a client, which may be nil.
+func (c *Converters) Add(of converter.FailureConverter) {
+	_, isOfSDK := of.(*temporal.DefaultFailureConverter)
+	switch {
+	case of == nil:
+	case !shows(of, errors.New("temporal-redis checks whether this text is hidden")):
+		c.anyHides.Store(true)
+	case !isOfSDK:
+		c.own.Store(&of)
+	}
+}
+
+// Show reports whether such a converter is known to leave the text of this error in history. It may hide only some.
+func (c *Converters) Show(err error) bool {
+	own := c.own.Load()
+	return own != nil && !c.anyHides.Load() && shows(*own, err)
+}
+
+func shows(c converter.FailureConverter, err error) bool {
+	defer func() { _ = recover() }() // the SDK's converter panics if its codec fails
+	for failure := c.ErrorToFailure(err); failure != nil; failure = failure.GetCause() {
+		if strings.Contains(failure.GetMessage(), textOf(err)) {
+			return true
+		}
+	}
+	return false
+}
+
+// TypeOf returns Event.Reason for an error whose text is hidden: its type, as history has it.
+func TypeOf(err error) string {
+	if app, ok := errors.AsType[*temporal.ApplicationError](err); ok {
+		return cmp.Or(excerpt.Line(app.Type(), maxReasonBytes), "error")
+	}
+	switch {
+	case temporal.IsCanceledError(err), errors.Is(err, context.Canceled):
+		return "canceled"
+	case temporal.IsPanicError(err):
+		return "PanicError"
+	case temporal.IsTimeoutError(err):
+		return "TimeoutError"
+	}
+	name := fmt.Sprintf("%T", err)
+	name = name[strings.LastIndex(name, ".")+1:]
+	if name == "errorString" { // of errors.New, for which history has no type
+		return "error"
+	}
+	return name
+}
