@@ -137,7 +137,7 @@ func TestWaitersStartByPriorityThenByAge(t *testing.T) {
 }
 
 // The lock is stuck at first, so the delays are far too long for the quick jobs that follow.
-func TestWaitersWhoseTurnIsFarOffWaitInTemporal(t *testing.T) {
+func TestUndocumented_WaitersWhoseTurnIsFarOffWaitInTemporal(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
 	s := newSetup(t, redistest.Shared(t).URL())

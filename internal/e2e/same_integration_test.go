@@ -291,7 +291,7 @@ func (o *observed) behave(ctx context.Context, does string, info activity.Info) 
 // lock.
 //
 // Promise: While Redis answers, an activity behaves as on a worker without the plugin
-func TestActivitiesBehaveAsWithoutThePlugin(t *testing.T) {
+func TestUndocumented_ActivitiesBehaveAsWithoutThePlugin(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
 	r := rand.New(rand.NewPCG(seed.Get(), 0))

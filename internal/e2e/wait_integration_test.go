@@ -34,7 +34,7 @@ func timeLeft(ctx context.Context) time.Duration {
 }
 
 // Promise: An outage uses none of your attempts and time-outs
-func TestWaitTakesNeitherTimeNorSlot(t *testing.T) {
+func TestUndocumented_WaitTakesNeitherTimeNorSlot(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
 	s := newCuttable(t)
@@ -76,7 +76,7 @@ func TestWaitTakesNeitherTimeNorSlot(t *testing.T) {
 }
 
 // Promise: Activities that wait take no slot
-func TestWaitFreesSlotsOfAProgramsTuner(t *testing.T) {
+func TestUndocumented_WaitFreesSlotsOfAProgramsTuner(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
 	s := newCuttable(t)
@@ -196,7 +196,7 @@ func (s *tries) want(t *testing.T, want ...string) {
 	}
 }
 
-func TestWaitEndsWithAnAttemptThatDoesNotCount(t *testing.T) {
+func TestUndocumented_WaitEndsWithAnAttemptThatDoesNotCount(t *testing.T) {
 	t.Parallel()
 	for _, bound := range []int32{2, unlimited} {
 		t.Run(fmt.Sprint("MaximumAttempts ", bound), func(t *testing.T) {

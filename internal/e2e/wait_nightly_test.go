@@ -34,7 +34,7 @@ import (
 )
 
 // Promise: Calls of the plugin's stores in your activity wait for Redis, and get more time
-func TestWaitInTheCodeGetsMoreTime(t *testing.T) {
+func TestUndocumented_WaitInTheCodeGetsMoreTime(t *testing.T) {
 	t.Parallel()
 	for name, begin := range map[string]func(*faultproxy.Proxy){
 		"Redis is gone": (*faultproxy.Proxy).ResetCommands,
@@ -59,7 +59,7 @@ func TestWaitInTheCodeGetsMoreTime(t *testing.T) {
 
 // The first attempt waits, and then runs into its timeout. The second has the options that the activity had
 // before: the configured ones, or those that an operator has set during the wait.
-func TestWaitLeavesTheNextAttemptItsOptions(t *testing.T) {
+func TestUndocumented_WaitLeavesTheNextAttemptItsOptions(t *testing.T) {
 	t.Parallel()
 	for name, want := range map[string]time.Duration{"the configured": tight, "an operator's": tight + time.Second} {
 		t.Run(name, func(t *testing.T) {
@@ -133,7 +133,7 @@ func TestWaitForALockCountsAgainstScheduleToCloseOnly(t *testing.T) {
 // The outage is longer than schedule-to-close, after which the server retries no attempt that fails.
 //
 // Promise: A worker that stops, or that alone has no Redis, hands its waiting activities to others
-func TestWaitResumesOnAnotherWorker(t *testing.T) {
+func TestUndocumented_WaitResumesOnAnotherWorker(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {
 		holdFor time.Duration

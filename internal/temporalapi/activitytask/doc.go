@@ -57,18 +57,18 @@
 //
 // # What depends on undocumented behavior
 //
-// The requests about options are in public preview. The tests named here are in internal/e2e; run them with
-// `make versions` before you support another server or SDK.
+// The requests about options are in public preview. The tests named here are one suite in internal/e2e, with the
+// prefix TestUndocumented_. Run it with `make versions` before you support another server or SDK.
 //
-//	new timeouts apply to the running attempt (the         TestWaitTakesNeitherTimeNorSlot,
-//	documentation says: to the next)                       TestWaitInTheCodeGetsMoreTime
-//	an update of no field returns the options              TestWaitLeavesTheNextAttemptItsOptions
-//	the server keeps the nanoseconds of a timeout          TestWaitEndsWithAnAttemptThatDoesNotCount
-//	a paused activity is retried after schedule-to-close   TestWaitResumesOnAnotherWorker
-//	an update replaces the delay of a pending retry        TestWaitersWhoseTurnIsFarOffWaitInTemporal
-//	the SDK takes its deadline from the poll's response,   TestActivitiesBehaveAsWithoutThePlugin
+//	new timeouts apply to the running attempt (the         WaitTakesNeitherTimeNorSlot,
+//	documentation says: to the next)                       WaitInTheCodeGetsMoreTime
+//	an update of no field returns the options              WaitLeavesTheNextAttemptItsOptions
+//	the server keeps the nanoseconds of a timeout          WaitEndsWithAnAttemptThatDoesNotCount
+//	a paused activity is retried after schedule-to-close   WaitResumesOnAnotherWorker
+//	an update replaces the delay of a pending retry        WaitersWhoseTurnIsFarOffWaitInTemporal
+//	the SDK takes its deadline from the poll's response,   ActivitiesBehaveAsWithoutThePlugin
 //	and derives its context from a propagator's
-//	the SDK reserves a slot before it polls                TestWaitFreesSlotsOfAProgramsTuner
+//	the SDK reserves a slot before it polls                WaitFreesSlotsOfAProgramsTuner
 //
 // # Files
 //
