@@ -68,9 +68,12 @@ old_temporal=$(oldest_temporal)
 workspace=$(newest_libraries)
 
 flags=(-count=1 -tags integration -parallel 8)
-tests=(scripts/tests.sh "${flags[@]}")
+# The suite of Temporal's undocumented behavior runs by itself, since some of its tests are nightly ones.
+suite=^TestUndocumented_
+undocumented=(go test -vet=off -count=1 -tags integration,nightly -parallel 8 -run "$suite" ./internal/e2e)
+tests=(scripts/tests.sh "${flags[@]}" -skip "$suite")
 if [ $# -gt 0 ]; then
-	tests=(go test "${flags[@]}" "$@")
+	tests=(go test "${flags[@]}" -skip "$suite" "$@")
 fi
 
 # The tests start the redis-server that is first on PATH.
@@ -86,7 +89,10 @@ test_on() {
 	versions="$("$dir/path/redis-server" --version | cut -d ' ' -f 1-3), $("$2" --version)"
 	versions+=$(GOWORK=$3 go list -m -f $'\t{{.Path}} {{.Version}}' $LIBRARIES | sed '1s/^/\n/')
 	echo "== $versions"
-	if GOWORK=$3 TEMPORAL_REDIS_TEST_TEMPORAL_CLI=$2 .build/testservers "${tests[@]}"; then
+	local run=(env GOWORK="$3" TEMPORAL_REDIS_TEST_TEMPORAL_CLI="$2" .build/testservers) passed=true
+	"${run[@]}" "${tests[@]}" || passed=false
+	"${run[@]}" "${undocumented[@]}" || passed=false
+	if $passed; then
 		summary+="ok      $versions"$'\n'
 	else
 		summary+="FAILED  $versions"$'\n'
