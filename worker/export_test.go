@@ -1,6 +1,10 @@
 package worker
 
-import "github.com/compozy/temporal-redis/redisstate"
+import (
+	"context"
+
+	"github.com/compozy/temporal-redis/redisstate"
+)
 
 const ReadyTimeout = readyTimeout
 
@@ -24,8 +28,5 @@ func (p *Plugin) Workers() int {
 	return len(p.workers)
 }
 
-// Enter uses Redis, as an interceptor does, until leave is called.
-func (p *Plugin) Enter() (leave func(), err error) {
-	_, leave, err = workerHost{plugin: p}.Enter()
-	return leave, err
-}
+// GoEnding runs a query for how a workflow ended.
+func (p *Plugin) GoEnding(query func(context.Context)) { workerHost{plugin: p}.GoEnding(query) }

@@ -137,14 +137,10 @@ func TestStop_waits_for_the_ends_of_workflows(t *testing.T) {
 	t.Parallel()
 	plugin := newPlugin(t, optionsFor(mini.Start(t).Addr()))
 	w := startWorker(t, plugin)
-	leave, err := plugin.Enter()
-	if err != nil {
-		t.Fatal(err)
-	}
 	var endIsKnown atomic.Bool
-	time.AfterFunc(50*time.Millisecond, func() {
+	plugin.GoEnding(func(context.Context) {
+		<-time.After(50 * time.Millisecond)
 		endIsKnown.Store(true)
-		leave()
 	})
 
 	w.stop()
