@@ -28,13 +28,21 @@
 //	classify the outcome                                                  attempt.go, faults.go
 //	requeue the attempt if it could not start                             requeuer.go
 //
-// In the workflow, workflow_schedule.go writes the header, workflow_results.go publishes the results of activities, and ending.go how
-// the run ended.
+// # In the workflow
 //
-// RunLocked and RunLimited hold a lock or a permit across a workflow's steps. workflow_runlocked.go schedules an activity that
-// waits as above and leaves its lease in Redis as a hold, and another one that releases it. holdkeeper.go has their
-// steps, and the check before the code of each activity in between. workflow_holdinside.go and holdcanceled.go make the release
-// wait for what the function has started.
+// The files with the prefix workflow_ have to replay the histories of all releases. A call of an activity takes this way:
+//
+//	reject it or write its header, and track it in its holds    workflow_schedule.go, workflow_call.go
+//	the program's own interceptors
+//	correct the header, and note the SDK's future               workflow_send.go
+//	publish its result                                          workflow_results.go
+//
+// ending.go publishes how the run ended.
+//
+// RunLocked and RunLimited hold a lock or a permit across a workflow's steps. workflow_runlocked.go schedules an activity
+// that waits as above and leaves its lease in Redis as a hold, and another one that releases it. holdkeeper.go has their
+// steps, and the check before the code of each activity in between. workflow_holdinside.go, workflow_holdnested.go and
+// holdcanceled.go make the release wait for what the function has started.
 //
 // # Where work waits
 //
