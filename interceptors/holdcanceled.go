@@ -87,7 +87,11 @@ func (w *waiter) waitForCanceled(ctx context.Context) error {
 	isCanceledItself := false
 	err := w.worker.cancellations.Await(bounded, w.watcher, func(open []activitytask.Canceled) bool {
 		isCanceledItself = slices.ContainsFunc(open, func(a activitytask.Canceled) bool { return a.ID == w.info.ActivityID })
-		return isCanceledItself || !slices.ContainsFunc(open, w.comesAfter)
+		if isCanceledItself || !slices.ContainsFunc(open, w.comesAfter) {
+			return true
+		}
+		w.spans.note(ctx, subjectCanceled, w.requeuer.arrived)
+		return false
 	})
 	for isCanceledItself && ctx.Err() == nil {
 		w.awaitCancellation(ctx)

@@ -25,8 +25,9 @@ type waitSubject struct {
 }
 
 var (
-	subjectRedis = waitSubject{span: telemetry.SpanRedisWait}
-	subjectSlot  = waitSubject{span: telemetry.SpanSlotWait}
+	subjectRedis    = waitSubject{span: telemetry.SpanRedisWait}
+	subjectSlot     = waitSubject{span: telemetry.SpanSlotWait}
+	subjectCanceled = waitSubject{span: telemetry.SpanLockWait} // a canceled activity still uses the hold
 )
 
 func subjectOf(why blocker) waitSubject {
