@@ -4,6 +4,7 @@ import (
 	"reflect"
 
 	"go.temporal.io/sdk/client"
+	"go.temporal.io/sdk/temporal"
 )
 
 // The SDK gives the plugin of a worker no access to the client's failure converter. These functions read its fields,
@@ -16,6 +17,12 @@ func ClientShowsErrors(c client.Client) bool { return showsErrors(reflect.ValueO
 func WorkflowShowsErrors(sdk Outbound) bool { return showsErrors(field(reflect.ValueOf(sdk), "env")) }
 
 func showsErrors(owner reflect.Value) bool {
-	encodes := field(field(owner, "failureConverter"), "encodeCommonAttributes")
+	converter := field(owner, "failureConverter")
+	isSDKs := converter.Kind() == reflect.Interface && !converter.IsNil() &&
+		converter.Elem().Type() == reflect.TypeFor[*temporal.DefaultFailureConverter]()
+	if !isSDKs { // also one that embeds the SDK's, and so has its fields
+		return false
+	}
+	encodes := field(converter, "encodeCommonAttributes")
 	return encodes.Kind() == reflect.Bool && !encodes.Bool()
 }
