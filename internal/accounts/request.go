@@ -100,45 +100,6 @@ func bodyOf(r *http.Request) body {
 	return b
 }
 
-// credentialHeaders select the account at some service. The list is fixed, because a header that changes with each
-// request, such as a signature, would give each request an account of its own.
-var credentialHeaders = []string{
-	"X-Api-Key", "Api-Key", "X-Goog-Api-Key", "Openai-Organization", "Openai-Project",
-	"Private-Token", "X-Auth-Token", "X-Auth-Key", "Ocp-Apim-Subscription-Key", "Stripe-Account", "X-Shopify-Access-Token",
-}
-
-// credentialOf returns all that tells a service whose request this is. It is secret.
-func credentialOf(r *http.Request) string {
-	parts := []string{signerOf(r.Header.Get("Authorization")), r.URL.Query().Get("key")}
-	for _, name := range credentialHeaders {
-		parts = append(parts, r.Header.Get(name))
-	}
-	return strings.Join(parts, "\n")
-}
-
-var (
-	oauth1Consumer = regexp.MustCompile(`oauth_consumer_key="[^"]*"`)
-	oauth1Token    = regexp.MustCompile(`oauth_token="[^"]*"`)
-)
-
-// signerOf returns the part of an Authorization header that stays the same from request to request.
-func signerOf(authorization string) string {
-	if _, scope, isOfAWS := strings.Cut(authorization, " Credential="); isOfAWS {
-		keyID, _, _ := strings.Cut(scope, "/")
-		return keyID
-	}
-	if strings.HasPrefix(authorization, "OAuth ") && oauth1Consumer.MatchString(authorization) {
-		return oauth1Consumer.FindString(authorization) + oauth1Token.FindString(authorization)
-	}
-	return authorization
-}
-
-// isDenial reports whether a status may mean that the token or the signature of a request has expired.
-func isDenial(r *http.Request, status int) bool {
-	isOfAWS := strings.HasPrefix(r.Header.Get("Authorization"), "AWS4-")
-	return status == http.StatusUnauthorized || (status == http.StatusForbidden && isOfAWS)
-}
-
 // longestName bounds the names that come from requests and responses.
 const longestName = 80
 

@@ -1,0 +1,83 @@
+package accounts
+
+import (
+	"net/http"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// credentialHeaders select the account at some service.
+var credentialHeaders = []string{
+	"X-Api-Key", "Api-Key", "X-Goog-Api-Key", "Openai-Organization", "Openai-Project",
+	"Private-Token", "X-Auth-Token", "X-Auth-Key", "Ocp-Apim-Subscription-Key", "Stripe-Account", "X-Shopify-Access-Token",
+}
+
+// credentialOf returns all that tells a service whose request this is. It is secret.
+func credentialOf(r *http.Request) string {
+	query := r.URL.Query()
+	parts := []string{signerOf(r.Header.Get("Authorization")), query.Get("key")}
+	for _, name := range credentialHeaders {
+		parts = append(parts, r.Header.Get(name))
+	}
+	if strings.Join(parts, "") == "" {
+		parts = slices.Concat(parts, likelyCredentials(r.Header), likelyCredentials(query))
+	}
+	return strings.Join(parts, "\n")
+}
+
+// likelyCredentials returns the headers or parameters that have the names of credentials, with their values.
+func likelyCredentials(fields map[string][]string) (all []string) {
+	for name, values := range fields {
+		if value := strings.Join(values, ","); value != "" && namesCredential(name) {
+			all = append(all, strings.ToLower(name)+"="+signerOf(value))
+		}
+	}
+	slices.Sort(all)
+	return all
+}
+
+var (
+	nameWord = regexp.MustCompile(`[A-Z]*[a-z]+|[A-Z]+`)
+	// credentialName matches the words of a name, in lower case and joined by hyphens.
+	credentialName = regexp.MustCompile(`(key|token|secret|password|credentials?|auth|authorization|authentication|jwt|` +
+		`(app|application|client|key)-?id)$`)
+	// changingName matches those whose values belong to a request or its data. Each value would get its own account.
+	changingName = regexp.MustCompile(`idempoten|dedup|csrf|xsrf|forgery|authenticity|verif|captcha|nonce|signature|websocket|` +
+		`pag(e|ing|ination)-?(key|token)|continu|cursor|(^|-)(` +
+		`next|prev|previous|start|end|last|after|before|from|to|since|min|max|skip|offset|marker|scroll|seek|resume|resumption|` +
+		`sync|delta|change|request|trace|correlation|transaction|operation|retry|unique|lock|lease|upload|task|job|device|` +
+		`sort|order|group|filter|search|query|lookup|partition|row|range|hash|shard|routing|primary|foreign|cache|surrogate|` +
+		`object|item|record|resource|file|issue|message|event|meta|tag|field|encryption)(-|key|token)`)
+)
+
+func namesCredential(name string) bool {
+	words := strings.ToLower(strings.Join(nameWord.FindAllString(name, -1), "-"))
+	if words == "proxy-authorization" || !credentialName.MatchString(words) {
+		return false
+	}
+	return strings.Contains(words, "api-key") || !changingName.MatchString(words)
+}
+
+var (
+	oauth1Consumer = regexp.MustCompile(`oauth_consumer_key="[^"]*"`)
+	oauth1Token    = regexp.MustCompile(`oauth_token="[^"]*"`)
+)
+
+// signerOf returns the part of an Authorization header that stays the same from request to request.
+func signerOf(authorization string) string {
+	if _, scope, isOfAWS := strings.Cut(authorization, " Credential="); isOfAWS {
+		keyID, _, _ := strings.Cut(scope, "/")
+		return keyID
+	}
+	if strings.HasPrefix(authorization, "OAuth ") && oauth1Consumer.MatchString(authorization) {
+		return oauth1Consumer.FindString(authorization) + oauth1Token.FindString(authorization)
+	}
+	return authorization
+}
+
+// isDenial reports whether a status may mean that the token or the signature of a request has expired.
+func isDenial(r *http.Request, status int) bool {
+	isOfAWS := strings.HasPrefix(r.Header.Get("Authorization"), "AWS4-")
+	return status == http.StatusUnauthorized || (status == http.StatusForbidden && isOfAWS)
+}
