@@ -29,14 +29,16 @@ import (
 // Give each request the context of its activity. Other requests, and those in a test environment,
 // go straight to Base. The zero value is ready to use, and safe for concurrent use.
 type Transport struct {
-	// Base sends the requests. Defaults to [http.DefaultTransport].
+	// Base sends the requests. It should not retry, since that hides rejections. Defaults
+	// to [http.DefaultTransport].
 	Base http.RoundTripper
 	// MaxWait is the longest that a request may wait in total. If the provider asks for a longer wait
 	// than is left, your code gets its response immediately. Defaults to 5 minutes.
 	MaxWait time.Duration
 	// Account returns a name that takes the place of the request's credential. Use it for
-	// credentials that rotate, for several keys that share their limits, or to keep apart the limits
-	// of one key. Hosts and models stay apart. It must not read the body. Defaults to the credential, as does a result of "".
+	// credentials that rotate or are in the path, for several keys that share their limits, or to keep
+	// apart the limits of one key. Hosts and models stay apart. It must not read the body.
+	// Defaults to the credential, as does a result of "".
 	Account func(*http.Request) string
 }
 
@@ -44,3 +46,7 @@ type Transport struct {
 func (t *Transport) RoundTrip(request *http.Request) (*http.Response, error) {
 	return accounts.Transport(*t).RoundTrip(request)
 }
+
+// CloseIdleConnections closes the idle connections of Base, if it has that method.
+// [http.Client.CloseIdleConnections] calls it.
+func (t *Transport) CloseIdleConnections() { accounts.Transport(*t).CloseIdleConnections() }

@@ -45,3 +45,21 @@ func TestTransport_passes_requests_through_in_the_test_environments(t *testing.T
 		t.Errorf("the provider got %d calls; want 2", n)
 	}
 }
+
+// pool is a transport that counts how often its idle connections were closed.
+type pool struct {
+	http.RoundTripper
+	closed int
+}
+
+func (p *pool) CloseIdleConnections() { p.closed++ }
+
+func TestTransport_closes_the_idle_connections_of_its_base(t *testing.T) {
+	t.Parallel()
+	base := new(pool)
+	client := http.Client{Transport: &temporalredis.Transport{Base: base}}
+	client.CloseIdleConnections()
+	if base.closed != 1 {
+		t.Errorf("they were closed %d times; want once", base.closed)
+	}
+}

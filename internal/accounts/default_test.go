@@ -18,6 +18,7 @@ func TestTransport_can_be_the_default_transport(t *testing.T) {
 		"and in the client": {asDefault: Transport{}, ofClient: Transport{}},
 	} {
 		http.DefaultTransport = c.asDefault
+		Transport{}.CloseIdleConnections() // it must not recurse either
 		p := newProcess(t, newMemoryStore())
 		for _, r := range []*http.Request{
 			httptest.NewRequestWithContext(t.Context(), http.MethodGet, api.URL, nil),

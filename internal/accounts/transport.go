@@ -45,6 +45,18 @@ func (t Transport) RoundTrip(request *http.Request) (*http.Response, error) {
 	return t.Base.RoundTrip(request)
 }
 
+// CloseIdleConnections closes those of Base, if it has that method.
+func (t Transport) CloseIdleConnections() {
+	base := t.Base
+	if base == nil {
+		base = initialDefault // any other kind of default may lead back to this Transport
+		if plain, isPlain := http.DefaultTransport.(*http.Transport); isPlain {
+			base = plain
+		}
+	}
+	(&http.Client{Transport: base}).CloseIdleConnections()
+}
+
 func (t Transport) send(request *http.Request, caller Caller) (*http.Response, error) {
 	arrived := time.Now()
 	var owner string
