@@ -18,6 +18,9 @@ type account struct {
 	replica *replica
 	line    line
 	routes  routes
+	probes  probes
+	relay   relay
+	latency latency
 
 	hasWarned atomic.Bool // of the present lack of credit
 
@@ -35,23 +38,39 @@ func (a *account) ask(t *ticket) (_ grant, askIn time.Duration) {
 	if !isFirst {
 		return grant{}, notFirst
 	}
+	if h.Length > 1 && a.replica.isSlow.Load() && a.hasRoomForAll(h) {
+		a.line.leave(t) // if the next waited for this round trip, Redis would set the pace
+	}
+	h.IsSuccessor = a.replica.hasGap() && a.relay.claim()
 	isGranted, s := a.replica.take(h)
 	if isGranted {
-		return grant{after: s, at: time.Now()}, 0
+		if s.isOutdated() {
+			a.replica.correct(correction{isOfSilence: true})
+		}
+		return grant{after: s, at: time.Now(), isSuccessor: h.IsSuccessor && s.Gap > 0}, 0
 	}
 	seconds, _ := s.delay(h, s.ahead(a.replica.registry.process, h))
 	return grant{}, min(max(durationOf(seconds), shortestPoll), longestPoll)
 }
 
-// usedUp returns the time until the reset of the windows that have no room for a request, or 0.
-func (a *account) usedUp(t *ticket) time.Duration {
+// hasRoomForAll reports whether nothing seems to hold back a line whose requests are like its first.
+func (a *account) hasRoomForAll(h head) bool {
 	s := a.replica.current()
-	return durationOf(s.usedUp(t.cost))
+	seconds, _ := s.delay(h, cost{}.plus(h.Cost, float64(h.Length+s.waiting())))
+	return seconds == 0
 }
 
 // correct learns from a response, and returns the state after it.
 func (a *account) correct(c correction) (verdict, state) {
 	v, after := a.replica.correct(c)
+	switch {
+	case c.grant == nil, c.isOfOtherLimit:
+	case c.isFreshSuccess():
+		a.latency.note(c.arrived.Sub(c.grant.at))
+		a.relay.free(c.grant.isSuccessor)
+	case c.isRejection && c.grant.isSuccessor:
+		a.relay.noteRejected()
+	}
 	a.line.wakeFirst()
 	lacksCredit := after.Code != ""
 	if hadWarned := a.hasWarned.Swap(lacksCredit); lacksCredit && !hadWarned {

@@ -10,7 +10,7 @@
 -- A stored value is the time of its state in µs, a space, and the state as JSON.
 local key, index = KEYS[1], KEYS[2]
 local id, ttl, initial, operation = ARGV[1], tonumber(ARGV[2]), ARGV[3], ARGV[4]
-local reserveShare, lowestUrgent, stagger, leeway = 0.1, 2, 0.2, 0.02
+local reserveShare, lowestUrgent, stagger, leeway, mostGapsAhead = 0.1, 2, 0.2, 0.02, 3
 local requests, units = 1, 4
 
 local time = redis.call('TIME')
@@ -88,7 +88,8 @@ local function mustWait(s, h, own, ahead)
 			return true
 		end
 	end
-	return s.pause > 0 or s.next + ahead[requests] * s.gap > 0
+	local skipsGap = h.is_successor and s.gap > 0
+	return s.pause > 0 or (not skipsGap and s.next + ahead[requests] * s.gap > 0)
 end
 
 local function take(s, process, h)
@@ -99,7 +100,7 @@ local function take(s, process, h)
 	end
 	s.lines[process] = nil
 	add(s.taken, own)
-	s.next = s.next + s.gap
+	s.next = math.min(s.next + s.gap, mostGapsAhead * s.gap)
 	for _, b in pairs(s.buckets) do
 		if missing(b, h.priority, own, {0, 0, 0, 0}) > 0 then
 			s.next = math.max(s.next, stagger)
@@ -119,7 +120,7 @@ local function swap(s, new)
 		local takenSince = math.max(s.taken[b.unit + 1] - new.taken[b.unit + 1], 0)
 		b.left = math.max(b.left - takenSince, 0)
 	end
-	new.version, new.taken, new.lines, new.next = s.version + 1, s.taken, s.lines, math.min(s.next, new.gap)
+	new.version, new.taken, new.lines, new.next = s.version + 1, s.taken, s.lines, math.min(s.next, mostGapsAhead * new.gap)
 	new.epoch = s.epoch
 	return true
 end

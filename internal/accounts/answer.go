@@ -12,10 +12,12 @@ import (
 
 // answer is what the transport reads from a response.
 type answer struct {
-	status  int
+	status  int       // 0 for a network error
 	arrived time.Time // on this machine's clock
 	gauges  []gauge
 	limit   string // the name of the limit, if the service has several
+	// isCached means that the headers are those of an earlier moment, so that there are no gauges.
+	isCached bool
 
 	// The rest is about rejections.
 	isRejection  bool
@@ -35,6 +37,9 @@ func readAnswer(response *http.Response) answer {
 	a := answer{status: response.StatusCode, arrived: time.Now()}
 	h := readHeaders(response.Header, a.arrived)
 	a.gauges, a.limit = h.gauges()
+	if a.isCached = h.isCached(); a.isCached {
+		a.gauges = nil
+	}
 	isEmpty := slices.ContainsFunc(a.gauges, func(g gauge) bool { return g.remaining < 1 })
 	a.gauges = slices.DeleteFunc(a.gauges, gauge.givesNoRate)
 	if !slices.Contains(rejections, a.status) {
@@ -48,6 +53,14 @@ func readAnswer(response *http.Response) answer {
 	a.retryAfter, a.code = cmp.Or(h.retryAfter(), p.retryDelay()), p.lackOfCredit()
 	return a
 }
+
+// isServerError reports whether the server or the network has failed.
+func (a answer) isServerError() bool {
+	return a.status == 0 || a.status >= http.StatusInternalServerError
+}
+
+// isFreshSuccess reports whether the provider itself has just served the request.
+func (a answer) isFreshSuccess() bool { return a.status/100 == 2 && !a.isCached }
 
 // mayHaveBeenExecuted reports whether a rejection can come after the work, as a gateway's does.
 func (a answer) mayHaveBeenExecuted() bool { return a.status == http.StatusServiceUnavailable }

@@ -23,6 +23,7 @@ type bucket struct {
 	IsEnforced      bool `json:"is_enforced,omitempty"`       // a request was rejected because it was empty
 	CountsMaxTokens bool `json:"counts_max_tokens,omitempty"` // a rejection has shown that
 	IsUnitless      bool `json:"is_unitless,omitempty"`       // its headers do not say what they count, as those of ordinary APIs
+	IsSizeless      bool `json:"is_sizeless,omitempty"`       // nor do they give a limit
 	Unreported      int  `json:"unreported,omitempty"`        // successes in a row whose headers lacked it
 }
 
@@ -43,6 +44,22 @@ const (
 
 // reserve is bounded by the refill, so that a limit for a day is used up, and so is a window.
 func (b bucket) reserve() float64 { return reserveShare * min(b.Size, 60*b.Rate) }
+
+// mayBeOfOnePath reports whether the bucket holds requests back, although their paths may have limits of their own.
+func (b bucket) mayBeOfOnePath() bool {
+	return b.IsSizeless && b.delay(lowestUrgent+1, cost{requests: 1}, cost{}) > 2*stagger
+}
+
+// isOverdue reports whether a window is still empty well after its reset, as it is while long calls are in flight.
+func (b bucket) isOverdue(now float64) bool {
+	return b.Kind == window && b.IsUnitless && b.Left < 1 && b.Valid == 0 && now > b.ResetAt+sameReset
+}
+
+// reopened returns a window that is full again.
+func (b bucket) reopened(now float64) bucket {
+	b.Left, b.Valid, b.IsClosed, b.ResetAt = b.Size, 0, false, now
+	return b
+}
 
 // missing returns how much a bucket lacks for a request with this priority and cost.
 func (b bucket) missing(priority int, own, ahead cost) float64 {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/compozy/temporal-redis/internal/connection/backoff"
@@ -40,7 +41,7 @@ type call struct {
 func newCall(t Transport, request *http.Request, d description, caller Caller, arrived time.Time) *call {
 	c := &call{description: d, transport: t, request: request, caller: caller, registry: caller.Accounts()}
 	turn := &ticket{priority: caller.Priority(), arrived: arrived, cost: d.cost, wake: make(chan struct{}, 1)}
-	c.wait = wait{ticket: turn, caller: caller, giveUp: arrived.Add(t.MaxWait)}
+	c.wait = wait{ticket: turn, caller: caller, giveUp: arrived.Add(t.MaxWait), timeout: timeLeft(request.Context())}
 	c.home = c.use(d.key)
 	c.account = c.home
 	return c
@@ -68,6 +69,9 @@ func (c *call) sendUntilAccepted() (*http.Response, error) {
 		c.registry.metrics.sent(c.key.host)
 		response, err := c.transport.Base.RoundTrip(c.request)
 		if err != nil {
+			if c.request.Context().Err() == nil { // otherwise the provider may be working on it
+				c.learn(answer{arrived: time.Now()}, g)
+			}
 			discard(c.rejection)
 			return nil, err
 		}
@@ -156,6 +160,9 @@ func (c *call) learn(a answer, g grant) (verdict, state) {
 		}
 		c.route(a.limit)
 		news.grant = nil
+	}
+	if slices.ContainsFunc(a.gauges, func(g gauge) bool { return g.isSizeless() && g.remaining < 1 }) {
+		c.account.probes.try(c.request) // this path needs no probe
 	}
 	v, after := c.account.correct(news)
 	if a.isRejection {

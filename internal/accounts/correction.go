@@ -2,18 +2,20 @@ package accounts
 
 import (
 	"maps"
-	"net/http"
 	"slices"
 	"time"
 )
 
-// suspect is the number of rejections after which those of a request say nothing more about its account.
+// suspect is the number of rejections after which those of a request no longer pause its account.
 const suspect = 3
 
 // grant is the permission to send a request.
 type grant struct {
 	after state     // the account, just after the request was charged
 	at    time.Time // on this machine's clock
+
+	isSuccessor bool // see relay
+	isProbe     bool // see probes; it was not charged
 }
 
 // correction is what one response says about its account.
@@ -26,6 +28,8 @@ type correction struct {
 	maxWait  time.Duration // nothing in it holds requests back for longer
 	// isOfOtherLimit is for the account of requests whose limit is not known yet. It only learns that the service responds.
 	isOfOtherLimit bool
+	// isOfSilence has no response; see state.catchUp.
+	isOfSilence bool
 }
 
 // verdict is what a correction has found out about a rejection.
@@ -38,25 +42,34 @@ type verdict struct {
 
 // apply corrects the copy of an account.
 func (c correction) apply(s *state) verdict {
+	defer s.setGap()
+	if c.isOfSilence {
+		s.catchUp()
+		return verdict{}
+	}
 	granted := c.granted(s)
 	v := c.correctBuckets(s, &granted)
 	v.isAccounts = v.isAccounts || c.code != ""
 	s.IsDenied = c.isDenial
 
 	isSincePause := granted.Pace.Pauses == s.Pace.Pauses
-	if c.isRejection {
-		c.reject(s, &granted, v, isSincePause)
-	} else {
-		s.Pace.accept(isSincePause, sending{s.Taken[requests], s.Clock})
+	sent := sending{min(granted.Taken[requests], s.Taken[requests]), granted.Clock}
+	switch {
+	case c.isRejection:
+		c.reject(s, sent, v, isSincePause)
+	case c.isServerError():
+		s.Pace.fail(sent, excused)
+		s.Pace.IsOpen = s.Pace.IsOpen || s.Pace.Pauses == 0 // any response ends the first stagger
+	default:
+		s.Pace.accept(isSincePause)
+		s.Pace.advance(s.latest(), s.latest())
 		if isSincePause {
 			s.Code, s.StalledAt = "", 0
 		}
 	}
 	if c.isOfOtherLimit {
-		s.Pace.scout()
+		s.Pace.scout(sent)
 	}
-	s.Gap = s.Pace.gap()
-	s.Next = min(s.Next, max(s.Gap, 0))
 	return v
 }
 
@@ -69,7 +82,7 @@ func (c correction) granted(s *state) state {
 }
 
 func (c correction) correctBuckets(s, granted *state) (v verdict) {
-	if c.status < http.StatusMultipleChoices { // errors often come from a proxy, which has no gauges
+	if c.isFreshSuccess() { // errors often come from a proxy, which has no gauges
 		maps.DeleteFunc(s.Buckets, func(name string, b bucket) bool { return b.Valid == 0 && !b.IsUnitless && !c.reports(name) })
 	}
 	c.noteMixedLimits(s)
@@ -95,7 +108,7 @@ func (c correction) correctBuckets(s, granted *state) (v verdict) {
 			sentAt: sentAt, arrivedAt: arrivedAt,
 		}
 		b, isProof := o.correct(b)
-		b.IsUnitless, b.Unreported = !g.isSpelledOut, 0
+		b.IsUnitless, b.IsSizeless, b.Unreported = !g.isSpelledOut, g.isSizeless(), 0
 		s.setBucket(g.name, b)
 		o.unit = b.Unit
 		v.isAccounts, v.isTooLarge = v.isAccounts || isProof, v.isTooLarge || o.isTooLarge()
@@ -111,7 +124,7 @@ func (c correction) noteMixedLimits(s *state) {
 		if !b.IsUnitless || c.isOfOtherLimit {
 			continue
 		}
-		if c.status < http.StatusMultipleChoices && !c.reports(name) {
+		if c.isFreshSuccess() && !c.reports(name) {
 			b.Unreported++
 			s.Buckets[name] = b
 		}
@@ -119,10 +132,21 @@ func (c correction) noteMixedLimits(s *state) {
 		if hasOtherLimit || b.Unreported >= unreported {
 			s.MixedUntil = s.Clock + ignoredFor
 		}
+		if c.hasPassed(name, b) {
+			s.MixedUntil, s.Pause = s.Clock+ignoredFor, 0
+		}
 	}
 	if s.Clock < s.MixedUntil {
 		maps.DeleteFunc(s.Buckets, func(_ string, b bucket) bool { return b.IsUnitless })
 	}
+}
+
+// hasPassed reports whether a probe has found room that an empty bucket does not have.
+func (c correction) hasPassed(name string, b bucket) bool {
+	if c.grant == nil || !c.grant.isProbe || !c.isFreshSuccess() || !b.mayBeOfOnePath() {
+		return false
+	}
+	return !slices.ContainsFunc(c.gauges, func(g gauge) bool { return g.name == name && g.remaining <= b.Seen })
 }
 
 func (c correction) reports(name string) bool {
@@ -130,33 +154,42 @@ func (c correction) reports(name string) bool {
 }
 
 // reject pauses the account if there is evidence. Requests that were in flight when a pause began start no other.
-func (c correction) reject(s, granted *state, v verdict, isSincePause bool) {
+func (c correction) reject(s *state, sent sending, v verdict, isSincePause bool) {
 	if s.StalledAt == 0 {
 		s.StalledAt = s.Clock
 	}
 	if c.code != "" {
 		s.Code = c.code
 	}
-	sent := sending{min(granted.Taken[requests], s.Taken[requests]), granted.Clock}
-	areAllRejected := s.Pace.reject(sent, c.mark(v), isSincePause)
+	isExplained := v.isAccounts || v.isTooLarge || c.forbidsRetry || c.grant == nil
+	if sent.number > s.Pace.Last { // otherwise the round has counted later requests already
+		s.Pace.advance(sent.previous(), s.latest())
+	}
+	if !isExplained && c.status != statusOverloaded { // a 529 is about the provider, so a lower rate would not help
+		s.Pace.countRejection(sent)
+	}
+	areAllRejected := s.Pace.fail(sent, c.mark(isExplained || !isSincePause))
 	if !v.isAccounts && !areAllRejected {
 		return
 	}
 
 	var pause time.Duration
 	if isSincePause {
-		pause = s.Pace.beginPause(s.Taken[requests], s.Clock)
+		pause = s.Pace.nextPause()
 	}
 	if c.retryAfter > 0 && c.retryAfter <= c.maxWait {
 		pause = c.retryAfter
 	}
 	s.Pause = max(s.Pause, min(pause, c.maxWait).Seconds())
 	s.Status = c.status
+	if isSincePause {
+		s.Pace.beginPause(s.latest(), s.Pause)
+	}
 }
 
-func (c correction) mark(v verdict) mark {
+func (c correction) mark(isExcused bool) mark {
 	switch {
-	case v.isAccounts, v.isTooLarge, c.forbidsRetry, c.earlier >= suspect, c.grant == nil:
+	case isExcused, c.earlier >= suspect:
 		return excused
 	case c.earlier == 0 && c.retryAfter > time.Second:
 		return toldToWait

@@ -6,12 +6,12 @@
 //
 // call.go has it from top to bottom.
 //
-//	describe it        its account, and an estimate of its cost      request.go, body.go, model.go, routes.go
-//	wait in line       in its process, by priority and age           wait.go, line.go
+//	describe it        its account, and an estimate of its cost      request.go, credential.go, body.go, model.go, routes.go
+//	wait in line       in its process, by priority and age           wait.go, line.go, deadline.go
 //	take its cost      from the copy, in one round trip to Redis     state.go, account.lua
 //	send it
 //	read the answer    its gauges, and whether it is a rejection     answer.go, gauge.go, headername.go, ietf.go
-//	correct the copy   in the background                             correction.go, observation.go, pace.go
+//	correct the copy   in the background                             correction.go, observation.go, pace.go, throttle.go
 //	rejected?          it waits again, out of line or in line
 //
 // Only the first request of each process asks for room. If there is none, the state notes it, and younger requests of
@@ -23,10 +23,11 @@
 //	           requests probe it one by one. So no header stops an account for longer. bucket.go has its kinds.
 //	a pause    follows a rejection that its own headers explain, or many in a row.
 //	a gap      separates requests before the first response, after a pause until one is accepted, and while the account
-//	           has a rate, because too many requests were rejected.
+//	           has a rate, because too many requests were rejected. A success lets one request skip it (relay.go).
 //
 // Any other rejection is the request's own, and holds back only that request. simulation_test.go shows what the rules
-// achieve; run it many times after you change a number.
+// achieve for callers that never run out of work, and scenario_test.go generates other traffic. After you change a rule
+// or a number, run the first many times, and TestGenerated_scenarios_of_new_seeds with 1,000 scenarios.
 //
 // # Redis
 //

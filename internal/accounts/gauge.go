@@ -112,6 +112,8 @@ func gaugesOf(readings map[subject]reading) (all []gauge) {
 	return all
 }
 
+func (g gauge) isSizeless() bool { return !g.isSpelledOut && g.limit == 0 }
+
 func (g gauge) givesNoRate() bool { return g.limit < 1 && g.remaining < 1 && g.reset.seconds == 0 }
 
 // disambiguated applies the rules that need several values, or several gauges.

@@ -33,6 +33,12 @@ func (h headers) retryAfter() time.Duration {
 	return durationOf(h.timeIn(h.Get("Retry-After")).seconds)
 }
 
+// isCached reports whether a CDN, or a cache in Base, has served a stored response.
+func (h headers) isCached() bool {
+	age, _ := number(h.Get("Age"))
+	return age > 0 || !slices.Contains([]string{"", "0", "false"}, h.Get("X-From-Cache"))
+}
+
 // forbidsRetry reports whether a header such as X-Should-Retry is false.
 func (h headers) forbidsRetry() bool {
 	for name, values := range h.Header {

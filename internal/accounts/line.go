@@ -15,12 +15,20 @@ type ticket struct {
 
 	// The line's mutex guards these.
 	isInLine bool
+	isLate   bool // it is short of time; see deadline.go. Only its own request sets it.
 	ahead    cost // what the requests before it cost, when they were last added up
 }
 
 func (t *ticket) compare(other *ticket) int {
-	if t.priority != other.priority {
+	switch {
+	case t.priority != other.priority:
 		return t.priority - other.priority
+	case t.isLate && other.isLate: // the younger one has the better chance
+		return other.arrived.Compare(t.arrived)
+	case t.isLate:
+		return 1
+	case other.isLate:
+		return -1
 	}
 	return t.arrived.Compare(other.arrived)
 }
@@ -55,6 +63,14 @@ func (l *line) leave(t *ticket) {
 	l.wakeFirst()
 }
 
+// moveBack takes a ticket out of line, so that it enters behind those of its priority that have more time.
+func (l *line) moveBack(t *ticket) {
+	l.leave(t)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	t.isLate = true
+}
+
 func (l *line) wakeFirst() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -72,6 +88,9 @@ func (l *line) head(t *ticket) (_ head, isFirst bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	h := head{Priority: t.priority, Age: time.Since(t.arrived).Seconds(), Cost: t.cost, Length: max(len(l.tickets), 1), TTL: lineTTL}
+	if t.isLate { // other processes compare ages
+		h.Age = -h.Age
+	}
 	return h, l.position(t) == 0
 }
 

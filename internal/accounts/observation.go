@@ -32,9 +32,22 @@ type observation struct {
 }
 
 func (o observation) latency() float64 { return max(o.arrivedAt-o.sentAt, 0) }
-func (o observation) resetAt() float64 { return o.arrivedAt + o.reset.seconds }
 func (o observation) hasReset() bool   { return o.reset.form != noTime }
 func (o observation) need() float64    { return max(o.cost[o.unit], 1) }
+
+// resetAt returns the time of the reset. The limiter of an ordinary API writes its headers before the work begins.
+func (o observation) resetAt() float64 {
+	const inTransit = 0.25 // the most seconds until a request has reached that limiter
+	if o.isSpelledOut || o.isRejected || o.reset.form == instant {
+		return o.arrivedAt + o.reset.seconds
+	}
+	return min(o.sentAt+inTransit, o.arrivedAt) + o.reset.seconds
+}
+
+// mayAlwaysBeAsFar reports whether the reset is whole minutes away. Some APIs that refill steadily always report that.
+func (o observation) mayAlwaysBeAsFar() bool {
+	return math.Abs(math.Remainder(o.reset.seconds, minute)) <= sameReset/2
+}
 
 // isProof reports whether the bucket explains a rejection: it has less than the cost, which it could hold.
 func (o observation) isProof() bool {
@@ -190,7 +203,7 @@ func (o observation) firstKind() kind {
 func (o observation) kindOfWindow(b bucket) kind {
 	isPending := b.ResetAt > o.arrivedAt+sameReset
 	hasMoved := o.resetAt()-o.latency() > b.ResetAt+sameReset
-	if isPending && hasMoved && o.remaining <= b.Seen {
+	if isPending && hasMoved && (o.remaining <= b.Seen || o.mayAlwaysBeAsFar()) {
 		return receding
 	}
 	hasWaitedForReset := o.granted.Kind == window && o.granted.IsClosed && o.sentAt >= b.ResetAt && o.sentAt < b.ResetAt+2*sameReset
@@ -202,6 +215,13 @@ func (o observation) kindOfWindow(b bucket) kind {
 
 // asWindow lets requests spend what remains. Then they wait for the reset, and one finds out what follows.
 func (o observation) asWindow(b bucket) bucket {
+	if o.hasReset() && o.resetAt() < o.arrivedAt { // the call has outlasted its window
+		if b.Kind == window && b.ResetAt > o.arrivedAt {
+			return b
+		}
+		b.Kind, b.Rate, b.Size = window, 0, max(b.Limit, 1)
+		return b.reopened(o.arrivedAt)
+	}
 	isSame := b.Kind == window && b.ResetAt > o.arrivedAt && (!o.hasReset() || math.Abs(o.resetAt()-b.ResetAt) <= sameReset)
 	if isSame && o.reset.form == instant && o.resetAt() > b.ResetAt+0.9 { // windows of a second or two
 		isSame = false
@@ -229,6 +249,8 @@ func (o observation) asWindow(b bucket) bucket {
 	switch {
 	case b.Seen >= o.need(): // if the copy is empty all the same, requests are in flight, or it is wrong
 		b.Valid = max(b.Valid, min(max(1, 2*o.latency()), untilReset, o.maxWait))
+	case isBelieved && untilReset > o.maxWait && o.hasReset() && o.mayAlwaysBeAsFar() && b.LongestReset-o.reset.seconds < sameReset:
+		b.Valid, b.IsClosed = min(2*sameReset, o.maxWait), false // by then, a response shows whether the reset stays
 	case isBelieved:
 		b.Valid, b.IsClosed = min(untilReset, o.maxWait), true
 	default:

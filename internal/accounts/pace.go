@@ -1,6 +1,7 @@
 package accounts
 
 import (
+	"math"
 	"strings"
 	"time"
 
@@ -8,27 +9,18 @@ import (
 )
 
 // A rejection is the request's own, until the rejections of other requests show that it is the account's. A success
-// can take minutes and a rejection comes immediately, so a request counts as accepted until it is rejected. Requests
-// are numbered in the order of their grants.
+// can take minutes and a rejection comes immediately, so a request counts as accepted until it fails. Requests are
+// numbered in the order of their grants.
 
 const (
-	// A round has at least so many requests, and lasts at least so many seconds.
-	roundSize, shortestRound = 20, 1.0
-	// tooMany is the share of rejections in a round above which the account slows down.
-	tooMany = 0.5
-	// headroom is the rate after such a round, as a multiple of the rate that was accepted.
-	headroom = 1.1
-	// calmRounds is for how many rounds that rate stays, or rises gently if nothing is rejected. After them, it
-	// rises by the factor speedUp.
-	calmRounds, speedUp = 12, 1.6
-	// slowestRate is in requests a second.
-	slowestRate = 1.0 / 15
+	// warmUp is the number of requests without a rejection that halve the stagger.
+	warmUp = 20
 
 	// allRejected is the number of rejections in a row that pause the account. If they name a long wait, fewer do.
 	allRejected, allWithLongWait = 10, 3
 	// remembered is the number of requests among which such a row is looked for.
 	remembered = 64
-	// The first pause is short, since a fast API rejects ten in a row at each burst. Each further one is three times as long.
+	// The first pause is short, since a fast API rejects ten in a row at each burst. Each further one is twice as long.
 	firstPause, longestPause = 100 * time.Millisecond, 10 * time.Second
 )
 
@@ -39,106 +31,62 @@ const (
 	notRejected mark = '.'
 	rejected    mark = 'x'
 	toldToWait  mark = 'w' // its first rejection, with a Retry-After of over a second
-	excused     mark = '-' // this rejection says nothing about the account
+	excused     mark = '-' // this failure is no reason for a pause
 )
 
-// pace is what the rejections of an account have shown.
+// pace is what the rejections of an account have shown: when it has to pause, and its rate.
 type pace struct {
-	Rate   float64 `json:"rate"`    // requests a second; 0: any
-	IsOpen bool    `json:"is_open"` // a request was accepted since the last pause, or since the beginning
+	throttle
+	IsOpen bool `json:"is_open"` // a request was accepted since the last pause, or since the beginning
 
-	Pauses int `json:"pauses"`   // so far
-	InARow int `json:"in_a_row"` // pauses since IsOpen was last true
+	Pauses      int     `json:"pauses"`       // so far
+	InARow      int     `json:"in_a_row"`     // pauses with nothing but failures in between
+	PausedAfter float64 `json:"paused_after"` // the number of the request after which the last pause began
+	ResumesAt   float64 `json:"resumes_at"`   // when that pause ends, on the state's clock
 
-	// Marks has the outcomes of the last requests since that pause, up to the one with the number Last.
+	// Marks has the outcomes of the last requests, up to the one with the number Last, without rows that caused a pause.
 	Marks string  `json:"marks"`
 	Last  float64 `json:"last"`
-
-	Round     round   `json:"round"`
-	Accepted  float64 `json:"accepted"`   // requests a second in the last round
-	Stray     float64 `json:"stray"`      // the share of rejections that does not depend on the rate
-	Calm      int     `json:"calm"`       // the rounds for which Rate stays
-	HasSlowed bool    `json:"has_slowed"` // after the last round
-	// Proven is the rate that was accepted in the first round after a slowdown. A real limit keeps accepting that many.
-	Proven float64 `json:"proven"`
-}
-
-// round counts the requests after the one with the number After.
-type round struct {
-	After    float64 `json:"after"`
-	Began    float64 `json:"began"` // on the state's clock
-	Rejected float64 `json:"rejected"`
-	Excused  float64 `json:"excused"`
-}
-
-// upTo returns the number of requests that count if the round ends with this one, and its seconds.
-func (r round) upTo(last sending) (sent, age float64) {
-	return max(last.number-r.After-r.Excused, 0), last.at - r.Began
 }
 
 // sending is the number of a request, and when it was granted on the state's clock.
 type sending struct{ number, at float64 }
 
-// gap returns the least time between two requests.
-func (p *pace) gap() (seconds float64) {
+func (s sending) previous() sending { return sending{s.number - 1, s.at} }
+
+// gap returns the least time between two requests, after so many were granted.
+func (p *pace) gap(granted float64) (seconds float64) {
 	if p.Rate > 0 {
 		seconds = 1 / p.Rate
 	}
-	if !p.IsOpen {
-		return max(seconds, stagger)
+	if p.IsOpen {
+		return seconds
 	}
-	return seconds
+	const step, mostHalvings = 5, 8 // each change is a write to Redis
+	inFlight := step * math.Floor(max(granted-p.Last, 0)/step)
+	return max(seconds, stagger*math.Exp2(-min(inFlight/warmUp, mostHalvings)))
 }
 
-// accept notes a response that is no rejection. latest is the last request of the account so far.
-func (p *pace) accept(isSincePause bool, latest sending) {
+// accept notes a response that is neither a rejection nor an error of the server.
+func (p *pace) accept(isSincePause bool) {
 	if isSincePause {
 		p.IsOpen, p.InARow = true, 0
 	}
-	p.endRound(latest)
 }
 
-// scout starts requests slowly that no copy of a limit counts, so that the first ones find their limits for the rest.
-func (p *pace) scout() {
-	const rate = 20
-	if p.Rate == 0 && p.Accepted < rate {
-		p.Rate, p.Calm = rate, 0
-	}
-}
-
-// reject notes a rejection, and reports whether the account has to pause.
-func (p *pace) reject(s sending, m mark, isSincePause bool) (mustPause bool) {
-	if !isSincePause {
-		m = excused
-	}
-	p.endRound(sending{s.number - 1, s.at})
-	switch {
-	case s.number <= p.Round.After:
-	case m == excused:
-		p.Round.Excused++
-	default:
-		p.Round.Rejected++
-	}
-	p.setMark(s.number, m)
-	if m == excused || !p.areAllRejected() {
+// fail notes a request that was not accepted, and reports whether the account has to pause.
+func (p *pace) fail(s sending, m mark) (mustPause bool) {
+	if s.number <= p.PausedAfter {
 		return false
 	}
-	if p.InARow == 0 {
-		p.restartSlowly(s)
+	p.setMark(s.number, m)
+	_, run := p.lastRun()
+	hasCallInFlight := float64(len(run)) < min(p.Last-p.PausedAfter, remembered)
+	wasQuiet := s.number == p.PausedAfter+1 && s.at > p.ResumesAt+evidenceTTL // nobody had waited
+	if hasCallInFlight || wasQuiet {
+		p.InARow = 0
 	}
-	return true
-}
-
-// restartSlowly sets the rate for the time after a pause. The first rate is about what was accepted before it, and
-// rises quickly.
-func (p *pace) restartSlowly(last sending) {
-	if p.Rate > 0 { // at a slow rate, so many in a row are an outage and no limit
-		p.Rate, p.Calm = max(p.Rate/3, min(p.Rate, 1/stagger)), calmRounds/2
-		return
-	}
-	sent, age := p.Round.upTo(last)
-	accepted := (sent - p.Round.Rejected) / max(age, shortestRound)
-	p.Rate, p.Calm = max(accepted, p.Accepted, 1/stagger), 0
+	return m != excused && p.areAllRejected()
 }
 
 func (p *pace) setMark(number float64, m mark) {
@@ -152,98 +100,55 @@ func (p *pace) setMark(number float64, m mark) {
 
 // areAllRejected reports whether so many requests in a row were rejected that stray errors do not explain it.
 func (p *pace) areAllRejected() bool {
-	start := strings.LastIndexByte(p.Marks, notRejected) + 1
-	earlier, run := p.Marks[:start], p.Marks[start:]
-	if p.InARow > 0 && earlier == "" {
-		return true
+	earlier, run := p.lastRun()
+	strays := rejectionsIn(earlier)
+	if p.InARow > 0 {
+		return rejectionsIn(run) > strays/3
 	}
-	strays := len(earlier) - strings.Count(earlier, string(notRejected)) - strings.Count(earlier, string(excused))
-	counted := len(run) - strings.Count(run, string(excused))
-	return float64(counted) >= allRejected/(1-p.Stray) || strings.Count(run, string(toldToWait)) >= allWithLongWait+strays
+	return rejectionsIn(run) >= max(allRejected, strays) || strings.Count(run, string(toldToWait)) >= allWithLongWait+strays
 }
 
-// beginPause notes a pause after the request with this number, and returns its length if no rejection names one.
-func (p *pace) beginPause(after, now float64) time.Duration {
-	p.Round = round{After: after, Began: now}
-	p.Pauses++
-	p.InARow++
-	p.IsOpen, p.Marks, p.Last = false, "", after
+// lastRun splits the marks after the last request that has not failed.
+func (p *pace) lastRun() (earlier, run string) {
+	start := strings.LastIndexByte(p.Marks, notRejected) + 1
+	return p.Marks[:start], p.Marks[start:]
+}
 
-	length := firstPause
-	for i := 1; i < p.InARow && length < longestPause; i++ {
-		length *= 3
-	}
+func rejectionsIn(marks string) int {
+	return strings.Count(marks, string(rejected)) + strings.Count(marks, string(toldToWait))
+}
+
+// nextPause returns the length of a pause for which no rejection names one.
+func (p *pace) nextPause() time.Duration {
+	length := durationOf(firstPause.Seconds() * math.Exp2(float64(p.InARow)))
 	return backoff.Jitter(min(length, longestPause))
 }
 
-// endRound sets the rate if the round is complete with a request.
-func (p *pace) endRound(last sending) {
-	sent, age := p.Round.upTo(last)
-	isComplete := sent >= roundSize && age >= shortestRound
-	if p.Rate > 0 && p.Calm == 0 && p.Round.Rejected == 0 { // it is looking for the limit, and need not count long
-		isComplete = sent >= roundSize/2 && age >= shortestRound/3
-	}
-	if isComplete && !p.mayBeBadLuck(sent) {
-		rejected := min(p.Round.Rejected, sent)
-		p.setRate(rejected/sent, (sent-rejected)/age)
-		p.Round = round{After: last.number, Began: last.at}
-	}
+// beginPause notes a pause of so many seconds after a request.
+func (p *pace) beginPause(last sending, seconds float64) {
+	p.Pauses++
+	p.InARow++
+	p.IsOpen, p.Last, p.PausedAfter = false, last.number, last.number
+	p.Marks, _ = p.lastRun()
+	p.ResumesAt = last.at + seconds
+	p.restart(last, seconds)
 }
 
-// mayBeBadLuck reports whether a round would slow the account down, but is still too short to be sure.
-func (p *pace) mayBeBadLuck(sent float64) bool {
-	share := p.Round.Rejected / sent
-	return sent < 2*roundSize && share > max(many, p.Stray+noise) && share <= mostStray+p.Stray/2
-}
-
-// Shares of rejections in a round.
-const (
-	few       = 0.03
-	noise     = 0.15
-	many      = 0.25 // at a rate
-	mostStray = 0.7
-)
-
-// setRate reacts to a round with a share of rejections, in which so many requests a second were accepted.
-func (p *pace) setRate(share, accepted float64) {
-	hasMany := share > max(many, p.Stray+noise)
-	// Slowing down has not helped if the known stray errors are still there, or if the accepted rate has fallen too.
-	areKnown := p.HasSlowed && p.Stray > many && share > many && share <= mostStray
-	areNew := share > many && (p.HasSlowed || share <= mostStray) && accepted < 0.65*p.Proven
-	if p.HasSlowed && p.Proven == 0 { // earlier rounds may have drawn on a burst
-		p.Proven = accepted
+// merge adds the pace that a process has kept without Redis. lag is how far its numbers and its clock are behind.
+// Redis has granted requests whose outcomes it will never learn, so its own counts are void.
+func (p *pace) merge(own pace, last, lag sending) {
+	p.IsOpen = p.IsOpen || (own.IsOpen && own.Pauses >= p.Pauses)
+	if knowsLess := own.RejectedAt == 0 || own.RejectedAt+lag.at < p.RejectedAt-shortestRound; knowsLess {
+		p.Round, p.Marks, p.Last = roundAfter(last), "", last.number
+		return
 	}
-	p.Accepted, p.HasSlowed = accepted, false
-
-	switch {
-	case accepted == 0: // pauses deal with that
-	case p.Rate == 0 && share <= tooMany+p.Stray/2:
-		p.Stray = min((p.Stray+share)/2, max(p.Stray, 1.0/3))
-	case p.Rate > 0 && (areKnown || areNew):
-		p.Rate, p.Calm, p.Stray, p.Proven = 0, 0, min(share, 0.9), 0
-	case hasMany:
-		p.Rate, p.Calm, p.HasSlowed = max(headroom*accepted, slowestRate), calmRounds, true
-	default:
-		p.speedUp(share, accepted)
-	}
-}
-
-// speedUp follows a round with few rejections.
-func (p *pace) speedUp(share, accepted float64) {
-	if share < noise {
-		p.Proven = 0
-	}
-	if share < p.Stray/3 {
-		p.Stray /= 2
-	}
-	switch {
-	case p.Rate > 4*accepted: // the callers need far less
-		p.Rate, p.Calm, p.Proven = 0, 0, 0
-	case p.Calm == 0:
-		p.Rate *= speedUp
-	case share <= p.Stray+few:
-		p.Rate, p.Calm = headroom*p.Rate, max(p.Calm-3, 0)
-	default:
-		p.Calm--
-	}
+	own.IsOpen, own.Pauses = p.IsOpen, p.Pauses
+	own.Last += lag.number
+	own.PausedAfter += lag.number
+	own.Round.After += lag.number
+	own.Round.Began += lag.at
+	own.ResumesAt += lag.at
+	own.Since += lag.at
+	own.RejectedAt += lag.at
+	*p = own
 }

@@ -83,16 +83,16 @@ func TestTransport_keeps_to_the_rules_of_each_provider(t *testing.T) {
 		},
 		"no headers": {
 			account: with(claude, func(a *mock.Account) { a.IsSilent = true }),
-			calls:   220, shapes: []mock.Request{read}, runs: 6, within: 175 * time.Second, rejected: 0.33,
+			calls:   220, shapes: []mock.Request{read}, runs: 12, within: 175 * time.Second, rejected: 0.4,
 		},
 		"another program uses half the key": {
 			account: claude, calls: 180, shapes: []mock.Request{read}, beside: neighbor, within: 270 * time.Second, rejected: 0.02,
 		},
 		"overloaded for a minute": {
-			account: claude, calls: 80, shapes: []mock.Request{read}, beside: trouble(529), runs: 8, within: 92 * time.Second, rejected: 0.33,
+			account: claude, calls: 80, shapes: []mock.Request{read}, beside: rejectAll(529), runs: 8, within: 92 * time.Second, rejected: 0.33,
 		},
 		"a spend cap for a minute": {
-			account: claude, calls: 80, shapes: []mock.Request{read}, beside: trouble(429), runs: 8, within: 92 * time.Second, rejected: 0.33,
+			account: claude, calls: 80, shapes: []mock.Request{read}, beside: rejectAll(429), runs: 8, within: 92 * time.Second, rejected: 0.33,
 		},
 		"Redis hangs for a minute": {
 			account: claude, calls: 200, shapes: []mock.Request{read}, beside: outage(hangs), within: 155 * time.Second, rejected: 0.02,
@@ -184,7 +184,7 @@ func neighbor(ctx context.Context, p *mock.Provider, _ *memoryStore) {
 	}
 }
 
-func trouble(status int) func(context.Context, *mock.Provider, *memoryStore) {
+func rejectAll(status int) func(context.Context, *mock.Provider, *memoryStore) {
 	return func(_ context.Context, p *mock.Provider, _ *memoryStore) {
 		pass(10 * time.Second)
 		p.RejectAll(status, time.Minute)

@@ -4,12 +4,15 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
 const (
 	// patience is how long a request waits for Redis before its process decides alone.
 	patience = 200 * time.Millisecond
+	// slowTake is the round trip above which a line must not advance by only one request for each.
+	slowTake = 5 * time.Millisecond
 	// opTimeout bounds a request to Redis.
 	opTimeout = 2 * time.Second
 	// writeEvery is the shortest interval at which a process writes corrections to one account.
@@ -21,6 +24,7 @@ const (
 type replica struct {
 	registry *Registry
 	key      key
+	isSlow   atomic.Bool // the last take has needed over slowTake
 
 	mu        sync.Mutex
 	own       snapshot     // the last that Redis has returned, with all that the process has learned since
@@ -41,6 +45,13 @@ func (r *replica) current() state {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.own.current()
+}
+
+// hasGap reports whether requests start one by one, as far as this process knows.
+func (r *replica) hasGap() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.own.state.Gap > 0
 }
 
 // take is state.take, and also returns the state after it.
@@ -93,7 +104,7 @@ func (r *replica) takeInRedis(h head) (isGranted bool, _ snapshot, ok bool) {
 		reply     snapshot
 		err       error
 	}
-	done := make(chan result, 1)
+	began, done := time.Now(), make(chan result, 1)
 	isStarted := r.registry.start(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), opTimeout)
 		defer cancel()
@@ -106,6 +117,7 @@ func (r *replica) takeInRedis(h head) (isGranted bool, _ snapshot, ok bool) {
 	select {
 	case res := <-done:
 		r.registry.note(res.err)
+		r.isSlow.Store(time.Since(began) > slowTake)
 		return res.isGranted, res.reply, res.err == nil
 	case <-time.After(patience):
 		r.registry.isFailing.Store(true)

@@ -186,7 +186,7 @@ func TestLimits_without_headers_are_found_by_rejections(t *testing.T) {
 			lasts: 10 * minutes, callers: 50, latency: 2, limiter: tokenBucket(1, 60, false), runs: 4, allowance: 660, used: 0.9, rejected: 0.35,
 		},
 		"10 a second, no burst": {
-			lasts: long, callers: 100, latency: 0.5, limiter: tokenBucket(10, 1, false), allowance: 1200, used: 0.6, rejected: 0.35,
+			lasts: long, callers: 100, latency: 0.5, limiter: tokenBucket(10, 1, false), runs: 4, allowance: 1200, used: 0.6, rejected: 0.35,
 		},
 		"10 a second": {
 			lasts: long, callers: 100, latency: 0.5, limiter: tokenBucket(10, 10, false), allowance: 1210, used: 0.9, rejected: 0.35,

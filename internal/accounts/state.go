@@ -22,6 +22,8 @@ const (
 	stagger = 0.2
 	// leeway is how late a request may be without delaying the next. Timers are too coarse for a fast pace.
 	leeway = 0.02
+	// mostGapsAhead is how far successors, which skip the gap, can delay the next other request.
+	mostGapsAhead = 3
 	// lineTTL is how long the line of a process counts after it has last asked.
 	lineTTL = 1.0
 )
@@ -85,10 +87,12 @@ type state struct {
 // head is the first request in the line of a process.
 type head struct {
 	Priority int     `json:"priority"` // 1 is first
-	Age      float64 `json:"age"`
+	Age      float64 `json:"age"`      // negative if it has moved back
 	Cost     cost    `json:"cost"`
 	Length   int     `json:"length"` // of the line
 	TTL      float64 `json:"ttl"`
+	// IsSuccessor means that it need not wait for the gap; see relay.
+	IsSuccessor bool `json:"is_successor,omitempty"`
 }
 
 func (h head) precedes(other head) bool {
@@ -160,7 +164,9 @@ func (s *state) ahead(process string, h head) (sum cost) {
 
 // delay returns how long a request has to wait if others with the cost ahead go first, and the cause for people.
 func (s *state) delay(h head, ahead cost) (seconds float64, cause string) {
-	seconds = max(s.Next+ahead[requests]*s.Gap, 0)
+	if !h.IsSuccessor || s.Gap == 0 {
+		seconds = max(s.Next+ahead[requests]*s.Gap, 0)
+	}
 	cause = "requests start one by one"
 	if s.Pause > 0 {
 		seconds = max(seconds, s.Pause+ahead[requests]*s.Gap)
@@ -209,7 +215,7 @@ func (s *state) take(process string, h head) (isGranted bool) {
 	delete(s.Lines, process)
 	own := s.plausible(h.Cost)
 	s.Taken = s.Taken.plus(own, 1)
-	s.Next += s.Gap
+	s.Next = min(s.Next+s.Gap, mostGapsAhead*s.Gap)
 	for name, b := range s.Buckets {
 		if b.missing(h.Priority, own, cost{}) > 0 { // it is no longer valid, but may still be right
 			s.Next = max(s.Next, stagger)
@@ -228,12 +234,49 @@ func (s *state) merge(own state) {
 			s.setBucket(name, b)
 		}
 	}
+	s.Pace.merge(own.Pace, s.latest(), sending{s.Taken[requests] - own.Taken[requests], s.Clock - own.Clock})
 	if own.Pause > s.Pause {
 		s.Pause, s.Status, s.Code = own.Pause, own.Status, own.Code
-		s.Pace.beginPause(s.Taken[requests], s.Clock)
+		s.Pace.beginPause(s.latest(), s.Pause)
 		s.Pace.InARow = own.Pace.InARow
-		s.Gap = s.Pace.gap()
 	}
+	s.setGap()
+}
+
+// latest returns the number of the last request, and the present time.
+func (s *state) latest() sending { return sending{s.Taken[requests], s.Clock} }
+
+// setGap follows a change of the pace.
+func (s *state) setGap() {
+	s.Gap = s.Pace.gap(s.Taken[requests])
+	s.Next = min(s.Next, mostGapsAhead*s.Gap)
+}
+
+// isOutdated reports whether catchUp would let requests start sooner.
+func (s *state) isOutdated() bool {
+	p := s.Pace
+	p.advance(s.latest(), s.latest())
+	hasShorterGap := p.gap(s.Taken[requests]) < 0.99*s.Gap // Redis rounds it
+	return hasShorterGap || s.hasBucket(func(b bucket) bool { return b.isOverdue(s.Clock) })
+}
+
+// catchUp learns what needs no response: that time has passed, and that requests in flight were not rejected.
+func (s *state) catchUp() {
+	s.Pace.advance(s.latest(), s.latest())
+	for name, b := range s.Buckets {
+		if b.isOverdue(s.Clock) {
+			s.Buckets[name] = b.reopened(s.Clock)
+		}
+	}
+}
+
+func (s *state) hasBucket(matches func(bucket) bool) bool {
+	for _, b := range s.Buckets {
+		if matches(b) {
+			return true
+		}
+	}
+	return false
 }
 
 func (s *state) setBucket(name string, b bucket) {

@@ -62,6 +62,7 @@ func drawHead(t *rapid.T) head {
 	return head{
 		Priority: rapid.IntRange(1, 4).Draw(t, "priority"), Age: float64(rapid.IntRange(0, 3).Draw(t, "age")) * 100,
 		Cost: cost{requests: 1, input: tokens, inputAndOutput: tokens + 100}, Length: 1, TTL: rapid.SampledFrom([]float64{1, 100}).Draw(t, "ttl"),
+		IsSuccessor: rapid.Bool().Draw(t, "successor"),
 	}
 }
 

@@ -433,3 +433,42 @@ func TestNegativeMaxWait_is_an_error_with_the_remedy(t *testing.T) {
 		}
 	})
 }
+
+func TestRequest_past_half_of_its_time_moves_behind_others_of_its_priority(t *testing.T) {
+	inScene(t, func(s *scene) {
+		s.script(tokens(0))
+		s.call(s.a, "first", 10)
+		short, cancel := context.WithTimeout(s.Context(), 12*time.Second)
+		defer cancel()
+		var all sync.WaitGroup
+		start := func(ctx context.Context, priority int, label string) {
+			all.Go(func() { s.want(request(s.a.activity(ctx, priority), label, 1000), 200) })
+			s.settle()
+		}
+		start(short, normal, "late")
+		start(movingDeadline{s.Context()}, normal, "moving")
+		start(s.Context(), normal, "young")
+		start(s.Context(), normal+1, "low")
+		all.Wait()
+		if order := []time.Duration{s.sentAt("moving"), s.sentAt("young"), s.sentAt("late"), s.sentAt("low")}; !slices.IsSorted(order) {
+			t.Errorf("got %v; want them in this order", order)
+		}
+	})
+}
+
+func TestLongCalls_on_a_new_account_start_faster_while_none_is_rejected(t *testing.T) {
+	inScene(t, func(s *scene) {
+		s.respond = func(int) *http.Response {
+			pass(30 * time.Second)
+			return status(200).response()
+		}
+		var all sync.WaitGroup
+		for range 150 {
+			all.Go(func() { s.call(s.a, "long", 10) })
+		}
+		all.Wait()
+		if at := s.sentAt("long"); at > 8*time.Second {
+			t.Errorf("the last was sent after %v; want 8 s at most", at)
+		}
+	})
+}

@@ -20,9 +20,10 @@ const longAside = 5 * time.Second
 
 // wait is the waiting of one request, over all the times that it is sent.
 type wait struct {
-	ticket *ticket
-	caller Caller
-	giveUp time.Time
+	ticket  *ticket
+	caller  Caller
+	giveUp  time.Time
+	timeout time.Duration // what the request had left when it arrived
 
 	returnsAt time.Time // to the line, after a rejection of its own
 	leftAt    time.Time // the time of that rejection
@@ -65,7 +66,7 @@ func (w *wait) isResumed(a *account) bool {
 // if the request would still wait at giveUp. It returns errRerouted when isRerouted does.
 func (w *wait) untilGranted(request *http.Request, a *account, isRerouted func() bool) (grant, error) {
 	if !w.isAside() {
-		if g, askIn, err := w.ask(a); askIn == 0 {
+		if g, askIn, err := w.ask(request, a); askIn == 0 {
 			return g, err
 		}
 	}
@@ -102,24 +103,42 @@ func (w *wait) untilGranted(request *http.Request, a *account, isRerouted func()
 		if isRerouted() {
 			return grant{}, errRerouted
 		}
+		checkIn := w.checkDeadline(request.Context(), a)
 		a.line.enter(w.ticket)
-		g, askIn, err := w.ask(a)
+		g, askIn, err := w.ask(request, a)
 		if askIn == 0 {
 			return g, err
 		}
-		ask.Reset(askIn)
+		a.line.enter(w.ticket) // it may have left, expecting a grant
+		ask.Reset(min(askIn, checkIn))
 	}
+}
+
+// checkDeadline moves a request back that is short of time. It returns when to check again.
+func (w *wait) checkDeadline(ctx context.Context, a *account) (checkIn time.Duration) {
+	if w.ticket.isLate {
+		return never
+	}
+	if spare := timeLeft(ctx) - a.latency.margin(w.timeout); spare > 0 {
+		return max(spare, shortestPoll)
+	}
+	a.line.moveBack(w.ticket)
+	return never
 }
 
 func (w *wait) isAside() bool { return time.Now().Before(w.returnsAt) }
 
 // ask returns a grant or an error, or else the time after which to ask again.
-func (w *wait) ask(a *account) (_ grant, askIn time.Duration, _ error) {
+func (w *wait) ask(request *http.Request, a *account) (_ grant, askIn time.Duration, _ error) {
 	g, askIn := a.ask(w.ticket)
 	if askIn == 0 {
 		return g, 0, nil
 	}
-	if usedUp := a.usedUp(w.ticket); usedUp > max(time.Until(w.giveUp), 0) {
+	s := a.replica.current()
+	if s.hasBucket(bucket.mayBeOfOnePath) && a.probes.try(request) {
+		return grant{after: s, at: time.Now(), isProbe: true}, 0, nil
+	}
+	if usedUp := durationOf(s.usedUp(w.ticket.cost)); usedUp > max(time.Until(w.giveUp), 0) {
 		return grant{}, 0, usedUpError{time.Now().Add(usedUp)}
 	}
 	return grant{}, askIn, nil

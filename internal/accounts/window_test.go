@@ -79,6 +79,7 @@ func TestLimit_that_is_used_up_stops_no_other_of_its_credential(t *testing.T) {
 		t.Run(root, func(t *testing.T) {
 			inScene(t, func(s *scene) {
 				rejections := s.resources(map[string]int{"core": 40, "search": 2})
+				pass(10 * time.Second) // a reset in exactly an hour would need a second rejection
 				for range 10 {
 					s.get(s.a, root+"/search/issues")
 				}
@@ -236,4 +237,80 @@ func TestWindow_is_recognized_again_after_a_response_about_another_one(t *testin
 			})
 		})
 	}
+}
+
+func TestLimits_in_a_cached_response_are_ignored(t *testing.T) {
+	for header, want := range map[string]time.Duration{"Age: 600": 0, "X-From-Cache: 1": 0, "Age: 0": 6 * time.Second} {
+		t.Run(header, func(t *testing.T) {
+			inScene(t, func(s *scene) {
+				s.script(status(200, append(tokens(0).headers, header)...))
+				s.call(s.a, "first", 10)
+				s.call(s.a, "next", 10)
+				s.wantAbout("the next was sent", s.sentAt("next"), want)
+			})
+		})
+	}
+}
+
+func TestLimit_whose_reset_is_always_an_hour_away_refills(t *testing.T) {
+	inAnHour := withReset(func(float64) string { return unixTime(hour) })
+	nearlyEmpty := func() limiter {
+		bucket := leakyBucket(3600, 1, inAnHour)()
+		for range 3580 {
+			bucket(0, 0, http.Header{})
+		}
+		return bucket
+	}
+	simulate(t, map[string]simulation{
+		"used up in a burst": {lasts: 2 * minutes, callers: 10, latency: 0.1, limiter: nearlyEmpty, allowance: 140, used: 0.9, rejected: 0.05},
+		"used up slowly":     {lasts: 2 * minutes, callers: 1, latency: 0.5, limiter: nearlyEmpty, allowance: 140, used: 0.9, rejected: 0.05},
+	})
+}
+
+// withoutSizes is an API that reports only remainders and resets. limitOf names the counter of a path.
+func (s *scene) withoutSizes(reset time.Duration, left map[string]int, limitOf func(path string) string) (rejections func() int) {
+	rejected := 0
+	s.transport.Base = roundTripper(func(r *http.Request) (*http.Response, error) {
+		limit, code := limitOf(r.URL.Path), 200
+		if left[limit]--; left[limit] < 0 {
+			code = 429
+			rejected++
+		}
+		return status(code, fmt.Sprint("x-ratelimit-remaining: ", max(left[limit], 0)),
+			fmt.Sprint("x-ratelimit-reset: ", (reset-time.Since(s.start)).Seconds())).response(), nil
+	})
+	return func() int { return rejected }
+}
+
+func TestRemainder_without_a_size_holds_up_no_other_path(t *testing.T) {
+	for reset, calls := range map[time.Duration]int{50 * time.Second: 3, 1000 * time.Second: 5} {
+		t.Run(reset.String(), func(t *testing.T) {
+			inScene(t, func(s *scene) {
+				s.withoutSizes(reset, map[string]int{"/scarce": 3, "/other": 900}, func(path string) string { return path })
+				for range calls {
+					s.get(s.a, "/scarce")
+				}
+				s.settle()
+				began := time.Now()
+				for range 20 {
+					if got := s.get(s.b, "/other"); got != "body of 200" {
+						t.Fatalf("got %q", got)
+					}
+				}
+				s.wantAbout("they were done", time.Since(began), 0)
+			})
+		})
+	}
+}
+
+func TestRemainder_without_a_size_that_all_paths_share_is_probed_by_few(t *testing.T) {
+	inScene(t, func(s *scene) {
+		rejections := s.withoutSizes(1000*time.Second, map[string]int{"": 3}, func(string) string { return "" })
+		for i := range 50 {
+			s.get(s.a, fmt.Sprint("/items/", i))
+		}
+		if n := rejections(); n > mostProbes {
+			t.Errorf("got %d rejections; want at most %d", n, mostProbes)
+		}
+	})
 }
