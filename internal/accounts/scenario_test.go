@@ -1,0 +1,174 @@
+package accounts
+
+import (
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"net/http"
+)
+
+// scenario is some traffic, an API with its limit, and trouble. Its times are seconds.
+type scenario struct {
+	seed    uint64
+	traffic traffic
+	quota   quota
+	trouble trouble
+}
+
+// traffic has callers that make one call after the other, as workflows do.
+type traffic struct {
+	arrivals           string
+	callers, processes int
+	latency            float64 // the mean; a call takes from half of it to one and a half times as long
+	interval           float64 // the mean time after which a caller's next call is due
+	timeout            float64 // of the http.Client; 0: none
+	longestRetry       float64 // the MaximumInterval of the retry policy
+	batches            []period
+}
+
+const steady, trickle, inBatches = "steady", "trickle", "batches"
+
+type period struct{ from, to float64 }
+
+func (p period) has(t float64) bool { return t >= p.from && t < p.to }
+
+// quota is the real limit of an API.
+type quota struct {
+	kind                      string
+	size                      float64 // requests in a full bucket, in a window, or in flight
+	length                    float64 // of the window, or the time in which the bucket fills
+	status                    int
+	hasHeaders, hasRetryAfter bool
+	changesAt, factor         float64 // of its size
+}
+
+const noQuota, bucketQuota, windowQuota, concurrencyQuota = "none", "bucket", "window", "concurrency"
+
+type trouble struct {
+	strays         float64 // the share of requests that fail at random
+	strayStatuses  []int
+	outage         period
+	outageStatuses []int
+	slowRedis      period
+	redisDelay     float64 // the longest
+}
+
+// networkError stands among statuses.
+const networkError = 0
+
+func (s scenario) String() string {
+	return fmt.Sprintf("scenario %d\n\t%+v\n\t%+v\n\t%+v", s.seed, s.traffic, s.quota, s.trouble)
+}
+
+// dice draws the parts of a scenario.
+type dice struct{ *rand.Rand }
+
+// between makes each order of magnitude equally likely.
+func (d dice) between(least, most float64) float64 {
+	return hundredths(least * math.Pow(most/least, d.Float64()))
+}
+
+func (d dice) oneIn(n int) bool { return d.IntN(n) == 0 }
+
+func oneOf[T any](d dice, all ...T) T { return all[d.IntN(len(all))] }
+
+func hundredths(n float64) float64 { return math.Round(100*n) / 100 }
+
+// generate returns the scenario of a seed.
+func generate(seed uint64) scenario {
+	d := dice{rand.New(rand.NewPCG(seed, 0))}
+	latency := d.between(0.02, 60)
+	busy := math.Round(max(d.between(40, 240), 12*latency)) // long enough that one call decides nothing
+	s := scenario{seed: seed, traffic: d.traffic(latency, busy)}
+	s.quota = d.quota(s.traffic, busy)
+	s.trouble = d.trouble(s.traffic, busy)
+	return s
+}
+
+func (d dice) traffic(latency, busy float64) traffic {
+	const mostCalls = 3000 // bounds the real time of a run
+	t := traffic{
+		arrivals: oneOf(d, steady, trickle, inBatches), callers: int(math.Round(d.between(1, 300))), processes: 1 + d.IntN(5),
+		latency: latency, longestRetry: oneOf(d, 10.0, 100), batches: []period{{0, busy}},
+	}
+	t.interval = hundredths(max(latency, float64(t.callers)*busy/mostCalls))
+	if d.oneIn(2) {
+		t.timeout = hundredths(1 + latency*d.between(1.5, 20))
+	}
+	switch t.arrivals {
+	case trickle:
+		t.interval = max(2*latency, min(hundredths(float64(t.callers)*d.between(0.2, 3)), busy))
+	case inBatches:
+		t.batches = nil
+		count, end := 2+d.IntN(2), 0.0
+		for range count {
+			start := end + math.Round(d.between(10, 900))
+			end = start + math.Round(busy/float64(count))
+			t.batches = append(t.batches, period{start, end})
+		}
+	}
+	return t
+}
+
+// quota allows from a twentieth of what the callers need to twice as much.
+func (d dice) quota(t traffic, busy float64) quota {
+	const fewestCalls = 20
+	q := quota{kind: oneOf(d, noQuota, bucketQuota, windowQuota, concurrencyQuota)}
+	rate := max(float64(t.callers)/t.interval*d.between(0.05, 2), fewestCalls/busy)
+	switch q.kind {
+	case noQuota:
+		return q
+	case concurrencyQuota:
+		q.size = math.Ceil(rate * t.latency)
+	default:
+		q.length = min(oneOf(d, 1.0, 10, 60), math.Round(busy/4))
+		q.size, q.hasHeaders = math.Ceil(rate*q.length), d.oneIn(2)
+	}
+	q.status = oneOf(d, http.StatusTooManyRequests, http.StatusTooManyRequests, http.StatusServiceUnavailable)
+	q.hasRetryAfter = d.oneIn(2)
+	q.changesAt, q.factor = d.during(t, 0).from, oneOf(d, 1, 1, 0.3, 3)
+	return q
+}
+
+func (d dice) trouble(t traffic, busy float64) (tr trouble) {
+	statuses := [][]int{{429}, {503}, {529}, {503, 503, 503, 502}, {503, 529, 500, 504, networkError}}
+	if d.oneIn(3) {
+		tr.strays, tr.strayStatuses = float64(1+d.IntN(16))/20, oneOf(d, statuses...)
+	}
+	if d.oneIn(3) {
+		tr.outage, tr.outageStatuses = d.during(t, d.between(2, busy/3)), oneOf(d, statuses...)
+	}
+	if d.oneIn(4) {
+		tr.slowRedis, tr.redisDelay = d.during(t, d.between(5, busy)), d.between(0.02, 3)
+	}
+	return tr
+}
+
+// during returns a period that starts in the first half of a batch.
+func (d dice) during(t traffic, length float64) period {
+	b := oneOf(d, t.batches...)
+	start := math.Round(b.from + d.Float64()*(b.to-b.from)/2)
+	return period{start, start + math.Round(length)}
+}
+
+// callsOf returns when each call of a caller is due, and until when it counts: the end of its batch.
+func (s scenario) callsOf(caller int) (calls []period) {
+	t, random := s.traffic, rand.New(rand.NewPCG(s.seed, uint64(1+caller)))
+	if first := t.batches[0].from; caller == 0 && first > 0 { // the account is in use before the first quiet time
+		calls = append(calls, period{0, first})
+	}
+	for _, b := range t.batches {
+		start := b.from + random.Float64()
+		for due := b.from + random.Float64()*t.interval; due < b.to; due += t.interval {
+			switch t.arrivals {
+			case steady:
+				calls = append(calls, period{due, b.to})
+			case trickle:
+				calls = append(calls, period{due + random.Float64()*t.interval/2, b.to})
+			case inBatches:
+				calls = append(calls, period{start, b.to})
+			}
+		}
+	}
+	return calls
+}
