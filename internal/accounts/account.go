@@ -21,6 +21,7 @@ type account struct {
 	probes  probes
 	relay   relay
 	latency latency
+	retries retries
 
 	hasWarned atomic.Bool // of the present lack of credit
 
@@ -45,7 +46,7 @@ func (a *account) ask(t *ticket) (_ grant, askIn time.Duration) {
 	isGranted, s := a.replica.take(h)
 	if isGranted {
 		if s.isOutdated() {
-			a.replica.correct(correction{isOfSilence: true})
+			a.replica.correct(correction{change: (*state).catchUp})
 		}
 		return grant{after: s, at: time.Now(), isSuccessor: h.IsSuccessor && s.Gap > 0}, 0
 	}
@@ -58,6 +59,13 @@ func (a *account) hasRoomForAll(h head) bool {
 	s := a.replica.current()
 	seconds, _ := s.delay(h, cost{}.plus(h.Cost, float64(h.Length+s.waiting())))
 	return seconds == 0
+}
+
+// noteRetry shows operators a request that waits out of line. That costs a process one write a second at most.
+func (a *account) noteRetry(t *ticket, returnsAt time.Time) {
+	if all := a.retries.note(t, returnsAt); all.Count > 0 {
+		a.replica.correct(correction{change: func(s *state) { s.setRetrying(a.replica.registry.process, all) }})
+	}
 }
 
 // correct learns from a response, and returns the state after it.

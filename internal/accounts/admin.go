@@ -153,5 +153,12 @@ func statusOf(id string, s *state, now time.Time) Status {
 		}
 		status.Cause, status.DrainsAt = cause, now.Add(durationOf(seconds))
 	}
+	for _, r := range s.validRetrying() {
+		status.Waiters += r.Count
+		status.Cause = cmp.Or(status.Cause, "retrying after a rejection")
+		if last := now.Add(durationOf(r.At + r.Longest - s.Clock)); last.After(status.DrainsAt) {
+			status.DrainsAt = last
+		}
+	}
 	return status
 }

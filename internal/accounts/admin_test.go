@@ -1,6 +1,8 @@
 package accounts
 
 import (
+	"slices"
+	"sync"
 	"testing"
 	"time"
 )
@@ -14,4 +16,24 @@ func TestLine_drains_by_its_estimates_or_else_by_its_longest_wait(t *testing.T) 
 			t.Errorf("unit %d: got %+v; want 8 waiters that are sent within %v", u, got, want)
 		}
 	}
+}
+
+func TestRequests_that_wait_for_their_own_retry_count_as_waiters(t *testing.T) {
+	inScene(t, func(s *scene) {
+		s.script(slices.Repeat([]reply{status(429, "Retry-After: 30")}, 2)...)
+		var all sync.WaitGroup
+		all.Go(func() { s.call(s.a, "one", 10) })
+		all.Go(func() { s.call(s.b, "another", 10) })
+		pass(10 * time.Second)
+		got := statusOf("id", s.stored(), noon)
+		if got.Waiters != 2 || got.Cause != "retrying after a rejection" {
+			t.Errorf("got %+v; want two that retry", got)
+		}
+		s.wantAbout("they are expected", got.DrainsAt.Sub(noon), 20*time.Second)
+		all.Wait()
+		pass(durationOf(retryingTTL))
+		if got := statusOf("id", s.stored(), noon); got.Waiters != 0 {
+			t.Errorf("got %+v; want no waiters", got)
+		}
+	})
 }

@@ -28,8 +28,8 @@ type correction struct {
 	maxWait  time.Duration // nothing in it holds requests back for longer
 	// isOfOtherLimit is for the account of requests whose limit is not known yet. It only learns that the service responds.
 	isOfOtherLimit bool
-	// isOfSilence has no response; see state.catchUp.
-	isOfSilence bool
+	// change takes the place of a response, if it is set.
+	change func(*state)
 }
 
 // verdict is what a correction has found out about a rejection.
@@ -43,8 +43,8 @@ type verdict struct {
 // apply corrects the copy of an account.
 func (c correction) apply(s *state) verdict {
 	defer s.setGap()
-	if c.isOfSilence {
-		s.catchUp()
+	if c.change != nil {
+		c.change(s)
 		return verdict{}
 	}
 	granted := c.granted(s)

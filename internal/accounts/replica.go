@@ -142,15 +142,6 @@ func (r *replica) wasLostSince(t time.Time) bool {
 	return r.lostAt.After(t)
 }
 
-// refresh gets the state from Redis in the background, unless the copy is recent.
-func (r *replica) refresh() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if time.Since(r.shared.at) > reportAfter/2 {
-		r.startWriting()
-	}
-}
-
 // write writes until Redis has everything. It gives up on an account that has expired meanwhile.
 func (r *replica) write() {
 	for isWriting := true; isWriting; {

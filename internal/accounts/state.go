@@ -82,6 +82,8 @@ type state struct {
 	MixedUntil float64 `json:"mixed_until,omitempty"` // see correction.noteMixedLimits
 	IsDenied   bool    `json:"is_denied,omitempty"`   // the last response has denied the credential
 	StalledAt  float64 `json:"stalled_at,omitempty"`  // when the first of the rejections came that no other response has followed
+
+	Retrying map[string]retrying `json:"retrying,omitempty"` // by the id of a process. It is replaced, and never changed.
 }
 
 // head is the first request in the line of a process.
@@ -292,6 +294,23 @@ func (s *state) waiting() (n int) {
 		n += h.Length
 	}
 	return n
+}
+
+// validRetrying returns the counts that have not expired.
+func (s *state) validRetrying() map[string]retrying {
+	valid := make(map[string]retrying)
+	for process, r := range s.Retrying {
+		if s.Clock-r.At < retryingTTL {
+			valid[process] = r
+		}
+	}
+	return valid
+}
+
+func (s *state) setRetrying(process string, r retrying) {
+	r.At = s.Clock
+	s.Retrying = s.validRetrying()
+	s.Retrying[process] = r
 }
 
 // isUsable reports whether a state from Redis can be computed with.

@@ -53,12 +53,11 @@ func (w *wait) stepAside(d time.Duration, status int) {
 	w.returnsAt = w.leftAt.Add(d)
 }
 
-// isResumed reports whether an operator has ended a long wait out of line. Such a request does not ask Redis otherwise.
+// isResumed reports whether an operator has ended a long wait out of line. The reply to noteRetry shows that.
 func (w *wait) isResumed(a *account) bool {
 	if time.Until(w.returnsAt) < longAside {
 		return false
 	}
-	a.replica.refresh()
 	return a.replica.wasLostSince(w.leftAt)
 }
 
@@ -73,6 +72,7 @@ func (w *wait) untilGranted(request *http.Request, a *account, isRerouted func()
 	visible := w.begin(request.Context(), a)
 	defer visible.end() // after it has left the line, since this may send a heartbeat
 	defer a.line.leave(w.ticket)
+	defer a.retries.forget(w.ticket)
 
 	ask := time.NewTimer(0) // those before it may have left meanwhile
 	report := time.Tick(reportAfter)
@@ -83,6 +83,9 @@ func (w *wait) untilGranted(request *http.Request, a *account, isRerouted func()
 		case <-w.ticket.wake:
 		case <-report:
 			visible.report(w.forecast(a))
+			if w.isAside() {
+				a.noteRetry(w.ticket, w.returnsAt)
+			}
 			if !w.isResumed(a) {
 				continue
 			}
