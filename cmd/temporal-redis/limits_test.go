@@ -90,3 +90,15 @@ func TestLimitTable_has_a_limit_that_nobody_uses_last(t *testing.T) {
 		t.Errorf("got the table\n%s\nwant the limit that is in use first", table)
 	}
 }
+
+func TestLimits_says_what_the_requests_of_an_account_wait_for(t *testing.T) {
+	t.Parallel()
+	for cause, want := range map[string]string{
+		"requests":           "waiting for room in the provider's limit on requests",
+		"paused after a 429": "requests wait: paused after a 429",
+	} {
+		if got := whyRequestsWait(&limits.AccountStatus{Cause: cause, Buckets: []limits.Bucket{{Name: "requests"}}}); got != want {
+			t.Errorf("got %q; want %q", got, want)
+		}
+	}
+}

@@ -191,7 +191,7 @@ func notesOfAccount(l *view.Limit, now time.Time) (notes []string) {
 		notes = append(notes, "paused until "+clockTime(l.BackoffUntil, now))
 	}
 	if l.Account.Cause != "" {
-		notes = append(notes, "requests wait: "+quoted(l.Account.Cause))
+		notes = append(notes, whyRequestsWait(l.Account))
 	}
 	var left []string
 	for _, b := range l.Account.Buckets {
@@ -206,6 +206,16 @@ func notesOfAccount(l *view.Limit, now time.Time) (notes []string) {
 		notes = append(notes, strings.Join(left, ", ")+" left")
 	}
 	return notes
+}
+
+// whyRequestsWait explains a cause that is only the name of a bucket.
+func whyRequestsWait(a *limits.AccountStatus) string {
+	for _, b := range a.Buckets {
+		if b.Name == a.Cause {
+			return "waiting for room in the provider's limit on " + quoted(b.Name)
+		}
+	}
+	return "requests wait: " + quoted(a.Cause)
 }
 
 // clockTime formats a local time, with its date unless that is today's. The zero time is that of the next reset.
