@@ -233,6 +233,6 @@ func (r result) hasOnlyLostAgainst(before result) bool {
 	ifStray := min(before.Share, 1-1.0/roundSize)
 	ifLimit := max(1-(1-ifStray)*before.Sent/r.Sent, 0)
 	canTell := ifStray-ifLimit > tooManyAtRate
-	isAlike := r.Share > tooManyAtRate && r.Share < nearlyAll && !r.exceeds(before.Share)
+	isAlike := r.Share > 2*tooManyAtRate && r.Share < nearlyAll && !r.exceeds(before.Share)
 	return canTell && isAlike && r.Share > ifStray-0.4*(ifStray-ifLimit)
 }
