@@ -11,7 +11,7 @@ const (
 	// mostDoubt is that from which there are no successors.
 	mostDoubt = 0.2
 	// The outcome of a successor has this weight in a relay's doubt. Other successes slowly wear the doubt off.
-	successorWeight, otherWeight = 0.1, 0.002
+	successorWeight, otherWeight = 0.05, 0.001
 )
 
 // relay lets a request take the place of one that has just succeeded, without waiting for the gap. That keeps a limit

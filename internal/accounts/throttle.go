@@ -61,6 +61,10 @@ func (t *throttle) countRejection(s sending) {
 	isFirstInAWhile := t.RejectedAt == 0 || t.RejectedAt <= t.Round.Began-age/4
 	t.RejectedAt = max(t.RejectedAt, s.at)
 	if s.number <= t.Round.After {
+		if t.Rate == 0 && t.Round.Rejected > 0 { // it was overtaken by the one with which the round began
+			t.Round.After--
+			t.Round.Rejected++
+		}
 		return
 	}
 	if isFirstInAWhile { // the requests before it may have drawn on a burst, or have had quiet times in between
@@ -112,6 +116,9 @@ func (t *throttle) advance(last, latest sending) {
 		t.Rate, t.Before = 0, result{}
 	case min(sent/roundSize, age/shortestRound) >= t.lengthNeeded(r):
 		t.judge(r, min(sent/roundSize, 1), last.at)
+	case age < shortestRound && t.hasRejectedBurst(latest):
+		t.guess(max(t.Accepted, (sent-t.Round.Rejected)/shortestRound, 1/stagger), last.at)
+		last = latest
 	default:
 		return
 	}
@@ -121,11 +128,21 @@ func (t *throttle) advance(last, latest sending) {
 	}
 }
 
+// hasRejectedBurst reports whether most of many requests at full speed were rejected. Such requests overtake each
+// other, so their rejections may form no row.
+func (t *throttle) hasRejectedBurst(latest sending) bool {
+	all := result{Share: t.Round.Rejected / max(latest.number-t.Round.After, 1)}
+	return t.Rate == 0 && t.Round.Rejected >= roundSize*mostStray && all.exceeds(t.Stray)
+}
+
+// isSearching reports whether no limit is known to be near.
+func (t *throttle) isSearching() bool { return t.Rate > 0 && t.Rises >= largestStep }
+
 // lengthNeeded returns how long a round with this result has to be, as a multiple of the usual.
 func (t *throttle) lengthNeeded(r result) float64 {
 	mayBeBadLuck := t.Stray > tooManyAtRate || (r.Rate == 0 && r.Share < mostStray)
 	switch {
-	case r.Share <= t.Stray:
+	case r.Share <= t.Stray, t.isSearching() && r.Share < tooManyAtRate:
 		return 1.0 / 3
 	case t.hasJustSlowed() && r.Share > tooMany && r.Sent < 1.5*t.Before.accepted(): // no limit would reject so many
 		return 0.5
@@ -146,10 +163,14 @@ func (t *throttle) judge(r result, weight, now float64) {
 			return
 		}
 		if wasWithinLimit := r.Sent <= (1+rise)*t.limitOf(t.Before); wasWithinLimit && !r.exceeds(t.Before.Share) {
-			t.Stray = min(r.Share, mostStray)
+			t.Stray = min(r.Share, (t.Stray+r.Share)/2, mostStray) // the limit may have been overestimated
 		}
 	}
-	if r.exceeds(t.Stray) {
+	tolerated := t.Stray
+	if t.isSearching() { // there may be stray errors that no slowdown has shown yet
+		tolerated = max(tolerated, tooManyAtRate)
+	}
+	if r.exceeds(tolerated) {
 		t.slowDown(r, now)
 		return
 	}
@@ -200,10 +221,11 @@ func (t *throttle) speedUp(r result) {
 	switch {
 	case !r.hasUsedItsRate():
 		t.Rate = 0
-	case r.Share <= t.Stray+min(t.Stray/3, tooManyAtRate/2):
+	case t.isSearching() && r.Share <= tooManyAtRate, r.Share <= t.Stray+min(t.Stray/3, tooManyAtRate/2):
 		t.Rises++
-		t.Rate *= min(1+t.Rises*rise, 2)
+		t.Rate = max(t.Rate*min(1+t.Rises*rise, 2), r.accepted()) // successors can exceed the rate
 	default: // the limit may be near
+		t.Rises += 0.5
 		t.Rate *= 1 + (rise+t.Stray)/2
 	}
 }
