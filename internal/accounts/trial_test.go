@@ -40,12 +40,13 @@ func (s scenario) compare(t *testing.T) (got, control score) {
 func (s scenario) run(t *testing.T, hasTransport bool) score {
 	tr := &trial{scenario: s, start: time.Now()}
 	client := &http.Client{Transport: distant(tr), Timeout: durationOf(s.traffic.timeout)}
-	workers := slices.Repeat([]context.Context{t.Context()}, s.traffic.processes)
+	workers := []context.Context{t.Context()}
 	if hasTransport {
 		client.Transport = Transport{Base: client.Transport}
 		redis := slowStore{newMemoryStore(), tr.redisDelay}
-		for i := range workers {
-			workers[i] = newProcess(t, redis).activity(t.Context(), normal)
+		workers = nil
+		for range s.traffic.processes {
+			workers = append(workers, newProcess(t, redis).activity(t.Context(), normal))
 		}
 	}
 	var callers sync.WaitGroup
