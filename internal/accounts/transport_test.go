@@ -472,3 +472,22 @@ func TestLongCalls_on_a_new_account_start_faster_while_none_is_rejected(t *testi
 		}
 	})
 }
+
+func TestGrants_whose_replies_came_too_late_do_not_count_as_accepted(t *testing.T) {
+	t.Parallel()
+	own := newState(key{})
+	own.Clock = 1
+	reject := func(s *state) {
+		s.Taken[requests]++
+		correction{answer: answer{status: 503, isRejection: true}, grant: &grant{after: *s}, maxWait: time.Minute}.apply(s)
+	}
+	shared := own
+	for range allRejected - 1 {
+		shared.Taken[requests]++ // Redis has granted it, but the process has decided alone
+		reject(&own)
+	}
+	shared.merge(own)
+	if reject(&shared); shared.Pause == 0 {
+		t.Errorf("got %+v; want a pause after ten rejections in a row", shared.Pace)
+	}
+}
