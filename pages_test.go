@@ -33,14 +33,22 @@ func TestPagesShowProgramsAsTheyAre(t *testing.T) {
 	}
 }
 
-// The Go samples of these pages are excerpts of recipes_test.go and recipes_redis_test.go.
-func TestRecipesAreCompiled(t *testing.T) {
+// The Go samples of these pages are excerpts of three test files.
+func TestGuidesAndRecipesAreCompiled(t *testing.T) {
 	t.Parallel()
-	compiled := "\n" + strings.Join(codeLines(read(t, "recipes_test.go")+read(t, "recipes_redis_test.go")), "\n") + "\n"
-	for _, page := range []string{"docs/recipes.md", "docs/configs.md", "docs/events.md"} {
-		for _, sample := range captured(goSample, read(t, page)) {
+	source := read(t, "recipes_test.go") + read(t, "recipes_redis_test.go") + read(t, "guides_test.go")
+	compiled := "\n" + strings.Join(codeLines(source), "\n") + "\n"
+	for _, page := range []string{
+		"docs/cached-states.md", "docs/configs.md", "docs/events.md", "docs/holds.md", "docs/interceptors.md",
+		"docs/locks.md", "docs/outages.md", "docs/providers.md", "docs/queue-limits.md", "docs/recipes.md",
+	} {
+		samples := captured(goSample, read(t, page))
+		if len(samples) == 0 {
+			t.Errorf("%s has no Go sample", page)
+		}
+		for _, sample := range samples {
 			if !strings.Contains(compiled, "\n"+strings.Join(codeLines(sample), "\n")+"\n") {
-				t.Errorf("%s has a sample that recipes_test.go does not have:\n%s", page, sample)
+				t.Errorf("%s has a sample that is not in recipes_test.go, recipes_redis_test.go or guides_test.go:\n%s", page, sample)
 			}
 		}
 	}
@@ -74,14 +82,14 @@ func TestRecipesOfClientsAreCompiled(t *testing.T) {
 	}
 }
 
-// The README picks single lines of the recipes.
+// The README picks single lines of guides_test.go.
 func TestCodeOfTheReadmeIsCompiled(t *testing.T) {
 	t.Parallel()
-	compiled := codeLines(read(t, "recipes_test.go"))
+	compiled := codeLines(read(t, "guides_test.go"))
 	for _, sample := range captured(goSample, read(t, "README.md")) {
 		for _, line := range codeLines(sample) {
-			if !slices.Contains(compiled, strings.TrimPrefix(line, "import ")) {
-				t.Errorf("README.md has a line that recipes_test.go does not have: %s", line)
+			if !slices.Contains(compiled, line) {
+				t.Errorf("README.md has a line that guides_test.go does not have: %s", line)
 			}
 		}
 	}

@@ -54,8 +54,6 @@ var promises = []promise{
 	{"eventually gets", "No process starves"},
 	{"holds no permit", "An activity holds no permit"},
 	{"within about 30 s", "The holder of a lock or of a permit by name is canceled"},
-	{"backlog", "The backlog of a queue limit"},
-	{"in debt", "Nothing starts under a limit"},
 
 	// memory.md
 	{"give way before work", "Status events give way before work does"},
@@ -86,6 +84,10 @@ var promises = []promise{
 	{"Whatever the headers say", "Whatever the headers say"},
 	{"Redis fails no request", "Redis fails no request"},
 	{"No credential", "No credential"},
+
+	// queue-limits.md
+	{"backlog", "The backlog of a queue limit"},
+	{"in debt", "Nothing starts under a limit"},
 
 	// security.md
 	{"certificate", "New connections use the certificate"},

@@ -24,7 +24,7 @@ import (
 	"github.com/compozy/temporal-redis/testsuite"
 )
 
-// This file has the code of the recipes, the README and some other pages; pages_test.go compares them.
+// This file has the code of the recipes and of most guides; pages_test.go compares them.
 
 // Protect a model provider.
 

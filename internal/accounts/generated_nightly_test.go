@@ -14,7 +14,7 @@ import (
 var scenarios = flag.Uint64("scenarios", 300, "how many scenarios to generate, with the seeds from SEED on")
 
 // It logs each scenario that misses a target. SEED=n with -scenarios 1 repeats one, except for the jitter of backoffs.
-// Its bounds are what the transport achieves, with room for chance; docs/providers.md has the figures.
+// Its bounds are what the transport achieves, with room for chance; docs/reference/transport.md has the figures.
 func TestGenerated_scenarios_of_new_seeds(t *testing.T) {
 	t.Parallel()
 	var completed, rejected ratios

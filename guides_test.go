@@ -1,0 +1,73 @@
+package temporalredis_test
+
+import (
+	"context"
+
+	"go.temporal.io/sdk/client"
+	"go.temporal.io/sdk/interceptor"
+	"go.temporal.io/sdk/worker"
+	"go.temporal.io/sdk/workflow"
+
+	temporalredis "github.com/compozy/temporal-redis"
+	"github.com/compozy/temporal-redis/redisstate"
+)
+
+// This file has the code of the README and of some guides; pages_test.go compares them. The tests only compile it.
+var _ = []any{setUp, newOrderCache, readOrder, commitOrder, interceptor.WorkflowOutboundInterceptor(&outbound{})}
+
+// The README.
+
+func setUp() (worker.Worker, error) {
+	plugin, err := temporalredis.NewPlugin(temporalredis.Options{})
+	if err != nil {
+		return nil, err
+	}
+	c, err := client.Dial(client.Options{Plugins: []client.Plugin{plugin}})
+	if err != nil {
+		return nil, err
+	}
+	w := worker.New(c, "main", worker.Options{})
+	return w, nil
+}
+
+// Cached states.
+
+func newOrderCache(ctx context.Context, plugin *temporalredis.Plugin) (*redisstate.Cache[Order], error) {
+	client, options, err := plugin.Redis(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return redisstate.NewCache(client, redisstate.CacheOptions[Order]{Kind: "order", Load: loadOrder}, options)
+}
+
+func readOrder(ctx context.Context, orders *redisstate.Cache[Order], id string) (Order, error) {
+	return orders.Get(ctx, id) // from Redis, or else from loadOrder
+}
+
+func commitOrder(ctx context.Context, orders *redisstate.Cache[Order], tx Tx, id string) error {
+	changes := orders.Changes() // one for each transaction
+	changes.Invalidate(id)
+	return changes.Commit(ctx, tx.Commit)
+}
+
+// Your own interceptors.
+
+type outbound struct {
+	interceptor.WorkflowOutboundInterceptorBase
+}
+
+func (o *outbound) ExecuteActivity(ctx workflow.Context, activityType string, args ...any) workflow.Future {
+	ctx = temporalredis.WithLimit(ctx, "tenant/"+tenantOf(ctx), 10)
+	return o.Next.ExecuteActivity(ctx, activityType, args...)
+}
+
+// What the guides leave to the reader.
+
+type (
+	Order struct{ ID string }
+	Tx    interface{ Commit(context.Context) error }
+)
+
+func loadOrder(_ context.Context, id string) (Order, error) { return Order{ID: id}, nil }
+
+func tenantOf(workflow.Context) string { return "acme" }
