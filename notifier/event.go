@@ -21,7 +21,6 @@ import (
 //     (event_json.go).
 //  3. If it can change while the status stays, compare it in sameState below and in addsNothing (interceptors/reporter.go).
 //     Both drop events that seem to be repeats.
-//  4. Add it to the table of fields in docs/events.md.
 
 // Event is one entry of a workflow's event log. Its JSON form is stable: later versions may add
 // fields, but do not change the name or the meaning of one.
