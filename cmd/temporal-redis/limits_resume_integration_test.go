@@ -43,10 +43,10 @@ func TestLimitsResume_ends_the_pause_of_an_account(t *testing.T) {
 	})
 
 	var account limitLine
-	f.until("the account is listed with its pause and its waiter", func() bool {
+	f.until("the account is listed with its pause and its waiters", func() bool {
 		lines := f.limitLines("")
 		account = lines[len(lines)-1]
-		return account.Kind == "account" && account.Waiting == 1 && account.PausedUntil != nil
+		return account.Kind == "account" && account.Waiting == enoughForAPause+1 && account.PausedUntil != nil
 	})
 	if want := []bucketLine{{Name: "tokens", Left: 90_000, Size: 90_000, PerMinute: 90_000}}; !slices.Equal(account.Buckets, want) {
 		t.Errorf("got %+v; want %+v", account.Buckets, want)
