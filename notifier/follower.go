@@ -2,7 +2,9 @@ package notifier
 
 import (
 	"context"
+	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -17,6 +19,8 @@ type follower struct {
 	hub  *Hub
 	ctx  context.Context
 	wake chan struct{} // signals that there is mail
+
+	hasSource atomic.Bool // a status source stands in for Redis during any outage
 
 	mu      sync.Mutex
 	mail    mail
@@ -154,7 +158,8 @@ func (f *follower) state() (changed <-chan struct{}, failure error) {
 func (f *follower) await(ctx context.Context, begun <-chan struct{}) error {
 	for {
 		changed, failure := f.state()
-		if failure != nil && !canResubscribe(failure) {
+		sourceHelps := f.hasSource.Load() && errors.Is(failure, ErrUnavailable)
+		if failure != nil && !canResubscribe(failure) && !sourceHelps {
 			return failure
 		}
 		select {

@@ -80,6 +80,7 @@ func (r *reader) add(s *Subscription, source StatusSource) {
 		r.hub.running.Go(r.pollSource)
 	}
 	r.source = source
+	r.hasSource.Store(true)
 }
 
 // update acts on the mail. It returns why the log cannot be followed.

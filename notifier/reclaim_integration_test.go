@@ -324,3 +324,16 @@ func TestReclaim_scans_once_for_all_processes(t *testing.T) {
 		t.Errorf("got %q for SCAN; want one call", scans)
 	}
 }
+
+// fixedSource is a StatusSource that always reports these states.
+type fixedSource []Event
+
+func (s fixedSource) States(context.Context, string) ([]Event, error) { return s, nil }
+
+func TestSubscribe_uses_its_source_while_Redis_is_full(t *testing.T) {
+	t.Parallel()
+	c := newCrowded(t, "noeviction", 0)
+	c.fillTo(2)
+	sub := mustSubscribe(t, c.hub, "w", WithStatusSource(fixedSource{status("w", "a", 1, StatusPaused)}))
+	expect(t, receive(t, sub, 1), []string{"a PAUSED"})
+}

@@ -54,7 +54,7 @@ var (
 
 // writeRemedies are the remedies if Redis rejects writes.
 var writeRemedies = map[rediserr.Reason]string{
-	rediserr.ReasonOOM:        "Redis is out of memory: raise maxmemory, or shorten the TTL of configs",
+	rediserr.ReasonOOM:        "Redis is out of memory: raise maxmemory, or free some; the check keys shows what takes it",
 	rediserr.ReasonMisconf:    "Redis cannot write to disk: see its log",
 	rediserr.ReasonNoReplicas: "after a failover, wait for its replicas; otherwise start them, or lower min-replicas-to-write",
 	rediserr.ReasonRefused:    "workers treat this as an outage; on a managed service, check the quotas of your plan",
