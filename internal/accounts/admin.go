@@ -145,7 +145,7 @@ func statusOf(id string, s *state, now time.Time) Status {
 		var longestWait float64
 		for _, h := range s.Lines {
 			all = all.plus(s.plausible(h.Cost), float64(h.Length))
-			longestWait = max(longestWait, h.Age, -h.Age)
+			longestWait = max(longestWait, h.waited())
 		}
 		seconds, cause := s.delay(head{Priority: lowestUrgent + 1}, all)
 		if s.Buckets[cause].Unit == output { // it has no estimates, so the last request is assumed to wait as long as the first

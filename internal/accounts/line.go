@@ -89,7 +89,7 @@ func (l *line) head(t *ticket) (_ head, isFirst bool) {
 	defer l.mu.Unlock()
 	h := head{Priority: t.priority, Age: time.Since(t.arrived).Seconds(), Cost: t.cost, Length: max(len(l.tickets), 1), TTL: lineTTL}
 	if t.isLate { // other processes compare ages
-		h.Age = -h.Age
+		h.Age -= setback
 	}
 	return h, l.position(t) == 0
 }

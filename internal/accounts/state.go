@@ -26,6 +26,8 @@ const (
 	mostGapsAhead = 3
 	// lineTTL is how long the line of a process counts after it has last asked.
 	lineTTL = 1.0
+	// setback is subtracted from the age of a request that has moved back. It is longer than any wait.
+	setback = 1e7
 )
 
 // unit is something that providers count.
@@ -89,7 +91,7 @@ type state struct {
 // head is the first request in the line of a process.
 type head struct {
 	Priority int     `json:"priority"` // 1 is first
-	Age      float64 `json:"age"`      // negative if it has moved back
+	Age      float64 `json:"age"`      // less setback if it has moved back
 	Cost     cost    `json:"cost"`
 	Length   int     `json:"length"` // of the line
 	TTL      float64 `json:"ttl"`
@@ -102,6 +104,14 @@ func (h head) precedes(other head) bool {
 		return h.Priority < other.Priority
 	}
 	return h.Age > other.Age
+}
+
+// waited returns the real age.
+func (h head) waited() float64 {
+	if h.Age < 0 {
+		return h.Age + setback
+	}
+	return h.Age
 }
 
 func newState(k key) state { return state{Host: k.host, Model: k.model, Limit: k.limit, Gap: stagger} }
