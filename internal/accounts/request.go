@@ -46,9 +46,12 @@ func shownName(name string) string {
 	return hash(name)[:shownOfID]
 }
 
-// hash differs from that of version 0.6.0, whose workers could not read today's states, and so keep their own.
+// stateFormat is a part of each id. Raise it when a release changes the fields of a state. A swap erases those that
+// its worker does not know, so old and new workers have to keep separate copies.
+const stateFormat = 3
+
 func hash(parts ...string) string {
-	sum := sha256.Sum256(fmt.Appendf(nil, "%q", parts))
+	sum := sha256.Sum256(fmt.Appendf(nil, "%d %q", stateFormat, parts))
 	return hex.EncodeToString(sum[:16])
 }
 

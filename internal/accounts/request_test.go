@@ -138,3 +138,11 @@ func TestScan_holds_no_large_body_in_memory(t *testing.T) {
 		t.Errorf("got %+v with %d bytes allocated; want the model, and less than 1 MiB", got, allocated)
 	}
 }
+
+// Each would erase the fields of a state that only the other knows.
+func TestAccount_is_not_shared_with_workers_of_0_7_0(t *testing.T) {
+	t.Parallel()
+	if hash("host", "key", "model") == "95bad3dc1bcc934b73c5ddb2d8db7005" {
+		t.Error("got the id that 0.7.0 uses")
+	}
+}
