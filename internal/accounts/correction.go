@@ -58,6 +58,7 @@ func (c correction) apply(s *state) verdict {
 	case c.isRejection:
 		c.reject(s, sent, v, isSincePause)
 	case c.isServerError():
+		s.Pace.countFailure(sent)
 		s.Pace.fail(sent, excused)
 		s.Pace.IsOpen = s.Pace.IsOpen || s.Pace.Pauses == 0 // any response ends the first stagger
 	default:

@@ -51,7 +51,11 @@ type round struct {
 	After    float64 `json:"after"`
 	Began    float64 `json:"began"`
 	Rejected float64 `json:"rejected"`
+	Failed   float64 `json:"failed"` // errors of the server or the network, which say nothing about a limit
 }
+
+// counted returns how many of its requests up to this one were rejected, or count as accepted.
+func (r round) counted(last sending) float64 { return max(last.number-r.After-r.Failed, 0) }
 
 func roundAfter(s sending) round { return round{After: s.number, Began: s.at} }
 
@@ -68,10 +72,17 @@ func (t *throttle) countRejection(s sending) {
 		return
 	}
 	if isFirstInAWhile { // the requests before it may have drawn on a burst, or have had quiet times in between
-		t.Accepted = max(t.Accepted, (s.number-1-t.Round.After)/max(age, shortestRound))
+		t.Accepted = max(t.Accepted, t.Round.counted(s.previous())/max(age, shortestRound))
 		t.Round = roundAfter(s.previous())
 	}
 	t.Round.Rejected++
+}
+
+// countFailure notes a request that was neither accepted nor rejected.
+func (t *throttle) countFailure(s sending) {
+	if s.number > t.Round.After {
+		t.Round.Failed++
+	}
 }
 
 // scout starts requests slowly that no copy of a limit counts, so that the first ones find their limits for the rest.
@@ -110,14 +121,15 @@ func (t *throttle) advance(last, latest sending) {
 	if sent < 0 || age <= 0 {
 		return
 	}
-	r := result{Rate: t.Rate, Sent: sent / age, Share: min(t.Round.Rejected/max(sent, 1), 1)}
+	counted := t.Round.counted(last)
+	r := result{Rate: t.Rate, Sent: sent / age, Share: min(t.Round.Rejected/max(counted, 1), 1)}
 	switch {
 	case min(age, last.at-t.RejectedAt) > evidenceTTL && !r.hasUsedItsRate():
 		t.Rate, t.Before = 0, result{}
-	case min(sent/roundSize, age/shortestRound) >= t.lengthNeeded(r):
-		t.judge(r, min(sent/roundSize, 1), last.at)
+	case min(counted/roundSize, age/shortestRound) >= t.lengthNeeded(r):
+		t.judge(r, min(counted/roundSize, 1), last.at)
 	case age < shortestRound && t.hasRejectedBurst(latest):
-		t.guess(max(t.Accepted, (sent-t.Round.Rejected)/shortestRound, 1/stagger), last.at)
+		t.guess(max(t.Accepted, (counted-t.Round.Rejected)/shortestRound, 1/stagger), last.at)
 		last = latest
 	default:
 		return
@@ -131,7 +143,7 @@ func (t *throttle) advance(last, latest sending) {
 // hasRejectedBurst reports whether most of many requests at full speed were rejected. Such requests overtake each
 // other, so their rejections may form no row.
 func (t *throttle) hasRejectedBurst(latest sending) bool {
-	all := result{Share: t.Round.Rejected / max(latest.number-t.Round.After, 1)}
+	all := result{Share: t.Round.Rejected / max(t.Round.counted(latest), 1)}
 	return t.Rate == 0 && t.Round.Rejected >= roundSize*mostStray && all.exceeds(t.Stray)
 }
 
@@ -234,7 +246,7 @@ func (t *throttle) speedUp(r result) {
 type result struct {
 	Rate  float64 `json:"rate"`  // that was allowed
 	Sent  float64 `json:"sent"`  // requests a second
-	Share float64 `json:"share"` // of rejections
+	Share float64 `json:"share"` // of rejections, among the requests that count
 }
 
 func (r result) accepted() float64 { return r.Sent * (1 - r.Share) }
