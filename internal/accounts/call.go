@@ -152,6 +152,9 @@ func (c *call) learn(a answer, g grant) (verdict, state) {
 	news := correction{
 		answer: a, grant: &g, cost: c.cost, earlier: c.rejections, isDenial: isDenial(c.request, a.status), maxWait: c.transport.MaxWait,
 	}
+	if g.isProbe {
+		c.account.probes.note(c.request, a)
+	}
 	mayLackHeaders := a.limit == "" && len(a.gauges) == 0
 	if a.limit != c.limit && !mayLackHeaders {
 		c.home.routes.learn(c.request, a.limit)

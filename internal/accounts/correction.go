@@ -125,7 +125,7 @@ func (c correction) noteMixedLimits(s *state) {
 		if !b.IsUnitless || c.isOfOtherLimit {
 			continue
 		}
-		if c.isFreshSuccess() && !c.reports(name) {
+		if c.isFreshSuccess() && !c.reports(name) && !c.isOfProbe() {
 			b.Unreported++
 			s.Buckets[name] = b
 		}
@@ -142,13 +142,15 @@ func (c correction) noteMixedLimits(s *state) {
 	}
 }
 
-// hasPassed reports whether a probe has found room that an empty bucket does not have.
+// hasPassed reports whether a probe has found a remainder that an empty bucket does not have.
 func (c correction) hasPassed(name string, b bucket) bool {
-	if c.grant == nil || !c.grant.isProbe || !c.isFreshSuccess() || !b.mayBeOfOnePath() {
+	if !c.isOfProbe() || !c.isFreshSuccess() || !b.mayBeOfOnePath() {
 		return false
 	}
-	return !slices.ContainsFunc(c.gauges, func(g gauge) bool { return g.name == name && g.remaining <= b.Seen })
+	return slices.ContainsFunc(c.gauges, func(g gauge) bool { return g.name == name && g.remaining > b.Seen })
 }
+
+func (c correction) isOfProbe() bool { return c.grant != nil && c.grant.isProbe }
 
 func (c correction) reports(name string) bool {
 	return slices.ContainsFunc(c.gauges, func(g gauge) bool { return g.name == name })

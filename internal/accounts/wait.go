@@ -86,10 +86,11 @@ func (w *wait) untilGranted(request *http.Request, a *account, isRerouted func()
 			if w.isAside() {
 				a.noteRetry(w.ticket, w.returnsAt)
 			}
-			if !w.isResumed(a) {
+			if w.isResumed(a) {
+				w.returnsAt = time.Now()
+			} else if !a.probes.isFree(request) {
 				continue
 			}
-			w.returnsAt = time.Now()
 		case <-limit:
 			return grant{}, errMaxWait
 		case <-visible.Stopped():

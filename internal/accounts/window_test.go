@@ -314,3 +314,30 @@ func TestRemainder_without_a_size_that_all_paths_share_is_probed_by_few(t *testi
 		}
 	})
 }
+
+func TestPath_without_limits_passes_a_remainder_of_0_and_leaves_it_in_force(t *testing.T) {
+	inScene(t, func(s *scene) {
+		rejections := s.withoutSizes(1000*time.Second, map[string]int{"": 3}, func(string) string { return "" })
+		limited := s.transport.Base
+		s.transport.Base = distant(roundTripper(func(r *http.Request) (*http.Response, error) {
+			if strings.HasPrefix(r.URL.Path, "/health") {
+				return status(200).response(), nil
+			}
+			return limited.RoundTrip(r)
+		}))
+		for range 4 {
+			s.get(s.a, "/items")
+		}
+		for i := range 20 {
+			if got := s.get(s.a, fmt.Sprint("/health/", i/2)); got != "body of 200" {
+				t.Fatalf("request %d got %q", i, got)
+			}
+		}
+		for range 10 {
+			s.get(s.a, "/items")
+		}
+		if n := rejections(); n != 1 {
+			t.Errorf("got %d rejections; want only the one that confirms the limit", n)
+		}
+	})
+}
