@@ -1,6 +1,7 @@
 package accounts
 
 import (
+	"maps"
 	"net/http"
 	"regexp"
 	"slices"
@@ -21,6 +22,7 @@ func credentialOf(r *http.Request) string {
 		parts = append(parts, r.Header.Get(name))
 	}
 	if strings.Join(parts, "") == "" {
+		maps.DeleteFunc(query, func(name string, _ []string) bool { return namesKeyOfData(name) })
 		parts = slices.Concat(parts, likelyCredentials(r.Header), likelyCredentials(query))
 	}
 	return strings.Join(parts, "\n")
@@ -44,15 +46,29 @@ var (
 		`(app|application|client|key)-?id)$`)
 	// changingName matches those whose values belong to a request or its data. Each value would get its own account.
 	changingName = regexp.MustCompile(`idempoten|dedup|csrf|xsrf|forgery|authenticity|verif|captcha|nonce|signature|websocket|` +
-		`pag(e|ing|ination)-?(key|token)|continu|cursor|(^|-)(` +
+		`pag(e|ing|ination)-?(key|token)|continu|cursor|(^|amzn?-)client-?token|(^|-)(` +
 		`next|prev|previous|start|end|last|after|before|from|to|since|min|max|skip|offset|marker|scroll|seek|resume|resumption|` +
 		`sync|delta|change|request|trace|correlation|transaction|operation|retry|unique|lock|lease|upload|task|job|device|` +
 		`sort|order|group|filter|search|query|lookup|partition|row|range|hash|shard|routing|primary|foreign|cache|surrogate|` +
-		`object|item|record|resource|file|issue|message|event|meta|tag|field|encryption)(-|key|token)`)
+		`document|doc|entity|object|item|record|resource|file|issue|message|event|meta|tag|field|encryption)(-|key|token)`)
+	// keyOfCaller matches the words that make a key a credential.
+	keyOfCaller = regexp.MustCompile(`(api|app|application|access|auth[a-z]*|secret|private|public|security|session|subscription|` +
+		`licen[cs]e|registration|consumer|developer|dev|client|user|account|tenant|partner|merchant|service|server|master|admin|read|write)-key$`)
 )
 
+func wordsOf(name string) string {
+	return strings.ToLower(strings.Join(nameWord.FindAllString(name, -1), "-"))
+}
+
+// namesKeyOfData reports whether a parameter is like documentKey. Anything can have a key, so no list has them all.
+// In a header, an unknown word is usually the name of the service instead.
+func namesKeyOfData(parameter string) bool {
+	words := wordsOf(parameter)
+	return strings.HasSuffix(words, "-key") && !keyOfCaller.MatchString(words)
+}
+
 func namesCredential(name string) bool {
-	words := strings.ToLower(strings.Join(nameWord.FindAllString(name, -1), "-"))
+	words := wordsOf(name)
 	if words == "proxy-authorization" || !credentialName.MatchString(words) {
 		return false
 	}
