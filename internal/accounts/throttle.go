@@ -6,7 +6,7 @@ import "cmp"
 // rate that was accepted if a round has too many rejections. That estimate may be wrong, and these rules bound the harm:
 //
 //   - Each other round raises the rate, by more and more.
-//   - A slowdown that has only cost accepted requests is taken back. Its rejections count as stray errors.
+//   - A slowdown that has only cost accepted requests is taken back in full. Its rejections count as stray errors.
 //   - A very low rate, at which rounds take long, needs evidence that has lasted as long.
 //   - A rate that is not used expires, and quiet time is no part of a round.
 //   - A success lets the next request skip the gap (relay.go).
@@ -14,6 +14,9 @@ import "cmp"
 const (
 	// A round usually has at least so many requests, and lasts at least so many seconds.
 	roundSize, shortestRound = 20, 1.0
+	// searchRate fills the shortest round. A search starts there, since too high a rate shows within a second, and too
+	// low a rate takes many long rounds to correct.
+	searchRate = roundSize / shortestRound
 	// evidenceTTL is the seconds without a rejection after which a round and an unused rate expire.
 	evidenceTTL = 15.0
 	// largestStep is the most that a round divides or multiplies the rate by.
@@ -88,14 +91,14 @@ func (t *throttle) countFailure(s sending) {
 // scout starts requests slowly that no copy of a limit counts, so that the first ones find their limits for the rest.
 func (t *throttle) scout(s sending) {
 	if t.Rate == 0 && s.number <= roundSize {
-		t.Rate = roundSize / shortestRound
+		t.Rate = searchRate
 	}
 }
 
 // restart sets the rate for the time after a pause of so many seconds.
 func (t *throttle) restart(last sending, pause float64) {
 	if t.Rate == 0 && t.Round.Rejected >= allWithLongWait {
-		t.guess(max(t.Accepted, 1/stagger), last.at)
+		t.guess(max(t.Accepted, searchRate), last.at)
 		t.Round = roundAfter(last)
 	}
 	if pause < shortestRound/3 {
@@ -171,7 +174,7 @@ func (t *throttle) judge(r result, weight, now float64) {
 		isStuck := r.Rate == slowestRate && r.Share > tooManyAtRate
 		if isStuck || r.hasOnlyLostAgainst(t.Before) {
 			t.Stray, t.TakenBack = min(r.Share, mostStray), r
-			t.guess(t.Rate*min(1/(1-t.Stray), largestStep), now)
+			t.guess(max(t.Before.Sent, t.Rate*min(1/(1-t.Stray), largestStep)), now)
 			return
 		}
 		if wasWithinLimit := r.Sent <= (1+rise)*t.limitOf(t.Before); wasWithinLimit && !r.exceeds(t.Before.Share) {
@@ -203,7 +206,7 @@ func (t *throttle) slowDown(r result, now float64) {
 	}
 	t.TakenBack = result{}
 	step := 1 + (largestStep-1)*(1-t.Stray)
-	oneStepDown := min(r.Sent, cmp.Or(t.Rate, roundSize/shortestRound)) / step
+	oneStepDown := min(r.Sent, cmp.Or(t.Rate, searchRate)) / step
 	// The fewer requests were accepted, the less their rate says. This floor sinks while the rejections last.
 	const highestFloor, floorLasts = 3.0, 25.0 // requests a second; seconds
 	floor := r.Share * highestFloor * min(floorLasts/max(now-t.Since, 1), 1)

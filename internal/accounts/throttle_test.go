@@ -28,3 +28,11 @@ func TestServerErrors_count_as_neither_accepted_nor_rejected(t *testing.T) {
 		}
 	}
 }
+
+func TestSlowdown_that_has_not_helped_is_taken_back_in_full(t *testing.T) {
+	t.Parallel()
+	slowed := throttle{Rate: 3, Before: result{Sent: 40, Share: 0.6}}
+	if slowed.judge(result{Rate: 3, Sent: 3, Share: 0.6}, 1, 10); slowed.Rate != 40 {
+		t.Errorf("got the rate %v; want the earlier 40", slowed.Rate)
+	}
+}
