@@ -19,7 +19,11 @@ func TestGenerated_scenarios_of_fixed_seeds(t *testing.T) {
 // check wants a share of the control's calls. It adds up several runs, since backoffs have jitter.
 func (s scenario) check(t *testing.T, share float64) {
 	var got, control score
-	for range 3 {
+	runs := 3
+	if s.trouble.outage.to > 0 && s.trouble.redisDelay > 0 { // chance decides which replies are too late
+		runs = 16
+	}
+	for range runs {
 		one, other := s.compare(t)
 		got, control = got.plus(one), control.plus(other)
 	}

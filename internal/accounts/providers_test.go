@@ -20,6 +20,10 @@ var (
 	short = mock.Request{Tokens: 500, Output: 300}
 	read  = mock.Request{Tokens: 8000, Output: 300}
 	write = mock.Request{Tokens: 1000, Output: 1500}
+
+	// These are claude and read with a twentieth of the input, which makes many runs cheap.
+	smallClaude = with(claude, func(a *mock.Account) { a.Tokens /= 20 })
+	smallRead   = mock.Request{Tokens: read.Tokens / 20, Output: read.Output}
 )
 
 // batch is a backlog of calls behind a queue limit, on two workers.
@@ -82,17 +86,17 @@ func TestTransport_keeps_to_the_rules_of_each_provider(t *testing.T) {
 			calls:   3000, shapes: []mock.Request{{Tokens: 10, Output: 30}}, concurrency: 200, within: 18 * time.Second, rejected: 0.02,
 		},
 		"no headers": {
-			account: with(claude, func(a *mock.Account) { a.IsSilent = true }),
-			calls:   220, shapes: []mock.Request{read}, runs: 12, within: 175 * time.Second, rejected: 0.4,
+			account: with(smallClaude, func(a *mock.Account) { a.IsSilent = true }),
+			calls:   220, shapes: []mock.Request{smallRead}, runs: 12, within: 175 * time.Second, rejected: 0.4,
 		},
 		"another program uses half the key": {
 			account: claude, calls: 180, shapes: []mock.Request{read}, beside: neighbor, within: 270 * time.Second, rejected: 0.02,
 		},
 		"overloaded for a minute": {
-			account: claude, calls: 80, shapes: []mock.Request{read}, beside: rejectAll(529), runs: 8, within: 92 * time.Second, rejected: 0.33,
+			account: smallClaude, calls: 80, shapes: []mock.Request{smallRead}, beside: rejectAll(529), runs: 24, within: 92 * time.Second, rejected: 0.33,
 		},
 		"a spend cap for a minute": {
-			account: claude, calls: 80, shapes: []mock.Request{read}, beside: rejectAll(429), runs: 8, within: 92 * time.Second, rejected: 0.33,
+			account: smallClaude, calls: 80, shapes: []mock.Request{smallRead}, beside: rejectAll(429), runs: 24, within: 92 * time.Second, rejected: 0.33,
 		},
 		"Redis hangs for a minute": {
 			account: claude, calls: 200, shapes: []mock.Request{read}, beside: outage(hangs), within: 155 * time.Second, rejected: 0.02,

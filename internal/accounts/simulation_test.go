@@ -163,8 +163,8 @@ func TestRejections_that_are_not_the_accounts_slow_nobody_else(t *testing.T) {
 		"no errors":           {lasts: minutes, callers: 20, latency: 2, used: 0.95},
 		"10 % errors":         {lasts: 5 * minutes, callers: 20, latency: 2, errors: 0.1, used: 0.95, rejected: 0.15},
 		"30 % errors":         {lasts: 5 * minutes, callers: 20, latency: 2, errors: 0.3, used: 0.85, rejected: 0.35},
-		"50 % errors":         {lasts: 5 * minutes, callers: 20, latency: 2, errors: 0.5, runs: 6, used: 0.35, rejected: 0.55},
-		"80 % errors":         {lasts: 5 * minutes, callers: 20, latency: 2, errors: 0.8, runs: 6, used: 0.1, rejected: 0.85},
+		"50 % errors":         {lasts: 5 * minutes, callers: 20, latency: 2, errors: 0.5, runs: 3, used: 0.35, rejected: 0.55},
+		"80 % errors":         {lasts: 5 * minutes, callers: 20, latency: 2, errors: 0.8, runs: 3, used: 0.1, rejected: 0.85},
 		"a fast API":          {lasts: 20 * second, callers: 20, latency: 0.1, errors: 0.1, used: 0.9, rejected: 0.15},
 		"calls of 30 s":       {lasts: 15 * minutes, callers: 20, latency: 30, errors: 0.1, used: 0.93, rejected: 0.15},
 		"Retry-After 1":       {lasts: 5 * minutes, callers: 20, latency: 2, errors: 0.1, retryAfter: 1, used: 0.95, rejected: 0.15},
@@ -186,7 +186,7 @@ func TestLimits_without_headers_are_found_by_rejections(t *testing.T) {
 			lasts: 10 * minutes, callers: 50, latency: 2, limiter: tokenBucket(1, 60, false), runs: 4, allowance: 660, used: 0.9, rejected: 0.35,
 		},
 		"10 a second, no burst": {
-			lasts: long, callers: 100, latency: 0.5, limiter: tokenBucket(10, 1, false), runs: 4, allowance: 1200, used: 0.6, rejected: 0.35,
+			lasts: long, callers: 100, latency: 0.5, limiter: tokenBucket(10, 1, false), runs: 8, allowance: 1200, used: 0.6, rejected: 0.35,
 		},
 		"10 a second": {
 			lasts: long, callers: 100, latency: 0.5, limiter: tokenBucket(10, 10, false), allowance: 1210, used: 0.9, rejected: 0.35,
@@ -215,7 +215,7 @@ func TestLimits_without_headers_are_found_by_rejections(t *testing.T) {
 		"120 in each minute, with Retry-After": {
 			lasts: 5 * minutes, callers: 50, latency: 2, limiter: fixedWindow(120, 60, onlyRetryAfter), allowance: 600, used: 0.95, rejected: 0.2,
 		},
-		"10 concurrently": {lasts: long, callers: 50, latency: 1, limiter: concurrently(10), allowance: 1200, used: 0.75, rejected: 0.35},
+		"10 concurrently": {lasts: long, callers: 50, latency: 1, limiter: concurrently(10), runs: 4, allowance: 1200, used: 0.75, rejected: 0.35},
 		"8 concurrently, for 20 s": {
 			lasts: 20 * second, callers: 40, latency: 0.25, limiter: concurrently(8), runs: 4, allowance: 640, used: 0.7, rejected: 0.35,
 		},
