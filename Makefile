@@ -22,6 +22,8 @@ TEMPORAL := mkdir -p .build && go build -o .build/install ./internal/testinfra/d
 # Runs a command beside the servers that tests share.
 SERVERS := mkdir -p .build && go build -o .build/testservers ./internal/testinfra/testservers && $(BOUND) .build/testservers
 LINT := $(CURDIR)/bin/golangci-lint
+# Cached findings have absolute paths. With a shared cache, a clone would look for its nolint comments in another clone.
+export GOLANGCI_LINT_CACHE := $(CURDIR)/.build/lint-cache
 WORKFLOWCHECK := $(CURDIR)/bin/workflowcheck
 WORKFLOWCHECK_PACKAGE := go.temporal.io/sdk/contrib/tools/workflowcheck
 # The commit of the last release. `make api` lists its exported API, which `make lint` then protects.
