@@ -103,7 +103,9 @@ func (g *memoryGuard) admissionAt(master *memory.Master, usage memory.Usage) adm
 		return a
 	}
 	last := g.lastRound(master)
-	mayBeCache := usage.Evicts && (last.IsCache || last.at.IsZero())
+	// The first round in a large cache takes long. A process need not wait for it while it has written next to nothing.
+	isNewcomer := last.at.IsZero() && master.Written() < usage.Bytes(tripShare)
+	mayBeCache := usage.Evicts && (last.IsCache || isNewcomer)
 	a.wait = !last.denied && !mayBeCache
 	a.dropProgress = last.Stuck
 	a.hopeless = last.Stuck && !last.Pending

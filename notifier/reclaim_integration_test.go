@@ -18,6 +18,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/redis/go-redis/v9"
 
+	"github.com/compozy/temporal-redis/internal/memory"
 	"github.com/compozy/temporal-redis/internal/telemetry"
 	"github.com/compozy/temporal-redis/internal/telemetry/telemetrytest"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
@@ -251,6 +252,21 @@ func TestReclaim_spares_a_small_share_of_a_cache(t *testing.T) {
 		sub := mustSubscribe(t, c.hub, "new")
 		mustPublish(t, p, status("new", "a", 1, StatusPending), progress("new", "a"))
 		expect(t, receive(t, sub, 2), []string{"a PENDING", "a RUNNING"})
+	}
+}
+
+func TestPublisher_writes_little_to_a_full_evicting_Redis_before_its_first_round(t *testing.T) {
+	t.Parallel()
+	p := newCrowded(t, "volatile-lru", 12).publisher()
+	master := p.guard.monitor.Master("")
+	withoutRounds := &memoryGuard{log: p.guard.log}
+	full := memory.Usage{Used: 11_800_000, Limit: 12_000_000, Evicts: true}
+	if withoutRounds.admissionAt(master, full).wait {
+		t.Error("the first event has to wait")
+	}
+	master.Wrote(120_000)
+	if !withoutRounds.admissionAt(master, full).wait {
+		t.Error("a flood need not wait")
 	}
 }
 
