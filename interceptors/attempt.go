@@ -102,7 +102,8 @@ func (a *attempt) enterHost() error {
 		return err
 	}
 	a.res, a.leave = res, leave
-	if a.wrongNamespace = a.checkNamespace(); a.wrongNamespace != nil {
+	a.wrongNamespace = a.checkNamespace()
+	if a.wrongNamespace != nil {
 		a.res = Resources{Publisher: noPublisher{}}
 	}
 	return nil

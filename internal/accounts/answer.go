@@ -37,7 +37,8 @@ func readAnswer(response *http.Response) answer {
 	a := answer{status: response.StatusCode, arrived: time.Now()}
 	h := readHeaders(response.Header, a.arrived)
 	a.gauges, a.limit = h.gauges()
-	if a.isCached = h.isCached(); a.isCached {
+	a.isCached = h.isCached()
+	if a.isCached {
 		a.gauges = nil
 	}
 	isEmpty := slices.ContainsFunc(a.gauges, func(g gauge) bool { return g.remaining < 1 })
