@@ -50,14 +50,26 @@ func (b bucket) mayBeOfOnePath() bool {
 	return b.IsSizeless && b.delay(lowestUrgent+1, cost{requests: 1}, cost{}) > 2*stagger
 }
 
+// isBrief reports whether a window always resets in one second. Its headers then say nothing about when it began, and
+// waiting for a response after each reset would leave much of it unused.
+func (b bucket) isBrief() bool { return b.IsUnitless && b.LongestReset == 1 }
+
 // isOverdue reports whether a window is still empty well after its reset, as it is while long calls are in flight.
 func (b bucket) isOverdue(now float64) bool {
-	return b.Kind == window && b.IsUnitless && b.Left < 1 && b.Valid == 0 && now > b.ResetAt+sameReset
+	due := b.ResetAt + sameReset
+	if b.isBrief() {
+		due = b.ResetAt - leeway
+	}
+	return b.Kind == window && b.IsUnitless && b.Left < 1 && b.Valid == 0 && now > due
 }
 
 // reopened returns a window that is full again.
 func (b bucket) reopened(now float64) bucket {
-	b.Left, b.Valid, b.IsClosed, b.ResetAt = b.Size, 0, false, now
+	b.Left, b.Valid, b.IsClosed = b.Size, 0, false
+	if b.isBrief() {
+		b.Valid = b.LongestReset + leeway
+	}
+	b.ResetAt = now + b.Valid
 	return b
 }
 

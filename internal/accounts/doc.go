@@ -11,7 +11,7 @@
 //	take its cost      from the copy, in one round trip to Redis     state.go, account.lua
 //	send it
 //	read the answer    its gauges, and whether it is a rejection     answer.go, gauge.go, headername.go, ietf.go
-//	correct the copy   in the background                             correction.go, observation.go, pace.go, throttle.go
+//	correct the copy   in the background                             correction.go, observation.go, pace.go, throttle.go, round.go
 //	rejected?          it waits again, out of line or in line
 //
 // Only the first request of each process asks for room. If there is none, the state notes it, and younger requests of

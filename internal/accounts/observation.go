@@ -37,7 +37,7 @@ func (o observation) need() float64    { return max(o.cost[o.unit], 1) }
 
 // resetAt returns the time of the reset. The limiter of an ordinary API writes its headers before the work begins.
 func (o observation) resetAt() float64 {
-	const inTransit = 0.25 // the most seconds until a request has reached that limiter
+	inTransit := min(0.25, o.reset.seconds/20) // until a request has reached that limiter; a short window cannot spare much
 	if o.isSpelledOut || o.isRejected || o.reset.form == instant {
 		return o.arrivedAt + o.reset.seconds
 	}
@@ -207,7 +207,7 @@ func (o observation) kindOfWindow(b bucket) kind {
 		return receding
 	}
 	hasWaitedForReset := o.granted.Kind == window && o.granted.IsClosed && o.sentAt >= b.ResetAt && o.sentAt < b.ResetAt+2*sameReset
-	if hasWaitedForReset && o.remaining+o.need()+o.takenSince[o.unit] < b.Peak/2 {
+	if hasWaitedForReset && !b.isBrief() && o.remaining+o.need()+o.takenSince[o.unit] < b.Peak/2 {
 		return sliding
 	}
 	return window
@@ -216,7 +216,7 @@ func (o observation) kindOfWindow(b bucket) kind {
 // asWindow lets requests spend what remains. Then they wait for the reset, and one finds out what follows.
 func (o observation) asWindow(b bucket) bucket {
 	if o.hasReset() && o.resetAt() < o.arrivedAt { // the call has outlasted its window
-		if b.Kind == window && b.ResetAt > o.arrivedAt {
+		if b.Kind == window && (b.ResetAt > o.arrivedAt || b.isBrief()) {
 			return b
 		}
 		b.Kind, b.Rate, b.Size = window, 0, max(b.Limit, 1)

@@ -57,7 +57,7 @@ func (s sending) previous() sending { return sending{s.number - 1, s.at} }
 // gap returns the least time between two requests, after so many were granted.
 func (p *pace) gap(granted float64) (seconds float64) {
 	if p.Rate > 0 {
-		seconds = 1 / p.Rate
+		seconds = 1 / p.allowed()
 	}
 	if p.IsOpen {
 		return seconds
@@ -85,6 +85,9 @@ func (p *pace) fail(s sending, m mark) (mustPause bool) {
 	wasQuiet := s.number == p.PausedAfter+1 && s.at > p.ResumesAt+evidenceTTL // nobody had waited
 	if hasCallInFlight || wasQuiet {
 		p.InARow = 0
+	}
+	if hasCallInFlight && p.Rate > 0 { // otherwise stray errors would keep long calls at the stagger
+		p.IsOpen = true
 	}
 	return m != excused && p.areAllRejected()
 }
@@ -131,7 +134,7 @@ func (p *pace) beginPause(last sending, seconds float64) {
 	p.IsOpen, p.Last, p.PausedAfter = false, last.number, last.number
 	p.Marks, _ = p.lastRun()
 	p.ResumesAt = last.at + seconds
-	p.restart(last, seconds)
+	p.pauseUntil(p.ResumesAt)
 }
 
 // merge adds the pace that a process has kept without Redis. lag is how far its numbers and its clock are behind.
@@ -144,11 +147,13 @@ func (p *pace) merge(own pace, last, lag sending) {
 	}
 	own.IsOpen, own.Pauses = p.IsOpen, p.Pauses
 	own.Last += lag.number
+	own.BusyAfter += lag.number
 	own.PausedAfter += lag.number
 	own.Round.After += lag.number
 	own.Round.Began += lag.at
 	own.ResumesAt += lag.at
-	own.Since += lag.at
+	own.SlowedAt += lag.at
+	own.BusyAt += lag.at
 	own.RejectedAt += lag.at
 	*p = own
 }

@@ -163,8 +163,8 @@ func TestRejections_that_are_not_the_accounts_slow_nobody_else(t *testing.T) {
 		"no errors":           {lasts: minutes, callers: 20, latency: 2, used: 0.95},
 		"10 % errors":         {lasts: 5 * minutes, callers: 20, latency: 2, errors: 0.1, used: 0.95, rejected: 0.15},
 		"30 % errors":         {lasts: 5 * minutes, callers: 20, latency: 2, errors: 0.3, used: 0.85, rejected: 0.35},
-		"50 % errors":         {lasts: 5 * minutes, callers: 20, latency: 2, errors: 0.5, runs: 3, used: 0.35, rejected: 0.55},
-		"80 % errors":         {lasts: 5 * minutes, callers: 20, latency: 2, errors: 0.8, runs: 3, used: 0.1, rejected: 0.85},
+		"50 % errors":         {lasts: 5 * minutes, callers: 20, latency: 2, errors: 0.5, runs: 3, used: 0.6, rejected: 0.55},
+		"80 % errors":         {lasts: 5 * minutes, callers: 20, latency: 2, errors: 0.8, runs: 3, used: 0.2, rejected: 0.85},
 		"a fast API":          {lasts: 20 * second, callers: 20, latency: 0.1, errors: 0.1, used: 0.9, rejected: 0.15},
 		"calls of 30 s":       {lasts: 15 * minutes, callers: 20, latency: 30, errors: 0.1, used: 0.93, rejected: 0.15},
 		"Retry-After 1":       {lasts: 5 * minutes, callers: 20, latency: 2, errors: 0.1, retryAfter: 1, used: 0.95, rejected: 0.15},
@@ -183,7 +183,7 @@ func TestLimits_without_headers_are_found_by_rejections(t *testing.T) {
 	simulate(t, map[string]simulation{
 		"an outage of a minute": {lasts: 5 * minutes, callers: 30, latency: 2, outage: minutes, used: 0.9, rejected: 0.03},
 		"1 a second": {
-			lasts: 10 * minutes, callers: 50, latency: 2, limiter: tokenBucket(1, 60, false), runs: 4, allowance: 660, used: 0.9, rejected: 0.35,
+			lasts: 10 * minutes, callers: 50, latency: 2, limiter: tokenBucket(1, 60, false), runs: 12, allowance: 660, used: 0.9, rejected: 0.35,
 		},
 		"10 a second, no burst": {
 			lasts: long, callers: 100, latency: 0.5, limiter: tokenBucket(10, 1, false), runs: 8, allowance: 1200, used: 0.6, rejected: 0.35,
@@ -195,7 +195,7 @@ func TestLimits_without_headers_are_found_by_rejections(t *testing.T) {
 			lasts: 20 * second, callers: 40, latency: 0.05, limiter: tokenBucket(10, 10, false), runs: 4, allowance: 210, used: 0.8, rejected: 0.35,
 		},
 		"10 a second, for 20 s, with errors": {
-			lasts: 20 * second, callers: 40, latency: 0.05, errors: 0.1, limiter: tokenBucket(10, 10, false), runs: 4, allowance: 189, used: 0.8, rejected: 0.42,
+			lasts: 20 * second, callers: 40, latency: 0.05, errors: 0.1, limiter: tokenBucket(10, 10, false), runs: 9, allowance: 189, used: 0.8, rejected: 0.42,
 		},
 		"10 a second, for 20 s, with Retry-After": {
 			lasts: 20 * second, callers: 40, latency: 0.05, limiter: tokenBucket(10, 10, true), runs: 4, allowance: 210, used: 0.8, rejected: 0.35,
@@ -248,6 +248,9 @@ func TestLimits_with_headers_are_used_up_with_few_rejections(t *testing.T) {
 		"a bucket with a reset":                         bucket(100, 10, withReset(wholeSeconds), 0.9, 0.02),
 		"a slow bucket with a Unix time":                bucket(100, 0.5, withReset(unixTime), 0.85, 0.02),
 		"a bucket without a reset":                      bucket(40, 2, withReset(noReset), 0.9, 0.02),
+		"windows of 1 s with slower calls": {
+			lasts: minutes, callers: 30, latency: 0.4, limiter: fixedWindow(10, 1, withReset(wholeSeconds)), runs: 8, allowance: 600, used: 0.85, rejected: 0.12,
+		},
 		"a sliding window": {
 			lasts: 20 * second, callers: 40, latency: 0.05, limiter: slidingWindow(100, 5), allowance: 400, used: 0.8, rejected: 0.1,
 		},

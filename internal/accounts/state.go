@@ -267,17 +267,20 @@ func (s *state) setGap() {
 // isOutdated reports whether catchUp would let requests start sooner.
 func (s *state) isOutdated() bool {
 	p := s.Pace
-	p.advance(s.latest(), s.latest())
+	p.advance(s.latest().previous(), s.latest())
 	hasShorterGap := p.gap(s.Taken[requests]) < 0.99*s.Gap // Redis rounds it
 	return hasShorterGap || s.hasBucket(func(b bucket) bool { return b.isOverdue(s.Clock) })
 }
 
 // catchUp learns what needs no response: that time has passed, and that requests in flight were not rejected.
+// The last of them has only just been granted.
 func (s *state) catchUp() {
-	s.Pace.advance(s.latest(), s.latest())
+	s.Pace.advance(s.latest().previous(), s.latest())
 	for name, b := range s.Buckets {
 		if b.isOverdue(s.Clock) {
-			s.Buckets[name] = b.reopened(s.Clock)
+			b = b.reopened(s.Clock)
+			b.Left-- // for the request whose grant has shown that
+			s.Buckets[name] = b
 		}
 	}
 }

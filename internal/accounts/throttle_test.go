@@ -29,10 +29,31 @@ func TestServerErrors_count_as_neither_accepted_nor_rejected(t *testing.T) {
 	}
 }
 
-func TestSlowdown_that_has_not_helped_is_taken_back_in_full(t *testing.T) {
+// slowedDown returns a throttle that has sent 40 requests in a second, of which 16 were accepted, and then a test.
+func slowedDown(rejectedInTest float64) *throttle {
+	th := &throttle{Rate: 40, Round: round{Rejected: 24}}
+	th.advance(sending{40, 1}, sending{40, 1})
+	th.Round.Rejected = rejectedInTest
+	th.advance(sending{56, 2}, sending{56, 2})
+	return th
+}
+
+func TestSlowdown_lasts_only_if_it_ends_the_rejections(t *testing.T) {
 	t.Parallel()
-	slowed := throttle{Rate: 3, Before: result{Sent: 40, Share: 0.6}}
-	if slowed.judge(result{Rate: 3, Sent: 3, Share: 0.6}, 1, 10); slowed.Rate != 40 {
-		t.Errorf("got the rate %v; want the earlier 40", slowed.Rate)
+	if got := slowedDown(9).allowed(); got < 40 {
+		t.Errorf("got the rate %v despite as many rejections; want at least the earlier 40", got)
+	}
+	if got := slowedDown(0).allowed(); got < 16 || got > 20 {
+		t.Errorf("got the rate %v; want a little more than the accepted 16", got)
+	}
+}
+
+func TestRate_expires_in_a_quiet_time_but_not_in_its_own_gaps(t *testing.T) {
+	t.Parallel()
+	for requests, want := range map[float64]float64{1: 0, 6: slowestRate} {
+		th, last := throttle{Rate: slowestRate}, sending{requests, 60}
+		if th.advance(last, last); th.Rate != want {
+			t.Errorf("got the rate %v after %v requests in a minute; want %v", th.Rate, requests, want)
+		}
 	}
 }

@@ -1,0 +1,42 @@
+package accounts
+
+// round counts the requests after the one with the number After. Its times are on the state's clock.
+type round struct {
+	After    float64 `json:"after"`
+	Began    float64 `json:"began"`
+	Rejected float64 `json:"rejected"`
+	Failed   float64 `json:"failed"` // errors of the server or the network, which say nothing about a limit
+
+	Lull lull `json:"lull"`
+}
+
+// lull finds the longest time of a round in which no request was accepted.
+type lull struct {
+	Accepted float64 `json:"accepted"` // the highest count so far
+	Since    float64 `json:"since"`    // the age of the round when it was reached
+	Longest  float64 `json:"longest"`
+}
+
+func roundAfter(s sending) round { return round{After: s.number, Began: s.at} }
+
+// upTo returns the result of the round, if it ends with this request.
+func (r *round) upTo(last sending) result {
+	sent := last.number - r.After
+	return result{seconds: last.at - r.Began, sent: sent, rejected: r.Rejected, accepted: max(sent-r.Failed-r.Rejected, 0)}
+}
+
+func (l *lull) note(r result) {
+	l.Longest = max(l.Longest, r.seconds-l.Since)
+	if r.accepted > l.Accepted {
+		l.Accepted, l.Since = r.accepted, r.seconds
+	}
+}
+
+// result has the length and the requests of a round.
+type result struct{ seconds, sent, accepted, rejected float64 }
+
+// counted returns the number of requests that say something about a limit.
+func (r result) counted() float64 { return r.accepted + r.rejected }
+
+// rateOf converts some of the counted requests into requests a second. The others are assumed to have fared alike.
+func (r result) rateOf(requests float64) float64 { return requests / r.counted() * r.sent / r.seconds }
