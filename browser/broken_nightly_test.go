@@ -167,6 +167,22 @@ func TestPage_shows_the_task_of_a_killed_worker_as_unknown(t *testing.T) {
 	page.checkLayouts("unknown")
 }
 
+func TestPage_does_not_take_a_deleted_log_for_a_running_workflow(t *testing.T) {
+	s := newScene(t)
+	s.start("silent", "Order", "", 20).task(1, "ship", 1, notifier.StatusRunning, "")
+	page := openPage(t, s.serve().url+"/?workflow=silent")
+	page.setViewport(desktop, 900, "light")
+	page.waitForStatus("ship", "RUNNING")
+
+	if err := s.redis.Client(t).FlushAll(t.Context()).Err(); err != nil {
+		t.Fatal(err)
+	}
+	page.waitForText("main", "its events are no longer in Redis")
+	page.waitForStatus("ship", "UNKNOWN")
+	page.waitUntil(`!document.querySelector('main .status.RUNNING')`)
+	page.checkLayouts("deleted")
+}
+
 func shipsSlowly(ctx workflow.Context) error {
 	ctx = workflow.WithActivityOptions(ctx, workflow.ActivityOptions{TaskQueue: "killed", StartToCloseTimeout: time.Hour})
 	return workflow.ExecuteActivity(ctx, "ship").Get(ctx, nil)

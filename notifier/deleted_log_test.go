@@ -19,10 +19,13 @@ func TestWorkflow_whose_log_is_deleted_is_unknown_until_it_continues(t *testing.
 	if note := w.Summary().Note().Text; note != reasonNoLog {
 		t.Errorf("got the note %q; want %q", note, reasonNoLog)
 	}
-	mustPublish(t, p, status("w", "b", 1, StatusRunning))
+	if ran, _ := w.Tasks[0].Times(time.Now().Add(time.Hour)); w.Tasks[0].Reason != reasonNoLog || ran >= time.Hour {
+		t.Errorf("the task has the reason %q, and has run for %v; want it unknown, with its time stopped", w.Tasks[0].Reason, ran)
+	}
+	mustPublish(t, p, status("w", "a", 1, StatusRunning))
 	w.Apply(nextOf(t, sub))
-	if w.Status != StatusRunning || w.Reason != "" {
-		t.Errorf("got %s %q after a new task; want RUNNING", w.Status, w.Reason)
+	if w.Status != StatusRunning || w.Reason != "" || w.Tasks[0].Reason != "" {
+		t.Errorf("got %s %q, and %q for the task, after a new event; want RUNNING", w.Status, w.Reason, w.Tasks[0].Reason)
 	}
 }
 

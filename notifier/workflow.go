@@ -88,9 +88,12 @@ func (w *Workflow) Apply(ev Event) (task *Task, changed bool) {
 // reasonNoLog is the Reason of a run that may have ended, for all that is left of its events.
 const reasonNoLog = reason.Unknown + "its events are no longer in Redis"
 
-// loseTrack marks the state of the run as unknown, until an event shows that it continues or has ended.
+// loseTrack marks the run and its open tasks as unknown, until an event shows that they continue or have ended.
 func (w *Workflow) loseTrack(at time.Time) {
 	w.State = State{Status: StatusRunning, Reason: reasonNoLog, Since: at}
+	for _, task := range w.Tasks {
+		task.loseTrack(at)
+	}
 }
 
 func (r *Run) hasLostTrack() bool { return r.Reason == reasonNoLog }

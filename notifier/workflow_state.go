@@ -81,8 +81,10 @@ func (s State) Note() Note {
 	return Note{Text: s.Reason}
 }
 
-// isUnknown reports whether the worker of the attempt may have stopped.
-func (s State) isUnknown() bool { return s.Status == StatusRunning && s.Event().reportsUnknown() }
+// isUnknown reports whether the worker of the attempt may have stopped, or its events were deleted.
+func (s State) isUnknown() bool {
+	return s.Status == StatusRunning && s.event != nil && (s.event.reportsUnknown() || s.Reason == reasonNoLog)
+}
 
 // hasFailingCode reports whether the workflow's code panics, is not deterministic, or is registered with no worker.
 func (s State) hasFailingCode() bool { return s.Event().reportsFailingCode() }
@@ -136,7 +138,7 @@ func (s *State) isReplacedBy(ev *Event) bool {
 	}
 	// Temporal also reports RUNNING for an attempt that waits for a lock, so the worker's event takes precedence.
 	sourceKnowsLess := ev.Origin != "" && s.event.Origin == "" && ev.Status == StatusRunning && ev.Reason == ""
-	return !sourceKnowsLess
+	return !sourceKnowsLess || s.isUnknown()
 }
 
 func (s *State) applyStatus(ev *Event) {

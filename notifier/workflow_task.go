@@ -82,6 +82,13 @@ func (t *Task) abandon() {
 	}
 }
 
+// loseTrack marks an open task as unknown. Its last event stays, since it decides which further events are late.
+func (t *Task) loseTrack(at time.Time) {
+	if !t.Done() {
+		t.Status, t.Reason, t.Wait, t.Since = StatusRunning, reasonNoLog, nil, at
+	}
+}
+
 // addStep records a status. What a worker has published replaces what the status source has reported for the same moment.
 func (t *Task) addStep(ev *Event) {
 	s := stepOf(ev)
