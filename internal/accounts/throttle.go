@@ -167,8 +167,8 @@ func (t *throttle) slowDown(r result, latest sending) {
 	)
 	switch {
 	case r.seconds < shortestRound:
-	case r.accepted < rateSample: // twice the rate that the most stray errors would need
-		t.Ceiling = max(2*(r.accepted+1)/(1-mostStray)/r.seconds, slowestRate)
+	case r.accepted < rateSample: // twice the rate that the most stray errors would need, and more if some are known
+		t.Ceiling = max(2*(r.accepted+1)/(1-mostStray)/(1-t.Stray)/r.seconds, slowestRate)
 	case t.Round.Lull.Longest > max(r.seconds, 3*shortestRound)/2: // an outage, or a window that was used up
 		t.Round = roundAfter(latest)
 	default:
