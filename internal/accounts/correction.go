@@ -168,8 +168,12 @@ func (c correction) reject(s *state, sent sending, v verdict, isSincePause bool)
 	if sent.number > s.Pace.Last { // otherwise the round has counted later requests already
 		s.Pace.advance(sent.previous(), s.latest())
 	}
-	if !isExplained && c.status != statusOverloaded { // a 529 is about the provider, so a lower rate would not help
+	switch {
+	case isExplained:
+	case c.status != statusOverloaded: // a 529 is about the provider, so a lower rate would not help
 		s.Pace.countRejection(sent)
+	case s.Pace.InARow > 0: // it has usually passed the account's limit, but in an outage that shows no rate
+		s.Pace.countFailure(sent)
 	}
 	areAllRejected := s.Pace.fail(sent, c.mark(isExplained || !isSincePause))
 	if !v.isAccounts && !areAllRejected {

@@ -11,7 +11,8 @@ func receive(s *state, statuses []int) {
 	for _, code := range statuses {
 		s.advance(100 * time.Millisecond)
 		s.Taken[requests]++
-		correction{answer: answer{status: code, isRejection: code == 429}, grant: &grant{after: *s}, maxWait: time.Minute}.apply(s)
+		isRejection := code == 429 || code == statusOverloaded
+		correction{answer: answer{status: code, isRejection: isRejection}, grant: &grant{after: *s}, maxWait: time.Minute}.apply(s)
 	}
 }
 
@@ -26,6 +27,16 @@ func TestServerErrors_count_as_neither_accepted_nor_rejected(t *testing.T) {
 		if receive(&broken, slices.Repeat([]int{failure, failure, failure, 200}, 50)); broken.Pace.Rate != 0 {
 			t.Errorf("status %d: got the rate %v without a rejection", failure, broken.Pace.Rate)
 		}
+	}
+}
+
+func TestOverload_in_an_outage_does_not_count_as_accepted(t *testing.T) {
+	t.Parallel()
+	s := newState(key{})
+	receive(&s, slices.Repeat([]int{429}, allRejected))
+	receive(&s, slices.Repeat([]int{429, 429, statusOverloaded}, 5))
+	if got := s.Pace.Round.upTo(s.latest()).accepted; got != 0 {
+		t.Errorf("%v requests count as accepted; want none", got)
 	}
 }
 
