@@ -29,6 +29,7 @@ func TestPage_with_500_workflows(t *testing.T) {
 		page := open(t, desktop, "/")
 		page.waitUntil(`location.search === '?workflow=order-17'`)
 		page.waitForText("header", "Without --temporal")
+		page.waitForText("#list", "order-17/label") // the children of the open workflow move the rows below it
 		page.click("#list a[title=order-400]")
 		page.waitForText("#reason", "charge failed\npayment provider answered 402")
 		page.waitForText("#tasks", "attempt 2 failed after 6s: gateway busy")
