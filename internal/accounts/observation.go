@@ -310,6 +310,9 @@ func (o observation) level(b bucket) float64 {
 		// If the provider has counted less than the copy had, the estimates are too high, as for cached prompts.
 		counted, estimated := max(b.Size-o.remaining, 0), max(b.Size-o.granted.Left, 0)
 		takenSince *= min((counted+b.reserve())/(estimated+b.reserve()), 1)
+	} else if !o.isRejected && o.cost[b.Unit] > b.Size {
+		// Without a copy, estimates were charged in full. This one was far too high, and those beside it probably were.
+		takenSince *= reserveShare * b.Size / o.cost[b.Unit]
 	}
 	ifOfRequest := o.remaining + b.Rate*o.latency() - takenSince
 	return max(min(ifOfRequest, o.remaining, b.Size), 0)

@@ -67,7 +67,7 @@ func TestTransport_keeps_to_the_rules_of_each_provider(t *testing.T) {
 		},
 		"a cached prompt is larger than the bucket": {
 			account: with(claude, func(a *mock.Account) { a.Tokens = 30_000 }),
-			calls:   40, shapes: []mock.Request{{Tokens: 300, Cached: 100_000, Output: 600}}, within: 25 * time.Second, rejected: 0,
+			calls:   40, shapes: []mock.Request{{Tokens: 300, Cached: 100_000, Output: 600}}, within: 20 * time.Second, rejected: 0,
 		},
 		"calls of a third of the bucket": {
 			account: claude, calls: 14, shapes: []mock.Request{{Tokens: 150_000, Output: 600}}, within: 240 * time.Second, rejected: 0.15,
