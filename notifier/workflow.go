@@ -85,7 +85,7 @@ func (w *Workflow) Apply(ev Event) (task *Task, changed bool) {
 	return task, changed
 }
 
-// reasonNoLog is the Reason of a run that may have ended, for all that is left of its events.
+// reasonNoLog is the Reason of a run or task that may have ended, for all that is left of its events.
 const reasonNoLog = reason.Unknown + "its events are no longer in Redis"
 
 // loseTrack marks the run and its open tasks as unknown, until an event shows that they continue or have ended.

@@ -82,9 +82,10 @@ func (t *Task) abandon() {
 	}
 }
 
-// loseTrack marks an open task as unknown. Its last event stays, since it decides which further events are late.
+// loseTrack marks a task as unknown if its attempt has not ended. Its last event stays, since it decides which
+// further events are late.
 func (t *Task) loseTrack(at time.Time) {
-	if !t.Done() {
+	if !t.Status.Terminal() {
 		t.Status, t.Reason, t.Wait, t.Since = StatusRunning, reasonNoLog, nil, at
 	}
 }
