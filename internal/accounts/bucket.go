@@ -55,6 +55,7 @@ func (b bucket) mayBeOfOnePath() bool {
 func (b bucket) isBrief() bool { return b.IsUnitless && b.LongestReset == 1 }
 
 // isOverdue reports whether a window is still empty well after its reset, as it is while long calls are in flight.
+// A brief one is overdue at its reset.
 func (b bucket) isOverdue(now float64) bool {
 	due := b.ResetAt + sameReset
 	if b.isBrief() {
@@ -65,6 +66,7 @@ func (b bucket) isOverdue(now float64) bool {
 
 // reopened returns a window that is full again.
 func (b bucket) reopened(now float64) bucket {
+	b.Size = max(b.Size, b.Limit)
 	b.Left, b.Valid, b.IsClosed = b.Size, 0, false
 	if b.isBrief() {
 		b.Valid = b.LongestReset + leeway

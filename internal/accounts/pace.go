@@ -37,7 +37,7 @@ const (
 // pace is what the rejections of an account have shown: when it has to pause, and its rate.
 type pace struct {
 	throttle
-	IsOpen bool `json:"is_open"` // a request was accepted since the last pause, or since the beginning
+	IsOpen bool `json:"is_open"` // a request counts as accepted since the last pause, or since the beginning
 
 	Pauses      int     `json:"pauses"`       // so far
 	InARow      int     `json:"in_a_row"`     // pauses with nothing but failures in between

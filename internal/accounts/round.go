@@ -5,14 +5,14 @@ type round struct {
 	After    float64 `json:"after"`
 	Began    float64 `json:"began"`
 	Rejected float64 `json:"rejected"`
-	Failed   float64 `json:"failed"` // errors of the server or the network, which say nothing about a limit
+	Failed   float64 `json:"failed"` // errors that say nothing about a limit, such as those of the network
 
 	Lull lull `json:"lull"`
 }
 
 // lull finds the longest time of a round in which no request was accepted.
 type lull struct {
-	Accepted float64 `json:"accepted"` // the highest count so far
+	Accepted float64 `json:"accepted"` // about the highest count so far
 	Since    float64 `json:"since"`    // the age of the round when it was reached
 	Longest  float64 `json:"longest"`
 }
@@ -30,6 +30,7 @@ func (l *lull) note(r result) {
 	if r.accepted > l.Accepted {
 		l.Accepted, l.Since = r.accepted, r.seconds
 	}
+	l.Accepted = min(l.Accepted, r.accepted+1) // it has included requests in flight, and one usually is
 }
 
 // result has the length and the requests of a round.

@@ -36,8 +36,8 @@ type throttle struct {
 	Round     round `json:"round"`
 	IsTesting bool  `json:"is_testing"`
 
-	BusyAt     float64 `json:"busy_at"`    // the last request, or the end of a pause
-	BusyAfter  float64 `json:"busy_after"` // the number of that request
+	BusyAt     float64 `json:"busy_at"`    // the last request or response, or the end of a pause
+	BusyAfter  float64 `json:"busy_after"` // the number of the last request by then
 	RejectedAt float64 `json:"rejected_at"`
 	SlowedAt   float64 `json:"slowed_at"` // when there last were too many rejections
 }

@@ -68,3 +68,16 @@ func TestRate_expires_in_a_quiet_time_but_not_in_its_own_gaps(t *testing.T) {
 		}
 	}
 }
+
+func TestCeiling_ends_with_an_outage_that_began_with_requests_in_flight(t *testing.T) {
+	t.Parallel()
+	th := throttle{Rate: 40, Round: round{Rejected: 1}}
+	th.advance(sending{11, 0.1}, sending{11, 0.1})
+	th.Round.Rejected, th.RejectedAt = 30, 10
+	if th.advance(sending{30, 10}, sending{30, 10}); th.allowed() >= 40 {
+		t.Fatal("the outage has not lowered the rate")
+	}
+	if th.advance(sending{32, 12}, sending{32, 12}); th.allowed() != 40 {
+		t.Errorf("got the rate %v after two accepted requests; want the earlier 40", th.allowed())
+	}
+}
