@@ -19,6 +19,14 @@ type lull struct {
 
 func roundAfter(s sending) round { return round{After: s.number, Began: s.at} }
 
+// reconcile gives the round at least as many requests as failures. Redis can learn of the failures of requests that it
+// has not granted, and they would hide as many later successes.
+func (r *round) reconcile(latest sending) {
+	if failures := r.Rejected + r.Failed; failures > 0 {
+		r.After = min(r.After, latest.number-failures)
+	}
+}
+
 // upTo returns the result of the round, if it ends with this request.
 func (r *round) upTo(last sending) result {
 	sent := last.number - r.After

@@ -99,6 +99,7 @@ func (t *throttle) leaveFullSpeed(now float64) {
 
 // advance ends the round if it is complete with the request last, or has expired. latest is the account's last request.
 func (t *throttle) advance(last, latest sending) {
+	t.Round.reconcile(latest)
 	r := t.Round.upTo(last)
 	if r.sent < 0 || r.seconds < 0 {
 		return
@@ -159,12 +160,7 @@ func (t *throttle) speedUp(r result, last sending) {
 
 // slowDown begins a test, as soon as a round with too many rejections shows what rate is accepted.
 func (t *throttle) slowDown(r result, latest sending) {
-	const (
-		// So many of the accepted requests may have been small, or not yet rejected.
-		lucky = 1.5
-		// A test allows for this part of the stray errors. So too high an estimate of them shrinks with each test.
-		trusted = 0.6
-	)
+	const lucky = 1.5 // so many of the accepted requests may have been small, or not yet rejected
 	switch {
 	case r.seconds < shortestRound:
 	case r.accepted < rateSample: // twice the rate that the most stray errors would need, and more if some are known
@@ -173,7 +169,8 @@ func (t *throttle) slowDown(r result, latest sending) {
 		t.Round = roundAfter(latest)
 	default:
 		t.Accepted = r.rateOf(r.accepted)
-		t.Rate = max(r.rateOf(r.accepted-lucky)/(1-trusted*t.Stray), slowestRate)
+		// The test allows for only some of the stray errors, so that too high an estimate of them shrinks.
+		t.Rate = max(r.rateOf(r.accepted-lucky)/(1-t.Stray*t.Stray), slowestRate)
 		t.IsTesting, t.Round = true, roundAfter(latest)
 		t.Round.After++ // the next request has waited for the earlier gap only
 	}

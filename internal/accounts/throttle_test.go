@@ -81,3 +81,12 @@ func TestCeiling_ends_with_an_outage_that_began_with_requests_in_flight(t *testi
 		t.Errorf("got the rate %v after two accepted requests; want the earlier 40", th.allowed())
 	}
 }
+
+func TestRejections_of_requests_that_Redis_has_not_granted_hide_no_successes(t *testing.T) {
+	t.Parallel()
+	th := throttle{Rate: 40, Round: round{Rejected: 50}}
+	th.advance(sending{5, 2}, sending{5, 2})
+	if got := th.Round.upTo(sending{8, 3}).accepted; got != 3 {
+		t.Errorf("%v of three further requests count as accepted; want all", got)
+	}
+}
