@@ -134,7 +134,7 @@ func (p *pace) beginPause(last sending, seconds float64) {
 	p.IsOpen, p.Last, p.PausedAfter = false, last.number, last.number
 	p.Marks, _ = p.lastRun()
 	p.ResumesAt = last.at + seconds
-	p.pauseUntil(p.ResumesAt)
+	p.pauseUntil(last, p.ResumesAt)
 }
 
 // merge adds the pace that a process has kept without Redis. lag is how far its numbers and its clock are behind.

@@ -82,18 +82,22 @@ func (t *throttle) scout(s sending) {
 }
 
 // pauseUntil keeps the requests that pile up in a pause from starting all at once.
-func (t *throttle) pauseUntil(end float64) {
+func (t *throttle) pauseUntil(latest sending, end float64) {
 	t.BusyAt = max(t.BusyAt, end)
 	if t.Round.Rejected >= allWithLongWait {
-		t.leaveFullSpeed(end)
+		t.leaveFullSpeed(latest, end)
 	}
 }
 
 // leaveFullSpeed guesses a rate if there is none.
-func (t *throttle) leaveFullSpeed(now float64) {
+func (t *throttle) leaveFullSpeed(latest sending, now float64) {
 	t.SlowedAt = max(t.SlowedAt, now)
-	if t.Rate == 0 {
-		t.Rate, t.Rises = max(t.Accepted, searchRate), headStart
+	if t.Rate > 0 {
+		return
+	}
+	t.Rate, t.Rises = max(t.Accepted, searchRate), headStart
+	if latest.at-t.Round.Began < shortestRound { // what was accepted of a burst shows no rate
+		t.Round = roundAfter(latest)
 	}
 }
 
@@ -118,7 +122,7 @@ func (t *throttle) advance(last, latest sending) {
 	case excess <= 0:
 		t.speedUp(r, last)
 	case excess >= byChance:
-		t.leaveFullSpeed(last.at)
+		t.leaveFullSpeed(latest, last.at)
 		t.slowDown(r, latest)
 	}
 }
