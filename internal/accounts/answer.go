@@ -133,3 +133,9 @@ func (p problem) lackOfCredit() string {
 	}
 	return ""
 }
+
+// isOfProvider reports whether a rejection that no gauge explains is about the provider, so that a lower rate would not
+// help. A 503 without gauges may come from a limiter.
+func (a answer) isOfProvider() bool {
+	return a.status == statusOverloaded || (a.status == http.StatusServiceUnavailable && len(a.gauges) > 0)
+}

@@ -69,9 +69,7 @@ func (c *call) sendUntilAccepted() (*http.Response, error) {
 		c.registry.metrics.sent(c.key.host)
 		response, err := c.transport.Base.RoundTrip(c.request)
 		if err != nil {
-			if c.request.Context().Err() == nil { // otherwise the provider may be working on it
-				c.learn(answer{arrived: time.Now()}, g)
-			}
+			c.learnFromError(g)
 			discard(c.rejection)
 			return nil, err
 		}
@@ -172,6 +170,16 @@ func (c *call) learn(a answer, g grant) (verdict, state) {
 		c.registry.metrics.rejected(c.key.host, a.status, durationOf(after.Clock-after.StalledAt))
 	}
 	return v, after
+}
+
+// learnFromError notes a request that got no response.
+func (c *call) learnFromError(g grant) {
+	switch ctx := c.request.Context(); {
+	case timeLeft(ctx) <= 0:
+		c.account.latency.noteCutOff(time.Since(g.at))
+	case ctx.Err() == nil: // otherwise the provider may be working on it
+		c.learn(answer{arrived: time.Now()}, g)
+	}
 }
 
 // result returns a response that is no rejection, unless the wait has made it a denial. SDKs take a denial for final,

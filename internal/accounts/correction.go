@@ -1,6 +1,7 @@
 package accounts
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"time"
@@ -38,6 +39,8 @@ type verdict struct {
 	// reset is the time until an empty bucket is full, if that is one of several limits which no copy follows.
 	reset      time.Duration
 	isTooLarge bool // the request seems larger than a whole bucket
+	// refill is the time until an empty limit on requests is full, if the account has a copy of it.
+	refill time.Duration
 }
 
 // apply corrects the copy of an account.
@@ -112,6 +115,9 @@ func (c correction) correctBuckets(s, granted *state) (v verdict) {
 		b.IsUnitless, b.IsSizeless, b.Unreported = !g.isSpelledOut, g.isSizeless(), 0
 		s.setBucket(g.name, b)
 		o.unit = b.Unit
+		if isProof && o.unit == requests && o.hasReset() && c.code == "" {
+			v.refill = max(v.refill, durationOf(g.reset.seconds), time.Second) // resets are rounded
+		}
 		v.isAccounts, v.isTooLarge = v.isAccounts || isProof, v.isTooLarge || o.isTooLarge()
 	}
 	return v
@@ -170,19 +176,21 @@ func (c correction) reject(s *state, sent sending, v verdict, isSincePause bool)
 	}
 	switch {
 	case isExplained:
-	case c.status != statusOverloaded: // a 529 is about the provider, so a lower rate would not help
+	case !c.isOfProvider():
 		s.Pace.countRejection(sent)
 	case s.Pace.InARow > 0: // it has usually passed the account's limit, but in an outage that shows no rate
 		s.Pace.countFailure(sent)
 	}
 	areAllRejected := s.Pace.fail(sent, c.mark(isExplained || !isSincePause))
-	if !v.isAccounts && !areAllRejected {
-		return
+	if v.isAccounts || areAllRejected {
+		c.pause(s, v, isSincePause)
 	}
+}
 
+func (c correction) pause(s *state, v verdict, isSincePause bool) {
 	var pause time.Duration
 	if isSincePause {
-		pause = s.Pace.nextPause()
+		pause = min(s.Pace.nextPause(), cmp.Or(v.refill, never))
 	}
 	if c.retryAfter > 0 && c.retryAfter <= c.maxWait {
 		pause = c.retryAfter
@@ -190,7 +198,9 @@ func (c correction) reject(s *state, sent sending, v verdict, isSincePause bool)
 	s.Pause = max(s.Pause, min(pause, c.maxWait).Seconds())
 	s.Status = c.status
 	if isSincePause {
+		staysOpen := s.Pace.IsOpen && s.Pace.InARow == 0 && v.refill > 0 // the copy knows how many requests may follow
 		s.Pace.beginPause(s.latest(), s.Pause)
+		s.Pace.IsOpen = staysOpen
 	}
 }
 

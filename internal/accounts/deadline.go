@@ -20,7 +20,7 @@ func timeLeft(ctx context.Context) time.Duration {
 	return never
 }
 
-// latency is the mean time that the last successful requests of a process took. It is safe for concurrent use.
+// latency is the mean time that the last accepted requests of a process took. It is safe for concurrent use.
 type latency struct{ mean atomic.Int64 }
 
 // note may lose one of two concurrent values.
@@ -29,6 +29,11 @@ func (l *latency) note(took time.Duration) {
 		took = (7*mean + took) / 8
 	}
 	l.mean.Store(int64(took))
+}
+
+// noteCutOff notes a request that would have taken longer. Without these, only calls that fit the margin would count.
+func (l *latency) noteCutOff(after time.Duration) {
+	l.note(max(after, time.Duration(l.mean.Load())))
 }
 
 // margin returns with how much of its timeout left a request moves back: half of it, or more if calls need that.

@@ -37,7 +37,7 @@ const (
 // pace is what the rejections of an account have shown: when it has to pause, and its rate.
 type pace struct {
 	throttle
-	IsOpen bool `json:"is_open"` // a request counts as accepted since the last pause, or since the beginning
+	IsOpen bool `json:"is_open"` // requests need no stagger, usually because one counts as accepted since the last pause
 
 	Pauses      int     `json:"pauses"`       // so far
 	InARow      int     `json:"in_a_row"`     // pauses with nothing but failures in between
@@ -105,8 +105,10 @@ func (p *pace) setMark(number float64, m mark) {
 func (p *pace) areAllRejected() bool {
 	earlier, run := p.lastRun()
 	strays := rejectionsIn(earlier)
-	if p.InARow > 0 {
-		return rejectionsIn(run) > strays/3
+	if p.InARow > 0 { // one rejection continues an outage only if the account used to be sound
+		const mostChances = 2
+		forEachSuccess := (strays + allRejected) / (strings.Count(earlier, string(notRejected)) + 1)
+		return rejectionsIn(run) > max(strays/3, min(forEachSuccess, mostChances))
 	}
 	return rejectionsIn(run) >= max(allRejected, strays) || strings.Count(run, string(toldToWait)) >= allWithLongWait+strays
 }

@@ -87,7 +87,7 @@ func TestTransport_keeps_to_the_rules_of_each_provider(t *testing.T) {
 		},
 		"no headers": {
 			account: with(smallClaude, func(a *mock.Account) { a.IsSilent = true }),
-			calls:   220, shapes: []mock.Request{smallRead}, runs: 20, within: 175 * time.Second, rejected: 0.4,
+			calls:   220, shapes: []mock.Request{smallRead}, runs: 32, within: 175 * time.Second, rejected: 0.4,
 		},
 		"another program uses half the key": {
 			account: claude, calls: 180, shapes: []mock.Request{read}, beside: neighbor, within: 270 * time.Second, rejected: 0.02,

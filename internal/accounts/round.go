@@ -1,5 +1,8 @@
 package accounts
 
+// A round needs roundSize requests, or smallRound after longRound seconds. Otherwise too low a rate would last for minutes.
+const roundSize, smallRound, longRound = 7, 3, 6.0
+
 // round counts the requests after the one with the number After. Its times are on the state's clock.
 type round struct {
 	After    float64 `json:"after"`
@@ -46,6 +49,10 @@ type result struct{ seconds, sent, accepted, rejected float64 }
 
 // counted returns the number of requests that say something about a limit.
 func (r result) counted() float64 { return r.accepted + r.rejected }
+
+func (r result) isLargeEnough() bool {
+	return r.counted() >= roundSize || (r.counted() >= smallRound && r.seconds >= longRound)
+}
 
 // rateOf converts some of the counted requests into requests a second. The others are assumed to have fared alike.
 func (r result) rateOf(requests float64) float64 { return requests / r.counted() * r.sent / r.seconds }

@@ -337,7 +337,8 @@ func (api *simulatedAPI) call(ctx context.Context, transport http.RoundTripper, 
 	if err == nil {
 		_ = response.Body.Close()
 	}
-	if path == "/sound" && ctx.Err() == nil && (err != nil || response.StatusCode != http.StatusOK) {
+	isOver := time.Since(api.start) >= api.lasts // the first call's MaxWait can end at the same instant as ctx
+	if path == "/sound" && !isOver && (err != nil || response.StatusCode != http.StatusOK) {
 		api.mu.Lock()
 		api.count.failed++
 		api.mu.Unlock()

@@ -11,8 +11,8 @@ package accounts
 // next request skip the gap (relay.go).
 
 const (
-	// A round has at least roundSize requests. To show a rate, it needs rateSample accepted ones, and shortestRound seconds.
-	roundSize, rateSample, shortestRound = 7, 8, 1.0
+	// To show a rate, a round needs rateSample accepted requests, and shortestRound seconds.
+	rateSample, shortestRound = 8, 1.0
 	// evidenceTTL is the seconds after which a rate expires, if requests have stopped or have not needed it.
 	evidenceTTL = 15.0
 	// A search starts at searchRate requests a second, since too high a rate shows much sooner than too low a rate.
@@ -124,6 +124,8 @@ func (t *throttle) advance(last, latest sending) {
 	case excess >= byChance:
 		t.leaveFullSpeed(latest, last.at)
 		t.slowDown(r, latest)
+	case r.seconds >= 2*evidenceTTL && r.accepted >= rateSample: // stray errors can keep it undecided; a higher rate decides
+		t.speedUp(r, last)
 	}
 }
 
@@ -147,7 +149,7 @@ func (t *throttle) tolerance() (share, byChance float64) {
 
 // speedUp ends a round with few rejections. That takes less evidence than to slow down.
 func (t *throttle) speedUp(r result, last sending) {
-	if r.counted() < roundSize || r.seconds < shortestRound/3 {
+	if !r.isLargeEnough() || r.seconds < shortestRound/3 {
 		return
 	}
 	const fade = 0.02 // so that no limit can hide behind stray errors that have ended
@@ -168,13 +170,14 @@ func (t *throttle) slowDown(r result, latest sending) {
 	switch {
 	case r.seconds < shortestRound:
 	case r.accepted < rateSample: // twice the rate that the most stray errors would need, and more if some are known
-		t.Ceiling = max(2*(r.accepted+1)/(1-mostStray)/(1-t.Stray)/r.seconds, slowestRate)
+		atWorst := withStrays((r.accepted+1)/r.seconds, mostStray)
+		t.Ceiling = max(2*withStrays(atWorst, t.Stray), slowestRate)
 	case t.Round.Lull.Longest > max(r.seconds, 3*shortestRound)/2: // an outage, or a window that was used up
 		t.Round = roundAfter(latest)
 	default:
 		t.Accepted = r.rateOf(r.accepted)
 		// The test allows for only some of the stray errors, so that too high an estimate of them shrinks.
-		t.Rate = max(r.rateOf(r.accepted-lucky)/(1-t.Stray*t.Stray), slowestRate)
+		t.Rate = max(withStrays(r.rateOf(r.accepted-lucky), t.Stray*t.Stray), slowestRate)
 		t.IsTesting, t.Round = true, roundAfter(latest)
 		t.Round.After++ // the next request has waited for the earlier gap only
 	}
@@ -182,13 +185,16 @@ func (t *throttle) slowDown(r result, latest sending) {
 
 // endTest learns the share of stray errors. The more there are, the less certain the rate is, and the faster it rises.
 func (t *throttle) endTest(r result, last sending) {
-	if r.counted() < roundSize || r.seconds < shortestRound {
+	if !r.isLargeEnough() || r.seconds < shortestRound {
 		return
 	}
 	const weight = 0.75
-	share := min(r.rejected/r.counted(), mostStray)
-	t.Stray += weight * (share - t.Stray)
-	limit := max(t.Accepted/(1-max(t.Stray, share)), t.Rate)
+	share := r.rejected / r.counted()
+	t.Stray = min(t.Stray+weight*(share-t.Stray), mostStray)
+	limit := max(withStrays(t.Accepted, min(max(t.Stray, share), mostStray)), t.Rate)
 	t.Rate, t.Rises = limit*(1+2*(rise+t.Stray*t.Stray)), 2*headStart*t.Stray
 	t.IsTesting, t.Round = false, roundAfter(last)
 }
+
+// withStrays returns the rate to send so that one is accepted, if this share of the requests gets a stray error.
+func withStrays(accepted, share float64) float64 { return accepted / (1 - share) }

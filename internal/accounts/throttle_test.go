@@ -1,6 +1,7 @@
 package accounts
 
 import (
+	"math"
 	"slices"
 	"testing"
 	"time"
@@ -61,9 +62,9 @@ func TestSlowdown_lasts_only_if_it_ends_the_rejections(t *testing.T) {
 
 func TestRate_expires_in_a_quiet_time_but_not_in_its_own_gaps(t *testing.T) {
 	t.Parallel()
-	for requests, want := range map[float64]float64{1: 0, 6: slowestRate} {
+	for requests, want := range map[float64]float64{1: 0, 6: slowestRate * (1 + rise)} {
 		th, last := throttle{Rate: slowestRate}, sending{requests, 60}
-		if th.advance(last, last); th.Rate != want {
+		if th.advance(last, last); math.Abs(th.Rate-want) > 1e-9 {
 			t.Errorf("got the rate %v after %v requests in a minute; want %v", th.Rate, requests, want)
 		}
 	}
@@ -88,5 +89,23 @@ func TestRejections_of_requests_that_Redis_has_not_granted_hide_no_successes(t *
 	th.advance(sending{5, 2}, sending{5, 2})
 	if got := th.Round.upTo(sending{8, 3}).accepted; got != 3 {
 		t.Errorf("%v of three further requests count as accepted; want all", got)
+	}
+}
+
+func TestLow_rate_rises_before_its_round_is_full(t *testing.T) {
+	t.Parallel()
+	for _, isTesting := range []bool{false, true} {
+		th, last := throttle{Rate: 0.3, IsTesting: isTesting}, sending{3, 10}
+		if th.advance(last, last); th.Rate <= 0.3 {
+			t.Errorf("in a test: %v; got the rate %v after 10 s without a rejection; want more", isTesting, th.Rate)
+		}
+	}
+}
+
+func TestRound_with_a_quarter_rejected_does_not_last_for_good(t *testing.T) {
+	t.Parallel()
+	th, last := throttle{Rate: 1, Round: round{Rejected: 8}}, sending{32, 32}
+	if th.advance(last, last); th.Rate <= 1 {
+		t.Errorf("got the rate %v; want more", th.Rate)
 	}
 }

@@ -1,0 +1,41 @@
+package accounts
+
+import (
+	"context"
+	"net/http"
+	"sync"
+	"testing"
+	"time"
+)
+
+func TestRequest_moves_back_earlier_after_a_call_was_cut_off(t *testing.T) {
+	inScene(t, func(s *scene) {
+		hanging := s.transport
+		hanging.Base = neverResponds{}
+		client := http.Client{Transport: hanging, Timeout: time.Minute}
+		if response, err := client.Do(request(s.a.activity(s.Context(), normal), "cut off", 10)); err == nil {
+			_ = response.Body.Close()
+			t.Fatal("got a response")
+		}
+		s.script(tokens(0))
+		s.call(s.a, "first", 10)
+
+		timed, cancel := context.WithTimeout(s.Context(), 30*time.Second) // half of it outlasts the wait
+		defer cancel()
+		var all sync.WaitGroup
+		all.Go(func() { s.want(request(s.a.activity(timed, normal), "late", 1000), 200) })
+		s.settle()
+		s.call(s.a, "young", 1000)
+		all.Wait()
+		if s.sentAt("late") < s.sentAt("young") {
+			t.Error("the request has stayed first, with less time than a call needs")
+		}
+	})
+}
+
+type neverResponds struct{}
+
+func (neverResponds) RoundTrip(r *http.Request) (*http.Response, error) {
+	<-r.Context().Done()
+	return nil, r.Context().Err()
+}

@@ -1,0 +1,64 @@
+package accounts
+
+import (
+	"net/http"
+	"slices"
+	"testing"
+	"time"
+)
+
+func TestOne_rejection_renews_a_pause_only_if_the_account_was_sound(t *testing.T) {
+	t.Parallel()
+	for successes, want := range map[int]int{2: 2, 30: 4} {
+		s := newState(key{})
+		receive(&s, slices.Repeat([]int{200}, successes))
+		if receive(&s, slices.Repeat([]int{429}, allRejected+3)); s.Pace.Pauses != want {
+			t.Errorf("got %d pauses after %d successes; want %d", s.Pace.Pauses, successes, want)
+		}
+	}
+}
+
+// receiveGauge grants a request after the pause, and applies a rejection that reports a remainder for a second.
+func receiveGauge(s *state, status, remaining int) {
+	s.advance(durationOf(s.Pause))
+	s.Taken[requests]++
+	h := http.Header{}
+	withReset(wholeSeconds)(h, 20, remaining, 1, false)
+	a := readAnswer(&http.Response{StatusCode: status, Header: h})
+	correction{answer: a, grant: &grant{after: s.clone(), at: a.arrived}, cost: cost{requests: 1}, maxWait: time.Minute}.apply(s)
+}
+
+func TestRejections_that_report_room_set_a_rate_unless_they_are_503s(t *testing.T) {
+	t.Parallel()
+	for status, want := range map[int]bool{429: true, 503: false} {
+		s := newState(key{})
+		for range 2 * allRejected {
+			receiveGauge(&s, status, 15)
+		}
+		if hasRate := s.Pace.Rate > 0; hasRate != want {
+			t.Errorf("status %d: got the rate %v; want one: %v", status, s.Pace.Rate, want)
+		}
+	}
+}
+
+func TestPause_for_an_empty_limit_ends_with_its_reset(t *testing.T) {
+	t.Parallel()
+	s := newState(key{})
+	for range 10 {
+		receiveGauge(&s, 429, 0)
+	}
+	if s.Pause != 1 {
+		t.Errorf("got a pause of %v s; want 1", s.Pause)
+	}
+}
+
+func TestEmpty_limit_staggers_requests_only_from_its_second_pause(t *testing.T) {
+	t.Parallel()
+	s := newState(key{})
+	receive(&s, []int{200})
+	for _, want := range []float64{0, stagger} {
+		if receiveGauge(&s, 429, 0); s.Gap != want {
+			t.Errorf("got a gap of %v s after pause %d; want %v", s.Gap, s.Pace.Pauses, want)
+		}
+	}
+}
