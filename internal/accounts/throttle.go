@@ -149,7 +149,7 @@ func (t *throttle) tolerance() (share, byChance float64) {
 
 // speedUp ends a round with few rejections. That takes less evidence than to slow down.
 func (t *throttle) speedUp(r result, last sending) {
-	if !r.isLargeEnough() || r.seconds < shortestRound/3 {
+	if !r.isLargeEnough() || r.seconds < shortestRound*2/3 {
 		return
 	}
 	const fade = 0.02 // so that no limit can hide behind stray errors that have ended
