@@ -54,5 +54,10 @@ func (r result) isLargeEnough() bool {
 	return r.counted() >= roundSize || (r.counted() >= smallRound && r.seconds >= longRound)
 }
 
+// isOverdue reports whether a round should long have shown a result.
+func (r result) isOverdue() bool {
+	return r.accepted >= rateSample && (r.counted() >= 10*roundSize || r.seconds >= 5*longRound)
+}
+
 // rateOf converts some of the counted requests into requests a second. The others are assumed to have fared alike.
 func (r result) rateOf(requests float64) float64 { return requests / r.counted() * r.sent / r.seconds }

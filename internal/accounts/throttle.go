@@ -124,7 +124,7 @@ func (t *throttle) advance(last, latest sending) {
 	case excess >= byChance:
 		t.leaveFullSpeed(latest, last.at)
 		t.slowDown(r, latest)
-	case r.seconds >= 2*evidenceTTL && r.accepted >= rateSample: // stray errors can keep it undecided; a higher rate decides
+	case r.isOverdue(): // its rejections stay close to the tolerance, so let a higher rate decide
 		t.speedUp(r, last)
 	}
 }

@@ -102,10 +102,13 @@ func TestLow_rate_rises_before_its_round_is_full(t *testing.T) {
 	}
 }
 
-func TestRound_with_a_quarter_rejected_does_not_last_for_good(t *testing.T) {
+func TestRound_close_to_the_tolerance_does_not_last_for_good(t *testing.T) {
 	t.Parallel()
-	th, last := throttle{Rate: 1, Round: round{Rejected: 8}}, sending{32, 32}
-	if th.advance(last, last); th.Rate <= 1 {
-		t.Errorf("got the rate %v; want more", th.Rate)
+	for _, last := range []sending{{35, 35}, {80, 2}} {
+		rate := last.number / last.at
+		th := throttle{Rate: rate, Round: round{Rejected: last.number/5 + 1}}
+		if th.advance(last, last); th.Rate <= rate {
+			t.Errorf("got the rate %v after %+v; want more", th.Rate, last)
+		}
 	}
 }
