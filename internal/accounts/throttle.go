@@ -77,7 +77,7 @@ func (t *throttle) countFailure(s sending) {
 // scout starts requests slowly that no copy of a limit counts, so that the first ones find their limits for the rest.
 func (t *throttle) scout(s sending) {
 	if t.Rate == 0 && s.number <= warmUp {
-		t.Rate = searchRate
+		t.Rate, t.Rises = searchRate, headStart
 	}
 }
 
