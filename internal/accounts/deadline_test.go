@@ -11,7 +11,10 @@ import (
 func TestRequest_moves_back_earlier_after_a_call_was_cut_off(t *testing.T) {
 	inScene(t, func(s *scene) {
 		hanging := s.transport
-		hanging.Base = neverResponds{}
+		hanging.Base = roundTripper(func(r *http.Request) (*http.Response, error) {
+			<-r.Context().Done()
+			return nil, r.Context().Err()
+		})
 		client := http.Client{Transport: hanging, Timeout: time.Minute}
 		if response, err := client.Do(request(s.a.activity(s.Context(), normal), "cut off", 10)); err == nil {
 			_ = response.Body.Close()
@@ -31,11 +34,4 @@ func TestRequest_moves_back_earlier_after_a_call_was_cut_off(t *testing.T) {
 			t.Error("the request has stayed first, with less time than a call needs")
 		}
 	})
-}
-
-type neverResponds struct{}
-
-func (neverResponds) RoundTrip(r *http.Request) (*http.Response, error) {
-	<-r.Context().Done()
-	return nil, r.Context().Err()
 }
