@@ -30,14 +30,17 @@ import (
 
 type passOn = func(workflow.Context) workflow.Future
 
-// intercepting is a program's interceptor of ExecuteActivity. It also counts coroutines.
+// intercepting is a program's interceptor of ExecuteActivity. Its counts start again with each replay.
 type intercepting struct {
 	interceptor.InterceptorBase
 	execute    func(workflow.Context, passOn) workflow.Future
 	coroutines atomic.Int32
+	reads      atomic.Int32 // for countingReads
 }
 
 func (i *intercepting) InterceptWorkflow(_ workflow.Context, next interceptor.WorkflowInboundInterceptor) interceptor.WorkflowInboundInterceptor {
+	i.coroutines.Store(0)
+	i.reads.Store(0)
 	return &interceptingInbound{interceptor.WorkflowInboundInterceptorBase{Next: next}, i}
 }
 
@@ -83,13 +86,13 @@ func (f countingReads) Get(ctx workflow.Context, value any) error {
 // fails the test unless it has seen what one call of an activity shows it without the plugin.
 func lockingAndWrapping(t *testing.T) (_ *intercepting, check func()) {
 	t.Helper()
-	reads, lock := new(atomic.Int32), newID()
-	own := &intercepting{execute: func(ctx workflow.Context, next passOn) workflow.Future {
-		return countingReads{next(interceptors.WithTask(interceptors.WithLock(ctx, lock), "charge")), reads}
-	}}
+	own, lock := new(intercepting), newID()
+	own.execute = func(ctx workflow.Context, next passOn) workflow.Future {
+		return countingReads{next(interceptors.WithTask(interceptors.WithLock(ctx, lock), "charge")), &own.reads}
+	}
 	return own, func() {
 		t.Helper()
-		if reads, coroutines := reads.Swap(0), own.coroutines.Swap(0); reads != 1 || coroutines != 1 {
+		if reads, coroutines := own.reads.Swap(0), own.coroutines.Swap(0); reads != 1 || coroutines != 1 {
 			t.Errorf("the interceptor has seen %d calls of Get and %d of Go; want the workflow's Get, and the SDK's Go for the workflow", reads, coroutines)
 		}
 	}
@@ -186,16 +189,16 @@ func leaveOneOpen(ctx workflow.Context, lock string) error {
 func TestOwnInterceptorInsideAHold(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
-	lock, reads := newID(), new(atomic.Int32)
+	own, lock := new(intercepting), newID()
 	s := newSetup(t, redistest.Shared(t).URL(), func(o *worker.Options) {
 		o.LockKey = func(activity.Info) (string, error) { return lock, nil }
 	})
 	ref := s.save(ctx, t, redisstate.Entry{ID: newID(), Value: "any"})[0]
-	own := &intercepting{execute: func(ctx workflow.Context, next passOn) workflow.Future {
+	own.execute = func(ctx workflow.Context, next passOn) workflow.Future {
 		ctx = interceptors.WithPolicy(interceptors.WithLock(ctx, lock), interceptors.Critical)
 		ctx = interceptors.WithConfig(interceptors.WithLimit(ctx, lock+"/tenant", 1), ref)
-		return countingReads{next(workflow.WithRetryPolicy(ctx, *attempts(7).RetryPolicy)), reads}
-	}}
+		return countingReads{next(workflow.WithRetryPolicy(ctx, *attempts(7).RetryPolicy)), &own.reads}
+	}
 	s.serveHolds(t, own.onWorker(), failWithoutLock, leaveOneOpen)
 	run := s.start(ctx, t, leaveOneOpen, lock)
 	must(t, run.Get(ctx, nil))
@@ -208,7 +211,7 @@ func TestOwnInterceptorInsideAHold(t *testing.T) {
 			}
 		}
 	}
-	if got := reads.Load(); got != 3 {
+	if got := own.reads.Load(); got != 3 {
 		t.Errorf("got %d calls of Get; want one each to acquire, in the function, and to release", got)
 	}
 }

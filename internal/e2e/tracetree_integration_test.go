@@ -27,6 +27,7 @@ import (
 	temporalredis "github.com/compozy/temporal-redis"
 	"github.com/compozy/temporal-redis/internal/telemetry/telemetrytest"
 	"github.com/compozy/temporal-redis/internal/testinfra"
+	"github.com/compozy/temporal-redis/internal/testinfra/devserver"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/worker"
 )
@@ -98,6 +99,9 @@ func (s *setup) wantTraceOfAWorkflow(t *testing.T, spans *tracetest.SpanRecorder
 	all := slices.DeleteFunc(spans.Ended(), func(span sdktrace.ReadOnlySpan) bool {
 		return span.SpanContext().TraceID() != root.SpanContext().TraceID()
 	})
+	if _, cold := devserver.StickyCacheSize(); cold {
+		all = withoutReplays(all)
+	}
 	if got := treeBelow(all, trace.SpanID{}, ""); got != treeOfAWorkflow {
 		t.Errorf("got\n%swant\n%s", got, treeOfAWorkflow)
 	}
@@ -138,6 +142,13 @@ func rejectedOnce(t *testing.T, retryAfter time.Duration) func(context.Context) 
 		}
 		return response.Body.Close()
 	}
+}
+
+// withoutReplays leaves out the empty span that the SDK adds for each replay of a workflow.
+func withoutReplays(all []sdktrace.ReadOnlySpan) []sdktrace.ReadOnlySpan {
+	return slices.DeleteFunc(slices.Clone(all), func(span sdktrace.ReadOnlySpan) bool {
+		return strings.HasPrefix(span.Name(), "RunWorkflow:") && treeBelow(all, span.SpanContext().SpanID(), "") == ""
+	})
 }
 
 // treeBelow draws the descendants of a span in the order of their starts. It leaves out what differs between runs:
