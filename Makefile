@@ -176,7 +176,7 @@ nightly: export SEED := $(SEED)
 race cold: export CGO_ENABLED := 1
 
 .PHONY: nightly
-nightly: ## everything else, two hours: races, all set-ups of Redis, long outages, fuzzing (SEED=n repeats one)
+nightly: ## everything else, 2 to 3 hours: races, all set-ups of Redis, long outages, fuzzing (SEED=n repeats one)
 	@echo "SEED=$(SEED)"
 	@$(STAGES) -k deps-test deps-race deps-alerts deps-browser race cold scale versions failover clients monitoring fuzz imports alerts server-settings setup-matrix
 
