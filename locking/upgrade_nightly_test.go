@@ -15,7 +15,7 @@ import (
 )
 
 // releasedCommits are the commits of all released versions.
-var releasedCommits = []string{"68c4c95c7711753b48480f989f65be7377cf827d", "523d3a8", "d4b898e", "c446c7c", "0cae431", "d658cb84", "a540f4e2"}
+var releasedCommits = []string{"68c4c95c7711753b48480f989f65be7377cf827d", "523d3a8", "d4b898e", "c446c7c", "0cae431", "d658cb84", "a540f4e2", "ea6e6dc9"}
 
 // oldProcess is a process that runs testdata/upgrade with a released version.
 type oldProcess struct {

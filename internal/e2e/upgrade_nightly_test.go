@@ -37,6 +37,7 @@ var releases = map[string]string{
 	"0.5.0": "0cae431",
 	"0.6.0": "d658cb84",
 	"0.7.0": "a540f4e2",
+	"0.8.0": "ea6e6dc9",
 }
 
 // hasNamedLocks reports whether a release has WithLock and WithLimit.
