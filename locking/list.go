@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"maps"
 	"regexp"
 	"slices"
 	"strconv"
@@ -12,7 +13,9 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/compozy/temporal-redis/internal/connection/batch"
 	"github.com/compozy/temporal-redis/internal/keys"
+	"github.com/compozy/temporal-redis/internal/locklist"
 )
 
 // Held describes a lock in Redis, or a held permit of a limit.
@@ -53,8 +56,9 @@ type Held struct {
 	token string // for ForceRelease
 }
 
-// scanCount is the COUNT of SCAN: about how many keys Redis examines per reply.
-const scanCount = 1000
+func (h Held) name() locklist.Name {
+	return locklist.Name{Resource: h.Resource, Permit: h.Place, TaskQueue: h.TaskQueue}
+}
 
 // rank sorts the permits of task queues after the rest.
 func (h Held) rank() int {
@@ -64,25 +68,23 @@ func (h Held) rank() int {
 	return 0
 }
 
-// listing collects the locks on all servers.
+const (
+	// listTimeout is the timeout of each round trip of List.
+	listTimeout = 10 * time.Second
+	// namesPerTrip is the number of locks and permits that List reads in one pipeline.
+	namesPerTrip = 1000
+)
+
+// listing collects the locks on all masters. Call either scan or read, once.
 type listing struct {
-	space keys.Space
+	quorum *quorum
+	space  keys.Space
+	query  locklist.Query
 
 	mu             sync.Mutex // all servers are queried concurrently
-	locks          map[lockName][]storedLock
+	locks          map[locklist.Name][]storedLock
 	waiters        map[string]int // by waiterName
 	waitersUnknown bool
-}
-
-// lockName identifies a lock, or a permit of a limit if its number is above 0.
-type lockName struct {
-	resource  string
-	permit    int
-	taskQueue bool
-}
-
-func (n lockName) keys(space keys.Space) lockKeys {
-	return keysOf(spaceOf(space, n.taskQueue), n.resource, n.permit)
 }
 
 // storedLock is what one master stores for a lock.
@@ -93,67 +95,112 @@ type storedLock struct {
 	counter uint64 // of fencing tokens
 }
 
-// addLocks adds the locks and permits of one server.
-func (l *listing) addLocks(ctx context.Context, server redis.UniversalClient) error {
-	names, err := l.scanNames(ctx, server)
+func newListing(q *quorum, space keys.Space, query locklist.Query) *listing {
+	return &listing{
+		quorum:         q,
+		space:          space,
+		query:          query,
+		locks:          make(map[locklist.Name][]storedLock),
+		waiters:        make(map[string]int),
+		waitersUnknown: query.SkipWaiters,
+	}
+}
+
+// scan returns all locks and permits.
+func (l *listing) scan(ctx context.Context) ([]Held, error) {
+	scan := &keyScan{space: l.space, progress: l.query.Progress, found: make(locklist.Names)}
+	held, err := l.collect(ctx, func(master int) (locklist.Names, error) {
+		err := l.quorum.visitMaster(ctx, master, func(ctx context.Context, _ int, server redis.UniversalClient) error {
+			return scan.addServer(ctx, server)
+		})
+		return scan.names(), err
+	})
+	if err != nil || !scan.wasLong {
+		return held, err
+	}
+	if current, err := newListing(l.quorum, l.space, l.query).read(ctx, scan.namesToReadAgain(held)); err == nil {
+		held = current // otherwise the first result stands: an unresponsive master may have used up the caller's deadline
+	}
+	return held, nil
+}
+
+// read returns those of the named locks and permits that are held.
+func (l *listing) read(ctx context.Context, names locklist.Names) ([]Held, error) {
+	return l.collect(ctx, func(master int) (locklist.Names, error) {
+		return l.heldAmong(ctx, l.quorum.masters[master].client, names)
+	})
+}
+
+// collect reads on each master the names that find returns for that master. No master waits for another one.
+func (l *listing) collect(ctx context.Context, find func(master int) (locklist.Names, error)) ([]Held, error) {
+	err := l.quorum.visitMasters("locking: list", func(master int) error {
+		names, err := find(master)
+		if err != nil {
+			return err
+		}
+		if err := l.addLocks(ctx, l.quorum.masters[master].client, names); err != nil || l.query.SkipWaiters {
+			return err
+		}
+		return l.quorum.visitMaster(ctx, master, func(ctx context.Context, _ int, server redis.UniversalClient) error {
+			l.addWaiters(ctx, server)
+			return nil
+		})
+	})
+	if err != nil {
+		return nil, err
+	}
+
+	var all []Held
+	for name := range l.locks {
+		all = append(all, l.describe(name))
+	}
+	slices.SortFunc(all, func(a, b Held) int {
+		return cmp.Or(cmp.Compare(a.rank(), b.rank()), cmp.Compare(a.Resource, b.Resource), cmp.Compare(a.Place, b.Place))
+	})
+	return all, nil
+}
+
+// heldAmong returns the names that one master has. Most permits of most limits are free, and cost only this one command.
+func (l *listing) heldAmong(ctx context.Context, client redis.UniversalClient, names locklist.Names) (locklist.Names, error) {
+	values := make(map[locklist.Name]*redis.StringCmd, len(names))
+	err := readInBatches(ctx, client, names, func(pipe redis.Pipeliner, name locklist.Name) {
+		values[name] = pipe.Get(ctx, keysOfName(l.space, name).lock)
+	})
+	held := make(locklist.Names)
+	for name, value := range values {
+		if value.Val() != "" {
+			held[name] = true
+		}
+	}
+	return held, err
+}
+
+// addLocks adds what one master stores for the names.
+func (l *listing) addLocks(ctx context.Context, client redis.UniversalClient, names locklist.Names) error {
+	type reply struct {
+		value   *redis.StringCmd
+		ttl     *redis.DurationCmd
+		counter *redis.FloatCmd
+	}
+	byName := make(map[locklist.Name]reply, len(names))
+	err := readInBatches(ctx, client, names, func(pipe redis.Pipeliner, name locklist.Name) {
+		k := keysOfName(l.space, name)
+		byName[name] = reply{value: pipe.Get(ctx, k.lock), ttl: pipe.PTTL(ctx, k.lock), counter: pipe.ZScore(ctx, k.fence, fenceMember)}
+	})
 	if err != nil {
 		return err
 	}
-	for name := range names {
-		if err := l.addLock(ctx, server, name); err != nil {
-			return err
-		}
-	}
-	return nil
-}
 
-// scanNames returns the names of the locks and permits of one server. It returns a set, because SCAN may return a
-// key twice.
-func (l *listing) scanNames(ctx context.Context, server redis.UniversalClient) (map[lockName]bool, error) {
-	names := make(map[lockName]bool)
-	for _, pattern := range []string{l.space.LockPattern(), l.space.PlacePattern(), l.space.TaskQueues().PlacePattern()} {
-		scan := server.Scan(ctx, 0, pattern, scanCount).Iterator()
-		for scan.Next(ctx) {
-			if name, ok := l.nameOf(scan.Val()); ok {
-				names[name] = true
-			}
-		}
-		if err := scan.Err(); err != nil {
-			return nil, err
-		}
-	}
-	return names, nil
-}
-
-// nameOf returns the name in the key of a lock or a permit.
-func (l *listing) nameOf(key string) (lockName, bool) {
-	if resource, ok := l.space.LockResource(key); ok {
-		return lockName{resource: resource}, true
-	}
-	if queue, permit, ok := l.space.TaskQueues().PlaceOf(key); ok {
-		return lockName{resource: queue, permit: permit, taskQueue: true}, true
-	}
-	resource, permit, ok := l.space.PlaceOf(key)
-	return lockName{resource: resource, permit: permit}, ok
-}
-
-func (l *listing) addLock(ctx context.Context, server redis.UniversalClient, name lockName) error {
-	k := name.keys(l.space)
-	pipe := server.Pipeline()
-	value := pipe.Get(ctx, k.lock)
-	ttl := pipe.PTTL(ctx, k.lock)
-	counter := pipe.ZScore(ctx, k.fence, fenceMember)
-	if _, err := pipe.Exec(ctx); err != nil && !errors.Is(err, redis.Nil) {
-		return err
-	}
-	if value.Val() == "" {
-		return nil // released or expired since the scan
-	}
-	stored := storedLock{ttl: ttl.Val(), counter: uint64(counter.Val())}
-	stored.token, stored.holder = parseLock(value.Val())
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.locks[name] = append(l.locks[name], stored)
+	for name, r := range byName {
+		if r.value.Val() == "" {
+			continue // released or expired since it was found
+		}
+		stored := storedLock{ttl: r.ttl.Val(), counter: uint64(r.counter.Val())}
+		stored.token, stored.holder = parseLock(r.value.Val())
+		l.locks[name] = append(l.locks[name], stored)
+	}
 	return nil
 }
 
@@ -161,6 +208,8 @@ func (l *listing) addLock(ctx context.Context, server redis.UniversalClient, nam
 var blockedWaiter = regexp.MustCompile(` name=(` + waiterPrefix + `[^\s*]+)\*?(\d*) .* flags=b`)
 
 func (l *listing) addWaiters(ctx context.Context, server redis.UniversalClient) {
+	ctx, cancel := context.WithTimeout(ctx, listTimeout)
+	defer cancel()
 	clients, err := server.ClientList(ctx).Result()
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -176,9 +225,9 @@ func (l *listing) addWaiters(ctx context.Context, server redis.UniversalClient) 
 }
 
 // describe returns what most masters report about a lock.
-func (l *listing) describe(name lockName) Held {
+func (l *listing) describe(name locklist.Name) Held {
 	copies := withCommonestToken(l.locks[name])
-	held := Held{Resource: name.resource, Place: name.permit, Masters: len(copies), Fence: fenceOf(copies), Waiters: l.waitersFor(name)}
+	held := Held{Resource: name.Resource, Place: name.Permit, Masters: len(copies), Fence: fenceOf(copies), Waiters: l.waitersFor(name)}
 
 	var by holder
 	for _, stored := range copies {
@@ -192,7 +241,8 @@ func (l *listing) describe(name lockName) Held {
 	}
 	held.Places = by.Places
 	held.HighestPlace = by.Highest
-	held.TaskQueue = name.taskQueue
+	held.TaskQueue = name.TaskQueue
+	held.Of = len(l.quorum.masters)
 	held.token = copies[0].token
 	if since := by.since(); !since.IsZero() {
 		held.Age = max(time.Since(since), 0)
@@ -201,12 +251,37 @@ func (l *listing) describe(name lockName) Held {
 }
 
 // waitersFor returns Held.Waiters.
-func (l *listing) waitersFor(name lockName) int {
+func (l *listing) waitersFor(name locklist.Name) int {
 	if l.waitersUnknown {
 		return -1
 	}
-	queue := name.keys(l.space).queue
+	queue := keysOfName(l.space, name).queue
 	return l.waiters[waiterName(queue)]
+}
+
+func keysOfName(space keys.Space, name locklist.Name) lockKeys {
+	return keysOf(spaceOf(space, name.TaskQueue), name.Resource, name.Permit)
+}
+
+// readInBatches sends the commands that add queues for each name, in pipelines. A missing key is not an error. The names
+// are sorted, so that all masters read a name at about the same time, and agree on its holder.
+func readInBatches(ctx context.Context, client redis.UniversalClient, names locklist.Names, add func(redis.Pipeliner, locklist.Name)) error {
+	sorted := slices.SortedFunc(maps.Keys(names), func(a, b locklist.Name) int {
+		return cmp.Or(cmp.Compare(a.Resource, b.Resource), cmp.Compare(a.Permit, b.Permit))
+	})
+	for part := range slices.Chunk(sorted, namesPerTrip) {
+		trip, cancel := context.WithTimeout(ctx, listTimeout)
+		err := batch.Send(trip, client.Pipelined, func(pipe redis.Pipeliner) {
+			for _, name := range part {
+				add(pipe, name)
+			}
+		})
+		cancel()
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // withCommonestToken returns the copies of a lock that have the token of most masters.

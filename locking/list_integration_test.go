@@ -4,11 +4,18 @@ package locking
 
 import (
 	"context"
+	"fmt"
+	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
+	"github.com/redis/go-redis/v9"
+
+	"github.com/compozy/temporal-redis/internal/locklist"
 	"github.com/compozy/temporal-redis/internal/testinfra"
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 )
 
 func TestList_needs_only_a_majority_of_the_masters(t *testing.T) {
@@ -58,4 +65,102 @@ func TestList_shows_the_figures_of_the_holder(t *testing.T) {
 	if got.Fence != lease.Fence() || got.Age < age || got.Owner != owner {
 		t.Errorf("got %+v; want the fencing token %d, and an age of at least %v", got, lease.Fence(), age)
 	}
+}
+
+// addKeys stores n keys, whose names have their number between prefix and suffix.
+func addKeys(t *testing.T, server *redistest.Server, prefix, suffix string, n int) {
+	t.Helper()
+	runCommand(t, server, "eval", "for i = 1, ARGV[3] do redis.call('SET', ARGV[1] .. i .. ARGV[2], 'x') end return 1", 0, prefix, suffix, n)
+}
+
+func namesOf(held []Held) (names []string) {
+	for _, h := range held {
+		names = append(names, fmt.Sprint(h.Resource, "/", h.Place))
+	}
+	return names
+}
+
+// afterScanStep calls do after each reply to a SCAN.
+func afterScanStep(client redis.UniversalClient, do func(ctx context.Context)) {
+	client.AddHook(commandHook(func(ctx context.Context, cmds []redis.Cmder, send redis.ProcessPipelineHook) error {
+		err := send(ctx, cmds)
+		if cmds[0].Name() == "scan" {
+			do(ctx)
+		}
+		return err
+	}))
+}
+
+func TestList_scans_once_and_pipelines_its_reads(t *testing.T) {
+	t.Parallel()
+	const otherKeys, locks = 27_000, 3000
+	server := redistest.Start(t)
+	client := dial(t, server.Addr())
+	m := openOn(t, longLeases, client)
+	addKeys(t, server, "other:", "", otherKeys)
+	addKeys(t, server, m.space.Namespace()+":lock:{", "}", locks)
+	trips := countRoundTrips(client)
+	deadlines := make(map[time.Time]bool)
+	afterScanStep(client, func(ctx context.Context) {
+		deadline, _ := ctx.Deadline()
+		deadlines[deadline] = true
+	})
+
+	held, err := m.List(t.Context())
+	must(t, err)
+	const maxTrips = 50 // 30 steps of the scan, and the reads, which are repeated on a slow machine
+	if len(held) != locks || trips.Load() > maxTrips {
+		t.Errorf("got %d locks in %d round trips; want %d in at most %d", len(held), trips.Load(), locks, maxTrips)
+	}
+	if len(deadlines) == 1 {
+		t.Error("all steps of the scan share one deadline; want a timeout for each")
+	}
+}
+
+func TestList_reads_only_the_names_of_a_query(t *testing.T) {
+	onEachDeployment(t, func(t *testing.T, open func() *Manager) {
+		m := open()
+		acquire(t, m, "lock")
+		acquire(t, m, "other")
+		acquire(t, m, "limit", WithPlaces(1))
+		names := locklist.Names{{Resource: "lock"}: true, {Resource: "free"}: true}
+		names.AddPermitsUpTo(locklist.Name{Resource: "limit", Permit: 5})
+		held, err := m.List(locklist.WithQuery(t.Context(), locklist.Query{Only: names}))
+		if want := []string{"limit/1", "lock/0"}; err != nil || !slices.Equal(namesOf(held), want) {
+			t.Errorf("got %q, %v; want %q", namesOf(held), err, want)
+		}
+	})
+}
+
+func TestList_counts_permits_that_were_taken_during_a_long_scan(t *testing.T) {
+	t.Parallel()
+	client := dial(t, redistest.Start(t).Addr())
+	m := openOn(t, longLeases, client)
+	acquire(t, m, "r", WithPlaces(2))
+	afterScanStep(client, func(context.Context) {
+		if _, err := m.Acquire(t.Context(), "r", WithPlaces(2)); err != nil {
+			t.Error(err)
+		}
+		time.Sleep(longScan)
+	})
+	if held, err := m.List(t.Context()); err != nil || len(held) != 2 {
+		t.Errorf("got %q, %v; want both permits", namesOf(held), err)
+	}
+}
+
+func TestClose_interrupts_a_scan(t *testing.T) {
+	t.Parallel()
+	server := redistest.Start(t)
+	addKeys(t, server, "other:", "", 3*scanCount)
+	client := dial(t, server.Addr())
+	m := openOn(t, longLeases, client)
+	var first sync.Once
+	afterScanStep(client, func(ctx context.Context) {
+		first.Do(func() {
+			m.stop()
+			<-ctx.Done()
+		})
+	})
+	_, err := m.List(t.Context())
+	wantErr(t, err, ErrClosed)
 }

@@ -196,8 +196,7 @@ func (m *Manager) ForceRelease(ctx context.Context, held Held) error {
 	ctx, cancel := context.WithTimeout(ctx, opTimeout)
 	defer cancel()
 
-	name := lockName{resource: held.Resource, permit: held.Place, taskQueue: held.TaskQueue}
-	err := m.masters.forceRelease(ctx, name.keys(m.space), held.token)
+	err := m.masters.forceRelease(ctx, keysOfName(m.space, held.name()), held.token)
 	if errors.Is(err, errGone) {
 		return fmt.Errorf("locking: force release: %w: it has ended since it was listed", ErrNotHeld)
 	}
@@ -225,20 +224,26 @@ func (m *Manager) Raise(ctx context.Context, resource string, fence uint64) erro
 	return m.masters.raise(ctx, keysOf(m.space, resource, noPermit), fence)
 }
 
-// listTimeout is the timeout of List.
-const listTimeout = 10 * time.Second
-
 // List returns all locks and held permits of the namespace, sorted by name and permit number, with those of task
-// queues last. It uses SCAN on every master, so use it for diagnostics only. Errors: ErrUnavailable if fewer than a
-// majority of the masters responded, ErrDenied, ErrClosed.
+// queues last. It scans all keys of every master once, which takes seconds for each million keys, so use it for
+// diagnostics only. A lock that is acquired during the scan may be missing. Each round trip has a timeout of 10 s, and
+// only ctx bounds the whole call. Errors: ErrUnavailable if fewer than a majority of the masters responded, ErrDenied,
+// ErrClosed.
 func (m *Manager) List(ctx context.Context) ([]Held, error) {
 	if !m.beginTask() {
 		return nil, fmt.Errorf("locking: list: the manager is %w", ErrClosed)
 	}
 	defer m.tasks.Done()
-	ctx, cancel := context.WithTimeout(ctx, listTimeout)
+	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	return m.masters.list(ctx, m.space)
+	stop := context.AfterFunc(m.closing, cancel) // Close must not wait for a long scan
+	defer stop()
+
+	held, err := m.masters.list(ctx, m.space)
+	if err != nil && m.closing.Err() != nil {
+		return nil, fmt.Errorf("locking: list: the manager is %w", ErrClosed)
+	}
+	return held, err
 }
 
 // GrantsIn returns, for each master in the order of the clients, the time until it grants locks again after a

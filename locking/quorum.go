@@ -1,7 +1,6 @@
 package locking
 
 import (
-	"cmp"
 	"context"
 	_ "embed" // of the script
 	"errors"
@@ -15,6 +14,7 @@ import (
 
 	"github.com/compozy/temporal-redis/internal/connection/backoff"
 	"github.com/compozy/temporal-redis/internal/keys"
+	"github.com/compozy/temporal-redis/internal/locklist"
 )
 
 // quorum sends requests to all masters, of which a majority decides. There is one master, or several
@@ -266,22 +266,9 @@ func (q *quorum) grantsIn(ctx context.Context) ([]time.Duration, error) {
 }
 
 func (q *quorum) list(ctx context.Context, space keys.Space) ([]Held, error) {
-	found := &listing{space: space, locks: make(map[lockName][]storedLock), waiters: make(map[string]int)}
-	err := q.visitServers(ctx, "locking: list", func(ctx context.Context, _ int, server redis.UniversalClient) error {
-		found.addWaiters(ctx, server)
-		return found.addLocks(ctx, server)
-	})
-	if err != nil {
-		return nil, err
+	query := locklist.QueryOf(ctx)
+	if query.Only != nil {
+		return newListing(q, space, query).read(ctx, query.Only)
 	}
-	var all []Held
-	for name := range found.locks {
-		held := found.describe(name)
-		held.Of = len(q.masters)
-		all = append(all, held)
-	}
-	slices.SortFunc(all, func(a, b Held) int {
-		return cmp.Or(cmp.Compare(a.rank(), b.rank()), cmp.Compare(a.Resource, b.Resource), cmp.Compare(a.Place, b.Place))
-	})
-	return all, nil
+	return newListing(q, space, query).scan(ctx)
 }

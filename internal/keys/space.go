@@ -106,8 +106,9 @@ func (s Space) Gauges() string { return s.prefix + "@gauges" }
 // LockQueue.
 func (s Space) Lock(resource string) string { return s.tagged("lock", resource) }
 
-// LockPattern matches all keys of Lock, for SCAN.
-func (s Space) LockPattern() string { return s.prefix + "lock:{*}" }
+// LeasePattern matches all keys of Lock and Place, including those of TaskQueues, for SCAN. A glob has no alternatives,
+// so the pattern names the first letter and the last three letters of "lock", "limit" and "@queue:limit".
+func (s Space) LeasePattern() string { return s.prefix + "[l@]*[om][ci][kt]:{*" }
 
 // LockResource is the inverse of Lock. It returns false for other keys.
 func (s Space) LockResource(key string) (string, bool) {
@@ -134,9 +135,6 @@ func (s Space) Place(limit string, place int) string {
 
 // PlacePrefix is Place without the number at its end.
 func (s Space) PlacePrefix(limit string) string { return s.tagged("limit", limit) + ":" }
-
-// PlacePattern matches all keys of Place, for SCAN.
-func (s Space) PlacePattern() string { return s.prefix + "limit:{*}:*" }
 
 // PlaceOf is the inverse of Place. It returns false for other keys.
 func (s Space) PlaceOf(key string) (limit string, place int, ok bool) {

@@ -2,6 +2,7 @@ package keys
 
 import (
 	"maps"
+	"path"
 	"slices"
 	"strings"
 	"testing"
@@ -219,4 +220,17 @@ func TestSpace_keys_of_a_transaction_share_a_slot(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestLeasePattern_matches_leases_but_not_the_keys_that_outlive_them(t *testing.T) {
+	t.Parallel()
+	s, _ := NewSpace("", "")
+	for key, want := range map[string]bool{
+		s.Lock("a"): true, s.Place("a", 1): true, s.TaskQueues().Place("a", 1): true,
+		s.LockGrant("lock:{"): false, s.Fence("a"): false, s.PlaceGrant("a", 1): false, s.PlaceFence("a", 1): false,
+	} {
+		if got, _ := path.Match(s.LeasePattern(), key); got != want {
+			t.Errorf("%s: got %t; want %t", key, got, want)
+		}
+	}
 }
