@@ -5,11 +5,13 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/compozy/temporal-redis/internal/accounts/limitheader"
 )
 
 func TestLine_drains_by_its_estimates_or_else_by_its_longest_wait(t *testing.T) {
 	t.Parallel()
-	for u, want := range map[unit]time.Duration{input: 14 * time.Second, output: 40 * time.Second} {
+	for u, want := range map[limitheader.Unit]time.Duration{input: 14 * time.Second, output: 40 * time.Second} {
 		s := state{Lines: map[string]head{"worker": {Age: 40 - setback, Cost: cost{requests: 1, input: 100}, Length: 8}, "another": {Age: 30}}}
 		s.setBucket("scarce", bucket{Unit: u, Size: 6000, Rate: 100, Valid: 300})
 		if got := statusOf("id", &s, noon); got.DrainsAt.Sub(noon) != want || got.Cause != "scarce" || got.Waiters != 8 {

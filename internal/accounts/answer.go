@@ -8,15 +8,17 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/compozy/temporal-redis/internal/accounts/limitheader"
 )
 
 // answer is what the transport reads from a response.
 type answer struct {
-	status  int       // 0 for a network error
-	arrived time.Time // on this machine's clock
-	gauges  []gauge
-	limit   string // the name of the limit, if the service has several
-	// isCached means that the headers are those of an earlier moment, so that there are no gauges.
+	status   int       // 0 for a network error
+	arrived  time.Time // on this machine's clock
+	reported []limitheader.ReportedLimit
+	limit    string // the name of the limit, if the service has several
+	// isCached means that the headers are those of an earlier moment, so that there are no reported limits.
 	isCached bool
 
 	// The rest is about rejections.
@@ -35,14 +37,19 @@ var rejections = []int{http.StatusForbidden, http.StatusTooManyRequests, http.St
 // readAnswer reads a response that has just arrived. It keeps the body of a rejection, and leaves others alone.
 func readAnswer(response *http.Response) answer {
 	a := answer{status: response.StatusCode, arrived: time.Now()}
-	h := readHeaders(response.Header, a.arrived)
-	a.gauges, a.limit = h.gauges()
-	a.isCached = h.isCached()
-	if a.isCached {
-		a.gauges = nil
+	h := limitheader.Parse(response.Header, a.arrived)
+	a.reported, a.limit = h.Limits()
+	for i, l := range a.reported {
+		if l.Policy != "" {
+			a.reported[i].Name += " (" + shownName(l.Policy) + ")"
+		}
 	}
-	isEmpty := slices.ContainsFunc(a.gauges, func(g gauge) bool { return g.remaining < 1 })
-	a.gauges = slices.DeleteFunc(a.gauges, gauge.givesNoRate)
+	a.isCached = h.IsCached()
+	if a.isCached {
+		a.reported = nil
+	}
+	isEmpty := slices.ContainsFunc(a.reported, func(l limitheader.ReportedLimit) bool { return l.Remaining < 1 })
+	a.reported = slices.DeleteFunc(a.reported, limitheader.ReportedLimit.GivesNoRate)
 	if !slices.Contains(rejections, a.status) {
 		return a
 	}
@@ -50,8 +57,8 @@ func readAnswer(response *http.Response) answer {
 		return a
 	}
 	p := readProblem(keep(response))
-	a.isRejection, a.forbidsRetry = true, h.forbidsRetry()
-	a.retryAfter, a.code = cmp.Or(h.retryAfter(), p.retryDelay()), p.lackOfCredit()
+	a.isRejection, a.forbidsRetry = true, h.ForbidsRetry()
+	a.retryAfter, a.code = cmp.Or(h.RetryAfter(), p.retryDelay()), p.lackOfCredit()
 	return a
 }
 
@@ -134,8 +141,8 @@ func (p problem) lackOfCredit() string {
 	return ""
 }
 
-// isOfProvider reports whether a rejection that no gauge explains is about the provider, so that a lower rate would not
-// help. A 503 without gauges may come from a limiter.
+// isOfProvider reports whether a rejection that no reported limit explains is about the provider, so that a lower rate would not
+// help. A 503 without reported limits may come from a limiter.
 func (a answer) isOfProvider() bool {
-	return a.status == statusOverloaded || (a.status == http.StatusServiceUnavailable && len(a.gauges) > 0)
+	return a.status == statusOverloaded || (a.status == http.StatusServiceUnavailable && len(a.reported) > 0)
 }

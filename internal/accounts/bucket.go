@@ -1,13 +1,18 @@
 package accounts
 
+import "github.com/compozy/temporal-redis/internal/accounts/limitheader"
+
+// maxBuckets bounds the buckets of an account.
+const maxBuckets = limitheader.MaxLimits
+
 // bucket is the copy of one of the provider's limits. Redis' script needs only its first fields.
 type bucket struct {
-	Unit    unit    `json:"unit"`
-	Size    float64 `json:"size"` // less than Limit if that is enforced over seconds
-	Rate    float64 `json:"rate"` // of the refill, a second; 0 for a window
-	Left    float64 `json:"left"`
-	Valid   float64 `json:"valid"`    // how much longer it may hold requests back, unless a response confirms it
-	ResetAt float64 `json:"reset_at"` // on the state's clock
+	Unit    limitheader.Unit `json:"unit"`
+	Size    float64          `json:"size"` // less than Limit if that is enforced over seconds
+	Rate    float64          `json:"rate"` // of the refill, a second; 0 for a window
+	Left    float64          `json:"left"`
+	Valid   float64          `json:"valid"`    // how much longer it may hold requests back, unless a response confirms it
+	ResetAt float64          `json:"reset_at"` // on the state's clock
 
 	Kind      kind    `json:"kind,omitempty"`
 	Limit     float64 `json:"limit"`                // as the provider reports it

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/compozy/temporal-redis/internal/accounts/limitheader"
 	"github.com/compozy/temporal-redis/internal/connection/backoff"
 )
 
@@ -153,7 +154,7 @@ func (c *call) learn(a answer, g grant) (verdict, state) {
 	if g.isProbe {
 		c.account.probes.note(c.request, a)
 	}
-	mayLackHeaders := a.limit == "" && len(a.gauges) == 0
+	mayLackHeaders := a.limit == "" && len(a.reported) == 0
 	if a.limit != c.limit && !mayLackHeaders {
 		c.home.routes.learn(c.request, a.limit)
 		if c.limit == "" {
@@ -162,7 +163,7 @@ func (c *call) learn(a answer, g grant) (verdict, state) {
 		c.route(a.limit)
 		news.grant = nil
 	}
-	if slices.ContainsFunc(a.gauges, func(g gauge) bool { return g.isSizeless() && g.remaining < 1 }) {
+	if slices.ContainsFunc(a.reported, func(l limitheader.ReportedLimit) bool { return l.HasOnlyRemaining() && l.Remaining < 1 }) {
 		c.account.probes.try(c.request) // this path needs no probe
 	}
 	v, after := c.account.correct(news)

@@ -15,6 +15,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	sdktrace "go.opentelemetry.io/otel/sdk/trace"
 	"go.opentelemetry.io/otel/sdk/trace/tracetest"
+
+	"github.com/compozy/temporal-redis/internal/accounts/limitheader"
 )
 
 func TestRejection_with_an_empty_bucket_pauses_all_workers_and_requests_restart_one_by_one(t *testing.T) {
@@ -304,7 +306,7 @@ func TestWording_of_a_message_is_no_lack_of_credit(t *testing.T) {
 func TestMaxTokens_counts_until_the_remainder_shows_otherwise(t *testing.T) {
 	for name, c := range map[string]struct {
 		replies []reply
-		want    unit
+		want    limitheader.Unit
 	}{
 		"it falls by max_tokens":          {[]reply{tokens(51_000)}, inputAndOutput},
 		"it falls by the prompt":          {[]reply{tokens(59_900)}, input},

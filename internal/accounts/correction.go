@@ -5,6 +5,8 @@ import (
 	"maps"
 	"slices"
 	"time"
+
+	"github.com/compozy/temporal-redis/internal/accounts/limitheader"
 )
 
 // suspect is the number of rejections after which those of a request no longer pause its account.
@@ -86,7 +88,7 @@ func (c correction) granted(s *state) state {
 }
 
 func (c correction) correctBuckets(s, granted *state) (v verdict) {
-	if c.isFreshSuccess() { // errors often come from a proxy, which has no gauges
+	if c.isFreshSuccess() { // errors often come from a proxy, which has no reported limits
 		maps.DeleteFunc(s.Buckets, func(name string, b bucket) bool { return b.Valid == 0 && !b.IsUnitless && !c.reports(name) })
 	}
 	c.noteMixedLimits(s)
@@ -95,28 +97,28 @@ func (c correction) correctBuckets(s, granted *state) (v verdict) {
 	if c.grant != nil {
 		sentAt -= c.arrived.Sub(c.grant.at).Seconds()
 	}
-	for _, g := range c.gauges {
-		if s.Clock < s.MixedUntil && !g.isSpelledOut {
-			if c.isRejection && g.remaining < 1 {
-				v.reset = max(v.reset, durationOf(g.reset.seconds))
+	for _, l := range c.reported {
+		if s.Clock < s.MixedUntil && !l.NamesUnit {
+			if c.isRejection && l.Remaining < 1 {
+				v.reset = max(v.reset, durationOf(l.Reset.Seconds))
 			}
 			continue
 		}
-		b, isKnown := s.Buckets[g.name]
+		b, isKnown := s.Buckets[l.Name]
 		if !isKnown && len(s.Buckets) >= maxBuckets {
 			continue
 		}
 		o := observation{
-			gauge: g, status: c.status, isRejected: c.isRejection, retryAfter: c.retryAfter.Seconds(), maxWait: c.maxWait.Seconds(),
-			isUncharged: c.grant == nil, cost: c.cost, granted: granted.Buckets[g.name], takenSince: s.Taken.since(granted.Taken),
+			ReportedLimit: l, status: c.status, isRejected: c.isRejection, retryAfter: c.retryAfter.Seconds(), maxWait: c.maxWait.Seconds(),
+			isUncharged: c.grant == nil, cost: c.cost, granted: granted.Buckets[l.Name], takenSince: s.Taken.since(granted.Taken),
 			sentAt: sentAt, arrivedAt: arrivedAt,
 		}
 		b, isProof := o.correct(b)
-		b.IsUnitless, b.IsSizeless, b.Unreported = !g.isSpelledOut, g.isSizeless(), 0
-		s.setBucket(g.name, b)
-		o.unit = b.Unit
-		if isProof && o.unit == requests && o.hasReset() && c.code == "" {
-			v.refill = max(v.refill, durationOf(g.reset.seconds), time.Second) // resets are rounded
+		b.IsUnitless, b.IsSizeless, b.Unreported = !l.NamesUnit, l.HasOnlyRemaining(), 0
+		s.setBucket(l.Name, b)
+		o.Unit = b.Unit
+		if isProof && o.Unit == requests && o.hasReset() && c.code == "" {
+			v.refill = max(v.refill, durationOf(l.Reset.Seconds), time.Second) // resets are rounded
 		}
 		v.isAccounts, v.isTooLarge = v.isAccounts || isProof, v.isTooLarge || o.isTooLarge()
 	}
@@ -135,7 +137,7 @@ func (c correction) noteMixedLimits(s *state) {
 			b.Unreported++
 			s.Buckets[name] = b
 		}
-		hasOtherLimit := slices.ContainsFunc(c.gauges, func(g gauge) bool { return g.name == name && g.limit > 0 && g.limit != b.Limit })
+		hasOtherLimit := slices.ContainsFunc(c.reported, func(l limitheader.ReportedLimit) bool { return l.Name == name && l.Limit > 0 && l.Limit != b.Limit })
 		if hasOtherLimit || b.Unreported >= unreported {
 			s.MixedUntil = s.Clock + ignoredFor
 		}
@@ -153,13 +155,13 @@ func (c correction) hasPassed(name string, b bucket) bool {
 	if !c.isOfProbe() || !c.isFreshSuccess() || !b.mayBeOfOnePath() {
 		return false
 	}
-	return slices.ContainsFunc(c.gauges, func(g gauge) bool { return g.name == name && g.remaining > b.Seen })
+	return slices.ContainsFunc(c.reported, func(l limitheader.ReportedLimit) bool { return l.Name == name && l.Remaining > b.Seen })
 }
 
 func (c correction) isOfProbe() bool { return c.grant != nil && c.grant.isProbe }
 
 func (c correction) reports(name string) bool {
-	return slices.ContainsFunc(c.gauges, func(g gauge) bool { return g.name == name })
+	return slices.ContainsFunc(c.reported, func(l limitheader.ReportedLimit) bool { return l.Name == name })
 }
 
 // reject pauses the account if there is evidence. Requests that were in flight when a pause began start no other.

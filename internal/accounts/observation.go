@@ -3,6 +3,15 @@ package accounts
 import (
 	"cmp"
 	"math"
+
+	"github.com/compozy/temporal-redis/internal/accounts/limitheader"
+)
+
+// Lengths of time, in seconds.
+const (
+	minute = 60.0
+	hour   = 60 * minute
+	day    = 24 * hour
 )
 
 const (
@@ -14,10 +23,10 @@ const (
 	sameReset = 2.5
 )
 
-// observation is one gauge of a response, with all that is needed to correct its bucket. Its times are readings of
+// observation is one reported limit of a response, with all that is needed to correct its bucket. Its times are readings of
 // the state's clock, or seconds.
 type observation struct {
-	gauge
+	limitheader.ReportedLimit
 	status     int
 	isRejected bool
 	retryAfter float64
@@ -32,32 +41,32 @@ type observation struct {
 }
 
 func (o observation) latency() float64 { return max(o.arrivedAt-o.sentAt, 0) }
-func (o observation) hasReset() bool   { return o.reset.form != noTime }
-func (o observation) need() float64    { return max(o.cost[o.unit], 1) }
+func (o observation) hasReset() bool   { return o.Reset.Form != limitheader.NoTime }
+func (o observation) need() float64    { return max(o.cost[o.Unit], 1) }
 
 // resetAt returns the time of the reset. The limiter of an ordinary API writes its headers before the work begins.
 func (o observation) resetAt() float64 {
-	inTransit := min(0.25, o.reset.seconds/20) // until a request has reached that limiter; a short window cannot spare much
-	if o.isSpelledOut || o.isRejected || o.reset.form == instant {
-		return o.arrivedAt + o.reset.seconds
+	inTransit := min(0.25, o.Reset.Seconds/20) // until a request has reached that limiter; a short window cannot spare much
+	if o.NamesUnit || o.isRejected || o.Reset.Form == limitheader.Instant {
+		return o.arrivedAt + o.Reset.Seconds
 	}
-	return min(o.sentAt+inTransit, o.arrivedAt) + o.reset.seconds
+	return min(o.sentAt+inTransit, o.arrivedAt) + o.Reset.Seconds
 }
 
 // mayAlwaysBeAsFar reports whether the reset is whole minutes away. Some APIs that refill steadily always report that.
 func (o observation) mayAlwaysBeAsFar() bool {
-	return math.Abs(math.Remainder(o.reset.seconds, minute)) <= sameReset/2
+	return math.Abs(math.Remainder(o.Reset.Seconds, minute)) <= sameReset/2
 }
 
 // isProof reports whether the bucket explains a rejection: it has less than the cost, which it could hold.
 func (o observation) isProof() bool {
-	return o.isRejected && o.remaining < o.need() && (o.limit == 0 || o.need() <= o.limit)
+	return o.isRejected && o.Remaining < o.need() && (o.Limit == 0 || o.need() <= o.Limit)
 }
 
 // isTooLarge reports whether a request was rejected that the bucket cannot hold, although it was nearly full.
 func (o observation) isTooLarge() bool {
 	const nearlyFull = 0.8
-	return o.isRejected && o.limit > 0 && o.need() > o.limit && o.remaining >= nearlyFull*o.limit
+	return o.isRejected && o.Limit > 0 && o.need() > o.Limit && o.Remaining >= nearlyFull*o.Limit
 }
 
 // correct returns the bucket after the observation, and whether that is a proof. b is zero if it is new.
@@ -65,26 +74,26 @@ func (o observation) correct(b bucket) (_ bucket, isProof bool) {
 	b = o.withLimit(b)
 	isNew := b.Size == 0
 	b = o.withResetUnit(b)
-	if b.ResetUnit > 0 && o.reset.form == bareNumber {
-		o.reset.seconds *= b.ResetUnit
+	if b.ResetUnit > 0 && o.Reset.Form == limitheader.BareNumber {
+		o.Reset.Seconds *= b.ResetUnit
 	}
-	o.reset.seconds = min(o.reset.seconds, longestWindow)
+	o.Reset.Seconds = min(o.Reset.Seconds, longestWindow)
 	if o.isOfEarlierWindow(b) {
 		return b, false
 	}
 
 	b = o.withUnit(b, isNew)
-	o.unit = b.Unit
+	o.Unit = b.Unit
 	b.IsEnforced = b.IsEnforced || o.isProof()
-	b.LongestReset = max(b.LongestReset, o.reset.seconds)
-	b.Window = cmp.Or(o.window, b.Window)
+	b.LongestReset = max(b.LongestReset, o.Reset.Seconds)
+	b.Window = cmp.Or(o.WindowSeconds, b.Window)
 	kind := o.kindOf(b, isNew)
 	if kind == window {
 		b = o.asWindow(b)
 	} else {
 		b = o.asRefilling(b, kind)
 	}
-	b.Peak = max(b.Peak, o.remaining)
+	b.Peak = max(b.Peak, o.Remaining)
 	if o.contradicts(b) { // it holds nothing back, until a response reports a remainder or is a rejection
 		b.Left, b.Valid, b.IsClosed = b.Size, 0, false
 	}
@@ -93,12 +102,12 @@ func (o observation) correct(b bucket) (_ bucket, isProof bool) {
 
 // withLimit forgets the size of a bucket whose limit has changed.
 func (o observation) withLimit(b bucket) bucket {
-	if o.limit == 0 { // Azure may report only what remains
-		b.Limit = max(b.Limit, o.remaining+o.cost[o.unit])
+	if o.Limit == 0 { // Azure may report only what remains
+		b.Limit = max(b.Limit, o.Remaining+o.cost[o.Unit])
 		return b
 	}
-	if o.limit != b.Limit {
-		b.Limit, b.Size, b.Peak, b.Kind = o.limit, 0, 0, refilling
+	if o.Limit != b.Limit {
+		b.Limit, b.Size, b.Peak, b.Kind = o.Limit, 0, 0, refilling
 	}
 	return b
 }
@@ -107,9 +116,9 @@ func (o observation) withLimit(b bucket) bucket {
 // It takes that back for good if the window is still empty well after such a reset.
 func (o observation) withResetUnit(b bucket) bucket {
 	const millisecond, wellAfter = 0.001, 0.5
-	isSameWindow := o.granted.ResetAt == b.ResetAt && o.remaining < b.Seen
+	isSameWindow := o.granted.ResetAt == b.ResetAt && o.Remaining < b.Seen
 	switch {
-	case b.Kind != window || o.reset.form != bareNumber:
+	case b.Kind != window || o.Reset.Form != limitheader.BareNumber:
 	case b.ResetUnit == 0 && isSameWindow && b.ResetAt-o.resetAt() > 4*sameReset:
 		b.ResetUnit, b.ResetAt, b.LongestReset = millisecond, 0, 0
 	case b.ResetUnit == millisecond && o.isProof() && o.sentAt > b.ResetAt+wellAfter:
@@ -127,9 +136,9 @@ func (o observation) isOfEarlierWindow(b bucket) bool {
 // withUnit learns whether max_tokens counts. At first it does.
 func (o observation) withUnit(b bucket, isNew bool) bucket {
 	switch {
-	case o.unit != inputAndOutput:
-		b.Unit = o.unit
-	case o.isProof() && o.remaining >= o.cost[input] && !isNew && b.Unit == input:
+	case o.Unit != inputAndOutput:
+		b.Unit = o.Unit
+	case o.isProof() && o.Remaining >= o.cost[input] && !isNew && b.Unit == input:
 		b.Unit, b.CountsMaxTokens = inputAndOutput, true
 	case !b.CountsMaxTokens && o.fellTooLittle(b):
 		b.Unit = input
@@ -147,30 +156,30 @@ func (o observation) fellTooLittle(b bucket) bool {
 		most  = 16384 // Cerebras counts no more than that
 	)
 	mayHaveBeenReset := b.Kind == window && o.granted.ResetAt <= o.arrivedAt+sameReset
-	if o.status >= 300 || o.limit == 0 || mayHaveBeenReset {
+	if o.status >= 300 || o.Limit == 0 || mayHaveBeenReset {
 		return false
 	}
-	// The gauge shows the moment of the request, or that of the response.
+	// The reported limit shows the moment of the request, or that of the response.
 	own := min(o.cost[inputAndOutput]-o.cost[input], most)
 	later := o.takenSince[inputAndOutput] - o.takenSince[input]
-	refilled := o.latency() * max(b.Rate, o.limit/cmp.Or(o.window, minute))
+	refilled := o.latency() * max(b.Rate, o.Limit/cmp.Or(o.WindowSeconds, minute))
 	leastFall := min(own, own+later-refilled)
-	return leastFall >= least && o.limit-o.remaining < leastFall/2
+	return leastFall >= least && o.Limit-o.Remaining < leastFall/2
 }
 
 // kindOf returns the kind of a bucket after the observation.
 func (o observation) kindOf(b bucket, isNew bool) kind {
-	namesTimes := o.isProof() && o.retryAfter > 0 && o.reset.seconds > sameReset
-	needsWholeReset := namesTimes && o.retryAfter >= o.reset.seconds-sameReset && o.need() < b.Limit/2
+	namesTimes := o.isProof() && o.retryAfter > 0 && o.Reset.Seconds > sameReset
+	needsWholeReset := namesTimes && o.retryAfter >= o.Reset.Seconds-sameReset && o.need() < b.Limit/2
 	hasStayed := math.Abs(o.resetAt()-o.granted.ResetAt) <= sameReset
 	switch {
 	case !o.hasReset() && b.Kind == window && b.ResetAt > o.arrivedAt:
 		return window
-	case !o.hasReset(), o.unit == output: // output is counted later, and can fall below zero
+	case !o.hasReset(), o.Unit == output: // output is counted later, and can fall below zero
 		return refilling
-	case namesTimes && o.retryAfter < o.reset.seconds-sameReset && (isNew || b.Kind == window):
+	case namesTimes && o.retryAfter < o.Reset.Seconds-sameReset && (isNew || b.Kind == window):
 		return receding
-	case isNew, b.Kind == refilling && !o.isSpelledOut:
+	case isNew, b.Kind == refilling && !o.NamesUnit:
 		return o.firstKind()
 	case b.Kind == sliding && o.isProof() && o.granted.Kind == sliding:
 		return window
@@ -184,16 +193,16 @@ func (o observation) kindOf(b bucket, isNew bool) kind {
 	return b.Kind
 }
 
-// firstKind is the assumption for a gauge that has a reset.
+// firstKind is the assumption for a reported limit that has a reset.
 func (o observation) firstKind() kind {
-	if !o.isSpelledOut {
+	if !o.NamesUnit {
 		return window
 	}
-	if o.limit == 0 || o.reset.form == duration {
+	if o.Limit == 0 || o.Reset.Form == limitheader.Duration {
 		return refilling
 	}
-	untilFull := (o.limit - o.remaining) * cmp.Or(o.window, minute) / o.limit
-	if o.reset.seconds > untilFull+sameReset {
+	untilFull := (o.Limit - o.Remaining) * cmp.Or(o.WindowSeconds, minute) / o.Limit
+	if o.Reset.Seconds > untilFull+sameReset {
 		return window
 	}
 	return refilling
@@ -203,11 +212,11 @@ func (o observation) firstKind() kind {
 func (o observation) kindOfWindow(b bucket) kind {
 	isPending := b.ResetAt > o.arrivedAt+sameReset
 	hasMoved := o.resetAt()-o.latency() > b.ResetAt+sameReset
-	if isPending && hasMoved && (o.remaining <= b.Seen || o.mayAlwaysBeAsFar()) {
+	if isPending && hasMoved && (o.Remaining <= b.Seen || o.mayAlwaysBeAsFar()) {
 		return receding
 	}
 	hasWaitedForReset := o.granted.Kind == window && o.granted.IsClosed && o.sentAt >= b.ResetAt && o.sentAt < b.ResetAt+2*sameReset
-	if hasWaitedForReset && !b.isBrief() && o.remaining+o.need()+o.takenSince[o.unit] < b.Peak/2 {
+	if hasWaitedForReset && !b.isBrief() && o.Remaining+o.need()+o.takenSince[o.Unit] < b.Peak/2 {
 		return sliding
 	}
 	return window
@@ -223,25 +232,25 @@ func (o observation) asWindow(b bucket) bucket {
 		return b.reopened(o.arrivedAt)
 	}
 	isSame := b.Kind == window && b.ResetAt > o.arrivedAt && (!o.hasReset() || math.Abs(o.resetAt()-b.ResetAt) <= sameReset)
-	if isSame && o.reset.form == instant && o.resetAt() > b.ResetAt+0.9 { // windows of a second or two
+	if isSame && o.Reset.Form == limitheader.Instant && o.resetAt() > b.ResetAt+0.9 { // windows of a second or two
 		isSame = false
 	}
-	left := max(o.remaining-o.takenSince[o.unit], 0)
+	left := max(o.Remaining-o.takenSince[o.Unit], 0)
 	wasProbe := o.granted.Valid == 0 && o.granted.Left < o.need()
 	switch {
 	case !isSame:
-		b.ResetAt, b.Seen, b.Left, b.Valid, b.IsClosed = o.resetAt(), o.remaining, left, 0, false
+		b.ResetAt, b.Seen, b.Left, b.Valid, b.IsClosed = o.resetAt(), o.Remaining, left, 0, false
 	case o.isUncharged:
-		b.Seen, b.Left = min(b.Seen, o.remaining), min(max(b.Left-o.cost[o.unit], 0), o.remaining)
+		b.Seen, b.Left = min(b.Seen, o.Remaining), min(max(b.Left-o.cost[o.Unit], 0), o.Remaining)
 	case wasProbe: // the provider has counted less than the copy
-		b.Seen, b.Left, b.Valid, b.IsClosed = o.remaining, left, 0, false
+		b.Seen, b.Left, b.Valid, b.IsClosed = o.Remaining, left, 0, false
 	default: // requests overtake each other, so a higher remainder means nothing
-		b.Seen, b.Left = min(b.Seen, o.remaining), min(b.Left, o.remaining)
+		b.Seen, b.Left = min(b.Seen, o.Remaining), min(b.Left, o.Remaining)
 	}
-	b.Kind, b.Rate, b.Size = window, 0, max(b.Limit, o.remaining, 1)
+	b.Kind, b.Rate, b.Size = window, 0, max(b.Limit, o.Remaining, 1)
 
 	untilReset := b.ResetAt - o.arrivedAt
-	if o.reset.form == instant {
+	if o.Reset.Form == limitheader.Instant {
 		untilReset += min(1.1, b.LongestReset/3)
 	}
 	// No request fails because of a reading alone: a window that outlasts MaxWait closes only after a rejection.
@@ -249,7 +258,7 @@ func (o observation) asWindow(b bucket) bucket {
 	switch {
 	case b.Seen >= o.need(): // if the copy is empty all the same, requests are in flight, or it is wrong
 		b.Valid = max(b.Valid, min(max(1, 2*o.latency()), untilReset, o.maxWait))
-	case isBelieved && untilReset > o.maxWait && o.hasReset() && o.mayAlwaysBeAsFar() && b.LongestReset-o.reset.seconds < sameReset:
+	case isBelieved && untilReset > o.maxWait && o.hasReset() && o.mayAlwaysBeAsFar() && b.LongestReset-o.Reset.Seconds < sameReset:
 		b.Valid, b.IsClosed = min(2*sameReset, o.maxWait), false // by then, a response shows whether the reset stays
 	case isBelieved:
 		b.Valid, b.IsClosed = min(untilReset, o.maxWait), true
@@ -259,31 +268,31 @@ func (o observation) asWindow(b bucket) bucket {
 	return b
 }
 
-// asRefilling gives the bucket the size, the rate and the level that the gauge implies.
+// asRefilling gives the bucket the size, the rate and the level that the reported limit implies.
 func (o observation) asRefilling(b bucket, k kind) bucket {
-	if !o.hasReset() && o.window == 0 {
+	if !o.hasReset() && o.WindowSeconds == 0 {
 		b.Window = o.learnedWindow(b)
 	}
 	rate := b.Limit / cmp.Or(b.Window, minute)
-	used := b.Limit - o.remaining
-	size := max(b.Limit, min(o.remaining, 2*b.Limit))
+	used := b.Limit - o.Remaining
+	size := max(b.Limit, min(o.Remaining, 2*b.Limit))
 	switch {
 	case !o.hasReset():
 	case k == sliding:
-		rate = b.Limit / cmp.Or(o.window, max(b.LongestReset, 1))
-	case o.window == 0 && (k == receding || o.reset.seconds > longestMinute): // such as a limit for a day
-		if used > 0 && o.reset.seconds >= 0.001 {
-			rate = used / o.reset.seconds
+		rate = b.Limit / cmp.Or(o.WindowSeconds, max(b.LongestReset, 1))
+	case o.WindowSeconds == 0 && (k == receding || o.Reset.Seconds > longestMinute): // such as a limit for a day
+		if used > 0 && o.Reset.Seconds >= 0.001 {
+			rate = used / o.Reset.Seconds
 		}
 	case k == refilling: // the limit may be enforced over seconds
-		size = min(o.remaining+rate*o.reset.seconds, size)
+		size = min(o.Remaining+rate*o.Reset.Seconds, size)
 	}
 	b.Size = max(min(b.Size, 2*b.Limit), size, 1) // both headers are rounded, so it keeps the largest
-	if o.hasReset() && b.Window == 0 && b.LongestReset <= shortReset {
-		rate = max(rate, (b.Peak-o.remaining)/(o.reset.seconds+1)) // it is always full again soon
+	if o.hasReset() && b.Window == 0 && b.LongestReset <= limitheader.ShortResetSeconds {
+		rate = max(rate, (b.Peak-o.Remaining)/(o.Reset.Seconds+1)) // it is always full again soon
 	}
 	b.Kind, b.Rate, b.IsClosed = k, max(rate, 1/longestWindow), false
-	b.Left, b.Seen = o.level(b), o.remaining
+	b.Left, b.Seen = o.level(b), o.Remaining
 	b.Valid, b.ResetAt = o.maxWait, o.resetAt()
 	return b
 }
@@ -296,31 +305,31 @@ func (o observation) learnedWindow(b bucket) float64 {
 	switch {
 	case o.isProof() && b.Window > 0:
 		return min(assumed*step, minute)
-	case !o.isRejected && seemedEmpty && o.remaining+o.need() > b.Limit*3/4:
+	case !o.isRejected && seemedEmpty && o.Remaining+o.need() > b.Limit*3/4:
 		return max(assumed/step, 1)
 	}
 	return b.Window
 }
 
-// level returns what is left in a bucket now. A gauge may show the moment of the request or that of the response, and
+// level returns what is left in a bucket now. A reported limit may show the moment of the request or that of the response, and
 // the lower result holds.
 func (o observation) level(b bucket) float64 {
 	takenSince := o.takenSince[b.Unit]
 	if o.granted.Size > 0 && o.granted.Unit == b.Unit {
 		// If the provider has counted less than the copy had, the estimates are too high, as for cached prompts.
-		counted, estimated := max(b.Size-o.remaining, 0), max(b.Size-o.granted.Left, 0)
+		counted, estimated := max(b.Size-o.Remaining, 0), max(b.Size-o.granted.Left, 0)
 		takenSince *= min((counted+b.reserve())/(estimated+b.reserve()), 1)
 	} else if !o.isRejected && o.cost[b.Unit] > b.Size {
 		// Without a copy, estimates were charged in full. This one was far too high, and those beside it probably were.
 		takenSince *= reserveShare * b.Size / o.cost[b.Unit]
 	}
-	ifOfRequest := o.remaining + b.Rate*o.latency() - takenSince
-	return max(min(ifOfRequest, o.remaining, b.Size), 0)
+	ifOfRequest := o.Remaining + b.Rate*o.latency() - takenSince
+	return max(min(ifOfRequest, o.Remaining, b.Size), 0)
 }
 
 // contradicts reports whether a bucket stays empty, although the provider keeps accepting requests.
 func (o observation) contradicts(b bucket) bool {
-	staysEmpty := o.granted.Size > 0 && o.granted.Seen < 1 && o.remaining < 1
+	staysEmpty := o.granted.Size > 0 && o.granted.Seen < 1 && o.Remaining < 1
 	if b.IsEnforced || o.status >= 300 || b.Unit == output || !staysEmpty {
 		return false
 	}

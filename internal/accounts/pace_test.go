@@ -18,8 +18,8 @@ func TestOne_rejection_renews_a_pause_only_if_the_account_was_sound(t *testing.T
 	}
 }
 
-// receiveGauge grants a request after the pause, and applies a rejection that reports a remainder for a second.
-func receiveGauge(s *state, status, remaining int) {
+// receiveReportedLimit grants a request after the pause, and applies a rejection that reports a remainder for a second.
+func receiveReportedLimit(s *state, status, remaining int) {
 	s.advance(durationOf(s.Pause))
 	s.Taken[requests]++
 	h := http.Header{}
@@ -33,7 +33,7 @@ func TestRejections_that_report_room_set_a_rate_unless_they_are_503s(t *testing.
 	for status, want := range map[int]bool{429: true, 503: false} {
 		s := newState(key{})
 		for range 2 * allRejected {
-			receiveGauge(&s, status, 15)
+			receiveReportedLimit(&s, status, 15)
 		}
 		if hasRate := s.Pace.Rate > 0; hasRate != want {
 			t.Errorf("status %d: got the rate %v; want one: %v", status, s.Pace.Rate, want)
@@ -45,7 +45,7 @@ func TestPause_for_an_empty_limit_ends_with_its_reset(t *testing.T) {
 	t.Parallel()
 	s := newState(key{})
 	for range 10 {
-		receiveGauge(&s, 429, 0)
+		receiveReportedLimit(&s, 429, 0)
 	}
 	if s.Pause != 1 {
 		t.Errorf("got a pause of %v s; want 1", s.Pause)
@@ -57,7 +57,7 @@ func TestEmpty_limit_staggers_requests_only_from_its_second_pause(t *testing.T) 
 	s := newState(key{})
 	receive(&s, []int{200})
 	for _, want := range []float64{0, stagger} {
-		if receiveGauge(&s, 429, 0); s.Gap != want {
+		if receiveReportedLimit(&s, 429, 0); s.Gap != want {
 			t.Errorf("got a gap of %v s after pause %d; want %v", s.Gap, s.Pace.Pauses, want)
 		}
 	}

@@ -53,7 +53,7 @@ func (p *probes) note(r *http.Request, a answer) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.free = slices.DeleteFunc(p.free, isPath)
-	if !a.isFreshSuccess() || len(a.gauges) > 0 {
+	if !a.isFreshSuccess() || len(a.reported) > 0 {
 		return
 	}
 	p.tried = slices.DeleteFunc(p.tried, isPath)

@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/compozy/temporal-redis/internal/accounts/limitheader"
 	"github.com/compozy/temporal-redis/internal/testinfra/seed"
 )
 
@@ -387,7 +388,7 @@ func (s sdkRetries) RoundTrip(r *http.Request) (*http.Response, error) {
 			return response, err
 		}
 		_ = response.Body.Close()
-		if named := readHeaders(response.Header, time.Now()).retryAfter(); named > 0 {
+		if named := limitheader.Parse(response.Header, time.Now()).RetryAfter(); named > 0 {
 			pass(named)
 		} else {
 			pass(backoff)

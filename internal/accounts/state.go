@@ -30,35 +30,6 @@ const (
 	setback = 1e7
 )
 
-// unit is something that providers count.
-type unit int
-
-const (
-	requests       unit = iota
-	input               // tokens
-	output              // tokens; never estimated, since max_tokens is usually far too high
-	inputAndOutput      // tokens, with the most output that the request allows
-	units
-)
-
-// cost is an amount of each unit.
-type cost [units]float64
-
-func (c cost) plus(other cost, times float64) cost {
-	for u := range c {
-		c[u] += other[u] * times
-	}
-	return c
-}
-
-// since returns how much a sum has grown.
-func (c cost) since(earlier cost) cost {
-	for u := range c {
-		c[u] = max(c[u]-earlier[u], 0)
-	}
-	return c
-}
-
 // state is the copy of one account's limits. It is stored as JSON.
 type state struct {
 	Host    string  `json:"host"`

@@ -19,6 +19,7 @@ import (
 	"github.com/redis/go-redis/v9"
 	"pgregory.net/rapid"
 
+	"github.com/compozy/temporal-redis/internal/accounts/limitheader"
 	"github.com/compozy/temporal-redis/internal/keys"
 	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
@@ -75,7 +76,7 @@ func drawState(t *rapid.T) state {
 	for i := range rapid.IntRange(0, 3).Draw(t, "buckets") {
 		size := rapid.SampledFrom([]float64{2, 1000, 5000}).Draw(t, "size")
 		s.setBucket(fmt.Sprint("bucket ", i), bucket{
-			Unit: unit(rapid.IntRange(0, 3).Draw(t, "unit")), Limit: size, Size: size, Rate: rapid.SampledFrom([]float64{0, 0.01, 20}).Draw(t, "rate"),
+			Unit: limitheader.Unit(rapid.IntRange(0, 3).Draw(t, "unit")), Limit: size, Size: size, Rate: rapid.SampledFrom([]float64{0, 0.01, 20}).Draw(t, "rate"),
 			Left: size * float64(rapid.IntRange(0, 20).Draw(t, "left")) / 20, Valid: rapid.SampledFrom([]float64{0, 300}).Draw(t, "valid"),
 		})
 	}
@@ -86,7 +87,7 @@ func drawState(t *rapid.T) state {
 // rounded returns a state as JSON, with three decimals.
 func rounded(s state) string {
 	return regexp.MustCompile(`\d+(\.\d+)?(e-?\d+)?`).ReplaceAllStringFunc(string(encode(s)), func(text string) string {
-		n, _ := number(text)
+		n, _ := strconv.ParseFloat(text, 64)
 		return fmt.Sprint(math.Round(n*1000+0.1234567) / 1000) // the odd offset keeps whole microseconds off the boundaries
 	})
 }

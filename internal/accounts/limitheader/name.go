@@ -1,4 +1,4 @@
-package accounts
+package limitheader
 
 import (
 	"regexp"
@@ -119,9 +119,9 @@ func (n *headerName) withoutTimes(words []string) string {
 	return strings.Join(others, " ")
 }
 
-// unit returns what a limit counts. isSpelledOut means that the name says so, as those of model providers do.
+// unit returns what a limit counts. namesUnit means that the name says so, as those of model providers do.
 // It reports false for anything else, such as images, points or concurrent requests.
-func (s subject) unit() (u unit, isSpelledOut, isKnown bool) {
+func (s subject) unit() (u Unit, namesUnit, isKnown bool) {
 	words := strings.Fields(s.words)
 	has := func(some ...string) bool {
 		return slices.ContainsFunc(words, func(w string) bool { return slices.Contains(some, w) })
@@ -130,22 +130,22 @@ func (s subject) unit() (u unit, isSpelledOut, isKnown bool) {
 	case strings.Contains(s.service+s.words, "concurren"):
 		return 0, false, false
 	case has(tokenWords...) && has("output", "generated"):
-		return output, true, true
+		return Output, true, true
 	case has(tokenWords...) && has("input", "prompt"):
-		return input, true, true
+		return Input, true, true
 	case has(tokenWords...):
-		return inputAndOutput, true, true
+		return InputAndOutput, true, true
 	case has(requestWords...):
-		return requests, true, true
+		return Requests, true, true
 	}
 	hasOtherNoun := slices.ContainsFunc(words, func(w string) bool { return !slices.Contains(scopeWords, w) })
-	return requests, false, !hasOtherNoun
+	return Requests, false, !hasOtherNoun
 }
 
 // String returns a name for people, such as "input tokens" or "requests per day".
 func (s subject) String() string {
 	name := s.words
-	if _, isSpelledOut, _ := s.unit(); !isSpelledOut {
+	if _, namesUnit, _ := s.unit(); !namesUnit {
 		name = strings.TrimSpace(name + " requests")
 	}
 	switch name {

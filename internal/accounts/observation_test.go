@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"math"
 	"net/http"
 	"slices"
 	"strings"
@@ -13,6 +14,8 @@ import (
 
 	"pgregory.net/rapid"
 )
+
+var noon = time.Date(2026, 12, 1, 12, 0, 0, 0, time.UTC)
 
 // spelledOut returns headers from lines such as "x-{limit,remaining}-tokens: 500, 499".
 func spelledOut(lines ...string) (headers []string) {
@@ -58,7 +61,7 @@ func learned(r reply) string {
 }
 
 // The responses were written from what the services document, and from public recordings.
-func TestHeaders_of_services_are_read_by_general_rules(t *testing.T) {
+func TestFirst_response_of_a_service_gives_its_buckets_their_kind_size_and_rate(t *testing.T) {
 	t.Parallel()
 	in := func(seconds int64) string { return fmt.Sprint(noon.Unix() + seconds) }
 	for service, c := range map[string]struct {
@@ -217,4 +220,27 @@ func FuzzHeaders(f *testing.F) {
 			t.Errorf("got a wait of %v s for %+v", wait, s)
 		}
 	})
+}
+
+func TestHeaders_give_the_size_and_the_rate_of_a_bucket(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		limit, remaining, reset string
+		size, perSecond         float64
+	}{
+		"for a minute":         {"600", "500", "10s", 600, 10},
+		"without a reset":      {"600", "500", "", 600, 10},
+		"enforced each second": {"600", "4", "600ms", 10, 10},
+		"for a day":            {"14400", "14000", "40m0s", 14400, 1.0 / 6},
+		"only the remainder":   {"-1", "599", "", 600, 10},
+	} {
+		response := status(200, "x-ratelimit-limit-requests: "+c.limit, "x-ratelimit-remaining-requests: "+c.remaining,
+			"x-ratelimit-reset-requests: "+c.reset).response()
+		var s state
+		correction{answer: readAnswer(response), cost: cost{requests: 1}, maxWait: time.Minute}.apply(&s)
+		_ = response.Body.Close()
+		if b := s.Buckets["requests"]; math.Abs(b.Size-c.size)+math.Abs(b.Rate-c.perSecond) > 1e-6 {
+			t.Errorf("%s: got %+v; want a size of %v and a rate of %v", name, b, c.size, c.perSecond)
+		}
+	}
 }

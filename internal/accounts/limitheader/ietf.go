@@ -1,4 +1,4 @@
-package accounts
+package limitheader
 
 import (
 	"cmp"
@@ -8,7 +8,7 @@ import (
 
 // This file reads the headers RateLimit and RateLimit-Policy, in the drafts of draft-ietf-httpapi-ratelimit-headers:
 //
-//	to 06   RateLimit-Limit and its likes, which gauge.go reads   100;w=10
+//	to 06   RateLimit-Limit and similar, which reading.go reads   100;w=10
 //	07      limit=100, remaining=50, reset=5                      100;w=10
 //	to 11   "default";r=50;t=30                                   "default";q=100;w=60
 //	12      default;a=50;w=30                                     default;q=100;w=60
@@ -28,7 +28,7 @@ func parseList(text string) (items []item) {
 			name, value, _ := strings.Cut(parameter, "=")
 			it.parameters[strings.TrimSpace(name)] = unquoted(value)
 		}
-		if it.head != "" && len(items) < maxBuckets {
+		if it.head != "" && len(items) < MaxLimits {
 			items = append(items, it)
 		}
 	}
@@ -65,13 +65,13 @@ func windowOf(policies []item, limit float64) float64 {
 	return 0
 }
 
-func (h headers) list(name string) []item { return parseList(strings.Join(h.Values(name), ",")) }
+func listOf(h Headers, name string) []item { return parseList(strings.Join(h.Values(name), ",")) }
 
-// ietfGauges returns the gauges of the header RateLimit, and the names of their policies.
-func (h headers) ietfGauges(policies []item) (all []gauge, names string) {
-	items := h.list("Ratelimit")
-	if g, found := h.unnamedGauge(items); found {
-		return []gauge{g}, ""
+// ietfLimits returns the limits of the header RateLimit, and the names of their policies.
+func ietfLimits(h Headers, policies []item) (all []ReportedLimit, names string) {
+	items := listOf(h, "Ratelimit")
+	if l, found := unnamedLimit(h, items); found {
+		return []ReportedLimit{l}, ""
 	}
 	var named []string
 	for _, it := range items {
@@ -83,13 +83,13 @@ func (h headers) ietfGauges(policies []item) (all []gauge, names string) {
 		if !found || cmp.Or(policy.parameters["qu"], "requests") != "requests" {
 			continue
 		}
-		g := gauge{name: "requests", remaining: remaining, reset: h.timeIn(cmp.Or(it.parameters["t"], it.parameters["w"]))}
-		g.limit, _ = number(policy.parameters["q"])
-		g.window, _ = number(policy.parameters["w"])
+		l := ReportedLimit{Name: "requests", Remaining: remaining, Reset: h.timeIn(cmp.Or(it.parameters["t"], it.parameters["w"]))}
+		l.Limit, _ = number(policy.parameters["q"])
+		l.WindowSeconds, _ = number(policy.parameters["w"])
 		if len(items) > 1 {
-			g.name += " (" + shownName(it.head) + ")"
+			l.Policy = it.head
 		}
-		all = append(all, g)
+		all = append(all, l)
 		named = append(named, it.head)
 	}
 	slices.Sort(named)
@@ -100,18 +100,18 @@ func (h headers) ietfGauges(policies []item) (all []gauge, names string) {
 	return all, names
 }
 
-// unnamedGauge reads the form of draft 07.
-func (h headers) unnamedGauge(items []item) (g gauge, found bool) {
-	g.name = "requests"
+// unnamedLimit reads the form of draft 07.
+func unnamedLimit(h Headers, items []item) (l ReportedLimit, found bool) {
+	l.Name = "requests"
 	for _, it := range items {
 		switch name, value, _ := strings.Cut(it.head, "="); name {
 		case "limit":
-			g.limit, _ = number(value)
+			l.Limit, _ = number(value)
 		case "remaining":
-			g.remaining, found = number(value)
+			l.Remaining, found = number(value)
 		case "reset":
-			g.reset = h.timeIn(value)
+			l.Reset = h.timeIn(value)
 		}
 	}
-	return g, found
+	return l, found
 }

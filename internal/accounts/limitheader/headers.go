@@ -1,0 +1,161 @@
+package limitheader
+
+import (
+	"cmp"
+	"math"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// Headers are those of a response. A value that makes no sense counts as missing.
+type Headers struct {
+	http.Header
+	now time.Time // on the provider's clock
+}
+
+// Parse returns the headers of a response that has arrived at this time.
+func Parse(h http.Header, arrived time.Time) Headers {
+	const precision = 2 * time.Second // Date has whole seconds, and takes time to arrive
+	date, found := parseDate(h.Get("Date"))
+	if found && arrived.Sub(date).Abs() > precision {
+		return Headers{h, date}
+	}
+	return Headers{h, arrived}
+}
+
+// Limits returns what the headers say about limits. If a service has several quotas, such as GitHub's
+// "core" and "search", quota names the one to which the limits belong.
+func (h Headers) Limits() (all []ReportedLimit, quota string) {
+	type header struct {
+		headerName
+		spelling string
+	}
+	var found []header
+	for spelling := range h.Header {
+		if name, isAboutLimit := readName(spelling); isAboutLimit {
+			found = append(found, header{name, spelling})
+		}
+	}
+	// Of two spellings, such as Reset and Reset-After, the later one wins.
+	slices.SortFunc(found, func(a, b header) int { return cmp.Compare(a.spelling, b.spelling) })
+
+	readings := make(map[subject]reading)
+	for _, name := range found {
+		text := h.Get(name.spelling)
+		if name.field == nameField && name.subject.words == "" {
+			quota = text
+			continue
+		}
+		r := readings[name.subject]
+		r.add(h, name.headerName, text)
+		readings[name.subject] = r
+	}
+	policies := listOf(h, "Ratelimit-Policy")
+	ofPolicies, policyNames := ietfLimits(h, policies)
+	all = append(limitsOf(readings), ofPolicies...)
+	all = all[:min(len(all), MaxLimits)]
+	for i, l := range all {
+		all[i].WindowSeconds = cmp.Or(l.WindowSeconds, windowOf(policies, l.Limit))
+	}
+	return disambiguated(all), cmp.Or(quota, policyNames)
+}
+
+// RetryAfter returns 0 if the response names no time.
+func (h Headers) RetryAfter() time.Duration {
+	if ms, found := number(h.Get("Retry-After-Ms")); found && ms > 0 {
+		return durationOf(ms / 1000)
+	}
+	return durationOf(h.timeIn(h.Get("Retry-After")).Seconds)
+}
+
+// IsCached reports whether a CDN, or a cache in Base, has served a stored response.
+func (h Headers) IsCached() bool {
+	age, _ := number(h.Get("Age"))
+	return age > 0 || !slices.Contains([]string{"", "0", "false"}, h.Get("X-From-Cache"))
+}
+
+// ForbidsRetry reports whether a header such as X-Should-Retry is false.
+func (h Headers) ForbidsRetry() bool {
+	for name, values := range h.Header {
+		if strings.HasSuffix(name, "-Should-Retry") && slices.Contains(values, "false") {
+			return true
+		}
+	}
+	return false
+}
+
+// TimeForm is how a header gives a time.
+type TimeForm int
+
+// The forms of a time.
+const (
+	NoTime     TimeForm = iota
+	BareNumber          // probably seconds
+	Duration            // with its unit
+	Instant             // a date or a Unix time, which may be rounded down to a second
+)
+
+// Countdown is a time in a header.
+type Countdown struct {
+	Seconds float64 // from now
+	Form    TimeForm
+}
+
+// dateLayouts include the dates that http.ParseTime rejects, but that servers send: in "UTC", or without seconds.
+var dateLayouts = []string{
+	http.TimeFormat, time.RFC3339, "2006-01-02T15:04Z07:00",
+	"Mon, 02 Jan 2006 15:04:05 UTC", time.RFC1123Z, "Monday, 02-Jan-06 15:04:05 GMT", time.ANSIC,
+}
+
+func parseDate(text string) (_ time.Time, found bool) {
+	for _, layout := range dateLayouts {
+		if t, err := time.Parse(layout, text); err == nil {
+			return t, true
+		}
+	}
+	return time.Time{}, false
+}
+
+// timeIn reads a time by its form: seconds, "6m0s", a date or a Unix time.
+func (h Headers) timeIn(text string) Countdown {
+	const unixSeconds, unixMillis = 1e9, 1e12 // the year 2001
+	until := func(t time.Time) Countdown { return Countdown{max(t.Sub(h.now).Seconds(), 0), Instant} }
+	switch n, isNumber := number(text); {
+	case text == "":
+		return Countdown{}
+	case n >= unixMillis:
+		return until(time.UnixMilli(int64(n)))
+	case n >= unixSeconds:
+		return until(time.UnixMilli(int64(n * 1000)))
+	case isNumber:
+		return Countdown{n, BareNumber}
+	}
+	if d, err := time.ParseDuration(text); err == nil && d >= 0 {
+		return Countdown{d.Seconds(), Duration}
+	}
+	if t, found := parseDate(text); found {
+		return until(t)
+	}
+	return Countdown{}
+}
+
+// number reads a number that is not negative, and small enough to compute with.
+func number(text string) (n float64, found bool) {
+	const largest = 1e13
+	if text == "" {
+		return 0, false
+	}
+	n, err := strconv.ParseFloat(strings.TrimSpace(text), 64)
+	if err != nil || math.IsNaN(n) || n < 0 || n > largest {
+		return 0, false
+	}
+	return n, true
+}
+
+// durationOf converts seconds. The result is at most a year, so that no header can cause an overflow.
+func durationOf(seconds float64) time.Duration {
+	return time.Duration(min(seconds, 365*day) * float64(time.Second))
+}
