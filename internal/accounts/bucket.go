@@ -1,6 +1,9 @@
 package accounts
 
-import "github.com/compozy/temporal-redis/internal/accounts/limitheader"
+import (
+	"github.com/compozy/temporal-redis/internal/accounts/limitheader"
+	"github.com/compozy/temporal-redis/internal/accounts/pace"
+)
 
 // maxBuckets bounds the buckets of an account.
 const maxBuckets = limitheader.MaxLimits
@@ -52,7 +55,7 @@ func (b bucket) reserve() float64 { return reserveShare * min(b.Size, 60*b.Rate)
 
 // mayBeOfOnePath reports whether the bucket holds requests back, although their paths may have limits of their own.
 func (b bucket) mayBeOfOnePath() bool {
-	return b.IsSizeless && b.delay(lowestUrgent+1, cost{requests: 1}, cost{}) > 2*stagger
+	return b.IsSizeless && b.delay(lowestUrgent+1, cost{requests: 1}, cost{}) > 2*pace.StartIntervalSeconds
 }
 
 // isBrief reports whether a window always resets in one second. Its headers then say nothing about when it began, and

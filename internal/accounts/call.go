@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/compozy/temporal-redis/internal/accounts/limitheader"
+	"github.com/compozy/temporal-redis/internal/accounts/pace"
 	"github.com/compozy/temporal-redis/internal/connection/backoff"
 )
 
@@ -217,7 +218,7 @@ func (c *call) ownDelay(a answer, v verdict, after *state) time.Duration {
 	own := backoff.Jitter(min(firstBackoff<<min(c.rejections-1, 8), longestBackoff))
 	if pause := durationOf(after.Pause); pause > 0 { // others go first after a pause, since this one may be the cause
 		if c.rejections >= suspect {
-			own = backoff.Jitter(longestPause) // it could not start the next pause, so it lets another request find out
+			own = backoff.Jitter(pace.MaxPause) // it could not start the next pause, so it lets another request find out
 		}
 		return max(a.retryAfter, pause+own)
 	}

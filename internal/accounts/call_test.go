@@ -17,6 +17,7 @@ import (
 	"go.opentelemetry.io/otel/sdk/trace/tracetest"
 
 	"github.com/compozy/temporal-redis/internal/accounts/limitheader"
+	"github.com/compozy/temporal-redis/internal/accounts/pace"
 )
 
 func TestRejection_with_an_empty_bucket_pauses_all_workers_and_requests_restart_one_by_one(t *testing.T) {
@@ -46,7 +47,7 @@ func TestRejection_with_an_empty_bucket_pauses_all_workers_and_requests_restart_
 				}
 				s.wantAbout("it was sent again", sent[2].at, 30*time.Second)
 				for i := 3; i < len(sent); i++ {
-					if gap := sent[i].at - sent[i-1].at; gap < durationOf(stagger-leeway)-time.Millisecond {
+					if gap := sent[i].at - sent[i-1].at; gap < durationOf(pace.StartIntervalSeconds-leeway)-time.Millisecond {
 						t.Errorf("request %d followed after %v; want 200ms", i, gap)
 					}
 				}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/compozy/temporal-redis/internal/accounts/limitheader"
+	"github.com/compozy/temporal-redis/internal/accounts/pace"
 )
 
 // suspect is the number of rejections after which those of a request no longer pause its account.
@@ -58,23 +59,23 @@ func (c correction) apply(s *state) verdict {
 	s.IsDenied = c.isDenial
 
 	isSincePause := granted.Pace.Pauses == s.Pace.Pauses
-	sent := sending{min(granted.Taken[requests], s.Taken[requests]), granted.Clock}
+	sent := pace.Request{Number: min(granted.Taken[requests], s.Taken[requests]), At: granted.Clock}
 	switch {
 	case c.isRejection:
 		c.reject(s, sent, v, isSincePause)
 	case c.isServerError():
-		s.Pace.countFailure(sent)
-		s.Pace.fail(sent, excused)
+		s.Pace.CountFailure(sent)
+		s.Pace.Fail(sent, pace.Ignored)
 		s.Pace.IsOpen = s.Pace.IsOpen || s.Pace.Pauses == 0 // any response ends the first stagger
 	default:
-		s.Pace.accept(isSincePause)
-		s.Pace.advance(s.latest(), s.latest())
+		s.Pace.Accept(isSincePause)
+		s.Pace.Advance(s.latest(), s.latest())
 		if isSincePause {
 			s.Code, s.StalledAt = "", 0
 		}
 	}
 	if c.isOfOtherLimit {
-		s.Pace.scout(sent)
+		s.Pace.StartSlowly(sent)
 	}
 	return v
 }
@@ -165,7 +166,7 @@ func (c correction) reports(name string) bool {
 }
 
 // reject pauses the account if there is evidence. Requests that were in flight when a pause began start no other.
-func (c correction) reject(s *state, sent sending, v verdict, isSincePause bool) {
+func (c correction) reject(s *state, sent pace.Request, v verdict, isSincePause bool) {
 	if s.StalledAt == 0 {
 		s.StalledAt = s.Clock
 	}
@@ -173,17 +174,17 @@ func (c correction) reject(s *state, sent sending, v verdict, isSincePause bool)
 		s.Code = c.code
 	}
 	isExplained := v.isAccounts || v.isTooLarge || c.forbidsRetry || c.grant == nil
-	if sent.number > s.Pace.Last { // otherwise the round has counted later requests already
-		s.Pace.advance(sent.previous(), s.latest())
+	if sent.Number > s.Pace.Last { // otherwise the round has counted later requests already
+		s.Pace.Advance(sent.Previous(), s.latest())
 	}
 	switch {
 	case isExplained:
 	case !c.isOfProvider():
-		s.Pace.countRejection(sent)
-	case s.Pace.InARow > 0: // it has usually passed the account's limit, but in an outage that shows no rate
-		s.Pace.countFailure(sent)
+		s.Pace.CountRejection(sent)
+	case s.Pace.PausesInARow > 0: // it has usually passed the account's limit, but in an outage that shows no rate
+		s.Pace.CountFailure(sent)
 	}
-	areAllRejected := s.Pace.fail(sent, c.mark(isExplained || !isSincePause))
+	areAllRejected := s.Pace.Fail(sent, c.outcome(isExplained || !isSincePause))
 	if v.isAccounts || areAllRejected {
 		c.pause(s, v, isSincePause)
 	}
@@ -192,7 +193,7 @@ func (c correction) reject(s *state, sent sending, v verdict, isSincePause bool)
 func (c correction) pause(s *state, v verdict, isSincePause bool) {
 	var pause time.Duration
 	if isSincePause {
-		pause = min(s.Pace.nextPause(), cmp.Or(v.refill, never))
+		pause = min(s.Pace.NextPause(), cmp.Or(v.refill, never))
 	}
 	if c.retryAfter > 0 && c.retryAfter <= c.maxWait {
 		pause = c.retryAfter
@@ -200,18 +201,18 @@ func (c correction) pause(s *state, v verdict, isSincePause bool) {
 	s.Pause = max(s.Pause, min(pause, c.maxWait).Seconds())
 	s.Status = c.status
 	if isSincePause {
-		staysOpen := s.Pace.IsOpen && s.Pace.InARow == 0 && v.refill > 0 // the copy knows how many requests may follow
-		s.Pace.beginPause(s.latest(), s.Pause)
+		staysOpen := s.Pace.IsOpen && s.Pace.PausesInARow == 0 && v.refill > 0 // the copy knows how many requests may follow
+		s.Pace.BeginPause(s.latest(), s.Pause)
 		s.Pace.IsOpen = staysOpen
 	}
 }
 
-func (c correction) mark(isExcused bool) mark {
+func (c correction) outcome(isIgnored bool) pace.Outcome {
 	switch {
-	case isExcused, c.earlier >= suspect:
-		return excused
+	case isIgnored, c.earlier >= suspect:
+		return pace.Ignored
 	case c.earlier == 0 && c.retryAfter > time.Second:
-		return toldToWait
+		return pace.RejectedWithLongWait
 	}
-	return rejected
+	return pace.Rejected
 }

@@ -3,6 +3,8 @@ package accounts
 import (
 	"sync"
 	"time"
+
+	"github.com/compozy/temporal-redis/internal/accounts/pace"
 )
 
 const (
@@ -39,7 +41,7 @@ func (r *relay) free(wasSuccessor bool) {
 		r.vacant = 0
 	}
 	if r.doubt < mostDoubt {
-		r.vacant, r.freedAt = min(r.vacant+1, mostGapsAhead), time.Now()
+		r.vacant, r.freedAt = min(r.vacant+1, pace.MaxIntervalsAhead), time.Now()
 	}
 }
 

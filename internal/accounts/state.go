@@ -6,6 +6,8 @@ import (
 	"maps"
 	"math/rand/v2"
 	"time"
+
+	"github.com/compozy/temporal-redis/internal/accounts/pace"
 )
 
 // All times in a state are seconds. They count from the moment that it describes, or are readings of its Clock. So no
@@ -18,12 +20,8 @@ const (
 	reserveShare = 0.1
 	// lowestUrgent is the last priority that counts as urgent.
 	lowestUrgent = 2
-	// stagger is the time between requests while nothing is known, and after a pause.
-	stagger = 0.2
 	// leeway is how late a request may be without delaying the next. Timers are too coarse for a fast pace.
 	leeway = 0.02
-	// mostGapsAhead is how far successors, which skip the gap, can delay the next other request.
-	mostGapsAhead = 3
 	// lineTTL is how long the line of a process counts after it has last asked.
 	lineTTL = 1.0
 	// setback is subtracted from the age of a request that has moved back. It is longer than any wait.
@@ -49,12 +47,12 @@ type state struct {
 	Lines map[string]head `json:"lines,omitempty"` // by the id of a process whose requests wait
 
 	// The script leaves these alone.
-	Pace       pace    `json:"pace"`
-	Status     int     `json:"status"`                // of the rejection that caused the last pause
-	Code       string  `json:"code,omitempty"`        // the provider's for an account without credit, until it accepts a request
-	MixedUntil float64 `json:"mixed_until,omitempty"` // see correction.noteMixedLimits
-	IsDenied   bool    `json:"is_denied,omitempty"`   // the last response has denied the credential
-	StalledAt  float64 `json:"stalled_at,omitempty"`  // when the first of the rejections came that no other response has followed
+	Pace       pace.Controller `json:"pace"`
+	Status     int             `json:"status"`                // of the rejection that caused the last pause
+	Code       string          `json:"code,omitempty"`        // the provider's for an account without credit, until it accepts a request
+	MixedUntil float64         `json:"mixed_until,omitempty"` // see correction.noteMixedLimits
+	IsDenied   bool            `json:"is_denied,omitempty"`   // the last response has denied the credential
+	StalledAt  float64         `json:"stalled_at,omitempty"`  // when the first of the rejections came that no other response has followed
 
 	Retrying map[string]retrying `json:"retrying,omitempty"` // by the id of a process. It is replaced, and never changed.
 }
@@ -85,7 +83,9 @@ func (h head) waited() float64 {
 	return h.Age
 }
 
-func newState(k key) state { return state{Host: k.host, Model: k.model, Limit: k.limit, Gap: stagger} }
+func newState(k key) state {
+	return state{Host: k.host, Model: k.model, Limit: k.limit, Gap: pace.StartIntervalSeconds}
+}
 
 // newStoredState returns the state that a store begins with.
 func newStoredState(k key) state {
@@ -198,10 +198,10 @@ func (s *state) take(process string, h head) (isGranted bool) {
 	delete(s.Lines, process)
 	own := s.plausible(h.Cost)
 	s.Taken = s.Taken.plus(own, 1)
-	s.Next = min(s.Next+s.Gap, mostGapsAhead*s.Gap)
+	s.Next = min(s.Next+s.Gap, pace.MaxIntervalsAhead*s.Gap)
 	for name, b := range s.Buckets {
 		if b.missing(h.Priority, own, cost{}) > 0 { // it is no longer valid, but may still be right
-			s.Next = max(s.Next, stagger)
+			s.Next = max(s.Next, pace.StartIntervalSeconds)
 		}
 		b.Left = max(b.Left-own[b.Unit], 0)
 		s.Buckets[name] = b
@@ -217,36 +217,37 @@ func (s *state) merge(own state) {
 			s.setBucket(name, b)
 		}
 	}
-	s.Pace.merge(own.Pace, s.latest(), sending{s.Taken[requests] - own.Taken[requests], s.Clock - own.Clock})
+	lag := pace.Request{Number: s.Taken[requests] - own.Taken[requests], At: s.Clock - own.Clock}
+	s.Pace.Merge(own.Pace, s.latest(), lag)
 	if own.Pause > s.Pause {
 		s.Pause, s.Status, s.Code = own.Pause, own.Status, own.Code
-		s.Pace.beginPause(s.latest(), s.Pause)
-		s.Pace.InARow = own.Pace.InARow
+		s.Pace.BeginPause(s.latest(), s.Pause)
+		s.Pace.PausesInARow = own.Pace.PausesInARow
 	}
 	s.setGap()
 }
 
 // latest returns the number of the last request, and the present time.
-func (s *state) latest() sending { return sending{s.Taken[requests], s.Clock} }
+func (s *state) latest() pace.Request { return pace.Request{Number: s.Taken[requests], At: s.Clock} }
 
 // setGap follows a change of the pace.
 func (s *state) setGap() {
-	s.Gap = s.Pace.gap(s.Taken[requests])
-	s.Next = min(s.Next, mostGapsAhead*s.Gap)
+	s.Gap = s.Pace.Interval(s.Taken[requests])
+	s.Next = min(s.Next, pace.MaxIntervalsAhead*s.Gap)
 }
 
 // isOutdated reports whether catchUp would let requests start sooner.
 func (s *state) isOutdated() bool {
 	p := s.Pace
-	p.advance(s.latest().previous(), s.latest())
-	hasShorterGap := p.gap(s.Taken[requests]) < 0.99*s.Gap // Redis rounds it
+	p.Advance(s.latest().Previous(), s.latest())
+	hasShorterGap := p.Interval(s.Taken[requests]) < 0.99*s.Gap // Redis rounds it
 	return hasShorterGap || s.hasBucket(func(b bucket) bool { return b.isOverdue(s.Clock) })
 }
 
 // catchUp learns what needs no response: that time has passed, and that requests in flight were not rejected.
 // The last of them has only just been granted.
 func (s *state) catchUp() {
-	s.Pace.advance(s.latest().previous(), s.latest())
+	s.Pace.Advance(s.latest().Previous(), s.latest())
 	for name, b := range s.Buckets {
 		if b.isOverdue(s.Clock) {
 			b = b.reopened(s.Clock)

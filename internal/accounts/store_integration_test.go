@@ -72,7 +72,7 @@ func drawState(t *rapid.T) state {
 	s := newState(anyKey)
 	s.Version, s.Taken = rapid.IntRange(0, 1).Draw(t, "version"), drawHead(t).Cost
 	s.Pause, s.Gap, s.Next = seconds.Draw(t, "pause"), seconds.Draw(t, "gap"), seconds.Draw(t, "next")
-	s.Clock, s.Pace.Marks = seconds.Draw(t, "clock"), "..x"
+	s.Clock, s.Pace.Outcomes = seconds.Draw(t, "clock"), "..x"
 	for i := range rapid.IntRange(0, 3).Draw(t, "buckets") {
 		size := rapid.SampledFrom([]float64{2, 1000, 5000}).Draw(t, "size")
 		s.setBucket(fmt.Sprint("bucket ", i), bucket{

@@ -15,6 +15,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
+	"github.com/compozy/temporal-redis/internal/accounts/pace"
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
 )
 
@@ -482,7 +483,7 @@ func TestGrants_whose_replies_came_too_late_do_not_count_as_accepted(t *testing.
 		correction{answer: answer{status: 503, isRejection: true}, grant: &grant{after: *s}, maxWait: time.Minute}.apply(s)
 	}
 	shared := own
-	for range allRejected - 1 {
+	for range pace.RejectionsToPause - 1 {
 		shared.Taken[requests]++ // Redis has granted it, but the process has decided alone
 		reject(&own)
 	}

@@ -1,0 +1,101 @@
+package accounts
+
+import (
+	"net/http"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/compozy/temporal-redis/internal/accounts/pace"
+)
+
+// receive grants a request for each status, ten a second, and applies its response.
+func receive(s *state, statuses []int) {
+	for _, code := range statuses {
+		s.advance(100 * time.Millisecond)
+		s.Taken[requests]++
+		isRejection := code == 429 || code == statusOverloaded
+		correction{answer: answer{status: code, isRejection: isRejection}, grant: &grant{after: *s}, maxWait: time.Minute}.apply(s)
+	}
+}
+
+func TestServerErrors_count_as_neither_accepted_nor_rejected(t *testing.T) {
+	t.Parallel()
+	for _, failure := range []int{502, networkError} {
+		limited, broken := newState(key{}), newState(key{})
+		mostlyRejected := append(slices.Repeat([]int{429, failure}, 9), failure, 200)
+		if receive(&limited, slices.Repeat(mostlyRejected, 3)); limited.Pace.Rate == 0 {
+			t.Errorf("status %d: nine rejections for each success have set no rate", failure)
+		}
+		if receive(&broken, slices.Repeat([]int{failure, failure, failure, 200}, 50)); broken.Pace.Rate != 0 {
+			t.Errorf("status %d: got the rate %v without a rejection", failure, broken.Pace.Rate)
+		}
+	}
+}
+
+func TestOverload_in_an_outage_does_not_count_as_accepted(t *testing.T) {
+	t.Parallel()
+	s := newState(key{})
+	receive(&s, slices.Repeat([]int{429}, pace.RejectionsToPause))
+	receive(&s, slices.Repeat([]int{429, 429, statusOverloaded}, 5))
+	round := s.Pace.Round
+	if got := s.Taken[requests] - round.After - round.Rejected - round.Failed; got > 0 {
+		t.Errorf("%v requests count as accepted; want none", got)
+	}
+}
+
+func TestOne_rejection_renews_a_pause_only_if_the_account_was_healthy(t *testing.T) {
+	t.Parallel()
+	for successes, want := range map[int]int{2: 2, 30: 4} {
+		s := newState(key{})
+		receive(&s, slices.Repeat([]int{200}, successes))
+		if receive(&s, slices.Repeat([]int{429}, pace.RejectionsToPause+3)); s.Pace.Pauses != want {
+			t.Errorf("got %d pauses after %d successes; want %d", s.Pace.Pauses, successes, want)
+		}
+	}
+}
+
+// receiveReportedLimit grants a request after the pause, and applies a rejection that reports a remainder for a second.
+func receiveReportedLimit(s *state, status, remaining int) {
+	s.advance(durationOf(s.Pause))
+	s.Taken[requests]++
+	h := http.Header{}
+	withReset(wholeSeconds)(h, 20, remaining, 1, false)
+	a := readAnswer(&http.Response{StatusCode: status, Header: h})
+	correction{answer: a, grant: &grant{after: s.clone(), at: a.arrived}, cost: cost{requests: 1}, maxWait: time.Minute}.apply(s)
+}
+
+func TestRejections_that_report_room_set_a_rate_unless_they_are_503s(t *testing.T) {
+	t.Parallel()
+	for status, want := range map[int]bool{429: true, 503: false} {
+		s := newState(key{})
+		for range 2 * pace.RejectionsToPause {
+			receiveReportedLimit(&s, status, 15)
+		}
+		if hasRate := s.Pace.Rate > 0; hasRate != want {
+			t.Errorf("status %d: got the rate %v; want one: %v", status, s.Pace.Rate, want)
+		}
+	}
+}
+
+func TestPause_for_an_empty_limit_ends_with_its_reset(t *testing.T) {
+	t.Parallel()
+	s := newState(key{})
+	for range 10 {
+		receiveReportedLimit(&s, 429, 0)
+	}
+	if s.Pause != 1 {
+		t.Errorf("got a pause of %v s; want 1", s.Pause)
+	}
+}
+
+func TestEmpty_limit_staggers_requests_only_from_its_second_pause(t *testing.T) {
+	t.Parallel()
+	s := newState(key{})
+	receive(&s, []int{200})
+	for _, want := range []float64{0, pace.StartIntervalSeconds} {
+		if receiveReportedLimit(&s, 429, 0); s.Gap != want {
+			t.Errorf("got a gap of %v s after pause %d; want %v", s.Gap, s.Pace.Pauses, want)
+		}
+	}
+}

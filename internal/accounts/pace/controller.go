@@ -1,0 +1,192 @@
+package pace
+
+import (
+	"math"
+	"strings"
+	"time"
+
+	"github.com/compozy/temporal-redis/internal/connection/backoff"
+)
+
+const (
+	// StartIntervalSeconds separates the requests of a new account, and those after a pause, until one is accepted.
+	// It is about the time in which a rejection comes back, so an account without room gets few requests.
+	StartIntervalSeconds = 0.2
+	// warmUpRequests is the number of requests without a rejection that halve the start interval. Otherwise calls that
+	// take a minute would start at 5 a second for that whole minute.
+	warmUpRequests = 20
+	// MaxIntervalsAhead bounds how far the requests that skip the interval can delay the next ordinary request.
+	// Without a bound, a rate that is too low would build up a debt.
+	MaxIntervalsAhead = 3
+
+	// RejectionsToPause is the number of rejections in a row that pause the account. If a third of all requests fail
+	// at random, ten in a row have a chance of 1 in 59,000.
+	RejectionsToPause = 10
+	// longWaitsToPause is the same for rejections with a Retry-After of over a second. It is lower, because some APIs
+	// ban clients that keep sending.
+	longWaitsToPause = 3
+	// maxOutcomes is the number of recent requests whose outcomes are kept. That is enough to estimate the share of
+	// sporadic errors before a series of rejections, and each outcome adds a byte to the stored state.
+	maxOutcomes = 64
+
+	// minPause is short, because a fast API rejects ten requests in a row at each burst. Each further pause doubles.
+	minPause = 100 * time.Millisecond
+	// MaxPause bounds how long the end of an outage can go unnoticed.
+	MaxPause = 10 * time.Second
+)
+
+// Outcome is what became of one request. The values are stored, so they must not change.
+type Outcome = byte
+
+// The outcomes of a request.
+const (
+	notRejected          Outcome = '.' // accepted, or still in flight
+	Rejected             Outcome = 'x'
+	RejectedWithLongWait Outcome = 'w' // its first rejection, with a Retry-After of over a second
+	Ignored              Outcome = '-' // a failure that is no reason for a pause
+)
+
+// Request identifies a request that was granted.
+type Request struct {
+	Number float64 // counts the grants of the account, from 1
+	At     float64 // the time of the grant, in seconds on the account's clock
+}
+
+// Previous returns the request before r, with the time of r.
+func (r Request) Previous() Request { return Request{r.Number - 1, r.At} }
+
+// Controller decides when an account has to pause, and how far apart its requests start. The zero value is that of a
+// new account. A Controller is stored as JSON, and is not safe for concurrent use.
+type Controller struct {
+	throttle
+	// IsOpen means that the start interval no longer applies, usually because a request was accepted since the last pause.
+	IsOpen bool `json:"is_open"`
+
+	Pauses       int     `json:"pauses"`       // so far
+	PausesInARow int     `json:"in_a_row"`     // pauses with nothing but failures in between
+	PausedAfter  float64 `json:"paused_after"` // the number of the request after which the last pause began
+	ResumesAt    float64 `json:"resumes_at"`   // the end of that pause
+
+	// Outcomes has a byte for each recent request, up to the request with the number Last. A series of rejections that
+	// has caused a pause is removed.
+	Outcomes string  `json:"marks"`
+	Last     float64 `json:"last"`
+}
+
+// Interval returns the minimum time between two requests, after this number of grants.
+func (c *Controller) Interval(granted float64) (seconds float64) {
+	if c.Rate > 0 {
+		seconds = 1 / c.allowedRate()
+	}
+	if c.IsOpen {
+		return seconds
+	}
+	const (
+		stepRequests = 5 // the interval shrinks in steps, because each change is a write to Redis
+		maxHalvings  = 8 // the interval is then below a millisecond
+	)
+	inFlight := stepRequests * math.Floor(max(granted-c.Last, 0)/stepRequests)
+	return max(seconds, StartIntervalSeconds*math.Exp2(-min(inFlight/warmUpRequests, maxHalvings)))
+}
+
+// Accept records a response that is neither a rejection nor a server error. isSincePause means that its request was
+// granted after the last pause began.
+func (c *Controller) Accept(isSincePause bool) {
+	if isSincePause {
+		c.IsOpen, c.PausesInARow = true, 0
+	}
+}
+
+// Fail records a request that was not accepted, and reports whether the account has to pause.
+func (c *Controller) Fail(r Request, o Outcome) (mustPause bool) {
+	if r.Number <= c.PausedAfter {
+		return false
+	}
+	c.setOutcome(r.Number, o)
+	_, failures := c.splitOutcomes()
+	hasCallInFlight := float64(len(failures)) < min(c.Last-c.PausedAfter, maxOutcomes)
+	wasIdle := r.Number == c.PausedAfter+1 && r.At > c.ResumesAt+evidenceTTLSeconds
+	if hasCallInFlight || wasIdle {
+		c.PausesInARow = 0
+	}
+	if hasCallInFlight && c.Rate > 0 { // otherwise sporadic errors would keep long calls at the start interval
+		c.IsOpen = true
+	}
+	return o != Ignored && c.areAllRejected()
+}
+
+// NextPause returns the length of a pause whose rejection has no Retry-After.
+func (c *Controller) NextPause() time.Duration {
+	doublings := min(c.PausesInARow, 16) // more would eventually overflow
+	return backoff.Jitter(min(minPause<<max(doublings, 0), MaxPause))
+}
+
+// BeginPause records a pause that starts after the account's latest request.
+func (c *Controller) BeginPause(latest Request, seconds float64) {
+	c.Pauses++
+	c.PausesInARow++
+	c.IsOpen = false
+	c.Last, c.PausedAfter = latest.Number, latest.Number
+	c.Outcomes, _ = c.splitOutcomes()
+	c.ResumesAt = latest.At + seconds
+	c.pauseUntil(latest, c.ResumesAt)
+}
+
+// Merge adds what a process has learned while Redis was unavailable. lag is how far the request numbers and the clock
+// of own are behind those of c. The counts of c are dropped in any case: Redis has granted requests whose outcomes it
+// will never learn, and they would count as accepted.
+func (c *Controller) Merge(own Controller, latest, lag Request) {
+	c.IsOpen = c.IsOpen || (own.IsOpen && own.Pauses >= c.Pauses)
+	if knowsLess := own.RejectedAt == 0 || own.RejectedAt+lag.At < c.RejectedAt-minRoundSeconds; knowsLess {
+		c.Round = roundAfter(latest)
+		c.Outcomes, c.Last = "", latest.Number
+		return
+	}
+	own.IsOpen, own.Pauses = c.IsOpen, c.Pauses
+	own.Last += lag.Number
+	own.BusyAfter += lag.Number
+	own.PausedAfter += lag.Number
+	own.Round.After += lag.Number
+	own.Round.Began += lag.At
+	own.ResumesAt += lag.At
+	own.SlowedAt += lag.At
+	own.BusyAt += lag.At
+	own.RejectedAt += lag.At
+	*c = own
+}
+
+func (c *Controller) setOutcome(number float64, o Outcome) {
+	added := int(min(max(number-c.Last, 0), maxOutcomes))
+	outcomes := []byte(c.Outcomes + strings.Repeat(string(notRejected), added))
+	c.Last = max(c.Last, number)
+	if i := len(outcomes) - 1 - int(c.Last-number); i >= 0 {
+		outcomes[i] = o
+	}
+	c.Outcomes = string(outcomes[max(len(outcomes)-maxOutcomes, 0):])
+}
+
+// areAllRejected reports whether so many requests in a row were rejected that sporadic errors do not explain it.
+// The more rejections there were between earlier successes, the longer the series has to be.
+func (c *Controller) areAllRejected() bool {
+	earlier, failures := c.splitOutcomes()
+	sporadic := rejectionsIn(earlier)
+	if c.PausesInARow > 0 {
+		// After a pause, one rejection shows that the outage continues, if most requests used to succeed. With 30 earlier
+		// successes and no sporadic errors, no rejection is tolerated. With 2 successes, two are.
+		const maxTolerated = 2
+		perSuccess := (sporadic + RejectionsToPause) / (strings.Count(earlier, string(notRejected)) + 1)
+		return rejectionsIn(failures) > max(sporadic/3, min(perSuccess, maxTolerated))
+	}
+	longWaits := strings.Count(failures, string(RejectedWithLongWait))
+	return rejectionsIn(failures) >= max(RejectionsToPause, sporadic) || longWaits >= longWaitsToPause+sporadic
+}
+
+// splitOutcomes splits the outcomes after the last request that has not failed.
+func (c *Controller) splitOutcomes() (earlier, failures string) {
+	start := strings.LastIndexByte(c.Outcomes, notRejected) + 1
+	return c.Outcomes[:start], c.Outcomes[start:]
+}
+
+func rejectionsIn(outcomes string) int {
+	return strings.Count(outcomes, string(Rejected)) + strings.Count(outcomes, string(RejectedWithLongWait))
+}
