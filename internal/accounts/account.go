@@ -6,35 +6,35 @@ import (
 )
 
 const (
-	// The first request in a line asks again when it expects room, within these bounds. The upper one is how soon it
-	// learns of a correction by another process, and has to be well below lineTTL.
-	shortestPoll = 2 * time.Millisecond
-	longestPoll  = 250 * time.Millisecond
+	// The first request in a line polls again when it expects room, within these bounds. The upper one is how soon it
+	// learns of a correction by another process, and has to be well below lineTTLSeconds.
+	minPollInterval = 2 * time.Millisecond
+	maxPollInterval = 250 * time.Millisecond
 )
 
 // account lets the requests of one process take turns at one account. It is safe for concurrent use.
 type account struct {
-	key     key
-	replica *replica
-	line    line
-	routes  routes
-	probes  probes
-	relay   relay
-	latency latency
-	retries retries
+	key          key
+	replica      *replica
+	line         line
+	routes       routes
+	probes       probes
+	replacements replacements
+	latency      latency
+	retries      retries
 
-	hasWarned atomic.Bool // of the present lack of credit
+	hasWarned atomic.Bool // of the current lack of credit
 
 	// Registry.mu guards these.
 	users  int
 	usedAt time.Time
 }
 
-// notFirst is the time after which a request asks again if others are before it. It is woken earlier.
+// notFirst is the time after which a request polls again if others are before it. It is woken earlier.
 const notFirst = time.Hour
 
-// ask returns a grant, or else the time after which to ask again.
-func (a *account) ask(t *ticket) (_ grant, askIn time.Duration) {
+// poll returns a grant, or else the time after which to poll again.
+func (a *account) poll(t *ticket) (_ grant, pollIn time.Duration) {
 	h, isFirst := a.line.head(t)
 	if !isFirst {
 		return grant{}, notFirst
@@ -42,16 +42,16 @@ func (a *account) ask(t *ticket) (_ grant, askIn time.Duration) {
 	if h.Length > 1 && a.replica.isSlow.Load() && a.hasRoomForAll(h) {
 		a.line.leave(t) // if the next waited for this round trip, Redis would set the pace
 	}
-	h.IsSuccessor = a.replica.hasGap() && a.relay.claim()
+	h.IsReplacement = a.replica.hasInterval() && a.replacements.claim()
 	isGranted, s := a.replica.take(h)
 	if isGranted {
 		if s.isOutdated() {
 			a.replica.correct(correction{change: (*state).catchUp})
 		}
-		return grant{after: s, at: time.Now(), isSuccessor: h.IsSuccessor && s.Gap > 0}, 0
+		return grant{after: s, at: time.Now(), isReplacement: h.IsReplacement && s.IntervalSeconds > 0}, 0
 	}
 	seconds, _ := s.delay(h, s.ahead(a.replica.registry.process, h))
-	return grant{}, min(max(durationOf(seconds), shortestPoll), longestPoll)
+	return grant{}, min(max(durationOf(seconds), minPollInterval), maxPollInterval)
 }
 
 // hasRoomForAll reports whether nothing seems to hold back a line whose requests are like its first.
@@ -75,9 +75,9 @@ func (a *account) correct(c correction) (verdict, state) {
 	case c.grant == nil, c.isOfOtherLimit:
 	case c.isFreshSuccess():
 		a.latency.note(c.arrived.Sub(c.grant.at))
-		a.relay.free(c.grant.isSuccessor)
-	case c.isRejection && c.grant.isSuccessor:
-		a.relay.noteRejected()
+		a.replacements.noteSuccess(c.grant.isReplacement)
+	case c.isRejection && c.grant.isReplacement:
+		a.replacements.noteRejected()
 	}
 	a.line.wakeFirst()
 	lacksCredit := after.Code != ""

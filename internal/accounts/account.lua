@@ -10,7 +10,7 @@
 -- A stored value is the time of its state in µs, a space, and the state as JSON.
 local key, index = KEYS[1], KEYS[2]
 local id, ttl, initial, operation = ARGV[1], tonumber(ARGV[2]), ARGV[3], ARGV[4]
-local reserveShare, lowestUrgent, stagger, leeway, mostGapsAhead = 0.1, 2, 0.2, 0.02, 3
+local reserveShare, maxUrgentPriority, startIntervalSeconds, timerSlackSeconds, maxIntervalsAhead = 0.1, 2, 0.2, 0.02, 3
 local requests, units = 1, 4
 
 local time = redis.call('TIME')
@@ -31,7 +31,7 @@ stored = type(stored) == 'string' and stored or ''
 local function advance(s, passed)
 	s.clock = s.clock + passed
 	s.pause = math.max(s.pause - passed, 0)
-	s.next = math.max(s.next - passed, -leeway)
+	s.next = math.max(s.next - passed, -timerSlackSeconds)
 	for _, b in pairs(s.buckets) do
 		b.left = math.min(b.left + b.rate * passed, b.size)
 		b.valid = math.max(b.valid - passed, 0)
@@ -47,7 +47,7 @@ local function advance(s, passed)
 	s.lines = lines
 end
 
-local function plausible(s, estimate)
+local function chargeFor(s, estimate)
 	local cost = {unpack(estimate)}
 	for _, b in pairs(s.buckets) do
 		if estimate[b.unit + 1] > b.size then
@@ -68,7 +68,7 @@ local function aheadOf(s, process, h)
 	for other, first in pairs(s.lines) do
 		local precedes = first.priority < h.priority or (first.priority == h.priority and first.age > h.age)
 		if other ~= process and precedes then
-			add(sum, plausible(s, first.cost))
+			add(sum, chargeFor(s, first.cost))
 		end
 	end
 	return sum
@@ -76,7 +76,7 @@ end
 
 local function missing(b, priority, own, ahead)
 	local reserve = reserveShare * math.min(b.size, 60 * b.rate)
-	if priority <= lowestUrgent then
+	if priority <= maxUrgentPriority then
 		reserve = reserve / 2
 	end
 	return math.min(own[b.unit + 1] + reserve, b.size) + ahead[b.unit + 1] - b.left
@@ -88,22 +88,22 @@ local function mustWait(s, h, own, ahead)
 			return true
 		end
 	end
-	local skipsGap = h.is_successor and s.gap > 0
-	return s.pause > 0 or (not skipsGap and s.next + ahead[requests] * s.gap > 0)
+	local skipsInterval = h.is_successor and s.gap > 0
+	return s.pause > 0 or (not skipsInterval and s.next + ahead[requests] * s.gap > 0)
 end
 
 local function take(s, process, h)
-	local own = plausible(s, h.cost)
+	local own = chargeFor(s, h.cost)
 	if mustWait(s, h, own, aheadOf(s, process, h)) then
 		s.lines[process] = h
 		return false
 	end
 	s.lines[process] = nil
 	add(s.taken, own)
-	s.next = math.min(s.next + s.gap, mostGapsAhead * s.gap)
+	s.next = math.min(s.next + s.gap, maxIntervalsAhead * s.gap)
 	for _, b in pairs(s.buckets) do
 		if missing(b, h.priority, own, {0, 0, 0, 0}) > 0 then
-			s.next = math.max(s.next, stagger)
+			s.next = math.max(s.next, startIntervalSeconds)
 		end
 		b.left = math.max(b.left - own[b.unit + 1], 0)
 	end
@@ -120,7 +120,7 @@ local function swap(s, new)
 		local takenSince = math.max(s.taken[b.unit + 1] - new.taken[b.unit + 1], 0)
 		b.left = math.max(b.left - takenSince, 0)
 	end
-	new.version, new.taken, new.lines, new.next = s.version + 1, s.taken, s.lines, math.min(s.next, mostGapsAhead * new.gap)
+	new.version, new.taken, new.lines, new.next = s.version + 1, s.taken, s.lines, math.min(s.next, maxIntervalsAhead * new.gap)
 	new.epoch = s.epoch
 	return true
 end

@@ -106,7 +106,7 @@ func (a *Admin) Find(ctx context.Context, name string) ([]Status, error) {
 }
 
 func (s Status) isCalled(word string) bool {
-	return word == s.Host || word == s.Model || word == s.Limit || (len(word) >= shownOfID && strings.HasPrefix(s.ID, word))
+	return word == s.Host || word == s.Model || word == s.Limit || (len(word) >= shownIDLength && strings.HasPrefix(s.ID, word))
 }
 
 // Resume ends the pause of an account and forgets its limits. All workers notice within a second, and start one by one
@@ -137,17 +137,17 @@ func statusOf(id string, s *state, now time.Time) Status {
 	if stopped := max(s.Pause, s.usedUp(cost{requests: 1})); stopped > 0 {
 		status.PausedUntil = now.Add(durationOf(stopped))
 	}
-	if s.Gap > 0 {
-		status.Pace = 60 / s.Gap
+	if s.IntervalSeconds > 0 {
+		status.Pace = 60 / s.IntervalSeconds
 	}
 	if status.Waiters > 0 {
 		var all cost // as if each request cost as much as the first of its line
 		var longestWait float64
 		for _, h := range s.Lines {
-			all = all.plus(s.plausible(h.Cost), float64(h.Length))
+			all = all.plus(s.chargeFor(h.Cost), float64(h.Length))
 			longestWait = max(longestWait, h.waited())
 		}
-		seconds, cause := s.delay(head{Priority: lowestUrgent + 1}, all)
+		seconds, cause := s.delay(head{Priority: maxUrgentPriority + 1}, all)
 		if s.Buckets[cause].Unit == output { // it has no estimates, so the last request is assumed to wait as long as the first
 			seconds = max(seconds, longestWait)
 		}

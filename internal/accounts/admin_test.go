@@ -12,8 +12,8 @@ import (
 func TestLine_drains_by_its_estimates_or_else_by_its_longest_wait(t *testing.T) {
 	t.Parallel()
 	for u, want := range map[limitheader.Unit]time.Duration{input: 14 * time.Second, output: 40 * time.Second} {
-		s := state{Lines: map[string]head{"worker": {Age: 40 - setback, Cost: cost{requests: 1, input: 100}, Length: 8}, "another": {Age: 30}}}
-		s.setBucket("scarce", bucket{Unit: u, Size: 6000, Rate: 100, Valid: 300})
+		s := state{Lines: map[string]head{"worker": {Age: 40 - latePenaltySeconds, Cost: cost{requests: 1, input: 100}, Length: 8}, "another": {Age: 30}}}
+		s.setBucket("scarce", bucket{Unit: u, Size: 6000, Rate: 100, TTLSeconds: 300})
 		if got := statusOf("id", &s, noon); got.DrainsAt.Sub(noon) != want || got.Cause != "scarce" || got.Waiters != 8 {
 			t.Errorf("unit %d: got %+v; want 8 waiters that are sent within %v", u, got, want)
 		}
@@ -33,7 +33,7 @@ func TestRequests_that_wait_for_their_own_retry_count_as_waiters(t *testing.T) {
 		}
 		s.wantAbout("they are expected", got.DrainsAt.Sub(noon), 20*time.Second)
 		all.Wait()
-		pass(durationOf(retryingTTL))
+		pass(durationOf(retryingTTLSeconds))
 		if got := statusOf("id", s.stored(), noon); got.Waiters != 0 {
 			t.Errorf("got %+v; want no waiters", got)
 		}

@@ -15,9 +15,9 @@ import (
 )
 
 const (
-	// A request whose rejection is its own waits for firstBackoff, and twice as long after each further one, as in the
+	// A request whose rejection is its own waits for minBackoff, and twice as long after each further one, as in the
 	// providers' SDKs.
-	firstBackoff, longestBackoff = 400 * time.Millisecond, 8 * time.Second
+	minBackoff, maxBackoff = 400 * time.Millisecond, 8 * time.Second
 	// mayExpireAfter is the wait from which a denial may be the transport's fault.
 	mayExpireAfter = 2 * time.Second
 )
@@ -89,7 +89,7 @@ func (c *call) sendUntilAccepted() (*http.Response, error) {
 			c.noteReset(max(durationOf(after.usedUp(c.cost)), v.reset))
 			return response, nil
 		}
-		c.wait.stepAside(c.ownDelay(a, v, &after), a.status)
+		c.wait.backOff(c.ownDelay(a, v, &after), a.status)
 	}
 }
 
@@ -149,7 +149,7 @@ func (c *call) noteReset(in time.Duration) {
 
 // learn corrects the account that an answer is about, and returns its state.
 func (c *call) learn(a answer, g grant) (verdict, state) {
-	news := correction{
+	update := correction{
 		answer: a, grant: &g, cost: c.cost, earlier: c.rejections, isDenial: isDenial(c.request, a.status), maxWait: c.transport.MaxWait,
 	}
 	if g.isProbe {
@@ -162,12 +162,12 @@ func (c *call) learn(a answer, g grant) (verdict, state) {
 			c.home.correct(correction{answer: answer{status: a.status, arrived: a.arrived}, grant: &g, isOfOtherLimit: true})
 		}
 		c.route(a.limit)
-		news.grant = nil
+		update.grant = nil
 	}
 	if slices.ContainsFunc(a.reported, func(l limitheader.ReportedLimit) bool { return l.HasOnlyRemaining() && l.Remaining < 1 }) {
 		c.account.probes.try(c.request) // this path needs no probe
 	}
-	v, after := c.account.correct(news)
+	v, after := c.account.correct(update)
 	if a.isRejection {
 		c.registry.metrics.rejected(c.key.host, a.status, durationOf(after.Clock-after.StalledAt))
 	}
@@ -206,18 +206,18 @@ func (c *call) result(response *http.Response) (*http.Response, error) {
 // maySendAgain reports whether that is safe after a rejection, and may help.
 func (c *call) maySendAgain(a answer, v verdict) bool {
 	isSafe := c.isRepeatable || !a.mayHaveBeenExecuted()
-	isHopeless := a.forbidsRetry || (v.isTooLarge && a.retryAfter == 0 && c.rejections >= 2)
-	return isSafe && !isHopeless && canRewind(c.request) && a.retryAfter < time.Until(c.wait.giveUp)
+	cannotSucceed := a.forbidsRetry || (v.isTooLarge && a.retryAfter == 0 && c.rejections >= 2)
+	return isSafe && !cannotSucceed && canRewind(c.request) && a.retryAfter < time.Until(c.wait.giveUp)
 }
 
 // ownDelay returns how long a rejected request waits out of line.
 func (c *call) ownDelay(a answer, v verdict, after *state) time.Duration {
-	if v.isAccounts {
+	if v.isAccountWide {
 		return 0
 	}
-	own := backoff.Jitter(min(firstBackoff<<min(c.rejections-1, 8), longestBackoff))
+	own := backoff.Jitter(min(minBackoff<<min(c.rejections-1, 8), maxBackoff))
 	if pause := durationOf(after.Pause); pause > 0 { // others go first after a pause, since this one may be the cause
-		if c.rejections >= suspect {
+		if c.rejections >= maxCountedRejections {
 			own = backoff.Jitter(pace.MaxPause) // it could not start the next pause, so it lets another request find out
 		}
 		return max(a.retryAfter, pause+own)

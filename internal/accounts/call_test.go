@@ -47,7 +47,7 @@ func TestRejection_with_an_empty_bucket_pauses_all_workers_and_requests_restart_
 				}
 				s.wantAbout("it was sent again", sent[2].at, 30*time.Second)
 				for i := 3; i < len(sent); i++ {
-					if gap := sent[i].at - sent[i-1].at; gap < durationOf(pace.StartIntervalSeconds-leeway)-time.Millisecond {
+					if gap := sent[i].at - sent[i-1].at; gap < durationOf(pace.StartIntervalSeconds-timerSlackSeconds)-time.Millisecond {
 						t.Errorf("request %d followed after %v; want 200ms", i, gap)
 					}
 				}

@@ -10,16 +10,16 @@ import (
 	"github.com/compozy/temporal-redis/internal/accounts/pace"
 )
 
-// suspect is the number of rejections after which those of a request no longer pause its account.
-const suspect = 3
+// maxCountedRejections is the number of rejections after which those of a request no longer pause its account.
+const maxCountedRejections = 3
 
 // grant is the permission to send a request.
 type grant struct {
 	after state     // the account, just after the request was charged
 	at    time.Time // on this machine's clock
 
-	isSuccessor bool // see relay
-	isProbe     bool // see probes; it was not charged
+	isReplacement bool // see replacements
+	isProbe       bool // see probes; it was not charged
 }
 
 // correction is what one response says about its account.
@@ -38,7 +38,7 @@ type correction struct {
 
 // verdict is what a correction has found out about a rejection.
 type verdict struct {
-	isAccounts bool // the rejection itself shows that it is not the request's own
+	isAccountWide bool // the rejection itself shows that it is not the request's own
 	// reset is the time until an empty bucket is full, if that is one of several limits which no copy follows.
 	reset      time.Duration
 	isTooLarge bool // the request seems larger than a whole bucket
@@ -48,14 +48,14 @@ type verdict struct {
 
 // apply corrects the copy of an account.
 func (c correction) apply(s *state) verdict {
-	defer s.setGap()
+	defer s.setInterval()
 	if c.change != nil {
 		c.change(s)
 		return verdict{}
 	}
 	granted := c.granted(s)
 	v := c.correctBuckets(s, &granted)
-	v.isAccounts = v.isAccounts || c.code != ""
+	v.isAccountWide = v.isAccountWide || c.code != ""
 	s.IsDenied = c.isDenial
 
 	isSincePause := granted.Pace.Pauses == s.Pace.Pauses
@@ -66,7 +66,7 @@ func (c correction) apply(s *state) verdict {
 	case c.isServerError():
 		s.Pace.CountFailure(sent)
 		s.Pace.Fail(sent, pace.Ignored)
-		s.Pace.IsOpen = s.Pace.IsOpen || s.Pace.Pauses == 0 // any response ends the first stagger
+		s.Pace.IsOpen = s.Pace.IsOpen || s.Pace.Pauses == 0 // any response ends the first start interval
 	default:
 		s.Pace.Accept(isSincePause)
 		s.Pace.Advance(s.latest(), s.latest())
@@ -80,7 +80,7 @@ func (c correction) apply(s *state) verdict {
 	return v
 }
 
-// granted returns the state after the request's grant, or the present one if that grant was not from this state.
+// granted returns the state after the request's grant, or the current one if that grant was not from this state.
 func (c correction) granted(s *state) state {
 	if c.grant == nil || c.grant.after.Clock > s.Clock+1 { // the second: an operator has deleted the state meanwhile
 		return s.clone()
@@ -90,7 +90,7 @@ func (c correction) granted(s *state) state {
 
 func (c correction) correctBuckets(s, granted *state) (v verdict) {
 	if c.isFreshSuccess() { // errors often come from a proxy, which has no reported limits
-		maps.DeleteFunc(s.Buckets, func(name string, b bucket) bool { return b.Valid == 0 && !b.IsUnitless && !c.reports(name) })
+		maps.DeleteFunc(s.Buckets, func(name string, b bucket) bool { return b.TTLSeconds == 0 && !b.IsUnitless && !c.reports(name) })
 	}
 	c.noteMixedLimits(s)
 	arrivedAt := max(s.Clock-time.Since(c.arrived).Seconds(), 0)
@@ -114,14 +114,14 @@ func (c correction) correctBuckets(s, granted *state) (v verdict) {
 			isUncharged: c.grant == nil, cost: c.cost, granted: granted.Buckets[l.Name], takenSince: s.Taken.since(granted.Taken),
 			sentAt: sentAt, arrivedAt: arrivedAt,
 		}
-		b, isProof := o.correct(b)
-		b.IsUnitless, b.IsSizeless, b.Unreported = !l.NamesUnit, l.HasOnlyRemaining(), 0
+		b, explainsRejection := o.correct(b)
+		b.IsUnitless, b.HasOnlyRemaining, b.Unreported = !l.NamesUnit, l.HasOnlyRemaining(), 0
 		s.setBucket(l.Name, b)
 		o.Unit = b.Unit
-		if isProof && o.Unit == requests && o.hasReset() && c.code == "" {
+		if explainsRejection && o.Unit == requests && o.hasReset() && c.code == "" {
 			v.refill = max(v.refill, durationOf(l.Reset.Seconds), time.Second) // resets are rounded
 		}
-		v.isAccounts, v.isTooLarge = v.isAccounts || isProof, v.isTooLarge || o.isTooLarge()
+		v.isAccountWide, v.isTooLarge = v.isAccountWide || explainsRejection, v.isTooLarge || o.isTooLarge()
 	}
 	return v
 }
@@ -138,11 +138,13 @@ func (c correction) noteMixedLimits(s *state) {
 			b.Unreported++
 			s.Buckets[name] = b
 		}
-		hasOtherLimit := slices.ContainsFunc(c.reported, func(l limitheader.ReportedLimit) bool { return l.Name == name && l.Limit > 0 && l.Limit != b.Limit })
+		hasOtherLimit := slices.ContainsFunc(c.reported, func(l limitheader.ReportedLimit) bool {
+			return l.Name == name && l.Limit > 0 && l.Limit != b.Limit
+		})
 		if hasOtherLimit || b.Unreported >= unreported {
 			s.MixedUntil = s.Clock + ignoredFor
 		}
-		if c.hasPassed(name, b) {
+		if c.showsOtherLimit(name, b) {
 			s.MixedUntil, s.Pause = s.Clock+ignoredFor, 0
 		}
 	}
@@ -151,8 +153,8 @@ func (c correction) noteMixedLimits(s *state) {
 	}
 }
 
-// hasPassed reports whether a probe has found a remainder that an empty bucket does not have.
-func (c correction) hasPassed(name string, b bucket) bool {
+// showsOtherLimit reports whether a probe has found a remaining count that an empty bucket does not have.
+func (c correction) showsOtherLimit(name string, b bucket) bool {
 	if !c.isOfProbe() || !c.isFreshSuccess() || !b.mayBeOfOnePath() {
 		return false
 	}
@@ -173,7 +175,7 @@ func (c correction) reject(s *state, sent pace.Request, v verdict, isSincePause 
 	if c.code != "" {
 		s.Code = c.code
 	}
-	isExplained := v.isAccounts || v.isTooLarge || c.forbidsRetry || c.grant == nil
+	isExplained := v.isAccountWide || v.isTooLarge || c.forbidsRetry || c.grant == nil
 	if sent.Number > s.Pace.Last { // otherwise the round has counted later requests already
 		s.Pace.Advance(sent.Previous(), s.latest())
 	}
@@ -185,7 +187,7 @@ func (c correction) reject(s *state, sent pace.Request, v verdict, isSincePause 
 		s.Pace.CountFailure(sent)
 	}
 	areAllRejected := s.Pace.Fail(sent, c.outcome(isExplained || !isSincePause))
-	if v.isAccounts || areAllRejected {
+	if v.isAccountWide || areAllRejected {
 		c.pause(s, v, isSincePause)
 	}
 }
@@ -209,7 +211,7 @@ func (c correction) pause(s *state, v verdict, isSincePause bool) {
 
 func (c correction) outcome(isIgnored bool) pace.Outcome {
 	switch {
-	case isIgnored, c.earlier >= suspect:
+	case isIgnored, c.earlier >= maxCountedRejections:
 		return pace.Ignored
 	case c.earlier == 0 && c.retryAfter > time.Second:
 		return pace.RejectedWithLongWait

@@ -94,8 +94,8 @@ func TestEmpty_limit_staggers_requests_only_from_its_second_pause(t *testing.T) 
 	s := newState(key{})
 	receive(&s, []int{200})
 	for _, want := range []float64{0, pace.StartIntervalSeconds} {
-		if receiveReportedLimit(&s, 429, 0); s.Gap != want {
-			t.Errorf("got a gap of %v s after pause %d; want %v", s.Gap, s.Pace.Pauses, want)
+		if receiveReportedLimit(&s, 429, 0); s.IntervalSeconds != want {
+			t.Errorf("got a gap of %v s after pause %d; want %v", s.IntervalSeconds, s.Pace.Pauses, want)
 		}
 	}
 }

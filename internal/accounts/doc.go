@@ -10,8 +10,8 @@
 //	wait in line       in its process, by priority and age           wait.go, line.go, deadline.go
 //	take its cost      from the copy, in one round trip to Redis     state.go, account.lua
 //	send it
-//	read the answer    its gauges, and whether it is a rejection     answer.go, gauge.go, headername.go, ietf.go
-//	correct the copy   in the background                             correction.go, observation.go, pace.go, throttle.go, round.go
+//	read the answer    its limits, and whether it is a rejection     answer.go, package limitheader
+//	correct the copy   in the background                             correction.go, observation.go, package pace
 //	rejected?          it waits again, out of line or in line
 //
 // Only the first request of each process asks for room. If there is none, the state notes it, and younger requests of
@@ -23,7 +23,7 @@
 //	           requests probe it one by one. So no header stops an account for longer. bucket.go has its kinds.
 //	a pause    follows a rejection that its own headers explain, or many in a row.
 //	a gap      separates requests before the first response, after a pause until one is accepted, and while the account
-//	           has a rate, because too many requests were rejected. A success lets one request skip it (relay.go).
+//	           has a rate, because too many requests were rejected. A success lets one request skip it (replacements.go).
 //
 // Any other rejection is the request's own, and holds back only that request. simulation_test.go shows what the rules
 // achieve for callers that never run out of work, and scenario_test.go generates other traffic. After you change a rule

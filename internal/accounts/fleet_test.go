@@ -47,7 +47,7 @@ func swap(s *state, next state) bool {
 		b.Left = max(b.Left-max(s.Taken[b.Unit]-next.Taken[b.Unit], 0), 0)
 		next.Buckets[name] = b
 	}
-	next.Version, next.Taken, next.Lines, next.Next = s.Version+1, s.Taken, s.Lines, min(s.Next, pace.MaxIntervalsAhead*next.Gap)
+	next.Version, next.Taken, next.Lines, next.Next = s.Version+1, s.Taken, s.Lines, min(s.Next, pace.MaxIntervalsAhead*next.IntervalSeconds)
 	next.Epoch = s.Epoch
 	*s = next
 	return true

@@ -56,7 +56,7 @@ func TestTraffic_that_comes_and_goes_does_about_as_well_as_with_plain_retries(t 
 			trouble: trouble{outage: period{0, 30}, outageStatuses: []int{503}, slowRedis: period{0, 30}, redisDelay: 0.3},
 		},
 		"a backlog with a timeout": {traffic: backlog(40, 3, 10, period{0, 90}), quota: twoASecond},
-		"an incident with 529s":    {traffic: backlog(20, 10, 0, period{0, 180}), trouble: trouble{strays: 0.8, strayStatuses: []int{529}}},
+		"an incident with 529s":    {traffic: backlog(20, 10, 0, period{0, 180}), trouble: trouble{sporadic: 0.8, sporadicStatuses: []int{529}}},
 		"a distant Redis":          {traffic: backlog(100, 2, 0, period{0, 15}), trouble: trouble{slowRedis: period{0, 15}, redisDelay: 0.15}},
 		"calls that outlast their window": {
 			traffic: backlog(7, 2, 0, period{0, 40}), quota: quota{kind: windowQuota, size: 5, length: 1, status: 429, hasHeaders: true},

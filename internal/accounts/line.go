@@ -33,7 +33,7 @@ func (t *ticket) compare(other *ticket) int {
 	return t.arrived.Compare(other.arrived)
 }
 
-// line has the requests of this process that wait for one account, by priority and then by age. Only the first asks
+// line has the requests of this process that wait for one account, by priority and then by age. Only the first polls
 // for room. It is safe for concurrent use.
 type line struct {
 	mu      sync.Mutex
@@ -87,14 +87,14 @@ func (l *line) wakeFirst() {
 func (l *line) head(t *ticket) (_ head, isFirst bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	h := head{Priority: t.priority, Age: time.Since(t.arrived).Seconds(), Cost: t.cost, Length: max(len(l.tickets), 1), TTL: lineTTL}
+	h := head{Priority: t.priority, Age: time.Since(t.arrived).Seconds(), Cost: t.cost, Length: max(len(l.tickets), 1), TTL: lineTTLSeconds}
 	if t.isLate { // other processes compare ages
-		h.Age -= setback
+		h.Age -= latePenaltySeconds
 	}
 	return h, l.position(t) == 0
 }
 
-// ahead returns about what the requests before this one cost. All requests ask for that, so one pass serves them all.
+// ahead returns about what the requests before this one cost. All requests need that, so one pass serves them all.
 func (l *line) ahead(t *ticket, s *state) cost {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -103,7 +103,7 @@ func (l *line) ahead(t *ticket, s *state) cost {
 		var sum cost
 		for _, other := range l.tickets {
 			other.ahead = sum
-			sum = sum.plus(s.plausible(other.cost), 1)
+			sum = sum.plus(s.chargeFor(other.cost), 1)
 		}
 	}
 	return t.ahead

@@ -15,12 +15,12 @@ const (
 )
 
 const (
-	// longestMinute is the most seconds that a bucket for a minute needs to refill, with room for rounding.
-	longestMinute = 65.0
-	// longestWindow bounds resets, and so the TTL of an account.
-	longestWindow = 32 * day
-	// sameReset is how far two reports of one instant may differ: they are rounded, and clocks differ.
-	sameReset = 2.5
+	// maxMinuteSeconds is the most seconds that a bucket for a minute needs to refill, with room for rounding.
+	maxMinuteSeconds = 65.0
+	// maxWindowSeconds bounds resets, and so the TTL of an account.
+	maxWindowSeconds = 32 * day
+	// resetToleranceSeconds is how far two reports of one instant may differ: they are rounded, and clocks differ.
+	resetToleranceSeconds = 2.5
 )
 
 // observation is one reported limit of a response, with all that is needed to correct its bucket. Its times are readings of
@@ -53,13 +53,13 @@ func (o observation) resetAt() float64 {
 	return min(o.sentAt+inTransit, o.arrivedAt) + o.Reset.Seconds
 }
 
-// mayAlwaysBeAsFar reports whether the reset is whole minutes away. Some APIs that refill steadily always report that.
-func (o observation) mayAlwaysBeAsFar() bool {
-	return math.Abs(math.Remainder(o.Reset.Seconds, minute)) <= sameReset/2
+// mayHaveConstantReset reports whether the reset is whole minutes away. Some APIs that refill steadily always report that.
+func (o observation) mayHaveConstantReset() bool {
+	return math.Abs(math.Remainder(o.Reset.Seconds, minute)) <= resetToleranceSeconds/2
 }
 
-// isProof reports whether the bucket explains a rejection: it has less than the cost, which it could hold.
-func (o observation) isProof() bool {
+// explainsRejection reports whether the bucket explains a rejection: it has less than the cost, which it could hold.
+func (o observation) explainsRejection() bool {
 	return o.isRejected && o.Remaining < o.need() && (o.Limit == 0 || o.need() <= o.Limit)
 }
 
@@ -69,23 +69,23 @@ func (o observation) isTooLarge() bool {
 	return o.isRejected && o.Limit > 0 && o.need() > o.Limit && o.Remaining >= nearlyFull*o.Limit
 }
 
-// correct returns the bucket after the observation, and whether that is a proof. b is zero if it is new.
-func (o observation) correct(b bucket) (_ bucket, isProof bool) {
+// correct returns the bucket after the observation, and whether the bucket explains a rejection. b is zero if it is new.
+func (o observation) correct(b bucket) (_ bucket, explainsRejection bool) {
 	b = o.withLimit(b)
 	isNew := b.Size == 0
 	b = o.withResetUnit(b)
 	if b.ResetUnit > 0 && o.Reset.Form == limitheader.BareNumber {
 		o.Reset.Seconds *= b.ResetUnit
 	}
-	o.Reset.Seconds = min(o.Reset.Seconds, longestWindow)
+	o.Reset.Seconds = min(o.Reset.Seconds, maxWindowSeconds)
 	if o.isOfEarlierWindow(b) {
 		return b, false
 	}
 
 	b = o.withUnit(b, isNew)
 	o.Unit = b.Unit
-	b.IsEnforced = b.IsEnforced || o.isProof()
-	b.LongestReset = max(b.LongestReset, o.Reset.Seconds)
+	b.IsEnforced = b.IsEnforced || o.explainsRejection()
+	b.MaxResetSeconds = max(b.MaxResetSeconds, o.Reset.Seconds)
 	b.Window = cmp.Or(o.WindowSeconds, b.Window)
 	kind := o.kindOf(b, isNew)
 	if kind == window {
@@ -94,10 +94,10 @@ func (o observation) correct(b bucket) (_ bucket, isProof bool) {
 		b = o.asRefilling(b, kind)
 	}
 	b.Peak = max(b.Peak, o.Remaining)
-	if o.contradicts(b) { // it holds nothing back, until a response reports a remainder or is a rejection
-		b.Left, b.Valid, b.IsClosed = b.Size, 0, false
+	if o.contradicts(b) { // it holds nothing back, until a response reports a remaining count or is a rejection
+		b.Left, b.TTLSeconds, b.IsClosed = b.Size, 0, false
 	}
-	return b, o.isProof()
+	return b, o.explainsRejection()
 }
 
 // withLimit forgets the size of a bucket whose limit has changed.
@@ -119,9 +119,9 @@ func (o observation) withResetUnit(b bucket) bucket {
 	isSameWindow := o.granted.ResetAt == b.ResetAt && o.Remaining < b.Seen
 	switch {
 	case b.Kind != window || o.Reset.Form != limitheader.BareNumber:
-	case b.ResetUnit == 0 && isSameWindow && b.ResetAt-o.resetAt() > 4*sameReset:
-		b.ResetUnit, b.ResetAt, b.LongestReset = millisecond, 0, 0
-	case b.ResetUnit == millisecond && o.isProof() && o.sentAt > b.ResetAt+wellAfter:
+	case b.ResetUnit == 0 && isSameWindow && b.ResetAt-o.resetAt() > 4*resetToleranceSeconds:
+		b.ResetUnit, b.ResetAt, b.MaxResetSeconds = millisecond, 0, 0
+	case b.ResetUnit == millisecond && o.explainsRejection() && o.sentAt > b.ResetAt+wellAfter:
 		b.ResetUnit = 1
 	}
 	return b
@@ -130,7 +130,7 @@ func (o observation) withResetUnit(b bucket) bucket {
 // isOfEarlierWindow reports whether the response comes after one from the next window.
 func (o observation) isOfEarlierWindow(b bucket) bool {
 	wasSentBefore := o.granted.Kind == window && o.granted.ResetAt < b.ResetAt
-	return b.Kind == window && o.hasReset() && wasSentBefore && o.resetAt() < b.ResetAt-min(sameReset, b.LongestReset/2)
+	return b.Kind == window && o.hasReset() && wasSentBefore && o.resetAt() < b.ResetAt-min(resetToleranceSeconds, b.MaxResetSeconds/2)
 }
 
 // withUnit learns whether max_tokens counts. At first it does.
@@ -138,7 +138,7 @@ func (o observation) withUnit(b bucket, isNew bool) bucket {
 	switch {
 	case o.Unit != inputAndOutput:
 		b.Unit = o.Unit
-	case o.isProof() && o.Remaining >= o.cost[input] && !isNew && b.Unit == input:
+	case o.explainsRejection() && o.Remaining >= o.cost[input] && !isNew && b.Unit == input:
 		b.Unit, b.CountsMaxTokens = inputAndOutput, true
 	case !b.CountsMaxTokens && o.fellTooLittle(b):
 		b.Unit = input
@@ -148,14 +148,14 @@ func (o observation) withUnit(b bucket, isNew bool) bucket {
 	return b
 }
 
-// fellTooLittle reports whether the remainder would be far lower if the provider had counted max_tokens. A large
+// fellTooLittle reports whether the remaining count would be far lower if the provider had counted max_tokens. A large
 // fall proves nothing, since others may use the key.
 func (o observation) fellTooLittle(b bucket) bool {
 	const (
 		least = 50    // less is lost in rounding
 		most  = 16384 // Cerebras counts no more than that
 	)
-	mayHaveBeenReset := b.Kind == window && o.granted.ResetAt <= o.arrivedAt+sameReset
+	mayHaveBeenReset := b.Kind == window && o.granted.ResetAt <= o.arrivedAt+resetToleranceSeconds
 	if o.status >= 300 || o.Limit == 0 || mayHaveBeenReset {
 		return false
 	}
@@ -169,23 +169,24 @@ func (o observation) fellTooLittle(b bucket) bool {
 
 // kindOf returns the kind of a bucket after the observation.
 func (o observation) kindOf(b bucket, isNew bool) kind {
-	namesTimes := o.isProof() && o.retryAfter > 0 && o.Reset.Seconds > sameReset
-	needsWholeReset := namesTimes && o.retryAfter >= o.Reset.Seconds-sameReset && o.need() < b.Limit/2
-	hasStayed := math.Abs(o.resetAt()-o.granted.ResetAt) <= sameReset
+	namesTimes := o.explainsRejection() && o.retryAfter > 0 && o.Reset.Seconds > resetToleranceSeconds
+	needsWholeReset := namesTimes && o.retryAfter >= o.Reset.Seconds-resetToleranceSeconds && o.need() < b.Limit/2
+	hasStayed := math.Abs(o.resetAt()-o.granted.ResetAt) <= resetToleranceSeconds
+	hasStoppedMoving := b.Kind == movingReset && o.granted.Kind == movingReset && hasStayed
 	switch {
 	case !o.hasReset() && b.Kind == window && b.ResetAt > o.arrivedAt:
 		return window
 	case !o.hasReset(), o.Unit == output: // output is counted later, and can fall below zero
 		return refilling
-	case namesTimes && o.retryAfter < o.Reset.Seconds-sameReset && (isNew || b.Kind == window):
-		return receding
+	case namesTimes && o.retryAfter < o.Reset.Seconds-resetToleranceSeconds && (isNew || b.Kind == window):
+		return movingReset
 	case isNew, b.Kind == refilling && !o.NamesUnit:
 		return o.firstKind()
-	case b.Kind == sliding && o.isProof() && o.granted.Kind == sliding:
+	case b.Kind == sliding && o.explainsRejection() && o.granted.Kind == sliding:
 		return window
-	case b.Kind == receding && o.granted.Kind == receding && hasStayed && o.isProof() && (o.retryAfter == 0 || needsWholeReset):
+	case hasStoppedMoving && o.explainsRejection() && (o.retryAfter == 0 || needsWholeReset):
 		return window
-	case b.Kind == refilling && needsWholeReset && b.LongestReset > 4*sameReset:
+	case b.Kind == refilling && needsWholeReset && b.MaxResetSeconds > 4*resetToleranceSeconds:
 		return window
 	case b.Kind == window:
 		return o.kindOfWindow(b)
@@ -202,7 +203,7 @@ func (o observation) firstKind() kind {
 		return refilling
 	}
 	untilFull := (o.Limit - o.Remaining) * cmp.Or(o.WindowSeconds, minute) / o.Limit
-	if o.Reset.Seconds > untilFull+sameReset {
+	if o.Reset.Seconds > untilFull+resetToleranceSeconds {
 		return window
 	}
 	return refilling
@@ -210,13 +211,14 @@ func (o observation) firstKind() kind {
 
 // kindOfWindow looks for what a fixed window would not do.
 func (o observation) kindOfWindow(b bucket) kind {
-	isPending := b.ResetAt > o.arrivedAt+sameReset
-	hasMoved := o.resetAt()-o.latency() > b.ResetAt+sameReset
-	if isPending && hasMoved && (o.Remaining <= b.Seen || o.mayAlwaysBeAsFar()) {
-		return receding
+	isPending := b.ResetAt > o.arrivedAt+resetToleranceSeconds
+	hasMoved := o.resetAt()-o.latency() > b.ResetAt+resetToleranceSeconds
+	if isPending && hasMoved && (o.Remaining <= b.Seen || o.mayHaveConstantReset()) {
+		return movingReset
 	}
-	hasWaitedForReset := o.granted.Kind == window && o.granted.IsClosed && o.sentAt >= b.ResetAt && o.sentAt < b.ResetAt+2*sameReset
-	if hasWaitedForReset && !b.isBrief() && o.Remaining+o.need()+o.takenSince[o.Unit] < b.Peak/2 {
+	wasSentAtReset := o.sentAt >= b.ResetAt && o.sentAt < b.ResetAt+2*resetToleranceSeconds
+	hasWaitedForReset := o.granted.Kind == window && o.granted.IsClosed && wasSentAtReset
+	if hasWaitedForReset && !b.resetsEachSecond() && o.Remaining+o.need()+o.takenSince[o.Unit] < b.Peak/2 {
 		return sliding
 	}
 	return window
@@ -225,45 +227,46 @@ func (o observation) kindOfWindow(b bucket) kind {
 // asWindow lets requests spend what remains. Then they wait for the reset, and one finds out what follows.
 func (o observation) asWindow(b bucket) bucket {
 	if o.hasReset() && o.resetAt() < o.arrivedAt { // the call has outlasted its window
-		if b.Kind == window && (b.ResetAt > o.arrivedAt || b.isBrief()) {
+		if b.Kind == window && (b.ResetAt > o.arrivedAt || b.resetsEachSecond()) {
 			return b
 		}
 		b.Kind, b.Rate, b.Size = window, 0, max(b.Limit, 1)
 		return b.reopened(o.arrivedAt)
 	}
-	isSame := b.Kind == window && b.ResetAt > o.arrivedAt && (!o.hasReset() || math.Abs(o.resetAt()-b.ResetAt) <= sameReset)
+	isSame := b.Kind == window && b.ResetAt > o.arrivedAt && (!o.hasReset() || math.Abs(o.resetAt()-b.ResetAt) <= resetToleranceSeconds)
 	if isSame && o.Reset.Form == limitheader.Instant && o.resetAt() > b.ResetAt+0.9 { // windows of a second or two
 		isSame = false
 	}
 	left := max(o.Remaining-o.takenSince[o.Unit], 0)
-	wasProbe := o.granted.Valid == 0 && o.granted.Left < o.need()
+	wasProbe := o.granted.TTLSeconds == 0 && o.granted.Left < o.need()
 	switch {
 	case !isSame:
-		b.ResetAt, b.Seen, b.Left, b.Valid, b.IsClosed = o.resetAt(), o.Remaining, left, 0, false
+		b.ResetAt, b.Seen, b.Left, b.TTLSeconds, b.IsClosed = o.resetAt(), o.Remaining, left, 0, false
 	case o.isUncharged:
 		b.Seen, b.Left = min(b.Seen, o.Remaining), min(max(b.Left-o.cost[o.Unit], 0), o.Remaining)
 	case wasProbe: // the provider has counted less than the copy
-		b.Seen, b.Left, b.Valid, b.IsClosed = o.Remaining, left, 0, false
-	default: // requests overtake each other, so a higher remainder means nothing
+		b.Seen, b.Left, b.TTLSeconds, b.IsClosed = o.Remaining, left, 0, false
+	default: // requests overtake each other, so a higher remaining count means nothing
 		b.Seen, b.Left = min(b.Seen, o.Remaining), min(b.Left, o.Remaining)
 	}
 	b.Kind, b.Rate, b.Size = window, 0, max(b.Limit, o.Remaining, 1)
 
 	untilReset := b.ResetAt - o.arrivedAt
 	if o.Reset.Form == limitheader.Instant {
-		untilReset += min(1.1, b.LongestReset/3)
+		untilReset += min(1.1, b.MaxResetSeconds/3)
 	}
 	// No request fails because of a reading alone: a window that outlasts MaxWait closes only after a rejection.
-	isBelieved := b.IsEnforced || (b.Peak >= 1 && untilReset < o.maxWait)
+	isTrusted := b.IsEnforced || (b.Peak >= 1 && untilReset < o.maxWait)
+	mayRefill := o.hasReset() && o.mayHaveConstantReset() && b.MaxResetSeconds-o.Reset.Seconds < resetToleranceSeconds
 	switch {
 	case b.Seen >= o.need(): // if the copy is empty all the same, requests are in flight, or it is wrong
-		b.Valid = max(b.Valid, min(max(1, 2*o.latency()), untilReset, o.maxWait))
-	case isBelieved && untilReset > o.maxWait && o.hasReset() && o.mayAlwaysBeAsFar() && b.LongestReset-o.Reset.Seconds < sameReset:
-		b.Valid, b.IsClosed = min(2*sameReset, o.maxWait), false // by then, a response shows whether the reset stays
-	case isBelieved:
-		b.Valid, b.IsClosed = min(untilReset, o.maxWait), true
+		b.TTLSeconds = max(b.TTLSeconds, min(max(1, 2*o.latency()), untilReset, o.maxWait))
+	case isTrusted && untilReset > o.maxWait && mayRefill:
+		b.TTLSeconds, b.IsClosed = min(2*resetToleranceSeconds, o.maxWait), false // by then, a response shows whether the reset stays
+	case isTrusted:
+		b.TTLSeconds, b.IsClosed = min(untilReset, o.maxWait), true
 	default:
-		b.Valid = 0
+		b.TTLSeconds = 0
 	}
 	return b
 }
@@ -279,8 +282,8 @@ func (o observation) asRefilling(b bucket, k kind) bucket {
 	switch {
 	case !o.hasReset():
 	case k == sliding:
-		rate = b.Limit / cmp.Or(o.WindowSeconds, max(b.LongestReset, 1))
-	case o.WindowSeconds == 0 && (k == receding || o.Reset.Seconds > longestMinute): // such as a limit for a day
+		rate = b.Limit / cmp.Or(o.WindowSeconds, max(b.MaxResetSeconds, 1))
+	case o.WindowSeconds == 0 && (k == movingReset || o.Reset.Seconds > maxMinuteSeconds): // such as a limit for a day
 		if used > 0 && o.Reset.Seconds >= 0.001 {
 			rate = used / o.Reset.Seconds
 		}
@@ -288,12 +291,12 @@ func (o observation) asRefilling(b bucket, k kind) bucket {
 		size = min(o.Remaining+rate*o.Reset.Seconds, size)
 	}
 	b.Size = max(min(b.Size, 2*b.Limit), size, 1) // both headers are rounded, so it keeps the largest
-	if o.hasReset() && b.Window == 0 && b.LongestReset <= limitheader.ShortResetSeconds {
+	if o.hasReset() && b.Window == 0 && b.MaxResetSeconds <= limitheader.ShortResetSeconds {
 		rate = max(rate, (b.Peak-o.Remaining)/(o.Reset.Seconds+1)) // it is always full again soon
 	}
-	b.Kind, b.Rate, b.IsClosed = k, max(rate, 1/longestWindow), false
+	b.Kind, b.Rate, b.IsClosed = k, max(rate, 1/maxWindowSeconds), false
 	b.Left, b.Seen = o.level(b), o.Remaining
-	b.Valid, b.ResetAt = o.maxWait, o.resetAt()
+	b.TTLSeconds, b.ResetAt = o.maxWait, o.resetAt()
 	return b
 }
 
@@ -303,7 +306,7 @@ func (o observation) learnedWindow(b bucket) float64 {
 	assumed := cmp.Or(o.granted.Window, minute)
 	seemedEmpty := o.granted.Size > 0 && o.granted.Left+o.granted.Rate*o.latency() < b.Limit/4
 	switch {
-	case o.isProof() && b.Window > 0:
+	case o.explainsRejection() && b.Window > 0:
 		return min(assumed*step, minute)
 	case !o.isRejected && seemedEmpty && o.Remaining+o.need() > b.Limit*3/4:
 		return max(assumed/step, 1)

@@ -8,10 +8,10 @@ import (
 	"time"
 )
 
-// A process sends requests for at most mostProbes paths past an empty bucket, in each probeInterval.
-const mostProbes, probeInterval = 4, 5 * time.Minute
+// A process sends requests for at most maxProbes paths past an empty bucket, in each probeInterval.
+const maxProbes, probeInterval = 4, 5 * time.Minute
 
-// probes finds out whether a remainder without a size is that of one path only. No header can show that, so the first
+// probes finds out whether a remaining count without a limit is that of one path only. No header can show that, so the first
 // request for another path is sent although the bucket is empty. The zero value is ready to use, and safe for
 // concurrent use.
 type probes struct {
@@ -32,7 +32,7 @@ func (p *probes) try(r *http.Request) bool {
 	if time.Since(p.since) > probeInterval {
 		p.tried, p.since = nil, time.Now()
 	}
-	if len(p.tried) >= mostProbes || slices.Contains(p.tried, path) {
+	if len(p.tried) >= maxProbes || slices.Contains(p.tried, path) {
 		return false
 	}
 	p.tried = append(p.tried, path)
@@ -57,7 +57,7 @@ func (p *probes) note(r *http.Request, a answer) {
 		return
 	}
 	p.tried = slices.DeleteFunc(p.tried, isPath)
-	if len(p.free) == mostProbes {
+	if len(p.free) == maxProbes {
 		p.free = p.free[1:]
 	}
 	p.free = append(p.free, path)

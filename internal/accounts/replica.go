@@ -9,14 +9,14 @@ import (
 )
 
 const (
-	// patience is how long a request waits for Redis before its process decides alone.
-	patience = 200 * time.Millisecond
+	// takeTimeout is how long a request waits for Redis before its process decides alone.
+	takeTimeout = 200 * time.Millisecond
 	// slowTake is the round trip above which a line must not advance by only one request for each.
 	slowTake = 5 * time.Millisecond
 	// opTimeout bounds a request to Redis.
 	opTimeout = 2 * time.Second
-	// writeEvery is the shortest interval at which a process writes corrections to one account.
-	writeEvery = 20 * time.Millisecond
+	// minWriteInterval is the shortest interval at which a process writes corrections to one account.
+	minWriteInterval = 20 * time.Millisecond
 )
 
 // replica is a process's view of the state of one account. Redis decides while it can. Otherwise the replica decides
@@ -26,13 +26,13 @@ type replica struct {
 	key      key
 	isSlow   atomic.Bool // the last take has needed over slowTake
 
-	mu        sync.Mutex
-	own       snapshot     // the last that Redis has returned, with all that the process has learned since
-	shared    snapshot     // the last that Redis has returned
-	unwritten []correction // own has them, and Redis does not
-	isAlone   bool         // own has changes that only a merge brings into Redis
-	isWriting bool
-	lostAt    time.Time // when it last found that Redis had begun a new state
+	mu         sync.Mutex
+	own        snapshot     // the last that Redis has returned, with all that the process has learned since
+	shared     snapshot     // the last that Redis has returned
+	unwritten  []correction // own has them, and Redis does not
+	needsMerge bool         // own has changes that only a merge brings into Redis
+	isWriting  bool
+	lostAt     time.Time // when it last found that Redis had begun a new state
 }
 
 func newReplica(r *Registry, k key) *replica {
@@ -47,11 +47,11 @@ func (r *replica) current() state {
 	return r.own.current()
 }
 
-// hasGap reports whether requests start one by one, as far as this process knows.
-func (r *replica) hasGap() bool {
+// hasInterval reports whether requests start one by one, as far as this process knows.
+func (r *replica) hasInterval() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.own.state.Gap > 0
+	return r.own.state.IntervalSeconds > 0
 }
 
 // take is state.take, and also returns the state after it.
@@ -59,7 +59,7 @@ func (r *replica) take(h head) (isGranted bool, after state) {
 	if s, isPaused := r.unwrittenPause(); isPaused {
 		return false, s
 	}
-	if r.asksRedis() {
+	if r.usesRedis() {
 		if isGranted, reply, ok := r.takeInRedis(h); ok {
 			r.mu.Lock()
 			defer r.mu.Unlock()
@@ -72,7 +72,7 @@ func (r *replica) take(h head) (isGranted bool, after state) {
 	defer r.mu.Unlock()
 	r.change(func(s *state) { isGranted = s.take(r.registry.process, h) })
 	if isGranted || r.registry.isFailing.Load() {
-		r.isAlone = true
+		r.needsMerge = true
 		r.startWriting()
 	}
 	return isGranted, r.own.state
@@ -89,14 +89,14 @@ func (r *replica) unwrittenPause() (_ state, isPaused bool) {
 	return s, s.Pause > 0
 }
 
-// asksRedis reports whether Redis responds, and has what the process has learned without it.
-func (r *replica) asksRedis() bool {
+// usesRedis reports whether Redis responds, and has what the process has learned without it.
+func (r *replica) usesRedis() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return !r.registry.isFailing.Load() && !r.isAlone
+	return !r.registry.isFailing.Load() && !r.needsMerge
 }
 
-// takeInRedis gives up after patience. The request to Redis continues, because canceling it would close its
+// takeInRedis gives up after takeTimeout. The request to Redis continues, because canceling it would close its
 // connection, and not every client honors a context.
 func (r *replica) takeInRedis(h head) (isGranted bool, _ snapshot, ok bool) {
 	type result struct {
@@ -119,7 +119,7 @@ func (r *replica) takeInRedis(h head) (isGranted bool, _ snapshot, ok bool) {
 		r.registry.note(res.err)
 		r.isSlow.Store(time.Since(began) > slowTake)
 		return res.isGranted, res.reply, res.err == nil
-	case <-time.After(patience):
+	case <-time.After(takeTimeout):
 		r.registry.isFailing.Store(true)
 		return false, snapshot{}, false
 	}
@@ -149,13 +149,13 @@ func (r *replica) write() {
 		r.registry.note(err)
 		mayContinue := true
 		if err == nil {
-			r.registry.sleep(writeEvery)
+			r.registry.sleep(minWriteInterval)
 		} else {
 			mayContinue = r.registry.awaitRetry()
 		}
 
 		r.mu.Lock()
-		hasMore := r.isAlone || len(r.unwritten) > 0
+		hasMore := r.needsMerge || len(r.unwritten) > 0
 		isWriting = mayContinue && hasMore && time.Since(r.own.at) < idleTTL
 		r.isWriting = isWriting
 		r.mu.Unlock()
@@ -169,7 +169,7 @@ func (r *replica) writeOnce() error {
 	for {
 		r.mu.Lock()
 		next := r.shared.current()
-		merges, count := r.isAlone, len(r.unwritten)
+		merges, count := r.needsMerge, len(r.unwritten)
 		if merges {
 			next.merge(r.own.current())
 		} else {
@@ -182,10 +182,10 @@ func (r *replica) writeOnce() error {
 		r.mu.Lock()
 		switch {
 		case err != nil:
-			r.isAlone, r.unwritten = true, nil
+			r.needsMerge, r.unwritten = true, nil
 		case isSwapped && merges:
 			own := r.own.current() // it may have granted more meanwhile
-			r.isAlone = false
+			r.needsMerge = false
 			r.unwritten = slices.Delete(r.unwritten, 0, count)
 			r.adopt(reply)
 			r.change(func(s *state) { s.merge(own) })
@@ -223,7 +223,7 @@ func (r *replica) adopt(reply snapshot) {
 		r.lostAt = reply.at
 	}
 	r.shared = reply
-	if r.isAlone {
+	if r.needsMerge {
 		return
 	}
 	r.own = reply

@@ -20,12 +20,12 @@ type key struct {
 	host, model, limit string
 }
 
-// shownOfID is how many characters of its id the name of an account has.
-const shownOfID = 6
+// shownIDLength is how many characters of its id the name of an account has.
+const shownIDLength = 6
 
 // String returns the name that people see, such as "api.anthropic.com claude-x 3fa9c1".
 func (k key) String() string {
-	return strings.Join(strings.Fields(k.host+" "+k.model+" "+k.limit+" "+excerpt.Of(k.id, shownOfID)), " ")
+	return strings.Join(strings.Fields(k.host+" "+k.model+" "+k.limit+" "+excerpt.Of(k.id, shownIDLength)), " ")
 }
 
 // of returns the key for one of several limits. For "", that is k.
@@ -43,7 +43,7 @@ func shownName(name string) string {
 	if plainName.MatchString(name) {
 		return name
 	}
-	return hash(name)[:shownOfID]
+	return hash(name)[:shownIDLength]
 }
 
 // stateFormat is a part of each id. Raise it when a release changes the fields of a state. A swap erases those that
@@ -103,8 +103,8 @@ func bodyOf(r *http.Request) body {
 	return b
 }
 
-// longestName bounds the names that come from requests and responses.
-const longestName = 80
+// maxNameBytes bounds the names that come from requests and responses.
+const maxNameBytes = 80
 
 // printable returns a name that is short, and safe on one line of a terminal.
 func printable(name string) string {
@@ -113,5 +113,5 @@ func printable(name string) string {
 			return '_'
 		}
 		return c
-	}, name), longestName)
+	}, name), maxNameBytes)
 }

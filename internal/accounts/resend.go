@@ -31,12 +31,12 @@ func isIdempotent(r *http.Request) bool {
 	return r.Header.Get("Idempotency-Key") != "" || r.Header.Get("X-Idempotency-Key") != ""
 }
 
-// longestBuffered bounds the body of a request that is held in memory.
-const longestBuffered = 1 << 20
+// maxBufferedBytes bounds the body of a request that is held in memory.
+const maxBufferedBytes = 1 << 20
 
 // buffered returns a request that has a GetBody, if its body is known to be small. The AWS SDK sets none.
 func buffered(r *http.Request) (*http.Request, error) {
-	if canRewind(r) || r.ContentLength <= 0 || r.ContentLength > longestBuffered {
+	if canRewind(r) || r.ContentLength <= 0 || r.ContentLength > maxBufferedBytes {
 		return r, nil
 	}
 	stop := context.AfterFunc(r.Context(), func() { closeBody(r) }) // a pipe may block

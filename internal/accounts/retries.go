@@ -8,9 +8,9 @@ import (
 // retries counts the requests of a process that wait out of line, for operators. The zero value is ready to use, and
 // safe for concurrent use.
 type retries struct {
-	mu      sync.Mutex
-	returns map[*ticket]time.Time
-	toldAt  time.Time
+	mu       sync.Mutex
+	returns  map[*ticket]time.Time
+	sharedAt time.Time
 }
 
 // retrying is such a count in a state.
@@ -20,8 +20,8 @@ type retrying struct {
 	At      float64 `json:"at"`      // on the state's clock
 }
 
-// retryingTTL is the seconds for which a count is valid. It is renewed at least every second report.
-const retryingTTL = 3.0
+// retryingTTLSeconds is the seconds for which a count is valid. It is renewed at least every second report.
+const retryingTTLSeconds = 3.0
 
 // note adds a request until it returns to the line. The result is zero unless it is time to share the count.
 func (r *retries) note(t *ticket, returnsAt time.Time) (all retrying) {
@@ -32,10 +32,10 @@ func (r *retries) note(t *ticket, returnsAt time.Time) (all retrying) {
 	}
 	r.returns[t] = returnsAt
 	now := time.Now()
-	if now.Sub(r.toldAt) < reportAfter {
+	if now.Sub(r.sharedAt) < reportAfter {
 		return all
 	}
-	r.toldAt = now
+	r.sharedAt = now
 	for _, at := range r.returns {
 		if at.After(now) {
 			all.Count++

@@ -10,10 +10,10 @@ import (
 const (
 	// maxRoutes bounds the memory of one account, to about 100 KB. When it is full, it starts again.
 	maxRoutes = 1000
-	// deepestRoute is the number of a path's segments that count.
-	deepestRoute = 12
-	// unanimous is the number of paths below a prefix that have to agree, before new ones are assumed to agree too.
-	unanimous = 3
+	// maxRouteSegments is the number of a path's segments that count.
+	maxRouteSegments = 12
+	// minAgreeingPaths is the number of paths below a prefix that have to agree, before new ones are assumed to agree too.
+	minAgreeingPaths = 3
 )
 
 // routes remembers which paths have led to which of a credential's limits, as far as responses name those. It keeps
@@ -37,7 +37,7 @@ func prefixesOf(r *http.Request) (all []uint64) {
 	segments := strings.Split(strings.Trim(r.URL.Path, "/"), "/")
 	var h maphash.Hash
 	h.SetSeed(routeSeed)
-	for _, segment := range append(segments[:min(len(segments), deepestRoute)], "\x00"+r.Method) {
+	for _, segment := range append(segments[:min(len(segments), maxRouteSegments)], "\x00"+r.Method) {
 		_, _ = h.WriteString(segment + "/")
 		all = append(all, h.Sum64())
 	}
@@ -57,7 +57,7 @@ func (r *routes) limitOf(request *http.Request) (limit string) {
 		if !found {
 			break
 		}
-		if isWhole := i == len(all)-1; isWhole || (p.children >= unanimous && !p.isMixed) {
+		if isWhole := i == len(all)-1; isWhole || (p.children >= minAgreeingPaths && !p.isMixed) {
 			limit = p.limit
 		}
 	}

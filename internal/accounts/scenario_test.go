@@ -45,12 +45,12 @@ type quota struct {
 const noQuota, bucketQuota, windowQuota, concurrencyQuota = "none", "bucket", "window", "concurrency"
 
 type trouble struct {
-	strays         float64 // the share of requests that fail at random
-	strayStatuses  []int
-	outage         period
-	outageStatuses []int
-	slowRedis      period
-	redisDelay     float64 // the longest
+	sporadic         float64 // the share of requests that fail at random
+	sporadicStatuses []int
+	outage           period
+	outageStatuses   []int
+	slowRedis        period
+	redisDelay       float64 // the longest
 }
 
 // networkError stands among statuses.
@@ -133,7 +133,7 @@ func (d dice) quota(t traffic, busy float64) quota {
 func (d dice) trouble(t traffic, busy float64) (tr trouble) {
 	statuses := [][]int{{429}, {503}, {529}, {503, 503, 503, 502}, {503, 529, 500, 504, networkError}}
 	if d.oneIn(3) {
-		tr.strays, tr.strayStatuses = float64(1+d.IntN(16))/20, oneOf(d, statuses...)
+		tr.sporadic, tr.sporadicStatuses = float64(1+d.IntN(16))/20, oneOf(d, statuses...)
 	}
 	if d.oneIn(3) {
 		tr.outage, tr.outageStatuses = d.during(t, d.between(2, busy/3)), oneOf(d, statuses...)

@@ -20,14 +20,14 @@ import (
 // simulation has callers that never run out of work, on two workers, and an API that may report nothing. It runs in
 // virtual time. The seed decides the API's errors and latencies, and the backoffs have jitter of their own.
 type simulation struct {
-	lasts             time.Duration
-	callers, hopeless int     // the requests of the second kind are always rejected
-	latency           float64 // seconds, of an accepted request
-	errors            float64 // the share of requests that are rejected at random
-	runs              int     // each with other errors; their mean counts, where chance decides much; 0 means one
-	outage            time.Duration
-	retryAfter        float64        // seconds, named with each rejection that the limiter does not explain
-	limiter           func() limiter // nil: there is no limit
+	lasts                   time.Duration
+	callers, alwaysRejected int     // the requests of the second kind are always rejected
+	latency                 float64 // seconds, of an accepted request
+	errors                  float64 // the share of requests that are rejected at random
+	runs                    int     // each with other errors; their mean counts, where chance decides much; 0 means one
+	outage                  time.Duration
+	retryAfter              float64        // seconds, named with each rejection that the limiter does not explain
+	limiter                 func() limiter // nil: there is no limit
 
 	// allowance is the most requests that can succeed; without it, that is what retries without the transport achieve.
 	allowance      float64
@@ -161,20 +161,20 @@ const second, minutes = time.Second, time.Minute
 // Promise: Stray errors and requests that are always rejected do not slow down other requests
 func TestRejections_that_are_not_the_accounts_slow_nobody_else(t *testing.T) {
 	simulate(t, map[string]simulation{
-		"no errors":           {lasts: minutes, callers: 20, latency: 2, used: 0.95},
-		"10 % errors":         {lasts: 5 * minutes, callers: 20, latency: 2, errors: 0.1, used: 0.95, rejected: 0.15},
-		"30 % errors":         {lasts: 5 * minutes, callers: 20, latency: 2, errors: 0.3, used: 0.85, rejected: 0.35},
-		"50 % errors":         {lasts: 5 * minutes, callers: 20, latency: 2, errors: 0.5, runs: 3, used: 0.6, rejected: 0.55},
-		"80 % errors":         {lasts: 5 * minutes, callers: 20, latency: 2, errors: 0.8, runs: 3, used: 0.2, rejected: 0.85},
-		"a fast API":          {lasts: 20 * second, callers: 20, latency: 0.1, errors: 0.1, used: 0.9, rejected: 0.15},
-		"calls of 30 s":       {lasts: 15 * minutes, callers: 20, latency: 30, errors: 0.1, used: 0.93, rejected: 0.15},
-		"Retry-After 1":       {lasts: 5 * minutes, callers: 20, latency: 2, errors: 0.1, retryAfter: 1, used: 0.95, rejected: 0.15},
-		"Retry-After 5":       {lasts: 5 * minutes, callers: 20, latency: 2, errors: 0.1, retryAfter: 5, used: 0.9, rejected: 0.15},
-		"Retry-After 5, fast": {lasts: minutes, callers: 30, latency: 0.1, errors: 0.1, retryAfter: 5, used: 0.8, rejected: 0.15},
-		"1 hopeless call":     {lasts: 5 * minutes, callers: 20, latency: 2, hopeless: 1, used: 0.95, rejected: 0.05},
-		"5 hopeless calls":    {lasts: 5 * minutes, callers: 20, latency: 2, hopeless: 5, used: 0.95, rejected: 0.1},
-		"with Retry-After 5":  {lasts: 5 * minutes, callers: 20, latency: 2, hopeless: 5, retryAfter: 5, used: 0.95, rejected: 0.1},
-		"beside 2 sound ones": {lasts: 5 * minutes, callers: 2, latency: 2, hopeless: 5, runs: 12, used: 0.7, rejected: 0.55},
+		"no errors":                      {lasts: minutes, callers: 20, latency: 2, used: 0.95},
+		"10 % errors":                    {lasts: 5 * minutes, callers: 20, latency: 2, errors: 0.1, used: 0.95, rejected: 0.15},
+		"30 % errors":                    {lasts: 5 * minutes, callers: 20, latency: 2, errors: 0.3, used: 0.85, rejected: 0.35},
+		"50 % errors":                    {lasts: 5 * minutes, callers: 20, latency: 2, errors: 0.5, runs: 3, used: 0.6, rejected: 0.55},
+		"80 % errors":                    {lasts: 5 * minutes, callers: 20, latency: 2, errors: 0.8, runs: 3, used: 0.2, rejected: 0.85},
+		"a fast API":                     {lasts: 20 * second, callers: 20, latency: 0.1, errors: 0.1, used: 0.9, rejected: 0.15},
+		"calls of 30 s":                  {lasts: 15 * minutes, callers: 20, latency: 30, errors: 0.1, used: 0.93, rejected: 0.15},
+		"Retry-After 1":                  {lasts: 5 * minutes, callers: 20, latency: 2, errors: 0.1, retryAfter: 1, used: 0.95, rejected: 0.15},
+		"Retry-After 5":                  {lasts: 5 * minutes, callers: 20, latency: 2, errors: 0.1, retryAfter: 5, used: 0.9, rejected: 0.15},
+		"Retry-After 5, fast":            {lasts: minutes, callers: 30, latency: 0.1, errors: 0.1, retryAfter: 5, used: 0.8, rejected: 0.15},
+		"1 call that is always rejected": {lasts: 5 * minutes, callers: 20, latency: 2, alwaysRejected: 1, used: 0.95, rejected: 0.05},
+		"5 such calls":                   {lasts: 5 * minutes, callers: 20, latency: 2, alwaysRejected: 5, used: 0.95, rejected: 0.1},
+		"with Retry-After 5":             {lasts: 5 * minutes, callers: 20, latency: 2, alwaysRejected: 5, retryAfter: 5, used: 0.95, rejected: 0.1},
+		"beside 2 other callers":         {lasts: 5 * minutes, callers: 2, latency: 2, alwaysRejected: 5, runs: 12, used: 0.7, rejected: 0.55},
 	})
 }
 
@@ -201,8 +201,8 @@ func TestLimits_without_headers_are_found_by_rejections(t *testing.T) {
 		"10 a second, for 20 s, with Retry-After": {
 			lasts: 20 * second, callers: 40, latency: 0.05, limiter: tokenBucket(10, 10, true), runs: 4, allowance: 210, used: 0.8, rejected: 0.35,
 		},
-		"10 a second, with a hopeless call": {
-			lasts: long, callers: 100, latency: 0.5, hopeless: 1, limiter: tokenBucket(10, 10, false), allowance: 1210, used: 0.9, rejected: 0.35,
+		"10 a second, with a call that is always rejected": {
+			lasts: long, callers: 100, latency: 0.5, alwaysRejected: 1, limiter: tokenBucket(10, 10, false), allowance: 1210, used: 0.9, rejected: 0.35,
 		},
 		"300 a second": {
 			lasts: 20 * second, callers: 300, latency: 0.1, limiter: tokenBucket(300, 30, false), allowance: 6030, used: 0.8, rejected: 0.35,
@@ -316,10 +316,10 @@ func (s simulation) run(t *testing.T, number uint64, hasTransport bool) tally {
 	defer cancel()
 
 	var callers sync.WaitGroup
-	for i := range s.callers + s.hopeless {
-		path := "/sound"
+	for i := range s.callers + s.alwaysRejected {
+		path := "/other"
 		if i >= s.callers {
-			path = "/hopeless"
+			path = "/rejected"
 		}
 		callers.Go(func() {
 			pass(time.Duration(i*37%100) * time.Millisecond)
@@ -339,7 +339,7 @@ func (api *simulatedAPI) call(ctx context.Context, transport http.RoundTripper, 
 		_ = response.Body.Close()
 	}
 	isOver := time.Since(api.start) >= api.lasts // the first call's MaxWait can end at the same instant as ctx
-	if path == "/sound" && !isOver && (err != nil || response.StatusCode != http.StatusOK) {
+	if path == "/other" && !isOver && (err != nil || response.StatusCode != http.StatusOK) {
 		api.mu.Lock()
 		api.count.failed++
 		api.mu.Unlock()
@@ -366,7 +366,7 @@ func (api *simulatedAPI) decide(r *http.Request, h http.Header) (_ time.Duration
 	case now >= api.lasts:
 		return 0, true
 	case api.limits != nil && !api.limits(now.Seconds(), latency, h):
-	case isDown, strings.HasSuffix(r.URL.Path, "hopeless"), api.random.Float64() < api.errors:
+	case isDown, strings.HasSuffix(r.URL.Path, "rejected"), api.random.Float64() < api.errors:
 		if api.retryAfter > 0 {
 			h.Set("Retry-After", fmt.Sprint(api.retryAfter))
 		}

@@ -18,14 +18,15 @@ const (
 	// reserveShare of each bucket stays free for errors of the estimates, and for other programs that use the key.
 	// Urgent requests may use half of it.
 	reserveShare = 0.1
-	// lowestUrgent is the last priority that counts as urgent.
-	lowestUrgent = 2
-	// leeway is how late a request may be without delaying the next. Timers are too coarse for a fast pace.
-	leeway = 0.02
-	// lineTTL is how long the line of a process counts after it has last asked.
-	lineTTL = 1.0
-	// setback is subtracted from the age of a request that has moved back. It is longer than any wait.
-	setback = 1e7
+	// maxUrgentPriority is the last priority that counts as urgent.
+	maxUrgentPriority = 2
+	// timerSlackSeconds is how late a request may be without delaying the next. Timers are too coarse for a fast pace.
+	timerSlackSeconds = 0.02
+	// lineTTLSeconds is how long the line of a process counts after it has last polled.
+	lineTTLSeconds = 1.0
+	// latePenaltySeconds is subtracted from the age of a request that is close to its deadline (deadline.go). It is
+	// longer than any wait, so that such a request sorts behind all others of its priority.
+	latePenaltySeconds = 1e7
 )
 
 // state is the copy of one account's limits. It is stored as JSON.
@@ -40,9 +41,9 @@ type state struct {
 	Buckets map[string]bucket `json:"buckets,omitempty"` // by a name for people, such as "input tokens"
 	Taken   cost              `json:"taken"`             // by all requests so far
 
-	Pause float64 `json:"pause"` // the time until it ends
-	Gap   float64 `json:"gap"`   // the least time between two requests
-	Next  float64 `json:"next"`  // what is left of the present gap; down to -leeway
+	Pause           float64 `json:"pause"` // the time until it ends
+	IntervalSeconds float64 `json:"gap"`   // the least time between two requests
+	Next            float64 `json:"next"`  // what is left of the current interval; down to -timerSlackSeconds
 
 	Lines map[string]head `json:"lines,omitempty"` // by the id of a process whose requests wait
 
@@ -60,12 +61,12 @@ type state struct {
 // head is the first request in the line of a process.
 type head struct {
 	Priority int     `json:"priority"` // 1 is first
-	Age      float64 `json:"age"`      // less setback if it has moved back
+	Age      float64 `json:"age"`      // less latePenaltySeconds if it has moved back
 	Cost     cost    `json:"cost"`
 	Length   int     `json:"length"` // of the line
 	TTL      float64 `json:"ttl"`
-	// IsSuccessor means that it need not wait for the gap; see relay.
-	IsSuccessor bool `json:"is_successor,omitempty"`
+	// IsReplacement means that it need not wait for the interval; see replacements.
+	IsReplacement bool `json:"is_successor,omitempty"`
 }
 
 func (h head) precedes(other head) bool {
@@ -78,13 +79,13 @@ func (h head) precedes(other head) bool {
 // waited returns the real age.
 func (h head) waited() float64 {
 	if h.Age < 0 {
-		return h.Age + setback
+		return h.Age + latePenaltySeconds
 	}
 	return h.Age
 }
 
 func newState(k key) state {
-	return state{Host: k.host, Model: k.model, Limit: k.limit, Gap: pace.StartIntervalSeconds}
+	return state{Host: k.host, Model: k.model, Limit: k.limit, IntervalSeconds: pace.StartIntervalSeconds}
 }
 
 // newStoredState returns the state that a store begins with.
@@ -106,10 +107,10 @@ func (s *state) advance(d time.Duration) {
 	passed := max(d.Seconds(), 0)
 	s.Clock += passed
 	s.Pause = max(s.Pause-passed, 0)
-	s.Next = max(s.Next-passed, -leeway)
+	s.Next = max(s.Next-passed, -timerSlackSeconds)
 	for name, b := range s.Buckets {
 		b.Left = min(b.Left+b.Rate*passed, b.Size)
-		b.Valid = max(b.Valid-passed, 0)
+		b.TTLSeconds = max(b.TTLSeconds-passed, 0)
 		s.Buckets[name] = b
 	}
 	for process, h := range s.Lines {
@@ -122,9 +123,9 @@ func (s *state) advance(d time.Duration) {
 	}
 }
 
-// plausible returns the cost to charge for an estimate. One that exceeds a whole bucket is wrong, as for a cached
+// chargeFor returns the cost to charge for an estimate. One that exceeds a whole bucket is wrong, as for a cached
 // prompt, or else the provider will say so. Waiting helps in neither case.
-func (s *state) plausible(estimate cost) cost {
+func (s *state) chargeFor(estimate cost) cost {
 	charged := estimate
 	for _, b := range s.Buckets {
 		if estimate[b.Unit] > b.Size {
@@ -139,7 +140,7 @@ func (s *state) plausible(estimate cost) cost {
 func (s *state) ahead(process string, h head) (sum cost) {
 	for other, first := range s.Lines {
 		if other != process && first.precedes(h) {
-			sum = sum.plus(s.plausible(first.Cost), 1)
+			sum = sum.plus(s.chargeFor(first.Cost), 1)
 		}
 	}
 	return sum
@@ -147,14 +148,14 @@ func (s *state) ahead(process string, h head) (sum cost) {
 
 // delay returns how long a request has to wait if others with the cost ahead go first, and the cause for people.
 func (s *state) delay(h head, ahead cost) (seconds float64, cause string) {
-	if !h.IsSuccessor || s.Gap == 0 {
-		seconds = max(s.Next+ahead[requests]*s.Gap, 0)
+	if !h.IsReplacement || s.IntervalSeconds == 0 {
+		seconds = max(s.Next+ahead[requests]*s.IntervalSeconds, 0)
 	}
 	cause = "requests start one by one"
 	if s.Pause > 0 {
-		seconds = max(seconds, s.Pause+ahead[requests]*s.Gap)
+		seconds = max(seconds, s.Pause+ahead[requests]*s.IntervalSeconds)
 	}
-	own := s.plausible(h.Cost)
+	own := s.chargeFor(h.Cost)
 	for name, b := range s.Buckets {
 		refill := b.delay(h.Priority, own, ahead)
 		if refill > seconds || (refill == seconds && refill > 0 && name < cause) {
@@ -177,9 +178,9 @@ func (s *state) lackOfCredit() string {
 
 // usedUp returns the seconds until the reset of the windows that have no room for a request, or 0.
 func (s *state) usedUp(estimate cost) (seconds float64) {
-	own := s.plausible(estimate)
+	own := s.chargeFor(estimate)
 	for _, b := range s.Buckets {
-		if b.Kind == window && b.IsClosed && b.Valid > 0 && own[b.Unit] > b.Left {
+		if b.Kind == window && b.IsClosed && b.TTLSeconds > 0 && own[b.Unit] > b.Left {
 			seconds = max(seconds, b.ResetAt-s.Clock)
 		}
 	}
@@ -196,9 +197,9 @@ func (s *state) take(process string, h head) (isGranted bool) {
 		return false
 	}
 	delete(s.Lines, process)
-	own := s.plausible(h.Cost)
+	own := s.chargeFor(h.Cost)
 	s.Taken = s.Taken.plus(own, 1)
-	s.Next = min(s.Next+s.Gap, pace.MaxIntervalsAhead*s.Gap)
+	s.Next = min(s.Next+s.IntervalSeconds, pace.MaxIntervalsAhead*s.IntervalSeconds)
 	for name, b := range s.Buckets {
 		if b.missing(h.Priority, own, cost{}) > 0 { // it is no longer valid, but may still be right
 			s.Next = max(s.Next, pace.StartIntervalSeconds)
@@ -224,24 +225,24 @@ func (s *state) merge(own state) {
 		s.Pace.BeginPause(s.latest(), s.Pause)
 		s.Pace.PausesInARow = own.Pace.PausesInARow
 	}
-	s.setGap()
+	s.setInterval()
 }
 
-// latest returns the number of the last request, and the present time.
+// latest returns the number of the last request, and the current time.
 func (s *state) latest() pace.Request { return pace.Request{Number: s.Taken[requests], At: s.Clock} }
 
-// setGap follows a change of the pace.
-func (s *state) setGap() {
-	s.Gap = s.Pace.Interval(s.Taken[requests])
-	s.Next = min(s.Next, pace.MaxIntervalsAhead*s.Gap)
+// setInterval follows a change of the pace.
+func (s *state) setInterval() {
+	s.IntervalSeconds = s.Pace.Interval(s.Taken[requests])
+	s.Next = min(s.Next, pace.MaxIntervalsAhead*s.IntervalSeconds)
 }
 
 // isOutdated reports whether catchUp would let requests start sooner.
 func (s *state) isOutdated() bool {
 	p := s.Pace
 	p.Advance(s.latest().Previous(), s.latest())
-	hasShorterGap := p.Interval(s.Taken[requests]) < 0.99*s.Gap // Redis rounds it
-	return hasShorterGap || s.hasBucket(func(b bucket) bool { return b.isOverdue(s.Clock) })
+	hasShorterInterval := p.Interval(s.Taken[requests]) < 0.99*s.IntervalSeconds // Redis rounds it
+	return hasShorterInterval || s.hasBucket(func(b bucket) bool { return b.isOverdue(s.Clock) })
 }
 
 // catchUp learns what needs no response: that time has passed, and that requests in flight were not rejected.
@@ -285,7 +286,7 @@ func (s *state) waiting() (n int) {
 func (s *state) validRetrying() map[string]retrying {
 	valid := make(map[string]retrying)
 	for process, r := range s.Retrying {
-		if s.Clock-r.At < retryingTTL {
+		if s.Clock-r.At < retryingTTLSeconds {
 			valid[process] = r
 		}
 	}

@@ -63,7 +63,7 @@ func drawHead(t *rapid.T) head {
 	return head{
 		Priority: rapid.IntRange(1, 4).Draw(t, "priority"), Age: float64(rapid.IntRange(0, 3).Draw(t, "age")) * 100,
 		Cost: cost{requests: 1, input: tokens, inputAndOutput: tokens + 100}, Length: 1, TTL: rapid.SampledFrom([]float64{1, 100}).Draw(t, "ttl"),
-		IsSuccessor: rapid.Bool().Draw(t, "successor"),
+		IsReplacement: rapid.Bool().Draw(t, "successor"),
 	}
 }
 
@@ -71,13 +71,13 @@ func drawState(t *rapid.T) state {
 	seconds := rapid.SampledFrom([]float64{0, 0, 0, 0.1, 50})
 	s := newState(anyKey)
 	s.Version, s.Taken = rapid.IntRange(0, 1).Draw(t, "version"), drawHead(t).Cost
-	s.Pause, s.Gap, s.Next = seconds.Draw(t, "pause"), seconds.Draw(t, "gap"), seconds.Draw(t, "next")
+	s.Pause, s.IntervalSeconds, s.Next = seconds.Draw(t, "pause"), seconds.Draw(t, "gap"), seconds.Draw(t, "next")
 	s.Clock, s.Pace.Outcomes = seconds.Draw(t, "clock"), "..x"
 	for i := range rapid.IntRange(0, 3).Draw(t, "buckets") {
 		size := rapid.SampledFrom([]float64{2, 1000, 5000}).Draw(t, "size")
 		s.setBucket(fmt.Sprint("bucket ", i), bucket{
 			Unit: limitheader.Unit(rapid.IntRange(0, 3).Draw(t, "unit")), Limit: size, Size: size, Rate: rapid.SampledFrom([]float64{0, 0.01, 20}).Draw(t, "rate"),
-			Left: size * float64(rapid.IntRange(0, 20).Draw(t, "left")) / 20, Valid: rapid.SampledFrom([]float64{0, 300}).Draw(t, "valid"),
+			Left: size * float64(rapid.IntRange(0, 20).Draw(t, "left")) / 20, TTLSeconds: rapid.SampledFrom([]float64{0, 300}).Draw(t, "valid"),
 		})
 	}
 	s.Lines = rapid.MapOfN(rapid.SampledFrom([]string{"own", "a", "b"}), rapid.Custom(drawHead), 0, 3).Draw(t, "lines")

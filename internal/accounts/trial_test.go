@@ -131,8 +131,8 @@ func (tr *trial) decide(luck dice, h http.Header) (code int, latency float64) {
 	case !tr.admits(h):
 		tr.score.overLimit++
 		return tr.quota.status, 0
-	case luck.Float64() < tr.trouble.strays:
-		return oneOf(luck, tr.trouble.strayStatuses...), 0
+	case luck.Float64() < tr.trouble.sporadic:
+		return oneOf(luck, tr.trouble.sporadicStatuses...), 0
 	}
 	latency = tr.traffic.latency * (0.5 + luck.Float64())
 	if tr.quota.kind == concurrencyQuota {

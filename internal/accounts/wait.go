@@ -15,8 +15,8 @@ import (
 // reportAfter is the wait after which a request reports why it waits, and how often it does.
 const reportAfter = time.Second
 
-// longAside is the time out of line from which a request watches for an operator who resumes its account.
-const longAside = 5 * time.Second
+// longBackoff is the time out of line from which a request watches for an operator who resumes its account.
+const longBackoff = 5 * time.Second
 
 // wait is the waiting of one request, over all the times that it is sent.
 type wait struct {
@@ -47,15 +47,15 @@ func (e usedUpError) Error() string {
 		", which is beyond Transport.MaxWait; if the API has a limit for each path, keep them apart with Transport.Account"
 }
 
-// stepAside keeps the request out of line for some time.
-func (w *wait) stepAside(d time.Duration, status int) {
+// backOff keeps the request out of line for some time.
+func (w *wait) backOff(d time.Duration, status int) {
 	w.leftAt, w.status = time.Now(), status
 	w.returnsAt = w.leftAt.Add(d)
 }
 
 // isResumed reports whether an operator has ended a long wait out of line. The reply to noteRetry shows that.
 func (w *wait) isResumed(a *account) bool {
-	if time.Until(w.returnsAt) < longAside {
+	if time.Until(w.returnsAt) < longBackoff {
 		return false
 	}
 	return a.replica.wasLostSince(w.leftAt)
@@ -64,8 +64,8 @@ func (w *wait) isResumed(a *account) bool {
 // untilGranted returns when the request may be sent. It fails when the request is canceled, when the worker stops, or
 // if the request would still wait at giveUp. It returns errRerouted when isRerouted does.
 func (w *wait) untilGranted(request *http.Request, a *account, isRerouted func() bool) (grant, error) {
-	if !w.isAside() {
-		if g, askIn, err := w.ask(request, a); askIn == 0 {
+	if !w.isBackingOff() {
+		if g, pollIn, err := w.poll(request, a); pollIn == 0 {
 			return g, err
 		}
 	}
@@ -74,16 +74,16 @@ func (w *wait) untilGranted(request *http.Request, a *account, isRerouted func()
 	defer a.line.leave(w.ticket)
 	defer a.retries.forget(w.ticket)
 
-	ask := time.NewTimer(0) // those before it may have left meanwhile
+	poll := time.NewTimer(0) // those before it may have left meanwhile
 	report := time.Tick(reportAfter)
 	limit := time.After(time.Until(w.giveUp))
 	for {
 		select {
-		case <-ask.C:
+		case <-poll.C:
 		case <-w.ticket.wake:
 		case <-report:
 			visible.report(w.forecast(a))
-			if w.isAside() {
+			if w.isBackingOff() {
 				a.noteRetry(w.ticket, w.returnsAt)
 			}
 			if w.isResumed(a) {
@@ -100,8 +100,8 @@ func (w *wait) untilGranted(request *http.Request, a *account, isRerouted func()
 		case <-request.Cancel: //nolint:staticcheck // http.Client.Timeout uses only this if the activity's deadline seems earlier
 			return grant{}, context.DeadlineExceeded
 		}
-		if aside := time.Until(w.returnsAt); aside > 0 {
-			ask.Reset(aside)
+		if remaining := time.Until(w.returnsAt); remaining > 0 {
+			poll.Reset(remaining)
 			continue
 		}
 		if isRerouted() {
@@ -109,12 +109,12 @@ func (w *wait) untilGranted(request *http.Request, a *account, isRerouted func()
 		}
 		checkIn := w.checkDeadline(request.Context(), a)
 		a.line.enter(w.ticket)
-		g, askIn, err := w.ask(request, a)
-		if askIn == 0 {
+		g, pollIn, err := w.poll(request, a)
+		if pollIn == 0 {
 			return g, err
 		}
 		a.line.enter(w.ticket) // it may have left, expecting a grant
-		ask.Reset(min(askIn, checkIn))
+		poll.Reset(min(pollIn, checkIn))
 	}
 }
 
@@ -124,18 +124,18 @@ func (w *wait) checkDeadline(ctx context.Context, a *account) (checkIn time.Dura
 		return never
 	}
 	if spare := timeLeft(ctx) - a.latency.margin(w.timeout); spare > 0 {
-		return max(spare, shortestPoll)
+		return max(spare, minPollInterval)
 	}
 	a.line.moveBack(w.ticket)
 	return never
 }
 
-func (w *wait) isAside() bool { return time.Now().Before(w.returnsAt) }
+func (w *wait) isBackingOff() bool { return time.Now().Before(w.returnsAt) }
 
-// ask returns a grant or an error, or else the time after which to ask again.
-func (w *wait) ask(request *http.Request, a *account) (_ grant, askIn time.Duration, _ error) {
-	g, askIn := a.ask(w.ticket)
-	if askIn == 0 {
+// poll returns a grant or an error, or else the time after which to poll again.
+func (w *wait) poll(request *http.Request, a *account) (_ grant, pollIn time.Duration, _ error) {
+	g, pollIn := a.poll(w.ticket)
+	if pollIn == 0 {
 		return g, 0, nil
 	}
 	s := a.replica.current()
@@ -145,12 +145,12 @@ func (w *wait) ask(request *http.Request, a *account) (_ grant, askIn time.Durat
 	if usedUp := durationOf(s.usedUp(w.ticket.cost)); usedUp > max(time.Until(w.giveUp), 0) {
 		return grant{}, 0, usedUpError{time.Now().Add(usedUp)}
 	}
-	return grant{}, askIn, nil
+	return grant{}, pollIn, nil
 }
 
 func (w *wait) forecast(a *account) Forecast {
 	f := a.forecast(w.ticket)
-	if s := a.replica.current(); w.isAside() && s.Pause == 0 && s.Code == "" {
+	if s := a.replica.current(); w.isBackingOff() && s.Pause == 0 && s.Code == "" {
 		f.Cause, f.Until = fmt.Sprint("retrying after a ", w.status), w.returnsAt
 	}
 	return f

@@ -158,7 +158,7 @@ func TestRoutes_take_bounded_memory(t *testing.T) {
 	for i := range 10 * maxRoutes {
 		r, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, fmt.Sprint("https://example.com/", i, strings.Repeat("/a", 100)), nil)
 		known.learn(r, "core")
-		if got := known.limitOf(r); got != "core" || len(known.prefixes) > maxRoutes+deepestRoute {
+		if got := known.limitOf(r); got != "core" || len(known.prefixes) > maxRoutes+maxRouteSegments {
 			t.Fatalf("got %q and %d prefixes", got, len(known.prefixes))
 		}
 	}
@@ -309,8 +309,8 @@ func TestRemainder_without_a_size_that_all_paths_share_is_probed_by_few(t *testi
 		for i := range 50 {
 			s.get(s.a, fmt.Sprint("/items/", i))
 		}
-		if n := rejections(); n > mostProbes {
-			t.Errorf("got %d rejections; want at most %d", n, mostProbes)
+		if n := rejections(); n > maxProbes {
+			t.Errorf("got %d rejections; want at most %d", n, maxProbes)
 		}
 	})
 }
