@@ -48,14 +48,18 @@ type All struct {
 
 // followed is a workflow id that has, or had, a subscription of its own.
 type followed struct {
-	subscription *Subscription
+	// subscription is nil once it has ended, because its reader has the status of every task.
+	subscription atomic.Pointer[Subscription]
 	since        time.Time // when the subscription began
 	wasPostponed bool
 	ended        chan struct{} // closed when forward has returned
 	at           position      // of the last event that was delivered; forward owns it until ended is closed
 }
 
-func (w *followed) isOpen() bool { return w.subscription.ctx.Err() == nil }
+func (w *followed) isOpen() bool {
+	s := w.subscription.Load()
+	return s != nil && s.ctx.Err() == nil
+}
 
 func newAll(ctx context.Context, h *Hub, settings subscribeSettings, began time.Time) *All {
 	settings.begin.since = began
@@ -144,8 +148,8 @@ func (a *All) list() error {
 	}
 	for id, w := range a.workflows {
 		isNew := began.Sub(w.since) <= a.hub.listEvery
-		if !listed[id] && !isNew {
-			w.subscription.closeIfIdle()
+		if s := w.subscription.Load(); s != nil && !listed[id] && !isNew {
+			s.closeIfIdle()
 		}
 	}
 
@@ -200,13 +204,14 @@ func (a *All) open(id string, w *followed) {
 		maps.DeleteFunc(a.workflows, func(_ string, w *followed) bool { return !w.isOpen() })
 	}
 
-	w.subscription = newSubscription(a.hub.newStream(a.ctx), a.settings)
+	w.subscription.Store(newSubscription(a.hub.newStream(a.ctx), a.settings))
 	w.since = time.Now()
 	w.ended = make(chan struct{})
 	a.workflows[id] = w
 	a.busy.Add(1)
 	a.running.Go(func() {
 		defer close(w.ended)
+		defer w.subscription.Store(nil)
 		if before != nil {
 			<-before.ended // it may still have events for the consumer
 			w.at = before.at
@@ -221,7 +226,7 @@ func (a *All) open(id string, w *followed) {
 
 // join starts the subscription to a workflow id, and waits until it has its first events or has ended.
 func (a *All) join(id string, w *followed) error {
-	s := w.subscription
+	s := w.subscription.Load()
 	// A postponed id may have outgrown its log meanwhile. Only a start at a position reports that as a gap.
 	if w.at != (position{}) || w.wasPostponed {
 		s.begin = beginning{at: atPosition, from: w.at, hadLog: w.wasPostponed}
@@ -238,7 +243,7 @@ func (a *All) join(id string, w *followed) error {
 
 // forward passes the events of a workflow id to the consumer, until its subscription ends.
 func (a *All) forward(w *followed) {
-	for ev := range w.subscription.Events() {
+	for ev := range w.subscription.Load().Events() {
 		a.busy.Add(1)
 		err := a.send(ev)
 		a.leaveBusy()

@@ -3,8 +3,10 @@ package notifier
 import (
 	"errors"
 	"fmt"
+	"runtime"
 	"testing"
 	"time"
+	"weak"
 
 	"github.com/redis/go-redis/v9"
 
@@ -267,6 +269,22 @@ func TestSubscribeAll_finds_a_workflow_that_ended_long_before_the_connection_ret
 		t.Fatal(err)
 	}
 	expect(t, receiveAll(t, all, 2), []string{"r RUNNING", "r SUCCESS"})
+}
+
+func TestSubscribeAll_frees_the_tasks_of_a_workflow_that_it_no_longer_follows(t *testing.T) {
+	t.Parallel()
+	_, all, unlist := followOne(t)
+	all.hub.mu.Lock()
+	reader := weak.Make(all.hub.readers["workflow:w"])
+	all.hub.mu.Unlock()
+	if reader.Value() == nil {
+		t.Fatal("the workflow has no reader")
+	}
+	unlist(all.ids.requestRead)
+	testinfra.Eventually(t, "the reader is freed", func() bool {
+		runtime.GC()
+		return reader.Value() == nil
+	})
 }
 
 // followOne subscribes to all workflows, of which "w" runs. unlist removes "w" from the index and waits until All has
