@@ -17,8 +17,8 @@ import (
 //
 //  1. Declare it in Event, with omitempty. Set it in package interceptors: its reporter.go builds the events of
 //     attempts, and names the other places. It then reaches subscribers, the JSON of watch and serve, and State.Event.
-//  2. A text or a time needs a line in checkFields. A pointer or a slice needs a copy in normalize
-//     (event_json.go).
+//  2. A text or a time needs a line in checkFields; a test fails without it. A pointer or a slice needs a copy in
+//     normalize (event_json.go).
 //  3. If it can change while the status stays, compare it in sameState below and in addsNothing (interceptors/reporter.go).
 //     Both drop events that seem to be repeats.
 
@@ -271,6 +271,7 @@ func (e *Event) checkFields() error {
 		checkText("activity_id", e.ActivityID),
 		checkText("activity_type", e.ActivityType),
 		checkText("task_queue", e.TaskQueue),
+		checkText("previous_status", string(e.Previous)),
 		checkText("reason", e.Reason),
 		checkText("traceparent", e.Traceparent),
 		checkText("wait.lock", wait.Lock),

@@ -1,6 +1,50 @@
 package notifier
 
-import "testing"
+import (
+	"errors"
+	"reflect"
+	"strings"
+	"testing"
+	"time"
+)
+
+// The test finds the fields by reflection, so it also covers those that are added later.
+func TestEvent_has_a_bound_for_every_text_and_time(t *testing.T) {
+	t.Parallel()
+	const maxData = 1000
+	long := `"` + strings.Repeat("x", 100_000) + `"`
+	ev := Event{WorkflowID: "w", Status: StatusRunning}
+	var tryField func(name string, field reflect.Value)
+	tryField = func(name string, field reflect.Value) {
+		defer field.Set(reflect.ValueOf(field.Interface()))
+		switch {
+		case field.Kind() == reflect.Bool, field.CanInt():
+			return
+		case field.Kind() == reflect.Pointer:
+			field.Set(reflect.New(field.Type().Elem()))
+			tryField(name, field.Elem())
+			return
+		case field.Type() == reflect.TypeFor[time.Time]():
+			field.Set(reflect.ValueOf(time.Now().AddDate(10_000, 0, 0)))
+		case field.Kind() == reflect.Struct:
+			for inner, value := range field.Fields() {
+				tryField(name+"."+inner.Name, value)
+			}
+			return
+		default:
+			field.Set(reflect.ValueOf(long).Convert(field.Type())) // panics for a type that needs a case of its own
+		}
+		isRejected := errors.Is(ev.check(maxData), ErrInvalidEvent)
+		stored := (&entry{Event: normalize(ev)}).encode()
+		if !isRejected && (stored == "" || len(stored) > len(long)) {
+			t.Errorf("%s has no bound; add it to checkFields", name)
+		}
+	}
+	tryField("Event", reflect.ValueOf(&ev).Elem())
+	if err := ev.check(maxData); err != nil {
+		t.Errorf("the event is rejected even without a long text: %v", err)
+	}
+}
 
 func TestEvent_TaskKey(t *testing.T) {
 	t.Parallel()
