@@ -38,6 +38,9 @@ func TestWorkflow_with_only_a_late_event_is_unknown(t *testing.T) {
 	if w.Reason != reasonNoLog {
 		t.Errorf("got %s %q; want %q", w.Status, w.Reason, reasonNoLog)
 	}
+	if group := w.Summary().Group(late.Time); group != GroupStuck {
+		t.Errorf("got the group %d; want GroupStuck, since nothing shows that the workflow runs", group)
+	}
 	w.Apply(final("w", "", StatusCanceled))
 	if !w.Ended() || w.Reason != "" {
 		t.Errorf("got %s %q after its end; want CANCELED", w.Status, w.Reason)

@@ -140,7 +140,8 @@ const (
 	// GroupPaused has those with a paused task.
 	GroupPaused
 	// GroupStuck has those whose code or task keeps failing, whose worker is missing, or whose task has for a minute
-	// been in an unknown state or waited for a lock, a worker or its next attempt.
+	// been in an unknown state or waited for a lock, a worker or its next attempt. It also has those that may have
+	// ended unseen, because their log was deleted.
 	GroupStuck
 	// GroupRunning has the others that have not ended.
 	GroupRunning
@@ -164,7 +165,7 @@ func (s *Summary) Group(now time.Time) Group {
 		return GroupFailed
 	case s.Ended():
 		return GroupEnded
-	case s.keepsFailing():
+	case s.keepsFailing(), s.hasLostTrack():
 		return GroupStuck
 	case state.Status == StatusPaused:
 		return GroupPaused

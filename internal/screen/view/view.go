@@ -5,6 +5,7 @@
 package view
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -74,8 +75,8 @@ func FoldErrors(sorted []*notifier.Summary) []*Fold {
 	keys := make(map[string]string) // by error, since many are equal and reason.Key is slow
 	for _, w := range sorted {
 		_, text := ErrorOf(w)
-		if WorkflowStatus(w) == Unknown { // a worker that stops leaves many
-			text = w.TaskState.Reason
+		if WorkflowStatus(w) == Unknown { // a worker that stops leaves many, and so does a full Redis
+			text = cmp.Or(w.TaskState.Reason, w.Reason)
 		}
 		if text == "" {
 			folds = append(folds, &Fold{Summary: w})
