@@ -97,10 +97,11 @@ func (d *Driver) SelectDriver(ctx converter.StorageDriverSelectContext, payload 
 	}
 
 	// Keys encrypt a payload only in Redis.
-	savesMemory := d.isNearlyFull(ctx.Context) && options.Keys == nil && !d.hasStored(payload)
+	savesMemory := d.isNearlyFull(ctx.Context) && options.Keys == nil && !d.isInRedis(ctx.Context, conn, options.Namespace+namespaceSuffix, payload)
 	if savesMemory && d.history.takeForMemory(ctx.Context, ctx.Target, size) {
 		d.warning.Do(func() {
-			d.options.Logger.Warn("Redis is nearly full, so large payloads go into history as far as they fit; see docs/memory.md", "op", "payload")
+			d.options.Logger.Warn("Redis uses 80 % of its memory or more, so new large payloads go into history as far as they fit; "+
+				"status events count toward that, so shorten Events.Retention or raise maxmemory (docs/memory.md)", "op", "payload")
 		})
 		return nil, nil
 	}

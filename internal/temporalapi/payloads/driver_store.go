@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/compozy/temporal-redis/internal/telemetry"
 	"github.com/compozy/temporal-redis/redisstate"
 )
 
@@ -98,10 +99,24 @@ func idOf(raw []byte) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// hasStored reports whether this process has stored the payload recently. Storing it again takes no memory.
-func (d *Driver) hasStored(payload *commonpb.Payload) bool {
+// isInRedis reports whether this or another process has stored the payload. Storing it again takes no memory.
+func (d *Driver) isInRedis(ctx context.Context, conn *redisstate.Conn, namespace string, payload *commonpb.Payload) bool {
 	raw, err := encode(payload)
-	return err == nil && d.storedDigest(idOf(raw)) != ""
+	if err != nil {
+		return false
+	}
+	id := idOf(raw)
+	if d.storedDigest(id) != "" {
+		return true
+	}
+	store, err := d.storeOf(ctx, namespace)
+	if err != nil {
+		return false
+	}
+	ctx, done := whileAvailable(telemetry.OfPlugin(ctx), conn)
+	defer done()
+	_, err = store.TTL(ctx, redisstate.ID(id))
+	return err == nil
 }
 
 // binary is stored as a JSON string in base64. A store would treat a plain []byte as JSON text.

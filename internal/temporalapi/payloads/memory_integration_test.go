@@ -77,6 +77,11 @@ func TestSelectDriver_with_a_Redis_that_is_nearly_full(t *testing.T) {
 			if goesIntoHistory(t, d, run, repeated) {
 				t.Error("a payload that Redis has went into history")
 			}
+			deployed := New(d.options)
+			defer deployed.Close()
+			if goesIntoHistory(t, deployed, run, repeated) {
+				t.Error("a payload that another process has stored went into history")
+			}
 			inHistory := 0
 			for i := range 12 {
 				if goesIntoHistory(t, d, run, payloadOf(200_000+i)) {
