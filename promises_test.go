@@ -56,9 +56,9 @@ var promises = []promise{
 	{"within about 30 s", "The holder of a lock or of a permit by name is canceled"},
 
 	// memory.md
-	{"give way before work", "Status events give way before work does"},
+	{"so that activities keep running", "Old events are dropped so that activities keep running"},
 	{"Packing", "Packing changes nothing"},
-	{"order of the table", "Events are given up in order"},
+	{"order shown above", "Events are dropped in order"},
 	{"never deletes", "Only the plugin's own events"},
 
 	// outages.md

@@ -1,6 +1,14 @@
--- Appends events to the log, updates the snapshot, and publishes the events, each with its id. It
--- returns the last id, the number of tasks in the snapshot, and 1 if a run starts or the TTL was
--- extended. In that case it also returns the number of fields in the details, otherwise 0.
+-- Appends events to the log, updates the snapshot, and publishes the events, each with its id.
+--
+-- KEYS: seq, epoch, log, snapshot and details of one workflow id.
+-- ARGV: 'publish' or 'spublish', and the channel;
+--       for a new log, the number before its first id, which is the time in µs, and its epoch;
+--       the log's length in entries, its retention in ms, and its TTL in ms;
+--       '1' to check the permissions first;
+--       for each event its body, run id, score ('p' for progress, '' to leave the snapshot as it is) and task key;
+--       optionally the channel of the stream, and a message for that channel.
+-- Reply: the last id; the number of tasks in the snapshot; and, if a run starts or the TTL was extended, 1 and the
+--        number of fields in the details, or else 0 and 0.
 --
 -- It stores progress only for tasks in the snapshot. No reader would see other progress, since the first status
 -- of a task deletes it.
@@ -11,12 +19,10 @@
 -- check itself fails, the real commands decide. Redis 8.8 requires the right number of arguments in that check.
 -- It extends the TTL of a key when less than the retention is left, so also when the key is new.
 local seq, epoch, log, snapshot, details = unpack(KEYS)
-local publish, channel = ARGV[1], ARGV[2] -- the command is publish or spublish
-local seed, new_epoch = ARGV[3], ARGV[4] -- for a new log; the seed is the time in µs
-local length, retention, ttl = ARGV[5], ARGV[6], ARGV[7] -- of the log, in entries and ms
+local publish, channel = ARGV[1], ARGV[2]
+local seed, new_epoch = ARGV[3], ARGV[4]
+local length, retention, ttl = ARGV[5], ARGV[6], ARGV[7]
 local check_permissions = ARGV[8]
--- Four arguments follow for each event: its body, run id, score ("p" for progress, "" to leave the snapshot as it is)
--- and task key. After them may come the channel of the stream, and a message for it.
 
 local call = redis.call
 local function id(n)

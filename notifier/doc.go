@@ -41,8 +41,7 @@
 //     events meanwhile. When it is full, it drops other events before the last status of a task. Dropped
 //     events are counted and reported to subscribers as a gap. An outage of one master of a
 //     Cluster delays only the events on that master.
-//   - Events give way before other keys do. When Redis gets full, publishers pack the logs of ended workflows,
-//     which readers do not notice. Then they delete the oldest logs, and at last keep new events in the queue.
+//   - When memory runs low, old events are dropped so that Redis keeps room for other keys; see below.
 //   - A subscription delivers events with increasing ids, none twice, and reports missing events
 //     as a gap. After GapRestarted ids may be lower than before, and events may be repeated. It
 //     recovers by itself when connections are lost, refused or hang, and when Redis returns with
@@ -59,6 +58,33 @@
 //
 // A subscription cannot detect one kind of loss: a failover loses the last events of a log, and a consumer
 // that was not subscribed at that time resumes with After. See Hub.SubscribeAll for a second kind.
+//
+// # When Redis gets full
+//
+// Publishers free memory in rounds. One process at a time runs a round on a master. It finds the logs with SCAN, so
+// appends maintain no list for it. A round takes these steps, and stops 2 % below the threshold of each:
+//
+//	from 70 %  pack the logs of ended workflows; drop the statuses of all but the two newest runs of a workflow id
+//	from 90 %  delete the logs of ended workflows, failures last; shorten the other logs; delete those logs too
+//
+// Each step takes the oldest logs first. The order is exact up to 10,000 logs on a master. Beyond that, a step takes the
+// oldest quarter of each 10,000. From 95 %, new events wait in the queue, so a round does not finish its scan first:
+// within each 10,000 keys, it takes the steps of 70 % and deletes the older half of the successes, down to 93 %.
+//
+// These rules limit a round:
+//
+//   - Below 95 %, the events of a namespace keep 2 % of the limit. With an evicting policy, they always keep 5 %.
+//   - If a Redis with noeviction would be over its limit even without the namespace's events, the round first waits 30 s.
+//   - A log is deleted no sooner than 5 s after its packing or its last event, by the publishers' clocks. If such fresh
+//     logs keep Redis above 95 %, logs that are later in the order are deleted first.
+//   - A log is not packed if it is larger than 32 MB, or so large that reading it could fill Redis.
+//
+// The next round starts when the memory has grown by 2 %, or has reached the next threshold. Otherwise the pause is 50
+// times as long as the scans took, or ten minutes if nothing is written. While new events wait, the pause is only as long
+// as the scans took.
+//
+// New events do not wait in an evicting Redis of which other keys take about 90 %. Until a round has found out whether
+// that is so, a process writes 0.5 % of the limit at most.
 //
 // # Other programs
 //

@@ -93,7 +93,7 @@ const newestForStates = 16
 
 // States returns the current state of a workflow id, as a subscription begins with it: the last
 // status of each run and task, and the last progress of tasks that run. It returns no events for an
-// unknown workflow id. The errors are those of Read.
+// unknown workflow id. From 70 % of Redis' memory on, only the two newest runs may be left. The errors are those of Read.
 func (h *Hub) States(ctx context.Context, workflowID string) ([]Event, error) {
 	return h.events(ctx, workflowID, beginning{at: atSnapshot}, extent{newest: newestForStates, snapshot: true})
 }

@@ -305,9 +305,13 @@ func orphanedProgress(v *view) (fields []string) {
 
 // surplusRuns returns the ids of all runs but the keep newest.
 func surplusRuns(v *view, keep int) []string {
+	runs := runsOldestFirst(v)
+	return runs[:max(len(runs)-keep, 0)]
+}
+
+func runsOldestFirst(v *view) []string {
 	began := newTracker(v).began
-	oldestFirst := slices.SortedFunc(maps.Keys(began), func(a, b string) int { return cmp.Compare(began[a], began[b]) })
-	return oldestFirst[:max(len(oldestFirst)-keep, 0)]
+	return slices.SortedFunc(maps.Keys(began), func(a, b string) int { return cmp.Compare(began[a], began[b]) })
 }
 
 // writeIndex writes listings, by workflow id. The sets can be on different masters of a Cluster. So a workflow

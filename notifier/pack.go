@@ -132,6 +132,21 @@ func (s *storedLog) mergePacked() {
 	}
 }
 
+// dropEarlierRuns does to a log what reclaim_prune.lua does.
+func (s *storedLog) dropEarlierRuns() {
+	runs := runsOldestFirst(&view{details: s.details})
+	if len(runs) <= keptRuns {
+		return
+	}
+	kept := append([]string{""}, newest(runs, keptRuns)...) // a task without a run id belongs to the newest run
+	maps.DeleteFunc(s.scores, func(task string, _ int64) bool {
+		return !slices.ContainsFunc(kept, func(run string) bool { return strings.HasPrefix(task, run+"/") })
+	})
+	for _, run := range runs[:max(len(runs)-knownRuns, 0)] {
+		delete(s.details, runField+run)
+	}
+}
+
 // newest returns the last n entries, or all for 0.
 func newest(bodies []string, n int) []string {
 	if n == 0 || n > len(bodies) {

@@ -1,8 +1,13 @@
--- Replaces a log and its snapshot with their packed form, unless the log has changed since it was read. Returns 1 if it
--- has done so. It deletes first, because a full Redis then lets the script write.
+-- Replaces a log and its snapshot with their packed form, unless the log has changed since it was read.
+--
+-- KEYS: seq, epoch, log, snapshot and details of one workflow id.
+-- ARGV: the last id and the number of entries that were read; the packed log; the number of runs; the field and the
+--       value of each run; the score and the key of each unfinished task.
+-- Reply: 1 if it has packed the log, and else 0.
+--
+-- The script deletes first, because a full Redis then lets it write.
 local seq, log, snapshot, details = KEYS[1], KEYS[3], KEYS[4], KEYS[5]
 local last_id, entries, packed = ARGV[1], tonumber(ARGV[2]), ARGV[3]
--- The number of runs. Field and value of each run follow, and then score and key of each unfinished task.
 local runs = tonumber(ARGV[4])
 
 if redis.call('GET', seq) ~= last_id or redis.call('LLEN', log) ~= entries or entries == 0 then

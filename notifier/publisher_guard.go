@@ -40,6 +40,7 @@ type memoryGuard struct {
 	// The constants of these names; tests lower them.
 	sampleSize  int
 	readingTime time.Duration
+	maxSpike    time.Duration
 
 	reclaimers    sync.Map // *reclaimer by *memory.Master
 	lossWarning   sync.Once
@@ -51,7 +52,7 @@ func newMemoryGuard(s sink, tel *telemetry.Telemetry) *memoryGuard {
 	if !isRedis {
 		log = new(eventLog)
 	}
-	g := &memoryGuard{log: log, tel: tel, sampleSize: sampleSize, readingTime: readingTime}
+	g := &memoryGuard{log: log, tel: tel, sampleSize: sampleSize, readingTime: readingTime, maxSpike: maxSpike}
 	g.monitor = memory.NewMonitor(log.client, tel, g.tend)
 	if !isRedis {
 		g.monitor.Stop()
@@ -135,13 +136,18 @@ func (g *memoryGuard) wrote(address string, batches []*batch) {
 }
 
 // count reports what a round has done to one log.
-func (g *memoryGuard) count(action string) {
+func (g *memoryGuard) count(action string, log logInfo) {
 	g.tel.Metrics.LogsReclaimed.WithLabelValues(action).Inc()
-	if action == telemetry.LogPacked {
+	switch {
+	case action == telemetry.LogPacked, action == telemetry.LogPruned:
 		return
+	case action == telemetry.LogDeleted && log.hasFailed():
+		g.tel.Metrics.LogsLost.WithLabelValues(telemetry.LogOfFailed).Inc()
+	case action == telemetry.LogDeleted && !log.hasEnded():
+		g.tel.Metrics.LogsLost.WithLabelValues(telemetry.LogOfRunning).Inc()
 	}
 	g.lossWarning.Do(func() {
-		g.tel.Log.Warn("Redis is nearly full, so old status events are given up; temporal-redis doctor shows what takes the memory",
+		g.tel.Log.Warn("Redis is nearly full, so old status events are dropped; temporal-redis doctor shows what takes the memory",
 			"op", "memory", "family", family)
 	})
 }

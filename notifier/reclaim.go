@@ -9,13 +9,18 @@ import (
 	"github.com/compozy/temporal-redis/internal/memory"
 )
 
-// Status events give way before work does. Each publisher has a reclaimer for each master:
+// When memory runs low, old events are dropped so that activities keep running. The package's comment has the rules. Each
+// publisher has a reclaimer for each master:
 //
-//	reading of the memory -> is a round due? -> take the turn -> round -> result, for all processes
-//	(package memory)         (this file)        (reclaim_turn)   (reclaim_round, with the commands of reclaim_logs)
+//	reclaim.go        is a round due, given the readings of package memory?
+//	reclaim_turn.go   one process at a time runs a round, and shares its result
+//	reclaim_round.go  which steps run, and how much may they free?
+//	reclaim_steps.go  what each step does, to which logs, and in which order
+//	reclaim_sweep.go  applies steps until the memory is down to a goal
+//	reclaim_scan.go   finds the logs
+//	reclaim_logs.go   the commands and scripts
 //
-// A round finds logs with SCAN. So appends keep no list for it, and it also finds what earlier releases have left.
-// Close to the limit, new events wait for it (publisher_guard.go).
+// Close to the limit, new events wait for a round (publisher_guard.go).
 
 const (
 	// pauseFactor is how many times longer than its scanning the pause after a round is, unless the memory grows.
@@ -33,15 +38,19 @@ type roundResult struct {
 	Used      int64         `json:"used"`      // bytes, at its end
 	Threshold float64       `json:"threshold"` // the highest one for which it has done what it could
 	Pause     time.Duration `json:"pause"`
-	Since     time.Time     `json:"since,omitzero"` // when rounds began to give up events
+	Since     time.Time     `json:"since,omitzero"` // when rounds began to drop events
 	Cursors   cursors       `json:"cursors"`
-	Pending   bool          `json:"pending"` // it has left logs for a later round
-	Stuck     bool          `json:"stuck"`   // even deleting those will not be enough
-	IsCache   bool          `json:"cache"`   // others keep an evicting Redis full, so waiting for room is pointless
+	Pending   bool          `json:"pending"`    // it has left logs for a later round
+	Stuck     bool          `json:"stuck"`      // even deleting those will not be enough
+	IsCache   bool          `json:"cache"`      // others keep an evicting Redis full, so waiting for room is pointless
+	StaysFull bool          `json:"stays_full"` // a round has waited for maxSpike in vain, so the next one need not wait
 
 	at     time.Time // when it ended
 	denied bool      // this process may not run the commands of a round
 }
+
+// cursors has the position of SCAN for each step. They outlive a round, so that all logs get their turn in a sample.
+type cursors struct{ Pack, Ended, Long, Silent uint64 }
 
 // thresholdOf returns the highest threshold for events that a master has reached, or 0.
 func thresholdOf(usage memory.Usage) float64 {
@@ -137,8 +146,7 @@ func (r *reclaimer) tryRound(ctx context.Context) error {
 		return nil
 	}
 
-	next := &round{reclaimer: r, usage: usage, cursors: r.last.Load().Cursors, since: r.last.Load().Since}
-	result, err := next.run(ctx)
+	result, err := newRound(r).run(ctx)
 	if memory.IsUnsupported(ctx, err) {
 		r.guard.warnDenied(err)
 		r.last.Store(&roundResult{denied: true, at: time.Now()})

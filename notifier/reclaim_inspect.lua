@@ -1,9 +1,14 @@
--- Describes a log without sending its content. Returns, as strings: its last id; the number of its unpacked entries; the
--- estimated bytes of one of them, and of all keys; the time of its last event; the final status of its newest run,
--- or ""; and when it was packed, in ms.
+-- Describes a log without sending its content.
+--
+-- KEYS: seq, epoch, log, snapshot and details of one workflow id.
+-- ARGV: the lowest score of a final status, and the number of runs that keep their statuses.
+-- Reply, as strings: the last id; the number of unpacked entries; the estimated bytes of one entry, and of all keys; the
+--        time of the last event; the final status of the newest run, or ''; the time of packing in ms; the number of runs;
+--        and the estimated bytes of the unpacked statuses of earlier runs.
+-- Includes: reclaim_runs.lua.
 local seq, log, snapshot, details = KEYS[1], KEYS[3], KEYS[4], KEYS[5]
-local final_score = tonumber(ARGV[1])
-local key_bytes, field_bytes = 100 + #seq, 400
+local final_score, kept_runs = tonumber(ARGV[1]), tonumber(ARGV[2])
+local key_bytes, status_bytes = 100 + #seq, 400
 
 local packed = redis.call('HGET', details, 'packed') or ''
 local packed_id, packed_at, packed_end, last_event = string.match(packed, '^(%d+) (%d+) (%S+) (%S+)\n')
@@ -17,21 +22,24 @@ if entries > 0 then
 end
 
 local bytes = (entries > 0 and 5 or 3) * key_bytes + #packed + entries * entry_bytes
-local run, began = '', 0
-for _, field in ipairs(redis.call('HKEYS', details)) do
+local earlier_bytes = 0
+local fields = redis.call('HKEYS', details)
+local runs = list_runs(details, fields)
+for _, field in ipairs(fields) do
 	local kind = string.sub(field, 1, 2)
-	if kind == 'r:' then
-		local id = tonumber(redis.call('HGET', details, field)) or 0
-		if id > began and field ~= 'r:' then
-			run, began = string.sub(field, 3), id
-		end
-	elseif kind == 'p:' then
-		bytes = bytes + #redis.call('HGET', details, field)
-	elseif field ~= 'packed' then
+	if kind ~= 'r:' and field ~= 'packed' then
+		local field_bytes = kind == 'p:' and #redis.call('HGET', details, field) or status_bytes
 		bytes = bytes + field_bytes
+		if earlier_task(field, runs, kept_runs) then
+			earlier_bytes = earlier_bytes + field_bytes
+		end
 	end
 end
 
+local run, began = '', 0
+if runs[1] then
+	run, began = runs[1].id, runs[1].began
+end
 local ending
 local score = tonumber(redis.call('ZMSCORE', snapshot, run .. '/')[1] or 0)
 if score >= final_score then
@@ -41,4 +49,4 @@ elseif packed_id and began <= tonumber(packed_id) then
 	ending = packed_end
 end
 return {redis.call('GET', seq) or '', tostring(entries), tostring(entry_bytes), tostring(bytes),
-	last_event or '', ending or '', packed_at or '0'}
+	last_event or '', ending or '', packed_at or '0', tostring(#runs), tostring(earlier_bytes)}

@@ -67,6 +67,11 @@ func (c *crowded) leave(o PublisherOptions, n int, end Status) (ids []string) {
 	return ids
 }
 
+// addKeys adds small keys of another program, which make a scan longer.
+func (c *crowded) addKeys(n int) {
+	noError(c.T, c.client.Eval(c.Context(), "for i = 1, ARGV[1] do redis.call('SET', i, '') end return 1", nil, n).Err())
+}
+
 func noise(bytes int) (text []byte) {
 	for len(text) < bytes {
 		text = append(text, rand.Text()...)
@@ -85,12 +90,13 @@ func (c *crowded) fillTo(share float64) {
 	noError(c.T, c.client.ConfigSet(c.Context(), "maxmemory", strconv.Itoa(int(c.used()/share))).Err())
 }
 
-// publisher returns a publisher that has not started, and leaves subscribers no time.
+// publisher returns a publisher that has not started, and waits neither for subscribers nor for the end of a spike.
 func (c *crowded) publisher() *BackgroundPublisher {
 	p, err := NewPublisher(c.client, PublisherOptions{Logger: slog.New(slog.NewTextHandler(&c.log, nil)), Registerer: prometheus.NewRegistry()})
 	noError(c.T, err)
 	c.Cleanup(func() { _ = p.Close(context.Background()) })
 	p.guard.readingTime = 0
+	p.guard.maxSpike = time.Millisecond
 	return p
 }
 
@@ -150,8 +156,8 @@ func TestReclaim_packs_the_oldest_ended_logs(t *testing.T) {
 	}
 }
 
-// Promise: Events are given up in order
-func TestReclaim_gives_up_events_in_order_even_in_a_full_Redis(t *testing.T) {
+// Promise: Events are dropped in order
+func TestReclaim_drops_events_in_order_even_in_a_full_Redis(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {
 		freeKB                     float64 // packing frees about 1,200
@@ -193,7 +199,7 @@ func TestReclaim_gives_up_events_in_order_even_in_a_full_Redis(t *testing.T) {
 func TestReclaim_prefers_old_logs_if_it_cannot_compare_all(t *testing.T) {
 	t.Parallel()
 	c := newCrowded(t, "noeviction", 0)
-	noError(t, c.client.Eval(t.Context(), "for i = 1, 20000 do redis.call('SET', i, '') end return 1", nil).Err())
+	c.addKeys(20_000)
 	ended := c.leave(PublisherOptions{}, 200, StatusSuccess)
 	c.fillTo(0.73)
 	p := c.publisher()
@@ -219,7 +225,7 @@ func TestReclaim_waits_for_subscribers_rather_than_giving_up_more(t *testing.T) 
 	c.wantFates(running, "whole")
 }
 
-// Promise: Only the plugin's own events are given up
+// Promise: Only the plugin's own events are dropped
 func TestReclaim_touches_only_its_own_events(t *testing.T) {
 	t.Parallel()
 	c := newCrowded(t, "noeviction", 1)
@@ -268,21 +274,6 @@ func TestPublisher_writes_little_to_a_full_evicting_Redis_before_its_first_round
 	if !withoutRounds.admissionAt(master, full).wait {
 		t.Error("a flood need not wait")
 	}
-}
-
-func TestReclaim_lets_a_larger_namespace_make_room_first(t *testing.T) {
-	t.Parallel()
-	c := newCrowded(t, "noeviction", 20)
-	running := c.leave(PublisherOptions{}, 3, StatusRunning)
-	c.fillTo(0.92)
-	p := c.publisher()
-	p.guard.readingTime = time.Minute
-	c.awaitRound(p)
-	c.wantFates(running, "whole")
-
-	c.fillTo(0.97)
-	p.guard.monitor.Master("").Read(t.Context())
-	c.await("the deletion", func() bool { return c.fate(running[2]) == "deleted" })
 }
 
 func TestPublisher_leaves_the_last_memory_to_others(t *testing.T) {

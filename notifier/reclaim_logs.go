@@ -12,16 +12,22 @@ import (
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
 )
 
-// The first three scripts get the keys of keys.Events.All.
 var (
 	//go:embed reclaim_inspect.lua
-	inspectScript string
+	inspectSource string
+	//go:embed reclaim_prune.lua
+	pruneSource string
+	//go:embed reclaim_runs.lua
+	runsSource string
 	//go:embed pack.lua
 	packScript string
 	//go:embed reclaim_delete.lua
 	deleteScript string
 	//go:embed reclaim_mark.lua
 	markScript string
+
+	inspectScript = runsSource + inspectSource
+	pruneScript   = runsSource + pruneSource
 )
 
 const (
@@ -31,6 +37,11 @@ const (
 	logsPerTrip = 128
 	// shortLog is the number of entries that a shortened log keeps.
 	shortLog = newestForStates
+	// keptRuns is the number of newest runs of a workflow id that keep their statuses when memory runs low.
+	keptRuns = 2
+	// knownRuns is the number of runs whose ids stay in a pruned log, at about 100 bytes each. A late event of a run that
+	// the log does not know counts as the start of the newest run.
+	knownRuns = 256
 	// sideTimeout limits the commands of a round that may go to another master. A round continues without them.
 	sideTimeout = time.Second
 )
@@ -45,7 +56,16 @@ type logInfo struct {
 	lastEvent  time.Time
 	end        Status // of the newest run; not Terminal while that has not ended
 	packedAt   time.Time
+
+	runs         int64
+	earlierBytes int64 // estimate for the unpacked statuses of the runs before the keptRuns newest
 }
+
+func (l logInfo) hasEnded() bool { return l.end.Terminal() }
+
+func (l logInfo) hasFailed() bool { return l.end.Failure() }
+
+func (l logInfo) hasEarlierRuns() bool { return l.runs > keptRuns }
 
 // lastChange returns a time by which Redis had the last event. An event can wait in a publisher for a long time, so the
 // time of packing tells more than its own.
@@ -56,7 +76,7 @@ func (l logInfo) lastChange() time.Time {
 	return l.lastEvent
 }
 
-// masterLogs finds, packs, shortens and deletes the logs on one master. All of that works in a full Redis, which rejects
+// masterLogs finds, packs, prunes, shortens and deletes the logs on one master. All of that works in a full Redis, which rejects
 // transactions, and is safe while other processes do the same.
 type masterLogs struct {
 	log    *eventLog
@@ -89,7 +109,7 @@ func (m masterLogs) inspect(ctx context.Context, workflowIDs []string) (logs []l
 	for ids := range slices.Chunk(workflowIDs, logsPerTrip) {
 		calls := make([]scriptCall, len(ids))
 		for i, id := range ids {
-			calls[i] = scriptCall{logInfo{workflowID: id}, []any{int64(scoreFinal)}}
+			calls[i] = scriptCall{logInfo{workflowID: id}, []any{int64(scoreFinal), keptRuns}}
 		}
 		replies, err := m.run(ctx, inspectScript, calls)
 		if err != nil {
@@ -120,11 +140,23 @@ func parseLogInfo(workflowID string, fields []string) logInfo {
 		lastEvent:  lastEvent,
 		end:        Status(fields[5]),
 		packedAt:   time.UnixMilli(number(fields[6])),
+
+		runs:         number(fields[7]),
+		earlierBytes: number(fields[8]),
 	}
 }
 
 // pack packs the logs that have not changed since scan, and returns those.
 func (m masterLogs) pack(ctx context.Context, logs []logInfo) ([]logInfo, error) {
+	return m.editAndPack(ctx, logs, func(*storedLog) {})
+}
+
+// packNewestRuns is pack without the statuses of earlier runs. Unlike prune, it also drops those that were packed before.
+func (m masterLogs) packNewestRuns(ctx context.Context, logs []logInfo) ([]logInfo, error) {
+	return m.editAndPack(ctx, logs, (*storedLog).dropEarlierRuns)
+}
+
+func (m masterLogs) editAndPack(ctx context.Context, logs []logInfo, edit func(*storedLog)) ([]logInfo, error) {
 	pipe := m.master.Pipeline()
 	reads := make([]logRead, len(logs))
 	for i, info := range logs {
@@ -143,6 +175,7 @@ func (m masterLogs) pack(ctx context.Context, logs []logInfo) ([]logInfo, error)
 		_, wasPacked := stored.details[packedField]
 		entries := len(stored.bodies)
 		stored.mergePacked()
+		edit(stored)
 		if wasPacked && len(stored.scores) > m.log.tasks { // appends prune only the unpacked part
 			for _, task := range surplusTasks(stored.view(""), m.log.tasks) {
 				delete(stored.scores, task)
@@ -152,6 +185,15 @@ func (m masterLogs) pack(ctx context.Context, logs []logInfo) ([]logInfo, error)
 		calls = append(calls, scriptCall{info, append([]any{info.seq, entries, packed}, stored.unpackedPart()...)})
 	}
 	return m.change(ctx, packScript, calls)
+}
+
+// prune drops the unpacked statuses of earlier runs, and returns the logs that had some.
+func (m masterLogs) prune(ctx context.Context, logs []logInfo) ([]logInfo, error) {
+	calls := make([]scriptCall, len(logs))
+	for i, info := range logs {
+		calls[i] = scriptCall{info, []any{keptRuns, knownRuns}}
+	}
+	return m.change(ctx, pruneScript, calls)
 }
 
 // shorten removes all but the newest entries of logs. Their snapshots stay.
@@ -186,13 +228,10 @@ func (m masterLogs) delete(ctx context.Context, logs []logInfo) ([]logInfo, erro
 func (m masterLogs) unlist(ctx context.Context, logs []logInfo) {
 	ctx, cancel := context.WithTimeout(ctx, sideTimeout)
 	defer cancel()
-	ids := make([]any, len(logs))
-	for i, info := range logs {
-		ids[i] = info.workflowID
-	}
+	ids := workflowIDsOf(logs)
 	pipe := m.log.client.Pipeline()
 	for _, set := range []string{m.log.space.Active(), m.log.space.Ended(), m.log.space.Failed()} {
-		pipe.ZRem(ctx, set, ids...)
+		pipe.ZRem(ctx, set, ids)
 	}
 	_, _ = pipe.Exec(ctx)
 }

@@ -1,4 +1,10 @@
--- Raises the time up to which logs have been deleted. It deletes first, because a full Redis then lets the script write.
+-- Raises the time up to which logs have been deleted.
+--
+-- KEYS: the key with that time.
+-- ARGV: the new time and the TTL, both in ms.
+-- Reply: 1.
+--
+-- The script deletes first, because a full Redis then lets it write.
 local deleted_until = KEYS[1]
 local time, ttl = ARGV[1], ARGV[2]
 

@@ -1,6 +1,11 @@
--- Takes or renews the turn to reclaim the memory of a master. Returns whose turn it is, the result of the last round, and
--- that result's TTL in ms. With a TTL of 0 it ends the turn instead, and stores a result if there is one.
--- It deletes first, because a full Redis then lets the script write.
+-- Takes, renews or ends the turn to reclaim the memory of a master.
+--
+-- KEYS: the turn, and the result of the last round.
+-- ARGV: the id of the process, and the TTL of the turn in ms. A TTL of 0 ends the turn, and may be followed by a new
+--       result and its TTL in ms.
+-- Reply, as strings: the process whose turn it is, the result of the last round or '', and that result's TTL in ms.
+--
+-- The script deletes first, because a full Redis then lets it write.
 local turn, last_result = KEYS[1], KEYS[2]
 local process, turn_ttl, result, result_ttl = ARGV[1], ARGV[2], ARGV[3], ARGV[4]
 

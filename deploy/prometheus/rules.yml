@@ -182,5 +182,13 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "The Redis of {{ $labels.job }} uses {{ $value | humanizePercentage }} of its memory"
-          description: "Giving up status events is not enough. temporal-redis doctor shows what takes the memory, and which option helps."
+          description: "Dropping status events is not enough. temporal-redis doctor shows what takes the memory, and which option helps."
           runbook_url: https://github.com/compozy/temporal-redis/blob/main/docs/monitoring.md#temporalredismemorynearlyfull
+
+      - alert: TemporalRedisEventLogsLost
+        expr: sum by (job, state) (increase(redis_event_logs_lost_total[30m])) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.job }} deletes the events of {{ $labels.state }} workflows to free memory in Redis"
+          description: "Deleting the events of successful workflows is not enough. temporal-redis doctor shows what takes the memory, and which option helps."
+          runbook_url: https://github.com/compozy/temporal-redis/blob/main/docs/monitoring.md#temporalrediseventlogslost

@@ -175,3 +175,17 @@ tests:
         expr: count by (alertname, job) (ALERTS{alertstate="firing"})
         exp_samples:
           - { labels: '{alertname="TemporalRedisMemoryNearlyFull", job="ill"}', value: 1 }
+
+  - interval: 1m
+    input_series:
+      # Both stay at 91 %. One deletes the log of a failure, and the other only those of successes.
+      - { series: 'redis_memory_used_ratio{job="ill"}', values: "0.91x10" }
+      - { series: 'redis_event_logs_lost_total{job="ill",state="failed"}', values: "0x5 1x4" }
+      - { series: 'redis_memory_used_ratio{job="well"}', values: "0.91x10" }
+      - { series: 'redis_event_logs_lost_total{job="well",state="failed"}', values: "0x10" }
+      - { series: 'redis_event_logs_reclaimed_total{job="well",action="deleted"}', values: "0+100x10" }
+    promql_expr_test:
+      - eval_time: 10m
+        expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - { labels: '{alertname="TemporalRedisEventLogsLost", job="ill"}', value: 1 }

@@ -24,6 +24,7 @@ import (
 	"github.com/compozy/temporal-redis/internal/testinfra/procs"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest/faultproxy"
+	"github.com/compozy/temporal-redis/notifier"
 )
 
 // A real Prometheus scrapes one worker, and evaluates the rules of deploy/. An alert is pending or firing while its
@@ -44,7 +45,7 @@ func TestAlertsFollowARealWorker(t *testing.T) {
 	}
 	p.until(t, `redis_activity_lock_wait_seconds_count offset 3s == 50`) // the rules have seen all of it
 	p.until(t, `rate(redis_publish_latency_seconds_count[5m]) > 0`)
-	if got := p.query(t, `ALERTS{alertname=~"TemporalRedis(Away|LockContention|StatusLatency|MemoryNearlyFull)"}`); len(got) > 0 {
+	if got := p.query(t, `ALERTS{alertname=~"TemporalRedis(Away|LockContention|StatusLatency|MemoryNearlyFull|EventLogsLost)"}`); len(got) > 0 {
 		t.Fatalf("a healthy worker has the alerts %v", got)
 	}
 
@@ -62,7 +63,12 @@ func TestAlertsFollowARealWorker(t *testing.T) {
 	p.until(t, `ALERTS{alertname="TemporalRedisLockContention"}`)
 
 	t.Log("a nearly full Redis")
+	publisher, err := s.plugin.Publisher(ctx)
+	must(t, err)
+	_, err = publisher.Append(ctx, notifier.Event{WorkflowID: newID(), Status: notifier.StatusRunning})
+	must(t, err)
 	fillNearly(t, server)
+	p.until(t, `ALERTS{alertname="TemporalRedisEventLogsLost", state="running"}`)
 	p.until(t, `ALERTS{alertname="TemporalRedisMemoryNearlyFull"}`)
 
 	t.Log("an outage")

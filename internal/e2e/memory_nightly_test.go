@@ -12,8 +12,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/testutil"
+	sdkworker "go.temporal.io/sdk/worker"
+	"go.temporal.io/sdk/workflow"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/compozy/temporal-redis/internal/telemetry"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/notifier"
 	"github.com/compozy/temporal-redis/redisstate"
@@ -24,9 +29,10 @@ const (
 	floodedMemory = 12_000_000 // of each master
 	floodEvents   = 40         // of a workflow
 	floodData     = 1000       // bytes of an event, which hardly compress
+	floodPayload  = 50_000     // bytes
 )
 
-// Promise: Status events give way before work does
+// Promise: Old events are dropped so that activities keep running
 func TestEventsOfTenTimesTheMemoryStopNoWork(t *testing.T) {
 	for _, policy := range []string{"noeviction", "volatile-lru"} {
 		limit := []redistest.Option{redistest.WithConfig("maxmemory", strconv.Itoa(floodedMemory)), redistest.WithConfig("maxmemory-policy", policy)}
@@ -54,6 +60,10 @@ func floodWithEvents(t *testing.T, url string, memory int, servers ...*redistest
 	defer hub.Close()
 
 	f := &flood{t: t, hub: hub, workflows: int64(10 * memory / (floodEvents * floodData)), over: make(chan struct{})}
+	prompt := noise(floodPayload)
+	before, deployed := newPayloadWorker(t, url), newPayloadWorker(t, url)
+	must(t, before.run(ctx, t, passPayload, prompt, 0))
+
 	var publishers, work errgroup.Group
 	for range 3 {
 		publisher, err := newPlugin(t, url).Publisher(ctx)
@@ -61,7 +71,17 @@ func floodWithEvents(t *testing.T, url string, memory int, servers ...*redistest
 		publishers.Go(func() error { return f.publish(ctx, publisher) })
 	}
 	work.Go(func() error { return f.work(ctx, other) })
+	registry := prometheus.NewRegistry()
+	accounts, err := newPlugin(t, url, func(o *worker.Options) { o.Redis.Namespace, o.Registerer = "accounts", registry }).Publisher(ctx)
+	must(t, err)
+	work.Go(func() error { return f.continueAsNew(ctx, accounts) })
+
+	// New payloads take up to a tenth of the memory.
+	for range memory / 10 / floodPayload {
+		must(t, before.run(ctx, t, passPayload, prompt, floodPayload))
+	}
 	err = publishers.Wait()
+	wantPayloadInRedis(ctx, t, deployed, prompt)
 	close(f.over)
 	f.subscribers.Wait()
 	must(t, work.Wait())
@@ -71,11 +91,40 @@ func floodWithEvents(t *testing.T, url string, memory int, servers ...*redistest
 	if f.complete.Load() == 0 || f.gaps.Load() == 0 {
 		t.Error("want subscribers of both kinds")
 	}
+	tel, err := telemetry.New(telemetry.Config{Registerer: registry})
+	must(t, err)
+	if testutil.ToFloat64(tel.Metrics.LogsReclaimed.WithLabelValues(telemetry.LogPruned)) == 0 {
+		t.Error("the second namespace has dropped no earlier runs")
+	}
 	for _, server := range servers {
 		info := server.ControlClient(t).InfoMap(ctx)
 		if evicted, rejected := info.Item("Stats", "evicted_keys"), info.Item("Errorstats", "errorstat_OOM"); evicted != "0" || rejected != "" {
 			t.Errorf("%s has evicted %q keys, and rejected %q writes; want none", server.Addr(), evicted, rejected)
 		}
+	}
+}
+
+// passPayload passes a prompt to an activity, which returns new text of the given size.
+func passPayload(ctx workflow.Context, prompt string, bytes int) error {
+	return workflow.ExecuteActivity(workflow.WithStartToCloseTimeout(ctx, time.Minute), "answer", prompt, bytes).Get(ctx, nil)
+}
+
+func newPayloadWorker(t *testing.T, url string) *setup {
+	s := newSetup(t, url, func(o *worker.Options) { o.ExternalPayloads.MinBytes = floodPayload / 2 })
+	s.startWorker(t, sdkworker.Options{}, func(r sdkworker.Registry) {
+		r.RegisterWorkflow(passPayload)
+		register(r, "answer", func(_ string, bytes int) (string, error) { return noise(bytes), nil })
+	})
+	return s
+}
+
+func wantPayloadInRedis(ctx context.Context, t *testing.T, s *setup, prompt string) {
+	run := s.start(ctx, t, passPayload, prompt, 0)
+	must(t, run.Get(ctx, nil))
+	described, err := s.describe(ctx, run.GetID(), run.GetRunID())
+	must(t, err)
+	if size := described.GetWorkflowExecutionInfo().GetHistorySizeBytes(); size >= int64(len(prompt)) {
+		t.Errorf("got %d bytes of history; want the payload that another process has stored to stay in Redis", size)
 	}
 }
 
@@ -117,6 +166,22 @@ func (f *flood) publish(ctx context.Context, publisher *notifier.BackgroundPubli
 		}
 	}
 	return publisher.Flush(ctx)
+}
+
+// continueAsNew publishes run after run of six workflows that never end.
+func (f *flood) continueAsNew(ctx context.Context, publisher *notifier.BackgroundPublisher) error {
+	for run := 0; f.started.Load() < f.workflows; run++ {
+		ev := notifier.Event{WorkflowID: fmt.Sprint("account-", run%6), RunID: strconv.Itoa(run), Status: notifier.StatusSuccess, Final: true}
+		for ev.Call = 1; ev.Call <= floodEvents; ev.Call++ {
+			if err := publisher.Publish(ev); err != nil {
+				return err
+			}
+		}
+		if err := publisher.Flush(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // follow checks that a subscriber gets each event, or a gap. A slow one starts when the flood is over.

@@ -1,8 +1,8 @@
 // Package memory watches how full the masters of a Redis are.
 //
 // A Monitor reads INFO memory of each master: twice a minute while the process is idle, once a second while it writes,
-// and whenever it has written a small share of the limit. It decides nothing. Package notifier reclaims the memory of
-// events, and package payloads stops storing.
+// and whenever it has written 1 % of the limit, or 0.25 % from PackFrom on. It decides nothing. Package notifier reclaims
+// the memory of events, and package payloads stops storing.
 //
 // Not for deciding whether Redis serves: package health does that.
 package memory
@@ -16,9 +16,9 @@ import (
 
 // The shares of a master's limit from which the plugin acts. docs/memory.md describes them to users.
 const (
-	PackFrom    = 0.70 // the events of ended workflows are compressed
+	PackFrom    = 0.70 // the events of ended workflows are compressed, and the statuses of earlier runs are dropped
 	HistoryFrom = 0.80 // new payloads go into history
-	DeleteFrom  = 0.90 // old events are given up
+	DeleteFrom  = 0.90 // old events are dropped
 	HoldFrom    = 0.95 // new events wait
 )
 

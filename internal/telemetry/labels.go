@@ -24,8 +24,9 @@ const (
 
 // Label values of Metrics.TTLExtensions.
 const (
-	ExtensionSent   = "sent"
-	ExtensionFailed = "failed" // Redis returned an error
+	ExtensionSent    = "sent"
+	ExtensionFailed  = "failed"  // Redis returned an error
+	ExtensionMissing = "missing" // neither this extension nor the one before found the config, and there is no Source
 )
 
 // Values of the label "use" of Metrics.KeyUses. The other label has the ids of keys.
@@ -78,6 +79,13 @@ const (
 // Label values of Metrics.LogsReclaimed.
 const (
 	LogPacked    = "packed" // nothing is lost
+	LogPruned    = "pruned" // the statuses of earlier runs are lost
 	LogShortened = "shortened"
 	LogDeleted   = "deleted"
+)
+
+// Label values of Metrics.LogsLost.
+const (
+	LogOfFailed  = "failed"
+	LogOfRunning = "running"
 )

@@ -24,6 +24,7 @@ type Metrics struct {
 
 	MemoryUsed    prometheus.Gauge
 	LogsReclaimed *prometheus.CounterVec
+	LogsLost      *prometheus.CounterVec
 
 	LockContention        prometheus.Counter
 	LockAcquire, LockLost *prometheus.CounterVec
@@ -71,7 +72,7 @@ func newMetrics(reg prometheus.Registerer) (*Metrics, error) {
 			"Loads of missing configs from redisstate.Options.Source, by outcome.",
 			"outcome", SourceLoaded, SourceUnsaved, SourceMissing, SourceMismatch, SourceFailed),
 		TTLExtensions: r.counters("redis_ttl_extensions_total",
-			"Extensions of times to live by reads, by outcome.", "outcome", ExtensionSent, ExtensionFailed),
+			"Extensions of times to live by reads, by outcome.", "outcome", ExtensionSent, ExtensionFailed, ExtensionMissing),
 		KeyUses: r.counterVec("redis_encryption_key_uses_total",
 			"Values encrypted and decrypted, by the id of the key.", "key", "use"),
 		StateCache: r.counters("redis_state_cache_total",
@@ -178,6 +179,9 @@ func (m *Metrics) registerMemory(r *registrar) {
 	m.MemoryUsed = r.gauge("redis_memory_used_ratio",
 		"Share of its memory limit that the fullest master uses; 0 if no limit is known.")
 	m.LogsReclaimed = r.counters("redis_event_logs_reclaimed_total",
-		"Event logs of workflows that this process has packed, shortened or deleted to free memory.",
-		"action", LogPacked, LogShortened, LogDeleted)
+		"Event logs of workflows that this process has packed, pruned, shortened or deleted to free memory.",
+		"action", LogPacked, LogPruned, LogShortened, LogDeleted)
+	m.LogsLost = r.counters("redis_event_logs_lost_total",
+		"Event logs of failed or running workflows that this process has deleted to free memory.",
+		"state", LogOfFailed, LogOfRunning)
 }

@@ -1,0 +1,204 @@
+//go:build integration
+
+package notifier
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus/testutil"
+	"github.com/redis/go-redis/v9"
+
+	"github.com/compozy/temporal-redis/internal/memory"
+	"github.com/compozy/temporal-redis/internal/telemetry"
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
+)
+
+// runsOf returns the runs of which a workflow id has statuses.
+func runsOf(t *testing.T, hub *Hub, id string) (runs []string) {
+	states, err := hub.States(t.Context(), id)
+	noError(t, err)
+	for _, ev := range states {
+		runs = append(runs, ev.RunID)
+	}
+	slices.Sort(runs)
+	return slices.Compact(runs)
+}
+
+func TestReclaim_drops_earlier_runs_after_packing_and_before_any_log(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct {
+		share float64
+		runs  int
+	}{
+		"packing is enough": {share: 0.72, runs: 20},
+		"nearly full":       {share: 0.97, runs: 2},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := newCrowded(t, "noeviction", 4)
+			p := openPublisher(t, c.client, PublisherOptions{LogLength: 16})
+			for i := range 20 * 20 {
+				ev := ofRun(strconv.Itoa(i/20), final("account", strconv.Itoa(i), StatusSuccess))
+				ev.Data, ev.Time = noise(2500), c.clock
+				mustPublish(t, p, ev)
+			}
+			noError(t, p.Close(t.Context()))
+			ended := c.leave(PublisherOptions{}, 50, StatusSuccess)
+			c.fillTo(test.share)
+			c.awaitRound(c.publisher())
+			c.wantFates(ended[:5], "packed")
+			if runs := runsOf(t, c.hub, "account"); len(runs) != test.runs || !slices.Contains(runs, "19") {
+				t.Errorf("got the runs %v; want the %d newest", runs, test.runs)
+			}
+		})
+	}
+}
+
+// One way is in Lua, and the other in Go.
+func TestPrune_and_packNewestRuns_keep_the_same_runs(t *testing.T) {
+	t.Parallel()
+	for _, isPacked := range []bool{false, true} {
+		p := newPackable(t, redistest.Shared(t).Client(t), PublisherOptions{LogLength: 16})
+		events := []Event{ofRun("", status("w", "of the host", 1, StatusRunning))}
+		for run := range knownRuns {
+			events = append(events, ofRun(fmt.Sprint("r", run), status("w", "a", 1, StatusRunning)), ofRun(fmt.Sprint("r", run), progress("w", "a")))
+		}
+		p.append(appendScript, append(events, ofRun("r", final("w", "", StatusFailed)))...)
+		drop := p.logs.prune
+		if isPacked {
+			p.pack(p.inspect())
+			drop = p.logs.packNewestRuns
+		}
+		p.append(appendScript, slices.Repeat([]Event{ofRun("a/b:c", final("w", "", StatusSuccess))}, 16)...)
+
+		_, err := drop(t.Context(), []logInfo{p.inspect()})
+		noError(t, err)
+		expect(t, runsOf(t, p.hub, "w"), []string{"", "a/b:c", "r"})
+		if info := p.inspect(); info.runs != knownRuns || info.earlierBytes != 0 {
+			t.Errorf("got %+v; want the ids of %d runs, and nothing more to drop", info, knownRuns)
+		}
+		p.append(releasedAppendScript, ofRun("r100", final("w", "a", StatusSuccess)))
+		if !p.inspect().hasEnded() {
+			t.Error("a late event has made a dropped run the newest")
+		}
+	}
+}
+
+func TestReclaim_leaves_a_small_namespace_its_events_until_new_ones_wait(t *testing.T) {
+	t.Parallel()
+	c := newCrowded(t, "noeviction", 20)
+	running, failed := c.leave(PublisherOptions{}, 3, StatusRunning), c.leave(PublisherOptions{}, 2, StatusFailed)
+	succeeded := c.leave(PublisherOptions{}, 40, StatusSuccess)
+	c.fillTo(0.96) // packing frees about 3 %
+	p := c.publisher()
+	c.awaitRound(p)
+	c.wantFates(succeeded, "deleted", "packed")
+	c.wantFates(failed, "packed")
+	c.wantFates(running, "whole")
+	lost := func(state string) float64 { return testutil.ToFloat64(p.tel.Metrics.LogsLost.WithLabelValues(state)) }
+	if n := lost(telemetry.LogOfFailed) + lost(telemetry.LogOfRunning); n != 0 {
+		t.Errorf("%v successes count as lost logs; want none", n)
+	}
+
+	c.fillTo(0.99)
+	p.guard.monitor.Master("").Read(t.Context())
+	c.await("the deletion", func() bool { return lost(telemetry.LogOfFailed) == 2 && lost(telemetry.LogOfRunning) == 3 })
+	c.wantFates(running, "deleted")
+}
+
+// onCommand is a hook that gets the name of each command outside pipelines.
+type onCommand func(name string)
+
+func (onCommand) DialHook(next redis.DialHook) redis.DialHook { return next }
+
+func (onCommand) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+	return next
+}
+
+func (hook onCommand) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
+	return func(ctx context.Context, cmd redis.Cmder) error {
+		hook(cmd.Name())
+		return next(ctx, cmd)
+	}
+}
+
+func TestReclaim_waits_for_the_end_of_a_spike(t *testing.T) {
+	t.Parallel()
+	c := newCrowded(t, "noeviction", 1)
+	c.addKeys(25_000)
+	ids := slices.Concat(c.leave(PublisherOptions{}, 5, StatusRunning), c.leave(PublisherOptions{}, 10, StatusSuccess))
+	c.fillTo(0.5)
+	p := c.publisher()
+	p.guard.maxSpike = time.Hour
+	var readings atomic.Int32
+	c.client.AddHook(onCommand(func(name string) {
+		if name == "info" {
+			readings.Add(1)
+		}
+	}))
+	noError(t, c.client.SetRange(t.Context(), "spike", 20<<20, "x").Err())
+	p.guard.monitor.Start()
+	c.await("several readings", func() bool { return readings.Load() > 5 })
+	noError(t, c.client.Del(t.Context(), "spike").Err())
+	if result := c.awaitRound(p); result.StaysFull {
+		t.Error("the next spike would get no time")
+	}
+	c.wantFates(ids, "whole")
+}
+
+func TestReclaim_makes_room_before_a_long_scan_ends(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct {
+		policy  string
+		atStart float64
+	}{
+		"full at the start":     {policy: "noeviction", atStart: 0.96},
+		"fills during the scan": {policy: "noeviction", atStart: 0.8},
+		"evicting":              {policy: "volatile-lru", atStart: 0.96},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			const keys = 60_000
+			c := newCrowded(t, test.policy, 0)
+			c.addKeys(keys)
+			running, failed := c.leave(PublisherOptions{}, 10, StatusRunning), c.leave(PublisherOptions{}, 10, StatusFailed)
+			succeeded := c.leave(PublisherOptions{}, 150, StatusSuccess)
+			p := c.publisher()
+			logs := masterLogs{log: p.guard.log, master: c.client}
+			for _, id := range slices.Concat(failed, succeeded) {
+				ended, err := logs.inspect(t.Context(), []string{id})
+				noError(t, err)
+				_, err = logs.pack(t.Context(), ended)
+				noError(t, err)
+			}
+
+			var scans atomic.Int32
+			var hasRoom atomic.Bool
+			c.client.AddHook(onCommand(func(name string) {
+				if name != "scan" {
+					return
+				}
+				switch scans.Add(1) {
+				case 2:
+					c.fillTo(0.96)
+					p.guard.monitor.Master("").Read(t.Context())
+				case keys/scanCount - 5:
+					hasRoom.Store(p.guard.monitor.Master("").Last().Share() < memory.HoldFrom)
+				}
+			}))
+			c.fillTo(test.atStart)
+			c.awaitRound(p)
+			if !hasRoom.Load() {
+				t.Error("new events still wait near the end of the first scan")
+			}
+			c.wantFates(failed, "packed")
+			c.wantFates(running, "whole")
+		})
+	}
+}

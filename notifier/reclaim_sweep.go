@@ -1,0 +1,127 @@
+package notifier
+
+import (
+	"context"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/compozy/temporal-redis/internal/memory"
+)
+
+const (
+	// tripShare is the share of the limit that one round trip may carry. Redis counts its buffers as memory in use.
+	tripShare = 0.005
+	// maxTripBytes limits a round trip to a large Redis.
+	maxTripBytes = 4 << 20
+	// readingTime is how long subscribers have to read the last event of a log before it is deleted.
+	readingTime = 5 * time.Second
+)
+
+// sweep applies steps to logs until the memory is down to a goal. It is not safe for concurrent use.
+type sweep struct {
+	*reclaimer
+	// usage changes only within a step. So a step that has reached the goal is never followed by a more costly one.
+	usage     memory.Usage
+	goal      int64     // bytes in use at which the sweep stops
+	allowance int64     // bytes that it may free
+	since     time.Time // see roundResult
+
+	freed   int64 // bytes
+	pending int64 // bytes of the logs that are next, but within readingTime
+	passed  int64 // bytes of such logs for which the sweep does not wait
+}
+
+// newSweep returns a sweep whose goal is the margin below a threshold.
+func newSweep(r *reclaimer, usage memory.Usage, threshold float64) *sweep {
+	return &sweep{reclaimer: r, usage: usage, goal: usage.Bytes(threshold - margin), allowance: math.MaxInt64}
+}
+
+// excess returns how many more bytes the sweep has to free.
+func (s *sweep) excess() int64 { return min(s.usage.Used-s.goal, s.allowance-s.freed) - s.pending }
+
+// isStuck reports whether even deleting the postponed logs will not be enough.
+func (s *sweep) isStuck() bool { return s.excess() > s.passed }
+
+// hasPending reports whether the sweep has left logs for a later round.
+func (s *sweep) hasPending() bool { return s.pending > 0 || s.passed > 0 && s.excess() > 0 }
+
+// run applies a step to the logs that a scanner finds, in the step's order, until there is no excess or no log left.
+func (s *sweep) run(ctx context.Context, step reclaimStep, scanner *logScanner, cursor *uint64) error {
+	for s.excess() > 0 {
+		freedBefore := scanner.freed
+		logs, hasAll, err := scanner.sample(ctx, step, cursor)
+		if err != nil {
+			return err
+		}
+		s.freed += scanner.freed - freedBefore
+		s.usage.Used = min(s.usage.Used, s.master.Read(ctx).Used) // memory may have become free during the scan
+
+		slices.SortFunc(logs, step.order)
+		if !hasAll {
+			logs = logs[:len(logs)/4]
+		}
+		changed, err := s.applyToFirst(ctx, step, logs)
+		if err != nil || hasAll || len(changed) == 0 {
+			return err
+		}
+	}
+	return nil
+}
+
+// applyToFirst applies a step to as many of the first logs as the excess requires.
+func (s *sweep) applyToFirst(ctx context.Context, step reclaimStep, logs []logInfo) (changed []logInfo, err error) {
+	for {
+		var trip []logInfo
+		trip, logs = s.cutTrip(step, logs)
+		if len(trip) == 0 {
+			return changed, nil
+		}
+		if err := s.turn.renew(ctx); err != nil {
+			return nil, err
+		}
+		done, err := step.apply(ctx, trip)
+		if err != nil {
+			return nil, err
+		}
+		for _, log := range done {
+			s.freed += step.frees(log)
+			s.guard.count(step.action(log), log)
+		}
+		changed = append(changed, done...)
+		s.usage.Used = s.master.Read(ctx).Used
+	}
+}
+
+// cutTrip returns the logs for the next round trip, and those that follow.
+func (s *sweep) cutTrip(step reclaimStep, logs []logInfo) (trip, rest []logInfo) {
+	maxBytes := min(s.usage.Bytes(tripShare), maxTripBytes)
+	var bytes int64
+	for len(logs) > 0 && len(trip) < logsPerTrip && bytes < min(maxBytes, s.excess()) {
+		log := logs[0]
+		logs = logs[1:]
+		if step.deletes && s.isFresh(log) {
+			s.postpone(log)
+			continue
+		}
+		trip = append(trip, log)
+		bytes += step.frees(log)
+	}
+	return trip, logs
+}
+
+// isFresh reports whether subscribers may still be reading a log. If a log can still be packed, its workflow has ended
+// after the round packed logs.
+func (s *sweep) isFresh(log logInfo) bool {
+	return time.Since(log.lastChange()).Abs() < s.guard.readingTime || isPackable(log, s.usage)
+}
+
+// postpone notes a fresh log. Usually the sweep waits for that log, and drops nothing that is worth more. But if new logs
+// keep coming and hold up events, that wait would never end.
+func (s *sweep) postpone(log logInfo) {
+	if s.usage.Share() >= memory.HoldFrom && log.lastEvent.After(s.since) {
+		s.passed += log.bytes
+		return
+	}
+	s.pending += log.bytes
+}
