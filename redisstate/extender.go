@@ -7,6 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/time/rate"
+
 	"github.com/compozy/temporal-redis/internal/telemetry"
 )
 
@@ -17,6 +19,7 @@ type ttlExtender struct {
 	started time.Time       // the zero of clock
 	ctx     context.Context // canceled by stop
 	stop    context.CancelFunc
+	warning rate.Sometimes // of missing configs
 
 	extending sync.Mutex            // held by extendDue, so that one runs at a time
 	mu        sync.Mutex            // guards due
@@ -24,7 +27,7 @@ type ttlExtender struct {
 }
 
 func newTTLExtender(b *backend, keys *configKeys) *ttlExtender {
-	e := &ttlExtender{backend: b, keys: keys, started: time.Now()}
+	e := &ttlExtender{backend: b, keys: keys, started: time.Now(), warning: rate.Sometimes{Interval: warnMissingEvery}}
 	e.ctx, e.stop = context.WithCancel(telemetry.OfPlugin(context.Background()))
 	return e
 }
@@ -39,6 +42,8 @@ const (
 	extendDelay = 20 * time.Millisecond
 	// extendTimeout is the timeout of a background extension.
 	extendTimeout = 5 * time.Second
+	// warnMissingEvery is the shortest time between two warnings of missing configs.
+	warnMissingEvery = 10 * time.Minute
 )
 
 // clock returns the nanoseconds since the store was created. It is cheaper than time.Now, which
@@ -96,12 +101,42 @@ func (e *ttlExtender) extendDue() {
 		err = e.keys.extend(ctx, ownTTL, found)
 	}
 
-	outcome := telemetry.ExtensionSent
 	if err != nil {
-		outcome = telemetry.ExtensionFailed
 		for _, c := range due {
 			c.extendAt.Store(e.clock() + int64(c.ttl/retriesPerTTL))
 		}
+		e.metrics.TTLExtensions.WithLabelValues(telemetry.ExtensionFailed).Add(float64(len(due)))
+		return
 	}
-	e.metrics.TTLExtensions.WithLabelValues(outcome).Add(float64(len(due)))
+	missing := e.reportMissing(due, found)
+	e.metrics.TTLExtensions.WithLabelValues(telemetry.ExtensionMissing).Add(float64(missing))
+	e.metrics.TTLExtensions.WithLabelValues(telemetry.ExtensionSent).Add(float64(len(due) - missing))
+}
+
+// reportMissing warns of configs that are in steady use although Redis has lost them, and returns their number. One miss
+// does not count, because a workflow may read a config just before deleting it. The configs are not written back: they may
+// have been deleted on purpose.
+func (e *ttlExtender) reportMissing(due map[Key]*cachedConfig, found []header) int {
+	if e.settings.Source != nil { // the next process restores them
+		return 0
+	}
+	exists := make(map[Key]bool, len(found))
+	for _, h := range found {
+		exists[h.exact()] = true
+	}
+	var ids []string
+	for key, c := range due {
+		if c.wasMissing && !exists[key] {
+			ids = append(ids, key.ID)
+		}
+		c.wasMissing = !exists[key]
+	}
+	if len(ids) > 0 {
+		e.warning.Do(func() {
+			e.log.Warn("a config in use is no longer in Redis; this process serves it from memory, but a new worker will fail to read it: "+
+				"save it again, and give it a longer TTL or a Source (docs/configs.md)",
+				"op", "extend", "family", configFamily, "id", slices.Min(ids), "configs", len(ids))
+		})
+	}
+	return len(ids)
 }

@@ -1,10 +1,13 @@
 package redisstate
 
 import (
+	"context"
 	"errors"
+	"log/slog"
 	"net"
 	"runtime"
 	"strconv"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -13,6 +16,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
 	"github.com/compozy/temporal-redis/internal/telemetry"
+	"github.com/compozy/temporal-redis/internal/telemetry/telemetrytest"
 	"github.com/compozy/temporal-redis/internal/testinfra"
 )
 
@@ -32,6 +36,56 @@ func passTime(s *Store, d time.Duration) {
 	e.started = e.started.Add(-d)
 }
 
+// readAndExtend calls read, and then runs the extensions that it has queued. A read that overlaps an extension sees the old
+// TTL and queues another one, so their number would otherwise depend on the scheduler.
+func readAndExtend(s *Store, read func()) {
+	e := s.near.extender
+	e.extending.Lock()
+	read()
+	e.extending.Unlock()
+	e.extendDue()
+}
+
+func TestReads_warn_of_a_config_in_use_that_Redis_has_lost(t *testing.T) {
+	t.Parallel()
+	restores := SourceFunc(func(context.Context, Key) (Entry, error) { return Entry{Value: 1}, nil })
+	for name, test := range map[string]struct {
+		inRedis           []bool // at each extension
+		source            Source
+		missing, warnings int
+	}{
+		"one miss":             {inRedis: []bool{true, false}},
+		"saved in between":     {inRedis: []bool{false, true, false}},
+		"two misses":           {inRedis: []bool{false, false}, missing: 1, warnings: 1},
+		"many misses":          {inRedis: []bool{false, false, false, false}, missing: 3, warnings: 1},
+		"a Source restores it": {inRedis: []bool{false, false}, source: restores},
+	} {
+		var log telemetrytest.Log
+		server, o := newServer(t), quiet()
+		o.Logger, o.Source = slog.New(slog.NewTextHandler(&log, nil)), test.source
+		store, other := newStore(t, newClient(t, server), o), newStore(t, newClient(t, server), quiet())
+		prompt := Entry{ID: "prompt", Value: 1}
+		key := save(t, store, prompt)[0].Key()
+		for _, inRedis := range test.inRedis {
+			server.FlushAll()
+			if inRedis {
+				save(t, other, prompt)
+			}
+			readAndExtend(store, func() {
+				passTime(store, DefaultTTL/extensionsPerTTL)
+				must(t, errorOf(store.Get(t.Context(), key)))
+			})
+		}
+		missing := testutil.ToFloat64(store.metrics.TTLExtensions.WithLabelValues(telemetry.ExtensionMissing))
+		if int(missing) != test.missing || strings.Count(log.String(), "id=prompt") != test.warnings {
+			t.Errorf("%s: counted %v, and logged %q; want %d, and %d warnings", name, missing, &log, test.missing, test.warnings)
+		}
+		if keys := server.Keys(); len(keys) > 0 {
+			t.Errorf("%s: got the keys %v; want nothing written back", name, keys)
+		}
+	}
+}
+
 func TestReads_extend_the_TTL_without_a_write_per_read(t *testing.T) {
 	t.Parallel()
 	server := newServer(t)
@@ -43,23 +97,19 @@ func TestReads_extend_the_TTL_without_a_write_per_read(t *testing.T) {
 		o.NearCacheBytes = near
 		client := newClient(t, server)
 		seen, store := recordCommands(client), newStore(t, client, o)
-		for range 500 {
-			if _, err := store.Get(t.Context(), refs[0].Key()); err != nil {
-				t.Fatal(err)
-			}
-			if _, err := store.Get(t.Context(), ID(name)); err != nil {
-				t.Fatal(err)
+		readOften := func() {
+			for range 250 {
+				must(t, errorOf(store.Get(t.Context(), refs[0].Key())))
+				must(t, errorOf(store.Get(t.Context(), ID(name))))
 			}
 		}
-		testinfra.Eventually(t, "the extension is sent", func() bool {
-			sent, _ := extensions(t, o.Registerer)
-			return sent > 0
-		})
-		if sent, failed := extensions(t, o.Registerer); sent > 2 || failed != 0 { // a read during the first may queue another
-			t.Errorf("%s: sent %d, failed %d; want at most 2, 0", name, sent, failed)
+		readAndExtend(store, readOften)
+		readAndExtend(store, readOften)
+		if sent, failed := extensions(t, o.Registerer); sent != 1 || failed != 0 {
+			t.Errorf("%s: sent %d, failed %d; want 1, 0", name, sent, failed)
 		}
-		if n := seen.count("pexpire"); n > 6 { // the config, and its index under two conditions
-			t.Errorf("%s: 1000 reads made %d writes; want at most 6", name, n)
+		if n := seen.count("pexpire"); n > 3 { // the config, and its index under two conditions
+			t.Errorf("%s: 1000 reads made %d writes; want at most 3", name, n)
 		}
 		if remaining := server.TTL(store.space.Config(name)); remaining != DefaultTTL {
 			t.Errorf("%s: got TTL %v; want %v", name, remaining, DefaultTTL)

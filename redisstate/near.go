@@ -18,6 +18,8 @@ type cachedConfig struct {
 	Config
 	ttl      time.Duration // as stored with the config
 	extendAt atomic.Int64  // when a read should next extend the TTL, by ttlExtender.clock
+
+	wasMissing bool // the last extension did not find the config in Redis; ttlExtender.extending guards it
 }
 
 // get returns a cached config, and counts as a read of it.
