@@ -3,7 +3,6 @@ package activities
 import (
 	"context"
 	"errors"
-	"fmt"
 
 	"go.temporal.io/sdk/temporal"
 
@@ -29,9 +28,9 @@ var (
 // PluginMisuse is the type of ApplicationErrors that indicate programming errors. They are not retryable.
 const PluginMisuse = "PluginMisuse"
 
-// misuse returns a non-retryable error, which activities may return unchanged.
+// misuse returns a non-retryable error, which activities may return unchanged. The SDK appends the text of err.
 func misuse(op string, err error) error {
-	return temporal.NewNonRetryableApplicationError(fmt.Sprintf("activities: %s: %v", op, err), PluginMisuse, err)
+	return temporal.NewNonRetryableApplicationError("activities: "+op, PluginMisuse, err)
 }
 
 // missing returns the error for a context without what op needs: err, or ErrNoPlugin.

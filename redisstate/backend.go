@@ -73,7 +73,7 @@ func (b *backend) encode(v any) ([]byte, error) {
 
 func (b *backend) checkSize(value []byte) error {
 	if n, limit := len(value), b.settings.MaxConfigBytes; n > limit {
-		return fmt.Errorf("%w: %d bytes; split it, or raise Options.MaxConfigBytes (%d)", ErrTooLarge, n, limit)
+		return fmt.Errorf("%w: %d bytes; split it, or raise Options.MaxConfigBytes (%d)%s", ErrTooLarge, n, limit, envelope.WhereOptionsAre)
 	}
 	return nil
 }

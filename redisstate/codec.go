@@ -71,7 +71,7 @@ func marshal(codec Codec, v any) ([]byte, error) {
 	text, err := codec.Marshal(v)
 	if err != nil {
 		reason := cmp.Or(canonicaljson.Rejected(v), fmt.Sprintf("%T cannot be marshaled to JSON", v))
-		return nil, codecError(ErrInvalidValue, reason, err)
+		return nil, codecError(reason, err)
 	}
 	if lost := canonicaljson.Lost(v, text); lost != "" {
 		return nil, fmt.Errorf("%w: %s", ErrInvalidValue, lost)
@@ -92,7 +92,7 @@ func checkReadable(codec Codec, v any, text []byte) error {
 		return nil
 	}
 	place := cmp.Or(faultyField(t, cause), fmt.Sprintf("the value (%v)", t))
-	return codecError(ErrInvalidValue, place+" could not be read back from its JSON; "+
+	return codecError(place+" could not be read back from its JSON; "+
 		"give it a concrete type or an UnmarshalJSON method, or save it as json.RawMessage", cause)
 }
 
@@ -102,11 +102,12 @@ func decode(op operation, codec Codec, text []byte, v any) error {
 	if cause == nil {
 		return nil
 	}
-	detail := "it does not decode into " + strings.TrimPrefix(fmt.Sprintf("%T", v), "*")
+	detail := "wrong Go type: the stored value does not decode into " + strings.TrimPrefix(fmt.Sprintf("%T", v), "*")
 	if field := faultyField(reflect.TypeOf(v), cause); field != "" {
 		detail += ", because of " + field
 	}
-	return op.fail(codecError(ErrCorrupt, detail+"; read it as the type that was saved", cause))
+	// Programs test for ErrCorrupt, but its text would mislead: the stored bytes are intact.
+	return op.fail(&reworded{text: detail + "; read it as the type that was saved", causes: []error{ErrCorrupt, cause}})
 }
 
 // faultyField returns the struct field that cause refers to, and the type expected there. It omits
@@ -130,9 +131,9 @@ func withoutPointers(t reflect.Type) reflect.Type {
 	return t
 }
 
-// codecError returns an error that wraps sentinel and cause, without the text of cause, which may contain values.
-func codecError(sentinel error, detail string, cause error) error {
-	return &reworded{text: sentinel.Error() + ": " + detail, causes: []error{sentinel, cause}}
+// codecError returns an error that wraps ErrInvalidValue and cause, without the text of cause, which may contain values.
+func codecError(detail string, cause error) error {
+	return &reworded{text: ErrInvalidValue.Error() + ": " + detail, causes: []error{ErrInvalidValue, cause}}
 }
 
 // reworded is an error whose text replaces those of its causes. errors.Is and errors.As still find them.

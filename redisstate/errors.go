@@ -89,7 +89,7 @@ func (e *MissingError) Error() string {
 	if e.ID != "" {
 		name += " " + strconv.Quote(excerpt.Of(e.ID, maxShownID))
 	}
-	return fmt.Sprintf("%s (%s): %v; %s", e.Op, name, ErrNotFound, e.remedy())
+	return fmt.Sprintf("%s (%s): %v; %s%s", e.Op, name, ErrNotFound, e.remedy(), envelope.WhereOptionsAre)
 }
 
 func (e *MissingError) remedy() string {

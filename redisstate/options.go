@@ -250,7 +250,7 @@ func (o Options) validateStore() error {
 	case o.Keys != nil && len(o.Keys.ring().Keys()) == 0:
 		errs = append(errs, invalid("Keys has no key; create it with NewKeyRing"))
 	case o.Keys == nil && o.RequireEncryption:
-		errs = append(errs, invalid("RequireEncryption needs keys; set Options.Keys or REDIS_ENCRYPTION_KEYS"))
+		errs = append(errs, invalid("RequireEncryption needs keys; set Options.Keys or REDIS_ENCRYPTION_KEYS"+envelope.WhereOptionsAre))
 	}
 	return errors.Join(errs...)
 }

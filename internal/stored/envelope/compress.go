@@ -132,7 +132,7 @@ func decompress(flags byte, body []byte, limit int) ([]byte, error) {
 	}
 	if size > uint64(limit) {
 		return nil, fmt.Errorf("%w: it would decompress to %d bytes; "+
-			"if you trust it, raise Options.MaxConfigBytes (the limit here is %d)", ErrTooLarge, size, limit)
+			"if you trust it, raise Options.MaxConfigBytes (the limit here is %d)"+WhereOptionsAre, ErrTooLarge, size, limit)
 	}
 	plain, err := decode(flags, data, int(size))
 	if err != nil || uint64(len(plain)) != size {

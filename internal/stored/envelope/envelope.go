@@ -43,6 +43,9 @@ var (
 	ErrTooLarge     = errors.New("value is too large")
 )
 
+// WhereOptionsAre ends each remedy that names a field of redisstate.Options.
+const WhereOptionsAre = "; the plugin has these options in Options.Redis"
+
 // Envelope holds the settings for encoding and decoding. The zero value neither compresses
 // nor encrypts, and decodes all values that need no key. It is safe for concurrent use.
 type Envelope struct {
@@ -162,7 +165,7 @@ func (e Envelope) keyOf(body []byte) (*Key, error) {
 	if slices.ContainsFunc(keys, func(key *Key) bool { return key.ID == id }) {
 		return nil, fmt.Errorf("%w: the key ring has a different key with the id %q", ErrUnknownKey, id)
 	}
-	return nil, fmt.Errorf("%w: add the key with the id %q to Options.Keys (REDIS_ENCRYPTION_KEYS)", ErrUnknownKey, id)
+	return nil, fmt.Errorf("%w: add the key with the id %q to Options.Keys (REDIS_ENCRYPTION_KEYS)"+WhereOptionsAre, ErrUnknownKey, id)
 }
 
 // keyIDIn returns the key id at the start of an encrypted body, or "" if the body is too short.
