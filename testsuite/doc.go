@@ -13,8 +13,10 @@
 // Promises: each environment has its own Redis and ignores the REDIS_* variables of the process,
 // and everything stops at the end of the test.
 //
-// Not for tests of locks, failover or latency. The embedded Redis runs in the test's process; use a real
-// redis-server for those.
+// Locks and limits by name are enforced, and HoldLock and HoldLimit make a workflow wait for them. Set the options of
+// the worker in Options.Worker, because SetWorkerOptions panics.
+//
+// Not for tests of queue limits, the Transport, failover or latency. Use real servers for those.
 //
 // Note that Temporal's test environments skip all activity interceptors, and so the plugin, for an
 // activity that is mocked with OnActivity(...).Return(value). They run them for one that is mocked
