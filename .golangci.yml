@@ -232,7 +232,7 @@ linters:
         linters: [revive]
         text: file-length-limit
       # Programs speak and exit, and examples print what they show.
-      - path: (^|/)(cmd|examples|badger2redis|internal/(oldstore|testinfra/apilist|testinfra/testservers|testinfra/devserver/install))/|_test\.go
+      - path: (^|/)(cmd|examples|badger2redis|internal/(oldstore|testinfra/apilist|testinfra/testservers|testinfra/servicestack/run|testinfra/devserver/install))/|_test\.go
         linters: [forbidigo]
         text: fmt\.Print|only main ends
       # These start processes that must outlive a call's context.

@@ -32,7 +32,7 @@ STAGES := MAKE="$(MAKE)" scripts/stages.sh
 
 # A first run spends most of its time in the compiler. Without debug information and inlining, and with
 # fewer garbage collections, that takes about half as long. What is measured or installed is built as usual.
-QUICK := deps-demo demo batch deps-test deps-lint lint api-check tests embedded
+QUICK := deps-demo demo batch service deps-test deps-lint lint api-check tests embedded
 $(QUICK): export GOFLAGS := $(GOFLAGS) '-gcflags=all=-dwarf=false -l' -gcflags=std=-dwarf=false
 deps-demo deps-test deps-lint lint: export GOGC := 300
 deps-demo deps-test deps-lint lint: export GOMEMLIMIT := 3GiB
@@ -70,7 +70,13 @@ test: prerequisites ## the linter and the tests, in minutes; CI runs it
 		for module in $(MODULES); do go -C $$module mod download; done' >/dev/null 2>&1 &
 	@$(STAGES) deps-test lint tests
 
-##@ Another example
+##@ More examples
+
+.PHONY: service
+service: deps-demo ## a multi-tenant LLM service to copy, with an API, a worker and progress in the browser; examples/service
+	@echo "building the example"
+	@mkdir -p .build && go build -o .build/service ./internal/testinfra/servicestack/run
+	@$(BOUND) .build/service
 
 .PHONY: batch
 batch: deps-demo ## model calls behind a queue limit: the provider's limits, an urgent chat, a 429, a limit lowered by on-call

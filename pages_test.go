@@ -33,10 +33,11 @@ func TestPagesShowProgramsAsTheyAre(t *testing.T) {
 	}
 }
 
-// The Go samples of these pages are excerpts of three test files.
+// The Go samples of these pages are excerpts of three test files, and of examples/service.
 func TestGuidesAndRecipesAreCompiled(t *testing.T) {
 	t.Parallel()
-	source := read(t, "recipes_test.go") + read(t, "recipes_redis_test.go") + read(t, "guides_test.go")
+	source := read(t, "recipes_test.go") + read(t, "recipes_redis_test.go") + read(t, "guides_test.go") +
+		read(t, "examples/service/api.go") + read(t, "examples/service/auth.go")
 	compiled := "\n" + strings.Join(codeLines(source), "\n") + "\n"
 	for _, page := range []string{
 		"docs/cached-states.md", "docs/configs.md", "docs/events.md", "docs/holds.md", "docs/interceptors.md",
@@ -48,9 +49,16 @@ func TestGuidesAndRecipesAreCompiled(t *testing.T) {
 		}
 		for _, sample := range samples {
 			if !strings.Contains(compiled, "\n"+strings.Join(codeLines(sample), "\n")+"\n") {
-				t.Errorf("%s has a sample that is not in recipes_test.go, recipes_redis_test.go or guides_test.go:\n%s", page, sample)
+				t.Errorf("%s has a sample that is not in recipes_test.go, recipes_redis_test.go, guides_test.go or examples/service:\n%s", page, sample)
 			}
 		}
+	}
+}
+
+func TestRecipeOfTheFrontendShowsTheScriptOfTheService(t *testing.T) {
+	t.Parallel()
+	if !strings.Contains(read(t, "docs/recipes.md"), read(t, "examples/service/watch.js")) {
+		t.Error("docs/recipes.md does not show examples/service/watch.js as it is; copy the file into it")
 	}
 }
 

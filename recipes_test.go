@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"net/http/httptest"
 	"slices"
 	"strings"
 	"testing"
@@ -20,7 +19,6 @@ import (
 	"github.com/compozy/temporal-redis/internal/testinfra/standin/anthropic"
 	"github.com/compozy/temporal-redis/internal/testinfra/standin/option"
 	"github.com/compozy/temporal-redis/notifier"
-	"github.com/compozy/temporal-redis/notifier/web"
 	"github.com/compozy/temporal-redis/testsuite"
 )
 
@@ -253,22 +251,6 @@ func Index(ctx context.Context) error {
 	return temporalredis.Progress(ctx, temporalredis.Done{Done: 3, Total: 5})
 }
 
-func mountStatus(ctx context.Context, mux *http.ServeMux, plugin *temporalredis.Plugin, c client.Client) error {
-	hub, err := plugin.Subscriber(ctx)
-	if err != nil {
-		return err
-	}
-	handler, err := web.NewHandler(hub, web.Options{
-		StatusSource: temporalredis.NewStatusSource(c, nil),
-		Authorize:    mayWatch, // func(r *http.Request, workflowID string) error
-	})
-	if err != nil {
-		return err
-	}
-	mux.Handle("/live/", http.StripPrefix("/live", handler))
-	return nil
-}
-
 // Watch from Go.
 
 func awaitEnd(ctx context.Context, plugin *temporalredis.Plugin, c client.Client) (notifier.Status, error) {
@@ -314,8 +296,6 @@ func debit(context.Context, Payment, uint64) error { return nil }
 func loadPrompt(context.Context, string) (Prompt, error) {
 	return Prompt{Instructions: "Review this."}, nil
 }
-
-func mayWatch(*http.Request, string) error { return errors.New("not logged in") }
 
 // These need a Temporal server, so the tests only compile them.
 var _ = []any{runWorkers, startChat, startBatch, awaitEnd}
@@ -400,21 +380,6 @@ func TestRecipe_of_the_prompt_survives_the_loss_of_the_config(t *testing.T) {
 
 	if err := env.GetWorkflowError(); err != nil {
 		t.Error(err)
-	}
-}
-
-func TestRecipe_of_the_frontend_denies_unknown_visitors(t *testing.T) {
-	t.Parallel()
-	env := testsuite.NewWorkflowEnvironment(t, testsuite.Options{})
-	mux := http.NewServeMux()
-	if err := mountStatus(t.Context(), mux, env.Plugin(), nil); err != nil {
-		t.Fatal(err)
-	}
-	response := httptest.NewRecorder()
-	mux.ServeHTTP(response, httptest.NewRequest(http.MethodGet, "/live/events?id=batch-7", nil))
-
-	if response.Code != http.StatusForbidden {
-		t.Errorf("got status %d; want 403", response.Code)
 	}
 }
 

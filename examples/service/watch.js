@@ -1,0 +1,23 @@
+// watch calls onEvent for each event of a workflow. It resolves with the final event.
+function watch(id, onEvent) {
+  const query = "?id=" + encodeURIComponent(id);
+  return new Promise(function connect(resolve, reject) {
+    const source = new EventSource("/live/events" + query);
+    source.onmessage = (message) => {
+      const event = JSON.parse(message.data);
+      if (event.earlier_run) return;
+      onEvent(event);
+      if (event.final && !event.task_id) {
+        source.close(); // the stream outlives the workflow
+        resolve(event);
+      }
+    };
+    source.onerror = async () => {
+      // The browser reconnects by itself, except after an error response. EventSource hides the status of that response.
+      if (source.readyState !== EventSource.CLOSED) return;
+      const response = await fetch("/live/workflow" + query).catch(() => null);
+      if ([400, 401, 403].includes(response?.status)) reject(new Error("cannot watch " + id));
+      else setTimeout(connect, 2000 + 2000 * Math.random(), resolve, reject);
+    };
+  });
+}
