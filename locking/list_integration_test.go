@@ -141,7 +141,7 @@ func TestList_counts_permits_that_were_taken_during_a_long_scan(t *testing.T) {
 		if _, err := m.Acquire(t.Context(), "r", WithPlaces(2)); err != nil {
 			t.Error(err)
 		}
-		time.Sleep(longScan)
+		<-time.After(longScan)
 	})
 	if held, err := m.List(t.Context()); err != nil || len(held) != 2 {
 		t.Errorf("got %q, %v; want both permits", namesOf(held), err)

@@ -81,7 +81,7 @@ func permitsOf(held []locking.Held) []limits.Permit {
 		holder := limits.Holder{
 			Process: h.Holder, WorkflowID: h.Owner.WorkflowID, Task: h.Owner.Task, Age: h.Age, IgnoresOverrides: h.HighestPlace == 0,
 		}
-		permits = append(permits, limits.Permit{ID: id, Holder: holder, Concurrency: h.Places})
+		permits = append(permits, limits.Permit{ID: id, Holder: holder, Number: h.Place, Concurrency: h.Places})
 	}
 	return permits
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/compozy/temporal-redis/activities"
 	"github.com/compozy/temporal-redis/interceptors"
+	"github.com/compozy/temporal-redis/internal/limits"
 	"github.com/compozy/temporal-redis/internal/temporalapi/activitytask"
 	"github.com/compozy/temporal-redis/internal/temporalapi/history"
 	"github.com/compozy/temporal-redis/internal/temporalapi/payloads"
@@ -51,6 +52,7 @@ type Plugin struct {
 	warnedOfPlainText sync.Once
 	sweeps            sweeps
 	failures          history.Converters
+	permitScanner     limits.Scanner
 
 	mu              sync.Mutex // guards the fields below
 	rt              *runtime   // nil before the first use, and after Close

@@ -164,8 +164,9 @@ func (p *Plugin) redisIsReady(ctx context.Context, rt *runtime) bool {
 	return true
 }
 
-// Limits returns the limits that are in use or have an override, a pause or a backoff, sorted by name. It scans the
-// keys of the lock masters, so call it for people and not for each activity. Errors wrap redisstate.ErrUnavailable
+// Limits returns the limits that are in use or have an override, a pause or a backoff, sorted by name. It scans all
+// keys of the lock masters once, which takes seconds for each million keys, so call it for people and not for each
+// activity. Each round trip has a timeout, and only ctx bounds the whole call. Errors wrap redisstate.ErrUnavailable
 // or redisstate.ErrDenied, or are those of locking.Manager.List. See Store.
 func (p *Plugin) Limits(ctx context.Context) ([]LimitStatus, error) {
 	admin, err := p.limitAdmin(ctx)
@@ -176,11 +177,11 @@ func (p *Plugin) Limits(ctx context.Context) ([]LimitStatus, error) {
 	if err != nil {
 		return nil, err
 	}
-	listed, err := admin.List(ctx)
-	if err != nil {
-		return nil, err
+	listPermits := func(ctx context.Context) ([]limits.Permit, error) {
+		held, err := locks.List(ctx)
+		return permitsOf(held), err
 	}
-	held, err := locks.List(ctx)
+	listed, err := limits.Lister{Reports: admin.List, Permits: listPermits, Scanner: &p.permitScanner}.List(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -188,7 +189,7 @@ func (p *Plugin) Limits(ctx context.Context) ([]LimitStatus, error) {
 	if err != nil {
 		return nil, err
 	}
-	return append(limits.WithHolders(listed, permitsOf(held)), providers...), nil
+	return append(listed, providers...), nil
 }
 
 // SetLimit overrides those values of a limit that are not 0 in to. All workers obey within a second: running

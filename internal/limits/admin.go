@@ -13,12 +13,17 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/compozy/temporal-redis/internal/connection/batch"
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
 	"github.com/compozy/temporal-redis/internal/keys"
 )
 
-// adminTimeout bounds each method of an Admin.
-const adminTimeout = 10 * time.Second
+const (
+	// adminTimeout bounds each change of an Admin, and each round trip of List.
+	adminTimeout = 10 * time.Second
+	// keysPerTrip is the number of values that List reads in one pipeline. A report of 1,000 names has about 100 KB.
+	keysPerTrip = 50
+)
 
 // Admin lists and changes limits for on-call. List needs only TIME, GET and ZRANGEBYSCORE. A change also needs
 // WATCH, UNWATCH, MULTI, EXEC, SET and DEL, so Redis denies it to a user that may only read. Errors wrap ErrInvalid, or
@@ -232,10 +237,8 @@ func valueOf(get *redis.StringCmd) (string, error) {
 }
 
 // List returns the limits that a worker uses or that have an override, a pause or a backoff, the queue limits of the
-// last day, and the locks that have waiters, by name and kind. It knows no holders: see WithHolders.
+// last day, and the locks that have waiters, by name and kind. It knows no holders: see Lister.
 func (a *Admin) List(ctx context.Context) ([]Status, error) {
-	ctx, cancel := context.WithTimeout(ctx, adminTimeout)
-	defer cancel()
 	all, err := a.list(ctx)
 	return all, wrap("list", err)
 }
@@ -249,7 +252,7 @@ func (a *Admin) list(ctx context.Context) ([]Status, error) {
 	if err != nil {
 		return nil, err
 	}
-	known, err := a.client.ZRangeByScoreWithScores(ctx, a.space.LimitsKnown(), &redis.ZRangeBy{Min: "-inf", Max: "+inf"}).Result()
+	known, err := a.readMembers(ctx, a.space.LimitsKnown())
 	if err != nil {
 		return nil, err
 	}
@@ -262,13 +265,15 @@ func (a *Admin) list(ctx context.Context) ([]Status, error) {
 	l.addReports(reports)
 	l.addKnown(known)
 	l.addBackoffs(parseTable[millis](tables[1]).entries)
-	l.addOverrides(parseTable[override](tables[0]).entries)
+	overrides := parseTable[override](tables[0]).entries
+	l.addOverrides(overrides)
+	l.addPeaks(overrides)
+	if err := a.addBudgets(ctx, l, now); err != nil {
+		return nil, err
+	}
 
 	var all []Status
 	for status := range maps.Values(l.byID) {
-		if err := a.addBudget(ctx, status, now); err != nil {
-			return nil, err
-		}
 		status.setReason()
 		all = append(all, *status)
 	}
@@ -276,27 +281,38 @@ func (a *Admin) list(ctx context.Context) ([]Status, error) {
 	return all, nil
 }
 
-// addBudget reads the budget as the workers will: at the effective rate, and no deeper in debt than its cap.
-func (a *Admin) addBudget(ctx context.Context, s *Status, now time.Time) error {
-	if s.Kind != Queue || s.Effective.TokensPerMinute == 0 {
-		return nil
+// addBudgets reads the token budgets of the listed task queues.
+func (a *Admin) addBudgets(ctx context.Context, l listing, now time.Time) error {
+	var queues []*Status
+	var names []string
+	for _, s := range l.byID {
+		if s.Kind == Queue && s.Effective.TokensPerMinute > 0 {
+			queues = append(queues, s)
+			names = append(names, a.space.LimitBudget(s.Name), a.space.LimitRate(s.Name))
+		}
 	}
-	stored, err := a.readAll(ctx, []string{a.space.LimitBudget(s.Name), a.space.LimitRate(s.Name)})
+	stored, err := a.readAll(ctx, names)
 	if err != nil {
 		return err
 	}
-	b := budget{rate: s.Effective.TokensPerMinute, paidAt: now.Add(min(parseMicros(stored[0]).Sub(now), MaxDelay))}
-	_, _ = fmt.Sscan(stored[1], &b.rate) // version 0.5.0 stores no rate
-	b.setRate(s.Effective.TokensPerMinute, now)
-	if b.paidAt.After(now) {
-		s.DebtUntil = b.paidAt
+	for i, s := range queues {
+		s.setBudget(stored[2*i], stored[2*i+1], now)
 	}
-	s.TokensLeft = int(-b.debt(now))
 	return nil
+}
+
+// readMembers returns the members of a sorted set, by score.
+func (a *Admin) readMembers(ctx context.Context, key string) ([]redis.Z, error) {
+	ctx, cancel := context.WithTimeout(ctx, adminTimeout)
+	defer cancel()
+	// The ACL rules of the manual allow this command, and not all of them allow ZRANGE.
+	return a.client.ZRangeByScoreWithScores(ctx, key, &redis.ZRangeBy{Min: "-inf", Max: "+inf"}).Result()
 }
 
 // readClock returns the time of the server that has the keys.
 func (a *Admin) readClock(ctx context.Context) (time.Time, error) {
+	ctx, cancel := context.WithTimeout(ctx, adminTimeout)
+	defer cancel()
 	cluster, isCluster := a.client.(*redis.ClusterClient)
 	if !isCluster {
 		return a.client.Time(ctx).Result()
@@ -310,14 +326,13 @@ func (a *Admin) readClock(ctx context.Context) (time.Time, error) {
 
 // readReports returns the reports that have not expired, by the name of their process.
 func (a *Admin) readReports(ctx context.Context) ([]report, error) {
-	// The ACL rules of the manual allow this command, and not all of them allow ZRANGE.
-	processes, err := a.client.ZRangeByScore(ctx, a.space.LimitReports(), &redis.ZRangeBy{Min: "-inf", Max: "+inf"}).Result()
+	processes, err := a.readMembers(ctx, a.space.LimitReports())
 	if err != nil {
 		return nil, err
 	}
 	var names []string
 	for _, process := range processes {
-		names = append(names, a.space.LimitReport(process))
+		names = append(names, a.space.LimitReport(fmt.Sprint(process.Member)))
 	}
 	texts, err := a.readAll(ctx, names)
 	if err != nil {
@@ -337,18 +352,21 @@ func (a *Admin) readReports(ctx context.Context) ([]report, error) {
 
 // readAll returns the values of keys, as valueOf does.
 func (a *Admin) readAll(ctx context.Context, keys []string) ([]string, error) {
-	pipe := a.client.Pipeline()
-	gets := make([]*redis.StringCmd, len(keys))
-	for i, key := range keys {
-		gets[i] = pipe.Get(ctx, key)
-	}
-	_, _ = rediserr.Settle(pipe.Exec(ctx)) // each command has its own error
-
-	values := make([]string, len(keys))
-	for i, get := range gets {
-		var err error
-		if values[i], err = valueOf(get); err != nil {
+	var values []string
+	for part := range slices.Chunk(keys, keysPerTrip) {
+		var gets []*redis.StringCmd
+		trip, cancel := context.WithTimeout(ctx, adminTimeout)
+		err := batch.Send(trip, a.client.Pipelined, func(pipe redis.Pipeliner) {
+			for _, key := range part {
+				gets = append(gets, pipe.Get(trip, key))
+			}
+		})
+		cancel()
+		if err != nil {
 			return nil, err
+		}
+		for _, get := range gets {
+			values = append(values, get.Val())
 		}
 	}
 	return values, nil

@@ -1,7 +1,7 @@
 // Package limits keeps what all workers have to know about a limit besides its permits: an operator's overrides,
 // and the time before which nothing starts. It lives in the main Redis. Package locking has the permits.
 //
-// A worker process has one View. On-call commands use an Admin.
+// A worker process has one View. On-call commands use an Admin, and a Lister for the holders.
 //
 //	id := limits.ID{Kind: limits.Named, Name: "anthropic"}
 //	state, err := view.Read(ctx, id, limits.Values{Concurrency: 20}) // the code's values

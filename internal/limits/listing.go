@@ -99,6 +99,14 @@ func (l listing) addOverrides(overrides map[string]override) {
 	}
 }
 
+// addPeaks follows addOverrides. The peak of a past override does not make a limit listed.
+func (l listing) addPeaks(overrides map[string]override) {
+	for id, s := range l.byID {
+		o := overrides[id]
+		s.peakConcurrency = max(o.HighestBase, o.Peak.at(l.now).Value)
+	}
+}
+
 func (l listing) describe(s setting) *Override {
 	if !s.appliesAt(l.now) {
 		return nil

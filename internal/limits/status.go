@@ -3,6 +3,7 @@ package limits
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"time"
 )
@@ -46,12 +47,18 @@ type Status struct {
 	pollersSeen        map[string]time.Time // the last report, by identity
 	hasAnonymousWorker bool
 
-	olderWorkers []string
+	olderWorkers    []string
+	peakConcurrency int // the highest recent value, whose permits may still be held
 }
 
 // OlderWorkers returns the processes of version 0.5.0 that use a limit. They ignore Override.Then, keep their own
 // backoffs after Admin.Clear, and do not apply a new rate to a debt.
 func OlderWorkers(s Status) []string { return s.olderWorkers }
+
+// HighestPermit returns the highest permit of a limit that may be held, according to the reports and the overrides.
+func HighestPermit(s Status) int {
+	return max(s.Base.Concurrency, s.Effective.Concurrency, s.peakConcurrency)
+}
 
 // AccountStatus is what a provider has reported about one of its accounts.
 type AccountStatus struct {
@@ -121,6 +128,17 @@ type Override struct {
 	Then  *Override // an earlier one that applies again after Until, or nil
 }
 
+// setBudget reads a stored budget as the workers will: at the effective rate, and no deeper in debt than its cap.
+func (s *Status) setBudget(paidAt, rate string, now time.Time) {
+	b := budget{rate: s.Effective.TokensPerMinute, paidAt: now.Add(min(parseMicros(paidAt).Sub(now), MaxDelay))}
+	_, _ = fmt.Sscan(rate, &b.rate) // version 0.5.0 stores no rate
+	b.setRate(s.Effective.TokensPerMinute, now)
+	if b.paidAt.After(now) {
+		s.DebtUntil = b.paidAt
+	}
+	s.TokensLeft = int(-b.debt(now))
+}
+
 func (s *Status) setReason() {
 	extend := func(reason Reason, until time.Time) {
 		if until.After(s.NotBefore) {
@@ -142,6 +160,7 @@ func (s *Status) setReason() {
 type Permit struct {
 	ID
 	Holder
+	Number      int
 	Concurrency int // that its holder knows
 }
 

@@ -10,7 +10,11 @@ package locklist
 import (
 	"context"
 	"sync/atomic"
+	"time"
 )
+
+// QuickScan is how long a screen waits for a scan before it shows the result of a direct read.
+const QuickScan = 300 * time.Millisecond
 
 // Query changes what locking.Manager.List does. With the zero value, List does what it documents.
 type Query struct {

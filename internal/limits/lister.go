@@ -1,0 +1,164 @@
+package limits
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/compozy/temporal-redis/internal/locklist"
+)
+
+// Lister lists limits with their holders. The reports of workers name nearly all limits, whose permits can then be read
+// directly. Only a scan finds the other permits: those of sleeping workflows, and of programs that acquire permits themselves.
+type Lister struct {
+	// Reports is Admin.List.
+	Reports func(context.Context) ([]Status, error)
+	// Permits scans the lock masters, unless the locklist.Query of the context names the permits to read.
+	Permits func(context.Context) ([]Permit, error)
+	// Scanner has the scans for previews. It outlives the Lister.
+	Scanner *Scanner
+}
+
+// requestKey is the key of what the CLI or the web UI asks of List. Package locklist explains why such requests travel in
+// the context.
+type requestKey struct{}
+
+// WithOnly returns a context with which Lister.List returns only these limits, if possible without a scan.
+func WithOnly(ctx context.Context, ids ...ID) context.Context {
+	return context.WithValue(ctx, requestKey{}, ids)
+}
+
+// List returns all limits after a scan, unless ctx comes from WithOnly or from a Preview.
+func (l Lister) List(ctx context.Context) ([]Status, error) {
+	reported, err := l.Reports(ctx)
+	if err != nil {
+		return nil, err
+	}
+	switch request := ctx.Value(requestKey{}).(type) {
+	case []ID:
+		return l.listOnly(ctx, reported, request)
+	case *Preview:
+		all, missing, err := l.preview(ctx, reported)
+		request.missing.Store(missing)
+		return all, err
+	default:
+		return l.listAll(ctx, reported)
+	}
+}
+
+func (l Lister) listAll(ctx context.Context, reported []Status) ([]Status, error) {
+	started := time.Now()
+	permits, err := l.scan(ctx)
+	if err == nil && time.Since(started) > reportEvery { // the reports are outdated by now
+		reported, err = l.Reports(ctx)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return WithHolders(reported, permits), nil
+}
+
+// listOnly scans only if a direct read finds no use of the limits, or if a limit is too large for that read.
+func (l Lister) listOnly(ctx context.Context, reported []Status, ids []ID) ([]Status, error) {
+	isOther := func(s Status) bool { return !slices.Contains(ids, s.ID) }
+	reported = slices.DeleteFunc(reported, isOther)
+	sizes := sizesOf(reported, nil)
+	for _, id := range ids {
+		sizes[id] = max(sizes[id], locklist.UsualPermits) // a workflow may have its permit from a time when the limit was higher
+	}
+	permits, skipped, err := l.read(ctx, ids, sizes)
+	if err != nil {
+		return nil, err
+	}
+
+	hasWorkers := slices.ContainsFunc(reported, func(s Status) bool { return len(s.Workers) > 0 })
+	hasAccount := slices.ContainsFunc(ids, func(id ID) bool { return id.Kind == Account })
+	isFound := len(permits) > 0 || hasWorkers || hasAccount
+	isTooLarge := len(skipped) > 0 || slices.ContainsFunc(permits, func(p Permit) bool { return p.Concurrency > sizes[p.ID] })
+	if isFound && !isTooLarge {
+		return WithHolders(reported, permits), nil
+	}
+	all, err := l.listAll(ctx, reported)
+	return slices.DeleteFunc(all, isOther), err
+}
+
+// preview returns the result of a new scan if that is quick. Otherwise it reads the limits that workers report or that
+// the last scan has found, while the scan continues. If no recent scan has succeeded, it also returns the latest one.
+func (l Lister) preview(ctx context.Context, reported []Status) (all []Status, missing *scan, _ error) {
+	latest, isNew := l.Scanner.startIfDue(ctx, l.scan)
+	if isNew && latest.succeedsWithin(ctx, locklist.QuickScan) {
+		return WithHolders(reported, latest.permits), nil, nil
+	}
+
+	scanned, isCurrent := l.Scanner.lastResult()
+	sizes := sizesOf(reported, scanned)
+	for _, s := range reported {
+		if !isCurrent && len(s.Workers) == 0 {
+			sizes[s.ID] = max(sizes[s.ID], locklist.UsualPermits)
+		}
+	}
+	permits, skipped, err := l.read(ctx, mostUrgentFirst(reported, sizes), sizes)
+	if err != nil {
+		return nil, nil, err
+	}
+	if !isCurrent {
+		reported = slices.DeleteFunc(reported, func(s Status) bool { return skipped[s.ID] }) // they would look unused
+		return WithHolders(reported, permits), latest, nil
+	}
+	for _, permit := range scanned {
+		if skipped[permit.ID] {
+			permits = append(permits, permit)
+		}
+	}
+	return WithHolders(reported, permits), nil, nil
+}
+
+func (l Lister) scan(ctx context.Context) ([]Permit, error) {
+	query := locklist.Query{SkipWaiters: true, Progress: locklist.QueryOf(ctx).Progress}
+	return l.Permits(locklist.WithQuery(ctx, query))
+}
+
+// read reads the permits of limits directly. It skips the limits for which the earlier ones leave no room.
+func (l Lister) read(ctx context.Context, ids []ID, sizes map[ID]int) (permits []Permit, skipped map[ID]bool, err error) {
+	names := make(locklist.Names)
+	skipped = make(map[ID]bool)
+	for _, id := range ids {
+		if id.Kind != Queue && id.Kind != Named {
+			continue
+		}
+		last := locklist.Name{Resource: id.Name, Permit: sizes[id], TaskQueue: id.Kind == Queue}
+		if !names.AddPermitsUpTo(last) {
+			skipped[id] = true
+		}
+	}
+	permits, err = l.Permits(locklist.WithQuery(ctx, locklist.Query{Only: names, SkipWaiters: true}))
+	return permits, skipped, err
+}
+
+// sizesOf returns for each limit the highest permit that may be held.
+func sizesOf(reported []Status, scanned []Permit) map[ID]int {
+	sizes := make(map[ID]int)
+	for _, s := range reported {
+		sizes[s.ID] = HighestPermit(s)
+	}
+	for _, p := range scanned {
+		sizes[p.ID] = max(sizes[p.ID], p.Number, p.Concurrency)
+	}
+	return sizes
+}
+
+// mostUrgentFirst returns the keys of sizes: first the limits for which activities may be waiting, and then the smallest.
+func mostUrgentFirst(reported []Status, sizes map[ID]int) []ID {
+	urgency := make(map[ID]int)
+	for _, s := range reported {
+		hasUnseenWaiters := s.Kind == Queue && len(s.Workers) > 0 // they wait in Temporal
+		if s.Waiters > 0 || hasUnseenWaiters {
+			urgency[s.ID] = 1
+		}
+	}
+	return slices.SortedFunc(maps.Keys(sizes), func(a, b ID) int {
+		return cmp.Or(cmp.Compare(urgency[b], urgency[a]), cmp.Compare(sizes[a], sizes[b]), cmp.Compare(a.Name, b.Name))
+	})
+}
