@@ -11,9 +11,15 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/time/rate"
+
+	"github.com/compozy/temporal-redis/internal/limits"
 	"github.com/compozy/temporal-redis/internal/screen/view"
 	"github.com/compozy/temporal-redis/notifier"
 )
+
+// proxyWarningEvery is the shortest interval between two warnings of warnOfProxy.
+const proxyWarningEvery = 10 * time.Minute
 
 // handler serves the requests.
 type handler struct {
@@ -23,7 +29,10 @@ type handler struct {
 	temporal *view.TrackedSource // options.StatusSource if that queries Temporal, or nil
 	streams  streams
 	limits   *view.LimitReader         // for all visitors
+	preview  *limits.Preview           // the source of limits
 	overview func() *notifier.Overview // the first call starts the overview, which runs until the hub is closed
+
+	proxyWarning rate.Sometimes
 }
 
 // NewHandler returns a handler that reads from hub. The handler needs no Close: its streams end with
@@ -42,11 +51,16 @@ func NewHandler(hub *notifier.Hub, options Options) (http.Handler, error) {
 	}
 
 	h := &handler{hub: hub, options: options, index: index, streams: streams{byClient: make(map[string]int)}}
+	h.proxyWarning.Interval = proxyWarningEvery
 	if source, ok := options.StatusSource.(view.TemporalSource); ok {
 		h.temporal = &view.TrackedSource{TemporalSource: source}
 		h.options.StatusSource = h.temporal
 	}
-	h.limits = &view.LimitReader{List: options.Limits, Temporal: h.temporal, Namespace: options.Namespace}
+	h.preview = limits.NewPreview(options.Limits)
+	h.limits = &view.LimitReader{Temporal: h.temporal, Namespace: options.Namespace}
+	if options.Limits != nil {
+		h.limits.List = h.preview.List
+	}
 	h.overview = sync.OnceValue(func() *notifier.Overview {
 		return hub.Overview(context.Background(), notifier.OverviewOptions{StatusSource: h.options.StatusSource})
 	})
@@ -152,11 +166,23 @@ func (h *handler) page(w http.ResponseWriter, r *http.Request) {
 func (h *handler) openStream(w http.ResponseWriter, r *http.Request) (s *stream, ok bool) {
 	client := h.options.Client(r)
 	status, err := h.streams.add(client, &h.options)
+	if status == http.StatusTooManyRequests && h.options.clientIsAddress {
+		h.warnOfProxy(client)
+	}
 	if err != nil {
 		sendError(w, status, err.Error())
 		return nil, false
 	}
 	return &stream{all: &h.streams, client: client, w: w, response: http.NewResponseController(w), timeout: h.options.writeTimeout}, true
+}
+
+// warnOfProxy logs that an address has too many streams. Not every proxy adds a header, so a proxy cannot be told from one user.
+func (h *handler) warnOfProxy(address string) {
+	h.proxyWarning.Do(func() {
+		h.options.log.Warn("rejecting event streams, because one address has too many; behind a proxy all users share an address, "+
+			"so set web.Options.Client to identify the user, or raise MaxStreamsPerClient (serve --streams-per-client)",
+			"address", address, "max_streams_per_client", h.options.MaxStreamsPerClient)
+	})
 }
 
 // rows serves the list and the selected workflow, and then what changes, until the client disconnects.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"io"
+	"log/slog"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -105,6 +106,42 @@ func TestStream_refuses_more_than_the_maximum(t *testing.T) {
 	refused("c", http.StatusServiceUnavailable)
 	disconnect()
 	testinfra.Eventually(t, "a stream is free after a disconnection", func() bool { return f.statusOf("/workflows/w/events?as=d") == http.StatusOK })
+}
+
+// logLines receives each record of a logger.
+type logLines chan string
+
+func (l logLines) Write(line []byte) (int, error) {
+	l <- string(line)
+	return len(line), nil
+}
+
+func TestStream_warns_once_if_users_may_share_the_address_of_a_proxy(t *testing.T) {
+	t.Parallel()
+	const rejections = 3
+	for name, c := range map[string]struct {
+		client   func(*http.Request) string
+		warnings int
+	}{
+		"by address": {warnings: 1},
+		"by user":    {client: func(*http.Request) string { return "secret token" }},
+	} {
+		lines := make(logLines, 100)
+		f := start(t, Options{MaxStreamsPerClient: 1, Client: c.client, log: slog.New(slog.NewTextHandler(lines, nil))})
+		f.publish("w", running)
+		f.follow(streamRequest{workflow: "w"})
+		for range rejections {
+			if got := f.statusOf("/events?id=w"); got != http.StatusTooManyRequests {
+				t.Fatalf("%s: got status %d; want 429", name, got)
+			}
+		}
+		if len(lines) != c.warnings {
+			t.Errorf("%s: got %d warnings; want %d", name, len(lines), c.warnings)
+		}
+		if len(lines) > 0 && !strings.Contains(<-lines, "set web.Options.Client") {
+			t.Errorf("%s: the warning does not name the remedy", name)
+		}
+	}
 }
 
 // slowClient lets another client ask while it reads its response.

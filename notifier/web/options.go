@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"net/http"
 	"net/url"
@@ -23,8 +24,9 @@ type Options struct {
 	// Redis; see notifier.WithStatusSource. Defaults to none.
 	StatusSource notifier.StatusSource
 	// Limits lists the limits, which also explain why pending tasks wait: pass the method Limits of a worker.Plugin. It
-	// is called at most every 2 s, and only while there are clients. With Namespace and a worker.StatusSource, the page
-	// adds Temporal's backlog to the limit of a task queue. Defaults to a page without limits.
+	// is called at most every 2 s, and only while there are clients. With the context of that call, Plugin.Limits does not
+	// wait for a long scan of Redis, and a later call adds what the scan has found. With Namespace and a worker.StatusSource,
+	// the web UI adds Temporal's backlog to the limit of a task queue. Defaults to a web UI without limits.
 	Limits func(context.Context) ([]limits.Status, error)
 	// Namespace is the Temporal namespace that the page names. Defaults to none.
 	Namespace string
@@ -45,21 +47,26 @@ type Options struct {
 	// requests get status 429. Defaults to 100.
 	MaxStreamsPerClient int
 	// Client identifies the client of a request for MaxStreamsPerClient. Defaults to the IP address
-	// of the connection. Behind a proxy that is the same for all clients, so set Client there.
+	// of the connection. Behind a proxy that is the same for all clients, so set Client there. Without Client, the handler
+	// logs a warning when it rejects the streams of an address.
 	Client func(r *http.Request) string
 	// Preload makes the handler follow all workflows from NewHandler on, not from the first request for a list. So a page
 	// that is first opened during an outage of Redis has the last list, and knows when the outage began. Defaults to false.
 	Preload bool
 
-	writeTimeout time.Duration // the constant of that name; tests shorten it
+	writeTimeout    time.Duration // the constant of that name; tests shorten it
+	log             *slog.Logger
+	clientIsAddress bool // Client is the default
 }
 
 func (o Options) withDefaults() Options {
 	o.MaxStreams = cmp.Or(o.MaxStreams, 10_000)
 	o.MaxStreamsPerClient = cmp.Or(o.MaxStreamsPerClient, 100)
 	o.writeTimeout = cmp.Or(o.writeTimeout, writeTimeout)
+	o.log = cmp.Or(o.log, slog.Default())
 	if o.Client == nil {
 		o.Client = clientAddress
+		o.clientIsAddress = true
 	}
 	return o
 }

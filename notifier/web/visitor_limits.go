@@ -133,16 +133,18 @@ func (v *visitor) addLimitParts(to parts) {
 		return s
 	}
 	to["limits"] = limitsState{
-		Loaded: !v.reading.At.IsZero(), Failed: v.reading.Failed, Limits: addSection(rows), Locks: addSection(v.lockRows(uses)),
+		Loaded: !v.reading.At.IsZero(), Failed: v.reading.Failed, Partial: v.preview.IsPartial(),
+		Limits: addSection(rows), Locks: addSection(v.lockRows(uses)),
 	}
 }
 
 // limitsState is the view of limits without its rows.
 type limitsState struct {
-	Loaded bool    `json:"loaded"`
-	Failed bool    `json:"failed,omitempty"`
-	Limits section `json:"limits"`
-	Locks  section `json:"locks"`
+	Loaded  bool    `json:"loaded"`
+	Failed  bool    `json:"failed,omitempty"`
+	Partial bool    `json:"partial,omitempty"`
+	Limits  section `json:"limits"`
+	Locks   section `json:"locks"`
 }
 
 // limitBanners are the first limits that make activities wait, without their users. More counts the other ones.

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/compozy/temporal-redis/internal/limits"
+	"github.com/compozy/temporal-redis/internal/locklist"
 	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/notifier"
 )
@@ -178,6 +179,24 @@ func TestRows_visitors_share_one_read_of_the_limits_and_get_no_error_text(t *tes
 	if got := fmt.Sprint(p.parts); strings.Contains(got, "secret") {
 		t.Errorf("got %s; want no error text", got)
 	}
+}
+
+func TestRows_show_the_reported_limits_during_a_scan(t *testing.T) {
+	t.Parallel()
+	busy := limits.ID{Kind: limits.Named, Name: "busy"}
+	lister := limits.Lister{
+		Scanner: new(limits.Scanner),
+		Reports: func(context.Context) ([]limits.Status, error) { return []limits.Status{{ID: busy}}, nil },
+		Permits: func(ctx context.Context) ([]limits.Permit, error) {
+			if isScan := locklist.QueryOf(ctx).Only == nil; isScan {
+				<-t.Context().Done()
+			}
+			return []limits.Permit{{ID: busy, Concurrency: 1}}, nil
+		},
+	}
+	p := start(t, Options{Limits: lister.List}).openPage("view=limits")
+	p.waitFor("limit limit:busy", `"state":"full"`)
+	p.waitFor("limits", `"partial":true`)
 }
 
 func TestCommandFor_keeps_a_name_one_word(t *testing.T) {

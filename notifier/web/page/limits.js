@@ -69,6 +69,8 @@ export function show(parts) {
   update($('limit-rows'),
     'limits' in document.documentElement.dataset && section('of-limits',
       ['Limit', 'State', 'Permits in use', 'Tokens left', 'Waiting', 'Oldest', 'Rate', 'Backlog'], limits, state.limits, whyNoLimits(state)),
+    state.partial && element('p', { 'data-key': 'partial' },
+      'Some limits may be missing until a scan of Redis has finished, such as those that only sleeping workflows hold.'),
     section('of-locks', ['Lock', 'Held by', 'Waiting', 'Oldest'], rowsOf(state.locks), state.locks,
       'No task waits for a lock. The command temporal-redis locks lists all held locks.'));
   reveal();
@@ -83,9 +85,9 @@ function headline(limits) {
   return total.waiting ? `${counted}: ${waiting(total)} waiting` : counted;
 }
 
-function whyNoLimits({ loaded, failed }) {
+function whyNoLimits({ loaded, failed, partial }) {
   if (failed) return 'The limits cannot be read from Redis. Retrying; the command temporal-redis limits shows why.';
-  return loaded ? 'No limit is in use.' : 'Loading…';
+  return loaded && !partial ? 'No limit is in use.' : 'Loading…';
 }
 
 // ---- A row
