@@ -5,10 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/compozy/temporal-redis/redisstate"
 	"github.com/compozy/temporal-redis/worker"
@@ -54,39 +56,43 @@ func (c *configCommand) run(ctx context.Context, s streams, env lookup, ids []st
 			return err
 		}
 		if c.workflow == "" {
-			return printConfig(ctx, s.out, store, ids[0], c.keyNamespace(env))
+			return c.printConfig(ctx, s, env, store, ids[0])
 		}
-		return c.listConfigs(ctx, s.out, store, c.keyNamespace(env))
+		return c.listConfigs(ctx, s, env, store)
 	})
 }
 
-func printConfig(ctx context.Context, out io.Writer, store *redisstate.Store, id, namespace string) error {
+func (c *configCommand) printConfig(ctx context.Context, s streams, env lookup, store *redisstate.Store, id string) error {
 	key := redisstate.ID(id)
 	if i := strings.LastIndex(id, "@sha256:"); i > 0 {
 		key = redisstate.Key{ID: id[:i], Digest: redisstate.Digest(id[i+1:])}
 	}
 	found, err := store.Get(ctx, key)
 	if errors.Is(err, redisstate.ErrNotFound) {
+		warnOfWrongPrefix(ctx, s, env, &c.connection)
 		return fmt.Errorf("there is no config %q in the namespace %s: it expired or was never saved there; "+
-			"--workflow lists those of a workflow, and --namespace chooses another namespace", id, namespace)
+			"--workflow lists those of a workflow, and --temporal-namespace chooses another namespace", id, c.keyNamespace(env))
 	}
 	if err != nil {
 		return err
 	}
-	return printJSON(out, found.JSON())
+	return printJSON(s.out, found.JSON())
 }
 
 // listConfigs prints the configs of the workflow.
-func (c *configCommand) listConfigs(ctx context.Context, out io.Writer, store *redisstate.Store, namespace string) error {
+func (c *configCommand) listConfigs(ctx context.Context, s streams, env lookup, store *redisstate.Store) error {
 	found, err := configsOf(ctx, store, c.workflow)
 	if err != nil {
 		return err
 	}
+	if len(found) == 0 {
+		warnOfWrongPrefix(ctx, s, env, &c.connection)
+	}
 	if c.asJSON {
-		return printJSON(out, found)
+		return printJSON(s.out, found)
 	}
 	if len(found) == 0 {
-		_, err = fmt.Fprintf(out, "the workflow %q has no configs in the namespace %s\n", c.workflow, namespace)
+		_, err = fmt.Fprintf(s.out, "the workflow %q has no configs in the namespace %s\n", c.workflow, c.keyNamespace(env))
 		return err
 	}
 
@@ -94,7 +100,7 @@ func (c *configCommand) listConfigs(ctx context.Context, out io.Writer, store *r
 	for _, one := range found {
 		rows = append(rows, []string{quoted(one.ID), one.expires()})
 	}
-	_, err = io.WriteString(out, aligned(rows))
+	_, err = io.WriteString(s.out, aligned(rows))
 	return err
 }
 
@@ -111,24 +117,34 @@ func (c savedConfig) expires() string {
 	return (time.Duration(*c.TTL) * time.Millisecond).Round(time.Second).String()
 }
 
+// configsOf returns the configs of a workflow. It reads their TTLs concurrently, because each takes a round trip.
 func configsOf(ctx context.Context, store *redisstate.Store, workflow string) ([]savedConfig, error) {
-	found := []savedConfig{} // not nil, which would be null in JSON
+	var keys []redisstate.Key
 	for key, err := range store.Scan(ctx, redisstate.Scope{Workflow: workflow}) {
 		if err != nil {
 			return nil, err
 		}
-		left, err := store.TTL(ctx, key)
-		if errors.Is(err, redisstate.ErrNotFound) { // it has expired since the scan
-			continue
-		}
-		if err != nil {
-			return nil, err
-		}
-		one := savedConfig{ID: key.ID}
-		if left >= 0 {
-			one.TTL = new(left.Milliseconds())
-		}
-		found = append(found, one)
+		keys = append(keys, key)
 	}
-	return found, nil
+
+	found := make([]savedConfig, len(keys))
+	requests, ctx := errgroup.WithContext(ctx)
+	requests.SetLimit(concurrentRequests)
+	for i, key := range keys {
+		requests.Go(func() error {
+			left, err := store.TTL(ctx, key)
+			if errors.Is(err, redisstate.ErrNotFound) { // it has expired since the scan
+				return nil
+			}
+			found[i].ID = key.ID
+			if left >= 0 {
+				found[i].TTL = new(left.Milliseconds())
+			}
+			return err
+		})
+	}
+	if err := requests.Wait(); err != nil {
+		return nil, err
+	}
+	return slices.DeleteFunc(found, func(c savedConfig) bool { return c.ID == "" }), nil
 }

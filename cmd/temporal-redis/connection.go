@@ -43,8 +43,12 @@ func (c *connection) flags(f *pflag.FlagSet) {
 		"URL of Redis; prefer REDIS_URL, since other users can see passwords on the command line (default REDIS_URL; for locks REDIS_LOCK_URLS)")
 	f.StringVar(&c.temporalNamespace, "temporal-namespace", "default", "the workers' Temporal namespace")
 	f.StringVar(&c.namespace, "namespace", "",
-		"prefix of the keys, if the workers set one (default REDIS_NAMESPACE, else derived from the Temporal namespace)")
-	f.DurationVar(&c.timeout, "timeout", 10*time.Second, "how long to wait for Redis")
+		"prefix of the Redis keys, if the workers set one; not Temporal's namespace (default REDIS_NAMESPACE, else derived from the Temporal namespace)")
+	timeoutUsage := "how long to wait for Redis"
+	if c.readsLocks {
+		timeoutUsage = "how long the whole command may take; without this flag, only each request has a timeout"
+	}
+	f.DurationVar(&c.timeout, "timeout", 10*time.Second, timeoutUsage)
 }
 
 // eventFlags adds the flags of commands that show events.
@@ -92,10 +96,29 @@ func (c *connection) keyNamespace(env lookup) string {
 	return cmp.Or(c.namespace, fromEnv, keys.NamespaceFor(c.temporalNamespace))
 }
 
-// withPlugin calls do with a plugin that has the workers' settings, and closes it.
-func (c *connection) withPlugin(ctx context.Context, s streams, env lookup, do func(context.Context, *worker.Plugin) error) error {
+// concurrentRequests is how many requests a command has in flight if it needs one for each item of a list.
+const concurrentRequests = 8
+
+// pluginUser is the part of a command that needs Redis.
+type pluginUser = func(context.Context, *worker.Plugin) error
+
+// withPlugin calls do with a plugin that has the workers' settings, and closes it. --timeout bounds the whole call.
+func (c *connection) withPlugin(ctx context.Context, s streams, env lookup, do pluginUser) error {
 	ctx, cancel := context.WithTimeout(ctx, c.timeout)
 	defer cancel()
+	return c.usePlugin(ctx, s, env, do)
+}
+
+// withPluginForListing is withPlugin for work whose duration grows with the size of Redis. Each of its round trips has
+// a timeout, so only an explicit --timeout bounds the whole call.
+func (c *connection) withPluginForListing(ctx context.Context, s streams, env lookup, do pluginUser) error {
+	if c.flagSet.Changed("timeout") {
+		return c.withPlugin(ctx, s, env, do)
+	}
+	return c.usePlugin(ctx, s, env, do)
+}
+
+func (c *connection) usePlugin(ctx context.Context, s streams, env lookup, do pluginUser) error {
 	plugin, err := c.newPlugin(env, s.warnings())
 	if err != nil {
 		return err

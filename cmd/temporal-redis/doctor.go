@@ -49,7 +49,7 @@ func doctor(s streams, env lookup) *cobra.Command {
 		Use:   "doctor",
 		Short: "Check that Redis and Temporal are set up as workers need",
 		Long: "Connect like a worker with the same environment, and print ok, warn or fail for each check.\n" +
-			"It writes, reads and deletes a config, a lock, a permit, a hold and an event with a name of its own.\n" +
+			"The checks write, read and delete a test config, lock, permit, hold and event.\n" +
 			"The exit code is 0 if no check failed, 1 if one did, 2 for a usage error.",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if (d.queue != "" || d.speed) && !d.checksTemporal() {
@@ -74,6 +74,7 @@ func doctor(s streams, env lookup) *cobra.Command {
 // run checks everything and prints the findings.
 func (d *doctorCommand) run(ctx context.Context, s streams, env lookup) error {
 	options, err := d.temporalOptions(env) // first, because a profile's namespace names the keys in Redis
+	warnOfWrongPrefix(ctx, s, env, &d.connection)
 	checkRedis(ctx, d, env)
 	if err != nil {
 		d.add(statusFail, "temporal", "server", "%v", err)
@@ -117,6 +118,6 @@ func (d *doctorCommand) write(to io.Writer) error {
 	if d.asJSON {
 		return printJSON(to, d.findings)
 	}
-	_, err := io.WriteString(to, findingsTable(d.findings, findingsWidth(to)))
+	_, err := io.WriteString(to, findingsTable(d.findings, terminalWidth(to)))
 	return err
 }

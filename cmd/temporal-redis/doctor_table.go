@@ -1,12 +1,9 @@
 package main
 
 import (
-	"io"
-	"os"
 	"strings"
 
 	"github.com/mattn/go-runewidth"
-	"golang.org/x/term"
 )
 
 // findingsTable formats findings as a table. With a width, it wraps their texts between words. With 0, each finding is
@@ -38,36 +35,9 @@ func hangingText(head, text string, width int) string {
 		column = max(column, runewidth.StringWidth(word))
 	}
 
-	var lines strings.Builder
-	line, indent := head, runewidth.StringWidth(head)
-	if indent+column > width {
-		lines.WriteString(strings.TrimRight(head, " ") + "\n")
-		indent = max(min(belowHead, width-column), 0)
-		line = strings.Repeat(" ", indent)
+	if headWidth := runewidth.StringWidth(head); headWidth+column <= width {
+		return wrapped(words, head, strings.Repeat(" ", headWidth), width)
 	}
-	for i, word := range words {
-		switch {
-		case i == 0:
-			line += word
-		case runewidth.StringWidth(line+" "+word) <= width:
-			line += " " + word
-		default:
-			lines.WriteString(line + "\n")
-			line = strings.Repeat(" ", indent) + word
-		}
-	}
-	return lines.String() + line + "\n"
-}
-
-// findingsWidth returns the width of the terminal that out is, or 0.
-func findingsWidth(out io.Writer) int {
-	file, ok := out.(*os.File)
-	if !ok {
-		return 0
-	}
-	width, _, err := term.GetSize(int(file.Fd()))
-	if err != nil {
-		return 0
-	}
-	return width
+	indent := strings.Repeat(" ", max(min(belowHead, width-column), 0))
+	return strings.TrimRight(head, " ") + "\n" + wrapped(words, indent, indent, width)
 }

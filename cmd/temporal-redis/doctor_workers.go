@@ -37,7 +37,7 @@ func checkQueueLimit(ctx context.Context, d *doctorCommand, env lookup) {
 		if !slices.ContainsFunc(reported, isOfQueue) { // then the lock masters need not be scanned
 			return err
 		}
-		all, err := plugin.Limits(ctx)
+		all, err := plugin.Limits(limits.WithOnly(ctx, limits.ID{Kind: limits.Queue, Name: d.queue}))
 		if i := slices.IndexFunc(all, isOfQueue); i >= 0 {
 			d.limit = &view.Limit{Status: all[i]}
 		}

@@ -34,21 +34,24 @@ func fitted(rows [][]string, width int) string {
 		}
 		last := len(fields) - 1
 		fields[last] = strings.TrimSuffix(fields[last], ",")
-		fields[0] = indent + fields[0]
-		text.WriteString(row[0] + "\n" + wrapped(fields, indent, width))
+		text.WriteString(row[0] + "\n" + wrapped(fields, indent, indent, width))
 	}
 	return text.String()
 }
 
-// wrapped joins words with spaces, and starts an indented line before one that would exceed width, unless that is 0.
-func wrapped(words []string, indent string, width int) string {
+// wrapped joins words with spaces, and starts a new line before a word that would exceed width, unless width is 0. The
+// first line starts with head, and the others with indent.
+func wrapped(words []string, head, indent string, width int) string {
 	var text strings.Builder
-	line := words[0]
-	for _, word := range words[1:] {
-		if width > 0 && runewidth.StringWidth(line+" "+word) > width {
+	line := head
+	for i, word := range words {
+		switch {
+		case i == 0:
+			line += word
+		case width > 0 && runewidth.StringWidth(line+" "+word) > width:
 			text.WriteString(line + "\n")
 			line = indent + word
-		} else {
+		default:
 			line += " " + word
 		}
 	}
@@ -57,7 +60,7 @@ func wrapped(words []string, indent string, width int) string {
 
 // writeText writes a paragraph. In a terminal it wraps between words.
 func writeText(to io.Writer, text string) error {
-	_, err := io.WriteString(to, wrapped(strings.Split(text, " "), "", findingsWidth(to)))
+	_, err := io.WriteString(to, wrapped(strings.Split(text, " "), "", "", terminalWidth(to)))
 	return err
 }
 

@@ -62,16 +62,8 @@ func hanging(description string, nameWidth int) string {
 func reflow(text string, width int) string {
 	var paragraphs []string
 	for paragraph := range strings.SplitSeq(text, "\n\n") {
-		var lines []string
-		for word := range strings.FieldsSeq(paragraph) {
-			last := len(lines) - 1
-			if last < 0 || len(lines[last])+1+len(word) > width {
-				lines = append(lines, word)
-				continue
-			}
-			lines[last] += " " + word
-		}
-		paragraphs = append(paragraphs, strings.Join(lines, "\n"))
+		lines := wrapped(strings.Fields(paragraph), "", "", width)
+		paragraphs = append(paragraphs, strings.TrimSuffix(lines, "\n"))
 	}
 	return strings.Join(paragraphs, "\n\n")
 }

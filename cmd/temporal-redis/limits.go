@@ -4,6 +4,7 @@ import (
 	"context"
 	"io"
 	"log/slog"
+	"slices"
 	"strings"
 	"time"
 
@@ -55,19 +56,76 @@ func (c *limitsCommand) addFlags(cmd *cobra.Command) {
 
 func (c *limitsCommand) run(ctx context.Context, s streams, env lookup) error {
 	return c.connect(ctx, s, env, func(ctx context.Context, plugin *worker.Plugin) error {
-		all, err := plugin.Limits(ctx)
+		if isTerminal(s.out) && !c.asJSON {
+			return c.listInSteps(ctx, s, env, plugin)
+		}
+		all, err := limitsWithProgress(ctx, s, plugin, "scanning Redis")
 		if err != nil {
 			return err
 		}
-		if len(all) == 0 && !c.asJSON {
-			return writeText(s.out, "no limits are in use in the namespace "+c.keyNamespace(env))
-		}
-		return c.show(ctx, s, all)
+		return c.showAll(ctx, s, env, all)
 	})
 }
 
-// connect is withPlugin for a command that needs the main Redis besides the lock masters, and may query Temporal.
-func (c *limitsCommand) connect(ctx context.Context, s streams, env lookup, do func(context.Context, *worker.Plugin) error) error {
+// listInSteps first shows the limits that workers report, if the scan is long, and then those that the scan adds.
+func (c *limitsCommand) listInSteps(ctx context.Context, s streams, env lookup, plugin *worker.Plugin) error {
+	ctx, watcher := watchScan(ctx)
+	preview := limits.NewPreview(plugin.Limits)
+	first, err := preview.List(ctx)
+	if err != nil {
+		return err
+	}
+	if !preview.IsPartial() {
+		return c.showAll(ctx, s, env, first)
+	}
+	if err := c.show(ctx, s, first); err != nil {
+		return err
+	}
+
+	if err := watcher.await(ctx, s, "scanning Redis for other limits", func() error { return preview.AwaitScan(ctx) }); err != nil {
+		return err
+	}
+	all, err := preview.List(ctx)
+	if err != nil {
+		return err
+	}
+	if len(first) == 0 {
+		return c.showAll(ctx, s, env, all)
+	}
+	added := addedByScan(first, all)
+	if len(added) == 0 {
+		return nil
+	}
+	_, _ = io.WriteString(s.out, "\nThe scan also found:\n")
+	return c.show(ctx, s, added)
+}
+
+// addedByScan returns the limits that the first table lacks, and those with holders that it could not count because
+// their permits are above the present size of the limit.
+func addedByScan(first, all []limits.Status) []limits.Status {
+	maxHolders := make(map[limits.ID]int)
+	for _, l := range first {
+		maxHolders[l.ID] = max(len(l.Holders), l.Effective.Concurrency)
+	}
+	return slices.DeleteFunc(all, func(l limits.Status) bool {
+		holders, isShown := maxHolders[l.ID]
+		return isShown && len(l.Holders) <= holders
+	})
+}
+
+// showAll is show for all limits of the namespace.
+func (c *limitsCommand) showAll(ctx context.Context, s streams, env lookup, all []limits.Status) error {
+	if len(all) == 0 {
+		warnOfWrongPrefix(ctx, s, env, &c.connection)
+	}
+	if len(all) == 0 && !c.asJSON {
+		return writeText(s.out, "no limits are in use in the namespace "+c.keyNamespace(env))
+	}
+	return c.show(ctx, s, all)
+}
+
+// connect is withPluginForListing for a command that needs the main Redis besides the lock masters, and may query Temporal.
+func (c *limitsCommand) connect(ctx context.Context, s streams, env lookup, do pluginUser) error {
 	switch url := c.mainURL(env); {
 	case url == "":
 		return errNoRedis
@@ -87,11 +145,13 @@ func (c *limitsCommand) connect(ctx context.Context, s streams, env lookup, do f
 		}
 	}
 	c.warnOfUnusedNamespace(s, env)
-	return c.withPlugin(ctx, s, env, do)
+	return c.withPluginForListing(ctx, s, env, do)
 }
 
 // show prints limits, and warns of workers that do not obey them.
 func (c *limitsCommand) show(ctx context.Context, s streams, listed []worker.LimitStatus) error {
+	ctx, cancel := context.WithTimeout(ctx, c.timeout)
+	defer cancel()
 	var source *view.TrackedSource
 	if c.temporal != nil {
 		source = &view.TrackedSource{TemporalSource: worker.NewStatusSource(c.temporal, nil)}
@@ -104,7 +164,7 @@ func (c *limitsCommand) show(ctx context.Context, s streams, listed []worker.Lim
 	if c.asJSON {
 		err = printJSON(s.out, limitLines(all, time.Now()))
 	} else {
-		_, err = io.WriteString(s.out, limitTable(all, findingsWidth(s.out), time.Now()))
+		_, err = io.WriteString(s.out, limitTable(all, terminalWidth(s.out), time.Now()))
 	}
 	for _, l := range all {
 		if processes := ignoringProcesses(&l); len(processes) > 0 && (l.Concurrency != nil || l.Pause != nil) {
@@ -133,6 +193,16 @@ func (c connection) limitsOf(ctx context.Context, plugin *worker.Plugin, env loo
 }
 
 type listFunc = func(context.Context) ([]worker.LimitStatus, error)
+
+// limitsWithProgress is Plugin.Limits. If that scans for long, a terminal shows the progress after the label.
+func limitsWithProgress(ctx context.Context, s streams, plugin *worker.Plugin, label string) (all []limits.Status, err error) {
+	ctx, watcher := watchScan(ctx)
+	err = watcher.await(ctx, s, label, func() error {
+		all, err = plugin.Limits(ctx)
+		return err
+	})
+	return all, err
+}
 
 // readLimitReports returns what the main Redis has about limits and about the waiters of locks. Unlike
 // Plugin.Limits, it needs no lock master.

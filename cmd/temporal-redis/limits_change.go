@@ -40,6 +40,8 @@ type changeCommand struct {
 	advise func(streams, limits.Status)
 }
 
+const budgetScope = "Only a task queue has a token budget. A limit of WithLimit, such as a tenant's, has only a concurrency."
+
 func setLimit(s streams, env lookup) *cobra.Command {
 	var c changeCommand
 	cmd := &cobra.Command{
@@ -47,7 +49,7 @@ func setLimit(s streams, env lookup) *cobra.Command {
 		Short: "Override the concurrency or the token budget of a limit",
 		Long: reflow("Override a limit on all workers, within a second. Running activities finish, and nothing starts until "+
 			"fewer than the new number run. A new budget also applies to the debt of the old one. The override survives deploys. "+
-			"If Redis loses it, the code's value applies.", helpWidth),
+			"If Redis loses it, the code's value applies.\n\n"+budgetScope, helpWidth),
 		Example: "  temporal-redis limits set anthropic 5 --for 30m\n  temporal-redis limits set anthropic --tokens-per-minute 200k",
 		Args:    cobra.MatchAll(cobra.RangeArgs(1, 2), c.parseTarget, c.parseValues),
 		RunE:    func(cmd *cobra.Command, _ []string) error { return c.run(cmd.Context(), s, env) },
@@ -222,6 +224,9 @@ func (c *changeCommand) run(ctx context.Context, s streams, env lookup) error {
 		if err != nil {
 			return err
 		}
+		if !slices.ContainsFunc(before, func(l limits.Status) bool { return len(l.Workers) > 0 }) {
+			warnOfWrongPrefix(ctx, s, env, &c.connection)
+		}
 		targets, err := c.targets(before)
 		if err != nil {
 			return err
@@ -232,7 +237,7 @@ func (c *changeCommand) run(ctx context.Context, s streams, env lookup) error {
 			return err
 		}
 
-		after, listErr := plugin.Limits(ctx)
+		after, listErr := limitsWithProgress(limits.WithOnly(ctx, targets...), s, plugin, "the change is stored; scanning Redis for holders")
 		after = slices.DeleteFunc(after, func(l limits.Status) bool { return !slices.Contains(targets, l.ID) })
 		c.warnOfMistakes(s, targets, before, after, c.keyNamespace(env))
 		if len(changes) == 0 {
@@ -335,6 +340,9 @@ func (c *changeCommand) warnOfMistakes(s streams, targets []worker.LimitID, befo
 	}
 	if !slices.ContainsFunc(before, isInUse) && !slices.ContainsFunc(after, isInUse) {
 		warn(s, "%s", unknownLimit(c.name, targets, before, namespace))
+		if c.to.TokensPerMinute > 0 {
+			_ = writeText(s.err, budgetScope+" To undo this change, use limits reset with --kind queue.")
+		}
 	}
 	for _, l := range before {
 		if !slices.Contains(targets, l.ID) {

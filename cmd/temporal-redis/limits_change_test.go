@@ -138,3 +138,8 @@ func TestLimits_warns_of_what_workers_of_0_5_0_do_not_obey(t *testing.T) {
 	o.want("limits set anthropic --tokens-per-minute 1M", "use anthropic: old. They may keep repaying the debt")
 	o.want("limits resume anthropic --clear", "use anthropic: old. They keep a backoff")
 }
+
+func TestLimits_explains_that_a_tenant_has_no_token_budget(t *testing.T) {
+	t.Parallel()
+	newOnCall(t).want("limits set tenant/beta --tokens-per-minute 100k", "Only a task queue has a token budget.")
+}

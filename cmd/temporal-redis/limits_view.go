@@ -80,7 +80,7 @@ func paragraphs(rows [][]string, notes []string, width int) (texts []string) {
 	}
 	var lines strings.Builder
 	for _, note := range notes {
-		lines.WriteString(wrapped(strings.Split(note, " "), "  ", width))
+		lines.WriteString(wrapped(strings.Split(note, " "), "", "  ", width))
 	}
 	if len(notes) > 0 {
 		texts = append(texts, lines.String())

@@ -57,7 +57,11 @@ func (c *locksCommand) addFlags(cmd *cobra.Command) {
 }
 
 func (c *locksCommand) run(ctx context.Context, s streams, env lookup) error {
-	all, grantsIn, err := c.read(ctx, s, env)
+	find := scanLocks
+	if isTerminal(s.out) && !c.asJSON {
+		find = scanLocksWithPreview
+	}
+	all, grantsIn, err := c.read(ctx, s, env, find)
 	if err != nil {
 		return err
 	}
@@ -79,7 +83,7 @@ func (c *locksCommand) run(ctx context.Context, s streams, env lookup) error {
 	if len(held) < len(all) {
 		notes += "temporal-redis limits shows the permits of task queues\n"
 	}
-	_, err = io.WriteString(s.out, lockTable(held, c.keyNamespace(env), findingsWidth(s.out))+notes)
+	_, err = io.WriteString(s.out, lockTable(held, c.keyNamespace(env), terminalWidth(s.out))+notes)
 	return err
 }
 
@@ -88,29 +92,37 @@ const reportsTimeout = 3 * time.Second
 
 // read returns the locks and permits, and for each master the rest of its quarantine. It sends its requests
 // concurrently, because each waits for a server that is unavailable.
-func (c *locksCommand) read(ctx context.Context, s streams, env lookup) (held []locking.Held, grantsIn []time.Duration, err error) {
+func (c *locksCommand) read(ctx context.Context, s streams, env lookup, find lockFinder) (held []locking.Held, grantsIn []time.Duration, err error) {
 	if _, err := c.temporalOptions(env); err != nil { // for the namespace, which names the keys
 		return nil, nil, err
 	}
-	err = c.withPlugin(ctx, s, env, func(ctx context.Context, plugin *worker.Plugin) error {
+	err = c.withPluginForListing(ctx, s, env, func(ctx context.Context, plugin *worker.Plugin) error {
 		manager, err := plugin.Locks(ctx)
 		if err != nil {
 			return err
 		}
-		bounded, cancel := context.WithTimeout(ctx, reportsTimeout)
-		defer cancel()
-
 		// A user who may only list locks still gets them.
-		var reports []limits.Status
+		source := lockSource{manager: manager, reports: sync.OnceValue(func() []limits.Status { return optionalReports(ctx, plugin) })}
 		var optional sync.WaitGroup
 		optional.Go(func() { grantsIn, _ = manager.GrantsIn(ctx) })
-		optional.Go(func() { reports, _ = readLimitReports(bounded, plugin) })
-		held, err = manager.List(ctx)
+		optional.Go(func() { source.reports() })
+		held, err = find(ctx, s, source)
 		optional.Wait()
-		addReportedWaiters(held, reports)
+		addReportedWaiters(held, source.reports())
 		return err
 	})
+	if err == nil && len(held) == 0 {
+		warnOfWrongPrefix(ctx, s, env, &c.connection)
+	}
 	return held, grantsIn, err
+}
+
+// optionalReports returns the workers' reports, or none if they cannot be read within reportsTimeout.
+func optionalReports(ctx context.Context, plugin *worker.Plugin) []limits.Status {
+	ctx, cancel := context.WithTimeout(ctx, reportsTimeout)
+	defer cancel()
+	reports, _ := readLimitReports(ctx, plugin)
+	return reports
 }
 
 // addReportedWaiters raises Held.Waiters to what workers report. The lock masters see only who waits there at this

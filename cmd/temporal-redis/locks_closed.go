@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"time"
 
 	"go.temporal.io/api/workflowservice/v1"
 	"golang.org/x/sync/errgroup"
@@ -36,8 +37,8 @@ func (c *locksCommand) closedHolds(ctx context.Context, s streams, env lookup, h
 		return nil, err
 	}
 
-	var failure error // of Temporal, which withPlugin would take for one of Redis
-	err = c.withPlugin(ctx, s, env, func(ctx context.Context, plugin *worker.Plugin) error {
+	var failure error // of Temporal, which would be mistaken for one of Redis
+	err = c.withPluginForListing(ctx, s, env, func(ctx context.Context, plugin *worker.Plugin) error {
 		runs, err := runsOf(ctx, plugin, highest)
 		closed, failure = closedAmong(ctx, temporal.WorkflowService(), runs)
 		return err
@@ -69,23 +70,34 @@ func runsOf(ctx context.Context, plugin *worker.Plugin, highest map[heldName]int
 		return nil, err
 	}
 	store := private.Of(manager)
+	var mu sync.Mutex
+	requests, ctx := errgroup.WithContext(ctx)
+	requests.SetLimit(concurrentRequests)
 	for held, permits := range highest {
-		holders, err := store.Holders(ctx, held.name, permits)
-		if err != nil {
-			return runs, err
-		}
-		for _, h := range holders {
-			runs = append(runs, history.Run{Namespace: h.Run.Namespace, WorkflowID: h.Run.WorkflowID, RunID: h.Run.RunID})
-		}
+		requests.Go(func() error {
+			if err := ctx.Err(); err != nil { // Holders does not notice a cancellation
+				return err
+			}
+			holders, err := store.Holders(ctx, held.name, permits)
+			mu.Lock()
+			defer mu.Unlock()
+			for _, h := range holders {
+				runs = append(runs, history.Run{Namespace: h.Run.Namespace, WorkflowID: h.Run.WorkflowID, RunID: h.Run.RunID})
+			}
+			return err
+		})
 	}
-	return runs, nil
+	err = requests.Wait()
+	return runs, err
 }
 
-// closedAmong returns the ids of the runs that have closed, and the first error.
+// closedAmong returns the ids of the runs that have closed, and the first error. Thousands of runs take long, so it gives
+// up only if no lookup succeeds for reportsTimeout.
 func closedAmong(ctx context.Context, temporal workflowservice.WorkflowServiceClient, runs []history.Run) (map[string]bool, error) {
-	const concurrentRequests = 8
-	ctx, cancel := context.WithTimeout(ctx, reportsTimeout)
-	defer cancel()
+	ctx, giveUp := context.WithCancelCause(ctx)
+	defer giveUp(nil)
+	silence := time.AfterFunc(reportsTimeout, func() { giveUp(context.DeadlineExceeded) })
+	defer silence.Stop()
 	var mu sync.Mutex
 	closed := make(map[string]bool)
 	var requests errgroup.Group
@@ -94,10 +106,11 @@ func closedAmong(ctx context.Context, temporal workflowservice.WorkflowServiceCl
 		requests.Go(func() error {
 			closedAt, err := history.CloseTime(ctx, temporal, run)
 			if err != nil {
-				return fmt.Errorf("look up the workflow %s: %w", run.WorkflowID, err)
+				return fmt.Errorf("look up the workflow %s: %w", run.WorkflowID, cmp.Or(context.Cause(ctx), err))
 			}
 			mu.Lock()
 			defer mu.Unlock()
+			silence.Reset(reportsTimeout)
 			closed[run.RunID] = !closedAt.IsZero()
 			return nil
 		})

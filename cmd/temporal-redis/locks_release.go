@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
 
+	"github.com/compozy/temporal-redis/internal/locklist"
 	"github.com/compozy/temporal-redis/internal/screen/view"
 	"github.com/compozy/temporal-redis/locking"
 	"github.com/compozy/temporal-redis/worker"
@@ -61,7 +62,7 @@ func releaseLock(s streams, env lookup) *cobra.Command {
 
 // run connects twice, so that the time for the answer does not count against --timeout.
 func (c *releaseCommand) run(ctx context.Context, s streams, in io.Reader, env lookup, name string) error {
-	all, _, err := c.read(ctx, s, env)
+	all, _, err := c.read(ctx, s, env, findByName(locklist.Name{Resource: name, Permit: c.permit}))
 	if err != nil {
 		return err
 	}
@@ -73,7 +74,7 @@ func (c *releaseCommand) run(ctx context.Context, s streams, in io.Reader, env l
 	if err != nil {
 		return err
 	}
-	_, _ = io.WriteString(dialog, holderTable([]locking.Held{held}, findingsWidth(dialog)))
+	_, _ = io.WriteString(dialog, holderTable([]locking.Held{held}, terminalWidth(dialog)))
 	_ = writeText(dialog, warningFor(held))
 	if !c.confirmed {
 		if err := confirm(ctx, in, dialog, "Release it?"); err != nil {
@@ -113,7 +114,7 @@ func (c *releaseCommand) find(all []locking.Held, name string, dialog io.Writer,
 	if len(named) == 0 {
 		return locking.Held{}, fmt.Errorf("nobody holds a lock %s in the namespace %s; temporal-redis locks lists the locks", quoted(name), namespace)
 	}
-	_, _ = io.WriteString(dialog, holderTable(named, findingsWidth(dialog)))
+	_, _ = io.WriteString(dialog, holderTable(named, terminalWidth(dialog)))
 	if named[len(named)-1].Place == 0 {
 		return locking.Held{}, fmt.Errorf("%s is a lock; leave out --permit", quoted(name))
 	}

@@ -21,6 +21,7 @@ func migrate(s streams) *cobra.Command {
 	return &cobra.Command{
 		Use:                "migrate DIRECTORY",
 		Short:              "Copy the configs of Compozy's Badger store into Redis",
+		Long:               "Copy the configs of Compozy's Badger store into Redis. All arguments go to " + migrator + ", which must be in your PATH.",
 		DisableFlagParsing: true,
 		Args: func(*cobra.Command, []string) error {
 			if _, err := exec.LookPath(migrator); err != nil {

@@ -34,7 +34,7 @@ func serve(s streams, env lookup) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "serve",
 		Short: "Show workflows and limits in a browser",
-		Long: "Serve a page with the workflows, the data behind it, and /healthz, /readyz and /metrics.\n" +
+		Long: "Serve the web UI, a live dashboard of workflows and limits, with its API, and /healthz, /readyz and /metrics.\n" +
 			"If " + tokenVariable + " is set, a browser asks for it as the password,\nand scripts send it as a bearer token.",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if err := v.checkAccess(env); err != nil {
@@ -48,8 +48,8 @@ func serve(s streams, env lookup) *cobra.Command {
 	v.flags(f)
 	v.eventFlags(f)
 	f.StringVar(&v.listen, "listen", "127.0.0.1:8088", "host:port to listen on; for other machines it needs a token or TLS")
-	f.StringVar(&v.hosts, "host", "", "host names, separated by commas, under which browsers may open the page without a token, besides localhost")
-	f.StringVar(&v.temporalUI, "temporal-ui", "", "URL of Temporal's own UI, such as http://localhost:8233, for links from the page")
+	f.StringVar(&v.hosts, "host", "", "host names, separated by commas, under which browsers may open the web UI without a token, besides localhost")
+	f.StringVar(&v.temporalUI, "temporal-ui", "", "URL of Temporal's own UI, such as http://localhost:8233, for links from the web UI")
 	f.StringVar(&v.certFile, "tls-cert", "", "file with the certificate, as PEM")
 	f.StringVar(&v.keyFile, "tls-key", "", "file with its key, as PEM")
 	f.IntVar(&v.streamsPerClient, "streams-per-client", 0, "event streams per client address; the visitors behind a proxy share one (default 100)")
@@ -67,6 +67,7 @@ func (v *serveCommand) run(ctx context.Context, s streams, env lookup) error {
 		return err
 	}
 	reportOn(source, s)
+	warnOfWrongPrefix(ctx, s, env, &v.connection)
 
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
@@ -89,7 +90,7 @@ func (v *serveCommand) run(ctx context.Context, s streams, env lookup) error {
 	return v.listenAndServe(ctx, v.guarded(handler, env), secure, s)
 }
 
-// reportOn writes to the standard error that there is no source, or when its queries fail. The page does not show
+// reportOn writes to the standard error that there is no source, or when its queries fail. The web UI does not show
 // Temporal's errors, which may name addresses.
 func reportOn(source *view.TrackedSource, s streams) {
 	if source == nil {
@@ -106,7 +107,7 @@ func reportOn(source *view.TrackedSource, s streams) {
 	}
 }
 
-// handler serves the page with its data, /healthz, /readyz and /metrics.
+// handler serves the web UI with its data, /healthz, /readyz and /metrics.
 func (v *serveCommand) handler(ctx context.Context, plugin *worker.Plugin, list listFunc, source *view.TrackedSource) (http.Handler, error) {
 	hub, err := plugin.Subscriber(ctx)
 	if err != nil {

@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
+	"github.com/compozy/temporal-redis/internal/limits"
 	"github.com/compozy/temporal-redis/internal/screen"
 	"github.com/compozy/temporal-redis/internal/screen/view"
 	"github.com/compozy/temporal-redis/notifier"
@@ -108,9 +109,10 @@ func (w *watchCommand) run(ctx context.Context, s streams, env lookup) (err erro
 	// Limits only explain why tasks wait, so watch continues without them if the lock masters' URLs are wrong.
 	if list, closeLimits, err := w.limitsOf(ctx, plugin, env, slog.New(slog.DiscardHandler)); err == nil {
 		defer closeLimits()
-		w.limits.List, w.limits.Temporal, w.limits.Namespace = list, w.source, w.temporalNamespace
+		w.limits.List, w.limits.Temporal, w.limits.Namespace = limits.NewPreview(list).List, w.source, w.temporalNamespace
 	}
 
+	warnOfWrongPrefix(ctx, s, env, &w.connection)
 	show := w.display(s)
 	if w.source == nil && !show.IsTable() && isTerminal(s.err) { // a table has it as its footer, and a script does not expect it
 		_, _ = fmt.Fprintln(s.err, withoutTemporal)

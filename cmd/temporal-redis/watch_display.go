@@ -3,9 +3,6 @@ package main
 import (
 	"encoding/json"
 	"io"
-	"os"
-
-	"golang.org/x/term"
 
 	"github.com/compozy/temporal-redis/internal/screen"
 	"github.com/compozy/temporal-redis/notifier"
@@ -48,9 +45,4 @@ func (j *jsonLines) Draw(events ...notifier.Event) error {
 		}
 	}
 	return nil
-}
-
-func isTerminal(w io.Writer) bool {
-	f, ok := w.(*os.File)
-	return ok && term.IsTerminal(int(f.Fd()))
 }

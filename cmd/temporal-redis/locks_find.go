@@ -1,0 +1,99 @@
+package main
+
+import (
+	"context"
+	"io"
+	"slices"
+	"time"
+
+	"github.com/compozy/temporal-redis/internal/limits"
+	"github.com/compozy/temporal-redis/internal/locklist"
+	"github.com/compozy/temporal-redis/locking"
+)
+
+// lockFinder returns the locks and permits that a command needs.
+type lockFinder func(context.Context, streams, lockSource) ([]locking.Held, error)
+
+// lockSource is what a lockFinder reads.
+type lockSource struct {
+	manager *locking.Manager
+	reports func() []limits.Status // waits for the workers' reports
+}
+
+// read reads locks and permits without a scan.
+func (l lockSource) read(ctx context.Context, names locklist.Names) ([]locking.Held, error) {
+	return l.manager.List(locklist.WithQuery(ctx, locklist.Query{Only: names}))
+}
+
+// scanLocks finds all locks and permits.
+func scanLocks(ctx context.Context, s streams, source lockSource) (held []locking.Held, err error) {
+	ctx, watcher := watchScan(ctx)
+	err = watcher.await(ctx, s, "scanning Redis", func() error {
+		held, err = source.manager.List(ctx)
+		return err
+	})
+	return held, err
+}
+
+// scanLocksWithPreview is scanLocks for a terminal. During a long scan, it shows the locks that activities wait for.
+func scanLocksWithPreview(ctx context.Context, s streams, source lockSource) (held []locking.Held, err error) {
+	ctx, watcher := watchScan(ctx)
+	scanned := make(chan error, 1)
+	go func() {
+		var err error
+		held, err = source.manager.List(ctx)
+		scanned <- err
+	}()
+
+	// A scan without progress waits for a slow master, for which a direct read would wait too.
+	for isLong := false; !isLong; {
+		select {
+		case err = <-scanned:
+			return held, err
+		case <-time.After(locklist.QuickScan):
+			isLong = watcher.progress.Scanned.Load() > 0
+		}
+	}
+	showContended(ctx, s.out, source)
+	err = watcher.await(ctx, s, "scanning Redis for all locks", func() error { return <-scanned })
+	return held, err
+}
+
+// showContended prints the locks and limits for which workers report waiters. It leaves errors to the scan.
+func showContended(ctx context.Context, out io.Writer, source lockSource) {
+	names := make(locklist.Names)
+	for _, report := range source.reports() {
+		switch {
+		case report.Kind == limits.Lock: // workers report only locks with waiters
+			names[locklist.Name{Resource: report.Name}] = true
+		case report.Kind == limits.Named && report.Waiters > 0:
+			names.AddPermitsUpTo(locklist.Name{Resource: report.Name, Permit: limits.HighestPermit(report)})
+		}
+	}
+	held, _ := source.read(ctx, names)
+	if len(held) > 0 {
+		addReportedWaiters(held, source.reports())
+		_, _ = io.WriteString(out, "Locks with waiters:\n"+lockTable(held, "", terminalWidth(out))+"\nAll locks:\n")
+	}
+}
+
+// findByName returns a lockFinder for one lock or permit. If nobody holds that, the finder returns the other locks and
+// permits of the name, for the error message. It scans only if direct reads find nothing, or only a part of a large limit.
+func findByName(wanted locklist.Name) lockFinder {
+	return func(ctx context.Context, s streams, source lockSource) ([]locking.Held, error) {
+		held, err := source.read(ctx, locklist.Names{wanted: true})
+		if err != nil || len(held) > 0 {
+			return held, err
+		}
+
+		names := locklist.Names{{Resource: wanted.Resource}: true}
+		names.AddPermitsUpTo(locklist.Name{Resource: wanted.Resource, Permit: locklist.UsualPermits})
+		names.AddPermitsUpTo(locklist.Name{Resource: wanted.Resource, Permit: locklist.UsualPermits, TaskQueue: true})
+		held, err = source.read(ctx, names)
+		isPart := slices.ContainsFunc(held, func(h locking.Held) bool { return !h.TaskQueue && h.Places > locklist.UsualPermits })
+		if err != nil || (len(held) > 0 && !isPart) {
+			return held, err
+		}
+		return scanLocks(ctx, s, source)
+	}
+}
