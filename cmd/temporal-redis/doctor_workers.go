@@ -33,7 +33,7 @@ func checkQueueLimit(ctx context.Context, d *doctorCommand, env lookup) {
 		isOfQueue := func(l limits.Status) bool {
 			return l.Kind == worker.QueueLimit && l.Name == d.queue && len(l.Workers) > 0
 		}
-		reported, err := readLimitReports(ctx, plugin)
+		reported, err := readLimitReports(ctx, plugin, idsOf(d.queue)...)
 		if !slices.ContainsFunc(reported, isOfQueue) { // then the lock masters need not be scanned
 			return err
 		}

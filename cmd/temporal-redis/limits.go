@@ -206,12 +206,12 @@ func limitsWithProgress(ctx context.Context, s streams, plugin *worker.Plugin, l
 
 // readLimitReports returns what the main Redis has about limits and about the waiters of locks. Unlike
 // Plugin.Limits, it needs no lock master.
-func readLimitReports(ctx context.Context, plugin *worker.Plugin) ([]limits.Status, error) {
+func readLimitReports(ctx context.Context, plugin *worker.Plugin, only ...limits.ID) ([]limits.Status, error) {
 	redisClient, space, err := redisAndKeys(ctx, plugin)
 	if err != nil {
 		return nil, err
 	}
-	return limits.NewAdmin(redisClient, space).List(ctx)
+	return limits.NewAdmin(redisClient, space).List(ctx, only...)
 }
 
 func redisAndKeys(ctx context.Context, plugin *worker.Plugin) (redis.UniversalClient, keys.Space, error) {
@@ -221,4 +221,9 @@ func redisAndKeys(ctx context.Context, plugin *worker.Plugin) (redis.UniversalCl
 	}
 	space, err := keys.NewSpace(options.Namespace, "")
 	return redisClient, space, err
+}
+
+// idsOf returns all that a name may stand for.
+func idsOf(name string) []limits.ID {
+	return []limits.ID{{Kind: limits.Queue, Name: name}, {Kind: limits.Named, Name: name}, {Kind: limits.Lock, Name: name}}
 }

@@ -224,7 +224,7 @@ func (c *changeCommand) run(ctx context.Context, s streams, env lookup) error {
 		if err != nil {
 			return err
 		}
-		if !slices.ContainsFunc(before, func(l limits.Status) bool { return len(l.Workers) > 0 }) {
+		if !slices.ContainsFunc(before, isUsedLimit) {
 			warnOfWrongPrefix(ctx, s, env, &c.connection)
 		}
 		targets, err := c.targets(before)
@@ -257,9 +257,13 @@ func (c *changeCommand) run(ctx context.Context, s streams, env lookup) error {
 	})
 }
 
-// readCandidates returns the limits of the namespace, and those accounts that the name stands for.
+// readCandidates returns the limits and accounts that the name stands for. If no worker uses such a limit, it adds all
+// other limits, for the advice on a typo.
 func (c *changeCommand) readCandidates(ctx context.Context, plugin *worker.Plugin) ([]limits.Status, error) {
-	listed, err := readLimitReports(ctx, plugin)
+	listed, err := readLimitReports(ctx, plugin, idsOf(c.name)...)
+	if err == nil && !slices.ContainsFunc(listed, isUsedLimit) {
+		listed, err = readLimitReports(ctx, plugin)
+	}
 	listed = slices.DeleteFunc(listed, func(l limits.Status) bool { return l.Kind == limits.Lock })
 	if err != nil || !c.findsAccounts {
 		return listed, err
@@ -333,7 +337,7 @@ func (c *changeCommand) report(s streams, changes []string, namespace string) {
 	}
 }
 
-// warnOfMistakes gets all limits from before the change, and the targets from after it.
+// warnOfMistakes gets the candidates from before the change, and the targets from after it.
 func (c *changeCommand) warnOfMistakes(s streams, targets []worker.LimitID, before, after []limits.Status, namespace string) {
 	isInUse := func(l limits.Status) bool {
 		return slices.Contains(targets, l.ID) && (len(l.Workers)+len(l.Holders) > 0 || l.Kind == worker.ProviderAccount)
@@ -357,6 +361,8 @@ func (c *changeCommand) warnOfMistakes(s streams, targets []worker.LimitID, befo
 		}
 	}
 }
+
+func isUsedLimit(l limits.Status) bool { return l.Kind != limits.Lock && len(l.Workers) > 0 }
 
 func describeLimit(id worker.LimitID) string {
 	switch id.Kind {

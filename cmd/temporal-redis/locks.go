@@ -24,6 +24,7 @@ import (
 type locksCommand struct {
 	connection
 	asJSON bool
+	only   []limits.ID // whose waiters to read from the reports; nil for all
 }
 
 func locks(s streams, env lookup) *cobra.Command {
@@ -102,7 +103,7 @@ func (c *locksCommand) read(ctx context.Context, s streams, env lookup, find loc
 			return err
 		}
 		// A user who may only list locks still gets them.
-		source := lockSource{manager: manager, reports: sync.OnceValue(func() []limits.Status { return optionalReports(ctx, plugin) })}
+		source := lockSource{manager: manager, reports: sync.OnceValue(func() []limits.Status { return optionalReports(ctx, plugin, c.only) })}
 		var optional sync.WaitGroup
 		optional.Go(func() { grantsIn, _ = manager.GrantsIn(ctx) })
 		optional.Go(func() { source.reports() })
@@ -118,10 +119,10 @@ func (c *locksCommand) read(ctx context.Context, s streams, env lookup, find loc
 }
 
 // optionalReports returns the workers' reports, or none if they cannot be read within reportsTimeout.
-func optionalReports(ctx context.Context, plugin *worker.Plugin) []limits.Status {
+func optionalReports(ctx context.Context, plugin *worker.Plugin, only []limits.ID) []limits.Status {
 	ctx, cancel := context.WithTimeout(ctx, reportsTimeout)
 	defer cancel()
-	reports, _ := readLimitReports(ctx, plugin)
+	reports, _ := readLimitReports(ctx, plugin, only...)
 	return reports
 }
 

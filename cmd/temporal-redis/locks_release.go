@@ -62,6 +62,7 @@ func releaseLock(s streams, env lookup) *cobra.Command {
 
 // run connects twice, so that the time for the answer does not count against --timeout.
 func (c *releaseCommand) run(ctx context.Context, s streams, in io.Reader, env lookup, name string) error {
+	c.only = idsOf(name)
 	all, _, err := c.read(ctx, s, env, findByName(locklist.Name{Resource: name, Permit: c.permit}))
 	if err != nil {
 		return err

@@ -37,7 +37,7 @@ func TestCommands_in_a_terminal_show_what_workers_report_before_a_long_scan(t *t
 	}
 }
 
-// It logs the times for docs/scaling.md. Each scan takes longer than the default of --timeout.
+// It logs the times for the manual. Each scan takes longer than the default of --timeout.
 func TestLargeRedis_is_listed(t *testing.T) {
 	const otherKeys, heldLocks = 5_000_000, 5000
 	r := newLargeRedis(t, otherKeys, 2*time.Millisecond)

@@ -3,7 +3,6 @@ package limits
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -69,9 +68,7 @@ func (a *Admin) Set(ctx context.Context, id ID, to Values, c Change) error {
 	if err := errors.Join(checkID(id), checkOverride(id, to), c.check()); err != nil {
 		return fmt.Errorf("limits: set: %w", err)
 	}
-	ctx, cancel := context.WithTimeout(ctx, adminTimeout)
-	defer cancel()
-	reports, err := a.readReports(ctx)
+	reports, err := a.readReports(ctx, []ID{id})
 	if err != nil {
 		return wrap("set", err)
 	}
@@ -237,14 +234,15 @@ func valueOf(get *redis.StringCmd) (string, error) {
 }
 
 // List returns the limits that a worker uses or that have an override, a pause or a backoff, the queue limits of the
-// last day, and the locks that have waiters, by name and kind. It knows no holders: see Lister.
-func (a *Admin) List(ctx context.Context) ([]Status, error) {
-	all, err := a.list(ctx)
+// last day, and the locks that have waiters, by name and kind. It knows no holders: see Lister. With ids, it
+// returns only those.
+func (a *Admin) List(ctx context.Context, only ...ID) ([]Status, error) {
+	all, err := a.list(ctx, only)
 	return all, wrap("list", err)
 }
 
-func (a *Admin) list(ctx context.Context) ([]Status, error) {
-	reports, err := a.readReports(ctx)
+func (a *Admin) list(ctx context.Context, only []ID) ([]Status, error) {
+	reports, err := a.readReports(ctx, only)
 	if err != nil {
 		return nil, err
 	}
@@ -274,6 +272,9 @@ func (a *Admin) list(ctx context.Context) ([]Status, error) {
 
 	var all []Status
 	for status := range maps.Values(l.byID) {
+		if len(only) > 0 && !slices.Contains(only, status.ID) {
+			continue
+		}
 		status.setReason()
 		all = append(all, *status)
 	}
@@ -324,8 +325,8 @@ func (a *Admin) readClock(ctx context.Context) (time.Time, error) {
 	return server.Time(ctx).Result()
 }
 
-// readReports returns the reports that have not expired, by the name of their process.
-func (a *Admin) readReports(ctx context.Context) ([]report, error) {
+// readReports returns the reports that have not expired, by the name of their process. See parseReport for only.
+func (a *Admin) readReports(ctx context.Context, only []ID) ([]report, error) {
 	processes, err := a.readMembers(ctx, a.space.LimitReports())
 	if err != nil {
 		return nil, err
@@ -341,8 +342,7 @@ func (a *Admin) readReports(ctx context.Context) ([]report, error) {
 
 	var reports []report
 	for _, text := range texts {
-		var r report
-		if json.Unmarshal([]byte(text), &r) == nil {
+		if r, ok := parseReport(text, only); ok {
 			reports = append(reports, r)
 		}
 	}

@@ -14,7 +14,7 @@ import (
 // directly. Only a scan finds the other permits: those of sleeping workflows, and of programs that acquire permits themselves.
 type Lister struct {
 	// Reports is Admin.List.
-	Reports func(context.Context) ([]Status, error)
+	Reports func(ctx context.Context, only ...ID) ([]Status, error)
 	// Permits scans the lock masters, unless the locklist.Query of the context names the permits to read.
 	Permits func(context.Context) ([]Permit, error)
 	// Scanner has the scans for previews. It outlives the Lister.
@@ -32,20 +32,21 @@ func WithOnly(ctx context.Context, ids ...ID) context.Context {
 
 // List returns all limits after a scan, unless ctx comes from WithOnly or from a Preview.
 func (l Lister) List(ctx context.Context) ([]Status, error) {
-	reported, err := l.Reports(ctx)
+	request := ctx.Value(requestKey{})
+	only, _ := request.([]ID)
+	reported, err := l.Reports(ctx, only...)
 	if err != nil {
 		return nil, err
 	}
-	switch request := ctx.Value(requestKey{}).(type) {
-	case []ID:
-		return l.listOnly(ctx, reported, request)
-	case *Preview:
-		all, missing, err := l.preview(ctx, reported)
-		request.missing.Store(missing)
-		return all, err
-	default:
-		return l.listAll(ctx, reported)
+	if len(only) > 0 {
+		return l.listOnly(ctx, reported, only)
 	}
+	if p, isPreview := request.(*Preview); isPreview {
+		all, missing, err := l.preview(ctx, reported)
+		p.missing.Store(missing)
+		return all, err
+	}
+	return l.listAll(ctx, reported)
 }
 
 func (l Lister) listAll(ctx context.Context, reported []Status) ([]Status, error) {
@@ -62,8 +63,6 @@ func (l Lister) listAll(ctx context.Context, reported []Status) ([]Status, error
 
 // listOnly scans only if a direct read finds no use of the limits, or if a limit is too large for that read.
 func (l Lister) listOnly(ctx context.Context, reported []Status, ids []ID) ([]Status, error) {
-	isOther := func(s Status) bool { return !slices.Contains(ids, s.ID) }
-	reported = slices.DeleteFunc(reported, isOther)
 	sizes := sizesOf(reported, nil)
 	for _, id := range ids {
 		sizes[id] = max(sizes[id], locklist.UsualPermits) // a workflow may have its permit from a time when the limit was higher
@@ -81,7 +80,7 @@ func (l Lister) listOnly(ctx context.Context, reported []Status, ids []ID) ([]St
 		return WithHolders(reported, permits), nil
 	}
 	all, err := l.listAll(ctx, reported)
-	return slices.DeleteFunc(all, isOther), err
+	return slices.DeleteFunc(all, func(s Status) bool { return !slices.Contains(ids, s.ID) }), err
 }
 
 // preview returns the result of a new scan if that is quick. Otherwise it reads the limits that workers report or that

@@ -39,7 +39,9 @@ func (r *listedRedis) addReported(name string, size int) {
 }
 
 func (r *listedRedis) list(ctx context.Context) ([]Status, error) {
-	reports := func(context.Context) ([]Status, error) { return slices.Clone(r.reported), nil }
+	reports := func(_ context.Context, only ...ID) ([]Status, error) {
+		return slices.DeleteFunc(slices.Clone(r.reported), func(s Status) bool { return only != nil && !slices.Contains(only, s.ID) }), nil
+	}
 	return Lister{Reports: reports, Permits: r.permits, Scanner: &r.scanner}.List(ctx)
 }
 

@@ -186,7 +186,7 @@ func TestRows_show_the_reported_limits_during_a_scan(t *testing.T) {
 	busy := limits.ID{Kind: limits.Named, Name: "busy"}
 	lister := limits.Lister{
 		Scanner: new(limits.Scanner),
-		Reports: func(context.Context) ([]limits.Status, error) { return []limits.Status{{ID: busy}}, nil },
+		Reports: func(context.Context, ...limits.ID) ([]limits.Status, error) { return []limits.Status{{ID: busy}}, nil },
 		Permits: func(ctx context.Context) ([]limits.Permit, error) {
 			if isScan := locklist.QueryOf(ctx).Only == nil; isScan {
 				<-t.Context().Done()
