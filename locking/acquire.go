@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -11,6 +12,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/compozy/temporal-redis/internal/connection/backoff"
+	"github.com/compozy/temporal-redis/internal/keys"
 	"github.com/compozy/temporal-redis/internal/telemetry"
 )
 
@@ -49,6 +51,7 @@ type acquisition struct {
 	nextPermit int    // the permit that the next request asks for; noPermit for a lock
 	justWoken  bool   // a release has ended the last wait
 	everWoken  bool   // a release has ended one of the waits
+	hasSlept   bool   // it has left the wake-ups to older waiters at least once
 	reserveAs  string // see search; set once another process has won the race after a wake-up
 
 	contended    bool // someone else held the lock at some point
@@ -162,6 +165,14 @@ func (a *acquisition) awaitRelease(ctx context.Context, atMost time.Duration) {
 	}
 
 	w := waiter{target: a.req.target, keys: a.nextKeys(), inProcess: a.turn.waiters()}
+	if a.mustSleep(ctx, w) {
+		if !a.hasSlept { // spreads the requests of processes that started together, so that one soon finds what is free
+			atMost = rand.N(atMost)
+		}
+		a.hasSlept = true
+		sleep(ctx, min(atMost, a.waitLeft()))
+		return
+	}
 	released, woken := a.manager.masters.wait(ctx, w, atMost)
 	if woken {
 		if released <= a.req.permits { // a higher one only lowers the count of taken permits
@@ -170,6 +181,15 @@ func (a *acquisition) awaitRelease(ctx context.Context, atMost time.Duration) {
 		a.justWoken = true
 		a.everWoken = true
 	}
+}
+
+// mustSleep reports whether the acquisition has to leave the wake-ups to processes that have waited longer.
+func (a *acquisition) mustSleep(ctx context.Context, w waiter) bool {
+	if a.req.onlyPermit != noPermit || a.waitLeft() <= maxBlock { // it takes no wake-ups, or this is its last chance
+		return false
+	}
+	othersAreOlder := a.turn.queue.seniority.mustSleep(ctx, a.manager.masters, w)
+	return othersAreOlder && !a.everWoken // a woken waiter has lost a race, and may have reserved the permits
 }
 
 // requestWhileFree requests the lock, and requests it again as long as the refusals show that it may be free.
@@ -246,6 +266,9 @@ func (a *acquisition) attempt(ctx context.Context, l lock) (*Lease, error) {
 	if !a.justWoken {
 		a.turn.forgetRefusal() // more permits may be free
 	}
+	if entry, mayBeListed := a.turn.queue.seniority.reset(); mayBeListed {
+		a.manager.masters.checkOut(waiter{target: a.req.target, keys: a.nextKeys()}, entry)
+	}
 	lease.start()
 	return lease, nil
 }
@@ -284,6 +307,7 @@ func (a *acquisition) nextClaim() claim {
 		holder: holder{
 			By:       a.manager.opts.Holder,
 			At:       time.Now().UnixMicro(),
+			Yields:   true,
 			Task:     a.req.owner.Task,
 			Workflow: a.req.owner.WorkflowID,
 			Places:   a.req.permits,
@@ -292,13 +316,23 @@ func (a *acquisition) nextClaim() claim {
 	}
 	if a.req.anyPermit() {
 		c.search = search{permits: a.req.permits, highest: a.req.highest, woken: a.everWoken, reserveAs: a.reserveAs}
+		if a.sharesSearch() {
+			c.search.sharedKey = a.space().LimitSearch(a.req.resource, a.req.permits, max(a.req.permits, a.req.highest))
+		}
 	}
 	return c
 }
 
-func (a *acquisition) nextKeys() lockKeys {
-	return keysOf(spaceOf(a.manager.space, a.req.taskQueue), a.req.resource, a.nextPermit)
+// sharesSearch reports whether the next request may rely on a search of the last 0.4 s (see grant.lua). No acquisition
+// fails because of such a search: the last requests of a wait search for themselves.
+func (a *acquisition) sharesSearch() bool {
+	mustRecount := a.justWoken && a.req.highest > a.req.permits // the release may have made room in a lowered limit
+	return a.turn.isPollingLargeLimit() && a.waitLeft() > maxBlock && !mustRecount
 }
+
+func (a *acquisition) space() keys.Space { return spaceOf(a.manager.space, a.req.taskQueue) }
+
+func (a *acquisition) nextKeys() lockKeys { return keysOf(a.space(), a.req.resource, a.nextPermit) }
 
 func (a *acquisition) waitLeft() time.Duration { return time.Until(a.waitEnd) }
 

@@ -77,13 +77,15 @@
 //
 // Waiters of one Manager form a queue for each resource, and only the first requests the lock. If another process
 // holds it, the waiter blocks for up to a second in BZPOPMIN on one master, which the name of the resource selects.
-// A release wakes the process that has waited longest. A Manager waits for up to 64 resources at a time in this
-// way, or twice the PoolSize of its client if that is less. For any more, and where an ACL forbids BZPOPMIN, it polls
-// every 0.1 to 0.2 s.
+// A release wakes the process that has blocked longest. Of more than ten waiting processes, only those that have waited
+// longest block (seniority.go). A Manager blocks for up to 64 resources at a time, or twice the PoolSize of its client if
+// that is less. It polls for the next 16 to 32 every 0.2 s, and for the rest every 0.8 s. Where an ACL forbids BZPOPMIN,
+// it polls every 0.1 s instead of blocking.
 //
 // A request for a limit tries a random permit. If that one is taken, the script returns free ones, and the next
 // request takes one of them. A wake-up carries the number of the released permit. A woken waiter that loses the
-// race to another process reserves the permits until it gets one, so that nobody starves.
+// race to another process reserves the permits until it gets one, so that nobody starves. The script has to
+// read every permit of a full limit, so the waiters for a limit of over 50 share the result for 0.4 s.
 //
 // After a limit is lowered, its higher-numbered permits may still be held. With WithHighestPlace, the script counts
 // them too, and revokes a grant that would exceed the new limit.

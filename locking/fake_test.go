@@ -197,6 +197,12 @@ func (f *fakeMasters) wait(ctx context.Context, _ waiter, atMost time.Duration) 
 	return 0, false
 }
 
+func (*fakeMasters) checkIn(_ context.Context, _ waiter, e listEntry, _ time.Duration) (checkInReply, error) {
+	return checkInReply{entry: e}, nil
+}
+
+func (*fakeMasters) checkOut(waiter, listEntry) {}
+
 func (*fakeMasters) raise(context.Context, lockKeys, uint64) error { return nil }
 
 func (*fakeMasters) list(context.Context, keys.Space) ([]Held, error) { return nil, nil }

@@ -1,8 +1,30 @@
 -- Runs after redislock's request for a lock, in the same round trip. If the request was granted, it issues the
 -- fencing token and stores a copy of the lock. If not, it returns the holder and the free permits.
 --
--- Granted: {'granted', fence, the lock that was granted before, other taken permits if they were counted...}
--- Refused: {'refused', the lock of the holder, free permits...}
+-- KEYS[1]   the lock, or the requested permit
+-- KEYS[2]   its fencing token counter
+-- KEYS[3]   the copy of its last grant
+-- ARGV[1]   the value that the request has tried to store
+-- ARGV[2]   the proposed fencing token
+-- ARGV[3]   the TTL of the counter and the copy, in seconds
+--
+-- A request that will take any permit of a limit also has these:
+--
+-- KEYS[4]   the wake-ups
+-- KEYS[5]   the reservation
+-- ARGV[4]   the key of a permit without its number
+-- ARGV[5]   the number of the requested permit
+-- ARGV[6]   the number of permits
+-- ARGV[7]   1 if a release has woken the caller
+-- ARGV[8]   the name under which the caller reserves the permits, or ''
+-- ARGV[9]   the TTL of the reservation, in milliseconds
+-- ARGV[10]  the highest permit that may be held
+-- ARGV[11]  the key of the shared search, or '' to search alone. It is not among KEYS, so that the script also runs
+--           where an ACL denies that key
+--
+-- Reply: {'granted', fencing token, the lock that was granted before, other taken permits if they were counted...}
+--    or: {'refused', the lock of the oldest holder, legacyAt, free permits...}
+-- legacyAt is the latest "at" among the holders with a version before 0.9.0, or '0'.
 local lock, counter, copy = KEYS[1], KEYS[2], KEYS[3]
 local wanted, proposedFence, historyTTL = ARGV[1], ARGV[2], ARGV[3]
 
@@ -26,18 +48,26 @@ local function grant()
 	return {'granted', fence, redis.call('SET', copy, wanted, 'EX', historyTTL, 'GET') or ''}
 end
 
+-- Returns the "at" of a lock as text, or nil, and whether its holder has a version before 0.9.0.
+local function grantTime(value)
+	local at, nextField = string.match(value, '"at":(%d+),?"?(%a*)')
+	return at, at and nextField ~= 'yields'
+end
+
 local found = redis.call('GET', lock)
 if #KEYS == 3 then -- a lock, or one specific permit
 	if found == wanted then
 		return grant()
 	end
-	return {'refused', found or ''}
+	local at, isLegacy = grantTime(found or '')
+	return {'refused', found or '', isLegacy and at or '0'}
 end
 
 -- The rest is for a request that will take any permit of a limit.
 local queue, reservation = KEYS[4], KEYS[5]
 local prefix, place, places = ARGV[4], tonumber(ARGV[5]), tonumber(ARGV[6])
 local woken, waiter, reservationTTL = ARGV[7] == '1', ARGV[8], ARGV[9]
+local highest, searchKey = tonumber(ARGV[10]), ARGV[11]
 
 -- A process close to Redis could always beat the waiter that a release wakes. So a waiter that lost the race
 -- reserves its permits. Until it gets one, others can take them only after a wake-up of their own.
@@ -45,18 +75,36 @@ local reservedPlaces, reservedBy = string.match(redis.call('GET', reservation) o
 local reserved = woken and 0 or tonumber(reservedPlaces)
 local mayReserve = waiter ~= '' and (reservedBy == '' or reservedBy == waiter)
 
--- After a limit was lowered, permits above it may still be held. They count as well.
-local highest, taken = tonumber(ARGV[10]), {}
-for other = 1, highest > places and highest or 0 do
-	local value = redis.pcall('GET', prefix .. other) -- a failure counts as taken
-	if value and value ~= wanted then
-		table.insert(taken, tostring(other))
-		if #taken == places then
-			break
-		end
+-- Waiters share a search that has read all permits, so that its cost does not grow with their number. A shared search
+-- can only cause a refusal, never a grant. It is stored as
+-- '<time in ms> <1 if a lowered limit is full> <legacyAt> <free permits with commas> <lock of the oldest holder>'.
+local searchTTL, maxFree = 400, 8
+local now, shared
+if searchKey ~= '' then
+	local time = redis.call('TIME')
+	now = time[1] * 1000 + math.floor(time[2] / 1000)
+	local stored = redis.pcall('GET', searchKey)
+	local at, isFull, legacyAt, free, oldest = string.match(type(stored) == 'string' and stored or '', '^(%d+) (%d) (%d+) ([%d,]*) (.*)')
+	if at and math.abs(now - at) <= searchTTL then -- the key outlives its TTL if the clock is set back
+		shared = {isFull = isFull == '1', legacyAt = legacyAt, free = free, oldest = oldest}
 	end
 end
-local full = #taken == places
+
+-- After a limit was lowered, permits above it may still be held. They count as well. A request that is refused anyway
+-- relies on the shared search.
+local full, taken = shared and shared.isFull, {}
+if highest > places and not full and (found == wanted or not shared) then
+	for other = 1, highest do
+		local value = redis.pcall('GET', prefix .. other) -- a failure counts as taken
+		if value and value ~= wanted then
+			table.insert(taken, tostring(other))
+			if #taken == places then
+				break
+			end
+		end
+	end
+	full = #taken == places
+end
 
 if found == wanted and place > reserved and not full then
 	redis.call('ZREM', queue, ARGV[5]) -- the wake-up of the last release
@@ -72,24 +120,57 @@ elseif found == wanted then
 	redis.call('DEL', lock) -- the permit is reserved for another waiter, or the limit is full
 end
 
--- The search stops at 8 free permits, so it reads about as many as are taken, however large the limit is.
-local free, oldestLock, oldestAt = {}, '', math.huge
-for step = 0, places - 1 do
-	local other = (place + step) % places + 1
-	local value = redis.pcall('GET', prefix .. other) -- fails while a Cluster moves the slot
-	if type(value) == 'string' then
-		local at = tonumber(string.match(value, '"at":(%d+)') or '')
-		if at and at < oldestAt then
-			oldestLock, oldestAt = value, at
-		end
-	elseif not value and other > reserved and not full then
-		table.insert(free, tostring(other))
-		if #free == 8 then
-			break
+local function mayTake(permit)
+	return permit > reserved and permit <= places and not full
+end
+
+-- Both searches return the lock of the oldest holder, legacyAt, and the free permits that the caller may take.
+local function reuseSearch()
+	local free = {}
+	for other in string.gmatch(shared.free, '%d+') do
+		if mayTake(tonumber(other)) and not redis.pcall('GET', prefix .. other) then
+			table.insert(free, other)
 		end
 	end
+	return shared.oldest, shared.legacyAt, free
 end
+
+-- The search stops at maxFree permits, so it reads about as many as are taken, however large the limit is.
+local function search()
+	local oldest, oldestAt, legacyAt = '', math.huge, '0'
+	local free, freeForAnyone = {}, {}
+	for step = 0, places - 1 do
+		local other = (place + step) % places + 1
+		local value = redis.pcall('GET', prefix .. other) -- fails while a Cluster moves the slot
+		if type(value) == 'string' then
+			local at, isLegacy = grantTime(value)
+			if at and tonumber(at) < oldestAt then
+				oldest, oldestAt = value, tonumber(at)
+			end
+			if isLegacy and tonumber(at) > tonumber(legacyAt) then
+				legacyAt = at
+			end
+		elseif not value then
+			if #freeForAnyone < maxFree then
+				table.insert(freeForAnyone, other)
+			end
+			if mayTake(other) then
+				table.insert(free, tostring(other))
+			end
+			if #free == maxFree then
+				return oldest, legacyAt, free
+			end
+		end
+	end
+	if searchKey ~= '' then
+		local fields = {now, full and 1 or 0, legacyAt, table.concat(freeForAnyone, ','), oldest}
+		redis.pcall('SET', searchKey, table.concat(fields, ' '), 'PX', searchTTL) -- a full Redis rejects this
+	end
+	return oldest, legacyAt, free
+end
+
+local oldest, legacyAt, free = (shared and reuseSearch or search)()
 if mayReserve and #free == 0 then
 	redis.call('SET', reservation, ARGV[6] .. ' ' .. waiter, 'PX', reservationTTL)
 end
-return {'refused', oldestLock, unpack(free)}
+return {'refused', oldest, legacyAt, unpack(free)}

@@ -205,6 +205,16 @@ func (h holds) Free(ctx context.Context, name string, g hold.Grant) error {
 	})
 }
 
+func (h holds) SweepState(name string, permits int, namespace string) hold.SweepState {
+	space := h.manager.space
+	return sweepState{
+		holds:    h,
+		client:   h.quorum.home(keysOf(space, name, permits)).client,
+		leaseKey: space.SweepLease(name, permits, namespace),
+		notesKey: space.SweepNotes(name, permits, namespace),
+	}
+}
+
 func (h holds) OnRefusal(f func(name string, permits int, oldest time.Time)) { h.manager.onRefusal = f }
 
 // reportHolds calls the function of OnRefusal if holds may have caused a refusal. That of a limit names only one holder.

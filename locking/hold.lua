@@ -1,5 +1,15 @@
 -- The steps of a hold on one master; see hold.go. Each may be repeated.
 --
+-- KEYS[1]  the record of the claim
+-- KEYS[2]  the lock or permit; optional for 'release'
+-- ARGV[1]  the step: 'keep', 'check', 'restore' or 'release'
+-- ARGV[2]  the TTL of what the step stores or renews, in milliseconds
+-- ARGV[3]  the token of the hold; not for 'release'
+-- ARGV[4]  for 'keep' and 'restore': the value of the hold
+-- ARGV[5]  for 'keep': the token of the lease; for 'restore': the fencing token of the hold
+--
+-- Reply: for 'release' the record. For the other steps the stored hold, or '' if the master does not have it.
+--
 -- A claim's record is the hold's token followed by the key of its lock. A release puts 'ended:' in front, and leaves
 -- out the rest if it found no hold.
 local step, recordKey, ttl = ARGV[1], KEYS[1], ARGV[2]
@@ -20,7 +30,7 @@ local function deleteRecorded()
 	return startsWith(redis.call('GET', key), token) and redis.call('DEL', key) == 1
 end
 
-if step == 'release' then -- returns the record
+if step == 'release' then
 	if not startsWith(record, ended) then
 		record = deleteRecorded() and ended .. record or ended
 		redis.call('SET', recordKey, record, 'PX', ttl)
@@ -28,7 +38,6 @@ if step == 'release' then -- returns the record
 	return record
 end
 
--- The other steps return the stored hold, or '' if the master does not have it.
 local lockKey, token = KEYS[2], ARGV[3]
 local found = redis.call('GET', lockKey)
 if record == token .. lockKey and startsWith(found, token) then

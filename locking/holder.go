@@ -32,8 +32,10 @@ const maxHolder = 256
 
 // holder describes who holds a lock. Redis stores it after the token, as JSON.
 type holder struct {
-	By       string `json:"by"` // Options.Holder
-	At       int64  `json:"at"` // when it requested the lock: microseconds on the clock of its machine
+	By string `json:"by"` // Options.Holder
+	At int64  `json:"at"` // when it requested the lock: microseconds on the clock of its machine
+	// Yields marks the versions that leave wake-ups to older waiters (see legacyTTL). grant.lua expects it right after At.
+	Yields   bool   `json:"yields,omitempty"`
 	Task     string `json:"task,omitempty"`
 	Workflow string `json:"workflow,omitempty"`
 	Places   int    `json:"of,omitempty"`      // WithPlaces

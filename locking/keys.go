@@ -4,10 +4,11 @@ import "github.com/compozy/temporal-redis/internal/keys"
 
 // lockKeys are the keys of one lock, or of one permit of a limit. They share a hash slot.
 type lockKeys struct {
-	lock  string // string: a token and a holder; expires after the TTL
-	fence string // sorted set: the counter
-	grant string // string: copy of the last lock
-	queue string // sorted set: wake-ups that no waiter has taken yet; one for all permits of a limit
+	lock    string // string: a token and a holder; expires after the TTL
+	fence   string // sorted set: the counter
+	grant   string // string: copy of the last lock
+	queue   string // sorted set: wake-ups that no waiter has taken yet; one for all permits of a limit
+	waiters string // string: the waiter lists; one key for all permits of a limit
 
 	// Only permits have these.
 	permit       int
@@ -28,10 +29,11 @@ func spaceOf(space keys.Space, taskQueue bool) keys.Space {
 func keysOf(space keys.Space, resource string, permit int) lockKeys {
 	if permit == noPermit {
 		return lockKeys{
-			lock:  space.Lock(resource),
-			fence: space.Fence(resource),
-			grant: space.LockGrant(resource),
-			queue: space.LockQueue(resource),
+			lock:    space.Lock(resource),
+			fence:   space.Fence(resource),
+			grant:   space.LockGrant(resource),
+			queue:   space.LockQueue(resource),
+			waiters: space.LockWaiters(resource),
 		}
 	}
 	return lockKeys{
@@ -39,6 +41,7 @@ func keysOf(space keys.Space, resource string, permit int) lockKeys {
 		fence:        space.PlaceFence(resource, permit),
 		grant:        space.PlaceGrant(resource, permit),
 		queue:        space.LimitQueue(resource),
+		waiters:      space.LimitWaiters(resource),
 		permit:       permit,
 		permitPrefix: space.PlacePrefix(resource),
 		reserved:     space.LimitReserved(resource),

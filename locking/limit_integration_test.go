@@ -6,7 +6,6 @@ import (
 	"context"
 	"fmt"
 	"math"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -278,11 +277,7 @@ func TestLimit_that_is_large_and_full_is_not_read_again_by_the_next_acquisition(
 	held := takeAll(t, openOn(t, Options{}, server.Client(t)), permits)
 	client := server.Client(t)
 	m := openOn(t, Options{}, client)
-	reads := func() (n int) {
-		_, stats, _ := strings.Cut(client.Info(t.Context(), "commandstats").Val(), "cmdstat_get:calls=")
-		_, _ = fmt.Sscanf(stats, "%d", &n)
-		return n
-	}
+	reads := func() int { return statOf(t, client, "cmdstat_get:calls=") }
 
 	before, began := reads(), time.Now()
 	for permit := 1; permit <= handovers; permit++ {

@@ -33,8 +33,8 @@ type Held struct {
 	// 0.3.0 or older waits.
 	Fence uint64
 	// Waiters is the number of Acquire calls that wait for the lock, or for any permit of the limit. It may be a
-	// second old. Processes that poll are not counted, and one of version 0.3.0 or older counts once. It is -1 if
-	// Redis denies CLIENT LIST.
+	// second old, or two while more than ten processes wait. Processes that poll may be missing, and one of version
+	// 0.3.0 or older counts once. It is -1 if Redis denies CLIENT LIST.
 	Waiters int
 	// Masters is the number of masters that have the lock, Of the number of all masters. Fewer
 	// than a majority means that the lease is being acquired, released or lost.
@@ -84,6 +84,7 @@ type listing struct {
 	mu             sync.Mutex // all servers are queried concurrently
 	locks          map[locklist.Name][]storedLock
 	waiters        map[string]int // by waiterName
+	crowds         map[string]int // what the waiter lists count, by their key
 	waitersUnknown bool
 }
 
@@ -102,6 +103,7 @@ func newListing(q *quorum, space keys.Space, query locklist.Query) *listing {
 		query:          query,
 		locks:          make(map[locklist.Name][]storedLock),
 		waiters:        make(map[string]int),
+		crowds:         make(map[string]int),
 		waitersUnknown: query.SkipWaiters,
 	}
 }
@@ -141,6 +143,7 @@ func (l *listing) collect(ctx context.Context, find func(master int) (locklist.N
 		if err := l.addLocks(ctx, l.quorum.masters[master].client, names); err != nil || l.query.SkipWaiters {
 			return err
 		}
+		l.addCrowds(ctx, l.quorum.masters[master].client, names)
 		return l.quorum.visitMaster(ctx, master, func(ctx context.Context, _ int, server redis.UniversalClient) error {
 			l.addWaiters(ctx, server)
 			return nil
@@ -224,6 +227,26 @@ func (l *listing) addWaiters(ctx context.Context, server redis.UniversalClient) 
 	}
 }
 
+// addCrowds reads the waiter lists of one master, because CLIENT LIST misses the waiters that sleep.
+func (l *listing) addCrowds(ctx context.Context, client redis.UniversalClient, names locklist.Names) {
+	distinct := make(locklist.Names)
+	for name := range names {
+		name.Permit = min(name.Permit, 1) // the permits of a limit share their waiters
+		distinct[name] = true
+	}
+	lists := make(map[string]*redis.StringCmd, len(distinct))
+	_ = readInBatches(ctx, client, distinct, func(pipe redis.Pipeliner, name locklist.Name) { // the lists are advisory
+		key := keysOfName(l.space, name).waiters
+		lists[key] = pipe.Get(ctx, key)
+	})
+
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for key, stored := range lists {
+		l.crowds[key] += crowdedCalls(stored.Val())
+	}
+}
+
 // describe returns what most masters report about a lock.
 func (l *listing) describe(name locklist.Name) Held {
 	copies := withCommonestToken(l.locks[name])
@@ -255,8 +278,8 @@ func (l *listing) waitersFor(name locklist.Name) int {
 	if l.waitersUnknown {
 		return -1
 	}
-	queue := keysOfName(l.space, name).queue
-	return l.waiters[waiterName(queue)]
+	k := keysOfName(l.space, name)
+	return max(l.waiters[waiterName(k.queue)], l.crowds[k.waiters])
 }
 
 func keysOfName(space keys.Space, name locklist.Name) lockKeys {

@@ -19,6 +19,10 @@ type masters interface {
 	// wait blocks until a release wakes the waiter, or the given time has passed. It returns the released permit,
 	// or noPermit for a lock.
 	wait(ctx context.Context, w waiter, atMost time.Duration) (permit int, woken bool)
+	// checkIn reports to the waiter list that the process has waited for the given time.
+	checkIn(ctx context.Context, w waiter, e listEntry, waited time.Duration) (checkInReply, error)
+	// checkOut removes the process from the waiter list, in the background.
+	checkOut(w waiter, e listEntry)
 	// raise makes the next fencing tokens higher than the given one.
 	raise(ctx context.Context, k lockKeys, fence uint64) error
 	// list is Manager.List.
@@ -68,6 +72,7 @@ type search struct {
 	highest   int    // see WithHighestPlace
 	woken     bool   // the caller was woken by a release, so it may take reserved permits
 	reserveAs string // if not empty, reserve the permits under this name until one is granted; see grant.lua
+	sharedKey string // if not empty, share the search with other waiters under this key
 }
 
 // waiter is the first acquisition of a process for its target, while it waits for a release.
@@ -89,6 +94,7 @@ type refusal struct {
 	holder   holder        // who holds the lock; for a limit, who has held a permit longest; zero if unknown
 	free     []int         // other permits of the limit that are free
 	grantsIn time.Duration // the rest of the quarantine, if that is the reason; else 0
+	legacyAt int64         // the latest holder.At among the holders without holder.Yields; 0: none
 
 	// Only refusals of the quorum have these.
 	split bool      // a minority of the masters granted the lock, or no majority named one holder

@@ -32,6 +32,15 @@ func TestClose_ends_and_releases_all_leases(t *testing.T) {
 	})
 }
 
+func TestRenew_fails_after_Close(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T, _ *fakeMasters, m *Manager) {
+		lease := acquire(t, m, "r")
+		must(t, lease.Renew(t.Context()))
+		must(t, m.Close(t.Context()))
+		wantErr(t, lease.Renew(t.Context()), ErrClosed)
+	})
+}
+
 func TestClose_ends_the_waits_of_Acquire(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, fake *fakeMasters, m *Manager) {
 		acquire(t, fake.manager(t, Options{}), "r")

@@ -10,6 +10,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/compozy/temporal-redis/internal/connection/backoff"
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
 )
 
@@ -21,6 +22,7 @@ const silentAfter = 500 * time.Millisecond
 type master struct {
 	client     redis.UniversalClient
 	waiting    redis.UniversalClient // has separate connections for blocking waits; nil if waiters have to poll
+	pollers    chan struct{}         // has an element for each waiter in a short pause; see maxQuickPollers
 	renewer    *renewer
 	quarantine time.Duration // see Options.Quarantine; 0: none
 	log        *slog.Logger
@@ -37,7 +39,8 @@ type master struct {
 func newMaster(client redis.UniversalClient, quarantine time.Duration, log *slog.Logger, b *background) *master {
 	m := &master{
 		client:     client,
-		waiting:    waitingClient(client),
+		waiting:    waitingClient(client, waitingConnLifetime),
+		pollers:    make(chan struct{}, maxQuickPollers),
 		renewer:    newRenewer(client),
 		quarantine: quarantine,
 		log:        log,
@@ -149,6 +152,17 @@ func (m *master) pop(ctx context.Context, w waiter, atMost time.Duration) (permi
 		return 0, errCannotBlock // it would get the same wake-up again
 	}
 	return permit, nil
+}
+
+// pauseWithoutConnection delays the next request of a waiter for which no connection was free.
+func (m *master) pauseWithoutConnection(ctx context.Context, atMost time.Duration) {
+	select {
+	case m.pollers <- struct{}{}:
+		sleep(ctx, min(backoff.Jitter(pollEvery), atMost))
+		<-m.pollers
+	default:
+		sleep(ctx, atMost)
+	}
 }
 
 // sendWakeUp wakes the next waiter. If that fails, the waiter retries within a second.

@@ -125,7 +125,7 @@ func (l *masterLock) sendRequest(ctx context.Context, req grantRequest) ([]strin
 	if req.search.permits > 0 {
 		s := req.search
 		keys = append(keys, k.queue, k.reserved)
-		args = append(args, k.permitPrefix, k.permit, s.permits, s.woken, s.reserveAs, reservationTTL.Milliseconds(), s.highest)
+		args = append(args, k.permitPrefix, k.permit, s.permits, s.woken, s.reserveAs, reservationTTL.Milliseconds(), s.highest, s.sharedKey)
 	}
 
 	var reply *redis.Cmd
@@ -163,9 +163,10 @@ func parseGrant(reply []string) (*vote, *refusal, error) {
 		fence, errFence := strconv.ParseFloat(reply[1], 64)
 		taken, errTaken := parsePermits(reply[3:])
 		return &vote{fence: uint64(min(fence, maxFence)), previous: reply[2], taken: taken}, nil, errors.Join(errFence, errTaken)
-	case len(reply) >= 2 && reply[0] == "refused":
-		free, err := parsePermits(reply[2:])
-		refused := &refusal{free: free}
+	case len(reply) >= 3 && reply[0] == "refused":
+		legacyAt, _ := strconv.ParseInt(reply[2], 10, 64) // advisory
+		free, err := parsePermits(reply[3:])
+		refused := &refusal{free: free, legacyAt: legacyAt}
 		refused.token, refused.holder = parseLock(reply[1])
 		return nil, refused, err
 	}

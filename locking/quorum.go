@@ -15,6 +15,7 @@ import (
 	"github.com/compozy/temporal-redis/internal/connection/backoff"
 	"github.com/compozy/temporal-redis/internal/keys"
 	"github.com/compozy/temporal-redis/internal/locklist"
+	"github.com/compozy/temporal-redis/internal/telemetry"
 )
 
 // quorum sends requests to all masters, of which a majority decides. There is one master, or several
@@ -135,7 +136,7 @@ func (q *quorum) lock(c claim) lock {
 // returns the released permit, or noPermit for a lock. If it cannot block in Redis, it returns after a short delay.
 //
 // Waiters block in BZPOPMIN on the resource's home master. A release adds a member to the resource's queue,
-// and Redis gives it to the client that has waited longest.
+// and Redis gives it to the connection that has blocked longest.
 func (q *quorum) wait(ctx context.Context, w waiter, atMost time.Duration) (permit int, woken bool) {
 	type wakeUp struct {
 		permit int
@@ -158,12 +159,40 @@ func (q *quorum) wait(ctx context.Context, w waiter, atMost time.Duration) (perm
 	case <-ctx.Done():
 		return 0, false
 	case got := <-popped:
-		couldBlock := got.err == nil || errors.Is(got.err, redis.Nil)
-		if !couldBlock {
+		switch {
+		case errors.Is(got.err, redis.ErrPoolTimeout):
+			home.pauseWithoutConnection(ctx, atMost-pollEvery)
+		case got.err != nil && !errors.Is(got.err, redis.Nil):
 			sleep(ctx, min(backoff.Jitter(pollEvery), atMost))
 		}
 		return got.permit, got.err == nil
 	}
+}
+
+func (q *quorum) checkIn(ctx context.Context, w waiter, e listEntry, waited time.Duration) (checkInReply, error) {
+	var reply checkInReply
+	done := make(chan error, 1)
+	q.tasks.Go(func() { // a timeout as short as checkInWait would close the connections to a slow master
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), opTimeout)
+		defer cancel()
+		var err error
+		reply, err = sendCheckIn(ctx, q.home(w.keys).client, w, e, waited)
+		done <- err
+	})
+
+	select {
+	case err := <-done:
+		return reply, err
+	case <-time.After(checkInWait):
+		return checkInReply{}, context.DeadlineExceeded
+	case <-ctx.Done():
+		return checkInReply{}, ctx.Err()
+	}
+}
+
+func (q *quorum) checkOut(w waiter, e listEntry) {
+	w.inProcess = 0
+	q.tasks.Go(func() { _, _ = q.checkIn(telemetry.Untraced(context.Background()), w, e, 0) }) // after an error, the entry expires
 }
 
 // home returns the master on which the waiters of a resource block: the one that its name selects, or the next

@@ -18,6 +18,13 @@ type queue struct {
 	waiters   []chan struct{} // each is closed when it is the first
 	refused   *refusal        // the last refusal, read-only; nil if the target may be free
 	onRefusal chan struct{}   // closed when refused is set; nil while nobody waits for that
+
+	emptySince time.Time   // when the last acquisition left
+	expiry     *time.Timer // deletes the queue while it is empty; nil while it has acquisitions
+
+	// The first acquisition uses these without the mutex.
+	seniority seniority
+	refusedAt time.Time // of the last refusal, even if a grant has followed
 }
 
 // turn is the position of one acquisition in its queue.
@@ -38,6 +45,13 @@ func (t *turns) join(want target) turn {
 		q = new(queue)
 		t.queues[want] = q
 	}
+	if q.expiry != nil {
+		q.expiry.Stop()
+		q.expiry = nil
+		if want.permits <= largeLimit || time.Since(q.emptySince) >= maxBlock {
+			q.refused = nil
+		}
+	}
 	if len(q.waiters) == 0 {
 		close(first)
 	}
@@ -53,8 +67,9 @@ func (t turn) leave() {
 	position := slices.Index(q.waiters, t.first)
 	q.waiters = slices.Delete(q.waiters, position, position+1)
 	switch {
-	case len(q.waiters) == 0 && q.refused != nil && t.target.permits > largeLimit:
-		time.AfterFunc(maxBlock, t.forgetIfEmpty)
+	case len(q.waiters) == 0 && (q.seniority.isWorthKeeping() || t.isPollingLargeLimit()):
+		q.emptySince = time.Now()
+		q.expiry = time.AfterFunc(seniorityTTL, t.forgetIfEmpty)
 	case len(q.waiters) == 0:
 		delete(t.turns.queues, t.target)
 	case position == 0:
@@ -62,9 +77,15 @@ func (t turn) leave() {
 	}
 }
 
-// largeLimit is the number of permits above which a refusal is worth keeping after its queue has emptied. Redis reads
-// every permit of a full limit, and a worker starts its next acquisition only when the last one has ended.
+// largeLimit is the number of permits above which waiters share their searches, and a refusal is kept for maxBlock after
+// its queue has emptied. Redis reads every permit of a full limit, and a worker starts its next acquisition only when
+// the last one has ended.
 const largeLimit = 50
+
+// isPollingLargeLimit reports whether the target is a large limit that was full at a recent request of this process.
+func (t turn) isPollingLargeLimit() bool {
+	return max(t.target.permits, t.target.highest) > largeLimit && time.Since(t.queue.refusedAt) < 2*maxBlock
+}
 
 func (t turn) forgetIfEmpty() {
 	t.turns.mu.Lock()
@@ -108,6 +129,8 @@ func (t turn) shareRefusal(r *refusal) {
 	defer t.turns.mu.Unlock()
 	q := t.queue
 	q.refused = r
+	q.refusedAt = r.at
+	q.seniority.noteRefusal(r)
 	if q.onRefusal != nil {
 		close(q.onRefusal)
 		q.onRefusal = nil

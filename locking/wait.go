@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"encoding/base64"
 	"errors"
+	"net"
 	"strconv"
 	"time"
 
@@ -23,6 +24,11 @@ const (
 	// maxBlockedWaiters limits the waiters of one process that block on a master, since each takes a connection. The
 	// others poll. With a small pool the limit is twice the pool's size, because its Redis may allow few connections.
 	maxBlockedWaiters = 64
+	// maxQuickPollers limits how many of those others pause for only pollEvery at a time. The rest poll every maxBlock.
+	maxQuickPollers = 16
+	// waitingConnLifetime is how long a connection is used for new waits. Without that limit, the client would keep its
+	// connections to a master that became a replica.
+	waitingConnLifetime = time.Minute
 	// wakeTTL is how long Redis stores a wake-up for a waiter that is about to block.
 	wakeTTL = 2 * time.Second
 )
@@ -39,14 +45,32 @@ func addWakeUp(ctx context.Context, pipe redis.Pipeliner, queue string, permit i
 
 // waitingClient returns a client for blocking waits, so that they take no connections from other
 // commands. It returns nil if it cannot create one.
-func waitingClient(client redis.UniversalClient) redis.UniversalClient {
+func waitingClient(client redis.UniversalClient, connLifetime time.Duration) redis.UniversalClient {
 	return redisdial.Separate(client, func(o *redis.Options) {
 		o.PoolSize = min(2*o.PoolSize, maxBlockedWaiters)
 		o.PoolTimeout = pollEvery
-		o.MaxIdleConns = 4
-		o.ConnMaxLifetime = time.Minute // the client would keep connections to a master that became a replica
+		o.MaxIdleConns = 0 // no limit: waits that time out together need their connections again in a moment
+		o.ConnMaxLifetime = connLifetime
+		o.ConnMaxLifetimeJitter = 0
 		o.ReadTimeout = maxBlock + time.Second
+		closeConnsAfter(o, connLifetime+o.ReadTimeout)
 	})
+}
+
+// closeConnsAfter makes a client close each connection at the given age. go-redis closes an expired connection only when
+// it takes that connection from the pool, so the connections of one burst of waits would stay open forever.
+func closeConnsAfter(o *redis.Options, age time.Duration) {
+	dial := o.Dialer
+	if dial == nil {
+		dial = redis.NewDialer(o)
+	}
+	o.Dialer = func(ctx context.Context, network, addr string) (net.Conn, error) {
+		conn, err := dial(ctx, network, addr)
+		if err == nil {
+			time.AfterFunc(age, func() { _ = conn.Close() })
+		}
+		return conn, err
+	}
 }
 
 // waiterPrefix is the prefix of the names of waiting connections.

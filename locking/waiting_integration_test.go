@@ -226,7 +226,7 @@ func TestWaiters_of_a_process_cost_Redis_no_more_than_one(t *testing.T) {
 				return err == nil && held[0].Waiters == waiters
 			})
 			duringWait := trips.Swap(0)
-			if want := int64(5 + time.Since(began)/maxBlock); duringWait > want {
+			if want := int64(5 + 2*time.Since(began)/maxBlock); duringWait > want { // a request and a check-in
 				t.Errorf("got %d round trips during the wait; want at most %d", duringWait, want)
 			}
 

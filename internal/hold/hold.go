@@ -85,10 +85,26 @@ type Store[Lease any] interface {
 	Holders(ctx context.Context, name string, permits int) ([]Holder, error)
 	// Free takes a hold away from its workflow. It returns ErrNotHeld if no master has it.
 	Free(ctx context.Context, name string, g Grant) error
+	// SweepState returns what the workers of a Temporal namespace share about the holders of a name. permits is as for
+	// Holders. SweepState does no I/O.
+	SweepState(name string, permits int, namespace string) SweepState
 	// OnRefusal sets what Acquire calls when holds may be in its way, unless its context is from WithOwnSweeps. permits
 	// is as for Holders, and oldest is when the oldest holder got its grant, or zero. f must not block. Call OnRefusal
 	// before the first Acquire.
 	OnRefusal(f func(name string, permits int, oldest time.Time))
+}
+
+// SweepState is the lease and the notes with which workers share the checks of holders (see package holdsweep). It is
+// advisory, so its methods report no errors: after an error, the lease counts as free and the notes as empty.
+type SweepState interface {
+	// Claim takes the lease for ttl, unless it is taken. In that case, result is what its owner has passed to Finish, or ""
+	// before that.
+	Claim(ctx context.Context, ttl time.Duration) (isTaken bool, result string)
+	// Notes returns the last notes that were passed to Finish.
+	Notes(ctx context.Context) string
+	// Finish stores the notes unless they are empty, and keeps the lease for ttl. It releases the lease instead if result
+	// is empty, or if the notes could not be stored.
+	Finish(ctx context.Context, notes, result string, ttl time.Duration)
 }
 
 type ownSweepsKey struct{}

@@ -29,18 +29,27 @@
 //	<ns>:@counters, <ns>:@gauges      hashes: numbers that all processes share
 //	<ns>:lock:{<resource>}            a token of 22 characters, then JSON with the process ("by"), the
 //	                                  time in µs ("at") and, if known, "task", "workflow" and "fence".
-//	                                  A workflow's hold has "hold": "namespace", "namespace_id", "workflow", "run"
+//	                                  A workflow's hold has "hold": "namespace", "namespace_id", "workflow", "run".
+//	                                  From version 0.9.0 on, "yields":true follows "at"
 //	<ns>:fence:{<resource>}           sorted set: the fencing token, as the score of "m"
 //	<ns>:lockgrant:{<resource>}       copy of the last lock
 //	<ns>:lockq:{<resource>}           sorted set: wakes one waiter
+//	<ns>:lockwaiters:{<resource>}     JSON, for 1.5 s: the processes that have waited longest, and counts of all
+//	                                  waiters; see locking/waiters.lua
 //	<ns>:limit:{<name>}:<n>           permit <n> of a limit, from 1: as a lock, with the size of the limit ("of")
 //	<ns>:limitfence:{<name>}:<n>      as for a lock
 //	<ns>:limitgrant:{<name>}:<n>      as for a lock
 //	<ns>:limitq:{<name>}              sorted set: released permits, each of which wakes one waiter
 //	<ns>:limitwait:{<name>}           "<n> <waiter>": permits 1 to n go only to waiters
+//	<ns>:limitsearch:{<name>}:<n>:<h> the last search of a limit of <n> with permits up to <h>, for 0.4 s; see
+//	                                  locking/grant.lua
+//	<ns>:limitwaiters:{<name>}        as for a lock, with a list for each size of the limit
+//	<ns>:holdsweep:{<name>}:<n>:<t>   the lease of the worker of Temporal's namespace <t> that checks the holds:
+//	                                  empty during the check, then JSON with its result
+//	...:notes                         JSON, for 10 minutes: what Temporal has reported about each hold, by token
 //	<ns>:hold:{<name>}:<id>           the token of a hold, then the key of its lock or permit. After the release
 //	                                  "ended:", followed by the same if it was held until then
-//	<ns>:@queue:limit...              the five families of a limit, for the limit of the task queue <name>.
+//	<ns>:@queue:limit...              the seven families of a limit, for the limit of the task queue <name>.
 //	                                  A permit of either kind may name the highest counted one ("highest")
 //	<ns>:@limits:{0}:overrides        a version of 16 characters, then JSON: what operators have set,
 //	                                  by "<kind>:<name>"; <kind> is queue or limit; times in ms.

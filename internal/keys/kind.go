@@ -28,7 +28,8 @@ func (s Space) KindOf(key string) Kind {
 		return KindConfigs
 	case "payloads":
 		return KindPayloads
-	case "lock", "fence", "lockgrant", "lockq", "hold", "limit", "limitfence", "limitgrant", "limitq", "limitwait":
+	case "lock", "fence", "lockgrant", "lockq", "lockwaiters", "hold", "holdsweep",
+		"limit", "limitfence", "limitgrant", "limitq", "limitwait", "limitwaiters", "limitsearch":
 		return KindLocks
 	}
 	if strings.HasPrefix(family, "@") {

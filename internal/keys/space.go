@@ -124,6 +124,9 @@ func (s Space) LockGrant(resource string) string { return s.tagged("lockgrant", 
 // LockQueue is the key of a resource's queue of waiters.
 func (s Space) LockQueue(resource string) string { return s.tagged("lockq", resource) }
 
+// LockWaiters is the key of a resource's waiter list.
+func (s Space) LockWaiters(resource string) string { return s.tagged("lockwaiters", resource) }
+
 // Hold is the key of the record of a workflow's hold on a lock or a limit. It shares its slot with both.
 func (s Space) Hold(name, id string) string { return s.tagged("hold", name) + ":" + Escape(id) }
 
@@ -162,6 +165,25 @@ func (s Space) LimitQueue(limit string) string { return s.tagged("limitq", limit
 
 // LimitReserved is the key that reserves the permits of a limit for its waiters.
 func (s Space) LimitReserved(limit string) string { return s.tagged("limitwait", limit) }
+
+// LimitSearch is the key of the last search for free permits, by callers that count the permits up to highest.
+func (s Space) LimitSearch(limit string, permits, highest int) string {
+	return s.tagged("limitsearch", limit) + ":" + strconv.Itoa(permits) + ":" + strconv.Itoa(highest)
+}
+
+// LimitWaiters is the key of a limit's waiter lists.
+func (s Space) LimitWaiters(limit string) string { return s.tagged("limitwaiters", limit) }
+
+// SweepLease is the key that lets one worker of a Temporal namespace check the holds of a limit, or of a lock for 0
+// permits.
+func (s Space) SweepLease(name string, permits int, namespace string) string {
+	return s.tagged("holdsweep", name) + ":" + strconv.Itoa(permits) + ":" + Escape(namespace)
+}
+
+// SweepNotes is the key of what the owners of SweepLease have learned about the holds.
+func (s Space) SweepNotes(name string, permits int, namespace string) string {
+	return s.SweepLease(name, permits, namespace) + ":notes"
+}
 
 // TaskQueues returns the Space for the permits of queue limits. No namespace contains '@', so they share no
 // key with a limit of any name.

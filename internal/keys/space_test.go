@@ -46,6 +46,11 @@ func TestSpace_returns_the_documented_names(t *testing.T) {
 		s.PlaceFence("l", 2):               "temporal-redis:limitfence:{l}:2",
 		s.PlaceGrant("l", 2):               "temporal-redis:limitgrant:{l}:2",
 		s.LimitQueue("l"):                  "temporal-redis:limitq:{l}",
+		s.LimitSearch("l", 60, 80):         "temporal-redis:limitsearch:{l}:60:80",
+		s.LimitWaiters("l"):                "temporal-redis:limitwaiters:{l}",
+		s.LockWaiters("l"):                 "temporal-redis:lockwaiters:{l}",
+		s.SweepLease("l", 5, "a:b"):        "temporal-redis:holdsweep:{l}:5:a%3Ab",
+		s.SweepNotes("l", 5, "a"):          "temporal-redis:holdsweep:{l}:5:a:notes",
 		s.LimitReserved("l"):               "temporal-redis:limitwait:{l}",
 		s.Channel("w:1"):                   "workflow:w%3A1",
 		events.Channel:                     "workflow:w%3A1",
@@ -211,6 +216,7 @@ func TestSpace_keys_of_a_transaction_share_a_slot(t *testing.T) {
 			{e.Channel, e.Seq, e.Log, e.Snapshot, e.Details, e.Epoch},
 			{s.Lock(id), s.Fence(id), s.LockQueue(id), s.LockGrant(id)},
 			{s.Place(id, 1), s.Place(id, 20), s.PlaceFence(id, 3), s.PlaceGrant(id, 3), s.LimitQueue(id), s.LimitReserved(id)},
+			{s.Place(id, 1), s.LimitSearch(id, 60, 80), s.LockWaiters(id), s.LimitWaiters(id), s.SweepLease(id, 5, id), s.SweepNotes(id, 5, id)},
 			{s.Hold(id, "a"), s.Lock(id), s.Place(id, 1)},
 		} {
 			for _, name := range group[1:] {

@@ -9,17 +9,31 @@
 //
 // In the first two cases the Sweeper waits until the workers have canceled the run's activities. So a closed
 // workflow's hold is free after a minute, and that of a deleted one within 90 s.
+//
+// # One worker at a time
+//
+// The workers of a Temporal namespace share the sweeps of a name. A sweep takes a lease in Redis, reads the notes of
+// earlier sweeps, checks the holders that are due, and stores the notes again. The lease then stays for 2 s more, with
+// the result of the sweep as its value. So the requests to Temporal do not grow with the workers, and a worker that dies
+// takes no knowledge with it. A worker that could not look up a holder releases the lease, so that another worker tries.
+//
+// The lease and the notes are advisory. A worker also sweeps if Redis rejects its claim, or if it has seen no new result
+// for 15 s. Notes only decide when a worker queries Temporal: it frees a hold only after a response of its own.
 package holdsweep
 
 import (
 	"context"
+	"encoding/json"
 	"log/slog"
 	"maps"
+	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.temporal.io/api/serviceerror"
 	"go.temporal.io/api/workflowservice/v1"
+	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc/codes"
 
 	"github.com/compozy/temporal-redis/internal/hold"
@@ -27,7 +41,7 @@ import (
 )
 
 const (
-	// sweepEvery is the interval at which a worker reads the holders of a name for which activities wait.
+	// sweepEvery is the interval at which a worker tries to sweep a name for which activities wait.
 	sweepEvery = 3 * time.Second
 	// askEvery is the interval of the requests about one holder. Younger holds cost none.
 	askEvery = 25 * time.Second
@@ -38,12 +52,25 @@ const (
 	forgetAfter = 10 * time.Minute
 	// requestTimeout bounds a request to Temporal.
 	requestTimeout = 5 * time.Second
+	// maxConcurrentChecks limits the requests to Temporal that one sweep has in flight.
+	maxConcurrentChecks = 8
+	// maxSweepTime is how long a sweep starts new checks. It leaves the other holders to the next sweep.
+	maxSweepTime = 2 * time.Second
+	// leaseTTL outlasts a sweep. The other workers wait that long for a worker that dies during its sweep.
+	leaseTTL = maxSweepTime + requestTimeout + time.Second
+	// resultTTL is how long the lease stays after a sweep. It ends before the same worker's next sweep.
+	resultTTL = 2 * time.Second
+	// maxResultAge is how long a worker relies on other workers without seeing a new result.
+	maxResultAge = 15 * time.Second
+	// maxClockSkew is how far the clock of another worker may be ahead before its notes are ignored.
+	maxClockSkew = 5 * time.Second
 )
 
 // Store is the part of hold.Store that a Sweeper needs.
 type Store interface {
 	Holders(ctx context.Context, name string, permits int) ([]hold.Holder, error)
 	Free(ctx context.Context, name string, g hold.Grant) error
+	SweepState(name string, permits int, namespace string) hold.SweepState
 }
 
 // Target is a lock or a limit for which an activity waits.
@@ -65,39 +92,29 @@ type Sweeper struct {
 	log       *slog.Logger
 	observe   func(age time.Duration)
 	namespace namespace
+	ledger    ledger
 
 	mu       sync.Mutex
-	sweptAt  map[Target]time.Time // without Oldest
-	holders  map[string]holder    // by token
+	targets  map[Target]progress // without Oldest
 	prunedAt time.Time
 }
 
-// holder is what Temporal has reported about the run of a hold.
-type holder struct {
-	askedAt time.Time
-	freeAt  time.Time // zero while the run is open, as far as is known
-	failed  bool      // the last request
-	warned  bool
+// progress is what a worker knows of the sweeps of one target.
+type progress struct {
+	dueAt      time.Time // when IsDue last returned true
+	lastResult result    // of another worker
+	sweptAt    time.Time // when this worker last swept, or saw a new result
 }
 
-// note notes a response of Temporal. closedAt is zero unless the run has closed.
-func (h *holder) note(closedAt time.Time, err error) {
-	switch {
-	case closedAt.IsZero():
-		h.freeAt = time.Time{}
-	case h.failed && time.Since(closedAt) > grace-askEvery: // the workers of its activities may not have reached Temporal either
-		h.freeAt = time.Now().Add(askEvery + requestTimeout)
-	case h.freeAt.IsZero():
-		h.freeAt = closedAt.Add(grace)
-	}
-	h.failed = err != nil
+// result is what a sweep without failures reports to the other workers.
+type result struct {
+	AtMicros  int64         `json:"at"`                  // distinguishes the sweeps
+	OldestAge time.Duration `json:"oldest_ns,omitempty"` // of the holds; 0 without any
 }
 
-func (h *holder) isDue() bool { return !h.freeAt.IsZero() && !time.Now().Before(h.freeAt) }
-
-// New returns a Sweeper, which needs no Close. Each sweep calls observe with the ages of the holds that it finds.
+// New returns a Sweeper, which needs no Close. Each sweep calls observe with the age of the oldest hold.
 func New(log *slog.Logger, observe func(age time.Duration)) *Sweeper {
-	return &Sweeper{log: log, observe: observe, sweptAt: make(map[Target]time.Time), holders: make(map[string]holder)}
+	return &Sweeper{log: log, observe: observe, ledger: ledger{holders: make(map[string]*holder)}, targets: make(map[Target]progress)}
 }
 
 // IsDue reports whether the caller has to call Sweep now. It does no I/O.
@@ -108,19 +125,22 @@ func (s *Sweeper) IsDue(t Target) bool {
 	t.Oldest = time.Time{}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if time.Since(s.sweptAt[t]) < sweepEvery {
+	p := s.targets[t]
+	if time.Since(p.dueAt) < sweepEvery {
 		return false
 	}
-	s.sweptAt[t] = time.Now()
+	p.dueAt = time.Now()
+	s.targets[t] = p
 	if time.Since(s.prunedAt) > forgetAfter {
 		s.prunedAt = time.Now()
-		maps.DeleteFunc(s.sweptAt, func(_ Target, at time.Time) bool { return time.Since(at) > forgetAfter })
-		maps.DeleteFunc(s.holders, func(_ string, h holder) bool { return time.Since(h.askedAt) > forgetAfter })
+		maps.DeleteFunc(s.targets, func(_ Target, p progress) bool { return time.Since(p.dueAt) > forgetAfter })
+		s.ledger.prune()
 	}
 	return true
 }
 
-// Sweep checks all holders of a target, and frees those that are due. What fails is left to the next sweep.
+// Sweep checks the holders of a target and frees those that are due, unless another worker does so. What fails is left
+// to the next sweep.
 func (s *Sweeper) Sweep(ctx context.Context, store Store, w Waiter, t Target) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -132,70 +152,110 @@ func (s *Sweeper) Sweep(ctx context.Context, store Store, w Waiter, t Target) {
 		}
 	}()
 
-	holders, err := store.Holders(ctx, t.Name, t.Permits)
-	if err != nil {
+	shared := store.SweepState(t.Name, t.Permits, w.Namespace)
+	if !s.claim(ctx, shared, t) {
 		return
 	}
-	for _, h := range holders {
-		if !h.IsStray {
-			s.observe(h.Age())
+	holders, err := store.Holders(ctx, t.Name, t.Permits)
+	succeeded := err == nil
+	oldestAge := oldestAgeOf(holders)
+	s.observeAge(oldestAge)
+
+	var notes string
+	holders = slices.DeleteFunc(holders, func(h hold.Holder) bool { return h.Age() < askEvery })
+	if succeeded && len(holders) > 0 {
+		if due := s.ledger.due(holders, shared.Notes(ctx)); len(due) > 0 {
+			succeeded = s.checkAll(ctx, store, w, t.Name, due)
+			notes = s.ledger.notes(holders)
 		}
-		if ctx.Err() != nil || h.Age() < askEvery {
-			continue
-		}
-		if !h.IsStray && !s.isOver(ctx, w, h) {
-			continue
-		}
-		if err := store.Free(ctx, t.Name, h.Grant); err == nil && !h.IsStray {
-			s.log.InfoContext(ctx, "freed the hold of a workflow that has closed without a release", attributesOf(h)...)
-		}
+	}
+	var report []byte
+	if succeeded {
+		report, _ = json.Marshal(result{AtMicros: time.Now().UnixMicro(), OldestAge: oldestAge}) // numbers can always be encoded
+	}
+	shared.Finish(ctx, notes, string(report), resultTTL)
+}
+
+// claim requests the lease, and reports whether this worker has to sweep.
+func (s *Sweeper) claim(ctx context.Context, shared hold.SweepState, t Target) bool {
+	isTaken, report := shared.Claim(ctx, leaseTTL)
+	var latest result
+	hasResult := json.Unmarshal([]byte(report), &latest) == nil
+	s.observeAge(latest.OldestAge)
+
+	t.Oldest = time.Time{}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	p := s.targets[t]
+	if p.sweptAt.IsZero() || (hasResult && latest != p.lastResult) {
+		p.lastResult = latest
+		p.sweptAt = time.Now()
+	}
+	mustSweep := !isTaken || time.Since(p.sweptAt) >= maxResultAge
+	if mustSweep {
+		p.sweptAt = time.Now()
+	}
+	s.targets[t] = p
+	return mustSweep
+}
+
+func (s *Sweeper) observeAge(age time.Duration) {
+	if age > 0 {
+		s.observe(age)
 	}
 }
 
-// isOver reports whether the run of a hold has closed, and its activities were canceled. Only a response that it has
-// just got can say so: a cluster that lags behind may not know a run at first.
-func (s *Sweeper) isOver(ctx context.Context, w Waiter, h hold.Holder) bool {
-	known, mustAsk := s.claimRequest(h.Token)
-	if !mustAsk {
+// checkAll checks holders for up to maxSweepTime, and reports whether all of those checks succeeded.
+func (s *Sweeper) checkAll(ctx context.Context, store Store, w Waiter, name string, holders []hold.Holder) bool {
+	began := time.Now()
+	var failed atomic.Bool
+	var checks errgroup.Group
+	checks.SetLimit(maxConcurrentChecks)
+	for _, h := range holders {
+		checks.Go(func() error {
+			if ctx.Err() == nil && time.Since(began) < maxSweepTime && !s.check(ctx, store, w, name, h) {
+				failed.Store(true)
+			}
+			return nil
+		})
+	}
+	_ = checks.Wait() // no check returns an error
+	return !failed.Load()
+}
+
+// check frees a hold if its run has closed and its activities were canceled. Only a response that this worker has just
+// got can show that: a cluster that lags behind may not know a run at first. check returns false if this worker cannot
+// look up the run.
+func (s *Sweeper) check(ctx context.Context, store Store, w Waiter, name string, h hold.Holder) bool {
+	if h.IsStray {
+		_ = store.Free(ctx, name, h.Grant) // the next sweep tries again
+		return true
+	}
+	if !s.ledger.beginRequest(h) {
 		return false
 	}
-	closedAt, err := s.closeTime(ctx, w, h.Run)
-	known.note(closedAt, err)
-	if code := codeOf(err); !known.warned && (code == codes.NotFound || code == codes.PermissionDenied) {
-		known.warned = true
+	run, err := s.lookUp(ctx, w, h.Run)
+	if code := codeOf(err); (code == codes.NotFound || code == codes.PermissionDenied) && s.ledger.isFirstWarning(h) {
 		s.log.WarnContext(ctx, "activities wait for a workflow that this worker cannot look up; "+
 			"if it has closed, free its hold with `temporal-redis locks release`", append(attributesOf(h), "error", err)...)
 	}
-
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.holders[h.Token] = known
-	return known.isDue()
-}
-
-// claimRequest returns what is known of a holder, and whether the caller has to ask Temporal. Sweeps may overlap.
-func (s *Sweeper) claimRequest(token string) (known holder, mustAsk bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	known = s.holders[token]
-	mustAsk = known.isDue() || (known.freeAt.IsZero() && time.Since(known.askedAt) >= askEvery)
-	if mustAsk {
-		known.askedAt = time.Now()
-		s.holders[token] = known
+	mayFree := s.ledger.endRequest(h, run, err)
+	if mayFree && store.Free(ctx, name, h.Grant) == nil {
+		s.log.InfoContext(ctx, "freed the hold of a workflow that has closed without a release", attributesOf(h)...)
 	}
-	return known, mustAsk
+	return err == nil
 }
 
-// closeTime returns a time by which a run had closed, or zero.
-func (s *Sweeper) closeTime(ctx context.Context, w Waiter, run hold.Run) (time.Time, error) {
+// lookUp queries Temporal for the state of a run.
+func (s *Sweeper) lookUp(ctx context.Context, w Waiter, run hold.Run) (runState, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	closedAt, err := history.CloseTime(ctx, w.Temporal, history.Run{Namespace: run.Namespace, WorkflowID: run.WorkflowID, RunID: run.RunID})
 	wasDeleted := codeOf(err) == codes.NotFound && run.NamespaceID != "" && run.NamespaceID == s.NamespaceID(ctx, w.Temporal, w.Namespace)
 	if wasDeleted || closedAt.After(time.Now()) { // the server's clock may be ahead
-		return time.Now(), nil
+		return runState{isClosed: true}, nil
 	}
-	return closedAt, err
+	return runState{isClosed: !closedAt.IsZero(), closedAt: closedAt}, err
 }
 
 // NamespaceID returns the id of the worker's namespace, or "" if the server does not report it. Only the first call
@@ -218,6 +278,16 @@ type namespace struct {
 	mu      sync.Mutex // held during the request
 	id      string
 	askedAt time.Time
+}
+
+// oldestAgeOf returns the age of the oldest hold, or 0.
+func oldestAgeOf(holders []hold.Holder) (oldest time.Duration) {
+	for _, h := range holders {
+		if !h.IsStray {
+			oldest = max(oldest, h.Age())
+		}
+	}
+	return oldest
 }
 
 func codeOf(err error) codes.Code { return serviceerror.ToStatus(err).Code() }

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -23,17 +24,26 @@ import (
 // world is Redis and Temporal. The runs are open until a time or an error is set for them.
 type world struct {
 	workflowservice.WorkflowServiceClient
+	shared sharedState
+
+	mu       sync.Mutex
 	holders  []hold.Holder
 	closedAt map[string]*timestamppb.Timestamp // by run id
 	errs     map[string]error
 	requests int
 }
 
+func (w *world) SweepState(string, int, string) hold.SweepState { return &w.shared }
+
 func (w *world) Holders(context.Context, string, int) ([]hold.Holder, error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
 	return slices.Clone(w.holders), nil
 }
 
 func (w *world) Free(_ context.Context, _ string, g hold.Grant) error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
 	w.holders = slices.DeleteFunc(w.holders, func(h hold.Holder) bool { return h.Grant == g })
 	return nil
 }
@@ -41,6 +51,8 @@ func (w *world) Free(_ context.Context, _ string, g hold.Grant) error {
 func (w *world) DescribeWorkflowExecution(
 	_ context.Context, r *workflowservice.DescribeWorkflowExecutionRequest, _ ...grpc.CallOption,
 ) (*workflowservice.DescribeWorkflowExecutionResponse, error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
 	w.requests++
 	run := r.GetExecution().GetRunId()
 	info := &workflowpb.WorkflowExecutionInfo{CloseTime: w.closedAt[run]}

@@ -1,0 +1,102 @@
+package locking
+
+import (
+	"context"
+	"time"
+)
+
+// Redis gives a wake-up to the connection that has blocked longest. But a waiter blocks anew after each request, so
+// among waits of over maxBlock the order is random, and each waiting process needs a connection for each name.
+//
+// So if more than maxUnordered processes wait for a name, only those that have waited longest block. The others sleep.
+// All of them still send a request every maxBlock and take what is free, so a dead or frozen waiter stalls nobody.
+//
+// The waiter list, a key on the name's home master, has the six oldest waiters and a count of all (waiters.lua). A
+// process removes its entry after a grant, and otherwise the entry expires after 1.5 s. These processes block:
+//
+//   - The first two.
+//   - The first four, if the list has changed in the last 1.5 s. Whoever checks in next fills a vacancy, however young,
+//     so the last two positions are only for older processes to replace that entry.
+//   - After such a change, also those that started to wait at most 1 s after the second. At 100 grants a second, those
+//     are about 100 processes: enough until the sleepers check in again.
+//
+// The list is advisory: after any error, a process blocks.
+
+const (
+	// maxUnordered is the number of waiting processes up to which all of them block. So few sleepers would leave a free
+	// lock unnoticed for too long.
+	maxUnordered = 10
+	// longWait is the wait after which a process checks in at the waiter list. Shorter waits cost no command.
+	longWait = time.Second
+	// crowdTTL is how long a process checks in from the start of each wait, after it has seen many others wait for long.
+	// Otherwise it would overtake the sleepers during the first longWait.
+	crowdTTL = 3 * time.Second
+	// legacyTTL is how long a process ignores the list after a grant to a version before 0.9.0. Those versions always
+	// block, and would get most wake-ups.
+	legacyTTL = time.Minute
+	// seniorityTTL is how long a process keeps its seniority while none of its calls waits. It covers the requeue of an
+	// activity at the front of its line.
+	seniorityTTL = 20 * time.Second
+)
+
+// seniority is how long this process has waited for a target, and what it knows of the other waiting processes. It
+// outlasts calls of Acquire that time out or are canceled. Only the first acquisition of a queue uses it.
+type seniority struct {
+	entry       listEntry
+	since       time.Time // the start of the first wait after the last grant; zero before that wait
+	blocksUntil time.Time // until when the process blocks without another check-in
+	crowdedAt   time.Time // see crowdTTL
+	legacyAt    time.Time // see legacyTTL
+}
+
+// mustSleep reports whether the process has to leave the wake-ups to others until its next request. It checks in at
+// the waiter list if that is due.
+func (s *seniority) mustSleep(ctx context.Context, m masters, w waiter) bool {
+	if s.since.IsZero() {
+		s.since = time.Now()
+	}
+	waited := time.Since(s.since)
+	if (waited < longWait && !s.isCrowded()) || s.hasLegacyPeers() || time.Now().Before(s.blocksUntil) {
+		return false
+	}
+
+	if s.entry.id == "" {
+		s.entry.id = newToken()[:8] // short, because each check-in stores the whole list
+	}
+	reply, err := m.checkIn(ctx, w, s.entry, waited)
+	if err == nil {
+		s.entry = reply.entry
+	}
+	// Processes with short waits are not counted until they check in, so half of maxUnordered may be a crowd already.
+	if reply.processes > maxUnordered/2 && reply.longestWait >= longWait {
+		s.crowdedAt = time.Now()
+	}
+	if reply.processes > maxUnordered && !reply.isNear {
+		return true
+	}
+	s.blocksUntil = time.Now().Add(maxBlock)
+	return false
+}
+
+// noteRefusal notes the grants to earlier versions that a refusal reports.
+func (s *seniority) noteRefusal(r *refusal) {
+	if at := time.UnixMicro(r.legacyAt); time.Since(at).Abs() < legacyTTL && at.After(s.legacyAt) {
+		s.legacyAt = at
+	}
+}
+
+// reset makes the process the youngest waiter, after a grant. It returns the entry that others may still yield to.
+func (s *seniority) reset() (old listEntry, mayBeListed bool) {
+	old = s.entry
+	s.since = time.Time{}
+	s.blocksUntil = time.Time{}
+	s.entry.sinceMillis = 0
+	return old, old.sinceMillis != 0 && s.isCrowded()
+}
+
+// isWorthKeeping reports whether the next acquisition would act differently with a zero seniority.
+func (s *seniority) isWorthKeeping() bool { return !s.since.IsZero() || s.isCrowded() }
+
+func (s *seniority) isCrowded() bool { return time.Since(s.crowdedAt) < crowdTTL }
+
+func (s *seniority) hasLegacyPeers() bool { return time.Since(s.legacyAt) < legacyTTL }

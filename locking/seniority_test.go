@@ -1,0 +1,94 @@
+package locking
+
+import (
+	"context"
+	"testing"
+	"time"
+)
+
+// crowdedMasters report that many processes have waited longer. Only one acquisition may use them at a time.
+type crowdedMasters struct {
+	masters
+	processes int
+	waited    time.Duration // at the last check-in
+	checkOuts int
+	blocks    int
+}
+
+func addCrowd(m *Manager, processes int) *crowdedMasters {
+	crowd := &crowdedMasters{masters: m.masters, processes: processes}
+	m.masters = crowd
+	return crowd
+}
+
+func (c *crowdedMasters) checkIn(_ context.Context, _ waiter, e listEntry, waited time.Duration) (checkInReply, error) {
+	c.waited = waited
+	e.sinceMillis = 1
+	return checkInReply{entry: e, processes: c.processes, longestWait: time.Hour}, nil
+}
+
+func (c *crowdedMasters) checkOut(waiter, listEntry) { c.checkOuts++ }
+
+func (c *crowdedMasters) wait(ctx context.Context, w waiter, atMost time.Duration) (int, bool) {
+	c.blocks++
+	return c.masters.wait(ctx, w, atMost)
+}
+
+func TestWaiter_sleeps_only_among_more_than_ten_processes(t *testing.T) {
+	const requests = 20
+	t.Parallel()
+	for name, test := range map[string]struct{ processes, blocks int }{
+		"ten":    {processes: 10, blocks: requests},
+		"eleven": {processes: 11, blocks: 3}, // twice at the start, and once at the end
+	} {
+		t.Run(name, func(t *testing.T) {
+			inVirtualTime(t, func(t *testing.T, fake *fakeMasters, m *Manager) {
+				acquire(t, fake.manager(t, Options{}), "r")
+				crowd := addCrowd(m, test.processes)
+				wantErr(t, <-acquireAsync(t.Context(), m, "r", WithWait(requests*maxBlock)), ErrNotAcquired)
+				if crowd.blocks != test.blocks {
+					t.Errorf("the waiter blocked %d times; want %d", crowd.blocks, test.blocks)
+				}
+			})
+		})
+	}
+}
+
+func TestSeniority_outlasts_timeouts_and_ends_with_a_grant(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T, fake *fakeMasters, m *Manager) {
+		other, crowd := fake.manager(t, Options{}), addCrowd(m, 30)
+		waitAMinute := func(want time.Duration) {
+			t.Helper()
+			wantErr(t, <-acquireAsync(t.Context(), m, "r", WithWait(time.Minute)), ErrNotAcquired)
+			if (crowd.waited - want).Abs() > 2*maxBlock {
+				t.Errorf("the process reported a wait of %v; want about %v", crowd.waited, want)
+			}
+		}
+		lease := acquire(t, other, "r")
+		waitAMinute(time.Minute)
+		pause(15 * time.Second) // a requeue
+		waitAMinute(2*time.Minute + 15*time.Second)
+
+		release(t, lease)
+		release(t, acquire(t, m, "r"))
+		if crowd.checkOuts != 1 {
+			t.Errorf("got %d check-outs; want 1", crowd.checkOuts)
+		}
+		acquire(t, other, "r")
+		waitAMinute(time.Minute)
+
+		pause(seniorityTTL + time.Second)
+		waitAMinute(time.Minute)
+	})
+}
+
+func TestSeniority_is_ignored_only_after_a_recent_grant_to_an_earlier_version(t *testing.T) {
+	t.Parallel()
+	for age, want := range map[time.Duration]bool{time.Second: false, time.Hour: true, -time.Hour: true} {
+		s := seniority{since: time.Now().Add(-time.Minute)}
+		s.noteRefusal(&refusal{legacyAt: time.Now().Add(-age).UnixMicro()})
+		if got := s.mustSleep(t.Context(), &crowdedMasters{processes: 30}, waiter{}); got != want {
+			t.Errorf("got mustSleep = %v for a grant %v ago; want %v", got, age, want)
+		}
+	}
+}
