@@ -12,19 +12,26 @@ import (
 
 // cancelLog notes when a run cancels the activities inside its holds. The header of a later activity names them, and its
 // worker waits for them (holdcanceled.go), so that a refund does not overtake its charge. No command depends on it.
+//
+// A workflow may schedule 2,000 activities without blocking, and the SDK reports a deadlock after a second. So a new
+// activity looks at each context, and not at each activity, and equal cancellations are stored once.
 type cancelLog struct {
 	sdk  sdkside.Outbound // nil until watch is called
-	sent []*sentActivity  // oldest first; open, or canceled within cancelGrace
+	open []*cancelGroup   // oldest first
+}
+
+// cancelGroup has consecutive activities whose contexts are canceled together.
+type cancelGroup struct {
+	ctx        workflow.Context
+	activities []sentActivity
 }
 
 // sentActivity is an activity inside a hold, as the SDK has got it.
 type sentActivity struct {
-	ctx          workflow.Context
 	future       workflow.Future
 	scope        *scope
 	activityType string
 	scheduled    time.Time
-	canceled     time.Time // zero if it is not
 }
 
 // watch starts the log, unless it runs. Call it only where another coroutine starts too. This one then never makes
@@ -48,58 +55,87 @@ func (l *cancelLog) add(ctx workflow.Context, activityType string, future workfl
 	if l.sdk == nil || around == nil || around.hasFirstRules || ctx.Err() != nil {
 		return
 	}
-	l.sent = append(l.sent, &sentActivity{ctx: ctx, future: future, scope: around, activityType: activityType, scheduled: l.sdk.Now(ctx)})
+	if len(l.open) == 0 || l.open[len(l.open)-1].ctx.Done() != ctx.Done() {
+		l.open = append(l.open, &cancelGroup{ctx: ctx})
+	}
+	last := l.open[len(l.open)-1]
+	last.activities = append(last.activities, sentActivity{future: future, scope: around, activityType: activityType, scheduled: l.sdk.Now(ctx)})
 }
 
-// update notes the time of new cancellations, and forgets what nobody has to wait for.
+// update looks at all open activities.
 func (l *cancelLog) update(ctx workflow.Context) {
 	now := l.sdk.Now(ctx)
-	l.sent = slices.DeleteFunc(l.sent, func(a *sentActivity) bool {
-		if !a.canceled.IsZero() {
-			return now.Sub(a.canceled) >= cancelGrace
-		}
-		if a.isCanceled() {
-			a.canceled = now
-			return false
-		}
-		return a.future.IsReady()
+	l.open = slices.DeleteFunc(l.open, func(g *cancelGroup) bool {
+		g.update(now)
+		return len(g.activities) == 0
 	})
 }
 
-func (a *sentActivity) isCanceled() bool {
+// before returns what a new activity inside a scope has to wait for.
+func (l *cancelLog) before(ctx workflow.Context, s *scope) []cancellation {
+	ordered := s.outermostOrdered()
+	if ordered == nil || l.sdk == nil {
+		return nil
+	}
+	now := l.sdk.Now(ctx)
+	l.open = slices.DeleteFunc(l.open, func(g *cancelGroup) bool { // the caller may have canceled some since the last update
+		if g.ctx.Err() != nil {
+			g.update(now)
+		}
+		return len(g.activities) == 0
+	})
+	return ordered.inside.canceled.forHeader(now)
+}
+
+// update removes the activities that have ended or are canceled, and reports the latter to the holds around them.
+func (g *cancelGroup) update(now time.Time) {
+	g.activities = slices.DeleteFunc(g.activities, func(a sentActivity) bool {
+		if !g.isCanceled(a) {
+			return a.future.IsReady()
+		}
+		for s := a.scope; s != nil; s = s.outer {
+			s.inside.canceled.add(cancellation{Type: a.activityType, Since: a.scheduled, Until: now.Add(cancelGrace)}, now)
+		}
+		return true
+	})
+}
+
+func (g *cancelGroup) isCanceled(a sentActivity) bool {
 	if a.future.IsReady() {
 		if result := sdkside.Unwrap(a.future); result != nil {
 			_, err := result.GetValueAndError()
 			return temporal.IsCanceledError(err)
 		}
 	}
-	return a.ctx.Err() != nil
+	return g.ctx.Err() != nil
+}
+
+// cancellations are those of one hold, oldest first. None covers another.
+type cancellations struct{ all []cancellation }
+
+func (c *cancellations) add(next cancellation, now time.Time) {
+	if slices.ContainsFunc(c.all, next.isCoveredBy) {
+		return
+	}
+	c.all = slices.DeleteFunc(c.all, func(older cancellation) bool { return older.isOver(now) || older.isCoveredBy(next) })
+	c.all = append(c.all, next)
 }
 
 // maxCancellations bounds the header.
 const maxCancellations = 8
 
-// before returns what a new activity inside a scope has to wait for.
-func (l *cancelLog) before(ctx workflow.Context, s *scope) (all []cancellation) {
-	ordered := s.outermostOrdered()
-	if ordered == nil || l.sdk == nil {
-		return nil
-	}
-	l.update(ctx)
-	for _, a := range l.sent {
-		if a.canceled.IsZero() || !a.scope.isWithin(ordered) {
-			continue
-		}
-		next := cancellation{Type: a.activityType, Since: a.scheduled, Until: a.canceled.Add(cancelGrace)}
+// forHeader returns those that are not over. If there are too many, the last one covers the rest.
+func (c *cancellations) forHeader(now time.Time) (listed []cancellation) {
+	for _, next := range c.all {
 		switch {
-		case slices.ContainsFunc(all, next.isCoveredBy):
-		case len(all) < maxCancellations:
-			all = append(all, next)
+		case next.isOver(now):
+		case len(listed) < maxCancellations:
+			listed = append(listed, next)
 		default:
-			all[len(all)-1] = all[len(all)-1].widenedFor(next)
+			listed[len(listed)-1] = listed[len(listed)-1].widenedFor(next)
 		}
 	}
-	return all
+	return listed
 }
 
 // cancellation names canceled activities in a header. A workflow does not know their ids, so it stands for all of a type
@@ -114,14 +150,16 @@ func (c cancellation) hasType(activityType string) bool {
 	return c.Type == "" || c.Type == activityType
 }
 
-func (c cancellation) isCoveredBy(older cancellation) bool {
-	return older.hasType(c.Type) && !older.Until.Before(c.Until)
+func (c cancellation) isOver(now time.Time) bool { return !now.Before(c.Until) }
+
+func (c cancellation) isCoveredBy(other cancellation) bool {
+	return other.hasType(c.Type) && !other.Since.After(c.Since) && !other.Until.Before(c.Until)
 }
 
 func (c cancellation) widenedFor(newer cancellation) cancellation {
-	c.Type = ""
-	if newer.Until.After(c.Until) {
-		c.Until = newer.Until
+	c.Type, c.Until = "", newer.Until
+	if newer.Since.Before(c.Since) {
+		c.Since = newer.Since
 	}
 	return c
 }

@@ -28,7 +28,9 @@ const compensationRounds = 8
 
 // inside is what the function of a hold has started, also in nested holds.
 type inside struct {
-	steps     []*step // oldest first; some may have closed
+	steps     []*step           // oldest first; some may have closed
+	unread    []workflow.Future // of the steps that are not known to be canceled
+	canceled  cancellations     // see cancelLog
 	abandoned []*abandonedChild
 	nested    nestedHolds
 	hasFailed bool // the function has returned an error, and its context is canceled
@@ -87,16 +89,31 @@ func (s *step) isChild() bool { return s.child != nil }
 // track makes the releases of the scope and of those around it wait for a step.
 func (s *scope) track(ctx workflow.Context, started *step) {
 	for ; s != nil; s = s.outer {
-		s.inside.forgetClosed(ctx)
-		s.inside.steps = append(s.inside.steps, started)
+		s.inside.add(ctx, started)
 		if s.outer != nil {
 			s.outer.inside.nested.hasSteps = true
 		}
 	}
 }
 
+// add adds a step. It first reads the futures that have become ready. That cannot be left for later, because Get of a
+// program's wrapper may add commands, whose order histories have recorded.
+func (in *inside) add(ctx workflow.Context, started *step) {
+	if slices.ContainsFunc(in.unread, workflow.Future.IsReady) {
+		in.forgetClosed(ctx)
+	}
+	in.steps = append(in.steps, started)
+	in.unread = append(in.unread, started.future)
+}
+
 func (in *inside) forgetClosed(ctx workflow.Context) {
 	in.steps = slices.DeleteFunc(in.steps, func(s *step) bool { return s.hasClosed(ctx) })
+	in.unread = in.unread[:0]
+	for _, s := range in.steps {
+		if isKnownCanceled := s.wasCanceled != nil && *s.wasCanceled; !isKnownCanceled {
+			in.unread = append(in.unread, s.future)
+		}
+	}
 }
 
 // abandonedChild is a child workflow with the close policy abandon. It outlives the error of a workflow, and so that

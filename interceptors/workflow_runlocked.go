@@ -202,10 +202,6 @@ func (s *scope) outermostOrdered() (ordered *scope) {
 	return ordered
 }
 
-func (s *scope) isWithin(other *scope) bool {
-	return s != nil && (s == other || s.outer.isWithin(other))
-}
-
 // scopeAround returns the scope that an activity is inside. The SDK's own last as long as their session, which may be
 // longer.
 func scopeAround(ctx workflow.Context, activityType string) *scope {

@@ -45,10 +45,10 @@ func testContext(t *testing.T) context.Context {
 }
 
 // must ends the test if there is an error.
-func must(t *testing.T, err error) {
-	t.Helper()
+func must(tb testing.TB, err error) {
+	tb.Helper()
 	if err != nil {
-		t.Fatal(err)
+		tb.Fatal(err)
 	}
 }
 
@@ -129,14 +129,14 @@ func newPlainSetup(t *testing.T) *setup {
 	return dialSetup(t, client.Options{})
 }
 
-func dialSetup(t *testing.T, o client.Options) *setup {
-	t.Helper()
+func dialSetup(tb testing.TB, o client.Options) *setup {
+	tb.Helper()
 	o.HostPort = cmp.Or(o.HostPort, temporalAddr)
 	o.Logger = cmp.Or(o.Logger, quiet)
 	o.ConnectionOptions.GrpcCompression = devserver.Connection().GrpcCompression
 	c, err := client.Dial(o)
-	must(t, err)
-	t.Cleanup(c.Close)
+	must(tb, err)
+	tb.Cleanup(c.Close)
 	return &setup{client: c, queue: newID()}
 }
 
@@ -195,14 +195,14 @@ func countRequests[T any](t *testing.T, s *setup) *atomic.Int32 {
 
 // startWorker starts a worker, which stops with the test; registerAll adds its workflows and
 // activities.
-func (s *setup) startWorker(t *testing.T, o sdkworker.Options, registerAll func(sdkworker.Registry)) sdkworker.Worker {
-	t.Helper()
+func (s *setup) startWorker(tb testing.TB, o sdkworker.Options, registerAll func(sdkworker.Registry)) sdkworker.Worker {
+	tb.Helper()
 	// The SDK reports a deadlock if a workflow task takes a second. On a busy machine that is normal.
 	o.DeadlockDetectionTimeout = 10 * time.Second
 	w := sdkworker.New(s.client, s.queue, o)
 	registerAll(w)
-	must(t, w.Start())
-	t.Cleanup(w.Stop)
+	must(tb, w.Start())
+	tb.Cleanup(w.Stop)
 	return w
 }
 
