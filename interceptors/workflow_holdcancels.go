@@ -56,7 +56,7 @@ func (l *cancelLog) add(ctx workflow.Context, activityType string, future workfl
 		return
 	}
 	if len(l.open) == 0 || l.open[len(l.open)-1].ctx.Done() != ctx.Done() {
-		l.open = append(l.open, &cancelGroup{ctx: ctx})
+		l.open = append(l.open, &cancelGroup{ctx: sdkside.CancelSource(ctx)})
 	}
 	last := l.open[len(l.open)-1]
 	last.activities = append(last.activities, sentActivity{future: future, scope: around, activityType: activityType, scheduled: l.sdk.Now(ctx)})
@@ -71,20 +71,22 @@ func (l *cancelLog) update(ctx workflow.Context) {
 	})
 }
 
+// updateCanceled looks at the activities whose contexts the running coroutine has canceled since the last update.
+func (l *cancelLog) updateCanceled(ctx workflow.Context) {
+	for _, g := range l.open {
+		if len(g.activities) > 0 && g.ctx.Err() != nil {
+			g.update(l.sdk.Now(ctx))
+		}
+	}
+}
+
 // before returns what a new activity inside a scope has to wait for.
 func (l *cancelLog) before(ctx workflow.Context, s *scope) []cancellation {
 	ordered := s.outermostOrdered()
 	if ordered == nil || l.sdk == nil {
 		return nil
 	}
-	now := l.sdk.Now(ctx)
-	l.open = slices.DeleteFunc(l.open, func(g *cancelGroup) bool { // the caller may have canceled some since the last update
-		if g.ctx.Err() != nil {
-			g.update(now)
-		}
-		return len(g.activities) == 0
-	})
-	return ordered.inside.canceled.forHeader(now)
+	return ordered.inside.canceled.forHeader(l.sdk.Now(ctx))
 }
 
 // update removes the activities that have ended or are canceled, and reports the latter to the holds around them.

@@ -28,12 +28,16 @@ const compensationRounds = 8
 
 // inside is what the function of a hold has started, also in nested holds.
 type inside struct {
-	steps     []*step           // oldest first; some may have closed
-	unread    []workflow.Future // of the steps that are not known to be canceled
-	canceled  cancellations     // see cancelLog
+	steps     []*step       // oldest first; some may have closed
+	canceled  cancellations // see cancelLog
 	abandoned []*abandonedChild
 	nested    nestedHolds
 	hasFailed bool // the function has returned an error, and its context is canceled
+
+	// These keep a fan-out from taking quadratic time; see add.
+	lastTask    int               // the length of history when the last step was added
+	unread      []workflow.Future // of the activities among the steps, until their results are read
+	hasWrappers bool              // a program's interceptor has wrapped one of those
 }
 
 // step is an activity or a child workflow. Nested scopes share it.
@@ -96,23 +100,40 @@ func (s *scope) track(ctx workflow.Context, started *step) {
 	}
 }
 
-// add adds a step. It first reads the futures that have become ready. That cannot be left for later, because Get of a
-// program's wrapper may add commands, whose order histories have recorded.
+// add adds a step, and first forgets those that have closed, unless that can be left to the next workflow task.
 func (in *inside) add(ctx workflow.Context, started *step) {
-	if slices.ContainsFunc(in.unread, workflow.Future.IsReady) {
+	task := workflow.GetInfo(ctx).GetCurrentHistoryLength()
+	if task != in.lastTask || (in.mustReadBefore(started) && slices.ContainsFunc(in.unread, workflow.Future.IsReady)) {
 		in.forgetClosed(ctx)
 	}
+	in.lastTask = task
 	in.steps = append(in.steps, started)
-	in.unread = append(in.unread, started.future)
+	in.noteUnread(started)
+}
+
+// minFanOut is the number of open activities from which a new one no longer looks at all the others.
+const minFanOut = 64
+
+// mustReadBefore reports whether commands may depend on reading the canceled futures now, as released versions did before
+// each step. Get of a program's wrapper may add commands. Get of the SDK only makes all coroutines run once more, as
+// resultObserver.observe does anyway for an activity with status events.
+func (in *inside) mustReadBefore(started *step) bool {
+	isObserved := !started.isChild() && !started.call.given.Hidden
+	return in.hasWrappers || !isObserved || len(in.unread) < minFanOut
 }
 
 func (in *inside) forgetClosed(ctx workflow.Context) {
 	in.steps = slices.DeleteFunc(in.steps, func(s *step) bool { return s.hasClosed(ctx) })
 	in.unread = in.unread[:0]
 	for _, s := range in.steps {
-		if isKnownCanceled := s.wasCanceled != nil && *s.wasCanceled; !isKnownCanceled {
-			in.unread = append(in.unread, s.future)
-		}
+		in.noteUnread(s)
+	}
+}
+
+func (in *inside) noteUnread(s *step) {
+	if !s.isChild() && s.wasCanceled == nil {
+		in.unread = append(in.unread, s.future)
+		in.hasWrappers = in.hasWrappers || !s.call.isSelectable()
 	}
 }
 
@@ -139,7 +160,10 @@ func (s *scope) startChild(ctx workflow.Context, start func(workflow.Context) wo
 	future := start(spared)
 	child := &abandonedChild{future: future, follows: ctx}
 	for ; s != nil; s = s.outer {
-		open := slices.DeleteFunc(s.inside.abandoned, func(c *abandonedChild) bool { return c.future.IsReady() })
+		open := s.inside.abandoned
+		if len(open) == cap(open) { // so that a fan-out takes linear time
+			open = slices.DeleteFunc(open, func(c *abandonedChild) bool { return c.future.IsReady() })
+		}
 		s.inside.abandoned = append(open, child)
 	}
 	workflow.GoNamed(spared, "temporal-redis-abandoned", func(spared workflow.Context) {

@@ -29,6 +29,9 @@ func passageOf(ctx workflow.Context) passage {
 }
 
 func (s *sender) ExecuteActivity(ctx workflow.Context, activityType string, args ...any) workflow.Future {
+	if scopeOf(ctx).outermostOrdered() != nil {
+		s.run.cancels.updateCanceled(ctx)
+	}
 	const isLocal = false
 	return s.send(ctx, activityType, isLocal, func(ctx workflow.Context) workflow.Future {
 		future := s.Next.ExecuteActivity(ctx, activityType, args...)

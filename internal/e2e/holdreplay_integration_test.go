@@ -5,6 +5,7 @@ package e2e
 import (
 	"cmp"
 	"errors"
+	"slices"
 	"testing"
 	"time"
 
@@ -130,15 +131,32 @@ func programRows() map[string]script.Script {
 	return rows
 }
 
-// A real worker of 0.7.0 has recorded these histories, in TestHoldsOfRelease070AndThisVersion.
+// fanOutRows cancel a fan-out, and start a compensation for each of its activities.
+func fanOutRows() map[string]script.Script {
+	const items = 6
+	times := func(j script.Job) []script.Step { return slices.Repeat([]script.Step{activityStep(j)}, items) }
+	steps := []script.Step{
+		group(script.Leave, times(lingering)...),
+		group(script.Ignore, activityStep(script.Job{CancelsRun: true, Blocks: true})),
+		group(script.All, times(script.Job{IsDisconnected: true})...),
+	}
+	return map[string]script.Script{
+		"canceled-fan-out":        {Steps: steps},
+		"canceled-fan-out-nested": {Steps: []script.Step{group(script.Nested, steps...)}, Habit: script.Wraps},
+	}
+}
+
+// Real workers of each version have recorded these histories, in TestHoldsOfRelease*AndThisVersion.
 func TestRecordedProgramsReplay(t *testing.T) {
 	t.Parallel()
 	const withPlugin = true
 	r := newReplayer(t, withPlugin, script.Interceptors...)
 	r.RegisterWorkflow(script.Run)
-	for name := range programRows() {
-		if err := r.ReplayWorkflowHistoryFromJSONFile(quiet, goldenFile("programs-0.7.0/"+name)); err != nil {
-			t.Errorf("%s: %v", name, err)
+	for version, rows := range map[string]map[string]script.Script{"0.7.0": programRows(), "0.8.0": fanOutRows()} {
+		for name := range rows {
+			if err := r.ReplayWorkflowHistoryFromJSONFile(quiet, goldenFile("programs-"+version+"/"+name)); err != nil {
+				t.Errorf("%s: %v", name, err)
+			}
 		}
 	}
 }

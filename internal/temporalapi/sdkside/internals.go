@@ -60,6 +60,24 @@ func Unwrap(f workflow.Future) Future {
 	}
 }
 
+// CancelSource returns the ancestor whose cancellation ctx only passes on, or ctx. Its Err does not walk through the
+// values in between, and so is several times faster.
+//
+//workflowcheck:ignore
+func CancelSource(ctx workflow.Context) workflow.Context {
+	for done := ctx.Done(); ; {
+		embedded := field(reflect.ValueOf(ctx), "Context")
+		if !embedded.IsValid() || !embedded.CanInterface() {
+			return ctx
+		}
+		parent, _ := reflect.TypeAssert[workflow.Context](embedded)
+		if parent == nil || parent.Done() != done {
+			return ctx
+		}
+		ctx = parent
+	}
+}
+
 // field returns a field of the struct that v is or points to, or the zero Value.
 func field(v reflect.Value, name string) reflect.Value {
 	for v.Kind() == reflect.Pointer || v.Kind() == reflect.Interface {
