@@ -168,7 +168,7 @@ func (h holds) Release(ctx context.Context, c hold.Claim, g hold.Grant) error {
 // that, it retries in the background: the caller is content with a majority.
 func (h holds) releaseNowOrLater(ctx context.Context, m *master, keys []string) (string, error) {
 	text, err := runHoldScript(ctx, m, keys, "release", endedClaimTTL)
-	if rediserr.IsTransient(err) && len(h.quorum.masters) > 1 {
+	if rediserr.MayBeTransient(err) && len(h.quorum.masters) > 1 {
 		m.leftovers.add(keys[0], func(ctx context.Context) error {
 			_, err := runHoldScript(ctx, m, keys, "release", endedClaimTTL)
 			return err

@@ -270,7 +270,7 @@ func (l *Lease) free(ctx context.Context) error {
 	end := time.Now().Add(releaseRetries)
 	for tries := 1; ; tries++ {
 		err := l.requestRelease(ctx)
-		if !rediserr.IsTransient(err) || time.Now().After(end) {
+		if !rediserr.MayBeTransient(err) || time.Now().After(end) {
 			return err
 		}
 		sleep(ctx, min(quickDelay(tries), releaseRetries/2)) // ctx is never canceled

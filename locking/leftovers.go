@@ -51,7 +51,7 @@ func (o *leftovers) releaseAll(first *leftover) {
 	for l != nil && o.closing.Err() == nil {
 		sent := time.Now()
 		err := releaseLeftover(l)
-		if rediserr.IsTransient(err) {
+		if rediserr.MayBeTransient(err) {
 			// Retry immediately after a timeout, so that a request is already pending when a stopped master
 			// resumes.
 			sleep(o.closing, backoff.Jitter(pause)-time.Since(sent))

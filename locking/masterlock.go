@@ -227,7 +227,7 @@ const (
 // background.
 func (l *masterLock) releaseNowOrLater(ctx context.Context, wake bool) error {
 	err := l.release(ctx, wake)
-	if rediserr.IsTransient(err) {
+	if rediserr.MayBeTransient(err) {
 		l.leftovers.add(l, func(ctx context.Context) error { return l.release(ctx, withWakeUp) })
 	}
 	return err

@@ -197,6 +197,11 @@ func (p *BackgroundPublisher) deliver(batches []*batch) (kept string, outage err
 			kept, outage = b.workflowID, err
 			continue
 		}
+		if rediserr.IsUnknownReply(err) && b.unknownReplies < rediserr.MaxUnknownRetries {
+			b.unknownReplies++
+			p.queue.keep(b) // without a backoff, which would delay the events of other workflows
+			continue
+		}
 		// These events must not block later ones. This also happens if the host closes the client before
 		// the publisher.
 		p.tel.Log.Error("events dropped: they cannot be published", "op", "publish", "family", family, "events", len(b.entries), "error", err)

@@ -46,6 +46,8 @@ type batch struct {
 	entries    []*entry
 	repeated   bool // an earlier attempt to append it failed
 
+	unknownReplies int // to those attempts
+
 	streamMessage []byte // not nil: it is published on the stream's channel, with the id of the last entry
 }
 

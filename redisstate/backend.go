@@ -110,16 +110,18 @@ func (b *backend) pipeline(ctx context.Context, op operation, queue func(p redis
 }
 
 // retryInOutage runs an idempotent call. In an activity on a worker with the plugin, it waits for
-// an outage to end and then retries. Elsewhere it returns ErrUnavailable. Only the first try gets a span.
+// an outage to end and then retries. Elsewhere it returns ErrUnavailable. An unknown error reply is retried a few
+// times anywhere. Only the first try gets a span.
 func (b *backend) retryInOutage(ctx context.Context, op operation, call func(context.Context) error) error {
 	end := outage.Begin(ctx)
 	defer end()
+	var unknown rediserr.UnknownRetries
 	for try := telemetry.OfCall(ctx); !b.closed.Load(); try = telemetry.Untraced(ctx) {
 		err := call(try)
 		if err == nil || errors.Is(err, ErrOutcomeUnknown) {
 			return err
 		}
-		if retry := outage.Wait(ctx, err); !retry {
+		if retry := unknown.Wait(ctx, err) || outage.Wait(ctx, err); !retry {
 			return err
 		}
 	}

@@ -121,6 +121,10 @@ func (s *syncer) sync() error {
 		defer close(req.done)
 	}
 	reply, err := syncScript.Run(ctx, s.client, req.keys, req.args...).StringSlice()
+	var unknown rediserr.UnknownRetries
+	for unknown.Wait(ctx, err) { // Redis ignores a batch that it has already got
+		reply, err = syncScript.Run(ctx, s.client, req.keys, req.args...).StringSlice()
+	}
 	if err == nil {
 		err = s.accept(req, reply)
 	}

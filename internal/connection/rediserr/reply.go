@@ -69,10 +69,10 @@ func IsKeyDenied(err error) bool {
 }
 
 // MayHaveRun reports whether Redis may have executed commands that ended in err, because they may have been sent
-// and no reply came. It is false for an error reply, and if there was no connection. When in doubt, it is true.
+// and no reply came. It is false for a known error reply, and if there was no connection. When in doubt, it is true.
 func MayHaveRun(err error) bool {
 	if err == nil || IsReply(err) {
-		return false
+		return IsUnknownReply(err) // a proxy may have lost the real reply
 	}
 	if dial, ok := errors.AsType[*net.OpError](err); ok && dial.Op == "dial" {
 		return false

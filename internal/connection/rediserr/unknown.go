@@ -1,9 +1,12 @@
 package rediserr
 
 import (
+	"context"
 	"errors"
 	"slices"
 	"strings"
+
+	"github.com/compozy/temporal-redis/internal/connection/backoff"
 )
 
 // IsUnknownReply reports whether err is an error reply that no table of outages.go has. It may be about one value, or
@@ -14,6 +17,23 @@ func IsUnknownReply(err error) bool {
 	}
 	text, _ := replyText(err)
 	return !slices.ContainsFunc(mistakes, func(prefix string) bool { return strings.HasPrefix(text, prefix) })
+}
+
+// MayBeTransient is IsTransient, and also true for an unknown reply. It is for retries that nobody waits long for.
+func MayBeTransient(err error) bool { return IsTransient(err) || IsUnknownReply(err) }
+
+// MaxUnknownRetries is how often an operation is retried after unknown replies. If a proxy fails a tenth of all
+// commands, one command in a million then fails.
+const MaxUnknownRetries = 5
+
+// UnknownRetries counts the unknown replies to one operation. A proxy sends such a reply when it has lost a connection,
+// so it proves nothing about the request or the value. The zero value is ready to use.
+type UnknownRetries struct{ delays backoff.Backoff }
+
+// Wait reports whether to retry the operation that failed with err, and waits before it returns true. All waits
+// together take under a second.
+func (r *UnknownRetries) Wait(ctx context.Context, err error) bool {
+	return IsUnknownReply(err) && r.delays.Failures < MaxUnknownRetries && r.delays.Wait(ctx) == nil
 }
 
 // AsOutage gives an unknown reply the class Unavailable. Other errors stay as they are.
