@@ -140,7 +140,7 @@ func (c *call) findQueueLimit() queueLimit {
 
 // forClock returns what the attempt's clock has to know.
 func (c *call) forClock(ctx context.Context) activitytask.Call {
-	known := activitytask.Call{OnRejection: c.worker.logRejectionByTemporal}
+	known := activitytask.Call{OnRejection: c.worker.logRejectionByTemporal, OnUnreadOptions: c.worker.logUnreadOptions}
 	if c.mayAskForTime() {
 		known.Service = func() workflowservice.WorkflowServiceClient { return c.sdk.GetClient(ctx).WorkflowService() }
 	}

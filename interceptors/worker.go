@@ -12,6 +12,7 @@ import (
 	"go.temporal.io/api/serviceerror"
 	"go.temporal.io/sdk/interceptor"
 	"go.temporal.io/sdk/workflow"
+	"golang.org/x/time/rate"
 
 	"github.com/compozy/temporal-redis/internal/connection/backoff"
 	"github.com/compozy/temporal-redis/internal/telemetry"
@@ -44,6 +45,7 @@ type workerInterceptor struct {
 	warnedOfTemporal, warnedOfClient, warnedOfRedis, warnedOfChild, warnedOfNoActivities, warnedOfContinueAsNew sync.Once
 
 	warnedOfPolicy, warnedOfNamespace sync.Once
+	warnsOfUnreadOptions              rate.Sometimes
 	warnedOfQueues                    sync.Map // has the task queues for which logMissingLimit has logged
 }
 
@@ -65,9 +67,10 @@ func NewWorker(host Host, options Options) (interceptor.WorkerInterceptor, error
 	}
 	return &workerInterceptor{
 		host: host, options: options, metrics: instruments.Metrics, tracer: instruments.Tracer, stopped: make(chan struct{}),
-		sweeper:             holdsweep.New(options.Logger, instruments.Metrics.AwaitedHoldAge.Observe),
-		lines:               waitlist.New(waitlist.Options{Horizon: 20 * time.Second, MinNear: 10, MaxPresent: maxWaitingForTurn}),
-		linesOfLimitedQueue: waitlist.New(waitlist.Options{Horizon: maxWaitWithPermit, MinNear: 1, MaxPresent: maxWaitingForTurn}),
+		warnsOfUnreadOptions: rate.Sometimes{Interval: time.Minute},
+		sweeper:              holdsweep.New(options.Logger, instruments.Metrics.AwaitedHoldAge.Observe),
+		lines:                waitlist.New(waitlist.Options{Horizon: 20 * time.Second, MinNear: 10, MaxPresent: maxWaitingForTurn}),
+		linesOfLimitedQueue:  waitlist.New(waitlist.Options{Horizon: maxWaitWithPermit, MinNear: 1, MaxPresent: maxWaitingForTurn}),
 	}, nil
 }
 
@@ -203,6 +206,14 @@ func (w *workerInterceptor) logRejectionByTemporal(err error) {
 		}
 		w.options.Logger.Warn("the Temporal server denies UpdateActivityOptions, so waits for Redis and locks count as an activity's own time; "+
 			"give the worker that permission, on server 1.28.1 or newer", "op", "activity", "error", err)
+	})
+}
+
+// logUnreadOptions logs, once a minute at most, that a retry has lost time to a request about its options.
+func (w *workerInterceptor) logUnreadOptions(err error) {
+	w.warnsOfUnreadOptions.Do(func() {
+		w.options.Logger.Warn("UpdateActivityOptions has failed or timed out, which delays each retry of an activity by up to 5 s; "+
+			"check the namespace's rate limit, and any proxy in front of Temporal", "op", "activity", "error", err)
 	})
 }
 

@@ -143,6 +143,30 @@ func TestResetKeepsTheAttemptsThatAnOperatorAdded(t *testing.T) {
 	code.wantRuns(ctx, t, run, 1+operatorsLimit) // once before the reset
 }
 
+func TestRequeueAfterAnOperatorHasLoweredTheMaximumIsNoFailure(t *testing.T) {
+	t.Parallel()
+	ctx := testContext(t)
+	s := newCuttable(t, requeueingAfter(brief))
+	var code failing
+	s.serve(t, sdkworker.Options{}, code.act)
+
+	s.cut(ctx, t)
+	run := s.start(ctx, t, callActivities, calls{Options: attempts(5), Policy: needsRedis})
+	s.untilPending(ctx, t, run, "two attempts were requeued", pastAttempt(2))
+	s.pauseActivity(ctx, t, run) // or a requeue could overwrite the update
+	var attempt int32
+	s.untilPending(ctx, t, run, "the activity is paused", func(a *pendingActivity) bool {
+		attempt = a.GetAttempt()
+		return a.GetState() == enums.PENDING_ACTIVITY_STATE_PAUSED
+	})
+	s.setMaximumAttempts(ctx, t, run, 1)
+	s.unpauseActivity(ctx, t, run)
+	s.untilPending(ctx, t, run, "one more attempt was requeued", pastAttempt(attempt))
+
+	s.proxy.Heal()
+	code.wantRuns(ctx, t, run, 1)
+}
+
 // No worker serves the task queue, for example because its host is gone. The configured timeouts
 // end the activity, as without the plugin.
 func TestActivityWithoutAWorkerTimesOutAsConfigured(t *testing.T) {

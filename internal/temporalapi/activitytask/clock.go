@@ -157,6 +157,13 @@ func (c *Clock) Deadline() time.Time {
 	return c.deadline(time.Now())
 }
 
+// Timeout returns the time that the attempt had when it started.
+func (c *Clock) Timeout() time.Duration {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.endBy(c.own).Sub(c.task.started)
+}
+
 // Waited returns how long the attempt has waited so far.
 func (c *Clock) Waited() time.Duration {
 	c.mu.Lock()

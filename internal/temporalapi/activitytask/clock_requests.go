@@ -2,6 +2,7 @@ package activitytask
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -22,17 +23,37 @@ func (c *Clock) ask() {
 	_ = c.write(ctx, c.wanted) // the same
 }
 
+// AcceptsUpdates reports whether the server responds to a request about the activity's options before ctx is done. An
+// attempt otherwise learns of a denial only when most of its time is over.
+func (c *Clock) AcceptsUpdates(ctx context.Context) bool {
+	c.mu.Lock()
+	isRejected, hasResponded := c.rejected, !c.readAt.IsZero()
+	c.mu.Unlock()
+	if c.server == nil || isRejected {
+		return false
+	}
+	if hasResponded {
+		return true
+	}
+	c.updating.Lock()
+	defer c.updating.Unlock()
+	return c.read(ctx) == nil
+}
+
 // restoreTimeout bounds the delay of an attempt by a server that does not respond.
 const restoreTimeout = 5 * time.Second
 
 // restore resets the options to the configured ones, or an operator's, and finds out how many attempts were
 // requeued. Options outlast an attempt, so each retry first removes the time that earlier attempts have asked for.
 func (c *Clock) restore(ctx context.Context, call Call) {
-	ctx, cancel := context.WithTimeout(ctx, restoreTimeout)
+	ctx, cancel := context.WithTimeout(ctx, c.task.restoreWithin(call))
 	defer cancel()
 	c.updating.Lock()
 	defer c.updating.Unlock()
 	if err := c.read(ctx); err != nil {
+		if !isFinal(err) && !errors.Is(ctx.Err(), context.Canceled) && call.OnUnreadOptions != nil {
+			call.OnUnreadOptions(err)
+		}
 		c.trustServer()
 		return
 	}

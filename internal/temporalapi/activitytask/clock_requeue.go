@@ -9,6 +9,7 @@ import (
 
 	commonpb "go.temporal.io/api/common/v1"
 	"go.temporal.io/api/workflowservice/v1"
+	"go.temporal.io/sdk/temporal"
 	"google.golang.org/protobuf/types/known/durationpb"
 )
 
@@ -137,6 +138,23 @@ func (c *Clock) MaxRequeueDelay() time.Duration {
 		return 0
 	}
 	return half
+}
+
+// HasTimeForRetry reports whether schedule-to-close leaves time for a whole further attempt if this one times out.
+// policy may be nil.
+func (c *Clock) HasTimeForRetry(policy *temporal.RetryPolicy) bool {
+	configured := c.task.options
+	if configured.scheduleToClose == 0 {
+		return true
+	}
+	delay := time.Second // the server's timers are late
+	if policy != nil {
+		delay += backoffAfter(&commonpb.RetryPolicy{
+			InitialInterval: durationpb.New(policy.InitialInterval), BackoffCoefficient: policy.BackoffCoefficient,
+			MaximumInterval: durationpb.New(policy.MaximumInterval),
+		}, c.task.attempt-c.Requeued())
+	}
+	return c.task.age()+configured.startToClose+delay+configured.startToClose <= configured.scheduleToClose
 }
 
 // askForState sends a heartbeat, whose response reports a cancellation or an operator's pause. The SDK throttles

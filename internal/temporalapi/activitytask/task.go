@@ -1,6 +1,7 @@
 package activitytask
 
 import (
+	"cmp"
 	"log/slog"
 	"time"
 
@@ -28,9 +29,26 @@ func (t task) age() time.Duration { return t.started.Sub(t.scheduled) }
 
 // mayFollowAnother reports whether the activity may have had an attempt before this one. The attempt's number is
 // not enough: server 1.28 reuses it if the activity was paused in between, as by Clock.ensureRetry.
-func (t task) mayFollowAnother() bool {
-	isOverdue := t.options.scheduleToClose > 0 && t.age() >= t.options.scheduleToClose
-	return t.attempt > 1 || isOverdue
+func (t task) mayFollowAnother() bool { return t.attempt > 1 || t.isOverdue() }
+
+func (t task) isOverdue() bool {
+	return t.options.scheduleToClose > 0 && t.age() >= t.options.scheduleToClose
+}
+
+// showsChangedOptions reports whether the task itself shows that the options are not the configured ones, as after a
+// requeue. It does not show that an earlier attempt has only got more time.
+func (t task) showsChangedOptions(call Call) bool {
+	hasAddedAttempts := t.options.attempts > cmp.Or(call.Attempts, unbounded)
+	return hasAddedAttempts || t.isOverdue() || call.widened()
+}
+
+// restoreWithin returns how long Clock.restore may take. That counts as the attempt's time, and most retries have
+// never waited, so their code keeps four fifths of it.
+func (t task) restoreWithin(call Call) time.Duration {
+	if t.showsChangedOptions(call) {
+		return restoreTimeout
+	}
+	return min(t.options.startToClose/5, restoreTimeout)
 }
 
 // Call is what the workflow has sent about an activity.
@@ -49,6 +67,8 @@ type Call struct {
 	Service func() workflowservice.WorkflowServiceClient
 	// OnRejection is called if the server does not change the activity's options. It must not use the Clock.
 	OnRejection func(error)
+	// OnUnreadOptions is called if a retry starts although the server has not reported its options in time.
+	OnUnreadOptions func(error)
 }
 
 func (c Call) widened() bool { return c.StartToClose > 0 || c.ScheduleToClose > 0 }

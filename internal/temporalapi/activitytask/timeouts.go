@@ -152,7 +152,9 @@ func (t *timeouts) forNextAttempt(now time.Time, why Wait, delay time.Duration) 
 	// Start-to-close lasts until the report, and has at least the unit that timeouts.restored looks for.
 	moreStartToClose := now.Add(reportMargin).Sub(t.task.started.Add(t.own.startToClose))
 	longer := t.own.lengthen(max(moreStartToClose, unit), max(moreScheduleToClose, unit))
-	return longer.withAttempts(cmp.Or(t.granted.attempts, unbounded) + 1)
+	// An operator may have set a maximum that the requeues have already passed.
+	allowed := max(cmp.Or(t.granted.attempts, unbounded), t.task.attempt)
+	return longer.withAttempts(allowed + 1)
 }
 
 // unbounded is a MaximumAttempts that no activity reaches. It stands for "unlimited" once an attempt was requeued,
@@ -162,8 +164,7 @@ const unbounded = 1 << 30
 // mayHaveOtherOptions reports whether the activity's options may differ from the configured ones. Only earlier
 // attempts change them, but after a reset the attempt is the first again.
 func (t *timeouts) mayHaveOtherOptions(call Call) bool {
-	hasAddedAttempts := t.task.options.attempts > cmp.Or(call.Attempts, unbounded)
-	return t.task.mayFollowAnother() || hasAddedAttempts || call.widened()
+	return t.task.mayFollowAnother() || t.task.showsChangedOptions(call)
 }
 
 // restored returns the options with which the attempt starts, once read has learned the server's.

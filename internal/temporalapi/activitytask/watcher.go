@@ -50,6 +50,15 @@ func (w *Watcher) IsWanted(ctx context.Context) (bool, error) {
 	return state == enumspb.PENDING_ACTIVITY_STATE_STARTED, err
 }
 
+// IsWorkflowPaused reports whether an operator has paused the attempt's workflow. It makes one request, and is false
+// if that fails.
+func (w *Watcher) IsWorkflowPaused(ctx context.Context) bool {
+	response, _ := w.server.service.DescribeWorkflowExecution(ctx, &workflowservice.DescribeWorkflowExecutionRequest{
+		Namespace: w.server.namespace, Execution: w.server.execution,
+	})
+	return response.GetWorkflowExecutionInfo().GetStatus() == enumspb.WORKFLOW_EXECUTION_STATUS_PAUSED
+}
+
 // ErrGivenUp is the cause with which to cancel an attempt that the server has given up on. It has the type of the
 // SDK's cause after a rejected heartbeat.
 var ErrGivenUp = serviceerror.NewNotFound("Temporal has given up on this attempt: it timed out, or its workflow has closed")

@@ -1,0 +1,43 @@
+package activitytask
+
+import (
+	"crypto/rand"
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"go.temporal.io/api/serviceerror"
+	"go.temporal.io/sdk/activity"
+)
+
+func TestBegin_of_a_retry_bounds_its_wait_for_a_throttled_server(t *testing.T) {
+	t.Parallel()
+	const configuredAttempts = 3
+	for name, test := range map[string]struct {
+		options options
+		want    time.Duration
+	}{
+		"a short timeout": {options{startToClose: 5 * time.Second, attempts: configuredAttempts}, time.Second},
+		"a long timeout":  {options{startToClose: time.Hour, attempts: configuredAttempts}, restoreTimeout},
+		"after a requeue": {options{startToClose: 10 * time.Second, attempts: configuredAttempts + 1}, restoreTimeout},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				f := &fakeServer{t: t, began: time.Now(), rejection: new(serviceerror.ResourceExhausted)}
+				second := task{hasConnection: true, token: rand.Text(), attempt: 2, options: test.options, started: f.began, scheduled: f.began}
+				c := newClock(second, &server{service: f})
+				clocks.Store(second.token, c)
+				defer c.forget()
+
+				var cause error
+				call := Call{Known: true, Attempts: configuredAttempts, OnUnreadOptions: func(err error) { cause = err }}
+				Begin(t.Context(), activity.Info{TaskToken: []byte(second.token)}, call)
+				if took := time.Since(f.began); took != test.want || !errors.Is(cause, f.rejection) {
+					t.Errorf("Begin took %v and reported %v; want %v and the server's error", took, cause, test.want)
+				}
+			})
+		})
+	}
+}
