@@ -57,7 +57,9 @@ type outbound struct {
 }
 
 func (o *outbound) ExecuteActivity(ctx workflow.Context, activityType string, args ...any) workflow.Future {
-	ctx = temporalredis.WithLimit(ctx, "tenant/"+tenantOf(ctx), 10)
+	if activityType != "AwaitApproval" { // it completes asynchronously, and so cannot hold a permit
+		ctx = temporalredis.WithLimit(ctx, "tenant/"+tenantOf(ctx), 10)
+	}
 	return o.Next.ExecuteActivity(ctx, activityType, args...)
 }
 

@@ -19,6 +19,7 @@ import (
 	"github.com/compozy/temporal-redis/internal/temporalapi/activitytask"
 	"github.com/compozy/temporal-redis/internal/temporalapi/history"
 	"github.com/compozy/temporal-redis/internal/temporalapi/payloads"
+	"github.com/compozy/temporal-redis/internal/waitlist"
 	"github.com/compozy/temporal-redis/notifier"
 	"github.com/compozy/temporal-redis/redisstate"
 )
@@ -153,8 +154,15 @@ func (a *attempt) runCode(ctx context.Context, code func(context.Context) (any, 
 	return code(withWaitingStores(ctx, w))
 }
 
-var errPendingLock = errors.New("activity.ErrResultPending under a lock: the work would continue after the lock is released; " +
-	"finish the work before returning, or set Policy.Lock to Off")
+// pendingError is the error of code that returns activity.ErrResultPending while it holds a lock or permit.
+func pendingError(held waitlist.Name) error {
+	kind, remedy := "lock", "without WithLock, and with Policy.Lock Off"
+	if held.Permits > 0 {
+		kind, remedy = "limit", "without WithLimit, which an interceptor may have added"
+	}
+	return fmt.Errorf("activity.ErrResultPending under a %s: the work would continue after the release; "+
+		"finish the work before returning, or schedule the activity %s", kind, remedy)
+}
 
 // unlock releases everything after the user's code, and returns that code's error. It returns another one if some
 // other activity may have held one of the locks meanwhile: the result is then not used.
@@ -170,12 +178,13 @@ func (a *attempt) unlock(ctx context.Context, codeErr error) error {
 	stopHeartbeats := w.heartbeats.startIfSlow(ctx, ignoreStop)
 	defer stopHeartbeats()
 
+	first := w.locks.held[0].name
 	mayRegain := codeErr == nil && !a.redisIsUnavailable() // a request that Redis executes later would count as another holder
 	loss := w.locks.releaseAfterCode(ctx, mayRegain)
 	interruption := context.Cause(ctx)
 	switch {
 	case errors.Is(codeErr, activity.ErrResultPending):
-		return a.policyError(errPendingLock)
+		return a.policyError(pendingError(first))
 	case loss == nil:
 		return codeErr
 	case temporal.IsCanceledError(interruption): // a canceled activity must not be retried

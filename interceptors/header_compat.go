@@ -35,6 +35,9 @@ type original struct {
 	Maximum     time.Duration `json:"maximum,omitempty"`
 }
 
+// startToCloseTimeoutType is how a retry policy names that timeout among its non-retryable errors.
+var startToCloseTimeoutType = "TemporalTimeout:" + enumspb.TIMEOUT_TYPE_START_TO_CLOSE.String()
+
 // originalOf returns the options of an activity that is about to be scheduled, for the header.
 func originalOf(given workflow.ActivityOptions, locked bool) *original {
 	retry := retryPolicyOf(given)
@@ -44,7 +47,7 @@ func originalOf(given workflow.ActivityOptions, locked bool) *original {
 		ScheduleToStart: given.ScheduleToStartTimeout,
 		StartToClose:    given.StartToCloseTimeout,
 		ScheduleToClose: given.ScheduleToCloseTimeout,
-		TimeoutEnds:     slices.Contains(retry.NonRetryableErrorTypes, "TemporalTimeout:"+enumspb.TIMEOUT_TYPE_START_TO_CLOSE.String()),
+		TimeoutEnds:     slices.Contains(retry.NonRetryableErrorTypes, startToCloseTimeoutType),
 		Locked:          locked,
 		Initial:         retry.InitialInterval,
 		Coefficient:     retry.BackoffCoefficient,

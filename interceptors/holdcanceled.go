@@ -72,15 +72,67 @@ func (w *waiter) waitForCanceled(ctx context.Context) error {
 	if !w.holds.isInside() || w.watcher == nil {
 		return nil
 	}
-	var left time.Duration
-	for _, c := range w.env.Holds.Canceled {
-		left = max(left, w.timeLeftFor(c))
-	}
-	if left == 0 {
+	if w.timeLeftForCanceled() == 0 {
 		return nil
 	}
 	w.startWait(activitytask.ForRedis)
+	if isOver := w.waitInLastAttempt(ctx); isOver {
+		return nil
+	}
+	left := w.timeLeftForCanceled()
 	limit := waitLimit(ctx, left)
+	haveClosed := w.awaitClosed(ctx, limit)
+	if ctx.Err() != nil || (!haveClosed && limit < left) { // an attempt that gets no more time leaves the rest to the next
+		return errBehindCanceled
+	}
+	return nil
+}
+
+// waitInLastAttempt keeps an activity from using up its last attempt in the wait: a refund that overtakes its charge
+// is better than none. Such an attempt waits for a third of its time, and longer only if the server grants more.
+func (w *waiter) waitInLastAttempt(ctx context.Context) (isOver bool) {
+	hasTimeForRetry := w.clock.HasTimeForRetry(w.info.RetryPolicy)
+	spare := time.Until(w.clock.Deadline()) - w.clock.Timeout()*2/3
+	if (hasTimeForRetry && w.policyAllowsRetry()) || spare >= w.timeLeftForCanceled() {
+		return false
+	}
+	giveUp := time.Now().Add(spare)
+	if w.awaitClosed(ctx, spare/4) { // short waits need no request about the options
+		return true
+	}
+
+	// Without a Connection the attempt is requeued instead of extended, which does not move schedule-to-close.
+	mayGetTime := w.clock.HasConnection() || hasTimeForRetry
+	request, cancel := context.WithDeadline(ctx, giveUp)
+	defer cancel()
+	if mayGetTime && w.clock.AcceptsUpdates(request) {
+		return false
+	}
+	if !w.awaitClosed(ctx, time.Until(giveUp)) && ctx.Err() == nil {
+		w.worker.options.Logger.WarnContext(ctx, "an activity starts while a canceled activity of its hold is still running, because its last attempt "+
+			"cannot be extended; give it a timeout of three minutes, or let the worker extend attempts (docs/reference/holds.md)",
+			"op", "activity", "activity_type", w.info.ActivityType.Name, "workflow_id", w.info.WorkflowExecution.ID)
+	}
+	return ctx.Err() == nil
+}
+
+// policyAllowsRetry reports whether the retry policy allows a further attempt if this one ends in the wait.
+func (w *waiter) policyAllowsRetry() bool {
+	if w.info.RetryPolicy == nil {
+		return !w.env.Holds.HasOneAttempt
+	}
+	return retriesTimeout(*w.info.RetryPolicy, w.info.Attempt)
+}
+
+// retriesTimeout reports whether a retry follows if the attempt with this number times out.
+func retriesTimeout(policy temporal.RetryPolicy, attempt int32) bool {
+	hasAttemptsLeft := policy.MaximumAttempts == 0 || attempt < policy.MaximumAttempts
+	return hasAttemptsLeft && !slices.Contains(policy.NonRetryableErrorTypes, startToCloseTimeoutType)
+}
+
+// awaitClosed reports whether the canceled activities in the header have closed within the limit. If the attempt is
+// canceled itself, it returns false when ctx is done.
+func (w *waiter) awaitClosed(ctx context.Context, limit time.Duration) bool {
 	bounded, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 
@@ -96,10 +148,15 @@ func (w *waiter) waitForCanceled(ctx context.Context) error {
 	for isCanceledItself && ctx.Err() == nil {
 		w.awaitCancellation(ctx)
 	}
-	if ctx.Err() != nil || (err != nil && limit < left) { // an attempt that gets no more time leaves the rest to the next
-		return errBehindCanceled
+	return err == nil && ctx.Err() == nil
+}
+
+// timeLeftForCanceled returns how long the attempt still waits at most.
+func (w *waiter) timeLeftForCanceled() (left time.Duration) {
+	for _, c := range w.env.Holds.Canceled {
+		left = max(left, w.timeLeftFor(c))
 	}
-	return nil
+	return left
 }
 
 // comesAfter reports whether the attempt still has to wait for an activity.

@@ -29,6 +29,9 @@ func (r *requeuer) ensureRequeued(ctx context.Context, f *fault, err error) bool
 		return true
 	}
 	delay := r.usualDelay(ctx)
+	if errors.Is(err, errWorkflowPaused) { // a pause can last for days, and Temporal Cloud bills each retry
+		delay = min(max(r.info.StartedTime.Sub(r.info.ScheduledTime)/4, delay, time.Second), time.Minute)
+	}
 	wait, _ := errors.AsType[*waitError](err)
 	isEarly := wait != nil && wait.delay > 0
 	if isEarly {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/compozy/temporal-redis/internal/connection/rediserr"
 	"github.com/compozy/temporal-redis/internal/limits"
 	"github.com/compozy/temporal-redis/internal/temporalapi/activitytask"
 	"github.com/compozy/temporal-redis/internal/waitlist"
@@ -20,6 +21,7 @@ type turnWait struct {
 	asked  time.Time // when the attempt first asked for them
 	giveUp time.Time // see Options.LockWait
 
+	unknown     rediserr.UnknownRetries         // since the attempt last waited
 	started     time.Time                       // zero until the attempt has to wait
 	waitsFor    blocker                         // the last reason
 	stopCounted func(requeuedFor time.Duration) // not nil while `temporal-redis limits` counts the attempt as a waiter
@@ -74,6 +76,7 @@ func (t *turnWait) startOrContinue(ctx context.Context, why blocker) error {
 	if t.redisIsUnavailable() && (t.waitsInWorker() || why.state.Reason == limits.Unavailable) {
 		return errUnavailable
 	}
+	t.unknown = rediserr.UnknownRetries{}
 	t.spans.note(ctx, subjectOf(why), t.asked)
 	if t.started.IsZero() {
 		t.started = time.Now()

@@ -107,6 +107,9 @@ func (w *waiter) takeTurn(ctx context.Context, wait *turnWait) (mayStart bool, _
 	if isConfirmed, err := w.confirm(ctx); !isConfirmed || !w.locks.mayStart() || !w.queue.mayStart() {
 		return false, err
 	}
+	if w.wouldHoldWhilePaused(ctx) {
+		return false, errWorkflowPaused
+	}
 	wait.observe()
 	return w.holds.keep(ctx, w.locks) // the acquiring step of RunLocked turns its lease into a hold
 }
@@ -231,7 +234,7 @@ func (w *waiter) prepare(ctx context.Context) (err error) {
 		w.release(ctx)
 		if errors.Is(err, errNotWanted) {
 			w.awaitCancellation(ctx)
-		} else if err != nil {
+		} else if err != nil && !wait.unknown.Wait(ctx, err) {
 			return err
 		}
 	}
@@ -250,6 +253,9 @@ func (w *waiter) loadConfig(ctx context.Context) error {
 		return w.policyError(errNoRef)
 	}
 	config, err := w.res.Store.Get(ctx, w.env.Ref.Key())
+	if rediserr.IsUnknownReply(err) { // the config may be fine, so Temporal retries
+		return err
+	}
 	if err != nil {
 		return fmt.Errorf("%w: %w", errConfig, err)
 	}
@@ -346,6 +352,22 @@ func (w *waiter) confirm(ctx context.Context) (isConfirmed bool, _ error) {
 	return isWanted, nil
 }
 
+// errWorkflowPaused requeues the attempt. Temporal dispatches the retries of a paused workflow, so the next attempt
+// checks again.
+var errWorkflowPaused = fmt.Errorf("%w: the workflow is paused", locking.ErrNotAcquired)
+
+// wouldHoldWhilePaused reports whether the attempt acquires a hold for a workflow that an operator has paused during a
+// long wait. That workflow could neither use nor release the hold.
+func (w *waiter) wouldHoldWhilePaused(ctx context.Context) bool {
+	hasWaited := w.clock.Waited() >= longWait || w.info.Attempt > 1
+	if !w.holds.acquires() || w.watcher == nil || !hasWaited {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, readyGrace)
+	defer cancel()
+	return w.watcher.IsWorkflowPaused(ctx)
+}
+
 // awaitCancellation waits until the SDK has learned that the attempt is not wanted. It reports an attempt as
 // canceled only then, and throttles the heartbeats from which it learns that.
 func (w *waiter) awaitCancellation(ctx context.Context) {
@@ -396,6 +418,8 @@ func (w *waiter) errorOfWait(ctx context.Context, err error) error {
 // mayWaitAfter reports whether the options let an attempt wait after this error.
 func (w *waiter) mayWaitAfter(err error) bool {
 	switch {
+	case errors.Is(err, errWorkflowPaused): // that activity has unlimited attempts
+		return false
 	case isOutage(err):
 		return w.waitsInWorker()
 	case errors.Is(err, locking.ErrNotAcquired):

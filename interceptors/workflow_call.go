@@ -5,6 +5,7 @@ import (
 
 	"go.temporal.io/sdk/workflow"
 
+	"github.com/compozy/temporal-redis/internal/hold"
 	"github.com/compozy/temporal-redis/internal/temporalapi/sdkside"
 	"github.com/compozy/temporal-redis/notifier"
 )
@@ -53,6 +54,7 @@ func (c *activityCall) complete(ctx workflow.Context, activityType string, env e
 	if around := scopeAround(ctx, activityType); around != nil {
 		env.Holds = around.holds(ctx)
 		env.Holds.Canceled = c.run.cancels.before(ctx, around)
+		env.Holds.HasOneAttempt = env.Holds.Canceled != nil && !retriesTimeout(retryPolicyOf(workflow.GetActivityOptions(ctx)), 1)
 	}
 	if options.Pause.Attempts == On {
 		env.noteOptions(ctx, activityType, policy)
@@ -64,6 +66,16 @@ func (c *activityCall) complete(ctx workflow.Context, activityType string, env e
 // because that would change the commands of running workflows. The activity's worker rejects what is invalid.
 func (c *activityCall) intercepted(ctx workflow.Context, activityType string) envelope {
 	env, given := envelopeOf(ctx, activityType), &c.given
+	if isOwn(activityType) && (env.Hold != nil || !env.CanceledSince.IsZero()) { // a step of a hold
+		// The interceptors of a later plugin get the call before newCall does, so given may have their settings too.
+		env.Ref, env.Named = nil, nil
+		if activityType == hold.AcquireActivity {
+			env.Named = env.Hold.named()
+		}
+		policy := given.Policy.over(env.Policy)
+		env.Policy = Policy{Status: policy.Status, Pause: policy.Pause}
+		return c.complete(ctx, activityType, env)
+	}
 	if isOwn(activityType) {
 		env.Ref, env.Named = given.Ref, given.Named
 		env.Policy = given.Policy.over(Policy{Status: env.Policy.Status, Pause: env.Policy.Pause})

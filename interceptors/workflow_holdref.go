@@ -16,6 +16,9 @@ type holds struct {
 	IsBounded bool `json:"bounded,omitempty"`
 	// Canceled are the activities that have to close before the code of this one starts.
 	Canceled []cancellation `json:"canceled,omitempty"`
+	// HasOneAttempt is true if there are such activities, and a timeout of the first attempt is final. The server leaves
+	// the retry policy out of eager tasks.
+	HasOneAttempt bool `json:"one_attempt,omitempty"`
 	// SkipsHeld is true if the lock of the policy is an interceptor's. It is then no error if a hold has that lock.
 	SkipsHeld bool `json:"skips_held,omitempty"`
 	// OriginalRun is the id with which the run has started. After a reset, the activity's run has another.

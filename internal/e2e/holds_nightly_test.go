@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"go.temporal.io/api/serviceerror"
 	"go.temporal.io/api/workflowservice/v1"
 	"go.temporal.io/sdk/activity"
 	"go.temporal.io/sdk/client"
@@ -118,6 +119,54 @@ func TestHoldOfAPausedWorkflowOrAnotherClusterStays(t *testing.T) {
 			t.Errorf("%s: got the locks %+v; want that of the first workflow", name, held)
 		}
 	}
+}
+
+func TestWorkflowThatIsPausedWhileItWaitsTakesNoHold(t *testing.T) {
+	t.Parallel()
+	ctx := testContext(t)
+	server, err := devserver.Start(ctx, map[string]string{"frontend.WorkflowPauseEnabled": "true"})
+	must(t, err)
+	t.Cleanup(server.Stop)
+	plugin := newPlugin(t, redistest.Shared(t).URL())
+	s := dialSetup(t, client.Options{HostPort: server.Addr(), Plugins: []client.Plugin{plugin}})
+	s.plugin = plugin
+	s.serveHolds(t, sdkworker.Options{}, succeed)
+	lease := s.hold(ctx, t, s.queue)
+	waiter := s.start(ctx, t, holdSteps, holding{Name: s.queue})
+	s.untilPending(ctx, t, waiter, "the wait is long", hasWaited(2*time.Second))
+
+	_, err = s.client.WorkflowService().PauseWorkflowExecution(ctx, &workflowservice.PauseWorkflowExecutionRequest{
+		Namespace: "default", WorkflowId: waiter.GetID(), RequestId: newID(),
+	})
+	must(t, lease.Release(ctx))
+	if _, isBefore130 := errors.AsType[*serviceerror.Unimplemented](err); !isBefore130 {
+		must(t, err)
+		s.untilPending(ctx, t, waiter, "two attempts have left the free lock alone", pastAttempt(2))
+		must(t, s.run(ctx, t, holdSteps, holding{Name: s.queue}))
+		_, err = s.client.WorkflowService().UnpauseWorkflowExecution(ctx, &workflowservice.UnpauseWorkflowExecutionRequest{
+			Namespace: "default", WorkflowId: waiter.GetID(), RequestId: newID(),
+		})
+		must(t, err)
+	}
+	must(t, waiter.Get(ctx, nil))
+}
+
+func TestHoldIsTakenIfItsWorkflowCannotBeDescribed(t *testing.T) {
+	t.Parallel()
+	ctx := testContext(t)
+	s := newSetup(t, redistest.Shared(t).URL())
+	s.beforeRequests(t, func(_ context.Context, request any) error {
+		if is[*workflowservice.DescribeWorkflowExecutionRequest](request) {
+			return serviceerror.NewUnavailable("by the test")
+		}
+		return nil
+	})
+	s.serveHolds(t, sdkworker.Options{}, succeed)
+	lease := s.hold(ctx, t, s.queue)
+	waiter := s.start(ctx, t, holdSteps, holding{Name: s.queue})
+	newPlainSetup(t).untilPending(ctx, t, waiter, "the wait is long", hasWaited(2*time.Second))
+	must(t, lease.Release(ctx))
+	must(t, waiter.Get(ctx, nil))
 }
 
 // Promise: A hold survives its workers and an outage of Redis

@@ -11,6 +11,7 @@ import (
 
 	"go.temporal.io/api/enums/v1"
 	"go.temporal.io/api/workflowservice/v1"
+	"go.temporal.io/sdk/activity"
 	"go.temporal.io/sdk/client"
 	sdkworker "go.temporal.io/sdk/worker"
 	"go.temporal.io/sdk/workflow"
@@ -63,6 +64,7 @@ type runningSaga struct {
 	client.WorkflowRun
 	endCharge   func()
 	hasRefunded atomic.Bool
+	refund      activity.Info // once hasRefunded is true
 }
 
 // startSaga returns when the charge runs, and the signal to cancel it is sent.
@@ -76,7 +78,11 @@ func (s *setup) startSaga(ctx context.Context, t *testing.T, o sdkworker.Options
 		register(r, "act", succeed)
 		r.RegisterWorkflow(callActivities)
 		register(r, "charge", func() error { hasCharged.Store(true); <-charging.Done(); return nil })
-		register(r, "refund", func() error { run.hasRefunded.Store(true); return nil })
+		register(r, "refund", func(ctx context.Context) error {
+			run.refund = activity.GetInfo(ctx)
+			run.hasRefunded.Store(true)
+			return nil
+		})
 	})
 	in.Hold.Name = s.queue
 	if in.Refund.RetryPolicy == nil {

@@ -15,6 +15,7 @@ import (
 	"go.temporal.io/sdk/activity"
 	"go.temporal.io/sdk/client"
 	"go.temporal.io/sdk/interceptor"
+	"go.temporal.io/sdk/temporal"
 	sdkworker "go.temporal.io/sdk/worker"
 	"go.temporal.io/sdk/workflow"
 
@@ -213,6 +214,29 @@ func TestOwnInterceptorInsideAHold(t *testing.T) {
 	}
 	if got := own.reads.Load(); got != 3 {
 		t.Errorf("got %d calls of Get; want one each to acquire, in the function, and to release", got)
+	}
+}
+
+func TestOwnInterceptorOfALaterPluginLeavesTheStepsOfAHoldAlone(t *testing.T) {
+	t.Parallel()
+	ctx := testContext(t)
+	s := newSetup(t, redistest.Shared(t).URL())
+	ref := s.save(ctx, t, redisstate.Entry{ID: newID(), Value: "any"})[0]
+	own := &intercepting{execute: func(ctx workflow.Context, next passOn) workflow.Future {
+		ctx = interceptors.WithPolicy(ctx, interceptors.Policy{Config: interceptors.On, Lock: interceptors.On})
+		return next(interceptors.WithConfig(interceptors.WithLimit(ctx, s.queue+"/tenant", 1), ref))
+	}}
+	later, err := temporal.NewSimplePlugin(temporal.SimplePluginOptions{Name: "later", WorkerInterceptors: own.onWorker().Interceptors})
+	must(t, err)
+	s.serveHolds(t, sdkworker.Options{Plugins: []sdkworker.Plugin{later}}, failWithoutLock, leaveOneOpen)
+	run := s.start(ctx, t, leaveOneOpen, s.queue)
+	must(t, run.Get(ctx, nil))
+
+	headers := s.headersOf(ctx, t, run)
+	for i, isInside := range []bool{false, true, true, false} {
+		if strings.Contains(headers[i], "/tenant") != isInside || strings.Contains(headers[i], ref.ID) != isInside {
+			t.Errorf("activity %d has the header %s; want the limit and the config in it: %t", i, headers[i], isInside)
+		}
 	}
 }
 

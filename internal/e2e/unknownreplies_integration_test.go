@@ -1,0 +1,163 @@
+//go:build integration
+
+package e2e
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"github.com/redis/go-redis/v9"
+	"go.temporal.io/sdk/activity"
+	sdkworker "go.temporal.io/sdk/worker"
+	"go.temporal.io/sdk/workflow"
+
+	"github.com/compozy/temporal-redis/activities"
+	"github.com/compozy/temporal-redis/interceptors"
+	"github.com/compozy/temporal-redis/internal/connection/rediserr"
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
+	"github.com/compozy/temporal-redis/notifier"
+	"github.com/compozy/temporal-redis/redisstate"
+	"github.com/compozy/temporal-redis/worker"
+)
+
+// proxyError is an error reply that Redis itself never sends.
+type proxyError struct{}
+
+func (proxyError) Error() string { return "upstream failure" }
+func (proxyError) RedisError()   {}
+
+// flakyProxy is a hook that answers round trips with a proxyError.
+type flakyProxy struct {
+	fails    func(redis.Cmder) bool // gets the first command with a key
+	executes bool                   // Redis gets those round trips all the same
+}
+
+func (flakyProxy) DialHook(next redis.DialHook) redis.DialHook { return next }
+
+func (p flakyProxy) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
+	return func(ctx context.Context, cmd redis.Cmder) error {
+		return p.pass([]redis.Cmder{cmd}, func() error { return next(ctx, cmd) })
+	}
+}
+
+func (p flakyProxy) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+	return func(ctx context.Context, cmds []redis.Cmder) error {
+		return p.pass(cmds, func() error { return next(ctx, cmds) })
+	}
+}
+
+func (p flakyProxy) pass(cmds []redis.Cmder, send func() error) error {
+	first := cmds[0]
+	if first.Name() == "multi" {
+		first = cmds[1]
+	}
+	if !p.fails(first) {
+		return send()
+	}
+	if p.executes {
+		_ = send()
+	}
+	for _, cmd := range cmds {
+		cmd.SetErr(proxyError{})
+	}
+	return proxyError{}
+}
+
+func (p flakyProxy) setup(t *testing.T) *setup {
+	t.Helper()
+	client := redis.NewClient(&redis.Options{Addr: redistest.Shared(t).Addr(), ContextTimeoutEnabled: true})
+	t.Cleanup(func() { _ = client.Close() })
+	client.AddHook(p)
+	return newSetup(t, "", withoutNearCache, func(o *worker.Options) {
+		o.Redis.Client, o.Redis.Namespace = client, newID()
+		o.ExternalPayloads.MinBytes = 4096
+		o.LockTTL = 2 * testTimeout // so that a lock that is left behind shows
+	})
+}
+
+// firstOfEachKind fails each script once, and each other command once for a key.
+func firstOfEachKind() func(redis.Cmder) bool {
+	var seen sync.Map
+	return func(cmd redis.Cmder) bool {
+		if text := fmt.Sprint(cmd.Args()...); !strings.Contains(text, "e2e-") || strings.Contains(text, "health") || cmd.Name() == "eval" {
+			return false
+		}
+		_, isRepeated := seen.LoadOrStore(fmt.Sprint(cmd.Args()[:2]), true)
+		return !isRepeated
+	}
+}
+
+func useEverythingOnce(ctx workflow.Context, config redisstate.Ref) error {
+	ctx = interceptors.WithConfig(workflow.WithActivityOptions(ctx, attempts(1)), config)
+	act := func(ctx workflow.Context) error {
+		return workflow.ExecuteActivity(interceptors.WithLock(ctx, "lock"), "act", strings.Repeat("large", 1000)).Get(ctx, nil)
+	}
+	return errors.Join(act(ctx), interceptors.RunLocked(ctx, "hold", act))
+}
+
+func TestSporadicErrorsOfAProxyUseNoAttemptAndLoseNoEvent(t *testing.T) {
+	t.Parallel()
+	for name, executes := range map[string]bool{"the request is lost": false, "the reply is lost": true} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			ctx := testContext(t)
+			fails := firstOfEachKind()
+			var isFlaky atomic.Bool
+			s := flakyProxy{executes: executes, fails: func(cmd redis.Cmder) bool { return isFlaky.Load() && fails(cmd) }}.setup(t)
+			s.startWorker(t, sdkworker.Options{}, func(r sdkworker.Registry) {
+				r.RegisterWorkflow(useEverythingOnce)
+				register(r, "act", func(ctx context.Context, _ string) error {
+					session, err := activities.Session(ctx)
+					if err != nil {
+						return err
+					}
+					return session.Set(ctx, "name", "value")
+				})
+			})
+			isFlaky.Store(true)
+			run := s.start(ctx, t, useEverythingOnce, s.saveAnyConfig(ctx, t))
+			must(t, run.Get(ctx, nil))
+			isFlaky.Store(false)
+			for _, ev := range s.events(ctx, t, run.GetID()) {
+				if ev.Kind == notifier.KindGap {
+					t.Errorf("got the event %+v; want no gap", ev)
+				}
+			}
+		})
+	}
+}
+
+func TestRepeatedErrorsOfAProxyDoNotMakeAConfigUnusable(t *testing.T) {
+	t.Parallel()
+	ctx := testContext(t)
+	var failures, attempt atomic.Int32
+	s := flakyProxy{fails: func(cmd redis.Cmder) bool {
+		return strings.Contains(fmt.Sprint(cmd.Args()...), "the-prompt") && failures.Add(-1) >= 0
+	}}.setup(t)
+	s.serve(t, sdkworker.Options{}, func(ctx context.Context) error {
+		attempt.Store(activity.GetInfo(ctx).Attempt)
+		return nil
+	})
+	config := s.save(ctx, t, redisstate.Entry{ID: "the-prompt", Value: "any"})[0]
+	failures.Store(1 + rediserr.MaxUnknownRetries)
+	must(t, s.run(ctx, t, callActivities, calls{Options: attempts(2), Config: config}))
+	if got := attempt.Load(); got != 2 {
+		t.Errorf("the code ran in attempt %d; want 2", got)
+	}
+}
+
+func TestACounterIsNotRetriedAfterAnErrorOfAProxy(t *testing.T) {
+	t.Parallel()
+	ctx := testContext(t)
+	s := flakyProxy{executes: true, fails: func(cmd redis.Cmder) bool { return cmd.Name() == "hincrby" }}.setup(t)
+	counters, err := s.plugin.Counters(ctx)
+	must(t, err)
+	if _, err := counters.Incr(ctx, "calls", 1); !errors.Is(err, redisstate.ErrOutcomeUnknown) {
+		t.Errorf("got %v; want ErrOutcomeUnknown", err)
+	}
+}
