@@ -432,12 +432,26 @@ func TestIndex_lists_a_failure_for_as_long_as_its_log(t *testing.T) {
 	expect(t, failed, []string{"FAILED", "TIMED_OUT"})
 }
 
+func TestPublisher_retries_an_unknown_reply_a_few_times(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s := newTestSink()
+		p := testPublisher(t, s, PublisherOptions{})
+		s.once, s.reject["bad"] = replyError("upstream failure"), replyError("upstream failure")
+		for _, id := range []string{"good", "bad"} {
+			mustPublish(t, p, status(id, "a", 1, StatusRunning))
+			mustFlush(t, p) // fails if the retries never end
+		}
+		expect(t, s.appended(t, "good"), []string{"a RUNNING"})
+	})
+}
+
 func TestPublisher_publishes_other_workflows_when_one_is_refused(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		s := newTestSink()
 		p := testPublisher(t, s, PublisherOptions{})
-		s.once = replyError("ERR no")
+		s.once = replyError("CROSSSLOT no")
 		mustPublish(t, p, status("w", "a", 1, StatusRunning))
 		mustFlush(t, p)
 		expect(t, s.appended(t, "w"), []string{"gap 1"})
