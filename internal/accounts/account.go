@@ -3,6 +3,8 @@ package accounts
 import (
 	"sync/atomic"
 	"time"
+
+	"github.com/compozy/temporal-redis/internal/connection/backoff"
 )
 
 const (
@@ -10,6 +12,8 @@ const (
 	// learns of a correction by another process, and has to be well below lineTTLSeconds.
 	minPollInterval = 2 * time.Millisecond
 	maxPollInterval = 250 * time.Millisecond
+	// maxUnlistedPollInterval applies instead to a process that the state omits. With jitter, it is 2 s at most.
+	maxUnlistedPollInterval = 1600 * time.Millisecond
 )
 
 // account lets the requests of one process take turns at one account. It is safe for concurrent use.
@@ -50,8 +54,23 @@ func (a *account) poll(t *ticket) (_ grant, pollIn time.Duration) {
 		}
 		return grant{after: s, at: time.Now(), isReplacement: h.IsReplacement && s.IntervalSeconds > 0}, 0
 	}
-	seconds, _ := s.delay(h, s.ahead(a.replica.registry.process, h))
-	return grant{}, min(max(durationOf(seconds), minPollInterval), maxPollInterval)
+	return grant{}, pollInterval(&s, a.replica.registry.process, h)
+}
+
+// pollInterval returns when a request that has got no grant polls again.
+//
+// An unlisted process polls when half of the waiting processes should have had their turn. So the fleet polls about
+// twice for each grant, however large it is, and the state always has the next lines. The end of a pause or a window
+// is known, so no process sleeps past it. A limit can also open unexpectedly, as at an account's first response.
+// Therefore a request sleeps for about as long as it has already waited, at most.
+func pollInterval(s *state, process string, h head) time.Duration {
+	ahead, limit := s.ahead(process, h), maxPollInterval
+	if s.omits(process) {
+		ahead = cost{}.plus(ahead, s.linesAheadOfUnlisted()/maxListed)
+		limit = backoff.Jitter(min(max(durationOf(h.waited()), maxPollInterval), maxUnlistedPollInterval))
+	}
+	seconds, _ := s.delay(h, ahead)
+	return min(max(durationOf(seconds), minPollInterval), limit)
 }
 
 // hasRoomForAll reports whether nothing seems to hold back a line whose requests are like its first.
@@ -64,7 +83,7 @@ func (a *account) hasRoomForAll(h head) bool {
 // noteRetry shows operators a request that waits out of line. That costs a process one write a second at most.
 func (a *account) noteRetry(t *ticket, returnsAt time.Time) {
 	if all := a.retries.note(t, returnsAt); all.Count > 0 {
-		a.replica.correct(correction{change: func(s *state) { s.setRetrying(a.replica.registry.process, all) }})
+		a.replica.shareRetrying(all)
 	}
 }
 
@@ -107,8 +126,13 @@ func (a *account) forecast(t *ticket) Forecast {
 	process := a.replica.registry.process
 	s := a.replica.current()
 	h, _ := a.line.head(t)
-	others := s.waiting() - s.Lines[process].Length
-	ahead := s.ahead(process, h).plus(a.line.ahead(t, &s), 1+float64(others)/float64(h.Length))
+	heads := s.ahead(process, h)
+	otherLines := float64(s.waiting()-s.Lines[process].Length) / float64(h.Length)
+	if s.omits(process) { // the listed lines expire between two polls of such a process
+		heads = cost{}.plus(s.chargeFor(h.Cost), s.linesAheadOfUnlisted())
+		otherLines = maxListed - 1
+	}
+	ahead := heads.plus(a.line.ahead(t, &s), 1+otherLines+float64(s.unlisted))
 	seconds, cause := s.delay(h, ahead)
 	return Forecast{Account: a.key.String(), Cause: cause, Until: time.Now().Add(durationOf(seconds))}
 }

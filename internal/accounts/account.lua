@@ -1,15 +1,20 @@
 -- Takes a request's cost from the state of an account, or replaces that state. state.go explains the state, and has
 -- the same arithmetic for outages.
 --
--- KEYS: the account, and the index of all accounts.
--- ARGV: the account's id, its least TTL in ms, its state if there is none, and one of
---         'take', the id of the process, the head of its line
---         'swap', the new state
--- Reply: '1' if it did that and else '0', and the state afterwards.
+-- KEYS: the account, the index of all accounts, and the overflows of the account's lines and retries (overflow.go).
+-- ARGV: the account's id, its minimum TTL in ms, its state if there is none, the operation, the id of the process
+--       ('' for a swap), and the operand as JSON:
+--         'take'   the head of the process's line
+--         'retry'  the process's requests that back off
+--         'swap'   the new state
+-- Reply: '1' if the operation succeeded and else '0', the state afterwards, and the number of lines in the overflow.
 --
 -- A stored value is the time of its state in µs, a space, and the state as JSON.
-local key, index = KEYS[1], KEYS[2]
-local id, ttl, initial, operation = ARGV[1], tonumber(ARGV[2]), ARGV[3], ARGV[4]
+local key, index, linesOverflow, retryingOverflow = KEYS[1], KEYS[2], KEYS[3], KEYS[4]
+local id, ttl, initial = ARGV[1], tonumber(ARGV[2]), ARGV[3]
+local operation, caller, operand = ARGV[4], ARGV[5], ARGV[6]
+local maxListed, scoreBase, retryingTTLSeconds = 8, 1e6, 3
+local overflowTTLSeconds = 3 -- longer than the interval at which an unlisted process polls
 local reserveShare, maxUrgentPriority, startIntervalSeconds, timerSlackSeconds, maxIntervalsAhead = 0.1, 2, 0.2, 0.02, 3
 local requests, units = 1, 4
 
@@ -45,6 +50,13 @@ local function advance(s, passed)
 		end
 	end
 	s.lines = lines
+	local retrying = {}
+	for process, r in pairs(s.retrying) do
+		if s.clock - r.at < retryingTTLSeconds then
+			retrying[process] = r
+		end
+	end
+	s.retrying = retrying
 end
 
 local function chargeFor(s, estimate)
@@ -63,11 +75,14 @@ local function add(sum, cost)
 	end
 end
 
+local function precedes(h, other)
+	return h.priority < other.priority or (h.priority == other.priority and h.age > other.age)
+end
+
 local function aheadOf(s, process, h)
 	local sum = {0, 0, 0, 0}
 	for other, first in pairs(s.lines) do
-		local precedes = first.priority < h.priority or (first.priority == h.priority and first.age > h.age)
-		if other ~= process and precedes then
+		if other ~= process and precedes(first, h) then
 			add(sum, chargeFor(s, first.cost))
 		end
 	end
@@ -121,13 +136,38 @@ local function swap(s, new)
 		b.left = math.max(b.left - takenSince, 0)
 	end
 	new.version, new.taken, new.lines, new.next = s.version + 1, s.taken, s.lines, math.min(s.next, maxIntervalsAhead * new.gap)
-	new.epoch = s.epoch
+	new.epoch, new.retrying = s.epoch, s.retrying
 	return true
+end
+
+local function returnsLater(r, other)
+	return r.at + r.longest > other.at + other.longest
+end
+
+-- Moves all entries but the first maxListed to an overflow. A user that may not write it only gets lower counts.
+local function trim(entries, isBefore, overflow, countField)
+	local processes = {}
+	for process in pairs(entries) do
+		processes[#processes + 1] = process
+	end
+	if #processes <= maxListed then
+		return
+	end
+	table.sort(processes, function(a, b)
+		return isBefore(entries[a], entries[b]) or (not isBefore(entries[b], entries[a]) and a < b)
+	end)
+	for i = maxListed + 1, #processes do
+		local count = math.min(entries[processes[i]][countField], scoreBase - 1)
+		redis.pcall('ZADD', overflow, text((time[1] + overflowTTLSeconds) * scoreBase + count), processes[i])
+		entries[processes[i]] = nil
+	end
+	redis.pcall('ZREMRANGEBYSCORE', overflow, '-inf', text(time[1] * scoreBase - 1))
+	redis.pcall('PEXPIRE', overflow, text(1000 * overflowTTLSeconds))
 end
 
 local function decode(json)
 	local s = cjson.decode(json)
-	s.buckets, s.lines = s.buckets or {}, s.lines or {}
+	s.buckets, s.lines, s.retrying = s.buckets or {}, s.lines or {}, s.retrying or {}
 	return s
 end
 
@@ -140,6 +180,7 @@ local function encode(s)
 	end
 	s.buckets = next(s.buckets) and s.buckets or nil
 	s.lines = next(s.lines) and s.lines or nil
+	s.retrying = next(s.retrying) and s.retrying or nil
 	return cjson.encode(s)
 end
 
@@ -147,15 +188,24 @@ end
 local function operate(json, at)
 	local s = decode(json)
 	advance(s, math.max(now - at, 0) / 1e6)
+	local isDone = true
 	if operation == 'take' then
-		local isGranted = take(s, ARGV[5], cjson.decode(ARGV[6]))
-		return {isGranted and '1' or '0', encode(s)}
+		isDone = take(s, caller, cjson.decode(operand))
+	elseif operation == 'retry' then
+		s.retrying[caller] = cjson.decode(operand)
+		s.retrying[caller].at = s.clock
+	else
+		local new = decode(operand)
+		isDone = swap(s, new)
+		s = isDone and new or s
 	end
-	local new = decode(ARGV[5])
-	if swap(s, new) then
-		return {'1', encode(new)}
+	trim(s.lines, precedes, linesOverflow, 'length')
+	trim(s.retrying, returnsLater, retryingOverflow, 'count')
+	local unlisted = tonumber(redis.pcall('ZCARD', linesOverflow)) or 0
+	if unlisted > 0 and operation == 'take' and (isDone or s.lines[caller]) then
+		unlisted = unlisted - (tonumber(redis.pcall('ZREM', linesOverflow, caller)) or 0)
 	end
-	return {'0', encode(s)}
+	return {isDone and '1' or '0', encode(s), text(unlisted)}
 end
 
 local space = string.find(stored, ' ', 1, true)

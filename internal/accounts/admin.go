@@ -72,19 +72,13 @@ func (a *Admin) List(ctx context.Context, most int) ([]Status, error) {
 
 	var all []Status
 	for some := range slices.Chunk(ids, 500) {
-		names := make([]string, len(some))
-		for i, id := range some {
-			names[i] = a.space.Account(id)
-		}
-		values, err := a.client.MGet(ctx, names...).Result()
+		states, err := a.read(ctx, some, now)
 		if err != nil {
 			return nil, wrap("list", err)
 		}
-		for i, value := range values {
-			text, _ := value.(string)
-			if s, isReadable := decodeStored(text, now); isReadable {
-				all = append(all, statusOf(some[i], &s, now))
-			}
+		a.addOverflows(ctx, states, now)
+		for id, s := range states {
+			all = append(all, statusOf(id, s, now))
 		}
 	}
 	slices.SortFunc(all, func(x, y Status) int { return cmp.Compare(x.Name, y.Name) })
@@ -109,11 +103,45 @@ func (s Status) isCalled(word string) bool {
 	return word == s.Host || word == s.Model || word == s.Limit || (len(word) >= shownIDLength && strings.HasPrefix(s.ID, word))
 }
 
-// Resume ends the pause of an account and forgets its limits. All workers notice within a second, and start one by one
+// Resume ends the pause of an account and forgets its limits. All workers notice within 2 s, and start one by one
 // until the provider has responded. It reports whether there was such an account.
 func (a *Admin) Resume(ctx context.Context, id string) (found bool, _ error) {
 	deleted, err := a.client.Del(ctx, a.space.Account(id)).Result()
 	return deleted > 0, wrap("resume", err)
+}
+
+// read returns the readable states of some accounts, by id.
+func (a *Admin) read(ctx context.Context, ids []string, now time.Time) (map[string]*state, error) {
+	names := make([]string, len(ids))
+	for i, id := range ids {
+		names[i] = a.space.Account(id)
+	}
+	values, err := a.client.MGet(ctx, names...).Result()
+	states := make(map[string]*state)
+	for i, value := range values {
+		text, _ := value.(string)
+		if s, isReadable := decodeStored(text, now); isReadable {
+			states[ids[i]] = &s
+		}
+	}
+	return states, err
+}
+
+// addOverflows adds the unlisted processes to the states that have waiters, in one round trip.
+func (a *Admin) addOverflows(ctx context.Context, states map[string]*state, now time.Time) {
+	pipe := a.client.Pipeline()
+	lines, retries := make(map[string]overflow), make(map[string]overflow)
+	for id, s := range states {
+		if len(s.Lines)+len(s.Retrying) > 0 {
+			lines[id] = queryOverflow(ctx, pipe, a.space.AccountLines(id), now)
+			retries[id] = queryOverflow(ctx, pipe, a.space.AccountRetries(id), now)
+		}
+	}
+	_, _ = pipe.Exec(ctx) // a count that is too low helps an operator more than an error
+	for id := range lines {
+		lines[id].addToLines(states[id])
+		retries[id].addToRetrying(states[id])
+	}
 }
 
 func statusOf(id string, s *state, now time.Time) Status {

@@ -3,6 +3,7 @@ package accounts
 import (
 	"context"
 	"log/slog"
+	"maps"
 	"net/http"
 	"sync"
 	"sync/atomic"
@@ -24,16 +25,53 @@ import (
 type memoryStore struct {
 	mu       sync.Mutex
 	values   map[string]snapshot
+	unlisted map[string]map[string]time.Time // when the lines in an overflow expire, by account and process
 	requests int
 	fault    func(context.Context) error // nil: it works
 }
 
 func (m *memoryStore) take(ctx context.Context, k key, process string, h head) (bool, snapshot, error) {
-	return m.run(ctx, k, func(s *state) bool { return s.take(process, h) })
+	return m.run(ctx, k, func(s *state) bool {
+		delete(m.unlisted[k.id], process)
+		return s.take(process, h)
+	})
 }
 
 func (m *memoryStore) swap(ctx context.Context, k key, next state) (bool, snapshot, error) {
 	return m.run(ctx, k, func(s *state) bool { return swap(s, next) })
+}
+
+func (m *memoryStore) retry(ctx context.Context, k key, process string, all retrying) (snapshot, error) {
+	_, reply, err := m.run(ctx, k, func(s *state) bool { return retry(s, process, all) })
+	return reply, err
+}
+
+// operate is that of account.lua. It also returns the processes whose lines it moves to the overflow.
+func operate(s *state, op func(*state) bool) (isDone bool, unlisted []string) {
+	s.Retrying = s.validRetrying()
+	isDone = op(s)
+	trim(s.Retrying, func(r, other retrying) bool { return r.At+r.Longest > other.At+other.Longest })
+	return isDone, trim(s.Lines, head.precedes)
+}
+
+func trim[E any](entries map[string]E, isBefore func(E, E) bool) (removed []string) {
+	for len(entries) > maxListed {
+		var last string
+		for process, e := range entries {
+			if last == "" || isBefore(entries[last], e) || (!isBefore(e, entries[last]) && process > last) {
+				last = process
+			}
+		}
+		delete(entries, last)
+		removed = append(removed, last)
+	}
+	return removed
+}
+
+func retry(s *state, process string, all retrying) bool {
+	all.At = s.Clock
+	s.Retrying[process] = all
+	return true
 }
 
 // swap is that of account.lua.
@@ -48,7 +86,7 @@ func swap(s *state, next state) bool {
 		next.Buckets[name] = b
 	}
 	next.Version, next.Taken, next.Lines, next.Next = s.Version+1, s.Taken, s.Lines, min(s.Next, pace.MaxIntervalsAhead*next.IntervalSeconds)
-	next.Epoch = s.Epoch
+	next.Epoch, next.Retrying = s.Epoch, s.Retrying
 	*s = next
 	return true
 }
@@ -68,9 +106,15 @@ func (m *memoryStore) run(ctx context.Context, k key, op func(*state) bool) (boo
 	stored, found := m.values[k.id]
 	if !found {
 		stored = snapshot{state: newStoredState(k), at: time.Now()}
+		m.unlisted[k.id] = make(map[string]time.Time)
 	}
 	reply := snapshot{state: stored.current(), at: time.Now()}
-	isDone := op(&reply.state)
+	isDone, unlisted := operate(&reply.state, op)
+	for _, process := range unlisted {
+		m.unlisted[k.id][process] = reply.at.Add(3 * time.Second)
+	}
+	maps.DeleteFunc(m.unlisted[k.id], func(_ string, expiry time.Time) bool { return expiry.Before(reply.at) })
+	reply.state.unlisted = len(m.unlisted[k.id])
 	m.values[k.id] = reply
 	return isDone, reply, nil
 }
@@ -97,7 +141,9 @@ func hangs(ctx context.Context) error {
 // pass lets virtual time pass.
 func pass(d time.Duration) { <-time.After(d) }
 
-func newMemoryStore() *memoryStore { return &memoryStore{values: make(map[string]snapshot)} }
+func newMemoryStore() *memoryStore {
+	return &memoryStore{values: make(map[string]snapshot), unlisted: make(map[string]map[string]time.Time)}
+}
 
 // process is one worker.
 type process struct {
@@ -130,6 +176,14 @@ func newProcess(t testing.TB, s store) *process {
 		}
 	})
 	return p
+}
+
+func newProcesses(t testing.TB, s store, count int) []*process {
+	all := make([]*process, count)
+	for i := range all {
+		all[i] = newProcess(t, s)
+	}
+	return all
 }
 
 const normal, urgent = 3, 1

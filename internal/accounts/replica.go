@@ -70,7 +70,10 @@ func (r *replica) take(h head) (isGranted bool, after state) {
 
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.change(func(s *state) { isGranted = s.take(r.registry.process, h) })
+	r.change(func(s *state) {
+		s.unlisted = 0
+		isGranted = s.take(r.registry.process, h)
+	})
 	if isGranted || r.registry.isFailing.Load() {
 		r.needsMerge = true
 		r.startWriting()
@@ -133,6 +136,23 @@ func (r *replica) correct(c correction) (v verdict, after state) {
 	r.unwritten = append(r.unwritten, c)
 	r.startWriting()
 	return v, r.own.state
+}
+
+// shareRetrying records in the background how many requests of the process back off. Only operators need that count,
+// and it is renewed each second, so a failure is ignored.
+func (r *replica) shareRetrying(all retrying) {
+	if !r.usesRedis() {
+		return
+	}
+	r.registry.start(func() {
+		ctx, cancel := context.WithTimeout(context.Background(), opTimeout)
+		defer cancel()
+		if reply, err := r.registry.store.retry(ctx, r.key, r.registry.process, all); err == nil {
+			r.mu.Lock()
+			defer r.mu.Unlock()
+			r.adopt(reply)
+		}
+	})
 }
 
 // wasLostSince reports whether Redis has begun a new state after t, as it does when an operator resumes the account.

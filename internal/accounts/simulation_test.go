@@ -1,6 +1,7 @@
 package accounts
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math"
@@ -17,11 +18,12 @@ import (
 	"github.com/compozy/temporal-redis/internal/testinfra/seed"
 )
 
-// simulation has callers that never run out of work, on two workers, and an API that may report nothing. It runs in
+// simulation has callers that never run out of work, on several workers, and an API that may report nothing. It runs in
 // virtual time. The seed decides the API's errors and latencies, and the backoffs have jitter of their own.
 type simulation struct {
 	lasts                   time.Duration
 	callers, alwaysRejected int     // the requests of the second kind are always rejected
+	workers                 int     // 0 means two
 	latency                 float64 // seconds, of an accepted request
 	errors                  float64 // the share of requests that are rejected at random
 	runs                    int     // each with other errors; their mean counts, where chance decides much; 0 means one
@@ -32,6 +34,7 @@ type simulation struct {
 	// allowance is the most requests that can succeed; without it, that is what retries without the transport achieve.
 	allowance      float64
 	used, rejected float64 // the lowest share of that, and the highest share of all requests
+	maxScripts     float64 // that Redis runs for each request; 0 means any number
 }
 
 // limiter decides about a request at a time in seconds, and sets headers. It is called under a mutex.
@@ -275,11 +278,15 @@ func simulate(t *testing.T, all map[string]simulation) {
 			for i := range runs {
 				synctest.Test(t, func(t *testing.T) {
 					one := s.run(t, uint64(i), true)
-					got = tally{got.accepted + one.accepted, got.rejected + one.rejected, got.failed + one.failed}
+					got = tally{got.accepted + one.accepted, got.rejected + one.rejected, got.failed + one.failed, got.scripts + one.scripts}
 				})
 			}
 			used, rejected := got.accepted/allowance/float64(runs), got.rejected/(got.accepted+got.rejected)
-			t.Logf("%.0f %% used, %.0f %% rejected", 100*used, 100*rejected)
+			scripts := got.scripts / (got.accepted + got.rejected)
+			t.Logf("%.0f %% used, %.0f %% rejected, %.1f scripts for each request", 100*used, 100*rejected, scripts)
+			if s.maxScripts > 0 && scripts > s.maxScripts {
+				t.Errorf("want at most %v scripts for each request", s.maxScripts)
+			}
 			if used < s.used || rejected > s.rejected || got.failed > 0 {
 				t.Errorf("%v calls failed; want none, at least %.0f %% used, and at most %.0f %% rejected", got.failed, 100*s.used, 100*s.rejected)
 			}
@@ -287,7 +294,7 @@ func simulate(t *testing.T, all map[string]simulation) {
 	}
 }
 
-type tally struct{ accepted, rejected, failed float64 }
+type tally struct{ accepted, rejected, failed, scripts float64 }
 
 // simulatedAPI is the API of a simulation.
 type simulatedAPI struct {
@@ -311,7 +318,7 @@ func (s simulation) run(t *testing.T, number uint64, hasTransport bool) tally {
 		transport = Transport{Base: distant(api)}
 	}
 	redis := newMemoryStore()
-	workers := []*process{newProcess(t, redis), newProcess(t, redis)}
+	workers := newProcesses(t, redis, cmp.Or(s.workers, 2))
 	ctx, cancel := context.WithTimeout(t.Context(), s.lasts)
 	defer cancel()
 
@@ -324,11 +331,12 @@ func (s simulation) run(t *testing.T, number uint64, hasTransport bool) tally {
 		callers.Go(func() {
 			pass(time.Duration(i*37%100) * time.Millisecond)
 			for ctx.Err() == nil {
-				api.call(workers[i%2].activity(ctx, normal), transport, path)
+				api.call(workers[i%len(workers)].activity(ctx, normal), transport, path)
 			}
 		})
 	}
 	callers.Wait()
+	api.count.scripts = float64(redis.requestCount())
 	return api.count
 }
 

@@ -45,7 +45,11 @@ type state struct {
 	IntervalSeconds float64 `json:"gap"`   // the least time between two requests
 	Next            float64 `json:"next"`  // what is left of the current interval; down to -timerSlackSeconds
 
-	Lines map[string]head `json:"lines,omitempty"` // by the id of a process whose requests wait
+	// These are by the id of a process, and have maxListed entries at most; see overflow.go.
+	Lines    map[string]head     `json:"lines,omitempty"`    // the lines whose turns come first
+	Retrying map[string]retrying `json:"retrying,omitempty"` // the backoffs that end last. Clones share this map.
+	// unlisted is the number of further lines, according to the last reply of Redis. It is not stored.
+	unlisted int
 
 	// The script leaves these alone.
 	Pace       pace.Controller `json:"pace"`
@@ -54,8 +58,6 @@ type state struct {
 	MixedUntil float64         `json:"mixed_until,omitempty"` // see correction.noteMixedLimits
 	IsDenied   bool            `json:"is_denied,omitempty"`   // the last response has denied the credential
 	StalledAt  float64         `json:"stalled_at,omitempty"`  // when the first of the rejections came that no other response has followed
-
-	Retrying map[string]retrying `json:"retrying,omitempty"` // by the id of a process. It is replaced, and never changed.
 }
 
 // head is the first request in the line of a process.
@@ -190,10 +192,7 @@ func (s *state) usedUp(estimate cost) (seconds float64) {
 // take charges a request if it may be sent now. Otherwise it notes the line of its process.
 func (s *state) take(process string, h head) (isGranted bool) {
 	if seconds, _ := s.delay(h, s.ahead(process, h)); seconds > 0 {
-		if s.Lines == nil {
-			s.Lines = make(map[string]head)
-		}
-		s.Lines[process] = h
+		s.setLine(process, h)
 		return false
 	}
 	delete(s.Lines, process)
@@ -274,7 +273,23 @@ func (s *state) setBucket(name string, b bucket) {
 	s.Buckets[name] = b
 }
 
-// waiting returns the number of requests that wait in all processes.
+func (s *state) setLine(process string, h head) {
+	if s.Lines == nil {
+		s.Lines = make(map[string]head)
+	}
+	s.Lines[process] = h
+}
+
+// omits reports whether the line of a waiting process is behind all that the state has room for.
+func (s *state) omits(process string) bool {
+	_, isListed := s.Lines[process]
+	return !isListed && (s.unlisted > 0 || len(s.Lines) >= maxListed)
+}
+
+// linesAheadOfUnlisted estimates the position of a line that the state omits: the middle of the overflow.
+func (s *state) linesAheadOfUnlisted() float64 { return maxListed + float64(s.unlisted/2) }
+
+// waiting returns the number of requests in the listed lines.
 func (s *state) waiting() (n int) {
 	for _, h := range s.Lines {
 		n += h.Length
@@ -291,12 +306,6 @@ func (s *state) validRetrying() map[string]retrying {
 		}
 	}
 	return valid
-}
-
-func (s *state) setRetrying(process string, r retrying) {
-	r.At = s.Clock
-	s.Retrying = s.validRetrying()
-	s.Retrying[process] = r
 }
 
 // isUsable reports whether a state from Redis can be computed with.

@@ -54,6 +54,7 @@ func jsonFields(of reflect.Type) (names []string) {
 		switch {
 		case field.Anonymous:
 			names = append(names, inner...)
+		case !field.IsExported():
 		case inner != nil:
 			names = append(names, name+"{"+strings.Join(inner, " ")+"}")
 		default:

@@ -28,6 +28,8 @@ const idleTTL = 10 * time.Minute
 type store interface {
 	// take is state.take.
 	take(ctx context.Context, k key, process string, h head) (isGranted bool, _ snapshot, _ error)
+	// retry records the requests of a process that back off. It makes no swap fail.
+	retry(ctx context.Context, k key, process string, all retrying) (snapshot, error)
 	// swap replaces the state, unless its Version has changed. What requests have taken meanwhile stays taken.
 	swap(ctx context.Context, k key, s state) (isSwapped bool, _ snapshot, _ error)
 }
@@ -52,17 +54,23 @@ type redisStore struct {
 }
 
 func (r redisStore) take(ctx context.Context, k key, process string, h head) (bool, snapshot, error) {
-	return r.run(ctx, k, "take", process, encode(h))
+	return r.run(ctx, k, "take", process, h)
+}
+
+func (r redisStore) retry(ctx context.Context, k key, process string, all retrying) (snapshot, error) {
+	_, reply, err := r.run(ctx, k, "retry", process, all)
+	return reply, err
 }
 
 func (r redisStore) swap(ctx context.Context, k key, s state) (bool, snapshot, error) {
-	return r.run(ctx, k, "swap", encode(s))
+	return r.run(ctx, k, "swap", "", s)
 }
 
-func (r redisStore) run(ctx context.Context, k key, operation string, args ...any) (isDone bool, _ snapshot, _ error) {
-	args = append([]any{k.id, idleTTL.Milliseconds(), encode(newStoredState(k)), operation}, args...)
-	reply, err := accountScript.Run(ctx, r.client, []string{r.space.Account(k.id), r.space.Accounts()}, args...).StringSlice()
-	if err == nil && len(reply) != 2 {
+func (r redisStore) run(ctx context.Context, k key, operation, process string, operand any) (isDone bool, _ snapshot, _ error) {
+	names := []string{r.space.Account(k.id), r.space.Accounts(), r.space.AccountLines(k.id), r.space.AccountRetries(k.id)}
+	args := []any{k.id, idleTTL.Milliseconds(), encode(newStoredState(k)), operation, process, encode(operand)}
+	reply, err := accountScript.Run(ctx, r.client, names, args...).StringSlice()
+	if err == nil && len(reply) != 3 {
 		err = fmt.Errorf("an unknown reply of %d elements", len(reply))
 	}
 	if err != nil {
@@ -72,6 +80,7 @@ func (r redisStore) run(ctx context.Context, k key, operation string, args ...an
 	if !isReadable {
 		return false, snapshot{}, wrap(operation, errors.New("the stored state is damaged; delete its key"))
 	}
+	s.unlisted, _ = strconv.Atoi(reply[2]) // the script has formatted it
 	return reply[0] == "1", snapshot{state: s, at: time.Now()}, nil
 }
 

@@ -80,7 +80,12 @@ func drawState(t *rapid.T) state {
 			Left: size * float64(rapid.IntRange(0, 20).Draw(t, "left")) / 20, TTLSeconds: rapid.SampledFrom([]float64{0, 300}).Draw(t, "valid"),
 		})
 	}
-	s.Lines = rapid.MapOfN(rapid.SampledFrom([]string{"own", "a", "b"}), rapid.Custom(drawHead), 0, 3).Draw(t, "lines")
+	s.Lines, s.Retrying = make(map[string]head), make(map[string]retrying)
+	for i := range rapid.SampledFrom([]int{0, 1, 3, maxListed, 2 * maxListed}).Draw(t, "processes") {
+		process := rapid.SampledFrom([]string{fmt.Sprint("a", i), fmt.Sprint("z", i), "own"}).Draw(t, "process")
+		s.Lines[process] = drawHead(t)
+		s.Retrying[process] = retrying{Count: 1, Longest: seconds.Draw(t, "longest"), At: seconds.Draw(t, "at")}
+	}
 	return s
 }
 
@@ -104,11 +109,19 @@ func TestScript_does_what_the_state_does(t *testing.T) {
 			must(t, store.client.Set(ctx, store.space.Account(anyKey.id), fmt.Sprintf("%d %s", storedAt.UnixMicro(), encode(want)), 0).Err())
 
 			operation := func() (bool, snapshot, error) { return store.take(ctx, anyKey, "own", h) }
-			model := func() bool { return want.take("own", h) }
-			if rapid.Bool().Draw(t, "swaps") {
+			model := func(s *state) bool { return s.take("own", h) }
+			switch rapid.SampledFrom([]string{"take", "swap", "take", "retry"}).Draw(t, "operation") {
+			case "retry":
+				all := retrying{Count: 2, Longest: 7}
+				operation = func() (bool, snapshot, error) {
+					reply, err := store.retry(ctx, anyKey, "own", all)
+					return true, reply, err
+				}
+				model = func(s *state) bool { return retry(s, "own", all) }
+			case "swap":
 				next := drawState(t)
 				operation = func() (bool, snapshot, error) { return store.swap(ctx, anyKey, next) }
-				model = func() bool { return swap(&want, next) }
+				model = func(s *state) bool { return swap(s, next) }
 			}
 			isDone, got, err := operation()
 			must(t, err)
@@ -116,7 +129,7 @@ func TestScript_does_what_the_state_does(t *testing.T) {
 			micros, err := strconv.ParseInt(at, 10, 64)
 			must(t, err)
 			want.advance(time.UnixMicro(micros).Sub(storedAt))
-			if wantDone := model(); isDone != wantDone || rounded(got.state) != rounded(want) {
+			if wantDone, _ := operate(&want, model); isDone != wantDone || rounded(got.state) != rounded(want) {
 				t.Fatalf("got  %v %s\nwant %v %s", isDone, rounded(got.state), wantDone, rounded(want))
 			}
 		})
@@ -133,6 +146,52 @@ func TestKeys_expire(t *testing.T) {
 			}
 		}
 	})
+}
+
+// crowd pauses an account. Then each of 30 processes has three requests in line, and two that back off.
+func crowd(t *testing.T, store redisStore) state {
+	paused := newState(anyKey)
+	paused.Pause = 240
+	_, reply, err := store.swap(t.Context(), anyKey, paused)
+	must(t, err)
+	for i := range 30 {
+		_, err = store.retry(t.Context(), anyKey, fmt.Sprint(i), retrying{Count: 2, Longest: 60})
+		must(t, err)
+		_, reply, err = store.take(t.Context(), anyKey, fmt.Sprint(i), head{Age: float64(i), Cost: cost{requests: 1}, Length: 3, TTL: 100})
+		must(t, err)
+	}
+	return reply.state
+}
+
+func TestWaiters_of_a_large_fleet_are_counted_outside_the_state_until_they_expire(t *testing.T) {
+	t.Parallel()
+	server, now := miniredis.RunT(t), time.Now() // the test sets its clock
+	server.SetTime(now)
+	store := newRedisStore(redis.NewClient(&redis.Options{Addr: server.Addr()}))
+	defer store.client.Close()
+	wantWaiters := func(want int) {
+		t.Helper()
+		if all, err := NewAdmin(store.client, store.space).List(t.Context(), 1); len(all) != 1 || all[0].Waiters != want {
+			t.Errorf("got %+v, %v; want %d waiters", all, err, want)
+		}
+	}
+	if s := crowd(t, store); len(s.Lines) != maxListed || len(s.Retrying) != maxListed || s.unlisted != 30-maxListed {
+		t.Errorf("got %+v; want %d listed processes", s, maxListed)
+	}
+	wantWaiters(30 * 5)
+
+	_, reply, err := store.take(t.Context(), anyKey, "0", head{Age: 100, Length: 3, TTL: 100})
+	if reply.state.omits("0") || reply.state.unlisted != 30-maxListed {
+		t.Errorf("got %+v, %v; want the oldest line listed in place of another", reply.state, err)
+	}
+	wantWaiters(30 * 5)
+
+	server.SetTime(now.Add(4 * time.Second))
+	wantWaiters(maxListed * 3)
+	server.FastForward(4 * time.Second)
+	if got := server.Keys(); len(got) != 2 {
+		t.Errorf("got the keys %v; want only the account and the index", got)
+	}
 }
 
 func TestAccount_with_a_window_is_kept_until_its_reset(t *testing.T) {
@@ -283,4 +342,7 @@ func TestUsersOfTheManual_may_share_list_and_resume(t *testing.T) {
 	_, err = NewAdmin(as("oncall").client, store.space).Resume(t.Context(), listed.ID)
 	must(t, err)
 	<-done
+	if s := crowd(t, as("least")); len(s.Lines) != maxListed || s.Pause == 0 {
+		t.Errorf("got %+v; want a bounded state, although the user may not write the overflow", s)
+	}
 }

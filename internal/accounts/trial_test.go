@@ -203,6 +203,12 @@ func (s slowStore) swap(ctx context.Context, k key, next state) (bool, snapshot,
 	return s.late(ctx, isSwapped, reply, err)
 }
 
+func (s slowStore) retry(ctx context.Context, k key, process string, all retrying) (snapshot, error) {
+	reply, err := s.store.retry(ctx, k, process, all)
+	_, reply, err = s.late(ctx, true, reply, err)
+	return reply, err
+}
+
 func (s slowStore) late(ctx context.Context, isDone bool, reply snapshot, err error) (bool, snapshot, error) {
 	if delay := s.delay(); delay > 0 && !sleep(ctx, delay) {
 		return false, snapshot{}, rediserr.ErrUnavailable

@@ -69,6 +69,9 @@
 //	...:<id>                          a time in µs, a space, then JSON: the account's limits at that time.
 //	                                  <id> is a hash of its host, credential, model and limit. Version 0.6.0 has
 //	                                  other ids, since it cannot compute with the later fields of the JSON
+//	...:<id>:lines                    sorted set: ids of the waiting processes beyond the eight in that JSON,
+//	                                  scored by expiry in s * 1,000,000 + the number of their requests in line
+//	...:<id>:retrying                 the same for requests that back off after a rejection
 //	<ns>:events:{<channel>}:seq       id of the channel's last event
 //	...:log                           list: its events, as JSON
 //	...:snapshot                      sorted set: its tasks, scored by attempt and status

@@ -227,6 +227,12 @@ func (s Space) limits(part string) string { return s.tagged("@limits", "0") + ":
 // Account is the key of what is known about an account at a model provider. It shares its slot with Accounts.
 func (s Space) Account(id string) string { return s.Accounts() + ":" + Escape(id) }
 
+// AccountLines is the key that counts the requests in line for an account, in the processes that its state omits.
+func (s Space) AccountLines(id string) string { return s.Account(id) + ":lines" }
+
+// AccountRetries is like AccountLines, for the requests that back off after a rejection.
+func (s Space) AccountRetries(id string) string { return s.Account(id) + ":retrying" }
+
 // Accounts is the key that lists the accounts.
 func (s Space) Accounts() string { return s.tagged("@accounts", "0") }
 
