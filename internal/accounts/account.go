@@ -50,7 +50,7 @@ func (a *account) poll(t *ticket) (_ grant, pollIn time.Duration) {
 	isGranted, s := a.replica.take(h)
 	if isGranted {
 		if s.isOutdated() {
-			a.replica.correct(correction{change: (*state).catchUp})
+			a.replica.correct(correction{answer: answer{arrived: time.Now()}, isCatchUp: true})
 		}
 		return grant{after: s, at: time.Now(), isReplacement: h.IsReplacement && s.IntervalSeconds > 0}, 0
 	}

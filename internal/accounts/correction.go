@@ -32,8 +32,8 @@ type correction struct {
 	maxWait  time.Duration // nothing in it holds requests back for longer
 	// isOfOtherLimit is for the account of requests whose limit is not known yet. It only learns that the service responds.
 	isOfOtherLimit bool
-	// change takes the place of a response, if it is set.
-	change func(*state)
+	// isCatchUp means that there is no response; see state.catchUp.
+	isCatchUp bool
 }
 
 // verdict is what a correction has found out about a rejection.
@@ -49,8 +49,8 @@ type verdict struct {
 // apply corrects the copy of an account.
 func (c correction) apply(s *state) verdict {
 	defer s.setInterval()
-	if c.change != nil {
-		c.change(s)
+	if c.isCatchUp {
+		s.catchUp()
 		return verdict{}
 	}
 	granted := c.granted(s)
@@ -79,6 +79,22 @@ func (c correction) apply(s *state) verdict {
 	}
 	return v
 }
+
+// isObsolete reports whether a correction that has lost its swaps is no longer worth writing, since other processes
+// have written newer responses. That also bounds the memory of a process that is far from Redis.
+func (c correction) isObsolete() bool {
+	const (
+		maxSuccessAge = 100 * time.Millisecond // a later write could close the next window of a second
+		maxFailureAge = 5 * time.Second        // a request counts as accepted until its failure is written
+	)
+	maxAge := maxSuccessAge
+	if c.isRejection || c.isServerError() || c.isOfProbe() {
+		maxAge = maxFailureAge + min(c.retryAfter, c.maxWait)
+	}
+	return time.Since(c.arrived) > maxAge
+}
+
+func (c correction) hasRetryAfterPassed() bool { return time.Since(c.arrived) >= c.retryAfter }
 
 // granted returns the state after the request's grant, or the current one if that grant was not from this state.
 func (c correction) granted(s *state) state {
@@ -112,7 +128,7 @@ func (c correction) correctBuckets(s, granted *state) (v verdict) {
 		o := observation{
 			ReportedLimit: l, status: c.status, isRejected: c.isRejection, retryAfter: c.retryAfter.Seconds(), maxWait: c.maxWait.Seconds(),
 			isUncharged: c.grant == nil, cost: c.cost, granted: granted.Buckets[l.Name], takenSince: s.Taken.since(granted.Taken),
-			sentAt: sentAt, arrivedAt: arrivedAt,
+			sentAt: sentAt, arrivedAt: arrivedAt, now: s.Clock,
 		}
 		b, explainsRejection := o.correct(b)
 		b.IsUnitless, b.HasOnlyRemaining, b.Unreported = !l.NamesUnit, l.HasOnlyRemaining(), 0
@@ -198,7 +214,7 @@ func (c correction) pause(s *state, v verdict, isSincePause bool) {
 		pause = min(s.Pace.NextPause(), cmp.Or(v.refill, never))
 	}
 	if c.retryAfter > 0 && c.retryAfter <= c.maxWait {
-		pause = c.retryAfter
+		pause = c.retryAfter - time.Since(c.arrived) // the write may have been delayed
 	}
 	s.Pause = max(s.Pause, min(pause, c.maxWait).Seconds())
 	s.Status = c.status

@@ -119,6 +119,18 @@ func (m *memoryStore) run(ctx context.Context, k key, op func(*state) bool) (boo
 	return isDone, reply, nil
 }
 
+// change changes all stored states.
+func (m *memoryStore) change(change func(*state)) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for id, stored := range m.values {
+		next := stored.current()
+		change(&next)
+		next.Version++
+		m.values[id] = snapshot{state: next, at: time.Now()}
+	}
+}
+
 func (m *memoryStore) setFault(fault func(context.Context) error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -38,6 +38,7 @@ type observation struct {
 	takenSince  cost   // by later requests
 	sentAt      float64
 	arrivedAt   float64
+	now         float64 // later than arrivedAt if the write to Redis was delayed
 }
 
 func (o observation) latency() float64 { return max(o.arrivedAt-o.sentAt, 0) }
@@ -251,7 +252,7 @@ func (o observation) asWindow(b bucket) bucket {
 	}
 	b.Kind, b.Rate, b.Size = window, 0, max(b.Limit, o.Remaining, 1)
 
-	untilReset := b.ResetAt - o.arrivedAt
+	untilReset := max(b.ResetAt-o.now, 0)
 	if o.Reset.Form == limitheader.Instant {
 		untilReset += min(1.1, b.MaxResetSeconds/3)
 	}

@@ -129,10 +129,18 @@ func (r *Registry) start(work func()) bool {
 	return !r.isClosed
 }
 
-// sleep returns false if the Registry is closed before the time has passed.
-func (r *Registry) sleep(d time.Duration) bool {
+func (r *Registry) isClosing() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.isClosed
+}
+
+// sleep returns false if the Registry is closed before the time has passed. wake ends it early, and may be nil.
+func (r *Registry) sleep(d time.Duration, wake <-chan struct{}) bool {
 	select {
 	case <-time.After(d):
+		return true
+	case <-wake:
 		return true
 	case <-r.closing:
 		return false
@@ -144,7 +152,7 @@ func (r *Registry) sleep(d time.Duration) bool {
 func (r *Registry) awaitRetry() bool {
 	r.retrying <- struct{}{}
 	defer func() { <-r.retrying }()
-	return !r.isFailing.Load() || r.sleep(time.Second)
+	return !r.isFailing.Load() || r.sleep(time.Second, nil)
 }
 
 // note records the outcome of a request to Redis. The health monitor logs outages.

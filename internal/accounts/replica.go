@@ -6,6 +6,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/compozy/temporal-redis/internal/connection/backoff"
 )
 
 const (
@@ -24,7 +26,8 @@ const (
 type replica struct {
 	registry *Registry
 	key      key
-	isSlow   atomic.Bool // the last take has needed over slowTake
+	isSlow   atomic.Bool   // the last take has needed over slowTake
+	urgent   chan struct{} // ends the backoff of the writer, after a correction that may stop or start other processes
 
 	mu         sync.Mutex
 	own        snapshot     // the last that Redis has returned, with all that the process has learned since
@@ -37,7 +40,7 @@ type replica struct {
 
 func newReplica(r *Registry, k key) *replica {
 	initial := snapshot{state: newState(k), at: time.Now()}
-	return &replica{registry: r, key: k, own: initial, shared: initial}
+	return &replica{registry: r, key: k, urgent: make(chan struct{}, 1), own: initial, shared: initial}
 }
 
 // current returns the state, as far as this process knows it.
@@ -70,6 +73,10 @@ func (r *replica) take(h head) (isGranted bool, after state) {
 
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	if r.isStillUnlisted(h) {
+		r.startWriting() // to find out when Redis responds again
+		return false, r.shared.state
+	}
 	r.change(func(s *state) {
 		s.unlisted = 0
 		isGranted = s.take(r.registry.process, h)
@@ -132,8 +139,17 @@ func (r *replica) takeInRedis(h head) (isGranted bool, _ snapshot, ok bool) {
 func (r *replica) correct(c correction) (v verdict, after state) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	interval := r.own.state.IntervalSeconds
 	r.change(func(s *state) { v = c.apply(s) })
 	r.unwritten = append(r.unwritten, c)
+	// A rejection may cause a pause, together with those of other processes.
+	isUrgent := c.isRejection || c.isCatchUp || r.own.state.IntervalSeconds < interval
+	if isUrgent && r.isWriting {
+		select {
+		case r.urgent <- struct{}{}:
+		default:
+		}
+	}
 	r.startWriting()
 	return v, r.own.state
 }
@@ -164,17 +180,26 @@ func (r *replica) wasLostSince(t time.Time) bool {
 
 // write writes until Redis has everything. It gives up on an account that has expired meanwhile.
 func (r *replica) write() {
+	var conflicts backoff.Backoff
 	for isWriting := true; isWriting; {
-		err := r.writeOnce()
+		isWritten, err := r.writeOnce()
 		r.registry.note(err)
 		mayContinue := true
-		if err == nil {
-			r.registry.sleep(minWriteInterval)
-		} else {
+		switch {
+		case err != nil:
 			mayContinue = r.registry.awaitRetry()
+		case isWritten:
+			conflicts.Failures = max(conflicts.Failures-1, 0)
+			r.registry.sleep(minWriteInterval, nil)
+		default:
+			r.abandonMerge()
+			r.registry.sleep(conflicts.Next(), r.urgent)
 		}
 
 		r.mu.Lock()
+		if !isWritten {
+			r.unwritten = slices.DeleteFunc(r.unwritten, correction.isObsolete)
+		}
 		hasMore := r.needsMerge || len(r.unwritten) > 0
 		isWriting = mayContinue && hasMore && time.Since(r.own.at) < idleTTL
 		r.isWriting = isWriting
@@ -182,44 +207,73 @@ func (r *replica) write() {
 	}
 }
 
-// writeOnce repeats a swap until no other swap has come in between.
-func (r *replica) writeOnce() error {
+// writeOnce tries two swaps. The first often fails only because the last reply of Redis is old, and its own reply has
+// the current state. If the second fails too, other processes are writing, and the caller backs off. But a pause and
+// the last write before Close cannot wait, so those are retried immediately.
+func (r *replica) writeOnce() (isWritten bool, _ error) {
 	ctx, cancel := context.WithTimeout(context.Background(), opTimeout)
 	defer cancel()
-	for {
-		r.mu.Lock()
-		next := r.shared.current()
-		merges, count := r.needsMerge, len(r.unwritten)
-		if merges {
-			next.merge(r.own.current())
-		} else {
-			applyAll(r.unwritten, &next)
-		}
-		r.mu.Unlock()
-
-		isSwapped, reply, err := r.registry.store.swap(ctx, r.key, next)
-
-		r.mu.Lock()
-		switch {
-		case err != nil:
-			r.needsMerge, r.unwritten = true, nil
-		case isSwapped && merges:
-			own := r.own.current() // it may have granted more meanwhile
-			r.needsMerge = false
-			r.unwritten = slices.Delete(r.unwritten, 0, count)
-			r.adopt(reply)
-			r.change(func(s *state) { s.merge(own) })
-		case isSwapped:
-			r.unwritten = slices.Delete(r.unwritten, 0, count)
-			r.adopt(reply)
-		default:
-			r.adopt(reply)
-		}
-		r.mu.Unlock()
-		if err != nil || isSwapped {
-			return err
+	for try := 0; try < 2 || r.addsPause() || r.registry.isClosing(); try++ {
+		if isSwapped, err := r.swap(ctx); isSwapped || err != nil {
+			return isSwapped, err
 		}
 	}
+	return false, nil
+}
+
+// addsPause reports whether the process knows of a pause that Redis lacks. Many processes can be rejected at the same
+// moment. Once one has written its pause, the others would only prolong it a little, which is not urgent.
+func (r *replica) addsPause() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.own.current().Pause > 2*r.shared.current().Pause
+}
+
+// abandonMerge lets Redis decide again, although the merge has lost its swaps. After an outage all processes merge at
+// the same time, and the winners have written about the same. If each kept deciding alone until it won, the fleet's
+// rejections would cause ever more swaps.
+func (r *replica) abandonMerge() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.needsMerge {
+		r.needsMerge = false
+		r.unwritten = slices.DeleteFunc(r.unwritten, correction.hasRetryAfterPassed)
+		r.adopt(r.shared)
+	}
+}
+
+// swap writes all that Redis lacks, unless another process has written since the last reply.
+func (r *replica) swap(ctx context.Context) (isSwapped bool, _ error) {
+	r.mu.Lock()
+	next := r.shared.current()
+	merges, count := r.needsMerge, len(r.unwritten)
+	if merges {
+		next.merge(r.own.current())
+	} else {
+		applyAll(r.unwritten, &next)
+	}
+	r.mu.Unlock()
+
+	isSwapped, reply, err := r.registry.store.swap(ctx, r.key, next)
+
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	switch {
+	case err != nil:
+		r.needsMerge, r.unwritten = true, nil
+	case isSwapped && merges:
+		own := r.own.current() // it may have granted more meanwhile
+		r.needsMerge = false
+		r.unwritten = slices.Delete(r.unwritten, 0, count)
+		r.adopt(reply)
+		r.change(func(s *state) { s.merge(own) })
+	case isSwapped:
+		r.unwritten = slices.Delete(r.unwritten, 0, count)
+		r.adopt(reply)
+	default:
+		r.adopt(reply)
+	}
+	return isSwapped, err
 }
 
 func applyAll(corrections []correction, s *state) {
@@ -229,6 +283,15 @@ func applyAll(corrections []correction, s *state) {
 }
 
 // The callers of the methods below hold the mutex.
+
+// isStillUnlisted reports whether Redis has recently shown that a request has to wait behind all listed lines. The own
+// copy does not know how many processes are ahead, so without this check one slow reply would let them all send.
+func (r *replica) isStillUnlisted(h head) bool {
+	const validFor = 3 * time.Second // a second longer than the poll interval, as for a listed line
+	s, process := &r.shared.state, r.registry.process
+	seconds, _ := s.delay(h, s.ahead(process, h))
+	return seconds > 0 && s.omits(process) && time.Since(r.shared.at) < validFor
+}
 
 // change changes the own copy. States that were returned earlier stay as they are.
 func (r *replica) change(change func(*state)) {
