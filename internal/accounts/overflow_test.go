@@ -65,8 +65,8 @@ func TestBrief_outage_does_not_release_the_unlisted_workers(t *testing.T) {
 		s.redis.setFault(refuses)
 		pass(450 * time.Millisecond)
 		s.redis.setFault(nil)
-		if sent := len(s.arrivals()) - before; sent > 4 {
-			t.Errorf("%d requests were sent; want only those for which the bucket has refilled", sent)
+		if sent := len(s.arrivals()) - before; sent > maxListed {
+			t.Errorf("%d requests were sent; want only some of those that were listed", sent)
 		}
 	})
 }
