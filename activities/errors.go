@@ -3,6 +3,7 @@ package activities
 import (
 	"context"
 	"errors"
+	"fmt"
 
 	"go.temporal.io/sdk/temporal"
 
@@ -28,10 +29,19 @@ var (
 // PluginMisuse is the type of ApplicationErrors that indicate programming errors. They are not retryable.
 const PluginMisuse = "PluginMisuse"
 
-// misuse returns a non-retryable error, which activities may return unchanged. The SDK appends the text of err.
+// misuse returns a non-retryable error, which activities may return unchanged. Its message has the text of err, because
+// status events show only the message.
 func misuse(op string, err error) error {
-	return temporal.NewNonRetryableApplicationError("activities: "+op, PluginMisuse, err)
+	cause := struct{ briefError }{briefError{err}} // the SDK would print the name of a named type, and call it retryable
+	return temporal.NewNonRetryableApplicationError(fmt.Sprintf("activities: %s: %v", op, err), PluginMisuse, cause)
 }
+
+// briefError matches an error in errors.Is without repeating its text. The SDK prints each cause after the message.
+type briefError struct{ err error }
+
+func (briefError) Error() string { return "a programming error" }
+
+func (c briefError) Is(target error) bool { return errors.Is(c.err, target) }
 
 // missing returns the error for a context without what op needs: err, or ErrNoPlugin.
 func missing(ctx context.Context, op string, err error) error {

@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 
+	"go.temporal.io/sdk/temporal"
+
 	"github.com/compozy/temporal-redis/activities"
 )
 
@@ -13,5 +15,13 @@ func TestMisuse_is_explained_once(t *testing.T) {
 	_, err := activities.Fence(t.Context())
 	if !errors.Is(err, activities.ErrNoPlugin) || strings.Count(err.Error(), activities.ErrNoPlugin.Error()) != 1 {
 		t.Errorf("got %v; want ErrNoPlugin, with its text once", err)
+	}
+	converter := temporal.GetDefaultFailureConverter()
+	failure := converter.ErrorToFailure(err)
+	if !strings.Contains(failure.GetMessage(), activities.ErrNoPlugin.Error()) {
+		t.Errorf("got the message %q; want the explanation there, for status events", failure.GetMessage())
+	}
+	if got := converter.FailureToError(failure); got.Error() != err.Error() {
+		t.Errorf("a workflow gets %q; want %q", got, err)
 	}
 }
