@@ -323,7 +323,7 @@ func (a *acquisition) nextClaim() claim {
 	return c
 }
 
-// sharesSearch reports whether the next request may rely on a search of the last 0.4 s (see grant.lua). No acquisition
+// sharesSearch reports whether the next request may rely on a search of the last 0.5 s (see grant.lua). No acquisition
 // fails because of such a search: the last requests of a wait search for themselves.
 func (a *acquisition) sharesSearch() bool {
 	mustRecount := a.justWoken && a.req.highest > a.req.permits // the release may have made room in a lowered limit

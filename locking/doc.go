@@ -85,7 +85,7 @@
 // A request for a limit tries a random permit. If that one is taken, the script returns free ones, and the next
 // request takes one of them. A wake-up carries the number of the released permit. A woken waiter that loses the
 // race to another process reserves the permits until it gets one, so that nobody starves. The script has to
-// read every permit of a full limit, so the waiters for a limit of over 50 share the result for 0.4 s.
+// read every permit of a full limit, so the waiters for a limit of over 50 share the result for 0.5 s.
 //
 // After a limit is lowered, its higher-numbered permits may still be held. With WithHighestPlace, the script counts
 // them too, and revokes a grant that would exceed the new limit.

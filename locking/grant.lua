@@ -78,7 +78,7 @@ local mayReserve = waiter ~= '' and (reservedBy == '' or reservedBy == waiter)
 -- Waiters share a search that has read all permits, so that its cost does not grow with their number. A shared search
 -- can only cause a refusal, never a grant. It is stored as
 -- '<time in ms> <1 if a lowered limit is full> <legacyAt> <free permits with commas> <lock of the oldest holder>'.
-local searchTTL, maxFree = 400, 8
+local searchTTL, maxFree = 500, 8
 local now, shared
 if searchKey ~= '' then
 	local time = redis.call('TIME')

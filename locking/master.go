@@ -3,6 +3,7 @@ package locking
 import (
 	"context"
 	"log/slog"
+	"net"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -28,7 +29,8 @@ type master struct {
 	log        *slog.Logger
 	leftovers  leftovers
 
-	askedAt atomic.Pointer[time.Time] // when the first request since the last reply was sent; nil if there is none
+	deniesBlocking atomic.Bool               // the last BZPOPMIN was denied or unknown
+	askedAt        atomic.Pointer[time.Time] // when the first request since the last reply was sent; nil if there is none
 
 	oneServer bool                    // the client has a single server, and changes counts its new connections
 	changes   *atomic.Int64           // counts the events after which a different process, or one with different data, may respond
@@ -48,7 +50,8 @@ func newMaster(client redis.UniversalClient, quarantine time.Duration, log *slog
 		changes:    new(atomic.Int64),
 	}
 	if one, ok := client.(*redis.Client); ok {
-		one.AddHook(dialHook{m.changes})
+		changes := m.changes // the client keeps its hooks, and must not keep the master
+		one.AddHook(dialHook(func(net.Conn, error) { changes.Add(1) }))
 		m.oneServer = true
 	}
 	for _, own := range []redis.UniversalClient{m.waiting, m.renewer.spare} {
@@ -142,6 +145,7 @@ func (m *master) pop(ctx context.Context, w waiter, atMost time.Duration) (permi
 	pop := redis.NewZWithKeyCmd(ctx, "bzpopmin", w.keys.queue, strconv.FormatFloat(seconds, 'f', 3, 64))
 	_ = pipe.Process(ctx, pop)
 	_, _ = rediserr.Settle(pipe.Exec(ctx)) // each command has its own error
+	m.deniesBlocking.Store(rediserr.IsCommandRejected(pop.Err()))
 	if pop.Err() != nil {
 		return 0, pop.Err()
 	}

@@ -5,7 +5,6 @@ import (
 	"net"
 	"strconv"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -56,13 +55,13 @@ func serverOf(ctx context.Context, client redis.UniversalClient, key string) (re
 	return client, nil
 }
 
-// dialHook counts new connections before their first use.
-type dialHook struct{ dials *atomic.Int64 }
+// dialHook is called after each dial, before the first use of its connection.
+type dialHook func(net.Conn, error)
 
 func (h dialHook) DialHook(next redis.DialHook) redis.DialHook {
 	return func(ctx context.Context, network, addr string) (net.Conn, error) {
 		conn, err := next(ctx, network, addr)
-		h.dials.Add(1)
+		h(conn, err)
 		return conn, err
 	}
 }

@@ -170,13 +170,18 @@ func (q *quorum) wait(ctx context.Context, w waiter, atMost time.Duration) (perm
 }
 
 func (q *quorum) checkIn(ctx context.Context, w waiter, e listEntry, waited time.Duration) (checkInReply, error) {
+	home := q.home(w.keys)
+	if home.waiting == nil || home.deniesBlocking.Load() { // the waiter polls, and has no wake-ups to leave to others
+		return checkInReply{}, errCannotBlock
+	}
+
 	var reply checkInReply
 	done := make(chan error, 1)
 	q.tasks.Go(func() { // a timeout as short as checkInWait would close the connections to a slow master
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), opTimeout)
 		defer cancel()
 		var err error
-		reply, err = sendCheckIn(ctx, q.home(w.keys).client, w, e, waited)
+		reply, err = sendCheckIn(ctx, home.client, w, e, waited)
 		done <- err
 	})
 

@@ -46,31 +46,30 @@ func addWakeUp(ctx context.Context, pipe redis.Pipeliner, queue string, permit i
 // waitingClient returns a client for blocking waits, so that they take no connections from other
 // commands. It returns nil if it cannot create one.
 func waitingClient(client redis.UniversalClient, connLifetime time.Duration) redis.UniversalClient {
-	return redisdial.Separate(client, func(o *redis.Options) {
+	const readTimeout = maxBlock + time.Second
+	waiting := redisdial.Separate(client, func(o *redis.Options) {
 		o.PoolSize = min(2*o.PoolSize, maxBlockedWaiters)
 		o.PoolTimeout = pollEvery
 		o.MaxIdleConns = 0 // no limit: waits that time out together need their connections again in a moment
 		o.ConnMaxLifetime = connLifetime
 		o.ConnMaxLifetimeJitter = 0
-		o.ReadTimeout = maxBlock + time.Second
-		closeConnsAfter(o, connLifetime+o.ReadTimeout)
+		o.ReadTimeout = readTimeout
 	})
-}
 
-// closeConnsAfter makes a client close each connection at the given age. go-redis closes an expired connection only when
-// it takes that connection from the pool, so the connections of one burst of waits would stay open forever.
-func closeConnsAfter(o *redis.Options, age time.Duration) {
-	dial := o.Dialer
-	if dial == nil {
-		dial = redis.NewDialer(o)
-	}
-	o.Dialer = func(ctx context.Context, network, addr string) (net.Conn, error) {
-		conn, err := dial(ctx, network, addr)
+	// go-redis closes an expired connection only when it takes that connection from the pool, so the connections of one
+	// burst of waits would stay open forever.
+	closeExpired := dialHook(func(conn net.Conn, err error) {
 		if err == nil {
-			time.AfterFunc(age, func() { _ = conn.Close() })
+			time.AfterFunc(connLifetime+readTimeout, func() { _ = conn.Close() })
 		}
-		return conn, err
+	})
+	switch waiting := waiting.(type) {
+	case *redis.Client:
+		waiting.AddHook(closeExpired)
+	case *redis.ClusterClient:
+		waiting.OnNewNode(func(node *redis.Client) { node.AddHook(closeExpired) })
 	}
+	return waiting
 }
 
 // waiterPrefix is the prefix of the names of waiting connections.

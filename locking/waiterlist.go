@@ -3,8 +3,9 @@ package locking
 import (
 	"context"
 	_ "embed" // of the script
-	"encoding/json"
 	"errors"
+	"fmt"
+	"strings"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -61,14 +62,14 @@ func sendCheckIn(ctx context.Context, client redis.Scripter, w waiter, e listEnt
 // crowdedCalls returns the number of waiting Acquire calls in the stored lists of a name. It returns 0 if all of their
 // processes block, because CLIENT LIST then has a more recent count.
 func crowdedCalls(stored string) (calls int) {
-	type count struct{ Processes, Calls int }
-	var lists map[string]struct{ Previous, Current count }
-	_ = json.Unmarshal([]byte(stored), &lists) // an unreadable list makes nobody sleep
-
 	hasSleepers := false
-	for _, list := range lists {
-		calls += max(list.Previous.Calls, list.Current.Calls)
-		hasSleepers = hasSleepers || max(list.Previous.Processes, list.Current.Processes) > maxUnordered
+	for line := range strings.Lines(stored) {
+		var permits, second, changed int64
+		var current, previous struct{ processes, calls int }
+		_, _ = fmt.Sscan(line, &permits, &second, &changed, // an unreadable line makes nobody sleep
+			&current.processes, &current.calls, &previous.processes, &previous.calls)
+		calls += max(previous.calls, current.calls)
+		hasSleepers = hasSleepers || max(previous.processes, current.processes) > maxUnordered
 	}
 	if !hasSleepers {
 		return 0

@@ -1,7 +1,7 @@
 -- Records that a process waits for a lock or limit, and decides whether the process blocks for a wake-up or sleeps.
 -- seniority.go has the design. Times are in milliseconds on Redis' clock.
 --
--- KEYS[1]  the waiter lists of the name, as JSON: one for each number of permits that waiters pass
+-- KEYS[1]  the waiter lists of the name: a line for each number of permits that waiters pass
 -- ARGV[1]  the number of permits, or 0 for a lock
 -- ARGV[2]  the id of the process
 -- ARGV[3]  when its wait started, from an earlier reply; 0 at first
@@ -11,6 +11,12 @@
 --
 -- Reply: {1 if its turn is near or else 0, when its wait started, the current second, the number of waiting processes,
 -- the longest wait}. It is empty after a removal, and if Redis did not store the list.
+--
+-- A line has these fields, with spaces between them. Each call writes the key, and JSON would be twice as large.
+--
+--   the number of permits, the second of the last call, when the entries last changed,
+--   the processes and the calls counted in that second, the same two for the second before,
+--   the entries, oldest first, as '<start of the wait>:<id>:<last check-in>'
 local key, permits, id = KEYS[1], ARGV[1], ARGV[2]
 local since, waited = tonumber(ARGV[3]), tonumber(ARGV[4])
 local countedIn, calls = tonumber(ARGV[5]), tonumber(ARGV[6])
@@ -29,57 +35,69 @@ local function isRecent(at)
 	return at <= now and now - at < entryTTL -- the clock may have been set back
 end
 
-local lists = {}
-local isReadable, stored = pcall(cjson.decode, redis.pcall('GET', key))
-for size, list in pairs(isReadable and type(stored) == 'table' and stored or {}) do
-	if type(list) == 'table' and (list.second == second or list.second == second - 1) then
-		lists[size] = list
+-- Find the line of this list. Keep the lines of other lists while they are in use.
+local lines, changed, entries = {}, now, ''
+local current, previous = {processes = 0, calls = 0}, {processes = 0, calls = 0}
+local stored = redis.pcall('GET', key)
+local linePattern = '((%d+) (%d+) (%d+) (%d+) (%d+) (%d+) (%d+) ([^\n]*))'
+for line, size, usedIn, changedAt, lastProcesses, lastCalls, earlierProcesses, earlierCalls, listed in
+	string.gmatch(type(stored) == 'string' and stored or '', linePattern)
+do
+	local age = second - usedIn
+	local isInUse = age == 0 or age == 1
+	if isInUse and size ~= permits then
+		table.insert(lines, line)
+	elseif isInUse then
+		changed, entries = tonumber(changedAt), listed
+		previous = {processes = tonumber(lastProcesses), calls = tonumber(lastCalls)}
+		if age == 0 then
+			current = previous
+			previous = {processes = tonumber(earlierProcesses), calls = tonumber(earlierCalls)}
+		end
 	end
 end
-local list = lists[permits] or {oldest = {}, changed = now, current = {processes = 0, calls = 0}}
-lists[permits] = list
 
 -- Count each process once a second. The count of the current second is incomplete, so the previous count is kept.
-if list.second ~= second then
-	list.second = second
-	list.previous = list.current
-	list.current = {processes = 0, calls = 0}
-end
 if calls > 0 and countedIn ~= second then
-	list.current.processes = list.current.processes + 1
-	list.current.calls = list.current.calls + calls
+	current.processes = current.processes + 1
+	current.calls = current.calls + calls
 end
 
 -- Keep the oldest of this process and the entries that have not expired.
-local own = {id = id, since = since, seen = now}
-local oldest, wasListed = calls > 0 and {own} or {}, false
-for _, entry in ipairs(list.oldest) do
-	if entry.id == id then
-		wasListed = entry.since == since
-	elseif isRecent(entry.seen) then
+local oldest, position, wasListed = {}, 1, false
+for entry, otherSince, otherID, seen in string.gmatch(entries, '((%d+):([^:]+):(%d+))') do
+	otherSince = tonumber(otherSince)
+	if otherID == id then
+		wasListed = otherSince == since
+	elseif isRecent(tonumber(seen)) then
 		table.insert(oldest, entry)
+		if otherSince <= since then
+			position = #oldest + 1
+		end
 	end
 end
-table.sort(oldest, function(a, b)
-	return a.since < b.since or (a.since == b.since and a.id < b.id)
-end)
-local isListed = calls > 0 and (#oldest <= maxListed or table.remove(oldest) ~= own)
-if isListed ~= wasListed then
-	list.changed = now
+local isListed = calls > 0 and position <= maxListed
+if isListed then
+	table.insert(oldest, position, string.format('%d:%s:%d', since, id, now))
+	oldest[maxListed + 1] = nil
 end
-list.oldest = oldest
+if isListed ~= wasListed then
+	changed = now
+end
 
-local status = redis.pcall('SET', key, cjson.encode(lists), 'PX', entryTTL) -- a full Redis rejects this
+table.insert(lines, string.format('%s %d %d %d %d %d %d ', permits, second, changed,
+	current.processes, current.calls, previous.processes, previous.calls) .. table.concat(oldest, ' '))
+local status = redis.pcall('SET', key, table.concat(lines, '\n'), 'PX', entryTTL) -- a full Redis rejects this
 if calls == 0 or not status or status.err then
 	return {}
 end
 
-local function sinceOf(position)
-	return oldest[math.min(position, #oldest)].since
+local function sinceOf(rank)
+	return tonumber(string.match(oldest[math.min(rank, #oldest)], '%d+'))
 end
 local nearUpTo = sinceOf(nearWhileStill)
-if isRecent(list.changed) then
+if isRecent(changed) then
 	nearUpTo = math.max(nearUpTo + window, sinceOf(nearWhileMoving))
 end
-local processes = math.max(list.previous.processes, list.current.processes)
-return {since <= nearUpTo and 1 or 0, since, second, processes, now - oldest[1].since}
+local processes = math.max(previous.processes, current.processes)
+return {since <= nearUpTo and 1 or 0, since, second, processes, now - sinceOf(1)}

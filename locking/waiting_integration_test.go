@@ -4,6 +4,7 @@ package locking
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sync/atomic"
@@ -92,7 +93,12 @@ func TestWaiter_polls_where_it_may_not_block(t *testing.T) {
 	t.Parallel()
 	s := startMasters(t, 1, redistest.WithUser("locker", "on", ">pw", "~*", "+@all", "-bzpopmin", "-client"))
 	lease := acquire(t, s.open(t, longLeases), "r")
-	granted := startWaiter(t, openOn(t, longLeases, clientAs(t, s[0], "locker", "pw")), "r")
+	m := openOn(t, longLeases, clientAs(t, s[0], "locker", "pw"))
+	granted := startWaiter(t, m, "r")
+	testinfra.Eventually(t, "the process ignores the waiter list", func() bool {
+		_, err := m.masters.checkIn(t.Context(), waiter{keys: keysOf(m.space, "r", noPermit)}, listEntry{}, 0)
+		return errors.Is(err, errCannotBlock)
+	})
 	release(t, lease)
 	must(t, <-granted)
 }
