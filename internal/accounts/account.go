@@ -49,6 +49,7 @@ func (a *account) poll(t *ticket) (_ grant, pollIn time.Duration) {
 	h.IsReplacement = a.replica.hasInterval() && a.replacements.claim()
 	isGranted, s := a.replica.take(h)
 	if isGranted {
+		a.line.noteGranted(t)
 		if s.isOutdated() {
 			a.replica.correct(correction{answer: answer{arrived: time.Now()}, isCatchUp: true})
 		}

@@ -89,6 +89,7 @@ func (c *call) sendUntilAccepted() (*http.Response, error) {
 			c.noteReset(max(durationOf(after.usedUp(c.cost)), v.reset))
 			return response, nil
 		}
+		c.account.line.noteRejected(c.wait.ticket, !v.isAccountWide)
 		c.wait.backOff(c.ownDelay(a, v, &after), a.status)
 	}
 }

@@ -6,6 +6,11 @@ import (
 	"time"
 )
 
+// turnsPerFailedRetry is the number of other requests that go first after a retry was rejected again. So calls that are
+// always rejected get about a third of the turns. The turns do not add up: that would more than double the longest
+// wait at a real limit.
+const turnsPerFailedRetry = 2
+
 // ticket is a request's position in the line of its account. A request that is sent again keeps it.
 type ticket struct {
 	priority int
@@ -15,6 +20,7 @@ type ticket struct {
 
 	// The line's mutex guards these.
 	isInLine bool
+	isRetry  bool // its last rejection delayed only this request. Only its own request sets it.
 	isLate   bool // it is short of time; see deadline.go. Only its own request sets it.
 	ahead    cost // what the requests before it cost, when they were last added up
 }
@@ -36,9 +42,10 @@ func (t *ticket) compare(other *ticket) int {
 // line has the requests of this process that wait for one account, by priority and then by age. Only the first polls
 // for room. It is safe for concurrent use.
 type line struct {
-	mu      sync.Mutex
-	tickets []*ticket
-	addedUp time.Time
+	mu        sync.Mutex
+	tickets   []*ticket
+	addedUp   time.Time
+	owedTurns int // to requests that are no retries; see mustYield
 }
 
 // enter does nothing if the ticket is in line already.
@@ -69,6 +76,34 @@ func (l *line) moveBack(t *ticket) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	t.isLate = true
+}
+
+// noteRejected records the rejection of a ticket's request. isOwn means that it delays only that request.
+func (l *line) noteRejected(t *ticket, isOwn bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if t.isRetry && isOwn {
+		l.owedTurns = turnsPerFailedRetry
+	}
+	t.isRetry = isOwn
+}
+
+func (l *line) noteGranted(t *ticket) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !t.isRetry {
+		l.owedTurns = max(l.owedTurns-1, 0)
+	}
+}
+
+// mustYield reports whether a retry has to extend its backoff, so that another request of its priority gets a turn.
+// Retries are the oldest requests. Without this rule, a few calls that are always rejected would take all turns of a
+// throttled account, and their rejections would keep it throttled.
+func (l *line) mustYield(t *ticket) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	isOwed := func(other *ticket) bool { return !other.isRetry && other.priority == t.priority }
+	return t.isRetry && l.owedTurns > 0 && slices.ContainsFunc(l.tickets, isOwed)
 }
 
 func (l *line) wakeFirst() {

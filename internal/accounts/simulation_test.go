@@ -307,12 +307,17 @@ type simulatedAPI struct {
 	count  tally
 }
 
-func (s simulation) run(t *testing.T, number uint64, hasTransport bool) tally {
-	pass(20 * 365 * 24 * time.Hour) // a bubble begins in 2000, when a Unix time had too few digits
+func (s simulation) newAPI(number uint64) *simulatedAPI {
 	api := &simulatedAPI{simulation: s, start: time.Now(), random: rand.New(rand.NewPCG(seed.Get(), 2+number))}
 	if s.limiter != nil {
 		api.limits = s.limiter()
 	}
+	return api
+}
+
+func (s simulation) run(t *testing.T, number uint64, hasTransport bool) tally {
+	pass(20 * 365 * 24 * time.Hour) // a bubble begins in 2000, when a Unix time had too few digits
+	api := s.newAPI(number)
 	var transport http.RoundTripper = sdkRetries{distant(api)}
 	if hasTransport {
 		transport = Transport{Base: distant(api)}

@@ -9,6 +9,7 @@ import (
 
 	"go.opentelemetry.io/otel/trace"
 
+	"github.com/compozy/temporal-redis/internal/connection/backoff"
 	"github.com/compozy/temporal-redis/internal/telemetry"
 )
 
@@ -100,6 +101,7 @@ func (w *wait) untilGranted(request *http.Request, a *account, isRerouted func()
 		case <-request.Cancel: //nolint:staticcheck // http.Client.Timeout uses only this if the activity's deadline seems earlier
 			return grant{}, context.DeadlineExceeded
 		}
+		w.yield(a)
 		if remaining := time.Until(w.returnsAt); remaining > 0 {
 			poll.Reset(remaining)
 			continue
@@ -115,6 +117,14 @@ func (w *wait) untilGranted(request *http.Request, a *account, isRerouted func()
 		}
 		a.line.enter(w.ticket) // it may have left, expecting a grant
 		poll.Reset(min(pollIn, checkIn))
+	}
+}
+
+// yield extends the backoff of a retry while other requests are owed a turn.
+func (w *wait) yield(a *account) {
+	if !w.isBackingOff() && a.line.mustYield(w.ticket) {
+		a.line.leave(w.ticket)
+		w.returnsAt = time.Now().Add(backoff.Jitter(minBackoff))
 	}
 }
 
