@@ -45,7 +45,7 @@ var (
 	credentialName = regexp.MustCompile(`(key|token|secret|password|credentials?|auth|authorization|authentication|jwt|` +
 		`(app|application|client|key)-?id)$`)
 	// changingName matches those whose values belong to a request or its data. Each value would get its own account.
-	changingName = regexp.MustCompile(`idempoten|dedup|csrf|xsrf|forgery|authenticity|verif|captcha|nonce|signature|websocket|` +
+	changingName = regexp.MustCompile(`idempoten|dedup|csrf|xsrf|forgery|authenticity|verif|captcha|nonce|signature|temp-?auth$|websocket|` +
 		`pag(e|ing|ination)-?(key|token)|continu|cursor|(^|amzn?-)client-?token|(^|-)(` +
 		`next|prev|previous|start|end|last|after|before|from|to|since|min|max|skip|offset|marker|scroll|seek|resume|resumption|` +
 		`sync|delta|change|request|trace|correlation|transaction|operation|retry|unique|lock|lease|upload|task|job|device|` +

@@ -28,7 +28,7 @@ func TestCredential_is_recognized_by_its_name_unless_a_listed_one_is_present(t *
 	for name := range strings.FieldsSeq(`Idempotency-Key X-CSRFToken X-XSRF-TOKEN X-Request-Id X-Signature Sec-WebSocket-Key X-Page-Token
 		?pageToken ?pagetoken ?next_page_token ?NextToken ?continuation-token ?syncToken ?$skiptoken ?sort_key ?sortKey ?startkey
 		?keyword ?max_tokens ?author ?authenticity_token ?ClientToken ?clientToken X-Amzn-Client-Token ?ClientRequestToken
-		?documentKey X-Document-Key ?document_token ?spaceKey ?product_key ?invoiceKey ?s3Key ?capital_key`) {
+		?documentKey X-Document-Key ?document_token ?spaceKey ?product_key ?invoiceKey ?s3Key ?capital_key ?tempauth ?tempAuth`) {
 		if splits(name) {
 			t.Errorf("%s splits an account", name)
 		}
