@@ -27,7 +27,8 @@ type account struct {
 	latency      latency
 	retries      retries
 
-	hasWarned atomic.Bool // of the current lack of credit
+	limitsParallel atomic.Bool // some response has reported a limit on parallel requests
+	hasWarned      atomic.Bool // of the current lack of credit
 
 	// Registry.mu guards these.
 	users  int
@@ -90,6 +91,10 @@ func (a *account) noteRetry(t *ticket, returnsAt time.Time) {
 
 // correct learns from a response, and returns the state after it.
 func (a *account) correct(c correction) (verdict, state) {
+	if c.limitsParallel {
+		a.limitsParallel.Store(true)
+	}
+	c.limitsParallel = a.limitsParallel.Load()
 	v, after := a.replica.correct(c)
 	switch {
 	case c.grant == nil, c.isOfOtherLimit:

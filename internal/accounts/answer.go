@@ -20,12 +20,15 @@ type answer struct {
 	limit    string // the name of the limit, if the service has several
 	// isCached means that the headers are those of an earlier moment, so that there are no reported limits.
 	isCached bool
+	// limitsParallel means that a gateway limits the parallel requests of the account.
+	limitsParallel bool
 
 	// The rest is about rejections.
-	isRejection  bool
-	retryAfter   time.Duration // 0 if it names no time
-	forbidsRetry bool
-	code         string // for an account without credit
+	isRejection     bool
+	retryAfter      time.Duration // 0 if it names no time
+	forbidsRetry    bool
+	namesOtherCause bool   // than the limit on parallel requests
+	code            string // for an account without credit
 }
 
 // statusOverloaded is Anthropic's.
@@ -44,6 +47,7 @@ func readAnswer(response *http.Response) answer {
 			a.reported[i].Name += " (" + shownName(l.Policy) + ")"
 		}
 	}
+	a.limitsParallel = h.LimitsParallelRequests()
 	a.isCached = h.IsCached()
 	if a.isCached {
 		a.reported = nil
@@ -58,6 +62,7 @@ func readAnswer(response *http.Response) answer {
 	}
 	p := readProblem(keep(response))
 	a.isRejection, a.forbidsRetry = true, h.ForbidsRetry()
+	a.namesOtherCause = h.NamesOtherCause()
 	a.retryAfter, a.code = cmp.Or(h.RetryAfter(), p.retryDelay()), p.lackOfCredit()
 	return a
 }
@@ -139,6 +144,12 @@ func (p problem) lackOfCredit() string {
 		}
 	}
 	return ""
+}
+
+// mayBeOfParallelLimit reports whether the limit on parallel requests explains a rejection. A gateway then asks for
+// a wait of a minute, although there is room as soon as any request ends. So other requests must continue.
+func (a answer) mayBeOfParallelLimit() bool {
+	return a.limitsParallel && a.retryAfter > 0 && !a.namesOtherCause
 }
 
 // isOfProvider reports whether a rejection that no reported limit explains is about the provider, so that a lower rate would not

@@ -191,7 +191,7 @@ func (c correction) reject(s *state, sent pace.Request, v verdict, isSincePause 
 	if c.code != "" {
 		s.Code = c.code
 	}
-	isExplained := v.isAccountWide || v.isTooLarge || c.forbidsRetry || c.grant == nil
+	isExplained := v.isAccountWide || v.isTooLarge || c.forbidsRetry || c.mayBeOfParallelLimit() || c.grant == nil
 	if sent.Number > s.Pace.Last { // otherwise the round has counted later requests already
 		s.Pace.Advance(sent.Previous(), s.latest())
 	}

@@ -3,6 +3,7 @@ package accounts
 import (
 	"net/http"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
@@ -97,5 +98,39 @@ func TestEmpty_limit_staggers_requests_only_from_its_second_pause(t *testing.T) 
 		if receiveReportedLimit(&s, 429, 0); s.IntervalSeconds != want {
 			t.Errorf("got a gap of %v s after pause %d; want %v", s.IntervalSeconds, s.Pace.Pauses, want)
 		}
+	}
+}
+
+func TestRetryAfter_of_a_gateway_that_limits_parallel_requests_delays_only_its_request(t *testing.T) {
+	parallel := status(200, spelledOut("x-ratelimit-api_key-{limit,remaining}-max_parallel_requests: 3, 0")...)
+	for name, c := range map[string]struct {
+		success, rejection reply
+		pauses             bool
+	}{
+		"a success has reported the limit": {success: parallel, rejection: status(429, "Retry-After: 60")},
+		"the rejection names the limit":    {success: status(200), rejection: status(429, "Retry-After: 60", "rate_limit_type: max_parallel_requests")},
+		"the rejection names another":      {success: parallel, rejection: status(429, "Retry-After: 60", "rate_limit_type: tokens"), pauses: true},
+		"another limit is used up":         {success: parallel, rejection: exhausted(429, 60), pauses: true},
+		"another API":                      {success: status(200), rejection: status(429, "Retry-After: 60"), pauses: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inScene(t, func(s *scene) {
+				const rejections = 12
+				s.script(append([]reply{c.success}, slices.Repeat([]reply{c.rejection}, rejections)...)...)
+				s.transport.Base = distant(s.transport.Base)
+				s.call(s.a, "first", 10)
+				s.settle()
+				var all sync.WaitGroup
+				for range rejections {
+					all.Go(func() { s.call(s.a, "rejected", 10) })
+				}
+				pass(time.Second)
+				s.call(s.b, "other", 10)
+				if at := s.sentAt("other"); (at > 2*time.Second) != c.pauses {
+					t.Errorf("another request was sent after %v; want a pause: %v", at, c.pauses)
+				}
+				all.Wait()
+			})
+		})
 	}
 }

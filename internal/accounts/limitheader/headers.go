@@ -87,6 +87,25 @@ func (h Headers) ForbidsRetry() bool {
 	return false
 }
 
+// LimitsParallelRequests reports whether a gateway such as LiteLLM says that the key has a limit on parallel requests.
+// A success has that limit among its rate-limit headers, and a rejection names it as its cause.
+func (h Headers) LimitsParallelRequests() bool {
+	for name := range h.Header {
+		if strings.HasSuffix(name, "-Max_parallel_requests") {
+			return true
+		}
+	}
+	return h.Get(causeHeader) == parallelCause
+}
+
+// NamesOtherCause reports whether such a gateway says that another limit, such as one on tokens, has caused a rejection.
+func (h Headers) NamesOtherCause() bool {
+	cause := h.Get(causeHeader)
+	return cause != "" && cause != parallelCause && !strings.Contains(cause, "concurren")
+}
+
+const causeHeader, parallelCause = "Rate_limit_type", "max_parallel_requests"
+
 // TimeForm is how a header gives a time.
 type TimeForm int
 

@@ -127,7 +127,7 @@ func (s subject) unit() (u Unit, namesUnit, isKnown bool) {
 		return slices.ContainsFunc(words, func(w string) bool { return slices.Contains(some, w) })
 	}
 	switch {
-	case strings.Contains(s.service+s.words, "concurren"):
+	case strings.Contains(s.service+s.words, "concurren"), has("parallel"):
 		return 0, false, false
 	case has(tokenWords...) && has("output", "generated"):
 		return Output, true, true

@@ -87,6 +87,13 @@ var services = map[string]struct {
 			{Name: "tokens generated", Unit: Output, NamesUnit: true, Remaining: 7},
 		},
 	},
+	"LiteLLM": {
+		headers: `
+			x-ratelimit-api_key-limit-max_parallel_requests: 3
+			x-ratelimit-api_key-remaining-max_parallel_requests: 2
+			x-ratelimit-api_key-remaining-requests: 59`,
+		limits: []ReportedLimit{{Name: "api key requests", NamesUnit: true, Remaining: 59}},
+	},
 	"GitHub": {
 		headers: `
 			x-ratelimit-limit: 60
