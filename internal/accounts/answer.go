@@ -18,6 +18,8 @@ type answer struct {
 	arrived  time.Time // on this machine's clock
 	reported []limitheader.ReportedLimit
 	limit    string // the name of the limit, if the service has several
+	// isUsedUp means that a remaining count is 0. reported lacks that count if it gives no rate.
+	isUsedUp bool
 	// isCached means that the headers are those of an earlier moment, so that there are no reported limits.
 	isCached bool
 	// limitsParallel means that a gateway limits the parallel requests of the account.
@@ -52,12 +54,12 @@ func readAnswer(response *http.Response) answer {
 	if a.isCached {
 		a.reported = nil
 	}
-	isEmpty := slices.ContainsFunc(a.reported, func(l limitheader.ReportedLimit) bool { return l.Remaining < 1 })
+	a.isUsedUp = slices.ContainsFunc(a.reported, func(l limitheader.ReportedLimit) bool { return l.Remaining < 1 })
 	a.reported = slices.DeleteFunc(a.reported, limitheader.ReportedLimit.GivesNoRate)
 	if !slices.Contains(rejections, a.status) {
 		return a
 	}
-	if a.status == http.StatusForbidden && !isEmpty && h.Get("Retry-After") == "" { // a lack of rights
+	if a.status == http.StatusForbidden && !a.isUsedUp && h.Get("Retry-After") == "" { // a lack of rights
 		return a
 	}
 	p := readProblem(keep(response))

@@ -6,10 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"slices"
 	"time"
 
-	"github.com/compozy/temporal-redis/internal/accounts/limitheader"
 	"github.com/compozy/temporal-redis/internal/accounts/pace"
 	"github.com/compozy/temporal-redis/internal/connection/backoff"
 )
@@ -154,7 +152,7 @@ func (c *call) learn(a answer, g grant) (verdict, state) {
 		answer: a, grant: &g, cost: c.cost, earlier: c.rejections, isDenial: isDenial(c.request, a.status), maxWait: c.transport.MaxWait,
 	}
 	if g.isProbe {
-		c.account.probes.note(c.request, a)
+		c.account.probes.noteProbe(c.request, a, g.after.Buckets)
 	}
 	mayLackHeaders := a.limit == "" && len(a.reported) == 0
 	if a.limit != c.limit && !mayLackHeaders {
@@ -165,9 +163,7 @@ func (c *call) learn(a answer, g grant) (verdict, state) {
 		c.route(a.limit)
 		update.grant = nil
 	}
-	if slices.ContainsFunc(a.reported, func(l limitheader.ReportedLimit) bool { return l.HasOnlyRemaining() && l.Remaining < 1 }) {
-		c.account.probes.try(c.request) // this path needs no probe
-	}
+	update.hasSeveralPaths = c.account.probes.noteAnswer(c.request, a)
 	v, after := c.account.correct(update)
 	if a.isRejection {
 		c.registry.metrics.rejected(c.key.host, a.status, durationOf(after.Clock-after.StalledAt))

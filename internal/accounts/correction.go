@@ -32,6 +32,8 @@ type correction struct {
 	maxWait  time.Duration // nothing in it holds requests back for longer
 	// isOfOtherLimit is for the account of requests whose limit is not known yet. It only learns that the service responds.
 	isOfOtherLimit bool
+	// hasSeveralPaths means that the process has got remaining counts for more than one path; see probes.
+	hasSeveralPaths bool
 	// isCatchUp means that there is no response; see state.catchUp.
 	isCatchUp bool
 }
@@ -150,7 +152,7 @@ func (c correction) noteMixedLimits(s *state) {
 		if !b.IsUnitless || c.isOfOtherLimit {
 			continue
 		}
-		if c.isFreshSuccess() && !c.reports(name) && !c.isOfProbe() {
+		if c.isFreshSuccess() && !c.reports(name) && !c.isUsedUp && !c.isOfProbe() {
 			b.Unreported++
 			s.Buckets[name] = b
 		}
@@ -169,12 +171,13 @@ func (c correction) noteMixedLimits(s *state) {
 	}
 }
 
-// showsOtherLimit reports whether a probe has found a remaining count that an empty bucket does not have.
+// showsOtherLimit reports whether a probe has found a remaining count that cannot be that of an empty bucket. A token
+// bucket refills, so a slightly higher count proves nothing. Nor do requests to a single path.
 func (c correction) showsOtherLimit(name string, b bucket) bool {
-	if !c.isOfProbe() || !c.isFreshSuccess() || !b.mayBeOfOnePath() {
+	if !c.isOfProbe() || !c.hasSeveralPaths || !c.isFreshSuccess() || !b.mayBeOfOnePath() {
 		return false
 	}
-	return slices.ContainsFunc(c.reported, func(l limitheader.ReportedLimit) bool { return l.Name == name && l.Remaining > b.Seen })
+	return slices.ContainsFunc(c.reported, func(l limitheader.ReportedLimit) bool { return l.Name == name && l.Remaining > max(b.Seen, b.Peak*3/4) })
 }
 
 func (c correction) isOfProbe() bool { return c.grant != nil && c.grant.isProbe }

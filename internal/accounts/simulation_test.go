@@ -24,6 +24,7 @@ type simulation struct {
 	lasts                   time.Duration
 	callers, alwaysRejected int     // the requests of the second kind are always rejected
 	workers                 int     // 0 means two
+	paths                   int     // over which the callers are spread; 0 means one
 	latency                 float64 // seconds, of an accepted request
 	errors                  float64 // the share of requests that are rejected at random
 	runs                    int     // each with other errors; their mean counts, where chance decides much; 0 means one
@@ -329,7 +330,7 @@ func (s simulation) run(t *testing.T, number uint64, hasTransport bool) tally {
 
 	var callers sync.WaitGroup
 	for i := range s.callers + s.alwaysRejected {
-		path := "/other"
+		path := fmt.Sprint("/other/", i%max(s.paths, 1))
 		if i >= s.callers {
 			path = "/rejected"
 		}
@@ -352,7 +353,7 @@ func (api *simulatedAPI) call(ctx context.Context, transport http.RoundTripper, 
 		_ = response.Body.Close()
 	}
 	isOver := time.Since(api.start) >= api.lasts // the first call's MaxWait can end at the same instant as ctx
-	if path == "/other" && !isOver && (err != nil || response.StatusCode != http.StatusOK) {
+	if path != "/rejected" && !isOver && (err != nil || response.StatusCode != http.StatusOK) {
 		api.mu.Lock()
 		api.count.failed++
 		api.mu.Unlock()

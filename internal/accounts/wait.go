@@ -89,7 +89,7 @@ func (w *wait) untilGranted(request *http.Request, a *account, isRerouted func()
 			}
 			if w.isResumed(a) {
 				w.returnsAt = time.Now()
-			} else if !a.probes.isFree(request) {
+			} else if !a.probes.isOpen(request) {
 				continue
 			}
 		case <-limit:
