@@ -58,9 +58,6 @@ func newLocker(c *call) *locker {
 	if host, ok := c.worker.host.(limitHost); ok {
 		l.view = host.Limits()
 	}
-	if c.queueLimit.isEnforced() {
-		l.lines = c.worker.linesOfLimitedQueue
-	}
 	return l
 }
 
@@ -211,7 +208,7 @@ func (l *locker) request(
 	ctx context.Context, ticket *waitlist.Ticket, name waitlist.Name, state limits.State, giveUp time.Time,
 	onWait func(*waitlist.Ticket, waitlist.Turn) error,
 ) (granted bool, _ error) {
-	requesting, interrupt := context.WithCancelCause(ctx)
+	requesting, interrupt := context.WithCancelCause(telemetry.OfContinuedWait(ctx))
 	var watcher sync.WaitGroup
 	defer watcher.Wait()
 	defer interrupt(nil)

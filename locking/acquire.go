@@ -390,9 +390,12 @@ func canceledError(ctx context.Context) error {
 }
 
 // recordOutcome counts how an acquisition ended, and records that in its span.
-func (a *acquisition) recordOutcome(span trace.Span, err error) {
+func (a *acquisition) recordOutcome(ctx context.Context, span trace.Span, err error) {
 	metrics := a.manager.telemetryOf(a.req.taskQueue).Metrics
 	outcome := a.outcomeOf(err)
+	if outcome == telemetry.LockContended && telemetry.IsContinuedWait(ctx) {
+		outcome = telemetry.LockCanceled
+	}
 	metrics.LockAcquire.WithLabelValues(outcome).Inc()
 	if err == nil {
 		metrics.LockWait.Observe(time.Since(a.started.mono).Seconds())

@@ -147,7 +147,7 @@ func (m *Manager) Acquire(ctx context.Context, resource string, opts ...Option) 
 	ctx, span := m.telemetryOf(req.taskQueue).StartCall(ctx, telemetry.SpanLockAcquire)
 	defer span.End()
 	lease, err := a.run(ctx)
-	a.recordOutcome(span, err)
+	a.recordOutcome(ctx, span, err)
 	return lease, err
 }
 

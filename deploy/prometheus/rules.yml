@@ -45,6 +45,10 @@ groups:
           sum by (job) (rate(redis_lock_acquire_total{outcome="contended"}[10m]))
             / sum by (job) (rate(redis_lock_acquire_total[10m]))
             > 0.1
+          or
+          sgn(sum by (job) (rate(redis_activity_retries_total{type="LockContended"}[10m])) > 0)
+            and sum by (job) (rate(redis_lock_contention_total[10m])) > 0
+            unless sum by (job) (rate(redis_activity_lock_wait_seconds_bucket{le="+Inf"}[10m])) > 0
         for: 10m
         labels: { severity: warning }
         annotations:

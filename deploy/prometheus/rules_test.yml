@@ -78,6 +78,11 @@ tests:
       - { series: 'redis_activity_lock_wait_seconds_bucket{job="ill-3",le="+Inf"}', values: "0+100x30" }
       - { series: 'redis_activity_lock_wait_seconds_bucket{job="well",le="30"}', values: "0+91x30" }
       - { series: 'redis_activity_lock_wait_seconds_bucket{job="well",le="+Inf"}', values: "0+100x30" }
+      # Both requeue waiters, but no waiter of "stuck" ever gets its lock.
+      - { series: 'redis_activity_retries_total{job="stuck",type="LockContended"}', values: "0+1x30" }
+      - { series: 'redis_lock_contention_total{job="stuck"}', values: "0+1x30" }
+      - { series: 'redis_activity_retries_total{job="well",type="LockContended"}', values: "0+1x30" }
+      - { series: 'redis_lock_contention_total{job="well"}', values: "0+1x30" }
       # Workers without subscribers: 2 and 1 of 100 events later than 200 ms.
       - { series: 'redis_publish_latency_seconds_bucket{job="ill",le="0.2"}', values: "0+98x30" }
       - { series: 'redis_publish_latency_seconds_bucket{job="ill",le="0.5"}', values: "0+100x30" }
@@ -91,6 +96,7 @@ tests:
         exp_samples:
           - { labels: '{alertname="TemporalRedisLockContention", job="ill"}', value: 1 }
           - { labels: '{alertname="TemporalRedisLockContention", job="ill-3"}', value: 1 }
+          - { labels: '{alertname="TemporalRedisLockContention", job="stuck"}', value: 1 }
           - { labels: '{alertname="TemporalRedisStatusLatency", job="ill"}', value: 1 }
 
   - interval: 1m

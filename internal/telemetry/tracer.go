@@ -41,6 +41,17 @@ func OfPlugin(ctx context.Context) context.Context {
 	return context.WithValue(ctx, callerKey{}, plugin)
 }
 
+type continuedWaitKey struct{}
+
+// OfContinuedWait marks a wait for a lock that continues in Temporal if it ends without the lock. Such an end is neither
+// an error nor a timeout.
+func OfContinuedWait(ctx context.Context) context.Context {
+	return context.WithValue(ctx, continuedWaitKey{}, true)
+}
+
+// IsContinuedWait reports whether ctx is from OfContinuedWait.
+func IsContinuedWait(ctx context.Context) bool { return ctx.Value(continuedWaitKey{}) != nil }
+
 // Untraced returns a context that gets no spans. It is for what repeats for as long as a wait lasts.
 func Untraced(ctx context.Context) context.Context {
 	return trace.ContextWithSpan(OfPlugin(ctx), noop.Span{})
