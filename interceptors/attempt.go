@@ -149,6 +149,7 @@ func (a *attempt) runCode(ctx context.Context, code func(context.Context) (any, 
 		ctx = limits.NewContext(ctx, limitScope{call: &a.call, permit: w.queue.permit, named: w.locks})
 	}
 	w.locks.countStart()
+	w.queue.permit.CountStart()
 	ctx, returned := withAccounts(ctx, w)
 	defer func() { err = returned(err) }()
 	return code(withWaitingStores(ctx, w))

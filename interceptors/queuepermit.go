@@ -28,6 +28,8 @@ type queuePermit struct {
 
 func (q *queuePermit) hasPermit() bool { return q.permit != nil }
 
+func (q *queuePermit) isFull() bool { return q.isEnforced() && q.pool.IsFull() }
+
 // tryClaim reports whether the attempt has a permit or needs none. The worker has usually taken it before it polled.
 func (q *queuePermit) tryClaim() bool {
 	if q.isEnforced() && !q.hasPermit() {
@@ -60,17 +62,21 @@ func (q *queuePermit) claim(ctx context.Context, onWait func(blocker) error) (er
 // watch calls onWait until it fails, or claimed is closed.
 func (q *queuePermit) watch(claimed <-chan struct{}, onWait func(blocker) error) error {
 	for {
-		state := q.pool.State()
-		if err := onWait(blocker{id: limits.ID{Kind: limits.Queue, Name: q.name}, state: state}); err != nil {
+		why := q.blocker()
+		if err := onWait(why); err != nil {
 			return err
 		}
 		select {
-		case <-state.Changed:
+		case <-why.state.Changed:
 		case <-time.After(recheckEvery):
 		case <-claimed:
 			return nil
 		}
 	}
+}
+
+func (q *queuePermit) blocker() blocker {
+	return blocker{id: limits.ID{Kind: limits.Queue, Name: q.name}, state: q.pool.State()}
 }
 
 // mayStart reports whether the limit has not been paused since the claim.

@@ -27,9 +27,6 @@ type turnWait struct {
 	stopCounted func(requeuedFor time.Duration) // not nil while `temporal-redis limits` counts the attempt as a waiter
 }
 
-// maxWaitWithPermit is how long an attempt keeps the permit of its task queue while it waits for a lock or limit.
-const maxWaitWithPermit = 2 * time.Second
-
 // checkLine is called about once a second while the attempt waits in a line. It returns an error if the attempt has
 // to wait in another way: for Redis, or in Temporal.
 func (t *turnWait) checkLine(ctx context.Context, ticket *waitlist.Ticket, turn waitlist.Turn) error {
@@ -37,13 +34,12 @@ func (t *turnWait) checkLine(ctx context.Context, ticket *waitlist.Ticket, turn 
 	if err := t.startOrContinue(ctx, why); err != nil {
 		return err
 	}
+	mustLeave := t.yieldToQueue(turn)
 	t.holds.sweep(ctx, why)
 	holder := why.waiting.Owner // the test has only a task, and a workflow's hold only a workflow
 	heldInVirtualTime := t.env.InTestEnv && (holder.Task == "") != (holder.WorkflowID == "")
-	waitedByNextCheck := time.Since(t.started) + recheckEvery
-	keepsPermitTooLong := t.queue.hasPermit() && waitedByNextCheck >= maxWaitWithPermit
 	maxDelay := t.requeuer.maxEarlyDelay()
-	requeuesEarly := maxDelay > 0 && (turn.IsFar || keepsPermitTooLong)
+	requeuesEarly := maxDelay > 0 && (turn.IsFar || mustLeave)
 	t.publishInLine(ctx, ticket, turn, requeuesEarly)
 
 	switch {
@@ -53,10 +49,24 @@ func (t *turnWait) checkLine(ctx context.Context, ticket *waitlist.Ticket, turn 
 		return &waitError{why: why}
 	case !time.Now().Before(t.giveUp):
 		return &waitError{why: why}
-	case keepsPermitTooLong:
-		t.queue.release()
 	}
 	return nil
+}
+
+// maxWaitOnFullQueue is how long an attempt waits in the worker for a lock or limit while its queue limit is full.
+const maxWaitOnFullQueue = 2 * time.Second
+
+// yieldToQueue releases the permit of the task queue, so that other tenants can use it, and reports whether the attempt
+// has to wait in Temporal. It has to while the queue limit is full, because waiters in the worker would take each free
+// permit before the backlog's urgent tasks. Only the first of a line then stays for a moment, with its permit.
+func (t *turnWait) yieldToQueue(turn waitlist.Turn) (mustLeave bool) {
+	isFull := t.queue.isFull()
+	waitedByNextCheck := time.Since(t.started) + recheckEvery
+	if isFull && turn.IsFirst && waitedByNextCheck < maxWaitOnFullQueue {
+		return false
+	}
+	t.queue.release()
+	return isFull
 }
 
 // checkQueue is checkLine for an attempt that has arrived without a permit of its task queue.
@@ -69,6 +79,15 @@ func (t *turnWait) checkQueue(ctx context.Context, why blocker) error {
 		return &waitError{why: why}
 	}
 	return nil
+}
+
+// afterMissedTurn is for an attempt that has got its locks, and could not start within readyGrace. If its task queue has
+// no permit for it, it is requeued, for the same reason as in yieldToQueue. Otherwise it starts over.
+func (t *turnWait) afterMissedTurn() error {
+	if t.queue.tryClaim() || t.redisIsUnavailable() || t.requeuer.maxEarlyDelay() == 0 {
+		return nil
+	}
+	return &waitError{why: t.queue.blocker()}
 }
 
 // startOrContinue starts or continues the wait. It fails if the real reason for it is an outage.

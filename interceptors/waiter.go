@@ -71,8 +71,9 @@ func newWaiter(ctx context.Context, c *call, status *reporter) *waiter {
 }
 
 // takeTurn has the waits of an attempt, in their order. It takes the permit of the task queue and a slot, and only then
-// the locks, so that it has no lock while it waits for those. If it has to wait for a lock, it frees the slot, and
-// takes one again afterwards. It returns false and no error if the attempt has to release everything and start over.
+// the locks, so that it has no lock while it waits for those. If it has to wait for a lock, it frees the permit and
+// the slot, and takes them again afterwards.
+// It returns false and no error if the attempt has to release everything and start over.
 //
 // Three loops repeat it, from the inside out: prepare after such a result, prepareThroughOutages after an outage, and
 // waitUntilPrepared if the server does not allow a requeue.
@@ -99,7 +100,7 @@ func (w *waiter) takeTurn(ctx context.Context, wait *turnWait) (mayStart bool, _
 		return false, err
 	}
 	if !w.tryToResume(ctx) {
-		return false, nil // others may be able to use the locks
+		return false, wait.afterMissedTurn() // others may be able to use the locks
 	}
 	if err := w.holds.check(ctx); err != nil {
 		return false, err

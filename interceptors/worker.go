@@ -34,13 +34,13 @@ type workerInterceptor struct {
 	stopped  chan struct{} // closed when the worker has stopped
 	stopOnce sync.Once
 
-	waitingForRedis            atomic.Int64 // attempts
-	lastOutageWait             atomic.Int64 // when an attempt last waited for Redis, in Unix seconds
-	lines, linesOfLimitedQueue *waitlist.Lines
-	runs                       activitytask.Runs // of the attempts that hold leases
-	cancellations              activitytask.Cancellations
-	sweeper                    *holdsweep.Sweeper
-	testLines                  testLines
+	waitingForRedis atomic.Int64 // attempts
+	lastOutageWait  atomic.Int64 // when an attempt last waited for Redis, in Unix seconds
+	lines           *waitlist.Lines
+	runs            activitytask.Runs // of the attempts that hold leases
+	cancellations   activitytask.Cancellations
+	sweeper         *holdsweep.Sweeper
+	testLines       testLines
 
 	warnedOfTemporal, warnedOfClient, warnedOfRedis, warnedOfChild, warnedOfNoActivities, warnedOfContinueAsNew sync.Once
 
@@ -70,7 +70,6 @@ func NewWorker(host Host, options Options) (interceptor.WorkerInterceptor, error
 		warnsOfUnreadOptions: rate.Sometimes{Interval: time.Minute},
 		sweeper:              holdsweep.New(options.Logger, instruments.Metrics.AwaitedHoldAge.Observe),
 		lines:                waitlist.New(waitlist.Options{Horizon: 20 * time.Second, MinNear: 10, MaxPresent: maxWaitingForTurn}),
-		linesOfLimitedQueue:  waitlist.New(waitlist.Options{Horizon: maxWaitWithPermit, MinNear: 1, MaxPresent: maxWaitingForTurn}),
 	}, nil
 }
 
@@ -100,10 +99,7 @@ func (w *workerInterceptor) InterceptWorkflow(
 // worker has stopped, which it also notes.
 func (w *workerInterceptor) HandBack(ctx context.Context) {
 	w.stopOnce.Do(func() { close(w.stopped) })
-	var both sync.WaitGroup
-	both.Go(func() { w.lines.HandBack(ctx) })
-	both.Go(func() { w.linesOfLimitedQueue.HandBack(ctx) })
-	both.Wait()
+	w.lines.HandBack(ctx)
 }
 
 func (w *workerInterceptor) hasStopped() bool {

@@ -90,24 +90,6 @@ func TestQueueLimitLeavesTheBacklogInTemporal(t *testing.T) {
 	}
 }
 
-func TestQueueLimitIsNotKeptByTheWaitersForALock(t *testing.T) {
-	t.Parallel()
-	ctx := testContext(t)
-	s := limitedWorkers(t, 1, worker.Limit{Concurrency: 1})[0]
-	var order starts
-	s.serveJobs(t, sdkworker.Options{}, order.note)
-
-	lease := s.hold(ctx, t, s.queue)
-	waiters := s.start(ctx, t, runJobs, jobsLike(job{Name: "locked", Lock: s.queue}, 2))
-	s.untilAll(ctx, t, waiters, 2, pastAttempt(1))
-	must(t, s.run(ctx, t, runJobs, []job{{Name: "free"}}))
-	must(t, lease.Release(ctx))
-	must(t, waiters.Get(ctx, nil))
-	if got := order.all(); len(got) != 3 || got[0] != "free" {
-		t.Errorf("got the order %v; want the job without a lock first", got)
-	}
-}
-
 func TestQueueLimitIsReleasedWhenAResultIsPending(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)

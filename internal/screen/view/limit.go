@@ -27,7 +27,9 @@ func (l *Limit) addBacklog(backlog limits.Backlog) {
 	l.Waiters += backlog.Count
 	l.OldestWait = max(l.OldestWait, backlog.Age)
 	l.Unlimited = limits.PollersWithoutLimit(l.Status, backlog.LastPolls)
-	if !l.IsStopped(time.Now()) { // else Temporal counts tasks that then wait in a worker
+	// Temporal's rate also counts the tasks that then wait in a worker, or are requeued.
+	allCountStarts := len(l.Workers) > 0 && len(l.Unlimited)+len(limits.OlderWorkers(l.Status)) == 0
+	if !allCountStarts && !l.IsStopped(time.Now()) {
 		l.StartsPerMinute = cmp.Or(l.StartsPerMinute, backlog.StartsPerMinute) // its rate lags, but needs no report
 	}
 }
@@ -139,9 +141,11 @@ func (l *Limit) Drain(now time.Time) (d Drain) {
 	}
 	rate := l.StartsPerMinute
 	if l.Backlog != nil {
-		d.Grows = l.Backlog.ArrivalsPerMinute >= rate
+		requeues := max(l.Backlog.StartsPerMinute-rate, 0) // Temporal counts each as a start, and as an arrival
+		arrivals := max(l.Backlog.ArrivalsPerMinute-requeues, 0)
+		d.Grows = arrivals >= rate
 		if !d.Grows {
-			rate -= l.Backlog.ArrivalsPerMinute
+			rate -= arrivals
 		}
 	}
 	const longest = 1000 * 24 * 60 // minutes; a Duration could overflow

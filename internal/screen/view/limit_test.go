@@ -72,6 +72,19 @@ func TestConditions_a_pending_task_names_the_real_reason(t *testing.T) {
 	}
 }
 
+func TestLimit_counts_no_requeues_as_starts_or_arrivals(t *testing.T) {
+	t.Parallel()
+	l := fullQueue(func(l *Limit) { l.Backlog.StartsPerMinute, l.Backlog.ArrivalsPerMinute = 60+240, 30+240 })
+	if got := l.Drain(time.Now()).String(); got != "about 4m" {
+		t.Errorf("drains in %s; want about 4m, as without 240 requeues a minute", got)
+	}
+	l.StartsPerMinute = 0
+	l.addBacklog(*l.Backlog)
+	if l.StartsPerMinute != 0 {
+		t.Errorf("got the rate %v while workers only requeue; want 0", l.StartsPerMinute)
+	}
+}
+
 func TestConditions_of_a_workflow(t *testing.T) {
 	t.Parallel()
 	ofOldWorker := batch("")

@@ -58,6 +58,9 @@ type Pool struct {
 	expectsBacklog bool // polls keep their permits
 	mustRegister   bool // see PollToRegister
 	hasGroups      bool // see NotePollerGroups
+
+	wantsPollSince time.Time // when the last poll ended, or the first of the pollers started to wait
+	fullUntil      time.Time // see IsFull
 }
 
 // Task is what a Pool has to know about an attempt.
@@ -168,6 +171,14 @@ func (p *Pool) State() limits.State {
 	return p.state()
 }
 
+// IsFull reports whether the limit has kept the worker from polling for longer than idle polls keep their permits. That
+// stays true for a second after the next poll, so that the task of that poll learns it.
+func (p *Pool) IsFull() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.isKeptFromPolling() || time.Now().Before(p.fullUntil)
+}
+
 // Backoff lets nothing of the queue start on any worker for d. It does not wait. Before Start it does nothing.
 func (p *Pool) Backoff(d time.Duration) {
 	p.mu.Lock()
@@ -216,6 +227,14 @@ type Permit struct {
 	pool  *Pool
 	lease *locking.Lease // the supplier replaces one that was lost; guarded by the pool's mutex
 	spent float64        // tokens; guarded likewise
+}
+
+// CountStart counts the attempt in the rate of the limit. Call it when the code starts: an attempt may claim several
+// permits while it waits for its locks. A nil Permit does nothing.
+func (permit *Permit) CountStart() {
+	if permit != nil {
+		permit.pool.res.View.Reporter().CountStart(permit.pool.id)
+	}
 }
 
 // Spend charges tokens to the queue's budget, or refunds a negative number, also after Release. It does not wait. A
@@ -298,7 +317,6 @@ func (p *Pool) newPermit(lease *locking.Lease) *Permit {
 	permit := &Permit{pool: p, lease: lease}
 	p.running[permit] = struct{}{}
 	p.metrics.inUse.Inc()
-	p.res.View.Reporter().CountStart(p.id)
 	return permit
 }
 

@@ -43,6 +43,9 @@ func (p *Pool) ReserveSlot(ctx context.Context, info worker.SlotReservationInfo)
 	}
 	granted := make(chan *slot, 1)
 	p.mu.Lock()
+	if len(p.pollers) == 0 {
+		p.wantsPollSince = time.Now()
+	}
 	p.pollers = append(p.pollers, granted)
 	p.mu.Unlock()
 	p.wakeSupplier()
@@ -158,6 +161,7 @@ func (p *Pool) endSlot(s *slot) {
 	s.idle.Stop()
 	p.releaseLeaseOf(s)
 	if remove(&p.slots, s) {
+		p.wantsPollSince = time.Now()
 		p.wakeSupplier()
 	}
 }
@@ -171,6 +175,10 @@ func (p *Pool) mayPoll(state limits.State) bool {
 // mayPollToRegister reports whether a poller waits, and may open a poll whatever the limit allows.
 func (p *Pool) mayPollToRegister(state limits.State) bool {
 	return p.mustRegister && p.lacksPoll() && p.hasPoller() && state.Reason != limits.Unavailable
+}
+
+func (p *Pool) isKeptFromPolling() bool {
+	return p.hasPoller() && len(p.slots) == 0 && time.Since(p.wantsPollSince) > idleAfter
 }
 
 func (p *Pool) hasPoller() bool { return len(p.pollers) > 0 && !p.isStopping }
