@@ -41,7 +41,7 @@ func TestGuidesAndRecipesAreCompiled(t *testing.T) {
 	compiled := "\n" + strings.Join(codeLines(source), "\n") + "\n"
 	for _, page := range []string{
 		"docs/cached-states.md", "docs/configs.md", "docs/events.md", "docs/holds.md", "docs/interceptors.md",
-		"docs/locks.md", "docs/outages.md", "docs/providers.md", "docs/queue-limits.md", "docs/recipes.md",
+		"docs/locks.md", "docs/providers.md", "docs/queue-limits.md", "docs/recipes.md",
 	} {
 		samples := captured(goSample, read(t, page))
 		if len(samples) == 0 {

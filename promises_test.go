@@ -23,7 +23,7 @@ var promises = []promise{
 	{"planned failover", "The commands of a planned"},
 	{"the new master", "No client reads from the old master"},
 
-	// events.md
+	// events.md and reference/events.md
 	{"in the order", "Subscribers get the events of a workflow in the order"},
 	{"each event once", "Subscribers get each event once"},
 	{"gap event", "Subscribers that miss events"},
@@ -32,7 +32,7 @@ var promises = []promise{
 	{"newest run", "The newest run"},
 	{"Failed workflows", "Failed workflows stay"},
 
-	// holds.md
+	// holds.md and reference/holds.md
 	{"exclude each other", "RunLocked and WithLock"},
 	{"death of all workers", "A hold survives"},
 	{"same results and cancellations", "The function of a hold sees"},
@@ -61,7 +61,7 @@ var promises = []promise{
 	{"order shown above", "Events are dropped in order"},
 	{"never deletes", "Only the plugin's own events"},
 
-	// outages.md
+	// outages.md and reference/outages.md
 	{"without the plugin", "While Redis"},
 	{"instead of failing", "An outage fails no activity"},
 	{"attempts or timeouts", "An outage uses none"},
@@ -120,15 +120,17 @@ func (p promise) isMadeBy(bullet string) bool { return strings.Contains(bullet, 
 
 func (p promise) isShownBy(line string) bool { return strings.HasPrefix(line, p.test) }
 
-// promisesOfPages returns the bullets under "Promises".
+// promisesOfPages returns the bullets under "Promises" of all pages.
 func promisesOfPages(t *testing.T) (bullets []string) {
-	bullet := regexp.MustCompile(`(?m)^- (.+)$`)
 	for _, page := range docPages(t) {
-		_, section, _ := strings.Cut(read(t, page), "\n## Promises\n")
-		section, _, _ = strings.Cut(section, "\n## ")
-		bullets = append(bullets, captured(bullet, section)...)
+		bullets = append(bullets, promisesOfPage(t, page)...)
 	}
 	return bullets
+}
+
+func promisesOfPage(t *testing.T, page string) []string {
+	bullet := regexp.MustCompile(`(?m)^- (.+)$`)
+	return captured(bullet, textAt(t, page+"#promises"))
 }
 
 // promisesOfTests returns the promises in the comments of test functions.
