@@ -91,6 +91,9 @@ func (c *locksCommand) run(ctx context.Context, s streams, env lookup) error {
 // reportsTimeout bounds the wait for the workers' reports. Locks are listed also while the main Redis is unavailable.
 const reportsTimeout = 3 * time.Second
 
+// maxReportAge is the duration of a scan after which the workers' reports are read again.
+const maxReportAge = 5 * time.Second
+
 // read returns the locks and permits, and for each master the rest of its quarantine. It sends its requests
 // concurrently, because each waits for a server that is unavailable.
 func (c *locksCommand) read(ctx context.Context, s streams, env lookup, find lockFinder) (held []locking.Held, grantsIn []time.Duration, err error) {
@@ -107,9 +110,14 @@ func (c *locksCommand) read(ctx context.Context, s streams, env lookup, find loc
 		var optional sync.WaitGroup
 		optional.Go(func() { grantsIn, _ = manager.GrantsIn(ctx) })
 		optional.Go(func() { source.reports() })
+		started := time.Now()
 		held, err = find(ctx, s, source)
 		optional.Wait()
-		addReportedWaiters(held, source.reports())
+		reports := source.reports()
+		if err == nil && len(reports) > 0 && time.Since(started) > maxReportAge && !isPastDeadline(ctx) {
+			reports = optionalReports(ctx, plugin, c.only)
+		}
+		addReportedWaiters(held, reports)
 		return err
 	})
 	if err == nil && len(held) == 0 {

@@ -77,21 +77,18 @@ func showContended(ctx context.Context, out io.Writer, source lockSource) {
 	}
 }
 
-// findByName returns a lockFinder for one lock or permit. If nobody holds that, the finder returns the other locks and
-// permits of the name, for the error message. It scans only if direct reads find nothing, or only a part of a large limit.
+// findByName returns a lockFinder for one lock or permit. The finder also returns the other locks and
+// permits of the name, for the error message. It scans only if a direct read finds nothing, or only a part of a large limit.
 func findByName(wanted locklist.Name) lockFinder {
 	return func(ctx context.Context, s streams, source lockSource) ([]locking.Held, error) {
-		held, err := source.read(ctx, locklist.Names{wanted: true})
-		if err != nil || len(held) > 0 {
-			return held, err
-		}
-
-		names := locklist.Names{{Resource: wanted.Resource}: true}
+		names := locklist.Names{wanted: true, {Resource: wanted.Resource}: true} // in one read, because each waits for an unresponsive master
 		names.AddPermitsUpTo(locklist.Name{Resource: wanted.Resource, Permit: locklist.UsualPermits})
 		names.AddPermitsUpTo(locklist.Name{Resource: wanted.Resource, Permit: locklist.UsualPermits, TaskQueue: true})
-		held, err = source.read(ctx, names)
+		held, err := source.read(ctx, names)
+		hasWanted := slices.ContainsFunc(held, func(h locking.Held) bool { return !h.TaskQueue && h.Place == wanted.Permit })
 		isPart := slices.ContainsFunc(held, func(h locking.Held) bool { return !h.TaskQueue && h.Places > locklist.UsualPermits })
-		if err != nil || (len(held) > 0 && !isPart) {
+		needsScan := len(held) == 0 || (isPart && !hasWanted)
+		if err != nil || !needsScan || isPastDeadline(ctx) {
 			return held, err
 		}
 		return scanLocks(ctx, s, source)

@@ -43,7 +43,7 @@ func (w *scanWatcher) await(ctx context.Context, s streams, label string, wait f
 		return err
 	}
 	// The error of a scan that was cut short would call a healthy Redis unavailable.
-	if deadline, isSet := ctx.Deadline(); isSet && time.Until(deadline) <= 0 {
+	if isPastDeadline(ctx) {
 		return fmt.Errorf("--timeout expired during the scan of Redis, after %s; raise it, or leave it out", w.scanned())
 	}
 	if ctx.Err() != nil {
@@ -83,4 +83,10 @@ func (w *scanWatcher) scanned() string {
 		return compact(scanned) + " keys"
 	}
 	return compact(min(scanned, total)) + " of " + compact(total) + " keys"
+}
+
+// isPastDeadline does not use ctx.Err, because a connection can notice the deadline before the context does.
+func isPastDeadline(ctx context.Context) bool {
+	deadline, isSet := ctx.Deadline()
+	return isSet && time.Until(deadline) <= 0
 }

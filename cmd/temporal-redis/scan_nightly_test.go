@@ -15,6 +15,8 @@ import (
 	"testing"
 	"time"
 	"unsafe"
+
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 )
 
 func TestCommands_in_a_terminal_show_what_workers_report_before_a_long_scan(t *testing.T) {
@@ -34,6 +36,17 @@ func TestCommands_in_a_terminal_show_what_workers_report_before_a_long_scan(t *t
 		if !regexp.MustCompile("(?s)" + want[command] + ".*exit 0$").Match(got) {
 			t.Errorf("%s: got %q; want %s", command, got, want[command])
 		}
+	}
+}
+
+func TestLocksRelease_has_a_result_if_one_master_uses_up_the_timeout(t *testing.T) {
+	t.Parallel()
+	silent := redistest.Start(t)
+	env := map[string]string{lockURLsVariable: silent.URL() + "," + redistest.Start(t).URL() + "," + redistest.Start(t).URL()}
+	noError(t, silent.Pause())
+	defer func() { _ = silent.Resume() }()
+	if _, _, errs := runCLI(t, env, "locks", "release", "free", "--yes", "--timeout", "2s"); !strings.Contains(errs, "nobody holds") {
+		t.Errorf("got %q; want to learn that nobody holds the lock", errs)
 	}
 }
 

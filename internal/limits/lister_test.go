@@ -146,6 +146,9 @@ func TestPreview_pauses_between_scans(t *testing.T) {
 				}
 				<-time.After(2 * time.Second)
 			}
+			if got := p.ScanFailed(); got != (c.scanErr != nil) {
+				t.Errorf("%s: ScanFailed is %t", name, got)
+			}
 			if got := r.scans.Load(); got != c.want {
 				t.Errorf("%s: got %d scans in ten minutes; want %d", name, got, c.want)
 			}

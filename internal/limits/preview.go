@@ -48,5 +48,11 @@ func (p *Preview) List(ctx context.Context) ([]Status, error) {
 // called during a List.
 func (p *Preview) IsPartial() bool { return p.missing.Load() != nil }
 
+// ScanFailed reports whether the scan that the last result lacks has failed. It may be called during a List.
+func (p *Preview) ScanFailed() bool {
+	missing := p.missing.Load()
+	return missing != nil && missing.hasFailed()
+}
+
 // AwaitScan waits for the scan that a partial result lacks, and returns its error or that of ctx.
 func (p *Preview) AwaitScan(ctx context.Context) error { return p.missing.Load().await(ctx) }

@@ -92,3 +92,12 @@ func (s *scan) succeedsWithin(ctx context.Context, wait time.Duration) bool {
 	defer cancel()
 	return s.await(ctx) == nil
 }
+
+func (s *scan) hasFailed() bool {
+	select {
+	case <-s.done:
+		return s.err != nil
+	default:
+		return false
+	}
+}

@@ -133,7 +133,7 @@ func (v *visitor) addLimitParts(to parts) {
 		return s
 	}
 	to["limits"] = limitsState{
-		Loaded: !v.reading.At.IsZero(), Failed: v.reading.Failed, Partial: v.preview.IsPartial(),
+		Loaded: !v.reading.At.IsZero(), Failed: v.reading.Failed || v.preview.ScanFailed(), Partial: v.preview.IsPartial(),
 		Limits: addSection(rows), Locks: addSection(v.lockRows(uses)),
 	}
 }

@@ -69,8 +69,9 @@ export function show(parts) {
   update($('limit-rows'),
     'limits' in document.documentElement.dataset && section('of-limits',
       ['Limit', 'State', 'Permits in use', 'Tokens left', 'Waiting', 'Oldest', 'Rate', 'Backlog'], limits, state.limits, whyNoLimits(state)),
-    state.partial && element('p', { 'data-key': 'partial' },
-      'Some limits may be missing until a scan of Redis has finished, such as those that only sleeping workflows hold.'),
+    state.partial && element('p', { 'data-key': 'partial' }, state.failed
+      ? 'Some limits may be missing, because a scan of Redis has failed. The command temporal-redis limits shows why.'
+      : 'Some limits may be missing until a scan of Redis has finished, such as those that only sleeping workflows hold.'),
     section('of-locks', ['Lock', 'Held by', 'Waiting', 'Oldest'], rowsOf(state.locks), state.locks,
       'No task waits for a lock. The command temporal-redis locks lists all held locks.'));
   reveal();
