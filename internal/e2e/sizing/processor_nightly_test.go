@@ -65,12 +65,6 @@ func (m *meter) publishCopies(events []notifier.Event, copies, eventsPerTrip int
 	return (m.processorTime() - before) / time.Duration(copies)
 }
 
-func (m *meter) processorTime() (sum time.Duration) {
-	info := m.redis.InfoMap(m.Context(), "cpu")
-	for _, field := range []string{"used_cpu_sys", "used_cpu_user"} {
-		part, err := time.ParseDuration(info.Item("CPU", field) + "s")
-		must(m.T, err)
-		sum += part
-	}
-	return sum
+func (m *meter) processorTime() time.Duration {
+	return time.Duration(loadOf(m.T, m.redis).processorSeconds * float64(time.Second))
 }

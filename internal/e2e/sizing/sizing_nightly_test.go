@@ -5,12 +5,12 @@ package sizing
 import (
 	"context"
 	"crypto/rand"
-	"log/slog"
 	"math"
 	"os"
 	"regexp"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -94,26 +94,29 @@ func documented(t *testing.T, row string) float64 {
 	return kilobytes
 }
 
-// meter is a worker with a Redis of its own.
+// meter is a worker and its Redis.
 type meter struct {
 	*testing.T
 	redis    *redis.Client
 	plugin   *worker.Plugin
 	temporal client.Client
 	queue    string
+	stop     func() // stops the worker
 }
 
-func newMeter(t *testing.T) *meter {
-	server := redistest.Start(t)
+func newMeter(t *testing.T) *meter { return newMeterOn(t, redistest.Start(t), features{Events: true}) }
+
+func newMeterOn(t *testing.T, server *redistest.Server, f features) *meter {
 	addr, stop, err := devserver.Shared(t.Context())
 	must(t, err)
 	t.Cleanup(stop)
 	m := &meter{T: t, redis: server.Client(t), queue: rand.Text()}
-	quiet := slog.New(slog.DiscardHandler)
-	m.plugin, err = worker.NewPlugin(worker.Options{
+	options := worker.Options{
 		Redis: redisstate.Options{URL: server.URL()}, ExternalPayloads: worker.ExternalPayloads{MinBytes: 32 << 10},
 		Logger: quiet, Registerer: prometheus.NewRegistry(),
-	})
+	}
+	f.configure(&options, m.queue)
+	m.plugin, err = worker.NewPlugin(options)
 	must(t, err)
 	t.Cleanup(func() { _ = m.plugin.Close(context.Background()) })
 	m.temporal, err = client.Dial(client.Options{HostPort: addr, Plugins: []client.Plugin{m.plugin}, Logger: sdklog.NewStructuredLogger(quiet)})
@@ -122,8 +125,11 @@ func newMeter(t *testing.T) *meter {
 	w := sdkworker.New(m.temporal, m.queue, sdkworker.Options{})
 	w.RegisterWorkflow(run)
 	w.RegisterActivity(step)
+	w.RegisterWorkflow(useFeatures)
+	w.RegisterActivity(useInActivity)
 	must(t, w.Start())
-	t.Cleanup(w.Stop)
+	m.stop = sync.OnceFunc(w.Stop)
+	t.Cleanup(m.stop)
 	return m
 }
 
