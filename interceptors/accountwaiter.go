@@ -15,12 +15,6 @@ import (
 	"github.com/compozy/temporal-redis/notifier"
 )
 
-// accountHost is a Host that has the accounts of model providers.
-type accountHost interface {
-	// Accounts returns nil while Redis is not open.
-	Accounts() *accounts.Registry
-}
-
 // accountWaiter lets requests of the user's code wait for a provider's account. Like a wait for a lock, that uses no
 // start-to-close time and sends heartbeats. But the attempt keeps its slot, its locks and its permits, which leaves
 // the backlog in Temporal. It is safe for concurrent use.
@@ -43,8 +37,8 @@ type accountWaiter struct {
 // code through returned.
 func withAccounts(code context.Context, w *waiter) (_ context.Context, returned func(error) error) {
 	var registry *accounts.Registry
-	if host, ok := w.worker.host.(accountHost); ok && w.wrongNamespace == nil && !isOfTestEnvironment(w.info.WorkflowExecution.RunID) {
-		registry = host.Accounts()
+	if w.wrongNamespace == nil && !isOfTestEnvironment(w.info.WorkflowExecution.RunID) {
+		registry = w.worker.optional.Accounts()
 	}
 	if registry == nil {
 		return accounts.Unlimited(code), func(err error) error { return err }

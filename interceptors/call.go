@@ -102,31 +102,29 @@ func (c *call) redisIsUnavailable() bool {
 
 // neverReached returns the addresses of the servers that the attempt needs, and that this worker has never reached.
 func (c *call) neverReached() []string {
-	host, ok := c.worker.host.(interface {
-		NeverReached(needsLocks bool) []string
-	})
-	if !ok {
-		return nil
-	}
-	return host.NeverReached(c.needsAllOfRedis())
+	return c.worker.optional.NeverReached(c.needsAllOfRedis())
 }
+
+// nearCache is a ConfigStore that keeps configs in memory. A program's own store need not be one.
+type nearCache interface{ Near(key redisstate.Key) bool }
+
+var _ nearCache = (*redisstate.Store)(nil)
 
 // needsOnlyCachedConfig reports whether the attempt needs only a config that this process has in memory.
 func (c *call) needsOnlyCachedConfig() bool {
 	if c.needsAllOfRedis() || c.env.Ref == nil {
 		return false
 	}
-	store, hasMemory := c.res.Store.(interface{ Near(redisstate.Key) bool })
+	store, hasMemory := c.res.Store.(nearCache)
 	return hasMemory && store.Near(c.env.Ref.Key())
 }
 
 // findQueueLimit returns the limit of the attempt's task queue. Activities in sessions have other task queues.
 func (c *call) findQueueLimit() queueLimit {
-	host, ok := c.worker.host.(limitHost)
-	if !ok || c.info.IsLocalActivity {
+	if c.info.IsLocalActivity {
 		return queueLimit{}
 	}
-	pool, isLimited := host.QueueLimit(c.info.TaskQueue)
+	pool, isLimited := c.worker.optional.QueueLimit(c.info.TaskQueue)
 	switch {
 	case !isLimited:
 		return queueLimit{}

@@ -65,7 +65,7 @@ func publishEnd(w *workerInterceptor, info *workflow.Info, code codeEnd) {
 		ev.ParentID = parentOf(&w.options, info)
 		publish(context.Background(), &w.options, res.Publisher, ev)
 	}
-	goEnding(w.host, leave, func(ctx context.Context) {
+	w.optional.GoEnding(leave, func(ctx context.Context) {
 		end, nextRunID := findEnd(ctx, w, res.Temporal, info, code)
 		if end.Status != "" {
 			end.RunID = info.WorkflowExecution.RunID

@@ -1,14 +1,11 @@
 package interceptors
 
 import (
-	"context"
 	"fmt"
 	"time"
 
 	"go.temporal.io/api/workflowservice/v1"
 
-	"github.com/compozy/temporal-redis/internal/limits"
-	"github.com/compozy/temporal-redis/internal/temporalapi/queuelimit"
 	"github.com/compozy/temporal-redis/locking"
 	"github.com/compozy/temporal-redis/notifier"
 	"github.com/compozy/temporal-redis/redisstate"
@@ -22,33 +19,6 @@ type Host interface {
 	// Publisher returns the publisher for workflow and client code, or nil if there is none (in
 	// replays). It does not block.
 	Publisher() notifier.Publisher
-}
-
-// limitHost is a Host that has the shared state of limits.
-type limitHost interface {
-	// Limits returns nil while Redis is not open.
-	Limits() *limits.View
-	// QueueLimit reports whether a task queue has a limit, and returns the worker's permits if it polls that queue.
-	QueueLimit(queue string) (pool *queuelimit.Pool, isLimited bool)
-}
-
-// endingHost is a Host that can end the queries for how workflows ended.
-type endingHost interface {
-	// GoEnding runs a query in the background. The resources stay open until it returns.
-	GoEnding(query func(context.Context))
-}
-
-// goEnding runs a query in the background. leave is from Enter.
-func goEnding(host Host, leave func(), query func(context.Context)) {
-	if host, ok := host.(endingHost); ok {
-		host.GoEnding(query)
-		leave()
-		return
-	}
-	go func() {
-		defer leave()
-		query(context.Background())
-	}()
 }
 
 // Resources are what the interceptors work with. A Host provides them, and they can be used until

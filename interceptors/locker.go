@@ -38,6 +38,7 @@ func newLocker(c *call) *locker {
 	run := c.info.WorkflowExecution
 	l := &locker{
 		manager:            c.res.Locks,
+		view:               c.worker.optional.Limits(),
 		lines:              c.worker.lines,
 		owner:              locking.Owner{Task: c.task()},
 		redisIsUnavailable: c.redisIsUnavailable,
@@ -54,9 +55,6 @@ func newLocker(c *call) *locker {
 	}
 	if c.env.Hold != nil { // the workflow is the holder, not this activity
 		l.owner.Task = ""
-	}
-	if host, ok := c.worker.host.(limitHost); ok {
-		l.view = host.Limits()
 	}
 	return l
 }

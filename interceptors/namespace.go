@@ -11,11 +11,6 @@ import (
 
 var errNamespace = errors.New("put the plugin on the worker's client, or set its Options.TemporalNamespace")
 
-// namespaceHost is a Host that has Resources.TemporalNamespace for workflow code.
-type namespaceHost interface {
-	TemporalNamespace() string
-}
-
 // noPublisher drops events, so that activities.Progress does not fail.
 type noPublisher struct{}
 

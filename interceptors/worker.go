@@ -20,16 +20,18 @@ import (
 	"github.com/compozy/temporal-redis/internal/temporalapi/history"
 	"github.com/compozy/temporal-redis/internal/temporalapi/holdsweep"
 	"github.com/compozy/temporal-redis/internal/temporalapi/sdkside"
+	"github.com/compozy/temporal-redis/internal/temporalapi/wiring"
 	"github.com/compozy/temporal-redis/internal/waitlist"
 	"github.com/compozy/temporal-redis/notifier"
 )
 
 type workerInterceptor struct {
 	interceptor.WorkerInterceptorBase
-	host    Host
-	options Options
-	metrics *telemetry.Metrics
-	tracer  trace.Tracer
+	host     Host
+	optional wiring.Resolved // the further methods of host
+	options  Options
+	metrics  *telemetry.Metrics
+	tracer   trace.Tracer
 
 	stopped  chan struct{} // closed when the worker has stopped
 	stopOnce sync.Once
@@ -49,6 +51,8 @@ type workerInterceptor struct {
 	warnedOfQueues                    sync.Map // has the task queues for which logMissingLimit has logged
 }
 
+var _ wiring.Interceptor = (*workerInterceptor)(nil)
+
 // NewWorker returns the interceptor for the activities and workflows of a worker or replayer.
 // host provides the resources. The error wraps ErrInvalidOptions. The interceptor is safe for
 // concurrent use.
@@ -66,7 +70,8 @@ func NewWorker(host Host, options Options) (interceptor.WorkerInterceptor, error
 		instruments.Metrics.ActivityRetries.WithLabelValues(errType)
 	}
 	return &workerInterceptor{
-		host: host, options: options, metrics: instruments.Metrics, tracer: instruments.Tracer, stopped: make(chan struct{}),
+		host: host, optional: wiring.Resolve(host), options: options,
+		metrics: instruments.Metrics, tracer: instruments.Tracer, stopped: make(chan struct{}),
 		warnsOfUnreadOptions: rate.Sometimes{Interval: time.Minute},
 		sweeper:              holdsweep.New(options.Logger, instruments.Metrics.AwaitedHoldAge.Observe),
 		lines:                waitlist.New(waitlist.Options{Horizon: 20 * time.Second, MinNear: 10, MaxPresent: maxWaitingForTurn}),
@@ -125,7 +130,7 @@ func (w *workerInterceptor) checkNamespace(ofKeys, ofTask string) error {
 
 // publisherFor returns the publisher for a workflow of a namespace, or nil.
 func (w *workerInterceptor) publisherFor(namespace string) notifier.Publisher {
-	if host, ok := w.host.(namespaceHost); ok && w.checkNamespace(host.TemporalNamespace(), namespace) != nil {
+	if w.checkNamespace(w.optional.TemporalNamespace(), namespace) != nil {
 		return nil
 	}
 	return w.host.Publisher()
@@ -134,8 +139,7 @@ func (w *workerInterceptor) publisherFor(namespace string) notifier.Publisher {
 // reasonOf returns Event.Reason for an error: its text if history shows that too, else its type. showsAll is true if the
 // client has the SDK's failure converter, without encoding.
 func (w *workerInterceptor) reasonOf(err error, showsAll bool) string {
-	host, knowsConverters := w.host.(interface{ ShowsError(error) bool })
-	if showsAll || (knowsConverters && host.ShowsError(err)) {
+	if showsAll || w.optional.ShowsError(err) {
 		return history.ReasonOf(err)
 	}
 	return history.TypeOf(err)
@@ -173,7 +177,7 @@ func (w *workerInterceptor) logChildWithoutLocks(workflowType string) {
 //
 //workflowcheck:ignore
 func (w *workerInterceptor) logIfNoActivities(queue string) {
-	if host, ok := w.host.(interface{ PollsActivities() bool }); !ok || host.PollsActivities() {
+	if w.optional.PollsActivities() {
 		return
 	}
 	w.warnedOfNoActivities.Do(func() {

@@ -7,6 +7,7 @@ import (
 	"github.com/compozy/temporal-redis/internal/accounts"
 	"github.com/compozy/temporal-redis/internal/limits"
 	"github.com/compozy/temporal-redis/internal/temporalapi/queuelimit"
+	"github.com/compozy/temporal-redis/internal/temporalapi/wiring"
 	"github.com/compozy/temporal-redis/notifier"
 )
 
@@ -15,6 +16,8 @@ type workerHost struct {
 	plugin *Plugin
 	worker *workerState // nil for a client
 }
+
+var _ wiring.Host = workerHost{}
 
 // Enter counts a user of Redis, such as a running activity, so that Close waits for it.
 func (h workerHost) Enter() (_ interceptors.Resources, leave func(), _ error) {

@@ -21,6 +21,7 @@ import (
 	"github.com/compozy/temporal-redis/internal/temporalapi/history"
 	"github.com/compozy/temporal-redis/internal/temporalapi/payloads"
 	"github.com/compozy/temporal-redis/internal/temporalapi/queuelimit"
+	"github.com/compozy/temporal-redis/internal/temporalapi/wiring"
 	"github.com/compozy/temporal-redis/redisstate"
 )
 
@@ -358,8 +359,8 @@ type workerState struct {
 	pool     *queuelimit.Pool    // nil if the task queue has no limit
 	polls    *activitytask.Polls // nil if the plugin leaves the worker's tuner as it is
 
-	onlyWorkflows bool            // LocalActivityWorkerOnly
-	waiters       requeuedWaiters // nil if another instance serves the worker
+	onlyWorkflows bool               // LocalActivityWorkerOnly
+	waiters       wiring.Interceptor // nil if another instance serves the worker
 
 	// Plugin.mu guards these.
 	starts   int                                   // without a stop yet; 2 if the plugin is on both the client and the worker

@@ -24,6 +24,7 @@ import (
 	"github.com/compozy/temporal-redis/internal/temporalapi/payloads"
 	"github.com/compozy/temporal-redis/internal/temporalapi/queuelimit"
 	"github.com/compozy/temporal-redis/internal/temporalapi/sdkside"
+	"github.com/compozy/temporal-redis/internal/temporalapi/wiring"
 	"github.com/compozy/temporal-redis/redisstate"
 )
 
@@ -320,7 +321,7 @@ func (p *Plugin) addWorkerInterceptor(o *sdkworker.Options, state *workerState) 
 	if err != nil {
 		return err
 	}
-	state.waiters, _ = inbound.(requeuedWaiters)
+	state.waiters, _ = inbound.(wiring.Interceptor)
 	o.Interceptors = surround(o.Interceptors, ownedWorkerInterceptor{inbound, p})
 	return nil
 }

@@ -15,11 +15,6 @@ import (
 
 // This file has what the plugin does so that nobody waits for a lock or permit that could be free.
 
-// requeuedWaiters is the interceptor of a worker, which has requeued activities whose turn was far off.
-type requeuedWaiters interface {
-	HandBack(context.Context)
-}
-
 // handBackTimeout bounds the delay of a stop. The waiters at the front of the lines are handed back first.
 const handBackTimeout = 5 * time.Second
 

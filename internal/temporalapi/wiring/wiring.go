@@ -1,0 +1,122 @@
+// Package wiring declares what packages interceptors and worker need of each other beyond their exported interfaces.
+//
+// A program may implement interceptors.Host itself, so that interface cannot grow, and the further methods are found by
+// type assertions. A failed assertion is silent. So package worker asserts Host at compile time, and Resolve makes the
+// only type assertions.
+package wiring
+
+import (
+	"context"
+
+	"github.com/compozy/temporal-redis/internal/accounts"
+	"github.com/compozy/temporal-redis/internal/limits"
+	"github.com/compozy/temporal-redis/internal/temporalapi/queuelimit"
+)
+
+// Host has the optional methods of an interceptors.Host.
+type Host interface {
+	limitHost
+	accountHost
+	endingHost
+	namespaceHost
+	failureHost
+	addressHost
+	pollingHost
+}
+
+type limitHost interface {
+	// Limits returns the shared state of limits, or nil while Redis is not open.
+	Limits() *limits.View
+	// QueueLimit reports whether a task queue has a limit, and returns the worker's permits if it polls that queue.
+	QueueLimit(queue string) (pool *queuelimit.Pool, isLimited bool)
+}
+
+type accountHost interface {
+	// Accounts returns the accounts of the transport, or nil while Redis is not open.
+	Accounts() *accounts.Registry
+}
+
+type endingHost interface {
+	// GoEnding runs a query for how a workflow ended, in the background. The host may cancel it in order to close.
+	GoEnding(query func(context.Context))
+}
+
+type namespaceHost interface {
+	// TemporalNamespace returns the namespace in the key names, or "".
+	TemporalNamespace() string
+}
+
+type failureHost interface {
+	// ShowsError reports whether the program's failure converter is known to leave an error's text in history.
+	ShowsError(err error) bool
+}
+
+type addressHost interface {
+	// NeverReached returns the addresses of the Redis servers that an attempt needs, and that have never responded.
+	NeverReached(needsLocks bool) []string
+}
+
+type pollingHost interface {
+	// PollsActivities reports whether the worker runs the activities of its task queue.
+	PollsActivities() bool
+}
+
+// Resolved has the methods of a host, and defaults for those that the host lacks.
+type Resolved struct {
+	limitHost
+	accountHost
+	namespaceHost
+	failureHost
+	addressHost
+	pollingHost
+	endings endingHost // may be nil
+}
+
+// Resolve finds the optional methods of a host.
+func Resolve(host any) Resolved {
+	return Resolved{
+		limitHost:     orDefault[limitHost](host, defaults{}),
+		accountHost:   orDefault[accountHost](host, defaults{}),
+		namespaceHost: orDefault[namespaceHost](host, defaults{}),
+		failureHost:   orDefault[failureHost](host, defaults{}),
+		addressHost:   orDefault[addressHost](host, defaults{}),
+		pollingHost:   orDefault[pollingHost](host, defaults{}),
+		endings:       orDefault[endingHost](host, nil),
+	}
+}
+
+// GoEnding runs a query in the background, and keeps the resources open until it returns. leave is from Host.Enter.
+func (r Resolved) GoEnding(leave func(), query func(context.Context)) {
+	if r.endings != nil {
+		r.endings.GoEnding(query)
+		leave()
+		return
+	}
+	go func() {
+		defer leave()
+		query(context.Background())
+	}()
+}
+
+// Interceptor is what package worker needs of the result of interceptors.NewWorker.
+type Interceptor interface {
+	// HandBack makes the activities that a stopped worker has requeued return to other workers.
+	HandBack(ctx context.Context)
+}
+
+func orDefault[T any](host any, fallback T) T {
+	if own, ok := host.(T); ok {
+		return own
+	}
+	return fallback
+}
+
+type defaults struct{}
+
+func (defaults) Limits() *limits.View                       { return nil }
+func (defaults) QueueLimit(string) (*queuelimit.Pool, bool) { return nil, false }
+func (defaults) Accounts() *accounts.Registry               { return nil }
+func (defaults) TemporalNamespace() string                  { return "" }
+func (defaults) ShowsError(error) bool                      { return false }
+func (defaults) NeverReached(bool) []string                 { return nil }
+func (defaults) PollsActivities() bool                      { return true }
