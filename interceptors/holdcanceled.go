@@ -92,7 +92,8 @@ func (w *waiter) waitForCanceled(ctx context.Context) error {
 // is better than none. Such an attempt waits for a third of its time, and longer only if the server grants more.
 func (w *waiter) waitInLastAttempt(ctx context.Context) (isOver bool) {
 	hasTimeForRetry := w.clock.HasTimeForRetry(w.info.RetryPolicy)
-	spare := time.Until(w.clock.Deadline()) - w.clock.Timeout()*2/3
+	remaining := time.Until(w.clock.Deadline())
+	spare := max(remaining-w.clock.Timeout()*2/3, remaining/4) // an attempt that is late still needs time to query the server
 	if (hasTimeForRetry && w.policyAllowsRetry()) || spare >= w.timeLeftForCanceled() {
 		return false
 	}
