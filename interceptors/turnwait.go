@@ -34,12 +34,14 @@ func (t *turnWait) checkLine(ctx context.Context, ticket *waitlist.Ticket, turn 
 	if err := t.startOrContinue(ctx, why); err != nil {
 		return err
 	}
-	mustLeave := t.yieldToQueue(turn)
+	t.queue.release() // an activity of another tenant may be able to start
 	t.holds.sweep(ctx, why)
 	holder := why.waiting.Owner // the test has only a task, and a workflow's hold only a workflow
 	heldInVirtualTime := t.env.InTestEnv && (holder.Task == "") != (holder.WorkflowID == "")
 	maxDelay := t.requeuer.maxEarlyDelay()
-	requeuesEarly := maxDelay > 0 && (turn.IsFar || mustLeave)
+	// A worker serves its own waiters before it polls. On a full queue they would take each free permit, and overtake the
+	// priorities and fairness keys of the backlog.
+	requeuesEarly := maxDelay > 0 && (turn.IsFar || t.queue.isFull())
 	t.publishInLine(ctx, ticket, turn, requeuesEarly)
 
 	switch {
@@ -51,22 +53,6 @@ func (t *turnWait) checkLine(ctx context.Context, ticket *waitlist.Ticket, turn 
 		return &waitError{why: why}
 	}
 	return nil
-}
-
-// maxWaitOnFullQueue is how long an attempt waits in the worker for a lock or limit while its queue limit is full.
-const maxWaitOnFullQueue = 2 * time.Second
-
-// yieldToQueue releases the permit of the task queue, so that other tenants can use it, and reports whether the attempt
-// has to wait in Temporal. It has to while the queue limit is full, because waiters in the worker would take each free
-// permit before the backlog's urgent tasks. Only the first of a line then stays for a moment, with its permit.
-func (t *turnWait) yieldToQueue(turn waitlist.Turn) (mustLeave bool) {
-	isFull := t.queue.isFull()
-	waitedByNextCheck := time.Since(t.started) + recheckEvery
-	if isFull && turn.IsFirst && waitedByNextCheck < maxWaitOnFullQueue {
-		return false
-	}
-	t.queue.release()
-	return isFull
 }
 
 // checkQueue is checkLine for an attempt that has arrived without a permit of its task queue.
@@ -82,7 +68,7 @@ func (t *turnWait) checkQueue(ctx context.Context, why blocker) error {
 }
 
 // afterMissedTurn is for an attempt that has got its locks, and could not start within readyGrace. If its task queue has
-// no permit for it, it is requeued, for the same reason as in yieldToQueue. Otherwise it starts over.
+// no permit for it, it is requeued, so that it does not overtake the backlog. Otherwise it starts over.
 func (t *turnWait) afterMissedTurn() error {
 	if t.queue.tryClaim() || t.redisIsUnavailable() || t.requeuer.maxEarlyDelay() == 0 {
 		return nil

@@ -60,7 +60,6 @@ type Pool struct {
 	hasGroups      bool // see NotePollerGroups
 
 	wantsPollSince time.Time // when the last poll ended, or the first of the pollers started to wait
-	fullUntil      time.Time // see IsFull
 }
 
 // Task is what a Pool has to know about an attempt.
@@ -171,12 +170,15 @@ func (p *Pool) State() limits.State {
 	return p.state()
 }
 
-// IsFull reports whether the limit has kept the worker from polling for longer than idle polls keep their permits. That
-// stays true for a second after the next poll, so that the task of that poll learns it.
+// fullAfter is how long a worker waits for a poll before it takes the limit to be full of running activities. Shorter
+// waits are also caused by the idle polls of other workers, which keep the spare permits for idleAfter each.
+const fullAfter = 3 * time.Second
+
+// IsFull reports whether the limit has kept the worker from polling for fullAfter.
 func (p *Pool) IsFull() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.isKeptFromPolling() || time.Now().Before(p.fullUntil)
+	return p.hasPoller() && len(p.slots) == 0 && time.Since(p.wantsPollSince) > fullAfter
 }
 
 // Backoff lets nothing of the queue start on any worker for d. It does not wait. Before Start it does nothing.

@@ -177,10 +177,6 @@ func (p *Pool) mayPollToRegister(state limits.State) bool {
 	return p.mustRegister && p.lacksPoll() && p.hasPoller() && state.Reason != limits.Unavailable
 }
 
-func (p *Pool) isKeptFromPolling() bool {
-	return p.hasPoller() && len(p.slots) == 0 && time.Since(p.wantsPollSince) > idleAfter
-}
-
 func (p *Pool) hasPoller() bool { return len(p.pollers) > 0 && !p.isStopping }
 
 // lacksPoll reports whether the worker needs a poll to get the next task, without a backlog. One is enough. With poller

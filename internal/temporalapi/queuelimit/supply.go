@@ -175,9 +175,6 @@ func (s *supplier) finishRequest() {
 	defer s.mu.Unlock()
 	state := s.state()
 	mayStart := state.Reason == limits.Open && r.limit.Concurrency <= state.Concurrency && !s.unsure && !s.closed
-	if s.isKeptFromPolling() {
-		s.fullUntil = time.Now().Add(idleAfter)
-	}
 	switch uncovered := s.runningWithoutLease(); {
 	case uncovered != nil:
 		uncovered.lease = r.lease
