@@ -181,6 +181,7 @@ func (p *BackgroundPublisher) linger(l *line, busy bool) {
 // deliver appends batches in one round trip, and reports the result of each to the queue. If the queue keeps
 // any because of an outage, deliver returns the workflow id and the error of one.
 func (p *BackgroundPublisher) deliver(batches []*batch) (kept string, outage error) {
+	retried := 0
 	for i, result := range p.append(withTrace(p.ctx, batches), batches) {
 		b := batches[i]
 		if result.err == nil {
@@ -199,7 +200,8 @@ func (p *BackgroundPublisher) deliver(batches []*batch) (kept string, outage err
 		}
 		if rediserr.IsUnknownReply(err) && b.unknownReplies < rediserr.MaxUnknownRetries {
 			b.unknownReplies++
-			p.queue.keep(b) // without a backoff, which would delay the events of other workflows
+			p.queue.keep(b)
+			retried++
 			continue
 		}
 		// These events must not block later ones. This also happens if the host closes the client before
@@ -207,8 +209,15 @@ func (p *BackgroundPublisher) deliver(batches []*batch) (kept string, outage err
 		p.tel.Log.Error("events dropped: they cannot be published", "op", "publish", "family", family, "events", len(b.entries), "error", err)
 		p.queue.rejected(b)
 	}
+	if retried == len(batches) {
+		backoff.Sleep(p.ctx, unknownReplyPause)
+	}
 	return kept, outage
 }
+
+// unknownReplyPause follows a round trip that has got only unknown replies. It is short, because it delays the events
+// of other workflows.
+const unknownReplyPause = 50 * time.Millisecond
 
 // append appends batches to their logs, and notes for the index which workflows have started or ended.
 func (p *BackgroundPublisher) append(ctx context.Context, batches []*batch) []appended {

@@ -78,7 +78,8 @@ func (r *round) usageAfterSpike(ctx context.Context) (memory.Usage, error) {
 		if err := r.turn.renew(ctx); err != nil {
 			return usage, err
 		}
-		if usage = r.master.Read(ctx); usage.Share() < memory.HoldFrom {
+		usage = r.master.Read(ctx)
+		if mayHelp := usage.Used-events < usage.Bytes(memory.HoldFrom); mayHelp {
 			return usage, nil
 		}
 	}

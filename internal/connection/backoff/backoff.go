@@ -32,13 +32,19 @@ func (b *Backoff) Next() time.Duration {
 
 // Wait counts a failure and waits. It returns ctx's error if ctx is done first.
 func (b *Backoff) Wait(ctx context.Context) error {
-	timer := time.NewTimer(b.Next())
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return nil
-	case <-ctx.Done():
+	if !Sleep(ctx, b.Next()) {
 		return ctx.Err()
+	}
+	return nil
+}
+
+// Sleep reports whether the time has passed before ctx was done.
+func Sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-ctx.Done():
+		return false
 	}
 }
 
