@@ -12,21 +12,21 @@
 //
 // # How an activity runs
 //
-// ExecuteActivity in attempt.go runs an attempt from top to bottom. "The user's code" is the registered activity.
+// ExecuteActivity in activity_attempt.go runs an attempt from top to bottom. "The user's code" is the registered activity.
 //
 //	read the policy from the header                                       header.go
-//	wait while Redis is unavailable      PAUSED                           waiter.go
-//	load the config                                                       waiter.go
-//	wait for the canceled activities of its hold                          holdcanceled.go
-//	claim the task queue's permit        WAITING, if none is free         queuepermit.go
-//	take a slot                          WAITING, if none is free         waiter.go
-//	acquire the locks, then the permits  WAITING, if others hold them     locker.go, turnwait.go
-//	after a wait, check that the activity was not canceled                waiter.go
-//	run the user's code                  RUNNING                          attempt.go
-//	cancel it if a lease is lost, or Temporal has given up on it          leasewatch.go
-//	release the locks and permits                                         locker.go
-//	classify the outcome                                                  attempt.go, faults.go
-//	requeue the attempt if it could not start                             requeuer.go
+//	wait while Redis is unavailable      PAUSED                           activity_waiter.go
+//	load the config                                                       activity_waiter.go
+//	wait for the canceled activities of its hold                          activity_holdcanceled.go
+//	claim the task queue's permit        WAITING, if none is free         activity_queuepermit.go
+//	take a slot                          WAITING, if none is free         activity_waiter.go
+//	acquire the locks, then the permits  WAITING, if others hold them     activity_locker.go, activity_turnwait.go
+//	after a wait, check that the activity was not canceled                activity_waiter.go
+//	run the user's code                  RUNNING                          activity_attempt.go
+//	cancel it if a lease is lost, or Temporal has given up on it          activity_leasewatch.go
+//	release the locks and permits                                         activity_locker.go
+//	classify the outcome                                                  activity_attempt.go, activity_faults.go
+//	requeue the attempt if it could not start                             activity_requeuer.go
 //
 // # In the workflow
 //
@@ -40,9 +40,9 @@
 // ending.go publishes how the run ended.
 //
 // RunLocked and RunLimited hold a lock or a permit across a workflow's steps. workflow_runlocked.go schedules an activity
-// that waits as above and leaves its lease in Redis as a hold, and another one that releases it. holdkeeper.go has their
+// that waits as above and leaves its lease in Redis as a hold, and another one that releases it. activity_holdkeeper.go has their
 // steps, and the check before the code of each activity in between. workflow_holdinside.go, workflow_holdnested.go and
-// holdcanceled.go make the release wait for what the function has started.
+// activity_holdcanceled.go make the release wait for what the function has started.
 //
 // # Where work waits
 //
@@ -64,8 +64,9 @@
 //   - After a minute by default (Pause.HoldFor, LockWait), it is requeued: it raises MaximumAttempts by one, and
 //     fails with a retryable error. The next attempt starts from the top, on any worker.
 //
-// To follow a wait, read attempt.go, waiter.go, turnwait.go and requeuer.go. The clock and the slots are in
-// internal/temporalapi/activitytask. docs/outages.md lists the exceptions to the promises below.
+// To follow a wait, read activity_attempt.go, activity_waiter.go, activity_turnwait.go and activity_requeuer.go. The
+// clock and the slots are in internal/temporalapi/activitytask.
+// docs/outages.md lists the exceptions to the promises below.
 //
 // # Promises
 //

@@ -48,7 +48,7 @@ type envelope struct {
 	// Original is nil if the activity does not wait for Redis.
 	Original *original `json:"original,omitempty"`
 	// InTestEnv is true in the SDK's test environment, which cannot requeue an attempt. The workflow schedules the
-	// activity again instead (testenv.go).
+	// activity again instead (workflow_testenv.go).
 	InTestEnv bool `json:"again,omitempty"`
 	// Limits is what version 0.1 sent instead of Original.
 	Limits *original `json:"limits,omitempty"`

@@ -11,7 +11,7 @@ import (
 )
 
 // cancelLog notes when a run cancels the activities inside its holds. The header of a later activity names them, and its
-// worker waits for them (holdcanceled.go), so that a refund does not overtake its charge. No command depends on it.
+// worker waits for them (activity_holdcanceled.go), so that a refund does not overtake its charge. No command depends on it.
 //
 // A workflow may schedule 2,000 activities without blocking, and the SDK reports a deadlock after a second. So a new
 // activity looks at each context, and not at each activity, and equal cancellations are stored once.

@@ -16,7 +16,7 @@ import (
 // The function gets the SDK's own futures, with the user's options. No other future is ready at the same moment for a
 // Selector, or decodes with the activity's data converter. But without WaitForCancellation such a future is ready as soon
 // as its activity is canceled, and the SDK hides the real end. So hold.AwaitActivity queries the server for that
-// (holdcanceled.go).
+// (activity_holdcanceled.go).
 
 // cancelGrace is how long a release waits for what was canceled. Workers cancel the code of such activities within 25 s,
 // so it allows for one request that fails.

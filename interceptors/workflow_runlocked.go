@@ -14,7 +14,7 @@ import (
 	"github.com/compozy/temporal-redis/internal/hold"
 )
 
-// This file and workflow_holdinside.go are the workflow's side of a hold, and holdkeeper.go is that of the activities. Histories
+// This file and workflow_holdinside.go are the workflow's side of a hold, and activity_holdkeeper.go is that of the activities. Histories
 // depend on the order of the commands here, and on which calls are rejected.
 
 // RunLocked runs fn while the workflow holds the lock with this name, for seconds or for weeks:

@@ -1,6 +1,8 @@
 -- Corrects the overrides and backoffs after Redis' clock was set back. sync.lua follows it in the same script.
 --
 -- KEYS: overrides, backoffs, and the latest time of the clock. Times are in µs, and in ms inside the first two.
+-- ARGV: none.
+-- Reply: nil, if it runs alone.
 local overridesKey, backoffsKey, clockKey = KEYS[1], KEYS[2], KEYS[3]
 local versionLen, noteEvery, noteTTL = 16, 1e6, 86400000
 

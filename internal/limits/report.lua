@@ -1,7 +1,10 @@
 -- Stores the report of a process. It expires by Redis' clock, as does what outlives it. TTLs are in ms.
+--
+-- KEYS: the report, the set of processes that report, and the set of known limits.
+-- ARGV: the process, its report and that report's TTL, and then each known limit with its TTL.
+-- Reply: 1.
 local reportKey, reportsKey, knownKey = KEYS[1], KEYS[2], KEYS[3]
 local process, report, ttl = ARGV[1], ARGV[2], ARGV[3]
--- The members of the set of known limits follow, each with its TTL.
 
 local now = redis.call('TIME')[1] * 1000
 redis.call('SET', reportKey, report, 'PX', ttl)

@@ -260,7 +260,7 @@ func (a *attempt) errorOf(f *fault, err error) error {
 	if delay := a.waiter.requeuer.delay; delay > 0 {
 		message += remark
 		options.NextRetryDelay = delay
-		options.NonRetryable = a.env.InTestEnv // there the workflow schedules it again; see testenv.go
+		options.NonRetryable = a.env.InTestEnv // there the workflow schedules it again; see workflow_testenv.go
 		metrics.ActivityPause.WithLabelValues(telemetry.PauseRetry).Add(delay.Seconds())
 	}
 	return temporal.NewApplicationErrorWithOptions(message, f.errType, options) // a cause would repeat the text

@@ -30,7 +30,7 @@ import (
 //
 // A wait uses none of the attempt's start-to-close timeout: its activitytask.Clock is paused, and asks the server for
 // more time. The attempt also frees its slot, and sends heartbeats. When the limit above is reached, when its turn
-// is far off (turnwait.go), or when the worker stops, the attempt is requeued (requeuer.go).
+// is far off (activity_turnwait.go), or when the worker stops, the attempt is requeued (activity_requeuer.go).
 //
 // The fields that change belong to the goroutine of ExecuteActivity.
 type waiter struct {
