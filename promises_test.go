@@ -74,15 +74,15 @@ var promises = []promise{
 	{"retry policy", "No worker runs your code more often"},
 	{"canceled or terminated", "The code of an activity that was canceled"},
 
-	// providers.md
-	{"Stray errors", "Stray errors"},
+	// providers.md and reference/transport.md
+	{"Sporadic 429s", "Sporadic errors"},
 	{"A real limit", "A real limit"},
 	{"After a 503", "After a 503"},
 	{"A wait for a provider", "A wait for a provider"},
 	{"that are in line", "A worker sends the requests"},
 	{"not starved", "A large request"},
 	{"Whatever the headers say", "Whatever the headers say"},
-	{"Redis fails no request", "Redis fails no request"},
+	{"never makes an API request fail", "Redis fails no request"},
 	{"No credential", "No credential"},
 
 	// queue-limits.md

@@ -23,8 +23,8 @@ import (
 // Waiting sends heartbeats, and uses none of the activity's start-to-close timeout. It counts against
 // schedule-to-close, and against [http.Client.Timeout]. A wait ends with the request's context, after
 // MaxWait, or 10 s after the worker starts to stop. A request that was rejected then gets the last
-// response, and one that was never sent gets an error. Redis fails no request: in an outage, each
-// process continues with what it knows.
+// response, and one that was never sent gets an error. A Redis outage never makes a request
+// fail: each process continues with its own copy of the limits.
 //
 // Give each request the context of its activity. Other requests, and those in a test environment,
 // go straight to Base. The zero value is ready to use, and safe for concurrent use.
@@ -36,9 +36,9 @@ type Transport struct {
 	// than is left, your code gets its response immediately. Defaults to 5 minutes.
 	MaxWait time.Duration
 	// Account returns a name that takes the place of the request's credential. Use it for
-	// credentials that rotate or are in the path, for several keys that share their limits, or to keep
-	// apart the limits of one key. Hosts and models stay apart. It must not read the body.
-	// Defaults to the credential, as does a result of "".
+	// credentials that rotate or are in the path, for signed links, for several keys that share their
+	// limits, or to separate the limits of one key. Hosts and models stay separate. It must not read
+	// the body. Defaults to the credential, as does a result of "".
 	Account func(*http.Request) string
 }
 

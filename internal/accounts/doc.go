@@ -1,8 +1,8 @@
-// Package accounts keeps the requests of all workers within what an HTTP API or a model provider allows. The provider
-// counts, and may report its limits in each response. Workers share a copy of them in Redis, for each account: a host,
-// a credential, a model, and one limit if the provider names several.
+// Package accounts keeps the requests of all workers within the rate limits of an HTTP API or a model provider. The
+// provider counts, and may report its limits in each response. Workers share a copy of those limits in Redis, for each
+// account: a host, a credential, a model, and one quota if the provider names several.
 //
-// # The way of a request
+// # The path of a request
 //
 // call.go has it from top to bottom.
 //
@@ -12,28 +12,53 @@
 //	send it
 //	read the answer    its limits, and whether it is a rejection     answer.go, package limitheader
 //	correct the copy   in the background                             correction.go, observation.go, package pace
-//	rejected?          it waits again, out of line or in line
+//	rejected?          it backs off, and returns to the line
 //
-// Only the first request of each process asks for room. If there is none, the state notes it, and younger requests of
-// other processes have to leave room for it.
+// Only the first request in the line of each process polls Redis. If there is no room, the state lists that request,
+// and younger requests of other processes have to leave room for it. The state lists the first eight processes. The
+// others poll less often (pollInterval), and are counted outside the state (overflow.go).
 //
-// # What holds a request back
+// # What delays a request
 //
-//	a bucket   has less than its cost and a reserve. A response confirms a bucket for MaxWait at most; after that,
-//	           requests probe it one by one. So no header stops an account for longer. bucket.go has its kinds.
-//	a pause    follows a rejection that its own headers explain, or many in a row.
-//	a gap      separates requests before the first response, after a pause until one is accepted, and while the account
-//	           has a rate, because too many requests were rejected. A success lets one request skip it (replacements.go).
+//	a bucket     has less than the request's cost and a reserve. A response confirms a bucket for MaxWait at most.
+//	             After that, requests are sent one by one, so that no header stops an account for longer.
+//	a pause      follows a rejection that its own headers explain, or many rejections in a row.
+//	an interval  separates requests before the first response, after a pause until one is accepted, and while too many
+//	             are rejected. A success lets one request skip the interval (replacements.go).
 //
-// Any other rejection is the request's own, and holds back only that request. simulation_test.go shows what the rules
-// achieve for callers that never run out of work, and scenario_test.go generates other traffic. After you change a rule
-// or a number, run the first many times, and TestGenerated_scenarios_of_new_seeds with 1,000 scenarios.
+// Any other rejection delays only its own request. After its third rejection, a request causes no more pauses. When a
+// retry is rejected again, two other requests go before the next retry (line.mustYield).
+//
+// # How a bucket refills
+//
+// Headers do not say that, so observation.go starts with an assumption, and corrects it when responses contradict it:
+//
+//   - The limits of model providers, and all limits without a reset, are token buckets.
+//   - Other limits are fixed windows, which are used up completely. Requests then wait for the reset, and up to a second
+//     longer if the reset is a rounded date. A window whose reset is always one second away reopens each second.
+//   - A reset that moves with each request, such as "an hour from now", belongs to a token bucket. To find that out,
+//     requests first wait for 5 s if a reset beyond MaxWait is a whole number of minutes away.
+//   - A remaining count that has always been 0 may be wrong, so requests wait for it only after a rejection.
+//
+// # Paths with different limits
+//
+// If responses name their quota, each process remembers which paths lead to it. When three paths below a prefix agree,
+// new paths are assumed to agree too (routes.go). If responses name no quota, but show that paths have different limits
+// or that some have none, the account ignores those headers for an hour (correction.noteMixedLimits, probes.go).
 //
 // # Redis
 //
-// A state is one JSON value, which expires ten minutes after its last use, or at the reset of a window.
-// The script takes from it. All other changes are computed in Go, and stored by compare-and-swap. A process that gets
-// no reply within 200 ms decides with its own copy, and merges that into Redis when Redis responds again (replica.go).
+// A state is one JSON value, which expires ten minutes after its last use, or at the reset of a window. The script
+// grants requests and records waiters. All other changes are computed in Go, and stored by compare-and-swap, with a
+// backoff after conflicts. A process that gets no reply within 200 ms decides with its own copy, and merges that copy
+// into Redis when Redis responds again (replica.go).
+//
+// # After changing a rule or a constant
+//
+// simulation_test.go shows what the rules achieve for callers that never run out of work. Run it many times, since
+// backoffs have jitter. scenario_test.go generates steady traffic, trickles and batches, against buckets, windows and
+// limits on concurrency, with timeouts, sporadic errors, outages and a slow Redis. Run 1,000 of its scenarios, and
+// compare the result with docs/reference/transport.md, which has the command.
 //
 // # Not for
 //

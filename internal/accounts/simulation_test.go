@@ -162,7 +162,7 @@ func concurrently(most int) func() limiter {
 
 const second, minutes = time.Second, time.Minute
 
-// Promise: Stray errors and requests that are always rejected do not slow down other requests
+// Promise: Sporadic errors and requests that are always rejected do not slow down other requests
 func TestRejections_that_are_not_the_accounts_slow_nobody_else(t *testing.T) {
 	simulate(t, map[string]simulation{
 		"no errors":                      {lasts: minutes, callers: 20, latency: 2, used: 0.95},
