@@ -89,8 +89,11 @@ func (c correction) isObsolete() bool {
 		maxSuccessAge = 100 * time.Millisecond // a later write could close the next window of a second
 		maxFailureAge = 5 * time.Second        // a request counts as accepted until its failure is written
 	)
+	closesWindow := func(l limitheader.ReportedLimit) bool {
+		return l.Remaining < 1 && l.Reset.Seconds > limitheader.ShortResetSeconds
+	}
 	maxAge := maxSuccessAge
-	if c.isRejection || c.isServerError() || c.isOfProbe() {
+	if c.isRejection || c.isServerError() || c.isOfProbe() || slices.ContainsFunc(c.reported, closesWindow) {
 		maxAge = maxFailureAge + min(c.retryAfter, c.maxWait)
 	}
 	return time.Since(c.arrived) > maxAge
@@ -125,6 +128,9 @@ func (c correction) correctBuckets(s, granted *state) (v verdict) {
 		}
 		b, isKnown := s.Buckets[l.Name]
 		if !isKnown && len(s.Buckets) >= maxBuckets {
+			continue
+		}
+		if c.mayBeOfOtherPath(l, b, s) {
 			continue
 		}
 		o := observation{
@@ -178,6 +184,13 @@ func (c correction) showsOtherLimit(name string, b bucket) bool {
 		return false
 	}
 	return slices.ContainsFunc(c.reported, func(l limitheader.ReportedLimit) bool { return l.Name == name && l.Remaining > max(b.Seen, b.Peak*3/4) })
+}
+
+// mayBeOfOtherPath reports whether a probe has found room, although the bucket should be empty until its reset or the
+// end of a pause. Such a count must not refill the bucket: the probe's path stays open only while the bucket is empty.
+func (c correction) mayBeOfOtherPath(l limitheader.ReportedLimit, b bucket, s *state) bool {
+	shouldBeEmpty := s.Pause > 0 || (b.IsClosed && b.ResetAt > s.Clock)
+	return c.isOfProbe() && c.isFreshSuccess() && b.HasOnlyRemaining && l.Remaining > b.Seen && shouldBeEmpty
 }
 
 func (c correction) isOfProbe() bool { return c.grant != nil && c.grant.isProbe }

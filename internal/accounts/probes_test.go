@@ -114,3 +114,31 @@ func TestRequests_to_a_single_path_never_prove_that_paths_differ(t *testing.T) {
 		}
 	})
 }
+
+func TestPause_for_one_path_does_not_stop_a_path_with_a_smaller_limit_of_its_own(t *testing.T) {
+	for name, isSameWorker := range map[string]bool{"one worker": true, "two workers": false} {
+		t.Run(name, func(t *testing.T) {
+			inScene(t, func(s *scene) {
+				remaining := func(code, count, reset int, more ...string) reply {
+					return status(code, append(more, fmt.Sprint("x-ratelimit-remaining: ", count), fmt.Sprint("x-ratelimit-reset: ", reset))...)
+				}
+				replies := []reply{remaining(200, 99, 60), remaining(429, 0, 60, "Retry-After: 60", "X-Should-Retry: false")}
+				for i := range 40 {
+					replies = append(replies, remaining(200, 49-i, 20))
+				}
+				s.script(replies...)
+				s.get(s.a, "/large")
+				s.get(s.a, "/large")
+				s.settle()
+				p, began := s.b, time.Now()
+				if isSameWorker {
+					p = s.a
+				}
+				for range 40 {
+					s.get(p, "/small")
+				}
+				s.wantAbout("they were done", time.Since(began), 0)
+			})
+		})
+	}
+}

@@ -35,6 +35,7 @@ type replica struct {
 	unwritten  []correction // own has them, and Redis does not
 	needsMerge bool         // own has changes that only a merge brings into Redis
 	isWriting  bool
+	isWaiting  bool      // Redis has denied the last take
 	lostAt     time.Time // when it last found that Redis had begun a new state
 }
 
@@ -67,6 +68,7 @@ func (r *replica) take(h head) (isGranted bool, after state) {
 			r.mu.Lock()
 			defer r.mu.Unlock()
 			r.adopt(reply)
+			r.isWaiting = !isGranted
 			return isGranted, reply.state
 		}
 	}
@@ -222,11 +224,12 @@ func (r *replica) writeOnce() (isWritten bool, _ error) {
 }
 
 // addsPause reports whether the process knows of a pause that Redis lacks. Many processes can be rejected at the same
-// moment. Once one has written its pause, the others would only prolong it a little, which is not urgent.
+// moment. Once one has written its pause, the others would only prolong it by under a second, which can wait.
 func (r *replica) addsPause() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.own.current().Pause > 2*r.shared.current().Pause
+	shared := r.shared.current().Pause
+	return r.own.current().Pause > min(2*shared, shared+1)
 }
 
 // abandonMerge lets Redis decide again, although the merge has lost its swaps. After an outage all processes merge at
@@ -290,7 +293,7 @@ func (r *replica) isStillUnlisted(h head) bool {
 	const validFor = 3 * time.Second // a second longer than the poll interval, as for a listed line
 	s, process := &r.shared.state, r.registry.process
 	seconds, _ := s.delay(h, s.ahead(process, h))
-	return seconds > 0 && s.omits(process) && time.Since(r.shared.at) < validFor
+	return r.isWaiting && seconds > 0 && s.omits(process) && time.Since(r.shared.at) < validFor
 }
 
 // change changes the own copy. States that were returned earlier stay as they are.
