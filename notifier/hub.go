@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -15,6 +16,7 @@ import (
 	"github.com/compozy/temporal-redis/internal/connection/bus"
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
 	"github.com/compozy/temporal-redis/internal/keys"
+	"github.com/compozy/temporal-redis/internal/private"
 	"github.com/compozy/temporal-redis/internal/telemetry"
 )
 
@@ -48,7 +50,12 @@ type Hub struct {
 	mu        sync.Mutex
 	readers   map[string]*reader       // by channel
 	readSlots map[string]chan struct{} // by master; each read of a log holds a value
+
+	loggerPart
 }
+
+// loggerPart lets package web write to the logger of the hub.
+type loggerPart = private.Part[*slog.Logger]
 
 var _ Subscriber = (*Hub)(nil)
 
@@ -74,6 +81,7 @@ func NewSubscriber(client redis.UniversalClient, options SubscriberOptions) (*Hu
 		readers:   make(map[string]*reader),
 		readSlots: make(map[string]chan struct{}),
 	}
+	h.loggerPart = private.NewPart(tel.Log)
 	h.bus = h.newBus(bus.Options{})
 	h.patterns = h.newBus(bus.Options{Patterns: true})
 	h.ctx, h.stop = context.WithCancelCause(context.Background())

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/compozy/temporal-redis/internal/limits"
+	"github.com/compozy/temporal-redis/internal/private"
 	"github.com/compozy/temporal-redis/internal/screen/view"
 	"github.com/compozy/temporal-redis/notifier"
 )
@@ -45,6 +46,7 @@ func NewHandler(hub *notifier.Hub, options Options) (http.Handler, error) {
 		return nil, err
 	}
 	options = options.withDefaults()
+	options.log = cmp.Or(options.log, private.Of(hub))
 	index, err := indexPage(&options)
 	if err != nil {
 		return nil, err

@@ -55,15 +55,14 @@ type Options struct {
 	Preload bool
 
 	writeTimeout    time.Duration // the constant of that name; tests shorten it
-	log             *slog.Logger
-	clientIsAddress bool // Client is the default
+	log             *slog.Logger  // that of the hub; tests replace it
+	clientIsAddress bool          // Client is the default
 }
 
 func (o Options) withDefaults() Options {
 	o.MaxStreams = cmp.Or(o.MaxStreams, 10_000)
 	o.MaxStreamsPerClient = cmp.Or(o.MaxStreamsPerClient, 100)
 	o.writeTimeout = cmp.Or(o.writeTimeout, writeTimeout)
-	o.log = cmp.Or(o.log, slog.Default())
 	if o.Client == nil {
 		o.Client = clientAddress
 		o.clientIsAddress = true

@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	// readEvery is the shortest pause between two reads of the limits. Each read scans the keys of the lock masters.
+	// readEvery is the shortest pause between two reads of the limits.
 	readEvery = 2 * time.Second
 	// pauseFactor lengthens that pause to a multiple of the time that a read took.
 	pauseFactor = 10
