@@ -133,6 +133,17 @@ func TestLinksBetweenPagesLeadSomewhere(t *testing.T) {
 	}
 }
 
+func TestIndexLinksToEveryPage(t *testing.T) {
+	t.Parallel()
+	const index = "docs/README.md"
+	links := captured(localLink, read(t, index))
+	for _, page := range docPages(t) {
+		if page != index && !slices.Contains(links, strings.TrimPrefix(page, "docs/")) {
+			t.Errorf("%s has no link to %s", index, page)
+		}
+	}
+}
+
 // wantTarget checks that the file of a link exists, and has the heading that the link names.
 func wantTarget(t *testing.T, page, link string) {
 	t.Helper()
