@@ -75,10 +75,10 @@ local reservedPlaces, reservedBy = string.match(redis.call('GET', reservation) o
 local reserved = woken and 0 or tonumber(reservedPlaces)
 local mayReserve = waiter ~= '' and (reservedBy == '' or reservedBy == waiter)
 
--- Waiters share a search that has read all permits, so that its cost does not grow with their number. A shared search
+-- Waiters share a search that has read many permits, so that its cost does not grow with their number. A shared search
 -- can only cause a refusal, never a grant. It is stored as
 -- '<time in ms> <1 if a lowered limit is full> <legacyAt> <free permits with commas> <lock of the oldest holder>'.
-local searchTTL, maxFree = 500, 8
+local searchTTL, maxFree, maxSharedFree, maxCheapReads = 500, 8, 1000, 50
 local now, shared
 if searchKey ~= '' then
 	local time = redis.call('TIME')
@@ -127,15 +127,22 @@ end
 -- Both searches return the lock of the oldest holder, legacyAt, and the free permits that the caller may take.
 local function reuseSearch()
 	local free = {}
-	for other in string.gmatch(shared.free, '%d+') do
-		if mayTake(tonumber(other)) and not redis.pcall('GET', prefix .. other) then
-			table.insert(free, other)
+	for _, isAbove in ipairs({true, false}) do -- from the requested permit on, so that waiters get different ones
+		for other in string.gmatch(shared.free, '%d+') do
+			local permit = tonumber(other)
+			if #free == maxFree then
+				break
+			elseif (permit > place) == isAbove and mayTake(permit) and not redis.pcall('GET', prefix .. other) then
+				table.insert(free, other)
+			end
 		end
 	end
 	return shared.oldest, shared.legacyAt, free
 end
 
--- The search stops at maxFree permits, so it reads about as many as are taken, however large the limit is.
+-- The search stops at maxFree permits, so it reads about as many as are taken, however large the limit is. But a
+-- waiter completes a search that was not cheap, in order to share it. In a slow Redis, more than maxFree permits are
+-- being handed over at any time, and separate searches for those would keep Redis slow.
 local function search()
 	local oldest, oldestAt, legacyAt = '', math.huge, '0'
 	local free, freeForAnyone = {}, {}
@@ -151,18 +158,19 @@ local function search()
 				legacyAt = at
 			end
 		elseif not value then
-			if #freeForAnyone < maxFree then
+			if not full and #freeForAnyone < maxSharedFree then
 				table.insert(freeForAnyone, other)
 			end
-			if mayTake(other) then
+			if mayTake(other) and #free < maxFree then
 				table.insert(free, tostring(other))
 			end
-			if #free == maxFree then
+			if #free == maxFree and (searchKey == '' or step < maxCheapReads or #freeForAnyone == maxSharedFree) then
 				return oldest, legacyAt, free
 			end
 		end
 	end
 	if searchKey ~= '' then
+		table.sort(freeForAnyone)
 		local fields = {now, full and 1 or 0, legacyAt, table.concat(freeForAnyone, ','), oldest}
 		redis.pcall('SET', searchKey, table.concat(fields, ' '), 'PX', searchTTL) -- a full Redis rejects this
 	end

@@ -59,6 +59,27 @@ func TestSearch_is_shared_by_waiters(t *testing.T) {
 	}
 }
 
+// A slow Redis always has some permits that are being handed over.
+func TestSearch_is_shared_while_a_few_permits_are_free(t *testing.T) {
+	t.Parallel()
+	const permits, free, requests = 4 * largeLimit, 20, 50
+	s := startMasters(t, 1)
+	m, control := s.open(t, longLeases), s[0].ControlClient(t)
+	for permit := 1; permit <= permits-free; permit++ {
+		must(t, control.Set(t.Context(), m.space.Place("r", permit), "another holder", 0).Err())
+	}
+	began := time.Now()
+	for range requests {
+		if got := searchAsWaiter(t, m, permits, permits).free; len(got) != 8 {
+			t.Fatalf("got the free permits %v; want 8", got)
+		}
+	}
+	searches := 1 + int(2*time.Since(began)/maxBlock)
+	if got, want := statOf(t, control, "cmdstat_get:calls="), searches*permits+free*requests; got > want {
+		t.Errorf("got %d reads; want at most %d", got, want)
+	}
+}
+
 func TestSearch_reports_expired_permits_and_grants_of_earlier_versions_to_all_waiters(t *testing.T) {
 	onEachDeployment(t, func(t *testing.T, open func() *Manager) {
 		const permits = 6

@@ -82,9 +82,13 @@ func (t turn) leave() {
 // the last one has ended.
 const largeLimit = 50
 
+// fullLimitTTL is how long after a refusal a process still shares its searches. In a slow Redis, a process can spend
+// seconds on requests for permits that others take first.
+const fullLimitTTL = 10 * time.Second
+
 // isPollingLargeLimit reports whether the target is a large limit that was full at a recent request of this process.
 func (t turn) isPollingLargeLimit() bool {
-	return max(t.target.permits, t.target.highest) > largeLimit && time.Since(t.queue.refusedAt) < 2*maxBlock
+	return max(t.target.permits, t.target.highest) > largeLimit && time.Since(t.queue.refusedAt) < fullLimitTTL
 }
 
 func (t turn) forgetIfEmpty() {
