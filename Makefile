@@ -199,10 +199,10 @@ cold: deps-race deps-test deps-alerts ## tests with workflows again, without Tem
 	@$(SERVERS) go test -count=1 -tags integration,nightly -parallel 4 -timeout 30m -skip $(SCALE) ./internal/e2e ./worker
 
 # Each needs the whole machine for minutes, even without the race detector.
-SCALE := 'TestThreeThousandWorkflows|TestEventsOfTenTimesTheMemory|TestGenerated_scenarios_of_new_seeds'
+SCALE := 'TestThreeThousandWorkflows|TestThirtyWorkersTakeTurns|TestEventsOfTenTimesTheMemory|TestGenerated_scenarios_of_new_seeds'
 .PHONY: scale
 scale: export TEMPORAL_DEBUG := 1
-scale: prerequisites ## 3,000 workflows behind one RunLimited, events of ten times Redis' memory, generated traffic for the transport
+scale: prerequisites ## 3,000 workflows behind one RunLimited, 30 workers behind each kind of limit, events of ten times Redis' memory, generated traffic for the transport
 	@$(SERVERS) go test -v -count=1 -tags integration,nightly -p 1 -timeout 30m -run $(SCALE) ./internal/e2e ./internal/accounts
 
 # NEWEST_REDIS, NEWEST_VALKEY, NEWEST_TEMPORAL and OLDEST_TEMPORAL are paths of programs to use instead.
