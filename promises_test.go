@@ -44,7 +44,7 @@ var promises = []promise{
 	{"the same token", "All activities of one hold"},
 	{"adds no events", "Waiting for a hold"},
 
-	// locks.md
+	// locks.md and reference/locks.md
 	{"one holder", "Two leases of a resource"},
 	{"at most n", "A limit of n"},
 	{"expired lock", "A lease ends before"},
@@ -112,6 +112,16 @@ func TestEveryPromiseOfThePagesHasATest(t *testing.T) {
 	for _, line := range tested {
 		if !slices.ContainsFunc(promises, func(p promise) bool { return p.isShownBy(line) }) {
 			t.Errorf("a test shows the promise %q; add it to the table and to docs/", line)
+		}
+	}
+}
+
+func TestGuidesHaveAtMostThreePromises(t *testing.T) {
+	t.Parallel()
+	for _, page := range docPages(t) {
+		isGuide := !strings.HasPrefix(page, "docs/reference/")
+		if n := len(promisesOfPage(t, page)); isGuide && n > 3 {
+			t.Errorf("%s has %d promises; move all but three to docs/reference/", page, n)
 		}
 	}
 }
