@@ -10,6 +10,7 @@ import (
 	"go.temporal.io/sdk/converter"
 	"go.temporal.io/sdk/interceptor"
 
+	"github.com/compozy/temporal-redis/internal/connection/backoff"
 	"github.com/compozy/temporal-redis/internal/connection/outage"
 	"github.com/compozy/temporal-redis/internal/temporalapi/activitytask"
 )
@@ -88,7 +89,7 @@ func (h *heartbeater) sendRegularly(ctx, waiting context.Context) {
 		interval = min(interval, h.timeout/2)
 		h.send(ctx, waiting) // the code may have used most of the timeout before it started to wait
 	}
-	for sleep(waiting, interval) {
+	for backoff.Sleep(waiting, interval) {
 		bounded, cancel := context.WithTimeout(h.clock.ForWait(waiting), interval)
 		h.send(ctx, bounded)
 		cancel()

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/compozy/temporal-redis/internal/connection/backoff"
 	"github.com/compozy/temporal-redis/internal/temporalapi/activitytask"
 	"github.com/compozy/temporal-redis/internal/temporalapi/queuelimit"
 	"github.com/compozy/temporal-redis/locking"
@@ -72,7 +73,7 @@ func (l leaseWatch) afterGivenUp(f func()) (stop func()) {
 
 // releaseAfter releases everything after d, unless running is done first.
 func (l leaseWatch) releaseAfter(running context.Context, d time.Duration) {
-	if !sleep(running, d) {
+	if !backoff.Sleep(running, d) {
 		return
 	}
 	l.permit.Release()

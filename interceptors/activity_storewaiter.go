@@ -7,6 +7,7 @@ import (
 
 	"go.opentelemetry.io/otel/trace"
 
+	"github.com/compozy/temporal-redis/internal/connection/backoff"
 	"github.com/compozy/temporal-redis/internal/connection/outage"
 	"github.com/compozy/temporal-redis/internal/telemetry"
 	"github.com/compozy/temporal-redis/internal/temporalapi/activitytask"
@@ -73,7 +74,7 @@ const stopGrace = 10 * time.Second
 func (s storeWaiter) cancelAfterWorkerStops(ctx context.Context, workerStops <-chan struct{}, cancel func()) {
 	select {
 	case <-workerStops:
-		sleep(ctx, min(stopGrace, s.worker.options.Pause.HoldFor))
+		backoff.Sleep(ctx, min(stopGrace, s.worker.options.Pause.HoldFor))
 		cancel()
 	case <-ctx.Done():
 	}
@@ -88,7 +89,7 @@ func (s storeWaiter) failedByOutage(ctx context.Context, err error) bool {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	for !s.redisIsUnavailable() {
-		if !sleep(ctx, checkEvery/4) {
+		if !backoff.Sleep(ctx, checkEvery/4) {
 			return false
 		}
 	}

@@ -148,7 +148,7 @@ func (w *waiter) waitUntilPrepared(ctx context.Context) error {
 		if !keepsWaiting {
 			return err
 		}
-		if !sleep(waiting, min(w.worker.options.RetryDelay, checkEvery)) {
+		if !backoff.Sleep(waiting, min(w.worker.options.RetryDelay, checkEvery)) {
 			return w.errorOfWait(waiting, err)
 		}
 	}
@@ -200,7 +200,7 @@ func (w *waiter) waitForRedis(ctx context.Context) bool {
 		worker.metrics.ActivityPause.WithLabelValues(telemetry.PauseHold).Add(time.Since(started).Seconds())
 	}()
 
-	for sleep(ctx, backoff.Jitter(checkEvery)) {
+	for backoff.Sleep(ctx, backoff.Jitter(checkEvery)) {
 		if !w.redisIsUnavailable() {
 			return true
 		}
@@ -373,7 +373,7 @@ func (w *waiter) wouldHoldWhilePaused(ctx context.Context) bool {
 // canceled only then, and throttles the heartbeats from which it learns that.
 func (w *waiter) awaitCancellation(ctx context.Context) {
 	w.heartbeats.send(ctx, ctx) // the request may take as long as the attempt lasts
-	sleep(ctx, heartbeatEvery)
+	backoff.Sleep(ctx, heartbeatEvery)
 }
 
 // startWait starts a wait, which uses neither the attempt's time nor a slot.
@@ -445,14 +445,4 @@ func waitLimit(ctx context.Context, limit time.Duration) time.Duration {
 		return limit
 	}
 	return min(limit, max(time.Until(deadline)/2, shortestWait))
-}
-
-// sleep reports whether the time has passed before ctx was done.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }

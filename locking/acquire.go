@@ -170,7 +170,7 @@ func (a *acquisition) awaitRelease(ctx context.Context, atMost time.Duration) {
 			atMost = rand.N(atMost)
 		}
 		a.hasSlept = true
-		sleep(ctx, min(atMost, a.waitLeft()))
+		backoff.Sleep(ctx, min(atMost, a.waitLeft()))
 		return
 	}
 	released, woken := a.manager.masters.wait(ctx, w, atMost)
@@ -215,7 +215,7 @@ func (a *acquisition) requestWhileFree(ctx context.Context) (*Lease, error) {
 		if !mayBeFree || tries > quickTries {
 			return nil, refused
 		}
-		sleep(ctx, quickDelay(tries)) // the next attempt checks ctx
+		backoff.Sleep(ctx, quickDelay(tries)) // the next attempt checks ctx
 	}
 }
 
@@ -235,7 +235,7 @@ func (a *acquisition) requestWithNewToken(ctx context.Context) (*Lease, error) {
 		}
 		// If Redis granted the lock and the reply was lost, the next attempt finds its own token and is
 		// granted too.
-		sleep(ctx, quickDelay(tries))
+		backoff.Sleep(ctx, quickDelay(tries))
 	}
 }
 

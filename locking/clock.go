@@ -1,7 +1,6 @@
 package locking
 
 import (
-	"context"
 	"time"
 )
 
@@ -30,11 +29,3 @@ func (i instant) since(earlier instant) time.Duration {
 func (i instant) until(later instant) time.Duration { return -i.since(later) }
 
 func (i instant) add(d time.Duration) instant { return instant{i.mono.Add(d), i.wall.Add(d)} }
-
-// sleep waits until d has passed or ctx is done.
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
-}

@@ -50,7 +50,7 @@ func wantTurns(t *testing.T, open func() *Manager) {
 				if grants.Add(1) == rounds*fleetSize {
 					stop()
 				}
-				sleep(ctx, backoff.Jitter(500*time.Millisecond))
+				backoff.Sleep(ctx, backoff.Jitter(500*time.Millisecond))
 				_ = lease.Release(ctx)
 			}
 		})

@@ -273,7 +273,7 @@ func (l *Lease) free(ctx context.Context) error {
 		if !rediserr.MayBeTransient(err) || time.Now().After(end) {
 			return err
 		}
-		sleep(ctx, min(quickDelay(tries), releaseRetries/2)) // ctx is never canceled
+		backoff.Sleep(ctx, min(quickDelay(tries), releaseRetries/2)) // ctx is never canceled
 	}
 }
 

@@ -54,7 +54,7 @@ func (o *leftovers) releaseAll(first *leftover) {
 		if rediserr.MayBeTransient(err) {
 			// Retry immediately after a timeout, so that a request is already pending when a stopped master
 			// resumes.
-			sleep(o.closing, backoff.Jitter(pause)-time.Since(sent))
+			backoff.Sleep(o.closing, backoff.Jitter(pause)-time.Since(sent))
 			pause = min(2*pause, retryEvery)
 			l = o.postponeFirst()
 		} else {

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/compozy/temporal-redis/internal/connection/backoff"
 	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 )
@@ -162,7 +163,7 @@ func keepTakingAll(t *testing.T, m *Manager, permits int) *atomic.Int64 {
 		loops.Go(func() {
 			for lease != nil {
 				leases.Add(1)
-				sleep(ctx, greedyHold)
+				backoff.Sleep(ctx, greedyHold)
 				_ = lease.Release(ctx)
 				lease, _ = m.Acquire(ctx, "r", WithPlaces(permits)) // fails at the end of the test
 			}
@@ -219,7 +220,7 @@ func useRepeatedly(ctx context.Context, m *Manager, granted func(), opts ...Opti
 			return
 		}
 		granted()
-		sleep(ctx, 5*time.Millisecond)
+		backoff.Sleep(ctx, 5*time.Millisecond)
 		_ = lease.Release(ctx)
 	}
 }

@@ -162,10 +162,10 @@ func (m *master) pop(ctx context.Context, w waiter, atMost time.Duration) (permi
 func (m *master) pauseWithoutConnection(ctx context.Context, atMost time.Duration) {
 	select {
 	case m.pollers <- struct{}{}:
-		sleep(ctx, min(backoff.Jitter(pollEvery), atMost))
+		backoff.Sleep(ctx, min(backoff.Jitter(pollEvery), atMost))
 		<-m.pollers
 	default:
-		sleep(ctx, atMost)
+		backoff.Sleep(ctx, atMost)
 	}
 }
 

@@ -163,7 +163,7 @@ func (q *quorum) wait(ctx context.Context, w waiter, atMost time.Duration) (perm
 		case errors.Is(got.err, redis.ErrPoolTimeout):
 			home.pauseWithoutConnection(ctx, atMost-pollEvery)
 		case got.err != nil && !errors.Is(got.err, redis.Nil):
-			sleep(ctx, min(backoff.Jitter(pollEvery), atMost))
+			backoff.Sleep(ctx, min(backoff.Jitter(pollEvery), atMost))
 		}
 		return got.permit, got.err == nil
 	}

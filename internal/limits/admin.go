@@ -12,6 +12,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/compozy/temporal-redis/internal/connection/backoff"
 	"github.com/compozy/temporal-redis/internal/connection/batch"
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
 	"github.com/compozy/temporal-redis/internal/keys"
@@ -220,7 +221,7 @@ func (a *Admin) transact(ctx context.Context, key string, write func(pipe redis.
 		if !errors.Is(err, redis.TxFailedErr) {
 			return err
 		}
-		sleep(ctx, rand.N(10*time.Millisecond)) // another change was quicker; Watch notices the end of ctx
+		backoff.Sleep(ctx, rand.N(10*time.Millisecond)) // another change was quicker; Watch notices the end of ctx
 	}
 }
 

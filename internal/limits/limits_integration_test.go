@@ -19,6 +19,7 @@ import (
 	"github.com/alicebob/miniredis/v2"
 	"github.com/redis/go-redis/v9"
 
+	"github.com/compozy/temporal-redis/internal/connection/backoff"
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
 	"github.com/compozy/temporal-redis/internal/keys"
 	"github.com/compozy/temporal-redis/internal/telemetry/telemetrytest"
@@ -126,7 +127,7 @@ func (f fleet) await(v *View, id ID, reason Reason, concurrency int) State {
 // awaitStatus polls List until it has a status of id that matches.
 func (f fleet) awaitStatus(id ID, matches func(Status) bool) Status {
 	f.Helper()
-	for end := time.Now().Add(testTimeout); ; sleep(f.Context(), 20*time.Millisecond) {
+	for end := time.Now().Add(testTimeout); ; backoff.Sleep(f.Context(), 20*time.Millisecond) {
 		all, err := f.admin.List(f.Context())
 		f.must(err)
 		for _, status := range all {
@@ -336,7 +337,7 @@ func TestView_forgets_unused_names_and_then_starts_again(t *testing.T) {
 	if inUse {
 		t.Fatal("names are left after a minute without use")
 	}
-	for fresh := true; fresh; sleep(t.Context(), reviewEvery) { // it stops to read Redis
+	for fresh := true; fresh; backoff.Sleep(t.Context(), reviewEvery) { // it stops to read Redis
 		v.mu.Lock()
 		fresh = v.isFresh(time.Now())
 		v.mu.Unlock()

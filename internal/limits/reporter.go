@@ -7,6 +7,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/compozy/temporal-redis/internal/connection/backoff"
 )
 
 const (
@@ -117,7 +119,7 @@ func (r *Reporter) reportUntil(ctx context.Context) {
 	stored := false
 	var sent []byte
 	var sentAt time.Time
-	for pause := syncEvery; sleep(ctx, pause); {
+	for pause := syncEvery; backoff.Sleep(ctx, pause); {
 		next := r.newReport()
 		pause = reportEvery * time.Duration(1+len(next.Limits)/namesPerReport)
 		text, _ := json.Marshal(next) // strings and numbers can always be encoded

@@ -11,6 +11,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/compozy/temporal-redis/internal/connection/backoff"
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
 	"github.com/compozy/temporal-redis/internal/keys"
 )
@@ -37,16 +38,6 @@ const (
 	// deniedPause is the interval of syncs while Redis denies them.
 	deniedPause = 5 * time.Second
 )
-
-// sleep returns false if ctx ends first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
-	}
-}
 
 // syncer runs sync.lua for a View, one request at a time.
 type syncer struct {
@@ -80,9 +71,9 @@ func (s *syncer) syncUntil(ctx context.Context) {
 			case <-ctx.Done():
 			}
 		case isOutage(err):
-			sleep(ctx, syncEvery)
+			backoff.Sleep(ctx, syncEvery)
 		default:
-			sleep(ctx, deniedPause)
+			backoff.Sleep(ctx, deniedPause)
 		}
 	}
 }

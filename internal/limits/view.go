@@ -10,6 +10,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/compozy/temporal-redis/internal/connection/backoff"
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
 	"github.com/compozy/temporal-redis/internal/keys"
 )
@@ -294,7 +295,7 @@ func (v *View) refreshIfInUse() {
 }
 
 func (v *View) reviewWhileInUse(ctx context.Context) {
-	for inUse := true; inUse && sleep(ctx, reviewEvery); {
+	for inUse := true; inUse && backoff.Sleep(ctx, reviewEvery); {
 		v.mu.Lock()
 		inUse = v.review(time.Now())
 		v.mu.Unlock()

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/compozy/temporal-redis/internal/connection/backoff"
 	"github.com/compozy/temporal-redis/internal/temporalapi/history"
 )
 
@@ -36,7 +37,7 @@ func (c *Cancellations) Await(ctx context.Context, w *Watcher, isOver func([]Can
 		if r.err == nil && isOver(r.canceled) {
 			return nil
 		}
-		if !sleep(ctx, time.Until(r.repeatAt)) || ctx.Err() != nil {
+		if !backoff.Sleep(ctx, time.Until(r.repeatAt)) || ctx.Err() != nil {
 			return errors.Join(context.Cause(ctx), r.err)
 		}
 		seen = r.number

@@ -10,6 +10,8 @@ import (
 	"go.temporal.io/sdk/temporal"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/compozy/temporal-redis/internal/connection/backoff"
 )
 
 // heartbeats sends the plugin's own heartbeats of one attempt.
@@ -72,7 +74,7 @@ func (h *heartbeats) intercept(
 // keepAlive sends heartbeats until ctx is done, often enough for this heartbeat timeout.
 func (h *heartbeats) keepAlive(ctx context.Context, timeout time.Duration) {
 	interval := unit // the first one comes soon: the timeout may be nearly over
-	for sleep(ctx, interval) {
+	for backoff.Sleep(ctx, interval) {
 		if _, err := h.send(ctx); isGone(err) {
 			return
 		}

@@ -244,23 +244,13 @@ func retry(ctx context.Context, request func() error) error {
 		if isRejection(err) && unanswered != nil {
 			return unanswered
 		}
-		if err == nil || isFinal(err) || !sleep(ctx, backoff.Jitter(delay)) {
+		if err == nil || isFinal(err) || !backoff.Sleep(ctx, backoff.Jitter(delay)) {
 			return err
 		}
 		if !isThrottled(err) {
 			unanswered = err
 		}
 		delay *= 2
-	}
-}
-
-// sleep reports whether the time has passed before ctx was done.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"go.temporal.io/sdk/worker"
 
+	"github.com/compozy/temporal-redis/internal/connection/backoff"
 	"github.com/compozy/temporal-redis/internal/temporalapi/slotinfo"
 )
 
@@ -221,7 +222,7 @@ func (s *Slots) grow(ctx context.Context, info reservation) {
 	for ctx.Err() == nil {
 		slot, err := s.supplier.ReserveSlot(ctx, info)
 		if err != nil || slot == nil {
-			sleep(ctx, time.Second) // as the SDK does
+			backoff.Sleep(ctx, time.Second) // as the SDK does
 			continue
 		}
 		s.update(slotinfo.Unused, func() { s.unused = append(s.unused, slot) })
