@@ -40,7 +40,7 @@ func TestPause_is_written_without_a_backoff(t *testing.T) {
 
 func TestWorker_whose_merge_loses_its_swaps_lets_Redis_decide_again(t *testing.T) {
 	inScene(t, func(s *scene) {
-		p := newProcess(s, contendedStore{s.redis, time.Now().Add(time.Hour)})
+		p := newProcess(s, contendedStore{s.redis, time.Now().Add(3 * time.Second)})
 		s.redis.setFault(refuses)
 		s.call(p, "alone", 10)
 		s.redis.setFault(nil)
