@@ -130,7 +130,8 @@ func (p *pollers) query(ctx context.Context, queue string) lastPolls {
 	if err != nil {
 		return nil
 	}
-	for _, version := range reply.VersionsInfo { //nolint:staticcheck // the only list of the pollers of all partitions
+	// With a warm cache, staticcheck can miss that this field is deprecated.
+	for _, version := range reply.VersionsInfo { //nolint:staticcheck,nolintlint // the only list of the pollers of all partitions
 		for _, kind := range version.TypesInfo {
 			for _, poller := range kind.Pollers {
 				polled.add(poller.Identity, poller.LastAccessTime)
