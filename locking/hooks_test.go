@@ -69,7 +69,7 @@ func (l *link) pass(ctx context.Context, cmds []redis.Cmder, send redis.ProcessP
 			return send(ctx, cmds)
 		}
 		_ = send(ctx, cmds)
-		l.set(unreachable)
+		l.fault.CompareAndSwap(int32(awayAfterOneRequest), int32(unreachable)) // the test may have healed it already
 		err = io.EOF
 	}
 	for _, cmd := range cmds {
