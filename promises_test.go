@@ -76,7 +76,7 @@ var promises = []promise{
 
 	// providers.md and reference/transport.md
 	{"Sporadic 429s", "Sporadic errors"},
-	{"A real limit", "A real limit"},
+	{"all workers slow down together", "A real limit"},
 	{"After a 503", "After a 503"},
 	{"A wait for a provider", "A wait for a provider"},
 	{"that are in line", "A worker sends the requests"},
