@@ -43,6 +43,10 @@
 //			},
 //		})
 //
+// The channel workflow:<id> also carries the plugin's status events. Its subscribers receive each stream event as a
+// progress event whose data is {"stream_type": ..., "data": ...}. If an execution has the same id as a workflow, Replay
+// also returns that workflow's status events, which Channel(id) does not carry.
+//
 // # New code
 //
 // Use the other packages directly in new code. redisstate.ConfigStore has refs, which always

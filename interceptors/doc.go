@@ -44,12 +44,21 @@
 // steps, and the check before the code of each activity in between. workflow_holdinside.go, workflow_holdnested.go and
 // activity_holdcanceled.go make the release wait for what the function has started.
 //
+// After a wait of a second or more, AcquireHold calls DescribeWorkflowExecution once, so that a paused workflow takes
+// no hold. While the workflow is paused, it checks again with a backoff of up to a minute. Waits for canceled
+// activities poll the same API, and the waiters of one run share the requests. They identify those activities by type
+// and start time.
+//
 // # Where work waits
 //
 // Behind a queue limit (worker.Options.QueueLimits), work waits in Temporal's task queue, because the worker gets
 // a permit before it polls. For WithLock and WithLimit, activities form a line in the worker, by priority and age,
 // and only its head queries Redis. Beyond the tenth, an activity is requeued if its turn is over 20 s away, and
 // returns shortly before that. For Redis itself, attempts wait in the worker.
+//
+// On a limited queue, an activity whose turn has come is requeued unless it regains the queue's permit within a second.
+// All waiters are requeued once the queue limit has kept the worker from polling for 3 s. A worker that has never
+// reached Redis requeues a task after a second the first six times, unless the task has a schedule-to-start timeout.
 //
 // # How an attempt waits
 //

@@ -82,6 +82,13 @@
 // that is less. It polls for the next 16 to 32 every 0.2 s, and for the rest every 0.8 s. Where an ACL forbids BZPOPMIN,
 // it polls every 0.1 s instead of blocking.
 //
+// So while all waits are shorter than 0.8 s, the process that has waited longest is next. Among up to ten longer waits
+// the order is random, and among more it is usually one of the oldest four. Every waiting process also sends three to
+// five commands every 0.8 s, and takes what is free, so dead waiters delay a handover by about a second. One of those
+// commands writes about 250 bytes. A process goes to the back of the line after each grant, and keeps its position for
+// 20 s after a timeout or a requeue. Versions before 0.9.0 ignore this order, and get more than their share if their
+// grants are over a minute apart. A connection for waits is closed a minute after it was opened.
+//
 // A request for a limit tries a random permit. If that one is taken, the script returns free ones, and the next
 // request takes one of them. A wake-up carries the number of the released permit. A woken waiter that loses the
 // race to another process reserves the permits until it gets one, so that nobody starves. The script has to
@@ -91,6 +98,8 @@
 // them too, and revokes a grant that would exceed the new limit.
 //
 // A workflow can keep a lock beyond the lease and its process, as a hold (RunLocked). hold.go describes that.
+// A master that has missed the grant or the release of a hold is repaired by the next check, by a retry of the release, or
+// by an activity that waits for the hold.
 //
 // acquire.go has these steps from top to bottom. lock.go defines what they need from the masters, redlock.go how a
 // majority decides, and masterlock.go the requests to one master. ttl.go defines when a lock expires, and renewer.go

@@ -21,6 +21,10 @@
 //	draining   the worker is stopping: it no longer polls, and its activities finish
 //	closed     after Close; final
 //
+// A stopping worker waits up to 1 s for its open polls, before Temporal learns of the shutdown and may cancel them
+// (frontend.enableCancelWorkerPollsOnShutdown, the default from server 1.33). After the SDK has drained, the plugin hands
+// its requeued activities over to other workers, and sends the remaining events. Each of the two takes up to 5 s.
+//
 // # Promises
 //
 //   - One plugin serves any number of clients and workers of one Temporal namespace. It may be on a client, on

@@ -18,6 +18,10 @@
 // and younger requests of other processes have to leave room for it. The state lists the first eight processes. The
 // others poll less often (pollInterval), and are counted outside the state (overflow.go).
 //
+// The estimate is one token for every four bytes of the body, and 1,600 tokens at most for an image or a file.
+// max_tokens is added until responses show that the provider does not count it. The limits in a cached response, which
+// has an Age above 0 or X-From-Cache, are ignored.
+//
 // # What delays a request
 //
 //	a bucket     has less than the request's cost and a reserve. A response confirms a bucket for MaxWait at most.
@@ -28,6 +32,9 @@
 //
 // Any other rejection delays only its own request. After its third rejection, a request causes no more pauses. When a
 // retry is rejected again, two other requests go before the next retry (line.mustYield).
+//
+// A 529, or a 503 whose headers report a limit, does not lower the rate. Once a process has seen that a gateway limits
+// the account's parallel requests, a rejection with Retry-After throttles the account only if it names another limit.
 //
 // # How a bucket refills
 //
@@ -58,7 +65,9 @@
 // simulation_test.go shows what the rules achieve for callers that never run out of work. Run it many times, since
 // backoffs have jitter. scenario_test.go generates steady traffic, trickles and batches, against buckets, windows and
 // limits on concurrency, with timeouts, sporadic errors, outages and a slow Redis. Run 1,000 of its scenarios, and
-// compare the result with docs/reference/transport.md, which has the command.
+// compare the result with docs/reference/transport.md:
+//
+//	SEED=70000 go test -v -timeout 30m -tags integration,nightly ./internal/accounts -run new_seeds -scenarios 1000
 //
 // # Not for
 //

@@ -13,4 +13,12 @@
 //	backoff    computes the delays between attempts
 //
 // redisstate.Connect puts them together.
+//
+// A worker opens at most these connections to each node:
+//
+//	configs, events and limits           pool_size
+//	requests for locks                   pool_size
+//	waits for locks                      twice pool_size, up to 64
+//	renewals after a connection failed   a quarter of pool_size, from 1 to 8
+//	health probes                        2
 package connection

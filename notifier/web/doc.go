@@ -28,6 +28,9 @@
 // From the first request for /workflows or /rows until the hub is closed, the handler keeps a
 // notifier.Overview of all workflows.
 //
+// Text from workflows is never rendered as HTML. In the commands that the web UI suggests, names are quoted for bash
+// and zsh, using only printable characters. The web UI loads nothing from other origins, and cannot be framed.
+//
 // All requests are read-only. The handler sends no CORS headers: add them if pages of other origins
 // need access.
 package web

@@ -12,6 +12,8 @@
 // is ignored, and so is one with an unknown unit, such as points or images. The IETF's headers have their own syntax
 // (ietf.go).
 //
+// A reset can be seconds, a duration, a date or a Unix time.
+//
 // To support another provider, add its headers as a row to the table in services_test.go. If the row fails, extend the
 // word lists in name.go. Then add the provider to docs/reference/transport.md.
 //
