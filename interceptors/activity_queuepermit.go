@@ -83,6 +83,7 @@ func (q *queuePermit) blocker() blocker {
 func (q *queuePermit) mayStart() bool { return !q.isEnforced() || q.pool.State().Reason == limits.Open }
 
 func (q *queuePermit) release() {
+	q.task.HadPermit = q.task.HadPermit || q.hasPermit()
 	q.permit.Release()
 	q.permit = nil
 }

@@ -34,7 +34,9 @@ func (t *turnWait) checkLine(ctx context.Context, ticket *waitlist.Ticket, turn 
 	if err := t.startOrContinue(ctx, why); err != nil {
 		return err
 	}
-	t.queue.release() // an activity of another tenant may be able to start
+	if !t.keepsQueuePermit(turn) {
+		t.queue.release() // an activity of another tenant may be able to start
+	}
 	t.holds.sweep(ctx, why)
 	holder := why.waiting.Owner // the test has only a task, and a workflow's hold only a workflow
 	heldInVirtualTime := t.env.InTestEnv && (holder.Task == "") != (holder.WorkflowID == "")
@@ -55,6 +57,26 @@ func (t *turnWait) checkLine(ctx context.Context, ticket *waitlist.Ticket, turn 
 	return nil
 }
 
+const (
+	// maxWaitWithPermit is the longest that an attempt keeps the permit of its task queue while it waits in a line.
+	maxWaitWithPermit = 2 * time.Second
+	// keepsPermitEvery is the number of requeues after which an activity may keep a scarce permit again. If all attempts
+	// did, a tenant's backlog would occupy the spare permits, and keep them scarce.
+	keepsPermitEvery = 4
+)
+
+// keepsQueuePermit reports whether the attempt waits with the permit of its task queue until the next check.
+func (t *turnWait) keepsQueuePermit(turn waitlist.Turn) bool {
+	if !t.queue.hasPermit() || time.Since(t.started)+recheckEvery >= maxWaitWithPermit {
+		return false
+	}
+	if t.requeuer.maxEarlyDelay() == 0 { // the worker would take the whole backlog, and could not return it to Temporal
+		return true
+	}
+	// Otherwise an activity whose lock is always busy would never have both the lock and a permit.
+	return turn.IsFirst && t.queue.permit.IsScarce() && t.clock.Requeued()%keepsPermitEvery == 0
+}
+
 // checkQueue is checkLine for an attempt that has arrived without a permit of its task queue.
 func (t *turnWait) checkQueue(ctx context.Context, why blocker) error {
 	if err := t.startOrContinue(ctx, why); err != nil {
@@ -69,8 +91,8 @@ func (t *turnWait) checkQueue(ctx context.Context, why blocker) error {
 
 // afterMissedTurn is for an attempt that has got its locks, and could not start within readyGrace. If its task queue has
 // no permit for it, it is requeued, so that it does not overtake the backlog. Otherwise it starts over.
-func (t *turnWait) afterMissedTurn() error {
-	if t.queue.tryClaim() || t.redisIsUnavailable() || t.requeuer.maxEarlyDelay() == 0 {
+func (t *turnWait) afterMissedTurn(ctx context.Context) error {
+	if t.mustBePaced(ctx) || t.queue.tryClaim() || t.redisIsUnavailable() || t.requeuer.maxEarlyDelay() == 0 {
 		return nil
 	}
 	return &waitError{why: t.queue.blocker()}

@@ -100,7 +100,7 @@ func (w *waiter) takeTurn(ctx context.Context, wait *turnWait) (mayStart bool, _
 		return false, err
 	}
 	if !w.tryToResume(ctx) {
-		return false, wait.afterMissedTurn() // others may be able to use the locks
+		return false, wait.afterMissedTurn(ctx) // others may be able to use the locks
 	}
 	if err := w.holds.check(ctx); err != nil {
 		return false, err

@@ -3,13 +3,18 @@
 package e2e
 
 import (
+	"context"
+	"slices"
 	"testing"
 	"time"
 
+	"go.temporal.io/api/workflowservice/v1"
 	sdkworker "go.temporal.io/sdk/worker"
 
+	"github.com/compozy/temporal-redis/interceptors"
 	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
+	"github.com/compozy/temporal-redis/worker"
 )
 
 func TestRateOfAQueueLimitCountsNoRequeues(t *testing.T) {
@@ -34,5 +39,63 @@ func TestRateOfAQueueLimitCountsNoRequeues(t *testing.T) {
 	})
 	if rates[queue] > 1.5*rates["tenant"] {
 		t.Errorf("got the rates %v; want the same for the queue as for its only tenant that runs", rates)
+	}
+}
+
+// Together the jobs take much longer than one of them may wait in the worker.
+func TestWaitersThatCannotBeRequeuedLeaveTheBacklogInTemporal(t *testing.T) {
+	t.Parallel()
+	ctx, queue := testContext(t), newID()
+	s := newSetup(t, redistest.Shared(t).URL(), limitingQueue(queue, 2), func(o *worker.Options) { o.Pause.Attempts = interceptors.Off })
+	s.queue = queue
+	s.serveJobs(t, sdkworker.Options{}, func(context.Context, string) error {
+		<-time.After(300 * time.Millisecond)
+		return nil
+	})
+	options := attempts(1)
+	options.StartToCloseTimeout = 10 * time.Second
+	must(t, s.run(ctx, t, runJobs, jobsLike(job{Name: "locked", Lock: queue, Options: &options}, 50)))
+}
+
+func TestBriefWaitForALockKeepsTheTurnOnAFullQueue(t *testing.T) {
+	t.Parallel()
+	ctx := testContext(t)
+	s := limitedWorkers(t, 1, worker.Limit{Concurrency: 1})[0]
+	var order starts
+	s.serveJobs(t, sdkworker.Options{}, func(ctx context.Context, name string) error {
+		defer func() { <-time.After(6 * time.Second) }() // so the limit counts as full
+		return order.note(ctx, name)
+	})
+	lease := s.hold(ctx, t, s.queue)
+	s.start(ctx, t, runJobs, []job{{Name: "filler"}})
+	testinfra.EventuallyContext(ctx, t, "the queue is full", func() bool { return len(order.all()) > 0 })
+	waiter := s.start(ctx, t, runJobs, []job{{Name: "waiter", Lock: s.queue}})
+	s.untilWaitsFor(ctx, t, waiter)
+
+	lockIsFree := time.After(700 * time.Millisecond)
+	later := s.start(ctx, t, runJobs, []job{{Name: "later"}})
+	<-lockIsFree
+	must(t, lease.Release(ctx))
+	must(t, waiter.Get(ctx, nil))
+	must(t, later.Get(ctx, nil))
+	if got, want := order.all(), []string{"filler", "waiter", "later"}; !slices.Equal(got, want) {
+		t.Errorf("got the order %v; want %v", got, want)
+	}
+}
+
+func TestWorkersRateIsNotTakenForAFullQueue(t *testing.T) {
+	t.Parallel()
+	ctx := testContext(t)
+	s := limitedWorkers(t, 1, worker.Limit{Concurrency: 10})[0]
+	requeues := countRequests[*workflowservice.RespondActivityTaskFailedRequest](t, s)
+	s.serveJobs(t, sdkworker.Options{WorkerActivitiesPerSecond: 0.5}, new(starts).note)
+	lease := s.hold(ctx, t, s.queue)
+	run := s.start(ctx, t, runJobs, jobsLike(job{Name: "locked", Lock: s.queue}, 2))
+	s.untilAll(ctx, t, run, 2, isStarted)
+	<-time.After(4 * time.Second) // only attempts that have waited are paced
+	must(t, lease.Release(ctx))
+	must(t, run.Get(ctx, nil))
+	if n := requeues.Load(); n > 0 {
+		t.Errorf("got %d requeues; want none, since the queue has free permits", n)
 	}
 }

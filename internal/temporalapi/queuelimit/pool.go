@@ -60,12 +60,14 @@ type Pool struct {
 	hasGroups      bool // see NotePollerGroups
 
 	wantsPollSince time.Time // when the last poll ended, or the first of the pollers started to wait
+	wasFullUntil   time.Time // when Redis last granted a permit while IsFull
 }
 
 // Task is what a Pool has to know about an attempt.
 type Task struct {
 	Priority  int       // lower comes first
 	Scheduled time.Time // on this machine's clock
+	HadPermit bool      // the attempt has released a permit, and claims another
 }
 
 // claim is an attempt that waits for a permit.
@@ -178,7 +180,7 @@ const fullAfter = 3 * time.Second
 func (p *Pool) IsFull() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.hasPoller() && len(p.slots) == 0 && time.Since(p.wantsPollSince) > fullAfter
+	return p.isFull()
 }
 
 // Backoff lets nothing of the queue start on any worker for d. It does not wait. Before Start it does nothing.
@@ -229,7 +231,13 @@ type Permit struct {
 	pool  *Pool
 	lease *locking.Lease // the supplier replaces one that was lost; guarded by the pool's mutex
 	spent float64        // tokens; guarded likewise
+
+	isScarce bool
 }
+
+// IsScarce reports whether the limit was full until the worker got this permit. An attempt that releases it is
+// unlikely to get another one soon. A nil Permit is not scarce.
+func (permit *Permit) IsScarce() bool { return permit != nil && permit.isScarce }
 
 // CountStart counts the attempt in the rate of the limit. Call it when the code starts: an attempt may claim several
 // permits while it waits for its locks. A nil Permit does nothing.
@@ -297,6 +305,10 @@ func (p *Pool) state() limits.State {
 	return state
 }
 
+func (p *Pool) isFull() bool {
+	return p.hasPoller() && len(p.slots) == 0 && time.Since(p.wantsPollSince) > fullAfter
+}
+
 func (p *Pool) tryClaim(task Task) *Permit {
 	state := p.state()
 	if state.Reason != limits.Open {
@@ -312,11 +324,14 @@ func (p *Pool) tryClaim(task Task) *Permit {
 	}
 	lease := p.slots[i].takeLease()
 	p.noteArrival(task)
-	return p.newPermit(lease)
+	return p.newPermit(lease, task)
 }
 
-func (p *Pool) newPermit(lease *locking.Lease) *Permit {
-	permit := &Permit{pool: p, lease: lease}
+func (p *Pool) newPermit(lease *locking.Lease, task Task) *Permit {
+	if task.HadPermit { // the usual tokens are a mean over permits, and the task's arrival has announced only one
+		p.expectTask()
+	}
+	permit := &Permit{pool: p, lease: lease, isScarce: time.Since(p.wasFullUntil) < idleAfter}
 	p.running[permit] = struct{}{}
 	p.metrics.inUse.Inc()
 	return permit

@@ -329,3 +329,19 @@ func TestPolls_of_all_workers_wait_for_the_tokens_that_a_pulled_task_will_spend(
 		})
 	}
 }
+
+func TestPolls_wait_for_the_tokens_of_an_attempt_that_claims_another_permit(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, 10, redistest.Shared(t))
+	f.base.TokensPerMinute = 60
+	m := f.newPool(10)
+	first := f.claim(m)
+	first.Spend(10) // all that was saved up
+	first.Release()
+
+	_, err := m.Claim(t.Context(), queuelimit.Task{HadPermit: true})
+	f.must(err)
+	if !m.State().Paced {
+		t.Error("the worker may poll; want it to wait until the budget has earned the attempt's tokens")
+	}
+}

@@ -174,12 +174,16 @@ func (s *supplier) finishRequest() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	state := s.state()
+	if s.isFull() {
+		s.wasFullUntil = time.Now()
+	}
 	mayStart := state.Reason == limits.Open && r.limit.Concurrency <= state.Concurrency && !s.unsure && !s.closed
 	switch uncovered := s.runningWithoutLease(); {
 	case uncovered != nil:
 		uncovered.lease = r.lease
 	case mayStart && len(s.claims) > 0:
-		takeFirst(&s.claims).granted <- s.newPermit(r.lease)
+		first := takeFirst(&s.claims)
+		first.granted <- s.newPermit(r.lease, first.Task)
 	case mayStart && s.mayPoll(state) && s.expectsBacklog:
 		takeFirst(&s.pollers) <- s.newSlot(r.lease, r.limit.Concurrency)
 		s.expectTask()
