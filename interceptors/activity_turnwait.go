@@ -89,10 +89,10 @@ func (t *turnWait) checkQueue(ctx context.Context, why blocker) error {
 	return nil
 }
 
-// afterMissedTurn is for an attempt that has got its locks, and could not start within readyGrace. If its task queue has
-// no permit for it, it is requeued, so that it does not overtake the backlog. Otherwise it starts over.
-func (t *turnWait) afterMissedTurn(ctx context.Context) error {
-	if t.mustBePaced(ctx) || t.queue.tryClaim() || t.redisIsUnavailable() || t.requeuer.maxEarlyDelay() == 0 {
+// afterMissedTurn is for an attempt that has got its locks, and no permit of its task queue within readyGrace. If
+// possible it is requeued, so that it does not overtake the backlog. Otherwise it starts over.
+func (t *turnWait) afterMissedTurn() error {
+	if t.queue.tryClaim() || t.redisIsUnavailable() || t.requeuer.maxEarlyDelay() == 0 {
 		return nil
 	}
 	return &waitError{why: t.queue.blocker()}

@@ -99,8 +99,8 @@ func (w *waiter) takeTurn(ctx context.Context, wait *turnWait) (mayStart bool, _
 	if err := w.locks.acquire(ctx, wait.giveUp); err != nil {
 		return false, err
 	}
-	if !w.tryToResume(ctx) {
-		return false, wait.afterMissedTurn(ctx) // others may be able to use the locks
+	if isReady, err := w.tryToResume(ctx, wait); !isReady {
+		return false, err // others may be able to use the locks
 	}
 	if err := w.holds.check(ctx); err != nil {
 		return false, err
@@ -294,15 +294,19 @@ func (w *waiter) takeSlot(ctx context.Context) error {
 }
 
 // tryToResume is for an attempt that may have waited for its locks. It paces it, and takes the slot and the permit of
-// the task queue again. It reports whether that worked within readyGrace.
-func (w *waiter) tryToResume(ctx context.Context) bool {
+// the task queue again. It reports whether that worked within readyGrace. An error requeues the attempt.
+func (w *waiter) tryToResume(ctx context.Context, wait *turnWait) (isReady bool, _ error) {
 	if !w.mustBePaced(ctx) && w.queue.tryClaim() && w.slot.TryTake() {
-		return true
+		return true, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, readyGrace)
 	defer cancel()
 	keepWaiting := func(blocker) error { return nil }
-	return w.pace(ctx, activitytask.ForTurn) == nil && w.queue.claim(ctx, keepWaiting) == nil && w.slot.Take(ctx) == nil
+	isPaced := w.pace(ctx, activitytask.ForTurn) == nil
+	if isPaced && w.queue.claim(ctx, keepWaiting) != nil {
+		return false, wait.afterMissedTurn()
+	}
+	return isPaced && w.slot.Take(ctx) == nil, nil
 }
 
 // longWait is the wait after which an attempt is paced, and asks whether it is still wanted.

@@ -47,7 +47,7 @@ func TestWaiterForALockDoesNotOvertakeTheBacklogOfAFullQueue(t *testing.T) {
 			s := limitedWorkers(t, 1, worker.Limit{Concurrency: 1})[0]
 			var order starts
 			filling, endFiller := context.WithCancel(ctx)
-			s.serveJobs(t, sdkworker.Options{}, func(ctx context.Context, name string) error {
+			s.serveJobs(t, sdkworker.Options{WorkerActivitiesPerSecond: 1000}, func(ctx context.Context, name string) error {
 				defer func() { <-filling.Done() }()
 				return order.note(ctx, name)
 			})

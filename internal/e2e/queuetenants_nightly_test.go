@@ -63,7 +63,7 @@ func TestBriefWaitForALockKeepsTheTurnOnAFullQueue(t *testing.T) {
 	s := limitedWorkers(t, 1, worker.Limit{Concurrency: 1})[0]
 	var order starts
 	s.serveJobs(t, sdkworker.Options{}, func(ctx context.Context, name string) error {
-		defer func() { <-time.After(6 * time.Second) }() // so the limit counts as full
+		defer func() { <-time.After(3 * time.Second) }() // so permits are scarce
 		return order.note(ctx, name)
 	})
 	lease := s.hold(ctx, t, s.queue)

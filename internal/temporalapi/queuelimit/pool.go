@@ -60,7 +60,7 @@ type Pool struct {
 	hasGroups      bool // see NotePollerGroups
 
 	wantsPollSince time.Time // when the last poll ended, or the first of the pollers started to wait
-	wasFullUntil   time.Time // when Redis last granted a permit while IsFull
+	lastSlowGrant  time.Time // when Redis last granted a permit for which the pollers had waited for scarceAfter
 }
 
 // Task is what a Pool has to know about an attempt.
@@ -180,7 +180,7 @@ const fullAfter = 3 * time.Second
 func (p *Pool) IsFull() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.isFull()
+	return p.isKeptFromPolling(fullAfter)
 }
 
 // Backoff lets nothing of the queue start on any worker for d. It does not wait. Before Start it does nothing.
@@ -235,8 +235,11 @@ type Permit struct {
 	isScarce bool
 }
 
-// IsScarce reports whether the limit was full until the worker got this permit. An attempt that releases it is
-// unlikely to get another one soon. A nil Permit is not scarce.
+// scarceAfter is as long as an attempt that has its locks waits for a permit.
+const scarceAfter = time.Second
+
+// IsScarce reports whether the worker has just had to wait for scarceAfter for a permit. An attempt that releases this
+// one is unlikely to get another in time. A nil Permit is not scarce.
 func (permit *Permit) IsScarce() bool { return permit != nil && permit.isScarce }
 
 // CountStart counts the attempt in the rate of the limit. Call it when the code starts: an attempt may claim several
@@ -305,8 +308,8 @@ func (p *Pool) state() limits.State {
 	return state
 }
 
-func (p *Pool) isFull() bool {
-	return p.hasPoller() && len(p.slots) == 0 && time.Since(p.wantsPollSince) > fullAfter
+func (p *Pool) isKeptFromPolling(d time.Duration) bool {
+	return p.hasPoller() && len(p.slots) == 0 && time.Since(p.wantsPollSince) > d
 }
 
 func (p *Pool) tryClaim(task Task) *Permit {
@@ -331,7 +334,7 @@ func (p *Pool) newPermit(lease *locking.Lease, task Task) *Permit {
 	if task.HadPermit { // the usual tokens are a mean over permits, and the task's arrival has announced only one
 		p.expectTask()
 	}
-	permit := &Permit{pool: p, lease: lease, isScarce: time.Since(p.wasFullUntil) < idleAfter}
+	permit := &Permit{pool: p, lease: lease, isScarce: time.Since(p.lastSlowGrant) < idleAfter}
 	p.running[permit] = struct{}{}
 	p.metrics.inUse.Inc()
 	return permit

@@ -174,8 +174,8 @@ func (s *supplier) finishRequest() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	state := s.state()
-	if s.isFull() {
-		s.wasFullUntil = time.Now()
+	if s.isKeptFromPolling(scarceAfter) {
+		s.lastSlowGrant = time.Now()
 	}
 	mayStart := state.Reason == limits.Open && r.limit.Concurrency <= state.Concurrency && !s.unsure && !s.closed
 	switch uncovered := s.runningWithoutLease(); {
