@@ -59,6 +59,14 @@ func (o observation) mayHaveConstantReset() bool {
 	return math.Abs(math.Remainder(o.Reset.Seconds, minute)) <= resetToleranceSeconds/2
 }
 
+// mayRefill reports whether a window may have such a constant reset, because it has not come closer yet. The header
+// was written at some moment of the call, so the reset can seem nearer by the call's latency.
+func (o observation) mayRefill(b bucket) bool {
+	toWholeMinutes := math.Ceil((o.Reset.Seconds-resetToleranceSeconds/2)/minute)*minute - o.Reset.Seconds
+	hasComeCloser := b.MaxResetSeconds-o.Reset.Seconds >= resetToleranceSeconds+o.latency()
+	return o.hasReset() && toWholeMinutes <= resetToleranceSeconds/2+o.latency() && !hasComeCloser
+}
+
 // explainsRejection reports whether the bucket explains a rejection: it has less than the cost, which it could hold.
 func (o observation) explainsRejection() bool {
 	return o.isRejected && o.Remaining < o.need() && (o.Limit == 0 || o.need() <= o.Limit)
@@ -258,11 +266,10 @@ func (o observation) asWindow(b bucket) bucket {
 	}
 	// No request fails because of a reading alone: a window that outlasts MaxWait closes only after a rejection.
 	isTrusted := b.IsEnforced || (b.Peak >= 1 && untilReset < o.maxWait)
-	mayRefill := o.hasReset() && o.mayHaveConstantReset() && b.MaxResetSeconds-o.Reset.Seconds < resetToleranceSeconds
 	switch {
 	case b.Seen >= o.need(): // if the copy is empty all the same, requests are in flight, or it is wrong
 		b.TTLSeconds = max(b.TTLSeconds, min(max(1, 2*o.latency()), untilReset, o.maxWait))
-	case isTrusted && untilReset > o.maxWait && mayRefill:
+	case isTrusted && untilReset > o.maxWait && o.mayRefill(b):
 		b.TTLSeconds, b.IsClosed = min(2*resetToleranceSeconds, o.maxWait), false // by then, a response shows whether the reset stays
 	case isTrusted:
 		b.TTLSeconds, b.IsClosed = min(untilReset, o.maxWait), true

@@ -264,5 +264,6 @@ func TestLimit_whose_reset_is_always_an_hour_away_refills(t *testing.T) {
 	simulate(t, map[string]simulation{
 		"used up in a burst": {lasts: 2 * minutes, callers: 10, latency: 0.1, limiter: nearlyEmpty, allowance: 140, used: 0.9, rejected: 0.05},
 		"used up slowly":     {lasts: 2 * minutes, callers: 1, latency: 0.5, limiter: nearlyEmpty, allowance: 140, used: 0.9, rejected: 0.05},
+		"with slower calls":  {lasts: 2 * minutes, callers: 3, latency: 1, limiter: nearlyEmpty, runs: 4, allowance: 140, used: 0.9, rejected: 0.05},
 	})
 }
