@@ -190,7 +190,7 @@ nightly: ## everything else, 2 to 3 hours: races, all set-ups of Redis, long out
 .PHONY: race
 race: export TEMPORAL_DEBUG := 1
 race: deps-race deps-test deps-alerts deps-browser ## all tests under the race detector, also on other deployments of Redis
-	@$(SERVERS) scripts/tests.sh -count=1 -tags integration,nightly -race -p 1 -parallel 4 -timeout 30m -skip $(SCALE)
+	@$(SERVERS) scripts/tests.sh -count=1 -tags integration,nightly -race -p 1 -parallel 4 -timeout 45m -skip $(SCALE)
 
 # Each workflow task replays the history from its start: what is not deterministic shows.
 .PHONY: cold
@@ -199,11 +199,11 @@ cold: deps-race deps-test deps-alerts ## tests with workflows again, without Tem
 	@$(SERVERS) go test -count=1 -tags integration,nightly -parallel 4 -timeout 30m -skip $(SCALE) ./internal/e2e ./worker
 
 # Each needs the whole machine for minutes, even without the race detector.
-SCALE := 'TestThreeThousandWorkflows|TestThirtyWorkersTakeTurns|TestEventsOfTenTimesTheMemory|TestGenerated_scenarios_of_new_seeds'
+SCALE := 'TestThreeThousandWorkflows|TestThirtyWorkersTakeTurns|TestRollingDeployUnderLoadAndBack|TestEventsOfTenTimesTheMemory|TestGenerated_scenarios_of_new_seeds'
 .PHONY: scale
 scale: export TEMPORAL_DEBUG := 1
-scale: prerequisites ## 3,000 workflows behind one RunLimited, 30 workers behind each kind of limit, events of ten times Redis' memory, generated traffic for the transport
-	@$(SERVERS) go test -v -count=1 -tags integration,nightly -p 1 -timeout 30m -run $(SCALE) ./internal/e2e ./internal/accounts
+scale: prerequisites ## 3,000 workflows behind one RunLimited, 30 workers behind each kind of limit, a rolling deploy under load, events of ten times Redis' memory, generated traffic for the transport
+	@$(SERVERS) go test -v -count=1 -tags integration,nightly -p 1 -timeout 45m -run $(SCALE) ./internal/e2e ./internal/accounts
 
 # NEWEST_REDIS, NEWEST_VALKEY, NEWEST_TEMPORAL and OLDEST_TEMPORAL are paths of programs to use instead.
 PACKAGES ?=

@@ -6,9 +6,6 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -29,17 +26,8 @@ import (
 func buildHoldWorker(t *testing.T, version string) (program string) {
 	t.Helper()
 	tree := releaseTree(t, releases[version])
-	for _, dir := range []string{"internal/e2e/holdscript", "internal/e2e/testdata/holdworker"} {
-		must(t, os.RemoveAll(filepath.Join(tree, dir)))
-		must(t, os.CopyFS(filepath.Join(tree, dir), os.DirFS(filepath.Join("../..", dir))))
-	}
-	program = filepath.Join(t.TempDir(), "holdworker")
-	build := exec.CommandContext(t.Context(), "go", "build", "-trimpath", "-ldflags=-s -w", "-o", program, "./internal/e2e/testdata/holdworker")
-	build.Dir = tree
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
-	return program
+	copyInto(t, tree, "internal/e2e/holdscript", "internal/e2e/testdata/holdworker")
+	return buildProgram(t, tree, "./internal/e2e/testdata/holdworker")
 }
 
 // holdUpgrade is a task queue for workers of a release and of this version.

@@ -13,6 +13,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -40,6 +41,9 @@ var releases = map[string]string{
 	"0.8.0": "ea6e6dc9",
 }
 
+// lastRelease is the version from which an upgrade is a plain rolling deploy.
+const lastRelease = "0.8.0"
+
 // hasNamedLocks reports whether a release has WithLock and WithLimit.
 func hasNamedLocks(version string) bool { return version >= "0.4.0" }
 
@@ -64,21 +68,43 @@ func releaseTree(t *testing.T, commit string) string {
 	return dir
 }
 
-// buildUpgrade builds testdata/upgrade in the module of a directory.
-func buildUpgrade(t *testing.T, module string, withNamedLocks bool) (program string) {
+// copyInto replaces directories in the source of a release with those of this version.
+func copyInto(t *testing.T, tree string, dirs ...string) {
 	t.Helper()
-	source, err := filepath.Abs("testdata/upgrade")
-	must(t, err)
-	program = filepath.Join(t.TempDir(), "upgrade")
-	build := exec.CommandContext(t.Context(), "go", "build", "-trimpath", "-ldflags=-s -w", "-o", program, filepath.Join(source, "main.go"))
-	if withNamedLocks {
-		build.Args = append(build.Args, filepath.Join(source, "named.go"))
+	for _, dir := range dirs {
+		must(t, os.RemoveAll(filepath.Join(tree, dir)))
+		must(t, os.CopyFS(filepath.Join(tree, dir), os.DirFS(filepath.Join("../..", dir))))
 	}
+}
+
+// building lets one build run at a time. With an empty cache, concurrent builds would each compile the same dependencies.
+var building sync.Mutex
+
+// buildProgram builds a package, or a list of files, in the module of a directory.
+func buildProgram(t *testing.T, module string, source ...string) (program string) {
+	t.Helper()
+	building.Lock()
+	defer building.Unlock()
+	program = filepath.Join(t.TempDir(), "program")
+	build := exec.CommandContext(t.Context(), "go", "build", "-trimpath", "-ldflags=-s -w", "-o", program)
+	build.Args = append(build.Args, source...)
 	build.Dir = module
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	return program
+}
+
+// buildUpgrade builds testdata/upgrade in the module of a directory.
+func buildUpgrade(t *testing.T, module string, withNamedLocks bool) (program string) {
+	t.Helper()
+	source, err := filepath.Abs("testdata/upgrade")
+	must(t, err)
+	files := []string{filepath.Join(source, "main.go")}
+	if withNamedLocks {
+		files = append(files, filepath.Join(source, "named.go"))
+	}
+	return buildProgram(t, module, files...)
 }
 
 // upgradeCommand returns a command of testdata/upgrade.
