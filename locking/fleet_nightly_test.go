@@ -158,40 +158,33 @@ func TestFleet_blocks_and_finds_permits_without_the_advisory_keys(t *testing.T) 
 func TestFleet_shares_a_lock_with_a_version_that_always_blocks(t *testing.T) {
 	t.Parallel()
 	const version080, grants, work = "ea6e6dc9", 300, 150 * time.Millisecond
-	program, s := buildReleased(t, version080), startMasters(t, 1)
-	var ofOld, ofAll atomic.Int64
+	s := startMasters(t, 1)
+	var ofOld, ofCurrent, ofAll atomic.Int64
 	var processes sync.WaitGroup
-	for range fleetSize / 2 {
-		old, current := startReleased(t, program, s), s.open(t, longLeases)
+	compete := func(program string, ofVersion *atomic.Int64) {
+		process := startUpgrade(t, program, s)
 		processes.Go(func() {
 			for ofAll.Load() < grants {
-				if old.do("acquire") == 0 {
+				if process.do("acquire") == 0 {
 					continue
 				}
 				if ofAll.Add(1) <= grants {
-					ofOld.Add(1)
+					ofVersion.Add(1)
 					pause(backoff.Jitter(work))
 				}
-				old.do("release")
-			}
-		})
-		processes.Go(func() {
-			for ofAll.Load() < grants {
-				lease, err := current.Acquire(t.Context(), "r", waitLong)
-				if err != nil {
-					t.Error(err)
-					return
-				}
-				if ofAll.Add(1) <= grants {
-					pause(backoff.Jitter(work))
-				}
-				_ = lease.Release(t.Context())
+				process.do("release")
 			}
 		})
 	}
+	// Faster waiters get more grants, so this version must not run inside the test, under the race detector.
+	old, current := buildReleased(t, version080), buildUpgrade(t, "..")
+	for range fleetSize / 2 {
+		compete(old, &ofOld)
+		compete(current, &ofCurrent)
+	}
 	processes.Wait()
 	t.Logf("version 0.8.0 got %d of %d grants", ofOld.Load(), grants)
-	if got := ofOld.Load(); got < grants/3 || got > 2*grants/3 {
+	if min(ofOld.Load(), ofCurrent.Load()) < grants/3 {
 		t.Error("want at least a third for each version")
 	}
 }

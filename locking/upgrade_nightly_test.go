@@ -17,8 +17,8 @@ import (
 // releasedCommits are the commits of all released versions.
 var releasedCommits = []string{"68c4c95c7711753b48480f989f65be7377cf827d", "523d3a8", "d4b898e", "c446c7c", "0cae431", "d658cb84", "a540f4e2", "ea6e6dc9"}
 
-// oldProcess is a process that runs testdata/upgrade with a released version.
-type oldProcess struct {
+// upgradeProcess is a process that runs testdata/upgrade.
+type upgradeProcess struct {
 	t   *testing.T
 	in  io.Writer
 	out *bufio.Reader
@@ -27,22 +27,28 @@ type oldProcess struct {
 // buildReleased builds testdata/upgrade with the source of a commit.
 func buildReleased(t *testing.T, commit string) (program string) {
 	t.Helper()
+	module := t.TempDir()
+	unpack := exec.CommandContext(t.Context(), "sh", "-c", `git -C .. archive "$0" | tar -x -C "$1"`, commit, module)
+	if out, err := unpack.CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	return buildUpgrade(t, module)
+}
+
+// buildUpgrade builds testdata/upgrade in the module of a directory.
+func buildUpgrade(t *testing.T, module string) (program string) {
+	t.Helper()
 	source, err := filepath.Abs("testdata/upgrade/main.go")
 	must(t, err)
-	module := t.TempDir()
 	program = filepath.Join(t.TempDir(), "upgrade")
-	for _, command := range []*exec.Cmd{
-		exec.CommandContext(t.Context(), "sh", "-c", `git -C .. archive "$0" | tar -x -C "$1"`, commit, module),
-		exec.CommandContext(t.Context(), "go", "build", "-C", module, "-trimpath", "-o", program, source),
-	} {
-		if out, err := command.CombinedOutput(); err != nil {
-			t.Fatalf("%v\n%s", err, out)
-		}
+	build := exec.CommandContext(t.Context(), "go", "build", "-C", module, "-trimpath", "-o", program, source)
+	if out, err := build.CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
 	}
 	return program
 }
 
-func startReleased(t *testing.T, program string, s masterServers) *oldProcess {
+func startUpgrade(t *testing.T, program string, s masterServers) *upgradeProcess {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), program)
 	for _, master := range s {
@@ -57,13 +63,13 @@ func startReleased(t *testing.T, program string, s masterServers) *oldProcess {
 		_ = in.Close()
 		_ = cmd.Wait()
 	})
-	return &oldProcess{t: t, in: in, out: bufio.NewReader(out)}
+	return &upgradeProcess{t: t, in: in, out: bufio.NewReader(out)}
 }
 
-func (p *oldProcess) send(command string) { _, _ = fmt.Fprintln(p.in, command) }
+func (p *upgradeProcess) send(command string) { _, _ = fmt.Fprintln(p.in, command) }
 
 // reply returns the fencing token, or 0 after an error.
-func (p *oldProcess) reply() (fence uint64) {
+func (p *upgradeProcess) reply() (fence uint64) {
 	p.t.Helper()
 	line, err := p.out.ReadString('\n')
 	must(p.t, err)
@@ -73,7 +79,7 @@ func (p *oldProcess) reply() (fence uint64) {
 	return fence
 }
 
-func (p *oldProcess) do(command string) (fence uint64) {
+func (p *upgradeProcess) do(command string) (fence uint64) {
 	p.t.Helper()
 	p.send(command)
 	return p.reply()
@@ -90,7 +96,7 @@ func TestLock_is_shared_with_released_versions(t *testing.T) {
 				t.Run(fmt.Sprint(masters, " masters"), func(t *testing.T) {
 					t.Parallel()
 					s := startMasters(t, masters)
-					u := &upgrade{t: t, masters: s, current: s.open(t, longLeases), old: startReleased(t, program, s)}
+					u := &upgrade{t: t, masters: s, current: s.open(t, longLeases), old: startUpgrade(t, program, s)}
 					u.checkHandOvers()
 					u.checkFollows()
 				})
@@ -104,7 +110,7 @@ type upgrade struct {
 	t         *testing.T
 	masters   masterServers
 	current   *Manager
-	old       *oldProcess
+	old       *upgradeProcess
 	lastFence uint64
 }
 
