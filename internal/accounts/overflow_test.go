@@ -80,7 +80,7 @@ func TestCost_of_a_request_stays_low_in_a_large_fleet(t *testing.T) {
 		},
 		"windows of 1 s": {
 			lasts: 10 * second, workers: 60, callers: 120, latency: 0.1, limiter: fixedWindow(100, 1, withReset(wholeSeconds)),
-			allowance: 1000, used: 0.95, rejected: 0.02, maxScripts: 9,
+			runs: 4, allowance: 1000, used: 0.95, rejected: 0.02, maxScripts: 9,
 		},
 	})
 }
