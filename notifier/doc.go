@@ -84,7 +84,8 @@
 // as the scans took.
 //
 // New events do not wait in an evicting Redis of which other keys take about 90 %. Until a round has found out whether
-// that is so, a process writes 0.5 % of the limit at most.
+// that is so, a process writes 0.5 % of the limit at most. The other keys may also be fresh logs of another namespace,
+// which are deleted soon. So for 10 s after a process has last seen Redis below 95 %, it writes 1 % of the limit at most.
 //
 // # Other programs
 //

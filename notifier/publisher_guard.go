@@ -15,6 +15,9 @@ import (
 // entryBytes is about what an event takes in Redis, without its Data and Reason.
 const entryBytes = 500
 
+// floodShare is the share of the limit that a process may write to what has only just begun to look like a full cache.
+const floodShare = 0.01
+
 // Redis counts its buffers as memory in use. That limits the round trips to a small Redis.
 const (
 	// tripsInFreeMemory is how many round trips must fit into the free memory.
@@ -107,10 +110,18 @@ func (g *memoryGuard) admissionAt(master *memory.Master, usage memory.Usage) adm
 	// The first round in a large cache takes long. A process need not wait for it while it has written next to nothing.
 	isNewcomer := last.at.IsZero() && master.Written() < usage.Bytes(tripShare)
 	mayBeCache := usage.Evicts && (last.IsCache || isNewcomer)
-	a.wait = !last.denied && !mayBeCache
+	a.wait = !last.denied && (!mayBeCache || g.isFlooding(master, usage))
 	a.dropProgress = last.Stuck
 	a.hopeless = last.Stuck && !last.Pending
 	return a
+}
+
+// isFlooding reports whether the process has written floodShare to a master that has only just reached memory.HoldFrom.
+// What looks like a cache may then be the fresh logs of another namespace, whose workers make room after readingTime.
+// Until then, sparedShare on top of those logs would make Redis evict locks and configs.
+func (g *memoryGuard) isFlooding(master *memory.Master, usage memory.Usage) bool {
+	roomAt, written := master.LastRoom()
+	return time.Since(roomAt) < 2*g.readingTime && written >= usage.Bytes(floodShare)
 }
 
 // lastRound returns the last known result for a master, or an empty one.

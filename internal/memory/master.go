@@ -36,6 +36,9 @@ type Master struct {
 	hasNoLimit    bool  // a reading has found that, so writes need not cause further ones
 	written       int64 // bytes
 	writtenAtRead int64 // written, at the start of the last reading
+
+	roomAt        time.Time // of the last reading below HoldFrom
+	writtenAtRoom int64     // written, at that reading
 }
 
 // Last returns the last reading. It does not block.
@@ -78,6 +81,9 @@ func (m *Master) Read(ctx context.Context) Usage {
 	m.mu.Lock()
 	m.usage = usage
 	m.hasNoLimit = usage.Limit == 0
+	if usage.Limit > 0 && usage.Share() < HoldFrom {
+		m.roomAt, m.writtenAtRoom = time.Now(), m.written
+	}
 	m.mu.Unlock()
 	m.monitor.report(usage)
 	signal(m.readings)
@@ -108,6 +114,13 @@ func (m *Master) Written() int64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.written
+}
+
+// LastRoom returns when a reading was last below HoldFrom, or the zero time, and the bytes written since.
+func (m *Master) LastRoom() (at time.Time, writtenSince int64) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.roomAt, m.written - m.writtenAtRoom
 }
 
 func (m *Master) unseen() int64 {
