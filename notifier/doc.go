@@ -83,9 +83,11 @@
 // times as long as the scans took, or ten minutes if nothing is written. While new events wait, the pause is only as long
 // as the scans took.
 //
-// New events do not wait in an evicting Redis of which other keys take about 90 %. Until a round has found out whether
-// that is so, a process writes 0.5 % of the limit at most. The other keys may also be fresh logs of another namespace,
-// which are deleted soon. So for 10 s after a process has last seen Redis below 95 %, it writes 1 % of the limit at most.
+// An evicting Redis of which other keys take about 90 % counts as a cache. New events wait there in two cases only:
+//
+//   - No round has found out yet whether it is a cache, and the process has written 0.5 % of the limit.
+//   - Redis has never been at its limit, the process saw it reach 95 % in the last 10 s, and has written 1 % of the limit
+//     since. The other keys may then be fresh logs of another namespace, which are deleted soon.
 //
 // # Other programs
 //

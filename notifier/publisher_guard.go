@@ -118,10 +118,11 @@ func (g *memoryGuard) admissionAt(master *memory.Master, usage memory.Usage) adm
 
 // isFlooding reports whether the process has written floodShare to a master that has only just reached memory.HoldFrom.
 // What looks like a cache may then be the fresh logs of another namespace, whose workers make room after readingTime.
-// Until then, sparedShare on top of those logs would make Redis evict locks and configs.
+// Until then, sparedShare on top of those logs would make Redis evict locks and configs. A Redis that has been
+// at its limit before is probably a real cache, in which waiting would only delay events.
 func (g *memoryGuard) isFlooding(master *memory.Master, usage memory.Usage) bool {
-	roomAt, written := master.LastRoom()
-	return time.Since(roomAt) < 2*g.readingTime && written >= usage.Bytes(floodShare)
+	filledAt, written := master.Filled()
+	return usage.Peak < usage.Limit && time.Since(filledAt) < 2*g.readingTime && written >= usage.Bytes(floodShare)
 }
 
 // lastRound returns the last known result for a master, or an empty one.

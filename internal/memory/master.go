@@ -37,8 +37,8 @@ type Master struct {
 	written       int64 // bytes
 	writtenAtRead int64 // written, at the start of the last reading
 
-	roomAt        time.Time // of the last reading below HoldFrom
-	writtenAtRoom int64     // written, at that reading
+	filledAt      time.Time // of the reading that last crossed HoldFrom upward
+	writtenAtRoom int64     // written, at the last reading below HoldFrom
 }
 
 // Last returns the last reading. It does not block.
@@ -79,11 +79,14 @@ func (m *Master) Read(ctx context.Context) Usage {
 
 	usage := parse(info, m.monitor.fallbackLimit.Load())
 	m.mu.Lock()
+	switch {
+	case usage.hasRoom():
+		m.writtenAtRoom = m.written
+	case m.usage.hasRoom():
+		m.filledAt = time.Now()
+	}
 	m.usage = usage
 	m.hasNoLimit = usage.Limit == 0
-	if usage.Limit > 0 && usage.Share() < HoldFrom {
-		m.roomAt, m.writtenAtRoom = time.Now(), m.written
-	}
 	m.mu.Unlock()
 	m.monitor.report(usage)
 	signal(m.readings)
@@ -116,11 +119,12 @@ func (m *Master) Written() int64 {
 	return m.written
 }
 
-// LastRoom returns when a reading was last below HoldFrom, or the zero time, and the bytes written since.
-func (m *Master) LastRoom() (at time.Time, writtenSince int64) {
+// Filled returns when the process last saw the memory rise to HoldFrom, or the zero time, and the bytes that it has
+// written since the last reading below HoldFrom.
+func (m *Master) Filled() (at time.Time, writtenSince int64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.roomAt, m.written - m.writtenAtRoom
+	return m.filledAt, m.written - m.writtenAtRoom
 }
 
 func (m *Master) unseen() int64 {

@@ -25,6 +25,7 @@ const (
 // Usage is the memory of one master. The zero value means that it is unknown.
 type Usage struct {
 	Used   int64 // bytes that count against the limit
+	Peak   int64 // most bytes in use since Redis started
 	Limit  int64 // bytes; 0 if there is none
 	Evicts bool  // at the limit, Redis evicts keys instead of rejecting writes
 }
@@ -39,6 +40,8 @@ func (u Usage) Share() float64 {
 
 // Bytes returns a share of the limit in bytes, rounded up.
 func (u Usage) Bytes(share float64) int64 { return int64(math.Ceil(share * float64(u.Limit))) }
+
+func (u Usage) hasRoom() bool { return u.Limit > 0 && u.Share() < HoldFrom }
 
 // parse reads the reply to INFO memory. fallbackLimit stands in for a missing maxmemory.
 func parse(info string, fallbackLimit int64) Usage {
@@ -56,6 +59,7 @@ func parse(info string, fallbackLimit int64) Usage {
 	}
 	return Usage{
 		Used:   number("used_memory") - number("mem_not_counted_for_evict"), // buffers of replicas and the append-only file
+		Peak:   number("used_memory_peak"),
 		Limit:  cmp.Or(number("maxmemory"), fallbackLimit),
 		Evicts: cmp.Or(fields["maxmemory_policy"], "noeviction") != "noeviction",
 	}
