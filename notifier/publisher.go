@@ -150,7 +150,7 @@ func (p *BackgroundPublisher) awaitMemory(l *line) bool {
 			p.queue.dropProgress(l)
 		}
 		if !admitted.wait {
-			l.tripBytes = admitted.tripBytes
+			l.trip = admitted.trip
 			return true
 		}
 		p.queue.setOutage(l, errNearlyFull)

@@ -18,15 +18,6 @@ const entryBytes = 500
 // floodShare is the share of the limit that a process may write to what has only just begun to look like a full cache.
 const floodShare = 0.01
 
-// Redis counts its buffers as memory in use. That limits the round trips to a small Redis.
-const (
-	// tripsInFreeMemory is how many round trips must fit into the free memory.
-	tripsInFreeMemory = 20
-	// copiesInCluster allows for the copy of each message that a master buffers for each other node, with a header
-	// of 2 KB. With six nodes of Redis 7.0, an event of 1 KB takes about 30 KB for a moment.
-	copiesInCluster = 30
-)
-
 // errNearlyFull is why new events wait.
 var errNearlyFull = &rediserr.Error{
 	Op: "notifier: publish", Family: family, Class: rediserr.Unavailable,
@@ -75,7 +66,7 @@ type admission struct {
 	wait         bool // no event may be sent
 	hopeless     bool // no round will make room
 	dropProgress bool
-	tripBytes    int // limit of one round trip; 0 for none
+	trip         room // zero if the memory does not limit a round trip
 }
 
 // admit returns what the master with this address accepts. If a round may make room, admit waits for that, up to patience.
@@ -97,12 +88,8 @@ func (g *memoryGuard) admit(ctx context.Context, address string, patience time.D
 }
 
 func (g *memoryGuard) admissionAt(master *memory.Master, usage memory.Usage) admission {
-	free := max(usage.Limit-usage.Used, usage.Bytes(1-memory.HoldFrom))
-	trips := int64(tripsInFreeMemory)
-	if isCluster := master.Address != ""; isCluster && !g.log.sharded {
-		trips *= copiesInCluster
-	}
-	a := admission{tripBytes: int(min(free/trips, maxTripBytes))}
+	isForwarded := master.Address != "" && !g.log.sharded
+	a := admission{trip: roomAt(usage, isForwarded)}
 	if usage.Share() < memory.HoldFrom {
 		return a
 	}

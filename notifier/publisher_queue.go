@@ -1,6 +1,7 @@
 package notifier
 
 import (
+	"cmp"
 	"encoding/json"
 	"maps"
 	"slices"
@@ -58,14 +59,8 @@ type line struct {
 	urgent   chan struct{} // signals that the sender must not linger
 	outage   error         // why the sender cannot reach the master; nil if it can
 
-	tripBytes int // see admission; only the sender uses it
+	trip room // see admission; only the sender uses it
 }
-
-// Limits of one round trip.
-const (
-	maxTaken      = 256       // events
-	maxTakenBytes = 256 << 10 // of Event.Data
-)
 
 func newQueue(capacity int, tel *telemetry.Telemetry, masterOf func(string) string, send func(*line)) *queue {
 	return &queue{
@@ -144,7 +139,7 @@ func (q *queue) take(l *line) []*batch {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	var batches []*batch
-	room := roomWithin(l.tripBytes)
+	room := cmp.Or(l.trip, room{events: maxTaken, bytes: maxTakenBytes})
 	for len(l.backlogs) > 0 && room.left() {
 		b := l.backlogs[0]
 		l.backlogs = l.backlogs[1:]
@@ -178,26 +173,6 @@ func (q *queue) endIfEmpty(l *line) bool {
 func (q *queue) end(l *line) {
 	q.recordOutage(l, nil)
 	delete(q.lines, l.master)
-}
-
-// room is what a round trip can still carry.
-type room struct{ events, bytes int }
-
-// roomWithin returns the room of a round trip that takes about this many bytes in Redis at most, or any number for 0.
-func roomWithin(bytes int) room {
-	if bytes == 0 {
-		return room{events: maxTaken, bytes: maxTakenBytes}
-	}
-	return room{events: min(maxTaken, 1+bytes/entryBytes), bytes: min(maxTakenBytes, bytes)}
-}
-
-func (r *room) left() bool { return r.events > 0 && r.bytes > 0 }
-
-func (r *room) use(entries ...*entry) {
-	for _, e := range entries {
-		r.events--
-		r.bytes -= len(e.Data)
-	}
 }
 
 // cutBatch removes the oldest events from those that wait in a backlog, and returns them, preceded by a gap if
