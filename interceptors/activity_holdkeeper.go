@@ -84,20 +84,12 @@ func (k *holdKeeper) claimOf(ref holdRef) hold.Claim {
 	return hold.Claim{Name: ref.Name, ID: base64.RawURLEncoding.EncodeToString(sum[:16])}
 }
 
-// finishWithoutTurn does what the two activities can do without waiting for a lease, and reports whether that was all.
-func (k *holdKeeper) finishWithoutTurn(ctx context.Context) (isDone bool, err error) {
-	switch {
-	case k.acquires():
-		return k.find(ctx)
-	case k.releases():
-		err = k.end(ctx)
-		return err == nil, err
-	}
-	return false, nil
-}
-
-// find looks for the hold of an earlier attempt that could not report it. Otherwise the activity would wait for it.
+// find looks for the hold of an earlier attempt that could not report it. Otherwise the activity that acquires
+// would wait for its own hold.
 func (k *holdKeeper) find(ctx context.Context) (isFound bool, err error) {
+	if !k.acquires() {
+		return false, nil
+	}
 	k.grant, err = k.store().Find(ctx, k.claimOf(*k.env.Hold))
 	switch {
 	case errors.Is(err, hold.ErrNotHeld):
@@ -108,22 +100,21 @@ func (k *holdKeeper) find(ctx context.Context) (isFound bool, err error) {
 	return err == nil, err
 }
 
-// keep turns the lease of the activity that acquires into the hold. It returns false and no error if the attempt has to
-// start over.
-func (k *holdKeeper) keep(ctx context.Context, locks *locker) (isDone bool, err error) {
+// keep turns the lease of the activity that acquires into the hold.
+func (k *holdKeeper) keep(ctx context.Context, locks *locker) (err error) {
 	if !k.acquires() {
-		return true, nil
+		return nil
 	}
 	leases := locks.leases()
 	if len(leases) != 1 {
-		return false, k.policyError(errors.New("it takes no lock but that of its call; remove its entry from Options.Policies"))
+		return k.policyError(errors.New("it takes no lock but that of its call; remove its entry from Options.Policies"))
 	}
 	locks.held = nil
 	k.grant, err = k.keepAs(ctx, *k.env.Hold, leases[0])
 	if errors.Is(err, hold.ErrNotHeld) {
-		return false, nil
+		return errRetryTurn
 	}
-	return err == nil, err
+	return err
 }
 
 // keepAs turns a lease into a hold of the activity's run.

@@ -12,22 +12,21 @@ import (
 // A run that was reset to a step inside RunLimited has the grant of the old run in its history, and no permit. Its
 // activities take one under the new run's claim. They share it, and the release frees whatever that claim has got.
 
-// regainPermits waits until a run that was reset has a permit for each RunLimited around the activity. It returns false
-// and no error if the attempt has to start over.
-func (w *waiter) regainPermits(ctx context.Context, wait *turnWait) (hasAll bool, _ error) {
+// regainPermits waits until a run that was reset has a permit for each RunLimited around the activity.
+func (w *waiter) regainPermits(ctx context.Context, wait *turnWait) error {
 	for _, ref := range w.holds.lostToReset() {
 		if ref.isLock() { // another holder may have changed the data, so check fails the activity
 			continue
 		}
 		err := w.regainPermit(ctx, wait, ref)
 		if errors.Is(err, hold.ErrNotHeld) {
-			return false, nil
+			return errRetryTurn
 		}
 		if err != nil && !errors.Is(err, errHasPermit) {
-			return false, err
+			return err
 		}
 	}
-	return true, nil
+	return nil
 }
 
 // lostToReset returns the holds around the activity if its run was reset. The activity that acquires a nested hold has

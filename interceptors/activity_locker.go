@@ -152,8 +152,7 @@ func (l *locker) await(ctx context.Context, name waitlist.Name, giveUp time.Time
 		state := l.stateOf(name)
 		if ticket.Turn().IsFirst {
 			if state.Reason == limits.Open {
-				granted, err := l.request(ctx, ticket, name, state, giveUp, onWait)
-				if granted || err != nil {
+				if err := l.request(ctx, ticket, name, state, giveUp, onWait); !errors.Is(err, errRetryRequest) {
 					return err
 				}
 				continue
@@ -197,15 +196,15 @@ func awaitSync(ctx context.Context, state limits.State) bool {
 	return false
 }
 
-// errStartOver cancels a request after another waiter has become the first, or the limit has changed.
-var errStartOver = errors.New("the line or the limit has changed")
+// errRetryRequest ends a request after another waiter has become the first, or the limit has changed. The attempt keeps
+// its position and its other locks. The error never leaves await.
+var errRetryRequest = errors.New("the line or the limit has changed")
 
-// request sends the request of a line's first waiter to Redis, and waits for a release. It returns false and no
-// error if the caller has to start over.
+// request sends the request of a line's first waiter to Redis, and waits for a release.
 func (l *locker) request(
 	ctx context.Context, ticket *waitlist.Ticket, name waitlist.Name, state limits.State, giveUp time.Time,
 	onWait func(*waitlist.Ticket, waitlist.Turn) error,
-) (granted bool, _ error) {
+) error {
 	requesting, interrupt := context.WithCancelCause(telemetry.OfContinuedWait(ctx))
 	var watcher sync.WaitGroup
 	defer watcher.Wait()
@@ -238,33 +237,33 @@ func (l *locker) request(
 	switch cause := context.Cause(requesting); {
 	case err == nil && l.stateOf(name).Concurrency < state.Concurrency: // an operator has lowered the limit meanwhile
 		_ = releaseLease(ctx, lease)
-		return false, nil
+		return errRetryRequest
 	case err == nil:
 		ticket.Granted(!hasWaited)
 		l.held = append(l.held, grant{name: name, lease: lease, since: time.Now()})
-		return true, nil
-	case errors.Is(cause, errStartOver):
-		return false, nil
+		return nil
+	case errors.Is(cause, errRetryRequest):
+		return errRetryRequest
 	case cause != nil && ctx.Err() == nil: // of onWait
-		return false, cause
+		return cause
 	case errors.Is(err, locking.ErrNotAcquired) && hasWaited:
-		return false, onWait(ticket, ticket.Turn())
+		return cmp.Or(onWait(ticket, ticket.Turn()), errRetryRequest)
 	}
-	return false, err
+	return err
 }
 
-// awaitChange returns errStartOver when another waiter becomes the first, the limit changes, or ctx is done.
+// awaitChange returns errRetryRequest when another waiter becomes the first, the limit changes, or ctx is done.
 func awaitChange(ctx context.Context, ticket *waitlist.Ticket, state limits.State) error {
 	for ticket.Turn().IsFirst {
 		select {
 		case <-ticket.Changed():
 		case <-state.Changed:
-			return errStartOver
+			return errRetryRequest
 		case <-ctx.Done():
-			return errStartOver
+			return errRetryRequest
 		}
 	}
-	return errStartOver
+	return errRetryRequest
 }
 
 // stateOf returns the current state of a limit. A lock is never paused.

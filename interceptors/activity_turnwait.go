@@ -93,7 +93,7 @@ func (t *turnWait) checkQueue(ctx context.Context, why blocker) error {
 // possible it is requeued, so that it does not overtake the backlog. Otherwise it starts over.
 func (t *turnWait) afterMissedTurn() error {
 	if t.queue.tryClaim() || t.redisIsUnavailable() || t.requeuer.maxEarlyDelay() == 0 {
-		return nil
+		return errRetryTurn
 	}
 	return &waitError{why: t.queue.blocker()}
 }

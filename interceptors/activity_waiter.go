@@ -70,46 +70,55 @@ func newWaiter(ctx context.Context, c *call, status *reporter) *waiter {
 	return w
 }
 
+// errRetryTurn is the result of a step after which the attempt has to release everything, and call takeTurn again. It
+// never leaves prepare.
+var errRetryTurn = errors.New("the attempt has to start over")
+
 // takeTurn has the waits of an attempt, in their order. It takes the permit of the task queue and a slot, and only then
 // the locks, so that it has no lock while it waits for those. If it has to wait for a lock, it frees the permit and
 // the slot, and takes them again afterwards.
-// It returns false and no error if the attempt has to release everything and start over.
 //
-// Three loops repeat it, from the inside out: prepare after such a result, prepareThroughOutages after an outage, and
+// Three loops repeat it, from the inside out: prepare after errRetryTurn, prepareThroughOutages after an outage, and
 // waitUntilPrepared if the server does not allow a requeue.
-func (w *waiter) takeTurn(ctx context.Context, wait *turnWait) (mayStart bool, _ error) {
-	if isDone, err := w.holds.finishWithoutTurn(ctx); isDone || err != nil { // a step of RunLocked may need no turn
-		return isDone, err
+func (w *waiter) takeTurn(ctx context.Context, wait *turnWait) error {
+	if w.holds.releases() { // the last step of RunLocked needs no turn
+		return w.holds.end(ctx)
+	}
+	if isFound, err := w.holds.find(ctx); isFound || err != nil { // nor does the first, if it has its hold already
+		return err
 	}
 	if err := w.pace(ctx, activitytask.ForRedis); err != nil {
-		return false, err
+		return err
 	}
-	if isConfirmed, err := w.confirm(ctx); !isConfirmed { // after an outage, so that no slot or lock is idle meanwhile
-		return false, err
+	if err := w.confirm(ctx); err != nil { // after an outage, so that no slot or lock is idle meanwhile
+		return err
 	}
 	if err := w.queue.claim(ctx, func(why blocker) error { return wait.checkQueue(ctx, why) }); err != nil {
-		return false, err
+		return err
 	}
 	if err := w.takeSlot(ctx); err != nil {
-		return false, err
+		return err
 	}
-	if hasAll, err := w.regainPermits(ctx, wait); !hasAll {
-		return false, err
+	if err := w.regainPermits(ctx, wait); err != nil {
+		return err
 	}
 	if err := w.locks.acquire(ctx, wait.giveUp); err != nil {
-		return false, err
+		return err
 	}
-	if isReady, err := w.tryToResume(ctx, wait); !isReady {
-		return false, err // others may be able to use the locks
+	if err := w.resume(ctx, wait); err != nil {
+		return err
 	}
 	if err := w.holds.check(ctx); err != nil {
-		return false, err
+		return err
 	}
-	if isConfirmed, err := w.confirm(ctx); !isConfirmed || !w.locks.mayStart() || !w.queue.mayStart() {
-		return false, err
+	if err := w.confirm(ctx); err != nil {
+		return err
+	}
+	if !w.locks.mayStart() || !w.queue.mayStart() {
+		return errRetryTurn
 	}
 	if w.wouldHoldWhilePaused(ctx) {
-		return false, errWorkflowPaused
+		return errWorkflowPaused
 	}
 	wait.observe()
 	return w.holds.keep(ctx, w.locks) // the acquiring step of RunLocked turns its lease into a hold
@@ -228,14 +237,16 @@ func (w *waiter) prepare(ctx context.Context) (err error) {
 	w.locks.onWait = func(ticket *waitlist.Ticket, turn waitlist.Turn) error { return wait.checkLine(ctx, ticket, turn) }
 
 	for ctx.Err() == nil {
-		mayStart, err := w.takeTurn(ctx, wait)
-		if mayStart {
+		err := w.takeTurn(ctx, wait)
+		if err == nil {
 			return nil
 		}
 		w.release(ctx)
-		if errors.Is(err, errNotWanted) {
+		switch {
+		case errors.Is(err, errRetryTurn):
+		case errors.Is(err, errNotWanted):
 			w.awaitCancellation(ctx)
-		} else if err != nil && !wait.unknown.Wait(ctx, err) {
+		case !wait.unknown.Wait(ctx, err):
 			return err
 		}
 	}
@@ -293,20 +304,23 @@ func (w *waiter) takeSlot(ctx context.Context) error {
 	return nil
 }
 
-// tryToResume is for an attempt that may have waited for its locks. It paces it, and takes the slot and the permit of
-// the task queue again. It reports whether that worked within readyGrace. An error requeues the attempt.
-func (w *waiter) tryToResume(ctx context.Context, wait *turnWait) (isReady bool, _ error) {
+// resume is for an attempt that may have waited for its locks. It paces it, and takes the slot and the permit of the
+// task queue again. It fails if that takes longer than readyGrace, because others may be able to use the locks.
+func (w *waiter) resume(ctx context.Context, wait *turnWait) error {
 	if !w.mustBePaced(ctx) && w.queue.tryClaim() && w.slot.TryTake() {
-		return true, nil
+		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, readyGrace)
 	defer cancel()
 	keepWaiting := func(blocker) error { return nil }
 	isPaced := w.pace(ctx, activitytask.ForTurn) == nil
 	if isPaced && w.queue.claim(ctx, keepWaiting) != nil {
-		return false, wait.afterMissedTurn()
+		return wait.afterMissedTurn()
 	}
-	return isPaced && w.slot.Take(ctx) == nil, nil
+	if !isPaced || w.slot.Take(ctx) != nil {
+		return errRetryTurn
+	}
+	return nil
 }
 
 // longWait is the wait after which an attempt is paced, and asks whether it is still wanted.
@@ -337,10 +351,10 @@ func (w *waiter) mustBePaced(ctx context.Context) bool {
 const confirmWithin = 10 * time.Second
 
 // confirm asks the server, after each long wait, whether it still wants the attempt. It returns errNotWanted if the
-// activity was canceled or its workflow has closed, and false without an error if the server did not respond.
-func (w *waiter) confirm(ctx context.Context) (isConfirmed bool, _ error) {
+// activity was canceled or its workflow has closed, and errRetryTurn if the server did not respond.
+func (w *waiter) confirm(ctx context.Context) error {
 	if w.watcher == nil || w.clock.Waited()-w.confirmedAt < longWait {
-		return true, nil
+		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, confirmWithin)
 	defer cancel()
@@ -349,12 +363,14 @@ func (w *waiter) confirm(ctx context.Context) (isConfirmed bool, _ error) {
 		ask = w.heartbeats.sendDirectly
 	}
 	isWanted, err := ask(ctx)
-	if isWanted {
+	switch {
+	case isWanted:
 		w.confirmedAt = w.clock.Waited()
-	} else if err == nil {
-		return false, errNotWanted
+		return nil
+	case err == nil:
+		return errNotWanted
 	}
-	return isWanted, nil
+	return errRetryTurn
 }
 
 // errWorkflowPaused requeues the attempt. Temporal dispatches the retries of a paused workflow, so the next attempt
