@@ -170,7 +170,11 @@ func pendingError(held waitlist.Name) error {
 func (a *attempt) unlock(ctx context.Context, codeErr error) error {
 	w := a.waiter
 	w.slot.Leave() // before the locks, whose next holder may need it
-	w.queue.release()
+	if w.queue.task.HadPermit || w.locks.hasWaiters() {
+		defer w.queue.handOver() // after the locks, so that their next holder can ask for the permit
+	} else {
+		w.queue.release()
+	}
 	if len(w.locks.held) == 0 {
 		return codeErr
 	}

@@ -132,7 +132,7 @@ func (c *call) findQueueLimit() queueLimit {
 		return queueLimit{name: c.info.TaskQueue}
 	}
 	inTemporal := c.info.StartedTime.Sub(c.info.ScheduledTime) // by the server's clock alone
-	task := queuelimit.Task{Priority: c.priority(), Scheduled: time.Now().Add(-inTemporal)}
+	task := queuelimit.Task{Priority: c.priority(), Scheduled: time.Now().Add(-inTemporal), Arrived: time.Now()}
 	return queueLimit{name: c.info.TaskQueue, pool: pool, task: task}
 }
 

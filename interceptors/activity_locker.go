@@ -11,6 +11,7 @@ import (
 	"github.com/compozy/temporal-redis/internal/hold"
 	"github.com/compozy/temporal-redis/internal/limits"
 	"github.com/compozy/temporal-redis/internal/telemetry"
+	"github.com/compozy/temporal-redis/internal/urgency"
 	"github.com/compozy/temporal-redis/internal/waitlist"
 	"github.com/compozy/temporal-redis/locking"
 )
@@ -228,7 +229,8 @@ func (l *locker) request(
 	if name.Permits > 0 {
 		options = append(options, locking.WithPlaces(state.Concurrency), locking.WithHighestPlace(state.Highest))
 	}
-	lease, err := l.manager.Acquire(hold.WithOwnSweeps(requesting), name.Name, options...)
+	ranked := urgency.NewContext(requesting, urgency.OfPriority(l.rank.Priority))
+	lease, err := l.manager.Acquire(hold.WithOwnSweeps(ranked), name.Name, options...)
 	if err == nil && l.hasSharedState(name) {
 		l.view.NoteGrant(state, lease.HighestTaken())
 		l.view.Sync(ctx)
@@ -329,6 +331,28 @@ func (l *locker) backoff(d time.Duration) {
 func (l *locker) release(ctx context.Context) {
 	_ = endAll(l.held, func(g grant) error { return releaseLease(ctx, g.lease) })
 	l.held = nil
+}
+
+// releaseButStayInLine is release for an attempt that has to wait for something else first. Until leave is called, the
+// waiters behind it in this worker wait for the same reason. Otherwise each of them would keep the locks idle in turn.
+func (l *locker) releaseButStayInLine(ctx context.Context, why blocker) (leave func()) {
+	var tickets []*waitlist.Ticket
+	for _, g := range l.held {
+		ticket := l.lines.Join(g.name, l.rank)
+		ticket.Block(why, l.stateOf(g.name).Concurrency)
+		tickets = append(tickets, ticket)
+	}
+	l.release(ctx)
+	return func() {
+		for _, ticket := range tickets {
+			ticket.Leave()
+		}
+	}
+}
+
+// hasWaiters reports whether other activities of this worker wait for something that the attempt holds.
+func (l *locker) hasWaiters() bool {
+	return slices.ContainsFunc(l.held, func(g grant) bool { return l.lines.Backlog(g.name) > 0 })
 }
 
 // releaseAfterCode releases everything, and returns an error if another activity may have held a part of it meanwhile.

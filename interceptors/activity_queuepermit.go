@@ -28,8 +28,6 @@ type queuePermit struct {
 
 func (q *queuePermit) hasPermit() bool { return q.permit != nil }
 
-func (q *queuePermit) isFull() bool { return q.isEnforced() && q.pool.IsFull() }
-
 // tryClaim reports whether the attempt has a permit or needs none. The worker has usually taken it before it polled.
 func (q *queuePermit) tryClaim() bool {
 	if q.isEnforced() && !q.hasPermit() {
@@ -85,6 +83,12 @@ func (q *queuePermit) mayStart() bool { return !q.isEnforced() || q.pool.State()
 func (q *queuePermit) release() {
 	q.task.HadPermit = q.task.HadPermit || q.hasPermit()
 	q.permit.Release()
+	q.permit = nil
+}
+
+// handOver is release after the code has run under a lock or limit for which others wait.
+func (q *queuePermit) handOver() {
+	q.permit.HandOver()
 	q.permit = nil
 }
 

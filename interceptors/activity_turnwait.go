@@ -21,10 +21,47 @@ type turnWait struct {
 	asked  time.Time // when the attempt first asked for them
 	giveUp time.Time // see Options.LockWait
 
-	unknown     rediserr.UnknownRetries         // since the attempt last waited
-	started     time.Time                       // zero until the attempt has to wait
-	waitsFor    blocker                         // the last reason
-	stopCounted func(requeuedFor time.Duration) // not nil while `temporal-redis limits` counts the attempt as a waiter
+	unknown       rediserr.UnknownRetries         // since the attempt last waited
+	started       time.Time                       // zero until the attempt has to wait, and again after a missed turn
+	hasMissedTurn bool                            // it had to release its locks, because it got no permit of its task queue
+	waitsFor      blocker                         // the last reason
+	stopCounted   func(requeuedFor time.Duration) // not nil while `temporal-redis limits` counts the attempt as a waiter
+}
+
+// takePermit waits for a permit of the task queue, if the attempt needs one.
+func (t *turnWait) takePermit(ctx context.Context) error {
+	return t.queue.claim(ctx, func(why blocker) error { return t.checkQueue(ctx, why) })
+}
+
+// maxIdleHold is how long an attempt keeps its locks while it waits for a permit of its task queue. Activities of other
+// task queues may need them.
+const maxIdleHold = 3 * time.Second
+
+var errMissedTurn = errors.New("no permit of the task queue has become free in time")
+
+// takeLocks waits until the attempt has its locks and limits, and also the permit of its task queue that it has released
+// in order to wait for those.
+func (t *turnWait) takeLocks(ctx context.Context) error {
+	for {
+		if err := t.locks.acquire(ctx, t.giveUp); err != nil || t.queue.tryClaim() {
+			return err
+		}
+		idle, cancel := context.WithTimeoutCause(ctx, maxIdleHold, errMissedTurn)
+		err := t.takePermit(idle)
+		cancel()
+		if err == nil || !errors.Is(context.Cause(idle), errMissedTurn) {
+			return err
+		}
+
+		leaveLines := t.locks.releaseButStayInLine(ctx, t.queue.blocker())
+		err = t.takePermit(ctx)
+		leaveLines()
+		if err != nil {
+			return err
+		}
+		t.hasMissedTurn = true
+		t.started = time.Time{}
+	}
 }
 
 // checkLine is called about once a second while the attempt waits in a line. It returns an error if the attempt has
@@ -34,16 +71,15 @@ func (t *turnWait) checkLine(ctx context.Context, ticket *waitlist.Ticket, turn 
 	if err := t.startOrContinue(ctx, why); err != nil {
 		return err
 	}
-	if !t.keepsQueuePermit(turn) {
+	maxDelay := t.requeuer.maxEarlyDelay()
+	keepsPermit := (maxDelay == 0 || t.hasMissedTurn) && time.Since(t.started) < permitGrace
+	if !keepsPermit {
 		t.queue.release() // an activity of another tenant may be able to start
 	}
 	t.holds.sweep(ctx, why)
 	holder := why.waiting.Owner // the test has only a task, and a workflow's hold only a workflow
 	heldInVirtualTime := t.env.InTestEnv && (holder.Task == "") != (holder.WorkflowID == "")
-	maxDelay := t.requeuer.maxEarlyDelay()
-	// A worker serves its own waiters before it polls. On a full queue they would take each free permit, and overtake the
-	// priorities and fairness keys of the backlog.
-	requeuesEarly := maxDelay > 0 && (turn.IsFar || t.queue.isFull())
+	requeuesEarly := maxDelay > 0 && turn.IsFar
 	t.publishInLine(ctx, ticket, turn, requeuesEarly)
 
 	switch {
@@ -57,45 +93,23 @@ func (t *turnWait) checkLine(ctx context.Context, ticket *waitlist.Ticket, turn 
 	return nil
 }
 
-const (
-	// maxWaitWithPermit is the longest that an attempt keeps the permit of its task queue while it waits in a line.
-	maxWaitWithPermit = 2 * time.Second
-	// keepsPermitEvery is the number of requeues after which an activity may keep a scarce permit again. If all attempts
-	// did, a tenant's backlog would occupy the spare permits, and keep them scarce.
-	keepsPermitEvery = 4
-)
+// permitGrace is how long an attempt waits in a line before it releases the permit of its task queue, in two cases.
+// If it cannot be requeued, the worker would otherwise take the whole backlog, and could not return it to Temporal. After
+// a missed turn, an activity whose lock is always busy would otherwise never have both the lock and a permit.
+const permitGrace = 1200 * time.Millisecond
 
-// keepsQueuePermit reports whether the attempt waits with the permit of its task queue until the next check.
-func (t *turnWait) keepsQueuePermit(turn waitlist.Turn) bool {
-	if !t.queue.hasPermit() || time.Since(t.started)+recheckEvery >= maxWaitWithPermit {
-		return false
-	}
-	if t.requeuer.maxEarlyDelay() == 0 { // the worker would take the whole backlog, and could not return it to Temporal
-		return true
-	}
-	// Otherwise an activity whose lock is always busy would never have both the lock and a permit.
-	return turn.IsFirst && t.queue.permit.IsScarce() && t.clock.Requeued()%keepsPermitEvery == 0
-}
-
-// checkQueue is checkLine for an attempt that has arrived without a permit of its task queue.
+// checkQueue is checkLine for an attempt that waits for a permit of its task queue.
 func (t *turnWait) checkQueue(ctx context.Context, why blocker) error {
 	if err := t.startOrContinue(ctx, why); err != nil {
 		return err
 	}
 	t.status.publishEvent(ctx, why.event(false))
-	if !time.Now().Before(t.giveUp) {
+	// Those that have waited in a line would all start when the limit opens again, ahead of the backlog.
+	leavesStoppedQueue := t.queue.task.HadPermit && why.isStoppedFor(readyGrace) && t.requeuer.maxEarlyDelay() > 0
+	if leavesStoppedQueue || !time.Now().Before(t.giveUp) {
 		return &waitError{why: why}
 	}
 	return nil
-}
-
-// afterMissedTurn is for an attempt that has got its locks, and no permit of its task queue within readyGrace. If
-// possible it is requeued, so that it does not overtake the backlog. Otherwise it starts over.
-func (t *turnWait) afterMissedTurn() error {
-	if t.queue.tryClaim() || t.redisIsUnavailable() || t.requeuer.maxEarlyDelay() == 0 {
-		return errRetryTurn
-	}
-	return &waitError{why: t.queue.blocker()}
 }
 
 // startOrContinue starts or continues the wait. It fails if the real reason for it is an outage.
@@ -176,6 +190,12 @@ type blocker struct {
 	id      limits.ID
 	state   limits.State    // of a limit
 	waiting locking.Waiting // zero if the attempt has not asked Redis for a lock or permit
+}
+
+// isStoppedFor reports whether a pause, a backoff or the token budget lets nothing start for longer than d.
+func (b blocker) isStoppedFor(d time.Duration) bool {
+	isPausedUntilReset := b.state.Reason == limits.Paused && b.state.NotBefore.IsZero()
+	return isPausedUntilReset || time.Until(b.state.NotBefore) > d
 }
 
 // event returns the event WAITING.

@@ -75,7 +75,7 @@ func newWaiter(ctx context.Context, c *call, status *reporter) *waiter {
 var errRetryTurn = errors.New("the attempt has to start over")
 
 // takeTurn has the waits of an attempt, in their order. It takes the permit of the task queue and a slot, and only then
-// the locks, so that it has no lock while it waits for those. If it has to wait for a lock, it frees the permit and
+// the locks. If it has to wait for a lock, it frees the permit and
 // the slot, and takes them again afterwards.
 //
 // Three loops repeat it, from the inside out: prepare after errRetryTurn, prepareThroughOutages after an outage, and
@@ -93,7 +93,7 @@ func (w *waiter) takeTurn(ctx context.Context, wait *turnWait) error {
 	if err := w.confirm(ctx); err != nil { // after an outage, so that no slot or lock is idle meanwhile
 		return err
 	}
-	if err := w.queue.claim(ctx, func(why blocker) error { return wait.checkQueue(ctx, why) }); err != nil {
+	if err := wait.takePermit(ctx); err != nil {
 		return err
 	}
 	if err := w.takeSlot(ctx); err != nil {
@@ -102,10 +102,10 @@ func (w *waiter) takeTurn(ctx context.Context, wait *turnWait) error {
 	if err := w.regainPermits(ctx, wait); err != nil {
 		return err
 	}
-	if err := w.locks.acquire(ctx, wait.giveUp); err != nil {
+	if err := wait.takeLocks(ctx); err != nil {
 		return err
 	}
-	if err := w.resume(ctx, wait); err != nil {
+	if err := w.resume(ctx); err != nil {
 		return err
 	}
 	if err := w.holds.check(ctx); err != nil {
@@ -275,7 +275,7 @@ func (w *waiter) loadConfig(ctx context.Context) error {
 	return nil
 }
 
-// readyGrace is how long an attempt that has waited for its locks keeps them while it cannot start.
+// readyGrace is how long an attempt that has waited for its locks keeps them while it has no slot.
 const readyGrace = time.Second
 
 var errNotWanted = errors.New("the server no longer wants the attempt")
@@ -304,20 +304,15 @@ func (w *waiter) takeSlot(ctx context.Context) error {
 	return nil
 }
 
-// resume is for an attempt that may have waited for its locks. It paces it, and takes the slot and the permit of the
-// task queue again. It fails if that takes longer than readyGrace, because others may be able to use the locks.
-func (w *waiter) resume(ctx context.Context, wait *turnWait) error {
-	if !w.mustBePaced(ctx) && w.queue.tryClaim() && w.slot.TryTake() {
+// resume is for an attempt that may have waited for its locks. It paces it, and takes a slot again. It fails if that
+// takes longer than readyGrace, because others may be able to use the locks.
+func (w *waiter) resume(ctx context.Context) error {
+	if !w.mustBePaced(ctx) && w.slot.TryTake() {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, readyGrace)
 	defer cancel()
-	keepWaiting := func(blocker) error { return nil }
-	isPaced := w.pace(ctx, activitytask.ForTurn) == nil
-	if isPaced && w.queue.claim(ctx, keepWaiting) != nil {
-		return wait.afterMissedTurn()
-	}
-	if !isPaced || w.slot.Take(ctx) != nil {
+	if w.pace(ctx, activitytask.ForTurn) != nil || w.slot.Take(ctx) != nil {
 		return errRetryTurn
 	}
 	return nil

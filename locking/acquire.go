@@ -14,6 +14,7 @@ import (
 	"github.com/compozy/temporal-redis/internal/connection/backoff"
 	"github.com/compozy/temporal-redis/internal/keys"
 	"github.com/compozy/temporal-redis/internal/telemetry"
+	"github.com/compozy/temporal-redis/internal/urgency"
 )
 
 // This file has the steps of Manager.Acquire from top to bottom. Each step calls the next one:
@@ -165,6 +166,7 @@ func (a *acquisition) awaitRelease(ctx context.Context, atMost time.Duration) {
 	}
 
 	w := waiter{target: a.req.target, keys: a.nextKeys(), inProcess: a.turn.waiters()}
+	w.urgency, w.yields = urgency.FromContext(ctx)
 	if a.mustSleep(ctx, w) {
 		if !a.hasSlept { // spreads the requests of processes that started together, so that one soon finds what is free
 			atMost = rand.N(atMost)
@@ -266,9 +268,7 @@ func (a *acquisition) attempt(ctx context.Context, l lock) (*Lease, error) {
 	if !a.justWoken {
 		a.turn.forgetRefusal() // more permits may be free
 	}
-	if entry, mayBeListed := a.turn.queue.seniority.reset(); mayBeListed {
-		a.manager.masters.checkOut(waiter{target: a.req.target, keys: a.nextKeys()}, entry)
-	}
+	a.turn.queue.seniority.reset(a.manager.masters, waiter{target: a.req.target, keys: a.nextKeys()})
 	lease.start()
 	return lease, nil
 }

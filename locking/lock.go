@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/compozy/temporal-redis/internal/keys"
+	"github.com/compozy/temporal-redis/internal/urgency"
 )
 
 // opTimeout is the timeout of one request to the masters.
@@ -80,6 +81,9 @@ type waiter struct {
 	target
 	keys      lockKeys // of the lock, or of any permit of the limit
 	inProcess int      // number of acquisitions of this process that wait, this one included
+
+	urgency urgency.Level
+	yields  bool // it passes wake-ups on to more urgent processes
 }
 
 // The masters return these errors. Their other errors are of type *rediserr.Error.

@@ -144,6 +144,10 @@ func (m *master) pop(ctx context.Context, w waiter, atMost time.Duration) (permi
 	pipe.ClientSetName(ctx, w.connectionName()) // for List; it may fail
 	pop := redis.NewZWithKeyCmd(ctx, "bzpopmin", w.keys.queue, strconv.FormatFloat(seconds, 'f', 3, 64))
 	_ = pipe.Process(ctx, pop)
+	lists := new(redis.StringCmd)
+	if w.yields {
+		lists = pipe.Get(ctx, w.keys.waiters) // Redis runs it after the wake-up
+	}
 	_, _ = rediserr.Settle(pipe.Exec(ctx)) // each command has its own error
 	m.deniesBlocking.Store(rediserr.IsCommandRejected(pop.Err()))
 	if pop.Err() != nil {
@@ -151,7 +155,8 @@ func (m *master) pop(ctx context.Context, w waiter, atMost time.Duration) (permi
 	}
 
 	permit = int(pop.Val().Score)
-	if permit > max(w.permits, w.highest) { // other processes use a higher limit
+	isOfHigherLimit := permit > max(w.permits, w.highest)
+	if isOfHigherLimit || isOutranked(lists.Val(), w) {
 		m.sendWakeUp(w.keys.queue, permit)
 		return 0, errCannotBlock // it would get the same wake-up again
 	}

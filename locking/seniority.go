@@ -3,6 +3,8 @@ package locking
 import (
 	"context"
 	"time"
+
+	"github.com/compozy/temporal-redis/internal/urgency"
 )
 
 // Redis gives a wake-up to the connection that has blocked longest. But a waiter blocks anew after each request, so
@@ -20,7 +22,11 @@ import (
 //   - After such a change, also those that started to wait at most 1 s after the second. At 100 grants a second, those
 //     are about 100 processes: enough until the sleepers check in again.
 //
-// The list is advisory: after any error, a process blocks.
+// Each level of urgency has its own list, in the same key. A process that is more urgent than the default checks in from
+// the start of its wait. A woken process reads the key in the same round trip. If a more urgent list has an entry, it
+// passes the wake-up on, and requests the lock after pollEvery, so that a dead urgent waiter stalls nobody either.
+//
+// The lists are advisory: after any error, a process blocks, and keeps its wake-up.
 
 const (
 	// maxUnordered is the number of waiting processes up to which all of them block. So few sleepers would leave a free
@@ -55,8 +61,13 @@ func (s *seniority) mustSleep(ctx context.Context, m masters, w waiter) bool {
 	if s.since.IsZero() {
 		s.since = time.Now()
 	}
+	if w.urgency != s.entry.urgency {
+		s.leaveList(m, w)
+		s.entry.urgency = w.urgency
+	}
 	waited := time.Since(s.since)
-	if (waited < longWait && !s.isCrowded()) || s.hasLegacyPeers() || time.Now().Before(s.blocksUntil) {
+	checksIn := waited >= longWait || s.isCrowded() || w.urgency > urgency.Default
+	if !checksIn || s.hasLegacyPeers() || time.Now().Before(s.blocksUntil) {
 		return false
 	}
 
@@ -85,13 +96,19 @@ func (s *seniority) noteRefusal(r *refusal) {
 	}
 }
 
-// reset makes the process the youngest waiter, after a grant. It returns the entry that others may still yield to.
-func (s *seniority) reset() (old listEntry, mayBeListed bool) {
-	old = s.entry
+// reset makes the process the youngest waiter, after a grant.
+func (s *seniority) reset(m masters, w waiter) {
+	s.leaveList(m, w)
 	s.since = time.Time{}
-	s.blocksUntil = time.Time{}
+}
+
+// leaveList removes the entry of the process, if it has checked in. Others would yield to it until it expires.
+func (s *seniority) leaveList(m masters, w waiter) {
+	if s.entry.sinceMillis != 0 {
+		m.checkOut(w, s.entry)
+	}
 	s.entry.sinceMillis = 0
-	return old, old.sinceMillis != 0 && s.isCrowded()
+	s.blocksUntil = time.Time{}
 }
 
 // isWorthKeeping reports whether the next acquisition would act differently with a zero seniority.

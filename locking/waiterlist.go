@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/compozy/temporal-redis/internal/urgency"
 )
 
 // This file has the requests to the waiter list of a name. seniority.go has the design.
@@ -23,7 +25,8 @@ const checkInWait = 200 * time.Millisecond
 
 // listEntry is what a process carries from one check-in to the next. Its times are on Redis' clock.
 type listEntry struct {
-	id string
+	id      string
+	urgency urgency.Level
 	// sinceMillis is the start of the wait, which the first reply fixes. If each check-in computed the start anew, varying
 	// latencies would keep changing the list.
 	sinceMillis   int64
@@ -41,9 +44,45 @@ type checkInReply struct {
 // errNotListed means that the waiter list does not have the process.
 var errNotListed = errors.New("not in the waiter list")
 
+// The number of a list is the number of permits that its waiters pass. Unless they have the default urgency, it is
+// preceded by urgencyOffset plus their level: 520000000004 is the list of level 2 for a limit of 4. Version 0.9.0 takes
+// such a list for that of another limit, and leaves it alone.
+const (
+	urgencyOffset = 50
+	urgencyFactor = 10_000_000_000 // above any number of permits
+)
+
+func listNumber(permits int, level urgency.Level) int64 {
+	if level == urgency.Default {
+		return int64(permits)
+	}
+	return int64(urgencyOffset+level)*urgencyFactor + int64(permits)
+}
+
+func parseListNumber(number int64) (permits int, level urgency.Level) {
+	if number >= urgencyFactor {
+		level = urgency.Level(number/urgencyFactor - urgencyOffset)
+	}
+	return int(number % urgencyFactor), level
+}
+
+// isOutranked reports whether the stored lists of a name have a process that is more urgent than w.
+func isOutranked(stored string, w waiter) bool {
+	for line := range strings.Lines(stored) {
+		var number int64
+		_, err := fmt.Sscan(line, &number)
+		permits, level := parseListNumber(number)
+		hasEntries := strings.Contains(line, ":")
+		if err == nil && hasEntries && permits == w.permits && level > w.urgency {
+			return true
+		}
+	}
+	return false
+}
+
 // sendCheckIn runs waiters.lua.
 func sendCheckIn(ctx context.Context, client redis.Scripter, w waiter, e listEntry, waited time.Duration) (checkInReply, error) {
-	args := []any{w.permits, e.id, e.sinceMillis, waited.Milliseconds(), e.countedSecond, w.inProcess}
+	args := []any{listNumber(w.permits, e.urgency), e.id, e.sinceMillis, waited.Milliseconds(), e.countedSecond, w.inProcess}
 	reply, err := waitersScript.Run(ctx, client, []string{w.keys.waiters}, args...).Int64Slice()
 	if err != nil {
 		return checkInReply{}, err
@@ -53,7 +92,7 @@ func sendCheckIn(ctx context.Context, client redis.Scripter, w waiter, e listEnt
 	}
 	return checkInReply{
 		isNear:      reply[0] == 1,
-		entry:       listEntry{id: e.id, sinceMillis: reply[1], countedSecond: reply[2]},
+		entry:       listEntry{id: e.id, urgency: e.urgency, sinceMillis: reply[1], countedSecond: reply[2]},
 		processes:   int(reply[3]),
 		longestWait: time.Duration(reply[4]) * time.Millisecond,
 	}, nil
@@ -64,9 +103,9 @@ func sendCheckIn(ctx context.Context, client redis.Scripter, w waiter, e listEnt
 func crowdedCalls(stored string) (calls int) {
 	hasSleepers := false
 	for line := range strings.Lines(stored) {
-		var permits, second, changed int64
+		var number, second, changed int64
 		var current, previous struct{ processes, calls int }
-		_, _ = fmt.Sscan(line, &permits, &second, &changed, // an unreadable line makes nobody sleep
+		_, _ = fmt.Sscan(line, &number, &second, &changed, // an unreadable line makes nobody sleep
 			&current.processes, &current.calls, &previous.processes, &previous.calls)
 		calls += max(previous.calls, current.calls)
 		hasSleepers = hasSleepers || max(previous.processes, current.processes) > maxUnordered

@@ -1,8 +1,8 @@
 -- Records that a process waits for a lock or limit, and decides whether the process blocks for a wake-up or sleeps.
 -- seniority.go has the design. Times are in milliseconds on Redis' clock.
 --
--- KEYS[1]  the waiter lists of the name: a line for each number of permits that waiters pass
--- ARGV[1]  the number of permits, or 0 for a lock
+-- KEYS[1]  the waiter lists of the name: a line for each number of permits and level of urgency
+-- ARGV[1]  the number of the list; see listNumber in waiterlist.go
 -- ARGV[2]  the id of the process
 -- ARGV[3]  when its wait started, from an earlier reply; 0 at first
 -- ARGV[4]  for how long it has waited
@@ -14,10 +14,10 @@
 --
 -- A line has these fields, with spaces between them. Each call writes the key, and JSON would be twice as large.
 --
---   the number of permits, the second of the last call, when the entries last changed,
+--   the number of the list, the second of the last call, when the entries last changed,
 --   the processes and the calls counted in that second, the same two for the second before,
 --   the entries, oldest first, as '<start of the wait>:<id>:<last check-in>'
-local key, permits, id = KEYS[1], ARGV[1], ARGV[2]
+local key, list, id = KEYS[1], ARGV[1], ARGV[2]
 local since, waited = tonumber(ARGV[3]), tonumber(ARGV[4])
 local countedIn, calls = tonumber(ARGV[5]), tonumber(ARGV[6])
 
@@ -40,12 +40,12 @@ local lines, changed, entries = {}, now, ''
 local current, previous = {processes = 0, calls = 0}, {processes = 0, calls = 0}
 local stored = redis.pcall('GET', key)
 local linePattern = '((%d+) (%d+) (%d+) (%d+) (%d+) (%d+) (%d+) ([^\n]*))'
-for line, size, usedIn, changedAt, lastProcesses, lastCalls, earlierProcesses, earlierCalls, listed in
+for line, number, usedIn, changedAt, lastProcesses, lastCalls, earlierProcesses, earlierCalls, listed in
 	string.gmatch(type(stored) == 'string' and stored or '', linePattern)
 do
 	local age = second - usedIn
 	local isInUse = age == 0 or age == 1
-	if isInUse and size ~= permits then
+	if isInUse and number ~= list then
 		table.insert(lines, line)
 	elseif isInUse then
 		changed, entries = tonumber(changedAt), listed
@@ -85,7 +85,7 @@ if isListed ~= wasListed then
 	changed = now
 end
 
-table.insert(lines, string.format('%s %d %d %d %d %d %d ', permits, second, changed,
+table.insert(lines, string.format('%s %d %d %d %d %d %d ', list, second, changed,
 	current.processes, current.calls, previous.processes, previous.calls) .. table.concat(oldest, ' '))
 local status = redis.pcall('SET', key, table.concat(lines, '\n'), 'PX', entryTTL) -- a full Redis rejects this
 if calls == 0 or not status or status.err then

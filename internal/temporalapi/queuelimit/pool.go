@@ -58,15 +58,14 @@ type Pool struct {
 	expectsBacklog bool // polls keep their permits
 	mustRegister   bool // see PollToRegister
 	hasGroups      bool // see NotePollerGroups
-
-	wantsPollSince time.Time // when the last poll ended, or the first of the pollers started to wait
-	lastSlowGrant  time.Time // when Redis last granted a permit for which the pollers had waited for scarceAfter
+	lastPriority   int  // of the last task that has arrived, which is probably that of the backlog's front
 }
 
 // Task is what a Pool has to know about an attempt.
 type Task struct {
 	Priority  int       // lower comes first
 	Scheduled time.Time // on this machine's clock
+	Arrived   time.Time // in this worker
 	HadPermit bool      // the attempt has released a permit, and claims another
 }
 
@@ -172,17 +171,6 @@ func (p *Pool) State() limits.State {
 	return p.state()
 }
 
-// fullAfter is how long a worker waits for a poll before it takes the limit to be full of running activities. Shorter
-// waits are also caused by the idle polls of other workers, which keep the spare permits for idleAfter each.
-const fullAfter = 3 * time.Second
-
-// IsFull reports whether the limit has kept the worker from polling for fullAfter.
-func (p *Pool) IsFull() bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.isKeptFromPolling(fullAfter)
-}
-
 // Backoff lets nothing of the queue start on any worker for d. It does not wait. Before Start it does nothing.
 func (p *Pool) Backoff(d time.Duration) {
 	p.mu.Lock()
@@ -231,16 +219,7 @@ type Permit struct {
 	pool  *Pool
 	lease *locking.Lease // the supplier replaces one that was lost; guarded by the pool's mutex
 	spent float64        // tokens; guarded likewise
-
-	isScarce bool
 }
-
-// scarceAfter is as long as an attempt that has its locks waits for a permit.
-const scarceAfter = time.Second
-
-// IsScarce reports whether the worker has just had to wait for scarceAfter for a permit. An attempt that releases this
-// one is unlikely to get another in time. A nil Permit is not scarce.
-func (permit *Permit) IsScarce() bool { return permit != nil && permit.isScarce }
 
 // CountStart counts the attempt in the rate of the limit. Call it when the code starts: an attempt may claim several
 // permits while it waits for its locks. A nil Permit does nothing.
@@ -266,7 +245,16 @@ func (permit *Permit) Spend(tokens int) {
 
 // Release returns the permit, without waiting for Redis. Any goroutine may call it, more than once, and while the
 // activity still has its slot. A nil Permit does nothing.
-func (permit *Permit) Release() {
+func (permit *Permit) Release() { permit.release(0) }
+
+// handOverTime is how long the next holder of a lock needs to ask for a permit: about four round trips to Redis.
+const handOverTime = 20 * time.Millisecond
+
+// HandOver is Release for an attempt that has just released a lock or limit for which others wait. Their next one may
+// be on any worker, and needs a permit now. So HandOver delays the release for a moment, or a poll would get the permit.
+func (permit *Permit) HandOver() { permit.release(handOverTime) }
+
+func (permit *Permit) release(delay time.Duration) {
 	if permit == nil {
 		return
 	}
@@ -277,7 +265,10 @@ func (permit *Permit) Release() {
 		delete(p.running, permit)
 		p.metrics.inUse.Dec()
 		p.usual.add(permit.spent, p.state().TokensPerMinute)
-		p.release(permit.lease)
+		if len(p.claims) > 0 { // the permit is not lost to a poll
+			delay = 0
+		}
+		p.releaseAfter(delay, permit.lease)
 	}
 }
 
@@ -308,10 +299,6 @@ func (p *Pool) state() limits.State {
 	return state
 }
 
-func (p *Pool) isKeptFromPolling(d time.Duration) bool {
-	return p.hasPoller() && len(p.slots) == 0 && time.Since(p.wantsPollSince) > d
-}
-
 func (p *Pool) tryClaim(task Task) *Permit {
 	state := p.state()
 	if state.Reason != limits.Open {
@@ -334,7 +321,7 @@ func (p *Pool) newPermit(lease *locking.Lease, task Task) *Permit {
 	if task.HadPermit { // the usual tokens are a mean over permits, and the task's arrival has announced only one
 		p.expectTask()
 	}
-	permit := &Permit{pool: p, lease: lease, isScarce: time.Since(p.lastSlowGrant) < idleAfter}
+	permit := &Permit{pool: p, lease: lease}
 	p.running[permit] = struct{}{}
 	p.metrics.inUse.Inc()
 	return permit
@@ -342,8 +329,11 @@ func (p *Pool) newPermit(lease *locking.Lease, task Task) *Permit {
 
 // release releases a lease in the background, after the tokens and backoffs that its next holder has to know. Package
 // locking retries what Redis does not confirm.
-func (p *Pool) release(lease *locking.Lease) {
+func (p *Pool) release(lease *locking.Lease) { p.releaseAfter(0, lease) }
+
+func (p *Pool) releaseAfter(delay time.Duration, lease *locking.Lease) {
 	release := func() {
+		time.Sleep(delay)
 		p.res.View.Flush(context.Background(), p.id)
 		_ = lease.Release(context.Background())
 	}

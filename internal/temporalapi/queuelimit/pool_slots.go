@@ -43,9 +43,6 @@ func (p *Pool) ReserveSlot(ctx context.Context, info worker.SlotReservationInfo)
 	}
 	granted := make(chan *slot, 1)
 	p.mu.Lock()
-	if len(p.pollers) == 0 {
-		p.wantsPollSince = time.Now()
-	}
 	p.pollers = append(p.pollers, granted)
 	p.mu.Unlock()
 	p.wakeSupplier()
@@ -126,6 +123,9 @@ func (p *Pool) noteIdle(s *slot) {
 // noteArrival ends the slot of a task whose attempt has a permit now, or waits for one. The SDK does not say which
 // slot that is, so any will do that has no lease. A task that was there before its poll comes from a backlog.
 func (p *Pool) noteArrival(task Task) {
+	if !task.HadPermit {
+		p.lastPriority = task.Priority
+	}
 	i := slices.IndexFunc(p.slots, func(s *slot) bool { return s.hasTask && s.lease == nil })
 	if i < 0 {
 		return
@@ -161,16 +161,16 @@ func (p *Pool) endSlot(s *slot) {
 	s.idle.Stop()
 	p.releaseLeaseOf(s)
 	if remove(&p.slots, s) {
-		p.wantsPollSince = time.Now()
 		p.wakeSupplier()
 	}
 }
 
 // mayPoll reports whether a poller waits, and may open a poll once the limit has a free permit.
 func (p *Pool) mayPoll(state limits.State) bool {
-	isWanted := p.expectsBacklog || p.lacksPoll()
-	return isWanted && p.hasPoller() && state.Reason == limits.Open && !state.Paced
+	return p.wantsPoll() && state.Reason == limits.Open && !state.Paced
 }
+
+func (p *Pool) wantsPoll() bool { return p.hasPoller() && (p.expectsBacklog || p.lacksPoll()) }
 
 // mayPollToRegister reports whether a poller waits, and may open a poll whatever the limit allows.
 func (p *Pool) mayPollToRegister(state limits.State) bool {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/compozy/temporal-redis/internal/limits"
+	"github.com/compozy/temporal-redis/internal/urgency"
 	"github.com/compozy/temporal-redis/locking"
 )
 
@@ -25,17 +26,20 @@ type supplier struct {
 	pending *request // nil: none
 	unsure  bool     // there was an outage, so Redis may have lost the permits of running activities
 	failing bool     // the last request failed for another reason, which is logged
+	passes  int      // the permits that polls have got instead of a waiter, since a claim last got one
 }
 
 // request is an attempt to get one permit.
 type request struct {
 	limit    limits.State // when it began
+	urgency  urgency.Level
 	cancel   context.CancelFunc
-	canceled bool
+	canceled bool // because of an outage, or a change of the limit
 
-	done  chan struct{}
-	lease *locking.Lease
-	err   error
+	done         chan struct{}
+	hasUnchecked bool // it has not found out whether Redis still has the permits of the running activities
+	lease        *locking.Lease
+	err          error
 }
 
 func (s *supplier) run() {
@@ -86,8 +90,23 @@ func (s *supplier) adjust() limits.State {
 		// the permit would be idle until another worker asks again.
 		r.canceled = true
 		r.cancel()
+	case r.urgency < s.urgency():
+		r.cancel()
 	}
 	return state
+}
+
+// urgency ranks the worker among all that wait for a permit: polls come last, before them claims by priority, and first
+// the activities that run without a permit. The caller holds the mutex.
+func (s *supplier) urgency() urgency.Level {
+	const ofClaims, ofRunning = urgency.Default + 3, urgency.Default + 6 // priorities add -2 to 2
+	switch {
+	case s.runningWithoutLease() != nil:
+		return ofRunning
+	case len(s.claims) > 0:
+		return ofClaims + urgency.OfPriority(s.claims[0].Priority)
+	}
+	return urgency.Default
 }
 
 // needsPermit reports whether anybody would get a permit now. The caller holds the mutex.
@@ -118,13 +137,15 @@ func (s *supplier) beginRequest(state limits.State) {
 		s.unsure = false
 	}
 
-	ctx, cancel := context.WithCancel(context.Background())
-	r := &request{limit: state, cancel: cancel, done: make(chan struct{})}
+	level := s.urgency()
+	ctx, cancel := context.WithCancel(urgency.NewContext(context.Background(), level))
+	r := &request{limit: state, urgency: level, cancel: cancel, done: make(chan struct{})}
 	s.pending = r
 	go func() {
 		defer close(r.done)
 		defer cancel()
 		r.err = renewAll(ctx, toCheck)
+		r.hasUnchecked = r.err != nil
 		if r.err == nil {
 			r.lease, r.err = s.res.Locks.Acquire(ctx, s.id.Name, locking.ForTaskQueue(),
 				locking.WithPlaces(state.Concurrency), locking.WithHighestPlace(state.Highest), locking.WithWait(acquireWait))
@@ -174,28 +195,61 @@ func (s *supplier) finishRequest() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	state := s.state()
-	if s.isKeptFromPolling(scarceAfter) {
-		s.lastSlowGrant = time.Now()
-	}
 	mayStart := state.Reason == limits.Open && r.limit.Concurrency <= state.Concurrency && !s.unsure && !s.closed
 	switch uncovered := s.runningWithoutLease(); {
 	case uncovered != nil:
 		uncovered.lease = r.lease
-	case mayStart && len(s.claims) > 0:
+	case !mayStart:
+		s.release(r.lease)
+	case len(s.claims) > 0 && s.isTurnOfBacklog(r):
+		s.passes++
+		s.openPoll(r)
+	case len(s.claims) > 0:
+		s.passes = 0
 		first := takeFirst(&s.claims)
 		first.granted <- s.newPermit(r.lease, first.Task)
-	case mayStart && s.mayPoll(state) && s.expectsBacklog:
-		takeFirst(&s.pollers) <- s.newSlot(r.lease, r.limit.Concurrency)
-		s.expectTask()
-	case mayStart && s.mayPoll(state): // the next task may go to any worker
-		takeFirst(&s.pollers) <- s.newSlot(nil, 0)
-		s.release(r.lease)
+	case s.mayPoll(state):
+		s.openPoll(r)
 	default:
 		s.release(r.lease)
 	}
 }
 
+// briefWait is how long after its arrival a task that has waited for a lock or limit still has its turn.
+const briefWait = time.Second
+
+// isTurnOfBacklog reports whether a poll gets the permit of r before the first claim. Tasks that have waited for a lock or
+// limit could otherwise take all permits, and overtake the priorities and fairness keys of the backlog.
+//
+// The backlog gets the permits with odd numbers, and all while it seems to have a higher priority. Taking turns at each
+// grant would instead give nearly all the time to the side with the longer activities. But the other permits may be held
+// for hours, or there may be none, so a worker passes over its claims only as often in a row as the limit has permits.
+//
+// The token budget does not pace such a poll, because the claim would spend those tokens too. The caller holds the mutex.
+func (s *supplier) isTurnOfBacklog(r *request) bool {
+	const highestPriority = 1 // nothing in the backlog can be more urgent
+	first := s.claims[0]
+	hasLostTurn := first.HadPermit && time.Since(first.Arrived) > briefWait && first.Priority > highestPriority
+	isForBacklog := r.lease.Place()%2 == 1 || s.lastPriority < first.Priority
+	return hasLostTurn && isForBacklog && s.passes < r.limit.Concurrency && s.wantsPoll()
+}
+
+// openPoll lets the first poller poll. The caller holds the mutex.
+func (s *supplier) openPoll(r *request) {
+	if !s.expectsBacklog { // the next task may go to any worker
+		takeFirst(&s.pollers) <- s.newSlot(nil, 0)
+		s.release(r.lease)
+		return
+	}
+	takeFirst(&s.pollers) <- s.newSlot(r.lease, r.limit.Concurrency)
+	s.expectTask()
+}
+
 func (s *supplier) noteFailure(r *request) {
+	if !r.canceled && errors.Is(r.err, context.Canceled) { // only its urgency has changed
+		s.unsure = s.unsure || r.hasUnchecked
+		return
+	}
 	s.unsure = true
 	expected := r.canceled || errors.Is(r.err, locking.ErrNotAcquired) || errors.Is(r.err, locking.ErrUnavailable)
 	if !expected && !s.failing {
