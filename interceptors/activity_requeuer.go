@@ -1,6 +1,7 @@
 package interceptors
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -79,24 +80,33 @@ func (r *requeuer) workerStops(ctx context.Context) bool {
 	}
 }
 
-// After a requeue, the same worker is as likely to get the next attempt as any other. The next waits are short, so
-// that the activity soon finds a worker that can reach Redis. Each requeue costs requests, so short waits are
-// limited.
+// briefOutage is how long an outage causes no requeue, so that a failover costs no requests. It is 10 s, and the time
+// that a worker needs to notice the end. After that, the outage may be that of this worker alone.
+const briefOutage = 11 * time.Second
+
+// After a requeue, the same worker is as likely to get the next attempt as any other. The next waits are short too, so
+// that the activity soon finds a worker that can reach Redis. Each requeue costs requests, so those waits are limited.
 const (
 	shortWaits              = 5   // of one activity
-	maxConcurrentShortWaits = 100 // while more attempts of the worker wait for Redis, no wait is short
+	maxConcurrentShortWaits = 100 // while more attempts of the worker wait for Redis, only first waits are short
 )
 
-// maxWaitForRedis returns how long the attempt waits for Redis before it is requeued.
-func (r *requeuer) maxWaitForRedis() time.Duration {
-	options := &r.worker.options
-	requeued := r.clock.Requeued()
-	// A worker that has never reached Redis probably has a wrong address, and Temporal's UI shows that only after a requeue.
-	othersMayReachRedis := requeued > 0 || (r.mayRequeueEarly() && len(r.neverReached()) > 0)
-	if othersMayReachRedis && requeued <= shortWaits && r.worker.waitingForRedis.Load() < maxConcurrentShortWaits {
-		return min(options.Pause.HoldFor, options.RetryDelay)
+// endOfWaitForRedis returns when to requeue an attempt that has waited for Redis since the given time, if that is before
+// Pause.HoldFor is over.
+func (r *requeuer) endOfWaitForRedis(since time.Time) (end time.Time, isEarly bool) {
+	isEarly = r.mayRequeueEarly()
+	if requeued := r.clock.Requeued(); requeued > 0 {
+		isEarly = requeued <= shortWaits && r.worker.waitingForRedis.Load() < maxConcurrentShortWaits
 	}
-	return options.Pause.HoldFor
+	end = since.Add(r.worker.options.RetryDelay)
+	// A worker that has never reached Redis probably has a wrong address, and Temporal's UI shows that only after a requeue.
+	if len(r.neverReached()) > 0 {
+		return end, isEarly
+	}
+	if endOfBrief := cmp.Or(r.worker.optional.FailingSince(), since).Add(briefOutage); endOfBrief.After(end) {
+		end = endOfBrief
+	}
+	return end, isEarly
 }
 
 // mayRequeueEarly reports whether a requeue that is not necessary is harmless: it uses no attempt, and the activity

@@ -21,7 +21,7 @@ import (
 // waiter waits for what the user's code needs, and holds it. Before its code starts, an attempt may wait for:
 //
 //	status   reason  cause                               function                for at most
-//	PAUSED   redis   Redis is unavailable                waitForRedis            Pause.HoldFor
+//	PAUSED   redis   Redis is unavailable                waitForRedis            briefOutage, or Pause.HoldFor
 //	none             its hold has canceled activities    waitForCanceled         cancelGrace
 //	WAITING  slot    too many start after a wait         pace
 //	WAITING  lock    its task queue has no free permit   queuePermit.claim       LockWait
@@ -171,14 +171,19 @@ func (w *waiter) prepareThroughOutages(ctx context.Context) error {
 	if !w.waitsInWorker() {
 		return w.prepare(ctx)
 	}
-	giveUp := time.Now().Add(waitLimit(ctx, w.requeuer.maxWaitForRedis()))
 	err := errUnavailable
 	if !w.redisIsUnavailable() || w.needsOnlyCachedConfig() {
 		err = w.prepare(ctx)
 	}
+	since := time.Now()
+	latest := since.Add(waitLimit(ctx, w.worker.options.Pause.HoldFor))
 	for isOutage(err) && w.worker.hasRoomToWait() {
 		w.startWait(activitytask.ForRedis)
 		w.spans.note(ctx, subjectRedis, w.requeuer.arrived)
+		giveUp, isEarly := w.requeuer.endOfWaitForRedis(since)
+		if !isEarly || giveUp.After(latest) {
+			giveUp = latest
+		}
 		bounded, cancel := context.WithDeadline(ctx, giveUp)
 		isAvailable := w.waitForRedis(bounded)
 		cancel()

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/redis/go-redis/v9"
@@ -114,6 +115,17 @@ func (c *connections) neverReached(needsLocks bool) (addresses []string) {
 		return nil
 	}
 	return addresses
+}
+
+// failingSince returns the latest start of a failure that lasts, or the zero time. The earliest could be that of one lock
+// master, which has been down for days without any harm.
+func (c *connections) failingSince() (latest time.Time) {
+	for _, conn := range c.all {
+		if status := conn.Health().Status(); status.Reason != "" && status.Since.After(latest) {
+			latest = status.Since
+		}
+	}
+	return latest
 }
 
 // Changed implements interceptors.Availability. It is no longer called.

@@ -2,6 +2,7 @@ package worker
 
 import (
 	"context"
+	"time"
 
 	"github.com/compozy/temporal-redis/interceptors"
 	"github.com/compozy/temporal-redis/internal/accounts"
@@ -88,6 +89,14 @@ func (h workerHost) NeverReached(needsLocks bool) []string {
 		return rt.conns.neverReached(needsLocks)
 	}
 	return nil
+}
+
+// FailingSince returns when the latest failure of a Redis server started, among those that still fail, or the zero time.
+func (h workerHost) FailingSince() time.Time {
+	if rt := h.plugin.current(); rt != nil {
+		return rt.conns.failingSince()
+	}
+	return time.Time{}
 }
 
 // Accounts returns the accounts at model providers, or nil while Redis is not open.

@@ -7,6 +7,7 @@ package wiring
 
 import (
 	"context"
+	"time"
 
 	"github.com/compozy/temporal-redis/internal/accounts"
 	"github.com/compozy/temporal-redis/internal/limits"
@@ -54,6 +55,8 @@ type failureHost interface {
 type addressHost interface {
 	// NeverReached returns the addresses of the Redis servers that an attempt needs, and that have never responded.
 	NeverReached(needsLocks bool) []string
+	// FailingSince returns when the latest failure of a Redis server started, among those that still fail, or the zero time.
+	FailingSince() time.Time
 }
 
 type pollingHost interface {
@@ -119,4 +122,5 @@ func (defaults) Accounts() *accounts.Registry               { return nil }
 func (defaults) TemporalNamespace() string                  { return "" }
 func (defaults) ShowsError(error) bool                      { return false }
 func (defaults) NeverReached(bool) []string                 { return nil }
+func (defaults) FailingSince() time.Time                    { return time.Time{} }
 func (defaults) PollsActivities() bool                      { return true }
