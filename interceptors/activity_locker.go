@@ -251,8 +251,16 @@ func (l *locker) request(
 	case errors.Is(err, locking.ErrNotAcquired) && hasWaited:
 		return cmp.Or(onWait(ticket, ticket.Turn()), errRetryRequest)
 	}
-	return err
+	return &requestError{error: err, name: idOf(name)}
 }
+
+// requestError is an error of the lock manager, with the name that was requested.
+type requestError struct {
+	error
+	name limits.ID
+}
+
+func (e *requestError) Unwrap() error { return e.error }
 
 // awaitChange returns errRetryRequest when another waiter becomes the first, the limit changes, or ctx is done.
 func awaitChange(ctx context.Context, ticket *waitlist.Ticket, state limits.State) error {

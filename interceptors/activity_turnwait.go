@@ -21,7 +21,8 @@ type turnWait struct {
 	asked  time.Time // when the attempt first asked for them
 	giveUp time.Time // see Options.LockWait
 
-	unknown       rediserr.UnknownRetries         // since the attempt last waited
+	unknown       rediserr.UnknownRetries         // since the attempt last waited for failedName
+	failedName    limits.ID                       // of the last request that got an unknown reply
 	started       time.Time                       // zero until the attempt has to wait, and again after a missed turn
 	hasMissedTurn bool                            // it had to release its locks, because it got no permit of its task queue
 	waitsFor      blocker                         // the last reason
@@ -112,12 +113,25 @@ func (t *turnWait) checkQueue(ctx context.Context, why blocker) error {
 	return nil
 }
 
+// retriesAfter reports whether err is an unknown reply of Redis that the attempt retries, and waits briefly if so. A long
+// wait sends many requests, so a wait for the name that failed resets the count. Other waits do not: the reply may be a
+// permanent error that always comes after them.
+func (t *turnWait) retriesAfter(ctx context.Context, err error) bool {
+	if failed, ok := errors.AsType[*requestError](err); ok {
+		t.failedName = failed.name
+	}
+	return t.unknown.Wait(ctx, err)
+}
+
 // startOrContinue starts or continues the wait. It fails if the real reason for it is an outage.
 func (t *turnWait) startOrContinue(ctx context.Context, why blocker) error {
 	if t.redisIsUnavailable() && (t.waitsInWorker() || why.state.Reason == limits.Unavailable) {
 		return errUnavailable
 	}
-	t.unknown = rediserr.UnknownRetries{}
+	if why.id == t.failedName { // a request for it has worked since
+		t.unknown = rediserr.UnknownRetries{}
+		t.failedName = limits.ID{}
+	}
 	t.spans.note(ctx, subjectOf(why), t.asked)
 	if t.started.IsZero() {
 		t.started = time.Now()

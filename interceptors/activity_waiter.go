@@ -251,7 +251,7 @@ func (w *waiter) prepare(ctx context.Context) (err error) {
 		case errors.Is(err, errRetryTurn):
 		case errors.Is(err, errNotWanted):
 			w.awaitCancellation(ctx)
-		case !wait.unknown.Wait(ctx, err):
+		case !wait.retriesAfter(ctx, err):
 			return err
 		}
 	}
