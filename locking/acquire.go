@@ -82,7 +82,7 @@ func (a *acquisition) run(ctx context.Context) (*Lease, error) {
 	stopWatchingClose := context.AfterFunc(a.manager.closing, func() { cancel(ErrClosed) })
 	defer stopWatchingClose()
 
-	a.turn = a.manager.turns.join(a.req.target)
+	a.turn = a.manager.turns.join(a.req.target, a.waitLeft() <= maxBlock)
 	defer a.turn.leave()
 	if err := a.awaitTurn(ctx); err != nil {
 		return nil, err
@@ -128,15 +128,9 @@ func (a *acquisition) awaitTurn(ctx context.Context) error {
 func (a *acquisition) contend(ctx context.Context) (*Lease, error) {
 	waiting := telemetry.Untraced(ctx) // only the first request gets a span
 
-	// Redis reads every permit of a full limit before it rejects a request. So a waiter for a limit resumes the
-	// wait of its predecessor instead of sending another request.
-	inherited, _ := a.turn.lastRefusal()
-	if inherited != nil && a.req.anyPermit() {
-		a.countContention(inherited)
-		a.callWaitCallback(inherited)
-		a.awaitRelease(waiting, maxBlock-time.Since(inherited.at))
+	if a.req.anyPermit() {
+		a.resumeWait(waiting)
 	}
-
 	for request := ctx; ; request = waiting {
 		lease, err := a.requestWhileFree(request)
 		refused, isRefusal := errors.AsType[*refusal](err)
@@ -152,6 +146,18 @@ func (a *acquisition) contend(ctx context.Context) (*Lease, error) {
 			return nil, a.notAcquired(refused)
 		}
 		a.awaitRelease(waiting, maxBlock)
+	}
+}
+
+// resumeWait continues the wait of the previous acquisition for a limit, if there was one. That saves a request, for which
+// Redis reads every permit of a full limit.
+func (a *acquisition) resumeWait(ctx context.Context) {
+	ctx, endWait := context.WithCancel(ctx)
+	defer endWait()
+	if inherited := a.turn.inheritRefusal(endWait); inherited != nil {
+		a.countContention(inherited)
+		a.callWaitCallback(inherited)
+		a.awaitRelease(ctx, maxBlock-time.Since(inherited.at))
 	}
 }
 

@@ -1,6 +1,7 @@
 package locking
 
 import (
+	"context"
 	"slices"
 	"sync"
 	"time"
@@ -19,6 +20,10 @@ type queue struct {
 	refused   *refusal        // the last refusal, read-only; nil if the target may be free
 	onRefusal chan struct{}   // closed when refused is set; nil while nobody waits for that
 
+	// A refusal is stale if the queue has been empty since. The limit may be free, so it is only good for a wait.
+	isStale      bool
+	endStaleWait context.CancelFunc // see inheritRefusal; may be nil
+
 	emptySince time.Time   // when the last acquisition left
 	expiry     *time.Timer // deletes the queue while it is empty; nil while it has acquisitions
 
@@ -35,8 +40,9 @@ type turn struct {
 	first  chan struct{} // closed when it is the first
 }
 
-// join returns the last position in the queue of a target. The caller must call leave on it.
-func (t *turns) join(want target) turn {
+// join returns the last position in the queue of a target. The caller must call leave on it. With isBrief, the
+// acquisition may give up before the first one sends its next request, and must not fail because of a stale refusal.
+func (t *turns) join(want target, isBrief bool) turn {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	first := make(chan struct{})
@@ -48,8 +54,15 @@ func (t *turns) join(want target) turn {
 	if q.expiry != nil {
 		q.expiry.Stop()
 		q.expiry = nil
+		q.isStale = true
 		if want.permits <= largeLimit || time.Since(q.emptySince) >= maxBlock {
 			q.refused = nil
+		}
+	}
+	if q.isStale && isBrief {
+		q.refused = nil
+		if q.endStaleWait != nil {
+			q.endStaleWait()
 		}
 	}
 	if len(q.waiters) == 0 {
@@ -127,12 +140,22 @@ func (t turn) lastRefusal() (_ *refusal, onRefusal <-chan struct{}) {
 	return q.refused, q.onRefusal
 }
 
+// inheritRefusal returns the last refusal, or nil, for the first acquisition. If the refusal is stale, join may call
+// endWait, and the acquisition then has to send a request.
+func (t turn) inheritRefusal(endWait context.CancelFunc) *refusal {
+	t.turns.mu.Lock()
+	defer t.turns.mu.Unlock()
+	t.queue.endStaleWait = endWait
+	return t.queue.refused
+}
+
 // shareRefusal tells the queue why it waits.
 func (t turn) shareRefusal(r *refusal) {
 	t.turns.mu.Lock()
 	defer t.turns.mu.Unlock()
 	q := t.queue
 	q.refused = r
+	q.isStale = false
 	q.refusedAt = r.at
 	q.seniority.noteRefusal(r)
 	if q.onRefusal != nil {
