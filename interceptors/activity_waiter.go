@@ -352,17 +352,26 @@ const confirmWithin = 10 * time.Second
 
 // confirm asks the server, after each long wait, whether it still wants the attempt. It returns errNotWanted if the
 // activity was canceled or its workflow has closed, and errRetryTurn if the server did not respond.
+//
+// Once a request has had no response, the attempts of the worker ask only while they hold no lock. Otherwise each would
+// keep its locks from the healthy workers for confirmWithin.
 func (w *waiter) confirm(ctx context.Context) error {
 	if w.watcher == nil || w.clock.Waited()-w.confirmedAt < longWait {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, confirmWithin)
+	if len(w.locks.held) > 0 && w.worker.lostTemporal.Load() {
+		return errRetryTurn
+	}
+	bounded, cancel := context.WithTimeout(ctx, confirmWithin)
 	defer cancel()
 	ask := w.watcher.IsWanted
 	if w.clock.SendsHeartbeats() {
 		ask = w.heartbeats.sendDirectly
 	}
-	isWanted, err := ask(ctx)
+	isWanted, err := ask(bounded)
+	if ctx.Err() == nil {
+		w.worker.lostTemporal.Store(err != nil)
+	}
 	switch {
 	case isWanted:
 		w.confirmedAt = w.clock.Waited()

@@ -38,6 +38,7 @@ type workerInterceptor struct {
 
 	waitingForRedis atomic.Int64 // attempts
 	lastOutageWait  atomic.Int64 // when an attempt last waited for Redis, in Unix seconds
+	lostTemporal    atomic.Bool  // Temporal has not responded to the last confirmation of an attempt
 	lines           *waitlist.Lines
 	runs            activitytask.Runs // of the attempts that hold leases
 	cancellations   activitytask.Cancellations

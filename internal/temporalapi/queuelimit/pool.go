@@ -95,8 +95,8 @@ func New(queue string, base limits.Values, inner worker.SlotSupplier) *Pool {
 	}
 }
 
-// PollToRegister lets the worker keep a poll open until it gets its first task, even if the limit is full or paused.
-// Temporal accepts a build as the current version only after it has polled. Call it before Start.
+// PollToRegister lets the worker keep a poll open until it gets its first task, even if the limit is full or paused, or
+// Redis is unavailable. Temporal accepts a build as the current version only after it has polled. Call it before Start.
 func (p *Pool) PollToRegister() {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -172,10 +172,8 @@ func (p *Pool) mayPoll(state limits.State) bool {
 
 func (p *Pool) wantsPoll() bool { return p.hasPoller() && (p.expectsBacklog || p.lacksPoll()) }
 
-// mayPollToRegister reports whether a poller waits, and may open a poll whatever the limit allows.
-func (p *Pool) mayPollToRegister(state limits.State) bool {
-	return p.mustRegister && p.lacksPoll() && p.hasPoller() && state.Reason != limits.Unavailable
-}
+// mayPollToRegister reports whether a poller waits, and may open a poll whatever the limit allows, also in an outage.
+func (p *Pool) mayPollToRegister() bool { return p.mustRegister && p.lacksPoll() && p.hasPoller() }
 
 func (p *Pool) hasPoller() bool { return len(p.pollers) > 0 && !p.isStopping }
 

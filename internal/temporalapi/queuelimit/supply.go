@@ -74,7 +74,7 @@ func (s *supplier) adjust() limits.State {
 	state := s.state()
 	s.metrics.observe(state)
 	s.releaseUnclaimed(func(slot *slot) bool { return state.Reason != limits.Open || slot.grantedOf > state.Concurrency })
-	if s.mayPollToRegister(state) {
+	if s.mayPollToRegister() {
 		takeFirst(&s.pollers) <- s.newSlot(nil, 0)
 	}
 
