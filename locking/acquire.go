@@ -172,7 +172,10 @@ func (a *acquisition) awaitRelease(ctx context.Context, atMost time.Duration) {
 	}
 
 	w := waiter{target: a.req.target, keys: a.nextKeys(), inProcess: a.turn.waiters()}
-	w.urgency, w.yields = urgency.FromContext(ctx)
+	if level, isRanked := urgency.FromContext(ctx); isRanked {
+		w.urgency = level
+		w.passes = a.turn.queue.seniority.passCounter()
+	}
 	if a.mustSleep(ctx, w) {
 		if !a.hasSlept { // spreads the requests of processes that started together, so that one soon finds what is free
 			atMost = rand.N(atMost)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
+	"sync/atomic"
 	"time"
 
 	"github.com/compozy/temporal-redis/internal/keys"
@@ -83,7 +84,7 @@ type waiter struct {
 	inProcess int      // number of acquisitions of this process that wait, this one included
 
 	urgency urgency.Level
-	yields  bool // it passes wake-ups on to more urgent processes
+	passes  *atomic.Int32 // counts the wake-ups that it passes on to more urgent processes; nil if it keeps them
 }
 
 // The masters return these errors. Their other errors are of type *rediserr.Error.

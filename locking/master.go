@@ -145,7 +145,7 @@ func (m *master) pop(ctx context.Context, w waiter, atMost time.Duration) (permi
 	pop := redis.NewZWithKeyCmd(ctx, "bzpopmin", w.keys.queue, strconv.FormatFloat(seconds, 'f', 3, 64))
 	_ = pipe.Process(ctx, pop)
 	lists := new(redis.StringCmd)
-	if w.yields {
+	if w.passes != nil {
 		lists = pipe.Get(ctx, w.keys.waiters) // Redis runs it after the wake-up
 	}
 	_, _ = rediserr.Settle(pipe.Exec(ctx)) // each command has its own error
@@ -155,8 +155,11 @@ func (m *master) pop(ctx context.Context, w waiter, atMost time.Duration) (permi
 	}
 
 	permit = int(pop.Val().Score)
-	isOfHigherLimit := permit > max(w.permits, w.highest)
-	if isOfHigherLimit || isOutranked(lists.Val(), w) {
+	yields := isOutranked(lists.Val(), w)
+	if yields {
+		w.passes.Add(1)
+	}
+	if yields || permit > max(w.permits, w.highest) { // in the second case, other processes use a higher limit
 		m.sendWakeUp(w.keys.queue, permit)
 		return 0, errCannotBlock // it would get the same wake-up again
 	}

@@ -2,6 +2,7 @@ package locking
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 
 	"github.com/compozy/temporal-redis/internal/urgency"
@@ -43,16 +44,20 @@ const (
 	// seniorityTTL is how long a process keeps its seniority while none of its calls waits. It covers the requeue of an
 	// activity at the front of its line.
 	seniorityTTL = 20 * time.Second
+	// maxPasses is the number of wake-ups that a process passes on between two of its grants. Without that bound, urgent
+	// waiters could starve it.
+	maxPasses = 200
 )
 
 // seniority is how long this process has waited for a target, and what it knows of the other waiting processes. It
 // outlasts calls of Acquire that time out or are canceled. Only the first acquisition of a queue uses it.
 type seniority struct {
 	entry       listEntry
-	since       time.Time // the start of the first wait after the last grant; zero before that wait
-	blocksUntil time.Time // until when the process blocks without another check-in
-	crowdedAt   time.Time // see crowdTTL
-	legacyAt    time.Time // see legacyTTL
+	since       time.Time    // the start of the first wait after the last grant; zero before that wait
+	blocksUntil time.Time    // until when the process blocks without another check-in
+	crowdedAt   time.Time    // see crowdTTL
+	legacyAt    time.Time    // see legacyTTL
+	passes      atomic.Int32 // see maxPasses; a canceled wait may still add to it
 }
 
 // mustSleep reports whether the process has to leave the wake-ups to others until its next request. It checks in at
@@ -89,6 +94,14 @@ func (s *seniority) mustSleep(ctx context.Context, m masters, w waiter) bool {
 	return false
 }
 
+// passCounter returns the counter for waiter.passes, or nil if the process has to keep its next wake-up.
+func (s *seniority) passCounter() *atomic.Int32 {
+	if s.passes.Load() >= maxPasses {
+		return nil
+	}
+	return &s.passes
+}
+
 // noteRefusal notes the grants to earlier versions that a refusal reports.
 func (s *seniority) noteRefusal(r *refusal) {
 	if at := time.UnixMicro(r.legacyAt); time.Since(at).Abs() < legacyTTL && at.After(s.legacyAt) {
@@ -100,6 +113,7 @@ func (s *seniority) noteRefusal(r *refusal) {
 func (s *seniority) reset(m masters, w waiter) {
 	s.leaveList(m, w)
 	s.since = time.Time{}
+	s.passes.Store(0)
 }
 
 // leaveList removes the entry of the process, if it has checked in. Others would yield to it until it expires.
