@@ -229,7 +229,7 @@ func (l *locker) request(
 	if name.Permits > 0 {
 		options = append(options, locking.WithPlaces(state.Concurrency), locking.WithHighestPlace(state.Highest))
 	}
-	ranked := urgency.NewContext(requesting, urgency.OfPriority(l.rank.Priority))
+	ranked := urgency.NewContext(requesting, urgency.Waiter{Level: urgency.OfPriority(l.rank.Priority)})
 	lease, err := l.manager.Acquire(hold.WithOwnSweeps(ranked), name.Name, options...)
 	if err == nil && l.hasSharedState(name) {
 		l.view.NoteGrant(state, lease.HighestTaken())

@@ -34,9 +34,10 @@ func (t *turnWait) takePermit(ctx context.Context) error {
 	return t.queue.claim(ctx, func(why blocker) error { return t.checkQueue(ctx, why) })
 }
 
-// maxIdleHold is how long an attempt keeps its locks while it waits for a permit of its task queue. Activities of other
-// task queues may need them.
-const maxIdleHold = 3 * time.Second
+// idleHold is the wait for a permit of the task queue after which an attempt releases its locks, because activities of other
+// task queues may need them. It checks that every recheckEvery, so it keeps them for under 3 s. The waits of other
+// attempts count too. Otherwise the waiters of all workers would keep a lock idle in turn.
+const idleHold = 2 * time.Second
 
 var errMissedTurn = errors.New("no permit of the task queue has become free in time")
 
@@ -47,10 +48,14 @@ func (t *turnWait) takeLocks(ctx context.Context) error {
 		if err := t.locks.acquire(ctx, t.giveUp); err != nil || t.queue.tryClaim() {
 			return err
 		}
-		idle, cancel := context.WithTimeoutCause(ctx, maxIdleHold, errMissedTurn)
-		err := t.takePermit(idle)
-		cancel()
-		if err == nil || !errors.Is(context.Cause(idle), errMissedTurn) {
+		since := time.Now()
+		err := t.queue.claim(ctx, func(why blocker) error {
+			if max(time.Since(since), t.queue.pool.LongestWait()) >= idleHold {
+				return errMissedTurn
+			}
+			return t.checkQueue(ctx, why)
+		})
+		if !errors.Is(err, errMissedTurn) {
 			return err
 		}
 

@@ -172,8 +172,8 @@ func (a *acquisition) awaitRelease(ctx context.Context, atMost time.Duration) {
 	}
 
 	w := waiter{target: a.req.target, keys: a.nextKeys(), inProcess: a.turn.waiters()}
-	if level, isRanked := urgency.FromContext(ctx); isRanked {
-		w.urgency = level
+	if rank, isRanked := urgency.FromContext(ctx); isRanked {
+		w.rank = rank
 		w.passes = a.turn.queue.seniority.passCounter()
 	}
 	if a.mustSleep(ctx, w) {

@@ -83,8 +83,8 @@ type waiter struct {
 	keys      lockKeys // of the lock, or of any permit of the limit
 	inProcess int      // number of acquisitions of this process that wait, this one included
 
-	urgency urgency.Level
-	passes  *atomic.Int32 // counts the wake-ups that it passes on to more urgent processes; nil if it keeps them
+	rank   urgency.Waiter
+	passes *atomic.Int32 // counts the wake-ups that it passes on to more urgent processes; nil if it keeps them
 }
 
 // The masters return these errors. Their other errors are of type *rediserr.Error.

@@ -53,7 +53,7 @@ const (
 // outlasts calls of Acquire that time out or are canceled. Only the first acquisition of a queue uses it.
 type seniority struct {
 	entry       listEntry
-	since       time.Time    // the start of the first wait after the last grant; zero before that wait
+	since       time.Time    // the start of the first wait at its urgency after the last grant; zero before that wait
 	blocksUntil time.Time    // until when the process blocks without another check-in
 	crowdedAt   time.Time    // see crowdTTL
 	legacyAt    time.Time    // see legacyTTL
@@ -63,15 +63,15 @@ type seniority struct {
 // mustSleep reports whether the process has to leave the wake-ups to others until its next request. It checks in at
 // the waiter list if that is due.
 func (s *seniority) mustSleep(ctx context.Context, m masters, w waiter) bool {
+	if w.rank.Level != s.entry.urgency {
+		s.leaveList(m, w)
+		s.entry.urgency = w.rank.Level
+	}
 	if s.since.IsZero() {
 		s.since = time.Now()
 	}
-	if w.urgency != s.entry.urgency {
-		s.leaveList(m, w)
-		s.entry.urgency = w.urgency
-	}
 	waited := time.Since(s.since)
-	checksIn := waited >= longWait || s.isCrowded() || w.urgency > urgency.Default
+	checksIn := waited >= longWait || s.isCrowded() || w.rank.Level > urgency.Default
 	if !checksIn || s.hasLegacyPeers() || time.Now().Before(s.blocksUntil) {
 		return false
 	}
@@ -82,6 +82,9 @@ func (s *seniority) mustSleep(ctx context.Context, m masters, w waiter) bool {
 	reply, err := m.checkIn(ctx, w, s.entry, waited)
 	if err == nil {
 		s.entry = reply.entry
+	}
+	if w.rank.OnLongestWait != nil {
+		w.rank.OnLongestWait(reply.longestWait)
 	}
 	// Processes with short waits are not counted until they check in, so half of maxUnordered may be a crowd already.
 	if reply.processes > maxUnordered/2 && reply.longestWait >= longWait {
@@ -109,19 +112,19 @@ func (s *seniority) noteRefusal(r *refusal) {
 	}
 }
 
-// reset makes the process the youngest waiter, after a grant.
+// reset starts over after a grant.
 func (s *seniority) reset(m masters, w waiter) {
 	s.leaveList(m, w)
-	s.since = time.Time{}
 	s.passes.Store(0)
 }
 
-// leaveList removes the entry of the process, if it has checked in. Others would yield to it until it expires.
+// leaveList makes the process the youngest waiter. It removes its entry, to which others would yield until it expires.
 func (s *seniority) leaveList(m masters, w waiter) {
 	if s.entry.sinceMillis != 0 {
 		m.checkOut(w, s.entry)
 	}
 	s.entry.sinceMillis = 0
+	s.since = time.Time{}
 	s.blocksUntil = time.Time{}
 }
 

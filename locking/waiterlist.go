@@ -73,7 +73,7 @@ func isOutranked(stored string, w waiter) bool {
 		_, err := fmt.Sscan(line, &number)
 		permits, level := parseListNumber(number)
 		hasEntries := strings.Contains(line, ":")
-		if err == nil && hasEntries && permits == w.permits && level > w.urgency {
+		if err == nil && hasEntries && permits == w.permits && level > w.rank.Level {
 			return true
 		}
 	}

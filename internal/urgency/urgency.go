@@ -1,10 +1,13 @@
 // Package urgency passes the rank of a waiter to locking.LockManager.Acquire, whose exported options have none.
 //
-// A process that a release has woken passes the wake-up on if a more urgent process waits. An Acquire without a level
+// A process that a release has woken passes the wake-up on if a more urgent process waits. An Acquire without a rank
 // passes nothing on.
 package urgency
 
-import "context"
+import (
+	"context"
+	"time"
+)
 
 // Level ranks a waiter. Higher comes first.
 type Level int
@@ -15,15 +18,23 @@ const Default Level = 0
 // OfPriority maps Temporal's priorities 1 to 5 to the levels 2 to -2. Higher numbers count as 5.
 func OfPriority(priority int) Level { return Level(3 - min(priority, 5)) }
 
-type contextKey struct{}
-
-// NewContext returns the context for an Acquire with this level.
-func NewContext(ctx context.Context, level Level) context.Context {
-	return context.WithValue(ctx, contextKey{}, level)
+// Waiter is what Acquire has to know about a caller that has a rank.
+type Waiter struct {
+	Level Level
+	// OnLongestWait may be nil. For levels above the default, Acquire calls it about once a second with the longest time
+	// for which any process has waited at this level. It must not block.
+	OnLongestWait func(time.Duration)
 }
 
-// FromContext returns the level of NewContext, and whether there is one.
-func FromContext(ctx context.Context) (level Level, ok bool) {
-	level, ok = ctx.Value(contextKey{}).(Level)
-	return level, ok
+type contextKey struct{}
+
+// NewContext returns the context for an Acquire of this waiter.
+func NewContext(ctx context.Context, w Waiter) context.Context {
+	return context.WithValue(ctx, contextKey{}, w)
+}
+
+// FromContext returns the waiter of NewContext, and whether there is one.
+func FromContext(ctx context.Context) (w Waiter, ok bool) {
+	w, ok = ctx.Value(contextKey{}).(Waiter)
+	return w, ok
 }

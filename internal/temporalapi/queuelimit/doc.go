@@ -19,7 +19,7 @@
 //
 // ReserveSlot takes a slot of the inner supplier, then waits for a permit, and only then lets the SDK poll. The
 // SDK does not link a slot to its task, so an attempt claims any permit that a task or a poll has. A released
-// permit always returns to Redis, which hands it to the worker that has waited longest. That happens while the SDK
+// permit always returns to Redis, which hands it to the next worker. That happens while the SDK
 // still reports the result, so it costs no time.
 //
 // # With and without a backlog
@@ -42,6 +42,9 @@
 //  1. a running activity whose permit was lost in an outage; it is not canceled
 //  2. an attempt that waits in Claim
 //  3. a poller that waits in ReserveSlot
+//
+// Workers are ranked in the same order, and claims by their priority. But a poller goes before an attempt if it is the
+// backlog's turn (isTurnOfBacklog).
 //
 // The last two get nothing while the limit is paused (package limits) or Redis is unavailable, and polls release
 // their permits then. So they do when an override lowers the concurrency. After an outage, the permits of running

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.temporal.io/sdk/worker"
@@ -44,6 +45,8 @@ type Pool struct {
 	closing  chan struct{}
 	tasks    sync.WaitGroup // the supplier, and releases in Redis
 
+	longestWait atomic.Int64 // see LongestWait
+
 	mu         sync.Mutex
 	res        *Resources // nil before Start
 	metrics    metrics
@@ -77,6 +80,16 @@ type claim struct {
 
 func (c *claim) compare(other *claim) int {
 	return cmp.Or(cmp.Compare(c.Priority, other.Priority), c.Scheduled.Compare(other.Scheduled))
+}
+
+// briefWait is how long after its arrival a task that waits in the worker still has its turn.
+const briefWait = time.Second
+
+// competesWithBacklog reports whether the claim shares the permits with polls, instead of going before them. Tasks that
+// wait in workers could otherwise take all permits, and overtake the priorities and fairness keys of the backlog.
+func (c *claim) competesWithBacklog() bool {
+	const highestPriority = 1 // nothing in the backlog can be more urgent
+	return time.Since(c.Arrived) > briefWait && c.Priority > highestPriority
 }
 
 // New returns the Pool of a task queue whose limit in the code is base, with a Concurrency of at least 1. inner
@@ -170,6 +183,10 @@ func (p *Pool) State() limits.State {
 	defer p.mu.Unlock()
 	return p.state()
 }
+
+// LongestWait returns for how long the claims of any worker have been without a permit, among those with the priority of
+// this worker's next claim. It is up to a second old, and 0 if that is not known.
+func (p *Pool) LongestWait() time.Duration { return time.Duration(p.longestWait.Load()) }
 
 // Backoff lets nothing of the queue start on any worker for d. It does not wait. Before Start it does nothing.
 func (p *Pool) Backoff(d time.Duration) {

@@ -167,10 +167,9 @@ func (p *Pool) endSlot(s *slot) {
 
 // mayPoll reports whether a poller waits, and may open a poll once the limit has a free permit.
 func (p *Pool) mayPoll(state limits.State) bool {
-	return p.wantsPoll() && state.Reason == limits.Open && !state.Paced
+	isWanted := p.expectsBacklog || p.lacksPoll()
+	return isWanted && p.hasPoller() && state.Reason == limits.Open && !state.Paced
 }
-
-func (p *Pool) wantsPoll() bool { return p.hasPoller() && (p.expectsBacklog || p.lacksPoll()) }
 
 // mayPollToRegister reports whether a poller waits, and may open a poll whatever the limit allows, also in an outage.
 func (p *Pool) mayPollToRegister() bool { return p.mustRegister && p.lacksPoll() && p.hasPoller() }

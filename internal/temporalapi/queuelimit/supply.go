@@ -3,6 +3,7 @@ package queuelimit
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -90,7 +91,7 @@ func (s *supplier) adjust() limits.State {
 		// the permit would be idle until another worker asks again.
 		r.canceled = true
 		r.cancel()
-	case r.urgency < s.urgency():
+	case r.urgency < s.urgency(state):
 		r.cancel()
 	}
 	return state
@@ -98,23 +99,35 @@ func (s *supplier) adjust() limits.State {
 
 // urgency ranks the worker among all that wait for a permit: polls come last, before them claims by priority, and first
 // the activities that run without a permit. The caller holds the mutex.
-func (s *supplier) urgency() urgency.Level {
+func (s *supplier) urgency(state limits.State) urgency.Level {
 	const ofClaims, ofRunning = urgency.Default + 3, urgency.Default + 6 // priorities add -2 to 2
-	switch {
-	case s.runningWithoutLease() != nil:
+	if s.runningWithoutLease() != nil {
 		return ofRunning
-	case len(s.claims) > 0:
-		return ofClaims + urgency.OfPriority(s.claims[0].Priority)
+	}
+	if next := s.nextClaim(state); next != nil {
+		return ofClaims + urgency.OfPriority(next.Priority)
 	}
 	return urgency.Default
 }
 
 // needsPermit reports whether anybody would get a permit now. The caller holds the mutex.
 func (s *supplier) needsPermit(state limits.State) bool {
-	if (state.Reason == limits.Open && len(s.claims) > 0) || s.mayPoll(state) {
+	if s.nextClaim(state) != nil || s.mayPoll(state) {
 		return true
 	}
 	return s.runningWithoutLease() != nil || (s.unsure && len(s.running) > 0)
+}
+
+// nextClaim returns the claim that may get the next permit, or nil. The caller holds the mutex.
+func (s *supplier) nextClaim(state limits.State) *claim {
+	at := slices.IndexFunc(s.claims, func(c *claim) bool {
+		isPacedLikeAPoll := c.HadPermit && c.competesWithBacklog() // the others have announced their tokens already
+		return !state.Paced || !isPacedLikeAPoll
+	})
+	if at < 0 || state.Reason != limits.Open {
+		return nil
+	}
+	return s.claims[at]
 }
 
 // runningWithoutLease returns the permit of an activity that has lost its lease, or nil. The caller holds the mutex.
@@ -137,9 +150,12 @@ func (s *supplier) beginRequest(state limits.State) {
 		s.unsure = false
 	}
 
-	level := s.urgency()
-	ctx, cancel := context.WithCancel(urgency.NewContext(context.Background(), level))
-	r := &request{limit: state, urgency: level, cancel: cancel, done: make(chan struct{})}
+	rank := urgency.Waiter{Level: s.urgency(state)}
+	if rank.Level > urgency.Default {
+		rank.OnLongestWait = func(d time.Duration) { s.longestWait.Store(int64(d)) }
+	}
+	ctx, cancel := context.WithCancel(urgency.NewContext(context.Background(), rank))
+	r := &request{limit: state, urgency: rank.Level, cancel: cancel, done: make(chan struct{})}
 	s.pending = r
 	go func() {
 		defer close(r.done)
@@ -186,6 +202,7 @@ func renewAll(ctx context.Context, leases []*locking.Lease) error {
 func (s *supplier) finishRequest() {
 	r := s.pending
 	s.pending = nil
+	s.longestWait.Store(0)
 	if r.err != nil {
 		s.noteFailure(r)
 		return
@@ -196,18 +213,19 @@ func (s *supplier) finishRequest() {
 	defer s.mu.Unlock()
 	state := s.state()
 	mayStart := state.Reason == limits.Open && r.limit.Concurrency <= state.Concurrency && !s.unsure && !s.closed
+	next := s.nextClaim(state)
 	switch uncovered := s.runningWithoutLease(); {
 	case uncovered != nil:
 		uncovered.lease = r.lease
 	case !mayStart:
 		s.release(r.lease)
-	case len(s.claims) > 0 && s.isTurnOfBacklog(r):
+	case next != nil && s.mayPoll(state) && s.isTurnOfBacklog(r, next):
 		s.passes++
 		s.openPoll(r)
-	case len(s.claims) > 0:
+	case next != nil:
 		s.passes = 0
-		first := takeFirst(&s.claims)
-		first.granted <- s.newPermit(r.lease, first.Task)
+		remove(&s.claims, next)
+		next.granted <- s.newPermit(r.lease, next.Task)
 	case s.mayPoll(state):
 		s.openPoll(r)
 	default:
@@ -215,23 +233,16 @@ func (s *supplier) finishRequest() {
 	}
 }
 
-// briefWait is how long after its arrival a task that has waited for a lock or limit still has its turn.
-const briefWait = time.Second
-
-// isTurnOfBacklog reports whether a poll gets the permit of r before the first claim. Tasks that have waited for a lock or
-// limit could otherwise take all permits, and overtake the priorities and fairness keys of the backlog.
+// isTurnOfBacklog reports whether a poll gets the permit of r before the next claim.
 //
 // The backlog gets the permits with odd numbers, and all while it seems to have a higher priority. Taking turns at each
 // grant would instead give nearly all the time to the side with the longer activities. But the other permits may be held
 // for hours, or there may be none, so a worker passes over its claims only as often in a row as the limit has permits.
 //
-// The token budget does not pace such a poll, because the claim would spend those tokens too. The caller holds the mutex.
-func (s *supplier) isTurnOfBacklog(r *request) bool {
-	const highestPriority = 1 // nothing in the backlog can be more urgent
-	first := s.claims[0]
-	hasLostTurn := first.HadPermit && time.Since(first.Arrived) > briefWait && first.Priority > highestPriority
-	isForBacklog := r.lease.Place()%2 == 1 || s.lastPriority < first.Priority
-	return hasLostTurn && isForBacklog && s.passes < r.limit.Concurrency && s.wantsPoll()
+// The caller holds the mutex.
+func (s *supplier) isTurnOfBacklog(r *request, next *claim) bool {
+	isForBacklog := r.lease.Place()%2 == 1 || s.lastPriority < next.Priority
+	return next.competesWithBacklog() && isForBacklog && s.passes < r.limit.Concurrency
 }
 
 // openPoll lets the first poller poll. The caller holds the mutex.
