@@ -92,7 +92,7 @@ func (e *Env) Redis(ctx context.Context, poolSize int, opts ...redistest.Option)
 	return server, client, nil
 }
 
-// Scope runs f in an environment that closes when f returns.
+// Scope runs f in an environment that closes when f returns. Several goroutines may call it.
 func (e *Env) Scope(f func(*Env) error) (err error) {
 	inner := &Env{key: e.key, rounds: e.rounds, quick: e.quick, log: e.log}
 	defer func() { err = errors.Join(err, inner.close()) }()
