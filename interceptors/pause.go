@@ -13,7 +13,8 @@ type Pause struct {
 	// Defaults to on.
 	Hold Mode
 	// HoldFor is how long an attempt waits for Redis or for a slot before its code starts. Then it is requeued,
-	// because another worker may be able to run it. At least 10 ms. Defaults to 1 min.
+	// because another worker may be able to run it. Once an outage has lasted 11 s, the first few waits of an activity end
+	// sooner, after Options.RetryDelay. At least 10 ms. Defaults to 1 min.
 	HoldFor time.Duration
 	// HoldSlots is how many attempts of a worker may wait for Redis concurrently. Any more are requeued
 	// immediately. Attempts free their slots while they wait, also with your own Tuner. The worker stops polling

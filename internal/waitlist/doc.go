@@ -26,5 +26,5 @@
 //
 // # Not for
 //
-// An order over several workers: each knows only its own waiters, and workers take turns in Redis.
+// An order over several workers: each knows only its own waiters. Package locking orders the workers.
 package waitlist
