@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -288,6 +289,34 @@ func TestLimit_that_is_large_and_full_is_not_read_again_by_the_next_acquisition(
 	searches := 2 + int(2*time.Since(began)/maxBlock)
 	if got, want := reads()-before, searches*permits+10*handovers; got > want {
 		t.Errorf("got %d reads for %d permits; want at most %d", got, handovers, want)
+	}
+}
+
+func TestLimit_that_is_large_refuses_nobody_because_it_was_full_earlier(t *testing.T) {
+	t.Parallel()
+	const permits, burst = 2 * largeLimit, 40
+	for name, firstWait := range map[string]time.Duration{"no caller waits": 0, "the first caller waits": time.Minute} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			m := openOn(t, Options{}, redistest.Start(t).Client(t))
+			want := target{resource: "r", permits: permits}
+			earlier := m.turns.join(want, false)
+			earlier.shareRefusal(&refusal{at: time.Now()})
+			earlier.leave()
+
+			first := m.turns.join(want, firstWait == 0) // the others arrive before its request
+			var results []<-chan error
+			for range burst {
+				results = append(results, acquireAsync(t.Context(), m, "r", WithPlaces(permits), noWait))
+			}
+			testinfra.Eventually(t, "all have arrived", func() bool {
+				return first.waiters() == 1+burst || slices.ContainsFunc(results, func(c <-chan error) bool { return len(c) > 0 })
+			})
+			first.leave()
+			for _, result := range results {
+				must(t, <-result)
+			}
+		})
 	}
 }
 

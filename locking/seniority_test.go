@@ -4,6 +4,8 @@ import (
 	"context"
 	"testing"
 	"time"
+
+	"github.com/compozy/temporal-redis/internal/urgency"
 )
 
 // crowdedMasters report that many processes have waited longer. Only one acquisition may use them at a time.
@@ -91,4 +93,36 @@ func TestSeniority_is_ignored_only_after_a_recent_grant_to_an_earlier_version(t 
 			t.Errorf("got mustSleep = %v for a grant %v ago; want %v", got, age, want)
 		}
 	}
+}
+
+// passingMasters always have a more urgent waiter.
+type passingMasters struct {
+	masters
+	kept chan struct{} // closed when a waiter no longer passes its wake-ups on
+}
+
+func (p *passingMasters) wait(ctx context.Context, w waiter, _ time.Duration) (int, bool) {
+	if w.passes == nil {
+		close(p.kept)
+		<-ctx.Done()
+	} else {
+		w.passes.Add(1)
+		pause(pollEvery)
+	}
+	return noPermit, false
+}
+
+func TestWaiter_is_not_starved_by_urgent_ones(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T, fake *fakeMasters, m *Manager) {
+		acquire(t, fake.manager(t, Options{}), "r")
+		passing := &passingMasters{masters: m.masters, kept: make(chan struct{})}
+		m.masters = passing
+		ctx, cancel := context.WithCancel(urgency.NewContext(t.Context(), urgency.Waiter{}))
+		defer cancel()
+		select {
+		case <-passing.kept:
+		case err := <-acquireAsync(ctx, m, "r", WithWait(2*maxPasses*pollEvery)):
+			t.Errorf("got %v; want the waiter to keep a wake-up", err)
+		}
+	})
 }

@@ -99,6 +99,17 @@ func TestNewBuildIsRegisteredDuringAPause(t *testing.T) {
 	s.untilRegistered(ctx, t, options.DeploymentOptions.Version)
 }
 
+func TestNewBuildIsRegisteredDuringAnOutage(t *testing.T) {
+	t.Parallel()
+	ctx, queue := testContext(t), newID()
+	c := newCuttable(t, limitingQueue(queue, 1))
+	c.queue = queue
+	c.proxy.ResetCommands()
+	options := pinnedTo(c.setup, "fix")
+	c.serveJobs(t, options, func(context.Context, string) error { return nil })
+	c.untilRegistered(ctx, t, options.DeploymentOptions.Version)
+}
+
 // untilRegistered waits until Temporal knows the workflow and the activity task queue of a build. It accepts no
 // build as the current version that lacks one of the last version's.
 func (s *setup) untilRegistered(ctx context.Context, t *testing.T, version sdkworker.WorkerDeploymentVersion) {

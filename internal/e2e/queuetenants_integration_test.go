@@ -10,10 +10,12 @@ import (
 	"go.opentelemetry.io/otel/codes"
 	sdktrace "go.opentelemetry.io/otel/sdk/trace"
 	"go.opentelemetry.io/otel/sdk/trace/tracetest"
+	"go.temporal.io/sdk/client"
 	sdkworker "go.temporal.io/sdk/worker"
 
 	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
+	"github.com/compozy/temporal-redis/locking"
 	"github.com/compozy/temporal-redis/worker"
 )
 
@@ -38,36 +40,84 @@ func TestQueueLimitIsNotKeptByTheWaitersForALock(t *testing.T) {
 	}
 }
 
-func TestWaiterForALockDoesNotOvertakeTheBacklogOfAFullQueue(t *testing.T) {
-	t.Parallel()
-	for name, getsLock := range map[string]bool{"it gets its lock": true, "it still waits": false} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			ctx := testContext(t)
-			s := limitedWorkers(t, 1, worker.Limit{Concurrency: 1})[0]
-			var order starts
-			filling, endFiller := context.WithCancel(ctx)
-			s.serveJobs(t, sdkworker.Options{WorkerActivitiesPerSecond: 1000}, func(ctx context.Context, name string) error {
-				defer func() { <-filling.Done() }()
-				return order.note(ctx, name)
-			})
+// fullQueue has a queue limit of 1, whose permit a filler holds. Its waiters wait for the lock that lease holds.
+type fullQueue struct {
+	*setup
+	lease     *locking.Lease
+	waiters   client.WorkflowRun
+	endFiller func()
+}
 
-			lease := s.hold(ctx, t, s.queue)
-			waiter := s.start(ctx, t, runJobs, []job{{Name: "waiter", Lock: s.queue}})
-			s.untilWaitsFor(ctx, t, waiter)
-			s.start(ctx, t, runJobs, []job{{Name: "filler"}})
-			testinfra.EventuallyContext(ctx, t, "the queue is full", func() bool { return slices.Contains(order.all(), "filler") })
-			if getsLock {
-				must(t, lease.Release(ctx))
-			}
-			testinfra.Eventually(t, "the waiter is back in Temporal, long before LockWait", func() bool {
-				return len(s.pending(ctx, t, waiter, pastAttempt(1))) > 0
-			})
-			endFiller()
-			must(t, lease.Release(ctx))
-			must(t, waiter.Get(ctx, nil))
-		})
+func newFullQueue(ctx context.Context, t *testing.T, waiters int) *fullQueue {
+	t.Helper()
+	q := &fullQueue{setup: limitedWorkers(t, 1, worker.Limit{Concurrency: 1})[0]}
+	var order starts
+	filling, endFiller := context.WithCancel(ctx)
+	q.endFiller = endFiller
+	q.serveJobs(t, sdkworker.Options{}, func(ctx context.Context, name string) error {
+		defer func() { <-filling.Done() }()
+		return order.note(ctx, name)
+	})
+	q.lease = q.hold(ctx, t, q.queue)
+	q.waiters = q.start(ctx, t, runJobs, jobsLike(job{Name: "waiter", Lock: q.queue}, waiters))
+	q.untilAll(ctx, t, q.waiters, waiters, isStarted)
+	q.start(ctx, t, runJobs, []job{{Name: "filler"}})
+	testinfra.EventuallyContext(ctx, t, "the queue is full", func() bool { return slices.Contains(order.all(), "filler") })
+	return q
+}
+
+// holder returns the task that holds the lock, or "".
+func (q *fullQueue) holder(ctx context.Context, t *testing.T) string {
+	t.Helper()
+	locks, err := q.plugin.Locks(ctx)
+	must(t, err)
+	all, err := locks.List(ctx)
+	must(t, err)
+	at := slices.IndexFunc(all, func(h locking.Held) bool { return h.Resource == q.queue && h.Place == 0 })
+	if at < 0 {
+		return ""
 	}
+	return all[at].Owner.Task
+}
+
+func TestWaitersOnAFullQueueKeepTheirTurnButNotTheLock(t *testing.T) {
+	t.Parallel()
+	ctx := testContext(t)
+	q := newFullQueue(ctx, t, 4)
+	must(t, q.lease.Release(ctx))
+	holders := map[string]bool{}
+	testinfra.EventuallyContext(ctx, t, "a waiter has had the lock, and has released it", func() bool {
+		holder := q.holder(ctx, t)
+		if holder != "" {
+			holders[holder] = true
+		}
+		return holder == "" && len(holders) > 0
+	})
+	must(t, q.hold(ctx, t, q.queue).Release(ctx))
+	if len(holders) > 1 {
+		t.Errorf("%v have kept the lock idle in turn; want only the first", holders)
+	}
+	if requeued := q.pending(ctx, t, q.waiters, pastAttempt(1)); len(requeued) > 0 {
+		t.Errorf("%d waiters were requeued to the end of the backlog", len(requeued))
+	}
+	q.endFiller()
+	must(t, q.waiters.Get(ctx, nil))
+}
+
+func TestWaiterReturnsToTemporalIfItsQueueIsPaused(t *testing.T) {
+	t.Parallel()
+	ctx := testContext(t)
+	q := newFullQueue(ctx, t, 1)
+	id := worker.LimitID{Kind: worker.QueueLimit, Name: q.queue}
+	must(t, q.plugin.PauseLimit(ctx, id, worker.LimitChange{By: "alex"}))
+	must(t, q.lease.Release(ctx))
+	testinfra.Eventually(t, "the waiter is back in Temporal, long before LockWait", func() bool {
+		return len(q.pending(ctx, t, q.waiters, pastAttempt(1))) > 0
+	})
+	q.endFiller()
+	_, err := q.plugin.ResumeLimit(ctx, id, worker.ResumeOptions{})
+	must(t, err)
+	must(t, q.waiters.Get(ctx, nil))
 }
 
 func TestRequeueIsNeitherAnErrorNorATimeout(t *testing.T) {

@@ -8,3 +8,10 @@ func (p *Pool) Claims() int {
 	defer p.mu.Unlock()
 	return len(p.claims)
 }
+
+// Pollers returns the number of pollers that wait in ReserveSlot.
+func (p *Pool) Pollers() int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return len(p.pollers)
+}

@@ -1,0 +1,94 @@
+//go:build integration
+
+package queuelimit_test
+
+import (
+	"context"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/compozy/temporal-redis/internal/temporalapi/queuelimit"
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
+	"github.com/compozy/temporal-redis/locking"
+)
+
+func TestWaiters_and_the_backlog_share_the_permits(t *testing.T) {
+	t.Parallel()
+	const poll, claim = "poll", "claim"
+	longAgo, soon := time.Now().Add(-time.Hour), time.Now().Add(time.Hour)
+	waiter := queuelimit.Task{Priority: 3, Arrived: longAgo, HadPermit: true}
+	for name, test := range map[string]struct {
+		permits, free int // the others stay in use
+		backlog       int // the priority of the last task that has arrived
+		task          queuelimit.Task
+		want          []string
+	}{
+		"an even permit":            {permits: 2, free: 2, backlog: 3, task: waiter, want: []string{claim}},
+		"an odd permit":             {permits: 2, free: 1, backlog: 3, task: waiter, want: []string{poll, poll, claim}},
+		"a limit of 1":              {permits: 1, free: 1, backlog: 3, task: waiter, want: []string{poll, claim}},
+		"a more urgent backlog":     {permits: 2, free: 2, backlog: 2, task: waiter, want: []string{poll, poll, claim}},
+		"priority 1":                {permits: 1, free: 1, backlog: 1, task: queuelimit.Task{Priority: 1, Arrived: longAgo, HadPermit: true}, want: []string{claim}},
+		"a brief wait":              {permits: 1, free: 1, backlog: 3, task: queuelimit.Task{Priority: 3, Arrived: soon, HadPermit: true}, want: []string{claim}},
+		"a task that had no permit": {permits: 1, free: 1, backlog: 3, task: queuelimit.Task{Priority: 3, Arrived: longAgo}, want: []string{poll, claim}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			ctx := t.Context()
+			f := newFleet(t, test.permits, redistest.Shared(t))
+			m := f.newPool(10)
+			first, err := m.Claim(ctx, queuelimit.Task{Priority: test.backlog})
+			f.must(err)
+			first.Release()
+			leases := map[int]*locking.Lease{}
+			for range test.permits {
+				lease, err := f.operator.Acquire(ctx, f.id.Name, locking.ForTaskQueue(), locking.WithPlaces(test.permits), locking.WithWait(testTimeout))
+				f.must(err)
+				leases[lease.Place()] = lease
+			}
+
+			served := make(chan string, 8)
+			for range len(test.want) + 1 {
+				go func() {
+					if slot, err := m.ReserveSlot(ctx, nil); err == nil {
+						served <- poll
+						m.ReleaseSlot(infoOf(slot))
+					}
+				}()
+			}
+			go func() {
+				if _, err := m.Claim(ctx, test.task); err == nil {
+					served <- claim
+				}
+			}()
+			f.await("all wait", func() bool { return m.Pollers() == len(test.want)+1 && m.Claims() == 1 })
+			f.must(leases[test.free].Release(ctx))
+
+			var got []string
+			for !slices.Contains(got, claim) {
+				got = append(got, <-served)
+			}
+			if !slices.Equal(got, test.want) {
+				t.Errorf("got the order %v; want %v", got, test.want)
+			}
+		})
+	}
+}
+
+func TestWaiter_is_paced_by_the_token_budget_like_a_poll(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, 10, redistest.Shared(t))
+	f.base.TokensPerMinute = 60
+	m := f.newPool(10)
+	first := f.claim(m)
+	first.Spend(10) // all that was saved up
+	first.Release()
+	_, err := m.Claim(t.Context(), queuelimit.Task{HadPermit: true})
+	f.must(err)
+
+	ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
+	defer cancel()
+	if _, err := m.Claim(ctx, queuelimit.Task{Priority: 3, HadPermit: true}); err == nil && m.State().Paced {
+		t.Error("a waiter has got a permit while no poll could")
+	}
+}
