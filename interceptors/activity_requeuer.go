@@ -85,28 +85,22 @@ func (r *requeuer) workerStops(ctx context.Context) bool {
 const briefOutage = 11 * time.Second
 
 // After a requeue, the same worker is as likely to get the next attempt as any other. The next waits are short too, so
-// that the activity soon finds a worker that can reach Redis. Each requeue costs requests, so those waits are limited.
+// that the activity soon finds a worker that can reach Redis. Each requeue costs requests, and makes room for another
+// task of the backlog. So short waits are limited, in case no worker can reach Redis.
 const (
-	shortWaits              = 5   // of one activity
-	maxConcurrentShortWaits = 100 // while more attempts of the worker wait for Redis, only first waits are short
+	shortWaits          = 5  // of one activity, after its first
+	shortWaitsPerSecond = 20 // of one worker; about as many as reach Pause.HoldFor in a long outage
+	shortWaitsBurst     = 200
 )
 
-// endOfWaitForRedis returns when to requeue an attempt that has waited for Redis since the given time, if that is before
-// Pause.HoldFor is over.
-func (r *requeuer) endOfWaitForRedis(since time.Time) (end time.Time, isEarly bool) {
-	isEarly = r.mayRequeueEarly()
-	if requeued := r.clock.Requeued(); requeued > 0 {
-		isEarly = requeued <= shortWaits && r.worker.waitingForRedis.Load() < maxConcurrentShortWaits
-	}
-	end = since.Add(r.worker.options.RetryDelay)
+// leavesOutage reports whether to requeue an attempt that has waited for Redis since the given time, although
+// Pause.HoldFor is not over. The caller has to do so then.
+func (r *requeuer) leavesOutage(since time.Time) bool {
+	requeued := r.clock.Requeued()
+	isShortWait := requeued <= shortWaits && (requeued > 0 || r.mayRequeueEarly())
 	// A worker that has never reached Redis probably has a wrong address, and Temporal's UI shows that only after a requeue.
-	if len(r.neverReached()) > 0 {
-		return end, isEarly
-	}
-	if endOfBrief := cmp.Or(r.worker.optional.FailingSince(), since).Add(briefOutage); endOfBrief.After(end) {
-		end = endOfBrief
-	}
-	return end, isEarly
+	isLasting := len(r.neverReached()) > 0 || time.Since(cmp.Or(r.worker.optional.FailingSince(), since)) >= briefOutage
+	return isShortWait && isLasting && time.Since(since) >= r.worker.options.RetryDelay && r.worker.shortWaits.Allow()
 }
 
 // mayRequeueEarly reports whether a requeue that is not necessary is harmless: it uses no attempt, and the activity

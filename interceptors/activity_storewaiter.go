@@ -59,7 +59,7 @@ func (s storeWaiter) wait(call context.Context, err error) (retry bool) {
 	}
 
 	go s.cancelAfterWorkerStops(ctx, s.sdk.GetWorkerStopChannel(s.code), cancel)
-	if !s.waitForRedis(ctx) {
+	if !s.waitForRedis(ctx, func() bool { return false }) {
 		return false
 	}
 	s.status.publish(s.code, notifier.StatusRunning, "")

@@ -31,7 +31,12 @@ type turnWait struct {
 
 // takePermit waits for a permit of the task queue, if the attempt needs one.
 func (t *turnWait) takePermit(ctx context.Context) error {
-	return t.queue.claim(ctx, func(why blocker) error { return t.checkQueue(ctx, why) })
+	return t.queue.claim(ctx, func(why blocker) error {
+		if err := t.checkQueue(ctx, why); err != nil || time.Now().Before(t.giveUp) {
+			return err
+		}
+		return &waitError{why: why}
+	})
 }
 
 // idleHold is the wait for a permit of the task queue after which an attempt releases its locks, because activities of other
@@ -112,7 +117,7 @@ func (t *turnWait) checkQueue(ctx context.Context, why blocker) error {
 	t.status.publishEvent(ctx, why.event(false))
 	// Those that have waited in a line would all start when the limit opens again, ahead of the backlog.
 	leavesStoppedQueue := t.queue.task.HadPermit && why.isStoppedFor(readyGrace) && t.requeuer.maxEarlyDelay() > 0
-	if leavesStoppedQueue || !time.Now().Before(t.giveUp) {
+	if leavesStoppedQueue {
 		return &waitError{why: why}
 	}
 	return nil

@@ -176,16 +176,13 @@ func (w *waiter) prepareThroughOutages(ctx context.Context) error {
 		err = w.prepare(ctx)
 	}
 	since := time.Now()
-	latest := since.Add(waitLimit(ctx, w.worker.options.Pause.HoldFor))
-	for isOutage(err) && w.worker.hasRoomToWait() {
+	giveUp := since.Add(waitLimit(ctx, w.worker.options.Pause.HoldFor))
+	leaves := func() bool { return w.requeuer.leavesOutage(since) }
+	for isOutage(err) && w.worker.hasRoomToWait() && !leaves() {
 		w.startWait(activitytask.ForRedis)
 		w.spans.note(ctx, subjectRedis, w.requeuer.arrived)
-		giveUp, isEarly := w.requeuer.endOfWaitForRedis(since)
-		if !isEarly || giveUp.After(latest) {
-			giveUp = latest
-		}
 		bounded, cancel := context.WithDeadline(ctx, giveUp)
-		isAvailable := w.waitForRedis(bounded)
+		isAvailable := w.waitForRedis(bounded, leaves)
 		cancel()
 		if !isAvailable {
 			return err
@@ -199,9 +196,9 @@ func (w *waiter) prepareThroughOutages(ctx context.Context) error {
 // random, so that attempts do not all resume at the same moment.
 const checkEvery = 200 * time.Millisecond
 
-// waitForRedis waits until Redis is not known to be unavailable. It returns false if ctx is done before that. Any
-// goroutine may call it.
-func (w *waiter) waitForRedis(ctx context.Context) bool {
+// waitForRedis waits until Redis is not known to be unavailable. It returns false if ctx is done before that, or
+// if leaves returns true. Any goroutine may call it.
+func (w *waiter) waitForRedis(ctx context.Context, leaves func() bool) bool {
 	w.status.publish(ctx, notifier.StatusPaused, reasonRedis)
 	worker := w.worker
 	started := time.Now()
@@ -217,6 +214,9 @@ func (w *waiter) waitForRedis(ctx context.Context) bool {
 	for backoff.Sleep(ctx, backoff.Jitter(checkEvery)) {
 		if !w.redisIsUnavailable() {
 			return true
+		}
+		if leaves() {
+			break
 		}
 	}
 	return false

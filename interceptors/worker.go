@@ -36,9 +36,10 @@ type workerInterceptor struct {
 	stopped  chan struct{} // closed when the worker has stopped
 	stopOnce sync.Once
 
-	waitingForRedis atomic.Int64 // attempts
-	lastOutageWait  atomic.Int64 // when an attempt last waited for Redis, in Unix seconds
-	lostTemporal    atomic.Bool  // Temporal has not responded to the last confirmation of an attempt
+	waitingForRedis atomic.Int64  // attempts
+	lastOutageWait  atomic.Int64  // when an attempt last waited for Redis, in Unix seconds
+	lostTemporal    atomic.Bool   // Temporal has not responded to the last confirmation of an attempt
+	shortWaits      *rate.Limiter // see shortWaitsPerSecond
 	lines           *waitlist.Lines
 	runs            activitytask.Runs // of the attempts that hold leases
 	cancellations   activitytask.Cancellations
@@ -74,6 +75,7 @@ func NewWorker(host Host, options Options) (interceptor.WorkerInterceptor, error
 		host: host, optional: wiring.Resolve(host), options: options,
 		metrics: instruments.Metrics, tracer: instruments.Tracer, stopped: make(chan struct{}),
 		warnsOfUnreadOptions: rate.Sometimes{Interval: time.Minute},
+		shortWaits:           rate.NewLimiter(shortWaitsPerSecond, shortWaitsBurst),
 		sweeper:              holdsweep.New(options.Logger, instruments.Metrics.AwaitedHoldAge.Observe),
 		lines:                waitlist.New(waitlist.Options{Horizon: 20 * time.Second, MinNear: 10, MaxPresent: maxWaitingForTurn}),
 	}, nil

@@ -44,9 +44,10 @@ const (
 	// seniorityTTL is how long a process keeps its seniority while none of its calls waits. It covers the requeue of an
 	// activity at the front of its line.
 	seniorityTTL = 20 * time.Second
-	// maxPasses is the number of wake-ups that a process passes on between two of its grants. Without that bound, urgent
-	// waiters could starve it.
-	maxPasses = 200
+	// A process keeps its wake-ups once it has passed on maxPasses of them, and has waited for maxYield. Urgent waiters
+	// could otherwise starve it. A count alone would suspend priorities for short activities, and a time for long ones.
+	maxPasses = 10
+	maxYield  = 30 * time.Second
 )
 
 // seniority is how long this process has waited for a target, and what it knows of the other waiting processes. It
@@ -99,7 +100,7 @@ func (s *seniority) mustSleep(ctx context.Context, m masters, w waiter) bool {
 
 // passCounter returns the counter for waiter.passes, or nil if the process has to keep its next wake-up.
 func (s *seniority) passCounter() *atomic.Int32 {
-	if s.passes.Load() >= maxPasses {
+	if s.passes.Load() >= maxPasses && time.Since(s.since) >= maxYield {
 		return nil
 	}
 	return &s.passes
@@ -123,6 +124,7 @@ func (s *seniority) leaveList(m masters, w waiter) {
 	if s.entry.sinceMillis != 0 {
 		m.checkOut(w, s.entry)
 	}
+	s.entry.id = "" // a late check-out must not remove the next entry
 	s.entry.sinceMillis = 0
 	s.since = time.Time{}
 	s.blocksUntil = time.Time{}

@@ -121,7 +121,7 @@ func TestWaiter_is_not_starved_by_urgent_ones(t *testing.T) {
 		defer cancel()
 		select {
 		case <-passing.kept:
-		case err := <-acquireAsync(ctx, m, "r", WithWait(2*maxPasses*pollEvery)):
+		case err := <-acquireAsync(ctx, m, "r", WithWait(2*maxYield)):
 			t.Errorf("got %v; want the waiter to keep a wake-up", err)
 		}
 	})

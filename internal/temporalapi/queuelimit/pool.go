@@ -53,6 +53,7 @@ type Pool struct {
 	slots      []*slot              // that the SDK has for a poll, or for a task whose permit is unclaimed; oldest first
 	pollers    []chan *slot         // wait in ReserveSlot
 	claims     []*claim             // wait in Claim, in their order
+	claimed    chan struct{}        // is closed and replaced when a claim starts to wait
 	running    map[*Permit]struct{} // claimed and not released
 	usual      usage
 	isStopping bool
@@ -102,6 +103,7 @@ func New(queue string, base limits.Values, inner worker.SlotSupplier) *Pool {
 		review:   make(chan struct{}, 1),
 		stopping: make(chan struct{}),
 		closing:  make(chan struct{}),
+		claimed:  make(chan struct{}),
 		running:  make(map[*Permit]struct{}),
 
 		expectsBacklog: true,
@@ -154,6 +156,8 @@ func (p *Pool) Claim(ctx context.Context, task Task) (*Permit, error) {
 	p.noteArrival(task)
 	at, _ := slices.BinarySearchFunc(p.claims, c, (*claim).compare)
 	p.claims = slices.Insert(p.claims, at, c)
+	close(p.claimed)
+	p.claimed = make(chan struct{})
 	p.mu.Unlock()
 	p.wakeSupplier()
 
@@ -262,16 +266,16 @@ func (permit *Permit) Spend(tokens int) {
 
 // Release returns the permit, without waiting for Redis. Any goroutine may call it, more than once, and while the
 // activity still has its slot. A nil Permit does nothing.
-func (permit *Permit) Release() { permit.release(0) }
+func (permit *Permit) Release() { permit.release(false) }
 
 // handOverTime is how long the next holder of a lock needs to ask for a permit: about four round trips to Redis.
 const handOverTime = 20 * time.Millisecond
 
 // HandOver is Release for an attempt that has just released a lock or limit for which others wait. Their next one may
 // be on any worker, and needs a permit now. So HandOver delays the release for a moment, or a poll would get the permit.
-func (permit *Permit) HandOver() { permit.release(handOverTime) }
+func (permit *Permit) HandOver() { permit.release(true) }
 
-func (permit *Permit) release(delay time.Duration) {
+func (permit *Permit) release(isHandOver bool) {
 	if permit == nil {
 		return
 	}
@@ -282,10 +286,11 @@ func (permit *Permit) release(delay time.Duration) {
 		delete(p.running, permit)
 		p.metrics.inUse.Dec()
 		p.usual.add(permit.spent, p.state().TokensPerMinute)
-		if len(p.claims) > 0 { // the permit is not lost to a poll
-			delay = 0
+		if isHandOver && len(p.claims) == 0 {
+			p.releaseAfter(p.untilNextClaim(), permit.lease)
+		} else {
+			p.release(permit.lease)
 		}
-		p.releaseAfter(delay, permit.lease)
 	}
 }
 
@@ -346,11 +351,22 @@ func (p *Pool) newPermit(lease *locking.Lease, task Task) *Permit {
 
 // release releases a lease in the background, after the tokens and backoffs that its next holder has to know. Package
 // locking retries what Redis does not confirm.
-func (p *Pool) release(lease *locking.Lease) { p.releaseAfter(0, lease) }
+func (p *Pool) release(lease *locking.Lease) { p.releaseAfter(func() {}, lease) }
 
-func (p *Pool) releaseAfter(delay time.Duration, lease *locking.Lease) {
+// untilNextClaim returns a function that waits for the next claim in this worker, for at most handOverTime.
+func (p *Pool) untilNextClaim() (wait func()) {
+	claimed := p.claimed
+	return func() {
+		select {
+		case <-claimed:
+		case <-time.After(handOverTime):
+		}
+	}
+}
+
+func (p *Pool) releaseAfter(wait func(), lease *locking.Lease) {
 	release := func() {
-		time.Sleep(delay)
+		wait()
 		p.res.View.Flush(context.Background(), p.id)
 		_ = lease.Release(context.Background())
 	}
