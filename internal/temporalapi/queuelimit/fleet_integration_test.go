@@ -200,7 +200,7 @@ func (c *claimer) InterceptActivity(_ context.Context, next interceptor.Activity
 func (c *claimer) ExecuteActivity(ctx context.Context, in *interceptor.ExecuteActivityInput) (any, error) {
 	c.fleet.waiting.Add(1)
 	info := activity.GetInfo(ctx)
-	permit, err := c.pool.Claim(ctx, queuelimit.Task{Scheduled: time.Now().Add(info.ScheduledTime.Sub(info.StartedTime)), Arrived: time.Now()})
+	permit, err := c.pool.Claim(ctx, queuelimit.Task{Scheduled: time.Now().Add(info.ScheduledTime.Sub(info.StartedTime))})
 	c.fleet.waiting.Add(-1)
 	if err != nil {
 		return nil, err

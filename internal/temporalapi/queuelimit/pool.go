@@ -83,14 +83,15 @@ func (c *claim) compare(other *claim) int {
 	return cmp.Or(cmp.Compare(c.Priority, other.Priority), c.Scheduled.Compare(other.Scheduled))
 }
 
-// briefWait is how long after its arrival a task that waits in the worker still has its turn.
+// briefWait is how long after its arrival a task that has waited for a lock or limit still has its turn.
 const briefWait = time.Second
 
-// competesWithBacklog reports whether the claim shares the permits with polls, instead of going before them. Tasks that
-// wait in workers could otherwise take all permits, and overtake the priorities and fairness keys of the backlog.
+// competesWithBacklog reports whether the claim shares the permits and the token budget with polls, instead of going
+// before them. Tasks that have waited for a lock or limit could otherwise take everything, and overtake the priorities and
+// fairness keys of the backlog.
 func (c *claim) competesWithBacklog() bool {
 	const highestPriority = 1 // nothing in the backlog can be more urgent
-	return time.Since(c.Arrived) > briefWait && c.Priority > highestPriority
+	return c.HadPermit && time.Since(c.Arrived) > briefWait && c.Priority > highestPriority
 }
 
 // New returns the Pool of a task queue whose limit in the code is base, with a Concurrency of at least 1. inner

@@ -19,6 +19,8 @@ const (
 	retryAfter = 250 * time.Millisecond
 	// acquireWait is the wait of one Acquire. The supplier then begins another.
 	acquireWait = time.Hour
+	// lendFor is idleAfter for a poll that has gone before a claim. There may be no backlog, and the claim may hold a lock.
+	lendFor = 250 * time.Millisecond
 )
 
 // supplier acquires the permits of a Pool, and hands them out. Only the goroutine of run uses its fields.
@@ -120,10 +122,7 @@ func (s *supplier) needsPermit(state limits.State) bool {
 
 // nextClaim returns the claim that may get the next permit, or nil. The caller holds the mutex.
 func (s *supplier) nextClaim(state limits.State) *claim {
-	at := slices.IndexFunc(s.claims, func(c *claim) bool {
-		isPacedLikeAPoll := c.HadPermit && c.competesWithBacklog() // the others have announced their tokens already
-		return !state.Paced || !isPacedLikeAPoll
-	})
+	at := slices.IndexFunc(s.claims, func(c *claim) bool { return !state.Paced || !c.competesWithBacklog() })
 	if at < 0 || state.Reason != limits.Open {
 		return nil
 	}
@@ -221,13 +220,13 @@ func (s *supplier) finishRequest() {
 		s.release(r.lease)
 	case next != nil && s.mayPoll(state) && s.isTurnOfBacklog(r, next):
 		s.passes++
-		s.openPoll(r)
+		s.openPoll(r, lendFor)
 	case next != nil:
 		s.passes = 0
 		remove(&s.claims, next)
 		next.granted <- s.newPermit(r.lease, next.Task)
 	case s.mayPoll(state):
-		s.openPoll(r)
+		s.openPoll(r, idleAfter)
 	default:
 		s.release(r.lease)
 	}
@@ -238,21 +237,25 @@ func (s *supplier) finishRequest() {
 // The backlog gets the permits with odd numbers, and all while it seems to have a higher priority. Taking turns at each
 // grant would instead give nearly all the time to the side with the longer activities. But the other permits may be held
 // for hours, or there may be none, so a worker passes over its claims only as often in a row as the limit has permits.
+// A worker with an open poll passes over nobody: if there were a backlog, that poll would have a task.
 //
 // The caller holds the mutex.
 func (s *supplier) isTurnOfBacklog(r *request, next *claim) bool {
 	isForBacklog := r.lease.Place()%2 == 1 || s.lastPriority < next.Priority
-	return next.competesWithBacklog() && isForBacklog && s.passes < r.limit.Concurrency
+	return next.competesWithBacklog() && isForBacklog && s.lacksPoll() && s.passes < r.limit.Concurrency
 }
 
-// openPoll lets the first poller poll. The caller holds the mutex.
-func (s *supplier) openPoll(r *request) {
+// openPoll lets the first poller poll. The poll keeps the permit for the given time without a task. The caller holds the
+// mutex.
+func (s *supplier) openPoll(r *request, keepFor time.Duration) {
 	if !s.expectsBacklog { // the next task may go to any worker
 		takeFirst(&s.pollers) <- s.newSlot(nil, 0)
 		s.release(r.lease)
 		return
 	}
-	takeFirst(&s.pollers) <- s.newSlot(r.lease, r.limit.Concurrency)
+	poll := s.newSlot(r.lease, r.limit.Concurrency)
+	poll.idle.Reset(keepFor)
+	takeFirst(&s.pollers) <- poll
 	s.expectTask()
 }
 

@@ -30,7 +30,7 @@ func TestWaiters_and_the_backlog_share_the_permits(t *testing.T) {
 		"a more urgent backlog":     {permits: 2, free: 2, backlog: 2, task: waiter, want: []string{poll, poll, claim}},
 		"priority 1":                {permits: 1, free: 1, backlog: 1, task: queuelimit.Task{Priority: 1, Arrived: longAgo, HadPermit: true}, want: []string{claim}},
 		"a brief wait":              {permits: 1, free: 1, backlog: 3, task: queuelimit.Task{Priority: 3, Arrived: soon, HadPermit: true}, want: []string{claim}},
-		"a task that had no permit": {permits: 1, free: 1, backlog: 3, task: queuelimit.Task{Priority: 3, Arrived: longAgo}, want: []string{poll, claim}},
+		"a task that had no permit": {permits: 1, free: 1, backlog: 3, task: queuelimit.Task{Priority: 3, Arrived: longAgo}, want: []string{claim}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
