@@ -18,12 +18,11 @@ import (
 // is safe for concurrent use.
 type Store struct {
 	*backend
-	near      *nearConfigs
-	reader    *configReader
-	writer    *configWriter
-	loader    *sourceLoader
-	keys      *configKeys
-	announcer *announcer
+	near   *nearConfigs
+	reader *configReader
+	writer *configWriter
+	loader *sourceLoader
+	keys   *configKeys
 
 	storePart
 }
@@ -64,10 +63,9 @@ func NewStore(client redis.UniversalClient, o Options) (*Store, error) {
 	index := &workflowIndex{backend: b, now: time.Now}
 	s := &Store{backend: b, storePart: private.NewPart(storeInternals{MinTTL: &b.minTTL})}
 	s.keys = &configKeys{backend: b, index: index}
-	s.announcer = &announcer{backend: b}
 	s.near = &nearConfigs{cache: cache, extender: newTTLExtender(b, s.keys)}
 	s.reader = newConfigReader(b, s.near)
-	s.writer = &configWriter{backend: b, index: index, near: s.near, announcer: s.announcer}
+	s.writer = &configWriter{backend: b, index: index, near: s.near}
 	s.loader = newSourceLoader(b, s.reader, s.writer, s.near)
 	return s, nil
 }
@@ -235,12 +233,9 @@ func (s *Store) remove(ctx context.Context, configs []header) error {
 		})
 
 		// Do this even after an error, since Redis may have executed the deletions.
-		ids := make([]string, len(batch))
-		for i, h := range batch {
-			ids[i] = h.at.ID
+		for _, h := range batch {
 			s.near.drop(h.exact())
 		}
-		s.announcer.announce(ctx, ids...)
 		if err != nil {
 			return err
 		}

@@ -16,9 +16,8 @@ import (
 // near cache. writer_overwrite.go handles ids that already have content.
 type configWriter struct {
 	*backend
-	index     *workflowIndex
-	near      *nearConfigs
-	announcer *announcer
+	index *workflowIndex
+	near  *nearConfigs
 }
 
 // configWrite is a pending write of one entry of Set or Add.

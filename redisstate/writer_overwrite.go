@@ -20,7 +20,6 @@ import (
 func (cw *configWriter) overwrite(ctx context.Context, writes []*configWrite) error {
 	var unchanged []*configWrite
 	var replacements []*replacement
-	var replacedIDs []string
 	for _, w := range writes {
 		old, existed := cw.oldValue(w)
 		if !existed {
@@ -31,7 +30,6 @@ func (cw *configWriter) overwrite(ctx context.Context, writes []*configWrite) er
 			continue
 		}
 		replacements = append(replacements, &replacement{configWrite: w, old: old})
-		replacedIDs = append(replacedIDs, w.Ref.ID)
 	}
 
 	err := cw.pipeline(ctx, opSet, func(p redis.Pipeliner) {
@@ -51,7 +49,6 @@ func (cw *configWriter) overwrite(ctx context.Context, writes []*configWrite) er
 			cw.replace(ctx, p, r)
 		}
 	})
-	cw.announcer.announce(ctx, replacedIDs...) // also after an error, since Redis may have executed the writes
 	if err != nil {
 		return err
 	}

@@ -57,9 +57,9 @@ func TestSet_takes_few_round_trips(t *testing.T) {
 		"many new ids":     {roundTrips: 1, entries: many},
 		"new ids":          {roundTrips: 1, entries: []Entry{{ID: "new", Workflow: "w", Value: 1}, {ID: "newer", Workflow: "x", Value: 2}}},
 		"unchanged":        {roundTrips: 2, entries: []Entry{{ID: "a", Workflow: "w", Value: 1}}},
-		"other contents":   {roundTrips: 4, entries: []Entry{{ID: "a", Value: 2}, {ID: "b", Value: 2}, {ID: "new", Value: 2}}},
-		"another workflow": {roundTrips: 3, entries: []Entry{{ID: "a", Workflow: "x", Value: 1}}},
-		"a longer TTL":     {roundTrips: 3, entries: []Entry{{ID: "a", Workflow: "w", Value: 1, TTL: 2 * DefaultTTL}}},
+		"other contents":   {roundTrips: 3, entries: []Entry{{ID: "a", Value: 2}, {ID: "b", Value: 2}, {ID: "new", Value: 2}}},
+		"another workflow": {roundTrips: 2, entries: []Entry{{ID: "a", Workflow: "x", Value: 1}}},
+		"a longer TTL":     {roundTrips: 2, entries: []Entry{{ID: "a", Workflow: "w", Value: 1, TTL: 2 * DefaultTTL}}},
 	} {
 		client := newClient(t, newServer(t))
 		requests := &pipelineHook{}

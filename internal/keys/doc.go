@@ -87,7 +87,7 @@
 //	<ns>:@reclaim:deleted             the time in ms up to which logs have been deleted, with the channel prefix
 //	                                  before "deleted" if there is one
 //	<ns>:@health:{0}                  written by the health monitors
-//	<ns>:invalidate                   channel: a config was overwritten or deleted
+//	<ns>:invalidate                   channel of versions before 0.10.0: a config was overwritten or deleted
 //	<ns>:probe:<name>                 channel on which temporal-redis doctor tests pub/sub
 //	<ns>:stream:<id>                  channel: Compozy's stream events, with the channel prefix before
 //	                                  the id if there is one

@@ -75,10 +75,6 @@ func (s Space) WorkflowPreviousIndex(workflowID string) string {
 	return s.WorkflowIndex(workflowID) + "@aside"
 }
 
-// Invalidation is the channel on which writers publish that a config was overwritten or
-// deleted.
-func (s Space) Invalidation() string { return s.prefix + "invalidate" }
-
 // Metadata is the key of metadata.
 func (s Space) Metadata(name string) string { return s.prefix + "metadata:" + Escape(name) }
 
