@@ -84,17 +84,6 @@ func hasLongerPause(l limits.Status, asked time.Duration) bool {
 	return asked > 0 && l.Pause != nil && l.Pause.Until.Sub(l.Pause.At) != asked.Truncate(time.Millisecond)
 }
 
-// warnOfOlderWorkers warns if workers of version 0.5.0 use a limit. consequence says what they do.
-func warnOfOlderWorkers(s streams, l limits.Status, consequence string) {
-	var processes []string
-	for _, process := range limits.OlderWorkers(l) {
-		processes = append(processes, quoted(process))
-	}
-	if len(processes) > 0 {
-		warn(s, "workers of version 0.5.0 use %s: %s. They %s.", quoted(l.Name), someOf(processes), consequence)
-	}
-}
-
 // warnOfUnusedNamespace warns if TEMPORAL_NAMESPACE names another namespace than the command uses, and no flag or
 // variable of the command does.
 func (c *connection) warnOfUnusedNamespace(s streams, env lookup) {

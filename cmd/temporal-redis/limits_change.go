@@ -65,7 +65,6 @@ func setLimit(s streams, env lookup) *cobra.Command {
 	c.advise = func(s streams, l limits.Status) {
 		if lines := followUps(l); len(lines) > 0 {
 			_ = writeText(s.err, strings.Join(lines, " "))
-			warnOfOlderWorkers(s, l, "return to the code's value instead, so set it again then")
 		}
 	}
 	return cmd
@@ -129,9 +128,7 @@ func resumeLimit(s streams, env lookup) *cobra.Command {
 		return verbIf(changed, "resumed"), err
 	}
 	c.advise = func(s streams, l limits.Status) {
-		if options.Clear {
-			warnOfOlderWorkers(s, l, "keep a backoff that they have asked for themselves, until it ends or they restart")
-		} else if l.Reason != limits.Open {
+		if !options.Clear && l.Reason != limits.Open {
 			warn(s, "a backoff or debt still lets nothing start. To end that too, add --clear.")
 		}
 	}
@@ -349,15 +346,8 @@ func (c *changeCommand) warnOfMistakes(s streams, targets []worker.LimitID, befo
 		}
 	}
 	for _, l := range before {
-		if !slices.Contains(targets, l.ID) {
-			continue
-		}
-		warnOfDeepCuts(s, l.Effective, c.to)
-		hasOtherRate := func(now limits.Status) bool {
-			return now.ID == l.ID && now.Effective.TokensPerMinute != l.Effective.TokensPerMinute
-		}
-		if !l.DebtUntil.IsZero() && slices.ContainsFunc(after, hasOtherRate) {
-			warnOfOlderWorkers(s, l, "may keep repaying the debt at its old rate; limits resume --clear ends it")
+		if slices.Contains(targets, l.ID) {
+			warnOfDeepCuts(s, l.Effective, c.to)
 		}
 	}
 }

@@ -123,22 +123,6 @@ func TestLimitsResume_keeps_the_override_and_clears_only_with_the_flag(t *testin
 	o.want("limits resume anthropic --clear", "anthropic has no pause, backoff or debt")
 }
 
-func TestLimits_warns_of_what_workers_of_0_5_0_do_not_obey(t *testing.T) {
-	t.Parallel()
-	o := newOnCall(t)
-	_ = o.redis.Set(o.space.LimitReport("old"), `{"process":"old","limits":{"queue:anthropic":{"base":{"concurrency":20,"tokens":400000}}}}`)
-	_, _ = o.redis.ZAdd(o.space.LimitReports(), float64(time.Now().Add(time.Hour).UnixMilli()), "old")
-
-	if out := o.run("limits set anthropic 3"); strings.Contains(out, "warning") {
-		t.Errorf("got %q; want no warning of a standing override", out)
-	}
-	o.want("limits set anthropic 1 --for 1h", "use anthropic: old. They return to the code's value")
-	o.worker.Spend(anthropicQueue.Name, anthropicCode, 10_000_000)
-	o.worker.Flush(t.Context(), anthropicQueue)
-	o.want("limits set anthropic --tokens-per-minute 1M", "use anthropic: old. They may keep repaying the debt")
-	o.want("limits resume anthropic --clear", "use anthropic: old. They keep a backoff")
-}
-
 func TestLimits_explains_that_a_tenant_has_no_token_budget(t *testing.T) {
 	t.Parallel()
 	newOnCall(t).want("limits set tenant/beta --tokens-per-minute 100k", "Only a task queue has a token budget.")

@@ -46,9 +46,6 @@ func (l listing) addReport(r report) {
 		s.Base.TokensPerMinute = max(s.Base.TokensPerMinute, u.Base.TokensPerMinute)
 		s.Effective = s.Base
 		s.hasAnonymousWorker = s.hasAnonymousWorker || len(u.Identities) == 0
-		if r.Revision < revision {
-			s.olderWorkers = append(s.olderWorkers, r.Process)
-		}
 		s.Waiters += u.Waiters
 		if u.Waiters > 0 {
 			s.OldestWait = max(s.OldestWait, time.Duration(l.now-u.Oldest)*time.Millisecond)

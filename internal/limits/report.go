@@ -8,7 +8,7 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// revision tells the reports of this version from those of 0.5.0, which have none.
+// revision is sent for the CLI of versions 0.6.0 to 0.9.0, which takes a report without it for one of version 0.5.0.
 const revision = 1
 
 // report is what a process stores about itself.

@@ -47,13 +47,8 @@ type Status struct {
 	pollersSeen        map[string]time.Time // the last report, by identity
 	hasAnonymousWorker bool
 
-	olderWorkers    []string
 	peakConcurrency int // the highest recent value, whose permits may still be held
 }
-
-// OlderWorkers returns the processes of version 0.5.0 that use a limit. They ignore Override.Then, keep their own
-// backoffs after Admin.Clear, and do not apply a new rate to a debt.
-func OlderWorkers(s Status) []string { return s.olderWorkers }
 
 // HighestPermit returns the highest permit of a limit that may be held, according to the reports and the overrides.
 func HighestPermit(s Status) int {

@@ -128,15 +128,16 @@ func TestTemporary_change_returns_to_the_standing_one(t *testing.T) {
 	}
 }
 
-func TestList_knows_workers_of_version_0_5_0(t *testing.T) {
+func TestList_reads_a_report_of_version_0_5_0(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, redistest.Shared(t).Client(t))
 	f.read(f.view(), named)
 	keys := []string{f.space.LimitReport("old"), f.space.LimitReports()}
 	old := fmt.Sprintf(`{"process":"old","limits":{%q:{"base":{"concurrency":20}}}}`, named)
 	f.must(storeReport.Run(f.Context(), f.client, keys, "old", old, time.Hour.Milliseconds()).Err())
-	if got := OlderWorkers(f.awaitStatus(named, func(s Status) bool { return len(s.Workers) == 2 })); !slices.Equal(got, []string{"old"}) {
-		t.Errorf("got %q; want the old worker alone", got)
+	s := f.awaitStatus(named, func(s Status) bool { return len(s.Workers) == 2 })
+	if !slices.ContainsFunc(s.Workers, func(w Worker) bool { return w.Process == "old" && w.Base.Concurrency == 20 }) {
+		t.Errorf("got %+v; want the old worker with its limit of 20", s.Workers)
 	}
 }
 
