@@ -157,7 +157,7 @@ func TestFleet_blocks_and_finds_permits_without_the_advisory_keys(t *testing.T) 
 
 func TestFleet_shares_a_lock_with_a_version_that_always_blocks(t *testing.T) {
 	t.Parallel()
-	const version080, grants, work = "ea6e6dc9", 300, 150 * time.Millisecond
+	const grants, work = 300, 150 * time.Millisecond
 	s := startMasters(t, 1)
 	var ofOld, ofCurrent, ofAll atomic.Int64
 	var processes sync.WaitGroup
@@ -177,7 +177,7 @@ func TestFleet_shares_a_lock_with_a_version_that_always_blocks(t *testing.T) {
 		})
 	}
 	// Faster waiters get more grants, so this version must not run inside the test, under the race detector.
-	old, current := buildReleased(t, version080), buildUpgrade(t, "..")
+	old, current := buildReleased(t, testinfra.Releases["0.8.0"]), buildUpgrade(t, "..")
 	for range fleetSize / 2 {
 		compete(old, &ofOld)
 		compete(current, &ofCurrent)

@@ -14,9 +14,6 @@ import (
 	"github.com/compozy/temporal-redis/internal/testinfra"
 )
 
-// releasedCommits are the commits of all released versions.
-var releasedCommits = []string{"68c4c95c7711753b48480f989f65be7377cf827d", "523d3a8", "d4b898e", "c446c7c", "0cae431", "d658cb84", "a540f4e2", "ea6e6dc9"}
-
 // upgradeProcess is a process that runs testdata/upgrade.
 type upgradeProcess struct {
 	t   *testing.T
@@ -85,11 +82,11 @@ func (p *upgradeProcess) do(command string) (fence uint64) {
 	return p.reply()
 }
 
-// In a rolling upgrade, workers of a released version and of this one use the same locks.
+// This version continues the fencing tokens of each release. With the last three releases it also shares locks.
 func TestLock_is_shared_with_released_versions(t *testing.T) {
 	t.Parallel()
-	for _, commit := range releasedCommits {
-		t.Run(commit, func(t *testing.T) {
+	for version, commit := range testinfra.Releases {
+		t.Run(version, func(t *testing.T) {
 			t.Parallel()
 			program := buildReleased(t, commit)
 			for _, masters := range []int{1, 3} {
@@ -97,8 +94,11 @@ func TestLock_is_shared_with_released_versions(t *testing.T) {
 					t.Parallel()
 					s := startMasters(t, masters)
 					u := &upgrade{t: t, masters: s, current: s.open(t, longLeases), old: startUpgrade(t, program, s)}
-					u.checkHandOvers()
-					u.checkFollows()
+					u.checkTakeOver()
+					if testinfra.MayShareFleet(version) {
+						u.checkHandOvers()
+						u.checkFollows()
+					}
 				})
 			}
 		})
@@ -112,6 +112,17 @@ type upgrade struct {
 	current   *Manager
 	old       *upgradeProcess
 	lastFence uint64
+}
+
+// checkTakeOver checks that this version respects the lock and the fencing token that the old process has stored.
+func (u *upgrade) checkTakeOver() {
+	u.granted(u.old.do("acquire"))
+	_, err := u.current.Acquire(u.t.Context(), "r", noWait)
+	wantErr(u.t, err, ErrNotAcquired)
+	u.old.do("release")
+	lease := acquire(u.t, u.current, "r")
+	u.granted(lease.Fence())
+	release(u.t, lease)
 }
 
 // checkHandOvers passes the lock back and forth. Each version must exclude and wake the other.

@@ -146,13 +146,13 @@ func fanOutRows() map[string]script.Script {
 	}
 }
 
-// Real workers of each version have recorded these histories, in TestHoldsOfRelease*AndThisVersion.
+// Real workers of each version have recorded these histories, in TestHoldsOf*AndThisVersion.
 func TestRecordedProgramsReplay(t *testing.T) {
 	t.Parallel()
 	const withPlugin = true
 	r := newReplayer(t, withPlugin, script.Interceptors...)
 	r.RegisterWorkflow(script.Run)
-	for version, rows := range map[string]map[string]script.Script{"0.7.0": programRows(), "0.8.0": fanOutRows()} {
+	for version, rows := range map[string]map[string]script.Script{"0.7.0": programRows(), "0.8.0": fanOutRows(), "0.9.0": fanOutRows()} {
 		for name := range rows {
 			if err := r.ReplayWorkflowHistoryFromJSONFile(quiet, goldenFile("programs-"+version+"/"+name)); err != nil {
 				t.Errorf("%s: %v", name, err)

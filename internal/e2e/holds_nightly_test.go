@@ -8,7 +8,6 @@ import (
 	"flag"
 	"fmt"
 	"maps"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -206,55 +205,6 @@ func TestHoldSurvivesItsWorkersAndAnOutage(t *testing.T) {
 	close(isBack)
 	must(t, holder.Get(ctx, nil))
 	must(t, waiter.Get(ctx, nil))
-}
-
-// rejectHold has a worker of a release before 0.6 get an activity inside a hold, and one that needs the same lock.
-func rejectHold(t *testing.T, before, now string, hasNamedLocks bool) {
-	ctx := testContext(t)
-	redisURL := redistest.Start(t).URL()
-	queue := newID()
-	file := filepath.Join(t.TempDir(), "runs")
-	s := newSetup(t, redisURL)
-	s.serveHolds(t, sdkworker.Options{}, succeed, tryInsideHold, tryUnderLock)
-	startReady(t, upgradeCommand(t, redisURL, before, "work", queue))
-
-	var runs []client.WorkflowRun
-	for i, name := range []string{"customer/acme", "customer/other"} { // the second also names a lock of its own
-		run := s.start(ctx, t, tryInsideHold, name, queue, fmt.Sprint(file, i), i == 1)
-		s.untilPending(ctx, t, run, "the release has rejected two attempts", func(a *pendingActivity) bool {
-			return a.GetAttempt() > 2 && strings.Contains(a.GetLastFailure().GetMessage(), " or newer")
-		})
-		runs = append(runs, run)
-	}
-	if hasNamedLocks {
-		waiter := s.start(ctx, t, tryUnderLock, queue, file)
-		if wait := s.untilWaitsFor(ctx, t, waiter); wait.WorkflowID != runs[0].GetID() {
-			t.Errorf("got the wait %+v; want the workflow as its holder", wait)
-		}
-		runs = append(runs, waiter)
-	}
-	if ran, _ := filepath.Glob(file + "*"); len(ran) > 0 {
-		t.Errorf("the release ran code that it had to reject or delay: %q", ran)
-	}
-	startReady(t, upgradeCommand(t, redisURL, now, "work", queue))
-	for _, run := range runs {
-		must(t, run.Get(ctx, nil))
-	}
-}
-
-// tryInsideHold is tryUnderLock with RunLocked.
-func tryInsideHold(ctx workflow.Context, name, queue, file string, hasOwnLock bool) error {
-	options := attempts(unlimited)
-	options.TaskQueue = queue
-	options.RetryPolicy.InitialInterval = 200 * time.Millisecond
-	ctx = workflow.WithActivityOptions(ctx, options)
-	if hasOwnLock {
-		ctx = interceptors.WithLock(ctx, "own")
-	}
-	return interceptors.RunLocked(ctx, name, func(ctx workflow.Context) error {
-		const succeeds = true
-		return workflow.ExecuteActivity(ctx, "Try", file, succeeds).Get(ctx, nil)
-	})
 }
 
 // visitTenant takes a second between the activities "enter" and "leave".

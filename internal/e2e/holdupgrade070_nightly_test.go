@@ -17,26 +17,19 @@ import (
 
 	script "github.com/compozy/temporal-redis/internal/e2e/holdscript"
 	"github.com/compozy/temporal-redis/internal/testinfra"
-	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/internal/testinfra/seed"
 )
 
 func TestHoldsOfRelease070AndThisVersion(t *testing.T) {
 	t.Parallel()
-	program := buildHoldWorker(t, "0.7.0")
-	for name, test := range map[string]func(context.Context, holdUpgrade){
-		"its histories replay":                     replayOldPrograms,
-		"its random programs replay":               replayRandomPrograms,
+	testHoldUpgrades(t, "0.7.0", holdUpgradeTests{
+		"its histories replay":       replayOldPrograms,
+		"its random programs replay": replayRandomPrograms,
+	}, holdUpgradeTests{
 		"runs move between the two":                moveRunsBackAndForth,
 		"it continues no wait for a nested hold":   rejectWaitForNested,
 		"it continues the runs of a pinned worker": continuePinnedNested,
-	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			redisURL := redistest.Start(t).URL()
-			test(testContext(t), holdUpgrade{setup: newSetup(t, redisURL), t: t, program: program, redisURL: redisURL})
-		})
-	}
+	})
 }
 
 func (u holdUpgrade) startPrograms(ctx context.Context, programs map[string]script.Script) map[string]client.WorkflowRun {

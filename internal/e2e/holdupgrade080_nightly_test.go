@@ -6,21 +6,22 @@ import (
 	"context"
 	"testing"
 
-	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
+	"github.com/compozy/temporal-redis/internal/testinfra"
 )
 
-func TestHoldsOfRelease080AndThisVersion(t *testing.T) {
+// The releases from 0.8.0 on have the rules of this version.
+func TestHoldsOfLaterReleasesAndThisVersion(t *testing.T) {
 	t.Parallel()
-	program := buildHoldWorker(t, "0.8.0")
-	for name, test := range map[string]func(context.Context, holdUpgrade){
-		"its canceled fan-outs replay": replayOldFanOuts,
-		"its random programs replay":   replayRandomPrograms,
-		"runs move between the two":    moveRunsBackAndForth,
-	} {
-		t.Run(name, func(t *testing.T) {
+	for version := range testinfra.Releases {
+		if !testinfra.IsAtLeast(version, "0.8.0") {
+			continue
+		}
+		t.Run(version, func(t *testing.T) {
 			t.Parallel()
-			redisURL := redistest.Start(t).URL()
-			test(testContext(t), holdUpgrade{setup: newSetup(t, redisURL), t: t, program: program, redisURL: redisURL})
+			testHoldUpgrades(t, version, holdUpgradeTests{
+				"its canceled fan-outs replay": replayOldFanOuts,
+				"its random programs replay":   replayRandomPrograms,
+			}, holdUpgradeTests{"runs move between the two": moveRunsBackAndForth})
 		})
 	}
 }
@@ -30,7 +31,7 @@ func replayOldFanOuts(ctx context.Context, u holdUpgrade) {
 	for name, run := range u.startPrograms(ctx, fanOutRows()) {
 		u.wantClosed(ctx, run)
 		if *record {
-			writeGolden(u.t, "programs-0.8.0/"+name, u.history(ctx, u.t, run))
+			writeGolden(u.t, "programs-"+u.version+"/"+name, u.history(ctx, u.t, run))
 		}
 	}
 }

@@ -4,9 +4,7 @@ package e2e
 
 import (
 	"context"
-	"fmt"
-	"math/rand/v2"
-	"strings"
+	"maps"
 	"testing"
 	"time"
 
@@ -16,25 +14,42 @@ import (
 	"go.temporal.io/sdk/workflow"
 
 	script "github.com/compozy/temporal-redis/internal/e2e/holdscript"
-	"github.com/compozy/temporal-redis/internal/hold"
 	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
-	"github.com/compozy/temporal-redis/internal/testinfra/seed"
 )
 
 // buildHoldWorker builds testdata/holdworker with a release.
 func buildHoldWorker(t *testing.T, version string) (program string) {
 	t.Helper()
-	tree := releaseTree(t, releases[version])
+	tree := releaseTree(t, testinfra.Releases[version])
 	copyInto(t, tree, "internal/e2e/holdscript", "internal/e2e/testdata/holdworker")
 	return buildProgram(t, tree, "./internal/e2e/testdata/holdworker")
+}
+
+type holdUpgradeTests map[string]func(context.Context, holdUpgrade)
+
+// testHoldUpgrades runs the tests of a release's histories. It runs those of mixed fleets only while the release may
+// share a fleet with this version.
+func testHoldUpgrades(t *testing.T, version string, ofHistories, ofMixedFleets holdUpgradeTests) {
+	program := buildHoldWorker(t, version)
+	tests := maps.Clone(ofHistories)
+	if testinfra.MayShareFleet(version) {
+		maps.Copy(tests, ofMixedFleets)
+	}
+	for name, test := range tests {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			redisURL := redistest.Start(t).URL()
+			test(testContext(t), holdUpgrade{setup: newSetup(t, redisURL), t: t, version: version, program: program, redisURL: redisURL})
+		})
+	}
 }
 
 // holdUpgrade is a task queue for workers of a release and of this version.
 type holdUpgrade struct {
 	*setup
-	t                 *testing.T
-	program, redisURL string
+	t                          *testing.T
+	version, program, redisURL string
 }
 
 func (u holdUpgrade) startOld() (stop func()) {
@@ -93,21 +108,10 @@ func (u holdUpgrade) wantRules(ctx context.Context, runs map[string]client.Workf
 
 func TestHoldsOfRelease060AndThisVersion(t *testing.T) {
 	t.Parallel()
-	program := buildHoldWorker(t, "0.6.0")
-	for name, test := range map[string]func(context.Context, holdUpgrade){
-		"its histories replay":                         replayOldRows,
-		"its holds end by its rules":                   finishOldHolds,
-		"it continues no hold of this version":         rejectNewHolds,
-		"it continues the holds of a pinned worker":    continuePinnedHolds,
-		"it leaves canceled activities to this one":    rejectAwaitActivity,
-		"no run is stuck after they have shared tasks": shareRandomFunctions,
-	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			redisURL := redistest.Start(t).URL()
-			test(testContext(t), holdUpgrade{setup: newSetup(t, redisURL), t: t, program: program, redisURL: redisURL})
-		})
-	}
+	testHoldUpgrades(t, "0.6.0", holdUpgradeTests{
+		"its histories replay":       replayOldRows,
+		"its holds end by its rules": finishOldHolds,
+	}, nil)
 }
 
 func replayOldRows(ctx context.Context, u holdUpgrade) {
@@ -138,93 +142,4 @@ func finishOldHolds(ctx context.Context, u holdUpgrade) {
 	if got := u.wantClosed(ctx, mixed); got != "canceled" {
 		u.t.Errorf("got %s from a new hold inside an old one; want canceled", got)
 	}
-}
-
-func rejectNewHolds(ctx context.Context, u holdUpgrade) {
-	stop := u.startNew(sdkworker.Options{})
-	runs := u.startRows(ctx)
-	stop()
-
-	stop = u.startOld()
-	u.resumeRows(ctx, runs)
-	for name, run := range runs {
-		testinfra.EventuallyContext(ctx, u.t, "the release has ended its task", func() bool {
-			events := u.history(ctx, u.t, run).GetEvents()
-			if len(eventsOfType(events, enums.EVENT_TYPE_WORKFLOW_TASK_COMPLETED)) > 2 {
-				u.t.Fatalf("%s: the release has continued the run by its own rules", name)
-			}
-			// The SDK reports only a first attempt as failed, and that one may have gone to the worker that has stopped.
-			described, err := u.describe(ctx, run.GetID(), "")
-			must(u.t, err)
-			return len(eventsOfType(events, enums.EVENT_TYPE_WORKFLOW_TASK_FAILED)) > 0 || described.GetPendingWorkflowTask().GetAttempt() > 2
-		})
-	}
-	stop()
-
-	u.startNew(sdkworker.Options{})
-	u.wantRules(ctx, runs, "canceled")
-}
-
-// keepRulesOf060 is the provider that the changelog shows.
-func keepRulesOf060(in sdkworker.PreferredVersionProviderInput) *sdkworker.VersionPreference {
-	if strings.HasPrefix(in.ChangeID, "temporal-redis-hold-") {
-		return &sdkworker.VersionPreference{Version: workflow.DefaultVersion}
-	}
-	return nil
-}
-
-func continuePinnedHolds(ctx context.Context, u holdUpgrade) {
-	stop := u.startNew(sdkworker.Options{PreferredVersionProvider: keepRulesOf060})
-	runs := u.startRows(ctx)
-	stop()
-	u.startOld()
-	u.resumeRows(ctx, runs)
-	u.wantRules(ctx, runs, "ok")
-}
-
-// The only worker for activities is of 0.6.0 at first.
-func rejectAwaitActivity(ctx context.Context, u holdUpgrade) {
-	stopNew := u.startNew(sdkworker.Options{LocalActivityWorkerOnly: true})
-	cmd := upgradeCommand(u.t, u.redisURL, u.program, u.queue, "activities")
-	startReady(u.t, cmd)
-	run := u.start(ctx, u.t, script.Run, script.Script{Lock: u.queue, Steps: holdRows["timer-wins"]})
-	u.untilPending(ctx, u.t, run, "the release has rejected the activity", func(a *pendingActivity) bool {
-		return a.GetActivityType().GetName() == hold.AwaitActivity && a.GetAttempt() > 1
-	})
-	stopNew()
-	u.startNew(sdkworker.Options{})
-	if got := u.wantClosed(ctx, run); got != "Scripted" {
-		u.t.Errorf("got %s; want the function's error", got)
-	}
-}
-
-func shareRandomFunctions(ctx context.Context, u holdUpgrade) {
-	const functions = 40
-	stopOld := u.startOld()
-	unchecked := new(script.Worker) // the children of 0.6.0 outlive their hold
-	options := sdkworker.Options{MaxHeartbeatThrottleInterval: script.HeartbeatEvery, StickyScheduleToStartTimeout: time.Second}
-	startNew := func() sdkworker.Worker {
-		return u.startWorker(u.t, options, func(r sdkworker.Registry) { script.Register(r, unchecked) })
-	}
-	g := scripts{rand.New(rand.NewPCG(seed.Get(), 2))}
-	var runs []client.WorkflowRun
-	for range 4 { // each stop sends the runs of this version to the release
-		w := startNew()
-		for i := range functions / 4 {
-			runs = append(runs, u.start(ctx, u.t, script.Run, script.Script{Lock: fmt.Sprint(u.queue, i), Steps: g.function(2, true), Patience: patience}))
-		}
-		u.untilEvents(ctx, u.t, runs[len(runs)-1], 1, enums.EVENT_TYPE_ACTIVITY_TASK_SCHEDULED)
-		w.Stop()
-	}
-	startNew()
-	stopOld()
-
-	var ofThisVersion, rejected int
-	for _, run := range runs {
-		u.wantClosed(ctx, run)
-		events := u.history(ctx, u.t, run).GetEvents()
-		ofThisVersion += len(eventsOfType(events, enums.EVENT_TYPE_MARKER_RECORDED))
-		rejected += len(eventsOfType(events, enums.EVENT_TYPE_WORKFLOW_TASK_FAILED))
-	}
-	u.t.Logf("%d of %d runs have the present rules, and the release has failed %d tasks", ofThisVersion, len(runs), rejected)
 }

@@ -33,7 +33,7 @@ import (
 func TestRollingDeployUnderLoadAndBack(t *testing.T) {
 	const workers, openWorkflows, workflowsPerStep, tenants = 12, 60, 20, 4
 	const source = "./internal/e2e/testdata/fleetworker"
-	tree := releaseTree(t, releases[lastRelease])
+	tree := releaseTree(t, testinfra.Releases[testinfra.LastRelease])
 	copyInto(t, tree, source)
 	before, now := buildProgram(t, tree, source), buildProgram(t, "../..", source)
 
@@ -73,7 +73,7 @@ func TestRollingDeployUnderLoadAndBack(t *testing.T) {
 		})
 	}
 
-	for _, phase := range []struct{ name, program string }{{"restart of " + lastRelease, before}, {"upgrade", now}, {"way back", before}} {
+	for _, phase := range []struct{ name, program string }{{"restart of " + testinfra.LastRelease, before}, {"upgrade", now}, {"way back", before}} {
 		began, completedBefore := time.Now(), completed.Load()
 		for i, stopOld := range stops {
 			stops[i] = startWorker(phase.program)

@@ -17,11 +17,9 @@ import (
 	"testing"
 	"time"
 
+	"go.temporal.io/api/enums/v1"
 	"go.temporal.io/sdk/client"
-	sdkworker "go.temporal.io/sdk/worker"
-	"go.temporal.io/sdk/workflow"
 
-	"github.com/compozy/temporal-redis/interceptors"
 	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/procs"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
@@ -29,26 +27,8 @@ import (
 	"github.com/compozy/temporal-redis/redisstate"
 )
 
-// releases are the commits of the released versions.
-var releases = map[string]string{
-	"0.1.0": "68c4c95c7711753b48480f989f65be7377cf827d",
-	"0.2.0": "523d3a8",
-	"0.3.0": "d4b898e",
-	"0.4.0": "c446c7c",
-	"0.5.0": "0cae431",
-	"0.6.0": "d658cb84",
-	"0.7.0": "a540f4e2",
-	"0.8.0": "ea6e6dc9",
-}
-
-// lastRelease is the version from which an upgrade is a plain rolling deploy.
-const lastRelease = "0.8.0"
-
 // hasNamedLocks reports whether a release has WithLock and WithLimit.
-func hasNamedLocks(version string) bool { return version >= "0.4.0" }
-
-// hasHolds reports whether a release has RunLocked and RunLimited.
-func hasHolds(version string) bool { return version >= "0.6.0" }
+func hasNamedLocks(version string) bool { return testinfra.IsAtLeast(version, "0.4.0") }
 
 // releaseTree checks out the source of a release.
 func releaseTree(t *testing.T, commit string) string {
@@ -115,11 +95,12 @@ func upgradeCommand(t *testing.T, redisURL, program string, args ...string) *exe
 	return cmd
 }
 
-// In a rolling upgrade, workers of a release and of this version run the same workflows.
+// This version continues what each release has left in Temporal and in Redis. The workers of the last three releases
+// also run beside it, and take over from it.
 func TestReleasesAndThisVersionWorkTogether(t *testing.T) {
 	t.Parallel()
 	now := buildUpgrade(t, ".", true)
-	for version, commit := range releases {
+	for version, commit := range testinfra.Releases {
 		t.Run(version, func(t *testing.T) {
 			t.Parallel()
 			before := buildUpgrade(t, releaseTree(t, commit), hasNamedLocks(version))
@@ -130,20 +111,22 @@ func TestReleasesAndThisVersionWorkTogether(t *testing.T) {
 					test(t)
 				})
 			}
+			isMixed := testinfra.MayShareFleet(version)
+			upgrade := change{from: before, to: now, isMixed: isMixed}
+			changes := map[string]change{"upgrade": upgrade}
+			lock, limit := job{Lock: "acme"}, job{Limits: map[string]int{"provider": 3}}
 
-			parallel("a workflow moves from one to the other", func(t *testing.T) { moveAWorkflow(t, redisURL, before, now) })
+			parallel("a workflow moves from one to the other", func(t *testing.T) { moveAWorkflow(t, redisURL, upgrade) })
 			if hasNamedLocks(version) {
-				parallel("they share a named lock", func(t *testing.T) { shareNamed(t, redisURL, before, now, job{Lock: "acme"}, 1) })
-				parallel("they share a named limit", func(t *testing.T) {
-					shareNamed(t, redisURL, before, now, job{Limits: map[string]int{"provider": 3}}, 3)
-				})
-			} else {
-				parallel("its workers reject an activity with a named lock", func(t *testing.T) { rejectNamedLock(t, before, now) })
+				parallel("its activities keep their named lock", func(t *testing.T) { continueNamed(t, upgrade, lock, 1) })
+				parallel("its activities keep their named limit", func(t *testing.T) { continueNamed(t, upgrade, limit, 3) })
 			}
-			if !hasHolds(version) {
-				parallel("its workers respect a hold, and run nothing inside", func(t *testing.T) { rejectHold(t, before, now, hasNamedLocks(version)) })
+			if isMixed {
+				parallel("they share a named lock", func(t *testing.T) { shareNamed(t, redisURL, before, now, lock, 1) })
+				parallel("they share a named limit", func(t *testing.T) { shareNamed(t, redisURL, before, now, limit, 3) })
+				changes["downgrade"] = change{from: now, to: before, isMixed: true}
 			}
-			for name, c := range map[string]change{"upgrade": {from: before, to: now}, "downgrade": {from: now, to: before}} {
+			for name, c := range changes {
 				mustSucceed := version != "0.1.0"
 				parallel("in an outage/"+name, func(t *testing.T) { changeWorkersInAnOutage(t, c, mustSucceed) })
 				parallel("one changes the data of the other/"+name, func(t *testing.T) { shareData(t, redisURL, name, c) })
@@ -154,7 +137,10 @@ func TestReleasesAndThisVersionWorkTogether(t *testing.T) {
 }
 
 // change is the change from one program to another.
-type change struct{ from, to string }
+type change struct {
+	from, to string
+	isMixed  bool // both may run at the same time; otherwise the first stops before the second starts
+}
 
 // sealed is the environment with which values are compressed and encrypted.
 var sealed = []string{"REDIS_COMPRESSION=zstd", "REDIS_ENCRYPTION_KEYS=k:" + strings.Repeat("A", 43) + "="}
@@ -190,32 +176,21 @@ func changeWorkersInAnOutage(t *testing.T, c change, mustSucceed bool) {
 	}
 }
 
-// tryUnderLock runs the activity Try of testdata/upgrade, which succeeds in its third run.
-func tryUnderLock(ctx workflow.Context, queue, file string) error {
-	options := attempts(unlimited)
-	options.TaskQueue = queue
-	options.RetryPolicy.InitialInterval = 200 * time.Millisecond
-	ctx = interceptors.WithLock(workflow.WithActivityOptions(ctx, options), "customer/acme")
-	const succeeds = true
-	return workflow.ExecuteActivity(ctx, "Try", file, succeeds).Get(ctx, nil)
-}
-
-func rejectNamedLock(t *testing.T, before, now string) {
+// continueNamed has one program schedule activities that need the lock or limit of a job, and the other run them.
+// Exactly the allowed number must run.
+func continueNamed(t *testing.T, c change, needs job, allowed int) {
+	const sections = 6
 	ctx := testContext(t)
+	s := newPlainSetup(t)
 	redisURL := redistest.Start(t).URL()
-	queue := newID()
-	file := filepath.Join(t.TempDir(), "runs")
-	s := newSetup(t, redisURL)
-	s.startWorker(t, sdkworker.Options{}, func(r sdkworker.Registry) { r.RegisterWorkflow(tryUnderLock) })
-	startReady(t, upgradeCommand(t, redisURL, before, "work", queue))
-	run := s.start(ctx, t, tryUnderLock, queue, file)
-	s.untilPending(ctx, t, run, "the release has refused two attempts", func(a *pendingActivity) bool {
-		return a.GetAttempt() > 2 && strings.Contains(a.GetLastFailure().GetMessage(), "0.4 or newer")
-	})
-	if runs, err := os.ReadFile(file); err == nil {
-		t.Errorf("the release ran the code %d times without its lock", len(runs))
-	}
-	startReady(t, upgradeCommand(t, redisURL, now, "work", queue))
+	monitor := newMonitor(t)
+	_, stop := startReady(t, upgradeCommand(t, redisURL, c.from, "work", s.queue, "workflows"))
+	run := s.start(ctx, t, "Named", monitor.addr, needs, sections)
+	s.untilEvents(ctx, t, run, sections, enums.EVENT_TYPE_ACTIVITY_TASK_SCHEDULED)
+	stop()
+
+	startReady(t, upgradeCommand(t, redisURL, c.to, "work", s.queue))
+	monitor.releaseAtLimit(ctx, t, sections, allowed)
 	must(t, run.Get(ctx, nil))
 }
 
@@ -271,10 +246,10 @@ func (m *sectionMonitor) releaseAtLimit(ctx context.Context, t *testing.T, n, li
 	return processes
 }
 
-// moveAWorkflow runs rounds of critical sections: on the release, on both, and on this version.
-// A viewer of each version watches.
-func moveAWorkflow(t *testing.T, redisURL, before, now string) {
-	const sections = 16 // of the round on both
+// moveAWorkflow runs rounds of critical sections: on the release, on both if they may be mixed, and on this version.
+// A viewer of this version watches, and in a mixed fleet also one of the release.
+func moveAWorkflow(t *testing.T, redisURL string, c change) {
+	const sections = 16 // of the second round
 	ctx := testContext(t)
 	s := newSetup(t, redisURL)
 	monitor := newMonitor(t)
@@ -285,7 +260,7 @@ func moveAWorkflow(t *testing.T, redisURL, before, now string) {
 		t.Helper()
 		must(t, s.client.SignalWorkflow(ctx, id, "", "round", n))
 		processes := monitor.releaseOneByOne(ctx, t, n)
-		if n > 1 && len(processes) != 2 {
+		if c.isMixed && n > 1 && len(processes) != 2 {
 			t.Errorf("got sections in %d processes; want 2: %v", len(processes), processes)
 		}
 		testinfra.EventuallyContext(ctx, t, "the round is over", func() bool {
@@ -294,17 +269,23 @@ func moveAWorkflow(t *testing.T, redisURL, before, now string) {
 		})
 	}
 	viewers := map[string]io.Reader{}
-	for name, program := range map[string]string{"the release": before, "this one": now} {
-		viewers[name], _ = startReady(t, upgradeCommand(t, redisURL, program, "watch", id))
+	viewers["this one"], _ = startReady(t, upgradeCommand(t, redisURL, c.to, "watch", id))
+	if c.isMixed {
+		viewers["the release"], _ = startReady(t, upgradeCommand(t, redisURL, c.from, "watch", id))
 	}
 
-	_, stopRelease := startReady(t, upgradeCommand(t, redisURL, before, "work", s.queue))
+	_, stopRelease := startReady(t, upgradeCommand(t, redisURL, c.from, "work", s.queue))
 	config := s.save(ctx, t, redisstate.Entry{ID: id, Value: monitor.addr})[0]
 	run := s.startWith(ctx, t, client.StartWorkflowOptions{ID: id}, "Rounds", config)
 	round(1)
-	startReady(t, upgradeCommand(t, redisURL, now, "work", s.queue))
+	if !c.isMixed {
+		stopRelease()
+	}
+	startReady(t, upgradeCommand(t, redisURL, c.to, "work", s.queue))
 	round(sections)
-	stopRelease()
+	if c.isMixed {
+		stopRelease()
+	}
 	round(1)
 	round(0)                   // ends the workflow
 	must(t, run.Get(ctx, nil)) // a second attempt of a section would fail
@@ -343,7 +324,7 @@ func countStatuses(t *testing.T, viewer io.Reader) map[notifier.Status]int {
 }
 
 // shareData has one program save a text with every kind of storage, and the other one a second text.
-// Both have to read the same.
+// The second program has to read both texts, and in a mixed fleet so has the first.
 func shareData(t *testing.T, redisURL, id string, c change, env ...string) {
 	run := func(program string, args ...string) string {
 		cmd := upgradeCommand(t, redisURL, program, args...)
@@ -360,7 +341,11 @@ func shareData(t *testing.T, redisURL, id string, c change, env ...string) {
 	both := fmt.Sprintf(`{%[1]q:%[1]q,%[2]q:%[2]q}`, first, second)
 	want := fmt.Sprintf(`{"ByRef":%[1]s,"ByID":%[2]q,"OfWorkflow":1,"Metadata":%[2]q,"State":%[2]q,"Parts":%[1]s,"Counter":2,"Gauge":%[3]d}`,
 		both, second, len(second))
-	for _, program := range []string{c.from, c.to} {
+	readers := []string{c.to}
+	if c.isMixed {
+		readers = append(readers, c.from)
+	}
+	for _, program := range readers {
 		if got := run(program, "read", id); got != want+"\n" {
 			t.Errorf("got %s\nwant %s", got, want)
 		}

@@ -9,7 +9,6 @@ import (
 	"log"
 	"log/slog"
 	"os"
-	"slices"
 	"time"
 
 	"go.temporal.io/sdk/client"
@@ -28,17 +27,12 @@ func main() {
 	check(err)
 	defer c.Close()
 
-	isForActivities := slices.Contains(os.Args[2:], "activities")
 	sdkworker.SetStickyWorkflowCacheSize(0) // so that any worker may get the next task
 	w := sdkworker.New(c, os.Args[1], sdkworker.Options{
 		DeadlockDetectionTimeout: 10 * time.Second, MaxHeartbeatThrottleInterval: holdscript.HeartbeatEvery,
-		DisableWorkflowWorker: isForActivities, Interceptors: holdscript.Interceptors,
+		Interceptors: holdscript.Interceptors,
 	})
-	if isForActivities {
-		w.RegisterActivity(new(holdscript.Worker))
-	} else {
-		holdscript.Register(w, new(holdscript.Worker))
-	}
+	holdscript.Register(w, new(holdscript.Worker))
 	check(w.Start())
 	fmt.Println("ready")
 	_, _ = io.Copy(io.Discard, os.Stdin)

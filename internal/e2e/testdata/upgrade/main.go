@@ -32,7 +32,7 @@ func main() {
 	command, args := os.Args[1], os.Args[2:]
 	switch command {
 	case "work":
-		work(plugin, args[0])
+		work(plugin, args[0], len(args) > 1 && args[1] == "workflows")
 	case "watch":
 		watch(ctx, plugin, args[0])
 	case "save":
@@ -48,13 +48,14 @@ func main() {
 var laterWorkflows []any
 
 // work serves a task queue until standard input ends.
-func work(plugin *worker.Plugin, queue string) {
+func work(plugin *worker.Plugin, queue string, onlyWorkflows bool) {
 	c := must(client.Dial(client.Options{
 		HostPort: os.Getenv("TEMPORAL_ADDRESS"), Logger: sdklog.NewStructuredLogger(slog.Default()), Plugins: []client.Plugin{plugin},
 	}))
 	defer c.Close()
 	w := sdkworker.New(c, queue, sdkworker.Options{
 		MaxConcurrentActivityExecutionSize: 4, // so that one process cannot take all
+		LocalActivityWorkerOnly:            onlyWorkflows,
 		DeadlockDetectionTimeout:           10 * time.Second,
 	})
 	w.RegisterWorkflow(Rounds)

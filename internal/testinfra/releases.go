@@ -1,0 +1,45 @@
+package testinfra
+
+import "fmt"
+
+// Releases are the commits of the released versions. This version reads the data and the histories of all of them.
+var Releases = map[string]string{
+	"0.1.0": "68c4c95c7711753b48480f989f65be7377cf827d",
+	"0.2.0": "523d3a8",
+	"0.3.0": "d4b898e",
+	"0.4.0": "c446c7c",
+	"0.5.0": "0cae431",
+	"0.6.0": "d658cb84",
+	"0.7.0": "a540f4e2",
+	"0.8.0": "ea6e6dc9",
+	"0.9.0": "91efe93c",
+}
+
+// LastRelease is the newest of Releases.
+const LastRelease = "0.9.0"
+
+// fleetWindow is how many minor releases before this version may run in one fleet with it.
+const fleetWindow = 3
+
+// MayShareFleet reports whether workers of a release may run beside those of this version.
+func MayShareFleet(version string) bool {
+	newerMinors := make(map[int]bool)
+	for other := range Releases {
+		if !IsAtLeast(version, other) {
+			newerMinors[minorOf(other)] = true
+		}
+	}
+	return len(newerMinors) < fleetWindow
+}
+
+// IsAtLeast reports whether a version belongs to the minor release of oldest, or to a later one.
+func IsAtLeast(version, oldest string) bool { return minorOf(version) >= minorOf(oldest) }
+
+// minorOf returns a number that sorts minor releases: 0.9.0 is 9, 0.10.0 is 10, and 1.2.3 is 1002.
+func minorOf(version string) int {
+	var major, minor int
+	if _, err := fmt.Sscanf(version, "%d.%d", &major, &minor); err != nil {
+		panic("testinfra: " + version + " is not a version")
+	}
+	return 1000*major + minor
+}
