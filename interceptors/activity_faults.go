@@ -6,6 +6,7 @@ import (
 
 	"go.temporal.io/sdk/temporal"
 
+	"github.com/compozy/temporal-redis/internal/reason"
 	"github.com/compozy/temporal-redis/internal/temporalapi/activitytask"
 	"github.com/compozy/temporal-redis/locking"
 	"github.com/compozy/temporal-redis/notifier"
@@ -14,12 +15,12 @@ import (
 
 // Fixed reasons in status events. Other reasons are the texts of errors.
 const (
-	reasonLock     = "lock"
-	reasonPending  = "result pending"
+	reasonLock     = reason.Lock
+	reasonPending  = reason.ResultPending
 	reasonPanic    = "panic"
-	reasonProvider = "provider"
-	reasonRedis    = "redis"
-	reasonSlot     = "slot"
+	reasonProvider = reason.Provider
+	reasonRedis    = reason.Redis
+	reasonSlot     = reason.Slot
 )
 
 // Errors that the steps of an attempt wrap.

@@ -202,7 +202,7 @@ func (e Event) Supersedes(prev Event) bool {
 // waitsForTurn reports whether the task waits for a lock, a permit or a slot. Workers requeue such a task, so its wait
 // can span many of Temporal's attempts.
 func (e Event) waitsForTurn() bool {
-	return e.Status == StatusWaiting && (e.Reason == reasonLock || e.Reason == reasonSlot)
+	return e.Status == StatusWaiting && (e.Reason == reason.Lock || e.Reason == reason.Slot)
 }
 
 // reportsUnknown reports whether a status source has lost track of the worker of an attempt.

@@ -118,10 +118,10 @@ func callSource[T any](ctx context.Context, method func(context.Context, string)
 // than the worker. inOutage means that the log cannot be read.
 func reconcile(ev, published Event, inOutage bool) Event {
 	isUnreported := ev.Status == StatusRunning && published.Status.Valid() && ev.Attempt > published.Attempt && !published.Final
-	outageIsOver := ev.Status == StatusPaused && ev.Reason == reasonRedis && !inOutage
+	outageIsOver := ev.Status == StatusPaused && ev.Reason == reason.Redis && !inOutage
 	mayBeRequeued := ev.Status == StatusPending || ev.Status == StatusRunning || ev.waitsForTurn() || outageIsOver
 	switch {
-	case ev.reportsUnknown() && published.Reason == reasonResult: // the result does not come from the worker
+	case ev.reportsUnknown() && published.Reason == reason.ResultPending: // the result does not come from the worker
 		ev.Reason = ""
 	case ev.reportsUnknown():
 	case published.waitsForTurn() && mayBeRequeued: // the worker publishes RUNNING when the wait is over

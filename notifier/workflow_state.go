@@ -3,6 +3,8 @@ package notifier
 import (
 	"cmp"
 	"time"
+
+	"github.com/compozy/temporal-redis/internal/reason"
 )
 
 // State is the present state of a task, or of a workflow itself.
@@ -21,16 +23,6 @@ type State struct {
 	published *Event // the last current one that did not come from a status source; may be nil
 }
 
-// The plugin's own reasons of WAITING and PAUSED.
-const (
-	reasonLock     = "lock"
-	reasonRedis    = "redis"
-	reasonOperator = "operator"
-	reasonProvider = "provider"
-	reasonResult   = "result pending"
-	reasonSlot     = "slot"
-)
-
 // Event returns the event that is current, with all its fields, or the zero Event if there was none.
 func (s State) Event() Event {
 	if s.event == nil {
@@ -47,12 +39,12 @@ func (s State) Blocked() bool {
 	return s.waitsForLock() || s.waitsForRedis()
 }
 
-func (s State) waitsForRedis() bool { return s.Status == StatusPaused && s.Reason == reasonRedis }
+func (s State) waitsForRedis() bool { return s.Status == StatusPaused && s.Reason == reason.Redis }
 
-func (s State) waitsForLock() bool { return s.Status == StatusWaiting && s.Reason == reasonLock }
+func (s State) waitsForLock() bool { return s.Status == StatusWaiting && s.Reason == reason.Lock }
 
 func (s State) waitsForAccount() bool {
-	return s.Status == StatusWaiting && s.Reason == reasonProvider && s.Wait != nil
+	return s.Status == StatusWaiting && s.Reason == reason.Provider && s.Wait != nil
 }
 
 // DuringOutage returns the state to show while Redis is unavailable. A task that waited for a lock is paused then, but the
@@ -60,7 +52,7 @@ func (s State) waitsForAccount() bool {
 func (s State) DuringOutage() State {
 	if s.waitsForLock() {
 		s.Status = StatusPaused
-		s.Reason = reasonRedis
+		s.Reason = reason.Redis
 		s.Wait = nil
 	}
 	return s
@@ -90,22 +82,22 @@ func (s State) isUnknown() bool {
 func (s State) hasFailingCode() bool { return s.Event().reportsFailingCode() }
 
 // WaitCause returns what the Reason of a WAITING or PAUSED task stands for, such as "a lock" or "Redis".
-func WaitCause(reason string) string {
-	switch reason {
-	case reasonLock:
+func WaitCause(waitReason string) string {
+	switch waitReason {
+	case reason.Lock:
 		return "a lock"
-	case reasonRedis:
+	case reason.Redis:
 		return "Redis"
-	case reasonOperator:
+	case reason.Operator:
 		return "an operator"
-	case reasonProvider:
+	case reason.Provider:
 		return "a model provider"
-	case reasonResult:
+	case reason.ResultPending:
 		return "its result"
-	case reasonSlot:
+	case reason.Slot:
 		return "a free slot of the worker"
 	}
-	return cmp.Or(reason, "something")
+	return cmp.Or(waitReason, "something")
 }
 
 // differsFrom reports whether a screen shows another status or note for the state than for an earlier one.
@@ -145,16 +137,16 @@ func (s *State) applyStatus(ev *Event) {
 	if s.isLaterAttempt(ev) {
 		s.Progress = nil
 	}
-	reason := ev.Reason
+	newReason := ev.Reason
 	if ev.Status == s.Status && ev.Status.Terminal() && ev.Final {
-		reason = cmp.Or(reason, s.Reason) // it confirms the end of the last attempt
+		newReason = cmp.Or(newReason, s.Reason) // it confirms the end of the last attempt
 	}
 	if before := s.Event(); ev.Status == StatusCanceled && before.Status == StatusCanceled && ev.Call == before.Call {
-		reason = s.Reason // the worker, the workflow and Temporal each have their own words for one cancellation
+		newReason = s.Reason // the worker, the workflow and Temporal each have their own words for one cancellation
 	}
 	// Since stays when only the holder of the lock changes, and when the task is requeued.
 	keepsWaiting := ev.waitsForTurn() && s.Event().waitsForTurn() && ev.Call == s.event.Call
-	if !keepsWaiting && (ev.Status != s.Status || reason != s.Reason || ev.Final != s.Final) {
+	if !keepsWaiting && (ev.Status != s.Status || newReason != s.Reason || ev.Final != s.Final) {
 		s.Since = ev.Time
 	}
 
@@ -170,7 +162,7 @@ func (s *State) applyStatus(ev *Event) {
 		s.published = &current
 	}
 	s.Status = ev.Status
-	s.Reason = reason
+	s.Reason = newReason
 	s.Wait = current.Wait
 	s.Final = ev.Final
 }

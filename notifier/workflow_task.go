@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/compozy/temporal-redis/internal/reason"
 )
 
 // Task is an activity call of a run, or all calls to which interceptors.WithTask has given one name.
@@ -205,7 +207,7 @@ func (t *Task) Attempts() []Attempt {
 		switch {
 		case i == 0 || s.call != steps[i-1].call:
 			attempts = append(attempts, Attempt{Try: s.try})
-		case s.try != steps[i-1].try && steps[i-1].status.waits() && steps[i-1].reason != reasonResult:
+		case s.try != steps[i-1].try && steps[i-1].status.waits() && steps[i-1].reason != reason.ResultPending:
 			attempts[len(attempts)-1].Try = s.try // it never ran, but the server counted it
 		case s.try != steps[i-1].try:
 			attempts[len(attempts)-1].giveUp()

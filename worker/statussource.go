@@ -9,6 +9,7 @@ import (
 	"github.com/compozy/temporal-redis/interceptors"
 	"github.com/compozy/temporal-redis/internal/limits"
 	"github.com/compozy/temporal-redis/internal/private"
+	"github.com/compozy/temporal-redis/internal/reason"
 	"github.com/compozy/temporal-redis/internal/temporalapi/statussource"
 	"github.com/compozy/temporal-redis/notifier"
 )
@@ -36,10 +37,10 @@ var interceptorConventions = statussource.Conventions{
 	NeedsRedis:  interceptors.NeedsRedis,
 	LongestWait: interceptors.DefaultHoldFor,
 	Waits: map[string]statussource.Wait{
-		interceptors.RedisUnavailable: {Status: notifier.StatusPaused, Reason: "redis"},
-		interceptors.RedisDenied:      {Status: notifier.StatusPaused, Reason: "redis"},
-		interceptors.LockContended:    {Status: notifier.StatusWaiting, Reason: "lock"},
-		interceptors.WorkerBusy:       {Status: notifier.StatusWaiting, Reason: "slot"},
+		interceptors.RedisUnavailable: {Status: notifier.StatusPaused, Reason: reason.Redis},
+		interceptors.RedisDenied:      {Status: notifier.StatusPaused, Reason: reason.Redis},
+		interceptors.LockContended:    {Status: notifier.StatusWaiting, Reason: reason.Lock},
+		interceptors.WorkerBusy:       {Status: notifier.StatusWaiting, Reason: reason.Slot},
 	},
 	TimeoutErrors: []string{interceptors.TimedOut, "TimeoutError"},
 }

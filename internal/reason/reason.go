@@ -1,5 +1,5 @@
-// Package reason has the conventions of notifier.Event.Reason that the status source writes and the screens read, and
-// finds the cause in the text of an error.
+// Package reason has the conventions of notifier.Event.Reason that workers and the status source write and the
+// screens read, and finds the cause in the text of an error.
 package reason
 
 import (

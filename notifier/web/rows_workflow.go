@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/compozy/temporal-redis/internal/limits"
+	"github.com/compozy/temporal-redis/internal/reason"
 	"github.com/compozy/temporal-redis/internal/screen/view"
 	"github.com/compozy/temporal-redis/notifier"
 )
@@ -184,7 +185,7 @@ func taskRowOf(w *notifier.Workflow, task *notifier.Task, c view.Conditions) tas
 		for _, span := range attempt.Spans {
 			span.To = cmp.Or(span.To, knownUntil)
 			if span.To.IsZero() && view.IsBehindLimit(state) {
-				span.Status, span.Reason = notifier.StatusWaiting, "lock"
+				span.Status, span.Reason = notifier.StatusWaiting, reason.Lock
 			}
 			row.addSpan(span, attempt)
 		}

@@ -10,6 +10,7 @@ import (
 	workflowpb "go.temporal.io/api/workflow/v1"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/compozy/temporal-redis/internal/reason"
 	"github.com/compozy/temporal-redis/internal/temporalapi/history"
 	"github.com/compozy/temporal-redis/notifier"
 )
@@ -34,9 +35,9 @@ func newTasks(conventions Conventions, redisAwaySince time.Time) *tasks {
 
 // addEvent adds the next event of the history.
 func (ts *tasks) addEvent(ev *historypb.HistoryEvent) {
-	end := func(scheduled int64, status notifier.Status, reason string) {
+	end := func(scheduled int64, status notifier.Status, why string) {
 		if t := ts.byScheduled[scheduled]; t != nil {
-			t.end(status, reason, ev.GetEventTime().AsTime())
+			t.end(status, why, ev.GetEventTime().AsTime())
 		}
 	}
 	switch ev.GetEventType() {
@@ -46,8 +47,8 @@ func (ts *tasks) addEvent(ev *historypb.HistoryEvent) {
 		end(ev.GetActivityTaskCompletedEventAttributes().GetScheduledEventId(), notifier.StatusSuccess, "")
 	case enumspb.EVENT_TYPE_ACTIVITY_TASK_FAILED:
 		failed := ev.GetActivityTaskFailedEventAttributes()
-		status, reason := ts.failedWith(failed.GetFailure())
-		end(failed.GetScheduledEventId(), status, reason)
+		status, why := ts.failedWith(failed.GetFailure())
+		end(failed.GetScheduledEventId(), status, why)
 	case enumspb.EVENT_TYPE_ACTIVITY_TASK_TIMED_OUT:
 		timedOut := ev.GetActivityTaskTimedOutEventAttributes()
 		end(timedOut.GetScheduledEventId(), notifier.StatusTimedOut, messageOf(timedOut.GetFailure()))
@@ -76,8 +77,8 @@ func (ts *tasks) addScheduled(ev *historypb.HistoryEvent) {
 }
 
 // end sets the state after a task's end, like the workflow's own event about it, which has no attempt.
-func (t *task) end(status notifier.Status, reason string, at time.Time) {
-	t.Status, t.Reason, t.Time = status, reason, at
+func (t *task) end(status notifier.Status, why string, at time.Time) {
+	t.Status, t.Reason, t.Time = status, why, at
 	t.Final = true
 	t.Attempt = 0
 }
@@ -103,12 +104,12 @@ func (ts *tasks) addPending(activity *workflowpb.PendingActivityInfo) *task {
 	case enumspb.PENDING_ACTIVITY_STATE_STARTED:
 		t.Status = notifier.StatusRunning
 		if ts.waitsForRedis(t, activity) {
-			t.Status, t.Reason = notifier.StatusPaused, "redis"
+			t.Status, t.Reason = notifier.StatusPaused, reason.Redis
 		}
 	case enumspb.PENDING_ACTIVITY_STATE_CANCEL_REQUESTED, enumspb.PENDING_ACTIVITY_STATE_PAUSE_REQUESTED:
 		t.Status = notifier.StatusRunning
 	case enumspb.PENDING_ACTIVITY_STATE_PAUSED:
-		t.Status, t.Reason = notifier.StatusPaused, "operator"
+		t.Status, t.Reason = notifier.StatusPaused, reason.Operator
 	default:
 		ts.setBeforeAttempt(t, activity)
 	}
@@ -131,16 +132,16 @@ func (ts *tasks) waitsForRedis(t *task, activity *workflowpb.PendingActivityInfo
 // setBeforeAttempt sets the state of a task whose next attempt has not started. The server reports the
 // number of that next attempt.
 func (ts *tasks) setBeforeAttempt(t *task, activity *workflowpb.PendingActivityInfo) {
-	last, reason := ts.afterAttempt(activity.GetLastFailure())
+	last, why := ts.afterAttempt(activity.GetLastFailure())
 	backsOff := activity.GetNextAttemptScheduleTime() != nil
 	switch {
 	case t.Attempt <= 1:
 		t.Status, t.Attempt = notifier.StatusPending, 0 // as the workflow publishes it
 	case !last.Failure(): // it was requeued
-		t.Status, t.Reason = last, reason
+		t.Status, t.Reason = last, why
 		t.Attempt--
 	case backsOff:
-		t.Status, t.Reason = last, reason
+		t.Status, t.Reason = last, why
 		t.Attempt--
 		t.NextAttempt = activity.GetNextAttemptScheduleTime().AsTime()
 	default:
