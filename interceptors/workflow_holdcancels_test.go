@@ -78,3 +78,11 @@ func TestAHeaderCoversAllCancellationsOfTheLastMinute(t *testing.T) {
 		t.Errorf("got %v a minute later; want nothing", got)
 	}
 }
+
+// Histories have timers and timeouts of this length, and the manual promises it.
+func TestCancelGrace_stays_a_minute(t *testing.T) {
+	t.Parallel()
+	if cancelGrace != time.Minute {
+		t.Errorf("got %v; want a minute, whatever activitytask.Round is", cancelGrace)
+	}
+}

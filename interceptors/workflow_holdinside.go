@@ -9,6 +9,7 @@ import (
 	"go.temporal.io/sdk/workflow"
 
 	"github.com/compozy/temporal-redis/internal/hold"
+	"github.com/compozy/temporal-redis/internal/temporalapi/activitytask"
 )
 
 // This file has what the function of a hold has started, and how the release waits for it.
@@ -18,9 +19,9 @@ import (
 // as its activity is canceled, and the SDK hides the real end. So hold.AwaitActivity queries the server for that
 // (activity_holdcanceled.go).
 
-// cancelGrace is how long a release waits for what was canceled. Workers cancel the code of such activities within 25 s,
-// so it allows for one request that fails.
-const cancelGrace = time.Minute
+// cancelGrace is how long a release waits for what was canceled: a minute, which histories record. Workers cancel the code
+// of such activities within a round, so two rounds allow for one request that fails.
+const cancelGrace = 2*activitytask.Round + 10*time.Second
 
 // compensationRounds is how often the other coroutines may run after an error, before the release looks at what is open.
 // One that compensates may first have to hear from others, and each of those takes a round.

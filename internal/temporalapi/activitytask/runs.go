@@ -113,10 +113,11 @@ func (s *server) describeRun(ctx context.Context) (run runState, _ error) {
 	return run, err
 }
 
-// round is the longest time between two queries about the same run or attempt.
-const round = 25 * time.Second
+// Round is the longest time between two queries about the same run or attempt. So a worker cancels the code of a
+// canceled activity within that time. Workflow histories have a timer that is derived from Round, so it cannot change.
+const Round = 25 * time.Second
 
-func everyRound() time.Duration { return round }
+func everyRound() time.Duration { return Round }
 
 // poll calls isTrue after each interval, and f once that is true, unless stop is called first. It needs no goroutine
 // during the intervals.

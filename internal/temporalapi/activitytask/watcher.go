@@ -96,7 +96,7 @@ func (w *Watcher) nextQueryIn() time.Duration {
 	if left < 0 { // the last query found the attempt alive: the SDK has sent a heartbeat late, or another process sends them
 		left = w.heartbeatTimeout
 	}
-	return min(left+serverDelay, round)
+	return min(left+serverDelay, Round)
 }
 
 func (w *Watcher) silence() time.Duration { return time.Since(*w.lastHeartbeat.Load()) }

@@ -61,7 +61,7 @@ func TestWatchers_of_a_run_share_one_request_in_each_round(t *testing.T) {
 					stops = append(stops, watcherOn(test.server, 0).AfterClose(&runs, func() { told.Add(1) }))
 				}
 				watcherOn(test.server, 0).AfterClose(&runs, func() { t.Error("a watcher is told after its stop") })()
-				<-time.After(rounds*round + time.Second)
+				<-time.After(rounds*Round + time.Second)
 				for _, stop := range stops {
 					stop()
 				}
@@ -88,7 +88,7 @@ func TestWatcher_asks_about_an_overdue_heartbeat_once_in_each_round(t *testing.T
 		server := &runServer{err: errThrottled}
 		stop := watcherOn(server, time.Minute).AfterHeartbeatTimeout(func() { t.Error("a throttled request has ended the attempt") })
 		defer stop()
-		<-time.After(time.Minute + round + 10*time.Second)
+		<-time.After(time.Minute + Round + 10*time.Second)
 		if got := server.requests.Load(); got != 2 {
 			t.Errorf("got %d requests; want none before the timeout, and then 2", got)
 		}

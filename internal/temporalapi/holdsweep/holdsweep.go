@@ -37,6 +37,7 @@ import (
 	"google.golang.org/grpc/codes"
 
 	"github.com/compozy/temporal-redis/internal/hold"
+	"github.com/compozy/temporal-redis/internal/temporalapi/activitytask"
 	"github.com/compozy/temporal-redis/internal/temporalapi/history"
 )
 
@@ -45,9 +46,9 @@ const (
 	sweepEvery = 3 * time.Second
 	// askEvery is the interval of the requests about one holder. Younger holds cost none.
 	askEvery = 25 * time.Second
-	// grace is the time from the close of a run until its holds are freed. The workers of its activities ask every 25 s
-	// whether it has closed, so it allows for one request that fails.
-	grace = 55 * time.Second
+	// grace is the time from the close of a run until its holds are freed, 55 s. The workers of its activities check once
+	// in each round whether the run has closed, so two rounds allow for one request that fails.
+	grace = 2*activitytask.Round + 5*time.Second
 	// forgetAfter is how long a Sweeper remembers a name or a holder that nobody waits for.
 	forgetAfter = 10 * time.Minute
 	// requestTimeout bounds a request to Temporal.
