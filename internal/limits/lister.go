@@ -21,19 +21,20 @@ type Lister struct {
 	Scanner *Scanner
 }
 
-// requestKey is the key of what the CLI or the web UI asks of List. Package locklist explains why such requests travel in
-// the context.
-type requestKey struct{}
+// The CLI and the web UI pass their requests to List in the context. Package locklist explains why.
+type (
+	onlyKey    struct{} // its value is the []ID of WithOnly
+	previewKey struct{} // its value is the *Preview that calls List
+)
 
 // WithOnly returns a context with which Lister.List returns only these limits, if possible without a scan.
 func WithOnly(ctx context.Context, ids ...ID) context.Context {
-	return context.WithValue(ctx, requestKey{}, ids)
+	return context.WithValue(ctx, onlyKey{}, ids)
 }
 
 // List returns all limits after a scan, unless ctx comes from WithOnly or from a Preview.
 func (l Lister) List(ctx context.Context) ([]Status, error) {
-	request := ctx.Value(requestKey{})
-	only, _ := request.([]ID)
+	only, _ := ctx.Value(onlyKey{}).([]ID)
 	reported, err := l.Reports(ctx, only...)
 	if err != nil {
 		return nil, err
@@ -41,7 +42,7 @@ func (l Lister) List(ctx context.Context) ([]Status, error) {
 	if len(only) > 0 {
 		return l.listOnly(ctx, reported, only)
 	}
-	if p, isPreview := request.(*Preview); isPreview {
+	if p, isPreview := ctx.Value(previewKey{}).(*Preview); isPreview {
 		all, missing, err := l.preview(ctx, reported)
 		p.missing.Store(missing)
 		return all, err

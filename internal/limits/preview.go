@@ -33,7 +33,7 @@ func (p *Preview) List(ctx context.Context) ([]Status, error) {
 	if time.Now().Before(p.retryAt) {
 		return nil, p.err
 	}
-	all, err := p.list(context.WithValue(ctx, requestKey{}, p))
+	all, err := p.list(context.WithValue(ctx, previewKey{}, p))
 	if err != nil {
 		p.err = err
 		p.backoff = min(max(2*p.backoff, minListBackoff), maxListBackoff)
