@@ -82,7 +82,9 @@ func (w *waiter) waitForCanceled(ctx context.Context) error {
 	left := w.timeLeftForCanceled()
 	limit := waitLimit(ctx, left)
 	haveClosed := w.awaitClosed(ctx, limit)
-	if ctx.Err() != nil || (!haveClosed && limit < left) { // an attempt that gets no more time leaves the rest to the next
+	// If limit is below left, the wait was cut short, because this attempt cannot be extended. Requeue the attempt: the
+	// next one waits for the remaining time.
+	if ctx.Err() != nil || (!haveClosed && limit < left) {
 		return errBehindCanceled
 	}
 	return nil

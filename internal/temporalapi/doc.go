@@ -3,8 +3,11 @@
 //
 //	activitytask   more time and attempts for activities that wait, and the slots of a worker
 //	history        how a run ended, from the event that closed its history
+//	holdsweep      frees the holds of workflows that have closed without a release
 //	payloads       large payloads in Redis instead of history
 //	queuelimit     limits of task queues: a worker takes a permit before it polls
+//	sdkside        the way past a program's own interceptors, to the SDK
 //	slotinfo       the arguments with which our slot suppliers call the ones that they wrap
 //	statussource   the status of a run and its tasks, from Temporal instead of Redis
+//	wiring         what packages interceptors and worker need of each other beyond their exported interfaces
 package temporalapi

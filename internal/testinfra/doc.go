@@ -1,11 +1,15 @@
-// Package testinfra has Eventually. Its folders have the servers and other helpers of tests, benchmarks and
-// the demo:
+// Package testinfra has the helpers that all tests share, and the list of releases. Its folders have the servers and
+// other helpers of tests, benchmarks and the demo:
 //
 //	redistest             real redis-servers: single ones, Sentinel and Cluster
 //	redistest/mini        an embedded Redis for unit tests
 //	redistest/faultproxy  a bad network between a client and a server
 //	devserver             a Temporal development server
 //	pgtest                a PostgreSQL server
+//	mockprovider          an account at a model provider, with its rate limits
+//	standin               the few names of Anthropic's SDK that the manual's samples use
+//	servicestack          examples/service with all its servers
+//	apilist               the program that lists the exported API
 //	testservers           the program that runs tests beside servers that they share
 //	procs                 child processes that end with their parent
 //	loopback              free ports

@@ -95,7 +95,7 @@ type userRow struct {
 	Since time.Time `json:"since,omitzero"` // of its first task
 }
 
-// workflowUse is a use, and the workflow whose task it is.
+// workflowUse is a lock or limit that a task holds or waits for, with the task's workflow.
 type workflowUse struct {
 	usage.Use
 	workflowID string

@@ -36,8 +36,8 @@
 //	                                  next attempt starts; allows one attempt more before a requeue
 //	RecordActivityTaskHeartbeat       keeps a waiting attempt alive, and learns of a cancellation (heartbeats.go)
 //	PauseActivity, UnpauseActivity    surround the failure that requeues an attempt after schedule-to-close
-//	GetWorkflowExecutionHistory       has the workflow of a lock holder closed? (Runs)
 //	DescribeWorkflowExecution         is an attempt whose heartbeat is overdue still alive? was it reset?
+//	                                  has the workflow of a lock holder closed, or canceled it? (Runs)
 //	                                  have the canceled activities of a run closed? (Cancellations)
 //
 // Requests about options name an activity, not an attempt. One that arrived late would change the next attempt, so
