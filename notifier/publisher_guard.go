@@ -12,10 +12,11 @@ import (
 	"github.com/compozy/temporal-redis/internal/telemetry"
 )
 
-// entryBytes is about what an event takes in Redis, without its Data and Reason.
+// entryBytes estimates the memory that an event takes in Redis, without its Data and Reason.
 const entryBytes = 500
 
-// floodShare is the share of the limit that a process may write to what has only just begun to look like a full cache.
+// floodShare is the share of the limit that a process may write without waiting, after an evicting Redis has
+// become nearly full for the first time. See isFlooding.
 const floodShare = 0.01
 
 // errNearlyFull is why new events wait.
@@ -25,13 +26,13 @@ var errNearlyFull = &rediserr.Error{
 }
 
 // memoryGuard keeps a publisher's events from filling Redis. It owns the reclaimers, and tells the senders when to wait
-// for them. It is safe for concurrent use.
+// for a round. It is safe for concurrent use.
 type memoryGuard struct {
 	log     *eventLog
 	tel     *telemetry.Telemetry
 	monitor *memory.Monitor
 
-	// The constants of these names; tests lower them.
+	// These fields have the values of the constants with the same names. Tests lower them.
 	sampleSize  int
 	readingTime time.Duration
 	maxSpike    time.Duration
@@ -63,13 +64,14 @@ func (g *memoryGuard) tend(ctx context.Context, master *memory.Master) {
 
 // admission is what a master accepts at present.
 type admission struct {
-	wait         bool // no event may be sent
-	hopeless     bool // no round will make room
-	dropProgress bool
-	trip         room // zero if the memory does not limit a round trip
+	wait         bool // no event may be sent now
+	hopeless     bool // no round will make room, so a caller that waits should give up
+	dropProgress bool // the rounds cannot free enough memory, so progress events are dropped
+	trip         room // what one round trip may carry, or zero if the memory has no limit
 }
 
-// admit returns what the master with this address accepts. If a round may make room, admit waits for that, up to patience.
+// admit returns what the master with this address accepts. If a round may make room, admit waits for
+// the room, but no longer than patience.
 func (g *memoryGuard) admit(ctx context.Context, address string, patience time.Duration) admission {
 	master := g.monitor.Master(address)
 	if master == nil {
@@ -94,7 +96,8 @@ func (g *memoryGuard) admissionAt(master *memory.Master, usage memory.Usage) adm
 		return a
 	}
 	last := g.lastRound(master)
-	// The first round in a large cache takes long. A process need not wait for it while it has written next to nothing.
+	// Only a round can tell whether Redis is a cache, and the first round in a large cache takes long. A process that has
+	// written almost nothing does not wait for that round.
 	isNewcomer := last.at.IsZero() && master.Written() < usage.Bytes(tripShare)
 	mayBeCache := usage.Evicts && (last.IsCache || isNewcomer)
 	a.wait = !last.denied && (!mayBeCache || g.isFlooding(master, usage))
@@ -104,9 +107,9 @@ func (g *memoryGuard) admissionAt(master *memory.Master, usage memory.Usage) adm
 }
 
 // isFlooding reports whether the process has written floodShare to a master that has only just reached memory.HoldFrom.
-// What looks like a cache may then be the fresh logs of another namespace, whose workers make room after readingTime.
-// Until then, sparedShare on top of those logs would make Redis evict locks and configs. A Redis that has been
-// at its limit before is probably a real cache, in which waiting would only delay events.
+// Such a master looks like a cache, but may be full of another namespace's fresh logs, which that namespace deletes after
+// readingTime. If this process wrote its sparedShare before then, Redis would evict locks and configs, so new events wait.
+// A Redis that has been at its limit before is probably a real cache, in which waiting would only delay events.
 func (g *memoryGuard) isFlooding(master *memory.Master, usage memory.Usage) bool {
 	filledAt, written := master.Filled()
 	return usage.Peak < usage.Limit && time.Since(filledAt) < 2*g.readingTime && written >= usage.Bytes(floodShare)
@@ -121,7 +124,7 @@ func (g *memoryGuard) lastRound(master *memory.Master) *roundResult {
 	return new(roundResult)
 }
 
-// wrote counts batches that go to the master with this address.
+// wrote adds the size of batches to the bytes that this process has written to the master with this address.
 func (g *memoryGuard) wrote(address string, batches []*batch) {
 	bytes := 0
 	for _, b := range batches {
@@ -134,7 +137,7 @@ func (g *memoryGuard) wrote(address string, batches []*batch) {
 	}
 }
 
-// count reports what a round has done to one log.
+// count records in the metrics what a round has done to one log, and logs a warning for the first loss of events.
 func (g *memoryGuard) count(action string, log logInfo) {
 	g.tel.Metrics.LogsReclaimed.WithLabelValues(action).Inc()
 	switch {

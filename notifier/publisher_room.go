@@ -8,14 +8,14 @@ const (
 	maxTakenBytes = 256 << 10 // of Event.Data
 )
 
-// Redis counts its buffers as memory in use. That limits the round trips to a small Redis.
+// Redis counts the buffers of its connections as memory in use. So a small Redis gets smaller round trips.
 const (
 	// tripsInFreeMemory is how many round trips must fit into the free memory.
 	tripsInFreeMemory = 20
 	// copiesInCluster allows for the copy of each message that a master buffers for each other node. With six nodes of
 	// Redis 7.0, an event of 1 KB takes about 30 KB for a moment.
 	copiesInCluster = 30
-	// minForwardedBytes is the size that a smaller event counts as, because each copy has a header of 2 KB.
+	// minForwardedBytes is the least that an event counts as on a Cluster, because each copy has a header of 2 KB.
 	minForwardedBytes = 1000
 )
 

@@ -9,7 +9,7 @@ import (
 	"github.com/compozy/temporal-redis/internal/memory"
 )
 
-// When memory runs low, old events are dropped so that activities keep running. The package's comment has the rules. Each
+// When memory runs low, old events are dropped so that activities keep running. doc.go has the rules. Each
 // publisher has a reclaimer for each master:
 //
 //	reclaim.go        is a round due, given the readings of package memory?
@@ -23,10 +23,12 @@ import (
 // Close to the limit, new events wait for a round (publisher_guard.go).
 
 const (
-	// pauseFactor is how many times longer than its scanning the pause after a round is, unless the memory grows.
+	// pauseFactor bounds the cost of scanning. After a round whose scans took 0.1 s, the next round starts 5 s later,
+	// unless the memory grows before that.
 	pauseFactor = 50
 	minPause    = time.Second
-	// minGrowth is more than the bytes by which the buffers of a connection vary.
+	// minGrowth is the smallest growth of the memory, in bytes, that starts a round. The buffers of a connection vary
+	// by less.
 	minGrowth = 64 << 10
 	// maxPause is the time between two rounds while nothing is written.
 	maxPause = 10 * time.Minute
@@ -34,22 +36,32 @@ const (
 
 // roundResult is what a round has achieved. Processes share it as JSON.
 type roundResult struct {
-	ID        string        `json:"id"`
-	Used      int64         `json:"used"`      // bytes, at its end
-	Threshold float64       `json:"threshold"` // the highest one for which it has done what it could
-	Pause     time.Duration `json:"pause"`
-	Since     time.Time     `json:"since,omitzero"` // when rounds began to drop events
-	Cursors   cursors       `json:"cursors"`
-	Pending   bool          `json:"pending"`    // it has left logs for a later round
-	Stuck     bool          `json:"stuck"`      // even deleting those will not be enough
-	IsCache   bool          `json:"cache"`      // others keep an evicting Redis full, so waiting for room is pointless
-	StaysFull bool          `json:"stays_full"` // a round has waited for maxSpike in vain, so the next one need not wait
+	ID string `json:"id"`
+	// Used is the memory in use at the end of the round, in bytes.
+	Used int64 `json:"used"`
+	// Threshold is the highest threshold for which the round has done all that it could. If the memory reaches a
+	// higher threshold, the next round starts immediately.
+	Threshold float64 `json:"threshold"`
+	// Pause is the time until the next round, if the memory does not grow.
+	Pause time.Duration `json:"pause"`
+	// Since is when the present series of rounds began to drop events. It is zero while no events are dropped.
+	Since   time.Time `json:"since,omitzero"`
+	Cursors cursors   `json:"cursors"`
+	// Pending means that the round has left fresh logs for a later round, because subscribers may still be reading them.
+	Pending bool `json:"pending"`
+	// Stuck means that the round has missed its goal, and that deleting the fresh logs would not reach the goal either.
+	Stuck bool `json:"stuck"`
+	// IsCache means that other programs keep an evicting Redis full. New events then do not wait, as no room will come.
+	IsCache bool `json:"cache"`
+	// StaysFull means that a round has waited for maxSpike, and Redis stayed full. The next round does not wait again.
+	StaysFull bool `json:"stays_full"`
 
-	at     time.Time // when it ended
-	denied bool      // this process may not run the commands of a round
+	at     time.Time // when the round ended
+	denied bool      // Redis does not allow this process the commands of a round
 }
 
-// cursors has the position of SCAN for each step. They outlive a round, so that all logs get their turn in a sample.
+// cursors has the position of SCAN for each step. The next round continues from these positions, so that every log
+// is eventually part of a sample.
 type cursors struct{ Pack, Ended, Long, Silent uint64 }
 
 // thresholdOf returns the highest threshold for events that a master has reached, or 0.
@@ -69,10 +81,10 @@ type reclaimer struct {
 	logs   masterLogs
 	last   atomic.Pointer[roundResult] // never nil
 
-	// Only run uses these.
+	// Only the goroutine of run uses the following fields.
 	turn          *turn
-	writtenAtLast int64 // Master.Written when the last round started, or this process learned of it
-	writtenAtOwn  int64 // the same for the last round of this process
+	writtenAtLast int64 // Master.Written when this process last started a round, or learned of another process's round
+	writtenAtOwn  int64 // Master.Written when this process last started a round itself
 }
 
 func newReclaimer(g *memoryGuard, master *memory.Master) *reclaimer {
@@ -111,7 +123,8 @@ func (r *reclaimer) run(ctx context.Context) {
 func (r *reclaimer) untilDue(usage memory.Usage) time.Duration {
 	last := r.last.Load()
 	written := r.master.Written()
-	grown := max(usage.Used-last.Used, written-r.writtenAtLast) // an evicting Redis that is full does not grow
+	// The bytes that this process has written count as growth too, because a full Redis that evicts keys does not grow.
+	grown := max(usage.Used-last.Used, written-r.writtenAtLast)
 	isHolding := usage.Share() >= memory.HoldFrom && !last.IsCache
 
 	pause := maxPause
@@ -122,14 +135,14 @@ func (r *reclaimer) untilDue(usage memory.Usage) time.Duration {
 	case thresholdOf(usage) > last.Threshold, grown >= max(usage.Bytes(margin), minGrowth):
 		return 0
 	case last.Pending && isHolding:
-		pause = max(minPause, last.Pause/pauseFactor) // events wait for the next round
+		pause = max(minPause, last.Pause/pauseFactor) // new events wait for the next round, so pause only as long as the scans took
 	case last.Pending, isHolding, written > r.writtenAtOwn:
 		pause = min(last.Pause, maxPause)
 	}
 	return time.Until(last.at.Add(pause))
 }
 
-// tryRound runs a round, unless another process does so or has just done so.
+// tryRound runs a round, unless another process is running one, or has just finished one.
 func (r *reclaimer) tryRound(ctx context.Context) error {
 	shared, hasTurn := r.turn.take(ctx)
 	written := r.master.Written()

@@ -31,7 +31,7 @@ var (
 )
 
 const (
-	// scanCount is how many keys one SCAN examines. That blocks Redis for under a millisecond.
+	// scanCount is how many keys one SCAN examines. Such a SCAN blocks Redis for under a millisecond.
 	scanCount = 1000
 	// logsPerTrip limits the logs of one round trip.
 	logsPerTrip = 128
@@ -42,7 +42,8 @@ const (
 	// knownRuns is the number of runs whose ids stay in a pruned log, at about 100 bytes each. A late event of a run that
 	// the log does not know counts as the start of the newest run.
 	knownRuns = 256
-	// sideTimeout limits the commands of a round that may go to another master. A round continues without them.
+	// sideTimeout bounds the commands of a round that may go to another master, such as those for the index and the
+	// turn. If these commands fail, the round continues.
 	sideTimeout = time.Second
 )
 
@@ -50,15 +51,15 @@ const (
 type logInfo struct {
 	workflowID string
 	seq        string
-	entries    int64 // that are not packed
-	entryBytes int64 // estimate for one of them
-	bytes      int64 // estimate for all keys
+	entries    int64 // the number of entries that are not packed
+	entryBytes int64 // the estimated size of one such entry
+	bytes      int64 // the estimated size of all keys of the log
 	lastEvent  time.Time
-	end        Status // of the newest run; not Terminal while that has not ended
+	end        Status // the status of the newest run, which is Terminal once that run has ended
 	packedAt   time.Time
 
 	runs         int64
-	earlierBytes int64 // estimate for the unpacked statuses of the runs before the keptRuns newest
+	earlierBytes int64 // the estimated size of the unpacked statuses of all runs but the keptRuns newest
 }
 
 func (l logInfo) hasEnded() bool { return l.end.Terminal() }
@@ -67,8 +68,8 @@ func (l logInfo) hasFailed() bool { return l.end.Failure() }
 
 func (l logInfo) hasEarlierRuns() bool { return l.runs > keptRuns }
 
-// lastChange returns a time by which Redis had the last event. An event can wait in a publisher for a long time, so the
-// time of packing tells more than its own.
+// lastChange estimates when Redis got the last event of the log. An event can wait in a publisher long after its own
+// timestamp. So for a packed log, lastChange returns the time of the packing, by which the event had certainly arrived.
 func (l logInfo) lastChange() time.Time {
 	if l.entries == 0 {
 		return l.packedAt
@@ -76,14 +77,14 @@ func (l logInfo) lastChange() time.Time {
 	return l.lastEvent
 }
 
-// masterLogs finds, packs, prunes, shortens and deletes the logs on one master. All of that works in a full Redis, which rejects
-// transactions, and is safe while other processes do the same.
+// masterLogs finds, packs, prunes, shortens and deletes the logs on one master. Its methods use no transactions,
+// because a full Redis rejects those. Several processes may call the methods for the same logs concurrently.
 type masterLogs struct {
 	log    *eventLog
 	master redis.UniversalClient
 }
 
-// scan describes the logs in one step of SCAN. With onlyUnpacked, it skips those that have no unpacked entries.
+// scan describes the logs in one step of SCAN. With onlyUnpacked, it skips the logs that have no unpacked entries.
 func (m masterLogs) scan(ctx context.Context, cursor uint64, onlyUnpacked bool) (logs []logInfo, next uint64, err error) {
 	patterns := m.log.space.EventsPattern()
 	pattern := patterns.Seq
@@ -104,7 +105,7 @@ func (m masterLogs) scan(ctx context.Context, cursor uint64, onlyUnpacked bool) 
 	return logs, next, err
 }
 
-// inspect describes the logs of workflow ids. It leaves out those that it cannot read.
+// inspect describes the logs of workflow ids. It leaves out the logs that it cannot read.
 func (m masterLogs) inspect(ctx context.Context, workflowIDs []string) (logs []logInfo, err error) {
 	for ids := range slices.Chunk(workflowIDs, logsPerTrip) {
 		calls := make([]scriptCall, len(ids))
@@ -146,12 +147,12 @@ func parseLogInfo(workflowID string, fields []string) logInfo {
 	}
 }
 
-// pack packs the logs that have not changed since scan, and returns those.
+// pack packs logs, and returns the logs that it has packed. It skips a log that has changed since the scan.
 func (m masterLogs) pack(ctx context.Context, logs []logInfo) ([]logInfo, error) {
 	return m.editAndPack(ctx, logs, func(*storedLog) {})
 }
 
-// packNewestRuns is pack without the statuses of earlier runs. Unlike prune, it also drops those that were packed before.
+// packNewestRuns is like pack, but also drops the statuses of earlier runs. Unlike prune, it drops packed statuses too.
 func (m masterLogs) packNewestRuns(ctx context.Context, logs []logInfo) ([]logInfo, error) {
 	return m.editAndPack(ctx, logs, (*storedLog).dropEarlierRuns)
 }
@@ -187,7 +188,7 @@ func (m masterLogs) editAndPack(ctx context.Context, logs []logInfo, edit func(*
 	return m.change(ctx, packScript, calls)
 }
 
-// prune drops the unpacked statuses of earlier runs, and returns the logs that had some.
+// prune drops the unpacked statuses of earlier runs, and returns the logs that had such statuses.
 func (m masterLogs) prune(ctx context.Context, logs []logInfo) ([]logInfo, error) {
 	calls := make([]scriptCall, len(logs))
 	for i, info := range logs {
@@ -205,7 +206,7 @@ func (m masterLogs) shorten(ctx context.Context, logs []logInfo) ([]logInfo, err
 	return logs, execForLogs(ctx, pipe)
 }
 
-// delete deletes the logs that have not changed since scan, and returns those.
+// delete deletes logs, and returns the logs that it has deleted. It skips a log that has changed since the scan.
 func (m masterLogs) delete(ctx context.Context, logs []logInfo) ([]logInfo, error) {
 	calls := make([]scriptCall, len(logs))
 	var until int64
@@ -242,7 +243,7 @@ type scriptCall struct {
 	args []any
 }
 
-// change is run for a script that returns 1 if it has changed its log. It returns those logs.
+// change calls a script for each log, and returns the logs that the script has changed. The script reports a change with 1.
 func (m masterLogs) change(ctx context.Context, script string, calls []scriptCall) (changed []logInfo, err error) {
 	replies, err := m.run(ctx, script, calls)
 	for i, reply := range replies {
@@ -253,7 +254,8 @@ func (m masterLogs) change(ctx context.Context, script string, calls []scriptCal
 	return changed, err
 }
 
-// run calls a script for each log, in one round trip. The first call sends its text, so Redis has it for the others.
+// run calls a script for each log, in one round trip. The first call sends the script's text, and the other
+// calls only its digest.
 func (m masterLogs) run(ctx context.Context, script string, calls []scriptCall) ([]*redis.Cmd, error) {
 	digest := redis.NewScript(script).Hash()
 	pipe := m.master.Pipeline()

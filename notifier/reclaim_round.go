@@ -13,16 +13,18 @@ const (
 	// margin is the share of the limit by which a round goes below its threshold, and by which the memory has to grow
 	// before the next round. So the cost of scanning is spread over many workflows, whatever the size of Redis.
 	margin = 0.02
-	// reservedShare is the share of the limit that a namespace's events keep below memory.HoldFrom. Without it, a small
-	// namespace would delete all its logs to free the margin, while a large one keeps old successes.
+	// reservedShare is the share of the limit that a namespace's events keep while Redis is below memory.HoldFrom.
+	// Without this reserve, a small namespace would delete all its logs to free the margin, while a large namespace
+	// keeps old successes.
 	reservedShare = 0.02
-	// sparedShare is the share of an evicting Redis that events may always take. Others may keep it full as their cache.
+	// sparedShare is the share of an evicting Redis that events may always take. Other programs may use that Redis as a
+	// cache, which is always full. Without this share, rounds would then delete every event.
 	sparedShare = 0.05
 	// maxSpike is how long a round waits for memory that deleting events could not free, such as a client's reply buffer.
 	maxSpike = 30 * time.Second
 )
 
-// round reclaims the memory of one master once: it decides which steps run, and how much they may free. It is not
+// round is one cleanup of one master. It decides which steps run, and how much they may free. It is not
 // safe for concurrent use.
 type round struct {
 	*reclaimer
@@ -58,9 +60,10 @@ func (r *round) run(ctx context.Context) (roundResult, error) {
 	return r.result, err
 }
 
-// usageAfterSpike returns the memory in use. If Redis would be over its limit even without this namespace's events, it
-// first waits up to maxSpike for that to end. It waits no longer, because many small namespaces can fill Redis together.
-// The round keeps its turn meanwhile, so the other processes wait too.
+// usageAfterSpike returns the memory in use. If Redis would be over its limit even without this namespace's events, the
+// cause may be a short spike, which deleting events would not relieve. usageAfterSpike then first waits up to maxSpike for
+// the memory to fall. The wait is bounded, because the cause may also be many small namespaces, which all have to delete.
+// The round keeps its turn during the wait, so the other processes wait too.
 func (r *round) usageAfterSpike(ctx context.Context) (memory.Usage, error) {
 	usage := r.master.Last()
 	overLimit := usage.Used - usage.Limit
@@ -87,11 +90,11 @@ func (r *round) usageAfterSpike(ctx context.Context) (memory.Usage, error) {
 	return usage, nil
 }
 
-// dropEvents deletes and shortens logs, and adds to the result how far that has got.
+// dropEvents deletes and shortens logs, and records in the result whether that has freed enough memory.
 func (r *round) dropEvents(ctx context.Context) error {
-	usage, err := r.usageAfterSpike(ctx) // one may have started while the round was compacting
+	usage, err := r.usageAfterSpike(ctx) // a spike may have started while the round was compacting
 	dropping := newSweep(r.reclaimer, usage, memory.DeleteFrom)
-	needed := dropping.excess() // what arrives from now on is for the next round, which compacts it first
+	needed := dropping.excess() // events that arrive later are left to the next round, which compacts logs before it deletes any
 	if err != nil || needed <= 0 {
 		return err
 	}
@@ -139,8 +142,8 @@ func (r *round) completeResult(usage memory.Usage) {
 	}
 }
 
-// droppableBytes returns how many bytes a round may drop, if the namespace's events take the given bytes. For example,
-// events that take 3 % of a Redis with noeviction lose 1 % at 92 %, and all 3 % at 96 %.
+// droppableBytes returns how many bytes a round may drop. events is the size of all logs of the namespace. For example,
+// take logs that use 3 % of a Redis with noeviction. A round may drop 1 % if Redis is 92 % full, and all 3 % at 96 %.
 func droppableBytes(usage memory.Usage, events int64) int64 {
 	unreserved := events - usage.Bytes(reservedShare)
 	switch {

@@ -10,10 +10,10 @@ import (
 )
 
 const (
-	// sampleSize limits the logs that are compared with each other. If there are more, a sweep takes the oldest quarter
-	// of each sample.
+	// sampleSize is the largest number of logs that a sweep sorts at a time. If Redis has more logs, the sweep takes the
+	// oldest quarter of each sample.
 	sampleSize = 10_000
-	// scansPerBatch is the number of SCAN commands, about 10,000 keys, whose logs are compared while new events wait.
+	// scansPerBatch is the number of SCAN commands in one batch while new events wait. They examine about 10,000 keys.
 	scansPerBatch = 10
 )
 
@@ -23,12 +23,12 @@ const (
 // every scan also frees memory as it goes; see relieve.
 type logScanner struct {
 	*reclaimer
-	elapsed  time.Duration // in looking for logs
-	freed    int64         // bytes, by relieve
+	elapsed  time.Duration // the time that the scans have taken
+	freed    int64         // the bytes that relieve has freed
 	isUrgent bool          // the memory has reached memory.HoldFrom, and has not fallen by the margin since
 }
 
-// sample returns the next logs that a step is for. hasAll means that there are no others.
+// sample returns the next logs in which a step can free memory. hasAll means that Redis has no other such logs.
 func (s *logScanner) sample(ctx context.Context, step reclaimStep, cursor *uint64) (logs []logInfo, hasAll bool, err error) {
 	found := make(map[string]logInfo) // by workflow id
 	for err == nil && !hasAll && len(found) < s.guard.sampleSize {
@@ -44,7 +44,7 @@ func (s *logScanner) sample(ctx context.Context, step reclaimStep, cursor *uint6
 	return slices.Collect(maps.Values(found)), hasAll, err
 }
 
-// measure estimates the bytes of all logs. It stops once it has found enough.
+// measure estimates the bytes of all logs. It stops early once the sum has reached enough.
 func (s *logScanner) measure(ctx context.Context, enough int64) (bytes int64, err error) {
 	const onlyUnpacked = false
 	err = s.scan(ctx, new(uint64), onlyUnpacked, func(log logInfo) (more bool) {
@@ -61,7 +61,8 @@ func (s *logScanner) scan(ctx context.Context, cursor *uint64, onlyUnpacked bool
 		s.updateUrgency()
 		logs, err := s.nextBatch(ctx, cursor, onlyUnpacked)
 		more = *cursor != 0
-		// After the last batch, the exact order costs no further time. A small Redis has only that batch.
+		// The last batch is not relieved, because the scan is over and the sweep can now take all logs in their exact
+		// order. A small Redis has only one batch.
 		if err == nil && more && s.mayRelieve(visitedBytes) {
 			logs, err = s.relieve(ctx, logs)
 		}
@@ -105,8 +106,9 @@ func (s *logScanner) nextBatch(ctx context.Context, cursor *uint64, onlyUnpacked
 	return batch, nil
 }
 
-// mayRelieve reports whether a scan that has left logs of this size in Redis may drop events. Those logs have to show
-// that events keep their share of an evicting Redis, and that the round need not wait for the end of a spike.
+// mayRelieve reports whether a scan may drop events before it has finished. visitedBytes is the size of the logs that
+// the scan has passed and left in Redis. In an evicting Redis, these logs must be at least sparedShare, which events keep.
+// Otherwise they must be at least the amount by which Redis is over its limit, which shows that the cause is no spike.
 func (s *logScanner) mayRelieve(visitedBytes int64) bool {
 	usage := s.master.Last()
 	minBytes := usage.Used - usage.Limit
@@ -116,8 +118,9 @@ func (s *logScanner) mayRelieve(visitedBytes int64) bool {
 	return s.isUrgent && visitedBytes >= minBytes
 }
 
-// relieve compacts the logs of a batch, and deletes the older half of its successes, as far as new events need room. It
-// returns the logs that are left. Failures and running workflows are not deleted before a scan has compared them all.
+// relieve compacts the logs of a batch, and deletes the older half of the batch's successful workflows, until new events
+// have room. It returns the logs that are left. It never deletes the logs of failed or running workflows: those are only
+// deleted after a scan has compared all logs.
 func (s *logScanner) relieve(ctx context.Context, batch []logInfo) (left []logInfo, err error) {
 	relief := newSweep(s.reclaimer, s.master.Last(), memory.HoldFrom)
 	compact := compactStep(s.logs, relief.usage)

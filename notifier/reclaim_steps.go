@@ -12,15 +12,15 @@ import (
 // reclaimStep is one way to free memory. The steps of this file are in the order in which a round takes them.
 type reclaimStep struct {
 	onlyUnpacked bool                // the step is only for logs with unpacked entries
-	frees        func(logInfo) int64 // bytes; 0 if the step is not for this log
+	frees        func(logInfo) int64 // estimates the bytes that the step frees in a log; 0 if the step does not apply
 	order        func(a, b logInfo) int
 	apply        func(context.Context, []logInfo) (done []logInfo, err error)
-	action       func(logInfo) string // in metrics
-	deletes      bool                 // subscribers get time to read a log first
+	action       func(logInfo) string // returns the label of the step in metrics
+	deletes      bool                 // the step deletes logs, so it skips those that subscribers may still be reading
 }
 
-// compactStep packs the logs of ended workflows, which loses nothing, and then drops the statuses of earlier runs. The two
-// are one step so that they share a scan.
+// compactStep packs the logs of ended workflows, which loses nothing, and then drops the statuses of earlier runs. Packing and
+// dropping are one step, so that they share a scan.
 func compactStep(m masterLogs, usage memory.Usage) reclaimStep {
 	canPack := func(log logInfo) bool { return isPackable(log, usage) }
 	return reclaimStep{
@@ -90,7 +90,8 @@ func deleteStep(m masterLogs, isFor func(logInfo) bool) reclaimStep {
 	}
 }
 
-// isPackable leaves out a log that is so large that reading it could fill Redis.
+// isPackable reports whether a log has ended and has unpacked entries. It is false for a log that is so large that the
+// reply to reading it could fill Redis.
 func isPackable(log logInfo, usage memory.Usage) bool {
 	room := max((usage.Limit-usage.Used)/2, usage.Bytes(margin))
 	return log.hasEnded() && log.entries > 0 && log.bytes <= min(room, maxPackedBytes)

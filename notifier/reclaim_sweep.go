@@ -21,15 +21,16 @@ const (
 // sweep applies steps to logs until the memory is down to a goal. It is not safe for concurrent use.
 type sweep struct {
 	*reclaimer
-	// usage changes only within a step. So a step that has reached the goal is never followed by a more costly one.
+	// usage is read from Redis only during a step, not between steps. So once a step has reached the goal, events that
+	// arrive later cannot start the next step, which would drop more valuable events.
 	usage     memory.Usage
-	goal      int64     // bytes in use at which the sweep stops
-	allowance int64     // bytes that it may free
-	since     time.Time // see roundResult
+	goal      int64     // the bytes in use at which the sweep stops
+	allowance int64     // the most bytes that the sweep may free
+	since     time.Time // when the rounds began to drop events; see roundResult.Since
 
-	freed   int64 // bytes
-	pending int64 // bytes of the logs that are next, but within readingTime
-	passed  int64 // bytes of such logs for which the sweep does not wait
+	freed   int64 // the bytes that the sweep has freed
+	pending int64 // the bytes of fresh logs that a later round will delete; the sweep counts them as freed
+	passed  int64 // the bytes of fresh logs that the sweep has skipped, and in whose place it deletes other logs
 }
 
 // newSweep returns a sweep whose goal is the margin below a threshold.
@@ -40,7 +41,7 @@ func newSweep(r *reclaimer, usage memory.Usage, threshold float64) *sweep {
 // excess returns how many more bytes the sweep has to free.
 func (s *sweep) excess() int64 { return min(s.usage.Used-s.goal, s.allowance-s.freed) - s.pending }
 
-// isStuck reports whether even deleting the postponed logs will not be enough.
+// isStuck reports whether the sweep would miss its goal even after deleting the fresh logs that it has postponed.
 func (s *sweep) isStuck() bool { return s.excess() > s.passed }
 
 // hasPending reports whether the sweep has left logs for a later round.
@@ -69,7 +70,7 @@ func (s *sweep) run(ctx context.Context, step reclaimStep, scanner *logScanner, 
 	return nil
 }
 
-// applyToFirst applies a step to as many of the first logs as the excess requires.
+// applyToFirst applies a step to logs in their order, until the sweep has freed enough. It returns the changed logs.
 func (s *sweep) applyToFirst(ctx context.Context, step reclaimStep, logs []logInfo) (changed []logInfo, err error) {
 	for {
 		var trip []logInfo
@@ -93,7 +94,7 @@ func (s *sweep) applyToFirst(ctx context.Context, step reclaimStep, logs []logIn
 	}
 }
 
-// cutTrip returns the logs for the next round trip, and those that follow.
+// cutTrip returns the logs for the next round trip, and the logs that remain.
 func (s *sweep) cutTrip(step reclaimStep, logs []logInfo) (trip, rest []logInfo) {
 	maxBytes := min(s.usage.Bytes(tripShare), maxTripBytes)
 	var bytes int64
@@ -110,14 +111,15 @@ func (s *sweep) cutTrip(step reclaimStep, logs []logInfo) (trip, rest []logInfo)
 	return trip, logs
 }
 
-// isFresh reports whether subscribers may still be reading a log. If a log can still be packed, its workflow has ended
-// after the round packed logs.
+// isFresh reports whether subscribers may still be reading a log. A log that can still be packed counts as fresh too,
+// because its workflow must have ended after this round's packing.
 func (s *sweep) isFresh(log logInfo) bool {
 	return time.Since(log.lastChange()).Abs() < s.guard.readingTime || isPackable(log, s.usage)
 }
 
-// postpone notes a fresh log. Usually the sweep waits for that log, and drops nothing that is worth more. But if new logs
-// keep coming and hold up events, that wait would never end.
+// postpone skips a log that subscribers may still be reading. Normally the sweep waits for this log, instead of deleting
+// a more valuable one. From 95 %, the sweep does not wait for logs that were written since the cleanup began, because new
+// logs would keep it waiting forever.
 func (s *sweep) postpone(log logInfo) {
 	if s.usage.Share() >= memory.HoldFrom && log.lastEvent.After(s.since) {
 		s.passed += log.bytes

@@ -16,21 +16,21 @@ var turnSource string
 
 var turnScript = redis.NewScript(turnSource)
 
-// turnTTL is how long the others wait for a process that has died in its turn.
+// turnTTL is how long other processes wait if the process that has the turn dies.
 const turnTTL = 3 * time.Second
 
 var errOthersTurn = errors.New("another process is reclaiming memory")
 
-// turn lets one process at a time reclaim the memory of a master, and hands the result to the next one. It only saves
-// work: a process that cannot reach its keys continues without it. It is not safe for concurrent use.
+// turn lets one process at a time reclaim the memory of a master, and hands the result to the next process. The turn
+// only saves work: a process that cannot reach the turn's keys runs its round anyway. It is not safe for concurrent use.
 type turn struct {
 	client  redis.UniversalClient
 	keys    []string
 	process string
-	renewed time.Time // zero while Redis does not know of the turn
+	renewed time.Time // when Redis last confirmed the turn, or zero if Redis has not
 }
 
-// take reports whether this process may run a round. last is the result of the last one, or nil if that is unknown.
+// take reports whether this process may run a round. last is the result of the last round, or nil if it is unknown.
 func (t *turn) take(ctx context.Context) (last *roundResult, ok bool) {
 	reply, err := t.call(ctx, turnTTL)
 	if err != nil {
@@ -41,7 +41,7 @@ func (t *turn) take(ctx context.Context) (last *roundResult, ok bool) {
 	return parseResult(result, ttl), holder == t.process
 }
 
-// renew keeps the turn. It sends a command only if that is due.
+// renew keeps the turn. It sends a command only after a quarter of turnTTL has passed.
 func (t *turn) renew(ctx context.Context) error {
 	if t.renewed.IsZero() || time.Since(t.renewed) < turnTTL/4 {
 		return ctx.Err()
@@ -52,7 +52,7 @@ func (t *turn) renew(ctx context.Context) error {
 	return nil
 }
 
-// end ends the turn, and stores the result unless it is nil. A turn that Redis does not end expires.
+// end ends the turn, and stores the result unless it is nil. If the command fails, the turn expires after turnTTL.
 func (t *turn) end(ctx context.Context, result *roundResult) {
 	var args []any
 	if result != nil {
@@ -69,7 +69,8 @@ func (t *turn) call(ctx context.Context, ttl time.Duration, args ...any) ([]stri
 	return turnScript.Run(ctx, t.client, t.keys, append([]any{t.process, ttl.Milliseconds()}, args...)...).StringSlice()
 }
 
-// parseResult parses a stored result. Its age follows from its TTL, so clocks may differ.
+// parseResult parses a stored result. It computes the result's age from the key's TTL, so the clocks of processes
+// may differ.
 func parseResult(text, ttl string) *roundResult {
 	result := new(roundResult)
 	if json.Unmarshal([]byte(text), result) != nil {
