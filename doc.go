@@ -15,19 +15,19 @@
 //	err = plugin.Close(ctx)
 //
 // The command `temporal-redis watch --all` now shows its workflows as they run. [WithTask] names
-// an activity there, and [Progress] reports how far it is.
+// an activity there, and [Progress] reports its progress.
 //
 // # Protect a model provider
 //
 // Give the provider's calls a task queue of their own, and give that queue a [Limit]. A worker
-// takes a permit before it polls, so the backlog stays in Temporal, with its priorities.
+// acquires a permit before it polls, so the backlog stays in Temporal, with its priorities.
 //
 //	plugin, err := temporalredis.NewPlugin(temporalredis.Options{
 //		QueueLimits: map[string]temporalredis.Limit{"anthropic": {Concurrency: 20}},
 //	})
 //
-// Give the provider's SDK a [Transport]. It learns the provider's limits from the responses, holds
-// requests back until they fit, and sends them again after a 429.
+// Give the provider's SDK a [Transport]. It learns the provider's limits from the responses, makes
+// requests wait for the rate limit, and retries them after a 429.
 //
 //	httpClient := &http.Client{Transport: &temporalredis.Transport{}}
 //	api := anthropic.NewClient(option.WithHTTPClient(httpClient), option.WithMaxRetries(0))
@@ -35,10 +35,10 @@
 // To use less than a provider allows, give the limit a TokensPerMinute. The activity then reports
 // what a call has used with [Spend]. Without a Transport, it reports a 429 with [Backoff].
 //
-// # Take turns
+// # Locks and limits
 //
-// In a workflow, [WithLock] and [WithLimit] make activities take turns with those of all other
-// workflows that use the same name.
+// In a workflow, [WithLock] and [WithLimit] give activities a distributed lock or a semaphore, which
+// they share with all other workflows that use the same name.
 //
 //	ctx = temporalredis.WithLock(ctx, "customer/"+order.Customer)
 //	err := workflow.ExecuteActivity(ctx, Charge, order).Get(ctx, nil)
@@ -61,7 +61,7 @@
 //	store, err := plugin.Store(ctx)
 //	refs, err := store.Set(ctx, temporalredis.Entry{ID: "prompt/summary", Value: prompt})
 //
-// The workflow hands the [Ref] to its activities with [WithConfig], and they read the value with
+// The workflow passes the [Ref] to its activities with [WithConfig], and they read the value with
 // [Config].
 //
 //	ctx = temporalredis.WithConfig(ctx, ref)          // in the workflow

@@ -10,7 +10,7 @@ import (
 	"github.com/compozy/temporal-redis/interceptors"
 )
 
-// WithLimit lets at most n of the activities that name this limit run concurrently, over all
+// WithLimit lets at most n of the activities that name this limit run concurrently, across all
 // workflows and workers. Activities wait as for [WithLock], but get no fencing token. More than n can
 // run for a while: code that has lost its permit, as in an outage, runs until it returns.
 //
@@ -32,7 +32,7 @@ func Spend[N ~int | ~int32 | ~int64](ctx context.Context, tokens N) error {
 	return activities.Spend(ctx, tokens)
 }
 
-// Backoff lets nothing start under the running activity's limits for d, on all workers. Call it
+// Backoff stops all workers from starting activities under the running activity's limits for d. Call it
 // with the Retry-After of a 429, and then return an error, so that Temporal retries the activity.
 // It never shortens an earlier backoff, and d is capped at an hour.
 //

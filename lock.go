@@ -48,7 +48,7 @@ func RunLimited(ctx workflow.Context, name string, n int, fn func(workflow.Conte
 	return interceptors.RunLimited(ctx, name, n, fn)
 }
 
-// Fence returns the fencing token of the running activity's first lock. The token rises with each
+// Fence returns the fencing token of the running activity's first lock. The token increases with each
 // holder of that lock. Store it with every write to your database, and reject writes with a lower
 // one. It needs 64 bits (BIGINT).
 //

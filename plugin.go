@@ -20,7 +20,7 @@ type Plugin = worker.Plugin
 // matter to most programs:
 //
 //	Redis            RedisOptions      where Redis is, and how configs are stored
-//	QueueLimits      map[string]Limit  limits over all workers, by the name of the task queue
+//	QueueLimits      map[string]Limit  limits across all workers, by the name of the task queue
 //	ExternalPayloads ExternalPayloads  keeps large arguments and results out of history
 //	LockURLs         []string          three or five masters for locks, instead of the one Redis
 //	Logger           *slog.Logger
@@ -32,7 +32,7 @@ type Options = worker.Options
 
 // Limit is a value of Options.QueueLimits:
 //
-//	Concurrency     int  how many activities of the task queue may run concurrently over all workers
+//	Concurrency     int  how many activities of the task queue may run concurrently across all workers
 //	TokensPerMinute int  the budget that Spend charges; 0 for none
 type Limit = worker.Limit
 

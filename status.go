@@ -16,7 +16,7 @@ import (
 // Status, Reason, Attempt and Time, and Data for progress. [notifier.Event] describes all fields.
 type Event = notifier.Event
 
-// Done is a value for [Progress] that the terminal and the page can show: Done of Total units of
+// Done is a value for [Progress] that the terminal and the web UI can show: Done of Total units of
 // work, and an optional Message.
 type Done = activities.Done
 

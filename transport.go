@@ -16,7 +16,7 @@ import (
 //	api := anthropic.NewClient(option.WithHTTPClient(httpClient), option.WithMaxRetries(0))
 //
 // A request waits until its account has room. A rejection is a 429, 503 or 529, or a 403 that reports
-// a rate limit. The rejected request waits, and is sent again in the same attempt. After a 503, that
+// a rate limit. The rejected request waits, and is retried in the same attempt. After a 503, that
 // happens only for idempotent requests and model calls. Other requests continue, unless there is
 // evidence of a limit or an outage: then the account slows down or pauses on all workers.
 //
@@ -35,14 +35,14 @@ type Transport struct {
 	// MaxWait is the longest that a request may wait in total. If the provider asks for a longer wait
 	// than is left, your code gets its response immediately. Defaults to 5 minutes.
 	MaxWait time.Duration
-	// Account returns a name that takes the place of the request's credential. Use it for
+	// Account returns a name that replaces the request's credential. Use it for
 	// credentials that rotate or are in the path, for signed links, for several keys that share their
 	// limits, or to separate the limits of one key. Hosts and models stay separate. It must not read
 	// the body. Defaults to the credential, as does a result of "".
 	Account func(*http.Request) string
 }
 
-// RoundTrip sends the request in its turn, and again after each rejection.
+// RoundTrip waits for the rate limit, sends the request, and retries it after each rejection.
 func (t *Transport) RoundTrip(request *http.Request) (*http.Response, error) {
 	return accounts.Transport(*t).RoundTrip(request)
 }

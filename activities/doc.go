@@ -1,4 +1,7 @@
-// Package activities has the functions that workflow and activity code calls.
+// Package activities has the functions that workflow and activity code calls. The root package has the usual ones too.
+//
+//	prompt, err := activities.Config[Prompt](ctx) // the workflow has called WithConfig
+//	err = activities.Progress(ctx, activities.Done{Done: 1, Total: 3})
 //
 // In an activity: Config returns its config. SaveConfigs saves more configs, and Store returns the config store.
 // Session holds values that the activities of one workflow run share. Progress reports the activity's progress to

@@ -21,6 +21,8 @@ const (
 )
 
 // Registry is the part of a worker that Register needs.
+//
+// Programs do not need to name it: workers and test environments implement it.
 type Registry interface {
 	RegisterActivityWithOptions(a any, options activity.RegisterOptions)
 }

@@ -49,8 +49,8 @@
 //
 // # New code
 //
-// Use the other packages directly in new code. redisstate.ConfigStore has refs, which always
-// resolve to the same content, and a near cache; here each read decodes a new copy. locking has
+// This package is not for new code, which should use the other packages directly. redisstate.ConfigStore has refs,
+// which always resolve to the same content, and a near cache; here each read decodes a new copy. locking has
 // leases with a context and a fencing token. notifier has subscriptions that start with the current
 // state and report lost events.
 package compozy

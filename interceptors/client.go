@@ -21,6 +21,8 @@ type clientInterceptor struct {
 // NewClient returns the interceptor for a client. It publishes PENDING when the server has
 // accepted a workflow, and terminations by the client. The error wraps
 // ErrInvalidOptions. The interceptor is safe for concurrent use.
+//
+// Programs do not need it: the plugin installs this interceptor.
 func NewClient(host Host, options Options) (interceptor.ClientInterceptor, error) {
 	options = options.withDefaults()
 	if err := errors.Join(needsHost(host), options.validate()); err != nil {

@@ -10,6 +10,30 @@
 // A Policy for each activity type selects the steps, and WithPolicy overrides it for a call. An activity that
 // needs Redis is requeued if its Temporal namespace is not the one in the worker's keys.
 //
+// Most programs need only the With functions, RunLocked and RunLimited, which the root package has too. Activities that
+// wait for a lock, a permit or Redis use no slot and none of their start-to-close timeout.
+//
+// # Promises
+//
+// docs/outages.md lists the exceptions.
+//
+//   - While Redis is available, an activity behaves as on a worker without the plugin. One exception: the holder
+//     of a lock or permit is canceled once Temporal has given up on it.
+//   - An outage fails no workflow and uses no attempt, unless the workflow's own timeouts expire first. After an
+//     outage that outlasts schedule-to-close, the code still runs, but the server does not retry it if it fails.
+//   - No activity runs more often than its retry policy allows, in any mix of workers.
+//   - The code of an activity that was canceled or terminated during a wait of a second or more does not start.
+//   - Workflow code does no I/O and adds no command, marker or event to history, only a header. A history recorded
+//     without the plugin replays with it, and vice versa. Only RunLocked and RunLimited schedule activities.
+//   - Publishing never blocks or fails a workflow or an activity.
+//   - The final status of a workflow is what Temporal's history records. If the worker's client lacks the plugin,
+//     it is what the code returned.
+//
+// # Not for
+//
+// Business retries.
+package interceptors
+
 // # How an activity runs
 //
 // ExecuteActivity in activity_attempt.go runs an attempt from top to bottom. "The user's code" is the registered activity.
@@ -75,23 +99,3 @@
 //
 // To follow a wait, read activity_attempt.go, activity_waiter.go, activity_turnwait.go and activity_requeuer.go. The
 // clock and the slots are in internal/temporalapi/activitytask.
-// docs/outages.md lists the exceptions to the promises below.
-//
-// # Promises
-//
-//   - While Redis is available, an activity behaves as on a worker without the plugin. One exception: the holder
-//     of a lock or permit is canceled once Temporal has given up on it.
-//   - An outage fails no workflow and uses no attempt, unless the workflow's own timeouts expire first. After an
-//     outage that outlasts schedule-to-close, the code still runs, but the server does not retry it if it fails.
-//   - No activity runs more often than its retry policy allows, in any mix of workers.
-//   - The code of an activity that was canceled or terminated during a wait of a second or more does not start.
-//   - Workflow code does no I/O and adds no command, marker or event to history, only a header. A history recorded
-//     without the plugin replays with it, and vice versa. Only RunLocked and RunLimited schedule activities.
-//   - Publishing never blocks or fails a workflow or an activity.
-//   - The final status of a workflow is what Temporal's history records. If the worker's client lacks the plugin,
-//     it is what the code returned.
-//
-// # Not for
-//
-// Business retries.
-package interceptors

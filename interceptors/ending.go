@@ -140,4 +140,6 @@ func closesSoon(ctx context.Context, w *workerInterceptor, server workflowservic
 // EndOf returns how a run ended, according to the event that closed its history, and the id of the next run. If
 // there is none (""), the end is final. For a run that continued as new, it returns only the next run's id. The
 // returned event has Status, Reason and Final.
+//
+// Programs do not need it: subscribers get the end of a run as a status event.
 func EndOf(ev *historypb.HistoryEvent) (end notifier.Event, next string) { return history.EndOf(ev) }

@@ -124,6 +124,8 @@ func decodeHeader(ctx context.Context) (e envelope, err error) {
 // TaskOf returns the task name and the number of the call of a scheduled activity, as in its
 // events. Without the plugin's header these are activityType and 0. published is false for calls
 // whose policy has Status off, and for the SDK's own activities.
+//
+// Programs do not need it: the plugin's status source calls it.
 func TaskOf(header *commonpb.Header, activityType string) (task string, call int64, published bool) {
 	if isOfSession(activityType) {
 		return "", 0, false
@@ -139,6 +141,8 @@ func TaskOf(header *commonpb.Header, activityType string) (task string, call int
 
 // NeedsRedis reports whether an activity with this header is certain to wait while Redis is unavailable. An
 // activity that needs only a config may have it in memory.
+//
+// Programs do not need it: the plugin's status source calls it.
 func NeedsRedis(header *commonpb.Header) bool {
 	e, ok := envelopeIn(header)
 	return ok && e.Original != nil && (e.Original.Locked || e.Ref == nil)

@@ -12,6 +12,8 @@ import (
 )
 
 // Host owns the resources; package worker implements it.
+//
+// Programs do not need it: package worker provides it to the interceptors.
 type Host interface {
 	// Enter counts one running activity and returns the resources, which stay open until release
 	// is called. It does no network I/O.
@@ -23,6 +25,8 @@ type Host interface {
 
 // Resources are what the interceptors work with. A Host provides them, and they can be used until
 // their release function is called.
+//
+// Programs do not need it: package worker provides it to the interceptors.
 type Resources struct {
 	Store     redisstate.ConfigStore
 	Sessions  Sessions // nil: activities get no session
@@ -43,12 +47,16 @@ type Resources struct {
 }
 
 // Sessions opens the session of an execution without I/O.
+//
+// Programs do not need it: package worker provides it to the interceptors.
 type Sessions interface {
 	Open(executionID string) (*redisstate.Session, error)
 }
 
 // Availability reports whether activities can use Redis. Package worker implements it. It must be
 // safe for concurrent use.
+//
+// Programs do not need it: package worker provides it to the interceptors.
 type Availability interface {
 	// Available is false while Redis is known to be unavailable.
 	Available() bool

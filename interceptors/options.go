@@ -18,6 +18,8 @@ import (
 var ErrInvalidOptions = errors.New("invalid options")
 
 // Options are the settings of the interceptors. The zero value works.
+//
+// Programs do not need them: set the fields of the same names in worker.Options.
 type Options struct {
 	// DefaultPolicy applies to activity types without a policy of their own.
 	// Defaults to the built-in policy (see Policy).
@@ -31,9 +33,11 @@ type Options struct {
 	// LockKey names the resource that a critical activity locks. Defaults to the Temporal
 	// namespace and the workflow id, without the run id: after a reset, activities of both runs
 	// must share the lock. Standalone activities have no workflow and need a function.
+	// The usual way to lock an activity is WithLock.
 	LockKey func(activity.Info) (string, error)
 	// LockKeys are more key functions, by the names that policies use (Policy.LockKey). Each returns one or more
 	// resources, which are all locked, in the order of their names. Defaults to none.
+	// The usual way to lock an activity is WithLock.
 	LockKeys map[string]func(activity.Info) ([]string, error)
 	// WorkflowID maps Temporal's workflow id to the id under which events are
 	// published. Defaults to the workflow id itself. It must be deterministic.

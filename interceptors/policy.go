@@ -41,9 +41,11 @@ type Policy struct {
 	// carries a ref.
 	Config Mode `json:"config,omitempty"`
 	// Lock runs the activity under its workflow's lock. Defaults to off.
+	// The usual way to lock an activity is WithLock.
 	Lock Mode `json:"lock,omitempty"`
 	// LockKey names the function of Options.LockKeys that returns what to lock. Defaults to
 	// Options.LockKey.
+	// The usual way to lock an activity is WithLock.
 	LockKey string `json:"lock_key,omitempty"`
 	// Status publishes the activity's status changes. Defaults to on.
 	Status Mode `json:"status,omitempty"`
@@ -55,6 +57,8 @@ type Policy struct {
 
 // Critical is the policy of an activity that must not overlap with another
 // critical activity of the same workflow.
+//
+// The usual way to lock an activity is WithLock, which needs no option of the worker.
 var Critical = Policy{Lock: On}
 
 // builtin replaces the remaining Default values. Config and Pause stay at Default: on if the call

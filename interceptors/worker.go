@@ -56,6 +56,8 @@ var _ wiring.Interceptor = (*workerInterceptor)(nil)
 // NewWorker returns the interceptor for the activities and workflows of a worker or replayer.
 // host provides the resources. The error wraps ErrInvalidOptions. The interceptor is safe for
 // concurrent use.
+//
+// Programs do not need it: the plugin installs this interceptor.
 func NewWorker(host Host, options Options) (interceptor.WorkerInterceptor, error) {
 	options = options.withDefaults()
 	if err := errors.Join(needsHost(host), options.validate()); err != nil {

@@ -20,6 +20,9 @@ const MaxNameBytes = 256
 //
 //	ctx = interceptors.WithLock(ctx, "customer/"+order.Customer)
 //
+// It is the usual way to lock an activity. Policy.Lock, Critical and the key functions of the options are for locks
+// that the worker chooses instead of the workflow.
+//
 // Each call adds a lock. Child workflows do not inherit it. An activity that waits for a lock uses no slot and none
 // of its start-to-close timeout. The waiters of a worker get the lock by Temporal's priority, and then by age. If
 // an activity loses a lock, for example in a long Redis outage, its context is canceled and Temporal retries it.

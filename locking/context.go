@@ -15,6 +15,8 @@ func NewContext(ctx context.Context, leases ...*Lease) context.Context {
 }
 
 // FromContext returns the first lease that ctx carries, if it carries one.
+//
+// In an activity, the usual way to get the fencing token is activities.Fence.
 func FromContext(ctx context.Context) (*Lease, bool) {
 	leases := AllFromContext(ctx)
 	if len(leases) == 0 {

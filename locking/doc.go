@@ -12,6 +12,8 @@
 //	defer cancel()
 //	err = write(ctx, lease.Fence(), ...)     // the store rejects tokens below the highest it has seen
 //
+// In a workflow, use temporalredis.WithLock or RunLocked instead. This package is for code outside activities.
+//
 // # States
 //
 //	            renewal confirmed
@@ -49,6 +51,18 @@
 // is lost and the clock is set back, or if several masters lose their counters within 0.1 s after a grant.
 // Manager.Raise repairs that.
 //
+// # Not for
+//
+//   - A resource that can neither check a fencing token nor tolerate two writers for a moment. No lease helps
+//     there: a holder may be suspended between checking its lease and writing.
+//   - Frequent short locks inside one process: use sync.Mutex.
+//   - Reentrant locking: a second Acquire waits for the first lease, or returns ErrReentrant if its context carries
+//     that lease.
+//   - Shared locks and rate limits: a limit caps concurrency, not requests per second.
+//   - Taking several resources with Acquire: use AcquireAll, which cannot deadlock.
+//   - Secret names: every user of Redis can see them.
+package locking
+
 // # How it works
 //
 // Each master stores the lock with bsm/redislock, under a random lock token. A lease is requested from all masters
@@ -104,15 +118,3 @@
 // acquire.go has these steps from top to bottom. lock.go defines what they need from the masters, redlock.go how a
 // majority decides, and masterlock.go the requests to one master. ttl.go defines when a lock expires, and renewer.go
 // which connection renews it.
-//
-// # Not for
-//
-//   - A resource that can neither check a fencing token nor tolerate two writers for a moment. No lease helps
-//     there: a holder may be suspended between checking its lease and writing.
-//   - Frequent short locks inside one process: use sync.Mutex.
-//   - Reentrant locking: a second Acquire waits for the first lease, or returns ErrReentrant if its context carries
-//     that lease.
-//   - Shared locks and rate limits: a limit caps concurrency, not requests per second.
-//   - Taking several resources with Acquire: use AcquireAll, which cannot deadlock.
-//   - Secret names: every user of Redis can see them.
-package locking

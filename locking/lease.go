@@ -60,6 +60,8 @@ func (l *Lease) Place() int { return l.permit }
 // HighestTaken returns the highest permit that another holder had when this one was granted. Only a request with a
 // WithHighestPlace above its WithPlaces finds that out, and the result is 0 otherwise. Use it to lower
 // WithHighestPlace once nobody takes the higher permits any more.
+//
+// Programs do not need it: the plugin calls it for limits that an operator can lower.
 func (l *Lease) HighestTaken() int { return l.takenUpTo }
 
 // Fence returns the fencing token of this lease. Of two leases on a resource, the later one has the higher token.

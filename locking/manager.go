@@ -43,6 +43,8 @@ type Manager struct {
 }
 
 // New returns a Manager on one master. See NewQuorum.
+//
+// With the plugin, the usual way to get a Manager is Plugin.Locks.
 func New(client redis.UniversalClient, opts Options) (*Manager, error) {
 	return NewQuorum([]redis.UniversalClient{client}, opts)
 }

@@ -33,6 +33,8 @@ func WithPlaces(n int) Option {
 // WithHighestPlace is for a limit whose number of permits changes while leases are held. Others may hold permits
 // numbered up to highest, and Acquire counts them: it grants a permit only while fewer than the n of WithPlaces are
 // taken. If highest is above n, each request reads that many keys, up to 10,000. Defaults to not counting.
+//
+// Programs do not need it: the plugin calls it for limits that an operator can lower.
 func WithHighestPlace(highest int) Option {
 	return func(r *request) {
 		if highest < 1 {
@@ -48,6 +50,8 @@ const maxCountedPermits = 10_000
 // ForTaskQueue makes the resource the name of a task queue, whose limit is unrelated to a lock or limit of the same
 // name. It requires WithPlaces. The worker's plugin uses it for queue limits. Waiting is their normal state, so
 // these leases are left out of the metrics and spans of locks.
+//
+// Programs do not need it: set worker.Options.QueueLimits instead.
 func ForTaskQueue() Option {
 	return func(r *request) { r.taskQueue = true }
 }

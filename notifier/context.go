@@ -10,11 +10,15 @@ const (
 )
 
 // NewContext returns a context with a publisher, for FromContext.
+//
+// Programs do not need it: the plugin prepares the context of each activity.
 func NewContext(ctx context.Context, p Publisher) context.Context {
 	return context.WithValue(ctx, publisherKey, p)
 }
 
 // FromContext returns the publisher of the running activity. ok is false if ctx has none.
+//
+// The usual way to publish from an activity is activities.Progress.
 //
 // That publisher limits the rate of progress events (KindProgress) to one per task in 100 ms. It sends the first
 // immediately, and then the latest of each interval. It drops the others, and Publish returns nil for them. So let
@@ -33,11 +37,15 @@ type Call struct {
 }
 
 // WithCall returns a context with a call, for CallFromContext.
+//
+// Programs do not need it: the plugin prepares the context of each activity.
 func WithCall(ctx context.Context, c Call) context.Context {
 	return context.WithValue(ctx, callKey, c)
 }
 
 // CallFromContext returns the call of the running activity. ok is false if ctx has none.
+//
+// The usual way to publish from an activity is activities.Progress.
 func CallFromContext(ctx context.Context) (c Call, ok bool) {
 	c, ok = ctx.Value(callKey).(Call)
 	return c, ok

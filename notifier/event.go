@@ -158,6 +158,8 @@ func (e Event) TaskKey() string {
 // RowKey identifies the row in which a table of tasks, such as Workflow.Tasks, shows the event.
 // Activity calls that the user has given the same name (see interceptors.WithTask) are one task and
 // share a row; others have the row of their TaskKey.
+//
+// Programs do not need it: Workflow.Apply turns events into the current state.
 func (e Event) RowKey() string {
 	if e.TaskID != "" && e.TaskID != e.ActivityType {
 		return e.RunID + "/" + e.TaskID
@@ -168,6 +170,8 @@ func (e Event) RowKey() string {
 // ReplacesRow reports whether e, which arrived after prev, is the current state of the row that shows
 // prev: that of the last activity call which shares the row. So a task that has a final status resumes
 // when its next call begins.
+//
+// Programs do not need it: Workflow.Apply turns events into the current state.
 func (e Event) ReplacesRow(prev Event) bool {
 	switch {
 	case e.RowKey() != prev.RowKey():

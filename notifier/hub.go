@@ -61,6 +61,8 @@ var _ Subscriber = (*Hub)(nil)
 
 // NewSubscriber returns a Hub that uses client. It does no I/O: the hub connects for the first
 // subscription. Hub.Close does not close client. The error wraps ErrInvalidOptions.
+//
+// With the plugin, the usual way to get a Hub is Plugin.Subscriber.
 func NewSubscriber(client redis.UniversalClient, options SubscriberOptions) (*Hub, error) {
 	options = options.withDefaults()
 	if err := errors.Join(options.validate(), checkClient("NewSubscriber", client, options.Sharded)); err != nil {
@@ -115,6 +117,8 @@ func (h *Hub) Subscribe(ctx context.Context, workflowID string, opts ...Subscrib
 // is new if its Event.Time is after the call, so if a publisher's clock is slow, the first status
 // of a new workflow may arrive as part of a snapshot.
 //
+// The usual way to follow all workflows is Hub.Overview.
+//
 // A slow consumer gets all events, or a gap. Once the events of 1,000 workflow ids wait for it, those of further
 // ids wait in Redis, within PublisherOptions.Retention. Each of these ids then starts with its whole log instead of a
 // snapshot. Beyond 100,000 such ids, workflows are skipped, and a gap without a WorkflowID reports that.
@@ -140,7 +144,8 @@ func (h *Hub) SubscribeAll(ctx context.Context, opts ...SubscribeOption) (*All, 
 	return a, nil
 }
 
-// Overview starts an overview, which runs until ctx ends or the hub is closed. It does not wait for Redis; see Overview.Wait.
+// Overview is the usual way to follow all workflows. It starts an overview, which runs until ctx ends or the hub is closed.
+// It does not wait for Redis; see Overview.Wait.
 func (h *Hub) Overview(ctx context.Context, options OverviewOptions) *Overview {
 	ctx, _ = h.endingWithHub(ctx) // an overview has no Close
 	o := &Overview{

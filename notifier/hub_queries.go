@@ -19,6 +19,8 @@ import (
 // Begin with cursor 0 and pass the returned cursor to the next call until it is 0. The ids are in
 // no order, and one may be listed twice.
 //
+// The usual way to follow all workflows is Hub.Overview.
+//
 // The list is approximate. A workflow whose end was not published, for example because its
 // processes were killed, stays listed until PublisherOptions.Retention after its last event. A
 // workflow that has just begun or ended may be missing or still be listed. Errors:
@@ -38,6 +40,8 @@ func (h *Hub) Active(ctx context.Context, cursor uint64, limit int) (workflowIDs
 // Recent lists workflow ids for an overview: up to limit ids of workflows that publish events, then
 // up to limit ids of those that have ended in the last 15 minutes, the newest first in both parts.
 // An id may be in both parts. The errors are those of Active.
+//
+// The usual way to follow all workflows is Hub.Overview.
 func (h *Hub) Recent(ctx context.Context, limit int) (workflowIDs []string, err error) {
 	return h.recent(ctx, time.Now().Add(-endedFor), max(limit, 1))
 }

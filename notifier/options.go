@@ -19,13 +19,16 @@ import (
 type PublisherOptions struct {
 	// Namespace is the prefix of all keys. It may contain letters, digits and - . _ ~ : %.
 	// Defaults to "temporal-redis".
+	// In worker.Options.Events, the plugin overwrites this field; set worker.Options.Redis.Namespace instead.
 	Namespace string
 	// ChannelPrefix is the prefix of the channel names workflow:<id>, with the same characters.
 	// Subscribers must have the same prefix. Defaults to none.
+	// In worker.Options.Events, the plugin overwrites this field; set worker.Options.ChannelPrefix instead.
 	ChannelPrefix string
 	// Sharded publishes with SPUBLISH, so that a Cluster sends a message only to the nodes of its
 	// slot, not to all. Subscribers must have the same setting. It needs a
 	// *redis.ClusterClient. Defaults to false.
+	// In worker.Options.Events, the plugin overwrites this field; set worker.Options.ShardedEvents instead.
 	Sharded bool
 	// LogLength is the number of events that the log of a workflow id keeps, 16 to 10,000.
 	// Defaults to 500.
@@ -57,13 +60,17 @@ type PublisherOptions struct {
 	Timeout time.Duration
 	// DrainTimeout bounds Flush and Close if their context has no deadline, at least 1 ms.
 	// Defaults to 5 s.
+	// In worker.Options.Events, the plugin overwrites this field; set worker.Options.FlushTimeout instead.
 	DrainTimeout time.Duration
 	// Logger receives the start and the end of outages, and dropped events. Defaults to
 	// slog.Default().
+	// In worker.Options.Events, the plugin overwrites this field; set worker.Options.Logger instead.
 	Logger *slog.Logger
 	// Registerer registers the metrics. Defaults to prometheus.DefaultRegisterer.
+	// In worker.Options.Events, the plugin overwrites this field; set worker.Options.Registerer instead.
 	Registerer prometheus.Registerer
 	// TracerProvider provides the tracer for spans. Defaults to otel.GetTracerProvider().
+	// In worker.Options.Events, the plugin overwrites this field; set worker.Options.TracerProvider instead.
 	TracerProvider trace.TracerProvider
 }
 

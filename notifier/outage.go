@@ -22,6 +22,8 @@ type Outage struct {
 
 // Explain returns the words that follow "Redis unavailable since 23:00:09", given the number of tasks known to wait:
 // "because it refuses connections; 12 tasks are waiting and will resume automatically".
+//
+// Programs do not need it: it is for the web UI and the CLI.
 func (o Outage) Explain(waiting int) string {
 	switch waiting {
 	case 0:

@@ -67,6 +67,8 @@ type sink interface {
 
 // NewPublisher returns a publisher that uses client. It does no I/O. Close does not close client. The
 // error wraps ErrInvalidOptions.
+//
+// With the plugin, the usual way to get a publisher is Plugin.Publisher.
 func NewPublisher(client redis.UniversalClient, options PublisherOptions) (*BackgroundPublisher, error) {
 	options = options.withDefaults()
 	if err := errors.Join(options.validate(), checkClient("NewPublisher", client, options.Sharded)); err != nil {

@@ -11,6 +11,8 @@ import (
 // another publisher immediately, and after that at most one per interval: the last one, when the interval
 // ends. It passes other events immediately, after the task's pending progress event. It is safe
 // for concurrent use. Use Pace to create one.
+//
+// Programs with the plugin do not need it: activities.Progress is paced already.
 type PacedPublisher struct {
 	next  Publisher
 	every time.Duration
@@ -32,6 +34,8 @@ var _ Publisher = (*PacedPublisher)(nil)
 
 // Pace returns a publisher that passes events on to next, but at most one progress event of a
 // task in each interval of length every. Call Flush after the last event.
+//
+// Programs with the plugin do not need it: activities.Progress is paced already.
 func Pace(next Publisher, every time.Duration) *PacedPublisher {
 	return &PacedPublisher{next: next, every: every, intervals: make(map[string]interval)}
 }

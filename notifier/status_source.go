@@ -26,6 +26,8 @@ type awayKey struct{}
 
 // AwaySince returns since when the subscription that calls a StatusSource cannot reach Redis, or the
 // zero time if it can. ctx is the context of StatusSource.States.
+//
+// Programs do not need it, unless they implement a StatusSource.
 func AwaySince(ctx context.Context) time.Time {
 	since, _ := ctx.Value(awayKey{}).(time.Time)
 	return since
@@ -49,6 +51,8 @@ func WithStatusSource(source StatusSource) SubscribeOption {
 }
 
 // WorkerSource is a StatusSource that also knows whether workers are polling. That of worker.NewStatusSource is one.
+//
+// Programs do not need it: it is for the web UI and the CLI.
 type WorkerSource interface {
 	// QueueWithoutWorker returns a task queue for which the newest run of a workflow id waits and which no worker polls,
 	// or "". It must be safe for concurrent use.
@@ -57,6 +61,8 @@ type WorkerSource interface {
 
 // WatchWorkers queries source every 5 s for the value of Run.QueueWithoutWorker, until ctx ends. The channel is never closed,
 // and gets nothing if source is nil or no WorkerSource.
+//
+// Programs do not need it: it is for the web UI and the CLI.
 func WatchWorkers(ctx context.Context, source StatusSource, workflowID string) <-chan string {
 	if _, ok := source.(WorkerSource); !ok {
 		return nil

@@ -12,7 +12,7 @@ import (
 )
 
 // Workflow is what events report about the newest run of a workflow id: its status, its tasks and their attempts. The
-// terminal and the page show nothing else. The zero value is ready for Apply. It is not safe for concurrent use.
+// terminal and the web UI show nothing else. The zero value is ready for Apply. It is not safe for concurrent use.
 //
 // The snapshot with which a subscription begins gives it the statuses. For earlier attempts and for times it needs
 // the events that led there: subscribe with After("", 0).

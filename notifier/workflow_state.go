@@ -49,6 +49,8 @@ func (s State) waitsForAccount() bool {
 
 // DuringOutage returns the state to show while Redis is unavailable. A task that waited for a lock is paused then, but the
 // event about that comes when Redis is back.
+//
+// Programs do not need it: it is for the web UI and the CLI.
 func (s State) DuringOutage() State {
 	if s.waitsForLock() {
 		s.Status = StatusPaused
@@ -82,6 +84,8 @@ func (s State) isUnknown() bool {
 func (s State) hasFailingCode() bool { return s.Event().reportsFailingCode() }
 
 // WaitCause returns what the Reason of a WAITING or PAUSED task stands for, such as "a lock" or "Redis".
+//
+// Programs do not need it: it is for the web UI and the CLI.
 func WaitCause(waitReason string) string {
 	switch waitReason {
 	case reason.Lock:

@@ -51,6 +51,8 @@ func explainsBetter(task, other *Task) bool {
 
 // Shown returns the status for a list. That is the workflow's own, except that it is PENDING if no worker polls, FAILED
 // while its code or a task keeps failing, and WAITING or PAUSED if a task is.
+//
+// Programs do not need it: it is for the web UI and the CLI.
 func (s *Summary) Shown() Status {
 	switch {
 	case s.Ended():
@@ -118,6 +120,8 @@ func (s *Summary) retryNote() Note {
 }
 
 // DuringOutage returns the summary to show while Redis is unavailable; see State.DuringOutage.
+//
+// Programs do not need it: it is for the web UI and the CLI.
 func (s *Summary) DuringOutage() *Summary {
 	if !s.TaskState.waitsForLock() {
 		return s
@@ -131,6 +135,8 @@ func (s *Summary) DuringOutage() *Summary {
 const longWait = time.Minute
 
 // Group is a part of a list of workflows. SortSummaries has their order.
+//
+// Programs do not need it: it is for the web UI and the CLI.
 type Group int
 
 // The groups. Those before GroupRunning need attention.
@@ -153,6 +159,8 @@ const (
 func (g Group) NeedsAttention() bool { return g < GroupRunning }
 
 // Group returns the group of the workflow at a time.
+//
+// Programs do not need it: it is for the web UI and the CLI.
 func (s *Summary) Group(now time.Time) Group {
 	state := s.TaskState
 	if s.Task == "" {
@@ -195,6 +203,8 @@ func (s *Summary) rank(now time.Time) int {
 // SortSummaries sorts workflows for a list: live trouble, then failures that are over, then GroupRunning and GroupEnded.
 // Live trouble begins with what is broken, and ends with long waits for locks. Within each part the newest workflow comes
 // first, by its end or else its start.
+//
+// Programs do not need it: it is for the web UI and the CLI.
 func SortSummaries(list []*Summary, now time.Time) {
 	type key struct { // computed once for each workflow, since screens sort thousands each second
 		*Summary
@@ -225,6 +235,8 @@ func (s *Summary) listedAt() time.Time {
 
 // Contains reports whether all words occur in the workflow's id or type, the names of its tasks, their errors or the locks
 // that they wait for. The words must be in lower case.
+//
+// Programs do not need it: it is for the web UI and the CLI.
 func (s *Summary) Contains(words []string) bool {
 	for _, word := range words {
 		if !strings.Contains(s.searched, word) {

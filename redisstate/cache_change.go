@@ -13,6 +13,8 @@ import (
 // Invalidate removes states from the cache. Call it after changing the database without Change.
 // Loads that started before it are not used.
 //
+// The usual way to change a cached state is Changes.Commit.
+//
 // Errors: ErrInvalidKey, ErrClosed, and ErrUnavailable: in that case a stale state may be used for
 // up to TTL, so retry. If Redis does not respond, Invalidate waits until ctx is done or the client
 // stops retrying (about 6 s by default).
@@ -23,6 +25,8 @@ func (c *Cache[T]) Invalidate(ctx context.Context, ids ...string) error {
 // Change wraps an application transaction that changes the states of ids. It marks the states as
 // changing, so that no reader uses or stores them, and then calls commit. After the commit it
 // removes the states, and the next Get of each loads it.
+//
+// The usual way to change a cached state is Changes.Commit.
 //
 // If Redis does not accept the marks, Change does not call commit. The error then wraps
 // ErrRolledBack, and ErrUnavailable (after 2 s, if Redis does not respond) or ErrDenied.
@@ -72,7 +76,8 @@ func (ch *Changes[T]) Invalidate(ids ...string) {
 	}
 }
 
-// Commit wraps the commit of the transaction as Cache.Change does, and returns the same errors.
+// Commit is the usual way to change cached states. It wraps the commit of the transaction as Cache.Change
+// does, and returns the same errors.
 // commit must only commit: record all changes before. Reads of the changed states go to the
 // database from just before the commit until its outcome is known. If nothing was recorded, Commit
 // only calls commit.

@@ -94,6 +94,8 @@ func (c Config) Size() int {
 // Unmarshal decodes the config into v, which must be a pointer, with the Codec of the store that it
 // was read from. Each call decodes again, so the caller may modify the result.
 //
+// The usual ways to read a config are activities.Config in an activity, and Typed.Get elsewhere.
+//
 // Errors: ErrCorrupt if the content does not fit v, which may then be partly filled;
 // ErrInvalidValue if v is not a pointer; ErrNotFound for the zero Config. The error messages
 // contain no values.
@@ -109,6 +111,8 @@ func (c Config) Unmarshal(v any) error {
 
 // Decode returns the config decoded into T. The near cache keeps one decoded value per type
 // with the config, which all its readers share: treat it as read-only.
+//
+// The usual ways to read a config are activities.Config in an activity, and Typed.Get elsewhere.
 //
 // Errors: ErrCorrupt if the content does not fit T, and ErrNotFound for the zero Config. The error
 // messages contain no values.

@@ -49,6 +49,8 @@ const applicationClient = "the application's client"
 // Connect creates the client that o describes. It does no network I/O, except that it starts an embedded Redis: the
 // first command opens a connection, and Check tests it. Errors wrap ErrInvalidOptions, including when a certificate
 // or password file cannot be read.
+//
+// With the plugin, the usual way to get a client is Plugin.Redis.
 func Connect(_ context.Context, o Options) (*Conn, error) {
 	o, target, err := o.resolveConnection()
 	if err != nil {

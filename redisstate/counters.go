@@ -50,6 +50,8 @@ type Counters struct {
 
 // NewCounters creates counters that use client and never close it. It uses only Options.Namespace
 // and the telemetry options, and does no I/O. Errors wrap ErrInvalidOptions.
+//
+// With the plugin, the usual way to get counters is Plugin.Counters.
 func NewCounters(client redis.UniversalClient, o Options) (*Counters, error) {
 	b, err := newBackend("NewCounters", client, o)
 	if err != nil {

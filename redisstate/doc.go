@@ -14,6 +14,9 @@
 //	refs, err := store.Set(ctx, redisstate.Entry{ID: "order-17/charge", Workflow: "order-17", Value: charge})
 //	charge, ref, err := redisstate.For[Charge](store).Get(ctx, refs[0].Key())
 //
+// Each process keeps one decoded value per Ref and type in its near cache, and all readers share that value. So treat
+// what Typed.Get and Decode return as read-only. With the plugin, get the store from Plugin.Store.
+//
 // # Promises
 //
 //   - Reading by Ref returns exactly the content that was saved, or an error. Overwriting an id
@@ -31,27 +34,6 @@
 //     value or one call.
 //   - Errors, logs, metrics, spans and key names contain no passwords and no values. Errors
 //     contain at most the first 200 bytes of an id.
-//
-// # Reading a config
-//
-// Get with a digest looks in these places, in this order:
-//
-//  1. the near cache of this process, without querying Redis
-//  2. config:<id>, the current content, if it has this digest
-//  3. config:<id>@<digest>, a previous version
-//  4. Options.Source
-//
-// If none has it, the error is a MissingError that wraps ErrNotFound. Get without a digest reads
-// config:<id>, then calls the Source.
-//
-// The content of a digest never changes, so the near cache needs no invalidation for reads by
-// Ref. It keeps one decoded value per Ref and type, which all readers share: treat what
-// Decode returns as read-only.
-//
-// # Writing
-//
-// New configs take one round trip. Store.Set describes what overwriting costs, and what happens
-// with concurrent writers of an id.
 //
 // # Connections
 //
@@ -75,10 +57,30 @@
 // Conn.Inspect examines the server when a process starts, and Conn.Check tests whether it responds
 // now. Conn.Health, once started, continuously tracks whether Redis is available.
 //
-// # Limits
+// # Not for
 //
-//   - Every user of Redis can see key names, so keep secrets out of ids.
-//   - Configs are small: see Options.MaxConfigBytes.
-//   - Redis may lose its most recent writes, so make sure that you can regenerate a config.
-//   - For locks and events, see packages locking and notifier.
+//   - Secret ids: every user of Redis can see key names.
+//   - Large configs: see Options.MaxConfigBytes.
+//   - Configs that you cannot regenerate: Redis may lose its most recent writes.
+//   - Locks and events: see packages locking and notifier.
 package redisstate
+
+// # Reading a config
+//
+// Get with a digest looks in these places, in this order:
+//
+//  1. the near cache of this process, without querying Redis
+//  2. config:<id>, the current content, if it has this digest
+//  3. config:<id>@<digest>, a previous version
+//  4. Options.Source
+//
+// If none has it, the error is a MissingError that wraps ErrNotFound. Get without a digest reads
+// config:<id>, then calls the Source.
+//
+// The content of a digest never changes, so the near cache needs no invalidation for reads by
+// Ref.
+//
+// # Writing
+//
+// New configs take one round trip. Store.Set describes what overwriting costs, and what happens
+// with concurrent writers of an id.

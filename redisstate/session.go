@@ -23,6 +23,8 @@ type Sessions struct{ *backend }
 // Namespace, TTL (of a whole session), MaxConfigBytes (of one value), Codec, Compression, Keys,
 // RequireEncryption, Logger, Registerer and TracerProvider. It does no I/O. Errors wrap
 // ErrInvalidOptions.
+//
+// In an activity, the usual way to get the session is activities.Session.
 func NewSessions(client redis.UniversalClient, o Options) (*Sessions, error) {
 	b, err := newBackend("NewSessions", client, o)
 	if err != nil {
@@ -44,6 +46,8 @@ func (s *Sessions) Open(executionID string) (*Session, error) {
 // ExecutionID returns the id of a workflow run for Sessions.Open. Each run has its own, so
 // a run after a reset, a continue-as-new or another start with the same workflow id does
 // not find half-finished values of an earlier one.
+//
+// In an activity, the usual way to get the session is activities.Session.
 //
 // The run id alone would be unique; the workflow id helps people who look at keys. Both are
 // escaped, and an id that becomes too long is replaced with its hash.

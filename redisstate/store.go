@@ -45,6 +45,8 @@ var (
 // TTL, FixedTTL, Source, MaxConfigBytes, NearCacheBytes, Codec, Compression, Keys,
 // RequireEncryption, Logger, Registerer and TracerProvider.
 //
+// With the plugin, the usual way to get a store is Plugin.Store.
+//
 // For a client that is neither a *redis.Client nor a *redis.ClusterClient, Scan expects a single
 // server. NewStore does no I/O. Errors wrap ErrInvalidOptions.
 func NewStore(client redis.UniversalClient, o Options) (*Store, error) {
@@ -146,6 +148,8 @@ func (s *Store) read(ctx context.Context, batch []*configRead) error {
 
 // Near reports whether the near cache could serve Get for this key now. It does not count as a
 // read: it neither extends the config's TTL nor changes metrics.
+//
+// Programs do not need it: the plugin calls it to decide whether an activity has to wait for Redis.
 func (s *Store) Near(key Key) bool {
 	return s.near.has(key) && !s.closed.Load()
 }

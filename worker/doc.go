@@ -21,9 +21,7 @@
 //	draining   the worker is stopping: it no longer polls, and its activities finish
 //	closed     after Close; final
 //
-// A stopping worker waits up to 1 s for its open polls, before Temporal learns of the shutdown and may cancel them
-// (frontend.enableCancelWorkerPollsOnShutdown, the default from server 1.33). After the SDK has drained, the plugin hands
-// its requeued activities over to other workers, and sends the remaining events. Each of the two takes up to 5 s.
+// Stopping a worker takes up to 11 s longer than without the plugin.
 //
 // # Promises
 //
@@ -40,3 +38,7 @@
 //   - Two Temporal namespaces. Create a plugin for each.
 //   - Keys that other programs also write. Give those another prefix.
 package worker
+
+// A stopping worker waits up to 1 s for its open polls, before Temporal learns of the shutdown and may cancel them
+// (frontend.enableCancelWorkerPollsOnShutdown, the default from server 1.33). After the SDK has drained, the plugin hands
+// its requeued activities over to other workers, and sends the remaining events. Each of the two takes up to 5 s.

@@ -96,9 +96,11 @@ type Options struct {
 	LockQuarantine time.Duration
 	// LockKey names the resource of a critical activity. Defaults to the workflow (Temporal
 	// namespace and workflow id).
+	// The usual way to lock an activity is interceptors.WithLock.
 	LockKey func(activity.Info) (string, error)
 	// LockKeys are more key functions, by the names that policies use (interceptors.Policy.LockKey). Each returns
 	// one or more resources to lock. Defaults to none.
+	// The usual way to lock an activity is interceptors.WithLock.
 	LockKeys map[string]func(activity.Info) ([]string, error)
 
 	// === Outages ===
@@ -120,9 +122,12 @@ type Options struct {
 	// to the workflow id itself.
 	WorkflowID func(temporalWorkflowID string) string
 	// Events limits the status events: MaxDataBytes, LogLength, SnapshotTasks, Retention, Buffer,
-	// Linger and BusyLinger. The plugin itself sets Namespace, ChannelPrefix, Sharded, DrainTimeout,
-	// Logger, Registerer and TracerProvider. Defaults to the defaults of notifier.PublisherOptions,
-	// except that a Linger of 0 means 25 ms, and BusyLinger then defaults to 75 ms.
+	// Linger and BusyLinger. Defaults to the defaults of notifier.PublisherOptions, except that a Linger
+	// of 0 means 25 ms, and BusyLinger then defaults to 75 ms.
+	//
+	// The plugin overwrites Namespace, ChannelPrefix, Sharded, DrainTimeout, Logger, Registerer and TracerProvider,
+	// and warns once if they had other values. Set Redis.Namespace, ChannelPrefix, ShardedEvents, FlushTimeout, Logger,
+	// Registerer and TracerProvider of these options instead.
 	Events notifier.PublisherOptions
 	// ChannelPrefix is put before workflow:<id> in channel names. Defaults to none.
 	ChannelPrefix string

@@ -115,6 +115,8 @@ var (
 
 // StartWorker connects to Redis and checks it before the worker polls, and
 // registers the plugin's activities.
+//
+// Programs do not call it: Temporal's SDK does.
 func (p *Plugin) StartWorker(
 	ctx context.Context, o sdkworker.PluginStartWorkerOptions,
 	next func(context.Context, sdkworker.PluginStartWorkerOptions) error,
@@ -154,6 +156,8 @@ func (p *Plugin) StartWorker(
 
 // StopWorker stops the worker, which waits for its running activities and their results. After the
 // last worker it sends the events that are left. Redis stays open until Close.
+//
+// Programs do not call it: Temporal's SDK does.
 func (p *Plugin) StopWorker(
 	ctx context.Context, o sdkworker.PluginStopWorkerOptions,
 	next func(context.Context, sdkworker.PluginStopWorkerOptions),

@@ -34,6 +34,8 @@ import (
 // interceptor when the plugin has a TracerProvider. Requests to the server are
 // not compressed unless the client's options enable it. It fails when the plugin
 // already serves another Temporal namespace.
+//
+// Programs do not call it: Temporal's SDK does.
 func (p *Plugin) ConfigureClient(_ context.Context, o client.PluginConfigureClientOptions) error {
 	options := o.ClientOptions
 	namespace := cmp.Or(options.Namespace, client.DefaultNamespace)
@@ -60,6 +62,8 @@ func (p *Plugin) ConfigureClient(_ context.Context, o client.PluginConfigureClie
 }
 
 // NewClient connects the client.
+//
+// Programs do not call it: Temporal's SDK does.
 func (p *Plugin) NewClient(
 	ctx context.Context, o client.PluginNewClientOptions, next func(context.Context, client.PluginNewClientOptions) error,
 ) error {
@@ -259,6 +263,8 @@ const eagerActivities = 8
 // ConfigureWorker adds the interceptors, and sets WorkerStopTimeout and the number of eager activities if the worker's
 // options leave them unset. It wraps the Tuner, or sets one with the numbers of slots that the options name.
 // It does so once per worker, even if the plugin is on both the client and the worker.
+//
+// Programs do not call it: Temporal's SDK does.
 func (p *Plugin) ConfigureWorker(_ context.Context, o sdkworker.PluginConfigureWorkerOptions) error {
 	options := o.WorkerOptions
 	state, isNew := p.stateOf(o.WorkerInstanceKey)
@@ -300,6 +306,8 @@ func (p *Plugin) ConfigureWorker(_ context.Context, o sdkworker.PluginConfigureW
 
 // ConfigureWorkflowReplayer adds the workflow interceptor without Redis: a
 // replay publishes nothing.
+//
+// Programs do not call it: Temporal's SDK does.
 func (p *Plugin) ConfigureWorkflowReplayer(_ context.Context, o sdkworker.PluginConfigureWorkflowReplayerOptions) error {
 	options := o.WorkflowReplayerOptions
 	if !slices.Contains(options.Interceptors, p.replayInterceptor) {

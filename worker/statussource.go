@@ -67,6 +67,8 @@ func (s *StatusSource) States(ctx context.Context, workflowID string) ([]notifie
 // if the id is unknown. It makes one call to the server, and reads the history for how a run ended or why its
 // code fails.
 // The list of package notifier/web uses it.
+//
+// Programs do not need it: it is for the web UI and the CLI.
 func (s *StatusSource) Run(ctx context.Context, workflowID string) (notifier.Event, error) {
 	return s.source.Run(ctx, s.temporalID(workflowID))
 }
@@ -74,12 +76,16 @@ func (s *StatusSource) Run(ctx context.Context, workflowID string) (notifier.Eve
 // QueueWithoutWorker implements notifier.WorkerSource. A worker counts for 70 s after its last poll
 // began; one whose slots are all taken does not poll. It makes one call to the server, and one for
 // each task queue that the run waits for.
+//
+// Programs do not need it: it is for the web UI and the CLI.
 func (s *StatusSource) QueueWithoutWorker(ctx context.Context, workflowID string) (string, error) {
 	return s.source.QueueWithoutWorker(ctx, s.temporalID(workflowID))
 }
 
 // Backlog returns about how many activities wait in a task queue, and for how long the oldest has waited. namespace is
 // Temporal's, which a client does not reveal. It makes one call to the server.
+//
+// Programs do not need it: it is for the web UI and the CLI.
 func (s *StatusSource) Backlog(ctx context.Context, namespace, taskQueue string) (count int, age time.Duration, err error) {
 	backlog, err := s.source.Backlog(ctx, namespace, taskQueue)
 	return backlog.Count, backlog.Age, err

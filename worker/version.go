@@ -26,6 +26,8 @@ func addVersion(request any) {
 
 // OldServer reports whether a Temporal server of this version, as installed, counts waits for
 // Redis and locks as an activity's own time. Versions before 1.28.1 do.
+//
+// Programs do not need it: `temporal-redis doctor` checks the server.
 func OldServer(version string) bool {
 	var major, minor, patch int
 	parsed, _ := fmt.Sscanf(version, "%d.%d.%d", &major, &minor, &patch)

@@ -1,4 +1,4 @@
-// Package web provides an http.Handler that shows workflows in a browser. It serves a page, and
+// Package web provides an http.Handler that shows workflows in a browser. It serves the web UI, and
 // JSON and event streams for programs. `temporal-redis serve` uses it too.
 //
 //	hub, err := plugin.Subscriber(ctx)
@@ -7,20 +7,20 @@
 //	})
 //	mux.Handle("/live/", http.StripPrefix("/live", handler))
 //
-//	GET /                   the page
+//	GET /                   the web UI
 //	GET /workflows          the newest 500 workflows that run, and the newest 500 that have ended
 //	GET /workflow?id=ID     the current state of a workflow and its tasks
 //	GET /events?id=ID       its events in real time (Server-Sent Events)
-//	GET /rows               what the page shows, and then what changes (Server-Sent Events)
+//	GET /rows               what the web UI shows, and then what changes (Server-Sent Events)
 //
 // Each message of /events is a notifier.Event as JSON. The stream begins with the current
 // states or, with from=start, with all events in the log. A browser that reconnects gets the events
 // after its last one. If the log does not hold them all any more, it gets an event of kind gap and the
 // current states first.
 //
-// /rows takes the parameters of the page: workflow, search, status, limit, unfold and view. Its messages, named list
+// /rows takes the parameters of the web UI: workflow, search, status, limit, unfold and view. Its messages, named list
 // and workflow, have the parts that have changed, and null for those that are gone. Its format follows
-// the page and may change with it; the other formats only gain fields.
+// the web UI and may change with it; the other formats only gain fields.
 //
 // /workflows/{id} and /workflows/{id}/events, the addresses of earlier versions, still work. Proxies
 // that decode paths break them for ids with a slash.
@@ -31,8 +31,8 @@
 // Text from workflows is never rendered as HTML. In the commands that the web UI suggests, names are quoted for bash
 // and zsh, using only printable characters. The web UI loads nothing from other origins, and cannot be framed.
 //
-// All requests are read-only. The handler sends no CORS headers: add them if pages of other origins
-// need access.
+// Not for changing workflows or limits: all requests are read-only. The handler sends no CORS headers: add them if
+// pages of other origins need access.
 package web
 
 // handler.go has the routes, and visitor.go the stream of one page.

@@ -28,16 +28,16 @@ type Options struct {
 	// wait for a long scan of Redis, and a later call adds what the scan has found. With Namespace and a worker.StatusSource,
 	// the web UI adds Temporal's backlog to the limit of a task queue. Defaults to a web UI without limits.
 	Limits func(context.Context) ([]limits.Status, error)
-	// Namespace is the Temporal namespace that the page names. Defaults to none.
+	// Namespace is the Temporal namespace that the web UI names. Defaults to none.
 	Namespace string
-	// TemporalUI is the URL of Temporal's own UI, for links from the page. It needs Namespace.
+	// TemporalUI is the URL of Temporal's own UI, for links from the web UI. It needs Namespace.
 	// Defaults to no links.
 	TemporalUI string
 	// Authorize is called for each request. If it returns an error, the response has status 403,
-	// without the text of the error. workflowID is "" for the page and for the list. Authorize
+	// without the text of the error. workflowID is "" for the web UI and for the list. Authorize
 	// is also called for each workflow in a list, which omits those with an error; the stream of the
 	// page calls it once for each. The view of limits omits those workflows too, and the locks, accounts and limits of
-	// WithLimit that only they use. If one of them holds a lock, the page says "another workflow", and events name no holder.
+	// WithLimit that only they use. If one of them holds a lock, the web UI shows "another workflow", and events name no holder.
 	// Defaults to allowing all requests.
 	Authorize func(r *http.Request, workflowID string) error
 	// MaxStreams is the largest number of open event streams. Further requests get status 503.

@@ -2,6 +2,12 @@
 // notifier's Publisher and Subscriber on any implementation: those of this module, on an embedded
 // Redis and on redis-server, or your own.
 //
+//	func TestMyRedis(t *testing.T) {
+//		contract.LockManager(t, func(tb testing.TB) contract.LockManagerBackend {
+//			return contract.LockManagerOnRedis(tb, connect) // connect returns a client of your Redis
+//		})
+//	}
+//
 // Each suite takes a function that opens a fresh backend. Its tests run in parallel, each on a
 // backend of its own, and wait for events rather than for time. A suite that passes shows that
 // the interface is implemented correctly. Test separately how a backend handles crashed servers
