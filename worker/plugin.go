@@ -350,6 +350,7 @@ func (p *Plugin) openLocked(ctx context.Context) (*runtime, error) {
 	if err != nil {
 		return nil, fmt.Errorf("worker: %w", err)
 	}
+	p.options.warnOfOverwrittenEvents(rt.options.Namespace)
 	p.sweepForAcquire(rt, p.namespace)
 	p.rt = rt
 	return rt, nil
