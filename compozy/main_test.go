@@ -5,17 +5,13 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/leak"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m, leak.DeadDial()) }
 
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var must = testinfra.Must
 
 // wantErrorText fails the test unless err has exactly this text.
 func wantErrorText(t testing.TB, err error, want string) {

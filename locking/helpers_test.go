@@ -11,6 +11,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/redis/go-redis/v9"
+
+	"github.com/compozy/temporal-redis/internal/testinfra"
 )
 
 const noQuarantine = -1
@@ -74,12 +76,7 @@ func acquireAsync(ctx context.Context, m *Manager, resource string, opts ...Opti
 	return result
 }
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var must = testinfra.Must
 
 // wantText fails the test unless the text of err contains want.
 func wantText(t *testing.T, err error, want string) {

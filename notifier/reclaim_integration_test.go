@@ -21,6 +21,7 @@ import (
 	"github.com/compozy/temporal-redis/internal/memory"
 	"github.com/compozy/temporal-redis/internal/telemetry"
 	"github.com/compozy/temporal-redis/internal/telemetry/telemetrytest"
+	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 )
 
@@ -109,13 +110,7 @@ func (c *crowded) awaitRound(p *BackgroundPublisher) *roundResult {
 
 func (c *crowded) await(what string, done func() bool) {
 	c.Helper()
-	for timeout := time.After(testTimeout); !done(); {
-		select {
-		case <-time.After(5 * time.Millisecond):
-		case <-timeout:
-			c.Fatalf("waited in vain for %s; the log: %s", what, &c.log)
-		}
-	}
+	testinfra.Eventually(c, what, done, c.log.String)
 }
 
 // fate returns what has become of a log.

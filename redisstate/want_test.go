@@ -4,15 +4,11 @@ import (
 	"errors"
 	"strings"
 	"testing"
+
+	"github.com/compozy/temporal-redis/internal/testinfra"
 )
 
-// must ends the test at an error.
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var must = testinfra.Must
 
 // errorOf returns only the error of a call: errorOf(s.Get(...)).
 func errorOf[T any](_ T, err error) error { return err }

@@ -27,6 +27,7 @@ import (
 
 	"github.com/compozy/temporal-redis/activities"
 	"github.com/compozy/temporal-redis/interceptors"
+	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/devserver"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/locking"
@@ -145,15 +146,13 @@ func (f *fleet) as(user, command string) (out, errs string) {
 
 func (f *fleet) until(what string, holds func() bool) {
 	f.t.Helper()
-	giveUp := time.After(time.Minute)
-	for !holds() {
-		select {
-		case <-time.After(50 * time.Millisecond):
-		case <-giveUp:
-			out, _ := f.as("viewer", "limits")
-			f.t.Fatalf("waited in vain until %s; the limits:\n%s", what, out)
-		}
-	}
+	testinfra.Eventually(f.t, what, func() bool {
+		<-time.After(50 * time.Millisecond) // most conditions run a command
+		return holds()
+	}, func() string {
+		out, _ := f.as("viewer", "limits")
+		return "the limits:\n" + out
+	})
 }
 
 // untilWorkersUse waits until this many workers report the concurrency.

@@ -19,16 +19,12 @@ import (
 	"go.temporal.io/sdk/workflow"
 
 	temporalredis "github.com/compozy/temporal-redis"
+	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/devserver"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 )
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var must = testinfra.Must
 
 // runOnWorkers runs so many activities on each of some workers, which have a plugin each. The activities are numbered,
 // and have one attempt.

@@ -44,13 +44,7 @@ func testContext(t *testing.T) context.Context {
 	return ctx
 }
 
-// must ends the test if there is an error.
-func must(tb testing.TB, err error) {
-	tb.Helper()
-	if err != nil {
-		tb.Fatal(err)
-	}
-}
+var must = testinfra.Must
 
 func newID() string { return "e2e-" + uuid.NewString() }
 

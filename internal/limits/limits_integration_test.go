@@ -10,6 +10,7 @@ import (
 	"io"
 	"log/slog"
 	"math"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -23,6 +24,7 @@ import (
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
 	"github.com/compozy/temporal-redis/internal/keys"
 	"github.com/compozy/temporal-redis/internal/telemetry/telemetrytest"
+	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 )
 
@@ -127,18 +129,16 @@ func (f fleet) await(v *View, id ID, reason Reason, concurrency int) State {
 // awaitStatus polls List until it has a status of id that matches.
 func (f fleet) awaitStatus(id ID, matches func(Status) bool) Status {
 	f.Helper()
-	for end := time.Now().Add(testTimeout); ; backoff.Sleep(f.Context(), 20*time.Millisecond) {
-		all, err := f.admin.List(f.Context())
+	var all []Status
+	found := -1
+	testinfra.Eventually(f, "a status matches", func() bool {
+		var err error
+		all, err = f.admin.List(f.Context())
 		f.must(err)
-		for _, status := range all {
-			if status.ID == id && matches(status) {
-				return status
-			}
-		}
-		if time.Now().After(end) {
-			f.Fatalf("got %+v; none matches", all)
-		}
-	}
+		found = slices.IndexFunc(all, func(s Status) bool { return s.ID == id && matches(s) })
+		return found >= 0
+	}, func() string { return fmt.Sprintf("got %+v", all) })
+	return all[found]
 }
 
 // wantWait allows for a test that takes up to 20 s.

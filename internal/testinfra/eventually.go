@@ -8,20 +8,21 @@ import (
 
 const (
 	pollInterval = 5 * time.Millisecond
-	pollTimeout  = 30 * time.Second // long enough for an overloaded machine
+	pollTimeout  = time.Minute // long enough for an overloaded machine
 )
 
-// Eventually polls condition until it returns true, and fails the test after 30 s. what describes the expected
-// state, as in "the lock is free". Use it only where there is no event to wait for.
-func Eventually(tb testing.TB, what string, condition func() bool) {
+// Eventually polls condition until it returns true, and fails the test after a minute. what describes the expected
+// state, as in "the lock is free". The results of details follow it in the failure. Use Eventually only where there is no
+// event to wait for.
+func Eventually(tb testing.TB, what string, condition func() bool, details ...func() string) {
 	tb.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), pollTimeout) // not tb.Context: cleanups call it too
 	defer cancel()
-	EventuallyContext(ctx, tb, what, condition)
+	EventuallyContext(ctx, tb, what, condition, details...)
 }
 
 // EventuallyContext is Eventually for longer waits. It fails the test when ctx is done.
-func EventuallyContext(ctx context.Context, tb testing.TB, what string, condition func() bool) {
+func EventuallyContext(ctx context.Context, tb testing.TB, what string, condition func() bool, details ...func() string) {
 	tb.Helper()
 	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
@@ -29,7 +30,11 @@ func EventuallyContext(ctx context.Context, tb testing.TB, what string, conditio
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
-			tb.Fatalf("timed out waiting until %s", what)
+			tb.Errorf("timed out waiting for %q", what)
+			for _, detail := range details {
+				tb.Log(detail())
+			}
+			tb.FailNow()
 		}
 	}
 }

@@ -6,6 +6,8 @@ import (
 	"reflect"
 	"testing"
 	"time"
+
+	"github.com/compozy/temporal-redis/internal/testinfra"
 )
 
 // testCase is one case of a suite. run tests it on a new backend.
@@ -56,13 +58,7 @@ func wantErr(tb testing.TB, what string, err, want error) {
 	}
 }
 
-// must fails the test if there is an error.
-func must(tb testing.TB, err error) {
-	tb.Helper()
-	if err != nil {
-		tb.Fatal(err)
-	}
-}
+var must = testinfra.Must
 
 // errOf returns the error of a call, without its result.
 func errOf[T any](_ T, err error) error { return err }

@@ -17,6 +17,7 @@ import (
 	"go.temporal.io/sdk/workflow"
 
 	temporalredis "github.com/compozy/temporal-redis"
+	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/devserver"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 )
@@ -81,9 +82,4 @@ func TestStorage_reads_old_payloads_and_stores_new_ones_in_S3(t *testing.T) {
 	}
 }
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var must = testinfra.Must

@@ -16,6 +16,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/compozy/temporal-redis/internal/connection/redisdial"
+	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/leak"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest/mini"
 )
@@ -104,14 +105,7 @@ func (d *deployment) who(client *redis.Client) string {
 
 func (d *deployment) await(what string, reached func() bool) {
 	d.Helper()
-	limit := time.After(10 * time.Second)
-	for !reached() {
-		select {
-		case <-time.After(time.Millisecond):
-		case <-limit:
-			d.Fatalf("waited in vain for %s", what)
-		}
-	}
+	testinfra.Eventually(d, what, reached)
 }
 
 // awaitQuestions waits until the sentinel was asked often enough that each client has acted on its present answer.

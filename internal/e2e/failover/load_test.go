@@ -26,6 +26,7 @@ import (
 	"github.com/compozy/temporal-redis/activities"
 	"github.com/compozy/temporal-redis/interceptors"
 	"github.com/compozy/temporal-redis/internal/telemetry/telemetrytest"
+	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/devserver"
 	"github.com/compozy/temporal-redis/redisstate"
 	"github.com/compozy/temporal-redis/worker"
@@ -184,14 +185,7 @@ func (l *load) awaitWork() {
 
 func (l *load) await(what string, reached func() bool) {
 	l.Helper()
-	limit := time.After(time.Minute)
-	for !reached() {
-		select {
-		case <-time.After(10 * time.Millisecond):
-		case <-limit:
-			l.Fatalf("timed out waiting for %s; the logs: %v", what, l.logs)
-		}
-	}
+	testinfra.Eventually(l, what, reached, func() string { return fmt.Sprint("the logs: ", l.logs) })
 }
 
 func (l *load) stop() {
@@ -243,9 +237,4 @@ func outagesIn(log *telemetrytest.Log, connection string) string {
 	return said.String()
 }
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var must = testinfra.Must
