@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"io"
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
@@ -102,7 +103,7 @@ func newPlugin(t *testing.T, redisURL string, options ...option) *worker.Plugin 
 		FlushTimeout: 30 * time.Second,
 
 		Registerer: prometheus.NewRegistry(),
-		Logger:     slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn})),
+		Logger:     slog.New(slog.NewTextHandler(testinfra.FailureLog(t), &slog.HandlerOptions{Level: slog.LevelWarn})),
 	}
 	for _, change := range options {
 		change(&o)
@@ -222,24 +223,25 @@ func (s *setup) startWith(ctx context.Context, t *testing.T, o client.StartWorkf
 	o.TaskQueue = s.queue
 	run, err := s.client.ExecuteWorkflow(ctx, o, workflow, args...)
 	must(t, err)
+	log := testinfra.FailureLog(t)
 	t.Cleanup(func() {
 		if t.Failed() {
-			s.logHistory(t, run)
+			s.writeHistory(t, log, run)
 		}
 	})
 	return run
 }
 
-// logHistory logs the history and the pending activities of a run, for a test that failed.
-func (s *setup) logHistory(t *testing.T, run client.WorkflowRun) {
+// writeHistory writes the history and the pending activities of a run, for a test that failed.
+func (s *setup) writeHistory(t *testing.T, log io.Writer, run client.WorkflowRun) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(t.Context()), 10*time.Second)
 	defer cancel()
 	for _, event := range s.history(ctx, t, run).GetEvents() {
-		t.Logf("%s %s %3d %v", run.GetID(), event.GetEventTime().AsTime().Format("15:04:05.000"), event.GetEventId(), event.GetEventType())
+		fmt.Fprintf(log, "%s %s %3d %v\n", run.GetID(), event.GetEventTime().AsTime().Format("15:04:05.000"), event.GetEventId(), event.GetEventType())
 	}
 	now, err := s.describe(ctx, run.GetID(), run.GetRunID())
-	t.Logf("%s pending: %v %v %v", run.GetID(), now.GetPendingActivities(), now.GetPendingWorkflowTask(), err)
+	fmt.Fprintf(log, "%s pending: %v %v %v\n", run.GetID(), now.GetPendingActivities(), now.GetPendingWorkflowTask(), err)
 }
 
 // history reads the history of a run so far.

@@ -18,6 +18,7 @@ import (
 	sdkworker "go.temporal.io/sdk/worker"
 
 	"github.com/compozy/temporal-redis/activities"
+	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/devserver"
 	"github.com/compozy/temporal-redis/internal/testinfra/procs"
 	"github.com/compozy/temporal-redis/worker"
@@ -166,7 +167,7 @@ func TestWorkerProcess(t *testing.T) {
 // after that line. stop lets the program end before the test does.
 func startReady(t *testing.T, cmd *exec.Cmd) (out *bufio.Reader, stop func()) {
 	t.Helper()
-	cmd.Stderr = t.Output()
+	cmd.Stderr = testinfra.FailureLog(t)
 	stdin, err := cmd.StdinPipe() // the child ends when this closes, even if this process is killed
 	must(t, err)
 	stdout, err := cmd.StdoutPipe()
