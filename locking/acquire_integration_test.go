@@ -54,18 +54,20 @@ func TestLock_needs_no_more_permissions_than_the_docs_say(t *testing.T) {
 		t.Run(fmt.Sprint(masters, " masters"), func(t *testing.T) {
 			t.Parallel()
 			s := startMasters(t, masters, redistest.WithUser("locks", rules...))
-			open := func() *Manager {
+			open := func(opts Options) *Manager {
 				var clients []redis.UniversalClient
 				for _, server := range s {
 					clients = append(clients, clientAs(t, server, "locks", "pw"))
 				}
-				opts := shortLeases
-				opts.Quarantine = opts.TTL
 				return openOn(t, opts, clients...)
 			}
 
-			first := acquire(t, open(), "r") // when the quarantine is over
-			next := startWaiter(t, open(), "r")
+			quarantined := shortLeases
+			quarantined.Quarantine = quarantined.TTL
+			acquire(t, open(quarantined), "other") // when the quarantine is over
+
+			first := acquire(t, open(longLeases), "r")
+			next := startWaiter(t, open(longLeases), "r")
 			must(t, first.Renew(t.Context()))
 			must(t, first.manager.Raise(t.Context(), "r", first.Fence()+1))
 			release(t, first)
@@ -76,7 +78,7 @@ func TestLock_needs_no_more_permissions_than_the_docs_say(t *testing.T) {
 			release(t, last)
 
 			permit := acquire(t, first.manager, "r", WithPlaces(1))
-			next = startWaiter(t, open(), "r", WithPlaces(1))
+			next = startWaiter(t, open(longLeases), "r", WithPlaces(1))
 			release(t, permit)
 			must(t, <-next)
 

@@ -34,7 +34,7 @@ func TestErrDenied_names_each_command_that_the_docs_require(t *testing.T) {
 			t.Run(command+" "+how, func(t *testing.T) {
 				t.Parallel()
 				server := redistest.Start(t, without...)
-				open := func() *Manager { return openOn(t, shortLeases, clientAs(t, server, "locks", "pw")) }
+				open := func() *Manager { return openOn(t, longLeases, clientAs(t, server, "locks", "pw")) }
 				err := useAPermit(t.Context(), open(), open())
 				if !errors.Is(err, ErrDenied) || !regexp.MustCompile(`(?i)[ ']`+command+`[ ,']`).MatchString(err.Error()) {
 					t.Errorf("got %v; want ErrDenied with the name of the command", err)

@@ -52,9 +52,9 @@ func TestLock_has_one_holder_while_processes_are_killed(t *testing.T) {
 			st.start()
 			for victim := range 2 {
 				st.killHolder(victim)
-				killed := time.Now()
+				sinceKill := testinfra.StartStopwatch(t)
 				st.awaitLeases(1)
-				if took := time.Since(killed); took > stressTTL+time.Second {
+				if took := sinceKill.Elapsed(); took > stressTTL+time.Second {
 					t.Errorf("the next lease came after %v; want at most %v", took, stressTTL+time.Second)
 				}
 			}

@@ -30,7 +30,7 @@ func TestPromise_a_lease_ends_before_another_holds_it(t *testing.T) {
 			for _, proxy := range proxies {
 				proxy.BlackHole(faultproxy.Both)
 			}
-			second := acquire(t, s.open(t, shortLeases), "r")
+			second := acquire(t, s.open(t, longLeases), "r")
 			wantErr(t, first.Err(), ErrLost)
 			release(t, second)
 		})

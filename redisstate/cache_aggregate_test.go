@@ -6,6 +6,7 @@ import (
 	"reflect"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 )
@@ -69,6 +70,7 @@ func wantCached[H, P any](t *testing.T, client redis.UniversalClient, o Options,
 	c, err := NewAggregateCache(client, CacheOptions[Aggregate[H, P]]{Kind: "k", Load: load}, o)
 	must(t, err)
 	defer c.Close()
+	c.engine.Wait = time.Minute // a busy machine is not an outage
 
 	for range 2 {
 		got, err := c.Get(t.Context(), "a")

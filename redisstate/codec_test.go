@@ -74,6 +74,8 @@ func TestCodec_encodes_and_decodes_every_value(t *testing.T) {
 				return nil, err
 			}
 			defer func() { _ = cache.Close() }()
+			cache.engine.Wait = time.Minute // a busy machine is not an outage
+
 			if _, err := cache.Get(ctx, "a"); err != nil { // loads it
 				return nil, err
 			}

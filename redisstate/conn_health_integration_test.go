@@ -13,6 +13,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/compozy/temporal-redis/internal/telemetry/telemetrytest"
+	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest/faultproxy"
 	"github.com/compozy/temporal-redis/redisstate"
@@ -42,15 +43,15 @@ const anyReason = ""
 // await waits for a state with a reason. It returns how long that took.
 func await(t *testing.T, conn *redisstate.Conn, want redisstate.HealthState, reason string, within time.Duration) time.Duration {
 	t.Helper()
-	began := time.Now()
+	stopwatch := testinfra.StartStopwatch(t)
 	again := time.NewTicker(5 * time.Millisecond) // a new reason does not signal a change
 	defer again.Stop()
 	for {
 		s := conn.Health().Status()
 		if s.State == want && (reason == anyReason || s.Reason == reason) {
-			return time.Since(began)
+			return stopwatch.Elapsed()
 		}
-		if time.Since(began) > within {
+		if stopwatch.Elapsed() > within {
 			t.Fatalf("got %v (%s) after %v; want %v (%s)", s.State, s.Reason, within, want, reason)
 		}
 		<-again.C

@@ -13,6 +13,7 @@ import (
 	"github.com/redis/go-redis/v9"
 	"github.com/redis/go-redis/v9/maintnotifications"
 
+	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest/mini"
 )
 
@@ -37,7 +38,7 @@ func TestConnect_works_without_Redis_and_recovers_with_the_next_command(t *testi
 	address := server.Addr()
 	server.Close()
 	conn := connect(t, Options{URL: "redis://:C4n4ry@" + address, PoolSize: 2, MaxRetries: -1})
-	start := time.Now()
+	watch := testinfra.StartStopwatch(t)
 	for range 10 { // after this many failures go-redis dials only once a second
 		err := conn.Check(t.Context())
 		if !errors.Is(err, ErrUnavailable) || errors.Is(err, ErrDenied) {
@@ -47,7 +48,7 @@ func TestConnect_works_without_Redis_and_recovers_with_the_next_command(t *testi
 			t.Errorf("got %v; want one line with %s and without the password", err, address)
 		}
 	}
-	if took := time.Since(start); took > checkTimeout+time.Second {
+	if took := watch.Elapsed(); took > checkTimeout+time.Second {
 		t.Errorf("10 checks took %v; want at most %v", took, checkTimeout+time.Second)
 	}
 	server.RequireAuth("C4n4ry")
@@ -62,12 +63,12 @@ func TestStore_honors_the_callers_deadline_on_a_silent_server(t *testing.T) {
 	store := newStore(t, connect(t, Options{URL: "redis://" + silentServer(t)}).Client(), quiet())
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
-	start := time.Now()
+	watch := testinfra.StartStopwatch(t)
 	_, err := store.Get(ctx, ID("a"))
 	if err == nil || errors.Is(err, ErrNotFound) {
 		t.Errorf("got %v; want a timeout", err)
 	}
-	if took := time.Since(start); took > 2*time.Second {
+	if took := watch.Elapsed(); took > 2*time.Second {
 		t.Errorf("took %v; want about 100ms", took)
 	}
 }

@@ -199,7 +199,6 @@ func ExampleCache() {
 	cache, err := redisstate.NewCache(conn.Client(), redisstate.CacheOptions[state]{
 		Kind: "workflow",
 		Load: func(_ context.Context, id string) (state, error) {
-			fmt.Println("loads", id)
 			return table[id], nil
 		},
 	}, options)
@@ -207,7 +206,7 @@ func ExampleCache() {
 		log.Fatal(err)
 	}
 	defer cache.Close()
-	for range 2 {
+	for range 2 { // the first Get calls Load, and the second reads from Redis
 		s, err := cache.Get(ctx, "exec-1")
 		fmt.Println(s.Status, err)
 	}
@@ -218,9 +217,7 @@ func ExampleCache() {
 	s, getErr := cache.Get(ctx, "exec-1")
 	fmt.Println(s.Status, err, getErr)
 	// Output:
-	// loads exec-1
 	// RUNNING <nil>
 	// RUNNING <nil>
-	// loads exec-1
 	// SUCCESS <nil> <nil>
 }

@@ -4,7 +4,6 @@ import (
 	"net/http"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/alicebob/miniredis/v2"
 
@@ -55,9 +54,9 @@ func TestReadyz_fails_during_an_outage_without_asking_Redis(t *testing.T) {
 
 	server.Close()
 	awaitOutage(t, plugin)
-	began := time.Now()
+	watch := testinfra.StartStopwatch(t)
 	reply := wantStatus(t, plugin, "/readyz", http.StatusServiceUnavailable)
-	if took := time.Since(began); took > worker.ReadyTimeout/2 {
+	if took := watch.Elapsed(); took > worker.ReadyTimeout/2 {
 		t.Errorf("/readyz took %v; want a reply without a request to Redis", took)
 	}
 	if strings.Contains(reply, address) {

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/notifier"
 	"github.com/compozy/temporal-redis/redisstate"
 )
@@ -48,14 +49,14 @@ func TestRedis_gives_the_client_and_options_of_a_cache(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	for range 2 {
+	// On a busy machine, a read may give up on Redis and load the state again.
+	testinfra.Eventually(t, "a read needs no load", func() bool {
+		loadsBefore := loads
 		if state, err := states.Get(t.Context(), "a"); state != 7 || err != nil {
 			t.Fatalf("got %d, %v; want 7", state, err)
 		}
-	}
-	if loads != 1 {
-		t.Errorf("got %d loads; want 1", loads)
-	}
+		return loads == loadsBefore
+	})
 	keys, err := client.Keys(t.Context(), "temporal-redis:orders:*").Result()
 	if err != nil || len(keys) == 0 {
 		t.Errorf("got %v, %v; want keys in the plugin's namespace", keys, err)

@@ -182,11 +182,11 @@ func (fault outage) pausesAWorkflow(t *testing.T, long time.Duration) {
 
 	// After it.
 	fault.end(t, server)
-	back := time.Now()
+	sinceEnd := testinfra.StartStopwatch(t)
 	if err := run.Get(ctx, nil); err != nil {
 		t.Fatalf("got %v; want no error; attempts by group: %v; runs of the code by group: %v", err, code.begun.all(), code.entered.all())
 	}
-	if took := time.Since(back); fault.isDenial && took > 10*time.Second { // a third of a lease
+	if took := sinceEnd.Elapsed(); fault.isDenial && took > 10*time.Second { // a third of a lease
 		t.Errorf("the workflow ended %v after Redis accepted the worker again; want at most 10 s", took)
 	}
 	code.wantOneRunEach(t)

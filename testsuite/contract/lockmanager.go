@@ -15,7 +15,7 @@ import (
 // LockManagerBackend is an empty store of leases for one test.
 type LockManagerBackend struct {
 	// Open returns another manager on the store, like that of another process. It closes the
-	// manager at the end of the test. The suite sets a TTL and a renewal interval in the options;
+	// manager at the end of the test. The suite sets the durations in the options;
 	// the backend adds others, such as namespace and telemetry.
 	Open func(tb testing.TB, opts locking.Options) locking.LockManager
 	// Flush deletes all data, as FLUSHALL does. If it is nil, the suite omits the tests that need it.
@@ -25,9 +25,9 @@ type LockManagerBackend struct {
 	MayMissFollowers bool
 }
 
-// shortLeases are the options of the suite. The intervals are short, so that renewals happen
-// during a test.
-var shortLeases = locking.Options{TTL: 2 * time.Second, RenewEvery: 200 * time.Millisecond, Wait: testTimeout}
+// leaseOptions are the options of the suite. The TTL is long, so that no lease expires on a busy machine. The interval is
+// short, so that renewals happen during a test. No case restarts a master, so new masters need not wait for a TTL.
+var leaseOptions = locking.Options{TTL: time.Minute, RenewEvery: 200 * time.Millisecond, Wait: testTimeout, Quarantine: -1}
 
 var lockManagerCases = []testCase[LockManagerBackend]{
 	{"grants locks on different resources", grantsFree},

@@ -20,7 +20,7 @@ type testLocker struct {
 
 func (b LockManagerBackend) open(tb testing.TB) testLocker {
 	tb.Helper()
-	return testLocker{b.Open(tb, shortLeases), tb}
+	return testLocker{b.Open(tb, leaseOptions), tb}
 }
 
 func (l testLocker) acquire(resource string, opts ...locking.Option) *locking.Lease {

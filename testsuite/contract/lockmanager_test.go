@@ -36,7 +36,7 @@ func TestExclusion_rejects_a_lock_with_several_holders(t *testing.T) {
 	backend := embeddedLocks(t)
 	var callers atomic.Int64
 	err := runContenders(t.Context(), func() locking.LockManager {
-		return sharedLocker{backend.Open(t, shortLeases), &callers}
+		return sharedLocker{backend.Open(t, leaseOptions), &callers}
 	})
 	if err == nil { // the fencing tokens of different resources need not increase either
 		t.Fatal("the suite accepts a lock with several holders")

@@ -12,6 +12,7 @@ import (
 
 	"github.com/compozy/temporal-redis/internal/connection/redisdial"
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
+	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest/mini"
 )
 
@@ -90,9 +91,9 @@ func patientClient(t *testing.T, addr string) *redis.Client {
 func TestProbe_is_not_delayed_by_the_timeouts_of_the_client(t *testing.T) {
 	t.Parallel()
 	p := newTestProber(t, patientClient(t, silentServer(t)), testOptions(t))
-	began := time.Now()
+	watch := testinfra.StartStopwatch(t)
 	p.wantReason(rediserr.ReasonTimeout)
-	if took := time.Since(began); took > 3*time.Second {
+	if took := watch.Elapsed(); took > 3*time.Second {
 		t.Errorf("took %v; want at most 3s", took)
 	}
 }
