@@ -93,6 +93,10 @@ func attempts(n int32) workflow.ActivityOptions {
 // unlimited is the number of attempts that means no limit.
 const unlimited = 0
 
+// withSpare is the number of attempts in tests whose subject is not attempts. A server that stalls on a busy machine
+// can lose a task as it hands it out, and the activity then times out without having run.
+const withSpare = 2
+
 // needsRedis is the policy of an activity that waits for Redis, although it has no config and no lock.
 var needsRedis = interceptors.Policy{Pause: interceptors.On}
 

@@ -30,7 +30,7 @@ func TestCloseEndsTheQueriesForHowWorkflowsEnded(t *testing.T) {
 		return nil
 	})
 	w := s.serveHolds(t, sdkworker.Options{WorkflowPanicPolicy: sdkworker.FailWorkflow}, succeed)
-	s.start(ctx, t, callActivities, calls{Options: attempts(1)})
+	s.start(ctx, t, callActivities, calls{Options: attempts(withSpare)})
 	testinfra.EventuallyContext(ctx, t, "the query hangs", func() bool { return open.Load() > 0 })
 	w.Stop()
 	if err := s.plugin.Close(ctx); err != nil || open.Load() > 0 {

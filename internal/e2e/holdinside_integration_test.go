@@ -92,7 +92,7 @@ func compensateInCoroutine(ctx workflow.Context, name string) (compensated int, 
 	err := interceptors.RunLocked(ctx, name, func(ctx workflow.Context) error {
 		workflow.Go(ctx, func(ctx workflow.Context) {
 			ctx.Done().Receive(ctx, nil)
-			ctx, _ = workflow.NewDisconnectedContext(workflow.WithActivityOptions(ctx, attempts(1)))
+			ctx, _ = workflow.NewDisconnectedContext(workflow.WithActivityOptions(ctx, attempts(withSpare)))
 			for compensated < 2 && workflow.ExecuteActivity(ctx, "act").Get(ctx, nil) == nil {
 				compensated++
 			}

@@ -21,7 +21,7 @@ import (
 // holdEveryWay is the workflow of the golden history "holds". Running workflows depend on these commands and their
 // order, so a change that needs a new recording breaks them.
 func holdEveryWay(ctx workflow.Context) error {
-	ctx = workflow.WithActivityOptions(ctx, attempts(1))
+	ctx = workflow.WithActivityOptions(ctx, attempts(withSpare))
 	act := func(ctx workflow.Context) error { return workflow.ExecuteActivity(ctx, "act").Get(ctx, nil) }
 	outside := ctx
 

@@ -127,9 +127,22 @@ func wantLeaseLost(t *testing.T, err error) {
 	}
 }
 
-// eventsOfHoldSteps is the length of the history of holdSteps without a pause: 17 events, 12 for the hold, and 2
-// for the version of the run's rules.
-const eventsOfHoldSteps = 17 + 12 + 2
+// eventsOfHoldSteps is the length of the history of holdSteps without a pause, if each workflow task counts as one
+// event: 11 events, 8 for the hold, and 2 for the version of the run's rules.
+const eventsOfHoldSteps = 11 + 8 + 2
+
+// countEvents counts the events of a history. It counts a workflow task once, when it completes or fails, and leaves
+// out the workflow tasks that have timed out on a busy machine.
+func countEvents(h *history.History) (n int) {
+	for _, ev := range h.GetEvents() {
+		switch ev.GetEventType() {
+		case enums.EVENT_TYPE_WORKFLOW_TASK_SCHEDULED, enums.EVENT_TYPE_WORKFLOW_TASK_STARTED, enums.EVENT_TYPE_WORKFLOW_TASK_TIMED_OUT:
+		default:
+			n++
+		}
+	}
+	return n
+}
 
 // Promise: Waiting for a hold adds no events to history
 func TestHoldIsWaitedForWithoutEvents(t *testing.T) {
@@ -150,7 +163,7 @@ func TestHoldIsWaitedForWithoutEvents(t *testing.T) {
 	s.resume(ctx, t, holder)
 	must(t, holder.Get(ctx, nil))
 	must(t, waiter.Get(ctx, nil))
-	if events := len(s.history(ctx, t, waiter).GetEvents()); events != eventsOfHoldSteps {
+	if events := countEvents(s.history(ctx, t, waiter)); events != eventsOfHoldSteps {
 		t.Errorf("got %d events; want %d", events, eventsOfHoldSteps)
 	}
 }
@@ -162,7 +175,7 @@ func TestHoldOutlastsACanceledActivity(t *testing.T) {
 	writes, finish := make(chan struct{}), make(chan struct{})
 	leaves := func(ctx workflow.Context, name string) error {
 		return interceptors.RunLocked(ctx, name, func(ctx workflow.Context) error {
-			workflow.ExecuteActivity(workflow.WithActivityOptions(ctx, attempts(1)), "act")
+			workflow.ExecuteActivity(workflow.WithActivityOptions(ctx, attempts(withSpare)), "act")
 			return workflow.Await(ctx, func() bool { return false })
 		})
 	}

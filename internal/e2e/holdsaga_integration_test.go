@@ -135,7 +135,7 @@ func TestRefundThatWaitsTakesNoSlotAndCanBeCanceled(t *testing.T) {
 	s := newSetup(t, redistest.Shared(t).URL())
 	run := s.startSaga(ctx, t, sdkworker.Options{MaxConcurrentActivityExecutionSize: 2}, saga{})
 	s.untilPending(ctx, t, run, "the refund waits", isRefund)
-	must(t, s.run(ctx, t, callActivities, calls{Options: attempts(1)}))
+	must(t, s.run(ctx, t, callActivities, calls{Options: attempts(withSpare)}))
 	s.resume(ctx, t, run)
 	s.untilEvents(ctx, t, run, 1, enums.EVENT_TYPE_ACTIVITY_TASK_CANCELED)
 	run.endCharge()

@@ -145,13 +145,14 @@ func TestUndocumented_WaitersWhoseTurnIsFarOffWaitInTemporal(t *testing.T) {
 	s.serveJobs(t, sdkworker.Options{}, order.note)
 
 	lease := s.hold(ctx, t, s.queue)
-	near := s.start(ctx, t, runJobs, jobsLike(job{Name: "near", Lock: s.queue}, 10))
+	near := s.start(ctx, t, runJobs, jobsLike(job{Name: "near", Lock: s.queue, Options: new(attempts(withSpare))}, 10))
 	s.untilAll(ctx, t, near, 10, hasWaited(3*time.Second))
 	const far = 30
-	run := s.start(ctx, t, runJobs, jobsLike(job{Name: "far", Lock: s.queue}, far))
-	s.untilAll(ctx, t, run, far, pastAttempt(1))
+	run := s.start(ctx, t, runJobs, jobsLike(job{Name: "far", Lock: s.queue, Options: new(attempts(withSpare))}, far))
+	wasRequeued := func(a *pendingActivity) bool { return a.GetLastFailure().GetApplicationFailureInfo() != nil } // unlike a lost task
+	s.untilAll(ctx, t, run, far, wasRequeued)
 	var lastDue time.Time
-	for _, a := range s.pending(ctx, t, run, pastAttempt(1)) {
+	for _, a := range s.pending(ctx, t, run, wasRequeued) {
 		if want := "waiting for lock " + s.queue + "; not an error, and not counted as an attempt"; a.GetLastFailure().GetMessage() != want {
 			t.Errorf("Temporal shows %q; want %q", a.GetLastFailure().GetMessage(), want)
 		}

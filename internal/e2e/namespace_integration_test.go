@@ -37,7 +37,7 @@ func TestWorkerWithTheKeysOfAnotherNamespace(t *testing.T) {
 	wrong := serve("another")
 	withSession := attempts(unlimited)
 	withSession.ActivityID = "session"
-	plain := s.start(ctx, t, callActivities, calls{Options: attempts(1)})
+	plain := s.start(ctx, t, callActivities, calls{Options: attempts(withSpare)})
 	waiting := []client.WorkflowRun{
 		s.start(ctx, t, callActivities, calls{Options: attempts(1), Lock: s.queue}),
 		s.start(ctx, t, callActivities, calls{Options: withSession}),

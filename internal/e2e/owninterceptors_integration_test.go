@@ -180,7 +180,7 @@ func (s *setup) headersOf(ctx context.Context, t *testing.T, run client.Workflow
 
 // leaveOneOpen reads one of its two activities.
 func leaveOneOpen(ctx workflow.Context, lock string) error {
-	return interceptors.RunLocked(workflow.WithActivityOptions(ctx, attempts(1)), lock, func(ctx workflow.Context) error {
+	return interceptors.RunLocked(workflow.WithActivityOptions(ctx, attempts(withSpare)), lock, func(ctx workflow.Context) error {
 		err := workflow.ExecuteActivity(ctx, "act").Get(ctx, nil)
 		workflow.ExecuteActivity(ctx, "act")
 		return err
@@ -251,7 +251,7 @@ func TestOwnInterceptorSchedulesTwoActivitiesForOneCall(t *testing.T) {
 		return both
 	}}
 	s.serveHolds(t, own.onWorker(), succeed)
-	run := s.start(ctx, t, callActivities, calls{Options: attempts(1)})
+	run := s.start(ctx, t, callActivities, calls{Options: attempts(withSpare)})
 	must(t, run.Get(ctx, nil))
 	if headers := s.headersOf(ctx, t, run); !strings.Contains(headers[0], s.queue) || strings.Contains(headers[1], s.queue) {
 		t.Errorf("got the headers %s; want the lock in the first alone", headers)

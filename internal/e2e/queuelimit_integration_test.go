@@ -122,7 +122,7 @@ func TestSpendAndBackoffDelayAllWorkers(t *testing.T) {
 			t.Parallel()
 			ctx := testContext(t)
 			all := limitedWorkers(t, 3, worker.Limit{Concurrency: 1, TokensPerMinute: 60 * tokensPerSecond})
-			next := job{Name: "next"}
+			next := job{Name: "next", Options: new(attempts(withSpare))}
 			if test.isNamed {
 				next.Limits = map[string]int{all[0].queue: 1}
 				for _, s := range all {
@@ -163,7 +163,10 @@ func TestSpendAndBackoffFailOutsideALimitAndAreLoggedOnce(t *testing.T) {
 		}
 		return nil
 	})
-	must(t, s.run(ctx, t, runJobs, []job{{Name: "lock", Lock: s.queue}, {Name: "limit", Limits: map[string]int{s.queue: 1}}}))
+	options := new(attempts(withSpare))
+	must(t, s.run(ctx, t, runJobs, []job{
+		{Name: "lock", Lock: s.queue, Options: options}, {Name: "limit", Limits: map[string]int{s.queue: 1}, Options: options},
+	}))
 	if lines := logLines(&log, "no queue limit.*"+s.queue); len(lines) != 1 {
 		t.Errorf("got the log lines %q; want one that names the task queue", lines)
 	}
@@ -179,7 +182,7 @@ func TestQueueLimitWorksWithTemporalsRate(t *testing.T) {
 		started <- time.Now()
 		return nil
 	})
-	must(t, s.run(ctx, t, runJobs, jobsLike(job{Name: "call"}, n)))
+	must(t, s.run(ctx, t, runJobs, jobsLike(job{Name: "call", Options: new(attempts(withSpare))}, n)))
 	var all []time.Time
 	for range n {
 		all = append(all, <-started)

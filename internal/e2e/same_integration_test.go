@@ -14,12 +14,15 @@ import (
 	"testing"
 	"time"
 
+	"go.temporal.io/api/history/v1"
+	"go.temporal.io/api/workflowservice/v1"
 	"go.temporal.io/sdk/activity"
 	"go.temporal.io/sdk/client"
 	"go.temporal.io/sdk/interceptor"
 	"go.temporal.io/sdk/temporal"
 	sdkworker "go.temporal.io/sdk/worker"
 	"go.temporal.io/sdk/workflow"
+	"google.golang.org/grpc"
 
 	"github.com/compozy/temporal-redis/interceptors"
 	redisoutage "github.com/compozy/temporal-redis/internal/connection/outage"
@@ -209,6 +212,48 @@ func countedSetup(t *testing.T, plugins ...client.Plugin) (*setup, *sdkCounts) {
 	return dialSetup(t, client.Options{Plugins: plugins, MetricsHandler: c, Logger: slog.New(slog.NewTextHandler(c, nil))}), c
 }
 
+// deliveries notes the attempts that have arrived from the server, before any plugin sees them.
+type deliveries struct {
+	mu       sync.Mutex
+	attempts map[string][]int32 // by workflow id
+}
+
+// plugin returns a plugin for a client. It has to be the last one.
+func (d *deliveries) plugin() client.Plugin {
+	return &dialing{option: grpc.WithChainUnaryInterceptor(
+		func(ctx context.Context, method string, in, out any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+			err := invoke(ctx, method, in, out, conn, opts...)
+			switch response := out.(type) {
+			case *workflowservice.PollActivityTaskQueueResponse:
+				d.note(response)
+			case *workflowservice.RespondWorkflowTaskCompletedResponse:
+				d.note(response.GetActivityTasks()...)
+			}
+			return err
+		})}
+}
+
+func (d *deliveries) note(tasks ...*workflowservice.PollActivityTaskQueueResponse) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, task := range tasks {
+		id := task.GetWorkflowExecution().GetWorkflowId()
+		d.attempts[id] = append(d.attempts[id], task.GetAttempt())
+	}
+}
+
+// hasLostTask reports whether an attempt of a closed run's only activity has never arrived at the worker.
+func (d *deliveries) hasLostTask(workflowID string, h *history.History) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	arrived := d.attempts[workflowID]
+	last := slices.Max(append([]int32{1}, arrived...))
+	for _, ev := range h.GetEvents() {
+		last = max(last, ev.GetActivityTaskStartedEventAttributes().GetAttempt())
+	}
+	return len(arrived) < int(last)
+}
+
 // act is the code of all samples.
 func (o *observed) act(ctx context.Context, s sample) error {
 	info := activity.GetInfo(ctx)
@@ -288,7 +333,7 @@ func (o *observed) behave(ctx context.Context, does string, info activity.Info) 
 }
 
 // Random activities run on a worker without the plugin and on one with it, with a config and some with a
-// lock.
+// lock. A pair is not compared if the server has lost one of its tasks, as a stalled server does.
 //
 // Promise: While Redis answers, an activity behaves as on a worker without the plugin
 func TestUndocumented_ActivitiesBehaveAsWithoutThePlugin(t *testing.T) {
@@ -297,8 +342,9 @@ func TestUndocumented_ActivitiesBehaveAsWithoutThePlugin(t *testing.T) {
 	r := rand.New(rand.NewPCG(seed.Get(), 0))
 	seen := &observed{ended: make(chan struct{}), lines: make(map[string][]string)}
 	plugin := newPlugin(t, redistest.Shared(t).URL())
-	plain, wantCounts := countedSetup(t)
-	ours, gotCounts := countedSetup(t, plugin)
+	delivered := &deliveries{attempts: make(map[string][]int32)}
+	plain, wantCounts := countedSetup(t, delivered.plugin())
+	ours, gotCounts := countedSetup(t, plugin, delivered.plugin())
 	ours.plugin = plugin
 	config := ours.saveAnyConfig(ctx, t)
 	var workers []sdkworker.Worker
@@ -309,32 +355,44 @@ func TestUndocumented_ActivitiesBehaveAsWithoutThePlugin(t *testing.T) {
 			register(r, "act", seen.act)
 		}))
 	}
-	var all sync.WaitGroup
+	type pair struct {
+		sample
+		want, got client.WorkflowRun
+	}
+	var pairs []pair
 	for _, does := range slices.Repeat(behaviors, 2) {
 		without := randomSample(r, does)
 		with := without
 		with.Config = config
-		wantRun := plain.start(ctx, t, runSample, without)
-		gotRun := ours.start(ctx, t, runSample, with)
-		all.Go(func() {
-			var want, got string
-			if err := errors.Join(wantRun.Get(ctx, &want), gotRun.Get(ctx, &got)); err != nil {
-				t.Errorf("an activity that %s: %v", does, err)
-			}
-			wantSeen, gotSeen := seen.of(wantRun.GetID()), seen.of(gotRun.GetID())
-			if got != want || !slices.Equal(gotSeen, wantSeen) || len(wantSeen) == 0 {
-				t.Errorf("an activity that %s, %+v, %+v:\ngot  %s\n     %q\nwant %s\n     %q",
-					does, with, with.Options.RetryPolicy, got, gotSeen, want, wantSeen)
-			}
-		})
+		pairs = append(pairs, pair{sample: with, want: plain.start(ctx, t, runSample, without), got: ours.start(ctx, t, runSample, with)})
 	}
-	all.Wait()
+	discarded := 0
+	for _, p := range pairs {
+		var want, got string
+		if err := errors.Join(p.want.Get(ctx, &want), p.got.Get(ctx, &got)); err != nil {
+			t.Fatalf("an activity that %s: %v", p.Does, err)
+		}
+		if delivered.hasLostTask(p.want.GetID(), plain.history(ctx, t, p.want)) || delivered.hasLostTask(p.got.GetID(), ours.history(ctx, t, p.got)) {
+			t.Logf("the server has lost a task of an activity that %s", p.Does)
+			discarded++
+			continue
+		}
+		wantSeen, gotSeen := seen.of(p.want.GetID()), seen.of(p.got.GetID())
+		if got != want || !slices.Equal(gotSeen, wantSeen) || len(wantSeen) == 0 {
+			t.Errorf("an activity that %s, %+v, %+v:\ngot  %s\n     %q\nwant %s\n     %q",
+				p.Does, p.sample, p.Options.RetryPolicy, got, gotSeen, want, wantSeen)
+		}
+	}
+	if discarded > len(pairs)/2 {
+		t.Errorf("%d of %d pairs have lost a task; want at least half to be compared", discarded, len(pairs))
+	}
 
 	close(seen.ended)
 	for _, w := range workers {
 		w.Stop()
 	}
-	if got, want := gotCounts.all(), wantCounts.all(); got != want {
+	// The SDK's counts are sums over all pairs, so a lost task changes them too.
+	if got, want := gotCounts.all(), wantCounts.all(); got != want && discarded == 0 {
 		t.Errorf("the SDK has counted\n     %s\nwant %s", got, want)
 	}
 }

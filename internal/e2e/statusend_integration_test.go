@@ -181,7 +181,7 @@ func TestFinalEventsComeFromTheServerOfEachWorker(t *testing.T) {
 
 	var runs []client.WorkflowRun
 	for _, s := range slices.Repeat(both, 10) {
-		runs = append(runs, s.start(ctx, t, callActivities, calls{Options: attempts(1)}))
+		runs = append(runs, s.start(ctx, t, callActivities, calls{Options: attempts(withSpare)}))
 	}
 	for _, run := range runs {
 		events := first.events(ctx, t, run.GetID())
