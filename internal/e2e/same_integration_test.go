@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"go.temporal.io/api/history/v1"
+	"go.temporal.io/api/serviceerror"
 	"go.temporal.io/api/workflowservice/v1"
 	"go.temporal.io/sdk/activity"
 	"go.temporal.io/sdk/client"
@@ -23,6 +24,7 @@ import (
 	sdkworker "go.temporal.io/sdk/worker"
 	"go.temporal.io/sdk/workflow"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 
 	"github.com/compozy/temporal-redis/interceptors"
 	redisoutage "github.com/compozy/temporal-redis/internal/connection/outage"
@@ -212,38 +214,57 @@ func countedSetup(t *testing.T, plugins ...client.Plugin) (*setup, *sdkCounts) {
 	return dialSetup(t, client.Options{Plugins: plugins, MetricsHandler: c, Logger: slog.New(slog.NewTextHandler(c, nil))}), c
 }
 
-// deliveries notes the attempts that have arrived from the server, before any plugin sees them.
-type deliveries struct {
-	mu       sync.Mutex
-	attempts map[string][]int32 // by workflow id
+// stallDetector finds the runs whose activity a stalled server has disturbed. It watches the connection, behind all
+// plugins, so it does not take a fault of a plugin for a stall.
+type stallDetector struct {
+	mu        sync.Mutex
+	attempts  map[string][]int32 // that have arrived, by workflow id
+	workflows map[string]string  // ids, by task token
+	wasLate   map[string]bool    // by workflow id: a task or a heartbeat took too long
+}
+
+func newStallDetector() *stallDetector {
+	return &stallDetector{attempts: make(map[string][]int32), workflows: make(map[string]string), wasLate: make(map[string]bool)}
 }
 
 // plugin returns a plugin for a client. It has to be the last one.
-func (d *deliveries) plugin() client.Plugin {
+func (d *stallDetector) plugin() client.Plugin {
 	return &dialing{option: grpc.WithChainUnaryInterceptor(
 		func(ctx context.Context, method string, in, out any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+			hadTime := ctx.Err() == nil
 			err := invoke(ctx, method, in, out, conn, opts...)
+			d.mu.Lock()
+			defer d.mu.Unlock()
 			switch response := out.(type) {
 			case *workflowservice.PollActivityTaskQueueResponse:
-				d.note(response)
+				d.noteTasks(response)
 			case *workflowservice.RespondWorkflowTaskCompletedResponse:
-				d.note(response.GetActivityTasks()...)
+				d.noteTasks(response.GetActivityTasks()...)
+			}
+			heartbeat, isHeartbeat := in.(*workflowservice.RecordActivityTaskHeartbeatRequest)
+			if isHeartbeat && hadTime && serviceerror.ToStatus(err).Code() == codes.DeadlineExceeded { // the SDK then cancels the attempt
+				d.wasLate[d.workflows[string(heartbeat.GetTaskToken())]] = true
 			}
 			return err
 		})}
 }
 
-func (d *deliveries) note(tasks ...*workflowservice.PollActivityTaskQueueResponse) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
+// noteTasks notes tasks that arrive. A task is late if half of one of its timeouts is over.
+func (d *stallDetector) noteTasks(tasks ...*workflowservice.PollActivityTaskQueueResponse) {
 	for _, task := range tasks {
 		id := task.GetWorkflowExecution().GetWorkflowId()
 		d.attempts[id] = append(d.attempts[id], task.GetAttempt())
+		d.workflows[string(task.GetTaskToken())] = id
+		for _, timeout := range []time.Duration{task.GetStartToCloseTimeout().AsDuration(), task.GetHeartbeatTimeout().AsDuration()} {
+			if timeout > 0 && time.Since(task.GetStartedTime().AsTime()) > timeout/2 {
+				d.wasLate[id] = true
+			}
+		}
 	}
 }
 
-// hasLostTask reports whether an attempt of a closed run's only activity has never arrived at the worker.
-func (d *deliveries) hasLostTask(workflowID string, h *history.History) bool {
+// hasStalled reports whether a closed run had a late task or heartbeat, or an attempt that never arrived at the worker.
+func (d *stallDetector) hasStalled(workflowID string, h *history.History) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	arrived := d.attempts[workflowID]
@@ -251,7 +272,7 @@ func (d *deliveries) hasLostTask(workflowID string, h *history.History) bool {
 	for _, ev := range h.GetEvents() {
 		last = max(last, ev.GetActivityTaskStartedEventAttributes().GetAttempt())
 	}
-	return len(arrived) < int(last)
+	return d.wasLate[workflowID] || len(arrived) < int(last)
 }
 
 // act is the code of all samples.
@@ -333,7 +354,7 @@ func (o *observed) behave(ctx context.Context, does string, info activity.Info) 
 }
 
 // Random activities run on a worker without the plugin and on one with it, with a config and some with a
-// lock. A pair is not compared if the server has lost one of its tasks, as a stalled server does.
+// lock. A pair is not compared if a stalled server has lost or delayed one of its tasks or heartbeats.
 //
 // Promise: While Redis answers, an activity behaves as on a worker without the plugin
 func TestUndocumented_ActivitiesBehaveAsWithoutThePlugin(t *testing.T) {
@@ -342,9 +363,9 @@ func TestUndocumented_ActivitiesBehaveAsWithoutThePlugin(t *testing.T) {
 	r := rand.New(rand.NewPCG(seed.Get(), 0))
 	seen := &observed{ended: make(chan struct{}), lines: make(map[string][]string)}
 	plugin := newPlugin(t, redistest.Shared(t).URL())
-	delivered := &deliveries{attempts: make(map[string][]int32)}
-	plain, wantCounts := countedSetup(t, delivered.plugin())
-	ours, gotCounts := countedSetup(t, plugin, delivered.plugin())
+	stalls := newStallDetector()
+	plain, wantCounts := countedSetup(t, stalls.plugin())
+	ours, gotCounts := countedSetup(t, plugin, stalls.plugin())
 	ours.plugin = plugin
 	config := ours.saveAnyConfig(ctx, t)
 	var workers []sdkworker.Worker
@@ -372,8 +393,8 @@ func TestUndocumented_ActivitiesBehaveAsWithoutThePlugin(t *testing.T) {
 		if err := errors.Join(p.want.Get(ctx, &want), p.got.Get(ctx, &got)); err != nil {
 			t.Fatalf("an activity that %s: %v", p.Does, err)
 		}
-		if delivered.hasLostTask(p.want.GetID(), plain.history(ctx, t, p.want)) || delivered.hasLostTask(p.got.GetID(), ours.history(ctx, t, p.got)) {
-			t.Logf("the server has lost a task of an activity that %s", p.Does)
+		if stalls.hasStalled(p.want.GetID(), plain.history(ctx, t, p.want)) || stalls.hasStalled(p.got.GetID(), ours.history(ctx, t, p.got)) {
+			t.Logf("the server has stalled for an activity that %s", p.Does)
 			discarded++
 			continue
 		}
@@ -384,14 +405,14 @@ func TestUndocumented_ActivitiesBehaveAsWithoutThePlugin(t *testing.T) {
 		}
 	}
 	if discarded > len(pairs)/2 {
-		t.Errorf("%d of %d pairs have lost a task; want at least half to be compared", discarded, len(pairs))
+		t.Errorf("%d of %d pairs had a stall; want at least half to be compared", discarded, len(pairs))
 	}
 
 	close(seen.ended)
 	for _, w := range workers {
 		w.Stop()
 	}
-	// The SDK's counts are sums over all pairs, so a lost task changes them too.
+	// The SDK's counts are sums over all pairs, so a stall changes them too.
 	if got, want := gotCounts.all(), wantCounts.all(); got != want && discarded == 0 {
 		t.Errorf("the SDK has counted\n     %s\nwant %s", got, want)
 	}
