@@ -26,6 +26,8 @@ type awayKey struct{}
 
 // AwaySince returns since when the subscription that calls a StatusSource cannot reach Redis, or the
 // zero time if it can. ctx is the context of StatusSource.States.
+//
+// Programs do not need it, unless they implement a StatusSource.
 func AwaySince(ctx context.Context) time.Time {
 	since, _ := ctx.Value(awayKey{}).(time.Time)
 	return since
@@ -49,6 +51,8 @@ func WithStatusSource(source StatusSource) SubscribeOption {
 }
 
 // WorkerSource is a StatusSource that also knows whether workers are polling. That of worker.NewStatusSource is one.
+//
+// Programs do not need it: it is for the web UI and the CLI.
 type WorkerSource interface {
 	// QueueWithoutWorker returns a task queue for which the newest run of a workflow id waits and which no worker polls,
 	// or "". It must be safe for concurrent use.
@@ -57,6 +61,8 @@ type WorkerSource interface {
 
 // WatchWorkers queries source every 5 s for the value of Run.QueueWithoutWorker, until ctx ends. The channel is never closed,
 // and gets nothing if source is nil or no WorkerSource.
+//
+// Programs do not need it: it is for the web UI and the CLI.
 func WatchWorkers(ctx context.Context, source StatusSource, workflowID string) <-chan string {
 	if _, ok := source.(WorkerSource); !ok {
 		return nil
@@ -118,10 +124,10 @@ func callSource[T any](ctx context.Context, method func(context.Context, string)
 // than the worker. inOutage means that the log cannot be read.
 func reconcile(ev, published Event, inOutage bool) Event {
 	isUnreported := ev.Status == StatusRunning && published.Status.Valid() && ev.Attempt > published.Attempt && !published.Final
-	outageIsOver := ev.Status == StatusPaused && ev.Reason == reasonRedis && !inOutage
+	outageIsOver := ev.Status == StatusPaused && ev.Reason == reason.Redis && !inOutage
 	mayBeRequeued := ev.Status == StatusPending || ev.Status == StatusRunning || ev.waitsForTurn() || outageIsOver
 	switch {
-	case ev.reportsUnknown() && published.Reason == reasonResult: // the result does not come from the worker
+	case ev.reportsUnknown() && published.Reason == reason.ResultPending: // the result does not come from the worker
 		ev.Reason = ""
 	case ev.reportsUnknown():
 	case published.waitsForTurn() && mayBeRequeued: // the worker publishes RUNNING when the wait is over

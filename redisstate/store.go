@@ -18,12 +18,11 @@ import (
 // is safe for concurrent use.
 type Store struct {
 	*backend
-	near      *nearConfigs
-	reader    *configReader
-	writer    *configWriter
-	loader    *sourceLoader
-	keys      *configKeys
-	announcer *announcer
+	near   *nearConfigs
+	reader *configReader
+	writer *configWriter
+	loader *sourceLoader
+	keys   *configKeys
 
 	storePart
 }
@@ -46,6 +45,8 @@ var (
 // TTL, FixedTTL, Source, MaxConfigBytes, NearCacheBytes, Codec, Compression, Keys,
 // RequireEncryption, Logger, Registerer and TracerProvider.
 //
+// With the plugin, the usual way to get a store is Plugin.Store.
+//
 // For a client that is neither a *redis.Client nor a *redis.ClusterClient, Scan expects a single
 // server. NewStore does no I/O. Errors wrap ErrInvalidOptions.
 func NewStore(client redis.UniversalClient, o Options) (*Store, error) {
@@ -64,10 +65,9 @@ func NewStore(client redis.UniversalClient, o Options) (*Store, error) {
 	index := &workflowIndex{backend: b, now: time.Now}
 	s := &Store{backend: b, storePart: private.NewPart(storeInternals{MinTTL: &b.minTTL})}
 	s.keys = &configKeys{backend: b, index: index}
-	s.announcer = &announcer{backend: b}
 	s.near = &nearConfigs{cache: cache, extender: newTTLExtender(b, s.keys)}
 	s.reader = newConfigReader(b, s.near)
-	s.writer = &configWriter{backend: b, index: index, near: s.near, announcer: s.announcer}
+	s.writer = &configWriter{backend: b, index: index, near: s.near}
 	s.loader = newSourceLoader(b, s.reader, s.writer, s.near)
 	return s, nil
 }
@@ -148,6 +148,8 @@ func (s *Store) read(ctx context.Context, batch []*configRead) error {
 
 // Near reports whether the near cache could serve Get for this key now. It does not count as a
 // read: it neither extends the config's TTL nor changes metrics.
+//
+// Programs do not need it: the plugin calls it to decide whether an activity has to wait for Redis.
 func (s *Store) Near(key Key) bool {
 	return s.near.has(key) && !s.closed.Load()
 }
@@ -235,12 +237,9 @@ func (s *Store) remove(ctx context.Context, configs []header) error {
 		})
 
 		// Do this even after an error, since Redis may have executed the deletions.
-		ids := make([]string, len(batch))
-		for i, h := range batch {
-			ids[i] = h.at.ID
+		for _, h := range batch {
 			s.near.drop(h.exact())
 		}
-		s.announcer.announce(ctx, ids...)
 		if err != nil {
 			return err
 		}
