@@ -25,9 +25,9 @@ type LockManagerBackend struct {
 	MayMissFollowers bool
 }
 
-// leaseOptions are the options of the suite. The TTL is long, so that no lease expires on a busy machine. The interval is
-// short, so that renewals happen during a test. No case restarts a master, so new masters need not wait for a TTL.
-var leaseOptions = locking.Options{TTL: time.Minute, RenewEvery: 200 * time.Millisecond, Wait: testTimeout, Quarantine: -1}
+// leaseOptions are the options of the suite. The interval is short, so that renewals happen during a test. No case
+// restarts a master, so new masters need no quarantine. The leases get a longer TTL from longLeases.
+var leaseOptions = locking.Options{TTL: 2 * time.Second, RenewEvery: 200 * time.Millisecond, Wait: testTimeout, Quarantine: -1}
 
 var lockManagerCases = []testCase[LockManagerBackend]{
 	{"grants locks on different resources", grantsFree},

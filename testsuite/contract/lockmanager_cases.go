@@ -24,8 +24,8 @@ func grantsFree(tb testing.TB, b LockManagerBackend) {
 		if lease.Fence() == 0 {
 			tb.Errorf("%.40q: got fencing token 0; want a higher one", resource)
 		}
-		if left := time.Until(lease.Deadline()); left > leaseOptions.TTL {
-			tb.Errorf("%.40q: got a lease for %v; want at most the TTL, %v", resource, left, leaseOptions.TTL)
+		if left := time.Until(lease.Deadline()); left > longTTL {
+			tb.Errorf("%.40q: got a lease for %v; want at most the TTL, %v", resource, left, longTTL)
 		}
 	}
 }
@@ -153,7 +153,7 @@ func limitsLeases(tb testing.TB, b LockManagerBackend) {
 }
 
 func excludesOthers(tb testing.TB, b LockManagerBackend) {
-	open := func() locking.LockManager { return b.Open(tb, leaseOptions) }
+	open := func() locking.LockManager { return b.open(tb).LockManager }
 	must(tb, runContenders(tb.Context(), open))
 }
 

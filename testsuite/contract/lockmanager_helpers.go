@@ -2,8 +2,10 @@ package contract
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/compozy/temporal-redis/locking"
 )
@@ -20,7 +22,21 @@ type testLocker struct {
 
 func (b LockManagerBackend) open(tb testing.TB) testLocker {
 	tb.Helper()
-	return testLocker{b.Open(tb, leaseOptions), tb}
+	return testLocker{longLeases{b.Open(tb, leaseOptions)}, tb}
+}
+
+// longTTL is so long that no lease expires on a busy machine.
+const longTTL = time.Minute
+
+// longLeases acquires with longTTL, unless the backend has set a quarantine that forbids that.
+type longLeases struct{ locking.LockManager }
+
+func (m longLeases) Acquire(ctx context.Context, resource string, opts ...locking.Option) (*locking.Lease, error) {
+	lease, err := m.LockManager.Acquire(ctx, resource, append([]locking.Option{locking.WithTTL(longTTL)}, opts...)...)
+	if errors.Is(err, locking.ErrInvalidOptions) {
+		return m.LockManager.Acquire(ctx, resource, opts...)
+	}
+	return lease, err
 }
 
 func (l testLocker) acquire(resource string, opts ...locking.Option) *locking.Lease {
