@@ -103,6 +103,9 @@ package locking
 // 20 s after a timeout or a requeue. Versions before 0.9.0 ignore this order, and get more than their share if their
 // grants are over a minute apart. A connection for waits is closed a minute after it was opened.
 //
+// The plugin's activities also have priorities. A woken process passes its wake-up on if one with a higher priority waits,
+// and reads the waiter list for that, with one more command (seniority.go).
+//
 // A request for a limit tries a random permit. If that one is taken, the script returns free ones, and the next
 // request takes one of them. A wake-up carries the number of the released permit. A woken waiter that loses the
 // race to another process reserves the permits until it gets one, so that nobody starves. The script has to
