@@ -134,10 +134,12 @@ func (p *Plugin) StartWorker(
 	}
 	// The SDK calls no StopWorker after a failed start, so each failure below undoes the start itself.
 	if isFirst {
+		rt.lockLocation.log()
 		if err := p.checkAtStart(ctx, rt); err != nil {
 			p.stop(ctx, state)
 			return fmt.Errorf("worker: start: %w", err)
 		}
+		rt.lockLocation.export()
 		rt.conns.startHealthMonitors()
 		rt.memory.Start()
 		activities.Register(o.WorkerRegistry)

@@ -58,7 +58,10 @@ func (p *Plugin) Counters(ctx context.Context) (*redisstate.Counters, error) {
 // Locks returns the plugin's lock manager. If a client of Temporal has the plugin, calls of Acquire free the holds of
 // closed workflows that are in their way. See Store.
 func (p *Plugin) Locks(ctx context.Context) (*locking.Manager, error) {
-	return fromRuntime(ctx, p, func(rt *runtime) *locking.Manager { return rt.locks })
+	return fromRuntime(ctx, p, func(rt *runtime) *locking.Manager {
+		rt.lockLocation.export()
+		return rt.locks
+	})
 }
 
 // Publisher returns the plugin's event publisher, for events of your own. See Store.

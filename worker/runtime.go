@@ -28,6 +28,7 @@ type runtime struct {
 	temporalNamespace string             // names the keys; "" if Redis.Namespace does
 	conns             *connections
 	telemetry         *telemetry.Telemetry
+	lockLocation      *lockLocation
 
 	store     *redisstate.Store
 	sessions  *redisstate.Sessions
@@ -47,6 +48,7 @@ func newRuntime(ctx context.Context, o Options, temporalNamespace string) (*runt
 		o.Redis.Namespace = keys.NamespaceFor(temporalNamespace)
 	}
 	rt.options = o.Redis
+	rt.lockLocation = newLockLocation(o)
 
 	var err error
 	rt.conns, err = connect(ctx, o)
@@ -117,6 +119,7 @@ func (rt *runtime) abandonPublisher(ctx context.Context) {
 // close closes all resources but the publisher, which the caller has closed. Call it once.
 func (rt *runtime) close(ctx context.Context) error {
 	defer rt.memory.Wait()
+	defer rt.lockLocation.close()
 	return errors.Join(
 		rt.accounts.Close(ctx),
 		rt.limits.Close(ctx),

@@ -64,12 +64,25 @@ groups:
           description: "Check that Redis keeps its data and that workers are not starved or suspended."
           runbook_url: https://github.com/compozy/temporal-redis/blob/main/docs/monitoring.md#temporalredisleaseslost
 
+      # A process has a series for each location that its plugins use. So the workers disagree if the job has more
+      # locations than any one of its processes.
+      - alert: TemporalRedisLocksNotShared
+        expr: |
+          count by (job) (count by (job, lock_addresses, lock_database, key_prefix) (redis_locks_info))
+            > max by (job) (count by (job, instance) (count by (job, instance, lock_addresses, lock_database, key_prefix) (redis_locks_info)))
+        for: 3m
+        labels: { severity: critical }
+        annotations:
+          summary: "The workers of {{ $labels.job }} take their locks in {{ $value }} different places, so a lock can have several holders"
+          description: "Compare the labels of redis_locks_info, and give all workers the same Redis, database, key prefix and lock masters."
+          runbook_url: https://github.com/compozy/temporal-redis/blob/main/docs/monitoring.md#temporalredislocksnotshared
+
       - alert: TemporalRedisOldHold
         expr: max by (job) (max_over_time(redis_awaited_hold_age_seconds[5m])) > 3600
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.job }} waits for a lock or permit that a workflow has held for {{ $value | humanizeDuration }}"
-          description: "temporal-redis locks shows the workflow. Look at what it waits for."
+          description: "temporal-redis locks --temporal ADDRESS shows the workflow, and explains a deadlock. Otherwise look at what the workflow waits for."
           runbook_url: https://github.com/compozy/temporal-redis/blob/main/docs/monitoring.md#temporalredisoldhold
 
       # Any worker that counts the pause keeps the alert pending, so a deploy does not restart the hour.

@@ -195,3 +195,39 @@ tests:
         expr: count by (alertname, job) (ALERTS{alertstate="firing"})
         exp_samples:
           - { labels: '{alertname="TemporalRedisEventLogsLost", job="ill"}', value: 1 }
+
+  - interval: 1m
+    input_series:
+      # One worker has another database, server or prefix. In the last job, only its second plugin differs.
+      - { series: 'redis_locks_info{job="ill-database",instance="1",lock_addresses="r:6379",lock_database="0",key_prefix="a"}', values: "1x10" }
+      - { series: 'redis_locks_info{job="ill-database",instance="2",lock_addresses="r:6379",lock_database="0",key_prefix="a"}', values: "1x10" }
+      - { series: 'redis_locks_info{job="ill-database",instance="3",lock_addresses="r:6379",lock_database="1",key_prefix="a"}', values: "1x10" }
+      - { series: 'redis_locks_info{job="ill-server",instance="1",lock_addresses="r:6379",lock_database="0",key_prefix="a"}', values: "1x10" }
+      - { series: 'redis_locks_info{job="ill-server",instance="2",lock_addresses="s:6379",lock_database="0",key_prefix="a"}', values: "1x10" }
+      - { series: 'redis_locks_info{job="ill-prefix",instance="1",lock_addresses="r:6379",lock_database="0",key_prefix="a"}', values: "1x10" }
+      - { series: 'redis_locks_info{job="ill-prefix",instance="2",lock_addresses="r:6379",lock_database="0",key_prefix="b"}', values: "1x10" }
+      - { series: 'redis_locks_info{job="ill-plugins",instance="1",lock_addresses="r:6379",lock_database="0",key_prefix="a"}', values: "1x10" }
+      - { series: 'redis_locks_info{job="ill-plugins",instance="1",lock_addresses="r:6379",lock_database="0",key_prefix="b"}', values: "1x10" }
+      - { series: 'redis_locks_info{job="ill-plugins",instance="2",lock_addresses="r:6379",lock_database="0",key_prefix="a"}', values: "1x10" }
+      - { series: 'redis_locks_info{job="ill-plugins",instance="2",lock_addresses="r:6379",lock_database="1",key_prefix="b"}', values: "1x10" }
+      # Two plugins with one location and labels of their own do not hide an odd worker.
+      - { series: 'redis_locks_info{job="ill-labels",instance="1",lock_addresses="r:6379",lock_database="0",key_prefix="a",plugin="x"}', values: "1x10" }
+      - { series: 'redis_locks_info{job="ill-labels",instance="1",lock_addresses="r:6379",lock_database="0",key_prefix="a",plugin="y"}', values: "1x10" }
+      - { series: 'redis_locks_info{job="ill-labels",instance="2",lock_addresses="r:6379",lock_database="1",key_prefix="a",plugin="x"}', values: "1x10" }
+      # Processes with two plugins, and one with only the first. A move to another server that overlaps for two minutes.
+      - { series: 'redis_locks_info{job="well-plugins",instance="1",lock_addresses="r:6379",lock_database="0",key_prefix="a"}', values: "1x10" }
+      - { series: 'redis_locks_info{job="well-plugins",instance="1",lock_addresses="r:6379",lock_database="0",key_prefix="b"}', values: "1x10" }
+      - { series: 'redis_locks_info{job="well-plugins",instance="2",lock_addresses="r:6379",lock_database="0",key_prefix="a"}', values: "1x10" }
+      - { series: 'redis_locks_info{job="well-plugins",instance="2",lock_addresses="r:6379",lock_database="0",key_prefix="b"}', values: "1x10" }
+      - { series: 'redis_locks_info{job="well-plugins",instance="3",lock_addresses="r:6379",lock_database="0",key_prefix="a"}', values: "1x10" }
+      - { series: 'redis_locks_info{job="well-move",instance="1",lock_addresses="r:6379",lock_database="0",key_prefix="a"}', values: "1x5 stale" }
+      - { series: 'redis_locks_info{job="well-move",instance="2",lock_addresses="s:6379",lock_database="0",key_prefix="a"}', values: "_x4 1x6" }
+    promql_expr_test:
+      - eval_time: 10m
+        expr: group by (job) (last_over_time(ALERTS{alertname="TemporalRedisLocksNotShared", alertstate="firing"}[10m]))
+        exp_samples:
+          - { labels: '{job="ill-database"}', value: 1 }
+          - { labels: '{job="ill-server"}', value: 1 }
+          - { labels: '{job="ill-prefix"}', value: 1 }
+          - { labels: '{job="ill-plugins"}', value: 1 }
+          - { labels: '{job="ill-labels"}', value: 1 }

@@ -12,6 +12,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -37,7 +38,7 @@ func TestAlertsFollowARealWorker(t *testing.T) {
 	network := faultproxy.Start(t, server.Addr())
 	s := newSetup(t, "redis://"+network.Addr())
 	s.serve(t, sdkworker.Options{}, succeed)
-	p := startPrometheus(t, s.plugin.Handler())
+	p := startPrometheus(t, map[string][]*setup{"workers": {s}})
 	work := calls{N: 10, Options: attempts(1), Config: s.saveAnyConfig(ctx, t), Lock: "customer"}
 
 	for range 5 {
@@ -78,6 +79,55 @@ func TestAlertsFollowARealWorker(t *testing.T) {
 	p.until(t, `absent(ALERTS{alertname="TemporalRedisAway"})`)
 }
 
+// The workers of the job "split" have different databases. Those of "sentinel" list their sentinels in different orders,
+// and one starts after a failover. The test takes the three minutes of the rule.
+func TestAlertFindsWorkersThatDoNotShareLocks(t *testing.T) {
+	t.Parallel()
+	ctx := t.Context()
+	server, deployment := redistest.Start(t), redistest.StartSentinel(t)
+	var seeds []string
+	for _, sentinel := range deployment.Sentinels() {
+		seeds = append(seeds, sentinel.Addr())
+	}
+	inOrder := strings.Join(seeds, ",")
+	slices.Reverse(seeds)
+	reversedURL := strings.Replace(deployment.URL(), inOrder, strings.Join(seeds, ","), 1)
+	if reversedURL == deployment.URL() {
+		t.Fatalf("%s does not have the sentinels %s", reversedURL, inOrder)
+	}
+	usual, odd := newSetup(t, "redis://"+server.Addr()+"/0"), newSetup(t, "redis://"+server.Addr()+"/1")
+	early, late := newSetup(t, deployment.URL()), newSetup(t, reversedURL)
+	for _, s := range []*setup{usual, odd, early} {
+		s.serve(t, sdkworker.Options{}, succeed)
+	}
+	p := startPrometheus(t, map[string][]*setup{"split": {usual, odd}, "sentinel": {early, late}})
+	const alerts = `ALERTS{alertname="TemporalRedisLocksNotShared"`
+	p.until(t, alerts+`, job="split"}`)
+
+	work := calls{N: 3, Options: attempts(1), Lock: "customer"}
+	must(t, early.run(ctx, t, callActivities, work))
+	_, _, err := deployment.KillPrimary(ctx)
+	must(t, err)
+	late.serve(t, sdkworker.Options{}, succeed)
+	for _, s := range []*setup{early, late} {
+		must(t, s.run(testContext(t), t, callActivities, work))
+	}
+	p.until(t, `count(redis_locks_info{job="sentinel"} offset 3s) == 2`) // the rule has seen both
+	wantSilence := func() {
+		t.Helper()
+		if got := p.query(t, `last_over_time(`+alerts+`, job="sentinel"}[1h])`); len(got) > 0 {
+			t.Fatalf("workers with the same sentinels had the alerts %v", got)
+		}
+	}
+	wantSilence()
+
+	firing, cancel := context.WithTimeout(ctx, 3*time.Minute+testTimeout)
+	defer cancel()
+	testinfra.EventuallyContext(firing, t, "the alert", func() bool { return len(p.query(t, alerts+`, job="split", alertstate="firing"}`)) > 0 })
+	wantSilence()
+	t.Log(p.query(t, `redis_locks_info or `+alerts+`}`))
+}
+
 // fillNearly makes a Redis 96 % full, with a key that is not the plugin's.
 func fillNearly(t *testing.T, server *redistest.Server) {
 	t.Helper()
@@ -94,22 +144,28 @@ type prometheusServer string
 const prometheusConfig = `
 global: { scrape_interval: 1s, evaluation_interval: 1s }
 rule_files: [%q]
-scrape_configs: [{ job_name: workers, static_configs: [{ targets: [%q] }] }]
+scrape_configs: [{ job_name: all, static_configs: [%s] }]
 `
 
-// startPrometheus returns after the first scrape, so that Prometheus sees each later increase.
-func startPrometheus(t *testing.T, metrics http.Handler) (p prometheusServer) {
+// startPrometheus scrapes the workers of each job. It returns after the first scrapes, so that Prometheus sees each later increase.
+func startPrometheus(t *testing.T, jobs map[string][]*setup) (p prometheusServer) {
 	t.Helper()
 	program, err := exec.LookPath("prometheus")
 	if err != nil {
 		t.Fatalf("%v; run `make deps-alerts`", err)
 	}
-	target := httptest.NewServer(metrics)
-	t.Cleanup(target.Close)
+	var targets []string
+	for job, workers := range jobs {
+		for _, s := range workers {
+			target := httptest.NewServer(s.plugin.Handler())
+			t.Cleanup(target.Close)
+			targets = append(targets, fmt.Sprintf("{ targets: [%q], labels: { job: %q } }", target.Listener.Addr(), job))
+		}
+	}
 	rules, err := filepath.Abs("../../deploy/prometheus/rules.yml")
 	must(t, err)
 	dir := t.TempDir()
-	config := fmt.Appendf(nil, prometheusConfig, rules, strings.TrimPrefix(target.URL, "http://"))
+	config := fmt.Appendf(nil, prometheusConfig, rules, strings.Join(targets, ", "))
 	must(t, os.WriteFile(filepath.Join(dir, "config.yml"), config, 0o600))
 
 	_, err = loopback.Listen(func(port int) error {
@@ -126,7 +182,7 @@ func startPrometheus(t *testing.T, metrics http.Handler) (p prometheusServer) {
 		return err
 	})
 	must(t, err)
-	p.until(t, "up == 1")
+	p.until(t, fmt.Sprintf("sum(up) == %d", len(targets)))
 	return p
 }
 

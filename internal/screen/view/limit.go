@@ -201,7 +201,8 @@ func (l *Limit) Warnings() (warnings []string) {
 		warnings = append(warnings, "Workers disagree about the limit: "+strings.Join(versions, "; ")+". Each obeys its own.")
 	}
 	if len(l.Unlimited) > 0 {
-		warnings = append(warnings, "Polled without the limit by "+firstFew(l.Unlimited)+". Give every worker of the task queue the same QueueLimits.")
+		warnings = append(warnings, "Polled without the limit by "+firstFew(l.Unlimited)+
+			". Give every worker of the task queue the same QueueLimits, and the same Redis, database and key prefix.")
 	}
 	return warnings
 }
