@@ -37,6 +37,9 @@ func locks(s streams, env lookup) *cobra.Command {
 			"masters have it. A limit of WithLimit has one row, with its permits in use and its oldest holder; --json lists each permit. " +
 			"A lock of RunLocked or RunLimited has the holder \"workflow\", and no task or TTL. " +
 			"The list also names lock masters that have restarted and grant no locks yet.\n\n" +
+			"With --temporal, a line below the table explains each probable deadlock of RunLocked and RunLimited, and has the command " +
+			"that ends it; --json gives its holds the same number in the field \"deadlock\". " +
+			"The search reads the pending activities, histories and open children of the holders that others wait for.\n\n" +
 			"Workers report their waiters to the main Redis, so with REDIS_LOCK_URLS also set REDIS_URL. " +
 			"For the limits of task queues, see temporal-redis limits.",
 		Args: cobra.ExactArgs(0),
@@ -53,7 +56,7 @@ func (c *locksCommand) addFlags(cmd *cobra.Command) {
 	c.flags(f)
 	f.BoolVar(&c.asJSON, "json", false, "print one JSON array instead of a table")
 	f.StringVar(&c.temporalAddress, "temporal", "",
-		"host:port of Temporal, or env for the TEMPORAL_* variables and the default profile; the list then marks the holds of closed workflows")
+		"host:port of Temporal, or env for the TEMPORAL_* variables and the default profile; the list then marks deadlocks and the holds of closed workflows")
 	f.StringVar(&c.temporalProfile, "temporal-profile", "", "connect to Temporal with this profile of the temporal CLI")
 }
 
@@ -62,25 +65,27 @@ func (c *locksCommand) run(ctx context.Context, s streams, env lookup) error {
 	if isTerminal(s.out) && !c.asJSON {
 		find = scanLocksWithPreview
 	}
-	all, grantsIn, err := c.read(ctx, s, env, find)
+	list, err := c.read(ctx, s, env, find)
 	if err != nil {
 		return err
 	}
+	all := list.held
 	held := slices.DeleteFunc(slices.Clone(all), func(h locking.Held) bool { return h.TaskQueue })
-	closed, err := c.closedHolds(ctx, s, env, held)
+	runs, deadlocks, err := c.queryTemporal(ctx, s, env, held, list.reports)
 	if err != nil {
-		warn(s, "holds of closed workflows may lack their mark: %s", quoted(err.Error()))
+		warn(s, "deadlocks and holds of closed workflows may lack their mark: %s", quoted(err.Error()))
 	}
-	notes := restartNotes(grantsIn)
+	notes := restartNotes(list.grantsIn)
 	if c.asJSON {
 		_, _ = io.WriteString(s.err, notes) // the output stays one array
 		lines := lockLines(held)
 		for i := range lines {
-			lines[i].Closed = closed[lines[i].RunID]
+			lines[i].Closed = runs[lines[i].RunID].isClosed
 		}
+		markDeadlocks(lines, deadlocks)
 		return printJSON(s.out, lines)
 	}
-	notes += markClosed(held, closed)
+	notes += c.markClosed(held, runs) + c.deadlockNotes(deadlocks)
 	if len(held) < len(all) {
 		notes += "temporal-redis limits shows the permits of task queues\n"
 	}
@@ -94,11 +99,17 @@ const reportsTimeout = 3 * time.Second
 // maxReportAge is the duration of a scan after which the workers' reports are read again.
 const maxReportAge = 5 * time.Second
 
-// read returns the locks and permits, and for each master the rest of its quarantine. It sends its requests
-// concurrently, because each waits for a server that is unavailable.
-func (c *locksCommand) read(ctx context.Context, s streams, env lookup, find lockFinder) (held []locking.Held, grantsIn []time.Duration, err error) {
+// lockListing is what Redis has about locks and permits.
+type lockListing struct {
+	held     []locking.Held
+	grantsIn []time.Duration // for each master, the rest of its quarantine
+	reports  []limits.Status // of the workers; none if they cannot be read
+}
+
+// read sends its requests concurrently, because each waits for a server that is unavailable.
+func (c *locksCommand) read(ctx context.Context, s streams, env lookup, find lockFinder) (list lockListing, err error) {
 	if _, err := c.temporalOptions(env); err != nil { // for the namespace, which names the keys
-		return nil, nil, err
+		return lockListing{}, err
 	}
 	err = c.withPluginForListing(ctx, s, env, func(ctx context.Context, plugin *worker.Plugin) error {
 		manager, err := plugin.Locks(ctx)
@@ -108,22 +119,22 @@ func (c *locksCommand) read(ctx context.Context, s streams, env lookup, find loc
 		// A user who may only list locks still gets them.
 		source := lockSource{manager: manager, reports: sync.OnceValue(func() []limits.Status { return optionalReports(ctx, plugin, c.only) })}
 		var optional sync.WaitGroup
-		optional.Go(func() { grantsIn, _ = manager.GrantsIn(ctx) })
+		optional.Go(func() { list.grantsIn, _ = manager.GrantsIn(ctx) })
 		optional.Go(func() { source.reports() })
 		started := time.Now()
-		held, err = find(ctx, s, source)
+		list.held, err = find(ctx, s, source)
 		optional.Wait()
-		reports := source.reports()
-		if err == nil && len(reports) > 0 && time.Since(started) > maxReportAge && !isPastDeadline(ctx) {
-			reports = optionalReports(ctx, plugin, c.only)
+		list.reports = source.reports()
+		if err == nil && len(list.reports) > 0 && time.Since(started) > maxReportAge && !isPastDeadline(ctx) {
+			list.reports = optionalReports(ctx, plugin, c.only)
 		}
-		addReportedWaiters(held, reports)
+		addReportedWaiters(list.held, list.reports)
 		return err
 	})
-	if err == nil && len(held) == 0 {
+	if err == nil && len(list.held) == 0 {
 		warnOfWrongPrefix(ctx, s, env, &c.connection)
 	}
-	return held, grantsIn, err
+	return list, err
 }
 
 // optionalReports returns the workers' reports, or none if they cannot be read within reportsTimeout.
@@ -175,10 +186,11 @@ type lockLine struct {
 	Of         int    `json:"of"`
 	Task       string `json:"task"`
 	WorkflowID string `json:"workflow_id"`
-	RunID      string `json:"run_id,omitempty"` // of a workflow's hold
-	Closed     bool   `json:"closed,omitempty"` // that run has closed; only with --temporal
-	Place      int    `json:"place"`            // 0 for a lock
-	Places     int    `json:"places"`           // 0 for a lock
+	RunID      string `json:"run_id,omitempty"`   // of a workflow's hold
+	Closed     bool   `json:"closed,omitempty"`   // that run has closed; only with --temporal
+	Deadlock   int    `json:"deadlock,omitempty"` // the number of its probable deadlock, from 1; only with --temporal
+	Place      int    `json:"place"`              // 0 for a lock
+	Places     int    `json:"places"`             // 0 for a lock
 }
 
 func lockLines(held []locking.Held) []lockLine {

@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"go.temporal.io/sdk/client"
 	"golang.org/x/term"
 
 	"github.com/compozy/temporal-redis/internal/locklist"
@@ -63,7 +64,7 @@ func releaseLock(s streams, env lookup) *cobra.Command {
 // run connects twice, so that the time for the answer does not count against --timeout.
 func (c *releaseCommand) run(ctx context.Context, s streams, in io.Reader, env lookup, name string) error {
 	c.only = idsOf(name)
-	all, _, err := c.read(ctx, s, env, findByName(locklist.Name{Resource: name, Permit: c.permit}))
+	list, err := c.read(ctx, s, env, findByName(locklist.Name{Resource: name, Permit: c.permit}))
 	if err != nil {
 		return err
 	}
@@ -71,7 +72,7 @@ func (c *releaseCommand) run(ctx context.Context, s streams, in io.Reader, env l
 	if c.asJSON || !c.confirmed {
 		dialog = s.err // the output stays one array, and the question is seen in a pipe
 	}
-	held, err := c.find(all, name, dialog, c.keyNamespace(env))
+	held, err := c.find(list.held, name, dialog, c.keyNamespace(env))
 	if err != nil {
 		return err
 	}
@@ -120,6 +121,21 @@ func (c *releaseCommand) find(all []locking.Held, name string, dialog io.Writer,
 		return locking.Held{}, fmt.Errorf("%s is a lock; leave out --permit", quoted(name))
 	}
 	return locking.Held{}, fmt.Errorf("%s is a limit; add --permit N", quoted(name))
+}
+
+// releaseCommandFor returns the command line that releases a lock, or a permit if that is above 0. It repeats the flags that
+// name the keys, but not --redis, which may have a password.
+func (c *locksCommand) releaseCommandFor(name string, permit int) string {
+	var flags []string
+	if permit > 0 {
+		flags = append(flags, "--permit", strconv.Itoa(permit))
+	}
+	if c.namespace != "" {
+		flags = append(flags, "--namespace", c.namespace)
+	} else if c.temporalNamespace != client.DefaultNamespace {
+		flags = append(flags, "--temporal-namespace", c.temporalNamespace)
+	}
+	return view.Command("locks release", []string{name}, flags...)
 }
 
 // holderTable returns a row for each lease.

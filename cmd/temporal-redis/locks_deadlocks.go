@@ -1,0 +1,191 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/compozy/temporal-redis/internal/deadlock"
+	"github.com/compozy/temporal-redis/internal/limits"
+	"github.com/compozy/temporal-redis/internal/locklist"
+	"github.com/compozy/temporal-redis/locking"
+)
+
+// deadlockSearch reads what the holders of names with waiters wait for. It skips each holder that cannot matter, so a
+// full limit whose first holder can finish costs one lookup.
+type deadlockSearch struct {
+	overrides  map[deadlock.Name]limits.Status  // the limits whose size an operator has set
+	waitsByRun map[string]func() []activityWait // each reads once, because a run may have many holds
+
+	mu sync.Mutex
+	// blocksBelow has, for each held name, a permit that is known to be free or to become free. Only the permits below
+	// it can block a waiter. A lock counts as permit 0.
+	blocksBelow map[deadlock.Name]int
+	hasWaiters  map[deadlock.Name]bool
+	holds       []deadlock.Hold
+}
+
+// findDeadlocks returns the deadlocks among the holds whose runs are known. With an error, it returns those that it has found.
+func findDeadlocks(
+	ctx context.Context, reader *waitReader, held []locking.Held, reports []limits.Status, runs map[string]runState,
+) ([]deadlock.Group, error) {
+	s := deadlockSearch{
+		overrides:   make(map[deadlock.Name]limits.Status),
+		waitsByRun:  make(map[string]func() []activityWait),
+		blocksBelow: make(map[deadlock.Name]int),
+		hasWaiters:  make(map[deadlock.Name]bool),
+	}
+	for _, report := range reports {
+		if report.Kind == limits.Named && report.Concurrency != nil {
+			s.overrides[deadlock.Name{Resource: report.Name, IsLimit: true}] = report
+		}
+	}
+	ctx, fail := context.WithCancelCause(ctx)
+	defer fail(nil)
+	unread := slices.DeleteFunc(slices.Clone(held), func(h locking.Held) bool { return h.Masters <= h.Of/2 })
+	slices.SortStableFunc(unread, func(a, b locking.Held) int { return cmp.Compare(a.Place, b.Place) })
+	for _, h := range unread {
+		s.blocksBelow[nameOf(h)] = h.Place + 1
+		s.hasWaiters[nameOf(h)] = h.Waiters > 0
+		// A lease has no run, and so no waits: an activity that waits releases its leases when it is requeued.
+		s.waitsByRun[h.RunID] = sync.OnceValue(func() []activityWait {
+			waits, err := reader.ofFamily(ctx, runs[h.RunID], h.Owner.WorkflowID)
+			if err != nil {
+				fail(err) // otherwise each further run would wait for a silent server
+			}
+			return waits
+		})
+	}
+
+	// Redis does not count every waiter, such as an activity that still waits for the first of its two locks. So each
+	// round can find more names with waiters.
+	for {
+		var awaited, others []locking.Held
+		for _, h := range unread {
+			if s.hasWaiters[nameOf(h)] {
+				awaited = append(awaited, h)
+			} else {
+				others = append(others, h)
+			}
+		}
+		if len(awaited) == 0 {
+			return deadlock.Find(s.holds), context.Cause(ctx)
+		}
+		s.read(awaited)
+		unread = others
+	}
+}
+
+// read adds the holds that matter.
+func (s *deadlockSearch) read(held []locking.Held) {
+	var requests errgroup.Group
+	requests.SetLimit(concurrentRequests)
+	for _, h := range held {
+		requests.Go(func() error {
+			if s.matters(h) {
+				s.add(h, s.waitsByRun[h.RunID]())
+			}
+			return nil
+		})
+	}
+	_ = requests.Wait()
+}
+
+func nameOf(h locking.Held) deadlock.Name {
+	return deadlock.Name{Resource: h.Resource, IsLimit: h.Place > 0}
+}
+
+func (s *deadlockSearch) matters(h locking.Held) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return h.Place < s.blocksBelow[nameOf(h)]
+}
+
+// add adds a hold with those waits of its run that may keep it from being released.
+func (s *deadlockSearch) add(h locking.Held, waits []activityWait) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	hold := deadlock.Hold{Name: nameOf(h), Permit: h.Place, WorkflowID: h.Owner.WorkflowID}
+	for _, w := range waits {
+		mayBlock := w.Permits < s.blocksBelow[w.Name]
+		if report, isSet := s.overrides[w.Name]; isSet {
+			w.Permits, w.Highest, mayBlock = report.Effective.Concurrency, limits.HighestPermit(report), true
+		}
+		if mayBlock && w.delays(h) {
+			hold.Waits = append(hold.Waits, w.Wait)
+			s.hasWaiters[w.Name] = true
+		}
+	}
+	_, hasOverride := s.overrides[hold.Name]
+	switch {
+	case len(hold.Waits) > 0:
+		s.holds = append(s.holds, hold)
+	case !hasOverride:
+		s.blocksBelow[hold.Name] = min(s.blocksBelow[hold.Name], h.Place)
+	}
+}
+
+// maxHoldsInLine is the number of holds that the line of a deadlock describes.
+const maxHoldsInLine = 50
+
+// deadlockNotes returns a line for each deadlock.
+func (c *locksCommand) deadlockNotes(groups []deadlock.Group) string {
+	var notes strings.Builder
+	for _, group := range groups {
+		var holds, commands []string
+		for _, h := range group.Holds[:min(len(group.Holds), maxHoldsInLine)] {
+			holds = append(holds, describeHold(h))
+		}
+		if more := len(group.Holds) - len(holds); more > 0 {
+			holds = append(holds, fmt.Sprintf("--json marks %d more", more))
+		}
+		for _, h := range group.Release {
+			commands = append(commands, c.releaseCommandFor(h.Resource, h.Permit))
+		}
+		fmt.Fprintf(&notes, "probable deadlock: %s. To end it: %s\n", strings.Join(holds, "; "), strings.Join(commands, " && "))
+	}
+	return notes.String()
+}
+
+// describeHold returns who holds what, and the first wait for each name.
+func describeHold(h deadlock.Hold) string {
+	held := "lock " + quoted(h.Resource)
+	if h.IsLimit {
+		held = fmt.Sprintf("permit %d of %s", h.Permit, quoted(h.Resource))
+	}
+	text := quoted(h.WorkflowID) + " holds " + held
+	isDescribed := make(map[deadlock.Name]bool)
+	for _, w := range h.Waits {
+		if isDescribed[w.Name] {
+			continue
+		}
+		isDescribed[w.Name] = true
+		who, what := "", "lock"
+		if w.Child != "" {
+			who = "its child " + quoted(w.Child) + " "
+		}
+		if w.IsLimit {
+			what = "a permit of"
+		}
+		text += fmt.Sprintf(" and %swaits for %s %s", who, what, quoted(w.Resource))
+	}
+	return text
+}
+
+// markDeadlocks gives the lines of each deadlock's holds the number of that deadlock.
+func markDeadlocks(lines []lockLine, groups []deadlock.Group) {
+	numbers := make(map[locklist.Name]int)
+	for i, group := range groups {
+		for _, h := range group.Holds {
+			numbers[locklist.Name{Resource: h.Resource, Permit: h.Permit}] = i + 1
+		}
+	}
+	for i, line := range lines {
+		lines[i].Deadlock = numbers[locklist.Name{Resource: line.Resource, Permit: line.Place}]
+	}
+}

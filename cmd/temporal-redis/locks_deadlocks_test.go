@@ -1,0 +1,70 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"go.temporal.io/api/workflowservice/v1"
+	"google.golang.org/grpc"
+
+	"github.com/compozy/temporal-redis/internal/deadlock"
+	"github.com/compozy/temporal-redis/locking"
+)
+
+// emptyHistories counts the reads of histories, which are empty or fail.
+type emptyHistories struct {
+	workflowservice.WorkflowServiceClient
+	err   error
+	reads atomic.Int32
+}
+
+func (h *emptyHistories) GetWorkflowExecutionHistoryReverse(
+	context.Context, *workflowservice.GetWorkflowExecutionHistoryReverseRequest, ...grpc.CallOption,
+) (*workflowservice.GetWorkflowExecutionHistoryReverseResponse, error) {
+	h.reads.Add(1)
+	return nil, h.err
+}
+
+func TestFindDeadlocks_reads_only_the_holders_that_matter(t *testing.T) {
+	t.Parallel()
+	var held []locking.Held
+	runs := make(map[string]runState)
+	for i := range 1000 {
+		lock := locking.Held{Resource: fmt.Sprint("no waiter ", i), RunID: fmt.Sprint("lock ", i), Masters: 1, Of: 1}
+		permit := locking.Held{Resource: "full", Place: i + 1, Waiters: 1, RunID: fmt.Sprint("permit ", i), Masters: 1, Of: 1}
+		held = append(held, lock, permit)
+		runs[lock.RunID], runs[permit.RunID] = runState{activities: []string{"5"}}, runState{activities: []string{"5"}}
+	}
+	for _, want := range []error{nil, errors.New("denied")} {
+		temporal := &emptyHistories{err: want}
+		reader := &waitReader{temporal: temporal, timeout: time.Minute}
+		reader.lacksEvents.Store(true)
+		groups, err := findDeadlocks(t.Context(), reader, held, nil, runs)
+		if reads := temporal.reads.Load(); len(groups) > 0 || !errors.Is(err, want) || reads < 1 || reads > concurrentRequests {
+			t.Errorf("got %v, %v after %d reads; want no deadlock and %v after at most %d", groups, err, reads, want, concurrentRequests)
+		}
+	}
+}
+
+func TestDeadlockNotes_shorten_a_large_group_and_repeat_the_namespace(t *testing.T) {
+	t.Parallel()
+	limit := deadlock.Name{Resource: "-it's", IsLimit: true}
+	const permits = maxHoldsInLine + 7
+	var holds []deadlock.Hold
+	for i := range permits {
+		wait := deadlock.Wait{Name: limit, Permits: permits, Highest: permits, Child: "child\n"}
+		holds = append(holds, deadlock.Hold{Name: limit, Permit: i + 1, WorkflowID: "parent\x1b", Waits: []deadlock.Wait{wait, wait}})
+	}
+	c := locksCommand{connection: connection{temporalNamespace: "shop"}}
+	got := c.deadlockNotes(deadlock.Find(holds))
+	const start = `probable deadlock: "parent\x1b" holds permit 1 of -it's and its child "child\n" waits for a permit of -it's; `
+	const end = `; --json marks 7 more. To end it: temporal-redis locks release --permit 1 --temporal-namespace shop -- '-it'\''s'` + "\n"
+	if !strings.HasPrefix(got, start) || !strings.HasSuffix(got, end) {
+		t.Errorf("got %s; want %s ... %s", got, start, end)
+	}
+}

@@ -1,0 +1,161 @@
+// Package deadlock finds the holds of workflows that wait for each other. It does no I/O.
+//
+// A hold is stuck if one of its waits is stuck. A wait is stuck only if the holders that could let it start are stuck.
+// Whatever the input does not have counts as free, so missing data can hide a deadlock, but never creates one.
+package deadlock
+
+import (
+	"cmp"
+	"slices"
+)
+
+// Name is a lock or a limit.
+type Name struct {
+	Resource string
+	IsLimit  bool
+}
+
+// Hold is a lock or a permit that a workflow holds.
+type Hold struct {
+	Name
+	Permit     int // 0 for a lock
+	WorkflowID string
+	// Waits have to end before the workflow releases the hold.
+	Waits []Wait
+}
+
+// Wait is the wait of an activity for a lock or limit.
+type Wait struct {
+	Name
+	// The activity starts when fewer than Permits of the permits up to Highest are held. Highest is above Permits only
+	// after an operator has lowered a limit. Both are 0 for a lock.
+	Permits, Highest int
+	// Child is the descendant of the holder that waits, or "" for the holder itself.
+	Child string
+}
+
+// Group is one deadlock.
+type Group struct {
+	// Holds wait for each other. They have only the waits that keep the group stuck.
+	Holds []Hold
+	// Release are the holds whose release ends the deadlock: one, or up to maxReleases if the group has several cycles.
+	Release []Hold
+}
+
+// Find returns the deadlocks among holds. A hold that only waits behind a deadlock belongs to no group.
+func Find(holds []Hold) []Group {
+	holds = slices.Clone(holds)
+	slices.SortFunc(holds, compare)
+	groups := findInSorted(holds)
+	slices.SortFunc(groups, func(a, b Group) int { return compare(a.Holds[0], b.Holds[0]) })
+	return groups
+}
+
+func compare(a, b Hold) int {
+	return cmp.Or(cmp.Compare(a.Resource, b.Resource), cmp.Compare(a.Permit, b.Permit))
+}
+
+// findInSorted splits the stuck holds until each part is stuck on its own, and each of its names waits for all others.
+func findInSorted(holds []Hold) (groups []Group) {
+	parts := components(stuckAmong(holds))
+	if len(parts) == 1 {
+		return []Group{{Holds: parts[0], Release: toRelease(parts[0])}}
+	}
+	for _, part := range parts {
+		groups = append(groups, findInSorted(part)...)
+	}
+	return groups
+}
+
+// stuckAmong returns the holds that are stuck, with their stuck waits. It removes the holds that can finish, and then
+// checks the waiters of their names again. holds are sorted.
+func stuckAmong(holds []Hold) []Hold {
+	holds = slices.Clone(holds)
+	permits := make(map[Name][]int) // of the holds that may be stuck
+	waiters := make(map[Name][]*Hold)
+	var toCheck []*Hold
+	for i, h := range holds {
+		permits[h.Name] = append(permits[h.Name], h.Permit)
+		for _, w := range h.Waits {
+			waiters[w.Name] = append(waiters[w.Name], &holds[i])
+		}
+		holds[i].Waits = slices.Clone(h.Waits)
+		toCheck = append(toCheck, &holds[i])
+	}
+	canStart := func(w Wait) bool {
+		held, _ := slices.BinarySearch(permits[w.Name], w.Highest+1) // the number of permits up to Highest
+		return held < max(w.Permits, 1)
+	}
+
+	for len(toCheck) > 0 {
+		freed := make(map[Name]bool)
+		for _, h := range toCheck {
+			h.Waits = slices.DeleteFunc(h.Waits, canStart)
+			if i, isHeld := slices.BinarySearch(permits[h.Name], h.Permit); isHeld && len(h.Waits) == 0 {
+				permits[h.Name] = slices.Delete(permits[h.Name], i, i+1)
+				freed[h.Name] = true
+			}
+		}
+		toCheck = nil
+		for name := range freed {
+			toCheck = append(toCheck, waiters[name]...)
+		}
+	}
+	return slices.DeleteFunc(holds, func(h Hold) bool { return len(h.Waits) == 0 })
+}
+
+// components groups holds by the strongly connected components of their names, with Kosaraju's algorithm. In that
+// graph, a name leads to the names for which its holders wait.
+func components(holds []Hold) (parts [][]Hold) {
+	waitsFor, awaitedBy := make(map[Name][]Name), make(map[Name][]Name)
+	for _, h := range holds {
+		for _, w := range h.Waits {
+			waitsFor[h.Name] = append(waitsFor[h.Name], w.Name)
+			awaitedBy[w.Name] = append(awaitedBy[w.Name], h.Name)
+		}
+	}
+	var finished []Name
+	seen := make(map[Name]bool)
+	for _, h := range holds {
+		walk(h.Name, awaitedBy, seen, func(name Name) { finished = append(finished, name) })
+	}
+
+	clear(seen)
+	partOf := make(map[Name]int)
+	for _, start := range slices.Backward(finished) {
+		if !seen[start] {
+			walk(start, waitsFor, seen, func(name Name) { partOf[name] = len(parts) })
+			parts = append(parts, nil)
+		}
+	}
+	for _, h := range holds {
+		parts[partOf[h.Name]] = append(parts[partOf[h.Name]], h)
+	}
+	return parts
+}
+
+// walk is a depth-first search. It calls finish for each name that it has not seen, after the names to which that one leads.
+func walk(name Name, edges map[Name][]Name, seen map[Name]bool, finish func(Name)) {
+	if seen[name] {
+		return
+	}
+	seen[name] = true
+	for _, next := range edges[name] {
+		walk(next, edges, seen, finish)
+	}
+	finish(name)
+}
+
+// maxReleases bounds Group.Release, because each costs another search.
+const maxReleases = 10
+
+// toRelease returns holds without which the others can finish. It prefers permits, because the loss of a permit fails
+// no workflow.
+func toRelease(stuck []Hold) (release []Hold) {
+	for len(stuck) > 0 && len(release) < maxReleases {
+		i := max(slices.IndexFunc(stuck, func(h Hold) bool { return h.IsLimit }), 0)
+		release = append(release, stuck[i])
+		stuck = stuckAmong(slices.Concat(stuck[:i], stuck[i+1:]))
+	}
+	return release
+}
