@@ -9,10 +9,13 @@ import (
 	"testing"
 	"time"
 
+	commonpb "go.temporal.io/api/common/v1"
+	historypb "go.temporal.io/api/history/v1"
 	"go.temporal.io/api/workflowservice/v1"
 	"google.golang.org/grpc"
 
 	"github.com/compozy/temporal-redis/internal/deadlock"
+	"github.com/compozy/temporal-redis/internal/temporalapi/activitytask"
 	"github.com/compozy/temporal-redis/locking"
 )
 
@@ -48,6 +51,46 @@ func TestFindDeadlocks_reads_only_the_holders_that_matter(t *testing.T) {
 		if reads := temporal.reads.Load(); len(groups) > 0 || !errors.Is(err, want) || reads < 1 || reads > concurrentRequests {
 			t.Errorf("got %v, %v after %d reads; want no deadlock and %v after at most %d", groups, err, reads, want, concurrentRequests)
 		}
+	}
+}
+
+// pagedHistory has one event on each page, the newest first.
+type pagedHistory struct {
+	workflowservice.WorkflowServiceClient
+	events []*historypb.HistoryEvent
+	reads  int
+}
+
+func (h *pagedHistory) GetWorkflowExecutionHistoryReverse(
+	_ context.Context, request *workflowservice.GetWorkflowExecutionHistoryReverseRequest, _ ...grpc.CallOption,
+) (*workflowservice.GetWorkflowExecutionHistoryReverseResponse, error) {
+	h.reads++
+	page := len(request.GetNextPageToken())
+	return &workflowservice.GetWorkflowExecutionHistoryReverseResponse{
+		History: &historypb.History{Events: h.events[page : page+1]}, NextPageToken: make([]byte, page+1),
+	}, nil
+}
+
+func TestWaitReader_reads_history_back_to_the_oldest_pending_activity(t *testing.T) {
+	t.Parallel()
+	scheduled := func(id, header string) *historypb.HistoryEvent {
+		fields := map[string]*commonpb.Payload{activitytask.HeaderKey: {Data: []byte(header)}}
+		return &historypb.HistoryEvent{Attributes: &historypb.HistoryEvent_ActivityTaskScheduledEventAttributes{
+			ActivityTaskScheduledEventAttributes: &historypb.ActivityTaskScheduledEventAttributes{ActivityId: id, Header: &commonpb.Header{Fields: fields}},
+		}}
+	}
+	temporal := &pagedHistory{events: []*historypb.HistoryEvent{
+		{},
+		scheduled("done", `{"named":{"locks":["a"]}}`),
+		scheduled("unreadable", `{"named":`),
+		scheduled("reused", `{"named":{"locks":["b"]}}`),
+		scheduled("reused", `{"named":{"locks":["c"]}}`),
+	}}
+	reader := &waitReader{temporal: temporal, timeout: time.Minute}
+	reader.lacksEvents.Store(true)
+	waits, err := reader.ofRun(t.Context(), runState{activities: []string{"reused", "unreadable"}}, "")
+	if err != nil || len(waits) != 1 || waits[0].Resource != "b" || temporal.reads != 4 {
+		t.Errorf("got %v, %v after %d pages; want the lock b after 4", waits, err, temporal.reads)
 	}
 }
 
