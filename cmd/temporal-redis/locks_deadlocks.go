@@ -158,7 +158,7 @@ func describeHold(h deadlock.Hold) string {
 	if h.IsLimit {
 		held = fmt.Sprintf("permit %d of %s", h.Permit, quoted(h.Resource))
 	}
-	text := quoted(h.WorkflowID) + " holds " + held
+	clauses := []string{quoted(h.WorkflowID) + " holds " + held}
 	isDescribed := make(map[deadlock.Name]bool)
 	for _, w := range h.Waits {
 		if isDescribed[w.Name] {
@@ -172,9 +172,9 @@ func describeHold(h deadlock.Hold) string {
 		if w.IsLimit {
 			what = "a permit of"
 		}
-		text += fmt.Sprintf(" and %swaits for %s %s", who, what, quoted(w.Resource))
+		clauses = append(clauses, fmt.Sprintf("%swaits for %s %s", who, what, quoted(w.Resource)))
 	}
-	return text
+	return strings.Join(clauses, " and ")
 }
 
 // markDeadlocks gives the lines of each deadlock's holds the number of that deadlock.

@@ -68,7 +68,7 @@ func runHoldStep(ctx workflow.Context, step holdStep) error {
 		return workflow.ExecuteActivity(interceptors.WithLimit(ctx, step.Activity, step.Permits), "call").Get(ctx, nil)
 	}
 	for lock := range strings.SplitSeq(step.Activity, ",") {
-		ctx = interceptors.WithLock(ctx, lock) //nolint:fatcontext // each call adds a lock
+		ctx = interceptors.WithLock(ctx, lock)
 	}
 	return workflow.ExecuteActivity(ctx, "call").Get(ctx, nil)
 }
@@ -205,11 +205,11 @@ func TestLocks_explains_deadlocks_and_ends_them(t *testing.T) {
 				t.Fatalf("got %q; want %q", got, want)
 			}
 			f.until(func() bool {
-				var marks string
+				var marks []string
 				for _, line := range f.lines("--temporal", f.temporal) {
-					marks += fmt.Sprint(line.Resource, line.Deadlock)
+					marks = append(marks, fmt.Sprint(line.Resource, line.Deadlock))
 				}
-				return marks == "a1b1c2d2e2f3g0"
+				return strings.Join(marks, " ") == "a1 b1 c2 d2 e2 f3 g0"
 			})
 
 			for _, line := range got {
