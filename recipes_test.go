@@ -179,6 +179,8 @@ func CopyRows(context.Context, string) error { return nil }
 
 // Give up waiting for a lock, and hold several locks.
 
+const minLockWait = 5 * time.Second
+
 var errBusy = errors.New("the lock is busy")
 
 func runLockedWithin(ctx workflow.Context, name string, wait time.Duration, fn func(workflow.Context) error) error {
@@ -186,7 +188,7 @@ func runLockedWithin(ctx workflow.Context, name string, wait time.Duration, fn f
 	timer, stopTimer := workflow.WithCancel(ctx)
 	isLate := false
 	workflow.Go(timer, func(timer workflow.Context) {
-		if workflow.Sleep(timer, wait) == nil && timer.Err() == nil {
+		if workflow.Sleep(timer, max(wait, minLockWait)) == nil && timer.Err() == nil {
 			isLate = true
 			giveUp()
 		}
@@ -395,6 +397,30 @@ func TestRecipe_gives_up_only_the_wait_for_a_lock(t *testing.T) {
 		})
 		if err := env.GetWorkflowError(); err != nil || !errors.Is(got, want) {
 			t.Errorf("held for %v: got %v, %v; want %v", heldFor, got, err, want)
+		}
+	}
+}
+
+func TestRecipe_without_a_wait_skips_only_a_busy_lock(t *testing.T) {
+	t.Parallel()
+	for _, wait := range []time.Duration{-time.Second, 0, time.Millisecond} {
+		for isHeld, want := range map[bool]error{false: nil, true: errBusy} {
+			env := testsuite.NewWorkflowEnvironment(t, testsuite.Options{})
+			if isHeld {
+				env.RegisterDelayedCallback(env.HoldLock("acme"), time.Minute)
+			}
+			var got error
+			hasRun := false
+			env.ExecuteWorkflow(func(ctx workflow.Context) error {
+				got = runLockedWithin(ctx, "acme", wait, func(workflow.Context) error {
+					hasRun = true
+					return nil
+				})
+				return nil
+			})
+			if err := env.GetWorkflowError(); err != nil || !errors.Is(got, want) || hasRun == isHeld {
+				t.Errorf("wait %v, held %v: got %v, %v, and ran %v; want %v", wait, isHeld, got, err, hasRun, want)
+			}
 		}
 	}
 }
