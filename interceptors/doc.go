@@ -80,9 +80,9 @@ package interceptors
 // and only its head queries Redis. Beyond the tenth, an activity is requeued if its turn is over 20 s away, and
 // returns shortly before that. For Redis itself, attempts wait in the worker.
 //
-// On a limited queue, an activity whose turn has come is requeued unless it regains the queue's permit within a second.
-// All waiters are requeued once the queue limit has kept the worker from polling for 3 s. A worker that has never
-// reached Redis requeues a task after a second the first six times, unless the task has a schedule-to-start timeout.
+// docs/reference/waiting.md has the rules for who starts next, among workers and on a limited queue. A worker that has
+// been without Redis for 11 s, or has never reached it, requeues a task after a second the first six times, unless the
+// task has a schedule-to-start timeout.
 //
 // # How an attempt waits
 //
@@ -94,7 +94,7 @@ package interceptors
 //   - It pauses its clock, which replaces the SDK's deadline. It sends heartbeats, and shortly before a timeout asks
 //     the server for 30 s more (UpdateActivityOptions). Start-to-close grows by every wait. Schedule-to-close grows
 //     only by waits for Redis, not by those for locks. Local and standalone activities get no more time.
-//   - After a minute by default (Pause.HoldFor, LockWait), it is requeued: it raises MaximumAttempts by one, and
+//   - After a minute at most (Pause.HoldFor, LockWait), it is requeued: it raises MaximumAttempts by one, and
 //     fails with a retryable error. The next attempt starts from the top, on any worker.
 //
 // To follow a wait, read activity_attempt.go, activity_waiter.go, activity_turnwait.go and activity_requeuer.go. The

@@ -24,8 +24,9 @@ const MaxNameBytes = 256
 // that the worker chooses instead of the workflow.
 //
 // Each call adds a lock. Child workflows do not inherit it. An activity that waits for a lock uses no slot and none
-// of its start-to-close timeout. The waiters of a worker get the lock by Temporal's priority, and then by age. If
-// an activity loses a lock, for example in a long Redis outage, its context is canceled and Temporal retries it.
+// of its start-to-close timeout. Waiters get the lock by Temporal's priority, across all workers. Within a
+// priority, workers roughly take turns, and each serves its oldest waiter first. If an activity loses a lock, for
+// example in a long Redis outage, its context is canceled and Temporal retries it.
 //
 // The name has 1 to MaxNameBytes bytes of UTF-8; otherwise the activity's future has an error of the type
 // PolicyInvalid. Names are visible in history and in Redis, whatever the data converter.
