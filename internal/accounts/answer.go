@@ -83,8 +83,8 @@ func (a answer) mayHaveBeenExecuted() bool { return a.status == http.StatusServi
 // problem is the error in the body of a rejection, as OpenAI, Anthropic and Google write it. Nothing of it leaves the
 // package but one of the constants in creditCodes.
 type problem struct {
-	Type, Code any
-	Details    json.RawMessage
+	Type, Code, Message any
+	Details             json.RawMessage
 }
 
 // detail is Anthropic's details, or an element of Google's.
@@ -119,11 +119,12 @@ func (p problem) retryDelay() time.Duration {
 	return 0
 }
 
-// creditCodes mean that somebody has to pay. The last is Anthropic's, and the others are OpenAI's.
+// creditCodes are the error codes which mean that somebody has to pay, or to raise a spending limit.
 var creditCodes = []string{
 	"credit_balance_exhausted", "organization_usage_limit_exceeded", "organization_spend_limit_exceeded",
-	"project_spend_limit_exceeded", "api_key_spend_limit_exceeded", "insufficient_quota",
-	"enforced_spend_limit_reached",
+	"project_spend_limit_exceeded", "api_key_spend_limit_exceeded", "insufficient_quota", // all of these are OpenAI's
+	"enforced_spend_limit_reached", // Anthropic
+	"budget_exceeded",              // LiteLLM
 }
 
 // dailyQuota is a part of the ids of Gemini's quotas for a day.
@@ -131,6 +132,9 @@ const dailyQuota = "PerDay"
 
 // lackOfCredit returns the provider's code for it, or "".
 func (p problem) lackOfCredit() string {
+	if p.isOfNarrowBudget() {
+		return ""
+	}
 	codes := []any{p.Code, p.Type}
 	for _, d := range p.details() {
 		codes = append(codes, d.ErrorCode)
@@ -146,6 +150,13 @@ func (p problem) lackOfCredit() string {
 		}
 	}
 	return ""
+}
+
+// isOfNarrowBudget reports whether LiteLLM has rejected a request for the budget of one end user or one tag. Other
+// requests with the same key still succeed, so the account must not pause. Only the message shows whose budget it is.
+func (p problem) isOfNarrowBudget() bool {
+	message, _ := p.Message.(string)
+	return strings.Contains(message, "End User") || strings.Contains(message, " Tag=")
 }
 
 // mayBeOfParallelLimit reports whether the limit on parallel requests explains a rejection. A gateway then asks for

@@ -258,6 +258,7 @@ func TestLackOfCredit_is_named_by_its_code_and_by_nothing_else_of_the_body(t *te
 		"insufficient_quota":           `{"error":{"message":"SECRET","type":"insufficient_quota","code":null}}`,
 		"project_spend_limit_exceeded": `{"error":{"message":"SECRET","type":"SECRET","code":"project_spend_limit_exceeded"}}`,
 		"enforced_spend_limit_reached": `{"error":{"message":"SECRET","details":{"error_code":"enforced_spend_limit_reached"}}}`,
+		"budget_exceeded":              `{"error":{"message":"SECRET","type":"budget_exceeded","param":null,"code":"429"}}`,
 		"PerDay":                       `[{"error":{"code":429,"details":[{"violations":[{"quotaId":"SECRETPerDayPerProject"}]}]}}]`,
 	} {
 		t.Run(code, func(t *testing.T) {
@@ -288,6 +289,35 @@ func TestLackOfCredit_is_named_by_its_code_and_by_nothing_else_of_the_body(t *te
 				stalls := testutil.ToFloat64(s.a.registry.metrics.all.ProviderStalls.WithLabelValues("api.example.com"))
 				if after := s.stored(); stalls < 3 || stalls > 9 || after.Code != "" {
 					t.Errorf("got %v stalled rejections, and the code %q after a success; want those of a minute, and none", stalls, after.Code)
+				}
+			})
+		})
+	}
+}
+
+func TestBudget_of_one_end_user_or_tag_does_not_stop_the_account(t *testing.T) {
+	for _, message := range []string{
+		"ExceededBudget: End User=ann over budget.", "LiteLLM End User: ann, exceeded budget", "Budget has been exceeded! Tag=trial",
+	} {
+		t.Run(message, func(t *testing.T) {
+			inScene(t, func(s *scene) {
+				s.respond = func(n int) *http.Response {
+					response := status(200).response()
+					if strings.Contains(s.arrivals()[n].body, "over budget") && time.Since(s.start) < time.Minute {
+						body := fmt.Sprintf(`{"error":{"message":%q,"type":"budget_exceeded","code":"429"}}`, message)
+						response.StatusCode, response.Body = 429, io.NopCloser(strings.NewReader(body))
+					}
+					return response
+				}
+				s.call(s.a, "first", 10)
+				var all sync.WaitGroup
+				all.Go(func() { s.call(s.a, "over budget", 10) })
+				pass(30 * time.Second)
+				s.call(s.a, "other", 10)
+				s.wantAbout("the request of another user was sent", s.sentAt("other"), 30*time.Second)
+				all.Wait()
+				if log := s.a.log.String(); log != "" {
+					t.Errorf("got the log %q; want none", log)
 				}
 			})
 		})

@@ -109,7 +109,7 @@ func TestRetryAfter_of_a_gateway_that_limits_parallel_requests_delays_only_its_r
 	}{
 		"a success has reported the limit": {success: parallel, rejection: status(429, "Retry-After: 60")},
 		"the rejection names the limit":    {success: status(200), rejection: status(429, "Retry-After: 60", "rate_limit_type: max_parallel_requests")},
-		"the rejection names another":      {success: parallel, rejection: status(429, "Retry-After: 60", "rate_limit_type: tokens"), pauses: true},
+		"the rejection names another":      {success: parallel, rejection: status(429, "Retry-After: 60", "rate_limit_type: budget"), pauses: true},
 		"another limit is used up":         {success: parallel, rejection: exhausted(429, 60), pauses: true},
 		"another API":                      {success: status(200), rejection: status(429, "Retry-After: 60"), pauses: true},
 	} {
@@ -130,6 +130,33 @@ func TestRetryAfter_of_a_gateway_that_limits_parallel_requests_delays_only_its_r
 					t.Errorf("another request was sent after %v; want a pause: %v", at, c.pauses)
 				}
 				all.Wait()
+			})
+		})
+	}
+}
+
+func TestRetryAfter_of_a_gateways_fixed_window_does_not_outlast_the_window(t *testing.T) {
+	for _, cause := range []string{"requests", "tokens"} {
+		t.Run(cause, func(t *testing.T) {
+			inScene(t, func(s *scene) {
+				const windowEnds = 15 * time.Second
+				s.respond = func(n int) *http.Response {
+					if n > 0 && time.Since(s.start) < windowEnds {
+						return status(429, "Retry-After: 60", "rate_limit_type: "+cause).response()
+					}
+					return status(200).response()
+				}
+				s.transport.Base = distant(s.transport.Base)
+				s.call(s.a, "first", 10)
+				var all sync.WaitGroup
+				for range 12 {
+					all.Go(func() { s.call(s.a, "rejected", 10) })
+				}
+				all.Wait()
+				// A pause and a request's own backoff can each take about pace.MaxPause.
+				if took := time.Since(s.start); took > windowEnds+3*pace.MaxPause {
+					t.Errorf("the calls took %v; want them to end soon after the window, at %v", took, windowEnds)
+				}
 			})
 		})
 	}

@@ -63,8 +63,14 @@ func (h Headers) Limits() (all []ReportedLimit, quota string) {
 	return disambiguated(all), cmp.Or(quota, policyNames)
 }
 
-// RetryAfter returns 0 if the response names no time.
+// RetryAfter returns how long the response asks the client to wait, or 0 if the response names no useful time.
+//
+// LiteLLM limits requests and tokens in fixed windows. Its Retry-After for those limits is the length of a whole
+// window, however soon the current window ends, so that header is ignored.
 func (h Headers) RetryAfter() time.Duration {
+	if cause := h.Get(causeHeader); cause == "requests" || cause == "tokens" {
+		return 0
+	}
 	if ms, found := number(h.Get("Retry-After-Ms")); found && ms > 0 {
 		return durationOf(ms / 1000)
 	}
