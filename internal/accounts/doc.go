@@ -62,8 +62,10 @@
 //
 // # After changing a rule or a constant
 //
-// simulation_test.go shows what the rules achieve for callers that never run out of work. Run it many times, since
-// backoffs have jitter. scenario_test.go generates steady traffic, trickles and batches, against buckets, windows and
+// simulation_test.go and simulation_nightly_test.go show what the rules achieve for callers that never run out of
+// work. Run them many times, since backoffs have jitter.
+//
+// scenario_test.go generates steady traffic, trickles and batches, against buckets, windows and
 // limits on concurrency, with timeouts, sporadic errors, outages and a slow Redis. Run 1,000 of its scenarios, and
 // compare the result with docs/reference/transport.md:
 //

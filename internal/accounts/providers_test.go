@@ -20,10 +20,6 @@ var (
 	short = mock.Request{Tokens: 500, Output: 300}
 	read  = mock.Request{Tokens: 8000, Output: 300}
 	write = mock.Request{Tokens: 1000, Output: 1500}
-
-	// These are claude and read with a twentieth of the input, which makes many runs cheap.
-	smallClaude = with(claude, func(a *mock.Account) { a.Tokens /= 20 })
-	smallRead   = mock.Request{Tokens: read.Tokens / 20, Output: read.Output}
 )
 
 // batch is a backlog of calls behind a queue limit, on two workers.
@@ -44,67 +40,20 @@ func with(a mock.Account, change func(*mock.Account)) mock.Account {
 	return a
 }
 
+// The other cases of this test are in simulation_nightly_test.go.
 func TestTransport_keeps_to_the_rules_of_each_provider(t *testing.T) {
-	t.Parallel()
-	for name, b := range map[string]batch{
+	checkBatches(t, map[string]batch{
 		"max_tokens counts": {account: gpt, calls: 240, shapes: []mock.Request{short}, within: 160 * time.Second, rejected: 0.02},
-		"headers show the moment of the request": {
-			account: with(gpt, func(a *mock.Account) { a.IsEarly = true }),
-			calls:   400, shapes: []mock.Request{write}, concurrency: 200, within: 310 * time.Second, rejected: 0.02,
-		},
-		"a counter for each minute": {
-			account: with(gpt, func(a *mock.Account) { a.Rules, a.Requests, a.RequestWindow = mock.Azure, 1800, 10*time.Second }),
-			calls:   200, shapes: []mock.Request{short}, within: 200 * time.Second, rejected: 0.02,
-		},
-		"output is scarce": {account: claude, calls: 260, shapes: []mock.Request{write}, within: 205 * time.Second, rejected: 0.02},
-		"input and output in turn": {
-			account: claude, calls: 240, shapes: []mock.Request{{Tokens: 15_000, Output: 200}, {Tokens: 500, Output: 3000}},
-			within: 220 * time.Second, rejected: 0.02,
-		},
-		"cache reads do not count": {
-			account: claude, calls: 200, shapes: []mock.Request{{Tokens: 500, Cached: 100_000, Output: 600}},
-			within: 60 * time.Second, rejected: 0,
-		},
-		"a cached prompt is larger than the bucket": {
-			account: with(claude, func(a *mock.Account) { a.Tokens = 30_000 }),
-			calls:   40, shapes: []mock.Request{{Tokens: 300, Cached: 100_000, Output: 600}}, within: 20 * time.Second, rejected: 0,
-		},
-		"calls of a third of the bucket": {
-			account: claude, calls: 14, shapes: []mock.Request{{Tokens: 150_000, Output: 600}}, within: 240 * time.Second, rejected: 0.15,
-		},
-		"streams of a minute": {
-			account: with(claude, func(a *mock.Account) { a.PerToken = time.Second / 100 }),
-			calls:   70, shapes: []mock.Request{{Tokens: 1000, Output: 6000, IsStream: true}}, concurrency: 40,
-			within: 240 * time.Second, rejected: 0.15,
-		},
-		"requests are limited for each second": {
-			account: with(claude, func(a *mock.Account) { a.Requests, a.RequestWindow = 120, time.Second }),
-			calls:   120, shapes: []mock.Request{short}, within: 85 * time.Second, rejected: 0.1,
-		},
-		"hundreds of requests a second": {
-			account: with(gpt, func(a *mock.Account) { a.Requests, a.RequestWindow, a.Tokens = 12_000, time.Second, 1e9 }),
-			calls:   3000, shapes: []mock.Request{{Tokens: 10, Output: 30}}, concurrency: 200, within: 18 * time.Second, rejected: 0.02,
-		},
-		"no headers": {
-			account: with(smallClaude, func(a *mock.Account) { a.IsSilent = true }),
-			calls:   220, shapes: []mock.Request{smallRead}, runs: 32, within: 175 * time.Second, rejected: 0.4,
-		},
-		"another program uses half the key": {
-			account: claude, calls: 180, shapes: []mock.Request{read}, beside: neighbor, within: 270 * time.Second, rejected: 0.02,
-		},
-		"overloaded for a minute": {
-			account: smallClaude, calls: 80, shapes: []mock.Request{smallRead}, beside: rejectAll(529), runs: 24, within: 92 * time.Second, rejected: 0.33,
-		},
-		"a spend cap for a minute": {
-			account: smallClaude, calls: 80, shapes: []mock.Request{smallRead}, beside: rejectAll(429), runs: 24, within: 92 * time.Second, rejected: 0.33,
-		},
+		"output is scarce":  {account: claude, calls: 260, shapes: []mock.Request{write}, within: 205 * time.Second, rejected: 0.02},
 		"Redis hangs for a minute": {
 			account: claude, calls: 200, shapes: []mock.Request{read}, beside: outage(hangs), within: 155 * time.Second, rejected: 0.02,
 		},
-		"Redis refuses for a minute": {
-			account: claude, calls: 200, shapes: []mock.Request{read}, beside: outage(refuses), within: 155 * time.Second, rejected: 0.02,
-		},
-	} {
+	})
+}
+
+func checkBatches(t *testing.T, all map[string]batch) {
+	t.Parallel()
+	for name, b := range all {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			b.check(t)
@@ -177,22 +126,6 @@ func (b batch) backlog() <-chan mock.Request {
 		backlog <- call
 	}
 	return backlog
-}
-
-func neighbor(ctx context.Context, p *mock.Provider, _ *memoryStore) {
-	var calls sync.WaitGroup
-	defer calls.Wait()
-	for ctx.Err() == nil {
-		calls.Go(func() { _, _ = p.Client().Generate(ctx, read) }) // its failures are its own
-		pass(1920 * time.Millisecond)
-	}
-}
-
-func rejectAll(status int) func(context.Context, *mock.Provider, *memoryStore) {
-	return func(_ context.Context, p *mock.Provider, _ *memoryStore) {
-		pass(10 * time.Second)
-		p.RejectAll(status, time.Minute)
-	}
 }
 
 func outage(fault func(context.Context) error) func(context.Context, *mock.Provider, *memoryStore) {

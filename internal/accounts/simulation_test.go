@@ -61,8 +61,6 @@ func tokenBucket(rate, burst float64, namesTime bool) func() limiter {
 // report writes the headers of a limit that ends in so many seconds.
 type report func(h http.Header, limit, remaining int, reset float64, isAccepted bool)
 
-func nothing(http.Header, int, int, float64, bool) {}
-
 func onlyRetryAfter(h http.Header, _, _ int, reset float64, isAccepted bool) {
 	if !isAccepted {
 		h.Set("Retry-After", fmt.Sprint(math.Ceil(reset)))
@@ -145,21 +143,6 @@ func unenforced(reset float64) func() limiter {
 	}
 }
 
-func concurrently(most int) func() limiter {
-	return func() limiter {
-		ends := make([]float64, most)
-		return func(now, latency float64, _ http.Header) bool {
-			for i, end := range ends {
-				if end <= now {
-					ends[i] = now + latency
-					return true
-				}
-			}
-			return false
-		}
-	}
-}
-
 const second, minutes = time.Second, time.Minute
 
 // Promise: Sporadic errors and requests that are always rejected do not slow down other requests
@@ -183,46 +166,16 @@ func TestRejections_that_are_not_the_accounts_slow_nobody_else(t *testing.T) {
 }
 
 // Promise: A real limit or an outage slows all workers together
+// The other cases of this test are in simulation_nightly_test.go.
 func TestLimits_without_headers_are_found_by_rejections(t *testing.T) {
 	const long = 2 * minutes
 	simulate(t, map[string]simulation{
 		"an outage of a minute": {lasts: 5 * minutes, callers: 30, latency: 2, outage: minutes, used: 0.9, rejected: 0.03},
-		"1 a second": {
-			lasts: 10 * minutes, callers: 50, latency: 2, limiter: tokenBucket(1, 60, false), runs: 12, allowance: 660, used: 0.9, rejected: 0.35,
-		},
-		"10 a second, no burst": {
-			lasts: long, callers: 100, latency: 0.5, limiter: tokenBucket(10, 1, false), runs: 8, allowance: 1200, used: 0.6, rejected: 0.35,
-		},
 		"10 a second": {
 			lasts: long, callers: 100, latency: 0.5, limiter: tokenBucket(10, 10, false), allowance: 1210, used: 0.9, rejected: 0.35,
 		},
-		"10 a second, for 20 s": {
-			lasts: 20 * second, callers: 40, latency: 0.05, limiter: tokenBucket(10, 10, false), runs: 4, allowance: 210, used: 0.8, rejected: 0.35,
-		},
-		"10 a second, for 20 s, with errors": {
-			lasts: 20 * second, callers: 40, latency: 0.05, errors: 0.1, limiter: tokenBucket(10, 10, false), runs: 9, allowance: 189, used: 0.8, rejected: 0.42,
-		},
-		"10 a second, for 20 s, with Retry-After": {
-			lasts: 20 * second, callers: 40, latency: 0.05, limiter: tokenBucket(10, 10, true), runs: 4, allowance: 210, used: 0.8, rejected: 0.35,
-		},
-		"10 a second, with a call that is always rejected": {
-			lasts: long, callers: 100, latency: 0.5, alwaysRejected: 1, limiter: tokenBucket(10, 10, false), allowance: 1210, used: 0.9, rejected: 0.35,
-		},
-		"300 a second": {
-			lasts: 20 * second, callers: 300, latency: 0.1, limiter: tokenBucket(300, 30, false), allowance: 6030, used: 0.8, rejected: 0.35,
-		},
-		"300 a second, with errors": {
-			lasts: 20 * second, callers: 40, latency: 0.05, errors: 0.1, limiter: tokenBucket(300, 300, false), allowance: 5670, used: 0.8, rejected: 0.35,
-		},
-		"120 in each minute": {
-			lasts: 5 * minutes, callers: 50, latency: 2, limiter: fixedWindow(120, 60, nothing), allowance: 600, used: 0.9, rejected: 0.4,
-		},
 		"120 in each minute, with Retry-After": {
 			lasts: 5 * minutes, callers: 50, latency: 2, limiter: fixedWindow(120, 60, onlyRetryAfter), allowance: 600, used: 0.95, rejected: 0.2,
-		},
-		"10 concurrently": {lasts: long, callers: 50, latency: 1, limiter: concurrently(10), runs: 4, allowance: 1200, used: 0.75, rejected: 0.35},
-		"8 concurrently, for 20 s": {
-			lasts: 20 * second, callers: 40, latency: 0.25, limiter: concurrently(8), runs: 4, allowance: 640, used: 0.7, rejected: 0.35,
 		},
 	})
 }
