@@ -8,15 +8,18 @@ import (
 )
 
 const (
-	// The first request in a line polls again when it expects room, within these bounds. The upper one is how soon it
-	// learns of a correction by another process, and has to be well below lineTTLSeconds.
+	// The first request in a line polls again when it expects the account to have room, but within these bounds.
+	// maxPollInterval decides how soon the request learns of a correction by another process. It has to be well below
+	// lineTTLSeconds, or the line would expire between two polls.
 	minPollInterval = 2 * time.Millisecond
 	maxPollInterval = 250 * time.Millisecond
-	// maxUnlistedPollInterval applies instead to a process that the state omits. With jitter, it is 2 s at most.
+	// maxUnlistedPollInterval replaces maxPollInterval for a process that is too far back to be listed in the shared
+	// state (see overflow.go). With jitter, the interval is 2 s at most.
 	maxUnlistedPollInterval = 1600 * time.Millisecond
 )
 
-// account lets the requests of one process take turns at one account. It is safe for concurrent use.
+// account is what one process keeps for one account at a provider: the line of its waiting requests, and a replica of
+// the account's limits. It is safe for concurrent use.
 type account struct {
 	key          key
 	replica      *replica
@@ -27,25 +30,31 @@ type account struct {
 	latency      latency
 	retries      retries
 
-	limitsParallel atomic.Bool // some response has reported a limit on parallel requests
-	hasWarned      atomic.Bool // of the current lack of credit
+	// limitsParallel is set once any response has reported a limit on parallel requests.
+	limitsParallel atomic.Bool
+	// hasLoggedNoCredit is set while the account lacks credit, so that the warning is logged only once.
+	hasLoggedNoCredit atomic.Bool
 
-	// Registry.mu guards these.
+	// Registry.mu guards users and usedAt, with which the registry finds idle accounts.
 	users  int
 	usedAt time.Time
 }
 
-// notFirst is the time after which a request polls again if others are before it. It is woken earlier.
+// notFirst is the poll interval of a request that is not the first in its line. The interval can be long, because the
+// line wakes the request when it becomes the first.
 const notFirst = time.Hour
 
-// poll returns a grant, or else the time after which to poll again.
+// poll tries to charge a request to the account. It returns a grant and 0 if the request may be sent now, and otherwise
+// the time after which the request should poll again.
 func (a *account) poll(t *ticket) (_ grant, pollIn time.Duration) {
 	h, isFirst := a.line.head(t)
 	if !isFirst {
 		return grant{}, notFirst
 	}
 	if h.Length > 1 && a.replica.isSlow.Load() && a.hasRoomForAll(h) {
-		a.line.leave(t) // if the next waited for this round trip, Redis would set the pace
+		a.line.leave(t)
+		// Redis is slow, and the account has room for the whole line. Let the next request poll concurrently, or
+		// the line would advance by only one request for each round trip.
 	}
 	h.IsReplacement = a.replica.hasInterval() && a.replacements.claim()
 	isGranted, s := a.replica.take(h)
@@ -59,12 +68,14 @@ func (a *account) poll(t *ticket) (_ grant, pollIn time.Duration) {
 	return grant{}, pollInterval(&s, a.replica.registry.process, h)
 }
 
-// pollInterval returns when a request that has got no grant polls again.
+// pollInterval returns how long a request that got no grant sleeps before it polls again.
 //
-// An unlisted process polls when half of the waiting processes should have had their turn. So the fleet polls about
-// twice for each grant, however large it is, and the state always has the next lines. The end of a pause or a window
-// is known, so no process sleeps past it. A limit can also open unexpectedly, as at an account's first response.
-// Therefore a request sleeps for about as long as it has already waited, at most.
+// A process that is too far back to be listed in the state polls when half of the waiting processes should have had
+// their turn. So the fleet polls about twice for each grant, however large the fleet is, and the state always lists the
+// processes that are next. The end of a pause or a window is known, so no process sleeps past that end.
+//
+// An account can also get room unexpectedly, as at its first response. Therefore the request of an unlisted process
+// sleeps at most about as long as it has already waited.
 func pollInterval(s *state, process string, h head) time.Duration {
 	ahead, limit := s.ahead(process, h), maxPollInterval
 	if s.omits(process) {
@@ -75,21 +86,24 @@ func pollInterval(s *state, process string, h head) time.Duration {
 	return min(max(durationOf(seconds), minPollInterval), limit)
 }
 
-// hasRoomForAll reports whether nothing seems to hold back a line whose requests are like its first.
+// hasRoomForAll reports whether the account seems to have room for all waiting requests right now. It assumes that each
+// request costs as much as h, the first request of this process.
 func (a *account) hasRoomForAll(h head) bool {
 	s := a.replica.current()
 	seconds, _ := s.delay(h, cost{}.plus(h.Cost, float64(h.Length+s.waiting())))
 	return seconds == 0
 }
 
-// noteRetry shows operators a request that waits out of line. That costs a process one write a second at most.
+// noteRetry records that a rejected request backs off until returnsAt, so that operators see the request among the
+// account's waiters. A process writes that count to Redis at most once a second.
 func (a *account) noteRetry(t *ticket, returnsAt time.Time) {
 	if all := a.retries.note(t, returnsAt); all.Count > 0 {
 		a.replica.shareRetrying(all)
 	}
 }
 
-// correct learns from a response, and returns the state after it.
+// correct updates the account with what a response has shown, and warns if the account is out of credit. It returns the
+// verdict about a rejection, and the updated state.
 func (a *account) correct(c correction) (verdict, state) {
 	if c.limitsParallel {
 		a.limitsParallel.Store(true)
@@ -106,7 +120,7 @@ func (a *account) correct(c correction) (verdict, state) {
 	}
 	a.line.wakeFirst()
 	lacksCredit := after.Code != ""
-	if hadWarned := a.hasWarned.Swap(lacksCredit); lacksCredit && !hadWarned {
+	if hadLogged := a.hasLoggedNoCredit.Swap(lacksCredit); lacksCredit && !hadLogged {
 		a.replica.registry.log.Warn("the provider reports that an account is out of credit or quota; "+
 			"its requests wait for up to Transport.MaxWait, and resume once you have paid or raised the limit",
 			"op", "transport", "account", a.key.String(), "code", printable(after.Code))
@@ -114,27 +128,30 @@ func (a *account) correct(c correction) (verdict, state) {
 	return v, after
 }
 
-// Forecast is why a request waits, and for how long.
+// Forecast says why a request waits, and until when it is expected to wait.
 type Forecast struct {
-	Account string // its name
-	Cause   string // such as "output tokens"
+	Account string // Account is the name of the account that the request waits for.
+	Cause   string // Cause is a text for people, such as "output tokens".
 	Until   time.Time
 }
 
-// DiffersFrom reports whether a forecast is worth reporting after an earlier one.
+// DiffersFrom reports whether f differs enough from an earlier forecast to be worth reporting.
 func (f Forecast) DiffersFrom(earlier Forecast) bool {
 	tolerance := max(time.Until(earlier.Until)/2, 3*time.Second)
 	return f.Account != earlier.Account || f.Cause != earlier.Cause || f.Until.Sub(earlier.Until).Abs() > tolerance
 }
 
-// forecast assumes that the lines of all processes are alike, and advance together.
+// forecast estimates why a request waits, and until when. It assumes that the lines of all processes are similar to the
+// line of this process, and advance at the same speed.
 func (a *account) forecast(t *ticket) Forecast {
 	process := a.replica.registry.process
 	s := a.replica.current()
 	h, _ := a.line.head(t)
 	heads := s.ahead(process, h)
 	otherLines := float64(s.waiting()-s.Lines[process].Length) / float64(h.Length)
-	if s.omits(process) { // the listed lines expire between two polls of such a process
+	if s.omits(process) {
+		// This process is not listed in the state, and polls so rarely that the other processes' entries in its copy
+		// have expired. So estimate those entries instead of reading them.
 		heads = cost{}.plus(s.chargeFor(h.Cost), s.linesAheadOfUnlisted())
 		otherLines = maxListed - 1
 	}

@@ -14,19 +14,21 @@ local key, index, linesOverflow, retryingOverflow = KEYS[1], KEYS[2], KEYS[3], K
 local id, ttl, initial = ARGV[1], tonumber(ARGV[2]), ARGV[3]
 local operation, caller, operand = ARGV[4], ARGV[5], ARGV[6]
 local maxListed, scoreBase, retryingTTLSeconds = 8, 1e6, 3
-local overflowTTLSeconds = 3 -- longer than the interval at which an unlisted process polls
+-- An overflow's entry has to outlast the poll interval of a process that the state does not list.
+local overflowTTLSeconds = 3
 local reserveShare, maxUrgentPriority, startIntervalSeconds, timerSlackSeconds, maxIntervalsAhead = 0.1, 2, 0.2, 0.02, 3
 local requests, units = 1, 4
 
 local time = redis.call('TIME')
 local now = time[1] * 1e6 + time[2]
 
--- Lua itself prints only 14 digits.
+-- Formats a whole number with all its digits. Lua's own conversion prints only 14 digits.
 local function text(number)
 	return string.format('%.0f', number)
 end
 
--- A key of another type counts as empty, and the next write replaces it. Other errors end the script.
+-- If the key has another type than a string, the account counts as new, and the SET below replaces the key. After any
+-- other error, GET is repeated with redis.call, which ends the script with that error.
 local stored = redis.pcall('GET', key)
 if type(stored) == 'table' and not string.find(stored.err, 'WRONGTYPE') then
 	redis.call('GET', key)
@@ -125,7 +127,8 @@ local function take(s, process, h)
 	return true
 end
 
--- Takes do not make a swap fail, or a busy account could never be corrected. They are carried over instead.
+-- Replaces the state s with new, unless another swap has changed the version. Requests that were granted since new was
+-- read do not make the swap fail, or a busy account could never be corrected. Their costs are charged to new instead.
 local function swap(s, new)
 	if new.version ~= s.version then
 		return false
@@ -144,7 +147,8 @@ local function returnsLater(r, other)
 	return r.at + r.longest > other.at + other.longest
 end
 
--- Moves all entries but the first maxListed to an overflow. A user that may not write it only gets lower counts.
+-- Sorts the processes in entries, keeps the first maxListed, and moves the others to the sorted set overflow. If the
+-- Redis user may not write that set, the only effect is that operators see too few waiters.
 local function trim(entries, isBefore, overflow, countField)
 	local processes = {}
 	for process in pairs(entries) do
@@ -171,10 +175,11 @@ local function decode(json)
 	return s
 end
 
--- It leaves out empty tables, which could be encoded as arrays. It also sets the TTL.
+-- Returns the state as JSON, and extends ttl to the last reset of a window. Empty tables are left out, because cjson
+-- could encode them as arrays.
 local function encode(s)
 	for _, b in pairs(s.buckets) do
-		if b.rate == 0 then -- a window is kept until its reset
+		if b.rate == 0 then -- A rate of 0 marks a fixed window, which has to be kept until its reset.
 			ttl = math.max(ttl, math.ceil(1000 * (b.reset_at - s.clock)))
 		end
 	end
@@ -184,7 +189,7 @@ local function encode(s)
 	return cjson.encode(s)
 end
 
--- Returns the reply for a state that was stored at a time.
+-- Runs the operation on the state in json, which was stored at the time at, and returns the script's reply.
 local function operate(json, at)
 	local s = decode(json)
 	advance(s, math.max(now - at, 0) / 1e6)
@@ -218,7 +223,8 @@ if not isReadable then
 end
 redis.call('SET', key, text(now) .. ' ' .. reply[2], 'PX', text(ttl))
 
--- A user that may not write the index only misses the listing.
+-- Adds the account to the index of all accounts. If the Redis user may not write the index, the only effect is that
+-- listings miss the account.
 if redis.pcall('ZADD', index, text(now / 1000 + ttl), id) == 1 then
 	redis.pcall('ZREMRANGEBYSCORE', index, '-inf', text(now / 1000))
 end

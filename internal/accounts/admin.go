@@ -25,24 +25,27 @@ func NewAdmin(client redis.UniversalClient, space keys.Space) *Admin {
 	return &Admin{client: client, space: space}
 }
 
-// Status describes an account. Its times are on Redis' clock.
+// Status describes an account for operators. Its times come from Redis' clock.
 type Status struct {
-	// ID is a hash. Name has the host, the model and the beginning of that hash, as in WAITING events.
+	// ID is the hash that identifies the account. Name consists of the host, the model and the beginning of that hash,
+	// as in WAITING events.
 	ID    string `json:"id"`
 	Name  string `json:"name"`
 	Host  string `json:"host"`
 	Model string `json:"model,omitempty"`
-	Limit string `json:"limit,omitempty"` // one of several that the credential has
-	// Buckets are sorted by name. There are none if the provider reports no limits.
+	// Limit is the name of the account's quota, if the credential has several quotas.
+	Limit string `json:"limit,omitempty"`
+	// Buckets are the account's limits, sorted by name. There are none if the provider reports no limits.
 	Buckets []Bucket `json:"buckets,omitempty"`
-	// PausedUntil is the end of the pause after a rejection, the reset of a window that is used up, or zero. Rejection
-	// is the HTTP status that caused the pause.
+	// PausedUntil is the end of a pause after a rejection, or the reset of a used-up window. It is zero if the account
+	// has neither. Rejection is the HTTP status that caused the pause.
 	PausedUntil time.Time `json:"paused_until,omitzero"`
 	Rejection   int       `json:"rejection,omitempty"`
-	// Pace is how many requests a minute may start while they start one by one, and otherwise 0.
+	// Pace is the number of requests that may start in a minute while the account is throttled, and otherwise 0.
 	Pace float64 `json:"pace_per_minute,omitempty"`
-	// Waiters is the number of requests that wait, in all processes. Cause is as in Forecast, and DrainsAt
-	// estimates when the last of them is sent. Both are zero without waiters, unless the account lacks credit.
+	// Waiters is the number of waiting requests in all processes. Cause says why they wait, such as "output tokens",
+	// and DrainsAt estimates when the last of them is sent. Without waiters, DrainsAt is zero, and Cause is set only if
+	// the account is out of credit.
 	Waiters  int       `json:"waiters"`
 	Cause    string    `json:"cause,omitempty"`
 	DrainsAt time.Time `json:"drains_at,omitzero"`
@@ -50,15 +53,15 @@ type Status struct {
 
 // Bucket is one of an account's limits.
 type Bucket struct {
-	Name      string    `json:"name"` // such as "requests" or "input tokens"
+	Name      string    `json:"name"` // Name is a text such as "requests" or "input tokens".
 	Left      int64     `json:"left"`
 	Size      int64     `json:"size"`
-	PerMinute float64   `json:"per_minute"`         // its refill; 0 for a window
-	ResetsAt  time.Time `json:"resets_at,omitzero"` // of a window
+	PerMinute float64   `json:"per_minute"`         // PerMinute is the refill rate. It is 0 for a fixed window.
+	ResetsAt  time.Time `json:"resets_at,omitzero"` // ResetsAt is set only for a fixed window.
 }
 
-// List returns the accounts that were used last, at most that many, sorted by name. It only reads. Errors wrap
-// rediserr.ErrUnavailable or rediserr.ErrDenied.
+// List returns the most recently used accounts, sorted by name. The argument most bounds their number. List only reads.
+// Its errors wrap rediserr.ErrUnavailable or rediserr.ErrDenied.
 func (a *Admin) List(ctx context.Context, most int) ([]Status, error) {
 	now, err := a.client.Time(ctx).Result()
 	if err != nil {
@@ -85,8 +88,8 @@ func (a *Admin) List(ctx context.Context, most int) ([]Status, error) {
 	return all, nil
 }
 
-// Find returns the accounts that an operator may mean by a name: each of its words is the account's host, its model,
-// its limit, or at least six characters from the beginning of its id.
+// Find returns the accounts that match a name which an operator has typed. Each word of the name has to be the
+// account's host, model or quota, or at least the first six characters of the account's id.
 func (a *Admin) Find(ctx context.Context, name string) ([]Status, error) {
 	const all = -1
 	words := strings.Fields(name)
@@ -103,14 +106,14 @@ func (s Status) isCalled(word string) bool {
 	return word == s.Host || word == s.Model || word == s.Limit || (len(word) >= shownIDLength && strings.HasPrefix(s.ID, word))
 }
 
-// Resume ends the pause of an account and forgets its limits. All workers notice within 2 s, and start one by one
-// until the provider has responded. It reports whether there was such an account.
+// Resume ends the pause of an account, and deletes the copy of its limits. All workers notice within 2 s, and then
+// start requests one by one until the provider has responded. Resume reports whether the account existed.
 func (a *Admin) Resume(ctx context.Context, id string) (found bool, _ error) {
 	deleted, err := a.client.Del(ctx, a.space.Account(id)).Result()
 	return deleted > 0, wrap("resume", err)
 }
 
-// read returns the readable states of some accounts, by id.
+// read loads the states of accounts from Redis, and returns them by id. It leaves out missing and damaged states.
 func (a *Admin) read(ctx context.Context, ids []string, now time.Time) (map[string]*state, error) {
 	names := make([]string, len(ids))
 	for i, id := range ids {
@@ -127,7 +130,8 @@ func (a *Admin) read(ctx context.Context, ids []string, now time.Time) (map[stri
 	return states, err
 }
 
-// addOverflows adds the unlisted processes to the states that have waiters, in one round trip.
+// addOverflows adds to each state the waiting processes that the state had no room to list (see overflow.go). It needs
+// one round trip for all states.
 func (a *Admin) addOverflows(ctx context.Context, states map[string]*state, now time.Time) {
 	pipe := a.client.Pipeline()
 	lines, retries := make(map[string]overflow), make(map[string]overflow)
@@ -137,7 +141,8 @@ func (a *Admin) addOverflows(ctx context.Context, states map[string]*state, now 
 			retries[id] = queryOverflow(ctx, pipe, a.space.AccountRetries(id), now)
 		}
 	}
-	_, _ = pipe.Exec(ctx) // a count that is too low helps an operator more than an error
+	// Errors are ignored, because a count of waiters that is too low helps an operator more than a failed listing.
+	_, _ = pipe.Exec(ctx)
 	for id := range lines {
 		lines[id].addToLines(states[id])
 		retries[id].addToRetrying(states[id])
@@ -169,14 +174,17 @@ func statusOf(id string, s *state, now time.Time) Status {
 		status.Pace = 60 / s.IntervalSeconds
 	}
 	if status.Waiters > 0 {
-		var all cost // as if each request cost as much as the first of its line
+		// all estimates the cost of all waiters. Each request is assumed to cost as much as the first of its line.
+		var all cost
 		var longestWait float64
 		for _, h := range s.Lines {
 			all = all.plus(s.chargeFor(h.Cost), float64(h.Length))
 			longestWait = max(longestWait, h.waited())
 		}
 		seconds, cause := s.delay(head{Priority: maxUrgentPriority + 1}, all)
-		if s.Buckets[cause].Unit == output { // it has no estimates, so the last request is assumed to wait as long as the first
+		if s.Buckets[cause].Unit == output {
+			// Output tokens are never estimated, so the delay above is too short. Assume that the last request will
+			// wait as long as the oldest request has waited so far.
 			seconds = max(seconds, longestWait)
 		}
 		status.Cause, status.DrainsAt = cause, now.Add(durationOf(seconds))

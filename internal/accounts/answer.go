@@ -14,32 +14,37 @@ import (
 
 // answer is what the transport reads from a response.
 type answer struct {
-	status   int       // 0 for a network error
-	arrived  time.Time // on this machine's clock
+	// status is the HTTP status, or 0 after a network error.
+	status int
+	// arrived is the time of the response on this machine's clock.
+	arrived  time.Time
 	reported []limitheader.ReportedLimit
-	limit    string // the name of the limit, if the service has several
-	// isUsedUp means that a remaining count is 0. reported lacks that count if it gives no rate.
+	// limit is the name of the quota that the response is about, if the service has several quotas.
+	limit string
+	// isUsedUp means that a header reports a remaining count of 0. If that count came without a limit or a reset, it is
+	// missing from reported.
 	isUsedUp bool
-	// isCached means that the headers are those of an earlier moment, so that there are no reported limits.
+	// isCached means that a cache has served the response. Its headers are then outdated, so reported is empty.
 	isCached bool
-	// limitsParallel means that a gateway limits the parallel requests of the account.
+	// limitsParallel means that a gateway limits how many requests of the account may run in parallel.
 	limitsParallel bool
 
-	// The rest is about rejections.
+	// The remaining fields are set only for a rejection.
 	isRejection     bool
-	retryAfter      time.Duration // 0 if it names no time
+	retryAfter      time.Duration // retryAfter is the wait that the provider asks for, or 0.
 	forbidsRetry    bool
-	namesOtherCause bool   // than the limit on parallel requests
-	code            string // for an account without credit
+	namesOtherCause bool   // The rejection names a cause other than the limit on parallel requests.
+	code            string // code is the provider's error code if the account is out of credit.
 }
 
-// statusOverloaded is Anthropic's.
+// statusOverloaded is the HTTP status with which Anthropic reports that it is overloaded.
 const statusOverloaded = 529
 
-// rejections are the statuses that a rejection can have.
+// rejections are the HTTP statuses with which providers reject a request that may succeed later.
 var rejections = []int{http.StatusForbidden, http.StatusTooManyRequests, http.StatusServiceUnavailable, statusOverloaded}
 
-// readAnswer reads a response that has just arrived. It keeps the body of a rejection, and leaves others alone.
+// readAnswer reads the status and the rate-limit headers of a response that has just arrived. If the response is a
+// rejection, readAnswer also reads the body, and leaves a copy for the caller. Other bodies are not touched.
 func readAnswer(response *http.Response) answer {
 	a := answer{status: response.StatusCode, arrived: time.Now()}
 	h := limitheader.Parse(response.Header, a.arrived)
@@ -59,7 +64,8 @@ func readAnswer(response *http.Response) answer {
 	if !slices.Contains(rejections, a.status) {
 		return a
 	}
-	if a.status == http.StatusForbidden && !a.isUsedUp && h.Get("Retry-After") == "" { // a lack of rights
+	if a.status == http.StatusForbidden && !a.isUsedUp && h.Get("Retry-After") == "" {
+		// A 403 that shows no sign of a rate limit is an ordinary permission error.
 		return a
 	}
 	p := readProblem(keep(response))
@@ -74,27 +80,29 @@ func (a answer) isServerError() bool {
 	return a.status == 0 || a.status >= http.StatusInternalServerError
 }
 
-// isFreshSuccess reports whether the provider itself has just served the request.
+// isFreshSuccess reports whether the response is a 2xx that comes from the provider, and not from a cache.
 func (a answer) isFreshSuccess() bool { return a.status/100 == 2 && !a.isCached }
 
-// mayHaveBeenExecuted reports whether a rejection can come after the work, as a gateway's does.
+// mayHaveBeenExecuted reports whether the provider may have executed the request despite the rejection. A gateway can
+// send a 503 after the work is done.
 func (a answer) mayHaveBeenExecuted() bool { return a.status == http.StatusServiceUnavailable }
 
-// problem is the error in the body of a rejection, as OpenAI, Anthropic and Google write it. Nothing of it leaves the
-// package but one of the constants in creditCodes.
+// problem is the JSON error in the body of a rejection, in the form that OpenAI, Anthropic, Google and LiteLLM use. The
+// body may quote a prompt, so the only texts of it that are ever stored or shown are creditCodes and dailyQuota.
 type problem struct {
 	Type, Code, Message any
 	Details             json.RawMessage
 }
 
-// detail is Anthropic's details, or an element of Google's.
+// detail is an entry in the field "details" of an error. Anthropic sends one such object, and Google a list of them.
 type detail struct {
 	ErrorCode  string `json:"error_code"`
 	RetryDelay string
 	Violations []struct{ QuotaID string }
 }
 
-// readProblem returns as much as the body has of that form. A stream has its error in an array.
+// readProblem parses the body of a rejection. Fields that are missing or malformed stay empty. A leading bracket is
+// skipped, because a streaming endpoint wraps its error in an array.
 func readProblem(body []byte) problem {
 	var envelope struct{ Error problem }
 	_ = json.NewDecoder(bytes.NewReader(bytes.TrimLeft(body, "[ \r\n"))).Decode(&envelope)
@@ -106,7 +114,7 @@ func (p problem) details() (all []detail) {
 	if json.Unmarshal(p.Details, &one) == nil {
 		return []detail{one}
 	}
-	_ = json.Unmarshal(p.Details, &all) // the same
+	_ = json.Unmarshal(p.Details, &all) // Details of an unknown form count as missing.
 	return all
 }
 
@@ -122,15 +130,15 @@ func (p problem) retryDelay() time.Duration {
 // creditCodes are the error codes which mean that somebody has to pay, or to raise a spending limit.
 var creditCodes = []string{
 	"credit_balance_exhausted", "organization_usage_limit_exceeded", "organization_spend_limit_exceeded",
-	"project_spend_limit_exceeded", "api_key_spend_limit_exceeded", "insufficient_quota", // all of these are OpenAI's
-	"enforced_spend_limit_reached", // Anthropic
-	"budget_exceeded",              // LiteLLM
+	"project_spend_limit_exceeded", "api_key_spend_limit_exceeded", "insufficient_quota", // These six codes are OpenAI's.
+	"enforced_spend_limit_reached", // This code is Anthropic's.
+	"budget_exceeded",              // This code is LiteLLM's.
 }
 
-// dailyQuota is a part of the ids of Gemini's quotas for a day.
+// dailyQuota appears in the id of each Gemini quota that applies to a whole day.
 const dailyQuota = "PerDay"
 
-// lackOfCredit returns the provider's code for it, or "".
+// lackOfCredit returns the provider's error code if the account is out of credit or daily quota, and otherwise "".
 func (p problem) lackOfCredit() string {
 	if p.isOfNarrowBudget() {
 		return ""
@@ -152,21 +160,24 @@ func (p problem) lackOfCredit() string {
 	return ""
 }
 
-// isOfNarrowBudget reports whether LiteLLM has rejected a request for the budget of one end user or one tag. Other
-// requests with the same key still succeed, so the account must not pause. Only the message shows whose budget it is.
+// isOfNarrowBudget reports whether LiteLLM has rejected a request because the budget of one end user or one tag is used
+// up. Other requests with the same key still succeed, so the account must not pause. Only the error's message shows
+// whose budget it is.
 func (p problem) isOfNarrowBudget() bool {
 	message, _ := p.Message.(string)
 	return strings.Contains(message, "End User") || strings.Contains(message, " Tag=")
 }
 
-// mayBeOfParallelLimit reports whether the limit on parallel requests explains a rejection. A gateway then asks for
-// a wait of a minute, although there is room as soon as any request ends. So other requests must continue.
+// mayBeOfParallelLimit reports whether a gateway's limit on parallel requests may have caused the rejection. The
+// gateway then asks for a wait of a minute, although it has room as soon as any request ends. So such a rejection must
+// not stop the account's other requests.
 func (a answer) mayBeOfParallelLimit() bool {
 	return a.limitsParallel && a.retryAfter > 0 && !a.namesOtherCause
 }
 
-// isOfProvider reports whether a rejection that no reported limit explains is about the provider, so that a lower rate would not
-// help. A 503 without reported limits may come from a limiter.
+// isOfProvider reports whether the rejection means that the provider itself is overloaded, so that a lower request rate
+// would not help. A 503 counts only if its headers report limits. Without such headers, a rate limiter may have sent
+// the 503.
 func (a answer) isOfProvider() bool {
 	return a.status == statusOverloaded || (a.status == http.StatusServiceUnavailable && len(a.reported) > 0)
 }

@@ -12,10 +12,10 @@ import (
 
 const (
 	bytesPerToken = 4
-	// mediaBytes is the most that an image, a sound or a file counts: 1,600 tokens, as Anthropic's largest image.
-	// Its base64 says little about its tokens.
+	// mediaBytes is the most bytes that an image, a sound or a file adds to the estimate of a request. It equals 1,600
+	// tokens, the cost of Anthropic's largest image. The length of base64 data says little about its tokens.
 	mediaBytes = 1600 * bytesPerToken
-	// keptBytes is how much of each string or number a scan keeps.
+	// keptBytes is how many bytes the scanner keeps from the beginning of each JSON string or number.
 	keptBytes = 128
 )
 
@@ -24,15 +24,15 @@ var promptFields = []string{"messages", "prompt", "input", "inputs", "contents",
 // body is what the JSON body of a request says about its account and its cost.
 type body struct {
 	model     string
-	hasPrompt bool // it has a field that only a model call has beside "model"
+	hasPrompt bool // The body has one of the promptFields, which suggests a model call.
 	textBytes int64
-	maxOutput float64 // tokens
+	maxOutput float64 // maxOutput is the value of max_tokens, or of a field with the same meaning.
 }
 
 var readers = sync.Pool{New: func() any { return bufio.NewReaderSize(nil, 16<<10) }}
 
-// scanBody reads a body in constant memory; encoding/json would hold each string. It does not validate. A body that
-// is no JSON object, such as an upload, gives the zero value.
+// scanBody reads a JSON body in constant memory, whereas encoding/json would hold each string in memory. It does not
+// validate the JSON. For a body that is not a JSON object, such as an upload, it returns the zero value.
 func scanBody(from io.Reader) body {
 	r, _ := readers.Get().(*bufio.Reader)
 	r.Reset(from)
@@ -51,13 +51,13 @@ func scanBody(from io.Reader) body {
 type scanner struct {
 	body
 	r       *bufio.Reader
-	depth   int    // of objects and arrays
-	isValue bool   // the last punctuation was a colon
-	key     []byte // the last string that was no value
-	token   []byte // the beginning of the last string or number
+	depth   int    // depth is the number of open objects and arrays.
+	isValue bool   // The previous token was a colon, so the current token is the value of a field.
+	key     []byte // key is the last string that did not follow a colon, usually a field's name.
+	token   []byte // token holds the first keptBytes of the last string or number.
 }
 
-// next reads one token, and reports whether there was one.
+// next reads one JSON token, and reports whether there was one.
 func (s *scanner) next() bool {
 	c, err := s.r.ReadByte()
 	for err == nil && (c == ' ' || c == '\n' || c == '\r' || c == '\t') {
@@ -81,11 +81,11 @@ func (s *scanner) next() bool {
 	return true
 }
 
-// readString reads the rest of a string, after its opening quote.
+// readString reads the rest of a JSON string after its opening quote, and adds the string's length to the estimate.
 func (s *scanner) readString() {
 	s.token = s.token[:0]
 	var length int64
-	backslashes := 0 // directly before the next byte
+	backslashes := 0 // This counts the backslashes directly before the next byte. An odd number escapes a quote.
 	for {
 		chunk, err := s.r.ReadSlice('"')
 		length += int64(len(chunk))
@@ -118,16 +118,19 @@ func (s *scanner) readString() {
 	s.textBytes += length
 }
 
-// isMedia reports whether the value of a key is base64, by its beginning.
+// isMedia reports whether a JSON field holds base64 data, such as an image. value is only the beginning of the field's
+// value.
 func isMedia(key, value []byte) bool {
 	if bytes.HasPrefix(value, []byte("data:")) {
 		return bytes.Contains(value, []byte(";base64,"))
 	}
-	isText := bytes.ContainsRune(value, ' ') // Anthropic's plain-text documents are under "data" too
+	// Anthropic also puts plain-text documents under "data". Unlike base64, text has spaces.
+	isText := bytes.ContainsRune(value, ' ')
 	return !isText && (string(key) == "data" || string(key) == "file_data" || string(key) == "bytes")
 }
 
-// readNumber reads the digits that follow the first.
+// readNumber reads the rest of a number whose first digit was just read. If the number limits the request's output
+// tokens, readNumber stores it in maxOutput.
 func (s *scanner) readNumber(first byte) {
 	s.token = append(s.token[:0], first)
 	for len(s.token) < keptBytes {
@@ -137,14 +140,15 @@ func (s *scanner) readNumber(first byte) {
 		}
 		s.token = append(s.token, digit[0])
 		s.textBytes++
-		_, _ = s.r.Discard(1) // Peek has it
+		_, _ = s.r.Discard(1) // Discard cannot fail, because Peek has buffered the byte.
 	}
 	if s.depth != 1 || !s.isValue {
 		return
 	}
 	switch string(s.key) {
 	case "max_tokens", "max_completion_tokens", "max_output_tokens":
-		tokens, _ := strconv.ParseUint(string(s.token), 10, 32) // the largest value if it is too large
+		// The error is ignored, because ParseUint returns its maximum for a number that is too large.
+		tokens, _ := strconv.ParseUint(string(s.token), 10, 32)
 		s.maxOutput = float64(tokens)
 	}
 }

@@ -5,65 +5,91 @@ import (
 	"github.com/compozy/temporal-redis/internal/accounts/pace"
 )
 
-// maxBuckets bounds the buckets of an account.
+// maxBuckets is the most limits that one account keeps a copy of.
 const maxBuckets = limitheader.MaxLimits
 
-// bucket is the copy of one of the provider's limits. Redis' script needs only its first fields.
+// bucket is the copy of one of the provider's limits, such as its input tokens a minute. The script account.lua uses
+// only the fields up to ResetAt.
 type bucket struct {
-	Unit       limitheader.Unit `json:"unit"`
-	Size       float64          `json:"size"` // less than Limit if that is enforced over seconds
-	Rate       float64          `json:"rate"` // of the refill, a second; 0 for a window
-	Left       float64          `json:"left"`
-	TTLSeconds float64          `json:"valid"`    // how much longer it may hold requests back, unless a response confirms it
-	ResetAt    float64          `json:"reset_at"` // on the state's clock
+	Unit limitheader.Unit `json:"unit"`
+	// Size is the most that the bucket can hold. It is less than Limit if the provider enforces a minute's limit over a
+	// few seconds.
+	Size float64 `json:"size"`
+	// Rate is how much is refilled each second. It is 0 for a fixed window.
+	Rate float64 `json:"rate"`
+	Left float64 `json:"left"`
+	// TTLSeconds is how much longer the bucket may delay requests, unless another response confirms the limit.
+	TTLSeconds float64 `json:"valid"`
+	// ResetAt is the time of the limit's reset, on the state's clock.
+	ResetAt float64 `json:"reset_at"`
 
-	Kind      kind    `json:"kind,omitempty"`
-	Limit     float64 `json:"limit"`                // as the provider reports it
-	Window    float64 `json:"window,omitempty"`     // the seconds for which Limit is, if they were stated or learned
-	ResetUnit float64 `json:"reset_unit,omitempty"` // of a bare reset, in seconds; 0 until responses have shown it
-	// Seen is the remaining count that was reported last, or the lowest one of a window. Peak is the highest of all, and
-	// MaxResetSeconds the longest time until a reset.
+	Kind kind `json:"kind,omitempty"`
+	// Limit is the size of the limit as the provider reports it.
+	Limit float64 `json:"limit"`
+	// Window is the period in seconds to which Limit applies. It is 0 unless a header has stated the period, or
+	// responses have shown it.
+	Window float64 `json:"window,omitempty"`
+	// ResetUnit is the unit, in seconds, of a reset header that is a bare number: 0.001 means milliseconds. It is 0
+	// until responses have shown the unit.
+	ResetUnit float64 `json:"reset_unit,omitempty"`
+	// Seen is the last remaining count that the provider reported. For a fixed window, it is the lowest count in the
+	// current window. Peak is the highest remaining count that was reported, and MaxResetSeconds is the longest
+	// reported time until a reset.
 	Seen            float64 `json:"seen"`
 	Peak            float64 `json:"peak"`
 	MaxResetSeconds float64 `json:"longest_reset,omitempty"`
 
-	IsClosed         bool `json:"is_closed,omitempty"`         // a window that has nothing more before its reset
-	IsEnforced       bool `json:"is_enforced,omitempty"`       // a request was rejected because it was empty
-	CountsMaxTokens  bool `json:"counts_max_tokens,omitempty"` // a rejection has shown that
-	IsUnitless       bool `json:"is_unitless,omitempty"`       // its headers do not say what they count, as those of ordinary APIs
-	HasOnlyRemaining bool `json:"is_sizeless,omitempty"`       // nor do they give a limit
-	Unreported       int  `json:"unreported,omitempty"`        // successes in a row whose headers lacked it
+	// IsClosed means that a fixed window is used up, so that requests wait for its reset.
+	IsClosed bool `json:"is_closed,omitempty"`
+	// IsEnforced means that the provider has rejected a request because this limit was used up.
+	IsEnforced bool `json:"is_enforced,omitempty"`
+	// CountsMaxTokens means that a rejection has shown that the provider counts max_tokens against this limit.
+	CountsMaxTokens bool `json:"counts_max_tokens,omitempty"`
+	// IsUnitless means that the headers do not say what the limit counts, which is usual outside of model providers.
+	IsUnitless bool `json:"is_unitless,omitempty"`
+	// HasOnlyRemaining means that the headers give a remaining count, but neither a unit nor the size of the limit.
+	HasOnlyRemaining bool `json:"is_sizeless,omitempty"`
+	// Unreported is the number of successes in a row whose headers did not report this limit.
+	Unreported int `json:"unreported,omitempty"`
 }
 
-// kind is how a bucket gets back what was taken.
+// kind is the way in which a bucket regains the capacity that requests have used.
 type kind int
 
 const (
-	// refilling is assumed without a reset, and for the headers of model providers.
+	// refilling is a token bucket, which refills steadily. This kind is assumed for the limits of model providers, and
+	// for all limits that report no reset.
 	refilling kind = iota
-	// window gets everything back at its reset, and nothing before. To wait for that is also safe for the other kinds,
-	// so it is assumed for all other headers, until responses contradict it.
+	// window is a fixed window, which regains all its capacity at its reset, and nothing before. Waiting for the reset
+	// is safe for the other kinds too. So this kind is assumed for the limits of ordinary APIs that report a reset,
+	// until responses contradict the assumption.
 	window
-	// sliding was taken for a window, but was far from full after its reset.
+	// sliding is a limit that seemed to be a fixed window, but was far from full after its reset. It is treated as
+	// refilling steadily.
 	sliding
-	// movingReset was taken for a window, but its reset has moved later with its use. It refills.
+	// movingReset is a limit that seemed to be a fixed window, but whose reset moves later as requests use the limit.
+	// It is treated as refilling steadily.
 	movingReset
 )
 
-// reserve is bounded by the refill, so that a limit for a day is used up, and so is a window.
+// reserve returns how much of the bucket stays free for wrong estimates and for other programs. The reserve is a share
+// of one minute's refill at most. So a daily limit is used up almost completely, and a fixed window, which does not
+// refill, has no reserve.
 func (b bucket) reserve() float64 { return reserveShare * min(b.Size, 60*b.Rate) }
 
-// mayBeOfOnePath reports whether the bucket holds requests back, although their paths may have limits of their own.
+// mayBeOfOnePath reports whether the bucket delays requests noticeably, although its limit may apply to only one URL
+// path. That is possible if the headers give nothing but a remaining count (see probes.go).
 func (b bucket) mayBeOfOnePath() bool {
 	return b.HasOnlyRemaining && b.delay(maxUrgentPriority+1, cost{requests: 1}, cost{}) > 2*pace.StartIntervalSeconds
 }
 
-// resetsEachSecond reports whether a window always resets in one second. Its headers then say nothing about when it began, and
-// waiting for a response after each reset would leave much of it unused.
+// resetsEachSecond reports whether the reported reset is always one second away. Such headers do not show when the
+// current window began. So the window reopens on a timer: waiting for a response after each reset would leave much of
+// the second unused.
 func (b bucket) resetsEachSecond() bool { return b.IsUnitless && b.MaxResetSeconds == 1 }
 
-// isOverdue reports whether a window is still empty well after its reset, as it is while long calls are in flight.
-// A window of one second is overdue at its reset.
+// isOverdue reports whether a fixed window is still empty well after its reset. That happens while long calls are in
+// flight, because no response has refilled the copy yet. A window of one second is overdue as soon as it resets.
 func (b bucket) isOverdue(now float64) bool {
 	due := b.ResetAt + resetToleranceSeconds
 	if b.resetsEachSecond() {
@@ -72,7 +98,7 @@ func (b bucket) isOverdue(now float64) bool {
 	return b.Kind == window && b.IsUnitless && b.Left < 1 && b.TTLSeconds == 0 && now > due
 }
 
-// reopened returns a window that is full again.
+// reopened returns the fixed window as it is after a reset: full again.
 func (b bucket) reopened(now float64) bucket {
 	b.Size = max(b.Size, b.Limit)
 	b.Left, b.TTLSeconds, b.IsClosed = b.Size, 0, false
@@ -83,7 +109,8 @@ func (b bucket) reopened(now float64) bucket {
 	return b
 }
 
-// missing returns how much a bucket lacks for a request with this priority and cost.
+// missing returns how much the bucket lacks for a request that costs own, if requests that cost ahead go first and the
+// reserve stays free. The result is 0 or less if the bucket has enough.
 func (b bucket) missing(priority int, own, ahead cost) float64 {
 	reserve := b.reserve()
 	if priority <= maxUrgentPriority {
@@ -92,7 +119,8 @@ func (b bucket) missing(priority int, own, ahead cost) float64 {
 	return min(own[b.Unit]+reserve, b.Size) + ahead[b.Unit] - b.Left
 }
 
-// delay returns for how many seconds the bucket holds such a request back.
+// delay returns how many seconds a request that costs own has to wait for this bucket, if requests that cost ahead go
+// first.
 func (b bucket) delay(priority int, own, ahead cost) float64 {
 	missing := b.missing(priority, own, ahead)
 	switch {

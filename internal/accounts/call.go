@@ -13,14 +13,15 @@ import (
 )
 
 const (
-	// A request whose rejection is its own waits for minBackoff, and twice as long after each further one, as in the
-	// providers' SDKs.
+	// If a rejection does not pause the account, the rejected request backs off alone. It waits for minBackoff at
+	// first, and twice as long after each further rejection, as in the providers' SDKs.
 	minBackoff, maxBackoff = 400 * time.Millisecond, 8 * time.Second
-	// mayExpireAfter is the wait from which a denial may be the transport's fault.
+	// mayExpireAfter is how long a request must have waited before a 401 is blamed on the wait, during which the
+	// request's token or signature may have expired.
 	mayExpireAfter = 2 * time.Second
 )
 
-// call is one request, over all the times that it is sent.
+// call is one request of the user, including all its retries after rejections.
 type call struct {
 	description
 	transport Transport
@@ -29,12 +30,18 @@ type call struct {
 	registry  *Registry
 	wait      wait
 
-	home    *account // that of the description. It has the routes to the credential's other limits.
-	account *account // the one that is charged
-	limit   string   // the name of its limit
-	done    []func() // let the registry forget them
+	// home is the account of the request's host, credential and model. If the credential has several quotas, home
+	// remembers which paths use which quota.
+	home *account
+	// account is the account that the request is charged to: home, or the account of one quota.
+	account *account
+	// limit is the name of the quota that the request is charged to, or "" if no quota is known.
+	limit string
+	// done has a function for each account that the call has used. The function lets the registry drop the account once
+	// it is idle.
+	done []func()
 
-	rejection  *http.Response // the last
+	rejection  *http.Response // rejection is the last response that has rejected the request, or nil.
 	rejections int
 }
 
@@ -59,7 +66,8 @@ func (c *call) end() {
 	}
 }
 
-// sendUntilAccepted sends the request in its turn, and again after each rejection.
+// sendUntilAccepted waits for the request's turn and sends the request. After each rejection, it waits and sends the
+// request again, as long as that is safe and MaxWait allows it.
 func (c *call) sendUntilAccepted() (*http.Response, error) {
 	for {
 		g, err := c.awaitTurn()
@@ -92,7 +100,8 @@ func (c *call) sendUntilAccepted() (*http.Response, error) {
 	}
 }
 
-// awaitTurn returns when the request is charged to its account, and ready to be sent.
+// awaitTurn waits until the request is charged to its account. If the request was sent before, awaitTurn also rewinds
+// its body.
 func (c *call) awaitTurn() (g grant, err error) {
 	limit := func() string { return c.home.routes.limitOf(c.request) }
 	for err = errRerouted; errors.Is(err, errRerouted); {
@@ -105,8 +114,11 @@ func (c *call) awaitTurn() (g grant, err error) {
 	if c.rejection == nil {
 		return g, nil
 	}
-	// Only now, since Base may still have been reading the same reader.
-	if err := c.request.Context().Err(); err != nil { // the last heartbeat of the wait may have canceled it
+	// The body is rewound only after the wait, because Base may still have been reading the body when the rejection
+	// arrived.
+	if err := c.request.Context().Err(); err != nil {
+		// The heartbeat at the end of the wait has shown that the activity is canceled, or the deadline has just
+		// passed.
 		return g, err
 	}
 	again, err := rewind(c.request)
@@ -116,14 +128,15 @@ func (c *call) awaitTurn() (g grant, err error) {
 	return g, err
 }
 
-// route selects the account of a limit.
+// route charges the call to the account of the named quota from now on. An empty name selects the home account.
 func (c *call) route(limit string) {
 	if limit != c.limit {
 		c.limit, c.account = limit, c.use(c.key.of(limit))
 	}
 }
 
-// giveUp returns the outcome of a request that cannot wait any longer.
+// giveUp returns the result of a request that cannot wait any longer: its last rejection, or an error if the request
+// was never sent.
 func (c *call) giveUp(why error) (*http.Response, error) {
 	if usedUp, is := errors.AsType[usedUpError](why); is {
 		c.noteReset(time.Until(usedUp.reset))
@@ -132,7 +145,7 @@ func (c *call) giveUp(why error) (*http.Response, error) {
 		if errors.Is(why, context.Canceled) {
 			c.caller.NoteCanceled()
 		}
-		return c.rejection, nil // the provider's own words help more
+		return c.rejection, nil // The provider's own response helps the user more than an error of the transport.
 	}
 	closeBody(c.request)
 	waited := time.Since(c.wait.ticket.arrived).Round(100 * time.Millisecond)
@@ -146,7 +159,9 @@ func (c *call) noteReset(in time.Duration) {
 	}
 }
 
-// learn corrects the account that an answer is about, and returns its state.
+// learn updates the account with what a response has shown. If the response names another quota than was expected, the
+// call switches to that quota's account first. learn returns the verdict about a rejection, and the account's updated
+// state.
 func (c *call) learn(a answer, g grant) (verdict, state) {
 	update := correction{
 		answer: a, grant: &g, cost: c.cost, earlier: c.rejections, isDenial: isDenial(c.request, a.status), maxWait: c.transport.MaxWait,
@@ -171,18 +186,23 @@ func (c *call) learn(a answer, g grant) (verdict, state) {
 	return v, after
 }
 
-// learnFromError notes a request that got no response.
+// learnFromError updates the account after a request has got no response, because of a timeout or a network error.
 func (c *call) learnFromError(g grant) {
 	switch ctx := c.request.Context(); {
 	case timeLeft(ctx) <= 0:
 		c.account.latency.noteCutOff(time.Since(g.at))
-	case ctx.Err() == nil: // otherwise the provider may be working on it
+	case ctx.Err() == nil:
+		// This is a network error. A canceled request is not counted as failed, because the provider may still be
+		// working on it.
 		c.learn(answer{arrived: time.Now()}, g)
 	}
 }
 
-// result returns a response that is no rejection, unless the wait has made it a denial. SDKs take a denial for final,
-// and would have retried a rejection with a new token.
+// result returns the outcome of a request whose response is not a rejection. Usually that is the response itself.
+//
+// The exception is a 401, or AWS's 403, after a long wait, during which the request's token may have expired. SDKs do
+// not retry such a response, whereas they would have retried a rejection with a new token. So result returns the
+// request's earlier rejection instead, or an error.
 func (c *call) result(response *http.Response) (*http.Response, error) {
 	mayHaveExpired := c.request.Header.Get("Authorization") != "" && c.wait.lasted > mayExpireAfter && !c.wait.beganDenied
 	if !mayHaveExpired || !isDenial(c.request, response.StatusCode) {
@@ -200,22 +220,27 @@ func (c *call) result(response *http.Response) (*http.Response, error) {
 		response.StatusCode, c.wait.lasted.Round(100*time.Millisecond), c.account.key)
 }
 
-// maySendAgain reports whether that is safe after a rejection, and may help.
+// maySendAgain reports whether a rejected request is safe to send again, and has a chance to succeed within MaxWait.
 func (c *call) maySendAgain(a answer, v verdict) bool {
 	isSafe := c.isRepeatable || !a.mayHaveBeenExecuted()
 	cannotSucceed := a.forbidsRetry || (v.isTooLarge && a.retryAfter == 0 && c.rejections >= 2)
 	return isSafe && !cannotSucceed && canRewind(c.request) && a.retryAfter < time.Until(c.wait.giveUp)
 }
 
-// ownDelay returns how long a rejected request waits out of line.
+// ownDelay returns how long a rejected request backs off before it returns to the account's line. The result is 0 if
+// the rejection concerns the whole account, because the account's pause then delays all requests.
 func (c *call) ownDelay(a answer, v verdict, after *state) time.Duration {
 	if v.isAccountWide {
 		return 0
 	}
 	own := backoff.Jitter(min(minBackoff<<min(c.rejections-1, 8), maxBackoff))
-	if pause := durationOf(after.Pause); pause > 0 { // others go first after a pause, since this one may be the cause
+	if pause := durationOf(after.Pause); pause > 0 {
+		// The account is paused. Other requests go first after the pause, because this request may be one that is
+		// always rejected.
 		if c.rejections >= maxCountedRejections {
-			own = backoff.Jitter(pace.MaxPause) // it could not start the next pause, so it lets another request find out
+			// Further rejections of this request cannot start another pause. So it stays out of line for longer, and
+			// other requests find out whether the provider still rejects everything.
+			own = backoff.Jitter(pace.MaxPause)
 		}
 		return max(a.retryAfter, pause+own)
 	}

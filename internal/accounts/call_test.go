@@ -223,7 +223,7 @@ func TestDenial_that_a_wait_may_have_caused_can_be_retried(t *testing.T) {
 	const bearer, signed, wasRejected = "Bearer token", "AWS4-HMAC-SHA256 Credential=AKID/x", "body of 429"
 	for name, c := range map[string]struct {
 		authorization string
-		before        []reply // the responses to earlier requests
+		before        []reply // before has the responses to earlier requests.
 		own           []reply
 		want          string
 	}{

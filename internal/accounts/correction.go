@@ -10,45 +10,52 @@ import (
 	"github.com/compozy/temporal-redis/internal/accounts/pace"
 )
 
-// maxCountedRejections is the number of rejections after which those of a request no longer pause its account.
+// maxCountedRejections is how many rejections of one request count toward pausing its account. Later rejections are not
+// counted, because the request may be one that is always rejected.
 const maxCountedRejections = 3
 
 // grant is the permission to send a request.
 type grant struct {
-	after state     // the account, just after the request was charged
-	at    time.Time // on this machine's clock
+	after state     // after is the account's state just after the request was charged.
+	at    time.Time // at is the time of the grant on this machine's clock.
 
-	isReplacement bool // see replacements
-	isProbe       bool // see probes; it was not charged
+	isReplacement bool // The request has skipped the interval between requests (replacements.go).
+	isProbe       bool // The request has passed an empty bucket without being charged (probes.go).
 }
 
-// correction is what one response says about its account.
+// correction is what one response says about its account. It is applied to the process's own copy of the account
+// immediately, and to the state in Redis later.
 type correction struct {
 	answer
-	grant    *grant        // nil if the request was charged to another account
-	cost     cost          // the request's estimate
-	earlier  int           // rejections of the request
-	isDenial bool          // of its credential
-	maxWait  time.Duration // nothing in it holds requests back for longer
-	// isOfOtherLimit is for the account of requests whose limit is not known yet. It only learns that the service responds.
+	grant    *grant        // grant is nil if the request was charged to another account.
+	cost     cost          // cost is the estimated cost of the request.
+	earlier  int           // earlier is the number of times that the request was rejected before.
+	isDenial bool          // The response has denied the request's credential, as a 401 does.
+	maxWait  time.Duration // maxWait is the longest time for which this response may delay requests.
+	// isOfOtherLimit means that the request was charged to this account because its quota was not known yet, and that
+	// the response has named a quota. The limits go to that quota's account, and this account only learns that the
+	// service responds.
 	isOfOtherLimit bool
-	// hasSeveralPaths means that the process has got remaining counts for more than one path; see probes.
+	// hasSeveralPaths means that this process has got remaining counts for more than one URL path (probes.go).
 	hasSeveralPaths bool
-	// isCatchUp means that there is no response; see state.catchUp.
+	// isCatchUp marks a correction that no response has caused. It records that time has passed (state.catchUp).
 	isCatchUp bool
 }
 
-// verdict is what a correction has found out about a rejection.
+// verdict is what a response shows about the cause of its rejection. It decides how long the rejected request waits.
 type verdict struct {
-	isAccountWide bool // the rejection itself shows that it is not the request's own
-	// reset is the time until an empty bucket is full, if that is one of several limits which no copy follows.
+	// isAccountWide means that the response shows a used-up limit or a lack of credit, so that the account's other
+	// requests would be rejected too.
+	isAccountWide bool
+	// reset is the time until the reset of a used-up limit that the account keeps no copy of, because the API's paths
+	// have different limits (see noteMixedLimits).
 	reset      time.Duration
-	isTooLarge bool // the request seems larger than a whole bucket
-	// refill is the time until an empty limit on requests is full, if the account has a copy of it.
+	isTooLarge bool // The request seems to cost more than a full bucket holds.
+	// refill is the time until the reset of a used-up limit on requests, if the account keeps a copy of that limit.
 	refill time.Duration
 }
 
-// apply corrects the copy of an account.
+// apply updates the buckets, the pause and the pace of the state s with what the response has shown.
 func (c correction) apply(s *state) verdict {
 	defer s.setInterval()
 	if c.isCatchUp {
@@ -68,7 +75,9 @@ func (c correction) apply(s *state) verdict {
 	case c.isServerError():
 		s.Pace.CountFailure(sent)
 		s.Pace.Fail(sent, pace.Ignored)
-		s.Pace.IsOpen = s.Pace.IsOpen || s.Pace.Pauses == 0 // any response ends the first start interval
+		// A new account spaces out its requests until its first response, and even a server error counts as that
+		// response.
+		s.Pace.IsOpen = s.Pace.IsOpen || s.Pace.Pauses == 0
 	default:
 		s.Pace.Accept(isSincePause)
 		s.Pace.Advance(s.latest(), s.latest())
@@ -82,12 +91,17 @@ func (c correction) apply(s *state) verdict {
 	return v
 }
 
-// isObsolete reports whether a correction that has lost its swaps is no longer worth writing, since other processes
-// have written newer responses. That also bounds the memory of a process that is far from Redis.
+// isObsolete reports whether a correction that could not be written to Redis yet is too old to be worth writing. Other
+// processes have written newer responses by then. Dropping old corrections also bounds the memory of a process with a
+// high latency to Redis.
 func (c correction) isObsolete() bool {
 	const (
-		maxSuccessAge = 100 * time.Millisecond // a later write could close the next window of a second
-		maxFailureAge = 5 * time.Second        // a request counts as accepted until its failure is written
+		// If a limit resets each second, an older success would be applied to the next window, and could mark that
+		// window as used up.
+		maxSuccessAge = 100 * time.Millisecond
+		// Failures are kept for longer, because the shared state counts a request as accepted until its failure is
+		// written.
+		maxFailureAge = 5 * time.Second
 	)
 	closesWindow := func(l limitheader.ReportedLimit) bool {
 		return l.Remaining < 1 && l.Reset.Seconds > limitheader.ShortResetSeconds
@@ -101,16 +115,21 @@ func (c correction) isObsolete() bool {
 
 func (c correction) hasRetryAfterPassed() bool { return time.Since(c.arrived) >= c.retryAfter }
 
-// granted returns the state after the request's grant, or the current one if that grant was not from this state.
+// granted returns the account's state just after the request was charged. If the request was not charged to the state
+// s, granted returns a copy of s instead.
 func (c correction) granted(s *state) state {
-	if c.grant == nil || c.grant.after.Clock > s.Clock+1 { // the second: an operator has deleted the state meanwhile
+	if c.grant == nil || c.grant.after.Clock > s.Clock+1 {
+		// If the clock of s is behind the grant's, an operator has deleted the state since the grant, and s is a new
+		// state.
 		return s.clone()
 	}
 	return c.grant.after
 }
 
 func (c correction) correctBuckets(s, granted *state) (v verdict) {
-	if c.isFreshSuccess() { // errors often come from a proxy, which has no reported limits
+	if c.isFreshSuccess() {
+		// Drop the expired buckets that the response no longer reports. Only a success shows that a limit is gone,
+		// because errors often come from a proxy, which reports no limits.
 		maps.DeleteFunc(s.Buckets, func(name string, b bucket) bool { return b.TTLSeconds == 0 && !b.IsUnitless && !c.reports(name) })
 	}
 	c.noteMixedLimits(s)
@@ -143,15 +162,17 @@ func (c correction) correctBuckets(s, granted *state) (v verdict) {
 		s.setBucket(l.Name, b)
 		o.Unit = b.Unit
 		if explainsRejection && o.Unit == requests && o.hasReset() && c.code == "" {
-			v.refill = max(v.refill, durationOf(l.Reset.Seconds), time.Second) // resets are rounded
+			// Wait for at least a second, because the reported reset may be rounded down.
+			v.refill = max(v.refill, durationOf(l.Reset.Seconds), time.Second)
 		}
 		v.isAccountWide, v.isTooLarge = v.isAccountWide || explainsRejection, v.isTooLarge || o.isTooLarge()
 	}
 	return v
 }
 
-// noteMixedLimits notices an API whose paths have different limits under the same headers, or where only some paths
-// have one. One copy would stop the wrong requests, so the account follows none for a while.
+// noteMixedLimits detects an API that reports different limits for different paths under the same headers, or that
+// limits only some paths. A single copy of those limits would delay the wrong requests. So the account drops the copy,
+// and ignores such headers for an hour.
 func (c correction) noteMixedLimits(s *state) {
 	const unreported, ignoredFor = 3, hour
 	for name, b := range s.Buckets {
@@ -177,8 +198,9 @@ func (c correction) noteMixedLimits(s *state) {
 	}
 }
 
-// showsOtherLimit reports whether a probe has found a remaining count that cannot be that of an empty bucket. A token
-// bucket refills, so a slightly higher count proves nothing. Nor do requests to a single path.
+// showsOtherLimit reports whether the response to a probe proves that the probe's path does not share the empty bucket
+// b. The remaining count has to be far higher than the bucket's, because a token bucket may have refilled a little. The
+// process must also have seen counts for more than one path.
 func (c correction) showsOtherLimit(name string, b bucket) bool {
 	if !c.isOfProbe() || !c.hasSeveralPaths || !c.isFreshSuccess() || !b.mayBeOfOnePath() {
 		return false
@@ -186,8 +208,9 @@ func (c correction) showsOtherLimit(name string, b bucket) bool {
 	return slices.ContainsFunc(c.reported, func(l limitheader.ReportedLimit) bool { return l.Name == name && l.Remaining > max(b.Seen, b.Peak*3/4) })
 }
 
-// mayBeOfOtherPath reports whether a probe has found room, although the bucket should be empty until its reset or the
-// end of a pause. Such a count must not refill the bucket: the probe's path stays open only while the bucket is empty.
+// mayBeOfOtherPath reports whether a probe has found a higher remaining count than the bucket b has, although b should
+// be empty until its reset or the end of a pause. That count may belong to the probe's path alone, so it must not
+// refill b. A refill would release the requests of all paths.
 func (c correction) mayBeOfOtherPath(l limitheader.ReportedLimit, b bucket, s *state) bool {
 	shouldBeEmpty := s.Pause > 0 || (b.IsClosed && b.ResetAt > s.Clock)
 	return c.isOfProbe() && c.isFreshSuccess() && b.HasOnlyRemaining && l.Remaining > b.Seen && shouldBeEmpty
@@ -199,7 +222,9 @@ func (c correction) reports(name string) bool {
 	return slices.ContainsFunc(c.reported, func(l limitheader.ReportedLimit) bool { return l.Name == name })
 }
 
-// reject pauses the account if there is evidence. Requests that were in flight when a pause began start no other.
+// reject records a rejection, and pauses the account if the evidence shows that other requests would be rejected too.
+// isSincePause is false for a request that was already in flight when the last pause began. Its rejection starts no new
+// pause.
 func (c correction) reject(s *state, sent pace.Request, v verdict, isSincePause bool) {
 	if s.StalledAt == 0 {
 		s.StalledAt = s.Clock
@@ -208,14 +233,18 @@ func (c correction) reject(s *state, sent pace.Request, v verdict, isSincePause 
 		s.Code = c.code
 	}
 	isExplained := v.isAccountWide || v.isTooLarge || c.forbidsRetry || c.mayBeOfParallelLimit() || c.grant == nil
-	if sent.Number > s.Pace.Last { // otherwise the round has counted later requests already
+	if sent.Number > s.Pace.Last {
+		// Count the requests before this one as accepted. If a later request has already failed, they were counted
+		// then.
 		s.Pace.Advance(sent.Previous(), s.latest())
 	}
 	switch {
 	case isExplained:
 	case !c.isOfProvider():
 		s.Pace.CountRejection(sent)
-	case s.Pace.PausesInARow > 0: // it has usually passed the account's limit, but in an outage that shows no rate
+	case s.Pace.PausesInARow > 0:
+		// The provider is overloaded. Usually such a request has passed the account's rate limit, and counts as
+		// accepted. But in an outage all requests fail, so they say nothing about the accepted rate.
 		s.Pace.CountFailure(sent)
 	}
 	areAllRejected := s.Pace.Fail(sent, c.outcome(isExplained || !isSincePause))
@@ -230,12 +259,15 @@ func (c correction) pause(s *state, v verdict, isSincePause bool) {
 		pause = min(s.Pace.NextPause(), cmp.Or(v.refill, never))
 	}
 	if c.retryAfter > 0 && c.retryAfter <= c.maxWait {
-		pause = c.retryAfter - time.Since(c.arrived) // the write may have been delayed
+		// Retry-After counts from the response, and this correction may be written to Redis much later.
+		pause = c.retryAfter - time.Since(c.arrived)
 	}
 	s.Pause = max(s.Pause, min(pause, c.maxWait).Seconds())
 	s.Status = c.status
 	if isSincePause {
-		staysOpen := s.Pace.IsOpen && s.Pace.PausesInARow == 0 && v.refill > 0 // the copy knows how many requests may follow
+		// After a first pause for a used-up limit on requests, the bucket knows how many requests may follow. So those
+		// requests need not start one by one.
+		staysOpen := s.Pace.IsOpen && s.Pace.PausesInARow == 0 && v.refill > 0
 		s.Pace.BeginPause(s.latest(), s.Pause)
 		s.Pace.IsOpen = staysOpen
 	}

@@ -10,7 +10,8 @@ import (
 	"github.com/compozy/temporal-redis/internal/accounts/pace"
 )
 
-// receive grants a request for each status, ten a second, and applies its response.
+// receive simulates one request for each status, ten a second. It grants the request, and applies a response with that
+// status to s.
 func receive(s *state, statuses []int) {
 	for _, code := range statuses {
 		s.advance(100 * time.Millisecond)
@@ -56,7 +57,8 @@ func TestOne_rejection_renews_a_pause_only_if_the_account_was_healthy(t *testing
 	}
 }
 
-// receiveReportedLimit grants a request after the pause, and applies a rejection that reports a remainder for a second.
+// receiveReportedLimit waits for the end of the account's pause, and grants a request. Then it applies a response with
+// this status, which reports the remaining count of a per-second limit.
 func receiveReportedLimit(s *state, status, remaining int) {
 	s.advance(durationOf(s.Pause))
 	s.Taken[requests]++

@@ -2,16 +2,18 @@ package accounts
 
 import "github.com/compozy/temporal-redis/internal/accounts/limitheader"
 
-// The units of a cost.
+// These constants are the units in which a cost is measured, and the indexes of a cost.
 const (
-	requests       = limitheader.Requests
-	input          = limitheader.Input
-	output         = limitheader.Output         // never estimated, since max_tokens is usually far too high
-	inputAndOutput = limitheader.InputAndOutput // estimated with the most output that the request allows
+	requests = limitheader.Requests
+	input    = limitheader.Input
+	// Output tokens are never estimated, since a request's max_tokens is usually far more than it uses.
+	output = limitheader.Output
+	// The estimate for inputAndOutput is the request's input tokens plus its max_tokens.
+	inputAndOutput = limitheader.InputAndOutput
 	units          = inputAndOutput + 1
 )
 
-// cost is an amount of each unit.
+// cost is what requests use of an account's limits: a number of requests, and a number of tokens of each kind.
 type cost [units]float64
 
 func (c cost) plus(other cost, times float64) cost {
@@ -21,7 +23,7 @@ func (c cost) plus(other cost, times float64) cost {
 	return c
 }
 
-// since returns how much a sum has grown.
+// since returns how much the running total c has grown from an earlier value. No unit of the result is negative.
 func (c cost) since(earlier cost) cost {
 	for u := range c {
 		c[u] = max(c[u]-earlier[u], 0)

@@ -8,13 +8,14 @@ import (
 	"strings"
 )
 
-// credentialHeaders select the account at some service.
+// credentialHeaders are the headers, besides Authorization, with which well-known services identify an account.
 var credentialHeaders = []string{
 	"X-Api-Key", "Api-Key", "X-Goog-Api-Key", "Openai-Organization", "Openai-Project",
 	"Private-Token", "X-Auth-Token", "X-Auth-Key", "Ocp-Apim-Subscription-Key", "Stripe-Account", "X-Shopify-Access-Token",
 }
 
-// credentialOf returns all that tells a service whose request this is. It is secret.
+// credentialOf returns all parts of a request that tell the service whose request it is. The result is secret, and must
+// only be stored as a hash.
 func credentialOf(r *http.Request) string {
 	query := r.URL.Query()
 	parts := []string{signerOf(r.Header.Get("Authorization")), query.Get("key")}
@@ -28,7 +29,8 @@ func credentialOf(r *http.Request) string {
 	return strings.Join(parts, "\n")
 }
 
-// likelyCredentials returns the headers or parameters that have the names of credentials, with their values.
+// likelyCredentials returns, as sorted "name=value" pairs, the headers or query parameters whose names look like the
+// names of credentials.
 func likelyCredentials(fields map[string][]string) (all []string) {
 	for name, values := range fields {
 		if value := strings.Join(values, ","); value != "" && namesCredential(name) {
@@ -41,17 +43,19 @@ func likelyCredentials(fields map[string][]string) (all []string) {
 
 var (
 	nameWord = regexp.MustCompile(`[A-Z]*[a-z]+|[A-Z]+`)
-	// credentialName matches the words of a name, in lower case and joined by hyphens.
+	// credentialName matches a name that looks like the name of a credential, such as "api-token". The name has to be
+	// in lower case, with hyphens between its words.
 	credentialName = regexp.MustCompile(`(key|token|secret|password|credentials?|auth|authorization|authentication|jwt|` +
 		`(app|application|client|key)-?id)$`)
-	// changingName matches those whose values belong to a request or its data. Each value would get its own account.
+	// changingName matches names such as "page-token", which look like credentials, but whose values change from
+	// request to request. If those values counted as credentials, each value would get its own account.
 	changingName = regexp.MustCompile(`idempoten|dedup|csrf|xsrf|forgery|authenticity|verif|captcha|nonce|signature|temp-?auth$|websocket|` +
 		`pag(e|ing|ination)-?(key|token)|continu|cursor|(^|amzn?-)client-?token|(^|-)(` +
 		`next|prev|previous|start|end|last|after|before|from|to|since|min|max|skip|offset|marker|scroll|seek|resume|resumption|` +
 		`sync|delta|change|request|trace|correlation|transaction|operation|retry|unique|lock|lease|upload|task|job|device|` +
 		`sort|order|group|filter|search|query|lookup|partition|row|range|hash|shard|routing|primary|foreign|cache|surrogate|` +
 		`document|doc|entity|object|item|record|resource|file|issue|message|event|meta|tag|field|encryption)(-|key|token)`)
-	// keyOfCaller matches the words that make a key a credential.
+	// keyOfCaller matches the names ending in "-key" that identify the caller, such as "api-key" or "license-key".
 	keyOfCaller = regexp.MustCompile(`(api|app|application|access|auth[a-z]*|secret|private|public|security|session|subscription|` +
 		`licen[cs]e|registration|consumer|developer|dev|client|user|account|tenant|partner|merchant|service|server|master|admin|read|write)-key$`)
 )
@@ -60,8 +64,9 @@ func wordsOf(name string) string {
 	return strings.ToLower(strings.Join(nameWord.FindAllString(name, -1), "-"))
 }
 
-// namesKeyOfData reports whether a parameter is like documentKey. Anything can have a key, so no list has them all.
-// In a header, an unknown word is usually the name of the service instead.
+// namesKeyOfData reports whether a query parameter such as documentKey identifies data, and not the caller. Any kind of
+// data can have a key, so each name that ends in "key" counts, unless keyOfCaller matches it. This rule is not used for
+// headers, where an unknown word before "key" is usually the name of the service.
 func namesKeyOfData(parameter string) bool {
 	words := wordsOf(parameter)
 	return strings.HasSuffix(words, "-key") && !keyOfCaller.MatchString(words)
@@ -92,7 +97,7 @@ func signerOf(authorization string) string {
 	return authorization
 }
 
-// isDenial reports whether a status may mean that the token or the signature of a request has expired.
+// isDenial reports whether a response's status may mean that the request's token or signature has expired.
 func isDenial(r *http.Request, status int) bool {
 	isOfAWS := strings.HasPrefix(r.Header.Get("Authorization"), "AWS4-")
 	return status == http.StatusUnauthorized || (status == http.StatusForbidden && isOfAWS)

@@ -6,13 +6,15 @@ import (
 	"time"
 )
 
-// The oldest request of a long line has the least time left. If that one were always sent, the provider would spend the
-// whole limit on calls that are cut off. So a request that runs short of time moves back in line.
+// This file decides when a waiting request is too close to its deadline. The oldest request of a long line has the
+// least time left. If the oldest request were always sent first, the provider would spend the whole limit on calls that
+// then time out. So a request that runs short of time moves back in line.
 
-// never is longer than any wait.
+// never is a duration that is longer than any wait. It stands for "no deadline".
 const never = 365 * 24 * time.Hour
 
-// timeLeft returns the time until a context's deadline. That of an activity moves while its request waits.
+// timeLeft returns the time until a context's deadline. Do not cache the result: the plugin extends the deadline of an
+// activity while its request waits.
 func timeLeft(ctx context.Context) time.Duration {
 	if deadline, has := ctx.Deadline(); has {
 		return time.Until(deadline)
@@ -20,10 +22,12 @@ func timeLeft(ctx context.Context) time.Duration {
 	return never
 }
 
-// latency is the mean time that the last accepted requests of a process took. It is safe for concurrent use.
+// latency is a moving average of how long an account's successful requests take in this process. It is safe for
+// concurrent use.
 type latency struct{ mean atomic.Int64 }
 
-// note may lose one of two concurrent values.
+// note adds the duration of a request to the average. Of two concurrent calls, one may be lost, which an average can
+// tolerate.
 func (l *latency) note(took time.Duration) {
 	if mean := time.Duration(l.mean.Load()); mean > 0 {
 		took = (7*mean + took) / 8
@@ -31,12 +35,14 @@ func (l *latency) note(took time.Duration) {
 	l.mean.Store(int64(took))
 }
 
-// noteCutOff notes a request that would have taken longer. Without these, only calls that fit the margin would count.
+// noteCutOff records a request that has timed out, and so would have taken longer than after. If such requests were
+// left out, the average would include only the calls that were fast enough, and the margin would stay too short.
 func (l *latency) noteCutOff(after time.Duration) {
 	l.note(max(after, time.Duration(l.mean.Load())))
 }
 
-// margin returns with how much of its timeout left a request moves back: half of it, or more if calls need that.
+// margin returns the remaining time at which a request with this timeout moves back in line. That is half of the
+// timeout, or 1.5 times the average call if that is longer, but nine tenths of the timeout at most.
 func (l *latency) margin(timeout time.Duration) time.Duration {
 	slowCall := time.Duration(l.mean.Load()) * 3 / 2
 	return min(max(timeout/2, slowCall), timeout/10*9)

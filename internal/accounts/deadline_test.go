@@ -23,7 +23,8 @@ func TestRequest_moves_back_earlier_after_a_call_was_cut_off(t *testing.T) {
 		s.script(tokens(0))
 		s.call(s.a, "first", 10)
 
-		timed, cancel := context.WithTimeout(s.Context(), 30*time.Second) // half of it outlasts the wait
+		// Half of this timeout outlasts the wait, so only the long duration of calls can move the request back in line.
+		timed, cancel := context.WithTimeout(s.Context(), 30*time.Second)
 		defer cancel()
 		var all sync.WaitGroup
 		all.Go(func() { s.want(request(s.a.activity(timed, normal), "late", 1000), 200) })

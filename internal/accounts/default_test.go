@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// It is not parallel, since it replaces a variable of net/http.
+// This test is not parallel, because it replaces http.DefaultTransport.
 func TestTransport_can_be_the_default_transport(t *testing.T) {
 	api := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	defer api.Close()
@@ -18,7 +18,7 @@ func TestTransport_can_be_the_default_transport(t *testing.T) {
 		"and in the client": {asDefault: Transport{}, ofClient: Transport{}},
 	} {
 		http.DefaultTransport = c.asDefault
-		Transport{}.CloseIdleConnections() // it must not recurse either
+		Transport{}.CloseIdleConnections() // This call must not recurse endlessly either.
 		p := newProcess(t, newMemoryStore())
 		for _, r := range []*http.Request{
 			httptest.NewRequestWithContext(t.Context(), http.MethodGet, api.URL, nil),
@@ -39,7 +39,7 @@ func TestTransport_can_be_the_default_transport(t *testing.T) {
 	}
 }
 
-// It is not parallel, since the warning goes to any plugin of the process.
+// This test is not parallel, because the warning may go to the logger of any registry in the process.
 func TestRequest_without_an_activitys_context_is_logged_once_for_each_host(t *testing.T) {
 	p := newProcess(t, newMemoryStore())
 	transport := Transport{Base: roundTripper(func(*http.Request) (*http.Response, error) { return status(200).response(), nil })}

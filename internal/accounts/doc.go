@@ -4,7 +4,7 @@
 //
 // # The path of a request
 //
-// call.go has it from top to bottom.
+// call.go has these steps from top to bottom:
 //
 //	describe it        its account, and an estimate of its cost      request.go, credential.go, body.go, model.go, routes.go
 //	wait in line       in its process, by priority and age           wait.go, line.go, deadline.go
@@ -14,19 +14,21 @@
 //	correct the copy   in the background                             correction.go, observation.go, package pace
 //	rejected?          it backs off, and returns to the line
 //
-// Only the first request in the line of each process polls Redis. If there is no room, the state lists that request,
-// and younger requests of other processes have to leave room for it. The state lists the first eight processes. The
-// others poll less often (pollInterval), and are counted outside the state (overflow.go).
+// Each process keeps its waiting requests in a line, and only the first request of that line polls Redis. If the
+// account has no room, its shared state lists that request, and younger requests of other processes have to leave room
+// for it. The state lists the eight processes that are next. Other processes poll less often (pollInterval), and are
+// counted outside the state (overflow.go).
 //
-// The estimate is one token for every four bytes of the body, and 1,600 tokens at most for an image or a file.
-// max_tokens is added until responses show that the provider does not count it. The limits in a cached response, which
-// has an Age above 0 or X-From-Cache, are ignored.
+// A request's estimated cost is one token for every four bytes of the body, and 1,600 tokens at most for an image or a
+// file. max_tokens is added until responses show that the provider does not count it. The limits in a cached response,
+// which has an Age above 0 or X-From-Cache, are ignored.
 //
 // # What delays a request
 //
-//	a bucket     has less than the request's cost and a reserve. A response confirms a bucket for MaxWait at most.
-//	             After that, requests are sent one by one, so that no header stops an account for longer.
-//	a pause      follows a rejection that its own headers explain, or many rejections in a row.
+//	a bucket     is the copy of one limit. It delays a request while it has less than the request's cost plus a reserve.
+//	             If no response confirms the bucket within MaxWait, requests are sent one by one, so that no header
+//	             stops an account for longer.
+//	a pause      follows a rejection whose headers show a used-up limit, or many rejections in a row.
 //	an interval  separates requests before the first response, after a pause until one is accepted, and while too many
 //	             are rejected. A success lets one request skip the interval (replacements.go).
 //
@@ -38,36 +40,38 @@
 //
 // # How a bucket refills
 //
-// Headers do not say that, so observation.go starts with an assumption, and corrects it when responses contradict it:
+// Headers do not say how a limit refills. So observation.go starts with an assumption, and corrects the assumption
+// when responses contradict it:
 //
 //   - The limits of model providers, and all limits without a reset, are token buckets.
 //   - Other limits are fixed windows, which are used up completely. Requests then wait for the reset, and up to a second
 //     longer if the reset is a rounded date. A window whose reset is always one second away reopens each second.
-//   - A reset that moves with each request, such as "an hour from now", belongs to a token bucket. To find that out,
-//     requests first wait for 5 s if a reset beyond MaxWait is a whole number of minutes away.
+//   - A reset that moves with each request, such as "an hour from now", belongs to a token bucket. If a reset is
+//     beyond MaxWait and a whole number of minutes away, requests first wait for only 5 s, to see whether it moves.
 //   - A remaining count that has always been 0 may be wrong, so requests wait for it only after a rejection.
 //
 // # Paths with different limits
 //
-// If responses name their quota, each process remembers which paths lead to it. When three paths below a prefix agree,
-// new paths are assumed to agree too (routes.go). If responses name no quota, but show that paths have different limits
-// or that some have none, the account ignores those headers for an hour (correction.noteMixedLimits, probes.go).
+// If responses name their quota, each process remembers which paths use which quota. When three paths below a prefix
+// use the same quota, new paths below that prefix are assumed to use it too (routes.go). If responses name no quota,
+// but show that paths have different limits or that some have none, the account ignores those headers for an hour
+// (correction.noteMixedLimits, probes.go).
 //
 // # Redis
 //
-// A state is one JSON value, which expires ten minutes after its last use, or at the reset of a window. The script
-// grants requests and records waiters. All other changes are computed in Go, and stored by compare-and-swap, with a
-// backoff after conflicts. A process that gets no reply within 200 ms decides with its own copy, and merges that copy
-// into Redis when Redis responds again (replica.go).
+// An account's state is one JSON value, which expires ten minutes after its last use, or at the reset of a window if
+// that is later. The script account.lua grants requests and records waiters. All other changes are computed in Go, and
+// stored by compare-and-swap, with a backoff after conflicts. A process that gets no reply within 200 ms decides with
+// its own copy, and merges that copy into Redis when Redis responds again (replica.go).
 //
 // # After changing a rule or a constant
 //
 // simulation_test.go and simulation_nightly_test.go show what the rules achieve for callers that never run out of
 // work. Run them many times, since backoffs have jitter.
 //
-// scenario_test.go generates steady traffic, trickles and batches, against buckets, windows and
-// limits on concurrency, with timeouts, sporadic errors, outages and a slow Redis. Run 1,000 of its scenarios, and
-// compare the result with docs/reference/transport.md:
+// scenario_test.go generates steady traffic, trickles and batches, against buckets, windows and limits on concurrency,
+// with timeouts, sporadic errors, outages and a slow Redis. Run 1,000 of its scenarios, and compare the result with
+// docs/reference/transport.md:
 //
 //	SEED=70000 go test -v -timeout 30m -tags integration,nightly ./internal/accounts -run new_seeds -scenarios 1000
 //

@@ -18,16 +18,16 @@ import (
 	"github.com/compozy/temporal-redis/internal/telemetry/telemetrytest"
 )
 
-// Most tests run in a bubble of testing/synctest, where minutes take no time. memoryStore stands in for Redis there.
-// TestScript_does_what_the_state_does shows that the two agree.
+// Most tests run in a bubble of testing/synctest, where minutes take no real time. There, memoryStore stands in for
+// Redis. TestScript_does_what_the_state_does shows that memoryStore and account.lua agree.
 
-// memoryStore is a store whose requests take a millisecond.
+// memoryStore implements store in memory. Each operation takes a millisecond.
 type memoryStore struct {
 	mu       sync.Mutex
 	values   map[string]snapshot
-	unlisted map[string]map[string]time.Time // when the lines in an overflow expire, by account and process
+	unlisted map[string]map[string]time.Time // unlisted has the expiry of each overflow entry, by account and process.
 	requests int
-	fault    func(context.Context) error // nil: it works
+	fault    func(context.Context) error // fault, unless it is nil, runs instead of each operation, and returns its error.
 }
 
 func (m *memoryStore) take(ctx context.Context, k key, process string, h head) (bool, snapshot, error) {
@@ -46,7 +46,7 @@ func (m *memoryStore) retry(ctx context.Context, k key, process string, all retr
 	return reply, err
 }
 
-// operate is that of account.lua. It also returns the processes whose lines it moves to the overflow.
+// operate mirrors the function operate of account.lua. It also returns the processes that it moves to the overflow.
 func operate(s *state, op func(*state) bool) (isDone bool, unlisted []string) {
 	s.Retrying = s.validRetrying()
 	isDone = op(s)
@@ -74,7 +74,7 @@ func retry(s *state, process string, all retrying) bool {
 	return true
 }
 
-// swap is that of account.lua.
+// swap mirrors the function swap of account.lua.
 func swap(s *state, next state) bool {
 	if next.Version != s.Version {
 		return false
@@ -119,7 +119,7 @@ func (m *memoryStore) run(ctx context.Context, k key, op func(*state) bool) (boo
 	return isDone, reply, nil
 }
 
-// change changes all stored states.
+// change applies a function to the stored state of each account.
 func (m *memoryStore) change(change func(*state)) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -150,25 +150,25 @@ func hangs(ctx context.Context) error {
 	return rediserr.ErrUnavailable
 }
 
-// pass lets virtual time pass.
+// pass lets the duration d pass in virtual time.
 func pass(d time.Duration) { <-time.After(d) }
 
 func newMemoryStore() *memoryStore {
 	return &memoryStore{values: make(map[string]snapshot), unlisted: make(map[string]map[string]time.Time)}
 }
 
-// process is one worker.
+// process simulates one worker process, and records what its requests report.
 type process struct {
 	registry *Registry
 	log      *telemetrytest.Log
 	gatherer prometheus.Gatherer
 	stopped  chan struct{}
-	canceled atomic.Int32 // the requests that were noted as such
+	canceled atomic.Int32 // canceled counts the calls of NoteCanceled.
 
 	mu        sync.Mutex
 	forecasts []Forecast
-	waits     int       // that have not ended
-	reset     time.Time // the last that was noted
+	waits     int       // waits counts the waits that have begun and not ended.
+	reset     time.Time // reset is the argument of the last call of NoteReset.
 }
 
 func newProcess(t testing.TB, s store) *process {
@@ -200,7 +200,7 @@ func newProcesses(t testing.TB, s store, count int) []*process {
 
 const normal, urgent = 3, 1
 
-// activity returns the context of an activity with this priority.
+// activity returns the context of an activity that runs in this process with the given priority.
 func (p *process) activity(ctx context.Context, priority int) context.Context {
 	return NewContext(ctx, attempt{process: p, priority: priority})
 }
@@ -211,7 +211,7 @@ func (p *process) reported() []Forecast {
 	return p.forecasts
 }
 
-// attempt is a Caller and its Wait.
+// attempt is a fake activity attempt. It implements both Caller and Wait.
 type attempt struct {
 	*process
 	priority int
@@ -254,7 +254,7 @@ type roundTripper func(*http.Request) (*http.Response, error)
 
 func (f roundTripper) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
 
-// distant returns a provider that is 15 ms away.
+// distant wraps a provider so that it has a network latency of 15 ms.
 func distant(provider http.RoundTripper) http.RoundTripper {
 	return roundTripper(func(r *http.Request) (*http.Response, error) {
 		pass(15 * time.Millisecond)

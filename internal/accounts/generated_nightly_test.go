@@ -13,8 +13,9 @@ import (
 
 var scenarios = flag.Uint64("scenarios", 300, "how many scenarios to generate, with the seeds from SEED on")
 
-// It logs each scenario that misses a target. SEED=n with -scenarios 1 repeats one, except for the jitter of backoffs.
-// Its bounds are what the transport achieves, with room for chance; docs/reference/transport.md has the figures.
+// This test logs each scenario that misses a target. SEED=n with -scenarios 1 repeats one scenario, except for the
+// jitter of backoffs. The bounds are what the transport achieves, with room for chance. docs/reference/transport.md has
+// the figures.
 func TestGenerated_scenarios_of_new_seeds(t *testing.T) {
 	t.Parallel()
 	var completed, rejected ratios
@@ -45,7 +46,7 @@ func TestGenerated_scenarios_of_new_seeds(t *testing.T) {
 	}
 }
 
-// ratios has a count of the transport divided by that of the control, for each scenario.
+// ratios has one number for each scenario: a count with the transport, divided by the same count with a plain client.
 type ratios []float64
 
 // below returns the share of the ratios that are below a bound.

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// Version 0.7.0 completed under half of the control's calls in each of these.
+// In each scenario of this test, version 0.7.0 completed under half as many calls as a plain client.
 func TestGenerated_scenarios_of_fixed_seeds(t *testing.T) {
 	t.Parallel()
 	for _, seed := range []uint64{45, 89, 255, 256, 316} {
@@ -16,11 +16,14 @@ func TestGenerated_scenarios_of_fixed_seeds(t *testing.T) {
 	}
 }
 
-// check wants a share of the control's calls. It adds up several runs, since backoffs have jitter.
+// check fails the test unless the transport completes at least the given share of a plain client's calls. It adds up
+// several runs, since backoffs have jitter.
 func (s scenario) check(t *testing.T, share float64) {
 	var got, control score
 	runs := 3
-	if s.trouble.outage.to > 0 && s.trouble.redisDelay > 0 { // chance decides which replies are too late
+	if s.trouble.outage.to > 0 && s.trouble.redisDelay > 0 {
+		// With both an outage and a slow Redis, chance decides which of Redis' replies come too late. So more runs are
+		// needed.
 		runs = 16
 	}
 	for range runs {

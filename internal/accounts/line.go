@@ -7,29 +7,30 @@ import (
 )
 
 // turnsPerFailedRetry is the number of other requests that go first after a retry was rejected again. So calls that are
-// always rejected get about a third of the turns. The turns do not add up: that would more than double the longest
-// wait at a real limit.
+// always rejected get about a third of the turns. Several rejected retries do not add up to more turns, because that
+// would more than double the longest wait at a real limit.
 const turnsPerFailedRetry = 2
 
-// ticket is a request's position in the line of its account. A request that is sent again keeps it.
+// ticket is a request's position in the line of its account. A request keeps its ticket when it is sent again.
 type ticket struct {
 	priority int
 	arrived  time.Time
 	cost     cost
-	wake     chan struct{} // has one element if the request should look again
+	wake     chan struct{} // wake gets an element when the request should check whether it is the first in line.
 
-	// The line's mutex guards these.
+	// The line's mutex guards the fields below. Only the ticket's own request writes isRetry and isLate, so that
+	// request may also read them without the mutex.
 	isInLine bool
-	isRetry  bool // its last rejection delayed only this request. Only its own request sets it.
-	isLate   bool // it is short of time; see deadline.go. Only its own request sets it.
-	ahead    cost // what the requests before it cost, when they were last added up
+	isRetry  bool // The request's last rejection has delayed only this request, and not the account.
+	isLate   bool // The request is close to its deadline, and has moved back in line (deadline.go).
+	ahead    cost // ahead is the total cost of the requests before this one, as line.ahead last computed it.
 }
 
 func (t *ticket) compare(other *ticket) int {
 	switch {
 	case t.priority != other.priority:
 		return t.priority - other.priority
-	case t.isLate && other.isLate: // the younger one has the better chance
+	case t.isLate && other.isLate: // If both are short of time, the younger request is more likely to finish.
 		return other.arrived.Compare(t.arrived)
 	case t.isLate:
 		return 1
@@ -39,16 +40,16 @@ func (t *ticket) compare(other *ticket) int {
 	return t.arrived.Compare(other.arrived)
 }
 
-// line has the requests of this process that wait for one account, by priority and then by age. Only the first polls
-// for room. It is safe for concurrent use.
+// line holds the requests of this process that wait for one account, sorted by priority and then by age. Only the first
+// request polls the account for room. A line is safe for concurrent use.
 type line struct {
 	mu        sync.Mutex
 	tickets   []*ticket
 	addedUp   time.Time
-	owedTurns int // to requests that are no retries; see mustYield
+	owedTurns int // owedTurns is how many other requests have to go before the next retry (see mustYield).
 }
 
-// enter does nothing if the ticket is in line already.
+// enter inserts a ticket at its position in the line. It does nothing if the ticket is in line already.
 func (l *line) enter(t *ticket) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -58,7 +59,7 @@ func (l *line) enter(t *ticket) {
 	}
 }
 
-// leave does nothing if the ticket is not in line.
+// leave removes a ticket from the line if it is in line, and wakes the request that is then the first.
 func (l *line) leave(t *ticket) {
 	l.mu.Lock()
 	if t.isInLine {
@@ -70,7 +71,8 @@ func (l *line) leave(t *ticket) {
 	l.wakeFirst()
 }
 
-// moveBack takes a ticket out of line, so that it enters behind those of its priority that have more time.
+// moveBack takes a ticket out of line, and marks it as close to its deadline. When the ticket enters again, it goes
+// behind the other requests of its priority.
 func (l *line) moveBack(t *ticket) {
 	l.leave(t)
 	l.mu.Lock()
@@ -78,7 +80,8 @@ func (l *line) moveBack(t *ticket) {
 	t.isLate = true
 }
 
-// noteRejected records the rejection of a ticket's request. isOwn means that it delays only that request.
+// noteRejected records that a ticket's request was rejected. isOwn means that the rejection delays only that request,
+// and not the whole account.
 func (l *line) noteRejected(t *ticket, isOwn bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -118,18 +121,21 @@ func (l *line) wakeFirst() {
 	}
 }
 
-// head describes a request for the state, and reports whether it is the first, or would be if it entered.
+// head returns the description of a request that the shared state needs. It also reports whether the request is the
+// first in line, or would be the first if it entered the line.
 func (l *line) head(t *ticket) (_ head, isFirst bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	h := head{Priority: t.priority, Age: time.Since(t.arrived).Seconds(), Cost: t.cost, Length: max(len(l.tickets), 1), TTL: lineTTLSeconds}
-	if t.isLate { // other processes compare ages
+	if t.isLate {
+		// Other processes order the waiters by age, so a lower age moves this request behind theirs.
 		h.Age -= latePenaltySeconds
 	}
 	return h, l.position(t) == 0
 }
 
-// ahead returns about what the requests before this one cost. All requests need that, so one pass serves them all.
+// ahead returns the approximate total cost of the requests before t. Every waiting request needs that sum once a
+// second, so one pass computes the sums of all tickets, and they are reused for half a second.
 func (l *line) ahead(t *ticket, s *state) cost {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -144,7 +150,8 @@ func (l *line) ahead(t *ticket, s *state) cost {
 	return t.ahead
 }
 
-// position returns where a ticket is, or would be. The caller holds the mutex.
+// position returns the index of a ticket in the line, or the index at which the ticket would be inserted. The caller
+// holds the mutex.
 func (l *line) position(t *ticket) int {
 	position, _ := slices.BinarySearchFunc(l.tickets, t, (*ticket).compare)
 	for position < len(l.tickets) && l.tickets[position] != t && l.tickets[position].compare(t) == 0 {

@@ -18,7 +18,8 @@ func TestLateRequests_of_two_workers_do_not_wait_for_each_other(t *testing.T) {
 		defer cancel()
 		var all sync.WaitGroup
 		for _, p := range []*process{s.a, s.b} {
-			all.Go(func() { _, _ = s.outcome(request(p.activity(ctx, normal), "late", 24_000)) }) // there is room for one
+			// Before the deadline, the bucket refills enough for only one of the two requests.
+			all.Go(func() { _, _ = s.outcome(request(p.activity(ctx, normal), "late", 24_000)) })
 			s.settle()
 		}
 		all.Wait()
@@ -26,9 +27,11 @@ func TestLateRequests_of_two_workers_do_not_wait_for_each_other(t *testing.T) {
 	})
 }
 
-// longestCall lets some callers make one call after another until the simulation ends.
+// longestCall lets several callers make one call after another until the simulation ends, and measures the longest
+// call.
 func (api *simulatedAPI) longestCall(t *testing.T, p *process, callers int, path string) time.Duration {
-	ctx, cancel := context.WithCancel(p.activity(t.Context(), normal)) // a deadline would move requests back
+	// The context has no deadline, because a deadline would move requests back in line.
+	ctx, cancel := context.WithCancel(p.activity(t.Context(), normal))
 	defer cancel()
 	time.AfterFunc(api.lasts-time.Since(api.start), cancel)
 	longest := make([]time.Duration, callers)
@@ -48,7 +51,7 @@ func (api *simulatedAPI) longestCall(t *testing.T, p *process, callers int, path
 
 func TestRetries_of_calls_that_are_always_rejected_leave_turns_for_other_calls(t *testing.T) {
 	t.Parallel()
-	const runs, possible = 5, 350 // calls of 2 s by ten callers in 70 s
+	const runs, possible = 5, 350 // Ten callers can complete 350 calls of 2 s in 70 s.
 	var accepted float64
 	for run := range uint64(runs) {
 		synctest.Test(t, func(t *testing.T) {

@@ -8,10 +8,11 @@ import (
 	"github.com/compozy/temporal-redis/internal/telemetry"
 )
 
-// maxHosts bounds the series of a program whose customers choose the hosts. Further hosts count as "other".
+// maxHosts bounds the number of metric series in a program whose customers choose the hosts. Further hosts share the
+// label "other".
 const maxHosts = 100
 
-// metrics counts by host. It is safe for concurrent use.
+// metrics counts the transport's requests, rejections and waits by host. It is safe for concurrent use.
 type metrics struct {
 	all *telemetry.Metrics
 
@@ -21,7 +22,8 @@ type metrics struct {
 
 func (m *metrics) sent(host string) { m.all.ProviderRequests.WithLabelValues(m.label(host)).Inc() }
 
-// stalledAfter is the time for which an account has had only rejections, from which an operator should know.
+// stalledAfter is how long an account must have got only rejections before it counts as stalled, which triggers an
+// alert.
 const stalledAfter = 3 * time.Minute
 
 func (m *metrics) rejected(host string, status int, stalledFor time.Duration) {
@@ -36,7 +38,8 @@ func (m *metrics) waited(host string, d time.Duration) {
 	m.all.ProviderWait.WithLabelValues(m.label(host)).Add(d.Seconds())
 }
 
-// label returns the label of a host. Its series start at 0, so that Prometheus sees their first increase.
+// label returns the metric label of a host. For a new host, it also creates the series with the value 0, so that
+// Prometheus sees their first increase.
 func (m *metrics) label(host string) string {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -7,34 +7,35 @@ import (
 	"regexp"
 )
 
-// modelPaths are the forms of paths that name a model. Each is matched up to its end, since the paths of other APIs
-// have words such as "models" and "deployments" too.
+// modelPaths match the URL paths that contain the name of a model. Each pattern has to match up to the end of the path,
+// because the paths of other APIs also have words such as "models" and "deployments".
 var modelPaths = []*regexp.Regexp{
-	// Azure OpenAI
+	// Azure OpenAI has the name of a deployment in the path.
 	regexp.MustCompile(`/deployments/([^/]+)/(?:chat/completions|completions|embeddings|responses|` +
 		`images/(?:generations|edits)|audio/(?:speech|transcriptions|translations))$`),
-	// Gemini and Vertex AI
+	// Gemini and Vertex AI have the model before a colon and a method.
 	regexp.MustCompile(`/models/([^/:]+)(?::|%3[Aa])(?:\w*(?:Contents?|[Pp]redict\w*)|countTokens)$`),
-	// Bedrock
+	// Bedrock has the model's id before the operation.
 	regexp.MustCompile(`/model/([^/]+)/(?:invoke|invoke-with-response-stream|converse|converse-stream|count-tokens)$`),
 }
 
 var (
-	// generationPath is the end of the path of a model call whose body names the model.
+	// generationPath matches the path of a model call that names its model in the body.
 	generationPath = regexp.MustCompile(`(?:/messages|/completions|/responses|/embeddings|/api/chat|/api/generate)$`)
-	// countingPath is that of a call that only counts tokens.
+	// countingPath matches the path of a call that only counts tokens.
 	countingPath = regexp.MustCompile(`(?:/count[_-]tokens|countTokens|/responses/input_tokens)$`)
 )
 
-// modelUse is what a request does with a model. The zero value is that of other APIs.
+// modelUse describes how a request uses a model. It is zero for a request to an API that has no models.
 type modelUse struct {
 	model        string
-	isCall       bool // it changes nothing at the provider
-	countsTokens bool // that is free, and has a limit of its own
+	isCall       bool // The request is a model call, which changes nothing at the provider and is safe to repeat.
+	countsTokens bool // The request only counts tokens, which is free and has a separate limit.
 }
 
-// modelUseOf takes the model from the path, or else from the body. Other APIs have a field "model" too, as for a car,
-// so that counts only beside a prompt, or with the path of a model call.
+// modelUseOf takes the model from the request's path, or else from the body's field "model". Other APIs have such a
+// field too, for example for the model of a car. So the field counts only if the body also has a prompt, or if the path
+// is the path of a model call.
 func modelUseOf(r *http.Request, b body) modelUse {
 	path := r.URL.EscapedPath()
 	var use modelUse
@@ -52,11 +53,13 @@ func modelUseOf(r *http.Request, b body) modelUse {
 	return use
 }
 
-// modelIn returns the model that an escaped path names, or "".
+// modelIn returns the name of the model in an escaped URL path, or "" if the path names no model.
 func modelIn(path string) string {
 	for _, form := range modelPaths {
 		if match := form.FindStringSubmatch(path); match != nil {
-			model, _ := url.PathUnescape(match[1]) // Bedrock's may have slashes; EscapedPath is always valid
+			// Bedrock's model ids can contain escaped slashes. Unescaping cannot fail, because the path comes from
+			// URL.EscapedPath.
+			model, _ := url.PathUnescape(match[1])
 			return model
 		}
 	}

@@ -7,7 +7,7 @@ import (
 	"github.com/compozy/temporal-redis/internal/accounts/limitheader"
 )
 
-// Lengths of time, in seconds.
+// These constants are lengths of time, in seconds.
 const (
 	minute = 60.0
 	hour   = 60 * minute
@@ -15,16 +15,18 @@ const (
 )
 
 const (
-	// maxMinuteSeconds is the most seconds that a bucket for a minute needs to refill, with room for rounding.
+	// maxMinuteSeconds is the longest reset that a per-minute limit can report, allowing for rounding.
 	maxMinuteSeconds = 65.0
-	// maxWindowSeconds bounds resets, and so the TTL of an account.
+	// maxWindowSeconds is the longest reset that is believed. It also bounds the TTL of an account in Redis, because an
+	// account is kept until its windows reset.
 	maxWindowSeconds = 32 * day
-	// resetToleranceSeconds is how far two reports of one instant may differ: they are rounded, and clocks differ.
+	// resetToleranceSeconds is how far two responses may disagree about the time of the same reset. Resets are rounded,
+	// and clocks differ.
 	resetToleranceSeconds = 2.5
 )
 
-// observation is one reported limit of a response, with all that is needed to correct its bucket. Its times are readings of
-// the state's clock, or seconds.
+// observation is one limit that a response has reported, together with the facts about the request that are needed to
+// correct the limit's bucket. Its points in time are on the state's clock, and its durations are seconds.
 type observation struct {
 	limitheader.ReportedLimit
 	status     int
@@ -32,53 +34,62 @@ type observation struct {
 	retryAfter float64
 	maxWait    float64
 
-	isUncharged bool   // it was charged to another account
-	cost        cost   // the request's estimate
-	granted     bucket // the copy just after the request was charged; zero if there was none
-	takenSince  cost   // by later requests
+	isUncharged bool   // The request was charged to another account, so this bucket has not counted it.
+	cost        cost   // cost is the estimated cost of the request.
+	granted     bucket // granted is the bucket just after the request was charged, or zero if it did not exist.
+	takenSince  cost   // takenSince is the cost of the requests that were granted after this one.
 	sentAt      float64
 	arrivedAt   float64
-	now         float64 // later than arrivedAt if the write to Redis was delayed
+	now         float64 // now is later than arrivedAt if the write to Redis was delayed.
 }
 
 func (o observation) latency() float64 { return max(o.arrivedAt-o.sentAt, 0) }
 func (o observation) hasReset() bool   { return o.Reset.Form != limitheader.NoTime }
 func (o observation) need() float64    { return max(o.cost[o.Unit], 1) }
 
-// resetAt returns the time of the reset. The limiter of an ordinary API writes its headers before the work begins.
+// resetAt returns the time of the reported reset on the state's clock. The limiter of an ordinary API writes its
+// headers before the request is processed, so its countdown starts when the request was sent. The countdowns of model
+// providers and of rejections start when the response arrived.
 func (o observation) resetAt() float64 {
-	inTransit := min(0.25, o.Reset.Seconds/20) // until a request has reached that limiter; a short window cannot spare much
+	// inTransit allows for the time that a request needs to reach the limiter. The allowance is smaller for a short
+	// window, of which it would waste too much.
+	inTransit := min(0.25, o.Reset.Seconds/20)
 	if o.NamesUnit || o.isRejected || o.Reset.Form == limitheader.Instant {
 		return o.arrivedAt + o.Reset.Seconds
 	}
 	return min(o.sentAt+inTransit, o.arrivedAt) + o.Reset.Seconds
 }
 
-// mayHaveConstantReset reports whether the reset is whole minutes away. Some APIs that refill steadily always report that.
+// mayHaveConstantReset reports whether the reset is a whole number of minutes away. Some APIs that refill steadily
+// report such a constant in every response, for example "an hour from now".
 func (o observation) mayHaveConstantReset() bool {
 	return math.Abs(math.Remainder(o.Reset.Seconds, minute)) <= resetToleranceSeconds/2
 }
 
-// mayRefill reports whether a window may have such a constant reset, because it has not come closer yet. The header
-// was written at some moment of the call, so the reset can seem nearer by the call's latency.
+// mayRefill reports whether a bucket that counts as a fixed window may in fact refill steadily. The signs are a reset
+// that is a whole number of minutes away, and that has not come closer since earlier responses. The header was written
+// at some moment during the call, so both comparisons allow for the call's latency.
 func (o observation) mayRefill(b bucket) bool {
 	toWholeMinutes := math.Ceil((o.Reset.Seconds-resetToleranceSeconds/2)/minute)*minute - o.Reset.Seconds
 	hasComeCloser := b.MaxResetSeconds-o.Reset.Seconds >= resetToleranceSeconds+o.latency()
 	return o.hasReset() && toWholeMinutes <= resetToleranceSeconds/2+o.latency() && !hasComeCloser
 }
 
-// explainsRejection reports whether the bucket explains a rejection: it has less than the cost, which it could hold.
+// explainsRejection reports whether this limit has caused the request's rejection: less remains than the request costs,
+// although the request would fit into the full limit.
 func (o observation) explainsRejection() bool {
 	return o.isRejected && o.Remaining < o.need() && (o.Limit == 0 || o.need() <= o.Limit)
 }
 
-// isTooLarge reports whether a request was rejected that the bucket cannot hold, although it was nearly full.
+// isTooLarge reports whether the request was rejected because it costs more than the whole limit. That is only assumed
+// if the limit was almost unused.
 func (o observation) isTooLarge() bool {
 	const nearlyFull = 0.8
 	return o.isRejected && o.Limit > 0 && o.need() > o.Limit && o.Remaining >= nearlyFull*o.Limit
 }
 
-// correct returns the bucket after the observation, and whether the bucket explains a rejection. b is zero if it is new.
+// correct returns the bucket b, updated with the reported limit. It also reports whether this limit has caused the
+// request's rejection. b is zero if the limit is reported for the first time.
 func (o observation) correct(b bucket) (_ bucket, explainsRejection bool) {
 	b = o.withLimit(b)
 	isNew := b.Size == 0
@@ -103,15 +114,20 @@ func (o observation) correct(b bucket) (_ bucket, explainsRejection bool) {
 		b = o.asRefilling(b, kind)
 	}
 	b.Peak = max(b.Peak, o.Remaining)
-	if o.contradicts(b) { // it holds nothing back, until a response reports a remaining count or is a rejection
+	if o.contradicts(b) {
+		// The provider does not enforce this limit. So the bucket delays no request, until a response reports a
+		// remaining count above 0 or is a rejection.
 		b.Left, b.TTLSeconds, b.IsClosed = b.Size, 0, false
 	}
 	return b, o.explainsRejection()
 }
 
-// withLimit forgets the size of a bucket whose limit has changed.
+// withLimit stores the reported limit in the bucket. If the limit has changed, the bucket's size and kind are reset, so
+// that they are learned again.
 func (o observation) withLimit(b bucket) bucket {
-	if o.Limit == 0 { // Azure may report only what remains
+	if o.Limit == 0 {
+		// Some providers, such as Azure, may report only the remaining count. The limit is then at least that count
+		// plus the request's cost.
 		b.Limit = max(b.Limit, o.Remaining+o.cost[o.Unit])
 		return b
 	}
@@ -121,8 +137,9 @@ func (o observation) withLimit(b bucket) bucket {
 	return b
 }
 
-// withResetUnit learns that the bare reset of a window is in milliseconds, if it comes far closer than time has passed.
-// It takes that back for good if the window is still empty well after such a reset.
+// withResetUnit learns the unit of a window's reset header that is a bare number. Seconds are assumed at first. If the
+// reset approaches much faster than time passes, the unit is milliseconds. If a request is then rejected well after the
+// supposed reset, the unit goes back to seconds for good.
 func (o observation) withResetUnit(b bucket) bucket {
 	const millisecond, wellAfter = 0.001, 0.5
 	isSameWindow := o.granted.ResetAt == b.ResetAt && o.Remaining < b.Seen
@@ -136,13 +153,15 @@ func (o observation) withResetUnit(b bucket) bucket {
 	return b
 }
 
-// isOfEarlierWindow reports whether the response comes after one from the next window.
+// isOfEarlierWindow reports whether the response is about a window that has ended, while the bucket already follows the
+// next window. That happens when a slow call is overtaken by later calls.
 func (o observation) isOfEarlierWindow(b bucket) bool {
 	wasSentBefore := o.granted.Kind == window && o.granted.ResetAt < b.ResetAt
 	return b.Kind == window && o.hasReset() && wasSentBefore && o.resetAt() < b.ResetAt-min(resetToleranceSeconds, b.MaxResetSeconds/2)
 }
 
-// withUnit learns whether max_tokens counts. At first it does.
+// withUnit sets the unit of a bucket. For a limit on tokens, it learns whether the provider counts a request's
+// max_tokens, or only its input. A new bucket assumes that max_tokens counts.
 func (o observation) withUnit(b bucket, isNew bool) bucket {
 	switch {
 	case o.Unit != inputAndOutput:
@@ -157,18 +176,19 @@ func (o observation) withUnit(b bucket, isNew bool) bucket {
 	return b
 }
 
-// fellTooLittle reports whether the remaining count would be far lower if the provider had counted max_tokens. A large
-// fall proves nothing, since others may use the key.
+// fellTooLittle reports whether the remaining count is so high that the provider cannot have counted max_tokens. A low
+// count would not prove the opposite, because other programs may use the same key.
 func (o observation) fellTooLittle(b bucket) bool {
 	const (
-		least = 50    // less is lost in rounding
-		most  = 16384 // Cerebras counts no more than that
+		least = 50    // A difference of fewer tokens is lost in the rounding of the headers.
+		most  = 16384 // Cerebras counts no more than this many of a request's max_tokens.
 	)
 	mayHaveBeenReset := b.Kind == window && o.granted.ResetAt <= o.arrivedAt+resetToleranceSeconds
 	if o.status >= 300 || o.Limit == 0 || mayHaveBeenReset {
 		return false
 	}
-	// The reported limit shows the moment of the request, or that of the response.
+	// The headers may show the remaining count at the start of the call, or at its end. By the end, later requests have
+	// lowered the count, and the refill has raised it. leastFall is the smaller of the two expected falls.
 	own := min(o.cost[inputAndOutput]-o.cost[input], most)
 	later := o.takenSince[inputAndOutput] - o.takenSince[input]
 	refilled := o.latency() * max(b.Rate, o.Limit/cmp.Or(o.WindowSeconds, minute))
@@ -176,7 +196,7 @@ func (o observation) fellTooLittle(b bucket) bool {
 	return leastFall >= least && o.Limit-o.Remaining < leastFall/2
 }
 
-// kindOf returns the kind of a bucket after the observation.
+// kindOf decides how a bucket refills, from its previous kind and from what this response shows.
 func (o observation) kindOf(b bucket, isNew bool) kind {
 	namesTimes := o.explainsRejection() && o.retryAfter > 0 && o.Reset.Seconds > resetToleranceSeconds
 	needsWholeReset := namesTimes && o.retryAfter >= o.Reset.Seconds-resetToleranceSeconds && o.need() < b.Limit/2
@@ -185,7 +205,9 @@ func (o observation) kindOf(b bucket, isNew bool) kind {
 	switch {
 	case !o.hasReset() && b.Kind == window && b.ResetAt > o.arrivedAt:
 		return window
-	case !o.hasReset(), o.Unit == output: // output is counted later, and can fall below zero
+	case !o.hasReset(), o.Unit == output:
+		// A limit on output always counts as refilling, because output is charged after the call, and can overdraw
+		// the limit.
 		return refilling
 	case namesTimes && o.retryAfter < o.Reset.Seconds-resetToleranceSeconds && (isNew || b.Kind == window):
 		return movingReset
@@ -203,7 +225,8 @@ func (o observation) kindOf(b bucket, isNew bool) kind {
 	return b.Kind
 }
 
-// firstKind is the assumption for a reported limit that has a reset.
+// firstKind guesses how a newly reported limit with a reset refills. The limit of an ordinary API is a fixed window.
+// The limit of a model provider refills steadily, unless its reset is later than a steady refill would explain.
 func (o observation) firstKind() kind {
 	if !o.NamesUnit {
 		return window
@@ -218,7 +241,8 @@ func (o observation) firstKind() kind {
 	return refilling
 }
 
-// kindOfWindow looks for what a fixed window would not do.
+// kindOfWindow checks a bucket that counts as a fixed window. It returns movingReset if the reset has moved later
+// before it was due, sliding if the limit was far from full after its reset, and otherwise window.
 func (o observation) kindOfWindow(b bucket) kind {
 	isPending := b.ResetAt > o.arrivedAt+resetToleranceSeconds
 	hasMoved := o.resetAt()-o.latency() > b.ResetAt+resetToleranceSeconds
@@ -233,9 +257,11 @@ func (o observation) kindOfWindow(b bucket) kind {
 	return window
 }
 
-// asWindow lets requests spend what remains. Then they wait for the reset, and one finds out what follows.
+// asWindow updates a bucket that is a fixed window. Requests may use all that remains. Then they wait for the reset,
+// after which they start one by one until a response reports the next window.
 func (o observation) asWindow(b bucket) bucket {
-	if o.hasReset() && o.resetAt() < o.arrivedAt { // the call has outlasted its window
+	if o.hasReset() && o.resetAt() < o.arrivedAt {
+		// The call took so long that the window in its headers has already ended.
 		if b.Kind == window && (b.ResetAt > o.arrivedAt || b.resetsEachSecond()) {
 			return b
 		}
@@ -243,7 +269,9 @@ func (o observation) asWindow(b bucket) bucket {
 		return b.reopened(o.arrivedAt)
 	}
 	isSame := b.Kind == window && b.ResetAt > o.arrivedAt && (!o.hasReset() || math.Abs(o.resetAt()-b.ResetAt) <= resetToleranceSeconds)
-	if isSame && o.Reset.Form == limitheader.Instant && o.resetAt() > b.ResetAt+0.9 { // windows of a second or two
+	if isSame && o.Reset.Form == limitheader.Instant && o.resetAt() > b.ResetAt+0.9 {
+		// A reset date that is about a second later belongs to the next window. The usual tolerance would confuse
+		// windows that last only a second or two.
 		isSame = false
 	}
 	left := max(o.Remaining-o.takenSince[o.Unit], 0)
@@ -253,9 +281,12 @@ func (o observation) asWindow(b bucket) bucket {
 		b.ResetAt, b.Seen, b.Left, b.TTLSeconds, b.IsClosed = o.resetAt(), o.Remaining, left, 0, false
 	case o.isUncharged:
 		b.Seen, b.Left = min(b.Seen, o.Remaining), min(max(b.Left-o.cost[o.Unit], 0), o.Remaining)
-	case wasProbe: // the provider has counted less than the copy
+	case wasProbe:
+		// The request was sent although the copy was empty, to find out what remains. The provider may have counted
+		// less than the copy, so its count replaces the copy's.
 		b.Seen, b.Left, b.TTLSeconds, b.IsClosed = o.Remaining, left, 0, false
-	default: // requests overtake each other, so a higher remaining count means nothing
+	default:
+		// Responses can arrive out of order, so a higher remaining count within one window is outdated, and is ignored.
 		b.Seen, b.Left = min(b.Seen, o.Remaining), min(b.Left, o.Remaining)
 	}
 	b.Kind, b.Rate, b.Size = window, 0, max(b.Limit, o.Remaining, 1)
@@ -264,13 +295,18 @@ func (o observation) asWindow(b bucket) bucket {
 	if o.Reset.Form == limitheader.Instant {
 		untilReset += min(1.1, b.MaxResetSeconds/3)
 	}
-	// No request fails because of a reading alone: a window that outlasts MaxWait closes only after a rejection.
+	// A header alone must not make requests fail. So if the reset is beyond MaxWait, requests wait for it only after a
+	// rejection has shown that the provider enforces the limit.
 	isTrusted := b.IsEnforced || (b.Peak >= 1 && untilReset < o.maxWait)
 	switch {
-	case b.Seen >= o.need(): // if the copy is empty all the same, requests are in flight, or it is wrong
+	case b.Seen >= o.need():
+		// The provider reports room. If the copy is empty anyway, requests are in flight or the copy is wrong. So the
+		// bucket delays requests only briefly, until further responses have arrived.
 		b.TTLSeconds = max(b.TTLSeconds, min(max(1, 2*o.latency()), untilReset, o.maxWait))
 	case isTrusted && untilReset > o.maxWait && o.mayRefill(b):
-		b.TTLSeconds, b.IsClosed = min(2*resetToleranceSeconds, o.maxWait), false // by then, a response shows whether the reset stays
+		// Wait for only a few seconds. The next response then shows whether the reset comes closer, as the reset of a
+		// fixed window does.
+		b.TTLSeconds, b.IsClosed = min(2*resetToleranceSeconds, o.maxWait), false
 	case isTrusted:
 		b.TTLSeconds, b.IsClosed = min(untilReset, o.maxWait), true
 	default:
@@ -279,7 +315,8 @@ func (o observation) asWindow(b bucket) bucket {
 	return b
 }
 
-// asRefilling gives the bucket the size, the rate and the level that the reported limit implies.
+// asRefilling updates a bucket that refills steadily. It derives the bucket's size, refill rate and current level from
+// the reported limit.
 func (o observation) asRefilling(b bucket, k kind) bucket {
 	if !o.hasReset() && o.WindowSeconds == 0 {
 		b.Window = o.learnedWindow(b)
@@ -291,16 +328,22 @@ func (o observation) asRefilling(b bucket, k kind) bucket {
 	case !o.hasReset():
 	case k == sliding:
 		rate = b.Limit / cmp.Or(o.WindowSeconds, max(b.MaxResetSeconds, 1))
-	case o.WindowSeconds == 0 && (k == movingReset || o.Reset.Seconds > maxMinuteSeconds): // such as a limit for a day
+	case o.WindowSeconds == 0 && (k == movingReset || o.Reset.Seconds > maxMinuteSeconds):
+		// The limit applies to an unknown period, such as a day. So derive the rate from the time that the used part
+		// needs to refill.
 		if used > 0 && o.Reset.Seconds >= 0.001 {
 			rate = used / o.Reset.Seconds
 		}
-	case k == refilling: // the limit may be enforced over seconds
+	case k == refilling:
+		// A provider may enforce a minute's limit over a few seconds. The real size is what the bucket will hold at its
+		// reset.
 		size = min(o.Remaining+rate*o.Reset.Seconds, size)
 	}
-	b.Size = max(min(b.Size, 2*b.Limit), size, 1) // both headers are rounded, so it keeps the largest
+	// The remaining count and the reset are both rounded, so the bucket keeps the largest size that they have implied.
+	b.Size = max(min(b.Size, 2*b.Limit), size, 1)
 	if o.hasReset() && b.Window == 0 && b.MaxResetSeconds <= limitheader.ShortResetSeconds {
-		rate = max(rate, (b.Peak-o.Remaining)/(o.Reset.Seconds+1)) // it is always full again soon
+		// Every reset so far was only a moment away, so the bucket refills to its peak at least that fast.
+		rate = max(rate, (b.Peak-o.Remaining)/(o.Reset.Seconds+1))
 	}
 	b.Kind, b.Rate, b.IsClosed = k, max(rate, 1/maxWindowSeconds), false
 	b.Left, b.Seen = o.level(b), o.Remaining
@@ -308,7 +351,8 @@ func (o observation) asRefilling(b bucket, k kind) bucket {
 	return b
 }
 
-// learnedWindow corrects the assumption that a limit is for a minute, if no header says anything about time.
+// learnedWindow returns the period, in seconds, of a limit whose headers give neither a window nor a reset. A minute is
+// assumed at first. The period shrinks if the limit refills faster than expected, and grows again after a rejection.
 func (o observation) learnedWindow(b bucket) float64 {
 	const step = 4
 	assumed := cmp.Or(o.granted.Window, minute)
@@ -322,23 +366,27 @@ func (o observation) learnedWindow(b bucket) float64 {
 	return b.Window
 }
 
-// level returns what is left in a bucket now. A reported limit may show the moment of the request or that of the response, and
-// the lower result holds.
+// level estimates what is left in a bucket now. The headers may show the remaining count at the start of the call or at
+// its end, so level computes both cases, and returns the lower result.
 func (o observation) level(b bucket) float64 {
 	takenSince := o.takenSince[b.Unit]
 	if o.granted.Size > 0 && o.granted.Unit == b.Unit {
-		// If the provider has counted less than the copy had, the estimates are too high, as for cached prompts.
+		// If the provider has counted less than the copy did, the estimates are too high, as they are for cached
+		// prompts. So scale down the estimates of the later requests by the same ratio.
 		counted, estimated := max(b.Size-o.Remaining, 0), max(b.Size-o.granted.Left, 0)
 		takenSince *= min((counted+b.reserve())/(estimated+b.reserve()), 1)
 	} else if !o.isRejected && o.cost[b.Unit] > b.Size {
-		// Without a copy, estimates were charged in full. This one was far too high, and those beside it probably were.
+		// The bucket did not exist yet, so requests were charged with their full estimates. This request succeeded with
+		// an estimate larger than the whole bucket. So the estimates of the later requests are probably far too high as
+		// well, and are scaled down.
 		takenSince *= reserveShare * b.Size / o.cost[b.Unit]
 	}
 	ifOfRequest := o.Remaining + b.Rate*o.latency() - takenSince
 	return max(min(ifOfRequest, o.Remaining, b.Size), 0)
 }
 
-// contradicts reports whether a bucket stays empty, although the provider keeps accepting requests.
+// contradicts reports whether the provider keeps accepting requests while it reports that nothing remains. Such a limit
+// is not enforced, and must not delay requests.
 func (o observation) contradicts(b bucket) bool {
 	staysEmpty := o.granted.Size > 0 && o.granted.Seen < 1 && o.Remaining < 1
 	if b.IsEnforced || o.status >= 300 || b.Unit == output || !staysEmpty {
@@ -347,5 +395,7 @@ func (o observation) contradicts(b bucket) bool {
 	if b.Kind == window {
 		return b.Peak < 1 || o.sentAt < o.granted.ResetAt
 	}
-	return b.Peak < 1 || b.reserve() >= 2*o.need() // the request has waited for that much
+	// A request waits until the reserve has refilled. If the reserve holds two requests, a real limit would have
+	// reported a remaining count above 0.
+	return b.Peak < 1 || b.reserve() >= 2*o.need()
 }

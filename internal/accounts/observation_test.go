@@ -17,7 +17,7 @@ import (
 
 var noon = time.Date(2026, 12, 1, 12, 0, 0, 0, time.UTC)
 
-// spelledOut returns headers from lines such as "x-{limit,remaining}-tokens: 500, 499".
+// spelledOut expands lines such as "x-{limit,remaining}-tokens: 500, 499" into one header for each alternative.
 func spelledOut(lines ...string) (headers []string) {
 	for _, line := range lines {
 		name, values, _ := strings.Cut(line, ": ")
@@ -34,7 +34,8 @@ func spelledOut(lines ...string) (headers []string) {
 	return headers
 }
 
-// learned describes the buckets of a new account after one response, and what else it says.
+// learned returns a text that describes what a new account learns from one response: its buckets, and any other
+// findings.
 func learned(r reply) string {
 	response := r.response()
 	defer response.Body.Close()
@@ -60,7 +61,7 @@ func learned(r reply) string {
 	return strings.Join(parts, "; ")
 }
 
-// The responses were written from what the services document, and from public recordings.
+// The responses in this test follow the services' documentation and public recordings.
 func TestFirst_response_of_a_service_gives_its_buckets_their_kind_size_and_rate(t *testing.T) {
 	t.Parallel()
 	in := func(seconds int64) string { return fmt.Sprint(noon.Unix() + seconds) }

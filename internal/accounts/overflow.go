@@ -9,18 +9,21 @@ import (
 )
 
 // Redis decodes and encodes a whole state in each operation, so the state must not grow with the fleet. account.lua
-// keeps maxListed processes in Lines and in Retrying, and moves the others to a sorted set each: the overflow.
-// An overflow only counts waiters. No grant depends on it, and workers of version 0.8.0 do not know it.
+// therefore lists at most maxListed processes in state.Lines, and as many in state.Retrying. It moves further processes
+// to a sorted set for each of those fields, which is called an overflow. An overflow only counts waiters: no grant
+// depends on it, and workers of version 0.8.0 do not know it.
 //
-// A member is the id of a process. Its score is the last Unix second in which the entry is valid, times scoreBase,
-// plus the number of its waiters. So 1796126403000012 means 12 waiters, and one range of scores has all expired entries.
+// Each member of an overflow is the id of a process. The member's score is the last Unix second in which the entry is
+// valid, times scoreBase, plus the number of the process's waiters. For example, 1796126403000012 means 12 waiters.
+// With this encoding, one range of scores has all expired entries.
 const (
-	// maxListed processes add about 700 bytes to a state, which is as much as its other fields take.
+	// maxListed is the most waiting processes that a state lists. They add about 700 bytes to the state, which is as
+	// much as its other fields take.
 	maxListed = 8
 	scoreBase = 1_000_000
 )
 
-// overflow is the reply to a pipelined query for the valid entries of one overflow.
+// overflow is the pending reply to a query for the waiting processes that a state had no room to list.
 type overflow struct{ reply *redis.ZSliceCmd }
 
 func queryOverflow(ctx context.Context, pipe redis.Pipeliner, name string, now time.Time) overflow {
@@ -28,7 +31,7 @@ func queryOverflow(ctx context.Context, pipe redis.Pipeliner, name string, now t
 	return overflow{pipe.ZRangeByScoreWithScores(ctx, name, valid)}
 }
 
-// waiters returns the number of waiters by the id of their process. There are none if the query has failed.
+// waiters returns the number of waiting requests by the id of their process. The map is empty if the query has failed.
 func (o overflow) waiters() map[string]int {
 	counts := make(map[string]int)
 	for _, entry := range o.reply.Val() {
@@ -38,7 +41,8 @@ func (o overflow) waiters() map[string]int {
 	return counts
 }
 
-// addToLines adds the processes that a state does not list. Their requests are assumed to have the mean cost.
+// addToLines adds the waiting processes of the overflow to s.Lines. The overflow stores no costs, so their requests are
+// assumed to cost as much as the listed requests do on average.
 func (o overflow) addToLines(s *state) {
 	var mean cost
 	for _, h := range s.Lines {
@@ -51,7 +55,8 @@ func (o overflow) addToLines(s *state) {
 	}
 }
 
-// addToRetrying adds the processes that a state does not list.
+// addToRetrying adds the processes of the overflow to s.Retrying, which counts the requests that back off after a
+// rejection.
 func (o overflow) addToRetrying(s *state) {
 	s.Retrying = s.validRetrying()
 	for process, count := range o.waiters() {

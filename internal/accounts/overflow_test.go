@@ -6,17 +6,17 @@ import (
 	"time"
 )
 
-// backlog gives the scene an empty bucket that refills with 1,000 tokens a second, and 30 workers that send one request
-// of 200 tokens after another.
+// backlog gives the scene an empty bucket that refills with 1,000 tokens a second. It also starts 30 workers, each of
+// which sends one request of 200 tokens after another.
 func (s *scene) backlog() {
-	s.script(tokens(6000)) // that is the reserve
+	s.script(tokens(6000)) // Only the bucket's reserve of 6,000 tokens remains.
 	s.call(s.a, "first", 10)
 	s.settle()
 	var all sync.WaitGroup
 	workers := newProcesses(s, s.redis, 30)
 	s.Cleanup(all.Wait)
 	for _, p := range workers {
-		pass(5 * time.Millisecond) // so that their ages differ
+		pass(5 * time.Millisecond) // The delay gives each worker's request a different age.
 		all.Go(func() {
 			for s.Context().Err() == nil {
 				_, _ = s.outcome(request(p.activity(s.Context(), normal), "small", 200))
@@ -32,7 +32,8 @@ func TestUrgent_request_passes_the_lines_of_a_large_fleet(t *testing.T) {
 		s.backlog()
 		began := time.Now()
 		s.want(request(s.b.activity(s.Context(), urgent), "urgent", 5000), 200)
-		s.wantAbout("it was sent", time.Since(began), 2*time.Second) // half of the reserve has 3,000
+		// An urgent request may use half of the reserve, which is 3,000 tokens. The other 2,000 take 2 s to refill.
+		s.wantAbout("it was sent", time.Since(began), 2*time.Second)
 	})
 }
 

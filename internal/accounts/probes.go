@@ -12,37 +12,40 @@ import (
 	"github.com/compozy/temporal-redis/internal/accounts/limitheader"
 )
 
-// A process sends requests for at most maxProbes paths past an empty bucket, in each probeInterval. If all paths share
-// the limit, that costs under one rejection a minute.
+// In each probeInterval, a process tries at most maxProbes URL paths despite an empty bucket. If all paths do share the
+// bucket's limit, those probes cause less than one rejection a minute.
 const maxProbes, probeInterval = 4, 5 * time.Minute
 
-// probes finds out whether a remaining count without a limit applies to only one path. No header can show that, so the
-// first request for a path is sent although the bucket is empty. Its response can have:
+// probes finds out whether a used-up limit applies to only one URL path, if the API reports a remaining count but no
+// limit. No header can show that. So the first request for a path is sent as a probe, although the bucket is empty. The
+// response to a probe can have:
 //
 //	no limits                  The path stays open.
 //	a count like the bucket's  The path shares the bucket.
 //	a higher count             The path has its own limit, or the bucket has refilled. In both cases there is room, so
 //	                           the path stays open for half of the difference, and each response renews that.
 //
-// correction.showsOtherLimit decides whether a higher count also proves that paths differ.
-// The zero value is ready to use, and safe for concurrent use.
+// Requests to an open path may pass the empty bucket. correction.showsOtherLimit decides whether a higher count also
+// proves that paths have different limits. The zero value is ready to use, and safe for concurrent use.
 type probes struct {
 	mu    sync.Mutex
-	tried []uint64 // hashes of paths
+	tried []uint64 // tried has the hashes of the paths that were tried in the current probeInterval.
 	since time.Time
-	open  []openPath // the last maxProbes
+	open  []openPath // open has the paths that a probe has found room for, at most the last maxProbes.
 
-	firstPath       uint64 // whose response had such a count
+	firstPath       uint64 // firstPath is the hash of the first path whose response had only a remaining count.
 	hasSeveralPaths bool
 }
 
-// openPath is a path whose next requests may pass an empty bucket.
+// openPath is a URL path for which a probe has found room. The given number of its requests may be sent although the
+// account's bucket is empty.
 type openPath struct {
 	hash     uint64
 	requests float64
 }
 
-// try reports whether a request may pass an empty bucket, because its path is open or has not been tried.
+// try reports whether a request may be sent despite an empty bucket. It may if a probe has found room for the request's
+// path, or if the path has not been probed yet and the process has probes left.
 func (p *probes) try(r *http.Request) bool {
 	path := hashOfPath(r)
 	p.mu.Lock()
@@ -61,7 +64,8 @@ func (p *probes) isOpen(r *http.Request) bool {
 	return len(p.open) > 0 && p.indexOfOpen(hashOfPath(r)) >= 0
 }
 
-// noteAnswer records any answer. It reports whether the process has got remaining counts for more than one path.
+// noteAnswer records the path of a response that reports a remaining count without a limit. It reports whether the
+// process has got such counts for more than one path.
 func (p *probes) noteAnswer(r *http.Request, a answer) (hasSeveralPaths bool) {
 	if !slices.ContainsFunc(a.reported, limitheader.ReportedLimit.HasOnlyRemaining) {
 		return false
@@ -70,14 +74,15 @@ func (p *probes) noteAnswer(r *http.Request, a answer) (hasSeveralPaths bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if slices.ContainsFunc(a.reported, func(l limitheader.ReportedLimit) bool { return l.HasOnlyRemaining() && l.Remaining < 1 }) {
-		p.addTried(path) // a probe would be rejected
+		p.addTried(path) // This path is used up, so a probe for it would only be rejected.
 	}
 	p.firstPath = cmp.Or(p.firstPath, path)
 	p.hasSeveralPaths = p.hasSeveralPaths || path != p.firstPath
 	return p.hasSeveralPaths
 }
 
-// noteProbe records the answer to a request that has passed these buckets.
+// noteProbe records the response to a probe, which is a request that was sent despite the empty buckets in passed. If
+// the response shows room, further requests to the same path may pass those buckets too.
 func (p *probes) noteProbe(r *http.Request, a answer, passed map[string]bucket) {
 	path := hashOfPath(r)
 	room := math.Inf(1)

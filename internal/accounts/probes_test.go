@@ -8,7 +8,8 @@ import (
 	"time"
 )
 
-// withoutSizes is an API that reports only remaining counts and resets. limitOf names the counter of a path.
+// withoutSizes simulates an API that reports only remaining counts and resets, but no limits. limitOf returns the name
+// of the counter that a path is charged to.
 func (s *scene) withoutSizes(reset time.Duration, left map[string]int, limitOf func(path string) string) (rejections func() int) {
 	rejected := 0
 	s.transport.Base = roundTripper(func(r *http.Request) (*http.Response, error) {

@@ -22,17 +22,17 @@ var (
 	write = mock.Request{Tokens: 1000, Output: 1500}
 )
 
-// batch is a backlog of calls behind a queue limit, on two workers.
+// batch describes a simulation in which two workers process a backlog of calls behind a queue limit.
 type batch struct {
 	account     mock.Account
 	calls       int
-	shapes      []mock.Request // the calls take turns among them, from half to one and a half times their size
-	concurrency int            // defaults to 20
+	shapes      []mock.Request // The calls use these shapes in turn, scaled by a random factor of 0.5 to 1.5.
+	concurrency int            // concurrency is the queue limit. It defaults to 20.
 	beside      func(ctx context.Context, p *mock.Provider, redis *memoryStore)
 
-	runs     int // their mean counts, where the jitter of backoffs decides much; 0 means one
+	runs     int // The bounds apply to the mean of this many runs, since backoffs have jitter. 0 means one run.
 	within   time.Duration
-	rejected float64 // the highest share
+	rejected float64 // rejected is the highest allowed share of rejected requests.
 }
 
 func with(a mock.Account, change func(*mock.Account)) mock.Account {
@@ -93,7 +93,7 @@ func (b batch) run(t *testing.T) (took time.Duration, rejected float64) {
 	for permit := range cmp.Or(b.concurrency, 20) {
 		permits.Go(func() {
 			for call := range backlog {
-				pass(time.Duration(10+permit%7) * time.Millisecond) // Temporal dispatches it
+				pass(time.Duration(10+permit%7) * time.Millisecond) // This is the time that Temporal needs to dispatch the activity.
 				if _, err := client.Generate(workers[permit%2].activity(ctx, normal), call); err != nil {
 					t.Error(err)
 				}

@@ -19,24 +19,27 @@ import (
 	"github.com/compozy/temporal-redis/internal/telemetry"
 )
 
-// Registry has the accounts that one process uses. It has neither goroutines nor requests to Redis while they are
-// idle. It is safe for concurrent use.
+// Registry holds the accounts that one process uses. While the accounts are idle, it runs no goroutines, and sends
+// nothing to Redis. It is safe for concurrent use.
 type Registry struct {
 	store   store
-	process string // unique
+	process string // process is a random id that identifies this process in the shared states.
 	log     *slog.Logger
 	tracer  trace.Tracer
 	metrics *metrics
 
-	isFailing atomic.Bool   // the last request to Redis failed or was slow, so only the background tries it
-	retrying  chan struct{} // has one element during the interval before a retry
-	warned    sync.Once
-	closing   chan struct{}
-	running   sync.WaitGroup
+	// isFailing means that the last command to Redis has failed or was slow. Requests then use the process's own
+	// copies, and only background writes try Redis.
+	isFailing atomic.Bool
+	// retrying is a semaphore that lets only one failed write at a time wait for its retry.
+	retrying chan struct{}
+	warned   sync.Once
+	closing  chan struct{}
+	running  sync.WaitGroup
 
 	mu       sync.Mutex
-	accounts map[string]*account // by id
-	sweeper  *time.Timer         // nil while there are no accounts
+	accounts map[string]*account // The keys are the ids of the accounts.
+	sweeper  *time.Timer         // sweeper removes idle accounts. It is nil while there are no accounts.
 	isClosed bool
 }
 
@@ -60,7 +63,8 @@ func newRegistry(s store, t *telemetry.Telemetry) *Registry {
 	}
 }
 
-// Close waits until Redis has the last corrections, or has failed. Requests after it use this process's copy.
+// Close waits until the pending corrections are written to Redis, or their writes have failed. Requests that are sent
+// after Close are limited by this process's own copies of the accounts.
 func (r *Registry) Close(ctx context.Context) error {
 	unlimited.unregister(r)
 	r.mu.Lock()
@@ -86,7 +90,8 @@ func (r *Registry) Close(ctx context.Context) error {
 	}
 }
 
-// use returns an account, and keeps it until done is called.
+// use returns the account with the key k, and creates it if needed. The registry keeps the account at least until done
+// is called.
 func (r *Registry) use(k key) (_ *account, done func()) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -105,7 +110,8 @@ func (r *Registry) use(k key) (_ *account, done func()) {
 	}
 }
 
-// scheduleSweep arranges that idle accounts are forgotten. The caller holds the mutex.
+// scheduleSweep starts a timer that removes the accounts which have been unused for idleTTL. The caller holds the
+// mutex.
 func (r *Registry) scheduleSweep() {
 	if r.sweeper != nil || r.isClosed || len(r.accounts) == 0 {
 		return
@@ -119,7 +125,7 @@ func (r *Registry) scheduleSweep() {
 	})
 }
 
-// start runs work with Redis in a goroutine, and reports whether it does: not after Close.
+// start runs work in a goroutine that Close waits for. After Close, start runs nothing, and returns false.
 func (r *Registry) start(work func()) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -135,7 +141,8 @@ func (r *Registry) isClosing() bool {
 	return r.isClosed
 }
 
-// sleep returns false if the Registry is closed before the time has passed. wake ends it early, and may be nil.
+// sleep waits for the duration d, or until wake has an element. wake may be nil. sleep returns false if the Registry is
+// closed first.
 func (r *Registry) sleep(d time.Duration, wake <-chan struct{}) bool {
 	select {
 	case <-time.After(d):
@@ -147,15 +154,16 @@ func (r *Registry) sleep(d time.Duration, wake <-chan struct{}) bool {
 	}
 }
 
-// awaitRetry returns when a write that has failed may be tried again, and false after Close. While Redis fails, that is
-// one write a second, however many accounts there are.
+// awaitRetry waits until a failed write to Redis may be retried. It returns false if the Registry is closed during the
+// wait. While Redis fails, the process retries one write a second, however many accounts it has.
 func (r *Registry) awaitRetry() bool {
 	r.retrying <- struct{}{}
 	defer func() { <-r.retrying }()
 	return !r.isFailing.Load() || r.sleep(time.Second, nil)
 }
 
-// note records the outcome of a request to Redis. The health monitor logs outages.
+// note records whether a command to Redis has succeeded. It warns once of an error that is not an outage, such as a
+// missing permission. Outages are logged by the health monitor instead.
 func (r *Registry) note(err error) {
 	r.isFailing.Store(err != nil)
 	if err == nil || errors.Is(err, rediserr.ErrUnavailable) || errors.Is(err, rediserr.ErrClosed) || rediserr.IsShutOut(err) {

@@ -8,30 +8,36 @@ import (
 )
 
 const (
-	// maxReplacementDelay is how long after a success another request can replace it. That is enough for a caller to
-	// handle the response and send its next request.
+	// maxReplacementDelay is how soon after a success a new request has to come to count as its replacement, which may
+	// skip the interval between requests. The delay is enough for a caller to handle the response, and to send its next
+	// request.
 	maxReplacementDelay = 250 * time.Millisecond
-	// maxRejectionRatio is the share of rejected replacements at which they stop. A rate tolerates the same share.
+	// maxRejectionRatio is the share of rejected replacements at which requests may no longer skip the interval.
+	// Package pace tolerates the same share of rejections before it lowers a rate.
 	maxRejectionRatio = 0.2
-	// replacementWeight is the share of one replacement in the moving average, so five rejections in a row stop them.
+	// replacementWeight is the weight of one replacement in the moving average of rejections. With this weight, five
+	// rejected replacements in a row turn replacements off.
 	replacementWeight = 0.05
-	// otherWeight is the same for other successes, so that replacements are tried again after about 200 of those.
+	// otherWeight is the weight of an ordinary success in the moving average of rejections. Once replacements are
+	// turned off, about 200 ordinary successes turn them on again.
 	otherWeight = 0.001
 )
 
-// replacements lets a request replace one that has just succeeded, without waiting for the account's interval. That
-// keeps a limit on concurrent requests in use, and a rate that is too low cannot stop callers whose requests succeed.
-// An API that requires evenly spaced requests rejects replacements, and then gets few of them.
+// replacements lets a new request take the place of a request that has just succeeded, without waiting for the
+// account's interval between requests. That keeps a limit on concurrent requests fully used, and a rate that is too low
+// cannot delay callers whose requests succeed. An API that requires evenly spaced requests rejects replacements, and
+// then gets few of them.
 //
-// Each process has its own. The zero value is ready to use, and safe for concurrent use.
+// Each process tracks replacements separately. The zero value is ready to use, and safe for concurrent use.
 type replacements struct {
 	mu             sync.Mutex
 	available      int
 	succeededAt    time.Time
-	rejectionRatio float64 // about the share of the last replacements that were rejected
+	rejectionRatio float64 // rejectionRatio is a moving average of the share of rejected replacements.
 }
 
-// noteSuccess notes a success.
+// noteSuccess records a successful request. The success lets one more request skip the interval, unless too many
+// replacements were rejected recently.
 func (r *replacements) noteSuccess(wasReplacement bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -48,7 +54,8 @@ func (r *replacements) noteSuccess(wasReplacement bool) {
 	}
 }
 
-// claim reports whether a request may replace a recent success.
+// claim reports whether a request may skip the interval because another request has just succeeded. Each success can be
+// claimed once.
 func (r *replacements) claim() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -59,7 +66,7 @@ func (r *replacements) claim() bool {
 	return true
 }
 
-// noteRejected notes the rejection of a replacement.
+// noteRejected records that the provider has rejected a request which had skipped the interval.
 func (r *replacements) noteRejected() {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -11,32 +11,35 @@ import (
 )
 
 const (
-	// takeTimeout is how long a request waits for Redis before its process decides alone.
+	// takeTimeout is how long a request waits for a reply from Redis. After that, the process decides with its own copy
+	// of the account whether the request may be sent.
 	takeTimeout = 200 * time.Millisecond
-	// slowTake is the round trip above which a line must not advance by only one request for each.
+	// slowTake is the round-trip time from which Redis counts as slow. Waiting requests then poll concurrently if the
+	// account has room for all of them, so that Redis does not limit their rate.
 	slowTake = 5 * time.Millisecond
-	// opTimeout bounds a request to Redis.
+	// opTimeout is the timeout of an operation in Redis.
 	opTimeout = 2 * time.Second
 	// minWriteInterval is the shortest interval at which a process writes corrections to one account.
 	minWriteInterval = 20 * time.Millisecond
 )
 
-// replica is a process's view of the state of one account. Redis decides while it can. Otherwise the replica decides
-// with its own copy, and merges that into Redis later. It is safe for concurrent use.
+// replica is a process's view of the shared state of one account. While Redis responds, Redis decides which request may
+// be sent. Otherwise the replica decides with its own copy, and merges that copy into Redis later. It is safe for
+// concurrent use.
 type replica struct {
 	registry *Registry
 	key      key
-	isSlow   atomic.Bool   // the last take has needed over slowTake
-	urgent   chan struct{} // ends the backoff of the writer, after a correction that may stop or start other processes
+	isSlow   atomic.Bool   // The last call of takeInRedis took longer than slowTake.
+	urgent   chan struct{} // urgent ends the writer's backoff when other processes need a correction soon.
 
 	mu         sync.Mutex
-	own        snapshot     // the last that Redis has returned, with all that the process has learned since
-	shared     snapshot     // the last that Redis has returned
-	unwritten  []correction // own has them, and Redis does not
-	needsMerge bool         // own has changes that only a merge brings into Redis
+	own        snapshot     // own is the last state from Redis, plus all that this process has learned since.
+	shared     snapshot     // shared is the last state from Redis, unchanged.
+	unwritten  []correction // These corrections are applied to own, but not yet written to Redis.
+	needsMerge bool         // own has changed without Redis, and has to be merged into the state in Redis.
 	isWriting  bool
-	isWaiting  bool      // Redis has denied the last take
-	lostAt     time.Time // when it last found that Redis had begun a new state
+	isWaiting  bool      // Redis has told the last request that polled to wait.
+	lostAt     time.Time // lostAt is when this process last noticed that Redis had started a new state.
 }
 
 func newReplica(r *Registry, k key) *replica {
@@ -44,21 +47,22 @@ func newReplica(r *Registry, k key) *replica {
 	return &replica{registry: r, key: k, urgent: make(chan struct{}, 1), own: initial, shared: initial}
 }
 
-// current returns the state, as far as this process knows it.
+// current returns the account's state at this moment, as far as this process knows it.
 func (r *replica) current() state {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.own.current()
 }
 
-// hasInterval reports whether requests start one by one, as far as this process knows.
+// hasInterval reports whether the account requires a minimum time between requests, as far as this process knows.
 func (r *replica) hasInterval() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.own.state.IntervalSeconds > 0
 }
 
-// take is state.take, and also returns the state after it.
+// take charges a request to the account if the request may be sent now, and returns the state afterwards. Redis decides
+// if it responds in time. Otherwise the process's own copy decides.
 func (r *replica) take(h head) (isGranted bool, after state) {
 	if s, isPaused := r.unwrittenPause(); isPaused {
 		return false, s
@@ -76,7 +80,7 @@ func (r *replica) take(h head) (isGranted bool, after state) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.isStillUnlisted(h) {
-		r.startWriting() // to find out when Redis responds again
+		r.startWriting() // The background writer finds out when Redis responds again.
 		return false, r.shared.state
 	}
 	r.change(func(s *state) {
@@ -90,7 +94,8 @@ func (r *replica) take(h head) (isGranted bool, after state) {
 	return isGranted, r.own.state
 }
 
-// unwrittenPause returns the state if it has a pause that Redis may not know yet.
+// unwrittenPause reports whether the account is paused while a rejection is not yet written to Redis. Redis may not
+// know of that pause, and would grant requests. unwrittenPause also returns the process's own state.
 func (r *replica) unwrittenPause() (_ state, isPaused bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -101,15 +106,17 @@ func (r *replica) unwrittenPause() (_ state, isPaused bool) {
 	return s, s.Pause > 0
 }
 
-// usesRedis reports whether Redis responds, and has what the process has learned without it.
+// usesRedis reports whether Redis should decide about requests. That needs a Redis that responds, and no changes in the
+// process's own copy that still have to be merged.
 func (r *replica) usesRedis() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return !r.registry.isFailing.Load() && !r.needsMerge
 }
 
-// takeInRedis gives up after takeTimeout. The request to Redis continues, because canceling it would close its
-// connection, and not every client honors a context.
+// takeInRedis asks Redis to charge a request. ok is false if Redis fails, or does not reply within takeTimeout. After
+// that timeout, the command keeps running: canceling it would close its connection, and not every client honors a
+// context.
 func (r *replica) takeInRedis(h head) (isGranted bool, _ snapshot, ok bool) {
 	type result struct {
 		isGranted bool
@@ -137,14 +144,15 @@ func (r *replica) takeInRedis(h head) (isGranted bool, _ snapshot, ok bool) {
 	}
 }
 
-// correct applies a correction here, and in the background in Redis.
+// correct applies a correction to the process's own copy immediately, and to the state in Redis in the background.
 func (r *replica) correct(c correction) (v verdict, after state) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	interval := r.own.state.IntervalSeconds
 	r.change(func(s *state) { v = c.apply(s) })
 	r.unwritten = append(r.unwritten, c)
-	// A rejection may cause a pause, together with those of other processes.
+	// A correction is urgent if it may stop or speed up other processes. Every rejection is urgent, because it may
+	// cause a pause together with the rejections of other processes.
 	isUrgent := c.isRejection || c.isCatchUp || r.own.state.IntervalSeconds < interval
 	if isUrgent && r.isWriting {
 		select {
@@ -156,8 +164,8 @@ func (r *replica) correct(c correction) (v verdict, after state) {
 	return v, r.own.state
 }
 
-// shareRetrying records in the background how many requests of the process back off. Only operators need that count,
-// and it is renewed each second, so a failure is ignored.
+// shareRetrying writes to Redis, in the background, how many requests of this process are backing off after a
+// rejection. Only operators need that count, and it is renewed each second, so a failed write is ignored.
 func (r *replica) shareRetrying(all retrying) {
 	if !r.usesRedis() {
 		return
@@ -173,14 +181,16 @@ func (r *replica) shareRetrying(all retrying) {
 	})
 }
 
-// wasLostSince reports whether Redis has begun a new state after t, as it does when an operator resumes the account.
+// wasLostSince reports whether Redis has started a new state for the account after t. That happens when an operator
+// resumes the account.
 func (r *replica) wasLostSince(t time.Time) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.lostAt.After(t)
 }
 
-// write writes until Redis has everything. It gives up on an account that has expired meanwhile.
+// write is the background writer of the replica. It runs until Redis has all corrections of this process. It gives up
+// if the account has been idle for so long that its state has expired.
 func (r *replica) write() {
 	var conflicts backoff.Backoff
 	for isWriting := true; isWriting; {
@@ -209,9 +219,10 @@ func (r *replica) write() {
 	}
 }
 
-// writeOnce tries two swaps. The first often fails only because the last reply of Redis is old, and its own reply has
-// the current state. If the second fails too, other processes are writing, and the caller backs off. But a pause and
-// the last write before Close cannot wait, so those are retried immediately.
+// writeOnce tries up to twice to write the pending changes by compare-and-swap. The first swap often fails only because
+// the process had an old version of the state, and its reply has the current version. If the second swap fails too,
+// other processes are writing, and the caller backs off. But a new pause and the last write before Close cannot wait,
+// so they are retried immediately.
 func (r *replica) writeOnce() (isWritten bool, _ error) {
 	ctx, cancel := context.WithTimeout(context.Background(), opTimeout)
 	defer cancel()
@@ -223,8 +234,9 @@ func (r *replica) writeOnce() (isWritten bool, _ error) {
 	return false, nil
 }
 
-// addsPause reports whether the process knows of a pause that Redis lacks. Many processes can be rejected at the same
-// moment. Once one has written its pause, the others would only prolong it by under a second, which can wait.
+// addsPause reports whether this process knows of a pause that is much longer than the pause in Redis. Many processes
+// can be rejected at the same moment. Once one of them has written its pause, the others would only prolong the pause
+// by under a second, which is not urgent.
 func (r *replica) addsPause() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -232,9 +244,10 @@ func (r *replica) addsPause() bool {
 	return r.own.current().Pause > min(2*shared, shared+1)
 }
 
-// abandonMerge lets Redis decide again, although the merge has lost its swaps. After an outage all processes merge at
-// the same time, and the winners have written about the same. If each kept deciding alone until it won, the fleet's
-// rejections would cause ever more swaps.
+// abandonMerge gives up a merge whose swaps have conflicted with other processes, and lets Redis decide about requests
+// again. After an outage, all processes merge at the same time, and those that succeed write about the same facts. If
+// each process kept deciding alone until its merge succeeded, the fleet would get more rejections, and those would
+// cause ever more swaps.
 func (r *replica) abandonMerge() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -245,7 +258,8 @@ func (r *replica) abandonMerge() {
 	}
 }
 
-// swap writes all that Redis lacks, unless another process has written since the last reply.
+// swap writes this process's pending changes to Redis by compare-and-swap. isSwapped is false if another process has
+// changed the state since this process last read it.
 func (r *replica) swap(ctx context.Context) (isSwapped bool, _ error) {
 	r.mu.Lock()
 	next := r.shared.current()
@@ -265,7 +279,7 @@ func (r *replica) swap(ctx context.Context) (isSwapped bool, _ error) {
 	case err != nil:
 		r.needsMerge, r.unwritten = true, nil
 	case isSwapped && merges:
-		own := r.own.current() // it may have granted more meanwhile
+		own := r.own.current() // The process may have granted more requests during the swap.
 		r.needsMerge = false
 		r.unwritten = slices.Delete(r.unwritten, 0, count)
 		r.adopt(reply)
@@ -287,23 +301,28 @@ func applyAll(corrections []correction, s *state) {
 
 // The callers of the methods below hold the mutex.
 
-// isStillUnlisted reports whether Redis has recently shown that a request has to wait behind all listed lines. The own
-// copy does not know how many processes are ahead, so without this check one slow reply would let them all send.
+// isStillUnlisted reports whether Redis has recently shown that this process is too far back to be listed in the state,
+// and has to wait. The process's own copy does not know how many processes are ahead. Without this check, one slow
+// reply from Redis would let all unlisted processes send their requests.
 func (r *replica) isStillUnlisted(h head) bool {
-	const validFor = 3 * time.Second // a second longer than the poll interval, as for a listed line
+	// validFor is a second longer than the longest poll interval of an unlisted process, so that the reply stays valid
+	// until the next poll.
+	const validFor = 3 * time.Second
 	s, process := &r.shared.state, r.registry.process
 	seconds, _ := s.delay(h, s.ahead(process, h))
 	return r.isWaiting && seconds > 0 && s.omits(process) && time.Since(r.shared.at) < validFor
 }
 
-// change changes the own copy. States that were returned earlier stay as they are.
+// change applies a function to a clone of the process's own copy, and keeps the clone. So the states that were returned
+// to callers earlier are not modified.
 func (r *replica) change(change func(*state)) {
 	next := r.own.current()
 	change(&next)
 	r.own = snapshot{state: next, at: time.Now()}
 }
 
-// adopt takes over a reply of Redis.
+// adopt stores a state that Redis has returned. Unless a merge is pending, that state also replaces the process's own
+// copy, and the unwritten corrections are applied to the copy again.
 func (r *replica) adopt(reply snapshot) {
 	if known := r.shared.state.Epoch; known != 0 && known != reply.state.Epoch {
 		r.lostAt = reply.at

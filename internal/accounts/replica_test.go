@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// contendedStore makes all swaps fail until a time, as if other processes always wrote first.
+// contendedStore makes all swaps fail until a given time, as if other processes always wrote first.
 type contendedStore struct {
 	store
 	until time.Time

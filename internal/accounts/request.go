@@ -14,21 +14,22 @@ import (
 
 // key identifies an account.
 type key struct {
-	id string // a hash of the host, the credential, the model and the limit
+	id string // id is a hash of the host, the credential, the model and the quota.
 
-	// For people. The limit is "" unless the credential has several.
+	// host, model and limit are shown to people. limit is the name of the quota, or "" unless the credential has
+	// several quotas.
 	host, model, limit string
 }
 
-// shownIDLength is how many characters of its id the name of an account has.
+// shownIDLength is the number of characters of an account's id that appear in the account's name.
 const shownIDLength = 6
 
-// String returns the name that people see, such as "api.anthropic.com claude-x 3fa9c1".
+// String returns the account's name as people see it, such as "api.anthropic.com claude-x 3fa9c1".
 func (k key) String() string {
 	return strings.Join(strings.Fields(k.host+" "+k.model+" "+k.limit+" "+excerpt.Of(k.id, shownIDLength)), " ")
 }
 
-// of returns the key for one of several limits. For "", that is k.
+// of returns the key of the account for one named quota of k's credential. If the name is empty, it returns k.
 func (k key) of(limit string) key {
 	if limit == "" {
 		return k
@@ -38,7 +39,8 @@ func (k key) of(limit string) key {
 
 var plainName = regexp.MustCompile(`^[\w-]{1,40}$`)
 
-// shownName returns the name that a service has given to a limit, or a few characters of its hash if it could be a path.
+// shownName returns the name of a quota as it may be stored and shown. A name that is not a short, plain word could
+// contain a URL path, so it is replaced by a few characters of its hash.
 func shownName(name string) string {
 	if plainName.MatchString(name) {
 		return name
@@ -46,8 +48,8 @@ func shownName(name string) string {
 	return hash(name)[:shownIDLength]
 }
 
-// stateFormat is a part of each id. Raise it when a release changes the fields of a state. A swap erases those that
-// its worker does not know, so old and new workers have to keep separate copies.
+// stateFormat is a part of each account's id. Raise it when a release changes the fields of a state. A worker erases
+// the fields that it does not know when it writes a state, so old and new workers have to keep separate states.
 const stateFormat = 3
 
 func hash(parts ...string) string {
@@ -55,15 +57,17 @@ func hash(parts ...string) string {
 	return hex.EncodeToString(sum[:16])
 }
 
-// description is what the transport needs to know of a request.
+// description is what the transport needs to know about a request: its account, its cost, and whether it is safe to
+// repeat.
 type description struct {
 	key  key
-	cost cost // an estimate
+	cost cost // cost is estimated from the request's body.
 	// isRepeatable means that the request may be sent again even if it was executed.
 	isRepeatable bool
 }
 
-// describe reads a request. owner replaces the credential unless it is "".
+// describe finds the account of a request, and estimates the request's cost. owner is the result of Transport.Account.
+// Unless owner is empty, it identifies the account instead of the request's credential.
 func describe(r *http.Request, owner string) description {
 	b := bodyOf(r)
 	use := modelUseOf(r, b)
@@ -83,7 +87,8 @@ func describe(r *http.Request, owner string) description {
 	return d
 }
 
-// bodyOf scans a copy of a request's body. Without one, only its length is known.
+// bodyOf scans a copy of a request's body. If the request offers no copy through GetBody, only the body's length is
+// used.
 func bodyOf(r *http.Request) body {
 	unread := body{textBytes: max(r.ContentLength, 0)}
 	if !hasBody(r) || r.GetBody == nil {
@@ -96,17 +101,19 @@ func bodyOf(r *http.Request) body {
 	b := scanBody(copied)
 	_ = copied.Close()
 
-	// In Anthropic's and OpenAI's SDKs, GetBody may rewind and return the reader that Body has too.
+	// In Anthropic's and OpenAI's SDKs, GetBody may return the same reader as Body, after rewinding it. The scan has
+	// then consumed Body, so call GetBody once more to rewind the reader.
 	if rewound, err := r.GetBody(); err == nil {
 		_ = rewound.Close()
 	}
 	return b
 }
 
-// maxNameBytes bounds the names that come from requests and responses.
+// maxNameBytes is the longest name of a host, a model or an error code that is stored or shown.
 const maxNameBytes = 80
 
-// printable returns a name that is short, and safe on one line of a terminal.
+// printable shortens a name, and replaces its spaces and control characters, so that it is safe to print on one line of
+// a terminal.
 func printable(name string) string {
 	return excerpt.Of(strings.Map(func(c rune) rune {
 		if c == ' ' || !unicode.IsPrint(c) {

@@ -122,12 +122,12 @@ func TestScan_finds_what_a_JSON_decoder_finds(t *testing.T) {
 	})
 }
 
-// spaces is an endless text.
+// spaces is a reader that returns an endless text.
 type spaces struct{}
 
 func (spaces) Read(p []byte) (int, error) { return copy(p, strings.Repeat(" ", 128)), nil }
 
-// It is not parallel, since it counts the allocations of the process.
+// This test is not parallel, because it counts the allocations of the whole process.
 func TestScan_holds_no_large_body_in_memory(t *testing.T) {
 	const size = 64 << 20
 	var before, after runtime.MemStats
@@ -139,7 +139,7 @@ func TestScan_holds_no_large_body_in_memory(t *testing.T) {
 	}
 }
 
-// Each would erase the fields of a state that only the other knows.
+// If workers of 0.7.0 and of this version shared a state, each would erase the fields that only the other knows.
 func TestAccount_is_not_shared_with_workers_of_0_7_0(t *testing.T) {
 	t.Parallel()
 	if hash("host", "key", "model") == "95bad3dc1bcc934b73c5ddb2d8db7005" {

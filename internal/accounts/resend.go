@@ -10,7 +10,8 @@ import (
 	"time"
 )
 
-// This file has what it takes to send a request again: a body that can be read twice, and a rejection that waits.
+// This file has the helpers for sending a request again. They make the request's body readable twice, and keep a
+// rejection readable while the request waits.
 
 func hasBody(r *http.Request) bool { return r.Body != nil && r.Body != http.NoBody }
 
@@ -22,7 +23,7 @@ func closeBody(r *http.Request) {
 	}
 }
 
-// isIdempotent reports whether a request says that it does no harm to execute it twice.
+// isIdempotent reports whether a request's method or idempotency key shows that executing it twice does no harm.
 func isIdempotent(r *http.Request) bool {
 	switch cmp.Or(r.Method, http.MethodGet) {
 	case http.MethodGet, http.MethodHead, http.MethodOptions, http.MethodTrace, http.MethodPut, http.MethodDelete:
@@ -31,16 +32,18 @@ func isIdempotent(r *http.Request) bool {
 	return r.Header.Get("Idempotency-Key") != "" || r.Header.Get("X-Idempotency-Key") != ""
 }
 
-// maxBufferedBytes bounds the body of a request that is held in memory.
+// maxBufferedBytes is the largest request body that is copied into memory, so that the request can be sent again.
 const maxBufferedBytes = 1 << 20
 
-// buffered returns a request that has a GetBody, if its body is known to be small. The AWS SDK sets none.
+// buffered makes a request without GetBody repeatable, by reading its body into memory. The AWS SDK, for example, sets
+// no GetBody. A request whose body is large, or of unknown length, is returned unchanged.
 func buffered(r *http.Request) (*http.Request, error) {
 	if canRewind(r) || r.ContentLength <= 0 || r.ContentLength > maxBufferedBytes {
 		return r, nil
 	}
-	stop := context.AfterFunc(r.Context(), func() { closeBody(r) }) // a pipe may block
-	// With one byte too many, Base still notices a wrong ContentLength.
+	// Reading from a pipe can block, so close the body if the request is canceled.
+	stop := context.AfterFunc(r.Context(), func() { closeBody(r) })
+	// Read one byte more than ContentLength, so that Base still notices a body that is longer than declared.
 	whole, err := io.ReadAll(io.LimitReader(r.Body, r.ContentLength+1))
 	if isOpen := stop(); isOpen {
 		closeBody(r)
@@ -54,7 +57,7 @@ func buffered(r *http.Request) (*http.Request, error) {
 	return &copied, nil
 }
 
-// rewind returns a request that was sent, ready to be sent again.
+// rewind returns a copy of a request that was already sent, with a fresh body, so that it can be sent again.
 func rewind(r *http.Request) (again *http.Request, err error) {
 	again = r.Clone(r.Context())
 	if hasBody(r) {
@@ -63,12 +66,12 @@ func rewind(r *http.Request) (again *http.Request, err error) {
 	return again, err
 }
 
-// keep reads the body of a rejection into memory, and returns it. That frees its connection during the wait, and lets
-// the caller read it after the request's context has ended. The rest of a long body stays unread, and one that stalls
-// is cut off.
+// keep reads the body of a rejection into memory, and returns the bytes. The response stays readable. Reading the body
+// frees the connection while the request waits, and lets the caller read the rejection after the request's context has
+// ended. keep reads at most 64 KiB, and closes a body that stalls for 5 s.
 func keep(response *http.Response) []byte {
 	const longest, slowest = 64 << 10, 5 * time.Second
-	if response.Body == nil { // test doubles leave it out
+	if response.Body == nil { // Fake transports in tests may return a response without a body.
 		response.Body = http.NoBody
 	}
 	body := response.Body
@@ -76,7 +79,7 @@ func keep(response *http.Response) []byte {
 	var kept bytes.Buffer
 	_, err := io.CopyN(&kept, body, longest)
 	cutOff.Stop()
-	if err == io.EOF { //nolint:errorlint // readers return it unwrapped
+	if err == io.EOF { //nolint:errorlint // Readers return io.EOF unwrapped.
 		_ = body.Close()
 		response.Body = io.NopCloser(&kept)
 		return kept.Bytes()
@@ -88,7 +91,7 @@ func keep(response *http.Response) []byte {
 	return kept.Bytes()
 }
 
-// discard closes a response, which may be nil.
+// discard closes the body of a response that will not be returned to the caller. The response may be nil.
 func discard(response *http.Response) {
 	if response != nil && response.Body != nil {
 		_ = response.Body.Close()

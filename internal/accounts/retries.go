@@ -5,25 +5,29 @@ import (
 	"time"
 )
 
-// retries counts the requests of a process that wait out of line, for operators. The zero value is ready to use, and
-// safe for concurrent use.
+// retries counts the requests of this process that are backing off after a rejection. Those requests are not in the
+// account's line, but operators should see them as waiters. The zero value is ready to use, and safe for concurrent
+// use.
 type retries struct {
 	mu       sync.Mutex
 	returns  map[*ticket]time.Time
 	sharedAt time.Time
 }
 
-// retrying is such a count in a state.
+// retrying is the entry in the shared state that says how many requests of one process are backing off after a
+// rejection.
 type retrying struct {
 	Count   int     `json:"count"`
-	Longest float64 `json:"longest"` // the seconds until the last of them returns
-	At      float64 `json:"at"`      // on the state's clock
+	Longest float64 `json:"longest"` // Longest is the number of seconds from At until the last backoff ends.
+	At      float64 `json:"at"`      // At is the time of the count, on the state's clock.
 }
 
-// retryingTTLSeconds is the seconds for which a count is valid. It is renewed at least every second report.
+// retryingTTLSeconds is how long a process's count of requests that back off stays valid in the shared state. The
+// process renews the count at least every 2 s.
 const retryingTTLSeconds = 3.0
 
-// note adds a request until it returns to the line. The result is zero unless it is time to share the count.
+// note records that a request backs off until returnsAt. At most once a second, it returns the count of all such
+// requests, which the caller writes to Redis. Otherwise it returns the zero value.
 func (r *retries) note(t *ticket, returnsAt time.Time) (all retrying) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -45,7 +49,7 @@ func (r *retries) note(t *ticket, returnsAt time.Time) (all retrying) {
 	return all
 }
 
-// forget removes a request whose wait has ended.
+// forget stops counting a request whose wait has ended.
 func (r *retries) forget(t *ticket) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -8,31 +8,35 @@ import (
 )
 
 const (
-	// maxRoutes bounds the memory of one account, to about 100 KB. When it is full, it starts again.
+	// maxRoutes is the most path prefixes that one account remembers, which take about 100 KB. When an account reaches
+	// that number, it forgets all prefixes and learns them again.
 	maxRoutes = 1000
-	// maxRouteSegments is the number of a path's segments that count.
+	// maxRouteSegments is the number of leading segments of a URL path that are used to predict its quota.
 	maxRouteSegments = 12
-	// minAgreeingPaths is the number of paths below a prefix that have to agree, before new ones are assumed to agree too.
+	// minAgreeingPaths is the number of paths below a prefix that have to use the same quota, before new paths below
+	// that prefix are assumed to use the quota too.
 	minAgreeingPaths = 3
 )
 
-// routes remembers which paths have led to which of a credential's limits, as far as responses name those. It keeps
-// only hashes, and only in the process. The zero value is ready to use, and safe for concurrent use.
+// routes remembers which URL paths use which quota of a credential, for APIs whose responses name the quota. It keeps
+// only hashes of the paths, and only in this process. The zero value is ready to use, and safe for concurrent use.
 type routes struct {
 	mu       sync.Mutex
 	prefixes map[uint64]prefix
 }
 
-// prefix is the beginning of some paths, or a whole path with its method.
+// prefix is what routes knows about the paths that begin with the same segments, or about one whole path with its HTTP
+// method.
 type prefix struct {
 	limit    string
 	children int
-	isMixed  bool // paths below it lead to different limits
+	isMixed  bool // The paths that begin with this prefix use different quotas.
 }
 
 var routeSeed = maphash.MakeSeed()
 
-// prefixesOf returns the hashes of a request's prefixes, from the shortest to the whole.
+// prefixesOf returns a hash for each prefix of a request's path, from the first segment to the whole path. The last
+// hash also includes the HTTP method.
 func prefixesOf(r *http.Request) (all []uint64) {
 	segments := strings.Split(strings.Trim(r.URL.Path, "/"), "/")
 	var h maphash.Hash
@@ -44,7 +48,7 @@ func prefixesOf(r *http.Request) (all []uint64) {
 	return all
 }
 
-// limitOf returns the limit that a request is expected to count against, or "".
+// limitOf returns the name of the quota that a request is expected to use, or "" if the quota is unknown.
 func (r *routes) limitOf(request *http.Request) (limit string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -64,7 +68,7 @@ func (r *routes) limitOf(request *http.Request) (limit string) {
 	return limit
 }
 
-// learn notes the limit that a response has named.
+// learn records that the response to a request has named the quota limit.
 func (r *routes) learn(request *http.Request, limit string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

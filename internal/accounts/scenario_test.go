@@ -7,7 +7,7 @@ import (
 	"net/http"
 )
 
-// scenario is some traffic, an API with its limit, and trouble. Its times are seconds.
+// scenario is a generated test case: some traffic, an API with a limit, and faults. Its times are in seconds.
 type scenario struct {
 	seed    uint64
 	traffic traffic
@@ -15,14 +15,14 @@ type scenario struct {
 	trouble trouble
 }
 
-// traffic has callers that make one call after the other, as workflows do.
+// traffic describes the callers of a scenario. Each caller makes one call after another, as a workflow does.
 type traffic struct {
 	arrivals           string
 	callers, processes int
-	latency            float64 // the mean; a call takes from half of it to one and a half times as long
-	interval           float64 // the mean time after which a caller's next call is due
-	timeout            float64 // of the http.Client; 0: none
-	longestRetry       float64 // the MaximumInterval of the retry policy
+	latency            float64 // latency is the mean duration of a call. Calls take 0.5 to 1.5 times as long.
+	interval           float64 // interval is the mean time between two calls of one caller.
+	timeout            float64 // timeout is the http.Client's timeout, or 0 for none.
+	longestRetry       float64 // longestRetry is the MaximumInterval of the activity's retry policy.
 	batches            []period
 }
 
@@ -32,38 +32,38 @@ type period struct{ from, to float64 }
 
 func (p period) has(t float64) bool { return t >= p.from && t < p.to }
 
-// quota is the real limit of an API.
+// quota is the limit that the simulated API enforces.
 type quota struct {
 	kind                      string
-	size                      float64 // requests in a full bucket, in a window, or in flight
-	length                    float64 // of the window, or the time in which the bucket fills
+	size                      float64 // size is the number of requests in a full bucket, in a window, or in flight.
+	length                    float64 // length is the length of a window, or the time in which a bucket refills.
 	status                    int
 	hasHeaders, hasRetryAfter bool
-	changesAt, factor         float64 // of its size
+	changesAt, factor         float64 // At the time changesAt, size is multiplied by factor.
 }
 
 const noQuota, bucketQuota, windowQuota, concurrencyQuota = "none", "bucket", "window", "concurrency"
 
 type trouble struct {
-	sporadic         float64 // the share of requests that fail at random
+	sporadic         float64 // sporadic is the share of requests that fail at random.
 	sporadicStatuses []int
 	outage           period
 	outageStatuses   []int
 	slowRedis        period
-	redisDelay       float64 // the longest
+	redisDelay       float64 // redisDelay is the longest delay of a reply while Redis is slow.
 }
 
-// networkError stands among statuses.
+// networkError stands for a network error in a list of HTTP statuses.
 const networkError = 0
 
 func (s scenario) String() string {
 	return fmt.Sprintf("scenario %d\n\t%+v\n\t%+v\n\t%+v", s.seed, s.traffic, s.quota, s.trouble)
 }
 
-// dice draws the parts of a scenario.
+// dice draws the random parts of a scenario.
 type dice struct{ *rand.Rand }
 
-// between makes each order of magnitude equally likely.
+// between returns a random number from least to most. Each order of magnitude is equally likely.
 func (d dice) between(least, most float64) float64 {
 	return hundredths(least * math.Pow(most/least, d.Float64()))
 }
@@ -74,11 +74,12 @@ func oneOf[T any](d dice, all ...T) T { return all[d.IntN(len(all))] }
 
 func hundredths(n float64) float64 { return math.Round(100*n) / 100 }
 
-// generate returns the scenario of a seed.
+// generate returns the scenario that belongs to a seed.
 func generate(seed uint64) scenario {
 	d := dice{rand.New(rand.NewPCG(seed, 0))}
 	latency := d.between(0.02, 60)
-	busy := math.Round(max(d.between(40, 240), 12*latency)) // long enough that one call decides nothing
+	// The traffic lasts for at least twelve calls' time, so that a single call cannot decide the result.
+	busy := math.Round(max(d.between(40, 240), 12*latency))
 	s := scenario{seed: seed, traffic: d.traffic(latency, busy)}
 	s.quota = d.quota(s.traffic, busy)
 	s.trouble = d.trouble(s.traffic, busy)
@@ -86,7 +87,7 @@ func generate(seed uint64) scenario {
 }
 
 func (d dice) traffic(latency, busy float64) traffic {
-	const mostCalls = 3000 // bounds the real time of a run
+	const mostCalls = 3000 // This bound keeps the real time of a run short.
 	t := traffic{
 		arrivals: oneOf(d, steady, trickle, inBatches), callers: int(math.Round(d.between(1, 300))), processes: 1 + d.IntN(5),
 		latency: latency, longestRetry: oneOf(d, 10.0, 100), batches: []period{{0, busy}},
@@ -110,7 +111,7 @@ func (d dice) traffic(latency, busy float64) traffic {
 	return t
 }
 
-// quota allows from a twentieth of what the callers need to twice as much.
+// quota draws a limit that allows between a twentieth and twice as much as the callers need.
 func (d dice) quota(t traffic, busy float64) quota {
 	const fewestCalls = 20
 	q := quota{kind: oneOf(d, noQuota, bucketQuota, windowQuota, concurrencyQuota)}
@@ -144,17 +145,19 @@ func (d dice) trouble(t traffic, busy float64) (tr trouble) {
 	return tr
 }
 
-// during returns a period that starts in the first half of a batch.
+// during returns a period of the given length that starts in the first half of a random batch.
 func (d dice) during(t traffic, length float64) period {
 	b := oneOf(d, t.batches...)
 	start := math.Round(b.from + d.Float64()*(b.to-b.from)/2)
 	return period{start, start + math.Round(length)}
 }
 
-// callsOf returns when each call of a caller is due, and until when it counts: the end of its batch.
+// callsOf returns a period for each call of a caller. The call is due at the period's start, and counts as completed
+// only if it succeeds by the period's end, which is the end of its batch.
 func (s scenario) callsOf(caller int) (calls []period) {
 	t, random := s.traffic, rand.New(rand.NewPCG(s.seed, uint64(1+caller)))
-	if first := t.batches[0].from; caller == 0 && first > 0 { // the account is in use before the first quiet time
+	if first := t.batches[0].from; caller == 0 && first > 0 {
+		// One early call makes the account known before the quiet time that precedes the first batch.
 		calls = append(calls, period{0, first})
 	}
 	for _, b := range t.batches {

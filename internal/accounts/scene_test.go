@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// scene has two workers, and a provider whose responses the test writes.
+// scene is the setup of a test: two workers, and a provider whose responses the test writes.
 type scene struct {
 	*testing.T
 	redis     *memoryStore
@@ -22,11 +22,11 @@ type scene struct {
 	start     time.Time
 
 	mu      sync.Mutex
-	respond func(n int) *http.Response // to the request with this number, from 0
+	respond func(n int) *http.Response // respond returns the response to the nth request, counted from 0.
 	sent    []arrival
 }
 
-// arrival is a request at the provider.
+// arrival records a request that has reached the provider.
 type arrival struct {
 	at   time.Duration
 	body string
@@ -57,7 +57,7 @@ func (s *scene) receive(r *http.Request) (*http.Response, error) {
 	return respond(n), err
 }
 
-// reply is a status with headers, as "name: value".
+// reply describes a response: a status, and headers in the form "name: value".
 type reply struct {
 	status  int
 	headers []string
@@ -70,7 +70,8 @@ func tokens(remaining int) reply {
 	return status(200, "x-ratelimit-limit-tokens: 60000", fmt.Sprint("x-ratelimit-remaining-tokens: ", remaining))
 }
 
-// exhausted returns a rejection that its own headers explain. They name a Retry-After in seconds, unless that is 0.
+// exhausted returns a rejection whose headers report that no tokens remain. retryAfter is its Retry-After in seconds,
+// and 0 means that it names no time.
 func exhausted(code, retryAfter int, headers ...string) reply {
 	return status(code, slices.Concat(tokens(0).headers, headers, []string{fmt.Sprint("Retry-After: ", retryAfter)})...)
 }
@@ -84,7 +85,7 @@ func (r reply) response() *http.Response {
 	return &http.Response{StatusCode: r.status, Header: h, Body: io.NopCloser(strings.NewReader(fmt.Sprint("body of ", r.status)))}
 }
 
-// script sets the first responses. All later ones are a 200 without headers.
+// script sets the provider's first responses. All later responses are a 200 without headers.
 func (s *scene) script(first ...reply) {
 	s.respond = func(n int) *http.Response {
 		if n < len(first) {
@@ -94,7 +95,8 @@ func (s *scene) script(first ...reply) {
 	}
 }
 
-// request returns one of about this many tokens, whose body begins with a label.
+// request returns a model call that costs about this many tokens. Its body begins with the label, by which sentAt finds
+// it.
 func request(ctx context.Context, label string, tokens int) *http.Request {
 	body := fmt.Sprintf(`{"label":%q,"text":%q,"model":"large"}`, label, strings.Repeat("the ", tokens))
 	r, _ := http.NewRequestWithContext(ctx, http.MethodPost, "https://api.example.com/v1/messages", strings.NewReader(body))
@@ -102,7 +104,7 @@ func request(ctx context.Context, label string, tokens int) *http.Request {
 	return r
 }
 
-// outcome returns the status and the body of the response, or the error.
+// outcome sends a request through the transport, and returns the body of the response, or the error.
 func (s *scene) outcome(r *http.Request) (string, error) {
 	response, err := s.transport.RoundTrip(r)
 	if err != nil {
@@ -120,13 +122,13 @@ func (s *scene) want(r *http.Request, status int) {
 	}
 }
 
-// call sends a request of normal priority that has to succeed.
+// call sends a request of normal priority, and fails the test unless the request succeeds.
 func (s *scene) call(p *process, label string, tokens int) {
 	s.Helper()
 	s.want(request(p.activity(s.Context(), normal), label, tokens), 200)
 }
 
-// settle lets the processes write to Redis.
+// settle waits until the processes have written their corrections to Redis.
 func (s *scene) settle() { pass(50 * time.Millisecond) }
 
 func (s *scene) arrivals() []arrival {

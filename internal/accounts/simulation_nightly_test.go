@@ -116,7 +116,7 @@ func neighbor(ctx context.Context, p *mock.Provider, _ *memoryStore) {
 	var calls sync.WaitGroup
 	defer calls.Wait()
 	for ctx.Err() == nil {
-		calls.Go(func() { _, _ = p.Client().Generate(ctx, read) }) // its failures are its own
+		calls.Go(func() { _, _ = p.Client().Generate(ctx, read) }) // Failures of the other program do not matter here.
 		pass(1920 * time.Millisecond)
 	}
 }

@@ -18,27 +18,32 @@ import (
 	"github.com/compozy/temporal-redis/internal/testinfra/seed"
 )
 
-// simulation has callers that never run out of work, on several workers, and an API that may report nothing. It runs in
-// virtual time. The seed decides the API's errors and latencies, and the backoffs have jitter of their own.
+// simulation describes callers on several workers that never run out of work, and an API that need not report its
+// limits. It runs in virtual time. The seed decides the API's errors and latencies, but not the jitter of backoffs.
 type simulation struct {
 	lasts                   time.Duration
-	callers, alwaysRejected int     // the requests of the second kind are always rejected
-	workers                 int     // 0 means two
-	paths                   int     // over which the callers are spread; 0 means one
-	latency                 float64 // seconds, of an accepted request
-	errors                  float64 // the share of requests that are rejected at random
-	runs                    int     // each with other errors; their mean counts, where chance decides much; 0 means one
+	callers, alwaysRejected int     // alwaysRejected counts additional callers whose requests are always rejected.
+	workers                 int     // workers is the number of processes. 0 means two.
+	paths                   int     // The callers are spread over this many URL paths. 0 means one.
+	latency                 float64 // latency is the mean duration of an accepted request, in seconds.
+	errors                  float64 // errors is the share of requests that are rejected at random.
+	runs                    int     // The bounds apply to the mean of this many runs. 0 means one run.
 	outage                  time.Duration
-	retryAfter              float64        // seconds, named with each rejection that the limiter does not explain
-	limiter                 func() limiter // nil: there is no limit
+	retryAfter              float64        // Rejections that the limiter did not cause have this Retry-After, in seconds.
+	limiter                 func() limiter // limiter creates the API's limit. nil means that the API has no limit.
 
-	// allowance is the most requests that can succeed; without it, that is what retries without the transport achieve.
-	allowance      float64
-	used, rejected float64 // the lowest share of that, and the highest share of all requests
-	maxScripts     float64 // that Redis runs for each request; 0 means any number
+	// allowance is the most requests that can succeed. If it is 0, the simulation measures how many succeed with plain
+	// retries, without the transport.
+	allowance float64
+	// used is the share of allowance that has to succeed at least. rejected is the share of all requests that may be
+	// rejected at most.
+	used, rejected float64
+	// maxScripts is the most scripts that Redis may run for each request. 0 means any number.
+	maxScripts float64
 }
 
-// limiter decides about a request at a time in seconds, and sets headers. It is called under a mutex.
+// limiter decides whether the API accepts a request at the time now, in seconds, and sets the response's headers. It is
+// called under a mutex.
 type limiter func(now, latency float64, h http.Header) (isAccepted bool)
 
 func tokenBucket(rate, burst float64, namesTime bool) func() limiter {
@@ -58,7 +63,7 @@ func tokenBucket(rate, burst float64, namesTime bool) func() limiter {
 	}
 }
 
-// report writes the headers of a limit that ends in so many seconds.
+// report writes the headers that describe a limit which resets in the given number of seconds.
 type report func(h http.Header, limit, remaining int, reset float64, isAccepted bool)
 
 func onlyRetryAfter(h http.Header, _, _ int, reset float64, isAccepted bool) {
@@ -67,7 +72,8 @@ func onlyRetryAfter(h http.Header, _, _ int, reset float64, isAccepted bool) {
 	}
 }
 
-// withReset reports the limit and the remainder, and the reset unless it is "".
+// withReset returns a report of the limit, the remaining count and the reset. format writes the reset, and returns ""
+// for an API that reports none.
 func withReset(format func(seconds float64) string) report {
 	return func(h http.Header, limit, remaining int, reset float64, _ bool) {
 		h.Set("X-Ratelimit-Limit", strconv.Itoa(limit))
@@ -98,9 +104,10 @@ func fixedWindow(limit int, length float64, r report) func() limiter {
 	}
 }
 
-// slidingWindow weighs the last window by how much of it is still in range. Its reset is the end of the present one.
+// slidingWindow counts the requests of the current window, plus those of the previous window in proportion to how much
+// of that window is still in range. The reported reset is the end of the current window.
 func slidingWindow(limit int, length float64) func() limiter {
-	const offset = 0.6 // the windows do not begin at whole seconds
+	const offset = 0.6 // The offset keeps the windows from beginning at whole seconds.
 	return func() limiter {
 		counts := make(map[float64]float64)
 		return func(now, _ float64, h http.Header) bool {
@@ -117,7 +124,8 @@ func slidingWindow(limit int, length float64) func() limiter {
 	}
 }
 
-// leakyBucket reports the time until it is empty again as its reset.
+// leakyBucket is a limiter that drains at a steady rate. Its reported reset is the time until it has drained
+// completely.
 func leakyBucket(size int, rate float64, r report) func() limiter {
 	return func() limiter {
 		used, at := 0.0, 0.0
@@ -133,7 +141,7 @@ func leakyBucket(size int, rate float64, r report) func() limiter {
 	}
 }
 
-// unenforced always reports that nothing remains.
+// unenforced is a limiter that accepts all requests, but always reports that nothing remains.
 func unenforced(reset float64) func() limiter {
 	return func() limiter {
 		return func(_, _ float64, h http.Header) bool {
@@ -250,7 +258,7 @@ func simulate(t *testing.T, all map[string]simulation) {
 
 type tally struct{ accepted, rejected, failed, scripts float64 }
 
-// simulatedAPI is the API of a simulation.
+// simulatedAPI is the http.RoundTripper that plays the API in a simulation.
 type simulatedAPI struct {
 	simulation
 	start time.Time
@@ -270,7 +278,8 @@ func (s simulation) newAPI(number uint64) *simulatedAPI {
 }
 
 func (s simulation) run(t *testing.T, number uint64, hasTransport bool) tally {
-	pass(20 * 365 * 24 * time.Hour) // a bubble begins in 2000, when a Unix time had too few digits
+	// A synctest bubble begins in 2000, when a Unix time was too small to be recognized as one in a header.
+	pass(20 * 365 * 24 * time.Hour)
 	api := s.newAPI(number)
 	var transport http.RoundTripper = sdkRetries{distant(api)}
 	if hasTransport {
@@ -305,12 +314,13 @@ func (api *simulatedAPI) call(ctx context.Context, transport http.RoundTripper, 
 	if err == nil {
 		_ = response.Body.Close()
 	}
-	isOver := time.Since(api.start) >= api.lasts // the first call's MaxWait can end at the same instant as ctx
+	// A failure at the very end does not count: the first call's MaxWait can end at the same instant as the simulation.
+	isOver := time.Since(api.start) >= api.lasts
 	if path != "/rejected" && !isOver && (err != nil || response.StatusCode != http.StatusOK) {
 		api.mu.Lock()
 		api.count.failed++
 		api.mu.Unlock()
-		pass(time.Second) // as before Temporal's retry
+		pass(time.Second) // Temporal waits for a second before it retries an activity.
 	}
 }
 
@@ -345,7 +355,8 @@ func (api *simulatedAPI) decide(r *http.Request, h http.Header) (_ time.Duration
 	return 0, false
 }
 
-// sdkRetries is the control. Each request retries by itself, as in the providers' SDKs, but without end.
+// sdkRetries is the control that the transport is compared with. Each request retries by itself, as in the providers'
+// SDKs, but without a maximum number of attempts.
 type sdkRetries struct{ base http.RoundTripper }
 
 func (s sdkRetries) RoundTrip(r *http.Request) (*http.Response, error) {

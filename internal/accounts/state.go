@@ -10,64 +10,89 @@ import (
 	"github.com/compozy/temporal-redis/internal/accounts/pace"
 )
 
-// All times in a state are seconds. They count from the moment that it describes, or are readings of its Clock. So no
-// clock is compared with another, and a clock that is set back prolongs nothing. account.lua repeats advance, delay
-// and take.
+// All times in a state are seconds. A duration counts from the moment that the state describes, and a point in time is
+// a value of the state's own Clock. So the clocks of different machines are never compared, and a clock that is set
+// back prolongs no wait. account.lua repeats the logic of the methods advance, delay and take.
 
 const (
-	// reserveShare of each bucket stays free for errors of the estimates, and for other programs that use the key.
-	// Urgent requests may use half of it.
+	// reserveShare is the share of each bucket that stays free for wrong estimates, and for other programs that use the
+	// same API key. Urgent requests may use half of this reserve.
 	reserveShare = 0.1
-	// maxUrgentPriority is the last priority that counts as urgent.
+	// maxUrgentPriority is the highest priority key that counts as urgent. Keys start at 1, which is the most urgent.
 	maxUrgentPriority = 2
-	// timerSlackSeconds is how late a request may be without delaying the next. Timers are too coarse for a fast pace.
+	// timerSlackSeconds is how late a request may start without delaying the next request. Without this slack, the
+	// imprecision of timers would lower a high request rate.
 	timerSlackSeconds = 0.02
-	// lineTTLSeconds is how long the line of a process counts after it has last polled.
+	// lineTTLSeconds is how long the state lists a waiting process after the last poll of that process.
 	lineTTLSeconds = 1.0
-	// latePenaltySeconds is subtracted from the age of a request that is close to its deadline (deadline.go). It is
-	// longer than any wait, so that such a request sorts behind all others of its priority.
+	// latePenaltySeconds is subtracted from the age of a request that is close to its deadline (deadline.go). The
+	// penalty is longer than any wait, so such a request sorts behind all other requests of its priority.
 	latePenaltySeconds = 1e7
 )
 
-// state is the copy of one account's limits. It is stored as JSON.
+// state is what all processes share about one account: a copy of its limits, its pause and pace, and its waiters. It is
+// stored in Redis as JSON.
 type state struct {
-	Host    string  `json:"host"`
-	Model   string  `json:"model"`
-	Limit   string  `json:"limit"`
-	Epoch   uint32  `json:"epoch"`   // random, and new whenever Redis has no state; 0 if it is not from Redis
-	Version int     `json:"version"` // the number of swaps in Redis
-	Clock   float64 `json:"clock"`   // the age of the state
+	Host  string `json:"host"`
+	Model string `json:"model"`
+	Limit string `json:"limit"`
+	// Epoch is a random number that changes whenever Redis starts a new state for the account. It is 0 in a state that
+	// does not come from Redis.
+	Epoch uint32 `json:"epoch"`
+	// Version counts how often the state was replaced in Redis. A compare-and-swap fails if Version has changed.
+	Version int `json:"version"`
+	// Clock is the age of the state in seconds. All points in time in the state are values of this clock.
+	Clock float64 `json:"clock"`
 
-	Buckets map[string]bucket `json:"buckets,omitempty"` // by a name for people, such as "input tokens"
-	Taken   cost              `json:"taken"`             // by all requests so far
+	// Buckets has the account's limits by their names, such as "input tokens".
+	Buckets map[string]bucket `json:"buckets,omitempty"`
+	// Taken is the total cost of all requests that were granted so far.
+	Taken cost `json:"taken"`
 
-	Pause           float64 `json:"pause"` // the time until it ends
-	IntervalSeconds float64 `json:"gap"`   // the least time between two requests
-	Next            float64 `json:"next"`  // what is left of the current interval; down to -timerSlackSeconds
+	// Pause is the number of seconds until the account's pause ends, or 0.
+	Pause float64 `json:"pause"`
+	// IntervalSeconds is the minimum time between the starts of two requests.
+	IntervalSeconds float64 `json:"gap"`
+	// Next is the number of seconds until the interval allows the next request. It can fall to -timerSlackSeconds.
+	Next float64 `json:"next"`
 
-	// These are by the id of a process, and have maxListed entries at most; see overflow.go.
-	Lines    map[string]head     `json:"lines,omitempty"`    // the lines whose turns come first
-	Retrying map[string]retrying `json:"retrying,omitempty"` // the backoffs that end last. Clones share this map.
-	// unlisted is the number of further lines, according to the last reply of Redis. It is not stored.
+	// Lines and Retrying are keyed by the id of a process, and have at most maxListed entries each (overflow.go). Lines
+	// has the first waiting request of each process whose turn comes soonest. Retrying counts the requests that back
+	// off, in the processes whose backoffs end last. Clones of a state share the map Retrying.
+	Lines    map[string]head     `json:"lines,omitempty"`
+	Retrying map[string]retrying `json:"retrying,omitempty"`
+	// unlisted is the number of waiting processes that Lines has no room for, according to the last reply from Redis.
+	// It is not stored.
 	unlisted int
 
-	// The script leaves these alone.
-	Pace       pace.Controller `json:"pace"`
-	Status     int             `json:"status"`                // of the rejection that caused the last pause
-	Code       string          `json:"code,omitempty"`        // the provider's for an account without credit, until it accepts a request
-	MixedUntil float64         `json:"mixed_until,omitempty"` // see correction.noteMixedLimits
-	IsDenied   bool            `json:"is_denied,omitempty"`   // the last response has denied the credential
-	StalledAt  float64         `json:"stalled_at,omitempty"`  // when the first of the rejections came that no other response has followed
+	// Only Go code reads and changes the fields from here on. account.lua stores them unchanged.
+	Pace pace.Controller `json:"pace"`
+	// Status is the HTTP status of the rejection that caused the last pause.
+	Status int `json:"status"`
+	// Code is the provider's error code while the account is out of credit. The next accepted request clears it.
+	Code string `json:"code,omitempty"`
+	// MixedUntil is the time until which limits without a unit are ignored, because the API's paths have different
+	// limits (correction.noteMixedLimits).
+	MixedUntil float64 `json:"mixed_until,omitempty"`
+	// IsDenied means that the last response has denied the credential, as a 401 does.
+	IsDenied bool `json:"is_denied,omitempty"`
+	// StalledAt is the time of the first rejection since the last accepted request, or 0 if there was no rejection.
+	StalledAt float64 `json:"stalled_at,omitempty"`
 }
 
-// head is the first request in the line of a process.
+// head describes the first waiting request of one process. Processes compare their heads to decide whose turn it is.
 type head struct {
-	Priority int     `json:"priority"` // 1 is first
-	Age      float64 `json:"age"`      // less latePenaltySeconds if it has moved back
-	Cost     cost    `json:"cost"`
-	Length   int     `json:"length"` // of the line
-	TTL      float64 `json:"ttl"`
-	// IsReplacement means that it need not wait for the interval; see replacements.
+	// Priority is the activity's priority key, where 1 goes first.
+	Priority int `json:"priority"`
+	// Age is the number of seconds since the request arrived. If the request is close to its deadline,
+	// latePenaltySeconds is subtracted, so that other processes go first.
+	Age  float64 `json:"age"`
+	Cost cost    `json:"cost"`
+	// Length is the number of requests that wait in the process's line.
+	Length int     `json:"length"`
+	TTL    float64 `json:"ttl"`
+	// IsReplacement means that the request may skip the interval between requests, because another request has just
+	// succeeded (replacements.go).
 	IsReplacement bool `json:"is_successor,omitempty"`
 }
 
@@ -78,7 +103,7 @@ func (h head) precedes(other head) bool {
 	return h.Age > other.Age
 }
 
-// waited returns the real age.
+// waited returns the number of seconds since the request arrived, without the penalty that Age may include.
 func (h head) waited() float64 {
 	if h.Age < 0 {
 		return h.Age + latePenaltySeconds
@@ -90,21 +115,22 @@ func newState(k key) state {
 	return state{Host: k.host, Model: k.model, Limit: k.limit, IntervalSeconds: pace.StartIntervalSeconds}
 }
 
-// newStoredState returns the state that a store begins with.
+// newStoredState returns the state with which an account starts in Redis. It has a new, random Epoch.
 func newStoredState(k key) state {
 	s := newState(k)
 	s.Epoch = rand.Uint32() | 1
 	return s
 }
 
-// clone returns a state that shares nothing with s.
+// clone returns a copy of s whose buckets and lines can be changed without affecting s.
 func (s *state) clone() state {
 	c := *s
 	c.Buckets, c.Lines = maps.Clone(s.Buckets), maps.Clone(s.Lines)
 	return c
 }
 
-// advance lets time pass.
+// advance moves the state forward by the duration d: buckets refill, pauses run down, and processes that have stopped
+// polling are removed.
 func (s *state) advance(d time.Duration) {
 	passed := max(d.Seconds(), 0)
 	s.Clock += passed
@@ -125,8 +151,9 @@ func (s *state) advance(d time.Duration) {
 	}
 }
 
-// chargeFor returns the cost to charge for an estimate. One that exceeds a whole bucket is wrong, as for a cached
-// prompt, or else the provider will say so. Waiting helps in neither case.
+// chargeFor returns what a request with this estimated cost is charged. An estimate that exceeds a whole bucket is
+// reduced to a small share of the bucket. Such an estimate is either wrong, as for a cached prompt, or the provider
+// will reject the request. Waiting would help in neither case.
 func (s *state) chargeFor(estimate cost) cost {
 	charged := estimate
 	for _, b := range s.Buckets {
@@ -137,8 +164,8 @@ func (s *state) chargeFor(estimate cost) cost {
 	return charged
 }
 
-// ahead returns what a request has to leave for the first requests of other processes. That is why small requests
-// cannot starve a large one.
+// ahead returns the total cost of the other processes' first requests that go before h. The request h has to leave room
+// for them, which is why small requests cannot starve a large one.
 func (s *state) ahead(process string, h head) (sum cost) {
 	for other, first := range s.Lines {
 		if other != process && first.precedes(h) {
@@ -148,7 +175,8 @@ func (s *state) ahead(process string, h head) (sum cost) {
 	return sum
 }
 
-// delay returns how long a request has to wait if others with the cost ahead go first, and the cause for people.
+// delay returns how many seconds the request h has to wait, if requests that cost ahead go first. It also returns the
+// cause of the wait, as a text for people.
 func (s *state) delay(h head, ahead cost) (seconds float64, cause string) {
 	if !h.IsReplacement || s.IntervalSeconds == 0 {
 		seconds = max(s.Next+ahead[requests]*s.IntervalSeconds, 0)
@@ -170,7 +198,8 @@ func (s *state) delay(h head, ahead cost) (seconds float64, cause string) {
 	return seconds, cmp.Or(s.lackOfCredit(), cause)
 }
 
-// lackOfCredit returns a cause with the provider's code, or "".
+// lackOfCredit returns the cause of a wait, with the provider's error code, if the account is out of credit. Otherwise
+// it returns "".
 func (s *state) lackOfCredit() string {
 	if s.Code == "" {
 		return ""
@@ -178,7 +207,8 @@ func (s *state) lackOfCredit() string {
 	return "out of credit or quota: " + printable(s.Code)
 }
 
-// usedUp returns the seconds until the reset of the windows that have no room for a request, or 0.
+// usedUp returns the seconds until the last reset of the fixed windows that have no room for a request with this
+// estimated cost. It returns 0 if there is no such window.
 func (s *state) usedUp(estimate cost) (seconds float64) {
 	own := s.chargeFor(estimate)
 	for _, b := range s.Buckets {
@@ -189,7 +219,8 @@ func (s *state) usedUp(estimate cost) (seconds float64) {
 	return seconds
 }
 
-// take charges a request if it may be sent now. Otherwise it notes the line of its process.
+// take charges the request h to the account, if the request may be sent now. Otherwise take lists the request as the
+// first waiter of its process.
 func (s *state) take(process string, h head) (isGranted bool) {
 	if seconds, _ := s.delay(h, s.ahead(process, h)); seconds > 0 {
 		s.setLine(process, h)
@@ -200,7 +231,9 @@ func (s *state) take(process string, h head) (isGranted bool) {
 	s.Taken = s.Taken.plus(own, 1)
 	s.Next = min(s.Next+s.IntervalSeconds, pace.MaxIntervalsAhead*s.IntervalSeconds)
 	for name, b := range s.Buckets {
-		if b.missing(h.Priority, own, cost{}) > 0 { // it is no longer valid, but may still be right
+		if b.missing(h.Priority, own, cost{}) > 0 {
+			// The bucket lacks room, and has let the request pass only because its TTL is over. The provider's limit
+			// may still be used up, so requests start one by one.
 			s.Next = max(s.Next, pace.StartIntervalSeconds)
 		}
 		b.Left = max(b.Left-own[b.Unit], 0)
@@ -209,7 +242,8 @@ func (s *state) take(process string, h head) (isGranted bool) {
 	return true
 }
 
-// merge adds what a process has learned without Redis. The more careful value holds.
+// merge adds to s what a process has learned in its own copy while Redis was unavailable. Where the two states differ,
+// the emptier bucket and the longer pause win.
 func (s *state) merge(own state) {
 	for name, b := range own.Buckets {
 		if shared, found := s.Buckets[name]; !found || b.Left < shared.Left {
@@ -227,31 +261,34 @@ func (s *state) merge(own state) {
 	s.setInterval()
 }
 
-// latest returns the number of the last request, and the current time.
+// latest returns the number of the account's most recent request, together with the current time.
 func (s *state) latest() pace.Request { return pace.Request{Number: s.Taken[requests], At: s.Clock} }
 
-// setInterval follows a change of the pace.
+// setInterval recomputes the interval between requests. Call it after each change of s.Pace.
 func (s *state) setInterval() {
 	s.IntervalSeconds = s.Pace.Interval(s.Taken[requests])
 	s.Next = min(s.Next, pace.MaxIntervalsAhead*s.IntervalSeconds)
 }
 
-// isOutdated reports whether catchUp would let requests start sooner.
+// isOutdated reports whether a call of catchUp would let requests start sooner, by shortening the interval or by
+// reopening a window.
 func (s *state) isOutdated() bool {
 	p := s.Pace
 	p.Advance(s.latest().Previous(), s.latest())
-	hasShorterInterval := p.Interval(s.Taken[requests]) < 0.99*s.IntervalSeconds // Redis rounds it
+	// The factor ignores tiny differences, which arise because Redis rounds the stored interval.
+	hasShorterInterval := p.Interval(s.Taken[requests]) < 0.99*s.IntervalSeconds
 	return hasShorterInterval || s.hasBucket(func(b bucket) bool { return b.isOverdue(s.Clock) })
 }
 
-// catchUp learns what needs no response: that time has passed, and that requests in flight were not rejected.
-// The last of them has only just been granted.
+// catchUp updates the state without a response. It reopens the windows whose resets are overdue, and counts the
+// requests in flight as accepted, since they were not rejected so far. The most recent request is left out, because it
+// has only just been granted.
 func (s *state) catchUp() {
 	s.Pace.Advance(s.latest().Previous(), s.latest())
 	for name, b := range s.Buckets {
 		if b.isOverdue(s.Clock) {
 			b = b.reopened(s.Clock)
-			b.Left-- // for the request whose grant has shown that
+			b.Left-- // Charge the request that was just granted to the reopened window.
 			s.Buckets[name] = b
 		}
 	}
@@ -280,16 +317,17 @@ func (s *state) setLine(process string, h head) {
 	s.Lines[process] = h
 }
 
-// omits reports whether the line of a waiting process is behind all that the state has room for.
+// omits reports whether a waiting process is missing from Lines because Lines is full of processes that go first.
 func (s *state) omits(process string) bool {
 	_, isListed := s.Lines[process]
 	return !isListed && (s.unlisted > 0 || len(s.Lines) >= maxListed)
 }
 
-// linesAheadOfUnlisted estimates the position of a line that the state omits: the middle of the overflow.
+// linesAheadOfUnlisted estimates how many processes go before a process that Lines has no room for. The estimate is all
+// listed processes, plus half of the unlisted ones.
 func (s *state) linesAheadOfUnlisted() float64 { return maxListed + float64(s.unlisted/2) }
 
-// waiting returns the number of requests in the listed lines.
+// waiting returns the number of waiting requests in the processes that the state lists.
 func (s *state) waiting() (n int) {
 	for _, h := range s.Lines {
 		n += h.Length
@@ -297,7 +335,7 @@ func (s *state) waiting() (n int) {
 	return n
 }
 
-// validRetrying returns the counts that have not expired.
+// validRetrying returns the entries of Retrying that have not expired.
 func (s *state) validRetrying() map[string]retrying {
 	valid := make(map[string]retrying)
 	for process, r := range s.Retrying {
@@ -308,7 +346,8 @@ func (s *state) validRetrying() map[string]retrying {
 	return valid
 }
 
-// isUsable reports whether a state from Redis can be computed with.
+// isUsable reports whether a state that was read from Redis is safe to compute with. A damaged state could have an
+// unknown unit, which would be an index out of range, or a negative rate.
 func (s *state) isUsable() bool {
 	for _, b := range s.Buckets {
 		if b.Unit < 0 || b.Unit >= units || b.Rate < 0 {
@@ -318,7 +357,7 @@ func (s *state) isUsable() bool {
 	return true
 }
 
-// durationOf converts seconds. It is bounded, so that no number overflows.
+// durationOf converts seconds to a Duration. The result is at most a year, so that it cannot overflow.
 func durationOf(seconds float64) time.Duration {
 	const year = 365 * 24 * 3600
 	return time.Duration(min(seconds, year) * float64(time.Second))

@@ -9,7 +9,8 @@ import (
 	"github.com/compozy/temporal-redis/internal/accounts/pace"
 )
 
-// storedFields has the JSON fields of each stateFormat. Never edit an entry: released workers use it.
+// storedFields has the JSON fields of a state for each stateFormat. Never edit an entry, because released workers use
+// that format.
 var storedFields = map[int]string{
 	3: `buckets{counts_max_tokens is_closed is_enforced is_sizeless is_unitless kind left limit longest_reset peak
 		rate reset_at reset_unit seen size unit unreported valid window} clock code epoch gap host is_denied limit
@@ -40,7 +41,7 @@ func TestStored_constants_keep_their_values(t *testing.T) {
 	}
 }
 
-// jsonFields returns the sorted names of a type's JSON fields, each with its own fields in braces.
+// jsonFields returns the sorted names of a type's JSON fields. The fields of a nested type follow its name in braces.
 func jsonFields(of reflect.Type) (names []string) {
 	if of.Kind() == reflect.Map {
 		of = of.Elem()

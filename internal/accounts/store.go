@@ -24,30 +24,33 @@ var accountScript = redis.NewScript(accountSource)
 // idleTTL is how long Redis and each process keep an account that nobody uses.
 const idleTTL = 10 * time.Minute
 
-// store keeps the states that all processes share. Each operation is one round trip, and returns the state after it.
+// store keeps the states of accounts that all processes share. Each operation is one round trip, and returns the
+// account's state after the operation.
 type store interface {
-	// take is state.take.
+	// take charges a request to the account if the request may be sent now, as state.take does, but atomically.
 	take(ctx context.Context, k key, process string, h head) (isGranted bool, _ snapshot, _ error)
-	// retry records the requests of a process that back off. It makes no swap fail.
+	// retry records how many requests of a process are backing off. It does not change the state's Version, so it
+	// causes no concurrent swap to fail.
 	retry(ctx context.Context, k key, process string, all retrying) (snapshot, error)
-	// swap replaces the state, unless its Version has changed. What requests have taken meanwhile stays taken.
+	// swap replaces the stored state with s, unless the stored Version differs from that of s. Requests that were
+	// granted since s was read stay charged.
 	swap(ctx context.Context, k key, s state) (isSwapped bool, _ snapshot, _ error)
 }
 
-// snapshot is a state at one moment.
+// snapshot is the state of an account, together with the time at which that state was current.
 type snapshot struct {
 	state state
-	at    time.Time // on this machine's clock
+	at    time.Time // at is on this machine's clock.
 }
 
-// current returns the state as it is now, if only time has passed.
+// current returns a copy of the state that is advanced to the present, assuming that no request was granted meanwhile.
 func (s snapshot) current() state {
 	current := s.state.clone()
 	current.advance(time.Since(s.at))
 	return current
 }
 
-// redisStore is the store in Redis.
+// redisStore implements store with the script account.lua.
 type redisStore struct {
 	client redis.UniversalClient
 	space  keys.Space
@@ -80,12 +83,12 @@ func (r redisStore) run(ctx context.Context, k key, operation, process string, o
 	if !isReadable {
 		return false, snapshot{}, wrap(operation, errors.New("the stored state is damaged; delete its key"))
 	}
-	s.unlisted, _ = strconv.Atoi(reply[2]) // the script has formatted it
+	s.unlisted, _ = strconv.Atoi(reply[2]) // The script always returns a valid number here.
 	return reply[0] == "1", snapshot{state: s, at: time.Now()}, nil
 }
 
 func encode(v any) []byte {
-	text, _ := json.Marshal(v) // strings and finite numbers can always be encoded
+	text, _ := json.Marshal(v) // Encoding cannot fail, because the values have only strings and finite numbers.
 	return text
 }
 
@@ -94,16 +97,17 @@ func decode(text string) (s state, isReadable bool) {
 	return s, err == nil && s.isUsable()
 }
 
-// decodeStored returns the state of a stored value at a time on Redis' clock.
+// decodeStored decodes the value of an account's key in Redis, and advances the state to the time now, which has to
+// come from Redis' clock.
 func decodeStored(value string, now time.Time) (s state, isReadable bool) {
 	at, text, _ := strings.Cut(value, " ")
-	micros, _ := strconv.ParseInt(at, 10, 64) // long ago if it is no number
+	micros, _ := strconv.ParseInt(at, 10, 64) // If the timestamp is damaged, the state counts as very old.
 	s, isReadable = decode(text)
 	s.advance(now.Sub(time.UnixMicro(micros)))
 	return s, isReadable
 }
 
-// wrap classifies an error of Redis. A request that has timed out counts as an outage.
+// wrap adds the operation and the class of failure to an error from Redis. A timeout counts as an outage.
 func wrap(operation string, err error) error {
 	return rediserr.Wrap(context.Background(), "accounts: "+operation, "accounts", err)
 }

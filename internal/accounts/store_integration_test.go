@@ -89,11 +89,12 @@ func drawState(t *rapid.T) state {
 	return s
 }
 
-// rounded returns a state as JSON, with three decimals.
+// rounded returns a state as JSON, with all numbers rounded to three decimals.
 func rounded(s state) string {
 	return regexp.MustCompile(`\d+(\.\d+)?(e-?\d+)?`).ReplaceAllStringFunc(string(encode(s)), func(text string) string {
 		n, _ := strconv.ParseFloat(text, 64)
-		return fmt.Sprint(math.Round(n*1000+0.1234567) / 1000) // the odd offset keeps whole microseconds off the boundaries
+		// The odd offset keeps times in whole microseconds away from the boundaries of rounding.
+		return fmt.Sprint(math.Round(n*1000+0.1234567) / 1000)
 	})
 }
 
@@ -104,7 +105,7 @@ func TestScript_does_what_the_state_does(t *testing.T) {
 			want, h := drawState(t), drawHead(t)
 			now, err := store.client.Time(ctx).Result()
 			must(t, err)
-			// A time in the future is that of a clock that was set back.
+			// A state that was stored in the future simulates a clock that was set back.
 			storedAt := now.Add(rapid.SampledFrom([]time.Duration{time.Hour, -5 * time.Second}).Draw(t, "age"))
 			must(t, store.client.Set(ctx, store.space.Account(anyKey.id), fmt.Sprintf("%d %s", storedAt.UnixMicro(), encode(want)), 0).Err())
 
@@ -148,7 +149,7 @@ func TestKeys_expire(t *testing.T) {
 	})
 }
 
-// crowd pauses an account. Then each of 30 processes has three requests in line, and two that back off.
+// crowd pauses an account, and then gives each of 30 processes three requests in line and two requests that back off.
 func crowd(t *testing.T, store redisStore) state {
 	paused := newState(anyKey)
 	paused.Pause = 240
@@ -165,7 +166,7 @@ func crowd(t *testing.T, store redisStore) state {
 
 func TestWaiters_of_a_large_fleet_are_counted_outside_the_state_until_they_expire(t *testing.T) {
 	t.Parallel()
-	server, now := miniredis.RunT(t), time.Now() // the test sets its clock
+	server, now := miniredis.RunT(t), time.Now() // The test uses miniredis, because it has to set the server's clock.
 	server.SetTime(now)
 	store := newRedisStore(redis.NewClient(&redis.Options{Addr: server.Addr()}))
 	defer store.client.Close()
@@ -239,7 +240,8 @@ func TestDamagedValue_counts_as_a_new_account(t *testing.T) {
 	})
 }
 
-// rejectOnce sends requests through a process until ctx is done. The provider rejects the first for four minutes.
+// rejectOnce sends requests through a process until ctx is done. The provider rejects the first request, and asks for a
+// wait of four minutes.
 func rejectOnce(ctx context.Context, p *process) (done <-chan struct{}) {
 	replies := make(chan reply, 1)
 	replies <- status(429, "Retry-After: 240", "x-ratelimit-limit-tokens: 60", "x-ratelimit-remaining-tokens: 0")

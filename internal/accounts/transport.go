@@ -10,7 +10,7 @@ import (
 
 const defaultMaxWait = 5 * time.Minute
 
-// Transport is temporalredis.Transport, which documents it.
+// Transport is the implementation of temporalredis.Transport, whose comment documents the fields and the behavior.
 type Transport struct {
 	Base    http.RoundTripper
 	MaxWait time.Duration
@@ -45,11 +45,13 @@ func (t Transport) RoundTrip(request *http.Request) (*http.Response, error) {
 	return t.Base.RoundTrip(request)
 }
 
-// CloseIdleConnections closes those of Base, if it has that method.
+// CloseIdleConnections closes the idle connections of Base, if Base has a method for that.
 func (t Transport) CloseIdleConnections() {
 	base := t.Base
 	if base == nil {
-		base = initialDefault // any other kind of default may lead back to this Transport
+		// http.DefaultTransport is used only if it is a plain http.Transport. Any other value may wrap this Transport,
+		// which would cause an endless recursion.
+		base = initialDefault
 		if plain, isPlain := http.DefaultTransport.(*http.Transport); isPlain {
 			base = plain
 		}
@@ -72,13 +74,16 @@ func (t Transport) send(request *http.Request, caller Caller) (*http.Response, e
 	return c.sendUntilAccepted()
 }
 
-// initialDefault is http.DefaultTransport before the program can have put a Transport there.
+// initialDefault is the value of http.DefaultTransport at the start of the program, before the program can have
+// replaced it with a Transport.
 var initialDefault = http.DefaultTransport
 
-// defaultKey marks the context of a request that a Transport has passed to http.DefaultTransport.
+// defaultKey marks the context of a request that a Transport has passed to http.DefaultTransport. If the request comes
+// back to a Transport, the mark prevents an endless recursion.
 type defaultKey struct{}
 
-// defaultBase is http.DefaultTransport, which may itself be a Transport, or wrap one.
+// defaultBase is used if Transport.Base is nil. It sends requests through the current http.DefaultTransport, which may
+// itself be a Transport, or wrap one.
 type defaultBase struct{}
 
 func (defaultBase) RoundTrip(request *http.Request) (*http.Response, error) {

@@ -25,7 +25,8 @@ func TestRequest_waits_for_the_room_that_another_worker_has_learned_of(t *testin
 		s.call(s.a, "first", 10)
 		s.settle()
 		s.call(s.b, "second", 4000)
-		s.wantAbout("it was sent", s.sentAt("second"), 10*time.Second) // its cost and the reserve of 6,000
+		// The request waits until the bucket holds its cost plus the reserve of 6,000 tokens.
+		s.wantAbout("it was sent", s.sentAt("second"), 10*time.Second)
 
 		reports := s.b.reported()
 		if len(reports) != 1 || reports[0].Cause != "tokens" || !strings.HasPrefix(reports[0].Account, "api.example.com large ") {
@@ -44,7 +45,7 @@ func TestRequest_with_room_costs_one_round_trip_before_it_is_sent(t *testing.T) 
 		s.settle()
 		asked := time.Since(s.start)
 		var all sync.WaitGroup
-		for range 10 { // on a worker that does not know the account
+		for range 10 { // These requests come from a worker that has not used the account yet.
 			all.Go(func() { s.call(s.b, "next", 10) })
 		}
 		all.Wait()
@@ -169,7 +170,8 @@ func TestRequest_whose_GetBody_returns_its_own_reader_arrives_whole(t *testing.T
 	})
 }
 
-// closer notes its Close, and can no longer be read when its context is done, as the body of a response.
+// closer is a fake response body. It records that it was closed, and like a real body, it cannot be read once its
+// context is done.
 type closer struct {
 	io.Reader
 	err      func() error
@@ -296,7 +298,8 @@ func TestRetryAfter_of_a_limits_first_response_is_not_cut_short(t *testing.T) {
 	})
 }
 
-// Cleanup after a cancellation has a context of its own, and its failure must not pass for that cancellation.
+// An activity that cleans up after a cancellation uses a new context. If such a request is rejected, its failure must
+// not be reported as the cancellation.
 func TestRejected_request_counts_as_canceled_only_if_that_ended_its_wait(t *testing.T) {
 	inScene(t, func(s *scene) {
 		s.script(status(429, "Retry-After: 60"), status(429, "Retry-After: 60"))
@@ -484,7 +487,7 @@ func TestGrants_whose_replies_came_too_late_do_not_count_as_accepted(t *testing.
 	}
 	shared := own
 	for range pace.RejectionsToPause - 1 {
-		shared.Taken[requests]++ // Redis has granted it, but the process has decided alone
+		shared.Taken[requests]++ // Redis has granted the request too, but its reply came too late.
 		reject(&own)
 	}
 	shared.merge(own)

@@ -15,22 +15,23 @@ import (
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
 )
 
-// trial is one run of a scenario in virtual time, and its API.
+// trial is one run of a scenario in virtual time. It also plays the scenario's API.
 type trial struct {
 	scenario
 	start time.Time
 
 	mu     sync.Mutex
 	score  score
-	used   float64   // of the bucket or the window
-	usedAt float64   // when that was counted
-	ends   []float64 // of the requests in flight
+	used   float64   // used is the used part of the API's bucket or window.
+	usedAt float64   // usedAt is the time at which used was last updated.
+	ends   []float64 // ends has the times at which the requests in flight end.
 }
 
-// score counts the calls that were completed in time, and requests.
+// score counts the calls that were completed in time, and the requests that were sent, were over the limit, or timed
+// out.
 type score struct{ completed, sent, overLimit, cutOff float64 }
 
-// compare runs a scenario with the transport, and with a plain client.
+// compare runs a scenario twice: with the transport, and with a plain client.
 func (s scenario) compare(t *testing.T) (got, control score) {
 	synctest.Test(t, func(t *testing.T) { got = s.run(t, true) })
 	synctest.Test(t, func(t *testing.T) { control = s.run(t, false) })
@@ -62,12 +63,14 @@ func (s scenario) run(t *testing.T, hasTransport bool) score {
 	return tr.score
 }
 
-// luckKey is for the dice of a call. So it meets the same stray errors and takes as long, with either client.
+// luckKey is the context key of a call's random numbers. With them, a call gets the same sporadic errors and latencies
+// with the transport as with the plain client.
 type luckKey struct{}
 
 func (tr *trial) now() float64 { return time.Since(tr.start).Seconds() }
 
-// call retries as Temporal does: after a second, and then twice as long each time.
+// call makes one call, and retries it as Temporal retries an activity: after a second, and then twice as long each
+// time.
 func (tr *trial) call(ctx context.Context, client *http.Client, due period) {
 	if tr.now() >= due.to {
 		return
@@ -90,7 +93,7 @@ func (tr *trial) call(ctx context.Context, client *http.Client, due period) {
 	}
 }
 
-// sleep reports whether the time has passed before ctx was done.
+// sleep waits for a time, and returns false if ctx is done first.
 func sleep(ctx context.Context, seconds float64) bool {
 	select {
 	case <-time.After(durationOf(seconds)):
@@ -141,7 +144,8 @@ func (tr *trial) decide(luck dice, h http.Header) (code int, latency float64) {
 	return http.StatusOK, latency
 }
 
-// admits charges a request to the quota if it fits, and writes the headers. The caller holds the mutex.
+// admits charges a request to the API's quota if the request fits, and writes the rate-limit headers. The caller holds
+// the mutex.
 func (tr *trial) admits(h http.Header) bool {
 	q, now := tr.quota, tr.now()
 	if q.factor > 0 && now >= q.changesAt {
@@ -187,7 +191,7 @@ func (tr *trial) redisDelay() float64 {
 	return tr.trouble.redisDelay * rand.Float64()
 }
 
-// slowStore executes each operation, and delays its reply by some seconds.
+// slowStore simulates a slow Redis. It executes each operation immediately, but delays the reply by some seconds.
 type slowStore struct {
 	store store
 	delay func() float64

@@ -5,14 +5,16 @@ import (
 	"sync"
 )
 
-// unlimited is global, because a request without an activity's context leads to no plugin.
+// unlimited is a global variable, because a request without an activity's context has no reference to a plugin or its
+// logger.
 var unlimited unlimitedHosts
 
-// unlimitedHosts warns of requests that lack the context of an activity. It is safe for concurrent use.
+// unlimitedHosts warns of requests that the transport cannot limit, because they lack the context of an activity. It is
+// safe for concurrent use.
 type unlimitedHosts struct {
 	mu     sync.Mutex
 	open   []*Registry
-	warned map[string]bool // by host
+	warned map[string]bool // warned has the hosts for which the warning was logged.
 }
 
 func (u *unlimitedHosts) register(r *Registry) {
@@ -27,15 +29,18 @@ func (u *unlimitedHosts) unregister(r *Registry) {
 	u.open = slices.DeleteFunc(u.open, func(other *Registry) bool { return other == r })
 }
 
-// warn logs once for each host, if a plugin runs in the process.
+// warn logs that a request to a host is not limited. It logs once for each host, and only if a plugin runs in the
+// process.
 func (u *unlimitedHosts) warn(host string) {
-	if r := u.first(host); r != nil { // without the mutex, since a log handler may send requests
+	if r := u.first(host); r != nil {
+		// The mutex is not held while logging, because a log handler may itself send requests through a Transport.
 		r.log.Warn("the Transport does not limit a request that lacks the context of an activity; "+
 			"pass that context to the API's client, as with http.NewRequestWithContext", "op", "transport", "host", printable(host))
 	}
 }
 
-// first returns a registry that can log, the first time that there is one for a host.
+// first returns a registry whose logger can warn about a host, and marks the host as warned. It returns nil if the host
+// was marked before, if maxHosts are marked, or if no registry is open.
 func (u *unlimitedHosts) first(host string) *Registry {
 	u.mu.Lock()
 	defer u.mu.Unlock()

@@ -13,25 +13,26 @@ import (
 	"github.com/compozy/temporal-redis/internal/telemetry"
 )
 
-// reportAfter is the wait after which a request reports why it waits, and how often it does.
+// reportAfter is how long a request waits before it first reports why it waits. It is also the interval between further
+// reports.
 const reportAfter = time.Second
 
-// longBackoff is the time out of line from which a request watches for an operator who resumes its account.
+// longBackoff is the shortest remaining backoff that ends early when an operator resumes the account.
 const longBackoff = 5 * time.Second
 
-// wait is the waiting of one request, over all the times that it is sent.
+// wait tracks the waiting of one request, both before it is first sent and between its retries.
 type wait struct {
 	ticket  *ticket
 	caller  Caller
 	giveUp  time.Time
-	timeout time.Duration // what the request had left when it arrived
+	timeout time.Duration // timeout is the time that the request had until its deadline when it arrived.
 
-	returnsAt time.Time // to the line, after a rejection of its own
-	leftAt    time.Time // the time of that rejection
-	status    int       // and its status
+	returnsAt time.Time // returnsAt is when the request's backoff ends, and it returns to the line.
+	leftAt    time.Time // leftAt is the time of the rejection that started the backoff.
+	status    int       // status is the HTTP status of the last rejection.
 
 	lasted      time.Duration
-	beganDenied bool // the account's last response before the first wait was a denial
+	beganDenied bool // When the request first had to wait, the provider was already denying the credential.
 }
 
 var (
@@ -40,7 +41,7 @@ var (
 	errWorkerStops = errors.New("the worker is stopping")
 )
 
-// usedUpError ends a wait that would outlast MaxWait.
+// usedUpError is the error of a request that does not wait, because its limit is used up until after MaxWait.
 type usedUpError struct{ reset time.Time }
 
 func (e usedUpError) Error() string {
@@ -48,13 +49,14 @@ func (e usedUpError) Error() string {
 		", which is beyond Transport.MaxWait; if the API has a limit for each path, keep them apart with Transport.Account"
 }
 
-// backOff keeps the request out of line for some time.
+// backOff keeps the request out of the line for the duration d, after a rejection with this HTTP status.
 func (w *wait) backOff(d time.Duration, status int) {
 	w.leftAt, w.status = time.Now(), status
 	w.returnsAt = w.leftAt.Add(d)
 }
 
-// isResumed reports whether an operator has ended a long wait out of line. The reply to noteRetry shows that.
+// isResumed reports whether an operator has resumed the account during the request's long backoff. A request that backs
+// off does not poll, so the process learns of that from Redis' reply to account.noteRetry.
 func (w *wait) isResumed(a *account) bool {
 	if time.Until(w.returnsAt) < longBackoff {
 		return false
@@ -62,8 +64,9 @@ func (w *wait) isResumed(a *account) bool {
 	return a.replica.wasLostSince(w.leftAt)
 }
 
-// untilGranted returns when the request may be sent. It fails when the request is canceled, when the worker stops, or
-// if the request would still wait at giveUp. It returns errRerouted when isRerouted does.
+// untilGranted waits until the request may be sent. It fails if the request is canceled, if the worker stops, or if the
+// request would still be waiting at w.giveUp. It returns errRerouted if isRerouted reports that the request now belongs
+// to the account of another quota.
 func (w *wait) untilGranted(request *http.Request, a *account, isRerouted func() bool) (grant, error) {
 	if !w.isBackingOff() {
 		if g, pollIn, err := w.poll(request, a); pollIn == 0 {
@@ -71,11 +74,13 @@ func (w *wait) untilGranted(request *http.Request, a *account, isRerouted func()
 		}
 	}
 	visible := w.begin(request.Context(), a)
-	defer visible.end() // after it has left the line, since this may send a heartbeat
+	// This deferred call runs after the request has left the line. It may send a heartbeat, which must not delay the
+	// next request.
+	defer visible.end()
 	defer a.line.leave(w.ticket)
 	defer a.retries.forget(w.ticket)
 
-	poll := time.NewTimer(0) // those before it may have left meanwhile
+	poll := time.NewTimer(0) // Poll again immediately: the requests ahead may have left the line meanwhile.
 	report := time.Tick(reportAfter)
 	limit := time.After(time.Until(w.giveUp))
 	for {
@@ -98,7 +103,7 @@ func (w *wait) untilGranted(request *http.Request, a *account, isRerouted func()
 			return grant{}, errWorkerStops
 		case <-request.Context().Done():
 			return grant{}, request.Context().Err()
-		case <-request.Cancel: //nolint:staticcheck // http.Client.Timeout uses only this if the activity's deadline seems earlier
+		case <-request.Cancel: //nolint:staticcheck // http.Client.Timeout signals only here if the activity's deadline seems earlier.
 			return grant{}, context.DeadlineExceeded
 		}
 		w.yield(a)
@@ -115,12 +120,12 @@ func (w *wait) untilGranted(request *http.Request, a *account, isRerouted func()
 		if pollIn == 0 {
 			return g, err
 		}
-		a.line.enter(w.ticket) // it may have left, expecting a grant
+		a.line.enter(w.ticket) // account.poll may have taken the request out of line, expecting a grant.
 		poll.Reset(min(pollIn, checkIn))
 	}
 }
 
-// yield extends the backoff of a retry while other requests are owed a turn.
+// yield extends the backoff of a rejected request if other requests have to go first (see line.mustYield).
 func (w *wait) yield(a *account) {
 	if !w.isBackingOff() && a.line.mustYield(w.ticket) {
 		a.line.leave(w.ticket)
@@ -128,7 +133,8 @@ func (w *wait) yield(a *account) {
 	}
 }
 
-// checkDeadline moves a request back that is short of time. It returns when to check again.
+// checkDeadline moves the request back in line if it is close to its deadline. It returns the time after which the
+// deadline has to be checked again.
 func (w *wait) checkDeadline(ctx context.Context, a *account) (checkIn time.Duration) {
 	if w.ticket.isLate {
 		return never
@@ -142,7 +148,8 @@ func (w *wait) checkDeadline(ctx context.Context, a *account) (checkIn time.Dura
 
 func (w *wait) isBackingOff() bool { return time.Now().Before(w.returnsAt) }
 
-// poll returns a grant or an error, or else the time after which to poll again.
+// poll tries once to get a grant for the request. If the request has to keep waiting, poll returns the time after which
+// to poll again. It fails if the request's limit is used up until after MaxWait.
 func (w *wait) poll(request *http.Request, a *account) (_ grant, pollIn time.Duration, _ error) {
 	g, pollIn := a.poll(w.ticket)
 	if pollIn == 0 {
@@ -166,7 +173,8 @@ func (w *wait) forecast(a *account) Forecast {
 	return f
 }
 
-// begin makes one wait visible: to the activity, in its trace and in the metrics.
+// begin makes a wait visible in the activity's status, in its trace and in the metrics. The caller has to call end on
+// the result.
 func (w *wait) begin(ctx context.Context, a *account) *visibleWait {
 	if w.lasted == 0 {
 		w.beganDenied = a.replica.current().IsDenied
@@ -186,7 +194,7 @@ func (w *wait) begin(ctx context.Context, a *account) *visibleWait {
 type visibleWait struct {
 	Wait
 	span  trace.Span
-	count func() // the time since its last call
+	count func() // count adds the time since its last call to the metric and to wait.lasted.
 }
 
 func (v *visibleWait) report(f Forecast) {

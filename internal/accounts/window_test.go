@@ -10,7 +10,8 @@ import (
 	"time"
 )
 
-// resources is an API that names its limits, as GitHub does. Each allows so many requests in the scene's first hour.
+// resources simulates an API that has several named quotas, as GitHub does. Each quota allows a fixed number of
+// requests in the scene's first hour.
 func (s *scene) resources(left map[string]int) (rejections func() int) {
 	var mu sync.Mutex
 	rejected := 0
@@ -79,7 +80,9 @@ func TestLimit_that_is_used_up_stops_no_other_of_its_credential(t *testing.T) {
 		t.Run(root, func(t *testing.T) {
 			inScene(t, func(s *scene) {
 				rejections := s.resources(map[string]int{"core": 40, "search": 2})
-				pass(10 * time.Second) // a reset in exactly an hour would need a second rejection
+				// A reset in exactly an hour could belong to a token bucket, and the transport would need a second
+				// rejection to rule that out.
+				pass(10 * time.Second)
 				for range 10 {
 					s.get(s.a, root+"/search/issues")
 				}
@@ -166,7 +169,8 @@ func TestRoutes_take_bounded_memory(t *testing.T) {
 
 func TestWindow_whose_requests_were_not_counted_is_corrected_by_a_probe(t *testing.T) {
 	inScene(t, func(s *scene) {
-		s.respond = func(int) *http.Response { // as for conditional requests
+		s.respond = func(int) *http.Response {
+			// GitHub responds like this to conditional requests, which it does not count.
 			return status(304, "x-ratelimit-limit: 60", "x-ratelimit-remaining: 20", "x-ratelimit-reset: "+s.start.Add(time.Hour).Format(time.RFC3339)).response()
 		}
 		for range 100 {
@@ -178,7 +182,8 @@ func TestWindow_whose_requests_were_not_counted_is_corrected_by_a_probe(t *testi
 	})
 }
 
-// perPath is an API with a window of 15 minutes for each path in limits, and no limit for others. No response names them.
+// perPath simulates an API that has a window of 15 minutes for each path in limits, and no limit for other paths. Its
+// responses do not name their quota.
 func (s *scene) perPath(limits map[string]int, reset func(path string) time.Duration) (rejections func() int) {
 	used, rejected := make(map[string]int), 0
 	s.transport.Base = roundTripper(func(r *http.Request) (*http.Response, error) {

@@ -17,5 +17,5 @@
 // To support another provider, add its headers as a row to the table in services_test.go. If the row fails, extend the
 // word lists in name.go. Then add the provider to docs/reference/transport.md.
 //
-// Not for deciding how a limit refills, which takes several responses: package accounts does that.
+// This package does not decide how a limit refills, because that takes several responses. Package accounts does that.
 package limitheader

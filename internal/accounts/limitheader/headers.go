@@ -10,15 +10,18 @@ import (
 	"time"
 )
 
-// Headers are those of a response. A value that makes no sense counts as missing.
+// Headers reads rate limits from the headers of a response. A header with an invalid value counts as missing.
 type Headers struct {
 	http.Header
-	now time.Time // on the provider's clock
+	now time.Time // now is the time of the response on the provider's clock.
 }
 
-// Parse returns the headers of a response that has arrived at this time.
+// Parse returns the Headers of a response that arrived at the given time. If the header Date shows that the provider's
+// clock differs from this machine's, dates in other headers are compared with Date.
 func Parse(h http.Header, arrived time.Time) Headers {
-	const precision = 2 * time.Second // Date has whole seconds, and takes time to arrive
+	// A smaller difference does not prove that the clocks differ: Date has whole seconds, and the response takes time
+	// to arrive.
+	const precision = 2 * time.Second
 	date, found := parseDate(h.Get("Date"))
 	if found && arrived.Sub(date).Abs() > precision {
 		return Headers{h, date}
@@ -26,8 +29,8 @@ func Parse(h http.Header, arrived time.Time) Headers {
 	return Headers{h, arrived}
 }
 
-// Limits returns what the headers say about limits. If a service has several quotas, such as GitHub's
-// "core" and "search", quota names the one to which the limits belong.
+// Limits returns the rate limits that the headers report. If a service has several quotas, such as GitHub's "core" and
+// "search", quota is the name of the quota that these limits belong to.
 func (h Headers) Limits() (all []ReportedLimit, quota string) {
 	type header struct {
 		headerName
@@ -39,7 +42,8 @@ func (h Headers) Limits() (all []ReportedLimit, quota string) {
 			found = append(found, header{name, spelling})
 		}
 	}
-	// Of two spellings, such as Reset and Reset-After, the later one wins.
+	// The headers are sorted so that the result is deterministic. If two headers give the same field, such as Reset and
+	// Reset-After, the later one in the alphabet wins.
 	slices.SortFunc(found, func(a, b header) int { return cmp.Compare(a.spelling, b.spelling) })
 
 	readings := make(map[subject]reading)
@@ -77,13 +81,14 @@ func (h Headers) RetryAfter() time.Duration {
 	return durationOf(h.timeIn(h.Get("Retry-After")).Seconds)
 }
 
-// IsCached reports whether a CDN, or a cache in Base, has served a stored response.
+// IsCached reports whether a CDN, or a cache in the transport's Base, has served a stored response.
 func (h Headers) IsCached() bool {
 	age, _ := number(h.Get("Age"))
 	return age > 0 || !slices.Contains([]string{"", "0", "false"}, h.Get("X-From-Cache"))
 }
 
-// ForbidsRetry reports whether a header such as X-Should-Retry is false.
+// ForbidsRetry reports whether the provider asks not to retry the request, with a header such as "X-Should-Retry:
+// false".
 func (h Headers) ForbidsRetry() bool {
 	for name, values := range h.Header {
 		if strings.HasSuffix(name, "-Should-Retry") && slices.Contains(values, "false") {
@@ -93,8 +98,8 @@ func (h Headers) ForbidsRetry() bool {
 	return false
 }
 
-// LimitsParallelRequests reports whether a gateway such as LiteLLM says that the key has a limit on parallel requests.
-// A success has that limit among its rate-limit headers, and a rejection names it as its cause.
+// LimitsParallelRequests reports whether a gateway such as LiteLLM says that the API key has a limit on parallel
+// requests. A success lists that limit among its rate-limit headers, and a rejection names the limit as its cause.
 func (h Headers) LimitsParallelRequests() bool {
 	for name := range h.Header {
 		if strings.HasSuffix(name, "-Max_parallel_requests") {
@@ -104,7 +109,8 @@ func (h Headers) LimitsParallelRequests() bool {
 	return h.Get(causeHeader) == parallelCause
 }
 
-// NamesOtherCause reports whether such a gateway says that another limit, such as one on tokens, has caused a rejection.
+// NamesOtherCause reports whether a gateway such as LiteLLM names the cause of a rejection, and that cause is not its
+// limit on parallel requests.
 func (h Headers) NamesOtherCause() bool {
 	cause := h.Get(causeHeader)
 	return cause != "" && cause != parallelCause && !strings.Contains(cause, "concurren")
@@ -112,24 +118,25 @@ func (h Headers) NamesOtherCause() bool {
 
 const causeHeader, parallelCause = "Rate_limit_type", "max_parallel_requests"
 
-// TimeForm is how a header gives a time.
+// TimeForm is the format in which a header gives a time.
 type TimeForm int
 
-// The forms of a time.
+// These are the formats of a time in a header. NoTime means that the header is missing or invalid.
 const (
 	NoTime     TimeForm = iota
-	BareNumber          // probably seconds
-	Duration            // with its unit
-	Instant             // a date or a Unix time, which may be rounded down to a second
+	BareNumber          // BareNumber is a number without a unit, which probably means seconds.
+	Duration            // Duration is a number with a unit, such as "6m0s".
+	Instant             // Instant is a date or a Unix time, which may be rounded down to a second.
 )
 
-// Countdown is a time in a header.
+// Countdown is a time that a header gives, such as the time of a reset.
 type Countdown struct {
-	Seconds float64 // from now
+	Seconds float64 // Seconds counts from the time of the response.
 	Form    TimeForm
 }
 
-// dateLayouts include the dates that http.ParseTime rejects, but that servers send: in "UTC", or without seconds.
+// dateLayouts are the accepted formats of dates. They include formats that http.ParseTime rejects but servers send,
+// such as dates in "UTC" or without seconds.
 var dateLayouts = []string{
 	http.TimeFormat, time.RFC3339, "2006-01-02T15:04Z07:00",
 	"Mon, 02 Jan 2006 15:04:05 UTC", time.RFC1123Z, "Monday, 02-Jan-06 15:04:05 GMT", time.ANSIC,
@@ -144,9 +151,11 @@ func parseDate(text string) (_ time.Time, found bool) {
 	return time.Time{}, false
 }
 
-// timeIn reads a time by its form: seconds, "6m0s", a date or a Unix time.
+// timeIn parses a header's value as a time: a number of seconds, a duration such as "6m0s", a date or a Unix time. It
+// returns the zero Countdown for any other text.
 func (h Headers) timeIn(text string) Countdown {
-	const unixSeconds, unixMillis = 1e9, 1e12 // the year 2001
+	// Both thresholds are in the year 2001. A number that is at least as large is a Unix time, and not a duration.
+	const unixSeconds, unixMillis = 1e9, 1e12
 	until := func(t time.Time) Countdown { return Countdown{max(t.Sub(h.now).Seconds(), 0), Instant} }
 	switch n, isNumber := number(text); {
 	case text == "":
@@ -167,7 +176,7 @@ func (h Headers) timeIn(text string) Countdown {
 	return Countdown{}
 }
 
-// number reads a number that is not negative, and small enough to compute with.
+// number parses a decimal number. It rejects negative numbers, and numbers that are too large to compute with.
 func number(text string) (n float64, found bool) {
 	const largest = 1e13
 	if text == "" {
@@ -180,7 +189,7 @@ func number(text string) (n float64, found bool) {
 	return n, true
 }
 
-// durationOf converts seconds. The result is at most a year, so that no header can cause an overflow.
+// durationOf converts seconds to a Duration. The result is at most a year, so that no header can cause an overflow.
 func durationOf(seconds float64) time.Duration {
 	return time.Duration(min(seconds, 365*day) * float64(time.Second))
 }

@@ -19,7 +19,8 @@ type item struct {
 	parameters map[string]string
 }
 
-// parseList is more lenient than RFC 9651, as servers are.
+// parseList splits the value of a header into its items. It accepts more than RFC 9651 allows, because servers do not
+// follow that syntax strictly.
 func parseList(text string) (items []item) {
 	for _, element := range splitOutsideQuotes(text, ',') {
 		parts := splitOutsideQuotes(element, ';')
@@ -53,7 +54,8 @@ func splitOutsideQuotes(text string, separator byte) (parts []string) {
 
 func unquoted(text string) string { return strings.Trim(strings.TrimSpace(text), `"`) }
 
-// windowOf returns the window of the first policy such as "100;w=10" that has a limit, or 0.
+// windowOf returns the window, in seconds, of the first policy whose quota equals limit. For the policy "100;w=10" and
+// a limit of 100, that is 10. It returns 0 if no policy matches.
 func windowOf(policies []item, limit float64) float64 {
 	for _, policy := range policies {
 		quota, _ := number(policy.head)
@@ -67,7 +69,7 @@ func windowOf(policies []item, limit float64) float64 {
 
 func listOf(h Headers, name string) []item { return parseList(strings.Join(h.Values(name), ",")) }
 
-// ietfLimits returns the limits of the header RateLimit, and the names of their policies.
+// ietfLimits returns the limits that the header RateLimit reports, and the names of their policies, joined by "_".
 func ietfLimits(h Headers, policies []item) (all []ReportedLimit, names string) {
 	items := listOf(h, "Ratelimit")
 	if l, found := unnamedLimit(h, items); found {
@@ -100,7 +102,7 @@ func ietfLimits(h Headers, policies []item) (all []ReportedLimit, names string) 
 	return all, names
 }
 
-// unnamedLimit reads the form of draft 07.
+// unnamedLimit reads the header RateLimit in the form of draft 07, such as "limit=100, remaining=50, reset=5".
 func unnamedLimit(h Headers, items []item) (l ReportedLimit, found bool) {
 	l.Name = "requests"
 	for _, it := range items {

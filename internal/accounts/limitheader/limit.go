@@ -4,32 +4,33 @@ import "math"
 
 // ReportedLimit is what a response reports about one rate limit.
 type ReportedLimit struct {
-	Name string // for people, such as "input tokens"
-	// Policy is set if the IETF's header RateLimit lists several policies. It is the server's text, unchecked.
+	Name string // Name is a text for people, such as "input tokens".
+	// Policy is the name of the limit's policy, if the IETF's header RateLimit lists several policies. The name comes
+	// from the server, and is not sanitized.
 	Policy        string
 	Unit          Unit
-	NamesUnit     bool    // the header's name has the unit, as at model providers. Otherwise Requests is assumed.
-	Limit         float64 // 0: not reported
+	NamesUnit     bool    // The header's name has the unit, as at model providers. Otherwise Requests is assumed.
+	Limit         float64 // Limit is 0 if no header reports it.
 	Remaining     float64
-	WindowSeconds float64 // the period to which Limit applies; 0: not reported
+	WindowSeconds float64 // WindowSeconds is the period to which Limit applies, or 0 if no header reports it.
 	Reset         Countdown
 }
 
 // Unit is what a limit counts. The values are stored in Redis, so they must not change.
 type Unit int
 
-// The units that the parser recognizes.
+// These are the units that the parser recognizes.
 const (
 	Requests       Unit = iota
-	Input               // tokens
-	Output              // tokens
-	InputAndOutput      // tokens
+	Input               // Input counts the tokens of prompts.
+	Output              // Output counts generated tokens.
+	InputAndOutput      // InputAndOutput counts both kinds of tokens together.
 )
 
 const (
-	// MaxLimits bounds the limits that are read from one response.
+	// MaxLimits is the most limits that are read from one response.
 	MaxLimits = 16
-	// ShortResetSeconds is the longest reset that a limit for one second reports, with room for rounding.
+	// ShortResetSeconds is the longest reset that a per-second limit can report, allowing for rounding.
 	ShortResetSeconds = 2.0
 
 	maxNameBytes = 80
@@ -43,12 +44,14 @@ func (l ReportedLimit) GivesNoRate() bool {
 	return l.Limit < 1 && l.Remaining < 1 && l.Reset.Seconds == 0
 }
 
-// isForASecond recognizes a bucket that holds more than its limit, and is still full again in a moment.
-func (l ReportedLimit) isForASecond() bool {
+// isPerSecondLimit reports whether the limit seems to apply to each second. The sign is a remaining count above the
+// limit, which is a burst allowance, together with a reset that is only a moment away.
+func (l ReportedLimit) isPerSecondLimit() bool {
 	return l.Limit >= 1 && l.Remaining > l.Limit && l.Reset.Form != NoTime && l.Reset.Seconds <= ShortResetSeconds
 }
 
-// resetsInMilliseconds reports whether a bare reset fits the window only as milliseconds.
+// resetsInMilliseconds reports whether a reset without a unit has to be in milliseconds. That is so if, read as
+// seconds, it is longer than the window, or if it equals the milliseconds that the limit needs to refill.
 func (l ReportedLimit) resetsInMilliseconds() bool {
 	if l.Reset.Form != BareNumber || l.WindowSeconds == 0 {
 		return false

@@ -7,16 +7,17 @@ import (
 	"strings"
 )
 
-// field is what a header says about a limit.
+// field is the property of a limit that a header gives, such as its remaining count or its reset.
 type field int
 
 const (
-	limitField field = iota // also that of a name without a field, such as "X-Rate-Limit"
+	// limitField is the size of the limit. It is also assumed if a name has no field, as in "X-Rate-Limit".
+	limitField field = iota
 	remainingField
 	resetField
 	windowField
-	usageField // "1/40": what is used, and the limit
-	nameField  // which of several limits the response is about
+	usageField // usageField has the used amount and the limit in one value, such as "1/40".
+	nameField  // nameField names the quota that the response is about, if the service has several.
 )
 
 var fieldWords = map[string]field{
@@ -31,7 +32,7 @@ const (
 	day    = 24 * hour
 )
 
-// timeWords have their lengths in seconds.
+// timeWords maps each word for a unit of time to that unit's length in seconds.
 var timeWords = map[string]float64{
 	"ms": 0.001, "millis": 0.001, "milliseconds": 0.001,
 	"s": 1, "sec": 1, "second": 1, "seconds": 1, "secondly": 1,
@@ -42,34 +43,36 @@ var timeWords = map[string]float64{
 }
 
 var (
-	// marker separates the words of the service from those about the limit.
+	// marker matches the word that marks a rate-limit header. The words before the marker name the service, and the
+	// words after it describe the limit.
 	marker = regexp.MustCompile(`rate-?limit|tokenlimit|call-limit$`)
 	word   = regexp.MustCompile(`[a-z]+|[0-9]+`)
 
 	requestWords = []string{"requests", "request", "req", "calls"}
 	tokenWords   = []string{"tokens", "token", "bysize"}
-	// scopeWords say whose limit it is, and leave its unit alone.
+	// scopeWords say whom a limit applies to. Unlike other unknown words in a name, they do not suggest an unknown
+	// unit.
 	scopeWords = []string{"account", "app", "burst", "client", "global", "ip", "key", "org", "organization", "project", "user"}
 )
 
-// headerName is what the words of a header's name say.
+// headerName is the parsed name of a rate-limit header.
 type headerName struct {
 	field    field
-	timeUnit float64 // of the value, in seconds; 0 if the name has none
+	timeUnit float64 // timeUnit is the unit of the header's value in seconds, or 0 if the name has no unit.
 	subject  subject
 }
 
-// subject is the limit that a header is about. Headers with equal subjects belong together.
+// subject identifies the limit that a header is about. Headers with equal subjects describe the same limit.
 type subject struct {
-	service string // the words before the marker, such as "anthropic"
-	words   string // those after it, without the field and the window, such as "input tokens"
+	service string // service has the words before "ratelimit", such as "anthropic".
+	words   string // words has the words after "ratelimit", without field and window, such as "input tokens".
 	window  float64
 }
 
-// readName reports false for a header that is not about a rate limit.
+// readName parses the name of a header. It reports false if the header is not about a rate limit.
 func readName(name string) (n headerName, found bool) {
 	name = strings.ToLower(name)
-	if !strings.Contains(name, "limit") { // spares most headers the rest
+	if !strings.Contains(name, "limit") { // This cheap check spares most headers the regular expression.
 		return n, false
 	}
 	at := marker.FindStringIndex(name)
@@ -93,7 +96,8 @@ func readName(name string) (n headerName, found bool) {
 	return n, true
 }
 
-// withoutTimes notes the time that some words name, and returns the other words.
+// withoutTimes removes the words about time, such as "10 second", from the words of a header's name, and returns the
+// rest. It stores the time in n, either as the unit of the header's value or as the limit's window.
 func (n *headerName) withoutTimes(words []string) string {
 	var others []string
 	for i := 0; i < len(words); i++ {
@@ -119,8 +123,8 @@ func (n *headerName) withoutTimes(words []string) string {
 	return strings.Join(others, " ")
 }
 
-// unit returns what a limit counts. namesUnit means that the name says so, as those of model providers do.
-// It reports false for anything else, such as images, points or concurrent requests.
+// unit returns what a limit counts. namesUnit means that the header's name states the unit, as at model providers.
+// isKnown is false for units other than requests and tokens, such as images, points or concurrent requests.
 func (s subject) unit() (u Unit, namesUnit, isKnown bool) {
 	words := strings.Fields(s.words)
 	has := func(some ...string) bool {

@@ -9,20 +9,22 @@ import (
 	"github.com/compozy/temporal-redis/internal/excerpt"
 )
 
-// reading has the values of the headers about one subject, as far as they make sense.
+// reading collects the valid values of all headers that describe one limit.
 type reading struct {
 	ReportedLimit
 	hasRemaining bool
 }
 
-// add reads the value of one header. Of a list, as in "100, 100;w=60", the first element is the one that applies.
+// add stores the value of one header in the reading. If the value is a list, such as "100, 100;w=60", its first element
+// applies.
 func (r *reading) add(h Headers, name headerName, text string) {
 	first, _, _ := strings.Cut(text, ",")
 	first, _, _ = strings.Cut(first, ";")
 	n, isNumber := number(first)
 	switch {
 	case name.field == resetField && !isNumber:
-		r.Reset = cmp.Or(h.timeIn(text), r.Reset) // a date has a comma
+		// Parse the whole text and not only its first element, because a date can contain a comma.
+		r.Reset = cmp.Or(h.timeIn(text), r.Reset)
 	case name.field == usageField:
 		ofUsed, ofLimit, _ := strings.Cut(text, "/")
 		used, hasUsed := number(ofUsed)
@@ -44,7 +46,7 @@ func (r *reading) add(h Headers, name headerName, text string) {
 	}
 }
 
-// limitsOf returns the readings that are complete and understood, by name.
+// limitsOf returns the readings that have a remaining count and a known unit, as limits sorted by name.
 func limitsOf(readings map[subject]reading) (all []ReportedLimit) {
 	bySubject := func(a, b subject) int {
 		return cmp.Or(cmp.Compare(a.words, b.words), cmp.Compare(a.window, b.window), cmp.Compare(a.service, b.service))
@@ -61,10 +63,11 @@ func limitsOf(readings map[subject]reading) (all []ReportedLimit) {
 	return all
 }
 
-// disambiguated applies the rules that need several values, or several limits.
+// disambiguated settles what no single header shows: the unit of a reset, a window of one second, and whether a limit
+// on "tokens" counts only input. Of two limits with the same name, it keeps the one with less remaining.
 func disambiguated(all []ReportedLimit) (unique []ReportedLimit) {
 	countsInputApart := slices.ContainsFunc(all, func(l ReportedLimit) bool { return l.Unit == Input })
-	isForASecond := slices.ContainsFunc(all, ReportedLimit.isForASecond)
+	hasPerSecondLimit := slices.ContainsFunc(all, ReportedLimit.isPerSecondLimit)
 	for _, l := range all {
 		if l.Limit < 1 {
 			l.Limit = 0
@@ -72,10 +75,12 @@ func disambiguated(all []ReportedLimit) (unique []ReportedLimit) {
 		if l.WindowSeconds < 0.001 {
 			l.WindowSeconds = 0
 		}
-		if l.Unit == InputAndOutput && countsInputApart { // such a provider counts output when it is produced
+		if l.Unit == InputAndOutput && countsInputApart {
+			// A provider with a separate limit on input counts output only when it is generated. So at its start, a
+			// request costs only its input.
 			l.Unit = Input
 		}
-		if isForASecond && l.WindowSeconds == 0 && l.Reset.Seconds <= ShortResetSeconds {
+		if hasPerSecondLimit && l.WindowSeconds == 0 && l.Reset.Seconds <= ShortResetSeconds {
 			l.WindowSeconds = 1
 		}
 		if l.resetsInMilliseconds() {

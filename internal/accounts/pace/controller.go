@@ -9,71 +9,77 @@ import (
 )
 
 const (
-	// StartIntervalSeconds separates the requests of a new account, and those after a pause, until one is accepted.
-	// It is about the time in which a rejection comes back, so an account without room gets few requests.
+	// StartIntervalSeconds is the time between the requests of a new account, and between the requests after a pause,
+	// until a request is accepted. It is about the time in which a rejection comes back, so an account without room
+	// gets few requests.
 	StartIntervalSeconds = 0.2
-	// warmUpRequests is the number of requests without a rejection that halve the start interval. Otherwise calls that
-	// take a minute would start at 5 a second for that whole minute.
+	// warmUpRequests is the number of requests without a rejection after which the start interval is halved. Without
+	// the halving, calls that take a minute would start at only 5 a second for that whole minute.
 	warmUpRequests = 20
-	// MaxIntervalsAhead bounds how far the requests that skip the interval can delay the next ordinary request.
-	// Without a bound, a rate that is too low would build up a debt.
+	// MaxIntervalsAhead is the most intervals that the next ordinary request has to wait for. Requests that skip the
+	// interval push the next ordinary request back. Without a bound, a rate that is too low would push it back ever
+	// further.
 	MaxIntervalsAhead = 3
 
 	// RejectionsToPause is the number of rejections in a row that pause the account. If a third of all requests fail
 	// at random, ten in a row have a chance of 1 in 59,000.
 	RejectionsToPause = 10
-	// longWaitsToPause is the same for rejections with a Retry-After of over a second. It is lower, because some APIs
-	// ban clients that keep sending.
+	// longWaitsToPause is the number of rejections in a row that pause the account if each has a Retry-After of over a
+	// second. It is lower than RejectionsToPause, because some APIs ban clients that keep sending.
 	longWaitsToPause = 3
 	// maxOutcomes is the number of recent requests whose outcomes are kept. That is enough to estimate the share of
 	// sporadic errors before a series of rejections, and each outcome adds a byte to the stored state.
 	maxOutcomes = 64
 
-	// minPause is short, because a fast API rejects ten requests in a row at each burst. Each further pause doubles.
+	// minPause is the length of the first pause, and each further pause in a row is twice as long. The first pause is
+	// short, because a fast API rejects ten requests in a row at every burst.
 	minPause = 100 * time.Millisecond
-	// MaxPause bounds how long the end of an outage can go unnoticed.
+	// MaxPause is the longest pause without a Retry-After. It bounds how long the end of an outage can go unnoticed.
 	MaxPause = 10 * time.Second
 )
 
 // Outcome is what became of one request. The values are stored, so they must not change.
 type Outcome = byte
 
-// The outcomes of a request.
+// These are the outcomes that a request can have.
 const (
-	notRejected          Outcome = '.' // accepted, or still in flight
+	notRejected          Outcome = '.' // The request was accepted, or is still in flight.
 	Rejected             Outcome = 'x'
-	RejectedWithLongWait Outcome = 'w' // its first rejection, with a Retry-After of over a second
-	Ignored              Outcome = '-' // a failure that is no reason for a pause
+	RejectedWithLongWait Outcome = 'w' // The request's first rejection had a Retry-After of over a second.
+	Ignored              Outcome = '-' // The request has failed in a way that is no reason for a pause.
 )
 
 // Request identifies a request that was granted.
 type Request struct {
-	Number float64 // counts the grants of the account, from 1
-	At     float64 // the time of the grant, in seconds on the account's clock
+	Number float64 // Number is 1 for the account's first granted request, 2 for the second, and so on.
+	At     float64 // At is the time of the grant, in seconds on the account's clock.
 }
 
-// Previous returns the request before r, with the time of r.
+// Previous returns the request that was granted before r. That request's time is not known, so the result has the time
+// of r.
 func (r Request) Previous() Request { return Request{r.Number - 1, r.At} }
 
-// Controller decides when an account has to pause, and how far apart its requests start. The zero value is that of a
-// new account. A Controller is stored as JSON, and is not safe for concurrent use.
+// Controller decides when an account has to pause, and how far apart its requests start. The zero value describes a new
+// account. A Controller is stored as JSON, and is not safe for concurrent use.
 type Controller struct {
 	throttle
-	// IsOpen means that the start interval no longer applies, usually because a request was accepted since the last pause.
+	// IsOpen means that requests no longer have to start StartIntervalSeconds apart, usually because a request was
+	// accepted since the last pause.
 	IsOpen bool `json:"is_open"`
 
-	Pauses       int     `json:"pauses"`       // so far
-	PausesInARow int     `json:"in_a_row"`     // pauses with nothing but failures in between
-	PausedAfter  float64 `json:"paused_after"` // the number of the request after which the last pause began
-	ResumesAt    float64 `json:"resumes_at"`   // the end of that pause
+	Pauses       int     `json:"pauses"`       // Pauses counts all pauses of the account.
+	PausesInARow int     `json:"in_a_row"`     // PausesInARow counts the pauses with only failures between them.
+	PausedAfter  float64 `json:"paused_after"` // PausedAfter is the number of the last request before the last pause.
+	ResumesAt    float64 `json:"resumes_at"`   // ResumesAt is the end of the last pause, on the account's clock.
 
-	// Outcomes has a byte for each recent request, up to the request with the number Last. A series of rejections that
-	// has caused a pause is removed.
+	// Outcomes has one Outcome for each recent request, up to the request with the number Last. When a series of
+	// rejections causes a pause, the series is removed from Outcomes.
 	Outcomes string  `json:"marks"`
 	Last     float64 `json:"last"`
 }
 
-// Interval returns the minimum time between two requests, after this number of grants.
+// Interval returns the minimum time between two requests. granted is the number of requests that the account has
+// granted so far.
 func (c *Controller) Interval(granted float64) (seconds float64) {
 	if c.Rate > 0 {
 		seconds = 1 / c.allowedRate()
@@ -82,15 +88,15 @@ func (c *Controller) Interval(granted float64) (seconds float64) {
 		return seconds
 	}
 	const (
-		stepRequests = 5 // the interval shrinks in steps, because each change is a write to Redis
-		maxHalvings  = 8 // the interval is then below a millisecond
+		stepRequests = 5 // The interval shrinks only every five requests, because each change is a write to Redis.
+		maxHalvings  = 8 // After eight halvings, the interval is below a millisecond.
 	)
 	inFlight := stepRequests * math.Floor(max(granted-c.Last, 0)/stepRequests)
 	return max(seconds, StartIntervalSeconds*math.Exp2(-min(inFlight/warmUpRequests, maxHalvings)))
 }
 
-// Accept records a response that is neither a rejection nor a server error. isSincePause means that its request was
-// granted after the last pause began.
+// Accept records a response that is neither a rejection nor a server error. isSincePause means that the response's
+// request was granted after the last pause began. Only such a response shows that the account works again.
 func (c *Controller) Accept(isSincePause bool) {
 	if isSincePause {
 		c.IsOpen, c.PausesInARow = true, 0
@@ -109,15 +115,17 @@ func (c *Controller) Fail(r Request, o Outcome) (mustPause bool) {
 	if hasCallInFlight || wasIdle {
 		c.PausesInARow = 0
 	}
-	if hasCallInFlight && c.Rate > 0 { // otherwise sporadic errors would keep long calls at the start interval
+	if hasCallInFlight && c.Rate > 0 {
+		// A request that is still in flight counts as accepted. Otherwise sporadic errors would keep an account with
+		// long calls at the start interval.
 		c.IsOpen = true
 	}
 	return o != Ignored && c.areAllRejected()
 }
 
-// NextPause returns the length of a pause whose rejection has no Retry-After.
+// NextPause returns how long the next pause lasts if the rejection has no Retry-After.
 func (c *Controller) NextPause() time.Duration {
-	doublings := min(c.PausesInARow, 16) // more would eventually overflow
+	doublings := min(c.PausesInARow, 16) // Without this bound, the shift below would eventually overflow.
 	return backoff.Jitter(min(minPause<<max(doublings, 0), MaxPause))
 }
 
@@ -132,9 +140,11 @@ func (c *Controller) BeginPause(latest Request, seconds float64) {
 	c.pauseUntil(latest, c.ResumesAt)
 }
 
-// Merge adds what a process has learned while Redis was unavailable. lag is how far the request numbers and the clock
-// of own are behind those of c. The counts of c are dropped in any case: Redis has granted requests whose outcomes it
-// will never learn, and they would count as accepted.
+// Merge combines c, which comes from Redis, with own, which a process has used while Redis was unavailable. lag is how
+// far the request numbers and the clock of own are behind those of c.
+//
+// The counts of c are always dropped. Redis has granted requests whose outcomes it will never learn, and those requests
+// would count as accepted.
 func (c *Controller) Merge(own Controller, latest, lag Request) {
 	c.IsOpen = c.IsOpen || (own.IsOpen && own.Pauses >= c.Pauses)
 	if knowsLess := own.RejectedAt == 0 || own.RejectedAt+lag.At < c.RejectedAt-minRoundSeconds; knowsLess {
@@ -165,14 +175,15 @@ func (c *Controller) setOutcome(number float64, o Outcome) {
 	c.Outcomes = string(outcomes[max(len(outcomes)-maxOutcomes, 0):])
 }
 
-// areAllRejected reports whether so many requests in a row were rejected that sporadic errors do not explain it.
-// The more rejections there were between earlier successes, the longer the series has to be.
+// areAllRejected reports whether so many requests in a row were rejected that sporadic errors do not explain the
+// series. The more rejections there were between earlier successes, the longer the series has to be.
 func (c *Controller) areAllRejected() bool {
 	earlier, failures := c.splitOutcomes()
 	sporadic := rejectionsIn(earlier)
 	if c.PausesInARow > 0 {
-		// After a pause, one rejection shows that the outage continues, if most requests used to succeed. With 30 earlier
-		// successes and no sporadic errors, no rejection is tolerated. With 2 successes, two are.
+		// If most requests used to succeed, one rejection after a pause shows that the outage continues. For example,
+		// after 30 successes without sporadic errors, the first rejection pauses the account again. After only 2
+		// successes, the third rejection does.
 		const maxTolerated = 2
 		perSuccess := (sporadic + RejectionsToPause) / (strings.Count(earlier, string(notRejected)) + 1)
 		return rejectionsIn(failures) > max(sporadic/3, min(perSuccess, maxTolerated))
@@ -181,7 +192,8 @@ func (c *Controller) areAllRejected() bool {
 	return rejectionsIn(failures) >= max(RejectionsToPause, sporadic) || longWaits >= longWaitsToPause+sporadic
 }
 
-// splitOutcomes splits the outcomes after the last request that has not failed.
+// splitOutcomes splits Outcomes in two. failures is the unbroken series of failed requests at the end, and earlier is
+// everything before that series.
 func (c *Controller) splitOutcomes() (earlier, failures string) {
 	start := strings.LastIndexByte(c.Outcomes, notRejected) + 1
 	return c.Outcomes[:start], c.Outcomes[start:]

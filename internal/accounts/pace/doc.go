@@ -38,5 +38,5 @@
 //
 // The constants were tuned with the simulations of package accounts, whose comment says what to run after a change.
 //
-// Not for limits that headers report: package accounts keeps a copy of those.
+// This package is not for limits that headers report. Package accounts keeps a copy of those limits.
 package pace

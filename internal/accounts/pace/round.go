@@ -1,40 +1,44 @@
 package pace
 
 const (
-	// minRoundRequests is the size of a round. One rejection among them stays within the tolerated fifth.
+	// minRoundRequests is the number of requests that a round needs before its result counts. With seven requests, a
+	// single rejection stays below the tolerated share of a fifth.
 	minRoundRequests = 7
-	// After longRoundSeconds, minLongRoundRequests are enough. Otherwise too low a rate would last for minutes.
+	// A round that has lasted for longRoundSeconds needs only minLongRoundRequests. Otherwise a rate that is too low
+	// would take minutes to rise.
 	longRoundSeconds, minLongRoundRequests = 6.0, 3
 )
 
-// round counts the requests after the one with the number After. Its times are on the account's clock.
+// round is a period in which requests and rejections are counted, to decide whether the rate should change. It starts
+// after the request with the number After. Its times are on the account's clock.
 type round struct {
 	After    float64 `json:"after"`
 	Began    float64 `json:"began"`
 	Rejected float64 `json:"rejected"`
-	Failed   float64 `json:"failed"` // errors that say nothing about a limit, such as those of the network
+	Failed   float64 `json:"failed"` // Failed counts errors that say nothing about a limit, such as network errors.
 
 	IdlePeriod idlePeriod `json:"lull"`
 }
 
-// idlePeriod finds the longest time of a round in which no request was accepted.
+// idlePeriod tracks the longest time within a round in which no request was accepted.
 type idlePeriod struct {
-	Accepted   float64 `json:"accepted"` // about the highest count so far
-	Since      float64 `json:"since"`    // the age of the round when it was reached
+	Accepted   float64 `json:"accepted"` // Accepted is about the round's highest count of accepted requests.
+	Since      float64 `json:"since"`    // Since is the round's age, in seconds, when that count last rose.
 	MaxSeconds float64 `json:"longest"`
 }
 
 func roundAfter(request Request) round { return round{After: request.Number, Began: request.At} }
 
-// reconcile gives the round at least as many requests as failures. Redis can learn of the failures of requests that it
-// has not granted, and they would hide as many later successes.
+// reconcile moves the start of the round back, so that the round has at least as many requests as failures. Redis can
+// learn of failed requests that a process has granted without Redis. Without this correction, each of those failures
+// would cancel out a later success.
 func (r *round) reconcile(latest Request) {
 	if failures := r.Rejected + r.Failed; failures > 0 {
 		r.After = min(r.After, latest.Number-failures)
 	}
 }
 
-// upTo returns the result of the round, if it ends with this request.
+// upTo returns the result that the round has if it ends with the request last.
 func (r *round) upTo(last Request) result {
 	sent := last.Number - r.After
 	return result{seconds: last.At - r.Began, sent: sent, rejected: r.Rejected, accepted: max(sent-r.Failed-r.Rejected, 0)}
@@ -45,23 +49,26 @@ func (p *idlePeriod) note(r result) {
 	if r.accepted > p.Accepted {
 		p.Accepted, p.Since = r.accepted, r.seconds
 	}
-	p.Accepted = min(p.Accepted, r.accepted+1) // the count included requests in flight that were rejected later
+	// Requests in flight count as accepted. Lower the stored count if such requests were rejected after all.
+	p.Accepted = min(p.Accepted, r.accepted+1)
 }
 
-// result has the length and the requests of a round.
+// result has the length of a round in seconds, and the numbers of its sent, accepted and rejected requests.
 type result struct{ seconds, sent, accepted, rejected float64 }
 
-// counted returns the number of requests that say something about a limit.
+// counted returns the number of accepted and rejected requests. Other failures say nothing about a limit.
 func (r result) counted() float64 { return r.accepted + r.rejected }
 
 func (r result) isLargeEnough() bool {
 	return r.counted() >= minRoundRequests || (r.counted() >= minLongRoundRequests && r.seconds >= longRoundSeconds)
 }
 
-// isOverdue reports whether a round has ten times its minimum size, or has lasted for half a minute.
+// isOverdue reports whether a round should end even without a clear result, because it has ten times the minimum number
+// of requests, or has lasted for half a minute.
 func (r result) isOverdue() bool {
 	return r.accepted >= minAcceptedRequests && (r.counted() >= 10*minRoundRequests || r.seconds >= 5*longRoundSeconds)
 }
 
-// rateOf converts some of the counted requests into requests a second. The others are assumed to have fared alike.
+// rateOf converts a part of the round's counted requests, such as the accepted ones, into requests a second. Requests
+// that failed for other reasons are assumed to have the same share of that part.
 func (r result) rateOf(requests float64) float64 { return requests / r.counted() * r.sent / r.seconds }

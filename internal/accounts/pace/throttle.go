@@ -1,79 +1,101 @@
 package pace
 
-// All rates are in requests a second.
+// All rates in this file are in requests a second.
 const (
-	// minAcceptedRequests is what a round needs to show the accepted rate. With fewer, one request more or less would
-	// change the result by more than a good round adds.
+	// minAcceptedRequests is how many accepted requests a round needs to measure the rate that the API accepts. With
+	// fewer, a single request would change the measured rate by more than increaseShare.
 	minAcceptedRequests = 8
-	// minRoundSeconds is the time that a round needs for the same. Limiters allow bursts, and many count in seconds.
+	// minRoundSeconds is how long a round has to last to measure the rate that the API accepts. A shorter round would
+	// mislead, because limiters allow bursts, and many of them count in whole seconds.
 	minRoundSeconds = 1.0
-	// evidenceTTLSeconds is the time after which a rate expires, if requests have stopped or have not needed it.
-	// It exceeds MaxPause, so that requests which only back off do not count as stopped.
+	// evidenceTTLSeconds is the time after which a throttled account becomes unlimited again, if its requests have
+	// stopped or have stayed far below the rate. It exceeds MaxPause, so that requests which are only backing off do
+	// not count as stopped.
 	evidenceTTLSeconds = 15.0
-	// initialRate is the first guess. It is high, because too high a rate shows much sooner than too low a rate.
+	// initialRate is the first guess at the rate that an API accepts. The guess is high, because rejections quickly
+	// reveal a rate that is too high, whereas a rate that is too low takes many rounds to rise.
 	initialRate = 20.0
-	// minRate is one request in each MaxPause, so that a rate is never slower than an outage.
+	// minRate is the lowest rate: one request in each MaxPause. So a throttled account never sends less than an account
+	// that pauses because of an outage.
 	minRate = 0.1
-	// increaseShare is what the first good round adds to the rate. The second adds twice as much, and so on. So the
-	// rate stays near a limit for a few rounds, and still grows tenfold within eight rounds if the limit is gone.
+	// increaseShare is the share by which the rate rises after the first good round, which is a round with few
+	// rejections. The second good round adds twice that share, and so on. So the rate stays near a limit for a few
+	// rounds, and still grows tenfold within eight rounds if the limit is gone.
 	increaseShare = 0.1
-	// initialGoodRounds lets a guessed rate rise by half after its first good round, since a guess can be far too low.
+	// initialGoodRounds is the number of good rounds that a guessed rate is credited with. The rate then rises by half
+	// after its first real good round, since a guess can be far too low.
 	initialGoodRounds = 4
-	// maxSporadicShare is the highest share of rejections that can count as sporadic errors. It bounds the allowance
-	// for them to five requests for each success.
+	// maxSporadicShare is the highest share of requests whose rejections can be blamed on sporadic errors. So the rate
+	// allows at most five requests for each expected success.
 	maxSporadicShare = 0.8
 )
 
-// throttle is the part of a Controller that sets the rate. Its times are seconds on the account's clock.
+// throttle is the part of a Controller that sets the request rate. Its times are seconds on the account's clock.
 type throttle struct {
-	Rate          float64 `json:"rate"`     // 0: unlimited
-	MaxRate       float64 `json:"ceiling"`  // applies after a rejection, while a round has accepted almost nothing; 0: none
-	AcceptedRate  float64 `json:"accepted"` // of the recent rounds; during a test, of the round before the test
-	SporadicShare float64 `json:"stray"`    // the share of requests that are rejected at any rate
-	GoodRounds    float64 `json:"rises"`    // since the last test; higher if the rate is uncertain
+	// Rate is the allowed number of requests a second. 0 means that the account is not throttled.
+	Rate float64 `json:"rate"`
+	// MaxRate caps Rate after a rejection, while the current round has too few accepted requests to measure a new rate.
+	// 0 means that there is no cap.
+	MaxRate float64 `json:"ceiling"`
+	// AcceptedRate is the rate at which the API has accepted requests in the recent rounds. During a test round, it
+	// keeps the value of the round before the test.
+	AcceptedRate float64 `json:"accepted"`
+	// SporadicShare is the estimated share of requests that are rejected however low the rate is.
+	SporadicShare float64 `json:"stray"`
+	// GoodRounds counts the rounds with few rejections since the last test round. The higher the count, the faster the
+	// rate rises, so the count starts above 0 if the rate is uncertain.
+	GoodRounds float64 `json:"rises"`
 
 	Round     round `json:"round"`
 	IsTesting bool  `json:"is_testing"`
 
-	BusyAt     float64 `json:"busy_at"`    // the last request or response, or the end of a pause
-	BusyAfter  float64 `json:"busy_after"` // the number of the last request by then
+	// BusyAt is the time of the account's last request or response, or the end of its last pause.
+	BusyAt float64 `json:"busy_at"`
+	// BusyAfter is the number of the last request that was granted by BusyAt.
+	BusyAfter  float64 `json:"busy_after"`
 	RejectedAt float64 `json:"rejected_at"`
-	SlowedAt   float64 `json:"slowed_at"` // when there last were too many rejections
+	// SlowedAt is the last time at which a round had too many rejections.
+	SlowedAt float64 `json:"slowed_at"`
 }
 
-// CountRejection notes a rejection that a limit may have caused.
+// CountRejection records a rejection that a rate limit may have caused.
 func (t *throttle) CountRejection(request Request) {
 	t.RejectedAt = max(t.RejectedAt, request.At)
 	isEarlier := request.Number <= t.Round.After
 	switch {
 	case t.IsTesting && isEarlier:
 		return
-	case !t.IsTesting && t.Round.Rejected == 0: // the requests before it may have used a burst allowance
+	case !t.IsTesting && t.Round.Rejected == 0:
+		// Restart the round at its first rejection. The requests before that rejection may have used a burst allowance,
+		// and would make the accepted rate seem too high.
 		before := t.Round.upTo(request.Previous())
 		t.AcceptedRate = max(t.AcceptedRate, before.accepted/max(before.seconds, minRoundSeconds))
 		t.Round = roundAfter(request.Previous())
-	case isEarlier: // it was overtaken by the one with which the round began
+	case isEarlier:
+		// The request was granted before the round began, but its rejection has arrived later. Extend the round by one
+		// request to include it.
 		t.Round.After--
 	}
 	t.Round.Rejected++
 }
 
-// CountFailure notes a request that was neither accepted nor rejected.
+// CountFailure records a request that was neither accepted nor rejected, as after a network error.
 func (t *throttle) CountFailure(request Request) {
 	if request.Number > t.Round.After {
 		t.Round.Failed++
 	}
 }
 
-// StartSlowly sets a rate for the first requests of a credential that has several quotas. No bucket counts a request
-// whose quota is unknown, so the first responses need time to show the quota of the remaining requests.
+// StartSlowly throttles the first requests of a credential that has several quotas. No bucket limits a request whose
+// quota is not known yet. The throttle gives the first responses time to show which quotas the remaining requests use.
 func (t *throttle) StartSlowly(request Request) {
 	if t.Rate == 0 && request.Number <= warmUpRequests {
 		t.Rate, t.GoodRounds = initialRate, initialGoodRounds
 	}
 }
 
-// Advance ends the round if it is complete with the request last, or has expired. latest is the account's last request.
+// Advance evaluates the current round up to the request last. If the round has a clear result, Advance changes the rate
+// and starts the next round. latest is the most recent request that the account has granted.
 func (t *throttle) Advance(last, latest Request) {
 	t.Round.reconcile(latest)
 	r := t.Round.upTo(last)
@@ -99,12 +121,14 @@ func (t *throttle) Advance(last, latest Request) {
 	case excess >= byChance:
 		t.guessRate(latest, last.At)
 		t.slowDown(r, latest)
-	case r.isOverdue(): // its rejections stay close to the tolerance, so let a higher rate decide
+	case r.isOverdue():
+		// The share of rejections has stayed slightly above the tolerance for a long time. Raise the rate, so that the
+		// next round has a clear result.
 		t.speedUp(r, last)
 	}
 }
 
-// allowedRate returns the current rate, or 0 if it is unlimited.
+// allowedRate returns the number of requests that may start each second, or 0 if the account is not throttled.
 func (t *throttle) allowedRate() float64 {
 	if wasLastRejected := t.RejectedAt-t.Round.Began >= t.Round.IdlePeriod.Since; t.MaxRate > 0 && wasLastRejected {
 		return min(t.Rate, t.MaxRate)
@@ -112,7 +136,8 @@ func (t *throttle) allowedRate() float64 {
 	return t.Rate
 }
 
-// pauseUntil keeps the requests that pile up in a pause from starting all at once.
+// pauseUntil records a pause that lasts until end. If the round has several rejections, pauseUntil also sets a rate, so
+// that the requests which pile up during the pause do not all start together.
 func (t *throttle) pauseUntil(latest Request, end float64) {
 	t.BusyAt = max(t.BusyAt, end)
 	if t.Round.Rejected >= longWaitsToPause {
@@ -120,19 +145,22 @@ func (t *throttle) pauseUntil(latest Request, end float64) {
 	}
 }
 
-// guessRate guesses a rate if there is none.
+// guessRate starts to throttle an account with a guessed rate. An account that already has a rate keeps it.
 func (t *throttle) guessRate(latest Request, now float64) {
 	t.SlowedAt = max(t.SlowedAt, now)
 	if t.Rate > 0 {
 		return
 	}
 	t.Rate, t.GoodRounds = max(t.AcceptedRate, initialRate), initialGoodRounds
-	if latest.At-t.Round.Began < minRoundSeconds { // what was accepted of a burst shows no rate
+	if latest.At-t.Round.Began < minRoundSeconds {
+		// The round was only a short burst, whose accepted requests say nothing about a lasting rate. Start a new
+		// round.
 		t.Round = roundAfter(latest)
 	}
 }
 
-// quietTime returns the seconds since BusyAt that the intervals between requests do not explain.
+// quietTime returns for how many seconds the account was idle before the request last. The time that requests had to
+// wait because of the rate does not count as idle.
 func (t *throttle) quietTime(last Request) float64 {
 	if t.Rate == 0 {
 		return last.At - t.BusyAt
@@ -140,12 +168,15 @@ func (t *throttle) quietTime(last Request) float64 {
 	return last.At - t.BusyAt - (max(last.Number-t.BusyAfter, 0)+MaxIntervalsAhead)/t.allowedRate()
 }
 
-// tolerance returns the share of rejections that a good round may have, and how many more rejections may be chance.
+// tolerance returns the share of a round's requests that may be rejected without lowering the rate. byChance is the
+// number of rejections beyond that share from which chance no longer explains them.
 func (t *throttle) tolerance() (share, byChance float64) {
 	const (
-		// A limit is fully used only if the rate is a little above it, so a fifth of the requests may be rejected.
+		// A limit is fully used only if the rate is a little above the limit. So a throttled account tolerates the
+		// rejection of a fifth of its requests.
 		shareAtRate, requestsAtRate = 0.2, 2.5
-		// To slow down an account without a rate does more harm, so most of its requests have to be rejected.
+		// Throttling an account that runs at full speed does more harm if it is a mistake. So over half of the requests
+		// have to be rejected first.
 		shareAtFullSpeed, requestsAtFullSpeed = 0.5, 8
 	)
 	share = t.SporadicShare + shareAtRate*(1-t.SporadicShare/2)
@@ -155,57 +186,76 @@ func (t *throttle) tolerance() (share, byChance float64) {
 	return share, requestsAtRate
 }
 
-// speedUp ends a round with few rejections. That takes less evidence than to slow down.
+// speedUp ends a round with few rejections, and raises the rate if the requests have used it. A shorter round is enough
+// for that than for lowering the rate.
 func (t *throttle) speedUp(r result, last Request) {
 	if !r.isLargeEnough() || r.seconds < minRoundSeconds*2/3 {
 		return
 	}
-	const decayShare = 0.02 // for each round; otherwise a limit could be taken for sporadic errors that have ended
+	// The estimate of sporadic errors shrinks by this share in each round. Otherwise, after those errors have ended,
+	// the rejections of a real limit could be mistaken for them.
+	const decayShare = 0.02
 	t.SporadicShare *= 1 - decayShare
 	t.AcceptedRate = max(r.rateOf(r.accepted), t.AcceptedRate/2)
 	t.Round = roundAfter(last)
 	switch isUsed := t.Rate > 0 && r.sent/r.seconds > t.Rate/3; {
 	case isUsed:
 		t.GoodRounds++
-		t.Rate = max(t.Rate*min(1+t.GoodRounds*increaseShare, 2), r.rateOf(r.accepted)) // requests that skip the interval can exceed the rate
+		// The new rate is at least the accepted rate, which can be above the old rate because some requests skip the
+		// interval.
+		t.Rate = max(t.Rate*min(1+t.GoodRounds*increaseShare, 2), r.rateOf(r.accepted))
 	case last.At > t.SlowedAt+evidenceTTLSeconds:
 		t.Rate = 0
 	}
 }
 
-// slowDown begins a test, as soon as a round with too many rejections shows what rate is accepted.
+// slowDown handles a round with too many rejections. As soon as the round shows what rate the API accepts, slowDown
+// starts a test round at a slightly lower rate.
 func (t *throttle) slowDown(r result, latest Request) {
-	const uncertainRequests = 1.5 // so many of the accepted requests may have been small, or not yet rejected
+	// The test rate leaves out this many of the accepted requests. They may have been unusually small, or their
+	// rejections may not have arrived yet.
+	const uncertainRequests = 1.5
 	switch {
 	case r.seconds < minRoundSeconds:
-	case r.accepted < minAcceptedRequests: // twice the rate that the most sporadic errors would need, and more if some are known
+	case r.accepted < minAcceptedRequests:
+		// Too few requests were accepted to measure a rate, so only cap the rate for now. The cap is twice the rate
+		// that these successes would need with the highest share of sporadic errors, and more if such errors are known.
 		atWorst := rateToSend((r.accepted+1)/r.seconds, maxSporadicShare)
 		t.MaxRate = max(2*rateToSend(atWorst, t.SporadicShare), minRate)
-	case t.Round.IdlePeriod.MaxSeconds > max(r.seconds, 3*minRoundSeconds)/2: // an outage, or a window that was used up
+	case t.Round.IdlePeriod.MaxSeconds > max(r.seconds, 3*minRoundSeconds)/2:
+		// Nothing was accepted for much of the round, as in an outage or a used-up window. Such a round shows no rate,
+		// so start a new one.
 		t.Round = roundAfter(latest)
 	default:
 		t.AcceptedRate = r.rateOf(r.accepted)
-		// The test allows for only some of the sporadic errors, so that too high an estimate of them shrinks.
+		// The test rate compensates for only a part of the estimated sporadic errors. If it compensated for all of
+		// them, an estimate that is too high would cause rejections that confirm it.
 		t.Rate = max(rateToSend(r.rateOf(r.accepted-uncertainRequests), t.SporadicShare*t.SporadicShare), minRate)
 		t.IsTesting, t.Round = true, roundAfter(latest)
-		t.Round.After++ // the next request has waited for the earlier interval only
+		// Leave the next request out of this round. It was spaced by the old rate, and says nothing about the new one.
+		t.Round.After++
 	}
 }
 
-// endTest learns the share of sporadic errors. The more there are, the less certain the rate is, and the faster it rises.
+// endTest ends a test round, and sets the new rate. The test's rate was below the limit, so its rejections count as
+// sporadic errors. The more such errors there are, the less certain the new rate is, and the faster it rises.
 func (t *throttle) endTest(r result, last Request) {
 	if !r.isLargeEnough() || r.seconds < minRoundSeconds {
 		return
 	}
-	const weight = 0.75 // the share of this test in the estimate; it is high, because incidents start and end abruptly
+	// weight is the share of this test in the estimate of sporadic errors. It is high, because incidents start and end
+	// abruptly.
+	const weight = 0.75
 	share := r.rejected / r.counted()
 	t.SporadicShare = min(t.SporadicShare+weight*(share-t.SporadicShare), maxSporadicShare)
 	limit := max(rateToSend(t.AcceptedRate, min(max(t.SporadicShare, share), maxSporadicShare)), t.Rate)
-	// The new rate is 20 % above that limit without sporadic errors, and 70 % above it if half of the requests fail.
+	// Without sporadic errors, the new rate is 20 % above the estimated limit. If half of the requests fail at random,
+	// the new rate is 70 % above the limit.
 	t.Rate = limit * (1 + 2*(increaseShare+t.SporadicShare*t.SporadicShare))
 	t.GoodRounds = 2 * initialGoodRounds * t.SporadicShare
 	t.IsTesting, t.Round = false, roundAfter(last)
 }
 
-// rateToSend returns the rate to send so that a given rate is accepted, if this share of the requests fails at random.
+// rateToSend returns the rate at which requests have to be sent to achieve the accepted rate, if the given share of
+// requests fails at random.
 func rateToSend(accepted, share float64) float64 { return accepted / (1 - share) }

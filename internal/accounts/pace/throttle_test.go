@@ -5,7 +5,8 @@ import (
 	"testing"
 )
 
-// slowedDown returns a throttle that has sent 40 requests in a second, of which 16 were accepted, and then a test.
+// slowedDown returns a throttle after two rounds. In the first, 16 of 40 requests were accepted within a second. The
+// second is the test round that follows, with the given number of rejections.
 func slowedDown(rejectedInTest float64) *throttle {
 	th := &throttle{Rate: 40, Round: round{Rejected: 24}}
 	th.Advance(Request{40, 1}, Request{40, 1})
