@@ -130,15 +130,20 @@ func (c *Conn) remedyOfCluster(unreached []redisdial.Attempt) string {
 
 // remedyOfNetwork uses the stage at which the dials failed to explain why Redis does not respond.
 func (c *Conn) remedyOfNetwork(err error, unreached []redisdial.Attempt) string {
-	isClosed := errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET)
+	// HAProxy closes each connection while it has no master, and twemproxy closes it at an unknown command.
+	const proxy = "if it is a proxy, check that the proxy has a master, and that it forwards all commands (twemproxy does not)"
+	isClosed := errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
 	if !c.dialer.UsesTLS() && isClosed { // a TLS server closes the connection when it reads a plain command
-		return "if this port requires TLS, use rediss://"
+		return "the server closed the connection; if this port requires TLS, use rediss://; " + proxy
 	}
 
 	timedOut := rediserr.ReasonOf(err) == rediserr.ReasonTimeout
 	if len(unreached) == 0 { // all dials have succeeded
 		if timedOut {
 			return "the server accepted the connection but does not respond; check that it is Redis, and that it is not stopped or overloaded"
+		}
+		if isClosed {
+			return "the server closed the connection after the TLS handshake; " + proxy
 		}
 		return ""
 	}
@@ -150,7 +155,7 @@ func (c *Conn) remedyOfNetwork(err error, unreached []redisdial.Attempt) string 
 		return "the server accepted the connection but does not respond to the TLS handshake; it may be stopped or overloaded; " +
 			"if this port does not use TLS, use redis://"
 	case dial.Accepted:
-		return "the server aborted the TLS handshake; see its log, and whether it has too many clients (maxclients)"
+		return "the server aborted the TLS handshake; see its log, and whether it has too many clients (maxclients); " + proxy
 	case unknownHost:
 		return "correct the host in the URL, or the DNS of this machine"
 	case timedOut:
