@@ -17,6 +17,7 @@ var releasedLinks = map[string][]string{
 	"docs/clients.md":                       {"Bedrock"},
 	"docs/compozy.md":                       {"Compozy"},
 	"docs/deploying.md":                     {"Tested versions", "dynamicconfig.yaml", "How large Redis has to be"},
+	"docs/deploying.md#a-planned-failover":  {"min-replicas-to-write"},
 	"docs/deploying.md#pollers":             {"MaxConcurrentActivityTaskPollers"},
 	"docs/deploying.md#probes-and-stopping": {"stopping worker"},
 	"docs/deploying.md#redis-settings":      {"noeviction"},

@@ -90,6 +90,9 @@ func checkDeployment(
 		checkTLS(ctx, d, server, master)
 		checkTime(ctx, d, server, master)
 		checkCommands(ctx, d, server, master, space, calls)
+		if report.Deployment != "sentinel" && report.Deployment != "cluster" {
+			checkReplicas(ctx, d, server, master)
+		}
 	})
 	if err != nil {
 		addFailedRequest(d, name, "server", err)

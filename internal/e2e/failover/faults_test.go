@@ -24,15 +24,24 @@ func startSentinelLoad(t *testing.T) (*redistest.Sentinel, *load) {
 	return group, startLoad(t, through(group.Sentinels()[1]), through(group.Sentinels()[0]))
 }
 
-// commandsOfTheManual returns the shell commands of a planned failover.
-func commandsOfTheManual(t *testing.T) string {
+// The manual's section on a planned failover has a block of commands for each way to reach Redis.
+const throughSentinels, behindProxy = 1, 2
+
+// failOverAsInTheManual runs one block of the manual's commands, and returns their output.
+func failOverAsInTheManual(t *testing.T, block int, group *redistest.Sentinel, old *redistest.Server) string {
 	t.Helper()
 	page, err := os.ReadFile("../../../docs/deploying.md")
 	must(t, err)
 	_, section, _ := strings.Cut(string(page), "### A planned failover")
-	_, commands, _ := strings.Cut(section, "```sh\n")
-	commands, _, _ = strings.Cut(commands, "```")
-	return commands
+	commands, _, _ := strings.Cut(strings.Split(section, "```sh\n")[block], "```")
+	shell := exec.CommandContext(t.Context(), "sh", "-c", commands)
+	shell.Env = append(os.Environ(),
+		"MASTER=redis://"+old.Addr(), "SENTINEL=redis://"+group.Sentinels()[0].Addr(), "NAME="+redistest.SentinelMaster)
+	out, err := shell.CombinedOutput()
+	if err != nil {
+		t.Fatalf("the commands failed with %q: %v", out, err)
+	}
+	return string(out)
 }
 
 // Promise: The commands of a planned failover lose no config and fail no workflow
@@ -41,11 +50,8 @@ func TestPlanned_failover_of_the_manual(t *testing.T) {
 	for range 2 {
 		old, err := group.Primary(t.Context())
 		must(t, err)
-		shell := exec.CommandContext(t.Context(), "sh", "-c", commandsOfTheManual(t))
-		shell.Env = append(os.Environ(),
-			"MASTER=redis://"+old.Addr(), "SENTINEL=redis://"+group.Sentinels()[0].Addr(), "NAME="+redistest.SentinelMaster)
-		if out, err := shell.CombinedOutput(); string(out) != "OK\nOK\n" {
-			t.Fatalf("got %q, %v from the commands; want OK twice", out, err)
+		if out := failOverAsInTheManual(t, throughSentinels, group, old); out != "OK\nOK\n" {
+			t.Fatalf("got %q from the commands; want OK twice", out)
 		}
 		must(t, group.AwaitReplaced(t.Context(), old))
 		l.awaitWork()
@@ -54,6 +60,27 @@ func TestPlanned_failover_of_the_manual(t *testing.T) {
 	if l.longestPause >= 2*time.Second {
 		t.Errorf("work stopped for %v; want less than 2s", l.longestPause)
 	}
+}
+
+// Promise: The commands of a planned failover lose nothing behind a proxy either
+// The servers lack min-replicas-to-write, so that each write to the old master shows as a lost config.
+func TestPlanned_failover_of_the_manual_behind_a_proxy(t *testing.T) {
+	group := redistest.StartSentinel(t)
+	for _, sentinel := range group.Sentinels() { // with this default, sentinels demote the old master only after 8 s or more
+		must(t, sentinel.ControlClient(t).Do(t.Context(), "sentinel", "debug", "publish-period", "2000").Err())
+	}
+	old, err := group.Primary(t.Context())
+	must(t, err)
+	proxy := faultproxy.Start(t, old.Addr())
+	o := redisstate.Options{URL: "redis://" + proxy.Addr()}
+	l := startLoad(t, o, o)
+
+	failOverAsInTheManual(t, behindProxy, group, old)
+	must(t, group.AwaitReplaced(t.Context(), old))
+	promoted, err := group.Primary(t.Context())
+	must(t, err)
+	proxy.Redirect(promoted.Addr())
+	l.finish()
 }
 
 func TestSentinel_with_a_killed_and_a_stopped_master(t *testing.T) {
