@@ -21,12 +21,12 @@ type turnWait struct {
 	asked  time.Time // when the attempt first asked for them
 	giveUp time.Time // see Options.LockWait
 
-	unknown       rediserr.UnknownRetries         // since the attempt last waited for failedName
-	failedName    limits.ID                       // of the last request that got an unknown reply
-	started       time.Time                       // zero until the attempt has to wait, and again after a missed turn
-	hasMissedTurn bool                            // it had to release its locks, because it got no permit of its task queue
-	waitsFor      blocker                         // the last reason
-	stopCounted   func(requeuedFor time.Duration) // not nil while `temporal-redis limits` counts the attempt as a waiter
+	unknown     rediserr.UnknownRetries         // since the attempt last waited for failedName
+	failedName  limits.ID                       // of the last request that got an unknown reply
+	started     time.Time                       // zero until the attempt has to wait, and again after a missed turn
+	hasStalled  bool                            // it had to release its locks, because permits of its task queue rarely become free
+	waitsFor    blocker                         // the last reason
+	stopCounted func(requeuedFor time.Duration) // not nil while `temporal-redis limits` counts the attempt as a waiter
 }
 
 // takePermit waits for a permit of the task queue, if the attempt needs one.
@@ -64,13 +64,13 @@ func (t *turnWait) takeLocks(ctx context.Context) error {
 			return err
 		}
 
+		t.hasStalled = t.queue.pool.LongestWait() >= idleHold/2 // that figure lags
 		leaveLines := t.locks.releaseButStayInLine(ctx, t.queue.blocker())
 		err = t.takePermit(ctx)
 		leaveLines()
 		if err != nil {
 			return err
 		}
-		t.hasMissedTurn = true
 		t.started = time.Time{}
 	}
 }
@@ -83,7 +83,7 @@ func (t *turnWait) checkLine(ctx context.Context, ticket *waitlist.Ticket, turn 
 		return err
 	}
 	maxDelay := t.requeuer.maxEarlyDelay()
-	keepsPermit := (maxDelay == 0 || t.hasMissedTurn) && time.Since(t.started) < permitGrace
+	keepsPermit := (maxDelay == 0 || t.hasStalled) && time.Since(t.started) < permitGrace
 	if !keepsPermit {
 		t.queue.release() // an activity of another tenant may be able to start
 	}
@@ -105,8 +105,8 @@ func (t *turnWait) checkLine(ctx context.Context, ticket *waitlist.Ticket, turn 
 }
 
 // permitGrace is how long an attempt waits in a line before it releases the permit of its task queue, in two cases.
-// If it cannot be requeued, the worker would otherwise take the whole backlog, and could not return it to Temporal. After
-// a missed turn, an activity whose lock is always busy would otherwise never have both the lock and a permit.
+// If it cannot be requeued, the worker would otherwise take the whole backlog, and could not return it to Temporal. If
+// permits rarely become free, an activity whose lock is always busy would otherwise never have both.
 const permitGrace = 1200 * time.Millisecond
 
 // checkQueue is checkLine for an attempt that waits for a permit of its task queue.

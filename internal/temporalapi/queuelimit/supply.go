@@ -234,16 +234,20 @@ func (s *supplier) finishRequest() {
 
 // isTurnOfBacklog reports whether a poll gets the permit of r before the next claim.
 //
-// The backlog gets the permits with odd numbers, and all while it seems to have a higher priority. Taking turns at each
+// The backlog gets certain permits, and all while it seems to have a higher priority. Taking turns at each
 // grant would instead give nearly all the time to the side with the longer activities. But the other permits may be held
 // for hours, or there may be none, so a worker passes over its claims only as often in a row as the limit has permits.
 // A worker with an open poll passes over nobody: if there were a backlog, that poll would have a task.
 //
 // The caller holds the mutex.
 func (s *supplier) isTurnOfBacklog(r *request, next *claim) bool {
-	isForBacklog := r.lease.Place()%2 == 1 || s.lastPriority < next.Priority
+	isForBacklog := isBacklogPermit(r.lease.Place()) || s.lastPriority < next.Priority
 	return next.competesWithBacklog() && isForBacklog && s.lacksPoll() && s.passes < r.limit.Concurrency
 }
+
+// isBacklogPermit is true for the permits 1, 3, 5 and 7 of every seven. An urgent task in the backlog waits for one of
+// those. With exactly half of 10 permits and calls of 6 s, it would wait 0.6 s longer than if no task waited in a worker.
+func isBacklogPermit(number int) bool { return (number-1)%7%2 == 0 }
 
 // openPoll lets the first poller poll. The poll keeps the permit for the given time without a task. The caller holds the
 // mutex.
