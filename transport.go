@@ -22,9 +22,9 @@ import (
 //
 // Waiting sends heartbeats, and uses none of the activity's start-to-close timeout. It counts against
 // schedule-to-close, and against [http.Client.Timeout]. A wait ends with the request's context, after
-// MaxWait, or 10 s after the worker starts to stop. A request that was rejected then gets the last
-// response, and one that was never sent gets an error. A Redis outage never makes a request
-// fail: each process continues with its own copy of the limits.
+// MaxWait, or when the worker has been stopping for a third of its WorkerStopTimeout, at most 10 s. A
+// request that was rejected then gets the last response, and one that was never sent gets an error. A
+// Redis outage never makes a request fail: each process continues with its own copy of the limits.
 //
 // Give each request the context of its activity. Other requests, and those in a test environment,
 // go straight to Base. The zero value is ready to use, and safe for concurrent use.

@@ -151,7 +151,7 @@ func beginSharedWait(code context.Context, w *waiter) *sharedWait {
 	return s
 }
 
-// watchWorker closes stopped once the worker has been stopping for stopGrace.
+// watchWorker closes stopped when the worker stops, after a grace period.
 func (s *sharedWait) watchWorker(worker *activitytask.Worker, workerStops <-chan struct{}) {
 	select {
 	case <-workerStops:
@@ -159,7 +159,7 @@ func (s *sharedWait) watchWorker(worker *activitytask.Worker, workerStops <-chan
 		return
 	}
 	select {
-	case <-worker.AfterStop(stopGrace):
+	case <-time.After(worker.GraceLeft()):
 		close(s.stopped)
 	case <-s.ended:
 	}

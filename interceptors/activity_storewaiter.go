@@ -66,15 +66,11 @@ func (s storeWaiter) wait(call context.Context, err error) (retry bool) {
 	return true
 }
 
-// stopGrace is how long a call keeps waiting after its worker has started to stop. It is a third of the default
-// stop timeout, so that the code can still return and its failure be reported.
-const stopGrace = 10 * time.Second
-
 // cancelAfterWorkerStops calls cancel some time after the worker has started to stop. It returns when ctx is done.
 func (s storeWaiter) cancelAfterWorkerStops(ctx context.Context, workerStops <-chan struct{}, cancel func()) {
 	select {
 	case <-workerStops:
-		backoff.Sleep(ctx, min(stopGrace, s.worker.options.Pause.HoldFor))
+		backoff.Sleep(ctx, min(activitytask.WorkerOf(s.code).GraceFromNow(), s.worker.options.Pause.HoldFor))
 		cancel()
 	case <-ctx.Done():
 	}

@@ -17,6 +17,7 @@ type Worker struct {
 	queue               string
 	slots, sessionSlots *Slots        // nil: attempts keep their slots while they wait
 	starts              *rate.Limiter // nil: the worker's options have no rate
+	stopTimeout         time.Duration
 	stoppedAt           atomic.Pointer[time.Time]
 }
 
@@ -25,7 +26,7 @@ type workerKey struct{}
 // Configure changes the options of a worker, so that up to maxWaiting of its attempts wait without a slot.
 // With a maxWaiting of 0, they keep theirs.
 func Configure(o *worker.Options, queue string, maxWaiting int) (*Worker, error) {
-	w := &Worker{queue: queue, starts: limiterOf(o)}
+	w := &Worker{queue: queue, starts: limiterOf(o), stopTimeout: o.WorkerStopTimeout}
 	if maxWaiting > 0 {
 		if err := EnsureTuner(o); err != nil {
 			return nil, err
@@ -137,19 +138,4 @@ func (w *Worker) Starts() *rate.Limiter {
 		return nil
 	}
 	return w.starts
-}
-
-// NoteStop reports that the worker starts to stop.
-func (w *Worker) NoteStop() {
-	now := time.Now()
-	w.stoppedAt.CompareAndSwap(nil, &now)
-}
-
-// AfterStop returns a channel that fires d after the worker has started to stop. Call it when the SDK has reported the
-// stop. If w is nil, d counts from now.
-func (w *Worker) AfterStop(d time.Duration) <-chan time.Time {
-	if w != nil && w.stoppedAt.Load() != nil {
-		d -= time.Since(*w.stoppedAt.Load())
-	}
-	return time.After(d)
 }

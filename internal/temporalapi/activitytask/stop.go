@@ -1,0 +1,47 @@
+package activitytask
+
+import "time"
+
+// When a worker stops, waits inside an activity's code have to end early enough for the code to return, and for its
+// failure to be reported. Otherwise the activity stays started until it times out.
+
+const (
+	// maxStopGrace is a third of the plugin's default stop timeout.
+	maxStopGrace = 10 * time.Second
+	// maxReportTime is how much of the stop timeout remains after the last wait.
+	maxReportTime = time.Second
+)
+
+// NoteStop reports that the worker starts to stop.
+func (w *Worker) NoteStop() {
+	now := time.Now()
+	w.stoppedAt.CompareAndSwap(nil, &now)
+}
+
+// GraceLeft returns how much is left of the first third of the stop timeout, or of the stop's first 10 s if that is
+// shorter. Call it when the SDK has reported the stop. w may be nil.
+func (w *Worker) GraceLeft() time.Duration {
+	if w == nil {
+		return maxStopGrace
+	}
+	return w.stopGrace() - w.sinceStop()
+}
+
+// GraceFromNow is GraceLeft for a wait that gets a grace of its own, even if it starts late in the stop. That grace
+// ends shortly before the stop timeout at the latest. With a timeout of 6 s it is 2 s at first, and 1 s after 4 s.
+func (w *Worker) GraceFromNow() time.Duration {
+	if w == nil {
+		return maxStopGrace
+	}
+	reportTime := min(w.stopGrace(), maxReportTime)
+	return min(w.stopGrace(), w.stopTimeout-reportTime-w.sinceStop())
+}
+
+func (w *Worker) stopGrace() time.Duration { return min(w.stopTimeout/3, maxStopGrace) }
+
+func (w *Worker) sinceStop() time.Duration {
+	if stoppedAt := w.stoppedAt.Load(); stoppedAt != nil {
+		return time.Since(*stoppedAt)
+	}
+	return 0
+}
