@@ -28,7 +28,8 @@ func WithTask(ctx workflow.Context, name string) workflow.Context {
 
 // Progress publishes data, such as a [Done], as JSON in a progress event of the running activity.
 // Of several calls within 100 ms, the first is published immediately, and the last when that time is
-// over. Progress does not wait for Redis, and does not fail in an outage.
+// over. Progress does not wait for Redis, and does not fail in an outage. In a standalone
+// activity it publishes nothing.
 func Progress(ctx context.Context, data any) error {
 	return activities.Progress(ctx, data)
 }

@@ -24,7 +24,8 @@ func configOf(ctx context.Context, op string) (redisstate.Config, error) {
 	if config, ok := redisstate.FromContext(ctx); ok {
 		return config, nil
 	}
-	return redisstate.Config{}, missing(ctx, op, ErrNoConfig)
+	return redisstate.Config{}, missingFromCall(ctx, op, ErrNoConfig,
+		"a standalone activity has no config; pass it the Ref as an argument, and read the config from activities.Store")
 }
 
 // Ref returns the ref of the running activity's config. Errors: ErrNoConfig,

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"go.temporal.io/sdk/activity"
 	"go.temporal.io/sdk/temporal"
 
 	"github.com/compozy/temporal-redis/redisstate"
@@ -50,3 +51,22 @@ func missing(ctx context.Context, op string, err error) error {
 	}
 	return misuse(op, err)
 }
+
+// missingFromCall is missing for what a workflow usually gives to its activities. A standalone activity has no
+// workflow, so its error gets another remedy.
+func missingFromCall(ctx context.Context, op string, err error, ifStandalone string) error {
+	if activity.IsActivity(ctx) && activity.GetInfo(ctx).WorkflowExecution.ID == "" {
+		err = standaloneError{usual: err, text: ifStandalone}
+	}
+	return missing(ctx, op, err)
+}
+
+// standaloneError replaces the text of an error.
+type standaloneError struct {
+	usual error
+	text  string
+}
+
+func (e standaloneError) Error() string { return e.text }
+
+func (e standaloneError) Unwrap() error { return e.usual }

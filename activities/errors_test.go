@@ -1,6 +1,7 @@
 package activities_test
 
 import (
+	"context"
 	"errors"
 	"strings"
 	"testing"
@@ -8,6 +9,7 @@ import (
 	"go.temporal.io/sdk/temporal"
 
 	"github.com/compozy/temporal-redis/activities"
+	"github.com/compozy/temporal-redis/testsuite"
 )
 
 func TestMisuse_is_explained_once(t *testing.T) {
@@ -23,5 +25,25 @@ func TestMisuse_is_explained_once(t *testing.T) {
 	}
 	if got := converter.FailureToError(failure); got.Error() != err.Error() {
 		t.Errorf("a workflow gets %q; want %q", got, err)
+	}
+}
+
+func TestMisuse_in_a_standalone_activity_has_a_remedy_without_a_workflow(t *testing.T) {
+	t.Parallel()
+	env := testsuite.NewActivityEnvironment(t, testsuite.Options{})
+	env.SetExecuteActivitiesInWorkflow(false)
+	got := map[error]error{}
+	err := runActivity(env, func(ctx context.Context) error {
+		_, got[activities.ErrNoConfig] = activities.Config[int](ctx)
+		_, got[activities.ErrNoLease] = activities.Fence(ctx)
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for want, err := range got {
+		if !errors.Is(err, want) || !strings.Contains(err.Error(), "standalone") {
+			t.Errorf("got %v; want a remedy for standalone activities, in an error that matches %q", err, want)
+		}
 	}
 }

@@ -15,5 +15,6 @@ func Fence(ctx context.Context) (uint64, error) {
 	if lease, ok := locking.FromContext(ctx); ok && lease.Place() == 0 {
 		return lease.Fence(), nil
 	}
-	return 0, missing(ctx, "fence", ErrNoLease)
+	return 0, missingFromCall(ctx, "fence", ErrNoLease,
+		"the standalone activity holds no lock; in the plugin's Options, give its type the policy interceptors.Critical, and set LockKey")
 }

@@ -4,11 +4,13 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 
 	"go.opentelemetry.io/otel/propagation"
 	"go.temporal.io/sdk/activity"
 
+	"github.com/compozy/temporal-redis/internal/keys"
 	"github.com/compozy/temporal-redis/notifier"
 )
 
@@ -24,7 +26,8 @@ type Done struct {
 
 // Progress publishes data, for example a Done, as JSON in a progress event of the running
 // activity. Of several calls within 100 ms, the first is published immediately, and the last when that time is
-// over. It does not wait for Redis and does not fail during an outage.
+// over. It does not wait for Redis and does not fail during an outage. In a standalone activity it
+// publishes nothing, because events belong to a workflow.
 //
 // Errors: ErrNoPlugin, notifier.ErrInvalidEvent (for example
 // if data is too large), and those of encoding/json.
@@ -37,7 +40,10 @@ func Progress(ctx context.Context, data any) error {
 	if err != nil {
 		return fmt.Errorf("activities: progress: encode data: %w", err)
 	}
-	call, _ := notifier.CallFromContext(ctx)
+	call, hasCall := notifier.CallFromContext(ctx)
+	if hasCall && keys.Check("workflow_id", call.WorkflowID) != nil {
+		return nil //nolint:nilerr // without a valid workflow id the activity's statuses are dropped too
+	}
 	info := activity.GetInfo(ctx)
 	var try int32
 	if info.Attempt != call.Attempt { // some attempts were requeued
@@ -45,7 +51,7 @@ func Progress(ctx context.Context, data any) error {
 	}
 	carrier := propagation.MapCarrier{}
 	propagation.TraceContext{}.Inject(ctx, carrier)
-	return publisher.Publish(notifier.Event{
+	err = publisher.Publish(notifier.Event{
 		Kind:         notifier.KindProgress,
 		WorkflowID:   call.WorkflowID,
 		RunID:        info.WorkflowExecution.RunID,
@@ -59,4 +65,8 @@ func Progress(ctx context.Context, data any) error {
 		Traceparent:  carrier["traceparent"],
 		Data:         body,
 	})
+	if errors.Is(err, notifier.ErrClosed) { // the activity has outlived its plugin
+		return nil
+	}
+	return err
 }

@@ -99,7 +99,7 @@ func (a *attempt) begin(ctx context.Context) (context.Context, error) {
 func (a *attempt) enterHost() error {
 	res, leave, err := a.worker.host.Enter()
 	if err != nil {
-		a.leave = func() {}
+		a.res, a.leave = Resources{Publisher: noPublisher{}}, func() {}
 		return err
 	}
 	a.res, a.leave = res, leave

@@ -34,7 +34,7 @@ type call struct {
 	policy     Policy
 	queueLimit queueLimit
 	clock      *activitytask.Clock
-	res        Resources // empty if the plugin is closed
+	res        Resources // has nothing that uses Redis if the plugin is closed
 	// wrongNamespace is the result of checkNamespace. Unless it is nil, res has nothing that uses Redis.
 	wrongNamespace error
 

@@ -29,7 +29,10 @@ func (r *reporter) withProgress(ctx context.Context) context.Context {
 		r.progress = notifier.Pace(r.res.Publisher, progressEvery)
 		ctx = notifier.NewContext(ctx, r.progress)
 	}
-	workflowID := r.worker.options.WorkflowID(r.info.WorkflowExecution.ID)
+	var workflowID string
+	if id := r.info.WorkflowExecution.ID; id != "" { // standalone activities have no workflow
+		workflowID = r.worker.options.WorkflowID(id)
+	}
 	return notifier.WithCall(ctx, notifier.Call{WorkflowID: workflowID, TaskID: r.task(), Call: r.env.Call, Attempt: r.info.Attempt})
 }
 
