@@ -16,7 +16,7 @@ var ErrLockLost = locking.ErrLost
 
 // WithLock makes the activities that a workflow schedules with the returned context run one at a
 // time with all others that name this lock, in any workflow and on any worker. Each call adds a
-// lock. Child workflows do not inherit it.
+// lock. Child workflows and Nexus operations do not inherit it.
 //
 // An activity that loses its lock is canceled with [ErrLockLost], and Temporal retries it. So a
 // lock does not replace an idempotency key.

@@ -48,9 +48,9 @@ type workerInterceptor struct {
 
 	warnedOfTemporal, warnedOfClient, warnedOfRedis, warnedOfChild, warnedOfNoActivities, warnedOfContinueAsNew sync.Once
 
-	warnedOfPolicy, warnedOfNamespace sync.Once
-	warnsOfUnreadOptions              rate.Sometimes
-	warnedOfQueues                    sync.Map // has the task queues for which logMissingLimit has logged
+	warnedOfPolicy, warnedOfNamespace, warnedOfNexus sync.Once
+	warnsOfUnreadOptions                             rate.Sometimes
+	warnedOfQueues                                   sync.Map // has the task queues for which logMissingLimit has logged
 }
 
 var _ wiring.Interceptor = (*workerInterceptor)(nil)
@@ -174,6 +174,16 @@ func (w *workerInterceptor) logChildWithoutLocks(workflowType string) {
 	w.warnedOfChild.Do(func() {
 		w.options.Logger.Warn("a child workflow does not inherit WithLock and WithLimit; call them in the child",
 			"op", "workflow", "workflow_type", workflowType)
+	})
+}
+
+// logNexusWithoutLocks logs once that a Nexus operation does not get the locks and limits of its context.
+//
+//workflowcheck:ignore
+func (w *workerInterceptor) logNexusWithoutLocks(service string) {
+	w.warnedOfNexus.Do(func() {
+		w.options.Logger.Warn("WithLock and WithLimit do not apply to a Nexus operation; await the operation inside RunLocked or RunLimited",
+			"op", "workflow", "nexus_service", service)
 	})
 }
 

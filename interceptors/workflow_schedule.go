@@ -67,6 +67,14 @@ func (o *workflowOutbound) ExecuteChildWorkflow(ctx workflow.Context, workflowTy
 	})
 }
 
+// ExecuteNexusOperation warns if the context has locks or limits, which apply to activities only.
+func (o *workflowOutbound) ExecuteNexusOperation(ctx workflow.Context, in interceptor.ExecuteNexusOperationInput) workflow.NexusOperationFuture {
+	if ctx.Value(namedKey) != nil && !workflow.IsReplaying(ctx) {
+		o.in.worker.logNexusWithoutLocks(in.Client.Service())
+	}
+	return o.Next.ExecuteNexusOperation(ctx, in)
+}
+
 // scheduler passes a call on toward the SDK.
 type scheduler func(workflow.Context) workflow.Future
 
