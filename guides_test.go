@@ -2,6 +2,7 @@ package temporalredis_test
 
 import (
 	"context"
+	"time"
 
 	"go.temporal.io/sdk/client"
 	"go.temporal.io/sdk/interceptor"
@@ -9,11 +10,12 @@ import (
 	"go.temporal.io/sdk/workflow"
 
 	temporalredis "github.com/compozy/temporal-redis"
+	"github.com/compozy/temporal-redis/interceptors"
 	"github.com/compozy/temporal-redis/redisstate"
 )
 
 // This file has the code of the README and of some guides; pages_test.go compares them. The tests only compile it.
-var _ = []any{setUp, newOrderCache, readOrder, commitOrder, interceptor.WorkflowOutboundInterceptor(&outbound{})}
+var _ = []any{setUp, newShortLivedPlugin, newOrderCache, readOrder, commitOrder, interceptor.WorkflowOutboundInterceptor(&outbound{})}
 
 // The README.
 
@@ -61,6 +63,18 @@ func (o *outbound) ExecuteActivity(ctx workflow.Context, activityType string, ar
 		ctx = temporalredis.WithLimit(ctx, "tenant/"+tenantOf(ctx), 10)
 	}
 	return o.Next.ExecuteActivity(ctx, activityType, args...)
+}
+
+// Workers that live for seconds.
+
+func newShortLivedPlugin() (*temporalredis.Plugin, error) {
+	plugin, err := temporalredis.NewPlugin(temporalredis.Options{
+		Pause:        interceptors.Pause{HoldSlots: 10},                    // few waiters to requeue at a stop
+		FlushTimeout: time.Second,                                          // for status events
+		StartTimeout: time.Second,                                          // for the first check of Redis
+		Redis:        temporalredis.RedisOptions{ReadTimeout: time.Second}, // a stop cannot interrupt a command
+	})
+	return plugin, err
 }
 
 // What the guides leave to the reader.

@@ -40,7 +40,7 @@ func TestGuidesAndRecipesAreCompiled(t *testing.T) {
 		read(t, "examples/service/api.go") + read(t, "examples/service/auth.go")
 	compiled := "\n" + strings.Join(codeLines(source), "\n") + "\n"
 	for _, page := range []string{
-		"docs/cached-states.md", "docs/configs.md", "docs/events.md", "docs/holds.md", "docs/interceptors.md",
+		"docs/autoscaling.md", "docs/cached-states.md", "docs/configs.md", "docs/events.md", "docs/holds.md", "docs/interceptors.md",
 		"docs/locks.md", "docs/providers.md", "docs/queue-limits.md", "docs/recipes.md",
 	} {
 		samples := captured(goSample, read(t, page))

@@ -80,7 +80,8 @@ func checkExtension(ctx context.Context, d *doctorCommand, c client.Client) {
 			"check again when this machine and the server are less busy", shortTimeout)
 	case !result.Survived:
 		d.add(statusFail, "temporal", "extension", "the server accepted more time for a running attempt, but timed it out anyway, so %s; "+
-			"use a tested version of Temporal (docs/deploying.md), or give activities timeouts that include their waits", withoutExtension)
+			"use a tested version of Temporal (docs/deploying.md), or set the plugin's LockWait and Pause.HoldFor "+
+			"to a third of your shortest start-to-close timeout", withoutExtension)
 	default:
 		d.add(statusOK, "temporal", "extension", "a running attempt requested more time, and outlived its timeout of %s", shortTimeout)
 	}

@@ -32,7 +32,7 @@ func TestDoctor_checks_that_a_running_attempt_gets_more_time(t *testing.T) {
 		text        string
 	}{
 		"the real server":                {false, nil, statusOK, "outlived its timeout"},
-		"a server that ignores requests": {true, nil, statusFail, "timed it out anyway"},
+		"a server that ignores requests": {true, nil, statusFail, "LockWait and Pause.HoldFor"},
 		"a server that denies them":      {true, grpcstatus.Error(codes.PermissionDenied, "no role"), statusWarn, "(no role)"},
 	} {
 		t.Run(name, func(t *testing.T) {
