@@ -59,8 +59,7 @@ const minShareOfControl = 0.75
 func TestOneSickWorkerDoesAboutAsWellAsAStoppedOne(t *testing.T) {
 	t.Parallel()
 	for _, row := range sicknesses {
-		t.Run(row.name, func(t *testing.T) {
-			t.Parallel()
+		t.Run(row.name, func(t *testing.T) { // one after the other: a row has 14 workers
 			ctx, cancel := context.WithTimeout(t.Context(), rowTimeout)
 			defer cancel()
 			control, sick := newTrio(ctx, t, row), newTrio(ctx, t, row)
