@@ -13,11 +13,11 @@ import (
 	"github.com/compozy/temporal-redis/locking"
 )
 
-// unknownReply is an error reply that Redis itself never sends.
-type unknownReply struct{}
+// proxyError is an error reply that Redis itself never sends.
+type proxyError struct{}
 
-func (unknownReply) Error() string { return "ERR not supported by this proxy" }
-func (unknownReply) RedisError()   {}
+func (proxyError) Error() string { return "ERR not supported by this proxy" }
+func (proxyError) RedisError()   {}
 
 // contendedLocks lets a rival take each lock briefly before it is requested. The first requests for failing are rejected.
 type contendedLocks struct {
@@ -32,7 +32,7 @@ func (c *contendedLocks) Acquire(ctx context.Context, name string, options ...lo
 	if name == c.failing {
 		c.requests++
 		if c.requests <= c.failures {
-			return nil, unknownReply{}
+			return nil, proxyError{}
 		}
 	}
 	lease, err := c.rival.Acquire(ctx, name)
@@ -45,7 +45,7 @@ func (c *contendedLocks) Acquire(ctx context.Context, name string, options ...lo
 
 func TestUnknownErrorIsReportedAlthoughAnEarlierLockIsContended(t *testing.T) {
 	t.Parallel()
-	for failures, want := range map[int]error{rediserr.MaxUnknownRetries: nil, 2 * rediserr.MaxUnknownRetries: unknownReply{}} {
+	for failures, want := range map[int]error{rediserr.MaxUnknownRetries: nil, 2 * rediserr.MaxUnknownRetries: proxyError{}} {
 		server := miniredis.RunT(t)
 		locks := &contendedLocks{LockManager: locksOn(t, server), rival: locksOn(t, server), failing: "b", failures: failures}
 		a := critical(t, locks, Options{LockKeys: map[string]func(activity.Info) ([]string, error){
