@@ -167,7 +167,7 @@ tests: prerequisites ## unit tests, and tests on real servers: Redis, a Cluster,
 	@$(SERVERS) scripts/tests.sh -tags integration -parallel 8
 
 # The packages whose state changes concurrently: locks, limits, accounts, and the path of a wait.
-CONCURRENT := ./locking ./interceptors ./internal/accounts/... ./internal/limits ./internal/waitlist ./internal/temporalapi/...
+CONCURRENT := ./locking ./interceptors ./internal/accounts/... ./internal/limits ./interceptors/internal/waitlist ./internal/temporalapi/...
 .PHONY: race-quick
 race-quick: export TEMPORAL_DEBUG := 1
 race-quick: export CGO_ENABLED := 1

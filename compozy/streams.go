@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/compozy/temporal-redis/internal/private"
-	"github.com/compozy/temporal-redis/internal/streamlog"
+	"github.com/compozy/temporal-redis/internal/bridge/private"
+	"github.com/compozy/temporal-redis/internal/bridge/streamlog"
 	"github.com/compozy/temporal-redis/notifier"
 )
 

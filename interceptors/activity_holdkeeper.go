@@ -9,12 +9,12 @@ import (
 
 	"go.temporal.io/sdk/temporal"
 
-	"github.com/compozy/temporal-redis/internal/hold"
-	"github.com/compozy/temporal-redis/internal/private"
+	"github.com/compozy/temporal-redis/interceptors/internal/waitlist"
+	"github.com/compozy/temporal-redis/internal/bridge/hold"
+	"github.com/compozy/temporal-redis/internal/bridge/private"
 	"github.com/compozy/temporal-redis/internal/telemetry"
 	"github.com/compozy/temporal-redis/internal/temporalapi/history"
 	"github.com/compozy/temporal-redis/internal/temporalapi/holdsweep"
-	"github.com/compozy/temporal-redis/internal/waitlist"
 	"github.com/compozy/temporal-redis/locking"
 )
 

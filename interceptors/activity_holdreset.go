@@ -5,8 +5,8 @@ import (
 	"context"
 	"errors"
 
-	"github.com/compozy/temporal-redis/internal/hold"
-	"github.com/compozy/temporal-redis/internal/waitlist"
+	"github.com/compozy/temporal-redis/interceptors/internal/waitlist"
+	"github.com/compozy/temporal-redis/internal/bridge/hold"
 )
 
 // A run that was reset to a step inside RunLimited has the grant of the old run in its history, and no permit. Its

@@ -8,11 +8,11 @@ import (
 	"sync"
 	"time"
 
-	"github.com/compozy/temporal-redis/internal/hold"
+	"github.com/compozy/temporal-redis/interceptors/internal/waitlist"
+	"github.com/compozy/temporal-redis/internal/bridge/hold"
+	"github.com/compozy/temporal-redis/internal/bridge/urgency"
 	"github.com/compozy/temporal-redis/internal/limits"
 	"github.com/compozy/temporal-redis/internal/telemetry"
-	"github.com/compozy/temporal-redis/internal/urgency"
-	"github.com/compozy/temporal-redis/internal/waitlist"
 	"github.com/compozy/temporal-redis/locking"
 )
 

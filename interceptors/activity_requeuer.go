@@ -6,7 +6,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/compozy/temporal-redis/internal/waitlist"
+	"github.com/compozy/temporal-redis/interceptors/internal/waitlist"
 )
 
 // requeuer requeues an attempt, so that it continues its wait in Temporal or reaches another worker. The attempt

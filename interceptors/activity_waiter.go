@@ -8,11 +8,11 @@ import (
 
 	"go.temporal.io/sdk/temporal"
 
+	"github.com/compozy/temporal-redis/interceptors/internal/waitlist"
 	"github.com/compozy/temporal-redis/internal/connection/backoff"
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
 	"github.com/compozy/temporal-redis/internal/telemetry"
 	"github.com/compozy/temporal-redis/internal/temporalapi/activitytask"
-	"github.com/compozy/temporal-redis/internal/waitlist"
 	"github.com/compozy/temporal-redis/locking"
 	"github.com/compozy/temporal-redis/notifier"
 	"github.com/compozy/temporal-redis/redisstate"

@@ -14,6 +14,7 @@ import (
 	"go.temporal.io/sdk/workflow"
 	"golang.org/x/time/rate"
 
+	"github.com/compozy/temporal-redis/interceptors/internal/waitlist"
 	"github.com/compozy/temporal-redis/internal/connection/backoff"
 	"github.com/compozy/temporal-redis/internal/telemetry"
 	"github.com/compozy/temporal-redis/internal/temporalapi/activitytask"
@@ -21,7 +22,6 @@ import (
 	"github.com/compozy/temporal-redis/internal/temporalapi/holdsweep"
 	"github.com/compozy/temporal-redis/internal/temporalapi/sdkside"
 	"github.com/compozy/temporal-redis/internal/temporalapi/wiring"
-	"github.com/compozy/temporal-redis/internal/waitlist"
 	"github.com/compozy/temporal-redis/notifier"
 )
 

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/compozy/temporal-redis/internal/bridge/hold"
 	"github.com/compozy/temporal-redis/internal/excerpt"
-	"github.com/compozy/temporal-redis/internal/hold"
 )
 
 // holds is the part of the header for an activity inside RunLocked or RunLimited.

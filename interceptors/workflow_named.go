@@ -8,8 +8,8 @@ import (
 
 	"go.temporal.io/sdk/workflow"
 
+	"github.com/compozy/temporal-redis/interceptors/internal/waitlist"
 	"github.com/compozy/temporal-redis/internal/excerpt"
-	"github.com/compozy/temporal-redis/internal/waitlist"
 )
 
 // MaxNameBytes is the longest name of a lock or a limit.

@@ -11,7 +11,7 @@ import (
 	"go.temporal.io/sdk/temporal"
 	"go.temporal.io/sdk/workflow"
 
-	"github.com/compozy/temporal-redis/internal/hold"
+	"github.com/compozy/temporal-redis/internal/bridge/hold"
 )
 
 // This file and workflow_holdinside.go are the workflow's side of a hold, and activity_holdkeeper.go is that of the activities. Histories

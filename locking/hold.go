@@ -9,13 +9,13 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/compozy/temporal-redis/internal/bridge/hold"
+	"github.com/compozy/temporal-redis/internal/bridge/private"
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
-	"github.com/compozy/temporal-redis/internal/hold"
-	"github.com/compozy/temporal-redis/internal/private"
 	"github.com/compozy/temporal-redis/internal/telemetry"
 )
 
-// A hold is a lock that outlives its process (see package internal/hold). It starts as a lease. Keep replaces the
+// A hold is a lock that outlives its process (see package internal/bridge/hold). It starts as a lease. Keep replaces the
 // lease on the masters, under the same key, so that every version of this package waits for it. It gets a new token,
 // which no late request of the lease can renew or release.
 //

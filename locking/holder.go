@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/compozy/temporal-redis/internal/hold"
+	"github.com/compozy/temporal-redis/internal/bridge/hold"
 	"github.com/compozy/temporal-redis/internal/keys"
 )
 

@@ -13,7 +13,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/compozy/temporal-redis/internal/locklist"
+	"github.com/compozy/temporal-redis/internal/bridge/locklist"
 	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 )

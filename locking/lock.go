@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/compozy/temporal-redis/internal/bridge/urgency"
 	"github.com/compozy/temporal-redis/internal/keys"
-	"github.com/compozy/temporal-redis/internal/urgency"
 )
 
 // opTimeout is the timeout of one request to the masters.

@@ -12,9 +12,9 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/compozy/temporal-redis/internal/bridge/locklist"
 	"github.com/compozy/temporal-redis/internal/connection/backoff"
 	"github.com/compozy/temporal-redis/internal/keys"
-	"github.com/compozy/temporal-redis/internal/locklist"
 	"github.com/compozy/temporal-redis/internal/telemetry"
 )
 

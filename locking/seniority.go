@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/compozy/temporal-redis/internal/urgency"
+	"github.com/compozy/temporal-redis/internal/bridge/urgency"
 )
 
 // Redis gives a wake-up to the connection that has blocked longest. But a waiter blocks anew after each request, so

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/compozy/temporal-redis/internal/urgency"
+	"github.com/compozy/temporal-redis/internal/bridge/urgency"
 )
 
 // crowdedMasters report that many processes have waited longer. Only one acquisition may use them at a time.

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/compozy/temporal-redis/internal/bridge/urgency"
 	"github.com/compozy/temporal-redis/internal/testinfra"
-	"github.com/compozy/temporal-redis/internal/urgency"
 )
 
 func TestWakeUp_is_passed_on_only_to_a_more_urgent_list(t *testing.T) {

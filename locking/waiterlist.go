@@ -10,7 +10,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/compozy/temporal-redis/internal/urgency"
+	"github.com/compozy/temporal-redis/internal/bridge/urgency"
 )
 
 // This file has the requests to the waiter list of a name. seniority.go has the design.

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/compozy/temporal-redis/internal/stored/envelope"
+	"github.com/compozy/temporal-redis/internal/envelope"
 )
 
 // A packed log is one field of the details hash. Every release renews the TTL of that hash, and appends to a packed log

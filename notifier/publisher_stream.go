@@ -4,10 +4,10 @@ import (
 	"context"
 	"time"
 
+	"github.com/compozy/temporal-redis/internal/bridge/private"
+	"github.com/compozy/temporal-redis/internal/bridge/streamlog"
 	"github.com/compozy/temporal-redis/internal/keys"
 	"github.com/compozy/temporal-redis/internal/memory"
-	"github.com/compozy/temporal-redis/internal/private"
-	"github.com/compozy/temporal-redis/internal/streamlog"
 )
 
 // publisherInternals is what other packages of this module get from a BackgroundPublisher.

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/compozy/temporal-redis/internal/reason"
+	"github.com/compozy/temporal-redis/internal/bridge/reason"
 )
 
 // StatusSource returns the status of workflows and tasks from another place than Redis.

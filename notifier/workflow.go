@@ -6,9 +6,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/compozy/temporal-redis/internal/bridge/reason"
+	"github.com/compozy/temporal-redis/internal/bridge/usage"
 	"github.com/compozy/temporal-redis/internal/excerpt"
-	"github.com/compozy/temporal-redis/internal/limits/usage"
-	"github.com/compozy/temporal-redis/internal/reason"
 )
 
 // Workflow is what events report about the newest run of a workflow id: its status, its tasks and their attempts. The

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"time"
 
-	"github.com/compozy/temporal-redis/internal/reason"
+	"github.com/compozy/temporal-redis/internal/bridge/reason"
 )
 
 // State is the present state of a task, or of a workflow itself.

@@ -7,9 +7,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/compozy/temporal-redis/internal/bridge/reason"
+	"github.com/compozy/temporal-redis/internal/bridge/usage"
 	"github.com/compozy/temporal-redis/internal/excerpt"
-	"github.com/compozy/temporal-redis/internal/limits/usage"
-	"github.com/compozy/temporal-redis/internal/reason"
 )
 
 // Summary is a workflow in one row of a list. It is immutable.

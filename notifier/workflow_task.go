@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/compozy/temporal-redis/internal/reason"
+	"github.com/compozy/temporal-redis/internal/bridge/reason"
 )
 
 // Task is an activity call of a run, or all calls to which interceptors.WithTask has given one name.

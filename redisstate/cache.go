@@ -10,8 +10,8 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/compozy/temporal-redis/internal/statecache"
 	"github.com/compozy/temporal-redis/internal/telemetry"
+	"github.com/compozy/temporal-redis/redisstate/internal/statecache"
 )
 
 // Cache keeps frequently read rows of the application's database in Redis; each is called a state

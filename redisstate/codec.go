@@ -8,7 +8,7 @@ import (
 	"reflect"
 	"strings"
 
-	"github.com/compozy/temporal-redis/internal/stored/canonicaljson"
+	"github.com/compozy/temporal-redis/redisstate/internal/canonicaljson"
 )
 
 // Codec turns values into JSON and back. It must be safe for concurrent use and must marshal to

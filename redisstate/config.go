@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/compozy/temporal-redis/internal/stored/envelope"
+	"github.com/compozy/temporal-redis/internal/envelope"
 )
 
 // Entry is a config to save.

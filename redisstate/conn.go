@@ -10,13 +10,13 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/compozy/temporal-redis/internal/bridge/private"
 	"github.com/compozy/temporal-redis/internal/connection/health"
 	"github.com/compozy/temporal-redis/internal/connection/redisdial"
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
 	"github.com/compozy/temporal-redis/internal/connection/redishook"
 	"github.com/compozy/temporal-redis/internal/connection/redisurl"
 	"github.com/compozy/temporal-redis/internal/connection/sentinel"
-	"github.com/compozy/temporal-redis/internal/private"
 )
 
 // Conn is a connection to Redis: a client that Connect created, or the application's own. It is safe for concurrent

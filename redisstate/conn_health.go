@@ -4,9 +4,9 @@ import (
 	"context"
 	"time"
 
+	"github.com/compozy/temporal-redis/internal/bridge/private"
 	"github.com/compozy/temporal-redis/internal/connection/health"
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
-	"github.com/compozy/temporal-redis/internal/private"
 )
 
 // HealthState reports whether Redis can be used.

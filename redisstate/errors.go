@@ -6,9 +6,9 @@ import (
 	"strconv"
 
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
+	"github.com/compozy/temporal-redis/internal/envelope"
 	"github.com/compozy/temporal-redis/internal/excerpt"
-	"github.com/compozy/temporal-redis/internal/statecache"
-	"github.com/compozy/temporal-redis/internal/stored/envelope"
+	"github.com/compozy/temporal-redis/redisstate/internal/statecache"
 )
 
 // Errors of this package, for errors.Is. The errors about Redis itself are the same values that

@@ -3,8 +3,8 @@ package redisstate
 import (
 	"fmt"
 
+	"github.com/compozy/temporal-redis/internal/envelope"
 	"github.com/compozy/temporal-redis/internal/keys"
-	"github.com/compozy/temporal-redis/internal/stored/envelope"
 )
 
 // DigestPrefix starts every Digest and names its algorithm.

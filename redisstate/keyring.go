@@ -8,8 +8,8 @@ import (
 	"log/slog"
 	"strings"
 
+	"github.com/compozy/temporal-redis/internal/envelope"
 	"github.com/compozy/temporal-redis/internal/environ"
-	"github.com/compozy/temporal-redis/internal/stored/envelope"
 )
 
 // EncryptionKeyBytes is the length of a key: AES-256.

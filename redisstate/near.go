@@ -4,7 +4,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/compozy/temporal-redis/internal/nearcache"
+	"github.com/compozy/temporal-redis/redisstate/internal/nearcache"
 )
 
 // nearConfigs is the near cache of a Store. Reading a config from it extends the config's TTL in Redis.

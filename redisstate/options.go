@@ -14,8 +14,8 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/compozy/temporal-redis/internal/connection/redisurl"
+	"github.com/compozy/temporal-redis/internal/envelope"
 	"github.com/compozy/temporal-redis/internal/keys"
-	"github.com/compozy/temporal-redis/internal/stored/envelope"
 	"github.com/compozy/temporal-redis/internal/telemetry"
 )
 

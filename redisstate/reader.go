@@ -8,7 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/redis/go-redis/v9"
 
-	"github.com/compozy/temporal-redis/internal/stored/envelope"
+	"github.com/compozy/temporal-redis/internal/envelope"
 	"github.com/compozy/temporal-redis/internal/telemetry"
 )
 

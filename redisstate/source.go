@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/compozy/temporal-redis/internal/connection/outage"
-	"github.com/compozy/temporal-redis/internal/flight"
 	"github.com/compozy/temporal-redis/internal/telemetry"
+	"github.com/compozy/temporal-redis/redisstate/internal/flight"
 )
 
 // Source loads configs that are no longer in Redis. Implement it if the application keeps configs

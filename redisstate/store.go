@@ -10,8 +10,8 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/compozy/temporal-redis/internal/nearcache"
-	"github.com/compozy/temporal-redis/internal/private"
+	"github.com/compozy/temporal-redis/internal/bridge/private"
+	"github.com/compozy/temporal-redis/redisstate/internal/nearcache"
 )
 
 // Store implements ConfigStore, MetadataStore and Lifetimes on Redis. Create one with NewStore. It

@@ -9,11 +9,11 @@ import (
 	"strings"
 
 	"github.com/compozy/temporal-redis/internal/accounts"
+	"github.com/compozy/temporal-redis/internal/bridge/private"
 	"github.com/compozy/temporal-redis/internal/connection/redisurl"
 	"github.com/compozy/temporal-redis/internal/keys"
 	"github.com/compozy/temporal-redis/internal/limits"
 	"github.com/compozy/temporal-redis/internal/memory"
-	"github.com/compozy/temporal-redis/internal/private"
 	"github.com/compozy/temporal-redis/internal/telemetry"
 	"github.com/compozy/temporal-redis/internal/temporalapi/queuelimit"
 	"github.com/compozy/temporal-redis/locking"

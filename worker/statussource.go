@@ -7,9 +7,9 @@ import (
 	"go.temporal.io/sdk/client"
 
 	"github.com/compozy/temporal-redis/interceptors"
+	"github.com/compozy/temporal-redis/internal/bridge/private"
+	"github.com/compozy/temporal-redis/internal/bridge/reason"
 	"github.com/compozy/temporal-redis/internal/limits"
-	"github.com/compozy/temporal-redis/internal/private"
-	"github.com/compozy/temporal-redis/internal/reason"
 	"github.com/compozy/temporal-redis/internal/temporalapi/statussource"
 	"github.com/compozy/temporal-redis/notifier"
 )

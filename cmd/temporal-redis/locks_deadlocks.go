@@ -10,9 +10,9 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/compozy/temporal-redis/internal/deadlock"
+	"github.com/compozy/temporal-redis/cmd/temporal-redis/internal/deadlock"
+	"github.com/compozy/temporal-redis/internal/bridge/locklist"
 	"github.com/compozy/temporal-redis/internal/limits"
-	"github.com/compozy/temporal-redis/internal/locklist"
 	"github.com/compozy/temporal-redis/locking"
 )
 

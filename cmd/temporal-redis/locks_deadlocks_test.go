@@ -14,7 +14,7 @@ import (
 	"go.temporal.io/api/workflowservice/v1"
 	"google.golang.org/grpc"
 
-	"github.com/compozy/temporal-redis/internal/deadlock"
+	"github.com/compozy/temporal-redis/cmd/temporal-redis/internal/deadlock"
 	"github.com/compozy/temporal-redis/internal/temporalapi/activitytask"
 	"github.com/compozy/temporal-redis/locking"
 )

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/compozy/temporal-redis/internal/bridge/locklist"
 	"github.com/compozy/temporal-redis/internal/limits"
-	"github.com/compozy/temporal-redis/internal/locklist"
 	"github.com/compozy/temporal-redis/locking"
 )
 

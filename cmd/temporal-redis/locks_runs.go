@@ -13,9 +13,9 @@ import (
 	"go.temporal.io/api/workflowservice/v1"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/compozy/temporal-redis/internal/deadlock"
+	"github.com/compozy/temporal-redis/cmd/temporal-redis/internal/deadlock"
+	"github.com/compozy/temporal-redis/internal/bridge/private"
 	"github.com/compozy/temporal-redis/internal/limits"
-	"github.com/compozy/temporal-redis/internal/private"
 	"github.com/compozy/temporal-redis/internal/temporalapi/history"
 	"github.com/compozy/temporal-redis/locking"
 	"github.com/compozy/temporal-redis/worker"

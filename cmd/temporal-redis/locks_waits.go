@@ -14,8 +14,8 @@ import (
 	"go.temporal.io/api/workflowservice/v1"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/compozy/temporal-redis/internal/deadlock"
-	"github.com/compozy/temporal-redis/internal/hold"
+	"github.com/compozy/temporal-redis/cmd/temporal-redis/internal/deadlock"
+	"github.com/compozy/temporal-redis/internal/bridge/hold"
 	"github.com/compozy/temporal-redis/internal/temporalapi/activitytask"
 	"github.com/compozy/temporal-redis/internal/temporalapi/history"
 	"github.com/compozy/temporal-redis/locking"

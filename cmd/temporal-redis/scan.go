@@ -9,7 +9,7 @@ import (
 
 	"github.com/mattn/go-runewidth"
 
-	"github.com/compozy/temporal-redis/internal/locklist"
+	"github.com/compozy/temporal-redis/internal/bridge/locklist"
 )
 
 const (

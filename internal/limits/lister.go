@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/compozy/temporal-redis/internal/locklist"
+	"github.com/compozy/temporal-redis/internal/bridge/locklist"
 )
 
 // Lister lists limits with their holders. The reports of workers name nearly all limits, whose permits can then be read

@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/compozy/temporal-redis/internal/locklist"
+	"github.com/compozy/temporal-redis/internal/bridge/locklist"
 )
 
 // listedRedis has the limit "busy", which a worker reports, and "asleep", which only a scan finds.

@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"time"
 
+	"github.com/compozy/temporal-redis/internal/bridge/reason"
 	"github.com/compozy/temporal-redis/internal/limits"
-	"github.com/compozy/temporal-redis/internal/reason"
 	"github.com/compozy/temporal-redis/internal/screen/view"
 	"github.com/compozy/temporal-redis/notifier"
 )

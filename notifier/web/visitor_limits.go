@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/compozy/temporal-redis/internal/bridge/usage"
 	"github.com/compozy/temporal-redis/internal/limits"
-	"github.com/compozy/temporal-redis/internal/limits/usage"
 	"github.com/compozy/temporal-redis/internal/screen/view"
 )
 

@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/compozy/temporal-redis/internal/bridge/locklist"
 	"github.com/compozy/temporal-redis/internal/limits"
-	"github.com/compozy/temporal-redis/internal/locklist"
 	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/notifier"
 )

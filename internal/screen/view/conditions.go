@@ -5,9 +5,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/compozy/temporal-redis/internal/bridge/reason"
+	"github.com/compozy/temporal-redis/internal/bridge/usage"
 	"github.com/compozy/temporal-redis/internal/limits"
-	"github.com/compozy/temporal-redis/internal/limits/usage"
-	"github.com/compozy/temporal-redis/internal/reason"
 	"github.com/compozy/temporal-redis/notifier"
 )
 

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/compozy/temporal-redis/internal/reason"
+	"github.com/compozy/temporal-redis/internal/bridge/reason"
 	"github.com/compozy/temporal-redis/notifier"
 )
 

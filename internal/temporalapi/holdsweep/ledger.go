@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/compozy/temporal-redis/internal/hold"
+	"github.com/compozy/temporal-redis/internal/bridge/hold"
 )
 
 // ledger has what one worker knows of holders. It does no I/O, and is safe for concurrent use.

@@ -22,8 +22,8 @@ import (
 	"go.temporal.io/sdk/converter"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/compozy/temporal-redis/internal/bridge/private"
 	"github.com/compozy/temporal-redis/internal/memory"
-	"github.com/compozy/temporal-redis/internal/private"
 	"github.com/compozy/temporal-redis/redisstate"
 )
 

@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/compozy/temporal-redis/internal/bridge/urgency"
 	"github.com/compozy/temporal-redis/internal/limits"
-	"github.com/compozy/temporal-redis/internal/urgency"
 	"github.com/compozy/temporal-redis/locking"
 )
 

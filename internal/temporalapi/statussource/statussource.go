@@ -22,8 +22,8 @@ import (
 
 	"go.temporal.io/api/taskqueue/v1"
 
+	"github.com/compozy/temporal-redis/internal/bridge/reason"
 	"github.com/compozy/temporal-redis/internal/limits"
-	"github.com/compozy/temporal-redis/internal/reason"
 	"github.com/compozy/temporal-redis/notifier"
 )
 

@@ -62,7 +62,7 @@ func fixedKey(tb testing.TB, id string) *Key {
 	return keyWithSecret(tb, id, bytes.Repeat([]byte("k"), 32))
 }
 
-// To print new values: go test ./internal/stored/envelope -run Encrypted_formats -v
+// To print new values: go test ./internal/envelope -run Encrypted_formats -v
 const (
 	sealedConfig = "01082bfd14f43d17fc7cea24e0917a8879b4b2f880b8baeec1b9d90fbaad655e71bd80dddb0102776607323032362d3033a9cd1fc7" +
 		"a118c3023f37a1c7a2cbfab111bd29d66cbd3cd4006481fdddfd142f432d8f7bcf4620"
