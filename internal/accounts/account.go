@@ -8,18 +8,19 @@ import (
 )
 
 const (
-	// The first request in a line polls again when it expects the account to have room, but within these bounds.
-	// maxPollInterval decides how soon the request learns of a correction by another process. It has to be well below
-	// lineTTLSeconds, or the line would expire between two polls.
+	// The first waiting request of a process polls Redis again when it expects the account to have room. The time
+	// between two polls stays within these bounds. maxPollInterval decides how soon the request notices that another
+	// process has updated the limits. It has to be well below lineTTLSeconds, or Redis would forget the request between
+	// two polls.
 	minPollInterval = 2 * time.Millisecond
 	maxPollInterval = 250 * time.Millisecond
-	// maxUnlistedPollInterval replaces maxPollInterval for a process that is too far back to be listed in the shared
-	// state (see overflow.go). With jitter, the interval is 2 s at most.
+	// maxUnlistedPollInterval replaces maxPollInterval for a process that has so many waiting processes ahead of it
+	// that state.Lines has no room for it (see overflow.go). With jitter, the interval is 2 s at most.
 	maxUnlistedPollInterval = 1600 * time.Millisecond
 )
 
-// account is what one process keeps for one account at a provider: the line of its waiting requests, and a replica of
-// the account's limits. It is safe for concurrent use.
+// account holds one process's data for one account at a provider: mainly the queue of its waiting requests, and a local
+// replica of the rate limits that are stored in Redis. It is safe for concurrent use.
 type account struct {
 	key          key
 	replica      *replica
@@ -35,7 +36,8 @@ type account struct {
 	// hasLoggedNoCredit is set while the account lacks credit, so that the warning is logged only once.
 	hasLoggedNoCredit atomic.Bool
 
-	// Registry.mu guards users and usedAt, with which the registry finds idle accounts.
+	// users counts the calls that are using the account, and usedAt is when the last call ended. The registry reads
+	// both to find idle accounts. Registry.mu guards them.
 	users  int
 	usedAt time.Time
 }
@@ -44,8 +46,8 @@ type account struct {
 // line wakes the request when it becomes the first.
 const notFirst = time.Hour
 
-// poll tries to charge a request to the account. It returns a grant and 0 if the request may be sent now, and otherwise
-// the time after which the request should poll again.
+// poll tries to get permission to send the request t, and to subtract its cost from the account's limits. It returns a
+// grant and 0 if the request may be sent now, and otherwise the time after which the request should poll again.
 func (a *account) poll(t *ticket) (_ grant, pollIn time.Duration) {
 	h, isFirst := a.line.head(t)
 	if !isFirst {
@@ -53,8 +55,8 @@ func (a *account) poll(t *ticket) (_ grant, pollIn time.Duration) {
 	}
 	if h.Length > 1 && a.replica.isSlow.Load() && a.hasRoomForAll(h) {
 		a.line.leave(t)
-		// Redis is slow, and the account has room for the whole line. Let the next request poll concurrently, or
-		// the line would advance by only one request for each round trip.
+		// Redis is slow, and the account has room for all waiting requests. This request leaves the line early, so that
+		// the next request can poll concurrently. Otherwise only one request would start for each round trip to Redis.
 	}
 	h.IsReplacement = a.replica.hasInterval() && a.replacements.claim()
 	isGranted, s := a.replica.take(h)
@@ -68,14 +70,15 @@ func (a *account) poll(t *ticket) (_ grant, pollIn time.Duration) {
 	return grant{}, pollInterval(&s, a.replica.registry.process, h)
 }
 
-// pollInterval returns how long a request that got no grant sleeps before it polls again.
+// pollInterval returns how long a request that may not be sent yet sleeps before it polls Redis again.
 //
-// A process that is too far back to be listed in the state polls when half of the waiting processes should have had
-// their turn. So the fleet polls about twice for each grant, however large the fleet is, and the state always lists the
-// processes that are next. The end of a pause or a window is known, so no process sleeps past that end.
+// state.Lines has room for only the maxListed processes that are next. Any other process sleeps until about half of all
+// waiting processes should have had their turn. So Redis gets about two polls for each request that is sent, however
+// many workers there are. No process sleeps past the end of a pause or the reset of a window, because those times are
+// known.
 //
-// An account can also get room unexpectedly, as at its first response. Therefore the request of an unlisted process
-// sleeps at most about as long as it has already waited.
+// An account can also get room unexpectedly, for example when the first response reports high limits. So a process that
+// is missing from state.Lines sleeps at most about as long as its request has already waited.
 func pollInterval(s *state, process string, h head) time.Duration {
 	ahead, limit := s.ahead(process, h), maxPollInterval
 	if s.omits(process) {
@@ -95,15 +98,15 @@ func (a *account) hasRoomForAll(h head) bool {
 }
 
 // noteRetry records that a rejected request backs off until returnsAt, so that operators see the request among the
-// account's waiters. A process writes that count to Redis at most once a second.
+// account's waiters. At most once a second, it writes the number of such requests in this process to Redis.
 func (a *account) noteRetry(t *ticket, returnsAt time.Time) {
 	if all := a.retries.note(t, returnsAt); all.Count > 0 {
 		a.replica.shareRetrying(all)
 	}
 }
 
-// correct updates the account with what a response has shown, and warns if the account is out of credit. It returns the
-// verdict about a rejection, and the updated state.
+// correct updates the account with what a response has shown, and warns if the account is out of credit. It returns
+// what is known about the cause if the response is a rejection, and the updated state.
 func (a *account) correct(c correction) (verdict, state) {
 	if c.limitsParallel {
 		a.limitsParallel.Store(true)
@@ -141,8 +144,8 @@ func (f Forecast) DiffersFrom(earlier Forecast) bool {
 	return f.Account != earlier.Account || f.Cause != earlier.Cause || f.Until.Sub(earlier.Until).Abs() > tolerance
 }
 
-// forecast estimates why a request waits, and until when. It assumes that the lines of all processes are similar to the
-// line of this process, and advance at the same speed.
+// forecast estimates why a request waits, and until when. Only this process's queue is known in detail, so forecast
+// assumes that the queues of all other processes hold similar requests, and advance at the same speed.
 func (a *account) forecast(t *ticket) Forecast {
 	process := a.replica.registry.process
 	s := a.replica.current()
@@ -150,8 +153,8 @@ func (a *account) forecast(t *ticket) Forecast {
 	heads := s.ahead(process, h)
 	otherLines := float64(s.waiting()-s.Lines[process].Length) / float64(h.Length)
 	if s.omits(process) {
-		// This process is not listed in the state, and polls so rarely that the other processes' entries in its copy
-		// have expired. So estimate those entries instead of reading them.
+		// s.Lines had no room for this process, so the process polls Redis rarely. By now, the entries that it last
+		// read from s.Lines have expired. So estimate the requests ahead instead of reading them from s.Lines.
 		heads = cost{}.plus(s.chargeFor(h.Cost), s.linesAheadOfUnlisted())
 		otherLines = maxListed - 1
 	}

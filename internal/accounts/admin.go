@@ -25,10 +25,11 @@ func NewAdmin(client redis.UniversalClient, space keys.Space) *Admin {
 	return &Admin{client: client, space: space}
 }
 
-// Status describes an account for operators. Its times come from Redis' clock.
+// Status is what operators see of one account: its limits, whether it is paused or throttled, and how many requests
+// wait. Its times come from Redis' clock.
 type Status struct {
-	// ID is the hash that identifies the account. Name consists of the host, the model and the beginning of that hash,
-	// as in WAITING events.
+	// ID is the hash that identifies the account. Name consists of the host, the model, the quota if there is one, and
+	// the beginning of ID. An activity's WAITING status event shows the same name.
 	ID    string `json:"id"`
 	Name  string `json:"name"`
 	Host  string `json:"host"`
@@ -60,8 +61,8 @@ type Bucket struct {
 	ResetsAt  time.Time `json:"resets_at,omitzero"` // ResetsAt is set only for a fixed window.
 }
 
-// List returns the most recently used accounts, sorted by name. The argument most bounds their number. List only reads.
-// Its errors wrap rediserr.ErrUnavailable or rediserr.ErrDenied.
+// List returns the most recently used accounts, sorted by name. The argument most is the maximum number of accounts.
+// List changes nothing in Redis. Its errors wrap rediserr.ErrUnavailable or rediserr.ErrDenied.
 func (a *Admin) List(ctx context.Context, most int) ([]Status, error) {
 	now, err := a.client.Time(ctx).Result()
 	if err != nil {
@@ -106,8 +107,9 @@ func (s Status) isCalled(word string) bool {
 	return word == s.Host || word == s.Model || word == s.Limit || (len(word) >= shownIDLength && strings.HasPrefix(s.ID, word))
 }
 
-// Resume ends the pause of an account, and deletes the copy of its limits. All workers notice within 2 s, and then
-// start requests one by one until the provider has responded. Resume reports whether the account existed.
+// Resume ends the pause of an account by deleting its state in Redis, including the stored rate limits. All workers
+// notice within 2 s, and then start requests one by one until the provider has responded. Resume reports whether the
+// account existed.
 func (a *Admin) Resume(ctx context.Context, id string) (found bool, _ error) {
 	deleted, err := a.client.Del(ctx, a.space.Account(id)).Result()
 	return deleted > 0, wrap("resume", err)
@@ -130,8 +132,8 @@ func (a *Admin) read(ctx context.Context, ids []string, now time.Time) (map[stri
 	return states, err
 }
 
-// addOverflows adds to each state the waiting processes that the state had no room to list (see overflow.go). It needs
-// one round trip for all states.
+// addOverflows adds to each state the waiting processes that Redis stores separately, because state.Lines or
+// state.Retrying was full (see overflow.go). It needs one round trip for all states.
 func (a *Admin) addOverflows(ctx context.Context, states map[string]*state, now time.Time) {
 	pipe := a.client.Pipeline()
 	lines, retries := make(map[string]overflow), make(map[string]overflow)
@@ -174,7 +176,8 @@ func statusOf(id string, s *state, now time.Time) Status {
 		status.Pace = 60 / s.IntervalSeconds
 	}
 	if status.Waiters > 0 {
-		// all estimates the cost of all waiters. Each request is assumed to cost as much as the first of its line.
+		// all estimates the total cost of all waiting requests. Redis stores only the cost of each process's first
+		// request, so the other requests of that process are assumed to cost the same.
 		var all cost
 		var longestWait float64
 		for _, h := range s.Lines {
@@ -183,8 +186,8 @@ func statusOf(id string, s *state, now time.Time) Status {
 		}
 		seconds, cause := s.delay(head{Priority: maxUrgentPriority + 1}, all)
 		if s.Buckets[cause].Unit == output {
-			// Output tokens are never estimated, so the delay above is too short. Assume that the last request will
-			// wait as long as the oldest request has waited so far.
+			// The requests wait for a limit on output tokens, but their estimated costs include no output, so seconds
+			// is too low. Assume that the last request will wait as long as the oldest request has waited so far.
 			seconds = max(seconds, longestWait)
 		}
 		status.Cause, status.DrainsAt = cause, now.Add(durationOf(seconds))

@@ -12,7 +12,8 @@ import (
 	"github.com/compozy/temporal-redis/internal/accounts/limitheader"
 )
 
-// answer is what the transport reads from a response.
+// answer holds the parts of an HTTP response that matter for rate limiting: its status, the limits in its headers, and
+// the details of a rejection.
 type answer struct {
 	// status is the HTTP status, or 0 after a network error.
 	status int
@@ -21,10 +22,11 @@ type answer struct {
 	reported []limitheader.ReportedLimit
 	// limit is the name of the quota that the response is about, if the service has several quotas.
 	limit string
-	// isUsedUp means that a header reports a remaining count of 0. If that count came without a limit or a reset, it is
-	// missing from reported.
+	// isUsedUp means that a header reports a remaining count of 0. It is set even if the field reported omits the
+	// header, as it does when the response gives neither a limit nor a reset.
 	isUsedUp bool
-	// isCached means that a cache has served the response. Its headers are then outdated, so reported is empty.
+	// isCached means that a cache has served the response. Its rate-limit headers are then outdated, so the field
+	// reported is left empty.
 	isCached bool
 	// limitsParallel means that a gateway limits how many requests of the account may run in parallel.
 	limitsParallel bool
@@ -88,7 +90,8 @@ func (a answer) isFreshSuccess() bool { return a.status/100 == 2 && !a.isCached 
 func (a answer) mayHaveBeenExecuted() bool { return a.status == http.StatusServiceUnavailable }
 
 // problem is the JSON error in the body of a rejection, in the form that OpenAI, Anthropic, Google and LiteLLM use. The
-// body may quote a prompt, so the only texts of it that are ever stored or shown are creditCodes and dailyQuota.
+// body may quote a prompt, so its text is never stored or shown, except for the fixed strings in creditCodes and
+// dailyQuota.
 type problem struct {
 	Type, Code, Message any
 	Details             json.RawMessage

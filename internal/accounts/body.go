@@ -21,7 +21,8 @@ const (
 
 var promptFields = []string{"messages", "prompt", "input", "inputs", "contents", "documents", "texts"}
 
-// body is what the JSON body of a request says about its account and its cost.
+// body holds the facts from a request's JSON body that select its account and estimate its cost: the model, the amount
+// of text, and the limit on output tokens.
 type body struct {
 	model     string
 	hasPrompt bool // The body has one of the promptFields, which suggests a model call.

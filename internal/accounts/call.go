@@ -30,15 +30,15 @@ type call struct {
 	registry  *Registry
 	wait      wait
 
-	// home is the account of the request's host, credential and model. If the credential has several quotas, home
-	// remembers which paths use which quota.
+	// home is the account for the request's host, credential and model, without a quota name. If the API has several
+	// quotas, each gets a separate account, and home remembers which URL paths use which quota.
 	home *account
 	// account is the account that the request is charged to: home, or the account of one quota.
 	account *account
 	// limit is the name of the quota that the request is charged to, or "" if no quota is known.
 	limit string
-	// done has a function for each account that the call has used. The function lets the registry drop the account once
-	// it is idle.
+	// done has a release function for each account that the call has used. The registry does not drop an account until
+	// the function has been called.
 	done []func()
 
 	rejection  *http.Response // rejection is the last response that has rejected the request, or nil.
@@ -100,8 +100,8 @@ func (c *call) sendUntilAccepted() (*http.Response, error) {
 	}
 }
 
-// awaitTurn waits until the request is charged to its account. If the request was sent before, awaitTurn also rewinds
-// its body.
+// awaitTurn waits until the account's limits allow the request to be sent. If the request was sent before, awaitTurn
+// also rewinds its body.
 func (c *call) awaitTurn() (g grant, err error) {
 	limit := func() string { return c.home.routes.limitOf(c.request) }
 	for err = errRerouted; errors.Is(err, errRerouted); {
@@ -114,11 +114,11 @@ func (c *call) awaitTurn() (g grant, err error) {
 	if c.rejection == nil {
 		return g, nil
 	}
-	// The body is rewound only after the wait, because Base may still have been reading the body when the rejection
-	// arrived.
+	// The body is rewound only after the wait, because Transport.Base may still have been reading the body when the
+	// rejection arrived.
 	if err := c.request.Context().Err(); err != nil {
-		// The heartbeat at the end of the wait has shown that the activity is canceled, or the deadline has just
-		// passed.
+		// The context can end just as the wait does: the deadline passes, or the activity heartbeat that is sent after
+		// a wait reveals that the activity is canceled.
 		return g, err
 	}
 	again, err := rewind(c.request)
@@ -128,7 +128,8 @@ func (c *call) awaitTurn() (g grant, err error) {
 	return g, err
 }
 
-// route charges the call to the account of the named quota from now on. An empty name selects the home account.
+// route switches the call to the account that tracks the quota with the name limit. An empty name selects the account
+// without a quota name, which c.home also refers to.
 func (c *call) route(limit string) {
 	if limit != c.limit {
 		c.limit, c.account = limit, c.use(c.key.of(limit))
@@ -159,9 +160,9 @@ func (c *call) noteReset(in time.Duration) {
 	}
 }
 
-// learn updates the account with what a response has shown. If the response names another quota than was expected, the
-// call switches to that quota's account first. learn returns the verdict about a rejection, and the account's updated
-// state.
+// learn updates the account with what a response has shown. If the response names a different quota than was expected,
+// the call first switches to that quota's account. learn returns what is known about the cause if the response is a
+// rejection, and the account's updated state.
 func (c *call) learn(a answer, g grant) (verdict, state) {
 	update := correction{
 		answer: a, grant: &g, cost: c.cost, earlier: c.rejections, isDenial: isDenial(c.request, a.status), maxWait: c.transport.MaxWait,
@@ -200,9 +201,9 @@ func (c *call) learnFromError(g grant) {
 
 // result returns the outcome of a request whose response is not a rejection. Usually that is the response itself.
 //
-// The exception is a 401, or AWS's 403, after a long wait, during which the request's token may have expired. SDKs do
-// not retry such a response, whereas they would have retried a rejection with a new token. So result returns the
-// request's earlier rejection instead, or an error.
+// The exception is a 401, or AWS's 403, after a long wait, because the request's token may have expired during the
+// wait. SDKs do not retry a 401, but they do retry a rejection or an error, with a new token. So result returns the
+// request's earlier rejection instead, or an error if there was none.
 func (c *call) result(response *http.Response) (*http.Response, error) {
 	mayHaveExpired := c.request.Header.Get("Authorization") != "" && c.wait.lasted > mayExpireAfter && !c.wait.beganDenied
 	if !mayHaveExpired || !isDenial(c.request, response.StatusCode) {
@@ -238,8 +239,8 @@ func (c *call) ownDelay(a answer, v verdict, after *state) time.Duration {
 		// The account is paused. Other requests go first after the pause, because this request may be one that is
 		// always rejected.
 		if c.rejections >= maxCountedRejections {
-			// Further rejections of this request cannot start another pause. So it stays out of line for longer, and
-			// other requests find out whether the provider still rejects everything.
+			// This request was rejected so often that its rejections no longer pause the account, so it cannot test
+			// whether the provider has recovered. It backs off for longer, and other requests make that test.
 			own = backoff.Jitter(pace.MaxPause)
 		}
 		return max(a.retryAfter, pause+own)

@@ -16,46 +16,58 @@ const maxCountedRejections = 3
 
 // grant is the permission to send a request.
 type grant struct {
-	after state     // after is the account's state just after the request was charged.
+	after state     // after is the account's state just after the request's cost was subtracted.
 	at    time.Time // at is the time of the grant on this machine's clock.
 
-	isReplacement bool // The request has skipped the interval between requests (replacements.go).
-	isProbe       bool // The request has passed an empty bucket without being charged (probes.go).
+	// The request did not have to wait for the minimum time between requests, because another request had just
+	// succeeded (replacements.go).
+	isReplacement bool
+	// The request is sent although a bucket is empty, to test whether the limit applies to its URL path. Its cost is
+	// not subtracted (probes.go).
+	isProbe bool
 }
 
-// correction is what one response says about its account. It is applied to the process's own copy of the account
-// immediately, and to the state in Redis later.
+// correction is an update of an account's state after one response. It holds the response's status and rate limits, and
+// facts about the request. It is applied to the state in this process's memory immediately, and to the state in Redis
+// later.
 type correction struct {
 	answer
-	grant    *grant        // grant is nil if the request was charged to another account.
+	// grant is the permission with which the request was sent. It is nil if another account gave the permission,
+	// because the request was expected to use a different quota.
+	grant    *grant
 	cost     cost          // cost is the estimated cost of the request.
 	earlier  int           // earlier is the number of times that the request was rejected before.
 	isDenial bool          // The response has denied the request's credential, as a 401 does.
 	maxWait  time.Duration // maxWait is the longest time for which this response may delay requests.
-	// isOfOtherLimit means that the request was charged to this account because its quota was not known yet, and that
-	// the response has named a quota. The limits go to that quota's account, and this account only learns that the
+	// isOfOtherLimit means that the response names a quota, whose limits are tracked by a separate account. This
+	// account handled the request only because the quota was unknown, so it records no limits, and only learns that the
 	// service responds.
 	isOfOtherLimit bool
-	// hasSeveralPaths means that this process has got remaining counts for more than one URL path (probes.go).
+	// hasSeveralPaths means that this process has seen responses with only a remaining count from more than one URL
+	// path, so the paths may have separate limits (probes.go).
 	hasSeveralPaths bool
-	// isCatchUp marks a correction that no response has caused. It records that time has passed (state.catchUp).
+	// isCatchUp means that there is no response. The correction only makes the changes that are due because time has
+	// passed, such as refilling a window after its reset (state.catchUp).
 	isCatchUp bool
 }
 
-// verdict is what a response shows about the cause of its rejection. It decides how long the rejected request waits.
+// verdict holds what is known about the cause of a rejection, such as a used-up limit or a request that is too large.
+// The transport uses it to decide whether and when to retry the request.
 type verdict struct {
 	// isAccountWide means that the response shows a used-up limit or a lack of credit, so that the account's other
 	// requests would be rejected too.
 	isAccountWide bool
-	// reset is the time until the reset of a used-up limit that the account keeps no copy of, because the API's paths
-	// have different limits (see noteMixedLimits).
+	// reset is the time until a used-up limit resets. It is set only for limits that the account does not track,
+	// because they differ between URL paths (see noteMixedLimits).
 	reset      time.Duration
 	isTooLarge bool // The request seems to cost more than a full bucket holds.
-	// refill is the time until the reset of a used-up limit on requests, if the account keeps a copy of that limit.
+	// refill is the time until a used-up limit on the number of requests resets. It is set only for limits that the
+	// account tracks in a bucket, and it caps the length of the account's pause.
 	refill time.Duration
 }
 
-// apply updates the buckets, the pause and the pace of the state s with what the response has shown.
+// apply updates the state s with what the response has shown. It corrects the buckets, and may pause the account or
+// change its request rate.
 func (c correction) apply(s *state) verdict {
 	defer s.setInterval()
 	if c.isCatchUp {
@@ -75,8 +87,8 @@ func (c correction) apply(s *state) verdict {
 	case c.isServerError():
 		s.Pace.CountFailure(sent)
 		s.Pace.Fail(sent, pace.Ignored)
-		// A new account spaces out its requests until its first response, and even a server error counts as that
-		// response.
+		// A new account sends its requests 0.2 s apart until the first response arrives. Even a server error ends that
+		// slow start, unless the account has ever been paused.
 		s.Pace.IsOpen = s.Pace.IsOpen || s.Pace.Pauses == 0
 	default:
 		s.Pace.Accept(isSincePause)
@@ -91,13 +103,13 @@ func (c correction) apply(s *state) verdict {
 	return v
 }
 
-// isObsolete reports whether a correction that could not be written to Redis yet is too old to be worth writing. Other
-// processes have written newer responses by then. Dropping old corrections also bounds the memory of a process with a
-// high latency to Redis.
+// isObsolete reports whether a correction has waited so long to be written to Redis that it should be dropped. Other
+// processes will have written newer responses in the meantime. Dropping old corrections also bounds the memory of a
+// process with a high latency to Redis.
 func (c correction) isObsolete() bool {
 	const (
-		// If a limit resets each second, an older success would be applied to the next window, and could mark that
-		// window as used up.
+		// Successes are dropped quickly. If a limit resets each second, an old remaining count would be applied to the
+		// following window, and could wrongly mark that window as used up.
 		maxSuccessAge = 100 * time.Millisecond
 		// Failures are kept for longer, because the shared state counts a request as accepted until its failure is
 		// written.
@@ -119,8 +131,8 @@ func (c correction) hasRetryAfterPassed() bool { return time.Since(c.arrived) >=
 // s, granted returns a copy of s instead.
 func (c correction) granted(s *state) state {
 	if c.grant == nil || c.grant.after.Clock > s.Clock+1 {
-		// If the clock of s is behind the grant's, an operator has deleted the state since the grant, and s is a new
-		// state.
+		// A state's clock starts at 0. So if the clock of s is behind the clock in the grant, s is a new state: an
+		// operator has deleted the state to which the request was charged.
 		return s.clone()
 	}
 	return c.grant.after
@@ -170,9 +182,9 @@ func (c correction) correctBuckets(s, granted *state) (v verdict) {
 	return v
 }
 
-// noteMixedLimits detects an API that reports different limits for different paths under the same headers, or that
-// limits only some paths. A single copy of those limits would delay the wrong requests. So the account drops the copy,
-// and ignores such headers for an hour.
+// noteMixedLimits detects an API whose limits differ between URL paths although the header names are the same, or that
+// limits only some paths. One bucket for all paths would delay the wrong requests. So the account deletes the buckets
+// whose headers name no unit, and ignores such headers for an hour.
 func (c correction) noteMixedLimits(s *state) {
 	const unreported, ignoredFor = 3, hour
 	for name, b := range s.Buckets {
@@ -198,9 +210,10 @@ func (c correction) noteMixedLimits(s *state) {
 	}
 }
 
-// showsOtherLimit reports whether the response to a probe proves that the probe's path does not share the empty bucket
-// b. The remaining count has to be far higher than the bucket's, because a token bucket may have refilled a little. The
-// process must also have seen counts for more than one path.
+// showsOtherLimit reports whether the response proves that the request's URL path has a limit of its own. Only a probe
+// can prove that: a request that was sent although the bucket b was empty. The response has to report far more
+// remaining than b last had, because a shared limit may have refilled a little. The process must also have seen
+// remaining counts for more than one path.
 func (c correction) showsOtherLimit(name string, b bucket) bool {
 	if !c.isOfProbe() || !c.hasSeveralPaths || !c.isFreshSuccess() || !b.mayBeOfOnePath() {
 		return false
@@ -208,9 +221,9 @@ func (c correction) showsOtherLimit(name string, b bucket) bool {
 	return slices.ContainsFunc(c.reported, func(l limitheader.ReportedLimit) bool { return l.Name == name && l.Remaining > max(b.Seen, b.Peak*3/4) })
 }
 
-// mayBeOfOtherPath reports whether a probe has found a higher remaining count than the bucket b has, although b should
-// be empty until its reset or the end of a pause. That count may belong to the probe's path alone, so it must not
-// refill b. A refill would release the requests of all paths.
+// mayBeOfOtherPath reports whether the reported limit l may belong only to the request's URL path, and so must not
+// refill the bucket b that all paths share. The sign is that the request was a probe, sent while b should still be
+// empty, and its response reports a higher remaining count than b last had.
 func (c correction) mayBeOfOtherPath(l limitheader.ReportedLimit, b bucket, s *state) bool {
 	shouldBeEmpty := s.Pause > 0 || (b.IsClosed && b.ResetAt > s.Clock)
 	return c.isOfProbe() && c.isFreshSuccess() && b.HasOnlyRemaining && l.Remaining > b.Seen && shouldBeEmpty
@@ -234,8 +247,8 @@ func (c correction) reject(s *state, sent pace.Request, v verdict, isSincePause 
 	}
 	isExplained := v.isAccountWide || v.isTooLarge || c.forbidsRetry || c.mayBeOfParallelLimit() || c.grant == nil
 	if sent.Number > s.Pace.Last {
-		// Count the requests before this one as accepted. If a later request has already failed, they were counted
-		// then.
+		// Count the requests that were sent before this one as accepted. This is skipped if a request that was sent
+		// after this one has already failed, because that failure has counted them.
 		s.Pace.Advance(sent.Previous(), s.latest())
 	}
 	switch {
@@ -243,8 +256,9 @@ func (c correction) reject(s *state, sent pace.Request, v verdict, isSincePause 
 	case !c.isOfProvider():
 		s.Pace.CountRejection(sent)
 	case s.Pace.PausesInARow > 0:
-		// The provider is overloaded. Usually such a request has passed the account's rate limit, and counts as
-		// accepted. But in an outage all requests fail, so they say nothing about the accepted rate.
+		// The provider is overloaded. Normally such a rejection counts as accepted, because the request has passed the
+		// rate limit. But the account has paused and had no success since, which suggests an outage. So leave the
+		// request out when measuring the rate that the API accepts.
 		s.Pace.CountFailure(sent)
 	}
 	areAllRejected := s.Pace.Fail(sent, c.outcome(isExplained || !isSincePause))
@@ -265,8 +279,9 @@ func (c correction) pause(s *state, v verdict, isSincePause bool) {
 	s.Pause = max(s.Pause, min(pause, c.maxWait).Seconds())
 	s.Status = c.status
 	if isSincePause {
-		// After a first pause for a used-up limit on requests, the bucket knows how many requests may follow. So those
-		// requests need not start one by one.
+		// After a pause, requests normally start 0.2 s apart until one is accepted. Skip that slow start if this is the
+		// first pause in a row, and its cause is a used-up limit on requests. The limit's bucket already controls how
+		// many requests may follow.
 		staysOpen := s.Pace.IsOpen && s.Pace.PausesInARow == 0 && v.refill > 0
 		s.Pace.BeginPause(s.latest(), s.Pause)
 		s.Pace.IsOpen = staysOpen

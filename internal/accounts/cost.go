@@ -2,11 +2,12 @@ package accounts
 
 import "github.com/compozy/temporal-redis/internal/accounts/limitheader"
 
-// These constants are the units in which a cost is measured, and the indexes of a cost.
+// These constants name what a rate limit can count. Each is also an index into the array type cost, whose length is
+// units.
 const (
 	requests = limitheader.Requests
 	input    = limitheader.Input
-	// Output tokens are never estimated, since a request's max_tokens is usually far more than it uses.
+	// A request's estimated cost for output is always 0, because max_tokens is usually far more than the request uses.
 	output = limitheader.Output
 	// The estimate for inputAndOutput is the request's input tokens plus its max_tokens.
 	inputAndOutput = limitheader.InputAndOutput

@@ -64,9 +64,9 @@ func wordsOf(name string) string {
 	return strings.ToLower(strings.Join(nameWord.FindAllString(name, -1), "-"))
 }
 
-// namesKeyOfData reports whether a query parameter such as documentKey identifies data, and not the caller. Any kind of
-// data can have a key, so each name that ends in "key" counts, unless keyOfCaller matches it. This rule is not used for
-// headers, where an unknown word before "key" is usually the name of the service.
+// namesKeyOfData reports whether a query parameter such as documentKey identifies data, and not the caller. That is
+// assumed for every name that ends in "key", except for those that keyOfCaller matches, such as apiKey. Headers are not
+// checked this way, because a header such as "X-Acme-Key" usually holds the API key of the service Acme.
 func namesKeyOfData(parameter string) bool {
 	words := wordsOf(parameter)
 	return strings.HasSuffix(words, "-key") && !keyOfCaller.MatchString(words)
@@ -85,7 +85,9 @@ var (
 	oauth1Token    = regexp.MustCompile(`oauth_token="[^"]*"`)
 )
 
-// signerOf returns the part of an Authorization header that stays the same from request to request.
+// signerOf returns the part of an Authorization header that stays the same from request to request. AWS and OAuth 1
+// sign each request, so for them it returns only the key id, or the consumer key and token. Other headers are returned
+// whole.
 func signerOf(authorization string) string {
 	if _, scope, isOfAWS := strings.Cut(authorization, " Credential="); isOfAWS {
 		keyID, _, _ := strings.Cut(scope, "/")

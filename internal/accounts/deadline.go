@@ -35,14 +35,16 @@ func (l *latency) note(took time.Duration) {
 	l.mean.Store(int64(took))
 }
 
-// noteCutOff records a request that has timed out, and so would have taken longer than after. If such requests were
-// left out, the average would include only the calls that were fast enough, and the margin would stay too short.
+// noteCutOff records a request that has timed out after the given duration. Its real duration is unknown, so it counts
+// as at least the current average. If such requests were left out, the average would include only the calls that were
+// fast enough, and would be too low.
 func (l *latency) noteCutOff(after time.Duration) {
 	l.note(max(after, time.Duration(l.mean.Load())))
 }
 
-// margin returns the remaining time at which a request with this timeout moves back in line. That is half of the
-// timeout, or 1.5 times the average call if that is longer, but nine tenths of the timeout at most.
+// margin returns how long before its deadline a waiting request moves to the back of the line, because it is unlikely
+// to finish in time. The margin is half of the request's timeout, or 1.5 times the average call if that is longer, but
+// at most 90 % of the timeout. For example, a timeout of 60 s and calls of 30 s give 45 s.
 func (l *latency) margin(timeout time.Duration) time.Duration {
 	slowCall := time.Duration(l.mean.Load()) * 3 / 2
 	return min(max(timeout/2, slowCall), timeout/10*9)

@@ -1,6 +1,7 @@
 // Package accounts keeps the requests of all workers within the rate limits of an HTTP API or a model provider. The
-// provider counts, and may report its limits in each response. Workers share a copy of those limits in Redis, for each
-// account: a host, a credential, a model, and one quota if the provider names several.
+// provider counts the requests, and may report its limits in each response. Workers store the reported limits in Redis,
+// and subtract the cost of each request from them. They do so separately for each account, which is a combination of a
+// host, a credential, a model, and one quota if the provider names several.
 //
 // # The path of a request
 //
@@ -8,16 +9,16 @@
 //
 //	describe it        its account, and an estimate of its cost      request.go, credential.go, body.go, model.go, routes.go
 //	wait in line       in its process, by priority and age           wait.go, line.go, deadline.go
-//	take its cost      from the copy, in one round trip to Redis     state.go, account.lua
+//	take its cost      from the stored limits, in one round trip     state.go, account.lua
 //	send it
 //	read the answer    its limits, and whether it is a rejection     answer.go, package limitheader
-//	correct the copy   in the background                             correction.go, observation.go, package pace
+//	update the limits  in the background                             correction.go, observation.go, package pace
 //	rejected?          it backs off, and returns to the line
 //
-// Each process keeps its waiting requests in a line, and only the first request of that line polls Redis. If the
-// account has no room, its shared state lists that request, and younger requests of other processes have to leave room
-// for it. The state lists the eight processes that are next. Other processes poll less often (pollInterval), and are
-// counted outside the state (overflow.go).
+// Each process keeps its waiting requests in a queue, called a line, and only the first request of the line polls
+// Redis. If the account has no room, Redis records that request in the account's state, and younger requests of other
+// processes have to leave room for it. The state records only the eight processes that are next. Other processes poll
+// less often (pollInterval), and are counted under a separate Redis key (overflow.go).
 //
 // A request's estimated cost is one token for every four bytes of the body, and 1,600 tokens at most for an image or a
 // file. max_tokens is added until responses show that the provider does not count it. The limits in a cached response,
@@ -25,7 +26,7 @@
 //
 // # What delays a request
 //
-//	a bucket     is the copy of one limit. It delays a request while it has less than the request's cost plus a reserve.
+//	a bucket     tracks one rate limit. It delays a request while it has less than the request's cost plus a reserve.
 //	             If no response confirms the bucket within MaxWait, requests are sent one by one, so that no header
 //	             stops an account for longer.
 //	a pause      follows a rejection whose headers show a used-up limit, or many rejections in a row.
@@ -35,8 +36,9 @@
 // Any other rejection delays only its own request. After its third rejection, a request causes no more pauses. When a
 // retry is rejected again, two other requests go before the next retry (line.mustYield).
 //
-// A 529, or a 503 whose headers report a limit, does not lower the rate. Once a process has seen that a gateway limits
-// the account's parallel requests, a rejection with Retry-After throttles the account only if it names another limit.
+// A 529, or a 503 whose headers report a limit, means that the provider is overloaded, and does not lower the rate.
+// Some gateways limit an account's parallel requests. Once a process has seen such a limit, a rejection with
+// Retry-After throttles the account only if the rejection names a different limit as its cause.
 //
 // # How a bucket refills
 //
@@ -62,7 +64,7 @@
 // An account's state is one JSON value, which expires ten minutes after its last use, or at the reset of a window if
 // that is later. The script account.lua grants requests and records waiters. All other changes are computed in Go, and
 // stored by compare-and-swap, with a backoff after conflicts. A process that gets no reply within 200 ms decides with
-// its own copy, and merges that copy into Redis when Redis responds again (replica.go).
+// its in-memory copy of the state, and merges that copy into Redis when Redis responds again (replica.go).
 //
 // # After changing a rule or a constant
 //

@@ -6,12 +6,13 @@ import (
 	"time"
 )
 
-// turnsPerFailedRetry is the number of other requests that go first after a retry was rejected again. So calls that are
-// always rejected get about a third of the turns. Several rejected retries do not add up to more turns, because that
-// would more than double the longest wait at a real limit.
+// turnsPerFailedRetry is how many other requests have to be sent before the next retry, after a retry was rejected
+// again. So calls that are always rejected make up about a third of the requests sent. The number does not accumulate
+// over several rejected retries. If it did, the longest wait at a used-up limit would more than double.
 const turnsPerFailedRetry = 2
 
-// ticket is a request's position in the line of its account. A request keeps its ticket when it is sent again.
+// ticket represents one request in the queue of requests that wait for an account (see line). Its priority and arrival
+// time decide its position. A rejected request keeps its ticket, and so its position, when it is retried.
 type ticket struct {
 	priority int
 	arrived  time.Time
@@ -21,9 +22,9 @@ type ticket struct {
 	// The line's mutex guards the fields below. Only the ticket's own request writes isRetry and isLate, so that
 	// request may also read them without the mutex.
 	isInLine bool
-	isRetry  bool // The request's last rejection has delayed only this request, and not the account.
+	isRetry  bool // The request was rejected, and has backed off alone while other requests continued.
 	isLate   bool // The request is close to its deadline, and has moved back in line (deadline.go).
-	ahead    cost // ahead is the total cost of the requests before this one, as line.ahead last computed it.
+	ahead    cost // ahead caches the total cost of the requests before this one (see line.ahead).
 }
 
 func (t *ticket) compare(other *ticket) int {
@@ -40,8 +41,8 @@ func (t *ticket) compare(other *ticket) int {
 	return t.arrived.Compare(other.arrived)
 }
 
-// line holds the requests of this process that wait for one account, sorted by priority and then by age. Only the first
-// request polls the account for room. A line is safe for concurrent use.
+// line is the queue of this process's requests that wait for one account, sorted by priority and then by age. Only the
+// first request polls Redis for permission to be sent. A line is safe for concurrent use.
 type line struct {
 	mu        sync.Mutex
 	tickets   []*ticket
@@ -99,9 +100,9 @@ func (l *line) noteGranted(t *ticket) {
 	}
 }
 
-// mustYield reports whether a retry has to extend its backoff, so that another request of its priority gets a turn.
-// Retries are the oldest requests. Without this rule, a few calls that are always rejected would take all turns of a
-// throttled account, and their rejections would keep it throttled.
+// mustYield reports whether the rejected request t has to extend its backoff, so that a new request of the same
+// priority is sent first. Retries are the oldest requests, so they normally go first. Without this rule, a few calls
+// that are always rejected would be all that a throttled account sends, and their rejections would keep it throttled.
 func (l *line) mustYield(t *ticket) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -121,21 +122,24 @@ func (l *line) wakeFirst() {
 	}
 }
 
-// head returns the description of a request that the shared state needs. It also reports whether the request is the
-// first in line, or would be the first if it entered the line.
+// head returns the priority, age and cost of the request t and the length of the line, which Redis needs to decide
+// which process sends next. isFirst reports whether t is the first in line, or would be the first if it entered the
+// line.
 func (l *line) head(t *ticket) (_ head, isFirst bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	h := head{Priority: t.priority, Age: time.Since(t.arrived).Seconds(), Cost: t.cost, Length: max(len(l.tickets), 1), TTL: lineTTLSeconds}
 	if t.isLate {
-		// Other processes order the waiters by age, so a lower age moves this request behind theirs.
+		// Redis serves the oldest request first, so a lower age moves this request behind the requests of other
+		// processes.
 		h.Age -= latePenaltySeconds
 	}
 	return h, l.position(t) == 0
 }
 
-// ahead returns the approximate total cost of the requests before t. Every waiting request needs that sum once a
-// second, so one pass computes the sums of all tickets, and they are reused for half a second.
+// ahead returns the approximate total cost of the requests before t. Every waiting request needs its sum once a second,
+// to report when its wait will end. So one pass computes the sums of all tickets, and the sums are cached for half a
+// second.
 func (l *line) ahead(t *ticket, s *state) cost {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -8,8 +8,8 @@ import (
 	"github.com/compozy/temporal-redis/internal/telemetry"
 )
 
-// maxHosts bounds the number of metric series in a program whose customers choose the hosts. Further hosts share the
-// label "other".
+// maxHosts is the maximum number of hosts that get their own metric label. Further hosts share the label "other". That
+// bounds the number of series in a program that calls arbitrary hosts, such as its customers' webhooks.
 const maxHosts = 100
 
 // metrics counts the transport's requests, rejections and waits by host. It is safe for concurrent use.

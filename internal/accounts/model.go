@@ -26,7 +26,8 @@ var (
 	countingPath = regexp.MustCompile(`(?:/count[_-]tokens|countTokens|/responses/input_tokens)$`)
 )
 
-// modelUse describes how a request uses a model. It is zero for a request to an API that has no models.
+// modelUse holds the name of the AI model that a request is for, and whether the request calls the model or only counts
+// tokens. It is zero for a request to an API that has no models.
 type modelUse struct {
 	model        string
 	isCall       bool // The request is a model call, which changes nothing at the provider and is safe to repeat.

@@ -17,16 +17,16 @@ const (
 const (
 	// maxMinuteSeconds is the longest reset that a per-minute limit can report, allowing for rounding.
 	maxMinuteSeconds = 65.0
-	// maxWindowSeconds is the longest reset that is believed. It also bounds the TTL of an account in Redis, because an
-	// account is kept until its windows reset.
+	// maxWindowSeconds is the longest time until a reset. Headers that report a longer time are capped at this value.
+	// It also bounds the TTL of an account in Redis, because an account is kept until its windows reset.
 	maxWindowSeconds = 32 * day
 	// resetToleranceSeconds is how far two responses may disagree about the time of the same reset. Resets are rounded,
 	// and clocks differ.
 	resetToleranceSeconds = 2.5
 )
 
-// observation is one limit that a response has reported, together with the facts about the request that are needed to
-// correct the limit's bucket. Its points in time are on the state's clock, and its durations are seconds.
+// observation is the input for updating one bucket: the limit that a response has reported, and facts about the
+// request, such as its cost and when it was sent. Points in time are values of state.Clock, and durations are seconds.
 type observation struct {
 	limitheader.ReportedLimit
 	status     int
@@ -37,7 +37,7 @@ type observation struct {
 	isUncharged bool   // The request was charged to another account, so this bucket has not counted it.
 	cost        cost   // cost is the estimated cost of the request.
 	granted     bucket // granted is the bucket just after the request was charged, or zero if it did not exist.
-	takenSince  cost   // takenSince is the cost of the requests that were granted after this one.
+	takenSince  cost   // takenSince is the total cost of the requests that the account has sent after this one.
 	sentAt      float64
 	arrivedAt   float64
 	now         float64 // now is later than arrivedAt if the write to Redis was delayed.
@@ -47,12 +47,12 @@ func (o observation) latency() float64 { return max(o.arrivedAt-o.sentAt, 0) }
 func (o observation) hasReset() bool   { return o.Reset.Form != limitheader.NoTime }
 func (o observation) need() float64    { return max(o.cost[o.Unit], 1) }
 
-// resetAt returns the time of the reported reset on the state's clock. The limiter of an ordinary API writes its
-// headers before the request is processed, so its countdown starts when the request was sent. The countdowns of model
-// providers and of rejections start when the response arrived.
+// resetAt returns the time of the reported reset, as a value of state.Clock. Most APIs write their headers before they
+// process a request, so "resets in 30 s" counts from about when the request was sent. For model providers, rejections
+// and resets that are dates, the time counts from the arrival of the response.
 func (o observation) resetAt() float64 {
-	// inTransit allows for the time that a request needs to reach the limiter. The allowance is smaller for a short
-	// window, of which it would waste too much.
+	// inTransit estimates the seconds that a request needs to reach the API. It is at most a twentieth of the time
+	// until the reset, so that little of a short window is lost to waiting.
 	inTransit := min(0.25, o.Reset.Seconds/20)
 	if o.NamesUnit || o.isRejected || o.Reset.Form == limitheader.Instant {
 		return o.arrivedAt + o.Reset.Seconds
@@ -66,9 +66,10 @@ func (o observation) mayHaveConstantReset() bool {
 	return math.Abs(math.Remainder(o.Reset.Seconds, minute)) <= resetToleranceSeconds/2
 }
 
-// mayRefill reports whether a bucket that counts as a fixed window may in fact refill steadily. The signs are a reset
-// that is a whole number of minutes away, and that has not come closer since earlier responses. The header was written
-// at some moment during the call, so both comparisons allow for the call's latency.
+// mayRefill reports whether a limit that is treated as a fixed window may in fact refill steadily. Such APIs report the
+// same whole number of minutes in every response, such as "resets in 60 minutes", whereas the reset of a fixed window
+// comes closer. The header was written at some moment during the call, so both comparisons allow for the call's
+// latency.
 func (o observation) mayRefill(b bucket) bool {
 	toWholeMinutes := math.Ceil((o.Reset.Seconds-resetToleranceSeconds/2)/minute)*minute - o.Reset.Seconds
 	hasComeCloser := b.MaxResetSeconds-o.Reset.Seconds >= resetToleranceSeconds+o.latency()
@@ -81,8 +82,8 @@ func (o observation) explainsRejection() bool {
 	return o.isRejected && o.Remaining < o.need() && (o.Limit == 0 || o.need() <= o.Limit)
 }
 
-// isTooLarge reports whether the request was rejected because it costs more than the whole limit. That is only assumed
-// if the limit was almost unused.
+// isTooLarge reports whether the request was rejected because it costs more than the whole limit. The cost is only an
+// estimate, so isTooLarge also requires that at least 80 % of the limit remained.
 func (o observation) isTooLarge() bool {
 	const nearlyFull = 0.8
 	return o.isRejected && o.Limit > 0 && o.need() > o.Limit && o.Remaining >= nearlyFull*o.Limit
@@ -137,9 +138,10 @@ func (o observation) withLimit(b bucket) bucket {
 	return b
 }
 
-// withResetUnit learns the unit of a window's reset header that is a bare number. Seconds are assumed at first. If the
-// reset approaches much faster than time passes, the unit is milliseconds. If a request is then rejected well after the
-// supposed reset, the unit goes back to seconds for good.
+// withResetUnit learns whether a fixed window's reset header without a unit, such as "500", is in seconds or
+// milliseconds. Seconds are assumed at first. If the number falls much faster than seconds pass, the unit changes to
+// milliseconds. If the limit then still rejects a request well after the computed reset, the unit changes back to
+// seconds permanently.
 func (o observation) withResetUnit(b bucket) bucket {
 	const millisecond, wellAfter = 0.001, 0.5
 	isSameWindow := o.granted.ResetAt == b.ResetAt && o.Remaining < b.Seen
@@ -153,8 +155,8 @@ func (o observation) withResetUnit(b bucket) bucket {
 	return b
 }
 
-// isOfEarlierWindow reports whether the response is about a window that has ended, while the bucket already follows the
-// next window. That happens when a slow call is overtaken by later calls.
+// isOfEarlierWindow reports whether the response reports a fixed window that has ended, while the bucket b already
+// tracks the next window. That happens when the response to a slow call arrives after the responses to newer calls.
 func (o observation) isOfEarlierWindow(b bucket) bool {
 	wasSentBefore := o.granted.Kind == window && o.granted.ResetAt < b.ResetAt
 	return b.Kind == window && o.hasReset() && wasSentBefore && o.resetAt() < b.ResetAt-min(resetToleranceSeconds, b.MaxResetSeconds/2)
@@ -176,8 +178,9 @@ func (o observation) withUnit(b bucket, isNew bool) bucket {
 	return b
 }
 
-// fellTooLittle reports whether the remaining count is so high that the provider cannot have counted max_tokens. A low
-// count would not prove the opposite, because other programs may use the same key.
+// fellTooLittle reports whether the remaining count is so high that the provider cannot have counted the request's
+// max_tokens. An example is 9,900 of 10,000 tokens remaining after a request with max_tokens 4,000. A low count would
+// not prove the opposite, because other programs may use the same key.
 func (o observation) fellTooLittle(b bucket) bool {
 	const (
 		least = 50    // A difference of fewer tokens is lost in the rounding of the headers.
@@ -187,8 +190,9 @@ func (o observation) fellTooLittle(b bucket) bool {
 	if o.status >= 300 || o.Limit == 0 || mayHaveBeenReset {
 		return false
 	}
-	// The headers may show the remaining count at the start of the call, or at its end. By the end, later requests have
-	// lowered the count, and the refill has raised it. leastFall is the smaller of the two expected falls.
+	// leastFall is the least by which the remaining count must be below the limit if max_tokens counts. If the headers
+	// were written at the start of the call, that is this request's max_tokens. If they were written at its end, add
+	// the max_tokens of the requests sent since, and subtract what has refilled during the call.
 	own := min(o.cost[inputAndOutput]-o.cost[input], most)
 	later := o.takenSince[inputAndOutput] - o.takenSince[input]
 	refilled := o.latency() * max(b.Rate, o.Limit/cmp.Or(o.WindowSeconds, minute))
@@ -206,8 +210,8 @@ func (o observation) kindOf(b bucket, isNew bool) kind {
 	case !o.hasReset() && b.Kind == window && b.ResetAt > o.arrivedAt:
 		return window
 	case !o.hasReset(), o.Unit == output:
-		// A limit on output always counts as refilling, because output is charged after the call, and can overdraw
-		// the limit.
+		// A limit on output tokens is always treated as refilling steadily. The provider charges output after the call,
+		// and can overdraw the limit, so a distant reset is no sign of a fixed window.
 		return refilling
 	case namesTimes && o.retryAfter < o.Reset.Seconds-resetToleranceSeconds && (isNew || b.Kind == window):
 		return movingReset
@@ -225,8 +229,9 @@ func (o observation) kindOf(b bucket, isNew bool) kind {
 	return b.Kind
 }
 
-// firstKind guesses how a newly reported limit with a reset refills. The limit of an ordinary API is a fixed window.
-// The limit of a model provider refills steadily, unless its reset is later than a steady refill would explain.
+// firstKind guesses how a limit refills, from the first response that reports its reset. If the headers name no unit,
+// the limit is a fixed window. If they name one, as model providers do, the limit refills steadily, unless its reset is
+// later than a steady refill would need.
 func (o observation) firstKind() kind {
 	if !o.NamesUnit {
 		return window
@@ -241,8 +246,9 @@ func (o observation) firstKind() kind {
 	return refilling
 }
 
-// kindOfWindow checks a bucket that counts as a fixed window. It returns movingReset if the reset has moved later
-// before it was due, sliding if the limit was far from full after its reset, and otherwise window.
+// kindOfWindow checks whether a bucket that is treated as a fixed window still behaves like one. It returns movingReset
+// if the reset was postponed before it was due, sliding if the limit was far from full after its reset, and otherwise
+// window.
 func (o observation) kindOfWindow(b bucket) kind {
 	isPending := b.ResetAt > o.arrivedAt+resetToleranceSeconds
 	hasMoved := o.resetAt()-o.latency() > b.ResetAt+resetToleranceSeconds
@@ -257,8 +263,9 @@ func (o observation) kindOfWindow(b bucket) kind {
 	return window
 }
 
-// asWindow updates a bucket that is a fixed window. Requests may use all that remains. Then they wait for the reset,
-// after which they start one by one until a response reports the next window.
+// asWindow updates the bucket b with the reported limit, treating the limit as a fixed window. Requests may use all
+// that remains, and then wait for the reset. After the reset, they start 0.2 s apart until a response reports the next
+// window.
 func (o observation) asWindow(b bucket) bucket {
 	if o.hasReset() && o.resetAt() < o.arrivedAt {
 		// The call took so long that the window in its headers has already ended.
@@ -270,8 +277,8 @@ func (o observation) asWindow(b bucket) bucket {
 	}
 	isSame := b.Kind == window && b.ResetAt > o.arrivedAt && (!o.hasReset() || math.Abs(o.resetAt()-b.ResetAt) <= resetToleranceSeconds)
 	if isSame && o.Reset.Form == limitheader.Instant && o.resetAt() > b.ResetAt+0.9 {
-		// A reset date that is about a second later belongs to the next window. The usual tolerance would confuse
-		// windows that last only a second or two.
+		// A reset date that is about a second after the stored one belongs to the next window. With
+		// resetToleranceSeconds alone, two consecutive windows of a second or two would be taken for the same window.
 		isSame = false
 	}
 	left := max(o.Remaining-o.takenSince[o.Unit], 0)
@@ -282,8 +289,8 @@ func (o observation) asWindow(b bucket) bucket {
 	case o.isUncharged:
 		b.Seen, b.Left = min(b.Seen, o.Remaining), min(max(b.Left-o.cost[o.Unit], 0), o.Remaining)
 	case wasProbe:
-		// The request was sent although the copy was empty, to find out what remains. The provider may have counted
-		// less than the copy, so its count replaces the copy's.
+		// The request was sent although the bucket was empty, to find out what remains. The bucket may have subtracted
+		// more than the provider did, so accept the provider's remaining count even if it is higher.
 		b.Seen, b.Left, b.TTLSeconds, b.IsClosed = o.Remaining, left, 0, false
 	default:
 		// Responses can arrive out of order, so a higher remaining count within one window is outdated, and is ignored.
@@ -295,17 +302,17 @@ func (o observation) asWindow(b bucket) bucket {
 	if o.Reset.Form == limitheader.Instant {
 		untilReset += min(1.1, b.MaxResetSeconds/3)
 	}
-	// A header alone must not make requests fail. So if the reset is beyond MaxWait, requests wait for it only after a
-	// rejection has shown that the provider enforces the limit.
+	// A wait for a reset beyond MaxWait makes requests fail, and a header may be wrong. So requests are held for such a
+	// reset only after a rejection has shown that the provider enforces the limit.
 	isTrusted := b.IsEnforced || (b.Peak >= 1 && untilReset < o.maxWait)
 	switch {
 	case b.Seen >= o.need():
-		// The provider reports room. If the copy is empty anyway, requests are in flight or the copy is wrong. So the
-		// bucket delays requests only briefly, until further responses have arrived.
+		// The provider reports enough room for a request. If b.Left is 0 anyway, requests in flight have used the room,
+		// or b.Left is wrong. So the bucket may delay requests only briefly, until further responses have arrived.
 		b.TTLSeconds = max(b.TTLSeconds, min(max(1, 2*o.latency()), untilReset, o.maxWait))
 	case isTrusted && untilReset > o.maxWait && o.mayRefill(b):
-		// Wait for only a few seconds. The next response then shows whether the reset comes closer, as the reset of a
-		// fixed window does.
+		// The reset is far away, but the limit may in fact refill steadily. So hold requests for only a few seconds.
+		// The next response then shows whether the reset comes closer, as the reset of a fixed window does.
 		b.TTLSeconds, b.IsClosed = min(2*resetToleranceSeconds, o.maxWait), false
 	case isTrusted:
 		b.TTLSeconds, b.IsClosed = min(untilReset, o.maxWait), true
@@ -329,20 +336,23 @@ func (o observation) asRefilling(b bucket, k kind) bucket {
 	case k == sliding:
 		rate = b.Limit / cmp.Or(o.WindowSeconds, max(b.MaxResetSeconds, 1))
 	case o.WindowSeconds == 0 && (k == movingReset || o.Reset.Seconds > maxMinuteSeconds):
-		// The limit applies to an unknown period, such as a day. So derive the rate from the time that the used part
-		// needs to refill.
+		// The limit applies to an unknown period, such as a day, so derive the refill rate from the reset. For example,
+		// 100 used and a reset in 200 s give 0.5 a second.
 		if used > 0 && o.Reset.Seconds >= 0.001 {
 			rate = used / o.Reset.Seconds
 		}
 	case k == refilling:
-		// A provider may enforce a minute's limit over a few seconds. The real size is what the bucket will hold at its
-		// reset.
+		// The bucket can be smaller than the reported limit, because some providers allow only short bursts. The bucket
+		// is full at the reset, so its size is what remains plus what refills until then. For example, with 600 a
+		// minute, 5 remaining and a reset in 0.5 s, the size is 5 + 10 * 0.5 = 10.
 		size = min(o.Remaining+rate*o.Reset.Seconds, size)
 	}
-	// The remaining count and the reset are both rounded, so the bucket keeps the largest size that they have implied.
+	// The size is computed from rounded headers, and can come out too small. So keep the largest size that any response
+	// has given, up to twice the limit.
 	b.Size = max(min(b.Size, 2*b.Limit), size, 1)
 	if o.hasReset() && b.Window == 0 && b.MaxResetSeconds <= limitheader.ShortResetSeconds {
-		// Every reset so far was only a moment away, so the bucket refills to its peak at least that fast.
+		// Every reported reset was at most 2 s away, so the limit may refill much faster than in a minute. Raise the
+		// rate so that the bucket regains its highest reported count (b.Peak) within a second after the reset.
 		rate = max(rate, (b.Peak-o.Remaining)/(o.Reset.Seconds+1))
 	}
 	b.Kind, b.Rate, b.IsClosed = k, max(rate, 1/maxWindowSeconds), false
@@ -366,19 +376,21 @@ func (o observation) learnedWindow(b bucket) float64 {
 	return b.Window
 }
 
-// level estimates what is left in a bucket now. The headers may show the remaining count at the start of the call or at
-// its end, so level computes both cases, and returns the lower result.
+// level estimates how many requests or tokens are left in the bucket now. The provider may have written the remaining
+// count at the start of the call or at its end, so level computes both cases, and returns the lower result.
 func (o observation) level(b bucket) float64 {
 	takenSince := o.takenSince[b.Unit]
 	if o.granted.Size > 0 && o.granted.Unit == b.Unit {
-		// If the provider has counted less than the copy did, the estimates are too high, as they are for cached
-		// prompts. So scale down the estimates of the later requests by the same ratio.
+		// takenSince is a sum of estimates, which can be too high, as for cached prompts. So scale it by how much the
+		// provider has really counted. For example, if the provider reports 500 tokens used where the bucket estimated
+		// 1,000, takenSince is about halved.
 		counted, estimated := max(b.Size-o.Remaining, 0), max(b.Size-o.granted.Left, 0)
 		takenSince *= min((counted+b.reserve())/(estimated+b.reserve()), 1)
 	} else if !o.isRejected && o.cost[b.Unit] > b.Size {
-		// The bucket did not exist yet, so requests were charged with their full estimates. This request succeeded with
-		// an estimate larger than the whole bucket. So the estimates of the later requests are probably far too high as
-		// well, and are scaled down.
+		// This request succeeded although its estimated cost exceeds the whole bucket, so the estimates are far too
+		// high. takenSince sums such estimates, uncapped because the bucket's size was unknown when the requests were
+		// sent. Scale takenSince down so that a request like this one costs a tenth of the bucket, as in
+		// state.chargeFor.
 		takenSince *= reserveShare * b.Size / o.cost[b.Unit]
 	}
 	ifOfRequest := o.Remaining + b.Rate*o.latency() - takenSince
@@ -395,7 +407,7 @@ func (o observation) contradicts(b bucket) bool {
 	if b.Kind == window {
 		return b.Peak < 1 || o.sentAt < o.granted.ResetAt
 	}
-	// A request waits until the reserve has refilled. If the reserve holds two requests, a real limit would have
-	// reported a remaining count above 0.
+	// A request is sent only when the bucket holds its cost plus a spare amount, b.reserve(). If the spare amount is
+	// enough for two requests, a limit that really works would have reported a remaining count above 0.
 	return b.Peak < 1 || b.reserve() >= 2*o.need()
 }

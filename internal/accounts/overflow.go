@@ -8,22 +8,24 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// Redis decodes and encodes a whole state in each operation, so the state must not grow with the fleet. account.lua
-// therefore lists at most maxListed processes in state.Lines, and as many in state.Retrying. It moves further processes
-// to a sorted set for each of those fields, which is called an overflow. An overflow only counts waiters: no grant
-// depends on it, and workers of version 0.8.0 do not know it.
+// Redis decodes and encodes an account's whole state in each operation, so the state must not grow with the number of
+// workers. account.lua therefore keeps at most maxListed processes in state.Lines, and as many in state.Retrying. It
+// moves further processes to two sorted sets, one for each field. Such a set is called an overflow. An overflow only
+// serves to count waiters: Redis never consults it to grant a request, and workers of version 0.8.0 ignore it.
 //
-// Each member of an overflow is the id of a process. The member's score is the last Unix second in which the entry is
-// valid, times scoreBase, plus the number of the process's waiters. For example, 1796126403000012 means 12 waiters.
-// With this encoding, one range of scores has all expired entries.
+// Each member of such a sorted set is the id of a process. The member's score holds two numbers: the last Unix second
+// in which the entry is valid, times scoreBase, plus the number of the process's waiting requests. For example,
+// 1796126403000012 means 12 requests, valid until 1796126403. So all expired entries can be deleted by one range of
+// scores.
 const (
-	// maxListed is the most waiting processes that a state lists. They add about 700 bytes to the state, which is as
-	// much as its other fields take.
+	// maxListed is the maximum number of processes in state.Lines, and in state.Retrying. That many waiting processes
+	// add about 700 bytes to the stored state, which is as much as its other fields take.
 	maxListed = 8
 	scoreBase = 1_000_000
 )
 
-// overflow is the pending reply to a query for the waiting processes that a state had no room to list.
+// overflow holds the reply to a pipelined Redis query. The query reads the waiting processes that are stored in a
+// separate sorted set, because state.Lines or state.Retrying was full.
 type overflow struct{ reply *redis.ZSliceCmd }
 
 func queryOverflow(ctx context.Context, pipe redis.Pipeliner, name string, now time.Time) overflow {
@@ -41,8 +43,8 @@ func (o overflow) waiters() map[string]int {
 	return counts
 }
 
-// addToLines adds the waiting processes of the overflow to s.Lines. The overflow stores no costs, so their requests are
-// assumed to cost as much as the listed requests do on average.
+// addToLines adds to s.Lines the waiting processes that Redis stores separately because s.Lines was full. Redis keeps
+// no costs for these processes, so each gets the average cost of the entries already in s.Lines.
 func (o overflow) addToLines(s *state) {
 	var mean cost
 	for _, h := range s.Lines {
@@ -55,8 +57,8 @@ func (o overflow) addToLines(s *state) {
 	}
 }
 
-// addToRetrying adds the processes of the overflow to s.Retrying, which counts the requests that back off after a
-// rejection.
+// addToRetrying adds to s.Retrying the processes that Redis stores separately because s.Retrying was full. Each entry
+// says how many requests of one process are backing off after a rejection.
 func (o overflow) addToRetrying(s *state) {
 	s.Retrying = s.validRetrying()
 	for process, count := range o.waiters() {

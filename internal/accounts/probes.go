@@ -12,40 +12,42 @@ import (
 	"github.com/compozy/temporal-redis/internal/accounts/limitheader"
 )
 
-// In each probeInterval, a process tries at most maxProbes URL paths despite an empty bucket. If all paths do share the
-// bucket's limit, those probes cause less than one rejection a minute.
+// In each probeInterval, a process sends test requests for at most maxProbes URL paths although a bucket is empty (see
+// probes). If all paths do share the used-up limit, these tests cause less than one rejection a minute.
 const maxProbes, probeInterval = 4, 5 * time.Minute
 
-// probes finds out whether a used-up limit applies to only one URL path, if the API reports a remaining count but no
-// limit. No header can show that. So the first request for a path is sent as a probe, although the bucket is empty. The
-// response to a probe can have:
+// probes finds out whether a used-up limit applies to all URL paths of an API, or to only one. If the API reports only
+// a remaining count, its headers do not show that. So the first request for a path is sent as a test, called a probe,
+// although the bucket is empty. The response to a probe can have:
 //
-//	no limits                  The path stays open.
+//	no limits                  Requests to the path may ignore the empty bucket.
 //	a count like the bucket's  The path shares the bucket.
 //	a higher count             The path has its own limit, or the bucket has refilled. In both cases there is room, so
-//	                           the path stays open for half of the difference, and each response renews that.
+//	                           half of the difference may be sent: 10 requests if the count is 20 higher.
 //
-// Requests to an open path may pass the empty bucket. correction.showsOtherLimit decides whether a higher count also
-// proves that paths have different limits. The zero value is ready to use, and safe for concurrent use.
+// A path is open if its requests may be sent although the bucket is empty. correction.showsOtherLimit decides whether a
+// higher count also proves that paths have different limits. The zero value is ready to use, and safe for concurrent
+// use.
 type probes struct {
 	mu    sync.Mutex
 	tried []uint64 // tried has the hashes of the paths that were tried in the current probeInterval.
 	since time.Time
-	open  []openPath // open has the paths that a probe has found room for, at most the last maxProbes.
+	open  []openPath // open has up to maxProbes paths whose requests may ignore an empty bucket.
 
 	firstPath       uint64 // firstPath is the hash of the first path whose response had only a remaining count.
 	hasSeveralPaths bool
 }
 
-// openPath is a URL path for which a probe has found room. The given number of its requests may be sent although the
-// account's bucket is empty.
+// openPath is a URL path whose test request succeeded although the account's bucket was empty. The field requests is
+// how many more requests to the path may ignore the empty bucket.
 type openPath struct {
 	hash     uint64
 	requests float64
 }
 
-// try reports whether a request may be sent despite an empty bucket. It may if a probe has found room for the request's
-// path, or if the path has not been probed yet and the process has probes left.
+// try reports whether a request may be sent although a bucket is empty. It may if an earlier test request has shown
+// that its URL path has room. It may also be sent as such a test itself, if its path is untested and fewer than
+// maxProbes paths were tested recently.
 func (p *probes) try(r *http.Request) bool {
 	path := hashOfPath(r)
 	p.mu.Lock()
@@ -57,7 +59,8 @@ func (p *probes) try(r *http.Request) bool {
 	return p.addTried(path)
 }
 
-// isOpen reports whether a probe has shown that the path of a request has room.
+// isOpen reports whether an earlier test request has shown that the URL path of r has room, although the account's
+// bucket is empty.
 func (p *probes) isOpen(r *http.Request) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -74,15 +77,16 @@ func (p *probes) noteAnswer(r *http.Request, a answer) (hasSeveralPaths bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if slices.ContainsFunc(a.reported, func(l limitheader.ReportedLimit) bool { return l.HasOnlyRemaining() && l.Remaining < 1 }) {
-		p.addTried(path) // This path is used up, so a probe for it would only be rejected.
+		p.addTried(path) // This path's limit is used up, so mark the path as tested: a test would only be rejected.
 	}
 	p.firstPath = cmp.Or(p.firstPath, path)
 	p.hasSeveralPaths = p.hasSeveralPaths || path != p.firstPath
 	return p.hasSeveralPaths
 }
 
-// noteProbe records the response to a probe, which is a request that was sent despite the empty buckets in passed. If
-// the response shows room, further requests to the same path may pass those buckets too.
+// noteProbe records the response to a probe, which is a test request that was sent although a bucket was empty. passed
+// has the account's buckets at that moment. If the response shows room, further requests to the same URL path may
+// ignore the empty bucket too.
 func (p *probes) noteProbe(r *http.Request, a answer, passed map[string]bucket) {
 	path := hashOfPath(r)
 	room := math.Inf(1)

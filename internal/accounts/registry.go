@@ -28,8 +28,8 @@ type Registry struct {
 	tracer  trace.Tracer
 	metrics *metrics
 
-	// isFailing means that the last command to Redis has failed or was slow. Requests then use the process's own
-	// copies, and only background writes try Redis.
+	// isFailing means that the last command to Redis has failed or timed out. Requests are then limited by the
+	// in-memory copies of the accounts' states, and only background writes try Redis.
 	isFailing atomic.Bool
 	// retrying is a semaphore that lets only one failed write at a time wait for its retry.
 	retrying chan struct{}
@@ -63,8 +63,8 @@ func newRegistry(s store, t *telemetry.Telemetry) *Registry {
 	}
 }
 
-// Close waits until the pending corrections are written to Redis, or their writes have failed. Requests that are sent
-// after Close are limited by this process's own copies of the accounts.
+// Close waits until the pending updates of the accounts are written to Redis, or their writes have failed. Requests
+// that are sent after Close are still limited, but only by the state in this process's memory.
 func (r *Registry) Close(ctx context.Context) error {
 	unlimited.unregister(r)
 	r.mu.Lock()

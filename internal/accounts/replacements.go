@@ -8,25 +8,24 @@ import (
 )
 
 const (
-	// maxReplacementDelay is how soon after a success a new request has to come to count as its replacement, which may
-	// skip the interval between requests. The delay is enough for a caller to handle the response, and to send its next
-	// request.
+	// maxReplacementDelay is how long after a success a new request may skip the account's minimum time between
+	// requests. It is long enough for a caller to handle the response, and to send its next request.
 	maxReplacementDelay = 250 * time.Millisecond
-	// maxRejectionRatio is the share of rejected replacements at which requests may no longer skip the interval.
-	// Package pace tolerates the same share of rejections before it lowers a rate.
+	// maxRejectionRatio turns replacements off: once this share of the requests that started early is rejected, no more
+	// requests may start early. Package pace tolerates the same share of rejections before it lowers a rate.
 	maxRejectionRatio = 0.2
-	// replacementWeight is the weight of one replacement in the moving average of rejections. With this weight, five
-	// rejected replacements in a row turn replacements off.
+	// replacementWeight is the weight, in the moving average rejectionRatio, of one request that started early. With
+	// this weight, five such requests that are rejected in a row stop further early starts.
 	replacementWeight = 0.05
-	// otherWeight is the weight of an ordinary success in the moving average of rejections. Once replacements are
-	// turned off, about 200 ordinary successes turn them on again.
+	// otherWeight is the weight, in the moving average rejectionRatio, of a successful request that did not start
+	// early. Once early starts are stopped, about 200 such successes allow them again.
 	otherWeight = 0.001
 )
 
-// replacements lets a new request take the place of a request that has just succeeded, without waiting for the
-// account's interval between requests. That keeps a limit on concurrent requests fully used, and a rate that is too low
-// cannot delay callers whose requests succeed. An API that requires evenly spaced requests rejects replacements, and
-// then gets few of them.
+// replacements lets a new request start early, without waiting for the account's minimum time between requests, when
+// another request has just succeeded. The new request is called a replacement. Replacements keep a limit on concurrent
+// requests fully used, and keep a rate that is too low from delaying callers whose requests succeed. They are turned
+// off if the API rejects too many of them, as it does if it requires evenly spaced requests.
 //
 // Each process tracks replacements separately. The zero value is ready to use, and safe for concurrent use.
 type replacements struct {
@@ -36,8 +35,8 @@ type replacements struct {
 	rejectionRatio float64 // rejectionRatio is a moving average of the share of rejected replacements.
 }
 
-// noteSuccess records a successful request. The success lets one more request skip the interval, unless too many
-// replacements were rejected recently.
+// noteSuccess records a successful request. The success lets one more request start early, unless too many requests
+// that started early were rejected recently.
 func (r *replacements) noteSuccess(wasReplacement bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -54,8 +53,8 @@ func (r *replacements) noteSuccess(wasReplacement bool) {
 	}
 }
 
-// claim reports whether a request may skip the interval because another request has just succeeded. Each success can be
-// claimed once.
+// claim reports whether a request may skip the minimum time between requests, because another request has just
+// succeeded. Each success allows only one request to do so.
 func (r *replacements) claim() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -66,7 +65,7 @@ func (r *replacements) claim() bool {
 	return true
 }
 
-// noteRejected records that the provider has rejected a request which had skipped the interval.
+// noteRejected records that the provider has rejected a request which had skipped the minimum time between requests.
 func (r *replacements) noteRejected() {
 	r.mu.Lock()
 	defer r.mu.Unlock()

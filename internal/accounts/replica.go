@@ -11,35 +11,37 @@ import (
 )
 
 const (
-	// takeTimeout is how long a request waits for a reply from Redis. After that, the process decides with its own copy
-	// of the account whether the request may be sent.
+	// takeTimeout is how long a request waits for a reply from Redis. After the timeout, the process decides from its
+	// in-memory copy of the account's state whether the request may be sent.
 	takeTimeout = 200 * time.Millisecond
-	// slowTake is the round-trip time from which Redis counts as slow. Waiting requests then poll concurrently if the
-	// account has room for all of them, so that Redis does not limit their rate.
+	// slowTake is the round-trip time above which Redis counts as slow. Normally a process asks Redis about one waiting
+	// request at a time. While Redis is slow, it asks concurrently if the account has room for all waiting requests, so
+	// that Redis does not limit their rate.
 	slowTake = 5 * time.Millisecond
 	// opTimeout is the timeout of an operation in Redis.
 	opTimeout = 2 * time.Second
-	// minWriteInterval is the shortest interval at which a process writes corrections to one account.
+	// minWriteInterval is the shortest time between two writes in which a process updates one account in Redis with
+	// what responses have reported.
 	minWriteInterval = 20 * time.Millisecond
 )
 
-// replica is a process's view of the shared state of one account. While Redis responds, Redis decides which request may
-// be sent. Otherwise the replica decides with its own copy, and merges that copy into Redis later. It is safe for
-// concurrent use.
+// replica keeps an in-memory copy of one account's state, and synchronizes it with Redis. While Redis responds, Redis
+// decides which request may be sent. Otherwise the replica decides from the in-memory copy, and merges the copy into
+// Redis later. It is safe for concurrent use.
 type replica struct {
 	registry *Registry
 	key      key
 	isSlow   atomic.Bool   // The last call of takeInRedis took longer than slowTake.
-	urgent   chan struct{} // urgent ends the writer's backoff when other processes need a correction soon.
+	urgent   chan struct{} // urgent wakes the background writer for an update that other processes need soon.
 
 	mu         sync.Mutex
-	own        snapshot     // own is the last state from Redis, plus all that this process has learned since.
+	own        snapshot     // own is the last state from Redis, plus this process's changes since then.
 	shared     snapshot     // shared is the last state from Redis, unchanged.
 	unwritten  []correction // These corrections are applied to own, but not yet written to Redis.
 	needsMerge bool         // own has changed without Redis, and has to be merged into the state in Redis.
 	isWriting  bool
 	isWaiting  bool      // Redis has told the last request that polled to wait.
-	lostAt     time.Time // lostAt is when this process last noticed that Redis had started a new state.
+	lostAt     time.Time // lostAt is when this process last noticed that the state in Redis was deleted and created anew.
 }
 
 func newReplica(r *Registry, k key) *replica {
@@ -61,8 +63,8 @@ func (r *replica) hasInterval() bool {
 	return r.own.state.IntervalSeconds > 0
 }
 
-// take charges a request to the account if the request may be sent now, and returns the state afterwards. Redis decides
-// if it responds in time. Otherwise the process's own copy decides.
+// take subtracts the request's cost from the account's limits if the request may be sent now, and returns the state
+// afterwards. Redis decides if it responds in time. Otherwise the in-memory state r.own decides.
 func (r *replica) take(h head) (isGranted bool, after state) {
 	if s, isPaused := r.unwrittenPause(); isPaused {
 		return false, s
@@ -94,8 +96,9 @@ func (r *replica) take(h head) (isGranted bool, after state) {
 	return isGranted, r.own.state
 }
 
-// unwrittenPause reports whether the account is paused while a rejection is not yet written to Redis. Redis may not
-// know of that pause, and would grant requests. unwrittenPause also returns the process's own state.
+// unwrittenPause reports whether the account is paused in this process, while a rejection still has to be written to
+// Redis. Redis may not know of the pause, and would let requests start. unwrittenPause also returns the in-memory
+// state.
 func (r *replica) unwrittenPause() (_ state, isPaused bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -106,17 +109,17 @@ func (r *replica) unwrittenPause() (_ state, isPaused bool) {
 	return s, s.Pause > 0
 }
 
-// usesRedis reports whether Redis should decide about requests. That needs a Redis that responds, and no changes in the
-// process's own copy that still have to be merged.
+// usesRedis reports whether Redis should decide if a request may be sent. It is false while Redis is failing, and until
+// the changes that this process has made without Redis are merged into Redis.
 func (r *replica) usesRedis() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return !r.registry.isFailing.Load() && !r.needsMerge
 }
 
-// takeInRedis asks Redis to charge a request. ok is false if Redis fails, or does not reply within takeTimeout. After
-// that timeout, the command keeps running: canceling it would close its connection, and not every client honors a
-// context.
+// takeInRedis asks Redis whether a request may be sent, and if so to subtract its cost. ok is false if Redis fails, or
+// does not reply within takeTimeout. After that timeout, the command keeps running: canceling it would close its
+// connection, and not every client honors a context.
 func (r *replica) takeInRedis(h head) (isGranted bool, _ snapshot, ok bool) {
 	type result struct {
 		isGranted bool
@@ -144,7 +147,8 @@ func (r *replica) takeInRedis(h head) (isGranted bool, _ snapshot, ok bool) {
 	}
 }
 
-// correct applies a correction to the process's own copy immediately, and to the state in Redis in the background.
+// correct updates the account with what one response has shown. It changes the in-memory state immediately, and the
+// state in Redis in the background.
 func (r *replica) correct(c correction) (v verdict, after state) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -181,16 +185,16 @@ func (r *replica) shareRetrying(all retrying) {
 	})
 }
 
-// wasLostSince reports whether Redis has started a new state for the account after t. That happens when an operator
-// resumes the account.
+// wasLostSince reports whether this process has noticed after t that the account's state in Redis was deleted and
+// created anew. That happens when an operator calls Admin.Resume.
 func (r *replica) wasLostSince(t time.Time) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.lostAt.After(t)
 }
 
-// write is the background writer of the replica. It runs until Redis has all corrections of this process. It gives up
-// if the account has been idle for so long that its state has expired.
+// write runs in a background goroutine, and writes this process's pending changes to Redis until none are left. It
+// gives up if the account has been idle for so long that its state has expired.
 func (r *replica) write() {
 	var conflicts backoff.Backoff
 	for isWriting := true; isWriting; {
@@ -234,9 +238,9 @@ func (r *replica) writeOnce() (isWritten bool, _ error) {
 	return false, nil
 }
 
-// addsPause reports whether this process knows of a pause that is much longer than the pause in Redis. Many processes
-// can be rejected at the same moment. Once one of them has written its pause, the others would only prolong the pause
-// by under a second, which is not urgent.
+// addsPause reports whether this process has paused the account for much longer than Redis has: over twice as long, or
+// over a second longer. Smaller differences are not urgent to write. They arise when many processes are rejected at the
+// same moment, and one of them has already written its pause.
 func (r *replica) addsPause() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -244,10 +248,10 @@ func (r *replica) addsPause() bool {
 	return r.own.current().Pause > min(2*shared, shared+1)
 }
 
-// abandonMerge gives up a merge whose swaps have conflicted with other processes, and lets Redis decide about requests
-// again. After an outage, all processes merge at the same time, and those that succeed write about the same facts. If
-// each process kept deciding alone until its merge succeeded, the fleet would get more rejections, and those would
-// cause ever more swaps.
+// abandonMerge stops trying to merge the in-memory state into Redis after write conflicts, and lets Redis decide about
+// requests again. Little is lost: after an outage, all processes merge at the same time, and have similar data. If each
+// process kept deciding alone until its merge succeeded, together they would exceed the limits, and the rejections
+// would cause still more conflicting writes.
 func (r *replica) abandonMerge() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -301,28 +305,29 @@ func applyAll(corrections []correction, s *state) {
 
 // The callers of the methods below hold the mutex.
 
-// isStillUnlisted reports whether Redis has recently shown that this process is too far back to be listed in the state,
-// and has to wait. The process's own copy does not know how many processes are ahead. Without this check, one slow
-// reply from Redis would let all unlisted processes send their requests.
+// isStillUnlisted reports whether the request has to keep waiting although Redis has not replied. That is so if a
+// recent reply told this process to wait, with too many processes ahead of it to fit into state.Lines. The in-memory
+// state lacks most of the waiting processes. So without this check, one slow reply from Redis would let all of them
+// send at the same time.
 func (r *replica) isStillUnlisted(h head) bool {
-	// validFor is a second longer than the longest poll interval of an unlisted process, so that the reply stays valid
-	// until the next poll.
+	// validFor is how long the last reply from Redis is trusted. A process that is missing from state.Lines polls at
+	// least every 2 s, so 3 s lasts until its next poll.
 	const validFor = 3 * time.Second
 	s, process := &r.shared.state, r.registry.process
 	seconds, _ := s.delay(h, s.ahead(process, h))
 	return r.isWaiting && seconds > 0 && s.omits(process) && time.Since(r.shared.at) < validFor
 }
 
-// change applies a function to a clone of the process's own copy, and keeps the clone. So the states that were returned
-// to callers earlier are not modified.
+// change applies a function to a clone of r.own, and stores the clone as the new r.own. Cloning protects the states
+// that were returned to callers earlier from being modified.
 func (r *replica) change(change func(*state)) {
 	next := r.own.current()
 	change(&next)
 	r.own = snapshot{state: next, at: time.Now()}
 }
 
-// adopt stores a state that Redis has returned. Unless a merge is pending, that state also replaces the process's own
-// copy, and the unwritten corrections are applied to the copy again.
+// adopt stores a state that Redis has returned in r.shared. The state also replaces r.own, with the updates in
+// r.unwritten applied on top. But r.own is kept if it has changes that still have to be merged into Redis.
 func (r *replica) adopt(reply snapshot) {
 	if known := r.shared.state.Epoch; known != 0 && known != reply.state.Epoch {
 		r.lostAt = reply.at

@@ -29,7 +29,8 @@ func (k key) String() string {
 	return strings.Join(strings.Fields(k.host+" "+k.model+" "+k.limit+" "+excerpt.Of(k.id, shownIDLength)), " ")
 }
 
-// of returns the key of the account for one named quota of k's credential. If the name is empty, it returns k.
+// of returns the key for the same host, credential and model as k, but for the quota with the name limit. If limit is
+// empty, it returns k.
 func (k key) of(limit string) key {
 	if limit == "" {
 		return k
@@ -48,8 +49,9 @@ func shownName(name string) string {
 	return hash(name)[:shownIDLength]
 }
 
-// stateFormat is a part of each account's id. Raise it when a release changes the fields of a state. A worker erases
-// the fields that it does not know when it writes a state, so old and new workers have to keep separate states.
+// stateFormat is a version number that is hashed into each account's id. Raise it when a release changes the fields of
+// the type state, so that old and new workers use separate Redis keys. Otherwise an old worker would erase the new
+// fields whenever it writes the state.
 const stateFormat = 3
 
 func hash(parts ...string) string {
@@ -66,8 +68,9 @@ type description struct {
 	isRepeatable bool
 }
 
-// describe finds the account of a request, and estimates the request's cost. owner is the result of Transport.Account.
-// Unless owner is empty, it identifies the account instead of the request's credential.
+// describe finds the account of a request, and estimates the request's cost. owner is the name that the user's function
+// Transport.Account has returned for the request. If owner is empty, the request's credential identifies the account
+// instead.
 func describe(r *http.Request, owner string) description {
 	b := bodyOf(r)
 	use := modelUseOf(r, b)

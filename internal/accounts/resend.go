@@ -43,7 +43,7 @@ func buffered(r *http.Request) (*http.Request, error) {
 	}
 	// Reading from a pipe can block, so close the body if the request is canceled.
 	stop := context.AfterFunc(r.Context(), func() { closeBody(r) })
-	// Read one byte more than ContentLength, so that Base still notices a body that is longer than declared.
+	// Read one byte more than ContentLength, so that Transport.Base still notices a body that is longer than declared.
 	whole, err := io.ReadAll(io.LimitReader(r.Body, r.ContentLength+1))
 	if isOpen := stop(); isOpen {
 		closeBody(r)

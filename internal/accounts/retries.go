@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-// retries counts the requests of this process that are backing off after a rejection. Those requests are not in the
-// account's line, but operators should see them as waiters. The zero value is ready to use, and safe for concurrent
-// use.
+// retries counts the requests of this process that are backing off after a rejection. Those requests have left the
+// account's queue, so they are counted separately for operators to see them as waiting. The zero value is ready to use,
+// and safe for concurrent use.
 type retries struct {
 	mu       sync.Mutex
 	returns  map[*ticket]time.Time
@@ -19,11 +19,11 @@ type retries struct {
 type retrying struct {
 	Count   int     `json:"count"`
 	Longest float64 `json:"longest"` // Longest is the number of seconds from At until the last backoff ends.
-	At      float64 `json:"at"`      // At is the time of the count, on the state's clock.
+	At      float64 `json:"at"`      // At is when Count was recorded, as a value of state.Clock.
 }
 
-// retryingTTLSeconds is how long a process's count of requests that back off stays valid in the shared state. The
-// process renews the count at least every 2 s.
+// retryingTTLSeconds is how long an entry in state.Retrying stays valid. A process whose requests are backing off
+// renews its entry at least every 2 s.
 const retryingTTLSeconds = 3.0
 
 // note records that a request backs off until returnsAt. At most once a second, it returns the count of all such

@@ -8,13 +8,14 @@ import (
 )
 
 const (
-	// maxRoutes is the most path prefixes that one account remembers, which take about 100 KB. When an account reaches
-	// that number, it forgets all prefixes and learns them again.
+	// maxRoutes is the maximum number of URL path prefixes that one account remembers. That many take about 100 KB.
+	// When an account reaches the maximum, it forgets all prefixes and learns them again.
 	maxRoutes = 1000
 	// maxRouteSegments is the number of leading segments of a URL path that are used to predict its quota.
 	maxRouteSegments = 12
-	// minAgreeingPaths is the number of paths below a prefix that have to use the same quota, before new paths below
-	// that prefix are assumed to use the quota too.
+	// minAgreeingPaths is how many paths below a prefix have to use the same quota before the quota is assumed for new
+	// paths too. For example, if /repos/a, /repos/b and /repos/c use the quota "core", then /repos/d is expected to use
+	// "core".
 	minAgreeingPaths = 3
 )
 
@@ -25,8 +26,9 @@ type routes struct {
 	prefixes map[uint64]prefix
 }
 
-// prefix is what routes knows about the paths that begin with the same segments, or about one whole path with its HTTP
-// method.
+// prefix records which quota the URL paths with a common beginning, such as /repos, use. limit is the quota that a
+// response for such a path has last named, and children counts the different segments seen after the beginning. A whole
+// path together with its HTTP method also gets such a record.
 type prefix struct {
 	limit    string
 	children int
@@ -68,7 +70,8 @@ func (r *routes) limitOf(request *http.Request) (limit string) {
 	return limit
 }
 
-// learn records that the response to a request has named the quota limit.
+// learn records which quota the request's URL path uses. limit is the name of the quota, as the response has reported
+// it.
 func (r *routes) learn(request *http.Request, limit string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

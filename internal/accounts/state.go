@@ -10,9 +10,9 @@ import (
 	"github.com/compozy/temporal-redis/internal/accounts/pace"
 )
 
-// All times in a state are seconds. A duration counts from the moment that the state describes, and a point in time is
-// a value of the state's own Clock. So the clocks of different machines are never compared, and a clock that is set
-// back prolongs no wait. account.lua repeats the logic of the methods advance, delay and take.
+// All times in a state are in seconds. A point in time is a value of state.Clock, and a duration such as Pause counts
+// from the current value of Clock. So the clocks of different machines are never compared, and setting a machine's
+// clock back prolongs no wait. account.lua repeats the logic of the methods advance, delay and take.
 
 const (
 	// reserveShare is the share of each bucket that stays free for wrong estimates, and for other programs that use the
@@ -20,18 +20,19 @@ const (
 	reserveShare = 0.1
 	// maxUrgentPriority is the highest priority key that counts as urgent. Keys start at 1, which is the most urgent.
 	maxUrgentPriority = 2
-	// timerSlackSeconds is how late a request may start without delaying the next request. Without this slack, the
-	// imprecision of timers would lower a high request rate.
+	// timerSlackSeconds is how late a request may start without delaying the next request. For example, with 10 ms
+	// between requests, a timer that fires 4 ms late shortens the next wait to 6 ms. Without this slack, late timers
+	// would lower a high request rate.
 	timerSlackSeconds = 0.02
-	// lineTTLSeconds is how long the state lists a waiting process after the last poll of that process.
+	// lineTTLSeconds is how long a waiting process stays in state.Lines after it has last polled Redis.
 	lineTTLSeconds = 1.0
 	// latePenaltySeconds is subtracted from the age of a request that is close to its deadline (deadline.go). The
 	// penalty is longer than any wait, so such a request sorts behind all other requests of its priority.
 	latePenaltySeconds = 1e7
 )
 
-// state is what all processes share about one account: a copy of its limits, its pause and pace, and its waiters. It is
-// stored in Redis as JSON.
+// state is the data that all processes share about one account: what is left of each rate limit, whether the account is
+// paused or throttled, and which processes are waiting. It is stored in Redis as JSON.
 type state struct {
 	Host  string `json:"host"`
 	Model string `json:"model"`
@@ -53,26 +54,29 @@ type state struct {
 	Pause float64 `json:"pause"`
 	// IntervalSeconds is the minimum time between the starts of two requests.
 	IntervalSeconds float64 `json:"gap"`
-	// Next is the number of seconds until the interval allows the next request. It can fall to -timerSlackSeconds.
+	// Next is the number of seconds until the next request may start, given IntervalSeconds. It can fall to
+	// -timerSlackSeconds.
 	Next float64 `json:"next"`
 
-	// Lines and Retrying are keyed by the id of a process, and have at most maxListed entries each (overflow.go). Lines
-	// has the first waiting request of each process whose turn comes soonest. Retrying counts the requests that back
-	// off, in the processes whose backoffs end last. Clones of a state share the map Retrying.
+	// Lines and Retrying are keyed by the id of a process. Lines has the first waiting request of each process.
+	// Retrying has the number of each process's requests that are backing off after a rejection. Redis keeps at most
+	// maxListed entries in each map: in Lines the processes that are next, and in Retrying those whose backoffs end
+	// last (overflow.go). The method clone does not copy the map Retrying.
 	Lines    map[string]head     `json:"lines,omitempty"`
 	Retrying map[string]retrying `json:"retrying,omitempty"`
 	// unlisted is the number of waiting processes that Lines has no room for, according to the last reply from Redis.
 	// It is not stored.
 	unlisted int
 
-	// Only Go code reads and changes the fields from here on. account.lua stores them unchanged.
+	// Pace decides when the account pauses, and how fast it sends. Only Go code reads and changes Pace and the fields
+	// below it. account.lua stores them unchanged.
 	Pace pace.Controller `json:"pace"`
 	// Status is the HTTP status of the rejection that caused the last pause.
 	Status int `json:"status"`
 	// Code is the provider's error code while the account is out of credit. The next accepted request clears it.
 	Code string `json:"code,omitempty"`
-	// MixedUntil is the time until which limits without a unit are ignored, because the API's paths have different
-	// limits (correction.noteMixedLimits).
+	// MixedUntil is the value of Clock until which the account ignores rate-limit headers that name no unit. It is set
+	// when such headers turn out to report different limits for different URL paths (correction.noteMixedLimits).
 	MixedUntil float64 `json:"mixed_until,omitempty"`
 	// IsDenied means that the last response has denied the credential, as a 401 does.
 	IsDenied bool `json:"is_denied,omitempty"`
@@ -80,7 +84,8 @@ type state struct {
 	StalledAt float64 `json:"stalled_at,omitempty"`
 }
 
-// head describes the first waiting request of one process. Processes compare their heads to decide whose turn it is.
+// head holds the priority, age and cost of the first waiting request of one process. Redis compares these values across
+// processes to decide which process may send next.
 type head struct {
 	// Priority is the activity's priority key, where 1 goes first.
 	Priority int `json:"priority"`
@@ -88,11 +93,11 @@ type head struct {
 	// latePenaltySeconds is subtracted, so that other processes go first.
 	Age  float64 `json:"age"`
 	Cost cost    `json:"cost"`
-	// Length is the number of requests that wait in the process's line.
+	// Length is the number of the process's requests that wait for this account, including this request.
 	Length int     `json:"length"`
 	TTL    float64 `json:"ttl"`
-	// IsReplacement means that the request may skip the interval between requests, because another request has just
-	// succeeded (replacements.go).
+	// IsReplacement means that the request need not wait for the minimum time between requests (state.IntervalSeconds),
+	// because another request has just succeeded (replacements.go).
 	IsReplacement bool `json:"is_successor,omitempty"`
 }
 
@@ -103,7 +108,8 @@ func (h head) precedes(other head) bool {
 	return h.Age > other.Age
 }
 
-// waited returns the number of seconds since the request arrived, without the penalty that Age may include.
+// waited returns the number of seconds since the request arrived. Unlike Age, the result is never lowered by
+// latePenaltySeconds.
 func (h head) waited() float64 {
 	if h.Age < 0 {
 		return h.Age + latePenaltySeconds
@@ -122,7 +128,7 @@ func newStoredState(k key) state {
 	return s
 }
 
-// clone returns a copy of s whose buckets and lines can be changed without affecting s.
+// clone returns a copy of s whose maps Buckets and Lines can be changed without affecting s.
 func (s *state) clone() state {
 	c := *s
 	c.Buckets, c.Lines = maps.Clone(s.Buckets), maps.Clone(s.Lines)
@@ -151,9 +157,9 @@ func (s *state) advance(d time.Duration) {
 	}
 }
 
-// chargeFor returns what a request with this estimated cost is charged. An estimate that exceeds a whole bucket is
-// reduced to a small share of the bucket. Such an estimate is either wrong, as for a cached prompt, or the provider
-// will reject the request. Waiting would help in neither case.
+// chargeFor returns how much to subtract from the buckets for a request with this estimated cost. Normally that is the
+// estimate itself, but an estimate that exceeds a whole bucket is reduced to a tenth of the bucket. Such an estimate is
+// either wrong, as for a cached prompt, or the provider will reject the request. Waiting would help in neither case.
 func (s *state) chargeFor(estimate cost) cost {
 	charged := estimate
 	for _, b := range s.Buckets {
@@ -164,8 +170,8 @@ func (s *state) chargeFor(estimate cost) cost {
 	return charged
 }
 
-// ahead returns the total cost of the other processes' first requests that go before h. The request h has to leave room
-// for them, which is why small requests cannot starve a large one.
+// ahead returns the total cost of the requests in s.Lines that belong to other processes and go before the request h. h
+// may be sent only if it leaves enough for those requests, so a stream of small requests cannot starve a large one.
 func (s *state) ahead(process string, h head) (sum cost) {
 	for other, first := range s.Lines {
 		if other != process && first.precedes(h) {
@@ -175,8 +181,8 @@ func (s *state) ahead(process string, h head) (sum cost) {
 	return sum
 }
 
-// delay returns how many seconds the request h has to wait, if requests that cost ahead go first. It also returns the
-// cause of the wait, as a text for people.
+// delay returns how many seconds the request h has to wait. ahead is the total cost of the requests that go before h.
+// delay also returns the cause of the wait, as a text for people.
 func (s *state) delay(h head, ahead cost) (seconds float64, cause string) {
 	if !h.IsReplacement || s.IntervalSeconds == 0 {
 		seconds = max(s.Next+ahead[requests]*s.IntervalSeconds, 0)
@@ -207,8 +213,8 @@ func (s *state) lackOfCredit() string {
 	return "out of credit or quota: " + printable(s.Code)
 }
 
-// usedUp returns the seconds until the last reset of the fixed windows that have no room for a request with this
-// estimated cost. It returns 0 if there is no such window.
+// usedUp returns the seconds until a used-up fixed window resets, if that window blocks a request with this estimated
+// cost. If several windows block the request, the latest reset counts. If none does, the result is 0.
 func (s *state) usedUp(estimate cost) (seconds float64) {
 	own := s.chargeFor(estimate)
 	for _, b := range s.Buckets {
@@ -219,8 +225,8 @@ func (s *state) usedUp(estimate cost) (seconds float64) {
 	return seconds
 }
 
-// take charges the request h to the account, if the request may be sent now. Otherwise take lists the request as the
-// first waiter of its process.
+// take subtracts the cost of the request h from the buckets, if the request may be sent now. Otherwise take records the
+// request in s.Lines, so that other processes leave room for it.
 func (s *state) take(process string, h head) (isGranted bool) {
 	if seconds, _ := s.delay(h, s.ahead(process, h)); seconds > 0 {
 		s.setLine(process, h)
@@ -232,8 +238,8 @@ func (s *state) take(process string, h head) (isGranted bool) {
 	s.Next = min(s.Next+s.IntervalSeconds, pace.MaxIntervalsAhead*s.IntervalSeconds)
 	for name, b := range s.Buckets {
 		if b.missing(h.Priority, own, cost{}) > 0 {
-			// The bucket lacks room, and has let the request pass only because its TTL is over. The provider's limit
-			// may still be used up, so requests start one by one.
+			// The bucket is too empty for the request, but has expired and no longer blocks requests. The provider's
+			// limit may still be used up, so make the next request wait for at least 0.2 s.
 			s.Next = max(s.Next, pace.StartIntervalSeconds)
 		}
 		b.Left = max(b.Left-own[b.Unit], 0)
@@ -242,8 +248,8 @@ func (s *state) take(process string, h head) (isGranted bool) {
 	return true
 }
 
-// merge adds to s what a process has learned in its own copy while Redis was unavailable. Where the two states differ,
-// the emptier bucket and the longer pause win.
+// merge combines s, which comes from Redis, with own, the in-memory state that a process has used while Redis was
+// unavailable. Where the two states differ, the emptier bucket and the longer pause win.
 func (s *state) merge(own state) {
 	for name, b := range own.Buckets {
 		if shared, found := s.Buckets[name]; !found || b.Left < shared.Left {
@@ -261,7 +267,7 @@ func (s *state) merge(own state) {
 	s.setInterval()
 }
 
-// latest returns the number of the account's most recent request, together with the current time.
+// latest returns the sequence number of the account's most recent request, together with the current time.
 func (s *state) latest() pace.Request { return pace.Request{Number: s.Taken[requests], At: s.Clock} }
 
 // setInterval recomputes the interval between requests. Call it after each change of s.Pace.
@@ -280,15 +286,15 @@ func (s *state) isOutdated() bool {
 	return hasShorterInterval || s.hasBucket(func(b bucket) bool { return b.isOverdue(s.Clock) })
 }
 
-// catchUp updates the state without a response. It reopens the windows whose resets are overdue, and counts the
-// requests in flight as accepted, since they were not rejected so far. The most recent request is left out, because it
-// has only just been granted.
+// catchUp makes the changes that are due because time has passed, for when no response arrives to trigger them. It
+// refills the fixed windows whose resets are overdue. It also counts the requests in flight as accepted, which may
+// raise the request rate. The most recent request is not counted, because it has had no time to be rejected.
 func (s *state) catchUp() {
 	s.Pace.Advance(s.latest().Previous(), s.latest())
 	for name, b := range s.Buckets {
 		if b.isOverdue(s.Clock) {
 			b = b.reopened(s.Clock)
-			b.Left-- // Charge the request that was just granted to the reopened window.
+			b.Left-- // The request that triggered catchUp counts against the new window.
 			s.Buckets[name] = b
 		}
 	}
@@ -324,10 +330,10 @@ func (s *state) omits(process string) bool {
 }
 
 // linesAheadOfUnlisted estimates how many processes go before a process that Lines has no room for. The estimate is all
-// listed processes, plus half of the unlisted ones.
+// processes in Lines, plus half of the waiting processes that did not fit into Lines.
 func (s *state) linesAheadOfUnlisted() float64 { return maxListed + float64(s.unlisted/2) }
 
-// waiting returns the number of waiting requests in the processes that the state lists.
+// waiting returns the total number of waiting requests of the processes in s.Lines.
 func (s *state) waiting() (n int) {
 	for _, h := range s.Lines {
 		n += h.Length

@@ -27,13 +27,14 @@ const idleTTL = 10 * time.Minute
 // store keeps the states of accounts that all processes share. Each operation is one round trip, and returns the
 // account's state after the operation.
 type store interface {
-	// take charges a request to the account if the request may be sent now, as state.take does, but atomically.
+	// take subtracts a request's cost from the account's limits if the request may be sent now. It does the same as
+	// state.take, but atomically.
 	take(ctx context.Context, k key, process string, h head) (isGranted bool, _ snapshot, _ error)
 	// retry records how many requests of a process are backing off. It does not change the state's Version, so it
 	// causes no concurrent swap to fail.
 	retry(ctx context.Context, k key, process string, all retrying) (snapshot, error)
-	// swap replaces the stored state with s, unless the stored Version differs from that of s. Requests that were
-	// granted since s was read stay charged.
+	// swap replaces the stored state with s, unless the stored Version differs from s.Version. If requests were granted
+	// since s was read, their costs are subtracted from the buckets of s, so that they are not lost.
 	swap(ctx context.Context, k key, s state) (isSwapped bool, _ snapshot, _ error)
 }
 

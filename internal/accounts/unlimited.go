@@ -5,8 +5,8 @@ import (
 	"sync"
 )
 
-// unlimited is a global variable, because a request without an activity's context has no reference to a plugin or its
-// logger.
+// unlimited logs the warnings about requests that are sent without an activity's context. It is a global variable,
+// because such a request has no reference to a plugin or its logger.
 var unlimited unlimitedHosts
 
 // unlimitedHosts warns of requests that the transport cannot limit, because they lack the context of an activity. It is
@@ -39,8 +39,8 @@ func (u *unlimitedHosts) warn(host string) {
 	}
 }
 
-// first returns a registry whose logger can warn about a host, and marks the host as warned. It returns nil if the host
-// was marked before, if maxHosts are marked, or if no registry is open.
+// first returns a registry whose logger should warn about the host, and records the host in u.warned. It returns nil if
+// no warning is due: the host was already recorded, u.warned has maxHosts entries, or no registry is open.
 func (u *unlimitedHosts) first(host string) *Registry {
 	u.mu.Lock()
 	defer u.mu.Unlock()

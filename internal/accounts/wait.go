@@ -17,15 +17,17 @@ import (
 // reports.
 const reportAfter = time.Second
 
-// longBackoff is the shortest remaining backoff that ends early when an operator resumes the account.
+// longBackoff is how much of a backoff has to remain for Admin.Resume to cut the backoff short. Shorter backoffs just
+// run out.
 const longBackoff = 5 * time.Second
 
-// wait tracks the waiting of one request, both before it is first sent and between its retries.
+// wait holds what one request needs while it waits to be sent or retried: its position in line, its time limits and its
+// current backoff.
 type wait struct {
 	ticket  *ticket
 	caller  Caller
 	giveUp  time.Time
-	timeout time.Duration // timeout is the time that the request had until its deadline when it arrived.
+	timeout time.Duration // timeout is the time from the request's arrival to its context's deadline.
 
 	returnsAt time.Time // returnsAt is when the request's backoff ends, and it returns to the line.
 	leftAt    time.Time // leftAt is the time of the rejection that started the backoff.
@@ -55,8 +57,9 @@ func (w *wait) backOff(d time.Duration, status int) {
 	w.returnsAt = w.leftAt.Add(d)
 }
 
-// isResumed reports whether an operator has resumed the account during the request's long backoff. A request that backs
-// off does not poll, so the process learns of that from Redis' reply to account.noteRetry.
+// isResumed reports whether the request should end its backoff early, because an operator has called Admin.Resume since
+// the rejection. Resume deletes the account's state in Redis. The process notices the deletion in the reply to
+// account.noteRetry, which writes to Redis about once a second during a backoff.
 func (w *wait) isResumed(a *account) bool {
 	if time.Until(w.returnsAt) < longBackoff {
 		return false
@@ -65,8 +68,8 @@ func (w *wait) isResumed(a *account) bool {
 }
 
 // untilGranted waits until the request may be sent. It fails if the request is canceled, if the worker stops, or if the
-// request would still be waiting at w.giveUp. It returns errRerouted if isRerouted reports that the request now belongs
-// to the account of another quota.
+// request would still be waiting at w.giveUp. It returns errRerouted if isRerouted reports that the request uses a
+// different quota than was assumed. The caller then has to wait for that quota's account instead.
 func (w *wait) untilGranted(request *http.Request, a *account, isRerouted func() bool) (grant, error) {
 	if !w.isBackingOff() {
 		if g, pollIn, err := w.poll(request, a); pollIn == 0 {
@@ -74,8 +77,8 @@ func (w *wait) untilGranted(request *http.Request, a *account, isRerouted func()
 		}
 	}
 	visible := w.begin(request.Context(), a)
-	// This deferred call runs after the request has left the line. It may send a heartbeat, which must not delay the
-	// next request.
+	// visible.end is deferred first, so that it runs after the request has left the line. It may send an activity
+	// heartbeat, which must not delay the next request in line.
 	defer visible.end()
 	defer a.line.leave(w.ticket)
 	defer a.retries.forget(w.ticket)
@@ -103,7 +106,10 @@ func (w *wait) untilGranted(request *http.Request, a *account, isRerouted func()
 			return grant{}, errWorkerStops
 		case <-request.Context().Done():
 			return grant{}, request.Context().Err()
-		case <-request.Cancel: //nolint:staticcheck // http.Client.Timeout signals only here if the activity's deadline seems earlier.
+		case <-request.Cancel: //nolint:staticcheck // The deprecated channel is needed to notice http.Client.Timeout.
+			// http.Client adds its Timeout to the context only if the context has no earlier deadline. But the plugin
+			// extends an activity's deadline during a wait. The Timeout can then expire first, and closes only
+			// request.Cancel.
 			return grant{}, context.DeadlineExceeded
 		}
 		w.yield(a)
@@ -173,8 +179,8 @@ func (w *wait) forecast(a *account) Forecast {
 	return f
 }
 
-// begin makes a wait visible in the activity's status, in its trace and in the metrics. The caller has to call end on
-// the result.
+// begin starts to report the request's wait in the activity's status, in a trace span and in the metrics. The caller
+// has to call end on the result.
 func (w *wait) begin(ctx context.Context, a *account) *visibleWait {
 	if w.lasted == 0 {
 		w.beganDenied = a.replica.current().IsDenied
@@ -194,7 +200,7 @@ func (w *wait) begin(ctx context.Context, a *account) *visibleWait {
 type visibleWait struct {
 	Wait
 	span  trace.Span
-	count func() // count adds the time since its last call to the metric and to wait.lasted.
+	count func() // count adds the time since its last call to the metric of waiting time, and to wait.lasted.
 }
 
 func (v *visibleWait) report(f Forecast) {

@@ -1,6 +1,7 @@
 // Package limitheader parses the rate-limit headers of an HTTP response. It does no I/O and keeps no state.
 //
-// The parser knows general rules, not services. It splits a header's name into words (name.go):
+// The parser has no list of services, and applies the same rules to all. It splits a header's name into words
+// (name.go):
 //
 //	anthropic-ratelimit-input-tokens-remaining: 29000
 //	service   marker    unit         field

@@ -19,8 +19,8 @@ type Headers struct {
 // Parse returns the Headers of a response that arrived at the given time. If the header Date shows that the provider's
 // clock differs from this machine's, dates in other headers are compared with Date.
 func Parse(h http.Header, arrived time.Time) Headers {
-	// A smaller difference does not prove that the clocks differ: Date has whole seconds, and the response takes time
-	// to arrive.
+	// Date has to differ from the local time by more than precision to prove that the clocks differ, because Date has
+	// only whole seconds, and the response takes time to arrive.
 	const precision = 2 * time.Second
 	date, found := parseDate(h.Get("Date"))
 	if found && arrived.Sub(date).Abs() > precision {
@@ -69,8 +69,8 @@ func (h Headers) Limits() (all []ReportedLimit, quota string) {
 
 // RetryAfter returns how long the response asks the client to wait, or 0 if the response names no useful time.
 //
-// LiteLLM limits requests and tokens in fixed windows. Its Retry-After for those limits is the length of a whole
-// window, however soon the current window ends, so that header is ignored.
+// The gateway LiteLLM limits requests and tokens in fixed windows. When it rejects a request for one of those limits,
+// its Retry-After is the length of a whole window, even if the window is about to end. So RetryAfter returns 0 then.
 func (h Headers) RetryAfter() time.Duration {
 	if cause := h.Get(causeHeader); cause == "requests" || cause == "tokens" {
 		return 0
@@ -81,7 +81,7 @@ func (h Headers) RetryAfter() time.Duration {
 	return durationOf(h.timeIn(h.Get("Retry-After")).Seconds)
 }
 
-// IsCached reports whether a CDN, or a cache in the transport's Base, has served a stored response.
+// IsCached reports whether the response comes from a cache, such as a CDN or a caching http.RoundTripper.
 func (h Headers) IsCached() bool {
 	age, _ := number(h.Get("Age"))
 	return age > 0 || !slices.Contains([]string{"", "0", "false"}, h.Get("X-From-Cache"))
@@ -154,7 +154,8 @@ func parseDate(text string) (_ time.Time, found bool) {
 // timeIn parses a header's value as a time: a number of seconds, a duration such as "6m0s", a date or a Unix time. It
 // returns the zero Countdown for any other text.
 func (h Headers) timeIn(text string) Countdown {
-	// Both thresholds are in the year 2001. A number that is at least as large is a Unix time, and not a duration.
+	// Read as Unix times, both thresholds are in the year 2001. A number that is at least as large is taken for a Unix
+	// time, and not for a duration.
 	const unixSeconds, unixMillis = 1e9, 1e12
 	until := func(t time.Time) Countdown { return Countdown{max(t.Sub(h.now).Seconds(), 0), Instant} }
 	switch n, isNumber := number(text); {

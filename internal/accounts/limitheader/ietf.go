@@ -6,7 +6,8 @@ import (
 	"strings"
 )
 
-// This file reads the headers RateLimit and RateLimit-Policy, in the drafts of draft-ietf-httpapi-ratelimit-headers:
+// This file reads the IETF's headers RateLimit and RateLimit-Policy. Their syntax differs between the drafts of
+// draft-ietf-httpapi-ratelimit-headers. Each row has the draft numbers, a RateLimit value and a RateLimit-Policy value:
 //
 //	to 06   RateLimit-Limit and similar, which reading.go reads   100;w=10
 //	07      limit=100, remaining=50, reset=5                      100;w=10

@@ -2,7 +2,8 @@ package limitheader
 
 import "math"
 
-// ReportedLimit is what a response reports about one rate limit.
+// ReportedLimit holds the values that a response's headers give for one rate limit, such as its size, its remaining
+// count and its reset.
 type ReportedLimit struct {
 	Name string // Name is a text for people, such as "input tokens".
 	// Policy is the name of the limit's policy, if the IETF's header RateLimit lists several policies. The name comes
@@ -44,14 +45,16 @@ func (l ReportedLimit) GivesNoRate() bool {
 	return l.Limit < 1 && l.Remaining < 1 && l.Reset.Seconds == 0
 }
 
-// isPerSecondLimit reports whether the limit seems to apply to each second. The sign is a remaining count above the
-// limit, which is a burst allowance, together with a reset that is only a moment away.
+// isPerSecondLimit reports whether the limit seems to apply to each second. That is assumed if more remains than the
+// limit, as at APIs that allow bursts, and the reset is at most 2 s away. An example is a limit of 10 with 25
+// remaining, and a reset in 1 s.
 func (l ReportedLimit) isPerSecondLimit() bool {
 	return l.Limit >= 1 && l.Remaining > l.Limit && l.Reset.Form != NoTime && l.Reset.Seconds <= ShortResetSeconds
 }
 
-// resetsInMilliseconds reports whether a reset without a unit has to be in milliseconds. That is so if, read as
-// seconds, it is longer than the window, or if it equals the milliseconds that the limit needs to refill.
+// resetsInMilliseconds reports whether a reset header without a unit has to be in milliseconds. One sign is a number
+// that is too large for seconds, such as 5000 with a window of 60 s. The other is a number that equals the milliseconds
+// needed to refill what was used, such as 50 after 1 request of 1,200 a minute.
 func (l ReportedLimit) resetsInMilliseconds() bool {
 	if l.Reset.Form != BareNumber || l.WindowSeconds == 0 {
 		return false

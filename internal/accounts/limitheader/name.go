@@ -50,23 +50,25 @@ var (
 
 	requestWords = []string{"requests", "request", "req", "calls"}
 	tokenWords   = []string{"tokens", "token", "bysize"}
-	// scopeWords say whom a limit applies to. Unlike other unknown words in a name, they do not suggest an unknown
-	// unit.
+	// scopeWords are words in a header's name that say whom the limit applies to, as in "X-RateLimit-User-Remaining".
+	// Any other unrecognized word is taken for an unknown unit, such as "points", and the limit is ignored.
 	scopeWords = []string{"account", "app", "burst", "client", "global", "ip", "key", "org", "organization", "project", "user"}
 )
 
 // headerName is the parsed name of a rate-limit header.
 type headerName struct {
-	field    field
-	timeUnit float64 // timeUnit is the unit of the header's value in seconds, or 0 if the name has no unit.
+	field field
+	// timeUnit converts the header's value to seconds: 0.001 for "Reset-Ms". It is 0 if the name has no unit.
+	timeUnit float64
 	subject  subject
 }
 
 // subject identifies the limit that a header is about. Headers with equal subjects describe the same limit.
 type subject struct {
 	service string // service has the words before "ratelimit", such as "anthropic".
-	words   string // words has the words after "ratelimit", without field and window, such as "input tokens".
-	window  float64
+	// words has the words after "ratelimit", such as "input tokens", except for words like "remaining" or "minute".
+	words  string
+	window float64
 }
 
 // readName parses the name of a header. It reports false if the header is not about a rate limit.
@@ -96,8 +98,9 @@ func readName(name string) (n headerName, found bool) {
 	return n, true
 }
 
-// withoutTimes removes the words about time, such as "10 second", from the words of a header's name, and returns the
-// rest. It stores the time in n, either as the unit of the header's value or as the limit's window.
+// withoutTimes removes the words about time from the words of a header's name, and returns the rest. It stores the time
+// in n: as the unit of the header's value for a name like "Reset-Ms", or as the limit's window for a name like
+// "Limit-10-Second".
 func (n *headerName) withoutTimes(words []string) string {
 	var others []string
 	for i := 0; i < len(words); i++ {

@@ -63,8 +63,9 @@ func limitsOf(readings map[subject]reading) (all []ReportedLimit) {
 	return all
 }
 
-// disambiguated settles what no single header shows: the unit of a reset, a window of one second, and whether a limit
-// on "tokens" counts only input. Of two limits with the same name, it keeps the one with less remaining.
+// disambiguated returns the limits with the details filled in that take several headers to infer: whether a reset is in
+// milliseconds, whether the window is one second, and whether a limit on "tokens" counts only input. Of two limits with
+// the same name, it keeps the one with less remaining.
 func disambiguated(all []ReportedLimit) (unique []ReportedLimit) {
 	countsInputApart := slices.ContainsFunc(all, func(l ReportedLimit) bool { return l.Unit == Input })
 	hasPerSecondLimit := slices.ContainsFunc(all, ReportedLimit.isPerSecondLimit)
@@ -76,8 +77,8 @@ func disambiguated(all []ReportedLimit) (unique []ReportedLimit) {
 			l.WindowSeconds = 0
 		}
 		if l.Unit == InputAndOutput && countsInputApart {
-			// A provider with a separate limit on input counts output only when it is generated. So at its start, a
-			// request costs only its input.
+			// A provider that also has a separate limit on input tokens does not charge max_tokens in advance. So when
+			// a request starts, only its input counts against the combined limit.
 			l.Unit = Input
 		}
 		if hasPerSecondLimit && l.WindowSeconds == 0 && l.Reset.Seconds <= ShortResetSeconds {

@@ -13,12 +13,13 @@ const (
 	// until a request is accepted. It is about the time in which a rejection comes back, so an account without room
 	// gets few requests.
 	StartIntervalSeconds = 0.2
-	// warmUpRequests is the number of requests without a rejection after which the start interval is halved. Without
-	// the halving, calls that take a minute would start at only 5 a second for that whole minute.
+	// warmUpRequests controls how fast an account speeds up while it waits for its first success. The time between
+	// requests starts at StartIntervalSeconds, and is halved after every warmUpRequests requests without a rejection.
+	// Otherwise calls that take a minute would start at only 5 a second for that whole minute.
 	warmUpRequests = 20
-	// MaxIntervalsAhead is the most intervals that the next ordinary request has to wait for. Requests that skip the
-	// interval push the next ordinary request back. Without a bound, a rate that is too low would push it back ever
-	// further.
+	// MaxIntervalsAhead caps the wait of the next request, as a multiple of the time between requests. Package accounts
+	// lets a request start early after a success, and each early start delays the next regular request by one interval.
+	// Without the cap, that delay could grow without end.
 	MaxIntervalsAhead = 3
 
 	// RejectionsToPause is the number of rejections in a row that pause the account. If a third of all requests fail
@@ -27,8 +28,8 @@ const (
 	// longWaitsToPause is the number of rejections in a row that pause the account if each has a Retry-After of over a
 	// second. It is lower than RejectionsToPause, because some APIs ban clients that keep sending.
 	longWaitsToPause = 3
-	// maxOutcomes is the number of recent requests whose outcomes are kept. That is enough to estimate the share of
-	// sporadic errors before a series of rejections, and each outcome adds a byte to the stored state.
+	// maxOutcomes is the number of recent requests whose outcomes are kept. That is enough to estimate how often
+	// requests fail at random. It is not higher, because each outcome adds a byte to the state in Redis.
 	maxOutcomes = 64
 
 	// minPause is the length of the first pause, and each further pause in a row is twice as long. The first pause is
@@ -38,7 +39,8 @@ const (
 	MaxPause = 10 * time.Second
 )
 
-// Outcome is what became of one request. The values are stored, so they must not change.
+// Outcome says whether a request was rejected, as one character in Controller.Outcomes. The values are stored in Redis,
+// so they must not change.
 type Outcome = byte
 
 // These are the outcomes that a request can have.
@@ -49,18 +51,18 @@ const (
 	Ignored              Outcome = '-' // The request has failed in a way that is no reason for a pause.
 )
 
-// Request identifies a request that was granted.
+// Request identifies a request that was allowed to start, by its sequence number and its start time.
 type Request struct {
-	Number float64 // Number is 1 for the account's first granted request, 2 for the second, and so on.
-	At     float64 // At is the time of the grant, in seconds on the account's clock.
+	Number float64 // Number is 1 for the account's first request, 2 for the second, and so on.
+	At     float64 // At is when the request was allowed to start, in seconds since the account's state was created.
 }
 
-// Previous returns the request that was granted before r. That request's time is not known, so the result has the time
-// of r.
+// Previous returns the request that started just before r. Its start time is not known, so the result has the time of
+// r.
 func (r Request) Previous() Request { return Request{r.Number - 1, r.At} }
 
-// Controller decides when an account has to pause, and how far apart its requests start. The zero value describes a new
-// account. A Controller is stored as JSON, and is not safe for concurrent use.
+// Controller decides when an account has to pause, and how far apart its requests start. The zero value is ready to use
+// for a new account. A Controller is stored as JSON, and is not safe for concurrent use.
 type Controller struct {
 	throttle
 	// IsOpen means that requests no longer have to start StartIntervalSeconds apart, usually because a request was
@@ -116,8 +118,9 @@ func (c *Controller) Fail(r Request, o Outcome) (mustPause bool) {
 		c.PausesInARow = 0
 	}
 	if hasCallInFlight && c.Rate > 0 {
-		// A request that is still in flight counts as accepted. Otherwise sporadic errors would keep an account with
-		// long calls at the start interval.
+		// Some request since the last pause has not failed, and may still be running. Count it as a success, and stop
+		// spacing requests StartIntervalSeconds apart. Otherwise an account with slow calls and random failures would
+		// stay that slow until a call completes.
 		c.IsOpen = true
 	}
 	return o != Ignored && c.areAllRejected()
@@ -140,11 +143,11 @@ func (c *Controller) BeginPause(latest Request, seconds float64) {
 	c.pauseUntil(latest, c.ResumesAt)
 }
 
-// Merge combines c, which comes from Redis, with own, which a process has used while Redis was unavailable. lag is how
-// far the request numbers and the clock of own are behind those of c.
+// Merge combines c, which comes from Redis, with own, which a process has used while Redis was unavailable. lag has the
+// offsets that convert the request numbers and times of own to those of c.
 //
-// The counts of c are always dropped. Redis has granted requests whose outcomes it will never learn, and those requests
-// would count as accepted.
+// The request counts of c are always discarded. They include requests whose responses arrived while Redis was
+// unavailable. Their rejections were never recorded in c, so those requests would wrongly count as accepted.
 func (c *Controller) Merge(own Controller, latest, lag Request) {
 	c.IsOpen = c.IsOpen || (own.IsOpen && own.Pauses >= c.Pauses)
 	if knowsLess := own.RejectedAt == 0 || own.RejectedAt+lag.At < c.RejectedAt-minRoundSeconds; knowsLess {
@@ -181,9 +184,9 @@ func (c *Controller) areAllRejected() bool {
 	earlier, failures := c.splitOutcomes()
 	sporadic := rejectionsIn(earlier)
 	if c.PausesInARow > 0 {
-		// If most requests used to succeed, one rejection after a pause shows that the outage continues. For example,
-		// after 30 successes without sporadic errors, the first rejection pauses the account again. After only 2
-		// successes, the third rejection does.
+		// The account has paused, and has had no success since. If the API was reliable before, few rejections are
+		// needed to show that the outage continues. For example, after 30 successes and no rejection, the first
+		// rejection pauses the account again. After only 2 successes, the third rejection does.
 		const maxTolerated = 2
 		perSuccess := (sporadic + RejectionsToPause) / (strings.Count(earlier, string(notRejected)) + 1)
 		return rejectionsIn(failures) > max(sporadic/3, min(perSuccess, maxTolerated))

@@ -1,8 +1,9 @@
 // Package pace finds the request rate that an API accepts, from its rejections alone. It does no I/O and reads no clock.
 //
-// One rejection delays only its own request, which is not this package's concern. A [Controller] acts on the whole
-// account, and needs more evidence. A success can take minutes while a rejection comes back immediately, so a request
-// counts as accepted until it fails. Requests are numbered in the order of their grants.
+// A single rejection delays only its own request, and package accounts handles that. A [Controller] pauses or slows all
+// requests of an account, so it acts only after several rejections. A success can take minutes while a rejection comes
+// back immediately, so a request counts as accepted until it fails. Requests are numbered in the order in which they
+// are allowed to start.
 //
 // # Pauses
 //
@@ -12,12 +13,12 @@
 //
 // # The rate
 //
-// An account has no rate until over half of its requests are rejected. From then on, throttle.go counts requests in
-// rounds of about a second, or of 7 requests if that takes longer:
+// An account's request rate is unlimited until over half of its requests are rejected. From then on, throttle.go counts
+// requests in measurement periods, called rounds. A round lasts about a second, or 7 requests if that takes longer:
 //
 //	few rejections   The rate rises, by more after each such round.
 //	too many         The next round is a test, which sends a little less than was accepted.
-//	after a test     No limit would have rejected those requests, so their rejections are sporadic errors. The new
+//	after a test     The test stayed below the limit, so its rejections are sporadic (random) errors. The new
 //	                 rate allows for that share of errors, and later rounds may have as many.
 //
 // For example, an API accepts 16 requests a second, and the rate has risen to 40:
@@ -34,9 +35,10 @@
 // rejected. Then 16 successes need 16 / 0.4 = 40 requests, and the rate becomes 64. The slowdown has lasted for one
 // round. TestExample_of_the_package_comment checks these numbers.
 //
-// A rate expires after 15 s in which requests have stopped, or have used under a third of it.
+// The account becomes unlimited again after 15 s in which it has sent nothing, or less than a third of the allowed
+// rate.
 //
 // The constants were tuned with the simulations of package accounts, whose comment says what to run after a change.
 //
-// This package is not for limits that headers report. Package accounts keeps a copy of those limits.
+// This package is not for limits that headers report. Package accounts tracks those limits.
 package pace

@@ -2,48 +2,51 @@ package pace
 
 // All rates in this file are in requests a second.
 const (
-	// minAcceptedRequests is how many accepted requests a round needs to measure the rate that the API accepts. With
-	// fewer, a single request would change the measured rate by more than increaseShare.
+	// minAcceptedRequests is how many accepted requests a round (one measurement period) needs to show the rate that
+	// the API accepts. With fewer, a single request would change the measured rate by more than increaseShare.
 	minAcceptedRequests = 8
-	// minRoundSeconds is how long a round has to last to measure the rate that the API accepts. A shorter round would
-	// mislead, because limiters allow bursts, and many of them count in whole seconds.
+	// minRoundSeconds is how long requests have to be counted to measure the rate that the API accepts. A shorter
+	// measurement would mislead, because limiters allow bursts, and many of them count in whole seconds.
 	minRoundSeconds = 1.0
-	// evidenceTTLSeconds is the time after which a throttled account becomes unlimited again, if its requests have
-	// stopped or have stayed far below the rate. It exceeds MaxPause, so that requests which are only backing off do
-	// not count as stopped.
+	// evidenceTTLSeconds is how long a throttled account has to be idle, or send far less than its allowed rate, before
+	// it becomes unlimited again. It exceeds MaxPause, so that an account whose requests are only backing off does not
+	// count as idle.
 	evidenceTTLSeconds = 15.0
 	// initialRate is the first guess at the rate that an API accepts. The guess is high, because rejections quickly
-	// reveal a rate that is too high, whereas a rate that is too low takes many rounds to rise.
+	// reveal a rate that is too high, whereas a rate that is too low rises only slowly.
 	initialRate = 20.0
-	// minRate is the lowest rate: one request in each MaxPause. So a throttled account never sends less than an account
-	// that pauses because of an outage.
+	// minRate is the lowest rate: one request every 10 s, which is MaxPause. So a throttled account never sends less
+	// than an account that pauses because of an outage.
 	minRate = 0.1
-	// increaseShare is the share by which the rate rises after the first good round, which is a round with few
-	// rejections. The second good round adds twice that share, and so on. So the rate stays near a limit for a few
+	// increaseShare is the step by which the rate rises after each round (one measurement period) with few rejections:
+	// by 10 % after the first such round, by 20 % after the second, and so on. So the rate stays near a limit for a few
 	// rounds, and still grows tenfold within eight rounds if the limit is gone.
 	increaseShare = 0.1
-	// initialGoodRounds is the number of good rounds that a guessed rate is credited with. The rate then rises by half
-	// after its first real good round, since a guess can be far too low.
+	// initialGoodRounds is the starting value of throttle.GoodRounds when the rate is only a guess. With 4, the first
+	// increase of the rate is 50 % instead of 10 %, since a guess can be far too low.
 	initialGoodRounds = 4
-	// maxSporadicShare is the highest share of requests whose rejections can be blamed on sporadic errors. So the rate
-	// allows at most five requests for each expected success.
+	// maxSporadicShare is the highest share of requests that are assumed to fail at random, whatever the rate. The rate
+	// is raised to make up for such failures, so 0.8 means that at most five requests are sent for each expected
+	// success.
 	maxSporadicShare = 0.8
 )
 
-// throttle is the part of a Controller that sets the request rate. Its times are seconds on the account's clock.
+// throttle is the part of a Controller that sets the request rate. It counts rejections in measurement periods of about
+// a second, called rounds, and adjusts the rate after each round. Its times are seconds since the account's state was
+// created.
 type throttle struct {
 	// Rate is the allowed number of requests a second. 0 means that the account is not throttled.
 	Rate float64 `json:"rate"`
-	// MaxRate caps Rate after a rejection, while the current round has too few accepted requests to measure a new rate.
-	// 0 means that there is no cap.
+	// MaxRate is a temporary cap on Rate. It is set while many requests are rejected, but too few are accepted to
+	// measure what rate the API accepts. 0 means that there is no cap.
 	MaxRate float64 `json:"ceiling"`
-	// AcceptedRate is the rate at which the API has accepted requests in the recent rounds. During a test round, it
-	// keeps the value of the round before the test.
+	// AcceptedRate is the number of requests a second that the API has recently accepted. It is not updated while a
+	// lower rate is being tested (IsTesting).
 	AcceptedRate float64 `json:"accepted"`
 	// SporadicShare is the estimated share of requests that are rejected however low the rate is.
 	SporadicShare float64 `json:"stray"`
-	// GoodRounds counts the rounds with few rejections since the last test round. The higher the count, the faster the
-	// rate rises, so the count starts above 0 if the rate is uncertain.
+	// GoodRounds counts the measurement periods with few rejections since the rate was last lowered. The higher the
+	// count, the faster the rate rises, so the count starts above 0 if the rate is uncertain.
 	GoodRounds float64 `json:"rises"`
 
 	Round     round `json:"round"`
@@ -51,10 +54,10 @@ type throttle struct {
 
 	// BusyAt is the time of the account's last request or response, or the end of its last pause.
 	BusyAt float64 `json:"busy_at"`
-	// BusyAfter is the number of the last request that was granted by BusyAt.
+	// BusyAfter is the sequence number of the last request that had started by the time BusyAt.
 	BusyAfter  float64 `json:"busy_after"`
 	RejectedAt float64 `json:"rejected_at"`
-	// SlowedAt is the last time at which a round had too many rejections.
+	// SlowedAt is the last time at which there were enough rejections to lower the rate.
 	SlowedAt float64 `json:"slowed_at"`
 }
 
@@ -66,14 +69,15 @@ func (t *throttle) CountRejection(request Request) {
 	case t.IsTesting && isEarlier:
 		return
 	case !t.IsTesting && t.Round.Rejected == 0:
-		// Restart the round at its first rejection. The requests before that rejection may have used a burst allowance,
-		// and would make the accepted rate seem too high.
+		// This is the first rejection in the current measurement period (t.Round), so start measuring anew from this
+		// request. APIs often accept a short burst above their limit. Counting the requests of that burst would
+		// overestimate the rate that the API accepts in the long run.
 		before := t.Round.upTo(request.Previous())
 		t.AcceptedRate = max(t.AcceptedRate, before.accepted/max(before.seconds, minRoundSeconds))
 		t.Round = roundAfter(request.Previous())
 	case isEarlier:
-		// The request was granted before the round began, but its rejection has arrived later. Extend the round by one
-		// request to include it.
+		// The request was sent before the current measurement period (t.Round) began, but its rejection has arrived
+		// during the period. Count the request as sent in this period too, to match the rejection.
 		t.Round.After--
 	}
 	t.Round.Rejected++
@@ -86,16 +90,18 @@ func (t *throttle) CountFailure(request Request) {
 	}
 }
 
-// StartSlowly throttles the first requests of a credential that has several quotas. No bucket limits a request whose
-// quota is not known yet. The throttle gives the first responses time to show which quotas the remaining requests use.
+// StartSlowly limits a new account to initialRate, for an API that has several quotas. Until a response shows which
+// quota a URL path uses, no rate limit can be applied to the path's requests. Sending slowly gives those responses time
+// to arrive before most requests are sent.
 func (t *throttle) StartSlowly(request Request) {
 	if t.Rate == 0 && request.Number <= warmUpRequests {
 		t.Rate, t.GoodRounds = initialRate, initialGoodRounds
 	}
 }
 
-// Advance evaluates the current round up to the request last. If the round has a clear result, Advance changes the rate
-// and starts the next round. latest is the most recent request that the account has granted.
+// Advance evaluates the current round (measurement period), counting the requests up to and including last. If clearly
+// few or clearly too many were rejected, Advance changes the rate and starts the next round. latest is the most recent
+// request that the account has allowed to start.
 func (t *throttle) Advance(last, latest Request) {
 	t.Round.reconcile(latest)
 	r := t.Round.upTo(last)
@@ -122,8 +128,8 @@ func (t *throttle) Advance(last, latest Request) {
 		t.guessRate(latest, last.At)
 		t.slowDown(r, latest)
 	case r.isOverdue():
-		// The share of rejections has stayed slightly above the tolerance for a long time. Raise the rate, so that the
-		// next round has a clear result.
+		// For a long time, slightly too many requests were rejected, but so few that chance could explain them. Raise
+		// the rate: if a limit is the cause, the next measurement shows clearly more rejections.
 		t.speedUp(r, last)
 	}
 }
@@ -136,8 +142,8 @@ func (t *throttle) allowedRate() float64 {
 	return t.Rate
 }
 
-// pauseUntil records a pause that lasts until end. If the round has several rejections, pauseUntil also sets a rate, so
-// that the requests which pile up during the pause do not all start together.
+// pauseUntil records a pause that lasts until end. If several requests were rejected recently, pauseUntil also
+// throttles the account, so that the requests which pile up during the pause do not all start together.
 func (t *throttle) pauseUntil(latest Request, end float64) {
 	t.BusyAt = max(t.BusyAt, end)
 	if t.Round.Rejected >= longWaitsToPause {
@@ -153,8 +159,8 @@ func (t *throttle) guessRate(latest Request, now float64) {
 	}
 	t.Rate, t.GoodRounds = max(t.AcceptedRate, initialRate), initialGoodRounds
 	if latest.At-t.Round.Began < minRoundSeconds {
-		// The round was only a short burst, whose accepted requests say nothing about a lasting rate. Start a new
-		// round.
+		// The requests counted so far were a burst of under a second, which does not show what rate the API accepts in
+		// the long run. Start counting anew.
 		t.Round = roundAfter(latest)
 	}
 }
@@ -168,15 +174,16 @@ func (t *throttle) quietTime(last Request) float64 {
 	return last.At - t.BusyAt - (max(last.Number-t.BusyAfter, 0)+MaxIntervalsAhead)/t.allowedRate()
 }
 
-// tolerance returns the share of a round's requests that may be rejected without lowering the rate. byChance is the
-// number of rejections beyond that share from which chance no longer explains them.
+// tolerance returns the share of requests that may be rejected without lowering the rate. byChance is a margin for
+// chance: the rate is lowered only if at least that many more requests are rejected. For example, a share of 0.2 and a
+// byChance of 2.5 lower the rate if 7 of 20 requests are rejected, but not if 6 are.
 func (t *throttle) tolerance() (share, byChance float64) {
 	const (
 		// A limit is fully used only if the rate is a little above the limit. So a throttled account tolerates the
 		// rejection of a fifth of its requests.
 		shareAtRate, requestsAtRate = 0.2, 2.5
-		// Throttling an account that runs at full speed does more harm if it is a mistake. So over half of the requests
-		// have to be rejected first.
+		// Throttling an unlimited account by mistake does more harm than slowing an already throttled one. So an
+		// unlimited account is throttled only when over half of its requests are rejected.
 		shareAtFullSpeed, requestsAtFullSpeed = 0.5, 8
 	)
 	share = t.SporadicShare + shareAtRate*(1-t.SporadicShare/2)
@@ -186,14 +193,14 @@ func (t *throttle) tolerance() (share, byChance float64) {
 	return share, requestsAtRate
 }
 
-// speedUp ends a round with few rejections, and raises the rate if the requests have used it. A shorter round is enough
-// for that than for lowering the rate.
+// speedUp ends a round (measurement period) with few rejections, and raises the rate if the account has sent at over a
+// third of the rate. speedUp needs only two thirds of minRoundSeconds, whereas lowering the rate needs the whole time.
 func (t *throttle) speedUp(r result, last Request) {
 	if !r.isLargeEnough() || r.seconds < minRoundSeconds*2/3 {
 		return
 	}
-	// The estimate of sporadic errors shrinks by this share in each round. Otherwise, after those errors have ended,
-	// the rejections of a real limit could be mistaken for them.
+	// SporadicShare, the estimated share of random failures, shrinks by 2 % each time. Otherwise it would stay high
+	// after the random failures have ended, and the rejections of a real limit would be taken for such failures.
 	const decayShare = 0.02
 	t.SporadicShare *= 1 - decayShare
 	t.AcceptedRate = max(r.rateOf(r.accepted), t.AcceptedRate/2)
@@ -201,50 +208,55 @@ func (t *throttle) speedUp(r result, last Request) {
 	switch isUsed := t.Rate > 0 && r.sent/r.seconds > t.Rate/3; {
 	case isUsed:
 		t.GoodRounds++
-		// The new rate is at least the accepted rate, which can be above the old rate because some requests skip the
-		// interval.
+		// The new rate is at least the rate that the API has just accepted. That can exceed the old rate, because
+		// package accounts lets a request start early when another request has just succeeded.
 		t.Rate = max(t.Rate*min(1+t.GoodRounds*increaseShare, 2), r.rateOf(r.accepted))
 	case last.At > t.SlowedAt+evidenceTTLSeconds:
 		t.Rate = 0
 	}
 }
 
-// slowDown handles a round with too many rejections. As soon as the round shows what rate the API accepts, slowDown
-// starts a test round at a slightly lower rate.
+// slowDown handles a round (measurement period) with too many rejections. Once the round shows what rate the API
+// accepts, slowDown tests a slightly lower rate. The test shows whether a limit or random failures cause the
+// rejections.
 func (t *throttle) slowDown(r result, latest Request) {
-	// The test rate leaves out this many of the accepted requests. They may have been unusually small, or their
-	// rejections may not have arrived yet.
+	// uncertainRequests is subtracted from the accepted requests, so that the rate to be tested is safely below the
+	// limit. A few requests may have passed only because they were small, or their rejections may still be on the way.
 	const uncertainRequests = 1.5
 	switch {
 	case r.seconds < minRoundSeconds:
 	case r.accepted < minAcceptedRequests:
-		// Too few requests were accepted to measure a rate, so only cap the rate for now. The cap is twice the rate
-		// that these successes would need with the highest share of sporadic errors, and more if such errors are known.
+		// Too few requests were accepted to measure a rate, so only set a generous cap. For example, with 1 success in
+		// 4 s, assume 2, or 0.5 a second. If 80 % of requests failed at random, that would take 2.5 requests a second.
+		// The cap is twice as much, 5, and higher if random failures have been measured.
 		atWorst := rateToSend((r.accepted+1)/r.seconds, maxSporadicShare)
 		t.MaxRate = max(2*rateToSend(atWorst, t.SporadicShare), minRate)
 	case t.Round.IdlePeriod.MaxSeconds > max(r.seconds, 3*minRoundSeconds)/2:
-		// Nothing was accepted for much of the round, as in an outage or a used-up window. Such a round shows no rate,
-		// so start a new one.
+		// Nothing was accepted for much of the measured time, as in an outage or a used-up window. The counts do not
+		// show what rate the API accepts, so start counting anew.
 		t.Round = roundAfter(latest)
 	default:
 		t.AcceptedRate = r.rateOf(r.accepted)
-		// The test rate compensates for only a part of the estimated sporadic errors. If it compensated for all of
-		// them, an estimate that is too high would cause rejections that confirm it.
+		// Test a rate just below the accepted rate, raised for only a part of the expected random failures: 25 % if the
+		// estimate is 50 %. With the full estimate, a value that is too high would push the test over the limit, and
+		// the resulting rejections would seem to confirm the estimate.
 		t.Rate = max(rateToSend(r.rateOf(r.accepted-uncertainRequests), t.SporadicShare*t.SporadicShare), minRate)
 		t.IsTesting, t.Round = true, roundAfter(latest)
-		// Leave the next request out of this round. It was spaced by the old rate, and says nothing about the new one.
+		// Do not count the next request in the test. Its start time was set by the old rate, so it says nothing about
+		// the new rate.
 		t.Round.After++
 	}
 }
 
-// endTest ends a test round, and sets the new rate. The test's rate was below the limit, so its rejections count as
-// sporadic errors. The more such errors there are, the less certain the new rate is, and the faster it rises.
+// endTest ends the test of a lowered rate that slowDown has started, and sets the new rate. The tested rate was below
+// the API's limit, so the rejections during the test count as random failures (SporadicShare). The more such failures
+// there are, the less certain the new rate is, and the faster it rises afterwards.
 func (t *throttle) endTest(r result, last Request) {
 	if !r.isLargeEnough() || r.seconds < minRoundSeconds {
 		return
 	}
-	// weight is the share of this test in the estimate of sporadic errors. It is high, because incidents start and end
-	// abruptly.
+	// weight is how much this test's result counts in the moving average SporadicShare. It is high, because a
+	// provider's incidents start and end abruptly.
 	const weight = 0.75
 	share := r.rejected / r.counted()
 	t.SporadicShare = min(t.SporadicShare+weight*(share-t.SporadicShare), maxSporadicShare)
@@ -256,6 +268,6 @@ func (t *throttle) endTest(r result, last Request) {
 	t.IsTesting, t.Round = false, roundAfter(last)
 }
 
-// rateToSend returns the rate at which requests have to be sent to achieve the accepted rate, if the given share of
-// requests fails at random.
+// rateToSend returns how many requests a second have to be sent for accepted of them to succeed, if the given share
+// fails at random. For example, 16 successes with a share of 0.6 need 40 requests.
 func rateToSend(accepted, share float64) float64 { return accepted / (1 - share) }
