@@ -34,7 +34,8 @@ type Status struct {
 	Name  string `json:"name"`
 	Host  string `json:"host"`
 	Model string `json:"model,omitempty"`
-	// Limit is the name of the account's quota, if the credential has several quotas.
+	// Limit names the group of rate limits that the account tracks, such as GitHub's "core" or "search". It is empty
+	// unless the API has several such groups for one credential.
 	Limit string `json:"limit,omitempty"`
 	// Buckets are the account's limits, sorted by name. There are none if the provider reports no limits.
 	Buckets []Bucket `json:"buckets,omitempty"`

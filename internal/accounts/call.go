@@ -160,9 +160,9 @@ func (c *call) noteReset(in time.Duration) {
 	}
 }
 
-// learn updates the account with what a response has shown. If the response names a different quota than was expected,
-// the call first switches to that quota's account. learn returns what is known about the cause if the response is a
-// rejection, and the account's updated state.
+// learn updates the account from a response's status and headers. Some APIs have several groups of limits (quotas), such
+// as GitHub's "core" and "search", and each group is a separate account. If the response names an unexpected quota, the
+// call first moves to that account. learn returns the cause of the rejection, if any, and the account's new state.
 func (c *call) learn(a answer, g grant) (verdict, state) {
 	update := correction{
 		answer: a, grant: &g, cost: c.cost, earlier: c.rejections, isDenial: isDenial(c.request, a.status), maxWait: c.transport.MaxWait,

@@ -256,9 +256,9 @@ func (c correction) reject(s *state, sent pace.Request, v verdict, isSincePause 
 	case !c.isOfProvider():
 		s.Pace.CountRejection(sent)
 	case s.Pace.PausesInARow > 0:
-		// The provider is overloaded. Normally such a rejection counts as accepted, because the request has passed the
-		// rate limit. But the account has paused and had no success since, which suggests an outage. So leave the
-		// request out when measuring the rate that the API accepts.
+		// Leave this request out when measuring the rate that the API allows. An "overloaded" response normally shows that
+		// the request has passed the rate limit. But no request has succeeded since the account was paused, so the provider
+		// is probably down, and the response says nothing about the limit.
 		s.Pace.CountFailure(sent)
 	}
 	areAllRejected := s.Pace.Fail(sent, c.outcome(isExplained || !isSincePause))

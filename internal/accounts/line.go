@@ -22,7 +22,7 @@ type ticket struct {
 	// The line's mutex guards the fields below. Only the ticket's own request writes isRetry and isLate, so that
 	// request may also read them without the mutex.
 	isInLine bool
-	isRetry  bool // The request was rejected, and has backed off alone while other requests continued.
+	isRetry  bool // The request's last rejection has delayed only this request, and has not paused the account.
 	isLate   bool // The request is close to its deadline, and has moved back in line (deadline.go).
 	ahead    cost // ahead caches the total cost of the requests before this one (see line.ahead).
 }

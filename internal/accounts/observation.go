@@ -210,8 +210,8 @@ func (o observation) kindOf(b bucket, isNew bool) kind {
 	case !o.hasReset() && b.Kind == window && b.ResetAt > o.arrivedAt:
 		return window
 	case !o.hasReset(), o.Unit == output:
-		// A limit on output tokens is always treated as refilling steadily. The provider charges output after the call,
-		// and can overdraw the limit, so a distant reset is no sign of a fixed window.
+		// A limit on output tokens is always treated as refilling steadily. A distant reset normally suggests a fixed
+		// window. But output is charged after the call, so the bucket can fall below zero, and take long to refill.
 		return refilling
 	case namesTimes && o.retryAfter < o.Reset.Seconds-resetToleranceSeconds && (isNew || b.Kind == window):
 		return movingReset

@@ -19,7 +19,7 @@ type retries struct {
 type retrying struct {
 	Count   int     `json:"count"`
 	Longest float64 `json:"longest"` // Longest is the number of seconds from At until the last backoff ends.
-	At      float64 `json:"at"`      // At is when Count was recorded, as a value of state.Clock.
+	At      float64 `json:"at"`      // At is when Count was recorded, in seconds since the account's state was created.
 }
 
 // retryingTTLSeconds is how long an entry in state.Retrying stays valid. A process whose requests are backing off
