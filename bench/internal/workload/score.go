@@ -28,7 +28,7 @@ func (w *Workload) Score(starts []time.Duration) (worst float64) {
 }
 
 // IdealStarts returns when a central scheduler would start each task. Whenever a task arrives or completes, it starts
-// all that can run, by priority and then by age. Nothing but the tasks takes time.
+// all that can run, by priority and then by age.
 func (w *Workload) IdealStarts() []time.Duration {
 	starts := make([]time.Duration, len(w.Tasks))
 	waiting := make([]int, len(w.Tasks))
@@ -48,11 +48,23 @@ func (w *Workload) IdealStarts() []time.Duration {
 				continue
 			}
 			starts[i] = now
-			running = append(running, runningTask{holds: task.Needs, end: now + task.Duration})
+			running = append(running, runningTask{holds: task.Needs, end: now + task.occupies()})
 		}
 		waiting = stillWaiting
 	}
 	return starts
+}
+
+// step is about what Temporal needs to report one activity and dispatch the next, with or without the plugin.
+const step = 30 * time.Millisecond
+
+// occupies returns how long the task keeps others from its permits. A hold has two more activities, and a workflow task
+// before each of them.
+func (t Task) occupies() time.Duration {
+	if t.IsHold {
+		return t.Duration + 5*step
+	}
+	return t.Duration + step
 }
 
 type runningTask struct {

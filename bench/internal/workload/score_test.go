@@ -19,10 +19,10 @@ func TestIdealStarts_serves_by_priority_and_age_and_skips_what_is_blocked(t *tes
 		{Priority: 1, Duration: s, Arrival: s, Group: 1},
 	}}
 	starts := w.IdealStarts()
-	if want := []time.Duration{0, 4 * s, 0, 3 * s, 2 * s}; !slices.Equal(starts, want) {
+	if want := []time.Duration{0, 4*s + step, 0, 3*s + 2*step, 2*s + step}; !slices.Equal(starts, want) {
 		t.Fatalf("got %v; want %v", starts, want)
 	}
-	starts[4] += 11 * s // its ideal wait and the slack
+	starts[4] += 11*s + step // its ideal wait and the slack
 	if got := w.Score(starts); got != 2 {
 		t.Errorf("got the score %v; want 2", got)
 	}
