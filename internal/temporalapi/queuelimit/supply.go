@@ -99,17 +99,40 @@ func (s *supplier) adjust() limits.State {
 	return state
 }
 
-// urgency ranks the worker among all that wait for a permit: polls come last, before them claims by priority, and first
-// the activities that run without a permit. The caller holds the mutex.
+// The ranks of a worker among all that wait for a permit, from the lowest.
+const (
+	rankOfPoll = urgency.Default
+	// noRank is for a task that an idle poll has got. Its worker neither makes way for others nor goes before their polls.
+	// Otherwise the first worker that a burst reaches would take all of it.
+	noRank        = rankOfPoll + 1
+	rankOfClaim   = noRank + 3 // priorities add -2 to 2
+	rankOfRunning = rankOfClaim + 3
+)
+
+// urgency returns the rank of the worker. The caller holds the mutex.
 func (s *supplier) urgency(state limits.State) urgency.Level {
-	const ofClaims, ofRunning = urgency.Default + 3, urgency.Default + 6 // priorities add -2 to 2
-	if s.runningWithoutLease() != nil {
-		return ofRunning
+	next := s.nextClaim(state)
+	switch {
+	case s.runningWithoutLease() != nil:
+		return rankOfRunning
+	case next == nil:
+		return rankOfPoll
+	case !next.HadPermit && urgency.OfPriority(next.Priority) <= urgency.Default:
+		return noRank
 	}
-	if next := s.nextClaim(state); next != nil {
-		return ofClaims + urgency.OfPriority(next.Priority)
+	return rankOfClaim + urgency.OfPriority(next.Priority)
+}
+
+// contextOf returns the context for an Acquire with this rank.
+func (s *supplier) contextOf(rank urgency.Level) context.Context {
+	waiter := urgency.Waiter{Level: rank}
+	switch {
+	case rank == noRank:
+		return context.Background()
+	case rank > noRank:
+		waiter.OnLongestWait = func(d time.Duration) { s.longestWait.Store(int64(d)) }
 	}
-	return urgency.Default
+	return urgency.NewContext(context.Background(), waiter)
 }
 
 // needsPermit reports whether anybody would get a permit now. The caller holds the mutex.
@@ -149,12 +172,9 @@ func (s *supplier) beginRequest(state limits.State) {
 		s.unsure = false
 	}
 
-	rank := urgency.Waiter{Level: s.urgency(state)}
-	if rank.Level > urgency.Default {
-		rank.OnLongestWait = func(d time.Duration) { s.longestWait.Store(int64(d)) }
-	}
-	ctx, cancel := context.WithCancel(urgency.NewContext(context.Background(), rank))
-	r := &request{limit: state, urgency: rank.Level, cancel: cancel, done: make(chan struct{})}
+	rank := s.urgency(state)
+	ctx, cancel := context.WithCancel(s.contextOf(rank))
+	r := &request{limit: state, urgency: rank, cancel: cancel, done: make(chan struct{})}
 	s.pending = r
 	go func() {
 		defer close(r.done)
