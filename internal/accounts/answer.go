@@ -164,11 +164,13 @@ func (p problem) lackOfCredit() string {
 }
 
 // isOfNarrowBudget reports whether LiteLLM has rejected a request because the budget of one end user or one tag is used
-// up. Other requests with the same key still succeed, so the account must not pause. Only the error's message shows
-// whose budget it is.
+// up, or because this request would cost too much. Other requests with the same key still succeed, so the account must
+// not pause. Only the error's message shows that.
 func (p problem) isOfNarrowBudget() bool {
 	message, _ := p.Message.(string)
-	return strings.Contains(message, "End User") || strings.Contains(message, " Tag=")
+	return slices.ContainsFunc([]string{"End User", "EndUser=", " Tag=", "Estimated request cost"}, func(mark string) bool {
+		return strings.Contains(message, mark)
+	})
 }
 
 // mayBeOfParallelLimit reports whether a gateway's limit on parallel requests may have caused the rejection. The

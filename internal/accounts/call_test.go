@@ -298,6 +298,7 @@ func TestLackOfCredit_is_named_by_its_code_and_by_nothing_else_of_the_body(t *te
 func TestBudget_of_one_end_user_or_tag_does_not_stop_the_account(t *testing.T) {
 	for _, message := range []string{
 		"ExceededBudget: End User=ann over budget.", "LiteLLM End User: ann, exceeded budget", "Budget has been exceeded! Tag=trial",
+		"Budget has been exceeded! EndUser=ann", "Budget has been exceeded! Key=k Current cost: 0.0, Estimated request cost: 3.6",
 	} {
 		t.Run(message, func(t *testing.T) {
 			inScene(t, func(s *scene) {
