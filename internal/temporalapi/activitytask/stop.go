@@ -27,10 +27,12 @@ func (w *Worker) GraceLeft() time.Duration {
 	return w.stopGrace() - w.sinceStop()
 }
 
-// GraceFromNow is GraceLeft for a wait that gets a grace of its own, even if it starts late in the stop. That grace
-// ends shortly before the stop timeout at the latest. With a timeout of 6 s it is 2 s at first, and 1 s after 4 s.
+// GraceFromNow is GraceLeft for a wait that gets a grace of its own, even if it starts late in the stop. A shortened
+// grace ends just before the stop timeout at the latest. With a timeout of 6 s it is 2 s at first, and 1 s after 4 s.
+//
+// The full grace is never cut: the SDK stops activities after local activities, so they may have much more time left.
 func (w *Worker) GraceFromNow() time.Duration {
-	if w == nil {
+	if w == nil || w.stopGrace() == maxStopGrace {
 		return maxStopGrace
 	}
 	reportTime := min(w.stopGrace(), maxReportTime)

@@ -14,6 +14,7 @@ func TestGrace_follows_the_stop_timeout(t *testing.T) {
 	for name, test := range map[string]struct{ timeout, elapsed, left, fromNow time.Duration }{
 		"the default":              {timeout: 30 * s, left: 10 * s, fromNow: 10 * s},
 		"the default, halfway":     {timeout: 30 * s, elapsed: 15 * s, left: -5 * s, fromNow: 10 * s},
+		"the default, late":        {timeout: 30 * s, elapsed: 40 * s, left: -30 * s, fromNow: 10 * s},
 		"a long timeout":           {timeout: time.Hour, left: 10 * s, fromNow: 10 * s},
 		"a short timeout":          {timeout: 6 * s, left: 2 * s, fromNow: 2 * s},
 		"a short timeout, late":    {timeout: 6 * s, elapsed: 4 * s, left: -2 * s, fromNow: s},
