@@ -39,7 +39,7 @@ func locks(s streams, env lookup) *cobra.Command {
 			"The list also names lock masters that have restarted and grant no locks yet.\n\n" +
 			"With --temporal, a line below the table explains each probable deadlock of RunLocked and RunLimited, and has the command " +
 			"that ends it; --json gives its holds the same number in the field \"deadlock\". " +
-			"The search reads the pending activities, histories and open children of the holders that others wait for.\n\n" +
+			"The search reads the pending activities, histories and open children of the holders that others wait for, until --timeout.\n\n" +
 			"Workers report their waiters to the main Redis, so with REDIS_LOCK_URLS also set REDIS_URL. " +
 			"For the limits of task queues, see temporal-redis limits.",
 		Args: cobra.ExactArgs(0),
@@ -56,7 +56,7 @@ func (c *locksCommand) addFlags(cmd *cobra.Command) {
 	c.flags(f)
 	f.BoolVar(&c.asJSON, "json", false, "print one JSON array instead of a table")
 	f.StringVar(&c.temporalAddress, "temporal", "",
-		"host:port of Temporal, or env for the TEMPORAL_* variables and the default profile; the list then marks deadlocks and the holds of closed workflows")
+		"host:port of Temporal, or env for the TEMPORAL_* variables and the default profile; marks deadlocks and holds of closed workflows")
 	f.StringVar(&c.temporalProfile, "temporal-profile", "", "connect to Temporal with this profile of the temporal CLI")
 }
 
@@ -85,7 +85,7 @@ func (c *locksCommand) run(ctx context.Context, s streams, env lookup) error {
 		markDeadlocks(lines, deadlocks)
 		return printJSON(s.out, lines)
 	}
-	notes += c.markClosed(held, runs) + c.deadlockNotes(deadlocks)
+	notes += c.markClosed(held, runs) + deadlockNotes(deadlocks, c.releaseCommandFor)
 	if len(held) < len(all) {
 		notes += "temporal-redis limits shows the permits of task queues\n"
 	}

@@ -134,7 +134,7 @@ func (s *deadlockSearch) add(h locking.Held, waits []activityWait) {
 const maxHoldsInLine = 50
 
 // deadlockNotes returns a line for each deadlock.
-func (c *locksCommand) deadlockNotes(groups []deadlock.Group) string {
+func deadlockNotes(groups []deadlock.Group, releaseCommandFor func(name string, permit int) string) string {
 	var notes strings.Builder
 	for _, group := range groups {
 		var holds, commands []string
@@ -145,7 +145,7 @@ func (c *locksCommand) deadlockNotes(groups []deadlock.Group) string {
 			holds = append(holds, fmt.Sprintf("--json marks %d more", more))
 		}
 		for _, h := range group.Release {
-			commands = append(commands, c.releaseCommandFor(h.Resource, h.Permit))
+			commands = append(commands, releaseCommandFor(h.Resource, h.Permit))
 		}
 		fmt.Fprintf(&notes, "probable deadlock: %s. To end it: %s\n", strings.Join(holds, "; "), strings.Join(commands, " && "))
 	}

@@ -7,7 +7,6 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	commonpb "go.temporal.io/api/common/v1"
 	historypb "go.temporal.io/api/history/v1"
@@ -45,7 +44,7 @@ func TestFindDeadlocks_reads_only_the_holders_that_matter(t *testing.T) {
 	}
 	for _, want := range []error{nil, errors.New("denied")} {
 		temporal := &emptyHistories{err: want}
-		reader := &waitReader{temporal: temporal, timeout: time.Minute}
+		reader := newWaitReader(temporal, nil)
 		reader.lacksEvents.Store(true)
 		groups, err := findDeadlocks(t.Context(), reader, held, nil, runs)
 		if reads := temporal.reads.Load(); len(groups) > 0 || !errors.Is(err, want) || reads < 1 || reads > concurrentRequests {
@@ -86,7 +85,7 @@ func TestWaitReader_reads_history_back_to_the_oldest_pending_activity(t *testing
 		scheduled("reused", `{"named":{"locks":["b"]}}`),
 		scheduled("reused", `{"named":{"locks":["c"]}}`),
 	}}
-	reader := &waitReader{temporal: temporal, timeout: time.Minute}
+	reader := newWaitReader(temporal, nil)
 	reader.lacksEvents.Store(true)
 	waits, err := reader.ofRun(t.Context(), runState{activities: []string{"reused", "unreadable"}}, "")
 	if err != nil || len(waits) != 1 || waits[0].Resource != "b" || temporal.reads != 4 {
@@ -104,7 +103,7 @@ func TestDeadlockNotes_shorten_a_large_group_and_repeat_the_namespace(t *testing
 		holds = append(holds, deadlock.Hold{Name: limit, Permit: i + 1, WorkflowID: "parent\x1b", Waits: []deadlock.Wait{wait, wait}})
 	}
 	c := locksCommand{connection: connection{temporalNamespace: "shop"}}
-	got := c.deadlockNotes(deadlock.Find(holds))
+	got := deadlockNotes(deadlock.Find(holds), c.releaseCommandFor)
 	const start = `probable deadlock: "parent\x1b" holds permit 1 of -it's and its child "child\n" waits for a permit of -it's; `
 	const end = `; --json marks 7 more. To end it: temporal-redis locks release --permit 1 --temporal-namespace shop -- '-it'\''s'` + "\n"
 	if !strings.HasPrefix(got, start) || !strings.HasSuffix(got, end) {

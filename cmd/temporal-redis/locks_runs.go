@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"sync"
@@ -49,9 +50,11 @@ func (c *locksCommand) queryTemporal(
 		}
 		runs, err := runsOf(ctx, plugin, highest)
 		states, ofLookup = describeRuns(ctx, temporal.WorkflowService(), runs)
-		reader := &waitReader{temporal: temporal.WorkflowService(), events: events, timeout: c.timeout}
+		reader := newWaitReader(temporal.WorkflowService(), events)
 		reader.lacksEvents.Store(len(reports) == 0) // so that an unavailable Redis is not awaited twice
-		deadlocks, ofSearch = findDeadlocks(ctx, reader, held, reports, states)
+		searching, cancel := context.WithTimeoutCause(ctx, c.timeout, errors.New("the search for deadlocks needs a longer --timeout"))
+		defer cancel()
+		deadlocks, ofSearch = findDeadlocks(searching, reader, held, reports, states)
 		return err
 	})
 	return states, deadlocks, cmp.Or(err, ofLookup, ofSearch)

@@ -7,12 +7,12 @@ import (
 	"fmt"
 	"slices"
 	"sync/atomic"
-	"time"
 
 	commonpb "go.temporal.io/api/common/v1"
 	"go.temporal.io/api/serviceerror"
 	"go.temporal.io/api/workflowservice/v1"
 	"golang.org/x/sync/errgroup"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/compozy/temporal-redis/cmd/temporal-redis/internal/deadlock"
 	"github.com/compozy/temporal-redis/internal/bridge/hold"
@@ -29,9 +29,13 @@ import (
 type waitReader struct {
 	temporal workflowservice.WorkflowServiceClient
 	events   *notifier.Hub
-	timeout  time.Duration // of each request to Temporal
+	children *semaphore.Weighted // that are being read, of all runs: the workers share the namespace's rate limit
 
 	lacksEvents atomic.Bool // the main Redis is unavailable or denies them
+}
+
+func newWaitReader(temporal workflowservice.WorkflowServiceClient, events *notifier.Hub) *waitReader {
+	return &waitReader{temporal: temporal, events: events, children: semaphore.NewWeighted(concurrentRequests)}
 }
 
 // activityWait is a lock or limit that a pending activity needs.
@@ -72,9 +76,11 @@ func (r *waitReader) ofFamily(ctx context.Context, run runState, eventsID string
 
 // ofChild returns the state and the waits of a child. run has no run id, because the child may have continued as new.
 func (r *waitReader) ofChild(ctx context.Context, run history.Run) (runState, []activityWait, error) {
-	request, cancel := context.WithTimeout(ctx, r.timeout)
-	defer cancel()
-	child, err := describeRun(request, r.temporal, run)
+	if err := r.children.Acquire(ctx, 1); err != nil {
+		return runState{}, nil, err
+	}
+	defer r.children.Release(1)
+	child, err := describeRun(ctx, r.temporal, run)
 	if _, isGone := errors.AsType[*serviceerror.NotFound](err); isGone {
 		return runState{}, nil, nil
 	} else if err != nil {
@@ -94,9 +100,7 @@ func (r *waitReader) ofRun(ctx context.Context, run runState, eventsID string) (
 		Namespace: run.Namespace, Execution: &commonpb.WorkflowExecution{WorkflowId: run.WorkflowID, RunId: run.RunID},
 	}
 	for hasMore := true; hasMore && len(mayWait) > 0; {
-		bounded, cancel := context.WithTimeout(ctx, r.timeout)
-		page, err := r.temporal.GetWorkflowExecutionHistoryReverse(bounded, request)
-		cancel()
+		page, err := r.temporal.GetWorkflowExecutionHistoryReverse(ctx, request)
 		if err != nil {
 			return nil, fmt.Errorf("read the history of the workflow %s: %w", run.WorkflowID, err)
 		}
