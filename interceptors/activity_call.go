@@ -15,6 +15,7 @@ import (
 	"go.temporal.io/sdk/interceptor"
 	"go.temporal.io/sdk/temporal"
 
+	"github.com/compozy/temporal-redis/interceptors/internal/waitlist"
 	"github.com/compozy/temporal-redis/internal/keys"
 	"github.com/compozy/temporal-redis/internal/temporalapi/activitytask"
 	"github.com/compozy/temporal-redis/internal/temporalapi/queuelimit"
@@ -134,6 +135,15 @@ func (c *call) findQueueLimit() queueLimit {
 	inTemporal := c.info.StartedTime.Sub(c.info.ScheduledTime) // by the server's clock alone
 	task := queuelimit.Task{Priority: c.priority(), Scheduled: time.Now().Add(-inTemporal), Arrived: time.Now()}
 	return queueLimit{name: c.info.TaskQueue, pool: pool, task: task}
+}
+
+// lines returns the lines in which the attempt waits for its locks. Local activities and sessions need no permit of the
+// task queue, so they must not stand behind an attempt that waits for one.
+func (c *call) lines() *waitlist.Lines {
+	if c.queueLimit.isEnforced() {
+		return c.worker.limitedLines
+	}
+	return c.worker.lines
 }
 
 // forClock returns what the attempt's clock has to know.

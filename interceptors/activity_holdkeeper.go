@@ -181,7 +181,7 @@ func (k *holdKeeper) end(ctx context.Context) error {
 	case errors.Is(err, hold.ErrNotHeld):
 		return nil
 	case err == nil && ref.Grant.Token != "":
-		k.worker.lines.Released(waitlist.Name{Name: ref.Name, Permits: ref.Permits}, max(ref.Grant.Age(), 0))
+		k.lines().Released(waitlist.Name{Name: ref.Name, Permits: ref.Permits}, max(ref.Grant.Age(), 0))
 	}
 	return err
 }

@@ -25,6 +25,8 @@ type locker struct {
 	rank    waitlist.Waiter // decides its position in a line
 	owner   locking.Owner   // what others see of the attempt while it holds a lock
 
+	isOverdue bool // see overdueAfter
+
 	redisIsUnavailable func() bool
 	// onWait is called about once a second while the attempt waits. An error ends the wait.
 	onWait func(*waitlist.Ticket, waitlist.Turn) error
@@ -40,8 +42,9 @@ func newLocker(c *call) *locker {
 	l := &locker{
 		manager:            c.res.Locks,
 		view:               c.worker.optional.Limits(),
-		lines:              c.worker.lines,
+		lines:              c.lines(),
 		owner:              locking.Owner{Task: c.task()},
+		isOverdue:          c.clock.Requeued() >= overdueAfter,
 		redisIsUnavailable: c.redisIsUnavailable,
 		rank: waitlist.Waiter{
 			Priority:  c.priority(),
@@ -229,8 +232,7 @@ func (l *locker) request(
 	if name.Permits > 0 {
 		options = append(options, locking.WithPlaces(state.Concurrency), locking.WithHighestPlace(state.Highest))
 	}
-	ranked := urgency.NewContext(requesting, urgency.Waiter{Level: urgency.OfPriority(l.rank.Priority)})
-	lease, err := l.manager.Acquire(hold.WithOwnSweeps(ranked), name.Name, options...)
+	lease, err := l.manager.Acquire(hold.WithOwnSweeps(urgency.NewContext(requesting, l.urgency())), name.Name, options...)
 	if err == nil && l.hasSharedState(name) {
 		l.view.NoteGrant(state, lease.HighestTaken())
 		l.view.Sync(ctx)
@@ -252,6 +254,16 @@ func (l *locker) request(
 		return cmp.Or(onWait(ticket, ticket.Turn()), errRetryRequest)
 	}
 	return &requestError{error: err, name: idOf(name)}
+}
+
+// overdueAfter is the number of requeues after which an activity no longer makes way for higher priorities. Package
+// locking bounds that for each process, but a requeue usually moves the activity to another.
+const overdueAfter = 10
+
+// urgency returns the rank of the attempt among the waiters of all workers. While it holds a lock it makes way for nobody,
+// because a more urgent activity may need that lock.
+func (l *locker) urgency() urgency.Waiter {
+	return urgency.Waiter{Level: urgency.OfPriority(l.rank.Priority), KeepsTurn: l.isOverdue || len(l.held) > 0}
 }
 
 // requestError is an error of the lock manager, with the name that was requested.
@@ -347,7 +359,7 @@ func (l *locker) releaseButStayInLine(ctx context.Context, why blocker) (leave f
 	var tickets []*waitlist.Ticket
 	for _, g := range l.held {
 		ticket := l.lines.Join(g.name, l.rank)
-		ticket.Block(why, l.stateOf(g.name).Concurrency)
+		ticket.Park(why, l.stateOf(g.name).Concurrency)
 		tickets = append(tickets, ticket)
 	}
 	l.release(ctx)

@@ -83,7 +83,8 @@ func (t *turnWait) checkLine(ctx context.Context, ticket *waitlist.Ticket, turn 
 		return err
 	}
 	maxDelay := t.requeuer.maxEarlyDelay()
-	keepsPermit := (maxDelay == 0 || t.hasStalled) && time.Since(t.started) < permitGrace
+	isScarce := t.hasStalled || (turn.IsFirst && t.clock.Requeued() == 0 && t.queue.hasPermit() && t.queue.pool.IsScarce())
+	keepsPermit := (maxDelay == 0 || isScarce) && time.Since(t.started) < permitGrace
 	if !keepsPermit {
 		t.queue.release() // an activity of another tenant may be able to start
 	}

@@ -41,6 +41,7 @@ type workerInterceptor struct {
 	lostTemporal    atomic.Bool   // Temporal has not responded to the last confirmation of an attempt
 	shortWaits      *rate.Limiter // see shortWaitsPerSecond
 	lines           *waitlist.Lines
+	limitedLines    *waitlist.Lines   // see call.lines
 	runs            activitytask.Runs // of the attempts that hold leases
 	cancellations   activitytask.Cancellations
 	sweeper         *holdsweep.Sweeper
@@ -73,13 +74,15 @@ func NewWorker(host Host, options Options) (interceptor.WorkerInterceptor, error
 	for _, errType := range []string{RedisUnavailable, RedisDenied, LockContended, WorkerNotRunning, WorkerBusy} {
 		instruments.Metrics.ActivityRetries.WithLabelValues(errType)
 	}
+	ofLines := waitlist.Options{Horizon: 20 * time.Second, MinNear: 10, MaxPresent: maxWaitingForTurn}
 	return &workerInterceptor{
 		host: host, optional: wiring.Resolve(host), options: options,
 		metrics: instruments.Metrics, tracer: instruments.Tracer, stopped: make(chan struct{}),
 		warnsOfUnreadOptions: rate.Sometimes{Interval: time.Minute},
 		shortWaits:           rate.NewLimiter(shortWaitsPerSecond, shortWaitsBurst),
 		sweeper:              holdsweep.New(options.Logger, instruments.Metrics.AwaitedHoldAge.Observe),
-		lines:                waitlist.New(waitlist.Options{Horizon: 20 * time.Second, MinNear: 10, MaxPresent: maxWaitingForTurn}),
+		lines:                waitlist.New(ofLines),
+		limitedLines:         waitlist.New(ofLines),
 	}, nil
 }
 
@@ -109,6 +112,7 @@ func (w *workerInterceptor) InterceptWorkflow(
 // worker has stopped, which it also notes.
 func (w *workerInterceptor) HandBack(ctx context.Context) {
 	w.stopOnce.Do(func() { close(w.stopped) })
+	w.limitedLines.HandBack(ctx)
 	w.lines.HandBack(ctx)
 }
 

@@ -82,7 +82,7 @@ func (a *acquisition) run(ctx context.Context) (*Lease, error) {
 	stopWatchingClose := context.AfterFunc(a.manager.closing, func() { cancel(ErrClosed) })
 	defer stopWatchingClose()
 
-	a.turn = a.manager.turns.join(a.req.target, a.waitLeft() <= maxBlock)
+	a.turn = a.manager.turns.join(a.req.target, urgency.FromContext(ctx), a.waitLeft() <= maxBlock)
 	defer a.turn.leave()
 	if err := a.awaitTurn(ctx); err != nil {
 		return nil, err
@@ -171,9 +171,8 @@ func (a *acquisition) awaitRelease(ctx context.Context, atMost time.Duration) {
 		return
 	}
 
-	w := waiter{target: a.req.target, keys: a.nextKeys(), inProcess: a.turn.waiters()}
-	if rank, isRanked := urgency.FromContext(ctx); isRanked {
-		w.rank = rank
+	w := waiter{target: a.req.target, keys: a.nextKeys(), inProcess: a.turn.waiters(), rank: a.turn.rank()}
+	if !w.rank.KeepsTurn {
 		w.passes = a.turn.queue.seniority.passCounter()
 	}
 	if a.mustSleep(ctx, w) {
@@ -184,13 +183,27 @@ func (a *acquisition) awaitRelease(ctx context.Context, atMost time.Duration) {
 		backoff.Sleep(ctx, min(atMost, a.waitLeft()))
 		return
 	}
-	released, woken := a.manager.masters.wait(ctx, w, atMost)
+	released, woken := a.block(ctx, w, atMost)
 	if woken {
 		if released <= a.req.permits { // a higher one only lowers the count of taken permits
 			a.nextPermit = released
 		}
 		a.justWoken = true
 		a.everWoken = true
+	}
+}
+
+// block waits for a wake-up that the acquisition may keep. It returns early after its first pass, in case the urgent
+// process is gone. Later passes cost no request: each wake-up for an urgent process visits all that have blocked before it.
+func (a *acquisition) block(ctx context.Context, w waiter, atMost time.Duration) (released int, woken bool) {
+	passes := &a.turn.queue.seniority.passes
+	for until := time.Now().Add(atMost); ; {
+		before := passes.Load()
+		released, woken = a.manager.masters.wait(ctx, w, atMost)
+		atMost = time.Until(until)
+		if woken || before == 0 || passes.Load() == before || atMost <= 0 {
+			return released, woken
+		}
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/compozy/temporal-redis/internal/bridge/urgency"
 	"github.com/compozy/temporal-redis/internal/connection/backoff"
 	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
@@ -300,11 +301,11 @@ func TestLimit_that_is_large_refuses_nobody_because_it_was_full_earlier(t *testi
 			t.Parallel()
 			m := openOn(t, Options{}, redistest.Start(t).Client(t))
 			want := target{resource: "r", permits: permits}
-			earlier := m.turns.join(want, false)
+			earlier := m.turns.join(want, urgency.Waiter{}, false)
 			earlier.shareRefusal(&refusal{at: time.Now()})
 			earlier.leave()
 
-			first := m.turns.join(want, firstWait == 0) // the others arrive before its request
+			first := m.turns.join(want, urgency.Waiter{}, firstWait == 0) // the others arrive before its request
 			var results []<-chan error
 			for range burst {
 				results = append(results, acquireAsync(t.Context(), m, "r", WithPlaces(permits), noWait))

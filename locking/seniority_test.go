@@ -126,3 +126,22 @@ func TestWaiter_is_not_starved_by_urgent_ones(t *testing.T) {
 		}
 	})
 }
+
+func TestFirstWaiter_of_a_process_has_the_rank_of_those_behind_it(t *testing.T) {
+	t.Parallel()
+	all := turns{queues: map[target]*queue{}}
+	first := all.join(target{}, urgency.Waiter{Level: -2}, false)
+	for behind, want := range map[context.Context]urgency.Waiter{
+		urgency.NewContext(t.Context(), urgency.Waiter{Level: 2}): {Level: 2},
+		t.Context(): {KeepsTurn: true}, // a plain Acquire
+	} {
+		second := all.join(target{}, urgency.FromContext(behind), false)
+		if got := first.rank(); got.Level != want.Level || got.KeepsTurn != want.KeepsTurn {
+			t.Errorf("got %+v; want %+v", got, want)
+		}
+		second.leave()
+	}
+	if got := first.rank(); got.Level != -2 || got.KeepsTurn {
+		t.Errorf("got %+v after the others have left; want its own rank", got)
+	}
+}

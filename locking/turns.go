@@ -5,6 +5,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/compozy/temporal-redis/internal/bridge/urgency"
 )
 
 // turns has a queue of acquisitions for each target. Only the first of each queue sends requests to Redis. So this
@@ -16,9 +18,10 @@ type turns struct {
 
 // queue has the acquisitions of one target, and what the first one has learned from Redis.
 type queue struct {
-	waiters   []chan struct{} // each is closed when it is the first
-	refused   *refusal        // the last refusal, read-only; nil if the target may be free
-	onRefusal chan struct{}   // closed when refused is set; nil while nobody waits for that
+	waiters   []chan struct{}  // each is closed when it is the first
+	ranks     []urgency.Waiter // of the waiters, in the same order
+	refused   *refusal         // the last refusal, read-only; nil if the target may be free
+	onRefusal chan struct{}    // closed when refused is set; nil while nobody waits for that
 
 	// A refusal is stale if the queue has been empty since. The limit may be free, so it is only good for a wait.
 	isStale      bool
@@ -42,7 +45,7 @@ type turn struct {
 
 // join returns the last position in the queue of a target. The caller must call leave on it. With isBrief, the
 // acquisition may give up before the first one sends its next request, and must not fail because of a stale refusal.
-func (t *turns) join(want target, isBrief bool) turn {
+func (t *turns) join(want target, rank urgency.Waiter, isBrief bool) turn {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	first := make(chan struct{})
@@ -69,6 +72,7 @@ func (t *turns) join(want target, isBrief bool) turn {
 		close(first)
 	}
 	q.waiters = append(q.waiters, first)
+	q.ranks = append(q.ranks, rank)
 	return turn{turns: t, target: want, queue: q, first: first}
 }
 
@@ -79,6 +83,7 @@ func (t turn) leave() {
 	q := t.queue
 	position := slices.Index(q.waiters, t.first)
 	q.waiters = slices.Delete(q.waiters, position, position+1)
+	q.ranks = slices.Delete(q.ranks, position, position+1)
 	switch {
 	case len(q.waiters) == 0 && (q.seniority.isWorthKeeping() || t.isPollingLargeLimit()):
 		q.emptySince = time.Now()
@@ -126,6 +131,19 @@ func (t turn) waiters() int {
 	t.turns.mu.Lock()
 	defer t.turns.mu.Unlock()
 	return len(t.queue.waiters)
+}
+
+// rank returns the rank with which the first acquisition waits. The others can start only after it, so it has the
+// highest level among them, and keeps its turn if any of them does.
+func (t turn) rank() urgency.Waiter {
+	t.turns.mu.Lock()
+	defer t.turns.mu.Unlock()
+	rank := t.queue.ranks[0]
+	for _, other := range t.queue.ranks[1:] {
+		rank.Level = max(rank.Level, other.Level)
+		rank.KeepsTurn = rank.KeepsTurn || other.KeepsTurn
+	}
+	return rank
 }
 
 // lastRefusal returns why the queue waits. If there is no refusal, it returns a channel that closes at the

@@ -18,17 +18,20 @@ func TestWakeUp_is_passed_on_only_to_a_more_urgent_list(t *testing.T) {
 	m := s.open(t, longLeases)
 	home := m.masters.(*quorum).masters[0]
 	for name, test := range map[string]struct {
-		own, other   urgency.Level
-		otherPermits int
-		isUnranked   bool
-		hasLeft      bool
-		passes       bool
+		own, other           urgency.Level
+		otherPermits         int
+		ownGroup, otherGroup uint16
+		isUnranked           bool
+		hasLeft              bool
+		passes               bool
 	}{
 		"more urgent":                {other: 2, passes: true},
 		"the default, above its own": {own: -1, passes: true},
 		"as urgent":                  {own: 2, other: 2},
 		"less urgent":                {other: -2},
 		"another size of the limit":  {other: 2, otherPermits: 1},
+		"the same group":             {other: 2, ownGroup: 65535, otherGroup: 65535, passes: true},
+		"another group":              {other: 2, ownGroup: 1, otherGroup: 2},
 		"the urgent one has left":    {other: 2, hasLeft: true},
 		"a plain Acquire":            {other: 2, isUnranked: true},
 	} {
@@ -37,6 +40,7 @@ func TestWakeUp_is_passed_on_only_to_a_more_urgent_list(t *testing.T) {
 			ctx := t.Context()
 			w := waiter{target: target{permits: 4}, keys: keysOf(m.space, name, 1), inProcess: 1, rank: urgency.Waiter{Level: test.own}}
 			other := w
+			w.rank.Group, other.rank.Group = test.ownGroup, test.otherGroup
 			other.permits += test.otherPermits
 			entry := listEntry{id: "other", urgency: test.other}
 			_, err := sendCheckIn(ctx, home.client, other, entry, 0)

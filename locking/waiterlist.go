@@ -46,24 +46,25 @@ var errNotListed = errors.New("not in the waiter list")
 
 // The number of a list is the number of permits that its waiters pass. Unless they have the default urgency, it is
 // preceded by urgencyOffset plus their level: 520000000004 is the list of level 2 for a limit of 4. Version 0.9.0 takes
-// such a list for that of another limit, and leaves it alone.
+// such a list for that of another limit, and leaves it alone. A group other than 0 precedes all that.
 const (
 	urgencyOffset = 50
 	urgencyFactor = 10_000_000_000 // above any number of permits
+	groupFactor   = 100 * urgencyFactor
 )
 
-func listNumber(permits int, level urgency.Level) int64 {
+func listNumber(permits int, level urgency.Level, group uint16) int64 {
 	if level == urgency.Default {
 		return int64(permits)
 	}
-	return int64(urgencyOffset+level)*urgencyFactor + int64(permits)
+	return int64(group)*groupFactor + int64(urgencyOffset+level)*urgencyFactor + int64(permits)
 }
 
-func parseListNumber(number int64) (permits int, level urgency.Level) {
+func parseListNumber(number int64) (permits int, level urgency.Level, group int64) {
 	if number >= urgencyFactor {
-		level = urgency.Level(number/urgencyFactor - urgencyOffset)
+		level = urgency.Level(number%groupFactor/urgencyFactor - urgencyOffset)
 	}
-	return int(number % urgencyFactor), level
+	return int(number % urgencyFactor), level, number / groupFactor
 }
 
 // isOutranked reports whether the stored lists of a name have a process that is more urgent than w.
@@ -71,9 +72,9 @@ func isOutranked(stored string, w waiter) bool {
 	for line := range strings.Lines(stored) {
 		var number int64
 		_, err := fmt.Sscan(line, &number)
-		permits, level := parseListNumber(number)
+		permits, level, group := parseListNumber(number)
 		hasEntries := strings.Contains(line, ":")
-		if err == nil && hasEntries && permits == w.permits && level > w.rank.Level {
+		if err == nil && hasEntries && permits == w.permits && group == int64(w.rank.Group) && level > w.rank.Level {
 			return true
 		}
 	}
@@ -82,7 +83,7 @@ func isOutranked(stored string, w waiter) bool {
 
 // sendCheckIn runs waiters.lua.
 func sendCheckIn(ctx context.Context, client redis.Scripter, w waiter, e listEntry, waited time.Duration) (checkInReply, error) {
-	args := []any{listNumber(w.permits, e.urgency), e.id, e.sinceMillis, waited.Milliseconds(), e.countedSecond, w.inProcess}
+	args := []any{listNumber(w.permits, e.urgency, w.rank.Group), e.id, e.sinceMillis, waited.Milliseconds(), e.countedSecond, w.inProcess}
 	reply, err := waitersScript.Run(ctx, client, []string{w.keys.waiters}, args...).Int64Slice()
 	if err != nil {
 		return checkInReply{}, err

@@ -54,7 +54,7 @@ func limitQueue(worker *sdkworker.Options, queue string, all map[string]Limit) (
 	}
 	pool := queuelimit.New(queue, limits.Values(limit), worker.Tuner.GetActivityTaskSlotSupplier())
 	if worker.DeploymentOptions.UseVersioning {
-		pool.PollToRegister()
+		pool.UseVersioning(worker.DeploymentOptions.Version.BuildID)
 	}
 	worker.Tuner = limitedTuner{WorkerTuner: worker.Tuner, pool: pool}
 	return pool, nil

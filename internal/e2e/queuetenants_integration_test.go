@@ -55,7 +55,9 @@ func newFullQueue(ctx context.Context, t *testing.T, waiters int) *fullQueue {
 	filling, endFiller := context.WithCancel(ctx)
 	q.endFiller = endFiller
 	q.serveJobs(t, sdkworker.Options{}, func(ctx context.Context, name string) error {
-		defer func() { <-filling.Done() }()
+		if name == "filler" {
+			defer func() { <-filling.Done() }()
+		}
 		return order.note(ctx, name)
 	})
 	q.lease = q.hold(ctx, t, q.queue)
@@ -99,6 +101,19 @@ func TestWaitersOnAFullQueueKeepTheirTurnButNotTheLock(t *testing.T) {
 	}
 	if requeued := q.pending(ctx, t, q.waiters, pastAttempt(1)); len(requeued) > 0 {
 		t.Errorf("%d waiters were requeued to the end of the backlog", len(requeued))
+	}
+	q.endFiller()
+	must(t, q.waiters.Get(ctx, nil))
+}
+
+func TestLocalActivityDoesNotWaitBehindTheWaitersOfAFullQueue(t *testing.T) {
+	t.Parallel()
+	ctx := testContext(t)
+	q := newFullQueue(ctx, t, 1)
+	must(t, q.lease.Release(ctx))
+	must(t, q.run(ctx, t, runJobs, []job{{Name: "local", Lock: q.queue, IsLocal: true}}))
+	if len(q.pending(ctx, t, q.waiters, pastAttempt(1))) > 0 {
+		t.Error("the local activity got the lock only after the waiter was requeued")
 	}
 	q.endFiller()
 	must(t, q.waiters.Get(ctx, nil))

@@ -73,14 +73,13 @@ func TestBriefWaitForALockKeepsTheTurnOnAFullQueue(t *testing.T) {
 	s.untilWaitsFor(ctx, t, waiter)
 
 	lockIsFree := time.After(700 * time.Millisecond)
-	later := s.start(ctx, t, runJobs, jobsLike(job{Name: "later"}, 4))
+	later := s.start(ctx, t, runJobs, []job{{Name: "later"}})
 	<-lockIsFree
 	must(t, lease.Release(ctx))
 	must(t, waiter.Get(ctx, nil))
 	must(t, later.Get(ctx, nil))
-	// One job gets the permit that the waiter has released, and then the waiter alternates with the backlog.
-	if got := order.all(); slices.Index(got, "waiter") > 3 {
-		t.Errorf("got the order %v; want at most two later jobs before the waiter", got)
+	if got, want := order.all(), []string{"filler", "waiter", "later"}; !slices.Equal(got, want) {
+		t.Errorf("got the order %v; want %v", got, want)
 	}
 }
 

@@ -185,3 +185,22 @@ func TestLines_keep_only_so_many_waiters_of_all_names(t *testing.T) {
 		}
 	})
 }
+
+// Waiters that see no blocker keep the permit of their task queue, for which the parked one waits.
+func TestParked_waiter_still_blocks_the_line_after_it_was_overtaken(t *testing.T) {
+	t.Parallel()
+	inBubble(t, func(t *testing.T, lines *Lines) {
+		parked := lines.Join(provider, nth(2))
+		defer parked.Leave()
+		parked.Park("the queue", provider.Permits)
+		older := lines.Join(provider, nth(1))
+		older.Granted(true)
+		older.Leave()
+
+		later := lines.Join(provider, nth(3))
+		defer later.Leave()
+		if got := later.Turn().Blocker; got != "the queue" {
+			t.Errorf("got the blocker %v; want that of the parked waiter", got)
+		}
+	})
+}

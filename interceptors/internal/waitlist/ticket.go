@@ -20,6 +20,8 @@ type Ticket struct {
 	// Lines.mu guards these, which Requeue and OnWake set.
 	due  time.Time
 	wake WakeFunc
+
+	parkedFor any // see Park; guarded likewise
 }
 
 // WakeFunc makes a requeued waiter return early. It must not block, and returns the waiter's new due time. It calls
@@ -47,6 +49,9 @@ func (t *Ticket) Turn() Turn {
 	defer ls.mu.Unlock()
 	now := time.Now()
 	turn := Turn{IsFirst: l.present[0] == t, Blocker: l.blocker, Ahead: l.ahead(t), Length: len(l.present) + len(l.requeued)}
+	if parkedFor := l.present[0].parkedFor; parkedFor != nil {
+		turn.Blocker = parkedFor
+	}
 	turn.IsFar = turn.Ahead >= l.near(ls.options, now)
 	turn.Delay = l.delay(turn.Ahead, ls.options, now)
 	if ls.present > ls.options.MaxPresent {
@@ -78,6 +83,15 @@ func (t *Ticket) Block(blocker any, permits int) {
 		}
 	}
 	l.blocker, l.permits = blocker, max(permits, 1)
+}
+
+// Park is Block for a waiter that keeps its position while it waits for something else. The blocker applies whenever
+// it is the first, even if another waiter has overtaken it meanwhile and has found the name free.
+func (t *Ticket) Park(blocker any, permits int) {
+	t.Block(blocker, permits)
+	t.lines.mu.Lock()
+	defer t.lines.mu.Unlock()
+	t.parkedFor = blocker
 }
 
 // Granted reports that the waiter has got the lock or permit. If it did not have to wait for Redis to grant it, more

@@ -21,6 +21,10 @@ func OfPriority(priority int) Level { return Level(3 - min(priority, 5)) }
 // Waiter is what Acquire has to know about a caller that has a rank.
 type Waiter struct {
 	Level Level
+	// Group limits whom the waiter competes with: it outranks only waiters of the same group, and makes way only for them.
+	Group uint16
+	// KeepsTurn means that the waiter makes way for nobody. Others still make way for it.
+	KeepsTurn bool
 	// OnLongestWait may be nil. For levels above the default, Acquire calls it about once a second with the longest time
 	// for which any process has waited at this level. It must not block.
 	OnLongestWait func(time.Duration)
@@ -33,8 +37,10 @@ func NewContext(ctx context.Context, w Waiter) context.Context {
 	return context.WithValue(ctx, contextKey{}, w)
 }
 
-// FromContext returns the waiter of NewContext, and whether there is one.
-func FromContext(ctx context.Context) (w Waiter, ok bool) {
-	w, ok = ctx.Value(contextKey{}).(Waiter)
-	return w, ok
+// FromContext returns the waiter of NewContext. Without one, a caller has the default level and keeps its turn.
+func FromContext(ctx context.Context) Waiter {
+	if w, ok := ctx.Value(contextKey{}).(Waiter); ok {
+		return w
+	}
+	return Waiter{KeepsTurn: true}
 }

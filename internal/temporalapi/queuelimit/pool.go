@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -39,6 +40,7 @@ type Pool struct {
 	id    limits.ID
 	base  limits.Values
 	inner worker.SlotSupplier
+	build uint16 // a hash of the build id; 0 without Worker Versioning
 
 	review   chan struct{} // has one element if the supplier has to look at the pool again
 	stopping chan struct{} // is closed when the worker may not poll any more
@@ -60,9 +62,11 @@ type Pool struct {
 	closed     bool
 
 	expectsBacklog bool // polls keep their permits
-	mustRegister   bool // see PollToRegister
+	mustRegister   bool // see UseVersioning
 	hasGroups      bool // see NotePollerGroups
 	lastPriority   int  // of the last task that has arrived, which is probably that of the backlog's front
+
+	lastSlowGrant time.Time // when Redis last granted a permit that the worker had requested for scarceAfter
 }
 
 // Task is what a Pool has to know about an attempt.
@@ -111,11 +115,15 @@ func New(queue string, base limits.Values, inner worker.SlotSupplier) *Pool {
 	}
 }
 
-// PollToRegister lets the worker keep a poll open until it gets its first task, even if the limit is full or paused, or
-// Redis is unavailable. Temporal accepts a build as the current version only after it has polled. Call it before Start.
-func (p *Pool) PollToRegister() {
+// UseVersioning is for a worker with Worker Versioning. Call it before Start.
+//
+// The worker then keeps a poll open until it gets its first task, even if the limit is full or paused, or Redis is
+// unavailable: Temporal accepts a build as the current version only after it has polled. And its polls make way only for
+// the claims of its own build, because other builds cannot give its backlog a share of the permits.
+func (p *Pool) UseVersioning(buildID string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	p.build = uint16(crc32.ChecksumIEEE([]byte(buildID))) //nolint:gosec // a hash
 	p.mustRegister = true
 }
 
@@ -192,6 +200,17 @@ func (p *Pool) State() limits.State {
 // LongestWait returns for how long the claims of any worker have been without a permit, among those with the priority of
 // this worker's next claim. It is up to a second old, and 0 if that is not known.
 func (p *Pool) LongestWait() time.Duration { return time.Duration(p.longestWait.Load()) }
+
+// scarceAfter is the wait for a permit from which permits count as scarce, for as long again.
+const scarceAfter = 2 * time.Second
+
+// IsScarce reports whether the worker has just had to wait long for a permit. An attempt that releases its permit is
+// then unlikely to get another soon.
+func (p *Pool) IsScarce() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return time.Since(p.lastSlowGrant) < scarceAfter
+}
 
 // Backoff lets nothing of the queue start on any worker for d. It does not wait. Before Start it does nothing.
 func (p *Pool) Backoff(d time.Duration) {

@@ -275,7 +275,7 @@ func TestNew_build_polls_during_a_pause_until_it_has_a_task(t *testing.T) {
 	f := newFleet(t, 5, redistest.Shared(t))
 	f.must(f.admin.Pause(f.Context(), f.id, alex))
 	plain, build := f.newPool(10), f.newPool(10)
-	build.PollToRegister()
+	build.UseVersioning("v2")
 	build.ReleaseSlot(infoOf(f.reserve(build))) // an empty poll
 	poll := f.reserve(build)
 	build.MarkSlotUsed(infoOf(poll))

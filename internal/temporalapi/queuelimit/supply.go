@@ -34,6 +34,7 @@ type supplier struct {
 
 // request is an attempt to get one permit.
 type request struct {
+	began    time.Time
 	limit    limits.State // when it began
 	urgency  urgency.Level
 	cancel   context.CancelFunc
@@ -125,7 +126,7 @@ func (s *supplier) urgency(state limits.State) urgency.Level {
 
 // contextOf returns the context for an Acquire with this rank.
 func (s *supplier) contextOf(rank urgency.Level) context.Context {
-	waiter := urgency.Waiter{Level: rank}
+	waiter := urgency.Waiter{Level: rank, Group: s.build}
 	switch {
 	case rank == noRank:
 		return context.Background()
@@ -174,7 +175,7 @@ func (s *supplier) beginRequest(state limits.State) {
 
 	rank := s.urgency(state)
 	ctx, cancel := context.WithCancel(s.contextOf(rank))
-	r := &request{limit: state, urgency: rank, cancel: cancel, done: make(chan struct{})}
+	r := &request{began: time.Now(), limit: state, urgency: rank, cancel: cancel, done: make(chan struct{})}
 	s.pending = r
 	go func() {
 		defer close(r.done)
@@ -230,6 +231,9 @@ func (s *supplier) finishRequest() {
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if time.Since(r.began) >= scarceAfter {
+		s.lastSlowGrant = time.Now()
+	}
 	state := s.state()
 	mayStart := state.Reason == limits.Open && r.limit.Concurrency <= state.Concurrency && !s.unsure && !s.closed
 	next := s.nextClaim(state)
