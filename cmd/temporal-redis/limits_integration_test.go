@@ -84,9 +84,11 @@ func (f *fleet) startWorker() (stop func()) {
 	noError(f.t, err)
 	c, err := client.Dial(client.Options{HostPort: f.temporal, Logger: sdklog.NewStructuredLogger(o.Logger), Plugins: []client.Plugin{plugin}})
 	noError(f.t, err)
-	w := sdkworker.New(c, f.name, sdkworker.Options{DeadlockDetectionTimeout: time.Minute, WorkerStopTimeout: time.Minute})
+	w := sdkworker.New(c, f.name, sdkworker.Options{
+		DeadlockDetectionTimeout: time.Minute, WorkerStopTimeout: time.Minute, MaxHeartbeatThrottleInterval: time.Second,
+	})
 	w.RegisterWorkflow(runBatch)
-	w.RegisterActivityWithOptions(f.code, activity.RegisterOptions{Name: "call"})
+	w.RegisterActivityWithOptions(withHeartbeats(f.code), activity.RegisterOptions{Name: "call"})
 	noError(f.t, w.Start())
 	f.client, f.plugin = c, plugin
 
@@ -109,7 +111,9 @@ type batch struct {
 
 func runBatch(ctx workflow.Context, b batch) (err error) {
 	ctx = workflow.WithActivityOptions(ctx, workflow.ActivityOptions{
-		StartToCloseTimeout: 10 * time.Minute, RetryPolicy: &temporal.RetryPolicy{MaximumAttempts: 1},
+		StartToCloseTimeout: 10 * time.Minute,
+		// A stalled server can lose a task as it hands it out. Only a timeout brings that task back.
+		HeartbeatTimeout: 20 * time.Second, RetryPolicy: &temporal.RetryPolicy{MaximumAttempts: 2},
 	})
 	if b.Lock != "" {
 		ctx = interceptors.WithLock(ctx, b.Lock)
@@ -134,6 +138,21 @@ func (f *fleet) start(b batch) (workflowID string) {
 	return run.GetID()
 }
 
+func withHeartbeats(code func(context.Context) error) func(context.Context) error {
+	return func(ctx context.Context) error {
+		result := make(chan error, 1)
+		go func() { result <- code(ctx) }()
+		for {
+			select {
+			case err := <-result:
+				return err
+			case <-time.After(time.Second):
+				activity.RecordHeartbeat(ctx)
+			}
+		}
+	}
+}
+
 // as runs a command that has to succeed, and returns both its outputs. NAME stands for the fleet's name.
 func (f *fleet) as(user, command string) (out, errs string) {
 	f.t.Helper()
@@ -150,7 +169,7 @@ func (f *fleet) until(what string, holds func() bool) {
 		<-time.After(50 * time.Millisecond) // most conditions run a command
 		return holds()
 	}, func() string {
-		out, _ := f.as("viewer", "limits")
+		out, _ := f.as("viewer", "limits --temporal "+f.temporal)
 		return "the limits:\n" + out
 	})
 }
