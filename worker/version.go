@@ -10,7 +10,7 @@ import (
 
 // Version is the version of this module. Workers report it to Temporal with the plugin's Name; those before
 // 0.4.0 report none.
-const Version = "0.9.0"
+const Version = "0.10.0"
 
 // addVersion adds the plugin's version to the heartbeats of workers, for which the SDK has no option.
 func addVersion(request any) {
