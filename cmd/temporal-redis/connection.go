@@ -46,7 +46,7 @@ func (c *connection) flags(f *pflag.FlagSet) {
 		"prefix of the Redis keys, if the workers set one; not Temporal's namespace (default REDIS_NAMESPACE, else derived from the Temporal namespace)")
 	timeoutUsage := "how long to wait for Redis"
 	if c.readsLocks {
-		timeoutUsage = "how long the whole command may take; without this flag, only each request has a timeout"
+		timeoutUsage = "how long the whole command may take; by default it bounds only each request, and the search for deadlocks"
 	}
 	f.DurationVar(&c.timeout, "timeout", 10*time.Second, timeoutUsage)
 }

@@ -52,9 +52,12 @@ func (c *locksCommand) queryTemporal(
 		states, ofLookup = describeRuns(ctx, temporal.WorkflowService(), runs)
 		reader := newWaitReader(temporal.WorkflowService(), events)
 		reader.lacksEvents.Store(len(reports) == 0) // so that an unavailable Redis is not awaited twice
-		searching, cancel := context.WithTimeoutCause(ctx, c.timeout, errors.New("the search for deadlocks needs a longer --timeout"))
+		searching, cancel := context.WithTimeout(ctx, c.timeout)
 		defer cancel()
 		deadlocks, ofSearch = findDeadlocks(searching, reader, held, reports, states)
+		if ofSearch != nil && isPastDeadline(searching) {
+			ofSearch = errors.New("the search for deadlocks needs a longer --timeout")
+		}
 		return err
 	})
 	return states, deadlocks, cmp.Or(err, ofLookup, ofSearch)
