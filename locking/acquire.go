@@ -127,6 +127,7 @@ func (a *acquisition) awaitTurn(ctx context.Context) error {
 // contend alternates between requesting the lock and waiting for its release, until it has a lease or times out.
 func (a *acquisition) contend(ctx context.Context) (*Lease, error) {
 	waiting := telemetry.Untraced(ctx) // only the first request gets a span
+	defer a.leaveUrgentList()
 
 	if a.req.anyPermit() {
 		a.resumeWait(waiting)
@@ -146,6 +147,13 @@ func (a *acquisition) contend(ctx context.Context) (*Lease, error) {
 			return nil, a.notAcquired(refused)
 		}
 		a.awaitRelease(waiting, maxBlock)
+	}
+}
+
+// leaveUrgentList does nothing after a grant, which has removed the entry.
+func (a *acquisition) leaveUrgentList() {
+	if s := &a.turn.queue.seniority; s.entry.sinceMillis != 0 {
+		s.suspend(a.manager.masters, waiter{target: a.req.target, keys: a.nextKeys()})
 	}
 }
 
@@ -194,7 +202,7 @@ func (a *acquisition) awaitRelease(ctx context.Context, atMost time.Duration) {
 }
 
 // block waits for a wake-up that the acquisition may keep. It returns early after its first pass, in case the urgent
-// process is gone. Later passes cost no request: each wake-up for an urgent process visits all that have blocked before it.
+// process has died. Later passes cost no request: each wake-up for an urgent process visits all that have blocked before it.
 func (a *acquisition) block(ctx context.Context, w waiter, atMost time.Duration) (released int, woken bool) {
 	passes := &a.turn.queue.seniority.passes
 	for until := time.Now().Add(atMost); ; {

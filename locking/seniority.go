@@ -25,7 +25,8 @@ import (
 //
 // Each level of urgency has its own list, in the same key. A process that is more urgent than the default checks in from
 // the start of its wait. A woken process reads the key in the same round trip. If a more urgent list has an entry, it
-// passes the wake-up on, and requests the lock after pollEvery, so that a dead urgent waiter stalls nobody either.
+// passes the wake-up on. It still sends its requests, so that a dead urgent waiter stalls nobody either. The lists of
+// different groups (package urgency) ignore each other.
 //
 // The lists are advisory: after any error, a process blocks, and keeps its wake-up.
 
@@ -55,6 +56,7 @@ const (
 type seniority struct {
 	entry       listEntry
 	since       time.Time    // the start of the first wait at its urgency after the last grant; zero before that wait
+	yieldsSince time.Time    // see maxYield; a change of urgency does not reset it
 	blocksUntil time.Time    // until when the process blocks without another check-in
 	crowdedAt   time.Time    // see crowdTTL
 	legacyAt    time.Time    // see legacyTTL
@@ -64,9 +66,9 @@ type seniority struct {
 // mustSleep reports whether the process has to leave the wake-ups to others until its next request. It checks in at
 // the waiter list if that is due.
 func (s *seniority) mustSleep(ctx context.Context, m masters, w waiter) bool {
-	if w.rank.Level != s.entry.urgency {
+	if w.rank.Level != s.entry.urgency || w.rank.Group != s.entry.group {
 		s.leaveList(m, w)
-		s.entry.urgency = w.rank.Level
+		s.entry.urgency, s.entry.group = w.rank.Level, w.rank.Group
 	}
 	if s.since.IsZero() {
 		s.since = time.Now()
@@ -100,7 +102,10 @@ func (s *seniority) mustSleep(ctx context.Context, m masters, w waiter) bool {
 
 // passCounter returns the counter for waiter.passes, or nil if the process has to keep its next wake-up.
 func (s *seniority) passCounter() *atomic.Int32 {
-	if s.passes.Load() >= maxPasses && time.Since(s.since) >= maxYield {
+	if s.yieldsSince.IsZero() {
+		s.yieldsSince = time.Now()
+	}
+	if s.passes.Load() >= maxPasses && time.Since(s.yieldsSince) >= maxYield {
 		return nil
 	}
 	return &s.passes
@@ -117,6 +122,15 @@ func (s *seniority) noteRefusal(r *refusal) {
 func (s *seniority) reset(m masters, w waiter) {
 	s.leaveList(m, w)
 	s.passes.Store(0)
+	s.yieldsSince = time.Time{}
+}
+
+// suspend is for a wait that has ended without a grant. The process keeps its seniority, but nobody makes way for it.
+func (s *seniority) suspend(m masters, w waiter) {
+	if since := s.since; s.entry.urgency > urgency.Default {
+		s.leaveList(m, w)
+		s.since = since
+	}
 }
 
 // leaveList makes the process the youngest waiter. It removes its entry, to which others would yield until it expires.

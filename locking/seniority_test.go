@@ -11,10 +11,11 @@ import (
 // crowdedMasters report that many processes have waited longer. Only one acquisition may use them at a time.
 type crowdedMasters struct {
 	masters
-	processes int
-	waited    time.Duration // at the last check-in
-	checkOuts int
-	blocks    int
+	processes  int
+	waited     time.Duration // at the last check-in
+	checkOuts  int
+	checkedOut listEntry // the last one
+	blocks     int
 }
 
 func addCrowd(m *Manager, processes int) *crowdedMasters {
@@ -29,7 +30,10 @@ func (c *crowdedMasters) checkIn(_ context.Context, _ waiter, e listEntry, waite
 	return checkInReply{entry: e, processes: c.processes, longestWait: time.Hour}, nil
 }
 
-func (c *crowdedMasters) checkOut(waiter, listEntry) { c.checkOuts++ }
+func (c *crowdedMasters) checkOut(_ waiter, e listEntry) {
+	c.checkOuts++
+	c.checkedOut = e
+}
 
 func (c *crowdedMasters) wait(ctx context.Context, w waiter, atMost time.Duration) (int, bool) {
 	c.blocks++
@@ -144,4 +148,21 @@ func TestFirstWaiter_of_a_process_has_the_rank_of_those_behind_it(t *testing.T) 
 	if got := first.rank(); got.Level != -2 || got.KeepsTurn {
 		t.Errorf("got %+v after the others have left; want its own rank", got)
 	}
+}
+
+// Others would pass their wake-ups on to an entry that is left behind.
+func TestUrgentWaiter_leaves_its_list_with_and_without_a_grant(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T, fake *fakeMasters, m *Manager) {
+		crowd := addCrowd(m, 1)
+		ctx := urgency.NewContext(t.Context(), urgency.Waiter{Level: 2, Group: 7})
+		lease := acquire(t, fake.manager(t, Options{}), "r")
+		wantErr(t, <-acquireAsync(ctx, m, "r", WithWait(time.Minute)), ErrNotAcquired)
+		granted := acquireAsync(ctx, m, "r", WithWait(time.Minute))
+		pause(5 * time.Second)
+		release(t, lease)
+		must(t, <-granted)
+		if left := crowd.checkedOut; crowd.checkOuts != 2 || left.urgency != 2 || left.group != 7 || crowd.waited < time.Minute {
+			t.Errorf("got %d check-outs, the last of %+v after %v; want 2 from its own list, and one long wait", crowd.checkOuts, left, crowd.waited)
+		}
+	})
 }

@@ -40,9 +40,9 @@ func TestWakeUp_is_passed_on_only_to_a_more_urgent_list(t *testing.T) {
 			ctx := t.Context()
 			w := waiter{target: target{permits: 4}, keys: keysOf(m.space, name, 1), inProcess: 1, rank: urgency.Waiter{Level: test.own}}
 			other := w
-			w.rank.Group, other.rank.Group = test.ownGroup, test.otherGroup
+			w.rank.Group = test.ownGroup
 			other.permits += test.otherPermits
-			entry := listEntry{id: "other", urgency: test.other}
+			entry := listEntry{id: "other", urgency: test.other, group: test.otherGroup}
 			_, err := sendCheckIn(ctx, home.client, other, entry, 0)
 			must(t, err)
 			if test.hasLeft {

@@ -27,6 +27,7 @@ const checkInWait = 200 * time.Millisecond
 type listEntry struct {
 	id      string
 	urgency urgency.Level
+	group   uint16
 	// sinceMillis is the start of the wait, which the first reply fixes. If each check-in computed the start anew, varying
 	// latencies would keep changing the list.
 	sinceMillis   int64
@@ -83,7 +84,7 @@ func isOutranked(stored string, w waiter) bool {
 
 // sendCheckIn runs waiters.lua.
 func sendCheckIn(ctx context.Context, client redis.Scripter, w waiter, e listEntry, waited time.Duration) (checkInReply, error) {
-	args := []any{listNumber(w.permits, e.urgency, w.rank.Group), e.id, e.sinceMillis, waited.Milliseconds(), e.countedSecond, w.inProcess}
+	args := []any{listNumber(w.permits, e.urgency, e.group), e.id, e.sinceMillis, waited.Milliseconds(), e.countedSecond, w.inProcess}
 	reply, err := waitersScript.Run(ctx, client, []string{w.keys.waiters}, args...).Int64Slice()
 	if err != nil {
 		return checkInReply{}, err
@@ -93,7 +94,7 @@ func sendCheckIn(ctx context.Context, client redis.Scripter, w waiter, e listEnt
 	}
 	return checkInReply{
 		isNear:      reply[0] == 1,
-		entry:       listEntry{id: e.id, urgency: e.urgency, sinceMillis: reply[1], countedSecond: reply[2]},
+		entry:       listEntry{id: e.id, urgency: e.urgency, group: e.group, sinceMillis: reply[1], countedSecond: reply[2]},
 		processes:   int(reply[3]),
 		longestWait: time.Duration(reply[4]) * time.Millisecond,
 	}, nil

@@ -1,7 +1,7 @@
 -- Records that a process waits for a lock or limit, and decides whether the process blocks for a wake-up or sleeps.
 -- seniority.go has the design. Times are in milliseconds on Redis' clock.
 --
--- KEYS[1]  the waiter lists of the name: a line for each number of permits and level of urgency
+-- KEYS[1]  the waiter lists of the name: a line for each number of permits, level of urgency and group
 -- ARGV[1]  the number of the list; see listNumber in waiterlist.go
 -- ARGV[2]  the id of the process
 -- ARGV[3]  when its wait started, from an earlier reply; 0 at first

@@ -43,8 +43,8 @@
 //  2. an attempt that waits in Claim
 //  3. a poller that waits in ReserveSlot
 //
-// Workers are ranked in the same order, and claims by their priority. But a poller goes before an attempt if it is the
-// backlog's turn (isTurnOfBacklog).
+// Workers of one build are ranked in the same order, and claims by their priority. But a poller goes before an attempt if
+// it is the backlog's turn (isTurnOfBacklog).
 //
 // The last two get nothing while the limit is paused (package limits) or Redis is unavailable, and polls release
 // their permits then. So they do when an override lowers the concurrency. After an outage, the permits of running

@@ -197,8 +197,8 @@ func (p *Pool) State() limits.State {
 	return p.state()
 }
 
-// LongestWait returns for how long the claims of any worker have been without a permit, among those with the priority of
-// this worker's next claim. It is up to a second old, and 0 if that is not known.
+// LongestWait returns for how long the claims of any worker of this build have been without a permit, among those with the
+// priority of this worker's next claim. It is up to a second old, and 0 if that is not known.
 func (p *Pool) LongestWait() time.Duration { return time.Duration(p.longestWait.Load()) }
 
 // scarceAfter is the wait for a permit from which permits count as scarce, for as long again.
