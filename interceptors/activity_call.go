@@ -137,7 +137,7 @@ func (c *call) findQueueLimit() queueLimit {
 	return queueLimit{name: c.info.TaskQueue, pool: pool, task: task}
 }
 
-// lines returns the lines in which the attempt waits for its locks. Local activities and sessions need no permit of the
+// lines returns the lines in which the attempt waits for its locks. Activities in sessions need no permit of the
 // task queue, so they must not stand behind an attempt that waits for one.
 func (c *call) lines() *waitlist.Lines {
 	if c.queueLimit.isEnforced() {

@@ -6,12 +6,14 @@ import (
 	"context"
 	"slices"
 	"testing"
+	"time"
 
 	"go.opentelemetry.io/otel/codes"
 	sdktrace "go.opentelemetry.io/otel/sdk/trace"
 	"go.opentelemetry.io/otel/sdk/trace/tracetest"
 	"go.temporal.io/sdk/client"
 	sdkworker "go.temporal.io/sdk/worker"
+	"go.temporal.io/sdk/workflow"
 
 	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
@@ -54,11 +56,15 @@ func newFullQueue(ctx context.Context, t *testing.T, waiters int) *fullQueue {
 	var order starts
 	filling, endFiller := context.WithCancel(ctx)
 	q.endFiller = endFiller
-	q.serveJobs(t, sdkworker.Options{}, func(ctx context.Context, name string) error {
-		if name == "filler" {
-			defer func() { <-filling.Done() }()
-		}
-		return order.note(ctx, name)
+	q.startWorker(t, sdkworker.Options{EnableSessionWorker: true}, func(r sdkworker.Registry) {
+		r.RegisterWorkflow(runJobs)
+		r.RegisterWorkflow(jobInASession)
+		register(r, "job", func(ctx context.Context, name string) error {
+			if name == "filler" {
+				defer func() { <-filling.Done() }()
+			}
+			return order.note(ctx, name)
+		})
 	})
 	q.lease = q.hold(ctx, t, q.queue)
 	q.waiters = q.start(ctx, t, runJobs, jobsLike(job{Name: "waiter", Lock: q.queue}, waiters))
@@ -106,14 +112,25 @@ func TestWaitersOnAFullQueueKeepTheirTurnButNotTheLock(t *testing.T) {
 	must(t, q.waiters.Get(ctx, nil))
 }
 
-func TestLocalActivityDoesNotWaitBehindTheWaitersOfAFullQueue(t *testing.T) {
+// jobInASession runs a job in a session, whose task queue has no limit.
+func jobInASession(ctx workflow.Context, j job) error {
+	options := &workflow.SessionOptions{CreationTimeout: time.Minute, ExecutionTimeout: 10 * time.Minute}
+	session, err := workflow.CreateSession(workflow.WithActivityOptions(ctx, attempts(withSpare)), options)
+	if err != nil {
+		return err
+	}
+	defer workflow.CompleteSession(session)
+	return runJobs(session, []job{j})
+}
+
+func TestSessionDoesNotWaitBehindTheWaitersOfAFullQueue(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
 	q := newFullQueue(ctx, t, 1)
 	must(t, q.lease.Release(ctx))
-	must(t, q.run(ctx, t, runJobs, []job{{Name: "local", Lock: q.queue, IsLocal: true}}))
+	must(t, q.run(ctx, t, jobInASession, job{Name: "in a session", Lock: q.queue}))
 	if len(q.pending(ctx, t, q.waiters, pastAttempt(1))) > 0 {
-		t.Error("the local activity got the lock only after the waiter was requeued")
+		t.Error("the session got the lock only after the waiter was requeued")
 	}
 	q.endFiller()
 	must(t, q.waiters.Get(ctx, nil))

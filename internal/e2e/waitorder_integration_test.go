@@ -30,7 +30,6 @@ type job struct {
 	Lock     string
 	Limits   map[string]int
 	Priority int
-	IsLocal  bool
 	Options  *workflow.ActivityOptions // nil: one attempt
 }
 
@@ -48,11 +47,7 @@ func jobsLike(j job, n int) (jobs []job) {
 func runJobs(ctx workflow.Context, jobs []job) (err error) {
 	var results []workflow.Future
 	for _, j := range jobs {
-		execute := workflow.ExecuteActivity
-		if j.IsLocal {
-			execute = workflow.ExecuteLocalActivity
-		}
-		results = append(results, execute(withJob(ctx, j), "job", j.Name))
+		results = append(results, workflow.ExecuteActivity(withJob(ctx, j), "job", j.Name))
 	}
 	for _, result := range results {
 		err = errors.Join(err, result.Get(ctx, nil))
@@ -66,7 +61,6 @@ func withJob(ctx workflow.Context, j job) workflow.Context {
 		options = *j.Options
 	}
 	options.Priority.PriorityKey = j.Priority
-	ctx = workflow.WithLocalActivityOptions(ctx, workflow.LocalActivityOptions{StartToCloseTimeout: options.StartToCloseTimeout})
 	ctx = interceptors.WithTask(workflow.WithActivityOptions(ctx, options), j.Name)
 	if j.Lock != "" {
 		ctx = interceptors.WithLock(ctx, j.Lock)
