@@ -5,6 +5,7 @@ import (
 	"os"
 	"testing"
 
+	"github.com/redis/go-redis/v9/logging"
 	"go.uber.org/goleak"
 
 	"github.com/compozy/temporal-redis/internal/testinfra/leak"
@@ -18,5 +19,6 @@ func TestMain(m *testing.M) {
 		}
 		return
 	}
+	logging.Disable() // go-redis logs each dial to a stopped master, which would bury the cause of a failure
 	goleak.VerifyTestMain(m, leak.DeadDial())
 }

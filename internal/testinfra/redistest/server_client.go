@@ -24,7 +24,9 @@ func (s *Server) Client(tb testing.TB) *redis.Client {
 // not change. It closes with the test.
 func (s *Server) ControlClient(tb testing.TB) *redis.Client {
 	tb.Helper()
-	return newClient(tb, s.controlOptions())
+	options := s.controlOptions()
+	options.ReadTimeout = time.Minute // tests fill a server with one command
+	return newClient(tb, options)
 }
 
 func newClient(tb testing.TB, options *redis.Options) *redis.Client {
@@ -52,7 +54,6 @@ func (s *Server) Options() *redis.Options {
 func (s *Server) controlOptions() *redis.Options {
 	options := s.Options()
 	options.Username, options.Password = controlUser, controlUser
-	options.DialTimeout, options.ReadTimeout, options.WriteTimeout = time.Second, time.Second, time.Second
 	options.PoolSize, options.Protocol = 4, 2 // with RESP2, all replies of SENTINEL are lists
 	return options
 }
