@@ -134,7 +134,8 @@ func wantQuarantine(t *testing.T, err error) {
 
 func TestPromise_a_restarted_master_has_no_vote(t *testing.T) {
 	t.Parallel()
-	for name, quarantine := range map[string]time.Duration{"in quarantine": shortLeases.TTL, "without quarantine": noQuarantine} {
+	const slowRestart = 5 * time.Second // the quarantine has to outlast the steps after the restart
+	for name, quarantine := range map[string]time.Duration{"in quarantine": slowRestart, "without quarantine": noQuarantine} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s := startMasters(t, 3)

@@ -123,7 +123,7 @@ func New(queue string, base limits.Values, inner worker.SlotSupplier) *Pool {
 func (p *Pool) UseVersioning(buildID string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.build = uint16(crc32.ChecksumIEEE([]byte(buildID))) //nolint:gosec // a hash
+	p.build = uint16(crc32.ChecksumIEEE([]byte(buildID)))
 	p.mustRegister = true
 }
 
