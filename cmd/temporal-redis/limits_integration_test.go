@@ -18,6 +18,9 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	enumspb "go.temporal.io/api/enums/v1"
+	"go.temporal.io/api/taskqueue/v1"
+	"go.temporal.io/api/workflowservice/v1"
 	"go.temporal.io/sdk/activity"
 	"go.temporal.io/sdk/client"
 	sdklog "go.temporal.io/sdk/log"
@@ -202,6 +205,25 @@ func (f *fleet) limitLines(flags string) (lines []limitLine) {
 	return lines
 }
 
+// countedTwice returns by how much Temporal's approximate count exceeds the backlog of a workflow. A slow server can
+// store a task twice.
+func (f *fleet) countedTwice(workflowID string) int {
+	f.t.Helper()
+	queue, err := f.client.WorkflowService().DescribeTaskQueue(f.t.Context(), &workflowservice.DescribeTaskQueueRequest{
+		Namespace: "default", TaskQueue: &taskqueue.TaskQueue{Name: f.name}, TaskQueueType: enumspb.TASK_QUEUE_TYPE_ACTIVITY, ReportStats: true,
+	})
+	noError(f.t, err)
+	run, err := f.client.DescribeWorkflowExecution(f.t.Context(), workflowID, "")
+	noError(f.t, err)
+	excess := int(queue.GetStats().GetApproximateBacklogCount())
+	for _, pending := range run.GetPendingActivities() {
+		if pending.GetState() == enumspb.PENDING_ACTIVITY_STATE_SCHEDULED {
+			excess--
+		}
+	}
+	return max(excess, 0)
+}
+
 func (f *fleet) wantNothingDenied() {
 	f.t.Helper()
 	denied, err := f.redis.ControlClient(f.t).Do(f.t.Context(), "acl", "log").Slice()
@@ -258,7 +280,9 @@ func TestLimits_overrides_and_pauses_apply_to_all_workers_and_survive_them(t *te
 			workflowID := f.start(work)
 			f.wantSteady(g, 2, 2)
 			f.untilWorkersUse(2, 2)
-			f.until("all others are counted as waiting", func() bool { return f.limitLines("--temporal " + f.temporal)[0].Waiting == size-2 })
+			f.until("all others are counted as waiting", func() bool {
+				return f.limitLines("--temporal " + f.temporal)[0].Waiting == size-2+f.countedTwice(workflowID)
+			})
 
 			if _, warnings := f.as("oncall", "limits set NAME 4 --for 30m"); warnings != "" {
 				t.Errorf("got %q; want no warning", warnings)
