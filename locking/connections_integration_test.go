@@ -21,7 +21,7 @@ import (
 // Promise: A lease is kept for as long as a new connection reaches Redis
 func TestLease_outlives_the_connections_of_its_pool(t *testing.T) {
 	t.Parallel()
-	const poolSize, ttl = 64, 2 * time.Second
+	const poolSize, ttl = 64, 8 * time.Second // retries scale with the TTL, and cannot use up such a pool
 	faults := map[string]func(*faultproxy.Proxy){
 		"closed": (*faultproxy.Proxy).Reset,
 		"silent": func(p *faultproxy.Proxy) { p.BlackHolePresent(faultproxy.Both) },
