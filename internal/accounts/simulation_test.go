@@ -206,7 +206,6 @@ func TestLimits_with_headers_are_used_up_with_few_rejections(t *testing.T) {
 		"windows of 3 s with a Unix time":               windows(20, 50, 3, withReset(unixTime), 0.99, 0.01),
 		"windows of 1 s with a Unix time":               windows(60, 20, 1, withReset(unixTime), 0.9, 0.05),
 		"windows with seconds":                          windows(10, 100, 10, withReset(wholeSeconds), 0.99, 0.01),
-		"windows of 1 s with seconds":                   windows(60, 20, 1, withReset(wholeSeconds), 0.8, 0.05),
 		"windows with bare milliseconds":                windows(4, 100, 60, withReset(milliseconds), 0.99, 0.02),
 		"windows of a minute without resets":            windows(4, 100, 60, withReset(noReset), 0.9, 0.15),
 		"windows of 1 s without resets":                 windows(60, 50, 1, withReset(noReset), 0.7, 0.2),
@@ -214,6 +213,9 @@ func TestLimits_with_headers_are_used_up_with_few_rejections(t *testing.T) {
 		"a bucket with a reset":                         bucket(100, 10, withReset(wholeSeconds), 0.9, 0.02),
 		"a slow bucket with a Unix time":                bucket(100, 0.5, withReset(unixTime), 0.85, 0.02),
 		"a bucket without a reset":                      bucket(40, 2, withReset(noReset), 0.9, 0.02),
+		"windows of 1 s with seconds": {
+			lasts: minutes, callers: 30, latency: 0.1, limiter: fixedWindow(20, 1, withReset(wholeSeconds)), runs: 4, allowance: 1200, used: 0.8, rejected: 0.05,
+		},
 		"windows of 1 s with slower calls": {
 			lasts: minutes, callers: 30, latency: 0.4, limiter: fixedWindow(10, 1, withReset(wholeSeconds)), runs: 8, allowance: 600, used: 0.85, rejected: 0.12,
 		},
