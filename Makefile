@@ -156,7 +156,7 @@ tidy-check: prerequisites ## go.mod and go.sum say what the code needs
 
 ##@ Tests
 
-# Go reruns only tests whose code has changed. Most of them wait for servers: more of them
+# Go reruns only tests whose code has changed. Most of them wait for servers: more packages and tests
 # than there are processors run concurrently. On a busy machine, workflow code then takes over a
 # second, which the SDK takes for a deadlock without TEMPORAL_DEBUG.
 # The other modules are compiled whenever the tests of this one leave a processor idle.
@@ -164,7 +164,7 @@ tidy-check: prerequisites ## go.mod and go.sum say what the code needs
 tests: export TEMPORAL_DEBUG := 1
 tests: prerequisites ## unit tests, and tests on real servers: Redis, a Cluster, Temporal, PostgreSQL
 	@$(BOUND) nice -n 19 sh -c 'for module in $(filter-out .,$(MODULES)); do go -C $$module list -export -test -tags integration ./...; done' >/dev/null 2>&1 &
-	@$(SERVERS) scripts/tests.sh -tags integration -parallel 8
+	@$(SERVERS) scripts/tests.sh -tags integration -p 4 -parallel 8
 
 # The packages whose state changes concurrently: locks, limits, accounts, and the path of a wait.
 CONCURRENT := ./locking ./interceptors ./internal/accounts/... ./internal/limits ./interceptors/internal/waitlist ./internal/temporalapi/...
