@@ -18,10 +18,9 @@ type turns struct {
 
 // queue has the acquisitions of one target, and what the first one has learned from Redis.
 type queue struct {
-	waiters   []chan struct{}  // each is closed when it is the first
-	ranks     []urgency.Waiter // of the waiters, in the same order
-	refused   *refusal         // the last refusal, read-only; nil if the target may be free
-	onRefusal chan struct{}    // closed when refused is set; nil while nobody waits for that
+	waiters   []queued
+	refused   *refusal      // the last refusal, read-only; nil if the target may be free
+	onRefusal chan struct{} // closed when refused is set; nil while nobody waits for that
 
 	// A refusal is stale if the queue has been empty since. The limit may be free, so it is only good for a wait.
 	isStale      bool
@@ -33,6 +32,12 @@ type queue struct {
 	// The first acquisition uses these without the mutex.
 	seniority seniority
 	refusedAt time.Time // of the last refusal, even if a grant has followed
+}
+
+// queued is an acquisition in a queue.
+type queued struct {
+	first chan struct{} // closed when it is the first
+	rank  urgency.Waiter
 }
 
 // turn is the position of one acquisition in its queue.
@@ -71,8 +76,7 @@ func (t *turns) join(want target, rank urgency.Waiter, isBrief bool) turn {
 	if len(q.waiters) == 0 {
 		close(first)
 	}
-	q.waiters = append(q.waiters, first)
-	q.ranks = append(q.ranks, rank)
+	q.waiters = append(q.waiters, queued{first: first, rank: rank})
 	return turn{turns: t, target: want, queue: q, first: first}
 }
 
@@ -81,9 +85,8 @@ func (t turn) leave() {
 	t.turns.mu.Lock()
 	defer t.turns.mu.Unlock()
 	q := t.queue
-	position := slices.Index(q.waiters, t.first)
+	position := slices.IndexFunc(q.waiters, func(w queued) bool { return w.first == t.first })
 	q.waiters = slices.Delete(q.waiters, position, position+1)
-	q.ranks = slices.Delete(q.ranks, position, position+1)
 	switch {
 	case len(q.waiters) == 0 && (q.seniority.isWorthKeeping() || t.isPollingLargeLimit()):
 		q.emptySince = time.Now()
@@ -91,7 +94,7 @@ func (t turn) leave() {
 	case len(q.waiters) == 0:
 		delete(t.turns.queues, t.target)
 	case position == 0:
-		close(q.waiters[0])
+		close(q.waiters[0].first)
 	}
 }
 
@@ -138,10 +141,10 @@ func (t turn) waiters() int {
 func (t turn) rank() urgency.Waiter {
 	t.turns.mu.Lock()
 	defer t.turns.mu.Unlock()
-	rank := t.queue.ranks[0]
-	for _, other := range t.queue.ranks[1:] {
-		rank.Level = max(rank.Level, other.Level)
-		rank.KeepsTurn = rank.KeepsTurn || other.KeepsTurn
+	rank := t.queue.waiters[0].rank
+	for _, other := range t.queue.waiters[1:] {
+		rank.Level = max(rank.Level, other.rank.Level)
+		rank.KeepsTurn = rank.KeepsTurn || other.rank.KeepsTurn
 	}
 	return rank
 }
