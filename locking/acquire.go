@@ -201,15 +201,17 @@ func (a *acquisition) awaitRelease(ctx context.Context, atMost time.Duration) {
 	}
 }
 
-// block waits for a wake-up that the acquisition may keep. It returns early after its first pass, in case the urgent
-// process has died. Later passes cost no request: each wake-up for an urgent process visits all that have blocked before it.
+// block waits for a wake-up that the acquisition may keep. Each wake-up for an urgent process visits all that have blocked
+// before it, so most passes must cost no request. It returns early after a pass if the other process may be gone: after
+// the first pass, and below the default level, because a waiter at that level leaves its entry behind when it gives up.
 func (a *acquisition) block(ctx context.Context, w waiter, atMost time.Duration) (released int, woken bool) {
 	passes := &a.turn.queue.seniority.passes
 	for until := time.Now().Add(atMost); ; {
 		before := passes.Load()
 		released, woken = a.manager.masters.wait(ctx, w, atMost)
 		atMost = time.Until(until)
-		if woken || before == 0 || passes.Load() == before || atMost <= 0 {
+		mayBeGone := before == 0 || w.rank.Level < urgency.Default
+		if woken || passes.Load() == before || mayBeGone || atMost <= 0 {
 			return released, woken
 		}
 	}
