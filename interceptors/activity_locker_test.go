@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"slices"
 	"testing"
 	"time"
 
@@ -13,6 +14,7 @@ import (
 	"go.temporal.io/sdk/activity"
 	"go.temporal.io/sdk/temporal"
 
+	"github.com/compozy/temporal-redis/internal/bridge/urgency"
 	"github.com/compozy/temporal-redis/locking"
 )
 
@@ -78,6 +80,33 @@ func TestResultCountsIfNoOtherOwnerHeldTheLock(t *testing.T) {
 	})
 	if err != nil {
 		t.Error(err)
+	}
+}
+
+// rankRecorder records for each request of a lock whether the caller keeps its turn.
+type rankRecorder struct {
+	locking.LockManager
+	keepsTurn []bool
+}
+
+func (r *rankRecorder) Acquire(ctx context.Context, resource string, options ...locking.Option) (*locking.Lease, error) {
+	r.keepsTurn = append(r.keepsTurn, urgency.FromContext(ctx).KeepsTurn)
+	return r.LockManager.Acquire(ctx, resource, options...)
+}
+
+func TestActivityMakesWayUnlessItHoldsALockOrIsOverdue(t *testing.T) {
+	t.Parallel()
+	for isOverdue, want := range map[bool][]bool{false: {false, true}, true: {true, true}} {
+		locks := &rankRecorder{LockManager: locksOn(t, miniredis.RunT(t))}
+		a := critical(t, locks, Options{LockKeys: map[string]func(activity.Info) ([]string, error){
+			"accounts": func(activity.Info) ([]string, error) { return []string{"a", "b"}, nil },
+		}})
+		a.policy.LockKey = "accounts"
+		a.waiter.locks.isOverdue = isOverdue
+		err := a.run(t.Context(), returns(nil))
+		if err != nil || !slices.Equal(locks.keepsTurn, want) {
+			t.Errorf("overdue: %t; got %v, and it keeps its turn for its two locks: %v; want %v", isOverdue, err, locks.keepsTurn, want)
+		}
 	}
 }
 
