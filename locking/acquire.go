@@ -191,29 +191,13 @@ func (a *acquisition) awaitRelease(ctx context.Context, atMost time.Duration) {
 		backoff.Sleep(ctx, min(atMost, a.waitLeft()))
 		return
 	}
-	released, woken := a.block(ctx, w, atMost)
+	released, woken := a.manager.masters.wait(ctx, w, atMost)
 	if woken {
 		if released <= a.req.permits { // a higher one only lowers the count of taken permits
 			a.nextPermit = released
 		}
 		a.justWoken = true
 		a.everWoken = true
-	}
-}
-
-// block waits for a wake-up that the acquisition may keep. Each wake-up for an urgent process visits all that have blocked
-// before it, so most passes must cost no request. It returns early after a pass if the other process may be gone: after
-// the first pass, and below the default level, because a waiter at that level leaves its entry behind when it gives up.
-func (a *acquisition) block(ctx context.Context, w waiter, atMost time.Duration) (released int, woken bool) {
-	passes := &a.turn.queue.seniority.passes
-	for until := time.Now().Add(atMost); ; {
-		before := passes.Load()
-		released, woken = a.manager.masters.wait(ctx, w, atMost)
-		atMost = time.Until(until)
-		mayBeGone := before == 0 || w.rank.Level < urgency.Default
-		if woken || passes.Load() == before || mayBeGone || atMost <= 0 {
-			return released, woken
-		}
 	}
 }
 

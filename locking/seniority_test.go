@@ -131,33 +131,6 @@ func TestWaiter_is_not_starved_by_urgent_ones(t *testing.T) {
 	})
 }
 
-func TestWaiter_requests_after_a_pass_only_if_the_other_may_be_gone(t *testing.T) {
-	t.Parallel()
-	for name, test := range map[string]struct {
-		level   urgency.Level
-		earlier int32
-		want    time.Duration
-	}{
-		"the first pass":          {want: pollEvery},
-		"a later pass":            {earlier: 1, want: maxBlock},
-		"below the default level": {level: -1, earlier: 1, want: pollEvery},
-	} {
-		t.Run(name, func(t *testing.T) {
-			inVirtualTime(t, func(t *testing.T, _ *fakeMasters, m *Manager) {
-				m.masters = &passingMasters{masters: m.masters}
-				a := acquisition{manager: m, turn: turn{queue: new(queue)}}
-				w := waiter{rank: urgency.Waiter{Level: test.level}, passes: &a.turn.queue.seniority.passes}
-				w.passes.Store(test.earlier)
-				start := time.Now()
-				a.block(t.Context(), w, maxBlock)
-				if got := time.Since(start); got != test.want {
-					t.Errorf("the next request comes after %v; want %v", got, test.want)
-				}
-			})
-		})
-	}
-}
-
 func TestFirstWaiter_of_a_process_has_the_rank_of_those_behind_it(t *testing.T) {
 	t.Parallel()
 	all := turns{queues: map[target]*queue{}}
