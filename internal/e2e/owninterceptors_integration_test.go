@@ -163,6 +163,7 @@ func TestOwnInterceptorLocksAndWrapsInATestEnvironment(t *testing.T) {
 	t.Parallel()
 	own, check := lockingAndWrapping(t)
 	env := testsuite.NewWorkflowEnvironment(t, testsuite.Options{Worker: own.onWorker()})
+	env.SetTestTimeout(testTimeout)
 	env.RegisterActivityWithOptions(failWithoutLock, activity.RegisterOptions{Name: "act"})
 	env.ExecuteWorkflow(callActivities, calls{Options: attempts(1)})
 	must(t, env.GetWorkflowError())
@@ -271,6 +272,7 @@ func TestOwnInterceptorSwitchesTheStatusAndKeepsTheLock(t *testing.T) {
 			return next(interceptors.WithPolicy(ctx, interceptors.Policy{Status: test.ofInterceptor}))
 		}}
 		env := testsuite.NewWorkflowEnvironment(t, testsuite.Options{Worker: own.onWorker()})
+		env.SetTestTimeout(testTimeout)
 		env.RegisterActivityWithOptions(failWithoutLock, activity.RegisterOptions{Name: "act"})
 		env.ExecuteWorkflow(callActivities, calls{Options: attempts(1), Policy: interceptors.Policy{Lock: interceptors.On, Status: test.ofCall}})
 		must(t, env.GetWorkflowError())
