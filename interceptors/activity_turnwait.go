@@ -41,7 +41,8 @@ func (t *turnWait) takePermit(ctx context.Context) error {
 
 // idleHold is the wait for a permit of the task queue after which an attempt releases its locks, because activities of other
 // task queues may need them. It checks that every recheckEvery, so it keeps them for under 3 s. The waits of other
-// attempts count too. Otherwise the waiters of all workers would keep a lock idle in turn.
+// attempts count too. Otherwise the waiters of all workers would keep a lock idle in turn. It does not keep them while it
+// waits for the token budget, because that wait comes before every start.
 const idleHold = 2 * time.Second
 
 var errMissedTurn = errors.New("no permit of the task queue has become free in time")
@@ -55,7 +56,8 @@ func (t *turnWait) takeLocks(ctx context.Context) error {
 		}
 		since := time.Now()
 		err := t.queue.claim(ctx, func(why blocker) error {
-			if max(time.Since(since), t.queue.pool.LongestWait()) >= idleHold {
+			lacksTokens := t.queue.pool.IsPaced(t.queue.task) || (why.state.Reason == limits.Budget && why.isStoppedFor(readyGrace))
+			if lacksTokens || max(time.Since(since), t.queue.pool.LongestWait()) >= idleHold {
 				return errMissedTurn
 			}
 			return t.checkQueue(ctx, why)
@@ -91,7 +93,9 @@ func (t *turnWait) checkLine(ctx context.Context, ticket *waitlist.Ticket, turn 
 	t.holds.sweep(ctx, why)
 	holder := why.waiting.Owner // the test has only a task, and a workflow's hold only a workflow
 	heldInVirtualTime := t.env.InTestEnv && (holder.Task == "") != (holder.WorkflowID == "")
-	requeuesEarly := maxDelay > 0 && turn.IsFar
+	// The first of the line may wait for a permit of the task queue. The attempt's earlier locks are then idle too.
+	keepsLocksIdle := why.id.Kind == limits.Queue && len(t.locks.held) > 0 && time.Since(t.started) >= idleHold
+	requeuesEarly := maxDelay > 0 && (turn.IsFar || keepsLocksIdle)
 	t.publishInLine(ctx, ticket, turn, requeuesEarly)
 
 	switch {
@@ -116,9 +120,10 @@ func (t *turnWait) checkQueue(ctx context.Context, why blocker) error {
 		return err
 	}
 	t.status.publishEvent(ctx, why.event(false))
-	// Those that have waited in a line would all start when the limit opens again, ahead of the backlog.
-	leavesStoppedQueue := t.queue.task.HadPermit && why.isStoppedFor(readyGrace) && t.requeuer.maxEarlyDelay() > 0
-	if leavesStoppedQueue {
+	// Those that have waited in a line would all start when the limit opens again, ahead of the backlog. A token
+	// budget paces most of them instead.
+	isStopped := why.state.Reason != limits.Budget && why.isStoppedFor(readyGrace)
+	if isStopped && t.queue.task.HadPermit && t.requeuer.maxEarlyDelay() > 0 {
 		return &waitError{why: why}
 	}
 	return nil
@@ -217,7 +222,7 @@ type blocker struct {
 	waiting locking.Waiting // zero if the attempt has not asked Redis for a lock or permit
 }
 
-// isStoppedFor reports whether a pause, a backoff or the token budget lets nothing start for longer than d.
+// isStoppedFor reports whether the limit lets nothing start for longer than d.
 func (b blocker) isStoppedFor(d time.Duration) bool {
 	isPausedUntilReset := b.state.Reason == limits.Paused && b.state.NotBefore.IsZero()
 	return isPausedUntilReset || time.Until(b.state.NotBefore) > d

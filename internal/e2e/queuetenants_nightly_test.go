@@ -11,6 +11,7 @@ import (
 	"go.temporal.io/api/workflowservice/v1"
 	sdkworker "go.temporal.io/sdk/worker"
 
+	"github.com/compozy/temporal-redis/activities"
 	"github.com/compozy/temporal-redis/interceptors"
 	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
@@ -81,6 +82,50 @@ func TestBriefWaitForALockKeepsTheTurnOnAFullQueue(t *testing.T) {
 	if got, want := order.all(), []string{"filler", "waiter", "later"}; !slices.Equal(got, want) {
 		t.Errorf("got the order %v; want %v", got, want)
 	}
+}
+
+func TestWaiterStaysInTheWorkerWhileTheBudgetIsInDebt(t *testing.T) {
+	t.Parallel()
+	ctx := testContext(t)
+	s := limitedWorkers(t, 1, worker.Limit{Concurrency: 2, TokensPerMinute: 60})[0]
+	requeues := countRequests[*workflowservice.RespondActivityTaskFailedRequest](t, s)
+	s.serveJobs(t, sdkworker.Options{}, func(ctx context.Context, _ string) error { return activities.Spend(ctx, 18) }) // 10 are saved up
+	lease := s.hold(ctx, t, s.queue)
+	waiter := s.start(ctx, t, runJobs, []job{{Name: "waiter", Lock: s.queue}})
+	s.untilWaitsFor(ctx, t, waiter)
+	must(t, s.run(ctx, t, runJobs, []job{{Name: "spender"}}))
+
+	must(t, lease.Release(ctx))
+	must(t, waiter.Get(ctx, nil))
+	if n := requeues.Load(); n > 0 {
+		t.Errorf("got %d requeues; want none", n)
+	}
+}
+
+func TestLockIsNotKeptBehindAWaiterThatCannotStart(t *testing.T) {
+	t.Parallel()
+	ctx, queue := testContext(t), newID()
+	s := newSetup(t, redistest.Shared(t).URL(), waitingForLocks(time.Hour), func(o *worker.Options) {
+		o.QueueLimits = map[string]worker.Limit{queue: {Concurrency: 3, TokensPerMinute: 60}}
+	})
+	s.queue = queue
+	running, mayEnd := make(chan struct{}), make(chan struct{})
+	s.serveJobs(t, sdkworker.Options{}, func(ctx context.Context, _ string) error {
+		close(running)
+		<-mayEnd
+		return activities.Spend(ctx, 3600) // so no other job starts
+	})
+	shared := map[string]int{queue + "-shared": 1}
+	s.start(ctx, t, runJobs, []job{{Name: "spender", Limits: shared}})
+	<-running
+	options := attempts(1)
+	options.StartToCloseTimeout = time.Hour
+	for _, lock := range []string{queue + "-first", queue + "-second"} {
+		s.untilWaitsFor(ctx, t, s.start(ctx, t, runJobs, []job{{Name: "waiter", Lock: lock, Limits: shared, Options: &options}}))
+	}
+
+	close(mayEnd)
+	s.hold(ctx, t, queue+"-second")
 }
 
 func TestWorkersRateIsNotTakenForAFullQueue(t *testing.T) {

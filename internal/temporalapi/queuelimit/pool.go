@@ -67,6 +67,7 @@ type Pool struct {
 	lastPriority   int  // of the last task that has arrived, which is probably that of the backlog's front
 
 	lastSlowGrant time.Time // when Redis last granted a permit that the worker had requested for scarceAfter
+	lastWaiter    time.Time // Task.Arrived of the last task that got a permit back; zero if the worker has polled since
 }
 
 // Task is what a Pool has to know about an attempt.
@@ -90,12 +91,12 @@ func (c *claim) compare(other *claim) int {
 // briefWait is how long after its arrival a task that has waited for a lock or limit still has its turn.
 const briefWait = time.Second
 
-// competesWithBacklog reports whether the claim shares the permits and the token budget with polls, instead of going
+// competesWithBacklog reports whether the task shares the permits and the token budget with polls, instead of going
 // before them. Tasks that have waited for a lock or limit could otherwise take everything, and overtake the priorities and
 // fairness keys of the backlog.
-func (c *claim) competesWithBacklog() bool {
+func (t Task) competesWithBacklog() bool {
 	const highestPriority = 1 // nothing in the backlog can be more urgent
-	return c.HadPermit && time.Since(c.Arrived) > briefWait && c.Priority > highestPriority
+	return t.HadPermit && time.Since(t.Arrived) > briefWait && t.Priority > highestPriority
 }
 
 // New returns the Pool of a task queue whose limit in the code is base, with a Concurrency of at least 1. inner
@@ -210,6 +211,13 @@ func (p *Pool) IsScarce() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return time.Since(p.lastSlowGrant) < scarceAfter
+}
+
+// IsPaced reports whether the task has to wait for the token budget like a poll.
+func (p *Pool) IsPaced(task Task) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.isPaced(task, p.state())
 }
 
 // Backoff lets nothing of the queue start on any worker for d. It does not wait. Before Start it does nothing.
@@ -341,6 +349,13 @@ func (p *Pool) state() limits.State {
 	return state
 }
 
+// isPaced exempts one waiter after each poll, so that only a series of waiters takes turns with the backlog. That waiter
+// stays exempt if it has to release its permit again.
+func (p *Pool) isPaced(task Task, state limits.State) bool {
+	isExempt := p.lastWaiter.IsZero() || p.lastWaiter.Equal(task.Arrived) || !task.competesWithBacklog()
+	return state.Paced && !isExempt
+}
+
 func (p *Pool) tryClaim(task Task) *Permit {
 	state := p.state()
 	if state.Reason != limits.Open {
@@ -362,6 +377,7 @@ func (p *Pool) tryClaim(task Task) *Permit {
 func (p *Pool) newPermit(lease *locking.Lease, task Task) *Permit {
 	if task.HadPermit { // the usual tokens are a mean over permits, and the task's arrival has announced only one
 		p.expectTask()
+		p.lastWaiter = task.Arrived
 	}
 	permit := &Permit{pool: p, lease: lease}
 	p.running[permit] = struct{}{}

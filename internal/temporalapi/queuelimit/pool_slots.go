@@ -98,6 +98,7 @@ func slotOf(permit *worker.SlotPermit) *slot {
 // The callers of the methods below hold the mutex.
 
 func (p *Pool) newSlot(lease *locking.Lease, grantedOf int) *slot {
+	p.lastWaiter = time.Time{}
 	s := &slot{lease: lease, grantedOf: grantedOf, opened: time.Now()}
 	s.idle = time.AfterFunc(idleAfter, func() {
 		p.mu.Lock()

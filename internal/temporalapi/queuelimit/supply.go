@@ -146,7 +146,7 @@ func (s *supplier) needsPermit(state limits.State) bool {
 
 // nextClaim returns the claim that may get the next permit, or nil. The caller holds the mutex.
 func (s *supplier) nextClaim(state limits.State) *claim {
-	at := slices.IndexFunc(s.claims, func(c *claim) bool { return !state.Paced || !c.competesWithBacklog() })
+	at := slices.IndexFunc(s.claims, func(c *claim) bool { return !s.isPaced(c.Task, state) })
 	if at < 0 || state.Reason != limits.Open {
 		return nil
 	}

@@ -75,7 +75,7 @@ func TestWaiters_and_the_backlog_share_the_permits(t *testing.T) {
 	}
 }
 
-func TestWaiter_is_paced_by_the_token_budget_like_a_poll(t *testing.T) {
+func TestWaiters_but_one_are_paced_by_the_token_budget_like_polls(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, 10, redistest.Shared(t))
 	f.base.TokensPerMinute = 60
@@ -83,12 +83,21 @@ func TestWaiter_is_paced_by_the_token_budget_like_a_poll(t *testing.T) {
 	first := f.claim(m)
 	first.Spend(10) // all that was saved up
 	first.Release()
-	_, err := m.Claim(t.Context(), queuelimit.Task{HadPermit: true})
-	f.must(err)
+	waiter := func(age time.Duration) queuelimit.Task {
+		return queuelimit.Task{Priority: 3, HadPermit: true, Arrived: time.Now().Add(-age)}
+	}
+	exempt, next := waiter(time.Hour), waiter(time.Minute)
+	for range 2 { // the second time after its lock was busy
+		if m.IsPaced(exempt) {
+			t.Error("the only waiter is paced")
+		}
+		_, err := m.Claim(t.Context(), exempt)
+		f.must(err)
+	}
 
 	ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 	defer cancel()
-	if _, err := m.Claim(ctx, queuelimit.Task{Priority: 3, HadPermit: true}); err == nil && m.State().Paced {
-		t.Error("a waiter has got a permit while no poll could")
+	if _, err := m.Claim(ctx, next); err == nil && m.State().Paced {
+		t.Error("a second waiter has got a permit while no poll could")
 	}
 }
