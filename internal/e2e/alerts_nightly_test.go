@@ -38,7 +38,7 @@ func TestAlertsFollowARealWorker(t *testing.T) {
 	network := faultproxy.Start(t, server.Addr())
 	s := newSetup(t, "redis://"+network.Addr())
 	s.serve(t, sdkworker.Options{}, succeed)
-	p := startPrometheus(t, map[string][]*setup{"workers": {s}})
+	p := startPrometheus(t, time.Second, map[string][]*setup{"workers": {s}})
 	work := calls{N: 10, Options: attempts(1), Config: s.saveAnyConfig(ctx, t), Lock: "customer"}
 
 	for range 5 {
@@ -100,7 +100,8 @@ func TestAlertFindsWorkersThatDoNotShareLocks(t *testing.T) {
 	for _, s := range []*setup{usual, odd, early} {
 		s.serve(t, sdkworker.Options{}, succeed)
 	}
-	p := startPrometheus(t, map[string][]*setup{"split": {usual, odd}, "sentinel": {early, late}})
+	// The interval is also the timeout of a scrape, and a failed scrape starts the three minutes again.
+	p := startPrometheus(t, 15*time.Second, map[string][]*setup{"split": {usual, odd}, "sentinel": {early, late}})
 	const alerts = `ALERTS{alertname="TemporalRedisLocksNotShared"`
 	p.until(t, alerts+`, job="split"}`)
 
@@ -142,13 +143,13 @@ func fillNearly(t *testing.T, server *redistest.Server) {
 type prometheusServer string
 
 const prometheusConfig = `
-global: { scrape_interval: 1s, evaluation_interval: 1s }
-rule_files: [%q]
-scrape_configs: [{ job_name: all, static_configs: [%s] }]
+global: { scrape_interval: %[3]s, scrape_timeout: %[3]s, evaluation_interval: 1s }
+rule_files: [%[1]q]
+scrape_configs: [{ job_name: all, static_configs: [%[2]s] }]
 `
 
 // startPrometheus scrapes the workers of each job. It returns after the first scrapes, so that Prometheus sees each later increase.
-func startPrometheus(t *testing.T, jobs map[string][]*setup) (p prometheusServer) {
+func startPrometheus(t *testing.T, interval time.Duration, jobs map[string][]*setup) (p prometheusServer) {
 	t.Helper()
 	program, err := exec.LookPath("prometheus")
 	if err != nil {
@@ -165,7 +166,7 @@ func startPrometheus(t *testing.T, jobs map[string][]*setup) (p prometheusServer
 	rules, err := filepath.Abs("../../deploy/prometheus/rules.yml")
 	must(t, err)
 	dir := t.TempDir()
-	config := fmt.Appendf(nil, prometheusConfig, rules, strings.Join(targets, ", "))
+	config := fmt.Appendf(nil, prometheusConfig, rules, strings.Join(targets, ", "), interval)
 	must(t, os.WriteFile(filepath.Join(dir, "config.yml"), config, 0o600))
 
 	_, err = loopback.Listen(func(port int) error {
