@@ -44,6 +44,9 @@
 // the report waits for it. If the server no longer implements a request, its announced successor is used
 // (server.go).
 //
+// A request can still arrive between the timeout of an attempt and the start of the next. Server 1.31 records the end of
+// an attempt only for a reported failure, so it dates that retry back to 1970, and a schedule-to-start timeout expires.
+//
 // # The odd numbers
 //
 // An operator may change the same options, and the server does not record who did. So the values encode it:
