@@ -27,8 +27,7 @@ func onServer(t *testing.T) (*miniredis.Miniredis, testsuite.Options) {
 	t.Helper()
 	server := miniredis.RunT(t)
 	return server, testsuite.Options{Plugin: worker.Options{
-		Redis:        redisstate.Options{URL: "redis://" + server.Addr(), NearCacheBytes: -1},
-		FlushTimeout: 100 * time.Millisecond,
+		Redis: redisstate.Options{URL: "redis://" + server.Addr(), NearCacheBytes: -1},
 	}}
 }
 
