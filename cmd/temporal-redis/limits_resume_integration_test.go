@@ -19,9 +19,9 @@ import (
 func TestLimitsResume_ends_the_pause_of_an_account(t *testing.T) {
 	t.Parallel()
 	const enoughForAPause = 3
-	var requests atomic.Int64
+	var hasRecovered atomic.Bool // a success among the rejections would prevent the pause
 	provider := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		if requests.Add(1) <= enoughForAPause {
+		if !hasRecovered.Load() {
 			w.Header().Set("Retry-After", "240")
 			w.Header().Set("X-Ratelimit-Limit-Tokens", "90000")
 			w.Header().Set("X-Ratelimit-Remaining-Tokens", "90000")
@@ -57,6 +57,7 @@ func TestLimitsResume_ends_the_pause_of_an_account(t *testing.T) {
 		t.Errorf("got\n%swant the account, with its tokens", table)
 	}
 
+	hasRecovered.Store(true)
 	if out, warnings := f.as("oncall", "limits resume mock --clear"); !strings.HasPrefix(out, "resumed the account") || warnings != "" {
 		t.Errorf("got %q and %q; want the account resumed, and no warning", out, warnings)
 	}
