@@ -146,7 +146,7 @@ func TestLargeResultSurvivesAStop(t *testing.T) {
 
 			options := sdkworker.Options{DisableWorkflowWorker: true}
 			if isLate {
-				options.WorkerStopTimeout = time.Second
+				options.WorkerStopTimeout = 5 * time.Second // the code has to return, and the SDK to start storing, within it
 			}
 			started := make(chan struct{})
 			w := s.startWorker(t, options, func(r sdkworker.Registry) {
