@@ -41,8 +41,8 @@ func (t *turnWait) takePermit(ctx context.Context) error {
 
 // idleHold is the wait for a permit of the task queue after which an attempt releases its locks, because activities of other
 // task queues may need them. It checks that every recheckEvery, so it keeps them for under 3 s. The waits of other
-// attempts count too. Otherwise the waiters of all workers would keep a lock idle in turn. It does not keep them while it
-// waits for the token budget, because that wait comes before every start.
+// attempts count too. Otherwise the waiters of all workers would keep a lock idle in turn. A wait for the token budget
+// comes before every start, so an attempt keeps its locks only through a debt of up to readyGrace.
 const idleHold = 2 * time.Second
 
 var errMissedTurn = errors.New("no permit of the task queue has become free in time")
