@@ -54,14 +54,7 @@ func (t *turnWait) takeLocks(ctx context.Context) error {
 		if err := t.locks.acquire(ctx, t.giveUp); err != nil || t.queue.tryClaim() {
 			return err
 		}
-		since := time.Now()
-		err := t.queue.claim(ctx, func(why blocker) error {
-			lacksTokens := t.queue.pool.IsPaced(t.queue.task) || (why.state.Reason == limits.Budget && why.isStoppedFor(readyGrace))
-			if lacksTokens || max(time.Since(since), t.queue.pool.LongestWait()) >= idleHold {
-				return errMissedTurn
-			}
-			return t.checkQueue(ctx, why)
-		})
+		err := t.takePermitWithLocks(ctx)
 		if !errors.Is(err, errMissedTurn) {
 			return err
 		}
@@ -75,6 +68,22 @@ func (t *turnWait) takeLocks(ctx context.Context) error {
 		}
 		t.started = time.Time{}
 	}
+}
+
+// takePermitWithLocks is takePermit for an attempt that has its locks. It fails with errMissedTurn if they would be idle
+// for long.
+func (t *turnWait) takePermitWithLocks(ctx context.Context) error {
+	if t.queue.blocker().hasLongDebt() { // before the first check of claim, because many waiters can get the lock in one debt
+		return errMissedTurn
+	}
+	since := time.Now()
+	return t.queue.claim(ctx, func(why blocker) error {
+		lacksTokens := t.queue.pool.IsPaced(t.queue.task) || why.hasLongDebt()
+		if lacksTokens || max(time.Since(since), t.queue.pool.LongestWait()) >= idleHold {
+			return errMissedTurn
+		}
+		return t.checkQueue(ctx, why)
+	})
 }
 
 // checkLine is called about once a second while the attempt waits in a line. It returns an error if the attempt has
@@ -226,6 +235,11 @@ type blocker struct {
 func (b blocker) isStoppedFor(d time.Duration) bool {
 	isPausedUntilReset := b.state.Reason == limits.Paused && b.state.NotBefore.IsZero()
 	return isPausedUntilReset || time.Until(b.state.NotBefore) > d
+}
+
+// hasLongDebt reports whether the token budget lets nothing start for longer than readyGrace.
+func (b blocker) hasLongDebt() bool {
+	return b.state.Reason == limits.Budget && b.isStoppedFor(readyGrace)
 }
 
 // event returns the event WAITING.
