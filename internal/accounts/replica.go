@@ -326,9 +326,20 @@ func (r *replica) change(change func(*state)) {
 	r.own = snapshot{state: next, at: time.Now()}
 }
 
+// isOvertaken reports whether a newer reply of Redis has arrived just before this one. After takeTimeout, a reply with
+// fewer requests means instead that a failover has lost them.
+func (r *replica) isOvertaken(reply state) bool {
+	known := &r.shared.state
+	isSameVersion := reply.Epoch == known.Epoch && reply.Version == known.Version
+	return isSameVersion && reply.Taken[requests] < known.Taken[requests] && time.Since(r.shared.at) < takeTimeout
+}
+
 // adopt stores a state that Redis has returned in r.shared. The state also replaces r.own, with the updates in
 // r.unwritten applied on top. But r.own is kept if it has changes that still have to be merged into Redis.
 func (r *replica) adopt(reply snapshot) {
+	if r.isOvertaken(reply.state) {
+		reply = r.shared // A state that lacks the latest requests could not record their rejections.
+	}
 	if known := r.shared.state.Epoch; known != 0 && known != reply.state.Epoch {
 		r.lostAt = reply.at
 	}

@@ -38,6 +38,38 @@ func TestPause_is_written_without_a_backoff(t *testing.T) {
 	})
 }
 
+func TestReplica_ignores_only_a_reply_that_another_has_overtaken(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func(*state)
+		after  time.Duration
+		want   float64
+	}{
+		"an earlier grant":       {change: func(*state) {}, want: 13},
+		"a later grant":          {change: func(s *state) { s.Taken[requests] = 14 }, want: 14},
+		"a failover lost grants": {change: func(*state) {}, after: time.Second, want: 4},
+		"a failover lost swaps":  {change: func(s *state) { s.Version-- }, want: 4},
+		"the state was deleted":  {change: func(s *state) { s.Epoch++ }, want: 4},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inScene(t, func(s *scene) {
+				reply := func(taken float64) state {
+					s := newState(key{})
+					s.Epoch, s.Version, s.Taken[requests] = 1, 5, taken
+					return s
+				}
+				r, next := newReplica(nil, key{}), reply(4)
+				r.adopt(snapshot{state: reply(13), at: time.Now()})
+				pass(c.after)
+				c.change(&next)
+				r.adopt(snapshot{state: next, at: time.Now()})
+				if got := r.current().Taken[requests]; got != c.want {
+					s.Errorf("the replica knows of %v requests; want %v", got, c.want)
+				}
+			})
+		})
+	}
+}
+
 func TestWorker_whose_merge_loses_its_swaps_lets_Redis_decide_again(t *testing.T) {
 	inScene(t, func(s *scene) {
 		p := newProcess(s, contendedStore{s.redis, time.Now().Add(3 * time.Second)})
