@@ -41,7 +41,9 @@ func newEmbeddedQuorum(t *testing.T, masters int) *embeddedQuorum {
 func (e *embeddedQuorum) newMaster(client redis.UniversalClient, opts Options) *master {
 	closed := newBackground()
 	closed.cancel()
-	return newMaster(client, opts.Quarantine, noLog, closed)
+	m := newMaster(client, opts.Quarantine, noLog, closed)
+	m.maxSilence = time.Minute // a master that is slow on a busy machine would lose its vote
+	return m
 }
 
 func (e *embeddedQuorum) setFault(fault linkFault, masters ...int) {

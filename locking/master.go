@@ -26,6 +26,7 @@ type master struct {
 	pollers    chan struct{}         // has an element for each waiter in a short pause; see maxQuickPollers
 	renewer    *renewer
 	quarantine time.Duration // see Options.Quarantine; 0: none
+	maxSilence time.Duration // silentAfter, except in tests
 	log        *slog.Logger
 	leftovers  leftovers
 
@@ -45,6 +46,7 @@ func newMaster(client redis.UniversalClient, quarantine time.Duration, log *slog
 		pollers:    make(chan struct{}, maxQuickPollers),
 		renewer:    newRenewer(client),
 		quarantine: quarantine,
+		maxSilence: silentAfter,
 		log:        log,
 		leftovers:  leftovers{background: b, ids: make(map[any]bool)},
 		changes:    new(atomic.Int64),

@@ -73,7 +73,7 @@ func (q *quorum) ask(ctx context.Context, request func(ctx context.Context, i in
 // untilSilent returns the time until all of the masters count as silent.
 func untilSilent(masters []*master) (longest time.Duration) {
 	for _, m := range masters {
-		longest = max(longest, silentAfter-m.silence())
+		longest = max(longest, m.maxSilence-m.silence())
 	}
 	return longest
 }
@@ -212,7 +212,7 @@ func (q *quorum) home(k lockKeys) *master {
 	selected := int(hash.Sum32() % uint32(len(q.masters)))
 	for step := range q.masters {
 		m := q.masters[(selected+step)%len(q.masters)]
-		if m.silence() < silentAfter {
+		if m.silence() < m.maxSilence {
 			return m
 		}
 	}
