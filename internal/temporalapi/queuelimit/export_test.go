@@ -15,3 +15,6 @@ func (p *Pool) Pollers() int {
 	defer p.mu.Unlock()
 	return len(p.pollers)
 }
+
+// WakesAtEndOfDebt reports whether the supplier would now wait for the exact end of a debt.
+func (p *Pool) WakesAtEndOfDebt() bool { return (&supplier{Pool: p}).endOfDebt(p.State()) != nil }

@@ -68,6 +68,7 @@ type Pool struct {
 
 	lastSlowGrant time.Time // when Redis last granted a permit that the worker had requested for scarceAfter
 	lastWaiter    time.Time // Task.Arrived of the last task that got a permit back; zero if the worker has polled since
+	crowd         crowd
 }
 
 // Task is what a Pool has to know about an attempt.
@@ -378,6 +379,7 @@ func (p *Pool) newPermit(lease *locking.Lease, task Task) *Permit {
 	if task.HadPermit { // the usual tokens are a mean over permits, and the task's arrival has announced only one
 		p.expectTask()
 		p.lastWaiter = task.Arrived
+		p.crowd.note(task)
 	}
 	permit := &Permit{pool: p, lease: lease}
 	p.running[permit] = struct{}{}

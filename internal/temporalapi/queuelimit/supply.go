@@ -62,6 +62,7 @@ func (s *supplier) run() {
 			s.finishRequest()
 		case <-s.review:
 		case <-state.Changed:
+		case <-s.endOfDebt(state):
 		case <-healthChanged:
 		case <-tick.C:
 		case <-s.closing:
@@ -69,6 +70,21 @@ func (s *supplier) run() {
 			return
 		}
 	}
+}
+
+// endOfDebt returns a channel that receives exactly when the budget is out of debt, if a claim goes before the crowd. It is
+// nil otherwise.
+//
+// Each worker notices the end of a debt at another time, and the first start usually causes the next debt. So the waiters
+// of other workers would overtake that claim again and again. Other claims stay spread out, which keeps the overshoot small.
+func (s *supplier) endOfDebt(state limits.State) <-chan time.Time {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	goesFirst := func(c *claim) bool { return s.crowd.yieldsTo(c.Task) }
+	if state.Reason != limits.Budget || !slices.ContainsFunc(s.claims, goesFirst) {
+		return nil
+	}
+	return time.After(time.Until(state.NotBefore))
 }
 
 // adjust brings the pool in line with the state of the limit, and requests a permit if one is needed.

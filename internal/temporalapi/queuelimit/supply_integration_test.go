@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/compozy/temporal-redis/internal/limits"
 	"github.com/compozy/temporal-redis/internal/temporalapi/queuelimit"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/locking"
@@ -99,5 +100,40 @@ func TestWaiters_but_one_are_paced_by_the_token_budget_like_polls(t *testing.T) 
 	defer cancel()
 	if _, err := m.Claim(ctx, next); err == nil && m.State().Paced {
 		t.Error("a second waiter has got a permit while no poll could")
+	}
+}
+
+func TestOnly_a_task_that_goes_before_waiters_is_woken_at_the_exact_end_of_a_debt(t *testing.T) {
+	t.Parallel()
+	longAgo, soon := time.Now().Add(-time.Hour), time.Now().Add(time.Hour)
+	waiter := func(priority int, arrived time.Time) queuelimit.Task {
+		return queuelimit.Task{Priority: priority, Arrived: arrived, HadPermit: true}
+	}
+	for name, test := range map[string]struct {
+		last, next queuelimit.Task
+		want       bool
+	}{
+		"a new task":             {last: waiter(3, longAgo), next: queuelimit.Task{Priority: 3}, want: true},
+		"a more urgent waiter":   {last: waiter(3, longAgo), next: waiter(2, longAgo), want: true},
+		"a less urgent new task": {last: waiter(3, longAgo), next: queuelimit.Task{Priority: 4}},
+		"one of a crowd":         {last: waiter(1, longAgo), next: waiter(1, longAgo)},
+		"only brief waits":       {last: waiter(3, soon), next: queuelimit.Task{Priority: 1}},
+		"no waiters":             {last: queuelimit.Task{Priority: 3}, next: queuelimit.Task{Priority: 1}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			f := newFleet(t, 10, redistest.Shared(t))
+			f.base.TokensPerMinute = 60
+			m := f.newPool(10)
+			last, err := m.Claim(t.Context(), test.last)
+			f.must(err)
+			last.Spend(1000)
+			go func() { _, _ = m.Claim(t.Context(), test.next) }()
+
+			f.await("a claim in the debt", func() bool { return m.Claims() == 1 && m.State().Reason == limits.Budget })
+			if wakes := m.WakesAtEndOfDebt(); wakes != test.want {
+				t.Errorf("woken at the exact end: %v, want %v", wakes, test.want)
+			}
+		})
 	}
 }
