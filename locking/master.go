@@ -2,6 +2,7 @@ package locking
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"net"
 	"strconv"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/compozy/temporal-redis/internal/connection/backoff"
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
+	"github.com/compozy/temporal-redis/internal/keys"
 )
 
 // silentAfter is how long a master may leave requests without any reply before it counts as silent. Then nobody
@@ -31,6 +33,7 @@ type master struct {
 	leftovers  leftovers
 
 	deniesBlocking atomic.Bool               // the last BZPOPMIN was denied or unknown
+	deniesQueue    atomic.Bool               // an ACL has denied a key of BZPOPMIN, so waiters do without the queue of their list
 	askedAt        atomic.Pointer[time.Time] // when the first request since the last reply was sent; nil if there is none
 
 	oneServer bool                    // the client has a single server, and changes counts its new connections
@@ -129,7 +132,17 @@ func (m *master) logRestart(p *process) {
 	}
 }
 
-// pop waits for a wake-up, and returns its permit. It returns redis.Nil if none came in time.
+// popOwn waits for a wake-up that the waiter may keep, and returns its permit. It returns redis.Nil if none came in time.
+func (m *master) popOwn(ctx context.Context, w waiter, atMost time.Duration) (permit int, err error) {
+	for end := time.Now().Add(atMost); atMost > 0; atMost = time.Until(end) {
+		if permit, err = m.pop(ctx, w, atMost); !errors.Is(err, errPassedOn) {
+			return permit, err
+		}
+	}
+	return 0, redis.Nil
+}
+
+// pop is popOwn for one wake-up. It returns errPassedOn if a more urgent process has taken it.
 func (m *master) pop(ctx context.Context, w waiter, atMost time.Duration) (permit int, err error) {
 	if m.waiting == nil || w.onlyPermit != noPermit { // the wake-ups of a limit are for waiters that take any permit
 		return 0, errCannotBlock
@@ -144,7 +157,11 @@ func (m *master) pop(ctx context.Context, w waiter, atMost time.Duration) (permi
 	seconds := max(atMost, time.Millisecond).Seconds()
 	pipe := server.Pipeline()
 	pipe.ClientSetName(ctx, w.connectionName()) // for List; it may fail
-	pop := redis.NewZWithKeyCmd(ctx, "bzpopmin", w.keys.queue, strconv.FormatFloat(seconds, 'f', 3, 64))
+	args := []any{"bzpopmin", w.keys.queue}
+	if !m.deniesQueue.Load() {
+		args = append(args, keys.ListQueue(w.keys.queue, listNumber(w.permits, w.rank.Level, w.rank.Group)))
+	}
+	pop := redis.NewZWithKeyCmd(ctx, append(args, strconv.FormatFloat(seconds, 'f', 3, 64))...)
 	_ = pipe.Process(ctx, pop)
 	lists := new(redis.StringCmd)
 	if w.passes != nil {
@@ -152,18 +169,21 @@ func (m *master) pop(ctx context.Context, w waiter, atMost time.Duration) (permi
 	}
 	_, _ = rediserr.Settle(pipe.Exec(ctx)) // each command has its own error
 	m.deniesBlocking.Store(rediserr.IsCommandRejected(pop.Err()))
+	if rediserr.IsKeyDenied(pop.Err()) {
+		m.deniesQueue.Store(true)
+	}
 	if pop.Err() != nil {
 		return 0, pop.Err()
 	}
 
 	permit = int(pop.Val().Score)
-	yields := isOutranked(lists.Val(), w)
-	if yields {
-		w.passes.Add(1)
-	}
-	if yields || permit > max(w.permits, w.highest) { // in the second case, other processes use a higher limit
+	if permit > max(w.permits, w.highest) { // other processes use a higher limit
 		m.sendWakeUp(w.keys.queue, permit)
 		return 0, errCannotBlock // it would get the same wake-up again
+	}
+	if list, found := moreUrgentList(lists.Val(), w); found && m.offerWakeUp(ctx, keys.ListQueue(w.keys.queue, list), permit) {
+		w.passes.Add(1)
+		return 0, errPassedOn
 	}
 	return permit, nil
 }
@@ -186,6 +206,22 @@ func (m *master) sendWakeUp(queue string, permit int) {
 	pipe := m.client.Pipeline()
 	addWakeUp(ctx, pipe, queue, permit)
 	_, _ = pipe.Exec(ctx)
+}
+
+// offerWakeUp adds a wake-up to a queue, and reports whether a waiter has taken it within offerWait. Otherwise it takes
+// the wake-up back.
+func (m *master) offerWakeUp(ctx context.Context, queue string, permit int) bool {
+	pipe := m.client.Pipeline()
+	addWakeUp(ctx, pipe, queue, permit)
+	// This is a ZSCORE that needs no further permission. Redis serves a blocked connection before it.
+	left := pipe.ZAddArgsIncr(ctx, queue, redis.ZAddArgs{XX: true, Members: []redis.Z{{Member: wakeUpMember(permit)}}})
+	_, _ = rediserr.Settle(pipe.Exec(ctx))
+	if left.Err() != nil {
+		return errors.Is(left.Err(), redis.Nil)
+	}
+	backoff.Sleep(ctx, offerWait)
+	removed, err := m.client.ZRem(ctx, queue, wakeUpMember(permit)).Result()
+	return err == nil && removed == 0
 }
 
 func (m *master) newScripter(behind func(redis.Pipeliner)) scripter {

@@ -142,10 +142,10 @@ func (q *quorum) wait(ctx context.Context, w waiter, atMost time.Duration) (perm
 		permit int
 		err    error
 	}
-	home := q.home(w.keys)
+	home, end := q.home(w.keys), time.Now().Add(atMost)
 	popped := make(chan wakeUp)
 	q.tasks.Go(func() { // go-redis does not interrupt a read when its context is canceled
-		permit, err := home.pop(ctx, w, atMost)
+		permit, err := home.popOwn(ctx, w, atMost)
 		select {
 		case popped <- wakeUp{permit, err}:
 		case <-ctx.Done():
@@ -161,9 +161,9 @@ func (q *quorum) wait(ctx context.Context, w waiter, atMost time.Duration) (perm
 	case got := <-popped:
 		switch {
 		case errors.Is(got.err, redis.ErrPoolTimeout):
-			home.pauseWithoutConnection(ctx, atMost-pollEvery)
+			home.pauseWithoutConnection(ctx, time.Until(end))
 		case got.err != nil && !errors.Is(got.err, redis.Nil):
-			backoff.Sleep(ctx, min(backoff.Jitter(pollEvery), atMost))
+			backoff.Sleep(ctx, min(backoff.Jitter(pollEvery), time.Until(end)))
 		}
 		return got.permit, got.err == nil
 	}

@@ -25,8 +25,9 @@ import (
 //
 // Each level of urgency has its own list, in the same key. A process that is more urgent than the default checks in from
 // the start of its wait. A woken process reads the key in the same round trip. If a more urgent list has an entry, it
-// passes the wake-up on. It still sends its requests, so that a dead urgent waiter stalls nobody either. The lists of
-// different groups (package urgency) ignore each other.
+// offers the wake-up to the processes of that list, which also block on a queue of their own. If none of them takes
+// the wake-up within offerWait, it keeps it, so a dead urgent waiter stalls nobody either. The lists of different groups
+// (package urgency) ignore each other.
 //
 // The lists are advisory: after any error, a process blocks, and keeps its wake-up.
 

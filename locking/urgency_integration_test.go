@@ -4,15 +4,21 @@ package locking
 
 import (
 	"context"
+	"errors"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/redis/go-redis/v9"
+
 	"github.com/compozy/temporal-redis/internal/bridge/urgency"
+	"github.com/compozy/temporal-redis/internal/keys"
 	"github.com/compozy/temporal-redis/internal/testinfra"
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 )
 
-func TestWakeUp_is_passed_on_only_to_a_more_urgent_list(t *testing.T) {
+func TestWakeUp_is_passed_on_only_to_a_more_urgent_process_that_blocks(t *testing.T) {
 	t.Parallel()
 	s := startMasters(t, 1)
 	m := s.open(t, longLeases)
@@ -22,7 +28,7 @@ func TestWakeUp_is_passed_on_only_to_a_more_urgent_list(t *testing.T) {
 		otherPermits         int
 		ownGroup, otherGroup uint16
 		isUnranked           bool
-		hasLeft              bool
+		hasLeft, isDead      bool
 		passes               bool
 	}{
 		"more urgent":                {other: 2, passes: true},
@@ -33,6 +39,7 @@ func TestWakeUp_is_passed_on_only_to_a_more_urgent_list(t *testing.T) {
 		"the same group":             {other: 2, ownGroup: 65535, otherGroup: 65535, passes: true},
 		"another group":              {other: 2, ownGroup: 1, otherGroup: 2},
 		"the urgent one has left":    {other: 2, hasLeft: true},
+		"the urgent one has died":    {other: 2, isDead: true},
 		"a plain Acquire":            {other: 2, isUnranked: true},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -50,18 +57,100 @@ func TestWakeUp_is_passed_on_only_to_a_more_urgent_list(t *testing.T) {
 				_, _ = sendCheckIn(ctx, home.client, other, entry, 0) // a removal has no reply
 			}
 			must(t, home.client.Persist(ctx, w.keys.waiters).Err())
+			listQueue := keys.ListQueue(w.keys.queue, listNumber(other.permits, test.other, test.otherGroup))
+			if !test.isDead {
+				blockOn(t, s[0].Addr(), listQueue)
+			}
 			must(t, home.client.Do(ctx, "zadd", w.keys.queue, 1, 1).Err())
 			if !test.isUnranked {
 				w.passes = new(atomic.Int32)
 			}
 
 			_, err = home.pop(ctx, w, time.Minute)
-			left := home.client.ZCard(ctx, w.keys.queue).Val()
-			if (err != nil) != test.passes || (left == 1) != test.passes {
-				t.Errorf("got the error %v, and %d wake-ups are left; want it passed on: %t", err, left, test.passes)
+			left := home.client.Exists(ctx, w.keys.queue, listQueue).Val()
+			if errors.Is(err, errPassedOn) != test.passes || (err == nil) == test.passes || left != 0 {
+				t.Errorf("got the error %v, and %d wake-ups are left; want none left, and it passed on: %t", err, left, test.passes)
 			}
 		})
 	}
+}
+
+// blockOn returns when a connection blocks on the queue.
+func blockOn(t *testing.T, addr, queue string) {
+	t.Helper()
+	name := waiterName(queue)
+	client := redis.NewClient(&redis.Options{Addr: addr, ClientName: name})
+	t.Cleanup(func() { _ = client.Close() })
+	go client.BZPopMin(t.Context(), time.Hour, queue)
+	testinfra.Eventually(t, "a connection blocks", func() bool {
+		for line := range strings.Lines(client.ClientList(t.Context()).Val()) {
+			if strings.Contains(line, name) && strings.Contains(line, "flags=b") {
+				return true
+			}
+		}
+		return false
+	})
+}
+
+func TestWaiter_takes_the_wake_ups_of_its_list(t *testing.T) {
+	t.Parallel()
+	m := startMasters(t, 1).open(t, longLeases)
+	home := m.masters.(*quorum).masters[0]
+	w := waiter{target: target{permits: 4}, keys: keysOf(m.space, "r", 1), rank: urgency.Waiter{Level: 2, Group: 7}}
+	must(t, home.client.Do(t.Context(), "zadd", keys.ListQueue(w.keys.queue, listNumber(4, 2, 7)), 3, 3).Err())
+	if permit, err := home.popOwn(t.Context(), w, time.Minute); permit != 3 || err != nil {
+		t.Errorf("got the permit %d and the error %v; want 3", permit, err)
+	}
+}
+
+// Two permits are released together. The urgent process comes for the first one late, and not for the second.
+func TestWakeUp_waits_for_an_urgent_process_between_two_waits(t *testing.T) {
+	t.Parallel()
+	ctx, s := t.Context(), startMasters(t, 1)
+	m := s.open(t, longLeases)
+	home := m.masters.(*quorum).masters[0]
+	w := waiter{target: target{permits: 4}, keys: keysOf(m.space, "r", 1), inProcess: 1, passes: new(atomic.Int32)}
+	_, err := sendCheckIn(ctx, home.client, w, listEntry{id: "urgent", urgency: 2}, 0)
+	must(t, err)
+	must(t, home.client.Persist(ctx, w.keys.waiters).Err())
+	must(t, home.client.Do(ctx, "zadd", w.keys.queue, 1, 1, 2, 2).Err())
+
+	urgent, listQueue := s[0].ControlClient(t), keys.ListQueue(w.keys.queue, listNumber(4, 2, 0))
+	var taken []redis.Z
+	home.client.AddHook(commandHook(func(ctx context.Context, cmds []redis.Cmder, send redis.ProcessPipelineHook) error {
+		if cmds[0].Name() == "zrem" && taken == nil {
+			taken = urgent.ZPopMin(ctx, listQueue).Val()
+		}
+		return send(ctx, cmds)
+	}))
+
+	kept, err := home.popOwn(ctx, w, time.Minute)
+	must(t, err)
+	if len(taken) != 1 || taken[0].Score != 1 || kept != 2 || w.passes.Load() != 1 {
+		t.Errorf("the urgent process took %v; the other kept %d after %d passes; want 1, and 2 after 1", taken, kept, w.passes.Load())
+	}
+}
+
+func TestWakeUp_is_not_offered_to_a_version_that_takes_no_offers(t *testing.T) {
+	t.Parallel()
+	w := waiter{target: target{permits: 4}, rank: urgency.Waiter{Level: -1}}
+	for id, want := range map[string]bool{"aB3-x_9Z": false, takesOffers + "aB3-x_9Z": true} {
+		if _, found := moreUrgentList("4 1 1000 1 1 0 0 1000:"+id+":1000", w); found != want {
+			t.Errorf("found a list with the id %s: %t; want %t", id, found, want)
+		}
+	}
+}
+
+func TestWaiter_blocks_if_an_ACL_denies_the_queue_of_its_list(t *testing.T) {
+	t.Parallel()
+	s := startMasters(t, 1, redistest.WithUser("locks", "on", ">pw", "~*:lock:{r}", "~*:fence:{r}", "~*:lockgrant:{r}", "~*:lockq:{r}", "+@all"))
+	lease, err := s.open(t, longLeases).Acquire(t.Context(), "r")
+	must(t, err)
+	granted := startWaiter(t, openOn(t, longLeases, clientAs(t, s[0], "locks", "pw")), "r", WithWait(time.Hour))
+	control := s[0].ControlClient(t)
+	testinfra.Eventually(t, "the waiter blocks", func() bool { return statOf(t, control, "blocked_clients:") == 1 })
+	release(t, lease)
+	must(t, <-granted)
 }
 
 // The urgent waiter blocks last, so Redis wakes the others first.
@@ -92,7 +181,10 @@ func TestUrgentWaiter_is_served_before_other_processes(t *testing.T) {
 			}
 			w := waiter{keys: keysOf(holder.space, name, noPermit)}
 			home := holder.masters.(*quorum).home(w.keys).client
-			testinfra.Eventually(t, "the urgent waiter has checked in", func() bool { return isOutranked(home.Get(ctx, w.keys.waiters).Val(), w) })
+			testinfra.Eventually(t, "the urgent waiter has checked in", func() bool {
+				_, found := moreUrgentList(home.Get(ctx, w.keys.waiters).Val(), w)
+				return found
+			})
 			release(t, lease)
 			if <-winner > urgency.Default {
 				first++

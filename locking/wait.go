@@ -31,17 +31,25 @@ const (
 	waitingConnLifetime = time.Minute
 	// wakeTTL is how long Redis stores a wake-up for a waiter that is about to block.
 	wakeTTL = 2 * time.Second
+	// offerWait is how long a process leaves its wake-up to a more urgent one that is between two waits. That one could
+	// otherwise get only the first of several permits that are released together.
+	offerWait = 20 * time.Millisecond
 )
 
 // errCannotBlock means that a waiter has to poll.
 var errCannotBlock = errors.New("cannot block in Redis")
 
+// errPassedOn means that a more urgent process has got the wake-up.
+var errPassedOn = errors.New("passed the wake-up on")
+
 // addWakeUp adds a released permit to a queue, with its number as the score. The queue of a lock has one member,
 // "1", with the score 0.
 func addWakeUp(ctx context.Context, pipe redis.Pipeliner, queue string, permit int) {
-	pipe.ZAdd(ctx, queue, redis.Z{Score: float64(permit), Member: max(permit, 1)})
+	pipe.ZAdd(ctx, queue, redis.Z{Score: float64(permit), Member: wakeUpMember(permit)})
 	pipe.PExpire(ctx, queue, wakeTTL)
 }
+
+func wakeUpMember(permit int) string { return strconv.Itoa(max(permit, 1)) }
 
 // waitingClient returns a client for blocking waits, so that they take no connections from other
 // commands. It returns nil if it cannot create one.

@@ -34,12 +34,14 @@
 //	<ns>:fence:{<resource>}           sorted set: the fencing token, as the score of "m"
 //	<ns>:lockgrant:{<resource>}       copy of the last lock
 //	<ns>:lockq:{<resource>}           sorted set: wakes one waiter
+//	<ns>:lockq:<list>:{<resource>}    the same for the processes of one waiter list
 //	<ns>:lockwaiters:{<resource>}     for 1.5 s: the processes that have waited longest, and counts of all
 //	                                  waiters; see locking/waiters.lua
 //	<ns>:limit:{<name>}:<n>           permit <n> of a limit, from 1: as a lock, with the size of the limit ("of")
 //	<ns>:limitfence:{<name>}:<n>      as for a lock
 //	<ns>:limitgrant:{<name>}:<n>      as for a lock
 //	<ns>:limitq:{<name>}              sorted set: released permits, each of which wakes one waiter
+//	<ns>:limitq:<list>:{<name>}       as for a lock
 //	<ns>:limitwait:{<name>}           "<n> <waiter>": permits 1 to n go only to waiters
 //	<ns>:limitsearch:{<name>}:<n>:<h> the last search of a limit of <n> with permits up to <h>, for 0.5 s; see
 //	                                  locking/grant.lua

@@ -120,6 +120,13 @@ func (s Space) LockGrant(resource string) string { return s.tagged("lockgrant", 
 // LockQueue is the key of a resource's queue of waiters.
 func (s Space) LockQueue(resource string) string { return s.tagged("lockq", resource) }
 
+// ListQueue is the key of the queue that only one waiter list of a LockQueue or LimitQueue blocks on. It ends in the
+// same hash tag, so that an ACL pattern for a resource matches it too.
+func ListQueue(queue string, list int64) string {
+	tag := strings.LastIndexByte(queue, '{')
+	return queue[:tag] + strconv.FormatInt(list, 10) + ":" + queue[tag:]
+}
+
 // LockWaiters is the key of a resource's waiter list.
 func (s Space) LockWaiters(resource string) string { return s.tagged("lockwaiters", resource) }
 

@@ -40,6 +40,7 @@ func TestSpace_returns_the_documented_names(t *testing.T) {
 		s.Lock("r{}"):                      "temporal-redis:lock:{r%7B%7D}",
 		s.Fence("r"):                       "temporal-redis:fence:{r}",
 		s.LockQueue("r"):                   "temporal-redis:lockq:{r}",
+		ListQueue(s.LockQueue("{r"), 7):    "temporal-redis:lockq:7:{%7Br}",
 		s.Hold("l:1", "a"):                 "temporal-redis:hold:{l%3A1}:a",
 		s.Place("l:1", 2):                  "temporal-redis:limit:{l%3A1}:2",
 		s.PlaceFence("l", 2):               "temporal-redis:limitfence:{l}:2",
