@@ -15,6 +15,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/compozy/temporal-redis/internal/bridge/urgency"
 	"github.com/compozy/temporal-redis/internal/connection/backoff"
 	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
@@ -152,6 +153,52 @@ func TestFleet_blocks_and_finds_permits_without_the_advisory_keys(t *testing.T) 
 	s.deleteLock(t, leases[7])
 	for _, granted := range waiters {
 		must(t, <-granted)
+	}
+}
+
+// commandsPerGrant lets 100 processes compete for a limit. Every tenth call has the given level.
+func commandsPerGrant(t *testing.T, level urgency.Level) float64 {
+	t.Helper()
+	const processes, permits, warmUp, measured = 100, 10, 300, 600
+	s := startMasters(t, 1)
+	control := s[0].ControlClient(t)
+	ctx, stop := context.WithCancel(t.Context())
+	var fleet sync.WaitGroup
+	defer fleet.Wait()
+	defer stop()
+
+	var calls, grants atomic.Int64
+	for range processes {
+		m := s.open(t, longLeases)
+		fleet.Go(func() {
+			for ctx.Err() == nil {
+				var rank urgency.Waiter
+				if calls.Add(1)%10 == 0 {
+					rank.Level = level
+				}
+				if lease, err := m.Acquire(urgency.NewContext(ctx, rank), "r", WithPlaces(permits), waitLong); err == nil {
+					grants.Add(1)
+					backoff.Sleep(ctx, backoff.Jitter(100*time.Millisecond))
+					_ = lease.Release(ctx)
+				}
+			}
+		})
+	}
+	countAfter := func(n int64) (commands, granted float64) {
+		testinfra.Eventually(t, "the fleet has its grants", func() bool { return grants.Load() >= n })
+		return float64(statOf(t, control, "total_commands_processed:")), float64(grants.Load())
+	}
+	commandsBefore, grantsBefore := countAfter(warmUp)
+	commandsAfter, grantsAfter := countAfter(warmUp + measured)
+	return (commandsAfter - commandsBefore) / (grantsAfter - grantsBefore)
+}
+
+func TestFleet_needs_few_more_commands_with_mixed_priorities(t *testing.T) {
+	t.Parallel()
+	same, mixed := commandsPerGrant(t, urgency.Default), commandsPerGrant(t, 2)
+	t.Logf("commands for each grant: %.1f with one priority, %.1f with two", same, mixed)
+	if mixed > 1.3*same {
+		t.Error("priorities cost over 30% more commands")
 	}
 }
 
