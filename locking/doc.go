@@ -103,7 +103,7 @@ package locking
 // 20 s after a timeout or a requeue. Versions before 0.9.0 ignore this order, and get more than their share if their
 // grants are over a minute apart. A connection for waits is closed a minute after it was opened.
 //
-// The plugin's activities also have priorities. A woken process passes its wake-up on if one with a higher priority waits,
+// The plugin's activities also have priorities. A woken process passes its wake-up on if one with a higher priority blocks,
 // and reads the waiter list for that, with one more command (seniority.go).
 //
 // A request for a limit tries a random permit. If that one is taken, the script returns free ones, and the next

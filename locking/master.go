@@ -33,7 +33,7 @@ type master struct {
 	leftovers  leftovers
 
 	deniesBlocking atomic.Bool               // the last BZPOPMIN was denied or unknown
-	deniesQueue    atomic.Bool               // an ACL has denied a key of BZPOPMIN, so waiters do without the queue of their list
+	keyDeniedAt    atomic.Pointer[time.Time] // see keyDenialTTL; nil if no key of BZPOPMIN was denied yet
 	askedAt        atomic.Pointer[time.Time] // when the first request since the last reply was sent; nil if there is none
 
 	oneServer bool                    // the client has a single server, and changes counts its new connections
@@ -158,19 +158,21 @@ func (m *master) pop(ctx context.Context, w waiter, atMost time.Duration) (permi
 	pipe := server.Pipeline()
 	pipe.ClientSetName(ctx, w.connectionName()) // for List; it may fail
 	args := []any{"bzpopmin", w.keys.queue}
-	if !m.deniesQueue.Load() {
+	deniedAt := m.keyDeniedAt.Load()
+	usesListQueues := deniedAt == nil || time.Since(*deniedAt) >= keyDenialTTL
+	if usesListQueues {
 		args = append(args, keys.ListQueue(w.keys.queue, listNumber(w.permits, w.rank.Level, w.rank.Group)))
 	}
 	pop := redis.NewZWithKeyCmd(ctx, append(args, strconv.FormatFloat(seconds, 'f', 3, 64))...)
 	_ = pipe.Process(ctx, pop)
 	lists := new(redis.StringCmd)
-	if w.passes != nil {
+	if usesListQueues && w.passes != nil {
 		lists = pipe.Get(ctx, w.keys.waiters) // Redis runs it after the wake-up
 	}
 	_, _ = rediserr.Settle(pipe.Exec(ctx)) // each command has its own error
 	m.deniesBlocking.Store(rediserr.IsCommandRejected(pop.Err()))
 	if rediserr.IsKeyDenied(pop.Err()) {
-		m.deniesQueue.Store(true)
+		m.keyDeniedAt.Store(new(time.Now()))
 	}
 	if pop.Err() != nil {
 		return 0, pop.Err()
@@ -208,20 +210,14 @@ func (m *master) sendWakeUp(queue string, permit int) {
 	_, _ = pipe.Exec(ctx)
 }
 
-// offerWakeUp adds a wake-up to a queue, and reports whether a waiter has taken it within offerWait. Otherwise it takes
-// the wake-up back.
+// offerWakeUp gives a wake-up to a connection that blocks on the queue, and reports whether one took it. After an error it
+// reports false: a duplicate wake-up costs less than a lost one.
 func (m *master) offerWakeUp(ctx context.Context, queue string, permit int) bool {
 	pipe := m.client.Pipeline()
 	addWakeUp(ctx, pipe, queue, permit)
-	// This is a ZSCORE that needs no further permission. Redis serves a blocked connection before it.
-	left := pipe.ZAddArgsIncr(ctx, queue, redis.ZAddArgs{XX: true, Members: []redis.Z{{Member: wakeUpMember(permit)}}})
-	_, _ = rediserr.Settle(pipe.Exec(ctx))
-	if left.Err() != nil {
-		return errors.Is(left.Err(), redis.Nil)
-	}
-	backoff.Sleep(ctx, offerWait)
-	removed, err := m.client.ZRem(ctx, queue, wakeUpMember(permit)).Result()
-	return err == nil && removed == 0
+	takenBack := pipe.ZRem(ctx, queue, wakeUpMember(permit)) // Redis serves a blocked connection first
+	_, err := pipe.Exec(ctx)
+	return err == nil && takenBack.Val() == 0
 }
 
 func (m *master) newScripter(behind func(redis.Pipeliner)) scripter {

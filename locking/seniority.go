@@ -24,10 +24,10 @@ import (
 //     are about 100 processes: enough until the sleepers check in again.
 //
 // Each level of urgency has its own list, in the same key. A process that is more urgent than the default checks in from
-// the start of its wait. A woken process reads the key in the same round trip. If a more urgent list has an entry, it
-// offers the wake-up to the processes of that list, which also block on a queue of their own. If none of them takes
-// the wake-up within offerWait, it keeps it, so a dead urgent waiter stalls nobody either. The lists of different groups
-// (package urgency) ignore each other.
+// the start of its wait. A woken process reads the key in the same round trip. If lists above its own have entries, it
+// offers the wake-up to the highest, whose processes also block on a queue of their own. If none of them blocks at that
+// moment, it keeps the wake-up: waiting for them would leave the lock idle, and the entry may be stale. The lists of
+// different groups (package urgency) ignore each other.
 //
 // The lists are advisory: after any error, a process blocks, and keeps its wake-up.
 

@@ -134,6 +134,17 @@ func startWaiter(t *testing.T, m *Manager, resource string, opts ...Option) (res
 // onEachDeployment runs a parallel test for each kind of masters. open returns the Manager of a new process.
 func onEachDeployment(t *testing.T, test func(t *testing.T, open func() *Manager)) {
 	t.Helper()
+	onRealServers(t, test)
+	t.Run("miniredis", func(t *testing.T) {
+		t.Parallel()
+		server := miniredis.RunT(t)
+		test(t, func() *Manager { return openOn(t, longLeases, dial(t, server.Addr())) })
+	})
+}
+
+// onRealServers is onEachDeployment without miniredis, which serves blocked connections in no order.
+func onRealServers(t *testing.T, test func(t *testing.T, open func() *Manager)) {
+	t.Helper()
 	t.Parallel()
 	for _, masters := range []int{1, 3, 5} {
 		t.Run(fmt.Sprint(masters, " masters"), func(t *testing.T) {
@@ -152,11 +163,6 @@ func onEachDeployment(t *testing.T, test func(t *testing.T, open func() *Manager
 			t.Cleanup(func() { _ = client.Close() })
 			return openOn(t, opts, client)
 		})
-	})
-	t.Run("miniredis", func(t *testing.T) {
-		t.Parallel()
-		server := miniredis.RunT(t)
-		test(t, func() *Manager { return openOn(t, longLeases, dial(t, server.Addr())) })
 	})
 }
 

@@ -78,17 +78,25 @@ func TestWakeUp_is_passed_on_only_to_a_more_urgent_process_that_blocks(t *testin
 // blockOn returns when a connection blocks on the queue.
 func blockOn(t *testing.T, addr, queue string) {
 	t.Helper()
-	name := waiterName(queue)
-	client := redis.NewClient(&redis.Options{Addr: addr, ClientName: name})
+	client := redis.NewClient(&redis.Options{Addr: addr, ClientName: waiterName(queue)})
 	t.Cleanup(func() { _ = client.Close() })
 	go client.BZPopMin(t.Context(), time.Hour, queue)
-	testinfra.Eventually(t, "a connection blocks", func() bool {
-		for line := range strings.Lines(client.ClientList(t.Context()).Val()) {
-			if strings.Contains(line, name) && strings.Contains(line, "flags=b") {
-				return true
+	awaitBlockedOn(t, client, queue, 1)
+}
+
+// awaitBlockedOn returns when n connections block on the queue.
+func awaitBlockedOn(t *testing.T, client redis.UniversalClient, queue string, n int) {
+	t.Helper()
+	server, err := serverOf(t.Context(), client, queue)
+	must(t, err)
+	testinfra.Eventually(t, "the connections block", func() bool {
+		blocked := 0
+		for line := range strings.Lines(server.ClientList(t.Context()).Val()) {
+			if strings.Contains(line, waiterName(queue)) && strings.Contains(line, "flags=b") {
+				blocked++
 			}
 		}
-		return false
+		return blocked == n
 	})
 }
 
@@ -96,6 +104,7 @@ func TestWaiter_takes_the_wake_ups_of_its_list(t *testing.T) {
 	t.Parallel()
 	m := startMasters(t, 1).open(t, longLeases)
 	home := m.masters.(*quorum).masters[0]
+	home.keyDeniedAt.Store(new(time.Now().Add(-keyDenialTTL))) // an old denial does not count
 	w := waiter{target: target{permits: 4}, keys: keysOf(m.space, "r", 1), rank: urgency.Waiter{Level: 2, Group: 7}}
 	must(t, home.client.Do(t.Context(), "zadd", keys.ListQueue(w.keys.queue, listNumber(4, 2, 7)), 3, 3).Err())
 	if permit, err := home.popOwn(t.Context(), w, time.Minute); permit != 3 || err != nil {
@@ -103,41 +112,34 @@ func TestWaiter_takes_the_wake_ups_of_its_list(t *testing.T) {
 	}
 }
 
-// Two permits are released together. The urgent process comes for the first one late, and not for the second.
-func TestWakeUp_waits_for_an_urgent_process_between_two_waits(t *testing.T) {
+// Two permits are released together, and one urgent process blocks.
+func TestWaiter_keeps_the_wake_up_that_no_urgent_process_takes(t *testing.T) {
 	t.Parallel()
 	ctx, s := t.Context(), startMasters(t, 1)
 	m := s.open(t, longLeases)
 	home := m.masters.(*quorum).masters[0]
 	w := waiter{target: target{permits: 4}, keys: keysOf(m.space, "r", 1), inProcess: 1, passes: new(atomic.Int32)}
+	blockOn(t, s[0].Addr(), keys.ListQueue(w.keys.queue, listNumber(4, 2, 0)))
 	_, err := sendCheckIn(ctx, home.client, w, listEntry{id: "urgent", urgency: 2}, 0)
 	must(t, err)
 	must(t, home.client.Persist(ctx, w.keys.waiters).Err())
 	must(t, home.client.Do(ctx, "zadd", w.keys.queue, 1, 1, 2, 2).Err())
 
-	urgent, listQueue := s[0].ControlClient(t), keys.ListQueue(w.keys.queue, listNumber(4, 2, 0))
-	var taken []redis.Z
+	var roundTrips atomic.Int32
 	home.client.AddHook(commandHook(func(ctx context.Context, cmds []redis.Cmder, send redis.ProcessPipelineHook) error {
-		if cmds[0].Name() == "zrem" && taken == nil {
-			taken = urgent.ZPopMin(ctx, listQueue).Val()
+		if name := cmds[0].Name(); name == "zadd" || name == "zrem" {
+			roundTrips.Add(1)
 		}
 		return send(ctx, cmds)
 	}))
 
 	kept, err := home.popOwn(ctx, w, time.Minute)
 	must(t, err)
-	if len(taken) != 1 || taken[0].Score != 1 || kept != 2 || w.passes.Load() != 1 {
-		t.Errorf("the urgent process took %v; the other kept %d after %d passes; want 1, and 2 after 1", taken, kept, w.passes.Load())
+	if kept != 2 || w.passes.Load() != 1 {
+		t.Errorf("kept the permit %d after %d passes; want 2 after 1", kept, w.passes.Load())
 	}
-}
-
-func TestWakeUp_is_not_offered_to_a_version_that_takes_no_offers(t *testing.T) {
-	t.Parallel()
-	w := waiter{target: target{permits: 4}, rank: urgency.Waiter{Level: -1}}
-	for id, want := range map[string]bool{"aB3-x_9Z": false, takesOffers + "aB3-x_9Z": true} {
-		if _, found := moreUrgentList("4 1 1000 1 1 0 0 1000:"+id+":1000", w); found != want {
-			t.Errorf("found a list with the id %s: %t; want %t", id, found, want)
-		}
+	if got := roundTrips.Load(); got != 2 {
+		t.Errorf("two offers took %d round trips; want 2", got)
 	}
 }
 
@@ -155,7 +157,7 @@ func TestWaiter_blocks_if_an_ACL_denies_the_queue_of_its_list(t *testing.T) {
 
 // The urgent waiter blocks last, so Redis wakes the others first.
 func TestUrgentWaiter_is_served_before_other_processes(t *testing.T) {
-	onEachDeployment(t, func(t *testing.T, open func() *Manager) {
+	onRealServers(t, func(t *testing.T, open func() *Manager) {
 		holder := open()
 		const rounds, others = 5, 2
 		first := 0
@@ -185,6 +187,7 @@ func TestUrgentWaiter_is_served_before_other_processes(t *testing.T) {
 				_, found := moreUrgentList(home.Get(ctx, w.keys.waiters).Val(), w)
 				return found
 			})
+			awaitBlockedOn(t, home, w.keys.queue, others+1)
 			release(t, lease)
 			if <-winner > urgency.Default {
 				first++

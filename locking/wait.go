@@ -31,9 +31,8 @@ const (
 	waitingConnLifetime = time.Minute
 	// wakeTTL is how long Redis stores a wake-up for a waiter that is about to block.
 	wakeTTL = 2 * time.Second
-	// offerWait is how long a process leaves its wake-up to a more urgent one that is between two waits. That one could
-	// otherwise get only the first of several permits that are released together.
-	offerWait = 20 * time.Millisecond
+	// keyDenialTTL is how long waiters do without the queues of their lists after an ACL has denied a key.
+	keyDenialTTL = time.Minute
 )
 
 // errCannotBlock means that a waiter has to poll.

@@ -23,9 +23,6 @@ var waitersScript = redis.NewScript(waitersSource)
 // checkInWait is how long a waiter waits for the reply to a check-in before it blocks anyway.
 const checkInWait = 200 * time.Millisecond
 
-// takesOffers precedes the id of a process that blocks on the queue of its list. Version 0.9.0 does not.
-const takesOffers = "+"
-
 // listEntry is what a process carries from one check-in to the next. Its times are on Redis' clock.
 type listEntry struct {
 	id      string
@@ -78,7 +75,7 @@ func moreUrgentList(stored string, w waiter) (list int64, found bool) {
 		var number int64
 		_, err := fmt.Sscan(line, &number)
 		permits, level, group := parseListNumber(number)
-		hasEntries := strings.Contains(line, ":"+takesOffers)
+		hasEntries := strings.Contains(line, ":")
 		if err == nil && hasEntries && permits == w.permits && group == int64(w.rank.Group) && level > highest {
 			list, highest, found = number, level, true
 		}
@@ -88,7 +85,7 @@ func moreUrgentList(stored string, w waiter) (list int64, found bool) {
 
 // sendCheckIn runs waiters.lua.
 func sendCheckIn(ctx context.Context, client redis.Scripter, w waiter, e listEntry, waited time.Duration) (checkInReply, error) {
-	args := []any{listNumber(w.permits, e.urgency, e.group), takesOffers + e.id, e.sinceMillis, waited.Milliseconds(), e.countedSecond, w.inProcess}
+	args := []any{listNumber(w.permits, e.urgency, e.group), e.id, e.sinceMillis, waited.Milliseconds(), e.countedSecond, w.inProcess}
 	reply, err := waitersScript.Run(ctx, client, []string{w.keys.waiters}, args...).Int64Slice()
 	if err != nil {
 		return checkInReply{}, err

@@ -1,6 +1,6 @@
 // Package urgency passes the rank of a waiter to locking.LockManager.Acquire, whose exported options have none.
 //
-// A process that a release has woken passes the wake-up on if a more urgent process waits. An Acquire without a rank
+// A process that a release has woken passes the wake-up on if a more urgent process blocks. An Acquire without a rank
 // passes nothing on.
 package urgency
 
