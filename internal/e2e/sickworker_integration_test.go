@@ -16,6 +16,7 @@ import (
 	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest/faultproxy"
+	"github.com/compozy/temporal-redis/locking"
 	"github.com/compozy/temporal-redis/worker"
 )
 
@@ -67,6 +68,7 @@ func TestOneSickWorkerDoesAboutAsWellAsAStoppedOne(t *testing.T) {
 			// So the fault starts while the third worker has waiters, and holds nothing.
 			releases := []func(){control.lineUp(ctx, t), sick.lineUp(ctx, t)}
 			control.stopThird()
+			sick.untilPollsAreIdle(ctx, t)
 			row.harm(sick.toRedis, sick.toTemporal)
 			for i, f := range []*trio{control, sick} {
 				releases[i]()
@@ -187,6 +189,18 @@ func (f *trio) lineUp(ctx context.Context, t *testing.T) (release func()) {
 		}
 	}
 	return func() { must(t, lease.Release(ctx)) }
+}
+
+// untilPollsAreIdle waits until no permit of the queue limit is held. The first poll of a worker holds one for a second.
+func (f *trio) untilPollsAreIdle(ctx context.Context, t *testing.T) {
+	t.Helper()
+	locks, err := f.plugin.Locks(ctx)
+	must(t, err)
+	isPermit := func(h locking.Held) bool { return h.Resource == f.limitedQueue() }
+	testinfra.EventuallyContext(ctx, t, "no poll holds a permit", func() bool {
+		held, err := locks.List(ctx)
+		return err == nil && !slices.ContainsFunc(held, isPermit)
+	})
 }
 
 // addClient starts a client that runs one workflow after the other.
