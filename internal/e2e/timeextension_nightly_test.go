@@ -347,7 +347,9 @@ func TestWaitOfAThousand(t *testing.T) {
 	for range n / 10 {
 		all = append(all, s.start(ctx, t, callActivities, calls{N: 10, Options: options, Policy: needsRedis}))
 	}
-	s.untilWaiting(ctx, t, n)
+	for _, run := range all { // on a slow machine, the worker requeues the first ones before it gets the last
+		s.untilAll(ctx, t, run, 10, func(a *pendingActivity) bool { return isStarted(a) || a.GetAttempt() > 1 })
+	}
 
 	megabytes := (memoryInUse() - memoryBefore) / 1e6
 	requestsBefore := requests.Load()
