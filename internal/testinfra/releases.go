@@ -4,19 +4,20 @@ import "fmt"
 
 // Releases are the commits of the released versions. This version reads the data and the histories of all of them.
 var Releases = map[string]string{
-	"0.1.0": "68c4c95c7711753b48480f989f65be7377cf827d",
-	"0.2.0": "523d3a8",
-	"0.3.0": "d4b898e",
-	"0.4.0": "c446c7c",
-	"0.5.0": "0cae431",
-	"0.6.0": "d658cb84",
-	"0.7.0": "a540f4e2",
-	"0.8.0": "ea6e6dc9",
-	"0.9.0": "91efe93c",
+	"0.1.0":  "68c4c95c7711753b48480f989f65be7377cf827d",
+	"0.2.0":  "523d3a8",
+	"0.3.0":  "d4b898e",
+	"0.4.0":  "c446c7c",
+	"0.5.0":  "0cae431",
+	"0.6.0":  "d658cb84",
+	"0.7.0":  "a540f4e2",
+	"0.8.0":  "ea6e6dc9",
+	"0.9.0":  "91efe93c",
+	"0.10.0": "0ec27f34",
 }
 
 // LastRelease is the newest of Releases.
-const LastRelease = "0.9.0"
+const LastRelease = "0.10.0"
 
 // fleetWindow is how many minor releases before this version may run in one fleet with it.
 const fleetWindow = 3
