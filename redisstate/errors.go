@@ -15,7 +15,8 @@ import (
 // locking and notifier use.
 var (
 	// ErrUnavailable means that Redis cannot serve the operation at the moment. A write may or may
-	// not have been executed; retrying it is safe.
+	// not have been executed. You can retry it, but a proxy or a client of your own may still deliver the
+	// first request later.
 	ErrUnavailable = rediserr.ErrUnavailable
 	// ErrDenied means that Redis denied access because of the user, password, ACL or TLS settings.
 	// An operator has to fix them.

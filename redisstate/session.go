@@ -65,7 +65,8 @@ func ExecutionID(workflowID, runID string) string {
 // overwrite each other.
 //
 // A session expires Options.TTL after its last use. Nothing shortens its TTL. After ErrUnavailable
-// it is unknown whether Redis executed a write; retrying it is safe.
+// it is unknown whether Redis executed a write. You can retry it, but a proxy or a client of your own
+// may still deliver the first request later, which then undoes newer writes of the same name.
 //
 // Every method may return errors wrapping ErrUnavailable, ErrDenied, ErrClosed or ErrWrongType, and
 // the context's error if it is canceled or times out.

@@ -63,6 +63,8 @@ type watchedConn struct {
 	// These are uptimes, or 0 for never.
 	dialedAt          int64
 	sentAt, repliedAt atomic.Int64
+
+	hasFailed atomic.Bool // the last read or write
 }
 
 // Write implements net.Conn.
@@ -83,8 +85,25 @@ func (c *watchedConn) Read(data []byte) (int, error) {
 	return n, err
 }
 
+// Close implements net.Conn. It resets a connection that has failed.
+func (c *watchedConn) Close() error {
+	if c.hasFailed.Load() {
+		ResetAtClose(c.Conn)
+	}
+	return c.Conn.Close()
+}
+
+// ResetAtClose makes the kernel drop what it has not delivered when conn is closed. It would otherwise keep sending a
+// request that has timed out, which could arrive after the retry and undo later writes.
+func ResetAtClose(conn net.Conn) {
+	if tcp, ok := Transport(conn).(*net.TCPConn); ok {
+		_ = tcp.SetLinger(0) // it may be closed already
+	}
+}
+
 // observe reports a breakage if a connection that has worked fails while a request is unanswered.
 func (c *watchedConn) observe(err error) {
+	c.hasFailed.Store(err != nil)
 	if err == nil || errors.Is(err, net.ErrClosed) { // this process has closed it
 		return
 	}

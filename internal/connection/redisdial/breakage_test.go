@@ -4,14 +4,18 @@ package redisdial_test
 
 import (
 	"context"
+	"errors"
+	"io"
 	"net"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 
 	"github.com/compozy/temporal-redis/internal/connection/redisdial"
+	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest/faultproxy"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest/mini"
 )
@@ -103,5 +107,39 @@ func TestNewClient_keeps_the_connections_that_respond_while_another_one_hangs(t 
 		case <-time.After(10 * time.Millisecond):
 			b.Ping(t.Context())
 		}
+	}
+}
+
+func TestNewClient_resets_only_a_connection_whose_last_read_has_failed(t *testing.T) {
+	for name, want := range map[string]error{"failed": syscall.ECONNRESET, "recovered": io.EOF} {
+		t.Run(name, func(t *testing.T) {
+			listener, err := net.Listen("tcp", "127.0.0.1:0")
+			testinfra.Must(t, err)
+			defer listener.Close()
+			client := redisdial.NewClient(&redis.Options{Addr: listener.Addr().String()})
+			defer client.Close()
+			near, err := client.Options().Dialer(t.Context(), "tcp", listener.Addr().String())
+			testinfra.Must(t, err)
+			far, err := listener.Accept()
+			testinfra.Must(t, err)
+			defer far.Close()
+			receive := func() {
+				_, _ = far.Write([]byte("+"))
+				_ = near.SetReadDeadline(time.Time{})
+				_, err := near.Read(make([]byte, 1))
+				testinfra.Must(t, err)
+			}
+
+			receive()
+			_ = near.SetReadDeadline(time.Now())
+			_, _ = near.Read(make([]byte, 1))
+			if name == "recovered" { // as a subscriber does
+				receive()
+			}
+			_ = near.Close()
+			if _, err := far.Read(make([]byte, 1)); !errors.Is(err, want) {
+				t.Errorf("the server got %v; want %v", err, want)
+			}
+		})
 	}
 }

@@ -7,7 +7,7 @@
 // second after Redis has returned.
 //
 // A client of NewClient also replaces all its connections when its server has become a replica, and its idle ones
-// when a connection breaks.
+// when a connection breaks. It resets the broken one, so that its request cannot arrive later.
 //
 // Not for retrying, nor for choosing the address.
 package redisdial

@@ -58,6 +58,7 @@ func (c *conn) explain(err error) error {
 // abort closes the connection immediately, and wakes the goroutines that wait on it.
 func (c *conn) abort(why error) {
 	c.aborted.Store(&why)
+	redisdial.ResetAtClose(c.Conn)
 	_ = redisdial.Transport(c.Conn).Close() // closing TLS would write to the server, and might wait for it
 }
 
