@@ -3,12 +3,13 @@
 package e2e
 
 import (
-	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
+	"regexp"
 	"slices"
 	"sync"
 	"testing"
@@ -35,6 +36,7 @@ import (
 // sample is an activity: its options, and what its code does.
 type sample struct {
 	calls
+	Type    string // of the activity. Each pair has its own, by which the SDK counts.
 	Does    string
 	Details bool // the code begins with a heartbeat
 }
@@ -96,7 +98,7 @@ func runSample(ctx workflow.Context, s sample) (string, error) {
 	if s.Config.ID != "" {
 		ctx = interceptors.WithConfig(interceptors.WithPolicy(ctx, s.Policy), s.Config)
 	}
-	result := workflow.ExecuteActivity(ctx, "act", s)
+	result := workflow.ExecuteActivity(ctx, s.Type, s)
 	if s.Does == "is canceled" {
 		workflow.GetSignalChannel(ctx, "runs").Receive(ctx, nil)
 		cancel()
@@ -172,7 +174,13 @@ func (g *gate) ExecuteActivity(ctx context.Context, in *interceptor.ExecuteActiv
 // sdkCounts is a metrics handler and a log that count what the SDK reports about the ends of attempts.
 type sdkCounts struct {
 	client.MetricsHandler
-	counts
+	byType       *sync.Map // of *counts
+	activityType string    // from the handler's tags
+}
+
+func (c *sdkCounts) of(activityType string) *counts {
+	found, _ := c.byType.LoadOrStore(activityType, new(counts))
+	return found.(*counts)
 }
 
 // counted is one metric of sdkCounts.
@@ -184,25 +192,33 @@ type counted struct {
 func (c counted) Inc(int64)            { c.all.add(c.name) }
 func (c counted) Record(time.Duration) { c.all.add(c.name) }
 
-func (c *sdkCounts) WithTags(map[string]string) client.MetricsHandler { return c }
+func (c *sdkCounts) WithTags(tags map[string]string) client.MetricsHandler {
+	tagged := *c
+	tagged.activityType = cmp.Or(tags["activity_type"], c.activityType)
+	return &tagged
+}
 
 func (c *sdkCounts) Counter(name string) client.MetricsCounter {
 	if name != "temporal_activity_execution_failed" {
 		return c.MetricsHandler.Counter(name)
 	}
-	return counted{&c.counts, name}
+	return counted{c.of(c.activityType), name}
 }
+
+const executionLatency = "temporal_activity_execution_latency"
 
 func (c *sdkCounts) Timer(name string) client.MetricsTimer {
-	if name != "temporal_activity_succeed_endtoend_latency" && name != "temporal_activity_execution_latency" {
+	if name != "temporal_activity_succeed_endtoend_latency" && name != executionLatency {
 		return c.MetricsHandler.Timer(name)
 	}
-	return counted{&c.counts, name}
+	return counted{c.of(c.activityType), name}
 }
 
+var lateResult = regexp.MustCompile(`Activity complete after timeout.* ActivityType=(\S+)`)
+
 func (c *sdkCounts) Write(line []byte) (int, error) {
-	if bytes.Contains(line, []byte("Activity complete after timeout")) {
-		c.add("late results in the log")
+	if match := lateResult.FindSubmatch(line); match != nil {
+		c.of(string(match[1])).add("late results in the log")
 	}
 	return len(line), nil
 }
@@ -210,7 +226,7 @@ func (c *sdkCounts) Write(line []byte) (int, error) {
 // countedSetup connects a client that has these plugins and an sdkCounts.
 func countedSetup(t *testing.T, plugins ...client.Plugin) (*setup, *sdkCounts) {
 	t.Helper()
-	c := &sdkCounts{MetricsHandler: client.MetricsNopHandler}
+	c := &sdkCounts{MetricsHandler: client.MetricsNopHandler, byType: new(sync.Map)}
 	return dialSetup(t, client.Options{Plugins: plugins, MetricsHandler: c, Logger: slog.New(slog.NewTextHandler(c, nil))}), c
 }
 
@@ -353,6 +369,17 @@ func (o *observed) behave(ctx context.Context, does string, info activity.Info) 
 	return nil
 }
 
+// minComparedPercent is the share of pairs that have to run without a stall. The nightly run has the machine to itself,
+// and requires more.
+var minComparedPercent = 50
+
+func wantEnoughCompared(t *testing.T, compared, all int) {
+	t.Helper()
+	if compared < all*minComparedPercent/100 {
+		t.Errorf("%d of %d pairs ran without a stall; want at least %d %%", compared, all, minComparedPercent)
+	}
+}
+
 // Random activities run on a worker without the plugin and on one with it, with a config and some with a
 // lock. A pair is not compared if a stalled server has lost or delayed one of its tasks or heartbeats.
 //
@@ -368,26 +395,29 @@ func TestUndocumented_ActivitiesBehaveAsWithoutThePlugin(t *testing.T) {
 	ours, gotCounts := countedSetup(t, plugin, stalls.plugin())
 	ours.plugin = plugin
 	config := ours.saveAnyConfig(ctx, t)
+	twice := slices.Repeat(behaviors, 2)
 	var workers []sdkworker.Worker
 	for _, s := range []*setup{plain, ours} {
 		o := sdkworker.Options{Interceptors: []interceptor.WorkerInterceptor{seen}, WorkerStopTimeout: time.Minute}
 		workers = append(workers, s.startWorker(t, o, func(r sdkworker.Registry) {
 			r.RegisterWorkflow(runSample)
-			register(r, "act", seen.act)
+			for i := range twice {
+				register(r, fmt.Sprint("act", i), seen.act)
+			}
 		}))
 	}
 	type pair struct {
 		sample
 		want, got client.WorkflowRun
 	}
-	var pairs []pair
-	for _, does := range slices.Repeat(behaviors, 2) {
+	var pairs, compared []pair
+	for i, does := range twice {
 		without := randomSample(r, does)
+		without.Type = fmt.Sprint("act", i)
 		with := without
 		with.Config = config
 		pairs = append(pairs, pair{sample: with, want: plain.start(ctx, t, runSample, without), got: ours.start(ctx, t, runSample, with)})
 	}
-	discarded := 0
 	for _, p := range pairs {
 		var want, got string
 		if err := errors.Join(p.want.Get(ctx, &want), p.got.Get(ctx, &got)); err != nil {
@@ -395,25 +425,25 @@ func TestUndocumented_ActivitiesBehaveAsWithoutThePlugin(t *testing.T) {
 		}
 		if stalls.hasStalled(p.want.GetID(), plain.history(ctx, t, p.want)) || stalls.hasStalled(p.got.GetID(), ours.history(ctx, t, p.got)) {
 			t.Logf("the server has stalled for an activity that %s", p.Does)
-			discarded++
 			continue
 		}
+		compared = append(compared, p)
 		wantSeen, gotSeen := seen.of(p.want.GetID()), seen.of(p.got.GetID())
 		if got != want || !slices.Equal(gotSeen, wantSeen) || len(wantSeen) == 0 {
 			t.Errorf("an activity that %s, %+v, %+v:\ngot  %s\n     %q\nwant %s\n     %q",
 				p.Does, p.sample, p.Options.RetryPolicy, got, gotSeen, want, wantSeen)
 		}
 	}
-	if discarded > len(pairs)/2 {
-		t.Errorf("%d of %d pairs had a stall; want at least half to be compared", discarded, len(pairs))
-	}
+	wantEnoughCompared(t, len(compared), len(pairs))
 
 	close(seen.ended)
 	for _, w := range workers {
 		w.Stop()
 	}
-	// The SDK's counts are sums over all pairs, so a stall changes them too.
-	if got, want := gotCounts.all(), wantCounts.all(); got != want && discarded == 0 {
-		t.Errorf("the SDK has counted\n     %s\nwant %s", got, want)
+	for _, p := range compared {
+		got, want := gotCounts.of(p.Type), wantCounts.of(p.Type)
+		if got.all() != want.all() || (p.Does == "succeeds" && want.of(executionLatency) == 0) {
+			t.Errorf("for an activity that %s, the SDK has counted\n     %s\nwant %s", p.Does, got.all(), want.all())
+		}
 	}
 }
