@@ -71,6 +71,7 @@ var promises = []promise{
 	{"take over", "A worker that stops"},
 	{"within a second", "Workers notice within a second"},
 	{"Signals", "Signals, queries"},
+	{"same retries and backoffs", "After a wait, an activity"},
 	{"retry policy", "No worker runs your code more often"},
 	{"canceled or terminated", "The code of an activity that was canceled"},
 

@@ -149,6 +149,7 @@ func (c *call) lines() *waitlist.Lines {
 // forClock returns what the attempt's clock has to know.
 func (c *call) forClock(ctx context.Context) activitytask.Call {
 	known := activitytask.Call{OnRejection: c.worker.logRejectionByTemporal, OnUnreadOptions: c.worker.logUnreadOptions}
+	known.MaxInterval = c.env.configuredMaxInterval()
 	if c.mayAskForTime() {
 		known.Service = func() workflowservice.WorkflowServiceClient { return c.sdk.GetClient(ctx).WorkflowService() }
 	}

@@ -99,8 +99,11 @@ func (r *requeuer) leavesOutage(since time.Time) bool {
 	requeued := r.clock.Requeued()
 	isShortWait := requeued <= shortWaits && (requeued > 0 || r.mayRequeueEarly())
 	// A worker that has never reached Redis probably has a wrong address, and Temporal's UI shows that only after a requeue.
-	isLasting := len(r.neverReached()) > 0 || time.Since(cmp.Or(r.worker.optional.FailingSince(), since)) >= briefOutage
-	return isShortWait && isLasting && time.Since(since) >= r.worker.options.RetryDelay && r.worker.shortWaits.Allow()
+	hasWrongAddress := len(r.neverReached()) > 0
+	isLasting := time.Since(cmp.Or(r.worker.optional.FailingSince(), since)) >= briefOutage
+	hidesRequeues := r.env.Attempts != nil // otherwise they would show in the activity's attempt number and backoff
+	isWorthIt := hasWrongAddress || (isLasting && hidesRequeues)
+	return isShortWait && isWorthIt && time.Since(since) >= r.worker.options.RetryDelay && r.worker.shortWaits.Allow()
 }
 
 // mayRequeueEarly reports whether a requeue that is not necessary is harmless: it uses no attempt, and the activity

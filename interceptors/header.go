@@ -45,6 +45,9 @@ type envelope struct {
 	// Attempts is the MaximumAttempts with which the activity is scheduled; 0 means unlimited. Versions before
 	// 0.4 did not send it.
 	Attempts *int32 `json:"attempts,omitempty"`
+	// MaxInterval is the retry policy's maximum interval, if that is not the default one and Original is nil. Behind a
+	// queue limit, such an activity can be requeued too.
+	MaxInterval time.Duration `json:"max_interval,omitempty"`
 	// Original is nil if the activity does not wait for Redis.
 	Original *original `json:"original,omitempty"`
 	// InTestEnv is true in the SDK's test environment, which cannot requeue an attempt. The workflow schedules the
@@ -175,10 +178,26 @@ func Header(ref redisstate.Ref, taskID string, p Policy) (*commonpb.Header, erro
 // noteOptions copies into the envelope what attempts need from the activity's options. It changes no option.
 func (e *envelope) noteOptions(ctx workflow.Context, activityType string, policy Policy) {
 	given := workflow.GetActivityOptions(ctx)
-	attempts := retryPolicyOf(given).MaximumAttempts
-	e.Attempts = &attempts
+	retry := retryPolicyOf(given)
+	e.Attempts = new(retry.MaximumAttempts)
 	if e.pausesInOutages(policy, activityType) {
 		e.Original = originalOf(given, e.takesLocks(policy))
 		e.InTestEnv = inTestEnvironment(ctx)
+	} else if maximum := maxIntervalOf(retry.InitialInterval, retry.MaximumInterval); maximum != maxIntervalOf(0, 0) {
+		e.MaxInterval = maximum
 	}
+}
+
+// configuredMaxInterval returns the maximum interval of the retry policy with which the activity was scheduled. It is a
+// guess if the namespace has defaults of its own, or the header lacks the field. The clock compares it with the server's.
+func (e *envelope) configuredMaxInterval() time.Duration {
+	if e.Original != nil {
+		return maxIntervalOf(e.Original.Initial, e.Original.Maximum)
+	}
+	return maxIntervalOf(0, e.MaxInterval)
+}
+
+// maxIntervalOf applies the server's defaults to the intervals of a retry policy, which are 0 if they are not set.
+func maxIntervalOf(initial, maximum time.Duration) time.Duration {
+	return cmp.Or(maximum, 100*cmp.Or(initial, time.Second))
 }

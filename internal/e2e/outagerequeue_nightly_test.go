@@ -29,3 +29,25 @@ func TestWorkerWithoutRedisPassesItsTasksOnAfterTenSeconds(t *testing.T) {
 	c.proxy.Heal()
 	must(t, run.Get(ctx, nil))
 }
+
+func TestActivityOfAWorkflowWithoutThePluginIsNotRequeuedEarly(t *testing.T) {
+	t.Parallel()
+	ctx := testContext(t)
+	c := newCuttable(t, func(o *worker.Options) { o.DefaultPolicy = needsRedis })
+	c.serve(t, sdkworker.Options{DisableWorkflowWorker: true}, succeed)
+	plain := newPlainSetup(t)
+	plain.queue = c.queue
+	plain.serveWorkflows(t)
+	c.untilReady(ctx, t)
+
+	c.cut(ctx, t)
+	run := plain.start(ctx, t, callActivities, calls{Options: attempts(1)})
+	plain.untilPending(ctx, t, run, "the attempt has outlasted a brief outage", func(a *pendingActivity) bool {
+		if a.GetAttempt() > 1 {
+			t.Fatal("the activity was requeued, which shows in its attempt number and backoff")
+		}
+		return hasWaited(15 * time.Second)(a)
+	})
+	c.proxy.Heal()
+	must(t, run.Get(ctx, nil))
+}

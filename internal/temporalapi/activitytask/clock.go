@@ -77,6 +77,7 @@ func Begin(ctx context.Context, info activity.Info, call Call) (*Clock, context.
 	c.mu.Lock()
 	c.enter(running)
 	c.onRejection = call.OnRejection
+	c.configuredMax = call.MaxInterval
 	slot := WorkerOf(ctx).Slot(info.TaskQueue)
 	c.slots = slot.slots
 	if c.task.hasConnection {
@@ -104,11 +105,15 @@ func Restore(info *activity.Info, c *Clock) {
 	info.ScheduleToCloseTimeout = c.task.options.scheduleToClose
 	info.Deadline = earlier(info.Deadline, c.deadline(time.Now()))
 	info.Attempt -= c.requeued
-	if c.requeued > 0 && info.RetryPolicy != nil {
-		policy := *info.RetryPolicy
-		policy.MaximumAttempts = (policy.MaximumAttempts - c.requeued) % unbounded // the user sees unbounded as 0
-		info.RetryPolicy = &policy
+	if info.RetryPolicy == nil {
+		return
 	}
+	policy := *info.RetryPolicy
+	policy.MaximumInterval = c.backoff().maxBeforeLowering(policy.MaximumInterval)
+	if c.requeued > 0 {
+		policy.MaximumAttempts = (policy.MaximumAttempts - c.requeued) % unbounded // the user sees unbounded as 0
+	}
+	info.RetryPolicy = &policy
 }
 
 // End reports that the interceptors are done with the attempt, which returns err.
@@ -347,11 +352,17 @@ func (c *Clock) leave(now time.Time) {
 	}
 }
 
+// minTimeToAskAtEnd is how long before the server's timeout an attempt that has ended makes its last request. A later
+// one could reach the next attempt. By then, tick has asked for all waits but the shortest.
+const minTimeToAskAtEnd = time.Second
+
 // mustAskAtEnd reports whether the server needs options that no tick will send, after an attempt that returns
 // err. The caller holds mu.
 func (c *Clock) mustAskAtEnd(now time.Time, err error) bool {
-	serverHasEndedIt := !now.Before(c.endBy(c.granted))
-	if c.phase == reported || !c.isExtendable() || serverHasEndedIt {
+	left := c.endBy(c.granted).Sub(now)
+	continues := isPending(err) && !c.expired
+	isTooLate := left <= 0 || (left < minTimeToAskAtEnd && !continues)
+	if c.phase == reported || !c.isExtendable() || isTooLate {
 		return false
 	}
 	if err != nil && c.wanted(now).scheduleToClose > c.granted.scheduleToClose {

@@ -17,10 +17,26 @@ func (c *Clock) ask() {
 	c.mu.Unlock()
 	ctx, cancel := context.WithDeadline(context.Background(), earlier(end, time.Now().Add(requestTimeout)))
 	defer cancel()
+	if c.hasMissedHeartbeatTimeout(ctx) {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		_ = c.failed(errNotPending)
+		return
+	}
 	if err := c.read(ctx); err != nil {
 		return // tick tries again while there is time
 	}
 	_ = c.write(ctx, c.wanted) // the same
+}
+
+// hasMissedHeartbeatTimeout reports whether the server has ended the attempt for lack of heartbeats. If one is overdue,
+// it queries the server, because another process may send them.
+func (c *Clock) hasMissedHeartbeatTimeout(ctx context.Context) bool {
+	if c.task.heartbeat == 0 || c.heartbeats.silence() < c.task.heartbeat {
+		return false
+	}
+	watcher := Watcher{server: c.server, attempt: c.task.attempt}
+	return watcher.hasEnded(ctx)
 }
 
 // AcceptsUpdates reports whether the server responds to a request about the activity's options before ctx is done. An
@@ -57,7 +73,11 @@ func (c *Clock) restore(ctx context.Context, call Call) {
 		c.trustServer()
 		return
 	}
-	_ = c.write(ctx, func(now time.Time) options { return c.restored(now, call) }) // if that fails, tick asks in time
+	_ = c.write(ctx, func(now time.Time) options { // if that fails, tick asks in time
+		restored := c.restored(now, call)
+		restored.newMaxInterval = c.backoff().newMaxInterval(c.server.policy())
+		return restored
+	})
 }
 
 // trustServer is for an attempt that could not read its options. Earlier attempts may have got more time for

@@ -1,6 +1,7 @@
 package activitytask
 
 import (
+	"context"
 	"crypto/rand"
 	"errors"
 	"testing"
@@ -40,4 +41,31 @@ func TestBegin_of_a_retry_bounds_its_wait_for_a_throttled_server(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestEnd_makes_no_request_that_could_reach_the_next_attempt(t *testing.T) {
+	t.Parallel()
+	for name, runsFor := range map[string]time.Duration{"at its deadline": 5 * time.Second, "just before": 4950 * time.Millisecond} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				c, _, server := begin(t, options{startToClose: 5 * time.Second, scheduleToClose: time.Minute})
+				waitForRedis(c, 7010*time.Millisecond)
+				<-time.After(runsFor)
+				synctest.Wait()
+				before := server.requests
+				waitForRedis(c, time.Millisecond) // the release of a lock
+				c.End(context.DeadlineExceeded)
+				if server.requests != before {
+					t.Errorf("got %d requests, %v before the timeout", server.requests-before, server.end()-time.Since(server.began))
+				}
+			})
+		})
+	}
+}
+
+func waitForRedis(c *Clock, d time.Duration) {
+	resume := c.Pause(ForRedis)
+	<-time.After(d)
+	resume()
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"math"
 	"time"
 
 	commonpb "go.temporal.io/api/common/v1"
@@ -149,10 +148,12 @@ func (c *Clock) HasTimeForRetry(policy *temporal.RetryPolicy) bool {
 	}
 	delay := time.Second // the server's timers are late
 	if policy != nil {
-		delay += backoffAfter(&commonpb.RetryPolicy{
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		delay += c.backoff().delay(&commonpb.RetryPolicy{
 			InitialInterval: durationpb.New(policy.InitialInterval), BackoffCoefficient: policy.BackoffCoefficient,
 			MaximumInterval: durationpb.New(policy.MaximumInterval),
-		}, c.task.attempt-c.Requeued())
+		})
 	}
 	return c.task.age()+configured.startToClose+delay+configured.startToClose <= configured.scheduleToClose
 }
@@ -277,17 +278,6 @@ func (c *Clock) Waker(delay time.Duration) (_ time.Duration, wake func(due time.
 	}
 }
 
-// backoffAfter returns the delay that a retry policy gives after the attempt with this number has failed.
-func backoffAfter(policy *commonpb.RetryPolicy, attempt int32) time.Duration {
-	const forever = 100 * 365 * 24 * time.Hour
-	maximum := policy.GetMaximumInterval().AsDuration()
-	if maximum == 0 {
-		maximum = forever
-	}
-	delay := float64(policy.GetInitialInterval().AsDuration()) * math.Pow(policy.GetBackoffCoefficient(), float64(attempt-1))
-	return time.Duration(min(delay, float64(maximum)))
-}
-
 // RetryAt notes the time before which a retry would fail in the same way. The zero time takes that back.
 func (c *Clock) RetryAt(t time.Time) {
 	c.mu.Lock()
@@ -318,18 +308,5 @@ func delayRetry(report *workflowservice.RespondActivityTaskFailedRequest) {
 	}
 	if delay > 0 {
 		failure.NextRetryDelay = durationpb.New(delay)
-	}
-}
-
-// correctBackoff gives a failure the backoff that it would have without the attempts that were requeued. The server
-// counts those too.
-func correctBackoff(report *workflowservice.RespondActivityTaskFailedRequest) {
-	c := clockOf(report.GetTaskToken())
-	failure := report.GetFailure().GetApplicationFailureInfo()
-	if c == nil || failure == nil || failure.GetNonRetryable() || failure.GetNextRetryDelay().AsDuration() > 0 {
-		return
-	}
-	if requeued := c.Requeued(); requeued > 0 {
-		failure.NextRetryDelay = durationpb.New(backoffAfter(c.server.policy(), c.task.attempt-requeued))
 	}
 }

@@ -32,6 +32,9 @@ type fakeServer struct {
 	options   options
 	requests  int
 	rejection error
+
+	initialInterval, maxInterval time.Duration // the coefficient is 2
+	keepsMaxInterval             bool          // it rejects updates of that field
 }
 
 func (f *fakeServer) UpdateActivityOptions(
@@ -47,6 +50,12 @@ func (f *fakeServer) UpdateActivityOptions(
 		f.t.Errorf("a request came after the timeouts %+v", f.options)
 	}
 	o, fields := &f.options, r.GetUpdateMask().GetPaths()
+	if slices.Contains(fields, "retry_policy.maximum_interval") {
+		if f.keepsMaxInterval {
+			return nil, serviceerror.NewInvalidArgument("invalid MaximumInterval")
+		}
+		f.maxInterval = r.GetActivityOptions().GetRetryPolicy().GetMaximumInterval().AsDuration()
+	}
 	if slices.Contains(fields, "start_to_close_timeout") {
 		o.startToClose = r.GetActivityOptions().GetStartToCloseTimeout().AsDuration()
 	}
@@ -61,7 +70,10 @@ func (f *fakeServer) UpdateActivityOptions(
 	}
 	return &workflowservice.UpdateActivityOptionsResponse{ActivityOptions: &activitypb.ActivityOptions{
 		StartToCloseTimeout: durationpb.New(o.startToClose), ScheduleToCloseTimeout: durationpb.New(o.scheduleToClose),
-		RetryPolicy: &commonpb.RetryPolicy{MaximumAttempts: o.attempts},
+		RetryPolicy: &commonpb.RetryPolicy{
+			MaximumAttempts: o.attempts, BackoffCoefficient: 2,
+			InitialInterval: durationpb.New(f.initialInterval), MaximumInterval: durationpb.New(f.maxInterval),
+		},
 	}}, nil
 }
 

@@ -6,6 +6,7 @@
 //	start-to-close      is longer by all waits
 //	schedule-to-close   is longer by the waits for Redis
 //	maximum attempts    is higher by the attempts that were requeued
+//	maximum interval    is lower after a requeue, so that requeues do not lengthen the backoff (backoff.go)
 //
 // It asks only when the server's time is about to run out, so most waits need no request.
 //
@@ -44,8 +45,10 @@
 // the report waits for it. If the server no longer implements a request, its announced successor is used
 // (server.go).
 //
-// A request can still arrive between the timeout of an attempt and the start of the next. Server 1.31 records the end of
+// A request must not arrive between the timeout of an attempt and the start of the next. Server 1.31 records the end of
 // an attempt only for a reported failure, so it dates that retry back to 1970, and a schedule-to-start timeout expires.
+// So an attempt that ends in the last second of its time makes no request, nor does one after its heartbeat timeout. A
+// slow request for more time can still be late.
 //
 // # The odd numbers
 //
@@ -57,6 +60,7 @@
 //     configured ones are requeues. Without it, an operator has added them.
 //   - 1073741824 (2^30) stands for "no maximum" once an attempt was requeued, because 0 cannot count. A maximum of
 //     1073741827 attempts in Temporal's UI is no maximum, and three requeues.
+//   - A maximum interval that a worker has lowered ends in 1 ns, like 4.000000001s. The header has the configured one.
 //
 // # What depends on undocumented behavior
 //
@@ -69,6 +73,7 @@
 //	the server keeps the nanoseconds of a timeout          WaitEndsWithAnAttemptThatDoesNotCount
 //	a paused activity is retried after schedule-to-close   WaitResumesOnAnotherWorker
 //	an update replaces the delay of a pending retry        WaitersWhoseTurnIsFarOffWaitInTemporal
+//	a new maximum interval applies to the next retry       RetriesAfterAWaitAreAsWithoutThePlugin
 //	the SDK takes its deadline from the poll's response,   ActivitiesBehaveAsWithoutThePlugin
 //	and derives its context from a propagator's
 //	the SDK reserves a slot before it polls                WaitFreesSlotsOfAProgramsTuner

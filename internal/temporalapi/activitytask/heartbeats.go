@@ -2,6 +2,7 @@ package activitytask
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 
 	commonpb "go.temporal.io/api/common/v1"
@@ -27,11 +28,18 @@ type heartbeats struct {
 	// overtake new ones. It guards details.
 	sending chan struct{}
 	details *commonpb.Payloads
+
+	lastAccepted atomic.Pointer[time.Time] // when the last heartbeat that the server accepted was sent, or the task arrived
 }
 
 func newHeartbeats(s *server, token []byte, details *commonpb.Payloads) *heartbeats {
-	return &heartbeats{server: s, token: token, sending: make(chan struct{}, 1), details: proto.CloneOf(details)}
+	h := &heartbeats{server: s, token: token, sending: make(chan struct{}, 1), details: proto.CloneOf(details)}
+	h.lastAccepted.Store(new(time.Now()))
+	return h
 }
+
+// silence returns how long the server has had no heartbeat from this worker.
+func (h *heartbeats) silence() time.Duration { return time.Since(*h.lastAccepted.Load()) }
 
 // ownHeartbeatKey has the heartbeats in the context of a request that they make.
 type ownHeartbeatKey struct{}
@@ -68,7 +76,12 @@ func (h *heartbeats) intercept(
 	} else {
 		h.details = proto.CloneOf(request.GetDetails())
 	}
-	return send(context.WithValue(ctx, interceptedKey{}, true))
+	sent := time.Now()
+	err := send(context.WithValue(ctx, interceptedKey{}, true))
+	if err == nil {
+		h.lastAccepted.Store(&sent)
+	}
+	return err
 }
 
 // keepAlive sends heartbeats until ctx is done, often enough for this heartbeat timeout.

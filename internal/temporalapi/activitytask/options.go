@@ -9,6 +9,8 @@ type options struct {
 	startToClose    time.Duration
 	scheduleToClose time.Duration // 0: none
 	attempts        int32         // 0: unlimited, or not known
+
+	newMaxInterval time.Duration // of the retry policy, only in an update; 0: unchanged
 }
 
 // unit is the step in which workers lengthen start-to-close. The next attempt has to distinguish their time from an

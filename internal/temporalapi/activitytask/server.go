@@ -92,6 +92,10 @@ func (s *server) setOptions(ctx context.Context, from, to options) (options, err
 		present = response.GetActivityOptions()
 		return err
 	})
+	if isRejection(err) && to.newMaxInterval > 0 { // the attempt needs its timeouts more than the right backoff
+		to.newMaxInterval = 0
+		return s.setOptions(ctx, from, to)
+	}
 	if err == nil {
 		s.options.Store(present)
 	}
@@ -111,6 +115,10 @@ func updateOf(from, to options, policy *commonpb.RetryPolicy) (*activitypb.Activ
 	}
 	if from.scheduleToClose != to.scheduleToClose {
 		mask.Paths = append(mask.Paths, "schedule_to_close_timeout")
+	}
+	if to.newMaxInterval > 0 {
+		update.RetryPolicy.MaximumInterval = durationpb.New(to.newMaxInterval)
+		mask.Paths = append(mask.Paths, "retry_policy.maximum_interval")
 	}
 	if from.attempts == to.attempts {
 		return update, mask

@@ -57,6 +57,8 @@ type Call struct {
 	// attempts cannot be distinguished from others.
 	Attempts int32
 	Known    bool
+	// MaxInterval is the MaximumInterval with which it was scheduled; 0: not known.
+	MaxInterval time.Duration
 	// StartToClose and ScheduleToClose are the configured timeouts if a version before 0.4 has scheduled the
 	// activity with longer ones. Otherwise both are 0.
 	StartToClose, ScheduleToClose time.Duration

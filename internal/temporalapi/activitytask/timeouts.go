@@ -27,7 +27,8 @@ const (
 // timeouts is the arithmetic of a Clock: from the waits of an attempt it computes the attempt's deadline, and the
 // options that the server should have. It makes no request, and Clock.mu guards it.
 type timeouts struct {
-	task task // does not change
+	task          task          // does not change
+	configuredMax time.Duration // Call.MaxInterval; 0 before Begin
 
 	// What the server knows.
 	own       options   // the configured ones, or an operator's
@@ -55,6 +56,10 @@ func newTimeouts(t task) timeouts {
 func (t *timeouts) isExtendable() bool { return t.task.hasConnection && !t.rejected }
 
 func (t *timeouts) paused() bool { return t.pauses[ForRedis]+t.pauses[ForTurn] > 0 }
+
+func (t *timeouts) backoff() ownBackoff {
+	return ownBackoff{attempt: t.task.attempt, requeued: t.requeued, configuredMax: t.configuredMax}
+}
 
 // account adds the time since its last call to the waits that are in progress.
 func (t *timeouts) account(now time.Time) {

@@ -1,0 +1,81 @@
+package activitytask
+
+import (
+	"math"
+	"time"
+
+	commonpb "go.temporal.io/api/common/v1"
+	"go.temporal.io/api/workflowservice/v1"
+	"google.golang.org/protobuf/types/known/durationpb"
+)
+
+// ownBackoff computes the delay that would follow an attempt if the activity had never been requeued.
+//
+// The server counts requeues in its exponential backoff: after six of them, 5 s become 320 s. A failure can bring its own
+// delay, but a timeout cannot. So each attempt after a requeue lowers the retry policy's maximum interval to its own
+// backoff: 5 s for the first run of the code, 10 s for the second, and so on.
+type ownBackoff struct {
+	attempt, requeued int32         // as in timeouts
+	configuredMax     time.Duration // Call.MaxInterval
+}
+
+// loweredMark is the fraction of a millisecond that distinguishes a lowered maximum interval from an operator's.
+const loweredMark = time.Nanosecond
+
+// maxBeforeLowering returns the server's maximum interval as it was before any worker lowered it.
+func (b ownBackoff) maxBeforeLowering(maximum time.Duration) time.Duration {
+	if maximum%time.Millisecond == loweredMark && maximum < b.configuredMax {
+		return b.configuredMax
+	}
+	return maximum
+}
+
+// delay returns the backoff. policy is the server's.
+func (b ownBackoff) delay(policy *commonpb.RetryPolicy) time.Duration {
+	return backoffAfter(&commonpb.RetryPolicy{
+		InitialInterval:    policy.GetInitialInterval(),
+		BackoffCoefficient: policy.GetBackoffCoefficient(),
+		MaximumInterval:    durationpb.New(b.maxBeforeLowering(policy.GetMaximumInterval().AsDuration())),
+	}, b.attempt-b.requeued)
+}
+
+// newMaxInterval returns the maximum interval that the server needs during the attempt, or 0 if its policy has it.
+// Only the configured maximum is lowered, because the next attempt could not restore any other.
+func (b ownBackoff) newMaxInterval(policy *commonpb.RetryPolicy) time.Duration {
+	present := policy.GetMaximumInterval().AsDuration()
+	wanted := b.maxBeforeLowering(present)
+	isInflated := b.requeued > 0 && policy.GetBackoffCoefficient() > 1
+	if isInflated && wanted == b.configuredMax {
+		roundedUp := (b.delay(policy) + time.Millisecond - 1).Truncate(time.Millisecond) // never below the initial interval
+		wanted = min(roundedUp+loweredMark, wanted)
+	}
+	if wanted == present {
+		return 0
+	}
+	return wanted
+}
+
+// backoffAfter returns the delay that a retry policy gives after the attempt with this number has failed.
+func backoffAfter(policy *commonpb.RetryPolicy, attempt int32) time.Duration {
+	const forever = 100 * 365 * 24 * time.Hour
+	maximum := policy.GetMaximumInterval().AsDuration()
+	if maximum == 0 {
+		maximum = forever
+	}
+	delay := float64(policy.GetInitialInterval().AsDuration()) * math.Pow(policy.GetBackoffCoefficient(), float64(attempt-1))
+	return time.Duration(min(delay, float64(maximum)))
+}
+
+// correctBackoff gives a failure its ownBackoff. That also works if the maximum interval could not be lowered.
+func correctBackoff(report *workflowservice.RespondActivityTaskFailedRequest) {
+	c := clockOf(report.GetTaskToken())
+	failure := report.GetFailure().GetApplicationFailureInfo()
+	if c == nil || failure == nil || failure.GetNonRetryable() || failure.GetNextRetryDelay().AsDuration() > 0 {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.requeued > 0 {
+		failure.NextRetryDelay = durationpb.New(c.backoff().delay(c.server.policy()))
+	}
+}
