@@ -3,15 +3,18 @@
 package e2e
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"go.temporal.io/api/workflowservice/v1"
 	"go.temporal.io/sdk/activity"
 	"go.temporal.io/sdk/client"
 	"go.temporal.io/sdk/temporal"
@@ -41,7 +44,7 @@ type retried struct {
 	Ends []runEnd
 }
 
-// randomRetried returns an activity whose first backoff is at most 2 s. It would be over 30 s if requeues counted.
+// randomRetried returns an activity whose first backoff is at most 2 s. It would be at least 8 s if three requeues counted.
 func randomRetried(r *rand.Rand, ends []runEnd) retried {
 	oneOf := func(of ...time.Duration) time.Duration { return of[r.IntN(len(of))] }
 	o := workflow.ActivityOptions{
@@ -122,10 +125,11 @@ func (c *codeRuns) act(ctx context.Context, ends []runEnd) error {
 // retryParity compares activities that wait with the same ones on a worker without the plugin.
 type retryParity struct {
 	activities [][]runEnd
-	needs      func(*retried) // what they wait for. With a lock, the test holds it; otherwise Redis is unavailable.
-	queueLimit int            // 0: none
-	runsBefore int            // of the code, before the wait
-	inWorker   bool           // the wait is too short for a requeue
+	needs      func(*retried)        // what they wait for. With a lock, the test holds it; otherwise Redis is unavailable.
+	queueLimit int                   // 0: none
+	runsBefore int                   // of the code, before the wait
+	requeues   int32                 // at least, during the wait
+	policy     *temporal.RetryPolicy // nil: random ones
 	// noise bounds the differences between backoffs. The server's timers are late by up to a second.
 	noise time.Duration
 }
@@ -140,8 +144,8 @@ func (p retryParity) test(t *testing.T) {
 	t.Parallel()
 	ctx, queue := testContext(t), newID()
 	ours := newCuttable(t, func(o *worker.Options) {
-		if !p.inWorker {
-			o.Pause.HoldFor, o.RetryDelay, o.LockWait = brief, brief, brief
+		if p.requeues > 0 {
+			o.Pause.HoldFor, o.LockWait, o.RetryDelay = time.Second, time.Second, brief
 		}
 		if p.queueLimit > 0 {
 			o.QueueLimits = map[string]worker.Limit{queue: {Concurrency: p.queueLimit}}
@@ -149,7 +153,13 @@ func (p retryParity) test(t *testing.T) {
 	})
 	stalls := newStallDetector()
 	plain := dialSetup(t, client.Options{Plugins: []client.Plugin{stalls.plugin()}})
-	ours.client = dialSetup(t, client.Options{Plugins: []client.Plugin{ours.plugin, stalls.plugin()}}).client
+	var hasPolled atomic.Bool
+	notePolls := requestHook(func(_ context.Context, request any) error {
+		hasPolled.CompareAndSwap(false, is[*workflowservice.PollActivityTaskQueueRequest](request))
+		return nil
+	})
+	plugins := []client.Plugin{ours.plugin, &dialing{option: notePolls.dialOption()}, stalls.plugin()}
+	ours.client = dialSetup(t, client.Options{Plugins: plugins}).client
 	ours.queue = queue
 	code := &codeRuns{stopwatch: testinfra.StartStopwatch(t), byWorkflow: make(map[string][]codeRun)}
 	for _, s := range []*setup{plain, ours.setup} {
@@ -158,12 +168,13 @@ func (p retryParity) test(t *testing.T) {
 			register(r, "act", code.act)
 		})
 	}
-	ours.untilReady(ctx, t)
+	testinfra.EventuallyContext(ctx, t, "the worker polls", hasPolled.Load)
 
 	r := rand.New(rand.NewPCG(seed.Get(), 0))
 	var pairs []*retriedPair
 	for _, ends := range p.activities {
 		pair := &retriedPair{retried: randomRetried(r, ends)}
+		pair.Options.RetryPolicy = cmp.Or(p.policy, pair.Options.RetryPolicy)
 		pair.want = plain.start(ctx, t, runRetried, pair.retried)
 		p.needs(&pair.retried)
 		pairs = append(pairs, pair)
@@ -201,12 +212,12 @@ func (p retryParity) startAndWait(ctx context.Context, t *testing.T, ours *cutta
 	}
 	if p.runsBefore > 0 {
 		for _, pair := range pairs {
-			testinfra.EventuallyContext(ctx, t, "the code has run", func() bool { return len(code.of(pair.got)) == p.runsBefore })
+			testinfra.EventuallyContext(ctx, t, "the code has run", func() bool { return len(code.of(pair.got)) >= p.runsBefore })
 		}
 		ours.cut(ctx, t)
 	}
-	isLongEnough := pastAttempt(5)
-	if p.inWorker {
+	isLongEnough := pastAttempt(int32(p.runsBefore) + p.requeues)
+	if p.requeues == 0 {
 		isLongEnough = hasWaited(time.Second)
 	}
 	for _, pair := range pairs {
@@ -245,12 +256,14 @@ func needsOnlyRedis(a *retried) { a.Policy = needsRedis }
 func TestUndocumented_RetriesAfterAWaitAreAsWithoutThePlugin(t *testing.T) {
 	t.Parallel()
 	const noise = 15 * time.Second
-	t.Run("requeues behind a queue limit", retryParity{
-		activities: [][]runEnd{{byTimeout}, {byTimeout}, {byTimeout}, {byFailure}},
-		needs:      needsNothing, queueLimit: 20, noise: noise,
+	// Only the polls that are open take tasks during the outage, so one requeue has to make a difference.
+	t.Run("an outage behind a queue limit", retryParity{
+		activities: [][]runEnd{{byTimeout}},
+		policy:     &temporal.RetryPolicy{BackoffCoefficient: 60, MaximumInterval: time.Minute},
+		needs:      needsNothing, queueLimit: 20, requeues: 1, noise: noise,
 	}.test)
 	t.Run("a heartbeat timeout after a short outage", retryParity{
 		activities: [][]runEnd{{byHeartbeatTimeout}, {byHeartbeatTimeout}},
-		needs:      needsOnlyRedis, inWorker: true, noise: noise,
+		needs:      needsOnlyRedis, noise: noise,
 	}.test)
 }

@@ -22,14 +22,13 @@ func TestUndocumented_RetriesAfterEachKindOfWaitAreAsWithoutThePlugin(t *testing
 	needsLock := func(a *retried) { a.Lock = newID() }
 	needsHold := func(a *retried) { a.Hold = newID() }
 	for name, row := range map[string]retryParity{
-		"a short outage":                 {needs: needsOnlyRedis, inWorker: true},
-		"an outage":                      {needs: needsOnlyRedis},
-		"an outage behind a queue limit": {needs: needsNothing, queueLimit: 20},
-		"an outage between two runs":     {needs: needsOnlyRedis, runsBefore: 1},
-		"an outage before a hold":        {needs: needsHold},
-		"an outage inside a hold":        {needs: needsHold, runsBefore: 1},
-		"a lock":                         {needs: needsLock},
-		"a lock behind a queue limit":    {needs: needsLock, queueLimit: 20},
+		"a short outage":              {needs: needsOnlyRedis},
+		"an outage":                   {needs: needsOnlyRedis, requeues: 3},
+		"an outage between two runs":  {needs: needsOnlyRedis, requeues: 3, runsBefore: 1},
+		"an outage before a hold":     {needs: needsHold, requeues: 3},
+		"an outage inside a hold":     {needs: needsHold, requeues: 3, runsBefore: 1},
+		"a lock":                      {needs: needsLock, requeues: 3},
+		"a lock behind a queue limit": {needs: needsLock, requeues: 3, queueLimit: 20},
 	} {
 		r := rand.New(rand.NewPCG(seed.Get(), uint64(len(name))))
 		for range 5 {
