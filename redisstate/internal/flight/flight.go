@@ -1,19 +1,37 @@
 // Package flight shares one load of a value between all callers that request it concurrently, like
-// golang.org/x/sync/singleflight, but with contexts.
+// golang.org/x/sync/singleflight, but with contexts, and without letting one load that hangs block a key.
 //
-// A caller whose context is done stops waiting immediately. A load is canceled when all its callers
-// have stopped waiting, and the next caller starts another.
+// A load takes new callers for 5 s. The next caller starts a second load beside it, which takes callers for 10 s, and so
+// on up to a minute. The first load that succeeds serves all callers of the key, and an error goes only to the load's own
+// callers. So a query of 40 s is sent four times, at 0, 5, 15 and 35 s, and everybody has the value after 40 s.
+//
+// A caller whose context is done stops waiting immediately. The loads of a key are canceled when one of them has
+// succeeded, or when the key has no callers left.
 //
 // Not for caching: a value is forgotten when its load ends.
 package flight
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"runtime/debug"
+	"slices"
 	"sync"
+	"time"
 )
+
+const (
+	// minJoinWindow and maxJoinWindow bound how long a load takes new callers.
+	minJoinWindow = 5 * time.Second
+	maxJoinWindow = time.Minute
+	// maxAbandonedAge is the age at which a load is canceled if only the callers of other loads still wait.
+	maxAbandonedAge = 2 * time.Minute
+)
+
+// ErrSuperseded is the cause with which a load is canceled when another one has succeeded.
+var ErrSuperseded = errors.New("another load of the key has succeeded")
 
 // Group holds the loads that are in flight. Set the exported fields before the first use. A Group
 // is safe for concurrent use.
@@ -23,20 +41,22 @@ type Group[K comparable, V any] struct {
 	Log        *slog.Logger // receives panics
 
 	mu     sync.Mutex
-	calls  map[K]*call[V]
+	calls  map[K][]*call[V] // oldest first
 	closed bool
 }
 
 // call is one load. value and err are set before done is closed.
 type call[V any] struct {
-	done    chan struct{}
-	cancel  context.CancelFunc
-	waiters int // guarded by Group.mu
-	value   V
-	err     error
+	started    time.Time
+	joinWindow time.Duration
+	done       chan struct{}
+	cancel     context.CancelCauseFunc
+	waiters    int // guarded by Group.mu
+	value      V
+	err        error
 }
 
-// Do returns the result of load. It joins a load of the same key that is in flight, or starts one
+// Do returns the result of load. It joins a recent load of the same key that is in flight, or starts one
 // with a context that has the values of ctx but is not canceled with it. If ctx is done first, Do
 // returns ctx's error. After Close it returns ErrAborted.
 func (g *Group[K, V]) Do(ctx context.Context, key K, load func(context.Context) (V, error)) (V, error) {
@@ -59,61 +79,97 @@ func (g *Group[K, V]) Close() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.closed = true
-	for _, c := range g.calls {
-		c.cancel()
+	for _, calls := range g.calls {
+		for _, c := range calls {
+			c.cancel(nil)
+		}
 	}
 }
 
-// join adds a waiter to the load of a key, which it starts if there is none.
+// join adds a waiter to the newest load of a key. It starts one if there is none that takes new callers.
 func (g *Group[K, V]) join(ctx context.Context, key K, load func(context.Context) (V, error)) (c *call[V], open bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.closed {
 		return nil, false
 	}
+	joinWindow := minJoinWindow
+	if calls := g.calls[key]; len(calls) > 0 {
+		newest := calls[len(calls)-1]
+		if time.Since(newest.started) < newest.joinWindow {
+			newest.waiters++
+			return newest, true
+		}
+		joinWindow = min(2*newest.joinWindow, maxJoinWindow)
+	}
+
+	shared, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
+	c = &call[V]{started: time.Now(), joinWindow: joinWindow, done: make(chan struct{}), cancel: cancel, waiters: 1}
 	if g.calls == nil {
-		g.calls = make(map[K]*call[V])
+		g.calls = make(map[K][]*call[V])
 	}
-	c, inFlight := g.calls[key]
-	if !inFlight {
-		shared, cancel := context.WithCancel(context.WithoutCancel(ctx)) //nolint:gosec // end calls it
-		c = &call[V]{done: make(chan struct{}), cancel: cancel}
-		g.calls[key] = c
-		go g.run(shared, key, c, load)
-	}
-	c.waiters++
+	g.calls[key] = append(g.calls[key], c)
+	go g.run(shared, key, c, load)
 	return c, true
 }
 
-// leave removes a waiter. The last one cancels the load.
+// leave removes a waiter.
 func (g *Group[K, V]) leave(key K, c *call[V]) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	c.waiters--
-	if c.waiters == 0 {
-		g.end(key, c)
-	}
+	g.cancelAbandoned(key)
 }
 
 // run is the goroutine of a load.
 func (g *Group[K, V]) run(ctx context.Context, key K, c *call[V], load func(context.Context) (V, error)) {
+	var value V
+	err := g.ErrAborted // stays if load does not return
 	defer func() {
 		if p := recover(); p != nil { // on this goroutine, a panic in application code would crash the process
 			g.Log.ErrorContext(ctx, "a load panicked", "op", g.Op, "type", fmt.Sprintf("%T", p), "stack", string(debug.Stack()))
 		}
-		g.mu.Lock()
-		defer g.mu.Unlock()
-		g.end(key, c)
-		close(c.done)
+		g.finish(key, c, value, err)
 	}()
-	c.err = g.ErrAborted // stays if load does not return
-	c.value, c.err = load(ctx)
+	value, err = load(ctx)
 }
 
-// end cancels a load and keeps new callers from joining it. The caller holds mu.
-func (g *Group[K, V]) end(key K, c *call[V]) {
-	c.cancel()
-	if g.calls[key] == c {
-		delete(g.calls, key)
+// finish passes the result of a load to the callers.
+func (g *Group[K, V]) finish(key K, finished *call[V], value V, err error) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if !slices.Contains(g.calls[key], finished) { // it was canceled, and its value may be too old for the present callers
+		return
 	}
+	finished.cancel(nil)
+	var running []*call[V]
+	for _, c := range g.calls[key] {
+		if err != nil && c != finished {
+			running = append(running, c)
+			continue
+		}
+		c.cancel(ErrSuperseded)
+		c.value, c.err = value, err
+		close(c.done)
+	}
+	g.calls[key] = running
+	g.cancelAbandoned(key)
+}
+
+// cancelAbandoned cancels and forgets the loads of a key that are no longer of use. The caller holds mu.
+func (g *Group[K, V]) cancelAbandoned(key K) {
+	isWanted := slices.ContainsFunc(g.calls[key], func(c *call[V]) bool { return c.waiters > 0 })
+	var running []*call[V]
+	for _, c := range g.calls[key] {
+		if c.waiters > 0 || (isWanted && time.Since(c.started) < maxAbandonedAge) {
+			running = append(running, c)
+		} else {
+			c.cancel(nil)
+		}
+	}
+	if len(running) == 0 {
+		delete(g.calls, key)
+		return
+	}
+	g.calls[key] = running
 }

@@ -5,9 +5,12 @@ import (
 	"errors"
 	"log/slog"
 	"runtime"
+	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 )
 
 func TestGroup_shares_a_load_between_callers(t *testing.T) {
@@ -103,4 +106,105 @@ func TestGroup_cancels_its_loads_at_Close_and_starts_no_others(t *testing.T) {
 	if n, err := g.Do(t.Context(), "a", func(context.Context) (int, error) { return 1, nil }); n != 0 || !errors.Is(err, errAborted) {
 		t.Errorf("after Close: got %d, %v; want %v", n, err, errAborted)
 	}
+}
+
+// database has queries that take a given time each, and notes them.
+type database struct {
+	began time.Time
+	takes []time.Duration // the last one repeats
+
+	mu                   sync.Mutex
+	starts               []time.Duration
+	running, mostRunning int
+}
+
+func (d *database) query(ctx context.Context) (int, error) {
+	d.mu.Lock()
+	takes := d.takes[min(len(d.starts), len(d.takes)-1)]
+	d.starts = append(d.starts, time.Since(d.began))
+	d.running++
+	d.mostRunning = max(d.mostRunning, d.running)
+	d.mu.Unlock()
+	select {
+	case <-time.After(takes):
+	case <-ctx.Done():
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.running--
+	return 1, ctx.Err()
+}
+
+const forever = 1000 * time.Hour
+
+// readUntilSuccess starts a reader with a short timeout each second, for an hour at most.
+func (d *database) readUntilSuccess(t *testing.T) (succeededAfter time.Duration) {
+	t.Helper()
+	var g Group[string, int]
+	var readers sync.WaitGroup
+	var success atomic.Int64
+	for d.began = time.Now(); success.Load() == 0 && time.Since(d.began) < time.Hour; <-time.After(time.Second) {
+		readers.Go(func() {
+			ctx, cancel := context.WithTimeout(t.Context(), 1750*time.Millisecond)
+			defer cancel()
+			if _, err := g.Do(ctx, "a", d.query); err == nil {
+				success.Store(int64(time.Since(d.began)))
+			}
+		})
+	}
+	readers.Wait()
+	synctest.Wait()
+	if d.running != 0 || len(g.calls) != 0 {
+		t.Errorf("%d loads and %d keys are left without callers", d.running, len(g.calls))
+	}
+	return time.Duration(success.Load())
+}
+
+func TestGroup_starts_further_loads_at_growing_intervals(t *testing.T) {
+	t.Parallel()
+	const sec, half = time.Second, time.Second / 2
+	for name, test := range map[string]struct {
+		takes, wantStarts []time.Duration
+		want              time.Duration
+	}{
+		"one that hangs": {takes: []time.Duration{forever, half}, wantStarts: []time.Duration{0, 5 * sec}, want: 5*sec + half},
+		"slow ones":      {takes: []time.Duration{40*sec + half}, wantStarts: []time.Duration{0, 5 * sec, 15 * sec, 35 * sec}, want: 40*sec + half},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			d := &database{takes: test.takes}
+			if got := d.readUntilSuccess(t); got != test.want || !slices.Equal(d.starts, test.wantStarts) {
+				t.Errorf("%s: got a value after %v, from loads at %v; want %v and %v", name, got, d.starts, test.want, test.wantStarts)
+			}
+		})
+	}
+}
+
+func TestGroup_bounds_the_loads_of_a_database_that_hangs(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		d := &database{takes: []time.Duration{forever}}
+		d.readUntilSuccess(t)
+		if len(d.starts) != 63 || d.mostRunning > 5 {
+			t.Errorf("got %d loads in an hour, %d at a time; want 63, and at most 5", len(d.starts), d.mostRunning)
+		}
+	})
+}
+
+func TestGroup_shares_the_value_of_a_later_load_but_not_its_error(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var g Group[string, int]
+		var patient sync.WaitGroup
+		patient.Go(func() {
+			if n, err := g.Do(t.Context(), "a", (&database{takes: []time.Duration{forever}}).query); n != 3 || err != nil {
+				t.Errorf("got %d, %v; want the value of the third load", n, err)
+			}
+		})
+		<-time.After(2 * maxAbandonedAge)
+		if _, err := g.Do(t.Context(), "a", func(context.Context) (int, error) { return 2, errAborted }); !errors.Is(err, errAborted) {
+			t.Errorf("got %v; want the error of the second load", err)
+		}
+		_, _ = g.Do(t.Context(), "a", func(context.Context) (int, error) { return 3, nil })
+		patient.Wait()
+	})
 }
