@@ -14,7 +14,7 @@ import (
 // expires after 24 hours without a read. [redisstate.Entry] describes each field.
 type Entry = redisstate.Entry
 
-// Ref refers to the exact content of a saved config, by its ID and its SHA-256 digest. It is small
+// Ref refers to one version of a saved config, by its ID and its SHA-256 digest. It is small
 // enough for a workflow's arguments.
 type Ref = redisstate.Ref
 
@@ -34,8 +34,8 @@ func WithConfig(ctx workflow.Context, ref Ref) workflow.Context {
 	return interceptors.WithConfig(ctx, ref)
 }
 
-// Config returns the config of the running activity, decoded into T. Activities share the
-// decoded value, so do not change it.
+// Config returns the config of the running activity, decoded into T. The value belongs to the attempt,
+// like an argument, and further calls in that attempt return the same pointer.
 //
 // It does no I/O, because the worker has read the config before the activity started. It fails if
 // the workflow did not call [WithConfig], or if the content does not fit T.

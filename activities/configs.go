@@ -6,12 +6,13 @@ import (
 
 	"go.temporal.io/sdk/activity"
 
+	"github.com/compozy/temporal-redis/internal/bridge/configctx"
 	"github.com/compozy/temporal-redis/redisstate"
 )
 
-// Config returns the config of the running activity, decoded into T. Activities share the decoded value, so do not
-// modify it. It does no I/O. Errors: ErrNoConfig, ErrNoPlugin, and one that wraps redisstate.ErrCorrupt if the
-// content does not fit T.
+// Config returns the config of the running activity, decoded into T. The value belongs to the attempt, like an
+// argument: it is decoded once, and further calls with the same T return the same pointer. Config does no I/O.
+// Errors: ErrNoConfig, ErrNoPlugin, and one that wraps redisstate.ErrCorrupt if the content does not fit T.
 func Config[T any](ctx context.Context) (*T, error) {
 	config, err := configOf(ctx, "config")
 	if err != nil {
@@ -21,7 +22,7 @@ func Config[T any](ctx context.Context) (*T, error) {
 }
 
 func configOf(ctx context.Context, op string) (redisstate.Config, error) {
-	if config, ok := redisstate.FromContext(ctx); ok {
+	if config, ok := ctx.Value(configctx.Own{}).(redisstate.Config); ok {
 		return config, nil
 	}
 	return redisstate.Config{}, missingFromCall(ctx, op, ErrNoConfig,

@@ -9,9 +9,10 @@
 // Spend charges tokens to the budget of the task queue, and Backoff makes all workers wait after a 429.
 //
 // In a workflow: PinConfigs turns config ids into refs, DeleteConfigs deletes configs, and KeepConfigs keeps the
-// configs of a long-running workflow from expiring. These run activities that the plugin registers on every worker.
+// configs and the session of a long-running workflow from expiring. These run activities that the plugin registers on
+// every worker.
 //
-// Promises: Config returns exactly the content that the ref names, as a shared value that must not be modified.
+// Promises: Config returns the JSON value that the ref names, and no other attempt sees changes to it.
 // Nothing here puts a config into Temporal's history.
 //
 // Not for large results: keep those in a store of your own.

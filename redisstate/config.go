@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/compozy/temporal-redis/internal/envelope"
+	"github.com/compozy/temporal-redis/redisstate/internal/canonicaljson"
 )
 
 // Entry is a config to save.
@@ -72,6 +73,14 @@ func configOf(id string, v envelope.Value, codec Codec) Config {
 	}
 }
 
+// unshared returns the same config without the decoded values of other readers.
+func (c Config) unshared() Config {
+	if c.content != nil {
+		c.content = &content{json: c.content.json, codec: c.content.codec}
+	}
+	return c
+}
+
 // IsZero reports whether c holds no content.
 func (c Config) IsZero() bool { return c.content == nil }
 
@@ -110,7 +119,8 @@ func (c Config) Unmarshal(v any) error {
 }
 
 // Decode returns the config decoded into T. The near cache keeps one decoded value per type
-// with the config, which all its readers share: treat it as read-only.
+// with the config, which all its readers share: treat it as read-only. The slices in its exported fields
+// have no spare capacity, so append copies them. For a value of your own, use [Config.Unmarshal].
 //
 // The usual ways to read a config are activities.Config in an activity, and Typed.Get elsewhere.
 //
@@ -126,6 +136,7 @@ func Decode[T any](c Config) (*T, error) {
 		if err := decode(opDecode, c.content.codec, c.content.json, into); err != nil {
 			return nil, err
 		}
+		canonicaljson.Clip(into)
 		v, _ = c.content.decoded.LoadOrStore(reflect.TypeFor[T](), into) // another reader may have been faster
 	}
 	return v.(*T), nil //nolint:errcheck,forcetypeassert // the key is the type
@@ -140,7 +151,7 @@ type Typed[T any] struct {
 // For returns a Typed for a store.
 func For[T any](store ConfigStore) Typed[T] { return Typed[T]{store: store} }
 
-// Get reads a config and decodes it. Readers share the value: treat it as read-only.
+// Get reads a config and decodes it. Readers share the value: treat it as read-only; see [Decode].
 // Errors: those of ConfigStore.Get and Decode.
 func (t Typed[T]) Get(ctx context.Context, key Key) (*T, Ref, error) {
 	config, err := t.store.Get(ctx, key)
@@ -152,7 +163,7 @@ func (t Typed[T]) Get(ctx context.Context, key Key) (*T, Ref, error) {
 }
 
 // GetMany reads several configs and decodes them. The map omits configs that do not exist. If there
-// is an error, it still holds those that could be read and decoded.
+// is an error, it still holds those that could be read and decoded. Readers share the values, as with Get.
 func (t Typed[T]) GetMany(ctx context.Context, keys ...Key) (map[Key]*T, error) {
 	configs, err := t.store.GetMany(ctx, keys...)
 	values := make(map[Key]*T, len(configs))

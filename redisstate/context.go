@@ -1,6 +1,10 @@
 package redisstate
 
-import "context"
+import (
+	"context"
+
+	"github.com/compozy/temporal-redis/internal/bridge/configctx"
+)
 
 type (
 	storeKey   struct{}
@@ -27,6 +31,7 @@ func StoreFromContext(ctx context.Context) (ConfigStore, bool) {
 //
 // Programs do not need it: the plugin prepares the context of each activity.
 func WithConfig(ctx context.Context, config Config) context.Context {
+	ctx = context.WithValue(ctx, configctx.Own{}, config.unshared())
 	return context.WithValue(ctx, configKey{}, config)
 }
 

@@ -1,5 +1,6 @@
 // Package bridge has no code. Its subpackages have the small types that the module's packages share without exporting them:
 //
+//	configctx  an attempt's own config, and how long it waits for a Source
 //	hold       a workflow's holds, between interceptors and locking
 //	locklist   the queries of a listing of locks
 //	private    parts of exported types that only this module can reach

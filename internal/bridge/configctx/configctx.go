@@ -1,0 +1,10 @@
+// Package configctx has the context keys with which the packages of this module pass on what an attempt needs for its
+// config.
+package configctx
+
+// Own is the key of a redisstate.Config whose decoded values belong to one attempt.
+type Own struct{}
+
+// SourceTimeout is the key of the time.Duration for which a read waits for Options.Source. A deadline would not do: it
+// would also count the time of a Redis that hangs, which must use no attempt.
+type SourceTimeout struct{}
