@@ -3,8 +3,6 @@ package interceptors
 import (
 	"cmp"
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"slices"
@@ -16,7 +14,6 @@ import (
 	"go.temporal.io/sdk/temporal"
 
 	"github.com/compozy/temporal-redis/interceptors/internal/waitlist"
-	"github.com/compozy/temporal-redis/internal/keys"
 	"github.com/compozy/temporal-redis/internal/temporalapi/activitytask"
 	"github.com/compozy/temporal-redis/internal/temporalapi/queuelimit"
 	"github.com/compozy/temporal-redis/internal/temporalapi/sdkside"
@@ -209,12 +206,12 @@ var (
 )
 
 // wantedLocks returns the locks of the policy and then those of WithLock, and the limits by name.
-func (c *call) wantedLocks() (locks []string, limits []limit, err error) {
+func (c *call) wantedLocks(ctx context.Context) (locks []string, limits []limit, err error) {
 	if c.env.takesLocks(c.policy) && c.info.IsLocalActivity {
 		return nil, nil, c.policyError(errLocalLock)
 	}
 	if c.policy.Lock == On {
-		locks, err = c.locksOfPolicy()
+		locks, err = locksOfPolicy(ctx, c)
 		locks = slices.DeleteFunc(slices.Clone(locks), c.env.Holds.skips)
 	}
 	if named := c.env.Named; named != nil {
@@ -224,40 +221,12 @@ func (c *call) wantedLocks() (locks []string, limits []limit, err error) {
 	return locks, limits, err
 }
 
-// locksOfPolicy returns the names from the policy's key function.
-func (c *call) locksOfPolicy() ([]string, error) {
-	function := c.policy.LockKey
-	if function == "" {
-		name, err := c.worker.options.LockKey(c.info)
-		if err != nil {
-			return nil, c.policyError(err)
-		}
-		return []string{name}, nil
-	}
+// minFunctionTimeout lets a slow Source serve an activity with a short timeout.
+const minFunctionTimeout = 30 * time.Second
 
-	namesOf := c.worker.options.LockKeys[function]
-	if namesOf == nil {
-		return nil, fmt.Errorf("Policy.LockKey is %q: %w", function, errNoKey)
-	}
-	names, err := namesOf(c.info)
-	if err != nil {
-		return nil, c.policyError(err)
-	}
-	if len(names) == 0 {
-		return nil, c.policyError(fmt.Errorf("the key function %q returned nothing to lock; return a resource, or set Policy.Lock to Off", function))
-	}
-	return names, nil
-}
-
-// workflowLockKey is the default of Options.LockKey.
-func workflowLockKey(info activity.Info) (string, error) {
-	if info.WorkflowExecution.ID == "" {
-		return "", errNoWorkflow
-	}
-	key := keys.Escape(info.Namespace) + "/" + info.WorkflowExecution.ID
-	if len(key) > keys.MaxIDBytes {
-		sum := sha256.Sum256([]byte(key))
-		return "sha256/" + hex.EncodeToString(sum[:]), nil
-	}
-	return key, nil
+// functionTimeout returns how long a function of the user's may run before the activity's code. The attempt's clock is
+// paused meanwhile, and would ask for more time forever. ctx has a deadline only if the attempt gets no more time.
+func (c *call) functionTimeout(ctx context.Context) time.Duration {
+	deadline, _ := ctx.Deadline()
+	return max(c.clock.Timeout(), time.Until(deadline), minFunctionTimeout)
 }

@@ -9,6 +9,7 @@ import (
 	"go.temporal.io/sdk/temporal"
 
 	"github.com/compozy/temporal-redis/interceptors/internal/waitlist"
+	"github.com/compozy/temporal-redis/internal/bridge/configctx"
 	"github.com/compozy/temporal-redis/internal/connection/backoff"
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
 	"github.com/compozy/temporal-redis/internal/telemetry"
@@ -228,7 +229,7 @@ func (w *waiter) prepare(ctx context.Context) (err error) {
 	if err := w.loadConfig(ctx); err != nil {
 		return err
 	}
-	if w.locks.locks, w.locks.limits, err = w.wantedLocks(); err != nil {
+	if w.locks.locks, w.locks.limits, err = w.wantedLocks(ctx); err != nil {
 		return err
 	}
 	if err := w.holds.validate(w.locks.locks, w.locks.limits); err != nil {
@@ -269,6 +270,7 @@ func (w *waiter) loadConfig(ctx context.Context) error {
 	if w.env.Ref == nil {
 		return w.policyError(errNoRef)
 	}
+	ctx = context.WithValue(ctx, configctx.SourceTimeout{}, w.functionTimeout(ctx))
 	config, err := w.res.Store.Get(ctx, w.env.Ref.Key())
 	if rediserr.IsUnknownReply(err) { // the config may be fine, so Temporal retries
 		return err

@@ -19,14 +19,14 @@
 //
 // # Promises
 //
-//   - Reading by Ref returns exactly the content that was saved, or an error. Overwriting an id
+//   - Reading by Ref returns the JSON value that was saved, with sorted members, or an error. Overwriting an id
 //     keeps the previous version readable by its refs. The one exception, concurrent writers of the
 //     same id, is described at Store.Set.
 //   - Every config expires, by default after 24 hours. Reading extends its TTL in the background,
 //     unless Options.FixedTTL is set; Extend and ExtendWorkflow extend it immediately. Only Delete,
 //     DeleteWorkflow and Redis itself can remove it earlier.
-//   - Options.Source restores configs that Redis lost. Each process makes at most one concurrent
-//     call per key, and none during an outage. Its result never replaces what Redis has, and a read
+//   - Options.Source restores configs that Redis lost. The readers of a key in one process share a call,
+//     unless it takes over 5 s, and make none during an outage. Its result never replaces what Redis has, and a read
 //     by Ref never gets different content.
 //   - A call with an invalid entry writes nothing.
 //   - errors.Is tells you what to do. ErrUnavailable is transient. ErrDenied needs an operator.

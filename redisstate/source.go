@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/compozy/temporal-redis/internal/bridge/configctx"
 	"github.com/compozy/temporal-redis/internal/connection/outage"
 	"github.com/compozy/temporal-redis/internal/telemetry"
 	"github.com/compozy/temporal-redis/redisstate/internal/flight"
@@ -20,7 +22,8 @@ type Source interface {
 	// has a digest, the caller needs exactly that content: a source that keeps earlier versions
 	// looks it up by key.Digest, and any other source returns its current content. Content with
 	// this digest is saved only for refs, and Scan does not list it. If the content does not match,
-	// the reader gets ErrSourceMismatch.
+	// the reader gets ErrSourceMismatch. A new field changes the JSON of a struct, so keep the JSON that
+	// you saved, and return it as a json.RawMessage.
 	//
 	// Return an error wrapping ErrNotFound if there is no such config. Error messages reach callers
 	// and Temporal, so keep secrets out of them.
@@ -28,6 +31,10 @@ type Source interface {
 	// ctx has the values of the first reader's context. It is canceled when all readers have given
 	// up or the store is closed. If a config is deleted while it is being loaded, the load may save
 	// it again: delete it in the source first.
+	//
+	// Readers of a key share a call. If it takes over 5 s, later readers start another, at growing intervals,
+	// and the first success cancels the others. An activity waits for its config for as long as its
+	// start-to-close timeout, and at least 30 s. Then the attempt fails.
 	Load(ctx context.Context, key Key) (Entry, error)
 }
 
@@ -75,16 +82,35 @@ func (l *sourceLoader) regenerateAll(ctx context.Context, missing []*configRead)
 // regenerate loads a config that Redis does not have. Concurrent readers of a key share one
 // load.
 func (l *sourceLoader) regenerate(ctx context.Context, key Key) (Config, error) {
+	timeout, isForAttempt := ctx.Value(configctx.SourceTimeout{}).(time.Duration)
+	if isForAttempt {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, timeout)
+		defer cancel()
+	}
 	config, err := l.loads.Do(ctx, key, func(ctx context.Context) (config Config, err error) {
 		outcome := telemetry.SourceFailed // also if the Source panics
-		defer func() { l.metrics.SourceLoads.WithLabelValues(outcome).Inc() }()
+		defer func() {
+			if !isSuperseded(ctx) {
+				l.metrics.SourceLoads.WithLabelValues(outcome).Inc()
+			}
+		}()
 		config, outcome, err = l.load(ctx, key)
 		return config, err
 	})
 	if err != nil && l.closed.Load() {
 		return Config{}, opSource.fail(ErrClosed)
 	}
+	if err != nil && isForAttempt && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		l.log.WarnContext(ctx, "Options.Source has not returned in time, so the attempt fails", "op", opSource.name, "family", configFamily)
+		return Config{}, opSource.fail(fmt.Errorf("%w: it has not returned within %v; check its database", ErrSourceFailed, timeout))
+	}
 	return config, err
+}
+
+// isSuperseded reports whether a load was canceled because another one has served its readers. That is no failure.
+func isSuperseded(ctx context.Context) bool {
+	return errors.Is(context.Cause(ctx), flight.ErrSuperseded)
 }
 
 // load calls the Source and saves the result. outcome is a label value for the SourceLoads metric.
@@ -112,8 +138,10 @@ func (l *sourceLoader) load(ctx context.Context, key Key) (config Config, outcom
 	// The reader can be served without Redis, so nothing below waits for an outage to end.
 	ctx = outage.NewContext(ctx, neverWait)
 	if err := l.saveLoaded(ctx, key, w); err != nil {
-		l.log.WarnContext(ctx, "Could not save a config from Options.Source in Redis; serving it anyway",
-			"op", opSource.name, "family", configFamily, "error", err)
+		if !isSuperseded(ctx) {
+			l.log.WarnContext(ctx, "Could not save a config from Options.Source in Redis; serving it anyway",
+				"op", opSource.name, "family", configFamily, "error", err)
+		}
 		return w.Config, telemetry.SourceUnsaved, nil
 	}
 
