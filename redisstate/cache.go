@@ -19,6 +19,9 @@ import (
 // the write. Create a Cache with NewCache, or with NewAggregateCache if its states have parts. It
 // is safe for concurrent use.
 //
+// States are stored as JSON, so a state from Redis lacks unexported fields and those with the tag
+// json:"-". The cache logs a warning if one of its first loads sets such a field.
+//
 // A Get that starts after a Change or Invalidate has returned sees the state that was then in the
 // database, or a newer one. This holds as long as Redis keeps acknowledged writes and the clocks of
 // processes differ by less than a minute. A state may be stale for up to TTL if Redis is flushed,
@@ -48,7 +51,8 @@ type CacheOptions[T any] struct {
 	//
 	// It must read committed data: not from a lagging replica, and not inside the caller's
 	// transaction. Its context therefore carries none of the caller's values except the span and
-	// the baggage. The context is canceled when no caller is waiting anymore, or by Close.
+	// the baggage. The context is canceled when no caller is waiting anymore, when another load
+	// has served the callers, or by Close.
 	Load func(ctx context.Context, id string) (T, error)
 	// TTL is how long a cached state may be used before it is loaded again, at least one second.
 	// Defaults to one minute.
@@ -90,6 +94,7 @@ func NewCache[T any](client redis.UniversalClient, c CacheOptions[T], o Options)
 	if err != nil {
 		return nil, err
 	}
+	_, hasDefaultCodec := b.settings.Codec.(stdCodec)
 	engine := statecache.New(statecache.Options[T]{
 		Client:        client,
 		Space:         b.space,
@@ -107,6 +112,8 @@ func NewCache[T any](client redis.UniversalClient, c CacheOptions[T], o Options)
 		Unmarshal:     func(data []byte, state any) error { return b.settings.Codec.Unmarshal(data, state) },
 		Check:         func(op string, ids ...string) error { return b.check(stateOperation(op), "state id", ids...) },
 		Wrap:          func(ctx context.Context, op string, err error) error { return stateOperation(op).wrap(ctx, err) },
+
+		HasDefaultCodec: hasDefaultCodec,
 	})
 	return &Cache[T]{backend: b, engine: engine}, nil
 }
@@ -141,8 +148,8 @@ func (c *Cache[T]) Close() error {
 
 // Get returns the state of an id, from Redis if it has a valid one, otherwise from Load. Concurrent
 // callers in one process share a Load of the same id, unless the state was invalidated after it
-// started. While Redis is unavailable, or a Change of the state is in progress or did not finish,
-// each caller runs its own. Callers that share a Load share its result: treat it as read-only.
+// started, or it has run for several seconds. While Redis is unavailable, or a Change of the state is in
+// progress or did not finish, each caller runs its own. The returned state always belongs to the caller.
 // Errors: ErrInvalidKey, ErrClosed, and those of Load.
 func (c *Cache[T]) Get(ctx context.Context, id string) (state T, err error) {
 	return c.engine.Get(telemetry.OfCall(ctx), id)

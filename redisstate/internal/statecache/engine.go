@@ -55,6 +55,8 @@ type Options[T any] struct {
 	Wait      time.Duration
 	Marshal   func(state any) ([]byte, error)
 	Unmarshal func(data []byte, state any) error
+	// HasDefaultCodec is true if those two follow the rules of encoding/json.
+	HasDefaultCodec bool
 	// Check returns an error if the cache is closed or an id is malformed.
 	Check func(op string, ids ...string) error
 	// Wrap converts a client error into a redisstate error.
@@ -64,9 +66,12 @@ type Options[T any] struct {
 // Engine caches states of one kind. It is safe for concurrent use.
 type Engine[T any] struct {
 	Options[T]
-	loads     flight.Group[loadKey, T]
+	loads     flight.Group[loadKey, *loaded[T]]
 	warnOnce  sync.Once    // only the first state that cannot be cached is logged
 	skipUntil atomic.Int64 // reads skip Redis until this time, in Unix nanoseconds
+
+	checkedLoads    atomic.Int64 // see maxCheckedLoads
+	warnOfFieldOnce sync.Once
 
 	hits, misses prometheus.Counter
 	bypassed     prometheus.Counter // seconds spent in loads that could not be stored

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -17,6 +18,7 @@ import (
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
 	"github.com/compozy/temporal-redis/internal/envelope"
 	"github.com/compozy/temporal-redis/internal/telemetry"
+	"github.com/compozy/temporal-redis/redisstate/internal/canonicaljson"
 )
 
 const (
@@ -27,10 +29,6 @@ const (
 )
 
 var errSkipped = errors.New("skipped Redis because it did not respond to an earlier request")
-
-// loadKey identifies a load. Callers share one only if they saw the same guard: another guard may
-// mean that the state has changed since the load started.
-type loadKey struct{ id, guard string }
 
 // Get returns a state from Redis if it has a valid one, otherwise from Load.
 func (e *Engine[T]) Get(ctx context.Context, id string) (state T, err error) {
@@ -99,6 +97,14 @@ func (seen lookup) changing() bool {
 	return seen.changes.Val() != 0 || strings.HasPrefix(seen.guard.Val(), "!")
 }
 
+// newGuard is an argument that becomes another random token each time go-redis sends its command. go-redis repeats a
+// command whose reply was lost. The same token would then restore a guard that a change has deleted in between, and make
+// a state from before the change valid again.
+type newGuard struct{}
+
+// MarshalBinary implements encoding.BinaryMarshaler.
+func (newGuard) MarshalBinary() ([]byte, error) { return []byte(rand.Text()), nil }
+
 // lookUp reads states and their guards. It creates missing guards.
 func (e *Engine[T]) lookUp(ctx context.Context, ids ...string) []lookup {
 	pipe := e.Client.Pipeline()
@@ -106,7 +112,7 @@ func (e *Engine[T]) lookUp(ctx context.Context, ids ...string) []lookup {
 	for i, id := range ids {
 		keys := e.keysOf(id)
 		all[i] = lookup{
-			created: pipe.SetArgs(ctx, keys.guard, rand.Text(), redis.SetArgs{Mode: "NX", TTL: e.TTL}),
+			created: pipe.SetArgs(ctx, keys.guard, newGuard{}, redis.SetArgs{Mode: "NX", TTL: e.TTL}),
 			guard:   pipe.Get(ctx, keys.guard),
 			// This has to follow the guard: a change that is not listed yet will delete the guard.
 			changes: pipe.ZCount(ctx, keys.changes, abandonedBefore(time.Now()), "+inf"),
@@ -152,6 +158,17 @@ func (e *Engine[T]) prefix(guard string) string { return guard + e.Version + ":"
 // boundTo returns the id to which the encryption of a state is bound.
 func (e *Engine[T]) boundTo(id, guard string) string { return e.Version + ":" + guard + id }
 
+// loadKey identifies a load. Callers share one only if they saw the same guard: another guard may
+// mean that the state has changed since the load started.
+type loadKey struct{ id, guard string }
+
+// loaded is the result of a load. One of its callers takes the state, and the others decode their own.
+type loaded[T any] struct {
+	state   T
+	isTaken atomic.Bool
+	json    []byte // nil if the state cannot be encoded, or no caller could join
+}
+
 // load calls Load and stores its result, unless the state is being changed.
 func (e *Engine[T]) load(ctx context.Context, id string, seen lookup) (T, error) {
 	e.misses.Inc()
@@ -166,18 +183,32 @@ func (e *Engine[T]) load(ctx context.Context, id string, seen lookup) (T, error)
 		start := time.Now()
 		defer func() { e.bypassed.Add(time.Since(start).Seconds()) }()
 	}
-	state, err := e.loads.Do(ctx, key, func(ctx context.Context) (T, error) {
-		state, err := e.loadWithoutValues(ctx, id)
+	return e.loadOwn(ctx, key, mayStore)
+}
+
+// loadOwn starts or joins a load, and returns a state that no other caller has.
+func (e *Engine[T]) loadOwn(ctx context.Context, key loadKey, mayStore bool) (own T, err error) {
+	result, err := e.loads.Do(ctx, key, func(ctx context.Context) (*loaded[T], error) {
+		state, err := e.loadWithoutValues(ctx, key.id)
+		result := &loaded[T]{state: state}
 		if err == nil && mayStore {
-			e.store(ctx, id, key.guard, state)
+			result.json = e.store(ctx, key.id, key.guard, state)
 		}
-		return state, err
+		return result, err
 	})
+	isFirst := result != nil && !result.isTaken.Swap(true)
+	if isFirst {
+		own = result.state
+	}
 	if err != nil {
 		closed := e.Check(OpGet) // if Close canceled the load, the caller gets ErrClosed
-		return state, cmp.Or(closed, err)
+		return own, cmp.Or(closed, err)
 	}
-	return state, nil
+	if isFirst || (result.json != nil && e.Unmarshal(result.json, &own) == nil) {
+		return own, nil
+	}
+	key.guard = rand.Text() // the state cannot be copied, so this caller needs a load that nobody joins
+	return e.loadOwn(ctx, key, false)
 }
 
 // loadWithoutValues calls Load with only the span and the baggage of ctx. Callers may share the load, so it
@@ -192,20 +223,23 @@ func (e *Engine[T]) loadWithoutValues(ctx context.Context, id string) (T, error)
 	return e.Load(own, id)
 }
 
-// store stores a state that was loaded under a guard. Readers ignore it if the guard has
+// store stores a state that was loaded under a guard, and returns its JSON, or nil. Readers ignore it if the guard has
 // changed. An error only costs the next reader a load.
-func (e *Engine[T]) store(ctx context.Context, id, guard string, state T) {
+func (e *Engine[T]) store(ctx context.Context, id, guard string, state T) []byte {
 	plain, err := e.Marshal(state)
-	if err == nil && len(plain) > e.Envelope.Limit {
-		err = envelope.ErrTooLarge
-	}
 	if err != nil {
 		e.reportUncacheable(err)
-		return
+		return nil
+	}
+	e.warnOfOmittedField(state, plain)
+	if len(plain) > e.Envelope.Limit {
+		e.reportUncacheable(envelope.ErrTooLarge)
+		return plain
 	}
 	sealed := e.Envelope.Seal(Family+":"+e.Kind, e.boundTo(id, guard), plain)
 	value := e.prefix(guard) + string(sealed)
 	_ = e.queryRedis(ctx, func(ctx context.Context) error { return e.Client.Set(ctx, e.keysOf(id).state, value, e.TTL).Err() })
+	return plain
 }
 
 // queryRedis calls do, which sends a request to Redis, with a timeout. After a connection failure
@@ -238,4 +272,24 @@ func (e *Engine[T]) warnUncached(err error) {
 	e.warnOnce.Do(func() {
 		e.Log.Warn("A state cannot be cached; every read loads it from the database", "op", OpGet, "error", err)
 	})
+}
+
+// maxCheckedLoads is how many loads of a cache warnOfOmittedField examines. Each check decodes the state.
+const maxCheckedLoads = 10
+
+// warnOfOmittedField logs once if a hit would lack a field that Load has set.
+func (e *Engine[T]) warnOfOmittedField(state T, plain []byte) {
+	if !e.HasDefaultCodec || e.checkedLoads.Add(1) > maxCheckedLoads {
+		return
+	}
+	var hit T
+	if err := e.Unmarshal(plain, &hit); err != nil {
+		return // the first hit reports that
+	}
+	if field := canonicaljson.OmittedField(state, hit); field != "" {
+		e.warnOfFieldOnce.Do(func() {
+			e.Log.Warn(`States are cached as JSON, so hits lack a field that Load sets; export the field, and remove its tag json:"-"`,
+				"op", OpGet, "field", field)
+		})
+	}
 }

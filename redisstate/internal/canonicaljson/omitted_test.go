@@ -1,0 +1,45 @@
+package canonicaljson
+
+import (
+	"math/big"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+)
+
+func TestOmittedField_names_only_fields_whose_content_is_lost(t *testing.T) {
+	t.Parallel()
+	type money struct{ cents int }
+	type row struct {
+		Blocked bool `json:"-"`
+		Totals  map[string][]*money
+		Extra   any
+		At      time.Time
+		Big     *big.Int
+		Message *durationpb.Duration
+		notes   []string
+	}
+	message := durationpb.New(time.Second)
+	message.ProtoReflect() // sets an unexported field
+	for name, test := range map[string]struct {
+		row  row
+		want string
+	}{
+		"empty fields":                  {row: row{Totals: map[string][]*money{"a": {{}, nil}}, notes: []string{}}},
+		"types that marshal themselves": {row: row{At: time.Now(), Big: big.NewInt(7), Extra: time.Now()}},
+		"a protobuf message":            {row: row{Message: message}},
+		"a tag":                         {row: row{Blocked: true}, want: "row.Blocked"},
+		"a second element in a map":     {row: row{Totals: map[string][]*money{"secret": {{}, {cents: 1}}}}, want: "money.cents"},
+		"a struct in an interface":      {row: row{Extra: money{cents: 1}}, want: "money.cents"},
+	} {
+		text, err := Marshal(test.row)
+		var decoded row
+		if err != nil || Unmarshal(text, &decoded) != nil {
+			t.Fatalf("%s: cannot encode and decode it: %v", name, err)
+		}
+		if got := OmittedField(test.row, decoded); got != test.want {
+			t.Errorf("%s: got %q; want %q", name, got, test.want)
+		}
+	}
+}
