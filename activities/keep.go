@@ -8,13 +8,14 @@ import (
 	"go.temporal.io/sdk/activity"
 	"go.temporal.io/sdk/workflow"
 
+	"github.com/compozy/temporal-redis/internal/bridge/private"
 	"github.com/compozy/temporal-redis/redisstate"
 )
 
 // DefaultKeepEvery is the interval of KeepConfigs if none is given.
 const DefaultKeepEvery = 6 * time.Hour
 
-// KeepConfigs keeps all configs of a workflow in Redis while the workflow runs, for days if necessary. Immediately
+// KeepConfigs keeps all configs of a workflow, and the [Session] of its run, in Redis while the workflow runs. Immediately
 // and then once per interval (0 means DefaultKeepEvery), an activity extends their TTL to at least twice the
 // interval, including overwritten content that refs may still point to. Call it from workflow code, with a context
 // without interceptors.WithConfig:
@@ -65,8 +66,8 @@ func extendOnce(ctx workflow.Context, ttl time.Duration) {
 	}
 }
 
-// extendConfigs extends the configs of the activity's workflow and returns the number of current
-// ones.
+// extendConfigs extends the configs and the session of the activity's workflow, and returns the number of current
+// configs.
 func extendConfigs(ctx context.Context, ttl time.Duration) (int, error) {
 	store, err := Store(ctx)
 	if err != nil {
@@ -76,5 +77,9 @@ func extendConfigs(ctx context.Context, ttl time.Duration) (int, error) {
 	if !ok {
 		return 0, misuse(ExtendConfigsName, fmt.Errorf("the worker's store %T does not implement redisstate.Lifetimes", store))
 	}
-	return lifetimes.ExtendWorkflow(ctx, activity.GetInfo(ctx).WorkflowExecution.ID, ttl)
+	extended, err := lifetimes.ExtendWorkflow(ctx, activity.GetInfo(ctx).WorkflowExecution.ID, ttl)
+	if session, ok := redisstate.SessionFromContext(ctx); ok && err == nil {
+		err = private.Of(session).Extend(ctx, ttl)
+	}
+	return extended, err
 }

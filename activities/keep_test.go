@@ -110,6 +110,22 @@ func TestKeepConfigs_keeps_configs_of_a_waiting_workflow(t *testing.T) {
 	}
 }
 
+func TestKeepConfigs_keeps_the_session_of_its_run(t *testing.T) {
+	t.Parallel()
+	k := newKeepHarness(t)
+	own, other := k.Session(workflowID, "default-test-run-id"), k.Session(workflowID, "another run")
+	if err := errors.Join(own.Set(t.Context(), "step", 1), other.Set(t.Context(), "step", 1)); err != nil {
+		t.Fatal(err)
+	}
+	k.ExecuteWorkflow(keepWaitThenCharge, k.stored)
+	if _, err := own.Get(t.Context(), "step"); err != nil {
+		t.Error(err)
+	}
+	if _, err := other.Get(t.Context(), "step"); !errors.Is(err, redisstate.ErrNotFound) || !strings.Contains(err.Error(), "reset") {
+		t.Errorf("got %v for another run; want ErrNotFound, with a reset as a possible cause", err)
+	}
+}
+
 func TestConfigs_expire_without_KeepConfigs(t *testing.T) {
 	t.Parallel()
 	k := newKeepHarness(t)

@@ -95,12 +95,16 @@ func (e *MissingError) Error() string {
 
 func (e *MissingError) remedy() string {
 	switch {
+	case e.Family == sessionFamily:
+		return "each run starts with an empty session, also after a reset or continue-as-new: " +
+			"save it again, or if it has expired, give it a longer TTL (Options.TTL)"
 	case e.Family != configFamily:
 		return "save it again, or give it a longer TTL (Options.TTL)"
 	case e.Err == nil:
 		return "save it again, set Options.Source to regenerate it, or raise Options.TTL"
 	case errors.Is(e.Err, ErrSourceMismatch):
-		return ErrSourceMismatch.Error() + ": use the new content's ref, keep earlier versions in the Source, or raise Options.TTL"
+		return ErrSourceMismatch.Error() + ", perhaps because a struct has a new field: " +
+			"return the JSON that was saved, use the new content's ref, keep earlier versions in the Source, or raise Options.TTL"
 	}
 	return "Options.Source does not have it either: save it again, or raise Options.TTL"
 }

@@ -7,9 +7,11 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/compozy/temporal-redis/internal/bridge/private"
 	"github.com/compozy/temporal-redis/internal/connection/batch"
 	"github.com/compozy/temporal-redis/internal/keys"
 )
@@ -40,7 +42,9 @@ func (s *Sessions) Open(executionID string) (*Session, error) {
 	if err := s.check(opSessionOpen, "execution id", executionID); err != nil {
 		return nil, err
 	}
-	return &Session{backend: s.backend, key: s.space.Session(executionID), escapedID: keys.Escape(executionID)}, nil
+	key := s.space.Session(executionID)
+	internals := sessionInternals{backend: s.backend, key: key}
+	return &Session{backend: s.backend, key: key, escapedID: keys.Escape(executionID), sessionPart: private.NewPart(internals)}, nil
 }
 
 // ExecutionID returns the id of a workflow run for Sessions.Open. Each run has its own, so
@@ -74,6 +78,21 @@ type Session struct {
 	backend   *backend // not embedded, since a Session has no Close
 	key       string   // of the hash in Redis
 	escapedID string   // of the execution
+
+	sessionPart
+}
+
+// sessionInternals is what other packages of this module get from a Session.
+type sessionInternals struct {
+	backend *backend
+	key     string
+}
+
+type sessionPart = private.Part[sessionInternals]
+
+// Extend raises the session's TTL to at least ttl, if the session exists.
+func (s sessionInternals) Extend(ctx context.Context, ttl time.Duration) error {
+	return s.backend.pipeline(ctx, opSessionExtend, func(p redis.Pipeliner) { extendKey(ctx, p, s.key, ttl) })
 }
 
 // Get reads one value. Errors: ErrNotFound, ErrInvalidKey, ErrCorrupt,
@@ -207,5 +226,6 @@ var (
 	opSessionAll    = operation{"redisstate: get all of session", sessionFamily}
 	opSessionSet    = operation{"redisstate: set in session", sessionFamily}
 	opSessionDelete = operation{"redisstate: delete from session", sessionFamily}
+	opSessionExtend = operation{"redisstate: extend session", sessionFamily}
 	opSessionDrop   = operation{"redisstate: drop session", sessionFamily}
 )
