@@ -2,6 +2,7 @@ package worker_test
 
 import (
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 
@@ -40,6 +41,21 @@ func TestHandler_is_ready_and_has_metrics_once_a_worker_runs(t *testing.T) {
 	metrics := wantStatus(t, plugin, "/metrics", http.StatusOK)
 	if !strings.Contains(metrics, "\nredis_cache_hits{") {
 		t.Errorf("want redis_cache_hits in the metrics:\n%s", metrics)
+	}
+}
+
+func TestHandler_compresses_metrics_unless_a_middleware_does(t *testing.T) {
+	t.Parallel()
+	handler := newPlugin(t, testOptions()).Handler()
+	for vary, want := range map[string]string{"Origin": "gzip", "Origin, Accept-Encoding": ""} {
+		request := httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/metrics", nil)
+		request.Header.Set("Accept-Encoding", "gzip")
+		response := httptest.NewRecorder()
+		response.Header().Set("Vary", vary)
+		handler.ServeHTTP(response, request)
+		if got := response.Header().Get("Content-Encoding"); got != want {
+			t.Errorf("with Vary: %s, got the encoding %q; want %q", vary, got, want)
+		}
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/compozy/temporal-redis/internal/accounts"
+	"github.com/compozy/temporal-redis/internal/httpgzip"
 	"github.com/compozy/temporal-redis/internal/keys"
 	"github.com/compozy/temporal-redis/internal/limits"
 	"github.com/compozy/temporal-redis/locking"
@@ -128,7 +129,10 @@ func (p *Plugin) Handler() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) { _, _ = fmt.Fprintln(w, "ok") })
 	mux.HandleFunc("GET /readyz", p.serveReadyz)
-	mux.Handle("GET /metrics", promhttp.HandlerFor(p.options.Gatherer, promhttp.HandlerOpts{}))
+	mux.HandleFunc("GET /metrics", func(w http.ResponseWriter, r *http.Request) {
+		options := promhttp.HandlerOpts{DisableCompression: httpgzip.HasMiddleware(w)}
+		promhttp.HandlerFor(p.options.Gatherer, options).ServeHTTP(w, r)
+	})
 	return mux
 }
 

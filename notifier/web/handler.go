@@ -14,6 +14,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/compozy/temporal-redis/internal/bridge/private"
+	"github.com/compozy/temporal-redis/internal/httpgzip"
 	"github.com/compozy/temporal-redis/internal/limits"
 	"github.com/compozy/temporal-redis/internal/screen/view"
 	"github.com/compozy/temporal-redis/notifier"
@@ -203,7 +204,7 @@ func (h *handler) rows(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer s.close()
-	if acceptsGzip(r) {
+	if acceptsGzip(r) && !httpgzip.HasMiddleware(w) {
 		s.compress()
 	}
 

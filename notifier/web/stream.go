@@ -83,6 +83,10 @@ func (s *stream) write(text string) error {
 
 func (s *stream) writeHeader() error {
 	s.begun = true
+	if !canFlush(s.w) {
+		sendError(s.w, http.StatusInternalServerError, "a middleware of this server hides http.Flusher; event streams need it")
+		return http.ErrNotSupported
+	}
 	header := s.w.Header()
 	header.Set("Content-Type", "text/event-stream")
 	header.Set("Cache-Control", "no-store")
@@ -90,12 +94,19 @@ func (s *stream) writeHeader() error {
 	if s.zipped != nil {
 		header.Set("Content-Encoding", "gzip")
 	}
-	err := s.response.Flush()
-	if err != nil {
-		header.Del("Content-Encoding")
-		sendError(s.w, http.StatusInternalServerError, "a middleware of this server hides http.Flusher; event streams need it")
+	s.w.WriteHeader(http.StatusOK) // some routers do not notice that Flush sends the header, and would send it again
+	return s.response.Flush()
+}
+
+// canFlush reports whether http.ResponseController finds a way to flush w.
+func canFlush(w http.ResponseWriter) bool {
+	switch w := w.(type) {
+	case http.Flusher, interface{ FlushError() error }:
+		return true
+	case interface{ Unwrap() http.ResponseWriter }:
+		return canFlush(w.Unwrap())
 	}
-	return err
+	return false
 }
 
 func (s *stream) writeBody(text string) error {

@@ -1,0 +1,63 @@
+package web
+
+import (
+	"compress/gzip"
+	"net/http"
+	"net/http/httptest"
+	"testing"
+
+	"github.com/compozy/temporal-redis/notifier"
+)
+
+// routerWriter compresses everything, and would send the header again unless it has seen WriteHeader, as Echo does.
+type routerWriter struct {
+	http.ResponseWriter
+	t         *testing.T
+	zipped    *gzip.Writer
+	hasHeader bool
+}
+
+func (w *routerWriter) WriteHeader(status int) {
+	w.hasHeader = true
+	w.Header().Set("Content-Encoding", "gzip")
+	w.ResponseWriter.WriteHeader(status)
+}
+
+func (w *routerWriter) Write(text []byte) (int, error) { return w.zipped.Write(text) }
+
+func (w *routerWriter) Flush() {
+	if !w.hasHeader {
+		w.t.Error("got Flush before WriteHeader")
+	}
+	_ = w.zipped.Flush()
+	_ = http.NewResponseController(w.ResponseWriter).Flush()
+}
+
+// behind puts a middleware that wraps the ResponseWriter in front of the handler.
+func (f *fixture) behind(wrap func(http.ResponseWriter) http.ResponseWriter) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { f.handler.ServeHTTP(wrap(w), r) }))
+	f.t.Cleanup(server.Close)
+	f.url = server.URL + "/live"
+}
+
+func TestRows_are_readable_behind_a_middleware_that_compresses(t *testing.T) {
+	t.Parallel()
+	f := start(t, Options{})
+	f.behind(func(w http.ResponseWriter) http.ResponseWriter {
+		w.Header().Add("Vary", "Accept-Encoding")
+		return &routerWriter{ResponseWriter: w, t: t, zipped: gzip.NewWriter(w)}
+	})
+	f.publish("order", task("charge", notifier.StatusRunning))
+	if message, err, _ := f.openPage("").next(); err != nil || message.Data == "" {
+		t.Errorf("got %+v, %v; want a message", message, err)
+	}
+}
+
+func TestRows_report_a_middleware_that_cannot_flush(t *testing.T) {
+	t.Parallel()
+	f := start(t, Options{})
+	f.behind(func(w http.ResponseWriter) http.ResponseWriter { return struct{ http.ResponseWriter }{w} })
+	if got := f.statusOf("/rows"); got != http.StatusInternalServerError {
+		t.Errorf("got the status %d; want 500", got)
+	}
+}
