@@ -74,7 +74,7 @@ type Event struct {
 	// with "… [cut]"; Temporal's history has all of it.
 	Reason string `json:"reason,omitempty"`
 	// Wait names what the task waits for, in WAITING events whose Reason is "lock" or "provider". Such an event comes
-	// again when the holder or the cause changes. Subscribers share it and must not change it.
+	// again when the holder or the cause changes.
 	Wait *Wait `json:"wait,omitempty"`
 	// NextAttempt is when Temporal retries a task that has failed. Only a StatusSource knows it.
 	NextAttempt time.Time `json:"next_attempt,omitzero"`
@@ -94,8 +94,7 @@ type Event struct {
 	Time time.Time `json:"time"`
 	// Traceparent is the W3C trace context of the operation that the event is about.
 	Traceparent string `json:"traceparent,omitempty"`
-	// Data is any JSON that the publisher adds, at most PublisherOptions.MaxDataBytes. Subscribers
-	// share it and must not change it.
+	// Data is any JSON that the publisher adds, at most PublisherOptions.MaxDataBytes.
 	Data json.RawMessage `json:"data,omitempty"`
 }
 

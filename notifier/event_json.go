@@ -77,6 +77,15 @@ func normalize(ev Event) Event {
 	return ev
 }
 
+// unshared returns a copy of an event that its receiver may change.
+func unshared(ev Event) Event {
+	ev.Data = bytes.Clone(ev.Data)
+	if ev.Wait != nil {
+		ev.Wait = new(*ev.Wait)
+	}
+	return ev
+}
+
 // clearOnArrival clears the fields that only subscribers set.
 func clearOnArrival(ev *Event) {
 	ev.Epoch = ""

@@ -274,7 +274,7 @@ func (o *Overview) change(do func() (news []Event)) {
 		return
 	}
 	for _, ev := range news {
-		o.options.OnEvent(ev)
+		o.options.OnEvent(unshared(ev))
 	}
 }
 

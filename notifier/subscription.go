@@ -268,10 +268,10 @@ func (s *stream) Err() error {
 // called again.
 func (s *stream) Close() { s.cancel(errEnded) }
 
-// send passes an event to the consumer. It fails if the subscription has ended.
+// send passes a copy of an event to the consumer. It fails if the subscription has ended.
 func (s *stream) send(ev Event) error {
 	select {
-	case s.out <- ev:
+	case s.out <- unshared(ev):
 		return nil
 	case <-s.ctx.Done():
 		return s.ctx.Err()

@@ -84,6 +84,22 @@ func TestSubscription_that_is_slow_delays_no_other_and_gets_a_gap(t *testing.T) 
 	}
 }
 
+func TestSubscription_does_not_see_how_another_one_changes_its_event(t *testing.T) {
+	t.Parallel()
+	_, client := embedded(t)
+	h := openHub(t, client, SubscriberOptions{})
+	first, second := mustSubscribe(t, h, "w"), mustSubscribe(t, h, "w")
+	ev := progress("w", "a")
+	ev.Data, ev.Wait = []byte("1"), &Wait{Lock: "customer"}
+	mustPublish(t, openPublisher(t, client, PublisherOptions{}), ev)
+
+	redacted := nextOf(t, first)
+	redacted.Data[0], redacted.Wait.Lock = '0', ""
+	if got := nextOf(t, second); string(got.Data) != "1" || got.Wait.Lock != "customer" {
+		t.Errorf("got %s and %+v; want what was published", got.Data, got.Wait)
+	}
+}
+
 func TestPublish_and_Subscribe_refuse_invalid_input(t *testing.T) {
 	t.Parallel()
 	_, client := embedded(t)
