@@ -12,6 +12,7 @@ import (
 	sdkworker "go.temporal.io/sdk/worker"
 
 	"github.com/compozy/temporal-redis/interceptors"
+	"github.com/compozy/temporal-redis/internal/bridge/private"
 	"github.com/compozy/temporal-redis/internal/limits"
 	"github.com/compozy/temporal-redis/locking"
 	"github.com/compozy/temporal-redis/notifier"
@@ -61,6 +62,12 @@ func newHarness(t testing.TB, o Options) *harness {
 	check(t, err)
 	h.counters, err = h.plugin.Counters(t.Context())
 	check(t, err)
+
+	if h.ownRedis != nil { // it has no memory limit, and needs no warning
+		publisher, err := h.plugin.Publisher(t.Context())
+		check(t, err)
+		private.Of(publisher).Memory.Stop()
+	}
 
 	h.worker = h.forWorker(o.Worker)
 	return h
@@ -227,7 +234,7 @@ func (h *harness) occupy(name string, leases int, options ...locking.Option) (re
 }
 
 // FlushRedis deletes all data in the environment's Redis, like FLUSHALL. Call it from an activity to test whether
-// Options.Source regenerates the configs. Configs that the process has read by reference stay in its memory, unless
+// Options.Source regenerates the configs. Configs that the process has saved or read stay in its memory, unless
 // Plugin.Redis.NearCacheBytes is -1. FlushRedis fails the test if Plugin.Redis selects another Redis.
 func (h *harness) FlushRedis() {
 	h.t.Helper()
@@ -242,7 +249,8 @@ func (h *harness) FlushRedis() {
 //	env.RegisterDelayedCallback(env.StartRedis, 11*time.Minute)
 //
 // Activities wait for Redis in virtual time, and resume after it is back, with a delay of at most a tenth of the
-// time they waited. StopRedis fails the test if Plugin.Redis selects another Redis.
+// time they waited. Calls of stores in an activity's code fail instead, unless Plugin.Pause.Hold is On.
+// StopRedis fails the test if Plugin.Redis selects another Redis.
 func (h *harness) StopRedis() {
 	h.t.Helper()
 	h.requireOwnRedis("StopRedis").stop()

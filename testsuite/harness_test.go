@@ -3,6 +3,8 @@ package testsuite_test
 import (
 	"context"
 	"errors"
+	"log/slog"
+	"strings"
 	"testing"
 	"time"
 
@@ -13,6 +15,7 @@ import (
 
 	"github.com/compozy/temporal-redis/activities"
 	"github.com/compozy/temporal-redis/interceptors"
+	"github.com/compozy/temporal-redis/internal/telemetry/telemetrytest"
 	"github.com/compozy/temporal-redis/internal/testinfra/leak"
 	"github.com/compozy/temporal-redis/notifier"
 	"github.com/compozy/temporal-redis/redisstate"
@@ -38,6 +41,20 @@ func checkout(ctx workflow.Context, ref redisstate.Ref) (int, error) {
 	var amount int
 	err := workflow.ExecuteActivity(interceptors.WithConfig(ctx, ref), charge).Get(ctx, &amount)
 	return amount, err
+}
+
+func TestEnvironment_does_not_warn_of_the_memory_of_its_own_Redis(t *testing.T) {
+	t.Parallel()
+	var log telemetrytest.Log
+	var options testsuite.Options
+	options.Plugin.Logger = slog.New(slog.NewTextHandler(&log, nil))
+	env := testsuite.NewWorkflowEnvironment(t, options)
+	env.RegisterActivity(charge)
+	env.ExecuteWorkflow(checkout, env.SaveConfigs(redisstate.Entry{ID: "charge", Value: chargeConfig{}})[0])
+	env.Events(t.Context(), "default-test-workflow-id", notifier.Event.EndsWorkflow)
+	if err := env.Plugin().Close(t.Context()); err != nil || strings.Contains(log.String(), "op=memory") {
+		t.Errorf("got %v and the log %q; want nothing about memory", err, log.String())
+	}
 }
 
 // The package comment shows this test.
