@@ -15,7 +15,7 @@ type promise struct {
 
 var promises = []promise{
 	// configs.md
-	{"exactly the content", "A read by reference returns exactly"},
+	{"the JSON value that you saved", "A read by reference returns exactly"},
 	{"overwrite a config", "Overwritten content stays readable"},
 	{"in memory", "Workers serve referenced content"},
 

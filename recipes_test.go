@@ -2,6 +2,7 @@ package temporalredis_test
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -241,8 +242,8 @@ func RunPrompt(ctx context.Context) error {
 
 func restoreAndOffload(options *temporalredis.Options) {
 	options.Redis.Source = temporalredis.SourceFunc(func(ctx context.Context, key temporalredis.Key) (temporalredis.Entry, error) {
-		prompt, err := loadPrompt(ctx, key.ID) // wrap temporalredis.ErrNotFound if there is none
-		return temporalredis.Entry{Value: prompt}, err
+		saved, err := loadPromptJSON(ctx, key.ID) // wrap temporalredis.ErrNotFound if there is none
+		return temporalredis.Entry{Value: json.RawMessage(saved)}, err
 	})
 	options.ExternalPayloads = temporalredis.ExternalPayloads{MinBytes: 32 << 10} // at least 1,024
 }
@@ -295,8 +296,8 @@ func callProvider(_ context.Context, prompt string) (Reply, error) {
 
 func debit(context.Context, Payment, uint64) error { return nil }
 
-func loadPrompt(context.Context, string) (Prompt, error) {
-	return Prompt{Instructions: "Review this."}, nil
+func loadPromptJSON(context.Context, string) ([]byte, error) {
+	return json.Marshal(Prompt{Instructions: "Review this."})
 }
 
 // These need a Temporal server, so the tests only compile them.
