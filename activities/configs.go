@@ -12,7 +12,7 @@ import (
 
 // Config returns the config of the running activity, decoded into T. The value belongs to the attempt, like an
 // argument: it is decoded once, and further calls with the same T return the same pointer. Config does no I/O.
-// Errors: ErrNoConfig, ErrNoPlugin, and one that wraps redisstate.ErrCorrupt if the content does not fit T.
+// Errors: [ErrNoConfig], [ErrNoPlugin], and one that wraps [redisstate.ErrCorrupt] if the content does not fit T.
 func Config[T any](ctx context.Context) (*T, error) {
 	config, err := configOf(ctx, "config")
 	if err != nil {
@@ -29,14 +29,14 @@ func configOf(ctx context.Context, op string) (redisstate.Config, error) {
 		"a standalone activity has no config; pass it the Ref as an argument, and read the config from activities.Store")
 }
 
-// Ref returns the ref of the running activity's config. Errors: ErrNoConfig,
-// ErrNoPlugin.
+// Ref returns the ref of the running activity's config. Errors: [ErrNoConfig],
+// [ErrNoPlugin].
 func Ref(ctx context.Context) (redisstate.Ref, error) {
 	config, err := configOf(ctx, "ref")
 	return config.Ref, err
 }
 
-// Store returns the worker's config store. Errors: ErrNoPlugin.
+// Store returns the worker's config store. Errors: [ErrNoPlugin].
 func Store(ctx context.Context) (redisstate.ConfigStore, error) {
 	store, ok := redisstate.StoreFromContext(ctx)
 	if !ok {
@@ -47,8 +47,8 @@ func Store(ctx context.Context) (redisstate.ConfigStore, error) {
 
 // SaveConfigs saves configs and returns their refs in the order of the entries. Entries without a
 // Workflow belong to the activity's own workflow. Saving the same content again, as a retried
-// activity does, returns the same refs. Errors: ErrNoPlugin, and those of
-// redisstate.ConfigStore.Set, which the activity may return as they are.
+// activity does, returns the same refs. Errors: [ErrNoPlugin], and those of
+// [redisstate.ConfigStore.Set], which the activity may return as they are.
 func SaveConfigs(ctx context.Context, entries ...redisstate.Entry) ([]redisstate.Ref, error) {
 	store, err := Store(ctx)
 	if err != nil {

@@ -3,12 +3,12 @@
 //	prompt, err := activities.Config[Prompt](ctx) // the workflow has called WithConfig
 //	err = activities.Progress(ctx, activities.Done{Done: 1, Total: 3})
 //
-// In an activity: Config returns its config. SaveConfigs saves more configs, and Store returns the config store.
-// Session holds values that the activities of one workflow run share. Progress reports the activity's progress to
-// subscribers. Fence returns the fencing token, with which a database can reject the writes of a stale lock holder.
-// Spend charges tokens to the budget of the task queue, and Backoff makes all workers wait after a 429.
+// In an activity: [Config] returns its config. [SaveConfigs] saves more configs, and [Store] returns the config store.
+// [Session] holds values that the activities of one workflow run share. [Progress] reports the activity's progress to
+// subscribers. [Fence] returns the fencing token, with which a database can reject the writes of a stale lock holder.
+// [Spend] charges tokens to the budget of the task queue, and [Backoff] makes all workers wait after a 429.
 //
-// In a workflow: PinConfigs turns config ids into refs, DeleteConfigs deletes configs, and KeepConfigs keeps the
+// In a workflow: [PinConfigs] turns config ids into refs, [DeleteConfigs] deletes configs, and [KeepConfigs] keeps the
 // configs and the session of a long-running workflow from expiring. These run activities that the plugin registers on
 // every worker.
 //

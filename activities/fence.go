@@ -10,7 +10,7 @@ import (
 // interceptors.RunLocked around it, else that of its policy, else that of its first interceptors.WithLock. Permits of
 // limits do not count. Store the token with every write to a database, and reject writes whose token is lower than
 // the stored one. It increases, with gaps, each time the resource is locked, and needs 64 bits (BIGINT).
-// Errors: ErrNoLease, ErrNoPlugin.
+// Errors: [ErrNoLease], [ErrNoPlugin].
 func Fence(ctx context.Context) (uint64, error) {
 	if lease, ok := locking.FromContext(ctx); ok && lease.Place() == 0 {
 		return lease.Fence(), nil

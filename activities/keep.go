@@ -12,23 +12,23 @@ import (
 	"github.com/compozy/temporal-redis/redisstate"
 )
 
-// DefaultKeepEvery is the interval of KeepConfigs if none is given.
+// DefaultKeepEvery is the interval of [KeepConfigs] if none is given.
 const DefaultKeepEvery = 6 * time.Hour
 
 // KeepConfigs keeps all configs of a workflow, and the [Session] of its run, in Redis while the workflow runs. Immediately
-// and then once per interval (0 means DefaultKeepEvery), an activity extends their TTL to at least twice the
+// and then once per interval (0 means [DefaultKeepEvery]), an activity extends their TTL to at least twice the
 // interval, including overwritten content that refs may still point to. Call it from workflow code, with a context
 // without interceptors.WithConfig:
 //
 //	stop := activities.KeepConfigs(ctx, 6*time.Hour)
 //	defer stop()
 //
-// It keeps the configs that were saved with this workflow's id in redisstate.Entry.Workflow. SaveConfigs sets that
+// It keeps the configs that were saved with this workflow's id in [redisstate.Entry.Workflow]. [SaveConfigs] sets that
 // automatically; set it yourself for configs that you save before the workflow starts. If there are none, the
 // activity logs a warning.
 //
 // Each interval adds a timer and an activity to history, so wrap a new call in workflow.GetVersion if workflows are
-// already running. Workflows that read their configs at least once per three quarters of redisstate.Options.TTL do
+// already running. Workflows that read their configs at least once per three quarters of [redisstate.Options.TTL] do
 // not need it, since reads extend the TTL, too.
 //
 // It stops when stop is called, ctx is canceled or the run ends; after continue-as-new, call it again. During an

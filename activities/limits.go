@@ -16,7 +16,7 @@ import (
 //
 // Spend does not wait for Redis: in an outage the worker keeps the sum and sends it later. It fails only if the
 // task queue has no limit, which the worker logs once. Do not return that error from the activity: it is not
-// retryable, and would discard a reply that you have paid for. Errors: ErrNoLimit, ErrNoPlugin.
+// retryable, and would discard a reply that you have paid for. Errors: [ErrNoLimit], [ErrNoPlugin].
 func Spend[N ~int | ~int32 | ~int64](ctx context.Context, tokens N) error {
 	scope := limits.FromContext(ctx)
 	if scope == nil || !scope.Spend(int(tokens)) {
@@ -31,7 +31,7 @@ func Spend[N ~int | ~int32 | ~int64](ctx context.Context, tokens N) error {
 // at one hour.
 //
 // Backoff waits neither for d nor for Redis. It fails only outside a limit, which the worker logs once. Return the
-// provider's error alone: joining the two would hide its type from Temporal. Errors: ErrNoLimit, ErrNoPlugin.
+// provider's error alone: joining the two would hide its type from Temporal. Errors: [ErrNoLimit], [ErrNoPlugin].
 func Backoff(ctx context.Context, d time.Duration) error {
 	scope := limits.FromContext(ctx)
 	if scope == nil || !scope.Backoff(d) {

@@ -24,12 +24,12 @@ type Done struct {
 	Message string `json:"message,omitempty"`
 }
 
-// Progress publishes data, for example a Done, as JSON in a progress event of the running
+// Progress publishes data, for example a [Done], as JSON in a progress event of the running
 // activity. Of several calls within 100 ms, the first is published immediately, and the last when that time is
 // over. It does not wait for Redis and does not fail during an outage. In a standalone activity it
 // publishes nothing, because events belong to a workflow.
 //
-// Errors: ErrNoPlugin, notifier.ErrInvalidEvent (for example
+// Errors: [ErrNoPlugin], [notifier.ErrInvalidEvent] (for example
 // if data is too large), and those of encoding/json.
 func Progress(ctx context.Context, data any) error {
 	publisher, ok := notifier.FromContext(ctx)

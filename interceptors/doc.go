@@ -7,10 +7,10 @@
 //	ctx = interceptors.WithTask(ctx, "charge-card")     // the name in status events
 //	err := workflow.ExecuteActivity(ctx, "Charge").Get(ctx, nil)
 //
-// A Policy for each activity type selects the steps, and WithPolicy overrides it for a call. An activity that
+// A [Policy] for each activity type selects the steps, and [WithPolicy] overrides it for a call. An activity that
 // needs Redis is requeued if its Temporal namespace is not the one in the worker's keys.
 //
-// Most programs need only the With functions, RunLocked and RunLimited, which the root package has too. Activities that
+// Most programs need only the With functions, [RunLocked] and [RunLimited], which the root package has too. Activities that
 // wait for a lock, a permit or Redis use no slot and none of their start-to-close timeout.
 //
 // # Promises
@@ -82,7 +82,7 @@ package interceptors
 //
 // docs/reference/waiting.md has the rules for who starts next, among workers and on a limited queue. A worker that has
 // been without Redis for 11 s, or has never reached it, requeues a task after a second the first six times, unless the
-// task has a schedule-to-start timeout.
+// task has a schedule-to-start timeout. A task without our header is requeued that early only in the second case.
 //
 // # How an attempt waits
 //

@@ -35,8 +35,8 @@ const (
 	ConfigUnusable = "ConfigUnusable"
 	// PolicyInvalid: the policy cannot be applied to this activity, or a lock or limit is invalid. Not retryable.
 	PolicyInvalid = "PolicyInvalid"
-	// TimedOut: a timeout, as workers before version 0.4 report it. It wraps the temporal.TimeoutError. Since 0.4
-	// the server reports all timeouts, as without the plugin.
+	// TimedOut: a wrapped temporal.TimeoutError, found only in old histories. The server reports all timeouts, as
+	// without the plugin.
 	TimedOut = "TimedOut"
 	// WorkerNotRunning: an activity started before the worker had started or after it had stopped, or the worker's
 	// keys are those of another Temporal namespace. Retryable.

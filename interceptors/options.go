@@ -14,7 +14,7 @@ import (
 	"go.temporal.io/sdk/activity"
 )
 
-// ErrInvalidOptions is wrapped by the errors of NewWorker, NewClient and Options.Validate.
+// ErrInvalidOptions is wrapped by the errors of [NewWorker], [NewClient] and [Options.Validate].
 var ErrInvalidOptions = errors.New("invalid options")
 
 // Options are the settings of the interceptors. The zero value works.

@@ -58,7 +58,7 @@ type Policy struct {
 // Critical is the policy of an activity that must not overlap with another
 // critical activity of the same workflow.
 //
-// The usual way to lock an activity is WithLock, which needs no option of the worker.
+// The usual way to lock an activity is [WithLock], which needs no option of the worker.
 var Critical = Policy{Lock: On}
 
 // builtin replaces the remaining Default values. Config and Pause stay at Default: on if the call

@@ -20,7 +20,7 @@ const MaxNameBytes = 256
 //
 //	ctx = interceptors.WithLock(ctx, "customer/"+order.Customer)
 //
-// It is the usual way to lock an activity. Policy.Lock, Critical and the key functions of the options are for locks
+// It is the usual way to lock an activity. [Policy.Lock], Critical and the key functions of the options are for locks
 // that the worker chooses instead of the workflow.
 //
 // Each call adds a lock. Child workflows do not inherit it. An activity that waits for a lock uses no slot and none
@@ -28,8 +28,8 @@ const MaxNameBytes = 256
 // priority, workers roughly take turns, and each serves its oldest waiter first. If an activity loses a lock, for
 // example in a long Redis outage, its context is canceled and Temporal retries it.
 //
-// The name has 1 to MaxNameBytes bytes of UTF-8; otherwise the activity's future has an error of the type
-// PolicyInvalid. Names are visible in history and in Redis, whatever the data converter.
+// The name has 1 to [MaxNameBytes] bytes of UTF-8; otherwise the activity's future has an error of the type
+// [PolicyInvalid]. Names are visible in history and in Redis, whatever the data converter.
 func WithLock(ctx workflow.Context, name string) workflow.Context {
 	warnWithoutPlugin(ctx, "activities run without their locks")
 	n := namedOf(ctx)
@@ -41,7 +41,7 @@ func WithLock(ctx workflow.Context, name string) workflow.Context {
 //
 //	ctx = interceptors.WithLimit(ctx, "anthropic", 20)
 //
-// Each holds one of n permits, which is a lock in all other respects (see WithLock). It takes its locks first,
+// Each holds one of n permits, which is a lock in all other respects (see [WithLock]). It takes its locks first,
 // and holds no permit while it waits for a lock or another limit. Each call adds a limit, or replaces the one with
 // the same name.
 //
@@ -51,7 +51,7 @@ func WithLock(ctx workflow.Context, name string) workflow.Context {
 // For a limit with a fixed name, such as that of a model provider, prefer a task queue of its own with
 // worker.Options.QueueLimits: waiting then costs no requests to Temporal.
 //
-// If the name is invalid or n is less than 1, the activity's future has an error of the type PolicyInvalid.
+// If the name is invalid or n is less than 1, the activity's future has an error of the type [PolicyInvalid].
 func WithLimit(ctx workflow.Context, name string, n int) workflow.Context {
 	warnWithoutPlugin(ctx, "activities run without their limits")
 	all := namedOf(ctx)

@@ -23,7 +23,7 @@ import (
 //		... // activities, timers, child workflows
 //	})
 //
-// It is the lock of WithLock, and the workflow waits for it in the same line. The lock survives deploys, dead workers
+// It is the lock of [WithLock], and the workflow waits for it in the same line. The lock survives deploys, dead workers
 // and outages of Redis. If the workflow closes without a release, a waiter frees the lock within 90 s.
 //
 // fn sees what it would see without the lock. If it returns nil, the release waits for its open activities. If it
@@ -39,8 +39,8 @@ import (
 // then drain the signals, and then continue as new.
 //
 // RunLocked returns the error of fn, or a CanceledError if ctx is canceled during the wait. If the lock was lost,
-// the next activity inside fails with the error type LeaseLost and is not retried, and RunLocked returns that type.
-// Child workflows and local activities are not checked. An invalid name is an error of the type PolicyInvalid, and so
+// the next activity inside fails with the error type [LeaseLost] and is not retried, and RunLocked returns that type.
+// Child workflows and local activities are not checked. An invalid name is an error of the type [PolicyInvalid], and so
 // is one that ctx holds already.
 //
 // Each call adds two or three activities to history, on the workflow's task queue, which needs an activity worker and
@@ -53,8 +53,8 @@ func RunLocked(ctx workflow.Context, name string, fn func(workflow.Context) erro
 	return runHolding(ctx, holdRef{Name: name}, fn)
 }
 
-// RunLimited runs fn while the workflow holds one of the n permits of a limit, which it shares with WithLimit. It
-// works like RunLocked, except that a lost permit fails nothing. It is taken again only after a reset of the workflow.
+// RunLimited runs fn while the workflow holds one of the n permits of a limit, which it shares with [WithLimit]. It
+// works like [RunLocked], except that a lost permit fails nothing. It is taken again only after a reset of the workflow.
 // New activities wait for canceled ones only once the context of fn is canceled.
 func RunLimited(ctx workflow.Context, name string, n int, fn func(workflow.Context) error) error {
 	if err := validateLimit("RunLimited", limit{Name: name, Permits: n}); err != nil {

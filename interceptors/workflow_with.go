@@ -37,7 +37,7 @@ func WithConfig(ctx workflow.Context, ref redisstate.Ref) workflow.Context {
 const MaxTaskBytes = 256
 
 // WithTask sets the task name in the status events of the activities that are scheduled with the returned context.
-// Names are truncated to MaxTaskBytes, without invalid UTF-8. Defaults to the activity type.
+// Names are truncated to [MaxTaskBytes], without invalid UTF-8. Defaults to the activity type.
 func WithTask(ctx workflow.Context, taskID string) workflow.Context {
 	return withSetting(ctx, taskKey, excerpt.Of(taskID, MaxTaskBytes))
 }

@@ -16,7 +16,7 @@ import (
 
 // Cache keeps frequently read rows of the application's database in Redis; each is called a state
 // here. Get reads from Redis or calls Load. Writers use Change or Changes, or call Invalidate after
-// the write. Create a Cache with NewCache, or with NewAggregateCache if its states have parts. It
+// the write. Create a Cache with [NewCache], or with [NewAggregateCache] if its states have parts. It
 // is safe for concurrent use.
 //
 // States are stored as JSON, so a state from Redis lacks unexported fields and those with the tag
@@ -36,7 +36,7 @@ type Cache[T any] struct {
 	engine *statecache.Engine[T]
 }
 
-// CacheOptions are the settings of a Cache.
+// CacheOptions are the settings of a [Cache].
 type CacheOptions[T any] struct {
 	// Kind names the kind of state, for example "workflow": 1 to 40 lowercase letters, digits, "_"
 	// or "-". It is part of key names. Caches of one Kind share their states, so they must use the
@@ -78,13 +78,13 @@ var cacheKind = regexp.MustCompile(`^[a-z0-9_-]{1,40}$`)
 // NewCache creates a cache that uses client and never closes it. It uses these options: Namespace,
 // MaxConfigBytes (per state; larger ones are not cached), Codec, Compression, Keys,
 // RequireEncryption, Logger, Registerer and TracerProvider. It does no I/O. Errors wrap
-// ErrInvalidOptions.
+// [ErrInvalidOptions].
 //
 // A redis.Ring and a client that reads from replicas are rejected, since they could miss an
 // invalidation. NewCache cannot detect a client from NewFailoverClient with ReplicaOnly; with such
 // a client every read goes to the database and every Change fails.
 //
-// Set ContextTimeoutEnabled in the client's options, as Conn.Client does. Otherwise calls wait for
+// Set ContextTimeoutEnabled in the client's options, as [Conn.Client] does. Otherwise calls wait for
 // the client's timeouts if Redis does not respond.
 func NewCache[T any](client redis.UniversalClient, c CacheOptions[T], o Options) (*Cache[T], error) {
 	if err := errors.Join(rejectRing("NewCache", client), rejectReplicaReads("NewCache", client), c.validate()); err != nil {

@@ -17,8 +17,8 @@ type Aggregate[H, P any] struct {
 // maxAggregateBytes is the maximum size of an aggregate's JSON, unless Options.MaxConfigBytes allows more.
 const maxAggregateBytes = 64 << 20
 
-// NewAggregateCache creates a cache of states with parts. It works like NewCache, except that a
-// state may have up to 64 MiB of JSON even if Options.MaxConfigBytes is lower.
+// NewAggregateCache creates a cache of states with parts. It works like [NewCache], except that a
+// state may have up to 64 MiB of JSON even if [Options.MaxConfigBytes] is lower.
 func NewAggregateCache[H, P any](client redis.UniversalClient, c CacheOptions[Aggregate[H, P]], o Options) (*Cache[Aggregate[H, P]], error) {
 	cache, err := NewCache(client, c, o)
 	if err != nil {

@@ -32,8 +32,7 @@ func (c *Cache[T]) Invalidate(ctx context.Context, ids ...string) error {
 // ErrRolledBack, and ErrUnavailable (after 2 s, if Redis does not respond) or ErrDenied.
 //
 // The context passed to commit times out after three quarters of CacheOptions.ChangeTimeout. When
-// commit returns, its transaction must have ended. Change ignores the states that it returns;
-// earlier releases stored them.
+// commit returns, its transaction must have ended. Change ignores the states that it returns.
 //
 // If commit returns an error, Change returns it unchanged. The transaction may still have been
 // committed then, as after a panic, so reads go to the database until ChangeTimeout has passed. To
@@ -51,7 +50,7 @@ func (c *Cache[T]) Change(ctx context.Context, ids []string, commit func(ctx con
 }
 
 // Changes records which states an application transaction changes. Its Commit then updates the
-// cache. Create one with Cache.Changes for each transaction, and discard it if the transaction is
+// cache. Create one with [Cache.Changes] for each transaction, and discard it if the transaction is
 // rolled back. It is safe for concurrent use.
 //
 // After a rollback to a savepoint, call Invalidate for the states that were recorded since

@@ -51,8 +51,8 @@ type content struct {
 	decoded sync.Map // reflect.Type of T -> *T
 }
 
-// NewConfig creates a Config from a value without a store, for tests and for other implementations
-// of ConfigStore. Errors: ErrInvalidKey, ErrInvalidValue.
+// NewConfig creates a [Config] from a value without a store, for tests and for other implementations
+// of [ConfigStore]. Errors: [ErrInvalidKey], [ErrInvalidValue].
 func NewConfig(id, workflow string, v any) (Config, error) {
 	if err := errors.Join(checkID("config id", id), checkWorkflow(workflow)); err != nil {
 		return Config{}, fmt.Errorf("redisstate: new config: %w", err)
@@ -122,9 +122,9 @@ func (c Config) Unmarshal(v any) error {
 // with the config, which all its readers share: treat it as read-only. The slices in its exported fields
 // have no spare capacity, so append copies them. For a value of your own, use [Config.Unmarshal].
 //
-// The usual ways to read a config are activities.Config in an activity, and Typed.Get elsewhere.
+// The usual ways to read a config are activities.Config in an activity, and [Typed.Get] elsewhere.
 //
-// Errors: ErrCorrupt if the content does not fit T, and ErrNotFound for the zero Config. The error
+// Errors: [ErrCorrupt] if the content does not fit T, and [ErrNotFound] for the zero Config. The error
 // messages contain no values.
 func Decode[T any](c Config) (*T, error) {
 	if c.content == nil {
@@ -142,13 +142,13 @@ func Decode[T any](c Config) (*T, error) {
 	return v.(*T), nil //nolint:errcheck,forcetypeassert // the key is the type
 }
 
-// Typed reads and writes configs of one Go type. Create one with For. It holds only the store, so
+// Typed reads and writes configs of one Go type. Create one with [For]. It holds only the store, so
 // creating one for each use costs nothing.
 type Typed[T any] struct {
 	store ConfigStore
 }
 
-// For returns a Typed for a store.
+// For returns a [Typed] for a store.
 func For[T any](store ConfigStore) Typed[T] { return Typed[T]{store: store} }
 
 // Get reads a config and decodes it. Readers share the value: treat it as read-only; see [Decode].

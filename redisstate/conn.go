@@ -47,7 +47,7 @@ const defaultName = "redis"
 const applicationClient = "the application's client"
 
 // Connect creates the client that o describes. It does no network I/O, except that it starts an embedded Redis: the
-// first command opens a connection, and Check tests it. Errors wrap ErrInvalidOptions, including when a certificate
+// first command opens a connection, and Check tests it. Errors wrap [ErrInvalidOptions], including when a certificate
 // or password file cannot be read.
 //
 // With the plugin, the usual way to get a client is Plugin.Redis.

@@ -41,11 +41,11 @@ type HealthStatus struct {
 	Denied bool
 }
 
-// Health tracks whether the Redis of a Conn can be used. It watches the results of the client's operations, and
+// Health tracks whether the Redis of a [Conn] can be used. It watches the results of the client's operations, and
 // writes a small probe value while the client is idle. It logs the start and the end of an outage once each, and
 // counts outages (docs/monitoring.md#health).
 //
-// The application's own client is watched only with Options.InstrumentClient; otherwise only Health's own writes
+// The application's own client is watched only with [Options.InstrumentClient]; otherwise only Health's own writes
 // count. Health is safe for concurrent use.
 type Health struct {
 	monitor *health.Monitor

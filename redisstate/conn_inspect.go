@@ -18,7 +18,7 @@ import (
 // different kind of deployment than the URL specifies. An operator has to act.
 var ErrUnsuitable = errors.New("this Redis cannot be used")
 
-// Report is the result of Conn.Inspect. Fields are empty if the server does not report them.
+// Report is the result of [Conn.Inspect]. Fields are empty if the server does not report them.
 type Report struct {
 	// Deployment is standalone, unix, sentinel, cluster or embedded.
 	Deployment string
@@ -49,7 +49,7 @@ type NodeReport struct {
 	ClusterState string
 }
 
-// Topic is the subject of a Finding.
+// Topic is the subject of a [Finding].
 type Topic string
 
 // Topics of findings.

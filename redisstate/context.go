@@ -19,7 +19,7 @@ func NewContext(ctx context.Context, store ConfigStore) context.Context {
 	return context.WithValue(ctx, storeKey{}, store)
 }
 
-// StoreFromContext returns the store that NewContext put into ctx.
+// StoreFromContext returns the store that [NewContext] put into ctx.
 //
 // In an activity, the usual way to get the store is activities.Store.
 func StoreFromContext(ctx context.Context) (ConfigStore, bool) {
@@ -35,7 +35,7 @@ func WithConfig(ctx context.Context, config Config) context.Context {
 	return context.WithValue(ctx, configKey{}, config)
 }
 
-// FromContext returns the config that WithConfig put into ctx.
+// FromContext returns the config that [WithConfig] put into ctx.
 //
 // In an activity, the usual way to read the config is activities.Config.
 func FromContext(ctx context.Context) (Config, bool) {
@@ -50,7 +50,7 @@ func NewSessionContext(ctx context.Context, session *Session) context.Context {
 	return context.WithValue(ctx, sessionKey{}, session)
 }
 
-// SessionFromContext returns the session that NewSessionContext put into ctx.
+// SessionFromContext returns the session that [NewSessionContext] put into ctx.
 //
 // In an activity, the usual way to get the session is activities.Session.
 func SessionFromContext(ctx context.Context) (*Session, bool) {

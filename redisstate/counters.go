@@ -32,24 +32,24 @@ const (
 var ErrOutcomeUnknown = errors.New("the update may or may not have been applied")
 
 // Counters are numbers that all processes of a namespace share: counters, which only increase, and
-// gauges. Redis keeps each kind in one hash. Create them with NewCounters. They are safe for
+// gauges. Redis keeps each kind in one hash. Create them with [NewCounters]. They are safe for
 // concurrent use and run nothing in the background.
 //
 // Each update is applied at most once. Unlike other commands, an update is not retried if its reply
-// was lost; the error then wraps both ErrOutcomeUnknown and ErrUnavailable.
+// was lost; the error then wraps both [ErrOutcomeUnknown] and [ErrUnavailable].
 //
-// Names are 1 to MaxCounterNameBytes characters from a-z, 0-9 and '_'. Use a fixed set of them, never ids.
+// Names are 1 to [MaxCounterNameBytes] characters from a-z, 0-9 and '_'. Use a fixed set of them, never ids.
 //
 // Do not use Counters for accounting: an expiry, a flush or a failover loses them.
 //
-// Every method may return errors wrapping ErrUnavailable, ErrDenied, ErrClosed or ErrWrongType, and
+// Every method may return errors wrapping ErrUnavailable, [ErrDenied], [ErrClosed] or [ErrWrongType], and
 // the context's error if it is canceled or times out.
 type Counters struct {
 	*backend
 }
 
-// NewCounters creates counters that use client and never close it. It uses only Options.Namespace
-// and the telemetry options, and does no I/O. Errors wrap ErrInvalidOptions.
+// NewCounters creates counters that use client and never close it. It uses only [Options.Namespace]
+// and the telemetry options, and does no I/O. Errors wrap [ErrInvalidOptions].
 //
 // With the plugin, the usual way to get counters is Plugin.Counters.
 func NewCounters(client redis.UniversalClient, o Options) (*Counters, error) {

@@ -1,11 +1,11 @@
 // Package redisstate stores workflow data in Redis:
 //
-//   - Store: configs, which workflows pass by reference, and metadata
-//   - Cache: rows of the application's database that are read often
-//   - Sessions: values that the activities of one workflow run share
-//   - Counters: numbers that all processes share
+//   - [Store]: configs, which workflows pass by reference, and metadata
+//   - [Cache]: rows of the application's database that are read often
+//   - [Sessions]: values that the activities of one workflow run share
+//   - [Counters]: numbers that all processes share
 //
-// A config is a JSON document stored under an id. Saving it returns a Ref: the id and the SHA-256
+// A config is a JSON document stored under an id. Saving it returns a [Ref]: the id and the SHA-256
 // digest of the canonical JSON. Workflows pass the Ref around, so the content stays out of their
 // histories.
 //
@@ -15,29 +15,29 @@
 //	charge, ref, err := redisstate.For[Charge](store).Get(ctx, refs[0].Key())
 //
 // Each process keeps one decoded value per Ref and type in its near cache, and all readers share that value. So treat
-// what Typed.Get and Decode return as read-only. With the plugin, get the store from Plugin.Store.
+// what [Typed.Get] and [Decode] return as read-only. With the plugin, get the store from Plugin.Store.
 //
 // # Promises
 //
 //   - Reading by Ref returns the JSON value that was saved, with sorted members, or an error. Overwriting an id
 //     keeps the previous version readable by its refs. The one exception, concurrent writers of the
-//     same id, is described at Store.Set.
+//     same id, is described at [Store.Set].
 //   - Every config expires, by default after 24 hours. Reading extends its TTL in the background,
-//     unless Options.FixedTTL is set; Extend and ExtendWorkflow extend it immediately. Only Delete,
+//     unless [Options.FixedTTL] is set; Extend and ExtendWorkflow extend it immediately. Only Delete,
 //     DeleteWorkflow and Redis itself can remove it earlier.
-//   - Options.Source restores configs that Redis lost. The readers of a key in one process share a call,
+//   - [Options.Source] restores configs that Redis lost. The readers of a key in one process share a call,
 //     unless it takes over 5 s, and make none during an outage. Its result never replaces what Redis has, and a read
 //     by Ref never gets different content.
 //   - A call with an invalid entry writes nothing.
-//   - errors.Is tells you what to do. ErrUnavailable is transient. ErrDenied needs an operator.
-//     ErrNotFound means that the config has to be saved again. The other errors affect only one
+//   - errors.Is tells you what to do. [ErrUnavailable] is transient. [ErrDenied] needs an operator.
+//     [ErrNotFound] means that the config has to be saved again. The other errors affect only one
 //     value or one call.
 //   - Errors, logs, metrics, spans and key names contain no passwords and no values. Errors
 //     contain at most the first 200 bytes of an id.
 //
 // # Connections
 //
-// Options.URL, or the variable REDIS_URL, has one of these forms. Write rediss instead of redis
+// [Options.URL], or the variable REDIS_URL, has one of these forms. Write rediss instead of redis
 // for TLS. The default port is 6379, and 26379 for sentinels:
 //
 //	redis://[user][:password]@host[:port][/db]
@@ -54,13 +54,13 @@
 // embedded runs a Redis inside the process, for tests and demos. Connections with the same name
 // share it. Closing the last of them stops it and discards its data.
 //
-// Conn.Inspect examines the server when a process starts, and Conn.Check tests whether it responds
-// now. Conn.Health, once started, continuously tracks whether Redis is available.
+// [Conn.Inspect] examines the server when a process starts, and [Conn.Check] tests whether it responds
+// now. [Conn.Health], once started, continuously tracks whether Redis is available.
 //
 // # Not for
 //
 //   - Secret ids: every user of Redis can see key names.
-//   - Large configs: see Options.MaxConfigBytes.
+//   - Large configs: see [Options.MaxConfigBytes].
 //   - Configs that you cannot regenerate: Redis may lose its most recent writes.
 //   - Locks and events: see packages locking and notifier.
 package redisstate

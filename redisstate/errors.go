@@ -69,7 +69,7 @@ var (
 	ErrSourceFailed = errors.New("the config is not in Redis and Options.Source failed to load it")
 )
 
-// MissingError is an ErrNotFound that names what is missing and the remedy.
+// MissingError is an [ErrNotFound] that names what is missing and the remedy.
 type MissingError struct {
 	// Op is the operation, for example "redisstate: get".
 	Op string

@@ -9,7 +9,7 @@ import (
 // ConfigStore stores configs. Implementations are safe for concurrent use and pass the suite in
 // testsuite/contract.
 //
-// Every method may also return errors wrapping ErrUnavailable, ErrDenied or ErrClosed, and the
+// Every method may also return errors wrapping [ErrUnavailable], [ErrDenied] or [ErrClosed], and the
 // context's error if it is canceled or times out.
 type ConfigStore interface {
 	// Get reads a config: the current content of the key's id or, with a digest, exactly
@@ -51,7 +51,7 @@ type Scope struct {
 	Prefix string
 }
 
-// Lifetimes reads and changes the TTLs of configs. Store implements it. Errors are those of ConfigStore.
+// Lifetimes reads and changes the TTLs of configs. Store implements it. Errors are those of [ConfigStore].
 type Lifetimes interface {
 	// TTL returns the remaining TTL of a config: the current content of the key's id or, with a
 	// digest, exactly that content. It is negative for a config that never expires, which only
@@ -77,7 +77,7 @@ type Lifetimes interface {
 // place. Unlike a config, metadata has no digest and no workflow, and Scan does not list it. Store
 // implements MetadataStore.
 //
-// Every method may also return errors wrapping ErrUnavailable, ErrDenied or ErrClosed, and the
+// Every method may also return errors wrapping [ErrUnavailable], [ErrDenied] or [ErrClosed], and the
 // context's error if it is canceled or times out.
 type MetadataStore interface {
 	// SetMetadata saves data under a name and replaces what was there. ttl is in whole

@@ -52,12 +52,12 @@ func shownID(id string) string {
 }
 
 // KeyRing holds encryption keys. The first (newest) key encrypts new values, and all of them
-// decrypt. Create one with NewKeyRing. It is safe for concurrent use, several stores may share it,
+// decrypt. Create one with [NewKeyRing]. It is safe for concurrent use, several stores may share it,
 // and Replace changes its keys while they are in use. Printing, logging or marshaling it shows only
 // the ids of its keys.
 type KeyRing envelope.Ring
 
-// NewKeyRing creates a key ring with at least one key, newest first. Errors wrap ErrInvalidOptions
+// NewKeyRing creates a key ring with at least one key, newest first. Errors wrap [ErrInvalidOptions]
 // and contain no key material.
 func NewKeyRing(keys ...EncryptionKey) (*KeyRing, error) {
 	r := new(KeyRing)
@@ -130,7 +130,7 @@ func (r *KeyRing) ring() *envelope.Ring { return (*envelope.Ring)(r) }
 
 // ParseEncryptionKeys parses keys in the format of REDIS_ENCRYPTION_KEYS: id:base64, newest first,
 // separated by commas or line breaks. It skips empty lines and those that start with #. Errors wrap
-// ErrInvalidOptions and never quote the text.
+// [ErrInvalidOptions] and never quote the text.
 func ParseEncryptionKeys(text string) ([]EncryptionKey, error) {
 	var keys []EncryptionKey
 	for line := range strings.Lines(text) {
@@ -167,7 +167,7 @@ func parseEncryptionKey(entry string) (key EncryptionKey, ok bool) {
 
 // ReadEncryptionKeys reads keys from a file with one id:base64 per line, newest first. Only this
 // process should be able to read the file. To rotate keys, read it again and pass the result to
-// KeyRing.Replace. Errors wrap ErrInvalidOptions and never quote the file.
+// [KeyRing.Replace]. Errors wrap [ErrInvalidOptions] and never quote the file.
 func ReadEncryptionKeys(file string) ([]EncryptionKey, error) {
 	text, err := environ.ReadText(file)
 	if err != nil {

@@ -36,8 +36,8 @@ const (
 )
 
 // Options are the settings of the connection to Redis and of the stores on it. Connect,
-// NewStore and the other constructors take the same Options, and each reads its part.
-// OptionsFromEnv fills unset fields from the environment.
+// [NewStore] and the other constructors take the same Options, and each reads its part.
+// [OptionsFromEnv] fills unset fields from the environment.
 //
 // Most programs set URL and nothing else. These five matter in production:
 //
@@ -140,9 +140,9 @@ type Options struct {
 	// A config counts as three times its JSON, since the cache keeps the decoded value too.
 	// Negative means no cache. Defaults to 64 MiB.
 	NearCacheBytes int64
-	// NearCacheByKey made earlier releases serve reads by id from memory.
+	// NearCacheByKey has no effect.
 	//
-	// Deprecated: It has had no effect since 0.4.0. Reads by id go to Redis and see the last
+	// Deprecated: Reads by id go to Redis and see the last
 	// completed Set. To read from memory, use a Ref.
 	NearCacheByKey bool
 

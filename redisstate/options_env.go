@@ -39,18 +39,18 @@ import (
 //	REDIS_REQUIRE_ENCRYPTION true rejects stored values that are not encrypted
 //	REDIS_SLOW_THRESHOLD     log operations that take this long, like 100ms
 //
-// User and password come from the first of these that has them: Options.Username and Password,
+// User and password come from the first of these that has them: [Options.Username] and Password,
 // base.URL, REDIS_USERNAME and REDIS_PASSWORD, REDIS_URL. REDIS_USERNAME is not combined with a
 // password in base.URL. A password file ranks like a password from the same place.
 // If base.Client is set, the connection variables are ignored.
 //
 // An empty variable counts as unset. Quotes and white space around a value are removed. A password
 // may contain any character, so only a trailing line break is removed from it. The key file is read
-// once; see ReadEncryptionKeys for reading it again.
+// once; see [ReadEncryptionKeys] for reading it again.
 //
-// lookup finds a variable; nil means os.LookupEnv. Errors wrap ErrInvalidOptions and name each
+// lookup finds a variable; nil means os.LookupEnv. Errors wrap [ErrInvalidOptions] and name each
 // malformed variable, never its value; the returned options still contain the values of the others.
-// Validate, Connect and NewStore check whether the options are consistent.
+// Validate, Connect and [NewStore] check whether the options are consistent.
 func OptionsFromEnv(base Options, lookup func(name string) (value string, found bool)) (Options, error) {
 	if lookup == nil {
 		lookup = os.LookupEnv

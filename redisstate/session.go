@@ -17,14 +17,14 @@ import (
 )
 
 // Sessions opens sessions. A session holds named values that the activities of one workflow run
-// share. Redis keeps it in one hash. Create Sessions with NewSessions. They are safe for concurrent
+// share. Redis keeps it in one hash. Create Sessions with [NewSessions]. They are safe for concurrent
 // use and run nothing in the background.
 type Sessions struct{ *backend }
 
 // NewSessions creates Sessions that use client and never close it. It uses these options:
 // Namespace, TTL (of a whole session), MaxConfigBytes (of one value), Codec, Compression, Keys,
 // RequireEncryption, Logger, Registerer and TracerProvider. It does no I/O. Errors wrap
-// ErrInvalidOptions.
+// [ErrInvalidOptions].
 //
 // In an activity, the usual way to get the session is activities.Session.
 func NewSessions(client redis.UniversalClient, o Options) (*Sessions, error) {
@@ -47,7 +47,7 @@ func (s *Sessions) Open(executionID string) (*Session, error) {
 	return &Session{backend: s.backend, key: key, escapedID: keys.Escape(executionID), sessionPart: private.NewPart(internals)}, nil
 }
 
-// ExecutionID returns the id of a workflow run for Sessions.Open. Each run has its own, so
+// ExecutionID returns the id of a workflow run for [Sessions.Open]. Each run has its own, so
 // a run after a reset, a continue-as-new or another start with the same workflow id does
 // not find half-finished values of an earlier one.
 //
@@ -68,11 +68,11 @@ func ExecutionID(workflowID, runID string) string {
 // values may refer to the same session. It is safe for concurrent use; writers of the same name
 // overwrite each other.
 //
-// A session expires Options.TTL after its last use. Nothing shortens its TTL. After ErrUnavailable
+// A session expires [Options.TTL] after its last use. Nothing shortens its TTL. After [ErrUnavailable]
 // it is unknown whether Redis executed a write. You can retry it, but a proxy or a client of your own
 // may still deliver the first request later, which then undoes newer writes of the same name.
 //
-// Every method may return errors wrapping ErrUnavailable, ErrDenied, ErrClosed or ErrWrongType, and
+// Every method may return errors wrapping ErrUnavailable, [ErrDenied], [ErrClosed] or [ErrWrongType], and
 // the context's error if it is canceled or times out.
 type Session struct {
 	backend   *backend // not embedded, since a Session has no Close

@@ -9,7 +9,7 @@ import (
 	"slices"
 )
 
-// SessionValue is a value that was read from a session. Unlike a Config it shares nothing
+// SessionValue is a value that was read from a session. Unlike a [Config] it shares nothing
 // with other readers. The zero value holds nothing.
 type SessionValue struct {
 	json  []byte
@@ -19,8 +19,8 @@ type SessionValue struct {
 // JSON returns a copy of the value's JSON; nil for the zero SessionValue.
 func (v SessionValue) JSON() json.RawMessage { return slices.Clone(v.json) }
 
-// DecodeSession decodes v into a new T. Errors: ErrCorrupt if the value does not fit T; ErrNotFound
-// for the zero SessionValue, and for one that was saved from a nil pointer if a T cannot be nil.
+// DecodeSession decodes v into a new T. Errors: [ErrCorrupt] if the value does not fit T; [ErrNotFound]
+// for the zero [SessionValue], and for one that was saved from a nil pointer if a T cannot be nil.
 // The error messages contain no values.
 func DecodeSession[T any](v SessionValue) (T, error) {
 	var into, none T
@@ -45,8 +45,8 @@ func DecodeSession[T any](v SessionValue) (T, error) {
 
 func isNull(text []byte) bool { return string(bytes.TrimSpace(text)) == "null" }
 
-// SessionGet reads one value and decodes it. Errors: those of Session.Get and
-// DecodeSession.
+// SessionGet reads one value and decodes it. Errors: those of [Session.Get] and
+// [DecodeSession].
 func SessionGet[T any](ctx context.Context, s *Session, name string) (T, error) {
 	v, err := s.Get(ctx, name)
 	if err != nil {

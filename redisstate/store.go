@@ -14,7 +14,7 @@ import (
 	"github.com/compozy/temporal-redis/redisstate/internal/nearcache"
 )
 
-// Store implements ConfigStore, MetadataStore and Lifetimes on Redis. Create one with NewStore. It
+// Store implements [ConfigStore], [MetadataStore] and Lifetimes on Redis. Create one with [NewStore]. It
 // is safe for concurrent use.
 type Store struct {
 	*backend
@@ -48,7 +48,7 @@ var (
 // With the plugin, the usual way to get a store is Plugin.Store.
 //
 // For a client that is neither a *redis.Client nor a *redis.ClusterClient, Scan expects a single
-// server. NewStore does no I/O. Errors wrap ErrInvalidOptions.
+// server. NewStore does no I/O. Errors wrap [ErrInvalidOptions].
 func NewStore(client redis.UniversalClient, o Options) (*Store, error) {
 	if err := rejectRing("NewStore", client); err != nil {
 		return nil, err

@@ -47,7 +47,7 @@ type ActivityEnvironment struct {
 }
 
 // NewActivityEnvironment returns an activity test environment with the plugin and its own Redis.
-// See NewWorkflowEnvironment.
+// See [NewWorkflowEnvironment].
 func NewActivityEnvironment(t testing.TB, o Options) *ActivityEnvironment {
 	t.Helper()
 	h := newHarness(t, o)

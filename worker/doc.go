@@ -7,7 +7,7 @@
 //
 // # Queue limits
 //
-// Options.QueueLimits limits how many activities of a task queue run across all workers:
+// [Options.QueueLimits] limits how many activities of a task queue run across all workers:
 //
 //	worker.Options{QueueLimits: map[string]worker.Limit{"anthropic": {Concurrency: 20}}}
 //

@@ -20,17 +20,16 @@ const (
 	ProviderAccount = limits.Account
 )
 
-// LimitChange says who changes a limit, and for how long. By is required, and Plugin.Limits shows it. Without For,
-// the change lasts until Plugin.ResetLimit.
+// LimitChange says who changes a limit, and for how long. By is required, and [Plugin.Limits] shows it. Without For,
+// the change lasts until [Plugin.ResetLimit].
 //
 //	worker.LimitChange{By: "alex", For: 30 * time.Minute}
 type LimitChange = limits.Change
 
-// ResumeOptions are the options of Plugin.ResumeLimit. The zero value ends only an operator's pause.
+// ResumeOptions are the options of [Plugin.ResumeLimit]. The zero value ends only an operator's pause.
 type ResumeOptions struct {
-	// Clear also ends a backoff and the debt of the token budget, on all workers. A worker of version 0.5.0 keeps a
-	// backoff that it has asked for itself. For a ProviderAccount, it ends the pause after a rejection, and forgets
-	// the limits that the provider has reported. Defaults to false.
+	// Clear also ends a backoff and the debt of the token budget, on all workers. For a ProviderAccount, it ends the
+	// pause after a rejection, and forgets the limits that the provider has reported. Defaults to false.
 	Clear bool
 }
 
@@ -52,7 +51,7 @@ type ResumeOptions struct {
 // a backoff after a rejection, and Account: its Buckets (Name, Left, Size, PerMinute), and the Cause and end (DrainsAt)
 // of the wait.
 //
-// A holder with IgnoresOverrides is a worker of version 0.4.0, or a program that acquires permits itself.
+// A holder with IgnoresOverrides is a program that acquires permits itself.
 type LimitStatus = limits.Status
 
 // limitError makes an error about arguments one that callers can match.

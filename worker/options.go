@@ -28,7 +28,7 @@ var ErrInvalidOptions = errors.New("invalid options")
 
 // Options are the settings of the plugin. The zero value works if REDIS_URL is set in the environment.
 //
-// Six settings matter to most programs: Redis.URL, Redis.Keys, Redis.Source, ExternalPayloads, LockURLs and
+// Six settings matter to most programs: Redis.URL, Redis.Keys, Redis.Source, [ExternalPayloads], LockURLs and
 // QueueLimits. They come first. The other fields are grouped by subject: environment and namespace, policies,
 // locks, outages, status events, start and stop, telemetry.
 type Options struct {

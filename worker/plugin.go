@@ -34,7 +34,7 @@ type (
 	workerBase struct{ sdkworker.PluginBase }
 )
 
-// Plugin implements client.Plugin and worker.Plugin of the SDK. NewPlugin creates
+// Plugin implements client.Plugin and [worker.Plugin] of the SDK. [NewPlugin] creates
 // one. It is safe for concurrent use.
 type Plugin struct {
 	clientBase
@@ -73,7 +73,7 @@ var (
 
 // NewPlugin checks every option, those from the environment included, and
 // returns a plugin that has not connected to anything yet. The error wraps
-// ErrInvalidOptions and names each option that is wrong and its remedy.
+// [ErrInvalidOptions] and names each option that is wrong and its remedy.
 func NewPlugin(options Options) (*Plugin, error) {
 	options, environmentErr := options.withDefaults().withEnvironment()
 	err := errors.Join(environmentErr, options.validate())

@@ -14,7 +14,7 @@ import (
 	"github.com/compozy/temporal-redis/internal/temporalapi/queuelimit"
 )
 
-// Limit limits the activities of a task queue across all workers. See Options.QueueLimits.
+// Limit limits the activities of a task queue across all workers. See [Options.QueueLimits].
 type Limit struct {
 	// Concurrency is how many activities may run at the same time, from 1 to 10,000.
 	Concurrency int

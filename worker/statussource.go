@@ -14,7 +14,7 @@ import (
 	"github.com/compozy/temporal-redis/notifier"
 )
 
-// StatusSource is a notifier.StatusSource that queries the Temporal server. It is safe for
+// StatusSource is a [notifier.StatusSource] that queries the Temporal server. It is safe for
 // concurrent use.
 type StatusSource struct {
 	source     *statussource.Source
@@ -45,8 +45,8 @@ var interceptorConventions = statussource.Conventions{
 	TimeoutErrors: []string{interceptors.TimedOut, "TimeoutError"},
 }
 
-// NewStatusSource returns a source for notifier.WithStatusSource. temporalID returns Temporal's
-// workflow id for the one under which events are published, the inverse of Options.WorkflowID;
+// NewStatusSource returns a source for [notifier.WithStatusSource]. temporalID returns Temporal's
+// workflow id for the one under which events are published, the inverse of [Options.WorkflowID];
 // nil means that they are the same. The caller closes the client. Each call of States makes one
 // call to the server, and one per 256 events of the history. While attempts have run for over a minute, the
 // source also queries the pollers of their task queues, with three calls in 5 s for each queue.

@@ -8,8 +8,7 @@ import (
 	"go.temporal.io/api/workflowservice/v1"
 )
 
-// Version is the version of this module. Workers report it to Temporal with the plugin's Name; those before
-// 0.4.0 report none.
+// Version is the version of this module. Workers report it to Temporal with the plugin's Name.
 const Version = "0.10.0"
 
 // addVersion adds the plugin's version to the heartbeats of workers, for which the SDK has no option.
