@@ -139,29 +139,3 @@ func (c *cancellations) forHeader(now time.Time) (listed []cancellation) {
 	}
 	return listed
 }
-
-// cancellation names canceled activities in a header. A workflow does not know their ids, so it stands for all of a type
-// that have started since the first was scheduled. The times are the server's.
-type cancellation struct {
-	Type  string    `json:"type,omitempty"` // "": any
-	Since time.Time `json:"since"`
-	Until time.Time `json:"until"` // nobody waits beyond this
-}
-
-func (c cancellation) hasType(activityType string) bool {
-	return c.Type == "" || c.Type == activityType
-}
-
-func (c cancellation) isOver(now time.Time) bool { return !now.Before(c.Until) }
-
-func (c cancellation) isCoveredBy(other cancellation) bool {
-	return other.hasType(c.Type) && !other.Since.After(c.Since) && !other.Until.Before(c.Until)
-}
-
-func (c cancellation) widenedFor(newer cancellation) cancellation {
-	c.Type, c.Until = "", newer.Until
-	if newer.Since.Before(c.Since) {
-		c.Since = newer.Since
-	}
-	return c
-}

@@ -3,6 +3,7 @@ package interceptors
 import (
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/compozy/temporal-redis/internal/bridge/hold"
 	"github.com/compozy/temporal-redis/internal/excerpt"
@@ -69,4 +70,30 @@ func (r holdRef) call() string {
 
 func (r holdRef) heldAlready() error {
 	return fmt.Errorf("interceptors: the workflow holds this name already, inside %s, and could wait for itself; do not ask for it again", r.call())
+}
+
+// cancellation names canceled activities in a header. A workflow does not know their ids, so it stands for all of a type
+// that have started since the first was scheduled. The times are the server's.
+type cancellation struct {
+	Type  string    `json:"type,omitempty"` // "": any
+	Since time.Time `json:"since"`
+	Until time.Time `json:"until"` // nobody waits beyond this
+}
+
+func (c cancellation) hasType(activityType string) bool {
+	return c.Type == "" || c.Type == activityType
+}
+
+func (c cancellation) isOver(now time.Time) bool { return !now.Before(c.Until) }
+
+func (c cancellation) isCoveredBy(other cancellation) bool {
+	return other.hasType(c.Type) && !other.Since.After(c.Since) && !other.Until.Before(c.Until)
+}
+
+func (c cancellation) widenedFor(newer cancellation) cancellation {
+	c.Type, c.Until = "", newer.Until
+	if newer.Since.Before(c.Since) {
+		c.Since = newer.Since
+	}
+	return c
 }
