@@ -70,7 +70,7 @@ type NotificationSystem[M, X any] struct {
 
 	channels, patterns *bus.Bus // all plain subscriptions share these two connections
 
-	ctx     context.Context //nolint:containedctx // canceled by Close
+	ctx     context.Context // canceled by Close
 	stop    context.CancelFunc
 	running sync.WaitGroup
 

@@ -20,7 +20,7 @@ const subscribeTimeout = 5 * time.Second
 // subscription is one call of Subscribe or SubscribePattern, for one or several channels.
 type subscription[M, X any] struct {
 	system     *NotificationSystem[M, X]
-	ctx        context.Context //nolint:containedctx // canceled when the subscription ends
+	ctx        context.Context // canceled when the subscription ends
 	out        chan M
 	plain      chan Message   // queued messages of plain channels; nil without such channels
 	delivering sync.WaitGroup // goroutines that send to out

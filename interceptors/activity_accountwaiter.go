@@ -21,7 +21,7 @@ import (
 type accountWaiter struct {
 	waiter   *waiter
 	registry *accounts.Registry
-	code     context.Context //nolint:containedctx // the activity's, which a request's own context may outlive
+	code     context.Context // the activity's, which a request's own context may outlive
 
 	mu          sync.Mutex
 	current     *sharedWait  // nil while no request waits

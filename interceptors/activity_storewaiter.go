@@ -20,7 +20,7 @@ import (
 // attempt can no longer be requeued.
 type storeWaiter struct {
 	*waiter
-	code context.Context //nolint:containedctx // the activity's, which a call's own context may outlive
+	code context.Context // the activity's, which a call's own context may outlive
 }
 
 // withWaitingStores returns a context in which calls of stores wait for Redis.

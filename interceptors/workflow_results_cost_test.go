@@ -29,7 +29,7 @@ func (h *countingHost) Publish(notifier.Event) error {
 // The SDK reports a deadlock if a coroutine runs for a second. Allocations stand in for that time, because they do not
 // depend on the machine.
 //
-//nolint:paralleltest // it counts the allocations of the whole process
+// It is not parallel: it counts the allocations of the whole process.
 func TestResultsThatArriveTogetherCostLinearTime(t *testing.T) {
 	const calls = 2000 // Temporal's maximum of pending activities
 	host := new(countingHost)

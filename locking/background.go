@@ -7,7 +7,7 @@ import (
 
 // background tracks the work of a Manager, so that Close can cancel it and wait for it.
 type background struct {
-	closing context.Context //nolint:containedctx // canceled by Close
+	closing context.Context // canceled by Close
 	cancel  context.CancelFunc
 
 	mu    sync.Mutex     // guards the start of tasks against Close

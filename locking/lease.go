@@ -33,7 +33,7 @@ type Lease struct {
 	end        instant // see WithDeadline
 	telemetry  *telemetry.Telemetry
 
-	ctx    context.Context //nolint:containedctx // returned by Context
+	ctx    context.Context // returned by Context
 	cancel context.CancelCauseFunc
 
 	mu                sync.Mutex  // guards this block, and the call of cancel

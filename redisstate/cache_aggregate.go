@@ -39,7 +39,7 @@ type partsCodec[H, P any] struct{ Codec }
 type encodedParts = Aggregate[json.RawMessage, json.RawMessage]
 
 func (c partsCodec[H, P]) Marshal(v any) ([]byte, error) {
-	state := v.(Aggregate[H, P]) //nolint:forcetypeassert,errcheck // the cache has no other values
+	state := v.(Aggregate[H, P]) //nolint:errcheck // the cache has no other values
 	head, err := c.Codec.Marshal(state.Head)
 	if err != nil {
 		return nil, err
@@ -55,7 +55,7 @@ func (c partsCodec[H, P]) Marshal(v any) ([]byte, error) {
 }
 
 func (c partsCodec[H, P]) Unmarshal(data []byte, v any) error {
-	state := v.(*Aggregate[H, P]) //nolint:forcetypeassert,errcheck // the cache has no other values
+	state := v.(*Aggregate[H, P]) //nolint:errcheck // the cache has no other values
 	var encoded encodedParts
 	if err := json.Unmarshal(data, &encoded); err != nil {
 		return err

@@ -139,7 +139,7 @@ func Decode[T any](c Config) (*T, error) {
 		canonicaljson.Clip(into)
 		v, _ = c.content.decoded.LoadOrStore(reflect.TypeFor[T](), into) // another reader may have been faster
 	}
-	return v.(*T), nil //nolint:errcheck,forcetypeassert // the key is the type
+	return v.(*T), nil //nolint:errcheck // the key is the type
 }
 
 // Typed reads and writes configs of one Go type. Create one with [For]. It holds only the store, so

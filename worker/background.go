@@ -11,7 +11,7 @@ type background struct {
 	running atomic.Int32
 
 	mu     sync.Mutex      // keeps start from adding a goroutine while stop waits
-	ctx    context.Context //nolint:containedctx // it is their lifetime
+	ctx    context.Context // it is their lifetime
 	cancel context.CancelFunc
 	all    sync.WaitGroup
 }

@@ -31,7 +31,7 @@ import (
 // A real Prometheus scrapes one worker, and evaluates the rules of deploy/. An alert is pending or firing while its
 // expression is true.
 //
-//nolint:paralleltest // beside other tests, the events of a healthy worker would be late
+// It is not parallel: beside other tests, the events of a healthy worker would be late.
 func TestAlertsFollowARealWorker(t *testing.T) {
 	ctx := t.Context()
 	server := redistest.Start(t, redistest.WithConfig("maxmemory", "1gb"))

@@ -107,7 +107,7 @@ type trio struct {
 	toRedis, toTemporal *faultproxy.Proxy
 	stopThird           func()
 
-	load      context.Context //nolint:containedctx // ends the clients
+	load      context.Context // ends the clients
 	clients   sync.WaitGroup
 	taken     counts // attempts, by the identity in the options of their worker
 	completed counts // workflows, by workload

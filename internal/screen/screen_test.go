@@ -150,7 +150,7 @@ func TestLines_do_not_take_a_deleted_log_for_a_running_workflow(t *testing.T) {
 func TestScreen_redraws_in_place_what_has_changed(t *testing.T) {
 	t.Parallel()
 	s := onTerminal(80, 24, Options{})
-	out := s.out.(*bytes.Buffer) //nolint:forcetypeassert // onTerminal made it
+	out := s.out.(*bytes.Buffer) // onTerminal made it
 	s.color = true
 	draw := func(events ...notifier.Event) string {
 		out.Reset()
