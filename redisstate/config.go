@@ -49,6 +49,7 @@ type content struct {
 	json    []byte // canonical; read-only
 	codec   Codec
 	decoded sync.Map // reflect.Type of T -> *T
+	isOwn   bool     // one attempt has it; see Config.unshared
 }
 
 // NewConfig creates a [Config] from a value without a store, for tests and for other implementations
@@ -76,7 +77,7 @@ func configOf(id string, v envelope.Value, codec Codec) Config {
 // unshared returns the same config without the decoded values of other readers.
 func (c Config) unshared() Config {
 	if c.content != nil {
-		c.content = &content{json: c.content.json, codec: c.content.codec}
+		c.content = &content{json: c.content.json, codec: c.content.codec, isOwn: true}
 	}
 	return c
 }
@@ -136,7 +137,9 @@ func Decode[T any](c Config) (*T, error) {
 		if err := decode(opDecode, c.content.codec, c.content.json, into); err != nil {
 			return nil, err
 		}
-		canonicaljson.Clip(into)
+		if !c.content.isOwn {
+			canonicaljson.Clip(into)
+		}
 		v, _ = c.content.decoded.LoadOrStore(reflect.TypeFor[T](), into) // another reader may have been faster
 	}
 	return v.(*T), nil //nolint:errcheck // the key is the type

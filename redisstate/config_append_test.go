@@ -11,11 +11,14 @@ type withList struct{ List []int }
 // cyclic points to itself once it is decoded.
 type cyclic struct {
 	Self *cyclic
+	Ring []cyclic
+	Live *withList `json:"-"`
 	List []int
 }
 
 func (c *cyclic) UnmarshalJSON(text []byte) error {
-	c.Self = c
+	c.Self, c.Ring, c.Live = c, make([]cyclic, 1), &withList{make([]int, 0, 1)}
+	c.Ring[0].Ring = c.Ring
 	return json.Unmarshal(text, &c.List)
 }
 
@@ -39,6 +42,9 @@ func TestDecode_leaves_no_capacity_that_append_could_share(t *testing.T) {
 	v, err := Decode[everything](config)
 	must(t, err)
 
+	if spare(v.Cyclic.Live.List) == 0 {
+		t.Error("Decode has changed an object that is no part of the JSON")
+	}
 	inAny := v.Any.(map[string]any)["a"].([]any)
 	for name, got := range map[string]int{
 		"embedded": spare(v.List), "outer": spare(v.Nested), "inner": spare(v.Nested[2]), "pointer": spare(v.Pointer.List),

@@ -9,7 +9,7 @@ import (
 // of writing into memory that others share. v is a pointer to a value that was just decoded.
 func Clip(v any) { make(clipper).clip(reflect.ValueOf(v)) }
 
-// clipper has the pointers and maps that it has followed, since an UnmarshalJSON method may create cycles. Such a method may
+// clipper has the references that it has followed, since an UnmarshalJSON method may create cycles. Such a method may
 // also refer to global values, so a clipper writes only where something changes.
 type clipper map[reference]bool
 
@@ -17,10 +17,14 @@ type clipper map[reference]bool
 type reference struct {
 	address uintptr
 	of      reflect.Type
+	length  int // of a slice
 }
 
 func (c clipper) isFirstVisit(v reflect.Value) bool {
-	to := reference{v.Pointer(), v.Type()}
+	to := reference{address: v.Pointer(), of: v.Type()}
+	if v.Kind() == reflect.Slice {
+		to.length = v.Len()
+	}
 	isFirst := !v.IsNil() && !c[to]
 	c[to] = true
 	return isFirst
@@ -40,15 +44,23 @@ func (c clipper) clip(v reflect.Value) (changed bool) {
 	case reflect.Array:
 		return c.clipElements(v)
 	case reflect.Slice:
-		c.clipElements(v)
-		if v.Cap() > v.Len() && v.CanSet() {
-			v.SetCap(v.Len())
-			return true
+		if isComposite(v.Type().Elem()) && c.isFirstVisit(v) {
+			c.clipElements(v)
 		}
+		return clipSlice(v)
 	case reflect.Map:
 		c.clipMembers(v)
 	}
 	return false
+}
+
+// clipSlice clips v if it is a slice, and does not look at its elements.
+func clipSlice(v reflect.Value) (changed bool) {
+	changed = v.Kind() == reflect.Slice && v.Cap() > v.Len() && v.CanSet()
+	if changed {
+		v.SetCap(v.Len())
+	}
+	return changed
 }
 
 func (c clipper) clipInterface(v reflect.Value) (changed bool) {
@@ -66,17 +78,18 @@ func (c clipper) clipInterface(v reflect.Value) (changed bool) {
 
 func (c clipper) clipFields(v reflect.Value) (changed bool) {
 	for i := range v.NumField() {
-		if field := v.Field(i); field.CanSet() || v.Type().Field(i).Anonymous {
+		switch field := v.Field(i); {
+		case !isComposite(field.Type()):
+		case isEncoded(v.Type().Field(i)):
 			changed = c.clip(field) || changed
+		default: // it may refer to an object that other goroutines change
+			changed = clipSlice(field) || changed
 		}
 	}
 	return changed
 }
 
 func (c clipper) clipElements(v reflect.Value) (changed bool) {
-	if !isComposite(v.Type().Elem()) {
-		return false
-	}
 	for i := range v.Len() {
 		changed = c.clip(v.Index(i)) || changed
 	}

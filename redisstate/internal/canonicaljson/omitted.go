@@ -47,8 +47,12 @@ func (s *omittedSearch) inElements(original, decoded reflect.Value) string {
 	if !isComposite(original.Type().Elem()) {
 		return ""
 	}
-	for i := range min(original.Len(), decoded.Len()) {
-		if name := s.in(original.Index(i), decoded.Index(i)); name != "" {
+	for i := range original.Len() {
+		var other reflect.Value
+		if i < decoded.Len() {
+			other = decoded.Index(i)
+		}
+		if name := s.in(original.Index(i), other); name != "" {
 			return name
 		}
 	}

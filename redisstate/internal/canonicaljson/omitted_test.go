@@ -31,7 +31,7 @@ func TestOmittedField_names_only_fields_whose_content_is_lost(t *testing.T) {
 		"a protobuf message":            {row: row{Message: message}},
 		"a tag":                         {row: row{Blocked: true}, want: "row.Blocked"},
 		"a second element in a map":     {row: row{Totals: map[string][]*money{"secret": {{}, {cents: 1}}}}, want: "money.cents"},
-		"a struct in an interface":      {row: row{Extra: money{cents: 1}}, want: "money.cents"},
+		"structs in an interface":       {row: row{Extra: []money{{cents: 1}}}, want: "money.cents"},
 	} {
 		text, err := Marshal(test.row)
 		var decoded row
