@@ -34,7 +34,7 @@ type Source interface {
 	//
 	// Readers of a key share a call. If it takes over 5 s, later readers start another, at growing intervals,
 	// and the first success cancels the others. An activity waits for its config for as long as its
-	// start-to-close timeout, and at least 30 s. Then the attempt fails.
+	// start-to-close timeout, and at least 30 s. Then the attempt fails, and the call gets five more minutes.
 	Load(ctx context.Context, key Key) (Entry, error)
 }
 
@@ -85,8 +85,9 @@ func (l *sourceLoader) regenerate(ctx context.Context, key Key) (Config, error) 
 	timeout, isForAttempt := ctx.Value(configctx.SourceTimeout{}).(time.Duration)
 	if isForAttempt {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, timeout)
+		ctx, cancel = context.WithTimeoutCause(ctx, timeout, flight.ErrWillRetry)
 		defer cancel()
+		ctx = context.WithValue(ctx, configctx.SourceTimeout{}, nil) // the Source may read further configs, for all its readers
 	}
 	config, err := l.loads.Do(ctx, key, func(ctx context.Context) (config Config, err error) {
 		outcome := telemetry.SourceFailed // also if the Source panics

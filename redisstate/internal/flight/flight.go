@@ -27,11 +27,15 @@ const (
 	minJoinWindow = 5 * time.Second
 	maxJoinWindow = time.Minute
 	// maxAbandonedAge is the age at which a load is canceled if only the callers of other loads still wait.
-	maxAbandonedAge = 2 * time.Minute
+	maxAbandonedAge = 5 * time.Minute
 )
 
 // ErrSuperseded is the cause with which a load is canceled when another one has succeeded.
 var ErrSuperseded = errors.New("another load of the key has succeeded")
+
+// ErrWillRetry is for the cause of a caller's context. The caller's load then goes on for maxAbandonedAge, so that a retry
+// does not start from the beginning.
+var ErrWillRetry = errors.New("the caller will request the key again")
 
 // Group holds the loads that are in flight. Set the exported fields before the first use. A Group
 // is safe for concurrent use.
@@ -69,7 +73,11 @@ func (g *Group[K, V]) Do(ctx context.Context, key K, load func(context.Context) 
 	case <-c.done:
 		return c.value, c.err
 	case <-ctx.Done():
-		g.leave(key, c)
+		if errors.Is(context.Cause(ctx), ErrWillRetry) {
+			time.AfterFunc(maxAbandonedAge, func() { g.leave(key, c) })
+		} else {
+			g.leave(key, c)
+		}
 		return none, fmt.Errorf("%s: %w", g.Op, ctx.Err())
 	}
 }

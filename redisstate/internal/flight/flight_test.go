@@ -184,8 +184,8 @@ func TestGroup_bounds_the_loads_of_a_database_that_hangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := &database{takes: []time.Duration{forever}}
 		d.readUntilSuccess(t)
-		if len(d.starts) != 63 || d.mostRunning > 5 {
-			t.Errorf("got %d loads in an hour, %d at a time; want 63, and at most 5", len(d.starts), d.mostRunning)
+		if len(d.starts) != 63 || d.mostRunning > 8 {
+			t.Errorf("got %d loads in an hour, %d at a time; want 63, and at most 8", len(d.starts), d.mostRunning)
 		}
 	})
 }
@@ -206,5 +206,30 @@ func TestGroup_shares_the_value_of_a_later_load_but_not_its_error(t *testing.T) 
 		}
 		_, _ = g.Do(t.Context(), "a", func(context.Context) (int, error) { return 3, nil })
 		patient.Wait()
+	})
+}
+
+func TestGroup_keeps_a_load_for_a_while_if_its_caller_will_retry(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var g Group[string, int]
+		attempt := func(d *database) error {
+			ctx, cancel := context.WithTimeoutCause(t.Context(), 30*time.Second, ErrWillRetry)
+			defer cancel()
+			_, err := g.Do(ctx, "a", d.query)
+			return err
+		}
+		slow := &database{takes: []time.Duration{40 * time.Second}}
+		if first, second := attempt(slow), attempt(slow); first == nil || second != nil {
+			t.Errorf("got %v and then %v; want a timeout and then the value", first, second)
+		}
+
+		hanging := &database{takes: []time.Duration{forever}}
+		_ = attempt(hanging)
+		<-time.After(maxAbandonedAge)
+		synctest.Wait()
+		if hanging.running != 0 {
+			t.Error("the load still runs, although no retry has come")
+		}
 	})
 }
