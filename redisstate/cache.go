@@ -149,7 +149,8 @@ func (c *Cache[T]) Close() error {
 // Get returns the state of an id, from Redis if it has a valid one, otherwise from Load. Concurrent
 // callers in one process share a Load of the same id, unless the state was invalidated after it
 // started, or it has run for several seconds. While Redis is unavailable, or a Change of the state is in
-// progress or did not finish, each caller runs its own. The returned state always belongs to the caller.
+// progress or did not finish, each caller runs its own. The returned state always belongs to the caller:
+// of those that share a Load, all but one decode its JSON, or load the state again if that fails.
 // Errors: ErrInvalidKey, ErrClosed, and those of Load.
 func (c *Cache[T]) Get(ctx context.Context, id string) (state T, err error) {
 	return c.engine.Get(telemetry.OfCall(ctx), id)

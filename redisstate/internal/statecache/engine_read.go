@@ -204,11 +204,18 @@ func (e *Engine[T]) loadOwn(ctx context.Context, key loadKey, mayStore bool) (ow
 		closed := e.Check(OpGet) // if Close canceled the load, the caller gets ErrClosed
 		return own, cmp.Or(closed, err)
 	}
-	if isFirst || (result.json != nil && e.Unmarshal(result.json, &own) == nil) {
+	if isFirst || e.decodeCopy(result.json, &own) {
 		return own, nil
 	}
 	key.guard = rand.Text() // the state cannot be copied, so this caller needs a load that nobody joins
 	return e.loadOwn(ctx, key, false)
+}
+
+// decodeCopy decodes the JSON of a state that was just loaded, and reports whether that worked. A panic counts as an error:
+// on a goroutine of GetMany it would crash the process, and it reaches the caller of the next hit.
+func (e *Engine[T]) decodeCopy(plain []byte, into *T) (ok bool) {
+	defer func() { _ = recover() }()
+	return plain != nil && e.Unmarshal(plain, into) == nil
 }
 
 // loadWithoutValues calls Load with only the span and the baggage of ctx. Callers may share the load, so it
@@ -283,7 +290,7 @@ func (e *Engine[T]) warnOfOmittedField(state T, plain []byte) {
 		return
 	}
 	var hit T
-	if err := e.Unmarshal(plain, &hit); err != nil {
+	if !e.decodeCopy(plain, &hit) {
 		return // the first hit reports that
 	}
 	if field := canonicaljson.OmittedField(state, hit); field != "" {
