@@ -29,5 +29,5 @@ func FromContext(ctx context.Context) (*Lease, bool) {
 // the order of its key function.
 func AllFromContext(ctx context.Context) []*Lease {
 	leases, _ := ctx.Value(contextKey{}).([]*Lease)
-	return slices.Clip(leases) // an append must not change the context's slice
+	return slices.Clone(leases)
 }
