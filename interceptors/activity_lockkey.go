@@ -53,6 +53,9 @@ type keyResult struct {
 // await calls the function, and waits until it returns or has used its time. It has no context, so one that hangs is left
 // behind on its goroutine.
 func (f keyFunction) await(ctx context.Context) ([]string, error) {
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
 	ended := make(chan keyResult, 1)
 	go f.run(ctx, ended)
 	timeout := f.functionTimeout(ctx)

@@ -40,7 +40,8 @@ type Options struct {
 	// The usual way to lock an activity is WithLock.
 	LockKeys map[string]func(activity.Info) ([]string, error)
 	// WorkflowID maps Temporal's workflow id to the id under which events are
-	// published. Defaults to the workflow id itself. It must be deterministic.
+	// published. Defaults to the workflow id itself. It must be deterministic and must not block,
+	// because workflow code calls it too.
 	WorkflowID func(temporalWorkflowID string) string
 	// RetryDelay is the mean delay before a requeued attempt is retried, unless it has already waited that long in
 	// the worker, or is requeued until its turn. The delay varies randomly by 50% either way, and grows with the

@@ -119,7 +119,7 @@ type Options struct {
 	// === Status events ===
 	//
 	// WorkflowID maps Temporal's workflow id to the id under which events are published. Defaults
-	// to the workflow id itself.
+	// to the workflow id itself. It must be deterministic and must not block, because workflow code calls it too.
 	WorkflowID func(temporalWorkflowID string) string
 	// Events limits the status events: MaxDataBytes, LogLength, SnapshotTasks, Retention, Buffer,
 	// Linger and BusyLinger. Defaults to the defaults of notifier.PublisherOptions, except that a Linger
