@@ -71,7 +71,7 @@ func (s *stream) write(text string) error {
 	defer func() { _ = s.response.SetWriteDeadline(time.Time{}) }()
 
 	if !s.begun {
-		if err := s.writeHeader(); err != nil {
+		if err := s.setHeader(); err != nil {
 			return err
 		}
 	}
@@ -81,7 +81,9 @@ func (s *stream) write(text string) error {
 	return s.response.Flush()
 }
 
-func (s *stream) writeHeader() error {
+// setHeader leaves it to the first write to send the header. Some routers do not notice that Flush has sent it, and would
+// send it again.
+func (s *stream) setHeader() error {
 	s.begun = true
 	if !canFlush(s.w) {
 		sendError(s.w, http.StatusInternalServerError, "a middleware of this server hides http.Flusher; event streams need it")
@@ -94,8 +96,7 @@ func (s *stream) writeHeader() error {
 	if s.zipped != nil {
 		header.Set("Content-Encoding", "gzip")
 	}
-	s.w.WriteHeader(http.StatusOK) // some routers do not notice that Flush sends the header, and would send it again
-	return s.response.Flush()
+	return nil
 }
 
 // canFlush reports whether http.ResponseController finds a way to flush w.

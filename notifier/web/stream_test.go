@@ -9,7 +9,7 @@ import (
 	"github.com/compozy/temporal-redis/notifier"
 )
 
-// routerWriter compresses everything, and would send the header again unless it has seen WriteHeader, as Echo does.
+// routerWriter compresses everything, and sends the header with the first write, as Echo does.
 type routerWriter struct {
 	http.ResponseWriter
 	t         *testing.T
@@ -17,17 +17,15 @@ type routerWriter struct {
 	hasHeader bool
 }
 
-func (w *routerWriter) WriteHeader(status int) {
+func (w *routerWriter) Write(text []byte) (int, error) {
 	w.hasHeader = true
 	w.Header().Set("Content-Encoding", "gzip")
-	w.ResponseWriter.WriteHeader(status)
+	return w.zipped.Write(text)
 }
-
-func (w *routerWriter) Write(text []byte) (int, error) { return w.zipped.Write(text) }
 
 func (w *routerWriter) Flush() {
 	if !w.hasHeader {
-		w.t.Error("got Flush before WriteHeader")
+		w.t.Error("got Flush before the first write, which would send the header again")
 	}
 	_ = w.zipped.Flush()
 	_ = http.NewResponseController(w.ResponseWriter).Flush()
