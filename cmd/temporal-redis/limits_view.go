@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"fmt"
-	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -123,20 +122,6 @@ func drainCell(l *view.Limit, now time.Time) string {
 	default:
 		return view.Roughly(drain.In)
 	}
-}
-
-// compact returns a number in at most four characters besides its sign: "950", "9.5k", "400k" or "1.5M".
-func compact(n float64) string {
-	unit := ""
-	for _, next := range []string{"k", "M", "G"} {
-		if math.Abs(n) >= 999.5 {
-			n, unit = n/1000, next
-		}
-	}
-	if math.Abs(n) < 10 && unit != "" {
-		return strings.TrimSuffix(fmt.Sprintf("%.1f", n), ".0") + unit
-	}
-	return fmt.Sprintf("%.0f", n) + unit
 }
 
 func notesOfLimit(l *view.Limit, now time.Time) (notes []string) {

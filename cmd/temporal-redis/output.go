@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"math"
 	"regexp"
 	"strconv"
 	"strings"
@@ -63,4 +64,18 @@ func quoted(name string) string {
 		}
 	}
 	return name
+}
+
+// compact returns a number in at most four characters besides its sign: "950", "9.5k", "400k" or "1.5M".
+func compact(n float64) string {
+	unit := ""
+	for _, next := range []string{"k", "M", "G"} {
+		if math.Abs(n) >= 999.5 {
+			n, unit = n/1000, next
+		}
+	}
+	if math.Abs(n) < 10 && unit != "" {
+		return strings.TrimSuffix(fmt.Sprintf("%.1f", n), ".0") + unit
+	}
+	return fmt.Sprintf("%.0f", n) + unit
 }

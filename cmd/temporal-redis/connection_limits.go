@@ -1,0 +1,52 @@
+package main
+
+import (
+	"context"
+	"log/slog"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/compozy/temporal-redis/internal/keys"
+	"github.com/compozy/temporal-redis/internal/limits"
+	"github.com/compozy/temporal-redis/worker"
+)
+
+// limitsOf returns a function that lists the limits for a command that runs for long, and one that ends its use. The
+// permits may be on lock masters. Those get a plugin of their own, so that the workflows do not depend on them.
+func (c connection) limitsOf(ctx context.Context, plugin *worker.Plugin, env lookup, log *slog.Logger) (listFunc, func(), error) {
+	if masters, _ := env(lockURLsVariable); masters == "" || c.url != "" {
+		return plugin.Limits, func() {}, nil
+	}
+	c.readsLocks = true
+	withLocks, err := c.newPlugin(env, log)
+	if err != nil {
+		return nil, nil, err
+	}
+	return withLocks.Limits, func() { _ = withLocks.Close(context.WithoutCancel(ctx)) }, nil
+}
+
+type listFunc = func(context.Context) ([]worker.LimitStatus, error)
+
+// readLimitReports returns what the main Redis has about limits and about the waiters of locks. Unlike
+// Plugin.Limits, it needs no lock master.
+func readLimitReports(ctx context.Context, plugin *worker.Plugin, only ...limits.ID) ([]limits.Status, error) {
+	redisClient, space, err := redisAndKeys(ctx, plugin)
+	if err != nil {
+		return nil, err
+	}
+	return limits.NewAdmin(redisClient, space).List(ctx, only...)
+}
+
+func redisAndKeys(ctx context.Context, plugin *worker.Plugin) (redis.UniversalClient, keys.Space, error) {
+	redisClient, options, err := plugin.Redis(ctx)
+	if err != nil {
+		return nil, keys.Space{}, err
+	}
+	space, err := keys.NewSpace(options.Namespace, "")
+	return redisClient, space, err
+}
+
+// idsOf returns all that a name may stand for.
+func idsOf(name string) []limits.ID {
+	return []limits.ID{{Kind: limits.Queue, Name: name}, {Kind: limits.Named, Name: name}, {Kind: limits.Lock, Name: name}}
+}
