@@ -76,36 +76,6 @@ package notifier
 //
 // The publisher has one sender for each master. It sends the queued events of all workflow ids in one
 // round trip, with one call of the script for each id.
-//
-// # When Redis gets full
-//
-// Publishers free memory in rounds. One process at a time runs a round on a master. It finds the logs with SCAN, so
-// appends maintain no list for it. A round takes these steps, and stops 2 % below the threshold of each:
-//
-//	from 70 %  pack the logs of ended workflows; drop the statuses of all but the two newest runs of a workflow id
-//	from 90 %  delete the logs of ended workflows, failures last; shorten the other logs; delete those logs too
-//
-// Each step takes the oldest logs first. The order is exact up to 10,000 logs on a master. Beyond that, a step takes the
-// oldest quarter of each 10,000. From 95 %, new events wait in the queue, so a round does not finish its scan first:
-// within each 10,000 keys, it takes the steps of 70 % and deletes the older half of the successes, down to 93 %.
-//
-// These rules limit a round:
-//
-//   - Below 95 %, the events of a namespace keep 2 % of the limit. With an evicting policy, they always keep 5 %.
-//   - If a Redis with noeviction would be over its limit even without the namespace's events, the round first waits 30 s.
-//   - A log is deleted no sooner than 5 s after its packing or its last event, by the publishers' clocks. If such fresh
-//     logs keep Redis above 95 %, logs that are later in the order are deleted first.
-//   - A log is not packed if it is larger than 32 MB, or so large that reading it could fill Redis.
-//
-// The next round starts when the memory has grown by 2 %, or has reached the next threshold. Otherwise the pause is 50
-// times as long as the scans took, or ten minutes if nothing is written. While new events wait, the pause is only as long
-// as the scans took.
-//
-// An evicting Redis of which other keys take about 90 % counts as a cache. New events wait there in two cases only:
-//
-//   - No round has found out yet whether it is a cache, and the process has written 0.5 % of the limit.
-//   - Redis has never been at its limit, the process saw it reach 95 % in the last 10 s, and has written 1 % of the limit
-//     since. The other keys may then be fresh logs of another namespace, which are deleted soon.
 
 // The files, from the event to the screen:
 //
@@ -114,7 +84,7 @@ package notifier
 //	log.go            the log, the snapshot and the index in Redis: appending, reading, pruning
 //	log_view.go       what a read returns
 //	pack.go           the packed form of a log
-//	reclaim*.go       packs and deletes logs when Redis gets full
+//	reclaim_logs.go   packs and deletes logs when Redis gets full; package internal/reclaim decides which, and when
 //	hub*.go           Hub: owns the connections and the readers, runs single queries, and finds gaps (hub_resume.go)
 //	reader.go         one for each workflow id: follows its log, and fills the queues of its subscriptions
 //	subscription.go   one for each consumer: a queue, and the goroutine that empties it

@@ -1,6 +1,6 @@
 //go:build integration && nightly
 
-package notifier
+package reclaim_test
 
 import (
 	"slices"
@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/compozy/temporal-redis/internal/memory"
+	"github.com/compozy/temporal-redis/notifier"
 )
 
 func TestReclaim_makes_room_before_a_long_scan_ends(t *testing.T) {
@@ -22,17 +23,17 @@ func TestReclaim_makes_room_before_a_long_scan_ends(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			const keys = 60_000
+			const keys, keysPerScan = 60_000, 1000
 			c := newCrowded(t, test.policy, 0)
 			c.addKeys(keys)
-			running, failed := c.leave(PublisherOptions{}, 10, StatusRunning), c.leave(PublisherOptions{}, 10, StatusFailed)
-			succeeded := c.leave(PublisherOptions{}, 150, StatusSuccess)
+			running, failed := c.leave(notifier.PublisherOptions{}, 10, notifier.StatusRunning), c.leave(notifier.PublisherOptions{}, 10, notifier.StatusFailed)
+			succeeded := c.leave(notifier.PublisherOptions{}, 150, notifier.StatusSuccess)
 			p := c.publisher()
-			logs := masterLogs{log: p.guard.log, master: c.client}
+			logs := p.guard.LogsOn(c.client)
 			for _, id := range slices.Concat(failed, succeeded) {
-				ended, err := logs.inspect(t.Context(), []string{id})
+				ended, err := logs.Inspect(t.Context(), []string{id})
 				noError(t, err)
-				_, err = logs.pack(t.Context(), ended)
+				_, err = logs.Pack(t.Context(), ended)
 				noError(t, err)
 			}
 
@@ -45,9 +46,9 @@ func TestReclaim_makes_room_before_a_long_scan_ends(t *testing.T) {
 				switch scans.Add(1) {
 				case 2:
 					c.fillTo(0.96)
-					p.guard.monitor.Master("").Read(t.Context())
-				case keys/scanCount - 5:
-					hasRoom.Store(p.guard.monitor.Master("").Last().Share() < memory.HoldFrom)
+					p.guard.Monitor.Master("").Read(t.Context())
+				case keys/keysPerScan - 5:
+					hasRoom.Store(p.guard.Monitor.Master("").Last().Share() < memory.HoldFrom)
 				}
 			}))
 			c.fillTo(test.atStart)

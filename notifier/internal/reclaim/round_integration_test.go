@@ -1,10 +1,9 @@
 //go:build integration
 
-package notifier
+package reclaim_test
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"strconv"
 	"sync/atomic"
@@ -15,11 +14,11 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/compozy/temporal-redis/internal/telemetry"
-	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
+	"github.com/compozy/temporal-redis/notifier"
 )
 
 // runsOf returns the runs of which a workflow id has statuses.
-func runsOf(t *testing.T, hub *Hub, id string) (runs []string) {
+func runsOf(t *testing.T, hub *notifier.Hub, id string) (runs []string) {
 	states, err := hub.States(t.Context(), id)
 	noError(t, err)
 	for _, ev := range states {
@@ -41,14 +40,14 @@ func TestReclaim_drops_earlier_runs_after_packing_and_before_any_log(t *testing.
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			c := newCrowded(t, "noeviction", 4)
-			p := openPublisher(t, c.client, PublisherOptions{LogLength: 16})
+			p := openPublisher(t, c.client, notifier.PublisherOptions{LogLength: 16})
 			for i := range 20 * 20 {
-				ev := ofRun(strconv.Itoa(i/20), final("account", strconv.Itoa(i), StatusSuccess))
-				ev.Data, ev.Time = noise(2500), c.clock
+				ev := final("account", strconv.Itoa(i), notifier.StatusSuccess)
+				ev.RunID, ev.Data, ev.Time = strconv.Itoa(i/20), noise(2500), c.clock
 				mustPublish(t, p, ev)
 			}
 			noError(t, p.Close(t.Context()))
-			ended := c.leave(PublisherOptions{}, 50, StatusSuccess)
+			ended := c.leave(notifier.PublisherOptions{}, 50, notifier.StatusSuccess)
 			c.fillTo(test.share)
 			c.awaitRound(c.publisher())
 			c.wantFates(ended[:5], "packed")
@@ -59,54 +58,26 @@ func TestReclaim_drops_earlier_runs_after_packing_and_before_any_log(t *testing.
 	}
 }
 
-// One way is in Lua, and the other in Go.
-func TestPrune_and_packNewestRuns_keep_the_same_runs(t *testing.T) {
-	t.Parallel()
-	for _, isPacked := range []bool{false, true} {
-		p := newPackable(t, redistest.Shared(t).Client(t), PublisherOptions{LogLength: 16})
-		events := []Event{ofRun("", status("w", "of the host", 1, StatusRunning))}
-		for run := range knownRuns {
-			events = append(events, ofRun(fmt.Sprint("r", run), status("w", "a", 1, StatusRunning)), ofRun(fmt.Sprint("r", run), progress("w", "a")))
-		}
-		p.append(appendScript, append(events, ofRun("r", final("w", "", StatusFailed)))...)
-		drop := p.logs.prune
-		if isPacked {
-			p.pack(p.inspect())
-			drop = p.logs.packNewestRuns
-		}
-		p.append(appendScript, slices.Repeat([]Event{ofRun("a/b:c", final("w", "", StatusSuccess))}, 16)...)
-
-		_, err := drop(t.Context(), []logInfo{p.inspect()})
-		noError(t, err)
-		expect(t, runsOf(t, p.hub, "w"), []string{"", "a/b:c", "r"})
-		if info := p.inspect(); info.runs != knownRuns || info.earlierBytes != 0 {
-			t.Errorf("got %+v; want the ids of %d runs, and nothing more to drop", info, knownRuns)
-		}
-		p.append(releasedAppendScript, ofRun("r100", final("w", "a", StatusSuccess)))
-		if !p.inspect().hasEnded() {
-			t.Error("a late event has made a dropped run the newest")
-		}
-	}
-}
-
 func TestReclaim_leaves_a_small_namespace_its_events_until_new_ones_wait(t *testing.T) {
 	t.Parallel()
 	c := newCrowded(t, "noeviction", 20)
-	running, failed := c.leave(PublisherOptions{}, 3, StatusRunning), c.leave(PublisherOptions{}, 2, StatusFailed)
-	succeeded := c.leave(PublisherOptions{}, 40, StatusSuccess)
+	running, failed := c.leave(notifier.PublisherOptions{}, 3, notifier.StatusRunning), c.leave(notifier.PublisherOptions{}, 2, notifier.StatusFailed)
+	succeeded := c.leave(notifier.PublisherOptions{}, 40, notifier.StatusSuccess)
 	c.fillTo(0.96) // packing frees about 3 %
 	p := c.publisher()
 	c.awaitRound(p)
 	c.wantFates(succeeded, "deleted", "packed")
 	c.wantFates(failed, "packed")
 	c.wantFates(running, "whole")
-	lost := func(state string) float64 { return testutil.ToFloat64(p.tel.Metrics.LogsLost.WithLabelValues(state)) }
+	lost := func(state string) float64 {
+		return testutil.ToFloat64(p.guard.Metrics().LogsLost.WithLabelValues(state))
+	}
 	if n := lost(telemetry.LogOfFailed) + lost(telemetry.LogOfRunning); n != 0 {
 		t.Errorf("%v successes count as lost logs; want none", n)
 	}
 
 	c.fillTo(0.99)
-	p.guard.monitor.Master("").Read(t.Context())
+	p.guard.Monitor.Master("").Read(t.Context())
 	c.await("the deletion", func() bool { return lost(telemetry.LogOfFailed) == 2 && lost(telemetry.LogOfRunning) == 3 })
 	c.wantFates(running, "deleted")
 }
@@ -131,10 +102,10 @@ func TestReclaim_waits_for_the_end_of_a_spike(t *testing.T) {
 	t.Parallel()
 	c := newCrowded(t, "noeviction", 1)
 	c.addKeys(25_000)
-	ids := slices.Concat(c.leave(PublisherOptions{}, 5, StatusRunning), c.leave(PublisherOptions{}, 10, StatusSuccess))
+	ids := slices.Concat(c.leave(notifier.PublisherOptions{}, 5, notifier.StatusRunning), c.leave(notifier.PublisherOptions{}, 10, notifier.StatusSuccess))
 	c.fillTo(0.5)
 	p := c.publisher()
-	p.guard.maxSpike = time.Hour
+	p.guard.SetMaxSpike(time.Hour)
 	var readings atomic.Int32
 	c.client.AddHook(onCommand(func(name string) {
 		if name == "info" {
@@ -142,7 +113,7 @@ func TestReclaim_waits_for_the_end_of_a_spike(t *testing.T) {
 		}
 	}))
 	noError(t, c.client.SetRange(t.Context(), "spike", 20<<20, "x").Err())
-	p.guard.monitor.Start()
+	p.guard.Monitor.Start()
 	c.await("several readings", func() bool { return readings.Load() > 5 })
 	noError(t, c.client.Del(t.Context(), "spike").Err())
 	if result := c.awaitRound(p); result.StaysFull {

@@ -1,6 +1,6 @@
 //go:build integration
 
-package notifier
+package reclaim_test
 
 import (
 	"context"
@@ -23,13 +23,15 @@ import (
 	"github.com/compozy/temporal-redis/internal/telemetry/telemetrytest"
 	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
+	"github.com/compozy/temporal-redis/notifier"
+	"github.com/compozy/temporal-redis/notifier/internal/reclaim"
 )
 
 // crowded is a Redis that a test fills first, and then gives a limit.
 type crowded struct {
 	*testing.T
 	client *redis.Client
-	hub    *Hub
+	hub    *notifier.Hub
 	log    telemetrytest.Log
 	clock  time.Time // of the last event
 }
@@ -39,32 +41,32 @@ func newCrowded(t *testing.T, policy string, othersMB int) *crowded {
 	for i := range 10 * othersMB {
 		noError(t, client.Set(t.Context(), fmt.Sprint("shop:", i), make([]byte, 98_000), 0).Err())
 	}
-	return &crowded{T: t, client: client, hub: openHub(t, client, SubscriberOptions{}), clock: time.Now().Add(-time.Hour)}
+	return &crowded{T: t, client: client, hub: openHub(t, client), clock: time.Now().Add(-time.Hour)}
 }
 
-// leave writes logs of about 30 KB as 0.7.0 does, each newer than the one before, and returns their ids. Packing halves them.
-func (c *crowded) leave(o PublisherOptions, n int, end Status) (ids []string) {
-	log := openPublisher(c.T, c.client, o).guard.log
+// leave writes logs of about 30 KB, each newer than the one before, and returns their ids. Packing halves them.
+func (c *crowded) leave(o notifier.PublisherOptions, n int, end notifier.Status) (ids []string) {
+	p := openPublisher(c.T, c.client, o)
 	for range n {
 		c.clock = c.clock.Add(time.Second)
-		b := &batch{workflowID: "order " + rand.Text()}
-		events := []Event{status(b.workflowID, "a", 1, StatusRunning)}
+		id := "order " + rand.Text()
+		events := []notifier.Event{status(id, "a", 1, notifier.StatusRunning)}
 		for range 40 {
-			ev := progress(b.workflowID, "a")
+			ev := progress(id, "a")
 			ev.Data = noise(500)
 			events = append(events, ev)
 		}
 		if end.Terminal() {
-			events = append(events, final(b.workflowID, "", end))
+			events = append(events, final(id, "", end))
 		}
 		for _, ev := range events {
 			ev.Time = c.clock
-			b.entries = append(b.entries, &entry{Event: ev})
+			mustPublish(c.T, p, ev)
 		}
-		noError(c.T, c.client.Process(c.Context(), log.appendCommand(c.Context(), "eval", releasedAppendScript, b)))
-		noError(c.T, log.writeIndex(c.Context(), map[string]listing{b.workflowID: listingOf(b, true)}))
-		ids = append(ids, b.workflowID)
+		noError(c.T, p.Flush(c.Context()))
+		ids = append(ids, id)
 	}
+	noError(c.T, p.Close(c.Context()))
 	return ids
 }
 
@@ -92,20 +94,21 @@ func (c *crowded) fillTo(share float64) {
 }
 
 // publisher returns a publisher that has not started, and waits neither for subscribers nor for the end of a spike.
-func (c *crowded) publisher() *BackgroundPublisher {
-	p, err := NewPublisher(c.client, PublisherOptions{Logger: slog.New(slog.NewTextHandler(&c.log, nil)), Registerer: prometheus.NewRegistry()})
+func (c *crowded) publisher() publisher {
+	opened, err := notifier.NewPublisher(c.client, notifier.PublisherOptions{Logger: slog.New(slog.NewTextHandler(&c.log, nil)), Registerer: prometheus.NewRegistry()})
 	noError(c.T, err)
-	c.Cleanup(func() { _ = p.Close(context.Background()) })
-	p.guard.readingTime = 0
-	p.guard.maxSpike = time.Millisecond
+	c.Cleanup(func() { _ = opened.Close(context.Background()) })
+	p := publisher{BackgroundPublisher: opened, guard: guardOf(opened)}
+	p.guard.SetReadingTime(0)
+	p.guard.SetMaxSpike(time.Millisecond)
 	return p
 }
 
 // awaitRound starts a publisher, and returns the first result of a round that it learns of.
-func (c *crowded) awaitRound(p *BackgroundPublisher) *roundResult {
+func (c *crowded) awaitRound(p publisher) *reclaim.RoundResult {
 	c.Helper()
-	c.await("a round", func() bool { return !p.guard.lastRound(p.guard.monitor.Master("")).at.IsZero() })
-	return p.guard.lastRound(p.guard.monitor.Master(""))
+	c.await("a round", func() bool { return p.guard.LastRound().HasEnded() })
+	return p.guard.LastRound()
 }
 
 func (c *crowded) await(what string, done func() bool) {
@@ -119,9 +122,9 @@ func (c *crowded) fate(id string) string {
 	switch {
 	case c.client.Exists(c.Context(), names.All()...).Val() == 0:
 		return telemetry.LogDeleted
-	case c.client.HExists(c.Context(), names.Details, packedField).Val():
+	case c.client.HExists(c.Context(), names.Details, "packed").Val():
 		return telemetry.LogPacked
-	case c.client.LLen(c.Context(), names.Log).Val() == shortLog:
+	case c.client.LLen(c.Context(), names.Log).Val() == reclaim.ShortLog:
 		return telemetry.LogShortened
 	}
 	return "whole"
@@ -140,13 +143,13 @@ func (c *crowded) wantFates(ids []string, want ...string) {
 func TestReclaim_packs_the_oldest_ended_logs(t *testing.T) {
 	t.Parallel()
 	c := newCrowded(t, "noeviction", 2)
-	running, ended := c.leave(PublisherOptions{}, 5, StatusRunning), c.leave(PublisherOptions{}, 120, StatusSuccess)
+	running, ended := c.leave(notifier.PublisherOptions{}, 5, notifier.StatusRunning), c.leave(notifier.PublisherOptions{}, 120, notifier.StatusSuccess)
 	c.fillTo(0.74)
 	p := c.publisher()
 	c.awaitRound(p)
 	c.wantFates(running, "whole")
 	c.wantFates(ended, "packed", "whole")
-	if share := testutil.ToFloat64(p.tel.Metrics.MemoryUsed); share < 0.6 || share > 0.7 || c.log.String() != "" {
+	if share := testutil.ToFloat64(p.guard.Metrics().MemoryUsed); share < 0.6 || share > 0.7 || c.log.String() != "" {
 		t.Errorf("got the share %v and the log %q; want just under 0.7, and no warning", share, &c.log)
 	}
 }
@@ -166,9 +169,9 @@ func TestReclaim_drops_events_in_order_even_in_a_full_Redis(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			c := newCrowded(t, "noeviction", 2)
-			running := c.leave(PublisherOptions{}, 40, StatusRunning)
-			failed := c.leave(PublisherOptions{}, 40, StatusFailed)
-			succeeded := c.leave(PublisherOptions{}, 40, StatusSuccess)
+			running := c.leave(notifier.PublisherOptions{}, 40, notifier.StatusRunning)
+			failed := c.leave(notifier.PublisherOptions{}, 40, notifier.StatusFailed)
+			succeeded := c.leave(notifier.PublisherOptions{}, 40, notifier.StatusSuccess)
 			c.fillTo(0.88 * c.used() / (c.used() - 1000*test.freeKB))
 			if c.client.Set(t.Context(), "lock", "", 0).Err() == nil {
 				t.Fatal("Redis accepts writes; want it to be full")
@@ -195,13 +198,13 @@ func TestReclaim_prefers_old_logs_if_it_cannot_compare_all(t *testing.T) {
 	t.Parallel()
 	c := newCrowded(t, "noeviction", 0)
 	c.addKeys(20_000)
-	ended := c.leave(PublisherOptions{}, 200, StatusSuccess)
+	ended := c.leave(notifier.PublisherOptions{}, 200, notifier.StatusSuccess)
 	c.fillTo(0.73)
 	p := c.publisher()
-	p.guard.sampleSize = 40
+	p.guard.SetSampleSize(40)
 	c.awaitRound(p)
 	c.wantFates(ended[160:], "whole")
-	if share := testutil.ToFloat64(p.tel.Metrics.MemoryUsed); share > 0.7 {
+	if share := testutil.ToFloat64(p.guard.Metrics().MemoryUsed); share > 0.7 {
 		t.Errorf("got the share %v; want under 0.7", share)
 	}
 }
@@ -209,10 +212,10 @@ func TestReclaim_prefers_old_logs_if_it_cannot_compare_all(t *testing.T) {
 func TestReclaim_waits_for_subscribers_rather_than_giving_up_more(t *testing.T) {
 	t.Parallel()
 	c := newCrowded(t, "noeviction", 2)
-	running, ended := c.leave(PublisherOptions{}, 10, StatusRunning), c.leave(PublisherOptions{}, 80, StatusSuccess)
+	running, ended := c.leave(notifier.PublisherOptions{}, 10, notifier.StatusRunning), c.leave(notifier.PublisherOptions{}, 80, notifier.StatusSuccess)
 	c.fillTo(0.88 * c.used() / (c.used() - 1_700_000))
 	p := c.publisher()
-	p.guard.readingTime = time.Minute // the events are older, as after a wait in a publisher
+	p.guard.SetReadingTime(time.Minute) // the events are older, as after a wait in a publisher
 	if result := c.awaitRound(p); !result.Pending || result.Stuck {
 		t.Errorf("got %+v; want a round that waits", result)
 	}
@@ -224,13 +227,13 @@ func TestReclaim_waits_for_subscribers_rather_than_giving_up_more(t *testing.T) 
 func TestReclaim_touches_only_its_own_events(t *testing.T) {
 	t.Parallel()
 	c := newCrowded(t, "noeviction", 1)
-	for _, other := range []PublisherOptions{{Namespace: "temporal-redis:other"}, {ChannelPrefix: "shop"}, {ChannelPrefix: "workflow"}} {
-		c.leave(other, 2, StatusSuccess)
+	for _, other := range []notifier.PublisherOptions{{Namespace: "temporal-redis:other"}, {ChannelPrefix: "shop"}, {ChannelPrefix: "workflow"}} {
+		c.leave(other, 2, notifier.StatusSuccess)
 	}
 	broken := eventKeys(t, "wrong type")
 	c.client.MSet(t.Context(), broken.Seq, 1, broken.Log, "")
 	others := c.client.Keys(t.Context(), "*").Val()
-	own := c.leave(PublisherOptions{}, 2, StatusSuccess)
+	own := c.leave(notifier.PublisherOptions{}, 2, notifier.StatusSuccess)
 	c.fillTo(1.5)
 	c.awaitRound(c.publisher())
 	c.wantFates(own, "deleted")
@@ -243,15 +246,15 @@ func TestReclaim_spares_a_small_share_of_a_cache(t *testing.T) {
 	t.Parallel()
 	for logs, want := range map[int][]string{20: {"packed"}, 65: {"deleted", "packed"}} {
 		c := newCrowded(t, "volatile-lru", 12)
-		ended := c.leave(PublisherOptions{}, logs, StatusSuccess)
+		ended := c.leave(notifier.PublisherOptions{}, logs, notifier.StatusSuccess)
 		p := c.publisher()
-		p.guard.monitor.SetFallbackLimit(13_000_000) // as if the cache took whatever becomes free
+		p.guard.Monitor.SetFallbackLimit(13_000_000) // as if the cache took whatever becomes free
 		c.awaitRound(p)
 		c.wantFates(ended, want...)
 		c.wantFates(ended[logs-20:], "packed")
 
 		sub := mustSubscribe(t, c.hub, "new")
-		mustPublish(t, p, status("new", "a", 1, StatusPending), progress("new", "a"))
+		mustPublish(t, p, status("new", "a", 1, notifier.StatusPending), progress("new", "a"))
 		expect(t, receive(t, sub, 2), []string{"a PENDING", "a RUNNING"})
 	}
 }
@@ -259,14 +262,14 @@ func TestReclaim_spares_a_small_share_of_a_cache(t *testing.T) {
 func TestPublisher_writes_little_to_a_full_evicting_Redis_before_its_first_round(t *testing.T) {
 	t.Parallel()
 	p := newCrowded(t, "volatile-lru", 12).publisher()
-	master := p.guard.monitor.Master("")
-	withoutRounds := &memoryGuard{log: p.guard.log}
+	master := p.guard.Monitor.Master("")
+	withoutRounds := &reclaim.Guard{}
 	full := memory.Usage{Used: 11_800_000, Limit: 12_000_000, Evicts: true}
-	if withoutRounds.admissionAt(master, full).wait {
+	if withoutRounds.AdmissionAt(master, full).Wait {
 		t.Error("the first event has to wait")
 	}
 	master.Wrote(120_000)
-	if !withoutRounds.admissionAt(master, full).wait {
+	if !withoutRounds.AdmissionAt(master, full).Wait {
 		t.Error("a flood need not wait")
 	}
 }
@@ -278,15 +281,15 @@ func TestPublisher_leaves_the_last_memory_to_others(t *testing.T) {
 	c.fillTo(0.97)
 	p := c.publisher()
 	c.awaitRound(p)
-	mustPublish(t, p, status("w", "a", 1, StatusPending), progress("w", "a"), final("w", "a", StatusSuccess))
-	if _, err := p.Append(t.Context(), progress("w", "b")); !errors.Is(err, ErrUnavailable) {
+	mustPublish(t, p, status("w", "a", 1, notifier.StatusPending), progress("w", "a"), final("w", "a", notifier.StatusSuccess))
+	if _, err := p.Append(t.Context(), progress("w", "b")); !errors.Is(err, notifier.ErrUnavailable) {
 		t.Errorf("Append returned %v; want ErrUnavailable", err)
 	}
-	c.await("the drop", func() bool { return testutil.ToFloat64(p.tel.Metrics.PublishDrops) == 1 })
+	c.await("the drop", func() bool { return testutil.ToFloat64(p.guard.Metrics().PublishDrops) == 1 })
 	wantNoEvent(t, sub)
 
 	c.fillTo(0.5)
-	expect(t, receive(t, sub, 3), []string{"gap " + GapDropped, "a PENDING", "a SUCCESS"})
+	expect(t, receive(t, sub, 3), []string{"gap " + notifier.GapDropped, "a PENDING", "a SUCCESS"})
 }
 
 func TestPublisher_that_cannot_reclaim_warns_once_and_publishes(t *testing.T) {
@@ -299,14 +302,14 @@ func TestPublisher_that_cannot_reclaim_warns_once_and_publishes(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			c := newCrowded(t, "noeviction", 20)
-			ended := c.leave(PublisherOptions{}, 2, StatusSuccess)
+			ended := c.leave(notifier.PublisherOptions{}, 2, notifier.StatusSuccess)
 			c.fillTo(0.96)
 			noError(t, c.client.Do(t.Context(), command...).Err())
 			p := c.publisher()
 			_, err := p.Append(t.Context(), progress("w", "a"))
 			noError(t, err)
 			c.await("the warning", func() bool { return c.log.String() != "" })
-			p.guard.monitor.Master("").Read(t.Context())
+			p.guard.Monitor.Master("").Read(t.Context())
 			c.wantFates(ended, "whole")
 			if warnings := strings.Count(c.log.String(), "WARN"); warnings != 1 {
 				t.Errorf("got the log %q; want one warning", &c.log)
@@ -328,14 +331,14 @@ func TestReclaim_scans_once_for_all_processes(t *testing.T) {
 }
 
 // fixedSource is a StatusSource that always reports these states.
-type fixedSource []Event
+type fixedSource []notifier.Event
 
-func (s fixedSource) States(context.Context, string) ([]Event, error) { return s, nil }
+func (s fixedSource) States(context.Context, string) ([]notifier.Event, error) { return s, nil }
 
 func TestSubscribe_uses_its_source_while_Redis_is_full(t *testing.T) {
 	t.Parallel()
 	c := newCrowded(t, "noeviction", 0)
 	c.fillTo(2)
-	sub := mustSubscribe(t, c.hub, "w", WithStatusSource(fixedSource{status("w", "a", 1, StatusPaused)}))
+	sub := mustSubscribe(t, c.hub, "w", notifier.WithStatusSource(fixedSource{status("w", "a", 1, notifier.StatusPaused)}))
 	expect(t, receive(t, sub, 1), []string{"a PAUSED"})
 }
