@@ -10,7 +10,7 @@ import (
 	"github.com/compozy/temporal-redis/redisstate"
 )
 
-// Store is the part of redisstate.Store that the adapter uses.
+// Store is the part of [redisstate.Store] that the adapter uses.
 type Store interface {
 	Get(ctx context.Context, key redisstate.Key) (redisstate.Config, error)
 	Set(ctx context.Context, entries ...redisstate.Entry) ([]redisstate.Ref, error)
@@ -20,7 +20,7 @@ type Store interface {
 	DeleteMetadata(ctx context.Context, names ...string) (int, error)
 }
 
-// Options are the settings of a ConfigStore of T. The zero value works.
+// Options are the settings of a [ConfigStore] of T. The zero value works.
 type Options[T any] struct {
 	// Workflow returns the id of the workflow that a config belongs to, so that
 	// redisstate.Store.Scan can find it; "" means none. It must not modify the config. Defaults to
@@ -32,17 +32,17 @@ type Options[T any] struct {
 }
 
 // ConfigStore has the methods of Compozy's services.ConfigStore. T is the application's config
-// type. Create one with NewConfigStore. It is safe for concurrent use.
+// type. Create one with [NewConfigStore]. It is safe for concurrent use.
 //
-// In addition to the errors named below, methods return those of redisstate.ConfigStore,
-// wrapped: errors.Is finds redisstate.ErrUnavailable and the others.
+// In addition to the errors named below, methods return those of [redisstate.ConfigStore],
+// wrapped: [errors.Is] finds [redisstate.ErrUnavailable] and the others.
 type ConfigStore[T any] struct {
 	store   Store
 	options Options[T]
 	closed  atomic.Bool
 }
 
-// NewConfigStore creates a ConfigStore that uses store and never closes it. It panics if store is nil.
+// NewConfigStore creates a [ConfigStore] that uses store and never closes it. It panics if store is nil.
 func NewConfigStore[T any](store Store, o Options[T]) *ConfigStore[T] {
 	if store == nil {
 		panic("compozy: NewConfigStore needs a store; use redisstate.NewStore or worker.Plugin.Store")
@@ -66,8 +66,8 @@ func (s *ConfigStore[T]) Save(ctx context.Context, taskExecID string, config *T)
 	return failed("save config for taskExecID", taskExecID, err)
 }
 
-// Get decodes the config of a task execution id into a new T. Errors: ErrNotFound;
-// redisstate.ErrCorrupt if the config does not fit T.
+// Get decodes the config of a task execution id into a new T. Errors: [ErrNotFound];
+// [redisstate.ErrCorrupt] if the config does not fit T.
 func (s *ConfigStore[T]) Get(ctx context.Context, taskExecID string) (*T, error) {
 	if err := s.check(ctx, taskExecID, errNoTaskExecID); err != nil {
 		return nil, err
@@ -110,7 +110,7 @@ func (s *ConfigStore[T]) SaveMetadata(ctx context.Context, key string, data []by
 	return failed("save metadata for key", key, err)
 }
 
-// GetMetadata returns the bytes under a key, which the caller may modify. Errors: ErrNotFound.
+// GetMetadata returns the bytes under a key, which the caller may modify. Errors: [ErrNotFound].
 func (s *ConfigStore[T]) GetMetadata(ctx context.Context, key string) ([]byte, error) {
 	if err := s.check(ctx, key, errNoKey); err != nil {
 		return nil, err
@@ -134,7 +134,7 @@ func (s *ConfigStore[T]) DeleteMetadata(ctx context.Context, key string) error {
 	return failed("delete metadata for key", key, err)
 }
 
-// Close makes later calls return redisstate.ErrClosed. The store and its client stay open.
+// Close makes later calls return [redisstate.ErrClosed]. The store and its client stay open.
 // Closing twice is safe.
 func (s *ConfigStore[T]) Close() error {
 	s.closed.Store(true)

@@ -7,20 +7,20 @@
 // # Promises
 //
 //   - Methods behave like Compozy's. Errors have the messages that its callers look for, for
-//     example "config not found for taskExecID <id>". errors.Is also finds ErrNotFound and
-//     redisstate.ErrNotFound in them.
-//   - ConfigStore.Get returns a new copy, which Compozy may modify.
+//     example "config not found for taskExecID <id>". [errors.Is] also finds [ErrNotFound] and
+//     [redisstate.ErrNotFound] in them.
+//   - [ConfigStore.Get] returns a new copy, which Compozy may modify.
 //   - Deleting a config that does not exist is not an error.
 //   - Close closes only the adapter. The store and its client stay open.
 //   - Errors contain ids, as Compozy's do, but no values.
 //
 // Lock errors have Compozy's messages, and errors.Is matches cache.ErrLockNotAcquired and the
 // others by message. Locks are renewed until they are released, even if the context passed to
-// Acquire is canceled. IsHeld checks the clock, so it is correct even after the process was
+// Acquire is canceled. [Lock.IsHeld] checks the clock, so it is correct even after the process was
 // suspended.
 //
-// Unlike in Compozy's stores, a config expires (see redisstate.Options.TTL) and has at most
-// redisstate.Options.MaxConfigBytes, and ids are 1 to 1024 bytes of UTF-8. JSON with a duplicate
+// Unlike in Compozy's stores, a config expires (see [redisstate.Options.TTL]) and has at most
+// [redisstate.Options.MaxConfigBytes], and ids are 1 to 1024 bytes of UTF-8. JSON with a duplicate
 // key is an error.
 //
 // # Notifications and streams
@@ -44,13 +44,13 @@
 //		})
 //
 // The channel workflow:<id> also carries the plugin's status events. Its subscribers receive each stream event as a
-// progress event whose data is {"stream_type": ..., "data": ...}. If an execution has the same id as a workflow, Replay
+// progress event whose data is {"stream_type": ..., "data": ...}. If an execution has the same id as a workflow, [StreamPublisher.Replay]
 // also returns that workflow's status events, which Channel(id) does not carry.
 //
 // # New code
 //
-// This package is not for new code, which should use the other packages directly. redisstate.ConfigStore has refs,
-// which always resolve to the same content, and a near cache; here each read decodes a new copy. locking has
-// leases with a context and a fencing token. notifier has subscriptions that start with the current
+// This package is not for new code, which should use the other packages directly. [redisstate.ConfigStore] has refs,
+// which always resolve to the same content, and a near cache; here each read decodes a new copy. [locking] has
+// leases with a context and a fencing token. [notifier] has subscriptions that start with the current
 // state and report lost events.
 package compozy

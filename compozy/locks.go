@@ -20,12 +20,12 @@ var (
 	ErrLockNotOwned = errors.New("lock is not owned by this instance")
 )
 
-// Leases is the part of locking.Manager that the adapter uses.
+// Leases is the part of [locking.Manager] that the adapter uses.
 type Leases interface {
 	Acquire(ctx context.Context, resource string, opts ...locking.Option) (*locking.Lease, error)
 }
 
-// LockOptions are the settings of a LockManager. The zero value works.
+// LockOptions are the settings of a [LockManager]. The zero value works.
 type LockOptions struct {
 	// Wait is how long Acquire waits for a lock that someone else holds. Defaults to 0: it tries
 	// once, as in Compozy.
@@ -36,14 +36,14 @@ type LockOptions struct {
 }
 
 // LockManager has the methods of Compozy's cache.LockManager. L is the application's Lock
-// interface, which *Lock has to implement. Create one with NewLockManager. It is safe for
+// interface, which [*Lock] has to implement. Create one with [NewLockManager]. It is safe for
 // concurrent use.
 type LockManager[L any] struct {
 	leases  Leases
 	options LockOptions
 }
 
-// NewLockManager creates a LockManager that uses leases and never closes it. It panics if leases is
+// NewLockManager creates a [LockManager] that uses leases and never closes it. It panics if leases is
 // nil or if *Lock does not implement L:
 //
 //	var locks cache.LockManager = compozy.NewLockManager[cache.Lock](manager, compozy.LockOptions{})
@@ -66,7 +66,7 @@ const noName = "lock:"
 // lock masters it is at most the manager's quarantine, which is its TTL unless an option sets a
 // longer one.
 //
-// Errors: ErrLockNotAcquired, and those of locking.Manager.Acquire, wrapped.
+// Errors: [ErrLockNotAcquired], and those of [locking.Manager.Acquire], wrapped.
 func (m *LockManager[L]) Acquire(ctx context.Context, resource string, ttl time.Duration) (L, error) {
 	var none L
 	if ctx == nil {
@@ -98,15 +98,15 @@ type Lock struct {
 	options  LockOptions
 }
 
-// Release releases the lock, even if ctx is done. Errors: ErrLockNotHeld if it was already released
-// or lost; ErrLockNotOwned if Redis finds that it is gone or belongs to another holder;
-// locking.ErrUnavailable if Redis does not confirm the release.
+// Release releases the lock, even if ctx is done. Errors: [ErrLockNotHeld] if it was already released
+// or lost; [ErrLockNotOwned] if Redis finds that it is gone or belongs to another holder;
+// [locking.ErrUnavailable] if Redis does not confirm the release.
 func (l *Lock) Release(ctx context.Context) error {
 	return l.whileHeld(ctx, l.lease.Release, "release")
 }
 
 // Refresh renews the lock now, in addition to the background renewals. Errors: those of Release.
-// After locking.ErrUnavailable the lock may still be held.
+// After [locking.ErrUnavailable] the lock may still be held.
 func (l *Lock) Refresh(ctx context.Context) error {
 	return l.whileHeld(ctx, l.lease.Renew, "refresh")
 }

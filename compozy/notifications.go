@@ -59,7 +59,7 @@ type NotificationOptions[M, X any] struct {
 // application's Message type and X its NotificationMetrics type. It is safe for concurrent use.
 //
 // Messages on workflow:<id> go through the event log of the workflow. Subscribers receive each
-// event once, as a WorkflowEvent, however slow they are. All other channels are plain Redis pub/sub
+// event once, as a [WorkflowEvent], however slow they are. All other channels are plain Redis pub/sub
 // channels: messages without a subscriber are lost, and a subscriber that is more than 1,000
 // messages behind loses the oldest, which DroppedMessages counts.
 type NotificationSystem[M, X any] struct {
@@ -84,7 +84,7 @@ const (
 	taskChannel     = "task:"
 )
 
-// NewNotificationSystem creates a NotificationSystem. client is for channels other than
+// NewNotificationSystem creates a [NotificationSystem]. client is for channels other than
 // workflow:<id>. It never closes client, publisher or hub, and panics if any of them or either
 // function in the options is nil. The package documentation has an example.
 func NewNotificationSystem[M, X any](
@@ -143,14 +143,14 @@ func (n *NotificationSystem[M, X]) notPublished(err error) error {
 	return err
 }
 
-// PublishWorkflowEvent publishes a WorkflowEvent on workflow:<id>.
+// PublishWorkflowEvent publishes a [WorkflowEvent] on workflow:<id>.
 func (n *NotificationSystem[M, X]) PublishWorkflowEvent(ctx context.Context, workflowID, event, status string, data map[string]any) error {
 	return n.Publish(ctx, workflowChannel+workflowID, WorkflowEvent{
 		WorkflowID: workflowID, Event: event, Status: status, Data: data, Timestamp: time.Now(),
 	})
 }
 
-// PublishTaskEvent publishes a WorkflowEvent on task:<id>, and on workflow:<id> unless
+// PublishTaskEvent publishes a [WorkflowEvent] on task:<id>, and on workflow:<id> unless
 // workflowID is empty. If one fails it still publishes the other.
 func (n *NotificationSystem[M, X]) PublishTaskEvent(ctx context.Context, taskID, workflowID, event, status string, data map[string]any) error {
 	ev := WorkflowEvent{TaskID: taskID, WorkflowID: workflowID, Event: event, Status: status, Data: data, Timestamp: time.Now()}

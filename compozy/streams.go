@@ -39,7 +39,7 @@ type StreamPublisher[ID ~string, E, V any] struct {
 	options StreamOptions[ID, E, V]
 }
 
-// NewStreamPublisher creates a StreamPublisher. It never closes publisher or hub, and panics if
+// NewStreamPublisher creates a [StreamPublisher]. It never closes publisher or hub, and panics if
 // either of them or either function in the options is nil.
 func NewStreamPublisher[ID ~string, E, V any](
 	publisher *notifier.BackgroundPublisher, hub *notifier.Hub, o StreamOptions[ID, E, V],
@@ -65,7 +65,7 @@ type liveEnvelope struct {
 }
 
 // Publish appends an event to the execution's log, and publishes it on Channel and on workflow:<id>. Errors:
-// Compozy's for a missing id or type, and those of notifier.BackgroundPublisher.Append.
+// Compozy's for a missing id or type, and those of [notifier.BackgroundPublisher.Append].
 func (p *StreamPublisher[ID, E, V]) Publish(ctx context.Context, execID ID, event E) (V, error) {
 	var none V
 	kind, data := p.options.Event(event)
@@ -99,7 +99,7 @@ func (p *StreamPublisher[ID, E, V]) Publish(ctx context.Context, execID ID, even
 
 // Replay returns the events of the log after an id, oldest first, at most limit; 0 means
 // all. Events of the worker plugin have the type status, progress or gap, and the JSON of
-// the notifier.Event as data. Errors: those of notifier.Hub.Read.
+// the [notifier.Event] as data. Errors: those of [notifier.Hub.Read].
 func (p *StreamPublisher[ID, E, V]) Replay(ctx context.Context, execID ID, afterID int64, limit int) ([]V, error) {
 	events, err := p.hub.Read(ctx, string(execID), afterID, limit)
 	if err != nil {

@@ -9,7 +9,7 @@ type contextKey struct{}
 
 // NewContext returns a copy of ctx that carries leases, replacing any that ctx carried. To add a lease, pass
 // append(AllFromContext(ctx), lease)...; otherwise later writes check only the fencing token of the new one. The
-// returned context is not canceled when the leases end; see Lease.Bind.
+// returned context is not canceled when the leases end; see [Lease.Bind].
 func NewContext(ctx context.Context, leases ...*Lease) context.Context {
 	return context.WithValue(ctx, contextKey{}, slices.Clone(leases))
 }
@@ -25,7 +25,7 @@ func FromContext(ctx context.Context) (*Lease, bool) {
 	return leases[0], leases[0] != nil
 }
 
-// AllFromContext returns all leases that ctx carries, in the order given to NewContext. An activity's leases are in
+// AllFromContext returns all leases that ctx carries, in the order given to [NewContext]. An activity's leases are in
 // the order of its key function.
 func AllFromContext(ctx context.Context) []*Lease {
 	leases, _ := ctx.Value(contextKey{}).([]*Lease)

@@ -1,7 +1,7 @@
 // Package locking provides leases. A lease is the exclusive right to a resource, named by a string. It is renewed
 // in the background until its holder releases or loses it. Leases are stored on one Redis master, or on a majority
 // of several independent ones (Redlock), version 7.0 or newer. A limit of n consists of n such locks, its permits,
-// and Acquire takes any one of them (WithPlaces). In exported names, "Place" and "Places" mean permits, and "Fence"
+// and [Manager.Acquire] takes any one of them ([WithPlaces]). In exported names, "Place" and "Places" mean permits, and "Fence"
 // means the fencing token.
 //
 //	manager, err := locking.New(client, locking.Options{}) // NewQuorum for several masters
@@ -12,7 +12,8 @@
 //	defer cancel()
 //	err = write(ctx, lease.Fence(), ...)     // the store rejects tokens below the highest it has seen
 //
-// In a workflow, use temporalredis.WithLock or RunLocked instead. This package is for code outside activities.
+// In a workflow, use [github.com/compozy/temporal-redis.WithLock] or RunLocked instead.
+// This package is for code outside activities.
 //
 // # States
 //
@@ -45,21 +46,21 @@
 //     reading the data to change.
 //   - A lease is kept for as long as a new connection reaches the masters, even if all open ones have died.
 //
-// Manager.ForceRelease lets an operator suspend the first two promises for one lease.
+// [Manager.ForceRelease] lets an operator suspend the first two promises for one lease.
 //
 // The third promise relies on the clocks of the masters. Fencing tokens can restart at a lower value if a counter
 // is lost and the clock is set back, or if several masters lose their counters within 0.1 s after a grant.
-// Manager.Raise repairs that.
+// [Manager.Raise] repairs that.
 //
 // # Not for
 //
 //   - A resource that can neither check a fencing token nor tolerate two writers for a moment. No lease helps
 //     there: a holder may be suspended between checking its lease and writing.
-//   - Frequent short locks inside one process: use sync.Mutex.
-//   - Reentrant locking: a second Acquire waits for the first lease, or returns ErrReentrant if its context carries
+//   - Frequent short locks inside one process: use [sync.Mutex].
+//   - Reentrant locking: a second Acquire waits for the first lease, or returns [ErrReentrant] if its context carries
 //     that lease.
 //   - Shared locks and rate limits: a limit caps concurrency, not requests per second.
-//   - Taking several resources with Acquire: use AcquireAll, which cannot deadlock.
+//   - Taking several resources with Acquire: use [AcquireAll], which cannot deadlock.
 //   - Secret names: every user of Redis can see them.
 package locking
 

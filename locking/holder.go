@@ -20,7 +20,7 @@ type Owner struct {
 	WorkflowID string
 }
 
-// WithOwner stores the owner with the lock, for Manager.List and for waiters (Waiting.Owner). It truncates each
+// WithOwner stores the owner with the lock, for [Manager.List] and for waiters ([Waiting.Owner]). It truncates each
 // field to 1024 bytes. Defaults to no owner.
 func WithOwner(owner Owner) Option {
 	cut := func(text string) string { return strings.ToValidUTF8(text[:min(len(text), keys.MaxIDBytes)], "") }

@@ -53,12 +53,12 @@ var errReleased = fmt.Errorf("locking: the lease was released: %w", context.Canc
 // Resource returns the name of the resource.
 func (l *Lease) Resource() string { return l.resource }
 
-// Place returns the number of the permit that the lease holds, starting at 1 (see WithPlaces). It returns 0 for a
+// Place returns the number of the permit that the lease holds, starting at 1 (see [WithPlaces]). It returns 0 for a
 // lock.
 func (l *Lease) Place() int { return l.permit }
 
 // HighestTaken returns the highest permit that another holder had when this one was granted. Only a request with a
-// WithHighestPlace above its WithPlaces finds that out, and the result is 0 otherwise. Use it to lower
+// [WithHighestPlace] above its [WithPlaces] finds that out, and the result is 0 otherwise. Use it to lower
 // WithHighestPlace once nobody takes the higher permits any more.
 //
 // Programs do not need it: the plugin calls it for limits that an operator can lower.
@@ -77,13 +77,13 @@ func (l *Lease) ID() string { return l.id }
 // its lease and reacquired it can keep the work that it did in between. Follows returns false if that is unknown:
 // if a master restarted or failed over since earlier, if different masters granted this lease, if more than an hour
 // has passed, or if the Redis user may not call INFO. Use it only if earlier was lost, not after a release; see
-// Again. It does no I/O.
+// [Again]. It does no I/O.
 func (l *Lease) Follows(earlier *Lease) bool {
 	return earlier != nil && earlier.resource == l.resource && l.lock.follows(earlier.lock)
 }
 
-// Context returns a context that is canceled when the lease ends. Its cause (see context.Cause) is ErrLost if the
-// lease ended before its release, and otherwise context.Canceled. It does not depend on the context of Acquire and
+// Context returns a context that is canceled when the lease ends. Its cause (see [context.Cause]) is [ErrLost] if the
+// lease ended before its release, and otherwise [context.Canceled]. It does not depend on the context of Acquire and
 // has none of its values; see Bind.
 func (l *Lease) Context() context.Context { return l.ctx }
 
@@ -132,8 +132,8 @@ const (
 )
 
 // Renew renews the lease now, in addition to the background renewals, which confirms with Redis that it is still
-// held. It takes at most 3 s. Errors: ErrNotHeld if the lease has ended; ErrClosed if the Manager is closed;
-// ErrUnavailable if Redis did not confirm in time, ErrDenied if it denied the request, and the error of ctx if it
+// held. It takes at most 3 s. Errors: [ErrNotHeld] if the lease has ended; [ErrClosed] if the [Manager] is closed;
+// [ErrUnavailable] if Redis did not confirm in time, [ErrDenied] if it denied the request, and the error of ctx if it
 // was canceled. After the last three, the lease may still be held (see Err).
 func (l *Lease) Renew(ctx context.Context) error {
 	if !l.manager.beginTask() {
@@ -233,7 +233,7 @@ func (l *Lease) renew(ctx context.Context) error {
 // Release frees the resource and wakes the next waiter. It cancels the lease's context first. Release works even if
 // ctx is done, and takes at most 5 s (longer with your own client if it lacks ContextTimeoutEnabled).
 //
-// Errors: ErrNotHeld if the lease was already lost; ErrUnavailable if Redis did not confirm and ErrDenied if it
+// Errors: [ErrNotHeld] if the lease was already lost; [ErrUnavailable] if Redis did not confirm and [ErrDenied] if it
 // denied the request, in which cases the resource is freed in the background, or when its TTL expires. Nil means
 // that the lease was held until the release, as far as the replies of Redis show: if the reply to a release was
 // lost and the next one finds no lock, Release assumes that the first one succeeded. A second Release returns the

@@ -29,12 +29,11 @@ type Held struct {
 	Age time.Duration
 	// TTL is the time until it expires unless it is renewed.
 	TTL time.Duration
-	// Fence is the lease's fencing token. It may be higher after Manager.Raise, and while a process of version
-	// 0.3.0 or older waits.
+	// Fence is the lease's fencing token. It may be higher after Manager.Raise.
 	Fence uint64
 	// Waiters is the number of Acquire calls that wait for the lock, or for any permit of the limit. It may be a
-	// second old, or two while more than ten processes wait. Processes that poll may be missing, and one of version
-	// 0.3.0 or older counts once. It is -1 if Redis denies CLIENT LIST.
+	// second old, or two while more than ten processes wait. Processes that poll may be missing.
+	// It is -1 if Redis denies CLIENT LIST.
 	Waiters int
 	// Masters is the number of masters that have the lock, Of the number of all masters. Fewer
 	// than a majority means that the lease is being acquired, released or lost.
@@ -47,8 +46,7 @@ type Held struct {
 	// Place is the number of the permit, and Places is what its holder passed to WithPlaces. Both are 0 for a lock.
 	Place  int
 	Places int
-	// HighestPlace is what the holder passed to WithHighestPlace. It is 0 for a worker of version 0.4.0, which
-	// ignores an operator's overrides.
+	// HighestPlace is what the holder passed to WithHighestPlace.
 	HighestPlace int
 	// TaskQueue reports that Resource is a task queue, and that this is a permit of its limit (see ForTaskQueue).
 	TaskQueue bool

@@ -24,7 +24,7 @@ type LockManager interface {
 
 var _ LockManager = (*Manager)(nil)
 
-// Manager is a LockManager on Redis. It is safe for concurrent use. Close it after use.
+// Manager is a [LockManager] on Redis. It is safe for concurrent use. Close it after use.
 type Manager struct {
 	opts       Options
 	space      keys.Space
@@ -42,20 +42,20 @@ type Manager struct {
 	holdsPart
 }
 
-// New returns a Manager on one master. See NewQuorum.
+// New returns a [Manager] on one master. See [NewQuorum].
 //
 // With the plugin, the usual way to get a Manager is Plugin.Locks.
 func New(client redis.UniversalClient, opts Options) (*Manager, error) {
 	return NewQuorum([]redis.UniversalClient{client}, opts)
 }
 
-// NewQuorum returns a Manager on independent masters: one, or an odd number, of which a majority
+// NewQuorum returns a [Manager] on independent masters: one, or an odd number, of which a majority
 // has to grant a lease. Independent means that none replicates another and that they do not fail
 // together. All processes must use the same masters, in the same order. Two clients must not connect
 // to the same server, which would then have two votes. The worker's plugin detects that, but
 // NewQuorum does not. Connect to the masters directly: a proxy that keeps its connections hides the
 // restart of a master. Close does not close the clients. NewQuorum does no I/O. Its errors wrap
-// ErrInvalidOptions.
+// [ErrInvalidOptions].
 //
 // Set ContextTimeoutEnabled on the clients. Without it, a command to an unresponsive Redis ends only after the
 // client's ReadTimeout, and less time remains to renew a lease. Waiting for held resources uses additional
@@ -121,7 +121,7 @@ func newManager(masters masters, now clock, opts Options) (*Manager, error) {
 }
 
 // Acquire returns a lease on resource, a name of 1 to 1024 bytes. If someone else holds it, Acquire waits (see
-// WithWait). The waiters of one Manager are served in order of arrival. With WithPlaces, Acquire takes one permit
+// [WithWait]). The waiters of one Manager are served in order of arrival. With [WithPlaces], Acquire takes one permit
 // of the limit with that name.
 //
 // ctx applies only to the acquisition; canceling it does not end the lease. If ctx is done first, Acquire returns
@@ -129,9 +129,9 @@ func newManager(masters masters, now clock, opts Options) (*Manager, error) {
 // may have granted is released in the background. Call Close before the process exits, or such a lock remains until
 // its TTL expires.
 //
-// Errors: ErrNotAcquired (held for the whole wait; try again later), ErrReentrant (ctx carries a
-// lease of resource), ErrUnavailable (an outage), ErrDenied, ErrInvalidResource, ErrInvalidOptions,
-// ErrClosed, or the error of ctx.
+// Errors: [ErrNotAcquired] (held for the whole wait; try again later), [ErrReentrant] (ctx carries a
+// lease of resource), [ErrUnavailable] (an outage), [ErrDenied], [ErrInvalidResource], [ErrInvalidOptions],
+// [ErrClosed], or the error of ctx.
 func (m *Manager) Acquire(ctx context.Context, resource string, opts ...Option) (*Lease, error) {
 	req, err := m.newRequest(resource, opts)
 	if err != nil {
@@ -182,11 +182,11 @@ func (m *Manager) wouldWaitForItself(ctx context.Context, want target) bool {
 
 // ForceRelease frees a lock or a permit that List has returned, whoever holds it. It is for an operator who knows
 // that the holder is stuck. The next holder may start immediately and gets a higher fencing token. The old holder
-// loses its lease at its next renewal (Options.RenewEvery), so until then only the fencing token protects the
+// loses its lease at its next renewal ([Options.RenewEvery]), so until then only the fencing token protects the
 // resource from it.
 //
-// Errors: ErrNotHeld if that lease has ended since List, in which case a later holder keeps the lock;
-// ErrUnavailable unless a majority of the masters responded; ErrDenied; ErrInvalidOptions; ErrClosed.
+// Errors: [ErrNotHeld] if that lease has ended since List, in which case a later holder keeps the lock;
+// [ErrUnavailable] unless a majority of the masters responded; [ErrDenied]; [ErrInvalidOptions]; [ErrClosed].
 func (m *Manager) ForceRelease(ctx context.Context, held Held) error {
 	if held.token == "" {
 		return fmt.Errorf("locking: force release: %w: pass an element of the result of List", ErrInvalidOptions)
@@ -207,8 +207,8 @@ func (m *Manager) ForceRelease(ctx context.Context, held Held) error {
 
 // Raise makes future fencing tokens of a lock higher than fence. Use it if a store rejects new leases because it
 // has seen a higher token, which happens if Redis lost its counter and its clock was set back. A value below the
-// current counter has no effect. Errors: ErrInvalidResource; ErrInvalidOptions for a value of 2^52 or more, which
-// no lease has ever had; ErrUnavailable unless a majority of the masters stored it; ErrDenied; ErrClosed.
+// current counter has no effect. Errors: [ErrInvalidResource]; [ErrInvalidOptions] for a value of 2^52 or more, which
+// no lease has ever had; [ErrUnavailable] unless a majority of the masters stored it; [ErrDenied]; [ErrClosed].
 func (m *Manager) Raise(ctx context.Context, resource string, fence uint64) error {
 	err := checkResource(resource)
 	if fence >= maxFence/2 { // the counter needs room to grow
@@ -229,8 +229,8 @@ func (m *Manager) Raise(ctx context.Context, resource string, fence uint64) erro
 // List returns all locks and held permits of the namespace, sorted by name and permit number, with those of task
 // queues last. It scans all keys of every master once, which takes seconds for each million keys, so use it for
 // diagnostics only. A lock that is acquired during the scan may be missing. Each round trip has a timeout of 10 s, and
-// only ctx bounds the whole call. Errors: ErrUnavailable if fewer than a majority of the masters responded, ErrDenied,
-// ErrClosed.
+// only ctx bounds the whole call. Errors: [ErrUnavailable] if fewer than a majority of the masters responded, [ErrDenied],
+// [ErrClosed].
 func (m *Manager) List(ctx context.Context) ([]Held, error) {
 	if !m.beginTask() {
 		return nil, fmt.Errorf("locking: list: the manager is %w", ErrClosed)
@@ -249,9 +249,9 @@ func (m *Manager) List(ctx context.Context) ([]Held, error) {
 }
 
 // GrantsIn returns, for each master in the order of the clients, the time until it grants locks again after a
-// restart (see Options.Quarantine). That is 0 for a master that grants locks, and for one that does not respond or
-// denies INFO. GrantsIn takes at most 3 s. Errors: ErrUnavailable if fewer than a majority of the masters
-// responded, ErrDenied, ErrClosed.
+// restart (see [Options.Quarantine]). That is 0 for a master that grants locks, and for one that does not respond or
+// denies INFO. GrantsIn takes at most 3 s. Errors: [ErrUnavailable] if fewer than a majority of the masters
+// responded, [ErrDenied], [ErrClosed].
 func (m *Manager) GrantsIn(ctx context.Context) ([]time.Duration, error) {
 	if !m.beginTask() {
 		return nil, fmt.Errorf("locking: read the uptime: the manager is %w", ErrClosed)
@@ -262,8 +262,8 @@ func (m *Manager) GrantsIn(ctx context.Context) ([]time.Duration, error) {
 	return m.masters.grantsIn(ctx)
 }
 
-// Close shuts the Manager down: waiting acquisitions return ErrClosed, and leases that are still held end with
-// cause ErrLost and are released. Close waits for that. If ctx is done first, Close returns its error, and the
+// Close shuts the Manager down: waiting acquisitions return [ErrClosed], and leases that are still held end with
+// cause [ErrLost] and are released. Close waits for that. If ctx is done first, Close returns its error, and the
 // shutdown finishes in the background within seconds. Close may be called more than once.
 func (m *Manager) Close(ctx context.Context) error {
 	select {
@@ -284,8 +284,8 @@ func (m *Manager) telemetryOf(taskQueue bool) *telemetry.Telemetry {
 
 // AcquireAll acquires the leases on several resources, in the order of their names, so that callers with
 // overlapping resources cannot deadlock. It returns them in the order of resources; a resource that is named twice
-// is acquired once. WithWait, or Options.Wait, limits the total wait. After an error none is held. Errors are those
-// of Acquire; ErrNotAcquired is also returned if a lease was lost during the wait for others.
+// is acquired once. [WithWait], or [Options.Wait], limits the total wait. After an error none is held. Errors are those
+// of Acquire; [ErrNotAcquired] is also returned if a lease was lost during the wait for others.
 func AcquireAll(ctx context.Context, m LockManager, resources []string, opts ...Option) ([]*Lease, error) {
 	opts = append(slices.Clone(opts), withWaitCountedFrom(time.Now()))
 	names := slices.Compact(slices.Sorted(slices.Values(resources)))

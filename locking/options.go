@@ -17,7 +17,7 @@ import (
 // DefaultWait is the default of Options.Wait.
 const DefaultWait = 10 * time.Second
 
-// Options configure a Manager. The zero value works.
+// Options configure a [Manager]. The zero value works.
 type Options struct {
 	// Namespace is the prefix of every key. Managers exclude each other only if they have the
 	// same one. Defaults to "temporal-redis".
@@ -63,7 +63,7 @@ func (o Options) withDefaults() Options {
 	return o
 }
 
-// Validate returns an error that names everything that is wrong with o. It wraps ErrInvalidOptions. It does no I/O.
+// Validate returns an error that names everything that is wrong with o. It wraps [ErrInvalidOptions]. It does no I/O.
 func (o Options) Validate() error { return o.withDefaults().validate() }
 
 func (o Options) validate() error {

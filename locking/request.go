@@ -17,7 +17,7 @@ type Option func(*request)
 
 // WithPlaces makes the resource the name of a limit with n permits, n >= 1. Acquire then takes any free permit, so
 // that at most n leases of the limit are valid at a time. Each permit is a lock with its own fencing tokens; see
-// Lease.Place. A limit and a lock with the same name are unrelated.
+// [Lease.Place]. A limit and a lock with the same name are unrelated.
 //
 // Callers need not agree on n: one that passes 10 while others pass 20 takes only permits 1 to 10. Defaults to a
 // lock.
@@ -31,7 +31,7 @@ func WithPlaces(n int) Option {
 }
 
 // WithHighestPlace is for a limit whose number of permits changes while leases are held. Others may hold permits
-// numbered up to highest, and Acquire counts them: it grants a permit only while fewer than the n of WithPlaces are
+// numbered up to highest, and Acquire counts them: it grants a permit only while fewer than the n of [WithPlaces] are
 // taken. If highest is above n, each request reads that many keys, up to 10,000. Defaults to not counting.
 //
 // Programs do not need it: the plugin calls it for limits that an operator can lower.
@@ -48,7 +48,7 @@ func WithHighestPlace(highest int) Option {
 const maxCountedPermits = 10_000
 
 // ForTaskQueue makes the resource the name of a task queue, whose limit is unrelated to a lock or limit of the same
-// name. It requires WithPlaces. The worker's plugin uses it for queue limits. Waiting is their normal state, so
+// name. It requires [WithPlaces]. The worker's plugin uses it for queue limits. Waiting is their normal state, so
 // these leases are left out of the metrics and spans of locks.
 //
 // Programs do not need it: set worker.Options.QueueLimits instead.
@@ -57,7 +57,7 @@ func ForTaskQueue() Option {
 }
 
 // Again requests the same lock or permit as a lost lease, for the same owner. Pass lost.Resource() to Acquire.
-// Lease.Follows then reports whether nobody else held it in between.
+// [Lease.Follows] then reports whether nobody else held it in between.
 func Again(lost *Lease) Option {
 	return func(r *request) {
 		if lost == nil || lost.resource != r.resource {
@@ -73,7 +73,7 @@ func Again(lost *Lease) Option {
 }
 
 // WithWait sets how long Acquire waits for a held resource; 0 means one attempt. Defaults to
-// Options.Wait.
+// [Options.Wait].
 func WithWait(wait time.Duration) Option {
 	return func(r *request) { r.wait = min(wait, forever) }
 }
@@ -102,7 +102,7 @@ func WithWaitCallback(fn func(Waiting)) Option {
 	return func(r *request) { r.onWait = fn }
 }
 
-// WithDeadline ends the lease at t, with cause ErrLost. The wait ends at t, too. Defaults to no
+// WithDeadline ends the lease at t, with cause [ErrLost]. The wait ends at t, too. Defaults to no
 // deadline.
 func WithDeadline(t time.Time) Option {
 	return func(r *request) { r.deadline = t }

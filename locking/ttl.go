@@ -28,7 +28,7 @@ const holdTTL = 90 * 24 * time.Hour
 const endedClaimTTL = 24 * time.Hour
 
 // WithTTL sets the lease's TTL, in whole milliseconds and at least 1 s. A TTL other than
-// Options.TTL is renewed every RenewEvery, or every third of the TTL if that is shorter. Defaults
+// [Options.TTL] is renewed every RenewEvery, or every third of the TTL if that is shorter. Defaults
 // to Options.TTL.
 func WithTTL(ttl time.Duration) Option {
 	return func(r *request) { r.ttl = ttl.Truncate(time.Millisecond) }

@@ -9,7 +9,7 @@ const (
 	callKey
 )
 
-// NewContext returns a context with a publisher, for FromContext.
+// NewContext returns a context with a publisher, for [FromContext].
 //
 // Programs do not need it: the plugin prepares the context of each activity.
 func NewContext(ctx context.Context, p Publisher) context.Context {
@@ -20,7 +20,7 @@ func NewContext(ctx context.Context, p Publisher) context.Context {
 //
 // The usual way to publish from an activity is activities.Progress.
 //
-// That publisher limits the rate of progress events (KindProgress) to one per task in 100 ms. It sends the first
+// That publisher limits the rate of progress events ([KindProgress]) to one per task in 100 ms. It sends the first
 // immediately, and then the latest of each interval. It drops the others, and Publish returns nil for them. So let
 // each progress event carry the whole state, not a change. Events of other kinds are not limited.
 func FromContext(ctx context.Context) (p Publisher, ok bool) {
@@ -36,7 +36,7 @@ type Call struct {
 	Attempt    int32  // as Temporal counts it, from 1; 0 when unknown
 }
 
-// WithCall returns a context with a call, for CallFromContext.
+// WithCall returns a context with a call, for [CallFromContext].
 //
 // Programs do not need it: the plugin prepares the context of each activity.
 func WithCall(ctx context.Context, c Call) context.Context {

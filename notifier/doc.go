@@ -8,41 +8,41 @@
 //	subscription, err := hub.Subscribe(ctx, "order-17")
 //	for ev := range subscription.Events() { ... }
 //
-// A Workflow turns these events into the state of a run, with its tasks and their attempts. Hub.Overview
-// keeps a Summary of every workflow.
+// A [Workflow] turns these events into the state of a run, with its tasks and their attempts. [Hub.Overview]
+// keeps a [Summary] of every workflow.
 //
 // Each workflow id has a log in Redis with its last events (by default 500), and a snapshot with the current state of each
-// task. A subscription starts with the snapshot, the events after a known one (After), or the whole log (FromStart). After
-// GapTrimmed it skips the states that it has delivered, so a consumer keeps what it knows.
+// task. A subscription starts with the snapshot, the events after a known one ([After]), or the whole log ([FromStart]). After
+// [GapTrimmed] it skips the states that it has delivered, so a consumer keeps what it knows.
 //
 // # Promises
 //
-//   - Publish does not wait for Redis and does not fail during an outage. The queue keeps the
+//   - [BackgroundPublisher.Publish] does not wait for Redis and does not fail during an outage. The queue keeps the
 //     events meanwhile. When it is full, it drops other events before the last status of a task. Dropped
 //     events are counted and reported to subscribers as a gap. An outage of one master of a
 //     Cluster delays only the events on that master.
 //   - When memory runs low, old events are dropped so that Redis keeps room for other keys. Under an evicting
 //     policy, that is best effort. docs/memory.md has the order and the thresholds.
 //   - A subscription delivers events with increasing ids, none twice, and reports missing events
-//     as a gap. After GapRestarted ids may be lower than before, and events may be repeated. It
+//     as a gap. After [GapRestarted] ids may be lower than before, and events may be repeated. It
 //     recovers by itself when connections are lost, refused or hang, and when Redis returns with
 //     older data or none.
-//   - Late events never replace a newer state, in the snapshot and for Event.Supersedes: no
+//   - Late events never replace a newer state, in the snapshot and for [Event.Supersedes]: no
 //     PENDING after RUNNING, no result of an attempt that has timed out, and no event
 //     after the final one.
-//   - Event.EarlierRun reports which run of a workflow id is the newest, by the order of the log. The
+//   - [Event.EarlierRun] reports which run of a workflow id is the newest, by the order of the log. The
 //     clocks of publishers do not matter.
 //   - A slow consumer delays neither publishers nor other subscriptions. The subscriptions of a
 //     hub share one pub/sub connection, and those to all workflows another. A sharded channel has its own.
 //   - A subscription continues after the end of its workflow, since the id may be used
-//     again. See Event.EndsWorkflow.
+//     again. See [Event.EndsWorkflow].
 //
 // A subscription cannot detect one kind of loss: a failover loses the last events of a log, and a consumer
-// that was not subscribed at that time resumes with After. See Hub.SubscribeAll for a second kind.
+// that was not subscribed at that time resumes with After. See [Hub.SubscribeAll] for a second kind.
 //
 // # Other programs
 //
-// A message is the event as JSON (see Event), without the epoch, so
+// A message is the event as JSON (see [Event]), without the epoch, so
 // `redis-cli SUBSCRIBE workflow:order-1` shows events. Workflow ids are percent-encoded in channel
 // names: "a b" is workflow:a%20b. Such a subscriber may get events twice if a publisher did not get
 // Redis' reply; both messages have the same source and number.

@@ -26,7 +26,7 @@ import (
 // fields, but do not change the name or the meaning of one.
 //
 // Publishers set the fields that they know. Epoch, ID, Snapshot, EarlierRun and Origin are set by
-// the Subscriber and ignored by Publish. The Subscriber also sets Previous if it is empty.
+// the [Subscriber] and ignored by Publish. The Subscriber also sets Previous if it is empty.
 type Event struct {
 	// Epoch identifies the log. A log that was lost is replaced by one with a new epoch, whose
 	// IDs cannot be compared with those of the old one.
@@ -154,11 +154,11 @@ func (e Event) TaskKey() string {
 	return e.RunID + "/" + e.TaskID
 }
 
-// RowKey identifies the row in which a table of tasks, such as Workflow.Tasks, shows the event.
+// RowKey identifies the row in which a table of tasks, such as [Workflow.Tasks], shows the event.
 // Activity calls that the user has given the same name (see interceptors.WithTask) are one task and
 // share a row; others have the row of their TaskKey.
 //
-// Programs do not need it: Workflow.Apply turns events into the current state.
+// Programs do not need it: [Workflow.Apply] turns events into the current state.
 func (e Event) RowKey() string {
 	if e.TaskID != "" && e.TaskID != e.ActivityType {
 		return e.RunID + "/" + e.TaskID
@@ -170,7 +170,7 @@ func (e Event) RowKey() string {
 // prev: that of the last activity call which shares the row. So a task that has a final status resumes
 // when its next call begins.
 //
-// Programs do not need it: Workflow.Apply turns events into the current state.
+// Programs do not need it: [Workflow.Apply] turns events into the current state.
 func (e Event) ReplacesRow(prev Event) bool {
 	switch {
 	case e.RowKey() != prev.RowKey():

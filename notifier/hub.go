@@ -29,8 +29,8 @@ type Subscriber interface {
 	Subscribe(ctx context.Context, workflowID string, opts ...SubscribeOption) (*Subscription, error)
 }
 
-// Hub is a Subscriber whose subscriptions share one pub/sub connection to Redis, and one reader of
-// the log per workflow id. It is safe for concurrent use. Use NewSubscriber to create one.
+// Hub is a [Subscriber] whose subscriptions share one pub/sub connection to Redis, and one reader of
+// the log per workflow id. It is safe for concurrent use. Use [NewSubscriber] to create one.
 type Hub struct {
 	options  SubscriberOptions
 	log      *eventLog
@@ -59,8 +59,8 @@ type loggerPart = private.Part[*slog.Logger]
 
 var _ Subscriber = (*Hub)(nil)
 
-// NewSubscriber returns a Hub that uses client. It does no I/O: the hub connects for the first
-// subscription. Hub.Close does not close client. The error wraps ErrInvalidOptions.
+// NewSubscriber returns a [Hub] that uses client. It does no I/O: the hub connects for the first
+// subscription. [Hub.Close] does not close client. The error wraps [ErrInvalidOptions].
 //
 // With the plugin, the usual way to get a Hub is Plugin.Subscriber.
 func NewSubscriber(client redis.UniversalClient, options SubscriberOptions) (*Hub, error) {
@@ -90,7 +90,7 @@ func NewSubscriber(client redis.UniversalClient, options SubscriberOptions) (*Hu
 	return h, nil
 }
 
-// Subscribe implements Subscriber. It returns once Redis has confirmed the subscription and the log
+// Subscribe implements [Subscriber]. It returns once Redis has confirmed the subscription and the log
 // has been read. During an outage it waits until ctx ends, but not longer than ConnectTimeout.
 // After that the subscription recovers from outages by itself.
 func (h *Hub) Subscribe(ctx context.Context, workflowID string, opts ...SubscribeOption) (*Subscription, error) {
@@ -114,13 +114,13 @@ func (h *Hub) Subscribe(ctx context.Context, workflowID string, opts ...Subscrib
 
 // SubscribeAll subscribes to all workflow ids. For workflows that have published events before, it
 // delivers a snapshot and then new events; for workflows that start later, all events. An event
-// is new if its Event.Time is after the call, so if a publisher's clock is slow, the first status
+// is new if its [Event.Time] is after the call, so if a publisher's clock is slow, the first status
 // of a new workflow may arrive as part of a snapshot.
 //
-// The usual way to follow all workflows is Hub.Overview.
+// The usual way to follow all workflows is [Hub.Overview].
 //
 // A slow consumer gets all events, or a gap. Once the events of 1,000 workflow ids wait for it, those of further
-// ids wait in Redis, within PublisherOptions.Retention. Each of these ids then starts with its whole log instead of a
+// ids wait in Redis, within [PublisherOptions.Retention]. Each of these ids then starts with its whole log instead of a
 // snapshot. Beyond 100,000 such ids, workflows are skipped, and a gap without a WorkflowID reports that.
 //
 // Redis lists an ended workflow for 15 minutes only, so a subscription that is cut off from Redis for longer
@@ -129,7 +129,7 @@ func (h *Hub) Subscribe(ctx context.Context, workflowID string, opts ...Subscrib
 // If Redis lacks or denies PSUBSCRIBE, SubscribeAll finds new workflows only every CheckEvery.
 //
 // Each workflow id costs one more read of its log in Redis, so use SubscribeAll for hundreds of
-// workflows, and Hub.Overview for thousands. opts are those of Subscribe except After. The errors
+// workflows, and Hub.Overview for thousands. opts are those of Subscribe except [After]. The errors
 // are those of Subscribe.
 func (h *Hub) SubscribeAll(ctx context.Context, opts ...SubscribeOption) (*All, error) {
 	settings := settingsOf(opts)
@@ -145,7 +145,7 @@ func (h *Hub) SubscribeAll(ctx context.Context, opts ...SubscribeOption) (*All, 
 }
 
 // Overview is the usual way to follow all workflows. It starts an overview, which runs until ctx ends or the hub is closed.
-// It does not wait for Redis; see Overview.Wait.
+// It does not wait for Redis; see [Overview.Wait].
 func (h *Hub) Overview(ctx context.Context, options OverviewOptions) *Overview {
 	ctx, _ = h.endingWithHub(ctx) // an overview has no Close
 	o := &Overview{
@@ -186,7 +186,7 @@ func (h *Hub) Outage() Outage {
 	return Outage{Away: true, Since: h.bus.LostSince(), Because: becauseLost}
 }
 
-// Close ends all subscriptions with ErrClosed and closes the pub/sub connection. It waits for all
+// Close ends all subscriptions with [ErrClosed] and closes the pub/sub connection. It waits for all
 // goroutines, which takes up to Timeout if Redis does not respond. It returns nil and may be called
 // again.
 func (h *Hub) Close() error {

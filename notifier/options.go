@@ -136,11 +136,11 @@ func (o SubscriberOptions) withDefaults() SubscriberOptions {
 }
 
 // Validate checks all fields without connecting to Redis. The error names each invalid field and
-// wraps ErrInvalidOptions.
+// wraps [ErrInvalidOptions].
 func (o PublisherOptions) Validate() error { return o.withDefaults().validate() }
 
 // Validate checks all fields without connecting to Redis. The error names each invalid field and
-// wraps ErrInvalidOptions.
+// wraps [ErrInvalidOptions].
 func (o SubscriberOptions) Validate() error { return o.withDefaults().validate() }
 
 func (o PublisherOptions) validate() error {

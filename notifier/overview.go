@@ -22,7 +22,7 @@ const (
 	waitChecksEvery = 20 * time.Millisecond
 )
 
-// OverviewOptions are the settings of an Overview. The zero value works.
+// OverviewOptions are the settings of an [Overview]. The zero value works.
 type OverviewOptions struct {
 	// StatusSource is queried for workflows without new events, and during an outage of Redis: about 20 workflows a
 	// second, and only while somebody calls Summaries or OnEvent is set. Defaults to none.
@@ -31,10 +31,10 @@ type OverviewOptions struct {
 	OnEvent func(Event)
 }
 
-// Overview keeps a Summary of each workflow that Redis lists: up to 100,000 that run, and up to 10,000 each of those that
-// have failed within PublisherOptions.Retention and of those that have ended in the last 15 minutes. Children stay as
+// Overview keeps a [Summary] of each workflow that Redis lists: up to 100,000 that run, and up to 10,000 each of those that
+// have failed within [PublisherOptions.Retention] and of those that have ended in the last 15 minutes. Children stay as
 // long as their parent. It has one pub/sub connection, and needs a few kB for each workflow. It is safe for concurrent use.
-// Use Hub.Overview to create one.
+// Use [Hub.Overview] to create one.
 type Overview struct {
 	hub     *Hub
 	options OverviewOptions
@@ -65,8 +65,8 @@ type Overview struct {
 	failingSince time.Time
 }
 
-// Wait waits until the overview has read all workflows once. It returns Err if that is not nil. Errors: ErrUnavailable,
-// ErrDenied, ErrClosed, or ctx's.
+// Wait waits until the overview has read all workflows once. It returns Err if that is not nil. Errors: [ErrUnavailable],
+// [ErrDenied], [ErrClosed], or ctx's.
 func (o *Overview) Wait(ctx context.Context) error {
 	check := time.NewTicker(waitChecksEvery)
 	defer check.Stop()
@@ -109,8 +109,8 @@ func (o *Overview) Outage() Outage {
 	return outageOf(o.failure, o.failingSince)
 }
 
-// Summaries returns the workflows in no order; see SortSummaries. During an outage they are the last ones known, as
-// Summary.DuringOutage returns them.
+// Summaries returns the workflows in no order; see [SortSummaries]. During an outage they are the last ones known, as
+// [Summary.DuringOutage] returns them.
 func (o *Overview) Summaries() []*Summary {
 	o.lookedAt.Store(time.Now().Unix())
 	o.mu.Lock()

@@ -10,7 +10,7 @@ import (
 // PacedPublisher limits the rate of progress events. It passes the first progress event of a task to
 // another publisher immediately, and after that at most one per interval: the last one, when the interval
 // ends. It passes other events immediately, after the task's pending progress event. It is safe
-// for concurrent use. Use Pace to create one.
+// for concurrent use. Use [Pace] to create one.
 //
 // Programs with the plugin do not need it: activities.Progress is paced already.
 type PacedPublisher struct {
@@ -40,7 +40,7 @@ func Pace(next Publisher, every time.Duration) *PacedPublisher {
 	return &PacedPublisher{next: next, every: every, intervals: make(map[string]interval)}
 }
 
-// Publish implements Publisher.
+// Publish implements [Publisher].
 func (p *PacedPublisher) Publish(ev Event) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()

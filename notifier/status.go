@@ -37,7 +37,7 @@ func (s Status) Failure() bool { return s == StatusFailed || s == StatusTimedOut
 // between which an attempt may alternate; 3 for the terminal statuses; 0 for an invalid one. Of two
 // events with the same attempt and rank, the later one is current.
 //
-// Programs do not need it: Workflow.Apply turns events into the current state.
+// Programs do not need it: [Workflow.Apply] turns events into the current state.
 func (s Status) Rank() int {
 	switch s {
 	case StatusPending:

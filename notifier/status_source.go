@@ -11,7 +11,7 @@ import (
 // StatusSource returns the status of workflows and tasks from another place than Redis.
 // worker.NewStatusSource returns one that queries Temporal. It lets a subscription report changes that
 // were never published (a terminated workflow, a worker that was killed), and continue during an
-// outage of Redis. See WithStatusSource.
+// outage of Redis. See [WithStatusSource].
 type StatusSource interface {
 	// States returns one event for the newest run of a workflow id and one for each known task of
 	// it, or none if the workflow id is unknown. It sets RunID, WorkflowType, Started, TaskID,
@@ -24,8 +24,8 @@ type StatusSource interface {
 // awayKey is the key of the context value that AwaySince returns.
 type awayKey struct{}
 
-// AwaySince returns since when the subscription that calls a StatusSource cannot reach Redis, or the
-// zero time if it can. ctx is the context of StatusSource.States.
+// AwaySince returns since when the subscription that calls a [StatusSource] cannot reach Redis, or the
+// zero time if it can. ctx is the context of [StatusSource.States].
 //
 // Programs do not need it, unless they implement a StatusSource.
 func AwaySince(ctx context.Context) time.Time {
@@ -37,20 +37,20 @@ func AwaySince(ctx context.Context) time.Time {
 const OriginSource = "temporal"
 
 // WithStatusSource makes the subscription query source when the workflow has had no event for
-// SubscriberOptions.StatusEvery, six times less often while events come, and during an outage of Redis.
+// [SubscriberOptions.StatusEvery], six times less often while events come, and during an outage of Redis.
 //
-// The events from source have OriginSource as Origin and no ID. They are delivered only if they are
+// The events from source have [OriginSource] as Origin and no ID. They are delivered only if they are
 // newer than the log, if they add what no worker publishes, or if a workflow ended in another way than the log
 // reports; during an outage also if a task has changed between active statuses, such as RUNNING and PAUSED. A task
 // that waits for a lock stays WAITING while it is requeued. If Redis is unavailable at the beginning, Subscribe uses source.
 //
-// Subscriptions of a Hub to the same workflow id share the source that was given last. Hub.Close
+// Subscriptions of a [Hub] to the same workflow id share the source that was given last. [Hub.Close]
 // waits for source, which must return when its context ends.
 func WithStatusSource(source StatusSource) SubscribeOption {
 	return func(s *subscribeSettings) { s.source = source }
 }
 
-// WorkerSource is a StatusSource that also knows whether workers are polling. That of worker.NewStatusSource is one.
+// WorkerSource is a [StatusSource] that also knows whether workers are polling. That of worker.NewStatusSource is one.
 //
 // Programs do not need it: it is for the web UI and the CLI.
 type WorkerSource interface {
@@ -59,8 +59,8 @@ type WorkerSource interface {
 	QueueWithoutWorker(ctx context.Context, workflowID string) (string, error)
 }
 
-// WatchWorkers queries source every 5 s for the value of Run.QueueWithoutWorker, until ctx ends. The channel is never closed,
-// and gets nothing if source is nil or no WorkerSource.
+// WatchWorkers queries source every 5 s for the value of [Run.QueueWithoutWorker], until ctx ends. The channel is never closed,
+// and gets nothing if source is nil or no [WorkerSource].
 //
 // Programs do not need it: it is for the web UI and the CLI.
 func WatchWorkers(ctx context.Context, source StatusSource, workflowID string) <-chan string {

@@ -26,7 +26,7 @@ const (
 	maxPostponed = 100_000
 )
 
-// All is a subscription to all workflow ids. It is safe for concurrent use. Use Hub.SubscribeAll to
+// All is a subscription to all workflow ids. It is safe for concurrent use. Use [Hub.SubscribeAll] to
 // create one.
 type All struct {
 	stream

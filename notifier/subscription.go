@@ -10,7 +10,7 @@ import (
 
 // Subscription delivers the events of a workflow id to one consumer. A slow consumer delays neither
 // other subscriptions nor publishers; it gets the events that it missed from the log in Redis. A
-// Subscription is safe for concurrent use. Use Hub.Subscribe to create one.
+// Subscription is safe for concurrent use. Use [Hub.Subscribe] to create one.
 type Subscription struct {
 	stream
 
@@ -189,7 +189,7 @@ func (s *Subscription) tell(a answer, logged map[string]Event) (askSoon bool) {
 	return len(news) > 0
 }
 
-// SubscribeOption is an option of Subscribe and SubscribeAll: After, FromStart or WithStatusSource.
+// SubscribeOption is an option of [Hub.Subscribe] and [Hub.SubscribeAll]: [After], [FromStart] or [WithStatusSource].
 type SubscribeOption func(*subscribeSettings)
 
 // After makes the subscription begin with the events after a known one, so that a consumer can

@@ -29,7 +29,7 @@ type Wait struct {
 }
 
 // Describe returns the wait in words, such as "waiting for lock customer/acme, held by order-9 (charge-1042) for 12s".
-// w may be nil, as in events of earlier versions.
+// w may be nil.
 func (w *Wait) Describe(now time.Time) string { return w.note().Describe(now) }
 
 func (w *Wait) note() Note {

@@ -12,7 +12,7 @@ import (
 )
 
 // Workflow is what events report about the newest run of a workflow id: its status, its tasks and their attempts. The
-// terminal and the web UI show nothing else. The zero value is ready for Apply. It is not safe for concurrent use.
+// terminal and the web UI show nothing else. The zero value is ready for [Workflow.Apply]. It is not safe for concurrent use.
 //
 // The snapshot with which a subscription begins gives it the statuses. For earlier attempts and for times it needs
 // the events that led there: subscribe with After("", 0).
@@ -47,7 +47,7 @@ type Run struct {
 
 // Apply adds the next event of the workflow id. A new run replaces all that was known. It returns the event's task, or
 // nil for the workflow itself. changed reports whether this now has another status or note. Repeated and late events change
-// neither, but Task.Attempts includes late ones.
+// neither, but [Task.Attempts] includes late ones.
 func (w *Workflow) Apply(ev Event) (task *Task, changed bool) {
 	if ev.Kind == KindGap {
 		w.Incomplete = true
@@ -190,7 +190,7 @@ func (r *Run) Elapsed(now time.Time) time.Duration {
 	return max(r.Until(now).Sub(r.Started), 0)
 }
 
-// Note is State.Note, unless the run waits for a worker that is not there.
+// Note is [State.Note], unless the run waits for a worker that is not there.
 func (r *Run) Note() Note {
 	if r.QueueWithoutWorker != "" && !r.Ended() {
 		return Note{Text: "No worker polls the task queue " + r.QueueWithoutWorker}

@@ -119,7 +119,7 @@ func (s *Summary) retryNote() Note {
 	return note
 }
 
-// DuringOutage returns the summary to show while Redis is unavailable; see State.DuringOutage.
+// DuringOutage returns the summary to show while Redis is unavailable; see [State.DuringOutage].
 //
 // Programs do not need it: it is for the web UI and the CLI.
 func (s *Summary) DuringOutage() *Summary {
@@ -134,7 +134,7 @@ func (s *Summary) DuringOutage() *Summary {
 // longWait is how long a task waits for a lock, a worker or its next attempt before its workflow needs attention.
 const longWait = time.Minute
 
-// Group is a part of a list of workflows. SortSummaries has their order.
+// Group is a part of a list of workflows. [SortSummaries] has their order.
 //
 // Programs do not need it: it is for the web UI and the CLI.
 type Group int
@@ -200,7 +200,7 @@ func (s *Summary) rank(now time.Time) int {
 	return slices.Index(listOrder, group)
 }
 
-// SortSummaries sorts workflows for a list: live trouble, then failures that are over, then GroupRunning and GroupEnded.
+// SortSummaries sorts workflows for a list: live trouble, then failures that are over, then [GroupRunning] and [GroupEnded].
 // Live trouble begins with what is broken, and ends with long waits for locks. Within each part the newest workflow comes
 // first, by its end or else its start.
 //

@@ -24,7 +24,7 @@ type Task struct {
 	steps []step // in the order in which they happened, which is not that of their arrival
 }
 
-// Times returns how long the task has run, and how long it was WAITING or PAUSED. Pass Run.Until. If the
+// Times returns how long the task has run, and how long it was WAITING or PAUSED. Pass [Run.Until]. If the
 // task's worker may have stopped, the times count up to the last sign of it.
 func (t *Task) Times(until time.Time) (ran, waited time.Duration) {
 	if t.isUnknown() {
@@ -253,7 +253,7 @@ func (a Attempt) Describe() string {
 	return fmt.Sprintf("attempt %d %s%s: %s", a.Try, verb, after, cmp.Or(a.Reason, "no reason given"))
 }
 
-// EarlierFailures returns the attempts that failed or timed out, without the one whose failure is the task's present State.
+// EarlierFailures returns the attempts that failed or timed out, without the one whose failure is the task's present [State].
 func (t *Task) EarlierFailures() []Attempt {
 	attempts := t.Attempts()
 	last := lastOf(attempts)

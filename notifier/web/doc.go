@@ -1,5 +1,5 @@
-// Package web provides an http.Handler that shows workflows in a browser. It serves the web UI, and
-// JSON and event streams for programs. `temporal-redis serve` uses it too.
+// Package web provides an [http.Handler] that shows workflows in a browser. It serves the web UI, and
+// JSON and event streams for programs. `temporal-redis serve` uses it too. See [NewHandler] and [Options].
 //
 //	hub, err := plugin.Subscriber(ctx)
 //	handler, err := web.NewHandler(hub, web.Options{
@@ -13,7 +13,7 @@
 //	GET /events?id=ID       its events in real time (Server-Sent Events)
 //	GET /rows               what the web UI shows, and then what changes (Server-Sent Events)
 //
-// Each message of /events is a notifier.Event as JSON. The stream begins with the current
+// Each message of /events is a [notifier.Event] as JSON. The stream begins with the current
 // states or, with from=start, with all events in the log. A browser that reconnects gets the events
 // after its last one. If the log does not hold them all any more, it gets an event of kind gap and the
 // current states first.
@@ -22,11 +22,10 @@
 // and workflow, have the parts that have changed, and null for those that are gone. Its format follows
 // the web UI and may change with it; the other formats only gain fields.
 //
-// /workflows/{id} and /workflows/{id}/events, the addresses of earlier versions, still work. Proxies
-// that decode paths break them for ids with a slash.
+// /workflows/{id} and /workflows/{id}/events work too, but proxies that decode paths break them for ids with a slash.
 //
 // From the first request for /workflows or /rows until the hub is closed, the handler keeps a
-// notifier.Overview of all workflows.
+// [notifier.Overview] of all workflows.
 //
 // Text from workflows is never rendered as HTML. In the commands that the web UI suggests, names are quoted for bash
 // and zsh, using only printable characters. The web UI loads nothing from other origins, and cannot be framed.

@@ -38,7 +38,7 @@ type handler struct {
 }
 
 // NewHandler returns a handler that reads from hub. The handler needs no Close: its streams end with
-// their requests, or when the caller closes hub. The error wraps ErrInvalidOptions.
+// their requests, or when the caller closes hub. The error wraps [ErrInvalidOptions].
 func NewHandler(hub *notifier.Hub, options Options) (http.Handler, error) {
 	if hub == nil {
 		return nil, fmt.Errorf("web: %w: NewHandler needs a notifier.Hub; Plugin.Subscriber gives one", ErrInvalidOptions)

@@ -11,7 +11,7 @@ import (
 	"github.com/compozy/temporal-redis/redisstate"
 )
 
-// Store has all interfaces that the suite ConfigStore tests.
+// Store has all interfaces that the suite [ConfigStore] tests.
 type Store interface {
 	redisstate.ConfigStore
 	redisstate.MetadataStore
@@ -54,10 +54,10 @@ var configStoreCases = []testCase[ConfigStoreBackend]{
 	{"regenerates missing configs from its source, but only the referenced content", regenerates},
 }
 
-// ConfigStore tests that the stores of a backend satisfy the contract of redisstate.ConfigStore:
+// ConfigStore tests that the stores of a backend satisfy the contract of [redisstate.ConfigStore]:
 // references that always return the same content, no partial writes of invalid input, TTLs and
 // their extension, listings, metadata, regeneration, typed errors. It calls open once for each
-// test; the tests run in parallel. It logs how many cases passed and returns the count; see Tally.
+// test; the tests run in parallel. It logs how many cases passed and returns the count; see [Tally].
 //
 // It does not test Redis outages.
 func ConfigStore(t *testing.T, open func(tb testing.TB) ConfigStoreBackend) *Tally {
@@ -65,7 +65,7 @@ func ConfigStore(t *testing.T, open func(tb testing.TB) ConfigStoreBackend) *Tal
 	return run(t, "ConfigStore", configStoreCases, open)
 }
 
-// ConfigStoreOnRedis returns a backend that runs redisstate.Store on Redis. connect returns a
+// ConfigStoreOnRedis returns a backend that runs [redisstate.Store] on Redis. connect returns a
 // client for another process, which may be the same client again, and closes it after the test. The
 // servers may have other data.
 func ConfigStoreOnRedis(tb testing.TB, connect func(tb testing.TB) redis.UniversalClient) ConfigStoreBackend {

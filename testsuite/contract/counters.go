@@ -30,9 +30,9 @@ var counterCases = []testCase[CountersBackend]{
 	{"starts from zero after a month without a write", countersExpire},
 }
 
-// Counters tests that the counters of a backend keep the promises of redisstate.Counters. It calls
+// Counters tests that the counters of a backend keep the promises of [redisstate.Counters]. It calls
 // open once for each test; the tests run in parallel. It logs how many cases passed and returns the
-// count; see Tally.
+// count; see [Tally].
 //
 // It does not test lost replies.
 func Counters(t *testing.T, open func(tb testing.TB) CountersBackend) *Tally {
@@ -40,7 +40,7 @@ func Counters(t *testing.T, open func(tb testing.TB) CountersBackend) *Tally {
 	return run(t, "Counters", counterCases, open)
 }
 
-// CountersOnRedis returns a backend that runs redisstate.Counters on Redis. connect returns a
+// CountersOnRedis returns a backend that runs [redisstate.Counters] on Redis. connect returns a
 // client for another process, which may be the same client again, and closes it after the test. The
 // servers may have other data.
 func CountersOnRedis(tb testing.TB, connect func(tb testing.TB) redis.UniversalClient) CountersBackend {

@@ -2,7 +2,7 @@ package contract
 
 import "testing"
 
-// ConfigStoreElsewhere runs the same cases as ConfigStore.
+// ConfigStoreElsewhere runs the same cases as [ConfigStore].
 //
 // Deprecated: Use ConfigStore.
 func ConfigStoreElsewhere(t *testing.T, open func(tb testing.TB) ConfigStoreBackend) *Tally {

@@ -1,5 +1,5 @@
-// Package contract tests the promises of redisstate.ConfigStore, locking.LockManager and
-// notifier's Publisher and Subscriber on any implementation: those of this module, on an embedded
+// Package contract tests the promises of [redisstate.ConfigStore], [locking.LockManager] and
+// [notifier.Publisher] with [notifier.Subscriber] on any implementation: those of this module, on an embedded
 // Redis and on redis-server, or your own.
 //
 //	func TestMyRedis(t *testing.T) {
@@ -8,6 +8,7 @@
 //		})
 //	}
 //
+// The suites include [ConfigStore], [LockManager], [PubSub], [Sessions] and [Counters].
 // Each suite takes a function that opens a fresh backend. Its tests run in parallel, each on a
 // backend of its own, and wait for events rather than for time. A suite that passes shows that
 // the interface is implemented correctly. Test separately how a backend handles crashed servers

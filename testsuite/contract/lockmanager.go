@@ -40,7 +40,7 @@ var lockManagerCases = []testCase[LockManagerBackend]{
 	{"grants as many leases of a limit as it has permits", limitsLeases},
 }
 
-// LockManager tests that the managers of a backend satisfy the contract of locking.LockManager: one
+// LockManager tests that the managers of a backend satisfy the contract of [locking.LockManager]: one
 // holder at a time, ordered waits with a timeout, increasing fencing tokens, leases that end with a
 // cause. It calls open once for each test; the tests run in parallel.
 //
@@ -50,7 +50,7 @@ func LockManager(t *testing.T, open func(tb testing.TB) LockManagerBackend) {
 	run(t, "LockManager", lockManagerCases, open)
 }
 
-// LockManagerOnRedis returns a backend that runs locking.Manager on Redis. connect returns a client
+// LockManagerOnRedis returns a backend that runs [locking.Manager] on Redis. connect returns a client
 // for another process, which may be the same client again, and closes it after the test. The
 // servers may have other data.
 func LockManagerOnRedis(tb testing.TB, connect func(tb testing.TB) redis.UniversalClient) LockManagerBackend {

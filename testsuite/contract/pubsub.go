@@ -11,14 +11,14 @@ import (
 	"github.com/compozy/temporal-redis/notifier"
 )
 
-// PubSubPublisher has the methods of a publisher that the PubSub suite uses.
+// PubSubPublisher has the methods of a publisher that the [PubSub] suite uses.
 type PubSubPublisher interface {
 	notifier.Publisher
 	Flush(ctx context.Context) error
 	Close(ctx context.Context) error
 }
 
-// PubSubSubscriber has the methods of a subscriber that the PubSub suite uses.
+// PubSubSubscriber has the methods of a subscriber that the [PubSub] suite uses.
 type PubSubSubscriber interface {
 	notifier.Subscriber
 	Close() error

@@ -34,9 +34,9 @@ var sessionCases = []testCase[SessionsBackend]{
 	{"expires after its TTL, which each use extends and none shortens", sessionExpires},
 }
 
-// Sessions tests that the sessions of a backend keep the promises of redisstate.Sessions. It calls
+// Sessions tests that the sessions of a backend keep the promises of [redisstate.Sessions]. It calls
 // open once for each test; the tests run in parallel. It logs how many cases passed and returns the
-// count; see Tally.
+// count; see [Tally].
 //
 // It does not test Redis outages.
 func Sessions(t *testing.T, open func(tb testing.TB) SessionsBackend) *Tally {
@@ -44,7 +44,7 @@ func Sessions(t *testing.T, open func(tb testing.TB) SessionsBackend) *Tally {
 	return run(t, "Sessions", sessionCases, open)
 }
 
-// SessionsOnRedis returns a backend that runs redisstate.Sessions on Redis. connect returns a
+// SessionsOnRedis returns a backend that runs [redisstate.Sessions] on Redis. connect returns a
 // client for another process, which may be the same client again, and closes it after the test. The
 // servers may have other data.
 func SessionsOnRedis(tb testing.TB, connect func(tb testing.TB) redis.UniversalClient) SessionsBackend {
