@@ -19,6 +19,9 @@ const (
 	settleTime = 200 * time.Millisecond
 	// maxBurst is how many events wait for the display, which draws them together.
 	maxBurst = 64
+	// minRedrawInterval is the least time between two tables that events cause. A table costs as much for one new event as
+	// for thousands, because it is built from all tasks.
+	minRedrawInterval = 100 * time.Millisecond
 )
 
 // follow shows the events of the workflows until these have ended.
@@ -40,24 +43,33 @@ func (w *watchCommand) follow(ctx context.Context, hub *notifier.Hub, show displ
 	if err != nil {
 		return err
 	}
+	return w.showNews(ctx, next, hub.Outage, show, ends)
+}
 
+// showNews shows what the subscriptions report, until the workflows have ended.
+func (w *watchCommand) showNews(ctx context.Context, next news, outage func() notifier.Outage, show display, ends endings) (err error) {
 	refresh := time.NewTicker(refreshEvery)
 	defer refresh.Stop()
 	absent := time.After(absentAfter)
 	lastEvent := time.Now()
+	var nextDraw time.Time
 	for err == nil {
 		select {
 		case ev := <-next.events:
 			burst := withWaiting(ev, next.events)
+			if show.IsTable() {
+				burst = append(burst, receiveUntil(nextDraw, next.events)...)
+			}
 			ends.note(burst)
 			lastEvent = time.Now()
 			err = show.Draw(burst...)
+			nextDraw = time.Now().Add(minRedrawInterval)
 		case report := <-next.workers:
 			err = show.NoWorker(report.workflowID, report.queue)
 		case <-absent:
 			err = w.showAbsent(show, ends)
 		case <-refresh.C:
-			err = show.Refresh(hub.Outage(), w.source.Failure())
+			err = show.Refresh(outage(), w.source.Failure())
 			if err == nil && ends.allEnded() && time.Since(lastEvent) > settleTime {
 				return ends.result()
 			}
@@ -102,6 +114,19 @@ func withWaiting(first notifier.Event, events <-chan notifier.Event) []notifier.
 		burst = append(burst, <-events)
 	}
 	return burst
+}
+
+// receiveUntil returns the events that arrive before a deadline.
+func receiveUntil(deadline time.Time, events <-chan notifier.Event) (received []notifier.Event) {
+	expired := time.After(time.Until(deadline))
+	for {
+		select {
+		case ev := <-events:
+			received = append(received, ev)
+		case <-expired:
+			return received
+		}
+	}
 }
 
 // news is what the subscriptions to several workflows report, merged for the goroutine of follow.

@@ -39,3 +39,10 @@ func (b *board) forgetOne() {
 	delete(b.byID, b.workflows[at].ID)
 	b.workflows = slices.Delete(b.workflows, at, at+1)
 }
+
+func (b *board) countTasks() (n int) {
+	for _, w := range b.workflows {
+		n += len(w.Tasks)
+	}
+	return n
+}

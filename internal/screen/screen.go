@@ -44,6 +44,7 @@ type Screen struct {
 
 	// What there is to show.
 	board          board
+	causes         view.Causes         // of the errors on the board
 	all            []*notifier.Summary // see SetWorkflows
 	absent         string              // the note of workflows without an event
 	outage         notifier.Outage
@@ -61,7 +62,7 @@ type Screen struct {
 // New returns a Screen that writes to out. It draws a table if out is a terminal that can move its
 // cursor, with colors unless NO_COLOR is set. Otherwise it writes lines.
 func New(out io.Writer, o Options) *Screen {
-	s := &Screen{options: o, out: out}
+	s := &Screen{options: o, out: out, causes: make(view.Causes)}
 	f, ok := out.(*os.File)
 	if !ok || !term.IsTerminal(int(f.Fd())) || os.Getenv("TERM") == "dumb" {
 		return s
@@ -109,7 +110,7 @@ func (s *Screen) SetWorkflows(all []*notifier.Summary) {
 }
 
 func (s *Screen) conditions() view.Conditions {
-	return view.Conditions{Outage: s.outage, Limits: s.options.Limits}
+	return view.Conditions{Outage: s.outage, Limits: s.options.Limits, Causes: s.causes}
 }
 
 // Absent shows that a workflow has not started yet.
@@ -204,6 +205,9 @@ func (s *Screen) wholeErrors() (errs []string) {
 // write writes the lines or, on a terminal, draws the table instead.
 func (s *Screen) write(lines string) error {
 	if s.IsTable() {
+		if len(s.causes) > 2*s.board.countTasks() { // most are of earlier attempts or runs
+			clear(s.causes)
+		}
 		return s.print(s.redrawn())
 	}
 	return s.print(lines)
@@ -225,22 +229,22 @@ func (s *Screen) shows(statuses ...notifier.Status) bool {
 	return len(s.options.Only) == 0 || slices.ContainsFunc(statuses, isChosen)
 }
 
-// showsRow reports whether the filter lets a row through.
-func (s *Screen) showsRow(r taskRow) bool {
-	return s.shows(s.stateOf(r).Status) || s.shows(s.derivedStatus(r))
+// showsRow reports whether the filter lets a row through. summary returns that of the row's workflow, which reads all its tasks.
+func (s *Screen) showsRow(r taskRow, summary func() *notifier.Summary) bool {
+	return s.shows(s.stateOf(r).Status) || s.shows(s.derivedStatus(r, summary))
 }
 
 // derivedStatus returns the status that only screens have for a row, such as view.Terminated, or "". The failed tasks
 // of a failing workflow count as view.Failing, because they tell why.
-func (s *Screen) derivedStatus(r taskRow) notifier.Status {
+func (s *Screen) derivedStatus(r taskRow, summary func() *notifier.Summary) notifier.Status {
 	state := s.stateOf(r)
 	if view.TaskStatus(state) == view.Unknown {
 		return view.Unknown
 	}
-	if !r.isWorkflow() && !state.Status.Failure() {
+	if !r.isWorkflow() && (!state.Status.Failure() || !s.shows(view.Failing)) {
 		return ""
 	}
-	status := view.WorkflowStatus(r.workflow.Summary())
+	status := view.WorkflowStatus(summary())
 	if status == view.Failing || r.isWorkflow() && !status.Valid() {
 		return status
 	}
@@ -251,7 +255,7 @@ func (s *Screen) derivedStatus(r taskRow) notifier.Status {
 func (s *Screen) Passes(ev notifier.Event) bool {
 	w := s.board.workflow(ev.WorkflowID)
 	task, _ := w.Apply(ev)
-	return s.shows(ev.Status) || ev.Kind == notifier.KindStatus && s.shows(s.derivedStatus(taskRow{workflow: w, task: task}))
+	return s.shows(ev.Status) || ev.Kind == notifier.KindStatus && s.shows(s.derivedStatus(taskRow{workflow: w, task: task}, w.Summary))
 }
 
 // lineFor returns the line that reports an event, or "" if the event is no news. r is the row to which the event was
@@ -280,7 +284,7 @@ func (s *Screen) workflowLine(w *notifier.Workflow) string {
 
 // rowLine returns the line for the state of a row at a time, or "" if the filter hides it.
 func (s *Screen) rowLine(r taskRow, note string, at time.Time) string {
-	if !s.showsRow(r) {
+	if !s.showsRow(r, r.workflow.Summary) {
 		return ""
 	}
 	status := view.TaskStatus(s.stateOf(r))

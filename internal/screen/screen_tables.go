@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/compozy/temporal-redis/internal/bridge/reason"
@@ -82,21 +83,31 @@ func (s *Screen) batchLines(width int, now time.Time) (lines []string) {
 // taskRows returns the rows that the filter lets through, each workflow before its tasks.
 func (s *Screen) taskRows() (rows []taskRow) {
 	for _, w := range s.board.workflows {
-		rows = append(rows, taskRow{workflow: w})
-		batch := view.BatchOf(w, s.conditions())
-		if batch == nil {
-			rows = appendTasks(rows, w, w.Tasks)
-			continue
-		}
-		for _, group := range batch.Groups {
-			if group.Folded() {
-				rows = append(rows, taskRow{workflow: w, group: group})
-			} else {
-				rows = appendTasks(rows, w, group.Tasks)
+		summary := sync.OnceValue(w.Summary)
+		for _, r := range s.rowsOf(w) {
+			if s.showsRow(r, summary) {
+				rows = append(rows, r)
 			}
 		}
 	}
-	return slices.DeleteFunc(rows, func(r taskRow) bool { return !s.showsRow(r) })
+	return rows
+}
+
+// rowsOf returns the row of a workflow, and those of its tasks or their groups.
+func (s *Screen) rowsOf(w *notifier.Workflow) []taskRow {
+	rows := []taskRow{{workflow: w}}
+	batch := view.BatchOf(w, s.conditions())
+	if batch == nil {
+		return appendTasks(rows, w, w.Tasks)
+	}
+	for _, group := range batch.Groups {
+		if group.Folded() {
+			rows = append(rows, taskRow{workflow: w, group: group})
+		} else {
+			rows = appendTasks(rows, w, group.Tasks)
+		}
+	}
+	return rows
 }
 
 func appendTasks(rows []taskRow, w *notifier.Workflow, tasks []*notifier.Task) []taskRow {

@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/compozy/temporal-redis/internal/bridge/reason"
 	"github.com/compozy/temporal-redis/notifier"
 )
 
@@ -70,7 +69,7 @@ func BatchOf(w *notifier.Workflow, c Conditions) *Batch {
 	byKey := make(map[string]*Group)
 	for _, task := range w.Tasks {
 		state := c.Task(task.State)
-		own := groupOf(state)
+		own := groupOf(state, c.Causes)
 		group := byKey[own.Key]
 		if group == nil {
 			group = &own
@@ -87,13 +86,13 @@ func BatchOf(w *notifier.Workflow, c Conditions) *Batch {
 }
 
 // groupOf returns the group of a task, without tasks.
-func groupOf(state notifier.State) Group {
+func groupOf(state notifier.State, causes Causes) Group {
 	g := Group{Status: TaskStatus(state), Since: state.Since, phase: phaseOf(state)}
 	detail := ""
 	switch g.phase {
 	case failed, retrying, unknown:
-		g.Note = reason.Cause(state.Reason)
-		detail = reason.Key(state.Reason)
+		cause := causes.of(state.Reason)
+		g.Note, detail = cause.text, cause.key
 	case waiting, paused:
 		g.WaitsFor = WaitsFor(state)
 		g.Note = "waiting for " + g.WaitsFor

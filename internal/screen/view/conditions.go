@@ -21,6 +21,8 @@ type Conditions struct {
 	Outage notifier.Outage
 	// Limits returns the limits. It is called only for tasks that wait. It may be nil.
 	Limits func() Reading
+	// Causes is for a screen that groups the same tasks again and again. It may be nil.
+	Causes Causes
 }
 
 // Task returns the state to show for a task.

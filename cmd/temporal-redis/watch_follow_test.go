@@ -1,0 +1,53 @@
+package main
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/compozy/temporal-redis/notifier"
+)
+
+// countingTable is a display that counts what it draws.
+type countingTable struct {
+	display
+	draws, events int
+	maxDelay      time.Duration
+}
+
+func (*countingTable) IsTable() bool { return true }
+
+func (*countingTable) Refresh(notifier.Outage, error) error { return nil }
+
+func (c *countingTable) Draw(events ...notifier.Event) error {
+	c.draws++
+	c.events += len(events)
+	c.maxDelay = max(c.maxDelay, time.Since(events[0].Time))
+	return nil
+}
+
+func TestWatch_draws_few_tables_for_many_events_and_delays_none_for_long(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const events = 4000 // in a second
+		next := news{events: make(chan notifier.Event, maxBurst)}
+		go func() {
+			for i := range events {
+				ev := taskRan
+				if i == events-1 {
+					ev = ends(notifier.StatusSuccess)
+				}
+				ev.Kind, ev.WorkflowID, ev.Time = notifier.KindStatus, "batch", time.Now()
+				next.events <- ev
+				<-time.After(time.Second / events)
+			}
+		}()
+		var table countingTable
+		w := watchCommand{ids: []string{"batch"}}
+		noOutage := func() notifier.Outage { return notifier.Outage{} }
+		err := w.showNews(t.Context(), next, noOutage, &table, endings{ids: w.ids, byID: make(map[string]*notifier.Workflow)})
+		if err != nil || table.events != events || table.draws > 12 || table.maxDelay > 100*time.Millisecond {
+			t.Errorf("got %+v, %v; want %d events in at most 12 tables, each within 100ms", table, err, events)
+		}
+	})
+}
