@@ -18,6 +18,7 @@ import (
 	grpcstatus "google.golang.org/grpc/status"
 
 	"github.com/compozy/temporal-redis/internal/screen/view"
+	"github.com/compozy/temporal-redis/internal/temporalapi/routing"
 	"github.com/compozy/temporal-redis/worker"
 )
 
@@ -91,6 +92,7 @@ func dialTemporal(ctx context.Context, address, namespace string) (client.Client
 // newTemporalClient returns a client that connects when it is first used. Its connection is closed when ctx ends.
 func newTemporalClient(ctx context.Context, options client.Options) (client.Client, error) {
 	options.Logger = sdklog.NewStructuredLogger(slog.New(slog.DiscardHandler))
+	options.ConnectionOptions.DialOptions = append(options.ConnectionOptions.DialOptions, grpc.WithChainUnaryInterceptor(routing.EscapeHeader))
 	c, err := client.NewLazyClient(options)
 	if err != nil {
 		return nil, fmt.Errorf("--temporal: %w", err)

@@ -39,7 +39,8 @@ func locks(s streams, env lookup) *cobra.Command {
 			"The list also names lock masters that have restarted and grant no locks yet.\n\n" +
 			"With --temporal, a line below the table explains each probable deadlock of RunLocked and RunLimited, and has the command " +
 			"that ends it; --json gives its holds the same number in the field \"deadlock\". " +
-			"The search reads the pending activities, histories and open children of the holders that others wait for, until --timeout.\n\n" +
+			"The search reads the pending activities, histories and open children of the holders that others wait for, until --timeout. " +
+			"A holder is not reported while an activity inside its hold can run. If the hold has no activities, those of its children count.\n\n" +
 			"Workers report their waiters to the main Redis, so with REDIS_LOCK_URLS also set REDIS_URL. " +
 			"For the limits of task queues, see temporal-redis limits.",
 		Args: cobra.ExactArgs(0),
@@ -71,8 +72,14 @@ func (c *locksCommand) run(ctx context.Context, s streams, env lookup) error {
 	}
 	all := list.held
 	held := slices.DeleteFunc(slices.Clone(all), func(h locking.Held) bool { return h.TaskQueue })
-	runs, deadlocks, err := c.queryTemporal(ctx, s, env, held, list.reports)
-	if err != nil {
+	var found holdFindings
+	if (c.temporalAddress != "" || c.temporalProfile != "") && len(highestHolds(held)) > 0 {
+		err = c.withInspector(ctx, s, env, func(ctx context.Context, inspector holdInspector) (err error) {
+			found, err = inspector.inspect(ctx, held, list.reports)
+			return err
+		})
+	}
+	if err := cmp.Or(err, found.lookupErr); err != nil {
 		warn(s, "deadlocks and holds of closed workflows may lack their mark: %s", quoted(err.Error()))
 	}
 	notes := restartNotes(list.grantsIn)
@@ -80,17 +87,34 @@ func (c *locksCommand) run(ctx context.Context, s streams, env lookup) error {
 		_, _ = io.WriteString(s.err, notes) // the output stays one array
 		lines := lockLines(held)
 		for i := range lines {
-			lines[i].Closed = runs[lines[i].RunID].isClosed
+			lines[i].Closed = found.runs[lines[i].RunID].isClosed
 		}
-		markDeadlocks(lines, deadlocks)
+		markDeadlocks(lines, found.deadlocks)
 		return printJSON(s.out, lines)
 	}
-	notes += c.markClosed(held, runs) + deadlockNotes(deadlocks, c.releaseCommandFor)
+	notes += found.markClosed(held, c.releaseCommandFor) + deadlockNotes(found.deadlocks, c.releaseCommandFor)
 	if len(held) < len(all) {
 		notes += "temporal-redis limits shows the permits of task queues\n"
 	}
 	_, err = io.WriteString(s.out, lockTable(held, c.keyNamespace(env), terminalWidth(s.out))+notes)
 	return err
+}
+
+// withInspector connects to Temporal and Redis while do runs.
+func (c *locksCommand) withInspector(ctx context.Context, s streams, env lookup, do func(context.Context, holdInspector) error) error {
+	ctx, disconnect := context.WithCancel(ctx)
+	defer disconnect()
+	options, err := c.temporalOptions(env)
+	if err != nil {
+		return err
+	}
+	temporal, err := newTemporalClient(ctx, options)
+	if err != nil {
+		return err
+	}
+	return c.withPluginForListing(ctx, s, env, func(ctx context.Context, plugin *worker.Plugin) error {
+		return do(ctx, holdInspector{temporal: temporal.WorkflowService(), plugin: plugin, timeout: c.timeout})
+	})
 }
 
 // reportsTimeout bounds the wait for the workers' reports. Locks are listed also while the main Redis is unavailable.

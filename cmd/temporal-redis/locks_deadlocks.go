@@ -19,8 +19,8 @@ import (
 // deadlockSearch reads what the holders of names with waiters wait for. It skips each holder that cannot matter, so a
 // full limit whose first holder can finish costs one lookup.
 type deadlockSearch struct {
-	overrides  map[deadlock.Name]limits.Status  // the limits whose size an operator has set
-	waitsByRun map[string]func() []activityWait // each reads once, because a run may have many holds
+	overrides       map[deadlock.Name]limits.Status             // the limits whose size an operator has set
+	activitiesByRun map[string]func() (familyActivities, error) // each reads once, because a run may have many holds
 
 	mu sync.Mutex
 	// blocksBelow has, for each held name, a permit that is known to be free or to become free. Only the permits below
@@ -30,40 +30,36 @@ type deadlockSearch struct {
 	holds       []deadlock.Hold
 }
 
-// findDeadlocks returns the deadlocks among the holds whose runs are known. With an error, it returns those that it has found.
+// findDeadlocks returns the deadlocks among the holds whose runs are known. It continues after a failed lookup, and
+// also returns the first error.
 func findDeadlocks(
 	ctx context.Context, reader *waitReader, held []locking.Held, reports []limits.Status, runs map[string]runState,
 ) ([]deadlock.Group, error) {
 	s := deadlockSearch{
-		overrides:   make(map[deadlock.Name]limits.Status),
-		waitsByRun:  make(map[string]func() []activityWait),
-		blocksBelow: make(map[deadlock.Name]int),
-		hasWaiters:  make(map[deadlock.Name]bool),
+		overrides:       make(map[deadlock.Name]limits.Status),
+		activitiesByRun: make(map[string]func() (familyActivities, error)),
+		blocksBelow:     make(map[deadlock.Name]int),
+		hasWaiters:      make(map[deadlock.Name]bool),
 	}
 	for _, report := range reports {
 		if report.Kind == limits.Named && report.Concurrency != nil {
 			s.overrides[deadlock.Name{Resource: report.Name, IsLimit: true}] = report
 		}
 	}
-	ctx, fail := context.WithCancelCause(ctx)
-	defer fail(nil)
 	unread := slices.DeleteFunc(slices.Clone(held), func(h locking.Held) bool { return h.Masters <= h.Of/2 })
 	slices.SortStableFunc(unread, func(a, b locking.Held) int { return cmp.Compare(a.Place, b.Place) })
 	for _, h := range unread {
 		s.blocksBelow[nameOf(h)] = h.Place + 1
 		s.hasWaiters[nameOf(h)] = h.Waiters > 0
 		// A lease has no run, and so no waits: an activity that waits releases its leases when it is requeued.
-		s.waitsByRun[h.RunID] = sync.OnceValue(func() []activityWait {
-			waits, err := reader.ofFamily(ctx, runs[h.RunID], h.Owner.WorkflowID)
-			if err != nil {
-				fail(err) // otherwise each further run would wait for a silent server
-			}
-			return waits
+		s.activitiesByRun[h.RunID] = sync.OnceValues(func() (familyActivities, error) {
+			return reader.ofFamily(ctx, runs[h.RunID], h.Owner.WorkflowID)
 		})
 	}
 
 	// Redis does not count every waiter, such as an activity that still waits for the first of its two locks. So each
 	// round can find more names with waiters.
+	var firstErr error
 	for {
 		var awaited, others []locking.Held
 		for _, h := range unread {
@@ -74,26 +70,28 @@ func findDeadlocks(
 			}
 		}
 		if len(awaited) == 0 {
-			return deadlock.Find(s.holds), context.Cause(ctx)
+			return deadlock.Find(s.holds), firstErr
 		}
-		s.read(awaited)
+		firstErr = cmp.Or(firstErr, s.read(awaited))
 		unread = others
 	}
 }
 
-// read adds the holds that matter.
-func (s *deadlockSearch) read(held []locking.Held) {
+// read adds the holds that matter, and returns the first error.
+func (s *deadlockSearch) read(held []locking.Held) error {
 	var requests errgroup.Group
 	requests.SetLimit(concurrentRequests)
 	for _, h := range held {
 		requests.Go(func() error {
-			if s.matters(h) {
-				s.add(h, s.waitsByRun[h.RunID]())
+			if !s.matters(h) {
+				return nil
 			}
-			return nil
+			activities, err := s.activitiesByRun[h.RunID]()
+			s.add(h, activities.waitsOf(h))
+			return err
 		})
 	}
-	_ = requests.Wait()
+	return requests.Wait()
 }
 
 func nameOf(h locking.Held) deadlock.Name {
@@ -106,8 +104,8 @@ func (s *deadlockSearch) matters(h locking.Held) bool {
 	return h.Place < s.blocksBelow[nameOf(h)]
 }
 
-// add adds a hold with those waits of its run that may keep it from being released.
-func (s *deadlockSearch) add(h locking.Held, waits []activityWait) {
+// add adds a hold with those of its waits that may keep it from being released.
+func (s *deadlockSearch) add(h locking.Held, waits []deadlock.Wait) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	hold := deadlock.Hold{Name: nameOf(h), Permit: h.Place, WorkflowID: h.Owner.WorkflowID}
@@ -116,8 +114,8 @@ func (s *deadlockSearch) add(h locking.Held, waits []activityWait) {
 		if report, isSet := s.overrides[w.Name]; isSet {
 			w.Permits, w.Highest, mayBlock = report.Effective.Concurrency, limits.HighestPermit(report), true
 		}
-		if mayBlock && w.delays(h) {
-			hold.Waits = append(hold.Waits, w.Wait)
+		if mayBlock {
+			hold.Waits = append(hold.Waits, w)
 			s.hasWaiters[w.Name] = true
 		}
 	}

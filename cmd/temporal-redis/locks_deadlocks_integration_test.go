@@ -10,6 +10,7 @@ import (
 	"log/slog"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -25,12 +26,13 @@ import (
 	"github.com/compozy/temporal-redis/worker"
 )
 
-// holdStep is a step of a workflow. One of its first four fields is set.
+// holdStep is a step of a workflow. One of its first five fields is set.
 type holdStep struct {
 	Hold     string // RunLocked, or RunLimited with Permits, around Then
 	Activity string // needs these locks, separated by commas, or this limit with Permits
 	Child    string // runs Then, and has this suffix after its parent's id
 	Signal   string // is awaited before Then
+	Works    bool   // runs an activity until holdFleet.finishWork
 	Permits  int
 	Then     []holdStep // run concurrently
 }
@@ -55,6 +57,8 @@ func runHoldStep(ctx workflow.Context, step holdStep) error {
 	case step.Signal != "":
 		workflow.GetSignalChannel(ctx, step.Signal).Receive(ctx, nil)
 		return then(ctx)
+	case step.Works:
+		return workflow.ExecuteActivity(ctx, "work").Get(ctx, nil)
 	case step.Child != "":
 		ctx = workflow.WithWorkflowID(ctx, workflow.GetInfo(ctx).WorkflowExecution.ID+step.Child)
 		return workflow.ExecuteChildWorkflow(ctx, runHoldSteps, step.Then).Get(ctx, nil)
@@ -87,13 +91,16 @@ var forever = holdStep{Signal: "never"}
 // holdFleet runs workflows of holdSteps. Their ids are the name of the fleet and a suffix.
 type holdFleet struct {
 	*fleet
-	runs map[string]client.WorkflowRun
+	runs       map[string]client.WorkflowRun
+	working    *atomic.Int32
+	finishWork func()
 }
 
 // startHolds starts a worker and workflows, and sends them "go" when they have that many holds.
 func startHolds(t *testing.T, o worker.Options, holds int, workflows map[string][]holdStep) holdFleet {
 	t.Helper()
-	f := holdFleet{fleet: newFleet(t), runs: make(map[string]client.WorkflowRun)}
+	work, finishWork := context.WithCancel(t.Context())
+	f := holdFleet{fleet: newFleet(t), runs: make(map[string]client.WorkflowRun), working: new(atomic.Int32), finishWork: finishWork}
 	o.Environment, o.Registerer, o.Logger = lookupIn(f.env("worker")), prometheus.NewRegistry(), slog.New(slog.DiscardHandler)
 	o.Policies = map[string]interceptors.Policy{"critical": interceptors.Critical}
 	o.LockKey = func(activity.Info) (string, error) { return lockOfPolicy, nil }
@@ -108,6 +115,11 @@ func startHolds(t *testing.T, o worker.Options, holds int, workflows map[string]
 	for _, name := range []string{"call", "critical"} {
 		w.RegisterActivityWithOptions(func(context.Context) error { return nil }, activity.RegisterOptions{Name: name})
 	}
+	w.RegisterActivityWithOptions(func(context.Context) error {
+		f.working.Add(1)
+		<-work.Done()
+		return nil
+	}, activity.RegisterOptions{Name: "work"})
 	noError(t, w.Start())
 	t.Cleanup(w.Stop)
 
@@ -251,6 +263,49 @@ func TestLocks_reports_no_deadlock_while_a_holder_can_finish(t *testing.T) {
 	got := f.awaitDeadlocks(1)
 	if len(got) != 1 || !strings.Contains(got[0], "parent-child waits for a permit of imports") || !strings.Contains(got[0], "sleeper holds permit") {
 		t.Errorf("got %q; want only the two parents", got)
+	}
+}
+
+func TestLocks_reports_no_deadlock_while_a_holder_works_inside_its_hold(t *testing.T) {
+	t.Parallel()
+	for name, status := range map[string]interceptors.Mode{"with status events": interceptors.On, "without events": interceptors.Off} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			work := holdStep{Works: true}
+			nested, child := holdStep{Hold: "inner", Then: []holdStep{work}}, holdStep{Child: "-worker", Then: []holdStep{work}}
+			f := startHolds(t, worker.Options{DefaultPolicy: interceptors.Policy{Status: status}}, 7, map[string][]holdStep{
+				"parent":   {{Hold: "a", Then: []holdStep{work}}, afterGo(inChild(holdStep{Activity: "a"}))},
+				"nested":   {{Hold: "b", Permits: 1, Then: []holdStep{nested}}, afterGo(inChild(holdStep{Hold: "b", Permits: 1}))},
+				"by-child": {{Hold: "c", Then: []holdStep{child}}, afterGo(inChild(holdStep{Hold: "c"}))},
+				"de":       {holding("d", 0, work, holdStep{Hold: "e"})},
+				"ed":       {holding("e", 0, holdStep{Hold: "d"})},
+				"outside":  {holding("f", 0, inChild(holdStep{Hold: "f"})), work},
+			})
+			f.until(func() bool { return f.working.Load() >= 5 })
+			f.awaitWaiters("inner")
+			if got := f.awaitDeadlocks(1); len(got) != 1 || !strings.HasSuffix(got[0], "release f") {
+				t.Fatalf("got %q; want only the holder whose activity runs outside its hold", got)
+			}
+
+			f.finishWork()
+			for _, id := range []string{"parent", "nested", "by-child"} {
+				noError(t, f.runs[id].Get(t.Context(), nil))
+			}
+			if got := f.awaitDeadlocks(2); len(got) != 2 || !strings.HasSuffix(got[0], "release d") {
+				t.Errorf("got %q after the work; want the deadlock of d and e too", got)
+			}
+		})
+	}
+}
+
+func TestLocks_looks_up_workflows_whose_ids_are_not_printable_ASCII(t *testing.T) {
+	t.Parallel()
+	f := startHolds(t, worker.Options{}, 2, map[string][]holdStep{
+		"注文":     {holding("a", 0, inChild(holdStep{Hold: "a"}))},
+		"parent": {holding("b", 0, holdStep{Child: "\t100% ", Then: []holdStep{{Hold: "b"}}})},
+	})
+	if got := f.awaitDeadlocks(2); !strings.HasPrefix(got[0], "注文 holds lock a and its child 注文-child waits") {
+		t.Errorf("got %q; want the ids as they are", got)
 	}
 }
 

@@ -4,17 +4,21 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
 
 	commonpb "go.temporal.io/api/common/v1"
+	enumspb "go.temporal.io/api/enums/v1"
 	historypb "go.temporal.io/api/history/v1"
+	workflowpb "go.temporal.io/api/workflow/v1"
 	"go.temporal.io/api/workflowservice/v1"
 	"google.golang.org/grpc"
 
 	"github.com/compozy/temporal-redis/cmd/temporal-redis/internal/deadlock"
 	"github.com/compozy/temporal-redis/internal/temporalapi/activitytask"
+	"github.com/compozy/temporal-redis/internal/temporalapi/history"
 	"github.com/compozy/temporal-redis/locking"
 )
 
@@ -70,14 +74,15 @@ func (h *pagedHistory) GetWorkflowExecutionHistoryReverse(
 	}, nil
 }
 
+func scheduled(id, header string) *historypb.HistoryEvent {
+	fields := map[string]*commonpb.Payload{activitytask.HeaderKey: {Data: []byte(header)}}
+	return &historypb.HistoryEvent{Attributes: &historypb.HistoryEvent_ActivityTaskScheduledEventAttributes{
+		ActivityTaskScheduledEventAttributes: &historypb.ActivityTaskScheduledEventAttributes{ActivityId: id, Header: &commonpb.Header{Fields: fields}},
+	}}
+}
+
 func TestWaitReader_reads_history_back_to_the_oldest_pending_activity(t *testing.T) {
 	t.Parallel()
-	scheduled := func(id, header string) *historypb.HistoryEvent {
-		fields := map[string]*commonpb.Payload{activitytask.HeaderKey: {Data: []byte(header)}}
-		return &historypb.HistoryEvent{Attributes: &historypb.HistoryEvent_ActivityTaskScheduledEventAttributes{
-			ActivityTaskScheduledEventAttributes: &historypb.ActivityTaskScheduledEventAttributes{ActivityId: id, Header: &commonpb.Header{Fields: fields}},
-		}}
-	}
 	temporal := &pagedHistory{events: []*historypb.HistoryEvent{
 		{},
 		scheduled("done", `{"named":{"locks":["a"]}}`),
@@ -87,9 +92,54 @@ func TestWaitReader_reads_history_back_to_the_oldest_pending_activity(t *testing
 	}}
 	reader := newWaitReader(temporal, nil)
 	reader.lacksEvents.Store(true)
-	waits, err := reader.ofRun(t.Context(), runState{activities: []string{"reused", "unreadable"}}, "")
-	if err != nil || len(waits) != 1 || waits[0].Resource != "b" || temporal.reads != 4 {
-		t.Errorf("got %v, %v after %d pages; want the lock b after 4", waits, err, temporal.reads)
+	got, err := reader.ofRun(t.Context(), runState{activities: []string{"reused", "unreadable"}}, "")
+	if err != nil || len(got) != 2 || len(got[0].waits) != 0 || len(got[1].waits) != 1 || got[1].waits[0].Resource != "b" || temporal.reads != 4 {
+		t.Errorf("got %v, %v after %d pages; want the lock b after 4", got, err, temporal.reads)
+	}
+}
+
+var errLookup = errors.New("the lookup failed")
+
+// brokenAndWaiting is a server on which each workflow waits for the lock "z". The history of "broken" cannot be read.
+type brokenAndWaiting struct {
+	workflowservice.WorkflowServiceClient
+}
+
+func (brokenAndWaiting) DescribeWorkflowExecution(
+	ctx context.Context, _ *workflowservice.DescribeWorkflowExecutionRequest, _ ...grpc.CallOption,
+) (*workflowservice.DescribeWorkflowExecutionResponse, error) {
+	return &workflowservice.DescribeWorkflowExecutionResponse{PendingActivities: []*workflowpb.PendingActivityInfo{
+		{ActivityId: "session", State: enumspb.PENDING_ACTIVITY_STATE_STARTED, ActivityType: &commonpb.ActivityType{Name: "internalSessionCreationActivity"}},
+		{ActivityId: "5", State: enumspb.PENDING_ACTIVITY_STATE_STARTED},
+	}}, ctx.Err()
+}
+
+func (brokenAndWaiting) GetWorkflowExecutionHistoryReverse(
+	ctx context.Context, request *workflowservice.GetWorkflowExecutionHistoryReverseRequest, _ ...grpc.CallOption,
+) (*workflowservice.GetWorkflowExecutionHistoryReverseResponse, error) {
+	if request.GetExecution().GetWorkflowId() == "broken" {
+		return nil, errLookup
+	}
+	events := []*historypb.HistoryEvent{scheduled("5", `{"named":{"locks":["z"]}}`), scheduled("session", "")}
+	return &workflowservice.GetWorkflowExecutionHistoryReverseResponse{History: &historypb.History{Events: events}}, ctx.Err()
+}
+
+func TestFindDeadlocks_continues_after_failed_lookups_of_holders_and_children(t *testing.T) {
+	t.Parallel()
+	var held []locking.Held
+	for i := range concurrentRequests { // so that one has failed before the next lookup starts
+		held = append(held, locking.Held{Resource: fmt.Sprint(i), RunID: "broken", Waiters: 1, Masters: 1, Of: 1})
+	}
+	held = append(held, locking.Held{Resource: "z", RunID: "parent", Waiters: 1, Masters: 1, Of: 1})
+	runs := map[string]runState{
+		"broken": {Run: history.Run{WorkflowID: "broken"}, activities: []string{"5"}},
+		"parent": {children: append(slices.Repeat([]string{"broken"}, concurrentRequests), "child")},
+	}
+	reader := newWaitReader(brokenAndWaiting{}, nil)
+	reader.lacksEvents.Store(true)
+	groups, err := findDeadlocks(t.Context(), reader, held, nil, runs)
+	if len(groups) != 1 || groups[0].Release[0].Resource != "z" || !errors.Is(err, errLookup) {
+		t.Errorf("got %v, %v; want the deadlock of z, and the error", groups, err)
 	}
 }
 

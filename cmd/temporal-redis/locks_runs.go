@@ -11,6 +11,7 @@ import (
 
 	commonpb "go.temporal.io/api/common/v1"
 	enumspb "go.temporal.io/api/enums/v1"
+	"go.temporal.io/api/serviceerror"
 	"go.temporal.io/api/workflowservice/v1"
 	"golang.org/x/sync/errgroup"
 
@@ -22,45 +23,39 @@ import (
 	"github.com/compozy/temporal-redis/worker"
 )
 
-// queryTemporal returns the runs that have a hold, by their ids, and their deadlocks, if the flags name a Temporal server.
-// With an error, it returns what it has found.
-func (c *locksCommand) queryTemporal(
-	ctx context.Context, s streams, env lookup, held []locking.Held, reports []limits.Status,
-) (states map[string]runState, deadlocks []deadlock.Group, _ error) {
-	highest := highestHolds(held)
-	if len(highest) == 0 || (c.temporalAddress == "" && c.temporalProfile == "") {
-		return nil, nil, nil
-	}
-	ctx, disconnect := context.WithCancel(ctx)
-	defer disconnect()
-	options, err := c.temporalOptions(env)
-	if err != nil {
-		return nil, nil, err
-	}
-	temporal, err := newTemporalClient(ctx, options)
-	if err != nil {
-		return nil, nil, err
-	}
+// holdInspector queries Temporal about the workflows that have holds.
+type holdInspector struct {
+	temporal workflowservice.WorkflowServiceClient
+	plugin   *worker.Plugin
+	timeout  time.Duration // of the search for deadlocks
+}
 
-	var ofLookup, ofSearch error // errors of Temporal, which would be mistaken for those of Redis
-	err = c.withPluginForListing(ctx, s, env, func(ctx context.Context, plugin *worker.Plugin) error {
-		events, err := plugin.Subscriber(ctx)
-		if err != nil {
-			return err
-		}
-		runs, err := runsOf(ctx, plugin, highest)
-		states, ofLookup = describeRuns(ctx, temporal.WorkflowService(), runs)
-		reader := newWaitReader(temporal.WorkflowService(), events)
-		reader.lacksEvents.Store(len(reports) == 0) // so that an unavailable Redis is not awaited twice
-		searching, cancel := context.WithTimeout(ctx, c.timeout)
-		defer cancel()
-		deadlocks, ofSearch = findDeadlocks(searching, reader, held, reports, states)
-		if ofSearch != nil && isPastDeadline(searching) {
-			ofSearch = errors.New("the search for deadlocks needs a longer --timeout")
-		}
-		return err
-	})
-	return states, deadlocks, cmp.Or(err, ofLookup, ofSearch)
+// holdFindings is what a holdInspector has found.
+type holdFindings struct {
+	runs      map[string]runState // that have a hold, by run id
+	deadlocks []deadlock.Group
+	lookupErr error // the first error of Temporal; the other lookups have continued
+}
+
+// inspect looks up the runs of holds, and searches for deadlocks. With an error, which is that of Redis, it returns what
+// it has found.
+func (i holdInspector) inspect(ctx context.Context, held []locking.Held, reports []limits.Status) (holdFindings, error) {
+	events, err := i.plugin.Subscriber(ctx)
+	if err != nil {
+		return holdFindings{}, err
+	}
+	runs, redisErr := i.runsOf(ctx, highestHolds(held))
+	states, describeErr := i.describeRuns(ctx, runs)
+
+	reader := newWaitReader(i.temporal, events)
+	reader.lacksEvents.Store(len(reports) == 0) // so that an unavailable Redis is not awaited twice
+	ctx, cancel := context.WithTimeout(ctx, i.timeout)
+	defer cancel()
+	deadlocks, searchErr := findDeadlocks(ctx, reader, held, reports, states)
+	if searchErr != nil && isPastDeadline(ctx) {
+		searchErr = errors.New("the search for deadlocks needs a longer --timeout")
+	}
+	return holdFindings{runs: states, deadlocks: deadlocks, lookupErr: cmp.Or(describeErr, searchErr)}, redisErr
 }
 
 // highestHolds returns the highest permit that a workflow holds of each limit, and 0 for each such lock.
@@ -75,21 +70,26 @@ func highestHolds(held []locking.Held) map[deadlock.Name]int {
 }
 
 // runsOf returns the runs of holds by the names that Temporal has for them. A locking.Held has the id of the events.
-func runsOf(ctx context.Context, plugin *worker.Plugin, highest map[deadlock.Name]int) (runs []history.Run, _ error) {
-	manager, err := plugin.Locks(ctx)
+func (i holdInspector) runsOf(ctx context.Context, highest map[deadlock.Name]int) (runs []history.Run, _ error) {
+	manager, err := i.plugin.Locks(ctx)
 	if err != nil {
 		return nil, err
 	}
 	store := private.Of(manager)
 	var mu sync.Mutex
-	requests, ctx := errgroup.WithContext(ctx)
+	ctx, giveUp := context.WithCancelCause(ctx)
+	defer giveUp(nil)
+	var requests errgroup.Group
 	requests.SetLimit(concurrentRequests)
 	for held, permits := range highest {
 		requests.Go(func() error {
-			if err := ctx.Err(); err != nil { // Holders does not notice a cancellation
+			if err := context.Cause(ctx); err != nil { // Holders does not notice a cancellation
 				return err
 			}
 			holders, err := store.Holders(ctx, held.Resource, permits)
+			if errors.Is(err, locking.ErrUnavailable) {
+				giveUp(err) // otherwise each further name would wait for a silent server
+			}
 			mu.Lock()
 			defer mu.Unlock()
 			for _, h := range holders {
@@ -103,8 +103,8 @@ func runsOf(ctx context.Context, plugin *worker.Plugin, highest map[deadlock.Nam
 }
 
 // describeRuns returns the states of runs by their ids, and the first error. Thousands of runs take long, so it gives
-// up only if no lookup succeeds for reportsTimeout.
-func describeRuns(ctx context.Context, temporal workflowservice.WorkflowServiceClient, runs []history.Run) (map[string]runState, error) {
+// up only if Temporal responds to no lookup for reportsTimeout.
+func (i holdInspector) describeRuns(ctx context.Context, runs []history.Run) (map[string]runState, error) {
 	ctx, giveUp := context.WithCancelCause(ctx)
 	defer giveUp(nil)
 	silence := time.AfterFunc(reportsTimeout, func() { giveUp(context.DeadlineExceeded) })
@@ -115,13 +115,15 @@ func describeRuns(ctx context.Context, temporal workflowservice.WorkflowServiceC
 	requests.SetLimit(concurrentRequests)
 	for _, run := range runs {
 		requests.Go(func() error {
-			state, err := describeRun(ctx, temporal, run)
+			state, err := describeRun(ctx, i.temporal, run)
+			mu.Lock()
+			defer mu.Unlock()
+			if _, isDown := errors.AsType[*serviceerror.Unavailable](err); !isDown {
+				silence.Reset(reportsTimeout)
+			}
 			if err != nil {
 				return fmt.Errorf("look up the workflow %s: %w", run.WorkflowID, cmp.Or(context.Cause(ctx), err))
 			}
-			mu.Lock()
-			defer mu.Unlock()
-			silence.Reset(reportsTimeout)
 			states[run.RunID] = state
 			return nil
 		})
@@ -149,6 +151,9 @@ func describeRun(ctx context.Context, temporal workflowservice.WorkflowServiceCl
 		return state, nil
 	}
 	for _, activity := range described.GetPendingActivities() {
+		if strings.HasPrefix(activity.GetActivityType().GetName(), "internalSession") {
+			continue // the SDK keeps it open during a session, so it is no sign of work
+		}
 		if is := activity.GetState(); is == enumspb.PENDING_ACTIVITY_STATE_SCHEDULED || is == enumspb.PENDING_ACTIVITY_STATE_STARTED {
 			state.activities = append(state.activities, activity.GetActivityId())
 		}
@@ -162,14 +167,14 @@ func describeRun(ctx context.Context, temporal workflowservice.WorkflowServiceCl
 }
 
 // markClosed marks the holders whose runs have closed, and returns a line for each, since a limit has only one row.
-func (c *locksCommand) markClosed(held []locking.Held, runs map[string]runState) string {
+func (f holdFindings) markClosed(held []locking.Held, releaseCommandFor func(name string, permit int) string) string {
 	var notes strings.Builder
 	for i, h := range held {
-		if !runs[h.RunID].isClosed {
+		if !f.runs[h.RunID].isClosed {
 			continue
 		}
 		held[i].Holder = "closed-workflow"
-		release := c.releaseCommandFor(h.Resource, h.Place)
+		release := releaseCommandFor(h.Resource, h.Place)
 		fmt.Fprintf(&notes, "%s has closed; a waiter frees its hold, or: %s\n", quoted(h.Owner.WorkflowID), release)
 	}
 	return notes.String()

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -24,58 +25,79 @@ import (
 
 // waitReader reads which locks and limits the pending activities of workflows need. It is safe for concurrent use.
 //
-// Status events show cheaply which activities do not wait. For the others it reads the plugin's header in the history:
+// Status events show cheaply which activities do not wait. If any may, it reads the plugin's headers in the history:
 // events may be off or deleted, and do not show whether an activity is inside a hold or in a coroutine beside it.
 type waitReader struct {
 	temporal workflowservice.WorkflowServiceClient
 	events   *notifier.Hub
 	children *semaphore.Weighted // that are being read, of all runs: the workers share the namespace's rate limit
 
-	lacksEvents atomic.Bool // the main Redis is unavailable or denies them
+	lacksEvents atomic.Bool // the main Redis is unavailable
 }
 
 func newWaitReader(temporal workflowservice.WorkflowServiceClient, events *notifier.Hub) *waitReader {
 	return &waitReader{temporal: temporal, events: events, children: semaphore.NewWeighted(concurrentRequests)}
 }
 
-// activityWait is a lock or limit that a pending activity needs.
-type activityWait struct {
-	deadlock.Wait
-	inside []headerHold // the holds around the activity
+// pendingActivity is an activity that has not closed.
+type pendingActivity struct {
+	waits  []deadlock.Wait // none if its code runs, or can start without a lock or limit
+	inside []headerHold    // the holds around the activity
 }
 
-// delays reports whether the release of a hold comes only after the wait. For a child workflow, that is an assumption.
-func (w activityWait) delays(h locking.Held) bool {
-	return w.Child != "" || slices.ContainsFunc(w.inside, func(around headerHold) bool {
+func (a pendingActivity) isInside(h locking.Held) bool {
+	return slices.ContainsFunc(a.inside, func(around headerHold) bool {
 		return around.Name == h.Resource && around.Grant.Permit == h.Place
 	})
 }
 
-// ofFamily returns the waits of a run and of its open descendants. eventsID is the id under which the run publishes.
-func (r *waitReader) ofFamily(ctx context.Context, run runState, eventsID string) ([]activityWait, error) {
-	waits, err := r.ofRun(ctx, run, eventsID)
-	for generation := run.children; err == nil && len(generation) > 0; {
-		children, theirWaits := make([]runState, len(generation)), make([][]activityWait, len(generation))
-		requests, ctx := errgroup.WithContext(ctx)
+// familyActivities are the pending activities of a run and of its open descendants.
+type familyActivities struct{ own, ofDescendants []pendingActivity }
+
+// waitsOf returns the waits that delay the release of one of the run's holds, or none while its holder is working.
+// Temporal does not record whether a workflow waits for a child. That is assumed only if the hold has no activities.
+func (f familyActivities) waitsOf(h locking.Held) (waits []deadlock.Wait) {
+	awaited := slices.DeleteFunc(slices.Clone(f.own), func(a pendingActivity) bool { return !a.isInside(h) })
+	if len(awaited) == 0 {
+		awaited = f.ofDescendants
+	}
+	for _, activity := range awaited {
+		if len(activity.waits) == 0 {
+			return nil
+		}
+		waits = append(waits, activity.waits...)
+	}
+	return waits
+}
+
+// ofFamily reads a run and its open descendants. It skips a descendant whose lookup fails, and also returns the first
+// such error. eventsID is the id under which the run publishes.
+func (r *waitReader) ofFamily(ctx context.Context, run runState, eventsID string) (family familyActivities, err error) {
+	if family.own, err = r.ofRun(ctx, run, eventsID); err != nil {
+		return familyActivities{}, err
+	}
+	for generation := run.children; len(generation) > 0; {
+		children, theirs := make([]runState, len(generation)), make([][]pendingActivity, len(generation))
+		var requests errgroup.Group
 		requests.SetLimit(concurrentRequests)
 		for i, id := range generation {
 			requests.Go(func() (err error) {
-				children[i], theirWaits[i], err = r.ofChild(ctx, history.Run{Namespace: run.Namespace, WorkflowID: id})
+				children[i], theirs[i], err = r.ofChild(ctx, history.Run{Namespace: run.Namespace, WorkflowID: id})
 				return err
 			})
 		}
-		err = requests.Wait()
-		waits = append(waits, slices.Concat(theirWaits...)...)
+		err = cmp.Or(err, requests.Wait())
+		family.ofDescendants = append(family.ofDescendants, slices.Concat(theirs...)...)
 		generation = nil
 		for _, child := range children {
 			generation = append(generation, child.children...)
 		}
 	}
-	return waits, err
+	return family, err
 }
 
-// ofChild returns the state and the waits of a child. run has no run id, because the child may have continued as new.
-func (r *waitReader) ofChild(ctx context.Context, run history.Run) (runState, []activityWait, error) {
+// ofChild returns the state and the activities of a child. run has no run id, because the child may have continued as new.
+func (r *waitReader) ofChild(ctx context.Context, run history.Run) (runState, []pendingActivity, error) {
 	if err := r.children.Acquire(ctx, 1); err != nil {
 		return runState{}, nil, err
 	}
@@ -86,35 +108,50 @@ func (r *waitReader) ofChild(ctx context.Context, run history.Run) (runState, []
 	} else if err != nil {
 		return runState{}, nil, fmt.Errorf("look up the workflow %s: %w", run.WorkflowID, err)
 	}
-	waits, err := r.ofRun(ctx, child, run.WorkflowID)
-	for i := range waits {
-		waits[i].Child = run.WorkflowID
+	activities, err := r.ofRun(ctx, child, run.WorkflowID)
+	for _, activity := range activities {
+		for i := range activity.waits {
+			activity.waits[i].Child = run.WorkflowID
+		}
 	}
-	return child, waits, err
+	return child, activities, err
 }
 
-// ofRun returns the waits of a run's own activities. It reads the history backwards, until it has seen all that may wait.
-func (r *waitReader) ofRun(ctx context.Context, run runState, eventsID string) (waits []activityWait, _ error) {
+// ofRun returns a run's own activities. It reads the history backwards, until it has seen them all.
+func (r *waitReader) ofRun(ctx context.Context, run runState, eventsID string) (activities []pendingActivity, _ error) {
 	mayWait := r.mayWait(ctx, run, eventsID)
+	if len(mayWait) == 0 && len(run.children) == 0 { // nothing waits, so it does not matter what is inside which hold
+		return make([]pendingActivity, len(run.activities)), nil
+	}
+	unseen := make(map[string]bool)
+	for _, id := range run.activities {
+		unseen[id] = true
+	}
 	request := &workflowservice.GetWorkflowExecutionHistoryReverseRequest{
 		Namespace: run.Namespace, Execution: &commonpb.WorkflowExecution{WorkflowId: run.WorkflowID, RunId: run.RunID},
 	}
-	for hasMore := true; hasMore && len(mayWait) > 0; {
+	for hasMore := true; hasMore && len(unseen) > 0; {
 		page, err := r.temporal.GetWorkflowExecutionHistoryReverse(ctx, request)
 		if err != nil {
 			return nil, fmt.Errorf("read the history of the workflow %s: %w", run.WorkflowID, err)
 		}
 		for _, event := range page.GetHistory().GetEvents() {
 			scheduled := event.GetActivityTaskScheduledEventAttributes()
-			if published, isWanted := mayWait[scheduled.GetActivityId()]; isWanted {
-				delete(mayWait, scheduled.GetActivityId())
-				waits = append(waits, waitsIn(scheduled.GetHeader(), published)...)
+			if !unseen[scheduled.GetActivityId()] {
+				continue
 			}
+			delete(unseen, scheduled.GetActivityId())
+			call := parseCallHeader(scheduled.GetHeader())
+			activity := pendingActivity{inside: slices.Concat(call.Holds.Inside, call.Around.Inside)}
+			if published, ok := mayWait[scheduled.GetActivityId()]; ok {
+				activity.waits = call.needs(published)
+			}
+			activities = append(activities, activity)
 		}
 		request.NextPageToken = page.GetNextPageToken()
 		hasMore = len(request.NextPageToken) > 0
 	}
-	return waits, nil
+	return activities, nil
 }
 
 // mayWait returns the ids of the pending activities, except for those whose status shows that they do not wait for a
@@ -123,7 +160,7 @@ func (r *waitReader) mayWait(ctx context.Context, run runState, eventsID string)
 	var states []notifier.Event
 	if len(run.activities) > 0 && !r.lacksEvents.Load() {
 		var err error
-		if states, err = r.events.States(ctx, eventsID); err != nil {
+		if states, err = r.events.States(ctx, eventsID); errors.Is(err, notifier.ErrUnavailable) {
 			r.lacksEvents.Store(true)
 		}
 	}
@@ -162,16 +199,19 @@ type headerHold struct {
 	Grant hold.Grant
 }
 
-// waitsIn returns all that an activity needs. published may be nil; only it has the locks that a policy derives.
-func waitsIn(header *commonpb.Header, published *notifier.Wait) (waits []activityWait) {
-	var call callHeader
+// parseCallHeader returns the zero value if the plugin's header is missing or unreadable.
+func parseCallHeader(header *commonpb.Header) (call callHeader) {
 	if json.Unmarshal(header.GetFields()[activitytask.HeaderKey].GetData(), &call) != nil {
-		return nil
+		return callHeader{}
 	}
-	inside := slices.Concat(call.Holds.Inside, call.Around.Inside)
+	return call
+}
+
+// needs returns all that an activity needs. published may be nil; only it has the locks that a policy derives.
+func (call callHeader) needs(published *notifier.Wait) (waits []deadlock.Wait) {
 	add := func(resource string, permits int) {
 		name := deadlock.Name{Resource: resource, IsLimit: permits > 0}
-		waits = append(waits, activityWait{Wait: deadlock.Wait{Name: name, Permits: permits, Highest: permits}, inside: inside})
+		waits = append(waits, deadlock.Wait{Name: name, Permits: permits, Highest: permits})
 	}
 	for _, lock := range call.Named.Locks {
 		add(lock, 0)

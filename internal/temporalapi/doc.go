@@ -6,6 +6,7 @@
 //	holdsweep      frees the holds of workflows that have closed without a release
 //	payloads       large payloads in Redis instead of history
 //	queuelimit     limits of task queues: a worker takes a permit before it polls
+//	routing        requests about workflows and task queues whose names are not ASCII
 //	sdkside        the way past a program's own interceptors, to the SDK
 //	slotinfo       the arguments with which our slot suppliers call the ones that they wrap
 //	statussource   the status of a run and its tasks, from Temporal instead of Redis

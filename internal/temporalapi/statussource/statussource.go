@@ -7,23 +7,20 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/url"
 	"slices"
-	"strings"
 	"time"
 
 	commonpb "go.temporal.io/api/common/v1"
 	enumspb "go.temporal.io/api/enums/v1"
 	historypb "go.temporal.io/api/history/v1"
 	"go.temporal.io/api/serviceerror"
+	"go.temporal.io/api/taskqueue/v1"
 	"go.temporal.io/api/workflowservice/v1"
 	"go.temporal.io/sdk/client"
-	"google.golang.org/grpc/metadata"
-
-	"go.temporal.io/api/taskqueue/v1"
 
 	"github.com/compozy/temporal-redis/internal/bridge/reason"
 	"github.com/compozy/temporal-redis/internal/limits"
+	"github.com/compozy/temporal-redis/internal/temporalapi/routing"
 	"github.com/compozy/temporal-redis/notifier"
 )
 
@@ -69,7 +66,7 @@ type description = workflowservice.DescribeWorkflowExecutionResponse
 // States returns the state of the newest run of a workflow id and those of its tasks, or nothing if the
 // id is unknown. It leaves out the tasks of a history that is longer than maxHistory.
 func (s *Source) States(ctx context.Context, workflowID string) ([]notifier.Event, error) {
-	ctx = withResourceID(ctx, workflowID)
+	ctx = routing.WithName(ctx, workflowID)
 	described, err := s.describe(ctx, workflowID)
 	if described == nil {
 		return nil, err
@@ -107,7 +104,7 @@ func (s *Source) States(ctx context.Context, workflowID string) ([]notifier.Even
 
 // Run returns the state of the newest run of a workflow id, or the zero Event if the id is unknown.
 func (s *Source) Run(ctx context.Context, workflowID string) (notifier.Event, error) {
-	ctx = withResourceID(ctx, workflowID)
+	ctx = routing.WithName(ctx, workflowID)
 	described, err := s.describe(ctx, workflowID)
 	if described == nil {
 		return notifier.Event{}, err
@@ -117,12 +114,12 @@ func (s *Source) Run(ctx context.Context, workflowID string) (notifier.Event, er
 
 // QueueWithoutWorker returns a task queue for which the newest run of a workflow id waits and which no worker polls, or "".
 func (s *Source) QueueWithoutWorker(ctx context.Context, workflowID string) (string, error) {
-	described, err := s.describe(withResourceID(ctx, workflowID), workflowID)
+	described, err := s.describe(routing.WithName(ctx, workflowID), workflowID)
 	if described == nil {
 		return "", err
 	}
 	for _, queue := range awaitedQueues(described) {
-		reply, err := s.client.DescribeTaskQueue(withResourceID(ctx, queue.name), queue.name, queue.kind)
+		reply, err := s.client.DescribeTaskQueue(routing.WithName(ctx, queue.name), queue.name, queue.kind)
 		if err != nil {
 			return "", fmt.Errorf("worker: describe the task queue: %w", err)
 		}
@@ -131,18 +128,6 @@ func (s *Source) QueueWithoutWorker(ctx context.Context, workflowID string) (str
 		}
 	}
 	return "", nil
-}
-
-// withResourceID makes requests about a workflow or task queue possible whose name is not ASCII. The SDK copies the name
-// into a routing header unless the header is set, and gRPC rejects a header that is not printable ASCII.
-func withResourceID(ctx context.Context, name string) context.Context {
-	if !strings.ContainsFunc(name, func(r rune) bool { return r < ' ' || r > '~' }) {
-		return ctx
-	}
-	headers, _ := metadata.FromOutgoingContext(ctx)
-	headers = headers.Copy()
-	headers.Set("temporal-resource-id", url.PathEscape(name))
-	return metadata.NewOutgoingContext(ctx, headers)
 }
 
 // describe returns the description of the newest run, or nil if the server knows none.
@@ -188,7 +173,7 @@ func (s *Source) readHistory(
 
 // Backlog describes the activities that wait in a task queue.
 func (s *Source) Backlog(ctx context.Context, namespace, queue string) (limits.Backlog, error) {
-	described, err := s.client.WorkflowService().DescribeTaskQueue(withResourceID(ctx, queue), &workflowservice.DescribeTaskQueueRequest{
+	described, err := s.client.WorkflowService().DescribeTaskQueue(routing.WithName(ctx, queue), &workflowservice.DescribeTaskQueueRequest{
 		Namespace:     namespace,
 		TaskQueue:     &taskqueue.TaskQueue{Name: queue, Kind: enumspb.TASK_QUEUE_KIND_NORMAL},
 		TaskQueueType: enumspb.TASK_QUEUE_TYPE_ACTIVITY,

@@ -11,6 +11,8 @@ import (
 	taskqueuepb "go.temporal.io/api/taskqueue/v1"
 	workflowpb "go.temporal.io/api/workflow/v1"
 	"go.temporal.io/sdk/client"
+
+	"github.com/compozy/temporal-redis/internal/temporalapi/routing"
 )
 
 const (
@@ -105,7 +107,7 @@ func (p *pollers) of(ctx context.Context, queue string) lastPolls {
 		return polled
 	}
 
-	polled = p.query(withResourceID(ctx, queue), queue)
+	polled = p.query(routing.WithName(ctx, queue), queue)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.byQueue[queue] = polled
