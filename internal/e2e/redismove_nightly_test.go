@@ -5,9 +5,6 @@ package e2e
 import (
 	"context"
 	"fmt"
-	"os/exec"
-	"path/filepath"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -22,7 +19,7 @@ import (
 	"github.com/compozy/temporal-redis/worker"
 )
 
-// These tests follow the steps of "Moving to another Redis" in docs/deploying.md.
+// These tests run the commands of "Moving to another Redis" in docs/deploying.md, on the files in deploy/redis.
 
 // passPayloads holds a lock, and passes a new large payload from each step to the next, until it gets a signal.
 func passPayloads(ctx workflow.Context, name string) error {
@@ -41,7 +38,7 @@ func passPayloads(ctx workflow.Context, name string) error {
 
 func deployOn(t *testing.T, server *redistest.Server, queue string) (_ *setup, stop func()) {
 	t.Helper()
-	s := newSetup(t, server.URL(), func(o *worker.Options) {
+	s := newSetup(t, server.URLFor("worker", "SECRET"), func(o *worker.Options) {
 		o.ExternalPayloads.MinBytes, o.FlushTimeout = 1024, time.Second
 	})
 	s.queue = queue
@@ -52,20 +49,12 @@ func deployOn(t *testing.T, server *redistest.Server, queue string) (_ *setup, s
 	return s, w.Stop
 }
 
-// startFromBackupOf starts a server with a snapshot of another one.
-func startFromBackupOf(t *testing.T, old *redistest.Server) *redistest.Server {
-	t.Helper()
-	file := filepath.Join(t.TempDir(), "dump.rdb")
-	must(t, exec.CommandContext(t.Context(), "redis-cli", "-u", old.URL(), "--rdb", file).Run())
-	return redistest.Start(t, redistest.WithConfig("dir", filepath.Dir(file)), redistest.WithConfig("dbfilename", filepath.Base(file)))
-}
-
 func TestMovingToAnotherRedisBreaksNoWorkflow(t *testing.T) {
 	t.Parallel()
 	for _, way := range []string{"failover", "backup"} {
 		t.Run(way, func(t *testing.T) {
 			t.Parallel()
-			ctx, old, queue := testContext(t), redistest.Start(t), newID()
+			ctx, old, queue := testContext(t), startAsDeployed(t, t.TempDir()), newID()
 			before, stopOld := deployOn(t, old, queue)
 			var runs []client.WorkflowRun
 			for i := range 16 {
@@ -76,16 +65,12 @@ func TestMovingToAnotherRedisBreaksNoWorkflow(t *testing.T) {
 
 			var after *setup
 			if way == "failover" {
-				next := redistest.Start(t, redistest.WithConfig("replicaof", "127.0.0.1", strconv.Itoa(old.Port())))
-				awaitReplication(ctx, t, old, "state=online")
-				must(t, admin.Do(ctx, "failover", "to", "127.0.0.1", next.Port(), "timeout", 5000).Err())
-				awaitReplication(ctx, t, next, "role:master")
-				after, _ = deployOn(t, next, queue)
+				after, _ = deployOn(t, moveByFailover(ctx, t, old), queue)
 				<-time.After(3 * time.Second) // old and new workers overlap
 				stopOld()
 			} else {
 				stopOld()
-				after, _ = deployOn(t, startFromBackupOf(t, old), queue)
+				after, _ = deployOn(t, moveByBackup(ctx, t, old), queue)
 			}
 
 			for _, run := range runs {
@@ -97,10 +82,4 @@ func TestMovingToAnotherRedisBreaksNoWorkflow(t *testing.T) {
 			must(t, admin.Do(ctx, "replicaof", "no", "one").Err()) // lets the old plugin close without losing events
 		})
 	}
-}
-
-func awaitReplication(ctx context.Context, t *testing.T, server *redistest.Server, text string) {
-	t.Helper()
-	admin := server.ControlClient(t)
-	testinfra.EventuallyContext(ctx, t, text, func() bool { return strings.Contains(admin.Info(ctx, "replication").Val(), text) })
 }
