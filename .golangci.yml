@@ -115,8 +115,8 @@ linters:
             - { pkg: github.com/compozy/temporal-redis/examples, desc: "imports go down only" }
             - { pkg: go.temporal.io, desc: "this package knows nothing of Temporal" }
         internal-is-lowest:
-          # internal/e2e holds tests of everything together. The rules of redisstate cover its own internal packages.
-          files: ["**/internal/**", "!**/internal/e2e/**", "!**/redisstate/internal/**", "!**/internal/screen/**", "!**/internal/temporalapi/**", "!**/examples/**", "!**/cmd/**", "!**/bench/**", "!**/migrate/**"]
+          # internal/e2e holds tests of everything together. The rules of redisstate and notifier cover their own internal packages.
+          files: ["**/internal/**", "!**/internal/e2e/**", "!**/redisstate/internal/**", "!**/notifier/internal/**", "!**/internal/screen/**", "!**/internal/temporalapi/**", "!**/examples/**", "!**/cmd/**", "!**/bench/**", "!**/migrate/**"]
           deny:
             - { pkg: github.com/compozy/temporal-redis/redisstate, desc: "imports go down only: internal is the lowest" }
             - { pkg: github.com/compozy/temporal-redis/locking, desc: "imports go down only: internal is the lowest" }
