@@ -65,10 +65,9 @@ demo: deps-demo ## an order that goes through an outage of Redis, live in the te
 
 # Later stages find their modules downloaded, or else report what is wrong.
 .PHONY: test
-test: prerequisites ## the linter and the tests, in minutes; CI runs it
-	@$(BOUND) sh -c 'go -C tools/lint list -deps $(WORKFLOWCHECK_PACKAGE); \
-		for module in $(MODULES); do go -C $$module mod download; done' >/dev/null 2>&1 &
-	@$(STAGES) deps-test lint tests
+test: prerequisites ## unit tests and tests on real servers, in minutes; CI runs it after make lint
+	@$(BOUND) sh -c 'for module in $(MODULES); do go -C $$module mod download; done' >/dev/null 2>&1 &
+	@$(STAGES) deps-test tests
 
 ##@ More examples
 

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Tests the setup in bare Debian roots. For each suite it runs three cases: as root, as a user
 # with passwordless sudo, and as a user without sudo, whom make has to tell what is missing.
-# The very first case starts with empty Go caches and runs `make test`; the others reuse the
+# The very first case starts with empty Go caches and runs `make lint test`; the others reuse the
 # caches and only install. The script needs root and uses chroot, so run it on a machine that
 # you can throw away.
 #
@@ -132,7 +132,7 @@ run_case() { # SUITE CASE STEPS
 chmod -R u+w "$cache" 2>/dev/null || true # Go keeps modules read-only
 rm -rf "$cache"
 mkdir -p "$cache"
-steps="make test"
+steps="make lint test"
 for suite in "$@"; do
 	make_base "$suite"
 	for kind in $cases; do

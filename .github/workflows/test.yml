@@ -28,4 +28,6 @@ jobs:
         with:
           go-version: "1.26"
           cache-dependency-path: "**/go.sum"
+      - run: make lint
+        if: matrix.target == 'test' # the tests reuse what the linters have compiled
       - run: make ${{ matrix.target }}
