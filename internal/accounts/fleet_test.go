@@ -151,7 +151,7 @@ func hangs(ctx context.Context) error {
 }
 
 // pass lets the duration d pass in virtual time.
-func pass(d time.Duration) { <-time.After(d) }
+func pass(d time.Duration) { time.Sleep(d) } //nolint:forbidigo // It is called for each simulated request, and a timer costs more.
 
 func newMemoryStore() *memoryStore {
 	return &memoryStore{values: make(map[string]snapshot), unlisted: make(map[string]map[string]time.Time)}
