@@ -78,7 +78,9 @@ func TestLimit_finds_a_free_permit_in_two_round_trips(t *testing.T) {
 	t.Parallel()
 	client := redistest.Start(t).Client(t)
 	trips := countRoundTrips(client)
-	m := openOn(t, longLeases, client)
+	withoutRenewals := longLeases // a renewal would count as a round trip
+	withoutRenewals.TTL, withoutRenewals.RenewEvery = 2*time.Hour, time.Hour
+	m := openOn(t, withoutRenewals, client)
 	for range 2 { // pipelines and INFO have connections of their own
 		release(t, acquire(t, m, "first, which connects"))
 	}

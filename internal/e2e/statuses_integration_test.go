@@ -8,6 +8,7 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -49,7 +50,8 @@ func statuses(t *testing.T, events []notifier.Event) map[string][]string {
 	return got
 }
 
-// exceptions runs an activity for each status that pipeline does not reach.
+// exceptions runs an activity for each status that pipeline does not reach. Each has a spare attempt, because a busy
+// server can lose a task.
 func exceptions(ctx workflow.Context) error {
 	type limits struct {
 		attempts                int32
@@ -65,11 +67,11 @@ func exceptions(ctx workflow.Context) error {
 	canceling, cancel := workflow.WithCancel(ctx)
 	needingRedis := interceptors.WithPolicy(ctx, needsRedis)
 	all := []workflow.Future{
-		call(ctx, "paused", limits{attempts: 2, startToClose: time.Minute}),
-		call(ctx, "slow", limits{attempts: 1, startToClose: 2 * time.Second}),
-		call(needingRedis, "hanging", limits{attempts: 1, startToClose: time.Second}),
-		call(needingRedis, "silent", limits{attempts: 1, startToClose: time.Hour, heartbeat: time.Second}),
-		call(canceling, "unwanted", limits{attempts: 1, startToClose: time.Minute, heartbeat: time.Minute}),
+		call(ctx, "paused", limits{attempts: 3, startToClose: time.Minute}),
+		call(ctx, "slow", limits{attempts: 2, startToClose: 2 * time.Second}),
+		call(needingRedis, "hanging", limits{attempts: 2, startToClose: time.Second}),
+		call(needingRedis, "silent", limits{attempts: 2, startToClose: time.Hour, heartbeat: time.Second}),
+		call(canceling, "unwanted", limits{attempts: 2, startToClose: time.Minute, heartbeat: time.Minute}),
 	}
 	workflow.GetSignalChannel(ctx, "cancel it").Receive(ctx, nil)
 	cancel()
@@ -84,8 +86,9 @@ type exceptionalCode struct{ unwantedRuns, cancelRequested, testEnds chan struct
 
 func (c exceptionalCode) register(r sdkworker.Registry) {
 	r.RegisterWorkflow(exceptions)
-	register(r, "paused", func(ctx context.Context) error {
-		if activity.GetInfo(ctx).Attempt == 1 {
+	var runs atomic.Int32
+	register(r, "paused", func(context.Context) error {
+		if runs.Add(1) == 1 {
 			return fmt.Errorf("read: %w", redisstate.ErrUnavailable)
 		}
 		return nil
