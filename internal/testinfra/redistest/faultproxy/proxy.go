@@ -1,6 +1,6 @@
 // Package faultproxy is a TCP proxy that simulates network faults between a client and a server. It
 // delays data, drops it in one or both directions, resets connections, redirects them to another
-// server, and loses replies to commands that the server has executed. Heal ends all faults.
+// server, cuts pipelines, and loses replies to commands that the server has executed. Heal ends all faults.
 //
 //	proxy := faultproxy.Start(t, server.Addr())
 //	proxy.LoseReplies() // of the next command on each open connection
@@ -12,6 +12,8 @@ package faultproxy
 import (
 	"context"
 	"fmt"
+	"io"
+	"math/rand/v2"
 	"net"
 	"sync"
 	"testing"
@@ -35,7 +37,8 @@ const (
 // Counts is what a proxy has done so far.
 type Counts struct {
 	Refused     int // connections that it could not open
-	RepliesLost int // replies that LoseReplies lost with their connection
+	RepliesLost int // replies that LoseReplies or BreakAtRandom lost with their connection
+	RequestsCut int // requests of which BreakAtRandom delivered only the beginning
 	Swallowed   int // pieces of data that BlackHole dropped
 }
 
@@ -60,6 +63,8 @@ type faults struct {
 	delay         time.Duration
 	swallow       Direction
 	resetCommands bool
+	breakShare    float64
+	random        *rand.Rand // nil without BreakAtRandom
 }
 
 // Start runs a proxy to the server at target, a host:port, for the test.
@@ -109,6 +114,15 @@ func (p *Proxy) BlackHolePresent(d Direction) { p.each(func(l *link) { l.swallow
 // LoseReplies resets each open connection when its next reply arrives: the server has executed
 // the command, and the client does not learn it. New connections work.
 func (p *Proxy) LoseReplies() { p.each(func(l *link) { l.loseNext = true }) }
+
+// BreakAtRandom breaks the connection at a share of all requests and replies, until Heal. Such a reply is lost. Such a
+// request is cut at a random byte, so the server may execute half of a pipeline.
+func (p *Proxy) BreakAtRandom(share float64, seed uint64) {
+	p.change(func() {
+		p.faults.breakShare = share
+		p.faults.random = rand.New(rand.NewPCG(seed, 0))
+	})
+}
 
 // ResetCommands resets each connection at its next command, also new ones, until Heal.
 func (p *Proxy) ResetCommands() { p.change(func() { p.faults.resetCommands = true }) }
@@ -202,9 +216,12 @@ func (p *Proxy) forward(l *link, from, to net.Conn, way Direction) {
 		if err != nil {
 			return
 		}
-		what, delay := p.decide(l, way)
-		p.sleep(delay)
-		switch what {
+		d := p.decide(l, way, n)
+		p.sleep(d.delay)
+		switch d.action {
+		case cut:
+			l.endWith(buffer[:d.keptBytes])
+			return
 		case reset:
 			l.abort()
 			return
@@ -234,23 +251,45 @@ const (
 	deliver action = iota
 	discard
 	reset // the connection
+	cut   // deliver the beginning, and close the connection
 )
 
-// decide returns what to do with a piece of data, and how long to wait first.
-func (p *Proxy) decide(l *link, way Direction) (action, time.Duration) {
+// decision is an action with its parameters.
+type decision struct {
+	action    action
+	delay     time.Duration // before the action
+	keptBytes int           // by cut
+}
+
+// decide returns what to do with a piece of data.
+func (p *Proxy) decide(l *link, way Direction, bytes int) decision {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	breaks := p.faults.random != nil && p.faults.random.Float64() < p.faults.breakShare
 	switch {
 	case (p.faults.swallow|l.swallow)&way != 0:
 		p.counts.Swallowed++
-		return discard, 0
-	case way == ToClient && l.loseNext:
+		return decision{action: discard}
+	case way == ToClient && (l.loseNext || breaks):
 		p.counts.RepliesLost++
-		return reset, p.faults.delay
+		return decision{action: reset, delay: p.faults.delay}
 	case way == ToServer && p.faults.resetCommands:
-		return reset, p.faults.delay
+		return decision{action: reset, delay: p.faults.delay}
+	case breaks:
+		p.counts.RequestsCut++
+		return decision{action: cut, delay: p.faults.delay, keptBytes: p.faults.random.IntN(bytes)}
 	}
-	return deliver, p.faults.delay
+	return decision{action: deliver, delay: p.faults.delay}
+}
+
+// endWith sends the last data to the server, and waits until the link is closed. The server closes its side only after
+// it has executed that data, so the client's retry cannot overtake it.
+func (l *link) endWith(data []byte) {
+	_, _ = l.server.Write(data)
+	if tcp, ok := l.server.(*net.TCPConn); ok {
+		_ = tcp.CloseWrite()
+	}
+	_, _ = io.Copy(io.Discard, l.client)
 }
 
 // abort resets both connections, so that a reader gets an error and not EOF.

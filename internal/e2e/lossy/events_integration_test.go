@@ -1,0 +1,135 @@
+//go:build integration
+
+package lossy
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"math"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/compozy/temporal-redis/internal/testinfra"
+	"github.com/compozy/temporal-redis/notifier"
+)
+
+// delivery checks that subscribers get events in order, none twice, with no silent gap, and up to the last one. Each
+// task has its own publisher, which numbers the task's events in their Reason.
+type delivery struct {
+	logLength int
+	isTrimmed bool
+}
+
+func (d delivery) run(t *trial) {
+	const steps = 150
+	addr := t.startRedis()
+	want := make(map[string]int)
+	for _, task := range []string{"a", "b", "c"} {
+		publisher, err := notifier.NewPublisher(t.connect(addr), notifier.PublisherOptions{LogLength: d.logLength})
+		must(t, err)
+		t.Cleanup(func() { _ = publisher.Close(context.Background()) })
+		want[task] = steps * lengthFactor
+		number := 0
+		t.addClient(steps, func() {
+			number++
+			ev := notifier.Event{WorkflowID: "w", RunID: "r", TaskID: task, Attempt: 1, Reason: strconv.Itoa(number)}
+			ev.Status = []notifier.Status{notifier.StatusWaiting, notifier.StatusRunning}[number%2]
+			if err := publisher.Publish(ev); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	resumeEvery := 25 * lengthFactor // each new subscription reads the whole log
+	subscribers := []*subscriber{d.subscribe(t, addr, math.MaxInt), d.subscribe(t, addr, resumeEvery)}
+	t.run()
+	for _, s := range subscribers {
+		testinfra.Eventually(t, "the last events have arrived", func() bool { return maps.Equal(s.received(), want) },
+			func() string { return fmt.Sprintf("got %v; want %v", s.received(), want) })
+	}
+}
+
+// subscribe starts a subscriber that resumes with a new subscription whenever it has received so many events.
+func (d delivery) subscribe(t *trial, addr string, resumeEvery int) *subscriber {
+	hub, err := notifier.NewSubscriber(t.connect(addr), notifier.SubscriberOptions{})
+	must(t, err)
+	s := &subscriber{trial: t, delivery: d, numbers: make(map[string]int)}
+	var reading sync.WaitGroup
+	reading.Go(func() {
+		for t.Context().Err() == nil {
+			s.read(hub, resumeEvery)
+		}
+	})
+	t.Cleanup(func() {
+		reading.Wait()
+		_ = hub.Close()
+	})
+	return s
+}
+
+type subscriber struct {
+	*trial
+	delivery       delivery
+	last           notifier.Event  // the last one with an id
+	recent         []string        // the last events, for failures
+	beforeResuming map[string]int  // numbers, when the current subscription started
+	sinceGap       map[string]bool // the tasks that have had an event since the last gap; nil without a gap
+
+	mu      sync.Mutex
+	numbers map[string]int // of each task's last event
+}
+
+func (s *subscriber) read(hub *notifier.Hub, events int) {
+	sub, err := hub.Subscribe(s.Context(), "w", notifier.After(s.last.Epoch, s.last.ID))
+	if err != nil {
+		s.pauseUpTo(20 * time.Millisecond)
+		return
+	}
+	defer sub.Close()
+	s.beforeResuming = s.received()
+	for ev := range sub.Events() {
+		s.check(ev)
+		if events--; events <= 0 && ev.ID != 0 {
+			return
+		}
+	}
+}
+
+func (s *subscriber) check(ev notifier.Event) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	number, _ := strconv.Atoi(ev.Reason)
+	s.recent = append(s.recent[max(len(s.recent)-20, 0):], fmt.Sprintf("%d:%s%s", ev.ID, ev.TaskID, ev.Reason))
+	previous := s.numbers[ev.TaskID]
+	maySkip := s.sinceGap != nil && !s.sinceGap[ev.TaskID]
+	switch {
+	case ev.Kind == notifier.KindGap:
+		if !s.delivery.isTrimmed {
+			s.Errorf("got a gap (%s), although the log has room for all events", ev.Reason)
+		}
+		s.sinceGap = make(map[string]bool)
+		return
+	case ev.ID == 0: // after a gap, a status that is older than the log
+		s.numbers[ev.TaskID] = max(previous, number)
+		return
+	case ev.ID <= s.last.ID:
+		s.Errorf("got the id %d after %d, in %v", ev.ID, s.last.ID, s.recent)
+	case s.delivery.isTrimmed && number <= s.beforeResuming[ev.TaskID]:
+		// A publisher has sent the event twice. A new subscription can see that only while the log has the first copy.
+		s.last = ev
+		return
+	case number <= previous, number > previous+1 && !maySkip:
+		s.Errorf("task %s: got event %d after %d, in %v", ev.TaskID, number, previous, s.recent)
+	}
+	s.last, s.numbers[ev.TaskID] = ev, number
+	if maySkip {
+		s.sinceGap[ev.TaskID] = true
+	}
+}
+
+func (s *subscriber) received() map[string]int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return maps.Clone(s.numbers)
+}

@@ -1,0 +1,5 @@
+//go:build integration && nightly
+
+package lossy
+
+func init() { lengthFactor = 20 }
