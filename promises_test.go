@@ -96,7 +96,7 @@ var promises = []promise{
 
 func TestEveryPromiseOfThePagesHasATest(t *testing.T) {
 	t.Parallel()
-	bullets, tested := promisesOfPages(t), promisesOfTests(t)
+	bullets, tested := promisesOfPages(t), promisesOfTests(t, func(string) bool { return true })
 	for _, p := range promises {
 		if !slices.ContainsFunc(tested, p.isShownBy) {
 			t.Errorf("no test has a line \"// Promise: %s\"", p.test)
@@ -113,6 +113,18 @@ func TestEveryPromiseOfThePagesHasATest(t *testing.T) {
 	for _, line := range tested {
 		if !slices.ContainsFunc(promises, func(p promise) bool { return p.isShownBy(line) }) {
 			t.Errorf("a test shows the promise %q; add it to the table and to docs/", line)
+		}
+	}
+}
+
+func TestEveryPromiseHasAQuickTest(t *testing.T) {
+	t.Parallel()
+	slowTag := regexp.MustCompile(`(?m)^//go:build.* (nightly|failover)`)
+	tested := promisesOfTests(t, func(source string) bool { return !slowTag.MatchString(source) })
+	for _, p := range promises {
+		needsFailover := p.page == "planned failover"
+		if !needsFailover && !slices.ContainsFunc(tested, p.isShownBy) {
+			t.Errorf("no test of `make test` has a line \"// Promise: %s\"", p.test)
 		}
 	}
 }
@@ -144,11 +156,11 @@ func promisesOfPage(t *testing.T, page string) []string {
 	return captured(bullet, textAt(t, page+"#promises"))
 }
 
-// promisesOfTests returns the promises in the comments of test functions.
-func promisesOfTests(t *testing.T) (lines []string) {
+// promisesOfTests returns the promises in the comments of test functions, in the selected files.
+func promisesOfTests(t *testing.T, selects func(source string) bool) (lines []string) {
 	comment := regexp.MustCompile(`(?m)^// Promise: (.+)\n(?:// .*\n)*func Test`)
 	for _, file := range filesBelow(t, ".") {
-		if strings.HasSuffix(file, "_test.go") {
+		if strings.HasSuffix(file, "_test.go") && selects(read(t, file)) {
 			lines = append(lines, captured(comment, read(t, file))...)
 		}
 	}

@@ -142,6 +142,36 @@ func TestHoldIsReleasedHoweverTheFunctionEnds(t *testing.T) {
 	}
 }
 
+// Promise: A release waits a minute at most for what was canceled
+func TestReleaseWaitsAMinuteForAChildThatIgnoresItsCancellation(t *testing.T) {
+	t.Parallel()
+	for waitForCancellation, want := range map[bool]time.Duration{false: time.Minute, true: time.Hour} {
+		env := testsuite.NewWorkflowEnvironment(t, testsuite.Options{})
+		env.RegisterWorkflowWithOptions(func(ctx workflow.Context) error {
+			ctx, _ = workflow.NewDisconnectedContext(ctx)
+			return workflow.Sleep(ctx, time.Hour)
+		}, workflow.RegisterOptions{Name: "child"})
+		failing := underLock("acme").around(func(ctx workflow.Context) error {
+			ctx = workflow.WithChildOptions(ctx, workflow.ChildWorkflowOptions{WaitForCancellation: waitForCancellation})
+			_ = workflow.ExecuteChildWorkflow(ctx, "child").GetChildWorkflowExecution().Get(ctx, nil)
+			return errors.New("declined")
+		})
+		var got time.Duration
+		err := runSteps(env, doNothing, func(ctx workflow.Context) error {
+			began := workflow.Now(ctx)
+			err := failing(ctx)
+			got = workflow.Now(ctx).Sub(began)
+			_ = workflow.Sleep(ctx, time.Hour) // the test environment would leak a child that is still open
+			return err
+		})
+		wantText(t, err, "declined")
+		if got != want {
+			t.Errorf("WaitForCancellation %t: released after %v; want %v", waitForCancellation, got, want)
+		}
+		wantNothingHeld(t, env)
+	}
+}
+
 func TestHoldWaitsInVirtualTime(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {
@@ -304,6 +334,9 @@ func TestLostHoldFailsTheNextActivityAndRunLocked(t *testing.T) {
 			}))
 			wantFinal(t, err, interceptors.LeaseLost)
 			wantText(t, err, `no longer holds the lock "acme"`)
+			if workflow.IsContinueAsNewError(err) {
+				t.Error("the workflow continues as new, which hides the loss")
+			}
 			if runs != 1 {
 				t.Errorf("the code ran %d times; want none after the loss", runs)
 			}

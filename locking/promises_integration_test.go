@@ -62,6 +62,8 @@ func TestPromise_a_majority_stores_each_fencing_token(t *testing.T) {
 
 // B reads the clocks of the masters over a slow connection, so they seem to be behind. Then A gets a lease, the
 // masters lose their counters, and B gets the next lease.
+//
+// Promise: Fences rise, even if Redis loses all data
 func TestPromise_fencing_tokens_rise_after_a_flush_although_a_process_read_the_clocks_late(t *testing.T) {
 	t.Parallel()
 	const replyDelay = time.Second

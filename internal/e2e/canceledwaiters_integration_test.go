@@ -4,6 +4,7 @@ package e2e
 
 import (
 	"context"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -64,4 +65,42 @@ func (s *setup) withdraw(ctx context.Context, t *testing.T, run client.WorkflowR
 	}
 	must(t, s.client.CancelWorkflow(ctx, run.GetID(), ""))
 	s.untilPending(ctx, t, run, "the activity is asked to cancel", func(a *pendingActivity) bool { return !isStarted(a) })
+}
+
+// Promise: The holder of a lock or of a permit by name is canceled within about 30 s after Temporal has given up on it
+func TestHolderThatHangsIsCanceledAfterItsHeartbeatTimeout(t *testing.T) {
+	t.Parallel()
+	wantLockOfHangingHolder(t, hangingHolder{heartbeatTimeout: 2 * time.Second})
+}
+
+// hangingHolder describes why Temporal gives up on an activity that holds a lock.
+type hangingHolder struct {
+	heartbeatTimeout time.Duration
+	terminates       bool
+}
+
+func wantLockOfHangingHolder(t *testing.T, test hangingHolder) {
+	ctx := testContext(t)
+	s := newSetup(t, redistest.Shared(t).URL())
+	holds := make(chan struct{})
+	var runs atomic.Int32
+	s.serve(t, sdkworker.Options{}, func(ctx context.Context) error {
+		if runs.Add(1) > 1 {
+			return nil
+		}
+		close(holds)
+		<-ctx.Done()
+		return ctx.Err()
+	})
+	options := attempts(unlimited) // a busy server can lose a task
+	options.StartToCloseTimeout, options.HeartbeatTimeout = time.Hour, test.heartbeatTimeout
+	run := s.start(ctx, t, callActivities, calls{Options: options, Lock: s.queue})
+	<-holds
+	if test.terminates {
+		s.withdraw(ctx, t, run, true)
+	}
+
+	soon, cancel := context.WithTimeout(ctx, 40*time.Second)
+	defer cancel()
+	must(t, s.hold(soon, t, s.queue).Release(ctx))
 }

@@ -19,38 +19,15 @@ import (
 	"github.com/compozy/temporal-redis/worker"
 )
 
-// Promise: The holder of a lock or of a permit by name is canceled within about 30 s after Temporal has given up on it
-func TestHolderThatHangsIsCanceled(t *testing.T) {
+func TestHolderThatHangsIsCanceledAfterATermination(t *testing.T) {
 	t.Parallel()
-	for name, test := range map[string]struct {
-		heartbeatTimeout time.Duration
-		terminates       bool
-	}{
-		"after its heartbeat timeout":                 {heartbeatTimeout: 2 * time.Second},
-		"after a termination":                         {terminates: true},
-		"after a termination, before a later timeout": {terminates: true, heartbeatTimeout: 10 * time.Minute},
+	for name, test := range map[string]hangingHolder{
+		"without a heartbeat timeout": {terminates: true},
+		"before a later timeout":      {terminates: true, heartbeatTimeout: 10 * time.Minute},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			ctx := testContext(t)
-			s := newSetup(t, redistest.Shared(t).URL())
-			holds := make(chan struct{})
-			s.serve(t, sdkworker.Options{}, func(ctx context.Context) error {
-				close(holds)
-				<-ctx.Done()
-				return ctx.Err()
-			})
-			options := attempts(1)
-			options.StartToCloseTimeout, options.HeartbeatTimeout = time.Hour, test.heartbeatTimeout
-			run := s.start(ctx, t, callActivities, calls{Options: options, Lock: s.queue})
-			<-holds
-			if test.terminates {
-				s.withdraw(ctx, t, run, true)
-			}
-
-			soon, cancel := context.WithTimeout(ctx, 40*time.Second)
-			defer cancel()
-			must(t, s.hold(soon, t, s.queue).Release(ctx))
+			wantLockOfHangingHolder(t, test)
 		})
 	}
 }

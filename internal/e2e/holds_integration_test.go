@@ -29,6 +29,7 @@ import (
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/locking"
 	"github.com/compozy/temporal-redis/notifier"
+	"github.com/compozy/temporal-redis/worker"
 )
 
 // holding is the input of holdSteps.
@@ -408,4 +409,43 @@ func TestHoldActivitiesInheritNoSettings(t *testing.T) {
 	if ours != 4 {
 		t.Errorf("got %d activities of holds; want 4", ours)
 	}
+}
+
+// Promise: A hold survives its workers and an outage of Redis
+func TestHoldSurvivesItsWorkersAndAnOutage(t *testing.T) {
+	t.Parallel()
+	const lockTTL = 2 * time.Second
+	ctx := testContext(t)
+	redis := redistest.Start(t, redistest.WithPersistence())
+	shortLeases := func(o *worker.Options) { o.LockTTL = lockTTL }
+	first := newSetup(t, redis.URL(), shortLeases)
+	firstWorker := first.serveHolds(t, sdkworker.Options{}, succeed)
+	holder := first.startHolder(ctx, t, holding{Name: "acme"})
+	events := len(first.history(ctx, t, holder).GetEvents())
+	firstWorker.Stop()
+	must(t, first.plugin.Close(ctx))
+	<-time.After(lockTTL + time.Second/2)
+
+	s := newSetup(t, redis.URL(), shortLeases)
+	s.queue = first.queue
+	runs, isBack := make(chan struct{}), make(chan struct{})
+	s.serveHolds(t, sdkworker.Options{}, func(ctx context.Context) error {
+		if activity.GetInfo(ctx).WorkflowExecution.ID == holder.GetID() {
+			close(runs)
+			<-isBack
+		}
+		return ctx.Err()
+	})
+	waiter := s.start(ctx, t, holdSteps, holding{Name: "acme"})
+	if wait := s.untilWaitsFor(ctx, t, waiter); wait.WorkflowID != holder.GetID() || len(s.history(ctx, t, holder).GetEvents()) != events {
+		t.Errorf("got the wait %+v; want the first workflow as the holder, with no more events", wait)
+	}
+	s.resume(ctx, t, holder)
+	<-runs
+	redis.Kill()
+	<-time.After(lockTTL + time.Second/2)
+	redis.MustRestart(t)
+	close(isBack)
+	must(t, holder.Get(ctx, nil))
+	must(t, waiter.Get(ctx, nil))
 }

@@ -28,7 +28,6 @@ import (
 	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/devserver"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
-	"github.com/compozy/temporal-redis/worker"
 )
 
 // Promise: The hold of a workflow that has closed without a release is free within 90 s
@@ -165,45 +164,6 @@ func TestHoldIsTakenIfItsWorkflowCannotBeDescribed(t *testing.T) {
 	waiter := s.start(ctx, t, holdSteps, holding{Name: s.queue})
 	newPlainSetup(t).untilPending(ctx, t, waiter, "the wait is long", hasWaited(2*time.Second))
 	must(t, lease.Release(ctx))
-	must(t, waiter.Get(ctx, nil))
-}
-
-// Promise: A hold survives its workers and an outage of Redis
-func TestHoldSurvivesItsWorkersAndAnOutage(t *testing.T) {
-	t.Parallel()
-	const lockTTL = 2 * time.Second
-	ctx := testContext(t)
-	redis := redistest.Start(t, redistest.WithPersistence())
-	shortLeases := func(o *worker.Options) { o.LockTTL = lockTTL }
-	first := newSetup(t, redis.URL(), shortLeases)
-	firstWorker := first.serveHolds(t, sdkworker.Options{}, succeed)
-	holder := first.startHolder(ctx, t, holding{Name: "acme"})
-	events := len(first.history(ctx, t, holder).GetEvents())
-	firstWorker.Stop()
-	must(t, first.plugin.Close(ctx))
-	<-time.After(2 * lockTTL)
-
-	s := newSetup(t, redis.URL(), shortLeases)
-	s.queue = first.queue
-	runs, isBack := make(chan struct{}), make(chan struct{})
-	s.serveHolds(t, sdkworker.Options{}, func(ctx context.Context) error {
-		if activity.GetInfo(ctx).WorkflowExecution.ID == holder.GetID() {
-			close(runs)
-			<-isBack
-		}
-		return ctx.Err()
-	})
-	waiter := s.start(ctx, t, holdSteps, holding{Name: "acme"})
-	if wait := s.untilWaitsFor(ctx, t, waiter); wait.WorkflowID != holder.GetID() || len(s.history(ctx, t, holder).GetEvents()) != events {
-		t.Errorf("got the wait %+v; want the first workflow as the holder, with no more events", wait)
-	}
-	s.resume(ctx, t, holder)
-	<-runs
-	redis.Kill()
-	<-time.After(2 * lockTTL)
-	redis.MustRestart(t)
-	close(isBack)
-	must(t, holder.Get(ctx, nil))
 	must(t, waiter.Get(ctx, nil))
 }
 

@@ -4,7 +4,6 @@ package e2e
 
 import (
 	"context"
-	"crypto/rand"
 	"fmt"
 	"strconv"
 	"sync"
@@ -225,12 +224,4 @@ func (f *flood) work(ctx context.Context, plugin *worker.Plugin) error {
 		case <-time.After(20 * time.Millisecond):
 		}
 	}
-}
-
-func noise(bytes int) string {
-	var text []byte
-	for len(text) < bytes {
-		text = append(text, rand.Text()...)
-	}
-	return string(text[:bytes])
 }

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"go.temporal.io/sdk/activity"
+	"go.temporal.io/sdk/client"
+	"go.temporal.io/sdk/temporal"
 	sdkworker "go.temporal.io/sdk/worker"
 	"go.temporal.io/sdk/workflow"
 
@@ -221,4 +223,89 @@ func (fault outage) checkReports(t *testing.T, s *setup, log *telemetrytest.Log)
 	if lines := logLines(log, userSecret); len(lines) > 0 {
 		t.Errorf("the password is in the log: %q", lines)
 	}
+}
+
+// Promise: A worker that stops, or that alone has no Redis, hands its waiting activities to others
+func TestAnotherWorkerTakesOverAWaitingActivity(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct {
+		holdFor time.Duration
+		stops   bool
+	}{
+		"the worker stops":                  {holdFor: time.Hour, stops: true},
+		"the worker has waited for HoldFor": {holdFor: time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			ctx := testContext(t)
+			s := newCuttable(t, func(o *worker.Options) { o.Pause.HoldFor, o.RetryDelay = test.holdFor, brief })
+			s.serveWorkflows(t)
+			first := s.serve(t, sdkworker.Options{DisableWorkflowWorker: true}, func(context.Context) error {
+				t.Error("the code ran on the worker without Redis")
+				return nil
+			})
+			s.cut(ctx, t)
+			options := attempts(1) // an attempt that fails or times out is no takeover
+			run := s.start(ctx, t, callActivities, calls{Options: options, Policy: needsRedis})
+			s.untilWaiting(ctx, t, 1)
+
+			other := newSetup(t, s.directURL)
+			other.queue = s.queue
+			other.serve(t, sdkworker.Options{DisableWorkflowWorker: true}, succeed)
+			if test.stops {
+				first.Stop()
+			}
+			must(t, run.Get(ctx, nil))
+		})
+	}
+}
+
+// Promise: Signals, queries, cancellation and termination work while an activity waits
+func TestWorkflowsRespondDuringAnOutage(t *testing.T) {
+	t.Parallel()
+	ctx := testContext(t)
+	s := newCuttable(t, func(o *worker.Options) { o.Pause.HoldFor = time.Hour })
+	s.startWorker(t, sdkworker.Options{}, func(r sdkworker.Registry) {
+		r.RegisterWorkflow(countSignals)
+		register(r, "act", succeed)
+	})
+	s.cut(ctx, t)
+	call := calls{Options: attempts(unlimited), Policy: needsRedis}
+	canceled, terminated := s.start(ctx, t, countSignals, call), s.start(ctx, t, countSignals, call)
+	s.untilWaiting(ctx, t, 2)
+
+	must(t, s.client.SignalWorkflow(ctx, canceled.GetID(), "", "signal", nil))
+	testinfra.EventuallyContext(ctx, t, "the signal is counted", func() bool { return query[int](ctx, s.setup, canceled, "received") == 1 })
+	must(t, s.client.CancelWorkflow(ctx, canceled.GetID(), ""))
+	if err := canceled.Get(ctx, nil); !temporal.IsCanceledError(err) {
+		t.Errorf("got %v; want a cancellation", err)
+	}
+	must(t, s.client.TerminateWorkflow(ctx, terminated.GetID(), "", "test"))
+	if err := terminated.Get(ctx, nil); !temporal.IsTerminatedError(err) {
+		t.Errorf("got %v; want a termination", err)
+	}
+}
+
+// countSignals counts the signals that arrive while its activity waits.
+func countSignals(ctx workflow.Context, c calls) error {
+	received := 0
+	if err := workflow.SetQueryHandler(ctx, "received", func() (int, error) { return received, nil }); err != nil {
+		return err
+	}
+	workflow.Go(ctx, func(ctx workflow.Context) {
+		for {
+			workflow.GetSignalChannel(ctx, "signal").Receive(ctx, nil)
+			received++
+		}
+	})
+	return callActivities(ctx, c)
+}
+
+// query returns the workflow's response to a query, or the zero value if there is none yet.
+func query[T any](ctx context.Context, s *setup, run client.WorkflowRun, name string) (result T) {
+	answer, err := s.client.QueryWorkflow(ctx, run.GetID(), run.GetRunID(), name)
+	if err == nil {
+		_ = answer.Get(&result)
+	}
+	return result
 }

@@ -157,30 +157,6 @@ func (c *succeeding) wantRuns(ctx context.Context, t *testing.T, run client.Work
 	}
 }
 
-// countSignals counts the signals that arrive while its activity waits.
-func countSignals(ctx workflow.Context, c calls) error {
-	received := 0
-	if err := workflow.SetQueryHandler(ctx, "received", func() (int, error) { return received, nil }); err != nil {
-		return err
-	}
-	workflow.Go(ctx, func(ctx workflow.Context) {
-		for {
-			workflow.GetSignalChannel(ctx, "signal").Receive(ctx, nil)
-			received++
-		}
-	})
-	return callActivities(ctx, c)
-}
-
-// query returns the workflow's response to a query, or the zero value if there is none yet.
-func query[T any](ctx context.Context, s *setup, run client.WorkflowRun, name string) (result T) {
-	answer, err := s.client.QueryWorkflow(ctx, run.GetID(), run.GetRunID(), name)
-	if err == nil {
-		_ = answer.Get(&result)
-	}
-	return result
-}
-
 // While an activity waits for Redis, signals, queries, cancellation and termination of its
 // workflow work. The last two also end the wait immediately.
 //

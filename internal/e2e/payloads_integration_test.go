@@ -176,3 +176,34 @@ func echoOnce(ctx workflow.Context, text string) (string, error) {
 	err := workflow.ExecuteActivity(workflow.WithActivityOptions(ctx, attempts(1)), "echo", text).Get(ctx, &text)
 	return text, err
 }
+
+// Promise: A payload for which history has no room waits for Redis, and its activity gets more time
+func TestLargeResultWaitsForRedis(t *testing.T) {
+	t.Parallel()
+	returnDuringAnOutage(t, 1_700_000) // too large for history only in base64
+}
+
+func returnDuringAnOutage(t *testing.T, size int) {
+	ctx := testContext(t)
+	s := newCuttable(t, withExternalPayloads)
+	s.startWorker(t, sdkworker.Options{}, func(r sdkworker.Registry) {
+		r.RegisterWorkflow(repeatWorkflow)
+		register(r, "repeat", func(_ context.Context, text string, times int) (string, error) {
+			s.proxy.ResetCommands()
+			time.AfterFunc(beyondTight, s.proxy.Heal)
+			return strings.Repeat(text, times), nil
+		})
+	})
+	var got int
+	if err := s.start(ctx, t, repeatWorkflow, "x", size).Get(ctx, &got); err != nil || got != size {
+		t.Errorf("got %d bytes, %v; want %d", got, err, size)
+	}
+}
+
+// repeatWorkflow has an activity with one attempt repeat a text.
+func repeatWorkflow(ctx workflow.Context, text string, times int) (int, error) {
+	options := tightAttempt()
+	options.HeartbeatTimeout = tight
+	err := workflow.ExecuteActivity(workflow.WithActivityOptions(ctx, options), "repeat", text, times).Get(ctx, &text)
+	return len(text), err
+}

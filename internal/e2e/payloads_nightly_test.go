@@ -4,45 +4,15 @@ package e2e
 
 import (
 	"context"
-	"fmt"
-	"strings"
 	"testing"
 	"time"
 
 	sdkworker "go.temporal.io/sdk/worker"
-	"go.temporal.io/sdk/workflow"
 )
 
-// repeatWorkflow has an activity with one attempt repeat a text.
-func repeatWorkflow(ctx workflow.Context, text string, times int) (int, error) {
-	options := tightAttempt()
-	options.HeartbeatTimeout = tight
-	err := workflow.ExecuteActivity(workflow.WithActivityOptions(ctx, options), "repeat", text, times).Get(ctx, &text)
-	return len(text), err
-}
-
-// Promise: A payload for which history has no room waits for Redis, and its activity gets more time
-func TestLargeResultsWaitForRedis(t *testing.T) {
+func TestResultOfSeveralMegabytesWaitsForRedis(t *testing.T) {
 	t.Parallel()
-	for _, size := range []int{1_700_000, 2_800_000} { // the first is too large only in base64
-		t.Run(fmt.Sprint(size), func(t *testing.T) {
-			t.Parallel()
-			ctx := testContext(t)
-			s := newCuttable(t, withExternalPayloads)
-			s.startWorker(t, sdkworker.Options{}, func(r sdkworker.Registry) {
-				r.RegisterWorkflow(repeatWorkflow)
-				register(r, "repeat", func(_ context.Context, text string, times int) (string, error) {
-					s.proxy.ResetCommands()
-					time.AfterFunc(beyondTight, s.proxy.Heal)
-					return strings.Repeat(text, times), nil
-				})
-			})
-			var got int
-			if err := s.start(ctx, t, repeatWorkflow, "x", size).Get(ctx, &got); err != nil || got != size {
-				t.Errorf("got %d bytes, %v; want %d", got, err, size)
-			}
-		})
-	}
+	returnDuringAnOutage(t, 2_800_000)
 }
 
 func TestLargeArgumentsWaitForRedis(t *testing.T) {

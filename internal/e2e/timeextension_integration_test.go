@@ -21,6 +21,8 @@ import (
 	"github.com/compozy/temporal-redis/activities"
 	"github.com/compozy/temporal-redis/interceptors"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest/faultproxy"
+	"github.com/compozy/temporal-redis/redisstate"
 	"github.com/compozy/temporal-redis/worker"
 )
 
@@ -283,4 +285,24 @@ func TestWaitIsAddedBeforeAResultIsPending(t *testing.T) {
 	s.untilPending(ctx, t, run, "the wait is added", startToCloseAbove(attempts(1).StartToCloseTimeout+time.Second))
 	must(t, s.client.CompleteActivity(ctx, <-token, nil, nil))
 	must(t, run.Get(ctx, nil))
+}
+
+// Promise: Calls of the plugin's stores in your activity wait for Redis, and get more time
+func TestUndocumented_WaitInTheCodeGetsMoreTime(t *testing.T) {
+	t.Parallel()
+	saveDuringAnOutage(t, (*faultproxy.Proxy).ResetCommands)
+}
+
+func saveDuringAnOutage(t *testing.T, begin func(*faultproxy.Proxy)) {
+	ctx := testContext(t)
+	s := newCuttable(t, func(o *worker.Options) { o.Redis.ReadTimeout = tight + time.Second })
+	s.serve(t, sdkworker.Options{}, func(ctx context.Context) error {
+		begin(s.proxy)
+		time.AfterFunc(beyondTight, s.proxy.Heal)
+		_, err := activities.SaveConfigs(ctx, redisstate.Entry{ID: newID(), Value: 1})
+		return err
+	})
+	options := tightAttempt()
+	options.HeartbeatTimeout = tight
+	must(t, s.run(ctx, t, callActivities, calls{Options: options}))
 }

@@ -23,38 +23,17 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	"github.com/compozy/temporal-redis/activities"
 	"github.com/compozy/temporal-redis/interceptors"
 	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest/faultproxy"
 	"github.com/compozy/temporal-redis/locking"
-	"github.com/compozy/temporal-redis/redisstate"
 	"github.com/compozy/temporal-redis/worker"
 )
 
-// Promise: Calls of the plugin's stores in your activity wait for Redis, and get more time
-func TestUndocumented_WaitInTheCodeGetsMoreTime(t *testing.T) {
+func TestUndocumented_WaitInTheCodeGetsMoreTimeWhileRedisHangs(t *testing.T) {
 	t.Parallel()
-	for name, begin := range map[string]func(*faultproxy.Proxy){
-		"Redis is gone": (*faultproxy.Proxy).ResetCommands,
-		"Redis hangs":   func(p *faultproxy.Proxy) { p.BlackHole(faultproxy.ToServer) },
-	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			ctx := testContext(t)
-			s := newCuttable(t, func(o *worker.Options) { o.Redis.ReadTimeout = tight + time.Second })
-			s.serve(t, sdkworker.Options{}, func(ctx context.Context) error {
-				begin(s.proxy)
-				time.AfterFunc(beyondTight, s.proxy.Heal)
-				_, err := activities.SaveConfigs(ctx, redisstate.Entry{ID: newID(), Value: 1})
-				return err
-			})
-			options := tightAttempt()
-			options.HeartbeatTimeout = tight
-			must(t, s.run(ctx, t, callActivities, calls{Options: options}))
-		})
-	}
+	saveDuringAnOutage(t, func(p *faultproxy.Proxy) { p.BlackHole(faultproxy.ToServer) })
 }
 
 // The first attempt waits, and then runs into its timeout. The second has the options that the activity had

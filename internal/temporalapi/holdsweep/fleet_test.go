@@ -17,6 +17,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/compozy/temporal-redis/internal/bridge/hold"
+	"github.com/compozy/temporal-redis/worker"
 )
 
 // sharedState is a hold.SweepState in memory.
@@ -176,6 +177,7 @@ func TestFleet_queries_Temporal_as_often_as_one_worker(t *testing.T) {
 	})
 }
 
+// Promise: The hold of a workflow that has closed without a release is free within 90 s
 func TestFleet_frees_a_hold_in_time(t *testing.T) {
 	t.Parallel()
 	wrongNotes := func(offset time.Duration) func(*sharedState) {
