@@ -14,7 +14,11 @@ import (
 	"go.temporal.io/sdk/activity"
 	"go.temporal.io/sdk/temporal"
 
+	"github.com/compozy/temporal-redis/interceptors/internal/waitlist"
 	"github.com/compozy/temporal-redis/internal/bridge/urgency"
+	"github.com/compozy/temporal-redis/internal/keys"
+	"github.com/compozy/temporal-redis/internal/limits"
+	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/locking"
 )
 
@@ -206,22 +210,141 @@ func TestCodeThatOverrunsLosesItsLock(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			locks := locksOn(t, miniredis.RunT(t))
-			lease, err := locks.Acquire(t.Context(), "order")
-			if err != nil {
-				t.Fatal(err)
+			var leases []*locking.Lease
+			for _, name := range []string{"customer", "order"} {
+				lease, err := locks.Acquire(t.Context(), name)
+				testinfra.Must(t, err)
+				leases = append(leases, lease)
 			}
 			over, cancel := context.WithDeadline(t.Context(), time.Now().Add(-test.late))
 			defer cancel()
-			_, end := leaseWatch{leases: []*locking.Lease{lease}}.watch(over)
+			_, end := leaseWatch{leases: leases}.watch(over)
 			defer end()
 			wait := 10 * time.Second
 			if test.held {
 				wait = 200 * time.Millisecond
 			}
-			_, err = locks.Acquire(t.Context(), "order", locking.WithWait(wait))
-			if held := errors.Is(err, locking.ErrNotAcquired); held != test.held {
-				t.Errorf("the next attempt got %v; want the lock to be held: %v", err, test.held)
+			for _, lease := range leases {
+				_, err := locks.Acquire(t.Context(), lease.Resource(), locking.WithWait(wait))
+				if held := errors.Is(err, locking.ErrNotAcquired); held != test.held {
+					t.Errorf("the next attempt got %v; want %s to be held: %v", err, lease.Resource(), test.held)
+				}
 			}
 		})
+	}
+}
+
+// forEachOfTwoLocks tests an attempt with two locks twice. deleteLock deletes the lock with this index from Redis.
+func forEachOfTwoLocks(t *testing.T, test func(t *testing.T, a *attempt, index int, deleteLock func())) {
+	t.Parallel()
+	names := []string{"a", "b"}
+	for index, name := range names {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			server := miniredis.RunT(t)
+			a := critical(t, locksOn(t, server), Options{LockKeys: map[string]func(activity.Info) ([]string, error){
+				"accounts": func(activity.Info) ([]string, error) { return names, nil },
+			}})
+			a.policy.LockKey = "accounts"
+			test(t, a, index, func() { server.Del("temporal-redis:lock:{" + name + "}") })
+		})
+	}
+}
+
+func TestLossOfEitherLockCancelsTheCode(t *testing.T) {
+	forEachOfTwoLocks(t, func(t *testing.T, a *attempt, index int, deleteLock func()) {
+		var cause error
+		_ = a.run(t.Context(), func(ctx context.Context) error {
+			deleteLock()
+			_ = locking.AllFromContext(ctx)[index].Renew(t.Context()) // finds the loss
+			select {
+			case <-ctx.Done():
+			case <-time.After(20 * time.Second):
+			}
+			cause = context.Cause(ctx)
+			return cause
+		})
+		if !errors.Is(cause, locking.ErrLost) {
+			t.Errorf("the code's context has the cause %v; want ErrLost", cause)
+		}
+	})
+}
+
+func TestLossOfEitherLockFailsTheAttemptAtItsRelease(t *testing.T) {
+	forEachOfTwoLocks(t, func(t *testing.T, a *attempt, _ int, deleteLock func()) {
+		err := a.run(t.Context(), func(context.Context) error {
+			deleteLock()
+			return nil
+		})
+		if !isLeaseLost(err) {
+			t.Errorf("got %v; want LeaseLost", err)
+		}
+	})
+}
+
+// grantHook calls a function after each grant.
+type grantHook struct {
+	locking.LockManager
+	granted func(*locking.Lease)
+}
+
+func (h grantHook) Acquire(ctx context.Context, resource string, options ...locking.Option) (*locking.Lease, error) {
+	lease, err := h.LockManager.Acquire(ctx, resource, options...)
+	if err == nil {
+		h.granted(lease)
+	}
+	return lease, err
+}
+
+func TestLockThatIsLostBeforeTheCodeStartsIsTakenAgain(t *testing.T) {
+	forEachOfTwoLocks(t, func(t *testing.T, a *attempt, index int, deleteLock func()) {
+		var leases []*locking.Lease
+		a.waiter.locks.manager = grantHook{a.res.Locks, func(lease *locking.Lease) {
+			if leases = append(leases, lease); len(leases) == 2 {
+				deleteLock()
+				_ = leases[index].Renew(t.Context()) // finds the loss
+			}
+		}}
+		err := a.run(t.Context(), func(ctx context.Context) error { return locking.AllFromContext(ctx)[index].Err() })
+		if err != nil {
+			t.Errorf("got %v; want the code to start with both locks", err)
+		}
+	})
+}
+
+// withTwoPermits returns a locker that holds a permit of each of two limits.
+func withTwoPermits(t *testing.T) *locker {
+	t.Helper()
+	server := miniredis.RunT(t)
+	client := redis.NewClient(&redis.Options{Addr: server.Addr()})
+	space, err := keys.NewSpace("temporal-redis", "")
+	testinfra.Must(t, err)
+	l := critical(t, locksOn(t, server), Options{}).waiter.locks
+	l.view = limits.NewView(client, space, "worker", slog.New(slog.DiscardHandler))
+	t.Cleanup(func() { testinfra.Must(t, errors.Join(l.view.Close(context.Background()), client.Close())) })
+	l.limits = []limit{{Name: "model", Permits: 1}, {Name: "tenant", Permits: 1}}
+	l.onWait = func(*waitlist.Ticket, waitlist.Turn) error { return nil }
+	testinfra.Must(t, l.acquire(t.Context(), time.Now().Add(time.Minute)))
+	testinfra.Eventually(t, "the code may start", l.mayStart)
+	return l
+}
+
+func TestBackoffAppliesToEachLimitOfTheActivity(t *testing.T) {
+	t.Parallel()
+	l := withTwoPermits(t)
+	l.backoff(time.Hour)
+	for _, each := range l.limits {
+		testinfra.Eventually(t, each.Name+" backs off", func() bool { return l.stateOf(each.line()).Reason == limits.Backoff })
+	}
+}
+
+func TestCodeDoesNotStartIfEitherLimitBacksOffAfterItsGrant(t *testing.T) {
+	t.Parallel()
+	for index := range 2 {
+		l := withTwoPermits(t)
+		l.view.Backoff(idOf(l.limits[index].line()), time.Hour)
+		if l.mayStart() {
+			t.Errorf("the code may start while %s backs off", l.limits[index].Name)
+		}
 	}
 }

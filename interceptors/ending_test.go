@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"go.temporal.io/api/workflowservice/v1"
+	"go.temporal.io/sdk/temporal"
 	"go.temporal.io/sdk/workflow"
 	"google.golang.org/grpc"
 )
@@ -52,4 +53,25 @@ func TestFindEnd_forgets_an_evicted_run_when_the_worker_stops(t *testing.T) {
 			t.Errorf("the query has ended after %v; want it to end with the worker, after 1 s", took)
 		}
 	})
+}
+
+func TestEndOfCode_is_final_unless_another_run_may_follow(t *testing.T) {
+	t.Parallel()
+	cron, retried := workflow.Info{CronSchedule: "@daily"}, workflow.Info{RetryPolicy: new(temporal.RetryPolicy)}
+	for name, test := range map[string]struct {
+		info    workflow.Info
+		err     error
+		isFinal bool
+	}{
+		"a failure":               {err: errNoMoney, isFinal: true},
+		"a failure with retries":  {info: retried, err: errNoMoney},
+		"a success with retries":  {info: retried, isFinal: true},
+		"a failure of a cron run": {info: cron, err: errNoMoney},
+		"a success of a cron run": {info: cron},
+		"a canceled cron run":     {info: cron, err: temporal.NewCanceledError(), isFinal: true},
+	} {
+		if got := endOfCode(&test.info, test.err, error.Error); got.Final != test.isFinal {
+			t.Errorf("%s: got Final %t; want %t", name, got.Final, test.isFinal)
+		}
+	}
 }

@@ -39,6 +39,20 @@ func TestPolicy(t *testing.T) {
 	}
 }
 
+func TestLockKeyOfTheMostSpecificPolicyWins(t *testing.T) {
+	t.Parallel()
+	o := Options{DefaultPolicy: Policy{LockKey: "default"}, Policies: map[string]Policy{"charge": {LockKey: "type"}}}
+	for want, got := range map[string]Policy{
+		"default": o.policy("other", Critical),
+		"type":    o.policy("charge", Critical),
+		"call":    o.policy("charge", Policy{LockKey: "call"}),
+	} {
+		if got.LockKey != want {
+			t.Errorf("got the LockKey %q; want %q", got.LockKey, want)
+		}
+	}
+}
+
 // The default policy does not apply to the plugin's own activities.
 func TestDefaultPolicyExcludesThePluginsActivities(t *testing.T) {
 	t.Parallel()

@@ -78,3 +78,19 @@ func TestAgain_takes_the_same_permit(t *testing.T) {
 		}
 	}
 }
+
+// The snapshot has the first lease as the last grant, so only the restart shows that Redis may have forgotten one.
+func TestFollows_is_false_after_a_restart_with_an_older_snapshot(t *testing.T) {
+	t.Parallel()
+	s := startMasters(t, 1)
+	m := s.open(t, longLeases)
+	first := acquire(t, m, "r")
+	release(t, first)
+	runCommand(t, s[0], "save")
+	release(t, acquire(t, s.open(t, longLeases), "r"))
+	s[0].Kill()
+	s[0].MustRestart(t)
+	if acquire(t, m, "r").Follows(first) {
+		t.Error("Follows is true despite a grant in between")
+	}
+}

@@ -286,3 +286,31 @@ func TestHoldNeedsOnlyTheRuleOfLockMasters(t *testing.T) {
 	other := keep(t, m, hold.Claim{Name: "r", ID: "other"})
 	must(t, m.holds().Free(t.Context(), "r", other))
 }
+
+func TestHoldOfALostLeaseLeavesTheNextHolderAlone(t *testing.T) {
+	t.Parallel()
+	s := startMasters(t, 1)
+	m := s.open(t, longLeases)
+	lost := acquire(t, m, "r")
+	s.deleteLock(t, lost)
+	next := acquire(t, s.open(t, longLeases), "r")
+	_, err := m.holds().Keep(t.Context(), lost, aClaim, aRun)
+	wantErr(t, err, hold.ErrNotHeld)
+	must(t, next.Renew(t.Context()))
+}
+
+// A request that restores a copy can arrive after its hold was freed and granted again.
+func TestHoldIsNotRestoredOverANewerOne(t *testing.T) {
+	t.Parallel()
+	s := startMasters(t, 1)
+	m, control := s.open(t, longLeases), s[0].ControlClient(t)
+	old := keep(t, m, aClaim)
+	oldValue := control.Get(t.Context(), m.space.Lock("r")).Val()
+	runCommand(t, s[0], "del", m.space.Lock("r"))
+	next := hold.Claim{Name: "r", ID: "next"}
+	g := keep(t, m, next)
+
+	keys := []string{m.space.Hold("r", aClaim.ID), m.space.Lock("r")}
+	must(t, holdScript.Run(t.Context(), control, keys, "restore", holdTTL.Milliseconds(), old.Token, oldValue, old.Fence).Err())
+	must(t, checkHold(t.Context(), m, next, g))
+}

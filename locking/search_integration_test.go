@@ -119,3 +119,15 @@ func TestSearch_that_is_wrong_neither_hides_a_permit_nor_exceeds_a_limit(t *test
 	runCommand(t, s[0], "set", m.space.LimitSearch("r", 2, 4), fmt.Sprint(time.Now().UnixMilli(), " 0 0 1,2 "))
 	searchAsWaiter(t, m, 2, 4) // permits 3 and 4 fill the lowered limit
 }
+
+// The requested permit is free, but the holders of the other three exceed the new limit.
+func TestSearch_that_is_shared_keeps_a_lowered_limit(t *testing.T) {
+	t.Parallel()
+	const before, lowered = 4, 2
+	s := startMasters(t, 1)
+	m := s.open(t, longLeases)
+	release(t, takeAll(t, m, before)[1])
+	foundFull := fmt.Sprint(time.Now().UnixMilli(), " 1 0  ") // grant.lua has the format
+	runCommand(t, s[0], "set", m.space.LimitSearch("r", lowered, before), foundFull)
+	searchAsWaiter(t, m, lowered, before) // fails unless it is refused
+}

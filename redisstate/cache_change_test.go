@@ -112,3 +112,30 @@ func TestChanges_can_be_committed_again_after_Redis_rejected_one(t *testing.T) {
 	outer.Invalidate("a")
 	wantCommit("after Close", ErrClosed)
 }
+
+func TestCache_invalidates_each_of_several_states(t *testing.T) {
+	t.Parallel()
+	r := newRows("a", "b")
+	c := r.newCache(t, newClient(t, newServer(t)))
+	wantVersion := func(when string, version int) {
+		t.Helper()
+		if got, err := c.GetMany(t.Context(), "a", "b"); err != nil || got["a"].Head != version || got["b"].Head != version {
+			t.Errorf("%s: got %v, %v; want version %d of both", when, got, err, version)
+		}
+	}
+	wantVersion("at first", 1)
+
+	r.write("a")
+	r.write("b")
+	must(t, c.Invalidate(t.Context(), "a", "b"))
+	wantVersion("after Invalidate", 2)
+
+	changes := c.Changes()
+	changes.Invalidate("a", "b")
+	must(t, changes.Commit(t.Context(), func(context.Context) error {
+		r.write("a")
+		r.write("b")
+		wantVersion("before Commit returns", 3) // the process may die here
+		return nil
+	}))
+}

@@ -4,6 +4,7 @@ package redisstate_test
 
 import (
 	"os"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -82,5 +83,22 @@ func TestConnections_use_replaced_certificates(t *testing.T) {
 	proxy.Redirect(after.Addr())
 	wantRemedy(t, conn.Check(t.Context()), redisstate.ErrDenied, "certificate")
 	install(t, after.Certificates(), files)
+	must(t, conn.Check(t.Context()))
+}
+
+// A rotation of the CA starts with a bundle that has both the old and the new one.
+func TestTLS_trusts_an_authority_that_is_appended_to_the_bundle(t *testing.T) {
+	t.Parallel()
+	before, after := redistest.Start(t, redistest.WithMutualTLS()), redistest.Start(t, redistest.WithMutualTLS())
+	old, err := os.ReadFile(before.Certificates().CAFile)
+	must(t, err)
+	renewed := after.Certificates()
+	added, err := os.ReadFile(renewed.CAFile)
+	must(t, err)
+	files := redisstate.TLSOptions{CAFile: t.TempDir() + "/ca", CertFile: renewed.ClientCertFile, KeyFile: renewed.ClientKeyFile}
+	must(t, os.WriteFile(files.CAFile, old, 0o600))
+	conn, _ := newConn(t, redisstate.Options{URL: "rediss://" + after.Addr(), TLS: files})
+
+	must(t, os.WriteFile(files.CAFile, slices.Concat(old, added), 0o600))
 	must(t, conn.Check(t.Context()))
 }

@@ -245,3 +245,34 @@ func TestStore_uses_rotated_keys_immediately(t *testing.T) {
 		t.Fatalf("got the keys %v; want no previous version of unchanged content", keys)
 	}
 }
+
+func TestSession_rejects_an_encrypted_value_that_was_copied(t *testing.T) {
+	t.Parallel()
+	server := newServer(t)
+	all := newSessions(t, newClient(t, server), Options{Keys: ringWithIDs(t, "a")})
+	own, other := openSession(t, all, "own"), openSession(t, all, "other")
+	if err := own.Set(t.Context(), "role", "admin"); err != nil {
+		t.Fatal(err)
+	}
+	sealed := server.HGet(own.key, "role")
+	server.HSet(other.key, "role", sealed)
+	server.HSet(own.key, "name", sealed)
+	wantError(t, "in another session", errorOf(other.Get(t.Context(), "role")), ErrCorrupt)
+	wantError(t, "under another name", errorOf(own.Get(t.Context(), "name")), ErrCorrupt)
+}
+
+func TestCache_ignores_an_encrypted_state_that_was_copied_with_its_guard(t *testing.T) {
+	t.Parallel()
+	o := quiet()
+	o.Keys = ringWithIDs(t, "k1")
+	server, r := newServer(t), newRows("a", "b")
+	r.write("b")
+	c := cacheOf(t, newClient(t, server), CacheOptions[parts]{Load: r.load}, o)
+	must(t, errorOf(c.Get(t.Context(), "b")))
+	for _, prefix := range []string{"temporal-redis:state:workflow:", "temporal-redis:guard:workflow:"} {
+		value, err := server.Get(prefix + "{b}")
+		must(t, err)
+		must(t, server.Set(prefix+"{a}", value))
+	}
+	r.wantRead(t, c, read{version: 1, loadsSoFar: 2})
+}

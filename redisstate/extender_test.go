@@ -229,3 +229,38 @@ func TestStore_can_be_closed_during_reads(t *testing.T) {
 		all.Wait()
 	}
 }
+
+func TestMetadata_is_extended_by_a_read_unless_its_TTL_is_fixed(t *testing.T) {
+	t.Parallel()
+	for isFixed, want := range map[bool]time.Duration{false: time.Hour, true: 20 * time.Minute} {
+		server := newServer(t)
+		s := newStore(t, newClient(t, server), Options{FixedTTL: isFixed})
+		if err := s.SetMetadata(t.Context(), "m", []byte("value"), time.Hour); err != nil {
+			t.Fatal(err)
+		}
+		server.FastForward(40 * time.Minute)
+		_, err := s.Metadata(t.Context(), "m")
+		if got := server.TTL(s.space.Metadata("m")); err != nil || got != want {
+			t.Errorf("FixedTTL %t: got a TTL of %v, %v; want %v", isFixed, got, err, want)
+		}
+	}
+}
+
+func TestExtend_reaches_the_configs_beyond_the_first_batch(t *testing.T) {
+	t.Parallel()
+	server := newServer(t)
+	s := newStore(t, newClient(t, server), Options{})
+	var entries []Entry
+	var all []Key
+	for i := range maxBatch + 1 {
+		entries = append(entries, Entry{ID: strconv.Itoa(i), Value: i, TTL: time.Minute})
+		all = append(all, ID(strconv.Itoa(i)))
+	}
+	save(t, s, entries...)
+	wantCount(t, len(all))(s.Extend(t.Context(), time.Hour, all...))
+	for _, key := range all {
+		if got := server.TTL(s.space.Config(key.ID)); got != time.Hour {
+			t.Fatalf("config %s: got a TTL of %v; want an hour", key.ID, got)
+		}
+	}
+}

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/compozy/temporal-redis/internal/accounts/pace"
@@ -162,4 +163,18 @@ func TestRetryAfter_of_a_gateways_fixed_window_does_not_outlast_the_window(t *te
 			})
 		})
 	}
+}
+
+func TestRetryAfter_pauses_the_account_only_if_it_is_within_MaxWait(t *testing.T) {
+	t.Parallel()
+	const maxWait = 5 * time.Minute
+	synctest.Test(t, func(t *testing.T) {
+		for retryAfter, want := range map[time.Duration]bool{maxWait: true, maxWait + time.Second: false, 24 * time.Hour: false} {
+			var s state
+			correction{answer: answer{retryAfter: retryAfter, arrived: time.Now()}, maxWait: maxWait}.pause(&s, verdict{}, true)
+			if isLong := s.Pause > 15; isLong != want {
+				t.Errorf("Retry-After %v: got a pause of %v s; want a long one: %t", retryAfter, s.Pause, want)
+			}
+		}
+	})
 }

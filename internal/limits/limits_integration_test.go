@@ -426,3 +426,20 @@ func TestACL(t *testing.T) {
 		f.awaitStatus(queue, func(s Status) bool { return s.Pause != nil && s.Concurrency == nil })
 	})
 }
+
+func TestQueues_of_one_process_have_separate_budgets(t *testing.T) {
+	onEachDeployment(t, func(f fleet) {
+		spent := map[string]int{"chat": 600, "batch": 1800}
+		spender := f.view()
+		for name := range spent {
+			f.read(spender, ID{Kind: Queue, Name: name})
+		}
+		for name, tokens := range spent {
+			spender.Spend(name, base, tokens)
+		}
+		for name, tokens := range spent {
+			got := f.await(f.view(), ID{Kind: Queue, Name: name}, Budget, base.Concurrency)
+			f.wantWait(got, Budget, time.Duration(tokens)*time.Second-Burst)
+		}
+	})
+}

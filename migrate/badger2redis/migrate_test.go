@@ -50,6 +50,7 @@ func TestMigrate_keeps_the_TTL_of_entries(t *testing.T) {
 	write(t, db, "for ever", `{}`)
 	write(t, db, "metadata:for ever", `{}`)
 	writeWithTTL(t, db, "an hour", time.Hour)
+	writeWithTTL(t, db, "metadata:an hour", time.Hour)
 	must(t, db.Close())
 
 	redis, server := startEmbedded(t)
@@ -57,6 +58,7 @@ func TestMigrate_keeps_the_TTL_of_entries(t *testing.T) {
 	for key, want := range map[string]time.Duration{
 		"config:for%20ever":   48 * time.Hour,
 		"metadata:for%20ever": 48 * time.Hour,
+		"metadata:an%20hour":  time.Hour,
 		"config:an%20hour":    time.Hour,
 	} {
 		got := server.TTL(defaultNamespace + ":" + key)
@@ -98,6 +100,24 @@ func TestOnConflict_skips_or_overwrites(t *testing.T) {
 			redis.wantConfig(basic, want.basic)
 		})
 	}
+}
+
+func TestOnConflict_overwrites_each_entry(t *testing.T) {
+	t.Parallel()
+	redis := startWithNewerEntries(t)
+	store := redis.store()
+	for id := range wantConfigs {
+		must(t, store.Save(t.Context(), id, new(json.RawMessage(newerConfig))))
+	}
+	redis.migrate("--on-conflict", onConflictOverwrite, writeOldStore(t)).wantCode(exitOK)
+	redis.wantOldStore()
+}
+
+func TestVerify_counts_configs_and_metadata_that_differ(t *testing.T) {
+	t.Parallel()
+	got := startWithNewerEntries(t).migrate("--json", "--verify", writeOldStore(t)).report()
+	wantCounts(t, "configs", got.Configs, counts{Copied: 2, Skipped: 1, Same: 2, Different: 1})
+	wantCounts(t, "metadata", got.Metadata, counts{Copied: 1, Skipped: 1, Same: 1, Different: 1})
 }
 
 func TestOnConflict_fails(t *testing.T) {
@@ -171,4 +191,19 @@ func TestMigrate_reports_invalid_entries_and_copies_the_others(t *testing.T) {
 		}
 	}
 	redis.wantOldStore()
+}
+
+func TestMigrate_copies_entries_of_the_maximum_size(t *testing.T) {
+	t.Parallel()
+	largest := `"` + strings.Repeat("x", redisstate.DefaultMaxConfigBytes-2) + `"`
+	dir := t.TempDir()
+	db := openBadger(t, dir)
+	write(t, db, "large", largest)
+	write(t, db, "metadata:large", largest)
+	must(t, db.Close())
+
+	redis, _ := startEmbedded(t)
+	got := redis.migrate("--json", "--verify", dir).report()
+	wantCounts(t, "configs", got.Configs, counts{Copied: 1, Same: 1})
+	wantCounts(t, "metadata", got.Metadata, counts{Copied: 1, Same: 1})
 }
