@@ -32,7 +32,7 @@ STAGES := MAKE="$(MAKE)" scripts/stages.sh
 
 # A first run spends most of its time in the compiler. Without debug information and inlining, and with
 # fewer garbage collections, that takes about half as long. What is measured or installed is built as usual.
-QUICK := deps-demo demo batch service deps-test deps-lint lint api-check tests embedded
+QUICK := deps-demo demo engine batch service deps-test deps-lint lint api-check tests embedded
 $(QUICK): export GOFLAGS := $(GOFLAGS) '-gcflags=all=-dwarf=false -l' -gcflags=std=-dwarf=false
 deps-demo deps-test deps-lint lint: export GOGC := 300
 deps-demo deps-test deps-lint lint: export GOMEMLIMIT := 3GiB
@@ -70,6 +70,12 @@ test: prerequisites ## unit tests and tests on real servers, in minutes; CI runs
 	@$(STAGES) deps-test tests
 
 ##@ More examples
+
+.PHONY: engine
+engine: deps-test ## workflows in YAML, with configs and states in PostgreSQL, while Redis loses its data (ARGS=FILE); examples/pgstate/engine
+	@echo "building the example"
+	@mkdir -p .build && go -C examples/pgstate build -o ../../.build/ ./engine ./internal/enginedemo
+	@$(BOUND) .build/enginedemo $(or $(ARGS),examples/pgstate/engine/workflow.yaml)
 
 .PHONY: service
 service: deps-demo ## a multi-tenant LLM service to copy, with an API, a worker and progress in the browser; examples/service

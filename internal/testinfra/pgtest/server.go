@@ -32,7 +32,7 @@ type Server struct {
 // Start runs a server until the test ends. If the test fails, it logs the end of the server's log.
 func Start(tb testing.TB) *Server {
 	tb.Helper()
-	server, err := run(tb.Context())
+	server, err := Run(tb.Context())
 	if err != nil {
 		tb.Fatal(err)
 	}
@@ -45,9 +45,9 @@ func Start(tb testing.TB) *Server {
 	return server
 }
 
-// run creates a database cluster and starts its server. ctx limits only the start.
+// Run is Start for programs. It creates a database cluster and starts its server. ctx limits only the start.
 // The server runs until Close, which removes its directory, or until this process exits.
-func run(ctx context.Context) (*Server, error) {
+func Run(ctx context.Context) (*Server, error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	bin, err := programs()

@@ -1,0 +1,84 @@
+package main
+
+import (
+	"reflect"
+	"strings"
+	"testing"
+	"time"
+)
+
+const plainFile = `defaults:
+  critical: true
+  duration: 2s
+  with: {city: Oslo, country: NO}
+tasks:
+  - id: a
+    prompt: |
+      {{.city}}
+      {{.country}}
+    with: {city: Bodø, code: 007}
+  - id: b
+    needs: [a]
+    critical: false
+    duration: 0s
+    prompt: "{{.city}}"
+`
+
+const fileWithAnchors = `tasks:
+  - &first
+    id: &id a
+    critical: true
+    duration: 2s
+    prompt: "{{.city}}\n{{.country}}\n"
+    with: {<<: &place {city: Oslo, country: NO}, city: Bodø, code: 007}
+  - {<<: *first, id: b, needs: [*id], critical: false, duration: 0s, prompt: "{{.city}}", with: *place}
+`
+
+func TestParseTasks_normalizes_each_spelling_of_a_file_alike(t *testing.T) {
+	t.Parallel()
+	want := []Task{
+		{ID: "a", Settings: Settings{
+			Prompt: "Bodø\nNO\n", With: map[string]string{"city": "Bodø", "country": "NO", "code": "007"}, Critical: true, Duration: 2 * time.Second,
+		}},
+		{ID: "b", Needs: []string{"a"}, Settings: Settings{Prompt: "Oslo", With: map[string]string{"city": "Oslo", "country": "NO"}}},
+	}
+	commented := "# a comment\n---\n" + strings.ReplaceAll(plainFile, "id: a", "id: a # another")
+	for name, text := range map[string]string{
+		"plain":           plainFile,
+		"CRLF":            strings.ReplaceAll(plainFile, "\n", "\r\n"),
+		"byte order mark": "\uFEFF" + plainFile,
+		"comments":        commented,
+		"all three":       "\uFEFF" + strings.ReplaceAll(commented, "\n", "\r\n"),
+		"anchors":         fileWithAnchors,
+	} {
+		if got, err := parseTasks([]byte(text)); err != nil || !reflect.DeepEqual(got, want) {
+			t.Errorf("%s: got %+v, %v; want %+v", name, got, err, want)
+		}
+	}
+}
+
+func TestParseTasks_names_the_line_and_the_cause_of_a_mistake(t *testing.T) {
+	t.Parallel()
+	const first = "tasks:\n- id: a\n"
+	for _, test := range []struct{ text, want string }{
+		{text: "", want: "no tasks"},
+		{text: first + "  promt: x", want: "line 3: field promt not found"},
+		{text: first + "  <<: {promt: x}", want: "line 3: field promt not found"},
+		{text: first + "default: {}", want: "line 3: field default not found"},
+		{text: first + "defaults: {id: a}", want: "line 3: field id not found"},
+		{text: first + "  id: b", want: `line 3: mapping key "id" already defined`},
+		{text: first + "  with: {x: 1, x: 2}", want: `line 3: mapping key "x" already defined`},
+		{text: first + "  duration: 2", want: "line 3: cannot unmarshal"},
+		{text: first + "  duration: 2h", want: "line 2: the duration"},
+		{text: first + "  needs: [a]", want: `line 2: "a" needs "a"`},
+		{text: first + "  prompt: Hi {{.name}}", want: `no entry for key "name"`},
+		{text: first + `  prompt: "\0"`, want: "line 2: remove the NUL"},
+		{text: first + "- id: a", want: "line 3: an earlier task"},
+		{text: first + "-", want: "line 3: give the task an id"},
+		{text: first + "---\n" + first, want: "second document"},
+	} {
+		if _, err := parseTasks([]byte(test.text)); err == nil || !strings.Contains(err.Error(), test.want) {
+			t.Errorf("%q: got %v; want %q", test.text, err, test.want)
+		}
+	}
+}

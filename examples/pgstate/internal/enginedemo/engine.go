@@ -1,0 +1,49 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"time"
+)
+
+// task is a normalized task, as `engine check` prints it.
+type task struct {
+	ID, Prompt string
+	Critical   bool
+	Duration   time.Duration
+}
+
+// readTasks lets the engine check a file, which needs no server.
+func readTasks(ctx context.Context, file string) (tasks []task, _ error) {
+	out, err := runEngine(ctx, nil, "check", file)
+	if err != nil {
+		return nil, err
+	}
+	err = json.Unmarshal(out, &tasks)
+	return tasks, err
+}
+
+// runEngine runs a command of the engine to its end, and returns its output.
+func runEngine(ctx context.Context, env []string, args ...string) ([]byte, error) {
+	path, err := enginePath()
+	if err != nil {
+		return nil, err
+	}
+	command := exec.CommandContext(ctx, path, args...)
+	command.Env = env
+	out, err := command.Output()
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok && len(exit.Stderr) > 0 {
+		return nil, errors.New(strings.TrimSpace(string(exit.Stderr)))
+	}
+	return out, err
+}
+
+func enginePath() (string, error) {
+	self, err := os.Executable()
+	return filepath.Join(filepath.Dir(self), "engine"), err
+}
