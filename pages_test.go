@@ -65,8 +65,9 @@ func TestRecipeOfTheFrontendShowsTheScriptOfTheService(t *testing.T) {
 func TestExcerptsOfExamplesAreCompiled(t *testing.T) {
 	t.Parallel()
 	for page, file := range map[string]string{
-		"docs/compozy.md":    "compozy/example_test.go",
-		"docs/monitoring.md": "examples/monitoring/monitoring.go",
+		"docs/compozy.md":            "compozy/example_test.go",
+		"examples/pgstate/README.md": "examples/pgstate/readme_integration_test.go",
+		"docs/monitoring.md":         "examples/monitoring/monitoring.go",
 	} {
 		compiled := strings.Join(codeLines(read(t, file)), "\n")
 		for _, sample := range captured(goSample, read(t, page)) {

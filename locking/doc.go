@@ -4,7 +4,7 @@
 // and [Manager.Acquire] takes any one of them ([WithPlaces]). In exported names, "Place" and "Places" mean permits, and "Fence"
 // means the fencing token.
 //
-//	manager, err := locking.New(client, locking.Options{}) // NewQuorum for several masters
+//	manager, err := plugin.Locks(ctx)        // without the plugin: New or NewQuorum
 //	lease, err := manager.Acquire(ctx, "default/order-17")
 //	if err != nil { ... }                    // ErrNotAcquired, ErrUnavailable
 //	defer lease.Release(ctx)

@@ -22,6 +22,7 @@ func exampleManager() (*locking.Manager, func()) {
 	}
 	client := redis.NewClient(&redis.Options{Addr: server.Addr(), ContextTimeoutEnabled: true})
 	manager, err := locking.New(client, locking.Options{
+		Namespace:  "temporal-redis:default", // must be the workers' key prefix; plugin.Locks sets it for you
 		Registerer: prometheus.NewRegistry(),
 		Logger:     slog.New(slog.DiscardHandler),
 	})

@@ -1,10 +1,10 @@
 // Package notifier publishes the status and progress of workflows and their tasks, and delivers these
 // events to subscribers in real time.
 //
-//	publisher, err := notifier.NewPublisher(client, notifier.PublisherOptions{})
+//	publisher, err := plugin.Publisher(ctx) // without the plugin: NewPublisher
 //	err = publisher.Publish(notifier.Event{WorkflowID: "order-17", TaskID: "charge", Status: notifier.StatusRunning})
 //
-//	hub, err := notifier.NewSubscriber(client, notifier.SubscriberOptions{})
+//	hub, err := plugin.Subscriber(ctx) // without the plugin: NewSubscriber
 //	subscription, err := hub.Subscribe(ctx, "order-17")
 //	for ev := range subscription.Events() { ... }
 //

@@ -29,11 +29,12 @@ func ExampleHub_Subscribe() {
 	defer end()
 	ctx := context.Background()
 
-	publisher, err := notifier.NewPublisher(client, notifier.PublisherOptions{})
+	const namespace = "temporal-redis:default" // must be the workers' key prefix; plugin.Publisher and Subscriber set it for you
+	publisher, err := notifier.NewPublisher(client, notifier.PublisherOptions{Namespace: namespace})
 	if err != nil {
 		log.Fatal(err)
 	}
-	hub, err := notifier.NewSubscriber(client, notifier.SubscriberOptions{})
+	hub, err := notifier.NewSubscriber(client, notifier.SubscriberOptions{Namespace: namespace})
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -78,12 +79,13 @@ func ExampleAfter() {
 	client, end := example()
 	defer end()
 	ctx := context.Background()
-	publisher, err := notifier.NewPublisher(client, notifier.PublisherOptions{})
+	const namespace = "temporal-redis:default" // must be the workers' key prefix; plugin.Publisher and Subscriber set it for you
+	publisher, err := notifier.NewPublisher(client, notifier.PublisherOptions{Namespace: namespace})
 	if err != nil {
 		log.Fatal(err)
 	}
 	defer publisher.Close(ctx)
-	hub, err := notifier.NewSubscriber(client, notifier.SubscriberOptions{})
+	hub, err := notifier.NewSubscriber(client, notifier.SubscriberOptions{Namespace: namespace})
 	if err != nil {
 		log.Fatal(err)
 	}

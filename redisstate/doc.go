@@ -9,6 +9,7 @@
 // digest of the canonical JSON. Workflows pass the Ref around, so the content stays out of their
 // histories.
 //
+//	options, err := redisstate.OptionsFromEnv(redisstate.Options{}, nil)
 //	conn, err := redisstate.Connect(ctx, options)
 //	store, err := redisstate.NewStore(conn.Client(), options)
 //	refs, err := store.Set(ctx, redisstate.Entry{ID: "order-17/charge", Workflow: "order-17", Value: charge})

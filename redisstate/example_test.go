@@ -20,7 +20,11 @@ type Task struct {
 
 // connectEmbedded starts an embedded Redis for an example. It returns the options for its users.
 func connectEmbedded(name string) (*redisstate.Conn, redisstate.Options) {
-	options := redisstate.Options{URL: "embedded://" + name, Registerer: prometheus.NewRegistry()}
+	// With the plugin, take the client and the options from plugin.Redis instead.
+	options, err := redisstate.OptionsFromEnv(redisstate.Options{URL: "embedded://" + name, Registerer: prometheus.NewRegistry()}, nil)
+	if err != nil {
+		log.Fatal(err)
+	}
 	conn, err := redisstate.Connect(context.Background(), options)
 	if err != nil {
 		log.Fatal(err)
@@ -42,7 +46,11 @@ func openEmbedded(name string) (*redisstate.Store, func()) {
 
 func Example() {
 	ctx := context.Background()
-	options := redisstate.Options{URL: "embedded://example", Registerer: prometheus.NewRegistry()}
+	// With the plugin, take the client and the options from plugin.Redis instead.
+	options, err := redisstate.OptionsFromEnv(redisstate.Options{URL: "embedded://example", Registerer: prometheus.NewRegistry()}, nil)
+	if err != nil {
+		log.Fatal(err)
+	}
 	conn, err := redisstate.Connect(ctx, options)
 	if err != nil {
 		log.Fatal(err)

@@ -44,6 +44,9 @@ import (
 // password in base.URL. A password file ranks like a password from the same place.
 // If base.Client is set, the connection variables are ignored.
 //
+// To share data with workers that have the plugin, set REDIS_NAMESPACE to their key prefix. By default
+// that is "temporal-redis:" and their Temporal namespace, as in "temporal-redis:default".
+//
 // An empty variable counts as unset. Quotes and white space around a value are removed. A password
 // may contain any character, so only a trailing line break is removed from it. The key file is read
 // once; see [ReadEncryptionKeys] for reading it again.
