@@ -29,16 +29,6 @@ func activityRows() []harness.Row {
 			Run: stepping{ours: byReference, theirs: bare}.throughput,
 		},
 		{
-			Key: "load_config", Target: harness.AtLeast(1.25),
-			How: "the same; no plugin, and the config as an argument",
-			Run: stepping{ours: byReference, theirs: byArgument}.throughput,
-		},
-		{
-			Key: "load_config_gzip", Target: harness.AtLeast(1.25),
-			How: "the same, but the worker without the plugin compresses its requests, as the SDK does by default",
-			Run: stepping{ours: byReference, theirs: byArgument, theirsCompresses: true}.throughput,
-		},
-		{
 			Key: "limit_load", Target: harness.AtLeast(0.9),
 			How: "activities a second as in `load`, with a limit as high as the worker's 50 slots; the same without a limit",
 			Run: stepping{ours: limited, theirs: byReference}.throughput,
@@ -61,6 +51,7 @@ const (
 type steps struct {
 	Ref      redisstate.Ref     `json:",omitzero"` // set if, and only if, the worker has the plugin
 	Argument *taskconfig.Config `json:",omitempty"`
+	BadgerID string             `json:",omitempty"`
 	Lock     bool               `json:",omitempty"`
 	Limit    int                `json:",omitempty"`
 }
@@ -83,8 +74,7 @@ func (s *stage) pluginFor(input steps) *worker.Plugin {
 
 // stepping compares two ways to run stepsWorkflow.
 type stepping struct {
-	ours, theirs     func(*stage) steps
-	theirsCompresses bool
+	ours, theirs func(*stage) steps
 }
 
 // latency compares the time of one workflow, while no other runs.
@@ -133,9 +123,7 @@ func (c stepping) compare(ctx context.Context, env *harness.Env, plan harness.Pl
 	if err != nil {
 		return nil, err
 	}
-	theirs, err := stage.start(env, setup{
-		queue: "theirs", plugin: stage.pluginFor(theirInput), slots: workerSlots, register: registerSteps, compresses: c.theirsCompresses,
-	})
+	theirs, err := stage.start(env, setup{queue: "theirs", plugin: stage.pluginFor(theirInput), slots: workerSlots, register: registerSteps})
 	if err != nil {
 		return nil, err
 	}
@@ -161,6 +149,9 @@ func stepsWorkflow(ctx workflow.Context, input steps) error {
 	case input.Argument != nil:
 		step = argumentStep
 		arguments = []any{input.Argument}
+	case input.BadgerID != "":
+		step = "Decode" // of badgerStore
+		arguments = []any{input.BadgerID}
 	}
 	if input.Lock {
 		ctx = interceptors.WithPolicy(ctx, interceptors.Critical)

@@ -29,7 +29,7 @@ func configRows() []harness.Row {
 	return []harness.Row{
 		{
 			Key: "config_hit_vs_badger", Target: harness.AtLeast(100),
-			How: "typed read from memory; Badger 4.7 and JSON",
+			How: "`Typed.Get` from memory, which returns a shared value and decodes nothing; reading from Badger 4.7 and decoding JSON",
 			Run: configs{plan: fromMemory, reads: true, peer: badgerGet, outcome: harness.Throughput}.run,
 		},
 		{
@@ -70,7 +70,7 @@ func (c configs) run(ctx context.Context, env *harness.Env) (harness.Outcome, er
 		return harness.Outcome{}, err
 	}
 	c.options.URL = server.URL()
-	w, err := newStore(ctx, env, c.options)
+	store, err := newStore(ctx, env, c.options)
 	if err != nil {
 		return harness.Outcome{}, err
 	}
@@ -80,7 +80,7 @@ func (c configs) run(ctx context.Context, env *harness.Env) (harness.Outcome, er
 	if c.reads {
 		ourSide = storeGet
 	}
-	ours, err := ourSide(ctx, w.store, all)
+	ours, err := ourSide(ctx, store, all)
 	if err != nil {
 		return harness.Outcome{}, err
 	}
@@ -138,20 +138,11 @@ func badgerGet(_ context.Context, env *harness.Env, _ *redis.Client, configs []*
 	if err := fillBadger(dir, configs); err != nil {
 		return nil, err
 	}
-	db, err := badger.Open(badger.DefaultOptions(dir).WithSyncWrites(true).WithLogger(nil))
+	store, err := openBadger(env, dir)
 	if err != nil {
 		return nil, err
 	}
-	env.Cleanup(db.Close)
-	return func(_ context.Context, n int) error {
-		return db.View(func(tx *badger.Txn) error {
-			item, err := tx.Get([]byte(configs[n%len(configs)].ID))
-			if err != nil {
-				return err
-			}
-			return item.Value(func(text []byte) error { return json.Unmarshal(text, new(taskconfig.Config)) })
-		})
-	}, nil
+	return func(ctx context.Context, n int) error { return store.Decode(ctx, configs[n%len(configs)].ID) }, nil
 }
 
 // fillBadger writes configs into a new database, as Compozy did.
@@ -260,13 +251,13 @@ func memoryPerConfig(ctx context.Context, env *harness.Env, configs []*taskconfi
 	if err != nil {
 		return harness.Pair{}, err
 	}
-	w, err := newStore(ctx, env, redisstate.Options{URL: server.URL(), Compression: redisstate.CompressionZstd})
+	store, err := newStore(ctx, env, redisstate.Options{URL: server.URL(), Compression: redisstate.CompressionZstd})
 	if err != nil {
 		return harness.Pair{}, err
 	}
 
 	ours, err := growth(ctx, client, func() error {
-		_, err := save(ctx, w.store, configs)
+		_, err := save(ctx, store, configs)
 		return err
 	})
 	if err != nil {

@@ -76,11 +76,12 @@ type side struct {
 
 // setup describes the worker of a side.
 type setup struct {
-	queue      string
-	plugin     *worker.Plugin // nil: it has none
-	slots      int            // for activities
-	register   func(sdkworker.Registry)
-	compresses bool // its requests to Temporal, which the plugin never does
+	queue       string
+	plugin      *worker.Plugin // nil: it has none
+	slots       int            // for activities
+	register    func(sdkworker.Registry)
+	compresses  bool // its requests to Temporal, which the plugin never does
+	sdkDefaults bool // for its slots and pollers
 }
 
 // start starts a worker. It has the same pollers with and without the plugin, so that a row shows what the
@@ -98,11 +99,15 @@ func (s *stage) start(env *harness.Env, setup setup) (side, error) {
 		return side{}, err
 	}
 	env.OnClose(c.Close)
-	w := sdkworker.New(c, setup.queue, sdkworker.Options{
+	workerOptions := sdkworker.Options{
 		MaxConcurrentActivityExecutionSize: setup.slots,
 		MaxConcurrentActivityTaskPollers:   worker.DefaultActivityPollers,
 		MaxConcurrentWorkflowTaskPollers:   worker.DefaultWorkflowPollers,
-	})
+	}
+	if setup.sdkDefaults {
+		workerOptions = sdkworker.Options{}
+	}
+	w := sdkworker.New(c, setup.queue, workerOptions)
 	setup.register(w)
 	if err := w.Start(); err != nil {
 		return side{}, err

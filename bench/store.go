@@ -14,26 +14,19 @@ import (
 	"github.com/compozy/temporal-redis/redisstate"
 )
 
-// storeWorker is what a worker process has to read configs, with its metrics.
-type storeWorker struct {
-	store    *redisstate.Store
-	registry *prometheus.Registry
-}
-
 // newStore opens a store with the settings of the plugin.
-func newStore(ctx context.Context, env *harness.Env, o redisstate.Options) (storeWorker, error) {
-	w := storeWorker{registry: prometheus.NewRegistry()}
-	o.Logger, o.Registerer = slog.New(slog.DiscardHandler), w.registry
+func newStore(ctx context.Context, env *harness.Env, o redisstate.Options) (*redisstate.Store, error) {
+	o.Logger, o.Registerer = slog.New(slog.DiscardHandler), prometheus.NewRegistry()
 	conn, err := redisstate.Connect(ctx, o)
 	if err != nil {
-		return w, err
+		return nil, err
 	}
 	env.Cleanup(conn.Close)
-	w.store, err = redisstate.NewStore(conn.Client(), o)
+	store, err := redisstate.NewStore(conn.Client(), o)
 	if err == nil {
-		env.Cleanup(w.store.Close)
+		env.Cleanup(store.Close)
 	}
-	return w, err
+	return store, err
 }
 
 // save saves configs, 100 for each workflow.

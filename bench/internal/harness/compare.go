@@ -36,25 +36,37 @@ type Round struct{ Ours, Theirs []time.Duration }
 // Compare runs both sides for one round of warm-up, which it does not return, and then for the
 // rounds of env. It stops at the first operation that fails.
 func (p Plan) Compare(ctx context.Context, env *Env, ours, theirs Op) ([]Round, error) {
-	a := side{op: ours, batch: env.Size(max(p.Batch, 1), 2)}
-	b := side{op: theirs, batch: env.Size(max(p.TheirBatch, 1), 2)}
-	var rounds []Round
+	rounds, err := p.CompareAll(ctx, env, ours, theirs)
+	if err != nil {
+		return nil, err
+	}
+	return rounds[0], nil
+}
+
+// CompareAll is Compare with several baselines. It returns the rounds of each, all with the same samples of our side.
+func (p Plan) CompareAll(ctx context.Context, env *Env, ours Op, baselines ...Op) ([][]Round, error) {
+	sides := []*side{{op: ours, batch: env.Size(max(p.Batch, 1), 2)}}
+	for _, op := range baselines {
+		sides = append(sides, &side{op: op, batch: env.Size(max(p.TheirBatch, 1), 2)})
+	}
+	rounds := make([][]Round, len(baselines))
 	for i := range env.Rounds() + 1 {
 		runtime.GC()
-		a.samples, b.samples = nil, nil
+		for _, s := range sides {
+			s.samples = nil
+		}
 		for slice := range env.Size(p.Slices, 2) {
-			first, second := &a, &b
-			if (i+slice)%2 == 1 {
-				first, second = second, first
-			}
-			for _, s := range []*side{first, second} {
-				if err := s.slice(ctx, env.Size(p.Samples, 4)); err != nil {
+			for turn := range sides { // each side goes first in turn
+				if err := sides[(i+slice+turn)%len(sides)].slice(ctx, env.Size(p.Samples, 4)); err != nil {
 					return nil, err
 				}
 			}
 		}
-		if i > 0 {
-			rounds = append(rounds, Round{a.samples, b.samples})
+		if i == 0 {
+			continue
+		}
+		for b, baseline := range sides[1:] {
+			rounds[b] = append(rounds[b], Round{sides[0].samples, baseline.samples})
 		}
 	}
 	return rounds, nil

@@ -14,6 +14,21 @@ import (
 	"time"
 )
 
+func TestCompareAll_lets_each_side_go_first(t *testing.T) {
+	t.Parallel()
+	var order strings.Builder
+	op := func(name string) Op {
+		return func(context.Context, int) error {
+			_, err := order.WriteString(name)
+			return err
+		}
+	}
+	rounds, err := Plan{Slices: 1, Samples: 1}.CompareAll(t.Context(), &Env{rounds: 2}, op("a"), op("b"), op("c"))
+	if err != nil || len(rounds) != 2 || len(rounds[1]) != 2 || order.String() != "abc"+"bca"+"cab" {
+		t.Errorf("got %v, %v, in the order %s", rounds, err, order.String())
+	}
+}
+
 func TestRun(t *testing.T) {
 	t.Parallel()
 	row := func(key string, target Target, err error) Row {

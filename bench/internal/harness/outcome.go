@@ -60,6 +60,11 @@ func OursOnly(unit string, pairs []Pair) Outcome {
 	return summarize(unit, pairs, func(p Pair) float64 { return p.Ours })
 }
 
+// Shortfall is the outcome "theirs - ours".
+func Shortfall(unit string, pairs []Pair) Outcome {
+	return summarize(unit, pairs, func(p Pair) float64 { return p.Theirs - p.Ours })
+}
+
 func summarize(unit string, pairs []Pair, value func(Pair) float64) Outcome {
 	var values, ours, theirs []float64
 	for _, p := range pairs {
