@@ -1,7 +1,10 @@
 package temporalredis_test
 
 import (
+	"cmp"
 	"context"
+	"errors"
+	"log/slog"
 	"time"
 
 	"go.temporal.io/sdk/client"
@@ -10,12 +13,13 @@ import (
 	"go.temporal.io/sdk/workflow"
 
 	temporalredis "github.com/compozy/temporal-redis"
+	"github.com/compozy/temporal-redis/activities"
 	"github.com/compozy/temporal-redis/interceptors"
 	"github.com/compozy/temporal-redis/redisstate"
 )
 
 // This file has the code of the README and of some guides; pages_test.go compares them. The tests only compile it.
-var _ = []any{setUp, newShortLivedPlugin, newOrderCache, readOrder, commitOrder, interceptor.WorkflowOutboundInterceptor(&outbound{})}
+var _ = []any{setUp, newShortLivedPlugin, newOrderCache, readOrder, commitOrder, uploadOnce, recordUsage, interceptor.WorkflowOutboundInterceptor(&outbound{})}
 
 // The README.
 
@@ -52,6 +56,41 @@ func commitOrder(ctx context.Context, orders *redisstate.Cache[Order], tx Tx, id
 	return changes.Commit(ctx, tx.Commit)
 }
 
+// Locks.
+
+func BookTravel(ctx workflow.Context) error {
+	ctx = workflow.WithStartToCloseTimeout(ctx, time.Minute)
+	critical := interceptors.WithPolicy(ctx, interceptors.Critical)
+	flight := workflow.ExecuteActivity(critical, "ReserveFlight")
+	hotel := workflow.ExecuteActivity(critical, "ReserveHotel")
+	return cmp.Or(flight.Get(ctx, nil), hotel.Get(ctx, nil))
+}
+
+// Sessions, counters and gauges.
+
+func uploadOnce(ctx context.Context, path string) (string, error) {
+	session, err := activities.Session(ctx) // ctx is an activity's context
+	if err != nil {
+		return "", err
+	}
+	fileID, err := redisstate.SessionGet[string](ctx, session, "file/"+path)
+	if !errors.Is(err, redisstate.ErrNotFound) {
+		return fileID, err
+	}
+	if fileID, err = upload(ctx, path); err != nil {
+		return "", err
+	}
+	return fileID, session.Set(ctx, "file/"+path, fileID)
+}
+
+func recordUsage(ctx context.Context, counters *redisstate.Counters, tokens int64, credit float64) {
+	_, err := counters.Incr(ctx, "tokens_used", tokens)
+	err = errors.Join(err, counters.SetGauge(ctx, "credit_left", credit))
+	if err != nil {
+		slog.WarnContext(ctx, "usage may not be recorded", "error", err) // a retry could count twice
+	}
+}
+
 // Your own interceptors.
 
 type outbound struct {
@@ -85,5 +124,7 @@ type (
 )
 
 func loadOrder(_ context.Context, id string) (Order, error) { return Order{ID: id}, nil }
+
+func upload(ctx context.Context, path string) (string, error) { return "id of " + path, ctx.Err() }
 
 func tenantOf(workflow.Context) string { return "acme" }

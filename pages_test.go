@@ -41,7 +41,7 @@ func TestGuidesAndRecipesAreCompiled(t *testing.T) {
 	compiled := "\n" + strings.Join(codeLines(source), "\n") + "\n"
 	for _, page := range []string{
 		"docs/autoscaling.md", "docs/cached-states.md", "docs/configs.md", "docs/events.md", "docs/holds.md", "docs/interceptors.md",
-		"docs/locks.md", "docs/providers.md", "docs/queue-limits.md", "docs/recipes.md",
+		"docs/locks.md", "docs/providers.md", "docs/queue-limits.md", "docs/recipes.md", "docs/sessions.md",
 	} {
 		samples := captured(goSample, read(t, page))
 		if len(samples) == 0 {
@@ -126,7 +126,7 @@ var (
 
 func TestLinksBetweenPagesLeadSomewhere(t *testing.T) {
 	t.Parallel()
-	for _, page := range append(docPages(t), "README.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md") {
+	for _, page := range append(docPages(t), "README.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md", "examples/pgstate/engine/README.md") {
 		prose := code.ReplaceAllString(read(t, page), "")
 		for _, link := range captured(localLink, prose) {
 			wantTarget(t, page, link)
