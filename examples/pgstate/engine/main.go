@@ -40,7 +40,7 @@ func run(ctx context.Context, args []string) error {
 	if !isCheck && !isStart {
 		return errors.New("usage: engine check FILE | start FILE WORKFLOW_ID... | worker")
 	}
-	text, err := os.ReadFile(args[1])
+	text, err := os.ReadFile(args[1]) //nolint:gosec // the user names the file
 	if err != nil {
 		return err
 	}

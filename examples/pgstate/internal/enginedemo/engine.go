@@ -34,7 +34,7 @@ func runEngine(ctx context.Context, env []string, args ...string) ([]byte, error
 	if err != nil {
 		return nil, err
 	}
-	command := exec.CommandContext(ctx, path, args...)
+	command := exec.CommandContext(ctx, path, args...) //nolint:gosec // our own program, without a shell
 	command.Env = env
 	out, err := command.Output()
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok && len(exit.Stderr) > 0 {
