@@ -79,5 +79,9 @@ func TestCost_of_a_request_stays_low_in_a_large_fleet(t *testing.T) {
 			lasts: 30 * second, workers: 60, callers: 120, latency: 0.5, limiter: leakyBucket(100, 10, withReset(wholeSeconds)),
 			allowance: 400, used: 0.9, rejected: 0.02, maxScripts: 15,
 		},
+		"windows of 1 s": {
+			lasts: 10 * second, workers: 60, callers: 120, latency: 0.1, limiter: fixedWindow(100, 1, withReset(wholeSeconds)),
+			runs: 4, allowance: 1000, used: 0.95, rejected: 0.02, maxScripts: 9,
+		},
 	})
 }

@@ -144,24 +144,3 @@ func concurrently(most int) func() limiter {
 }
 
 func nothing(http.Header, int, int, float64, bool) {}
-
-// Chance matters so much in these simulations that their bounds need several runs.
-func TestSimulations_that_vary_keep_their_bounds_on_average(t *testing.T) {
-	simulate(t, map[string]simulation{
-		"50 % errors": {lasts: 5 * minutes, callers: 20, latency: 2, errors: 0.5, runs: 3, used: 0.6, rejected: 0.55},
-		"80 % errors": {lasts: 5 * minutes, callers: 20, latency: 2, errors: 0.8, runs: 3, used: 0.2, rejected: 0.85},
-		"5 calls that are always rejected, beside 2 others": {
-			lasts: 5 * minutes, callers: 2, latency: 2, alwaysRejected: 5, runs: 12, used: 0.7, rejected: 0.55,
-		},
-		"windows of 1 s with seconds": {
-			lasts: minutes, callers: 30, latency: 0.1, limiter: fixedWindow(20, 1, withReset(wholeSeconds)), runs: 4, allowance: 1200, used: 0.8, rejected: 0.05,
-		},
-		"windows of 1 s with slower calls": {
-			lasts: minutes, callers: 30, latency: 0.4, limiter: fixedWindow(10, 1, withReset(wholeSeconds)), runs: 8, allowance: 600, used: 0.85, rejected: 0.12,
-		},
-		"windows of 1 s in a large fleet": {
-			lasts: 10 * second, workers: 60, callers: 120, latency: 0.1, limiter: fixedWindow(100, 1, withReset(wholeSeconds)),
-			runs: 4, allowance: 1000, used: 0.95, rejected: 0.02, maxScripts: 9,
-		},
-	})
-}

@@ -159,6 +159,8 @@ func TestRejections_that_are_not_the_accounts_slow_nobody_else(t *testing.T) {
 		"no errors":                      {lasts: minutes, callers: 20, latency: 2, used: 0.95},
 		"10 % errors":                    {lasts: 5 * minutes, callers: 20, latency: 2, errors: 0.1, used: 0.95, rejected: 0.15},
 		"30 % errors":                    {lasts: 5 * minutes, callers: 20, latency: 2, errors: 0.3, used: 0.85, rejected: 0.35},
+		"50 % errors":                    {lasts: 5 * minutes, callers: 20, latency: 2, errors: 0.5, runs: 3, used: 0.6, rejected: 0.55},
+		"80 % errors":                    {lasts: 5 * minutes, callers: 20, latency: 2, errors: 0.8, runs: 3, used: 0.2, rejected: 0.85},
 		"a fast API":                     {lasts: 20 * second, callers: 20, latency: 0.1, errors: 0.1, used: 0.9, rejected: 0.15},
 		"calls of 30 s":                  {lasts: 15 * minutes, callers: 20, latency: 30, errors: 0.1, used: 0.93, rejected: 0.15},
 		"Retry-After 1":                  {lasts: 5 * minutes, callers: 20, latency: 2, errors: 0.1, retryAfter: 1, used: 0.95, rejected: 0.15},
@@ -167,6 +169,7 @@ func TestRejections_that_are_not_the_accounts_slow_nobody_else(t *testing.T) {
 		"1 call that is always rejected": {lasts: 5 * minutes, callers: 20, latency: 2, alwaysRejected: 1, used: 0.95, rejected: 0.05},
 		"5 such calls":                   {lasts: 5 * minutes, callers: 20, latency: 2, alwaysRejected: 5, used: 0.95, rejected: 0.1},
 		"with Retry-After 5":             {lasts: 5 * minutes, callers: 20, latency: 2, alwaysRejected: 5, retryAfter: 5, used: 0.95, rejected: 0.1},
+		"beside 2 other callers":         {lasts: 5 * minutes, callers: 2, latency: 2, alwaysRejected: 5, runs: 12, used: 0.7, rejected: 0.55},
 	})
 }
 
@@ -210,6 +213,12 @@ func TestLimits_with_headers_are_used_up_with_few_rejections(t *testing.T) {
 		"a bucket with a reset":                         bucket(100, 10, withReset(wholeSeconds), 0.9, 0.02),
 		"a slow bucket with a Unix time":                bucket(100, 0.5, withReset(unixTime), 0.85, 0.02),
 		"a bucket without a reset":                      bucket(40, 2, withReset(noReset), 0.9, 0.02),
+		"windows of 1 s with seconds": {
+			lasts: minutes, callers: 30, latency: 0.1, limiter: fixedWindow(20, 1, withReset(wholeSeconds)), runs: 4, allowance: 1200, used: 0.8, rejected: 0.05,
+		},
+		"windows of 1 s with slower calls": {
+			lasts: minutes, callers: 30, latency: 0.4, limiter: fixedWindow(10, 1, withReset(wholeSeconds)), runs: 8, allowance: 600, used: 0.85, rejected: 0.12,
+		},
 		"a sliding window": {
 			lasts: 20 * second, callers: 40, latency: 0.05, limiter: slidingWindow(100, 5), allowance: 400, used: 0.8, rejected: 0.1,
 		},
