@@ -5,9 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/url"
 	"slices"
-	"strings"
 
 	"go.temporal.io/api/workflowservice/v1"
 	"go.temporal.io/sdk/client"
@@ -16,13 +14,13 @@ import (
 	sdkworker "go.temporal.io/sdk/worker"
 	"go.temporal.io/sdk/workflow"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/metadata"
 
 	"github.com/compozy/temporal-redis/interceptors"
 	"github.com/compozy/temporal-redis/internal/memory"
 	"github.com/compozy/temporal-redis/internal/temporalapi/activitytask"
 	"github.com/compozy/temporal-redis/internal/temporalapi/payloads"
 	"github.com/compozy/temporal-redis/internal/temporalapi/queuelimit"
+	"github.com/compozy/temporal-redis/internal/temporalapi/routing"
 	"github.com/compozy/temporal-redis/internal/temporalapi/sdkside"
 	"github.com/compozy/temporal-redis/internal/temporalapi/wiring"
 	"github.com/compozy/temporal-redis/redisstate"
@@ -167,7 +165,7 @@ func (p *Plugin) interceptRequest(
 	}
 	p.sweeps.noteConnection(conn)
 	addVersion(request)
-	return invoke(withValidResourceID(ctx), method, request, reply, conn, options...)
+	return routing.EscapeHeader(ctx, method, request, reply, conn, invoke, options...)
 }
 
 // drainBeforeShutdown waits for a worker's open polls before the SDK reports its stop, which it does before StopWorker.
@@ -227,19 +225,6 @@ func (p *Plugin) poolOf(workerKey string) *queuelimit.Pool {
 		return state.pool
 	}
 	return nil
-}
-
-// withValidResourceID escapes the routing header into which the SDK copies a workflow id. gRPC rejects a header
-// that is not printable ASCII, so no request about such a workflow would be sent.
-func withValidResourceID(ctx context.Context) context.Context {
-	const name = "temporal-resource-id"
-	headers, _ := metadata.FromOutgoingContext(ctx) // a copy
-	id := strings.Join(headers.Get(name), ",")
-	if !strings.ContainsFunc(id, func(r rune) bool { return r < ' ' || r > '~' }) {
-		return ctx
-	}
-	headers.Set(name, url.PathEscape(id))
-	return metadata.NewOutgoingContext(ctx, headers)
 }
 
 // useTemporal sets the connection on which the worker with this instance key queries how workflows ended. The
