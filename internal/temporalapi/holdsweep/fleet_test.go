@@ -17,7 +17,6 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/compozy/temporal-redis/internal/bridge/hold"
-	"github.com/compozy/temporal-redis/worker"
 )
 
 // sharedState is a hold.SweepState in memory.
