@@ -120,7 +120,7 @@ func (c Config) Unmarshal(v any) error {
 }
 
 // Decode returns the config decoded into T. The near cache keeps one decoded value per type
-// with the config, which all its readers share: treat it as read-only. The slices in its exported fields
+// with the config, which all its readers share: treat it as read-only. The slices that JSON has filled
 // have no spare capacity, so append copies them. For a value of your own, use [Config.Unmarshal].
 //
 // The usual ways to read a config are activities.Config in an activity, and [Typed.Get] elsewhere.

@@ -34,7 +34,7 @@ type Source interface {
 	//
 	// Readers of a key share a call. If it takes over 5 s, later readers start another, at growing intervals,
 	// and the first success cancels the others. An activity waits for its config for as long as its
-	// start-to-close timeout, and at least 30 s. Then the attempt fails, and the call gets five more minutes.
+	// start-to-close timeout, and at least 30 s. Then the attempt fails, and the oldest call gets five more minutes.
 	Load(ctx context.Context, key Key) (Entry, error)
 }
 

@@ -6,7 +6,8 @@
 // callers. So a query of 40 s is sent four times, at 0, 5, 15 and 35 s, and everybody has the value after 40 s.
 //
 // A caller whose context is done stops waiting immediately. The loads of a key are canceled when one of them has
-// succeeded, or when the key has no callers left.
+// succeeded, or when the key has no callers left. Of the loads whose own callers have left, only the oldest and the newest
+// go on.
 //
 // Not for caching: a value is forgotten when its load ends.
 package flight
@@ -26,7 +27,7 @@ const (
 	// minJoinWindow and maxJoinWindow bound how long a load takes new callers.
 	minJoinWindow = 5 * time.Second
 	maxJoinWindow = time.Minute
-	// maxAbandonedAge is the age at which a load is canceled if only the callers of other loads still wait.
+	// maxAbandonedAge is the age at which the oldest load is canceled if only the callers of other loads still wait.
 	maxAbandonedAge = 5 * time.Minute
 )
 
@@ -34,7 +35,7 @@ const (
 var ErrSuperseded = errors.New("another load of the key has succeeded")
 
 // ErrWillRetry is for the cause of a caller's context. The caller's load then goes on for maxAbandonedAge, so that a retry
-// does not start from the beginning.
+// does not start from the beginning. Only the oldest load of a key does, or one key could use up a database's connections.
 var ErrWillRetry = errors.New("the caller will request the key again")
 
 // Group holds the loads that are in flight. Set the exported fields before the first use. A Group
@@ -73,7 +74,7 @@ func (g *Group[K, V]) Do(ctx context.Context, key K, load func(context.Context) 
 	case <-c.done:
 		return c.value, c.err
 	case <-ctx.Done():
-		if errors.Is(context.Cause(ctx), ErrWillRetry) {
+		if errors.Is(context.Cause(ctx), ErrWillRetry) && g.isOldest(key, c) {
 			time.AfterFunc(maxAbandonedAge, func() { g.leave(key, c) })
 		} else {
 			g.leave(key, c)
@@ -119,6 +120,12 @@ func (g *Group[K, V]) join(ctx context.Context, key K, load func(context.Context
 	g.calls[key] = append(g.calls[key], c)
 	go g.run(shared, key, c, load)
 	return c, true
+}
+
+func (g *Group[K, V]) isOldest(key K, c *call[V]) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return slices.Index(g.calls[key], c) == 0
 }
 
 // leave removes a waiter.
@@ -168,8 +175,11 @@ func (g *Group[K, V]) finish(key K, finished *call[V], value V, err error) {
 func (g *Group[K, V]) cancelAbandoned(key K) {
 	isWanted := slices.ContainsFunc(g.calls[key], func(c *call[V]) bool { return c.waiters > 0 })
 	var running []*call[V]
-	for _, c := range g.calls[key] {
-		if c.waiters > 0 || (isWanted && time.Since(c.started) < maxAbandonedAge) {
+	calls := g.calls[key]
+	for i, c := range calls {
+		// The newest load keeps the next one from starting. The oldest is the first to finish in a slow database.
+		isOfUse := i == len(calls)-1 || (i == 0 && time.Since(c.started) < maxAbandonedAge)
+		if c.waiters > 0 || (isWanted && isOfUse) {
 			running = append(running, c)
 		} else {
 			c.cancel(nil)

@@ -184,8 +184,8 @@ func TestGroup_bounds_the_loads_of_a_database_that_hangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := &database{takes: []time.Duration{forever}}
 		d.readUntilSuccess(t)
-		if len(d.starts) != 63 || d.mostRunning > 8 {
-			t.Errorf("got %d loads in an hour, %d at a time; want 63, and at most 8", len(d.starts), d.mostRunning)
+		if len(d.starts) != 63 || d.mostRunning > 3 {
+			t.Errorf("got %d loads in an hour, %d at a time; want 63, and at most 3", len(d.starts), d.mostRunning)
 		}
 	})
 }
@@ -225,11 +225,14 @@ func TestGroup_keeps_a_load_for_a_while_if_its_caller_will_retry(t *testing.T) {
 		}
 
 		hanging := &database{takes: []time.Duration{forever}}
-		_ = attempt(hanging)
+		for range 20 {
+			_ = attempt(hanging)
+			synctest.Wait()
+		}
 		<-time.After(maxAbandonedAge)
 		synctest.Wait()
-		if hanging.running != 0 {
-			t.Error("the load still runs, although no retry has come")
+		if hanging.running != 0 || hanging.mostRunning > 3 {
+			t.Errorf("%d loads still run, and %d ran at a time; want none, and at most 3", hanging.running, hanging.mostRunning)
 		}
 	})
 }
