@@ -135,6 +135,7 @@ func (i holdInspector) describeRuns(ctx context.Context, runs []history.Run) (ma
 type runState struct {
 	history.Run
 	isClosed   bool
+	runsCode   bool     // it has a workflow task that is not failing, as between two activities
 	activities []string // the ids of those that are pending, and neither canceled nor paused
 	children   []string // the workflow ids of those that have started and are open
 }
@@ -150,6 +151,7 @@ func describeRun(ctx context.Context, temporal workflowservice.WorkflowServiceCl
 	if state.isClosed {
 		return state, nil
 	}
+	state.runsCode = described.GetPendingWorkflowTask().GetAttempt() == 1
 	for _, activity := range described.GetPendingActivities() {
 		if strings.HasPrefix(activity.GetActivityType().GetName(), "internalSession") {
 			continue // the SDK keeps it open during a session, so it is no sign of work

@@ -52,13 +52,16 @@ func (a pendingActivity) isInside(h locking.Held) bool {
 }
 
 // familyActivities are the pending activities of a run and of its open descendants.
-type familyActivities struct{ own, ofDescendants []pendingActivity }
+type familyActivities struct {
+	own, ofDescendants []pendingActivity
+	runsCode           bool // one of the workflows does, and may be about to schedule an activity
+}
 
 // waitsOf returns the waits that delay the release of one of the run's holds, or none while its holder is working.
 // Temporal does not record whether a workflow waits for a child. That is assumed only if the hold has no activities.
 func (f familyActivities) waitsOf(h locking.Held) (waits []deadlock.Wait) {
 	awaited := slices.DeleteFunc(slices.Clone(f.own), func(a pendingActivity) bool { return !a.isInside(h) })
-	if len(awaited) == 0 {
+	if len(awaited) == 0 && !f.runsCode {
 		awaited = f.ofDescendants
 	}
 	for _, activity := range awaited {
@@ -76,6 +79,7 @@ func (r *waitReader) ofFamily(ctx context.Context, run runState, eventsID string
 	if family.own, err = r.ofRun(ctx, run, eventsID); err != nil {
 		return familyActivities{}, err
 	}
+	family.runsCode = run.runsCode
 	for generation := run.children; len(generation) > 0; {
 		children, theirs := make([]runState, len(generation)), make([][]pendingActivity, len(generation))
 		var requests errgroup.Group
@@ -91,6 +95,7 @@ func (r *waitReader) ofFamily(ctx context.Context, run runState, eventsID string
 		generation = nil
 		for _, child := range children {
 			generation = append(generation, child.children...)
+			family.runsCode = family.runsCode || child.runsCode
 		}
 	}
 	return family, err
