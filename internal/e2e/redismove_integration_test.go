@@ -75,6 +75,7 @@ func moveByFailover(ctx context.Context, t *testing.T, old *redistest.Server) *r
 func moveByBackup(ctx context.Context, t *testing.T, old *redistest.Server) *redistest.Server {
 	t.Helper()
 	m := redisMove{dir: t.TempDir(), old: old}
+	m.run(ctx, t, `redis-cli -u "$OLD" --rdb backup.rdb`)
 	for line := range strings.Lines(commandsOfMove(t, 2)) {
 		if flags, isStart := strings.CutPrefix(line, "redis-server redis.conf"); isStart {
 			m.next = startAsDeployed(t, m.dir, strings.Fields(strings.TrimRight(flags, "&\n"))...)
