@@ -39,7 +39,8 @@ func RunTasks(ctx workflow.Context, steps []Step) error {
 			status, failure = "FAILED", err
 		}
 	}
-	ctx, _ = workflow.NewDisconnectedContext(ctx) // a canceled workflow stores its status too
+	ctx, _ = workflow.NewDisconnectedContext(ctx)               // a canceled workflow stores its status too
+	ctx = workflow.WithRetryPolicy(ctx, temporal.RetryPolicy{}) // however long PostgreSQL is unavailable
 	ctx = interceptors.WithPolicy(ctx, interceptors.Critical)
 	return cmp.Or(failure, workflow.ExecuteActivity(ctx, "Finish", status).Get(ctx, nil))
 }
