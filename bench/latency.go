@@ -11,6 +11,7 @@ import (
 
 	"github.com/compozy/temporal-redis/bench/internal/harness"
 	"github.com/compozy/temporal-redis/bench/internal/taskconfig"
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/redisstate"
 )
 
@@ -64,7 +65,7 @@ type design struct {
 }
 
 func (l *latencies) measure(ctx context.Context, env *harness.Env) ([][]harness.Round, error) {
-	stage, err := newStage(ctx, env)
+	stage, err := newStage(ctx, env, redistest.WithPersistence()) // Badger syncs its writes too
 	if err != nil {
 		return nil, err
 	}

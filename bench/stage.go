@@ -14,6 +14,7 @@ import (
 	"github.com/compozy/temporal-redis/bench/internal/harness"
 	"github.com/compozy/temporal-redis/bench/internal/taskconfig"
 	"github.com/compozy/temporal-redis/internal/testinfra/devserver"
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/redisstate"
 	"github.com/compozy/temporal-redis/worker"
 )
@@ -26,14 +27,14 @@ type stage struct {
 	ref      redisstate.Ref
 }
 
-func newStage(ctx context.Context, env *harness.Env) (*stage, error) {
+func newStage(ctx context.Context, env *harness.Env, redis ...redistest.Option) (*stage, error) {
 	temporal, err := devserver.Start(ctx, nil)
 	if err != nil {
 		return nil, err
 	}
 	env.OnClose(temporal.Stop)
 	s := &stage{temporal: temporal.Addr(), config: taskconfig.OfSize(env.Rand(), 12<<10)}
-	s.plugin, err = newPlugin(ctx, env)
+	s.plugin, err = newPlugin(ctx, env, redis...)
 	if err != nil {
 		return nil, err
 	}
@@ -46,8 +47,8 @@ func newStage(ctx context.Context, env *harness.Env) (*stage, error) {
 }
 
 // newPlugin returns a plugin with its default settings, on a Redis of its own.
-func newPlugin(ctx context.Context, env *harness.Env) (*worker.Plugin, error) {
-	server, _, err := env.Redis(ctx, 1)
+func newPlugin(ctx context.Context, env *harness.Env, redis ...redistest.Option) (*worker.Plugin, error) {
+	server, _, err := env.Redis(ctx, 1, redis...)
 	if err != nil {
 		return nil, err
 	}
@@ -84,8 +85,8 @@ type setup struct {
 	sdkDefaults bool // for its slots and pollers
 }
 
-// start starts a worker. It has the same pollers with and without the plugin, so that a row shows what the
-// plugin costs, and not what its better defaults gain.
+// start starts a worker. Unless sdkDefaults is set, it has the same pollers with and without the plugin, so that a row
+// shows what the plugin costs, and not what its better defaults gain.
 func (s *stage) start(env *harness.Env, setup setup) (side, error) {
 	options := client.Options{HostPort: s.temporal, Logger: log.NewStructuredLogger(slog.New(slog.DiscardHandler))}
 	if !setup.compresses {
