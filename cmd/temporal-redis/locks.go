@@ -40,7 +40,8 @@ func locks(s streams, env lookup) *cobra.Command {
 			"With --temporal, a line below the table explains each probable deadlock of RunLocked and RunLimited, and has the command " +
 			"that ends it; --json gives its holds the same number in the field \"deadlock\". " +
 			"The search reads the pending activities, histories and open children of the holders that others wait for, until --timeout. " +
-			"A holder is not reported while an activity inside its hold can run. If none is pending, its children's activities count.\n\n" +
+			"A holder is not reported while an activity inside its hold can run, as far as events show. " +
+			"If none is pending, its children's activities count, so one busy child can hide a deadlock.\n\n" +
 			"Workers report their waiters to the main Redis, so with REDIS_LOCK_URLS also set REDIS_URL. " +
 			"For the limits of task queues, see temporal-redis limits.",
 		Args: cobra.ExactArgs(0),
