@@ -12,6 +12,7 @@ import (
 	"github.com/redis/go-redis/v9"
 	"go.temporal.io/sdk/activity"
 
+	"github.com/compozy/temporal-redis/internal/connection/redisdial"
 	"github.com/compozy/temporal-redis/internal/telemetry/telemetrytest"
 	"github.com/compozy/temporal-redis/internal/temporalapi/activitytask"
 	"github.com/compozy/temporal-redis/internal/testinfra"
@@ -40,7 +41,7 @@ func waiterWithHangingFunctions(t *testing.T, startToClose time.Duration, logger
 		<-t.Context().Done()
 		return t.Context().Err()
 	}
-	client := redis.NewClient(&redis.Options{Network: "unix", Addr: "unused"})
+	client := redis.NewClient(&redis.Options{Network: "unix", Addr: "unused", MaintNotificationsConfig: redisdial.NoMaintenance()})
 	t.Cleanup(func() { _ = client.Close() })
 	store, err := redisstate.NewStore(slowEmptyRedis{client}, redisstate.Options{
 		NearCacheBytes: -1, Logger: logger, Registerer: prometheus.NewRegistry(),
