@@ -218,6 +218,9 @@ func TestClient_does_not_retry_a_release(t *testing.T) {
 				wantErr(t, l.release(e.ctx()), ErrUnavailable)
 				e.tasks.Wait()
 				e.wantOnMasters(l, 0) // the masters have executed the release
+				for _, proxy := range proxies {
+					proxy.Heal() // a pool may have further connections, which would each lose a reply
+				}
 				must(t, l.release(e.ctx()))
 			})
 		}
