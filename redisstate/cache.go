@@ -52,7 +52,7 @@ type CacheOptions[T any] struct {
 	// It must read committed data: not from a lagging replica, and not inside the caller's
 	// transaction. Its context therefore carries none of the caller's values except the span and
 	// the baggage. The context is canceled when no caller is waiting anymore, when another load
-	// has served the callers, or by Close.
+	// serves the callers, or by Close.
 	Load func(ctx context.Context, id string) (T, error)
 	// TTL is how long a cached state may be used before it is loaded again, at least one second.
 	// Defaults to one minute.

@@ -33,8 +33,9 @@ type Source interface {
 	// it again: delete it in the source first.
 	//
 	// Readers of a key share a call. If it takes over 5 s, later readers start another, at growing intervals,
-	// and the first success cancels the others. An activity waits for its config for as long as its
-	// start-to-close timeout, and at least 30 s. Then the attempt fails, and the oldest call gets five more minutes.
+	// and the first success cancels the others. A fourth concurrent call cancels the third. An activity waits
+	// for its config for as long as its start-to-close timeout, and at least 30 s. Then the attempt fails, and
+	// the oldest call gets up to five more minutes.
 	Load(ctx context.Context, key Key) (Entry, error)
 }
 
@@ -109,7 +110,7 @@ func (l *sourceLoader) regenerate(ctx context.Context, key Key) (Config, error) 
 	return config, err
 }
 
-// isSuperseded reports whether a load was canceled because another one has served its readers. That is no failure.
+// isSuperseded reports whether a load was canceled in favor of another one. That is no failure.
 func isSuperseded(ctx context.Context) bool {
 	return errors.Is(context.Cause(ctx), flight.ErrSuperseded)
 }

@@ -3,7 +3,8 @@
 //
 // A load takes new callers for 5 s. The next caller starts a second load beside it, which takes callers for 10 s, and so
 // on up to a minute. The first load that succeeds serves all callers of the key, and an error goes only to the load's own
-// callers. So a query of 40 s is sent four times, at 0, 5, 15 and 35 s, and everybody has the value after 40 s.
+// callers. So a query of 40 s is sent four times, at 0, 5, 15 and 35 s, and everybody has the value after 40 s. At most
+// three loads of a key run at a time: a fourth replaces the third, and takes over its callers.
 //
 // A caller whose context is done stops waiting immediately. The loads of a key are canceled when one of them has
 // succeeded, or when the key has no callers left. Of the loads whose own callers have left, only the oldest and the newest
@@ -27,15 +28,17 @@ const (
 	// minJoinWindow and maxJoinWindow bound how long a load takes new callers.
 	minJoinWindow = 5 * time.Second
 	maxJoinWindow = time.Minute
+	// maxLoads keeps one key from using up a database's connections. A pool of pgx has at least four by default.
+	maxLoads = 3
 	// maxAbandonedAge is the age at which the oldest load is canceled if only the callers of other loads still wait.
 	maxAbandonedAge = 5 * time.Minute
 )
 
-// ErrSuperseded is the cause with which a load is canceled when another one has succeeded.
-var ErrSuperseded = errors.New("another load of the key has succeeded")
+// ErrSuperseded is the cause with which a load is canceled in favor of another one.
+var ErrSuperseded = errors.New("another load of the key serves the callers")
 
-// ErrWillRetry is for the cause of a caller's context. The caller's load then goes on for maxAbandonedAge, so that a retry
-// does not start from the beginning. Only the oldest load of a key does, or one key could use up a database's connections.
+// ErrWillRetry is for the cause of a caller's context. The oldest load of the key then goes on for a while, so that a
+// retry does not start from the beginning.
 var ErrWillRetry = errors.New("the caller will request the key again")
 
 // Group holds the loads that are in flight. Set the exported fields before the first use. A Group
@@ -50,15 +53,21 @@ type Group[K comparable, V any] struct {
 	closed bool
 }
 
-// call is one load. value and err are set before done is closed.
+// call is one load.
 type call[V any] struct {
+	*future[V] // shared with the load that it replaced
+
 	started    time.Time
 	joinWindow time.Duration
-	done       chan struct{}
 	cancel     context.CancelCauseFunc
-	waiters    int // guarded by Group.mu
-	value      V
-	err        error
+}
+
+// future is what the callers of a load wait for. value and err are set before done is closed.
+type future[V any] struct {
+	done    chan struct{}
+	waiters int // guarded by Group.mu
+	value   V
+	err     error
 }
 
 // Do returns the result of load. It joins a recent load of the same key that is in flight, or starts one
@@ -74,11 +83,10 @@ func (g *Group[K, V]) Do(ctx context.Context, key K, load func(context.Context) 
 	case <-c.done:
 		return c.value, c.err
 	case <-ctx.Done():
-		if errors.Is(context.Cause(ctx), ErrWillRetry) && g.isOldest(key, c) {
-			time.AfterFunc(maxAbandonedAge, func() { g.leave(key, c) })
-		} else {
-			g.leave(key, c)
+		if errors.Is(context.Cause(ctx), ErrWillRetry) {
+			g.keepOldest(key, c)
 		}
+		g.leave(key, c)
 		return none, fmt.Errorf("%s: %w", g.Op, ctx.Err())
 	}
 }
@@ -102,8 +110,9 @@ func (g *Group[K, V]) join(ctx context.Context, key K, load func(context.Context
 	if g.closed {
 		return nil, false
 	}
-	joinWindow := minJoinWindow
-	if calls := g.calls[key]; len(calls) > 0 {
+	g.cancelAbandoned(key)
+	calls, joinWindow := g.calls[key], minJoinWindow
+	if len(calls) > 0 {
 		newest := calls[len(calls)-1]
 		if time.Since(newest.started) < newest.joinWindow {
 			newest.waiters++
@@ -113,19 +122,34 @@ func (g *Group[K, V]) join(ctx context.Context, key K, load func(context.Context
 	}
 
 	shared, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
-	c = &call[V]{started: time.Now(), joinWindow: joinWindow, done: make(chan struct{}), cancel: cancel, waiters: 1}
+	c = &call[V]{future: &future[V]{done: make(chan struct{})}, started: time.Now(), joinWindow: joinWindow, cancel: cancel}
+	if len(calls) == maxLoads {
+		replaced := calls[maxLoads-1]
+		replaced.cancel(ErrSuperseded)
+		c.future, calls = replaced.future, calls[:maxLoads-1]
+	}
+	c.waiters++
 	if g.calls == nil {
 		g.calls = make(map[K][]*call[V])
 	}
-	g.calls[key] = append(g.calls[key], c)
+	g.calls[key] = append(calls, c)
 	go g.run(shared, key, c, load)
 	return c, true
 }
 
-func (g *Group[K, V]) isOldest(key K, c *call[V]) bool {
+// keepOldest gives the oldest load of a key a waiter, on behalf of a caller of own that will retry.
+func (g *Group[K, V]) keepOldest(key K, own *call[V]) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return slices.Index(g.calls[key], c) == 0
+	if len(g.calls[key]) == 0 {
+		return
+	}
+	oldest, remaining := g.calls[key][0], maxAbandonedAge
+	if oldest.future != own.future { // otherwise retries would keep a load that hangs forever
+		remaining -= time.Since(oldest.started)
+	}
+	oldest.waiters++
+	time.AfterFunc(remaining, func() { g.leave(key, oldest) })
 }
 
 // leave removes a waiter.
@@ -179,9 +203,12 @@ func (g *Group[K, V]) cancelAbandoned(key K) {
 	for i, c := range calls {
 		// The newest load keeps the next one from starting. The oldest is the first to finish in a slow database.
 		isOfUse := i == len(calls)-1 || (i == 0 && time.Since(c.started) < maxAbandonedAge)
-		if c.waiters > 0 || (isWanted && isOfUse) {
+		switch {
+		case c.waiters > 0 || (isWanted && isOfUse):
 			running = append(running, c)
-		} else {
+		case isWanted && i > 0:
+			c.cancel(ErrSuperseded)
+		default:
 			c.cancel(nil)
 		}
 	}

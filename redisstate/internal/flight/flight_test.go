@@ -116,6 +116,7 @@ type database struct {
 	mu                   sync.Mutex
 	starts               []time.Duration
 	running, mostRunning int
+	failed               int // canceled, and not in favor of another one
 }
 
 func (d *database) query(ctx context.Context) (int, error) {
@@ -132,6 +133,9 @@ func (d *database) query(ctx context.Context) (int, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.running--
+	if cause := context.Cause(ctx); cause != nil && !errors.Is(cause, ErrSuperseded) {
+		d.failed++
+	}
 	return 1, ctx.Err()
 }
 
@@ -174,6 +178,9 @@ func TestGroup_starts_further_loads_at_growing_intervals(t *testing.T) {
 			d := &database{takes: test.takes}
 			if got := d.readUntilSuccess(t); got != test.want || !slices.Equal(d.starts, test.wantStarts) {
 				t.Errorf("%s: got a value after %v, from loads at %v; want %v and %v", name, got, d.starts, test.want, test.wantStarts)
+			}
+			if d.failed != 0 {
+				t.Errorf("%s: %d loads were canceled without ErrSuperseded", name, d.failed)
 			}
 		})
 	}
@@ -233,6 +240,74 @@ func TestGroup_keeps_a_load_for_a_while_if_its_caller_will_retry(t *testing.T) {
 		synctest.Wait()
 		if hanging.running != 0 || hanging.mostRunning > 3 {
 			t.Errorf("%d loads still run, and %d ran at a time; want none, and at most 3", hanging.running, hanging.mostRunning)
+		}
+	})
+}
+
+func TestGroup_keeps_the_load_of_another_caller_for_a_retry(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var g Group[string, int]
+		slow := &database{takes: []time.Duration{40 * time.Second}}
+		read := func(timeout time.Duration, cause error) error {
+			ctx, cancel := context.WithTimeoutCause(t.Context(), timeout, cause)
+			defer cancel()
+			_, err := g.Do(ctx, "a", slow.query)
+			return err
+		}
+		go func() { _ = read(10*time.Second, nil) }()
+		<-time.After(6 * time.Second)
+		if first, second := read(30*time.Second, ErrWillRetry), read(30*time.Second, ErrWillRetry); first == nil || second != nil {
+			t.Errorf("got %v and then %v; want a timeout and then the value", first, second)
+		}
+	})
+}
+
+func TestGroup_bounds_the_loads_of_callers_that_never_leave(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var g Group[string, int]
+		const hanging = 10
+		d := &database{began: time.Now(), takes: append(slices.Repeat([]time.Duration{forever}, hanging), time.Second)}
+		var readers sync.WaitGroup
+		for range hanging + 1 {
+			<-time.After(maxJoinWindow)
+			readers.Go(func() {
+				if _, err := g.Do(t.Context(), "a", d.query); err != nil {
+					t.Errorf("got %v; want the value of the last load", err)
+				}
+			})
+			synctest.Wait()
+			d.mu.Lock()
+			if d.running > 3 {
+				t.Errorf("%d loads run; want at most 3", d.running)
+			}
+			d.mu.Unlock()
+		}
+		readers.Wait()
+		if got, want := time.Since(d.began), (hanging+1)*maxJoinWindow+time.Second; got != want {
+			t.Errorf("all callers had the value after %v; want %v", got, want)
+		}
+	})
+}
+
+func TestGroup_cancels_an_abandoned_load_before_it_replaces_another(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var g Group[string, int]
+		d := &database{began: time.Now(), takes: []time.Duration{forever, forever, 90 * time.Second}}
+		var readers sync.WaitGroup
+		for _, timeout := range []time.Duration{forever, time.Second, forever, forever} {
+			<-time.After(time.Minute)
+			readers.Go(func() {
+				ctx, cancel := context.WithTimeout(t.Context(), timeout)
+				defer cancel()
+				_, _ = g.Do(ctx, "a", d.query)
+			})
+		}
+		readers.Wait()
+		if got, want := time.Since(d.began), 3*time.Minute+90*time.Second; got != want {
+			t.Errorf("the callers returned after %v; want %v, when the third load ends", got, want)
 		}
 	})
 }
