@@ -32,7 +32,7 @@ func TestReleaseWaitsAMinuteUnlessTheUserAsksForMore(t *testing.T) {
 	minute, longer := span{59 * time.Second, 70 * time.Second}, span{75 * time.Second, 2 * time.Minute}
 	fail := script.Step{Op: script.Fail}
 	failAfter := func(left ...script.Step) []script.Step {
-		return []script.Step{group(script.Leave, left...), timerStep(time.Second), fail}
+		return []script.Step{group(script.Leave, left...), {Op: script.Signal}, timerStep(time.Second), fail}
 	}
 	person := script.Job{IsPending: true}
 	silent := script.Job{Blocks: true, IsSilent: true}
@@ -72,7 +72,12 @@ func TestReleaseWaitsAMinuteUnlessTheUserAsksForMore(t *testing.T) {
 	}
 	ctx := testContext(t)
 	s := newSetup(t, redistest.Shared(t).URL())
-	s.serveScripts(t, sdkworker.Options{}, &jobMonitor{t: t})
+	s.serveScripts(t, sdkworker.Options{}, &jobMonitor{t: t, onStart: func(c script.Call) {
+		// failAfter waits for this, since a release does not have to wait for a job that has never started.
+		if err := s.client.SignalWorkflow(ctx, c.Holder, "", script.SignalName, nil); err != nil {
+			t.Error(err)
+		}
+	}})
 
 	runs := make(map[string]client.WorkflowRun) // concurrently, since each takes about a minute
 	for name, test := range tests {

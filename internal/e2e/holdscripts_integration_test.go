@@ -51,12 +51,16 @@ var holdRows = map[string][]script.Step{
 // jobMonitor fails a test if the code of two holders of a lock overlaps.
 type jobMonitor struct {
 	t       *testing.T
+	onStart func(script.Call) // may be nil
 	mu      sync.Mutex
 	running []*script.Call
 	endedAt sync.Map // when the last job of a workflow has ended, by its id
 }
 
 func (m *jobMonitor) enter(_ context.Context, c script.Call) (leave func()) {
+	if m.onStart != nil {
+		defer m.onStart(c)
+	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, other := range m.running {
