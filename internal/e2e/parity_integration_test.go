@@ -88,6 +88,11 @@ func randomSample(r *rand.Rand, does string) sample {
 	case "is canceled":
 		o.HeartbeatTimeout = 2 * short
 	}
+	if o.StartToCloseTimeout < long {
+		// The server would shorten it to start-to-close. Which of the two expires first would then depend on whether a round
+		// trip to Redis was slow enough to count as a wait.
+		o.HeartbeatTimeout = 0
+	}
 	s.Options = o
 	return s
 }
