@@ -35,7 +35,9 @@ func TestHealth_of_a_Cluster_survives_a_promotion_but_is_down_without_a_slot(t *
 func TestHealth_of_a_Cluster_is_only_degraded_by_a_silent_master(t *testing.T) {
 	t.Parallel()
 	// With a shorter timeout the replica can be promoted between two probes, and nobody notices.
-	deployment := redistest.StartCluster(t, redistest.WithConfig("cluster-node-timeout", "4000"))
+	// With full coverage, the whole Cluster would be down during the election.
+	deployment := redistest.StartCluster(t,
+		redistest.WithConfig("cluster-node-timeout", "4000"), redistest.WithConfig("cluster-require-full-coverage", "no"))
 	conn, log := watch(t, redisstate.Options{URL: deployment.URL()})
 	master, _, err := deployment.Owner(t.Context(), 1)
 	must(t, err)
@@ -44,8 +46,8 @@ func TestHealth_of_a_Cluster_is_only_degraded_by_a_silent_master(t *testing.T) {
 	took := await(t, conn, redisstate.HealthUp, anyReason, 3*discovery)
 	t.Logf("up after %v, since the replica was promoted", took)
 	must(t, master.Resume())
-	if text := log.String(); strings.Contains(text, "Redis is unavailable") && !strings.Contains(text, "clusterdown") {
-		t.Errorf("got the log %s; want no outage except clusterdown", text)
+	if text := log.String(); strings.Contains(text, "Redis is unavailable") {
+		t.Errorf("got the log %s; want no outage", text)
 	}
 }
 
