@@ -35,7 +35,12 @@ type Conn struct {
 	quotedPassword bool             // a password starts or ends with a quote or white space
 	master         *sentinel.Master // nil without sentinels
 	embedded       *embeddedServer  // nil for a real Redis
+
+	masterPart
 }
+
+// masterPart gives the command doctor the field master of a Conn.
+type masterPart = private.Part[*sentinel.Master]
 
 // Format prints the endpoint, for every verb, to keep passwords out of logs.
 func (c Conn) Format(f fmt.State, _ rune) { _, _ = fmt.Fprintf(f, "redisstate.Conn{%s}", c.endpoint) }
@@ -158,6 +163,7 @@ func (c *Conn) open(o Options, t redisurl.Target) error {
 			Dial:     c.dialer.Dial,
 			Log:      c.log.With("client", o.Name),
 		})
+		c.masterPart = private.NewPart(c.master)
 		dial = c.master.Dial
 	}
 
