@@ -34,6 +34,6 @@
 // pages of other origins need access.
 package web
 
-// handler.go has the routes, and visitor.go the stream of one page.
+// handler.go has the routes, and visitor.go the stream of one page. permissions.go decides when to call Options.Authorize.
 // stream.go writes Server-Sent Events, and holders.go hides the holders of locks that a client may not read.
 // The folder page has what runs in the browser; start at page.js.

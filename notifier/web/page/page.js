@@ -108,7 +108,9 @@ function take({ time, parts: changed }, parts) {
 /** Finds out why the server rejects a request, which an EventSource does not report. */
 async function refusal(request) {
   try {
-    const response = await fetch(request);
+    const response = await fetch(request, { redirect: 'manual' });
+    if (response.type === 'opaqueredirect' || response.status === 401) return 'You are no longer logged in. Reload the page.';
+    if (response.status === 403) return 'You are not allowed to see this page. If your login has expired, reload it.';
     if (!response.ok) return (await response.json()).error;
     await response.body.cancel();
   } catch { /* the server is unavailable */ }
