@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/compozy/temporal-redis/internal/screen/view"
+	"github.com/compozy/temporal-redis/redisstate"
 )
 
 // doctorName starts the names of what doctor creates in Redis and in Temporal.
@@ -112,6 +113,16 @@ func (d *doctorCommand) failures() (failed int) {
 func (d *doctorCommand) add(how status, server, check, format string, args ...any) {
 	text := strings.ReplaceAll(fmt.Sprintf(format, args...), "\n", "; ")
 	d.findings = append(d.findings, finding{Status: how, Server: server, Check: check, Text: text})
+}
+
+// addUnchecked reports what a check could not look at. The masters of a Cluster share one finding.
+func (d *doctorCommand) addUnchecked(deployment, subject, remedy string) {
+	found := finding{
+		Status: statusWarn, Server: deployment, Check: string(redisstate.TopicUnknown), Text: "not checked: " + subject + "; " + remedy,
+	}
+	if !slices.Contains(d.findings, found) {
+		d.findings = append(d.findings, found)
+	}
 }
 
 func (d *doctorCommand) write(to io.Writer) error {

@@ -1,0 +1,50 @@
+package main
+
+import (
+	"context"
+	"slices"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/compozy/temporal-redis/internal/connection/rediserr"
+)
+
+// replayedCalls are the kinds of writes that the plugin's scripts and transactions leave in the append-only file.
+var replayedCalls = []call{
+	"set KEY 1", "del KEY", "pexpireat KEY 1", "incrby KEY 1", "hset KEY f 1", "hincrby KEY f 1", "hdel KEY f",
+	"rpush KEY 1", "ltrim KEY 0 0", "zadd KEY 1 m", "zrem KEY m",
+}
+
+// checkDefaultUser checks the permissions of the user default. Some servers load the append-only file as that user, even
+// if it is disabled, and silently drop the transactions that it may not run.
+func checkDefaultUser(ctx context.Context, d *doctorCommand, master checkedMaster) {
+	if master.client.InfoMap(ctx, "persistence").Item("Persistence", "aof_enabled") != "1" {
+		return // Inspect reports a missing file, and a denied INFO
+	}
+	replies, checked := dryRunAsDefault(ctx, master)
+	switch {
+	case !checked:
+		d.addUnchecked(master.deployment, "whether the user default would lose writes at a restart",
+			"unless Redis is managed, run doctor once as an administrator (+acl|dryrun)")
+	case slices.ContainsFunc(replies, func(reply *redis.StringCmd) bool { return reply.Val() != "OK" }):
+		d.add(statusWarn, master.name, "users", "the user default may not write the plugin's keys, so a restart of some versions "+
+			"loses the writes of scripts and transactions; on all servers, use the rule: user default off ~* &* +@all (docs/acl.md)")
+	default:
+		d.add(statusOK, master.name, "users", "the user default may load the append-only file")
+	}
+}
+
+// dryRunAsDefault returns, for each of replayedCalls, OK or why the user default may not run it.
+func dryRunAsDefault(ctx context.Context, master checkedMaster) (replies []*redis.StringCmd, checked bool) {
+	// A worker's user may not call ACL. Trying would add an entry to ACL LOG, on which operators alert.
+	const mayDryRun = "return redis.acl_check_cmd('acl', 'dryrun', 'default', 'ping')"
+	if allowed, _ := master.client.Eval(ctx, mayDryRun, nil).Bool(); !allowed {
+		return nil, false
+	}
+	pipe := master.client.Pipeline()
+	for _, c := range replayedCalls {
+		replies = append(replies, pipe.ACLDryRun(ctx, "default", c.arguments(master.key)...))
+	}
+	_, err := rediserr.Settle(pipe.Exec(ctx))
+	return replies, err == nil
+}

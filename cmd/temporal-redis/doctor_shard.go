@@ -1,0 +1,68 @@
+package main
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/compozy/temporal-redis/redisstate"
+)
+
+// checkShard checks the replicas and the slots of a Cluster's master.
+func checkShard(ctx context.Context, d *doctorCommand, master checkedMaster) {
+	nodes := parseClusterNodes(master.client.ClusterNodes(ctx).Val()) // none after an error
+	i := slices.IndexFunc(nodes, func(n clusterNode) bool { return n.hasFlag("myself") })
+	if i < 0 {
+		d.addUnchecked(master.deployment, "open slots and missing replicas", "that needs CLUSTER NODES (+cluster|nodes)")
+		checkReplicas(ctx, d, master, false)
+		return
+	}
+	self := nodes[i]
+
+	// A Cluster may have no replicas on purpose. After a failover, it does not record whose replica the old master will be.
+	needsReplica := slices.ContainsFunc(nodes, func(n clusterNode) bool { return n.masterID == self.id || n.isReplacedMaster() })
+	checkReplicas(ctx, d, master, needsReplica)
+
+	if open := self.openSlots(); len(open) > 0 {
+		d.add(statusWarn, master.name, string(redisstate.TopicSlots), "slot %s is open (%d in all), so its locks and events may wait; "+
+			"if no rebalance is running, stop the workers and run redis-cli --cluster fix "+
+			"(docs/sentinel-and-cluster.md#repair-an-interrupted-rebalance)", open[0], len(open))
+	} else {
+		d.add(statusOK, master.name, string(redisstate.TopicSlots), "none is open")
+	}
+}
+
+// clusterNode is a line of CLUSTER NODES.
+type clusterNode struct {
+	id       string
+	flags    []string
+	masterID string   // "-" for a master
+	slots    []string // like 0-5460; an open slot is [7->-ID] on its source, and [7-<-ID] on its target
+}
+
+func parseClusterNodes(reply string) (nodes []clusterNode) {
+	const fieldsBeforeSlots = 8
+	for line := range strings.Lines(reply) {
+		if f := strings.Fields(line); len(f) >= fieldsBeforeSlots {
+			nodes = append(nodes, clusterNode{id: f[0], flags: strings.Split(f[2], ","), masterID: f[3], slots: f[fieldsBeforeSlots:]})
+		}
+	}
+	return nodes
+}
+
+func (n clusterNode) hasFlag(flag string) bool { return slices.Contains(n.flags, flag) }
+
+// isReplacedMaster reports whether the node has failed, and a replica has taken its slots.
+func (n clusterNode) isReplacedMaster() bool {
+	return n.hasFlag("master") && (n.hasFlag("fail") || n.hasFlag("fail?")) && len(n.slots) == 0
+}
+
+func (n clusterNode) openSlots() (numbers []string) {
+	for _, slot := range n.slots {
+		if move, isOpen := strings.CutPrefix(slot, "["); isOpen {
+			number, _, _ := strings.Cut(move, "-")
+			numbers = append(numbers, number)
+		}
+	}
+	return numbers
+}
