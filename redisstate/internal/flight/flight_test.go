@@ -158,8 +158,8 @@ func (d *database) readUntilSuccess(t *testing.T) (succeededAfter time.Duration)
 	}
 	readers.Wait()
 	synctest.Wait()
-	if d.running != 0 || len(g.calls) != 0 {
-		t.Errorf("%d loads and %d keys are left without callers", d.running, len(g.calls))
+	if d.running != 0 || len(g.flights) != 0 {
+		t.Errorf("%d loads and %d keys are left without callers", d.running, len(g.flights))
 	}
 	return time.Duration(success.Load())
 }
@@ -279,8 +279,8 @@ func TestGroup_bounds_the_loads_of_callers_that_never_leave(t *testing.T) {
 			})
 			synctest.Wait()
 			d.mu.Lock()
-			if d.running > 3 {
-				t.Errorf("%d loads run; want at most 3", d.running)
+			if d.running > 2 {
+				t.Errorf("%d loads run; want at most 2", d.running)
 			}
 			d.mu.Unlock()
 		}
@@ -291,23 +291,90 @@ func TestGroup_bounds_the_loads_of_callers_that_never_leave(t *testing.T) {
 	})
 }
 
-func TestGroup_cancels_an_abandoned_load_before_it_replaces_another(t *testing.T) {
+func TestGroup_replaces_an_abandoned_load_by_one_that_may_take_minutes(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		var g Group[string, int]
-		d := &database{began: time.Now(), takes: []time.Duration{forever, forever, 90 * time.Second}}
+		const takes = 90*time.Second + time.Second/2
+		d := &database{takes: []time.Duration{forever, takes}}
+		if got := d.readUntilSuccess(t); got == 0 || got > maxAbandonedAge+takes {
+			t.Errorf("got a value after %v; want it within %v", got, maxAbandonedAge+takes)
+		}
+	})
+}
+
+func TestGroup_runs_one_extra_load_for_all_keys(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const keys = 3
+		var g Group[int, int]
+		d := &database{takes: []time.Duration{forever}}
+		for i := range 1000 {
+			go func() { _, _ = g.Do(t.Context(), i%keys, d.query) }()
+			<-time.After(time.Second)
+			synctest.Wait()
+			d.mu.Lock()
+			if d.running > keys+1 {
+				t.Errorf("%d loads run after %d s; want at most %d", d.running, i+1, keys+1)
+			}
+			d.mu.Unlock()
+		}
+	})
+}
+
+// The first load of each key hangs, and its second reader is the last one.
+func TestGroup_gives_each_key_its_turn(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct {
+		keys, hangingKeys int
+		takes, within     time.Duration
+	}{
+		"many keys":               {keys: 100, takes: 20 * time.Millisecond, within: 2 * time.Second},
+		"beside keys that hang":   {keys: 5, hangingKeys: 5, takes: time.Second, within: 15 * time.Second},
+		"loads that need 2 turns": {keys: 2, takes: 15 * time.Second, within: 50 * time.Second},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			var g Group[int, int]
+			for i := range 100 * test.hangingKeys {
+				go func() {
+					_, _ = g.Do(t.Context(), -1-i%test.hangingKeys, (&database{takes: []time.Duration{forever}}).query)
+				}()
+				<-time.After(time.Second)
+			}
+			var readers sync.WaitGroup
+			asked := time.Now().Add(minJoinWindow)
+			for key := range test.keys {
+				d := &database{takes: []time.Duration{forever, test.takes}}
+				read := func() { _, _ = g.Do(t.Context(), key, d.query) }
+				readers.Go(read)
+				time.AfterFunc(minJoinWindow, read)
+			}
+			readers.Wait()
+			if got := time.Since(asked); got > test.within {
+				t.Errorf("%s: all keys were loaded after %v; want at most %v", name, got, test.within)
+			}
+		})
+	}
+}
+
+func TestGroup_keeps_the_error_of_the_first_load_from_later_callers(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var g Group[int, int]
 		var readers sync.WaitGroup
-		for _, timeout := range []time.Duration{forever, time.Second, forever, forever} {
-			<-time.After(time.Minute)
+		for key := range 2 { // one has the turn, and the other waits for it
 			readers.Go(func() {
-				ctx, cancel := context.WithTimeout(t.Context(), timeout)
-				defer cancel()
-				_, _ = g.Do(ctx, "a", d.query)
+				_, _ = g.Do(t.Context(), key, func(context.Context) (int, error) {
+					<-time.After(minJoinWindow + time.Second)
+					return 0, errAborted
+				})
+			})
+			readers.Go(func() {
+				<-time.After(minJoinWindow)
+				if _, err := g.Do(t.Context(), key, (&database{takes: []time.Duration{time.Minute}}).query); err != nil {
+					t.Errorf("key %d: got %v; want the value of the second load", key, err)
+				}
 			})
 		}
 		readers.Wait()
-		if got, want := time.Since(d.began), 3*time.Minute+90*time.Second; got != want {
-			t.Errorf("the callers returned after %v; want %v, when the third load ends", got, want)
-		}
 	})
 }
