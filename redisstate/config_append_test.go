@@ -2,8 +2,11 @@ package redisstate
 
 import (
 	"encoding/json"
+	"maps"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 )
 
 type withList struct{ List []int }
@@ -54,5 +57,77 @@ func TestDecode_leaves_no_capacity_that_append_could_share(t *testing.T) {
 		if got != 0 {
 			t.Errorf("%s: got room for %d more elements", name, got)
 		}
+	}
+}
+
+// tools is a program's registry. Each of its slices has spare capacity.
+var tools = map[string]*withList{"a": {make([]int, 0, 1)}, "b": {make([]int, 0, 1)}, "c": {make([]int, 0, 1)}}
+
+var schema = map[string]any{"required": make([]any, 0, 1)}
+
+// toolbox refers to global values, in random order, and has a value of its own.
+type toolbox struct {
+	Tools  []*withList
+	Schema any
+	Own    map[string]*withList
+}
+
+func (b *toolbox) UnmarshalJSON(text []byte) error {
+	b.Tools, b.Schema = slices.Collect(maps.Values(tools)), schema
+	return json.Unmarshal(text, &b.Own)
+}
+
+// decodingCodec is a program's codec.
+type decodingCodec struct {
+	stdCodec
+	after func(v any)
+}
+
+func (c decodingCodec) Unmarshal(data []byte, v any) error {
+	defer c.after(v)
+	return json.Unmarshal(data, v)
+}
+
+func decodeWith[T any](t *testing.T, codec Codec, text string) *T {
+	t.Helper()
+	v, err := Decode[T](Config{content: &content{json: []byte(text), codec: codec}})
+	must(t, err)
+	return v
+}
+
+func TestDecode_leaves_global_values_unchanged(t *testing.T) {
+	t.Parallel()
+	for range 20 {
+		boxes := *decodeWith[map[string][]toolbox](t, stdCodec{}, `{"x":[{"y":{"List":[1,2,3]}}]}`)
+		if box := boxes["x"][0]; spare(box.Own["y"].List) != 0 || spare(box.Tools) != 0 {
+			t.Fatal("a slice beside the global values has spare capacity")
+		}
+	}
+	addsTools := decodingCodec{after: func(v any) { *v.(*[]any) = []any{tools["a"], &withList{make([]int, 0, 1)}} }}
+	if own := (*decodeWith[[]any](t, addsTools, `[]`))[1].(*withList); spare(own.List) != 0 {
+		t.Error("a slice that the codec has allocated has spare capacity")
+	}
+
+	for name, tool := range tools {
+		if spare(tool.List) == 0 {
+			t.Errorf("Decode has written to the tool %s", name)
+		}
+	}
+	if spare(schema["required"].([]any)) == 0 {
+		t.Error("Decode has written to the global map")
+	}
+}
+
+func TestDecode_decodes_the_usual_types_once(t *testing.T) {
+	t.Parallel()
+	type usual struct {
+		At  *time.Time
+		Raw map[string]json.RawMessage
+		Any any
+	}
+	calls := 0
+	v := decodeWith[usual](t, decodingCodec{after: func(any) { calls++ }}, `{"At":"2026-01-01T00:00:00+01:00","Raw":{"a":1},"Any":[[1,2,3]]}`)
+	if room := spare(v.Raw["a"]) + spare(v.Any.([]any)[0].([]any)); calls != 1 || room != 0 {
+		t.Errorf("got %d calls of the codec, and room for %d more elements; want 1 and 0", calls, room)
 	}
 }
