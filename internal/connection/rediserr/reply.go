@@ -54,6 +54,13 @@ func IsCommandRejected(err error) bool {
 // value.
 func IsWrongType(err error) bool { return Code(err) == "WRONGTYPE" }
 
+// IsSlotMoving reports whether a Cluster has not executed a command because its slot is moving to another master. Other
+// slots are not affected. A command with several keys fails in this way unless all of them exist on one master, and
+// after an interrupted rebalance that lasts until an operator closes the slot.
+func IsSlotMoving(err error) bool {
+	return slices.Contains([]string{"TRYAGAIN", "ASK", "MOVED"}, Code(err))
+}
+
 // IsUnknownCommand reports whether Redis does not know the command, or knows it by another
 // name.
 func IsUnknownCommand(err error) bool {
