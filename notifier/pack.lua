@@ -1,11 +1,12 @@
 -- Replaces a log and its snapshot with their packed form, unless the log has changed since it was read.
 --
--- KEYS: seq, epoch, log, snapshot and details of one workflow id.
+-- KEYS: seq, epoch, log, snapshot and details of one workflow id, and a key of their slot that never exists.
 -- ARGV: the last id and the number of entries that were read; the packed log; the number of runs; the field and the
 --       value of each run; the score and the key of each unfinished task.
 -- Reply: 1 if it has packed the log, and else 0.
 --
--- The script deletes first, because a full Redis then lets it write.
+-- The script deletes first, because a full Redis then lets it write. While the slot moves, a Cluster would reject the
+-- writes to the deleted keys, and the log would be lost. The absent key makes it reject the whole script instead.
 local seq, log, snapshot, details = KEYS[1], KEYS[3], KEYS[4], KEYS[5]
 local last_id, entries, packed = ARGV[1], tonumber(ARGV[2]), ARGV[3]
 local runs = tonumber(ARGV[4])
