@@ -2,7 +2,6 @@ package history
 
 import (
 	"errors"
-	"regexp"
 
 	enumspb "go.temporal.io/api/enums/v1"
 	historypb "go.temporal.io/api/history/v1"
@@ -66,9 +65,3 @@ func textOf(err error) string {
 	}
 	return err.Error()
 }
-
-// WithoutQueries removes the query strings from the URLs in an error's text.
-func WithoutQueries(text string) string { return query.ReplaceAllString(text, "$1?…") }
-
-// query matches the query string of a URL. It may have an API key, and net/http puts the whole URL into its errors.
-var query = regexp.MustCompile(`(https?://[^\s"?]+)\?[^\s"]+`)

@@ -1,0 +1,27 @@
+package history
+
+import "testing"
+
+func TestWithoutQueries_removes_every_query_and_keeps_the_cause(t *testing.T) {
+	t.Parallel()
+	for _, test := range []struct{ text, want string }{
+		{`dial wss://h/v1?key=S failed`, `dial wss://h/v1?… failed`},
+		{`HTTPS://h?S and postgres://h/db?a=1&password=S differ`, `HTTPS://h?… and postgres://h/db?… differ`},
+		{`open file:a.db?pass=S or mailto:a@b?body=S`, `open file:a.db?… or mailto:a@b?…`},
+		{`Get "h.test/v1?key=S S": unsupported protocol scheme ""`, `Get "h.test/v1?…": unsupported protocol scheme ""`},
+		{`Get "https://h/?q=S S&f={\"S\": \"S?\"} S": EOF`, `Get "https://h/?…": EOF`},
+		{`Get "https://h/o'b?ids=["S", "S"]": EOF`, `Get "https://h/o'b?…": EOF`},
+		{`parse "https://h /a b? S": invalid`, `parse "https://h /a b?…": invalid`},
+		{`tool: "Get \"https://h?q=\\\"S\\\" S\": EOF"`, `tool: "Get \"https://h?…\": EOF"`},
+		{`url 'https://h?q=S S' is gone`, `url 'https://h?…' is gone`},
+		{`Get "https://h?q=S S`, `Get "https://h?…`},
+		{`GET https://h?q="S"&name=S S&next=https://h?S&key=S failed`, `GET https://h?… failed`},
+		{`{"url":"https:\/\/h\/?S","error":"too many"}`, `{"url":"https:\/\/h\/?…","error":"too many"}`},
+		{`is it https://h? or "https://h"? why?not; id=? AND a=?`, `is it https://h? or "https://h"? why?not; id=? AND a=?`},
+		{`'https://h' is down. Is it running? Start it`, `'https://h' is down. Is it running? Start it`},
+	} {
+		if got := WithoutQueries(test.text); got != test.want || WithoutQueries(got) != got {
+			t.Errorf("%s: got %s, and then %s; want %s", test.text, got, WithoutQueries(got), test.want)
+		}
+	}
+}
