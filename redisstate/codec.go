@@ -1,6 +1,7 @@
 package redisstate
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/json"
 	"errors"
@@ -39,7 +40,7 @@ func encodeValue(codec Codec, v any) ([]byte, error) {
 	case []byte:
 		out, err := canonical(canonicaljson.Of, text)
 		if err != nil {
-			return nil, fmt.Errorf("%w; a []byte must already be JSON", err)
+			return nil, fmt.Errorf("%w; a []byte must already be JSON, so save other bytes as a *[]byte", err)
 		}
 		return out, nil
 	}
@@ -48,13 +49,15 @@ func encodeValue(codec Codec, v any) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := checkReadable(codec, v, text); err != nil {
+	of := canonicaljson.Of
+	if _, trusted := codec.(stdCodec); trusted {
+		of = canonicaljson.OfMarshaled
+	}
+	out, err := canonical(of, text)
+	if err != nil {
 		return nil, err
 	}
-	if _, trusted := codec.(stdCodec); trusted {
-		return canonical(canonicaljson.OfMarshaled, text)
-	}
-	return canonical(canonicaljson.Of, text)
+	return out, checkReadable(codec, v, text)
 }
 
 // canonical calls a function of package canonicaljson, and wraps its error in ErrInvalidValue.
@@ -96,8 +99,23 @@ func checkReadable(codec Codec, v any, text []byte) error {
 		"give it a concrete type or an UnmarshalJSON method, or save it as json.RawMessage", cause)
 }
 
-// decode decodes JSON into v, a pointer. The error names the field that does not fit.
+// decode decodes a value from encodeValue into v, a pointer.
 func decode(op operation, codec Codec, text []byte, v any) error {
+	// A []byte is saved as the JSON that it holds. A codec would read [1,2] back as two other bytes.
+	wantsBytes := withoutPointers(reflect.TypeOf(v)) == reflect.TypeFor[[]byte]()
+	if wantsBytes && !bytes.HasPrefix(text, []byte(`"`)) && !isNull(text) {
+		const detail = "wrong Go type: only a JSON string of base64 decodes into []byte; read it as json.RawMessage"
+		return op.fail(&reworded{text: detail, causes: []error{ErrCorrupt}})
+	}
+	if err := unmarshal(codec, text, v); err != nil {
+		return op.fail(fmt.Errorf("%w; read it as the type that was saved, or as json.RawMessage; "+
+			"save a type with its own JSON methods as a pointer", err))
+	}
+	return nil
+}
+
+// unmarshal decodes JSON into v, a pointer. The error names the field that does not fit, and no value.
+func unmarshal(codec Codec, text []byte, v any) error {
 	cause := codec.Unmarshal(text, v)
 	if cause == nil {
 		return nil
@@ -107,7 +125,7 @@ func decode(op operation, codec Codec, text []byte, v any) error {
 		detail += ", because of " + field
 	}
 	// Programs test for ErrCorrupt, but its text would mislead: the stored bytes are intact.
-	return op.fail(&reworded{text: detail + "; read it as the type that was saved", causes: []error{ErrCorrupt, cause}})
+	return &reworded{text: detail, causes: []error{ErrCorrupt, cause}}
 }
 
 // faultyField returns the struct field that cause refers to, and the type expected there. It omits

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"log/slog"
 	"math"
 	"reflect"
 	"strconv"
@@ -121,6 +122,8 @@ func TestCodec_errors_contain_the_cause_but_no_values(t *testing.T) {
 		"marshal":                      {errorOf(NewConfig("a", "", leakyValue{canary})), ErrInvalidValue},
 		"infinite":                     {errorOf(NewConfig("a", "", math.Inf(1))), ErrInvalidValue},
 		"a text that is not UTF-8":     {errorOf(NewConfig("a", "", canary+"\xff")), ErrInvalidValue},
+		"below a map's key":            {errorOf(NewConfig("a", "", map[string]any{canary: math.NaN()})), ErrInvalidValue},
+		"a map's key":                  {errorOf(NewConfig("a", "", map[doc]int{{Name: canary}: 1})), ErrInvalidValue},
 		"decode":                       {errorOf(Decode[leakyValue](config)), ErrCorrupt},
 		"wrong type":                   {errorOf(Decode[[]int](config)), ErrCorrupt},
 		"wrong type of field":          {wrongField, ErrCorrupt},
@@ -206,5 +209,64 @@ func TestFaultyField_names_fields_but_no_map_keys(t *testing.T) {
 	}
 	if got := faultyField(reflect.TypeFor[map[string]task](), wrong); got != "" {
 		t.Errorf("in a map: got %q; want nothing", got)
+	}
+}
+
+// leakyOnRead can be cached, but not read again.
+type leakyOnRead string
+
+func (*leakyOnRead) UnmarshalJSON(text []byte) error { return errors.New(string(text)) }
+
+func TestCache_logs_no_value_that_fails_to_decode(t *testing.T) {
+	t.Parallel()
+	var log strings.Builder
+	o := quiet()
+	o.Logger = slog.New(slog.NewTextHandler(&log, nil))
+	load := func(context.Context, string) (leakyOnRead, error) { return "C4n4ry", nil }
+	cache, err := NewCache(newClient(t, newServer(t)), CacheOptions[leakyOnRead]{Kind: "k", Load: load}, o)
+	must(t, err)
+	cache.engine.Wait = time.Minute // a busy machine is not an outage
+	must(t, errors.Join(errorOf(cache.Get(t.Context(), "a")), errorOf(cache.Get(t.Context(), "a")), cache.Close()))
+	if got := log.String(); !strings.Contains(got, "leakyOnRead") || strings.Contains(got, "C4n4ry") {
+		t.Errorf("got the log %q; want the type, and no value", got)
+	}
+}
+
+func TestBytes_are_read_only_from_base64(t *testing.T) {
+	t.Parallel()
+	session := openSession(t, newSessions(t, newClient(t, newServer(t)), quiet()), "run")
+	for _, text := range []string{`[1,2]`, `[]`, `{"a":1}`, `7`, `"a text"`} {
+		must(t, session.SetMany(t.Context(), map[string]any{"json": []byte(text), "binary": new([]byte(text))}))
+		wantError(t, text, errorOf(SessionGet[[]byte](t.Context(), session, "json")), ErrCorrupt, "json.RawMessage")
+		if got, err := SessionGet[json.RawMessage](t.Context(), session, "json"); string(got) != text {
+			t.Errorf("as json.RawMessage: got %s, %v; want %s", got, err, text)
+		}
+		if got, err := SessionGet[[]byte](t.Context(), session, "binary"); string(got) != text {
+			t.Errorf("from a pointer: got %s, %v; want %s", got, err, text)
+		}
+	}
+}
+
+func TestValues_may_be_nested_as_deeply_as_they_can_be_read(t *testing.T) {
+	t.Parallel()
+	array := func(levels int) json.RawMessage {
+		return []byte(strings.Repeat("[", levels) + strings.Repeat("]", levels))
+	}
+	for name, nested := range map[string]func(levels int) any{
+		"JSON":             func(levels int) any { return array(levels) },
+		"JSON in a struct": func(levels int) any { return struct{ In json.RawMessage }{array(levels - 1)} },
+		"maps": func(levels int) any {
+			value := map[string]any{}
+			for range levels - 1 {
+				value = map[string]any{"a": value}
+			}
+			return value
+		},
+	} {
+		config, err := NewConfig("a", "", nested(10_000))
+		must(t, errors.Join(err, config.Unmarshal(new(any))))
+		for _, levels := range []int{10_001, 11_000} {
+			wantError(t, name, errorOf(NewConfig("a", "", nested(levels))), ErrInvalidValue, "10,000 levels")
+		}
 	}
 }

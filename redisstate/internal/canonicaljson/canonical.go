@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 	"unicode/utf16"
 	"unicode/utf8"
 )
@@ -20,7 +21,11 @@ func Of(text []byte) ([]byte, error) {
 		return nil, errNotUTF8
 	}
 	compact := bytes.NewBuffer(make([]byte, 0, len(text)))
-	if err := json.Compact(compact, text); err != nil {
+	err := json.Compact(compact, text)
+	if isTooDeep(err) {
+		return nil, errTooDeep
+	}
+	if err != nil {
 		return nil, errors.New("it is not valid JSON") // err may contain a part of the text
 	}
 	return rewrite(compact.Bytes())
@@ -34,21 +39,50 @@ func OfMarshaled(text []byte) ([]byte, error) {
 	return rewrite(text)
 }
 
-var errNotUTF8 = errors.New("it is not valid UTF-8")
+const (
+	// maxDepth is the deepest nesting that encoding/json decodes. It encodes more.
+	maxDepth = 10_000
+	tooDeep  = "is nested more than 10,000 levels deep; flatten it"
+	// maxSortedInPlace is the size in bytes of the largest object whose members are moved immediately. Those of larger objects
+	// are moved once, at the end. Otherwise 4 MB inside 9,000 objects would be copied 9,000 times.
+	maxSortedInPlace = 2 << 10
+)
+
+var (
+	errNotUTF8 = errors.New("it is not valid UTF-8")
+	errTooDeep = errors.New("it " + tooDeep)
+)
+
+// isTooDeep reports whether encoding/json has rejected a text because of maxDepth. It has no error value for that.
+func isTooDeep(err error) bool {
+	return err != nil && strings.Contains(err.Error(), "exceeded max depth")
+}
 
 func rewrite(compact []byte) ([]byte, error) {
 	w := writer{in: compact, out: make([]byte, 0, len(compact))} // the canonical form is not longer
 	if err := w.value(); err != nil {
 		return nil, err
 	}
-	return w.out, nil
+	if len(w.unsorted) == 0 {
+		return w.out, nil
+	}
+	slices.SortFunc(w.unsorted, func(a, b unsortedObject) int { return a.start - b.start })
+	return w.appendSorted(make([]byte, 0, len(w.out)), 0, len(w.out)), nil
 }
 
 // writer moves JSON from in to out, canonicalizing it on the way. in must be valid JSON without
 // white space. Each of the methods value, array, object, string and literal moves one such element.
 type writer struct {
-	in, out []byte
-	sorted  []byte // buffer for the members of an object
+	in, out  []byte
+	sorted   []byte // buffer for the members of an object
+	depth    int    // arrays and objects that are open
+	unsorted []unsortedObject
+}
+
+// unsortedObject is a large object whose members are still in their original order, in out[start:end].
+type unsortedObject struct {
+	start, end int
+	members    []member // sorted
 }
 
 // copy copies the next n bytes.
@@ -59,16 +93,27 @@ func (w *writer) copy(n int) {
 
 func (w *writer) value() error {
 	switch w.in[0] {
-	case '{':
-		return w.object()
-	case '[':
-		return w.array()
+	case '{', '[':
+		return w.nested()
 	case '"':
 		w.string()
 	default:
 		w.literal()
 	}
 	return nil
+}
+
+// nested moves an object or an array.
+func (w *writer) nested() error {
+	if w.depth == maxDepth {
+		return errTooDeep
+	}
+	w.depth++
+	defer func() { w.depth-- }()
+	if w.in[0] == '{' {
+		return w.object()
+	}
+	return w.array()
 }
 
 // literal copies a number, true, false or null.
@@ -145,8 +190,13 @@ func ascending(members []member) bool {
 
 // rearrange puts the members of an object into this order. They start at out[first].
 func (w *writer) rearrange(first int, members []member) {
+	if len(w.out)-first > maxSortedInPlace {
+		// slices.Clone would move the caller's array to the heap, for small objects too.
+		w.unsorted = append(w.unsorted, unsortedObject{start: first, end: len(w.out), members: append([]member(nil), members...)})
+		return
+	}
 	if w.sorted == nil {
-		w.sorted = make([]byte, 0, cap(w.out))
+		w.sorted = make([]byte, 0, min(cap(w.out), maxSortedInPlace))
 	}
 	w.sorted = w.sorted[:0]
 	for _, m := range members {
@@ -154,6 +204,23 @@ func (w *writer) rearrange(first int, members []member) {
 		w.sorted = append(w.sorted, ',')
 	}
 	copy(w.out[first:], w.sorted) // without the last comma
+}
+
+// appendSorted appends out[start:end] to text, with the members of its unsorted objects in order.
+func (w *writer) appendSorted(text []byte, start, end int) []byte {
+	for {
+		// An object whose members begin exactly at start surrounds this range.
+		next, _ := slices.BinarySearchFunc(w.unsorted, start+1, func(o unsortedObject, at int) int { return o.start - at })
+		if next == len(w.unsorted) || w.unsorted[next].start >= end {
+			return append(text, w.out[start:end]...)
+		}
+		object := w.unsorted[next]
+		text = append(text, w.out[start:object.start]...)
+		for _, m := range object.members {
+			text = append(w.appendSorted(text, m.start, m.end), ',')
+		}
+		text, start = text[:len(text)-len(",")], object.end
+	}
 }
 
 // decoded returns the content of a string.

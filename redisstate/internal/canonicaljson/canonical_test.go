@@ -129,3 +129,33 @@ func FuzzCanonical(f *testing.F) {
 		}
 	})
 }
+
+func TestCanonical_sorts_large_and_small_objects_inside_each_other(t *testing.T) {
+	t.Parallel()
+	random := rand.New(rand.NewPCG(1, 2))
+	var document func(depth int) string
+	document = func(depth int) string {
+		if depth == 0 || random.IntN(5) == 0 {
+			return `"` + strings.Repeat("x", random.IntN(maxSortedInPlace*2/3)) + `"`
+		}
+		if random.IntN(4) == 0 {
+			return "[" + document(depth-1) + "," + document(depth-1) + "]"
+		}
+		var members []string
+		for _, name := range random.Perm(random.IntN(5)) {
+			members = append(members, `"`+strings.Repeat("a", name)+`":`+document(depth-1))
+		}
+		return "{" + strings.Join(members, ",") + "}"
+	}
+	for range 200 {
+		text := []byte(document(4))
+		var value any
+		if err := json.Unmarshal(text, &value); err != nil {
+			t.Fatal(err)
+		}
+		want, _ := json.Marshal(value) // it sorts the keys of maps
+		if got, err := Of(text); !bytes.Equal(got, want) {
+			t.Fatalf("got %s, %v; want %s", got, err, want)
+		}
+	}
+}

@@ -24,16 +24,16 @@ func TestRejected_names_path_type_and_remedy(t *testing.T) {
 	loop := &node{}
 	loop.In = []any{loop}
 	for want, value := range map[string]any{
-		`tool.responses (map[interface {}]interface {}) has the key 200 (int), but keys in JSON are strings; quote the key 200`: map[string]any{
+		`[key 1 of 1][key 2 of 2] (map[interface {}]interface {}) has a key of type int, but keys in JSON are strings; quote`: map[string]any{
 			"tool": map[string]any{"name": "prices", "responses": yamlMap{404: 1, 200: 2, "x": 3}}},
-		`a[0] (map[interface {}]interface {}) has the key null, but keys`: map[string]any{"a": []any{yamlMap{nil: 1}}},
-		`In[0].In[0].In[0].`: loop,
-		`the value (map[bool]int) has the key true (bool)`:                          map[bool]int{true: 1},
-		`a (map[interface {}]interface {}) has no JSON encoding; use a map[string]`: map[string]any{"a": yamlMap{"b": 1}},
-		`limits.timeout (float64) is +Inf, which JSON cannot represent`:             map[string]any{"limits": map[string]any{"timeout": math.Inf(1)}},
-		`In[1].Name (float32) is NaN`:                                               node{In: []any{1, struct{ Name float32 }{float32(math.NaN())}}},
-		`In (chan int) has no JSON encoding; omit it, in a struct with the tag`:     &node{In: make(chan int)},
-		`at (time.Time) failed to marshal itself`:                                   map[string]time.Time{"at": time.Unix(1e15, 0)},
+		`[key 1 of 1][0] (map[interface {}]interface {}) has the key null, but keys`: map[string]any{"a": []any{yamlMap{nil: 1}}},
+		`In[0].In[0].In[0].`:                                                         loop,
+		`the value (map[bool]int) has a key of type bool`:                            map[bool]int{true: 1},
+		`In (map[interface {}]interface {}) has no JSON encoding; use a map[string]`: node{In: yamlMap{"b": 1}},
+		`[key 1 of 1][key 1 of 1] (float64) is +Inf, which JSON cannot represent`:    map[string]any{"limits": map[string]any{"timeout": math.Inf(1)}},
+		`In[1].Name (float32) is NaN`:                                                node{In: []any{1, struct{ Name float32 }{float32(math.NaN())}}},
+		`In (chan int) has no JSON encoding; omit it, in a struct with the tag`:      &node{In: make(chan int)},
+		`[key 1 of 1] (time.Time) failed to marshal itself`:                          map[string]time.Time{"at": time.Unix(1e15, 0)},
 	} {
 		if _, err := json.Marshal(value); err == nil {
 			t.Errorf("%s: encoding/json marshals it", want)
@@ -54,12 +54,12 @@ func TestLost_finds_what_is_missing_in_the_JSON(t *testing.T) {
 		want  string // a prefix of the result
 	}{
 		"a string":              {bad, "the value (string) is not valid UTF-8"},
-		"in a map":              {map[string]any{"a": []any{1, bad}}, "a[1] (string)"},
-		"as a map's key":        {map[string]int{bad: 1}, "caf\uFFFD (string)"},
+		"in a map":              {map[string]any{"a": []any{1, bad}}, "[key 1 of 1][1] (string)"},
+		"as a map's key":        {map[string]int{bad: 1}, "[key 1 of 1] (string)"},
 		"in a struct":           {struct{ In *inner }{&inner{bad}}, "In.Text (string)"},
 		"in an embedded struct": {struct{ inner }{inner{bad}}, "inner.Text (string)"},
 		"in an array":           {[1]inner{{bad}}, "[0].Text (string)"},
-		"an error":              {map[string]any{"last": errors.New("away")}, "last (errors.errorString) has only fields that"},
+		"an error":              {map[string]any{"last": errors.New("away")}, "[key 1 of 1] (errors.errorString) has only fields that"},
 
 		"bytes":                   {value: struct{ Raw []byte }{[]byte(bad)}},
 		"a replacement character": {value: loop},
