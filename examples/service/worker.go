@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"context"
+	"crypto/sha256"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -49,10 +50,16 @@ type document struct {
 	Paragraphs []string `json:"paragraphs"`
 }
 
+// lockName hashes the document's name, because the names of locks appear in Redis' keys, events and errors, unencrypted.
+// A hash can still confirm a guess, so use the document's id if you have one.
+func (d document) lockName(tenant string) string {
+	return fmt.Sprintf("document/%s/%.16x", tenant, sha256.Sum256([]byte(tenant+"/"+d.Name)))
+}
+
 // summarizeDocument summarizes all paragraphs concurrently. Workflows for the same document take turns.
 func summarizeDocument(ctx workflow.Context, tenant string, doc document, prompt temporalredis.Ref) ([]string, error) {
 	summary := make([]string, len(doc.Paragraphs))
-	err := temporalredis.RunLocked(ctx, "document/"+tenant+"/"+doc.Name, func(ctx workflow.Context) error {
+	err := temporalredis.RunLocked(ctx, doc.lockName(tenant), func(ctx workflow.Context) error {
 		ctx = workflow.WithActivityOptions(ctx, workflow.ActivityOptions{
 			TaskQueue:           llmQueue,
 			StartToCloseTimeout: 2 * time.Minute,

@@ -19,10 +19,10 @@ func TestSummarizeDocument_waits_for_the_lock_of_its_document(t *testing.T) {
 	defer provider.Close()
 	env := testsuite.NewWorkflowEnvironment(t, testsuite.Options{})
 	env.RegisterActivity(&llm{url: provider.URL})
-	env.RegisterDelayedCallback(env.HoldLock("document/acme/report"), 10*time.Second)
+	doc := document{Name: "report", Paragraphs: []string{"A long text.", "Another one."}}
+	env.RegisterDelayedCallback(env.HoldLock(doc.lockName("acme")), 10*time.Second)
 	began := env.Now()
 
-	doc := document{Name: "report", Paragraphs: []string{"A long text.", "Another one."}}
 	env.ExecuteWorkflow(summarizeDocument, "acme", doc, env.SaveConfigs(prompt)[0])
 
 	var summary []string
