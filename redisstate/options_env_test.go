@@ -3,6 +3,7 @@ package redisstate
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 	"maps"
 	"os"
 	"path/filepath"
@@ -182,6 +183,29 @@ func TestPassword_errors_mention_quotes_and_blanks_around_it(t *testing.T) {
 		if !errors.Is(err, ErrDenied) || !strings.Contains(err.Error(), "quote or white space") ||
 			!strings.Contains(err.Error(), "REDIS_PASSWORD") || strings.Contains(err.Error(), "secret") {
 			t.Errorf("%q: got %v; want the quote or white space, and the variable", password, err)
+		}
+	}
+}
+
+func TestOptionsFromEnv_warns_if_only_Compozys_variable_asks_for_TLS(t *testing.T) {
+	t.Parallel()
+	for _, test := range []struct {
+		url, theirs, ours string
+		wantWarning       bool
+	}{
+		{url: "redis://h", theirs: "true", wantWarning: true},
+		{url: "redis+cluster://h", theirs: "yes", wantWarning: true},
+		{url: "redis://h"},
+		{url: "redis://h", theirs: "false"},
+		{url: "redis://h", theirs: "true", ours: "true"},
+		{url: "rediss://h", theirs: "true"},
+		{url: "embedded://", theirs: "true"},
+	} {
+		var log strings.Builder
+		base := Options{URL: test.url, Logger: slog.New(slog.NewTextHandler(&log, nil))}
+		must(t, errorOf(OptionsFromEnv(base, env(map[string]string{"REDIS_TLS_ENABLED": test.theirs, "REDIS_TLS": test.ours}))))
+		if strings.Contains(log.String(), "REDIS_TLS=true") != test.wantWarning {
+			t.Errorf("%+v: got the log %q", test, log.String())
 		}
 	}
 }
