@@ -16,7 +16,7 @@ const (
 	// LeaseLost: a lock or permit was lost while the activity ran, so its result is discarded. Retryable,
 	// except for the lock of RunLocked, which no retry gets back.
 	LeaseLost = "LeaseLost"
-	// ConfigNotFound: the config that the ref names is not in Redis, and this
+	// ConfigNotFound: the config that the ref names is not in Redis, or RequireEncryption rejects it, and this
 	// worker's redisstate.Options.Source did not restore it. Retryable, with a
 	// next-retry delay, since another worker or the program may save it.
 	ConfigNotFound = "ConfigNotFound"

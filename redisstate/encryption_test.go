@@ -211,8 +211,8 @@ func TestStore_uses_rotated_keys_immediately(t *testing.T) {
 			t.Errorf("key %s: got %+v; want %+v", id, got, want)
 		}
 	}
-	if got := testutil.CollectAndCount(s.metrics.KeyUses); got != 2 { // they start at 0
-		t.Errorf("got %d series of key uses; want 2", got)
+	if got := testutil.CollectAndCount(s.metrics.KeyUses); got != 3 { // they start at 0
+		t.Errorf("got %d series of key uses; want 3, one of them for plain text", got)
 	}
 	ref := r.set(s, "id", 1)
 	wantUses("one", uses{encrypted: 1, decrypted: 0})

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 
 	"github.com/compozy/temporal-redis/internal/envelope"
@@ -19,6 +20,10 @@ const EncryptionKeyBytes = envelope.KeyBytes
 const MaxEncryptionKeyID = envelope.MaxKeyID
 
 // EncryptionKey is a key and its id. Printing, logging or marshaling it shows only the id.
+//
+// EncryptionKey{ID: "none"}, with a nil Key, stands for plain text: as the first entry of a [KeyRing], it leaves new
+// values unencrypted. So the first real key can be added by a rotation. A ring that is used with
+// [Options.RequireEncryption] rejects this entry.
 type EncryptionKey struct {
 	// ID identifies the key in stored values; it is not secret. 1 to 32 letters, digits and
 	// - . _
@@ -86,6 +91,11 @@ func (r *KeyRing) Replace(keys ...EncryptionKey) error {
 	for i, k := range keys {
 		key, err := envelope.NewKey(k.ID, k.Key)
 		switch {
+		case k.ID == envelope.NoKey.ID && k.Key == nil:
+			if slices.Contains(fresh, envelope.NoKey) {
+				errs = append(errs, invalid("encryption key %d of %d: the entry %q is used twice; remove one", i+1, len(keys), k.ID))
+			}
+			fresh = append(fresh, envelope.NoKey)
 		case err != nil:
 			errs = append(errs, invalid("encryption key %d of %d: %w", i+1, len(keys), err))
 		case taken[key.ID]:
@@ -98,7 +108,9 @@ func (r *KeyRing) Replace(keys ...EncryptionKey) error {
 	if len(errs) > 0 {
 		return errors.Join(errs...)
 	}
-	r.ring().Set(fresh)
+	if err := r.ring().Set(fresh); err != nil {
+		return invalid("%w", err)
+	}
 	return nil
 }
 
@@ -128,7 +140,7 @@ func (r *KeyRing) MarshalJSON() ([]byte, error) { return json.Marshal(r.String()
 
 func (r *KeyRing) ring() *envelope.Ring { return (*envelope.Ring)(r) }
 
-// ParseEncryptionKeys parses keys in the format of REDIS_ENCRYPTION_KEYS: id:base64, newest first,
+// ParseEncryptionKeys parses keys in the format of REDIS_ENCRYPTION_KEYS: id:base64 or none, newest first,
 // separated by commas or line breaks. It skips empty lines and those that start with #. Errors wrap
 // [ErrInvalidOptions] and never quote the text.
 func ParseEncryptionKeys(text string) ([]EncryptionKey, error) {
@@ -156,8 +168,11 @@ func ParseEncryptionKeys(text string) ([]EncryptionKey, error) {
 	return keys, nil
 }
 
-// parseEncryptionKey parses id:base64, with or without padding.
+// parseEncryptionKey parses id:base64, with or without padding, or the entry none.
 func parseEncryptionKey(entry string) (key EncryptionKey, ok bool) {
+	if entry == envelope.NoKey.ID {
+		return EncryptionKey{ID: entry}, true
+	}
 	id, encoded, _ := strings.Cut(entry, ":")
 	unpadded := strings.TrimRight(encoded, "=")
 	secret, err := base64.RawStdEncoding.Strict().DecodeString(unpadded)

@@ -64,7 +64,7 @@ func (cr *configReader) readNear(keys []Key) (found map[Key]Config, uncached []*
 }
 
 // readRedis sets the result of each read of a batch: from the current content, or else from a previous
-// version. It returns the reads that found nothing, and an error only if it affects all keys.
+// version. It returns the reads that found nothing usable, and an error only if it affects all keys.
 func (cr *configReader) readRedis(ctx context.Context, batch []*configRead) (missing []*configRead, err error) {
 	if err := cr.fetch(ctx, batch, currentContent); err != nil {
 		return nil, err
@@ -86,7 +86,7 @@ func (cr *configReader) readRedis(ctx context.Context, batch []*configRead) (mis
 		switch {
 		case r.err == nil:
 			cr.hits.Inc()
-		case errors.Is(r.err, ErrNotFound):
+		case errors.Is(r.err, ErrNotFound), errors.Is(r.err, ErrNotEncrypted):
 			cr.misses.Inc()
 			missing = append(missing, r)
 		}

@@ -91,6 +91,9 @@ func (e Envelope) appendBody(head []byte, family, id string, plain []byte) []byt
 func (e Envelope) openBody(head, body []byte, family, id string) ([]byte, error) {
 	flags := head[flagsAt]
 	if flags&flagEncrypted == 0 {
+		if e.Keys != nil {
+			e.countUse(NoKey, telemetry.ReadPlain)
+		}
 		if e.Required {
 			return nil, ErrNotEncrypted
 		}
@@ -118,12 +121,11 @@ const (
 // UsesNewestKey reports whether a stored value is encrypted as a new one would be: under the
 // newest key, or not at all if there is none.
 func (e Envelope) UsesNewestKey(v Value) bool {
-	encrypted := v.head[flagsAt]&flagEncrypted != 0
 	key := e.Keys.newest()
 	if key == nil {
-		return !encrypted
+		return !v.IsEncrypted()
 	}
-	return encrypted && bytes.HasPrefix(v.body, key.mark)
+	return v.IsEncrypted() && bytes.HasPrefix(v.body, key.mark)
 }
 
 // encrypt appends the mark of the key and the encrypted body to head.
@@ -153,7 +155,7 @@ func (e Envelope) decrypt(head, body []byte, family, id string) ([]byte, error) 
 func (e Envelope) keyOf(body []byte) (*Key, error) {
 	keys := e.Keys.Keys()
 	for _, key := range keys {
-		if bytes.HasPrefix(body, key.mark) {
+		if key != NoKey && bytes.HasPrefix(body, key.mark) {
 			return key, nil
 		}
 	}
@@ -162,7 +164,7 @@ func (e Envelope) keyOf(body []byte) (*Key, error) {
 	if !ValidKeyID(id) {
 		return nil, fmt.Errorf("%w: its encryption header is malformed", ErrCorrupt)
 	}
-	if slices.ContainsFunc(keys, func(key *Key) bool { return key.ID == id }) {
+	if slices.ContainsFunc(keys, func(key *Key) bool { return key != NoKey && key.ID == id }) {
 		return nil, fmt.Errorf("%w: the key ring has a different key with the id %q", ErrUnknownKey, id)
 	}
 	return nil, fmt.Errorf("%w: add the key with the id %q to Options.Keys (REDIS_ENCRYPTION_KEYS)"+WhereOptionsAre, ErrUnknownKey, id)

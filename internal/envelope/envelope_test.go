@@ -115,7 +115,7 @@ func TestEnvelope_encrypts_with_the_newest_key_and_decrypts_with_all(t *testing.
 	one, two := key(t, "one"), key(t, "two")
 	e := Envelope{Keys: ring(one)}
 	first := e.Seal("metadata", "id", []byte("x"))
-	e.Keys.Set([]*Key{two, one})
+	_ = e.Keys.Set([]*Key{two, one})
 	second := e.Seal("metadata", "id", []byte("x"))
 	if !bytes.Contains(first, []byte("one")) || !bytes.Contains(second, []byte("two")) {
 		t.Fatalf("got %q and %q; want the key ids one and two", first, second)
@@ -125,7 +125,7 @@ func TestEnvelope_encrypts_with_the_newest_key_and_decrypts_with_all(t *testing.
 			t.Fatalf("got %q, %v; want x", got, err)
 		}
 	}
-	e.Keys.Set([]*Key{two})
+	_ = e.Keys.Set([]*Key{two})
 	if _, err := e.Open("metadata", "id", first); !errors.Is(err, ErrUnknownKey) {
 		t.Fatalf("got %v after the key was removed; want ErrUnknownKey", err)
 	}

@@ -29,7 +29,7 @@ func keyWithSecret(tb testing.TB, id string, secret []byte) *Key {
 // ring returns a Ring of keys, the newest first.
 func ring(all ...*Key) *Ring {
 	r := new(Ring)
-	r.Set(all)
+	_ = r.Set(all)
 	return r
 }
 

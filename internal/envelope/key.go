@@ -5,9 +5,11 @@ import (
 	"crypto/cipher"
 	"crypto/hmac"
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"regexp"
 	"slices"
+	"sync"
 	"sync/atomic"
 )
 
@@ -51,11 +53,43 @@ func markOf(id string, secret []byte) []byte {
 	return slices.Concat([]byte{byte(len(id))}, []byte(id), check)
 }
 
-// Ring holds the keys of Envelopes. They can be replaced at any time.
-type Ring struct{ keys atomic.Pointer[[]*Key] }
+// NoKey is the entry of a Ring that stands for plain text. A real key may have the same id.
+var NoKey = &Key{ID: "none"}
 
-// Set atomically replaces all keys. The first (newest) key encrypts; all of them decrypt.
-func (r *Ring) Set(keys []*Key) { r.keys.Store(&keys) }
+var errNoKeyWhileRequired = errors.New(`the entry "none" of the encryption keys cannot be combined with RequireEncryption; remove one of them`)
+
+// Ring holds the keys of Envelopes. They can be replaced at any time.
+type Ring struct {
+	keys atomic.Pointer[[]*Key]
+
+	mu         sync.Mutex // held to change keys or isRequired
+	isRequired bool
+}
+
+// Set atomically replaces all keys. The first (newest) key encrypts; all of them decrypt. After Require, NoKey is an error.
+func (r *Ring) Set(keys []*Key) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.isRequired && slices.Contains(keys, NoKey) {
+		return errNoKeyWhileRequired
+	}
+	r.keys.Store(&keys)
+	return nil
+}
+
+// Require keeps NoKey out of the ring for good. It returns an error if the ring has that entry.
+func (r *Ring) Require() error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if slices.Contains(r.Keys(), NoKey) {
+		return errNoKeyWhileRequired
+	}
+	r.isRequired = true
+	return nil
+}
+
+// Encrypts reports whether new values are encrypted.
+func (r *Ring) Encrypts() bool { return r.newest() != nil }
 
 // Keys returns the keys. A nil *Ring has none.
 func (r *Ring) Keys() []*Key {
@@ -70,7 +104,7 @@ func (r *Ring) Keys() []*Key {
 
 // newest returns the key that encrypts, or nil if there is none.
 func (r *Ring) newest() *Key {
-	if keys := r.Keys(); len(keys) > 0 {
+	if keys := r.Keys(); len(keys) > 0 && keys[0] != NoKey {
 		return keys[0]
 	}
 	return nil

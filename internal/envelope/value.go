@@ -95,6 +95,9 @@ func DecodeHeader(raw []byte) (Value, error) {
 	}, nil
 }
 
+// IsEncrypted reports whether a value from DecodeHeader is encrypted.
+func (v Value) IsEncrypted() bool { return v.head[flagsAt]&flagEncrypted != 0 }
+
 // Open decrypts and decompresses the body, and checks it against the digest. If it is encrypted, that
 // also proves that someone with the key wrote this header under this id. Errors wrap ErrUnknownKey,
 // ErrNotEncrypted, ErrCorrupt, ErrNewerFormat or ErrTooLarge.

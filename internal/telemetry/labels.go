@@ -33,6 +33,7 @@ const (
 const (
 	Encrypted = "encrypt"
 	Decrypted = "decrypt"
+	ReadPlain = "plain" // a process with keys has read an unencrypted value; the key is "none"
 )
 
 // Label values of Metrics.StateCache.

@@ -74,7 +74,7 @@ func newMetrics(reg prometheus.Registerer) (*Metrics, error) {
 		TTLExtensions: r.counters("redis_ttl_extensions_total",
 			"Extensions of times to live by reads, by outcome.", "outcome", ExtensionSent, ExtensionFailed, ExtensionMissing),
 		KeyUses: r.counterVec("redis_encryption_key_uses_total",
-			"Values encrypted and decrypted, by the id of the key.", "key", "use"),
+			"Values encrypted and decrypted, by the id of the key, and reads of unencrypted values.", "key", "use"),
 		StateCache: r.counters("redis_state_cache_total",
 			"Events of the cache of states, without hits and misses.",
 			"event", StateStale, StateBypass, StateInvalidated, StateUnfit, StateRefused, StateUnknown, StateUnconfirmed),
