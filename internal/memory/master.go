@@ -77,7 +77,7 @@ func (m *Master) Read(ctx context.Context) Usage {
 		return m.Last()
 	}
 
-	usage := parse(info, m.monitor.fallbackLimit.Load())
+	usage := ParseUsage(info, m.monitor.fallbackLimit.Load())
 	m.mu.Lock()
 	switch {
 	case usage.hasRoom():

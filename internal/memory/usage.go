@@ -43,8 +43,8 @@ func (u Usage) Bytes(share float64) int64 { return int64(math.Ceil(share * float
 
 func (u Usage) hasRoom() bool { return u.Limit > 0 && u.Share() < HoldFrom }
 
-// parse reads the reply to INFO memory. fallbackLimit stands in for a missing maxmemory.
-func parse(info string, fallbackLimit int64) Usage {
+// ParseUsage reads the reply to INFO memory. fallbackLimit stands in for a missing maxmemory.
+func ParseUsage(info string, fallbackLimit int64) Usage {
 	fields := make(map[string]string)
 	for line := range strings.Lines(info) {
 		name, value, _ := strings.Cut(strings.TrimSpace(line), ":")

@@ -11,7 +11,7 @@ func TestParse(t *testing.T) {
 		"# Memory\r\nused_memory:90\r\n": {Used: 90, Limit: fallback},
 		"# Memory\r\n":                   {},
 	} {
-		if got := parse(info, fallback); got != want {
+		if got := ParseUsage(info, fallback); got != want {
 			t.Errorf("%q: got %+v; want %+v", info, got, want)
 		}
 	}

@@ -27,6 +27,14 @@ type testRedis struct {
 	t      *testing.T
 	url    string
 	client redis.UniversalClient
+	env    variables // of the command, in addition to REDIS_URL
+}
+
+type variables = map[string]string
+
+func (r testRedis) with(env variables) testRedis {
+	r.env = env
+	return r
 }
 
 // startEmbedded starts a Redis inside the process.
@@ -45,7 +53,8 @@ func (r testRedis) migrateWithInput(stdin io.Reader, args ...string) result {
 	var stdout, stderr strings.Builder
 	env := func(name string) (string, bool) {
 		if name != "REDIS_URL" {
-			return "", false
+			value, found := r.env[name]
+			return value, found
 		}
 		return r.url, true
 	}

@@ -15,6 +15,7 @@ type settings struct {
 	namespace         string // of the keys
 	onConflict        string
 	ttl               time.Duration
+	newest            int // 0: all entries
 	dryRun            bool
 	verify            bool
 	json              bool
@@ -43,8 +44,9 @@ func parseFlags(args []string, stderr io.Writer) (settings, error) {
 	f.StringVar(&s.namespace, "namespace", "", "key `prefix`, if the workers set one (default REDIS_NAMESPACE, else derived from the Temporal namespace)")
 	f.DurationVar(&s.ttl, "ttl", 0, "TTL for entries that have none in Badger (default REDIS_TTL, else 24h)")
 	f.StringVar(&s.onConflict, "on-conflict", onConflictSkip, "what to do with entries that already exist in Redis: skip, overwrite or fail")
-	f.BoolVar(&s.dryRun, "dry-run", false, "validate and count all entries, but write nothing")
-	f.BoolVar(&s.verify, "verify", false, "read everything back and compare it")
+	f.IntVar(&s.newest, "newest", 0, "copy only this `number` of entries, the most recently written ones (default all)")
+	f.BoolVar(&s.dryRun, "dry-run", false, "validate and count all entries, and estimate their memory, but write nothing")
+	f.BoolVar(&s.verify, "verify", false, "after the copy, read everything back and compare it")
 	f.BoolVar(&s.json, "json", false, "write the report as JSON")
 	if err := f.Parse(args); err != nil {
 		return s, err
@@ -67,6 +69,8 @@ func (s settings) check(args []string) error {
 		return fmt.Errorf("expected one source, got %d", len(args))
 	case s.onConflict != onConflictSkip && s.onConflict != onConflictOverwrite && s.onConflict != onConflictFail:
 		return fmt.Errorf("--on-conflict is %q; use skip, overwrite or fail", s.onConflict)
+	case s.newest < 0:
+		return fmt.Errorf("--newest is %d; use a number of entries, like 100000", s.newest)
 	case s.ttl < 0 || s.ttl%time.Millisecond != 0:
 		return fmt.Errorf("--ttl is %v; use whole milliseconds, like 24h", s.ttl)
 	}

@@ -119,7 +119,7 @@ func TestMigrate_can_be_repeated_after_an_outage_of_Redis(t *testing.T) {
 		fault   func(testRedis, *redistest.Server) (end func())
 		message string
 	}{
-		"out of memory": {fault: limitMemory, message: "memory"},
+		"out of memory": {fault: limitMemory, message: "OOM"},
 		"restarted":     {fault: killAfterATenth, message: "Redis"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -141,7 +141,9 @@ func TestMigrate_can_be_repeated_after_an_outage_of_Redis(t *testing.T) {
 	}
 }
 
+// limitMemory sets a limit that the command cannot see.
 func limitMemory(r testRedis, _ *redistest.Server) (end func()) {
+	r.denyInfo()
 	setLimit := func(limit string) { must(r.t, r.client.ConfigSet(r.t.Context(), "maxmemory", limit).Err()) }
 	setLimit("4mb")
 	return func() { setLimit("0") }

@@ -151,6 +151,7 @@ func TestDryRun_writes_nothing(t *testing.T) {
 	before := redis.migrate("--dry-run", dir)
 	before.wantCode(exitOK)
 	before.wantStdout("configs   3 to copy; 0 already in Redis")
+	redis.migrate("--dry-run", "--verify", "--on-conflict", onConflictOverwrite, dir).wantCode(exitOK)
 	if keys := server.Keys(); len(keys) > 0 {
 		t.Errorf("got the keys %v; want none", keys)
 	}
@@ -179,7 +180,7 @@ func TestMigrate_reports_invalid_entries_and_copies_the_others(t *testing.T) {
 	must(t, db.Close())
 
 	redis, _ := startEmbedded(t)
-	for _, mode := range []string{"--dry-run", "--verify"} {
+	for _, mode := range []string{"--dry-run", "--verify=false", "--verify"} {
 		got := redis.migrate("--json", mode, dir)
 		got.wantCode(exitFailed)
 		r := got.report()
@@ -206,4 +207,30 @@ func TestMigrate_copies_entries_of_the_maximum_size(t *testing.T) {
 	got := redis.migrate("--json", "--verify", dir).report()
 	wantCounts(t, "configs", got.Configs, counts{Copied: 1, Same: 1})
 	wantCounts(t, "metadata", got.Metadata, counts{Copied: 1, Same: 1})
+}
+
+func TestNewest_selects_by_the_last_write(t *testing.T) {
+	t.Parallel()
+	dir := writeMany(t, 20) // in one transaction
+	db := openBadger(t, dir)
+	for _, key := range []string{"a", "z", "metadata:m", "a"} {
+		write(t, db, key, `{}`)
+	}
+	writeWithTTL(t, db, "expired", -time.Hour)
+	must(t, db.Close())
+	backup := writeBackup(t, dir)
+
+	for _, source := range []string{dir, "-"} {
+		redis, server := startEmbedded(t)
+		for _, step := range []struct{ newest, keys string }{
+			{newest: "2", keys: "config:a metadata:m"},
+			{newest: "4", keys: "config:" + numberedID(19) + " config:a config:z metadata:m"},
+		} {
+			redis.migrateWithInput(bytes.NewReader(backup), "--verify", "--newest", step.newest, source).wantCode(exitOK)
+			if got := strings.ReplaceAll(strings.Join(server.Keys(), " "), defaultNamespace+":", ""); got != step.keys {
+				t.Errorf("--newest %s %s copied %s; want %s", step.newest, source, got, step.keys)
+			}
+		}
+		redis.migrate("--newest", "1000", dir).wantStdout("configs   19 copied, 3 skipped")
+	}
 }

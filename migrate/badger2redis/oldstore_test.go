@@ -125,3 +125,11 @@ func wantUnchanged(t testing.TB, dir string, before map[string]string) {
 		t.Error("the old store has changed")
 	}
 }
+
+// writeFile writes a file into a new directory, and returns its path.
+func writeFile(t testing.TB, name, content string) string {
+	t.Helper()
+	path := filepath.Join(t.TempDir(), name)
+	must(t, os.WriteFile(path, []byte(content), 0o600))
+	return path
+}

@@ -25,17 +25,6 @@ type counts struct {
 	Missing   int `json:"missing"`
 }
 
-// comparison returns the counts of one entry that was compared with Redis.
-func comparison(found, same bool) counts {
-	switch {
-	case !found:
-		return counts{Missing: 1}
-	case same:
-		return counts{Same: 1}
-	}
-	return counts{Different: 1}
-}
-
 func (c *counts) add(more counts) {
 	c.Copied += more.Copied
 	c.Skipped += more.Skipped
@@ -68,6 +57,8 @@ type report struct {
 	Seconds    float64     `json:"seconds"`
 	Memory     int64       `json:"peak_memory_bytes"` // 0 if unknown
 
+	Masters []masterBudget `json:"masters,omitempty"` // only in a dry run
+
 	started time.Time
 	mu      sync.Mutex               // guards the counts and rejections while the writers run
 	done    int                      // entries of both kinds
@@ -91,6 +82,14 @@ func newReport(w io.Writer, total int64) *report {
 		)
 	}
 	return r
+}
+
+// startPass starts another reading of the source, which finds the rejected entries again.
+func (r *report) startPass() {
+	r.done, r.Rejected, r.Rejections = 0, 0, []rejection{}
+	if r.bar != nil {
+		r.bar.Reset()
+	}
 }
 
 // progress adds n finished entries.
@@ -155,6 +154,9 @@ func (r *report) write(w io.Writer, s settings) error {
 
 	r.Configs.write(w, "configs", s)
 	r.Metadata.write(w, "metadata", s)
+	for _, master := range r.Masters {
+		_, _ = fmt.Fprintf(w, "memory    %s\n", master)
+	}
 	for _, rejected := range r.Rejections {
 		_, _ = fmt.Fprintf(w, "rejected  %q: %s\n", rejected.Key, rejected.Reason)
 	}

@@ -44,6 +44,10 @@ func readManifest(path string) (*badger.Manifest, error) {
 		return nil, fmt.Errorf("read the manifest: %w", err)
 	}
 
+	if err := checkFormat(file); err != nil {
+		return nil, err
+	}
+
 	const externalMagic = 0 // Badger's default, which Compozy keeps
 	manifest, validBytes, err := badger.ReplayManifestFile(file, externalMagic, badger.DefaultOptions(""))
 	if err != nil {
@@ -53,6 +57,23 @@ func readManifest(path string) (*badger.Manifest, error) {
 		return nil, truncatedError(path)
 	}
 	return &manifest, nil
+}
+
+// checkFormat rejects the manifest of an older Badger. A manifest starts with "Bdgr" and the number of its format.
+func checkFormat(manifest *os.File) error {
+	const formatOfV2, formatOfV3 = 7, 8 // v4 has kept the format of v3
+	var head [8]byte
+	n, _ := manifest.ReadAt(head[:], 0) // Badger reports a manifest that it cannot read
+	format := binary.BigEndian.Uint32(head[4:])
+	if n < len(head) || string(head[:4]) != "Bdgr" || format == 0 || format >= formatOfV3 {
+		return nil
+	}
+	version, command := "v1", "github.com/dgraph-io/badger/badger@v1.6.2"
+	if format == formatOfV2 {
+		version, command = "v2", "github.com/dgraph-io/badger/v2/badger@v2.2007.4"
+	}
+	return fmt.Errorf("%s is a store of an older Badger (%s); write a backup with that version's command "+
+		"(go run %s backup --dir %[1]s -f badger.bak) and migrate that", filepath.Dir(manifest.Name()), version, command)
 }
 
 func checkTable(path string, manifest *badger.Manifest) error {
