@@ -1,12 +1,12 @@
 package main
 
 import (
-	"errors"
 	"fmt"
 	"io"
 	"slices"
 	"time"
 
+	"github.com/compozy/temporal-redis/examples/internal/runner"
 	"github.com/compozy/temporal-redis/internal/testinfra/mockprovider"
 )
 
@@ -20,35 +20,28 @@ type record struct {
 }
 
 // check compares the record with what the example claims, and prints both.
-func (r record) check(out io.Writer) (err error) {
-	report := func(ok bool, format string, args ...any) {
-		word := "ok  "
-		if !ok {
-			word = "FAIL"
-			err = errors.New("a check failed")
-		}
-		_, _ = fmt.Fprintf(out, word+"  "+format+"\n", args...)
-	}
+func (r record) check(out io.Writer) error {
+	list := runner.Checklist{Out: out}
 	_, _ = fmt.Fprintln(out)
 
 	accepted := len(r.calls) - r.calls.Rejected()
-	report(accepted == batchSize+1, "the provider served %d calls for %d documents and one chat", accepted, batchSize)
+	list.Check(accepted == batchSize+1, "the provider served %d calls for %d documents and one chat", accepted, batchSize)
 	most := mostInFlight(r.calls)
-	report(most <= limit.Concurrency, "at most %d calls were in flight, of %d workers together", most, workers)
-	report(r.calls.Rejected() <= 1, "the calls had %d input tokens, and the provider's bucket holds %d; it rejected %d besides the story's 429",
+	list.Check(most <= limit.Concurrency, "at most %d calls were in flight, of %d workers together", most, workers)
+	list.Check(r.calls.Rejected() <= 1, "the calls had %d input tokens, and the provider's bucket holds %d; it rejected %d besides the story's 429",
 		r.tokens(), account.Tokens, r.calls.Rejected()-1)
 
 	chat := slices.IndexFunc(r.calls, isChat)
 	overtaken := len(r.calls) - chat - 1 - r.calls[chat:].Rejected()
-	report(overtaken >= batchSize/3, "the chat overtook %d calls of the batch, and started after %v",
+	list.Check(overtaken >= batchSize/3, "the chat overtook %d calls of the batch, and started after %v",
 		overtaken, r.calls[chat].At.Sub(r.chatSent).Round(100*time.Millisecond))
 
 	during, latest := r.calls.DuringRetryAfter()
-	report(r.calls.Rejected() > 0 && latest <= reachesAllWorkers,
+	list.Check(r.calls.Rejected() > 0 && latest <= reachesAllWorkers,
 		"a 429 paused all workers: %d calls were already on their way, the last for %v", during, latest.Round(time.Millisecond))
 	most = mostInFlight(r.underLowerLimit())
-	report(most > 0 && most <= lowerLimit, "after `limits set`, at most %d calls were in flight", most)
-	return err
+	list.Check(most > 0 && most <= lowerLimit, "after `limits set`, at most %d calls were in flight", most)
+	return list.Err
 }
 
 // underLowerLimit returns the calls after the override, without those whose activities may have started before it.

@@ -1,4 +1,4 @@
-// Command demo shows a Redis outage in the middle of an order: the second program of docs/getting-started.md, run by two
+// Command demo shows a Redis outage in the middle of an order: the first program of docs/getting-started.md, run by two
 // workers on a real Temporal server and a real Redis.
 //
 // Three charges of one order need the same lock. During the second one, Redis is killed for a few seconds. The demo
@@ -16,26 +16,13 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"os/signal"
 	"strings"
-	"syscall"
 
-	"github.com/redis/go-redis/v9/logging"
-	"golang.org/x/term"
-)
-
-// Exit codes.
-const (
-	exitFailed      = 1
-	exitUsage       = 2
-	exitInterrupted = 130
+	"github.com/compozy/temporal-redis/examples/internal/runner"
 )
 
 func main() {
-	logging.Disable() // go-redis would write into the table
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	context.AfterFunc(ctx, stop) // a second Ctrl-C exits immediately
-	os.Exit(run(ctx, os.Args[1:], os.Stdout, os.Stderr))
+	runner.Main(func(ctx context.Context) int { return run(ctx, os.Args[1:], os.Stdout, os.Stderr) })
 }
 
 // settings are the flags.
@@ -87,18 +74,9 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 		return 0
 	case err != nil:
 		_, _ = fmt.Fprintf(stderr, "demo: %v (see --help)\n", err)
-		return exitUsage
+		return runner.ExitUsage
 	}
-	err = show(ctx, s, stdout)
-	switch {
-	case err == nil:
-		return 0
-	case ctx.Err() != nil:
-		_, _ = fmt.Fprintln(stderr, "demo: interrupted")
-		return exitInterrupted
-	}
-	_, _ = fmt.Fprintln(stderr, "demo:", err)
-	return exitFailed
+	return runner.Report(ctx, stderr, "demo", show(ctx, s, stdout))
 }
 
 const nextSteps = `
@@ -109,11 +87,11 @@ Next:
 
 // show runs the order, shows it and checks it.
 func show(ctx context.Context, s settings, out io.Writer) error {
-	d, err := begin(ctx, s)
-	if err != nil {
+	var d demo
+	defer d.Stop()
+	if err := d.start(ctx, s); err != nil {
 		return err
 	}
-	defer d.stop()
 	_, _ = fmt.Fprintf(out, "Two workers charge three cards of one order, one at a time.\n%s\nIn a browser: %s\n\n", d.plan(), d.page)
 	seen, err := d.follow(ctx, out)
 	if err != nil {
@@ -123,10 +101,6 @@ func show(ctx context.Context, s settings, out io.Writer) error {
 		return err
 	}
 	_, _ = fmt.Fprint(out, nextSteps)
-	file, isFile := out.(*os.File)
-	if isFile && term.IsTerminal(int(file.Fd())) {
-		_, _ = fmt.Fprintf(out, "\nThe page stays open until Ctrl-C: %s\n", d.page)
-		<-ctx.Done()
-	}
+	runner.KeepOpen(ctx, out, d.page)
 	return nil
 }

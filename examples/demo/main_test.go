@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"strings"
 	"testing"
+
+	"github.com/compozy/temporal-redis/examples/internal/runner"
 )
 
 func TestDemo_explains_what_it_does_not_take(t *testing.T) {
@@ -18,8 +20,9 @@ func TestDemo_explains_what_it_does_not_take(t *testing.T) {
 		var out, errs bytes.Buffer
 		code := run(t.Context(), strings.Fields(args), &out, &errs)
 		oneLine := strings.Count(errs.String(), "\n") == 1 && out.Len() == 0
-		if code != exitUsage || !strings.Contains(errs.String(), want) || !oneLine {
-			t.Errorf("%s: got exit code %d, output %q, errors %q; want %d and one line with %q", args, code, out.String(), errs.String(), exitUsage, want)
+		if code != runner.ExitUsage || !strings.Contains(errs.String(), want) || !oneLine {
+			t.Errorf("%s: got exit code %d, output %q, errors %q; want %d and one line with %q",
+				args, code, out.String(), errs.String(), runner.ExitUsage, want)
 		}
 	}
 }
