@@ -1,5 +1,5 @@
-// Command engine runs workflows that are written in YAML. PostgreSQL stores their configs and states, and Redis
-// serves both. README.md lists the environment variables, and `make engine` runs the engine through an outage.
+// Command engine runs workflows that are written in YAML. PostgreSQL stores their configs, states and answers.
+// README.md lists the environment variables, and `make engine` runs the engine through an outage.
 package main
 
 import (
@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5/pgxpool"
-	"go.temporal.io/api/enums/v1"
 	"go.temporal.io/sdk/client"
 	"go.temporal.io/sdk/worker"
 
@@ -68,7 +67,7 @@ type engine struct {
 }
 
 // withEngine connects to PostgreSQL, Temporal and Redis, calls use, and disconnects.
-func withEngine(ctx context.Context, use func(*engine) error) (err error) {
+func withEngine(ctx context.Context, use func(*engine) error) error {
 	if os.Getenv("DATABASE_URL") == "" {
 		return errors.New("set DATABASE_URL, for example to postgres://user@localhost/engine")
 	}
@@ -82,11 +81,11 @@ func withEngine(ctx context.Context, use func(*engine) error) (err error) {
 	}
 	db := &database{pool: pool}
 
-	plugin, err := temporalredis.NewPlugin(temporalredis.Options{Redis: temporalredis.RedisOptions{Source: db}})
+	plugin, err := temporalredis.NewPlugin(temporalredis.Options{Redis: temporalredis.RedisOptions{Source: db}, LockTTL: deadWorkerTimeout})
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, plugin.Close(ctx)) }() // sends the last events
+	defer plugin.Close(ctx) // sends the last events; losing them in an outage must not fail the command
 	c, err := client.DialContext(ctx, client.Options{HostPort: os.Getenv("TEMPORAL_ADDRESS"), Plugins: []client.Plugin{plugin}, Logger: slog.Default()})
 	if err != nil {
 		return fmt.Errorf("connect to TEMPORAL_ADDRESS: %w", err)
@@ -104,36 +103,41 @@ func withEngine(ctx context.Context, use func(*engine) error) (err error) {
 	return use(&engine{db: db, plugin: plugin, temporal: c})
 }
 
-// start saves the tasks in Redis and PostgreSQL, and starts a workflow with references to them.
+// start saves the tasks, and starts a workflow with references to them. It also works while Redis is unavailable.
 func (e *engine) start(ctx context.Context, workflowID string, tasks []Task) error {
 	store, err := e.plugin.Store(ctx)
 	if err != nil {
 		return err
 	}
-	steps, err := saveTasks(ctx, store, workflowID, tasks)
+	steps, configs, err := plan(store, workflowID, tasks)
 	if err != nil {
 		return err
 	}
-	if err := e.db.Create(ctx, workflowID, tasks, steps); err != nil {
+	if err := e.db.AddConfigs(ctx, tasks, steps); err != nil {
 		return err
 	}
-	_, err = e.temporal.ExecuteWorkflow(ctx, client.StartWorkflowOptions{
-		ID: workflowID, TaskQueue: queue, // a second run of an id would find the state of the first
-		WorkflowIDReusePolicy: enums.WORKFLOW_ID_REUSE_POLICY_REJECT_DUPLICATE, WorkflowExecutionErrorWhenAlreadyStarted: true,
-	}, RunTasks, steps)
+	saveCtx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	if _, err := store.Set(saveCtx, configs...); err != nil {
+		slog.Warn("Workers will load the configs from PostgreSQL", "workflow", workflowID, "error", err)
+	}
+	options := client.StartWorkflowOptions{ID: workflowID, TaskQueue: queue, WorkflowExecutionErrorWhenAlreadyStarted: true}
+	_, err = e.temporal.ExecuteWorkflow(ctx, options, RunTasks, steps)
 	return err
 }
 
-func saveTasks(ctx context.Context, store *redisstate.Store, workflowID string, tasks []Task) (steps []Step, _ error) {
-	var entries []temporalredis.Entry
+// plan returns a step and a config for each task, without any I/O.
+func plan(store *redisstate.Store, workflowID string, tasks []Task) (steps []Step, configs []temporalredis.Entry, _ error) {
 	for _, task := range tasks {
-		entries = append(entries, temporalredis.Entry{ID: workflowID + "/" + task.ID, Workflow: workflowID, Value: task})
+		config := temporalredis.Entry{ID: workflowID + "/" + task.ID, Workflow: workflowID, Value: task}
+		ref, err := store.RefOf(config)
+		if err != nil {
+			return nil, nil, err
+		}
+		configs = append(configs, config)
+		steps = append(steps, Step{ID: task.ID, Needs: task.Needs, Critical: task.Critical, Config: ref})
 	}
-	refs, err := store.Set(ctx, entries...)
-	for i, ref := range refs {
-		steps = append(steps, Step{ID: tasks[i].ID, Needs: tasks[i].Needs, Critical: tasks[i].Critical, Config: ref})
-	}
-	return steps, err
+	return steps, configs, nil
 }
 
 // work runs a worker until the process is interrupted.
@@ -148,6 +152,6 @@ func (e *engine) work(ctx context.Context) error {
 	}
 	w := worker.New(e.temporal, queue, worker.Options{})
 	w.RegisterWorkflow(RunTasks)
-	w.RegisterActivity(&executor{states: e.db, counters: counters, model: mockModel})
+	w.RegisterActivity(&executor{db: e.db, counters: counters, model: mockModel})
 	return w.Run(worker.InterruptCh())
 }

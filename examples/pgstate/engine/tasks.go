@@ -2,11 +2,13 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
 	"maps"
 	"regexp"
+	"slices"
 	"strings"
 	"text/template"
 	"time"
@@ -18,81 +20,77 @@ import (
 type Task struct {
 	ID       string
 	Needs    []string
-	Settings `yaml:",inline"`
-}
-
-// Settings are the fields of a task that can have a default.
-type Settings struct {
-	Prompt   string            // a template, until it is normalized
-	With     map[string]string // the values for that template
+	Prompt   string // a template, until it is normalized
+	With     values // for that template
 	Critical bool
 	Duration time.Duration // of the mock model's work
 }
 
-const fileFormat = `a file has "defaults" and a list of "tasks", with prompt, with, critical and duration (like 2s); a task also has id and needs`
+// expected describes the fields in errors, where the decoder would name Go types.
+var expected = map[string]string{
+	"tasks": "a list", "id": "text", "needs": "an id or a list of ids", "prompt": `text, in quotes if it starts with "{{"`,
+	"with": "distinct names with one value each, like {city: Oslo}", "critical": "true or false", "duration": "a number with a unit, like 2s",
+}
 
 var validID = regexp.MustCompile(`^[\pL\pN_.-]{1,100}$`)
 
 // parseTasks returns the normalized tasks of a YAML file.
 func parseTasks(text []byte) ([]Task, error) {
-	type file struct {
-		Defaults Settings
-		Tasks    []Task
-	}
-	// Only a Decoder rejects unknown fields, and only a Node knows its line. So the text is decoded twice.
-	var checked file
+	var file, defaults yaml.Node
+	var nodes []yaml.Node
 	decoder := yaml.NewDecoder(bytes.NewReader(text))
-	decoder.KnownFields(true)
-	if err := decoder.Decode(&checked); err != nil && !errors.Is(err, io.EOF) {
-		return nil, fmt.Errorf("%w\n%s", err, fileFormat)
+	if err := decoder.Decode(&file); err != nil && !errors.Is(err, io.EOF) {
+		return nil, err
 	}
 	if err := decoder.Decode(new(yaml.Node)); !errors.Is(err, io.EOF) {
 		return nil, errors.New(`"---" starts a second document; put each workflow into its own file`)
 	}
-	var nodes struct{ Tasks []yaml.Node }
-	if err := yaml.Unmarshal(text, &nodes); err != nil {
+	if err := decodeFields(&file, map[string]any{"defaults": &defaults, "tasks": &nodes}); err != nil {
 		return nil, err
 	}
-	if len(nodes.Tasks) == 0 {
-		return nil, errors.New("no tasks; " + fileFormat)
+	if len(nodes) == 0 {
+		return nil, errors.New(`no tasks; add a list like "tasks: [{id: greet, prompt: Hello}]"`)
 	}
 
-	var tasks []Task
+	tasks := make([]Task, len(nodes))
 	earlier := make(map[string]bool)
-	for _, node := range nodes.Tasks {
-		task, err := normalize(node, checked.Defaults)
-		if err == nil {
-			err = task.validate(earlier)
+	for i, node := range nodes {
+		task := &tasks[i]
+		if err := task.decode(&defaults, &node); err != nil {
+			return nil, err
 		}
-		if err != nil {
+		if err := cmp.Or(task.render(), task.validate(earlier)); err != nil {
 			return nil, fmt.Errorf("line %d: %w", node.Line, err)
 		}
 		earlier[task.ID] = true
-		tasks = append(tasks, task)
 	}
 	return tasks, nil
 }
 
-// normalize applies the defaults to a task, and renders its prompt.
-func normalize(node yaml.Node, defaults Settings) (Task, error) {
-	task := Task{Settings: defaults}
-	task.With = maps.Clone(defaults.With) // Decode adds the task's own values
-	if err := node.Decode(&task); err != nil {
-		return Task{}, err
-	}
-	prompt, err := template.New("prompt").Option("missingkey=error").Parse(task.Prompt)
-	var rendered strings.Builder
-	if err == nil {
-		err = prompt.Execute(&rendered, task.With)
-	}
-	if err != nil {
-		return Task{}, fmt.Errorf(`%w; write {{.name}} for a value that "with" defines`, err)
-	}
-	task.Prompt = rendered.String()
-	return task, nil
+// decode applies the defaults, and then the task's own fields.
+func (t *Task) decode(defaults, own *yaml.Node) error {
+	t.With = make(values)
+	fields := map[string]any{"prompt": &t.Prompt, "with": &t.With, "critical": &t.Critical, "duration": &t.Duration}
+	err := decodeFields(defaults, fields)
+	fields["id"], fields["needs"] = &t.ID, &t.Needs
+	return cmp.Or(err, decodeFields(own, fields))
 }
 
-func (t Task) validate(earlier map[string]bool) error {
+func (t *Task) render() error {
+	prompt, err := template.New("prompt").Option("missingkey=error").Parse(t.Prompt)
+	var rendered strings.Builder
+	if err == nil {
+		err = prompt.Execute(&rendered, t.With)
+	}
+	if err != nil {
+		cause, _, _ := strings.Cut(err.Error(), " in type ") // a Go type would follow
+		return fmt.Errorf(`%s; write {{.name}} for a value that "with" defines`, cause)
+	}
+	t.Prompt = rendered.String()
+	return nil
+}
+
+func (t *Task) validate(earlier map[string]bool) error {
 	switch {
 	case !validID.MatchString(t.ID):
 		return errors.New(`give the task an id of 1 to 100 letters, digits, "_", "." or "-"`)
@@ -109,4 +107,48 @@ func (t Task) validate(earlier map[string]bool) error {
 		}
 	}
 	return nil
+}
+
+// decodeFields decodes each field of a mapping into the target of that name.
+func decodeFields(node *yaml.Node, targets map[string]any) error {
+	known := strings.Join(slices.Sorted(maps.Keys(targets)), ", ")
+	var fields map[string]yaml.Node
+	if err := node.Decode(&fields); err != nil && strings.Contains(err.Error(), "already defined") {
+		return err
+	} else if err != nil {
+		return fmt.Errorf(`line %d: write "field: value", with the fields %s`, node.Line, known)
+	}
+	for _, name := range slices.Sorted(maps.Keys(fields)) {
+		value, line := fields[name], fields[name].Line
+		if i := slices.IndexFunc(node.Content, func(key *yaml.Node) bool { return key.Value == name }); i%2 == 0 {
+			line = node.Content[i].Line // Content alternates names and values, and a value can start on a later line
+		}
+		if name == "needs" && value.ShortTag() != "!!seq" {
+			value = yaml.Node{Kind: yaml.SequenceNode, Content: []*yaml.Node{new(value)}}
+		}
+		if targets[name] == nil {
+			return fmt.Errorf("line %d: field %s not found; use %s", line, name, known)
+		}
+		if value.ShortTag() != "!!null" && value.Decode(targets[name]) != nil {
+			return fmt.Errorf("line %d: %s must be %s", line, name, expected[name])
+		}
+	}
+	return nil
+}
+
+// values are booleans, or else text as it is written, so that 007 and 1.10 keep their zeros.
+type values map[string]any
+
+// UnmarshalYAML adds to the values that the defaults have set.
+func (v values) UnmarshalYAML(node *yaml.Node) error {
+	var typed map[string]any
+	var texts map[string]string
+	err := cmp.Or(node.Decode(&typed), node.Decode(&texts))
+	for name, text := range texts {
+		v[name] = text
+		if boolean, ok := typed[name].(bool); ok {
+			v[name] = boolean
+		}
+	}
+	return err
 }

@@ -4,16 +4,17 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"os"
 	"os/exec"
-	"path/filepath"
 	"strings"
 	"time"
+
+	"github.com/compozy/temporal-redis/examples/internal/runner"
 )
 
 // task is a normalized task, as `engine check` prints it.
 type task struct {
 	ID, Prompt string
+	Needs      []string
 	Critical   bool
 	Duration   time.Duration
 }
@@ -30,7 +31,7 @@ func readTasks(ctx context.Context, file string) (tasks []task, _ error) {
 
 // runEngine runs a command of the engine to its end, and returns its output.
 func runEngine(ctx context.Context, env []string, args ...string) ([]byte, error) {
-	path, err := enginePath()
+	path, err := runner.Program("engine")
 	if err != nil {
 		return nil, err
 	}
@@ -41,9 +42,4 @@ func runEngine(ctx context.Context, env []string, args ...string) ([]byte, error
 		return nil, errors.New(strings.TrimSpace(string(exit.Stderr)))
 	}
 	return out, err
-}
-
-func enginePath() (string, error) {
-	self, err := os.Executable()
-	return filepath.Join(filepath.Dir(self), "engine"), err
 }

@@ -9,28 +9,15 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/signal"
 	"strings"
-	"syscall"
 
-	"github.com/redis/go-redis/v9/logging"
-	"golang.org/x/term"
-)
-
-// Exit codes.
-const (
-	exitFailed      = 1
-	exitUsage       = 2
-	exitInterrupted = 130
+	"github.com/compozy/temporal-redis/examples/internal/runner"
 )
 
 const usage = "usage: make engine [ARGS=FILE]; examples/pgstate/engine/README.md describes the YAML file"
 
 func main() {
-	logging.Disable() // go-redis would write into the table
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	context.AfterFunc(ctx, stop) // a second Ctrl-C exits immediately
-	os.Exit(run(ctx, os.Args[1:]))
+	runner.Main(func(ctx context.Context) int { return run(ctx, os.Args[1:]) })
 }
 
 func run(ctx context.Context, args []string) int {
@@ -38,20 +25,12 @@ func run(ctx context.Context, args []string) int {
 	case len(args) == 1 && (args[0] == "--help" || args[0] == "-h"):
 		fmt.Println(usage)
 		return 0
-	case len(args) != 1 || strings.HasPrefix(args[0], "-"):
+	case len(args) == 0 || strings.HasPrefix(args[0], "-"):
 		fmt.Fprintln(os.Stderr, usage)
-		return exitUsage
+		return runner.ExitUsage
 	}
-	err := show(ctx, args[0])
-	switch {
-	case err == nil:
-		return 0
-	case ctx.Err() != nil:
-		fmt.Fprintln(os.Stderr, "engine: interrupted")
-		return exitInterrupted
-	}
-	fmt.Fprintln(os.Stderr, "engine:", err)
-	return exitFailed
+	file := strings.Join(args, " ") // the shell splits an unquoted path at its spaces
+	return runner.Report(ctx, os.Stderr, "engine", show(ctx, file))
 }
 
 // show runs the workflows of a file, shows them and checks them.
@@ -62,12 +41,12 @@ func show(ctx context.Context, file string) error {
 	}
 	fmt.Println("starting PostgreSQL, Redis, Temporal and two workers")
 	var s stack
-	defer s.stop()
+	defer s.Stop()
 	if err := s.start(ctx); err != nil {
 		return err
 	}
 	fmt.Printf("\n%d workflows run the tasks of %s.\nHalfway through, Redis is killed, and restarts empty after %v.\nIn a browser: %s\n\n",
-		workflows, file, outageTime, s.webURL)
+		workflows, file, outageTime, s.WebURL)
 
 	seen, err := play(ctx, &s, file, tasks)
 	if err != nil {
@@ -84,9 +63,6 @@ func show(ctx context.Context, file string) error {
 		return errors.Join(err, s.workerLogs())
 	}
 	fmt.Println("\nNext: examples/pgstate/engine/README.md explains the code, and how to copy it.")
-	if term.IsTerminal(int(os.Stdout.Fd())) {
-		fmt.Println("The web UI stays open until Ctrl-C:", s.webURL)
-		<-ctx.Done()
-	}
+	runner.KeepOpen(ctx, os.Stdout, s.WebURL)
 	return nil
 }

@@ -25,7 +25,8 @@ func TestEngine(t *testing.T) {
 		out, err := exec.CommandContext(t.Context(), demo, "../../engine/workflow.yaml").CombinedOutput()
 		for _, want := range []string{
 			"Redis unavailable since ", "Redis is back",
-			"ok +20 of 20 workflows", "ok +0 of 80 writes were repeated; [1-9]", `ok +[1-9]\d* configs were restored`,
+			"ok +20 of 20 workflows", "ok +200 of 200 answers", "translate .* and 2 notes",
+			"ok +0 of 280 writes were repeated; [1-9]", `ok +[1-9]\d* configs were restored`,
 			"redis_cache_hits +[1-9]", "redis_lock_contention_total +[1-9]", "redis_pubsub_msgs_total +[1-9]",
 			"hit rate of configs +[1-9]", "hit rate of states +[1-9]", "events before the outage: median",
 		} {
@@ -39,7 +40,7 @@ func TestEngine(t *testing.T) {
 	})
 
 	t.Run("a wrong file starts nothing", func(t *testing.T) {
-		file := filepath.Join(dir, "wrong.yaml")
+		file := filepath.Join(dir, "wrong file.yaml")
 		testinfra.Must(t, os.WriteFile(file, []byte("tasks:\n- id: a\n  promt: x\n"), 0o600))
 		out, err := exec.CommandContext(t.Context(), demo, file).CombinedOutput()
 		if err == nil || !strings.Contains(string(out), "line 3: field promt") || strings.Contains(string(out), "starting") {

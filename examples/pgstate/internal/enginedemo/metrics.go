@@ -15,6 +15,18 @@ import (
 // metrics has the sums of the workers' counters: under "NAME", and under "NAME VALUE" for each value of a label.
 type metrics map[string]float64
 
+func (m metrics) configHitRate() string {
+	return hitRate(m["redis_cache_hits near"]+m["redis_cache_hits redis"], m["redis_cache_misses redis"])
+}
+
+func (m metrics) stateHitRate() string {
+	return hitRate(m["redis_cache_hits state"], m["redis_cache_misses state"])
+}
+
+func hitRate(hits, misses float64) string {
+	return fmt.Sprintf("%.0f %% of %.0f reads", 100*hits/max(hits+misses, 1), hits+misses)
+}
+
 func scrape(ctx context.Context, workerURLs []string) (metrics, error) {
 	sums := make(metrics)
 	for _, url := range workerURLs {

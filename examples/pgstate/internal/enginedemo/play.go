@@ -22,6 +22,8 @@ const (
 	lastEventsTimeout = 5 * time.Second
 )
 
+const countsNote = "Redis loses its status events too, so the task counts restart after the outage. No work is lost: PostgreSQL has the answers."
+
 // play runs the workflows through the outage, and shows their status until they have ended.
 func play(ctx context.Context, s *stack, file string, tasks []task) (observations, error) {
 	timeout := 2 * time.Minute
@@ -31,8 +33,11 @@ func play(ctx context.Context, s *stack, file string, tasks []task) (observation
 	ctx, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("the workflows have not ended within %v", timeout))
 	defer cancel()
 
-	w := newWatcher(screen.New(os.Stdout, screen.Options{All: true, Many: true}), workflows*len(tasks))
-	overview := s.hub.Overview(ctx, notifier.OverviewOptions{StatusSource: temporalredis.NewStatusSource(s.temporal, nil), OnEvent: w.note})
+	w := newWatcher(screen.New(os.Stdout, screen.Options{All: true, Many: true, Footer: countsNote}), workflows*len(tasks))
+	if !w.screen.IsTable() { // only a table has a footer, but the web UI shows counts too
+		fmt.Println(countsNote)
+	}
+	overview := s.Hub.Overview(ctx, notifier.OverviewOptions{StatusSource: temporalredis.NewStatusSource(s.Temporal, nil), OnEvent: w.note})
 	if err := overview.Wait(ctx); err != nil {
 		return observations{}, err
 	}
@@ -69,19 +74,18 @@ func runWorkflows(ctx context.Context, s *stack, file string, w *watcher) error 
 		return ctx.Err()
 	}
 
-	s.redis.Kill()
-	w.noteOutage()
-	select {
-	case <-time.After(outageTime):
-	case <-ctx.Done():
-		return ctx.Err()
+	before, err := scrape(ctx, s.workerURLs)
+	if err != nil {
+		return err
 	}
-	if err := s.redis.Restart(ctx); err != nil {
-		return fmt.Errorf("restart Redis: %w", err)
+	s.Redis.Kill()
+	w.noteOutage(before)
+	if err := s.RestartRedisAfter(ctx, outageTime); err != nil {
+		return err
 	}
 
 	for _, id := range ids {
-		err := s.temporal.GetWorkflow(ctx, id, "").Get(ctx, nil)
+		err := s.Temporal.GetWorkflow(ctx, id, "").Get(ctx, nil)
 		if _, hasFailed := errors.AsType[*temporal.WorkflowExecutionError](err); err != nil && !hasFailed { // the report shows failures
 			return err
 		}

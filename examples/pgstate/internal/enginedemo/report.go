@@ -1,36 +1,16 @@
 package main
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"slices"
 	"time"
 
-	"github.com/jackc/pgx/v5"
+	"github.com/compozy/temporal-redis/examples/internal/runner"
 )
 
-// row is the result of a workflow in PostgreSQL.
-type row struct {
-	Status   string
-	Journal  []request
-	IsFenced bool // a write has stored a fencing token of the workflow's lock
-}
-
-type request struct{ Task, Prompt string }
-
-func readRows(ctx context.Context, url string) ([]row, error) {
-	conn, err := pgx.Connect(ctx, url)
-	if err != nil {
-		return nil, err
-	}
-	defer conn.Close(ctx)
-	const query = "SELECT status, output, EXISTS (SELECT FROM fences WHERE resource = 'default/' || id) FROM states"
-	rows, _ := conn.Query(ctx, query) // rows have the error too
-	return pgx.CollectRows(rows, pgx.RowToStructByPos[row])
-}
+// maxPrintedAnswers keeps the checks on the screen.
+const maxPrintedAnswers = 20
 
 // report has what a run has measured.
 type report struct {
@@ -40,63 +20,69 @@ type report struct {
 	seen    observations
 }
 
-// print prints the checks and the figures. It returns an error if a check fails.
-func (r report) print(out io.Writer) (err error) {
-	check := func(ok bool, format string, args ...any) {
-		word := "ok  "
-		if !ok {
-			word, err = "FAIL", errors.New("a check failed")
-		}
-		fmt.Fprintf(out, word+"  "+format+"\n", args...)
+// print prints some answers, the checks and the figures. It returns an error if a check fails.
+func (r report) print(out io.Writer) error {
+	if len(r.rows) > 0 {
+		r.printAnswers(out, r.rows[0])
 	}
 	fmt.Fprintln(out)
-	right, writes, repeated := r.countResults()
-	check(right == workflows, "%d of %d workflows have the right result in PostgreSQL", right, workflows)
-	check(repeated == 0, "%d of %d writes were repeated; %d tasks ran again, and %d waited for Redis",
-		repeated, writes, len(r.seen.retried), len(r.seen.paused))
+	list := runner.Checklist{Out: out}
+	right, answers, journal := r.countResults()
+	list.Check(right == workflows, "%d of %d workflows have the right result in PostgreSQL", right, workflows)
+	wanted := workflows * len(r.tasks)
+	list.Check(answers.right == wanted, "%d of %d answers match those computed from the file", answers.right, wanted)
+	repeated := answers.repeated + journal.repeated
+	list.Check(repeated == 0, "%d of %d writes were repeated; %d tasks ran again, and %d waited for Redis",
+		repeated, answers.all+journal.all, len(r.seen.retried), len(r.seen.paused))
 	restored := int(r.metrics["redis_source_loads_total loaded"] + r.metrics["redis_source_loads_total unsaved"])
 	if needed := len(r.seen.scheduledLate); needed > 0 || restored > 0 {
-		check(restored >= needed, "%d configs were restored from PostgreSQL", restored)
+		list.Check(restored >= needed, "%d configs were restored from PostgreSQL", restored)
 	} else {
 		fmt.Fprintln(out, "skip  no config had to be restored, because no task was scheduled after the kill; add tasks with needs and a duration")
 	}
 	r.printFigures(out)
-	return err
+	return list.Err
 }
 
-// countResults compares each journal with the critical tasks of the file.
-func (r report) countResults() (right, writes, repeated int) {
-	want := make(map[request]bool)
-	for _, t := range r.tasks {
-		if t.Critical {
-			want[request{t.ID, t.Prompt}] = true
-		}
-	}
-	for _, row := range r.rows {
-		got := make(map[request]bool)
-		for _, written := range row.Journal {
-			got[written] = true
-		}
-		writes += len(row.Journal)
-		repeated += len(row.Journal) - len(got)
-		if row.Status == "SUCCESS" && row.IsFenced && maps.Equal(got, want) {
+// countResults compares each row with the file.
+func (r report) countResults() (right int, answers, journal tally) {
+	want := expectedRow(r.tasks)
+	for _, got := range r.rows {
+		hasAnswers := compare(&answers, got.Answers, want.Answers)
+		hasJournal := compare(&journal, got.Journal, want.Journal)
+		if got.Status == "SUCCESS" && got.IsFenced && hasAnswers && hasJournal {
 			right++
 		}
 	}
-	return right, writes, repeated
+	return right, answers, journal
+}
+
+func (r report) printAnswers(out io.Writer, of row) {
+	fmt.Fprintf(out, "\nThe mock model's answers in %s (notes are the answers that a task needs):\n", of.ID)
+	for i, t := range r.tasks {
+		if i == maxPrintedAnswers {
+			fmt.Fprintf(out, "  and %d more tasks\n", len(r.tasks)-i)
+			return
+		}
+		text := "no answer"
+		if found := slices.IndexFunc(of.Answers, func(a answer) bool { return a.Task == t.ID }); found >= 0 {
+			text = of.Answers[found].Answer
+		}
+		fmt.Fprintf(out, "  %-16s %s\n", t.ID, text)
+	}
 }
 
 func (r report) printFigures(out io.Writer) {
-	m := r.metrics
-	fmt.Fprintln(out, "\nFrom /metrics of both workers, including the outage:")
+	const columns = "  %-28s %-20v %v\n"
+	before, all := r.seen.metricsBefore, r.metrics
+	fmt.Fprintln(out, "\nFrom /metrics of both workers:")
+	fmt.Fprintf(out, columns, "", "before the outage", "in all")
 	for _, name := range []string{"redis_cache_hits", "redis_lock_contention_total", "redis_pubsub_msgs_total"} {
-		fmt.Fprintf(out, "  %-28s %.0f\n", name, m[name])
+		fmt.Fprintf(out, columns, name, int(before[name]), int(all[name]))
 	}
-	rate := func(name string, hits, misses float64, cause string) {
-		fmt.Fprintf(out, "  %-28s %.0f %% of %.0f reads; %s\n", name, 100*hits/max(hits+misses, 1), hits+misses, cause)
-	}
-	rate("hit rate of configs", m["redis_cache_hits near"]+m["redis_cache_hits redis"], m["redis_cache_misses redis"], "Redis lost all configs")
-	rate("hit rate of states", m["redis_cache_hits state"], m["redis_cache_misses state"], "each write causes a miss")
+	fmt.Fprintf(out, columns, "hit rate of configs", before.configHitRate(), all.configHitRate())
+	fmt.Fprintf(out, columns, "hit rate of states", before.stateHitRate(), all.stateHitRate())
+	fmt.Fprintln(out, "Redis lost all configs in the outage. Each write of a state causes a miss.")
 
 	if sorted := slices.Sorted(slices.Values(r.seen.latencies)); len(sorted) > 0 {
 		percentile := func(p int) time.Duration { return sorted[len(sorted)*p/100].Round(100 * time.Microsecond) }

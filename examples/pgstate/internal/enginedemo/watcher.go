@@ -9,9 +9,10 @@ import (
 	"github.com/compozy/temporal-redis/notifier"
 )
 
-// observations are what the status events have shown.
+// observations are what was seen while the workflows ran.
 type observations struct {
 	latencies       []time.Duration // of the events before the outage
+	metricsBefore   metrics         // just before the outage
 	paused, retried set             // tasks
 	// scheduledLate has the tasks that were scheduled after Redis was killed, so that no worker had read their configs.
 	scheduledLate set
@@ -89,10 +90,11 @@ func (w *watcher) noteTask(ev notifier.Event) {
 	}
 }
 
-func (w *watcher) noteOutage() {
+func (w *watcher) noteOutage(before metrics) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.killed = time.Now()
+	w.seen.metricsBefore = before
 }
 
 func (w *watcher) refresh(overview *notifier.Overview) {
