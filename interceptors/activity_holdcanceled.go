@@ -57,7 +57,7 @@ func (w *waiter) awaitCanceled(ctx context.Context) (any, error) {
 
 	isAwaited := func(a activitytask.Canceled) bool { return mayBeInside(a) && a.StartedSince(w.env.CanceledSince) }
 	haveClosed := func(open []activitytask.Canceled) bool { return !slices.ContainsFunc(open, isAwaited) }
-	return nil, w.worker.cancellations.Await(ctx, w.watcher, haveClosed)
+	return nil, w.worker.queries.AwaitCanceled(ctx, w.watcher, haveClosed)
 }
 
 func mayBeInside(a activitytask.Canceled) bool {
@@ -140,7 +140,7 @@ func (w *waiter) awaitClosed(ctx context.Context, limit time.Duration) bool {
 	defer cancel()
 
 	isCanceledItself := false
-	err := w.worker.cancellations.Await(bounded, w.watcher, func(open []activitytask.Canceled) bool {
+	err := w.worker.queries.AwaitCanceled(bounded, w.watcher, func(open []activitytask.Canceled) bool {
 		isCanceledItself = slices.ContainsFunc(open, func(a activitytask.Canceled) bool { return a.ID == w.info.ActivityID })
 		if isCanceledItself || !slices.ContainsFunc(open, w.comesAfter) {
 			return true

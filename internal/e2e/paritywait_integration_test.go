@@ -17,6 +17,7 @@ import (
 	"go.temporal.io/api/workflowservice/v1"
 	"go.temporal.io/sdk/activity"
 	"go.temporal.io/sdk/client"
+	"go.temporal.io/sdk/interceptor"
 	"go.temporal.io/sdk/temporal"
 	sdkworker "go.temporal.io/sdk/worker"
 	"go.temporal.io/sdk/workflow"
@@ -35,6 +36,9 @@ const (
 	byLongDelay        runEnd = "failure with a long delay"
 	byTimeout          runEnd = "timeout"
 	byHeartbeatTimeout runEnd = "heartbeat timeout"
+	// These attempts end in the program's interceptor, and never reach the plugin's.
+	byEarlyFailure runEnd = "failure in an interceptor"
+	byEarlyTimeout runEnd = "timeout in an interceptor"
 )
 
 // retried is an activity whose code succeeds after some runs that do not.
@@ -92,10 +96,12 @@ type codeRuns struct {
 	byWorkflow map[string][]codeRun
 }
 
-func (c *codeRuns) of(run client.WorkflowRun) []codeRun {
+func (c *codeRuns) of(run client.WorkflowRun) []codeRun { return c.ofID(run.GetID()) }
+
+func (c *codeRuns) ofID(workflowID string) []codeRun {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.byWorkflow[run.GetID()]
+	return c.byWorkflow[workflowID]
 }
 
 func (c *codeRuns) act(ctx context.Context, ends []runEnd) error {
@@ -110,16 +116,41 @@ func (c *codeRuns) act(ctx context.Context, ends []runEnd) error {
 		return nil
 	}
 	switch ends[earlier] {
-	case byFailure:
+	case byFailure, byEarlyFailure:
 	case byLongDelay:
 		return temporal.NewApplicationErrorWithOptions("come back", "busy", temporal.ApplicationErrorOptions{NextRetryDelay: 8 * time.Second})
-	case byTimeout:
+	case byTimeout, byEarlyTimeout:
 		<-ctx.Done()
 	case byHeartbeatTimeout:
 		activity.RecordHeartbeat(ctx)
 		<-time.After(tight + 1500*time.Millisecond)
 	}
 	return errors.New("not ready")
+}
+
+// breaker is a program's interceptor, which runs the attempts that end early.
+type breaker struct {
+	interceptor.WorkerInterceptorBase
+	code *codeRuns
+}
+
+func (b *breaker) InterceptActivity(_ context.Context, next interceptor.ActivityInboundInterceptor) interceptor.ActivityInboundInterceptor {
+	return &breakerInbound{interceptor.ActivityInboundInterceptorBase{Next: next}, b.code}
+}
+
+type breakerInbound struct {
+	interceptor.ActivityInboundInterceptorBase
+	code *codeRuns
+}
+
+func (b *breakerInbound) ExecuteActivity(ctx context.Context, in *interceptor.ExecuteActivityInput) (any, error) {
+	if info := activity.GetInfo(ctx); info.ActivityType.Name == "act" {
+		ends, runs := in.Args[0].([]runEnd), len(b.code.ofID(info.WorkflowExecution.ID))
+		if runs < len(ends) && (ends[runs] == byEarlyFailure || ends[runs] == byEarlyTimeout) {
+			return nil, b.code.act(ctx, ends)
+		}
+	}
+	return b.Next.ExecuteActivity(ctx, in)
 }
 
 // retryParity compares activities that wait with the same ones on a worker without the plugin.
@@ -163,7 +194,7 @@ func (p retryParity) test(t *testing.T) {
 	ours.queue = queue
 	code := &codeRuns{stopwatch: testinfra.StartStopwatch(t), byWorkflow: make(map[string][]codeRun)}
 	for _, s := range []*setup{plain, ours.setup} {
-		s.startWorker(t, sdkworker.Options{}, func(r sdkworker.Registry) {
+		s.startWorker(t, sdkworker.Options{Interceptors: []interceptor.WorkerInterceptor{&breaker{code: code}}}, func(r sdkworker.Registry) {
 			r.RegisterWorkflow(runRetried)
 			register(r, "act", code.act)
 		})
@@ -261,6 +292,10 @@ func TestUndocumented_RetriesAfterAWaitAreAsWithoutThePlugin(t *testing.T) {
 		activities: [][]runEnd{{byTimeout}},
 		policy:     &temporal.RetryPolicy{BackoffCoefficient: 60, MaximumInterval: time.Minute},
 		needs:      needsNothing, queueLimit: 20, requeues: 1, noise: noise,
+	}.test)
+	t.Run("failures in an interceptor after an outage", retryParity{
+		activities: [][]runEnd{{byFailure, byEarlyFailure}, {byFailure, byEarlyFailure}},
+		needs:      needsOnlyRedis, requeues: 1, noise: noise,
 	}.test)
 	t.Run("a heartbeat timeout after a short outage", retryParity{
 		activities: [][]runEnd{{byHeartbeatTimeout}, {byHeartbeatTimeout}},

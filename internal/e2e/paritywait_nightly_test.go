@@ -10,6 +10,7 @@ import (
 
 	"go.temporal.io/api/workflowservice/v1"
 	"go.temporal.io/sdk/activity"
+	"go.temporal.io/sdk/temporal"
 	sdkworker "go.temporal.io/sdk/worker"
 
 	"github.com/compozy/temporal-redis/internal/testinfra/seed"
@@ -43,6 +44,11 @@ func TestUndocumented_RetriesAfterEachKindOfWaitAreAsWithoutThePlugin(t *testing
 		row.noise = 2500 * time.Millisecond
 		t.Run(name, row.test)
 	}
+	t.Run("attempts that end in an interceptor", retryParity{
+		activities: [][]runEnd{{byFailure, byEarlyFailure, byEarlyFailure}, {byFailure, byEarlyTimeout, byEarlyTimeout}},
+		policy:     &temporal.RetryPolicy{BackoffCoefficient: 3},
+		needs:      needsLock, requeues: 3, noise: 2500 * time.Millisecond,
+	}.test)
 }
 
 func TestOperatorRestoresTheOptionsOfARequeuedActivity(t *testing.T) {

@@ -26,7 +26,9 @@ func (Propagator) Extract(ctx context.Context, _ workflow.HeaderReader) (context
 	if c == nil {
 		return ctx, nil
 	}
-	return c.withDeadline(ctx, true), nil
+	ctx = c.withDeadline(ctx, true)
+	c.restoreIfRequeued(ctx)
+	return ctx, nil
 }
 
 // Inject does nothing.

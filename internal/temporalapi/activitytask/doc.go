@@ -15,7 +15,8 @@
 //	Connection sees the task, creates the Clock, and moves the SDK's deadline ten years ahead
 //	   |
 //	   v
-//	ARRIVING    the SDK reads the arguments; Propagator gives its context the Clock's deadline
+//	ARRIVING    the SDK reads the arguments; Propagator gives its context the Clock's deadline, and after a
+//	   |        requeue restores the options
 //	   | Begin
 //	   v
 //	RUNNING     the interceptors wait (Pause), and run the code ---- Requeue ----+
@@ -39,7 +40,8 @@
 //	PauseActivity, UnpauseActivity    surround the failure that requeues an attempt after schedule-to-close
 //	DescribeWorkflowExecution         is an attempt whose heartbeat is overdue still alive? was it reset?
 //	                                  has the workflow of a lock holder closed, or canceled it? (Runs)
-//	                                  have the canceled activities of a run closed? (Cancellations)
+//	                                  have the canceled activities of a run closed? why has the last attempt
+//	                                  failed? (Queries)
 //
 // Requests about options name an activity, not an attempt. One that arrived late would change the next attempt, so
 // the report waits for it. If the server no longer implements a request, its announced successor is used

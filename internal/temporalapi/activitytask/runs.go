@@ -7,6 +7,7 @@ import (
 	"time"
 
 	enumspb "go.temporal.io/api/enums/v1"
+	failurepb "go.temporal.io/api/failure/v1"
 	"go.temporal.io/api/workflowservice/v1"
 
 	"github.com/compozy/temporal-redis/internal/temporalapi/history"
@@ -36,6 +37,13 @@ type watch struct {
 type runState struct {
 	isClosed bool
 	canceled []Canceled
+	retries  map[string]pendingRetry // by activity id
+}
+
+// pendingRetry is an activity whose last attempt has failed.
+type pendingRetry struct {
+	attempt     int32 // the next or the running one
+	lastFailure *failurepb.Failure
 }
 
 func hasClosed(run runState) bool { return run.isClosed }
@@ -101,7 +109,11 @@ func (s *server) describeRun(ctx context.Context) (run runState, _ error) {
 	if isGone(err) || response.GetWorkflowExecutionInfo().GetCloseTime() != nil {
 		return runState{isClosed: true}, nil
 	}
+	run.retries = make(map[string]pendingRetry)
 	for _, pending := range response.GetPendingActivities() {
+		if pending.GetAttempt() > 1 {
+			run.retries[pending.GetActivityId()] = pendingRetry{attempt: pending.GetAttempt(), lastFailure: pending.GetLastFailure()}
+		}
 		if pending.GetState() == enumspb.PENDING_ACTIVITY_STATE_CANCEL_REQUESTED {
 			one := Canceled{ID: pending.GetActivityId(), Type: pending.GetActivityType().GetName()}
 			if started := pending.GetLastStartedTime(); started != nil {

@@ -32,13 +32,13 @@ func (s *cancelingServer) DescribeWorkflowExecution(
 	return described, nil
 }
 
-func TestCancellations_share_only_requests_from_after_a_wait_began(t *testing.T) {
+func TestQueries_share_only_requests_from_after_a_wait_began(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		server := &cancelingServer{from: time.Now().Add(time.Millisecond), to: time.Now().Add(25 * time.Second)}
-		var shared Cancellations
+		var shared Queries
 		await := func() error {
-			return shared.Await(t.Context(), NewWatcher(server, activity.Info{}), func(open []Canceled) bool { return len(open) == 0 })
+			return shared.AwaitCanceled(t.Context(), NewWatcher(server, activity.Info{}), func(open []Canceled) bool { return len(open) == 0 })
 		}
 		var waiters sync.WaitGroup
 		waiters.Go(func() { _ = await() }) // its request is in flight during the cancellation
