@@ -20,6 +20,7 @@ import (
 
 	"github.com/compozy/temporal-redis/activities"
 	"github.com/compozy/temporal-redis/interceptors"
+	"github.com/compozy/temporal-redis/notifier"
 	"github.com/compozy/temporal-redis/redisstate"
 	"github.com/compozy/temporal-redis/testsuite"
 	"github.com/compozy/temporal-redis/worker"
@@ -126,6 +127,30 @@ func TestKeepConfigs_keeps_the_session_of_its_run(t *testing.T) {
 	}
 }
 
+func TestKeepConfigs_is_one_task_that_waits_for_no_lock(t *testing.T) {
+	t.Parallel()
+	k := testsuite.NewWorkflowEnvironment(t, testsuite.Options{})
+	k.HoldLock("customer")
+	k.HoldLock("default-test-namespace/" + workflowID)
+	k.ExecuteWorkflow(func(ctx workflow.Context) error {
+		ctx = interceptors.WithPolicy(interceptors.WithLock(ctx, "customer"), interceptors.Critical)
+		defer activities.KeepConfigs(interceptors.WithTask(ctx, "report"), time.Hour)()
+		return workflow.Sleep(ctx, 150*time.Minute)
+	})
+	succeeded := 0
+	for _, ev := range k.Events(t.Context(), workflowID, notifier.Event.EndsWorkflow) {
+		if ev.ActivityType != "" && ev.TaskID != "keep configs" {
+			t.Errorf("got an event of the task %q", ev.TaskID)
+		}
+		if ev.ActivityType != "" && ev.Final && ev.Status == notifier.StatusSuccess {
+			succeeded++
+		}
+	}
+	if succeeded != 3 {
+		t.Errorf("got %d extensions; want 3", succeeded)
+	}
+}
+
 func TestConfigs_expire_without_KeepConfigs(t *testing.T) {
 	t.Parallel()
 	k := newKeepHarness(t)
@@ -148,7 +173,8 @@ func (n warningLog) Warn(text string, fields ...any) {
 
 func TestKeepConfigs_warns_if_the_workflow_has_no_configs(t *testing.T) {
 	t.Parallel()
-	for owner, want := range map[string]int{"": 2, "another": 2, workflowID: 0} {
+	const onlySession = "another, and it has a session"
+	for owner, want := range map[string]int{"": 2, "another": 2, workflowID: 0, onlySession: 0} {
 		t.Run("owner "+owner, func(t *testing.T) {
 			t.Parallel()
 			k := testsuite.NewWorkflowEnvironment(t, testsuite.Options{})
@@ -158,10 +184,17 @@ func TestKeepConfigs_warns_if_the_workflow_has_no_configs(t *testing.T) {
 			suite.SetLogger(log)
 			env := suite.NewTestWorkflowEnvironment()
 			env.SetWorkerOptions(sdkworker.Options{Plugins: []sdkworker.Plugin{k.Plugin()}})
+			if owner == onlySession {
+				env.RegisterDelayedCallback(func() {
+					if err := k.Session(workflowID, "default-test-run-id").Set(t.Context(), "step", 1); err != nil {
+						t.Error(err)
+					}
+				}, time.Minute)
+			}
 			env.ExecuteWorkflow(func(ctx workflow.Context) error {
 				stop := activities.KeepConfigs(ctx, time.Hour)
 				defer stop()
-				return workflow.Sleep(ctx, 90*time.Minute)
+				return workflow.Sleep(ctx, 150*time.Minute)
 			})
 			if err := env.GetWorkflowError(); err != nil {
 				t.Fatal(err)

@@ -76,6 +76,10 @@ func (c *activityCall) intercepted(ctx workflow.Context, activityType string) en
 		env.Policy = Policy{Status: policy.Status, Pause: policy.Pause}
 		return c.complete(ctx, activityType, env)
 	}
+	if activityType == keepActivity { // it must not wait for the context's locks, during which the configs would expire
+		policy := given.Policy.over(env.Policy)
+		return c.complete(ctx, activityType, envelope{Task: keepTask, Policy: Policy{Status: policy.Status, Pause: policy.Pause}})
+	}
 	if isOwn(activityType) {
 		env.Ref, env.Named = given.Ref, given.Named
 		env.Policy = given.Policy.over(Policy{Status: env.Policy.Status, Pause: env.Policy.Pause})
