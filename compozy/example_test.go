@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"strings"
 	"time"
 
 	"go.temporal.io/sdk/client"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/compozy/temporal-redis/compozy"
 	"github.com/compozy/temporal-redis/interceptors"
+	"github.com/compozy/temporal-redis/notifier"
 	"github.com/compozy/temporal-redis/redisstate"
 	"github.com/compozy/temporal-redis/worker"
 )
@@ -33,6 +35,8 @@ func Example() {
 		Redis: redisstate.Options{URL: "embedded://engine"}, // in production, the URL of your Redis
 		// Tasks wait for Redis before their code starts.
 		DefaultPolicy: interceptors.Policy{Pause: interceptors.On},
+		// Stream events carry whole outputs.
+		Events: notifier.PublisherOptions{MaxDataBytes: 1 << 20},
 	})
 	check(err)
 
@@ -74,6 +78,9 @@ func Example() {
 	receipt, err := streams.Publish(ctx, "task-1", Chunk{Text: "Hello."})
 	check(err)
 	fmt.Println("stream:", receipt.Kind, receipt.JSON)
+
+	_, err = streams.Publish(ctx, "task-1", Chunk{Text: strings.Repeat("A long output. ", 10_000)})
+	check(err)
 
 	// Stop the workers first. Only the plugin's Close sends the remaining events and closes Redis.
 	check(configs.Close())

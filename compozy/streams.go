@@ -33,6 +33,8 @@ type StreamOptions[ID ~string, E, V any] struct {
 // StreamPublisher has the methods of Compozy's streaming.Publisher. ID, E and V are the
 // application's core.ID, Event and Envelope. It writes events to the execution's log, interleaved
 // with those of the worker plugin, with increasing ids. It is safe for concurrent use.
+//
+// Compozy's events carry whole outputs, so raise [notifier.PublisherOptions.MaxDataBytes]: Publish rejects larger events.
 type StreamPublisher[ID ~string, E, V any] struct {
 	log     streamlog.Log
 	hub     *notifier.Hub
