@@ -41,7 +41,7 @@ func TestPage_folds_a_batch(t *testing.T) {
 	page.waitForText("#list", "81 tasks waiting for limit anthropic")
 	page.waitForText("#filters", "All1\nWaiting1")
 	page.waitUntil(`[...document.querySelectorAll('#tasks tbody .status')].map(s => s.textContent[0]).join('') === 'FFFRRRRRWS'`)
-	page.waitForText(".fold", "at least 17m")
+	page.waitForText(".fold", ">17m")
 	page.checkLayouts("batch")
 
 	page.click(".fold:last-child button")

@@ -71,6 +71,7 @@ func registerBroken(w sdkworker.Worker) {
 	w.RegisterWorkflow(panics)
 	w.RegisterWorkflow(changesItsMind)
 	w.RegisterWorkflow(delivers)
+	w.RegisterWorkflow(backsUp)
 	w.RegisterWorkflow(shipsSlowly)
 	w.RegisterActivity(deliver)
 }
@@ -118,6 +119,20 @@ func TestPage_shows_workflows_that_keep_failing(t *testing.T) {
 		page.waitForText("#facts", "Failing")
 	}
 	page.checkLayouts("failing")
+}
+
+func backsUp(workflow.Context) error { return errors.New("the bucket does not exist") }
+
+func TestPage_shows_a_cron_workflow_whose_runs_fail(t *testing.T) {
+	c := newCluster(t)
+	options := client.StartWorkflowOptions{ID: "backup", TaskQueue: t.Name(), CronSchedule: "@every 3s", WorkflowExecutionTimeout: time.Minute}
+	if _, err := c.client.ExecuteWorkflow(t.Context(), options, backsUp); err != nil {
+		t.Fatal(err)
+	}
+	page := c.open("/?workflow=backup")
+	page.waitForText("#list", "Needs attention 1")
+	page.waitForText("#reason", "previous run failed: the bucket does not exist")
+	page.waitForText("#facts", "Failing")
 }
 
 func TestPage_never_shows_a_terminated_workflow_as_running_beside_its_row(t *testing.T) {

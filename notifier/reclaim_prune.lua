@@ -5,10 +5,10 @@
 -- Reply: 1 if it has removed a status or progress, and else 0.
 -- Includes: reclaim_runs.lua.
 local snapshot, details = KEYS[4], KEYS[5]
-local kept_runs, known_runs = tonumber(ARGV[1]), tonumber(ARGV[2])
+local keep, known_runs = tonumber(ARGV[1]), tonumber(ARGV[2])
 
 local fields = redis.call('HKEYS', details)
-local runs = list_runs(details, fields)
+local runs, _, kept_runs = list_runs(details, fields, keep)
 local removed = 0
 for _, field in ipairs(fields) do
 	local task = earlier_task(field, runs, kept_runs)
@@ -18,7 +18,7 @@ for _, field in ipairs(fields) do
 		removed = 1
 	end
 end
-for i = known_runs + 1, #runs do
+for i = math.max(known_runs, kept_runs) + 1, #runs do
 	redis.call('HDEL', details, 'r:' .. runs[i].id)
 end
 return removed

@@ -14,7 +14,7 @@ import (
 // outage of Redis. See [WithStatusSource].
 type StatusSource interface {
 	// States returns one event for the newest run of a workflow id and one for each known task of
-	// it, or none if the workflow id is unknown. It sets RunID, WorkflowType, Started, TaskID,
+	// it, or none if the workflow id is unknown. It sets RunID, WorkflowType, Started, RunCreated, TaskID,
 	// Call, ActivityID, ActivityType, Attempt, Status, Reason, NextAttempt, Final and Time; other fields are
 	// ignored. ctx has a deadline; AwaySince(ctx) reports whether Redis is unavailable. States must be safe for
 	// concurrent use.
@@ -38,6 +38,9 @@ const OriginSource = "temporal"
 
 // WithStatusSource makes the subscription query source when the workflow has had no event for
 // [SubscriberOptions.StatusEvery], six times less often while events come, and during an outage of Redis.
+//
+// [Hub.Subscribe] also queries source once in the background, since the log may lack a run that has just started. The end of
+// the workflow waits for that answer, until 5 s after the call at most.
 //
 // The events from source have [OriginSource] as Origin and no ID. They are delivered only if they are
 // newer than the log, if they add what no worker publishes, or if a workflow ended in another way than the log
@@ -98,6 +101,60 @@ const (
 	// sourceTimeout limits one call of a source.
 	sourceTimeout = 5 * time.Second
 )
+
+// answer is what a status source has reported for a workflow id.
+type answer struct {
+	states   []Event
+	inOutage bool      // the log cannot be read
+	askedAt  time.Time // when the query started
+	lastID   int64     // of the log, as far as it was known then
+}
+
+// sighting returns the run that an answer names. The runs of a program's own source are not ordered.
+func (a answer) sighting() sighting {
+	for _, ev := range a.states {
+		if ev.OfWorkflow() && ev.RunID != "" && !ev.RunCreated.IsZero() {
+			return sighting{state: &ev, at: a.askedAt, lastID: a.lastID}
+		}
+	}
+	return sighting{}
+}
+
+// reasonMissing is the Reason of an open run whose workflow id Temporal does not know. That is no end, since the source
+// may query the wrong server.
+const reasonMissing = reason.Unknown + "not found in Temporal: deleted, or in another namespace or cluster"
+
+// statesOfMissingRun returns what an empty answer means for an open run. It means nothing unless Temporal has created the run.
+func statesOfMissingRun(workflowID, runID string, created time.Time) []Event {
+	if created.IsZero() {
+		return nil
+	}
+	return []Event{{
+		Kind: KindStatus, WorkflowID: workflowID, RunID: runID,
+		Status: StatusRunning, Reason: reasonMissing, Origin: OriginSource, Time: time.Now().UTC(),
+	}}
+}
+
+// withoutTasks returns a source that is cheaper to query, if there is one.
+func withoutTasks(source StatusSource) StatusSource {
+	if runs, ok := source.(runSource); ok {
+		return onlyRun{runs}
+	}
+	return source
+}
+
+// runSource is a status source that can report the state of a run without reading its history, as that of Temporal can.
+type runSource interface {
+	Run(ctx context.Context, workflowID string) (Event, error)
+}
+
+// onlyRun is a StatusSource that leaves out the tasks.
+type onlyRun struct{ runSource }
+
+func (s onlyRun) States(ctx context.Context, workflowID string) ([]Event, error) {
+	run, err := s.Run(ctx, workflowID)
+	return []Event{run}, err
+}
 
 // askForWorkers queries a source once for a task queue without a worker. It returns "" if the source is not a WorkerSource.
 func askForWorkers(ctx context.Context, source StatusSource, workflowID string) (queue string, err error) {

@@ -1,6 +1,7 @@
 package notifier
 
 import (
+	"cmp"
 	"encoding/json"
 	"slices"
 	"strings"
@@ -117,15 +118,14 @@ func TestTracker_takes_a_new_holder_for_a_new_state(t *testing.T) {
 }
 
 // The host of the first run has a fast clock.
-//
-// Promise: The newest run is the one that began last in Redis
-func TestEarlierRun_follows_the_log_and_not_the_clocks(t *testing.T) {
+func TestEarlierRun_follows_the_log_for_the_own_runs_of_a_program(t *testing.T) {
 	t.Parallel()
 	of := func(run string, ev Event) Event {
 		ev.RunID = run
 		if run == "1" {
 			ev.Time = time.Now().Add(3 * time.Minute)
 		}
+		ev.Started = cmp.Or(ev.Time, time.Now())
 		return ev
 	}
 	long := make([]Event, 40) // longer than the log

@@ -77,7 +77,7 @@ func (s State) Note() Note {
 
 // isUnknown reports whether the worker of the attempt may have stopped, or its events were deleted.
 func (s State) isUnknown() bool {
-	return s.Status == StatusRunning && s.event != nil && (s.event.reportsUnknown() || s.Reason == reasonNoLog)
+	return s.Status == StatusRunning && s.event != nil && (s.event.reportsUnknown() && s.Reason != "" || s.Reason == reasonNoLog)
 }
 
 // hasFailingCode reports whether the workflow's code panics, is not deterministic, or is registered with no worker.

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/compozy/temporal-redis/internal/bridge/reason"
 	"github.com/compozy/temporal-redis/internal/excerpt"
 	"github.com/compozy/temporal-redis/internal/screen/view"
 	"github.com/compozy/temporal-redis/notifier"
@@ -78,7 +79,8 @@ type workflowRow struct {
 
 func rowOf(w *notifier.Summary, now time.Time) workflowRow {
 	row := workflowRow{ID: w.ID, Type: w.Type, Status: view.WorkflowStatus(w), Started: w.Started, Ended: endOf(&w.Run)}
-	if w.Group(now).NeedsAttention() || row.Status != w.Status || w.TaskState.Status.Failure() {
+	followsFailure := strings.HasPrefix(w.Run.Note().Text, reason.PreviousRunFailed)
+	if w.Group(now).NeedsAttention() || row.Status != w.Status || w.TaskState.Status.Failure() || followsFailure {
 		row.Trouble = noteForPage(w.Note())
 		row.Trouble.Text = excerpt.Line(row.Trouble.Text, maxNote)
 	}

@@ -17,6 +17,9 @@ const (
 	Unknown = "state unknown: "
 )
 
+// PreviousRunFailed starts the part of a note that has the error of a workflow's previous run.
+const PreviousRunFailed = "previous run failed"
+
 // Limit is the prefix of the reason that screens give a task which waits for a limit. The limit's name follows.
 const Limit = "limit "
 

@@ -147,7 +147,7 @@ function groupRow({ status, note, tasks, waits_since: since, partial }, key) {
 }
 
 /** A time of which only a part may be known. */
-const bounded = (text, partial) => partial ? `at least ${text}` : text;
+const bounded = (text, partial) => partial ? `>${text}` : text;
 
 // ---- The rows
 

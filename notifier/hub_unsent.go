@@ -1,0 +1,23 @@
+package notifier
+
+import "slices"
+
+// unsentStart returns the last start of a workflow id that the hub's process has published, but not sent yet.
+func (h *Hub) unsentStart(workflowID string) sighting {
+	if h.publisher == nil {
+		return sighting{}
+	}
+	q := h.publisher.queue
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	b := q.backlogs[workflowID]
+	if b == nil {
+		return sighting{}
+	}
+	for _, e := range slices.Backward(b.entries()) {
+		if e.OfWorkflow() && e.Status == StatusPending && e.RunID != "" {
+			return sighting{state: new(e.Event), at: e.received}
+		}
+	}
+	return sighting{}
+}

@@ -1,0 +1,159 @@
+package notifier
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/compozy/temporal-redis/internal/testinfra"
+	"github.com/compozy/temporal-redis/internal/testinfra/seed"
+)
+
+// inRun returns an event as the plugin publishes it for the n-th run of a workflow id.
+func inRun(n int, ev Event) Event {
+	ev.RunID = fmt.Sprint("run-", n)
+	if ev.OfWorkflow() {
+		ev.RunCreated = time.Date(2025, 1, 1, 0, 0, 0, 0, time.UTC).Add(time.Duration(n) * 250 * time.Millisecond)
+	}
+	return ev
+}
+
+// shuffledRuns returns the events of runs 1 to last, in any order and from wrong clocks. All runs but the last have failed.
+func shuffledRuns(random *rand.Rand, id string, last int) (events []Event) {
+	for n := 1; n <= last; n++ {
+		events = append(events, inRun(n, status(id, "", 0, StatusRunning)), inRun(n, final(id, "a", StatusSuccess)))
+		if n < last {
+			events = append(events, inRun(n, final(id, "", StatusFailed)))
+		}
+	}
+	random.Shuffle(len(events), func(i, j int) { events[i], events[j] = events[j], events[i] })
+	for i := range events {
+		events[i].Time = time.Now().Add(time.Duration(random.IntN(600)) * time.Second)
+	}
+	return events
+}
+
+// applyUntil applies events to a workflow up to the first that matches, and returns that event.
+func applyUntil(t *testing.T, s *Subscription, w *Workflow, matches func(Event) bool) Event {
+	t.Helper()
+	for {
+		ev := nextOf(t, s)
+		if w.Apply(ev); matches(ev) {
+			return ev
+		}
+	}
+}
+
+func isProgress(ev Event) bool { return ev.Kind == KindProgress }
+
+func TestRunOrder_does_not_depend_on_arrival_once_all_starts_are_known(t *testing.T) {
+	t.Parallel()
+	random := rand.New(rand.NewPCG(seed.Get(), 0))
+	for range 500 {
+		order, runs := newRunOrder(nil, sightings{}), 1+random.IntN(9)
+		for i, ev := range shuffledRuns(random, "w", runs) {
+			order.add(&ev, int64(i+1))
+			order.newest() // a guess must leave no trace
+		}
+		var got []string
+		for _, run := range order.oldestFirst() {
+			got = append(got, run.id)
+		}
+		if len(got) != runs || !slices.IsSorted(got) {
+			t.Fatalf("got the order %v of %d runs", got, runs)
+		}
+	}
+}
+
+// Promise: The newest run is the one that Temporal started last
+func TestObservers_show_the_whole_newest_run_after_any_order_of_arrival(t *testing.T) {
+	t.Parallel()
+	f := newOverviewTest(t)
+	overview := f.open(OverviewOptions{})
+	random := rand.New(rand.NewPCG(seed.Get(), 0))
+	for i := range 25 {
+		id, last := fmt.Sprint("w", i), 2+random.IntN(3)
+		isRight := func(s *Summary) bool {
+			return s.ID == id && s.RunID == fmt.Sprint("run-", last) && s.Event().Status == StatusRunning && s.TasksDone == 1
+		}
+		var live, resumed, late Workflow
+		var mark Event
+		subscription := mustSubscribe(t, f.hub, id)
+		for part := range slices.Chunk(shuffledRuns(random, id, last), 1+random.IntN(4)) {
+			mustPublish(t, f.publisher, append(part, Event{Kind: KindProgress, WorkflowID: id})...)
+			applyUntil(t, subscription, &live, isProgress)
+			again := mustSubscribe(t, f.hub, id, After(mark.Epoch, mark.ID))
+			mark = applyUntil(t, again, &resumed, isProgress)
+			again.Close()
+		}
+		subscription.Close()
+		states, err := f.hub.States(t.Context(), id)
+		testinfra.Must(t, err)
+		for _, ev := range states {
+			late.Apply(ev)
+		}
+
+		for name, w := range map[string]*Workflow{"live": &live, "resumed": &resumed, "late": &late} {
+			if !isRight(w.Summary()) {
+				t.Fatalf("%s: got %s as %q with %d tasks; want all of run %d", name, w.RunID, w.Event().Status, len(w.Tasks), last)
+			}
+		}
+		testinfra.Eventually(t, "the overview has the newest run", func() bool { return slices.ContainsFunc(overview.Summaries(), isRight) })
+	}
+}
+
+func TestObservers_show_the_failure_of_a_run_that_has_a_successor(t *testing.T) {
+	t.Parallel()
+	f := newOverviewTest(t)
+	overview, live := f.open(OverviewOptions{}), mustSubscribe(t, f.hub, "w")
+	failed, pending := status("w", "", 0, StatusFailed), status("w", "", 0, StatusPending)
+	failed.Reason = "no bucket"
+	f.publish("w", inRun(1, failed), inRun(2, pending))
+	if ev := nextOf(t, live); ev.EarlierRun {
+		t.Errorf("got %+v; want the failure while its run is shown", ev)
+	}
+	f.waitFor(overview, map[string]string{"w": "FAILED previous run failed: no bucket"})
+	f.publish("w", inRun(2, begins), inRun(2, charges))
+	f.waitFor(overview, map[string]string{"w": "RUNNING charge; previous run failed: no bucket"})
+	f.publish("w", inRun(2, status("w", "", 0, StatusSuccess)), inRun(3, pending))
+	f.waitFor(overview, map[string]string{"w": "PENDING "})
+}
+
+func TestEnd_without_a_run_id_ends_no_later_run(t *testing.T) {
+	t.Parallel()
+	f := newOverviewTest(t)
+	var w Workflow
+	live := mustSubscribe(t, f.hub, "w")
+	for n := range 3 {
+		f.publish("w", Event{Status: StatusFailed, Final: true})
+		if w.Apply(nextOf(t, live)); !w.Ended() {
+			t.Fatalf("the run before run %d has not ended", n)
+		}
+		f.publish("w", inRun(n, begins))
+		w.Apply(nextOf(t, live))
+		var late Workflow
+		applyUntil(t, mustSubscribe(t, f.hub, "w"), &late, func(ev Event) bool { return !ev.EarlierRun })
+		if w.Ended() || late.Ended() {
+			t.Fatalf("run %d is %s, and %s for a new subscriber; want RUNNING", n, w.Status, late.Status)
+		}
+	}
+}
+
+func TestObservers_show_a_run_that_Temporal_has_deleted_as_unknown(t *testing.T) {
+	t.Parallel()
+	f := newOverviewTest(t)
+	deleted, own := inRun(1, status("deleted", "", 0, StatusRunning)), status("own", "", 0, StatusRunning)
+	deleted.Time, own.Time = time.Now().Add(-time.Minute), time.Now().Add(-time.Hour)
+	mustPublish(t, f.publisher, deleted, own)
+	mustFlush(t, f.publisher)
+	source := new(fakeSource)
+	overview := f.open(OverviewOptions{StatusSource: source})
+	f.waitFor(overview, map[string]string{"deleted": "RUNNING " + reasonMissing, "own": "RUNNING "})
+	var w Workflow
+	applyUntil(t, mustSubscribe(t, f.hub, "deleted", WithStatusSource(source)), &w, func(Event) bool { return w.isUnknown() })
+
+	f.publish("deleted", inRun(1, charges)) // so the source queries the wrong server
+	f.waitFor(overview, map[string]string{"deleted": "RUNNING charge", "own": "RUNNING "})
+}

@@ -1,0 +1,49 @@
+package notifier
+
+import "time"
+
+// endCheck delays the end of a workflow for a new subscription, until the status source has named the newest run. The
+// workflow id may just have been used again, and the log may not have that run yet. Subscription.mu guards it.
+type endCheck struct {
+	since   time.Time // an answer counts if its query started after this time; zero if no answer is awaited
+	delayed []Event   // a final event and, since ids only increase, the events after it
+}
+
+func (c *endCheck) isPending() bool { return !c.since.IsZero() }
+
+// filter returns the events that the consumer can get now, and keeps the others.
+func (c *endCheck) filter(events []Event) (ready []Event) {
+	if !c.isPending() {
+		return events
+	}
+	for _, ev := range events {
+		if c.isOfNextRun(&ev) {
+			ready = append(ready, c.take(func(delayed *Event) bool { return delayed.RunID != "" })...)
+		}
+		if len(c.delayed) > 0 || ev.EndsWorkflow() && !ev.EarlierRun {
+			c.delayed = append(c.delayed, ev)
+		} else {
+			ready = append(ready, ev)
+		}
+	}
+	return ready
+}
+
+// isOfNextRun reports whether the log itself shows that the delayed end is not that of the newest run.
+func (c *endCheck) isOfNextRun(ev *Event) bool {
+	if len(c.delayed) == 0 || ev.Origin != "" || ev.EarlierRun {
+		return false
+	}
+	ended := c.delayed[0].RunID
+	return ended != "" && ev.RunID != "" && ev.RunID != ended
+}
+
+// take returns the delayed events, and forgets them.
+func (c *endCheck) take(isOfEarlierRun func(*Event) bool) []Event {
+	events := c.delayed
+	c.delayed = nil
+	for i := range events {
+		events[i].EarlierRun = events[i].EarlierRun || isOfEarlierRun(&events[i])
+	}
+	return events
+}

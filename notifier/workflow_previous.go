@@ -1,0 +1,48 @@
+package notifier
+
+import (
+	"strings"
+	"time"
+
+	"github.com/compozy/temporal-redis/internal/bridge/reason"
+)
+
+// previousRun is the last status of the run before the newest. Temporal starts the next run of a cron or retried workflow
+// immediately, so without it a failure would never stay on a screen.
+type previousRun struct {
+	id      string
+	created time.Time
+	status  Status
+	reason  string
+	final   bool
+}
+
+// add takes an event of any earlier run.
+func (p *previousRun) add(ev *Event) {
+	isNewer := ev.RunCreated.After(p.created)
+	if ev.RunID == p.id {
+		isNewer = !p.status.Terminal()
+	}
+	if isNewer && !ev.RunCreated.IsZero() {
+		*p = previousRun{id: ev.RunID, created: ev.RunCreated, status: ev.Status, reason: ev.Reason, final: ev.Final}
+	}
+}
+
+// followsFailure reports whether the run has no result yet, and the previous run has failed.
+func (r *Run) followsFailure() bool {
+	p := r.previous
+	return !r.Status.Terminal() && p.id != r.RunID && p.status.Failure() && !reason.IsTermination(p.reason)
+}
+
+// awaitsRetry reports whether Temporal has created the run after a failure, and the run has not begun.
+func (r *Run) awaitsRetry() bool {
+	return r.followsFailure() && !r.previous.final && r.Status == StatusPending
+}
+
+// previousFailure returns the note about a failure of the previous run, with a form of its error, or "".
+func (r *Run) previousFailure(text string) string {
+	if !r.followsFailure() {
+		return ""
+	}
+	return strings.TrimSuffix(reason.PreviousRunFailed+": "+text, ": ")
+}
