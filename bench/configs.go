@@ -17,6 +17,7 @@ import (
 
 	"github.com/compozy/temporal-redis/bench/internal/harness"
 	"github.com/compozy/temporal-redis/bench/internal/taskconfig"
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/redisstate"
 )
 
@@ -60,12 +61,13 @@ type configs struct {
 	plan    harness.Plan
 	reads   bool // or else writes
 	options redisstate.Options
+	server  []redistest.Option
 	peer    func(ctx context.Context, env *harness.Env, client *redis.Client, configs []*taskconfig.Config) (harness.Op, error)
 	outcome func([]harness.Round) harness.Outcome
 }
 
 func (c configs) run(ctx context.Context, env *harness.Env) (harness.Outcome, error) {
-	server, client, err := env.Redis(ctx, redisstate.DefaultPoolSize)
+	server, client, err := env.Redis(ctx, redisstate.DefaultPoolSize, c.server...)
 	if err != nil {
 		return harness.Outcome{}, err
 	}

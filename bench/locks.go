@@ -17,6 +17,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/compozy/temporal-redis/bench/internal/harness"
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/locking"
 	"github.com/compozy/temporal-redis/redisstate"
 )
@@ -51,6 +52,7 @@ func lockRows() []harness.Row {
 // locks compares a Manager with a peer on the same masters.
 type locks struct {
 	masters int
+	server  []redistest.Option
 	peer    func([]redis.UniversalClient) lockAndRelease
 }
 
@@ -63,7 +65,7 @@ var lockPlan = harness.Plan{Slices: 20, Samples: 40}
 func (l locks) run(ctx context.Context, env *harness.Env) (harness.Outcome, error) {
 	var clients []redis.UniversalClient
 	for range l.masters {
-		_, client, err := env.Redis(ctx, redisstate.DefaultPoolSize)
+		_, client, err := env.Redis(ctx, redisstate.DefaultPoolSize, l.server...)
 		if err != nil {
 			return harness.Outcome{}, err
 		}

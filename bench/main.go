@@ -30,7 +30,8 @@ import (
 // rows returns all rows in the order of the table.
 func rows() []harness.Row {
 	return slices.Concat(payloadRows(), latencyRows(), activityRows(), crowdRows(), backlogRows(), holdRows(), transportRows(), apiRows(),
-		fleetAccountRows(), tokenRows(), configRows(), cacheRows(), lockRows(), waitingRows(), workloadRows(), eventRows(), eventMemoryRows(), migrateRows())
+		fleetAccountRows(), tokenRows(), configRows(), cacheRows(), lockRows(), fsyncRows(), waitingRows(), workloadRows(),
+		eventRows(), eventMemoryRows(), migrateRows())
 }
 
 func main() {

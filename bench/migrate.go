@@ -14,11 +14,12 @@ import (
 
 	"github.com/compozy/temporal-redis/bench/internal/harness"
 	"github.com/compozy/temporal-redis/bench/internal/taskconfig"
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 )
 
 func migrateRows() []harness.Row {
 	return []harness.Row{{
-		Key: "migrate_vs_pipeline", Target: harness.AtLeast(0.45),
+		Key: "migrate_vs_pipeline", Target: harness.AtLeast(0.6),
 		How: "configs per second by `badger2redis`; pipelines of SET EX",
 		Run: runMigrate,
 	}}
@@ -66,7 +67,7 @@ func runMigrate(ctx context.Context, env *harness.Env) (harness.Outcome, error) 
 // perSecond measures how fast write writes this number of configs to a new server.
 func perSecond(ctx context.Context, env *harness.Env, configs int, write func(client *redis.Client, url string) error) (rate float64, err error) {
 	err = env.Scope(func(env *harness.Env) error {
-		server, client, err := env.Redis(ctx, 1)
+		server, client, err := env.Redis(ctx, 1, redistest.WithConfig("maxmemory", "4gb")) // with a limit, the command checks the room
 		if err != nil {
 			return err
 		}
