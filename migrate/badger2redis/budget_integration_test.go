@@ -52,9 +52,12 @@ func TestMigrate_rejects_a_copy_that_does_not_fit_and_its_remedies_work(t *testi
 	redis, _ := startServer(t, redistest.WithConfig("maxmemory", "8mb"), redistest.WithConfig("maxmemory-policy", "volatile-lru"))
 	dry := redis.migrate("--dry-run", dir)
 	dry.wantStdout("memory    about 6.0 MB needed")
-	for _, got := range []result{dry, redis.migrate(dir), redis.migrateWithInput(bytes.NewReader(writeBackup(t, dir)), "-")} {
+	for _, got := range []result{dry, redis.migrate("--verify", dir), redis.migrateWithInput(bytes.NewReader(writeBackup(t, dir)), "-")} {
 		got.wantCode(exitFailed)
 		got.wantStderr(remedies)
+		if strings.Contains(got.stdout, "0 missing") {
+			t.Errorf("got the result of a verification that has not run:\n%s", got.stdout)
+		}
 	}
 	if keys := redis.keys(); keys > 0 {
 		t.Fatalf("got %d keys; want none", keys)
