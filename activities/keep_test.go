@@ -20,6 +20,7 @@ import (
 
 	"github.com/compozy/temporal-redis/activities"
 	"github.com/compozy/temporal-redis/interceptors"
+	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/notifier"
 	"github.com/compozy/temporal-redis/redisstate"
 	"github.com/compozy/temporal-redis/testsuite"
@@ -124,6 +125,23 @@ func TestKeepConfigs_keeps_the_session_of_its_run(t *testing.T) {
 	}
 	if _, err := other.Get(t.Context(), "step"); !errors.Is(err, redisstate.ErrNotFound) || !strings.Contains(err.Error(), "reset") {
 		t.Errorf("got %v for another run; want ErrNotFound, with a reset as a possible cause", err)
+	}
+}
+
+func TestKeepConfigs_keeps_a_session_without_configs_and_after_a_read(t *testing.T) {
+	t.Parallel()
+	k := newKeepHarness(t)
+	k.server.FlushAll()
+	session := k.Session(workflowID, "default-test-run-id")
+	testinfra.Must(t, session.Set(t.Context(), "step", 1))
+	k.ExecuteWorkflow(func(ctx workflow.Context) error {
+		defer activities.KeepConfigs(ctx, 48*time.Hour)()
+		return workflow.Sleep(ctx, time.Minute)
+	})
+	for range 2 {
+		_, err := session.Get(t.Context(), "step")
+		testinfra.Must(t, err)
+		k.server.FastForward(47 * time.Hour)
 	}
 }
 

@@ -325,3 +325,20 @@ func ExampleNewConfigStore() {
 	// greet <nil>
 	// config not found for taskExecID none true
 }
+
+func TestConfigStore_TTL_applies_to_configs_and_metadata(t *testing.T) {
+	t.Parallel()
+	store, conn := newStore(t)
+	s := compozy.NewConfigStore(store, compozy.Options[TaskConfig]{TTL: 100 * time.Hour})
+	must(t, s.Save(t.Context(), "mine", &TaskConfig{}))
+	must(t, s.SaveMetadata(t.Context(), "mine", []byte("x")))
+	keys := conn.Client().Keys(t.Context(), "*mine*").Val()
+	if len(keys) != 2 {
+		t.Fatalf("got the keys %v; want two", keys)
+	}
+	for _, key := range keys {
+		if left := conn.Client().TTL(t.Context(), key).Val(); left < 99*time.Hour {
+			t.Errorf("%s lives for %v; want 100h", key, left)
+		}
+	}
+}

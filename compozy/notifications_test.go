@@ -295,3 +295,17 @@ func awaitClose(messages <-chan hostMessage) {
 	for range messages { //nolint:revive // it drains the channel
 	}
 }
+
+func TestNotifications_late_subscriber_gets_no_past_status(t *testing.T) {
+	t.Parallel()
+	h := newHarness(t)
+	_, err := h.publisher.Append(t.Context(), notifier.Event{WorkflowID: "w", RunID: "r", Status: notifier.StatusRunning})
+	must(t, err)
+	system := h.notifications(t)
+	messages, err := system.SubscribeToWorkflow(t.Context(), "w")
+	must(t, err)
+	must(t, system.PublishWorkflowEvent(t.Context(), "w", "new", "running", nil))
+	if _, ev := message(t, messages); ev.Event != "new" {
+		t.Errorf("got %+v; want the new event", ev)
+	}
+}

@@ -12,6 +12,7 @@ import (
 	"github.com/redis/go-redis/v9"
 	"go.temporal.io/sdk/activity"
 
+	"github.com/compozy/temporal-redis/internal/bridge/configctx"
 	"github.com/compozy/temporal-redis/internal/connection/redisdial"
 	"github.com/compozy/temporal-redis/internal/telemetry/telemetrytest"
 	"github.com/compozy/temporal-redis/internal/temporalapi/activitytask"
@@ -88,6 +89,30 @@ func TestPrepare_fails_the_attempt_if_a_function_of_the_user_hangs(t *testing.T)
 			})
 		}
 	}
+}
+
+func TestSource_gets_five_more_minutes_after_its_attempt(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		client := redis.NewClient(&redis.Options{Network: "unix", Addr: "unused", MaintNotificationsConfig: redisdial.NoMaintenance()})
+		defer client.Close()
+		ran := make(chan time.Duration)
+		store, err := redisstate.NewStore(slowEmptyRedis{client}, redisstate.Options{
+			NearCacheBytes: -1, Registerer: prometheus.NewRegistry(),
+			Source: redisstate.SourceFunc(func(ctx context.Context, _ redisstate.Key) (redisstate.Entry, error) {
+				began := time.Now()
+				<-ctx.Done()
+				ran <- time.Since(began)
+				return redisstate.Entry{}, ctx.Err()
+			}),
+		})
+		testinfra.Must(t, err)
+		defer store.Close()
+		_, _ = store.Get(context.WithValue(t.Context(), configctx.SourceTimeout{}, time.Minute), redisstate.ID("a"))
+		if got := <-ran; got != 6*time.Minute {
+			t.Errorf("the Source was canceled after %v; want 6m", got)
+		}
+	})
 }
 
 func TestPrepare_passes_on_the_panic_of_a_key_function(t *testing.T) {

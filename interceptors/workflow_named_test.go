@@ -35,6 +35,14 @@ func withCritical(ctx workflow.Context) workflow.Context {
 	return interceptors.WithPolicy(ctx, interceptors.Critical)
 }
 
+// discarded derives a context, and returns its parent.
+func discarded(derive naming) naming {
+	return func(ctx workflow.Context) workflow.Context {
+		derive(ctx)
+		return ctx
+	}
+}
+
 // runNamed runs a workflow with one attempt of one activity, and returns its error.
 func runNamed(env *testsuite.WorkflowEnvironment, code func(context.Context) error, names ...naming) error {
 	env.RegisterActivityWithOptions(code, activity.RegisterOptions{Name: "act"})
@@ -70,6 +78,10 @@ func TestActivityHoldsTheLocksAndPermitsOfItsCall(t *testing.T) {
 		"the same limit twice": {
 			names: []naming{withLimit("a", 9), withLimit("a", 1)}, leases: []string{"a, permit 1"},
 		},
+		"a limit that a derived context replaces": {
+			names:  []naming{withLimit("a", 1), discarded(withLimit("a", 0))},
+			leases: []string{"a, permit 1"},
+		},
 		"a lock and a limit": {
 			names: []naming{withLock("a"), withLimit("a", 1)}, leases: []string{"a", "a, permit 1"}, hasFence: true,
 		},
@@ -84,7 +96,9 @@ func TestActivityHoldsTheLocksAndPermitsOfItsCall(t *testing.T) {
 			t.Parallel()
 			var got []string
 			var fenceErr error
-			err := runNamed(testsuite.NewWorkflowEnvironment(t, testsuite.Options{}), func(ctx context.Context) error {
+			env := testsuite.NewWorkflowEnvironment(t, testsuite.Options{})
+			env.RegisterDelayedCallback(env.CancelWorkflow, 30*time.Second) // an activity that waits for itself would be requeued forever
+			err := runNamed(env, func(ctx context.Context) error {
 				for _, lease := range locking.AllFromContext(ctx) {
 					got = append(got, nameOf(lease))
 				}

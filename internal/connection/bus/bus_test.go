@@ -10,6 +10,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
+	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest/mini"
 )
 
@@ -155,11 +156,18 @@ func TestBus_subscribes_when_Redis_permits_it(t *testing.T) {
 
 func TestBus_starts_and_stops_any_number_of_times(t *testing.T) {
 	t.Parallel()
-	for range 50 {
-		b, _ := open(t, Options{})
+	for i := range 50 {
+		b, server := open(t, Options{})
 		unsubscribeA := b.Subscribe("a")
+		if i%2 == 0 { // the others are closed while they connect
+			next(t, b.confirmed)
+		}
 		b.Close()
 		b.Close()
+		if len(b.lost) > 0 {
+			t.Fatalf("got %v; want no error from Close", <-b.lost)
+		}
+		testinfra.Eventually(t, "the connection is closed", func() bool { return server.CurrentConnectionCount() == 0 })
 		unsubscribeA()
 	}
 }
