@@ -122,7 +122,7 @@ func (a answer) sighting() sighting {
 
 // reasonMissing is the Reason of an open run whose workflow id Temporal does not know. That is no end, since the source
 // may query the wrong server.
-const reasonMissing = reason.Unknown + "not found in Temporal: deleted, or in another namespace or cluster"
+const reasonMissing = reason.Unknown + "not found in Temporal (deleted, or in another cluster)"
 
 // statesOfMissingRun returns what an empty answer means for an open run. It means nothing unless Temporal has created the run.
 func statesOfMissingRun(workflowID, runID string, created time.Time) []Event {

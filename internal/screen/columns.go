@@ -78,7 +78,7 @@ func ranCell(r taskRow, now time.Time) string {
 		return clock(r.workflow.Elapsed(now), r.workflow.Status)
 	}
 	ran, _ := r.task.Times(r.workflow.Until(now))
-	mayHaveRun := r.task.Status.Terminal() || r.task.Try > 1
+	mayHaveRun := r.task.Status.Terminal() || r.task.Status == notifier.StatusRunning || r.task.Try > 1
 	atLeast := view.TaskStatus(r.task.State) == view.Unknown || (mayHaveRun && view.LacksBeginning(r.workflow, r.task))
 	return bounded(clock(ran, r.task.Status), atLeast)
 }

@@ -175,7 +175,7 @@ function taskRow(task, index, head, axis) {
   const open = spans.find(span => !span.to); // its time is not in the sums
   const ran = task.ran_ms + (open?.status === 'RUNNING' ? lengthOf(open, axis) : 0);
   const waited = Object.entries(task.waited_ms ?? {}).map(([what, ms]) => [what, ms + (open?.for === what ? lengthOf(open, axis) : 0)]);
-  const mayHaveRun = isFailure(status) || status === 'SUCCESS' || status === 'CANCELED' || task.try > 1;
+  const mayHaveRun = isFailure(status) || ['RUNNING', 'SUCCESS', 'CANCELED'].includes(status) || task.try > 1;
   const ranIsPartial = status === 'UNKNOWN' || partial && mayHaveRun;
   return element('tr', { 'data-key': `task ${index}` },
     element('th', { scope: 'row' }, name, type && type !== name && element('small', {}, type)),
