@@ -18,8 +18,10 @@ var replayedCalls = []call{
 // checkDefaultUser checks the permissions of the user default. Some servers load the append-only file as that user, even
 // if it is disabled, and silently drop the transactions that it may not run.
 func checkDefaultUser(ctx context.Context, d *doctorCommand, master checkedMaster) {
-	if master.client.InfoMap(ctx, "persistence").Item("Persistence", "aof_enabled") != "1" {
-		return // Inspect reports a missing file, and a denied INFO
+	info := master.client.InfoMap(ctx, "persistence")
+	mayHaveFile := info.Item("Persistence", "aof_enabled") == "1" || rediserr.ReasonOf(info.Err()) == rediserr.ReasonDenied
+	if !mayHaveFile {
+		return
 	}
 	replies, checked := dryRunAsDefault(ctx, master)
 	switch {

@@ -29,7 +29,10 @@ func TestDoctor_names_each_broken_state_of_a_Cluster(t *testing.T) {
 
 	migration, err := cluster.BeginMigration(ctx, slot)
 	testinfra.Must(t, err)
-	wantInEveryRun(t, env, name+" slots", statusWarn, "slot 7 is open")
+	target := cluster.Nodes()[1].Addr()
+	for _, server := range []string{name, "configs " + target} {
+		wantInEveryRun(t, env, server+" slots", statusWarn, "slot 7 is open, with the source "+master.Addr()+" and the target "+target)
+	}
 	testinfra.Must(t, migration.Finish(ctx))
 
 	administer(t, replica, "config", "set", "masteruser", "nobody", "masterauth", "wrong")

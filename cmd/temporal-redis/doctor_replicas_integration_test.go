@@ -17,7 +17,7 @@ func TestDoctor_warns_of_a_master_that_accepts_writes_without_its_replicas(t *te
 		options []redistest.Option
 		warning string // "" means none
 	}{
-		"the defaults":     {warning: "min-replicas-to-write is 0"},
+		"the defaults":     {warning: "needs two replicas, so add one, and then set it to 1"},
 		"the setting":      {options: []redistest.Option{guarded}},
 		"a lag of 0":       {options: []redistest.Option{guarded, redistest.WithConfig("min-replicas-max-lag", "0")}, warning: "max-lag is 0"},
 		"CONFIG is gone":   {options: []redistest.Option{redistest.WithConfig("rename-command", "CONFIG", "")}},

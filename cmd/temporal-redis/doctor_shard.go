@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -23,10 +24,9 @@ func checkShard(ctx context.Context, d *doctorCommand, master checkedMaster) {
 	needsReplica := slices.ContainsFunc(nodes, func(n clusterNode) bool { return n.masterID == self.id || n.isReplacedMaster() })
 	checkReplicas(ctx, d, master, needsReplica)
 
-	if open := self.openSlots(); len(open) > 0 {
-		d.add(statusWarn, master.name, string(redisstate.TopicSlots), "slot %s is open (%d in all), so its locks and events may wait; "+
-			"if no rebalance is running, stop the workers and run redis-cli --cluster fix "+
-			"(docs/sentinel-and-cluster.md#repair-an-interrupted-rebalance)", open[0], len(open))
+	if open := self.openSlots(nodes); len(open) > 0 {
+		d.add(statusWarn, master.name, string(redisstate.TopicSlots), "%s; locks and events in an open slot wait; if no rebalance is running, "+
+			"finish the move (docs/sentinel-and-cluster.md#repair-an-interrupted-rebalance)", strings.Join(open, "; "))
 	} else {
 		d.add(statusOK, master.name, string(redisstate.TopicSlots), "none is open")
 	}
@@ -34,7 +34,7 @@ func checkShard(ctx context.Context, d *doctorCommand, master checkedMaster) {
 
 // clusterNode is a line of CLUSTER NODES.
 type clusterNode struct {
-	id       string
+	id, addr string
 	flags    []string
 	masterID string   // "-" for a master
 	slots    []string // like 0-5460; an open slot is [7->-ID] on its source, and [7-<-ID] on its target
@@ -44,7 +44,8 @@ func parseClusterNodes(reply string) (nodes []clusterNode) {
 	const fieldsBeforeSlots = 8
 	for line := range strings.Lines(reply) {
 		if f := strings.Fields(line); len(f) >= fieldsBeforeSlots {
-			nodes = append(nodes, clusterNode{id: f[0], flags: strings.Split(f[2], ","), masterID: f[3], slots: f[fieldsBeforeSlots:]})
+			addr, _, _ := strings.Cut(f[1], "@")
+			nodes = append(nodes, clusterNode{id: f[0], addr: addr, flags: strings.Split(f[2], ","), masterID: f[3], slots: f[fieldsBeforeSlots:]})
 		}
 	}
 	return nodes
@@ -57,12 +58,21 @@ func (n clusterNode) isReplacedMaster() bool {
 	return n.hasFlag("master") && (n.hasFlag("fail") || n.hasFlag("fail?")) && len(n.slots) == 0
 }
 
-func (n clusterNode) openSlots() (numbers []string) {
+// openSlots describes the slots that move from or to the node.
+func (n clusterNode) openSlots(all []clusterNode) (moves []string) {
+	addrs := make(map[string]string) // by id
+	for _, node := range all {
+		addrs[node.id] = node.addr
+	}
+	const move = "slot %s is open, with the source %s and the target %s"
 	for _, slot := range n.slots {
-		if move, isOpen := strings.CutPrefix(slot, "["); isOpen {
-			number, _, _ := strings.Cut(move, "-")
-			numbers = append(numbers, number)
+		slot = strings.Trim(slot, "[]")
+		if number, target, leaves := strings.Cut(slot, "->-"); leaves {
+			moves = append(moves, fmt.Sprintf(move, number, n.addr, addrs[target]))
+		}
+		if number, source, arrives := strings.Cut(slot, "-<-"); arrives {
+			moves = append(moves, fmt.Sprintf(move, number, addrs[source], n.addr))
 		}
 	}
-	return numbers
+	return moves
 }
