@@ -5,6 +5,7 @@ package e2e
 import (
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -35,8 +36,17 @@ func TestPipelineRunsOnTheConfigurationInDeploy(t *testing.T) {
 	}
 	page, err := os.ReadFile("../../docs/acl.md")
 	must(t, err)
-	_, others, _ := strings.Cut(string(users), "\n")
-	for user := range strings.Lines(others) {
+	ofSentinels, err := os.ReadFile("../../deploy/redis/sentinel.acl")
+	must(t, err)
+	for user := range strings.Lines(string(users) + string(ofSentinels)) {
+		fields := strings.Fields(user)
+		name, state := fields[1], fields[2]
+		if name != "worker" && state != "off" {
+			t.Errorf("the user %s is enabled", name)
+		}
+		if slices.Contains([]string{"default", "replication", "failover"}, name) { // only servers use these
+			continue
+		}
 		if !strings.Contains(string(page), "    "+strings.Replace(user, " off ", " on >SECRET ", 1)) {
 			t.Errorf("docs/acl.md has other rules than %s", user)
 		}
