@@ -62,7 +62,7 @@ func (d *demo) startProgram(args ...string) error {
 		"TASK_QUEUE="+d.order, // so that your other workers do not get the order
 	)
 
-	log, err := os.OpenFile(d.log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600) //nolint:gosec // created by this process
+	log, err := os.OpenFile(d.log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
 	}
@@ -153,7 +153,7 @@ const charges = 3 // of the order
 
 // check compares what happened with what the plugin promises, and prints both.
 func (d *demo) check(ctx context.Context, s *seen, out io.Writer) error {
-	log, err := os.ReadFile(d.log) //nolint:gosec // created by this process
+	log, err := os.ReadFile(d.log)
 	if err != nil {
 		return err
 	}
