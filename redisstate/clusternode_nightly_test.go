@@ -26,7 +26,7 @@ func TestCluster_serves_configs_sessions_and_counters_while_their_slots_move(t *
 	use := func() {
 		refs = append(refs, save(t, store, Entry{ID: "a", Workflow: "w", Value: len(refs)})...)
 		for _, ref := range refs {
-			testinfra.Must(t, errorOf(store.Get(ctx, Key{ID: ref.ID, Digest: ref.Digest})))
+			testinfra.Must(t, errorOf(store.Get(ctx, ref.Key())))
 		}
 		wantListed(t, store, "w", 1)
 		testinfra.Must(t, session.Set(ctx, string(refs[len(refs)-1].Digest), 1))
