@@ -5,8 +5,10 @@ package e2e
 import (
 	"os"
 	"regexp"
+	"strings"
 	"testing"
 
+	"github.com/redis/go-redis/v9"
 	sdkworker "go.temporal.io/sdk/worker"
 
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
@@ -46,5 +48,35 @@ func TestWorkerContinuesWithoutTheOptionalCommands(t *testing.T) {
 				t.Errorf("got the events %v; want a success at their end", events)
 			}
 		})
+	}
+}
+
+func TestThePrintedRuleConfinesAWorkerToItsNamespace(t *testing.T) {
+	t.Parallel()
+	ctx := testContext(t)
+	page, err := os.ReadFile("../../docs/acl.md")
+	must(t, err)
+	rule := strings.TrimPrefix(regexp.MustCompile(`user acme .*`).FindString(string(page)), "user acme")
+	server := redistest.Start(t, redistest.WithUser("acme", strings.Fields(rule)...))
+	queue := newID()
+	s := newSetup(t, server.URLFor("acme", "SECRET"), withoutNearCache, func(o *worker.Options) {
+		o.Redis.Namespace, o.ChannelPrefix = "temporal-redis:acme", "acme"
+		o.QueueLimits = map[string]worker.Limit{queue: {Concurrency: 2}}
+	})
+	s.queue = queue
+	s.serve(t, sdkworker.Options{}, succeed)
+	run := s.start(ctx, t, callActivities, calls{N: 3, Config: s.saveAnyConfig(ctx, t), Lock: "account", Options: attempts(1)})
+	must(t, run.Get(ctx, nil))
+	s.events(ctx, t, run.GetID())
+	if denials, err := server.ControlClient(t).Do(ctx, "acl", "log").Slice(); err != nil || len(denials) > 0 {
+		t.Errorf("got the denials %v, %v; want none", denials, err)
+	}
+
+	own, _, err := s.plugin.Redis(ctx)
+	must(t, err)
+	for _, command := range [][]any{{"get", "temporal-redis:acme2:config:any"}, {"subscribe", "beta:workflow:1"}, {"psubscribe", "workflow:*"}} {
+		if err := own.Do(ctx, command...).Err(); !redis.IsPermissionError(err) {
+			t.Errorf("%v: got %v; want NOPERM", command, err)
+		}
 	}
 }
